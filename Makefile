@@ -2,12 +2,18 @@
 GO      ?= go
 TOOLS   := $(GO) tool -modfile=proto/tools.mod
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
-LDFLAGS := -X github.com/weirbuild/weir/cli.Version=$(VERSION)
+LDFLAGS := -X github.com/weirbuild/weir/cli.Version=$(VERSION) \
+  $(shell TZ=UTC git log -1 --date=format-local:%Y-%m-%dT%H:%M:%SZ --format='-X github.com/weirbuild/weir/cli.Commit=%H -X github.com/weirbuild/weir/cli.Date=%cd' 2>/dev/null)
+PREFIX  ?= /usr/local
+# Programs need no C library. Tests are built the same way, so that both share what is compiled.
+export CGO_ENABLED := 0
 # Tests wait more than they compute: twice as many packages at once as there are processors.
 # They are vetted by make check.
 TESTFLAGS ?= -timeout 20m -vet=off -p $(shell echo $$((2 * $$(nproc))))
+# Go starts packages as they are listed. The longest come first: none is then left over at the end.
+LONGEST := ./workerd/docker ./cli/processtest ./scheduler/clustertest ./workerd/gitsource ./raftnode ./workerd/obuilder
 
-.PHONY: help build demo test race check lint fmt proto proto-check examples bench selftest vm-test engines base-image deps clean
+.PHONY: help build install tag release platforms demo test race fuzz check lint fmt proto proto-check examples bench selftest vm-test engines browser base-image deps clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -15,18 +21,37 @@ help: ## list the targets
 build: ## bin/weir, the whole product
 	@$(GO) build -ldflags '$(LDFLAGS)' -o bin/weir ./cli/weir
 
+install: build ## put the program in PREFIX/bin (/usr/local/bin)
+	install -d '$(DESTDIR)$(PREFIX)/bin'
+	install -m 755 bin/weir '$(DESTDIR)$(PREFIX)/bin/weir'
+
+tag: ## commit and tag VERSION=1.2.0, before make release
+	@$(GO) run ./cli/release -tag -version '$(VERSION)'
+
+release: ## make everything that VERSION=1.2.0 is published as, in bin/release
+	@$(GO) run ./cli/release -version '$(VERSION)' -out bin/release
+
+platforms: ## compile the commands for users and operators for Windows; make release builds all systems
+	@GOOS=windows $(GO) build ./cli
+
 demo: build ## three nodes, two workers, a build, and the leader's death
 	@.ci/deps demo
 	@bin/weir dev
 
-test: deps engines ## all tests
-	$(GO) test $(TESTFLAGS) ./...
+test: deps engines browser ## all tests
+	$(GO) test $(TESTFLAGS) $(LONGEST) ./...
 
 # What tests as processes of their own, whole nodes or Docker, the detector cannot see.
+race: export CGO_ENABLED := 1
 race: deps ## the tests under the race detector, but for those of other processes
 	$(GO) test -race $(TESTFLAGS) $$($(GO) list ./... | grep -v -e /processtest$$ -e /selftest$$ -e /workerd/docker$$)
 
-check: deps build lint proto-check examples ## format, vet, linters, generated code, examples
+FUZZTIME ?= 30s
+fuzz: ## run every fuzzer, each for FUZZTIME (30s)
+	@grep -r '^func Fuzz' --include='*_test.go' . | sed 's|/[^/]*_test.go:func | |; s|(.*||' | while read dir name; do \
+	  echo "== $$dir $$name"; $(GO) test -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 50x $$dir || exit 1; done
+
+check: deps build platforms lint proto-check examples ## format, vet, linters, generated code, examples, other systems
 
 lint: ## gofmt, vet, staticcheck, errcheck
 	@out=$$(gofmt -l $$(git ls-files '*.go' 2>/dev/null || find . -name '*.go')); test -z "$$out" || { echo "not gofmt-clean:"; echo "$$out"; exit 1; }
@@ -38,8 +63,7 @@ fmt: ## format the code
 	gofmt -w $$(git ls-files '*.go')
 
 proto: ## generate Go from the .proto files, with pinned tools
-	cd proto && $(GO) tool -modfile=tools.mod buf lint && $(GO) tool -modfile=tools.mod buf generate && \
-	  $(GO) tool -modfile=tools.mod buf generate --template buf.gen.fast.yaml --path weir/v1/command.proto --path weir/v1/job.proto
+	cd proto && $(GO) tool -modfile=tools.mod buf lint && $(GO) tool -modfile=tools.mod buf generate
 
 proto-check: ## fail when the generated code is stale
 	@tmp=$$(mktemp -d) && cp -r proto/pb $$tmp/was && $(MAKE) -s proto && \
@@ -55,8 +79,11 @@ bench: build ## measure everything against its limit; takes some minutes
 engines: ## get BuildKit and Docker for tests that run as root; some minutes, once
 	@.ci/engines
 
-selftest: deps engines base-image ## let weir build weir, on Debian; some minutes
-	WEIR_SELFTEST=1 $(GO) test -count=1 -timeout 30m ./cli/selftest
+browser: ## get Chromium and axe-core for the tests of the web pages
+	@.ci/browser
+
+selftest: deps engines base-image ## let weir build weir, on Debian, and install it from a git URL; some minutes
+	WEIR_SELFTEST=1 $(GO) test -count=1 -timeout 30m -run 'Itself|Installed' ./cli/selftest ./cli/release
 
 vm-test: ## containers and limits on Debian's kernel, with cgroups of version 2; some ten minutes
 	@.ci/vm/run

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"path/filepath"
 	"time"
 
@@ -9,12 +10,13 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 func newAdmin(e *env) *cobra.Command {
-	c := &cobra.Command{Use: "admin", Short: "Make the cluster's first admin capability", Args: cobra.NoArgs,
+	c := &cobra.Command{Use: "admin", Short: "Create the first admin capability, and set up the cluster", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
-	c.AddCommand(newAdminInit(e))
+	c.AddCommand(newAdminInit(e), newAdminSet(e))
 	return c
 }
 
@@ -23,40 +25,54 @@ type adminInitOptions struct {
 	nodes  []string
 	file   string
 	wait   time.Duration
+	again  bool
 }
 
 func newAdminInit(e *env) *cobra.Command {
 	var o adminInitOptions
 	c := &cobra.Command{
-		Use: "init", Short: "Write the first admin capability; works once, with a node's certificate",
-		Example: "  weir admin init --tls-dir /etc/weir/tls --node n1.example.org:7000",
-		Args:    cobra.NoArgs,
-		RunE:    func(c *cobra.Command, _ []string) error { return runAdminInit(c, e, o) },
+		Use: "init", Short: "Create the first admin capability, or replace a lost one",
+		Long: "Create the cluster's first admin capability. This works once, and needs a node's certificate and key.\n\n" +
+			"If the admin capability is lost, --again makes another one; `weir audit` shows that. Then find the lost " +
+			"capability with `weir cap list` and revoke it with `weir cap revoke`.",
+		Example: "  weir admin init --tls-dir /etc/weir/tls --node n1.example.org:7000\n" +
+			"  weir admin init --tls-dir /etc/weir/tls --node n1.example.org:7000 \\\n" +
+			"    --again --file new-admin.cap",
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return runAdminInit(c, e, o) },
 	}
-	c.Flags().StringVar(&o.tlsDir, "tls-dir", "", "directory with a node's "+nodeFile+", "+nodeKeyFile+" and "+caFile)
-	c.Flags().StringArrayVar(&o.nodes, "node", nil, "address of a node (give several to be sure)")
-	c.Flags().StringVar(&o.file, "file", "admin.cap", "new file to write, mode 0600")
-	c.Flags().DurationVar(&o.wait, "wait", client.DefaultPatience, "how long to wait for a cluster that is just starting")
+	c.Flags().StringVar(&o.tlsDir, "tls-dir", "", "`directory` with a node's "+nodeFile+", "+nodeKeyFile+" and "+caFile)
+	c.Flags().StringArrayVar(&o.nodes, "node", nil, "`address` of a node; may be repeated, in case a node is down")
+	c.Flags().StringVar(&o.file, "file", "admin.cap", "write the capability to this new `file`, mode 0600; empty: print it")
+	c.Flags().DurationVar(&o.wait, "wait", client.DefaultRetryFor, "longest `time` to wait for a cluster that is still starting")
+	c.Flags().BoolVar(&o.again, "again", false, "make another admin capability after the first one was lost")
 	_ = c.MarkFlagRequired("tls-dir")
 	_ = c.MarkFlagRequired("node")
 	return c
 }
 
-func runAdminInit(c *cobra.Command, e *env, o adminInitOptions) error {
+// clientAsNode connects with a node's certificate instead of a capability.
+func (e *env) clientAsNode(tlsDir string, nodes []string, retryFor time.Duration) (*client.Client, error) {
 	node, err := mtls.LoadNode(mtls.Files{
-		Cert: filepath.Join(o.tlsDir, nodeFile), Key: filepath.Join(o.tlsDir, nodeKeyFile), CA: filepath.Join(o.tlsDir, caFile),
+		Cert: filepath.Join(tlsDir, nodeFile), Key: filepath.Join(tlsDir, nodeKeyFile), CA: filepath.Join(tlsDir, caFile),
 	}, nil)
 	if err != nil {
-		return usageError("load the node certificate: %w", err)
+		return nil, usageError("load the node certificate: %w", err)
 	}
-	cl, err := client.NewWithCredentials(o.nodes, node.Dialing(), client.Options{
-		Agent: "weir/" + Version, Patience: o.wait, Notice: e.notice,
-	})
+	return client.NewWithCredentials(nodes, node.Dialing(), client.Options{Agent: "weir/" + Version, RetryFor: retryFor, Notice: e.notice})
+}
+
+func runAdminInit(c *cobra.Command, e *env, o adminInitOptions) error {
+	cl, err := e.clientAsNode(o.tlsDir, o.nodes, o.wait)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
 	return e.mint(o.file, func(hash []byte) (*pb.NewCapability, error) {
-		return cl.Admin().AdminInit(c.Context(), &pb.AdminInitRequest{TokenSha256: hash})
+		made, err := cl.Admin().AdminInit(c.Context(), &pb.AdminInitRequest{TokenSha256: hash, Again: o.again})
+		if client.Reason(err) == reason.Refused && !o.again {
+			err = fmt.Errorf("%w; if that capability is lost, --again makes another", err)
+		}
+		return made, err
 	})
 }

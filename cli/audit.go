@@ -12,7 +12,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// auditing is what weir audit is told.
+// auditing holds the flags of weir audit.
 type auditing struct {
 	since  time.Duration
 	limit  uint32
@@ -28,19 +28,19 @@ func newAudit(e *env) *cobra.Command {
 	var o auditing
 	c := &cobra.Command{
 		Use: "audit", Short: "Show who changed what, when and from where",
-		Long: "Show administrative changes, the oldest first: of pools, workers, clients, capabilities and members, cancels and\n" +
-			"submits in the name of others, evictions. The cluster keeps the newest 10,000. Attempts that were refused are\n" +
-			"in the nodes' logs. With -o json each change is an object on a line of its own.",
-		Example: "  weir audit --since 24h\n  weir audit -f -o json",
+		Long: "Show administrative changes, oldest first: changes to pools, workers, clients, capabilities and nodes, " +
+			"evictions, and jobs that were submitted or cancelled for someone else. The cluster keeps the newest 10,000 " +
+			"changes. Refused requests are in the nodes' logs. With -o json=v2, each change is a JSON object on one line.",
+		Example: "  weir audit --since 24h\n  weir audit -f -o json=v2",
 		Args:    cobra.NoArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return o.run(c.Context(), e) },
 	}
 	e.addClientFlags(c)
-	e.addOutputFlag(c)
+	e.addOutputFlag(c, &pb.Change{})
 	e.addStaleFlag(c)
-	c.Flags().DurationVar(&o.since, "since", 0, "all of so long, such as 24h (default: the newest --limit)")
-	c.Flags().Uint32VarP(&o.limit, "limit", "n", 50, "how many of the newest, without --since: at most 1000")
-	c.Flags().BoolVarP(&o.follow, "follow", "f", false, "go on with what is changed from now on")
+	c.Flags().DurationVar(&o.since, "since", 0, "show all changes of this `time`, e.g. 24h (default: the newest --limit)")
+	c.Flags().Uint32VarP(&o.limit, "limit", "n", 50, "`number` of changes to show without --since, at most 1000")
+	c.Flags().BoolVarP(&o.follow, "follow", "f", false, "keep running and show new changes")
 	return c
 }
 
@@ -69,8 +69,7 @@ func (o *auditing) run(ctx context.Context, e *env) error {
 	})
 }
 
-// list prints what a request and those that continue it find, and returns the
-// number of the last.
+// list prints all pages of changes and returns the number of the last change.
 func (o *auditing) list(ctx context.Context, e *env, cl *client.Client, req *pb.ListChangesRequest, print func(*pb.Change) error) (last uint64, err error) {
 	last = req.After
 	for {
@@ -79,7 +78,7 @@ func (o *auditing) list(ctx context.Context, e *env, cl *client.Client, req *pb.
 			return last, err
 		}
 		if req.After > 0 && r.Forgotten > req.After {
-			e.say("changes %d to %d are not kept any more", req.After+1, r.Forgotten)
+			e.say("changes %d to %d are no longer kept", req.After+1, r.Forgotten)
 		}
 		for _, c := range r.Changes {
 			if err := print(c); err != nil {
@@ -93,7 +92,7 @@ func (o *auditing) list(ctx context.Context, e *env, cl *client.Client, req *pb.
 	}
 }
 
-// switches has them as weir pool set does.
+// switches spells switches as weir pool set does.
 var switches = strings.NewReplacer("SWITCH_ON", "on", "SWITCH_OFF", "off")
 
 func changeLine(c *pb.Change) string {

@@ -1,11 +1,15 @@
+//go:build linux
+
 package cli
 
 import (
 	"context"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 
+	"github.com/google/jsonschema-go/jsonschema"
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
@@ -16,9 +20,10 @@ func newBench(e *env) *cobra.Command {
 	var o bench.Options
 	names, help := bench.Sections()
 	c := &cobra.Command{
-		Use: "bench", Short: "Measure a cluster on this machine, each figure beside its limit",
-		Long: "Starts real clusters of processes with TLS and fsync on this machine and measures them; each figure\n" +
-			"stands beside the limit that the parts allow, measured in the same run. It takes some minutes.\n\nSections:\n" + help,
+		Use: "bench", Short: "Measure the performance of a cluster on this machine",
+		Long: "Measure the performance of a cluster on this machine. weir starts real clusters, with TLS and fsync, and " +
+			"compares each result with the limit that the machine allows, measured in the same run. This takes several " +
+			"minutes.\n\nSections:\n" + strings.TrimRight(help, "\n"),
 		Args: cobra.NoArgs,
 		RunE: signalled(func(ctx context.Context) error {
 			self, err := os.Executable()
@@ -28,15 +33,15 @@ func newBench(e *env) *cobra.Command {
 			if _, err := e.printer(); err != nil {
 				return err
 			}
-			o.Binary, o.Out, o.Err, o.JSON = self, e.stdout, e.stderr, e.output == "json"
+			o.Binary, o.Out, o.Err, o.JSON = self, e.stdout, e.stderr, strings.HasPrefix(e.output, "json")
 			return bench.Run(ctx, o)
 		}),
 	}
-	c.Flags().StringSliceVar(&o.Only, "only", nil, "sections to run (all when not given)")
-	c.Flags().StringSliceVar(&o.Stores, "log-store", nil, "Raft log stores to measure (all when not given)")
-	c.Flags().IntSliceVar(&o.Loads, "in-flight", nil, "jobs in flight to measure lifecycles at (64, 256 and 1024 when not given)")
-	c.Flags().BoolVar(&o.Quick, "quick", false, "smaller runs")
-	c.Flags().StringVar(&o.Dir, "dir", "", "keep everything in this directory (a temporary one when not given)")
+	c.Flags().StringSliceVar(&o.Only, "only", nil, "`sections` to run (default: all)")
+	c.Flags().StringSliceVar(&o.Stores, "log-store", nil, "Raft log `stores` to measure (default: all)")
+	c.Flags().IntSliceVar(&o.Loads, "in-flight", nil, "`numbers` of concurrent jobs for the lifecycle section (default 64,256,1024)")
+	c.Flags().BoolVar(&o.Quick, "quick", false, "measure less, for a first impression")
+	c.Flags().StringVar(&o.Dir, "dir", "", "`directory` for all data, which is then kept (default: a temporary one)")
 	e.addOutputFlag(c)
 	_ = c.RegisterFlagCompletionFunc("only", cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp))
 	for _, part := range []*cobra.Command{newBenchWorkers(), newBenchClients(), newBenchNode(e)} {
@@ -45,6 +50,9 @@ func newBench(e *env) *cobra.Command {
 	}
 	return c
 }
+
+// figuresSchema describes the figures of weir bench.
+func figuresSchema() (*jsonschema.Schema, error) { return jsonschema.For[[]bench.Figure](nil) }
 
 // signalled is a RunE whose context ends with SIGINT or SIGTERM.
 func signalled(f func(context.Context) error) func(*cobra.Command, []string) error {

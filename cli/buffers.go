@@ -5,9 +5,9 @@ import (
 	"google.golang.org/grpc/mem"
 )
 
-// gRPC clears the whole of a buffer before each use. Its own pool has none
-// between 32 KiB and 1 MiB, where most messages with logs and Raft entries are:
-// to clear theirs cost as much as to encrypt them.
+// gRPC clears a whole buffer before each use. Its own pool has no sizes between 32 KiB and
+// 1 MiB, where most messages with logs and Raft entries are. Clearing their oversized
+// buffers took as long as encrypting them.
 func init() {
 	pool, err := mem.NewBinaryTieredBufferPool(8, 10, 12, 13, 14, 15, 16, 17, 18, 19, 20)
 	if err != nil {

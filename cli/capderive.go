@@ -25,10 +25,10 @@ type deriveOptions struct {
 func newCapDerive(e *env) *cobra.Command {
 	var o deriveOptions
 	c := &cobra.Command{
-		Use: "derive FROM --file NEW", Short: "Make another capability of one that is there, without the cluster",
-		Long: "Make another capability of the one in the file FROM, offline: the cluster hears nothing of it. The new one has\n" +
-			"FROM's token, so that it may what FROM may, and is revoked with it; for workers that are to be revoked one by\n" +
-			"one, make a capability for each (weir cap create worker) and give it the pool's keys with --keys-from.",
+		Use: "derive FROM --file NEW", Short: "Make a changed copy of a capability, without the cluster",
+		Long: "Make a changed copy of the capability in the file FROM, without contacting the cluster. The copy has the same " +
+			"rights, and revoking one revokes both. To revoke workers separately, give each its own capability: " +
+			"weir cap create worker --keys-from.",
 		Example: "  weir cap derive worker.cap --file worker2.cap\n" +
 			"  weir cap derive w7.cap --keys-from worker.cap --file w7-keys.cap\n" +
 			"  weir cap derive ci.cap --pool-key linux=3f2c... --file ci-new.cap",
@@ -36,10 +36,10 @@ func newCapDerive(e *env) *cobra.Command {
 		RunE: func(_ *cobra.Command, args []string) error { return e.derive(args[0], o) },
 	}
 	f := c.Flags()
-	f.StringVar(&o.file, "file", "", "write the capability to this new file, mode 0600")
-	f.StringVar(&o.keysFrom, "keys-from", "", "a worker's capability: take the pool's keys from this worker capability")
-	f.BoolVar(&o.newest, "newest-key", false, "a worker's capability: leave out all of the pool's keys but the newest")
-	f.StringArrayVar(&o.poolKeys, "pool-key", nil, "a submit capability: POOL=ID of the key that the pool's secrets are sealed to, in place of others of that pool")
+	f.StringVar(&o.file, "file", "", "write the capability to this new `file`, mode 0600")
+	f.StringVar(&o.keysFrom, "keys-from", "", "copy the pool's keys from the worker capability in this `file` (worker only)")
+	f.BoolVar(&o.newest, "newest-key", false, "keep only the newest of the pool's keys (worker only)")
+	f.StringArrayVar(&o.poolKeys, "pool-key", nil, "replace the id of the key for a pool's secrets, as `POOL=ID` (submit only)")
 	_ = c.MarkFlagRequired("file")
 	return c
 }
@@ -64,7 +64,7 @@ func (e *env) derive(from string, o deriveOptions) error {
 		}
 	}
 	if _, err := os.Lstat(o.file); err == nil {
-		return usageError("%s is there already: name a new file, or move that one away", o.file)
+		return usageError("%s already exists: name a new file, or move that one away", o.file)
 	}
 	if err := mtls.CreateSecret(o.file, []byte(c.Reveal()+"\n")); err != nil {
 		return usageError("%w", err)
@@ -84,7 +84,7 @@ func deriveKeys(c capability.Capability, from string, o deriveOptions) (capabili
 		}
 	}
 	if len(keys) == 0 {
-		return c, usageError("there is no key of the pool in %s: weir pool rotate-key makes one", strings.TrimSpace(from+" "+o.keysFrom))
+		return c, usageError("%s has no key of the pool: make one with weir pool rotate-key", strings.TrimSpace(from+" "+o.keysFrom))
 	}
 	if o.newest {
 		keys = keys[:1]
@@ -92,7 +92,7 @@ func deriveKeys(c capability.Capability, from string, o deriveOptions) (capabili
 	return withKeys(keys...)(c)
 }
 
-// pin is what a submit capability knows of a pool's key.
+// pin is the id of a pool's key in a submit capability.
 type pin struct{ pool, key string }
 
 // parsePoolKeys reads POOL=ID pairs.
@@ -110,8 +110,8 @@ func parsePoolKeys(pairs []string) (pins []pin, err error) {
 	return pins, nil
 }
 
-// pinsIn are the fingerprints that a capability carries. What is none is skipped: it
-// is a later version's.
+// pinsIn lists the key ids in a capability. It skips entries of later versions, which it
+// cannot read.
 func pinsIn(c capability.Capability) (pins []pin) {
 	for _, text := range c.Values(capability.ParamSeal) {
 		if pool, id, ok := strings.Cut(text, ":"); ok {
@@ -121,7 +121,7 @@ func pinsIn(c capability.Capability) (pins []pin) {
 	return pins
 }
 
-// withPins puts fingerprints into a capability, in place of those of the same pools.
+// withPins adds key ids to a capability and replaces those of the same pools.
 func withPins(pins []pin) finisher {
 	return func(c capability.Capability) (capability.Capability, error) {
 		all := slices.DeleteFunc(pinsIn(c), func(old pin) bool {
@@ -138,8 +138,8 @@ func withPins(pins []pin) finisher {
 	}
 }
 
-// pinPools gives a new submit capability the fingerprints of its pools' keys: those
-// that the operator names, and else what the cluster says now.
+// pinPools adds the ids of its pools' keys to a new submit capability. The user's ids take
+// precedence over the cluster's.
 func (e *env) pinPools(ctx context.Context, cl *client.Client, pools, named []string) (finisher, error) {
 	pins, err := parsePoolKeys(named)
 	if err != nil {
@@ -163,7 +163,7 @@ func (e *env) pinPools(ctx context.Context, cl *client.Client, pools, named []st
 		}
 		pinned, err := withPins(pins)(c)
 		if err != nil { // too many for a line
-			e.say("the capability has no room for the keys of %d pools: limit it with --pool, or add keys with weir cap derive --pool-key", len(pins))
+			e.say("the capability has no room for the key ids of %d pools: limit it with --pool, or add ids with weir cap derive --pool-key", len(pins))
 			return c, nil
 		}
 		return pinned, nil

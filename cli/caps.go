@@ -15,7 +15,7 @@ func newCap(e *env) *cobra.Command {
 	c := &cobra.Command{Use: "cap", Short: "Create, derive, list and revoke capabilities", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	e.addClientFlags(c)
-	c.AddCommand(newCapCreate(e), newCapDerive(e), newCapList(e), newCapRevoke(e))
+	c.AddCommand(newCapCreate(e), newCapDerive(e), newCapOCluster(e), newCapList(e), newCapRevoke(e))
 	return c
 }
 
@@ -33,7 +33,9 @@ func newCapCreate(e *env) *cobra.Command {
 	var poolKeys []string
 	c := &cobra.Command{
 		Use:   "create admin|operator|worker|submit|read",
-		Short: "Create a capability; its secret is printed once and never kept",
+		Short: "Create a capability",
+		Long: "Create a capability and print it, or write it to --file. The cluster does not keep its secret, so it cannot " +
+			"show the capability again.",
 		Example: "  weir cap create worker --pool linux --file linux-worker.cap\n" +
 			"  weir cap create submit --client alice --pool linux --pool arm",
 		Args: cobra.ExactArgs(1), ValidArgs: []string{"admin", "operator", "worker", "submit", "read"},
@@ -55,23 +57,23 @@ func newCapCreate(e *env) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().StringVar(&req.Client, "client", "", "the client (submit)")
-	c.Flags().StringArrayVar(&req.Pools, "pool", nil, "limit it to this pool (worker: exactly one; submit, operator, read: any number, none means all)")
-	c.Flags().StringVar(&req.Note, "note", "", "what it is for")
-	c.Flags().StringVar(&file, "file", "", "write it to this new file, mode 0600, instead of printing it")
-	c.Flags().StringVar(&keysFrom, "keys-from", "", "worker capability of the pool whose keys the new worker gets too; they are not sent to the cluster")
-	c.Flags().StringArrayVar(&poolKeys, "pool-key", nil, "POOL=ID of the key that the pool's secrets are sealed to (submit; what the cluster says when not given)")
+	c.Flags().StringVar(&req.Client, "client", "", "`name` of the client that may submit jobs (submit only)")
+	c.Flags().StringArrayVar(&req.Pools, "pool", nil, "`pool` that it is for: exactly one for workers; for submit, operator and read, may be repeated (default: all pools)")
+	c.Flags().StringVar(&req.Note, "note", "", "`text` shown in weir cap list")
+	c.Flags().StringVar(&file, "file", "", "write it to this new `file`, mode 0600, instead of printing it")
+	c.Flags().StringVar(&keysFrom, "keys-from", "", "`file` with a worker capability of the pool: copy the pool's keys from it (worker only)")
+	c.Flags().StringArrayVar(&poolKeys, "pool-key", nil, "id of the key for a pool's secrets, as `POOL=ID` (submit only; default: what the cluster says)")
 	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
 	return c
 }
 
-// finishCap says what a new capability gets that the cluster does not make.
+// finishCap adds the keys and key ids that the cluster must not choose.
 func (e *env) finishCap(ctx context.Context, cl *client.Client, req *pb.CreateCapabilityRequest, keysFrom string, poolKeys []string) ([]finisher, error) {
 	switch {
 	case keysFrom != "" && req.Kind != pb.CapabilityKind_CAPABILITY_WORKER:
-		return nil, usageError("--keys-from is for workers: others open no secrets")
+		return nil, usageError("--keys-from is only for worker capabilities")
 	case len(poolKeys) > 0 && req.Kind != pb.CapabilityKind_CAPABILITY_SUBMIT:
-		return nil, usageError("--pool-key is for submit capabilities: others seal no secrets")
+		return nil, usageError("--pool-key is only for submit capabilities")
 	case keysFrom != "":
 		pool := ""
 		if len(req.Pools) == 1 {
@@ -89,7 +91,7 @@ func (e *env) finishCap(ctx context.Context, cl *client.Client, req *pb.CreateCa
 func newCapList(e *env) *cobra.Command {
 	var req pb.ListCapabilitiesRequest
 	c := &cobra.Command{
-		Use: "list", Short: "List capabilities, never their secrets", Args: cobra.NoArgs,
+		Use: "list", Short: "List capabilities, without their secrets", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			out, err := e.printer()
 			if err != nil {
@@ -104,14 +106,14 @@ func newCapList(e *env) *cobra.Command {
 				return out.Print(list, func(t *ui.Table) {
 					t.Row("ID", "KIND", "CLIENT", "POOLS", "AGE", "STATE", "NOTE")
 					for _, k := range list.Capabilities {
-						t.Row(k.Id, ui.CapabilityKind(k.Kind), dash(ui.Clip(k.Client, 14)), dash(ui.Clip(strings.Join(k.Pools, ","), 16)), t.Ago(k.CreatedMs), capState(k), ui.Clip(k.Note, 20))
+						t.Row(k.Id, ui.CapabilityKind(k.Kind), dash(t.Clip(k.Client, 14)), dash(t.Clip(strings.Join(k.Pools, ","), 16)), t.Ago(k.CreatedMs), capState(k), t.Clip(k.Note, 20))
 					}
 				})
 			})
 		},
 	}
-	c.Flags().BoolVar(&req.Revoked, "revoked", false, "also those that were revoked")
-	e.addOutputFlag(c)
+	c.Flags().BoolVar(&req.Revoked, "revoked", false, "include revoked capabilities")
+	e.addOutputFlag(c, &pb.ListCapabilitiesReply{})
 	e.addStaleFlag(c)
 	return c
 }
@@ -132,12 +134,12 @@ func dash(s string) string {
 
 func newCapRevoke(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use: "revoke ID", Short: "Revoke a capability: its open streams end within a second",
+		Use: "revoke ID", Short: "Revoke a capability; its connections end within a second",
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			return e.with(func(cl *client.Client) error {
 				_, err := cl.Admin().RevokeCapability(c.Context(), &pb.RevokeCapabilityRequest{Id: args[0]})
-				return e.done(err, "capability %s is revoked", args[0])
+				return e.done(err, "revoked capability %s", args[0])
 			})
 		},
 	}

@@ -8,8 +8,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -60,25 +62,32 @@ func TestWrongCommandLines(t *testing.T) {
 	}
 }
 
-// Help fits a terminal of 120 columns, examples and all; and every command has
-// a sentence.
+// Help fits 80 columns, and many flags are grouped.
 func TestHelpOfEveryCommand(t *testing.T) {
-	e := &env{stdout: os.Stdout, stderr: os.Stderr}
 	var walk func(*cobra.Command)
 	walk = func(c *cobra.Command) {
 		if c.Short == "" {
 			t.Errorf("%s has no short help", c.CommandPath())
 		}
-		for line := range strings.Lines(c.Long + "\n" + c.Example) {
-			if len(line) > 121 {
-				t.Errorf("%s: help line of %d characters: %s", c.CommandPath(), len(line), line)
+		var help bytes.Buffer
+		printHelp(&help, c, 80)
+		for line := range strings.Lines(help.String()) {
+			if line = strings.TrimSuffix(line, "\n"); utf8.RuneCountInString(line) > 80 {
+				t.Errorf("%s: a line of more than 80 characters: %s", c.CommandPath(), line)
+			}
+		}
+		for _, s := range FlagSections(c) {
+			n := 0
+			s.Flags.VisitAll(func(*pflag.Flag) { n++ })
+			if n > 12 && !c.Hidden {
+				t.Errorf("%s: %d flags under %q: give them headings with flagSections", c.CommandPath(), n, s.Title)
 			}
 		}
 		for _, sub := range c.Commands() {
 			walk(sub)
 		}
 	}
-	walk(newRoot(e))
+	walk(Commands())
 }
 
 func TestExitCodes(t *testing.T) {
@@ -122,5 +131,18 @@ func TestTLSCommands(t *testing.T) {
 	}
 	if code, _, said := run(t, "tls", "ca", "create", "--dir", dir); code != exitUsage || !strings.Contains(said, "choose another directory") {
 		t.Errorf("a second CA beside the first: %d, %s", code, said)
+	}
+}
+
+// Flags that belong together stand together, what is required first.
+func TestHelpHasFlagsInTheirOrder(t *testing.T) {
+	code, help, _ := run(t, "server", "--help")
+	at := -1
+	for _, flag := range []string{"--data-dir", "--tls-dir", "--listen", "--bootstrap-expect", "--join", "--log-level"} {
+		next := strings.Index(help, "\n      "+flag+" ")
+		if code != exitOK || next <= at {
+			t.Errorf("%s is not after the flag before it:\n%s", flag, help)
+		}
+		at = next
 	}
 }

@@ -15,7 +15,7 @@ func newClient(e *env) *cobra.Command {
 	c := &cobra.Command{Use: "client", Short: "Add, list and remove build clients, and set their rates and limits", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	e.addClientFlags(c)
-	c.AddCommand(newClientAdd(e), newClientList(e), newClientRate(e), newClientLimit(e), newClientLimits(e), newClientRemove(e))
+	c.AddCommand(newClientAdd(e), newClientList(e), newClientRate(e), newClientLimit(e), newClientLimits(e), newClientCacheGroup(e), newClientRemove(e))
 	return c
 }
 
@@ -26,7 +26,7 @@ func newClientAdd(e *env) *cobra.Command {
 	var rate float64
 	var poolKeys []string
 	c := &cobra.Command{
-		Use: "add NAME", Short: "Add a client; its submit capability is printed once",
+		Use: "add NAME", Short: "Add a client and make its submit capability",
 		Example: "  weir client add ci --rate 20 --pool linux --file ci.cap",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -37,7 +37,7 @@ func newClientAdd(e *env) *cobra.Command {
 				}
 				if noCap {
 					_, err := add(nil)
-					return e.done(err, "client %s is added", args[0])
+					return e.done(err, "added client %s", args[0])
 				}
 				pins, err := e.pinPools(c.Context(), cl, req.Pools, poolKeys)
 				if err != nil {
@@ -47,11 +47,11 @@ func newClientAdd(e *env) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().Float64Var(&rate, "rate", 1, "jobs it expects to run at once: its weight in fair sharing")
-	c.Flags().StringArrayVar(&req.Pools, "pool", nil, "a pool it may use (all when not given)")
-	c.Flags().StringArrayVar(&poolKeys, "pool-key", nil, "POOL=ID of the key that the pool's secrets are sealed to (what the cluster says when not given)")
-	c.Flags().StringVar(&file, "file", "", "write the capability to this new file, mode 0600, instead of printing it")
-	c.Flags().BoolVar(&noCap, "no-cap", false, "make no capability (an operator may not; an admin makes one later with weir cap create)")
+	c.Flags().Float64Var(&rate, "rate", 1, "`number` of jobs that the client expects to run at a time: its weight in fair sharing")
+	c.Flags().StringArrayVar(&req.Pools, "pool", nil, "`pool` that the client may use; may be repeated (default: all pools)")
+	c.Flags().StringArrayVar(&poolKeys, "pool-key", nil, "id of the key for a pool's secrets, as `POOL=ID` (default: what the cluster says)")
+	c.Flags().StringVar(&file, "file", "", "write the capability to this new `file`, mode 0600, instead of printing it")
+	c.Flags().BoolVar(&noCap, "no-cap", false, "make no capability: operators may not, and an admin can make one later with weir cap create")
 	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
 	return c
 }
@@ -59,7 +59,7 @@ func newClientAdd(e *env) *cobra.Command {
 func newClientRate(e *env) *cobra.Command {
 	var pool string
 	c := &cobra.Command{
-		Use: "set-rate NAME RATE", Short: "Change a client's rate, for the jobs that it submits from now on",
+		Use: "set-rate NAME RATE", Short: "Change a client's rate for the jobs it submits from now on",
 		Example: "  weir client set-rate ci 50\n" +
 			"  weir client set-rate ci 5 --pool arm",
 		Args: cobra.ExactArgs(2),
@@ -78,7 +78,7 @@ func newClientRate(e *env) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().StringVar(&pool, "pool", "", "only in this pool; with rate 0 it has the same there as elsewhere again")
+	c.Flags().StringVar(&pool, "pool", "", "only in this `pool`; rate 0 removes its separate rate")
 	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
 	return c
 }
@@ -92,7 +92,8 @@ func elsewhere(value string, same bool) string {
 
 func newClientLimit(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use: "set-max-running NAME N", Short: "Change how many of a client's jobs run at once in each pool; 0: as the pool says",
+		Use: "set-max-running NAME N", Short: "Limit how many of a client's jobs run at a time in each pool",
+		Long:    "Limit how many of a client's jobs run at a time in each pool. 0 restores the pool's own limit.",
 		Example: "  weir client set-max-running ci 40",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -102,7 +103,7 @@ func newClientLimit(e *env) *cobra.Command {
 			}
 			return e.with(func(cl *client.Client) error {
 				_, err := cl.Admin().SetClientLimit(c.Context(), &pb.SetClientLimitRequest{Name: args[0], MaxRunning: int64(n)})
-				return e.done(err, "client %s runs at most %s in each pool", args[0], limitWord(int64(n), "as many jobs as the pool says"))
+				return e.done(err, "client %s runs at most %s in each pool", args[0], limitWord(int64(n), "as many jobs as the pool allows"))
 			})
 		},
 	}
@@ -112,10 +113,11 @@ func newClientLimits(e *env) *cobra.Command {
 	var pool string
 	var queued, running, urgent int64
 	c := &cobra.Command{
-		Use: "set-limits NAME", Short: "Change how many of a client's jobs may wait, run, and be urgent, in each pool or in one",
-		Long: "Change how many of a client's jobs may wait, run at once, and be urgent in an hour: in each pool, or with\n" +
-			"--pool in one. What is not given stays; 0 is what holds without: in one pool the client's own limit for all,\n" +
-			"else the pool's (see `weir pool set`).",
+		Use: "set-limits NAME", Short: "Limit how many of a client's jobs may wait, run or be urgent",
+		Long: "Limit how many of a client's jobs may wait, run at a time, or be urgent in an hour. The limits apply to each " +
+			"pool, or only to the pool in --pool. Limits that are not given stay as they are.\n\n" +
+			"0 removes a limit. A client without a limit for a pool has its limit for all pools there, and without that the " +
+			"pool's own limit (see `weir pool set`).",
 		Example: "  weir client set-limits ci --max-queued 5000 --max-running 40\n" +
 			"  weir client set-limits ci --pool arm --max-running 4 --max-urgent-per-hour 10",
 		Args: cobra.ExactArgs(1),
@@ -138,19 +140,44 @@ func newClientLimits(e *env) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return ui.Text{W: e.stdout, Now: e.now()}.Print(k, func(t *ui.Table) { showClients(t, []*pb.Client{k}) })
+				return e.text().Print(k, func(t *ui.Table) { showClients(t, []*pb.Client{k}) })
 			})
 		},
 	}
-	c.Flags().StringVar(&pool, "pool", "", "only in this pool")
-	c.Flags().Int64Var(&queued, "max-queued", 0, "jobs that may wait")
-	c.Flags().Int64Var(&running, "max-running", 0, "jobs that run at once")
-	c.Flags().Int64Var(&urgent, "max-urgent-per-hour", 0, "urgent jobs in any hour")
+	c.Flags().StringVar(&pool, "pool", "", "limits for this `pool` only")
+	c.Flags().Int64Var(&queued, "max-queued", 0, "most `jobs` that may wait")
+	c.Flags().Int64Var(&running, "max-running", 0, "most `jobs` that run at a time")
+	c.Flags().Int64Var(&urgent, "max-urgent-per-hour", 0, "most urgent `jobs` in an hour")
 	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
 	return c
 }
 
-// limitWord is a limit, or what holds without one.
+func newClientCacheGroup(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use: "set-cache-group NAME [GROUP]", Short: "Let clients that trust each other share build caches",
+		Long: "Let the clients of a group share build caches. By default, each client has its own caches, because a build can " +
+			"write to its cache what later builds then run. Put only clients that trust each other into a group. Without " +
+			"GROUP, the client has its own caches again.",
+		Example: "  weir client set-cache-group ci web\n" +
+			"  weir client set-cache-group nightly web",
+		Args: cobra.RangeArgs(1, 2),
+		RunE: func(c *cobra.Command, args []string) error {
+			group := ""
+			if len(args) > 1 {
+				group = args[1]
+			}
+			return e.with(func(cl *client.Client) error {
+				_, err := cl.Admin().SetCacheGroup(c.Context(), &pb.SetCacheGroupRequest{Client: args[0], Group: group})
+				if group == "" {
+					return e.done(err, "client %s has its own caches", args[0])
+				}
+				return e.done(err, "client %s shares caches with the clients of group %s", args[0], group)
+			})
+		},
+	}
+}
+
+// limitWord is a limit in words, or none if there is no limit.
 func limitWord(n int64, none string) string {
 	if n == 0 {
 		return none
@@ -175,19 +202,19 @@ func newClientList(e *env) *cobra.Command {
 			})
 		},
 	}
-	e.addOutputFlag(c)
+	e.addOutputFlag(c, &pb.ListClientsReply{})
 	e.addStaleFlag(c)
 	return c
 }
 
-// showClients lists clients, and below each the pools where it may have more or less.
+// showClients lists clients, and below each client the pools where it has other limits.
 func showClients(t *ui.Table, clients []*pb.Client) {
 	most := func(n int64) string { return limitWord(n, "-") }
-	t.Row("CLIENT", "RATE", "MOST QUEUED", "RUNNING", "URGENT/H", "AGE")
+	t.Row("CLIENT", "RATE", "MOST QUEUED", "RUNNING", "URGENT/H", "AGE", "CACHE GROUP")
 	for _, k := range clients {
-		t.Row(k.Name, k.Rate, most(k.MaxQueued), most(k.MaxRunning), most(k.MaxUrgentPerHour), t.Ago(k.CreatedMs))
+		t.Row(t.Clip(k.Name, 20), k.Rate, most(k.MaxQueued), most(k.MaxRunning), most(k.MaxUrgentPerHour), t.Ago(k.CreatedMs), dash(t.Clip(k.CacheGroup, 12)))
 		for _, p := range k.Pools {
-			t.Row("  in "+p.Pool, elsewhere(rate(p.Rate), p.Rate == 0), most(p.MaxQueued), most(p.MaxRunning), most(p.MaxUrgentPerHour), "-")
+			t.Row("  in "+p.Pool, elsewhere(rate(p.Rate), p.Rate == 0), most(p.MaxQueued), most(p.MaxRunning), most(p.MaxUrgentPerHour), "-", "-")
 		}
 	}
 }
@@ -202,8 +229,8 @@ func newClientRemove(e *env) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return ui.Text{W: e.stdout, Now: e.now()}.Print(r, func(t *ui.Table) {
-					t.Line("client %s removed; revoked: %s", args[0], dash(strings.Join(r.Revoked, ", ")))
+				return e.text().Print(r, func(t *ui.Table) {
+					t.Line("removed client %s; revoked capabilities: %s", args[0], dash(strings.Join(r.Revoked, ", ")))
 				})
 			})
 		},

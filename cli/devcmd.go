@@ -1,6 +1,9 @@
+//go:build linux
+
 package cli
 
 import (
+	"fmt"
 	"os"
 	"os/signal"
 	"syscall"
@@ -10,26 +13,30 @@ import (
 	"github.com/weirbuild/weir/cli/dev"
 )
 
+const startHere = "To try it, run `weir dev`: it starts three nodes and two workers on this machine and runs a build."
+
 func newDev(e *env) *cobra.Command {
 	var o dev.Options
 	c := &cobra.Command{
-		Use: "dev", Short: "Try weir here: three nodes, two workers, a build, and the leader's death",
-		Long: "Starts three scheduler nodes and two workers as processes on loopback, builds weir itself if started in a\n" +
-			"clone of it, else a small sample, kills the leader in the middle of the build and tells what happened.\n" +
-			"It needs no root and leaves nothing running. Builds run as you: do not build what you do not trust.",
+		Use: "dev", Short: "Run a cluster and a build on this machine, and kill the leader",
+		Long: "Run a cluster of three nodes and two workers on this machine, start a build, kill the leader in the middle of " +
+			"it, and report what happened. The build is weir itself if you are in a clone of its repository, otherwise a " +
+			"small sample.\n\n" +
+			"weir dev does not need root and leaves nothing running. Builds run as your user: do not build code that you do " +
+			"not trust.",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
 			self, err := os.Executable()
 			if err != nil {
-				return err
+				return fmt.Errorf("find this program: %w: is /proc mounted?", err)
 			}
 			o.Binary, o.Out, o.Err = self, e.stdout, e.stderr
 			return dev.Run(ctx, o)
 		},
 	}
-	c.Flags().StringVar(&o.Dir, "dir", "", "keep everything in this new directory (a temporary one when not given)")
-	c.Flags().BoolVar(&o.Serve, "serve", false, "leave the leader alone and run until Ctrl-C, for trying the other commands")
+	c.Flags().StringVar(&o.Dir, "dir", "", "new `directory` for all data, which is then kept (default: a temporary one)")
+	c.Flags().BoolVar(&o.Serve, "serve", false, "do not kill the leader, and keep the cluster running until Ctrl-C, so that you can try other commands")
 	return c
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// eventing is what weir events is told.
+// eventing holds the flags of weir events.
 type eventing struct {
 	from   uint64
 	skip   uint32
@@ -22,7 +22,7 @@ type eventing struct {
 	follow bool
 }
 
-// eventKinds are for completion; the nodes know what there is.
+// eventKinds are for help and completion; nodes may know more.
 var eventKinds = []string{
 	"attempt-ended", "capability-created", "capability-revoked", "client-changed", "job-backoff", "job-cancelling",
 	"job-ended", "job-queued", "job-started", "leader-changed", "pool-changed", "pool-deleted", "worker-connected",
@@ -32,24 +32,24 @@ var eventKinds = []string{
 func newEvents(e *env) *cobra.Command {
 	var o eventing
 	c := &cobra.Command{
-		Use: "events", Short: "Show what happens: jobs, workers, pools, leaders",
-		Long: "Show what happens, in the order of the cluster's log, from any node. Each line begins with the place of the\n" +
-			"event in the log, INDEX/POSITION; it is the same on every node, so that --from INDEX --skip POSITION+1 goes on\n" +
-			"after it. Each node remembers the last 65,536 events in memory. With -f it goes on with what is to come, over\n" +
-			"changes of leader and lost nodes, and misses and repeats nothing; without it, it ends where the log does.\n" +
-			"A reader that is slower than the cluster ends with exit code 4, and says where to begin again. With -o json\n" +
-			"each event is an object on a line of its own.\n\nKinds: " + strings.Join(ui.Wrap(strings.Join(eventKinds, " "), 100), "\n") + ".",
-		Example: "  weir events -f --pool linux\n  weir events -f --kind leader-changed,worker-disconnected\n  weir events --from 4711 -o json",
+		Use: "events", Short: "Show events of jobs, workers, pools and leaders",
+		Long: "Show events in the order of the cluster's log. With -f, weir keeps running and shows new events; no event is " +
+			"missed or repeated when a node fails or the leader changes.\n\n" +
+			"Each line starts with the event's place in the log, INDEX/POSITION, which is the same on every node. To continue " +
+			"after an event, use --from INDEX --skip POSITION+1. Each node keeps the last 65,536 events. If weir reads more " +
+			"slowly than events happen, it ends with exit code 4 and says where to continue.\n\n" +
+			"With -o json=v2, each event is a JSON object on one line.\n\nKinds: " + strings.Join(eventKinds, ", ") + ".",
+		Example: "  weir events -f --pool linux\n  weir events -f --kind leader-changed,worker-disconnected\n  weir events --from 4711 -o json=v2",
 		Args:    cobra.NoArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return o.run(c.Context(), e) },
 	}
 	e.addClientFlags(c)
-	e.addOutputFlag(c)
-	c.Flags().Uint64Var(&o.from, "from", 0, "begin at this index of the log (default: with -f, now)")
-	c.Flags().Uint32Var(&o.skip, "skip", 0, "with --from: leave out so many events of that entry")
-	c.Flags().StringVar(&o.pool, "pool", "", "only of this pool")
-	c.Flags().StringSliceVar(&o.kinds, "kind", nil, "only of these kinds; repeat it or separate by commas")
-	c.Flags().BoolVarP(&o.follow, "follow", "f", false, "go on with what is to come")
+	e.addOutputFlag(c, &pb.Event{})
+	c.Flags().Uint64Var(&o.from, "from", 0, "start at this `index` of the log (default with -f: now)")
+	c.Flags().Uint32Var(&o.skip, "skip", 0, "with --from: skip this `number` of events at that index")
+	c.Flags().StringVar(&o.pool, "pool", "", "only events of this `pool`")
+	c.Flags().StringSliceVar(&o.kinds, "kind", nil, "only events of these `kinds`; separate them with commas or repeat the flag")
+	c.Flags().BoolVarP(&o.follow, "follow", "f", false, "keep running and show new events")
 	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
 	_ = c.RegisterFlagCompletionFunc("kind", cobra.FixedCompletions(eventKinds, cobra.ShellCompDirectiveNoFileComp))
 	return c
@@ -61,7 +61,7 @@ var errEnough = errors.New("that was all")
 func (o *eventing) run(ctx context.Context, e *env) error {
 	switch {
 	case !o.follow && o.from == 0:
-		return usageError("give -f to see what happens from now on, or --from INDEX for what has happened")
+		return usageError("give -f to see new events, or --from INDEX to see earlier ones")
 	case o.skip > 0 && o.from == 0:
 		return usageError("--skip needs --from")
 	}
@@ -98,8 +98,8 @@ func (o *eventing) run(ctx context.Context, e *env) error {
 	})
 }
 
-// endOfLog is the index after the newest event, as a node says it when asked for
-// what is to come.
+// endOfLog is the index after the newest event. A node reports it to a client that asks for
+// new events.
 func endOfLog(ctx context.Context, cl *client.Client) (end uint64, err error) {
 	err = cl.Events(ctx, &pb.WatchEventsRequest{}, func(batch *pb.Events) error {
 		end = batch.From

@@ -15,28 +15,28 @@ import (
 // The exit codes of every command.
 const (
 	exitOK          = 0
-	exitBuildFailed = 1   // the build failed or ran into its time limit
-	exitUsage       = 2   // the command line or a file it names is wrong
+	exitBuildFailed = 1   // the build failed or exceeded its time limit
+	exitUsage       = 2   // the command line, or a file it names, is invalid
 	exitUnreachable = 3   // no node, or no quorum, answered in time
-	exitRefused     = 4   // the cluster said no: its message says why
+	exitRefused     = 4   // the cluster refused the request
 	exitCancelled   = 5   // the build was cancelled
-	exitLost        = 6   // every attempt was lost with its worker
+	exitLost        = 6   // the worker was lost in every attempt
 	exitInternal    = 7   // anything else
 	exitIncomplete  = 8   // the log is not complete
-	exitInterrupted = 130 // as a shell says it of Ctrl-C
+	exitInterrupted = 130 // what shells report for Ctrl-C
 )
 
 const exitHelp = `Exit codes:
   0  success
-  1  the build failed, or ran into its time limit
-  2  the command line, or a file that it names, is wrong
-  3  no node could be reached, or the cluster has no quorum
-  4  the cluster refused: the message says why
+  1  the build failed or exceeded its time limit
+  2  the command line, or a file it names, is invalid
+  3  no node can be reached, or the cluster has no quorum
+  4  the cluster refused the request; the message says why
   5  the build was cancelled
-  6  the build was lost: every attempt ended with its worker
-  7  anything else
-  8  the log that was asked for is not complete: the message says who has the rest
-130  interrupted by Ctrl-C or SIGTERM, without having a build cancelled`
+  6  the build was lost: its worker failed in every attempt
+  7  any other error
+  8  the log is incomplete; the message says where the rest is
+130  interrupted by Ctrl-C or SIGTERM; no build was cancelled`
 
 // codedError carries its own exit code.
 type codedError struct {
@@ -47,14 +47,14 @@ type codedError struct {
 func (e *codedError) Error() string { return e.err.Error() }
 func (e *codedError) Unwrap() error { return e.err }
 
-// quietError has been told to the user already.
+// quietError is an error that the user has already been told about.
 type quietError struct{ error }
 
 func usageError(format string, args ...any) error {
 	return &codedError{exitUsage, fmt.Errorf(format, args...)}
 }
 
-// outcomeError turns a settled job into the command's end.
+// outcomeError is the error with which a command ends for a job's outcome.
 func outcomeError(o *pb.Outcome) error {
 	code := exitBuildFailed
 	switch o.GetKind() {
@@ -94,7 +94,7 @@ func refusedOrDown(err error) int {
 	return exitRefused
 }
 
-// message is the text of an error without the transport's wrapping.
+// message is an error's text without the gRPC prefix.
 func message(err error) string {
 	var coded *codedError
 	if errors.As(err, &coded) {

@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 )
@@ -22,5 +24,40 @@ func TestReadmeHasTheExitCodes(t *testing.T) {
 	}
 	if rows := strings.Count(section, "\n| ") - 1; rows != codes || codes != 10 {
 		t.Errorf("the README has %d exit codes, the help %d; want 10", rows, codes)
+	}
+}
+
+// A service manager starts a node again whatever ends it, except for a configuration that
+// somebody has to change first.
+func TestANodeThatIsConfiguredWronglyEndsWithTwo(t *testing.T) {
+	for name, test := range map[string]struct {
+		spoil func(dir string) error
+		says  string
+	}{
+		"another log store": {func(dir string) error {
+			return errors.Join(os.MkdirAll(dir+"/data/log", 0o700), os.WriteFile(dir+"/data/log/wal-meta.db", nil, 0o600))
+		}, "start the node with --log-store wal"},
+		"the key of another certificate": {func(dir string) error {
+			return os.Rename(dir+"/tls/n2/node-key.pem", dir+"/tls/n1/node-key.pem")
+		}, "private key does not match"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			for _, args := range []string{"ca create", "cert create --host 127.0.0.1 --name n1", "cert create --host 127.0.0.1 --name n2"} {
+				if code, _, said := run(t, strings.Fields("tls "+args+" --dir "+dir+"/tls")...); code != exitOK {
+					t.Fatal(said)
+				}
+			}
+			if err := test.spoil(dir); err != nil {
+				t.Fatal(err)
+			}
+			args := []string{"server", "--data-dir", dir + "/data", "--tls-dir", dir + "/tls/n1", "--listen", "127.0.0.1:0",
+				"--advertise", "127.0.0.1:7000", "--http-listen", ""}
+			for _, args := range [][]string{append(args, "--check"), args} {
+				if code, _, said := run(t, args...); code != exitUsage || !strings.Contains(said, test.says) {
+					t.Errorf("%q: exit code %d: %s", args, code, said)
+				}
+			}
+		})
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/weirbuild/weir/cli/ui"
 	"github.com/weirbuild/weir/proto/client"
@@ -13,8 +14,8 @@ import (
 // cancelReason is kept in the job's history.
 const cancelReason = "interrupted by the submitter"
 
-// follow shows a job to its end; the first signal cancels it, the second
-// leaves it.
+// follow shows a job until it ends. The first signal cancels the job, the second one stops
+// waiting for it.
 func (e *env) follow(ctx context.Context, cl *client.Client, id uint64, disconnect bool, interrupts *interrupts) error {
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
@@ -31,9 +32,9 @@ func (e *env) follow(ctx context.Context, cl *client.Client, id uint64, disconne
 	<-listened
 	switch {
 	case errors.Is(err, errInterrupted) && cancelled:
-		return &codedError{exitCancelled, fmt.Errorf("job %d is being cancelled; `weir job show %d` tells when it is over", id, id)}
+		return &codedError{exitCancelled, fmt.Errorf("job %d is being cancelled; `weir job show %d` shows when it has ended", id, id)}
 	case errors.Is(err, errInterrupted):
-		return &codedError{exitInterrupted, fmt.Errorf("nobody knows whether the cluster was told to cancel job %d, which may go on: `weir job cancel %d` tells it again", id, id)}
+		return &codedError{exitInterrupted, fmt.Errorf("the request to cancel job %d may not have arrived, so the job may still run: repeat it with `weir job cancel %d`", id, id)}
 	}
 	if _, down := errors.AsType[*client.UnavailableError](err); down {
 		e.say("job %d %s", id, afterwards(id, disconnect))
@@ -42,24 +43,25 @@ func (e *env) follow(ctx context.Context, cl *client.Client, id uint64, disconne
 	if err != nil {
 		return fmt.Errorf("follow job %d (it %s): %w", id, afterwards(id, disconnect), err)
 	}
+	e.fillOutput(ctx, cl, job)
 	shown.finish(job)
 	return outcomeError(job.Outcome)
 }
 
-// afterwards is what becomes of a job that this command follows no more.
+// afterwards says what happens to a job that this command no longer follows.
 func afterwards(id uint64, disconnect bool) string {
 	if disconnect {
-		return fmt.Sprintf("was to end with this command; `weir job show %d` tells whether it did", id)
+		return fmt.Sprintf("should be cancelled now; check with `weir job show %d`", id)
 	}
-	return fmt.Sprintf("goes on; `weir logs -f %d` follows it again", id)
+	return fmt.Sprintf("keeps running; `weir logs -f %d` follows it again", id)
 }
 
-// cancelOnSignal says whether the cluster has taken the request.
+// cancelOnSignal returns whether the cluster accepted the request to cancel.
 func (e *env) cancelOnSignal(ctx context.Context, cl *client.Client, id uint64, interrupts *interrupts, ended <-chan struct{}, leave context.CancelCauseFunc) (cancelled bool) {
 	if !interrupts.next(ended) {
 		return false
 	}
-	e.say("cancelling job %d (once more to stop waiting for it)", id)
+	e.say("cancelling job %d (interrupt again to stop waiting for it)", id)
 	ctx, stop := context.WithCancel(ctx)
 	asked := make(chan struct{})
 	go func() { // ends with the call, which stop ends
@@ -81,9 +83,9 @@ func (e *env) cancelOnSignal(ctx context.Context, cl *client.Client, id uint64, 
 // standard error, each line once.
 type progress struct {
 	env     *env
-	told    map[string]bool // of the time since it last ran
+	told    map[string]bool // lines printed since its last attempt
 	attempt uint32
-	newline bool // the log's last byte was not a line's end
+	newline bool // the log ended in the middle of a line
 }
 
 // Event implements client.Follower.
@@ -92,30 +94,31 @@ func (p *progress) Event(ev *pb.JobEvent) error {
 	line := ""
 	switch j.State {
 	case pb.JobState_JOB_STATE_QUEUED, pb.JobState_JOB_STATE_BACKOFF:
-		line = fmt.Sprintf("job %d waits", j.Id)
-		if ev.Why != "" { // a leader that has only begun does not know yet
-			line += fmt.Sprintf(", %d before it: %s", ev.Ahead, ev.Why)
+		line = fmt.Sprintf("job %d is waiting", j.Id)
+		if ev.Why != "" { // a new leader does not know yet
+			why, _, _ := strings.Cut(ev.Why, "; attempt ") // tellEnded reports how that one ended
+			line += ": " + why
 		}
 	case pb.JobState_JOB_STATE_RUNNING:
 		a := lastAttempt(j)
-		line = fmt.Sprintf("job %d runs on %s", j.Id, a.GetWorker())
+		line = fmt.Sprintf("job %d is running on %s", j.Id, a.GetWorker())
 		if a.GetNumber() > 1 {
 			line += fmt.Sprintf(" (attempt %d)", a.GetNumber())
 		}
 	}
 	p.tellEnded(j)
 	told := line
-	if j.State == pb.JobState_JOB_STATE_BACKOFF && ev.Why != "" { // how long it still lasts is another text each time
+	if j.State == pb.JobState_JOB_STATE_BACKOFF && ev.Why != "" { // its text changes with the remaining time
 		told = "back-off"
 	}
-	if line != "" && !p.told[told] { // a reason that comes and goes, as with leaders, is told once
+	if line != "" && !p.told[told] { // a reason may come and go, for example when the leader changes
 		p.told[told] = true
 		p.say("%s", line)
 	}
 	return nil
 }
 
-// tellEnded tells once of each attempt that ended without settling the job.
+// tellEnded reports each attempt that ended without settling the job, once.
 func (p *progress) tellEnded(j *pb.Job) {
 	for _, a := range j.Attempts {
 		if a.Outcome == nil || a.Number <= p.attempt {
@@ -137,9 +140,10 @@ func (p *progress) Log(d *pb.LogData) error {
 	if len(d.Data) > 0 {
 		p.newline = d.Data[len(d.Data)-1] != '\n'
 	}
+	p.env.ci.log(d.Data)
 	_, err := p.env.stdout.Write(d.Data)
 	if d.IncompleteWhy != "" {
-		p.say("the log of attempt %d is not complete: %s", d.Attempt, d.IncompleteWhy)
+		p.say("the log of attempt %d is incomplete: %s", d.Attempt, d.IncompleteWhy)
 	}
 	return err
 }
@@ -163,8 +167,11 @@ func (p *progress) finish(j *pb.Job) {
 	if j.GetOutcome().GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		text += ui.Why(j.Outcome)
 	}
+	if p.env.ci != nil {
+		p.env.ci.cause = text
+	}
 	p.say("%s", text)
-	if out := j.GetOutcome().GetOutput(); out != "" {
-		p.say("output: %s", ui.Clean(out))
+	if out := outputOf(j); out != "" {
+		p.say("output: %s", out)
 	}
 }

@@ -23,15 +23,15 @@ func TestFollowingTellsOnce(t *testing.T) {
 		{Job: &pb.Job{Id: 7, State: queued}},
 		{Job: &pb.Job{Id: 7, State: queued}, Ahead: 2, Why: "all slots are taken"},
 		{Job: &pb.Job{Id: 7, State: resting, Attempts: ended}},
-		{Job: &pb.Job{Id: 7, State: resting, Attempts: ended}, Why: "in back-off for another 1s"},
-		{Job: &pb.Job{Id: 7, State: resting, Attempts: ended}, Why: "in back-off for another 200ms"},
+		{Job: &pb.Job{Id: 7, State: resting, Attempts: ended}, Why: "attempt 2 of 3 may start in 1s; attempt 1 on worker w1 ended: worker restarted"},
+		{Job: &pb.Job{Id: 7, State: resting, Attempts: ended}, Why: "attempt 2 of 3 may start in 200ms"},
 	} {
 		if err := p.Event(ev); err != nil {
 			t.Fatal(err)
 		}
 	}
-	want := "weir: job 7 waits\nweir: job 7 waits, 2 before it: all slots are taken\n" +
-		"weir: attempt 1 on w1 ended: worker restarted\nweir: job 7 waits\nweir: job 7 waits, 0 before it: in back-off for another 1s\n"
+	want := "weir: job 7 is waiting\nweir: job 7 is waiting: all slots are taken\n" +
+		"weir: attempt 1 on w1 ended: worker restarted\nweir: job 7 is waiting\nweir: job 7 is waiting: attempt 2 of 3 may start in 1s\n"
 	if out.String() != want {
 		t.Errorf("it tells\n%swant\n%s", out.String(), want)
 	}
@@ -44,14 +44,14 @@ func TestWhatBecomesOfAJobOutOfReach(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cl, err := client.New(nowhere, client.Options{Patience: 50 * time.Millisecond})
+	cl, err := client.New(nowhere, client.Options{RetryFor: 50 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer cl.Close()
 	for disconnect, want := range map[bool]string{
-		false: "weir: job 7 goes on; `weir logs -f 7` follows it again\n",
-		true:  "weir: job 7 was to end with this command; `weir job show 7` tells whether it did\n",
+		false: "weir: job 7 keeps running; `weir logs -f 7` follows it again\n",
+		true:  "weir: job 7 should be cancelled now; check with `weir job show 7`\n",
 	} {
 		var out bytes.Buffer
 		interrupts := listen()

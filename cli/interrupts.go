@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// sameInterrupt is how long after a signal another one is the same come twice:
-// timeout(1) and some CI runners signal a process and then its group.
+// sameInterrupt is how soon after a signal another one counts as the same: timeout(1) and
+// some CI runners signal a process and then its group.
 const sameInterrupt = 500 * time.Millisecond
 
-// interrupts are the signals that ask a command to end.
+// interrupts receives the signals that ask a command to end.
 type interrupts struct {
 	signals chan os.Signal
 	last    time.Time
@@ -25,7 +25,7 @@ func listen() *interrupts {
 
 func (i *interrupts) stop() { signal.Stop(i.signals) }
 
-// next waits for the next signal; false: it was over before.
+// next waits for the next signal. It returns false if over closes first.
 func (i *interrupts) next(over <-chan struct{}) bool {
 	for {
 		select {

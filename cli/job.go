@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"errors"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -11,7 +13,7 @@ import (
 )
 
 func newJob(e *env) *cobra.Command {
-	c := &cobra.Command{Use: "job", Short: "Show, explain, cancel a job; run jobs again", Args: cobra.NoArgs,
+	c := &cobra.Command{Use: "job", Short: "Show, explain, cancel and rerun jobs", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	e.addClientFlags(c)
 	c.AddCommand(newJobShow(e), newJobExplain(e), newJobCancel(e), newJobRerun(e))
@@ -20,24 +22,30 @@ func newJob(e *env) *cobra.Command {
 
 func newJobShow(e *env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "show ID", Short: "Everything that is known of a job, with each attempt",
+		Use: "show ID", Short: "Show a job and its attempts",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: e.completeJobs,
 		RunE: e.onJob(func(c *cobra.Command, cl *client.Client, out ui.Printer, id uint64) error {
 			j, err := cl.Jobs().GetJob(c.Context(), &pb.GetJobRequest{Id: id, Stale: e.stale})
 			if err != nil {
 				return err
 			}
-			return out.Print(j, func(t *ui.Table) { showJob(t, j) })
+			e.fillOutput(c.Context(), cl, j)
+			return out.Print(j, func(t *ui.Table) {
+				showJob(t, j)
+				if page := pageOf(c.Context(), cl, id); page != "" {
+					t.Line("\nlog and more: %s", page)
+				}
+			})
 		}),
 	}
-	e.addOutputFlag(c)
+	e.addOutputFlag(c, &pb.Job{})
 	e.addStaleFlag(c)
 	return c
 }
 
 func newJobExplain(e *env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "explain ID", Short: "Why a job waits, or where it runs",
+		Use: "explain ID", Short: "Say why a job waits, or where it runs",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: e.completeJobs,
 		RunE: e.onJob(func(c *cobra.Command, cl *client.Client, out ui.Printer, id uint64) error {
 			r, err := cl.Jobs().Explain(c.Context(), &pb.ExplainRequest{Id: id})
@@ -46,7 +54,7 @@ func newJobExplain(e *env) *cobra.Command {
 			}
 			return out.Print(r, func(t *ui.Table) {
 				if r.Job.State == pb.JobState_JOB_STATE_SETTLED {
-					t.Line("job %d is over: %s; see `weir job show %d`", id, ui.Outcome(r.Job.Outcome), id)
+					t.Line("job %d has ended: %s; see `weir job show %d`", id, ui.Outcome(r.Job.Outcome), id)
 					return
 				}
 				t.Line("job %d is %s: %s", id, ui.State(r.Job), r.Why)
@@ -56,40 +64,70 @@ func newJobExplain(e *env) *cobra.Command {
 			})
 		}),
 	}
-	e.addOutputFlag(c)
+	e.addOutputFlag(c, &pb.ExplainReply{})
 	return c
 }
 
 func newJobCancel(e *env) *cobra.Command {
 	var reason string
 	c := &cobra.Command{
-		Use: "cancel ID", Short: "Cancel a job, whatever its state",
-		Args: cobra.ExactArgs(1), ValidArgsFunction: e.completeJobs,
-		RunE: e.onJob(func(c *cobra.Command, cl *client.Client, out ui.Printer, id uint64) error {
+		Use: "cancel ID...", Short: "Cancel jobs",
+		Example: "  weir job cancel 17 18\n" +
+			"  weir job cancel 17 --reason \"the branch was deleted\"",
+		Args: cobra.MinimumNArgs(1), ValidArgsFunction: e.completeJobs,
+		RunE: e.onJobs(func(c *cobra.Command, cl *client.Client, out ui.Printer, id uint64) error {
 			j, err := cl.Jobs().Cancel(c.Context(), &pb.CancelRequest{Id: id, Reason: reason})
 			if err != nil {
 				return err
 			}
-			return out.Print(j, func(t *ui.Table) { t.Line("job %d is %s", id, ui.State(j)) })
+			return out.Print(j, func(t *ui.Table) { t.Line("job %d is %s", id, cancelState(j)) })
 		}),
 	}
-	c.Flags().StringVar(&reason, "reason", "", "kept in the job's history")
-	e.addOutputFlag(c)
+	c.Flags().StringVar(&reason, "reason", "", "`text` to keep in the job's history")
+	e.addOutputFlag(c, &pb.Job{})
 	return c
 }
 
-// onJob is the shape of every command on one job.
+// cancelState returns "being cancelled" until the job's worker has stopped it.
+func cancelState(j *pb.Job) string {
+	if j.State == pb.JobState_JOB_STATE_RUNNING {
+		return "being cancelled"
+	}
+	return ui.State(j)
+}
+
+// onJob is the common part of the commands that take one job.
 func (e *env) onJob(f func(*cobra.Command, *client.Client, ui.Printer, uint64) error) func(*cobra.Command, []string) error {
+	return e.onJobs(f)
+}
+
+// onJobs is the common part of the commands that take several jobs. It checks all ids
+// first. If the cluster refuses one job, the others still follow; any other error ends the
+// command, because it would affect them too.
+func (e *env) onJobs(f func(*cobra.Command, *client.Client, ui.Printer, uint64) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
-		id, err := parseJob(args[0])
-		if err != nil {
-			return err
+		ids := make([]uint64, len(args))
+		for i, arg := range args {
+			var err error
+			if ids[i], err = parseJob(arg); err != nil {
+				return err
+			}
 		}
 		out, err := e.printer()
 		if err != nil {
 			return err
 		}
-		return e.with(func(cl *client.Client) error { return f(c, cl, out, id) })
+		return e.with(func(cl *client.Client) error {
+			var errs []error
+			for _, id := range ids {
+				err := f(c, cl, out, id)
+				errs = append(errs, err)
+				if err != nil && !client.Refused(err) {
+					break
+				}
+			}
+			return errors.Join(errs...)
+		})
 	}
 }
 
@@ -100,13 +138,13 @@ func showJob(t *ui.Table, j *pb.Job) {
 	t.Row("state", ui.State(j))
 	t.Row("submitted", moment(j.SubmittedMs)+" ("+t.Ago(j.SubmittedMs)+" ago)")
 	if j.SettledMs != 0 {
-		t.Row("settled", moment(j.SettledMs))
+		t.Row("ended", moment(j.SettledMs))
 	}
 	if j.Outcome != nil {
 		t.Row("outcome", ui.Outcome(j.Outcome)+ui.Why(j.Outcome))
 	}
-	if out := j.GetOutcome().GetOutput(); out != "" {
-		t.Row("output", ui.Clean(out))
+	if out := outputOf(j); out != "" {
+		t.Row("output", out)
 	}
 	showSpec(t, j.Spec)
 	if len(j.Attempts) == 0 {
@@ -115,10 +153,11 @@ func showJob(t *ui.Table, j *pb.Job) {
 	t.Line("")
 	t.Row("ATTEMPT", "WORKER", "STARTED", "TOOK", "OUTCOME", "LOG")
 	for _, a := range j.Attempts {
-		t.Row(a.Number, ui.Clip(a.Worker, 16), clock(a.StartedMs), t.Between(a.StartedMs, a.EndedMs), ui.Outcome(a.Outcome), logState(a))
+		t.Row(a.Number, t.Clip(a.Worker, 16), clock(a.StartedMs), t.Between(a.StartedMs, a.EndedMs), ui.Outcome(a.Outcome), logState(a))
 	}
 	for _, a := range j.Attempts {
-		if why := ui.Why(a.Outcome); why != "" && a.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		said := strings.Contains(j.GetOutcome().GetMessage(), a.GetOutcome().GetMessage())
+		if why := ui.Why(a.Outcome); why != "" && !said && a.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 			t.Line("attempt %d%s", a.Number, why)
 		}
 	}
@@ -129,7 +168,7 @@ func logState(a *pb.Attempt) string {
 	case a.Log == nil && a.Outcome == nil:
 		return "growing"
 	case a.Log == nil:
-		return "not complete: weir logs says why"
+		return "incomplete: see weir logs"
 	case a.Log.Expired:
 		return "expired"
 	}

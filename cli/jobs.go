@@ -36,22 +36,26 @@ func newJobs(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "jobs",
 		Short:   "List jobs, newest first",
-		Example: "  weir jobs --pool linux --state running\n  weir jobs -o json --limit 1000",
+		Example: "  weir jobs --pool linux --state running\n  weir jobs -o json=v2 --limit 1000 | jq '.jobs[].id'",
 		Args:    cobra.NoArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return runJobs(c, e, o) },
 	}
 	e.addClientFlags(c)
-	e.addOutputFlag(c)
+	e.addOutputFlag(c, &pb.ListJobsReply{})
 	e.addStaleFlag(c)
-	c.Flags().StringVar(&o.pool, "pool", "", "only of this pool")
-	c.Flags().StringVar(&o.client, "client", "", "only of this client")
-	c.Flags().StringVar(&o.state, "state", "", "only queued, running, settled or failed ones (settled, and neither succeeded nor cancelled)")
-	c.Flags().StringVar(&o.hint, "cache-hint", "", "only with this cache hint")
-	c.Flags().StringVar(&o.repo, "repo", "", "only of this repository, by its URL")
-	c.Flags().StringVar(&o.commit, "commit", "", "only of this commit, or of one that begins so")
-	c.Flags().DurationVar(&o.since, "since", 0, "only those submitted within so long, such as 2h")
-	c.Flags().Uint32Var(&o.limit, "limit", 20, "how many at most")
-	c.Flags().Uint64Var(&o.before, "before", 0, "only ids below this one: the next page")
+	c.Flags().StringVar(&o.pool, "pool", "", "only jobs of this `pool`")
+	c.Flags().StringVar(&o.client, "client", "", "only jobs of this `client`")
+	c.Flags().StringVar(&o.state, "state", "", "only jobs in this `state`: queued, running, settled (ended) or failed (ended, but neither succeeded nor cancelled)")
+	c.Flags().StringVar(&o.hint, "cache-hint", "", "only jobs with this cache `hint`")
+	c.Flags().StringVar(&o.repo, "repo", "", "only jobs of the repository with this `URL`")
+	c.Flags().StringVar(&o.commit, "commit", "", "only jobs of the commit with this `hash`, or beginning of a hash")
+	c.Flags().DurationVar(&o.since, "since", 0, "only jobs submitted within this `time`, e.g. 2h")
+	c.Flags().Uint32Var(&o.limit, "limit", 20, "largest `number` of jobs to list")
+	c.Flags().Uint64Var(&o.before, "before", 0, "only jobs with ids below this `id`, for the next page")
+	flagSections(c,
+		"Which jobs", "pool client state cache-hint repo commit since",
+		"Output", "limit before output",
+	)
 	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
 	_ = c.RegisterFlagCompletionFunc("state", cobra.FixedCompletions([]string{"queued", "running", "settled", "failed"}, cobra.ShellCompDirectiveNoFileComp))
 	return c
@@ -67,7 +71,7 @@ func (o *jobsOptions) request(e *env) (*pb.ListJobsRequest, error) {
 	case o.limit == 0:
 		return nil, usageError("--limit 0: want at least 1")
 	case o.since < 0:
-		return nil, usageError("--since %v: want a time above 0, such as 2h", o.since)
+		return nil, usageError("--since %v: want a time above 0, e.g. 2h", o.since)
 	case o.state == "failed":
 		req.Outcomes = failures
 	case !ok:
@@ -99,18 +103,17 @@ func runJobs(c *cobra.Command, e *env, o jobsOptions) error {
 		return out.Print(list, func(t *ui.Table) {
 			t.Row("ID", "POOL", "CLIENT", "STATE", "AGE", "TOOK", "WORKER")
 			for _, j := range list.Jobs {
-				t.Row(j.Id, ui.Clip(j.Pool, 12), ui.Clip(j.Client, 14), ui.State(j), t.Ago(j.SubmittedMs), took(t, j), ui.Clip(worker(j), 16))
+				t.Row(j.Id, t.Clip(j.Pool, 12), t.Clip(j.Client, 14), ui.State(j), t.Ago(j.SubmittedMs), took(t, j), t.Clip(worker(j), 16))
 			}
 			if list.NextBefore != 0 {
-				t.Line("More: the same command with --before %d", list.NextBefore)
+				t.Line("For more, add --before %d", list.NextBefore)
 			}
 		})
 	})
 }
 
-// findJobs fills a page: a node that has looked through many jobs and found few
-// answers with less, and where to go on. A page begins below an id, so that jobs
-// which come and go meanwhile shift nothing.
+// findJobs fills a page with several requests, because a node returns an incomplete page
+// after searching many jobs. Pages start below an id, so that new jobs do not shift them.
 func findJobs(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (*pb.ListJobsReply, error) {
 	found := &pb.ListJobsReply{}
 	for want := req.Limit; ; {
@@ -149,7 +152,7 @@ func took(t *ui.Table, j *pb.Job) string {
 func parseJob(text string) (uint64, error) {
 	id, err := strconv.ParseUint(strings.TrimPrefix(text, "#"), 10, 64)
 	if err != nil || id == 0 {
-		return 0, usageError("%q is not a job id: it is a number, as `weir jobs` lists them", text)
+		return 0, usageError("%q is not a job id: want a number, as in `weir jobs`", text)
 	}
 	return id, nil
 }
@@ -179,12 +182,12 @@ func (e *env) completeJobs(c *cobra.Command, args []string, _ string) ([]string,
 	})
 }
 
-// complete asks the cluster briefly: a shell waits for the answer.
+// complete asks the cluster with a short timeout, because a shell waits for the answer.
 func (e *env) complete(_ *cobra.Command, list func(*client.Client) ([]string, error)) ([]string, cobra.ShellCompDirective) {
 	var words []string
 	err := e.with(func(cl *client.Client) error {
 		var err error
-		words, err = list(cl.RetryFor(client.DefaultPatience / 4))
+		words, err = list(cl.RetryFor(client.DefaultRetryFor / 4))
 		return err
 	})
 	if err != nil {

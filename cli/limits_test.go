@@ -3,75 +3,52 @@ package cli
 import (
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/longoutput"
 	"github.com/weirbuild/weir/proto/seal"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler"
 	"github.com/weirbuild/weir/scheduler/api"
+	"github.com/weirbuild/weir/scheduler/kinds"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/obuilder/runc"
 )
 
 // The table of limits says what the code does, in every row.
 func TestLimitsAreDocumented(t *testing.T) {
-	pool := (&fsm.Pool{Config: &pb.PoolConfig{}}).Limits()
-	if 4*pool.MaxQueuedPerClient != pool.MaxQueued {
-		t.Errorf("a client may queue %d of %d jobs: no quarter", pool.MaxQueuedPerClient, pool.MaxQueued)
-	}
 	worker := workerd.Default()
-	poolFlag := func(flags ...string) string {
-		var all []string
-		for _, f := range flags {
-			if !slices.Contains(poolChoices(), f) {
-				t.Errorf("a pool has no --%s", f)
-			}
-			all = append(all, "`weir pool set --"+f+"`")
-		}
-		return strings.Join(all, ", ")
-	}
 	rows := [][3]string{
 		{"description of a job, encoded", sizeOf(fsm.MaxSpecBytes), ""},
-		{"its command", fmt.Sprintf("%s arguments, %s", number(api.MaxArgs), sizeOf(api.MaxArgBytes)), ""},
-		{"its environment", fmt.Sprintf("%s variables, %s", number(api.MaxEnv), sizeOf(api.MaxEnvBytes)), ""},
-		{"its secrets, sealed", fmt.Sprintf("%d, %s", seal.MaxSecrets, sizeOf(seal.MaxBytes)), ""},
-		{"its directory, its repository's URL", fmt.Sprintf("%s bytes, %s bytes", number(api.MaxDir), number(api.MaxURL)), ""},
-		{"its commits", number(api.MaxCommits), ""},
-		{"its labels, or a worker's", number(fsm.MaxLabels), ""},
-		{"its slots, or a worker's", number(fsm.MaxSlots), ""},
-		{"running time of an attempt", fmt.Sprintf("%s; a job may ask for %s", inWords(pool.TimeLimit), inWords(api.MaxTimeLimit.Milliseconds())),
-			poolFlag("time-limit") + ", `weir submit --timeout`"},
-		{"log of an attempt", fmt.Sprintf("%s; a job may ask for %s", sizeOf(pool.LogLimit), sizeOf(api.MaxLogLimit)), poolFlag("log-limit") + ", `weir submit --log-limit`"},
-		{"attempts of a job", fmt.Sprintf("%d; at most %d", pool.Attempts, fsm.MaxAttempts), poolFlag("attempts")},
-		{"jobs that wait in a pool", fmt.Sprintf("%s; at most %s", number(int64(pool.MaxQueued)), number(fsm.MaxQueued)), poolFlag("max-queued")},
-		{"of those, one client's", "a quarter", poolFlag("max-queued-per-client")},
-		{"a client's own limits, everywhere or in one pool", "as its pools say", "`weir client set-limits`"},
-		{"urgent jobs in any hour; of those, one client's", "none; none", poolFlag("max-urgent-per-hour-total", "max-urgent-per-hour")},
-		{"jobs that run at once in a pool; of those, one client's", "none; none",
-			poolFlag("max-running", "max-running-per-client")},
-		{"jobs with a concurrency key that run at once in a pool", "what they say, at most " + number(fsm.MaxPermits), "`weir submit --concurrency`"},
-		{"waiting of a job for a worker, each time", "none", poolFlag("wait-limit") + ", `weir submit --wait-limit`"},
-		{"finished jobs that a pool keeps", fmt.Sprintf("%s, for %s", number(int64(pool.KeepJobs)), inWords(pool.KeepFor)), poolFlag("keep-jobs", "keep-for")},
-		{"life of a request key", inWords(fsm.KeyWindow), ""},
+		{"a job's command", fmt.Sprintf("%s arguments, %s", number(kinds.MaxArgs), sizeOf(kinds.MaxArgBytes)), ""},
+		{"a job's environment", fmt.Sprintf("%s variables, %s", number(kinds.MaxEnv), sizeOf(kinds.MaxEnvBytes)), ""},
+		{"a job's secrets, encrypted", fmt.Sprintf("%d, %s", seal.MaxSecrets, sizeOf(seal.MaxBytes)), ""},
+		{"a job's directory; its repository's URL", fmt.Sprintf("%s bytes, %s bytes", number(kinds.MaxDir), number(api.MaxURL)), ""},
+		{"commits of a job", number(api.MaxCommits), ""},
+		{"labels of a job or a worker", number(fsm.MaxLabels), ""},
+		{"slots of a job or a worker", number(fsm.MaxSlots), ""},
+		{"running time of an attempt, if the pool sets no limit", inWords(api.MaxTimeLimit.Milliseconds()), "`weir submit --timeout`"},
+		{"log of an attempt, if the pool sets no limit", sizeOf(api.MaxLogLimit), "`weir submit --log-limit`"},
+		{"a client's own limits, for all pools or one pool", "the pool's limits", "`weir client set-limits`"},
+		{"running jobs with the same concurrency key in a pool", "set by the jobs, at most " + number(fsm.MaxConcurrency), "`weir submit --concurrency`"},
+		{"lifetime of a request key", inWords(fsm.KeyWindow), ""},
 		{"request keys of a client", number(fsm.MaxKeys), ""},
 		{"build logs on a node", sizeOf(int64(scheduler.Default().LogBudget)), "`weir server --log-budget`"},
-		{"logs on a worker that are not sealed", sizeOf(worker.SpoolLimit), "`weir worker --spool-limit`"},
-		{"clones of repositories on a worker", sizeOf(worker.GitCacheLimit), "`weir worker --git-cache-limit`"},
-		{"processors, memory, processes of a job's command, or of a step of an OBuilder spec, where the worker is root", "all, all, " + number(runc.DefaultPIDs),
+		{"logs on a worker that the cluster does not have yet", sizeOf(worker.SpoolLimit), "`weir worker --spool-limit`"},
+		{"git clones on a worker", sizeOf(worker.GitCacheLimit), "`weir worker --git-cache-limit`"},
+		{"processors, memory and processes of a command, or of a step of an OBuilder spec (only if the worker is root)", "all, all, " + number(runc.DefaultPIDs),
 			"`weir worker --step-cpus`, `--step-memory`, `--step-pids`; `weir submit --cpu`, `--memory`, `--pids`"},
-		{"free disk that a worker leaves for builds", sizeOf(worker.MinFree), "`weir worker --min-free`"},
-		{"message of a call; command in the Raft log", fmt.Sprintf("%s; %s", sizeOf(api.MaxMessage), sizeOf(raftnode.MaxCommand)), ""},
+		{"free disk space that a worker needs to start jobs", sizeOf(worker.MinFree), "`weir worker --min-free`"},
+		{"gRPC message; command in the Raft log", fmt.Sprintf("%s; %s", sizeOf(api.MaxMessage), sizeOf(raftnode.MaxCommand)), ""},
 		{"pools, clients, capabilities", fmt.Sprintf("%s, %s, %s", number(fsm.MaxPools), number(fsm.MaxClients), number(fsm.MaxCapability)), ""},
 		{"workers of a pool", number(fsm.MaxWorkers), ""},
-		{"what a pool remembers of who has which cache", number(fsm.MaxHints) + " pairs", ""},
-		{"output, message of an attempt's end", fmt.Sprintf("%s, %s", sizeOf(fsm.MaxOutputLen), sizeOf(fsm.MaxReasonLen)), ""},
+		{"caches that a pool remembers", number(fsm.MaxHints) + " pairs of worker and hint", ""},
+		{"output of an attempt; message about its end", fmt.Sprintf("%s, %s", sizeOf(longoutput.Most), sizeOf(fsm.MaxReasonLen)), ""},
 	}
-	section := document(t, "../scheduler/LIMITS.md")
+	section, settings, _ := strings.Cut(document(t, "../scheduler/LIMITS.md"), "\n## Settings of a pool\n")
 	for _, r := range rows {
 		row := fmt.Sprintf("| %s | %s | %s |", r[0], r[1], r[2])
 		if row = strings.ReplaceAll(row, "|  |", "| |"); !strings.Contains(section, row+"\n") {
@@ -81,6 +58,9 @@ func TestLimitsAreDocumented(t *testing.T) {
 	if n := strings.Count(section, "\n| ") - 2; n != len(rows)+5 { // without the heads
 		t.Errorf("there are %d rows; %d limits and 5 kinds of names are known here", n, len(rows))
 	}
+	if table := settingsTable(); !strings.Contains(settings, "\n\n"+table) {
+		t.Errorf("the table of a pool's settings is not\n%s", table)
+	}
 	for _, grammar := range []string{
 		fmt.Sprintf("1 to %d of `A-Z a-z 0-9 . _ -`", fsm.MaxNameLen), fmt.Sprintf("0 to %d of `A-Z a-z 0-9 . _ - + : / @ =`", fsm.MaxValueLen),
 		fmt.Sprintf("1 to %d printable ASCII characters, no space", fsm.MaxKeyLen), fmt.Sprintf("1 to %d bytes of UTF-8, no control character", fsm.MaxHintLen),
@@ -89,6 +69,19 @@ func TestLimitsAreDocumented(t *testing.T) {
 			t.Errorf("the grammar of names lacks %q", grammar)
 		}
 	}
+}
+
+// settingsTable is the documentation of a pool's settings.
+func settingsTable() string {
+	table := "| `weir pool set` | default | at most | |\n|---|---|---|---|\n"
+	for _, s := range poolSettings() {
+		most := s.text(s.Max)
+		if s.IsSwitch() {
+			most = ""
+		}
+		table += strings.ReplaceAll(fmt.Sprintf("| `--%s` | %s | %s | %s |\n", s.flag(), s.defaultText(), most, strings.ReplaceAll(s.Help, "`", "")), "|  |", "| |")
+	}
+	return table
 }
 
 func document(t *testing.T, path string) string {

@@ -7,10 +7,12 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/cli/ui"
 )
 
-// linePrinter renders messages one at a time, as they come: for people as line
-// says, for programs as an object on a line of its own.
+// linePrinter prints messages as they come: as text with line, or as JSON with one object
+// on each line.
 func linePrinter[M proto.Message](e *env, line func(M) string) (func(M) error, error) {
 	switch e.output {
 	case "", "text":
@@ -31,6 +33,8 @@ func linePrinter[M proto.Message](e *env, line func(M) string) (func(M) error, e
 			_, err = fmt.Fprintf(e.stdout, "%s\n", &tidy)
 			return err
 		}, nil
+	case "json=v2":
+		return func(m M) error { return ui.Document{W: e.stdout, Line: true}.Print(m, nil) }, nil
 	}
-	return nil, usageError("unknown output %q: use text or json", e.output)
+	return nil, e.unknownOutput()
 }

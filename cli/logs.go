@@ -26,19 +26,19 @@ func newLogs(e *env) *cobra.Command {
 	var o logsOptions
 	c := &cobra.Command{
 		Use:   "logs ID",
-		Short: "Print a job's log, exactly as the build wrote it",
-		Long: "Print a job's log, exactly as the build wrote it, from any node, also after its worker has gone.\n" +
-			"A log that is not complete says so on standard error, with who has the rest, and ends with exit code 8.\n" +
-			"Ctrl-C ends the command with 130 and leaves the job alone.",
+		Short: "Print a job's log",
+		Long: "Print a job's log exactly as the build wrote it, even if its worker no longer exists. If the log is " +
+			"incomplete, a message on standard error says where the rest is, and the exit code is 8. Ctrl-C does not affect " +
+			"the job.",
 		Example: "  weir logs -f 42\n  weir logs --from -2000 42",
 		Args:    cobra.ExactArgs(1), ValidArgsFunction: e.completeJobs,
 		RunE: func(c *cobra.Command, args []string) error { return runLogs(c, e, o, args[0]) },
 	}
 	e.addClientFlags(c)
-	c.Flags().BoolVarP(&o.follow, "follow", "f", false, "wait for more until the job is over, or with --attempt until that log is complete")
-	c.Flags().Int64Var(&o.from, "from", 0, "first byte to print; negative: that many bytes from the end")
-	c.Flags().DurationVar(&o.retryFor, "retry-for", defaultRetryFor, "with -f: how long to ride out a cluster that does not answer")
-	c.Flags().Uint32Var(&o.attempt, "attempt", 0, "of this attempt (the latest that has a log when not given)")
+	c.Flags().BoolVarP(&o.follow, "follow", "f", false, "wait for more output until the job ends, or with --attempt until that log is complete")
+	c.Flags().Int64Var(&o.from, "from", 0, "start at this `byte`; a negative number counts from the end")
+	c.Flags().DurationVar(&o.retryFor, "retry-for", defaultRetryFor, "with -f: longest `time` to wait for a cluster that does not answer")
+	c.Flags().Uint32Var(&o.attempt, "attempt", 0, "`number` of the attempt (default: the latest with a log)")
 	return c
 }
 
@@ -49,11 +49,11 @@ func runLogs(c *cobra.Command, e *env, o logsOptions, arg string) error {
 	}
 	ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	patience := client.DefaultPatience
+	retryFor := client.DefaultRetryFor
 	if o.follow {
-		patience = o.retryFor
+		retryFor = o.retryFor
 	}
-	cl, err := e.client(client.Options{Patience: patience, Notice: e.notice})
+	cl, err := e.client(client.Options{RetryFor: retryFor, Notice: e.notice})
 	if err != nil {
 		return err
 	}
@@ -71,13 +71,15 @@ func runLogs(c *cobra.Command, e *env, o logsOptions, arg string) error {
 			return err
 		case req.Attempt > attempt: // it ended without settling the job
 			req.Offset = 0
+		case why != "" && attempt == 0:
+			return &codedError{exitIncomplete, errors.New(why)}
 		case why != "":
-			return &codedError{exitIncomplete, fmt.Errorf("the log is not complete: %s", why)}
+			return &codedError{exitIncomplete, fmt.Errorf("the log is incomplete: %s", why)}
 		default:
 			return nil
 		}
 		if why != "" {
-			e.say("the log of attempt %d is not complete: %s", attempt, why)
+			e.say("the log of attempt %d is incomplete: %s", attempt, why)
 		}
 	}
 }

@@ -1,7 +1,6 @@
-// Package cli is the weir command line: one file for each command. It promises
-// that every command answers in bounded time, that an error ends with the next
-// thing to try, and that what it prints for programs (-o json, exit codes)
-// stays as documented. It refuses to hold logic that another layer should own.
+// Package cli is the weir command line, with one file for each command. Every command
+// answers in bounded time, every error says what to try next, and the output for programs
+// (-o json, exit codes) stays as documented. Logic belongs to the layers below.
 package cli
 
 import (
@@ -9,30 +8,35 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"time"
 
+	"github.com/charmbracelet/x/term"
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 )
 
-// Version is set by the build.
-var Version = "dev"
-
-// capabilityEnv is where a capability is looked for without --connect.
+// capabilityEnv names the variable that holds the capability when --connect is not given.
 const capabilityEnv = "WEIR_CAPABILITY"
 
-// env is what a command sees of the world; tests give their own.
+// env is a command's surroundings; tests replace them.
 type env struct {
-	stdin   io.Reader
-	stdout  io.Writer
-	stderr  io.Writer
-	now     func() time.Time
-	connect string
-	output  string
-	stale   bool
-	began   bool // the command line was right
+	stdin    io.Reader
+	stdout   io.Writer
+	stderr   io.Writer
+	now      func() time.Time
+	connect  string
+	output   string
+	stale    bool
+	began    bool // the command line was valid
+	answers  []answer
+	read     capability.Capability
+	readFrom string
+	ci       *ciLog // nil: the output is not formatted for a CI system
 }
 
 // Main runs one command and returns its exit code.
@@ -53,7 +57,7 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 	return exitCode(err)
 }
 
-// wrongCommandLine is the error of a command that did not even begin.
+// wrongCommandLine is the error for an invalid command line.
 func wrongCommandLine(c *cobra.Command, err error) error {
 	var coded *codedError
 	if errors.As(err, &coded) {
@@ -62,8 +66,9 @@ func wrongCommandLine(c *cobra.Command, err error) error {
 	return usageError("%w; see `%s --help`", err, c.CommandPath())
 }
 
-// noteBeginning makes every command note that its line was right.
+// noteBeginning makes every command record that its command line was valid.
 func (e *env) noteBeginning(c *cobra.Command) {
+	c.Flags().SortFlags = false // related flags stay together
 	if run := c.RunE; run != nil {
 		c.RunE = func(c *cobra.Command, args []string) error {
 			e.began = true
@@ -87,26 +92,35 @@ func newRoot(e *env) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "weir",
 		Short: "A highly available build cluster",
-		Long: "weir runs builds on a cluster that goes on when any of its machines dies.\n\n" +
-			"Start with `weir dev`: three nodes, two workers and a build on this machine.\n\n" + exitHelp,
+		Long: "weir runs builds on a cluster that keeps working when any one of its machines fails.\n\n" +
+			startHere + "\n\n" + exitHelp,
 		Version:       Version,
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		Args:          cobra.NoArgs,
 		RunE:          func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	root.SetVersionTemplate("weir {{.Version}}\n")
+	root.SetVersionTemplate("weir " + madeOf(Version, revision()) + "\n")
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
 		return usageError("%w; see `%s --help`", err, c.CommandPath())
 	})
+	root.SetHelpFunc(func(c *cobra.Command, _ []string) { printHelp(c.OutOrStdout(), c, e.helpWidth()) })
 	root.AddGroup(
-		&cobra.Group{ID: "build", Title: "Builds:"},
-		&cobra.Group{ID: "operate", Title: "Operating a cluster:"},
-		&cobra.Group{ID: "daemon", Title: "Daemons:"},
+		&cobra.Group{ID: "try", Title: "Try weir on this machine:"},
+		&cobra.Group{ID: "build", Title: "Run builds:"},
+		&cobra.Group{ID: "watch", Title: "Watch a cluster:"},
+		&cobra.Group{ID: "manage", Title: "Manage a cluster:"},
+		&cobra.Group{ID: "set up", Title: "Set up a cluster:"},
+		&cobra.Group{ID: "other", Title: "Other commands:"},
 	)
+	add(root, "try", newDev(e), newSim(e), newBench(e))
 	add(root, "build", newSubmit(e), newJobs(e), newJob(e), newLogs(e), newOBuilder(e))
-	add(root, "operate", newStatus(e), newTop(e), newRaft(e), newPool(e), newClient(e), newCap(e), newAdmin(e), newTLS(e), newAudit(e), newEvents(e), newSim(e))
-	add(root, "daemon", newServer(e), newWorker(e), newDev(e), newBench(e))
+	add(root, "watch", newStatus(e), newTop(e), newWeb(e), newEvents(e), newMonitor(e), newAudit(e), newHealth(e), newDebug(e))
+	add(root, "manage", newPool(e), newClient(e), newCap(e), newRaft(e), newSnapshot(e), newOCluster(e))
+	add(root, "set up", newTLS(e), newServer(e), newAdmin(e), newWorker(e))
+	add(root, "other", newSchema(e))
+	root.SetCompletionCommandGroupID("other")
+	root.SetHelpCommandGroupID("other")
 	e.noteBeginning(root)
 	return root
 }
@@ -118,25 +132,27 @@ func add(root *cobra.Command, group string, commands ...*cobra.Command) {
 	}
 }
 
-// addClientFlags gives a command the flags of everything that talks to a cluster.
+// addClientFlags adds the flags that every command that talks to a cluster has.
 func (e *env) addClientFlags(c *cobra.Command) {
 	c.PersistentFlags().StringVar(&e.connect, "connect", "",
-		"capability: a file, or the line itself ($"+capabilityEnv+" when not given)")
+		"`capability`: a file, or its text (default: $"+capabilityEnv+")")
 }
 
-func (e *env) addOutputFlag(c *cobra.Command) {
-	c.Flags().StringVarP(&e.output, "output", "o", "text", "text or json")
-	_ = c.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp))
+// addOutputFlag gives a command -o; answers are the messages that it prints as JSON.
+func (e *env) addOutputFlag(c *cobra.Command, answers ...proto.Message) {
+	c.Flags().StringVarP(&e.output, "output", "o", "text", "`format`: text, json=v2, or json (an older form)")
+	_ = c.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"text", "json=v2", "json"}, cobra.ShellCompDirectiveNoFileComp))
+	e.answers = append(e.answers, answer{c, answers})
 }
 
 func (e *env) addStaleFlag(c *cobra.Command) {
-	c.Flags().BoolVar(&e.stale, "stale", false, "answer from one node's own state, also without a quorum")
+	c.Flags().BoolVar(&e.stale, "stale", false, "answer from a single node's state: this works without a quorum, but may be out of date")
 }
 
-// client makes a client of the cluster the caller named.
+// client connects to the cluster that the user named.
 func (e *env) client(o client.Options) (*client.Client, error) {
-	if o.Patience < 0 {
-		return nil, usageError("--retry-for %v is negative", o.Patience)
+	if o.RetryFor < 0 {
+		return nil, usageError("--retry-for %v is negative", o.RetryFor)
 	}
 	c, err := e.capability()
 	if err != nil {
@@ -149,7 +165,7 @@ func (e *env) client(o client.Options) (*client.Client, error) {
 // with runs f with a client of the cluster.
 func (e *env) with(f func(*client.Client) error) error { return e.withOptions(client.Options{}, f) }
 
-// withNotice is with for what may go on through an outage: the user is told of it.
+// withNotice is like with, for commands that wait through an outage and tell the user about it.
 func (e *env) withNotice(f func(*client.Client) error) error {
 	return e.withOptions(client.Options{Notice: e.notice}, f)
 }
@@ -165,13 +181,25 @@ func (e *env) withOptions(o client.Options, f func(*client.Client) error) error 
 	return f(c)
 }
 
-// printer renders answers as the caller asked.
+// text prints for people. Only a terminal gets shortened columns.
+func (e *env) text() ui.Text {
+	out, ok := e.stdout.(*os.File)
+	return ui.Text{W: e.stdout, Now: e.now(), Whole: !ok || !term.IsTerminal(out.Fd())}
+}
+
+func (e *env) unknownOutput() error {
+	return usageError("unknown output %q: use text or json=v2", e.output)
+}
+
+// printer renders answers in the format of -o.
 func (e *env) printer() (ui.Printer, error) {
 	switch e.output {
 	case "", "text":
-		return ui.Text{W: e.stdout, Now: e.now()}, nil
+		return e.text(), nil
 	case "json":
 		return ui.JSON{W: e.stdout}, nil
+	case "json=v2":
+		return ui.Document{W: e.stdout}, nil
 	}
-	return nil, usageError("unknown output %q: use text or json", e.output)
+	return nil, e.unknownOutput()
 }

@@ -13,10 +13,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// mint makes a capability. With a file, its secret is on this disk before the
-// cluster hears of it, in FILE.pending, and stays there unless the cluster
-// refused it at once: whatever happens in between, the same command makes the same
-// capability again. finish adds to it what the cluster must not, or need not, know.
+// mint makes a capability. For a file, it first writes the secret to FILE.pending. If it is
+// interrupted, the same command then makes the same capability. finish adds parameters
+// that the cluster must not, or need not, know.
 func (e *env) mint(file string, ask func(hash []byte) (*pb.NewCapability, error), finish ...finisher) error {
 	if file == "" {
 		t := capability.NewToken()
@@ -34,22 +33,22 @@ func (e *env) mint(file string, ask func(hash []byte) (*pb.NewCapability, error)
 	made, err := ask(client.TokenHash(t))
 	switch {
 	case err != nil && client.Refused(err) && earlier:
-		return fmt.Errorf("%w\nThe secret of an earlier try, which the cluster may have heard of, stays in %s: delete it if you do not need it", err, pending)
+		return fmt.Errorf("%w\nThe secret of an earlier attempt is still in %s: delete it if you do not need it", err, pending)
 	case err != nil && client.Refused(err):
 		return errors.Join(err, os.Remove(pending))
 	case err != nil:
-		return fmt.Errorf("%w\nThe same command goes on where this one stopped, with the secret in %s", err, pending)
+		return fmt.Errorf("%w\nRun the same command again to continue; the secret is in %s", err, pending)
 	}
 	if err := e.keep(made, t, file, finish); err != nil {
-		return fmt.Errorf("capability %s is made, but %w; when that is mended the same command writes it, with the secret in %s", made.Capability.Id, err, pending)
+		return fmt.Errorf("made capability %s, but could not write it: %w. Fix this and run the same command again; the secret is in %s", made.Capability.Id, err, pending)
 	}
 	return os.Remove(pending)
 }
 
-// pendingToken returns the secret of an earlier try, or a new one that is kept.
+// pendingToken returns the secret of an earlier attempt, or writes a new one.
 func pendingToken(file, pending string) (t capability.Token, earlier bool, err error) {
 	if _, err := os.Lstat(file); err == nil {
-		return t, false, usageError("%s is there already: name a new file, or move that one away", file)
+		return t, false, usageError("%s already exists: name a new file, or move that one away", file)
 	}
 	text, err := mtls.ReadSecret(pending)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -60,15 +59,15 @@ func pendingToken(file, pending string) (t capability.Token, earlier bool, err e
 		return t, false, nil
 	}
 	if err != nil {
-		return t, false, usageError("read the secret of an earlier try: %w", err)
+		return t, false, usageError("read the secret of an earlier attempt: %w", err)
 	}
 	if t, err = capability.ParseToken(strings.TrimSpace(string(text))); err != nil {
-		return t, false, usageError("%s is no secret of an earlier try: move it away", pending)
+		return t, false, usageError("%s does not contain the secret of an earlier attempt: move it away", pending)
 	}
 	return t, true, nil
 }
 
-// finisher adds to a capability.
+// finisher adds parameters to a capability.
 type finisher func(capability.Capability) (capability.Capability, error)
 
 func assemble(made *pb.NewCapability, t capability.Token, finish []finisher) (capability.Capability, error) {

@@ -45,7 +45,7 @@ func TestMintGoesOnWhereItStopped(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := e.mint(file, answer(nil, inTheWay)); err == nil || !strings.Contains(err.Error(), "capability cap-1 is made") {
+	if err := e.mint(file, answer(nil, inTheWay)); err == nil || !strings.Contains(err.Error(), "made capability cap-1") {
 		t.Fatalf("a file that cannot be written: %v", err)
 	}
 	if err := os.RemoveAll(file); err != nil {

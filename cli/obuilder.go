@@ -9,14 +9,14 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weirbuild/weir/workerd/obuilder/sexp"
-	"github.com/weirbuild/weir/workerd/obuilder/spec"
+	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
 func newOBuilder(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "obuilder",
-		Short: "Work on OBuilder specs, with no cluster",
+		Short: "Check, format, translate and build OBuilder specs locally",
 		Args:  cobra.NoArgs,
 		RunE:  func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
@@ -27,8 +27,8 @@ func newOBuilder(e *env) *cobra.Command {
 func newOBuilderCheck(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "check FILE...",
-		Short: "Check specs; - is standard input",
-		Long:  "Check specs; - is standard input. It prints nothing and exits with 0 when all are right, else with 2.",
+		Short: "Check specs",
+		Long:  "Check specs (- reads standard input). Valid specs print nothing; if one is invalid, the exit code is 2.",
 		Args:  cobra.MinimumNArgs(1),
 		RunE: func(_ *cobra.Command, files []string) error {
 			var all error
@@ -49,7 +49,7 @@ func newOBuilderFmt(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "fmt FILE",
 		Short: "Print a spec in its canonical form",
-		Long:  "Print a spec in its canonical form, comments included; - is standard input.",
+		Long:  "Print a spec in its canonical form, with its comments (- reads standard input).",
 		Args:  cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			text, _, err := e.readSpec(args[0])
@@ -65,7 +65,7 @@ func newOBuilderFmt(e *env) *cobra.Command {
 				return err
 			}
 			if args[0] == "-" {
-				return usageError("--write needs a file: standard input cannot be written back")
+				return usageError("--write needs a file, not standard input")
 			}
 			if formatted == text {
 				return nil
@@ -73,7 +73,7 @@ func newOBuilderFmt(e *env) *cobra.Command {
 			return replaceFile(args[0], formatted)
 		},
 	}
-	c.Flags().BoolVarP(&write, "write", "w", false, "write the result to the file instead")
+	c.Flags().BoolVarP(&write, "write", "w", false, "write the result back to the file")
 	return c
 }
 
@@ -82,10 +82,13 @@ func newOBuilderDockerfile(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "dockerfile FILE",
 		Short: "Translate a spec to a Dockerfile",
-		Long: "Translate a spec to a Dockerfile; - is standard input. What a Dockerfile cannot say is left out: what a copy\n" +
-			"excludes (write a .dockerignore) and networks; caches and secrets need --buildkit. Docker copies what a link\n" +
-			"points to where a copy names the link, and leaves files their modes. Where no (shell ...) comes before a\n" +
-			"command, OBuilder runs it with bash and Docker with the image's own shell.",
+		Long: "Translate a spec to a Dockerfile (- reads standard input). The result can differ from the spec:\n\n" +
+			"  - Networks and a copy's excluded files are left out. For the latter, write a\n" +
+			"    .dockerignore. Caches and secrets need --buildkit.\n" +
+			"  - When a copy names a link, Docker copies the link's target. It also keeps\n" +
+			"    file modes.\n" +
+			"  - Without (shell ...), OBuilder runs commands with bash, Docker with the\n" +
+			"    image's shell.",
 		Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			_, s, err := e.readSpec(args[0])
@@ -94,7 +97,7 @@ func newOBuilderDockerfile(e *env) *cobra.Command {
 			}
 			text, err := s.Dockerfile(buildKit)
 			if err != nil {
-				return specError(args[0], err)
+				return usageError("%w", kinds.SpecError(args[0], err))
 			}
 			_, err = io.WriteString(e.stdout, text)
 			return err
@@ -106,39 +109,14 @@ func newOBuilderDockerfile(e *env) *cobra.Command {
 
 // readSpec reads and checks a spec. Its errors begin with FILE:LINE:COLUMN.
 func (e *env) readSpec(file string) (string, *spec.Spec, error) {
-	in := e.stdin
-	if file != "-" {
-		f, err := os.Open(file)
-		if err != nil {
-			return "", nil, usageError("read the spec: %w", err)
-		}
-		defer f.Close()
-		in = f
-	}
-	text, err := io.ReadAll(io.LimitReader(in, sexp.MaxBytes+1))
+	text, s, err := kinds.ReadSpec(file, e.stdin)
 	if err != nil {
-		return "", nil, usageError("read the spec: %w", err)
+		err = usageError("%w", err)
 	}
-	s, err := spec.Parse(string(text))
-	if err != nil {
-		return "", nil, specError(file, err)
-	}
-	return string(text), s, nil
+	return text, s, err
 }
 
-// specError says where in a file an error is, as compilers do.
-func specError(file string, err error) error {
-	var fault *sexp.Error
-	if !errors.As(err, &fault) {
-		return err
-	}
-	if file == "-" {
-		file = "standard input"
-	}
-	return usageError("%s:%d:%d: %s", file, fault.Pos.Line, fault.Pos.Column, fault.Text)
-}
-
-// replaceFile writes a file anew, or leaves it as it was.
+// replaceFile replaces a file's text, or leaves the file unchanged if it fails.
 func replaceFile(file, text string) (err error) {
 	file, err = filepath.EvalSymlinks(file)
 	if err != nil {

@@ -66,7 +66,7 @@ func TestOBuilderDockerfile(t *testing.T) {
 		t.Errorf("exit code %d, %q, %q", code, out, said)
 	}
 	file = writeSpec(t, "((from a) (env B \"c\\nd\"))")
-	if code, out, said := run(t, "obuilder", "dockerfile", file); code != exitUsage || out != "" || !strings.Contains(said, file+":1:11: a Dockerfile cannot say") {
+	if code, out, said := run(t, "obuilder", "dockerfile", file); code != exitUsage || out != "" || !strings.Contains(said, file+":1:11: a Dockerfile cannot express") {
 		t.Errorf("exit code %d, %q, %q", code, out, said)
 	}
 }

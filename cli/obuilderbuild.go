@@ -1,3 +1,5 @@
+//go:build linux
+
 package cli
 
 import (
@@ -13,10 +15,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/proto/bytesize"
+	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/obuilder"
 	"github.com/weirbuild/weir/workerd/obuilder/fetch"
 	"github.com/weirbuild/weir/workerd/obuilder/linux"
-	"github.com/weirbuild/weir/workerd/obuilder/spec"
 )
 
 type obuilderBuildOptions struct {
@@ -34,21 +36,22 @@ func newOBuilderBuild(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "build FILE [CONTEXT]",
 		Short: "Build a spec on this machine",
-		Long: "Build a spec on this machine, as root; the spec copies from the directory CONTEXT. Results are kept for the next\n" +
-			"build. Base images may also be files: (from oci:DIR) and (from docker-archive:FILE), with paths that begin with / or .",
+		Long: "Build a spec on this machine. This needs root. The spec's copy steps read the directory CONTEXT. Results are " +
+			"kept for the next build.\n\n" +
+			"Base images may also be local: (from oci:DIR) or (from docker-archive:FILE), with a path that starts with / or a dot.",
 		Args: cobra.RangeArgs(1, 2),
 		RunE: func(c *cobra.Command, args []string) error { return runOBuilderBuild(c.Context(), e, o, args) },
 	}
 	f := c.Flags()
-	f.StringVar(&o.dir, "dir", "", "where results are kept (weir-obuilder in the user's cache directory when not given)")
-	f.StringVar(&o.store, "store", linux.Auto, "how they are kept: overlay, copy, or auto, the first that works")
-	f.StringArrayVar(&o.mirrors, "registry-mirror", nil, "REGISTRY=URL to ask first, as in docker.io=https://mirror.example.org")
-	f.StringArrayVar(&o.secrets, "secret", nil, "ID:FILE: the value of a secret of the spec")
-	f.StringArrayVar(&o.passEnv, "pass-env", nil, "variable of this command that builds see too; it does not make another result")
-	f.Float64Var(&o.limits.CPUs, "cpu", 0, "processors that a step may use (all when not given)")
-	f.Var((*bytesize.Size)(&o.limits.Memory), "memory", "memory that a step may use, such as 2GiB (all when not given)")
-	f.Int64Var(&o.limits.PIDs, "pids", 0, "processes and threads that a step may have at once (16384 when not given)")
-	f.BoolVar(&o.fastSync, "fast-sync", false, "let builds skip fsync: a crash of the machine discards them anyway")
+	f.StringVar(&o.dir, "dir", "", "`directory` for results (default: weir-obuilder in your cache directory)")
+	f.StringVar(&o.store, "store", linux.Auto, "`method` of storing results: overlay, copy (slow), or auto (overlay if it works)")
+	f.StringArrayVar(&o.mirrors, "registry-mirror", nil, "mirror to try first, as `REGISTRY=URL`, e.g. docker.io=https://m.example.org; may be repeated")
+	f.StringArrayVar(&o.secrets, "secret", nil, "secret for the build, as `ID:FILE`; may be repeated")
+	f.StringArrayVar(&o.passEnv, "pass-env", nil, "pass this `variable` of your environment to the build; its value does not affect which results are reused; may be repeated")
+	f.Float64Var(&o.limits.CPUs, "cpu", 0, "`processors` that a step may use (default: all)")
+	f.Var((*bytesize.Size)(&o.limits.Memory), "memory", "memory `size` that a step may use, e.g. 2GiB (default: all)")
+	f.Int64Var(&o.limits.PIDs, "pids", 0, "`number` of processes and threads that a step may have at a time (default 16384)")
+	f.BoolVar(&o.fastSync, "fast-sync", false, "ignore fsync in builds; this is safe, because a crash of the machine discards unfinished builds")
 	return c
 }
 
@@ -69,7 +72,7 @@ func runOBuilderBuild(ctx context.Context, e *env, o obuilderBuildOptions, args 
 	}
 	defer func() { err = errors.Join(err, engine.Close()) }()
 	if engine.Lesser != nil {
-		e.say("each step copies its base: %s", engine.Lesser)
+		e.say("builds are slow, because each step copies its base: %s", engine.Lesser)
 	}
 	id, err := engine.Build(ctx, r, e.stdout)
 	var failure *obuilder.Failure
@@ -124,7 +127,7 @@ func (o *obuilderBuildOptions) open(ctx context.Context) (*linux.Engine, error) 
 	if c.Dir == "" {
 		cache, err := os.UserCacheDir()
 		if err != nil {
-			return nil, usageError("no place for results: %w: give one with --dir", err)
+			return nil, usageError("no directory for results: %w: give one with --dir", err)
 		}
 		c.Dir = filepath.Join(cache, "weir-obuilder")
 	}

@@ -49,7 +49,7 @@ func TestOBuilderBuild(t *testing.T) {
 		says string
 	}{
 		{[]string{spec}, exitBuildFailed, `the secret "pw" has no value`},
-		{[]string{hog, "--memory", "32MiB", "--cpu", "1", "--pids", "99"}, exitBuildFailed, "more memory than its limit of 32MiB"},
+		{[]string{hog, "--memory", "32MiB", "--cpu", "1", "--pids", "99"}, exitBuildFailed, "exceeded its memory limit of 32MiB"},
 		{[]string{spec, "--secret", "pw"}, exitUsage, "want ID:FILE"},
 		{[]string{spec, "--secret", "pw:/nosuch"}, exitUsage, "read the secret pw"},
 		{[]string{spec, "/nosuch"}, exitUsage, "is not a directory"},

@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// pausing is what the commands on the workers of a pool have in common.
+// pausing holds the flags of the commands that pause workers.
 type pausing struct {
 	all     bool
 	create  bool
@@ -25,24 +25,24 @@ type pausing struct {
 func newWorkerPause(e *env) *cobra.Command {
 	var o pausing
 	c := &cobra.Command{
-		Use: "pause POOL [NAME...]", Short: "Keep new jobs from workers; what they run goes on",
-		Long: "Keep new jobs from workers, until weir worker unpause. It holds over reconnects, restarts and changes of\n" +
-			"leader, also when another machine takes the name. Jobs that were reserved for them go to others.",
+		Use: "pause POOL [NAME...]", Short: "Stop giving new jobs to workers",
+		Long: "Stop giving new jobs to workers, until weir worker unpause. Running jobs continue, and jobs reserved for these " +
+			"workers go to others. Workers stay paused when they restart, even if another machine takes their name.",
 		Example: "  weir worker pause linux w1 w2 --reason \"new disks\" --wait",
 		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: e.completeWorkers,
 		RunE: func(c *cobra.Command, args []string) error { return o.run(c.Context(), e, args, false) },
 	}
 	o.addFlags(e, c)
-	c.Flags().BoolVar(&o.wait, "wait", false, "and wait until nothing runs on them, as weir worker drain does")
+	c.Flags().BoolVar(&o.wait, "wait", false, "wait until the workers run no more jobs, as weir worker drain does")
 	return c
 }
 
 func newWorkerDrain(e *env) *cobra.Command {
 	o := pausing{wait: true}
 	c := &cobra.Command{
-		Use: "drain POOL [NAME...]", Short: "Pause workers, and wait until nothing runs on them",
-		Long: "Pause workers, as weir worker pause does, and wait until nothing runs on them. Interrupted, or after\n" +
-			"--timeout (then with exit code 7), they stay paused.",
+		Use: "drain POOL [NAME...]", Short: "Pause workers and wait until their jobs have ended",
+		Long: "Pause workers, as weir worker pause does, and wait until their jobs have ended. The workers stay paused " +
+			"afterwards, even if you interrupt the command or --timeout expires (exit code 7).",
 		Example: "  weir worker drain linux w1 --reason \"new disks\" && ssh w1 poweroff",
 		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: e.completeWorkers,
 		RunE: func(c *cobra.Command, args []string) error { return o.run(c.Context(), e, args, false) },
@@ -54,26 +54,26 @@ func newWorkerDrain(e *env) *cobra.Command {
 func newWorkerUnpause(e *env) *cobra.Command {
 	var o pausing
 	c := &cobra.Command{
-		Use: "unpause POOL [NAME...]", Short: "Let paused workers have jobs again",
+		Use: "unpause POOL [NAME...]", Short: "Give new jobs to paused workers again",
 		Args: cobra.MinimumNArgs(1), ValidArgsFunction: e.completeWorkers,
 		RunE: func(c *cobra.Command, args []string) error { return o.run(c.Context(), e, args, true) },
 	}
 	e.addClientFlags(c)
-	c.Flags().BoolVar(&o.all, "all", false, "every worker of the pool")
+	c.Flags().BoolVar(&o.all, "all", false, "all workers of the pool")
 	addAutoCreate(c, &o.create)
 	return c
 }
 
 func addAutoCreate(c *cobra.Command, create *bool) {
-	c.Flags().BoolVar(create, "auto-create", false, "also names that have never connected: an entry is made, which the first worker of the name takes over")
+	c.Flags().BoolVar(create, "auto-create", false, "also accept names of workers that have never connected")
 }
 
 func (o *pausing) addFlags(e *env, c *cobra.Command) {
 	e.addClientFlags(c)
-	c.Flags().BoolVar(&o.all, "all", false, "every worker that is registered in the pool")
+	c.Flags().BoolVar(&o.all, "all", false, "all workers of the pool")
 	addAutoCreate(c, &o.create)
-	c.Flags().StringVar(&o.reason, "reason", "", "shown to those who ask why their job waits")
-	c.Flags().DurationVar(&o.timeout, "timeout", 0, "wait no longer than this (without an end when not given)")
+	c.Flags().StringVar(&o.reason, "reason", "", "`text` to show to users whose jobs wait")
+	c.Flags().DurationVar(&o.timeout, "timeout", 0, "longest `time` to wait (default: no limit)")
 }
 
 func (o *pausing) run(ctx context.Context, e *env, args []string, resume bool) error {
@@ -86,11 +86,12 @@ func (o *pausing) run(ctx context.Context, e *env, args []string, resume bool) e
 		if err != nil {
 			return err
 		}
-		what := "paused, until weir worker unpause"
+		workers := ui.Count(len(r.Workers), "worker", "workers")
 		if resume {
-			what = "may have jobs again"
+			e.say("unpaused %s of pool %s", workers, pool)
+		} else {
+			e.say("paused %s of pool %s; to undo this, use weir worker unpause", workers, pool)
 		}
-		e.say("%s of pool %s %s", ui.Count(len(r.Workers), "worker", "workers"), pool, what)
 		if !o.wait {
 			return nil
 		}
@@ -98,15 +99,15 @@ func (o *pausing) run(ctx context.Context, e *env, args []string, resume bool) e
 	})
 }
 
-// idlePoll is how often a wait for workers looks.
+// idlePoll is how often awaitIdle checks the workers.
 const idlePoll = 500 * time.Millisecond
 
-// awaitIdle returns once none of the workers runs anything, whoever leads. It says
-// how many do whenever that changes.
+// awaitIdle waits until the workers run no jobs, and reports each change in their number. It
+// continues when the leader changes.
 func (e *env) awaitIdle(ctx context.Context, cl *client.Client, pool string, names []string, timeout time.Duration) error {
 	if timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, timeout, fmt.Errorf("jobs still run after %v; the workers stay paused (weir worker evict takes jobs off a worker)", timeout))
+		ctx, cancel = context.WithTimeoutCause(ctx, timeout, fmt.Errorf("jobs are still running after %v; the workers stay paused (to stop the jobs, use weir worker evict)", timeout))
 		defer cancel()
 	}
 	wanted := map[string]bool{}
@@ -127,9 +128,9 @@ func (e *env) awaitIdle(ctx context.Context, cl *client.Client, pool string, nam
 				jobs += int(w.Running)
 			}
 		}
-		line := "nothing runs on them"
+		line := "no jobs are running on them"
 		if len(busy) > 0 {
-			line = fmt.Sprintf("%s on %s: %s", ui.Count(jobs, "job still runs", "jobs still run"), ui.Count(len(busy), "worker", "workers"), some(busy))
+			line = fmt.Sprintf("%s on %s: %s", ui.Count(jobs, "job is still running", "jobs are still running"), ui.Count(len(busy), "worker", "workers"), some(busy))
 		}
 		if line != told {
 			e.say("%s", line)
@@ -139,7 +140,7 @@ func (e *env) awaitIdle(ctx context.Context, cl *client.Client, pool string, nam
 	})
 }
 
-// some names the first of many.
+// some lists the first few names.
 func some(names []string) string {
 	const most = 5
 	if len(names) > most {
@@ -148,7 +149,7 @@ func some(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// poll asks again and again, until the answer is yes, an error, or ctx's end.
+// poll calls ask repeatedly until it returns true or an error, or ctx ends.
 func poll(ctx context.Context, every time.Duration, ask func() (bool, error)) error {
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
@@ -171,11 +172,12 @@ func poll(ctx context.Context, every time.Duration, ask func() (bool, error)) er
 func newPoolPause(e *env) *cobra.Command {
 	var reason string
 	c := &cobra.Command{
-		Use: "pause NAME", Short: "Start no job of a pool; submits are accepted, and what runs goes on",
+		Use: "pause NAME", Short: "Stop starting jobs of a pool",
+		Long: "Stop starting jobs of a pool, until weir pool unpause. The pool still accepts jobs, and running jobs continue.",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: e.completePools,
 		RunE: func(c *cobra.Command, args []string) error { return e.pausePool(c.Context(), args[0], false, reason) },
 	}
-	c.Flags().StringVar(&reason, "reason", "", "shown to those who ask why their job waits")
+	c.Flags().StringVar(&reason, "reason", "", "`text` to show to users whose jobs wait")
 	return c
 }
 
@@ -191,7 +193,7 @@ func (e *env) pausePool(ctx context.Context, name string, resume bool, reason st
 	return e.with(func(cl *client.Client) error {
 		_, err := cl.Admin().PausePool(ctx, &pb.PausePoolRequest{Name: name, Resume: resume, Reason: reason})
 		if resume {
-			return e.done(err, "pool %s is not paused any more", name)
+			return e.done(err, "pool %s is no longer paused", name)
 		}
 		return e.done(err, "pool %s is paused", name)
 	})

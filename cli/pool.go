@@ -3,17 +3,12 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/weirbuild/weir/cli/ui"
-	"github.com/weirbuild/weir/proto/bytesize"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -27,50 +22,6 @@ func newPool(e *env) *cobra.Command {
 	return c
 }
 
-// poolFlags are an operator's choices; what is not given keeps its default.
-func poolFlags(fs *pflag.FlagSet, p *pb.PoolConfig) {
-	ms := func(to *int64, name, usage string) { fs.Var((*millis)(to), name, usage) }
-	ms(&p.LeaseTtlMs, "lease-ttl", "silence of a worker after which its jobs go elsewhere (profile: 4s, 15s or 30s)")
-	fs.Uint32Var(&p.Attempts, "attempts", 0, "attempts of a job whose workers are lost (default 3)")
-	ms(&p.BackoffMs, "backoff", "wait before the second attempt, doubled for each later one (default 1s)")
-	ms(&p.MaxBackoffMs, "max-backoff", "longest such wait (default 1m)")
-	fs.Int64Var(&p.MaxQueued, "max-queued", 0, "jobs that may wait (default 100000)")
-	fs.Int64Var(&p.MaxQueuedPerClient, "max-queued-per-client", 0, "jobs of one client that may wait (default a quarter of --max-queued)")
-	fs.Int64Var(&p.KeepJobs, "keep-jobs", 0, "finished jobs kept (default 10000)")
-	ms(&p.KeepForMs, "keep-for", "how long they are kept (default 720h)")
-	ms(&p.TimeLimitMs, "time-limit", "running time of an attempt: the most that a job may ask for, and what it gets that asks for none (1h when not given, and jobs may ask for 720h)")
-	ms(&p.WaitLimitMs, "wait-limit", "time that a job may wait for a worker, each time that it waits: the most that it may ask for, and what it gets that asks for none (no limit when not given)")
-	fs.Int64Var(&p.MaxUrgentPerHour, "max-urgent-per-hour", 0, "urgent jobs of one client in any hour (no limit when not given)")
-	fs.Int64Var(&p.MaxUrgentPerHourTotal, "max-urgent-per-hour-total", 0, "urgent jobs of all clients in any hour (no limit when not given)")
-	fs.Int64Var(&p.MaxRunning, "max-running", 0, "jobs that run at once (no limit when not given)")
-	fs.Int64Var(&p.MaxRunningPerClient, "max-running-per-client", 0, "jobs of one client that run at once, if it has no limit of its own (no limit when not given)")
-	ms(&p.WideAfterMs, "wide-after", "how long a job that needs several slots is passed over at the head of the queue before a worker saves slots for it (default 1m)")
-	fs.Var((*bytesize.Size)(&p.LogLimitBytes), "log-limit", "most of one job's log, such as 1GiB (256MiB when not given, and jobs may ask for 16GiB)")
-	ms(&p.CachedCostMs, "cached-cost", "assumed cost of a job whose cache hint is known (default 10s)")
-	ms(&p.UncachedCostMs, "uncached-cost", "assumed cost of any other job (default 10m)")
-	fs.Var((*onOff)(&p.Learn), "learn", "assume what such jobs took instead, once that was measured (default on)")
-	fs.Var((*onOff)(&p.Steal), "steal", "idle workers take jobs that would wait too long for the worker that has their cache; urgent jobs go before those (default on)")
-}
-
-// unlimited are the choices of which 0 means what the default does: no limit.
-var unlimited = []string{"wait-limit", "max-urgent-per-hour", "max-urgent-per-hour-total", "max-running", "max-running-per-client"}
-
-// zeros lists the choices that were given as 0 and may be. In the protocol that is the
-// default, which is not what 0 says of the others.
-func zeros(fs *pflag.FlagSet) (lifted []string, err error) {
-	for _, name := range poolChoices() {
-		f := fs.Lookup(name)
-		switch {
-		case !f.Changed || f.Value.String() != f.DefValue:
-		case slices.Contains(unlimited, name):
-			lifted = append(lifted, name)
-		default:
-			return nil, usageError("--%s 0: want more than 0; `weir pool set POOL --reset %s` goes back to the default", name, name)
-		}
-	}
-	return lifted, nil
-}
-
 // onOff is a flag that takes on or off.
 type onOff pb.Switch
 
@@ -81,7 +32,7 @@ func (s *onOff) String() string {
 	case pb.Switch_SWITCH_OFF:
 		return "off"
 	}
-	return "" // the help names the default
+	return "" // the help text states the default
 }
 func (s *onOff) Type() string { return "on|off" }
 func (s *onOff) Set(text string) error {
@@ -101,7 +52,7 @@ type millis int64
 
 func (m *millis) String() string {
 	if *m == 0 {
-		return "" // the help names the default that applies
+		return "" // the help text states the default
 	}
 	return (time.Duration(*m) * time.Millisecond).String()
 }
@@ -109,7 +60,7 @@ func (m *millis) Type() string { return "duration" }
 func (m *millis) Set(s string) error {
 	d, err := time.ParseDuration(s)
 	if err == nil && d < 0 {
-		err = fmt.Errorf("%q is below 0", s)
+		err = fmt.Errorf("%q is negative", s)
 	}
 	*m = millis(d.Milliseconds())
 	return err
@@ -120,9 +71,9 @@ func newPoolCreate(e *env) *cobra.Command {
 	var capFile string
 	var noCap bool
 	c := &cobra.Command{
-		Use: "create NAME", Short: "Create a pool and the capability of its workers",
-		Long: "Create a pool and the capability of its workers. In the capability is the pool's key, which is made here and\n" +
-			"never sent to the cluster: it opens the secrets of jobs. More capabilities with the key are made from this one:\n" +
+		Use: "create NAME", Short: "Create a pool and a capability for its workers",
+		Long: "Create a pool and a capability for its workers. The capability contains the pool's key, which decrypts the " +
+			"secrets of jobs. The key is made here and never sent to the cluster. To give other workers the same key, " +
 			"see `weir cap derive`.",
 		Example: "  weir pool create linux --worker-cap linux-worker.cap",
 		Args:    cobra.ExactArgs(1),
@@ -137,7 +88,7 @@ func newPoolCreate(e *env) *cobra.Command {
 				}
 				if noCap {
 					_, err := create(nil)
-					return e.done(err, "pool %s is created", args[0])
+					return e.done(err, "created pool %s", args[0])
 				}
 				key, forget, err := pendingKey(capFile)
 				if err != nil {
@@ -146,15 +97,16 @@ func newPoolCreate(e *env) *cobra.Command {
 				config.Recipient = key.Recipient()
 				err = e.mint(capFile, create, withKeys(key))
 				if err == nil {
-					e.say("secrets of jobs in pool %s are sealed to key %s", args[0], key.ID())
+					e.say("secrets of jobs in pool %s are encrypted to key %s", args[0], key.ID())
 				}
 				return errors.Join(err, forget(err))
 			})
 		},
 	}
 	poolFlags(c.Flags(), &config)
-	c.Flags().StringVar(&capFile, "worker-cap", "", "write the worker capability to this new file instead of printing it")
-	c.Flags().BoolVar(&noCap, "no-cap", false, "make no worker capability (an operator may not; an admin makes one later with weir cap create)")
+	flagSections(c, append([]string{"Worker capability", "worker-cap no-cap"}, poolSections()...)...)
+	c.Flags().StringVar(&capFile, "worker-cap", "", "write the worker capability to this new `file` instead of printing it")
+	c.Flags().BoolVar(&noCap, "no-cap", false, "make no worker capability: operators may not, and an admin can make one later with weir cap create")
 	return c
 }
 
@@ -186,16 +138,16 @@ func newPoolList(e *env) *cobra.Command {
 		},
 	}
 	addQuietFlag(c, &quiet)
-	e.addOutputFlag(c)
+	e.addOutputFlag(c, &pb.ListPoolsReply{})
 	e.addStaleFlag(c)
 	return c
 }
 
 func addQuietFlag(c *cobra.Command, quiet *bool) {
-	c.Flags().BoolVarP(quiet, "quiet", "q", false, "print names alone, one a line")
+	c.Flags().BoolVarP(quiet, "quiet", "q", false, "print only names, one a line")
 }
 
-// printNames prints what scripts loop over.
+// printNames prints names for scripts to loop over.
 func printNames[T interface{ GetName() string }](t *ui.Table, list []T) {
 	for _, item := range list {
 		t.Line("%s", item.GetName())
@@ -208,7 +160,8 @@ func newPoolSet(e *env) *cobra.Command {
 	var config pb.PoolConfig
 	var reset []string
 	c := &cobra.Command{
-		Use: "set NAME", Short: "Change a pool's choices; what is not given stays",
+		Use: "set NAME", Short: "Change a pool's settings",
+		Long:    "Change a pool's settings. Settings that are not given stay as they are.",
 		Example: "  weir pool set linux --attempts 5 --reset max-queued,keep-for",
 		Args:    cobra.ExactArgs(1), ValidArgsFunction: e.completePools,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -225,41 +178,15 @@ func newPoolSet(e *env) *cobra.Command {
 			}
 			return e.with(func(cl *client.Client) error {
 				_, err := cl.Admin().UpdatePool(c.Context(), &pb.UpdatePoolRequest{Name: args[0], Config: &config, ToDefault: fields})
-				return e.done(err, "pool %s is changed", args[0])
+				return e.done(err, "changed pool %s", args[0])
 			})
 		},
 	}
 	poolFlags(c.Flags(), &config)
-	c.Flags().StringSliceVar(&reset, "reset", nil, "choices that go back to their defaults, by the names of these flags")
+	flagSections(c, poolSections()...)
+	c.Flags().StringSliceVar(&reset, "reset", nil, "restore the defaults of these `settings`, named like the flags")
 	_ = c.RegisterFlagCompletionFunc("reset", cobra.FixedCompletions(poolChoices(), cobra.ShellCompDirectiveNoFileComp))
 	return c
-}
-
-// poolChoices lists the flags of poolFlags.
-func poolChoices() (names []string) {
-	fs := pflag.NewFlagSet("pool", pflag.ContinueOnError)
-	poolFlags(fs, &pb.PoolConfig{})
-	fs.VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
-	return names
-}
-
-// poolFields translates names of those flags to the protocol's, which say the
-// unit as well.
-func poolFields(flags []string) (fields []string, err error) {
-	known := (&pb.PoolConfig{}).ProtoReflect().Descriptor().Fields()
-	for _, flag := range flags {
-		field := ""
-		for _, unit := range []string{"", "_ms", "_bytes"} {
-			if name := strings.ReplaceAll(flag, "-", "_") + unit; known.ByName(protoreflect.Name(name)) != nil {
-				field = name
-			}
-		}
-		if field == "" {
-			return nil, usageError("--reset %s: use any of %s", flag, strings.Join(poolChoices(), ", "))
-		}
-		fields = append(fields, field)
-	}
-	return fields, nil
 }
 
 func newPoolDelete(e *env) *cobra.Command {
@@ -269,7 +196,7 @@ func newPoolDelete(e *env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			return e.with(func(cl *client.Client) error {
 				_, err := cl.Admin().DeletePool(c.Context(), &pb.DeletePoolRequest{Name: args[0]})
-				return e.done(err, "pool %s is deleted", args[0])
+				return e.done(err, "deleted pool %s", args[0])
 			})
 		},
 	}

@@ -17,14 +17,14 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
-// maxKeys is how many keys of its pool a worker's capability holds: jobs that were
-// sealed to an older one still run.
+// maxKeys is how many of its pool's keys a worker's capability holds. Older keys serve
+// jobs that were submitted before a rotation.
 const maxKeys = 8
 
-// pendingKey returns the pool's key of an earlier try to make the capability in
-// file, or a new one, which is on this disk before the cluster hears of it. forget
-// is told how the making ended and removes it from there, unless it may still be
-// the only copy of a key that the cluster has heard of.
+// pendingKey returns a new key for a pool, or the key of an earlier attempt to write the
+// same file. The key is on this disk before the cluster learns of it. Call forget with the
+// result of creating the pool: it removes that copy, unless it may be the only one of a key
+// that the cluster uses.
 func pendingKey(file string) (k seal.Key, forget func(made error) error, err error) {
 	none := func(error) error { return nil }
 	if file == "" {
@@ -32,7 +32,7 @@ func pendingKey(file string) (k seal.Key, forget func(made error) error, err err
 		return k, none, err
 	}
 	if _, err := os.Lstat(file); err == nil {
-		return k, none, usageError("%s is there already: name a new file, or move that one away", file)
+		return k, none, usageError("%s already exists: name a new file, or move that one away", file)
 	}
 	pending := file + ".pending-key"
 	text, err := mtls.ReadSecret(pending)
@@ -56,7 +56,7 @@ func pendingKey(file string) (k seal.Key, forget func(made error) error, err err
 		k, err = seal.ParseKey(strings.TrimSpace(string(text)))
 	}
 	if err != nil {
-		return k, none, usageError("read the key of an earlier try, %s: %w", pending, err)
+		return k, none, usageError("read the key of an earlier attempt, %s: %w", pending, err)
 	}
 	return k, forget, nil
 }
@@ -84,17 +84,17 @@ func keysIn(c capability.Capability) (keys []seal.Key, err error) {
 	return keys, nil
 }
 
-// workerCap reads a worker's capability of a pool; "": of any.
+// workerCap reads a worker capability for a pool, or for any pool if pool is "".
 func workerCap(flag, file, pool string) (capability.Capability, []seal.Key, error) {
 	c, err := capability.Load(file)
 	if err != nil {
 		return c, nil, usageError("%s: %w", flag, err)
 	}
 	if kind := c.Param(capability.ParamKind); kind != "worker" {
-		return c, nil, usageError("%s %s: it is a capability of kind %q, want one of a worker", flag, file, kind)
+		return c, nil, usageError("%s %s: this is a capability of kind %q; want a worker capability", flag, file, kind)
 	}
 	if of := c.Param(capability.ParamPool); pool != "" && of != pool {
-		return c, nil, usageError("%s %s: it is of pool %q, not of %q", flag, file, of, pool)
+		return c, nil, usageError("%s %s: this capability is for pool %q, not for %q", flag, file, of, pool)
 	}
 	keys, err := keysIn(c)
 	if err != nil {
@@ -107,22 +107,27 @@ func newPoolRotateKey(e *env) *cobra.Command {
 	var file string
 	c := &cobra.Command{
 		Use: "rotate-key NAME --worker-cap FILE", Short: "Make a new key for the secrets of a pool's jobs",
-		Long: "Make a new key for the secrets of a pool's jobs, also for a pool that has none. It is put into the worker\n" +
-			"capability in FILE, before the older ones, and only what secrets are sealed to is sent to the cluster. Then:\n\n" +
-			"  1. Copy FILE to the workers, or put its keys into their own (weir cap derive --keys-from), and send each worker\n" +
-			"     SIGHUP: it reads the file again and loses no job. Jobs that are sealed to the new key wait until then.\n" +
-			"  2. Give submit capabilities the new key's id: weir cap derive CI.cap --pool-key NAME=ID --file NEW.cap. Until\n" +
-			"     then they refuse to seal, since they cannot tell a rotation from a node that lies.\n" +
-			"  3. When no job that is sealed to an old key waits any more, drop the old keys: weir cap derive --newest-key.\n\n" +
-			"A worker that does not get the new key can open nothing that is sealed from now on. To shut one out, revoke its\n" +
-			"capability and rotate; change the secrets themselves that it has seen.",
+		Long: "Make a new key for the secrets of a pool's jobs, or the first key of a pool that has none. The key is added " +
+			"to the worker capability in FILE; only its public half is sent to the cluster. Then:\n\n" +
+			"  1. Copy FILE to the workers, or add its keys to their own capabilities\n" +
+			"     (weir cap derive --keys-from). Send each worker SIGHUP: it reads the file\n" +
+			"     again and keeps its jobs. Until then, jobs with secrets for the new key\n" +
+			"     wait.\n" +
+			"  2. Add the new key's id to submit capabilities:\n" +
+			"     weir cap derive CI.cap --pool-key NAME=ID --file NEW.cap\n" +
+			"     Until then, weir submit refuses to send secrets, because it cannot tell a\n" +
+			"     rotation from a compromised node.\n" +
+			"  3. When no job with secrets for the old keys is waiting, remove these keys:\n" +
+			"     weir cap derive --newest-key\n\n" +
+			"A worker without the new key cannot read secrets that are sent from now on. To exclude a worker, revoke its " +
+			"capability, rotate the key, and change the secrets that the worker has seen.",
 		Example: "  weir pool rotate-key linux --worker-cap linux-worker.cap",
 		Args:    cobra.ExactArgs(1), ValidArgsFunction: e.completePools,
 		RunE: func(c *cobra.Command, args []string) error {
 			return e.with(func(cl *client.Client) error { return e.rotateKey(c, cl, args[0], file) })
 		},
 	}
-	c.Flags().StringVar(&file, "worker-cap", "", "worker capability of the pool, as weir pool create wrote it: gets the new key")
+	c.Flags().StringVar(&file, "worker-cap", "", "`file` with a worker capability of the pool, from weir pool create; the new key is added to it")
 	_ = c.MarkFlagRequired("worker-cap")
 	return c
 }
@@ -142,7 +147,7 @@ func (e *env) rotateKey(c *cobra.Command, cl *client.Client, pool, file string) 
 		return err
 	}
 	if now != "" && !slices.ContainsFunc(keys, func(k seal.Key) bool { return k.Recipient() == now }) {
-		e.say("%s does not hold the key that secrets are sealed to now, %s: jobs that are sealed to it need workers which do", file, seal.KeyID(now))
+		e.say("%s does not contain the pool's current key %s: jobs with secrets for that key need workers that have it", file, seal.KeyID(now))
 	}
 	keys = slices.DeleteFunc(keys, func(k seal.Key) bool { return k.ID() == fresh.ID() })
 	keys = append([]seal.Key{fresh}, keys...)
@@ -155,15 +160,15 @@ func (e *env) rotateKey(c *cobra.Command, cl *client.Client, pool, file string) 
 	}
 	update := &pb.UpdatePoolRequest{Name: pool, Config: &pb.PoolConfig{Recipient: fresh.Recipient()}}
 	if _, err := cl.Admin().UpdatePool(c.Context(), update); err != nil {
-		return fmt.Errorf("%w\nThe new key is in %s, and the same command goes on with it", err, file)
+		return fmt.Errorf("%w\nThe new key is in %s; run the same command again to continue with it", err, file)
 	}
-	e.say("secrets of jobs in pool %s are sealed to key %s now; %s holds it", pool, fresh.ID(), file)
-	e.say("next: copy %s to the workers and send them SIGHUP; then weir cap derive CI.cap --pool-key %s=%s --file NEW.cap for submit capabilities", file, pool, fresh.ID())
+	e.say("secrets of jobs in pool %s are now encrypted to key %s, which is in %s", pool, fresh.ID(), file)
+	e.say("next: copy %s to the workers and send them SIGHUP; then run weir cap derive CI.cap --pool-key %s=%s --file NEW.cap for each submit capability", file, pool, fresh.ID())
 	return nil
 }
 
-// newest is the key of an earlier try, which the file got and the cluster did not,
-// or a new one.
+// newest returns a new key, or the key that an earlier attempt wrote to the file but not to
+// the cluster.
 func newest(keys []seal.Key, now string) (seal.Key, error) {
 	used := func(k seal.Key) bool { return k.Recipient() == now }
 	if at := slices.IndexFunc(keys, used); at > 0 || at < 0 && len(keys) == 1 && now == "" {

@@ -19,10 +19,10 @@ import (
 func newPoolShow(e *env) *cobra.Command {
 	var limit uint32
 	c := &cobra.Command{
-		Use: "show NAME", Short: "Show a pool: what waits and why, what its workers do, its shares and its choices",
-		Long: "Show a pool: its choices, what waits and why, what its workers run and what is reserved for them, and how\n" +
-			"far each client is ahead of its share. A client sees the counts and the choices of its pools; with --stale\n" +
-			"everybody does.",
+		Use: "show NAME", Short: "Show a pool's settings, queue, workers and clients",
+		Long: "Show a pool's settings, the waiting jobs and why they wait, the jobs that its workers run or have reserved, and " +
+			"how far each client is ahead of its fair share. With a submit capability or --stale, only the settings and " +
+			"counts are shown.",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: e.completePools,
 		RunE: func(c *cobra.Command, args []string) error {
 			out, err := e.printer()
@@ -41,51 +41,26 @@ func newPoolShow(e *env) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().Uint32Var(&limit, "limit", 20, "jobs listed of the queue, and of each worker (200 is the most)")
-	e.addOutputFlag(c)
+	c.Flags().Uint32Var(&limit, "limit", 20, "largest `number` of jobs to list from the queue and from each worker, at most 200")
+	e.addOutputFlag(c, &pb.PoolView{}, &pb.Pool{})
 	e.addStaleFlag(c)
 	return c
 }
 
 func showPool(t *ui.Table, p *pb.Pool) {
-	ms := func(n int64) string { return ui.Short(time.Duration(n) * time.Millisecond) }
 	t.Row("pool", p.Name)
 	showPause(t, p.Pause)
 	t.Row("jobs", fmt.Sprintf("%d queued, %d running, %d finished", p.Queued, p.Running, p.Settled))
 	t.Row("workers", workersOf(p))
 	t.Row("slots", fmt.Sprintf("%d on connected workers, %d free", p.Slots, p.FreeSlots))
-	f := p.Effective
-	t.Row("lease TTL", ms(f.GetLeaseTtlMs()))
-	t.Row("attempts", fmt.Sprintf("%d, back-off from %s to %s", f.GetAttempts(), ms(f.GetBackoffMs()), ms(f.GetMaxBackoffMs())))
-	t.Row("queue", fmt.Sprintf("at most %d jobs, %d of one client", f.GetMaxQueued(), f.GetMaxQueuedPerClient()))
-	if all, one := f.GetMaxRunning(), f.GetMaxRunningPerClient(); all+one > 0 {
-		t.Row("running", fmt.Sprintf("at most %s, %s of one client", limitWord(all, "any number"), limitWord(one, "any number")))
-	}
-	if all, one := f.GetMaxUrgentPerHourTotal(), f.GetMaxUrgentPerHour(); all+one > 0 {
-		t.Row("urgent", fmt.Sprintf("in an hour at most %s, %s of one client", limitWord(all, "any number"), limitWord(one, "any number")))
-	}
-	t.Row("kept", fmt.Sprintf("%d finished jobs, for %s", f.GetKeepJobs(), ms(f.GetKeepForMs())))
-	t.Row("time limit", limitOf(ms(f.GetTimeLimitMs()), p.Config.GetTimeLimitMs()))
-	t.Row("log limit", limitOf(ui.Size(f.GetLogLimitBytes()), p.Config.GetLogLimitBytes()))
-	if n := f.GetWaitLimitMs(); n > 0 {
-		t.Row("waiting", "at most "+ms(n))
-	}
-	t.Row("costs", fmt.Sprintf("%s cached, %s uncached; learn %s, steal %s", ms(f.GetCachedCostMs()), ms(f.GetUncachedCostMs()),
-		onOffWord(f.GetLearn()), onOffWord(f.GetSteal())))
-	secrets := "none can be sent: weir pool rotate-key makes a key"
-	if r := f.GetRecipient(); r != "" {
-		secrets = "sealed to key " + seal.KeyID(r)
+	secrets := "not possible yet: make a key with weir pool rotate-key"
+	if r := p.Effective.GetRecipient(); r != "" {
+		secrets = "encrypted to key " + seal.KeyID(r)
 	}
 	t.Row("secrets", secrets)
-	t.Row("wide jobs", "slots are saved for them after "+ms(f.GetWideAfterMs()))
-}
-
-// limitOf says whether a job may ask for more: it may where the pool sets nothing.
-func limitOf(text string, set int64) string {
-	if set == 0 {
-		return text + ", unless a job asks for another"
-	}
-	return "at most " + text
+	set, defaults := settingsText(p)
+	showWrapped(t, "settings", set)
+	showWrapped(t, "defaults", defaults)
 }
 
 func showPause(t *ui.Table, p *pb.Pause) {
@@ -101,7 +76,7 @@ func showPause(t *ui.Table, p *pb.Pause) {
 	}
 }
 
-// showPoolView shows all of a pool, within 80 columns; name is what its jobs are called.
+// showPoolView shows a whole pool within 80 columns. name returns a job's name.
 func showPoolView(t *ui.Table, v *pb.PoolView, name func(uint64) string) {
 	showPool(t, v.Pool)
 	if len(v.Queue) > 0 {
@@ -118,7 +93,7 @@ func showPoolView(t *ui.Table, v *pb.PoolView, name func(uint64) string) {
 	t.Line("")
 	t.Row("CLIENT", "RATE", "WAITING", "RUNNING", "AHEAD OF ITS SHARE")
 	for _, h := range v.Shares {
-		t.Row(ui.Clip(h.Client, 28), rate(h.Rate), h.Waiting, h.Running, ahead(h.AheadMs))
+		t.Row(t.Clip(h.Client, 28), rate(h.Rate), h.Waiting, h.Running, ahead(h.AheadMs))
 	}
 }
 
@@ -134,7 +109,7 @@ func showQueue(t *ui.Table, v *pb.PoolView, name func(uint64) string) {
 				t.Row("", "", "", "", why)
 				continue
 			}
-			t.Row(name(q.Job), ui.Clip(q.Client, 12), t.Ago(q.SubmittedMs), q.Slots, why)
+			t.Row(name(q.Job), t.Clip(q.Client, 12), t.Ago(q.SubmittedMs), q.Slots, why)
 		}
 	}
 	if more := v.Pool.Queued - int64(len(v.Queue)); more > 0 {
@@ -142,15 +117,15 @@ func showQueue(t *ui.Table, v *pb.PoolView, name func(uint64) string) {
 	}
 }
 
-// turnOf says when it is a waiting job's turn by its client's share, what it costs that,
-// and which cache it wants.
+// turnOf says when a waiting job's turn comes by its client's share, how much of the share
+// it costs, and its cache hint.
 func turnOf(t *ui.Table, q *pb.JobView) string {
 	text := "costs " + ui.Short(time.Duration(q.CostMs)*time.Millisecond)
 	if q.NotBeforeMs == 0 { // else another moment counts, which the reason says
 		text = "due " + t.Due(q.FairStartMs) + ", " + text
 	}
 	if q.CacheHint != "" {
-		text += "; hint " + ui.Clip(q.CacheHint, 64)
+		text += "; hint " + t.Clip(q.CacheHint, 64)
 	}
 	return text
 }
@@ -166,7 +141,7 @@ func showPoolWorkers(t *ui.Table, workers []*pb.WorkerView, name func(uint64) st
 		if lines[0] == "" && len(lines) > 1 {
 			lines = lines[1:]
 		}
-		t.Row(ui.Clip(w.Name, 16), ui.Clip(workerState(w), 20), fmt.Sprintf("%d/%d", w.Running, w.Slots), v.ReservedJobs, lines[0])
+		t.Row(t.Clip(w.Name, 16), t.Clip(workerState(w), 20), fmt.Sprintf("%d/%d", w.Running, w.Slots), v.ReservedJobs, lines[0])
 		for _, line := range lines[1:] {
 			t.Row("", "", "", "", line)
 		}
@@ -175,7 +150,7 @@ func showPoolWorkers(t *ui.Table, workers []*pb.WorkerView, name func(uint64) st
 
 func jobID(id uint64) string { return strconv.FormatUint(id, 10) }
 
-// jobNames lists some of so many jobs.
+// jobNames lists jobs and says how many more there are.
 func jobNames(jobs []*pb.JobView, all int, name func(uint64) string) string {
 	var words []string
 	for _, j := range jobs {

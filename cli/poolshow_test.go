@@ -53,7 +53,7 @@ func TestAPoolIsShownIn80Columns(t *testing.T) {
 	v := crowded()
 	v.Pool.Effective.Recipient = "age1x"
 	text := print(func(t *ui.Table) { showPoolView(t, v, jobID) })
-	for _, part := range []string{"paused", "sealed to key " + seal.KeyID("age1x"), "urgent; no connected", "and 99980 jobs more", "10000019", "and 4076 more", "disconnected, paused", "11d13h reserved", "costs 10m00s; hint", "due in 1h00m, costs"} {
+	for _, part := range []string{"paused", "encrypted to key " + seal.KeyID("age1x"), "urgent; no connected", "and 99980 jobs more", "10000019", "and 4076 more", "disconnected, paused", "11d13h reserved", "costs 10m00s; hint", "due in 1h00m, costs"} {
 		if !strings.Contains(text, part) {
 			t.Errorf("%q is not in\n%s", part, text)
 		}
@@ -68,7 +68,7 @@ func TestAPoolIsShownIn80Columns(t *testing.T) {
 
 func TestTheWholeReasonIsShown(t *testing.T) {
 	var out strings.Builder
-	v := &pb.PoolView{Pool: &pb.Pool{Queued: 1, Effective: &pb.PoolConfig{}}, Queue: []*pb.JobView{{Job: 1, Why: "it needs 8 slots of one worker, and the largest that fits has 4"}}}
+	v := &pb.PoolView{Pool: &pb.Pool{Queued: 1, Effective: &pb.PoolConfig{}}, Queue: []*pb.JobView{{Job: 1, Why: "the job needs 8 slots on one worker, but the largest suitable worker has 4"}}}
 	if err := (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { showPoolView(t, v, jobID) }); err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +81,7 @@ func TestTheWholeReasonIsShown(t *testing.T) {
 func TestBackoffIsShown(t *testing.T) {
 	var out strings.Builder
 	v := &pb.PoolView{Pool: &pb.Pool{Queued: 1, Effective: &pb.PoolConfig{}}, Queue: []*pb.JobView{{
-		Job: 1, Why: "in back-off for another 4s, then attempt 2 of 3: attempt 1 on worker w ended as lost", NotBeforeMs: 5000, FairStartMs: 1, CostMs: 600_000,
+		Job: 1, Why: "attempt 2 of 3 may start in 4s; attempt 1 on worker w ended: worker lost", NotBeforeMs: 5000, FairStartMs: 1, CostMs: 600_000,
 	}}}
 	if err := (ui.Text{W: &out, Now: time.UnixMilli(1000)}).Print(nil, func(t *ui.Table) { showPoolView(t, v, jobID) }); err != nil {
 		t.Fatal(err)
@@ -92,7 +92,7 @@ func TestBackoffIsShown(t *testing.T) {
 	}
 }
 
-// A limit that the pool has set is told from one that jobs may exceed.
+// What the pool has set is told from the defaults, which jobs may exceed.
 func TestLimitsOfAPoolAreShown(t *testing.T) {
 	var out strings.Builder
 	p := &pb.Pool{Config: &pb.PoolConfig{TimeLimitMs: 7_200_000}, Effective: &pb.PoolConfig{TimeLimitMs: 7_200_000, LogLimitBytes: 256 << 20}}
@@ -100,7 +100,7 @@ func TestLimitsOfAPoolAreShown(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := strings.Join(strings.Fields(out.String()), " ")
-	for _, want := range []string{"time limit at most 2h00m", "log limit 256.0 MiB, unless a job asks for another"} {
+	for _, want := range []string{"settings time-limit=2h defaults ", " max-running=none ", " log-limit=256MiB"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("%q is not in %s", want, got)
 		}

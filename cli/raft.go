@@ -11,16 +11,16 @@ import (
 )
 
 func newRaft(e *env) *cobra.Command {
-	c := &cobra.Command{Use: "raft", Short: "List and change the members of the cluster", Args: cobra.NoArgs,
+	c := &cobra.Command{Use: "raft", Short: "List and change the cluster's nodes", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	e.addClientFlags(c)
-	c.AddCommand(newRaftList(e), newRaftAdd(e), newRaftRemove(e), newRaftTransfer(e))
+	c.AddCommand(newRaftList(e), newRaftAdd(e), newRaftRemove(e), newRaftTransfer(e), newRaftSetTime(e))
 	return c
 }
 
 func newRaftList(e *env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "list", Short: "List the members, who leads, and how far each has come", Args: cobra.NoArgs,
+		Use: "list", Short: "List the nodes, their roles and their health", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			out, err := e.printer()
 			if err != nil {
@@ -35,14 +35,14 @@ func newRaftList(e *env) *cobra.Command {
 			})
 		},
 	}
-	e.addOutputFlag(c)
+	e.addOutputFlag(c, &pb.ListMembersReply{})
 	e.addStaleFlag(c)
 	return c
 }
 
 func listMembers(t *ui.Table, list *pb.ListMembersReply) {
 	t.Line("cluster %s, term %d", list.ClusterId, list.Term)
-	t.Row("NAME", "ADDRESS", "ROLE", "HEALTH", "HEARD", "NODE ID")
+	t.Row("NAME", "ADDRESS", "ROLE", "HEALTH", "HEARD", "NODE ID", "VOTE")
 	for _, m := range list.Members {
 		role, heard := m.Suffrage, "-"
 		if m.Leader {
@@ -50,16 +50,21 @@ func listMembers(t *ui.Table, list *pb.ListMembersReply) {
 		} else if m.LastContactMs >= 0 {
 			heard = ui.Short(time.Duration(m.LastContactMs)*time.Millisecond) + " ago"
 		}
-		t.Row(m.Name, m.Address, role, dash(m.Health), heard, ui.Clip(m.NodeId, 13))
+		vote := "yes"
+		if m.Suffrage != "voter" {
+			vote = "no"
+		}
+		t.Row(m.Name, m.Address, role, dash(m.Health), heard, t.Clip(m.NodeId, 13), vote)
 	}
 }
 
 func newRaftAdd(e *env) *cobra.Command {
 	var req pb.AddMemberRequest
 	c := &cobra.Command{
-		Use: "add NODE-ID ADDRESS --name NAME", Short: "Add a node, first without a vote, with one once it has caught up",
-		Long: "Add a node by hand. A node that is started with --join adds itself: this is for one that cannot reach\n" +
-			"the others. Start it without --join and --bootstrap-expect: its log has this command, with its node id.",
+		Use: "add NODE-ID ADDRESS --name NAME", Short: "Add a node by hand",
+		Long: "Add a node by hand. A node that is started with --join adds itself, so this is only for a node that cannot " +
+			"reach the others. Start the node without --join and --bootstrap-expect: its log shows this command with the " +
+			"node's id. The node gets a vote once it has caught up.",
 		Args: cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
 			return e.with(func(cl *client.Client) error {
@@ -68,40 +73,41 @@ func newRaftAdd(e *env) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return ui.Text{W: e.stdout, Now: e.now()}.Print(r, func(t *ui.Table) {
+				return e.text().Print(r, func(t *ui.Table) {
 					t.Line("node %s at %s is a %s", r.Member.NodeId, r.Member.Address, r.Member.Suffrage)
 				})
 			})
 		},
 	}
-	c.Flags().StringVar(&req.Name, "name", "", "the node's name, as it has it itself (required)")
+	c.Flags().StringVar(&req.Name, "name", "", "the node's `name`, as in its own configuration (required)")
 	if err := c.MarkFlagRequired("name"); err != nil {
 		panic(err) // there is no such flag
 	}
-	c.Flags().BoolVar(&req.Voter, "voter", true, "give it a vote once it has caught up")
+	c.Flags().BoolVar(&req.Voter, "voter", true, "give the node a vote once it has caught up")
 	return c
 }
 
 func newRaftRemove(e *env) *cobra.Command {
 	var req pb.RemoveMemberRequest
 	c := &cobra.Command{
-		Use: "remove NAME|NODE-ID", Short: "Remove a member; refused when that would break the quorum",
+		Use: "remove NAME|NODE-ID", Short: "Remove a node, unless that would break the quorum or lose build logs",
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			return e.with(func(cl *client.Client) error {
 				req.Member = args[0]
 				_, err := cl.Members().RemoveMember(c.Context(), &req)
-				return e.done(err, "%s is no member any more; to bring it back, empty its data directory and start it with --join", args[0])
+				return e.done(err, "removed %s; to bring it back, empty its data directory and start it with --join", args[0])
 			})
 		},
 	}
-	c.Flags().BoolVar(&req.Force, "force", false, "also a live member that leaves the cluster without a spare voter")
+	c.Flags().BoolVar(&req.Force, "force", false, "remove it even if the cluster then has no spare voter or loses build logs that only this node has")
 	return c
 }
 
 func newRaftTransfer(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use: "transfer [NAME|NODE-ID]", Short: "Hand the leadership over, to the best node or to this one",
+		Use: "transfer [NAME|NODE-ID]", Short: "Hand leadership over to another node",
+		Long: "Hand leadership over to the named node, or to the node that is the most up to date.",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			req := &pb.TransferLeadershipRequest{}
@@ -113,7 +119,7 @@ func newRaftTransfer(e *env) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return ui.Text{W: e.stdout, Now: e.now()}.Print(r, func(t *ui.Table) { t.Line("%s leads", r.Leader) })
+				return e.text().Print(r, func(t *ui.Table) { t.Line("%s is the leader", r.Leader) })
 			})
 		},
 	}

@@ -3,18 +3,20 @@ package cli
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/again"
 	"github.com/weirbuild/weir/cli/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// rerunOptions say which jobs are submitted again.
+// rerunOptions choose the jobs to submit again.
 type rerunOptions struct {
 	failed    bool
 	machinery bool
@@ -27,13 +29,12 @@ type rerunOptions struct {
 func newJobRerun(e *env) *cobra.Command {
 	o := rerunOptions{filter: jobsOptions{state: "failed", limit: 1000}}
 	c := &cobra.Command{
-		Use: "rerun ID... | rerun --failed --since 1h", Short: "Submit jobs again that are over",
-		Long: "Submit jobs again that are over, with the same description, pool and client: those that are named, or those\n" +
-			"that failed, timed out or were lost. Each line says which job became which. Jobs that had secrets need them\n" +
-			"again: they are listed as skipped.\n\n" +
-			"A run that was interrupted may be repeated: what --failed has submitted again within the hour, it does not submit\n" +
-			"once more, and says which job it was. To do so all the same, or to have it of jobs that are named, give the run a\n" +
-			"name of your choice with --run.",
+		Use: "rerun {ID... | --failed --since TIME}", Short: "Submit ended jobs again",
+		Long: "Submit ended jobs again, with the same description, pool and client: the named jobs, or with --failed those " +
+			"that failed, timed out or were lost. The output pairs each job with its new job. Jobs with secrets are skipped, " +
+			"because the cluster does not keep the secrets.\n\n" +
+			"You can repeat an interrupted --failed: it skips jobs that it has submitted again within the last hour. To submit " +
+			"them once more, add --run with a new name. With --run, you can also repeat a run of named jobs.",
 		Example: "  weir job rerun 4711\n  weir job rerun --failed --since 1h --pool linux\n  weir job rerun --failed --since 1h --infrastructure --exit-code 137",
 		ValidArgsFunction: func(c *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 			return e.completeJobs(c, nil, word) // it takes any number
@@ -41,13 +42,13 @@ func newJobRerun(e *env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error { return o.run(c.Context(), e, args) },
 	}
 	f := c.Flags()
-	f.BoolVar(&o.failed, "failed", false, "those that neither succeeded nor were cancelled; needs --since")
-	f.DurationVar(&o.since, "since", 0, "with --failed: those that ended within so long, such as 1h")
-	f.BoolVar(&o.machinery, "infrastructure", false, "with --failed: only where no attempt brought a result, and not where the build itself failed")
-	f.IntSliceVar(&o.exitCodes, "exit-code", nil, "with --failed: only builds that failed with one of these; beside --infrastructure, those too")
-	f.StringVar(&o.filter.pool, "pool", "", "with --failed: only of this pool")
-	f.StringVar(&o.filter.client, "client", "", "with --failed: only of this client")
-	f.StringVar(&o.name, "run", "", "name of this run: within an hour, a repeat of the run submits no job twice")
+	f.BoolVar(&o.failed, "failed", false, "all jobs that neither succeeded nor were cancelled; needs --since")
+	f.DurationVar(&o.since, "since", 0, "with --failed: only jobs that ended within this `time`, e.g. 1h")
+	f.BoolVar(&o.machinery, "infrastructure", false, "with --failed: only jobs that were lost or failed because of a worker, not because of the build")
+	f.IntSliceVar(&o.exitCodes, "exit-code", nil, "with --failed: only builds that failed with one of these `codes`; adds them to --infrastructure")
+	f.StringVar(&o.filter.pool, "pool", "", "with --failed: only jobs of this `pool`")
+	f.StringVar(&o.filter.client, "client", "", "with --failed: only jobs of this `client`")
+	f.StringVar(&o.name, "run", "", "`name` of this run: repeating it within an hour submits no job twice")
 	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
 	return c
 }
@@ -55,7 +56,7 @@ func newJobRerun(e *env) *cobra.Command {
 func (o *rerunOptions) run(ctx context.Context, e *env, args []string) error {
 	switch {
 	case o.failed == (len(args) > 0):
-		return usageError("name jobs, or give --failed --since DURATION")
+		return usageError("name jobs, or give --failed --since TIME")
 	case o.failed && o.since <= 0:
 		return usageError("--failed needs --since, such as --since 1h")
 	}
@@ -78,8 +79,8 @@ func (o *rerunOptions) run(ctx context.Context, e *env, args []string) error {
 	})
 }
 
-// find lists the jobs that failed as asked for, the oldest first. They may have been
-// submitted long before they failed.
+// find lists the failed jobs that match the flags, oldest first. A job may have failed long
+// after it was submitted, so all pages are searched.
 func (o *rerunOptions) find(ctx context.Context, e *env, cl *client.Client) (ids []uint64, err error) {
 	req, err := o.filter.request(e)
 	if err != nil {
@@ -113,8 +114,7 @@ func (o *rerunOptions) wants(out *pb.Outcome) bool {
 	return out.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && out.Signal == "" && slices.Contains(o.exitCodes, int(out.ExitCode))
 }
 
-// key is the request key of a job's submit in this run; nil: every run makes another
-// job.
+// key is the request key for submitting a job in this run; nil if each run makes a new job.
 func (o *rerunOptions) key(e *env, j *pb.Job) *pb.RequestKey {
 	if !o.failed && o.name == "" {
 		return nil
@@ -123,8 +123,8 @@ func (o *rerunOptions) key(e *env, j *pb.Job) *pb.RequestKey {
 	return &pb.RequestKey{Id: fmt.Sprintf("rerun-%d-%x", j.Id, sum[:8]), CreatedMs: e.now().UnixMilli()}
 }
 
-// rerun submits each job again, and says what became of it. One that the cluster refuses
-// does not keep the others.
+// rerun submits each job again and reports the result. If the cluster refuses one job, the
+// others still follow.
 func (o *rerunOptions) rerun(ctx context.Context, e *env, cl *client.Client, ids []uint64) error {
 	again, before, skipped, refused := 0, 0, 0, 0
 	for _, id := range ids {
@@ -137,40 +137,32 @@ func (o *rerunOptions) rerun(ctx context.Context, e *env, cl *client.Client, ids
 			fmt.Fprintf(e.stdout, "%d skipped: %s\n", id, message(err))
 		case secret:
 			skipped++
-			fmt.Fprintf(e.stdout, "%d skipped: it had secrets, which must be given again: weir submit\n", id)
+			fmt.Fprintf(e.stdout, "%d skipped: it had secrets; submit it with weir submit --secret\n", id)
 		case r.Repeat:
 			before++
-			fmt.Fprintf(e.stdout, "%d was submitted again before, as %d\n", id, r.Job)
+			fmt.Fprintf(e.stdout, "%d was already submitted again as %d\n", id, r.Job)
 		default:
 			again++
 			fmt.Fprintf(e.stdout, "%d runs again as %d\n", id, r.Job)
 		}
 	}
 	if len(ids) != 1 {
-		e.say("%s, %d before, %d skipped", ui.Count(again, "job was submitted again", "jobs were submitted again"), before, skipped+refused)
+		e.say("%s, %d already submitted earlier, %d skipped", ui.Count(again, "job was submitted again", "jobs were submitted again"), before, skipped+refused)
 	}
 	if refused > 0 {
-		return &codedError{exitRefused, fmt.Errorf("%d of %d jobs cannot run again: see above", refused, len(ids))}
+		return &codedError{exitRefused, fmt.Errorf("%d of %d jobs could not be submitted again: see above", refused, len(ids))}
 	}
 	return nil
 }
 
 // submit submits a job again, unless it had secrets.
 func (o *rerunOptions) submit(ctx context.Context, e *env, cl *client.Client, id uint64) (r *pb.SubmitReply, secret bool, err error) {
-	j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
-	switch {
-	case err != nil:
-		return nil, false, fmt.Errorf("job %d: %w", id, err)
-	case j.State != pb.JobState_JOB_STATE_SETTLED:
-		return nil, false, &codedError{exitRefused, fmt.Errorf("job %d is %s: it can run again once it is over", id, ui.State(j))}
-	case j.Spec == nil:
-		return nil, false, fmt.Errorf("job %d has a description that this program cannot read; upgrade it", id)
-	case j.Spec.Sealed != nil:
+	r, err = again.Submit(ctx, cl, id, func(j *pb.Job) *pb.RequestKey { return o.key(e, j) })
+	if errors.Is(err, again.ErrSecrets) {
 		return nil, true, nil
 	}
-	j.Spec.CancelOnDisconnect = false // nobody follows it now
-	if r, err = cl.Submit(ctx, &pb.SubmitRequest{Pool: j.Pool, Spec: j.Spec, Client: j.Client, Key: o.key(e, j)}); err != nil {
-		return nil, false, fmt.Errorf("submit job %d again: %w", id, err)
+	if running, ok := errors.AsType[*again.RunningError](err); ok {
+		return nil, false, &codedError{exitRefused, running}
 	}
-	return r, false, nil
+	return r, false, err
 }

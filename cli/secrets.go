@@ -2,8 +2,10 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"slices"
 	"strings"
@@ -17,18 +19,18 @@ import (
 	"github.com/weirbuild/weir/workerd/logins"
 )
 
-// secretOptions say which secrets a job gets.
+// secretOptions name the secrets of a job.
 type secretOptions struct {
 	files []string
 	key   string
 }
 
 func (o *secretOptions) addFlags(f *pflag.FlagSet) {
-	f.StringArrayVar(&o.files, "secret", nil, "ID:FILE (ID:-: standard input): a secret that is sealed here, and that only the pool's workers can open; may be repeated")
-	f.StringVar(&o.key, "pool-key", "", "with --secret, id of the key that the pool's secrets must be sealed to (the one that the capability names when not given)")
+	f.StringArrayVar(&o.files, "secret", nil, "secret for the build, as `ID:FILE` (ID:- reads standard input); it is encrypted here, and only the pool's workers can open it; may be repeated")
+	f.StringVar(&o.key, "pool-key", "", "with --secret: `id` of the pool's key to encrypt to (default: the one in the capability)")
 }
 
-// read reads the values, for a job that is to have them.
+// read reads the secrets' values.
 func (o *secretOptions) read(e *env) (map[string][]byte, error) {
 	if o.key != "" {
 		if err := seal.CheckKeyID(o.key); err != nil {
@@ -71,32 +73,31 @@ func (e *env) readSecretFile(file string) ([]byte, error) {
 	}
 	value, err := io.ReadAll(io.LimitReader(from, seal.MaxBytes+1))
 	if err == nil && len(value) > seal.MaxBytes {
-		err = fmt.Errorf("%s is over %d bytes", file, seal.MaxBytes)
+		err = fmt.Errorf("%s is larger than %d bytes", file, seal.MaxBytes)
 	}
 	return value, err
 }
 
-// checkUse refuses secrets that the job's own language does not know, and a job that
-// lacks some.
-func checkUse(spec *pb.JobSpec, needs []string, secrets map[string][]byte) error {
-	if spec.GetObuilder() == nil {
+// checkUse refuses secrets that differ from those that a spec uses. Without a spec, uses is nil.
+func checkUse(uses []string, secrets map[string][]byte) error {
+	if uses == nil {
 		return nil
 	}
-	for _, id := range needs {
+	for _, id := range uses {
 		if _, ok := secrets[id]; !ok {
-			return usageError("the spec needs secret %s: give it with --secret %s:FILE", id, id)
+			return usageError("the spec needs secret %s: add --secret %s:FILE", id, id)
 		}
 	}
 	for id := range secrets {
-		if id != logins.Secret && !slices.Contains(needs, id) {
-			return usageError("--secret %s: the spec uses no secret of this name", id)
+		if id != logins.Secret && !slices.Contains(uses, id) {
+			return usageError("--secret %s: the spec uses no secret with this id", id)
 		}
 	}
 	return nil
 }
 
-// seal seals the secrets into the request, to the pool's key: the one that the
-// cluster names, if that is the one which the caller trusts.
+// seal encrypts the secrets to the pool's key and adds them to the request. It uses the
+// key that the cluster names only if the caller trusts that key.
 func (o *secretOptions) seal(ctx context.Context, e *env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
 	if len(secrets) == 0 {
 		return nil
@@ -107,11 +108,11 @@ func (o *secretOptions) seal(ctx context.Context, e *env, cl *client.Client, req
 	}
 	p, err := cl.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: req.Pool})
 	if err != nil {
-		return fmt.Errorf("ask for the key of pool %s: %w", req.Pool, err)
+		return fmt.Errorf("get the key of pool %s: %w", req.Pool, err)
 	}
 	recipient := p.Config.GetRecipient()
 	if recipient == "" {
-		return usageError("pool %s has no key that secrets could be sealed to: let its operator make one (weir pool rotate-key)", req.Pool)
+		return usageError("pool %s has no key to encrypt secrets to: ask its operator to make one with `weir pool rotate-key`", req.Pool)
 	}
 	if err := o.trusts(card, req.Pool, seal.KeyID(recipient)); err != nil {
 		return err
@@ -119,8 +120,8 @@ func (o *secretOptions) seal(ctx context.Context, e *env, cl *client.Client, req
 	return seal.Seal(recipient, req.Pool, req.Spec, secrets)
 }
 
-// trusts compares the key that the cluster names with what came by another way: a
-// node that lies could name a key of its own.
+// trusts compares the key that the cluster names with the one in the capability or in
+// --pool-key. A compromised node could name its own key.
 func (o *secretOptions) trusts(card capability.Capability, pool, key string) error {
 	var known []string
 	if o.key != "" {
@@ -136,26 +137,33 @@ func (o *secretOptions) trusts(card capability.Capability, pool, key string) err
 	case slices.Contains(known, key):
 		return nil
 	case len(known) == 0:
-		return usageError("the capability does not say which key the secrets of pool %s are sealed to, and the cluster alone is not believed. Nothing was sent.\n"+
-			"It says %s: ask the pool's operator whether that is right, and put it in: weir cap derive CAPABILITY --pool-key %s=%s --file NEW", pool, key, pool, key)
+		return usageError("the capability has no key id for the secrets of pool %s, and weir does not trust the cluster alone. Nothing was sent.\n"+
+			"The cluster says %s. Ask the pool's operator whether that is right, then add it: weir cap derive CAPABILITY --pool-key %s=%s --file NEW", pool, key, pool, key)
 	}
-	return usageError("the cluster says that secrets of pool %s are sealed to key %s, and the capability trusts %s. Nothing was sent.\n"+
-		"Either the key was rotated, or a node lies: ask the pool's operator, and if it is right put it in: weir cap derive CAPABILITY --pool-key %s=%s --file NEW",
-		pool, key, strings.Join(known, ", "), pool, key)
+	return usageError("the cluster names key %s for the secrets of pool %s, but the capability trusts %s. Nothing was sent.\n"+
+		"Either the key was rotated or a node is compromised. Ask the pool's operator; if the new key is right, add it: weir cap derive CAPABILITY --pool-key %s=%s --file NEW",
+		key, pool, strings.Join(known, ", "), pool, key)
 }
 
-// capability is the caller's.
+// capability reads the user's capability.
 func (e *env) capability() (capability.Capability, error) {
-	text := e.connect
+	text, from := e.connect, "--connect"
 	if text == "" {
-		text = os.Getenv(capabilityEnv)
+		text, from = os.Getenv(capabilityEnv), capabilityEnv
 	}
 	if text == "" {
-		return capability.Capability{}, usageError("no capability: give --connect FILE or set %s (an operator makes one with `weir cap create`)", capabilityEnv)
+		return capability.Capability{}, usageError("no capability: give --connect FILE or set %s (an admin makes one with `weir cap create`)", capabilityEnv)
+	}
+	if text == e.readFrom { // standard input can be read only once
+		return e.read, nil
 	}
 	c, err := capability.From(text)
-	if err != nil {
-		return c, usageError("read the capability: %w", err)
+	if errors.Is(err, fs.ErrNotExist) {
+		return c, usageError("%s: %w (an admin makes capabilities with `weir cap create`)", from, err)
 	}
+	if err != nil {
+		return c, usageError("%s: %w", from, err)
+	}
+	e.readFrom, e.read = text, c
 	return c, nil
 }

@@ -1,27 +1,35 @@
+//go:build linux
+
 package cli
 
 import (
+	"errors"
 	"os"
 	"os/signal"
+	"sync"
 	"syscall"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler"
 )
 
 func newServer(e *env) *cobra.Command {
 	cfg := scheduler.Default()
-	cfg.Version = Version
+	cfg.Version, cfg.Revision = Version, revision()
 	var check bool
 	c := &cobra.Command{
 		Use:   "server --data-dir DIR --tls-dir DIR",
 		Short: "Run a scheduler node",
-		Long: "Run a scheduler node. Three or five of them make a cluster: start each with --bootstrap-expect and the\n" +
-			"addresses of the others. Every flag is also a key of the --config file and an environment variable:\n" +
-			"--data-dir is data-dir and WEIR_DATA_DIR. SIGTERM hands the leadership over, then stops.",
-		Example: "  weir server --name n1 --data-dir /var/lib/weir --tls-dir /etc/weir/tls --listen :7000 \\\n" +
-			"    --advertise n1.example.org:7000 --bootstrap-expect 3 --join n2.example.org:7000,n3.example.org:7000",
+		Long: "Run a scheduler node. A cluster has three or five nodes. Start each one with --bootstrap-expect and the " +
+			"addresses of the others in --join. SIGTERM stops a node; if it is the leader, it first hands leadership over.\n\n" +
+			"Each flag is also a key of the --config file and an environment variable: --data-dir is data-dir in the file and " +
+			"WEIR_DATA_DIR in the environment.",
+		Example: "  weir server --name n1 --data-dir /var/lib/weir --tls-dir /etc/weir/tls \\\n" +
+			"    --listen :7000 --advertise n1.example.org:7000 --bootstrap-expect 3 \\\n" +
+			"    --join n2.example.org:7000,n3.example.org:7000",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := loadSettings(c.Flags(), os.Environ()); err != nil {
@@ -31,7 +39,7 @@ func newServer(e *env) *cobra.Command {
 				if err := cfg.Check(); err != nil {
 					return usageError("%w", err)
 				}
-				e.say("the configuration is complete")
+				e.say("the configuration is valid")
 				return nil
 			}
 			if err := cfg.Validate(); err != nil {
@@ -39,11 +47,46 @@ func newServer(e *env) *cobra.Command {
 			}
 			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
-			return scheduler.Run(ctx, cfg, cfg.NewLogger(e.stderr))
+			log := cfg.NewLogger(e.stderr)
+			defer answerHangups(log)()
+			cfg.Unreadable = func(err error) { // at once: the state would differ from the other nodes'
+				report(e.stderr, err)
+				os.Exit(exitUsage)
+			}
+			err := scheduler.Run(ctx, cfg, log)
+			if _, wrong := errors.AsType[*raftnode.ConfigError](err); wrong {
+				err = &codedError{exitUsage, err}
+			}
+			return err
 		},
 	}
 	cfg.AddFlags(c.Flags())
 	addConfigFlag(c.Flags())
 	c.Flags().BoolVar(&check, "check", false, "check the configuration and exit")
+	flagSections(c,
+		"The node", "data-dir tls-dir name listen advertise http-listen",
+		"Finding the other nodes", "bootstrap-expect join gossip-key-file gossip-listen",
+		"Raft and storage", "profile log-store snapshot-entries log-budget",
+		"Logging", "log-level log-json",
+	)
+	c.AddCommand(newServerRecover(e), newServerReset(e))
 	return c
+}
+
+// answerHangups handles SIGHUP, which service managers send for a reload and which would
+// otherwise end the node.
+func answerHangups(log hclog.Logger) (stop func()) {
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP)
+	var answering sync.WaitGroup
+	answering.Go(func() {
+		for range hangups {
+			log.Info("ignored SIGHUP: the node reads renewed certificates without it, and other settings need a restart")
+		}
+	})
+	return func() {
+		signal.Stop(hangups)
+		close(hangups)
+		answering.Wait()
+	}
 }

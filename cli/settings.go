@@ -13,15 +13,14 @@ import (
 
 // addConfigFlag gives a daemon the flag of its configuration file.
 func addConfigFlag(fs *pflag.FlagSet) {
-	fs.String(configFlag, "", "YAML file with flags as keys")
+	fs.String(configFlag, "", "YAML `file` that sets flags by name, for example \"name: n1\"")
 }
 
 const configFlag = "config"
 
-// loadSettings fills in what the command line did not set: from the
-// environment, where --data-dir is WEIR_DATA_DIR, and then from the file of
-// --config, with the flags' names as keys. It must be called after the flags
-// were parsed. A key that is no flag is an error.
+// loadSettings sets the flags that the command line did not set. It reads the
+// environment, where --data-dir is WEIR_DATA_DIR, and then the --config file, whose keys
+// are the flags' names. An unknown key is an error. Call it after the flags are parsed.
 func loadSettings(fs *pflag.FlagSet, environ []string) error {
 	if err := loadEnvironment(fs, environ); err != nil {
 		return err
@@ -62,8 +61,8 @@ func flagNames(fs *pflag.FlagSet) string {
 	return strings.Join(names, ", ")
 }
 
-// loadFile sets the flags that are not set yet from a YAML file. Everything is
-// checked, so that one look at the errors is enough.
+// loadFile sets the flags that are not set yet from a YAML file. It reports all errors at
+// once.
 func loadFile(fs *pflag.FlagSet, file string) error {
 	data, err := os.ReadFile(file)
 	if err != nil {
@@ -78,7 +77,7 @@ func loadFile(fs *pflag.FlagSet, file string) error {
 	}
 	top := root.Content[0]
 	if top.Kind != yaml.MappingNode {
-		return fmt.Errorf("read configuration %s: it is not a list of \"flag: value\" lines", file)
+		return fmt.Errorf("read configuration %s: want lines like \"flag: value\"", file)
 	}
 	var errs []error
 	seen := map[string]bool{}
@@ -99,7 +98,7 @@ func loadFile(fs *pflag.FlagSet, file string) error {
 func setFromFile(fs *pflag.FlagSet, name string, value *yaml.Node) error {
 	f := fs.Lookup(name)
 	if f == nil {
-		return fmt.Errorf("unknown key %q: the keys are the flags' names (%s)", name, flagNames(fs))
+		return fmt.Errorf("unknown key %q: use the name of a flag (%s)", name, flagNames(fs))
 	}
 	if f.Changed {
 		return nil
@@ -113,9 +112,9 @@ func setFromFile(fs *pflag.FlagSet, name string, value *yaml.Node) error {
 			values = append(values, item.Value)
 		}
 	default:
-		return fmt.Errorf("key %q wants a value or a list of values", name)
+		return fmt.Errorf("key %q needs a value or a list of values", name)
 	}
-	for _, text := range values { // a list's flag appends from the second on
+	for _, text := range values { // list flags append after the first value
 		if err := fs.Set(name, text); err != nil {
 			return fmt.Errorf("key %q: %w", name, err)
 		}

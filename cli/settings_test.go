@@ -52,7 +52,7 @@ func TestFileErrorsAreAllNamed(t *testing.T) {
 		"bad values":   {"bootstrap-expect: three\nlog-budget: 5 pounds\n", []string{":1:", ":2:", "500MiB"}},
 		"twice":        {"name: a\nname: b\n", []string{"twice"}},
 		"not a map":    {"- a\n", []string{"flag: value"}},
-		"nested":       {"name: {a: b}\n", []string{"wants a value"}},
+		"nested":       {"name: {a: b}\n", []string{"needs a value"}},
 		"not YAML":     {"name: [\n", []string{"weir.yaml"}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -50,7 +50,7 @@ func TestSimPrintsTimes(t *testing.T) {
 func TestSimShowsThePool(t *testing.T) {
 	_, out, said := runSim(t, "costs cached=2s uncached=10s\nworker w1 slots=4\nsubmit a client=c\nsubmit big client=c slots=5\nshow\n")
 	for _, want := range []string{
-		"jobs        1 queued, 1 running, 0 finished", "2.0s cached, 10s uncached",
+		"jobs      1 queued, 1 running, 0 finished", "cached-cost=2s uncached-cost=10s",
 		"WORKER  STATE  RUNNING", "w1      ready  1/4      0         a\n", "\nbig     c       0.0s  5 ", "due in 10s, costs 10s",
 	} {
 		if !strings.Contains(out, want) {
@@ -105,7 +105,7 @@ func TestSimComparesPolicies(t *testing.T) {
 		t.Fatalf("exit code %d, said %q", code, said)
 	}
 	drawn, err := os.ReadFile(picture)
-	for _, want := range []string{"<svg", "Jobs that wait", "Busy slots", "learn=off,steal=off", "learn=on,steal=on"} {
+	for _, want := range []string{"<svg", "Waiting jobs", "Busy slots", "learn=off,steal=off", "learn=on,steal=on"} {
 		if err != nil || !strings.Contains(string(drawn), want) {
 			t.Errorf("the chart (%v) has no %q", err, want)
 		}

@@ -15,12 +15,12 @@ import (
 const (
 	chartWidth  = 1000
 	chartHeight = 640
-	// chartPoints is how many points a line has at most.
+	// chartPoints is the largest number of points in a line.
 	chartPoints = 500
 	chartLabels = 8
 )
 
-// chartFormat is the format that a file's name asks for.
+// chartFormat returns the format for a file's name.
 func chartFormat(file string) (string, error) {
 	switch filepath.Ext(file) {
 	case ".svg":
@@ -28,7 +28,7 @@ func chartFormat(file string) (string, error) {
 	case ".png":
 		return charts.ChartOutputPNG, nil
 	}
-	return "", usageError("--chart %s: want a name that ends in .svg or .png", file)
+	return "", usageError("--chart %s: want a file name that ends in .svg or .png", file)
 }
 
 // writeChart draws the queue and the busy slots over time, a line for each policy.
@@ -51,8 +51,8 @@ func writeChart(file string, seed uint64, policies []sim.Policy, runs []*sim.Mea
 		most  *float64 // of the axis; nil: of the values
 		value func(sim.Sample) float64
 	}{
-		{fmt.Sprintf("Jobs that wait (seed %d)", seed), nil, func(s sim.Sample) float64 { return float64(s.Queued) }},
-		{"Busy slots, in per cent", charts.Ptr(100.0), func(s sim.Sample) float64 { return 100 * s.Busy }},
+		{fmt.Sprintf("Waiting jobs (seed %d)", seed), nil, func(s sim.Sample) float64 { return float64(s.Queued) }},
+		{"Busy slots (percent)", charts.Ptr(100.0), func(s sim.Sample) float64 { return 100 * s.Busy }},
 	} {
 		box := charts.NewBox(0, i*chartHeight/2, chartWidth, (i+1)*chartHeight/2)
 		if err := p.Child(charts.PainterBoxOption(box)).LineChart(charts.LineChartOption{
@@ -74,8 +74,8 @@ func writeChart(file string, seed uint64, policies []sim.Policy, runs []*sim.Mea
 	return os.WriteFile(file, picture, 0o644)
 }
 
-// lines are the values of each run, the mean of so many samples a point. After its
-// end a run is at 0.
+// lines are the values of each run. Each point is the mean of several samples. After its end, a
+// run has the value 0.
 func lines(runs []*sim.Measured, longest, every int, value func(sim.Sample) float64) [][]float64 {
 	all := make([][]float64, len(runs))
 	for i, m := range runs {

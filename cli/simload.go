@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/sim"
 )
 
-// loadOptions choose what a workload is tried with.
+// loadOptions are the flags for simulating a workload.
 type loadOptions struct {
 	file     string
 	policies []string
@@ -23,7 +23,7 @@ type loadOptions struct {
 	chart    string
 }
 
-// parse reads the policies: the fixed and the default one when none is given.
+// parse reads the policies. The default is fixed job times and the default policy.
 func (o loadOptions) parse() ([]sim.Policy, error) {
 	switch len(o.policies) {
 	case 0:
@@ -80,7 +80,7 @@ func runWorkload(e *env, o loadOptions) error {
 	return ui.Text{W: e.stdout, Now: e.now()}.Print(nil, func(t *ui.Table) { showRuns(t, w, policies, runs) })
 }
 
-// measure runs every seed under every policy, on all cores: [policy][seed].
+// measure simulates every seed under every policy, on all cores. The result is [policy][seed].
 func measure(w *sim.Workload, policies []sim.Policy) ([][]*sim.Measured, error) {
 	var g errgroup.Group
 	g.SetLimit(runtime.GOMAXPROCS(0))
@@ -97,7 +97,7 @@ func measure(w *sim.Workload, policies []sim.Policy) ([][]*sim.Measured, error) 
 	return runs, g.Wait()
 }
 
-// figure is one row: how a run's value is found and shown.
+// figure is a row of the output: how to compute and format a value of a run.
 type figure struct {
 	name  string
 	value func(*sim.Measured) float64
@@ -129,13 +129,13 @@ func figures(clients []string) []figure {
 	return rows
 }
 
-// showRuns prints medians over the seeds, and the median change from the first
-// policy to the second, seed by seed.
+// showRuns prints the medians over all seeds, and the median of each seed's change from the
+// first policy to the second.
 func showRuns(t *ui.Table, w *sim.Workload, policies []sim.Policy, runs [][]*sim.Measured) {
 	if w.About != "" {
 		t.Line("%s", w.About)
 	}
-	t.Line("%d seeds; medians over them, and of the change with each", len(w.Seeds))
+	t.Line("medians of %d seeds; the change is the median of each seed's change", len(w.Seeds))
 	head := []any{"FIGURE"}
 	for _, p := range policies {
 		head = append(head, p)
@@ -164,7 +164,7 @@ func medianOf(runs []*sim.Measured, value func(*sim.Measured) float64) float64 {
 	return median(values)
 }
 
-// changeOf is the median change; "-" where there is nothing to compare with.
+// changeOf is the median change, or "-" if there is nothing to compare.
 func changeOf(runs [][]*sim.Measured, value func(*sim.Measured) float64) string {
 	var changes []float64
 	for n := range runs[0] {

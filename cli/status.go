@@ -1,20 +1,31 @@
 package cli
 
 import (
+	"cmp"
+	"context"
 	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
 	"slices"
+	"strings"
+	"time"
 
+	"github.com/charmbracelet/x/term"
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 func newStatus(e *env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "status", Short: "Ask every node of the capability how it is, with or without a quorum",
-		Long: "Ask every node of the capability how it is, with or without a quorum. Ends with exit code 3 when none is ready.",
+		Use: "status", Short: "Show the state of every node, even without a quorum",
+		Long: "Show the state of every node, and the versions in use. This works without a quorum: weir asks the nodes in the capability and the other " +
+			"members that these know. The exit code is 3 if no node is ready.",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			out, err := e.printer()
@@ -22,17 +33,21 @@ func newStatus(e *env) *cobra.Command {
 				return err
 			}
 			return e.with(func(cl *client.Client) error {
-				reports := cl.Survey(c.Context())
-				all := &pb.StatusOfNodes{}
-				for _, r := range reports {
-					n := &pb.StatusOfNode{Address: r.Address, Status: r.Status}
-					if r.Err != nil {
-						n.Error = client.Brief(r.Err)
-					}
-					all.Nodes = append(all.Nodes, n)
+				all, err := e.statusOfNodes(c.Context(), cl)
+				if err != nil {
+					return err
 				}
-				err := out.Print(all, func(t *ui.Table) { listNodes(t, all.Nodes) })
-				if err == nil && !slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetReady() }) {
+				width := terminalWidth(e.stdout)
+				if width == 0 {
+					width = math.MaxInt // each node and each remark on one line, however long
+				}
+				ready := slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetReady() })
+				all.Workers = workersToTell(c.Context(), cl, ready)
+				err = out.Print(all, func(t *ui.Table) {
+					listNodes(t, all.Nodes, width)
+					listVersions(t, all)
+				})
+				if err == nil && !ready {
 					err = &codedError{exitUnreachable, &quietError{errors.New("no node is ready")}}
 				}
 				return err
@@ -40,33 +55,116 @@ func newStatus(e *env) *cobra.Command {
 		},
 	}
 	e.addClientFlags(c)
-	e.addOutputFlag(c)
+	e.addOutputFlag(c, &pb.StatusOfNodes{})
 	return c
 }
 
-func listNodes(t *ui.Table, nodes []*pb.StatusOfNode) {
-	t.Row("ADDRESS", "NODE", "STATE", "TERM", "APPLIED", "LEADER", "READY")
-	for _, n := range nodes {
-		s := n.Status
-		if s == nil {
-			t.Row(n.Address, "-", "no status", "-", "-", "-", "no")
-			continue
-		}
-		ready := "yes"
-		if !s.Ready {
-			ready = "no"
-		}
-		t.Row(n.Address, s.Name, s.State, s.Term, s.AppliedIndex, dash(s.LeaderName), ready)
-	}
-	for _, n := range nodes {
-		switch {
-		case n.Status == nil:
-			t.Line("%s: %s", n.Address, n.Error)
-		case n.Status.Why != "":
-			t.Line("%s (%s): %s", n.Address, n.Status.Name, n.Status.Why)
-		}
-		if w := n.Status.GetWarning(); w != "" {
-			t.Line("%s (%s): %s", n.Address, n.Status.Name, w)
+// statusOfNodes asks the nodes in the capability, then the other members.
+func (e *env) statusOfNodes(ctx context.Context, cl *client.Client) (*pb.StatusOfNodes, error) {
+	reports := cl.Survey(ctx)
+	members := knownMembers(reports)
+	var others []string
+	for _, m := range members {
+		if !slices.ContainsFunc(reports, func(r client.NodeReport) bool { return reportsOn(r, m) }) {
+			others = append(others, m.Address)
 		}
 	}
+	if len(others) > 0 {
+		more, err := e.surveyAt(ctx, others)
+		if err != nil {
+			return nil, err
+		}
+		reports = append(reports, more...)
+	}
+	all := &pb.StatusOfNodes{}
+	for _, r := range reports {
+		n := &pb.StatusOfNode{Address: r.Address, Status: r.Status, Name: r.Status.GetName()}
+		if r.Err != nil {
+			n.Error = client.Brief(r.Err)
+			if i := slices.IndexFunc(members, func(m *pb.Member) bool { return reportsOn(r, m) }); i >= 0 {
+				n.Name = members[i].Name
+				n.Error += "; " + lastKnown(members[i])
+			}
+		}
+		all.Nodes = append(all.Nodes, n)
+	}
+	return all, nil
+}
+
+func (e *env) surveyAt(ctx context.Context, addresses []string) (reports []client.NodeReport, err error) {
+	err = e.at(addresses, func(cl *client.Client) error {
+		reports = cl.Survey(ctx)
+		return nil
+	})
+	return reports, err
+}
+
+// at runs f with a client that knows only the nodes at these addresses.
+func (e *env) at(addresses []string, f func(*client.Client) error) error {
+	c, err := e.capability()
+	if err != nil {
+		return err
+	}
+	if c, err = capability.New(c.Token(), addresses, c.Pins()); err != nil {
+		return fmt.Errorf("ask the nodes at %s: %w", strings.Join(addresses, ", "), err)
+	}
+	cl, err := client.New(c, client.Options{Agent: "weir/" + Version})
+	if err != nil {
+		return fmt.Errorf("ask the nodes at %s: %w", strings.Join(addresses, ", "), err)
+	}
+	defer cl.Close()
+	return f(cl)
+}
+
+// knownMembers lists the members as the leader knows them, or else the most up-to-date node.
+func knownMembers(reports []client.NodeReport) []*pb.Member {
+	best := slices.MaxFunc(append(reports, client.NodeReport{}), func(a, b client.NodeReport) int {
+		return cmp.Or(cmp.Compare(a.Status.GetTerm(), b.Status.GetTerm()), cmp.Compare(leads(a), leads(b)),
+			cmp.Compare(a.Status.GetCommitIndex(), b.Status.GetCommitIndex()))
+	})
+	return best.Status.GetMembers()
+}
+
+func leads(r client.NodeReport) int {
+	if r.Status.GetState() == "leader" {
+		return 1
+	}
+	return 0
+}
+
+func reportsOn(r client.NodeReport, m *pb.Member) bool {
+	if r.Status != nil {
+		return r.Status.NodeId == m.NodeId
+	}
+	return r.Address == m.Address
+}
+
+// lastKnown describes a member that does not answer, as the other nodes know it.
+func lastKnown(m *pb.Member) string {
+	text := "node " + m.Name
+	if m.Suffrage != "voter" {
+		text += " (no vote)"
+	}
+	switch {
+	case m.LastContactMs > 0:
+		text += ", last heard by the leader " + ui.Short(time.Duration(m.LastContactMs)*time.Millisecond) + " ago"
+	case m.Health == "silent":
+		text += ", silent since the leader was elected"
+	case m.Health != "":
+		text += " (" + m.Health + ")"
+	}
+	return text
+}
+
+// terminalWidth is 0 if the output is not a terminal.
+func terminalWidth(w io.Writer) int {
+	out, ok := w.(*os.File)
+	if !ok || !term.IsTerminal(out.Fd()) {
+		return 0
+	}
+	width, _, err := term.GetSize(out.Fd())
+	if err != nil || width <= 0 {
+		return 80
+	}
+	return width
 }

@@ -2,33 +2,114 @@ package cli
 
 import (
 	"bytes"
+	"errors"
+	"math"
 	"strings"
 	"testing"
+	"time"
+	"unicode/utf8"
 
 	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Below the table stands what is wrong, and what needs care soon.
-func TestStatusTellsWhatNeedsCare(t *testing.T) {
-	nodes := []*pb.StatusOfNode{
-		{Address: "a:1", Status: &pb.NodeStatus{Name: "n1", State: "leader", Ready: true, Warning: "the certificate expires"}},
-		{Address: "b:1", Status: &pb.NodeStatus{Name: "n2", State: "follower", Why: "catching up", Warning: "the certificate expires"}},
-		{Address: "c:1", Error: "no route"},
-	}
+func nodesText(t *testing.T, nodes []*pb.StatusOfNode, width int) string {
+	t.Helper()
 	var out bytes.Buffer
-	if err := (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { listNodes(t, nodes) }); err != nil {
+	now := time.UnixMilli(1_800_000_000_000)
+	if err := (ui.Text{W: &out, Now: now}).Print(nil, func(t *ui.Table) { listNodes(t, nodes, width) }); err != nil {
 		t.Fatal(err)
 	}
-	lines := strings.Split(out.String(), "\n") // a node that does not answer leaves the columns where they are
-	if at := strings.Index(lines[0], "READY"); at < 0 || strings.Index(lines[1], "yes") != at || strings.Index(lines[3], "no") != strings.Index(lines[0], "STATE") || strings.LastIndex(lines[3], "no") != at {
-		t.Errorf("the columns are broken:\n%s", out.String())
+	return out.String()
+}
+
+// One table has everything about each node; below it stands what is wrong, and what to do.
+func TestStatusTellsWhatNeedsCare(t *testing.T) {
+	members := []*pb.Member{{NodeId: "1", Name: "n1", Suffrage: "voter"}, {NodeId: "4", Name: "n4", Suffrage: "nonvoter"}}
+	nodes := []*pb.StatusOfNode{
+		{Address: "a:1", Status: &pb.NodeStatus{Name: "n1", NodeId: "1", State: "leader", Ready: true, Version: "0.3.0", FeatureLevel: 8, Term: 4, AppliedIndex: 99, CommitIndex: 100, Members: members,
+			Warning: "the certificate expires", DiskFreeBytes: 3 << 30, DiskBytes: 9 << 30, SnapshotMs: 1_799_999_400_000, LastBackupMs: 1_799_998_800_000, CertificateExpiresMs: 1_800_000_000_000, ClockSkewMs: 120}},
+		{Address: "b:1", Status: &pb.NodeStatus{Name: "n4", NodeId: "4", State: "follower", Version: "0.1.0", FeatureLevel: 6, AppliedIndex: 70, LastContactMs: 300, Members: members, Why: "catching up", Warning: "no room"}},
+		{Address: "c:1", Name: "n3", Error: "no route"},
 	}
-	for _, want := range []string{
-		"a:1 (n1): the certificate expires\n", "b:1 (n2): catching up\n", "b:1 (n2): the certificate expires\n", "c:1: no route\n",
-	} {
-		if !strings.Contains(out.String(), want) {
-			t.Errorf("it lacks %q:\n%s", want, out.String())
+	want := `NODE  ROLE       READY  VERSION  LEVEL  TERM  INDEX  LAG  HEARD     DISK FREE  SNAPSHOT    BACKUP      CERT ENDS   CLOCK  ADDRESS
+n1    leader     yes    0.3.0    8      4     99     1    -         3.0 GiB    10m00s ago  20m00s ago  2027-01-15  -0.1s  a:1
+n3    no answer  no     -        -      -     -      -    -         -          -           -           -           -      c:1
+n4    no vote    no     0.1.0    6      0     70     30   0.3s ago  -          -           -           -           -      b:1
+
+n1: the certificate expires
+n3: it does not answer: no route. Start it, or check its network; to do without it for good, run 'weir raft remove n3'
+n4: catching up
+n4: no room
+n4: it runs an older version, 0.1.0: the new features of the others wait until it is upgraded
+`
+	if got := nodesText(t, nodes, math.MaxInt); got != want {
+		t.Errorf("it is\n%s\nand should be\n%s", got, want)
+	}
+}
+
+// What others have named or said does not break the terminal, at whose width every table and
+// every remark end. No column is left out there.
+func TestStatusFitsATerminal(t *testing.T) {
+	why := "the disk is full\x1b[2J\nn9 is fine; " + strings.Repeat("make room on it ", 12)
+	nodes := []*pb.StatusOfNode{
+		{Address: "scheduler-1.builds.example.org:7000", Status: &pb.NodeStatus{Name: "scheduler-1-of-the-builds", State: "leader", Version: "1.0.0-rc1-with-a-long-name", Term: 7, AppliedIndex: 1234567, Why: why}},
+		{Address: "10.0.0.2:7000", Error: "no route\r\x1b]0;owned\x07"},
+	}
+	for _, width := range []int{80, 100} {
+		text := nodesText(t, nodes, width)
+		for line := range strings.Lines(text) {
+			if line = strings.TrimSuffix(line, "\n"); utf8.RuneCountInString(line) > width || ui.Clean(line) != line || strings.HasPrefix(line, "n9") {
+				t.Errorf("at %d columns: %q", width, line)
+			}
 		}
+		for _, c := range nodeColumns {
+			if !strings.Contains(text, c.title) {
+				t.Errorf("at %d columns there is no %s:\n%s", width, c.title, text)
+			}
+		}
+	}
+	if text := nodesText(t, nodes, math.MaxInt); strings.Count(text, "\n") != 6 || !strings.Contains(text, "scheduler-1-of-the-builds  leader") {
+		t.Errorf("through a pipe each node and remark is whole on a line:\n%s", text)
+	}
+}
+
+func TestStatusKnowsTheMembers(t *testing.T) {
+	member := func(name string, contact int64, health string) *pb.Member {
+		return &pb.Member{NodeId: "id-" + name, Name: name, Address: name + ":7000", Suffrage: "voter", LastContactMs: contact, Health: health}
+	}
+	now := []*pb.Member{member("n1", 0, "ok"), member("n2", 100, "ok"), member("n3", 130_000, "silent")}
+	reports := []client.NodeReport{
+		{Address: "n2:7000", Status: &pb.NodeStatus{NodeId: "id-n2", State: "follower", Term: 5, CommitIndex: 9, Members: now[:2]}},
+		{Address: "alias:7000", Status: &pb.NodeStatus{NodeId: "id-n1", State: "leader", Term: 5, CommitIndex: 8, Members: now}},
+		{Address: "n3:7000", Err: errors.New("no route")},
+	}
+	known := knownMembers(reports)
+	if len(known) != 3 {
+		t.Fatalf("%v", known)
+	}
+	for i, r := range []int{1, 0, 2} {
+		if !reportsOn(reports[r], known[i]) {
+			t.Errorf("%s is not found in the answers", known[i].Name)
+		}
+	}
+	if got := lastKnown(known[2]); got != "node n3, last heard by the leader 2m10s ago" {
+		t.Error(got)
+	}
+	if len(knownMembers(nil)) != 0 || len(knownMembers(reports[2:])) != 0 {
+		t.Error("members of which nobody has told")
+	}
+}
+
+func TestRaftListSaysWhoHasAVote(t *testing.T) {
+	list := &pb.ListMembersReply{Members: []*pb.Member{{Name: "n1", Suffrage: "voter", Leader: true}, {Name: "n2", Suffrage: "nonvoter"}}}
+	var out bytes.Buffer
+	if err := (ui.Text{W: &out}).Print(list, func(t *ui.Table) { listMembers(t, list) }); err != nil {
+		t.Fatal(err)
+	}
+	lines := strings.Split(out.String(), "\n")
+	if !strings.HasSuffix(lines[1], "VOTE") || !strings.HasSuffix(lines[2], "yes") || !strings.HasSuffix(lines[3], "no") {
+		t.Error(out.String())
 	}
 }

@@ -19,86 +19,100 @@ import (
 	"github.com/weirbuild/weir/proto/bytesize"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
-// defaultRetryFor rides out a cluster without a quorum.
+// defaultRetryFor is how long a command waits for a cluster that does not answer.
 const defaultRetryFor = 5 * time.Minute
 
 type submitOptions struct {
-	pool       string
-	hint       string
-	urgent     bool
-	repo       string
-	commits    []string
-	noHistory  bool
-	slots      uint32
-	labels     []string
-	alone      string
-	priority   uint32
-	retryExits []int
-	timeout    time.Duration
-	wait       time.Duration
-	logLimit   int64
-	detach     bool
-	disconnect bool
-	retryFor   time.Duration
-	requestKey string
-	onBehalf   string
-	secrets    secretOptions
-	what       kindOptions
+	pool        string
+	hint        string
+	urgent      bool
+	repo        string
+	commits     []string
+	noHistory   bool
+	slots       uint32
+	labels      []string
+	concurrency string
+	priority    uint32
+	retryExits  []int
+	timeout     time.Duration
+	wait        time.Duration
+	logLimit    int64
+	detach      bool
+	disconnect  bool
+	retryFor    time.Duration
+	requestKey  string
+	onBehalf    string
+	ci          string
+	secrets     secretOptions
+	what        *kinds.Options
+	uses        []string // ids of the secrets that the build uses; nil: any
 }
 
 func newSubmit(e *env) *cobra.Command {
 	var o submitOptions
 	c := &cobra.Command{
-		Use:   "submit --pool POOL [flags] {[--image REF] -- COMMAND [ARG...] | --obuilder FILE | --dockerfile PATH | --kind KIND}",
-		Short: "Submit a build and follow it to its end",
-		Long: "Submit a build and follow it to its end: what weir has to say goes to standard error, the build's own\n" +
-			"log to standard output. Ctrl-C and SIGTERM ask the cluster to cancel the build; a lost connection does not.\n" +
-			"The command runs with a minimal environment (see workerd/JOBS.md), in the checkout of --repo if one is given.\n\n" + exitHelp,
-		Example: "  weir submit --pool linux -- make test\n" +
-			"  weir submit --pool linux --repo https://example.org/app.git --commit $SHA --cache-hint app -- go test ./...\n" +
-			"  weir submit --pool linux --repo https://example.org/app.git --commit $SHA --image golang:1.26 -- go vet ./...\n" +
-			"  weir submit --pool linux --repo https://example.org/app.git --commit $SHA --cache-hint app --obuilder app.spec\n" +
-			"  weir submit --pool linux --repo https://example.org/app.git --commit $SHA --cache-hint app --dockerfile Dockerfile \\\n" +
+		Use:   "submit --pool POOL [flags] [-- COMMAND [ARG...]]",
+		Short: "Submit a build and follow it until it ends",
+		Long: "Submit a build and follow it until it ends. The build is a command after --, or what --obuilder, " +
+			"--dockerfile or --kind names. A command runs on the worker, or in a container with --image. It starts in " +
+			"the checkout of --repo, if given, with a minimal environment (see workerd/JOBS.md).\n\n" +
+			"The build's log goes to standard output, messages from weir go to standard error. Ctrl-C and SIGTERM cancel " +
+			"the build; losing the connection does not.\n\n" + exitHelp,
+		Example: "  weir submit --pool linux -- make test\n\n" +
+			"  export REPO=https://example.org/app.git\n" +
+			"  weir submit --pool linux --repo $REPO --commit $SHA --cache-hint app -- make\n" +
+			"  weir submit --pool linux --repo $REPO --commit $SHA --image golang:1.26 \\\n" +
+			"    -- go vet ./...\n" +
+			"  weir submit --pool linux --repo $REPO --commit $SHA --obuilder app.spec\n" +
+			"  weir submit --pool linux --repo $REPO --commit $SHA --dockerfile Dockerfile \\\n" +
 			"    --push registry.example.org/app:$SHA",
-		RunE: func(c *cobra.Command, args []string) error {
-			o.what.set = c.Flags().Changed
-			return runSubmit(c, e, o, args)
-		},
+		RunE: func(c *cobra.Command, args []string) error { return runSubmit(c, e, o, args) },
 	}
 	e.addClientFlags(c)
-	e.addOutputFlag(c)
+	e.addOutputFlag(c, &pb.SubmitReply{})
 	o.addFlags(c)
+	common, ofKinds := o.what.Sections()
+	flagSections(c, slices.Concat([]string{"What to build", "repo commit no-history " + common}, ofKinds, []string{
+		"Where and when", "pool label slots cache-hint urgent priority concurrency",
+		"Limits and retries", "timeout wait-limit log-limit cpu memory pids retry-exit-codes",
+		"Secrets", "secret pool-key",
+		"Following the build", "detach cancel-on-disconnect request-key ci output",
+		"The cluster", "connect client retry-for",
+	})...)
 	_ = c.MarkFlagRequired("pool")
 	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
+	_ = c.RegisterFlagCompletionFunc("ci", cobra.FixedCompletions(ciNames, cobra.ShellCompDirectiveNoFileComp))
 	c.Flags().SetInterspersed(false)
 	return c
 }
 
 func (o *submitOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&o.pool, "pool", "", "pool of workers that build it")
-	f.StringVar(&o.hint, "cache-hint", "", "builds with the same hint like the same worker")
-	f.BoolVar(&o.urgent, "urgent", false, "before every build that is not urgent")
-	f.StringVar(&o.repo, "repo", "", "git repository to check out (http, https, git or ssh)")
-	f.StringArrayVar(&o.commits, "commit", nil, "full hash of the commit to check out; more are merged onto the first")
-	f.BoolVar(&o.noHistory, "no-history", false, "fetch a single commit without its history, which is faster; git describe, log and merge-base then know that commit alone")
-	o.what.addFlags(f)
+	f.StringVar(&o.pool, "pool", "", "`pool` whose workers may run the build (required)")
+	f.StringVar(&o.repo, "repo", "", "`URL` of the git repository to check out (http, https, git or ssh)")
+	f.StringArrayVar(&o.commits, "commit", nil, "full `hash` of the commit to check out; repeat it to merge more commits into the first")
+	f.BoolVar(&o.noHistory, "no-history", false, "fetch only the commit, not its history: faster, but git describe, log and merge-base do not work")
+	o.what = kinds.AddFlags(f)
 	o.secrets.addFlags(f)
-	f.Uint32Var(&o.slots, "slots", 1, "slots of a worker that it takes")
-	f.StringArrayVar(&o.labels, "label", nil, "NAME=VALUE that the worker must have")
-	f.StringVar(&o.alone, "concurrency", "", "KEY=N: at most N builds with this key run at once in the pool")
-	f.Uint32Var(&o.priority, "priority", 0, "among the waiting builds of the same client: higher goes first (0 to 100)")
-	f.IntSliceVar(&o.retryExits, "retry-exit-codes", nil, "exit codes of a failed build after which it is tried again, as after the loss of its worker, at most as often as the pool says")
-	f.DurationVar(&o.timeout, "timeout", 0, "running time of one attempt (the pool's when not given, which is the most where the pool sets one)")
-	f.DurationVar(&o.wait, "wait-limit", 0, "time that it may wait for a worker, each time that it waits, at most the pool's limit, which holds when not given")
-	f.Var((*bytesize.Size)(&o.logLimit), "log-limit", "how much of the log is kept, such as 1GiB (the pool's when not given, which is the most where the pool sets one)")
-	f.BoolVar(&o.detach, "detach", false, "print the job id and return at once")
-	f.BoolVar(&o.disconnect, "cancel-on-disconnect", false, "cancel the build when this command dies")
-	f.DurationVar(&o.retryFor, "retry-for", defaultRetryFor, "how long to ride out a cluster that does not answer")
-	f.StringVar(&o.requestKey, "request-key", "", "key under which a repeated submit finds the same job, for an hour")
-	f.StringVar(&o.onBehalf, "client", "", "submit as this client (admin and operator capabilities)")
+	f.Uint32Var(&o.slots, "slots", 1, "`number` of slots the build takes on its worker")
+	f.StringArrayVar(&o.labels, "label", nil, "label that the worker must have, as `NAME=VALUE`; may be repeated")
+	f.StringVar(&o.hint, "cache-hint", "", "prefer workers that have run builds with this `hint`")
+	f.BoolVar(&o.urgent, "urgent", false, "run before all builds that are not urgent")
+	f.StringVar(&o.concurrency, "concurrency", "", "as `KEY=N`: run at most N builds with this key at a time in the pool")
+	f.Uint32Var(&o.priority, "priority", 0, "order among this client's waiting builds: higher `number`s go first (0 to 100)")
+	f.IntSliceVar(&o.retryExits, "retry-exit-codes", nil, "retry the build if it ends with one of these `codes`, as often as the pool allows")
+	f.DurationVar(&o.timeout, "timeout", 0, "longest `time` an attempt may run (default: the pool's limit)")
+	f.DurationVar(&o.wait, "wait-limit", 0, "longest `time` the build may wait for a worker (default: the pool's limit)")
+	f.Var((*bytesize.Size)(&o.logLimit), "log-limit", "log `size` to keep, e.g. 1GiB (default: the pool's limit)")
+	f.BoolVar(&o.detach, "detach", false, "print the job's id and exit without waiting for the build")
+	f.BoolVar(&o.disconnect, "cancel-on-disconnect", false, "cancel the build if this command dies or loses its connection")
+	f.DurationVar(&o.retryFor, "retry-for", defaultRetryFor, "longest `time` to wait for a cluster that does not answer")
+	f.StringVar(&o.requestKey, "request-key", "", "`key` of this build: submitting the same key again within an hour follows the same job")
+	f.StringVar(&o.ci, "ci", "none", "format the log for a CI `system`: auto, github, gitlab, buildkite or none (see examples/ci)")
+	f.StringVar(&o.onBehalf, "client", "", "submit as this `client` (needs an admin or operator capability)")
 }
 
 func (o *submitOptions) request(e *env, argv []string) (*pb.SubmitRequest, error) {
@@ -107,9 +121,15 @@ func (o *submitOptions) request(e *env, argv []string) (*pb.SubmitRequest, error
 		TimeLimitMs: o.timeout.Milliseconds(), WaitLimitMs: o.wait.Milliseconds(), LogLimitBytes: o.logLimit,
 		CancelOnDisconnect: o.disconnect,
 	}
-	if err := o.what.apply(e, spec, argv); err != nil {
-		return nil, err
+	job := &kinds.Submission{Spec: spec, Stdin: e.stdin}
+	if err := o.what.Describe(job, argv); err != nil {
+		var unread *kinds.ReadError
+		if errors.As(err, &unread) {
+			return nil, err
+		}
+		return nil, usageError("%w", err)
 	}
+	o.uses = job.Secrets
 	if err := o.rules(spec); err != nil {
 		return nil, err
 	}
@@ -123,13 +143,13 @@ func (o *submitOptions) request(e *env, argv []string) (*pb.SubmitRequest, error
 	slices.SortFunc(spec.Labels, func(a, b *pb.Label) int { return strings.Compare(a.Name, b.Name) })
 	switch {
 	case o.detach && o.disconnect:
-		return nil, usageError("--cancel-on-disconnect is of no use with --detach: nobody stays connected")
+		return nil, usageError("--cancel-on-disconnect has no effect with --detach: nobody stays connected")
 	case o.timeout != 0 && o.timeout < time.Second:
 		return nil, usageError("--timeout %v: want at least 1s", o.timeout)
 	case o.wait < 0 || o.wait > 0 && o.wait < time.Second:
 		return nil, usageError("--wait-limit %v: want at least 1s", o.wait)
 	case o.repo != "" && len(o.commits) == 0:
-		return nil, usageError("--repo needs --commit: a build must say exactly what it builds")
+		return nil, usageError("--repo needs --commit: name the exact commit to build")
 	case o.repo == "" && len(o.commits) > 0:
 		return nil, usageError("--commit needs --repo")
 	case o.repo == "" && o.noHistory:
@@ -145,25 +165,25 @@ func (o *submitOptions) request(e *env, argv []string) (*pb.SubmitRequest, error
 	return req, checkText(req)
 }
 
-// checkText names the text that the protocol cannot carry.
+// checkText refuses text that protobuf cannot carry.
 func checkText(m proto.Message) error {
 	return protorange.Range(m.ProtoReflect(), func(p protopath.Values) error {
 		if text, ok := p.Index(-1).Value.Interface().(string); ok && !utf8.ValidString(text) {
-			return usageError("%q is not UTF-8, as all text of a job must be", text)
+			return usageError("%q is not UTF-8: all text of a job must be", text)
 		}
 		return nil
 	})
 }
 
-// rules says when the build may run, and when again.
+// rules adds the concurrency limit and the exit codes to retry.
 func (o *submitOptions) rules(spec *pb.JobSpec) error {
-	if o.alone != "" {
-		cut := strings.LastIndexByte(o.alone, '=')
-		most, err := strconv.ParseUint(o.alone[cut+1:], 10, 32)
+	if o.concurrency != "" {
+		cut := strings.LastIndexByte(o.concurrency, '=')
+		most, err := strconv.ParseUint(o.concurrency[cut+1:], 10, 32)
 		if cut < 1 || err != nil || most == 0 {
-			return usageError("--concurrency %q: want KEY=N, as deploy=1", o.alone)
+			return usageError("--concurrency %q: want KEY=N, for example deploy=1", o.concurrency)
 		}
-		spec.Concurrency = &pb.Concurrency{Key: o.alone[:cut], Most: uint32(most)}
+		spec.Concurrency = &pb.Concurrency{Key: o.concurrency[:cut], Most: uint32(most)}
 	}
 	for _, code := range o.retryExits {
 		if code < 1 || code > 255 {
@@ -181,20 +201,25 @@ func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) error {
 		return err
 	}
 	if e.output != "text" && !o.detach {
-		return usageError("-o %s: want --detach, which prints the job alone; without it the build's log is printed", e.output)
+		return usageError("-o %s: want --detach; without it, the output is the build's log", e.output)
 	}
 	req, err := o.request(e, argv)
 	if err != nil {
 		return err
 	}
+	if !o.detach {
+		if err := e.useCI(o.ci); err != nil {
+			return err
+		}
+	}
 	secrets, err := o.secrets.read(e)
 	if err == nil {
-		err = checkUse(req.Spec, o.what.needs, secrets)
+		err = checkUse(o.uses, secrets)
 	}
 	if err != nil {
 		return err
 	}
-	cl, err := e.client(client.Options{Patience: o.retryFor, Notice: e.notice})
+	cl, err := e.client(client.Options{RetryFor: o.retryFor, Notice: e.notice})
 	if err != nil {
 		return err
 	}
@@ -214,11 +239,17 @@ func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) error {
 	if o.detach {
 		return e.printSubmitted(reply)
 	}
+	e.ci.submitted(reply.Job)
 	e.sayJob(reply)
-	return e.follow(ctx, cl, reply.Job, o.disconnect, interrupts)
+	if page := pageOf(ctx, cl, reply.Job); page != "" {
+		e.say("its page: %s", page)
+	}
+	err = e.follow(ctx, cl, reply.Job, o.disconnect, interrupts)
+	e.ci.finish(err)
+	return err
 }
 
-// submitOrInterrupt submits; a signal meanwhile gives up.
+// submitOrInterrupt submits the job, or gives up at a signal.
 func submitOrInterrupt(ctx context.Context, cl *client.Client, req *pb.SubmitRequest, interrupts *interrupts, giveUp context.CancelCauseFunc) (*pb.SubmitReply, error) {
 	var reply *pb.SubmitReply
 	var err error
@@ -233,14 +264,14 @@ func submitOrInterrupt(ctx context.Context, cl *client.Client, req *pb.SubmitReq
 	giveUp(errInterrupted)
 	<-answered
 	if err != nil {
-		// The cluster may have the job: the same key finds it, or makes it, and
-		// either way it is cancelled.
-		cl = cl.RetryFor(client.DefaultPatience)
+		// The cluster may have the job already. Submitting the same key again finds or
+		// creates it, so that it can be cancelled.
+		cl = cl.RetryFor(client.DefaultRetryFor)
 		reply, err = cl.Submit(context.WithoutCancel(ctx), req)
 	}
 	if err != nil {
-		return nil, &codedError{exitInterrupted, fmt.Errorf("interrupted before the cluster acknowledged the job, and it does not answer now; "+
-			"if it got the job, `weir jobs` lists it: %w", err)}
+		return nil, &codedError{exitInterrupted, fmt.Errorf("interrupted before the cluster acknowledged the job, and the cluster does not answer now; "+
+			"check with `weir jobs` whether it has the job: %w", err)}
 	}
 	return cancelSubmitted(cl, reply)
 }
@@ -248,7 +279,7 @@ func submitOrInterrupt(ctx context.Context, cl *client.Client, req *pb.SubmitReq
 var errInterrupted = errors.New("interrupted")
 
 func cancelSubmitted(cl *client.Client, r *pb.SubmitReply) (*pb.SubmitReply, error) {
-	_, err := cl.RetryFor(client.DefaultPatience).Jobs().Cancel(context.Background(), &pb.CancelRequest{Id: r.Job, Reason: "interrupted"})
+	_, err := cl.RetryFor(client.DefaultRetryFor).Jobs().Cancel(context.Background(), &pb.CancelRequest{Id: r.Job, Reason: "interrupted"})
 	return nil, &codedError{exitCancelled, errors.Join(fmt.Errorf("job %d was submitted and then cancelled", r.Job), err)}
 }
 
@@ -260,7 +291,7 @@ func (e *env) printSubmitted(r *pb.SubmitReply) error {
 	return out.Print(r, func(t *ui.Table) { t.Line("%d", r.Job) })
 }
 
-// done tells on standard error that a change was made, unless it was not.
+// done reports a change on standard error if it succeeded.
 func (e *env) done(err error, format string, args ...any) error {
 	if err == nil {
 		e.say(format, args...)
@@ -268,7 +299,7 @@ func (e *env) done(err error, format string, args ...any) error {
 	return err
 }
 
-// say tells the user something on standard error.
+// say prints a message on standard error.
 func (e *env) say(format string, args ...any) {
 	fmt.Fprintf(e.stderr, "weir: "+format+"\n", args...)
 }
@@ -276,7 +307,7 @@ func (e *env) say(format string, args ...any) {
 func (e *env) sayJob(r *pb.SubmitReply) {
 	switch {
 	case r.Repeat:
-		e.say("job %d (found again by its request key)", r.Job)
+		e.say("job %d (already submitted with this request key)", r.Job)
 	default:
 		e.say("job %d", r.Job)
 	}

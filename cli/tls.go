@@ -27,12 +27,12 @@ const (
 )
 
 func newTLS(e *env) *cobra.Command {
-	c := &cobra.Command{Use: "tls", Short: "Make the cluster's CA, gossip key and node certificates", Args: cobra.NoArgs,
+	c := &cobra.Command{Use: "tls", Short: "Create the cluster's CA and node certificates", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
-	ca := &cobra.Command{Use: "ca", Short: "The certificate authority", Args: cobra.NoArgs,
+	ca := &cobra.Command{Use: "ca", Short: "Create the certificate authority (CA)", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	ca.AddCommand(newCACreate(e))
-	cert := &cobra.Command{Use: "cert", Short: "Certificates of nodes", Args: cobra.NoArgs,
+	cert := &cobra.Command{Use: "cert", Short: "Create node certificates", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	cert.AddCommand(newCertCreate(e))
 	c.AddCommand(ca, cert)
@@ -42,9 +42,9 @@ func newTLS(e *env) *cobra.Command {
 func newCACreate(e *env) *cobra.Command {
 	dir, name, valid := "", "weir", 10*365*day
 	c := &cobra.Command{
-		Use: "create", Short: "Create the cluster's CA and gossip key: once, on a machine you trust",
-		Long: "Writes " + caFile + ", " + caKeyFile + " and " + gossipFile + " to --dir. Nodes need the first and the last;\n" +
-			caKeyFile + " signs certificates and is best kept off the nodes.",
+		Use: "create", Short: "Create the cluster's CA and gossip key",
+		Long: "Create the cluster's CA and gossip key. Do this once, on a machine that you trust. It writes " + caFile + ", " +
+			caKeyFile + " and " + gossipFile + " to --dir. " + caKeyFile + " signs certificates: do not copy it to the nodes.",
 		Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			switch err := createCA(dir, name, valid); {
@@ -57,9 +57,9 @@ func newCACreate(e *env) *cobra.Command {
 			return err
 		},
 	}
-	c.Flags().StringVar(&dir, "dir", "tls", "directory, made if it is not there")
-	c.Flags().StringVar(&name, "name", name, "shown to people who look at the certificate")
-	c.Flags().DurationVar(&valid, "valid", valid, "validity")
+	c.Flags().StringVar(&dir, "dir", "tls", "`directory` to write to; created if missing")
+	c.Flags().StringVar(&name, "name", name, "`name` of the CA in its certificate")
+	c.Flags().DurationVar(&valid, "valid", valid, "`time` until the certificate expires")
 	return c
 }
 
@@ -93,15 +93,15 @@ func newCertCreate(e *env) *cobra.Command {
 			if err := createCert(dir, out, r); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(e.stdout, "wrote %s, %s and %s to %s: copy it to the node and name it with --tls-dir\n", nodeFile, nodeKeyFile, caFile, out)
+			_, err := fmt.Fprintf(e.stdout, "wrote %s, %s and %s to %s: copy this directory to the node and give it with --tls-dir\n", nodeFile, nodeKeyFile, caFile, out)
 			return err
 		},
 	}
-	c.Flags().StringVar(&dir, "dir", "tls", "directory of the CA")
-	c.Flags().StringVar(&out, "out", "", "directory to write (DIR/NAME when not given)")
-	c.Flags().StringVar(&r.Name, "name", "", "the node's name")
-	c.Flags().StringArrayVar(&r.Hosts, "host", nil, "host name or IP address that others dial (as in --advertise), without port")
-	c.Flags().DurationVar(&r.Valid, "valid", r.Valid, "validity")
+	c.Flags().StringVar(&dir, "dir", "tls", "`directory` with the CA, from weir tls ca create")
+	c.Flags().StringVar(&out, "out", "", "`directory` to write to (default: a directory with the node's name in --dir)")
+	c.Flags().StringVar(&r.Name, "name", "", "the node's `name`")
+	c.Flags().StringArrayVar(&r.Hosts, "host", nil, "`host` name or IP address that others dial, without a port; may be repeated")
+	c.Flags().DurationVar(&r.Valid, "valid", r.Valid, "`time` until the certificate expires")
 	_ = c.MarkFlagRequired("name")
 	_ = c.MarkFlagRequired("host")
 	return c

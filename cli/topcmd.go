@@ -14,9 +14,9 @@ import (
 func newTop(e *env) *cobra.Command {
 	var o top.Options
 	c := &cobra.Command{
-		Use: "top", Short: "Watch pools, workers, slots, the queue and rates, live",
-		Long: "Watch pools, workers, slots, the queue and rates, live, until q or Ctrl-C. Rates are jobs a minute, of the last\n" +
-			"minute at most. Where the output is no terminal, it is text: one frame, or with --interval one after another.",
+		Use: "top", Short: "Watch pools, workers and queues live",
+		Long: "Watch pools, workers and queues live. Press q or Ctrl-C to end. Rates are jobs per minute, measured over the " +
+			"last minute. If the output is not a terminal, weir prints plain text, once or at every --interval.",
 		Example: "  weir top --pool linux\n  weir top --interval 10s | tee load.txt",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -36,8 +36,8 @@ func newTop(e *env) *cobra.Command {
 		},
 	}
 	e.addClientFlags(c)
-	c.Flags().StringVar(&o.Pool, "pool", "", "only this pool")
-	c.Flags().DurationVar(&o.Interval, "interval", 0, "time between two looks (default 1s in a terminal, else one look)")
+	c.Flags().StringVar(&o.Pool, "pool", "", "only this `pool`")
+	c.Flags().DurationVar(&o.Interval, "interval", 0, "`time` between updates (default: 1s in a terminal, otherwise a single update)")
 	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
 	return c
 }

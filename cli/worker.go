@@ -1,3 +1,5 @@
+//go:build linux
+
 package cli
 
 import (
@@ -5,33 +7,42 @@ import (
 	"errors"
 	"os"
 	"os/signal"
+	"slices"
 	"sync"
 	"syscall"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/workerd"
+	"github.com/weirbuild/weir/workerd/engines"
+	"github.com/weirbuild/weir/workerd/misconfig"
 )
 
-// newWorker is the daemon and, below it, the operators' commands on workers.
+// newWorker is the worker itself, with the commands that manage workers below it.
 func newWorker(e *env) *cobra.Command {
 	cfg := workerd.Default()
-	cfg.Version = Version
-	x := &engines{}
+	cfg.Version, cfg.Revision = Version, revision()
+	var x *engines.Engines
 	c := &cobra.Command{
 		Use:   "worker --connect CAP --state-dir DIR",
-		Short: "Run a build worker; check its machine; list, show, pause and drain workers",
-		Long: "Run a build worker. It dials any address of its capability and follows the cluster's leader from there.\n" +
-			"SIGTERM drains it: no new builds, running ones end; a second SIGTERM kills them, and they run elsewhere.\n" +
-			"With --update-command, weir worker update makes it end its builds, run that command and start again, as the same\n" +
-			"process; without a supervisor too.\n" +
-			"SIGHUP makes it read its capability's file again, for a new key of the pool: no build is lost.\n" +
-			"Every flag is also a key of the --config file and an environment variable: --state-dir is state-dir and\n" +
-			"WEIR_STATE_DIR.\n\n" +
-			"Exit codes: 0 drained or stopped, 2 wrong configuration, 4 the cluster will never let this worker in,\n7 anything else.",
-		Example: "  weir worker --connect worker.cap --slots 8 --state-dir /var/lib/weir-worker --allow-command --job-user weir-build",
-		Args:    cobra.NoArgs,
+		Short: "Run a worker; list, pause, drain and update workers",
+		Long: "Run a build worker, or manage workers with the commands below. `weir worker check` says which kinds of job this " +
+			"machine can run.\n\n" +
+			"Each flag is also a key of the --config file and an environment variable: --state-dir is state-dir in the file " +
+			"and WEIR_STATE_DIR in the environment.\n\n" +
+			"Signals:\n" +
+			"  SIGTERM  take no new jobs, and exit when the running ones have ended;\n" +
+			"           a second SIGTERM kills them, and they run again elsewhere\n" +
+			"  SIGUSR2  the same, but never kill a job\n" +
+			"  SIGHUP   read the capability's file again, for a new key of the pool\n\n" +
+			"Exit codes:\n" +
+			"  0  the worker was stopped\n" +
+			"  2  the configuration is invalid\n" +
+			"  4  the cluster refuses this worker\n" +
+			"  7  any other error",
+		Example: "  weir worker --connect worker.cap --slots 8 --state-dir /var/lib/weir-worker \\\n" +
+			"    --allow-command --job-user weir-build",
+		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := loadSettings(c.Flags(), os.Environ()); err != nil {
 				return usageError("%w", err)
@@ -40,14 +51,12 @@ func newWorker(e *env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := cfg.Complete(); err != nil {
+			cfg.Labels = append(cfg.Labels, x.Labels()...)
+			wrong := cfg.Complete()
+			if err := errors.Join(wrong, x.Check(cfg)); err != nil {
 				return usageError("%w", err)
 			}
-			x.cfg = cfg
-			if err := x.check(); err != nil {
-				return usageError("%w", err)
-			}
-			restart, err := runWorker(c, e, x)
+			restart, err := runWorker(c, e, cfg, x)
 			if err == nil && restart {
 				err = again.start()
 			}
@@ -55,34 +64,49 @@ func newWorker(e *env) *cobra.Command {
 		},
 	}
 	cfg.AddFlags(c.Flags())
-	x.obuilder.addFlags(c.Flags())
-	x.docker.addFlags(c.Flags())
+	x = engines.New(c.Flags())
 	addConfigFlag(c.Flags())
-	c.AddCommand(newWorkerCheck(e), newWorkerList(e), newWorkerShow(e), newWorkerPause(e), newWorkerUnpause(e), newWorkerDrain(e),
-		newWorkerUpdate(e), newWorkerEvict(e), newWorkerExec(e), newWorkerForget(e))
+	allow, ofEngines := x.Sections()
+	flagSections(c, slices.Concat([]string{
+		"The worker", "connect state-dir work-dir name pool label slots",
+		"Which jobs it runs, and how", allow + " job-user pass-env git-credentials",
+		"Limits of a job", "step-cpus step-memory step-pids log-limit grace",
+		"Disk space", "min-free spool-limit git-cache-limit",
+	}, ofEngines, []string{
+		"Updates and stopping", "update-command drain-wait",
+		"Health, metrics and logs", "health-check metrics-listen metrics-page log-level log-json",
+	})...)
+	c.AddCommand(newWorkerCheck(e))
+	c.AddCommand(workerCommands(e)...)
 	return c
 }
 
-// runWorker returns when the worker has stopped; restart says that it should be
-// started again.
-func runWorker(c *cobra.Command, e *env, x *engines) (restart bool, err error) {
-	w, err := workerd.Open(x.cfg, x.build, x.cfg.NewLogger(e.stderr))
+// runWorker runs the worker until it has stopped. restart is true if it should be started
+// again.
+func runWorker(c *cobra.Command, e *env, cfg workerd.Config, x *engines.Engines) (restart bool, err error) {
+	log := cfg.NewLogger(e.stderr)
+	w, err := workerd.Open(cfg, x.Build, log)
 	if err != nil {
-		x.close()
-		if _, unsafe := errors.AsType[*workerd.UnsafeDirError](err); unsafe {
+		x.Close()
+		if misconfig.Is(err) {
 			err = usageError("%w", err)
 		}
 		return false, err
 	}
 	interrupts := listen()
-	defer interrupts.stop() // the last: no signal ends the worker before all is closed
-	defer x.close()
+	defer interrupts.stop() // last, so that no signal ends the worker before everything is closed
+	defer x.Close()
 	upkeep, endUpkeep := context.WithCancel(c.Context())
 	var background sync.WaitGroup
-	background.Go(func() { x.maintain(upkeep) })
-	background.Go(func() { x.obuilder.maintain(upkeep) })
-	background.Go(func() { x.docker.maintain(upkeep) })
-	background.Go(func() { reloadOnHangup(upkeep, w, x.log) })
+	background.Go(func() { x.Maintain(upkeep) })
+	background.Go(func() {
+		atSignal(upkeep, syscall.SIGHUP, func() {
+			if err := w.Reload(); err != nil {
+				log.Named("worker").Error("could not reload; the worker continues with its current capability", "error", err)
+			}
+		})
+	})
+	background.Go(func() { atSignal(upkeep, syscall.SIGUSR2, w.Drain) })
 	defer func() { endUpkeep(); background.Wait() }()
 	ended := make(chan struct{})
 	listened := make(chan struct{})
@@ -105,19 +129,17 @@ func runWorker(c *cobra.Command, e *env, x *engines) (restart bool, err error) {
 	return w.Restart(), err
 }
 
-// reloadOnHangup makes the worker read its capability again at each SIGHUP.
-func reloadOnHangup(ctx context.Context, w *workerd.Worker, log hclog.Logger) {
-	hangups := make(chan os.Signal, 1)
-	signal.Notify(hangups, syscall.SIGHUP)
-	defer signal.Stop(hangups)
+// atSignal calls act at each such signal until ctx ends.
+func atSignal(ctx context.Context, s os.Signal, act func()) {
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, s)
+	defer signal.Stop(signals)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-hangups:
-			if err := w.Reload(); err != nil {
-				log.Error("the worker goes on with what it has", "error", err)
-			}
+		case <-signals:
+			act()
 		}
 	}
 }

@@ -1,3 +1,5 @@
+//go:build linux
+
 package cli
 
 import (
@@ -17,12 +19,19 @@ import (
 
 func newWorkerCheck(e *env) *cobra.Command {
 	c := machine.Config{Dir: "/var/lib/weir-worker", BuildkitAddr: docker.DefaultBuildkitAddr, MinFree: workerd.Default().MinFree}
+	var names []string
+	for _, k := range machine.Kinds() {
+		names = append(names, k.Name)
+	}
 	cmd := &cobra.Command{
 		Use:   "check [KIND...]",
-		Short: "Tell what this machine can run, and how to mend what is missing",
-		Long: "Tell what this machine can run as a worker (command, custom, sandbox, obuilder and docker jobs), and how to\n" +
-			"mend what is missing. It tries the real parts, as the user who calls it, and leaves nothing behind.\n\n" +
-			"Exit codes: 0 the kinds of job that are named can be run, or all where none is; 1 some cannot; 2 unknown kind.",
+		Short: "Check which kinds of job this machine can run",
+		Long: "Check which kinds of job this machine can run as a worker (" + listed(names, "and") + "), and " +
+			"say how to fix what is missing. weir tries each part for real, as the current user, and leaves nothing behind.\n\n" +
+			"Exit codes:\n" +
+			"  0  the machine can run the named kinds, or all kinds if none is named\n" +
+			"  1  it cannot run some of them\n" +
+			"  2  there is no such kind",
 		Example: "  weir worker check\n" +
 			"  weir worker check sandbox obuilder --state-dir /srv/weir",
 		RunE: func(cmd *cobra.Command, kinds []string) error {
@@ -34,18 +43,28 @@ func newWorkerCheck(e *env) *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&c.Dir, "state-dir", c.Dir, "where the worker would keep its state: that disk is looked at")
-	f.StringVar(&c.BuildkitAddr, "buildkit-addr", c.BuildkitAddr, "where buildkitd listens")
-	f.Var((*bytesize.Size)(&c.MinFree), "min-free", "how much of the disk must be free")
+	f.StringVar(&c.Dir, "state-dir", c.Dir, "`directory` for the worker's state, whose disk is checked")
+	f.StringVar(&c.BuildkitAddr, "buildkit-addr", c.BuildkitAddr, "`address` of buildkitd")
+	f.Var((*bytesize.Size)(&c.MinFree), "min-free", "free disk `space` that the worker needs")
 	return cmd
 }
 
-// tellMachine prints the report, and fails when a kind that is asked for cannot be
-// run.
+// listed writes a list as "a, b and c".
+func listed(names []string, and string) string {
+	last := len(names) - 1
+	return strings.Join(names[:last], ", ") + " " + and + " " + names[last]
+}
+
+// tellMachine prints the report. It fails if the machine cannot run one of the kinds that
+// the user asked for.
 func tellMachine(w io.Writer, r *machine.Report, asked []string) error {
+	var known []string
+	for _, k := range r.Kinds {
+		known = append(known, k.Name)
+	}
 	for _, name := range asked {
-		if !slices.ContainsFunc(r.Kinds, func(k machine.Kind) bool { return k.Name == name }) {
-			return usageError("unknown kind of job %q: use command, custom, sandbox, obuilder or docker", name)
+		if !slices.Contains(known, name) {
+			return usageError("unknown kind of job %q: use %s", name, listed(known, "or"))
 		}
 	}
 	for _, p := range r.Parts {
@@ -53,16 +72,16 @@ func tellMachine(w io.Writer, r *machine.Report, asked []string) error {
 			fmt.Fprintf(w, "%-10s ok       %s\n", p.Name, ui.Clean(p.Says))
 			continue
 		}
-		fmt.Fprintf(w, "%-10s lacking  %s\n%-10s to mend: %s\n", p.Name, ui.Clean(p.Says), "", p.Mend)
+		fmt.Fprintf(w, "%-10s missing  %s\n%-10s to fix:  %s\n", p.Name, ui.Clean(p.Says), "", p.Fix)
 	}
 	fmt.Fprintln(w)
 	var cannot []string
 	for _, k := range r.Kinds {
 		if len(k.Missing) == 0 {
-			fmt.Fprintf(w, "%-10s jobs can be run\n", k.Name)
+			fmt.Fprintf(w, "%-10s jobs can run\n", k.Name)
 			continue
 		}
-		fmt.Fprintf(w, "%-10s jobs cannot be run without %s\n", k.Name, strings.Join(k.Missing, ", "))
+		fmt.Fprintf(w, "%-10s jobs cannot run; missing: %s\n", k.Name, strings.Join(k.Missing, ", "))
 		if len(asked) == 0 || slices.Contains(asked, k.Name) {
 			cannot = append(cannot, k.Name)
 		}

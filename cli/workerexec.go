@@ -14,9 +14,10 @@ import (
 
 func newWorkerExec(e *env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "exec POOL -- CMD [ARG...]", Short: "Run a local command for each worker of a pool; {} is its name",
-		Long: "Run a command on this machine for each worker that is registered in a pool, one after the other. {} in its\n" +
-			"arguments is the worker's name. One that fails does not keep the others from theirs; the exit code is 7 then.",
+		Use: "exec POOL -- CMD [ARG...]", Short: "Run a local command once for each worker of a pool",
+		Long: "Run a command on this machine once for each worker of a pool, one worker after the other. {} in the command " +
+			"stands for the worker's name. If the command fails for one worker, weir continues with the others and exits " +
+			"with 7.",
 		Example: "  weir worker exec linux -- ssh {} uname -r",
 		Args:    cobra.MinimumNArgs(2), ValidArgsFunction: e.completePools,
 		RunE: func(c *cobra.Command, args []string) error {

@@ -1,3 +1,5 @@
+//go:build linux
+
 package cli
 
 import (
@@ -8,28 +10,28 @@ import (
 	"syscall"
 )
 
-// program is how this process was started, as far as another start needs it.
+// program is what it takes to start this process again.
 type program struct {
 	path      string
 	args, env []string
 }
 
-// thisProgram must be called before the environment is freed of secrets. An update
-// puts another file in the place of the program, so its name is found out now.
+// thisProgram must be called before secrets are removed from the environment, and before an
+// update replaces the program's file.
 func thisProgram() (program, error) {
-	path, err := exec.LookPath(os.Args[0]) // a link stays one: the update may point it elsewhere
+	path, err := exec.LookPath(os.Args[0]) // keeps links: the update may change their targets
 	if err == nil {
 		path, err = filepath.Abs(path)
 	}
 	if err != nil {
-		return program{}, fmt.Errorf("find this program, to start it again after updates: %w", err)
+		return program{}, fmt.Errorf("find this program, to restart it after updates: %w", err)
 	}
 	return program{path, os.Args, os.Environ()}, nil
 }
 
-// start puts the program, as it is on the disk by now, in the place of this
-// process: supervisors see no end.
+// start replaces this process with the program that is on disk now. Supervisors do not see
+// the process end.
 func (p program) start() error {
 	err := syscall.Exec(p.path, p.args, p.env)
-	return fmt.Errorf("start %s again after an update: %w", p.path, err)
+	return fmt.Errorf("restart %s after an update: %w", p.path, err)
 }

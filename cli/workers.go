@@ -14,18 +14,24 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// workerCommands are the commands that manage workers.
+func workerCommands(e *env) []*cobra.Command {
+	return []*cobra.Command{newWorkerList(e), newWorkerShow(e), newWorkerPause(e), newWorkerUnpause(e), newWorkerDrain(e),
+		newWorkerUpdate(e), newWorkerEvict(e), newWorkerExec(e), newWorkerForget(e)}
+}
+
 func newWorkerList(e *env) *cobra.Command {
 	var pool string
 	var quiet bool
 	c := &cobra.Command{
-		Use: "list [POOL]", Short: "List the known workers", Args: cobra.MaximumNArgs(1), ValidArgsFunction: e.completePools,
+		Use: "list [POOL]", Short: "List workers", Args: cobra.MaximumNArgs(1), ValidArgsFunction: e.completePools,
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) > 0 && pool != "" {
-				return usageError("the pool is named twice: %s, and with --pool", args[0])
+				return usageError("two pools: give either %s or --pool", args[0])
 			}
 			pool = cmp.Or(pool, strings.Join(args, ""))
 			if quiet && pool == "" {
-				return usageError("--quiet prints names, which are those of one pool: name it")
+				return usageError("--quiet needs a pool: worker names are unique only within a pool")
 			}
 			out, err := e.printer()
 			if err != nil {
@@ -46,11 +52,11 @@ func newWorkerList(e *env) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().StringVar(&pool, "pool", "", "only of this pool")
+	c.Flags().StringVar(&pool, "pool", "", "only workers of this `pool`")
 	addQuietFlag(c, &quiet)
 	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
 	e.addClientFlags(c)
-	e.addOutputFlag(c)
+	e.addOutputFlag(c, &pb.ListWorkersReply{})
 	e.addStaleFlag(c)
 	return c
 }
@@ -62,17 +68,20 @@ func listWorkers(t *ui.Table, workers []*pb.Worker) {
 		if w.Connected {
 			heard = ui.Short(time.Duration(w.LastHeardMsAgo)*time.Millisecond) + " ago"
 		}
-		t.Row(ui.Clip(w.Pool, 14), ui.Clip(w.Name, 20), workerState(w), fmt.Sprintf("%d/%d", w.Running, w.Slots), heard, ui.Clip(w.Version, 12), shortKinds(w))
+		t.Row(t.Clip(w.Pool, 14), t.Clip(w.Name, 20), workerState(w), fmt.Sprintf("%d/%d", w.Running, w.Slots), heard, t.Clip(w.Version, 12), kindsOf(t, w))
 	}
 }
 
-// kindsWidth is how wide the kinds of a worker may be in a row of several.
+// kindsWidth is the width of the KINDS column.
 const kindsWidth = 16
 
-// shortKinds are the kinds of job that a worker takes, as many as have room.
-func shortKinds(w *pb.Worker) string {
+// kindsOf lists as many of a worker's kinds of job as fit the column.
+func kindsOf(t *ui.Table, w *pb.Worker) string {
 	if len(w.Kinds) == 0 {
 		return "-"
+	}
+	if all := strings.Join(w.Kinds, ","); t.Clip(all, kindsWidth) == all {
+		return all
 	}
 	said := ui.Clip(w.Kinds[0], kindsWidth)
 	for i, k := range w.Kinds[1:] {
@@ -103,8 +112,9 @@ func workersOf(p *pb.Pool) string {
 func newWorkerForget(e *env) *cobra.Command {
 	var all bool
 	c := &cobra.Command{
-		Use: "forget POOL [NAME...]", Short: "Forget workers that have stopped: their names are free, their cache hints gone",
-		Long: "Forget workers that have stopped: their names are free, their cache hints gone, and whether they were paused.",
+		Use: "forget POOL [NAME...]", Short: "Remove stopped workers from the list",
+		Long: "Remove stopped workers from the list. The cluster also forgets their caches and whether they were paused. " +
+			"A worker that connects under the name later is a new worker.",
 		Example: "  weir worker forget linux w1 w2\n" +
 			"  weir worker forget linux --all",
 		Args: cobra.MinimumNArgs(1), ValidArgsFunction: e.completeWorkers,
@@ -123,19 +133,19 @@ func newWorkerForget(e *env) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().BoolVar(&all, "all", false, "every worker of the pool that is neither connected nor paused, nor may still run a job")
+	c.Flags().BoolVar(&all, "all", false, "all workers of the pool that are not connected, not paused and cannot be running a job")
 	e.addClientFlags(c)
 	return c
 }
 
-// forgetWorkers forgets all that the cluster lets it, and tells at the end of the others.
+// forgetWorkers forgets the workers that the cluster allows, and lists the others at the end.
 func (e *env) forgetWorkers(ctx context.Context, cl *client.Client, pool string, names []string) error {
 	var kept []string
 	for _, name := range names {
 		_, err := cl.Admin().ForgetWorker(ctx, &pb.ForgetWorkerRequest{Pool: pool, Name: name})
 		switch {
 		case err == nil:
-			e.say("worker %s of pool %s is forgotten", name, pool)
+			e.say("removed worker %s of pool %s", name, pool)
 		case len(names) == 1 || exitCode(err) != exitRefused:
 			return err
 		default:
@@ -144,13 +154,13 @@ func (e *env) forgetWorkers(ctx context.Context, cl *client.Client, pool string,
 		}
 	}
 	if len(kept) > 0 {
-		return &codedError{exitRefused, fmt.Errorf("%d of %d workers are not forgotten: %s", len(kept), len(names), strings.Join(kept, " "))}
+		return &codedError{exitRefused, fmt.Errorf("%d of %d workers were not removed: %s", len(kept), len(names), strings.Join(kept, " "))}
 	}
 	return nil
 }
 
-// goneWorkers names the workers that can be forgotten. One that an operator has paused is
-// to come back.
+// goneWorkers lists the workers that can be forgotten. It leaves out paused workers, because
+// their operator expects them back.
 func (e *env) goneWorkers(ctx context.Context, cl *client.Client, pool string) (names []string, err error) {
 	list, err := cl.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: pool})
 	if err != nil {
@@ -167,9 +177,9 @@ func (e *env) goneWorkers(ctx context.Context, cl *client.Client, pool string) (
 		}
 	}
 	if paused > 0 {
-		e.say("%s gone and paused, and kept: name them to forget them", ui.Count(paused, "worker is", "workers are"))
+		e.say("kept %s: name them to remove them", ui.Count(paused, "paused worker", "paused workers"))
 	} else if len(names) == 0 {
-		e.say("pool %s has no worker that is gone", pool)
+		e.say("pool %s has no stopped workers", pool)
 	}
 	return names, nil
 }

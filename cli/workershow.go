@@ -14,7 +14,7 @@ import (
 
 func newWorkerShow(e *env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "show POOL NAME", Short: "Show a worker, what it runs and what is reserved for it",
+		Use: "show POOL NAME", Short: "Show a worker, its running jobs and the jobs reserved for it",
 		Args: cobra.ExactArgs(2), ValidArgsFunction: e.completeWorkers,
 		RunE: func(c *cobra.Command, args []string) error {
 			out, err := e.printer()
@@ -28,7 +28,7 @@ func newWorkerShow(e *env) *cobra.Command {
 		},
 	}
 	e.addClientFlags(c)
-	e.addOutputFlag(c)
+	e.addOutputFlag(c, &pb.WorkerView{})
 	return c
 }
 
@@ -52,7 +52,7 @@ func showWorker(t *ui.Table, v *pb.WorkerView) {
 		labels = append(labels, l.Name+"="+l.Value)
 	}
 	showWrapped(t, "labels", strings.Join(labels, " "))
-	t.Row("version", ui.Clip(w.Version, 64))
+	t.Row("version", t.Clip(madeOf(w.Version, w.Revision), 64))
 	t.Row("first seen", moment(w.FirstSeenMs))
 	showWorkerJobs(t, "RUNNING", "FOR", v.Running, func(j *pb.JobView) string { return t.Ago(j.StartedMs) })
 	showWorkerJobs(t, "RESERVED", "AGE", v.Reserved, func(j *pb.JobView) string { return t.Ago(j.SubmittedMs) })
@@ -61,7 +61,7 @@ func showWorker(t *ui.Table, v *pb.WorkerView) {
 	}
 }
 
-// showWrapped shows a text in as many rows as it needs; none when it is empty.
+// showWrapped shows a text in as many rows as it needs, or none if it is empty.
 func showWrapped(t *ui.Table, title, text string) {
 	if text == "" {
 		return
@@ -78,18 +78,18 @@ func showWorkerJobs(t *ui.Table, title, since string, jobs []*pb.JobView, time f
 	t.Line("")
 	t.Row(title, "CLIENT", "SLOTS", since, "CACHE HINT")
 	for _, j := range jobs {
-		t.Row(j.Job, ui.Clip(j.Client, 20), j.Slots, time(j), dash(ui.Clip(j.CacheHint, 30)))
+		t.Row(j.Job, t.Clip(j.Client, 20), j.Slots, time(j), dash(t.Clip(j.CacheHint, 30)))
 	}
 }
 
 func newWorkerEvict(e *env) *cobra.Command {
 	var why string
 	c := &cobra.Command{
-		Use: "evict POOL NAME [JOB...]", Short: "Take running jobs off a worker, without failing them",
-		Long: "Take running jobs off a worker: those that are named, or all. They go back to their places in the queue, no\n" +
-			"attempt of theirs counts as failed, and the worker kills what it ran of them. A worker that is not paused may\n" +
-			"get them again.",
-		Example: "  weir worker pause linux w1 && weir worker evict linux w1 --reason \"new disks\"",
+		Use: "evict POOL NAME [JOB...]", Short: "Move running jobs from a worker back to the queue",
+		Long: "Move running jobs from a worker back to their places in the queue: the named jobs, or all. The worker kills " +
+			"their processes. This does not count as a failed attempt. Pause the worker first, or it may get the same jobs " +
+			"again.",
+		Example: "  weir worker pause linux w1 && weir worker evict linux w1",
 		Args:    cobra.MinimumNArgs(2), ValidArgsFunction: e.completeWorkers,
 		RunE: func(c *cobra.Command, args []string) error {
 			req := &pb.EvictJobsRequest{Pool: args[0], Worker: args[1], Reason: why}
@@ -102,16 +102,16 @@ func newWorkerEvict(e *env) *cobra.Command {
 			}
 			return e.with(func(cl *client.Client) error {
 				r, err := cl.Admin().EvictJobs(c.Context(), req)
-				return e.done(err, "%s taken off worker %s", ui.Count(len(r.GetJobs()), "job is", "jobs are"), args[1])
+				return e.done(err, "moved %s from worker %s back to the queue", ui.Count(len(r.GetJobs()), "job", "jobs"), args[1])
 			})
 		},
 	}
 	e.addClientFlags(c)
-	c.Flags().StringVar(&why, "reason", "", "kept in the jobs' history")
+	c.Flags().StringVar(&why, "reason", "", "`text` to keep in the jobs' history")
 	return c
 }
 
-// completeWorkers completes a pool, and then workers of it.
+// completeWorkers completes a pool, then the names of its workers.
 func (e *env) completeWorkers(c *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
 	if len(args) == 0 {
 		return e.completePools(c, args, word)

@@ -18,14 +18,14 @@ import (
 )
 
 const (
-	// tellAgain is after how long a worker that does not seem to have been told to
-	// update is told again: the leader may have died with the order.
+	// tellAgain is how long to wait before repeating the order to update to a worker that
+	// does not react. The order is lost if the leader fails.
 	tellAgain = 2 * time.Second
-	// outage is for how long a wait goes on while no node answers.
+	// outage is how long a command keeps waiting while no node answers.
 	outage = time.Minute
 )
 
-// updating is what weir worker update is told.
+// updating holds the flags of weir worker update.
 type updating struct {
 	all      bool
 	wait     bool
@@ -36,21 +36,20 @@ type updating struct {
 func newWorkerUpdate(e *env) *cobra.Command {
 	var o updating
 	c := &cobra.Command{
-		Use: "update POOL [NAME...]", Short: "Have workers end their jobs, update themselves and start again, one first",
-		Long: "Have workers end what they run, run the update command of their own configuration (weir worker\n" +
-			"--update-command) and start again; what that command does, the cluster does not know. One worker, which runs\n" +
-			"least, goes first, as a canary; when it is back and takes jobs, the others follow, some at a time. Without\n" +
-			"names, all that are connected. When one fails, or is not back within --timeout, no other is begun, and the\n" +
-			"exit code is 7. Waiting goes on over changes of leader.",
+		Use: "update POOL [NAME...]", Short: "Update workers, one first and then the others",
+		Long: "Update the named workers, or all connected workers of the pool. Each worker finishes its jobs, runs the " +
+			"--update-command of its own configuration, and restarts.\n\n" +
+			"The worker with the fewest jobs is updated first. Once it is back and takes jobs, the others follow, a few at a " +
+			"time. If an update fails or exceeds --timeout, no further worker is updated, and the exit code is 7.",
 		Example: "  weir worker update linux\n  weir worker update linux w3 w4 --timeout 1h",
 		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: e.completeWorkers,
 		RunE: func(c *cobra.Command, args []string) error { return o.run(c.Context(), e, args[0], args[1:]) },
 	}
 	e.addClientFlags(c)
-	c.Flags().BoolVar(&o.all, "all", false, "every worker that is connected, as without names")
-	c.Flags().BoolVar(&o.wait, "wait", true, "go on in steps; with --wait=false tell all at once, and wait for none")
-	c.Flags().IntVar(&o.parallel, "parallel", 4, "how many at a time, after the first")
-	c.Flags().DurationVar(&o.timeout, "timeout", 600*time.Second, "how long one worker may take, with the jobs that it runs")
+	c.Flags().BoolVar(&o.all, "all", false, "all connected workers (the default without names)")
+	c.Flags().BoolVar(&o.wait, "wait", true, "wait for each worker; --wait=false updates all at the same time and does not wait")
+	c.Flags().IntVar(&o.parallel, "parallel", 4, "`number` of workers to update at a time, after the first")
+	c.Flags().DurationVar(&o.timeout, "timeout", 600*time.Second, "longest `time` for one worker, including its running jobs")
 	return c
 }
 
@@ -85,8 +84,8 @@ type rollout struct {
 	pool string
 }
 
-// choose finds the workers that are meant, the one that runs least first. Nothing
-// has been told to any of them when one of them cannot be updated.
+// choose lists the workers to update, the one with the fewest jobs first. It fails before
+// any update starts if one of them cannot be updated.
 func (u *rollout) choose(ctx context.Context, names []string) ([]*pb.Worker, error) {
 	list, err := u.list(ctx)
 	if err != nil {
@@ -98,23 +97,23 @@ func (u *rollout) choose(ctx context.Context, names []string) ([]*pb.Worker, err
 		case len(names) > 0 && !named:
 			continue
 		case named && !w.Connected:
-			return nil, refusedError("worker %s of pool %s is not connected: start it, or leave it out", w.Name, u.pool)
+			return nil, refusedError("worker %s of pool %s is not connected: start it or leave it out", w.Name, u.pool)
 		case !w.Connected:
-			u.env.say("%s is not connected: left out", w.Name)
+			u.env.say("skipping %s: it is not connected", w.Name)
 			continue
 		case !w.Updates:
-			return nil, refusedError("worker %s of pool %s takes no updates: start it with --update-command, or name those that do", w.Name, u.pool)
+			return nil, refusedError("worker %s of pool %s has no update command: start it with --update-command, or name only workers that have one", w.Name, u.pool)
 		}
 		chosen = append(chosen, w)
 	}
 	for _, name := range names {
 		if !slices.ContainsFunc(chosen, func(w *pb.Worker) bool { return w.Name == name }) {
-			return nil, refusedError("there is no worker %q in pool %s: weir worker list shows those that are", name, u.pool)
+			return nil, refusedError("pool %s has no worker %q: see weir worker list", u.pool, name)
 		}
 	}
 	slices.SortStableFunc(chosen, func(a, b *pb.Worker) int { return cmp.Compare(a.Running, b.Running) })
 	if len(chosen) == 0 {
-		u.env.say("no worker of pool %s is connected", u.pool)
+		u.env.say("pool %s has no connected workers", u.pool)
 	}
 	return chosen, nil
 }
@@ -138,12 +137,12 @@ func (u *rollout) tellAll(ctx context.Context, workers []*pb.Worker) error {
 		if err := u.tell(ctx, w); err != nil {
 			return fmt.Errorf("tell worker %s: %w", w.Name, err)
 		}
-		u.env.say("%s was told", w.Name)
+		u.env.say("told %s to update", w.Name)
 	}
 	return nil
 }
 
-// roll updates the first, and then the others.
+// roll updates the first worker, then the others.
 func (u *rollout) roll(ctx context.Context, workers []*pb.Worker) error {
 	if len(workers) == 0 {
 		return nil
@@ -154,7 +153,7 @@ func (u *rollout) roll(ctx context.Context, workers []*pb.Worker) error {
 	}
 	if err := u.update(ctx, first); err != nil {
 		if len(others) > 0 {
-			err = fmt.Errorf("%w; %s not begun", err, ui.Count(len(others), "other was", "others were"))
+			err = fmt.Errorf("%w; %s not updated", err, ui.Count(len(others), "other worker was", "other workers were"))
 		}
 		return fmt.Errorf("update worker %s: %w", first.Name, err)
 	}
@@ -178,13 +177,13 @@ func (u *rollout) roll(ctx context.Context, workers []*pb.Worker) error {
 		})
 	}
 	_ = g.Wait() // errs has all that failed
-	u.env.say("%s of %s of pool %s updated", ui.Count(int(done.Load())+1, "worker", "workers"), fmt.Sprint(len(workers)), u.pool)
+	u.env.say("updated %d of %s in pool %s", int(done.Load())+1, ui.Count(len(workers), "worker", "workers"), u.pool)
 	return errors.Join(errs...)
 }
 
-// update has one worker updated and waits until it is back.
+// update updates one worker and waits until it is back.
 func (u *rollout) update(ctx context.Context, w *pb.Worker) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, u.timeout, fmt.Errorf("it is not back after %v; it goes on, see weir worker show %s %s", u.timeout, u.pool, w.Name))
+	ctx, cancel := context.WithTimeoutCause(ctx, u.timeout, fmt.Errorf("the worker is not back after %v; it continues by itself: see weir worker show %s %s", u.timeout, u.pool, w.Name))
 	defer cancel()
 	var told time.Time
 	line := ""
@@ -218,18 +217,18 @@ func (u *rollout) find(ctx context.Context, name string) (*pb.Worker, error) {
 	}
 	i := slices.IndexFunc(list, func(w *pb.Worker) bool { return w.Name == name })
 	if i < 0 {
-		return nil, errors.New("it was forgotten meanwhile")
+		return nil, errors.New("the worker was removed with weir worker forget")
 	}
 	return list[i], nil
 }
 
-// progress is what a worker does on its way from one process to the next.
+// progress describes how far a worker's update is.
 func (u *rollout) progress(was, now *pb.Worker) (text string, done bool) {
 	switch {
 	case !now.Connected:
-		return "updates", false
+		return "is updating", false
 	case now.BootId == was.BootId && now.State == "draining" && now.Running > 0:
-		return "waits for " + ui.Count(int(now.Running), "job", "jobs"), false
+		return "is waiting for " + ui.Count(int(now.Running), "job", "jobs"), false
 	case now.BootId == was.BootId:
 		return "", false
 	case now.State != "ready" && now.State != "paused":

@@ -8,21 +8,22 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Allowance is what a client may have in a pool. A limit of 0 is the pool's own.
+// Allowance is what a client may use in a pool. Where it has 0, the pool's own limit applies.
 type Allowance struct {
-	Rate             float64 // jobs it expects to run at once
+	Rate             float64 // jobs that the client should be able to run at once
 	MaxQueued        int
 	MaxRunning       int
 	MaxUrgentPerHour int64
 }
 
-// PoolAllowance is what a client may have in one pool; zero: as elsewhere.
+// PoolAllowance is a client's allowance in one pool. Where it has 0, the client's general
+// allowance applies.
 type PoolAllowance struct {
 	Pool string
 	Allowance
 }
 
-// In is what a client may have in a pool.
+// In returns what a client may use in a pool.
 func (c *Client) In(pool string) Allowance {
 	a := c.Allowance
 	if i, ok := c.place(pool); ok {
@@ -37,8 +38,8 @@ func (c *Client) place(pool string) (int, bool) {
 	return slices.BinarySearchFunc(c.Pools, pool, func(p PoolAllowance, name string) int { return cmp.Compare(p.Pool, name) })
 }
 
-// having is the client's pools with one of them changed. One where it may have
-// what it has elsewhere is not kept.
+// having returns the client's pools with one of them changed. It leaves out a pool where the
+// general allowance applies.
 func (c *Client) having(p PoolAllowance) []PoolAllowance {
 	pools := slices.Clone(c.Pools)
 	i, had := c.place(p.Pool)
@@ -53,16 +54,17 @@ func (c *Client) having(p PoolAllowance) []PoolAllowance {
 	return pools
 }
 
-// of is a pool's limits as they are for a client.
-func (l Limits) of(a Allowance) Limits {
-	l.MaxQueuedPerClient = cmp.Or(a.MaxQueued, l.MaxQueuedPerClient)
-	l.MaxRunningPerClient = cmp.Or(a.MaxRunning, l.MaxRunningPerClient)
-	l.MaxUrgentPerHour = cmp.Or(a.MaxUrgentPerHour, l.MaxUrgentPerHour)
-	return l
+// limitsIn is In, with the pool's limits where the client has none.
+func (c *Client) limitsIn(p *Pool) Allowance {
+	a, l := c.In(p.Name), p.Limits()
+	a.MaxQueued = cmp.Or(a.MaxQueued, int(l.MaxQueuedPerClient))
+	a.MaxRunning = cmp.Or(a.MaxRunning, int(l.MaxRunningPerClient))
+	a.MaxUrgentPerHour = cmp.Or(a.MaxUrgentPerHour, l.MaxUrgentPerHour)
+	return a
 }
 
-// setAllowance changes what a client may have. The jobs that wait keep their
-// places; the limit on running jobs holds for them too.
+// setAllowance changes what a client may use. Waiting jobs keep their places. The new limit on
+// running jobs applies to them too.
 func (s *State) setAllowance(c *pb.SetAllowance) Result {
 	old, ok := s.Client(c.GetClient())
 	if !ok {
@@ -93,7 +95,7 @@ func (s *State) setAllowance(c *pb.SetAllowance) Result {
 	return Result{}
 }
 
-// changed is the allowance with what is present in a command.
+// changed returns the allowance with the values that a command sets.
 func (a Allowance) changed(c *pb.SetAllowance) Allowance {
 	if c.Rate != nil {
 		a.Rate = c.GetRate()
@@ -110,7 +112,7 @@ func (a Allowance) changed(c *pb.SetAllowance) Allowance {
 	return a
 }
 
-// validate checks what the client may have.
+// validate checks the client's allowances.
 func (c *Client) validate() error {
 	if err := ValidateRate(c.Rate); err != nil {
 		return err
@@ -120,7 +122,7 @@ func (c *Client) validate() error {
 	}
 	for i, p := range c.Pools {
 		if i > 0 && c.Pools[i-1].Pool >= p.Pool || p.Allowance == (Allowance{}) {
-			return fmt.Errorf("pool %s is repeated, out of order or without anything of its own", quote(p.Pool))
+			return fmt.Errorf("pool %s is repeated, out of order or has no settings of its own", quote(p.Pool))
 		}
 		if p.Rate != 0 {
 			if err := ValidateRate(p.Rate); err != nil {
@@ -140,14 +142,14 @@ func (a Allowance) validate() error {
 		most int64
 	}{{"queued", int64(a.MaxQueued)}, {"running", int64(a.MaxRunning)}, {"urgent", a.MaxUrgentPerHour}} {
 		if l.most < 0 || l.most > MaxQueued {
-			return fmt.Errorf("%d %s jobs are out of range: 0 (as the pool says) to %d", l.most, l.what, MaxQueued)
+			return fmt.Errorf("limit of %d %s jobs is out of range: 0 (the pool's limit) to %d", l.most, l.what, MaxQueued)
 		}
 	}
 	return nil
 }
 
-// dropAllowances follows a pool that is deleted: one that is made later under its
-// name is another one.
+// dropAllowances removes a deleted pool's allowances, so that they do not apply to a later pool
+// with the same name.
 func (s *State) dropAllowances(pool string) {
 	for _, c := range slices.Collect(s.clients.values()) {
 		if _, had := c.place(pool); had {

@@ -6,8 +6,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// The events of many commands share one piece of memory: room for manyEvents is
-// made at a time, and for at least fewEvents before a command.
+// Events of many commands share a slice. A new one has space for manyEvents, and is made when
+// fewer than fewEvents fit into the old one.
 const (
 	fewEvents  = 8
 	manyEvents = 256
@@ -16,25 +16,24 @@ const (
 // maxTime keeps sums of times and durations far from overflow.
 const maxTime = 1 << 52
 
-// Apply does one command, or refuses it, and says what happened. It keeps parts
-// of the command, which must not change afterwards; of a SubmitJob these are strings
-// and slices, not messages, and of a FinishAttempt and a SealLog none. It panics on a command that
-// this binary cannot understand, before anything has changed: stopping is better
-// than diverging.
+// Apply applies a command or refuses it, and returns what happened. The state keeps parts of the
+// command, so the caller must not change it afterwards. Apply panics on a command that this binary
+// does not understand, before it changes anything: a node that stops is better than one that
+// differs from the others.
 func (s *State) Apply(c *pb.Command) Result {
 	s.Begin()
 	return s.ApplyNext(c)
 }
 
-// Begin starts a batch: commands that ApplyNext does with nobody looking at the
-// state in between.
+// Begin starts a batch of commands for ApplyNext. Nobody may read the state until the batch has
+// ended.
 func (s *State) Begin() {
 	s.batch++
 	s.told, s.untold = s.told[:0], len(s.events)
 }
 
-// Events are those of the batch's results, in order and in few pieces. The list of
-// pieces is valid until the next batch begins; nothing in them is ever changed.
+// Events returns the events of the batch in order, in a few slices. The outer slice is valid until
+// the next batch begins. The events themselves never change.
 func (s *State) Events() [][]Event {
 	s.cutEvents()
 	return s.told
@@ -47,15 +46,15 @@ func (s *State) cutEvents() {
 	}
 }
 
-// ApplyNext is Apply for a command of the batch that has begun.
+// ApplyNext is like Apply, for the next command of a batch.
 func (s *State) ApplyNext(c *pb.Command) Result {
 	mustUnderstand(c)
-	if s.events == nil || len(s.events) > manyEvents-fewEvents { // whatever room a large command has made
+	if s.events == nil || len(s.events) > manyEvents-fewEvents { // even if a large command has made the slice longer
 		s.cutEvents()
 		s.events, s.untold = make([]Event, 0, manyEvents), 0
 	}
 	from := len(s.events)
-	s.advance(c.GetIssuedAtMs())
+	s.advance(c)
 	draft := s.draft(c)
 	r := s.apply(c)
 	s.record(draft, r)
@@ -118,7 +117,9 @@ func (s *State) apply(c *pb.Command) Result {
 	case *pb.Command_SetFeatureLevel:
 		return s.setFeatureLevel(op.SetFeatureLevel)
 	case *pb.Command_BumpEpoch:
-		return s.bumpEpoch()
+		return s.bumpEpoch(op.BumpEpoch)
+	case *pb.Command_NoteBegun:
+		return s.noteBegun(op.NoteBegun)
 	case *pb.Command_PauseWorkers:
 		return s.pauseWorkers(op.PauseWorkers)
 	case *pb.Command_PausePool:
@@ -129,30 +130,44 @@ func (s *State) apply(c *pb.Command) Result {
 		return s.setClientLimit(op.SetClientLimit)
 	case *pb.Command_SetAllowance:
 		return s.setAllowance(op.SetAllowance)
+	case *pb.Command_SetCacheGroup:
+		return s.setCacheGroup(op.SetCacheGroup)
 	case *pb.Command_ForgetHints:
 		return s.forgetHints(op.ForgetHints)
 	case *pb.Command_RecordChange:
 		return s.recordChange(op.RecordChange)
 	case *pb.Command_Tell:
 		return s.tell(op.Tell)
+	case *pb.Command_SetTime:
+		return s.setTime(op.SetTime)
+	case *pb.Command_SetWebUrl:
+		return s.setWebURL(op.SetWebUrl)
+	case *pb.Command_StageSnapshot:
+		return s.stageSnapshot(op.StageSnapshot)
+	case *pb.Command_RestoreSnapshot:
+		return s.restoreSnapshot(op.RestoreSnapshot)
+	case *pb.Command_NoteBackup:
+		return s.noteBackup(op.NoteBackup)
 	default:
 		panic(fmt.Sprintf("fsm: unknown command %T; upgrade this node", op))
 	}
 }
 
-// advance moves time forward, and changes what time alone changes. A bounded
-// share of that is done with each command, so that none takes long; a Tick at
-// Due does the rest.
-func (s *State) advance(issuedAt int64) {
-	s.now = max(s.now, min(issuedAt, maxTime))
+// advance moves time forward and makes the changes that are due. Each command makes a limited number
+// of them, so that none takes long. A Tick at Due makes the rest.
+func (s *State) advance(c *pb.Command) {
+	if c.GetTimeEpoch() == s.timeEpoch {
+		s.now = max(s.now, min(c.GetIssuedAtMs(), maxTime))
+	}
 	s.endBackoffs()
 	s.endWaits()
 	s.forgetKeys()
+	s.dropUpload()
 }
 
 func (s *State) emit(e Event) { s.events = append(s.events, e) }
 
-// setFeatureLevel only raises it.
+// setFeatureLevel raises the feature level, and never lowers it.
 func (s *State) setFeatureLevel(c *pb.SetFeatureLevel) Result {
 	if c.GetLevel() <= s.level {
 		return Result{Repeat: true}
@@ -162,22 +177,4 @@ func (s *State) setFeatureLevel(c *pb.SetFeatureLevel) Result {
 	}
 	s.level = c.GetLevel()
 	return Result{}
-}
-
-// bumpEpoch follows a restore from backup: later leases are above any that the
-// lost part of the log may have given.
-func (s *State) bumpEpoch() Result {
-	s.epoch++
-	s.lastLease = 0
-	return Result{}
-}
-
-// given says whether a lease with so high a number has been given.
-func (s *State) given(id LeaseID) bool {
-	return id <= LeaseID(s.epoch<<leaseCounterBits|s.lastLease)
-}
-
-func (s *State) nextLease() LeaseID {
-	s.lastLease++
-	return LeaseID(s.epoch<<leaseCounterBits | s.lastLease)
 }

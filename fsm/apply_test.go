@@ -68,7 +68,9 @@ func TestRefusalsChangeNothing(t *testing.T) {
 	s, g := fsm.New(), fsmtest.NewGenerator(3)
 	for range 2000 {
 		c := g.Next(s)
-		s.Apply(fsmtest.At(c.GetIssuedAtMs(), fsmtest.Tick()))
+		tick := fsmtest.At(c.GetIssuedAtMs(), fsmtest.Tick())
+		tick.TimeEpoch = c.GetTimeEpoch()
+		s.Apply(tick)
 		before := s.Hash()
 		if r := s.Apply(c); r.Refusal == nil {
 			continue

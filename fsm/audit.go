@@ -13,15 +13,14 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// The audit is the newest MaxChanges administrative changes, each with who made it
-// and from where. An entry is made in the command that makes the change, so there
-// is never one without the other. What needs no trace: submits by a client for
-// itself, cancels of its own jobs, and what the leader does by itself.
+// The audit contains the newest MaxChanges administrative changes, with who made each and from
+// where. The command that makes a change also makes its entry, so neither exists without the other.
+// The audit leaves out clients that submit or cancel their own jobs, and the leader's own decisions.
 
 const auditLevel = 4
 
-// draft begins the audit's entry of a command, before it is applied; nil: it is
-// not one that is audited.
+// draft begins the audit's entry for a command, before the command is applied. It returns nil for
+// commands that are not audited.
 func (s *State) draft(c *pb.Command) *pb.Change {
 	if c.GetActor() == nil || s.level < auditLevel && c.GetSetFeatureLevel().GetLevel() < auditLevel {
 		return nil
@@ -41,7 +40,7 @@ func (s *State) draft(c *pb.Command) *pb.Change {
 	return d
 }
 
-// record keeps a draft whose command has changed something.
+// record adds a draft to the audit if its command has changed something.
 func (s *State) record(d *pb.Change, r Result) {
 	if d == nil || r.Refusal != nil || r.Repeat {
 		return
@@ -61,7 +60,7 @@ func (s *State) record(d *pb.Change, r Result) {
 	}
 }
 
-// describe says what a command is about to change; nil: nothing that is audited.
+// describe returns what a command is about to change, or nil if that is not audited.
 func (s *State) describe(c *pb.Command) *pb.Change {
 	switch op := c.GetOp().(type) {
 	case *pb.Command_CreatePool:
@@ -92,12 +91,20 @@ func (s *State) describe(c *pb.Command) *pb.Change {
 	case *pb.Command_SetAllowance:
 		a := op.SetAllowance
 		return &pb.Change{Action: "client.set", Pool: a.GetPool(), Target: a.GetClient(), Detail: setText(a, "client", "pool")}
+	case *pb.Command_SetCacheGroup:
+		return &pb.Change{Action: "client.set-cache-group", Target: op.SetCacheGroup.GetClient(), Detail: "group=" + op.SetCacheGroup.GetGroup()}
 	case *pb.Command_CreateCapability:
 		return capabilityChange(op.CreateCapability.GetCapability())
 	case *pb.Command_RevokeCapability:
 		return &pb.Change{Action: "capability.revoke", Target: op.RevokeCapability.GetId()}
 	case *pb.Command_SetFeatureLevel:
 		return &pb.Change{Action: "cluster.feature-level", Detail: fmt.Sprint(op.SetFeatureLevel.GetLevel())}
+	case *pb.Command_SetTime:
+		return &pb.Change{Action: "cluster.set-time", Detail: "back by " + millis(s.now-op.SetTime.GetToMs()).String()}
+	case *pb.Command_SetWebUrl:
+		return &pb.Change{Action: "cluster.set", Detail: "web-url=" + op.SetWebUrl.GetUrl()}
+	case *pb.Command_RestoreSnapshot:
+		return &pb.Change{Action: "cluster.restore", Detail: op.RestoreSnapshot.GetOrigin()}
 	case *pb.Command_RecordChange:
 		r := op.RecordChange
 		return &pb.Change{Action: clip(r.GetAction(), MaxChangeText), Pool: clip(r.GetPool(), MaxChangeText), Target: r.GetTarget(), Detail: r.GetDetail()}
@@ -106,7 +113,7 @@ func (s *State) describe(c *pb.Command) *pb.Change {
 	}
 }
 
-// describeJob is describe for what others than a job's client do to it.
+// describeJob is describe for changes to a job by anybody but its client.
 func (s *State) describeJob(c *pb.Command) *pb.Change {
 	by, _ := s.Capability(c.GetActor().GetCapability())
 	switch op := c.GetOp().(type) {
@@ -160,8 +167,7 @@ func rateText(rate float64) string { return "rate=" + strconv.FormatFloat(rate, 
 
 func joined(parts ...string) string { return strings.TrimSuffix(strings.Join(parts, " "), " ") }
 
-// configText lists the fields in which a configuration differs from another, in
-// the order of their numbers' declaration.
+// configText lists the fields in which two configurations differ, in the order of their declaration.
 func configText(old, next *pb.PoolConfig) string {
 	var parts []string
 	was, is := old.ProtoReflect(), next.ProtoReflect()
@@ -181,7 +187,7 @@ func configText(old, next *pb.PoolConfig) string {
 	return strings.Join(parts, " ")
 }
 
-// setText lists the fields of a message that are present, but for some.
+// setText lists the fields that a message has, except those named.
 func setText(m proto.Message, but ...string) string {
 	var parts []string
 	r := m.ProtoReflect()
@@ -194,7 +200,7 @@ func setText(m proto.Message, but ...string) string {
 	return strings.Join(parts, " ")
 }
 
-// fieldText is a field's value; empty: it is not set.
+// fieldText returns a field's value, or "" if it is not set.
 func fieldText(m protoreflect.Message, f protoreflect.FieldDescriptor) string {
 	if !m.IsValid() || !m.Has(f) {
 		return ""
@@ -207,18 +213,18 @@ func fieldText(m protoreflect.Message, f protoreflect.FieldDescriptor) string {
 	return m.Get(f).String()
 }
 
-// recordChange is for changes that the state does not see: the audit does it all.
+// recordChange is for changes outside the state. Only the audit keeps them.
 func (s *State) recordChange(c *pb.RecordChange) Result {
 	if c.GetAction() == "" {
-		return refuse(Invalid, "record a change: its action is not named")
+		return refuse(Invalid, "record change: no action is named")
 	}
 	return Result{}
 }
 
-// tell emits what happened outside of the state, and changes nothing.
+// tell emits events for what happened outside the state, and changes nothing.
 func (s *State) tell(c *pb.Tell) Result {
 	if n := len(c.GetHappenings()); n > MaxHappenings {
-		return refuse(Invalid, "tell of %d happenings; at most %d", n, MaxHappenings)
+		return refuse(Invalid, "%d happenings in one command; the limit is %d", n, MaxHappenings)
 	}
 	for _, h := range c.GetHappenings() {
 		kind := happeningKind(h.GetKind())
@@ -242,21 +248,21 @@ func happeningKind(k pb.HappeningKind) EventKind {
 	return 0
 }
 
-// Changes lists the audit's entries above a number, the oldest first.
+// Changes returns the audit's entries after a number, oldest first.
 func (s *State) Changes(after uint64) iter.Seq[*pb.Change] {
 	return func(yield func(*pb.Change) bool) {
 		s.changes.m.Ascend(after+1, func(_ uint64, c *pb.Change) bool { return yield(c) })
 	}
 }
 
-// LastChanges lists them from the newest backwards.
+// LastChanges returns the audit's entries, newest first.
 func (s *State) LastChanges() iter.Seq[*pb.Change] {
 	return func(yield func(*pb.Change) bool) {
 		s.changes.m.Reverse(func(_ uint64, c *pb.Change) bool { return yield(c) })
 	}
 }
 
-// ForgottenChanges is the number up to which entries have been given up.
+// ForgottenChanges returns the number of the last entry that the audit has dropped.
 func (s *State) ForgottenChanges() uint64 {
 	if first, _, ok := s.changes.m.Min(); ok {
 		return first - 1
@@ -264,7 +270,7 @@ func (s *State) ForgottenChanges() uint64 {
 	return s.lastChange
 }
 
-// change takes over an entry of the audit.
+// change restores an entry of the audit.
 func (b *builder) change(c *pb.Change) error {
 	what := fmt.Sprintf("change %d", c.GetNumber())
 	last, _, some := b.s.changes.m.Max()

@@ -4,16 +4,15 @@ import (
 	"fmt"
 )
 
-// builder makes a state from its primary records, given in the order of the
-// snapshot's sections and of the keys within each. It checks every record, alone
-// and against those before it, and derives all indexes and counts. Restore feeds
-// it from a snapshot, Check from a state.
+// builder makes a state from its primary records. They must come in the order of a snapshot: by
+// section, then by key. It checks each record, alone and against earlier ones, and computes all
+// indexes and counts. Restore uses it for snapshots, and Check for a state.
 type builder struct {
 	s       *State
 	lastKey *requestKey
 }
 
-// pool takes over p, and zeroes its counts.
+// pool adds p after setting its counts to zero.
 func (b *builder) pool(p *Pool) error {
 	if err := ValidateName("pool", p.Name); err != nil {
 		return err
@@ -45,6 +44,12 @@ func (b *builder) client(c *Client) error {
 	if err := c.validate(); err != nil {
 		return fmt.Errorf("client %s: %w", c.Name, err)
 	}
+	if err := validateCacheGroup(c.CacheGroup); err != nil {
+		return fmt.Errorf("client %s: %w", c.Name, err)
+	}
+	if c.FirstJob > b.s.lastJob+1 {
+		return fmt.Errorf("client %s: its first job is %v, but the newest job is %v", c.Name, c.FirstJob, b.s.lastJob)
+	}
 	for _, a := range c.Pools {
 		if _, ok := b.s.Pool(a.Pool); !ok {
 			return fmt.Errorf("client %s: there is no pool %s", c.Name, quote(a.Pool))
@@ -54,7 +59,7 @@ func (b *builder) client(c *Client) error {
 	return validTimes("client "+c.Name, c.Created)
 }
 
-// share takes over h, and zeroes its counts.
+// share adds h after setting its counts to zero.
 func (b *builder) share(h *Share) error {
 	what := fmt.Sprintf("share of client %s in pool %s", h.Client, h.Pool)
 	p, ok := b.s.Pool(h.Pool)
@@ -103,14 +108,14 @@ func (b *builder) capability(c *Capability) error {
 			return fmt.Errorf("%s: there is no client %s", what, quote(c.Client))
 		}
 		if !b.s.adminMade && c.adminGood() {
-			return fmt.Errorf("%s is an admin's, and none was made", what)
+			return fmt.Errorf("%s is an admin capability, but the header says none was made", what)
 		}
 	}
 	b.s.linkCapability(c)
 	return validTimes(what, c.Created, c.Revoked)
 }
 
-// worker takes over w, and zeroes its counts.
+// worker adds w after setting its counts to zero.
 func (b *builder) worker(w *Worker) error {
 	what := fmt.Sprintf("worker %s of pool %s", w.Name, w.Pool)
 	p, ok := b.s.Pool(w.Pool)
@@ -126,6 +131,9 @@ func (b *builder) worker(w *Worker) error {
 	w.Pool, w.Used, w.Leases = p.Name, 0, 0
 	p.Workers++
 	b.s.workers.load(w)
+	if !b.s.given(w.Begun) {
+		return fmt.Errorf("%s: lease %d was never given", what, w.Begun)
+	}
 	return validTimes(what, w.FirstSeen)
 }
 
@@ -174,7 +182,7 @@ func (b *builder) key(k *requestKey) error {
 		k.pool = p.Name
 	}
 	if j, ok := b.s.jobs.get(k.job); ok && j.Client == k.client && j.RequestKey == k.id {
-		k.client, k.id = j.Client, j.RequestKey // one string each
+		k.client, k.id = j.Client, j.RequestKey // share the strings with the job
 	}
 	b.s.linkKey(k)
 	return nil
@@ -188,7 +196,7 @@ func (k *requestKey) validate(s *State) error {
 		return err
 	}
 	if k.job == 0 || k.job > s.lastJob {
-		return fmt.Errorf("it names job %d; the newest is %d", k.job, s.lastJob)
+		return fmt.Errorf("it names job %d, but the newest is %d", k.job, s.lastJob)
 	}
 	return validTimes("it", k.made)
 }
@@ -200,7 +208,7 @@ func (b *builder) cost(c *Cost) error {
 	case !ok:
 		return fmt.Errorf("%s: no such pool", what)
 	case (c.Client == "") == (c.Hint == "") || c.Plain && c.Client == "":
-		return fmt.Errorf("%s: it is of a client or of a hint", what)
+		return fmt.Errorf("%s: it must belong to either a client or a hint", what)
 	case ValidateHint(c.Hint) != nil:
 		return fmt.Errorf("%s: not a hint", what)
 	case c.Client != "" && ValidateName("client", c.Client) != nil:
@@ -220,16 +228,16 @@ func (b *builder) cost(c *Cost) error {
 	return validTimes(what, c.Cached, c.Uncached, c.Used)
 }
 
-// done checks what only the whole can tell, and gives the state.
+// done runs the checks that need all records, and returns the state.
 func (b *builder) done() (*State, error) {
 	for p := range b.s.pools.values() {
 		if p.deleted && (p.Settled == 0 || p.Queued+p.Backoff+p.Running+p.Workers > 0) {
-			return nil, fmt.Errorf("pool %s is deleted, and not only its finished jobs are left", p.Name)
+			return nil, fmt.Errorf("pool %s is deleted but still has more than finished jobs", p.Name)
 		}
 	}
 	for h := range b.s.shares.all() {
 		if _, ok := b.s.Client(h.Client); !ok && h.Waiting+h.Running == 0 {
-			return nil, fmt.Errorf("share of client %s in pool %s: no such client, and no jobs", h.Client, h.Pool)
+			return nil, fmt.Errorf("share of client %s in pool %s: the client does not exist and has no jobs", h.Client, h.Pool)
 		}
 	}
 	return b.s, nil
@@ -239,7 +247,7 @@ func misplaced(what string) error {
 	return fmt.Errorf("%s is repeated or out of order", what)
 }
 
-// validTimes checks that times are set or zero, and none is absurd.
+// validTimes checks that times are zero or plausible.
 func validTimes(what string, times ...int64) error {
 	for _, t := range times {
 		if t < 0 || t > 2*maxTime {

@@ -7,7 +7,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// job enters a job, its attempts' leases and what it counts for.
+// job adds a job with its attempts and leases, and counts it.
 func (b *builder) job(j *Job) error {
 	if err := j.validate(b.s); err != nil {
 		return fmt.Errorf("job %d: %w", j.ID, err)
@@ -27,7 +27,7 @@ func (b *builder) job(j *Job) error {
 	b.s.jobs.set(j.ID, j)
 	b.s.enterClientJob(j.Client, j.ID)
 	b.s.link(j)
-	if err := b.linkPermits(j); err != nil {
+	if err := b.linkConcurrency(j); err != nil {
 		return err
 	}
 	if j.State == pb.JobState_JOB_STATE_SETTLED {
@@ -50,14 +50,14 @@ func (b *builder) hold(j *Job) error {
 	a := j.Last()
 	w, ok := b.s.Worker(j.Pool, a.Worker)
 	if !ok || w.Key != *a.Key {
-		return fmt.Errorf("job %d is held by worker %s, which is not registered so", j.ID, a.Worker)
+		return fmt.Errorf("job %d is held by worker %s, which is not registered with that instance key", j.ID, a.Worker)
 	}
 	w.Leases++
 	w.Used += j.Slots
 	return nil
 }
 
-// intern replaces a restored job's strings by those of the records that it names.
+// intern makes a restored job share strings with the records that it refers to.
 func (b *builder) intern(j *Job) {
 	if p, ok := b.s.pools.get(j.Pool); ok {
 		j.Pool = p.Name
@@ -76,7 +76,7 @@ func (b *builder) intern(j *Job) {
 	j.Hint = b.s.intern(j.Pool, j.Hint)
 }
 
-// validate checks a job by itself, and against the counters of the state.
+// validate checks a job, alone and against the counters of the state.
 func (j *Job) validate(s *State) error {
 	if j.ID == 0 || j.ID > s.lastJob {
 		return fmt.Errorf("the newest job is %d", s.lastJob)
@@ -117,22 +117,22 @@ func (j *Job) validateAttempts(s *State) error {
 			return fmt.Errorf("attempt %d: %w", a.No, err)
 		}
 		if over := i < len(j.Attempts)-1 || !j.Running(); over != (a.Outcome != nil) {
-			return fmt.Errorf("attempt %d: an outcome is missing, or there too early", a.No)
+			return fmt.Errorf("attempt %d: the outcome is missing, or present while the attempt runs", a.No)
 		}
 		if i > 0 && (a.No != j.Attempts[i-1].No+1 || a.Lease <= j.Attempts[i-1].Lease) {
 			return fmt.Errorf("attempt %d is out of order", a.No)
 		}
-		if a.Held && (a.Outcome == nil || j.Concurrency == "") || (a.Leash != 0) != (j.Concurrency != "") {
-			return fmt.Errorf("attempt %d has a leash or holds a key, as none of this job can", a.No)
+		if a.Held && (a.Outcome == nil || j.Concurrency == "") || (a.RenewalTimeout != 0) != (j.Concurrency != "") {
+			return fmt.Errorf("attempt %d has a renewal timeout or holds a concurrency key, which does not match the job", a.No)
 		}
-		if err := validTimes("it", a.Started, a.Ended, a.Leash); err != nil {
+		if err := validTimes("it", a.Started, a.Ended, a.RenewalTimeout); err != nil {
 			return fmt.Errorf("attempt %d: %w", a.No, err)
 		}
 	}
 	return nil
 }
 
-// validateState checks that a job has what its state asks for, and no more.
+// validateState checks that a job has exactly what its state requires.
 func (j *Job) validateState() error {
 	var good bool
 	switch j.State {
@@ -146,7 +146,7 @@ func (j *Job) validateState() error {
 		good = j.Lease == 0 && j.Outcome != nil && j.NotBefore == 0 && len(j.Sealed) == 0
 	}
 	if !good {
-		return fmt.Errorf("its fields do not belong to a job that is %s", StateName(j.State))
+		return fmt.Errorf("its fields do not match its state, %s", StateName(j.State))
 	}
 	return nil
 }

@@ -5,10 +5,10 @@ import (
 	"math/bits"
 )
 
-// clientJobs is which of 64 jobs in a row are a client's, a bit each.
+// clientJobs says which of 64 consecutive jobs belong to a client, with one bit for each.
 type clientJobs struct {
 	client string
-	word   uint64 // the jobs' ids divided by 64
+	word   uint64 // job id divided by 64
 	bits   uint64
 }
 
@@ -27,7 +27,7 @@ func (s *State) dropClientJob(client string, id JobID) {
 	s.byClient.set(c)
 }
 
-// jobsBeside returns the entry that a job belongs to; one without bits is not there.
+// jobsBeside returns the entry for a job. If the client has none, the entry has no bits.
 func (s *State) jobsBeside(client string, id JobID) clientJobs {
 	key := clientJobs{client: client, word: uint64(id) / 64}
 	if c, ok := s.byClient.get(key); ok {
@@ -36,7 +36,7 @@ func (s *State) jobsBeside(client string, id JobID) clientJobs {
 	return key
 }
 
-// jobsOf passes on the jobs of a client from one on, the newest first.
+// jobsOf returns the ids of a client's jobs from one on, the newest first.
 func (s *State) jobsOf(client string, from JobID) iter.Seq[JobID] {
 	return func(yield func(JobID) bool) {
 		for c := range s.byClient.down(clientJobs{client: client, word: uint64(from) / 64}) {

@@ -11,8 +11,8 @@ import (
 
 const capabilityPrefix = "cap-"
 
-// createCapability keeps the hash of a secret, and what it allows. The same
-// secret again, for the same, is a repeat.
+// createCapability stores the hash of a secret and what it allows. The same command again is a
+// repeat.
 func (s *State) createCapability(c *pb.CreateCapability) Result {
 	cp, err := newCapability(c)
 	if err != nil {
@@ -22,10 +22,10 @@ func (s *State) createCapability(c *pb.CreateCapability) Result {
 		if old.Revoked == 0 && old.sameAs(cp) {
 			return Result{ID: old.ID, Repeat: true}
 		}
-		return refuse(Conflict, "this secret belongs to capability %s; make a new one", old.ID)
+		return refuse(Conflict, "this secret already belongs to capability %s; make a new one", old.ID)
 	}
 	if c.GetFirstAdmin() && s.adminMade {
-		return refuse(Refused, "the first admin capability was made before; an admin makes more with weir cap create")
+		return refuse(Refused, "the first admin capability already exists; an admin can make more with weir cap create")
 	}
 	if r := s.grounded(cp); r != nil {
 		return Result{Refusal: r}
@@ -54,30 +54,30 @@ func newCapability(c *pb.CreateCapability) (*Capability, error) {
 		Note: spec.GetNote(), Token: token,
 	}
 	if c.GetFirstAdmin() && cp.Kind != pb.CapabilityKind_CAPABILITY_ADMIN {
-		return nil, fmt.Errorf("the first capability is an admin's")
+		return nil, fmt.Errorf("the first capability must be an admin capability")
 	}
 	return cp, cp.validate()
 }
 
-// validate checks that a capability names what its kind is about, and no more.
+// validate checks that a capability has exactly what its kind requires.
 func (c *Capability) validate() error {
 	forClient := c.Kind == pb.CapabilityKind_CAPABILITY_SUBMIT
 	switch {
 	case c.Kind < pb.CapabilityKind_CAPABILITY_ADMIN || c.Kind > pb.CapabilityKind_CAPABILITY_READ:
-		return fmt.Errorf("it has no known kind; admin, operator, worker, submit or read")
+		return fmt.Errorf("the kind must be admin, operator, worker, submit or read")
 	case forClient && c.Client == "":
-		return fmt.Errorf("a submit capability is for one client; name it")
+		return fmt.Errorf("a submit capability must name its client")
 	case !forClient && c.Client != "":
-		return fmt.Errorf("only a submit capability is for a client")
+		return fmt.Errorf("only a submit capability can name a client")
 	case c.Kind == pb.CapabilityKind_CAPABILITY_WORKER && len(c.Pools) != 1:
-		return fmt.Errorf("a worker capability is for one pool, not %d", len(c.Pools))
+		return fmt.Errorf("a worker capability must name one pool, not %d", len(c.Pools))
 	case c.Kind == pb.CapabilityKind_CAPABILITY_ADMIN && len(c.Pools) != 0:
-		return fmt.Errorf("an admin capability is for every pool")
+		return fmt.Errorf("an admin capability covers every pool and cannot name any")
 	}
 	return nil
 }
 
-// grounded checks that the client and the pools of a capability exist.
+// grounded checks that a capability's client and pools exist.
 func (s *State) grounded(c *Capability) *Refusal {
 	if c.Client != "" {
 		if _, ok := s.Client(c.Client); !ok {
@@ -92,14 +92,14 @@ func (s *State) grounded(c *Capability) *Refusal {
 	return nil
 }
 
-// makeRoom drops the oldest revoked capability when there are too many.
+// makeRoom removes the oldest revoked capability if there are too many.
 func (s *State) makeRoom() *Refusal {
 	if s.caps.len() < MaxCapability {
 		return nil
 	}
 	oldest, ok := s.revoked.min()
 	if !ok {
-		return refusal(Full, "there are %d capabilities, the limit; revoke those that are not used", s.caps.len())
+		return refusal(Full, "the cluster has reached its limit of %d capabilities; revoke unused ones with weir cap revoke", s.caps.len())
 	}
 	cp, _ := s.caps.get(oldest.number)
 	s.revoked.del(oldest)
@@ -108,17 +108,17 @@ func (s *State) makeRoom() *Refusal {
 	return nil
 }
 
-// revokeCapability ends a capability. It stays known for a while, so that its
-// holder can be told. The last admin's stays: nobody could make another.
+// revokeCapability revokes a capability. It stays known for a while, so that its holder gets
+// the reason. The last admin capability cannot be revoked, because nobody could create another.
 func (s *State) revokeCapability(c *pb.RevokeCapability) Result {
 	cp, ok := s.Capability(c.GetId())
 	switch {
 	case !ok:
-		return refuse(NotFound, "there is no capability %s; see them with weir cap list", quote(c.GetId()))
+		return refuse(NotFound, "there is no capability %s; list them with weir cap list", quote(c.GetId()))
 	case cp.Revoked != 0:
 		return Result{ID: cp.ID, Repeat: true}
 	case cp.adminGood() && s.admins == 1:
-		return refuse(Refused, "capability %s is the last admin's; make another first (weir cap create admin), then revoke this one with it", cp.ID)
+		return refuse(Refused, "capability %s is the last admin capability; make another first (weir cap create admin), then use that one to revoke this one", cp.ID)
 	}
 	s.revoke(cp)
 	return Result{ID: cp.ID}
@@ -138,7 +138,7 @@ func capabilityID(number uint64) string {
 	return capabilityPrefix + strconv.FormatUint(number, 10)
 }
 
-// adminGood says whether the holder can make other capabilities.
+// adminGood reports whether the holder can create capabilities.
 func (c *Capability) adminGood() bool {
 	return c.Kind == pb.CapabilityKind_CAPABILITY_ADMIN && c.Revoked == 0
 }
@@ -159,8 +159,8 @@ func (c *Capability) sameAs(other *Capability) bool {
 	return c.Kind == other.Kind && c.Client == other.Client && slices.Equal(c.Pools, other.Pools)
 }
 
-// CapabilityByHash finds a capability by the SHA-256 of its secret, revoked ones
-// too: look at Revoked.
+// CapabilityByHash returns the capability with this SHA-256 of its secret. It may be revoked:
+// see Revoked.
 func (s *State) CapabilityByHash(sha256 []byte) (*Capability, bool) {
 	number, ok := s.capsByToken.get(string(sha256))
 	if !ok {
@@ -169,7 +169,7 @@ func (s *State) CapabilityByHash(sha256 []byte) (*Capability, bool) {
 	return s.caps.get(number)
 }
 
-// Capability finds a capability by its id, revoked ones too.
+// Capability returns a capability by id. It may be revoked.
 func (s *State) Capability(id string) (*Capability, bool) {
 	digits, ok := strings.CutPrefix(id, capabilityPrefix)
 	number, err := strconv.ParseUint(digits, 10, 64)

@@ -1,11 +1,11 @@
 package fsm
 
-// A pool, a worker, a share and a measured cost change with every command. Their records are
-// immutable to whoever found one in a query, but nobody can have found one that
-// was made in the present batch: it is changed in place. The others are copied,
-// once a batch.
+// Pools, workers, shares and measured costs change with almost every command. Their records
+// must not change once a query has returned them. But nobody can have seen a record that was
+// made in the current batch, so it is changed in place. Other records are copied, once in each
+// batch.
 
-// changePool returns a pool's record to be changed.
+// changePool returns a pool's record for changes.
 func (s *State) changePool(name string) *Pool {
 	p, _ := s.pools.get(name)
 	if p.batch == s.batch {
@@ -17,7 +17,7 @@ func (s *State) changePool(name string) *Pool {
 	return &next
 }
 
-// changeWorker returns a worker's record to be changed.
+// changeWorker returns a worker's record for changes.
 func (s *State) changeWorker(pool, name string) *Worker {
 	w, _ := s.worker(pool, name)
 	if w.batch == s.batch {
@@ -29,7 +29,7 @@ func (s *State) changeWorker(pool, name string) *Worker {
 	return &next
 }
 
-// changeShare returns a client's share to be changed, a new one if need be.
+// changeShare returns a client's share for changes. It creates a missing one.
 func (s *State) changeShare(pool, client string) *Share {
 	h, ok := s.share(pool, client)
 	if ok && h.batch == s.batch {
@@ -44,8 +44,7 @@ func (s *State) changeShare(pool, client string) *Share {
 	return &next
 }
 
-// changeCost returns the record of what builds take that has just been measured, to be
-// changed; not known: it is a new one.
+// changeCost returns a measured cost for changes. known is false if it is new.
 func (s *State) changeCost(key Cost) (c *Cost, known bool) {
 	s.probe.cost = key
 	c, known = s.costs.get(&s.probe.cost)
@@ -63,13 +62,13 @@ func (s *State) changeCost(key Cost) (c *Cost, known bool) {
 	return &next, known
 }
 
-// worker is Worker for Apply, which is alone.
+// worker is Worker without allocation, for Apply.
 func (s *State) worker(pool, name string) (*Worker, bool) {
 	s.probe.worker.Pool, s.probe.worker.Name = pool, name
 	return s.workers.get(&s.probe.worker)
 }
 
-// share is Share for Apply, which is alone.
+// share is Share without allocation, for Apply.
 func (s *State) share(pool, client string) (*Share, bool) {
 	s.probe.share.Pool, s.probe.share.Client = pool, client
 	return s.shares.get(&s.probe.share)

@@ -18,17 +18,21 @@ func (s *State) addClient(c *pb.AddClient) Result {
 		return refuse(Invalid, "add client %s: %v", c.GetName(), err)
 	}
 	if _, ok := s.Client(c.GetName()); ok {
-		return refuse(Conflict, "there is a client %s already; make it another capability (weir cap create), or choose another name", c.GetName())
+		return refuse(Conflict, "client %s already exists; make another capability for it (weir cap create), or choose another name", c.GetName())
 	}
 	if s.clients.len() >= MaxClients {
-		return refuse(Full, "there are %d clients, the limit; remove one that is not used", s.clients.len())
+		return refuse(Full, "the cluster has reached its limit of %d clients; remove unused ones with weir client remove", s.clients.len())
 	}
-	s.setClient(&Client{Name: c.GetName(), Allowance: Allowance{Rate: rate}, Created: s.now})
+	client := &Client{Name: c.GetName(), Allowance: Allowance{Rate: rate}, Created: s.now}
+	if s.level >= ownerLevel {
+		client.FirstJob = s.lastJob + 1
+	}
+	s.setClient(client)
 	return Result{}
 }
 
-// removeClient ends a client's access: its capabilities are revoked. The jobs
-// that were accepted from it stay accepted, and run; an operator may cancel them.
+// removeClient removes a client and revokes its capabilities. Its jobs stay and run; an
+// operator can cancel them.
 func (s *State) removeClient(c *pb.RemoveClient) Result {
 	client, ok := s.Client(c.GetName())
 	if !ok {
@@ -40,6 +44,9 @@ func (s *State) removeClient(c *pb.RemoveClient) Result {
 		}
 	}
 	s.clients.del(client.Name)
+	if s.level >= ownerLevel {
+		s.dropKeys(client.Name)
+	}
 	for _, p := range slices.Collect(s.pools.values()) {
 		if h, ok := s.Share(p.Name, client.Name); ok {
 			s.dropIfGone(h)
@@ -49,7 +56,7 @@ func (s *State) removeClient(c *pb.RemoveClient) Result {
 	return Result{}
 }
 
-// setClientRate changes a client's rate for the jobs that it submits from now on.
+// setClientRate changes a client's rate for later jobs.
 func (s *State) setClientRate(c *pb.SetClientRate) Result {
 	old, ok := s.Client(c.GetName())
 	if !ok {
@@ -75,7 +82,7 @@ func (s *State) setClientLimit(c *pb.SetClientLimit) Result {
 	}
 	most := c.GetMaxRunning()
 	if most < 0 || most > MaxQueued {
-		return refuse(Invalid, "set limit of client %s: %d running jobs are out of range: 0 (as the pool says) to %d", old.Name, most, MaxQueued)
+		return refuse(Invalid, "set limit of client %s: %d running jobs is out of range: 0 (the pool's limit) to %d", old.Name, most, MaxQueued)
 	}
 	if old.MaxRunning == int(most) {
 		return Result{Repeat: true}

@@ -4,17 +4,17 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A new measurement moves an average by a fourth of the difference, so that the
-// last ten or so builds count. A cached build that took longer than others moves it
-// less: it may have waited for the first one with its hint, which was not done yet.
+// A new measurement moves the average by a fourth of the difference, so about the last ten
+// builds count. A cached build that took longer than the average moves it less: it may have
+// waited for the build that made its cache.
 const (
 	learnPart       = 4
 	learnLongerPart = 16
 )
 
-// learn notes how long an attempt that has just ended took, under its job's hint
-// and under its client: what is known of a client is the first guess for hints
-// that are new. Integers only, so that all nodes agree.
+// learn stores how long an ended attempt took, for its cache hint and for its client. A
+// client's average is the estimate for new hints. It uses only integers, so that all nodes
+// agree.
 func (s *State) learn(j *Job, a *Attempt) {
 	if !measures(a.Outcome.GetKind()) || !s.learns(j.Pool) {
 		return
@@ -26,7 +26,7 @@ func (s *State) learn(j *Job, a *Attempt) {
 	s.measure(Cost{Pool: j.Pool, Client: j.Client, Plain: j.Hint == ""}, took, a.Cached)
 }
 
-// measures says whether a build that ended so tells what such builds take.
+// measures reports whether a build that ended like this shows how long such builds take.
 func measures(kind pb.OutcomeKind) bool {
 	return kind == pb.OutcomeKind_OUTCOME_SUCCEEDED || kind == pb.OutcomeKind_OUTCOME_FAILED ||
 		kind == pb.OutcomeKind_OUTCOME_TIMED_OUT
@@ -34,11 +34,11 @@ func measures(kind pb.OutcomeKind) bool {
 
 func (s *State) learns(pool string) bool {
 	p, ok := s.pools.get(pool)
-	return ok && p.Limits().Learn
+	return ok && p.Limits().Learn == pb.Switch_SWITCH_ON
 }
 
-// measure moves the averages of key's record. Over the limit the pool forgets its
-// least recently measured one.
+// measure updates the averages of key. If the pool has too many, it removes the least recently
+// measured one.
 func (s *State) measure(key Cost, took int64, cached bool) {
 	c, known := s.changeCost(key)
 	if cached {
@@ -56,7 +56,7 @@ func (s *State) measure(key Cost, took int64, cached bool) {
 	}
 }
 
-// moved is an average after one more measurement; 0 is one without any.
+// moved returns the average after one more measurement. An average of 0 has none yet.
 func moved(average, took, longerPart int64) int64 {
 	switch {
 	case average == 0:
@@ -73,7 +73,7 @@ func (s *State) countCosts(pool string, delta int) int {
 	return p.Costs
 }
 
-// dropCosts forgets what a pool has measured.
+// dropCosts removes all measurements of a pool.
 func (s *State) dropCosts(pool string) {
 	var gone []*Cost
 	for c := range s.Costs(pool) {
@@ -86,18 +86,18 @@ func (s *State) dropCosts(pool string) {
 	s.countCosts(pool, -len(gone))
 }
 
-// Estimate is what a job is expected to take, in ms, where its hint is cached and
-// where it is not: as measured, else as others of its client were, else as the
-// pool's configuration says. Without a hint both are the same.
+// Estimate returns how long a job should take with and without its cache, in ms. It uses
+// measurements of the hint, then those of the client, then the pool's configuration. Without a
+// hint, both values are equal.
 func (s *State) Estimate(p *Pool, client, hint string) (cached, uncached int64) {
 	return s.estimate(p, client, hint, new(Cost))
 }
 
-// estimate is Estimate with room for the keys that it looks for.
+// estimate is Estimate with memory for the keys that it looks up.
 func (s *State) estimate(p *Pool, client, hint string, key *Cost) (cached, uncached int64) {
 	limits := p.Limits()
-	cached, uncached = limits.CachedCost, limits.UncachedCost
-	if !limits.Learn {
+	cached, uncached = limits.CachedCostMs, limits.UncachedCostMs
+	if limits.Learn != pb.Switch_SWITCH_ON {
 		return cached, uncached
 	}
 	*key = Cost{Pool: p.Name, Client: client, Plain: hint == ""}

@@ -10,49 +10,49 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// The limits on what is stored, each checked by the state itself. Lengths are
-// in bytes.
+// Limits on what is stored. The state itself checks them. Lengths are in bytes.
 const (
-	MaxSpecBytes   = 256 << 10 // a marshalled job spec
-	MaxSealedBytes = 96 << 10  // a job's box of sealed secrets
+	MaxSpecBytes   = 256 << 10 // marshalled job spec
+	MaxSealedBytes = 96 << 10  // a job's encrypted secrets
 	MaxNameLen     = 63        // pools, clients, workers, label names
 	MaxValueLen    = 64        // label values, node ids, versions
 	MaxHintLen     = 256
 	MaxKeyLen      = 128 // request key ids
 	MaxNoteLen     = 200
-	MaxReasonLen   = 1 << 10 // an outcome's message, a cancellation's reason
-	MaxOutputLen   = 4 << 10 // an outcome's output
-	MaxLabels      = 32      // of one job or worker
-	MaxSlots       = 4096    // of one worker
+	MaxURLLen      = 500     // of the web pages
+	MaxReasonLen   = 1 << 10 // message of an outcome, reason of a cancellation
+	MaxOutputLen   = 4 << 10 // output of an outcome
+	MaxLabels      = 32      // of a job or worker
+	MaxSlots       = 4096    // of a worker
 	MaxPriority    = 100
-	MaxPermits     = 10_000 // of one concurrency key
+	MaxConcurrency = 10_000 // of a concurrency key
 	MaxRetryExits  = 32     // exit codes after which a job is tried again
-	MaxAttempts    = 32     // kept of one job, and the most that a pool may ask for
+	MaxAttempts    = 32     // kept for a job, and the most that a pool may allow
 	MaxLogHolders  = 15
 	MaxChanges     = 10_000 // entries of the audit
-	MaxChangeText  = 512    // each text of one
+	MaxChangeText  = 512    // each text of an entry
 	MaxHappenings  = 1000   // in one Tell
 	MaxTrim        = 1000   // jobs in one Trim
 	MaxForget      = 1000   // cache hints in one ForgetHints
 	MaxPools       = 256
-	MaxWorkers     = 10_000 // of one pool
+	MaxWorkers     = 10_000 // of a pool
 	MaxClients     = 10_000
-	MaxCapability  = 10_000    // the oldest revoked ones make room
-	MaxKeys        = 1_000_000 // request keys remembered of one client
-	MaxHints       = 100_000   // (hint, worker) pairs of one pool; the least recently used make room
-	MaxCosts       = 20_000    // measured durations of one pool; the least recently measured make room
+	MaxCapability  = 10_000    // beyond it, the oldest revoked ones are removed
+	MaxKeys        = 1_000_000 // request keys remembered for a client
+	MaxHints       = 100_000   // (hint, worker) pairs of a pool; beyond it, the least recently used are removed
+	MaxCosts       = 20_000    // measured durations of a pool; beyond it, the least recently measured are removed
 	MaxQueued      = 10_000_000
 	MaxKeepJobs    = 10_000_000
-	MaxDuration    = 366 * 24 * 3600 * 1000 // ms, of any setting of a pool
+	MaxDuration    = 366 * 24 * 3600 * 1000 // ms, for any setting of a pool
 	MaxLogBytes    = 1 << 40
 	MinRate        = 0.001
 	MaxRate        = 1_000_000
 	MinLeaseTTL    = 1000           // ms
-	KeyWindow      = 3600 * 1000    // ms that a request key is remembered
+	KeyWindow      = 3600 * 1000    // ms for which a request key is remembered
 	MaxKeySkew     = 3600 * 1000    // ms that a request key's time may be ahead
-	MinKeep        = 10 * 60 * 1000 // ms that a settled job is kept, unless
-	HardKeepMargin = 100_000        // the pool has this many more than it keeps
-	dueBatch       = 1000           // jobs that end their back-off, and keys that expire, in one command
+	MinKeep        = 10 * 60 * 1000 // ms for which a finished job is kept, unless
+	HardKeepMargin = 100_000        // the pool has this many more than it should keep
+	dueBatch       = 1000           // back-offs that end, and keys that expire, with one command
 )
 
 // The grammar, in one place:
@@ -64,8 +64,7 @@ const (
 //	key    1 to 128 printable ASCII characters without space: request keys
 //	hint   1 to 256 bytes of UTF-8 without control characters
 
-// ValidateName checks the name of a pool, client or worker; what says which in
-// the error.
+// ValidateName checks the name of a pool, client or worker. what says which, for the error.
 func ValidateName(what, name string) error {
 	return validateName(what, name, "")
 }
@@ -75,7 +74,7 @@ func validateName(what, name, extra string) error {
 	case name == "":
 		return fmt.Errorf("%s has no name", what)
 	case len(name) > MaxNameLen:
-		return fmt.Errorf("%s name %s is %d characters long; at most %d", what, quote(name), len(name), MaxNameLen)
+		return fmt.Errorf("%s name %s is %d characters long; the limit is %d", what, quote(name), len(name), MaxNameLen)
 	case !letterOrDigit(name[0]) || !letterOrDigit(name[len(name)-1]):
 		return fmt.Errorf("%s name %s must begin and end with a letter or digit", what, quote(name))
 	}
@@ -85,7 +84,7 @@ func validateName(what, name, extra string) error {
 	return nil
 }
 
-// ValidateLabel checks one label of a job or worker.
+// ValidateLabel checks a label of a job or worker.
 func ValidateLabel(name, value string) error {
 	if err := validateName("label", name, "/"); err != nil {
 		return err
@@ -95,7 +94,7 @@ func ValidateLabel(name, value string) error {
 
 func validateValue(what, value string) error {
 	if len(value) > MaxValueLen {
-		return fmt.Errorf("%s: value %s is %d characters long; at most %d", what, quote(value), len(value), MaxValueLen)
+		return fmt.Errorf("%s: value %s is %d characters long; the limit is %d", what, quote(value), len(value), MaxValueLen)
 	}
 	if i := strings.IndexFunc(value, outside("._-+:/@=")); i >= 0 {
 		return fmt.Errorf("%s: value %s: %s is not allowed; use letters, digits and any of ._-+:/@=", what, quote(value), charAt(value, i))
@@ -103,35 +102,51 @@ func validateValue(what, value string) error {
 	return nil
 }
 
-// ValidateLabels checks a set of labels: at most MaxLabels, sorted by name, each
-// name once.
+// ValidateLabels checks labels: at most MaxLabels, sorted by name, without duplicates.
 func ValidateLabels(labels []*pb.Label) error {
 	if len(labels) > MaxLabels {
-		return fmt.Errorf("%d labels; at most %d", len(labels), MaxLabels)
+		return fmt.Errorf("%d labels; the limit is %d", len(labels), MaxLabels)
 	}
 	for i, l := range labels {
 		if err := ValidateLabel(l.GetName(), l.GetValue()); err != nil {
 			return err
 		}
 		if i > 0 && labels[i-1].GetName() >= l.GetName() {
-			return fmt.Errorf("label %s is repeated or out of order: labels are sorted by name", l.GetName())
+			return fmt.Errorf("label %s is repeated or out of order: sort labels by name", l.GetName())
 		}
 	}
 	return nil
 }
 
-// ValidateHint checks a cache hint; empty means none and is good.
+// ValidateHint checks a cache hint. Empty means none.
 func ValidateHint(hint string) error {
 	if len(hint) > MaxHintLen {
-		return fmt.Errorf("cache hint is %d bytes long; at most %d", len(hint), MaxHintLen)
+		return fmt.Errorf("cache hint is %d bytes long; the limit is %d", len(hint), MaxHintLen)
 	}
 	return validateText("cache hint", hint)
+}
+
+// ValidateWebURL checks the URL of the web pages; empty: there are none.
+func ValidateWebURL(url string) error {
+	rest, secure := strings.CutPrefix(url, "https://")
+	if !secure {
+		rest, _ = strings.CutPrefix(url, "http://")
+	}
+	switch {
+	case url == "":
+		return nil
+	case len(url) > MaxURLLen:
+		return fmt.Errorf("web URL is %d characters long; the limit is %d", len(url), MaxURLLen)
+	case rest == url || rest == "" || strings.ContainsFunc(rest, outside("._-:/[]%~")):
+		return fmt.Errorf("web URL %s: use one like https://ci.example.org/weir", quote(url))
+	}
+	return nil
 }
 
 // ValidateRequestKey checks the id of a request key.
 func ValidateRequestKey(id string) error {
 	if id == "" || len(id) > MaxKeyLen {
-		return fmt.Errorf("request key is %d characters long; 1 to %d", len(id), MaxKeyLen)
+		return fmt.Errorf("request key is %d characters long; it must have 1 to %d", len(id), MaxKeyLen)
 	}
 	if i := strings.IndexFunc(id, func(r rune) bool { return r <= ' ' || r > '~' }); i >= 0 {
 		return fmt.Errorf("request key %s: %s is not allowed; use printable ASCII without spaces", quote(id), charAt(id, i))
@@ -139,66 +154,26 @@ func ValidateRequestKey(id string) error {
 	return nil
 }
 
-// ValidateNote checks the free text that goes with a capability.
+// ValidateNote checks the note of a capability.
 func ValidateNote(note string) error {
 	if len(note) > MaxNoteLen {
-		return fmt.Errorf("note is %d bytes long; at most %d", len(note), MaxNoteLen)
+		return fmt.Errorf("note is %d bytes long; the limit is %d", len(note), MaxNoteLen)
 	}
 	return validateText("note", note)
 }
 
 // ValidateRate checks a client's rate.
 func ValidateRate(rate float64) error {
-	if !(rate >= MinRate && rate <= MaxRate) { // so that NaN is refused
-		return fmt.Errorf("rate %v is not allowed: the jobs a client expects to run at once, %v to %d", rate, MinRate, MaxRate)
+	if !(rate >= MinRate && rate <= MaxRate) { // refuses NaN too
+		return fmt.Errorf("rate %v is out of range: %v to %d jobs that the client expects to run at once", rate, MinRate, MaxRate)
 	}
 	return nil
 }
 
-// ValidatePoolConfig checks an operator's choices for a pool.
-func ValidatePoolConfig(c *pb.PoolConfig) error {
-	for _, f := range []struct {
-		name       string
-		value, max int64
-	}{
-		{"lease TTL", c.GetLeaseTtlMs(), MaxDuration},
-		{"attempts", int64(c.GetAttempts()), MaxAttempts},
-		{"back-off", c.GetBackoffMs(), MaxDuration},
-		{"maximum back-off", c.GetMaxBackoffMs(), MaxDuration},
-		{"queued jobs", c.GetMaxQueued(), MaxQueued},
-		{"queued jobs per client", c.GetMaxQueuedPerClient(), MaxQueued},
-		{"finished jobs kept", c.GetKeepJobs(), MaxKeepJobs},
-		{"time that finished jobs are kept", c.GetKeepForMs(), MaxDuration * 10},
-		{"time limit", c.GetTimeLimitMs(), MaxDuration},
-		{"log limit", c.GetLogLimitBytes(), MaxLogBytes},
-		{"cached cost", c.GetCachedCostMs(), MaxDuration},
-		{"uncached cost", c.GetUncachedCostMs(), MaxDuration},
-		{"wait limit", c.GetWaitLimitMs(), MaxDuration},
-		{"urgent jobs per hour", c.GetMaxUrgentPerHour(), MaxQueued},
-		{"urgent jobs per hour of all clients", c.GetMaxUrgentPerHourTotal(), MaxQueued},
-		{"running jobs", c.GetMaxRunning(), MaxQueued},
-		{"running jobs per client", c.GetMaxRunningPerClient(), MaxQueued},
-		{"wait of a wide job", c.GetWideAfterMs(), MaxDuration},
-	} {
-		if f.value < 0 || f.value > f.max {
-			return fmt.Errorf("%s of %d is out of range: 0 (the default) to %d", f.name, f.value, f.max)
-		}
-	}
-	for _, s := range []pb.Switch{c.GetLearn(), c.GetSteal()} {
-		if s < pb.Switch_SWITCH_UNSPECIFIED || s > pb.Switch_SWITCH_OFF {
-			return fmt.Errorf("learn or steal is neither on nor off, but %d", s)
-		}
-	}
-	if ttl := c.GetLeaseTtlMs(); ttl != 0 && ttl < MinLeaseTTL {
-		return fmt.Errorf("lease TTL of %d ms is too short: at least %d ms", ttl, MinLeaseTTL)
-	}
-	return validateRecipient(c.GetRecipient())
-}
-
-// validateRules checks what a submit says of when its job may run, and again.
+// validateRules checks a submit's conditions for starting and repeating the job.
 func validateRules(c *pb.SubmitJob) error {
-	if leash := c.GetLeashMs(); leash < 0 || leash > MaxDuration {
-		return fmt.Errorf("leash of %d ms is out of range: 0 to %d", leash, MaxDuration)
+	if timeout := c.GetLeashMs(); timeout < 0 || timeout > MaxDuration {
+		return fmt.Errorf("renewal timeout of %d ms is out of range: 0 to %d", timeout, MaxDuration)
 	}
 	return validateJobRules(c.GetConcurrency().GetKey(), c.GetConcurrency().GetMost(), c.GetPriority(), c.GetRetryExitCodes())
 }
@@ -213,42 +188,40 @@ func validateJobRules(key string, most, priority uint32, exits []int32) error {
 	return ValidateRetryExits(exits)
 }
 
-// ValidateConcurrency checks a concurrency key and how many jobs may run with it at
-// once; neither is good too.
+// ValidateConcurrency checks a concurrency key and its limit. A job may have neither.
 func ValidateConcurrency(key string, most uint32) error {
 	switch {
 	case key == "" && most == 0:
 		return nil
 	case key == "" || len(key) > MaxHintLen:
-		return fmt.Errorf("concurrency key is %d bytes long; 1 to %d", len(key), MaxHintLen)
-	case most < 1 || most > MaxPermits:
-		return fmt.Errorf("concurrency key %s: %d jobs at once are out of range: 1 to %d", quote(key), most, MaxPermits)
+		return fmt.Errorf("concurrency key is %d bytes long; it must have 1 to %d", len(key), MaxHintLen)
+	case most < 1 || most > MaxConcurrency:
+		return fmt.Errorf("concurrency key %s: a limit of %d jobs is out of range: 1 to %d", quote(key), most, MaxConcurrency)
 	}
 	return validateText("concurrency key", key)
 }
 
-// ValidateRetryExits checks exit codes after which a job is tried again: sorted,
-// each once.
+// ValidateRetryExits checks exit codes after which a job is tried again: sorted, without
+// duplicates.
 func ValidateRetryExits(exits []int32) error {
 	if len(exits) > MaxRetryExits {
-		return fmt.Errorf("%d exit codes to retry after; at most %d", len(exits), MaxRetryExits)
+		return fmt.Errorf("%d exit codes to retry after; the limit is %d", len(exits), MaxRetryExits)
 	}
 	for i, code := range exits {
 		if code < 1 || code > 255 || i > 0 && exits[i-1] >= code {
-			return fmt.Errorf("exit code %d to retry after is repeated, out of order or out of range: 1 to 255", code)
+			return fmt.Errorf("exit code %d to retry after is repeated, out of order or outside 1 to 255", code)
 		}
 	}
 	return nil
 }
 
-// validateRecipient bounds what is kept. Whether it is an age recipient is for those
-// to say who seal to it.
+// validateRecipient only limits the length. Clients check that it is an age recipient.
 func validateRecipient(text string) error {
 	rest, ok := strings.CutPrefix(text, "age1")
 	if text == "" || ok && rest != "" && len(text) <= 128 && strings.Trim(rest, "abcdefghijklmnopqrstuvwxyz0123456789") == "" {
 		return nil
 	}
-	return fmt.Errorf("recipient %s of secrets is malformed: want age1 and what follows", quote(text))
+	return fmt.Errorf("recipient %s for secrets is malformed: an age recipient starts with age1", quote(text))
 }
 
 func validateText(what, text string) error {
@@ -256,7 +229,7 @@ func validateText(what, text string) error {
 		return fmt.Errorf("%s is not valid UTF-8", what)
 	}
 	if i := strings.IndexFunc(text, unicode.IsControl); i >= 0 {
-		return fmt.Errorf("%s has a control character at byte %d", what, i)
+		return fmt.Errorf("%s contains a control character at byte %d", what, i)
 	}
 	return nil
 }
@@ -273,7 +246,7 @@ func validateHolders(ids []string) error {
 			return err
 		}
 		if i > 0 && ids[i-1] >= id {
-			return fmt.Errorf("holder %s is repeated or out of order: node ids are sorted", id)
+			return fmt.Errorf("holder %s is repeated or out of order: sort node ids", id)
 		}
 	}
 	return nil
@@ -281,7 +254,7 @@ func validateHolders(ids []string) error {
 
 func validateSize(what string, n, most int) error {
 	if n < 0 || n > most {
-		return fmt.Errorf("%s of %d is out of range: at most %d", what, n, most)
+		return fmt.Errorf("%s of %d is out of range: the limit is %d", what, n, most)
 	}
 	return nil
 }
@@ -309,7 +282,7 @@ func charAt(s string, i int) string {
 	return fmt.Sprintf("%q", r)
 }
 
-// quote shows what may be hostile input, at a bounded length.
+// quote quotes untrusted text, shortened.
 func quote(s string) string {
 	if len(s) > 80 {
 		s = s[:80] + "..."
@@ -317,7 +290,7 @@ func quote(s string) string {
 	return fmt.Sprintf("%q", s)
 }
 
-// clip shortens text for people to at most limit bytes of valid UTF-8.
+// clip shortens text to at most limit bytes of valid UTF-8.
 func clip(s string, limit int) string {
 	if s = strings.ToValidUTF8(s, "\uFFFD"); len(s) <= limit {
 		return s

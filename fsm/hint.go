@@ -6,12 +6,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// hintLevel is the feature level from which a hint's pair with a worker has its
-// latest lease.
+// hintLevel is the feature level from which a (hint, worker) pair has its latest lease.
 const hintLevel = 5
 
-// recordHint notes that a worker builds with a hint, and says whether it had done
-// so before. Over the limit the pool forgets its least recently used pair.
+// recordHint notes that a worker builds with a hint, and reports whether it had done so before.
+// If the pool has too many pairs, it removes the least recently used one.
 func (s *State) recordHint(pool, hint, worker string, lease LeaseID) (had bool) {
 	h := &Hint{Pool: pool, Hint: hint, Worker: worker, Used: s.now}
 	if s.level >= hintLevel {
@@ -36,12 +35,11 @@ func (s *State) recordHint(pool, hint, worker string, lease LeaseID) (had bool) 
 	return had
 }
 
-// forgetHints drops the pairs of a worker that has pruned what builds with these
-// hints had left there. A pair that a later lease has renewed stays: the worker is
-// building with the hint again.
+// forgetHints removes hints of a worker that has pruned their caches. It keeps a hint that a
+// later lease has used, since the worker is making that cache again.
 func (s *State) forgetHints(c *pb.ForgetHints) Result {
 	if n := len(c.GetHints()); n > MaxForget {
-		return refuse(Invalid, "forget %d cache hints; at most %d", n, MaxForget)
+		return refuse(Invalid, "%d cache hints in one command; the limit is %d", n, MaxForget)
 	}
 	w, ok := s.worker(c.GetPool(), c.GetWorker())
 	if !ok {
@@ -70,7 +68,7 @@ func (s *State) dropHint(h *Hint) {
 	s.hintsByWorker.del(h)
 }
 
-// dropHints forgets what a worker has built with.
+// dropHints removes all hints of a worker.
 func (s *State) dropHints(pool, worker string) {
 	var gone []*Hint
 	for h := range s.hintsByWorker.from(&Hint{Pool: pool, Worker: worker}) {
@@ -119,8 +117,8 @@ func (s *State) countPending(pool, hint string, delta int) {
 	s.pending.set(n)
 }
 
-// intern returns the state's own copy of a hint, if it has one, so that a million
-// jobs with one hint hold one string.
+// intern returns the state's own string for a known hint, so that a million jobs with one hint
+// share it.
 func (s *State) intern(pool, hint string) string {
 	if hint == "" {
 		return ""

@@ -4,8 +4,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// store puts a job's new record in place of the old one (nil: the job is new),
-// and keeps every index and count in step with it.
+// store replaces a job's record, and updates all indexes and counts. old is nil for a new job.
 func (s *State) store(old, j *Job) {
 	if old == nil {
 		s.jobs.set(j.ID, j)
@@ -20,11 +19,11 @@ func (s *State) store(old, j *Job) {
 		s.link(j)
 		s.tally(j, old.State, j.State)
 	} else if j.Waiting() {
-		s.link(j) // at the same place, the new record
+		s.link(j) // the new record has the same place
 	}
 }
 
-// remove forgets a job.
+// remove removes a job.
 func (s *State) remove(j *Job) {
 	s.unlink(j)
 	s.tally(j, j.State, none)
@@ -35,10 +34,10 @@ func (s *State) remove(j *Job) {
 	s.jobs.del(j.ID)
 }
 
-// link enters a job where jobs of its state are found.
+// link adds a job to the indexes for its state.
 func (s *State) link(j *Job) {
 	if j.WaitsUntil() != 0 {
-		s.patience.set(j)
+		s.waitLimits.set(j)
 	}
 	switch j.State {
 	case pb.JobState_JOB_STATE_QUEUED:
@@ -54,7 +53,7 @@ func (s *State) link(j *Job) {
 
 func (s *State) unlink(j *Job) {
 	if j.WaitsUntil() != 0 {
-		s.patience.del(j)
+		s.waitLimits.del(j)
 	}
 	switch j.State {
 	case pb.JobState_JOB_STATE_QUEUED:
@@ -70,11 +69,10 @@ func (s *State) unlink(j *Job) {
 
 func runningOf(j *Job) runningJob { return runningJob{j.Pool, j.Worker(), j.Lease, j.ID} }
 
-// none is the state of a job that is not there.
+// none is the state of a missing job.
 const none = pb.JobState_JOB_STATE_UNSPECIFIED
 
-// tally counts a job's change of state in its pool, its client's share and the
-// pending hints.
+// tally updates the counts of the job's pool, share and hint when its state changes.
 func (s *State) tally(j *Job, from, to pb.JobState) {
 	p := s.changePool(j.Pool)
 	p.count(from, -1)
@@ -86,7 +84,7 @@ func (s *State) tally(j *Job, from, to pb.JobState) {
 	h.count(from, -1)
 	h.count(to, +1)
 	s.dropIfGone(h)
-	s.changeSemaphore(j, func(m *Semaphore) {
+	s.changeConcurrency(j, func(m *ConcurrencyLimit) {
 		m.count(from, -1)
 		m.count(to, +1)
 	})

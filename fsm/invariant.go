@@ -6,9 +6,8 @@ import (
 	"slices"
 )
 
-// Check verifies every invariant: each record by itself, each reference, each
-// order, and every index and count against what the records say. It is O(n log n),
-// for tests and for an operator in doubt.
+// Check verifies all records, references, orders, indexes and counts. It takes O(n log n), and
+// is meant for tests and for operators in doubt.
 func (s *State) Check() error {
 	fresh, err := s.rebuild()
 	if err != nil {
@@ -20,11 +19,12 @@ func (s *State) Check() error {
 	return nil
 }
 
-// rebuild makes the state again from copies of its records.
+// rebuild builds the state again from copies of its records.
 func (s *State) rebuild() (*State, error) {
 	b := builder{s: New()}
 	b.s.now, b.s.level, b.s.lastJob, b.s.epoch = s.now, s.level, s.lastJob, s.epoch
 	b.s.lastLease, b.s.lastCap, b.s.adminMade, b.s.lastChange = s.lastLease, s.lastCap, s.adminMade, s.lastChange
+	b.s.webURL, b.s.formerClusters, b.s.lastBackup, b.s.upload = s.webURL, s.formerClusters, s.lastBackup, s.upload
 	for _, feed := range []func() error{
 		func() error { return feedAll(s.pools.values(), copying(b.pool)) },
 		func() error { return feedAll(s.clients.values(), b.client) },
@@ -53,7 +53,8 @@ func feedAll[T any](records iter.Seq[T], enter func(T) error) error {
 	return nil
 }
 
-// copying lets the builder, which takes records over, have copies.
+// copying makes a function of the builder take copies, because the builder keeps the records
+// that it gets.
 func copying[T any](enter func(*T) error) func(*T) error {
 	return func(r *T) error {
 		c := *r
@@ -74,7 +75,7 @@ func (s *State) sameIndexes(f *State) error {
 		})},
 		{"backlog", same(s.backlog.all(), f.backlog.all(), identical)},
 		{"back-off", same(s.backoff.all(), f.backoff.all(), identical)},
-		{"limits on waiting", same(s.patience.all(), f.patience.all(), identical)},
+		{"limits on waiting", same(s.waitLimits.all(), f.waitLimits.all(), identical)},
 		{"running jobs", same(s.running.all(), f.running.all(), identical)},
 		{"settled jobs", same(s.settled.all(), f.settled.all(), identical)},
 		{"jobs by client", same(s.byClient.all(), f.byClient.all(), identical)},
@@ -87,7 +88,7 @@ func (s *State) sameIndexes(f *State) error {
 		{"capabilities by secret", samePairs(s.capsByToken.all(), f.capsByToken.all())},
 		{"revoked capabilities", same(s.revoked.all(), f.revoked.all(), identical)},
 		{"request keys by age", same(s.keysByAge.all(), f.keysByAge.all(), equalTo[requestKey])},
-		{"concurrency keys", same(s.semaphores.all(), f.semaphores.all(), func(a, b *Semaphore) bool {
+		{"concurrency keys", same(s.concurrency.all(), f.concurrency.all(), func(a, b *ConcurrencyLimit) bool {
 			return a.Key == b.Key && a.Most == b.Most && a.Waiting == b.Waiting && a.Running == b.Running && a.Held == b.Held
 		})},
 		{"leases that hold keys", samePairs(s.holds.all(), f.holds.all())},

@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// submitJob accepts a job, once for each request key, and grants it in the same
-// command if the leader already knew a worker for it.
+// submitJob accepts a job, once for each request key. If the leader knows a worker for it, the
+// same command grants it.
 func (s *State) submitJob(c *pb.SubmitJob) Result {
 	j, err := newJob(c)
 	if err != nil {
@@ -33,7 +33,7 @@ func (s *State) submitJob(c *pb.SubmitJob) Result {
 	return Result{Job: j.ID}
 }
 
-// newJob checks what can be checked of a submit without the state.
+// newJob runs all checks that do not need the state.
 func newJob(c *pb.SubmitJob) (*Job, error) {
 	if err := ValidateName("client", c.GetClient()); err != nil {
 		return nil, err
@@ -80,7 +80,7 @@ func newJob(c *pb.SubmitJob) (*Job, error) {
 	}, nil
 }
 
-// admit finds the job's pool and client, and room in the queues.
+// admit finds the job's pool and client, and checks that the queues have room.
 func (s *State) admit(j *Job, sliding bool) (*Pool, *Client, *Refusal) {
 	p, ok := s.Pool(j.Pool)
 	if !ok {
@@ -90,45 +90,44 @@ func (s *State) admit(j *Job, sliding bool) (*Pool, *Client, *Refusal) {
 	if !ok {
 		return nil, nil, noClient(j.Client)
 	}
-	limits := p.Limits().of(client.In(p.Name))
-	if waiting := p.Queued + p.Backoff; waiting >= limits.MaxQueued {
-		return nil, nil, refusal(Full, "pool %s has %d jobs waiting, its limit; try again when some have run, or let an operator raise max_queued", p.Name, waiting)
+	own := client.limitsIn(p)
+	if waiting := p.Queued + p.Backoff; waiting >= int(p.Limits().MaxQueued) {
+		return nil, nil, refusal(Full, "pool %s has reached its limit of %s; try again later, or ask an operator to raise --max-queued", p.Name, counted(int(p.Limits().MaxQueued), "waiting job"))
 	}
 	h, ok := s.share(p.Name, client.Name)
-	if ok && h.Waiting >= limits.MaxQueuedPerClient {
-		return nil, nil, refusal(Full, "client %s has %d jobs waiting in pool %s, its limit there; try again when some have run, or let an operator raise max_queued_per_client", client.Name, h.Waiting, p.Name)
+	if ok && h.Waiting >= own.MaxQueued {
+		return nil, nil, refusal(Full, "client %s has reached its limit of %s in pool %s; try again later, or ask an operator to raise --max-queued-per-client", client.Name, counted(own.MaxQueued, "waiting job"), p.Name)
 	}
-	if r := h.urgentLimit(s.now, j, limits, sliding); r != nil {
+	if r := h.urgentLimit(s.now, j, own.MaxUrgentPerHour, sliding); r != nil {
 		return nil, nil, r
 	}
-	if r := p.urgentLimit(s.now, j, limits); r != nil {
+	if r := p.urgentLimit(s.now, j); r != nil {
 		return nil, nil, r
 	}
-	if r := s.agrees(j); r != nil {
+	if r := s.sameConcurrency(j); r != nil {
 		return nil, nil, r
 	}
 	if n, _ := s.keyCounts.get(client.Name); n >= MaxKeys && j.RequestKey != "" {
-		return nil, nil, refusal(Full, "client %s has submitted %d jobs with request keys within the hour for which they are remembered, the limit; try again later", client.Name, n)
+		return nil, nil, refusal(Full, "client %s has reached the limit of %d request keys in an hour; try again later", client.Name, n)
 	}
 	return p, client, nil
 }
 
-// accept gives the job its id and its place in the queue. It is stored by the
-// caller, once it is known whether it waits at all.
+// accept gives the job its id and its place in the queue. The caller stores it once it knows
+// whether the job waits.
 func (s *State) accept(j *Job, p *Pool, client *Client, sliding bool) {
 	s.lastJob++
 	j.ID = s.lastJob
-	j.Pool, j.Client = p.Name, client.Name // one string each for all their jobs
+	j.Pool, j.Client = p.Name, client.Name // all their jobs share these strings
 	j.Hint = s.intern(j.Pool, j.Hint)
 	j.Submitted = s.now
-	limits := p.Limits().of(client.In(p.Name))
-	j.WaitLimit = cmp.Or(j.WaitLimit, limits.WaitLimit)
+	j.WaitLimit = cmp.Or(j.WaitLimit, p.Limits().WaitLimitMs)
 	s.charge(j, p, client)
-	s.countUrgent(j, limits, sliding)
+	s.countUrgent(j, p, client, sliding)
 	s.emitJob(JobQueued, j)
 }
 
-// cancelJob ends a waiting job at once, and asks a running one's worker to stop.
+// cancelJob ends a waiting job, or asks the worker of a running job to stop it.
 func (s *State) cancelJob(c *pb.CancelJob) Result {
 	j, r := s.job(JobID(c.GetJob()))
 	if r != nil {
@@ -155,11 +154,11 @@ func (s *State) cancelJob(c *pb.CancelJob) Result {
 	case j.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED:
 		return Result{Job: j.ID, Outcome: j.Outcome, Repeat: true}
 	default:
-		return refuse(Refused, "job %d is over: it ended as %s", j.ID, OutcomeName(j.Outcome.GetKind()))
+		return refuse(Refused, "job %d has already ended: %s", j.ID, OutcomeName(j.Outcome.GetKind()))
 	}
 }
 
-// settle ends a job: next is the copy of j to be changed. Its secrets go with it.
+// settle ends a job and removes its secrets. next is a copy of j.
 func (s *State) settle(j, next *Job, out *pb.Outcome) {
 	next.State = pb.JobState_JOB_STATE_SETTLED
 	next.Outcome = out
@@ -170,7 +169,7 @@ func (s *State) settle(j, next *Job, out *pb.Outcome) {
 	s.emit(Event{Kind: JobSettled, Job: j.ID, Pool: j.Pool, Client: j.Client, Worker: j.Worker(), Outcome: out.GetKind()})
 }
 
-// emitJob tells of a job that waits.
+// emitJob emits an event about a waiting job.
 func (s *State) emitJob(kind EventKind, j *Job) {
 	s.emit(Event{Kind: kind, Job: j.ID, Pool: j.Pool, Client: j.Client})
 }
@@ -180,7 +179,7 @@ func clone(j *Job) *Job {
 	return &next
 }
 
-// cloneDeep is clone with attempts that may be changed, too. Nearly all jobs have one.
+// cloneDeep copies a job with its attempts. Nearly all jobs have one.
 func cloneDeep(j *Job) *Job {
 	if len(j.Attempts) != 1 {
 		next := clone(j)

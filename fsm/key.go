@@ -1,14 +1,15 @@
 package fsm
 
 import (
+	"slices"
 	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// checkKey answers a submit whose request key was seen before, and refuses one
-// whose key is too old to tell. A key is forgotten only when it would be refused
-// as too old: so a repeat never makes a second job.
+// checkKey answers a submit whose request key is known, and refuses one whose key is too old.
+// Keys are forgotten only when they would be refused as too old, so a repeated submit never
+// creates a second job.
 func (s *State) checkKey(j *Job, key *pb.RequestKey) (r Result, answered bool) {
 	if key.GetId() == "" {
 		return Result{}, false
@@ -19,24 +20,27 @@ func (s *State) checkKey(j *Job, key *pb.RequestKey) (r Result, answered bool) {
 	made := key.GetCreatedMs()
 	switch {
 	case made <= 0:
-		return refuse(Invalid, "submit: request key %s does not say when it was made", quote(key.GetId())), true
+		return refuse(Invalid, "submit: request key %s has no creation time", quote(key.GetId())), true
 	case s.now-made > KeyWindow:
-		return refuse(TooOld, "request key %s was made %v ago and keys are remembered for %v: whether it made a job is unknown; look for the job, or submit with a new key", quote(key.GetId()), millis(s.now-made), millis(KeyWindow)), true
+		return refuse(TooOld, "request key %s is %v old, and keys are kept for %v, so its job may already exist; look for the job, or submit with a new key", quote(key.GetId()), millis(s.now-made), millis(KeyWindow)), true
 	case made-s.now > MaxKeySkew:
-		return refuse(Invalid, "request key %s was made %v in the future of the cluster's time; set the client's clock", quote(key.GetId()), millis(made-s.now)), true
+		return refuse(Invalid, "request key %s is dated %v ahead of the cluster's time; correct the client's clock", quote(key.GetId()), millis(made-s.now)), true
 	}
 	k, ok := s.keys.get(j.Client, key.GetId())
-	if !ok {
+	switch {
+	case !ok && made < s.keysFrom:
+		return refuse(TooOld, "request key %s is from before the cluster's time was set back, when some keys were dropped, so its job may already exist; look for the job, or submit with a new key", quote(key.GetId())), true
+	case !ok:
 		return Result{}, false
 	}
 	if k.spec != j.SpecSHA256 || k.pool != j.Pool {
-		return refuse(Conflict, "request key %s of client %s was used before for another job, %d; submit with a new key", quote(k.id), k.client, k.job), true
+		return refuse(Conflict, "client %[2]s has already used request key %[1]s for a different job, %[3]d; submit with a new key", quote(k.id), k.client, k.job), true
 	}
 	return Result{Job: k.job, Repeat: true}, true
 }
 
-// rememberKey binds the request key to the job for KeyWindow, counted from now or
-// from the key's own time, whichever is later.
+// rememberKey remembers a job's request key for KeyWindow, from now or from the key's own time,
+// whichever is later.
 func (s *State) rememberKey(j *Job, key *pb.RequestKey) {
 	if j.RequestKey == "" {
 		return
@@ -54,20 +58,37 @@ func (s *State) linkKey(k *requestKey) {
 	s.keyCounts.set(k.client, n+1)
 }
 
-// forgetKeys drops keys that are too old to be asked for.
+// forgetKeys removes keys that are too old to be used.
 func (s *State) forgetKeys() {
 	for range dueBatch {
 		k, ok := s.keysByAge.min()
 		if !ok || s.now-k.made <= KeyWindow {
 			return
 		}
-		s.keysByAge.del(k)
-		s.keys.del(k)
-		if n, _ := s.keyCounts.get(k.client); n > 1 {
-			s.keyCounts.set(k.client, n-1)
-		} else {
-			s.keyCounts.del(k.client)
+		s.forgetKey(k)
+	}
+}
+
+// dropKeys removes the request keys of a removed client, so that a later client with its name
+// does not get its jobs. It scans all clients' keys, because clients are rarely removed.
+func (s *State) dropKeys(client string) {
+	if n, _ := s.keyCounts.get(client); n == 0 {
+		return
+	}
+	for _, k := range slices.Collect(s.keysByAge.all()) {
+		if k.client == client {
+			s.forgetKey(k)
 		}
+	}
+}
+
+func (s *State) forgetKey(k *requestKey) {
+	s.keysByAge.del(k)
+	s.keys.del(k)
+	if n, _ := s.keyCounts.get(k.client); n > 1 {
+		s.keyCounts.set(k.client, n-1)
+	} else {
+		s.keyCounts.del(k.client)
 	}
 }
 

@@ -7,19 +7,19 @@ import (
 	"slices"
 )
 
-// keySet finds request keys by their clients and ids. Every submit looks for one among
-// up to a million, and nearly always in vain. In a tree such a search reads a dozen
-// places of memory, here two or three. It has no order: a snapshot sorts.
+// keySet finds request keys by client and id. Every submit looks for one among up to a million,
+// and nearly always finds nothing. A tree would read a dozen places in memory; this set reads
+// two or three. It has no order, so a snapshot sorts the keys.
 //
-// Copies share pages and slots. Each has the generation of the set that made it, and is
-// copied before a later one changes it.
+// Copies share pages and slots. Each of these has the generation of the set that made it, and a
+// later set copies it before it changes it.
 //
-// The hash differs from process to process, so that no client can steer its keys into
-// one slot. Where a key is never shows.
+// The hash is different in each process, so that no client can fill a single slot. The result
+// does not depend on it.
 type keySet struct {
 	seed  maphash.Seed
-	pages [256]*keyPage // by the hash's first byte
-	made  uint64        // the set's generation
+	pages [256]*keyPage // by the first byte of the hash
+	made  uint64        // generation of the set
 	count int
 }
 
@@ -40,8 +40,7 @@ type hashedKey struct {
 
 func newKeySet() keySet { return keySet{seed: maphash.MakeSeed()} }
 
-// copy is O(1) in the number of keys. Both sets are of a new generation: neither
-// changes what the other can reach.
+// copy takes O(1). Both sets get new generations, so neither changes what the other can see.
 func (s *keySet) copy() keySet {
 	s.made++
 	return *s
@@ -63,7 +62,7 @@ func (s *keySet) get(client, id string) (*requestKey, bool) {
 	return nil, false
 }
 
-// add enters a key that the set does not have.
+// add adds a key, which the set must not have.
 func (s *keySet) add(k *requestKey) {
 	hash := s.hash(k.client, k.id)
 	slot := s.change(hash)
@@ -81,7 +80,7 @@ func (s *keySet) del(k *requestKey) {
 	s.count -= before - len(slot.keys)
 }
 
-// change returns the slot of a hash, for this set alone.
+// change returns the slot of a hash for changes.
 func (s *keySet) change(hash uint64) *keySlot {
 	page := s.pages[hash>>56]
 	if page == nil || page.made != s.made {
@@ -103,8 +102,8 @@ func (s *keySet) hash(client, id string) uint64 {
 	return 31*maphash.String(s.seed, client) + maphash.String(s.seed, id)
 }
 
-// sorted passes on all keys, by client and id. It sorts as it goes: a million keys at
-// once would take a core for half a second, which commits may need.
+// sorted returns all keys, by client and id. It sorts while it iterates, because sorting a
+// million keys at once would delay commits by half a second.
 func (s *keySet) sorted() iter.Seq[*requestKey] {
 	all := make([]*requestKey, 0, s.count)
 	for _, page := range s.pages {
@@ -120,10 +119,10 @@ func (s *keySet) sorted() iter.Seq[*requestKey] {
 	return func(yield func(*requestKey) bool) { inOrder(all, yield) }
 }
 
-// sortAtOnce is how many keys are sorted in one go.
+// sortAtOnce is how many keys are sorted at once.
 const sortAtOnce = 1 << 12
 
-// inOrder is a quicksort that yields the lower part before it looks at the upper one.
+// inOrder is a quicksort that yields the lower part before it sorts the upper one.
 func inOrder(keys []*requestKey, yield func(*requestKey) bool) bool {
 	for len(keys) > sortAtOnce {
 		pivot := middle(keys[0], keys[len(keys)/2], keys[len(keys)-1])

@@ -7,8 +7,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// grantLease gives a queued job to a worker, if both still are what the leader
-// saw.
+// grantLease grants a queued job to a worker, unless either has changed since the leader
+// decided.
 func (s *State) grantLease(c *pb.GrantLease) Result {
 	j, r := s.job(JobID(c.GetJob()))
 	if r != nil {
@@ -23,9 +23,9 @@ func (s *State) grantLease(c *pb.GrantLease) Result {
 	return s.grant(j, next, w, c.GetLeashMs())
 }
 
-func (s *State) grantable(j *Job, worker string, leash int64) (*Worker, *Refusal) {
+func (s *State) grantable(j *Job, worker string, renewalTimeout int64) (*Worker, *Refusal) {
 	if j.State != pb.JobState_JOB_STATE_QUEUED {
-		return nil, refusal(Refused, "job %d is not in the backlog: its state is %s", j.ID, StateName(j.State))
+		return nil, refusal(Refused, "job %d is not queued: its state is %s", j.ID, StateName(j.State))
 	}
 	w, ok := s.worker(j.Pool, worker)
 	if !ok {
@@ -35,28 +35,27 @@ func (s *State) grantable(j *Job, worker string, leash int64) (*Worker, *Refusal
 		return nil, r
 	}
 	if w.Free() < j.Slots {
-		return nil, refusal(Refused, "job %d takes %d slots and worker %s has %d of its %d free", j.ID, j.Slots, w.Name, w.Free(), w.Slots)
+		return nil, refusal(Refused, "job %d needs %s, but worker %s has only %d of %d free", j.ID, counted(j.Slots, "slot"), w.Name, w.Free(), w.Slots)
 	}
 	for _, l := range j.Labels {
 		if !slices.Contains(w.Labels, l) {
-			return nil, refusal(Refused, "job %d asks for label %s=%s, which worker %s has not", j.ID, l.Name, l.Value, w.Name)
+			return nil, refusal(Refused, "job %d requires label %s=%s, which worker %s does not have", j.ID, l.Name, l.Value, w.Name)
 		}
 	}
-	if r := s.permitted(j, leash); r != nil {
+	if r := s.withinLimits(j, renewalTimeout); r != nil {
 		return nil, r
 	}
 	return w, nil
 }
 
-// grant gives j to a worker. old is the record that j, a copy, takes the place
-// of; nil: j is new.
-func (s *State) grant(old, j *Job, w *Worker, leash int64) Result {
+// grant grants j to a worker. j replaces the record old, which is nil for a new job.
+func (s *State) grant(old, j *Job, w *Worker, renewalTimeout int64) Result {
 	a := Attempt{No: 1, Lease: s.nextLease(), Worker: w.Name, Key: w.key, Started: s.now}
 	if last := j.Last(); last != nil {
 		a.No = last.No + 1
 	}
 	if j.Concurrency != "" {
-		a.Leash = leash
+		a.RenewalTimeout = renewalTimeout
 	}
 	if j.Hint != "" {
 		a.Cached = s.recordHint(j.Pool, j.Hint, w.Name, a.Lease)
@@ -69,7 +68,7 @@ func (s *State) grant(old, j *Job, w *Worker, leash int64) Result {
 	}
 	j.State = pb.JobState_JOB_STATE_RUNNING
 	j.Lease = a.Lease
-	j.Attempts = append(slices.Clip(kept), a) // a new array: records never change
+	j.Attempts = append(slices.Clip(kept), a) // a new array, since records never change
 	s.leases.set(a.Lease, j.ID)
 	s.store(old, j)
 	s.occupy(w.Pool, w.Name, j.Slots, +1)
@@ -80,19 +79,19 @@ func (s *State) grant(old, j *Job, w *Worker, leash int64) Result {
 	return Result{Job: j.ID, Lease: a.Lease, Attempt: a.No, Worker: w.Name}
 }
 
-// finishAttempt records how an attempt ended, once: the same lease gets the same
-// answer for as long as its attempt is kept.
+// finishAttempt records how an attempt ended. If it is repeated, it returns the same answer as
+// long as the attempt is kept.
 func (s *State) finishAttempt(c *pb.FinishAttempt) Result {
 	id, kind := LeaseID(c.GetLease()), c.GetOutcome().GetKind()
 	if !finishes(kind) {
-		return refuse(Invalid, "finish lease %d: a worker can't report %s", id, OutcomeName(kind))
+		return refuse(Invalid, "finish lease %d: a worker cannot report the outcome %q", id, OutcomeName(kind))
 	}
 	j, a, r := s.heldAttempt(id, c.GetHolder())
 	if r != nil {
 		return Result{Refusal: r}
 	}
 	if a.Outcome != nil && !finishes(a.Outcome.GetKind()) {
-		r := refuse(Fenced, "lease %d is over: it ended as %s", id, OutcomeName(a.Outcome.GetKind()))
+		r := refuse(Fenced, "lease %d has already ended: %s", id, OutcomeName(a.Outcome.GetKind()))
 		r.Outcome = a.Outcome
 		return r
 	}
@@ -108,17 +107,17 @@ func (s *State) finishAttempt(c *pb.FinishAttempt) Result {
 	}
 }
 
-// expireLease takes a running job from a worker that the leader gave up.
+// expireLease ends the lease of a worker that the leader has given up.
 func (s *State) expireLease(c *pb.ExpireLease) Result {
 	id, why := LeaseID(c.GetLease()), c.GetWhy()
 	switch why {
 	case pb.OutcomeKind_OUTCOME_WORKER_LOST, pb.OutcomeKind_OUTCOME_WORKER_REVOKED, pb.OutcomeKind_OUTCOME_EVICTED:
 	default:
-		return refuse(Invalid, "expire lease %d: %s is no reason for that", id, OutcomeName(why))
+		return refuse(Invalid, "expire lease %d: %q is not a valid reason", id, OutcomeName(why))
 	}
 	j, a, ok := s.Attempt(id)
 	if !ok || a.Outcome != nil {
-		return refuse(Fenced, "lease %d is over", id)
+		return refuse(Fenced, "lease %d has already ended", id)
 	}
 	out := &pb.Outcome{Kind: why, Message: clip(c.GetMessage(), MaxReasonLen)}
 	no, worker := a.No, a.Worker
@@ -126,8 +125,8 @@ func (s *State) expireLease(c *pb.ExpireLease) Result {
 	return Result{Job: j.ID, Lease: id, Attempt: no, Worker: worker, Outcome: out}
 }
 
-// endAttempt closes the running attempt, frees the worker's slots, and lets
-// retry.go say what becomes of the job.
+// endAttempt ends the running attempt and frees the worker's slots. retry.go decides what
+// happens to the job.
 func (s *State) endAttempt(j *Job, out *pb.Outcome) {
 	next := cloneDeep(j)
 	next.Lease = 0
@@ -143,20 +142,20 @@ func (s *State) endAttempt(j *Job, out *pb.Outcome) {
 	s.afterAttempt(j, next, out)
 }
 
-// heldAttempt finds the attempt of a lease if the holder is whom it was given to.
+// heldAttempt returns the attempt of a lease, if the holder is the worker that got it.
 func (s *State) heldAttempt(id LeaseID, h *pb.Holder) (*Job, *Attempt, *Refusal) {
 	j, a, ok := s.Attempt(id)
 	if !ok {
-		return nil, nil, refusal(Fenced, "lease %d is not known: it never was, or its job is forgotten", id)
+		return nil, nil, refusal(Fenced, "lease %d is unknown: it never existed, or its job has been removed", id)
 	}
 	if j.Pool != h.GetPool() || !a.HeldBy(h.GetWorker(), h.GetKeySha256()) {
-		return nil, nil, refusal(Fenced, "lease %d was not given to worker %s of pool %s with this instance key", id, quote(h.GetWorker()), quote(h.GetPool()))
+		return nil, nil, refusal(Fenced, "lease %d does not belong to worker %s in pool %s with this instance key", id, quote(h.GetWorker()), quote(h.GetPool()))
 	}
 	return j, a, nil
 }
 
-// finishes says whether a worker may report this end of an attempt. The other
-// ends are the cluster's to declare, and fence whatever the worker says later.
+// finishes reports whether a worker may report this outcome. The cluster itself decides on the
+// others, and then refuses what the worker reports later.
 func finishes(kind pb.OutcomeKind) bool {
 	switch kind {
 	case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_CANCELLED,
@@ -166,13 +165,14 @@ func finishes(kind pb.OutcomeKind) bool {
 	return false
 }
 
-// succeeded is the outcome of most attempts, once for all of them.
+// succeeded is shared by all successful attempts.
 var succeeded = &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED}
 
-// own is a copy of what of a command's text is kept.
+// own returns a copy of a command's text, shortened to a limit.
 func own(s string, limit int) string { return strings.Clone(clip(s, limit)) }
 
-// outcomeOf keeps of a reported outcome what this binary knows, at its limits.
+// outcomeOf copies the parts of a reported outcome that this version knows, within their
+// limits.
 func outcomeOf(c *pb.Outcome) *pb.Outcome {
 	if c.GetKind() == succeeded.Kind && c.GetExitCode() == 0 && c.GetSignal() == "" && c.GetMessage() == "" && c.GetOutput() == "" {
 		return succeeded

@@ -8,9 +8,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// sealLog records that an attempt's log is complete and where it is. The lease's
-// holder may seal it while the attempt is kept; the leader, who names no holder,
-// only what is left once the attempt is over.
+// sealLog records that an attempt's log is complete, and which nodes have it. The worker may
+// seal it while the attempt is kept. Without a worker, the leader may seal what is left once
+// the attempt has ended.
 func (s *State) sealLog(c *pb.SealLog) Result {
 	info, err := s.sealedLog(c)
 	if err != nil {
@@ -23,11 +23,11 @@ func (s *State) sealLog(c *pb.SealLog) Result {
 	done := Result{Job: j.ID, Lease: a.Lease, Attempt: a.No, Worker: a.Worker}
 	switch {
 	case a.Log.GetExpired():
-		return refuse(Expired, "log of job %d, attempt %d has been given up to keep a byte budget", j.ID, a.No)
+		return refuse(Expired, "the log of job %d, attempt %d was removed to stay within the log budget", j.ID, a.No)
 	case a.Log == nil:
 		s.setLog(j, a.No, info, LogSealed)
 	case a.Log.GetBytes() != info.Bytes || !bytes.Equal(a.Log.GetSha256(), info.Sha256):
-		return refuse(Conflict, "log of job %d, attempt %d is sealed with other contents (%d bytes)", j.ID, a.No, a.Log.GetBytes())
+		return refuse(Conflict, "the log of job %d, attempt %d is already sealed with different contents (%d bytes)", j.ID, a.No, a.Log.GetBytes())
 	default:
 		done.Repeat = true
 	}
@@ -46,7 +46,7 @@ func (s *State) sealedLog(c *pb.SealLog) (*pb.LogInfo, error) {
 	if err := validateSize("log", int(c.GetBytes()), MaxLogBytes); err != nil {
 		return nil, err
 	}
-	log := new(struct { // one piece of memory
+	log := new(struct { // one allocation
 		info pb.LogInfo
 		sum  Digest
 	})
@@ -55,8 +55,7 @@ func (s *State) sealedLog(c *pb.SealLog) (*pb.LogInfo, error) {
 	return &log.info, nil
 }
 
-// internHolders checks a log's holders, and returns one list for all the logs in a
-// row that the same nodes hold.
+// internHolders checks a log's holders. Consecutive logs with the same holders share one list.
 func (s *State) internHolders(ids []string) ([]string, error) {
 	if len(ids) > 0 && slices.Equal(s.holders, ids) {
 		return s.holders, nil
@@ -78,15 +77,15 @@ func (s *State) loggedAttempt(c *pb.SealLog) (*Job, *Attempt, *Refusal) {
 	}
 	j, a, ok := s.Attempt(id)
 	if !ok {
-		return nil, nil, refusal(Fenced, "lease %d is not known: it never was, or its job is forgotten", id)
+		return nil, nil, refusal(Fenced, "lease %d is unknown: it never existed, or its job has been removed", id)
 	}
 	if a.Outcome == nil {
-		return nil, nil, refusal(Refused, "lease %d is running: only its holder can say where its log ends", id)
+		return nil, nil, refusal(Refused, "lease %d is still running: only its worker can say where the log ends", id)
 	}
 	return j, a, nil
 }
 
-// moveLog records other holders of a sealed log.
+// moveLog records new holders of a sealed log.
 func (s *State) moveLog(c *pb.MoveLog) Result {
 	if err := validateHolders(c.GetHolders()); err != nil {
 		return refuse(Invalid, "move log of job %d: %v", c.GetJob(), err)
@@ -97,9 +96,9 @@ func (s *State) moveLog(c *pb.MoveLog) Result {
 	}
 	switch {
 	case a.Log == nil:
-		return refuse(Refused, "log of job %d, attempt %d is not sealed", j.ID, a.No)
+		return refuse(Refused, "the log of job %d, attempt %d is not sealed", j.ID, a.No)
 	case a.Log.GetExpired():
-		return refuse(Expired, "log of job %d, attempt %d has been given up to keep a byte budget", j.ID, a.No)
+		return refuse(Expired, "the log of job %d, attempt %d was removed to stay within the log budget", j.ID, a.No)
 	case slices.Equal(a.Log.GetHolders(), c.GetHolders()):
 		return Result{Job: j.ID, Attempt: a.No, Repeat: true}
 	}
@@ -108,7 +107,7 @@ func (s *State) moveLog(c *pb.MoveLog) Result {
 	return Result{Job: j.ID, Attempt: a.No}
 }
 
-// expireLog records that nobody has the log any more, sealed or not.
+// expireLog records that no node has the log any more, whether or not it was sealed.
 func (s *State) expireLog(c *pb.ExpireLog) Result {
 	j, a, r := s.attemptOf(c.GetJob(), c.GetAttempt())
 	if r != nil {
@@ -116,7 +115,7 @@ func (s *State) expireLog(c *pb.ExpireLog) Result {
 	}
 	switch {
 	case a.Outcome == nil:
-		return refuse(Refused, "log of job %d, attempt %d can't expire: the attempt is running", j.ID, a.No)
+		return refuse(Refused, "the log of job %d, attempt %d cannot expire while the attempt is running", j.ID, a.No)
 	case a.Log.GetExpired():
 		return Result{Job: j.ID, Attempt: a.No, Repeat: true}
 	}

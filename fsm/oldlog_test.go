@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/fsm/fsmtest"
 )
@@ -22,7 +24,7 @@ import (
 // different builds must agree. Never rewrite one. To add one for a new level, name
 // it in the list and run once with -update.
 func TestOldLogs(t *testing.T) {
-	for _, name := range []string{"level-1", "level-2", "level-3", "level-4", "level-5", "level-6"} {
+	for _, name := range []string{"level-1", "level-2", "level-3", "level-4", "level-5", "level-6", "level-7", "level-8", "level-8-restore"} {
 		t.Run(name, func(t *testing.T) {
 			file := filepath.Join("testdata", name+".log.gz")
 			if _, err := os.Stat(file); errors.Is(err, os.ErrNotExist) && *update {
@@ -39,19 +41,34 @@ func TestOldLogs(t *testing.T) {
 	}
 }
 
-// sumOf replays a log and sums up the results and the state.
+// sumOf replays a log and sums up the state and the results, without the texts of
+// refusals: those are for people and never stored.
 func sumOf(t *testing.T, log [][]byte) string {
 	t.Helper()
-	s, results := fsm.New(), sha256.New()
+	s, answers := fsm.New(), sha256.New()
 	for _, data := range log {
-		io.WriteString(results, fsmtest.Render(s.Apply(decode(t, data))))
+		r := s.Apply(decode(t, data))
+		if r.Refusal != nil {
+			r.Refusal = &fsm.Refusal{Kind: r.Refusal.Kind}
+		}
+		io.WriteString(answers, fsmtest.Render(r))
 	}
-	return fmt.Sprintf("results %x\nstate %x\n", results.Sum(nil), s.Hash())
+	return fmt.Sprintf("state %x\nanswers %x\n", s.Hash(), answers.Sum(nil))
 }
 
 func keepLog(t *testing.T, file string) {
 	t.Helper()
-	log, _, _ := record(t, 2026, 1500)
+	log, _, end := record(t, 2026, 1500)
+	for _, c := range staging(snapshot(t, end), 1) {
+		data, err := proto.Marshal(c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		log = append(log, data)
+		if r := end.Apply(decode(t, data)); r.Refusal != nil {
+			t.Fatal(r.Refusal)
+		}
+	}
 	var packed bytes.Buffer
 	w := gzip.NewWriter(&packed)
 	for _, data := range log {

@@ -1,9 +1,8 @@
 package fsm
 
-// The orders of the tables. Each is strict and total over what its table holds.
+// Orders of the tables. Each is strict and total for the items of its table.
 
-// queueLess is the order in which jobs are served: urgent first, then the fair
-// start time, then the order of the submits.
+// queueLess is the order of the queue: urgent jobs first, then by fair start time, then by id.
 func queueLess(a, b *Job) bool {
 	switch {
 	case a.Pool != b.Pool:
@@ -24,7 +23,7 @@ func backoffLess(a, b *Job) bool {
 	return a.ID < b.ID
 }
 
-func patienceLess(a, b *Job) bool {
+func waitLimitLess(a, b *Job) bool {
 	if au, bu := a.WaitsUntil(), b.WaitsUntil(); au != bu {
 		return au < bu
 	}

@@ -4,15 +4,14 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Pause is an operator's order that nothing more starts on a worker, or in a pool.
-// It holds until it is taken back: over reconnects, restarts and changes of leader.
+// Pause means that an operator has paused a worker or a pool. It ends only when an operator
+// resumes it, not with a reconnect, a restart or a new leader.
 type Pause struct {
 	Since  int64
 	Reason string
 }
 
-// pauseWorkers pauses workers of a pool, or resumes them: all that are named, or
-// none when one is not there.
+// pauseWorkers pauses or resumes workers of a pool. If one of them is missing, it changes none.
 func (s *State) pauseWorkers(c *pb.PauseWorkers) Result {
 	p, ok := s.Pool(c.GetPool())
 	if !ok {
@@ -20,7 +19,7 @@ func (s *State) pauseWorkers(c *pb.PauseWorkers) Result {
 	}
 	names := sortedUnique(c.GetNames())
 	if len(names) == 0 {
-		return refuse(Invalid, "pause workers of pool %s: none is named", p.Name)
+		return refuse(Invalid, "pause workers in pool %s: no worker is named", p.Name)
 	}
 	create, r := s.unknownWorkers(p, names, c.GetCreate())
 	if r != nil {
@@ -44,8 +43,8 @@ func (s *State) pauseWorkers(c *pb.PauseWorkers) Result {
 	return Result{Repeat: repeat}
 }
 
-// unknownWorkers lists the names that no worker has, where those may be created:
-// an entry without an instance key, which the first worker that comes takes over.
+// unknownWorkers returns the names that no worker has. With create, it checks that they can be
+// created: entries without an instance key, which the first worker with that name takes.
 func (s *State) unknownWorkers(p *Pool, names []string, create bool) (unknown []string, r *Refusal) {
 	for _, name := range names {
 		if _, ok := s.worker(p.Name, name); ok {
@@ -55,17 +54,17 @@ func (s *State) unknownWorkers(p *Pool, names []string, create bool) (unknown []
 			return nil, noWorker(p.Name, name)
 		}
 		if err := ValidateName("worker", name); err != nil {
-			return nil, refusal(Invalid, "pause workers of pool %s: %v", p.Name, err)
+			return nil, refusal(Invalid, "pause workers in pool %s: %v", p.Name, err)
 		}
 		unknown = append(unknown, name)
 	}
 	if len(unknown) > 0 && p.Workers+len(unknown) > MaxWorkers {
-		return nil, refusal(Full, "pool %s has %d workers, and %d more would be over the limit of %d; forget those that are gone (weir worker forget)", p.Name, p.Workers, len(unknown), MaxWorkers)
+		return nil, refusal(Full, "pool %s has %d workers, and %d more would exceed the limit of %d; remove old ones with weir worker forget", p.Name, p.Workers, len(unknown), MaxWorkers)
 	}
 	return unknown, nil
 }
 
-// pausePool keeps every job of a pool from starting, or ends that.
+// pausePool pauses or resumes a whole pool.
 func (s *State) pausePool(c *pb.PausePool) Result {
 	old, ok := s.Pool(c.GetName())
 	if !ok {
@@ -79,7 +78,7 @@ func (s *State) pausePool(c *pb.PausePool) Result {
 	return Result{}
 }
 
-// paused is what an order makes of a pause: the same one if it changes nothing.
+// paused returns the pause after an operator's command. If nothing changes, it is the old one.
 func (s *State) paused(old *Pause, resume bool, reason string) *Pause {
 	reason = clip(reason, MaxReasonLen)
 	switch {
@@ -93,8 +92,7 @@ func (s *State) paused(old *Pause, resume bool, reason string) *Pause {
 	return &Pause{Since: old.Since, Reason: reason}
 }
 
-// Words say that, and why, something is paused, as in "is paused by an operator:
-// new disk".
+// Words returns a text such as "is paused by an operator: new disk".
 func (p *Pause) Words() string {
 	if p.Reason == "" {
 		return "is paused by an operator"
@@ -126,13 +124,13 @@ func pauseOf(m *pb.Pause) *Pause {
 	return &Pause{Since: m.GetSinceMs(), Reason: m.GetReason()}
 }
 
-// startable says why no job of the pool starts on the worker; nil: they do.
+// startable returns why no job of the pool can start on the worker, or nil.
 func (s *State) startable(w *Worker) *Refusal {
 	if p, _ := s.pools.get(w.Pool); p.Pause != nil {
 		return refusal(Refused, "pool %s %s", p.Name, p.Pause.Words())
 	}
 	if w.Pause != nil {
-		return refusal(Refused, "worker %s of pool %s %s", w.Name, w.Pool, w.Pause.Words())
+		return refusal(Refused, "worker %s in pool %s %s", w.Name, w.Pool, w.Pause.Words())
 	}
 	return nil
 }

@@ -6,12 +6,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// JobPB shows a job as clients see it. The message shares parts with the state:
-// read it, send it, don't change it. withSpec decodes the spec; one that does
-// not decode is left out.
+// JobPB returns a job as clients see it. The message shares data with the state, so it must not
+// be changed. withSpec decodes the spec; if that fails, the message has none.
 func JobPB(j *Job, withSpec bool) *pb.Job {
 	m := new(pb.Job)
 	fillJob(m, j)
+	m.Outcome = shownOutcome(j)
 	if withSpec {
 		if spec := new(pb.JobSpec); proto.Unmarshal(j.Spec, spec) == nil {
 			m.Spec = spec
@@ -20,7 +20,7 @@ func JobPB(j *Job, withSpec bool) *pb.Job {
 	return m
 }
 
-// fillJob sets every field of m but the spec.
+// fillJob sets all fields of m except the spec, as the state stores them.
 func fillJob(m *pb.Job, j *Job) {
 	m.Id, m.Pool, m.Client = uint64(j.ID), j.Pool, j.Client
 	m.State, m.Outcome = j.State, j.Outcome
@@ -38,11 +38,11 @@ func attemptPB(a *Attempt) *pb.Attempt {
 	return &pb.Attempt{
 		Number: uint32(a.No), Lease: uint64(a.Lease), Worker: a.Worker, StartedMs: a.Started,
 		EndedMs: a.Ended, Outcome: a.Outcome, Log: a.Log, Cached: a.Cached,
-		LeashMs: a.Leash, Held: a.Held,
+		LeashMs: a.RenewalTimeout, Held: a.Held,
 	}
 }
 
-// PoolPB shows a pool with the counts that the state knows.
+// PoolPB returns a pool, with the counts that the state knows.
 func PoolPB(p *Pool) *pb.Pool {
 	return &pb.Pool{
 		Name: p.Name, Config: p.Config, CreatedMs: p.Created, Pause: pausePB(p.Pause), Queued: int64(p.Queued + p.Backoff),
@@ -50,7 +50,7 @@ func PoolPB(p *Pool) *pb.Pool {
 	}
 }
 
-// WorkerPB shows a worker with what the state knows of it.
+// WorkerPB returns what the state knows of a worker.
 func WorkerPB(w *Worker) *pb.Worker {
 	return &pb.Worker{
 		Pool: w.Pool, Name: w.Name, Slots: w.Slots, Labels: labelsPB(w.Labels), Version: w.Version,
@@ -58,11 +58,11 @@ func WorkerPB(w *Worker) *pb.Worker {
 	}
 }
 
-// ClientPB shows a client.
+// ClientPB returns a client.
 func ClientPB(c *Client) *pb.Client {
 	return &pb.Client{
 		Name: c.Name, Rate: c.Rate, CreatedMs: c.Created, MaxRunning: int64(c.MaxRunning), MaxQueued: int64(c.MaxQueued),
-		MaxUrgentPerHour: c.MaxUrgentPerHour, Pools: allowancesPB(c.Pools),
+		MaxUrgentPerHour: c.MaxUrgentPerHour, Pools: allowancesPB(c.Pools), CacheGroup: c.CacheGroup, FirstJob: uint64(c.FirstJob),
 	}
 }
 
@@ -73,7 +73,7 @@ func concurrencyPB(j *Job) *pb.Concurrency {
 	return &pb.Concurrency{Key: j.Concurrency, Most: j.AtMost}
 }
 
-// CapabilityPB shows a capability, without the hash of its secret.
+// CapabilityPB returns a capability, without the hash of its secret.
 func CapabilityPB(c *Capability) *pb.Capability {
 	return &pb.Capability{
 		Id: c.ID, Kind: c.Kind, Client: c.Client, Pools: c.Pools, CreatedMs: c.Created,

@@ -1,12 +1,11 @@
 package fsm
 
-// Priorities order the jobs of one client. Their places in the queue stay the
-// client's: a job that starts before others of its client uses up the first of
-// their places, and the job that had it takes its own. So a client gets no more
-// than its share, however it orders its jobs.
+// Priorities order the jobs of one client. If a job starts before others of its client, it
+// takes the first of their places, and the job there gets its place. So a client never gets
+// more than its share.
 
-// trade gives next, a copy of j that is about to start, the place of another job of
-// its client. It does nothing where the planner's view was an old one.
+// trade gives next, a copy of j that is about to start, the place of another job of its client.
+// It does nothing if the planner's decision is outdated.
 func (s *State) trade(j, next *Job, with JobID) {
 	other, ok := s.jobs.get(with)
 	if !ok || !mayTrade(j, other) {

@@ -18,7 +18,7 @@ var mayImport = []string{
 	"slices", "sort", "strconv", "strings", "time", "unicode", "unicode/utf8",
 	"github.com/tidwall/btree", "google.golang.org/protobuf/encoding/protowire", "google.golang.org/protobuf/proto",
 	"google.golang.org/protobuf/reflect/protoreflect",
-	"github.com/weirbuild/weir/proto/pb", "github.com/weirbuild/weir/proto/reason",
+	"github.com/weirbuild/weir/proto/logpack", "github.com/weirbuild/weir/proto/pb", "github.com/weirbuild/weir/proto/reason",
 }
 
 // TestPure reads the package's own source: no goroutine, no clock, no built-in map

@@ -7,29 +7,29 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// JobID numbers jobs, from 1, without gaps.
+// JobID is the number of a job. Jobs count from 1, without gaps.
 type JobID uint64
 
-// String gives the decimal number.
+// String returns the decimal number.
 func (id JobID) String() string { return strconv.FormatUint(uint64(id), 10) }
 
-// LeaseID numbers leases: the epoch above a counter, so that it only grows, also
-// over a restore from backup.
+// LeaseID is the number of a lease: an epoch in the upper bits, a counter in the lower ones. It
+// only grows, even after the cluster was restored from a backup.
 type LeaseID uint64
 
 const leaseCounterBits = 44
 
-// String gives the decimal number.
+// String returns the decimal number.
 func (id LeaseID) String() string { return strconv.FormatUint(uint64(id), 10) }
 
-// AttemptNo numbers the attempts of one job, from 1.
+// AttemptNo is the number of a job's attempt, from 1.
 type AttemptNo uint32
 
 // Digest is a SHA-256.
 type Digest [sha256.Size]byte
 
-// Job is one job. Everything in it is read only, the slices' contents included. Each
-// change makes a new record, which shares what never changes.
+// Job is a job. It must not be modified, and neither must its slices: each change makes a new
+// record, which shares unchanged parts.
 type Job struct {
 	ID     JobID
 	Pool   string
@@ -37,82 +37,82 @@ type Job struct {
 	*Submission
 
 	State     pb.JobState
-	Failures  uint32  // attempts that count against the pool's limit
-	FairStart int64   // ms, as all times here
-	Charge    int64   // by how much it moved its client's share
-	ChargedTo int64   // where that ended on the share, plus its Returned; 0: from before feature level 6
-	NotBefore int64   // in back-off: when it returns to the backlog
-	Lease     LeaseID // running: of the last of Attempts; else 0
+	Failures  uint32  // attempts that count towards the pool's limit
+	FairStart int64   // ms, like all times here
+	Charge    int64   // how far the job moved its client's share
+	ChargedTo int64   // the share's end then, plus its Returned; 0: from before feature level 6
+	NotBefore int64   // in back-off: when the job returns to the backlog
+	Lease     LeaseID // running: the lease of the last attempt; otherwise 0
 	Attempts  []Attempt
-	Sealed    []byte        // the box of its secrets; nil: it has none, or is settled
-	Cancel    *Cancellation // asked for while it ran; nil: not
+	Sealed    []byte        // its encrypted secrets; nil: it has none, or has ended
+	Cancel    *Cancellation // set if it was cancelled while it ran
 	Settled   int64
-	Outcome   *pb.Outcome // settled: how
+	Outcome   *pb.Outcome // settled: the result
 }
 
 // Submission is what a job was submitted with.
 type Submission struct {
 	Client     string
-	Spec       []byte // a marshalled pb.JobSpec, as it was submitted
+	Spec       []byte // marshalled pb.JobSpec, as submitted
 	SpecSHA256 Digest
-	RequestKey string // empty: it was submitted without one
+	RequestKey string // empty: none
 	Hint       string // cache hint; empty: none
 	Submitted  int64
-	WaitLimit  int64  // of each stretch of waiting, in ms; 0: none
+	WaitLimit  int64  // ms, for each time that it waits; 0: none
 	Slots      uint32 // at least 1
 	*Terms
 }
 
-// Terms are what few jobs ask for. All others share those that ask for nothing.
+// Terms are conditions that few jobs have. All other jobs share noTerms.
 type Terms struct {
 	Labels      []Label
 	Priority    uint32  // among the waiting jobs of its client
-	AtMost      uint32  // so many jobs with that key run at once
-	Concurrency string  // key; empty: it may run beside any other job
+	AtMost      uint32  // how many jobs with the concurrency key may run at once
+	Concurrency string  // concurrency key; empty: none
 	RetryExits  []int32 // exit codes after which it is tried again; sorted
 }
 
 var noTerms Terms
 
-// kept returns the terms as a Submission keeps them.
+// kept returns the terms for a Submission.
 func (t Terms) kept() *Terms {
 	if len(t.Labels) == 0 && t.Priority == 0 && t.AtMost == 0 && t.Concurrency == "" && len(t.RetryExits) == 0 {
 		return &noTerms
 	}
-	kept := t // only here it needs memory
+	kept := t // only this allocates memory
 	return &kept
 }
 
-// Label is one property of a worker that a job may ask for.
+// Label is a property of a worker that a job may require.
 type Label struct{ Name, Value string }
 
 // Cancellation is a request to end a running job.
 type Cancellation struct{ Reason string }
 
-// Attempt is one lease's life. The newest MaxAttempts are kept of each job.
+// Attempt is one run of a job under a lease. A job keeps its newest MaxAttempts.
 type Attempt struct {
-	No      AttemptNo
-	Cached  bool // the worker was known to have the job's hint
-	Held    bool // its lease is over, and it still takes its concurrency key
-	Lease   LeaseID
-	Worker  string
-	Key     *Digest // of the instance key that the worker had registered
-	Started int64
-	Ended   int64       // 0: it runs
-	Outcome *pb.Outcome // nil: it runs
-	Log     *pb.LogInfo // nil: not sealed
-	Leash   int64       // ms without an acknowledged renewal after which the worker kills it; 0: it does not
+	No             AttemptNo
+	Cached         bool // the worker had the cache for the job's hint
+	Held           bool // the lease has ended, but still takes the concurrency key
+	Lease          LeaseID
+	Worker         string
+	Key            *Digest // hash of the worker's instance key
+	Started        int64
+	Ended          int64       // 0: it runs
+	Outcome        *pb.Outcome // nil: it runs
+	Log            *pb.LogInfo // nil: not sealed
+	RenewalTimeout int64       // ms without an acknowledged renewal until the worker kills it; 0: never
 }
 
-// Running says whether a worker holds the job.
+// Running reports whether a worker holds the job.
 func (j *Job) Running() bool { return j.State == pb.JobState_JOB_STATE_RUNNING }
 
-// Waiting says whether the job is in the backlog or in back-off.
+// Waiting reports whether the job is in the backlog or in back-off.
 func (j *Job) Waiting() bool {
 	return j.State == pb.JobState_JOB_STATE_QUEUED || j.State == pb.JobState_JOB_STATE_BACKOFF
 }
 
-// Last is the newest attempt; nil before the first.
+// Last returns the newest attempt, or nil before the first.
 func (j *Job) Last() *Attempt {
 	if len(j.Attempts) == 0 {
 		return nil
@@ -120,7 +120,8 @@ func (j *Job) Last() *Attempt {
 	return &j.Attempts[len(j.Attempts)-1]
 }
 
-// Worker names who runs, or last ran, the job; empty before the first attempt.
+// Worker returns the worker that runs, or last ran, the job. It returns "" before the first
+// attempt.
 func (j *Job) Worker() string {
 	if a := j.Last(); a != nil {
 		return a.Worker
@@ -128,7 +129,7 @@ func (j *Job) Worker() string {
 	return ""
 }
 
-// Attempt finds an attempt by its number; 0 is the newest.
+// Attempt returns an attempt by number; 0 is the newest.
 func (j *Job) Attempt(no AttemptNo) (*Attempt, bool) {
 	for i := range j.Attempts {
 		if a := &j.Attempts[len(j.Attempts)-1-i]; no == 0 || a.No == no {
@@ -138,8 +139,8 @@ func (j *Job) Attempt(no AttemptNo) (*Attempt, bool) {
 	return nil, false
 }
 
-// HeldBy says whether the worker of the job's pool that has this name and
-// registered this instance key (its SHA-256) holds, or held, the attempt.
+// HeldBy reports whether the attempt's lease belongs, or belonged, to the worker with this name
+// and instance key (as its SHA-256).
 func (a *Attempt) HeldBy(worker string, keySHA256 []byte) bool {
 	return a.Worker == worker && string(a.Key[:]) == string(keySHA256)
 }
@@ -147,44 +148,47 @@ func (a *Attempt) HeldBy(worker string, keySHA256 []byte) bool {
 // Pool is a named group of workers with one backlog.
 type Pool struct {
 	Name    string
-	Config  *pb.PoolConfig // as the operator gave it; Limits resolves the defaults
+	Config  *pb.PoolConfig // as the operator gave it; Limits adds the defaults
 	Created int64
 	Queued  int // in the backlog
 	Backoff int
 	Running int
 	Settled int
 	Workers int    // registered
-	Hints   int    // (hint, worker) pairs known
-	Costs   int    // measured durations kept
+	Hints   int    // known (hint, worker) pairs
+	Costs   int    // stored measurements
 	Pause   *Pause // nil: its jobs may start
 
-	hour *urgentHour // of all clients, where that is limited; nil: none are known
+	limits *pb.PoolConfig // Config with the defaults
 
-	deleted bool // only its finished jobs are left
+	hour *urgentHour // urgent jobs of all clients; nil: unknown, or not limited
 
-	batch uint64 // in which this record was made: until it ends nobody else has it
+	deleted bool // it only has finished jobs
+
+	batch uint64 // the batch that made this record and may still change it
 }
 
-// Worker is a registered worker: a name of a pool, bound to an instance key.
+// Worker is a registered worker: a name in a pool that belongs to an instance key.
 type Worker struct {
 	Pool      string
 	Name      string
 	Key       Digest  // SHA-256 of the instance key
-	key       *Digest // the same, for the attempts
+	key       *Digest // the same, shared with the attempts
 	Slots     uint32
-	Used      uint32 // slots taken by its leases
+	Used      uint32 // slots that its leases take
 	Leases    int
 	Labels    []Label // sorted by name
 	Version   string
 	FirstSeen int64
-	Pause     *Pause // nil: it may have new jobs
+	Pause     *Pause // nil: it may get new jobs
 
-	Capability string // id of the one that it came with last; empty: unknown
+	Capability string  // id of the one that it last used; empty: unknown
+	Begun      LeaseID // the highest lease that it is known to have started
 
-	batch uint64 // as Pool's
+	batch uint64 // see Pool
 }
 
-// Free is the number of slots that no lease takes.
+// Free returns how many slots no lease takes.
 func (w *Worker) Free() uint32 {
 	if w.Used >= w.Slots {
 		return 0
@@ -192,42 +196,45 @@ func (w *Worker) Free() uint32 {
 	return w.Slots - w.Used
 }
 
-// Client is who submits.
+// Client submits jobs.
 type Client struct {
 	Name      string
 	Created   int64
-	Allowance                 // in each pool
-	Pools     []PoolAllowance // where it has more or less; sorted
+	Allowance                 // in every pool
+	Pools     []PoolAllowance // where it differs; sorted
+
+	CacheGroup string // clients with the same group share caches; empty: it shares with nobody
+	FirstJob   JobID  // earlier jobs with its name belong to a removed client; 0: there are none
 }
 
-// Share is what one client has in one pool.
+// Share is a client's part of a pool.
 type Share struct {
 	Pool    string
 	Client  string
-	Next    int64 // the fair start time of its next job, when that is in the future
+	Next    int64 // fair start time of its next job, if that is in the future
 	Waiting int   // jobs in the backlog and in back-off
 	Running int
 
-	Returned int64 // what cancelled jobs gave back that later ones had been charged behind; only differences count
+	Returned int64 // charges that cancelled jobs gave back although later jobs were charged after them; only differences matter
 	Used     int64 // what Next would be if jobs were charged when they start
 
-	UrgentSince int64 // where urgent jobs are limited: when the hour began in which they are counted
+	UrgentSince int64 // the start of the hour in which urgent jobs are counted, where they are limited
 	Urgents     int64
-	Hour        *urgentHour // where any hour counts; nil: none are known
+	Hour        *urgentHour // urgent jobs where any hour counts; nil: unknown
 
-	batch uint64 // as Pool's
+	batch uint64 // see Pool
 }
 
-// Capability is what the cluster keeps of one: the hash of its secret.
+// Capability is a capability, with only the hash of its secret.
 type Capability struct {
 	ID      string
 	Kind    pb.CapabilityKind
 	Client  string
-	Pools   []string // sorted; empty: every pool
+	Pools   []string // sorted; empty: all pools
 	Note    string
 	Token   Digest
 	Created int64
-	Revoked int64 // 0: it is good
+	Revoked int64 // 0: it is valid
 
 	number uint64
 }
@@ -241,21 +248,20 @@ type Hint struct {
 	Lease  LeaseID // the latest; 0: from before feature level 5
 }
 
-// Cost is what builds were measured to take: those of one hint, or those of one
-// client, with a hint or without (Plain).
+// Cost is how long builds took: those with one hint or, with Plain, those of a client.
 type Cost struct {
 	Pool     string
 	Client   string
 	Hint     string
 	Plain    bool
-	Cached   int64 // decayed averages in ms; 0: not measured
+	Cached   int64 // moving averages in ms; 0: not measured
 	Uncached int64
 	Used     int64
 
-	batch uint64 // as Pool's
+	batch uint64 // see Pool
 }
 
-// requestKey remembers a submit, whatever becomes of its job.
+// requestKey remembers a submit, even after its job is removed.
 type requestKey struct {
 	client string
 	id     string

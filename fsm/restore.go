@@ -15,13 +15,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// maxRecord bounds one record of a snapshot: a job with the largest spec and
-// attempts fits well.
+// maxRecord is the largest record of a snapshot, in bytes. A job with the largest spec and all its
+// attempts is smaller.
 const maxRecord = 2 << 20
 
-// Restore replaces the state by the one that was written to r, and derives its
-// indexes anew. It reads to the end of r. On an error, which says at which record
-// and what is wrong, the state is as it was.
+// Restore replaces the state with the one in r, and builds its indexes. It reads r to the end. If it
+// returns an error, the state has not changed. The error names the record and what is wrong with it.
 func (s *State) Restore(r io.Reader) error {
 	d := &decoder{r: bufio.NewReaderSize(r, snapshotBuffer), b: builder{s: New()}}
 	fresh, err := d.state()
@@ -43,8 +42,8 @@ type decoder struct {
 // jobKind is the number of pb.SnapshotRecord's field for jobs.
 const jobKind = 8
 
-// jobMessages is what every job is decoded into: almost all records are jobs,
-// and nothing of these messages is kept but what they point to.
+// jobMessages are the messages that every job is decoded into. Almost all records are jobs, and the
+// state keeps only what these messages point to.
 type jobMessages struct {
 	pb.SnapshotRecord
 	kind   pb.SnapshotRecord_Job
@@ -52,7 +51,7 @@ type jobMessages struct {
 	view   pb.Job
 }
 
-// clear returns the messages, empty but for each other.
+// clear empties the messages and links them again.
 func (m *jobMessages) clear() *pb.SnapshotRecord {
 	proto.Reset(&m.view)
 	proto.Reset(&m.record)
@@ -68,7 +67,7 @@ func (d *decoder) state() (*State, error) {
 	for n := range records {
 		m, err := d.next()
 		if errors.Is(err, io.EOF) {
-			return nil, fmt.Errorf("it is cut off after %d of %d records", n, records)
+			return nil, fmt.Errorf("it ends after %d of %d records", n, records)
 		}
 		if err == nil {
 			err = d.take(m)
@@ -78,7 +77,7 @@ func (d *decoder) state() (*State, error) {
 		}
 	}
 	if _, err := d.r.ReadByte(); !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("there is more after the last of %d records", records)
+		return nil, fmt.Errorf("there is more data after the last of %d records", records)
 	}
 	return d.b.done()
 }
@@ -86,7 +85,7 @@ func (d *decoder) state() (*State, error) {
 func (d *decoder) header() (records uint64, err error) {
 	m, err := d.next()
 	if errors.Is(err, io.EOF) {
-		return 0, errors.New("it is empty or cut off")
+		return 0, errors.New("the snapshot is empty or cut off")
 	}
 	if err != nil {
 		return 0, err
@@ -94,36 +93,41 @@ func (d *decoder) header() (records uint64, err error) {
 	h := m.GetHeader()
 	switch {
 	case h == nil:
-		return 0, errors.New("it is not there: this is no snapshot of a state")
+		return 0, errors.New("missing: this is not a snapshot of weir's state")
 	case h.GetVersion() != snapshotVersion:
-		return 0, fmt.Errorf("version %d, and this binary reads %d; upgrade this node", h.GetVersion(), snapshotVersion)
+		return 0, fmt.Errorf("the snapshot has version %d, but this binary reads version %d; upgrade this node", h.GetVersion(), snapshotVersion)
 	case h.GetFeatureLevel() > FeatureLevel:
-		return 0, fmt.Errorf("feature level %d, and this binary has %d; upgrade this node", h.GetFeatureLevel(), FeatureLevel)
+		return 0, fmt.Errorf("the snapshot has feature level %d, but this binary supports %d; upgrade this node", h.GetFeatureLevel(), FeatureLevel)
 	case !plausible(h):
 		return 0, errors.New("a number is out of range")
 	}
 	s := d.b.s
 	s.level, s.now, s.lastJob, s.epoch = h.GetFeatureLevel(), h.GetNowMs(), JobID(h.GetLastJob()), h.GetEpoch()
 	s.lastLease, s.lastCap, s.adminMade = h.GetLastLease(), h.GetLastCapability(), h.GetAdminMade()
-	s.lastChange = h.GetLastChange()
+	s.lastChange, s.timeEpoch, s.keysFrom = h.GetLastChange(), h.GetTimeEpoch(), h.GetKeysFromMs()
+	s.webURL = h.GetWebUrl()
+	s.formerClusters, s.lastBackup = h.GetFormerClusters(), h.GetLastBackup()
+	if h.GetUpload() != 0 {
+		s.upload = &upload{id: h.GetUpload(), at: h.GetStagedMs()}
+	}
 	return h.GetRecords(), nil
 }
 
 func plausible(h *pb.SnapshotHeader) bool {
-	return h.GetFeatureLevel() >= 1 && h.GetNowMs() >= 0 && h.GetNowMs() <= maxTime &&
+	return ValidateWebURL(h.GetWebUrl()) == nil && h.GetFeatureLevel() >= 1 && h.GetNowMs() >= 0 && h.GetNowMs() <= maxTime &&
+		h.GetKeysFromMs() >= 0 && h.GetKeysFromMs() <= h.GetNowMs() &&
 		h.GetEpoch()>>(64-leaseCounterBits) == 0 && h.GetLastLease()>>leaseCounterBits == 0 &&
 		h.GetLastJob() < maxTime && h.GetLastCapability() < maxTime && h.GetLastChange() < maxTime
 }
 
-// next reads one record. io.EOF in the error means that the input ended, also
-// within a record.
+// next reads one record. It returns io.EOF if the input ends, even within a record.
 func (d *decoder) next() (*pb.SnapshotRecord, error) {
 	size, err := binary.ReadUvarint(d.r)
 	if err != nil {
 		return nil, endOfInput(err)
 	}
 	if size > maxRecord {
-		return nil, fmt.Errorf("its length is %d bytes; at most %d", size, maxRecord)
+		return nil, fmt.Errorf("it is %d bytes long; the limit is %d", size, maxRecord)
 	}
 	if uint64(cap(d.buf)) < size {
 		d.buf = make([]byte, size)
@@ -149,7 +153,7 @@ func endOfInput(err error) error {
 	return err
 }
 
-// take enters one record. The sections come in order.
+// take adds a record to the state. Sections must come in order.
 func (d *decoder) take(m *pb.SnapshotRecord) error {
 	switch r := m.GetRecord().(type) {
 	case *pb.SnapshotRecord_Pool:
@@ -172,14 +176,16 @@ func (d *decoder) take(m *pb.SnapshotRecord) error {
 		return d.enter(9, func() error { return d.b.cost(costOf(r.Cost)) })
 	case *pb.SnapshotRecord_Change:
 		return d.enter(10, func() error { return d.b.change(r.Change) })
+	case *pb.SnapshotRecord_Staged:
+		return d.enter(11, func() error { return d.b.part(r.Staged) })
 	default:
-		return errors.New("its kind is unknown; upgrade this node")
+		return errors.New("unknown kind of record; upgrade this node")
 	}
 }
 
 func (d *decoder) enter(section int, record func() error) error {
 	if section < d.section {
-		return errors.New("its section was over")
+		return errors.New("it belongs to an earlier section")
 	}
 	d.section = section
 	return record()
@@ -194,7 +200,7 @@ func (d *decoder) capability(m *pb.CapabilityRecord) error {
 	digits, _ := strings.CutPrefix(c.GetId(), capabilityPrefix)
 	number, err := strconv.ParseUint(digits, 10, 64)
 	if err != nil || c.GetId() != capabilityID(number) {
-		return fmt.Errorf("%s is no capability id", quote(c.GetId()))
+		return fmt.Errorf("%s is not a capability id", quote(c.GetId()))
 	}
 	return d.b.capability(&Capability{
 		ID: c.GetId(), Kind: c.GetKind(), Client: c.GetClient(), Pools: c.GetPools(), Note: c.GetNote(),
@@ -211,7 +217,7 @@ func (d *decoder) worker(m *pb.WorkerRecord) error {
 	return d.b.worker(&Worker{
 		Pool: w.GetPool(), Name: w.GetName(), Key: key, key: &key, Slots: w.GetSlots(), Labels: labelsOf(w.GetLabels()),
 		Version: w.GetVersion(), FirstSeen: w.GetFirstSeenMs(), Capability: m.GetCapability(),
-		Pause: pauseOf(w.GetPause()),
+		Pause: pauseOf(w.GetPause()), Begun: LeaseID(m.GetBegun()),
 	})
 }
 
@@ -268,7 +274,7 @@ func jobOf(m *pb.JobRecord) (*Job, error) {
 func attemptsOf(m *pb.JobRecord) ([]Attempt, error) {
 	views, keys := m.GetJob().GetAttempts(), m.GetAttemptKeys()
 	if len(views) != len(keys) {
-		return nil, fmt.Errorf("it has %d attempts and %d keys of them", len(views), len(keys))
+		return nil, fmt.Errorf("it has %d attempts but %d instance keys", len(views), len(keys))
 	}
 	var attempts []Attempt
 	for i, v := range views {
@@ -279,7 +285,7 @@ func attemptsOf(m *pb.JobRecord) ([]Attempt, error) {
 		attempts = append(attempts, Attempt{
 			No: AttemptNo(v.GetNumber()), Lease: LeaseID(v.GetLease()), Worker: v.GetWorker(), Key: &key,
 			Started: v.GetStartedMs(), Ended: v.GetEndedMs(), Outcome: v.GetOutcome(), Log: v.GetLog(),
-			Cached: v.GetCached(), Leash: v.GetLeashMs(), Held: v.GetHeld(),
+			Cached: v.GetCached(), RenewalTimeout: v.GetLeashMs(), Held: v.GetHeld(),
 		})
 	}
 	return attempts, nil
@@ -287,14 +293,16 @@ func attemptsOf(m *pb.JobRecord) ([]Attempt, error) {
 
 func poolOf(m *pb.PoolRecord) *Pool {
 	p := m.GetPool()
-	return &Pool{
-		Name: p.GetName(), Config: configOf(p.GetConfig()), Created: p.GetCreatedMs(), Pause: pauseOf(p.GetPause()),
+	pool := &Pool{
+		Name: p.GetName(), Created: p.GetCreatedMs(), Pause: pauseOf(p.GetPause()),
 		hour: hourOf(m.GetUrgentMinutes()), deleted: m.GetDeleted(),
 	}
+	pool.configure(configOf(p.GetConfig()))
+	return pool
 }
 
 func clientOf(m *pb.Client) *Client {
-	return &Client{Name: m.GetName(), Created: m.GetCreatedMs(), Pools: allowancesOf(m.GetPools()), Allowance: Allowance{
+	return &Client{Name: m.GetName(), Created: m.GetCreatedMs(), Pools: allowancesOf(m.GetPools()), CacheGroup: m.GetCacheGroup(), FirstJob: JobID(m.GetFirstJob()), Allowance: Allowance{
 		Rate: m.GetRate(), MaxQueued: int(m.GetMaxQueued()), MaxRunning: int(m.GetMaxRunning()), MaxUrgentPerHour: m.GetMaxUrgentPerHour(),
 	}}
 }

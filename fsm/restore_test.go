@@ -84,10 +84,10 @@ func TestRestoreRefuses(t *testing.T) {
 		want string
 	}{
 		{"empty", nil, "empty or cut off"},
-		{"cut in a record", good[:len(good)-3], "cut off after"},
-		{"more at the end", append(slices.Clone(good), 0), "more after the last"},
+		{"cut in a record", good[:len(good)-3], "ends after"},
+		{"more at the end", append(slices.Clone(good), 0), "more data after the last"},
 		{"text", []byte("hello, this is not a snapshot of anything at all, is it not so, dear friend, as we have said more than once?"), "header"},
-		{"huge record", binary.AppendUvarint(nil, 1<<40), "at most"},
+		{"huge record", binary.AppendUvarint(nil, 1<<40), "the limit is"},
 		{"newer version", each(func(m *pb.SnapshotRecord) {
 			if h := m.GetHeader(); h != nil {
 				h.Version = 2
@@ -102,11 +102,11 @@ func TestRestoreRefuses(t *testing.T) {
 			if h := m.GetHeader(); h != nil {
 				h.Records = 1 << 40
 			}
-		}), "cut off after"},
-		{"no header", spoil(func(all []*pb.SnapshotRecord) []*pb.SnapshotRecord { return all[1:] }), "no snapshot of a state"},
+		}), "ends after"},
+		{"no header", spoil(func(all []*pb.SnapshotRecord) []*pb.SnapshotRecord { return all[1:] }), "not a snapshot"},
 		{"unknown record", spoil(func(all []*pb.SnapshotRecord) []*pb.SnapshotRecord {
 			return append(all, &pb.SnapshotRecord{})
-		}), "kind is unknown"},
+		}), "unknown kind"},
 		{"repeated record", spoil(func(all []*pb.SnapshotRecord) []*pb.SnapshotRecord {
 			return slices.Insert(all, 1, all[1])
 		}), "repeated or out of order"},
@@ -114,7 +114,7 @@ func TestRestoreRefuses(t *testing.T) {
 			i := slices.IndexFunc(all, func(m *pb.SnapshotRecord) bool { return m.GetKey() != nil })
 			key := all[i]
 			return slices.Insert(slices.Delete(all, i, i+1), 1, key)
-		}), "section was over"},
+		}), "earlier section"},
 		{"job of no pool", each(func(m *pb.SnapshotRecord) {
 			if j := m.GetJob(); j != nil {
 				j.Job.Pool = "nowhere"
@@ -124,7 +124,7 @@ func TestRestoreRefuses(t *testing.T) {
 			if j := m.GetJob(); j != nil && len(j.Job.Attempts) == 0 {
 				j.Job.State = 99
 			}
-		}), "do not belong to a job that is"},
+		}), "do not match its state"},
 		{"lease from the future", each(func(m *pb.SnapshotRecord) {
 			if j := m.GetJob(); j != nil && len(j.Job.Attempts) > 0 {
 				j.Job.Attempts[0].Lease = 1 << 63

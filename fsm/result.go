@@ -7,42 +7,41 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// Result is what one command did. A repeat of a command that was already done
-// (a lost reply) gives the same answer with Repeat set.
+// Result is what a command did. If a command is repeated, because its reply was lost, the
+// result is the same with Repeat set.
 type Result struct {
-	Refusal  *Refusal // why nothing changed; nil when it did
+	Refusal  *Refusal // why nothing changed; nil: the command was applied
 	Job      JobID
 	Lease    LeaseID
 	Attempt  AttemptNo
 	Worker   string
 	ID       string      // of the capability
-	Repeat   bool        // it was done before: this is that answer
-	Recorded bool        // FinishAttempt: this lease's own finish is what the attempt records
-	Outcome  *pb.Outcome // what the attempt (or the job) records
-	Events   []Event     // in order; also those that time alone brought, also beside a refusal
+	Repeat   bool        // the command was applied before, with this result
+	Recorded bool        // FinishAttempt: the attempt has this lease's own outcome
+	Outcome  *pb.Outcome // recorded for the attempt or the job
+	Events   []Event     // in order; time alone may cause some, even with a refusal
 }
 
-// Refusal says why a command, or a query, cannot be served: a value, not a
-// failure.
+// Refusal is why a command or a query is refused.
 type Refusal struct {
 	Kind    Kind
-	Message string // for people: what, on what, and what to do next
+	Message string // for people: what was refused, and what to do next
 }
 
-// Error gives the message.
+// Error returns the message.
 func (r *Refusal) Error() string { return r.Message }
 
-// Kind classifies refusals. The values are those of package reason.
+// Kind is the kind of a refusal. Its values are those of package reason.
 type Kind string
 
-// The kinds of refusal.
+// Kinds of refusals.
 const (
-	NotFound Kind = reason.NotFound // it never was
-	Expired  Kind = reason.Expired  // it was, and retention has forgotten it
-	Conflict Kind = reason.Conflict // the name or key means something else
-	Fenced   Kind = reason.Fenced   // the lease is over, or another's
-	Full     Kind = reason.Full     // a documented limit
-	Invalid  Kind = reason.Invalid  // it can never succeed as it is
+	NotFound Kind = reason.NotFound // it never existed
+	Expired  Kind = reason.Expired  // it existed, and was removed after its time
+	Conflict Kind = reason.Conflict // the name or key has another meaning
+	Fenced   Kind = reason.Fenced   // the lease is over, or belongs to another worker
+	Full     Kind = reason.Full     // a documented limit is reached
+	Invalid  Kind = reason.Invalid  // the request can never succeed
 	TooOld   Kind = reason.TooOld   // the request key is older than the state remembers
 	Refused  Kind = reason.Refused  // the state does not allow it now
 )
@@ -55,7 +54,15 @@ func refuse(kind Kind, format string, args ...any) Result {
 	return Result{Refusal: refusal(kind, format, args...)}
 }
 
-// Event is one thing that happened while a command was applied.
+// counted returns a number with its noun, such as "1 job" or "2 jobs".
+func counted[N ~int | ~uint32](n N, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// Event is something that happened while a command was applied.
 type Event struct {
 	Kind       EventKind
 	Attempt    AttemptNo
@@ -69,35 +76,37 @@ type Event struct {
 	Message    string // CancelRequested: the reason
 }
 
-// EventKind says what happened.
+// EventKind is the kind of an event.
 type EventKind uint8
 
-// The kinds of event.
+// Kinds of events.
 const (
 	JobQueued          EventKind = iota + 1 // it is in the backlog: new, after back-off, or after its lease was revoked
 	JobBackoff                              // it waits for its next attempt
 	LeaseGranted                            // a worker holds it
 	CancelRequested                         // it runs, and its worker should stop it
 	AttemptEnded                            // its lease is over
-	JobSettled                              // it is over
+	JobSettled                              // it has ended
 	LogSealed                               // the log of an attempt is complete
 	LogMoved                                // a sealed log has other holders
-	LogExpired                              // a log was given up to keep a byte budget
-	JobTrimmed                              // it is forgotten
-	WorkerRegistered                        // it is new, or changed
+	LogExpired                              // no node has the log any more
+	JobTrimmed                              // it was removed
+	WorkerRegistered                        // it is new, or has changed
 	WorkerForgotten                         // its name is free again
 	PoolChanged                             // it is new, or has another configuration
-	PoolDeleted                             // it takes no more jobs and workers
+	PoolDeleted                             // it takes no more jobs or workers
 	ClientChanged                           // it is new, removed, or has another rate
 	CapabilityCreated                       //
 	CapabilityRevoked                       //
-	WorkerPaused                            // it gets no new jobs any more, or again
+	WorkerPaused                            // it was paused or resumed
 	LeaderChanged                           // Message is the node that leads now
 	WorkerConnected                         // its session has begun
-	WorkerDisconnected                      // and is over; its leases may still hold
+	WorkerDisconnected                      // its session has ended; its leases may continue
 	JobMoved                                // it has another place in the backlog
-	PermitFreed                             // an attempt that was over takes its concurrency key no longer
-	HintsForgotten                          // the worker has pruned what builds with them had left
+	ConcurrencyFreed                        // an ended attempt no longer takes its concurrency key
+	HintsForgotten                          // the worker has pruned the caches of some hints
+	TimeSet                                 // the cluster's time was set back
+	StateRestored                           // everything may have changed: Message says where the snapshot is from
 )
 
 var eventNames = [...]string{
@@ -108,10 +117,11 @@ var eventNames = [...]string{
 	PoolChanged: "pool-changed", PoolDeleted: "pool-deleted", ClientChanged: "client-changed",
 	CapabilityCreated: "capability-created", CapabilityRevoked: "capability-revoked", WorkerPaused: "worker-paused",
 	LeaderChanged: "leader-changed", WorkerConnected: "worker-connected", WorkerDisconnected: "worker-disconnected",
-	JobMoved: "job-moved", PermitFreed: "permit-freed", HintsForgotten: "hints-forgotten",
+	JobMoved: "job-moved", ConcurrencyFreed: "permit-freed", HintsForgotten: "hints-forgotten",
+	TimeSet: "time-set", StateRestored: "state-restored",
 }
 
-// String gives the kind's name, as in "job-queued".
+// String returns the kind's name, such as "job-queued".
 func (k EventKind) String() string {
 	if int(k) < len(eventNames) && eventNames[k] != "" {
 		return eventNames[k]

@@ -8,17 +8,17 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// afterAttempt says what becomes of a job whose attempt ended so: next is the
-// copy of j to be changed, already without its lease.
+// afterAttempt decides what happens to a job after an attempt. next is a copy of j to change,
+// already without its lease.
 //
-//	failed with an exit code that the job names, and
-//	no request to cancel                                as the worker's own failures, below
-//	a result (succeeded, failed, timed out, cancelled)  settles the job
-//	any other end after a request to cancel             settles it as cancelled
-//	the worker's capability was revoked, or an operator
-//	took the job off the worker                         back to the backlog, at its old place
-//	the worker was lost, restarted, or could not run it back-off, then the backlog, at its old
-//	                                                    place; settles after the pool's attempts
+//	the build failed with an exit code to retry,        like a failure of the worker, below
+//	and nobody cancelled it
+//	a result (succeeded, failed, timed out, cancelled)  the job ends with it
+//	any other end after a request to cancel             the job ends as cancelled
+//	the worker's capability was revoked, or an          back to its old place in the backlog
+//	operator evicted the job
+//	the worker was lost, restarted or could not run it  back-off, then its old place in the backlog;
+//	                                                    the job ends after the pool's attempts
 func (s *State) afterAttempt(j, next *Job, out *pb.Outcome) {
 	switch {
 	case j.Cancel == nil && j.retriesAfter(out):
@@ -43,12 +43,12 @@ func (s *State) retry(j, next *Job, out *pb.Outcome) {
 		return
 	}
 	next.State = pb.JobState_JOB_STATE_BACKOFF
-	next.NotBefore = s.now + limits.backoff(next.Failures)
+	next.NotBefore = s.now + backoff(limits, next.Failures)
 	s.store(j, next)
 	s.emitJob(JobBackoff, next)
 }
 
-// requeue puts a job back in the backlog, with its fair start time of old.
+// requeue returns a job to the backlog, with its old fair start time.
 func (s *State) requeue(j, next *Job) {
 	next.State = pb.JobState_JOB_STATE_QUEUED
 	next.NotBefore = 0
@@ -56,7 +56,7 @@ func (s *State) requeue(j, next *Job) {
 	s.emitJob(JobQueued, next)
 }
 
-// endBackoffs returns to the backlog the jobs whose time has come.
+// endBackoffs returns jobs to the backlog whose back-off is over.
 func (s *State) endBackoffs() {
 	for range dueBatch {
 		j, ok := s.backoff.min()
@@ -67,22 +67,22 @@ func (s *State) endBackoffs() {
 	}
 }
 
-// backoff is the wait after so many failures: doubled for each, up to a limit.
-func (l Limits) backoff(failures uint32) int64 {
-	wait := l.Backoff
-	for n := uint32(1); n < failures && wait < l.MaxBackoff; n++ {
+// backoff returns the pause after a number of failures. It doubles each time, up to a limit.
+func backoff(l *pb.PoolConfig, failures uint32) int64 {
+	wait := l.BackoffMs
+	for n := uint32(1); n < failures && wait < l.MaxBackoffMs; n++ {
 		wait *= 2
 	}
-	return min(wait, l.MaxBackoff)
+	return min(wait, l.MaxBackoffMs)
 }
 
-// retriesAfter says whether a build that failed so is tried again.
+// retriesAfter reports whether the job is tried again after this outcome.
 func (j *Job) retriesAfter(out *pb.Outcome) bool {
 	return out.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && slices.Contains(j.RetryExits, out.GetExitCode())
 }
 
-// exhausted is the outcome of a job that has no attempts left: the build's own, or
-// lost, unless the last worker said what was wrong with it.
+// exhausted returns the outcome of a job that has no attempts left: the build's own if it has
+// one, a worker error if the last worker reported one, otherwise lost.
 func exhausted(j *Job, out *pb.Outcome) *pb.Outcome {
 	if isResult(out.GetKind()) {
 		return out
@@ -94,7 +94,7 @@ func exhausted(j *Job, out *pb.Outcome) *pb.Outcome {
 	return &pb.Outcome{Kind: kind, Message: clip(causes(j), MaxReasonLen)}
 }
 
-// causes tells how each attempt of a job ended.
+// causes says how each attempt of a job ended. Its words are stored: see shownOutcome.
 func causes(j *Job) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "no attempt brought a result:")
@@ -111,8 +111,7 @@ func causes(j *Job) string {
 	return b.String()
 }
 
-// isResult says whether an outcome is the build's own, which no retry would
-// better.
+// isResult reports whether an outcome is the build's own, so that trying again would not help.
 func isResult(kind pb.OutcomeKind) bool {
 	switch kind {
 	case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED,
@@ -122,10 +121,10 @@ func isResult(kind pb.OutcomeKind) bool {
 	return false
 }
 
-// OutcomeName is an outcome's name for people, as in "worker lost".
+// OutcomeName returns an outcome's name for people, such as "worker lost".
 func OutcomeName(kind pb.OutcomeKind) string { return plain(kind.String(), "OUTCOME_") }
 
-// StateName is a job state's name for people, as in "queued".
+// StateName returns a job state's name for people, such as "queued".
 func StateName(state pb.JobState) string { return plain(state.String(), "JOB_STATE_") }
 
 func plain(name, prefix string) string {

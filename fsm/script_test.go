@@ -153,8 +153,12 @@ func show(s *fsm.State, words []string) (string, error) {
 		}
 	case "workers":
 		for w := range s.Workers("") {
-			fmt.Fprintf(&b, "%s/%s slots=%d used=%d leases=%d labels=%v since=%d%s\n",
-				w.Pool, w.Name, w.Slots, w.Used, w.Leases, w.Labels, w.FirstSeen, showPause(w.Pause))
+			begun := ""
+			if w.Begun != 0 {
+				begun = fmt.Sprintf(" begun=%d", w.Begun)
+			}
+			fmt.Fprintf(&b, "%s/%s slots=%d used=%d leases=%d labels=%v since=%d%s%s\n",
+				w.Pool, w.Name, w.Slots, w.Used, w.Leases, w.Labels, w.FirstSeen, begun, showPause(w.Pause))
 		}
 	case "hints":
 		for h := range s.HintWorkers(words[1], words[2]) {
@@ -170,7 +174,11 @@ func show(s *fsm.State, words []string) (string, error) {
 		}
 	case "clients":
 		for c := range s.Clients() {
-			fmt.Fprintf(&b, "%s rate=%v\n", c.Name, c.Rate)
+			fmt.Fprintf(&b, "%s rate=%v", c.Name, c.Rate)
+			if c.CacheGroup != "" || c.FirstJob != 0 {
+				fmt.Fprintf(&b, " cache-group=%s first-job=%v", c.CacheGroup, c.FirstJob)
+			}
+			b.WriteByte('\n')
 			for _, p := range c.Pools {
 				fmt.Fprintf(&b, "  in %s: %+v\n", p.Pool, p.Allowance)
 			}

@@ -2,38 +2,37 @@ package fsm
 
 import "iter"
 
-// series is an ordered map for keys that are counted up, as jobs and leases are. It is
-// a trie of arrays: nothing is searched, and a key takes the room of its value alone.
-// The zero value of V is that of no key.
+// series is an ordered map for keys that count up, such as those of jobs and leases. It is a
+// trie of arrays, so it needs no search, and a key takes only the memory of its value. A key
+// with the zero value of V does not exist.
 //
-// Copies share nodes. Each has the generation of the series that made it, and is copied
-// before a later one changes it.
+// Copies share nodes. Each node has the generation of the series that made it, and a later
+// series copies it before it changes it.
 type series[K ~uint64, V comparable] struct {
 	root  *seriesNode[V] // nil: empty
 	level uint           // of the root; leaves have 0
-	made  uint64         // the series' generation
+	made  uint64         // generation of the series
 	count int
 }
 
-// A node has seriesFan children, or values.
+// A node has up to seriesFan children or values.
 const (
 	seriesBits = 6
 	seriesFan  = 1 << seriesBits
-	seriesTop  = (64 - 1) / seriesBits // the level that every key fits under
+	seriesTop  = (64 - 1) / seriesBits // every key fits below this level
 )
 
 type seriesNode[V comparable] struct {
 	made  uint64
-	used  int              // children, or values, that are there
-	nodes []*seriesNode[V] // not of a leaf
-	items []V              // of a leaf
+	used  int              // number of children or values
+	nodes []*seriesNode[V] // children, unless it is a leaf
+	items []V              // values, if it is a leaf
 }
 
-// place is where the nodes of a level have what belongs to a key.
+// place returns the index for a key in the nodes of a level.
 func place(key uint64, level uint) int { return int(key >> (level * seriesBits) % seriesFan) }
 
-// copy is O(1). Both series are of a new generation: neither changes what the other can
-// reach.
+// copy takes O(1). Both series get new generations, so neither changes what the other can see.
 func (s *series[K, V]) copy() series[K, V] {
 	s.made++
 	return *s
@@ -56,12 +55,12 @@ func (s *series[K, V]) get(key K) (value V, ok bool) {
 	return found, found != value
 }
 
-// spans says whether a key can be under the root.
+// spans reports whether a key fits below the root.
 func (s *series[K, V]) spans(key K) bool {
 	return s.level == seriesTop || uint64(key)>>((s.level+1)*seriesBits) == 0
 }
 
-// set enters a value that is not zero.
+// set sets a key to a value, which must not be zero.
 func (s *series[K, V]) set(key K, value V) {
 	for !s.spans(key) {
 		if s.root != nil {
@@ -89,7 +88,7 @@ func (s *series[K, V]) set(key K, value V) {
 	*item = value
 }
 
-// own returns the node at a place of this series alone.
+// own returns a node that only this series has.
 func (s *series[K, V]) own(at **seriesNode[V], level uint) *seriesNode[V] {
 	old := *at
 	if old != nil && old.made == s.made {
@@ -105,7 +104,7 @@ func (s *series[K, V]) own(at **seriesNode[V], level uint) *seriesNode[V] {
 	return n
 }
 
-// node makes an empty one, in one piece of memory.
+// node returns an empty node, with one allocation.
 func (s *series[K, V]) node(level uint) *seriesNode[V] {
 	if level > 0 {
 		n := new(struct {
@@ -123,7 +122,7 @@ func (s *series[K, V]) node(level uint) *seriesNode[V] {
 	return &n.seriesNode
 }
 
-// del forgets a key, and the nodes that have nothing else.
+// del removes a key, and nodes that are then empty.
 func (s *series[K, V]) del(key K) {
 	if _, ok := s.get(key); !ok {
 		return
@@ -149,7 +148,7 @@ func (s *series[K, V]) del(key K) {
 	}
 }
 
-// all passes on every key, in order.
+// all returns all keys and values, in order.
 func (s *series[K, V]) all() iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) { s.root.up(0, s.level, func(k uint64, v V) bool { return yield(K(k), v) }) }
 }
@@ -172,7 +171,7 @@ func (n *seriesNode[V]) up(first uint64, level uint, yield func(uint64, V) bool)
 	return true
 }
 
-// down passes on the keys from one on, the highest first.
+// down returns keys and values from a key on, the highest first.
 func (s *series[K, V]) down(from K) iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
 		s.root.down(uint64(from), 0, s.level, func(k uint64, v V) bool { return yield(K(k), v) })
@@ -203,7 +202,7 @@ func (s *series[K, V]) values() iter.Seq[V] {
 	return func(yield func(V) bool) { s.root.up(0, s.level, func(_ uint64, v V) bool { return yield(v) }) }
 }
 
-// last is the highest key; 0: there is none.
+// last returns the highest key, or 0.
 func (s *series[K, V]) last() (key K) {
 	for k := range s.down(^K(0)) {
 		return k

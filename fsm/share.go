@@ -2,13 +2,12 @@ package fsm
 
 import "slices"
 
-// returnLevel is the feature level from which a cancelled job gives back only what
-// its client had not waited off yet.
+// returnLevel is the feature level from which a cancelled job returns only the part of its
+// charge that is still ahead.
 const returnLevel = 6
 
-// charge gives a job its fair start time, and moves its client's share on by what
-// the job is expected to cost: the client's next job starts that much later,
-// divided by the client's rate.
+// charge gives a job its fair start time, and moves its client's share forward by the job's
+// expected cost, divided by the client's rate. The client's next job starts that much later.
 func (s *State) charge(j *Job, p *Pool, client *Client) {
 	h := s.changeShare(p.Name, client.Name)
 	j.FairStart = max(s.now, h.Next)
@@ -19,10 +18,9 @@ func (s *State) charge(j *Job, p *Pool, client *Client) {
 	}
 }
 
-// giveBack returns to a client what a job was charged that never ran, as far as that
-// is still ahead: what the client has waited off by now paid for nothing but time, and
-// would pay for other jobs if it came back. So a client that parks jobs and cancels
-// them never starts earlier than if it had not submitted them.
+// giveBack returns the charge of a job that never ran, as far as it is still ahead. Time that
+// the client has already waited is not returned. So a client that submits and cancels jobs
+// never starts others earlier than without them.
 func (s *State) giveBack(j *Job) {
 	if len(j.Attempts) > 0 || !s.learns(j.Pool) {
 		return
@@ -32,26 +30,26 @@ func (s *State) giveBack(j *Job) {
 		h.Next = max(h.Next-j.Charge, 0)
 		return
 	}
-	end := j.ChargedTo - h.Returned // on the share as it is now, or before that
+	end := j.ChargedTo - h.Returned // on the current share, or before it
 	back := max(min(j.Charge, end-s.now, h.Next-s.now), 0)
-	if end != h.Next { // what was charged behind it moves forward
+	if end != h.Next { // later charges move forward
 		h.Returned += back
 	}
 	h.Next -= back
-	if h.Waiting == 1 { // nothing else waits: only what has started counts
+	if h.Waiting == 1 { // nothing else waits, so only started jobs count
 		h.Next = min(h.Next, max(h.Used, s.now))
 	}
 }
 
-// useAll counts as used what clients were charged before feature level 6, when nobody
-// noted which of their jobs had started: else a cancelled job would forgive old ones.
+// useAll counts all charges from before feature level 6 as used. The state did not know then
+// which jobs had started, and a cancelled job must not return old charges.
 func (s *State) useAll() {
 	for _, h := range slices.Collect(s.shares.all()) {
 		s.changeShare(h.Pool, h.Client).Used = h.Next
 	}
 }
 
-// use notes what a job that starts for the first time was charged, if useAll has not.
+// use counts the charge of a job that starts for the first time, unless useAll has.
 func (s *State) use(j *Job) {
 	if len(j.Attempts) == 0 && j.ChargedTo > 0 {
 		h := s.changeShare(j.Pool, j.Client)
@@ -59,8 +57,8 @@ func (s *State) use(j *Job) {
 	}
 }
 
-// cost estimates a job: it is cheap if a worker of the pool has its hint, or will
-// have it because another job with that hint waits.
+// cost estimates a job. It is cheap if a worker of the pool has its cache, or another waiting
+// job will make it.
 func (s *State) cost(j *Job, p *Pool) int64 {
 	cached, uncached := s.estimate(p, j.Client, j.Hint, &s.probe.cost)
 	if j.Hint != "" && (s.hintKnown(p.Name, j.Hint) || s.hintPending(p.Name, j.Hint)) {
@@ -69,7 +67,7 @@ func (s *State) cost(j *Job, p *Pool) int64 {
 	return uncached
 }
 
-// dropIfGone drops a share once its client is removed and has no more jobs there.
+// dropIfGone removes a removed client's share once it has no more jobs there.
 func (s *State) dropIfGone(h *Share) {
 	if h.Waiting > 0 || h.Running > 0 {
 		return

@@ -11,15 +11,14 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// snapshotVersion is the layout that WriteTo writes: SnapshotRecords, each after
-// its length as a varint; the header, then the sections in the order of the
-// record's fields, each sorted by key. Equal states give equal bytes.
+// snapshotVersion is the version of the layout that WriteTo writes: SnapshotRecords, each preceded
+// by its length as a varint. The header comes first, then the sections in the order of the record's
+// fields, each sorted by key. Equal states give equal bytes.
 const snapshotVersion = 1
 
 const snapshotBuffer = 64 << 10
 
-// WriteTo writes the state, in O(n): do it on a Clone where commands must not
-// wait for it.
+// WriteTo writes the state. This takes O(n): write a Clone if commands must not wait.
 func (s *State) WriteTo(w io.Writer) (int64, error) {
 	e := &encoder{w: bufio.NewWriterSize(w, snapshotBuffer)}
 	e.put(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Header{Header: s.header()}})
@@ -30,6 +29,9 @@ func (s *State) WriteTo(w io.Writer) (int64, error) {
 	s.writeCosts(e)
 	for c := range s.changes.values() {
 		e.put(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Change{Change: c}})
+	}
+	for _, p := range s.staged().parts {
+		e.put(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Staged{Staged: p}})
 	}
 	if e.err == nil {
 		e.err = e.w.Flush()
@@ -42,16 +44,16 @@ func (s *State) WriteTo(w io.Writer) (int64, error) {
 
 func (s *State) header() *pb.SnapshotHeader {
 	records := s.pools.len() + s.clients.len() + s.shares.len() + s.caps.len() + s.workers.len() +
-		s.hints.len() + s.jobs.len() + s.keys.len() + s.costs.len() + s.changes.len()
+		s.hints.len() + s.jobs.len() + s.keys.len() + s.costs.len() + s.changes.len() + len(s.staged().parts)
 	return &pb.SnapshotHeader{
 		Version: snapshotVersion, FeatureLevel: s.level, NowMs: s.now, LastJob: uint64(s.lastJob),
 		Epoch: s.epoch, LastLease: s.lastLease, LastCapability: s.lastCap, AdminMade: s.adminMade,
-		Records: uint64(records), LastChange: s.lastChange,
+		Records: uint64(records), LastChange: s.lastChange, TimeEpoch: s.timeEpoch, KeysFromMs: s.keysFrom, WebUrl: s.webURL,
+		FormerClusters: s.formerClusters, Upload: s.staged().id, StagedMs: s.staged().at, LastBackup: s.lastBackup,
 	}
 }
 
-// writeOperators writes what operators made: pools, clients with their shares,
-// and capabilities.
+// writeOperators writes what operators create: pools, clients with their shares, and capabilities.
 func (s *State) writeOperators(e *encoder) {
 	for p := range s.pools.values() {
 		e.put(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Pool{Pool: &pb.PoolRecord{
@@ -80,7 +82,7 @@ func (s *State) writeWorkers(e *encoder) {
 		m := WorkerPB(w)
 		m.Running = 0 // derived
 		e.put(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Worker{Worker: &pb.WorkerRecord{
-			Worker: m, KeySha256: w.Key[:], Capability: w.Capability,
+			Worker: m, KeySha256: w.Key[:], Capability: w.Capability, Begun: uint64(w.Begun),
 		}}})
 	}
 	m := new(pb.HintRecord)
@@ -91,8 +93,7 @@ func (s *State) writeWorkers(e *encoder) {
 	}
 }
 
-// writeJobs fills one message again and again: there may be a million jobs, and
-// the garbage would slow the commands beside it.
+// writeJobs uses one message for all jobs: garbage from a million messages would slow down commands.
 func (s *State) writeJobs(e *encoder) {
 	m := &pb.JobRecord{Job: new(pb.Job)}
 	record := &pb.SnapshotRecord{Record: &pb.SnapshotRecord_Job{Job: m}}

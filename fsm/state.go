@@ -2,12 +2,14 @@ package fsm
 
 import "github.com/weirbuild/weir/proto/pb"
 
-// FeatureLevel is the newest meaning of the log that this binary understands.
-const FeatureLevel = 6
+// FeatureLevel is the newest feature level that this binary understands.
+const FeatureLevel = 8
 
 // State is the whole replicated state. Make one with New.
 type State struct {
-	now        int64 // ms; only moves forward
+	now        int64  // ms; only moves forward, but for setTime
+	timeEpoch  uint64 // how often time was set back
+	keysFrom   int64  // older request keys may be missing, because time was set back
 	level      uint32
 	lastJob    JobID
 	epoch      uint64
@@ -15,7 +17,12 @@ type State struct {
 	lastCap    uint64
 	lastChange uint64
 	adminMade  bool // an admin capability exists or existed
-	admins     int  // admin capabilities that are good
+	admins     int  // valid admin capabilities
+	webURL     string
+
+	formerClusters []string // ids of clusters whose state was restored here
+	lastBackup     *pb.Backup
+	upload         *upload // the snapshot that is being restored, or nil
 
 	jobs  series[JobID, *Job]
 	pools dict[string, *Pool]
@@ -29,13 +36,13 @@ type State struct {
 	costs   table[*Cost]
 	changes dict[uint64, *pb.Change] // the audit, by number
 
-	// What follows is derived from the above, and rebuilt by Restore.
+	// The fields below are derived from those above. Restore builds them again.
 
 	backlog       table[*Job]              // queued, in the order of the queues
-	backoff       table[*Job]              // by the time at which they return
-	patience      table[*Job]              // waiting jobs with a limit on that, by the time at which they give up
+	backoff       table[*Job]              // by the time at which they return to the queue
+	waitLimits    table[*Job]              // waiting jobs with a wait limit, by the time at which it ends
 	running       table[runningJob]        // by pool, worker and lease
-	leases        series[LeaseID, JobID]   // of every attempt that is kept
+	leases        series[LeaseID, JobID]   // of all attempts in the state
 	settled       table[settledJob]        // by pool and age
 	byClient      table[clientJobs]        // by client and id
 	pending       table[*pendingHint]      // by pool and hint
@@ -47,16 +54,16 @@ type State struct {
 	revoked       table[revokedCapability] // by the time of revocation
 	keysByAge     table[*requestKey]       // oldest first
 	keyCounts     dict[string, int]        // by client
-	semaphores    table[*Semaphore]        // by pool and concurrency key
-	holds         dict[LeaseID, JobID]     // of attempts that hold their key after their lease
+	concurrency   table[*ConcurrencyLimit] // by pool and concurrency key
+	holds         dict[LeaseID, JobID]     // attempts that keep their concurrency key after their lease has ended
 
-	batch   uint64   // of commands that are applied with nobody looking in between
-	probe   lookups  // what Apply looks for
-	holders []string // of the latest log that was sealed
+	batch   uint64   // number of the current batch; see Begin
+	probe   lookups  // keys of Apply's lookups
+	holders []string // nodes that have the log that was sealed last
 
-	events []Event   // of the latest commands; nothing in it is ever changed
-	told   [][]Event // of the batch
-	untold int       // from where on events are not in told
+	events []Event   // of the latest commands; its elements never change
+	told   [][]Event // events of the batch
+	untold int       // index of the first event that is not in told
 }
 
 type runningJob struct {
@@ -82,9 +89,8 @@ type revokedCapability struct {
 	number uint64
 }
 
-// lookups are the keys of Apply's own lookups. Each would be garbage otherwise:
-// the trees compare through a function, so the compiler cannot tell that they
-// keep none.
+// lookups are the keys of Apply's lookups. They are kept here so that a lookup allocates nothing:
+// trees compare keys through a function, so a key on the stack would escape to the heap.
 type lookups struct {
 	worker Worker
 	share  Share
@@ -106,7 +112,7 @@ func New() *State {
 		changes:       newDict[uint64, *pb.Change](),
 		backlog:       newTable(queueLess),
 		backoff:       newTable(backoffLess),
-		patience:      newTable(patienceLess),
+		waitLimits:    newTable(waitLimitLess),
 		running:       newTable(runningLess),
 		settled:       newTable(settledLess),
 		byClient:      newTable(clientJobsLess),
@@ -119,14 +125,13 @@ func New() *State {
 		revoked:       newTable(revokedLess),
 		keysByAge:     newTable(keyAgeLess),
 		keyCounts:     newDict[string, int](),
-		semaphores:    newTable(semaphoreLess),
+		concurrency:   newTable(concurrencyLess),
 		holds:         newDict[LeaseID, JobID](),
 	}
 }
 
-// Clone returns an independent copy in O(1): copy on write. It needs the state
-// alone, as Apply does; afterwards the two never touch each other's nodes, so
-// that the copy may be read while the original changes.
+// Clone returns an independent copy in O(1), by copy on write. Like Apply, it must not run beside
+// other calls. The copy may then be read while the original changes.
 func (s *State) Clone() *State {
 	c := *s
 	c.events, c.told, c.untold = nil, nil, 0
@@ -142,7 +147,7 @@ func (s *State) Clone() *State {
 	c.changes = s.changes.copy()
 	c.backlog = s.backlog.copy()
 	c.backoff = s.backoff.copy()
-	c.patience = s.patience.copy()
+	c.waitLimits = s.waitLimits.copy()
 	c.running = s.running.copy()
 	c.leases = s.leases.copy()
 	c.settled = s.settled.copy()
@@ -156,16 +161,18 @@ func (s *State) Clone() *State {
 	c.revoked = s.revoked.copy()
 	c.keysByAge = s.keysByAge.copy()
 	c.keyCounts = s.keyCounts.copy()
-	c.semaphores = s.semaphores.copy()
+	c.concurrency = s.concurrency.copy()
 	c.holds = s.holds.copy()
 	return &c
 }
 
-// Now is the state's own time in milliseconds: the latest that a command
-// carried.
+// Now is the state's own time in milliseconds: the latest time in any command.
 func (s *State) Now() int64 { return s.now }
 
-// FeatureLevel is what the cluster has agreed to use.
+// TimeEpoch counts how often the state's time was set back.
+func (s *State) TimeEpoch() uint64 { return s.timeEpoch }
+
+// FeatureLevel is the feature level that the cluster uses.
 func (s *State) FeatureLevel() uint32 { return s.level }
 
 // Epoch counts the restores from backup.

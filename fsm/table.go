@@ -8,9 +8,9 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// table is an ordered set of items whose keys are in them. copy is O(1): both
-// sides then copy the nodes that they change. Its trees have no locks of their
-// own, since readers never write to a node and writers are alone.
+// table is an ordered set of items that contain their keys. copy takes O(1): afterwards, both
+// sides copy the nodes that they change. The trees need no locks, because readers never write
+// to nodes, and only one goroutine writes.
 type table[T any] struct{ t *btree.BTreeG[T] }
 
 func newTable[T any](less func(a, b T) bool) table[T] {
@@ -21,7 +21,7 @@ func (t table[T]) copy() table[T]         { return table[T]{t.t.Copy()} }
 func (t table[T]) len() int               { return t.t.Len() }
 func (t table[T]) get(key T) (T, bool)    { return t.t.Get(key) }
 func (t table[T]) set(item T)             { t.t.Set(item) }
-func (t table[T]) load(item T)            { t.t.Load(item) } // set, cheap for the highest key
+func (t table[T]) load(item T)            { t.t.Load(item) } // set, but faster for the highest key
 func (t table[T]) del(key T)              { t.t.Delete(key) }
 func (t table[T]) min() (T, bool)         { return t.t.Min() }
 func (t table[T]) all() iter.Seq[T]       { return t.t.Scan }
@@ -30,7 +30,7 @@ func (t table[T]) down(key T) iter.Seq[T] {
 	return func(yield func(T) bool) { t.t.Descend(key, yield) }
 }
 
-// rank counts the items before key, in O(log² n).
+// rank returns the number of items before key, in O(log² n).
 func (t table[T]) rank(key T) int {
 	return sort.Search(t.t.Len(), func(i int) bool {
 		item, _ := t.t.GetAt(i)
@@ -38,7 +38,7 @@ func (t table[T]) rank(key T) int {
 	})
 }
 
-// dict is an ordered map, with copies as table's.
+// dict is an ordered map with the same kind of copies.
 type dict[K cmp.Ordered, V any] struct{ m *btree.Map[K, V] }
 
 func newDict[K cmp.Ordered, V any]() dict[K, V] { return dict[K, V]{btree.NewMap[K, V](0)} }
@@ -57,7 +57,7 @@ func (d dict[K, V]) values() iter.Seq[V] {
 	}
 }
 
-// within passes items on for as long as they belong.
+// within returns items until one does not belong.
 func within[T any](items iter.Seq[T], belongs func(T) bool) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		for item := range items {

@@ -6,11 +6,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// trim forgets settled jobs. Each is checked again: what the pool's retention
-// does not allow any more, or what is gone already, is passed over.
+// trim removes finished jobs. It skips jobs that are already gone or that the pool still keeps.
 func (s *State) trim(c *pb.Trim) Result {
 	if n := len(c.GetJobs()); n > MaxTrim {
-		return refuse(Invalid, "trim names %d jobs; at most %d", n, MaxTrim)
+		return refuse(Invalid, "%d jobs in one trim; the limit is %d", n, MaxTrim)
 	}
 	for _, id := range c.GetJobs() {
 		j, ok := s.jobs.get(JobID(id))
@@ -28,10 +27,9 @@ func (s *State) trim(c *pb.Trim) Result {
 	return Result{}
 }
 
-// Trimmable proposes settled jobs of a pool for a Trim, the oldest first, at most
-// most: those over the pool's count or age. What settled in the last MinKeep goes
-// only when the pool has HardKeepMargin more than it keeps. Ask for every name of
-// RetentionPools.
+// Trimmable returns up to most finished jobs of a pool that can be trimmed, the oldest first.
+// These exceed the pool's number or age. Jobs that ended within MinKeep stay, unless the pool
+// has HardKeepMargin more than it should keep. Call it for each of RetentionPools.
 func (s *State) Trimmable(now int64, pool string, most int) []JobID {
 	p, ok := s.pools.get(pool)
 	if !ok {
@@ -44,7 +42,7 @@ func (s *State) Trimmable(now int64, pool string, most int) []JobID {
 			break
 		}
 		if j, _ := s.jobs.get(e.id); j.holds() {
-			continue // until its key is free
+			continue // it still holds its concurrency key
 		}
 		ids = append(ids, e.id)
 		rule.settled--
@@ -52,8 +50,8 @@ func (s *State) Trimmable(now int64, pool string, most int) []JobID {
 	return ids
 }
 
-// RetentionPools names the pools that have settled jobs, by name: also pools that
-// were deleted while they had some.
+// RetentionPools returns the pools that have finished jobs, by name. Deleted pools may be among
+// them.
 func (s *State) RetentionPools() iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for p := range s.pools.values() {
@@ -64,10 +62,10 @@ func (s *State) RetentionPools() iter.Seq[string] {
 	}
 }
 
-// retention is a pool's rule on settled jobs at one time.
+// retention says which finished jobs of a pool are kept.
 type retention struct {
 	now     int64
-	settled int // how many there are
+	settled int // number of finished jobs
 	keep    int
 	keepFor int64
 }
@@ -76,12 +74,12 @@ func (p *Pool) retention(now int64) retention {
 	r := retention{now: now, settled: p.Settled}
 	if !p.deleted {
 		limits := p.Limits()
-		r.keep, r.keepFor = limits.KeepJobs, limits.KeepFor
+		r.keep, r.keepFor = int(limits.KeepJobs), limits.KeepForMs
 	}
 	return r
 }
 
-// gone says whether a job that settled then may be forgotten.
+// gone reports whether a job that ended at a time can be removed.
 func (r retention) gone(at int64) bool {
 	age := r.now - at
 	over := age >= r.keepFor || r.settled > r.keep

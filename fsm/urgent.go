@@ -7,23 +7,23 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A client's urgent jobs are counted by the minute, and a minute counts until all of
-// it is an hour ago: so no hour, wherever it begins, sees more than the limit.
+// A client's urgent jobs are counted by the minute. A minute counts until all of it is an hour
+// ago, so no hour ever has more jobs than the limit.
 //
-// Submits of before feature level 4 are counted in an hour that begins with the
-// first of them, in a Share's UrgentSince and Urgents.
+// Jobs from before feature level 4 are counted in an hour that begins with the first of them,
+// in a Share's UrgentSince and Urgents.
 const (
 	urgentWindow  = 3600 * 1000 // ms
 	urgentMinute  = 60 * 1000   // ms
 	urgentMinutes = urgentWindow/urgentMinute + 1
 )
 
-// urgentHour is the urgent jobs of the last hour. It is never changed, but replaced.
+// urgentHour holds the urgent jobs of the last hour. It never changes, but is replaced.
 type urgentHour struct{ minutes []minuteCount }
 
 type minuteCount struct{ minute, jobs int64 }
 
-// recent are the minutes that count now, the oldest first.
+// recent returns the minutes that still count, the oldest first.
 func (u *urgentHour) recent(now int64) []minuteCount {
 	if u == nil {
 		return nil
@@ -36,7 +36,7 @@ func (u *urgentHour) recent(now int64) []minuteCount {
 	return nil
 }
 
-// add is the hour with n more jobs now.
+// add returns the hour with n more jobs now.
 func (u *urgentHour) add(now, n int64) *urgentHour {
 	minute := now / urgentMinute
 	next := append([]minuteCount(nil), u.recent(now)...)
@@ -48,9 +48,9 @@ func (u *urgentHour) add(now, n int64) *urgentHour {
 	return &urgentHour{next}
 }
 
-// urgentLimit refuses an urgent job beyond the pool's limit on those of a client.
-func (h *Share) urgentLimit(now int64, j *Job, l Limits, sliding bool) *Refusal {
-	if !j.Urgent || l.MaxUrgentPerHour == 0 || h == nil {
+// urgentLimit refuses an urgent job above the pool's limit for each client.
+func (h *Share) urgentLimit(now int64, j *Job, most int64, sliding bool) *Refusal {
+	if !j.Urgent || most == 0 || h == nil {
 		return nil
 	}
 	n, since := h.urgents(now)
@@ -64,33 +64,33 @@ func (h *Share) urgentLimit(now int64, j *Job, l Limits, sliding bool) *Refusal 
 			again = (recent[0].minute + urgentMinutes) * urgentMinute
 		}
 	}
-	if n < l.MaxUrgentPerHour {
+	if n < most {
 		return nil
 	}
-	return refusal(Full, "client %s has submitted %d urgent jobs to pool %s in this hour, its limit there; submit this one as not urgent, try again in %v, or let an operator raise max_urgent_per_hour",
+	return refusal(Full, "client %s has submitted %d urgent jobs to pool %s in the last hour, its limit; submit this job as not urgent, try again in %v, or ask an operator to raise --max-urgent-per-hour",
 		j.Client, n, j.Pool, time.Duration(again-now)*time.Millisecond)
 }
 
-// urgentLimit refuses an urgent job beyond the pool's limit on those of all clients.
-func (p *Pool) urgentLimit(now int64, j *Job, l Limits) *Refusal {
-	recent := p.hour.recent(now)
-	if !j.Urgent || l.MaxUrgentTotal == 0 || len(recent) == 0 {
+// urgentLimit refuses an urgent job above the pool's limit for all clients.
+func (p *Pool) urgentLimit(now int64, j *Job) *Refusal {
+	most, recent := p.Limits().MaxUrgentPerHourTotal, p.hour.recent(now)
+	if !j.Urgent || most == 0 || len(recent) == 0 {
 		return nil
 	}
 	n := int64(0)
 	for _, m := range recent {
 		n += m.jobs
 	}
-	if n < l.MaxUrgentTotal {
+	if n < most {
 		return nil
 	}
 	again := (recent[0].minute+urgentMinutes)*urgentMinute - now
-	return refusal(Full, "%d urgent jobs were submitted to pool %s in this hour, its limit; submit this one as not urgent, try again in %v, or let an operator raise max_urgent_per_hour_total",
+	return refusal(Full, "pool %[2]s has received %[1]d urgent jobs in the last hour, its limit; submit this job as not urgent, try again in %[3]v, or ask an operator to raise --max-urgent-per-hour-total",
 		n, p.Name, time.Duration(again)*time.Millisecond)
 }
 
-// urgents is how many urgent jobs count in the hour that began with the first of
-// them, and since when.
+// urgents returns the number of urgent jobs in the hour that began with the first of them, and
+// when it began.
 func (h *Share) urgents(now int64) (n, since int64) {
 	if h == nil || h.Urgents == 0 || now-h.UrgentSince >= urgentWindow {
 		return 0, now
@@ -98,13 +98,13 @@ func (h *Share) urgents(now int64) (n, since int64) {
 	return h.Urgents, h.UrgentSince
 }
 
-// countUrgent counts an urgent job, where that is limited.
-func (s *State) countUrgent(j *Job, l Limits, sliding bool) {
-	if j.Urgent && l.MaxUrgentTotal != 0 {
+// countUrgent counts an urgent job if there is a limit.
+func (s *State) countUrgent(j *Job, p *Pool, client *Client, sliding bool) {
+	if j.Urgent && p.Limits().MaxUrgentPerHourTotal != 0 {
 		p := s.changePool(j.Pool)
 		p.hour = p.hour.add(s.now, 1)
 	}
-	if !j.Urgent || l.MaxUrgentPerHour == 0 {
+	if !j.Urgent || client.limitsIn(p).MaxUrgentPerHour == 0 {
 		return
 	}
 	h := s.changeShare(j.Pool, j.Client)
@@ -113,7 +113,7 @@ func (s *State) countUrgent(j *Job, l Limits, sliding bool) {
 		h.Urgents, h.UrgentSince = n+1, since
 		return
 	}
-	h.Hour = h.Hour.add(s.now, n+1) // with those that were counted the old way
+	h.Hour = h.Hour.add(s.now, n+1) // includes jobs that were counted the old way
 	h.Urgents, h.UrgentSince = 0, 0
 }
 

@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Job finds a job. The error is a *Refusal: NotFound for an id that was never
-// given, Expired for one that retention has forgotten.
+// Job returns a job. Its error is a *Refusal: NotFound if the id was never used, Expired if the
+// job was removed.
 func (s *State) Job(id JobID) (*Job, error) {
 	j, r := s.job(id)
 	if r != nil {
@@ -25,28 +25,29 @@ func (s *State) job(id JobID) (*Job, *Refusal) {
 	if id == 0 || id > s.lastJob {
 		return nil, refusal(NotFound, "there is no job %d; the newest is %d", id, s.lastJob)
 	}
-	return nil, refusal(Expired, "job %d is forgotten: it ended, and its pool's retention has trimmed it", id)
+	return nil, refusal(Expired, "job %d has been removed: it ended, and its pool no longer keeps it", id)
 }
 
-// Filter says which jobs Jobs returns. The zero value means all.
+// Filter says which jobs Jobs returns. The zero value selects all.
 type Filter struct {
-	Pool   string        // empty: every pool
-	Client string        // empty: every client
-	States []pb.JobState // empty: every state
-	Hint   string        // empty: every cache hint
-	Since  int64         // submitted then or later; 0: ever
-	// Also, if it is not nil, says which of those jobs are meant. It must be quick.
+	Pool   string        // empty: all pools
+	Client string        // empty: all clients
+	States []pb.JobState // empty: all states
+	Hint   string        // empty: all cache hints
+	Since  int64         // submitted at this time or later; 0: at any time
+	// Also selects jobs among those that match the other fields. It may be nil, and must be
+	// fast.
 	Also   func(*Job) bool
-	Before JobID // only ids below this; 0: from the newest
-	Limit  int   // at most so many; 0: 50
+	Before JobID // only lower ids; 0: begin with the newest
+	Limit  int   // maximum number of jobs; 0: 50
 }
 
-// maxScan bounds the records that one call of Jobs looks at.
+// maxScan limits how many records one call of Jobs looks at.
 const maxScan = 20_000
 
-// Jobs lists jobs, newest first, and the Before of the next page, which is 0 at
-// the end. It looks at a bounded number of records, so a page of a rare kind of
-// job may be short, or even empty, while there is a next one.
+// Jobs returns jobs, the newest first, and the Before of the next page, or 0 at the end. It
+// looks at a limited number of records, so a page may be short or empty although there is a
+// next one.
 func (s *State) Jobs(f Filter) (page []*Job, next JobID) {
 	limit := f.Limit
 	if limit <= 0 {
@@ -58,7 +59,7 @@ func (s *State) Jobs(f Filter) (page []*Job, next JobID) {
 			return page, next
 		}
 		if j.Submitted < f.Since {
-			break // and so are all that are older
+			break // all others are older
 		}
 		scanned++
 		next = j.ID
@@ -99,23 +100,23 @@ func (s *State) newestFirst(f Filter) iter.Seq[*Job] {
 	}
 }
 
-// AllJobs are the jobs by id, the oldest first.
+// AllJobs returns all jobs, the oldest first.
 func (s *State) AllJobs() iter.Seq[*Job] { return s.jobs.values() }
 
-// Queue is a pool's backlog in the order in which it should be served: urgent
-// first, then fair start time, then id.
+// Queue returns a pool's backlog in its order: urgent jobs first, then by fair start time, then
+// by id.
 func (s *State) Queue(pool string) iter.Seq[*Job] {
 	return within(s.backlog.from(queueHead(pool)), func(j *Job) bool { return j.Pool == pool })
 }
 
-// InBackoff are a pool's jobs that wait to be tried again, the next one first.
+// InBackoff returns a pool's jobs in back-off, the next one first.
 func (s *State) InBackoff(pool string) iter.Seq[*Job] {
 	return func(yield func(*Job) bool) {
 		p, ok := s.pools.get(pool)
 		if !ok {
 			return
 		}
-		left := p.Backoff // those of other pools are between them, but not behind the last
+		left := p.Backoff // jobs of other pools may be between them
 		for j := range s.backoff.all() {
 			if left == 0 {
 				return
@@ -130,8 +131,8 @@ func (s *State) InBackoff(pool string) iter.Seq[*Job] {
 	}
 }
 
-// Ahead counts the jobs that are before this one in its pool's backlog; 0 also
-// for a job that is not in it.
+// Ahead returns how many jobs are before this one in its pool's backlog. It returns 0 for a job
+// that is not there.
 func (s *State) Ahead(j *Job) int {
 	if j.State != pb.JobState_JOB_STATE_QUEUED {
 		return 0
@@ -139,18 +140,17 @@ func (s *State) Ahead(j *Job) int {
 	return s.backlog.rank(j) - s.backlog.rank(queueHead(j.Pool))
 }
 
-// UrgentQueued counts the urgent jobs of a pool's backlog.
+// UrgentQueued returns the number of urgent jobs in a pool's backlog.
 func (s *State) UrgentQueued(pool string) int {
 	return s.backlog.rank(&Job{Pool: pool, FairStart: math.MinInt64}) - s.backlog.rank(queueHead(pool))
 }
 
-// queueHead sorts before every job of the pool.
+// queueHead returns a key before all jobs of the pool.
 func queueHead(pool string) *Job {
 	return &Job{Pool: pool, Urgent: true, FairStart: math.MinInt64}
 }
 
-// Lease finds the job that is running under a lease. A lease that is over is not
-// found, whatever ended it.
+// Lease returns the job that runs under a lease. It finds no lease that has ended.
 func (s *State) Lease(id LeaseID) (*Job, bool) {
 	j, a, ok := s.Attempt(id)
 	if !ok || a.Outcome != nil {
@@ -159,8 +159,7 @@ func (s *State) Lease(id LeaseID) (*Job, bool) {
 	return j, true
 }
 
-// Attempt finds the attempt of a lease, running or over, for as long as it is
-// kept.
+// Attempt returns the attempt of a lease, as long as it is kept.
 func (s *State) Attempt(id LeaseID) (*Job, *Attempt, bool) {
 	job, ok := s.leases.get(id)
 	if !ok {
@@ -175,13 +174,12 @@ func (s *State) Attempt(id LeaseID) (*Job, *Attempt, bool) {
 	return nil, nil, false
 }
 
-// WorkerLeases are the jobs that a worker runs, by lease.
+// WorkerLeases returns the jobs that a worker runs, by lease.
 func (s *State) WorkerLeases(pool, worker string) iter.Seq[*Job] {
 	return s.runningFrom(runningJob{pool: pool, worker: worker}, func(r runningJob) bool { return r.pool == pool && r.worker == worker })
 }
 
-// Leases are the running jobs of a pool, or of all pools if it is empty, by
-// pool, worker and lease.
+// Leases returns the running jobs of a pool by worker and lease. An empty name means all pools.
 func (s *State) Leases(pool string) iter.Seq[*Job] {
 	return s.runningFrom(runningJob{pool: pool}, func(r runningJob) bool { return pool == "" || r.pool == pool })
 }
@@ -196,13 +194,13 @@ func (s *State) runningFrom(first runningJob, belongs func(runningJob) bool) ite
 	}
 }
 
-// Pool finds a pool.
+// Pool returns a pool.
 func (s *State) Pool(name string) (*Pool, bool) {
 	p, ok := s.pools.get(name)
 	return p, ok && !p.deleted
 }
 
-// Pools are all pools by name.
+// Pools returns all pools, by name.
 func (s *State) Pools() iter.Seq[*Pool] {
 	return func(yield func(*Pool) bool) {
 		for p := range s.pools.values() {
@@ -213,70 +211,67 @@ func (s *State) Pools() iter.Seq[*Pool] {
 	}
 }
 
-// Worker finds a registered worker.
+// Worker returns a registered worker.
 func (s *State) Worker(pool, name string) (*Worker, bool) {
 	return s.workers.get(&Worker{Pool: pool, Name: name})
 }
 
-// Workers are the registered workers of a pool, or of all pools if it is empty,
-// by pool and name.
+// Workers returns the registered workers of a pool, by name. An empty name means all pools.
 func (s *State) Workers(pool string) iter.Seq[*Worker] {
 	return within(s.workers.from(&Worker{Pool: pool}), func(w *Worker) bool { return pool == "" || w.Pool == pool })
 }
 
-// HintWorkers are the workers of a pool that have built with a cache hint, the
-// most recent first. Each costs the same, however many there are.
+// HintWorkers returns the workers of a pool that have built with a cache hint, the most recent
+// first. It iterates lazily, so the first ones are cheap.
 func (s *State) HintWorkers(pool, hint string) iter.Seq[*Hint] {
 	latest := s.hintsLatest.from(&Hint{Pool: pool, Hint: hint, Used: math.MaxInt64})
 	return within(latest, func(h *Hint) bool { return h.Pool == pool && h.Hint == hint })
 }
 
-// HasHint says whether a worker of a pool has built with a cache hint.
+// HasHint reports whether a worker of a pool has built with a cache hint.
 func (s *State) HasHint(pool, hint, worker string) bool {
 	_, ok := s.hints.get(&Hint{Pool: pool, Hint: hint, Worker: worker})
 	return ok
 }
 
-// Costs are what a pool, or every pool if it is empty, has measured, by client and
-// hint.
+// Costs returns the measurements of a pool, by client and hint. An empty name means all pools.
 func (s *State) Costs(pool string) iter.Seq[*Cost] {
 	return within(s.costs.from(&Cost{Pool: pool}), func(c *Cost) bool { return pool == "" || c.Pool == pool })
 }
 
-// KnowsKey says whether a client's request key has made a job and is remembered.
+// KnowsKey reports whether a client's request key is remembered.
 func (s *State) KnowsKey(client, key string) bool {
 	_, ok := s.keys.get(client, key)
 	return ok
 }
 
-// Client finds a client.
+// Client returns a client.
 func (s *State) Client(name string) (*Client, bool) { return s.clients.get(name) }
 
-// Clients are all clients by name.
+// Clients returns all clients, by name.
 func (s *State) Clients() iter.Seq[*Client] { return s.clients.values() }
 
-// Share finds what a client has in a pool; it is absent until the first submit.
+// Share returns a client's share of a pool. It exists from the first submit on.
 func (s *State) Share(pool, client string) (*Share, bool) {
 	return s.shares.get(&Share{Pool: pool, Client: client})
 }
 
-// Shares are the shares of a pool, or of all pools if it is empty, by pool and
-// client.
+// Shares returns the shares of a pool, by client. An empty name means all pools.
 func (s *State) Shares(pool string) iter.Seq[*Share] {
 	return within(s.shares.from(&Share{Pool: pool}), func(h *Share) bool { return pool == "" || h.Pool == pool })
 }
 
-// Due is the earliest time at which a job in back-off returns to the backlog, or
-// one that waits gives up, in ms; 0 when there is none. A Tick at that time does it.
+// Due returns when the next back-off or wait limit ends, in ms, or 0 if there is none. A Tick
+// at that time applies it.
 func (s *State) Due() (due int64) {
 	if j, ok := s.backoff.min(); ok {
 		due = j.NotBefore
 	}
-	if j, ok := s.patience.min(); ok && (due == 0 || j.WaitsUntil() < due) {
+	if j, ok := s.waitLimits.min(); ok && (due == 0 || j.WaitsUntil() < due) {
 		due = j.WaitsUntil()
 	}
 	return due
 }
 
-// Capabilities are all capabilities by age, revoked ones too.
+// Capabilities returns all capabilities, the oldest first. Some may be revoked.
 func (s *State) Capabilities() iter.Seq[*Capability] { return s.caps.values() }

@@ -8,9 +8,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// registerWorker binds a name of a pool to an instance key, or updates what the
-// worker of that key offers. Another key takes the name only with replace, and
-// only while the old holder has no leases.
+// registerWorker gives a worker's name to an instance key, or updates what the worker with that
+// key offers. Another key can take the name only with replace, and only if the old worker has
+// no leases.
 func (s *State) registerWorker(c *pb.RegisterWorker) Result {
 	w, err := newWorker(c)
 	if err != nil {
@@ -23,21 +23,21 @@ func (s *State) registerWorker(c *pb.RegisterWorker) Result {
 	old, known := s.worker(w.Pool, w.Name)
 	switch {
 	case !known && p.Workers >= MaxWorkers:
-		return refuse(Full, "pool %s has %d workers, the limit; forget those that are gone (weir worker forget)", p.Name, p.Workers)
+		return refuse(Full, "pool %s has reached its limit of %d workers; remove old ones with weir worker forget", p.Name, p.Workers)
 	case !known:
 		s.addWorker(p, w)
 	case old.Key == w.Key:
 		return s.updateWorker(old, w)
-	case old.Key == Digest{} && old.Leases > 0: // meant for a namesake that was forgotten just then
-		return refuse(Conflict, "worker %s of pool %s is new, and holds %d leases that were meant for a worker forgotten just now; wait until they have expired", w.Name, w.Pool, old.Leases)
-	case old.Key == Digest{}: // made by an operator, before any worker came
+	case old.Key == Digest{} && old.Leases > 0: // the grant was for an earlier worker with this name, which was just forgotten
+		return refuse(Conflict, "worker name %s in pool %s still has %s of a worker that was just forgotten; wait until no lease is left", w.Name, w.Pool, counted(old.Leases, "lease"))
+	case old.Key == Digest{}: // an operator created the entry before the worker came
 		w.Pause = old.Pause
 		s.setWorker(w)
 	case !c.GetReplace():
-		return refuse(Conflict, "worker %s of pool %s is bound to another instance key; give this worker another name, or free the name (weir worker forget)", w.Name, w.Pool)
+		return refuse(Conflict, "worker name %s in pool %s belongs to another instance key; give this worker another name, or free the name with weir worker forget", w.Name, w.Pool)
 	case old.Leases > 0:
-		return refuse(Conflict, "worker %s of pool %s is bound to another instance key and holds %d leases; wait until they are over", w.Name, w.Pool, old.Leases)
-	default: // another machine, or a lost state directory: its caches are not there
+		return refuse(Conflict, "worker name %s in pool %s belongs to another instance key that still holds %s; wait until no lease is left", w.Name, w.Pool, counted(old.Leases, "lease"))
+	default: // another machine, or a lost state directory: the caches are gone
 		s.dropHints(w.Pool, w.Name)
 		w.Pause = old.Pause
 		s.setWorker(w)
@@ -101,19 +101,19 @@ func (s *State) updateWorker(old, w *Worker) Result {
 	return r
 }
 
-// offers says whether nothing would change if the same worker registered as w.
+// offers reports whether registering w would change nothing.
 func (old *Worker) offers(w *Worker) bool {
 	return old.Slots == w.Slots && old.Version == w.Version && old.Capability == w.Capability && slices.Equal(old.Labels, w.Labels)
 }
 
-// forgetWorker frees a name, and forgets what the worker had cached.
+// forgetWorker removes a worker and its cache hints, which frees its name.
 func (s *State) forgetWorker(c *pb.ForgetWorker) Result {
 	w, ok := s.worker(c.GetPool(), c.GetName())
 	if !ok {
 		return Result{Refusal: noWorker(c.GetPool(), c.GetName())}
 	}
 	if w.Leases > 0 {
-		return refuse(Refused, "worker %s of pool %s holds %d leases; stop it, or cancel them, and try again when they are over", w.Name, w.Pool, w.Leases)
+		return refuse(Refused, "worker %s in pool %s is still running %s; stop the worker or cancel what it runs, then try again", w.Name, w.Pool, counted(w.Leases, "job"))
 	}
 	s.dropWorker(w)
 	return Result{Worker: w.Name}
@@ -126,7 +126,7 @@ func (s *State) dropWorker(w *Worker) {
 	s.emit(Event{Kind: WorkerForgotten, Pool: w.Pool, Worker: w.Name})
 }
 
-// occupy counts one lease more (+1) or less (-1), and its slots, at a worker.
+// occupy adds (+1) or removes (-1) a lease and its slots at a worker.
 func (s *State) occupy(pool, name string, slots uint32, delta int) {
 	w := s.changeWorker(pool, name)
 	w.Leases += delta

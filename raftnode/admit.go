@@ -8,9 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// admit brings a node that asks to join one step further: in place of the dead
-// member that it was, as a non-voter, and, once it has caught up, as a voter. The
-// node asks again until it is one.
+// admit brings a node that asks to join one step closer to being a voter: it replaces a dead
+// member with the same name or address, adds the node as a non-voter, and promotes it once it
+// has caught up. The node repeats its request until it votes.
 func (n *Node) admit(ctx context.Context, p Peer) (voter bool, err error) {
 	for _, m := range n.Members() {
 		switch {
@@ -32,38 +32,41 @@ func (n *Node) admit(ctx context.Context, p Peer) (voter bool, err error) {
 
 // move changes the name or address of a member.
 func (n *Node) move(ctx context.Context, m Member, p Peer) error {
-	n.log.Info("a member has moved", "from", m.Peer, "to", p, "id", p.ID)
-	return n.change(ctx, func(r *raft.Raft, now []raft.Server, index uint64) (raft.IndexFuture, error) {
+	n.log.Info("member changed its name or address", "from", m.Peer, "to", p, "id", p.ID)
+	err := n.change(ctx, func(r *raft.Raft, now []raft.Server, index uint64) (raft.IndexFuture, error) {
 		for _, s := range now {
 			if other := peerOf(s); other.ID != p.ID && (other.Name == p.Name || other.Address == p.Address) {
 				return nil, fmt.Errorf("%w: %s has that name or address", ErrRefused, other)
 			}
 		}
 		if m.Voter {
-			return r.AddVoter(raft.ServerID(p.ID), p.raftAddress(), index, changePatience), nil
+			return r.AddVoter(raft.ServerID(p.ID), p.raftAddress(), index, changeTimeout), nil
 		}
-		return r.AddNonvoter(raft.ServerID(p.ID), p.raftAddress(), index, changePatience), nil
+		return r.AddNonvoter(raft.ServerID(p.ID), p.raftAddress(), index, changeTimeout), nil
 	})
+	if err != nil {
+		return err
+	}
+	return n.changed(ctx, "move", p, movedFrom(m.Peer, p))
 }
 
-// replace removes a member whose data is gone: p came back under its name, or at
-// its address, with another identity.
+// replace removes a member that lost its data: p has its name or address, but a new id.
 func (n *Node) replace(ctx context.Context, old Member, p Peer) error {
-	if n.office.Load() == nil {
-		return ErrNotLeader // and knows nothing of who is alive
+	if n.term.Load() == nil {
+		return ErrNotLeader // only the leader knows who is alive
 	}
 	if n.alive(old.ID) {
 		return fmt.Errorf("%w: %s, another node with that name or address, is alive", ErrRefused, old.Peer)
 	}
-	if since := time.Since(n.officeSince()); since < n.config.Profile.Heartbeat*2 {
-		return fmt.Errorf("%w: in office for %v only, too short to know whether %s is dead", ErrRefused, since.Round(time.Millisecond), old.Peer)
+	if since := time.Since(n.leadingSince()); since < n.config.Profile.Heartbeat*2 {
+		return fmt.Errorf("%w: this leader was elected only %v ago and cannot tell yet whether %s is dead", ErrRefused, since.Round(time.Millisecond), old.Peer)
 	}
-	n.log.Info("a member came back empty; replacing it", "member", old.Peer, "old_id", old.ID, "new_id", p.ID)
-	return n.Remove(ctx, string(old.ID), false)
+	n.log.Info("member came back without data; replacing it", "member", old.Peer, "old_id", old.ID, "new_id", p.ID)
+	return n.remove(ctx, string(old.ID), false, "lost its data; joins again as node "+string(p.ID))
 }
 
-func (n *Node) officeSince() time.Time {
-	if t := n.office.Load(); t != nil {
+func (n *Node) leadingSince() time.Time {
+	if t := n.term.Load(); t != nil {
 		return t.since
 	}
 	return time.Now()

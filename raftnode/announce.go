@@ -10,10 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
@@ -23,8 +21,17 @@ import (
 // askTime bounds one question to one node.
 const askTime = 2 * time.Second
 
-// call has f speak to the membership service at an address.
+// call runs f with a client of the membership service at an address. A node of another cluster
+// refuses the call.
 func (n *Node) call(ctx context.Context, address string, f func(context.Context, pb.MembershipClient) error) error {
+	if cluster := n.cluster(); cluster != "" {
+		ctx = metadata.AppendToOutgoingContext(ctx, reason.MetaClusterID, string(cluster))
+	}
+	return n.callAny(ctx, address, f)
+}
+
+// callAny is call for nodes of any cluster.
+func (n *Node) callAny(ctx context.Context, address string, f func(context.Context, pb.MembershipClient) error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, askTime, fmt.Errorf("no answer within %v", askTime))
 	defer cancel()
 	conn, err := grpc.NewClient("passthrough:///"+address,
@@ -36,14 +43,11 @@ func (n *Node) call(ctx context.Context, address string, f func(context.Context,
 		return err
 	}
 	defer conn.Close()
-	if cluster := n.cluster(); cluster != "" {
-		ctx = metadata.AppendToOutgoingContext(ctx, reason.MetaClusterID, string(cluster))
-	}
 	return f(ctx, pb.NewMembershipClient(conn))
 }
 
-// askAll says hello to every join address at the same time, and to those that
-// gossip has found; their silence counts for nothing.
+// askAll sends Hello to every join address and to every address that gossip has found, all at
+// once. It drops the errors of the latter.
 func (n *Node) askAll(ctx context.Context) []answer {
 	listed := slices.DeleteFunc(slices.Clone(n.config.Join), func(a string) bool { return a == n.self.Address })
 	found := n.foundAddresses(listed)
@@ -57,7 +61,7 @@ func (n *Node) askAll(ctx context.Context) []answer {
 	return append(answers[:len(listed):len(listed)], slices.DeleteFunc(answers[len(listed):], silent)...)
 }
 
-// foundAddresses are those that gossip has found beside the listed ones.
+// foundAddresses returns the addresses that gossip has found and listed lacks.
 func (n *Node) foundAddresses(listed []string) []string {
 	g := n.gossip.Load()
 	if g == nil {
@@ -72,12 +76,12 @@ func (n *Node) foundAddresses(listed []string) []string {
 	return addresses
 }
 
+// hello asks a node who it is, and which cluster it belongs to.
 func (n *Node) hello(ctx context.Context, address string) answer {
 	a := answer{address: address}
-	a.err = n.call(ctx, address, func(ctx context.Context, c pb.MembershipClient) error {
+	a.err = n.callAny(ctx, address, func(ctx context.Context, c pb.MembershipClient) error {
 		r, err := c.Hello(ctx, &pb.HelloRequest{
-			NodeId: string(n.self.ID), Name: n.self.Name, Address: n.self.Address,
-			ClusterId: string(n.cluster()), NowMs: time.Now().UnixMilli(),
+			NodeId: string(n.self.ID), Name: n.self.Name, Address: n.self.Address, NowMs: time.Now().UnixMilli(),
 		})
 		if err != nil {
 			return err
@@ -90,33 +94,24 @@ func (n *Node) hello(ctx context.Context, address string) answer {
 	return a
 }
 
-// checkCluster looks once whether a join address belongs to another cluster than
-// this node's data.
-func (n *Node) checkCluster(ctx context.Context, foreign chan<- error) {
-	for _, a := range n.askAll(ctx) {
-		for _, detail := range status.Convert(a.err).Details() {
-			if info, ok := detail.(*errdetails.ErrorInfo); ok && info.Reason == reason.WrongCluster {
-				foreign <- fmt.Errorf("data directory %s: %w: %s", n.config.DataDir, ErrWrongCluster, status.Convert(a.err).Message())
-				return
-			}
-		}
-	}
-}
-
-// announceEvery is how often a node that is not a member as it should be asks to
-// become one.
+// announceEvery is how often a node asks to become a voter.
 const announceEvery = 250 * time.Millisecond
 
-// announce asks the leader to make this node a member, or to change its address,
-// until it is a voter as it should be. A node that was a member and has been
-// removed does not ask, nor does one without join addresses or gossip: that was
-// added by hand, and votes when that is asked for.
+// announce asks the leader to make this node a voter, or to change its address, until that is
+// done. A node that was removed does not ask. A node that was added by hand waits until it is a
+// member; an operator decides whether it votes.
 func (n *Node) announce(ctx context.Context) {
-	said := ""
-	for n.mustAnnounce() {
-		report := n.askToJoin(ctx)
-		if n.setBoot(report); report != said && report != "" {
-			said = report
+	said := repeats{after: time.Minute}
+	for {
+		must, known := n.mustAnnounce()
+		if !must && known {
+			break
+		}
+		report := ""
+		if must {
+			report = n.askToJoin(ctx)
+		}
+		if n.setBoot(report); report != "" && said.news(withoutNumbers(report)) {
 			n.log.Info("asking to join the cluster", "report", report)
 		}
 		select {
@@ -131,20 +126,22 @@ func (n *Node) announce(ctx context.Context) {
 	}
 }
 
-func (n *Node) mustAnnounce() bool {
+// mustAnnounce reports whether this node has to ask, and whether that is known yet.
+func (n *Node) mustAnnounce() (must, known bool) {
+	byHand := n.dir.byHand()
 	for _, s := range servers(n.raft.Load()) {
 		if s.ID == raft.ServerID(n.self.ID) {
-			seeks := len(n.config.Join) > 0 || n.gossip.Load() != nil
-			return s.Address != n.self.raftAddress() || s.Suffrage != raft.Voter && seeks
+			seeks := !byHand && (len(n.config.Join) > 0 || n.gossip.Load() != nil)
+			return s.Address != n.self.raftAddress() || s.Suffrage != raft.Voter && seeks, true
 		}
 	}
-	return !n.hasState
+	return !n.hasState && !byHand, n.hasState || !byHand
 }
 
-// askToJoin asks one address after the other, the leader's first, until one has
-// done what was asked. It returns what each said, empty when it is done.
+// askToJoin asks one address after the other, the leader's first, until one has done what was
+// asked. It returns the answers, or "" on success.
 func (n *Node) askToJoin(ctx context.Context) string {
-	if n.office.Load() != nil { // it has moved, and leads
+	if n.term.Load() != nil { // it leads, and its address has changed
 		if _, err := n.admit(ctx, n.self); err != nil {
 			return fmt.Sprintf("changing this node's own address: %v", err)
 		}
@@ -175,7 +172,7 @@ func (n *Node) askToJoin(ctx context.Context) string {
 	}
 	waits := "joining cluster " + string(n.cluster())
 	if !led {
-		waits += ", which has no leader yet: if it stays so, start the members that are down, and restore the data directories of those that are empty"
+		waits += ", which has no leader yet: if this lasts, start the members that are down, and restore the data directories of those that are empty"
 	}
 	return describe(waits, said)
 }
@@ -183,12 +180,12 @@ func (n *Node) askToJoin(ctx context.Context) string {
 // strandedEvery is how often a node without a leader asks whether it was removed.
 const strandedEvery = 2 * time.Second
 
-// noticeRemoval finds out that this node was removed while it was down: nobody sends it
-// the entry that says so.
+// noticeRemoval finds out whether this node was removed while it was down: nobody sends it the
+// entry that removed it.
 func (n *Node) noticeRemoval(ctx context.Context) {
-	look := time.NewTimer(InStep(strandedEvery))
+	look := time.NewTimer(strandedEvery)
 	defer look.Stop()
-	for ; ; look.Reset(InStep(strandedEvery)) {
+	for ; ; look.Reset(strandedEvery) {
 		select {
 		case <-look.C:
 		case <-ctx.Done():
@@ -202,12 +199,12 @@ func (n *Node) noticeRemoval(ctx context.Context) {
 	}
 }
 
-// leaderLacksThis says whether one of the members leads, and does not have this node among them.
+// leaderLacksThis reports whether another member leads and does not list this node.
 func (n *Node) leaderLacksThis(ctx context.Context) bool {
 	for _, m := range n.Members() {
 		var now *pb.ListMembersReply
 		if m.ID == n.self.ID || n.call(ctx, m.Address, func(ctx context.Context, c pb.MembershipClient) (err error) {
-			now, err = c.ListMembers(ctx, &pb.ListMembersRequest{}) // a leader alone answers
+			now, err = c.ListMembers(ctx, &pb.ListMembersRequest{}) // only a leader answers
 			return err
 		}) != nil {
 			continue

@@ -79,26 +79,26 @@ func TestSingleNode(t *testing.T) {
 	})
 }
 
-func TestGracefulStopHandsTheOfficeOver(t *testing.T) {
+func TestGracefulStopHandsOver(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()
 	first := c.leader()
 	term, number := <-first.terms, first.node.Status().Term
 	must(t, first.shutdown())
-	if !errors.Is(context.Cause(term), errOfficeLost) {
+	if !errors.Is(context.Cause(term), errLeadershipLost) {
 		t.Fatalf("the term ended by %v", context.Cause(term))
 	}
 	// The next leader stood for election at once, before anybody missed the first. That
 	// one may have heard of a later term without its number, so the others are asked.
 	if !slices.ContainsFunc(c.followers(first), func(n *testNode) bool { return n.node.Status().Term > number }) {
-		t.Fatalf("%s stopped in office, in term %d", first.name, number)
+		t.Fatalf("%s stopped while it led, in term %d", first.name, number)
 	}
 	c.propose("a")
 }
 
-// Where the node that is asked first cannot take the office, another one does.
-func TestTheOfficeGoesToANodeThatTakesIt(t *testing.T) {
+// Where the node that is asked first cannot take over, another one does.
+func TestTheLeadershipGoesToANodeThatTakesIt(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()
@@ -118,15 +118,15 @@ func TestTheOfficeGoesToANodeThatTakesIt(t *testing.T) {
 	node(heirs[0]).faults.Stall() // it answers, and cannot stand for election
 	must(t, leader.node.Transfer(t.Context(), ""))
 	eventually(t, heirs[1].Name+" to lead", func() error {
-		if s := node(heirs[1]).node.Status(); !s.InOffice {
+		if s := node(heirs[1]).node.Status(); !s.Leads {
 			return fmt.Errorf("%+v", s)
 		}
 		return nil
 	})
 }
 
-// The office does not go to a dead node, though Raft may know of no difference.
-func TestTheOfficeGoesToALiveNode(t *testing.T) {
+// The leadership does not go to a dead node, though Raft may know of no difference.
+func TestTheLeadershipGoesToALiveNode(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 5, steady)
 	c.startAll()
@@ -201,7 +201,7 @@ func TestOnlyTheLeaderTakesProposals(t *testing.T) {
 	must(t, leader.node.Verify(t.Context()))
 }
 
-func TestACutOffLeaderLosesItsOfficeAndItsProposalsAreUnknown(t *testing.T) {
+func TestProposalsOfACutOffLeaderAreUnknown(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
@@ -266,25 +266,20 @@ func TestTransfer(t *testing.T) {
 	}
 }
 
-// What is committed last reaches the followers at once, and not with Raft's next
-// notice, which takes a second or two.
-func TestFollowersHearTheLatest(t *testing.T) {
-	c := newTestCluster(t, 3, func(config *Config) { config.Profile = Default })
+// A follower learns of a commit a moment after the leader, unless it asks.
+func TestFollowersCatchUp(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3, steady)
 	c.startAll()
-	c.leader()
-	c.propose("first")
-	c.converge("first")
-	want := []string{"first"}
-	var took []time.Duration
+	leader := c.leader()
 	for i := range 10 {
-		want = append(want, fmt.Sprint(i))
-		begun := time.Now()
-		c.propose(want[i+1])
-		c.converge(want...)
-		took = append(took, time.Since(begun))
-	}
-	slices.Sort(took)
-	if took[len(took)/2] > 500*time.Millisecond { // a busy machine holds some of them up
-		t.Errorf("commits took so long to reach all followers: %v", took)
+		command := fmt.Sprint(i)
+		c.propose(command)
+		for _, n := range c.followers(leader) {
+			eventually(t, n.name+" to catch up", func() error { return n.node.CatchUp(t.Context()) })
+			if !slices.Contains(n.applied(), command) {
+				t.Errorf("%s caught up without command %s", n.name, command)
+			}
+		}
 	}
 }

@@ -9,11 +9,11 @@ import (
 // an unsigned varint, then the command.
 const entryVersion = 1
 
-// maxEntry is where an entry is closed: the command that crosses it goes into
+// maxEntry is the size at which an entry is closed: a command that would exceed it goes into
 // the next one.
 const maxEntry = 256 << 10
 
-// frameSize is how many bytes the command takes in an entry.
+// frameSize returns how many bytes a command takes in an entry.
 func frameSize(command []byte) int {
 	n := uint64(len(command))
 	size := 1
@@ -39,7 +39,7 @@ func decodeEntry(entry []byte, commands [][]byte) ([][]byte, error) {
 		return commands, nil
 	}
 	if entry[0] != entryVersion {
-		return nil, fmt.Errorf("log entry of version %d, this program knows version %d: upgrade this node", entry[0], entryVersion)
+		return nil, fmt.Errorf("log entry has version %d, and this program reads version %d: upgrade this node", entry[0], entryVersion)
 	}
 	for rest := entry[1:]; len(rest) > 0; {
 		n, k := binary.Uvarint(rest)

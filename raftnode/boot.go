@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -20,10 +21,10 @@ import (
 // askEvery is how often an empty node asks the others.
 const askEvery = 300 * time.Millisecond
 
-// claimLasts is how long an empty node keeps its word to the maker of a cluster.
+// claimLasts is how long an empty node keeps its promise to join a new cluster.
 const claimLasts = 10 * time.Second
 
-// answer is what one address said to an empty node.
+// answer is one node's answer to an empty node.
 type answer struct {
 	address string
 	err     error
@@ -34,28 +35,32 @@ type answer struct {
 	timings *timings
 }
 
-// decision is what an empty node does next: join a cluster, make one of these
-// peers, or, with neither, wait for the reason given.
+// decision is the next step of an empty node: join a cluster, make one with these peers, or,
+// with neither, wait for the given reason.
 type decision struct {
 	join   ClusterID
 	make   []Peer
 	waits  string
-	refuse error // it can never become right by itself
+	refuse error // a mistake in the configuration: waiting does not help
 }
 
-// bootstrapOrJoin returns when the node belongs to a cluster. A node with state
-// does so already.
+// bootstrapOrJoin returns once the node belongs to a cluster. A node with state already does.
 func (n *Node) bootstrapOrJoin(ctx context.Context) error {
 	if n.hasState || n.cluster() != "" {
 		return nil
 	}
 	if expect := n.config.BootstrapExpect; expect > 0 && expect%2 == 0 {
-		n.log.Warn("an even number of nodes survives no more losses than one node fewer: make the cluster of 3 or 5",
+		n.log.Warn("an even number of nodes survives no more failures than one node fewer: use 3 or 5 nodes",
 			"bootstrap-expect", expect, "survives", (expect-1)/2)
 	}
-	said := ""
+	said := repeats{after: time.Minute}
 	for {
-		if cluster := n.invitation(); cluster != "" {
+		if cluster, byHand := n.invitation(); cluster != "" {
+			if byHand {
+				if err := n.dir.setByHand(); err != nil {
+					return err
+				}
+			}
 			return n.adopt(cluster)
 		}
 		answers := n.askAll(ctx)
@@ -72,9 +77,8 @@ func (n *Node) bootstrapOrJoin(ctx context.Context) error {
 				d.waits = err.Error()
 			}
 		}
-		if report := describe(d.waits, answers); report != said {
-			said = report
-			n.setBoot(report)
+		report := describe(d.waits, answers)
+		if n.setBoot(report); report != "" && said.news(withoutNumbers(report)) {
 			n.log.Info("waiting for a cluster", "report", report)
 		}
 		select {
@@ -98,17 +102,25 @@ func decide(self Peer, expect int, own *timings, answers []answer) decision {
 		case a.cluster != "":
 			known[a.cluster] = a.address
 		case a.peer.Name == self.Name:
-			return decision{refuse: fmt.Errorf("%s calls itself %q too: every node needs a name and a certificate of its own", a.address, a.peer.Name)}
+			return decision{refuse: configError("%s is also named %q: every node needs its own name and certificate", a.address, a.peer.Name)}
 		case expect > 0 && a.expect > 0 && a.expect != expect:
-			unlike = fmt.Sprintf("%s expects %d nodes, this node %d: give all the same --bootstrap-expect", a.peer, a.expect, expect)
+			unlike = fmt.Sprintf("%s expects %d nodes, this node expects %d: start all nodes with the same --bootstrap-expect", a.peer, a.expect, expect)
 		case own.differ(a.timings):
-			unlike = fmt.Sprintf("node %s runs profile %s, this one %s: %s", a.peer, a.timings, own, oneProfile)
+			unlike = fmt.Sprintf("node %s runs profile %s, this node runs %s: %s", a.peer, a.timings, own, oneProfile)
 		case !slices.ContainsFunc(empty, func(p Peer) bool { return p.ID == a.peer.ID }):
 			empty = append(empty, a.peer)
 		}
 	}
+	maps.DeleteFunc(known, func(old ClusterID, _ string) bool {
+		for other := range known {
+			if other.replaces(old) {
+				return true
+			}
+		}
+		return false
+	})
 	if len(known) > 1 {
-		return decision{waits: fmt.Sprintf("the join addresses belong to %d clusters: remove those of the others", len(known))}
+		return decision{waits: fmt.Sprintf("the join addresses belong to %d different clusters: keep those of one cluster", len(known))}
 	}
 	for cluster := range known {
 		return decision{join: cluster}
@@ -119,29 +131,28 @@ func decide(self Peer, expect int, own *timings, answers []answer) decision {
 	return decideToMake(self, expect, empty, silent)
 }
 
-// decideToMake makes a cluster only when every listed address has answered that
-// it is empty: one that is silent may hold the data of a cluster whose other
-// nodes have lost theirs.
+// decideToMake makes a cluster only when every listed address has answered that it is empty: a
+// silent node may hold the data of a cluster whose other nodes have lost theirs.
 func decideToMake(self Peer, expect int, empty []Peer, silent int) decision {
 	switch {
 	case expect == 0 && silent == 0 && len(empty) == 1:
-		return decision{waits: fmt.Sprintf("no other node is named or found: add this one to a cluster with 'weir raft add %s %s --name %s', or start it with --join", self.ID, self.Address, self.Name)}
+		return decision{waits: fmt.Sprintf("no other node is known: add this node to a cluster with 'weir raft add %s %s --name %s', or start it with --join", self.ID, self.Address, self.Name)}
 	case expect == 0:
-		return decision{waits: "no join address knows a cluster, and without --bootstrap-expect this node makes none"}
+		return decision{waits: "no node at a join address belongs to a cluster yet, and this node makes none without --bootstrap-expect"}
 	case silent > 0:
-		return decision{waits: "a cluster is made only when every join address has answered: start the silent nodes; if one is gone for good, " +
+		return decision{waits: "a new cluster is made only after every join address has answered: start the silent nodes; if one is gone for good, " +
 			"and no node holds data that you need, remove its address from --join on all nodes"}
 	case len(empty) < expect:
-		return decision{waits: fmt.Sprintf("%d of the %d expected nodes are here: start the others, or add their addresses to --join", len(empty), expect)}
+		return decision{waits: fmt.Sprintf("found %d of the %d expected nodes: start the others, or add their addresses to --join", len(empty), expect)}
 	}
 	slices.SortFunc(empty, func(a, b Peer) int { return strings.Compare(string(a.ID), string(b.ID)) })
 	if empty[0].ID != self.ID {
-		return decision{waits: fmt.Sprintf("%s makes the cluster", empty[0])}
+		return decision{waits: fmt.Sprintf("waiting for %s to make the cluster", empty[0])}
 	}
 	return decision{make: empty}
 }
 
-// describe says which nodes were reached, what each said, and what to do.
+// describe returns the reason for waiting, followed by the answer of each node.
 func describe(waits string, answers []answer) string {
 	var b strings.Builder
 	b.WriteString(waits)
@@ -150,15 +161,15 @@ func describe(waits string, answers []answer) string {
 		case a.err == nil:
 			fmt.Fprintf(&b, "; %s says %q", cmp.Or(a.peer, Peer{Address: a.address}), a.says)
 		case code == codes.Unavailable || code == codes.DeadlineExceeded:
-			fmt.Fprintf(&b, "; %s was not reached: %s", a.address, client.Brief(a.err))
+			fmt.Fprintf(&b, "; cannot reach %s: %s", a.address, client.Brief(a.err))
 		default:
-			fmt.Fprintf(&b, "; %s refuses: %s", a.address, status.Convert(a.err).Message())
+			fmt.Fprintf(&b, "; %s refused: %s", a.address, status.Convert(a.err).Message())
 		}
 	}
 	return b.String()
 }
 
-// adopt makes this node one of the cluster's.
+// adopt makes this node part of a cluster.
 func (n *Node) adopt(cluster ClusterID) error {
 	if err := n.dir.setClusterID(cluster); err != nil {
 		return err
@@ -169,8 +180,8 @@ func (n *Node) adopt(cluster ClusterID) error {
 	return nil
 }
 
-// claim asks this empty node to belong to a cluster that is being made. It
-// agrees to one at a time, so that no two can be made with the same nodes.
+// claim asks this empty node to join a cluster that is being made. It agrees to one cluster at
+// a time, so that two clusters cannot be made with the same nodes.
 func (n *Node) claim(cluster ClusterID) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -178,32 +189,34 @@ func (n *Node) claim(cluster ClusterID) error {
 		return fmt.Errorf("this node belongs to cluster %s", n.clusterID)
 	}
 	if n.claimed != "" && n.claimed != cluster && time.Since(n.claimedAt) < claimLasts {
-		return fmt.Errorf("this node has just agreed to cluster %s", n.claimed)
+		return fmt.Errorf("this node has just agreed to join cluster %s", n.claimed)
 	}
 	n.claimed, n.claimedAt = cluster, time.Now()
 	return nil
 }
 
-// invite notes that a member speaks to this empty node, by its identity, as one
-// of the cluster's: an operator has added it. The member tries again.
+// invite records that a cluster lists this empty node as a member: an operator has added it.
+// The member that connected tries again.
 func (n *Node) invite(cluster ClusterID) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.claimed != "" && n.claimed != cluster && time.Since(n.claimedAt) < claimLasts {
-		return fmt.Errorf("this node has just agreed to cluster %s", n.claimed)
+		return fmt.Errorf("this node has just agreed to join cluster %s", n.claimed)
 	}
 	n.invited = cluster
-	return errors.New("this node is only just joining")
+	return errors.New("this node is still joining")
 }
 
-func (n *Node) invitation() ClusterID {
+// invitation returns the cluster that lists this node as a member, and whether an operator
+// added it. The first nodes of a cluster agreed to join it instead.
+func (n *Node) invitation() (cluster ClusterID, byHand bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.invited
+	return n.invited, n.claimed != n.invited
 }
 
-// makeCluster has all peers agree, then writes the first entry of the log, then
-// the cluster's id, and only then answers with it.
+// makeCluster asks all peers to agree, writes the first log entry, and then stores the
+// cluster's id. Only then does this node report the id to others.
 func (n *Node) makeCluster(ctx context.Context, voters []Peer) error {
 	begun := time.Now()
 	n.mu.Lock()
@@ -222,11 +235,11 @@ func (n *Node) makeCluster(ctx context.Context, voters []Peer) error {
 			continue
 		}
 		if err := n.stream.ask(ask, v, forClaim, cluster); err != nil {
-			return fmt.Errorf("%s does not agree to the new cluster: %w", v, err)
+			return fmt.Errorf("%s did not agree to join the new cluster: %w", v, err)
 		}
 	}
 	if time.Since(begun) > claimLasts/2 {
-		return errors.New("the others took too long to agree to the new cluster")
+		return errors.New("the other nodes took too long to agree to join the new cluster")
 	}
 	var c raft.Configuration
 	for _, v := range voters {
@@ -235,7 +248,7 @@ func (n *Node) makeCluster(ctx context.Context, voters []Peer) error {
 	if err := raft.BootstrapCluster(n.raftConfig(nil), n.logs, n.stable, n.snapshots, nil, c); err != nil {
 		return fmt.Errorf("write the first entry: %w", err)
 	}
-	n.log.Info("cluster made", "cluster", cluster, "voters", fmt.Sprint(voters))
+	n.log.Info("made a new cluster", "cluster", cluster, "voters", fmt.Sprint(voters))
 	return n.adopt(cluster)
 }
 

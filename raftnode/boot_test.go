@@ -27,22 +27,23 @@ func TestDecide(t *testing.T) {
 		want    string // join ID, make NAMES, refuse, or a part of the reason to wait
 	}{
 		"the smallest id makes it":              {a, 3, []answer{empty(b), empty(c)}, "make na nb nc"},
-		"the others wait for it":                {b, 3, []answer{empty(a), empty(c)}, "na (h:1) makes the cluster"},
+		"the others wait for it":                {b, 3, []answer{empty(a), empty(c)}, "waiting for na (h:1) to make the cluster"},
 		"its own address among the others":      {a, 2, []answer{{address: "x", peer: a}, {address: b.Address, peer: b, expect: 2}}, "make na nb"},
 		"one node under two addresses":          {a, 3, []answer{empty(b), empty(b)}, "2 of the 3 expected"},
 		"too few":                               {a, 3, []answer{empty(b)}, "2 of the 3 expected"},
 		"a known cluster wins over everything":  {a, 3, []answer{empty(b), silent, of(c, "K")}, "join K"},
 		"also over others' settings":            {a, 3, []answer{empty5(b), {address: "h:2", peer: d, timings: WAN.timings()}, of(c, "K")}, "join K"},
 		"a wiped majority waits for the rest":   {a, 3, []answer{empty(b), silent}, "every join address has answered"},
-		"even when enough empty ones are there": {a, 2, []answer{empty(Peer{"b", "nb", "h:2"}), silent}, "give all the same"},
+		"even when enough empty ones are there": {a, 2, []answer{empty(Peer{"b", "nb", "h:2"}), silent}, "with the same --bootstrap-expect"},
 		"alone":                                 {a, 1, nil, "make na"},
 		"alone with a silent other":             {a, 1, []answer{silent}, "every join address"},
 		"never makes one":                       {a, 0, []answer{empty(b)}, "makes none"},
 		"is added by hand":                      {a, 0, nil, "weir raft add a h:1 --name na"},
-		"two clusters":                          {a, 3, []answer{of(b, "K"), of(c, "L")}, "belong to 2 clusters"},
-		"other timings":                         {a, 2, []answer{{address: "h:2", peer: b, expect: 2, timings: WAN.timings()}}, "nb (h:2) runs profile wan (1500/1500/750 ms), this one local (200/200/100 ms): start all"},
+		"two clusters":                          {a, 3, []answer{of(b, "K"), of(c, "L")}, "belong to 2 different clusters"},
+		"a cluster before and after a recovery": {a, 3, []answer{of(b, "K"), of(c, "K.1-ab")}, "join K.1-ab"},
+		"other timings":                         {a, 2, []answer{{address: "h:2", peer: b, expect: 2, timings: WAN.timings()}}, "nb (h:2) runs profile wan (1500 ms), this node runs local (200 ms): start all"},
 		"the same timings":                      {a, 2, []answer{{address: "h:2", peer: b, expect: 2, timings: Local.timings()}}, "make na nb"},
-		"five, and the third makes it not":      {c, 5, []answer{empty5(a), empty5(b), empty5(d), empty5(e)}, "na (h:1) makes the cluster"},
+		"five, and the third makes it not":      {c, 5, []answer{empty5(a), empty5(b), empty5(d), empty5(e)}, "waiting for na (h:1) to make the cluster"},
 		"five, and the smallest id makes it":    {a, 5, []answer{empty5(e), empty5(c), empty5(d), empty5(b)}, "make na nb nc nd ne"},
 		"four of five":                          {a, 5, []answer{empty5(b), empty5(c), empty5(d)}, "4 of the 5 expected"},
 		"five, one of them silent":              {a, 5, []answer{empty5(b), empty5(c), empty5(d), silent}, "every join address"},
@@ -166,7 +167,7 @@ func TestTwoWipedNodesOfThreeMakeNoSecondCluster(t *testing.T) {
 	c.nodes[1].start()
 	eventually(t, "the report", func() error {
 		why := c.nodes[0].node.Status().Why
-		for _, part := range []string{"n2 (" + c.nodes[1].addr + ") says", c.nodes[2].addr + " was not reached", "every join address"} {
+		for _, part := range []string{"n2 (" + c.nodes[1].addr + ") says", "cannot reach " + c.nodes[2].addr, "every join address"} {
 			if !strings.Contains(why, part) {
 				return fmt.Errorf("%q lacks %q", why, part)
 			}
@@ -184,7 +185,7 @@ func TestTwoWipedNodesOfThreeMakeNoSecondCluster(t *testing.T) {
 		}
 		return nil
 	})
-	if s := c.nodes[2].node.Status(); s.InOffice || s.Ready {
+	if s := c.nodes[2].node.Status(); s.Leads || s.Ready {
 		t.Fatalf("the survivor leads: %+v", s)
 	}
 
@@ -237,6 +238,9 @@ func TestADataDirectoryOfAnotherClusterIsRefused(t *testing.T) {
 	moved.start()
 	err := <-moved.ended
 	moved.ended <- err
+	if _, wrong := errors.AsType[*ConfigError](err); !wrong {
+		t.Errorf("a service manager would start it again: %v", err)
+	}
 	for _, part := range []string{moved.dir, string(one.nodes[0].node.ClusterID()), string(moved.node.ClusterID())} {
 		if !errors.Is(err, ErrWrongCluster) || !strings.Contains(err.Error(), part) {
 			t.Fatalf("%v lacks %q", err, part)

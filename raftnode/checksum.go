@@ -8,21 +8,20 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// errChecksum is what reading an entry says that is not the one written.
+// errChecksum means that a stored entry is not what was written.
 var errChecksum = errors.New("its checksum does not match")
 
-// checkedLog is a log store that never returns an entry other than the one it was
-// given: a bit that a disk has turned would make this node's state another than
-// the cluster's, and nobody would know. It keeps a checksum behind an entry's
-// extensions, which Raft leaves to its users. An entry without one, from before
-// they were kept, passes.
+// checkedLog is a log store that detects damaged entries: a flipped bit on the disk would
+// otherwise make this node's state differ from the cluster's, unnoticed. It appends a checksum
+// to an entry's extensions, a field that Raft leaves to its users. Entries of older releases
+// have no checksum and pass.
 type checkedLog struct{ logStore }
 
 const checksumSize = 4
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// checksum covers all of an entry that takes part in replication.
+// checksum covers all replicated fields of an entry.
 func checksum(l *raft.Log, extensions []byte) uint32 {
 	var head [17]byte
 	binary.BigEndian.PutUint64(head[:], l.Index)
@@ -35,7 +34,7 @@ func checksum(l *raft.Log, extensions []byte) uint32 {
 
 func (s checkedLog) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs stores copies: the entries themselves are on their way to others.
+// StoreLogs stores copies, because the entries themselves are being sent to followers.
 func (s checkedLog) StoreLogs(logs []*raft.Log) error {
 	copies, pointers := make([]raft.Log, len(logs)), make([]*raft.Log, len(logs))
 	for i, l := range logs {

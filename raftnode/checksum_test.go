@@ -30,7 +30,7 @@ func TestATurnedBitIsFound(t *testing.T) {
 				t.Fatal("no file holds the payload")
 			}
 			err := n.tryStart()
-			if err == nil || !strings.Contains(err.Error(), errChecksum.Error()) || !strings.Contains(err.Error(), "move the data directory away") {
+			if err == nil || !strings.Contains(err.Error(), errChecksum.Error()) || !strings.Contains(err.Error(), "weir server reset") {
 				t.Fatalf("%v, want the damage and the remedy", err)
 			}
 		})

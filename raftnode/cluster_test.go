@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
 
+	"github.com/weirbuild/weir/proto/freeport"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -55,9 +56,17 @@ func (m *tally) Restore(r io.Reader) error {
 		if _, err := io.ReadFull(r, c); err != nil {
 			return err
 		}
+		if string(c) == fromLater {
+			return errUpgrade
+		}
 		m.commands = append(m.commands, string(c))
 	}
 }
+
+// fromLater is a command whose snapshots a tally cannot read.
+const fromLater = "of a later release"
+
+var errUpgrade = errors.New("feature level 8, and this program has 7: upgrade this node")
 
 type tallySnapshot []string
 
@@ -101,7 +110,7 @@ func (ca *testCA) issue(t testing.TB, name string) *mtls.Node {
 // patient is Local with a lease that a crowded machine does not lose by chance.
 var patient = Profile{"patient", 300 * time.Millisecond, 300 * time.Millisecond, 300 * time.Millisecond, time.Second}
 
-// steady is for tests whose leader must not lose its office by itself, however crowded
+// steady is for tests whose leader must not lose the leadership by itself, however crowded
 // the machine is. Its elections take longer.
 func steady(c *Config) {
 	c.Profile = Profile{"steady", time.Second, time.Second, time.Second, 2 * time.Second}
@@ -114,6 +123,7 @@ type testCluster struct {
 	net   *testNet
 	nodes []*testNode
 	tune  func(*Config)
+	serve func(pb.MembershipServer) pb.MembershipServer // nil: the service as it is
 }
 
 type testNode struct {
@@ -158,10 +168,9 @@ func newTestCluster(t testing.TB, n int, tune func(*Config)) *testCluster {
 }
 
 func (c *testCluster) add(name string) *testNode {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	addr, err := freeport.Find("127.0.0.1")
 	must(c.t, err)
-	must(c.t, l.Close())
-	n := &testNode{cluster: c, name: name, addr: l.Addr().String(), dir: c.t.TempDir(), tls: c.ca.issue(c.t, name), faults: &Faults{}}
+	n := &testNode{cluster: c, name: name, addr: addr, dir: c.t.TempDir(), tls: c.ca.issue(c.t, name), faults: &Faults{}}
 	c.nodes = append(c.nodes, n)
 	return n
 }
@@ -225,7 +234,11 @@ func (n *testNode) tryStart() error {
 	ctx, stop := context.WithCancel(context.Background())
 	serve, stopServing := context.WithCancel(context.Background())
 	server := grpc.NewServer(grpc.Creds(ServerCredentials()))
-	pb.RegisterMembershipServer(server, NewMembershipServer(node))
+	service := pb.MembershipServer(NewMembershipServer(node))
+	if n.cluster.serve != nil {
+		service = n.cluster.serve(service)
+	}
+	pb.RegisterMembershipServer(server, service)
 	n.node, n.machine, n.stop, n.ended, n.served = node, machine, stop, make(chan error, 1), &sync.WaitGroup{}
 	n.terms = make(chan context.Context, 64)
 	n.served.Go(func() { _ = mux.Run(serve) })
@@ -268,7 +281,7 @@ func (n *testNode) wipe() {
 	must(n.cluster.t, os.RemoveAll(n.dir))
 }
 
-// leader waits until one of the nodes that run is in office and the others of
+// leader waits until one of the nodes that run leads and the others of
 // them follow it.
 func (c *testCluster) leader(except ...*testNode) *testNode {
 	c.t.Helper()
@@ -276,12 +289,12 @@ func (c *testCluster) leader(except ...*testNode) *testNode {
 	eventually(c.t, "a leader", func() error {
 		found = nil
 		for _, n := range c.nodes {
-			if n.stop != nil && !slices.Contains(except, n) && n.node.Status().InOffice {
+			if n.stop != nil && !slices.Contains(except, n) && n.node.Status().Leads {
 				found = n
 			}
 		}
 		if found == nil {
-			return errors.New("none is in office")
+			return errors.New("none leads")
 		}
 		for _, n := range c.nodes {
 			if l := n.stop; l != nil && !slices.Contains(except, n) && n.node.Status().Leader.ID != found.node.ID() {
@@ -308,7 +321,7 @@ func (c *testCluster) propose(command string) {
 	c.t.Helper()
 	eventually(c.t, "committing "+command, func() error {
 		for _, n := range c.nodes {
-			if n.stop == nil || !n.node.Status().InOffice {
+			if n.stop == nil || !n.node.Status().Leads {
 				continue
 			}
 			ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)

@@ -9,23 +9,22 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// checkEvery is how often a node looks whether its snapshot is due.
+// checkEvery is how often a node checks whether its snapshot is due.
 const checkEvery = time.Second
 
-// keptBytes bounds the log that stays behind a snapshot.
+// keptBytes limits the size of the log that is kept behind a snapshot.
 const keptBytes = 256 << 20
 
 // snapshotWhenDue takes snapshots until ctx ends.
 //
-// A snapshot is due whenever the log has grown by another SnapshotEntries or
-// SnapshotBytes. Both are counted from the cluster's beginning and are the same
-// on every node, and each node is due at its own part of the way: so they take
-// turns, across restarts too.
+// A snapshot is due whenever the log has grown by another SnapshotEntries or SnapshotBytes.
+// Both are counted from the cluster's beginning, so they are the same on every node. Each node
+// adds its own offset, so that the nodes take turns, across restarts too.
 func (n *Node) snapshotWhenDue(ctx context.Context, r *raft.Raft) {
-	look := time.NewTimer(InStep(checkEvery))
+	look := time.NewTimer(checkEvery)
 	defer look.Stop()
 	last := n.position() // of the newest snapshot: it has just been restored
-	for ; ; look.Reset(InStep(checkEvery)) {
+	for ; ; look.Reset(checkEvery) {
 		select {
 		case <-look.C:
 		case <-ctx.Done():
@@ -38,7 +37,7 @@ func (n *Node) snapshotWhenDue(ctx context.Context, r *raft.Raft) {
 		n.limitTrailing(r, last, now)
 		if err := r.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			if ctx.Err() == nil {
-				n.log.Warn("no snapshot taken; trying again", "error", err)
+				n.log.Warn("snapshot failed; trying again", "error", err)
 			}
 			continue
 		}
@@ -51,8 +50,8 @@ type position struct{ entries, bytes uint64 }
 
 func (n *Node) position() position { return position{n.replica.applied.Load(), n.replica.bytes.Load()} }
 
-// due says whether a multiple of every, shifted by the phase (0 to 1), lies
-// between the two.
+// due reports whether a multiple of every, shifted by phase (0 to 1), lies between last and
+// now.
 func due(last, now, every uint64, phase float64) bool {
 	shift := every - uint64(phase*float64(every))
 	return (now+shift)/every > (last+shift)/every
@@ -72,10 +71,10 @@ func (n *Node) phase(r *raft.Raft) float64 {
 	return float64(at) / float64(len(ids))
 }
 
-// minTrailing stay however large they are.
+// minTrailing is how many entries are kept whatever their size.
 const minTrailing = 256
 
-// limitTrailing keeps fewer entries when they are large.
+// limitTrailing keeps fewer entries if they are large.
 func (n *Node) limitTrailing(r *raft.Raft, last, now position) {
 	keep := n.config.TrailingLogs
 	if entries := now.entries - last.entries; entries > 0 {
@@ -85,7 +84,7 @@ func (n *Node) limitTrailing(r *raft.Raft, last, now position) {
 	c := r.ReloadableConfig()
 	c.TrailingLogs = keep
 	if err := r.ReloadConfig(c); err != nil {
-		n.log.Warn("trailing logs not changed", "error", err)
+		n.log.Warn("cannot change how many log entries a snapshot leaves", "error", err)
 	}
 }
 

@@ -13,6 +13,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // Machine is the replicated state. The node calls it from one goroutine at a
@@ -37,22 +39,23 @@ type Snapshot interface {
 	Release()
 }
 
-// Profile is how patient the members of a cluster are with each other. All
+// Profile is the timeouts between the members of a cluster. All
 // nodes of a cluster must use the same one.
 type Profile struct {
 	Name      string
-	Heartbeat time.Duration // silence of the leader before a follower stands for election
+	Heartbeat time.Duration // how long the leader may be silent before a follower starts an election
 	Election  time.Duration // how long a candidate waits for votes
-	Lease     time.Duration // a leader that reaches no majority for so long gives up
+	Lease     time.Duration // a leader that reaches no majority for this long steps down
 	RPC       time.Duration // longest wait for one answer of another node
 }
 
 // The profiles: for nodes in one site, the safe choice, and for nodes tens of
-// milliseconds apart.
+// milliseconds apart. The lease is as long as a follower waits: with a shorter one,
+// leaders on busy machines step down although everybody still hears them.
 var (
-	Local   = Profile{"local", 200 * time.Millisecond, 200 * time.Millisecond, 100 * time.Millisecond, time.Second}
-	Default = Profile{"default", 500 * time.Millisecond, 500 * time.Millisecond, 250 * time.Millisecond, 3 * time.Second}
-	WAN     = Profile{"wan", 1500 * time.Millisecond, 1500 * time.Millisecond, 750 * time.Millisecond, 10 * time.Second}
+	Local   = Profile{"local", 200 * time.Millisecond, 200 * time.Millisecond, 200 * time.Millisecond, time.Second}
+	Default = Profile{"default", 500 * time.Millisecond, 500 * time.Millisecond, 500 * time.Millisecond, 3 * time.Second}
+	WAN     = Profile{"wan", 1500 * time.Millisecond, 1500 * time.Millisecond, 1500 * time.Millisecond, 10 * time.Second}
 )
 
 // ProfileByName returns the profile called local, default or wan.
@@ -109,14 +112,21 @@ type Config struct {
 	// ApplyObserver is called after each applied entry, in order, outside the
 	// lock, on every node. It must not block, nor keep results.
 	ApplyObserver func(index uint64, results []any)
-	// Audit is told of connections that were refused for what they are.
+	// MembersChanged is told of each change of the members that this node has made as the
+	// leader, in the context of the call that asked for it. An error is the caller's answer.
+	MembersChanged func(ctx context.Context, change MemberChange) error
+	// Unreadable is told why this program can never apply an entry of the log. If it is nil, or
+	// returns, the node panics.
+	Unreadable func(error)
+	// Audit is called for connections refused for their certificate, name or cluster.
 	Audit func(remote, what string)
 
 	GossipKeyFile string   // 32 bytes in base64, mode 0600; empty: no gossip
 	GossipListen  string   // host:port, TCP and UDP; empty: the host of Advertise, port 7946
 	GossipJoin    []string // host:port of other nodes' gossip; empty: the hosts of Join, at this node's port
 
-	Version    string // announced to the others
+	Version    string       // announced to the others
+	Revision   *pb.Revision // told with the status
 	Logger     hclog.Logger
 	Registerer prometheus.Registerer
 }
@@ -132,13 +142,13 @@ var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 func (c *Config) validate() error {
 	switch {
 	case c.DataDir == "":
-		return errors.New("no data directory is given")
+		return errors.New("the data directory is missing")
 	case !validName.MatchString(c.Name):
 		return fmt.Errorf("name %q: use 1 to 63 letters, digits, '.', '_' and '-', beginning with a letter or digit", c.Name)
 	case c.Raft == nil || c.DialTLS == nil:
-		return errors.New("the raft listener and the TLS configuration for dialing are needed")
+		return errors.New("the Raft listener or the TLS configuration for dialing is missing")
 	case c.BootstrapExpect < 0:
-		return fmt.Errorf("bootstrap-expect is %d: it is the number of nodes to begin with", c.BootstrapExpect)
+		return fmt.Errorf("bootstrap-expect is %d: give the number of nodes that make the cluster", c.BootstrapExpect)
 	}
 	if err := checkHostPort(c.Advertise); err != nil {
 		return fmt.Errorf("advertise address: %w", err)
@@ -172,6 +182,9 @@ func (c *Config) setDefaults() {
 	if c.ApplyObserver == nil {
 		c.ApplyObserver = func(uint64, []any) {}
 	}
+	if c.MembersChanged == nil {
+		c.MembersChanged = func(context.Context, MemberChange) error { return nil }
+	}
 	if c.Audit == nil {
 		c.Audit = func(string, string) {}
 	}
@@ -190,7 +203,7 @@ func checkHostPort(address string) error {
 		return fmt.Errorf("%q needs a host and a port that other nodes can dial", address)
 	}
 	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-		return fmt.Errorf("%q is every address of a machine: give the one that other nodes dial", address)
+		return fmt.Errorf("%q stands for all addresses of the machine: give one that other nodes can dial", address)
 	}
 	return nil
 }

@@ -10,9 +10,8 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// ServerCredentials are for a gRPC server behind a Mux, which has already done
-// the handshake. Handlers find the client's certificate, if it has shown one, in
-// the peer's credentials.TLSInfo.
+// ServerCredentials are for a gRPC server behind a Mux, which has already made the handshake.
+// Handlers find the client's certificate, if any, in the peer's credentials.TLSInfo.
 func ServerCredentials() credentials.TransportCredentials { return handshaken{} }
 
 type handshaken struct{}
@@ -29,7 +28,7 @@ func (handshaken) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo
 }
 
 func (handshaken) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return nil, nil, errors.New("these credentials are a server's")
+	return nil, nil, errors.New("these credentials are for servers only")
 }
 
 func (handshaken) Info() credentials.ProtocolInfo {

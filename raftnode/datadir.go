@@ -12,8 +12,8 @@ import (
 	"github.com/google/uuid"
 )
 
-// dataDir is a node's directory: who it is, and its stores. Only one process
-// uses it at a time.
+// dataDir is a node's data directory, with its identity and its stores. Only one process uses
+// it at a time.
 type dataDir struct {
 	path string
 	lock *os.File
@@ -22,6 +22,7 @@ type dataDir struct {
 const (
 	nodeIDFile    = "node-id"
 	clusterIDFile = "cluster-id"
+	byHandFile    = "added-by-hand"
 	lockFile      = "lock"
 )
 
@@ -29,6 +30,17 @@ func openDataDir(path string) (*dataDir, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, explainDisk("make data directory", path, err)
 	}
+	d, err := lockDataDir(path)
+	if err != nil {
+		return nil, err
+	}
+	if err := d.checkFormat(); err != nil {
+		return nil, errors.Join(err, d.close())
+	}
+	return d, nil
+}
+
+func lockDataDir(path string) (*dataDir, error) {
 	lock, err := os.OpenFile(filepath.Join(path, lockFile), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, explainDisk("lock data directory", path, err)
@@ -45,17 +57,16 @@ func openDataDir(path string) (*dataDir, error) {
 
 func (d *dataDir) close() error { return d.lock.Close() }
 
-// nodeID returns the node's identity, which is made with the directory. A lost
-// identity is not replaced beside existing state: this would be another node
-// with the first one's votes.
+// nodeID returns the node's identity, which is made with the directory. A lost identity is not
+// replaced if the directory has state: a new identity must not inherit the old one's votes.
 func (d *dataDir) nodeID(hasState bool) (NodeID, error) {
 	id, err := d.readID(nodeIDFile)
 	if err != nil || id != "" {
 		return NodeID(id), err
 	}
 	if hasState {
-		return "", fmt.Errorf("%s is missing beside existing state: restore it, or move %s away and start empty, so that the node joins again",
-			filepath.Join(d.path, nodeIDFile), d.path)
+		return "", fmt.Errorf("%s is missing, but the directory has a node's data: restore the file, or %s",
+			filepath.Join(d.path, nodeIDFile), ResetHint)
 	}
 	id = uuid.NewString()
 	return NodeID(id), d.writeID(nodeIDFile, id)
@@ -66,7 +77,28 @@ func (d *dataDir) clusterID() (ClusterID, error) {
 	return ClusterID(id), err
 }
 
-func (d *dataDir) setClusterID(id ClusterID) error { return d.writeID(clusterIDFile, string(id)) }
+// setClusterID first makes earlier releases refuse the directory if they would not understand
+// the id.
+func (d *dataDir) setClusterID(id ClusterID) error {
+	if id.recoveries() > 0 {
+		path := filepath.Join(d.path, formatFile)
+		if err := writeDurably(path, []byte(markedFormat)); err != nil {
+			return explainDisk("write", path, err)
+		}
+	}
+	return d.writeID(clusterIDFile, string(id))
+}
+
+// setByHand records that an operator has added this node: it does not ask for a vote by itself.
+func (d *dataDir) setByHand() error {
+	path := filepath.Join(d.path, byHandFile)
+	if err := writeDurably(path, []byte("This node was added with 'weir raft add'. That also decides whether it votes.\n")); err != nil {
+		return explainDisk("write", path, err)
+	}
+	return nil
+}
+
+func (d *dataDir) byHand() bool { return isThere(filepath.Join(d.path, byHandFile)) }
 
 // readID returns "" when there is no such file.
 func (d *dataDir) readID(name string) (string, error) {
@@ -79,8 +111,8 @@ func (d *dataDir) readID(name string) (string, error) {
 		return "", explainDisk("read", path, err)
 	}
 	id := strings.TrimSpace(string(b))
-	if uuid.Validate(id) != nil {
-		return "", fmt.Errorf("read %s: %q is not an id: restore the file, or move %s away and start empty, so that the node joins again", path, id, d.path)
+	if !ClusterID(id).valid() {
+		return "", fmt.Errorf("read %s: %q is not an id: restore the file, or %s", path, id, ResetHint)
 	}
 	return id, nil
 }
@@ -106,14 +138,18 @@ func writeDurably(path string, content []byte) error {
 	if err := os.Rename(path+".new", path); err != nil {
 		return err
 	}
-	dir, err := os.Open(filepath.Dir(path))
+	return syncDir(filepath.Dir(path))
+}
+
+func syncDir(path string) error {
+	dir, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// explainDisk says what an error of the file system means for the operator.
+// explainDisk adds to a file system error what the operator can do.
 func explainDisk(operation, path string, err error) error {
 	way := ""
 	switch {

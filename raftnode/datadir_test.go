@@ -22,9 +22,9 @@ func TestDataDirRefusals(t *testing.T) {
 		"log store cut off":    {func(d string) error { return os.Truncate(filepath.Join(d, boltLogFile), 4096*2) }, boltLogFile},
 		"log store garbage":    {func(d string) error { return os.WriteFile(filepath.Join(d, boltLogFile), make([]byte, 9000), 0o600) }, "damaged"},
 		"stable store garbage": {func(d string) error { return os.WriteFile(filepath.Join(d, stableFile), make([]byte, 9000), 0o600) }, "damaged"},
-		"log store emptied":    {func(d string) error { return os.Truncate(filepath.Join(d, boltLogFile), 0) }, "and had reached entry"},
-		"stable store gone":    {func(d string) error { return os.Remove(filepath.Join(d, stableFile)) }, "knows no term"},
-		"log store gone":       {func(d string) error { return os.Remove(filepath.Join(d, boltLogFile)) }, "and had reached entry"},
+		"log store emptied":    {func(d string) error { return os.Truncate(filepath.Join(d, boltLogFile), 0) }, "but had reached entry"},
+		"stable store gone":    {func(d string) error { return os.Remove(filepath.Join(d, stableFile)) }, "has no term"},
+		"log store gone":       {func(d string) error { return os.Remove(filepath.Join(d, boltLogFile)) }, "but had reached entry"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newTestCluster(t, 1, nil)
@@ -53,7 +53,7 @@ func TestADataDirBelongsToOneProcess(t *testing.T) {
 
 func TestDiskErrorsNameTheWayOut(t *testing.T) {
 	for err, want := range map[error]string{
-		syscall.ENOSPC: "the disk is full", syscall.EROFS: "read-only", syscall.EACCES: "must own", errors.New("bad page"): "move the data directory away",
+		syscall.ENOSPC: "the disk is full", syscall.EROFS: "read-only", syscall.EACCES: "must own", errors.New("bad page"): "weir server reset",
 	} {
 		got := explainStore("open store", "/d/log.db", fmt.Errorf("open: %w", err)).Error()
 		if !strings.Contains(got, want) || !strings.Contains(got, "/d/log.db") {
@@ -80,7 +80,7 @@ func TestTheLogStoreOfANodeStays(t *testing.T) {
 		must(t, n.shutdown())
 		own := n.config().LogStore
 		other = true
-		if err := n.tryStart(); err == nil || !strings.Contains(err.Error(), "start it with --log-store "+own) {
+		if err := n.tryStart(); err == nil || !strings.Contains(err.Error(), "start the node with --log-store "+own) {
 			t.Fatalf("started with another store: %v", err)
 		}
 		other = false

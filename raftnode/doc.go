@@ -1,13 +1,12 @@
 // Package raftnode is one member of a Raft cluster for any state machine.
 //
-// It promises that a command whose proposal was acknowledged is on disk on a
-// majority and will be applied, in one order, by every node; that at most one
-// node is in office at a time, and that its office is a context which ends with
-// it; that a cluster is made once, and that nodes of different clusters never
-// talk; and that a disk that hangs costs a leader its office, never the cluster
-// its data.
+// An acknowledged command is on disk on a majority of the nodes, and every node
+// applies the commands in the same order. At most one node leads at a time; its
+// leadership is a context that ends with it. Nodes of different clusters never
+// talk to each other. A disk that hangs costs a node its leadership, but never
+// costs the cluster data.
 //
-// It knows nothing of what the commands mean, decides nothing about who may
-// call it, and never repeats a command by itself: an unknown outcome is
-// reported as one.
+// The package does not know what commands mean and does not decide who may call
+// it. It never repeats a command by itself: it reports an unknown outcome as
+// such.
 package raftnode

@@ -7,16 +7,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// What can become of a proposal. All but ErrUnknownOutcome mean that nothing
-// happened and nothing will.
+// The errors of a proposal. After all but ErrUnknownOutcome, the command was not
+// applied and never will be.
 var (
 	// ErrNotLeader: this node does not lead. Ask the leader (Node.Leader).
-	ErrNotLeader = errors.New("this node does not lead")
-	// ErrHandingOver: this node leads and offers its office to another. If that
-	// one does not take it the term goes on: try again.
-	ErrHandingOver = errors.New("this node is handing its office over")
+	ErrNotLeader = errors.New("this node is not the leader")
 	// ErrUnknownOutcome: the command may or may not be applied, now or later.
-	ErrUnknownOutcome = errors.New("outcome unknown: the command may or may not be applied")
+	ErrUnknownOutcome = errors.New("outcome unknown: the command may or may not take effect")
 	// ErrBusy: too many commands are waiting.
 	ErrBusy = errors.New("too many commands are waiting to be committed")
 	// ErrTooLarge: the command is larger than MaxCommand.
@@ -25,28 +22,37 @@ var (
 	ErrClosed = errors.New("the node has been stopped")
 )
 
-// ErrRefused is a membership change that would harm the cluster, or is not
-// possible in its state; the text says why.
+// ErrRefused means that a membership change would harm the cluster or is not possible now; the
+// text says why.
 var ErrRefused = errors.New("refused")
 
-// ErrNoMember is a name or id that no member has.
+// ErrNoMember means that no member has that name or id.
 var ErrNoMember = errors.New("no such member")
 
-// ErrWrongCluster is a node that belongs to another cluster.
+// ErrWrongCluster means that a node belongs to another cluster.
 var ErrWrongCluster = errors.New("wrong cluster")
 
-// outcome translates what Raft says of a proposal.
+// ConfigError is a mistake in a node's configuration: starting the node again unchanged does
+// not help.
+type ConfigError struct{ Err error }
+
+func (e *ConfigError) Error() string { return e.Err.Error() }
+
+// Unwrap returns the error itself.
+func (e *ConfigError) Unwrap() error { return e.Err }
+
+func configError(format string, args ...any) error { return &ConfigError{fmt.Errorf(format, args...)} }
+
+// outcome translates Raft's error of a proposal.
 func outcome(err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, raft.ErrNotLeader):
 		return ErrNotLeader
-	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return ErrHandingOver
 	case errors.Is(err, raft.ErrEnqueueTimeout):
-		return fmt.Errorf("%w: the log has taken none for too long", ErrBusy)
+		return fmt.Errorf("%w: the log has accepted none for too long", ErrBusy)
 	default:
-		return fmt.Errorf("%w: %v", ErrUnknownOutcome, err) // its cause may be one that by itself means that nothing happened
+		return fmt.Errorf("%w: %v", ErrUnknownOutcome, err) // not %w: the cause alone could mean that nothing happened
 	}
 }

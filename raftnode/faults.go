@@ -6,11 +6,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Faults makes a node's disk misbehave, for tests: its writes hang, or fail.
-// Reads are not affected, as those of a stalled device mostly come from memory.
+// Faults makes a node's disk hang or fail, for tests. Only writes are affected, since a stalled
+// device's reads mostly come from memory.
 type Faults struct {
 	mu      sync.Mutex
-	stalled chan struct{} // closed when writes go on; nil: they do
+	stalled chan struct{} // closed when the stall ends; nil: no stall
 	fail    func() error
 }
 
@@ -23,7 +23,7 @@ func (f *Faults) Stall() {
 	}
 }
 
-// Resume ends a stall: what hung goes on.
+// Resume ends a stall: writes that hang continue.
 func (f *Faults) Resume() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -33,8 +33,7 @@ func (f *Faults) Resume() {
 	}
 }
 
-// Fail makes each write return what fail returns, when that is an error; nil
-// ends it.
+// Fail makes each write return the error of fail, if there is one. Fail(nil) ends that.
 func (f *Faults) Fail(fail func() error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

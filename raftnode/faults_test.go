@@ -29,7 +29,7 @@ func (c *testCluster) keepProposing() (stop func() (acknowledged []string)) {
 			case <-time.After(time.Millisecond):
 			}
 			for _, n := range c.nodes {
-				if !n.node.Status().InOffice {
+				if !n.node.Status().Leads {
 					continue
 				}
 				command := fmt.Sprintf("w%d", i)
@@ -48,7 +48,7 @@ func (c *testCluster) keepProposing() (stop func() (acknowledged []string)) {
 	}
 }
 
-func TestAStalledLeaderDiskCostsItItsOffice(t *testing.T) {
+func TestALeaderWithAStalledDiskStepsDown(t *testing.T) {
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 3, tune)
 		c.startAll()
@@ -60,11 +60,11 @@ func TestAStalledLeaderDiskCostsItItsOffice(t *testing.T) {
 		old.faults.Stall()
 		<-term.Done()
 		if took := time.Since(stalled); took > 3*time.Second {
-			t.Errorf("in office for %v with a disk that hangs", took)
+			t.Errorf("it led for %v with a disk that hangs", took)
 		}
 		c.leader(old)
 		c.propose("after")
-		eventually(t, "its confession", func() error { // later than that if it lost its office otherwise
+		eventually(t, "its confession", func() error { // later than that if it lost the leadership otherwise
 			if why := old.node.Status().Why; !strings.Contains(why, "log store") {
 				return fmt.Errorf("the stalled node is ready, or says %q", why)
 			}
@@ -115,7 +115,7 @@ func TestDisksThatStallTogetherResumeAlone(t *testing.T) {
 		}
 		for _, n := range c.nodes {
 			if counter(t, n.node.metrics.givenUp) > 0 {
-				t.Errorf("%s gave up its office though no other disk works", n.name)
+				t.Errorf("%s stepped down though no other disk works", n.name)
 			}
 			n.faults.Resume()
 		}
@@ -153,7 +153,7 @@ func TestAFollowerWithStoreErrorsCatchesUp(t *testing.T) {
 	})
 }
 
-func TestALeaderWhoseStoreFailsGivesUpItsOffice(t *testing.T) {
+func TestALeaderWhoseStoreFailsStepsDown(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
@@ -175,19 +175,19 @@ func counter(t *testing.T, c prometheus.Collector) float64 {
 	return families[0].Metric[0].GetCounter().GetValue()
 }
 
-// testOffice is the office of a node whose peers' disks work. It leads, or not.
-type testOffice struct{ leads bool }
+// testLeadership is the leadership of a node whose peers' disks work. It leads, or not.
+type testLeadership struct{ leads bool }
 
-func (o *testOffice) leading() bool   { return o.leads }
-func (*testOffice) askOthers()        {}
-func (*testOffice) othersWrite() bool { return true }
+func (o *testLeadership) leading() bool   { return o.leads }
+func (*testLeadership) askOthers()        {}
+func (*testLeadership) othersWrite() bool { return true }
 
 // newGuard returns a guarded log of its own, with faults.
-func newGuard(t *testing.T, store string, office office) (*guardedLog, *Faults) {
+func newGuard(t *testing.T, store string, leading leadership) (*guardedLog, *Faults) {
 	faults := &Faults{}
 	c := Config{DataDir: t.TempDir(), LogStore: store, Faults: faults, Logger: hclog.NewNullLogger()}
 	g := &guardedLog{
-		open: c.openLog, monotonic: store == WAL, deadline: 50 * time.Millisecond, office: office, health: &health{},
+		open: c.openLog, monotonic: store == WAL, deadline: 50 * time.Millisecond, leadership: leading, health: &health{},
 		metrics: newMetrics(nil), log: c.Logger, closing: make(chan struct{}),
 	}
 	var err error
@@ -208,16 +208,16 @@ func TestAnAbandonedAppendLeavesNothingBehind(t *testing.T) {
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		c := Config{}
 		tune(&c)
-		office := &testOffice{}
-		g, faults := newGuard(t, c.LogStore, office)
+		leading := &testLeadership{}
+		g, faults := newGuard(t, c.LogStore, leading)
 		must(t, g.StoreLogs(entries(1, 1, 3)))
-		office.leads = true
+		leading.leads = true
 		faults.Stall()
 		if err := g.StoreLogs(entries(1, 4, 6)); !errors.Is(err, errStalled) {
 			t.Fatal(err)
 		}
 		faults.Resume()
-		office.leads = false // now a follower of the next leader, whose log is shorter
+		leading.leads = false // now a follower of the next leader, whose log is shorter
 		must(t, g.StoreLogs(entries(2, 4, 4)))
 		last, err := g.LastIndex()
 		must(t, err)
@@ -233,7 +233,7 @@ func TestAFailedAppendIsTriedAgainOnAReopenedStore(t *testing.T) {
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		c := Config{}
 		tune(&c)
-		g, faults := newGuard(t, c.LogStore, &testOffice{})
+		g, faults := newGuard(t, c.LogStore, &testLeadership{})
 		failures := 5
 		faults.Fail(func() error {
 			if failures--; failures >= 0 {

@@ -11,15 +11,13 @@ import (
 // floorKey names the floor in the stable store.
 var floorKey = []byte("weir-log-floor")
 
-// floor is an entry that the log on the disk is known to have reached. Stores
-// take a lost tail for a write that a crash cut short, and a lost file for a new
-// one. A node that went on like that could elect a leader that lacks what it has
-// acknowledged. So it refuses a log that ends below the floor and below the
-// newest snapshot.
+// floor is an entry that the log on the disk is known to have reached. A store cannot tell a
+// lost tail from a write that a crash cut short, nor a lost file from a new one. A node that
+// continued with such a log could help elect a leader that lacks acknowledged entries. So it
+// refuses a log that ends before the floor, unless the newest snapshot reaches it.
 //
-// The floor rises with the first entry, and when the node starts and stops, and
-// is lowered before entries are taken back: it costs a running node nothing. A
-// nil floor is none.
+// The floor is raised with the first entry and when the node starts and stops, and lowered
+// before entries are removed: it costs a running node nothing. A nil floor does nothing.
 type floor struct {
 	stable *guardedStable
 
@@ -35,21 +33,21 @@ func readFloor(stable stableStore, path string) (uint64, error) {
 	return index, nil
 }
 
-// checkFloor refuses a log that ends at last when it had been further.
+// checkFloor refuses a log that ends at last although it had reached floor.
 func checkFloor(path string, last, snapshot, floor uint64) error {
 	if max(last, snapshot) >= floor {
 		return nil
 	}
 	return explainStore("read log store", path,
-		fmt.Errorf("it ends at entry %d and had reached entry %d, which no snapshot in %s has", last, floor, snapshotDir))
+		fmt.Errorf("it ends at entry %d, but had reached entry %d, which no snapshot in %s contains", last, floor, snapshotDir))
 }
 
-// checkTerm refuses a stable store that has forgotten the term beside a log: the
-// node could vote again in a term in which it has voted.
+// checkTerm refuses a stable store without a term if there is a log: the node could vote twice
+// in one term.
 func checkTerm(stable stableStore, path string) error {
 	term, err := stable.GetUint64(termKey)
 	if err == nil && term == 0 || errors.Is(err, raftboltdb.ErrKeyNotFound) {
-		err = errors.New("it knows no term, and the log has entries")
+		err = errors.New("it has no term, but the log has entries")
 	}
 	if err != nil {
 		return explainStore("read", path, err)
@@ -57,7 +55,7 @@ func checkTerm(stable stableStore, path string) error {
 	return nil
 }
 
-// begin notes the first entry of a log.
+// begin records the first entry of a log.
 func (f *floor) begin(last uint64) error {
 	if f == nil {
 		return nil
@@ -70,7 +68,7 @@ func (f *floor) begin(last uint64) error {
 	return f.set(last)
 }
 
-// lower is called before the entries from first on are taken back.
+// lower is called before the entries from first on are removed.
 func (f *floor) lower(first uint64) error {
 	if f == nil {
 		return nil
@@ -91,8 +89,8 @@ func (f *floor) set(index uint64) error {
 	return nil
 }
 
-// raise notes how far the log is now. It tries once: a lower floor only protects
-// less.
+// raise records how far the log is now. It tries only once: a lower floor detects less, but
+// does no harm.
 func (f *floor) raise(last uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

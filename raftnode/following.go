@@ -8,9 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// following ends what depends on a leader once this node knows another one. A
-// leader that stands still, or whose machine has lost its power, closes no
-// connection: those who read from it would wait for a keepalive to fail.
+// following ends contexts that depend on a leader once this node follows another one. A leader
+// that hangs or loses power closes no connection, and its readers would wait for a keepalive to
+// fail.
 type following struct {
 	mu    sync.Mutex
 	bound map[*bond]struct{}
@@ -21,9 +21,8 @@ type bond struct {
 	end    context.CancelCauseFunc
 }
 
-// WhileLed returns a context that ends, as ErrNotLeader, when this node knows
-// another leader than the given one. That it knows none ends nothing. The caller
-// must call stop.
+// WhileLed returns a context that ends with ErrNotLeader when this node learns of a leader
+// other than the given one. It goes on while there is no leader. The caller must call stop.
 func (n *Node) WhileLed(ctx context.Context, leader NodeID) (led context.Context, stop context.CancelFunc) {
 	led, end := context.WithCancelCause(ctx)
 	b := &bond{leader, end}
@@ -66,8 +65,8 @@ func (f *following) each(do func(*bond)) {
 
 // followLeaders checks all bonds after each change of leader, until ctx ends.
 func (n *Node) followLeaders(ctx context.Context, r *raft.Raft) {
-	// An observation that finds the channel full is dropped. That loses nothing:
-	// the ones before it are still to be looked at, and each look is at the present.
+	// Raft drops an observation when the channel is full. That loses nothing: earlier
+	// ones are still queued, and each check reads the current leader.
 	changes := make(chan raft.Observation, 16)
 	observer := raft.NewObserver(changes, false, func(o *raft.Observation) bool {
 		_, leader := o.Data.(raft.LeaderObservation)

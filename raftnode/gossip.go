@@ -16,9 +16,9 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// gossip finds nodes beside the static list, and knows who is alive when there is
-// no leader to ask. It decides nothing: a node that it finds is asked for its
-// cluster like any other.
+// gossip finds nodes that are not on the static list, and knows which nodes are alive when
+// there is no leader to ask. It decides nothing: a node that it finds is asked for its cluster
+// like any other.
 type gossip struct {
 	self    Peer
 	version string
@@ -28,11 +28,13 @@ type gossip struct {
 	log     hclog.Logger
 	list    *memberlist.Memberlist
 
+	unresolved map[string]bool // names; only run uses it
+
 	mu   sync.Mutex
 	seen map[NodeID]gossiped
 }
 
-// gossiped is what is known of one node.
+// gossiped is what gossip knows about one node.
 type gossiped struct {
 	Peer    Peer
 	Version string
@@ -41,8 +43,12 @@ type gossiped struct {
 
 const gossipPort = 7946
 
+func newGossip(self Peer, version string, log hclog.Logger, members func() []Peer) *gossip {
+	return &gossip{self: self, version: version, log: log, members: members, seen: map[NodeID]gossiped{}, unresolved: map[string]bool{}}
+}
+
 func (n *Node) startGossip() (*gossip, error) {
-	g := &gossip{self: n.self, version: n.config.Version, log: n.log.Named("gossip"), members: n.otherVoters, seen: map[NodeID]gossiped{}}
+	g := newGossip(n.self, n.config.Version, n.log.Named("gossip"), n.otherVoters)
 	c, err := g.configure(&n.config)
 	if err != nil {
 		return nil, fmt.Errorf("start gossip: %w", err)
@@ -77,6 +83,7 @@ func (g *gossip) configure(config *Config) (*memberlist.Config, error) {
 	if config.Profile.Name == WAN.Name {
 		c = memberlist.DefaultWANConfig()
 	}
+	c.TCPTimeout = config.Profile.RPC // a node that stops waits for a call that has begun
 	c.Name = string(g.self.ID)
 	c.BindAddr, c.BindPort = host, port
 	c.AdvertiseAddr, c.AdvertisePort = advertise, port
@@ -102,7 +109,7 @@ func gossipAddress(config *Config) (host string, port int, err error) {
 	return host, port, nil
 }
 
-// resolve returns the IP of an address: gossip speaks no names.
+// resolve returns the IP address of a host:port, because gossip uses no names.
 func resolve(address string) (string, error) {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
@@ -115,38 +122,77 @@ func resolve(address string) (string, error) {
 	return ip.String(), nil
 }
 
-// beside is the gossip of the node that is at an address.
+// beside returns the gossip address of the node at an address.
 func (g *gossip) beside(address string) string {
 	host, _, _ := net.SplitHostPort(address)
 	return net.JoinHostPort(host, strconv.Itoa(g.port))
 }
 
-// known are the seeds, and the members: a node that has joined needs no seeds any more.
+// known returns the gossip addresses of the seeds and of the cluster's members.
 func (g *gossip) known() []string {
 	all := slices.Clone(g.seeds)
 	for _, m := range g.members() {
-		all = append(all, g.beside(m.Address))
+		if a := g.beside(m.Address); !slices.Contains(all, a) {
+			all = append(all, a)
+		}
 	}
 	return all
 }
 
-// rejoinEvery is how often a node that sees nobody tries the seeds.
-const rejoinEvery = time.Second
+// missing returns the IP addresses of known nodes that this node does not see.
+func (g *gossip) missing(ctx context.Context) (addresses []string) {
+	seen := map[string]bool{}
+	for _, m := range g.list.Members() { // the dead are not among them
+		seen[m.Address()] = true
+	}
+	for _, a := range g.known() {
+		host, port, _ := net.SplitHostPort(a)
+		ips, err := net.DefaultResolver.LookupHost(ctx, host)
+		if was := g.unresolved[host]; err != nil && !was && ctx.Err() == nil {
+			g.log.Warn("cannot resolve the name of a node; trying again", "name", host, "error", err)
+		}
+		g.unresolved[host] = err != nil
+		for _, ip := range ips {
+			if a := net.JoinHostPort(ip, port); !seen[a] {
+				seen[a] = true
+				addresses = append(addresses, a)
+			}
+		}
+	}
+	return addresses
+}
 
-// run joins the others whenever this node sees none of them.
+// A node that sees no other looks for them every second, otherwise every ten seconds:
+// after a long partition each side believes the other dead and would not contact it again.
+const (
+	rejoinEvery = time.Second
+	healEvery   = 10 * rejoinEvery
+)
+
+// run joins the nodes that this node does not see, until ctx ends.
 func (g *gossip) run(ctx context.Context) {
 	every := time.NewTicker(rejoinEvery)
 	defer every.Stop()
-	for {
-		if g.list.NumMembers() < 2 {
-			if _, err := g.list.Join(g.known()); err != nil {
-				g.log.Debug("nobody found yet", "error", err)
-			}
+	for looked := (time.Time{}); ; {
+		if g.list.NumMembers() < 2 || time.Since(looked) >= healEvery {
+			g.join(ctx)
+			looked = time.Now()
 		}
 		select {
 		case <-every.C:
 		case <-ctx.Done():
 			return
+		}
+	}
+}
+
+func (g *gossip) join(ctx context.Context) {
+	for _, a := range g.missing(ctx) {
+		if ctx.Err() != nil {
+			return
+		}
+		if _, err := g.list.Join([]string{a}); err != nil {
+			g.log.Debug("cannot reach a node by gossip yet", "address", a, "error", err)
 		}
 	}
 }
@@ -172,7 +218,7 @@ func (g *gossip) peers() []Peer {
 	return peers
 }
 
-// health is what gossip knows of a node; empty: nothing.
+// health returns what gossip knows about a node's health, or "" if nothing.
 func (g *gossip) health(id NodeID) Health {
 	for _, m := range g.list.Members() { // the dead are not among them
 		if NodeID(m.Name) != id {
@@ -191,9 +237,9 @@ func (g *gossip) health(id NodeID) Health {
 	return ""
 }
 
-// What memberlist asks of its user.
+// The methods of memberlist.Delegate and memberlist.EventDelegate.
 
-// NodeMeta is what the others learn of this node.
+// NodeMeta returns what other nodes learn about this one.
 func (g *gossip) NodeMeta(limit int) []byte {
 	meta, err := json.Marshal(gossiped{Peer: g.self, Version: g.version})
 	if err != nil || len(meta) > limit {
@@ -205,16 +251,16 @@ func (g *gossip) NodeMeta(limit int) []byte {
 // NotifyJoin is called when a node is seen.
 func (g *gossip) NotifyJoin(m *memberlist.Node) { g.note(m, false) }
 
-// NotifyUpdate is called when what a node tells of itself has changed.
+// NotifyUpdate is called when a node's metadata changes.
 func (g *gossip) NotifyUpdate(m *memberlist.Node) { g.note(m, false) }
 
-// NotifyLeave is called when a node has left or is held for dead.
+// NotifyLeave is called when a node leaves or is believed dead.
 func (g *gossip) NotifyLeave(m *memberlist.Node) { g.note(m, true) }
 
 func (g *gossip) note(m *memberlist.Node, gone bool) {
 	var s gossiped
 	if err := json.Unmarshal(m.Meta, &s); err != nil || s.Peer.ID != NodeID(m.Name) {
-		g.log.Debug("a node that says nothing of itself", "node", m.Name, "error", err)
+		g.log.Debug("node without readable metadata", "node", m.Name, "error", err)
 		return
 	}
 	s.gone = gone
@@ -223,14 +269,14 @@ func (g *gossip) note(m *memberlist.Node, gone bool) {
 	g.seen[s.Peer.ID] = s
 }
 
-// NotifyMsg is for messages; there are none.
+// NotifyMsg does nothing: weir gossips no messages.
 func (g *gossip) NotifyMsg([]byte) {}
 
-// GetBroadcasts is for messages; there are none.
+// GetBroadcasts returns nothing: weir gossips no messages.
 func (g *gossip) GetBroadcasts(int, int) [][]byte { return nil }
 
-// LocalState is for more state; there is none.
+// LocalState returns nothing: NodeMeta is all the state there is.
 func (g *gossip) LocalState(bool) []byte { return nil }
 
-// MergeRemoteState is for more state; there is none.
+// MergeRemoteState does nothing: NodeMeta is all the state there is.
 func (g *gossip) MergeRemoteState([]byte, bool) {}

@@ -10,8 +10,7 @@ import (
 
 const gossipKeySize = 32
 
-// WriteGossipKey makes a key that all nodes of a cluster share. It does not
-// overwrite a file.
+// WriteGossipKey makes the key that all nodes of a cluster share. It does not overwrite a file.
 func WriteGossipKey(path string) error {
 	key := make([]byte, gossipKeySize)
 	rand.Read(key)
@@ -32,14 +31,15 @@ func WriteGossipKey(path string) error {
 	return nil
 }
 
-// ReadGossipKey reads a key, and refuses a file that others can read.
+// ReadGossipKey reads a key. It refuses a file that others can read, except its group, since
+// secrets are often mounted that way.
 func ReadGossipKey(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, explainDisk("read gossip key", path, err)
 	}
-	if info.Mode().Perm()&0o077 != 0 {
-		return nil, fmt.Errorf("gossip key %s can be read by others (mode %04o): run chmod 600 %s", path, info.Mode().Perm(), path)
+	if info.Mode().Perm()&0o007 != 0 {
+		return nil, fmt.Errorf("gossip key %s can be read by others (mode %04o): run chmod 600 %s, or mount it with mode 0440", path, info.Mode().Perm(), path)
 	}
 	text, err := os.ReadFile(path)
 	if err != nil {

@@ -10,50 +10,49 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// errStalled is what a leader hears of its own disk when it must give up its
-// office.
-var errStalled = errors.New("the disk has missed its deadline while another voter's works")
+// errStalled is the error of a leader's write that takes too long: the leader steps down.
+var errStalled = errors.New("the disk missed its deadline, and another voter's disk works")
 
 // guardedLog is a log store that neither hangs a leader nor fails a follower.
 //
-// To Raft, a leader whose disk hangs is healthy: its heartbeats go on. So a
-// write that misses its deadline fails, if this node leads and another voter's
-// disk answers now; that costs it its office. Nodes whose disks hang together
-// (one SAN) keep theirs and wait. A follower always waits, since Raft does not
-// take back the truncation that may have come before a failed append. Writes
-// that fail are tried again, on a reopened store, for as long as that lasts.
+// Raft takes a leader whose disk hangs for healthy, because its heartbeats continue. So a
+// leader's write that misses its deadline fails if another voter's disk works, and the leader
+// steps down. If all disks hang together, as on one SAN, the leader stays and waits. A follower
+// always waits, since Raft does not undo a truncation that came before a failed append. Failed
+// writes are tried again on a reopened store until they succeed.
 type guardedLog struct {
-	open      func() (logStore, error)
-	monotonic bool // the store refuses gaps and repetitions
-	deadline  time.Duration
-	office    office
-	health    *health
-	metrics   *metrics
-	log       hclog.Logger
-	closing   chan struct{}
-	floor     *floor // nil until the node's stores are known to be sound
+	open       func() (logStore, error)
+	monotonic  bool // the store itself refuses gaps, and deletes whole files
+	deadline   time.Duration
+	leadership leadership
+	health     *health
+	metrics    *metrics
+	log        hclog.Logger
+	closing    chan struct{}
+	floor      *floor // nil until the node's stores are known to be sound
 
 	writing sync.Mutex // held by the one writer; guards the next three
 	failed  int        // times in a row
-	broken  uint64     // entries from here on, if any, are of writes that failed
+	broken  uint64     // entries from here on were left by failed writes; 0: none
 	writer  sync.WaitGroup
 
 	mu    sync.RWMutex // guards store; held for writing only to replace it
 	store logStore     // nil: to be opened again
 }
 
-// office is what the guard asks about this node's place in the cluster.
-type office interface {
+// leadership is what the guard needs to know about this node's role.
+type leadership interface {
 	leading() bool
-	// askOthers has the other voters write to their disks, in the background.
+	// askOthers makes the other voters write to their disks, in the background.
 	askOthers()
-	// othersWrite says whether one of them has done so within the last second.
+	// othersWrite reports whether one of them did so within the last second.
 	othersWrite() bool
 }
 
-// IsMonotonic tells Raft that after a snapshot of another node the old log must
-// go as a whole.
-func (g *guardedLog) IsMonotonic() bool { return g.monotonic }
+// IsMonotonic makes Raft delete the old log after it has installed a snapshot of the leader,
+// for either store. Otherwise Raft would leave the old entries in bolt, followed by a gap. They
+// may differ from the cluster's, and this node would send them if it led later.
+func (g *guardedLog) IsMonotonic() bool { return true }
 
 func (g *guardedLog) FirstIndex() (index uint64, err error) {
 	err = g.read(func(s logStore) error { index, err = s.FirstIndex(); return err })
@@ -84,12 +83,12 @@ func (g *guardedLog) StoreLogs(logs []*raft.Log) error {
 	return g.floor.begin(logs[len(logs)-1].Index)
 }
 
-// deleteChunk is how many entries are deleted in one transaction: appends take
-// turns with a long deletion.
+// deleteChunk is how many entries are deleted in one transaction, so that appends need not wait
+// for a long deletion.
 const deleteChunk = 256
 
-// DeleteRange deletes from the front, or, of a suffix, from the end, so that it
-// never leaves a gap.
+// DeleteRange deletes a prefix from its beginning and a suffix from its end, so that it never
+// leaves a gap.
 func (g *guardedLog) DeleteRange(first, last uint64) error {
 	begin, err := g.FirstIndex()
 	if err != nil || last < begin || last < first {
@@ -106,7 +105,7 @@ func (g *guardedLog) DeleteRange(first, last uint64) error {
 			return err
 		}
 	}
-	if g.monotonic { // it drops whole files
+	if g.monotonic || prefix && last >= end { // of an empty log, there is nothing to append to
 		return g.deleteRange(first, last)
 	}
 	for last-first >= deleteChunk {
@@ -130,7 +129,7 @@ func (g *guardedLog) deleteRange(first, last uint64) error {
 	return g.write(newWrite("delete", func(s logStore) error { return s.DeleteRange(first, last) }))
 }
 
-// write has w performed, and waits for it as long as the office allows.
+// write performs w and waits for it. A leader may give up waiting.
 func (g *guardedLog) write(w *write) error {
 	begun := time.Now()
 	g.writer.Go(func() { g.perform(w) })
@@ -145,13 +144,13 @@ func (g *guardedLog) write(w *write) error {
 		}
 		if waited := time.Since(begun); waited >= g.deadline {
 			g.late(w, waited)
-			if w.first > 0 && g.office.leading() && g.office.othersWrite() && w.giveUp() {
+			if w.first > 0 && g.leadership.leading() && g.leadership.othersWrite() && w.giveUp() {
 				g.metrics.givenUp.Inc()
 				return fmt.Errorf("append to the log: %w", errStalled)
 			}
 		}
-		if g.office.leading() {
-			g.office.askOthers()
+		if g.leadership.leading() {
+			g.leadership.askOthers()
 		}
 		pause.Reset(min(g.deadline/2, 200*time.Millisecond))
 		if waited := time.Since(begun); waited < g.deadline {
@@ -164,14 +163,14 @@ func (g *guardedLog) late(w *write, waited time.Duration) {
 	if g.health.known("log store") {
 		return // an error, such as a full disk, says more
 	}
-	if g.health.bad("log store", w.op+" has not ended") {
+	if g.health.bad("log store", w.op+" has not finished") {
 		g.metrics.stalls.Inc()
-		g.log.Warn("the log store does not answer; waiting for it", "op", w.op, "waited", waited.Round(time.Millisecond))
+		g.log.Warn("the log store does not respond; waiting for it", "op", w.op, "waited", waited.Round(time.Millisecond))
 	}
 }
 
-// perform executes w on a working store, trying again until it succeeds, has
-// been given up, or the node stops.
+// perform executes w on a working store. It tries again until w succeeds or is given up, or the
+// node stops.
 func (g *guardedLog) perform(w *write) {
 	g.writing.Lock()
 	defer g.writing.Unlock()
@@ -190,7 +189,7 @@ func (g *guardedLog) perform(w *write) {
 		}
 		g.setFailed(w, err)
 	}
-	if !w.finish(nil) { // nobody waits any more, and Raft holds that it failed
+	if !w.finish(nil) { // it was given up, and Raft treats it as failed
 		g.broken = w.first
 		if err := g.prepare(); err != nil {
 			g.setFailed(w, err)
@@ -205,7 +204,7 @@ func (g *guardedLog) attempt(w *write) error {
 	return w.do(g.store)
 }
 
-// prepare leaves an open store that holds what Raft believes it does.
+// prepare makes sure that the store is open and holds what Raft believes it does.
 func (g *guardedLog) prepare() error {
 	if err := g.reopen(); err != nil {
 		return err
@@ -213,7 +212,7 @@ func (g *guardedLog) prepare() error {
 	return g.repair()
 }
 
-// repair removes what failed writes may have left: Raft counts on its absence.
+// repair removes what failed writes may have left, because Raft relies on its absence.
 func (g *guardedLog) repair() error {
 	if g.broken == 0 {
 		return nil
@@ -249,11 +248,11 @@ func (g *guardedLog) reopen() error {
 	return nil
 }
 
-// setFailed notes a failed attempt and waits before the next one.
+// setFailed records a failed attempt and waits before the next one.
 func (g *guardedLog) setFailed(w *write, err error) {
 	g.failed++
 	if g.health.bad("log store", err.Error()) {
-		g.log.Warn("the log store fails; trying again", "op", w.op, "error", err)
+		g.log.Warn("the log store failed; trying again", "op", w.op, "error", err)
 	}
 	select {
 	case <-time.After(backoff(g.failed)):
@@ -278,9 +277,9 @@ func (g *guardedLog) stopping() bool {
 	}
 }
 
-// readPatience is how long a read is tried again. Raft ends the process when it
+// readTimeout is how long a read is tried again. Raft ends the process when it
 // cannot read an entry that it must apply.
-const readPatience = 10 * time.Second
+const readTimeout = 10 * time.Second
 
 func (g *guardedLog) read(do func(logStore) error) error {
 	for begun, tries := time.Now(), 1; ; tries++ {
@@ -293,7 +292,7 @@ func (g *guardedLog) read(do func(logStore) error) error {
 		if err == nil || errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, errChecksum) || g.stopping() {
 			return err
 		}
-		if time.Since(begun) > readPatience {
+		if time.Since(begun) > readTimeout {
 			return explainStore("read", "log store", err)
 		}
 		select {
@@ -303,14 +302,14 @@ func (g *guardedLog) read(do func(logStore) error) error {
 	}
 }
 
-// settle waits until no write is left that was given up.
+// settle waits until no write runs that was given up.
 func (g *guardedLog) settle() {
 	g.writing.Lock()
 	defer g.writing.Unlock()
 }
 
-// noteFloor returns a last write to the stable store, of how far the log is when
-// the node stops. It is none while the disk gives trouble.
+// noteFloor returns a function that records in the stable store how far the log is. The
+// stopping node calls it last. It does nothing while the disk has trouble.
 func (g *guardedLog) noteFloor() func() {
 	if g.floor == nil || g.health.String() != "" || !g.writing.TryLock() {
 		return func() {}
@@ -329,8 +328,8 @@ func (g *guardedLog) close() error {
 	go func() { g.writer.Wait(); close(ended) }()
 	select {
 	case <-ended:
-	case <-time.After(stopPatience):
-		return errors.New("close log store: a write has not ended")
+	case <-time.After(stopTimeout):
+		return errors.New("close log store: a write has not finished")
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -10,11 +10,11 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// guardedStable is the stable store (term and vote). Raft cannot live with an
-// error of it: a write is tried again until it succeeds.
+// guardedStable is the stable store, which holds Raft's term and vote. Raft cannot handle its
+// errors, so a write is tried again until it succeeds.
 type guardedStable struct {
 	open     func() (stableStore, error)
-	settle   func() // waits until the log store has no write left that hangs
+	settle   func() // waits until no write to the log store hangs
 	deadline time.Duration
 	health   *health
 	metrics  *metrics
@@ -52,12 +52,12 @@ func (g *guardedStable) SetUint64(key []byte, value uint64) error {
 	return g.write(key, func(s stableStore) error { return s.SetUint64(key, value) })
 }
 
-// write returns an error only when the node stops. A node whose log hangs waits
-// here too, so that it does not stand for an office that it could not fill.
+// write returns an error only when the node stops. While the log store hangs it waits as well,
+// so that the node does not win an election and then fail to lead.
 func (g *guardedStable) write(key []byte, do func(stableStore) error) error {
 	g.settle()
 	begun := time.Now()
-	late := time.AfterFunc(g.deadline, func() { g.health.bad("stable store", "a write has not ended") })
+	late := time.AfterFunc(g.deadline, func() { g.health.bad("stable store", "a write has not finished") })
 	defer late.Stop()
 	for failures := 1; ; failures++ {
 		err := g.attempt(do)
@@ -70,7 +70,7 @@ func (g *guardedStable) write(key []byte, do func(stableStore) error) error {
 			return nil
 		}
 		if g.health.bad("stable store", err.Error()) {
-			g.log.Warn("the stable store fails; trying again", "error", err)
+			g.log.Warn("the stable store failed; trying again", "error", err)
 		}
 		select {
 		case <-time.After(backoff(failures)):
@@ -83,9 +83,8 @@ func (g *guardedStable) write(key []byte, do func(stableStore) error) error {
 	}
 }
 
-// refusal is the answer to a write while the node stops. Raft panics when it
-// cannot store a term; as every vote and every entry of that term is refused
-// from now on, to forget it is harmless.
+// refusal is the answer to a write while the node stops. Raft panics if it cannot store a term.
+// Losing that term is harmless, since every vote and entry of it is refused from now on.
 func (g *guardedStable) refusal(key []byte) error {
 	if slices.Equal(key, termKey) {
 		return nil
@@ -99,15 +98,14 @@ func (g *guardedStable) attempt(do func(stableStore) error) error {
 	return do(g.store)
 }
 
-// reopen replaces the store. One that cannot be opened again stays, closed, and
-// fails once more.
+// reopen replaces the store. If that fails, the closed store stays and fails again.
 func (g *guardedStable) reopen() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.log.Debug("closing the failed stable store", "error", g.store.Close())
 	store, err := g.open()
 	if err != nil {
-		g.log.Debug("the stable store cannot be opened again yet", "error", err)
+		g.log.Debug("cannot reopen the stable store yet", "error", err)
 		return
 	}
 	g.store = store
@@ -119,7 +117,7 @@ func (g *guardedStable) probe(ctx context.Context) error {
 	select {
 	case <-g.probing:
 	default:
-		return errors.New("an earlier probe of the disk has not ended")
+		return errors.New("an earlier probe of the disk has not finished")
 	}
 	ended := make(chan error, 1)
 	go func() {
@@ -146,7 +144,7 @@ func (g *guardedStable) close(last func()) error {
 	select {
 	case err := <-ended:
 		return err
-	case <-time.After(stopPatience):
-		return errors.New("close stable store: a write has not ended")
+	case <-time.After(stopTimeout):
+		return errors.New("close stable store: a write has not finished")
 	}
 }

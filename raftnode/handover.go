@@ -11,15 +11,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Transfer hands this leader's office to the member with that id or name. When it is
-// empty, to the most up-to-date one of those that answer; if that does not take it, to
-// the next.
+// Transfer makes the member with that id or name the leader. If to is empty, it tries the
+// voters that answer, the most up-to-date one first.
 func (n *Node) Transfer(ctx context.Context, to string) error {
 	r := n.raft.Load()
 	if r == nil || r.State() != raft.Leader {
 		return ErrNotLeader
 	}
-	err := error(nil)
+	done, err := n.holdMembers(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
 	if to == "" {
 		err = n.offer(ctx, r)
 	} else {
@@ -34,25 +37,23 @@ func (n *Node) Transfer(ctx context.Context, to string) error {
 		}
 		err = n.handTo(ctx, r, m)
 	}
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, raft.ErrNotLeader):
-		return ErrNotLeader
+	if err != nil {
+		return fmt.Errorf("%w: leadership was not transferred: %w", ErrRefused, err)
 	}
-	return fmt.Errorf("%w: the office was not handed over: %w", ErrRefused, err)
+	return nil
 }
 
-// offer hands the office to one of the heirs, and returns what keeps the first from
-// taking it if none does.
+// offer transfers leadership to one of the heirs. If none takes it, it returns the first one's
+// error.
 func (n *Node) offer(ctx context.Context, r *raft.Raft) (first error) {
-	heirs := n.heirs()
-	if len(heirs) == 0 { // a new leader has heard nobody yet
-		return n.await(ctx, changePatience, r.LeadershipTransfer())
+	heard, cancel := context.WithTimeout(ctx, 2*n.config.Profile.Heartbeat) // a new leader has heard nobody yet
+	defer cancel()
+	if n.contacts.await(heard, func() bool { return len(n.heirs()) > 0 }) != nil {
+		return errors.New("no other voter answers")
 	}
-	for _, m := range heirs {
+	for _, m := range n.heirs() {
 		err := n.handTo(ctx, r, m)
-		if err == nil || first != nil && errors.Is(err, raft.ErrNotLeader) { // the one before has taken it after all
+		if err == nil || r.State() != raft.Leader { // the member tried before has won after all
 			return nil
 		}
 		if first = cmp.Or(first, err); ctx.Err() != nil {
@@ -62,77 +63,127 @@ func (n *Node) offer(ctx context.Context, r *raft.Raft) (first error) {
 	return first
 }
 
-// heirs are the other voters that answer, the one with most of the log first. Raft
-// itself may choose a dead one.
+// heirs returns the other voters that answer, the most up-to-date one first.
 func (n *Node) heirs() []Member {
 	heirs := slices.DeleteFunc(n.Members(), func(m Member) bool { return !m.Voter || m.ID == n.self.ID || !n.alive(m.ID) })
 	slices.SortStableFunc(heirs, func(a, b Member) int { return cmp.Compare(b.Match, a.Match) })
 	return heirs
 }
 
-// handTo hands the office to a member. Raft gives that one election timeout, in which
-// it has to write to its disk and be voted for. On a busy machine it may need another.
+// handTo transfers leadership to a member: it waits until the member has the whole log, then
+// tells it to start an election at once. Proposals wait meanwhile.
+//
+// Raft's own LeadershipTransfer does the same and is not used: after two that failed, a node
+// that is elected again can refuse every entry until it restarts.
 func (n *Node) handTo(ctx context.Context, r *raft.Raft, m Member) error {
-	begun, timeout := time.Now(), n.config.Profile.Election
-	err := n.await(ctx, changePatience, r.LeadershipTransferToServer(raft.ServerID(m.ID), m.raftAddress()))
-	if err == nil || time.Since(begun) < timeout {
+	if err := n.fitToLead(ctx, m); err != nil {
 		return err
 	}
-	late, look := time.NewTimer(timeout), time.NewTicker(5*time.Millisecond)
-	defer late.Stop()
+	timeout := n.config.Profile.Election
+	ready, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("%s did not receive the whole log within %v", m.Peer, timeout))
+	defer cancel()
+	resume, err := n.proposer.pause(ready)
+	if err != nil {
+		return err
+	}
+	defer resume()
+	if err := n.contacts.await(ready, func() bool { return n.contacts.of(m.ID).match >= r.LastIndex() }); err != nil {
+		return err
+	}
+	return n.tellToStand(ctx, r, m)
+}
+
+// fitToLead also checks the member's disk: heartbeats never touch it, and a candidate has to
+// write before it gets votes.
+func (n *Node) fitToLead(ctx context.Context, m Member) error {
+	commit := n.raft.Load().CommitIndex()
+	switch {
+	case !n.alive(m.ID):
+		return fmt.Errorf("%s does not answer", m.Peer)
+	case m.Match+caughtUp < commit:
+		return fmt.Errorf("%s is %d entries behind", m.Peer, commit-m.Match)
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, probeTime, fmt.Errorf("its disk did not respond within %v", probeTime))
+	defer cancel()
+	again := time.NewTicker(probeTime / 10)
+	defer again.Stop()
+	for {
+		err := n.stream.ask(ctx, m.Peer, forProbe, n.cluster())
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-again.C: // its disk may have recovered
+		case <-ctx.Done():
+			return fmt.Errorf("%s cannot lead now: %w", m.Peer, context.Cause(ctx))
+		}
+	}
+}
+
+// tellToStand returns once the member has won the election. It waits for two election timeouts,
+// since a busy machine may need one to write a vote to disk.
+func (n *Node) tellToStand(ctx context.Context, r *raft.Raft, m Member) error {
+	self := raft.ServerID(n.self.ID)
+	told := make(chan error, 1)
+	n.transfers.Go(func() {
+		told <- n.wire.TimeoutNow(raft.ServerID(m.ID), m.raftAddress(), &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
+			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self), Addr: n.wire.EncodePeer(self, n.self.raftAddress()),
+		}}, new(raft.TimeoutNowResponse))
+	})
+	timeout := 2 * n.config.Profile.Election
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("%s was not elected within %v", m.Peer, timeout))
+	defer cancel()
+	look := time.NewTicker(time.Millisecond)
 	defer look.Stop()
 	for r.State() == raft.Leader {
 		select {
+		case err := <-told:
+			if err != nil {
+				return fmt.Errorf("tell %s to start an election: %w", m.Peer, err)
+			}
 		case <-look.C:
-		case <-late.C:
-			return err
 		case <-ctx.Done():
-			return err
+			return context.Cause(ctx)
 		}
 	}
 	return nil
 }
 
-// leaveOffice hands a leader's office to another voter, if there is one.
-func (n *Node) leaveOffice(r *raft.Raft) {
+// handOverOnStop transfers leadership if this node leads and there is another voter.
+func (n *Node) handOverOnStop(r *raft.Raft) {
 	if r.State() != raft.Leader || len(n.otherVoters()) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeoutCause(context.Background(), stopPatience, fmt.Errorf("no other node has taken it within %v", stopPatience))
+	ctx, cancel := context.WithTimeoutCause(context.Background(), stopTimeout, fmt.Errorf("no other node has taken over within %v", stopTimeout))
 	defer cancel()
-	if err := n.offer(ctx, r); err != nil {
-		n.log.Warn("office not transferred before the stop", "error", err)
+	if err := n.Transfer(ctx, ""); err != nil && !errors.Is(err, ErrNotLeader) {
+		n.log.Warn("this leader stops without a successor", "error", err)
 	}
 }
 
-// makeWay hands the office over so that the next leader can remove this one.
+// makeWay transfers leadership so that the next leader can remove this node.
 func (n *Node) makeWay(ctx context.Context, self Member, force bool) error {
 	if err := n.mayRemove(servers(n.raft.Load()), self, force); err != nil {
 		return err
 	}
-	n.log.Info("handing the office over, for the next leader to remove this node")
+	n.log.Info("transferring leadership so that the next leader can remove this node")
 	if err := n.Transfer(ctx, ""); err != nil {
 		return err
 	}
 	return ErrNotLeader
 }
 
-// hearVoters returns when every voter has answered this leader, or has had the time
-// to: a new leader does not know yet who is alive.
+// hearVoters returns once every voter has answered this leader, or has had time to: a new
+// leader does not know yet which voters are alive.
 func (n *Node) hearVoters(ctx context.Context) error {
-	for {
-		t := n.office.Load()
-		if t == nil {
-			return ErrNotLeader
-		}
-		silent := slices.ContainsFunc(n.otherVoters(), func(p Peer) bool { return !n.alive(p.ID) })
-		if !silent || time.Since(t.since) > 2*n.config.Profile.Heartbeat {
-			return nil
-		}
-		select {
-		case <-time.After(10 * time.Millisecond):
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
+	t := n.term.Load()
+	if t == nil {
+		return ErrNotLeader
 	}
+	heard, cancel := context.WithDeadline(ctx, t.since.Add(2*n.config.Profile.Heartbeat))
+	defer cancel()
+	_ = n.contacts.await(heard, func() bool {
+		return !slices.ContainsFunc(n.otherVoters(), func(p Peer) bool { return !n.alive(p.ID) })
+	})
+	return context.Cause(ctx)
 }

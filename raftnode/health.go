@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// health knows what is wrong with a node's disks.
+// health records what is wrong with a node's disks.
 type health struct {
 	mu       sync.Mutex
 	problems map[string]problem
@@ -20,7 +20,7 @@ type problem struct {
 	since time.Time
 }
 
-// bad notes that part does not work; it returns whether that is new.
+// bad records that part does not work, and reports whether that is new.
 func (h *health) bad(part, what string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -35,7 +35,7 @@ func (h *health) bad(part, what string) bool {
 	return !known
 }
 
-// known says whether anything is wrong with part.
+// known reports whether anything is wrong with part.
 func (h *health) known(part string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -43,7 +43,7 @@ func (h *health) known(part string) bool {
 	return known
 }
 
-// good notes that part works; it returns for how long it did not.
+// good records that part works, and returns whether it had failed, and for how long.
 func (h *health) good(part string) (recovered bool, after time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -60,7 +60,7 @@ func (h *health) String() string {
 	defer h.mu.Unlock()
 	var all []string
 	for part, p := range h.problems {
-		all = append(all, fmt.Sprintf("%s: %s, for %v", part, p.what, time.Since(p.since).Round(time.Second)))
+		all = append(all, fmt.Sprintf("%s: %s (for %v)", part, p.what, time.Since(p.since).Round(time.Second)))
 	}
 	slices.SortFunc(all, cmp.Compare)
 	return strings.Join(all, "; ")

@@ -9,23 +9,23 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// term is one stay in office.
+// term is one of this node's terms as the leader.
 type term struct {
 	ctx    context.Context
 	end    context.CancelCauseFunc
 	number uint64
-	since  time.Time // won
+	since  time.Time // when it was won
 }
 
-var errOfficeLost = errors.New("the office is lost")
+var errLeadershipLost = errors.New("leadership was lost")
 
-// terms turns Raft's notices into one term after the other.
+// terms runs the leader's work, one term after the other.
 type terms struct {
 	node *Node
 	lead func(context.Context) error
 
 	mu   sync.Mutex
-	next *term // won and not yet begun
+	next *term // won but not yet begun
 	wake chan struct{}
 }
 
@@ -33,14 +33,14 @@ func newTerms(n *Node, lead func(context.Context) error) *terms {
 	return &terms{node: n, lead: lead, wake: make(chan struct{}, 1)}
 }
 
-// watch takes every notice at once, since Raft blocks on them, and ends a term
-// the moment it is lost.
+// watch reads every notice at once, since Raft blocks until it does, and ends a term's context
+// the moment leadership is lost.
 func (t *terms) watch(ctx context.Context, notices <-chan bool) {
 	var current *term
 	end := func() {
 		if current != nil {
-			t.node.office.CompareAndSwap(current, nil)
-			current.end(errOfficeLost)
+			t.node.term.CompareAndSwap(current, nil)
+			current.end(errLeadershipLost)
 			current = nil
 		}
 	}
@@ -61,8 +61,7 @@ func (t *terms) watch(ctx context.Context, notices <-chan bool) {
 func (t *terms) won(ctx context.Context) *term {
 	won := &term{number: t.node.raft.Load().CurrentTerm(), since: time.Now()}
 	won.ctx, won.end = context.WithCancelCause(ctx)
-	t.node.contacts.forget()
-	t.node.beats.forget()
+	t.node.contacts.begin(won.number)
 	t.node.metrics.terms.Inc()
 	t.mu.Lock()
 	t.next = won
@@ -94,45 +93,43 @@ func (t *terms) serve(ctx context.Context) {
 
 // serveTerm returns when the term is over and its work has ended.
 func (t *terms) serveTerm(won *term) {
-	defer won.end(errOfficeLost)
+	defer won.end(errLeadershipLost)
 	n := t.node
-	if !t.barrier(won) {
+	if !t.barrier(won) || !n.mayLead(won.ctx) {
 		return
 	}
-	n.office.Store(won)
-	defer n.office.CompareAndSwap(won, nil)
-	n.herald.poke()
+	n.term.Store(won)
+	defer n.term.CompareAndSwap(won, nil)
 	for won.ctx.Err() == nil {
-		n.log.Info("in office", "term", won.number)
+		n.log.Info("leading", "term", won.number)
 		err := t.lead(won.ctx)
-		n.log.Info("out of office", "term", won.number)
+		n.log.Info("no longer leading", "term", won.number)
 		if won.ctx.Err() == nil {
-			n.log.Warn("the leader's work ended while in office; handing it over", "term", won.number, "error", err)
+			n.log.Warn("the leader's work ended early; transferring leadership", "term", won.number, "error", err)
 			t.handOver(won)
 		}
 	}
 }
 
-// workAgain is how long a leader whose work has ended, and whose office nobody
-// takes, rests before it works on.
+// workAgain is how long a leader pauses if its work ended early and no other node took over.
 const workAgain = time.Second
 
-// handOver returns when the term is over, or a moment after it found nobody to
-// take the office: an office that is kept must not stay idle.
+// handOver returns when the term is over, or after a pause if no other node took over: a leader
+// must not stay idle.
 func (t *terms) handOver(won *term) {
 	err := t.node.Transfer(won.ctx, "")
 	if err == nil || won.ctx.Err() != nil {
 		<-won.ctx.Done()
 		return
 	}
-	t.node.log.Warn("office not handed over; beginning its work anew", "term", won.number, "error", err)
+	t.node.log.Warn("no other node took over; starting the leader's work again", "term", won.number, "error", err)
 	select {
 	case <-time.After(workAgain):
 	case <-won.ctx.Done():
 	}
 }
 
-// barrier waits until all that was committed before is applied here.
+// barrier waits until this node has applied everything that was committed before.
 func (t *terms) barrier(won *term) bool {
 	for won.ctx.Err() == nil {
 		err := t.node.await(won.ctx, t.node.config.ProposeTimeout, t.node.raft.Load().Barrier(time.Second))

@@ -11,17 +11,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// replica is the machine as Raft sees it.
+// replica adapts the machine to Raft.
 type replica struct {
 	machine Machine
 	observe func(uint64, []any)
 	persist persistOptions
+	newest  *newestSnapshot
 	log     hclog.Logger
 	metrics *metrics
 
 	applied  atomic.Uint64 // index of the last entry that the machine has seen
 	bytes    atomic.Uint64 // of all entries since the cluster began: the same on every node
 	commands [][]byte      // reused between entries; only Raft's own goroutine applies
+	refused  error         // why the machine refused the last snapshot; at a start, Raft's own error does not say
 
 	mu sync.RWMutex // guards the machine's state
 }
@@ -31,16 +33,20 @@ var (
 	_ raft.ConfigurationStore = (*replica)(nil)
 )
 
-// View calls f while no command is being applied. What f sees is local, and on
-// a follower or a former leader it may be old.
+// View calls f while no command is being applied. f sees this node's state, which may be old on
+// a follower or a former leader.
 func (n *Node) View(f func()) {
 	n.replica.mu.RLock()
 	defer n.replica.mu.RUnlock()
 	f()
 }
 
-// Apply executes one entry. A machine that cannot is stopped: to go on would
-// make it differ from the others.
+// Applied returns the last entry of the log that the machine has applied. Within a View it
+// belongs to the state that the View shows.
+func (n *Node) Applied() uint64 { return n.replica.applied.Load() }
+
+// Apply executes one entry. It panics if it cannot: without the entry, this node's state would
+// differ from the others'.
 func (f *replica) Apply(l *raft.Log) any {
 	commands, err := decodeEntry(l.Data, f.commands[:0])
 	if err != nil {
@@ -63,8 +69,8 @@ func (f *replica) Apply(l *raft.Log) any {
 	return results
 }
 
-// StoreConfiguration makes configuration entries count as applied. Without it a
-// snapshot is refused while the latest entry is one of them.
+// StoreConfiguration makes configuration entries count as applied. Otherwise Raft refuses a
+// snapshot while the latest entry is one of them.
 func (f *replica) StoreConfiguration(index uint64, _ raft.Configuration) { f.applied.Store(index) }
 
 func (f *replica) Snapshot() (raft.FSMSnapshot, error) {
@@ -72,7 +78,7 @@ func (f *replica) Snapshot() (raft.FSMSnapshot, error) {
 	defer f.mu.RUnlock()
 	return &persister{
 		snapshot: f.machine.Snapshot(), index: f.applied.Load(), bytes: f.bytes.Load(),
-		options: f.persist, metrics: f.metrics,
+		options: f.persist, newest: f.newest, metrics: f.metrics,
 	}, nil
 }
 
@@ -85,14 +91,17 @@ func (f *replica) Restore(source io.ReadCloser) error {
 	defer state.Close()
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.refused = nil
 	if err := f.machine.Restore(state); err != nil {
-		return fmt.Errorf("restore state at index %d: %w", header.index, err)
+		f.refused = fmt.Errorf("restore state at index %d: %w", header.index, err)
+		return f.refused
 	}
 	if m, ok := f.machine.(interface{ RestoredAt(index uint64) }); ok {
 		m.RestoredAt(header.index)
 	}
 	f.bytes.Store(header.bytes)
 	f.applied.Store(header.index)
+	f.newest.look()
 	f.metrics.restore.Observe(time.Since(begun).Seconds())
 	f.log.Info("state restored from a snapshot", "index", header.index, "took", time.Since(begun).Round(time.Millisecond))
 	return nil

@@ -14,8 +14,8 @@ type Member struct {
 	Peer
 	Voter   bool
 	Leader  bool
-	Health  Health        // as the leader has seen, elsewhere as gossip says; empty: not known
-	Contact time.Duration // since it answered this leader; negative: unknown or never
+	Health  Health        // as the leader sees it, on other nodes as gossip does; empty: unknown
+	Contact time.Duration // time since it answered this leader; negative: unknown or never
 	Match   uint64        // its log is the leader's up to here; 0: unknown
 }
 
@@ -30,14 +30,14 @@ const (
 	Silent     Health = "silent"
 )
 
-// changePatience bounds one change of the configuration.
-const changePatience = 10 * time.Second
+// changeTimeout bounds one change of the configuration.
+const changeTimeout = 10 * time.Second
 
-// caughtUp is how many entries behind the leader a node may be to become a voter.
+// caughtUp is how many entries a non-voter may be behind the leader and still become a voter.
 const caughtUp = 64
 
-// Members returns the latest configuration that this node knows. Health, contact
-// and match are known to the leader only.
+// Members returns the latest configuration that this node knows. Only the leader knows Contact
+// and Match.
 func (n *Node) Members() []Member {
 	r := n.raft.Load()
 	if r == nil {
@@ -77,7 +77,7 @@ func (n *Node) addContact(m *Member, commit uint64) {
 	}
 }
 
-// alive says whether a follower has answered this leader lately.
+// alive reports whether a member has answered this leader recently.
 func (n *Node) alive(id NodeID) bool {
 	return id == n.self.ID || time.Since(n.contacts.of(id).at) < max(time.Second, 2*n.config.Profile.Heartbeat)
 }
@@ -91,10 +91,10 @@ func (n *Node) otherVoters() (peers []Peer) {
 	return peers
 }
 
-// voterServers are the voters beside this node, as Raft names them.
+// voterServers returns the other voters as servers of Raft's configuration.
 func (n *Node) voterServers() (others []raft.Server) {
 	if r := n.raft.Load(); r != nil {
-		for _, s := range servers(r) { // Raft's own list: not to be changed
+		for _, s := range servers(r) { // Raft's own list: do not change it
 			if s.Suffrage == raft.Voter && s.ID != raft.ServerID(n.self.ID) {
 				others = append(others, s)
 			}
@@ -110,51 +110,84 @@ func (n *Node) find(idOrName string) (Member, error) {
 			return m, nil
 		}
 	}
-	return Member{}, fmt.Errorf("%w: %q: weir raft list shows those that are", ErrNoMember, idOrName)
+	return Member{}, fmt.Errorf("%w: %q: 'weir raft list' shows the members", ErrNoMember, idOrName)
 }
 
-// change runs one membership change. what sees the configuration that it
-// changes, and its index: Raft refuses the change when that is no longer the
-// latest.
+// change makes one membership change. what gets the current configuration and its index; Raft
+// refuses the change if the configuration has changed since.
 func (n *Node) change(ctx context.Context, what func(r *raft.Raft, now []raft.Server, index uint64) (raft.IndexFuture, error)) error {
-	if n.office.Load() == nil {
+	if n.term.Load() == nil {
 		return ErrNotLeader
 	}
-	select {
-	case <-n.changing:
-		defer func() { n.changing <- struct{}{} }()
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	done, err := n.holdMembers(ctx)
+	if err != nil {
+		return err
 	}
+	defer done()
 	r := n.raft.Load()
 	c := r.GetConfiguration()
 	future, err := what(r, c.Configuration().Servers, c.Index())
 	if err != nil || future == nil {
 		return err
 	}
-	err = n.await(ctx, changePatience, future)
-	if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		return outcome(err)
+	err = n.await(context.WithoutCancel(ctx), changeTimeout, future) // the change goes on even if the caller has gone
+	if errors.Is(err, raft.ErrNotLeader) {
+		return ErrNotLeader
 	}
 	return err
 }
 
-// AddNonvoter adds a member that receives the log and does not vote, or changes
-// a member's address.
+// holdMembers prevents other changes of the members or the leader until done is called.
+func (n *Node) holdMembers(ctx context.Context) (done func(), err error) {
+	select {
+	case <-n.changing:
+		return func() { n.changing <- struct{}{} }, nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
+// MemberChange describes a completed change of the members.
+type MemberChange struct {
+	Action string // add, promote (it votes now), move (to another name or address), remove
+	Member Peer
+	Detail string
+}
+
+// changed reports a change, even if the caller that asked for it has gone.
+func (n *Node) changed(ctx context.Context, action string, p Peer, detail string) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
+	defer cancel()
+	return n.config.MembersChanged(ctx, MemberChange{Action: action, Member: p, Detail: detail})
+}
+
+// AddNonvoter adds a member that receives the log but does not vote, or changes a member's
+// address.
 func (n *Node) AddNonvoter(ctx context.Context, p Peer) error {
-	return n.change(ctx, func(r *raft.Raft, now []raft.Server, index uint64) (raft.IndexFuture, error) {
+	action, detail := "add", "address="+p.Address
+	err := n.change(ctx, func(r *raft.Raft, now []raft.Server, index uint64) (raft.IndexFuture, error) {
 		for _, s := range now {
-			if other := peerOf(s); other.ID != p.ID && (other.Name == p.Name || other.Address == p.Address) {
+			switch other := peerOf(s); {
+			case other.ID == p.ID:
+				action, detail = "move", movedFrom(other, p)
+			case other.Name == p.Name || other.Address == p.Address:
 				return nil, fmt.Errorf("%w: %s has that name or address: remove it first", ErrRefused, other)
 			}
 		}
-		return r.AddNonvoter(raft.ServerID(p.ID), p.raftAddress(), index, changePatience), nil
+		return r.AddNonvoter(raft.ServerID(p.ID), p.raftAddress(), index, changeTimeout), nil
 	})
+	if err != nil {
+		return err
+	}
+	return n.changed(ctx, action, p, detail)
 }
 
-// Promote makes a member a voter. It refuses one that has not caught up.
+func movedFrom(old, now Peer) string { return fmt.Sprintf("address=%s, before %s", now.Address, old) }
+
+// Promote makes a member a voter. It refuses a member that has not caught up.
 func (n *Node) Promote(ctx context.Context, id NodeID) error {
-	return n.change(ctx, func(r *raft.Raft, now []raft.Server, index uint64) (raft.IndexFuture, error) {
+	var promoted Peer
+	err := n.change(ctx, func(r *raft.Raft, now []raft.Server, index uint64) (raft.IndexFuture, error) {
 		for _, s := range now {
 			if s.ID != raft.ServerID(id) {
 				continue
@@ -163,22 +196,35 @@ func (n *Node) Promote(ctx context.Context, id NodeID) error {
 				return nil, nil
 			}
 			if !n.alive(id) {
-				return nil, fmt.Errorf("%w: %s has not answered this leader yet; if it stays so, it is down or belongs to another cluster, and the leader's log tells which", ErrRefused, peerOf(s))
+				return nil, fmt.Errorf("%w: %s has not answered this leader yet; if this lasts, it is down or belongs to another cluster: see the leader's log", ErrRefused, peerOf(s))
 			}
 			if behind := int64(r.CommitIndex()) - int64(n.contacts.of(id).match); behind > caughtUp {
 				return nil, fmt.Errorf("%w: %s is %d entries behind", ErrRefused, peerOf(s), behind)
 			}
-			return r.AddVoter(s.ID, s.Address, index, changePatience), nil
+			promoted = peerOf(s)
+			return r.AddVoter(s.ID, s.Address, index, changeTimeout), nil
 		}
 		return nil, fmt.Errorf("%w: %s", ErrNoMember, id)
 	})
+	if err != nil || promoted.ID == "" {
+		return err
+	}
+	return n.changed(ctx, "promote", promoted, "now a voter")
 }
 
-// Remove takes a member out. It refuses when the voters that remain would have
-// no majority that answers; and, without force, when a voter that works is the
-// spare one. A leader that is to go hands its office over and returns
-// ErrNotLeader: the next one removes it.
+// Remove removes a member. It refuses if the remaining voters would have no majority that
+// answers and, without force, if the cluster could then not survive the loss of another node. A
+// leader that is to remove itself transfers leadership and returns ErrNotLeader: the next
+// leader removes it.
 func (n *Node) Remove(ctx context.Context, idOrName string, force bool) error {
+	detail := ""
+	if force {
+		detail = "forced"
+	}
+	return n.remove(ctx, idOrName, force, detail)
+}
+
+func (n *Node) remove(ctx context.Context, idOrName string, force bool, detail string) error {
 	m, err := n.find(idOrName)
 	if err != nil {
 		return err
@@ -189,13 +235,17 @@ func (n *Node) Remove(ctx context.Context, idOrName string, force bool) error {
 	if m.ID == n.self.ID {
 		return n.makeWay(ctx, m, force)
 	}
-	return n.change(ctx, func(r *raft.Raft, now []raft.Server, index uint64) (raft.IndexFuture, error) {
+	err = n.change(ctx, func(r *raft.Raft, now []raft.Server, index uint64) (raft.IndexFuture, error) {
 		if err := n.mayRemove(now, m, force); err != nil {
 			return nil, err
 		}
 		n.log.Info("removing a member", "member", m.Peer, "id", m.ID, "force", force)
-		return r.RemoveServer(raft.ServerID(m.ID), index, changePatience), nil
+		return r.RemoveServer(raft.ServerID(m.ID), index, changeTimeout), nil
 	})
+	if err != nil {
+		return err
+	}
+	return n.changed(ctx, "remove", m.Peer, detail)
 }
 
 func (n *Node) mayRemove(now []raft.Server, m Member, force bool) error {
@@ -215,10 +265,10 @@ func (n *Node) mayRemove(now []raft.Server, m Member, force bool) error {
 	case voters == 0:
 		return fmt.Errorf("%w: %s is the only voter", ErrRefused, m.Peer)
 	case live < majority:
-		return fmt.Errorf("%w: without %s, %d of the %d voters that remain answer, and a majority is %d: bring nodes back or add some first",
+		return fmt.Errorf("%w: without %s, only %d of the %d remaining voters answer, and a majority needs %d: restart or add nodes first",
 			ErrRefused, m.Peer, live, voters, majority)
 	case !force && n.alive(m.ID) && live == majority && voters > 1:
-		return fmt.Errorf("%w: %s works, and without it the cluster would stand no further loss: add a node first, or force it", ErrRefused, m.Peer)
+		return fmt.Errorf("%w: %s works, and without it the cluster could not survive the loss of another node: add a node first, or use --force", ErrRefused, m.Peer)
 	}
 	return nil
 }

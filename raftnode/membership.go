@@ -17,9 +17,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// MembershipServer serves a node's Membership service. Who may call what is for
-// the server's interceptor to decide; only that Hello and Join come from the
-// node that they name is checked here.
+// MembershipServer serves a node's Membership service. The server's interceptor decides who may
+// call what; only that Hello and Join come from the node that they name is checked here.
 type MembershipServer struct {
 	pb.UnimplementedMembershipServer
 	node *Node
@@ -31,14 +30,14 @@ func NewMembershipServer(n *Node) *MembershipServer { return &MembershipServer{n
 // maxSkew is how far a joining node's clock may be from this one's.
 const maxSkew = 30 * time.Second
 
-// Hello says who this node is and what it knows of a cluster.
+// Hello describes this node and the cluster that it knows.
 func (s *MembershipServer) Hello(ctx context.Context, r *pb.HelloRequest) (*pb.HelloReply, error) {
 	if err := callerIs(ctx, r.Name); err != nil {
 		return nil, err
 	}
 	now := time.Now()
 	if skew := now.Sub(time.UnixMilli(r.NowMs)).Abs(); skew > maxSkew {
-		return nil, status.Errorf(codes.FailedPrecondition, "the clocks of %s and %s differ by %v: set them right", r.Name, s.node.self.Name, skew.Round(time.Second))
+		return nil, status.Errorf(codes.FailedPrecondition, "the clocks of %s and %s differ by %v: correct them", r.Name, s.node.self.Name, skew.Round(time.Second))
 	}
 	st := s.node.Status()
 	if r.ClusterId != "" && st.ClusterID != "" && r.ClusterId != string(st.ClusterID) {
@@ -52,22 +51,23 @@ func (s *MembershipServer) Hello(ctx context.Context, r *pb.HelloRequest) (*pb.H
 	}, nil
 }
 
-// says is a node's state in one line, for people. What others said to it is left
-// out: they are asked too.
+// says describes a node's state in one line. It leaves out what other nodes answered, because
+// they are asked too.
 func says(s Status) string {
 	switch {
 	case s.ClusterID == "":
-		return "I am empty and wait for a cluster"
+		return "empty, waiting for a cluster"
 	case s.Ready:
-		return fmt.Sprintf("I am %s of cluster %s, led by %s", s.State, s.ClusterID, s.Leader.Name)
+		return fmt.Sprintf("%s of cluster %s, led by %s", s.State, s.ClusterID, s.Leader.Name)
 	case s.State == "joining" || s.State == "waiting":
-		return fmt.Sprintf("I am empty and joining cluster %s", s.ClusterID)
+		return fmt.Sprintf("empty, joining cluster %s", s.ClusterID)
 	default:
-		return fmt.Sprintf("I am %s of cluster %s and not ready: %s", s.State, s.ClusterID, s.Why)
+		return fmt.Sprintf("%s of cluster %s, not ready: %s", s.State, s.ClusterID, s.Why)
 	}
 }
 
-// Join makes the caller a member, step by step: it calls until it is one.
+// Join brings the caller one step closer to being a voter. The caller repeats it until it is
+// one.
 func (s *MembershipServer) Join(ctx context.Context, r *pb.JoinRequest) (*pb.JoinReply, error) {
 	if err := callerIs(ctx, r.Name); err != nil {
 		return nil, err
@@ -80,10 +80,10 @@ func (s *MembershipServer) Join(ctx context.Context, r *pb.JoinRequest) (*pb.Joi
 	}
 	st := s.node.Status()
 	reply := &pb.JoinReply{ClusterId: string(st.ClusterID), LeaderAddress: st.Leader.Address}
-	if st.InOffice {
+	if st.Leads {
 		if err := s.node.mayJoin(NodeID(r.NodeId), r.Name, timingsOf(r.Timings)); err != nil {
 			reply.Why = err.Error()
-			return reply, nil // an answer like the others: it asks four times a second
+			return reply, nil // not an error: the node asks four times a second
 		}
 	}
 	voter, err := s.node.admit(ctx, Peer{ID: NodeID(r.NodeId), Name: r.Name, Address: r.Address})
@@ -95,7 +95,7 @@ func (s *MembershipServer) Join(ctx context.Context, r *pb.JoinRequest) (*pb.Joi
 	case err != nil:
 		reply.Why = err.Error()
 	case !voter:
-		reply.Why = "you are a member and receive the log"
+		reply.Why = "added as a non-voter, catching up"
 	}
 	reply.Added = voter
 	return reply, nil
@@ -108,7 +108,10 @@ func (s *MembershipServer) Status(context.Context, *pb.StatusRequest) (*pb.NodeS
 		NodeId: string(st.Self.ID), Name: st.Self.Name, Address: st.Self.Address, ClusterId: string(st.ClusterID),
 		State: st.State, Term: st.Term, LeaderName: st.Leader.Name, LeaderAddress: st.Leader.Address,
 		LastIndex: st.LastIndex, AppliedIndex: st.Applied, CommitIndex: st.Commit, LastContactMs: milliseconds(st.LastContact),
-		Ready: st.Ready, Why: st.Why, Disk: st.Disk, Warning: st.Warning, Version: s.node.config.Version,
+		Ready: st.Ready, Why: st.Why, Disk: st.Disk, Warning: st.Warning, Version: s.node.config.Version, Revision: s.node.config.Revision,
+	}
+	if st.Snapshot.Index > 0 {
+		reply.SnapshotIndex, reply.SnapshotMs = st.Snapshot.Index, st.Snapshot.At.UnixMilli()
 	}
 	for _, m := range st.Members {
 		reply.Members = append(reply.Members, m.proto())
@@ -116,8 +119,7 @@ func (s *MembershipServer) Status(context.Context, *pb.StatusRequest) (*pb.NodeS
 	return reply, nil
 }
 
-// ListMembers lists the configuration: as the leader has it, or with stale as
-// this node does.
+// ListMembers lists the members as the leader knows them or, with stale, as this node does.
 func (s *MembershipServer) ListMembers(ctx context.Context, r *pb.ListMembersRequest) (*pb.ListMembersReply, error) {
 	if !r.Stale {
 		if err := s.node.Verify(ctx); err != nil {
@@ -132,20 +134,23 @@ func (s *MembershipServer) ListMembers(ctx context.Context, r *pb.ListMembersReq
 	return reply, nil
 }
 
-// AddMember adds a member as a non-voter, or makes it a voter, which a member
-// becomes once it has caught up.
+// AddMember adds a non-voter or, if the request asks for a voter, promotes it once it has
+// caught up.
 func (s *MembershipServer) AddMember(ctx context.Context, r *pb.AddMemberRequest) (*pb.AddMemberReply, error) {
 	p := Peer{ID: NodeID(r.NodeId), Name: r.Name, Address: r.Address}
 	switch {
 	case p.ID == "":
-		return nil, status.Error(codes.InvalidArgument, "a member needs its node id, as the node itself reports it")
+		return nil, status.Error(codes.InvalidArgument, "the node id is missing: give the one that the node reports")
 	case !validName.MatchString(p.Name):
-		return nil, status.Errorf(codes.InvalidArgument, "a member needs the name that the node itself has, and %q is none", p.Name)
+		return nil, status.Errorf(codes.InvalidArgument, "%q is not a node name: give the name of the node itself", p.Name)
 	}
 	if err := checkHostPort(p.Address); err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	m, err := s.node.find(r.NodeId)
+	if m.Voter && !r.Voter {
+		return nil, s.toStatus(fmt.Errorf("%w: %s is a voter already; to make it a non-voter, remove it, empty its data directory, start it without --join and --bootstrap-expect, and add it again", ErrRefused, m.Peer))
+	}
 	if err != nil || m.Peer != p {
 		if err := s.node.AddNonvoter(ctx, p); err != nil {
 			return nil, s.toStatus(err)
@@ -172,12 +177,12 @@ func (s *MembershipServer) promote(ctx context.Context, id NodeID) error {
 		select {
 		case <-time.After(announceEvery):
 		case <-ctx.Done():
-			return fmt.Errorf("the member is added and does not vote yet: %w", err)
+			return fmt.Errorf("the member was added but does not vote yet; add it again to make it a voter: %w", err)
 		}
 	}
 }
 
-// RemoveMember takes a member out.
+// RemoveMember removes a member.
 func (s *MembershipServer) RemoveMember(ctx context.Context, r *pb.RemoveMemberRequest) (*pb.RemoveMemberReply, error) {
 	if err := s.node.Remove(ctx, r.Member, r.Force); err != nil {
 		return nil, s.toStatus(err)
@@ -185,7 +190,7 @@ func (s *MembershipServer) RemoveMember(ctx context.Context, r *pb.RemoveMemberR
 	return &pb.RemoveMemberReply{}, nil
 }
 
-// TransferLeadership hands the office over and names the new leader.
+// TransferLeadership transfers leadership and returns the new leader.
 func (s *MembershipServer) TransferLeadership(ctx context.Context, r *pb.TransferLeadershipRequest) (*pb.TransferLeadershipReply, error) {
 	if err := s.node.Transfer(ctx, r.To); err != nil {
 		return nil, s.toStatus(err)
@@ -213,7 +218,7 @@ func callerIs(ctx context.Context, name string) error {
 		return status.Error(codes.Unauthenticated, errNotANode.Error())
 	}
 	if own := mtls.NodeName(info.State.PeerCertificates[0]); own != name {
-		return status.Errorf(codes.PermissionDenied, "the certificate is for node %q, the caller says that it is %q: start it with --name %s, or give it a certificate of its own", own, name, own)
+		return status.Errorf(codes.PermissionDenied, "the certificate is for node %q, but the caller's name is %q: start it with --name %s, or give it a certificate of its own", own, name, own)
 	}
 	return nil
 }
@@ -224,7 +229,7 @@ func (s *MembershipServer) sameCluster(ctx context.Context) error {
 	for _, theirs := range md.Get(reason.MetaClusterID) {
 		switch own := s.node.cluster(); {
 		case own == "":
-			return withReason(status.Newf(codes.Unavailable, "%s has no data of a cluster yet", s.node.self), reason.Empty, nil)
+			return withReason(status.Newf(codes.Unavailable, "%s does not belong to a cluster yet", s.node.self), reason.Empty, nil)
 		case theirs != string(own):
 			return s.wrongCluster(theirs)
 		}

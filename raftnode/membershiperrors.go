@@ -15,14 +15,16 @@ import (
 func (s *MembershipServer) wrongCluster(theirs string) error {
 	own := s.node.cluster()
 	return withReason(status.Newf(codes.FailedPrecondition,
-		"%s belongs to cluster %s, the caller to cluster %s: correct its --join addresses, or move its data directory away", s.node.self, own, theirs),
+		"%s belongs to cluster %s, the caller to cluster %s: correct the caller's --join addresses, or move its data directory away", s.node.self, own, theirs),
 		reason.WrongCluster, nil)
 }
 
 // toStatus gives each kind of error its code and reason.
 func (s *MembershipServer) toStatus(err error) error {
 	switch {
-	case errors.Is(err, ErrNotLeader), errors.Is(err, ErrHandingOver):
+	case errors.Is(err, ErrUnknownOutcome): // first, because its cause alone could mean that nothing happened
+		return withReason(status.New(codes.Unavailable, err.Error()), reason.UnknownOutcome, nil)
+	case errors.Is(err, ErrNotLeader):
 		leader, _ := s.node.Leader()
 		return withReason(status.New(codes.Unavailable, err.Error()), reason.NoLeader, map[string]string{"leader": leader.Address})
 	case errors.Is(err, ErrRefused):

@@ -15,16 +15,15 @@ import (
 )
 
 const (
-	handshakeTime  = 5 * time.Second
-	maxHandshakes  = 1024 // at the same time
-	acceptPatience = 5 * time.Second
+	handshakeTime = 5 * time.Second
+	maxHandshakes = 1024 // at the same time
+	acceptTimeout = 5 * time.Second
 )
 
-// Mux serves gRPC and Raft on one TLS port: after one handshake the protocol
-// that the client named (ALPN) decides. It promises that a silent or hostile
-// connection delays no other, and that a raft/1 connection comes with a
-// certificate that has the node role; it refuses a client that names neither
-// protocol. Who may call what over gRPC is not its concern.
+// Mux serves gRPC and Raft on one TLS port: the protocol that the client names in the handshake
+// (ALPN) decides. A silent or hostile connection delays no other. A raft/1 connection needs a
+// certificate with the node role, and a client that names neither protocol is refused. Who may
+// call what over gRPC is decided elsewhere.
 type Mux struct {
 	tcp    net.Listener
 	config *tls.Config
@@ -35,9 +34,8 @@ type Mux struct {
 	stop       sync.Once
 }
 
-// NewMux takes over the listener, which carries TCP. The configuration is that
-// of a server which offers both protocols and verifies a client's certificate
-// if there is one; audit is told of refused connections.
+// NewMux takes over a TCP listener. The configuration must offer both protocols and verify a
+// client's certificate if there is one. audit is called for refused connections.
 func NewMux(tcp net.Listener, config *tls.Config, log hclog.Logger, audit func(remote, what string)) *Mux {
 	if audit == nil {
 		audit = func(string, string) {}
@@ -76,7 +74,7 @@ func (m *Mux) Run(ctx context.Context) error {
 			return fmt.Errorf("accept connections on %s: %w", m.tcp.Addr(), err)
 		case err != nil: // out of file descriptors, most likely
 			failures++
-			m.log.Warn("connection not accepted", "error", err)
+			m.log.Warn("cannot accept a connection", "error", err)
 			time.Sleep(backoff(failures))
 			continue
 		}
@@ -100,7 +98,7 @@ func (m *Mux) close() {
 	})
 }
 
-// handshake returns the connection and where it goes; nil: it was refused.
+// handshake returns the connection and the listener that gets it, or nil if it was refused.
 func (m *Mux) handshake(ctx context.Context, raw net.Conn) (net.Conn, *muxListener) {
 	conn := tls.Server(raw, m.config)
 	ctx, cancel := context.WithTimeout(ctx, handshakeTime)
@@ -113,7 +111,7 @@ func (m *Mux) handshake(ctx context.Context, raw net.Conn) (net.Conn, *muxListen
 	case err == nil && protocol == mtls.ProtoRaft:
 		return conn, &m.raft
 	case err == nil:
-		err = errors.New("it names neither gRPC (h2) nor Raft (raft/1)")
+		err = errors.New("the caller offers neither gRPC (h2) nor Raft (raft/1)")
 	}
 	raw.Close()
 	switch problem, ok := errors.AsType[*mtls.Error](mtls.Classify(err)); {
@@ -130,23 +128,23 @@ func (m *Mux) handshake(ctx context.Context, raw net.Conn) (net.Conn, *muxListen
 	return nil, nil
 }
 
-// distrusted is what a caller means that refuses this node's certificate.
-const distrusted = "the caller does not trust this node's certificate: that has expired, or the caller has a capability, or a ca.pem, of another cluster or of a CA that was replaced; its own error says which"
+// distrusted is the audit message about a caller that refuses this node's certificate.
+const distrusted = "the caller does not trust this node's certificate: it has expired, or the caller's capability or ca.pem is for another cluster or a replaced CA; the caller's own error says which"
 
 func distrust(p mtls.Problem) bool {
 	return p == mtls.RefusedCertificate || p == mtls.RefusedOtherCA
 }
 
-// aboutCertificates tells a caller with a certificate that is no good, or one
-// that takes this node's for no good, from the noise of an open port.
+// aboutCertificates separates failures that concern a certificate, the caller's or this node's,
+// from the noise of an open port.
 func aboutCertificates(p mtls.Problem) bool {
 	return p != mtls.NotTLS && p != mtls.RefusedProtocol
 }
 
 var errNotANode = errors.New("the Raft protocol needs a certificate of this cluster's CA with the node role: make one with `weir tls cert create`")
 
-// demandNodeForRaft makes the handshake itself fail, with an alert, for whoever
-// speaks Raft without being a node.
+// demandNodeForRaft makes the handshake fail, with an alert, for Raft callers without a node
+// certificate.
 func demandNodeForRaft(config *tls.Config) *tls.Config {
 	config = config.Clone()
 	inner := config.GetConfigForClient
@@ -177,7 +175,7 @@ func demandNodeForRaft(config *tls.Config) *tls.Config {
 	return config
 }
 
-// muxListener is one side of a mux.
+// muxListener is the listener of one of the two protocols.
 type muxListener struct {
 	conns chan net.Conn
 	addr  net.Addr
@@ -185,10 +183,9 @@ type muxListener struct {
 	stop  sync.Once
 }
 
-// hand gives the connection to whoever accepts; nobody does for long, and it is
-// closed.
+// hand passes the connection to Accept, or closes it if nobody accepts it in time.
 func (l *muxListener) hand(conn net.Conn) {
-	timeout := time.NewTimer(acceptPatience)
+	timeout := time.NewTimer(acceptTimeout)
 	defer timeout.Stop()
 	select {
 	case l.conns <- conn:
@@ -210,7 +207,7 @@ func (l *muxListener) Accept() (net.Conn, error) {
 
 func (l *muxListener) Addr() net.Addr { return l.addr }
 
-// Close ends this side of the mux. The port stays the mux's.
+// Close ends this listener. The mux keeps the port.
 func (l *muxListener) Close() error {
 	l.stop.Do(func() { close(l.done) })
 	return nil

@@ -192,7 +192,7 @@ func TestAFailedTransferIsRefusedWithItsReason(t *testing.T) {
 	c.net.cut(away.addr)
 	defer c.net.heal(away.addr)
 	_, err := leader.membership(leader.tls).TransferLeadership(t.Context(), &pb.TransferLeadershipRequest{To: away.name})
-	if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "the office was not handed over: ") {
+	if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "leadership was not transferred: ") {
 		t.Fatalf("transfer to a node that is cut off: %v", err)
 	}
 	if details := status.Convert(err).Details(); len(details) != 1 || details[0].(*errdetails.ErrorInfo).Reason != reason.Refused {

@@ -13,6 +13,7 @@ import (
 // dead switch, and what waits goes on when it heals.
 type testNet struct {
 	mu     sync.Mutex
+	rate   int // bytes per second of each connection; 0: no limit
 	broken map[string]bool
 	change chan struct{} // closed, and replaced, when broken changes
 }
@@ -31,6 +32,23 @@ func (n *testNet) set(addr string, broken bool) {
 
 func (n *testNet) cut(addr string)  { n.set(addr, true) }
 func (n *testNet) heal(addr string) { n.set(addr, false) }
+
+// slow makes each connection as slow as a link between sites; 0: not at all.
+func (n *testNet) slow(rate int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.rate = rate
+}
+
+// takes says how long so many bytes are on their way.
+func (n *testNet) takes(bytes int) time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.rate == 0 {
+		return 0
+	}
+	return time.Duration(bytes) * time.Second / time.Duration(n.rate)
+}
 
 // blocked says whether packets between the two vanish, and when to ask again.
 func (n *testNet) blocked(a, b string) (bool, <-chan struct{}) {
@@ -108,6 +126,9 @@ func (c *testConn) Read(p []byte) (int, error) {
 func (c *testConn) Write(p []byte) (int, error) {
 	if err := c.pass(); err != nil {
 		return 0, err
+	}
+	if delay := c.net.takes(len(p)); delay > 0 {
+		<-time.After(delay)
 	}
 	return c.Conn.Write(p)
 }

@@ -14,12 +14,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// stopPatience is how long a stopping node waits for a disk that hangs, and for
-// another node to take its office over.
-const stopPatience = 5 * time.Second
+// stopTimeout is how long a stopping node waits for a disk that hangs, or for another node to
+// take over.
+const stopTimeout = 5 * time.Second
 
-// logCache is how many recent entries stay in memory for followers. Under load an
-// entry is 50 KB, and a follower that works is a handful behind.
+// logCache is how many recent entries stay in memory for followers. Under load an entry is 50
+// KB, and a healthy follower is a handful of entries behind.
 const logCache = 64
 
 // Node is one member of a Raft cluster. Open, then Run.
@@ -40,19 +40,22 @@ type Node struct {
 	proposer  *proposer
 	verifier  *verifier
 	contacts  *contacts
-	beats     *beats
 	removed   atomic.Bool // the leader says that this node is not a member
 	prober    *prober
-	herald    *herald
 	stream    *stream
+	wire      *transport // Raft's messages, once it runs
+	transfers sync.WaitGroup
 	following following
 	profiles  *profiles
-	office    atomic.Pointer[term] // nil: not in office
+	catchUp   *catchUp
+	term      atomic.Pointer[term] // nil: it does not lead
 	raft      atomic.Pointer[raft.Raft]
 	gossip    atomic.Pointer[gossip] // nil: there is none
 	metrics   *metrics
 
-	changing chan struct{} // holds one token while the membership is not being changed
+	fitness  fitness
+	compared chan struct{} // closed once the other nodes were asked which cluster they belong to
+	changing chan struct{} // holds one token while neither the members nor the leader are being changed
 
 	mu        sync.Mutex
 	clusterID ClusterID
@@ -62,45 +65,40 @@ type Node struct {
 	boot      string    // what the node is doing until Raft runs
 }
 
-// Open opens the node's identity and stores. Nothing talks to anyone yet.
+// Open opens the node's identity and stores. It makes no connections.
 func Open(config Config, machine Machine) (*Node, error) {
 	if err := config.validate(); err != nil {
-		return nil, fmt.Errorf("open node %q: %w", config.Name, err)
+		return nil, configError("open node %q: %w", config.Name, err)
 	}
-	n := &Node{config: config, log: config.Logger, stopping: make(chan struct{}), changing: make(chan struct{}, 1)}
+	n := &Node{config: config, log: config.Logger, stopping: make(chan struct{}), compared: make(chan struct{}), changing: make(chan struct{}, 1)}
 	n.changing <- struct{}{}
+	n.fitness.ended = make(chan struct{})
 	if err := n.openStores(); err != nil {
 		return nil, errors.Join(fmt.Errorf("open node %q: %w", config.Name, err), n.closeStores())
 	}
 	n.metrics = newMetrics(config.Registerer)
 	n.logs.metrics, n.stable.metrics = n.metrics, n.metrics
-	n.contacts, n.beats = &contacts{}, newBeats(config.Profile, n.voterServers)
-	n.profiles = newProfiles(config.Profile, n.log)
+	n.contacts = &contacts{}
+	n.profiles, n.catchUp = newProfiles(config.Profile, n.log), newCatchUp(config.Profile)
 	n.stream = &stream{
-		self: n.self, listener: config.Raft, dialTLS: config.DialTLS, dial: config.Dial, patience: config.Profile.RPC,
+		self: n.self, listener: config.Raft, dialTLS: config.DialTLS, dial: config.Dial, timeout: config.Profile.RPC,
 		log: n.log.Named("stream"), audit: config.Audit, metrics: n.metrics, profiles: n.profiles, node: n,
 		conns: make(chan *trackedConn),
 	}
 	n.stream.life, n.stream.end = context.WithCancel(context.Background())
 	n.replica = &replica{
-		machine: machine, observe: n.observe, log: n.log, metrics: n.metrics,
+		machine: machine, observe: config.ApplyObserver, log: n.log, metrics: n.metrics,
 		persist: persistOptions{filepath.Join(config.DataDir, snapshotDir), config.SnapshotRate, n.stopping},
+		newest:  &newestSnapshot{store: n.snapshots},
 	}
 	n.proposer = newProposer(config.ProposeTimeout, n.metrics)
 	n.verifier = newVerifier(n)
 	n.prober = &prober{node: n}
-	n.herald = &herald{node: n, wake: make(chan struct{}, 1)}
-	n.logs.office = n
+	n.logs.leadership = n
 	if config.Registerer != nil {
 		n.metrics.watch(n)
 	}
 	return n, nil
-}
-
-// observe follows each applied entry.
-func (n *Node) observe(index uint64, results []any) {
-	n.config.ApplyObserver(index, results)
-	n.herald.poke()
 }
 
 func (n *Node) openStores() (err error) {
@@ -113,7 +111,7 @@ func (n *Node) openStores() (err error) {
 		open: c.openLog, monotonic: c.LogStore == WAL, deadline: c.StoreDeadline,
 		health: n.health, log: n.log.Named("store"), closing: n.stopping,
 	}
-	if err := c.checkStore(); err != nil {
+	if err := CheckStore(c.DataDir, c.LogStore); err != nil {
 		return err
 	}
 	if n.logs.store, err = c.openLog(); err != nil {
@@ -144,12 +142,15 @@ func (n *Node) openStores() (err error) {
 			return err
 		}
 	}
+	if n.fitness.why, err = n.dir.readUnfit(); err != nil {
+		return err
+	}
 	n.logs.floor = &floor{stable: n.stable, index: known}
 	n.logs.floor.raise(last)
 	return n.identify()
 }
 
-// identify finds out who this node is.
+// identify determines the ids of this node and its cluster.
 func (n *Node) identify() error {
 	id, err := n.dir.nodeID(n.hasState)
 	if err != nil {
@@ -162,7 +163,7 @@ func (n *Node) identify() error {
 	// A crash right after bootstrap wrote the first entry: nobody can know of
 	// that cluster yet, so its id can still be chosen.
 	if last, err := n.logs.LastIndex(); err != nil || last > 1 {
-		return errors.Join(err, fmt.Errorf("%s is missing beside existing state: copy it from another node of the cluster",
+		return errors.Join(err, fmt.Errorf("%s is missing, but the directory has a node's data: copy the file from another node of the cluster",
 			filepath.Join(n.config.DataDir, clusterIDFile)))
 	}
 	n.clusterID = ClusterID(uuid.NewString())
@@ -185,7 +186,7 @@ func (n *Node) closeStores() error {
 	return errors.Join(errs...)
 }
 
-// Close releases a node that will not run. Run closes the node itself.
+// Close releases a node that was not run. Run closes the node itself.
 func (n *Node) Close() error {
 	n.beginStop()
 	return n.closeStores()

@@ -8,23 +8,20 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// NodeID is a node's identity: a UUID made with its data directory, never used
-// again when that is lost.
+// NodeID is a node's identity: a UUID made with its data directory. A node that loses the
+// directory gets a new one.
 type NodeID string
 
-// ClusterID is a UUID made when a cluster is.
-type ClusterID string
-
-// Peer is how one node names another: who it is and where to find it.
+// Peer says who a node is and how to reach it.
 type Peer struct {
 	ID      NodeID
 	Name    string
 	Address string // host:port
 }
 
-// raftAddress is how a peer is written in the Raft configuration, NAME@HOST:PORT/ID.
-// It carries the name to every node and the identity to whoever dials, so that a
-// node that lost its disk cannot be taken for what it was.
+// raftAddress returns the peer's address in the Raft configuration, NAME@HOST:PORT/ID. It tells
+// every node the name, and whoever dials the id: a node that lost its disk cannot be taken for
+// the old one.
 func (p Peer) raftAddress() raft.ServerAddress {
 	return raft.ServerAddress(p.Name + "@" + p.Address + "/" + string(p.ID))
 }
@@ -48,7 +45,7 @@ func parsePeer(a raft.ServerAddress) (Peer, error) {
 	return Peer{ID: NodeID(id), Name: name, Address: address}, nil
 }
 
-// peerOf returns the peer that a server of the configuration is.
+// peerOf converts a server of the Raft configuration.
 func peerOf(s raft.Server) Peer {
 	p, err := parsePeer(s.Address)
 	if err != nil {

@@ -5,21 +5,22 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 
 	"github.com/hashicorp/go-hclog"
 )
 
-// After the TLS handshake of a raft/1 connection the dialer says who it is, whom
-// it means and what it wants, and the other side agrees or says why not. Both
-// are JSON behind a length of two bytes.
+// After the TLS handshake of a raft/1 connection the dialer says who it is, which node
+// it expects and what it wants. The other side agrees or says why not. Both messages
+// are JSON, after a length of two bytes.
 
 // purpose is what a raft/1 connection is for.
 type purpose string
 
 const (
 	forRaft  purpose = "raft"  // Raft's own messages follow
-	forProbe purpose = "probe" // the answer comes when the other side's disk has written
-	forClaim purpose = "claim" // an empty node is asked to be a first member of this cluster
+	forProbe purpose = "probe" // the other side answers once its disk has written
+	forClaim purpose = "claim" // asks an empty node to join a new cluster
 )
 
 type preamble struct {
@@ -38,8 +39,17 @@ type preambleReply struct {
 	Timings *timings  `json:"timings,omitempty"`
 }
 
-// severity of its refusal. Probes are refused for as long as a disk stalls, which
-// is reported by itself.
+// maxRefusal is how many bytes of a refusal are sent. The text may quote the caller, and JSON
+// may write six bytes for one: the reply still fits its frame.
+const maxRefusal = 4 << 10
+
+func refusal(err error) string {
+	text := err.Error()
+	return text[:min(len(text), maxRefusal)]
+}
+
+// severity is the level at which a refusal is logged. Probes are refused for as long as a disk
+// stalls, which is logged separately.
 func (p preamble) severity() hclog.Level {
 	if p.For == forProbe {
 		return hclog.Debug
@@ -51,6 +61,9 @@ func writeFrame(w io.Writer, v any) error {
 	body, err := json.Marshal(v)
 	if err != nil {
 		return err
+	}
+	if len(body) > math.MaxUint16 {
+		return fmt.Errorf("the message has %d bytes, at most %d fit", len(body), math.MaxUint16)
 	}
 	_, err = w.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(body))), body...))
 	return err
@@ -68,8 +81,7 @@ func readFrame(r io.Reader, v any) error {
 	return json.Unmarshal(body, v)
 }
 
-// greet sends the preamble and returns when the other side has agreed, with what
-// that says of itself.
+// greet sends the preamble and returns the reply once the other side has agreed.
 func greet(conn io.ReadWriter, p preamble, to Peer) (reply preambleReply, err error) {
 	if err := writeFrame(conn, p); err != nil {
 		return reply, fmt.Errorf("greet %s: %w", to, err)
@@ -81,9 +93,9 @@ func greet(conn io.ReadWriter, p preamble, to Peer) (reply preambleReply, err er
 	case reply.Cluster != "" && p.Cluster != reply.Cluster && p.For != forClaim:
 		return reply, fmt.Errorf("%s: %w: it belongs to cluster %s, this node to %s", to, ErrWrongCluster, reply.Cluster, p.Cluster)
 	case reply.ID != p.To:
-		return reply, fmt.Errorf("%s is now node %s, not %s: its data directory is another", to, reply.ID, p.To)
+		return reply, fmt.Errorf("%s now has node id %s, not %s: it has another data directory", to, reply.ID, p.To)
 	case reply.Refused != "":
-		return reply, fmt.Errorf("%s refuses: %s", to, reply.Refused)
+		return reply, fmt.Errorf("%s refused: %s", to, reply.Refused)
 	}
 	return reply, nil
 }

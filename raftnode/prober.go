@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// prober asks the other voters whether their disks write. Their heartbeats do
-// not tell: those never touch a disk.
+// prober asks the other voters whether their disks work. Heartbeats do not show that, because
+// they never touch a disk.
 type prober struct {
 	node *Node
 
@@ -15,10 +15,10 @@ type prober struct {
 
 	mu      sync.Mutex
 	running bool
-	last    time.Time // when one confirmed
+	last    time.Time // when a voter last confirmed
 }
 
-// probeTime bounds one round. What takes longer is not a working disk.
+// probeTime limits one round. A disk that takes longer does not count as working.
 const probeTime = 800 * time.Millisecond
 
 // ask starts a round, unless one is under way.
@@ -62,7 +62,7 @@ func (p *prober) confirm(at time.Time) {
 	}
 }
 
-// heard says whether a voter has confirmed within the given time.
+// heard reports whether a voter has confirmed within the given time.
 func (p *prober) heard(within time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// timings are what of a node's profile the others must share. A nil one is that
-// of a release which did not tell.
+// timings are the timeouts that all nodes should share. They are nil for a node of a release
+// that does not send them.
 type timings struct {
 	Profile     string `json:"profile"`
 	HeartbeatMS int64  `json:"heartbeat_ms"`
@@ -24,11 +24,13 @@ func (p Profile) timings() *timings {
 	return &timings{p.Name, p.Heartbeat.Milliseconds(), p.Election.Milliseconds(), p.Lease.Milliseconds()}
 }
 
+// proto gives half of the heartbeat timeout as the lease. It was that in release 0.1.0, whose
+// leaders refuse a new node with another lease.
 func (t *timings) proto() *pb.Timings {
-	return &pb.Timings{Profile: t.Profile, HeartbeatMs: t.HeartbeatMS, ElectionMs: t.ElectionMS, LeaseMs: t.LeaseMS}
+	return &pb.Timings{Profile: t.Profile, HeartbeatMs: t.HeartbeatMS, ElectionMs: t.ElectionMS, LeaseMs: t.HeartbeatMS / 2}
 }
 
-// timingsOf is nil when the other node did not tell.
+// timingsOf returns nil if the other node sent no timings.
 func timingsOf(t *pb.Timings) *timings {
 	if t == nil {
 		return nil
@@ -36,22 +38,21 @@ func timingsOf(t *pb.Timings) *timings {
 	return &timings{t.Profile, t.HeartbeatMs, t.ElectionMs, t.LeaseMs}
 }
 
-// differ says whether two nodes are not equally patient. What is not known does
-// not differ.
+// differ reports whether two nodes have different profiles. An unknown one does not differ, nor
+// does the same profile of another release.
 func (t *timings) differ(other *timings) bool {
-	return t != nil && other != nil &&
-		(t.HeartbeatMS != other.HeartbeatMS || t.ElectionMS != other.ElectionMS || t.LeaseMS != other.LeaseMS)
+	return t != nil && other != nil && t.Profile != other.Profile
 }
 
 func (t *timings) String() string {
-	return fmt.Sprintf("%s (%d/%d/%d ms)", t.Profile, t.HeartbeatMS, t.ElectionMS, t.LeaseMS)
+	return fmt.Sprintf("%s (%d ms)", t.Profile, t.HeartbeatMS)
 }
 
-// oneProfile is the remedy for all that follows.
-const oneProfile = "start all with one --profile"
+// oneProfile says how to mend a difference.
+const oneProfile = "start all nodes with the same --profile"
 
-// profiles knows with which timings the other nodes run: each says so whenever
-// a connection is opened, and a node that has restarted opens new ones.
+// profiles records the timings of the other nodes. Each node sends them whenever a connection
+// is opened, and a restarted node opens new ones.
 type profiles struct {
 	own *timings
 	log hclog.Logger
@@ -64,7 +65,7 @@ func newProfiles(own Profile, log hclog.Logger) *profiles {
 	return &profiles{own: own.timings(), log: log, seen: map[NodeID]*timings{}}
 }
 
-// note takes in what a node of this cluster has said of itself.
+// note records the timings that another node sent, and logs a change.
 func (p *profiles) note(id NodeID, name string, says *timings) {
 	p.mu.Lock()
 	before := p.seen[id]
@@ -72,15 +73,15 @@ func (p *profiles) note(id NodeID, name string, says *timings) {
 	p.mu.Unlock()
 	switch was, is := p.own.differ(before), p.own.differ(says); {
 	case is && (!was || before.differ(says)):
-		p.log.Warn("a node runs another profile than this one: "+oneProfile, "node", name, "profile", says, "own", p.own)
+		p.log.Warn("another node runs a different profile: "+oneProfile, "node", name, "profile", says, "own", p.own)
 	case was && !is:
-		p.log.Info("a node runs this node's profile again", "node", name, "profile", says)
+		p.log.Info("another node runs the same profile again", "node", name, "profile", says)
 	}
 }
 
-// odd lists the members that run with other timings than this node: on the leader
-// all, elsewhere the leader alone, since followers seldom speak to each other and
-// what they know of each other grows old.
+// odd lists the members whose timings differ from this node's. The leader compares all members,
+// a follower only the leader: followers seldom connect to each other, and what they know of
+// each other gets old.
 func (p *profiles) odd(s Status) (found []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -93,22 +94,21 @@ func (p *profiles) odd(s Status) (found []string) {
 	return found
 }
 
-// warning says which members run with other timings; empty: none is known to.
+// warning names the members with different timings, or is empty.
 func (p *profiles) warning(s Status) string {
 	odd := p.odd(s)
 	if len(odd) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s, this one %s: %s", strings.Join(odd, ", "), p.own, oneProfile)
+	return fmt.Sprintf("%s, this node runs %s: %s", strings.Join(odd, ", "), p.own, oneProfile)
 }
 
-// mayJoin refuses a node that is no member yet and runs with other timings than
-// this leader. A member may restart with others, so that they can be changed on
-// one node after the other.
+// mayJoin refuses a new node whose timings differ from this leader's. A member may restart with
+// different timings, so that an operator can change one node after the other.
 func (n *Node) mayJoin(id NodeID, name string, says *timings) error {
 	own := n.profiles.own
 	if !own.differ(says) || slices.ContainsFunc(n.Members(), func(m Member) bool { return m.ID == id }) {
 		return nil
 	}
-	return fmt.Errorf("%w: node %s, the leader, runs profile %s, node %s would join with %s: %s", ErrRefused, n.self.Name, own, name, says, oneProfile)
+	return fmt.Errorf("%w: the leader, node %s, runs profile %s, but node %s would join with %s: %s", ErrRefused, n.self.Name, own, name, says, oneProfile)
 }

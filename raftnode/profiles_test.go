@@ -41,7 +41,7 @@ func TestANodeWithAnotherProfileDoesNotJoin(t *testing.T) {
 	odd.start()
 	eventually(t, "the refusal", func() error {
 		s := odd.node.Status()
-		for _, want := range []string{"node n1, the leader, runs profile patient (300/300/300 ms)", "node n2 would join with slower (400/400/400 ms)", oneProfile} {
+		for _, want := range []string{"the leader, node n1, runs profile patient (300 ms)", "node n2 would join with slower (400 ms)", oneProfile} {
 			if s.Ready || !strings.Contains(s.Why, want) || strings.Contains(s.Why, "no leader") {
 				return fmt.Errorf("ready: %v, and it says %q", s.Ready, s.Why)
 			}
@@ -83,9 +83,9 @@ func TestAProfileIsChangedOnOneNodeAfterTheOther(t *testing.T) {
 		eventually(t, "a warning", func() error {
 			leader := c.leader()
 			if leader == n { // then it has the others to complain of
-				return leader.warns("node n2 runs profile patient (300/300/300 ms), node n3 runs profile patient")
+				return leader.warns("node n2 runs profile patient (300 ms), node n3 runs profile patient")
 			}
-			return leader.warns("node n1 runs profile slower (400/400/400 ms), this one patient (300/300/300 ms): " + oneProfile)
+			return leader.warns("node n1 runs profile slower (400 ms), this node runs patient (300 ms): " + oneProfile)
 		})
 	}
 	c.voters("n1", "n2", "n3")

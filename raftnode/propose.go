@@ -9,11 +9,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// depth is how many entries are in flight at once: one is being replicated
-// while the next is on its way to the leader's own disk.
+// depth is how many entries are in flight at once: one is replicated while the leader writes
+// the next to its own disk.
 const depth = 2
 
-// The most that waits for an entry; beyond it proposals are refused as busy.
+// Limits on waiting commands. Beyond them, proposals fail with ErrBusy.
 const (
 	maxQueued      = 1 << 17
 	maxQueuedBytes = 64 << 20
@@ -30,8 +30,8 @@ type batch struct {
 	size     int // of their frames
 }
 
-// proposer makes entries of the commands that wait: those that arrive while
-// earlier entries are in flight share the next one.
+// proposer combines waiting commands into entries: commands that arrive while earlier entries
+// are in flight share the next one.
 type proposer struct {
 	timeout time.Duration
 	metrics *metrics
@@ -41,13 +41,14 @@ type proposer struct {
 	count   int     // commands in them
 	bytes   int
 	spare   []proposal
-	open    bool // while run does
+	open    bool // while run is running
 	closed  bool
 
-	wake chan struct{}
+	wake  chan struct{}
+	slots chan struct{} // holds one token for each entry in flight
 }
 
-// entryInFlight is an entry that Raft has, and whose commands wait for it.
+// entryInFlight is an entry that Raft is committing.
 type entryInFlight struct {
 	batch
 	apply raft.ApplyFuture
@@ -55,11 +56,30 @@ type entryInFlight struct {
 }
 
 func newProposer(timeout time.Duration, m *metrics) *proposer {
-	return &proposer{timeout: timeout, metrics: m, wake: make(chan struct{}, 1)}
+	return &proposer{timeout: timeout, metrics: m, wake: make(chan struct{}, 1), slots: make(chan struct{}, depth)}
 }
 
-// Propose has the command committed and applied, and returns its result. When
-// ctx ends first the outcome is unknown.
+// pause returns when no entry is in flight. Proposals then wait until resume is called.
+func (p *proposer) pause(ctx context.Context) (resume func(), err error) {
+	held := 0
+	resume = func() {
+		for range held {
+			<-p.slots
+		}
+	}
+	for ; held < depth; held++ {
+		select {
+		case p.slots <- struct{}{}:
+		case <-ctx.Done():
+			resume()
+			return nil, context.Cause(ctx)
+		}
+	}
+	return resume, nil
+}
+
+// Propose commits and applies the command, and returns its result. If ctx ends first, the
+// outcome is unknown.
 func (n *Node) Propose(ctx context.Context, command []byte) (any, error) {
 	type reply struct {
 		result any
@@ -75,10 +95,9 @@ func (n *Node) Propose(ctx context.Context, command []byte) (any, error) {
 	}
 }
 
-// ProposeAsync has the command committed and applied, and calls done once with
-// its result or with why there is none: from the commit goroutine, or at once
-// when the proposal is refused. done must be quick and must not block. Commands
-// are applied in the order of these calls. The command must not be changed
+// ProposeAsync commits and applies the command, and calls done once with its result or an
+// error: from the commit goroutine, or at once if the proposal is refused. done must not block.
+// Commands are applied in the order of these calls. The caller must not change the command
 // before done is called.
 func (n *Node) ProposeAsync(command []byte, done func(any, error)) {
 	if err := n.proposer.add(proposal{command, done}); err != nil {
@@ -140,7 +159,7 @@ func (p *proposer) take() (b batch, more bool) {
 	return b, len(p.waiting) > 0
 }
 
-// recycle gives a settled batch's memory back.
+// recycle keeps a settled batch's memory for the next one.
 func (p *proposer) recycle(b batch) {
 	clear(b.commands)
 	p.mu.Lock()
@@ -150,24 +169,23 @@ func (p *proposer) recycle(b batch) {
 	}
 }
 
-// run commits what is proposed until ctx ends; what waits then was not
-// proposed. It returns when every proposal has been answered.
+// run commits proposals until ctx ends, and refuses those that still wait then. It returns once
+// every proposal has been answered.
 func (p *proposer) run(ctx context.Context, r *raft.Raft) {
 	p.mu.Lock()
 	p.open = true
 	p.mu.Unlock()
 
-	slots := make(chan struct{}, depth)
 	inFlight := make(chan entryInFlight, depth)
 	settled := make(chan struct{})
 	go func() {
 		defer close(settled)
 		for e := range inFlight {
 			p.settle(ctx, e)
-			<-slots
+			<-p.slots
 		}
 	}()
-	p.commit(ctx, r, slots, inFlight)
+	p.commit(ctx, r, inFlight)
 	close(inFlight)
 	<-settled
 
@@ -181,8 +199,8 @@ func (p *proposer) run(ctx context.Context, r *raft.Raft) {
 	}
 }
 
-// commit hands entries to Raft, as many at a time as there are slots.
-func (p *proposer) commit(ctx context.Context, r *raft.Raft, slots chan<- struct{}, inFlight chan<- entryInFlight) {
+// commit passes entries to Raft, as many at a time as there are slots.
+func (p *proposer) commit(ctx context.Context, r *raft.Raft, inFlight chan<- entryInFlight) {
 	for more := false; ; {
 		if !more {
 			select {
@@ -192,7 +210,7 @@ func (p *proposer) commit(ctx context.Context, r *raft.Raft, slots chan<- struct
 			}
 		}
 		select {
-		case slots <- struct{}{}:
+		case p.slots <- struct{}{}:
 		case <-ctx.Done():
 			return
 		}
@@ -227,8 +245,8 @@ func (p *proposer) settle(ctx context.Context, e entryInFlight) {
 	clear(results) // Raft's log cache keeps the entry, and the entry its response
 }
 
-// wait returns when the entry is decided, or when waiting has lasted too long:
-// Raft itself knows no deadline once it has taken an entry.
+// wait returns when the entry is decided or the timeout has passed: Raft has no deadline for an
+// entry that it has accepted.
 func (p *proposer) wait(ctx context.Context, e entryInFlight) error {
 	decided := make(chan error, 1)
 	go func() { decided <- e.apply.Error() }()
@@ -238,7 +256,7 @@ func (p *proposer) wait(ctx context.Context, e entryInFlight) error {
 	case err := <-decided:
 		return err
 	case <-deadline.C:
-		return fmt.Errorf("no majority has confirmed it within %v", p.timeout)
+		return fmt.Errorf("no majority confirmed it within %v", p.timeout)
 	case <-ctx.Done():
 		return ErrClosed
 	}

@@ -1,33 +1,35 @@
 package raftnode
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
+	"path/filepath"
 	"runtime"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 )
 
-// Run makes or joins the cluster and then takes part in it until ctx ends. It
-// calls lead for each term of office that this node wins, after everything that
-// earlier leaders committed has been applied here. The term's context ends the
-// moment office is lost; the next term begins only when lead has returned. A
-// lead that returns earlier hands the office to another node; where none takes
-// it, lead is called again for the same term.
+// Run makes or joins the cluster and then takes part in it until ctx ends. For each term that
+// this node wins, it calls lead, after everything that earlier leaders committed has been
+// applied here. The term's context ends the moment leadership is lost; the next term begins
+// only when lead has returned. If lead returns earlier, the node transfers leadership. If no
+// other node takes over, Run calls lead again for the same term.
 //
-// The Membership service must be served while Run runs: other nodes ask it.
+// The Membership service must be served while Run is running, because other nodes call it.
 //
-// When ctx ends, a leader transfers its office first; then Raft stops and the
-// stores are closed. A node runs once.
+// When ctx ends, a leader first transfers leadership; then Raft stops and the stores are
+// closed. A node runs once.
 func (n *Node) Run(ctx context.Context, lead func(term context.Context) error) (err error) {
 	work, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer func() { err = errors.Join(err, n.closeStores()) }()
 	var parts sync.WaitGroup
-	defer func() { parts.Wait(); n.prober.rounds.Wait() }()
+	defer func() { parts.Wait(); n.prober.rounds.Wait(); n.transfers.Wait() }()
 	defer n.beginStop()
 	defer stop()
 	defer n.stream.end()
@@ -46,17 +48,17 @@ func (n *Node) Run(ctx context.Context, lead func(term context.Context) error) (
 	} else if err != nil {
 		return fmt.Errorf("start node %s: %w", n.self, err)
 	}
-	return n.takePart(ctx, work, &parts, newTerms(n, lead))
+	return n.takePart(ctx, work, &parts, newTerms(n, n.whileFit(lead)))
 }
 
-// takePart runs Raft until ctx ends, and leaves its helpers to work's end.
+// takePart runs Raft until ctx ends. Its helpers run until work ends.
 func (n *Node) takePart(ctx, work context.Context, parts *sync.WaitGroup, terms *terms) error {
 	notify := make(chan bool, 16)
 	r, err := n.startRaft(notify)
 	if err != nil {
 		return fmt.Errorf("start node %s: %w", n.self, err)
 	}
-	n.log.Info("node runs", "node", n.self, "id", n.self.ID, "cluster", n.cluster(), "store", n.config.LogStore)
+	n.log.Info("node is running", "node", n.self, "id", n.self.ID, "cluster", n.cluster(), "store", n.config.LogStore)
 
 	foreign := make(chan error, 1)
 	for _, part := range []func(){
@@ -64,13 +66,12 @@ func (n *Node) takePart(ctx, work context.Context, parts *sync.WaitGroup, terms 
 		func() { terms.serve(work) },
 		func() { n.proposer.run(work, r) },
 		func() { n.verifier.run(work, r) },
-		func() { n.herald.run(work, r) },
 		func() { n.announce(work) },
 		func() { n.noticeRemoval(work) },
 		func() { n.followLeaders(work, r) },
+		func() { n.askCommitted(work) },
 		func() { n.snapshotWhenDue(work, r) },
-		func() { tendHeap(work, func() bool { return collects(time.Now(), n.phase(r), len(servers(r))) }) },
-		func() { n.checkCluster(work, foreign) },
+		func() { n.compareClusters(work, foreign) },
 	} {
 		parts.Go(part)
 	}
@@ -78,7 +79,7 @@ func (n *Node) takePart(ctx, work context.Context, parts *sync.WaitGroup, terms 
 	case <-ctx.Done():
 	case err = <-foreign:
 	}
-	n.leaveOffice(r)
+	n.handOverOnStop(r)
 	return errors.Join(err, n.stopRaft(r))
 }
 
@@ -88,19 +89,21 @@ func (n *Node) startRaft(notify chan<- bool) (r *raft.Raft, err error) {
 	if err != nil {
 		return nil, err
 	}
-	wire := &transport{n.newTransport(), n.contacts, n.beats}
-	n.herald.wire, n.herald.logs = wire, cache
-	r, err = raft.NewRaft(n.raftConfig(notify), n.replica, cache, n.stable, n.snapshots, wire)
+	n.wire = &transport{n.newTransport(), n.contacts, n.catchUp}
+	r, err = raft.NewRaft(n.raftConfig(notify), n.replica, cache, n.stable, n.snapshots, n.wire)
 	if err != nil {
-		return nil, err
+		if n.replica.refused == nil && strings.Contains(err.Error(), "existing snapshots") { // Raft's only sign that it can read none
+			err = explainStore("read snapshots in", filepath.Join(n.config.DataDir, snapshotDir), err)
+		}
+		return nil, cmp.Or(n.replica.refused, err)
 	}
 	n.raft.Store(r)
 	n.setBoot("")
 	return r, nil
 }
 
-// recoverUnreadable turns the panic with which Raft meets an entry that it cannot
-// read into an error. The machine's own panics are not touched.
+// recoverUnreadable turns Raft's panic about an entry that it cannot read into an error. It
+// passes on the machine's own panics.
 func (n *Node) recoverUnreadable(err *error) {
 	p := recover()
 	if p == nil {
@@ -115,7 +118,7 @@ func (n *Node) recoverUnreadable(err *error) {
 
 func (n *Node) newTransport() *raft.NetworkTransport {
 	return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: n.stream, Logger: newQuiet(n.log.Named("transport"), n.config.Profile), MaxPool: 4, Timeout: n.config.Profile.RPC,
+		Stream: n.stream, Logger: newRaftLogger(n.log.Named("transport")), MaxPool: 4, Timeout: n.config.Profile.RPC,
 		// Pipelining stops replication for good after an error of a follower's
 		// store, while its heartbeats look healthy.
 		MaxRPCsInFlight:         1,
@@ -127,12 +130,10 @@ func (n *Node) raftConfig(notify chan<- bool) *raft.Config {
 	c := raft.DefaultConfig()
 	p := n.config.Profile
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = p.Heartbeat, p.Election, p.Lease
-	// How often followers are told what is committed, and caught up if they lag, while
-	// nothing happens. The herald tells them what is new.
-	c.CommitTimeout = min(2*p.Heartbeat, time.Second)
+	c.CommitTimeout = 100 * time.Millisecond // twice Raft's default: an idle leader spends half of its work on this
 	c.LocalID = raft.ServerID(n.self.ID)
 	c.NotifyCh = notify
-	c.Logger = newQuiet(n.log.Named("raft"), p)
+	c.Logger = newRaftLogger(n.log.Named("raft"))
 	c.ShutdownOnRemove = false
 	c.NoLegacyTelemetry = true
 	// Snapshots are taken by snapshotWhenDue.
@@ -141,9 +142,9 @@ func (n *Node) raftConfig(notify chan<- bool) *raft.Config {
 	return c
 }
 
-// await waits for a future, which by itself knows no deadline.
-func (n *Node) await(ctx context.Context, patience time.Duration, f raft.Future) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("no answer from Raft within %v", patience))
+// await waits for a future, which has no deadline of its own.
+func (n *Node) await(ctx context.Context, timeout time.Duration, f raft.Future) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no answer from Raft within %v", timeout))
 	defer cancel()
 	ended := make(chan error, 1)
 	go func() { ended <- f.Error() }()
@@ -157,10 +158,9 @@ func (n *Node) await(ctx context.Context, patience time.Duration, f raft.Future)
 
 func (n *Node) stopRaft(r *raft.Raft) error {
 	n.beginStop()
-	defer n.beats.hurry()() // Raft waits for those that it has begun
 	stopped := r.Shutdown()
-	n.stream.end() // what still waits for an answer need not
-	err := n.await(context.Background(), stopPatience, stopped)
+	n.stream.end() // ends calls that still wait for an answer
+	err := n.await(context.Background(), stopTimeout, stopped)
 	if err != nil {
 		err = fmt.Errorf("stop raft: %w", err)
 	}

@@ -37,7 +37,7 @@ func openSnapshot(r io.Reader) (h snapshotHeader, state io.ReadCloser, err error
 		return h, nil, fmt.Errorf("read snapshot header: %w", err)
 	}
 	if [8]byte(b[:8]) != snapshotMagic {
-		return h, nil, errors.New("read snapshot header: not a snapshot of this version: upgrade this node")
+		return h, nil, errors.New("read snapshot header: it has another version: upgrade this node")
 	}
 	h.index, h.bytes = binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:])
 	z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1))
@@ -60,6 +60,7 @@ type persister struct {
 	index    uint64
 	bytes    uint64
 	options  persistOptions
+	newest   *newestSnapshot
 	metrics  *metrics
 }
 
@@ -77,6 +78,7 @@ func (p *persister) Persist(sink raft.SnapshotSink) error {
 	if err := sink.Close(); err != nil {
 		return fmt.Errorf("finish snapshot at index %d: %w", p.index, err)
 	}
+	p.newest.look()
 	p.metrics.snapshot.Observe(time.Since(begun).Seconds())
 	return nil
 }
@@ -97,12 +99,18 @@ func (p *persister) write(w io.Writer) error {
 	return z.Close()
 }
 
-// encodeRate is how many bytes of the state are encoded and compressed in a
-// second: about a third of a core, so that commits need not wait for theirs.
+// encodeRate is how many bytes of the state are encoded and compressed per second. That takes
+// about a third of a core, so that commits do not wait for the processor.
 const encodeRate = 64 << 20
 
-// breath is after how many bytes the encoding pauses: a few milliseconds' work.
+// breath is how many bytes are encoded between pauses: a few milliseconds of work.
 const breath = 256 << 10
+
+// Slowly returns a writer that pauses like that of a snapshot, for other work on a whole state.
+// It fails once stop is closed.
+func Slowly(to io.Writer, stop <-chan struct{}) io.Writer {
+	return slowly{to, &pacer{rate: encodeRate, begun: time.Now(), stop: stop}}
+}
 
 // slowly is a writer that pauses.
 type slowly struct {
@@ -118,16 +126,16 @@ func (s slowly) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// pacer keeps work to a rate: whoever is ahead of it waits.
+// pacer limits the rate of work by making its caller wait.
 type pacer struct {
 	rate  int64 // bytes per second
 	begun time.Time
-	stop  <-chan struct{} // closed: nothing is to go on
+	stop  <-chan struct{} // closed: give up
 	done  int64
 	owed  int64 // since the last wait
 }
 
-// spend counts n bytes, and waits when a portion is full.
+// spend counts n bytes, and waits after each portion.
 func (p *pacer) spend(n, portion int64) error {
 	p.done += n
 	if p.owed += n; p.owed < portion {
@@ -142,12 +150,11 @@ func (p *pacer) spend(n, portion int64) error {
 	}
 }
 
-// syncEvery is how much of a snapshot goes to disk at once: a single large sync
-// at its end would stall the log's own for as long.
+// syncEvery is how much of a snapshot is synced at once. A single large sync at the end would
+// delay those of the Raft log.
 const syncEvery = 2 << 20
 
-// pacedWriter writes no faster than its rate, and has what it wrote synced in
-// small portions.
+// pacedWriter writes no faster than its rate, and syncs small portions.
 type pacedWriter struct {
 	to       io.Writer
 	file     string // where it ends up

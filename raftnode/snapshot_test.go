@@ -40,6 +40,44 @@ func TestSnapshotAndRestart(t *testing.T) {
 	})
 }
 
+func TestANodeThatCannotReadItsSnapshotSaysWhy(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 1, nil)
+	c.startAll()
+	n := c.nodes[0]
+	c.propose(fromLater)
+	must(t, n.node.SnapshotNow(t.Context()))
+	must(t, n.shutdown())
+	n.start()
+	select {
+	case err := <-n.ended:
+		n.ended <- nil // for the cleanup
+		if !errors.Is(err, errUpgrade) {
+			t.Fatalf("it ended with: %v", err)
+		}
+	case <-time.After(10 * time.Second):
+		t.Fatal("it goes on")
+	}
+}
+
+func TestDamagedSnapshotsAreReported(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 1, nil)
+	c.startAll()
+	n := c.nodes[0]
+	c.propose("a")
+	must(t, n.node.SnapshotNow(t.Context()))
+	state := filepath.Join(n.dir, snapshotDir, n.snapshots()[0].ID, "state.bin")
+	must(t, n.shutdown())
+	must(t, os.WriteFile(state, []byte("damaged"), 0o600))
+	n.start()
+	err := <-n.ended
+	n.ended <- nil // for the cleanup
+	if err == nil || !strings.Contains(err.Error(), filepath.Dir(filepath.Dir(state))) || !strings.Contains(err.Error(), ResetHint) {
+		t.Errorf("it ended with: %v", err)
+	}
+}
+
 func TestAFollowerFarBehindGetsASnapshot(t *testing.T) {
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 3, func(c *Config) { tune(c); c.TrailingLogs = 1; c.walSegment = 64 << 10 })

@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,22 +15,24 @@ type Status struct {
 	ClusterID ClusterID
 
 	State       string // leader, follower, candidate; joining, waiting before Raft runs; stopped
-	InOffice    bool   // leads, and has applied all that came before
+	Leads       bool   // leads, and has applied all that came before
 	Term        uint64
 	Leader      Peer // empty: none is known
 	LastIndex   uint64
 	Applied     uint64 // handed to the machine, which may be some microseconds behind
 	Commit      uint64
-	LastContact time.Duration // since the leader was heard; 0 on the leader; -1: never
+	LastContact time.Duration // time since the last contact with the leader; 0 on the leader; -1: never
 	Voters      int
 	Members     []Member
 
 	Ready bool   // it can serve: reads and, through the leader, writes
-	Why   string // it is not ready, and what to do
+	Why   string // why it is not ready, and what to do
 
-	Disk string // at what the node's disk fails now; empty: nothing
+	Disk string // what is wrong with the node's disk now; empty: nothing
 
-	Warning string // what needs care soon, ready or not, and what to do; empty: nothing
+	Snapshot SnapshotInfo
+
+	Warning string // a problem that needs attention soon, and what to do; empty: none
 }
 
 // Status describes the node. It never blocks.
@@ -44,7 +47,7 @@ func (n *Node) Status() Status {
 	}
 	s.State = strings.ToLower(r.State().String())
 	s.Term, s.LastIndex, s.Applied, s.Commit = r.CurrentTerm(), r.LastIndex(), r.AppliedIndex(), r.CommitIndex()
-	s.InOffice = n.office.Load() != nil
+	s.Leads = n.term.Load() != nil
 	s.Members = n.Members()
 	s.Leader, _ = n.Leader()
 	member := false
@@ -63,23 +66,26 @@ func (n *Node) Status() Status {
 	if r.State() == raft.Follower && !member {
 		s.State = "joining"
 	}
-	s.Disk = n.health.String()
+	s.Disk, s.Snapshot = n.health.String(), n.replica.newest.get()
 	s.Why, s.Warning = n.unready(s, member), n.profiles.warning(s)
 	s.Ready = s.Why == ""
 	return s
 }
 
-// maxLag is how many committed entries a ready node may not have applied.
+// maxLag is how many committed entries a ready node may still have to apply.
 const maxLag = 1000
 
-// notMember is what a node with data says that is among no members that it
+// notMember is the message of a node that has data and is not on the list of members that it
 // knows.
-const notMember = "this node is not a member of the cluster: it was removed, or does not know yet that it was added; " +
-	"to bring a removed one back, empty its data directory and start it again with --join"
+const notMember = "this node is not a member of the cluster: it was removed, or has not heard yet that it was added; " +
+	"to bring back a removed node, run 'weir server reset' and start it with --join"
 
 func (n *Node) unready(s Status, member bool) string {
 	if s.Disk != "" {
 		return s.Disk
+	}
+	if why := n.Unfit(); why != "" {
+		return why
 	}
 	n.mu.Lock()
 	boot := n.boot
@@ -89,14 +95,18 @@ func (n *Node) unready(s Status, member bool) string {
 		return boot
 	case !member:
 		return notMember
+	case boot != "" && !slices.ContainsFunc(s.Members, func(m Member) bool { return m.ID == s.Self.ID && m.Voter }):
+		return "this node does not vote yet; do not stop another node until it does: " + boot
 	case s.Leader.ID == "" && n.removed.Load():
 		return notMember
 	case s.Leader.ID == "":
 		return fmt.Sprintf("no leader is known: a majority of the %d voters must be reachable", s.Voters)
-	case s.State == "leader" && !s.InOffice:
-		return "just elected: applying what was committed before"
+	case s.State == "leader" && !s.Leads:
+		return "just elected: applying earlier entries"
 	case s.Commit > s.Applied+maxLag:
-		return fmt.Sprintf("catching up: %d committed entries are not applied yet", s.Commit-s.Applied)
+		return fmt.Sprintf("catching up: %d committed entries still to apply", s.Commit-s.Applied)
+	case s.State != "leader":
+		return n.catchingUp(s.Applied)
 	}
 	return ""
 }

@@ -55,17 +55,18 @@ func (c *Config) openLog() (logStore, error) {
 	return &faultyLog{checkedLog{store}, c.Faults}, nil
 }
 
-// checkStore refuses to begin a new log beside the one that another kind of store has.
-func (c *Config) checkStore() error {
-	bolt, segments := filepath.Join(c.DataDir, boltLogFile), filepath.Join(c.DataDir, walLogDir, metadb.FileName)
+// CheckStore refuses to begin a new log in a data directory that has a log in the other kind of
+// store.
+func CheckStore(dir, store string) error {
+	bolt, segments := filepath.Join(dir, boltLogFile), filepath.Join(dir, walLogDir, metadb.FileName)
 	own, other, kind := bolt, segments, WAL
-	if c.LogStore == WAL {
+	if store == WAL {
 		own, other, kind = segments, bolt, Bolt
 	}
 	if isThere(own) || !isThere(other) {
 		return nil
 	}
-	return fmt.Errorf("%s has this node's log, in a %s store: start it with --log-store %s; to change the store, empty the data directory of one node after the other and let each join again", other, kind, kind)
+	return configError("%s has this node's log, in a %s store: start the node with --log-store %s; to change the store, reset one node after the other ('weir server reset') and let each join again", other, kind, kind)
 }
 
 func isThere(path string) bool {
@@ -100,7 +101,7 @@ func (c *Config) openStable() (stableStore, error) {
 	return &faultyStable{b, c.Faults}, nil
 }
 
-// openBolt opens a bolt file. The free list is found by a scan instead of being
+// openBolt opens a bolt file. The list of free pages is found by a scan instead of being
 // written with every commit.
 func openBolt(path string) (store *raftboltdb.BoltStore, err error) {
 	defer faultsAsPanics()()
@@ -119,9 +120,9 @@ func openBolt(path string) (store *raftboltdb.BoltStore, err error) {
 	return store, nil
 }
 
-// checkBolt finds a file that is shorter than it says, before more of it is
-// touched, which would kill the process, and damaged pages: bolt's own scan of
-// them, in a goroutine of its own, ends with a panic that nobody can recover.
+// checkBolt finds truncated files and damaged pages before the file is used. Reading beyond the
+// end of a truncated file would kill the process, and bolt scans damaged pages in a goroutine
+// whose panic nobody can recover.
 func checkBolt(path string) (err error) {
 	defer faultsAsPanics()()
 	defer recoverCorruption(path, &err)
@@ -147,39 +148,6 @@ func checkBolt(path string) (err error) {
 	})
 }
 
-// checkLog reads the whole log, and refuses one that has damaged entries, that
-// does not follow the snapshots, or that ends before it had reached floor. It
-// returns where the log and the newest snapshot end.
-func checkLog(path string, store raft.LogStore, snapshots raft.SnapshotStore, floor uint64) (last, snapshot uint64, err error) {
-	defer faultsAsPanics()()
-	defer recoverCorruption(path, &err)
-	first, err := store.FirstIndex()
-	if err != nil {
-		return 0, 0, explainStore("read log store", path, err)
-	}
-	last, err = store.LastIndex()
-	if err != nil {
-		return 0, 0, explainStore("read log store", path, err)
-	}
-	for index := max(first, 1); index <= last; index++ {
-		if err := store.GetLog(index, &raft.Log{}); err != nil {
-			return 0, 0, explainStore("read log store", path, fmt.Errorf("entry %d: %w", index, err))
-		}
-	}
-	metas, err := snapshots.List()
-	if err != nil {
-		return 0, 0, fmt.Errorf("list snapshots: %w", err)
-	}
-	if len(metas) > 0 {
-		snapshot = metas[0].Index
-	}
-	if first > snapshot+1 {
-		return 0, 0, explainStore("read log store", path,
-			fmt.Errorf("it begins at entry %d, and the newest readable snapshot in %s ends at %d", first, snapshotDir, snapshot))
-	}
-	return last, snapshot, checkFloor(path, last, snapshot, floor)
-}
-
 func openSnapshots(dir string, log hclog.Logger) (*raft.FileSnapshotStore, error) {
 	store, err := raft.NewFileSnapshotStoreWithLogger(dir, retained, log)
 	if err != nil {
@@ -199,7 +167,7 @@ func openSnapshots(dir string, log hclog.Logger) (*raft.FileSnapshotStore, error
 	return store, nil
 }
 
-// explainStore says what an unusable store means for the operator.
+// explainStore adds to the error of an unusable store what the operator can do.
 func explainStore(operation, path string, err error) error {
 	if errors.Is(err, bolterrors.ErrTimeout) {
 		return fmt.Errorf("%s %s: another process has it open", operation, path)
@@ -207,19 +175,18 @@ func explainStore(operation, path string, err error) error {
 	if explained := explainDisk(operation, path, err); explained.Error() != fmt.Sprintf("%s %s: %v", operation, path, err) {
 		return explained
 	}
-	return fmt.Errorf("%s %s: %w: it is damaged; if the other nodes are alive, move the data directory away and start empty, so that this node joins again", operation, path, err)
+	return fmt.Errorf("%s %s: %w: it is damaged: %s", operation, path, err, ResetHint)
 }
 
-// recoverCorruption turns the panic with which a store meets damaged pages into
-// an error.
+// recoverCorruption turns a store's panic about damaged pages into an error.
 func recoverCorruption(path string, err *error) {
 	if p := recover(); p != nil {
 		*err = explainStore("read", path, fmt.Errorf("%v", p))
 	}
 }
 
-// faultsAsPanics makes reading a part of a mapped file that is gone a panic,
-// which can be recovered, instead of the process's end. It returns how to undo it.
+// faultsAsPanics turns a fault while reading a mapped file, which would end the process, into a
+// panic that can be recovered. It returns a function that undoes this.
 func faultsAsPanics() (undo func()) {
 	old := debug.SetPanicOnFault(true)
 	return func() { debug.SetPanicOnFault(old) }

@@ -15,14 +15,14 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-// stream opens and accepts raft/1 connections, and lets none through that is
-// not of this cluster, or means another node.
+// stream opens and accepts raft/1 connections. It refuses nodes of other clusters, and
+// connections meant for another node.
 type stream struct {
 	self     Peer
 	listener net.Listener
 	dialTLS  func(protocol string) *tls.Config
 	dial     DialFunc
-	patience time.Duration
+	timeout  time.Duration
 	log      hclog.Logger
 	audit    func(remote, what string)
 	metrics  *metrics
@@ -34,7 +34,7 @@ type stream struct {
 	end   context.CancelFunc
 }
 
-// host answers connections for what the stream itself does not know.
+// host answers what the stream itself does not know.
 type host interface {
 	cluster() ClusterID
 	raftRuns() bool
@@ -43,8 +43,7 @@ type host interface {
 	probe(context.Context) error
 }
 
-// preambleTime is how long either side of a new connection may take to say who
-// it is.
+// preambleTime limits how long either side of a new connection may take to say who it is.
 const preambleTime = 5 * time.Second
 
 // run accepts connections until the stream is closed.
@@ -66,7 +65,7 @@ func (s *stream) run() {
 	}
 }
 
-// receive answers one connection; true: Raft has it now.
+// receive answers one connection and reports whether Raft has taken it over.
 func (s *stream) receive(conn *trackedConn) bool {
 	_ = conn.SetDeadline(time.Now().Add(preambleTime)) // a dead connection fails to read
 	var p preamble
@@ -77,7 +76,7 @@ func (s *stream) receive(conn *trackedConn) bool {
 	err := s.admit(p, conn)
 	reply := preambleReply{Cluster: s.node.cluster(), ID: s.self.ID, Timings: s.profiles.own}
 	if err != nil {
-		reply.Refused = err.Error()
+		reply.Refused = refusal(err)
 		s.log.Log(p.severity(), "raft connection refused", "remote", conn.RemoteAddr(), "node", p.Name, "node_id", p.ID, "error", err)
 	} else {
 		s.profiles.note(p.ID, p.Name, p.Timings)
@@ -85,7 +84,7 @@ func (s *stream) receive(conn *trackedConn) bool {
 	if writeFrame(conn, reply) != nil || err != nil || p.For != forRaft {
 		return false
 	}
-	_ = conn.SetDeadline(time.Time{}) // a dead connection is found dead by Raft
+	_ = conn.SetDeadline(time.Time{}) // Raft notices a dead connection itself
 	select {
 	case s.conns <- conn:
 		return true
@@ -127,8 +126,8 @@ func (s *stream) refused(why string, conn net.Conn, err error) {
 	s.audit(conn.RemoteAddr().String(), "raft connection refused: "+err.Error())
 }
 
-// trackedConn is closed with the stream: Raft itself would wait for the answers
-// of others, and leave open what they opened.
+// trackedConn is closed with the stream. Raft would wait for answers on the connections that it
+// opened, and leave open those that it accepted.
 type trackedConn struct {
 	net.Conn
 	untrack func() bool
@@ -143,19 +142,19 @@ func (c *trackedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// checkName compares the name with the certificate's.
+// checkName compares the caller's name with the one in its certificate.
 func (s *stream) checkName(p preamble, conn *trackedConn) error {
 	c, ok := conn.Conn.(interface{ ConnectionState() tls.ConnectionState })
 	if !ok || len(c.ConnectionState().PeerCertificates) == 0 {
 		return errNotANode
 	}
 	if name := mtls.NodeName(c.ConnectionState().PeerCertificates[0]); name != p.Name {
-		return fmt.Errorf("the certificate is for node %q, the caller says that it is %q", name, p.Name)
+		return fmt.Errorf("the certificate is for node %q, but the caller's name is %q", name, p.Name)
 	}
 	return nil
 }
 
-// open dials a peer and returns when it has agreed to what is wanted of it.
+// open dials a peer and returns once the peer has agreed to the purpose.
 func (s *stream) open(ctx context.Context, to Peer, want purpose, cluster ClusterID) (net.Conn, error) {
 	raw, err := s.dial(ctx, "tcp", to.Address)
 	if err != nil {
@@ -165,7 +164,7 @@ func (s *stream) open(ctx context.Context, to Peer, want purpose, cluster Cluste
 	if config.ServerName == "" {
 		config.ServerName, _, _ = net.SplitHostPort(to.Address)
 	}
-	conn := tls.Client(lean(raw), config)
+	conn := tls.Client(raw, config)
 	stop := context.AfterFunc(ctx, func() { raw.Close() })
 	err = conn.HandshakeContext(ctx)
 	if err == nil {
@@ -185,7 +184,7 @@ func (s *stream) open(ctx context.Context, to Peer, want purpose, cluster Cluste
 	return conn, nil
 }
 
-// ask has a peer do something for which the answer is enough.
+// ask is for purposes that are done once the peer has agreed.
 func (s *stream) ask(ctx context.Context, to Peer, want purpose, cluster ClusterID) error {
 	conn, err := s.open(ctx, to, want, cluster)
 	if err != nil {
@@ -202,13 +201,13 @@ func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(s.life, min(timeout, s.patience))
+	ctx, cancel := context.WithTimeout(s.life, min(timeout, s.timeout))
 	defer cancel()
 	conn, err := s.open(ctx, to, forRaft, s.node.cluster())
 	if err != nil {
 		return nil, err
 	}
-	return s.track(conn), nil
+	return s.track(&callConn{Conn: conn}), nil
 }
 
 func (s *stream) Accept() (net.Conn, error) {
@@ -225,7 +224,7 @@ func (s *stream) Close() error {
 	return nil
 }
 
-// Addr is this node as the Raft configuration writes it.
+// Addr is this node's address in the Raft configuration.
 func (s *stream) Addr() net.Addr { return peerAddr(s.self.raftAddress()) }
 
 type peerAddr string

@@ -23,7 +23,7 @@ func TestATermWaitsForTheOneBefore(t *testing.T) {
 	first := c.leader()
 	term := <-first.terms
 
-	// Its work outlives the office: what comes next must wait for it.
+	// Its work outlives the term: what comes next must wait for it.
 	var running atomic.Int32
 	release := make(chan struct{})
 	next := testTerms(nil)
@@ -87,13 +87,13 @@ func TestALeaderWhoseWorkEndsHandsOver(t *testing.T) {
 	ended := make(chan struct{})
 	go func() { terms.serveTerm(term); close(ended) }()
 	c.leader(first)
-	term.end(errOfficeLost)
+	term.end(errLeadershipLost)
 	<-ended
 }
 
-// A leader whose work has ended, and whose office nobody can take, works on; and
+// A leader whose work has ended, and from whom nobody can take over, works on; and
 // it tries to hand over again when that has ended too.
-func TestAnOfficeThatNobodyTakesIsNotIdle(t *testing.T) {
+func TestALeaderThatNobodyReplacesIsNotIdle(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()
@@ -121,8 +121,8 @@ func TestAnOfficeThatNobodyTakesIsNotIdle(t *testing.T) {
 				n.faults.Stall() // it can neither vote nor stand
 			}
 		}
-		if !first.node.Status().InOffice {
-			t.Error("at work out of office")
+		if !first.node.Status().Leads {
+			t.Error("at work without leading")
 		}
 		end <- errors.New("broken")
 	}
@@ -132,7 +132,7 @@ func TestAnOfficeThatNobodyTakesIsNotIdle(t *testing.T) {
 	}
 	end <- errors.New("broken again")
 	c.leader(first)
-	term.end(errOfficeLost)
+	term.end(errLeadershipLost)
 	<-ended
 }
 

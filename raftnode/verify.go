@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// verifier confirms the office for many readers at once: those that ask while a
-// round is under way share the next.
+// verifier confirms leadership for many readers at once: readers that ask during a round share
+// the next one.
 type verifier struct {
 	node *Node
 	asks chan chan error
@@ -19,11 +19,10 @@ func newVerifier(n *Node) *verifier {
 	return &verifier{node: n, asks: make(chan chan error, 1024)}
 }
 
-// Verify returns nil when this node is in office and was so, confirmed by a
-// majority, at some moment after the call: what View shows from then on is at
-// least as new as everything that had been acknowledged before the call.
+// Verify returns nil if a majority confirmed, after the call, that this node leads. From then
+// on, View shows everything that had been acknowledged before the call.
 func (n *Node) Verify(ctx context.Context) error {
-	if n.office.Load() == nil {
+	if n.term.Load() == nil {
 		return ErrNotLeader
 	}
 	answer := make(chan error, 1)
@@ -66,23 +65,40 @@ func (v *verifier) run(ctx context.Context, r *raft.Raft) {
 	}
 }
 
-// verifyPatience bounds one round: a leader that a majority does not confirm for
-// so long has lost its lease long ago.
-const verifyPatience = 5 * time.Second
+// verifyTimeout limits one round. A leader that no majority confirms for so long has lost its
+// lease long ago.
+const verifyTimeout = 5 * time.Second
 
-// round confirms that the term is the same before and after a majority agreed:
-// Raft's own check alone may speak of a later term.
+// round makes Raft ask the others, then checks itself who has answered: Raft also counts
+// non-voters, answers to earlier requests, and answers of later terms.
 func (v *verifier) round(ctx context.Context, r *raft.Raft) error {
-	before := v.node.office.Load()
+	before, begun := v.node.term.Load(), time.Now()
 	if before == nil {
 		return ErrNotLeader
 	}
-	defer v.node.beats.hurry()()
-	if err := v.node.await(ctx, verifyPatience, r.VerifyLeader()); err != nil {
+	if err := v.node.await(ctx, verifyTimeout, r.VerifyLeader()); err != nil {
 		return fmt.Errorf("%w: %w", ErrNotLeader, err)
 	}
-	if v.node.office.Load() != before || r.CurrentTerm() != before.number {
+	late, cancel := context.WithTimeout(before.ctx, verifyTimeout)
+	defer cancel()
+	if err := v.node.contacts.await(late, func() bool { return v.node.confirmed(begun) }); err != nil {
+		return fmt.Errorf("%w: no majority of the voters confirmed it: %w", ErrNotLeader, err)
+	}
+	if v.node.term.Load() != before || r.CurrentTerm() != before.number {
 		return ErrNotLeader
 	}
 	return nil
+}
+
+// confirmed reports whether a majority of the voters, including this node, has answered a
+// request that was sent after since.
+func (n *Node) confirmed(since time.Time) bool {
+	voters := n.voterServers()
+	missing := (len(voters) + 1) / 2
+	for _, s := range voters {
+		if n.contacts.of(NodeID(s.ID)).asked.After(since) {
+			missing--
+		}
+	}
+	return missing <= 0
 }

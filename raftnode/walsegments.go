@@ -17,13 +17,13 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// errSealed: the last segment of a wal is full, and there is no next one.
+// errSealed means that the last segment of a wal is full and there is no next one.
 var errSealed = errors.New("the last segment is sealed")
 
-// openSegments opens a wal that takes entries. The library seals a segment with the write
-// that fills it, and begins the next one a moment later. A node that ends between the two,
-// or whose disk is full just then, has a log that takes nothing for ever: what was missed
-// is done here.
+// openSegments opens a wal that accepts entries. The library seals a segment with the write
+// that fills it, and begins the next one a moment later. If the node ends between the two, or
+// its disk is full just then, the log would never accept an entry again. openSegments begins
+// the missing segment.
 func openSegments(dir string, size int, log hclog.Logger) (*wal.WAL, error) {
 	w, err := tryOpen(dir, size, log)
 	if !errors.Is(err, errSealed) {
@@ -39,14 +39,14 @@ func tryOpen(dir string, size int, log hclog.Logger) (*wal.WAL, error) {
 	files := &segmentFiles{Filer: segment.NewFiler(dir, fs.New())}
 	meta := &metadb.BoltMetaDB{}
 	w, err := wal.Open(dir, wal.WithSegmentFiler(files), wal.WithMetaStore(meta), wal.WithSegmentSize(size), wal.WithLogger(log))
-	if err != nil { // what it leaves open, the next try would wait for
+	if err != nil { // close what it left open: the next try would wait for it
 		return nil, errors.Join(err, files.close(), meta.Close())
 	}
 	files.opened = nil
 	return w, nil
 }
 
-// segmentFiles are the files that a wal opens. It refuses a sealed tail.
+// segmentFiles are the files that a wal opens. They refuse a sealed last segment.
 type segmentFiles struct {
 	*segment.Filer
 	opened []io.Closer
@@ -81,15 +81,15 @@ func (f *segmentFiles) close() (err error) {
 	return err
 }
 
-// tail is the writer of a wal's last segment. It has read through the file, and knows
-// where the entries are that were committed.
+// tail is the writer of a wal's last segment. It has read the file and knows where the
+// committed entries are.
 type tail interface {
 	types.SegmentWriter
 	OffsetForFrame(index uint64) (uint32, error)
 }
 
-// beginSegment lets the log go on behind a sealed segment, or in it if its index is torn:
-// then the write that was to seal it has not been acknowledged.
+// beginSegment begins the segment after a sealed one. If the index of the sealed segment is
+// torn, it removes the seal instead: the write that made it was never acknowledged.
 func beginSegment(dir string) (err error) {
 	meta := &metadb.BoltMetaDB{}
 	state, err := meta.Load(dir)
@@ -136,8 +136,8 @@ func beginSegment(dir string) (err error) {
 	return meta.CommitState(state)
 }
 
-// indexed says whether the file has, as its index, where every entry is: four bytes each,
-// those first that a compaction has left behind.
+// indexed reports whether the file's index has the offset of every entry: four bytes each,
+// beginning with entries that a compaction has removed since.
 func indexed(file io.ReaderAt, index int64, info types.SegmentInfo, t tail) (bool, error) {
 	if t.LastIndex() < info.MinIndex {
 		return false, nil
@@ -161,12 +161,12 @@ func indexed(file io.ReaderAt, index int64, info types.SegmentInfo, t tail) (boo
 	return true, nil
 }
 
-// frameHeader is the size of what is before the data of a segment's frame, which is padded
-// to a multiple of it. A commit is a frame without data.
+// frameHeader is the size of a frame's header in a segment. The data of a frame is padded to a
+// multiple of it. A commit is a frame without data.
 const frameHeader = 8
 
-// cutOff ends a segment's file behind its last commit. What a torn write has left there
-// could otherwise be taken for entries, once shorter ones are written over it.
+// cutOff ends a segment's file after its last commit. The rest of a torn write could be taken
+// for entries once shorter ones are written over it.
 func cutOff(file *os.File, info types.SegmentInfo, t tail) error {
 	end := int64(0)
 	if last := t.LastIndex(); last >= info.MinIndex {
@@ -187,8 +187,8 @@ func cutOff(file *os.File, info types.SegmentInfo, t tail) error {
 	return errors.Join(file.Truncate(end), file.Sync())
 }
 
-// writeAgain makes sure that a file is on the disk: after a sync that failed, the next one
-// may pass over what it did not write.
+// writeAgain writes a file once more and syncs it: after a failed sync, the next one may skip
+// what was not written.
 func writeAgain(file *os.File) error {
 	for at, chunk := int64(0), make([]byte, 1<<20); ; at += int64(len(chunk)) {
 		n, err := file.ReadAt(chunk, at)

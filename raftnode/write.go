@@ -19,7 +19,7 @@ func newWrite(op string, do func(logStore) error) *write {
 	return &write{op: op, do: do, done: make(chan struct{}), abandoned: make(chan struct{})}
 }
 
-// finish hands the outcome over; false: nobody waits for it any more.
+// finish stores the outcome. It returns false if the caller has given up.
 func (w *write) finish(err error) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -31,7 +31,7 @@ func (w *write) finish(err error) bool {
 	return true
 }
 
-// giveUp ends the waiting; false: the outcome is there.
+// giveUp ends the caller's wait. It returns false if there is an outcome already.
 func (w *write) giveUp() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -7,12 +7,14 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/proto/bytesize"
 	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 )
 
@@ -43,7 +45,12 @@ type Config struct {
 
 	SnapshotEntries uint64
 
-	Version string // announced to the other nodes; not a flag
+	Version  string       // announced to the other nodes; not a flag
+	Revision *pb.Revision // announced as well
+
+	// Unreadable is told that this program is too old for the node's data, and ends the process.
+	// If it is nil, the node panics.
+	Unreadable func(error)
 }
 
 // The files of a TLS directory.
@@ -70,25 +77,25 @@ func Default() Config {
 // AddFlags adds a flag for each field. A configuration file and the environment
 // use the same names.
 func (c *Config) AddFlags(fs *pflag.FlagSet) {
-	fs.StringVar(&c.DataDir, "data-dir", c.DataDir, "directory of the node's state, made if it is not there (required)")
-	fs.StringVar(&c.TLSDir, "tls-dir", c.TLSDir, "directory with "+caFile+", "+certFile+" and "+keyFile+", as weir tls cert create writes it (required)")
+	fs.StringVar(&c.DataDir, "data-dir", c.DataDir, "`directory` for the node's state, created if missing (required)")
+	fs.StringVar(&c.TLSDir, "tls-dir", c.TLSDir, "`directory` with "+caFile+", "+certFile+" and "+keyFile+", from weir tls cert create (required)")
 
-	fs.StringVar(&c.Name, "name", c.Name, "the node's name (default: the one in its certificate)")
-	fs.StringVar(&c.Listen, "listen", c.Listen, "address of the one port for clients, workers and other nodes")
-	fs.StringVar(&c.Advertise, "advertise", c.Advertise, "host:port at which all of those reach this node (default: --listen, when it names a host)")
-	fs.StringVar(&c.HTTPListen, "http-listen", c.HTTPListen, "address of HTTPS /metrics, /healthz and /readyz; empty: none")
+	fs.StringVar(&c.Name, "name", c.Name, "the node's `name` (default: the name in its certificate)")
+	fs.StringVar(&c.Listen, "listen", c.Listen, "listen on this `address` for clients, workers and other nodes")
+	fs.StringVar(&c.Advertise, "advertise", c.Advertise, "`host:port` that clients, workers and other nodes dial (default: --listen, if it names a host)")
+	fs.StringVar(&c.HTTPListen, "http-listen", c.HTTPListen, "serve /metrics, /healthz and /readyz over HTTPS on this `address`; empty: do not")
 
-	fs.IntVar(&c.BootstrapExpect, "bootstrap-expect", c.BootstrapExpect, "first boot: make a new cluster once so many nodes, all of them empty, have met: 1, 3 or 5, since an even number survives no more losses than one fewer; 0: only join one")
-	fs.StringSliceVar(&c.Join, "join", c.Join, "first boot: host:port of the other nodes; repeat it or separate by commas (without it and --bootstrap-expect, the node waits for weir raft add)")
-	fs.StringVar(&c.GossipKeyFile, "gossip-key-file", c.GossipKeyFile, "find by gossip the nodes that --join does not name, with the key that weir tls ca create wrote")
-	fs.StringVar(&c.GossipListen, "gossip-listen", c.GossipListen, "host:port for gossip, TCP and UDP (default: the advertised host, port 7946)")
+	fs.IntVar(&c.BootstrapExpect, "bootstrap-expect", c.BootstrapExpect, "first start: create a cluster once this `number` of new nodes have found each other: 1, 3 or 5; 0: only join an existing cluster")
+	fs.StringSliceVar(&c.Join, "join", c.Join, "first start: `host:port` of the other nodes, separated by commas; without --join and --bootstrap-expect, the node waits for weir raft add")
+	fs.StringVar(&c.GossipKeyFile, "gossip-key-file", c.GossipKeyFile, "`file` with the gossip key from weir tls ca create; lets the node find nodes that are not in --join")
+	fs.StringVar(&c.GossipListen, "gossip-listen", c.GossipListen, "`host:port` for gossip, TCP and UDP (default: the advertised host, port 7946)")
 
-	fs.StringVar(&c.Profile, "profile", c.Profile, "how patient nodes are with each other: local, default or wan; the same on all nodes (a new node with another one is refused; change it on one node after the other)")
-	fs.StringVar(&c.LogStore, "log-store", c.LogStore, "store of the Raft log: bolt or wal; cannot be changed later")
-	fs.Var(&c.LogBudget, "log-budget", "disk space for build logs; the oldest complete ones go first")
-	fs.Uint64Var(&c.SnapshotEntries, "snapshot-entries", c.SnapshotEntries, "entries of the Raft log after which a node writes a snapshot; the same on all nodes, which then take turns")
-	fs.StringVar(&c.LogLevel, "log-level", c.LogLevel, "trace, debug, info, warn or error")
-	fs.BoolVar(&c.LogJSON, "log-json", c.LogJSON, "log JSON, one object a line")
+	fs.StringVar(&c.Profile, "profile", c.Profile, "`network` between the nodes: local, default or wan; must be the same on all nodes (to change it, restart them one by one)")
+	fs.StringVar(&c.LogStore, "log-store", c.LogStore, "`store` for the Raft log: bolt or wal; cannot be changed later")
+	fs.Var(&c.LogBudget, "log-budget", "disk `space` for build logs; beyond it, the oldest complete logs are removed")
+	fs.Uint64Var(&c.SnapshotEntries, "snapshot-entries", c.SnapshotEntries, "write a snapshot after this `number` of Raft log entries; must be the same on all nodes")
+	fs.StringVar(&c.LogLevel, "log-level", c.LogLevel, "lowest `level` to log: trace, debug, info, warn or error")
+	fs.BoolVar(&c.LogJSON, "log-json", c.LogJSON, "write the log as JSON, one object a line")
 }
 
 // Validate lists all that is wrong, each with what to do about it.
@@ -145,7 +152,24 @@ func (c *Config) checkTLS(bad problem) {
 		if err := c.checkName(node); err != nil {
 			bad("%w", err)
 		}
+		// A node on its own can be reached under another name, which its certificate has.
+		if err := c.checkCertifiedHost(node); err != nil && (len(c.Join) > 0 || c.BootstrapExpect > 1) {
+			bad("%w", err)
+		}
 	}
+}
+
+// checkCertifiedHost refuses a certificate that others would refuse when they dial the
+// advertised address.
+func (c *Config) checkCertifiedHost(node *mtls.Node) error {
+	host, _, err := net.SplitHostPort(c.advertised())
+	if err != nil || host == "" || unspecified(host) {
+		return nil // told elsewhere
+	}
+	if err := node.Certificate().VerifyHostname(host); err != nil {
+		return fmt.Errorf("--advertise %s: the certificate in --tls-dir does not name host %s: advertise a host that it names, or make a new one with 'weir tls cert create --name %s --host %[2]s'", c.advertised(), host, mtls.NodeName(node.Certificate()))
+	}
+	return nil
 }
 
 func (c *Config) loadNode(log hclog.Logger) (*mtls.Node, error) {
@@ -161,13 +185,19 @@ func (c *Config) checkName(node *mtls.Node) error {
 	return fmt.Errorf("--name %s: the certificate is for node %q: use --name %[2]s, or make a certificate for %[1]q with 'weir tls cert create'", c.Name, certified)
 }
 
-// Check is Validate, and whether the node's certificate can be used now.
+// Check is Validate, and whether the node's certificate and its log store can be used now.
 func (c *Config) Check() error {
 	if err := c.Validate(); err != nil {
 		return err
 	}
-	_, err := c.loadNode(hclog.NewNullLogger())
-	return err
+	node, err := c.loadNode(hclog.NewNullLogger())
+	if err != nil {
+		return err
+	}
+	if err := raftnode.CheckStore(c.DataDir, c.LogStore); err != nil {
+		return err
+	}
+	return c.checkCertifiedHost(node)
 }
 
 func (c *Config) checkAddresses(bad problem) {
@@ -178,7 +208,7 @@ func (c *Config) checkAddresses(bad problem) {
 	switch {
 	case c.Advertise != "":
 		if !dialable(c.Advertise) {
-			bad("--advertise %q: give the host:port that clients, workers and nodes dial", c.Advertise)
+			bad("--advertise %q: give the host:port that clients, workers and nodes dial%s", c.Advertise, zoneHint(c.Advertise))
 		}
 	case err == nil && (host == "" || unspecified(host)):
 		bad("--advertise is missing, and --listen %s names no host: give the host:port that clients, workers and nodes dial", c.Listen)
@@ -193,7 +223,7 @@ func (c *Config) checkAddresses(bad problem) {
 func (c *Config) checkFirstBoot(bad problem) {
 	for _, a := range c.Join {
 		if !dialable(a) {
-			bad("--join %q: give the host:port that another node advertises", a)
+			bad("--join %q: give the host:port that another node advertises%s", a, zoneHint(a))
 		}
 	}
 	if c.BootstrapExpect < 0 {
@@ -220,7 +250,15 @@ func (c *Config) advertised() string {
 
 func dialable(address string) bool {
 	host, port, err := net.SplitHostPort(address)
-	return err == nil && host != "" && port != "" && port != "0" && !unspecified(host)
+	return err == nil && host != "" && port != "" && port != "0" && !unspecified(host) && zoneHint(address) == ""
+}
+
+// zoneHint says what is wrong with an address that has a zone, such as [fe80::1%eth0]:7000.
+func zoneHint(address string) string {
+	if strings.Contains(address, "%") {
+		return ", without a zone (%): other machines cannot use it, and no certificate can name it"
+	}
+	return ""
 }
 
 func unspecified(host string) bool {
@@ -230,7 +268,7 @@ func unspecified(host string) bool {
 
 // NewLogger returns the logger that the configuration asks for.
 func (c *Config) NewLogger(w io.Writer) hclog.Logger {
-	return hclog.New(&hclog.LoggerOptions{
+	return hclog.NewInterceptLogger(&hclog.LoggerOptions{
 		Name: "weir", Level: hclog.LevelFromString(c.LogLevel), JSONFormat: c.LogJSON, Output: w,
 		TimeFormat:        "2006-01-02T15:04:05.000Z07:00",
 		IndependentLevels: true, // the audit's is its own

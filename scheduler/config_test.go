@@ -2,11 +2,14 @@ package scheduler
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/scheduler/auth"
 )
 
@@ -77,6 +80,43 @@ func TestNoLevelSilencesTheAudit(t *testing.T) {
 		logger.Named("other").Warn("this is not for the log")
 		if text := out.String(); !strings.Contains(text, "audit: refused") || strings.Count(text, "\n") != 1 {
 			t.Errorf("at level %s the log is %q", level, text)
+		}
+	}
+}
+
+// A node that others refuse when they dial it would drop out of its cluster.
+func TestCertificateIsForTheAdvertisedHost(t *testing.T) {
+	ca, err := mtls.NewAuthority("test", time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	pair, err := ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: "n1", Hosts: []string{"n1.example.org", "::1"}, Valid: time.Hour})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(ca.Save(filepath.Join(dir, caFile), filepath.Join(dir, "ca-key.pem")), pair.Save(filepath.Join(dir, certFile), filepath.Join(dir, keyFile))); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		advertise string
+		join      []string
+		starts    bool
+		says      string // by --check; empty: complete
+	}{
+		{"n1.example.org:7000", []string{"n2:7000"}, true, ""},
+		{"[::1]:7000", []string{"n2:7000"}, true, ""},
+		{"[::1%lo]:7000", []string{"n2:7000"}, false, "without a zone"},
+		{"n1:7000", []string{"n2:7000"}, false, "does not name host n1"},
+		{"n1:7000", nil, true, "does not name host n1"}, // alone, it can be dialled as n1.example.org
+	} {
+		cfg := Default()
+		cfg.DataDir, cfg.TLSDir, cfg.Advertise, cfg.Join = filepath.Join(dir, "data"), dir, c.advertise, c.join
+		if err := cfg.Validate(); (err == nil) != c.starts {
+			t.Errorf("start with --advertise %s --join %v: %v", c.advertise, c.join, err)
+		}
+		if err := cfg.Check(); (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
+			t.Errorf("check --advertise %s --join %v: %v, want %q", c.advertise, c.join, err, c.says)
 		}
 	}
 }

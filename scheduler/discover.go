@@ -19,9 +19,9 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// serveWorkerPage answers GET /pool/POOL/worker/WORKER/PAGE with a page of the
-// worker's metrics, which come over the worker's own session: nobody needs a way
-// to the worker.
+// serveWorkerPage answers GET /pool/POOL/worker/WORKER/PAGE with a page of the worker's
+// metrics. The page comes over the worker's own session, so Prometheus need not reach the
+// worker.
 func (s *Server) serveWorkerPage(w http.ResponseWriter, r *http.Request) {
 	zipped, err := s.api.Page(r.Context(), r.PathValue("pool"), r.PathValue("worker"), r.PathValue("page"))
 	if err != nil {
@@ -41,7 +41,7 @@ func (s *Server) serveWorkerPage(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// pageBytes is the most of a worker's page that is unpacked for a caller.
+// pageBytes limits how much of a worker's page is unpacked for a caller.
 const pageBytes = 16 << 20
 
 func pageStatus(err error) int {
@@ -57,11 +57,11 @@ type targetGroup struct {
 	Labels  map[string]string `json:"labels"`
 }
 
-// serveDiscovery answers GET /sd: every node at its advertised host and this
-// node's own HTTPS port, and every registered worker as a page of one of them. The
-// parameter of=nodes, of=workers or of=PAGE asks for a part: PAGE is a page of
-// the workers, such as host-metrics. Nodes with the same port answer the same, so that
-// a Prometheus which asks several scrapes each target once.
+// serveDiscovery answers GET /sd. It lists every node, at its advertised host and this node's
+// own HTTPS port, and every registered worker as a page of a node. The parameter of=nodes,
+// of=workers or of=PAGE selects a part; PAGE is a page of the workers, such as host-metrics.
+// Nodes with the same port give the same answer, so that a Prometheus that asks several of them
+// scrapes each target once.
 func (s *Server) serveDiscovery(w http.ResponseWriter, r *http.Request) {
 	of := r.URL.Query().Get("of")
 	nodes := s.nodeTargets()
@@ -74,7 +74,7 @@ func (s *Server) serveDiscovery(w http.ResponseWriter, r *http.Request) {
 		if of != "" && of != "workers" {
 			page = of
 		}
-		groups = append(groups, s.workerTargets(doors(s.web.address(), r.Host, nodes), page)...)
+		groups = append(groups, s.workerTargets(scrapeAddresses(s.web.address(), r.Host, nodes), page)...)
 	}
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(groups) // the caller is gone if it fails
@@ -98,9 +98,9 @@ func (s *Server) nodeTargets() (groups []targetGroup) {
 	return groups
 }
 
-// doors are where the pages of workers can be scraped: at every node, but only here
-// where nodes are not reached from other machines.
-func doors(listen, here string, nodes []targetGroup) (all []string) {
+// scrapeAddresses returns where the pages of workers can be scraped: at every node, or only
+// here if the nodes serve HTTPS on loopback only.
+func scrapeAddresses(listen, here string, nodes []targetGroup) (all []string) {
 	if host, _, err := net.SplitHostPort(listen); err != nil || net.ParseIP(host).IsLoopback() || len(nodes) == 0 {
 		return []string{here}
 	}
@@ -111,12 +111,12 @@ func doors(listen, here string, nodes []targetGroup) (all []string) {
 	return all
 }
 
-func (s *Server) workerTargets(doors []string, page string) (groups []targetGroup) {
+func (s *Server) workerTargets(addresses []string, page string) (groups []targetGroup) {
 	s.store.View(func(st *fsm.State) {
 		for w := range st.Workers("") {
 			path := "/pool/" + w.Pool + "/worker/" + w.Name
 			groups = append(groups, targetGroup{
-				Targets: []string{doorOf(path, doors)},
+				Targets: []string{scrapeAddress(path, addresses)},
 				Labels: map[string]string{
 					"__scheme__": "https", "__metrics_path__": path + "/" + page,
 					"job": "weir-worker", "instance": w.Name, "pool": w.Pool,
@@ -127,9 +127,9 @@ func (s *Server) workerTargets(doors []string, page string) (groups []targetGrou
 	return groups
 }
 
-// doorOf spreads the workers over the doors.
-func doorOf(worker string, doors []string) string {
+// scrapeAddress spreads the workers over the addresses.
+func scrapeAddress(worker string, addresses []string) string {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(worker)) // never fails
-	return doors[h.Sum32()%uint32(len(doors))]
+	return addresses[h.Sum32()%uint32(len(addresses))]
 }

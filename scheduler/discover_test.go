@@ -15,18 +15,18 @@ func TestEachWorkerIsScrapedOnce(t *testing.T) {
 	shares := map[string]int{}
 	for i := range 300 {
 		worker := fmt.Sprint("/pool/p/worker/w", i)
-		door := doorOf(worker, doors("[::]:7001", "a:7001", nodes))
-		if other := doorOf(worker, doors("0.0.0.0:7001", "b:7001", reversed)); other != door {
-			t.Errorf("%s is scraped through %s by one node's word, and through %s by another's", worker, door, other)
+		address := scrapeAddress(worker, scrapeAddresses("[::]:7001", "a:7001", nodes))
+		if other := scrapeAddress(worker, scrapeAddresses("0.0.0.0:7001", "b:7001", reversed)); other != address {
+			t.Errorf("%s is scraped through %s according to one node, and through %s according to another", worker, address, other)
 		}
-		shares[door]++
+		shares[address]++
 	}
 	for _, n := range nodes {
 		if share := shares[n.Targets[0]]; share < 50 {
 			t.Errorf("%s has %d of 300 workers", n.Targets[0], share)
 		}
 	}
-	if d := doors("127.0.0.1:7001", "localhost:7001", nodes); !slices.Equal(d, []string{"localhost:7001"}) {
+	if d := scrapeAddresses("127.0.0.1:7001", "localhost:7001", nodes); !slices.Equal(d, []string{"localhost:7001"}) {
 		t.Errorf("pages of a node that listens on loopback are scraped at %v", d)
 	}
 }

@@ -1,10 +1,9 @@
-// Package scheduler is the service on a node: it puts the replicated state, the
-// leader's work, the build logs and the gRPC services together, and runs them
-// from start to stop.
+// Package scheduler is the service on a node. It connects the replicated state, the
+// leader's work, the build logs and the gRPC services, and runs them from start to
+// stop.
 //
-// It promises to refuse to start with a sentence that says what to change, to
-// be reachable by the other nodes before it asks them anything, to hand office
-// over before it stops, and to stop what it started in reverse order. It
-// refuses to hold any rule: fsm decides what a command does, lead who runs
-// what, auth who may.
+// A node that cannot start says what to change. It can be reached by the other nodes
+// before it asks them anything, transfers leadership before it stops, and stops its
+// parts in reverse order. The rules are elsewhere: fsm decides what a command does,
+// lead which worker runs a job, and auth who may call what.
 package scheduler

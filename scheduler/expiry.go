@@ -20,10 +20,10 @@ const (
 	expiryRemedy = "renew it with 'weir tls cert create' and copy the files to the node's --tls-dir; it needs no restart"
 )
 
-// expiry warns before the node's certificate ends: without one no other node, no
-// worker and no client speaks to this node any more.
+// expiry warns before the node's certificate expires: without a valid one, no other node,
+// worker or client connects to this node.
 type expiry struct {
-	certificate func() *x509.Certificate // in use now: a renewed one counts at once
+	certificate func() *x509.Certificate // the one in use now, even if renewed
 	log         hclog.Logger
 	warned      time.Time
 }
@@ -32,20 +32,20 @@ func newExpiry(node *mtls.Node, log hclog.Logger, reg prometheus.Registerer) *ex
 	e := &expiry{certificate: node.Certificate, log: log}
 	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "weir_certificate_expiry_seconds",
-		Help: "When the node's certificate ends, in seconds since 1970.",
+		Help: "When the node's certificate expires, in seconds since 1970.",
 	}, func() float64 { return float64(e.end().Unix()) }))
 	return e
 }
 
 func (e *expiry) end() time.Time { return e.certificate().NotAfter }
 
-// warning says that the certificate ends soon; empty: it does not.
+// warning returns a text if the certificate expires soon, otherwise "".
 func (e *expiry) warning(now time.Time) (text string, urgent bool) {
 	c := e.certificate()
 	validity, left := c.NotAfter.Sub(c.NotBefore), c.NotAfter.Sub(now)
 	switch {
 	case left <= 0:
-		return fmt.Sprintf("the node's certificate has expired at %s: %s", stamp(c.NotAfter), expiryRemedy), true
+		return fmt.Sprintf("the node's certificate has expired (%s): %s", stamp(c.NotAfter), expiryRemedy), true
 	case left >= min(expirySoon, validity/3):
 		return "", false
 	}
@@ -61,7 +61,7 @@ func inWords(d time.Duration) string {
 	return fmt.Sprintf("%d days", d/day)
 }
 
-// look warns in the log, at most once a day.
+// look logs the warning, at most once a day.
 func (e *expiry) look(now time.Time) {
 	text, urgent := e.warning(now)
 	if text == "" || now.Sub(e.warned) < day {
@@ -75,7 +75,7 @@ func (e *expiry) look(now time.Time) {
 	e.log.Log(level, text)
 }
 
-// run looks until ctx ends.
+// run checks the certificate until ctx ends.
 func (e *expiry) run(ctx context.Context) error {
 	ticker := time.NewTicker(expiryEvery)
 	defer ticker.Stop()

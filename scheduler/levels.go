@@ -18,35 +18,35 @@ const (
 // level is the feature level that this node understands.
 func (s *Server) level() uint32 { return cmp.Or(s.hooks.Level, fsm.FeatureLevel) }
 
-// raiseLevel raises the cluster's feature level to the newest that every member has
-// said it understands, while this node leads. From then on an older program stops
-// when it is to follow this cluster's log, and says so.
-func (s *Server) raiseLevel(office context.Context) error {
+// raiseLevel raises the cluster's feature level to the newest that every member understands,
+// while this node leads. From then on an older program stops, with a message, when it gets this
+// cluster's log.
+func (s *Server) raiseLevel(leadership context.Context) error {
 	for pause := levelsSoon; ; pause = min(2*pause, levelsEvery) {
 		agreed := uint32(0)
 		s.store.View(func(st *fsm.State) { agreed = st.FeatureLevel() })
 		if agreed >= s.level() {
 			return nil
 		}
-		if level := s.understood(office); level > agreed {
-			_, err := s.store.Propose(office, &pb.Command{
+		if level := s.understood(leadership); level > agreed {
+			_, err := s.store.Propose(leadership, &pb.Command{
 				Actor: &pb.Actor{Capability: "node:" + s.cfg.Name, From: s.cfg.advertised()},
 				Op:    &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: level}},
 			})
 			if err == nil {
-				s.log.Info("every member understands the new feature level", "level", level, "was", agreed)
+				s.log.Info("raised the feature level", "level", level, "was", agreed)
 			}
 		}
 		select {
 		case <-time.After(pause):
-		case <-office.Done():
+		case <-leadership.Done():
 			return nil
 		}
 	}
 }
 
-// understood is the newest feature level that every member understands, voter or not.
-// One that does not answer understands nothing.
+// understood returns the newest feature level that every member understands, voter or not. It
+// returns 0 if a member does not answer.
 func (s *Server) understood(ctx context.Context) uint32 {
 	ctx, cancel := context.WithTimeout(ctx, levelsTimeout)
 	defer cancel()

@@ -9,6 +9,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/lastrelease"
 	"github.com/weirbuild/weir/raftnode"
 )
 
@@ -37,38 +39,77 @@ func (s *Server) Run(ctx context.Context) (err error) {
 	defer part("revocations", base, s.watchRevocations)()
 	defer part("watches", base, s.api.Run)()
 	defer part("gRPC", base, s.serveGRPC)()
-	defer part("clock skew", base, s.skew.run)()
+	defer part("clocks", base, s.clocks.run)()
+	defer part("state hashes", base, s.same.run)()
 	defer part("certificate", base, s.expiry.run)()
+	defer part("release", base, s.noteRelease)()
+	defer part("disk space", base, s.space.run)()
 	defer part("HTTP", base, s.web.run)()
 
-	s.log.Info("node starts", "name", s.cfg.Name, "listen", s.cfg.Listen, "advertise", s.cfg.advertised(), "http", s.web.address(), "version", s.cfg.Version)
-	err = s.store.Run(ctx, s.term) // hands the office over when ctx ends
+	s.log.Info("node starting", "name", s.cfg.Name, "listen", s.cfg.Listen, "advertise", s.cfg.advertised(), "http", s.web.address(), "version", s.cfg.Version)
+	err = s.store.Run(ctx, s.awaitClocks, s.term) // transfers leadership when ctx ends
 	if cause := context.Cause(ctx); err == nil && ctx.Err() != nil && !errors.Is(cause, context.Canceled) {
 		err = cause
 	}
 	if err != nil {
 		return fmt.Errorf("run node %s: %w", s.cfg.Name, err)
 	}
-	s.log.Info("node stops", "name", s.cfg.Name)
+	s.log.Info("node stopped", "name", s.cfg.Name)
 	return nil
 }
 
-// term is what this node does while it leads.
-func (s *Server) term(office context.Context) error {
-	g, ctx := errgroup.WithContext(office)
+// awaitClocks runs before this node does anything as the leader, so that the first command
+// carries the right time.
+func (s *Server) awaitClocks(term context.Context) {
+	empty := false
+	s.store.View(func(st *fsm.State) { empty = st.Now() == 0 })
+	s.clocks.await(term, empty)
+}
+
+// term does this node's work as the leader.
+func (s *Server) term(leadership context.Context) error {
+	set := s.store.Subscribe("time", fsm.TimeSet, fsm.StateRestored)
+	defer set.Close()
+	g, ctx := errgroup.WithContext(leadership)
 	g.Go(func() error { return s.leader.Run(ctx) })
 	g.Go(func() error { return s.logs.Lead(ctx) })
 	g.Go(func() error { return s.raiseLevel(ctx) })
 	g.Go(func() error { return s.api.Lead(ctx) })
+	g.Go(func() error { return noticeSetTime(ctx, set.Ready()) })
 	return g.Wait()
+}
+
+// noticeSetTime ends a leader's work when the cluster's time is set back, or its state is
+// restored from a snapshot, because the leader's memory contains the old time or state. This
+// node or the next leader then starts again.
+func noticeSetTime(leadership context.Context, set <-chan struct{}) error {
+	select {
+	case <-set:
+		return errors.New("the cluster's time was set back, or its state was restored")
+	case <-leadership.Done():
+		return nil
+	}
+}
+
+// noteRelease records this release in the data directory once the node has read all of its data.
+func (s *Server) noteRelease(ctx context.Context) error {
+	for !s.store.Node().Status().Ready {
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return nil
+		}
+	}
+	_ = lastrelease.Note(s.cfg.DataDir, s.cfg.Version) // only a hint, for which a full disk may have no room
+	return nil
 }
 
 func (s *Server) watchRevocations(ctx context.Context) error {
 	return s.guard.Run(ctx, s.store, s.leader.CapabilityRevoked)
 }
 
-// serveGRPC serves until ctx ends; then open streams end at once, to be resumed
-// on another node, and calls in progress have a moment to end.
+// serveGRPC serves until ctx ends. Then open streams end at once, and clients resume them on
+// another node; calls in progress get a short time to finish.
 func (s *Server) serveGRPC(ctx context.Context) error {
 	served := make(chan error, 1)
 	go func() { served <- s.grpc.Serve(s.mux.GRPC()) }()

@@ -4,16 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
+	"github.com/weirbuild/weir/proto/lastrelease"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/api"
@@ -22,13 +23,14 @@ import (
 	"github.com/weirbuild/weir/scheduler/logs"
 	"github.com/weirbuild/weir/scheduler/logstore/disk"
 	"github.com/weirbuild/weir/scheduler/peers"
+	"github.com/weirbuild/weir/scheduler/recentlog"
 	"github.com/weirbuild/weir/scheduler/state"
 )
 
 // drainTime is how long calls in progress may take when the node stops.
 const drainTime = 3 * time.Second
 
-// Run runs a node until ctx ends. Then it hands its office over, lets calls in
+// Run runs a node until ctx ends. Then it transfers its leadership, lets calls in
 // progress end, and stops.
 func Run(ctx context.Context, cfg Config, logger hclog.Logger) error {
 	s, err := Open(cfg, logger, Hooks{})
@@ -38,13 +40,17 @@ func Run(ctx context.Context, cfg Config, logger hclog.Logger) error {
 	return s.Run(ctx)
 }
 
-// Hooks are what a test puts between a node and the world. The zero value is
-// the world itself.
+// Hooks let a test replace a node's connections, disk and clock. The zero value uses the real
+// ones.
 type Hooks struct {
 	Listen func(address string) (net.Listener, error) // the node's one port
 	Dial   raftnode.DialFunc                          // connections to other nodes
 	Faults *raftnode.Faults                           // of the disk
-	Level  uint32                                     // the feature level of an older build that this node passes for; 0: its own
+	Level  uint32                                     // the feature level of an older release that this node imitates; 0: its own
+	Wall   func() time.Time                           // this machine's wall clock
+	Now    func() time.Time                           // the clock that measures how long clients are away
+
+	HashEvery time.Duration // between two hashes of the state, which the nodes compare
 }
 
 // Server is one node. Open, then Run.
@@ -65,22 +71,32 @@ type Server struct {
 	logs   *logs.Service
 	api    *api.Server
 	grpc   *grpc.Server
-	skew   *skew
+	clocks *clocks
+	same   *sameState
 	expiry *expiry
+	space  *space
+	recent *recentlog.Log
 	web    *web
 
-	stopping chan struct{} // closed when the node serves no more
+	stopping chan struct{} // closed when the node stops serving
 }
 
-// Open checks the configuration and opens everything that a node keeps on disk,
-// and its port. Nothing talks to anyone yet.
+// Open checks the configuration, and opens the node's port and everything that it keeps on
+// disk. It makes no connections.
 func Open(cfg Config, logger hclog.Logger, hooks Hooks) (*Server, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("check configuration:\n%w", err)
 	}
-	s := &Server{cfg: cfg, hooks: hooks, log: logger, registry: newRegistry(), stopping: make(chan struct{})}
+	s := &Server{cfg: cfg, hooks: hooks, log: logger, registry: newRegistry(), stopping: make(chan struct{}),
+		recent: recentlog.New(hclog.LevelFromString(cfg.LogLevel))}
+	if l, ok := logger.(hclog.InterceptLogger); ok {
+		l.RegisterSink(s.recent)
+	}
 	for _, open := range []func() error{s.openIdentity, s.openPort, s.openState, s.openLogStore, s.connect} {
 		if err := open(); err != nil {
+			if errors.Is(err, fs.ErrPermission) {
+				err = &raftnode.ConfigError{Err: err}
+			}
 			return nil, errors.Join(err, s.close())
 		}
 	}
@@ -89,7 +105,10 @@ func Open(cfg Config, logger hclog.Logger, hooks Hooks) (*Server, error) {
 
 func (s *Server) openIdentity() (err error) {
 	if s.tls, err = s.cfg.loadNode(s.log.Named("tls")); err != nil {
-		return err
+		if e, ok := errors.AsType[*mtls.Error](err); ok && (e.Problem == mtls.Expired || e.Problem == mtls.NotYetValid) {
+			return err // the clock may be corrected or the certificate renewed, without a change of the configuration
+		}
+		return &raftnode.ConfigError{Err: err}
 	}
 	s.cfg.Name = mtls.NodeName(s.tls.Certificate()) // Validate has compared them
 	if err := os.MkdirAll(s.cfg.DataDir, 0o700); err != nil {
@@ -112,7 +131,7 @@ func (s *Server) openPort() error {
 	return nil
 }
 
-// alert records a connection that was refused for what it is.
+// alert records a refused connection in the audit.
 func (s *Server) alert(remote, what string) { s.guard.Alert(remote, what) }
 
 func (s *Server) openState() (err error) {
@@ -126,27 +145,48 @@ func (s *Server) openState() (err error) {
 		GossipKeyFile: s.cfg.GossipKeyFile, GossipListen: s.cfg.GossipListen,
 		Profile: profile, LogStore: s.cfg.LogStore, SnapshotEntries: s.cfg.SnapshotEntries,
 		Raft: s.mux.Raft(), DialTLS: s.tls.ClientConfig, Dial: s.hooks.Dial, Faults: s.hooks.Faults,
-		Audit:   s.alert,
-		Version: s.cfg.Version, Logger: s.log.Named("raft"), Registerer: s.registry,
+		Audit:          s.alert,
+		Unreadable:     s.unreadable(),
+		MembersChanged: func(ctx context.Context, c raftnode.MemberChange) error { return s.api.MembersChanged(ctx, c) },
+		Version:        s.cfg.Version, Revision: s.cfg.Revision, Logger: s.log.Named("raft"), Registerer: s.registry,
 	})
+	if err == nil && s.hooks.HashEvery > 0 {
+		s.store.HashEvery(s.hooks.HashEvery)
+	}
 	return err
+}
+
+// logsDir has the build logs, in the data directory.
+const logsDir = "logs"
+
+// unreadable returns what to do when this program is too old for the node's data.
+func (s *Server) unreadable() func(error) {
+	if s.cfg.Unreadable == nil {
+		return nil
+	}
+	return func(err error) {
+		s.cfg.Unreadable(fmt.Errorf("run node %s: %w", s.cfg.Name, lastrelease.Explain(s.cfg.DataDir, err)))
+	}
 }
 
 func (s *Server) openLogStore() (err error) {
 	s.disk, err = disk.Open(disk.Options{
-		Dir: filepath.Join(s.cfg.DataDir, "logs"), BudgetBytes: int64(s.cfg.LogBudget),
+		Dir: filepath.Join(s.cfg.DataDir, logsDir), BudgetBytes: int64(s.cfg.LogBudget),
 		Logger: s.log.Named("logstore"), Registerer: s.registry,
 	})
+	if _, newer := errors.AsType[*disk.NewerError](err); newer {
+		return lastrelease.Explain(s.cfg.DataDir, err)
+	}
 	return err
 }
 
-// connect makes the services and tells them of each other.
+// connect makes the services and connects them to each other.
 func (s *Server) connect() error {
 	node := s.store.Node()
 	cluster := func() string { return string(node.ClusterID()) }
 	s.peers = peers.New(peers.Config{Credentials: s.tls.Dialing(), Cluster: cluster, Members: node.Members, Dial: dialer(s.hooks.Dial)})
 	s.guard = auth.New(auth.Config{State: s.store, Leads: s.Leads, Cluster: cluster, Name: s.cfg.Name,
-		Empty: func() bool { return node.Status().LastIndex == 0 }, Why: func() string { return node.Status().Why }, Logger: s.log})
+		Empty: func() bool { return node.Status().LastIndex == 0 }, Why: func() string { return node.Status().Why }, Unfit: node.Unfit, Logger: s.log})
 	timings := lead.Timings(s.profile())
 	s.leader = lead.New(timings, s.store, s.log.Named("lead"), s.registry)
 	s.logs = logs.New(logs.Config{
@@ -156,24 +196,31 @@ func (s *Server) connect() error {
 	survey := &api.Survey{Name: s.cfg.Name, Self: func() string { return describe(node.Status()) }, Disk: func() string { return node.Status().Disk }, Peers: s.peers}
 	forwarder := &api.Forwarder{Name: s.cfg.Name, Leads: s.Leads, Leader: node.Leader, WhileLed: node.WhileLed, Peers: s.peers, Guard: s.guard, Survey: survey, Stopping: s.stopping}
 	s.api = api.New(api.Config{
-		Name: s.cfg.Name, Store: s.store, Leader: s.leader, Logs: s.logs, Guard: s.guard, Forwarder: forwarder,
-		Membership: api.Membership(node, s.certificate, s.level()), LeaseTTL: timings.TTL, Pins: s.pins, Registerer: s.registry,
+		Name: s.cfg.Name, Version: s.cfg.Version, Store: s.store, Leader: s.leader, Logs: s.logs, Guard: s.guard, Forwarder: forwarder,
+		Membership: api.Membership(node, self{s}), LeaseTTL: timings.TTL, Pins: s.pins, Registerer: s.registry, Now: s.hooks.Now,
+		CompareClocks: func(ctx context.Context) bool { return s.clocks.compare(ctx, clocksTimeout) },
 	})
 	s.grpc = grpc.NewServer(s.api.Options()...)
 	s.api.Register(s.grpc)
-	s.skew = newSkew(s.peers, s.cfg.Name, s.registry)
+	s.clocks = newClocks(s.peers, s.cfg.Name, s.wall, s.store, s.log.Named("clocks"), s.registry)
+	s.same = newSameState(s.peers, s.store, s.cfg.Name, s.unfit, s.log.Named("state"), s.registry)
+	s.space = &space{dir: s.cfg.DataDir, log: s.log.Named("disk")}
+	watchBackup(s.registry, s.store)
 	s.expiry = newExpiry(s.tls, s.log.Named("tls"), s.registry)
 	return s.openWeb()
 }
 
-// certificate returns when the node's certificate ends, and what else needs care
-// soon.
-func (s *Server) certificate() (expires time.Time, warning string) {
-	warning, _ = s.expiry.warning(time.Now())
-	if logs := s.logs.Trouble(); logs != "" {
-		warning = strings.TrimPrefix(warning+"; "+logs, "; ")
+// unfit ends what clients and workers have open here, so that they go to another node.
+func (s *Server) unfit(why string) {
+	s.guard.EndAll(fmt.Errorf("node %s does not serve: %w: %s", s.cfg.Name, raftnode.ErrClosed, why))
+}
+
+// wall returns the time of this machine's clock.
+func (s *Server) wall() time.Time {
+	if s.hooks.Wall != nil {
+		return s.hooks.Wall()
 	}
-	return s.expiry.end(), warning
+	return time.Now()
 }
 
 func (s *Server) leaderAsMember() (raftnode.Member, bool) {
@@ -189,7 +236,7 @@ func (s *Server) profile() raftnode.Profile {
 	return p
 }
 
-// heard is what the leader knows of a worker, for readers of its log.
+// heard returns what the leader knows about a worker's connection, for readers of its log.
 func (s *Server) heard(pool, worker string) logs.Liveness {
 	for _, w := range s.leader.Workers(pool) {
 		if w.Name == worker {
@@ -214,7 +261,7 @@ func dialer(dial raftnode.DialFunc) func(context.Context, string) (net.Conn, err
 	return func(ctx context.Context, address string) (net.Conn, error) { return dial(ctx, "tcp", address) }
 }
 
-// describe is a node's own state in a few words.
+// describe returns a node's state in a few words.
 func describe(st raftnode.Status) string {
 	text := fmt.Sprintf("%s in term %d", st.State, st.Term)
 	if st.Leader.Name != "" {
@@ -238,9 +285,12 @@ func (s *Server) close() error {
 	return errors.Join(append(errs, s.release())...)
 }
 
-// release closes what lives longer than every part of the server.
+// release closes what the parts of the server share.
 func (s *Server) release() error {
 	var errs []error
+	if l, ok := s.log.(hclog.InterceptLogger); ok {
+		l.DeregisterSink(s.recent)
+	}
 	if s.peers != nil {
 		errs = append(errs, s.peers.Close())
 	}
@@ -253,8 +303,8 @@ func (s *Server) release() error {
 // Store is the node's replicated state.
 func (s *Server) Store() *state.Store { return s.store }
 
-// Leads says whether this node is in office.
+// Leads reports whether this node is the leader.
 func (s *Server) Leads() bool { _, ok := s.store.Leading(); return ok }
 
-// HTTPAddress is where the node serves monitoring; empty: nowhere.
+// HTTPAddress is where the node serves monitoring, or "" if it does not.
 func (s *Server) HTTPAddress() string { return s.web.address() }

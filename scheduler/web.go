@@ -16,11 +16,10 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-// web serves what monitoring asks a node over HTTPS, with the node's
-// certificate. It shows nothing of the jobs but the names of
-// pools and clients, so it asks for no capability.
+// web serves monitoring over HTTPS, with the node's certificate. It reveals nothing about jobs
+// except the names of pools and clients, so it needs no capability.
 type web struct {
-	listener net.Listener // nil: not wanted
+	listener net.Listener // nil: switched off
 	server   *http.Server
 }
 
@@ -66,19 +65,22 @@ func (s *Server) pages() http.Handler {
 	return mux
 }
 
-// unready lists why this node should get no traffic.
+// unready returns the reasons why this node should get no traffic.
 func (s *Server) unready() []string {
 	var why []string
 	if st := s.store.Node().Status(); !st.Ready {
 		why = append(why, st.Why)
 	}
-	if text := s.skew.why(); text != "" {
+	if text := s.clocks.why(); text != "" {
+		why = append(why, text)
+	}
+	if text := s.logs.Incomplete(); text != "" {
 		why = append(why, text)
 	}
 	return why
 }
 
-// webTLS is the node's TLS configuration for browsers and monitoring.
+// webTLS returns the node's TLS configuration for browsers and monitoring.
 func webTLS(node *mtls.Node) *tls.Config {
 	port := node.ServerConfig()
 	return &tls.Config{
@@ -94,7 +96,7 @@ func webTLS(node *mtls.Node) *tls.Config {
 	}
 }
 
-// address is where the pages are; empty: nowhere.
+// address returns where the pages are served, or "" if they are not.
 func (w *web) address() string {
 	if w.listener == nil {
 		return ""
@@ -119,9 +121,9 @@ func (w *web) run(ctx context.Context) error {
 		return err
 	case <-ctx.Done():
 	}
-	patience, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	if err := w.server.Shutdown(patience); err != nil {
+	if err := w.server.Shutdown(closing); err != nil {
 		return errors.Join(err, w.server.Close(), <-served)
 	}
 	return <-served

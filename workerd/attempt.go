@@ -1,6 +1,7 @@
 package workerd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,68 +11,102 @@ import (
 	"time"
 	"unicode"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/longoutput"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/journal"
+	"github.com/weirbuild/weir/workerd/outage"
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-const maxMessage = 1024 // bytes, of an outcome
+const maxMessage = 1024 // bytes of an outcome's message
 
-// live is an attempt from its grant to its report: note the lease, run, fix the
-// log, store the result, report it. refusal is why it must not run.
-func (w *Worker) live(a *attempt, ticket journal.Ticket, task executor.Task, exec executor.Executor, refusal error) {
+// runAttempt handles an attempt from its grant to its report: it waits for the journal, runs
+// the job, finishes the log, then stores and reports the result. If refusal is set, the
+// job does not run, and refusal becomes its result.
+func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Task, exec executor.Executor, refusal error) {
 	start := time.Now()
 	defer a.cancel(nil)
 	w.log.Debug("job granted", "lease", a.lease, "job", task.Job, "attempt", task.Attempt)
 	outcome, err := (*pb.Outcome)(nil), refusal
 	left := ""
-	task.Left = func(name string) { left = name }
+	task.CacheLeft = func(name string) { left = name }
 	if e := ticket.Wait(); e != nil {
 		w.statusChanged()
 		err = errors.Join(err, e)
 	}
 	if err == nil {
-		unleash := w.leash(a)
+		stopTimeout := w.enforceRenewalTimeout(a)
 		outcome, err = w.execute(a, task, exec)
-		unleash()
+		stopTimeout()
 	} else {
-		w.excuse(spool.ID{Lease: a.lease, Job: a.grant.Job, Attempt: a.grant.Attempt}, err)
+		w.explainInLog(spool.ID{Lease: a.lease, Job: a.grant.Job, Attempt: a.grant.Attempt}, err)
 	}
+	label := ""
 	if err != nil {
-		outcome = broken(err)
+		outcome, label = workerError(err), errorLabel(err)
 	}
 	if hint := task.Spec.GetCacheHint(); hint != "" {
-		w.remains.Ended(hint, a.lease, jobkind.Of(task.Spec), left)
+		w.cacheHints.Ended(hint, a.lease, jobkind.Of(task.Spec), left)
 	}
-	w.end(a, presentable(outcome), time.Since(start))
+	w.end(a, cleanOutcome(outcome), label, time.Since(start))
 }
 
-// execute runs the job with its log. An error says that the worker is to blame.
+// execute runs the job and writes its log. An error means that the worker is at fault,
+// not the job.
 func (w *Worker) execute(a *attempt, task executor.Task, exec executor.Executor) (*pb.Outcome, error) {
 	log, err := w.spool.Create(spool.ID{Lease: a.lease, Job: a.grant.Job, Attempt: a.grant.Attempt})
 	if err != nil {
+		w.explainInLog(spool.ID{Lease: a.lease, Job: a.grant.Job, Attempt: a.grant.Attempt}, err)
 		return nil, err
 	}
 	a.hasLog(log)
 	w.session.Started(a.lease)
-	outcome, err := guarded(a.ctx, exec, task, log)
+	outcome, err := runExecutor(a.ctx, exec, task, log)
+	if err == nil {
+		outcome = keepLongOutput(outcome, log, cmp.Or(task.LogLimit, executor.DefaultLogLimit))
+	}
 	if why := log.Cut(); why != nil {
 		w.metrics.cut.Inc()
-		w.log.Warn("the log of a job was cut off: the job went on", "lease", a.lease, "job", task.Job, "why", why)
+		w.log.Warn("job log cut off; the job itself was not affected", "lease", a.lease, "job", task.Job, "why", why)
 	}
 	if _, e := log.Finish(); e != nil {
-		w.log.Error("the log of a job cannot be completed", "lease", a.lease, "job", task.Job, "error", e)
+		w.log.Error("could not finish job log", "lease", a.lease, "job", task.Job, "error", e)
 	}
 	if err != nil && !errors.Is(err, context.Cause(a.ctx)) {
-		w.log.Warn("a job could not be run", "lease", a.lease, "job", task.Job, "error", err)
+		w.log.Warn("could not run job", "lease", a.lease, "job", task.Job, "error", err)
 	}
 	return outcome, err
 }
 
-// guarded keeps an executor's panic to its own attempt.
-func guarded(ctx context.Context, exec executor.Executor, task executor.Task, log *spool.Log) (o *pb.Outcome, err error) {
+// keepLongOutput puts an output that is too long for an outcome at the end of the log, and a
+// reference to it in its place.
+func keepLongOutput(o *pb.Outcome, log *spool.Log, limit int64) *pb.Outcome {
+	if len(o.Output) <= longoutput.Short {
+		return o
+	}
+	output := strings.ToValidUTF8(o.Output, "")
+	if log.Size()+int64(len(output)) > limit {
+		return executor.Failed("the job's output of %d bytes is kept with its log, which has no room for it below its limit of %d bytes", len(output), limit)
+	}
+	_, err := fmt.Fprintf(log, "Output of the job, %d bytes:\n", len(output))
+	ref := longoutput.New(log.Size(), output)
+	if err == nil {
+		_, err = log.Write([]byte(output + "\n"))
+	}
+	if err = errors.Join(err, log.Cut()); err != nil {
+		return executor.Failed("could not keep the job's output of %d bytes with its log: %v", len(output), err)
+	}
+	o = proto.CloneOf(o)
+	o.Output = ref.String()
+	return o
+}
+
+// runExecutor runs an executor. If the executor panics, only this attempt fails.
+func runExecutor(ctx context.Context, exec executor.Executor, task executor.Task, log *spool.Log) (o *pb.Outcome, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			o, err = nil, fmt.Errorf("executor panicked: %v\n%s", p, debug.Stack())
@@ -79,20 +114,21 @@ func guarded(ctx context.Context, exec executor.Executor, task executor.Task, lo
 	}()
 	o, err = exec.Run(ctx, task, log)
 	if err == nil && o.GetKind() == pb.OutcomeKind_OUTCOME_UNSPECIFIED {
-		err = errors.New("executor gave no outcome")
+		err = errors.New("executor returned no outcome")
 	}
 	return o, err
 }
 
-// end stores and reports a result, or drops it when nobody may hear of it.
-func (w *Worker) end(a *attempt, outcome *pb.Outcome, took time.Duration) {
-	label := outcomeLabels[outcome.Kind]
+// end stores and reports a result, or drops it if the attempt was fenced. An empty label
+// stands for the outcome's usual metrics label.
+func (w *Worker) end(a *attempt, outcome *pb.Outcome, label string, took time.Duration) {
+	label = cmp.Or(label, outcomeLabels[outcome.Kind])
 	err := journal.ErrOver
 	if a.isFenced() {
 		label = fencedLabel
 		w.journal.Settle(a.lease)
 	} else if err = w.journal.Finish(a.lease, outcome); err != nil && !errors.Is(err, journal.ErrOver) {
-		w.log.Error("a result is in memory only: if this worker dies before it is acknowledged, the job runs again", "lease", a.lease, "error", err)
+		w.log.Error("could not store job result: the job runs again if this worker dies before it delivers the result", "lease", a.lease, "error", err)
 	}
 	w.metrics.ended(label, took)
 	w.log.Debug("job ended", "lease", a.lease, "job", a.grant.Job, "outcome", label, "message", outcome.Message, "took", took)
@@ -105,13 +141,16 @@ func (w *Worker) end(a *attempt, outcome *pb.Outcome, took time.Duration) {
 	}
 }
 
-// excuse makes the log of an attempt that was never run, or was interrupted, say
-// so, and completes it: a log that is never sealed would look as if more came.
-func (w *Worker) excuse(id spool.ID, why error) {
+// explainInLog writes to the log why an attempt did not run or was interrupted, and finishes
+// the log: readers would wait for the end of an unfinished one. If the disk is full, the
+// log is in memory.
+func (w *Worker) explainInLog(id spool.ID, why error) {
 	log, ok := w.spool.Get(id.Lease)
 	var err error
 	if !ok {
-		log, err = w.spool.Create(id)
+		if log, err = w.spool.Create(id); err != nil {
+			log, err = w.spool.CreateInMemory(id)
+		}
 	}
 	if err == nil {
 		line := "\nJob stopped by its worker: " + oneLine(why.Error()) + "\n"
@@ -126,12 +165,12 @@ func (w *Worker) excuse(id spool.ID, why error) {
 		err = errors.Join(err, e)
 	}
 	if err != nil {
-		w.log.Warn("the log of a job cannot say why it was not run", "lease", id.Lease, "error", err)
+		w.log.Warn("could not write to the job log why the job did not run", "lease", id.Lease, "error", err)
 	}
 }
 
-// broken is the outcome of an attempt that the worker is to blame for.
-func broken(err error) *pb.Outcome {
+// workerError is the outcome of an attempt that failed because of the worker.
+func workerError(err error) *pb.Outcome {
 	message := err.Error()
 	if errors.Is(err, executor.ErrKilled) {
 		message = "worker was shut down"
@@ -139,22 +178,29 @@ func broken(err error) *pb.Outcome {
 	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_ERROR, Message: message}
 }
 
-// restarted is the outcome of an attempt whose processes went with the worker.
+// errorLabel returns a metrics label of its own for a service that was unavailable, since
+// that is not the worker's fault.
+func errorLabel(err error) string {
+	if _, away := errors.AsType[*outage.Error](err); away {
+		return unavailableLabel
+	}
+	return ""
+}
+
+// restarted is the outcome of an attempt that a restart of the worker interrupted.
 func restarted() *pb.Outcome {
 	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_RESTARTED, Message: "worker restarted"}
 }
 
-// presentable makes an outcome keep the limits of its message.
-func presentable(o *pb.Outcome) *pb.Outcome {
+// cleanOutcome makes an outcome's message one short line, and its output valid UTF-8.
+func cleanOutcome(o *pb.Outcome) *pb.Outcome {
 	o.Message = oneLine(o.Message)
 	o.Signal = oneLine(o.Signal)
-	o.Output = strings.ToValidUTF8(o.Output[:min(len(o.Output), maxOutput)], "")
+	o.Output = strings.ToValidUTF8(o.Output, "")
 	return o
 }
 
-const maxOutput = 4096 // bytes, of an outcome
-
-// oneLine makes text one printable line of at most maxMessage bytes.
+// oneLine shortens text to one printable line of at most maxMessage bytes.
 func oneLine(s string) string {
 	s, _, more := strings.Cut(strings.TrimSpace(s), "\n")
 	if more {
@@ -172,7 +218,6 @@ func oneLine(s string) string {
 	return s
 }
 
-// jobName is a job's printed id.
 func jobName(id uint64) string { return strconv.FormatUint(id, 10) }
 
 func ms(n int64) time.Duration { return time.Duration(n) * time.Millisecond }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -12,14 +13,14 @@ import (
 	"github.com/weirbuild/weir/proto/capability"
 )
 
-// EnvCapability is the variable that a capability is taken from without --connect.
+// EnvCapability is the environment variable for the capability; --connect overrides it.
 const EnvCapability = "WEIR_CAPABILITY"
 
-// envConnect is --connect as a variable, which may hold a line too.
+// envConnect is the environment variable for --connect. It may hold a capability, too.
 const envConnect = "WEIR_CONNECT"
 
-// takeCapability reads a capability from where connect says. The environment is
-// free of it afterwards in any case.
+// takeCapability reads the capability from connect or from the environment, and removes
+// it from the environment in any case.
 func takeCapability(connect string) (capability.Capability, error) {
 	scrubbed := errors.Join(scrub(EnvCapability), scrub(envConnect))
 	if err := os.Unsetenv(envConnect); err != nil {
@@ -27,20 +28,24 @@ func takeCapability(connect string) (capability.Capability, error) {
 	}
 	fromEnv, ok, err := capability.FromEnv(EnvCapability)
 	if connect != "" {
-		return capability.From(connect)
+		c, err := capability.From(connect)
+		if errors.Is(err, fs.ErrNotExist) {
+			err = fmt.Errorf("%w (weir pool create --worker-cap writes it)", err)
+		}
+		return c, err
 	}
 	switch {
 	case err != nil:
 		return capability.Capability{}, err
 	case ok && scrubbed != nil:
-		return capability.Capability{}, fmt.Errorf("hide $%s, use --connect FILE instead: %w", EnvCapability, scrubbed)
+		return capability.Capability{}, fmt.Errorf("hide $%s from other processes: %w; use --connect FILE instead", EnvCapability, scrubbed)
 	default:
 		return fromEnv, nil
 	}
 }
 
-// capabilityFile is the name of the file that connect says, made absolute; empty: it
-// is a line, or nothing.
+// capabilityFile returns the absolute path of the capability's file, or "" if connect is
+// a capability itself or empty.
 func capabilityFile(connect string) (string, error) {
 	connect = strings.TrimSpace(connect)
 	if connect == "" || strings.Contains(connect, "://") {
@@ -49,9 +54,8 @@ func capabilityFile(connect string) (string, error) {
 	return filepath.Abs(strings.TrimPrefix(connect, "@"))
 }
 
-// scrub overwrites the value of a variable in the block of memory that the
-// process was started with: /proc/PID/environ shows that block for as long as the
-// process lives, whatever os.Unsetenv does.
+// scrub overwrites a variable's value in the memory that /proc/PID/environ shows.
+// os.Unsetenv leaves that memory as it is.
 func scrub(name string) error {
 	if _, ok := os.LookupEnv(name); !ok {
 		return nil
@@ -84,14 +88,14 @@ func scrub(name string) error {
 	return nil
 }
 
-// environment finds that block: fields 50 and 51 of /proc/self/stat.
+// environment finds that memory: fields 50 and 51 of /proc/self/stat.
 func environment() (from, to int64, err error) {
 	b, err := os.ReadFile("/proc/self/stat")
 	if err != nil {
 		return 0, 0, err
 	}
-	// The second field is a name in brackets, which may hold anything; the third
-	// begins after the last bracket.
+	// The second field is a name in brackets that may contain anything, so start after
+	// the last bracket.
 	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
 	const third, envStart, envEnd = 3, 50, 51
 	if len(fields) <= envEnd-third {

@@ -1,6 +1,7 @@
 package workerd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -16,7 +17,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/bytesize"
 	"github.com/weirbuild/weir/proto/capability"
-	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/seal"
 )
 
@@ -31,13 +32,8 @@ type Config struct {
 	Pool   string   // empty: the one that the capability names
 	Labels []string // name=value
 
-	// What it runs.
+	// How it runs jobs. Package engines has the flags that say which.
 	Slots         int
-	AllowCommand  bool
-	AllowOBuilder bool
-	AllowSandbox  bool
-	Docker        string   // the engine for Dockerfiles; empty: such jobs are not run
-	Custom        []string // kind=/path/to/program
 	JobUser       string
 	PassEnv       []string
 	WorkDir       string // empty: beside the state directory
@@ -57,8 +53,14 @@ type Config struct {
 	LogLevel       string
 	LogJSON        bool
 
-	Version      string // announced to the cluster; not a flag
-	FeatureLevel uint32 // likewise
+	Update func(context.Context) error // not a flag: updates the worker instead of UpdateCommand
+	// Page is no flag either: it returns the metrics page with a name, instead of those of this
+	// process and machine.
+	Page func(ctx context.Context, name string) (string, error)
+
+	Version      string       // announced to the cluster; not a flag
+	Revision     *pb.Revision // announced as well
+	FeatureLevel uint32       // likewise
 
 	capability  capability.Capability // set by Complete
 	keys        []seal.Key            // likewise: of the capability
@@ -70,7 +72,7 @@ type Config struct {
 const DefaultMetricsListen = "127.0.0.1:7002"
 
 // featureLevel is what this worker understands of grants: from 4 on it keeps their
-// leashes.
+// renewal timeouts.
 const featureLevel = 4
 
 // Default returns the configuration that flags start from.
@@ -91,40 +93,35 @@ func Default() Config {
 
 // AddFlags adds a flag for each field.
 func (c *Config) AddFlags(fs *pflag.FlagSet) {
-	fs.StringVar(&c.Connect, "connect", c.Connect, "worker capability: a file, @FILE, or the line itself, which other users can then see in ps (default: $"+EnvCapability+", which is removed from the environment)")
-	fs.StringVar(&c.StateDir, "state-dir", c.StateDir, "directory of the worker's identity, journal and logs, of mode 0700, made if it is not there (required)")
+	fs.StringVar(&c.Connect, "connect", c.Connect, "worker `capability`: a file, or its text, which other users can then see in ps (default: $"+EnvCapability+")")
+	fs.StringVar(&c.StateDir, "state-dir", c.StateDir, "`directory` for the worker's state and caches, mode 0700, created if missing (required)")
 
-	fs.StringVar(&c.Name, "name", c.Name, "the worker's name in its pool (default: the host's name)")
-	fs.StringVar(&c.Pool, "pool", c.Pool, "pool to work for (default: the one that the capability names)")
-	fs.StringArrayVar(&c.Labels, "label", c.Labels, "name=value that jobs may ask for; may be repeated. The worker itself says os and arch (as Go names them), kernel (such as 6.8), cgroup (v1 or v2), and where that works userns=yes (for commands on the host) and overlayfs=yes (for OBuilder jobs); what is given here wins")
+	fs.StringVar(&c.Name, "name", c.Name, "the worker's `name` in its pool (default: the host's name)")
+	fs.StringVar(&c.Pool, "pool", c.Pool, "`pool` to work for (default: the pool in the capability)")
+	fs.StringArrayVar(&c.Labels, "label", c.Labels, "label that jobs may require, as `name=value`; may be repeated. The labels os, arch, kernel, cgroup, userns and overlayfs are set automatically, unless you set them here")
 
-	fs.IntVar(&c.Slots, "slots", c.Slots, "how many slots the jobs that run at the same time may take together")
-	fs.BoolVar(&c.AllowCommand, "allow-command", c.AllowCommand, "run command jobs: programs on this host, as --job-user")
-	fs.BoolVar(&c.AllowOBuilder, "allow-obuilder", c.AllowOBuilder, "run OBuilder jobs, as root and in containers; the worker gets the label "+OBuilderLabel+"=yes, which such jobs ask for")
-	fs.BoolVar(&c.AllowSandbox, "allow-sandbox", c.AllowSandbox, "run commands on base images (weir submit --image), as root and in containers")
-	fs.StringVar(&c.Docker, "docker", c.Docker, "build Dockerfiles, with this engine: buildkit (buildkitd, by buildctl), docker (Docker's daemon, by the docker program), or auto, the first that answers")
-	fs.StringArrayVar(&c.Custom, "custom", c.Custom, "KIND=/path/to/program: run jobs of this kind with a program of yours, as --job-user; may be repeated")
-	fs.StringVar(&c.JobUser, "job-user", c.JobUser, "user that jobs run as (required as root; without it they run as the worker's own user and can read its secrets)")
-	fs.StringSliceVar(&c.PassEnv, "pass-env", c.PassEnv, "variables of the worker's environment that jobs get too; repeat it or separate by commas")
-	fs.StringVar(&c.WorkDir, "work-dir", c.WorkDir, "directory of checkouts, outside the state directory (default: the state directory's name with -work)")
+	fs.IntVar(&c.Slots, "slots", c.Slots, "`number` of slots for jobs; most jobs take one")
+	fs.StringVar(&c.JobUser, "job-user", c.JobUser, "`user` that jobs run as; required if the worker is root. Otherwise jobs run as the worker's user and can read its secrets")
+	fs.StringSliceVar(&c.PassEnv, "pass-env", c.PassEnv, "pass these `variables` of the worker's environment to jobs; separate them with commas or repeat the flag")
+	fs.StringVar(&c.WorkDir, "work-dir", c.WorkDir, "`directory` for checkouts, outside the state directory (default: the state directory's name with -work)")
 
-	fs.StringVar(&c.UpdateCommand, "update-command", c.UpdateCommand, "program that installs the worker's next release: weir worker update has the worker end its jobs, run this as the worker's own user, without arguments and without its capability, and start again (default: the worker takes no updates)")
-	fs.DurationVar(&c.Grace, "grace", c.Grace, "time between SIGTERM and SIGKILL for a job that is cancelled or over its time limit")
-	fs.DurationVar(&c.DrainWait, "drain-wait", c.DrainWait, "how long a worker that was told to stop tries to deliver results and logs after its last job; what is left is delivered at its next start")
-	fs.Var((*bytesize.Size)(&c.LogLimit), "log-limit", "most of one job's log, where the pool allows more; 0: the pool's limit")
-	fs.Var((*bytesize.Size)(&c.SpoolLimit), "spool-limit", "most of all logs together that the cluster has not sealed yet; above it no new job starts, and logs are cut off")
-	fs.Var((*bytesize.Size)(&c.GitCacheLimit), "git-cache-limit", "most of all clones of git repositories; over it those used longest ago are removed, but none in use and not the one used last; 0: no limit but that of the disk (--min-free)")
-	fs.StringVar(&c.GitCredentials, "git-credentials", c.GitCredentials, "file of mode 0600 with the credentials of git servers, https://USER:PASSWORD@HOST on each line; every job of the pool can then check out what they can read, also as a submodule")
-	fs.Var((*bytesize.Size)(&c.MinFree), "min-free", "how much must be free on the disks of --state-dir and --work-dir, and which share of their inodes, for new jobs to start; 0: no matter how little")
-	fs.DurationVar(&c.HealthCheck, "health-check", c.HealthCheck, "how often the worker tries a trivial build of each kind of job that it takes; no new job starts while one fails; 0: never")
-	fs.StringVar(&c.MetricsListen, "metrics-listen", c.MetricsListen, "loopback host:port of plain HTTP /metrics, /healthz and /readyz, one for each worker of a machine; empty: none")
-	fs.StringArrayVar(&c.MetricsPages, "metrics-page", c.MetricsPages, "NAME=URL of metrics on this machine's loopback that the cluster passes on as /pool/POOL/worker/WORKER/NAME; "+HostPage+" is "+DefaultHostPage+" unless it is given; may be repeated")
-	fs.StringVar(&c.LogLevel, "log-level", c.LogLevel, "trace, debug, info, warn or error")
-	fs.BoolVar(&c.LogJSON, "log-json", c.LogJSON, "log JSON, one object a line")
+	fs.StringVar(&c.UpdateCommand, "update-command", c.UpdateCommand, "`program` that installs the worker's next release when you run weir worker update; it runs as the worker's user, without arguments (default: no updates)")
+	fs.DurationVar(&c.Grace, "grace", c.Grace, "`time` between SIGTERM and SIGKILL for a job that is cancelled or exceeds its time limit")
+	fs.DurationVar(&c.DrainWait, "drain-wait", c.DrainWait, "longest `time` to deliver results and logs before the worker stops; it delivers the rest at its next start")
+	fs.Var((*bytesize.Size)(&c.LogLimit), "log-limit", "largest log `size` of a job; 0: the pool's limit")
+	fs.Var((*bytesize.Size)(&c.SpoolLimit), "spool-limit", "largest `size` of all logs that the cluster does not have yet; beyond it, no new jobs start, and logs are cut off")
+	fs.Var((*bytesize.Size)(&c.GitCacheLimit), "git-cache-limit", "largest `size` of all git clones; beyond it, the least recently used are removed; 0: no limit")
+	fs.StringVar(&c.GitCredentials, "git-credentials", c.GitCredentials, "`file` of mode 0600 with credentials for git servers, one https://USER:PASSWORD@HOST a line; all jobs of the pool can then check out these repositories")
+	fs.Var((*bytesize.Size)(&c.MinFree), "min-free", "start no new jobs with less free disk `space` than this, or too few free inodes; 0: always start them")
+	fs.DurationVar(&c.HealthCheck, "health-check", c.HealthCheck, "`time` between test builds of each kind of job; while one fails, no new jobs start; 0: no test builds")
+	fs.StringVar(&c.MetricsListen, "metrics-listen", c.MetricsListen, "serve /metrics, /healthz and /readyz over HTTP on this loopback `host:port`, which each worker on a machine needs for itself; empty: do not")
+	fs.StringArrayVar(&c.MetricsPages, "metrics-page", c.MetricsPages, "let the cluster serve metrics from this machine's loopback, as `NAME=URL`, at /pool/POOL/worker/WORKER/NAME; may be repeated (default: "+HostPage+"="+DefaultHostPage+")")
+	fs.StringVar(&c.LogLevel, "log-level", c.LogLevel, "lowest `level` to log: trace, debug, info, warn or error")
+	fs.BoolVar(&c.LogJSON, "log-json", c.LogJSON, "write the log as JSON, one object a line")
 }
 
-// Complete takes the capability, also out of the environment, fills in what has a
-// default, and then validates.
+// Complete reads the capability, if necessary from the environment, fills in defaults, and
+// validates the configuration.
 func (c *Config) Complete() error {
 	var err error
 	if c.capability, err = takeCapability(c.Connect); err != nil {
@@ -139,7 +136,7 @@ func (c *Config) Complete() error {
 	}
 	if c.Name == "" {
 		if c.Name, err = os.Hostname(); err != nil {
-			return fmt.Errorf("find the host's name, give --name: %w", err)
+			return fmt.Errorf("find the host's name: %w; set --name", err)
 		}
 	}
 	if c.Pool == "" {
@@ -153,7 +150,7 @@ func (c *Config) Complete() error {
 			continue
 		}
 		if *dir, err = filepath.Abs(*dir); err != nil {
-			return fmt.Errorf("find the working directory, give --state-dir and --work-dir in full: %w", err)
+			return fmt.Errorf("find the working directory: %w; give --state-dir and --work-dir as absolute paths", err)
 		}
 	}
 	return c.Validate()
@@ -167,30 +164,25 @@ func (c *Config) Validate() error {
 			errs = append(errs, fmt.Errorf(format, args...))
 		}
 	}
-	bad(c.capability.IsZero(), "--connect is missing: make a worker's capability with 'weir cap create'")
-	bad(c.StateDir == "", "--state-dir is missing: name a directory on a local disk")
+	bad(c.capability.IsZero(), "--connect is missing: create a worker capability with 'weir cap create'")
+	bad(c.StateDir == "", "--state-dir is missing: choose a directory on a local disk")
 	bad(c.Pool == "", "--pool is missing, and the capability names none")
 	if named := c.capability.Param(capability.ParamPool); c.Pool != "" && named != "" {
-		bad(named != c.Pool, "--pool %s: the capability is for pool %s: leave it out (also WEIR_POOL), or ask for a capability of pool %s ('weir cap create')", c.Pool, named, c.Pool)
+		bad(named != c.Pool, "--pool %s: the capability is for pool %s: drop --pool (and WEIR_POOL), or get a capability for pool %s ('weir cap create')", c.Pool, named, c.Pool)
 	}
 	bad(c.Slots < 1 || c.Slots > maxSlots, "--slots %d: give a number from 1 to %d", c.Slots, maxSlots)
-	bad(!c.AllowCommand && !c.AllowOBuilder && !c.AllowSandbox && c.Docker == "" && len(c.Custom) == 0,
-		"there is nothing that this worker may run: give --allow-command, --allow-sandbox, --allow-obuilder, --docker or --custom")
-	bad(c.AllowOBuilder && os.Geteuid() != 0, "--allow-obuilder: such jobs need a worker that is root, for mounts and containers")
-	bad(c.AllowSandbox && os.Geteuid() != 0, "--allow-sandbox: such jobs need a worker that is root, for mounts and containers")
 	bad(c.JobUser == "" && os.Geteuid() == 0,
-		"--job-user is missing: as root, name the user that jobs run as")
+		"--job-user is missing: a worker that runs as root needs another user for its jobs")
 	bad(c.StateDir != "" && within(c.WorkDir, c.StateDir),
-		"--work-dir %s is inside the state directory, which jobs must not reach: name another", c.WorkDir)
+		"--work-dir %s is inside the state directory, which jobs must not reach: choose another directory", c.WorkDir)
 	bad(c.UpdateCommand != "" && !filepath.IsAbs(c.UpdateCommand), "--update-command %s: give the absolute path of a program", c.UpdateCommand)
 	bad(c.Grace < 0, "--grace %v is negative", c.Grace)
-	bad(c.HealthCheck != 0 && c.HealthCheck < minHealthCheck, "--health-check %v is too often: at least %v, or 0 for never", c.HealthCheck, minHealthCheck)
+	bad(c.HealthCheck != 0 && c.HealthCheck < minHealthCheck, "--health-check %v is too short: give at least %v, or 0 for no health checks", c.HealthCheck, minHealthCheck)
 	bad(c.DrainWait < 0, "--drain-wait %v is negative", c.DrainWait)
-	bad(c.SpoolLimit < minSpool, "--spool-limit %v is too small: at least %v", bytesize.Size(c.SpoolLimit), bytesize.Size(minSpool))
+	bad(c.SpoolLimit < minSpool, "--spool-limit %v is too small: give at least %v", bytesize.Size(c.SpoolLimit), bytesize.Size(minSpool))
 	bad(c.MetricsListen != "" && !loopback(c.MetricsListen),
 		"--metrics-listen %q is plain HTTP: give a loopback host:port, such as 127.0.0.1:7002", c.MetricsListen)
 	bad(hclog.LevelFromString(c.LogLevel) == hclog.NoLevel, "--log-level %q is unknown: use trace, debug, info, warn or error", c.LogLevel)
-	bad(len(c.Custom) > maxCustom, "--custom is given %d times: at most %d", len(c.Custom), maxCustom)
 	if _, err := c.labels(); err != nil {
 		errs = append(errs, err)
 	}
@@ -200,8 +192,6 @@ func (c *Config) Validate() error {
 const (
 	maxSlots = 4096
 	minSpool = 1 << 20
-
-	maxCustom = jobkind.MaxKinds - 4 // beside them there are kinds of our own
 
 	minHealthCheck = time.Second
 )

@@ -15,14 +15,13 @@ import (
 func TestEveryMistakeIsNamed(t *testing.T) {
 	c := sessiontest.Start(t, 1)
 	dir := t.TempDir()
-	good := []string{"--connect", c.Save(t, dir), "--state-dir", filepath.Join(dir, "s"), "--pool", "p", "--allow-command", "--job-user", "nobody"}
+	good := []string{"--connect", c.Save(t, dir), "--state-dir", filepath.Join(dir, "s"), "--pool", "p", "--job-user", "nobody"}
 	for _, test := range []struct{ flags, want string }{
 		{"", ""},
 		{"--label os=linux --label arch=arm64", ""},
 		{"--state-dir=", "--state-dir is missing"},
 		{"--pool=", "--pool is missing"},
 		{"--slots 0", "--slots 0"},
-		{"--allow-command=false", "give --allow-command"},
 		{"--work-dir " + filepath.Join(dir, "s", "work"), "inside the state directory"},
 		{"--grace -1s", "--grace"},
 		{"--metrics-listen 0.0.0.0:7002", "loopback"},
@@ -59,7 +58,7 @@ func TestACapabilityIsForItsPool(t *testing.T) {
 	}
 	for pool, want := range map[string]string{"": "", "linux": "", "mac": "--pool mac: the capability is for pool linux"} {
 		cfg := Default()
-		cfg.Connect, cfg.Pool, cfg.StateDir, cfg.AllowCommand, cfg.JobUser = capa.Reveal(), pool, t.TempDir(), true, "nobody"
+		cfg.Connect, cfg.Pool, cfg.StateDir, cfg.JobUser = capa.Reveal(), pool, t.TempDir(), "nobody"
 		err := cfg.Complete()
 		switch {
 		case want == "" && (err != nil || cfg.Pool != "linux"):
@@ -91,7 +90,7 @@ func TestRelativeDirectories(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	cfg := Default()
-	cfg.Connect, cfg.Pool, cfg.StateDir, cfg.AllowCommand, cfg.JobUser = sessiontest.Start(t, 1).Capability(t).Reveal(), "p", "state", true, "nobody"
+	cfg.Connect, cfg.Pool, cfg.StateDir, cfg.JobUser = sessiontest.Start(t, 1).Capability(t).Reveal(), "p", "state", "nobody"
 	if err := cfg.Complete(); err != nil || cfg.StateDir != filepath.Join(dir, "state") || cfg.WorkDir != filepath.Join(dir, "state-work") {
 		t.Errorf("it works in %q and %q: %v", cfg.StateDir, cfg.WorkDir, err)
 	}

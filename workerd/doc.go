@@ -1,10 +1,10 @@
-// Package workerd is the worker daemon: it keeps a session with the cluster, runs
-// the attempts it is granted, each at most once, and delivers their results and
-// logs, across restarts of its own.
+// Package workerd is the worker daemon. It holds a session with the cluster, runs the
+// attempts that it is granted, and delivers their results and logs, also after a restart.
 //
-// It promises that a lease's number is on its disk before a process starts, that
-// a number is never started twice, that a result is on its disk before it is sent
-// and is sent until acknowledged, that a loss of the cluster ends no job, and that
-// a job whose lease is over is killed and its result dropped. It refuses to decide
-// what runs where, and to know how any kind of job runs: executors are given.
+// A lease is on disk before its job starts, and never starts twice. A result is on disk
+// before it is sent, and is sent until the cluster acknowledges it. Losing the cluster
+// ends no job. When a lease is over, its job is killed and the result dropped.
+//
+// The cluster decides what runs where. The caller provides an executor for each kind of
+// job.
 package workerd

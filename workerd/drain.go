@@ -8,27 +8,27 @@ import (
 )
 
 const (
-	// crossing is how long a drained worker still takes grants that were on their
-	// way when it said that it wants no more.
-	crossing = 250 * time.Millisecond
-	// lastWords is how long a worker that was told to stop at once tries to say
-	// what became of its jobs.
+	// lateGrantWait is how long a draining worker still accepts grants, which the leader may
+	// have sent before it knew.
+	lateGrantWait = 250 * time.Millisecond
+	// lastWords is how long a worker that was told to stop at once tries to deliver
+	// results.
 	lastWords = 5 * time.Second
-	// watchEvery is how often a leaving worker looks whether all is delivered.
+	// watchEvery is how often a leaving worker checks whether everything is delivered.
 	watchEvery = 20 * time.Millisecond
 )
 
-// Drain makes the worker take no new jobs, end the running ones, deliver their
+// Drain makes the worker take no new jobs, wait for the running ones, deliver their
 // results and logs, and stop. Calling it again does nothing.
 func (w *Worker) Drain() { w.leave.raise(); w.drain.raise() }
 
-// Stop makes the worker kill its jobs, report them so that they run elsewhere,
-// and stop. It may follow Drain.
+// Stop makes the worker kill its jobs, report them so that they run elsewhere, and stop.
+// It may follow Drain.
 func (w *Worker) Stop() { w.leave.raise(); w.stop.raise() }
 
-// work is the worker's life in phases. It returns when nothing runs any more and
-// all that can be delivered has been; background ends early when the cluster
-// refuses the worker.
+// work waits until the worker is told to leave, or until background ends because the
+// cluster refuses the worker. It returns when no job runs and everything that can be
+// delivered has been.
 func (w *Worker) work(ctx, background context.Context) {
 	ended := context.AfterFunc(ctx, w.Stop)
 	defer ended()
@@ -40,7 +40,7 @@ func (w *Worker) work(ctx, background context.Context) {
 	}
 	if !w.stop.set() && !isClosed(refused) {
 		running, _ := w.table.load()
-		w.log.Info("draining: no new jobs, waiting for the running ones", "running", running, "update", w.update.set())
+		w.log.Info("draining: waiting for running jobs to end", "running", running, "update", w.update.set())
 		w.statusChanged()
 		w.waitIdle(refused)
 	}
@@ -52,10 +52,10 @@ func (w *Worker) work(ctx, background context.Context) {
 	w.deliver(refused, w.stop.ch, w.cfg.DrainWait)
 }
 
-// waitIdle returns when nothing runs and no grant is accepted any more, or the
-// worker was told not to wait.
+// waitIdle waits until no job runs and no new one can start, or until the worker is
+// stopped or refused.
 func (w *Worker) waitIdle(refused <-chan struct{}) {
-	late := time.After(crossing)
+	late := time.After(lateGrantWait)
 	for {
 		if late == nil && w.table.closeWhenIdle("the worker is shutting down") {
 			return
@@ -72,12 +72,12 @@ func (w *Worker) waitIdle(refused <-chan struct{}) {
 	}
 }
 
-// killAll ends every attempt at once and waits for their ends.
+// killAll kills every attempt and waits until all have ended.
 func (w *Worker) killAll() {
 	w.stop.raise()
 	w.table.close("worker was shut down")
 	running, _ := w.table.load()
-	w.log.Info("stopping: killing the running jobs", "running", running)
+	w.log.Info("stopping: killing running jobs", "running", running)
 	w.statusChanged()
 	for _, a := range w.table.attempts() {
 		a.stop(executor.ErrKilled)
@@ -88,10 +88,10 @@ func (w *Worker) killAll() {
 	}
 }
 
-// deliver waits until every result is acknowledged and every log sealed, or there
-// is no more point in waiting. What is left stays on the disk.
-func (w *Worker) deliver(refused, hurry <-chan struct{}, patience time.Duration) {
-	over := time.After(patience)
+// deliver waits until the cluster has acknowledged every result and sealed every log, or
+// until waiting is pointless. The rest stays on disk.
+func (w *Worker) deliver(refused, hurry <-chan struct{}, timeout time.Duration) {
+	over := time.After(timeout)
 	tick := time.NewTicker(watchEvery)
 	defer tick.Stop()
 	for {
@@ -107,7 +107,7 @@ func (w *Worker) deliver(refused, hurry <-chan struct{}, patience time.Duration)
 		case <-hurry:
 		case <-over:
 		}
-		w.log.Warn("stopping before all was delivered: the rest is kept for the next start",
+		w.log.Warn("stopping with undelivered results or logs: the next start delivers them",
 			"unacknowledged_results", results, "unsealed_logs", logs, "unsealed_bytes", bytes)
 		return
 	}

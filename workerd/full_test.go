@@ -1,6 +1,8 @@
 package workerd
 
 import (
+	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -8,14 +10,14 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/room/roomtest"
+	"github.com/weirbuild/weir/workerd/diskspace/disktest"
 )
 
 // A job that fills the worker's disk with its output goes on and succeeds, its log
 // says what is missing, and the worker takes no other job until there is room.
 func TestAFullDiskCutsTheLogAndNotTheJob(t *testing.T) {
-	roomtest.Disk(t, 4<<20, func(t *testing.T, dir string) {
-		b := newBench(t)
+	disktest.Disk(t, 4<<20, func(t *testing.T, dir string) {
+		b := newFixture(t)
 		b.start(func(c *Config) {
 			c.StateDir, c.WorkDir, c.MinFree = filepath.Join(dir, "state"), dir, 64<<10
 		})
@@ -28,7 +30,7 @@ func TestAFullDiskCutsTheLogAndNotTheJob(t *testing.T) {
 			t.Errorf("outcome %v", o)
 		}
 		text := b.sealed(1)
-		end := "xxx\n\n[weir: the rest of this job's output was dropped: the disk of its worker is full]\nJob succeeded\n"
+		end := "xxx\n\n[weir: the rest of this job's output was dropped: the worker's disk is full]\nJob succeeded\n"
 		if !strings.HasPrefix(text, "Building on w\n") || !strings.HasSuffix(text, end) {
 			t.Errorf("the log ends with %q", text[max(0, len(text)-200):])
 		}
@@ -36,6 +38,25 @@ func TestAFullDiskCutsTheLogAndNotTheJob(t *testing.T) {
 		b.grant(2, "ok")
 		if o := b.result(2); o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 			t.Errorf("outcome %v of the job after it", o)
+		}
+	})
+}
+
+// No log can be begun on the worker's disk: the attempt has one all the same, which says
+// why and ends, so that nobody waits for it.
+func TestAnAttemptWithoutRoomForALogHasOne(t *testing.T) {
+	disktest.Inodes(t, 64, func(t *testing.T, dir string) {
+		b := newFixture(t)
+		b.start(func(c *Config) { c.StateDir, c.WorkDir = filepath.Join(dir, "state"), dir })
+		for i, err := 0, error(nil); err == nil; i++ {
+			err = os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), nil, 0o600)
+		}
+		b.grant(1, "ok")
+		if o := b.result(1); o.Kind != pb.OutcomeKind_OUTCOME_WORKER_ERROR {
+			t.Errorf("outcome %v", o)
+		}
+		if text := b.sealed(1); !strings.HasPrefix(text, "Building on w\n") || !strings.Contains(text, "Job stopped by its worker: create log") {
+			t.Errorf("its log is %q", text)
 		}
 	})
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/weirbuild/weir/workerd/session"
 )
 
-// host is the worker as its session sees it. None of its methods waits for the
-// journal or for a job.
+// host is the worker as its session sees it. Its methods never wait for the journal or
+// for a job.
 type host struct{ *Worker }
 
 var _ session.Host = host{}
@@ -37,8 +37,8 @@ func (h host) Status() *pb.WorkerStatus {
 	return &pb.WorkerStatus{Ready: why == "", Draining: h.leaving(), Why: why}
 }
 
-// Results implements session.Host. A result that is not on the disk yet belongs
-// to an attempt that still counts as running.
+// Results implements session.Host. While a result is being stored, its attempt still
+// counts as running.
 func (h host) Results() []*pb.FinishedAttempt {
 	var results []*pb.FinishedAttempt
 	for _, r := range h.journal.Results() {
@@ -49,17 +49,17 @@ func (h host) Results() []*pb.FinishedAttempt {
 	return results
 }
 
-// Welcome implements session.Host: it remembers where the cluster is.
+// Welcome implements session.Host. It stores the cluster's addresses.
 func (h host) Welcome(w *pb.Welcome) error {
 	now := cluster{ID: w.ClusterId, Addresses: w.Addresses}
 	if err := h.state.remember(now); err != nil {
-		h.log.Warn("the cluster's addresses were not stored: after a restart only the capability's are tried", "error", err)
+		h.log.Warn("could not store the cluster's addresses: after a restart, only those in the capability are tried", "error", err)
 	}
 	return nil
 }
 
-// Grants implements session.Host. A grant that comes again is answered with what
-// became of the first.
+// Grants implements session.Host. It answers a repeated grant with the state of the
+// first.
 func (h host) Grants(grants []*pb.Grant) {
 	for _, g := range grants {
 		if _, ok := h.table.get(g.Lease); ok {
@@ -73,11 +73,11 @@ func (h host) Grants(grants []*pb.Grant) {
 	}
 }
 
-// accept starts the life of a lease that this worker does not have.
+// accept starts the attempt for a new lease.
 func (h host) accept(g *pb.Grant) {
 	ticket, fresh := h.journal.Begin(journal.Lease{Number: g.Lease, Job: g.Job, Attempt: g.Attempt})
 	if !fresh {
-		h.log.Warn("refused a lease that was started before", "lease", g.Lease, "job", g.Job)
+		h.log.Warn("refused a lease that this worker has already started", "lease", g.Lease, "job", g.Job)
 		h.session.Finished(&pb.FinishedAttempt{Lease: g.Lease, Outcome: restarted()})
 		return
 	}
@@ -86,15 +86,20 @@ func (h host) accept(g *pb.Grant) {
 	if refusal := h.table.enter(a); err == nil && refusal != "" {
 		err = errors.New(refusal)
 	}
-	h.attempts.Go(func() { h.live(a, ticket, task, exec, err) })
+	h.attempts.Go(func() {
+		if err == nil {
+			err = h.table.awaitTurn(a)
+		}
+		h.runAttempt(a, ticket, task, exec, err)
+	})
 }
 
-// prepare finds out what a grant asks for.
+// prepare turns a grant into a task and finds the executor for it.
 func (h host) prepare(a *attempt) (executor.Task, executor.Executor, error) {
 	g := a.grant
 	task := executor.Task{
 		Lease: g.Lease, Job: jobName(g.Job), Attempt: int(g.Attempt), Pool: g.Pool,
-		Spec: new(pb.JobSpec), TimeLimit: ms(g.TimeLimitMs), LogLimit: tighter(g.LogLimitBytes, h.cfg.LogLimit), Kill: a.kill,
+		Spec: new(pb.JobSpec), TimeLimit: ms(g.TimeLimitMs), LogLimit: smallerLimit(g.LogLimitBytes, h.cfg.LogLimit), Kill: a.kill, CacheScope: g.CacheScope,
 	}
 	if err := proto.Unmarshal(g.Spec, task.Spec); err != nil {
 		return task, nil, errors.New("the worker cannot read the job's specification: upgrade the worker")
@@ -113,8 +118,8 @@ func (h host) prepare(a *attempt) (executor.Task, executor.Executor, error) {
 	return task, exec, err
 }
 
-// tighter returns the smaller of two limits, of which 0 is none.
-func tighter(a, b int64) int64 {
+// smallerLimit returns the smaller of two limits, where 0 means no limit.
+func smallerLimit(a, b int64) int64 {
 	if a <= 0 || b > 0 && b < a {
 		return b
 	}
@@ -128,10 +133,10 @@ func (h host) Stops(stops []*pb.Stop) {
 		a, ok := h.table.get(s.Lease)
 		switch {
 		case ok && fenced:
-			h.log.Info("fenced: the lease is over, killing the job", "lease", s.Lease, "job", a.grant.Job, "why", s.Message)
+			h.log.Info("killing job: its lease is over", "lease", s.Lease, "job", a.grant.Job, "why", s.Message)
 			a.stop(executor.ErrFenced)
 		case ok:
-			h.log.Debug("cancelled", "lease", s.Lease, "job", a.grant.Job, "why", s.Message)
+			h.log.Debug("job cancelled", "lease", s.Lease, "job", a.grant.Job, "why", s.Message)
 			cause := executor.ErrCancelled
 			if s.Message != "" {
 				cause = &executor.CancelledError{Reason: s.Message}
@@ -144,17 +149,17 @@ func (h host) Stops(stops []*pb.Stop) {
 }
 
 // Pruned implements session.Host.
-func (h host) Pruned(most int) []*pb.PrunedHint { return h.remains.Pruned(most) }
+func (h host) Pruned(most int) []*pb.PrunedHint { return h.cacheHints.Pruned(most) }
 
 // PrunedAcks implements session.Host.
-func (h host) PrunedAcks(hints []*pb.PrunedHint) { h.remains.Noted(hints) }
+func (h host) PrunedAcks(hints []*pb.PrunedHint) { h.cacheHints.Acknowledged(hints) }
 
 // FinishAcks implements session.Host.
 func (h host) FinishAcks(acks []*pb.FinishAck) {
 	for _, ack := range acks {
 		if !ack.Recorded {
 			h.metrics.refused.Inc()
-			h.log.Info("a result came too late: its lease was over", "lease", ack.Lease, "recorded", ack.Outcome.GetKind())
+			h.log.Info("result came too late: the lease was over", "lease", ack.Lease, "recorded", ack.Outcome.GetKind())
 		}
 		if _, storing := h.table.get(ack.Lease); !storing {
 			h.journal.Settle(ack.Lease)

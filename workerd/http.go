@@ -18,8 +18,8 @@ type httpServer struct {
 	lis    net.Listener
 }
 
-// listenHTTP takes the address; nil for an empty one. Nobody chose the default
-// one, so a second worker on the machine goes without.
+// listenHTTP listens on the metrics address, and returns nil if that is empty. If another
+// worker already uses the default address, this one runs without metrics.
 func (w *Worker) listenHTTP() (*httpServer, error) {
 	addr := w.cfg.MetricsListen
 	if addr == "" {
@@ -27,7 +27,7 @@ func (w *Worker) listenHTTP() (*httpServer, error) {
 	}
 	lis, err := net.Listen("tcp", addr)
 	if errors.Is(err, unix.EADDRINUSE) && addr == DefaultMetricsListen {
-		w.log.Warn("serves no metrics: another process has the default address: give this worker its own --metrics-listen", "address", addr)
+		w.log.Warn("not serving metrics: another process uses the default address; give this worker its own --metrics-listen", "address", addr)
 		return nil, nil
 	}
 	if err != nil {
@@ -40,7 +40,7 @@ func (w *Worker) listenHTTP() (*httpServer, error) {
 	return &httpServer{lis: lis, server: &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}}, nil
 }
 
-// unready is why the worker would not get a job now.
+// unready says why the worker would get no job now; "" if it would.
 func (w *Worker) unready() string {
 	if why := w.why(); why != "" {
 		return why
@@ -70,7 +70,6 @@ func (h *httpServer) run(ctx context.Context) error {
 	return nil
 }
 
-// address is what h listens on, for the log.
 func (h *httpServer) address() string {
 	if h == nil {
 		return "none"

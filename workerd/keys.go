@@ -1,6 +1,8 @@
 package workerd
 
 import (
+	"crypto/hmac"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"sync"
@@ -11,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
-// keyring holds the keys of the pool that came with the capability.
+// keyring holds the pool's keys, which come with the capability.
 type keyring struct {
 	mu   sync.Mutex
 	keys []seal.Key
@@ -41,6 +43,17 @@ func (r *keyring) get() []seal.Key {
 	return r.keys
 }
 
+// CacheKey returns a secret that the pool's workers share and no client knows, for names
+// of caches. It is nil if the pool has no key.
+func (c *Config) CacheKey() []byte {
+	if len(c.keys) == 0 {
+		return nil
+	}
+	mac := hmac.New(sha256.New, []byte(c.keys[0].Reveal()))
+	_, _ = mac.Write([]byte("weir caches")) // never fails
+	return mac.Sum(nil)
+}
+
 func keyIDs(keys []seal.Key) []string {
 	ids := make([]string, len(keys))
 	for i, k := range keys {
@@ -49,8 +62,8 @@ func keyIDs(keys []seal.Key) []string {
 	return ids
 }
 
-// unseal opens the secrets of a granted job. refused is the outcome of a job that
-// must not run: nobody sealed its secrets for it.
+// unseal decrypts the secrets of a granted job. If they were encrypted for another job, this
+// job must not run, and refused is its outcome.
 func (r *keyring) unseal(g *pb.Grant, spec *pb.JobSpec) (secrets map[string][]byte, refused *pb.Outcome, err error) {
 	if spec.Sealed == nil {
 		return nil, nil, nil
@@ -60,35 +73,35 @@ func (r *keyring) unseal(g *pb.Grant, spec *pb.JobSpec) (secrets map[string][]by
 	case errors.Is(err, seal.ErrOtherJob):
 		return nil, executor.Failed("%s", err), nil
 	case err != nil:
-		return nil, nil, fmt.Errorf("open the job's secrets, sealed to key %.40s: %w", spec.Sealed.Key, err)
+		return nil, nil, fmt.Errorf("decrypt the job's secrets, encrypted to key %.40s: %w", spec.Sealed.Key, err)
 	}
 	return secrets, nil, nil
 }
 
-// Reload reads the capability's file again, and goes on with the keys and the token
-// that it holds now. What runs goes on.
+// Reload reads the capability's file again and uses its keys and token from now on.
+// Running jobs are not affected.
 func (w *Worker) Reload() error {
 	c, keys, err := w.cfg.readAgain()
 	if err != nil {
-		return fmt.Errorf("read the capability again: %w", err)
+		return fmt.Errorf("reload the capability: %w", err)
 	}
 	w.keys.set(keys)
 	w.session.Renew(c, keyIDs(keys))
-	w.log.Info("read the capability again", "keys", keyIDs(keys))
+	w.log.Info("reloaded the capability", "keys", keyIDs(keys))
 	return nil
 }
 
-// readAgain reads what Complete read, if that was a file.
+// readAgain reads the capability's file again, if there is one.
 func (c *Config) readAgain() (capability.Capability, []seal.Key, error) {
 	if c.file == "" {
-		return capability.Capability{}, nil, errors.New("it came as a line, not as a file: start the worker again, with --connect FILE")
+		return capability.Capability{}, nil, errors.New("it did not come from a file: restart the worker with --connect FILE")
 	}
 	fresh, err := capability.Load(c.file)
 	if err != nil {
 		return fresh, nil, err
 	}
 	if pool := fresh.Param(capability.ParamPool); pool != "" && pool != c.Pool {
-		return fresh, nil, fmt.Errorf("%s is for pool %s now, and this worker is of pool %s", c.file, pool, c.Pool)
+		return fresh, nil, fmt.Errorf("%s is now for pool %s, but this worker belongs to pool %s", c.file, pool, c.Pool)
 	}
 	keys, err := keysOf(fresh)
 	return fresh, keys, err

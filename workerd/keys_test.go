@@ -17,7 +17,7 @@ import (
 )
 
 // saveKeys writes the worker's capability with these keys.
-func (b *bench) saveKeys(keys ...seal.Key) {
+func (b *fixture) saveKeys(keys ...seal.Key) {
 	b.t.Helper()
 	var texts []string
 	for _, k := range keys {
@@ -47,7 +47,7 @@ func newKey(t *testing.T) seal.Key {
 
 // grantSealed grants a job that prints its secret; change is what somebody does to
 // it on the way.
-func (b *bench) grantSealed(lease uint64, k seal.Key, change func(*pb.JobSpec)) {
+func (b *fixture) grantSealed(lease uint64, k seal.Key, change func(*pb.JobSpec)) {
 	b.t.Helper()
 	spec := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"tell"}}}}
 	if err := seal.Seal(k.Recipient(), "p", spec, map[string][]byte{"token": []byte("hunter2")}); err != nil {
@@ -79,7 +79,7 @@ func (e teller) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Ou
 }
 
 func TestSealedSecretsReachTheJobAndNotTheLog(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	old, key := newKey(t), newKey(t)
 	hello := b.startTelling(old)
 	if !slices.Equal(hello.Keys, []string{old.ID()}) {
@@ -94,19 +94,19 @@ func TestSealedSecretsReachTheJobAndNotTheLog(t *testing.T) {
 		t.Errorf("log: %q", text)
 	}
 	b.grantSealed(2, old, func(s *pb.JobSpec) { s.CacheHint = "changed" })
-	if o := b.result(2); o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "sealed for another job") {
+	if o := b.result(2); o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "encrypted for another job") {
 		t.Errorf("a job that was changed on the way: %v", o)
 	}
 	b.grantSealed(3, key, none)
 	if o := b.result(3); o.Kind != pb.OutcomeKind_OUTCOME_WORKER_ERROR || !strings.Contains(o.Message, key.ID()) {
-		t.Errorf("a job that is sealed to a key which it does not hold: %v", o)
+		t.Errorf("a job with secrets for a key that the worker does not have: %v", o)
 	}
 }
 
 // A worker that reads its capability again tells the cluster of its new keys, keeps
-// what runs, and opens what was sealed to any of them.
+// what runs, and decrypts what was encrypted to any of them.
 func TestReloadTakesNewKeysAndKeepsJobs(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	old, key := newKey(t), newKey(t)
 	b.startTelling(old)
 	b.grant(7, "wait")
@@ -133,7 +133,7 @@ func TestReloadTakesNewKeysAndKeepsJobs(t *testing.T) {
 }
 
 // startTelling starts a worker that holds the key.
-func (b *bench) startTelling(k seal.Key) *pb.WorkerHello {
+func (b *fixture) startTelling(k seal.Key) *pb.WorkerHello {
 	b.t.Helper()
 	b.build = func(Env) (map[string]executor.Executor, error) {
 		return map[string]executor.Executor{"command": teller{b.script}}, nil
@@ -142,7 +142,7 @@ func (b *bench) startTelling(k seal.Key) *pb.WorkerHello {
 }
 
 func TestACapabilityThatCameAsALineCannotBeReadAgain(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.start(func(c *Config) { c.file = "" })
 	if err := b.worker.Reload(); err == nil || !strings.Contains(err.Error(), "--connect FILE") {
 		t.Errorf("reload: %v", err)

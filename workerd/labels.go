@@ -12,13 +12,10 @@ import (
 	"github.com/weirbuild/weir/workerd/cgroup"
 )
 
-// OBuilderLabel is the label of workers that run OBuilder jobs.
-const OBuilderLabel = "obuilder"
-
-// maxLabels is how many the cluster takes of a worker.
+// maxLabels is how many labels the cluster accepts from a worker.
 const maxLabels = 32
 
-// labels reads the name=value pairs that the operator gives, sorted by name.
+// labels parses the operator's name=value pairs and sorts them by name.
 func (c *Config) labels() ([]*pb.Label, error) {
 	var labels []*pb.Label
 	for _, text := range c.Labels {
@@ -27,9 +24,6 @@ func (c *Config) labels() ([]*pb.Label, error) {
 			return nil, fmt.Errorf("--label %q: give name=value", text)
 		}
 		labels = append(labels, &pb.Label{Name: name, Value: value})
-	}
-	if c.AllowOBuilder {
-		labels = append(labels, &pb.Label{Name: OBuilderLabel, Value: "yes"})
 	}
 	sortLabels(labels)
 	for i := range labels[min(1, len(labels)):] {
@@ -40,8 +34,8 @@ func (c *Config) labels() ([]*pb.Label, error) {
 	return labels, nil
 }
 
-// withFound adds what was found out to labels that were given. These win, and have the
-// room if there are many.
+// withFound adds detected labels to given ones. Given labels win, also if there are too
+// many.
 func withFound(given, found []*pb.Label) []*pb.Label {
 	labels := slices.Clone(given)
 	for _, f := range found {
@@ -58,7 +52,7 @@ func sortLabels(labels []*pb.Label) {
 	slices.SortFunc(labels, func(a, b *pb.Label) int { return strings.Compare(a.Name, b.Name) })
 }
 
-// machineLabels are what every worker finds out of its machine.
+// machineLabels detects labels that describe the machine.
 func machineLabels(files cgroup.Files) []*pb.Label {
 	labels := []*pb.Label{{Name: "os", Value: runtime.GOOS}, {Name: "arch", Value: runtime.GOARCH}}
 	var u unix.Utsname
@@ -73,7 +67,7 @@ func machineLabels(files cgroup.Files) []*pb.Label {
 	return labels
 }
 
-// kernelVersion is the 6.8 of 6.8.0-45-generic; empty: there is none.
+// kernelVersion returns 6.8 for 6.8.0-45-generic, and "" if release looks different.
 func kernelVersion(release string) string {
 	digits := func(r rune) bool { return r < '0' || r > '9' }
 	if parts := strings.FieldsFunc(release, digits); len(parts) > 1 && strings.HasPrefix(release, parts[0]+"."+parts[1]) {

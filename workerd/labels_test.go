@@ -28,7 +28,7 @@ func TestGivenLabelsWin(t *testing.T) {
 	}{
 		{Config{}, "arch=amd64 os=linux userns=yes"},
 		{Config{Labels: []string{"userns=no", "gpu=a100"}}, "arch=amd64 gpu=a100 os=linux userns=no"},
-		{Config{Labels: []string{"arch=riscv64"}, AllowOBuilder: true}, "arch=riscv64 obuilder=yes os=linux userns=yes"},
+		{Config{Labels: []string{"obuilder=yes", "arch=riscv64"}}, "arch=riscv64 obuilder=yes os=linux userns=yes"},
 	} {
 		given, err := c.cfg.labels()
 		if got := listed(withFound(given, found)); err != nil || got != c.want {

@@ -16,7 +16,7 @@ import (
 )
 
 // draining waits until the worker has told the leader.
-func (b *bench) draining() {
+func (b *fixture) draining() {
 	b.t.Helper()
 	over := time.After(deadline)
 	for {
@@ -32,7 +32,7 @@ func (b *bench) draining() {
 }
 
 func TestADrainedWorkerEndsItsJobsFirst(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.start(func(c *Config) { c.DrainWait = deadline })
 	b.grant(1, "wait")
 	b.runs(1)
@@ -73,7 +73,7 @@ func TestADrainedWorkerEndsItsJobsFirst(t *testing.T) {
 }
 
 func TestAnIdleWorkerDrainsAtOnce(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.start()
 	b.worker.Drain()
 	b.draining()
@@ -83,7 +83,7 @@ func TestAnIdleWorkerDrainsAtOnce(t *testing.T) {
 }
 
 func TestASecondSignalKillsTheJobs(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.start(func(c *Config) { c.DrainWait = deadline })
 	b.grant(1, "stubborn")
 	b.runs(1)
@@ -103,7 +103,7 @@ func TestASecondSignalKillsTheJobs(t *testing.T) {
 }
 
 func TestADrainDoesNotWaitForEverForTheCluster(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.start(func(c *Config) { c.DrainWait = 0 })
 	b.grant(1, "ok")
 	b.result(1)
@@ -119,7 +119,7 @@ func TestADrainDoesNotWaitForEverForTheCluster(t *testing.T) {
 }
 
 func TestARevokedWorkerKillsItsJobsAndSaysWhy(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.start()
 	b.grant(1, "stubborn")
 	b.runs(1)
@@ -134,7 +134,7 @@ func TestARevokedWorkerKillsItsJobsAndSaysWhy(t *testing.T) {
 }
 
 func TestALostClusterEndsNoJob(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.start()
 	b.grant(1, "wait")
 	b.runs(1)
@@ -152,7 +152,7 @@ func TestALostClusterEndsNoJob(t *testing.T) {
 }
 
 func TestHealthAndMetrics(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.start(func(c *Config) { c.MetricsListen = "127.0.0.1:0" })
 	get := func(path string) (int, string) {
 		r, err := http.Get("http://" + b.worker.http.lis.Addr().String() + path)

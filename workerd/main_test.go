@@ -6,12 +6,14 @@ import (
 	"io"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/outage"
 	"github.com/weirbuild/weir/workerd/supervise"
 	"github.com/weirbuild/weir/workerd/watchdog"
 )
@@ -40,7 +42,7 @@ func TestMain(m *testing.M) {
 func beWorker() int {
 	cfg := Default()
 	cfg.Connect, cfg.StateDir = os.Getenv("WEIR_TEST_CAP"), os.Getenv("WEIR_TEST_STATE")
-	cfg.Name, cfg.Pool, cfg.AllowCommand, cfg.JobUser, cfg.MetricsListen = "w", "p", true, "nobody", ""
+	cfg.Name, cfg.Pool, cfg.JobUser, cfg.MetricsListen = "w", "p", "nobody", ""
 	if err := cfg.Complete(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 2
@@ -98,6 +100,8 @@ func (s *script) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.O
 		return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED, ExitCode: 7, Message: "exit code 7\nand \xff more"}, nil
 	case "break":
 		return nil, fmt.Errorf("clone repository: no route to host")
+	case "away":
+		return nil, fmt.Errorf("clone repository: %w", &outage.Error{Service: "git server git.example.org", Err: syscall.ECONNREFUSED})
 	case "panic":
 		panic("a bug")
 	case "wait": // ends politely when asked, or when released
@@ -120,6 +124,10 @@ func (s *script) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.O
 		case <-s.release:
 			return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED}, nil
 		}
+	case "slow to die": // ends when killed, and released
+		<-t.Kill
+		<-s.release
+		return executor.Ended(ctx)
 	case "stubborn": // ends only when killed
 		<-t.Kill
 		return executor.Ended(ctx)

@@ -7,11 +7,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/room"
+	"github.com/weirbuild/weir/workerd/diskspace"
 )
 
-// newRegistry returns the registry of one worker, with what every Go program can
-// say of itself.
+// newRegistry returns a worker's registry, with Go's own metrics.
 func newRegistry() *prometheus.Registry {
 	r := prometheus.NewRegistry()
 	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -30,19 +29,19 @@ type metrics struct {
 func newMetrics(reg prometheus.Registerer) *metrics {
 	m := &metrics{
 		outcomes: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "weir_worker_attempts_total", Help: "Attempts that ended here, by outcome; fenced ones have no outcome of their own."}, []string{"outcome"}),
+			Name: "weir_worker_attempts_total", Help: "Finished attempts, by outcome; fenced if the lease ended first."}, []string{"outcome"}),
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "weir_worker_attempt_seconds", Help: "From the grant to the stored result.",
+			Name: "weir_worker_attempt_seconds", Help: "Time from an attempt's grant to its stored result, by outcome.",
 			Buckets: prometheus.ExponentialBuckets(0.01, 3, 14)}, []string{"outcome"}),
 		fsync: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "weir_worker_journal_flush_seconds", Help: "One write and fsync of the journal, shared by all who wait for it.",
+			Name: "weir_worker_journal_flush_seconds", Help: "Duration of a journal flush: one write and fsync for all waiting attempts.",
 			Buckets: prometheus.ExponentialBuckets(0.0001, 3, 11)}),
 		refused: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "weir_worker_results_refused_total", Help: "Results that the cluster did not record: their lease was over."}),
+			Name: "weir_worker_results_refused_total", Help: "Results that the cluster did not record because their lease was over."}),
 		cut: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "weir_worker_logs_cut_total", Help: "Logs that the spool or its disk had no room for; their jobs went on."}),
+			Name: "weir_worker_logs_cut_total", Help: "Job logs cut off because the spool or its disk was full."}),
 		pruning: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "weir_worker_prune_seconds", Help: "How long no new job started because a cache was pruned to make room.",
+			Name: "weir_worker_prune_seconds", Help: "Time during which no new job started because caches were being pruned.",
 			Buckets: prometheus.ExponentialBuckets(0.1, 4, 8)}),
 	}
 	if reg != nil {
@@ -60,7 +59,7 @@ func (m *metrics) pruned(took time.Duration) { m.pruning.Observe(took.Seconds())
 
 func (m *metrics) flushed(took time.Duration) { m.fsync.Observe(took.Seconds()) }
 
-// outcomeLabels are fixed so that a label never comes from outside.
+// outcomeLabels is fixed, so that no label comes from outside.
 var outcomeLabels = map[pb.OutcomeKind]string{
 	pb.OutcomeKind_OUTCOME_SUCCEEDED:        "succeeded",
 	pb.OutcomeKind_OUTCOME_FAILED:           "failed",
@@ -70,34 +69,37 @@ var outcomeLabels = map[pb.OutcomeKind]string{
 	pb.OutcomeKind_OUTCOME_WORKER_ERROR:     "worker_error",
 }
 
-const fencedLabel = "fenced"
+const (
+	fencedLabel      = "fenced"
+	unavailableLabel = "service_unavailable" // the cluster counts it as a worker error
+)
 
-// watch registers what is read from the worker at each scrape.
+// watch registers the metrics that are read at each scrape.
 func (w *Worker) watch(reg prometheus.Registerer) {
 	gauge := func(name, help string, read func() float64) {
 		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_worker_" + name, Help: help}, read))
 	}
-	gauge("running", "Attempts that run here.", func() float64 { n, _ := w.table.load(); return float64(n) })
-	gauge("slots_used", "Slots that the attempts here take.", func() float64 { _, n := w.table.load(); return float64(n) })
+	gauge("running", "Running attempts.", func() float64 { n, _ := w.table.load(); return float64(n) })
+	gauge("slots_used", "Slots that running attempts take.", func() float64 { _, n := w.table.load(); return float64(n) })
 	gauge("slots", "Slots of this worker.", func() float64 { return float64(w.cfg.Slots) })
-	gauge("ready", "1 while it takes new jobs.", func() float64 {
+	gauge("ready", "1 while the worker takes new jobs.", func() float64 {
 		if w.why() == "" {
 			return 1
 		}
 		return 0
 	})
 	reg.MustRegister(disks{"state": w.cfg.StateDir, "work": w.cfg.WorkDir})
-	gauge("results_waiting", "Stored results that the cluster has not acknowledged.", func() float64 { return float64(w.journal.Waiting()) })
-	gauge("spool_logs", "Logs that the cluster has not sealed.", func() float64 { n, _, _ := w.spool.Usage(); return float64(n) })
-	gauge("spool_bytes", "Bytes of the logs that the cluster has not sealed.", func() float64 { _, n, _ := w.spool.Usage(); return float64(n) })
+	gauge("results_waiting", "Stored results that the cluster has not acknowledged yet.", func() float64 { return float64(w.journal.Waiting()) })
+	gauge("spool_logs", "Logs that the cluster has not sealed yet.", func() float64 { n, _, _ := w.spool.Usage(); return float64(n) })
+	gauge("spool_bytes", "Size of all logs that the cluster has not sealed yet.", func() float64 { _, n, _ := w.spool.Usage(); return float64(n) })
 }
 
-// disks are directories whose disks are watched, by what they are for.
+// disks collects the free space of disks. It maps a purpose to a directory.
 type disks map[string]string
 
 var (
-	diskFree = prometheus.NewDesc("weir_worker_disk_free_bytes", "Free space on the disk of the state or the work directory.", []string{"dir"}, nil)
-	diskSize = prometheus.NewDesc("weir_worker_disk_bytes", "Size of the disk of the state or the work directory.", []string{"dir"}, nil)
+	diskFree = prometheus.NewDesc("weir_worker_disk_free_bytes", "Free space on the disk of the state or work directory.", []string{"dir"}, nil)
+	diskSize = prometheus.NewDesc("weir_worker_disk_bytes", "Size of the disk of the state or work directory.", []string{"dir"}, nil)
 )
 
 func (disks) Describe(out chan<- *prometheus.Desc) {
@@ -107,7 +109,7 @@ func (disks) Describe(out chan<- *prometheus.Desc) {
 
 func (d disks) Collect(out chan<- prometheus.Metric) {
 	for name, dir := range d {
-		free, size, err := room.Disk(dir)
+		free, size, err := diskspace.Usage(dir)
 		if err != nil {
 			continue // the worker is not ready then, and says why
 		}

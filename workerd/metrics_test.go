@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weirbuild/weir/proto/metricsdoc"
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/docker"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/gitsource"
@@ -24,7 +25,7 @@ import (
 
 // METRICS.md lists every metric that a worker has.
 func TestTheMetricsAreDocumented(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	runner, err := supervise.New(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -64,6 +65,36 @@ func TestTheMetricsAreDocumented(t *testing.T) {
 	}
 }
 
+// A git server that is away is no fault of the worker's, which an alert would report.
+func TestAServiceThatIsAwayIsCountedApart(t *testing.T) {
+	b := newFixture(t)
+	b.start()
+	for lease, what := range []string{"", "away", "break"} {
+		if what == "" {
+			continue
+		}
+		b.grant(uint64(lease), what)
+		if o := b.result(uint64(lease)); o.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_ERROR {
+			t.Errorf("%s: %v", what, o)
+		}
+	}
+	families, err := b.worker.reg.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := map[string]float64{}
+	for _, f := range families {
+		for _, m := range f.Metric {
+			if f.GetName() == "weir_worker_attempts_total" {
+				got[m.Label[0].GetValue()] = m.Counter.GetValue()
+			}
+		}
+	}
+	if len(got) != 2 || got["service_unavailable"] != 1 || got["worker_error"] != 1 {
+		t.Errorf("attempts by outcome: %v", got)
+	}
+}
+
 // Two workers on one machine, neither told where to serve its metrics: both run.
 // An address that somebody chose is another matter.
 func TestASecondWorkerGoesWithoutTheDefaultMetrics(t *testing.T) {
@@ -73,7 +104,7 @@ func TestASecondWorkerGoesWithoutTheDefaultMetrics(t *testing.T) {
 	} else if !errors.Is(err, syscall.EADDRINUSE) {
 		t.Fatal(err)
 	}
-	b := newBench(t)
+	b := newFixture(t)
 	b.start(func(c *Config) { c.MetricsListen = DefaultMetricsListen })
 	b.grant(1, "ok")
 	b.result(1)

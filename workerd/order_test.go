@@ -92,7 +92,7 @@ func (d *disk) knows(t *testing.T, lease uint64) bool {
 // While the disk holds a lease's number back nothing of its job has begun, and
 // when the job begins the number is durable.
 func TestALeaseIsDurableBeforeItsJobBegins(t *testing.T) {
-	b, d := newBench(t), newDisk()
+	b, d := newFixture(t), newDisk()
 	b.start(func(c *Config) { c.syncJournal = d.sync })
 	for lease := uint64(1); lease <= 3; lease++ {
 		release := d.hold()
@@ -120,7 +120,7 @@ func TestALeaseIsDurableBeforeItsJobBegins(t *testing.T) {
 
 // A lease whose number the disk refuses is given back, and its job never begins.
 func TestALeaseThatTheDiskRefusesIsNotStarted(t *testing.T) {
-	b, d := newBench(t), newDisk()
+	b, d := newFixture(t), newDisk()
 	b.start(func(c *Config) { c.syncJournal = d.sync })
 	d.breaks(unix.EIO)
 	b.grant(1, "ok")

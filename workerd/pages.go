@@ -25,25 +25,26 @@ const (
 	HostPage    = "host-metrics" // its machine's, from a node exporter
 )
 
-// DefaultHostPage is where Prometheus' node exporter listens.
+// DefaultHostPage is the default address of Prometheus' node exporter.
 const DefaultHostPage = "http://127.0.0.1:9100/metrics"
 
 const (
 	pageTime  = 5 * time.Second
-	pageBytes = 8 << 20 // before it is packed
-	// packedBytes is the most that the leader takes. A message beyond the nodes'
-	// own limit would end the session.
+	pageBytes = 8 << 20 // uncompressed
+	// packedBytes is the largest compressed page that the leader accepts. A message above
+	// the nodes' own limit would end the session.
 	packedBytes = 1 << 20
 )
 
-// pages are what the cluster may ask a worker for.
+// pages are the metrics pages that the cluster may request.
 type pages struct {
 	own    prometheus.Gatherer
 	others map[string]string // URLs on this machine, by name
 	client *http.Client
+	from   func(ctx context.Context, name string) (string, error) // has all pages instead; nil: these are they
 }
 
-// newPages takes NAME=URL pairs, which may replace the machine's own page.
+// newPages adds the pages of NAME=URL pairs, which may replace the default one.
 func newPages(own prometheus.Gatherer, pairs []string) (*pages, error) {
 	p := &pages{own: own, others: map[string]string{HostPage: DefaultHostPage}, client: &http.Client{Timeout: pageTime}}
 	for _, pair := range pairs {
@@ -56,13 +57,13 @@ func newPages(own prometheus.Gatherer, pairs []string) (*pages, error) {
 	return p, nil
 }
 
-// checkPage wants a page of this machine: the cluster must not be a way to make
-// a worker ask others.
+// checkPage accepts only URLs on this machine's loopback, so that the cluster cannot make
+// a worker send requests to other machines.
 func checkPage(name, where string) error {
 	if name == "" || name == MetricsPage || strings.ContainsFunc(name, func(r rune) bool {
 		return r != '-' && r != '_' && (r < 'a' || r > 'z') && (r < '0' || r > '9')
 	}) {
-		return fmt.Errorf("the name %q is not lower-case letters, digits, - and _, or it is %q", name, MetricsPage)
+		return fmt.Errorf("bad name %q: use lower-case letters, digits, - and _, but not the name %q", name, MetricsPage)
 	}
 	u, err := url.Parse(where)
 	if err != nil {
@@ -70,7 +71,7 @@ func checkPage(name, where string) error {
 	}
 	host := u.Hostname()
 	if ip := net.ParseIP(host); u.Scheme != "http" || u.User != nil || host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-		return errors.New("it must be an http URL of this machine's loopback, like " + DefaultHostPage)
+		return errors.New("the URL must be http and on this machine's loopback, such as " + DefaultHostPage)
 	}
 	return nil
 }
@@ -80,16 +81,33 @@ func (p *pages) page(ctx context.Context, name string) ([]byte, error) {
 	var packed bytes.Buffer
 	zip := gzip.NewWriter(&packed)
 	write := p.relay
-	if name == MetricsPage {
+	switch {
+	case p.from != nil:
+		write = p.ask
+	case name == MetricsPage:
 		write = p.gather
 	}
 	if err := errors.Join(write(ctx, name, zip), zip.Close()); err != nil {
 		return nil, err
 	}
 	if packed.Len() > packedBytes {
-		return nil, fmt.Errorf("page %s has %d bytes when it is packed, more than %d", name, packed.Len(), packedBytes)
+		return nil, fmt.Errorf("page %s is too large: %d bytes compressed, at most %d are allowed", name, packed.Len(), packedBytes)
 	}
 	return packed.Bytes(), nil
+}
+
+func (p *pages) ask(ctx context.Context, name string, to io.Writer) error {
+	ctx, cancel := context.WithTimeout(ctx, pageTime)
+	defer cancel()
+	text, err := p.from(ctx, name)
+	if err == nil && len(text) > pageBytes {
+		err = fmt.Errorf("it has more than %d bytes", pageBytes)
+	}
+	if err != nil {
+		return fmt.Errorf("page %s: %w", name, err)
+	}
+	_, err = io.WriteString(to, text)
+	return err
 }
 
 func (p *pages) gather(_ context.Context, _ string, to io.Writer) error {
@@ -110,7 +128,7 @@ func (p *pages) relay(ctx context.Context, name string, to io.Writer) error {
 	where, ok := p.others[name]
 	if !ok {
 		all := append(slices.Sorted(maps.Keys(p.others)), MetricsPage)
-		return fmt.Errorf("there is no page %q; there are %s", name, strings.Join(all, ", "))
+		return fmt.Errorf("no page %q: this worker has %s", name, strings.Join(all, ", "))
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, where, nil)
 	if err != nil {
@@ -118,7 +136,7 @@ func (p *pages) relay(ctx context.Context, name string, to io.Writer) error {
 	}
 	answer, err := p.client.Do(req)
 	if err != nil {
-		return fmt.Errorf("page %s: %w: is the exporter running on the worker's machine? --metrics-page %s=URL says where", name, err, name)
+		return fmt.Errorf("page %s: %w: start the exporter on the worker's machine, or set its address with --metrics-page %s=URL", name, err, name)
 	}
 	defer answer.Body.Close()
 	if answer.StatusCode != http.StatusOK {
@@ -126,7 +144,7 @@ func (p *pages) relay(ctx context.Context, name string, to io.Writer) error {
 	}
 	n, err := io.Copy(to, io.LimitReader(answer.Body, pageBytes+1))
 	if err == nil && n > pageBytes {
-		err = fmt.Errorf("more than %d bytes", pageBytes)
+		err = fmt.Errorf("it has more than %d bytes", pageBytes)
 	}
 	if err != nil {
 		return fmt.Errorf("page %s: read %s: %w", name, where, err)

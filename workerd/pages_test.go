@@ -68,7 +68,7 @@ func TestPageThatPacksBadlyIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if zipped, err := p.page(t.Context(), "noise"); err == nil || !strings.Contains(err.Error(), "when it is packed") {
+	if zipped, err := p.page(t.Context(), "noise"); err == nil || !strings.Contains(err.Error(), "is too large") {
 		t.Errorf("%d bytes, %v", len(zipped), err)
 	}
 }

@@ -19,7 +19,7 @@ type process struct {
 	done chan struct{}
 }
 
-func (b *bench) startProcess() (*process, *pb.WorkerHello) {
+func (b *fixture) startProcess() (*process, *pb.WorkerHello) {
 	b.t.Helper()
 	p := &process{Cmd: exec.Command(os.Args[0]), done: make(chan struct{})}
 	p.Env = append(os.Environ(), envRole+"="+roleWorker,
@@ -46,7 +46,7 @@ func (b *bench) startProcess() (*process, *pb.WorkerHello) {
 }
 
 // begun waits until the worker process has started a lease's job.
-func (b *bench) begun(lease uint64) {
+func (b *fixture) begun(lease uint64) {
 	b.t.Helper()
 	for m := range b.Ups {
 		for _, l := range m.Started {
@@ -58,7 +58,7 @@ func (b *bench) begun(lease uint64) {
 }
 
 func TestAKilledWorkerGivesUpItsAttemptsAndDeliversItsResults(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	p, first := b.startProcess()
 	b.grant(1, "ok")
 	b.result(1) // never acknowledged
@@ -91,7 +91,7 @@ func TestAKilledWorkerGivesUpItsAttemptsAndDeliversItsResults(t *testing.T) {
 }
 
 func TestAStoppedWorkerIsFencedWhenItGoesOn(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.Welcome.HeartbeatMs = 200 // it has missed some when it goes on
 	p, first := b.startProcess()
 	b.grant(1, "wait")
@@ -114,7 +114,7 @@ func TestAStoppedWorkerIsFencedWhenItGoesOn(t *testing.T) {
 }
 
 func TestTheCapabilityLeavesTheProcess(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	secret := b.cluster.Capability(t)
 	c := exec.Command(os.Args[0])
 	c.Env = append(os.Environ(), envRole+"="+roleEnviron, EnvCapability+"="+secret.Reveal(), "WEIR_TEST_LAST=still here")

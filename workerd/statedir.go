@@ -15,21 +15,23 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/workerd/format"
+	"github.com/weirbuild/weir/workerd/misconfig"
 )
 
 // The files of a state directory, beside the journal and the spool.
 const (
-	lockFile    = "lock"
-	keyFile     = "instance-key"
-	clusterFile = "cluster.json"
-	remainsFile = "remains.json"
-	spoolDir    = "spool"
+	lockFile       = "lock"
+	keyFile        = "instance-key"
+	clusterFile    = "cluster.json"
+	cacheHintsFile = "remains.json"
+	spoolDir       = "spool"
 
 	keySize = 32 // bytes
 )
 
-// stateDir is what makes a worker the same worker after a restart. Only one
-// process at a time holds it.
+// stateDir holds a worker's identity across restarts. Only one process can use it at a
+// time.
 type stateDir struct {
 	path    string
 	lock    *os.File
@@ -37,13 +39,16 @@ type stateDir struct {
 	cluster cluster
 }
 
-// cluster is which cluster the worker belongs to and where it was last found.
+// cluster identifies the worker's cluster and its latest addresses.
 type cluster struct {
+	Version   int      `json:"version"` // of the file's format; 0: written before versions existed
 	ID        string   `json:"cluster_id"`
 	Addresses []string `json:"addresses"`
 }
 
-// openState makes or opens the state directory and locks it.
+const clusterVersion = 1
+
+// openState opens the state directory, or creates it, and locks it.
 func openState(path string) (*stateDir, error) {
 	if err := checkDir(path); err != nil {
 		return nil, err
@@ -62,30 +67,25 @@ func openState(path string) (*stateDir, error) {
 	return s, nil
 }
 
-// UnsafeDirError is a state directory that others could read, or that is another user's.
-type UnsafeDirError struct{ error }
-
-func unsafeDir(format string, args ...any) error { return &UnsafeDirError{fmt.Errorf(format, args...)} }
-
 func checkDir(path string) error {
 	if err := os.MkdirAll(path, 0o700); err != nil {
-		return fmt.Errorf("make state directory: %w", err)
+		return misconfig.Path(fmt.Errorf("make state directory: %w", err))
 	}
 	info, err := os.Stat(path)
 	if err != nil {
 		return fmt.Errorf("open state directory: %w", err)
 	}
 	if mode := info.Mode().Perm(); mode&0o077 != 0 {
-		return unsafeDir("open state directory: other users can reach %s (mode %04o), which holds the worker's secrets: run chmod 700 %s", path, mode, path)
+		return misconfig.Errorf("open state directory: other users can reach %s (mode %04o), which holds the worker's secrets: run chmod 700 %s", path, mode, path)
 	}
 	if owner := info.Sys().(*syscall.Stat_t).Uid; int(owner) != os.Geteuid() {
-		return unsafeDir("open state directory: %s belongs to user %d and this worker runs as %d: start it as the owner, or give the directory to this user", path, owner, os.Geteuid())
+		return misconfig.Errorf("open state directory: %s belongs to user %d and this worker runs as %d: start it as the owner, or give the directory to this user", path, owner, os.Geteuid())
 	}
 	return nil
 }
 
-// lockDir refuses a second worker. The lock ends with the process, however that
-// ends.
+// lockDir makes sure that no other worker uses the directory. The lock ends with the
+// process.
 func lockDir(path string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(path, lockFile), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -100,7 +100,7 @@ func lockDir(path string) (*os.File, error) {
 		}
 		return nil, fmt.Errorf("lock state directory %s: %w", path, err)
 	}
-	// Written over what is there, so that a full disk does not stop a restart.
+	// Overwriting needs no new disk block, so a full disk does not stop a restart.
 	n, err := fmt.Fprintln(f, os.Getpid())
 	if err == nil {
 		err = f.Truncate(int64(n))
@@ -111,7 +111,7 @@ func lockDir(path string) (*os.File, error) {
 	return f, nil
 }
 
-// instanceKey reads the worker's identity, or makes it at the first start.
+// instanceKey reads the worker's key, or creates it at the first start.
 func instanceKey(path string) ([]byte, error) {
 	key, err := mtls.ReadSecret(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -134,20 +134,30 @@ func readCluster(path string) (c cluster, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return c, nil
 	}
+	var head struct {
+		Version int `json:"version"`
+	}
 	if err == nil {
+		err = json.Unmarshal(b, &head)
+	}
+	if err == nil {
+		if err := format.Check(path, head.Version, clusterVersion); err != nil {
+			return c, err
+		}
 		err = json.Unmarshal(b, &c)
 	}
 	if err != nil {
-		return c, fmt.Errorf("read %s, which may be removed: %w", path, err)
+		return c, fmt.Errorf("read %s: %w; you can remove this file", path, err)
 	}
 	return c, nil
 }
 
-// remember stores where the cluster is now, when that is news.
+// remember stores the cluster's addresses if they have changed.
 func (s *stateDir) remember(now cluster) error {
 	if now.ID == s.cluster.ID && slices.Equal(now.Addresses, s.cluster.Addresses) {
 		return nil
 	}
+	now.Version = clusterVersion
 	b, err := json.MarshalIndent(now, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encode cluster: %w", err)

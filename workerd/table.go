@@ -3,51 +3,102 @@ package workerd
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"sync"
+	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
-// table holds the attempts from their grant until their result is stored, and
-// guards the slots.
+// table holds attempts from their grant until their result is stored, and enforces the
+// number of slots.
 type table struct {
 	slots int
 	wake  chan struct{} // buffer 1: an attempt has ended
 
 	mu      sync.Mutex
-	used    int
+	used    int // slots of all attempts
+	taken   int // slots of attempts that may run
 	running map[uint64]*attempt
-	closed  string // why no grant is accepted any more
+	waiting []*attempt // for the slots of fenced attempts that have not ended yet
+	closed  string     // why new grants are refused; empty: they are not
 }
 
 func newTable(slots int) *table {
 	return &table{slots: slots, wake: make(chan struct{}, 1), running: map[uint64]*attempt{}}
 }
 
-// enter takes an attempt in. refusal says why it must not run; it is in the table
-// all the same until its result is stored.
+// enter adds an attempt. If it returns a refusal, the attempt must not run, but it stays
+// in the table until its result is stored.
 func (t *table) enter(a *attempt) (refusal string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
 	case t.closed != "":
 		refusal = t.closed
-	case t.used+a.slots > t.slots:
-		refusal = "the worker has no free slot for it"
+	case t.used-t.fenced()+a.slots > t.slots:
+		refusal = "the worker has no free slot for the job"
 	}
 	if refusal != "" {
 		a.slots = 0
 	}
 	t.used += a.slots
 	t.running[a.lease] = a
+	t.waiting = append(t.waiting, a)
+	t.giveTurns()
 	return refusal
+}
+
+// fenced counts the slots of attempts that are being killed because their leases are
+// over. The cluster has already given these slots to other jobs.
+func (t *table) fenced() (slots int) {
+	for _, a := range t.running {
+		if a.isFenced() {
+			slots += a.slots
+		}
+	}
+	return slots
+}
+
+// giveTurns lets waiting attempts start while slots are free, in the order of their
+// grants.
+func (t *table) giveTurns() {
+	for len(t.waiting) > 0 && t.taken+t.waiting[0].slots <= t.slots {
+		a := t.waiting[0]
+		t.waiting = t.waiting[1:]
+		t.taken += a.slots
+		close(a.turn)
+	}
+}
+
+// killTime is how long the next attempt waits for a fenced one to end before it is
+// refused.
+const killTime = 30 * time.Second
+
+// awaitTurn waits until the attempt has its slots or was stopped.
+func (t *table) awaitTurn(a *attempt) error {
+	timer := time.NewTimer(killTime)
+	defer timer.Stop()
+	select {
+	case <-a.turn:
+	case <-a.ctx.Done():
+	case <-timer.C:
+		return fmt.Errorf("the worker has no free slot for the job: an earlier job did not end within %v after its lease", killTime)
+	}
+	return nil
 }
 
 func (t *table) leave(a *attempt) {
 	t.mu.Lock()
 	delete(t.running, a.lease)
 	t.used -= a.slots
+	if isClosed(a.turn) {
+		t.taken -= a.slots
+	}
+	t.waiting = slices.DeleteFunc(t.waiting, func(w *attempt) bool { return w == a })
+	t.giveTurns()
 	t.mu.Unlock()
 	select {
 	case t.wake <- struct{}{}:
@@ -79,7 +130,7 @@ func (t *table) load() (running, slots int) {
 	return len(t.running), t.used
 }
 
-// close makes every later grant be refused, for this reason.
+// close refuses all later grants, for the given reason.
 func (t *table) close(why string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -97,7 +148,7 @@ func (t *table) closeWhenIdle(why string) bool {
 	return true
 }
 
-// attempt is one lease's life on this worker.
+// attempt is what this worker knows of one lease.
 type attempt struct {
 	lease uint64
 	grant *pb.Grant
@@ -106,6 +157,7 @@ type attempt struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc // with one of executor's causes
 	kill   chan struct{}           // closed: no grace
+	turn   chan struct{}           // closed: it has its slots
 
 	mu     sync.Mutex
 	fenced bool
@@ -114,14 +166,14 @@ type attempt struct {
 }
 
 func newAttempt(g *pb.Grant) *attempt {
-	a := &attempt{lease: g.Lease, grant: g, kill: make(chan struct{})}
+	a := &attempt{lease: g.Lease, grant: g, kill: make(chan struct{}), turn: make(chan struct{})}
 	a.ctx, a.cancel = context.WithCancelCause(context.Background())
 	return a
 }
 
-// stop ends the attempt for a cause of package executor's. A fence and a kill
-// also end the grace of an earlier, polite stop. It says whether that kills the
-// attempt, which no stop did before.
+// stop ends the attempt for one of package executor's causes. A cancellation allows a
+// grace period; every other cause kills at once, also during an earlier grace period.
+// stop reports whether this call killed the attempt, and not an earlier one.
 func (a *attempt) stop(cause error) (kills bool) {
 	a.cancel(cause)
 	if errors.Is(cause, executor.ErrCancelled) {

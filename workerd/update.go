@@ -18,27 +18,27 @@ import (
 const (
 	// updateTime is how long an update command may take.
 	updateTime = 5 * time.Minute
-	// updateTail is how much of the end of its output is kept.
+	// updateTail is how much of its last output is kept.
 	updateTail = 2 << 10
-	// updateFile holds at what the latest update failed.
+	// updateFile holds the error of the latest update.
 	updateFile = "update-error"
 )
 
-// beginUpdate makes the worker end its jobs, update itself and ask to be started
-// again.
+// beginUpdate drains the worker, which then runs the update and restarts.
 func (w *Worker) beginUpdate() {
-	w.log.Info("the cluster asks for an update", "command", w.cfg.UpdateCommand)
+	w.log.Info("the cluster requested an update", "command", w.cfg.UpdateCommand)
 	w.update.raise()
 	w.drain.raise()
 }
 
-// Restart says, once Run has returned, that the worker was told to update itself
-// and did what it could: its program should be started again, with the same
-// arguments. An order of its own machine to stop comes first.
+// Restart reports, once Run has returned, that the worker was told to update itself: the
+// caller should start the program again with the same arguments. It is false if the worker
+// was also told to stop by its own machine.
 func (w *Worker) Restart() bool { return w.update.set() && !w.leave.set() }
 
-// runUpdate runs the operator's command. At what it fails is stored, and told to
-// the cluster by the next process: the worker is needed, also as it is.
+// runUpdate runs the operator's update command. It stores an error for the next process,
+// which reports it to the cluster. The worker restarts in any case: it is needed, even
+// without the update.
 func (w *Worker) runUpdate(ctx context.Context) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
@@ -49,23 +49,27 @@ func (w *Worker) runUpdate(ctx context.Context) {
 		case <-ctx.Done():
 		}
 	})
-	failed := runUpdateCommand(ctx, w.cfg.UpdateCommand)
+	update := w.cfg.Update
+	if update == nil {
+		update = func(ctx context.Context) error { return runUpdateCommand(ctx, w.cfg.UpdateCommand) }
+	}
+	failed := update(ctx)
 	cancel(nil)
 	watching.Wait()
 	text := ""
 	if failed != nil {
 		text = failed.Error()
-		w.log.Error("the update failed: the worker goes on as it was", "error", failed)
+		w.log.Error("update failed: restarting the worker anyway", "error", failed)
 	} else {
-		w.log.Info("the update command has ended: starting again")
+		w.log.Info("update command succeeded: restarting the worker")
 	}
 	if err := w.state.setUpdateError(text); err != nil {
-		w.log.Error("what became of the update is not stored", "error", err)
+		w.log.Error("could not store the result of the update", "error", err)
 	}
 }
 
-// runUpdateCommand returns an error of one line, which ends with what the command
-// said last.
+// runUpdateCommand returns an error of one line that ends with the last line of the
+// command's output.
 func runUpdateCommand(ctx context.Context, program string) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, updateTime, fmt.Errorf("it took longer than %v", updateTime))
 	defer cancel()
@@ -89,7 +93,7 @@ func runUpdateCommand(ctx context.Context, program string) error {
 	return errors.New(text)
 }
 
-// tail keeps the end of what is written to it.
+// tail keeps the last updateTail bytes that were written to it.
 type tail struct{ bytes []byte }
 
 func (t *tail) Write(p []byte) (int, error) {
@@ -98,7 +102,7 @@ func (t *tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// updateError reads at what the latest update failed; empty: it did not.
+// updateError returns the error of the latest update, or "" if there was none.
 func (s *stateDir) updateError() (string, error) {
 	text, err := os.ReadFile(filepath.Join(s.path, updateFile))
 	if errors.Is(err, fs.ErrNotExist) {

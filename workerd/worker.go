@@ -1,6 +1,7 @@
 package workerd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,34 +16,36 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/proto/lastrelease"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/cachehints"
 	"github.com/weirbuild/weir/workerd/cgroup"
+	"github.com/weirbuild/weir/workerd/diskspace"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/format"
 	"github.com/weirbuild/weir/workerd/health"
 	"github.com/weirbuild/weir/workerd/journal"
 	"github.com/weirbuild/weir/workerd/logship"
-	"github.com/weirbuild/weir/workerd/remains"
-	"github.com/weirbuild/weir/workerd/room"
 	"github.com/weirbuild/weir/workerd/session"
 	"github.com/weirbuild/weir/workerd/spool"
 	"github.com/weirbuild/weir/workerd/watchdog"
 )
 
-// RefusedError is what Run returns when the cluster will never let this worker
-// in: a new start with the same capability would not help.
+// RefusedError means that the cluster will never accept this worker: starting it again
+// with the same capability would not help.
 type RefusedError = session.RefusedError
 
-// Env is what executors are built from. The directories are this worker's alone:
+// Env is what executors are built from. Only this worker uses these directories, since
 // the state directory is locked.
 type Env struct {
 	StateDir   string // 0700; jobs must not reach it
 	WorkDir    string
 	Logger     hclog.Logger
 	Registerer prometheus.Registerer
-	// KeepRoom has a cache pruned when its disk runs short; no new job starts meanwhile.
-	KeepRoom func(room.Cache)
-	// Feature has the worker say that jobs can use something of its machine: by the
-	// label NAME=yes, unless its operator gives that label himself.
+	// AddCache has a cache pruned when its disk runs short; no new job starts meanwhile.
+	AddCache func(diskspace.Cache)
+	// Feature adds the label NAME=yes, which tells jobs that they can use something on
+	// this machine. A label that the operator set wins.
 	Feature func(name string)
 }
 
@@ -57,26 +60,27 @@ type Worker struct {
 	metrics   *metrics
 	executors map[string]executor.Executor
 
-	state    *stateDir
-	journal  *journal.Journal
-	spool    *spool.Spool
-	session  *session.Session
-	health   *health.Checker
-	room     *room.Keeper
-	keys     keyring
-	remains  *remains.Book
-	table    *table
-	watchdog watchdog.Watchdog
-	http     *httpServer // nil: none is served
-	attempts sync.WaitGroup
+	state      *stateDir
+	journal    *journal.Journal
+	spool      *spool.Spool
+	session    *session.Session
+	health     *health.Checker
+	outside    []executor.Dependent
+	pruner     *diskspace.Pruner
+	keys       keyring
+	cacheHints *cachehints.Record
+	table      *table
+	watchdog   watchdog.Watchdog
+	http       *httpServer // nil: no metrics are served
+	attempts   sync.WaitGroup
 
 	drain  signal
 	stop   signal
-	leave  signal // it was told to stop or to drain by its own machine
-	update signal // the cluster wants it updated
+	leave  signal // a signal on this machine told it to stop or drain
+	update signal // the cluster requested an update
 }
 
-// signal is something that happens once.
+// signal is an event that happens once.
 type signal struct {
 	once sync.Once
 	ch   chan struct{}
@@ -94,15 +98,22 @@ func isClosed(ch <-chan struct{}) bool {
 	}
 }
 
-// Open locks the state directory, takes up what an earlier process left there,
-// and builds the executors. cfg must be complete; see [Config.Complete].
+// Open locks the state directory, loads what an earlier process left there, and builds
+// the executors. cfg must be complete; see [Config.Complete].
 func Open(cfg Config, build Build, log hclog.Logger) (*Worker, error) {
 	w := &Worker{
 		cfg: cfg, log: log.Named("worker"), reg: newRegistry(), table: newTable(cfg.Slots),
 		drain: newSignal(), stop: newSignal(), leave: newSignal(), update: newSignal(),
 	}
 	w.metrics = newMetrics(w.reg)
-	if err := w.open(build); err != nil {
+	err := w.open(build)
+	if _, newer := errors.AsType[*format.NewerError](err); newer {
+		err = lastrelease.Explain(cfg.StateDir, err)
+	}
+	if err == nil && cfg.Version != "" {
+		_ = lastrelease.Note(cfg.StateDir, cfg.Version) // a hint: a full disk does not keep the worker from starting
+	}
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start worker: %w", err), w.close())
 	}
 	w.watch(w.reg)
@@ -121,11 +132,11 @@ func (w *Worker) open(build Build) error {
 	if w.spool, err = spool.Open(filepath.Join(w.cfg.StateDir, spoolDir), w.cfg.SpoolLimit); err != nil {
 		return err
 	}
-	w.room = &room.Keeper{Least: w.cfg.MinFree, Log: w.log.Named("room"), Took: w.metrics.pruned,
+	w.pruner = &diskspace.Pruner{Least: w.cfg.MinFree, Log: w.log.Named("disk-pruner"), Took: w.metrics.pruned,
 		Running: func() int { n, _ := w.table.load(); return n }}
 	found := machineLabels(cgroup.Machine)
 	env := Env{StateDir: w.cfg.StateDir, WorkDir: w.cfg.WorkDir, Logger: w.log, Registerer: w.reg,
-		KeepRoom: func(c room.Cache) { w.room.Caches = append(w.room.Caches, c) },
+		AddCache: func(c diskspace.Cache) { w.pruner.Caches = append(w.pruner.Caches, c) },
 		Feature:  func(name string) { found = append(found, &pb.Label{Name: name, Value: "yes"}) }}
 	executors, err := build(env)
 	if err != nil {
@@ -136,7 +147,9 @@ func (w *Worker) open(build Build) error {
 		w.executors[kind] = executor.Standard(e, w.cfg.Name)
 	}
 	w.health = w.checker(executors)
-	w.openRemains(executors)
+	if err := w.openCacheHints(executors); err != nil {
+		return err
+	}
 	if w.http, err = w.listenHTTP(); err != nil {
 		return err
 	}
@@ -148,56 +161,53 @@ func (w *Worker) open(build Build) error {
 	if err != nil {
 		return err
 	}
+	pages.from = w.cfg.Page
 	w.keys.set(w.cfg.keys)
 	updateError, err := w.state.updateError()
 	if err != nil {
 		return err
 	}
 	var update func()
-	if w.cfg.UpdateCommand != "" {
+	if w.cfg.UpdateCommand != "" || w.cfg.Update != nil {
 		update = w.beginUpdate
 	}
 	w.session = session.New(session.Config{
 		Update: update, UpdateError: updateError,
 		Page:       pages.page,
 		Capability: w.cfg.capability, Keys: keyIDs(w.cfg.keys), Pool: w.cfg.Pool, Name: w.cfg.Name, InstanceKey: w.state.key,
-		Slots: uint32(w.cfg.Slots), Labels: withFound(given, found), Kinds: slices.Sorted(maps.Keys(executors)), Version: w.cfg.Version, Level: w.cfg.FeatureLevel,
+		Slots: uint32(w.cfg.Slots), Labels: withFound(given, found), Kinds: slices.Sorted(maps.Keys(executors)), Version: w.cfg.Version, Revision: w.cfg.Revision, Level: w.cfg.FeatureLevel,
 		Addresses: w.state.cluster.Addresses, ClusterID: w.state.cluster.ID,
 	}, host{w}, w.log.Named("session"), w.reg)
-	w.giveUpInterrupted()
+	w.failInterrupted()
 	return nil
 }
 
-// giveUpInterrupted stores the end of every attempt whose processes went with the
-// process before this one, and completes their logs. A full disk stops none of it:
-// what could not be stored is reported from memory.
-func (w *Worker) giveUpInterrupted() {
+// failInterrupted stores a result for every attempt that a restart interrupted, and
+// finishes its log. If the disk is full, the result is reported from memory.
+func (w *Worker) failInterrupted() {
 	for _, l := range w.journal.Unfinished() {
 		o := restarted()
-		w.log.Info("giving up an attempt that a restart interrupted", "lease", l.Number, "job", l.Job)
-		w.excuse(spool.ID{Lease: l.Number, Job: l.Job, Attempt: l.Attempt}, errors.New(o.Message))
+		w.log.Info("attempt was interrupted by a restart", "lease", l.Number, "job", l.Job)
+		w.explainInLog(spool.ID{Lease: l.Number, Job: l.Job, Attempt: l.Attempt}, errors.New(o.Message))
 		if err := w.journal.Finish(l.Number, o); err != nil {
-			w.log.Error("the end of an attempt is in memory only", "lease", l.Number, "error", err)
+			w.log.Error("could not store the result of an interrupted attempt", "lease", l.Number, "error", err)
 		}
 		w.metrics.ended(outcomeLabels[o.Kind], 0)
 	}
 	for _, l := range w.spool.Pending() {
 		if _, err := l.Finish(); err != nil {
-			w.log.Error("the log of a job cannot be completed", "lease", l.ID().Lease, "error", err)
+			w.log.Error("could not finish job log", "lease", l.ID().Lease, "error", err)
 		}
 	}
 }
 
-// Run works until it is drained or stopped, and then returns nil; a
-// *[RefusedError] says that the cluster will never let this worker in. The end of
-// ctx is as Stop. Nothing of the worker is left when it returns; see Restart for
-// what is to follow.
+// Run runs the worker until it is drained or stopped, and then returns nil. It returns a
+// *[RefusedError] if the cluster will never accept this worker. When ctx ends, Run behaves
+// as after Stop. No process of the worker is left when it returns; call Restart to learn
+// whether to start it again.
 func (w *Worker) Run(ctx context.Context) error {
 	w.log.Info("worker starts", "name", w.cfg.Name, "pool", w.cfg.Pool, "slots", w.cfg.Slots, "metrics", w.http.address(),
 		"unacknowledged_results", w.journal.Waiting(), "version", w.cfg.Version)
-	if (w.cfg.AllowCommand || len(w.cfg.Custom) > 0) && w.cfg.JobUser == "" {
-		w.log.Warn("jobs run as the worker's own user: they can read what it can, its capability included; do not give it secrets (see --job-user)")
-	}
 	background, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	group, background := errgroup.WithContext(background)
@@ -206,8 +216,8 @@ func (w *Worker) Run(ctx context.Context) error {
 	group.Go(func() error { w.spool.Run(background, w.spoolFailed); return nil })
 	group.Go(func() error { w.keepHealthy(background); return nil })
 	group.Go(func() error { w.health.Run(background); return nil })
-	group.Go(func() error { w.keepRemains(background); return nil })
-	group.Go(func() error { w.room.Run(background, w.statusChanged); return nil })
+	group.Go(func() error { w.watchCacheHints(background); return nil })
+	group.Go(func() error { w.pruner.Run(background, w.statusChanged); return nil })
 	if w.http != nil {
 		group.Go(func() error { return w.http.run(background) })
 	}
@@ -215,7 +225,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	end()
 	err := group.Wait()
 	w.attempts.Wait()
-	w.storeRemains()
+	w.storeCacheHints()
 	if err == nil && w.Restart() {
 		w.runUpdate(ctx)
 	}
@@ -223,7 +233,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	return errors.Join(err, w.close())
 }
 
-// close releases what open took, in reverse order.
+// close releases everything that open has acquired, in reverse order.
 func (w *Worker) close() error {
 	var errs []error
 	if w.http != nil {
@@ -241,7 +251,7 @@ func (w *Worker) close() error {
 	return errors.Join(errs...)
 }
 
-// ship delivers logs over a stream beside the session.
+// ship delivers logs over their own connection.
 func (w *Worker) ship(ctx context.Context) error {
 	// It ends only with ctx.
 	_ = logship.Run(ctx, logship.Config{
@@ -267,11 +277,11 @@ func (w *Worker) dialLogs(ctx context.Context) (logship.Stream, *pb.LogHello, er
 }
 
 func (w *Worker) spoolFailed(err error) {
-	w.log.Error("logs are not safe from a crash of this machine until the cluster has sealed them", "error", err)
+	w.log.Error("could not sync job logs to disk: a machine crash may lose logs that the cluster has not sealed yet", "error", err)
 }
 
-// keepHealthy stores what may wait a moment, tries again what a failing disk
-// refused, and tells the cluster when the worker becomes ready or unready.
+// keepHealthy retries writes that the disk refused, and tells the cluster when the worker
+// becomes ready or not ready.
 func (w *Worker) keepHealthy(ctx context.Context) {
 	tick := time.NewTicker(healthEvery)
 	defer tick.Stop()
@@ -296,8 +306,8 @@ func (w *Worker) keepHealthy(ctx context.Context) {
 
 const healthEvery = 2 * time.Second
 
-// logReady logs why the worker takes no new jobs, or that it does again. A disk that
-// fills is told once, not with each number of free bytes.
+// logReady logs when the worker stops taking new jobs, and when it takes them again. It
+// ignores a reason that differs only in numbers, such as free bytes.
 func (w *Worker) logReady(told, why string) {
 	switch {
 	case why == "":
@@ -309,8 +319,8 @@ func (w *Worker) logReady(told, why string) {
 
 var numbers = regexp.MustCompile(`[0-9]+`)
 
-// finishLogs tries again to complete the logs of attempts that are over: the disk
-// refused it when they ended, which was told then.
+// finishLogs tries again to finish the logs of ended attempts. The first failure was
+// logged.
 func (w *Worker) finishLogs() {
 	for _, l := range w.spool.Pending() {
 		if _, runs := w.table.get(l.ID().Lease); !runs {
@@ -319,7 +329,7 @@ func (w *Worker) finishLogs() {
 	}
 }
 
-// why says why the worker takes no new jobs; "" when it does.
+// why returns the reason why the worker takes no new jobs, or "" if it takes them.
 func (w *Worker) why() string {
 	if w.leaving() {
 		return "draining"
@@ -328,21 +338,21 @@ func (w *Worker) why() string {
 		return oneLine(err.Error())
 	}
 	if _, used, limit := w.spool.Usage(); used >= limit {
-		return fmt.Sprintf("its log spool is full: %d bytes wait to be sealed", used)
+		return fmt.Sprintf("the log spool is full: the cluster has not sealed %d bytes yet", used)
 	}
-	if why := w.room.Why(); why != "" {
+	if why := w.pruner.Why(); why != "" {
 		return why
 	}
 	dirs := []string{w.cfg.StateDir, w.cfg.WorkDir}
-	for _, c := range w.room.Caches {
+	for _, c := range w.pruner.Caches {
 		dirs = append(dirs, c.Dir)
 	}
 	for _, dir := range dirs {
-		if why := room.Short(dir, w.cfg.MinFree); why != "" {
+		if why := diskspace.Short(dir, w.cfg.MinFree); why != "" {
 			return why
 		}
 	}
-	return oneLine(w.health.Why())
+	return oneLine(cmp.Or(w.missingService(), w.health.Why()))
 }
 
 func (w *Worker) leaving() bool { return w.drain.set() || w.stop.set() }

@@ -18,8 +18,8 @@ import (
 
 const deadline = time.Minute
 
-// bench is a cluster of one node and a worker that may be started again.
-type bench struct {
+// fixture is a cluster of one node and a worker that may be started again.
+type fixture struct {
 	*sessiontest.Leader
 	t       *testing.T
 	cluster *sessiontest.Cluster
@@ -33,20 +33,20 @@ type bench struct {
 	err    error
 }
 
-func newBench(t *testing.T) *bench {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	c := sessiontest.Start(t, 1)
-	b := &bench{t: t, cluster: c, Leader: sessiontest.NewLeader(c.Addresses()...), logs: new(sessiontest.Logs), dir: t.TempDir(), script: newScript()}
+	b := &fixture{t: t, cluster: c, Leader: sessiontest.NewLeader(c.Addresses()...), logs: new(sessiontest.Logs), dir: t.TempDir(), script: newScript()}
 	c.Nodes[0].OnSession(b.Serve)
 	c.Nodes[0].OnShipLogs(b.logs.Serve)
 	return b
 }
 
-func (b *bench) config() Config {
+func (b *fixture) config() Config {
 	b.t.Helper()
 	cfg := Default()
 	cfg.Connect, cfg.StateDir = b.cluster.Save(b.t, b.dir), filepath.Join(b.dir, "state")
-	cfg.Name, cfg.Pool, cfg.Slots, cfg.AllowCommand, cfg.JobUser = "w", "p", 2, true, "nobody"
+	cfg.Name, cfg.Pool, cfg.Slots, cfg.JobUser = "w", "p", 2, "nobody"
 	cfg.DrainWait, cfg.MetricsListen = time.Second, ""
 	if err := cfg.Complete(); err != nil {
 		b.t.Fatal(err)
@@ -55,7 +55,7 @@ func (b *bench) config() Config {
 }
 
 // start runs a worker and waits for its hello.
-func (b *bench) start(change ...func(*Config)) *pb.WorkerHello {
+func (b *fixture) start(change ...func(*Config)) *pb.WorkerHello {
 	b.t.Helper()
 	cfg := b.config()
 	for _, f := range change {
@@ -83,7 +83,7 @@ func (b *bench) start(change ...func(*Config)) *pb.WorkerHello {
 	return b.hello()
 }
 
-func (b *bench) hello() *pb.WorkerHello {
+func (b *fixture) hello() *pb.WorkerHello {
 	b.t.Helper()
 	select {
 	case h := <-b.Hellos:
@@ -94,12 +94,12 @@ func (b *bench) hello() *pb.WorkerHello {
 	}
 }
 
-func (b *bench) grant(lease uint64, what string) {
+func (b *fixture) grant(lease uint64, what string) {
 	b.t.Helper()
 	b.grantSpec(lease, &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{what}}}})
 }
 
-func (b *bench) grantSpec(lease uint64, spec *pb.JobSpec) {
+func (b *fixture) grantSpec(lease uint64, spec *pb.JobSpec) {
 	b.t.Helper()
 	bytes, err := proto.Marshal(spec)
 	if err != nil {
@@ -108,13 +108,13 @@ func (b *bench) grantSpec(lease uint64, spec *pb.JobSpec) {
 	b.send(&pb.NodeMessage{Grants: []*pb.Grant{{Lease: lease, Job: 100 + lease, Attempt: 1, Pool: "p", Spec: bytes}}})
 }
 
-func (b *bench) stop(lease uint64, why pb.StopReason) {
+func (b *fixture) stop(lease uint64, why pb.StopReason) {
 	b.t.Helper()
 	b.send(&pb.NodeMessage{Stops: []*pb.Stop{{Lease: lease, Reason: why}}})
 }
 
 // heard waits until the worker has taken in all that was sent to it.
-func (b *bench) heard() {
+func (b *fixture) heard() {
 	b.t.Helper()
 	b.send(&pb.NodeMessage{Probe: &pb.Probe{Nonce: 1}})
 	for m := range b.Ups {
@@ -124,12 +124,12 @@ func (b *bench) heard() {
 	}
 }
 
-func (b *bench) ack(lease uint64) {
+func (b *fixture) ack(lease uint64) {
 	b.t.Helper()
 	b.send(&pb.NodeMessage{FinishAcks: []*pb.FinishAck{{Lease: lease, Recorded: true}}})
 }
 
-func (b *bench) send(m *pb.NodeMessage) {
+func (b *fixture) send(m *pb.NodeMessage) {
 	b.t.Helper()
 	if err := b.Send(m); err != nil {
 		b.t.Fatal(err)
@@ -137,7 +137,7 @@ func (b *bench) send(m *pb.NodeMessage) {
 }
 
 // runs waits until the job of a lease has begun.
-func (b *bench) runs(lease uint64) {
+func (b *fixture) runs(lease uint64) {
 	b.t.Helper()
 	select {
 	case got := <-b.script.started:
@@ -150,7 +150,7 @@ func (b *bench) runs(lease uint64) {
 }
 
 // result waits for the report of a lease and fails on that of another.
-func (b *bench) result(lease uint64) *pb.Outcome {
+func (b *fixture) result(lease uint64) *pb.Outcome {
 	b.t.Helper()
 	over := time.After(deadline)
 	for {
@@ -170,7 +170,7 @@ func (b *bench) result(lease uint64) *pb.Outcome {
 	}
 }
 
-func (b *bench) sealed(lease uint64) (text string) {
+func (b *fixture) sealed(lease uint64) (text string) {
 	b.t.Helper()
 	b.until("a sealed log", func() (ok bool) {
 		text, ok = b.logs.Sealed(lease)
@@ -179,7 +179,7 @@ func (b *bench) sealed(lease uint64) (text string) {
 	return text
 }
 
-func (b *bench) until(what string, ok func() bool) {
+func (b *fixture) until(what string, ok func() bool) {
 	b.t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -194,7 +194,7 @@ func (b *bench) until(what string, ok func() bool) {
 }
 
 // stopped waits for the end of the worker and returns what Run did.
-func (b *bench) stopped() error {
+func (b *fixture) stopped() error {
 	b.t.Helper()
 	select {
 	case <-b.ended:
@@ -213,7 +213,7 @@ func (w testWriter) Write(p []byte) (int, error) {
 }
 
 func TestAJobFromGrantToAcknowledgement(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	if h := b.start(); !slices.Equal(h.Kinds, []string{"command"}) {
 		t.Errorf("the worker says that it takes jobs of the kinds %q", h.Kinds)
 	}
@@ -232,7 +232,7 @@ func TestAJobFromGrantToAcknowledgement(t *testing.T) {
 }
 
 func TestHowJobsEnd(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.start()
 	for i, c := range []struct {
 		what, message, log string
@@ -256,7 +256,7 @@ func TestHowJobsEnd(t *testing.T) {
 }
 
 func TestWhatCannotRunIsRefusedAndItsLogSaysWhy(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.start()
 	b.grantSpec(1, &pb.JobSpec{})
 	if o := b.result(1); o.Kind != pb.OutcomeKind_OUTCOME_WORKER_ERROR || !strings.Contains(o.Message, "does not run jobs of kind unknown") {
@@ -274,7 +274,7 @@ func TestWhatCannotRunIsRefusedAndItsLogSaysWhy(t *testing.T) {
 	}
 }
 
-func (b *bench) runsBoth(x, y uint64) {
+func (b *fixture) runsBoth(x, y uint64) {
 	b.t.Helper()
 	got := []uint64{<-b.script.started, <-b.script.started}
 	slices.Sort(got)
@@ -284,7 +284,7 @@ func (b *bench) runsBoth(x, y uint64) {
 }
 
 func TestALeaseIsNeverStartedTwice(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.start()
 	b.grant(1, "wait")
 	b.runs(1)
@@ -316,7 +316,7 @@ func TestALeaseIsNeverStartedTwice(t *testing.T) {
 }
 
 func TestACancelledJobEndsPolitely(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.start()
 	b.grant(1, "wait")
 	b.runs(1)
@@ -330,7 +330,7 @@ func TestACancelledJobEndsPolitely(t *testing.T) {
 }
 
 func TestAFencedJobDiesAndReportsNothing(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.start()
 	b.grant(1, "stubborn")
 	b.runs(1)
@@ -347,8 +347,40 @@ func TestAFencedJobDiesAndReportsNothing(t *testing.T) {
 	b.until("no result", func() bool { return b.worker.journal.Waiting() == 0 })
 }
 
+// The cluster gives the slots of a fenced job to others at once, and its processes take a
+// moment to end: the next job waits for that, and can be stopped meanwhile.
+func TestTheNextJobWaitsForTheEndOfAFencedOne(t *testing.T) {
+	b := newFixture(t)
+	b.start() // two slots
+	b.grant(1, "slow to die")
+	b.runs(1)
+	b.grant(2, "slow to die")
+	b.runs(2)
+	b.stop(1, pb.StopReason_STOP_FENCED)
+	b.stop(2, pb.StopReason_STOP_FENCED)
+	b.grant(3, "ok")
+	b.grant(4, "wait")
+	b.grant(5, "ok") // more than fits
+	if o := b.result(5); o.Kind != pb.OutcomeKind_OUTCOME_WORKER_ERROR || !strings.Contains(o.Message, "no free slot") {
+		t.Errorf("outcome %v", o)
+	}
+	b.stop(4, pb.StopReason_STOP_CANCELLED)
+	b.runs(4) // an executor says how a stopped job ended
+	if o := b.result(4); o.Kind != pb.OutcomeKind_OUTCOME_CANCELLED {
+		t.Errorf("outcome %v", o)
+	}
+	if n, _ := b.worker.table.load(); n != 3 {
+		t.Errorf("%d attempts are there, want the fenced ones and the one that waits", n)
+	}
+	close(b.script.release)
+	b.runs(3)
+	if o := b.result(3); o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		t.Errorf("outcome %v", o)
+	}
+}
+
 func TestASecondWorkerOnTheSameStateIsRefused(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.start()
 	_, err := Open(b.config(), scripted(b.script), hclog.NewNullLogger())
 	if err == nil || !strings.Contains(err.Error(), "another worker (pid") {
@@ -357,7 +389,7 @@ func TestASecondWorkerOnTheSameStateIsRefused(t *testing.T) {
 }
 
 func TestTheIdentityOutlivesARestart(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	first := b.start()
 	b.until("the cluster's addresses", func() bool {
 		_, err := os.Stat(filepath.Join(b.dir, "state", clusterFile))

@@ -14,11 +14,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// bare serves clients and workers with nothing behind the streams: it knows no
-// capability, keeps no job, plans nothing, and passes the bytes of logs on to
-// another node without storing them. A job costs what its three commands cost to
-// commit, and what its messages cost to send: the same ones, over the same
-// streams, from the same clients and workers as in the real run.
+// bare is a service without logic, for measuring the limit. It serves the same clients and workers
+// with the same messages and streams as the real one, and commits a job's three commands. It
+// checks no capability, stores no job, plans nothing, and forwards logs to another node, which
+// does not store them.
 type bare struct {
 	pb.UnimplementedJobServiceServer
 	pb.UnimplementedWorkerServiceServer
@@ -26,13 +25,13 @@ type bare struct {
 	logs *bareLogs
 
 	mu       sync.Mutex
-	jobs     uint64 // the number of a job is that of its lease
+	jobs     uint64 // a job and its lease have the same number
 	turn     int
 	sessions []*bareSession
 	watchers []*mail[*pb.FinishedAttempt]
 }
 
-// bareSession is what a worker is to be told.
+// bareSession holds the messages for a worker.
 type bareSession struct {
 	holder *pb.Holder
 	*mail[told]
@@ -45,8 +44,8 @@ type told struct {
 	beat  *pb.HeartbeatAck
 }
 
-// commit proposes a command, stamped as a leader does. A command that fails ends
-// the measurement: done is not called.
+// commit proposes a command with a time, like a leader. If the command fails, it does not call
+// done, which ends the measurement.
 func (b *bare) commit(c *pb.Command, fail func(error), done func()) {
 	c.IssuedAtMs = time.Now().UnixMilli()
 	data, err := proto.Marshal(c)
@@ -107,7 +106,7 @@ func (b *bare) submit(req *pb.SubmitRequest, replies *mail[*pb.SubmitReply], fai
 	return nil
 }
 
-// nextJob numbers a job and gives the workers turns.
+// nextJob numbers a job and assigns it to the next worker.
 func (b *bare) nextJob() (uint64, *bareSession) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -255,7 +254,7 @@ func (b *bare) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
 	})
 }
 
-// seal names two holders, as a cluster of three does.
+// seal names two nodes with the log, as in a cluster of three.
 func (b *bare) seal(holder *pb.Holder, c *pb.LogChunk, acks *mail[*pb.LogAck], fail func(error)) {
 	self := string(b.node.ID())
 	b.commit(&pb.Command{Op: &pb.Command_SealLog{SealLog: &pb.SealLog{

@@ -18,17 +18,16 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// bareLogs passes each log on to one other node, as a leader of three does, and
-// keeps none.
+// bareLogs sends each log to one other node, like the leader of three nodes, and stores none.
 type bareLogs struct {
 	pb.UnimplementedNodeServiceServer
 
 	mu      sync.Mutex
 	peers   []*mail[*pb.LogReplica]
-	sealers map[uint64]func() // by job: what to do once another node has its log
+	sealers map[uint64]func() // by job; called once another node has its log
 }
 
-// copy sends a whole log to a peer, and calls sealed when that one has it.
+// copy sends a whole log to a peer and calls sealed when the peer has it.
 func (b *bareLogs) copy(c *pb.LogChunk, sealed func()) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -42,8 +41,8 @@ func (b *bareLogs) copy(c *pb.LogChunk, sealed func()) error {
 	return nil
 }
 
-// lead copies logs to the other nodes until ctx ends. What was on its way to a
-// node that goes away is not sealed: such a run measures nothing.
+// lead copies logs to the other nodes until ctx ends. If a node fails, its unfinished logs are
+// never sealed, and the measurement fails.
 func (b *bareLogs) lead(ctx context.Context, others []string, creds credentials.TransportCredentials, log hclog.Logger) {
 	var all sync.WaitGroup
 	for _, address := range others {

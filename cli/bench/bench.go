@@ -1,8 +1,7 @@
-// Package bench is `weir bench`: it measures a cluster of real processes on
-// this machine, each figure beside the limit that the parts allow, measured in
-// the same run. It promises real disks, fsync and TLS, and figures that can be
-// compared only as ratios: machines differ and are noisy. It judges nothing
-// but says which figure missed its mark. README.md tells how each is measured.
+// Package bench implements `weir bench`. It measures clusters of real processes on this
+// machine, with real disks, fsync and TLS. It compares each figure with the limit of the
+// machine, measured in the same run: only these ratios can be compared between machines.
+// README.md says how each figure is measured.
 package bench
 
 import (
@@ -18,17 +17,17 @@ import (
 	"github.com/weirbuild/weir/cli/local"
 )
 
-// Options choose what is measured.
+// Options are the flags of weir bench.
 type Options struct {
 	Binary string
 	Dir    string   // "" makes a temporary one and removes it
 	Only   []string // sections; nil: all
-	Quick  bool     // smaller runs, for a first look
+	Quick  bool     // measure less, for a first impression
 	Stores []string // Raft log stores to measure; nil: all
 	Loads  []int    // jobs in flight to measure lifecycles at; nil: 64, 256 and 1024
 	JSON   bool     // one document instead of a table
 	Out    io.Writer
-	Err    io.Writer // what goes on meanwhile
+	Err    io.Writer // progress messages
 }
 
 // section is one part of the benchmark.
@@ -39,13 +38,13 @@ type section struct {
 }
 
 var sections = []section{
-	{"lifecycle", "jobs through their whole life, with many in flight", (*bench).lifecycle},
-	{"latency", "submit to start, one at a time", (*bench).latency},
-	{"failover", "the leader's death, and a graceful transfer", (*bench).failover},
-	{"worker", "real workers and /bin/true", (*bench).worker},
-	{"idle", "memory and processor time of an idle server", (*bench).idle},
-	{"logs", "a build's log through the cluster", (*bench).logs},
-	{"queue", "a million queued jobs", (*bench).queue},
+	{"lifecycle", "whole jobs, from submit to result, many at a time", (*bench).lifecycle},
+	{"latency", "time from submit to start, one job at a time", (*bench).latency},
+	{"failover", "time to recover when the leader is killed or hands over", (*bench).failover},
+	{"worker", "real workers that run /bin/true", (*bench).worker},
+	{"idle", "memory and processor time of an idle node", (*bench).idle},
+	{"logs", "throughput of build logs", (*bench).logs},
+	{"queue", "a queue of a million jobs", (*bench).queue},
 	{"planner", "the scheduler's decisions, without a cluster", (*bench).planner},
 }
 
@@ -67,8 +66,8 @@ type bench struct {
 	missed  []string
 }
 
-// Run measures and prints. The error says what could not be measured; figures
-// that missed their mark are only listed.
+// Run measures and prints the results. It fails if a measurement fails, but not if a figure misses
+// its target.
 func Run(ctx context.Context, o Options) (err error) {
 	b := &bench{Options: o, out: text{o.Out}}
 	if o.JSON {
@@ -105,23 +104,22 @@ func (b *bench) show(f Figure) {
 	b.out.figure(f)
 }
 
-// note tells what is no figure.
+// note prints a remark.
 func (b *bench) note(format string, args ...any) {
 	fmt.Fprintf(b.Err, "("+format+")\n", args...)
 }
 
-// tries is how often a measurement is begun. One that fails says little on a
-// machine that was busy with something else: a leader that got no processor for
-// half a second has lost its office.
+// tries is how often a measurement is tried. It can fail on a busy machine, where a leader loses
+// its leadership after half a second without processor time.
 const tries = 3
 
-// patiently makes a measurement, and makes it anew when it fails.
-func (b *bench) patiently(ctx context.Context, measure func() error) (err error) {
+// withRetries runs a measurement and repeats it if it fails.
+func (b *bench) withRetries(ctx context.Context, measure func() error) (err error) {
 	for range tries {
 		if err = measure(); err == nil || ctx.Err() != nil {
 			return err
 		}
-		b.note("measured anew: %v", err)
+		b.note("measuring again: %v", err)
 	}
 	return err
 }
@@ -138,7 +136,7 @@ func (b *bench) dir(name string) (string, error) {
 	return dir, os.Chmod(dir, 0o755) // jobs may run as another user
 }
 
-// size picks the full or the quick size of a run.
+// size returns the full or the quick size of a run.
 func (b *bench) size(full, quick int) int {
 	if b.Quick {
 		return quick

@@ -9,8 +9,8 @@ import (
 
 // buildLog makes the text of a build's log: lines like those of test runners,
 // compilers and package managers, with counting names, random times and a few
-// digests. It is the same at each run. S2 makes a fifth of it; of the logs of
-// real builds it makes a fifth to an eighth.
+// digests. It is the same in each run. S2 compresses it to a fifth, and the logs of
+// real builds to between a fifth and an eighth.
 type buildLog struct {
 	random *rand.Rand
 	lines  int

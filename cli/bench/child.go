@@ -11,8 +11,8 @@ import (
 	"syscall"
 )
 
-// child is one benchmark process: it is told what to do by flags and tells its
-// results as JSON lines on standard output.
+// child is a process of the benchmark. It gets its instructions as flags and prints its results
+// as JSON lines on standard output.
 type child struct {
 	cmd   *exec.Cmd
 	lines *bufio.Scanner

@@ -53,7 +53,7 @@ func (r *rig) close() error {
 }
 
 func (r *rig) setUp(ctx context.Context, pool *pb.PoolConfig) (err error) {
-	if r.admin, err = r.Client(r.Admin, client.Options{Patience: 30 * time.Second}); err != nil {
+	if r.admin, err = r.Client(r.Admin, client.Options{RetryFor: 30 * time.Second}); err != nil {
 		return err
 	}
 	workerToken := capability.NewToken()
@@ -76,7 +76,7 @@ func (r *rig) setUp(ctx context.Context, pool *pb.PoolConfig) (err error) {
 	return errors.Join(worker.Save(r.workerCap), r.submit.Save(r.submitCap))
 }
 
-// waitWorkers returns once n workers are connected.
+// waitWorkers waits until n workers are connected.
 func (r *rig) waitWorkers(ctx context.Context, n int32) error {
 	return poll(ctx, fmt.Sprintf("%d workers to connect", n), func() (bool, error) {
 		p, err := r.admin.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: poolName})
@@ -84,7 +84,7 @@ func (r *rig) waitWorkers(ctx context.Context, n int32) error {
 	})
 }
 
-// waitReady returns once every node follows and has caught up.
+// waitReady waits until all nodes are up to date.
 func (r *rig) waitReady(ctx context.Context) error {
 	return poll(ctx, "all nodes to be ready", func() (bool, error) {
 		for _, n := range r.admin.Survey(ctx) {
@@ -96,7 +96,7 @@ func (r *rig) waitReady(ctx context.Context) error {
 	})
 }
 
-// poll waits up to a minute for a condition; passing errors are only told at the end.
+// poll waits up to a minute for a condition. It reports errors only if the time runs out.
 func poll(ctx context.Context, what string, done func() (bool, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()

@@ -13,16 +13,16 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// heldJobs run through all failovers.
+// heldJobs is the number of jobs that run during all failovers.
 const heldJobs = 20
 
-// held recognises a job that its worker keeps for ever.
+// held recognises a job that its worker never finishes.
 func held(g *pb.Grant) bool {
 	var spec pb.JobSpec
 	return proto.Unmarshal(g.Spec, &spec) == nil && spec.GetCommand().GetArgv()[0] == "sleep"
 }
 
-// failover kills the leader again and again, and then transfers its office.
+// failover kills the leader repeatedly, then transfers leadership repeatedly.
 func (b *bench) failover(ctx context.Context) (err error) {
 	r, err := b.newRig(ctx, "failover", local.Config{}, nil)
 	if err != nil {
@@ -34,7 +34,7 @@ func (b *bench) failover(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, stop()) }()
-	cl, err := r.Client(r.submit, client.Options{Patience: time.Minute})
+	cl, err := r.Client(r.submit, client.Options{RetryFor: time.Minute})
 	if err != nil {
 		return err
 	}
@@ -70,12 +70,12 @@ func (b *bench) failover(ctx context.Context) (err error) {
 	}
 	b.show(atMost("leader killed to job started, p50", kills.at(0.5), 600*time.Millisecond, fmt.Sprintf("%d kills", len(kills))))
 	b.show(atMost("leader killed to job started, p99", kills.at(0.99), 1200*time.Millisecond, "worst "+short(kills.max())+"; Nomad: 4.1s p50, 8.2s worst"))
-	b.show(atMost("office handed over to start, p99", transfers.at(0.99), 200*time.Millisecond,
+	b.show(atMost("transfer of leadership to start, p99", transfers.at(0.99), 200*time.Millisecond,
 		fmt.Sprintf("p50 %s, worst %s of %d", short(transfers.at(0.5)), short(transfers.max()), len(transfers))))
 	return b.checkHeld(ctx, cl, jobs, workers)
 }
 
-// submitHeld submits a job that its worker keeps.
+// submitHeld submits a job that its worker never finishes.
 func submitHeld(ctx context.Context, cl *client.Client) (uint64, error) {
 	reply, err := cl.Submit(ctx, &pb.SubmitRequest{Pool: poolName, Spec: &pb.JobSpec{
 		Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"sleep", "infinity"}}}, TimeLimitMs: 24 * 3600 * 1000,
@@ -83,7 +83,7 @@ func submitHeld(ctx context.Context, cl *client.Client) (uint64, error) {
 	return reply.GetJob(), err
 }
 
-// killLeader returns how long it took until a job submitted then had started.
+// killLeader kills the leader and returns how long a job that is submitted then takes to start.
 func (r *rig) killLeader(ctx context.Context, cl *client.Client, started starts) (time.Duration, error) {
 	leader, err := r.Leader(ctx, r.admin)
 	if err != nil {
@@ -120,8 +120,7 @@ func submitAndAwait(ctx context.Context, cl *client.Client, started starts, bega
 	return time.Since(began), err
 }
 
-// checkHeld looks whether the jobs that ran all the time still do, in their
-// first attempt.
+// checkHeld checks that the held jobs still run their first attempt.
 func (b *bench) checkHeld(ctx context.Context, cl *client.Client, jobs []uint64, workers []*simWorker) error {
 	kept := 0
 	for _, id := range jobs {

@@ -14,14 +14,14 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// idle measures servers that have nothing to do, empty and with finished jobs.
+// idle measures idle nodes, first without jobs and then with finished ones.
 func (b *bench) idle(ctx context.Context) (err error) {
 	r, err := b.newRig(ctx, "idle", local.Config{Profile: "default"}, &pb.PoolConfig{KeepJobs: 100_000})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.close()) }()
-	if err := b.idleFor(ctx, r, "idle", 5*time.Second, 40, 1); err != nil {
+	if err := b.idleFor(ctx, r, "idle", 5*time.Second, 40, 2); err != nil {
 		return err
 	}
 	workers, err := b.spawn(ctx, "sim-workers", "--connect", r.workerCap, "--pool", poolName, "--workers", "1", "--slots", "256", "--log-bytes", "100")
@@ -45,14 +45,14 @@ func (b *bench) idle(ctx context.Context) (err error) {
 	return b.idleFor(ctx, r, fmt.Sprintf("%d finished jobs", jobs), 45*time.Second, 100, 0)
 }
 
-// idleFor watches the servers for a while and shows the worst of them. Before that they
-// have the time to end what they had to do: after many jobs they give memory back.
+// idleFor measures the nodes for a while and shows the worst. It first waits until they have
+// finished their work and, after many jobs, returned memory.
 func (b *bench) idleFor(ctx context.Context, r *rig, what string, rest time.Duration, wantMB, wantCPU float64) error {
 	if err := pause(ctx, rest); err != nil {
 		return err
 	}
 	var busiest []float64
-	for range 3 { // the same work costs twice as much while neighbours of a shared machine are busy
+	for range 3 { // the same work takes twice the time while a shared machine is busy
 		cpu, err := busiestOf(ctx, r, time.Duration(b.size(20, 5))*time.Second)
 		if err != nil {
 			return err
@@ -78,7 +78,7 @@ func (b *bench) idleFor(ctx context.Context, r *rig, what string, rest time.Dura
 	return nil
 }
 
-// busiestOf is the processor time that the busiest node takes meanwhile, in percent of a core.
+// busiestOf is the processor time of the busiest node during a period, in percent of a core.
 func busiestOf(ctx context.Context, r *rig, watch time.Duration) (worst float64, err error) {
 	before := map[int]time.Duration{}
 	for _, n := range r.Nodes {

@@ -17,7 +17,7 @@ import (
 // submitBytes is about the size of a small job's submit in the Raft log.
 const submitBytes = 220
 
-// starts tells when a job's grant reached its worker.
+// starts records when a job's grant reached its worker.
 type starts struct{ ch chan uint64 }
 
 func (s starts) started(g *pb.Grant) {
@@ -41,8 +41,7 @@ func (s starts) await(ctx context.Context, job uint64) error {
 	}
 }
 
-// here runs simulated workers in this process, so that one clock sees both the
-// submit and the start.
+// here runs simulated workers in this process, so that submit and start use the same clock.
 func (r *rig) here(ctx context.Context, n int, hold func(*pb.Grant) bool) (starts, []*simWorker, func() error, error) {
 	c, err := capability.Load(r.workerCap)
 	if err != nil {
@@ -66,12 +65,12 @@ func (r *rig) here(ctx context.Context, n int, hold func(*pb.Grant) bool) (start
 	return s, all, stop, nil
 }
 
-// latency measures submit to start, one at a time, against one raw apply: a
-// command as large as a submit, by a stream to the leader of the limit's cluster.
-// The two take turns, so that neither finds its processes warmer.
+// latency measures the time from submit to start, one job at a time. The limit is a raw apply: a
+// command of a submit's size, sent to the leader of the limit's cluster. The two alternate, so
+// that both find their processes equally warm.
 func (b *bench) latency(ctx context.Context) error {
 	for _, store := range b.stores() {
-		if err := b.patiently(ctx, func() error { return b.latencyOf(ctx, store) }); err != nil {
+		if err := b.withRetries(ctx, func() error { return b.latencyOf(ctx, store) }); err != nil {
 			return fmt.Errorf("%s: %w", store, err)
 		}
 	}
@@ -116,12 +115,12 @@ func (b *bench) latencyOf(ctx context.Context, store string) (err error) {
 		got, limit = append(got, g), append(limit, l)
 	}
 	b.show(atMostOf("submit to start, "+store+", p50", got.at(0.5), limit.at(0.5), 1.5,
-		fmt.Sprintf("p99 %s; of one raw apply %s", short(got.at(0.99)), short(limit.at(0.99)))))
+		fmt.Sprintf("p99 %s; one raw apply: %s", short(got.at(0.99)), short(limit.at(0.99)))))
 	return nil
 }
 
-// starter returns what measures one job from submit to start, and then waits
-// until the cluster is idle again.
+// starter returns a function that measures one job from submit to start, then waits until the
+// cluster is idle again.
 func (r *rig) starter(ctx context.Context) (start func() (time.Duration, error), stop func() error, err error) {
 	started, workers, end, err := r.here(ctx, 2, func(*pb.Grant) bool { return false })
 	if err != nil {
@@ -146,8 +145,8 @@ func (r *rig) starter(ctx context.Context) (start func() (time.Duration, error),
 	return start, func() error { return errors.Join(cl.Close(), end()) }, nil
 }
 
-// waitQuiet returns once the cluster has recorded every result and sealed
-// every log, so that the next job finds it idle.
+// waitQuiet waits until the cluster has recorded all results and sealed all logs, so that the
+// next job finds it idle.
 func waitQuiet(ctx context.Context, workers []*simWorker) error {
 	return poll(ctx, "the last job's log to be sealed", func() (bool, error) {
 		for _, w := range workers {
@@ -159,7 +158,7 @@ func waitQuiet(ctx context.Context, workers []*simWorker) error {
 	})
 }
 
-// leaderClient is a client whose first address is the leader's.
+// leaderClient returns a client that dials the leader first.
 func (r *rig) leaderClient(ctx context.Context) (*client.Client, error) {
 	leader, err := r.Leader(ctx, r.admin)
 	if err != nil {
@@ -175,7 +174,7 @@ func (r *rig) leaderClient(ctx context.Context) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return client.New(c, client.Options{Patience: time.Minute})
+	return client.New(c, client.Options{RetryFor: time.Minute})
 }
 
 func trueJob() *pb.SubmitRequest {

@@ -15,10 +15,9 @@ const (
 	simSlots    = 512
 	simLogBytes = 1024
 
-	// warmUp is how many jobs go before those that count, beside warmUpEach for each in
-	// flight. A process that has just begun asks the system for memory, page by page, until
-	// its heap has been collected once: after these, a node uses what it has. They go in
-	// turns too, since a node that is idle for some seconds gives its memory back.
+	// warmUp is the number of jobs that do not count, plus warmUpEach for each job in flight.
+	// They let the nodes' heaps grow first, which takes time. Both clusters take turns, because
+	// a node that is idle for some seconds returns its memory.
 	warmUp     = 60_000
 	warmUpEach = 32
 	warmUpTurn = 10_000
@@ -38,11 +37,11 @@ func (b *bench) loads() []int {
 	return []int{64, 256, 1024}
 }
 
-// lifecycle measures submit, lease, finish and a sealed log of 1 KB.
+// lifecycle measures whole jobs: submit, lease, result and a sealed log of 1 KB.
 func (b *bench) lifecycle(ctx context.Context) error {
 	for _, store := range b.stores() {
 		for _, inFlight := range b.loads() {
-			err := b.patiently(ctx, func() error { return b.lifecycleOf(ctx, store, inFlight) })
+			err := b.withRetries(ctx, func() error { return b.lifecycleOf(ctx, store, inFlight) })
 			if err != nil {
 				return fmt.Errorf("%s, %d in flight: %w", store, inFlight, err)
 			}
@@ -51,9 +50,9 @@ func (b *bench) lifecycle(ctx context.Context) error {
 	return nil
 }
 
-// lifecycleOf runs the same load through the real cluster and through the
-// limit's in turns, since a shared machine is not as fast one minute as the
-// next, compares each turn with its neighbour, and shows the median pair.
+// lifecycleOf runs the same load on the real cluster and on the limit's, one after the other,
+// several times, and shows the median pair. Alternating them matters because the speed of a
+// shared machine changes from minute to minute.
 func (b *bench) lifecycleOf(ctx context.Context, store string, inFlight int) (err error) {
 	name := fmt.Sprintf("%s-%d", store, inFlight)
 	real, err := b.realTarget(ctx, "lifecycle-"+name, store)
@@ -78,25 +77,25 @@ func (b *bench) lifecycleOf(ctx context.Context, store string, inFlight int) (er
 			return err
 		}
 		if !got.perJob.like(most.perJob) {
-			return fmt.Errorf("a job took %v, and %v in the run for the limit, which so is none", got.perJob, most.perJob)
+			return fmt.Errorf("a job took %v, but %v for the limit: the two cannot be compared", got.perJob, most.perJob)
 		}
 		turns = append(turns, turn{got, most})
 	}
 	slices.SortFunc(turns, func(a, b turn) int { return cmp.Compare(a.share(), b.share()) })
 	g, m := turns[len(turns)/2].got, turns[len(turns)/2].most
 	b.show(shareOf(fmt.Sprintf("lifecycles, %s, %d in flight", store, inFlight), g.rate, m.rate, "/s", 0.6,
-		fmt.Sprintf("p50 %s, p99 %s; of the limit %s and %s", short(g.p50), short(g.p99), short(m.p50), short(m.p99))))
-	b.note("a job took %v; processor time: %v; of the limit: %v; the turns had %.2f to %.2f of it",
+		fmt.Sprintf("p50 %s, p99 %s; limit: %s and %s", short(g.p50), short(g.p99), short(m.p50), short(m.p99))))
+	b.note("a job took %v; processor time: %v, limit: %v; single runs had ratios from %.2f to %.2f",
 		g.perJob, g.cost, m.cost, turns[0].share(), turns[len(turns)-1].share())
 	return nil
 }
 
-// turn is a run through the real cluster, and the one for the limit right after it.
+// turn is a run on the real cluster and the run for the limit right after it.
 type turn struct{ got, most throughput }
 
 func (t turn) share() float64 { return t.got.rate / t.most.rate }
 
-// lifecycles puts so many jobs through the real cluster, then through the limit's.
+// lifecycles runs jobs on the real cluster, then on the limit's.
 func lifecycles(ctx context.Context, real, limit *target, inFlight, jobs int) (got, most throughput, err error) {
 	if got, err = real.run(ctx, inFlight, jobs); err != nil {
 		return got, most, err

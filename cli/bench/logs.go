@@ -19,11 +19,10 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// logs measures one worker's log through the leader to a client that follows
-// it, against a plain gRPC stream of the same bytes. The two take turns. The log
-// is in the worker's spool, on disk, when the clock starts.
+// logs measures the throughput of a log from a worker's spool through the leader to a client that
+// follows it. The limit is a plain gRPC stream of the same bytes. The two alternate.
 func (b *bench) logs(ctx context.Context) error {
-	return b.patiently(ctx, func() error { return b.logsOnce(ctx) })
+	return b.withRetries(ctx, func() error { return b.logsOnce(ctx) })
 }
 
 func (b *bench) logsOnce(ctx context.Context) (err error) {
@@ -42,7 +41,7 @@ func (b *bench) logsOnce(ctx context.Context) (err error) {
 		return err
 	}
 	defer leader.Close()
-	cl, err := r.Client(r.submit, client.Options{Patience: time.Minute})
+	cl, err := r.Client(r.submit, client.Options{RetryFor: time.Minute})
 	if err != nil {
 		return err
 	}
@@ -53,18 +52,18 @@ func (b *bench) logsOnce(ctx context.Context) (err error) {
 		return err
 	}
 	b.show(shareOf("a log to its follower", got, limit, " MB/s", 0.5,
-		"the limit: as many bytes by a plain gRPC stream, stored nowhere"))
+		"limit: a plain gRPC stream of the same bytes, without storing them"))
 	if got, limit, err = r.logTurns(ctx, cl, leader, "noise", newNoise(), size, 0, b.size(3, 1)); err != nil {
 		return err
 	}
-	b.show(fact("one that hardly packs", got, " MB/s", fmt.Sprintf("%.0f MB/s", got), fmt.Sprintf("of %.0f MB/s by a plain stream", limit)))
+	b.show(fact("one that hardly packs", got, " MB/s", fmt.Sprintf("%.0f MB/s", got), fmt.Sprintf("limit: %.0f MB/s by a plain stream", limit)))
 	return nil
 }
 
-// warmLogs go first and do not count: until then the nodes' heaps grow into new memory.
+// warmLogs is the number of logs that do not count, because the nodes' heaps still grow.
 const warmLogs = 6
 
-// logTurns measures logs of one kind of text and plain streams by turns, and returns the
+// logTurns alternates between logs with one kind of text and plain streams, and returns the
 // medians.
 func (r *rig) logTurns(ctx context.Context, cl *client.Client, limiter *rawLeader, kind string, text io.Reader, size int64, warm, turns int) (got, limit float64, err error) {
 	var all, limits []float64
@@ -86,7 +85,7 @@ func (r *rig) logTurns(ctx context.Context, cl *client.Client, limiter *rawLeade
 	return all[turns/2], limits[turns/2], nil
 }
 
-// logThroughput has a worker of this name send the log of one job.
+// logThroughput measures the log of one job, sent by a worker with this name.
 func (r *rig) logThroughput(ctx context.Context, cl *client.Client, name string, text io.Reader, size int64) (rate float64, err error) {
 	c, err := capability.Load(r.workerCap)
 	if err != nil {

@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// mail is what waits to be sent on one stream. Its reader takes all of it.
+// mail is a queue of messages for a stream. Its reader takes all of them at once.
 type mail[T any] struct {
 	wake chan struct{}
 

@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/cli/local"
 )
 
-// committedBy asks every node's metrics for what it has committed as a leader.
+// committedBy reads from each node's metrics what it has committed as a leader.
 func committedBy(ctx context.Context, c *local.Cluster) (t tally, err error) {
 	for _, n := range c.Nodes {
 		values, err := scrape(ctx, n.HTTP)
@@ -27,8 +27,8 @@ func committedBy(ctx context.Context, c *local.Cluster) (t tally, err error) {
 	return t, nil
 }
 
-// scrape reads a node's metrics that have no labels. The node's certificate is
-// not checked: it is one of the cluster that this process has just made.
+// scrape reads a node's metrics without labels. It does not check the certificate, because this
+// process has just created the cluster.
 func scrape(ctx context.Context, address string) (map[string]float64, error) {
 	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 	defer transport.CloseIdleConnections()

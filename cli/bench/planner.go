@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/sim"
 )
 
-// planner measures the scheduler's decisions alone: in this process, without a cluster, and
-// in processor time, since it waits for nothing.
+// planner measures the scheduler's decisions in this process, without a cluster. It counts
+// processor time.
 func (b *bench) planner(ctx context.Context) error {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	grants := b.size(50_000, 20_000)
@@ -43,11 +43,11 @@ func (b *bench) planner(ctx context.Context) error {
 	return nil
 }
 
-// decisions are made for jobs of one slot by a planner that has so many workers, of which
-// some have the jobs' cache hint, and a queue of jobs that no worker fits.
+// decisions describes a measurement: the number of workers, the number of them with the jobs'
+// cache hint, and the number of queued jobs that no worker can run.
 type decisions struct{ workers, having, unfit int }
 
-// take is how long so many jobs take through the planner, from the queue to the end.
+// take measures how long the planner takes for a number of jobs, from the queue to their end.
 func (d decisions) take(jobs int) time.Duration {
 	p, job := d.planner(), plan.Job{Client: "c", Need: plan.Need{Slots: 1}}
 	if d.having > 0 {
@@ -67,7 +67,7 @@ func (d decisions) take(jobs int) time.Duration {
 	return spent() - begun
 }
 
-// spent is the processor time that this process has taken.
+// spent is the processor time of this process.
 func spent() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
@@ -116,8 +116,8 @@ func (b book) Costs(client, hint string) plan.Costs {
 	return plan.CostsOf(b.state, poolName, client, hint)
 }
 
-// simulate runs a little more load than 100 workers of 8 slots can do, so that the queue
-// grows, until all of it is done.
+// simulate runs slightly more load than 100 workers with 8 slots can handle, so that the queue
+// grows, until all jobs have ended.
 func simulate(ctx context.Context, jobs int) (time.Duration, error) {
 	begun, ended := spent(), 0
 	config := &pb.PoolConfig{MaxQueued: fsm.MaxQueued, MaxQueuedPerClient: fsm.MaxQueued, Learn: pb.Switch_SWITCH_ON, Steal: pb.Switch_SWITCH_ON}

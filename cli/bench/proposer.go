@@ -17,7 +17,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb/benchpb"
 )
 
-// proposer puts commands straight into the replicated state.
+// proposer sends commands directly to the replicated state.
 type proposer struct {
 	conn grpc.ClientConnInterface
 	jobs uint64        // submitted: the state numbers them from 1
@@ -32,13 +32,13 @@ func newProposer(ctx context.Context, conn grpc.ClientConnInterface) (*proposer,
 	})
 }
 
-// roomy is a pool for more jobs than are ever queued here, that keeps so many
+// roomy configures a pool without a practical limit on queued jobs, which keeps a number of
 // finished ones (0: the default).
 func roomy(keep int64) *pb.PoolConfig {
 	return &pb.PoolConfig{MaxQueued: 2_000_000, MaxQueuedPerClient: 2_000_000, KeepJobs: keep}
 }
 
-// all commits the commands, a thousand a message, and waits for them.
+// all commits the commands, a thousand in each message, and waits for them.
 func (p *proposer) all(ctx context.Context, commands []*pb.Command) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -102,8 +102,7 @@ func (p *proposer) fill(ctx context.Context, jobs int) error {
 	return p.each(ctx, jobs, func(int) *pb.Command { return p.submit() })
 }
 
-// finish ends all jobs, and lets the time pass for which finished jobs are kept
-// whatever the retention.
+// finish ends all jobs and advances the time, until finished jobs may be removed.
 func (p *proposer) finish(ctx context.Context) error {
 	err := p.each(ctx, int(p.jobs), func(i int) *pb.Command {
 		return &pb.Command{IssuedAtMs: p.stamp(), Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: uint64(i + 1)}}}
@@ -127,8 +126,8 @@ func (p *proposer) each(ctx context.Context, n int, command func(i int) *pb.Comm
 	return nil
 }
 
-// shrink keeps 100 finished jobs of so many. It trims as a leader does: 500 jobs
-// a command, with pauses of three times as long.
+// shrink removes all but 100 finished jobs. Like a leader, it removes 500 jobs in each command and
+// pauses three times as long in between.
 func (p *proposer) shrink(ctx context.Context, jobs uint64) error {
 	update := &pb.Command{IssuedAtMs: p.stamp(), Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: poolName, Config: roomy(100)}}}
 	if err := p.all(ctx, []*pb.Command{update}); err != nil {

@@ -15,14 +15,14 @@ import (
 	"github.com/weirbuild/weir/proto/pb/benchpb"
 )
 
-// queue holds a million jobs in the real state, on three real nodes without the
-// service around them: queued at first, and then finished.
+// queue measures the real state with a million jobs, first queued and then finished, on three
+// nodes without the service around it.
 func (b *bench) queue(ctx context.Context) error {
-	return b.patiently(ctx, func() error { return b.queueOnce(ctx) })
+	return b.withRetries(ctx, func() error { return b.queueOnce(ctx) })
 }
 
 func (b *bench) queueOnce(ctx context.Context) (err error) {
-	// With the patience of wan: who leads is not what is measured here.
+	// The timeouts of wan avoid elections, which are not measured here.
 	raw, err := b.rawCluster(ctx, "queue", "wal", "fsm", "wan")
 	if err != nil {
 		return err
@@ -54,7 +54,7 @@ func (b *bench) queueOnce(ctx context.Context) (err error) {
 	return b.trim(ctx, p)
 }
 
-// fill queues the jobs and shows what they take.
+// fill queues the jobs and shows their memory.
 func (b *bench) fill(ctx context.Context, leader *rawLeader, p *proposer, jobs int) error {
 	before, err := leader.memory(ctx)
 	if err != nil {
@@ -70,19 +70,19 @@ func (b *bench) fill(ctx context.Context, leader *rawLeader, p *proposer, jobs i
 		return err
 	}
 	b.show(atMostNumber("a queued job in the state", (after-before)/float64(jobs), 1024, " B",
-		fmt.Sprintf("of %d, queued in %s: the heap grew to %.0f MB", jobs, short(took), after/(1<<20))))
+		fmt.Sprintf("%d jobs, queued in %s; the heap grew to %.0f MB", jobs, short(took), after/(1<<20))))
 	return nil
 }
 
-// elapsed is closed when so much time has passed.
+// elapsed returns a channel that closes after a time.
 func elapsed(ctx context.Context, d time.Duration) <-chan struct{} {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	context.AfterFunc(ctx, cancel)
 	return ctx.Done()
 }
 
-// snapshotPause compares a commit's p99 during snapshots on all nodes, one
-// after the other as they take turns, with that without.
+// snapshotPause compares the p99 of commits with and without snapshots. The nodes write their
+// snapshots one after the other.
 func (b *bench) snapshotPause(ctx context.Context, raw *local.Cluster, p *proposer, quiet sample) error {
 	done := make(chan struct{})
 	var took []time.Duration
@@ -138,8 +138,7 @@ func snapshotBytes(n *local.Node) (size int64, err error) {
 	return size, nil
 }
 
-// restart measures how long a follower needs from its start to having the
-// state again.
+// restart measures how long a follower takes from its start until it has the state again.
 func (b *bench) restart(ctx context.Context, raw *local.Cluster) error {
 	leader, err := dialRawLeader(ctx, raw)
 	if err != nil {
@@ -169,12 +168,11 @@ func (b *bench) restart(ctx context.Context, raw *local.Cluster) error {
 		return s.GetReady(), err
 	})
 	took := time.Since(began)
-	b.show(fact("a node's restart from disk", took.Seconds(), "s", short(took), "until it has the state and follows"))
+	b.show(fact("a node's restart from disk", took.Seconds(), "s", short(took), "until it has the state and follows the leader"))
 	return err
 }
 
-// trim has all jobs end and shrinks the pool to 100 finished ones, while commits
-// go on.
+// trim ends all jobs and reduces the pool to 100 finished ones, while other commits continue.
 func (b *bench) trim(ctx context.Context, p *proposer) error {
 	jobs := p.jobs
 	if err := p.finish(ctx); err != nil {

@@ -32,7 +32,7 @@ type rawLeader struct {
 	pins    []mtls.Pin
 }
 
-// dialRawLeader waits for such a cluster to have a leader.
+// dialRawLeader waits until the cluster has a leader and connects to it.
 func dialRawLeader(ctx context.Context, c *local.Cluster) (*rawLeader, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -79,13 +79,13 @@ func (l *rawLeader) tally(ctx context.Context) (tally, error) {
 	return tally{float64(r.GetCommands()), float64(r.GetBytes())}, err
 }
 
-// memory is what lives on the leader's heap.
+// memory is the size of the live objects on the leader's heap.
 func (l *rawLeader) memory(ctx context.Context) (float64, error) {
 	r, err := benchpb.NewBenchClient(l).Memory(ctx, &benchpb.MemoryRequest{})
 	return float64(r.GetBytes()), err
 }
 
-// applier opens a stream and returns what measures one command of a size on it.
+// applier opens a stream and returns a function that measures one command of the given size.
 func (l *rawLeader) applier(ctx context.Context, size int) (apply func() (time.Duration, error), err error) {
 	stream, err := benchpb.NewBenchClient(l).Propose(ctx)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/client"
@@ -28,7 +29,7 @@ type NodeConfig struct {
 	DataDir   string
 	Listen    string
 	Advertise string
-	HTTP      string // accepted and ignored: the flags are those of a server
+	HTTP      string // ignored; raw nodes accept the flags of weir server
 	TLSDir    string
 	Expect    int
 	Join      []string
@@ -37,8 +38,8 @@ type NodeConfig struct {
 	Machine   string // "empty", or "fsm" for the real state
 }
 
-// RunNode is a member of a Raft cluster whose state is empty: what the parts
-// can do without weir's own work.
+// RunNode runs a member of a Raft cluster with an empty state, which shows the speed of Raft, TLS
+// and the disk without weir's own work.
 func RunNode(ctx context.Context, cfg NodeConfig, log hclog.Logger) error {
 	file := func(name string) string { return filepath.Join(cfg.TLSDir, name) }
 	identity, err := mtls.LoadNode(mtls.Files{Cert: file("node.pem"), Key: file("node-key.pem"), CA: file("ca.pem")}, log)
@@ -106,7 +107,7 @@ type emptySnapshot struct{}
 func (emptySnapshot) WriteTo(io.Writer) (int64, error) { return 0, nil }
 func (emptySnapshot) Release()                         {}
 
-// stateMachine is the real state without a service around it.
+// stateMachine is the real state without the service around it.
 type stateMachine struct{ state *fsm.State }
 
 func (m *stateMachine) Apply(_ uint64, commands [][]byte) []any {
@@ -114,7 +115,7 @@ func (m *stateMachine) Apply(_ uint64, commands [][]byte) []any {
 	m.state.Begin()
 	for i, raw := range commands {
 		var c pb.Command
-		if err := c.UnmarshalVT(raw); err != nil {
+		if err := proto.Unmarshal(raw, &c); err != nil {
 			results[i] = err
 			continue
 		}
@@ -161,13 +162,13 @@ func (s *rawServer) Leader(context.Context, *benchpb.LeaderRequest) (*benchpb.Le
 	}, nil
 }
 
-// committed is what became of one command.
+// committed is the result of a command.
 type committed struct {
 	seq uint64
 	err error
 }
 
-// Propose commits what comes and answers in batches, as a session does.
+// Propose commits the received commands and answers in batches, like a session.
 func (s *rawServer) Propose(stream benchpb.Bench_ProposeServer) error {
 	done := newMail[committed]()
 	return serve(stream.Context(), func(ctx context.Context) error {

@@ -14,10 +14,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// streams is over how many SubmitStreams a client process spreads its jobs.
+// streams is the number of SubmitStreams of a client process.
 const streams = 4
 
-// ClientsConfig says what one client process submits.
+// ClientsConfig configures a client process.
 type ClientsConfig struct {
 	Capability string
 	Pool       string
@@ -26,7 +26,7 @@ type ClientsConfig struct {
 	Queue      bool // do not wait for the jobs to settle
 }
 
-// clientsReport is what a client process measured.
+// clientsReport is the result of a client process.
 type clientsReport struct {
 	Jobs     int
 	Failed   int
@@ -35,8 +35,7 @@ type clientsReport struct {
 	P50, P99 time.Duration // from submit to settled, or to acknowledged with Queue
 }
 
-// simClient keeps a number of jobs in flight until all have been submitted and
-// have settled.
+// simClient keeps a number of jobs in flight until all jobs have settled.
 type simClient struct {
 	cfg   ClientsConfig
 	slots chan struct{} // one for each job in flight
@@ -56,7 +55,7 @@ func RunClients(ctx context.Context, cfg ClientsConfig) error {
 	if err != nil {
 		return err
 	}
-	cl, err := client.New(c, client.Options{Patience: 30 * time.Second})
+	cl, err := client.New(c, client.Options{RetryFor: 30 * time.Second})
 	if err != nil {
 		return err
 	}
@@ -182,7 +181,7 @@ func (s *simClient) settle(recv func() (*pb.SettledJobs, error)) error {
 	}
 }
 
-// ended counts a job and lets the next one go; the lock is held.
+// ended counts a job and allows the next one. The caller holds the lock.
 func (s *simClient) ended(begun, end time.Time) {
 	s.took = append(s.took, end.Sub(begun))
 	<-s.slots

@@ -19,8 +19,8 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// simWorker speaks the real session and log protocols and finishes every job at
-// once, or keeps it for ever when hold says so.
+// simWorker uses the real session and log protocols. It finishes each job at once, or never if hold
+// returns true.
 type simWorker struct {
 	name    string
 	pool    string
@@ -195,7 +195,7 @@ func (w *simWorker) FinishAcks(acks []*pb.FinishAck) {
 // unsealed is how many logs the cluster has not sealed yet.
 func (w *simWorker) unsealed() int { return len(w.spool.Pending()) }
 
-// WorkersConfig says which workers one process simulates.
+// WorkersConfig configures a process of simulated workers.
 type WorkersConfig struct {
 	Capability string
 	Pool       string
@@ -204,7 +204,7 @@ type WorkersConfig struct {
 	LogBytes   int
 }
 
-// workersReport is how far the simulated workers of a process are.
+// workersReport is the progress of a process of simulated workers.
 type workersReport struct {
 	Unix     int64 // nanoseconds
 	Granted  int64

@@ -9,22 +9,22 @@ import (
 	"time"
 )
 
-// Figure is one line of the table: what was measured, beside its mark.
+// Figure is one line of the table: a measured value and its target.
 type Figure struct {
 	Section  string  `json:"section"`
 	Name     string  `json:"name"`
 	Value    float64 `json:"value"`
 	Unit     string  `json:"unit"`
-	Limit    float64 `json:"limit,omitempty"` // what the parts allow, measured in the same run
+	Limit    float64 `json:"limit,omitempty"` // the machine's limit, measured in the same run
 	Ratio    float64 `json:"ratio,omitempty"` // of the value to the limit
-	Want     string  `json:"want,omitempty"`  // empty: no mark is set
+	Want     string  `json:"want,omitempty"`  // empty: there is no target
 	Met      bool    `json:"met"`
 	Detail   string  `json:"detail,omitempty"`
-	measured string  // as people read it
+	measured string  // for the text output
 	mark     string
 }
 
-// atMost compares a duration with the most that it may be.
+// atMost compares a duration with its maximum.
 func atMost(name string, got, most time.Duration, detail string) Figure {
 	return Figure{
 		Name: name, Value: got.Seconds(), Unit: "s", Want: "<= " + short(most), Met: got <= most, Detail: detail,
@@ -52,7 +52,7 @@ func shareOf(name string, got, limit float64, unit string, share float64, detail
 	}
 }
 
-// atMostNumber compares a number with the most that it may be.
+// atMostNumber compares a number with its maximum.
 func atMostNumber(name string, got, most float64, unit, detail string) Figure {
 	return Figure{
 		Name: name, Value: got, Unit: unit, Want: fmt.Sprintf("<= %g%s", most, unit), Met: got <= most, Detail: detail,
@@ -60,7 +60,7 @@ func atMostNumber(name string, got, most float64, unit, detail string) Figure {
 	}
 }
 
-// fact is a figure without a mark.
+// fact is a figure without a target.
 func fact(name string, value float64, unit, measured, detail string) Figure {
 	return Figure{Name: name, Value: value, Unit: unit, Met: true, Detail: detail, measured: measured}
 }
@@ -117,7 +117,7 @@ func (t text) end(missed []string) error {
 		fmt.Fprintf(t.w, "\nMISSED:\n  %s\n", strings.Join(missed, "\n  "))
 		return nil
 	}
-	_, err := fmt.Fprintln(t.w, "\nall marks met")
+	_, err := fmt.Fprintln(t.w, "\nall targets met")
 	return err
 }
 

@@ -14,8 +14,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// target is a cluster that simulated clients and workers, in processes of their
-// own, can put under load: the real one, or the limit's.
+// target is a cluster under load from processes with simulated clients and workers: the real
+// cluster or the limit's.
 type target struct {
 	b         *bench
 	cluster   *local.Cluster
@@ -27,7 +27,7 @@ type target struct {
 	granted int64 // to the workers, in earlier runs
 }
 
-// throughput is what one run of jobs showed.
+// throughput is the result of a run.
 type throughput struct {
 	rate     float64
 	p50, p99 time.Duration
@@ -53,8 +53,7 @@ func (b *bench) realTarget(ctx context.Context, name, store string) (*target, er
 	return t, nil
 }
 
-// bareTarget is the limit: the same commands and messages, with no service
-// behind them (bare.go).
+// bareTarget is the limit: the same commands and messages without the service (bare.go).
 func (b *bench) bareTarget(ctx context.Context, name, store string) (*target, error) {
 	raw, err := b.rawCluster(ctx, name, store, "empty", "default")
 	if err != nil {
@@ -101,7 +100,7 @@ func (t *target) end() error {
 	return t.close()
 }
 
-// run puts so many jobs through the cluster. It ends with the last sealed log.
+// run runs jobs on the cluster, until all their logs are sealed.
 func (t *target) run(ctx context.Context, inFlight, jobs int) (got throughput, err error) {
 	before, err := t.tally(ctx)
 	if err != nil {
@@ -125,7 +124,7 @@ func (t *target) run(ctx context.Context, inFlight, jobs int) (got throughput, e
 	return got, err
 }
 
-// awaitSealed returns when every job has settled and every log is sealed.
+// awaitSealed waits until all jobs have settled and all logs are sealed.
 func (t *target) awaitSealed(clients *child, jobs int) (got throughput, err error) {
 	var submitted clientsReport
 	if err := clients.next(&submitted); err != nil {
@@ -157,7 +156,7 @@ func (t tally) over(jobs int) tally {
 	return tally{t.commands / float64(jobs), t.bytes / float64(jobs)}
 }
 
-// like says whether two runs proposed the same: to a twentieth.
+// like returns whether two runs proposed the same commands, within 5 %.
 func (t tally) like(o tally) bool {
 	near := func(a, b float64) bool { return math.Abs(a-b) <= max(a, b)/20 }
 	return near(t.commands, o.commands) && near(t.bytes, o.bytes)

@@ -14,8 +14,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// lostBackoff is the pool's wait between a lost attempt and the next. The
-// default, a second, would be all that the mark leaves beside the lease's TTL.
+// lostBackoff is the pool's wait between a lost attempt and the next. The default of one second,
+// together with the lease's TTL, would use up the whole target.
 const lostBackoff = 500 * time.Millisecond
 
 // worker measures real workers that run real processes.
@@ -38,7 +38,7 @@ func (b *bench) worker(ctx context.Context) (err error) {
 	if err := r.waitWorkers(ctx, 2); err != nil {
 		return err
 	}
-	cl, err := r.Client(r.submit, client.Options{Patience: time.Minute})
+	cl, err := r.Client(r.submit, client.Options{RetryFor: time.Minute})
 	if err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (b *bench) oneTrue(ctx context.Context, cl *client.Client) error {
 	return nil
 }
 
-// killWorker measures from a worker's SIGKILL to its job's start elsewhere.
+// killWorker measures the time from a worker's SIGKILL until its job starts on another worker.
 func (b *bench) killWorker(ctx context.Context, cl *client.Client, procs map[string]*local.Process) error {
 	req := trueJob()
 	req.Spec.GetCommand().Argv = []string{"sh", "-c", "sleep 60"}

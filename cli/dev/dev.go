@@ -1,8 +1,7 @@
-// Package dev is `weir dev`: a real cluster on this machine, a real build, and
-// the leader's death in the middle of it. It promises to need no root, to show
-// what happened with measured figures, and to leave nothing running. Its
-// builds run as the user who started it unless that is root: it is for trying
-// weir, not for builds that one does not trust.
+// Package dev implements `weir dev`: it runs a real cluster and a real build on this machine,
+// and kills the leader in the middle of the build. It does not need root, measures what
+// happens, and leaves nothing running. Builds run as the current user (as nobody if that is
+// root), so it is not for untrusted builds.
 package dev
 
 import (
@@ -11,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"os/user"
 	"path/filepath"
 	"time"
@@ -24,9 +24,9 @@ import (
 type Options struct {
 	Dir    string // "" makes a temporary one and removes it
 	Binary string
-	Serve  bool      // leave the leader alone and run until ctx ends
+	Serve  bool      // do not kill the leader; run until ctx ends
 	Out    io.Writer // the build's log
-	Err    io.Writer // what the demo tells
+	Err    io.Writer // the demo's messages
 }
 
 const poolName = "dev"
@@ -42,8 +42,11 @@ type demo struct {
 	started   time.Time
 }
 
-// Run is the whole demo. The error says what did not go as promised.
+// Run runs the demo. It fails if the build restarts or its log is incomplete.
 func Run(ctx context.Context, o Options) (err error) {
+	if _, err := exec.LookPath("git"); err != nil {
+		return fmt.Errorf("the demo builds from a repository: install git (%w)", err)
+	}
 	d := &demo{Options: o, started: time.Now()}
 	if d.Dir == "" {
 		var remove func() error
@@ -79,7 +82,7 @@ func (d *demo) say(format string, args ...any) {
 
 // start brings up three nodes, a pool, two workers and a client.
 func (d *demo) start(ctx context.Context) (err error) {
-	d.say("starting three nodes, each a process with its own disk and certificate, in %s", d.Dir)
+	d.say("starting three nodes in %s, each with its own data directory and certificate", d.Dir)
 	if d.cluster, err = local.Start(ctx, local.Config{Dir: d.Dir, Binary: d.Binary}); err != nil {
 		return err
 	}
@@ -90,7 +93,7 @@ func (d *demo) start(ctx context.Context) (err error) {
 }
 
 func (d *demo) setUp(ctx context.Context) error {
-	cl, err := d.cluster.Client(d.cluster.Admin, client.Options{Patience: 20 * time.Second})
+	cl, err := d.cluster.Client(d.cluster.Admin, client.Options{RetryFor: 20 * time.Second})
 	if err != nil {
 		return err
 	}
@@ -104,7 +107,7 @@ func (d *demo) setUp(ctx context.Context) error {
 	flags := []string{"--pool", poolName, "--slots", "2", "--allow-command", "--pass-env", "PATH"}
 	if os.Geteuid() == 0 {
 		if _, err := user.Lookup("nobody"); err != nil {
-			return fmt.Errorf("started as root, builds need another user: %w", err)
+			return fmt.Errorf("weir dev runs as root, so builds need another user: %w", err)
 		}
 		flags = append(flags, "--job-user", "nobody")
 	}
@@ -116,12 +119,12 @@ func (d *demo) setUp(ctx context.Context) error {
 		}
 		workers = append(workers, p)
 	}
-	d.say("two workers started in pool %q", poolName)
+	d.say("started two workers in pool %q", poolName)
 	return waitWorkers(ctx, cl, workers)
 }
 
-// serve runs until the context ends, for trying the other commands. The file
-// "env" appears once everything is ready.
+// serve runs until the context ends, so that users can try other commands. It writes the file
+// "env" once everything is ready.
 func (d *demo) serve(ctx context.Context) error {
 	submit := filepath.Join(d.Dir, "submit.cap")
 	if err := d.submitCap.Save(submit); err != nil {
@@ -136,14 +139,14 @@ func (d *demo) serve(ctx context.Context) error {
 	if err := os.Rename(file+".new", file); err != nil {
 		return fmt.Errorf("write the environment: %w", err)
 	}
-	d.say("ready; in another terminal:")
+	d.say("ready; run this in another terminal:")
 	fmt.Fprintf(d.Err, "\n  . %s\n  weir submit --pool $WEIR_POOL --repo $WEIR_REPO --commit $WEIR_COMMIT -- ls\n"+
 		"  weir status --connect $WEIR_ADMIN\n\nCtrl-C stops everything.\n", file)
 	<-ctx.Done()
 	return nil
 }
 
-// makeOpen makes a directory that others may pass through: builds may run as another user.
+// makeOpen makes a directory that other users can enter, because builds may run as another user.
 func makeOpen(dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err

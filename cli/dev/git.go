@@ -19,11 +19,11 @@ import (
 type repository struct {
 	dir    string // the bare repository
 	commit string
-	sample bool // made here: the source has no history of its own
+	sample bool // the source has no history, so this is a sample
 }
 
-// gitSource clones the history around the working directory, or makes a small
-// sample when there is none.
+// gitSource clones the repository of the working directory if that is weir's, and otherwise
+// makes a small sample.
 func gitSource(ctx context.Context, dir string) (*repository, error) {
 	r := &repository{dir: filepath.Join(dir, "weir.git")}
 	top, err := git(ctx, "", "rev-parse", "--show-toplevel")
@@ -49,7 +49,7 @@ func isWeir(top string) bool {
 	return err == nil && strings.HasPrefix(string(mod), "module github.com/weirbuild/weir\n")
 }
 
-// git runs one git command without the user's configuration.
+// git runs a git command without the user's configuration.
 func git(ctx context.Context, dir string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "git", args...)
 	cmd.Dir = dir
@@ -68,7 +68,7 @@ func git(ctx context.Context, dir string, args ...string) (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
-// serveGit serves every repository below root by git's own HTTP backend.
+// serveGit serves all repositories below root with git's HTTP backend.
 func serveGit(ctx context.Context, root string) (url string, stop func() error, err error) {
 	path, err := exec.LookPath("git")
 	if err != nil {

@@ -7,8 +7,7 @@ import (
 	"path/filepath"
 )
 
-// sampleFiles are a small Go module whose test needs a good part of the
-// standard library compiled.
+// sampleFiles are a small Go module. Its test compiles much of the standard library.
 var sampleFiles = map[string]string{
 	"go.mod": "module sample\n\ngo 1.24\n",
 	"hello.go": `// Package sample greets over HTTP.

@@ -14,12 +14,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// killAfter is how far into the build the leader dies: soon, since a machine of
-// many cores compiles even the standard library in a few seconds.
+// killAfter is when the leader is killed after the build's start. It is short, because a fast
+// machine compiles the standard library in a few seconds.
 const killAfter = 2 * time.Second
 
-// buildScript compiles and tests a package with an empty cache, so that it
-// takes a while; a dot every quarter of a second shows that it is alive.
+// buildScript compiles and tests a package with an empty cache, so that it takes a while. It
+// prints a dot every quarter of a second to show pauses in the log.
 const buildScript = `
 ( while :; do printf .; sleep 0.25; done ) & dots=$!
 export GOCACHE="$TMPDIR/go-cache" GOFLAGS=-buildvcs=false GOTOOLCHAIN=local
@@ -30,7 +30,7 @@ echo
 exit $status
 `
 
-// plainScript stands in where there is no Go: it reads every file there is.
+// plainScript is for machines without Go. It reads every file.
 const plainScript = `
 for round in 1 2 3 4 5 6 7 8 9 10 11 12; do
 	for f in $(git ls-files); do sha256sum "$f" || exit 1; done
@@ -40,7 +40,7 @@ done
 
 func (d *demo) script() (argv []string, what string) {
 	if _, err := exec.LookPath("go"); err != nil {
-		return []string{"sh", "-c", plainScript}, "checksums of every file, twelve times (there is no Go here to compile with)"
+		return []string{"sh", "-c", plainScript}, "checksums of all files, twelve times (install Go to see a real build)"
 	}
 	if d.repo.sample {
 		return []string{"sh", "-c", fmt.Sprintf(buildScript, ".")}, "go build and go test of the sample module, with an empty cache"
@@ -48,19 +48,19 @@ func (d *demo) script() (argv []string, what string) {
 	return []string{"sh", "-c", fmt.Sprintf(buildScript, "./workerd/spool")}, "go build and go test of workerd/spool, with an empty cache"
 }
 
-// account is what the demo measured.
+// account holds the demo's measurements.
 type account struct {
 	before, after string
 	killed        time.Time
-	refused       time.Duration // from the kill to the first submit that was acknowledged
+	refused       time.Duration // from the kill to the next acknowledged submit
 	tries         int
 	extra         uint64 // the job of that submit
 	pause         time.Duration
 }
 
-// story submits the build, kills the leader in the middle and checks the end.
+// story submits the build, kills the leader in the middle and checks the result.
 func (d *demo) story(ctx context.Context) error {
-	cl, err := d.cluster.Client(d.submitCap, client.Options{Patience: time.Minute})
+	cl, err := d.cluster.Client(d.submitCap, client.Options{RetryFor: time.Minute})
 	if err != nil {
 		return err
 	}
@@ -70,17 +70,21 @@ func (d *demo) story(ctx context.Context) error {
 	reply, err := cl.Submit(ctx, &pb.SubmitRequest{Pool: poolName, Spec: &pb.JobSpec{
 		Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: argv}},
 		Git:  &pb.GitContext{Url: d.repoURL, Commits: []string{d.repo.commit}},
+		// The workers are there: a minute without one means that none can run the build.
+		WaitLimitMs: time.Minute.Milliseconds(),
 	}})
 	if err != nil {
 		return fmt.Errorf("submit the build: %w", err)
 	}
-	d.say("job %d acknowledged: it is on a majority of disks", reply.Job)
+	d.say("job %d is acknowledged: a majority of nodes has it on disk", reply.Job)
 	view := newViewer(d)
 	var told account
 	group, groupCtx := errgroup.WithContext(ctx)
 	group.Go(func() error {
 		select {
 		case <-view.running:
+		case <-view.ended:
+			return errors.New("no worker ran the build: the messages above say why")
 		case <-groupCtx.Done():
 			return nil
 		}
@@ -93,14 +97,17 @@ func (d *demo) story(ctx context.Context) error {
 		return err
 	})
 	if err := group.Wait(); err != nil {
+		if ctx.Err() != nil {
+			return context.Cause(ctx) // not the error that it caused in one of the two
+		}
 		return err
 	}
 	told.pause = view.pauseAfter(told.killed)
 	return d.conclude(ctx, cl, job, view, told)
 }
 
-// killLeader waits until the build is well under way, kills the leader with
-// SIGKILL and measures how long submits are refused.
+// killLeader waits a moment, kills the leader with SIGKILL and measures how long the cluster
+// accepts no jobs.
 func (d *demo) killLeader(ctx context.Context, view *viewer) (account, error) {
 	var a account
 	select {
@@ -127,7 +134,7 @@ func (d *demo) killLeader(ctx context.Context, view *viewer) (account, error) {
 	if err := d.measureRefusal(ctx, &a); err != nil {
 		return a, err
 	}
-	view.say("a submit is acknowledged again, %v after the kill", a.refused.Round(time.Millisecond))
+	view.say("the cluster accepts jobs again, %v after the kill", a.refused.Round(time.Millisecond))
 	next, err := d.cluster.Leader(ctx, admin)
 	if err != nil {
 		return a, err
@@ -138,7 +145,7 @@ func (d *demo) killLeader(ctx context.Context, view *viewer) (account, error) {
 
 // measureRefusal submits a second small job until it is acknowledged.
 func (d *demo) measureRefusal(ctx context.Context, a *account) error {
-	cl, err := d.cluster.Client(d.submitCap, client.Options{Patience: time.Minute, Notice: func(string) { a.tries++ }})
+	cl, err := d.cluster.Client(d.submitCap, client.Options{RetryFor: time.Minute, Notice: func(string) { a.tries++ }})
 	if err != nil {
 		return err
 	}
@@ -147,13 +154,13 @@ func (d *demo) measureRefusal(ctx context.Context, a *account) error {
 		Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"true"}}},
 	}})
 	if err != nil {
-		return fmt.Errorf("submit after the leader's death: %w", err)
+		return fmt.Errorf("submit a job after killing the leader: %w", err)
 	}
 	a.extra, a.refused = r.Job, time.Since(a.killed)
 	return nil
 }
 
-// conclude checks what was promised and tells the account.
+// conclude checks the results and prints them.
 func (d *demo) conclude(ctx context.Context, cl *client.Client, job *pb.Job, view *viewer, a account) error {
 	same, bytes, err := view.compare()
 	if err != nil {
@@ -170,10 +177,10 @@ func (d *demo) conclude(ctx context.Context, cl *client.Client, job *pb.Job, vie
 	fmt.Fprintln(d.Err)
 	table := func(name, text string) { fmt.Fprintf(d.Err, "  %-16s %s\n", name, text) }
 	table("build", fmt.Sprintf("job %d %s after %d attempt(s)", job.Id, ui.Outcome(job.Outcome), len(job.Attempts)))
-	table("led before", a.before+" (killed with SIGKILL)")
-	table("led after", a.after)
-	table("submits refused", fmt.Sprintf("for %v; the one made then is job %d, %s", a.refused.Round(time.Millisecond), a.extra, ui.Outcome(extra.Outcome)))
-	table("log paused", fmt.Sprintf("for %v at most, around the kill", a.pause.Round(time.Millisecond)))
+	table("leader before", a.before+" (killed with SIGKILL)")
+	table("leader after", a.after)
+	table("submits waited", fmt.Sprintf("for %v; the next job is %d, %s", a.refused.Round(time.Millisecond), a.extra, ui.Outcome(extra.Outcome)))
+	table("log paused", fmt.Sprintf("for at most %v, around the kill", a.pause.Round(time.Millisecond)))
 	table("log", fmt.Sprintf("%d bytes, %s", bytes, verdict))
 	fmt.Fprintln(d.Err)
 	switch {
@@ -187,7 +194,7 @@ func (d *demo) conclude(ctx context.Context, cl *client.Client, job *pb.Job, vie
 	return nil
 }
 
-// silent follows without showing.
+// silent follows a job without printing anything.
 type silent struct{}
 
 func (silent) Event(*pb.JobEvent) error { return nil }

@@ -11,8 +11,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// viewer shows the build, keeps its log and the moments its bytes came, and
-// holds on to the worker's own copy.
+// viewer prints the build's log, records when its parts arrive, and keeps the worker's copy.
 type viewer struct {
 	demo    *demo
 	running chan struct{} // closed when the build runs
@@ -32,7 +31,7 @@ func newViewer(d *demo) *viewer {
 	return &viewer{demo: d, running: make(chan struct{}), ended: make(chan struct{})}
 }
 
-// say tells something between the lines of the log.
+// say prints a message between the lines of the log.
 func (v *viewer) say(format string, args ...any) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -50,11 +49,11 @@ func (v *viewer) Event(e *pb.JobEvent) error {
 		v.over.Do(func() { close(v.ended) })
 	case pb.JobState_JOB_STATE_RUNNING:
 		v.once.Do(func() {
-			v.say("job %d runs on %s", e.Job.Id, e.Job.Attempts[0].Worker)
+			v.say("job %d is running on %s", e.Job.Id, e.Job.Attempts[0].Worker)
 			close(v.running)
 		})
 	default:
-		v.say("job %d waits: %s", e.Job.Id, e.Why)
+		v.say("job %d is waiting: %s", e.Job.Id, e.Why)
 	}
 	return nil
 }
@@ -75,8 +74,7 @@ func (v *viewer) Log(d *pb.LogData) error {
 	return err
 }
 
-// pauseAfter is the longest silence that ends after a moment and began no later
-// than the next byte.
+// pauseAfter is the longest pause in the log around a moment.
 func (v *viewer) pauseAfter(moment time.Time) time.Duration {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -89,8 +87,8 @@ func (v *viewer) pauseAfter(moment time.Time) time.Duration {
 	return longest
 }
 
-// keepSpool links the one growing spool file, so that the worker's own copy can
-// be compared after the worker has dropped it.
+// keepSpool makes a hard link to the worker's log, which the worker deletes once the cluster
+// has the log.
 func (d *demo) keepSpool() (string, error) {
 	found, err := filepath.Glob(filepath.Join(d.Dir, "w[12]", "state", "spool", "*.open"))
 	if err != nil || len(found) != 1 {
@@ -100,7 +98,7 @@ func (d *demo) keepSpool() (string, error) {
 	return kept, os.Link(found[0], kept)
 }
 
-// compare holds the log that came through the cluster against the worker's.
+// compare compares the log from the cluster with the worker's.
 func (v *viewer) compare() (same bool, size int, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -1,25 +1,21 @@
-// Package local runs a whole weir cluster on one machine: every node and every
-// worker a process of its own, with TLS, real disks and real signals. It serves
-// the demo, the benchmark and the process tests, and promises to leave nothing
-// running. It is no way to run a cluster that matters: all of it shares one
-// machine's fate.
+// Package local runs a weir cluster on one machine for the demo, the benchmark and the process
+// tests. Each node and worker is its own process, with TLS and real disks. The package leaves
+// nothing running.
 package local
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/freeport"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
@@ -32,7 +28,7 @@ type Config struct {
 	LogStore string   // "" means bolt
 	Host     string   // IP address of all nodes; "" means 127.0.0.1
 	Flags    []string // more flags for every node
-	Command  []string // what a node runs; nil: "server", with an admin capability made
+	Command  []string // a node's command; nil: "server", and Start makes an admin capability
 }
 
 // Node is one scheduler node; Process is nil while it is down.
@@ -119,7 +115,7 @@ func writeTLS(ca *mtls.Authority, n *Node, host string) error {
 	return os.WriteFile(filepath.Join(dir, "ca.pem"), ca.CertPEM(), 0o644)
 }
 
-// TLSDir has the node's certificate.
+// TLSDir is the directory with the node's certificate.
 func (n *Node) TLSDir() string { return filepath.Join(n.Dir, "tls") }
 
 // DataDir is where the node keeps its state.
@@ -134,7 +130,7 @@ func (c *Cluster) Addresses() []string {
 	return all
 }
 
-// StartNode starts a node that is down, with what is on its disk.
+// StartNode starts a node that is down, with its existing data.
 func (c *Cluster) StartNode(i int) error {
 	n := c.Nodes[i]
 	command := c.Command
@@ -191,13 +187,13 @@ func (c *Cluster) StartWorker(name string, capFile string, flags ...string) (*Pr
 	return c.StartWorkerBy(nil, name, capFile, flags...)
 }
 
-// StartWorkerBy starts a worker by another program, which must put the worker's
-// in its own place: nsenter with its arguments, say.
+// StartWorkerBy starts a worker through another program with its arguments, such as nsenter.
+// That program must replace itself with the worker.
 func (c *Cluster) StartWorkerBy(by []string, name string, capFile string, flags ...string) (*Process, error) {
 	dir := c.WorkerDir(name)
 	err := os.MkdirAll(dir, 0o755)
 	if err == nil {
-		err = os.Chmod(dir, 0o755) // builds may run as another user, whatever the umask
+		err = os.Chmod(dir, 0o755) // for builds as another user, whatever the umask
 	}
 	if err != nil {
 		return nil, fmt.Errorf("start worker %s: %w", name, err)
@@ -215,10 +211,10 @@ func (c *Cluster) StartWorkerBy(by []string, name string, capFile string, flags 
 	return p, nil
 }
 
-// WorkerDir is where a worker's state and log are.
+// WorkerDir is the directory with a worker's state and log.
 func (c *Cluster) WorkerDir(name string) string { return filepath.Join(c.Dir, name) }
 
-// Leader asks the nodes who leads, until one says it does.
+// Leader waits until one of the nodes is the leader.
 func (c *Cluster) Leader(ctx context.Context, cl *client.Client) (*Node, error) {
 	for {
 		for _, r := range cl.Survey(ctx) {
@@ -262,23 +258,14 @@ func stopAll(all []*Process, stop func(*Process) error) error {
 	return errors.Join(errs...)
 }
 
-// Ports below those that systems give to whoever dials: a node that is started again
-// must find its own free.
-const lowPort, highPort = 10_000, 32_000
-
-// FreePorts finds addresses of a host that nothing listens on.
-func FreePorts(host string, n int) ([]string, error) {
-	var all []string
-	for tries := 0; len(all) < n; tries++ {
-		l, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(lowPort+rand.IntN(highPort-lowPort))))
-		if err != nil && tries > 100*n {
-			return nil, fmt.Errorf("find a free port: %w", err)
-		}
+// FreePorts finds unused addresses of a host.
+func FreePorts(host string, n int) (all []string, err error) {
+	for range n {
+		address, err := freeport.Find(host)
 		if err != nil {
-			continue
+			return nil, err
 		}
-		defer l.Close() // all at the end, so that none is found twice
-		all = append(all, l.Addr().String())
+		all = append(all, address)
 	}
 	return all, nil
 }

@@ -11,10 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// MakeDir makes a directory for a cluster that goes with it, on a disk if there is one:
-// many systems keep /tmp in memory, where nothing is ever synced. Others may pass through
-// it, as builds may run as another user. remove removes it. What was left by a process
-// that was killed is removed by the next that asks for the same prefix.
+// MakeDir makes a temporary directory for a cluster, on a disk if possible: many systems keep
+// /tmp in memory, where fsync does nothing. Other users can enter it, because builds may run
+// as another user. If this process is killed, the next call with the same prefix removes the
+// directory.
 func MakeDir(prefix string) (dir string, remove func() error, err error) {
 	parent, lasting := os.TempDir(), "/var/tmp"
 	if _, err := os.Stat(lasting); err == nil && InMemory(parent) && !InMemory(lasting) {
@@ -37,7 +37,7 @@ func MakeDir(prefix string) (dir string, remove func() error, err error) {
 	}, nil
 }
 
-// hold locks a directory for as long as the file is open and this process lives.
+// hold locks a directory until the file is closed or this process ends.
 func hold(dir string) (*os.File, error) {
 	f, err := os.Open(dir)
 	if err != nil {
@@ -50,8 +50,7 @@ func hold(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// marker is in each directory that MakeDir has made, after it was locked. Others that are
-// called so may be somebody's results.
+// marker is a file in each directory from MakeDir. Directories without it may be a user's.
 const marker = ".weir-temporary"
 
 func removeAbandoned(parent, prefix string) {
@@ -73,7 +72,7 @@ func own(info fs.FileInfo) bool {
 	return ok && int(s.Uid) == os.Geteuid()
 }
 
-// removeAll also removes what a build made unwritable.
+// removeAll also removes read-only directories.
 func removeAll(dir string) error {
 	_ = filepath.WalkDir(dir, func(path string, e os.DirEntry, err error) error {
 		if err == nil && e.IsDir() {
@@ -84,7 +83,7 @@ func removeAll(dir string) error {
 	return os.RemoveAll(dir)
 }
 
-// InMemory says whether a file system keeps nothing on a disk.
+// InMemory returns whether a file system is only in memory.
 func InMemory(path string) bool {
 	var s unix.Statfs_t
 	err := unix.Statfs(path, &s)

@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// stopPatience is how long a process may take to end after SIGTERM, and drainPatience how
-// long a worker may until it is asked again.
+// stopTimeout is how long to wait for a process after SIGTERM, and drainTimeout how long to wait
+// before sending a worker a second SIGTERM.
 const (
-	stopPatience  = 20 * time.Second
-	drainPatience = 2 * time.Second
+	stopTimeout  = 20 * time.Second
+	drainTimeout = 2 * time.Second
 )
 
 // Process is one weir process with its own log file.
@@ -26,7 +26,7 @@ type Process struct {
 	err  error
 }
 
-// launch starts the binary with its output in a log file, which is appended to.
+// launch starts the binary and appends its output to a log file.
 func launch(name, log, binary string, env []string, args ...string) (*Process, error) {
 	out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -35,7 +35,7 @@ func launch(name, log, binary string, env []string, args ...string) (*Process, e
 	cmd := exec.Command(binary, args...)
 	cmd.Env = append(os.Environ(), env...)
 	cmd.Stdout, cmd.Stderr = out, out
-	// Its own group: a Ctrl-C in the terminal is ours to pass on, in order.
+	// A separate process group, so that Ctrl-C does not end all processes at the same time.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	p := &Process{Name: name, Log: log, cmd: cmd, done: make(chan struct{})}
 	started := make(chan error)
@@ -46,8 +46,8 @@ func launch(name, log, binary string, env []string, args ...string) (*Process, e
 	return p, nil
 }
 
-// tend starts the process and waits for it on one thread, which must live as
-// long: Pdeathsig fires when the thread that forked ends.
+// tend starts the process and waits for it on the same thread, because Pdeathsig kills the
+// process when the thread that started it ends.
 func (p *Process) tend(out *os.File, started chan<- error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -67,14 +67,13 @@ func (p *Process) Pid() int { return p.cmd.Process.Pid }
 // Done is closed when the process has ended.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// ExitCode is the code that an ended process left with, -1 when a signal ended
-// it.
+// ExitCode is the exit code of an ended process, or -1 if a signal ended it.
 func (p *Process) ExitCode() int {
 	<-p.done
 	return p.cmd.ProcessState.ExitCode()
 }
 
-// Signal sends a signal to the process alone.
+// Signal sends a signal to the process, but not to its children.
 func (p *Process) Signal(s syscall.Signal) error { return p.cmd.Process.Signal(s) }
 
 // Kill ends the process with SIGKILL and waits for it.
@@ -83,7 +82,7 @@ func (p *Process) Kill() {
 	<-p.done
 }
 
-// Stop asks the process to end, waits, and kills it when that takes too long.
+// Stop sends SIGTERM, waits, and kills the process if it does not end in time.
 func (p *Process) Stop() error {
 	if err := p.Signal(syscall.SIGTERM); errors.Is(err, os.ErrProcessDone) {
 		return nil
@@ -91,20 +90,19 @@ func (p *Process) Stop() error {
 	select {
 	case <-p.done:
 		return nil
-	case <-time.After(stopPatience):
+	case <-time.After(stopTimeout):
 		p.Kill()
-		return fmt.Errorf("stop %s: it did not end within %v of SIGTERM and was killed; its log is %s", p.Name, stopPatience, p.Log)
+		return fmt.Errorf("stop %s: it did not end within %v of SIGTERM and was killed; its log is %s", p.Name, stopTimeout, p.Log)
 	}
 }
 
-// stopWorker is Stop for a worker whose builds nobody waits for: a second SIGTERM ends
-// them.
+// stopWorker stops a worker without waiting for its builds: a second SIGTERM kills them.
 func (p *Process) stopWorker() error {
 	_ = p.Signal(syscall.SIGTERM) // it may have ended
 	select {
 	case <-p.done:
 		return nil
-	case <-time.After(drainPatience):
+	case <-time.After(drainTimeout):
 		return p.Stop()
 	}
 }

@@ -26,7 +26,7 @@ func testCancelledWithDeadWorker(w *world) {
 		second := w.worker(c.pool, c.pool+"-2", capFile, 1) // would run it at once
 		first.Kill()
 		w.ok(w.adminAt, "job", "cancel", fmt.Sprint(id))
-		if why := w.ok(w.adminAt, "job", "explain", fmt.Sprint(id)); !strings.Contains(why, "asked to stop it") {
+		if why := w.ok(w.adminAt, "job", "explain", fmt.Sprint(id)); !strings.Contains(why, "told to stop it") {
 			w.t.Errorf("%s: explain of a cancelled job whose worker is dead: %s", c.pool, why)
 		}
 		if j := w.job(id); j.State != pb.JobState_JOB_STATE_RUNNING {
@@ -44,4 +44,18 @@ func testCancelledWithDeadWorker(w *world) {
 			w.must(first.Stop())
 		}
 	}
+}
+
+// One command cancels several jobs, and one of them that is not there keeps it from none.
+func testCancelledTogether(w *world) {
+	w.pool("together", &pb.PoolConfig{})
+	first, second := w.waiting("together", "first"), w.waiting("together", "second")
+	a := w.weir(w.adminAt, "job", "cancel", fmt.Sprint(first), "999999", fmt.Sprint(second), "--reason", "not needed")
+	w.refused(a, 4, "999999")
+	for _, id := range []uint64{first, second} {
+		if o := w.job(id).GetOutcome(); o.GetKind() != pb.OutcomeKind_OUTCOME_CANCELLED || !strings.Contains(o.GetMessage(), "not needed") {
+			w.t.Errorf("job %d: %v", id, o)
+		}
+	}
+	w.refused(w.weir(w.adminAt, "job", "cancel", "1", "x"), 2, "x")
 }

@@ -32,7 +32,7 @@ import (
 // environment, neither while jobs run nor afterwards.
 func TestNoValueIsAnywhereInClear(t *testing.T) {
 	w := start(t, local.Config{Flags: []string{"--snapshot-entries", "16"}})
-	p := &proof{vault: newVault(w, "vault"), hunt: newHunt(), mark: "mark-" + rand.Text()}
+	p := &proof{vault: newVault(w, "vault"), secretSearch: newSecretSearch(), mark: "mark-" + rand.Text()}
 	watching, end := context.WithCancel(t.Context())
 	watched := make(chan struct{})
 	go func() { // ends with the test
@@ -75,10 +75,10 @@ test "$what" != holds || exec sleep 100002
 // afterwards a value may not be in memory either.
 const afterwards = "afterwards"
 
-// proof is a cluster with secrets, and the hunt for them.
+// proof is a cluster with secrets, and the search for them.
 type proof struct {
 	*vault
-	*hunt
+	*secretSearch
 	mark string // what no secret is, and everything has that a job's description or log is in
 }
 
@@ -301,8 +301,11 @@ func (p *proof) privateRepository() *privateRepository {
 func (p *proof) git(r *privateRepository) {
 	defer r.serve()()
 	job := p.begin(p.ci, "submit", "--pool", "vault", "--repo", r.url(), "--commit", r.commit, "--", "sh", "-c", "cat README; env; cat .git/config")
-	<-r.waits
-	p.running("git fetch")
+	for _, program := range []string{"git ls-remote", "git fetch"} {
+		<-r.waits
+		p.running(program)
+		r.open <- struct{}{}
+	}
 	close(r.open)
 	a := job.wait()
 	p.says(a, "\nhello from git\n")
@@ -342,7 +345,7 @@ func (p *proof) push() {
 	close(g.open)
 	a := job.wait()
 	p.says(a, "\ngot ***\n")
-	engine := newHunt()
+	engine := newSecretSearch()
 	engine.after("registry-password", password)
 	engine.after("secret-of-dockerfile", printed)
 	engine.files(p.t, filepath.Dir(strings.TrimPrefix(daemon.Addr, "unix://")), p.mark, true)
@@ -363,7 +366,7 @@ func (p *proof) privateBase(image, login string) {
 	p.must(os.WriteFile(spec, []byte("((from "+image+") (shell /bin/sh -c) (run (shell \"echo on private\")))"), 0o600))
 	for _, kind := range [][]string{{"--obuilder", spec}, {"--image", image, "--", "echo", "on private"}} {
 		argv := []string{"submit", "--pool", "vault"}
-		p.refused(p.begin(p.ci, append(argv, kind...)...).wait(), 1, "the registry refuses access")
+		p.refused(p.begin(p.ci, append(argv, kind...)...).wait(), 1, "the registry denied access")
 		a := p.begin(p.ci, append(append(argv, "--secret", "docker-config:"+login), kind...)...).wait()
 		p.says(a, "\non private\n")
 		p.look("what weir submit says", []byte(a.out+a.err))

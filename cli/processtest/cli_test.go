@@ -3,6 +3,8 @@ package processtest
 import (
 	"encoding/json"
 	"fmt"
+	"os"
+	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
@@ -112,21 +114,33 @@ func testRequestKey(w *world, ci string) {
 		w.t.Errorf("the key found job %q, not %q", again, id)
 	}
 	a := w.weir(ci, keyed()...)
-	if a.code != 0 || !strings.Contains(a.out, "\nkeyed\n") || !strings.Contains(a.err, "found again by its request key") {
+	if a.code != 0 || !strings.Contains(a.out, "\nkeyed\n") || !strings.Contains(a.err, "already submitted with this request key") {
 		w.t.Errorf("a repeat that follows: exit code %d, %q, %s", a.code, a.out, a.err)
 	}
 	w.refused(w.weir(ci, "submit", "--pool", longPool, "--request-key", "ci-4711", "--", "echo", "other"), 4, "key")
 }
 
-// testListings: every listing is JSON when asked for, and fits 80 columns when
-// not.
+// atTerminal returns what a command prints on a terminal.
+func (w *world) atTerminal(capFile, line string) string {
+	w.t.Helper()
+	c := exec.CommandContext(w.ctx, "script", "-qec", binary+" "+line, "/dev/null") // of util-linux
+	c.Env = append(os.Environ(), "WEIR_CAPABILITY="+capFile)
+	out, err := c.Output()
+	if err != nil || len(out) == 0 {
+		w.t.Fatalf("weir %s at a terminal: %v, %q", line, err, out)
+	}
+	return string(out)
+}
+
+// testListings: every listing is JSON when asked for, and else fits a terminal of 80
+// columns.
 func testListings(w *world, ci string) {
 	for line, want := range map[string]string{"pool list -q": longPool + "\n", "worker list -q " + longPool: "a-worker-with-a-rather-long-name\n"} {
 		if names := w.ok(w.adminAt, strings.Fields(line)...); names != want {
 			w.t.Errorf("weir %s: %q", line, names)
 		}
 	}
-	w.refused(w.weir(w.adminAt, "worker", "list", "-q"), 2, "of one pool")
+	w.refused(w.weir(w.adminAt, "worker", "list", "-q"), 2, "--quiet needs a pool")
 	id := strings.TrimSpace(w.ok(ci, append([]string{"submit", "--detach"}, submitting("true")[1:]...)...))
 	w.until("the job's end", func() bool { return strings.Contains(w.ok(ci, "job", "show", id), "succeeded") })
 	for _, line := range []string{
@@ -134,15 +148,20 @@ func testListings(w *world, ci string) {
 		"client list", "cap list", "cap list --revoked", "worker list", "raft list", "status",
 	} {
 		args := strings.Fields(line)
-		var parsed map[string]any
-		if err := json.Unmarshal([]byte(w.ok(w.adminAt, append(args, "-o", "json")...)), &parsed); err != nil || len(parsed) == 0 {
-			w.t.Errorf("weir %s -o json: %v, %v", line, parsed, err)
+		for _, form := range []string{"json", "json=v2"} {
+			var parsed map[string]any
+			if err := json.Unmarshal([]byte(w.ok(w.adminAt, append(args, "-o", form)...)), &parsed); err != nil || len(parsed) == 0 {
+				w.t.Errorf("weir %s -o %s: %v, %v", line, form, parsed, err)
+			}
 		}
-		for row := range strings.Lines(w.ok(w.adminAt, args...)) {
-			if n := utf8.RuneCountInString(strings.TrimSuffix(row, "\n")); n > 80 && (args[0] == "jobs" || args[0] == "worker") {
+		for row := range strings.Lines(w.atTerminal(w.adminAt, line)) {
+			if n := utf8.RuneCountInString(strings.TrimRight(row, "\r\n")); n > 80 && (args[0] == "jobs" || args[0] == "worker") {
 				w.t.Errorf("weir %s: a row of %d columns: %s", line, n, row)
 			}
 		}
+	}
+	if piped := w.ok(w.adminAt, "jobs"); !strings.Contains(piped, longPool+" ") {
+		w.t.Errorf("through a pipe weir jobs shortens names:\n%s", piped)
 	}
 	if out := w.ok(ci, "pool", "show", longPool); !strings.Contains(out, "0 queued") || strings.Contains(out, "WORKER") {
 		w.t.Errorf("what a client sees of its pool: %q", out)
@@ -150,6 +169,10 @@ func testListings(w *world, ci string) {
 	var made struct{ Job string }
 	if err := json.Unmarshal([]byte(w.ok(ci, append([]string{"submit", "--detach", "-o", "json"}, submitting("true")[1:]...)...)), &made); err != nil || made.Job == "" {
 		w.t.Errorf("submit --detach -o json: %v, %v", made, err)
+	}
+	var numbered struct{ Job uint64 }
+	if err := json.Unmarshal([]byte(w.ok(ci, append([]string{"submit", "--detach", "-o", "json=v2"}, submitting("true")[1:]...)...)), &numbered); err != nil || numbered.Job == 0 {
+		w.t.Errorf("submit --detach -o json=v2: %v, %v", numbered, err)
 	}
 }
 

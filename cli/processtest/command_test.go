@@ -60,7 +60,7 @@ func (w *world) begin(capFile string, args ...string) *command {
 // beginTo is begin with the output elsewhere.
 func (w *world) beginTo(stdout io.Writer, capFile string, args ...string) *command {
 	w.t.Helper()
-	c := &command{w: w, cmd: exec.Command(binary, args...), out: &text{}, err: &text{}, done: make(chan struct{}), begun: time.Now()}
+	c := &command{w: w, cmd: exec.Command(w.program, args...), out: &text{}, err: &text{}, done: make(chan struct{}), begun: time.Now()}
 	c.cmd.Env = append(os.Environ(), "WEIR_CAPABILITY="+capFile)
 	c.cmd.Stdout, c.cmd.Stderr = c.out, c.err
 	if stdout != nil {
@@ -112,8 +112,8 @@ func (c *command) wait() answer {
 	c.w.t.Helper()
 	select {
 	case <-c.done:
-	case <-time.After(patience):
-		c.w.t.Fatalf("weir %s did not end within %v; it said:\n%s%s", strings.Join(c.cmd.Args[1:], " "), patience, c.out, c.err)
+	case <-time.After(testTimeout):
+		c.w.t.Fatalf("weir %s did not end within %v; it said:\n%s%s", strings.Join(c.cmd.Args[1:], " "), testTimeout, c.out, c.err)
 	}
 	return answer{c.out.String(), c.err.String(), c.cmd.ProcessState.ExitCode(), c.took}
 }

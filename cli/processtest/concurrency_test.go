@@ -31,7 +31,7 @@ func TestConcurrencyKeys(t *testing.T) {
 	w.worker("keys", "near", capFile, 2)
 	second := w.keyed("keys", "second")
 	shown := w.ok(w.adminAt, "job", "explain", fmt.Sprint(second))
-	if !strings.Contains(shown, `concurrency key "deploy" lets 1 job run at once`) || !strings.Contains(shown, fmt.Sprintf("job %d has the key", first)) {
+	if !strings.Contains(shown, `concurrency key "deploy" has reached its limit of 1 running job`) || !strings.Contains(shown, fmt.Sprintf("job %d holds the key", first)) {
 		t.Errorf("explain says of the second job: %s", shown)
 	}
 	free := w.waiting("keys", "free")

@@ -1,6 +1,7 @@
 package processtest
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,7 +13,7 @@ import (
 // A custom job goes to a worker that has a program for its kind, and to no other;
 // the program's output comes back.
 func TestCustomJobs(t *testing.T) {
-	w := start(t, local.Config{})
+	w := start(t, local.Config{Nodes: 1})
 	workerCap, ci := w.pool("jobs", nil), w.client("ci")
 	w.worker("jobs", "plain", workerCap, 4)
 	program := func(name, script string) string {
@@ -31,7 +32,8 @@ func TestCustomJobs(t *testing.T) {
 		return early.err.has("no connected worker of the pool takes custom:deploy jobs")
 	})
 	w.startWorker(nil, "jobs", "tests", workerCap, 4, "--custom", "test="+program("test", "cat README"))
-	w.worker("jobs", "deployer", workerCap, 4, "--custom", "deploy="+program("deploy", "echo deploying; cat; echo v1.2 >&3"))
+	w.worker("jobs", "deployer", workerCap, 4, "--custom", "deploy="+program("deploy", "echo deploying; cat; echo v1.2 >&3"),
+		"--custom", "solve="+program("solve", "printf '%020000d\\n' 0 | tr 0 x >&3"))
 	a := early.wait()
 	w.says(a, "Building on deployer\ndeploying\nto production\nJob succeeded\n")
 	if a.code != 0 || !strings.Contains(a.err, "output: v1.2\n") {
@@ -42,6 +44,21 @@ func TestCustomJobs(t *testing.T) {
 	a = submit("test", "--repo", r.url(), "--commit", r.commit).wait()
 	w.says(a, "\nhello from git\nJob succeeded\n")
 
+	solver := submit("solve")
+	a = solver.wait()
+	id, whole := fmt.Sprint(solver.job()), strings.Repeat("x", 20_000)
+	if !strings.Contains(a.err, "output: xxx") || !strings.Contains(a.err, "(20000 bytes; for all of it: weir logs --from -20001 "+id+")") {
+		t.Errorf("exit code %d\n%s", a.code, a.err)
+	}
+	if out := w.ok(ci, "logs", "--from", "-20001", id); out != whole+"\n" {
+		t.Errorf("%d bytes: %.100q", len(out), out)
+	}
+	for _, format := range []string{"json", "json=v2"} {
+		if out := w.ok(ci, "job", "show", id, "-o", format); !strings.Contains(out, `"output": "`+whole+`"`) {
+			t.Errorf("%s: %.1000s", format, out)
+		}
+	}
+
 	w.refused(submit("a/b").wait(), 4, "kind of job")
-	w.refused(submit("deploy", "--", "true").wait(), 2, "runs no command")
+	w.refused(submit("deploy", "--", "true").wait(), 2, "takes no command")
 }

@@ -121,7 +121,7 @@ func converse(t *testing.T, cmd *exec.Cmd, stop bool) string {
 	var said strings.Builder
 	for lines := bufio.NewScanner(output); lines.Scan(); {
 		fmt.Fprintln(&said, lines.Text())
-		if stop && strings.Contains(lines.Text(), "job 1 runs on ") {
+		if stop && strings.Contains(lines.Text(), "job 1 is running on ") {
 			fmt.Fprintln(input)
 		}
 	}

@@ -70,7 +70,7 @@ func (d *smallDisk) empty() {
 func (d *smallDisk) filler() string { return filepath.Join(d.dir, "filler") }
 
 // TestFullDisk fills the disk of the leader, then those of all nodes: the first
-// costs an office, the second all submits, with a word on why; nothing that was
+// costs a leader its leadership, the second all submits, with a word on why; nothing that was
 // acknowledged is lost, and room is all that it takes to go on.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
@@ -97,13 +97,13 @@ func testFullDisk(t *testing.T, store string, mebibytes int) {
 
 	leader, _ := w.leader()
 	disks[leader.Name].fill()
-	took := w.until("the full node to give its office up", func() bool { n, _ := w.leader(); return n != leader })
+	took := w.until("the full node to give up its leadership", func() bool { n, _ := w.leader(); return n != leader })
 	load.advance(5)
-	t.Logf("%s gave its office up %v after its disk was full", leader.Name, took.Round(time.Millisecond))
+	t.Logf("%s gave up its leadership %v after its disk was full", leader.Name, took.Round(time.Millisecond))
 	// Its log of commands is full, or that of builds, or both.
 	w.until("weir status to say why", func() bool {
 		out := w.weir(w.adminAt, "status").out
-		return strings.Contains(out, "("+leader.Name+"): ") && strings.Contains(out, "no space left on device")
+		return strings.Contains(out, "\n"+leader.Name+": ") && strings.Contains(out, "no space left on device")
 	})
 	disks[leader.Name].empty()
 	took = w.until("the node to be ready again", func() bool { return w.status(leader).GetReady() })
@@ -117,7 +117,7 @@ func testFullDisk(t *testing.T, store string, mebibytes int) {
 	again := w.submitUntilRefused(ci)
 	a := w.weir(ci, "submit", "--pool", "p", "--retry-for", "5s", "--", "true")
 	t.Logf("with all disks full a submit ended after %v with exit code %d: %s", a.took.Round(time.Millisecond), a.code, a.err)
-	w.refused(a, 3, "no space left on device", "Make room on them")
+	w.refused(a, 3, "no space left on device", "Make room on these disks")
 	if a.took > 5*time.Second+answerWithin+crowd {
 		t.Errorf("the submit took %v", a.took)
 	}
@@ -143,26 +143,30 @@ func (w *world) submitUntilRefused(ci string) (again func()) {
 	w.t.Helper()
 	c, err := capability.Load(ci)
 	w.must(err)
-	cl, err := w.cluster.Client(c, client.Options{Patience: 3 * time.Second})
+	cl, err := w.cluster.Client(c, client.Options{RetryFor: 3 * time.Second})
 	w.must(err)
 	defer cl.Close()
 	unknown := map[*pb.SubmitRequest]build{}
 	for _, size := range []int{120_000, 3_000, 300} {
-		err, made := error(nil), 0
-		for ; err == nil && made < 5000; made++ {
+		full, made := false, 0
+		for ; !full && made < 5000; made++ {
 			b := build{name: fmt.Sprintf("large-%d-%d", size, made), lines: 10, pause: "0"}
 			req := submit("p", "sh", "-c", b.script(w.shared)+"#"+strings.Repeat("x", size))
-			var r *pb.SubmitReply
-			if r, err = cl.Submit(w.ctx, req); err == nil {
+			r, err := cl.Submit(w.ctx, req)
+			if err == nil {
 				w.ledger.note(r.Job, b)
-			} else {
-				unknown[req] = b
+				continue
+			}
+			unknown[req] = b
+			// Elections refuse submits too. They end; a cluster that never names its full disks does not.
+			if full = strings.Contains(err.Error(), "no space left on device"); !full && len(unknown) > 20 {
+				w.t.Fatalf("submits of %d bytes fail, but not for full disks: %v", size, err)
 			}
 		}
-		if err == nil {
+		if !full {
 			w.t.Fatalf("disks that are full take submits of %d bytes for ever", size)
 		}
-		w.t.Logf("%d submits of %d bytes were acknowledged before one was refused", made-1, size)
+		w.t.Logf("%d submits of %d bytes were made until one failed for full disks", made, size)
 	}
 	return func() {
 		cl := w.load(ci)
@@ -181,7 +185,7 @@ func TestFullWorkerDisk(t *testing.T) {
 	t.Parallel()
 	dir := publicDir(t)
 	disk := newSmallDisk(t, filepath.Join(dir, "full", "state"), 8)
-	w := start(t, local.Config{Dir: dir})
+	w := start(t, local.Config{Nodes: 1, Dir: dir})
 	w.client("tests")
 	capFile := w.pool("p", nil)
 	worker := w.worker("p", "full", capFile, 2, "--min-free", "1000000")
@@ -208,7 +212,7 @@ seq -f 'line %%.0f that the disk has no room for' 1 100000; while ! [ -e %[1]s/e
 	}
 	text, err := w.readLog(w.admin, made.Job, 1)
 	w.must(err)
-	if !strings.HasPrefix(text, "Building on full\nbefore\n") || !strings.Contains(text, "[weir: the rest of this job's output was dropped: the disk of its worker is full]") ||
+	if !strings.HasPrefix(text, "Building on full\nbefore\n") || !strings.Contains(text, "[weir: the rest of this job's output was dropped: the worker's disk is full]") ||
 		!strings.HasSuffix(text, "\nJob succeeded\n") {
 		t.Errorf("its log has %d bytes: %.100q ... %q", len(text), text, text[max(0, len(text)-200):])
 	}

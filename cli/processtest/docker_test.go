@@ -21,7 +21,7 @@ func TestDockerJobs(t *testing.T) {
 	registry := enginetest.ServeBusybox(t)
 	daemon := dockertest.StartBuildKit(t, registry)
 	t.Setenv("PATH", daemon.Bin+":"+os.Getenv("PATH"))
-	w := start(t, local.Config{})
+	w := start(t, local.Config{Nodes: 1})
 	workerCap, ci := w.pool("images", nil), w.client("ci")
 	w.worker("images", "plain", workerCap, 4)
 	build := func(text string, more ...string) *command {
@@ -35,7 +35,7 @@ func TestDockerJobs(t *testing.T) {
 	engine := []string{"--docker", "buildkit", "--buildkit-addr", daemon.Addr, "--buildkit-root", daemon.Root(), "--allow-push", registry + "/team"}
 	short := w.startWorker(nil, "images", "short", workerCap, 4, append(engine, "--dockerfile-min-free", "100")...)
 	w.until("BuildKit's disk, which can never be all free, to be pruned in vain", func() bool {
-		return strings.Contains(workerLog(w, "short"), "jobs go on: remove other files")
+		return strings.Contains(workerLog(w, "short"), "free enough disk space: remove other files")
 	})
 	w.must(short.Stop())
 	w.worker("images", "builder", workerCap, 4, append(engine, "--dockerfile-min-free", "0")...)
@@ -55,8 +55,8 @@ func TestDockerJobs(t *testing.T) {
 		t.Errorf("the history does not have %s:\n%s", pushed[1], shown)
 	}
 
-	w.refused(build("FROM busybox\n", "--push", registry+"/other:1").wait(), 1, "this worker allows no push to "+registry+"/other")
-	w.refused(build("FROM busybox\nRUN exit 9\n").wait(), 1, "exit code: 9")
+	w.refused(build("FROM busybox\n", "--push", registry+"/other:1").wait(), 1, "this worker does not allow pushes to "+registry+"/other")
+	w.refused(build("FROM busybox\nRUN exit 9\n").wait(), 1, "failed (exit code 9)")
 	w.refused(build(" ").wait(), 4, "Dockerfile is empty")
 	w.refused(w.begin(ci, "submit", "--pool", "images", "--dockerfile", "Dockerfile").wait(), 4, "has no repository")
 	w.refused(build("FROM busybox\n", "--image", "busybox").wait(), 2, "two kinds of job")

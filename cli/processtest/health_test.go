@@ -15,7 +15,7 @@ import (
 // A worker that cannot build takes no new jobs, says why, and goes on by itself once
 // it is mended.
 func TestAWorkerThatCannotBuild(t *testing.T) {
-	w := start(t, local.Config{})
+	w := start(t, local.Config{Nodes: 1})
 	workerCap, _ := w.pool("p", nil), w.client("tests")
 	w.worker("p", "sick", workerCap, 4, "--health-check", "1s")
 
@@ -24,8 +24,8 @@ func TestAWorkerThatCannotBuild(t *testing.T) {
 	w.must(os.Rename(work, work+".moved"))
 	w.until("the worker to be found sick", func() bool { return w.workerState("p", "sick") == "not ready" })
 	next := w.waiting("p", "next")
-	why := "its health check of command jobs fails: "
-	if shown := w.ok(w.adminAt, "worker", "show", "p", "sick"); !regexp.MustCompile(`(?s)\nstate +not ready\nwhy +its health check of command jobs fails.*\ntakes +command\n`).MatchString(shown) {
+	why := "the health check for command jobs fails: "
+	if shown := w.ok(w.adminAt, "worker", "show", "p", "sick"); !regexp.MustCompile(`(?s)\nstate +not ready\nwhy +the health check for command jobs fails.*\ntakes +command\n`).MatchString(shown) {
 		t.Errorf("weir worker show:\n%s", shown)
 	}
 	w.until("the next job's wait to be explained", func() bool {
@@ -50,7 +50,7 @@ func TestAWorkerWhoseRuntimeIsBroken(t *testing.T) {
 	runc := enginetest.Need(t, "runc", "runc")
 	bin := t.TempDir()
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
-	w := start(t, local.Config{})
+	w := start(t, local.Config{Nodes: 1})
 	workerCap := w.pool("p", nil)
 	own := filepath.Join(bin, "runc")
 	w.must(os.Symlink(runc, own))
@@ -58,12 +58,12 @@ func TestAWorkerWhoseRuntimeIsBroken(t *testing.T) {
 	w.must(os.Remove(own))
 	w.must(os.WriteFile(own, nil, 0o755)) // as a crash in the middle of an upgrade leaves it
 	w.until("the worker to be found sick", func() bool { return w.workerState("p", "boxes") == "not ready" })
-	if listed := w.ok(w.adminAt, "worker", "list"); !strings.Contains(listed, " KINDS\n") || !strings.Contains(listed, "  command,obuilder +1\n") {
+	if listed := w.ok(w.adminAt, "worker", "list"); !strings.Contains(listed, " KINDS\n") || !strings.Contains(listed, "  command,obuilder,sandbox\n") {
 		t.Errorf("weir worker list:\n%s", listed)
 	}
 	w.until("the worker's log to say so", func() bool {
 		said := workerLog(w, "boxes")
-		return strings.Contains(said, "its health check of obuilder jobs fails: ") && strings.Contains(said, "exec format error")
+		return strings.Contains(said, "the health check for obuilder jobs fails: ") && strings.Contains(said, "exec format error")
 	})
 	w.must(os.Remove(own))
 	w.must(os.Symlink(runc, own))

@@ -16,7 +16,7 @@ import (
 func TestOBuilderJobs(t *testing.T) {
 	enginetest.NeedRoot(t)
 	enginetest.Need(t, "runc", "runc")
-	w := start(t, local.Config{})
+	w := start(t, local.Config{Nodes: 1})
 	workerCap, ci := w.pool("images", nil), w.client("ci")
 	w.worker("images", "plain", workerCap, 4)
 	build := func(spec string, more ...string) *command {
@@ -47,10 +47,10 @@ func TestOBuilderJobs(t *testing.T) {
 	}
 
 	a := build(`(run (shell "exit 9"))`).wait()
-	w.refused(a, 1, "line 2, column 1: the command exited with code 9")
+	w.refused(a, 1, "failed (exit code 9)", "line 2, column 1")
 	w.refused(build(`(rnu x)`).wait(), 2, "job.spec:2:1: unknown operation rnu")
 	w.refused(build(`(run (secrets (pw (target /pw))) (shell true))`).wait(), 2, "the spec needs secret pw")
-	w.refused(build(`(copy (src f) (dst /f))`).wait(), 1, "there is no context to copy from")
+	w.refused(build(`(copy (src f) (dst /f))`).wait(), 1, "the build has no context to copy from")
 
 	slow := build(`(run (shell "echo begun; sleep 100000"))`)
 	w.until("the build to run", func() bool { return slow.out.has("\nbegun\n") })

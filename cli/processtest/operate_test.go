@@ -22,6 +22,7 @@ func TestOperating(t *testing.T) {
 	t.Run("rerun", func(t *testing.T) { testRerun(w.in(t)) })
 	t.Run("rules", func(t *testing.T) { testRules(w.in(t)) })
 	t.Run("evict", func(t *testing.T) { testEvict(w.in(t)) })
+	t.Run("support", func(t *testing.T) { testSupport(w.in(t)) })
 	t.Run("update", func(t *testing.T) { testUpdate(w.in(t)) })
 }
 
@@ -39,17 +40,17 @@ func testDrainCommand(w *world) {
 	runs := w.waiting("drain", "runs")
 	w.until("the build", func() bool { return w.alive("runs") })
 	drain := w.begin(w.adminAt, "worker", "drain", "drain", "w1", "--reason", "new disk")
-	w.until("the pause", func() bool { return drain.err.has("1 job still runs on 1 worker: w1") })
+	w.until("the pause", func() bool { return drain.err.has("1 job is still running on 1 worker: w1") })
 	waits := w.waiting("drain", "waits")
 	leader, _ := w.leader()
 	w.kill(leader)
 	w.until("the worker to be back", func() bool { return w.workerState("drain", "w1") == "paused" })
 	w.revive(leader)
-	if why := w.explained(waits); !strings.Contains(why, `the only worker that fits, "w1", is paused by an operator: new disk`) {
+	if why := w.explained(waits); !strings.Contains(why, `the only suitable worker, "w1", is paused by an operator: new disk`) {
 		w.t.Error(why)
 	}
 	w.touch("runs-1")
-	if a := drain.wait(); a.code != 0 || !strings.Contains(a.err, "nothing runs on them") {
+	if a := drain.wait(); a.code != 0 || !strings.Contains(a.err, "no jobs are running on them") {
 		w.t.Errorf("drain: exit code %d, %s", a.code, a.err)
 	}
 	if j := w.settled(runs); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 1 {
@@ -81,15 +82,15 @@ func testDrainCommand(w *world) {
 	if out := w.ok(w.adminAt, "worker", "show", "drain", "w8"); !strings.Contains(out, "not yet") {
 		w.t.Errorf("paused again without a reason:\n%s", out)
 	}
-	if a := w.weir(w.adminAt, "worker", "pause", "drain", "gone1", "gone2", "gone3", "gone3", "--auto-create"); a.code != 0 || !strings.Contains(a.err, "3 workers of pool drain paused, until weir worker unpause") {
+	if a := w.weir(w.adminAt, "worker", "pause", "drain", "gone1", "gone2", "gone3", "gone3", "--auto-create"); a.code != 0 || !strings.Contains(a.err, "paused 3 workers of pool drain") {
 		w.t.Errorf("pause: exit code %d, %s", a.code, a.err)
 	}
-	w.refused(w.weir(w.adminAt, "worker", "forget", "drain", "gone1", "w8", "gone2"), 4, "1 of 3 workers are not forgotten: w8")
-	if a := w.weir(w.adminAt, "worker", "forget", "drain", "--all"); a.code != 0 || !strings.Contains(a.err, "1 worker is gone and paused, and kept") {
+	w.refused(w.weir(w.adminAt, "worker", "forget", "drain", "gone1", "w8", "gone2"), 4, "1 of 3 workers were not removed: w8")
+	if a := w.weir(w.adminAt, "worker", "forget", "drain", "--all"); a.code != 0 || !strings.Contains(a.err, "kept 1 paused worker") {
 		w.t.Errorf("forget --all, with one that is paused: exit code %d, %s", a.code, a.err)
 	}
 	w.ok(w.adminAt, "worker", "unpause", "drain", "gone3")
-	if a := w.weir(w.adminAt, "worker", "forget", "drain", "--all"); a.code != 0 || !strings.Contains(a.err, "worker gone3 of pool drain is forgotten") || strings.Contains(a.err, "w8") {
+	if a := w.weir(w.adminAt, "worker", "forget", "drain", "--all"); a.code != 0 || !strings.Contains(a.err, "removed worker gone3 of pool drain") || strings.Contains(a.err, "w8") {
 		w.t.Errorf("forget --all: exit code %d, %s", a.code, a.err)
 	}
 	w.refused(w.weir(w.adminAt, "worker", "forget", "drain"), 2, "--all")
@@ -137,7 +138,7 @@ func testEvict(w *world) {
 	w.until("the build", func() bool { return w.alive("job") })
 	follower := w.begin(w.adminAt, "logs", "-f", fmt.Sprint(id))
 	w.until("the log", func() bool { return follower.out.has("Building on e1\n") })
-	w.refused(w.weir(w.adminAt, "worker", "evict", "evict", "e1", "999999"), 4, "does not run job 999999")
+	w.refused(w.weir(w.adminAt, "worker", "evict", "evict", "e1", "999999"), 4, "is not running job 999999")
 	w.ok(w.adminAt, "worker", "pause", "evict", "e1")
 	w.ok(w.adminAt, "worker", "evict", "evict", "e1", fmt.Sprint(id), "--reason", "new disk")
 	took := w.until("the build to die", func() bool { return !w.alive("job") })
@@ -146,7 +147,7 @@ func testEvict(w *world) {
 	w.touch("job-2")
 	j := w.settled(id)
 	if j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 2 || j.Attempts[1].Worker != "e2" ||
-		j.Attempts[0].Outcome.Message != "an operator took the job off the worker: new disk" {
+		j.Attempts[0].Outcome.Message != "new disk" {
 		w.t.Errorf("the evicted job: %v", j)
 	}
 	if a := follower.wait(); a.code != 0 || !strings.HasSuffix(a.out, "\nBuilding on e2\nJob succeeded\n") || !strings.Contains(a.err, "attempt 1 on e1 ended") {
@@ -161,7 +162,7 @@ func testRerun(w *world) {
 	run := func(code string, hint string) string {
 		a := w.weir(w.adminAt, "submit", "--client", "tests", "--pool", "rerun", "--cache-hint", hint, "--detach", "--", "sh", "-c", "exit "+code)
 		id := strings.TrimSpace(a.out)
-		w.until("the end of job "+id, func() bool { return strings.Contains(w.ok(w.adminAt, "job", "show", id), "settled") })
+		w.until("the end of job "+id, func() bool { return strings.Contains(w.ok(w.adminAt, "job", "show", id), "\nended ") })
 		return id
 	}
 	good, bad, killed := run("0", "x"), run("3", "x"), run("137", "y")
@@ -173,11 +174,11 @@ func testRerun(w *world) {
 	}
 	first := w.ok(w.adminAt, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--exit-code", "3")
 	repeat := w.ok(w.adminAt, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--exit-code", "3")
-	if want := strings.Replace(first, "runs again as", "was submitted again before, as", 1); !strings.HasPrefix(first, bad+" runs again as ") || !strings.HasPrefix(repeat, want) {
+	if want := strings.Replace(first, "runs again as", "was already submitted again as", 1); !strings.HasPrefix(first, bad+" runs again as ") || !strings.HasPrefix(repeat, want) {
 		w.t.Errorf("the jobs that ended with 3: %q, and when the run is repeated: %q", first, repeat)
 	}
 	named := w.ok(w.adminAt, "job", "rerun", bad, "--run", "tuesday")
-	if again := w.ok(w.adminAt, "job", "rerun", bad, "--run", "tuesday"); again != strings.Replace(named, "runs again as", "was submitted again before, as", 1) {
+	if again := w.ok(w.adminAt, "job", "rerun", bad, "--run", "tuesday"); again != strings.Replace(named, "runs again as", "was already submitted again as", 1) {
 		w.t.Errorf("a named run: %q, and repeated: %q", named, again)
 	}
 	if out := w.ok(w.adminAt, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--infrastructure"); out != "" {
@@ -207,7 +208,7 @@ func testRerun(w *world) {
 		w.t.Errorf("nothing has failed in the last millisecond, and these run again: %q", out)
 	}
 	waits := w.waiting("rerun", "job")
-	w.refused(w.weir(w.adminAt, "job", "rerun", fmt.Sprint(waits)), 4, "once it is over")
+	w.refused(w.weir(w.adminAt, "job", "rerun", fmt.Sprint(waits)), 4, "once it has ended")
 	w.refused(w.weir(w.adminAt, "job", "rerun", "--failed"), 2, "--since")
 	w.refused(w.weir(w.adminAt, "jobs", "--pool", "reran"), 4, `no pool "reran"`)
 	w.touch("job-1")

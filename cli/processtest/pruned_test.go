@@ -17,7 +17,7 @@ import (
 // built from it: they do not wait for it while another one is idle.
 func TestAWorkerThatPrunedIsNotPreferred(t *testing.T) {
 	t.Parallel()
-	w := start(t, local.Config{})
+	w := start(t, local.Config{Nodes: 1})
 	workerCap := w.pool("p", &pb.PoolConfig{Learn: pb.Switch_SWITCH_OFF, Steal: pb.Switch_SWITCH_OFF}) // so that a job waits for its cache
 	ci := w.client("ci")
 	w.worker("p", "w1", workerCap, 1, "--git-cache-limit", "1B") // the repository used last stays
@@ -33,7 +33,7 @@ func TestAWorkerThatPrunedIsNotPreferred(t *testing.T) {
 	other := build(strings.Replace(r.url(), "127.0.0.1", "localhost", 1), "other", "sh", "-c", fmt.Sprintf("echo runs; until test -e %s; do sleep 0.05; done", release))
 	w.until("the worker to be busy with another repository", func() bool { return other.out.has("runs") })
 	known := errors.New("the cluster knows that the first is gone")
-	soon, cancel := context.WithTimeout(w.ctx, patience)
+	soon, cancel := context.WithTimeout(w.ctx, testTimeout)
 	defer cancel()
 	err := w.admin.Events(soon, &pb.WatchEventsRequest{From: 1, Kinds: []string{"worker-pruned"}}, func(batch *pb.Events) error {
 		if len(batch.Events) > 0 {

@@ -91,10 +91,10 @@ func stores(n *local.Node, text string) bool {
 
 // followersAreTold checks that commands that follow a build say of the lost quorum
 // what others do, as soon, and that the brief ones wait no longer than was asked for.
-func (w *world) followersAreTold(left *local.Node, patient []*command, brief ...*command) {
+func (w *world) followersAreTold(left *local.Node, waiting []*command, brief ...*command) {
 	w.t.Helper()
 	lost := time.Now()
-	for _, c := range slices.Concat(brief, patient) {
+	for _, c := range slices.Concat(brief, waiting) {
 		w.until("a follower to say what each node says", func() bool {
 			return !slices.ContainsFunc(w.lostQuorum(left), func(part string) bool { return !c.err.has(part) })
 		})
@@ -107,10 +107,10 @@ func (w *world) followersAreTold(left *local.Node, patient []*command, brief ...
 			w.t.Errorf("weir %s ended after %v with exit code %d: %s", strings.Join(c.cmd.Args[1:], " "), time.Since(lost), a.code, a.err)
 		}
 	}
-	if !brief[0].err.has("goes on; `weir logs -f") {
+	if !brief[0].err.has("keeps running; `weir logs -f") {
 		w.t.Errorf("weir submit does not say what becomes of the build: %s", brief[0].err)
 	}
-	for _, c := range patient {
+	for _, c := range waiting {
 		if c.over() {
 			w.t.Errorf("weir %s does not wait: %s", c.cmd.Args[1], c.err)
 		}
@@ -243,111 +243,7 @@ func (w *world) submitRidesItOut(ci string, left, back *local.Node) {
 	}
 }
 
-// TestWipedNodes empties one node of three, which comes back as a new one, and
-// then two: those wait, say for what, and never make a second cluster.
-func TestWipedNodes(t *testing.T) {
-	t.Parallel()
-	w := start(t, local.Config{})
-	capFile := w.pool("p", nil)
-	w.worker("p", "w1", capFile, 4)
-	cl := w.load(w.client("ci"))
-	for i := range 5 {
-		_, err := w.ledger.submit(w.ctx, cl, "p", build{name: fmt.Sprint("kept-", i), lines: 10, pause: "0.01"})
-		w.must(err)
-	}
-	w.ledger.verify()
-
-	_, followers := w.leader()
-	one := followers[0]
-	old := w.member(one.Name)
-	w.wipe(one)
-	w.must(w.cluster.StartNode(slices.Index(w.cluster.Nodes, one)))
-	w.until("the wiped node to vote under a new id", func() bool {
-		m := w.member(one.Name)
-		return m.GetSuffrage() == "voter" && m.NodeId != old.NodeId && w.status(one).GetReady()
-	})
-	if l, _ := w.leader(); !strings.Contains(nodeLog(l), "AddNonvoter") {
-		t.Error("the wiped node was not taken in without a vote first")
-	}
-	w.until("three voters", func() bool { return w.voters() == 3 })
-	w.ledger.verify() // every node has every log again
-
-	survivor, lost := w.leader()
-	id := w.clusterID()
-	for _, n := range lost {
-		w.wipe(n)
-	}
-	for _, n := range lost {
-		w.must(w.cluster.StartNode(slices.Index(w.cluster.Nodes, n)))
-	}
-	for _, n := range lost {
-		w.until(n.Name+" to say what it waits for", func() bool {
-			return strings.Contains(nodeLog(n), "asking to join the cluster") && strings.Contains(nodeLog(n), survivor.Address)
-		})
-	}
-	// It stays like this, however often the survivor stands for election; the empty
-	// nodes ask to join more often than that.
-	for round := range 3 {
-		w.staysLost(survivor, lost, id)
-		campaigns := func() int { return strings.Count(nodeLog(survivor), "entering candidate state") }
-		before := campaigns()
-		w.until(fmt.Sprintf("%s to stand for election, round %d", survivor.Name, round), func() bool { return campaigns() >= before+5 })
-	}
-	w.staysLost(survivor, lost, id)
-}
-
-// staysLost checks that a node whose two peers were wiped says so, makes no second
-// cluster with them, and still knows what it knew.
-func (w *world) staysLost(survivor *local.Node, lost []*local.Node, id string) {
-	w.t.Helper()
-	a := w.weir(w.adminAt, "jobs")
-	w.refused(a, 3, "node "+survivor.Name+" is ", "node "+lost[0].Name+" is empty", "node "+lost[1].Name+" is empty")
-	w.t.Logf("weir jobs: %s", a.err)
-	for _, r := range w.admin.Survey(w.ctx) {
-		if s := r.Status; s.GetState() == "leader" || s.GetClusterId() != "" && s.ClusterId != id {
-			w.t.Errorf("%s is %s in cluster %q", r.Address, s.State, s.ClusterId)
-		}
-	}
-	if out := w.ok(w.through(w.adminAt, survivor), "jobs", "--stale"); strings.Count(out, "succeeded") != 5 {
-		w.t.Errorf("what the survivor knows: %s", out)
-	}
-}
-
-func (w *world) wipe(n *local.Node) {
-	w.t.Helper()
-	w.kill(n)
-	w.must(os.RemoveAll(n.DataDir()))
-	w.must(os.Truncate(n.Dir+"/log", 0))
-}
-
 func nodeLog(n *local.Node) string {
 	text, _ := os.ReadFile(n.Dir + "/log")
 	return string(text)
 }
-
-func (w *world) members() *pb.ListMembersReply {
-	list, err := w.admin.Members().ListMembers(w.ctx, &pb.ListMembersRequest{})
-	w.must(err)
-	return list
-}
-
-// member is the newest member of a name.
-func (w *world) member(name string) (found *pb.Member) {
-	for _, m := range w.members().Members {
-		if m.Name == name {
-			found = m
-		}
-	}
-	return found
-}
-
-func (w *world) voters() (n int) {
-	for _, m := range w.members().Members {
-		if m.Suffrage == "voter" {
-			n++
-		}
-	}
-	return n
-}
-
-func (w *world) clusterID() string { return w.members().ClusterId }

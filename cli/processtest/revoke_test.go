@@ -59,7 +59,7 @@ func TestShutAWorkerOut(t *testing.T) {
 	}
 	before := w.recipient("keys")
 	said := w.weir(w.adminAt, "pool", "rotate-key", "keys", "--worker-cap", v.workerCap)
-	key := regexp.MustCompile(`sealed to key ([0-9a-f]{32}) now`).FindStringSubmatch(said.err)
+	key := regexp.MustCompile(`encrypted to key ([0-9a-f]{32}),`).FindStringSubmatch(said.err)
 	if said.code != 0 || key == nil {
 		t.Fatalf("exit code %d: %s", said.code, said.err)
 	}
@@ -68,7 +68,7 @@ func TestShutAWorkerOut(t *testing.T) {
 	newer := sealed(fresh)
 	w.ok(w.adminAt, "pool", "unpause", "keys")
 	w.says(older.wait(), "Building on good\n"+size)
-	w.until("the job to wait for the new key", func() bool { return newer.err.has("holds key " + key[1]) })
+	w.until("the job to wait for the new key", func() bool { return newer.err.has("has key " + key[1]) })
 
 	// The new keys reach the good worker only, while it runs a job.
 	both := filepath.Join(w.cluster.Dir, "good-both.cap")

@@ -21,15 +21,7 @@ import (
 // submitting builds. Afterwards the ledger is held against the cluster.
 func TestEveryRoleDies(t *testing.T) {
 	t.Parallel()
-	for _, store := range []string{"bolt", "wal"} {
-		t.Run(store, func(t *testing.T) {
-			t.Parallel()
-			testEveryRoleDies(start(t, local.Config{LogStore: store}))
-		})
-	}
-}
-
-func testEveryRoleDies(w *world) {
+	w := start(t, local.Config{LogStore: "wal"}) // in other tests nodes die with bolt
 	capFile := w.pool("p", &pb.PoolConfig{BackoffMs: 50, Attempts: 5})
 	ci := w.client("ci")
 	w.worker("p", "w1", capFile, 3)
@@ -176,8 +168,8 @@ func (w *world) submitterDies(ci string) {
 	w.ledger.note(c.job(), b)
 }
 
-// gitServerDies submits a build of a repository whose server is down: that is
-// the infrastructure's fault, and the build is tried again.
+// gitServerDies submits a build of a repository whose server is down: the attempt waits
+// for it, and says so.
 func (w *world) gitServerDies(ci string) {
 	w.t.Helper()
 	repo := newRepository(w)
@@ -190,12 +182,9 @@ func (w *world) gitServerDies(ci string) {
 	args[6] = repo.next()
 	stop()
 	c := w.begin(ci, args...)
-	w.until("the first attempt to fail", func() bool { return c.err.has("attempt 1 on ") })
-	if !c.err.has("worker error") {
-		w.t.Errorf("while the git server was down: %s", c.err)
-	}
+	w.until("the attempt to wait", func() bool { return c.out.has("git server " + repo.address + " is unavailable") })
 	defer repo.serve()()
-	if a := c.wait(); a.code != 0 || !strings.Contains(a.out, "\nhello again\n") {
+	if a := c.wait(); a.code != 0 || !strings.Contains(a.out, "\nhello again\n") || strings.Contains(a.err, "worker error") {
 		w.t.Errorf("after the git server came back: exit code %d, %s%s", a.code, a.out, a.err)
 	}
 	w.t.Logf("the git server was away for %v", c.took.Round(time.Millisecond))

@@ -14,7 +14,7 @@ import (
 func TestSandboxJobs(t *testing.T) {
 	enginetest.NeedRoot(t)
 	enginetest.Need(t, "runc", "runc")
-	w := start(t, local.Config{})
+	w := start(t, local.Config{Nodes: 1})
 	workerCap, ci := w.pool("images", nil), w.client("ci")
 	w.worker("images", "plain", workerCap, 4)
 	w.worker("images", "boxes", workerCap, 4, "--allow-sandbox", "--registry-mirror", "docker.io=http://"+enginetest.ServeBusybox(t))
@@ -30,10 +30,10 @@ func TestSandboxJobs(t *testing.T) {
 	w.says(run("cat README .git/shallow", "--repo", r.url(), "--commit", next, "--no-history").wait(), "hello again\n"+next+"\nJob succeeded\n")
 	a := run(`cat README; cat .git/HEAD; pwd; stat -c %u README; echo "$A"; ls /sys/class/net`, "--repo", r.url(), "--commit", r.commit, "--env", "A=b").wait()
 	w.says(a, "hello from git\n"+r.commit+"\n/workspace\n0\nb\nlo\nJob succeeded\n")
-	w.refused(run("exit 9").wait(), 1, "the program exited with code 9")
-	w.refused(run(memoryHog, "--memory", "32MiB", "--cpu", "0.5").wait(), 1, "more memory than its limit")
+	w.refused(run("exit 9").wait(), 1, "failed (exit code 9)")
+	w.refused(run(memoryHog, "--memory", "32MiB", "--cpu", "0.5").wait(), 1, "exceeded its memory limit")
 	onHost := w.begin(ci, "submit", "--pool", "images", "--memory", "32MiB", "--", "sh", "-c", memoryHog)
-	w.refused(onHost.wait(), 1, "more memory than its limit")
+	w.refused(onHost.wait(), 1, "exceeded its memory limit")
 	w.refused(run("true", "--memory", "1KiB").wait(), 4, "is 1KiB of memory")
 	w.refused(run("true", "--network", "bridge").wait(), 4, "use none or host")
 	w.refused(w.begin(ci, "submit", "--pool", "images", "--image", "busybox").wait(), 2, "needs a command")
@@ -41,7 +41,7 @@ func TestSandboxJobs(t *testing.T) {
 
 	// A line of a gigabyte harms nobody: the log is cut off, and the job goes on.
 	a = run("dd if=/dev/zero bs=1048576 count=1024; exit 4", "--log-limit", "1MiB").wait()
-	w.refused(a, 1, "the program exited with code 4")
+	w.refused(a, 1, "failed (exit code 4)")
 	if len(a.out) > 2<<20 {
 		t.Errorf("%d bytes of a log that is limited to 1 MiB", len(a.out))
 	}

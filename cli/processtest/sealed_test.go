@@ -55,7 +55,7 @@ func TestKeysOfAPool(t *testing.T) {
 	keyless, _ := w.capability("keyless", &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{"keys"}})
 	w.worker("keys", "keyless", keyless, 4)
 	waits := tell(v.ci)
-	w.until("the job to say why it waits", func() bool { return waits.err.has("no connected worker of the pool holds key ") })
+	w.until("the job to say why it waits", func() bool { return waits.err.has("no connected worker of the pool has key ") })
 	left := w.worker("keys", "left-out", v.workerCap, 4) // holds the first key, for ever
 	w.says(waits.wait(), size)
 	_ = left
@@ -73,17 +73,17 @@ func TestKeysOfAPool(t *testing.T) {
 	w.must(err)
 	w.must(os.WriteFile(held, text, 0o600))
 	said := w.weir(w.adminAt, "pool", "rotate-key", "keys", "--worker-cap", held)
-	key := regexp.MustCompile(`sealed to key ([0-9a-f]{32}) now`).FindStringSubmatch(said.err)
+	key := regexp.MustCompile(`encrypted to key ([0-9a-f]{32}),`).FindStringSubmatch(said.err)
 	if said.code != 0 || key == nil {
 		t.Fatalf("exit code %d: %s", said.code, said.err)
 	}
 
 	// The submit capability names the old key.
-	w.refused(tell(v.ci).wait(), 2, key[1], "Either the key was rotated, or a node lies", "weir cap derive", "Nothing was sent")
+	w.refused(tell(v.ci).wait(), 2, key[1], "Either the key was rotated or a node is compromised", "weir cap derive", "Nothing was sent")
 	fresh := filepath.Join(w.cluster.Dir, "ci-new.cap")
 	w.ok(v.ci, "cap", "derive", v.ci, "--pool-key", "keys="+key[1], "--file", fresh)
 	sealed := tell(fresh)
-	w.until("the job to wait for the new key", func() bool { return sealed.err.has("holds key " + key[1]) })
+	w.until("the job to wait for the new key", func() bool { return sealed.err.has("has key " + key[1]) })
 
 	// The new keys reach one worker.
 	newer := filepath.Join(w.cluster.Dir, "own-newer.cap")
@@ -104,5 +104,5 @@ func TestKeysOfAPool(t *testing.T) {
 		t.Errorf("the rotated capability: %+v", c)
 	}
 	reader, _ := w.capability("reader", &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: "keys-ci"})
-	w.refused(tell(reader).wait(), 2, "does not say which key", key[1])
+	w.refused(tell(reader).wait(), 2, "has no key id", key[1])
 }

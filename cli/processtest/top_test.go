@@ -62,7 +62,7 @@ func testTop(w *world, _ string) {
 	select {
 	case err := <-ended:
 		w.must(err)
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		w.t.Fatalf("it goes on after q; on the screen: %q", shown)
 	}
 	<-over

@@ -30,13 +30,13 @@ func testUpdate(w *world) {
 	busy := w.attempt(job, 1).Worker
 
 	c := w.begin(w.adminAt, "worker", "update", "update", "--parallel", "1")
-	w.until("the wait for the build", func() bool { return c.err.has(busy + " waits for 1 job\n") })
+	w.until("the wait for the build", func() bool { return c.err.has(busy + " is waiting for 1 job\n") })
 	leader, _ := w.leader()
 	w.kill(leader)
 	w.until("the worker to be back", func() bool { return w.workerState("update", busy) == "draining" })
 	w.revive(leader)
 	w.touch("job-1")
-	if a := c.wait(); a.code != 0 || !strings.Contains(a.err, "3 workers of 3 of pool update updated") ||
+	if a := c.wait(); a.code != 0 || !strings.Contains(a.err, "updated 3 of 3 workers in pool update") ||
 		strings.Count(a.err, "is back, with the same release") != 3 {
 		w.t.Errorf("update: exit code %d, %s", a.code, a.err)
 	}
@@ -53,7 +53,7 @@ func testUpdate(w *world) {
 
 	install("echo one; echo no such release >&2; exit 3\n")
 	a := w.weir(w.adminAt, "worker", "update", "update", "u2", "u3")
-	w.refused(a, 7, "is back as it was: the update failed", "exit status 3: no such release", "1 other was not begun")
+	w.refused(a, 7, "is back as it was: the update failed", "exit status 3: no such release", "1 other worker was not updated")
 	if a.err != "" && strings.Contains(a.err, "u3 ") {
 		w.t.Errorf("the other was begun: %s", a.err)
 	}
@@ -63,6 +63,6 @@ func testUpdate(w *world) {
 		w.t.Errorf("after a good update: %v, %v", k, err)
 	}
 	w.worker("update", "u4", capFile, 1)
-	w.refused(w.weir(w.adminAt, "worker", "update", "update"), 4, "u4 of pool update takes no updates", "--update-command")
+	w.refused(w.weir(w.adminAt, "worker", "update", "update"), 4, "u4 of pool update has no update command", "--update-command")
 	w.refused(w.weir(w.adminAt, "worker", "update", "update", "u9"), 4, `no worker "u9"`)
 }

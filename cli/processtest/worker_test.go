@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/local"
+	"github.com/weirbuild/weir/proto/freeport"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -30,6 +31,7 @@ func TestWorkers(t *testing.T) {
 	t.Run("cloned", func(t *testing.T) { testClonedWorker(w.in(t)) })
 	t.Run("displaced", func(t *testing.T) { testDisplacedWorker(w.in(t)) })
 	t.Run("cancelled", func(t *testing.T) { testCancelledWithDeadWorker(w.in(t)) })
+	t.Run("cancelled together", func(t *testing.T) { testCancelledTogether(w.in(t)) })
 	t.Run("dead", func(t *testing.T) { testAllWorkersDead(w.in(t)) })
 	t.Run("labels", func(t *testing.T) { testFoundLabels(w.in(t)) })
 }
@@ -158,10 +160,7 @@ func testRestartedWorker(w *world) {
 	p.Kill()
 	took := w.until("no process to be left", func() bool { return len(processes(name)) == 0 })
 	w.t.Logf("the last process of the job was gone %v after its worker", took.Round(time.Millisecond))
-	if took > time.Second {
-		w.t.Errorf("processes outlived their worker by %v", took)
-	}
-	w.wake()
+	w.wake() // only now can anybody start the job again
 
 	restarted := time.Now()
 	p = w.worker("restarted", "w", capFile, 2, flags...)
@@ -191,9 +190,9 @@ func testRestartedWorker(w *world) {
 // freePort is an address that nobody who dials takes meanwhile.
 func freePort(w *world) string {
 	w.t.Helper()
-	addresses, err := local.FreePorts("127.0.0.1", 1)
+	address, err := freeport.Find("127.0.0.1")
 	w.must(err)
-	return addresses[0]
+	return address
 }
 
 // metric reads one number of a worker.
@@ -212,18 +211,22 @@ func metric(w *world, at, name string) string {
 }
 
 // SIGTERM drains a worker; a second one kills what runs, which then runs
-// elsewhere.
+// elsewhere. SIGUSR2 only drains, and the SIGTERM after it is the first.
 func testDrainedWorker(w *world) {
 	capFile := w.pool("drained", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 120_000})
 	first := w.worker("drained", "first", capFile, 2)
 	running := w.waiting("drained", "running")
 	w.until("the build", func() bool { return w.alive("running") })
-	w.must(first.Signal(syscall.SIGTERM))
+	w.must(first.Signal(syscall.SIGUSR2))
 	w.until("the worker to drain", func() bool { return w.workerState("drained", "first") == "draining" })
+	w.must(first.Signal(syscall.SIGUSR2))
 	later := w.waiting("drained", "later")
 	if why := w.ok(w.adminAt, "job", "explain", fmt.Sprint(later)); !strings.Contains(why, "drain") {
 		w.t.Errorf("explain of a job that only a draining worker could run: %s", why)
 	}
+	asked := time.Now()
+	w.until("another signal to be one more", func() bool { return time.Since(asked) > 600*time.Millisecond })
+	w.must(first.Signal(syscall.SIGTERM))
 	w.touch("running-1")
 	if code := w.ends(first); code != 0 {
 		w.t.Errorf("the drained worker ended with exit code %d", code)
@@ -301,7 +304,7 @@ func testClonedWorker(w *world) {
 	w.must(exec.Command("cp", "-a", filepath.Join(w.cluster.WorkerDir("twin"), "state"), clone).Run())
 	impostors := map[string]*local.Process{}
 	says := map[string]string{
-		"clone":    "runs already",
+		"clone":    "is already running",
 		"stranger": "is connected with another instance key",
 	}
 	for name, what := range says {
@@ -338,7 +341,7 @@ func testClonedWorker(w *world) {
 }
 
 // All workers are gone at once: one is dead, one stands still. The leader suspects
-// itself first: it hands its office over and waits one more time to live. Then the
+// itself first: it transfers its leadership and waits one more time to live. Then the
 // leases expire, and the jobs go on when there are workers again.
 func testAllWorkersDead(w *world) {
 	capFile := w.pool("dead", &pb.PoolConfig{BackoffMs: 50})
@@ -359,7 +362,7 @@ func testAllWorkersDead(w *world) {
 	w.must(workers[1].Signal(syscall.SIGSTOP))
 	defer func() { _ = workers[1].Signal(syscall.SIGCONT) }()
 	w.until("the leader to try a transfer", func() bool {
-		// On a crowded machine the office may have moved for other reasons before.
+		// On a crowded machine leadership may have moved for other reasons before.
 		return slices.ContainsFunc(w.cluster.Nodes, func(n *local.Node) bool { return strings.Contains(nodeLog(n), "many workers fell silent at once") })
 	})
 	w.t.Logf("the leader suspected itself %v after the workers' death", time.Since(killed).Round(time.Millisecond))

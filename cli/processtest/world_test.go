@@ -21,8 +21,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// patience is how long anything that must happen may take on a slow machine.
-const patience = 60 * time.Second
+// testTimeout is how long anything that must happen may take on a slow machine.
+const testTimeout = 60 * time.Second
 
 // world is a cluster of processes and those who use it.
 type world struct {
@@ -34,14 +34,17 @@ type world struct {
 	adminAt string // the admin capability's file
 	ledger  *ledger
 	nodes   map[string]*client.Client // by name: an administrator who knows one node only
+	program string                    // the weir that users run
 }
 
 // start starts a cluster; the test's end stops it.
 func start(t *testing.T, c local.Config) *world {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
-	w := &world{t: t, ctx: ctx}
-	c.Binary = binary
+	w := &world{t: t, ctx: ctx, program: binary}
+	if c.Binary == "" {
+		c.Binary = binary
+	}
 	if c.Dir == "" {
 		c.Dir = publicDir(t)
 	}
@@ -74,6 +77,13 @@ func (w *world) in(t *testing.T) *world {
 	own.must(os.Mkdir(own.shared, 0o777))
 	own.must(os.Chmod(own.shared, 0o777))
 	own.ledger = &ledger{w: &own, jobs: map[uint64]build{}}
+	return &own
+}
+
+// by is the same world, whose users run another weir.
+func (w *world) by(program string) *world {
+	own := *w
+	own.program = program
 	return &own
 }
 
@@ -134,8 +144,8 @@ func (w *world) until(what string, holds func() bool) time.Duration {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for !holds() {
-		if time.Since(begun) > patience {
-			w.t.Fatalf("waited %v for %s", patience, what)
+		if time.Since(begun) > testTimeout {
+			w.t.Fatalf("waited %v for %s", testTimeout, what)
 		}
 		<-tick.C
 	}
@@ -154,7 +164,7 @@ func (w *world) dial(with capability.Capability, at ...*local.Node) *client.Clie
 		with, err = capability.New(with.Token(), addresses, with.Pins())
 		w.must(err)
 	}
-	cl, err := w.cluster.Client(with, client.Options{Patience: 30 * time.Second})
+	cl, err := w.cluster.Client(with, client.Options{RetryFor: 30 * time.Second})
 	w.must(err)
 	w.t.Cleanup(func() { cl.Close() })
 	return cl
@@ -250,8 +260,8 @@ func (w *world) ends(p *local.Process) int {
 	w.t.Helper()
 	select {
 	case <-p.Done():
-	case <-time.After(patience):
-		w.t.Fatalf("%s did not end within %v", p.Name, patience)
+	case <-time.After(testTimeout):
+		w.t.Fatalf("%s did not end within %v", p.Name, testTimeout)
 	}
 	return p.ExitCode()
 }

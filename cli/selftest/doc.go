@@ -1,4 +1,4 @@
-// Package selftest has a test alone: weir builds weir, from this project's own
-// history, by the specs under examples, on a Debian base image. It takes some
-// minutes, so it runs only where WEIR_SELFTEST is set: make selftest.
+// Package selftest contains a test in which weir builds itself from this repository's history, with
+// the specs in examples, on a Debian base image. The test takes several minutes, so it runs only
+// if WEIR_SELFTEST is set: make selftest.
 package selftest

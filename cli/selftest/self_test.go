@@ -28,8 +28,8 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder/enginetest"
 )
 
-// patience is how long a build from nothing may take on a busy machine.
-const patience = 14 * time.Minute
+// testTimeout is how long a build from nothing may take on a busy machine.
+const testTimeout = 14 * time.Minute
 
 // The examples build this project as an OBuilder spec and as a Dockerfile. A second build
 // of the commit goes to the worker that has it cached, and its log says so.
@@ -57,8 +57,8 @@ func TestBuildsItself(t *testing.T) {
 		name, built, cached, replayed string
 		args                          []string
 	}{
-		{"obuilder", "\nweir dev\n---> saved as ", "\nweir dev\n---> using ", "", []string{"--obuilder", filepath.Join(source, "examples/obuilder/weir.spec")}},
-		{"dockerfile", "\n" + path, "---> cached, its log again:\n", path, []string{"--dockerfile", "examples/dockerfile/Dockerfile",
+		{"obuilder", "\nweir dev (commit unknown, date unknown)\n---> saved as ", "\nweir dev (commit unknown, date unknown)\n---> using ", "", []string{"--obuilder", filepath.Join(source, "examples/obuilder/weir.spec")}},
+		{"dockerfile", "\n" + path, "---> cached; its log:\n", path, []string{"--dockerfile", "examples/dockerfile/Dockerfile",
 			"--push", images + "/weir:test"}},
 	} {
 		argv := append([]string{"submit", "--connect", "ci.cap", "--pool", "linux", "--repo", url, "--commit", commit, "--cache-hint", "weir-" + job.name}, job.args...)
@@ -128,7 +128,8 @@ func (c *cluster) tellLogs() {
 
 func (c *cluster) worker(name string, flags ...string) {
 	c.t.Helper()
-	flags = append([]string{"--pool", "linux", "--slots", "2", "--job-user", "nobody"}, flags...)
+	flags = append([]string{"--pool", "linux", "--slots", "2", "--job-user", "nobody",
+		"--obuilder-min-free", "1", "--dockerfile-min-free", "1"}, flags...) // a fuller disk would cost the caches that the test looks for
 	if _, err := c.StartWorker(name, filepath.Join(c.dir, "worker.cap"), flags...); err != nil {
 		c.t.Fatal(err)
 	}
@@ -137,7 +138,7 @@ func (c *cluster) worker(name string, flags ...string) {
 // weir runs a command that must succeed, and gives its output.
 func (c *cluster) weir(args ...string) string {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), testTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, c.Binary, args...)
 	cmd.Dir = c.dir

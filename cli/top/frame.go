@@ -57,7 +57,7 @@ func fair(left int, needs ...int) []int {
 	return share
 }
 
-// fit cuts a list to n lines, of which the last then says what is missing.
+// fit cuts a list to n lines. The last line then says how many are missing.
 func fit(list []string, n int) []string {
 	if len(list) <= n {
 		return list
@@ -92,12 +92,12 @@ func heading(s Sample) []string {
 		running += p.Running
 	}
 	lines := []string{
-		fmt.Sprintf("weir top  %s   leader %s, %d of %s well", s.At.Format("15:04:05"), leader, well, ui.Count(len(s.Members), "node", "nodes")),
+		fmt.Sprintf("weir top  %s   leader %s, %d of %s healthy", s.At.Format("15:04:05"), leader, well, ui.Count(len(s.Members), "node", "nodes")),
 		fmt.Sprintf("%s waiting, %d running on %d of %s, %s", ui.Count(int(waiting), "job", "jobs"), running, connected, ui.Count(len(s.Workers), "worker", "workers"),
 			ui.Count(slots, "slot", "slots")),
 	}
 	if s.Err != nil {
-		lines = append(lines, fmt.Sprintf("NOT NEW, of %s ago: %s", ui.Short(time.Since(s.At)), client.Message(s.Err)))
+		lines = append(lines, fmt.Sprintf("OUTDATED, from %s ago: %s", ui.Short(time.Since(s.At)), client.Message(s.Err)))
 	}
 	return append(lines, "")
 }
@@ -120,7 +120,7 @@ func poolLines(s Sample) []string {
 			gauge(max(all-free, 0), all), perMinute(r.Started, known), perMinute(r.Ended, known), perMinute(r.Failed, known)))
 	}
 	if len(s.Pools) == 0 {
-		lines = append(lines, "no pool: weir pool create makes one")
+		lines = append(lines, "there are no pools; create one with weir pool create")
 	}
 	return lines
 }
@@ -197,9 +197,9 @@ func queueLines(s Sample) []string {
 	}
 	switch {
 	case more > 0 && len(lines) == 1: // of pools that were not asked for more
-		return []string{ui.Count(int(more), "job waits", "jobs wait")}
+		return []string{ui.Count(int(more), "job is waiting", "jobs are waiting")}
 	case len(lines) == 1:
-		return []string{"nothing waits"}
+		return []string{"no jobs are waiting"}
 	case more > 0:
 		lines = append(lines, fmt.Sprintf("  and %d more", more))
 	}

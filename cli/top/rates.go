@@ -6,13 +6,13 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// rateWindow is over how long events are counted.
+// rateWindow is the time over which events are counted.
 const rateWindow = time.Minute
 
-// Rate is jobs a minute.
+// Rate is in jobs per minute.
 type Rate struct{ Queued, Started, Ended, Failed float64 }
 
-// counts is events of the latest window, by pool and second.
+// counts holds the events of the last window, by pool and second.
 type counts struct {
 	begun   time.Time
 	seconds map[string][]second
@@ -53,7 +53,7 @@ func (c *counts) add(now time.Time, e *pb.Event) {
 	c.seconds[e.Pool] = list
 }
 
-// perMinute is the rates by pool; nil: not known.
+// perMinute returns the rates by pool, or nil if they are unknown.
 func (c *counts) perMinute(now time.Time) map[string]Rate {
 	if c == nil {
 		return nil

@@ -1,9 +1,6 @@
-// Package top shows a cluster as it is: pools, workers, slots, the queue and
-// rates, live in a terminal or as text.
-//
-// It promises that a frame fits the terminal, from 80 columns on, and that a
-// cluster without a leader, or out of reach, is said so beside what was known last.
-// It refuses to change anything, and to decide what may be seen: the nodes do.
+// Package top shows a cluster's pools, workers and queues, live in a terminal or as text. It
+// fits terminals from 80 columns. If the cluster does not answer, it shows the last state with
+// the reason.
 package top
 
 import (
@@ -17,18 +14,18 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Sample is what there is to show at a moment.
+// Sample is the state of the cluster at a moment.
 type Sample struct {
 	At      time.Time
 	Members []*pb.Member
 	Pools   []*pb.Pool
 	Workers []*pb.Worker
-	Queue   map[string]*pb.PoolView // by pool; those with waiting jobs
+	Queue   map[string]*pb.PoolView // by pool; only pools with waiting jobs
 	Rates   map[string]Rate         // by pool
-	Err     error                   // why this is not new
+	Err     error                   // why the sample is outdated
 }
 
-// Cluster is what a sample is asked of.
+// Cluster is the part of the client that samples need.
 type Cluster interface {
 	Admin() pb.AdminServiceClient
 	Members() pb.MembershipClient
@@ -38,22 +35,21 @@ type Cluster interface {
 var _ Cluster = (*client.Client)(nil)
 
 const (
-	queueShown = 20 // jobs asked for of each pool's queue
-	queuesRead = 16 // pools whose queues are asked for
+	queueShown = 20 // jobs to read from each pool's queue
+	queuesRead = 16 // pools whose queues are read
 )
 
 // source takes samples of a cluster.
 type source struct {
 	cluster Cluster
-	pool    string // only this; empty: all
+	pool    string // only this pool; empty: all pools
 
 	mu    sync.Mutex
 	rates *counts // nil: not known
 	last  Sample
 }
 
-// take asks for everything. When that fails, what was known before comes with the
-// error.
+// take takes a sample. If that fails, it returns the last sample with the error.
 func (s *source) take(ctx context.Context) Sample {
 	next := Sample{At: time.Now(), Queue: map[string]*pb.PoolView{}}
 	g, ctx := errgroup.WithContext(ctx)
@@ -102,8 +98,7 @@ func (s *source) takePools(ctx context.Context, next *Sample) error {
 	return nil
 }
 
-// watch counts events, for the rates, until ctx ends. After an error that lasts
-// there are none.
+// watch counts events for the rates until ctx ends. After a permanent error, there are no rates.
 func (s *source) watch(ctx context.Context) {
 	s.setRates(newCounts(time.Now()))
 	req := &pb.WatchEventsRequest{Pool: s.pool, Kinds: []string{"job-queued", "job-started", "job-ended"}}
@@ -114,7 +109,7 @@ func (s *source) watch(ctx context.Context) {
 			s.rates.add(time.Now(), e)
 		}
 		return nil
-	}) // an empty column says it
+	}) // the columns of rates stay empty then
 	s.setRates(nil)
 }
 

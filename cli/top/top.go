@@ -12,13 +12,13 @@ import (
 	tea "charm.land/bubbletea/v2"
 )
 
-// Options say what to show.
+// Options are the flags of weir top.
 type Options struct {
 	Pool     string        // only this; empty: all
 	Interval time.Duration // between two samples
 }
 
-// Live shows the cluster in a terminal until the user has seen enough.
+// Live shows the cluster in a terminal until the user quits.
 func Live(ctx context.Context, cluster Cluster, o Options, in io.Reader, out io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	s := &source{cluster: cluster, pool: o.Pool}
@@ -40,8 +40,7 @@ func Live(ctx context.Context, cluster Cluster, o Options, in io.Reader, out io.
 	return err
 }
 
-// Text writes a frame as text: one, or with an interval one after another. The
-// first has no rates yet.
+// Text writes one frame as text, or one at each interval. The first frame has no rates yet.
 func Text(ctx context.Context, cluster Cluster, o Options, out io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var parts sync.WaitGroup
@@ -71,7 +70,7 @@ func Text(ctx context.Context, cluster Cluster, o Options, out io.Writer) error 
 	return err
 }
 
-// every does something again and again, until it is enough or ctx ends.
+// every calls a function repeatedly until it is done or ctx ends.
 func every(ctx context.Context, interval time.Duration, do func() bool) {
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
@@ -110,7 +109,7 @@ func (s *screen) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 
 // View implements tea.Model.
 func (s *screen) View() tea.View {
-	text := "weir top  asking the cluster"
+	text := "weir top  connecting to the cluster"
 	if !s.sample.At.IsZero() || s.sample.Err != nil {
 		lines := Frame(s.sample, s.width, max(s.height-1, 1))
 		text = strings.Join(lines, "\n") + strings.Repeat("\n", max(s.height-len(lines), 1)) + "q: quit"

@@ -47,7 +47,7 @@ func TestFrameFits(t *testing.T) {
 				t.Errorf("%v: %d columns: %s", size, n, line)
 			}
 		}
-		for _, want := range []string{"leader n1, 1 of 2 nodes well", "POOL", "WORKER", "QUEUED", "FAIL/m", "12.1", "and "} {
+		for _, want := range []string{"leader n1, 1 of 2 nodes healthy", "POOL", "WORKER", "QUEUED", "FAIL/m", "12.1", "and "} {
 			if !strings.Contains(text, want) {
 				t.Errorf("%v: no %q in\n%s", size, want, text)
 			}
@@ -56,7 +56,7 @@ func TestFrameFits(t *testing.T) {
 	if lines := Frame(full(), 80, 0); len(lines) < 200 {
 		t.Errorf("as text there are %d lines", len(lines))
 	}
-	if text := strings.Join(Frame(Sample{}, 80, 24), "\n"); !strings.Contains(text, "nothing waits") || !strings.Contains(text, "leader none") {
+	if text := strings.Join(Frame(Sample{}, 80, 24), "\n"); !strings.Contains(text, "no jobs are waiting") || !strings.Contains(text, "leader none") {
 		t.Errorf("of nothing:\n%s", text)
 	}
 }
@@ -64,7 +64,7 @@ func TestFrameFits(t *testing.T) {
 // What waits is never said to be nothing, also where no queue could be listed.
 func TestJobsThatAreNotListedWait(t *testing.T) {
 	s := Sample{At: time.UnixMilli(1), Pools: []*pb.Pool{{Name: "p", Queued: 2}}}
-	if text := strings.Join(Frame(s, 80, 24), "\n"); strings.Contains(text, "nothing waits") || !strings.Contains(text, "\n2 jobs wait") {
+	if text := strings.Join(Frame(s, 80, 24), "\n"); strings.Contains(text, "no jobs are waiting") || !strings.Contains(text, "\n2 jobs are waiting") {
 		t.Errorf("\n%s", text)
 	}
 }
@@ -117,7 +117,7 @@ func (downMembers) ListMembers(context.Context, *pb.ListMembersRequest, ...grpc.
 func TestOutOfReach(t *testing.T) {
 	s := &source{cluster: down{}, last: full()}
 	got := s.take(context.Background())
-	if text := strings.Join(Frame(got, 80, 24), "\n"); !strings.Contains(text, "NOT NEW") || !strings.Contains(text, "no node answers") || !strings.Contains(text, "a-pool") {
+	if text := strings.Join(Frame(got, 80, 24), "\n"); !strings.Contains(text, "OUTDATED") || !strings.Contains(text, "no node answers") || !strings.Contains(text, "a-pool") {
 		t.Errorf("\n%s", text)
 	}
 	var out bytes.Buffer

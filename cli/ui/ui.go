@@ -1,6 +1,4 @@
-// Package ui renders answers for people and for programs. It promises that
-// text fits a terminal of 80 columns and that JSON has the field names of the
-// protocol; it talks to nobody.
+// Package ui prints answers as text that fits 80 columns, or as JSON.
 package ui
 
 import (
@@ -15,21 +13,22 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Printer renders one answer: a message, and how people see it.
+// Printer prints an answer.
 type Printer interface {
-	// Print renders m; text is asked for when people read.
+	// Print prints m. Text output calls text instead.
 	Print(m proto.Message, text func(*Table)) error
 }
 
-// Text prints tables. Now is what ages are counted from.
+// Text prints tables. Ages are relative to Now.
 type Text struct {
-	W   io.Writer
-	Now time.Time
+	W     io.Writer
+	Now   time.Time
+	Whole bool // do not shorten columns, because the output is not a terminal
 }
 
 // Print implements Printer.
 func (t Text) Print(_ proto.Message, text func(*Table)) error {
-	table := &Table{w: tabwriter.NewWriter(t.W, 0, 4, 2, ' ', 0), now: t.Now}
+	table := &Table{w: tabwriter.NewWriter(t.W, 0, 4, 2, ' ', 0), now: t.Now, whole: t.Whole}
 	text(table)
 	return table.w.Flush()
 }
@@ -55,8 +54,9 @@ func (j JSON) Print(m proto.Message, _ func(*Table)) error {
 
 // Table collects aligned rows.
 type Table struct {
-	w   *tabwriter.Writer
-	now time.Time
+	w     *tabwriter.Writer
+	now   time.Time
+	whole bool
 }
 
 // Row adds one line of cells.
@@ -68,10 +68,10 @@ func (t *Table) Row(cells ...any) {
 	fmt.Fprintln(t.w, strings.TrimRight(strings.Join(parts, "\t"), "\t "))
 }
 
-// Line adds text that is no row of the table.
+// Line adds a line outside the table.
 func (t *Table) Line(format string, args ...any) { fmt.Fprintf(t.w, format+"\n", args...) }
 
-// Ago is how long since a moment in milliseconds, or "-".
+// Ago is the time since a moment in milliseconds, or "-".
 func (t *Table) Ago(ms int64) string {
 	if ms == 0 {
 		return "-"
@@ -79,7 +79,7 @@ func (t *Table) Ago(ms int64) string {
 	return Short(t.now.Sub(time.UnixMilli(ms)))
 }
 
-// Due is when a moment in milliseconds is, or was: "in 3m20s", "now", "3m20s ago".
+// Due describes a moment in milliseconds: "in 3m20s", "now", "3m20s ago".
 func (t *Table) Due(ms int64) string {
 	switch until := time.UnixMilli(ms).Sub(t.now).Round(100 * time.Millisecond); {
 	case until > 0:
@@ -117,7 +117,15 @@ func (t *Table) Between(from, to int64) string {
 	return Short(time.Duration(to-from) * time.Millisecond)
 }
 
-// Clip shortens text to n characters, on one line, with no control character.
+// Clip shortens text if the output is a terminal, and always removes control characters.
+func (t *Table) Clip(text string, n int) string {
+	if t.whole {
+		return Clean(text)
+	}
+	return Clip(text, n)
+}
+
+// Clip shortens text to n characters and removes control characters.
 func Clip(text string, n int) string {
 	text = Clean(text)
 	if r := []rune(text); len(r) > n {
@@ -126,7 +134,7 @@ func Clip(text string, n int) string {
 	return text
 }
 
-// Clean removes what could move a terminal's cursor or start a new line.
+// Clean removes control characters, which could move a terminal's cursor.
 func Clean(text string) string {
 	return strings.Map(func(r rune) rune {
 		if r < ' ' || r == 0x7f || (r >= 0x80 && r < 0xa0) {

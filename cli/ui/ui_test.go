@@ -58,6 +58,26 @@ func TestWords(t *testing.T) {
 	}
 }
 
+func TestWhyDoesNotRepeatTheOutcome(t *testing.T) {
+	for message, want := range map[string]string{
+		"":                               "",
+		"the program exited with code 7": "",
+		"the program exited with code 7; the disk is full":           ": the disk is full",
+		"line 2, column 1: the command exited with code 7":           ": line 2, column 1",
+		`process "make" did not complete successfully: exit code: 7`: `: process "make" did not complete successfully`,
+		"the program exceeded its memory limit and was killed":       ": the program exceeded its memory limit and was killed",
+		"step 1: the command exited with code 3":                     ": step 1: the command exited with code 3",
+	} {
+		if got := Why(&pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED, ExitCode: 7, Message: message}); got != want {
+			t.Errorf("Why(%q) = %q, want %q", message, got, want)
+		}
+	}
+	killed := &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED, Signal: "SIGKILL", Message: "the program was killed by SIGKILL"}
+	if got := Why(killed); got != "" {
+		t.Errorf("after a signal: %q", got)
+	}
+}
+
 func TestPrinters(t *testing.T) {
 	job := &pb.Job{Id: 18446744073709551615, Pool: "linux", State: pb.JobState_JOB_STATE_QUEUED}
 	var text, raw bytes.Buffer
@@ -74,6 +94,16 @@ func TestPrinters(t *testing.T) {
 	var got map[string]any
 	if err := json.Unmarshal(raw.Bytes(), &got); err != nil || got["id"] != "18446744073709551615" {
 		t.Errorf("JSON is %s: %v", raw.String(), err)
+	}
+}
+
+func TestOnlyATerminalGetsShortenedText(t *testing.T) {
+	row := func(table *Table) { table.Row(table.Clip("a name of\n27 characters", 10)) }
+	for whole, want := range map[bool]string{false: "a name of…\n", true: "a name of 27 characters\n"} {
+		var text bytes.Buffer
+		if err := (Text{W: &text, Whole: whole}).Print(nil, row); err != nil || text.String() != want {
+			t.Errorf("whole %v: %q, %v, want %q", whole, text.String(), err, want)
+		}
 	}
 }
 

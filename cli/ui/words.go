@@ -2,13 +2,14 @@ package ui
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// State is a job's state in one word, with its outcome once it is over.
+// State is a job's state in one word, or its outcome once it has ended.
 func State(j *pb.Job) string {
 	switch j.State {
 	case pb.JobState_JOB_STATE_QUEUED:
@@ -44,15 +45,21 @@ func Outcome(o *pb.Outcome) string {
 	return OutcomeKind(o.Kind)
 }
 
-// Why is what an outcome's message adds to Outcome, after a colon; "" when it says no
-// more.
+// Why is an outcome's message after a colon, or "" if it adds nothing to Outcome.
 func Why(o *pb.Outcome) string {
 	m := Clean(o.GetMessage())
+	if p := programEnd.FindStringSubmatch(m); p != nil && strings.Contains(Outcome(o), p[2]) {
+		m = strings.Trim(p[1]+"; "+p[3], "; ")
+	}
 	if m == "" || strings.Contains(Outcome(o), m) {
 		return ""
 	}
 	return ": " + m
 }
+
+// programEnd matches a message that tells how the program ended: Outcome names the exit code
+// or signal already. The parts around it may tell where, and what else was wrong.
+var programEnd = regexp.MustCompile(`^(?:(.*): )?(?:the (?:program|command) exited with code|exit code:|the program was killed by) (\w+)(?:; (.*))?$`)
 
 // CapabilityKind is a kind in one word.
 func CapabilityKind(k pb.CapabilityKind) string {
@@ -84,8 +91,8 @@ func Count(n int, one, many string) string {
 	return fmt.Sprintf("%d %s", n, many)
 }
 
-// Wrap breaks text into lines of at most n characters, at spaces where it can. It
-// gives at least one line.
+// Wrap breaks text into lines of at most n characters, at spaces if possible. It returns at
+// least one line.
 func Wrap(text string, n int) (lines []string) {
 	line := ""
 	for word := range strings.FieldsSeq(Clean(text)) {
@@ -112,7 +119,7 @@ func cutWord(word string, n int) (parts []string) {
 	return parts
 }
 
-// CommandLine is a command as a shell would take it.
+// CommandLine quotes a command for a shell.
 func CommandLine(argv []string) string {
 	words := make([]string, len(argv))
 	for i, a := range argv {

@@ -1,5 +1,4 @@
-// Command weir is the whole product in one binary: scheduler node, build
-// worker, client and operator's tool.
+// Command weir contains the scheduler node, the worker, and the commands for users and operators.
 package main
 
 import (
@@ -7,12 +6,8 @@ import (
 	"os"
 
 	"github.com/weirbuild/weir/cli"
-	"github.com/weirbuild/weir/workerd/supervise"
-	"github.com/weirbuild/weir/workerd/watchdog"
 )
 
 func main() {
-	supervise.Main()
-	watchdog.Main()
 	os.Exit(cli.Main(context.Background(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Exercises submit.sh: success, the same step again, failure.
+# Tests submit.sh with a build that succeeds, a retried step, and a build that fails.
 set -euo pipefail
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT

@@ -1,5 +1,5 @@
-# make check: start node.yaml and worker.yaml as a cluster on this machine, with
-# other names, ports and directories, and build something on it.
+# make check: start a cluster on this machine with node.yaml and worker.yaml, but other names,
+# ports and directories, and run a build.
 .PHONY: check
 check:
 	@WEIR=$(WEIR) ./check.sh

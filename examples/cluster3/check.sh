@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
-# Goes through the README's commands with the files of this directory. What is
-# of this machine (names, ports, directories) is given as flags, which win over
-# the files.
+# Runs the README's commands with the files in this directory. Flags replace the
+# names, ports and directories that must be different on this machine.
 set -euo pipefail
 cd "$(dirname "$0")"
 WEIR=${WEIR:-weir}
@@ -17,11 +16,11 @@ stop() {
 }
 trap stop EXIT
 
-# As the unit of nodes does it.
+# Like NoNewPrivileges in weir-server.service.
 confined=()
 if command -v setpriv >/dev/null; then confined=(setpriv --no-new-privs); fi
 
-# Ports that nobody listens on, below those that the kernel gives to clients.
+# Find free ports below the range that the kernel uses for outgoing connections.
 ports=(1 2 3 11 12 13 20)
 read -r below _ 2>/dev/null </proc/sys/net/ipv4/ip_local_port_range || below=32768
 [ "$below" -gt 12000 ] || below=32768
@@ -60,10 +59,10 @@ env -u WEIR_CAPABILITY "$WEIR" worker --config worker.yaml --connect "$dir/worke
 	--state-dir "$dir/state" --work-dir "$dir/work" --job-user "$user" --min-free 0 --metrics-listen "$(address 20)" >"$dir/worker.log" 2>&1 &
 pids+=($!)
 
-[ "$("$WEIR" raft list -o json | grep -c '"name"')" -eq 3 ] || { echo "cluster3: not three members" >&2; exit 1; }
+[ "$("$WEIR" raft list -o json=v2 | grep -c '"name"')" -eq 3 ] || { echo "cluster3: not three members" >&2; exit 1; }
 said=$("$WEIR" submit --connect "$dir/ci.cap" --pool linux --label os=linux -- echo built 2>"$dir/submit.log")
 case $said in *built*) ;; *) echo "cluster3: no build: $said" >&2; exit 1 ;; esac
-# has waits until a page of metrics has a line: two nodes build while the third begins.
+# has waits until a metrics page contains a line. The third node may still be starting.
 has() { # LINE CURL'S ARGUMENTS...
 	for _ in $(seq 300); do
 		if curl -sS "${@:2}" 2>&1 | tee "$dir/metrics" | grep -Fx "$1" >/dev/null; then return; fi

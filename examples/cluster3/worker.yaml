@@ -1,18 +1,28 @@
-# A worker. Every key is a flag of `weir worker`; see its --help.
+# A build worker. The keys are the flags of `weir worker`; see `weir worker --help`.
+
+# The file from `weir pool create --worker-cap`, with mode 0600, and the pool's name.
 connect: /etc/weir/worker.cap
 pool: linux
+
+# How many builds can run at a time. Some builds take more than one slot.
 slots: 8
-state-dir: /var/lib/weir-worker
-work-dir: /var/lib/weir-work
+
+# Run commands on this machine, as this user. For builds in containers, see allow-sandbox,
+# allow-obuilder and docker. `weir worker check` says what works on this machine.
 allow-command: true
 job-user: weir-build
-label:
-  - os=linux
-  - arch=amd64
-# What of its disks it may use: clones of repositories, logs that no node has yet,
-# and how much must be left for a new build to start.
+
+# Labels that builds can ask for with --label. The worker sets os, arch and others itself.
+# label:
+#   - gpu=yes
+
+# Disk space for git clones and for logs that the cluster does not have yet, and the free
+# space that the worker needs to start a build.
+state-dir: /var/lib/weir-worker
+work-dir: /var/lib/weir-work
 git-cache-limit: 50GiB
 spool-limit: 4GiB
 min-free: 2GiB
+
 metrics-listen: 127.0.0.1:7002
 log-json: true

@@ -1,5 +1,5 @@
-# make check: build the program and run it as a worker would: the payload is its standard
-# input, a checkout its directory, and its output is what it writes to descriptor 3.
+# make check: build the program and run it like a worker: in a checkout, with the payload on
+# standard input, and with the job's output on file descriptor 3.
 GO ?= go
 .PHONY: check
 check:

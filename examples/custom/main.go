@@ -1,10 +1,10 @@
-// Command custom is a program for a kind of job of your own, as a worker runs it:
+// Command custom is an example of a program for your own kind of job:
 //
 //	weir worker --custom checksums=/usr/local/bin/checksums ...
 //	weir submit --kind checksums --payload patterns.txt --repo URL --commit SHA ...
 //
-// It sums up the files of the checkout whose names match a pattern of the payload. The
-// sums are its log; the one of them all is the job's output.
+// It prints the checksums of all files in the checkout whose names match a pattern in the
+// payload. The job's output is the checksum of that list.
 package main
 
 import (
@@ -35,7 +35,7 @@ func run(payload io.Reader, log io.Writer, output io.Writer) error {
 		}
 	}
 	if len(patterns) == 0 {
-		return errors.New("the payload has no pattern: write one a line, such as *.go")
+		return errors.New("the payload has no pattern: write one a line, for example *.go")
 	}
 	all := sha256.New()
 	err := fs.WalkDir(os.DirFS("."), ".", func(file string, d fs.DirEntry, err error) error {

@@ -1,5 +1,5 @@
-# weir itself, from its own sources, or another program of theirs. GOPROXY and GOSUMDB
-# reach it through the worker's --pass-env, if it has them.
+# Builds weir, or another program in this repository. GOPROXY and GOSUMDB come from the
+# worker's --pass-env, if it sets them.
 FROM golang:1.26 AS build
 ARG PROGRAM=./cli/weir
 WORKDIR /src

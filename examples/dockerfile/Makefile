@@ -1,5 +1,5 @@
-# make check: the step is a command line that weir takes. cli/selftest runs the build
-# itself, on a real cluster with BuildKit.
+# make check: check that weir accepts the command line. cli/selftest runs the build on a real
+# cluster with BuildKit.
 .PHONY: check
 check:
 	@out=$$(WEIR=$(WEIR) WEIR_CAPABILITY=/nosuch REPO=https://git.example.org/weir.git COMMIT=$$(printf '%040d' 1) \

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# A CI step that builds weir's own image: WEIR_CAPABILITY is a client's capability, and
-# a worker of the pool has --docker and --allow-push "$IMAGE".
+# A CI step that builds an image of weir. WEIR_CAPABILITY must be a submit capability, and
+# the pool needs a worker with --docker and --allow-push "$IMAGE".
 set -euo pipefail
 exec "${WEIR:-weir}" submit --pool "${POOL:-linux}" \
 	--repo "$REPO" --commit "$COMMIT" --cache-hint weir-image --request-key "$CI_STEP_ID" \

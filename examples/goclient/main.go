@@ -1,5 +1,5 @@
-// Command goclient submits a build from Go, follows its log through whatever
-// happens to the cluster, and tells how it ended.
+// Command goclient submits a build from Go, prints its log and reports the result. It keeps
+// following the build when nodes fail.
 //
 //	WEIR_CAPABILITY=submit.cap goclient POOL COMMAND [ARG...]
 package main
@@ -35,7 +35,7 @@ func run(ctx context.Context, pool string, argv []string) error {
 		return err
 	}
 	weir, err := client.New(c, client.Options{
-		Patience: time.Minute, // ride out a cluster without a leader
+		RetryFor: time.Minute, // wait while the cluster has no leader
 		Notice:   func(line string) { fmt.Fprintln(os.Stderr, "goclient:", line) },
 	})
 	if err != nil {
@@ -60,8 +60,8 @@ func run(ctx context.Context, pool string, argv []string) error {
 	return nil
 }
 
-// printer is a client.Follower: it gets every change of the job, and every
-// byte of its log, once.
+// printer implements client.Follower. It receives each change of the job and each part of its
+// log exactly once.
 type printer struct{}
 
 func (printer) Event(e *pb.JobEvent) error {

@@ -1,5 +1,5 @@
-# make check: promtool reads the configuration and the rules and runs their unit
-# tests; every metric that rules and dashboards use is one that weir has.
+# make check: check the configuration and the rules with promtool, run the rules' unit tests,
+# and check that weir has every metric in the rules and dashboards.
 .PHONY: check
 check:
 	@./check.sh

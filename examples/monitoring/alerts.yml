@@ -1,5 +1,5 @@
-# Alert rules for a weir cluster. `page` wakes somebody, `ticket` waits for the
-# morning. What each metric means: scheduler/METRICS.md, workerd/METRICS.md.
+# Alert rules for a weir cluster. Send `page` alerts to someone on call; `ticket` alerts can
+# wait until the morning. For the metrics, see scheduler/METRICS.md and workerd/METRICS.md.
 groups:
   - name: weir-cluster
     rules:
@@ -8,15 +8,15 @@ groups:
         for: 30s
         labels: {severity: page}
         annotations:
-          summary: no scheduler node is in office, so nothing starts
-          action: "running builds go on; run 'weir status': it says which nodes answer, what each says, and what to do"
+          summary: the cluster has no leader and starts no builds
+          action: "run 'weir status': it shows the state of each node and what to do; running builds continue"
       - alert: WeirNodeDown
         expr: up{job="weir-nodes"} == 0
         for: 2m
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          action: one more lost node may cost the quorum; start it, or replace it with an empty one of the same name
+          action: start it, or replace it with an empty node of the same name; the cluster may stop if another node fails
       - alert: WeirNodeNotReady
         expr: weir_raft_ready == 0
         for: 1m
@@ -24,51 +24,79 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not ready"
           action: "its /readyz page says why"
+      - alert: WeirStateDiffers
+        expr: weir_state_differs > 0
+        labels: {severity: page}
+        annotations:
+          summary: "the state of {{ $labels.instance }} differs from the other nodes, so it does not serve"
+          action: "keep a copy of its data directory for a bug report, then run 'weir server reset' on the node and start it"
       - alert: WeirElectionsAgainAndAgain
         expr: changes(weir_raft_term[10m]) > 3
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} saw more than 3 elections in 10 minutes"
-          action: "look for a slow disk (weir_raft_store_stalls_total) or network; a slower --profile helps where nodes are far apart"
+          action: "look for a slow disk (weir_raft_store_stalls_total) or network; if the nodes are far apart, use a slower --profile"
       - alert: WeirDiskStalls
         expr: increase(weir_raft_store_stalls_total[10m]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "writes of {{ $labels.instance }} to its Raft log missed their deadline"
-          action: give the data directory a disk of its own
+          summary: "{{ $labels.instance }} writes its Raft log too slowly"
+          action: move the data directory to a separate disk
       - alert: WeirProfilesDiffer
         expr: weir_raft_other_profiles > 0
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: the nodes run different --profile
-          action: start all with the same one
+          summary: the nodes have different values of --profile
+          action: restart the nodes with the same --profile
       - alert: WeirClockSkew
         expr: abs(weir_clock_skew_seconds) > 1
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "the clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} from the others'"
-          action: mend its time synchronisation
+          summary: "the clock of {{ $labels.instance }} differs from the other nodes by {{ $value | humanizeDuration }}"
+          action: "correct this clock: see 'chronyc tracking' or 'timedatectl' on the node; the cluster uses the other nodes' clocks"
+      - alert: WeirTimeAhead
+        expr: max(weir_time_ahead_seconds) > 60
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "the cluster's time is {{ $value | humanizeDuration }} ahead of the nodes' clocks, so it may refuse jobs"
+          action: "check the nodes' clocks, then run 'weir raft set-time'"
       - alert: WeirCertificateEnds
         expr: weir_certificate_expiry_seconds - time() < 14 * 86400
         labels: {severity: ticket}
         annotations:
-          summary: "the certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
-          action: "make a new one with 'weir tls cert create'; the node takes it up by itself"
+          summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          action: "make a new one with 'weir tls cert create' and copy it to the node, which does not need a restart"
       - alert: WeirLogStoreFull
         expr: weir_logstore_disk_bytes > 0.95 * weir_logstore_budget_bytes
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "the log store of {{ $labels.instance }} is at its budget: the oldest logs go"
-          action: "raise --log-budget where logs are wanted for longer"
+          summary: "{{ $labels.instance }} has used its space for build logs and deletes the oldest ones"
+          action: "to keep logs for longer, raise --log-budget"
       - alert: WeirLogsDamaged
         expr: increase(weir_logstore_damaged_logs_total[1h]) > 0
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} found damaged logs on its disk"
-          action: other nodes have copies and serve them; check the disk
+          action: check the disk; the other nodes have copies of the logs
+      - alert: WeirLogsMissing
+        expr: weir_logs_missing > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} still lacks {{ $value }} build logs: do not replace another node yet"
+          action: "run 'weir status': it says whether the node is copying them, or which nodes you need to start"
+
+      - alert: WeirBackupOld
+        expr: max(weir_last_backup_seconds) > 0 and time() - max(weir_last_backup_seconds) > 3 * 3600
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "the last backup of the cluster's state was made {{ $value | humanizeDuration }} ago"
+          action: "the log of 'weir snapshot agent' says why; 'weir snapshot save' makes one at once"
 
   - name: weir-pools
     rules:
@@ -77,8 +105,8 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "pool {{ $labels.pool }} has jobs and no worker"
-          action: "'weir worker list {{ $labels.pool }}' says when each was last heard"
+          summary: "pool {{ $labels.pool }} has waiting jobs but no workers"
+          action: "'weir worker list {{ $labels.pool }}' shows when each worker last had contact"
       - alert: WeirBacklogStands
         expr: >-
           sum by (pool) (weir_jobs_queued) > 0
@@ -87,21 +115,21 @@ groups:
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: "pool {{ $labels.pool }} has had both free slots and waiting jobs for a long time"
-          action: "'weir job explain ID' says what a waiting job lacks: a label, a kind, a key, slots"
+          summary: "pool {{ $labels.pool }} has had free slots and waiting jobs for a long time"
+          action: "run 'weir job explain ID' for a waiting job: it may need a label, a kind of job, a key or more slots"
       - alert: WeirWorkerLost
         expr: sum by (pool) (weir_workers_lost) > 0
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "pool {{ $labels.pool }} lacks {{ $value }} of its workers: they have no session with the cluster"
-          action: "'weir worker list {{ $labels.pool }}' names them; a worker's log says which addresses it tried, and why each failed. 'weir worker forget' ends this for one that is gone for good, 'weir worker pause' for a while"
+          summary: "pool {{ $labels.pool }} lacks {{ $value }} of its workers: they are not connected to the cluster"
+          action: "'weir worker list {{ $labels.pool }}' lists them; a worker's log says which addresses it tried and why each failed. To end this alert, run 'weir worker forget' for a worker that is gone for good, or 'weir worker pause' for one that comes back"
       - alert: WeirLeasesExpire
         expr: increase(weir_attempts_total{outcome="worker lost"}[10m]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: builds were given up because their workers were silent, and run elsewhere
-          action: "'weir worker list' names the silent workers"
+          summary: workers lost contact with the cluster, and their builds were started again elsewhere
+          action: "find these workers with 'weir worker list'"
 
   - name: weir-workers
     rules:
@@ -111,22 +139,28 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "worker {{ $labels.instance }} takes no jobs"
-          action: "its /readyz page says why: draining, a full disk, a failed health check"
+          action: "see its /readyz page for the reason, such as draining, a full disk or a failed health check"
       - alert: WeirWorkerCannotDeliver
         expr: weir_worker_results_waiting > 0 and min_over_time(weir_worker_results_waiting[10m]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "results of worker {{ $labels.instance }} wait for the cluster"
-          action: is there a leader? else the worker's log says what refuses them
+          summary: "worker {{ $labels.instance }} cannot deliver its results to the cluster"
+          action: check that the cluster has a leader; the worker's log has the reason
       - alert: WeirWorkerErrors
         expr: increase(weir_worker_attempts_total{outcome="worker_error"}[30m]) > 2
         labels: {severity: ticket}
         annotations:
-          summary: "builds on {{ $labels.instance }} failed by the worker's own fault"
-          action: "run 'weir worker check' on it; 'weir job show ID' has the cause of each attempt"
+          summary: "builds on {{ $labels.instance }} failed because of the worker"
+          action: "run 'weir worker check' on the worker; 'weir job show ID' shows why each attempt failed"
+      - alert: WeirServiceUnavailable
+        expr: sum(increase(weir_worker_attempts_total{outcome="service_unavailable"}[30m])) > 2
+        labels: {severity: ticket}
+        annotations:
+          summary: builds failed because a git server or registry did not answer for minutes
+          action: "find the server with 'weir job show ID'; check that it is up and that the workers can reach it"
       - alert: WeirLogsCut
         expr: increase(weir_worker_logs_cut_total[1h]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "worker {{ $labels.instance }} had no room for logs"
-          action: make room for its state directory
+          summary: "worker {{ $labels.instance }} had no space for logs"
+          action: free space on the disk of its state directory

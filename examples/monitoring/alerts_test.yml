@@ -14,9 +14,24 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: no scheduler node is in office, so nothing starts
-              action: "running builds go on; run 'weir status': it says which nodes answer, what each says, and what to do"
+              summary: the cluster has no leader and starts no builds
+              action: "run 'weir status': it shows the state of each node and what to do; running builds continue"
       - {eval_time: 5m, alertname: WeirNoLeader, exp_alerts: []}
+  - name: a node's state differs, until it is reset
+    interval: 1m
+    input_series:
+      - {series: 'weir_state_differs{instance="n1"}', values: '0x10'}
+      - {series: 'weir_state_differs{instance="n2"}', values: '0x4 1x4 0x2'}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: WeirStateDiffers, exp_alerts: []}
+      - eval_time: 6m
+        alertname: WeirStateDiffers
+        exp_alerts:
+          - exp_labels: {severity: page, instance: n2}
+            exp_annotations:
+              summary: "the state of n2 differs from the other nodes, so it does not serve"
+              action: "keep a copy of its data directory for a bug report, then run 'weir server reset' on the node and start it"
+      - {eval_time: 10m, alertname: WeirStateDiffers, exp_alerts: []}
   - name: a pool whose workers are gone
     interval: 1m
     input_series: # only the leader reports pools
@@ -31,8 +46,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, pool: linux}
             exp_annotations:
-              summary: "pool linux has jobs and no worker"
-              action: "'weir worker list linux' says when each was last heard"
+              summary: "pool linux has waiting jobs but no workers"
+              action: "'weir worker list linux' shows when each worker last had contact"
   - name: one worker of several is gone; a leader that has just begun knows of none
     interval: 1m
     input_series:
@@ -46,8 +61,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, pool: linux}
             exp_annotations:
-              summary: "pool linux lacks 1 of its workers: they have no session with the cluster"
-              action: "'weir worker list linux' names them; a worker's log says which addresses it tried, and why each failed. 'weir worker forget' ends this for one that is gone for good, 'weir worker pause' for a while"
+              summary: "pool linux lacks 1 of its workers: they are not connected to the cluster"
+              action: "'weir worker list linux' lists them; a worker's log says which addresses it tried and why each failed. To end this alert, run 'weir worker forget' for a worker that is gone for good, or 'weir worker pause' for one that comes back"
       - {eval_time: 25m, alertname: WeirWorkerLost, exp_alerts: []}
   - name: builds that were lost, and builds that an operator took off their worker
     interval: 1m
@@ -62,9 +77,24 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1, outcome: worker lost}
             exp_annotations:
-              summary: builds were given up because their workers were silent, and run elsewhere
-              action: "'weir worker list' names the silent workers"
+              summary: workers lost contact with the cluster, and their builds were started again elsewhere
+              action: "find these workers with 'weir worker list'"
       - {eval_time: 25m, alertname: WeirLeasesExpire, exp_alerts: []}
+  - name: a git server that is away is not the workers' fault
+    interval: 1m
+    input_series:
+      - {series: 'weir_worker_attempts_total{instance="w1",outcome="service_unavailable"}', values: '0x4 4x20'}
+      - {series: 'weir_worker_attempts_total{instance="w1",outcome="worker_error"}', values: '0x24'}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: WeirServiceUnavailable, exp_alerts: []}
+      - {eval_time: 10m, alertname: WeirWorkerErrors, exp_alerts: []}
+      - eval_time: 10m
+        alertname: WeirServiceUnavailable
+        exp_alerts:
+          - exp_labels: {severity: ticket}
+            exp_annotations:
+              summary: builds failed because a git server or registry did not answer for minutes
+              action: "find the server with 'weir job show ID'; check that it is up and that the workers can reach it"
   - name: a certificate that ends in ten days
     interval: 1h
     input_series:
@@ -76,5 +106,19 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: n1}
             exp_annotations:
-              summary: "the certificate of n1 ends in 10d 0h 0m 0s"
-              action: "make a new one with 'weir tls cert create'; the node takes it up by itself"
+              summary: "the certificate of n1 expires in 10d 0h 0m 0s"
+              action: "make a new one with 'weir tls cert create' and copy it to the node, which does not need a restart"
+  - name: a node that came back empty copies its logs, and one cannot
+    interval: 1m
+    input_series:
+      - {series: 'weir_logs_missing{instance="n1"}', values: '900 400 0x30'}
+      - {series: 'weir_logs_missing{instance="n2"}', values: '5x30'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: WeirLogsMissing, exp_alerts: []}
+      - eval_time: 20m
+        alertname: WeirLogsMissing
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: n2}
+            exp_annotations:
+              summary: "n2 still lacks 5 build logs: do not replace another node yet"
+              action: "run 'weir status': it says whether the node is copying them, or which nodes you need to start"

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Checks the rules and dashboards. promtool is taken from PATH, or unpacked from
-# Debian's package, without installing it, into the user's cache directory.
+# Checks the rules and dashboards. If promtool is not in PATH, it is unpacked from Debian's
+# package into the user's cache directory, without installing the package.
 set -euo pipefail
 cd "$(dirname "$0")"
 
-# The metrics that rules and dashboards use, and those that are documented.
+# Compare the metrics in rules and dashboards with the documented ones.
 used=$(cat alerts.yml dashboards/*.json | grep -oE '\bweir_[a-z0-9_]+' | sed -E 's/_(bucket|sum|count)$//' | sort -u)
 known=$(grep -hoE '^\| `weir_[a-z0-9_]+`' ../../scheduler/METRICS.md ../../workerd/METRICS.md | tr -d '|` ' | sort -u)
 unknown=$(comm -23 <(echo "$used") <(echo "$known"))

@@ -1,6 +1,5 @@
-# A Prometheus for a weir cluster, on a machine that reaches the nodes. The nodes
-# say what there is to scrape, and pass on the metrics of the workers: the monitor
-# needs no way to them.
+# Prometheus configuration for a weir cluster. Prometheus only needs to reach the nodes: they
+# list what to scrape and also serve the workers' metrics.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -9,13 +8,13 @@ scrape_configs:
   - job_name: weir
     scheme: https
     tls_config: &tls
-      ca_file: /etc/weir/tls/ca.pem # the cluster's; nodes show their own certificates
-    # Any node will do: several, in case one is down. All give the same list, in which each
-    # worker is a page of one node, so that nothing is scraped twice.
+      ca_file: /etc/weir/tls/ca.pem # the cluster's CA
+    # All nodes return the same list, which has each worker once. Several nodes are named here
+    # in case one is down.
     http_sd_configs:
       - {url: 'https://n1.paris.example.org:7001/sd', tls_config: *tls}
       - {url: 'https://n2.dublin.example.org:7001/sd', tls_config: *tls}
-  # What the node exporters on the workers' machines say.
+  # Metrics from the node exporters on the workers' machines.
   - job_name: weir-hosts
     scheme: https
     tls_config: *tls

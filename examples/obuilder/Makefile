@@ -1,5 +1,5 @@
-# make check: the specs are right and canonical, and one translates to a Dockerfile.
-# cli/selftest builds weir.spec, on a real cluster.
+# make check: check and format the specs, and translate one to a Dockerfile. cli/selftest
+# builds weir.spec on a real cluster.
 .PHONY: check
 check:
 	@$(WEIR) obuilder check hello.spec weir.spec

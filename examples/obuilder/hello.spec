@@ -1,12 +1,12 @@
-; Makes a program's text in one image and copies it into another.
+; Creates a file in one image and copies it into another.
 ((build dev
         ((from busybox)
          (shell /bin/sh -c)
          (workdir /src)
-         (copy (src greeting) (dst ./)) ; from the context: this directory
+         (copy (src greeting) (dst ./)) ; from the build context
          (run (cache (notes (target /var/cache/notes)))
-              (shell "date >> /var/cache/notes/builds &&\n\
-                      sed 's/NAME/world/' greeting > hello.txt"))))
+              (shell  "date >> /var/cache/notes/builds &&\
+                     \nsed 's/NAME/world/' greeting > hello.txt"))))
  (from busybox)
  (shell /bin/sh -c)
  (copy (from (build dev)) (src /src/hello.txt) (dst /usr/share/hello.txt))

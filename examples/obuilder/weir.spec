@@ -1,4 +1,4 @@
-; weir itself, from its own sources. GOPROXY reaches it through the worker's --pass-env.
+; Builds weir from source. GOPROXY comes from the worker's --pass-env.
 ((build dev
         ((from golang:1.26)
          (env CGO_ENABLED 0)

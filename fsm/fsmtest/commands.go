@@ -117,6 +117,21 @@ func Tick() *pb.Command {
 	return &pb.Command{Op: &pb.Command_Tick{Tick: &pb.Tick{}}}
 }
 
+// SetWebURL says where the web pages are.
+func SetWebURL(url string) *pb.Command {
+	return &pb.Command{MinLevel: 8, Op: &pb.Command_SetWebUrl{SetWebUrl: &pb.SetWebUrl{Url: url}}}
+}
+
+// NoteBackup notes a backup of an agent that stores one every so many milliseconds.
+func NoteBackup(savedMs, everyMs int64) *pb.Command {
+	return &pb.Command{MinLevel: 8, Op: &pb.Command_NoteBackup{NoteBackup: &pb.Backup{SavedMs: savedMs, EveryMs: everyMs, Index: 1, To: "/backups"}}}
+}
+
+// SetTime sets the time back.
+func SetTime(ms int64) *pb.Command {
+	return &pb.Command{MinLevel: 7, Op: &pb.Command_SetTime{SetTime: &pb.SetTime{ToMs: ms}}}
+}
+
 // State applies commands to a new state; a refusal fails the test.
 func State(t testing.TB, commands ...*pb.Command) *fsm.State {
 	t.Helper()

@@ -15,6 +15,7 @@ import (
 type Generator struct {
 	r     *rand.Rand
 	now   int64
+	epoch uint64 // of the state's time
 	total int
 	moves []move
 }
@@ -26,13 +27,14 @@ type move struct {
 
 // NewGenerator makes the generator of a seed.
 func NewGenerator(seed uint64) *Generator {
-	g := &Generator{r: rand.New(rand.NewPCG(seed, 1)), now: 1_000_000}
+	g := &Generator{r: rand.New(rand.NewPCG(seed, 1)), now: 1_000_000_000}
 	g.moves = []move{
 		{24, g.submit}, {30, g.grant}, {18, g.finish}, {6, g.expire}, {6, g.cancel}, {8, g.seal},
 		{3, g.moveLog}, {2, g.expireLog}, {6, g.trim}, {6, func(*fsm.State) *pb.Command { return Tick() }},
 		{6, g.register}, {2, g.forget}, {4, g.pool}, {3, g.poolSet}, {1, g.poolDelete}, {3, g.client},
 		{1, g.clientRemove}, {2, g.clientRate}, {3, g.capability}, {2, g.revoke}, {2, g.cluster},
-		{4, g.pause}, {2, g.pausePool}, {3, g.freePermit}, {1, g.clientLimit}, {2, g.allowance}, {3, g.forgetHints}, {1, g.recordChange}, {2, g.tell},
+		{4, g.pause}, {2, g.pausePool}, {3, g.freePermit}, {1, g.clientLimit}, {2, g.allowance}, {1, g.cacheGroup}, {3, g.forgetHints}, {4, g.begun}, {1, g.recordChange}, {2, g.tell},
+		{1, g.setTime}, {1, g.setWebURL}, {2, g.noteBackup}, {3, g.stageSnapshot}, {1, g.restoreSnapshot},
 	}
 	for _, m := range g.moves {
 		g.total += m.weight
@@ -42,7 +44,26 @@ func NewGenerator(seed uint64) *Generator {
 
 // Next makes a command to be applied to s, which is not changed.
 func (g *Generator) Next(s *fsm.State) *pb.Command {
-	return At(g.time(), g.pick()(s))
+	late := g.epoch
+	if g.epoch = s.TimeEpoch(); g.epoch != late { // the first command was on its way
+		g.now = s.Now()
+		c := At(s.Now()+5000, g.pick()(s))
+		c.TimeEpoch = late
+		return c
+	}
+	c := At(g.time(), g.pick()(s))
+	c.TimeEpoch = g.epoch
+	return c
+}
+
+// setWebURL is a bad one now and then.
+func (g *Generator) setWebURL(*fsm.State) *pb.Command {
+	return SetWebURL([]string{"https://ci.example.org", "http://[::1]:7080/weir", "ftp://x", ""}[g.r.IntN(4)])
+}
+
+// setTime sets the time back by at most half an hour; now and then it is a bad order.
+func (g *Generator) setTime(s *fsm.State) *pb.Command {
+	return SetTime(s.Now() - g.r.Int64N(30*60*1000) + 60_000)
 }
 
 func (g *Generator) pick() func(*fsm.State) *pb.Command {

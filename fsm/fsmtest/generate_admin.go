@@ -102,6 +102,16 @@ func (g *Generator) allowance(*fsm.State) *pb.Command {
 	return &pb.Command{MinLevel: 5, Op: &pb.Command_SetAllowance{SetAllowance: c}}
 }
 
+func (g *Generator) cacheGroup(*fsm.State) *pb.Command {
+	c := &pb.SetCacheGroup{Client: g.clientName()}
+	if g.chance(2) {
+		c.Group = g.name("group", 2)
+	} else if g.chance(6) {
+		c.Group = "no name"
+	}
+	return &pb.Command{MinLevel: 7, Op: &pb.Command_SetCacheGroup{SetCacheGroup: c}}
+}
+
 // forgetHints names leases that had a hint, mostly the latest of a worker's.
 func (g *Generator) forgetHints(s *fsm.State) *pb.Command {
 	c := &pb.ForgetHints{Pool: g.poolName(), Worker: g.workerName()}
@@ -159,10 +169,27 @@ func (g *Generator) tell(*fsm.State) *pb.Command {
 	return &pb.Command{MinLevel: 4, Op: &pb.Command_Tell{Tell: t}}
 }
 
+// begun names leases that run, and others.
+func (g *Generator) begun(s *fsm.State) *pb.Command {
+	c := &pb.NoteBegun{}
+	for range g.r.IntN(4) {
+		id, _ := g.lease(s)
+		c.Leases = append(c.Leases, uint64(id))
+	}
+	return &pb.Command{MinLevel: 7, Op: &pb.Command_NoteBegun{NoteBegun: c}}
+}
+
 // cluster is what happens to the cluster as a whole.
-func (g *Generator) cluster(*fsm.State) *pb.Command {
+func (g *Generator) cluster(s *fsm.State) *pb.Command {
 	if g.chance(2) {
-		return &pb.Command{Op: &pb.Command_BumpEpoch{BumpEpoch: &pb.BumpEpoch{}}}
+		c := &pb.BumpEpoch{}
+		if g.chance(2) { // a lease that was given, was lost, or cannot be
+			c.Above = (s.Epoch()+uint64(g.r.IntN(3)))<<44 | uint64(g.r.IntN(300))
+			if g.chance(4) {
+				c.Above = 1<<64 - 1
+			}
+		}
+		return &pb.Command{Op: &pb.Command_BumpEpoch{BumpEpoch: c}}
 	}
 	return &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.FeatureLevel - uint32(g.r.IntN(6)/4)}}}
 }
@@ -178,4 +205,23 @@ func (g *Generator) pause(*fsm.State) *pb.Command {
 
 func (g *Generator) pausePool(*fsm.State) *pb.Command {
 	return &pb.Command{Op: &pb.Command_PausePool{PausePool: &pb.PausePool{Name: g.poolName(), Resume: !g.chance(5), Reason: g.name("why", 2)}}}
+}
+
+// noteBackup names a backup of before, or a bad one.
+func (g *Generator) noteBackup(s *fsm.State) *pb.Command {
+	return NoteBackup(s.Now()-g.r.Int64N(60_000), int64(g.r.IntN(8)-1)*60_000)
+}
+
+// stageSnapshot sends parts of files that are no snapshots. They often do not fit together.
+func (g *Generator) stageSnapshot(*fsm.State) *pb.Command {
+	return &pb.Command{MinLevel: 8, Op: &pb.Command_StageSnapshot{StageSnapshot: &pb.StageSnapshot{
+		Upload: uint64(g.r.IntN(9)+1) / 4, Part: uint64(g.r.IntN(3)), Data: []byte(g.name("no snapshot ", 9)),
+	}}}
+}
+
+// restoreSnapshot is always refused.
+func (g *Generator) restoreSnapshot(*fsm.State) *pb.Command {
+	return &pb.Command{MinLevel: 8, Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{
+		Upload: uint64(1 + g.r.IntN(2)), Parts: uint64(1 + g.r.IntN(2)),
+	}}}
 }

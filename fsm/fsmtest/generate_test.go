@@ -33,10 +33,11 @@ func TestGeneratorReaches(t *testing.T) {
 		}
 	}
 	ops := (&pb.Command{}).ProtoReflect().Descriptor().Oneofs().Get(0).Fields().Len()
-	if len(done) != ops {
-		t.Errorf("%d of %d commands succeed: %v", len(done), ops, done)
+	const restores = 1 // fsm/backup_test.go has it
+	if len(done) != ops-restores {
+		t.Errorf("%d of %d commands succeed: %v", len(done), ops-restores, done)
 	}
-	for kind := fsm.JobQueued; kind <= fsm.HintsForgotten; kind++ {
+	for kind := fsm.JobQueued; kind <= fsm.TimeSet; kind++ {
 		if events[kind] < 5 {
 			t.Errorf("event %s happens %d times", kind, events[kind])
 		}

@@ -109,7 +109,7 @@ func renderAttempt(a *fsm.Attempt) string {
 	var f fields
 	f.word("attempt %d lease=%d worker=%s started=%d", a.No, a.Lease, a.Worker, a.Started)
 	f.flag("cached", a.Cached)
-	f.number("leash", uint64(a.Leash))
+	f.number("renewal", uint64(a.RenewalTimeout))
 	f.flag("held", a.Held)
 	if a.Outcome != nil {
 		f.word("ended=%d", a.Ended)

@@ -17,12 +17,13 @@ import (
 //	pool NAME attempts=2 backoff_ms=1000 ..      any field of PoolConfig; pool-set too, pool-delete NAME
 //	client NAME rate=2                           also client-rate NAME rate=2, client-remove NAME
 //	worker POOL NAME slots=4 label=os=linux key=other replace
-//	submit CLIENT POOL key=K made=1 hint=H urgent slots=2 label=os=linux grant=W leash=MS wait=MS spec=TEXT
+//	submit CLIENT POOL key=K made=1 hint=H urgent slots=2 label=os=linux grant=W renewal=MS wait=MS spec=TEXT
 //	       concurrency=KEY most=N priority=N retry=1,2 sliding
 //	client-limit NAME most=N                     free LEASE
 //	allow CLIENT POOL rate=R queued=N running=N urgent=N          POOL may be missing
+//	cache-group CLIENT group=NAME
 //	pruned POOL WORKER HINT LEASE ..
-//	grant JOB WORKER leash=MS for=JOB                             forget POOL WORKER
+//	grant JOB WORKER renewal=MS for=JOB                             forget POOL WORKER
 //	finish LEASE POOL WORKER OUTCOME exit=1 message="no space" output=X key=other
 //	expire LEASE OUTCOME message=TEXT            cancel JOB reason=TEXT
 //	seal LEASE [POOL WORKER] bytes=5 log=TEXT on=n1,n2
@@ -30,7 +31,8 @@ import (
 //	trim JOB ..                                  tick
 //	cap KIND token=T client=C pools=a,b note=N first      revoke ID
 //	pause POOL WORKER .. reason=TEXT resume      pause-pool POOL reason=TEXT resume
-//	level N                                      epoch
+//	level N                                      epoch above=LEASE                begun LEASE ..
+//	set-time MS
 func Parse(line string) (*pb.Command, error) {
 	w, err := split(line)
 	if err != nil {
@@ -69,7 +71,7 @@ var verbs = map[string]func(*words) *pb.Command{
 	"submit": parseSubmit,
 	"grant": func(w *words) *pb.Command {
 		c := Grant(fsm.JobID(w.id()), w.arg())
-		c.GetGrantLease().LeashMs, c.GetGrantLease().InPlaceOf = w.number("leash"), uint64(w.number("for"))
+		c.GetGrantLease().LeashMs, c.GetGrantLease().InPlaceOf = w.number("renewal"), uint64(w.number("for"))
 		return c
 	},
 	"free": func(w *words) *pb.Command {
@@ -79,6 +81,9 @@ var verbs = map[string]func(*words) *pb.Command{
 		return &pb.Command{Op: &pb.Command_SetClientLimit{SetClientLimit: &pb.SetClientLimit{Name: w.arg(), MaxRunning: w.number("most")}}}
 	},
 	"allow": parseAllowance,
+	"cache-group": func(w *words) *pb.Command {
+		return &pb.Command{MinLevel: 7, Op: &pb.Command_SetCacheGroup{SetCacheGroup: &pb.SetCacheGroup{Client: w.arg(), Group: w.text("group")}}}
+	},
 	"pruned": func(w *words) *pb.Command {
 		c := &pb.ForgetHints{Pool: w.arg(), Worker: w.arg()}
 		for len(w.args) > 0 {
@@ -121,7 +126,18 @@ var verbs = map[string]func(*words) *pb.Command{
 	"level": func(w *words) *pb.Command {
 		return &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: uint32(w.id())}}}
 	},
-	"epoch": func(*words) *pb.Command { return &pb.Command{Op: &pb.Command_BumpEpoch{BumpEpoch: &pb.BumpEpoch{}}} },
+	"epoch": func(w *words) *pb.Command {
+		return &pb.Command{Op: &pb.Command_BumpEpoch{BumpEpoch: &pb.BumpEpoch{Above: uint64(w.number("above"))}}}
+	},
+	"begun": func(w *words) *pb.Command {
+		c := &pb.NoteBegun{}
+		for len(w.args) > 0 {
+			c.Leases = append(c.Leases, w.id())
+		}
+		return &pb.Command{MinLevel: 7, Op: &pb.Command_NoteBegun{NoteBegun: c}}
+	},
+	"set-web-url": func(w *words) *pb.Command { return SetWebURL(w.arg()) },
+	"set-time":    func(w *words) *pb.Command { return SetTime(int64(w.id())) },
 }
 
 func parseWorker(w *words) *pb.Command {
@@ -163,7 +179,7 @@ func parseSubmit(w *words) *pb.Command {
 		}
 		c.CacheHint, c.Urgent, c.Slots = w.text("hint"), w.flag("urgent"), uint32(w.number("slots"))
 		c.Labels, c.GrantTo, c.Sealed = w.labels(), w.text("grant"), []byte(w.text("sealed"))
-		c.WaitLimitMs, c.LeashMs, c.SlidingHour, c.Priority = w.number("wait"), w.number("leash"), w.flag("sliding"), uint32(w.number("priority"))
+		c.WaitLimitMs, c.LeashMs, c.SlidingHour, c.Priority = w.number("wait"), w.number("renewal"), w.flag("sliding"), uint32(w.number("priority"))
 		if key := w.text("concurrency"); key != "" {
 			c.Concurrency = &pb.Concurrency{Key: key, Most: uint32(w.number("most"))}
 		}

@@ -1,5 +1,4 @@
-// Package bytesize is how sizes are written in flags and configuration files, on
-// nodes and workers alike.
+// Package bytesize reads and writes sizes in flags and configuration files.
 package bytesize
 
 import (

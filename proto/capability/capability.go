@@ -18,61 +18,54 @@ const (
 	MaxPins      = 16
 )
 
-// Params that have a meaning. They are hints for people and programs that hold
-// the capability; the cluster goes by what it stored for the token.
+// Parameters with a meaning. They are hints for people and programs that hold the capability. The
+// cluster decides by what it has stored for the token.
 const (
 	ParamPool = "pool"
 	ParamKind = "kind"
-	// ParamSeal, POOL:KEYID, is the fingerprint of the key that a pool's secrets are
-	// sealed to; there may be several, and several of one pool.
+	// ParamSeal, POOL:KEYID, is the fingerprint of the key to which a pool's secrets are
+	// encrypted. There may be several, even for one pool.
 	ParamSeal = "seal"
-	// ParamKey is a key of the pool, of a worker's capability: a secret. There may be
-	// several, the one that is sealed to first.
+	// ParamKey is a secret key of the pool, in a worker's capability. There may be several,
+	// the current one first.
 	ParamKey = "key"
 
-	paramCA = "ca"
+	paramCA  = "ca"
+	paramEnd = "end" // the first and last parameter
 )
 
-// shown are the parameters that may appear in logs. Any other may be a secret
-// of a later version.
+// shown lists the parameters that may appear in logs. Any other parameter may be a secret of a
+// later version.
 var shown = []string{paramCA, ParamKind, ParamPool, ParamSeal}
 
-// Capability is how to reach a cluster, how to know it again, and the right to
-// act in it. It does not change once made.
+// Capability contains the addresses of a cluster, the pins of its authorities, and a secret that
+// gives access. It is immutable.
 type Capability struct {
 	addrs []string
 	pins  []mtls.Pin
 	token Token
-	more  *string // all parameters but ca, encoded; a pointer for the reason given at Token
+	more  *string // all parameters but ca and end, encoded; a pointer for the reason given at Token
+	ends  bool    // it has end marks
 }
 
 // New makes a capability. Addresses are host:port, [IPv6]:port included.
 func New(token Token, addrs []string, pins []mtls.Pin) (Capability, error) {
-	c := Capability{addrs: slices.Clone(addrs), pins: slices.Clone(pins), token: token, more: new(string)}
+	c := Capability{addrs: slices.Clone(addrs), pins: slices.Clone(pins), token: token, more: new(string), ends: true}
 	if err := c.check(); err != nil {
 		return Capability{}, fmt.Errorf("make capability: %w", err)
 	}
 	return c, nil
 }
 
-// With returns a copy that also has the parameter.
+// With returns a copy with a parameter.
 func (c Capability) With(key, value string) (Capability, error) {
-	if c.IsZero() || key == paramCA || key == "" {
-		return Capability{}, fmt.Errorf("set parameter %q of capability: not possible", key)
-	}
-	params := c.params()
-	params.Set(key, value)
-	c.setParams(params)
-	if err := c.check(); err != nil {
-		return Capability{}, fmt.Errorf("set parameter %q of capability: %w", key, err)
-	}
-	return c, nil
+	return c.WithValues(key, value)
 }
 
-// WithValues returns a copy that has the parameter so many times, in this order.
+// WithValues returns a copy in which the parameter has these values, in this order.
 func (c Capability) WithValues(key string, values ...string) (Capability, error) {
-	if c.IsZero() || key == paramCA || key == "" {
-		return Capability{}, fmt.Errorf("set parameter %q of capability: not possible", key)
+	if c.IsZero() || key == paramCA || key == paramEnd || key == "" {
+		return Capability{}, fmt.Errorf("set parameter %q of capability: this parameter cannot be set", key)
 	}
 	params := c.params()
 	params[key] = slices.Clone(values)
@@ -83,7 +76,7 @@ func (c Capability) WithValues(key string, values ...string) (Capability, error)
 	return c, nil
 }
 
-// params returns a fresh copy of all parameters but ca.
+// params returns a copy of all parameters except ca and end.
 func (c Capability) params() url.Values {
 	if c.IsZero() {
 		return url.Values{}
@@ -119,7 +112,7 @@ func (c Capability) check() error {
 	return nil
 }
 
-// IsZero reports whether this is no capability at all.
+// IsZero reports whether c is the zero Capability.
 func (c Capability) IsZero() bool { return c.token.IsZero() }
 
 // Addrs returns the addresses to try, host:port.
@@ -137,16 +130,16 @@ func (c Capability) Param(key string) string { return c.params().Get(key) }
 // Values returns all values of a parameter, in their order.
 func (c Capability) Values(key string) []string { return c.params()[key] }
 
-// Reveal returns the whole line with its secrets, as Parse reads it.
+// Reveal returns the whole line with its secrets. Parse reads it.
 func (c Capability) Reveal() string {
 	if c.IsZero() {
 		return ""
 	}
-	return c.line(c.token.Reveal(), c.params())
+	return c.line(c.token.Reveal(), c.params(), c.ends)
 }
 
-// String returns the line without its secrets: the token and the value of every
-// parameter that is not known to be harmless are replaced.
+// String returns the line without its secrets. It hides the token and every parameter that may be a
+// secret.
 func (c Capability) String() string {
 	if c.IsZero() {
 		return ""
@@ -157,21 +150,21 @@ func (c Capability) String() string {
 			params[key] = []string{"HIDDEN"}
 		}
 	}
-	return c.line(hidden, params)
+	return c.line(hidden, params, false)
 }
 
-func (c Capability) line(token string, params url.Values) string {
-	var b strings.Builder
-	b.WriteString(scheme + token + "@" + strings.Join(c.addrs, ",") + "/")
-	separator := "?"
+func (c Capability) line(token string, params url.Values, ends bool) string {
+	var query []string
 	for _, pin := range c.pins {
-		b.WriteString(separator + paramCA + "=" + pin.String())
-		separator = "&"
+		query = append(query, paramCA+"="+pin.String())
 	}
 	if len(params) > 0 {
-		b.WriteString("&" + params.Encode())
+		query = append(query, params.Encode())
 	}
-	return b.String()
+	if ends {
+		query = slices.Concat([]string{paramEnd + "="}, query, []string{paramEnd + "="})
+	}
+	return scheme + token + "@" + strings.Join(c.addrs, ",") + "/?" + strings.Join(query, "&")
 }
 
 // GoString hides the secrets.
@@ -180,7 +173,7 @@ func (c Capability) GoString() string { return fmt.Sprintf("capability.Capabilit
 // Format hides the secrets under every verb.
 func (c Capability) Format(f fmt.State, verb rune) { io.WriteString(f, c.String()) }
 
-// MarshalText refuses: a capability must not slip into JSON unnoticed.
+// MarshalText returns an error, so that no capability gets into JSON by accident.
 func (c Capability) MarshalText() ([]byte, error) {
 	return nil, errors.New("encode capability: secrets are not encoded; use Reveal where one is meant to leave the process")
 }

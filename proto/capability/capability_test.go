@@ -223,6 +223,16 @@ func TestFile(t *testing.T) {
 	if err != nil || back.Reveal() != c.Reveal() {
 		t.Errorf("read back: %v", err)
 	}
+	marked := filepath.Join(t.TempDir(), "edited.cap")
+	if err := os.WriteFile(marked, []byte("\ufeff"+c.Reveal()+"\r\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if back, err := Load(marked); err != nil || back.Reveal() != c.Reveal() {
+		t.Errorf("a file that begins with a byte order mark: %v", err)
+	}
+	if back, err := From("\ufeff" + c.Reveal()); err != nil || back.Reveal() != c.Reveal() {
+		t.Errorf("a line that begins with a byte order mark: %v", err)
+	}
 	if err := os.Chmod(path, 0o604); err != nil {
 		t.Fatal(err)
 	}
@@ -315,6 +325,64 @@ func TestKeysAndFingerprints(t *testing.T) {
 	for _, text := range []string{again.String(), fmt.Sprintf("%v %+v %#v %q", again, again, again, again)} {
 		if strings.Contains(text, "AGE-SECRET") || !strings.Contains(text, "00ff") {
 			t.Errorf("shown as %s", text)
+		}
+	}
+}
+
+// Wherever a copy broke off, it is refused; a line of the first release, which has no end
+// mark, at least where a part of it is incomplete.
+func TestALostEndIsTold(t *testing.T) {
+	key := "AGE-SECRET-KEY-1" + strings.Repeat("Q", 58)
+	c, err := example(t).WithValues(ParamKey, key)
+	if err == nil {
+		c, err = c.With(ParamKind, "worker")
+	}
+	if err == nil {
+		c, err = c.With(ParamPool, "linux")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	now := c.Reveal()
+	released := strings.TrimSuffix(strings.Replace(now, "?end=&", "?", 1), "&end=")
+	if back, err := Parse(released); err != nil || back.Reveal() != released {
+		t.Fatalf("a capability of the first release: %v", err)
+	}
+	for n := range len(now) {
+		if _, err := Parse(now[:n]); err == nil {
+			t.Errorf("the first %d of %d bytes were accepted", n, len(now))
+		} else if n > len(now)-200 && !errors.Is(err, errLostEnd) {
+			t.Errorf("the first %d of %d bytes: %v", n, len(now), err)
+		}
+	}
+	from := strings.Index(released, "ca=") + 1
+	for n := from; n < strings.Index(released, "pool="); n++ {
+		_, err := Parse(released[:n])
+		whole := released[n] == '&' && !strings.HasSuffix(released[:n], "&")
+		if (err == nil) != whole {
+			t.Errorf("released, and cut off after ...%s: %v", released[max(from, n-10):n], err)
+		}
+	}
+}
+
+func TestFileAsEditorsSaveIt(t *testing.T) {
+	c := example(t)
+	wide := []byte{0xff, 0xfe}
+	for _, b := range []byte(c.Reveal() + "\r\n") {
+		wide = append(wide, b, 0)
+	}
+	mount := filepath.Join(t.TempDir(), "mount") // as Kubernetes mounts a secret for a group
+	if err := errors.Join(os.MkdirAll(filepath.Join(mount, "..v1"), 0o755), os.Symlink("..v1", filepath.Join(mount, "..data")),
+		os.Symlink("..data/ci.cap", filepath.Join(mount, "ci.cap"))); err != nil {
+		t.Fatal(err)
+	}
+	for name, text := range map[string][]byte{"UTF-16": wide, "blank lines": []byte("\r\n\n " + c.Reveal() + " \r\n\r\n")} {
+		file := filepath.Join(mount, "..v1", "ci.cap")
+		if err := errors.Join(os.RemoveAll(file), os.WriteFile(file, text, 0o440), os.Chmod(file, 0o440)); err != nil {
+			t.Fatal(err)
+		}
+		if back, err := Load(filepath.Join(mount, "ci.cap")); err != nil || back.Reveal() != c.Reveal() {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/proto/savedtext"
 )
 
-// Save writes the capability to a file that only its owner may read, in place
-// of an older one.
+// Save writes the capability to a file that only its owner may read. It replaces an older file.
 func (c Capability) Save(path string) error {
 	if err := mtls.WriteSecret(path, []byte(c.Reveal()+"\n")); err != nil {
 		return fmt.Errorf("save capability: %w", err)
@@ -17,37 +17,39 @@ func (c Capability) Save(path string) error {
 	return nil
 }
 
-// Load reads a file that Save wrote. It refuses one that other users of the
-// machine may read.
+// Load reads a capability from a file, also if an editor has saved it with a byte order mark. It
+// refuses a file that other users can read. The file's group may read it, because secrets are often
+// mounted that way.
 func Load(path string) (Capability, error) {
 	data, err := mtls.ReadSecret(path)
 	if err != nil {
 		return Capability{}, fmt.Errorf("load capability: %w", err)
 	}
-	c, err := Parse(strings.TrimSpace(string(data)))
+	c, err := Parse(trim(savedtext.String(data)))
 	if err != nil {
 		return Capability{}, fmt.Errorf("load %s: %w", path, err)
 	}
 	return c, nil
 }
 
-// From reads a capability from where text says: the line itself, or the name of
-// a file that Save wrote, which may have an @ before it. Its errors never repeat
-// a line.
+// From reads a capability from text, which is either the capability itself or the name of a file
+// with or without an @ before it. Errors never quote a capability.
 func From(text string) (Capability, error) {
-	text = strings.TrimSpace(text)
+	text = trim(text)
 	if strings.HasPrefix(text, scheme) {
 		return Parse(text)
 	}
 	if strings.Contains(text, scheme) || strings.Contains(text, TokenPrefix) {
-		return Capability{}, fmt.Errorf("neither a capability, which begins with %s, nor the name of a file that holds one", scheme)
+		return Capability{}, fmt.Errorf("neither a capability (it would begin with %s) nor the name of a file that contains one", scheme)
 	}
 	return Load(strings.TrimPrefix(text, "@"))
 }
 
-// FromEnv takes a capability out of the environment: the variable is gone
-// afterwards, so that processes started later do not inherit it. It returns
-// false when the variable is unset or empty.
+// trim removes white space and a byte order mark around a line.
+func trim(text string) string { return strings.TrimSpace(strings.TrimPrefix(text, "\ufeff")) }
+
+// FromEnv reads a capability from an environment variable and removes the variable, so that later
+// processes do not inherit it. It returns false if the variable is unset or empty.
 func FromEnv(name string) (Capability, bool, error) {
 	text := strings.TrimSpace(os.Getenv(name))
 	if err := os.Unsetenv(name); err != nil {

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -14,8 +15,8 @@ import (
 
 const scheme = "weir://"
 
-// Parse reads the one line of a capability, without white space around it.
-// Unknown parameters are kept. Errors do not quote the text.
+// Parse reads a capability, which must not have white space around it. It keeps unknown parameters.
+// Errors do not quote the text.
 func Parse(text string) (Capability, error) {
 	c, err := parse(text)
 	if err != nil {
@@ -34,17 +35,21 @@ func parse(text string) (Capability, error) {
 	}
 	token, rest, ok := strings.Cut(rest, "@")
 	if !ok {
-		return Capability{}, errors.New("no '@' after the token: it is cut off")
+		return Capability{}, errLostEnd
 	}
 	addrs, query, ok := strings.Cut(rest, "/?")
 	if !ok {
-		return Capability{}, errors.New("no '/?' after the addresses: it is cut off, or the shell ate a part (quote it)")
+		return Capability{}, errors.New("no '/?' after the addresses: it is cut off, or the shell removed part of it (quote it)")
 	}
 	c := Capability{addrs: strings.Split(addrs, ",")}
 	var err error
 	if c.token, err = ParseToken(token); err != nil {
 		return Capability{}, err
 	}
+	if lostEnd(query) {
+		return Capability{}, errLostEnd
+	}
+	c.ends = strings.HasPrefix(query, endMark+"&")
 	params, err := url.ParseQuery(query)
 	if err != nil {
 		return Capability{}, errors.New("the parameters after '/?' are malformed")
@@ -57,17 +62,53 @@ func parse(text string) (Capability, error) {
 		c.pins = append(c.pins, pin)
 	}
 	delete(params, paramCA)
+	delete(params, paramEnd)
 	c.setParams(params)
 	return c, c.check()
 }
 
+var errLostEnd = errors.New("its end is missing: copy the whole line again")
+
+const endMark = paramEnd + "="
+
+// lostEnd reports whether the end of the parameters is missing. Lines without end marks are checked
+// by the length of their last parameter.
+func lostEnd(query string) bool {
+	if query == "" || strings.HasPrefix(endMark+"&", query) {
+		return true
+	}
+	if strings.HasPrefix(query, endMark+"&") {
+		return !strings.HasSuffix(query, "&"+endMark)
+	}
+	name, value, whole := strings.Cut(query[strings.LastIndexByte(query, '&')+1:], "=")
+	switch {
+	case !whole:
+		return true
+	case name == paramCA:
+		return len(value) < len(mtls.Pin{}.String())
+	case name == ParamKey:
+		return len(value) < keyLength
+	case name == ParamKind:
+		return slices.ContainsFunc(kinds, func(k string) bool { return k != value && strings.HasPrefix(k, value) })
+	}
+	return false
+}
+
+// keyLength is the length of a pool's key: AGE-SECRET-KEY-1 and 58 characters.
+const keyLength = 74
+
+var kinds = []string{"admin", "operator", "worker", "submit", "read"}
+
 func checkText(text string) error {
+	if text == "" {
+		return errors.New("it is empty")
+	}
 	if len(text) > MaxLength {
 		return fmt.Errorf("%d bytes, at most %d are allowed", len(text), MaxLength)
 	}
 	for i := range len(text) {
 		if text[i] <= ' ' || text[i] > '~' {
-			return fmt.Errorf("byte %d is white space or no ASCII text: it must be one line", i+1)
+			return fmt.Errorf("byte %d is white space or not ASCII: a capability is one line, which a mail program may have wrapped", i+1)
 		}
 	}
 	return nil
@@ -89,8 +130,8 @@ func checkAddress(addr string) error {
 	return nil
 }
 
-// splitAddress returns host and port; a bracketed IPv6 address is checked here
-// and stands for a valid host.
+// splitAddress returns host and port. It checks a bracketed IPv6 address itself, and returns a
+// valid host instead of it.
 func splitAddress(addr string) (host, port string, err error) {
 	if inner, ok := strings.CutPrefix(addr, "["); ok {
 		inner, port, ok = strings.Cut(inner, "]:")

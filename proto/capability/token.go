@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// TokenPrefix begins every token, so that scanners for leaked secrets find it.
+	// TokenPrefix begins every token, so that scanners can find leaked secrets.
 	TokenPrefix = "wt1_"
 
 	secretBytes = 32 // 256 bits of randomness
@@ -22,7 +22,7 @@ const (
 
 var tokenEncoding = base64.RawURLEncoding.Strict()
 
-// Token is the secret of a capability. The zero Token is none.
+// Token is the secret of a capability.
 type Token struct {
 	secret *string // fmt, which reaches into unexported fields, follows no pointer to a string
 }
@@ -35,7 +35,7 @@ func NewToken() Token {
 	return Token{&text}
 }
 
-// ParseToken reads what Reveal returned.
+// ParseToken parses the text that Reveal returned.
 func ParseToken(text string) (Token, error) {
 	body, ok := strings.CutPrefix(text, TokenPrefix)
 	if !ok {
@@ -45,11 +45,11 @@ func ParseToken(text string) (Token, error) {
 	if err != nil || len(raw) != secretBytes || strings.ContainsAny(body, "\r\n") {
 		return Token{}, errors.New("parse token: it is cut off or mistyped")
 	}
-	text = strings.Clone(text) // keep no larger text alive
+	text = strings.Clone(text) // do not keep the larger text in memory
 	return Token{&text}, nil
 }
 
-// Reveal returns the secret text. Give it to the cluster, never to a log.
+// Reveal returns the secret text. Only the cluster may get it, never a log.
 func (t Token) Reveal() string {
 	if t.secret == nil {
 		return ""
@@ -57,7 +57,7 @@ func (t Token) Reveal() string {
 	return *t.secret
 }
 
-// IsZero reports whether there is no token.
+// IsZero reports whether t is the zero Token.
 func (t Token) IsZero() bool { return t.secret == nil }
 
 // Equal compares two tokens in constant time.
@@ -65,7 +65,7 @@ func (t Token) Equal(o Token) bool {
 	return subtle.ConstantTimeCompare([]byte(t.Reveal()), []byte(o.Reveal())) == 1
 }
 
-// Hash returns what the cluster stores of the token.
+// Hash returns the hash that the cluster stores instead of the token.
 func (t Token) Hash() string { return HashToken(t.Reveal()) }
 
 // HashToken returns the SHA-256 of a token's text in lower-case hex. A token is
@@ -89,7 +89,7 @@ func (t Token) GoString() string { return fmt.Sprintf("capability.Token(%s)", t.
 // Format hides the secret under every verb.
 func (t Token) Format(f fmt.State, verb rune) { io.WriteString(f, t.String()) }
 
-// MarshalText refuses: a token must not slip into JSON unnoticed.
+// MarshalText returns an error, so that no token gets into JSON by accident.
 func (t Token) MarshalText() ([]byte, error) {
 	return nil, errors.New("encode token: secrets are not encoded; use Reveal where one is meant to leave the process")
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// TokenHash is what the cluster gets of a token that the caller made.
+// TokenHash returns the hash of a token that the caller made. The cluster stores only this hash.
 func TokenHash(t capability.Token) []byte {
 	hash, err := hex.DecodeString(t.Hash())
 	if err != nil {
@@ -19,8 +19,7 @@ func TokenHash(t capability.Token) []byte {
 	return hash
 }
 
-// Assemble joins a token that the caller made with what the cluster said of the
-// new capability.
+// Assemble makes the capability from the caller's token and the cluster's answer.
 func Assemble(made *pb.NewCapability, t capability.Token) (capability.Capability, error) {
 	pins := make([]mtls.Pin, 0, len(made.CaPins))
 	for _, text := range made.CaPins {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -16,29 +17,31 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// DefaultInPipe is how many jobs of one kind a program has in the cluster's queue.
+// DefaultInPipe is the default of BuildsOptions.InPipe.
 const DefaultInPipe = 200
 
-// cancelPatience is how long a build whose caller has given up waits for the
-// cluster to take the cancellation.
-const cancelPatience = 10 * time.Second
+// cancelTimeout is how long Run tries to cancel a build after its caller has given up.
+const cancelTimeout = 10 * time.Second
 
-// BuildsOptions tune Builds. The zero value is ready to use.
+// BuildsOptions configure Builds. The zero value is ready to use.
 type BuildsOptions struct {
-	// InPipe bounds the jobs that are submitted and that no worker has had yet: for
-	// each pool those that are urgent, and those that are not. The others wait in this
-	// program, where they cost the cluster nothing. Running jobs do not count: as many
-	// run as there are workers for. 0: DefaultInPipe.
+	// InPipe limits how many submitted jobs wait for their first worker, counted for each
+	// pool and separately for urgent jobs. Further jobs wait in this program, where they
+	// cost the cluster nothing. Running jobs do not count. 0: DefaultInPipe.
 	InPipe int64
-	// Patience is how long Run rides out a cluster that does not answer, each time;
-	// then it returns an error, and its job may go on. 0: until its context ends.
+	// RetryFor is how long Run retries whenever the cluster does not answer. Then Run
+	// returns an error, and its job may still be running. 0: until its context ends.
+	RetryFor time.Duration
+	// Patience is the old name of RetryFor. It counts only if RetryFor is 0.
+	//
+	// Deprecated: use RetryFor.
 	Patience time.Duration
 	// Registerer gets the metrics weir_client_builds_...; nil: none.
 	Registerer prometheus.Registerer
 }
 
-// Builds runs builds for a program that has many at a time, such as a CI
-// service. It is safe for concurrent use.
+// Builds runs builds for a program that runs many at a time, such as a CI service. It is safe for
+// concurrent use.
 type Builds struct {
 	client  *Client
 	inPipe  int64
@@ -48,31 +51,33 @@ type Builds struct {
 	pipes map[pipe]*semaphore.Weighted
 }
 
-// pipe is what has a bound of its own.
+// pipe identifies jobs that share a limit.
 type pipe struct {
 	pool   string
 	urgent bool
 }
 
-// NewBuilds makes builds that go through a client.
+// NewBuilds returns Builds that use the client.
 func NewBuilds(c *Client, o BuildsOptions) *Builds {
 	if o.InPipe <= 0 {
 		o.InPipe = DefaultInPipe
 	}
-	if o.Patience <= 0 {
-		o.Patience = math.MaxInt64
+	retryFor := cmp.Or(o.RetryFor, o.Patience)
+	if retryFor <= 0 {
+		retryFor = math.MaxInt64
 	}
-	return &Builds{client: c.RetryFor(o.Patience), inPipe: o.InPipe, metrics: newBuildMetrics(o.Registerer), pipes: map[pipe]*semaphore.Weighted{}}
+	return &Builds{client: c.RetryFor(retryFor), inPipe: o.InPipe, metrics: newBuildMetrics(o.Registerer), pipes: map[pipe]*semaphore.Weighted{}}
 }
 
-// Run submits a build and follows it to its end: it waits for room in the pipe,
-// makes one job however often it has to ask, tells to of every change and every
-// byte of the log once, and returns the settled job. A build that failed is no
-// error. When ctx ends first, the cluster is asked to cancel the job, and the
-// error is ctx's cause. The request is not changed, and may be used for more builds;
-// it may carry a key, which finds the job of an earlier Run of the same build. A submit
-// of which it stays unknown for an hour whether it made a job is refused as
-// reason.TooOld: Run does not risk a second job.
+// Run submits a build, follows it to its end and returns the finished job. It first waits until
+// InPipe allows another job. Even if it retries, it creates only one job, and to gets every change
+// and every byte of the log once. A failed build is not an error.
+//
+// If ctx ends first, Run asks the cluster to cancel the job and returns ctx's cause.
+//
+// Run does not change the request, which can be used for more builds. With a request key, it finds
+// the job of an earlier Run of the same build. If it cannot find out within an hour whether a
+// submit created a job, it fails with reason.TooOld, because a retry could create a second job.
 func (b *Builds) Run(ctx context.Context, req *pb.SubmitRequest, to Follower) (*pb.Job, error) {
 	p := pipe{req.Pool, req.Spec.GetUrgent()}
 	room := b.pipe(p)
@@ -97,7 +102,7 @@ func (b *Builds) Run(ctx context.Context, req *pb.SubmitRequest, to Follower) (*
 	return job, err
 }
 
-// passenger follows a build, and leaves the pipe once a worker has it.
+// passenger follows a build, and makes room for the next one as soon as a worker has it.
 type passenger struct {
 	Follower
 	leave func()
@@ -128,7 +133,7 @@ func (b *Builds) run(ctx context.Context, req *pb.SubmitRequest, to Follower) (*
 		if ctx.Err() == nil {
 			return nil, err
 		}
-		// It may have been made: the same key finds it, or makes it to be cancelled.
+		// The job may exist: the same key finds it, or creates it so that it can be cancelled.
 		return nil, b.cancelled(ctx, func(ctx context.Context) (uint64, error) {
 			reply, err := b.client.Submit(ctx, req)
 			return reply.GetJob(), err
@@ -141,12 +146,12 @@ func (b *Builds) run(ctx context.Context, req *pb.SubmitRequest, to Follower) (*
 	return job, err
 }
 
-// submit submits a request, which it gives a key if it has none. The cluster takes no
-// key that was made more than an hour ago. If there was no leader for so long that no
-// submit with it can have made a job, another key is as good.
+// submit submits a request. It adds a request key if there is none. The cluster refuses keys older
+// than an hour. If there was no leader for so long that no submit can have created a job, submit
+// continues with a new key.
 func (b *Builds) submit(ctx context.Context, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
 	if req.Key != nil {
-		return b.client.Submit(ctx, req) // an earlier Run may have made its job
+		return b.client.Submit(ctx, req) // an earlier Run may have created its job
 	}
 	for {
 		req.Key = NewRequestKey(time.Now())
@@ -158,13 +163,13 @@ func (b *Builds) submit(ctx context.Context, req *pb.SubmitRequest) (*pb.SubmitR
 	}
 }
 
-// cancelled has the cluster cancel a job, and returns why the caller gave up.
+// cancelled cancels a job and returns why the caller gave up.
 func (b *Builds) cancelled(ctx context.Context, find func(context.Context) (uint64, error)) error {
-	patient, stop := context.WithTimeout(context.WithoutCancel(ctx), cancelPatience)
+	canceling, stop := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 	defer stop()
-	id, err := find(patient)
+	id, err := find(canceling)
 	if err == nil {
-		_, err = b.client.Jobs().Cancel(patient, &pb.CancelRequest{Id: id, Reason: "the program that submitted it gave up"})
+		_, err = b.client.Jobs().Cancel(canceling, &pb.CancelRequest{Id: id, Reason: "the program that submitted it gave up"})
 	}
 	if err != nil {
 		return fmt.Errorf("%w; the job may go on, as it could not be cancelled: %w", context.Cause(ctx), err)
@@ -204,7 +209,7 @@ func newBuildMetrics(reg prometheus.Registerer) *buildMetrics {
 	return m
 }
 
-// ended counts a build by its outcome, or as error: its end was not heard.
+// ended counts a build by its outcome, or as an error if its end is not known.
 func (m *buildMetrics) ended(job *pb.Job, err error, took time.Duration) {
 	outcome := "error"
 	if err == nil {

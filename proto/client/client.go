@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -17,28 +18,38 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// DefaultPatience is how long a call keeps trying while no node can answer it,
-// before the nodes are asked what is wrong. The two together stay below 5 s.
-const DefaultPatience = 3500 * time.Millisecond
+// DefaultRetryFor is how long a call retries while no node can answer it. Then the client asks the
+// nodes what is wrong. Both together take less than 5 s.
+const DefaultRetryFor = 3500 * time.Millisecond
 
-// Options tune a client. The zero value is ready to use.
+// DefaultPatience is DefaultRetryFor.
+//
+// Deprecated: use DefaultRetryFor.
+const DefaultPatience = DefaultRetryFor
+
+// Options configure a client. The zero value is ready to use.
 type Options struct {
-	Patience  time.Duration     // 0: DefaultPatience
-	Notice    func(line string) // told of a retry, not twice of the same cause within ten seconds; may be nil
-	ClusterID string            // refuse to talk to any other cluster
+	RetryFor  time.Duration     // how long a call is retried while no node can answer it; 0: DefaultRetryFor
+	Notice    func(line string) // called when a call is retried, at most once in ten seconds for the same cause; may be nil
+	ClusterID string            // the id of the cluster; other clusters are refused
 	Agent     string            // user agent, such as "weir/1.2"
+
+	// Patience is the old name of RetryFor. It counts only if RetryFor is 0.
+	//
+	// Deprecated: use RetryFor.
+	Patience time.Duration
 }
 
-// Client talks to one cluster. It is safe for concurrent use.
+// Client calls one cluster. It is safe for concurrent use.
 type Client struct {
 	pool     *pool
-	patience time.Duration
+	retryFor time.Duration
 	notices  *notices
 	begun    time.Time
 }
 
-// New makes a client of the cluster that the capability names. It dials
-// nothing: the first call does.
+// New returns a client for the cluster that the capability names. It connects when the first call
+// is made.
 func New(c capability.Capability, o Options) (*Client, error) {
 	if c.IsZero() {
 		return nil, errors.New("new client: no capability")
@@ -47,8 +58,8 @@ func New(c capability.Capability, o Options) (*Client, error) {
 	return open(c.Addrs(), mtls.DialingPinned(c.Pins()), md, o)
 }
 
-// NewWithCredentials makes a client that is known by its certificate instead of
-// a capability.
+// NewWithCredentials returns a client that authenticates with a certificate instead of a
+// capability.
 func NewWithCredentials(addrs []string, creds credentials.TransportCredentials, o Options) (*Client, error) {
 	return open(addrs, creds, metadata.MD{}, o)
 }
@@ -61,33 +72,30 @@ func open(addrs []string, creds credentials.TransportCredentials, md metadata.MD
 	if err != nil {
 		return nil, err
 	}
-	if o.Patience == 0 {
-		o.Patience = DefaultPatience
-	}
-	return &Client{pool: p, patience: o.Patience, notices: &notices{tell: o.Notice}, begun: time.Now()}, nil
+	return &Client{pool: p, retryFor: cmp.Or(o.RetryFor, o.Patience, DefaultRetryFor), notices: &notices{tell: o.Notice}, begun: time.Now()}, nil
 }
 
-// RetryFor is the same client with another patience.
+// RetryFor returns a client that shares the connections and retries for this long.
 func (c *Client) RetryFor(d time.Duration) *Client {
-	return &Client{pool: c.pool, patience: d, notices: c.notices, begun: c.begun}
+	return &Client{pool: c.pool, retryFor: d, notices: c.notices, begun: c.begun}
 }
 
-// Close ends all connections, and with them every open call.
+// Close closes all connections and ends every open call.
 func (c *Client) Close() error { return c.pool.close() }
 
-// Jobs, Admin and Members are the plain services, with the client's retries.
-func (c *Client) Jobs() pb.JobServiceClient    { return pb.NewJobServiceClient(c) }
-func (c *Client) Admin() pb.AdminServiceClient { return pb.NewAdminServiceClient(c) }
-func (c *Client) Members() pb.MembershipClient { return pb.NewMembershipClient(c) }
+// Jobs, Admin, Members and Backups return the gRPC services. Their calls use the client's retries.
+func (c *Client) Jobs() pb.JobServiceClient       { return pb.NewJobServiceClient(c) }
+func (c *Client) Admin() pb.AdminServiceClient    { return pb.NewAdminServiceClient(c) }
+func (c *Client) Members() pb.MembershipClient    { return pb.NewMembershipClient(c) }
+func (c *Client) Backups() pb.BackupServiceClient { return pb.NewBackupServiceClient(c) }
 
 var _ grpc.ClientConnInterface = (*Client)(nil)
 
-// answerFor is how long a node may take to answer a call that another one can be
-// asked as well, and twice as long after each that did not: gRPC itself takes 15 s
-// to notice a node that stands still.
+// answerFor is how long a node may take to answer a call that can also be sent to another node. It
+// doubles after each node that did not answer. gRPC itself takes 15 s to notice a node that hangs.
 const answerFor = 2 * time.Second
 
-// verdictFor is longer than any node takes to say what has come of a call.
+// verdictFor is longer than any node takes to report the outcome of a call.
 const verdictFor = 5 * time.Second
 
 var errLate = errors.New("the node has not answered in time")
@@ -98,43 +106,44 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 	defer t.stop()
 	defer c.worry(t)()
 	repeat := mayRepeat(method, args)
-	before, patience := triesOf(opts)
+	before, timeout := triesOf(opts)
 	for {
-		err := c.invokeOnce(t.ctx, method, args, reply, opts, repeat, patience)
+		err := c.invokeOnce(t.ctx, method, args, reply, opts, repeat, timeout)
 		late := status.Code(err) == codes.DeadlineExceeded
-		// A node that knows the deadline may say that it is over before this side sees it.
+		// A node that knows the deadline may report that it has passed before this client notices
+		// it.
 		over := late && (t.ctx.Err() != nil || !repeat && Reason(err) == "")
 		if err == nil || !over && !retryable(repeat, err) {
 			return err
 		}
 		if over && t.last != nil && repeat {
-			err = t.last // it said more than that time was up
+			err = t.last // it says more than that the time is over
 		}
 		if over || !t.again(err) {
 			return before.explain(c.explain(ctx, err))
 		}
 		before.note(err)
 		if late {
-			patience *= 2
+			timeout *= 2
 		}
 	}
 }
 
-// invokeOnce asks one node. If another can be asked as well, it leaves one that
-// does not answer within patience.
-func (c *Client) invokeOnce(ctx context.Context, method string, args, reply any, opts []grpc.CallOption, repeat bool, patience time.Duration) error {
+// invokeOnce sends a call to one node. If the call can also be sent to another node, it gives up on
+// a node that does not answer within timeout.
+func (c *Client) invokeOnce(ctx context.Context, method string, args, reply any, opts []grpc.CallOption, repeat bool, timeout time.Duration) error {
 	n, err := c.pool.ready(ctx)
 	if err != nil {
 		return err
 	}
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	if repeat { // no deadline: the node would stop waiting for a leader well before it
-		defer time.AfterFunc(patience, func() { end(errLate) }).Stop()
+	if repeat { // not a deadline, because the node would then stop waiting for a leader too early
+		defer time.AfterFunc(timeout, func() { end(errLate) }).Stop()
 	}
 	err = n.conn.Invoke(c.pool.outgoing(ctx), method, args, reply, opts...)
 	if err != nil && context.Cause(ctx) == errLate {
-		err = status.Errorf(codes.DeadlineExceeded, "the node at %s has not answered within %v", n.addr, patience)
+		err = status.Errorf(codes.DeadlineExceeded, "the node at %s has not answered within %v", n.addr, timeout)
 	}
 	if err != nil && elsewhere(err) {
 		c.pool.leave(n)
@@ -142,8 +151,8 @@ func (c *Client) invokeOnce(ctx context.Context, method string, args, reply any,
 	return err
 }
 
-// NewStream opens a stream on any node that answers. A stream that breaks
-// later is its reader's to open again: Watch, Tail and Follow do.
+// NewStream opens a stream on any node that answers. The caller must reopen a stream that
+// breaks later, as Watch, Tail and Follow do.
 func (c *Client) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	t := c.newTry(ctx)
 	defer t.stop()

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 )
@@ -30,7 +32,7 @@ func TestSubmitTriesEveryNodeUnderOneKey(t *testing.T) {
 		keys = append(keys, r.Key.Id)
 		return &pb.SubmitReply{Job: 7}, nil
 	}}
-	cl := newCluster(t, a, b).client(t, Options{Patience: 10 * time.Second})
+	cl := newCluster(t, a, b).client(t, Options{RetryFor: 10 * time.Second})
 	r, err := cl.Submit(t.Context(), &pb.SubmitRequest{Pool: "p"})
 	if err != nil || r.Job != 7 {
 		t.Fatalf("submit: %v, %v", r, err)
@@ -40,11 +42,28 @@ func TestSubmitTriesEveryNodeUnderOneKey(t *testing.T) {
 	}
 }
 
+func TestClientsSpreadOverTheNodes(t *testing.T) {
+	begin := map[int]int{}
+	for range 100 {
+		p, err := newPool([]string{"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"}, mtls.DialingPinned(nil), nil, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		begin[p.current]++
+		if err := p.close(); err != nil {
+			t.Error(err)
+		}
+	}
+	if len(begin) != 3 {
+		t.Errorf("100 clients of three nodes begin with %v", begin)
+	}
+}
+
 func TestDeadNodeIsPassedOver(t *testing.T) {
 	a, b := &fakeNode{submit: accept(1)}, &fakeNode{submit: accept(2)}
 	c := newCluster(t, a, b)
 	a.server.Stop()
-	r, err := c.client(t, Options{Patience: 10 * time.Second}).Submit(t.Context(), &pb.SubmitRequest{})
+	r, err := c.client(t, Options{RetryFor: 10 * time.Second}).Submit(t.Context(), &pb.SubmitRequest{})
 	if err != nil || r.Job != 2 {
 		t.Fatalf("submit past a dead node: %v, %v", r, err)
 	}
@@ -87,7 +106,7 @@ func TestABusyLeaderIsAskedAgain(t *testing.T) {
 	}
 }
 
-// When it stays busy for longer than the client's patience, that is the answer.
+// When it stays busy for as long as the client retries, that is the answer. The option's old name works too.
 func TestALeaderThatStaysBusy(t *testing.T) {
 	t.Parallel()
 	a := &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) {
@@ -132,7 +151,7 @@ func TestNoQuorumSaysWhoSaidWhat(t *testing.T) {
 	dead1.server.Stop()
 	dead2.server.Stop()
 	var notices []string
-	cl := c.client(t, Options{Patience: 2 * time.Second, Notice: func(l string) { notices = append(notices, l) }})
+	cl := c.client(t, Options{RetryFor: 2 * time.Second, Notice: func(l string) { notices = append(notices, l) }})
 	began := time.Now()
 	_, err := cl.Submit(t.Context(), &pb.SubmitRequest{})
 	var down *UnavailableError
@@ -188,12 +207,12 @@ func TestWipedNodesAreNamed(t *testing.T) {
 		"two of three are wiped": {[]*fakeNode{voter("1"), joining(), unknowing()}, "restore the data directories of those that are empty"},
 		"and who they were":      {[]*fakeNode{voter("1"), joining(), unknowing()}, "2 of 3; missing: n2 (h2:7), n3 (h3:7)"},
 		"one of three is wiped":  {[]*fakeNode{voter("1"), voter("3"), joining()}, "A majority is up"},
-		"disks are full":         {[]*fakeNode{full("1"), voter("2"), full("3")}, "the disks of some fail, as said above: n1, n3. Make room"},
+		"disks are full":         {[]*fakeNode{full("1"), voter("2"), full("3")}, "some nodes have failing disks (see above): n1, n3. Make room"},
 		"all":                    {[]*fakeNode{joining(), joining(), unknowing()}, "No node belongs to a cluster yet"},
 		"a removed node is none": {[]*fakeNode{voter("2"), removed()}, "missing: n1 (h1:7), n3 (h3:7)"},
 		"one just started":       {[]*fakeNode{unconfirmed()}, "A majority of the nodes must run"},
 	} {
-		cl := newCluster(t, c.nodes...).client(t, Options{Patience: 100 * time.Millisecond})
+		cl := newCluster(t, c.nodes...).client(t, Options{RetryFor: 100 * time.Millisecond})
 		if _, err := cl.Submit(t.Context(), &pb.SubmitRequest{}); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %v, want %q", name, err, c.want)
 		}
@@ -202,7 +221,7 @@ func TestWipedNodesAreNamed(t *testing.T) {
 
 func TestCancelledContextIsTheAnswer(t *testing.T) {
 	a := &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) { return nil, noLeader }}
-	cl := newCluster(t, a).client(t, Options{Patience: time.Hour})
+	cl := newCluster(t, a).client(t, Options{RetryFor: time.Hour})
 	ctx, cancel := context.WithCancelCause(t.Context())
 	why := errors.New("enough")
 	cl.notices.tell = func(string) { cancel(why) }
@@ -246,5 +265,19 @@ func TestBuildsWithAKeyThatHasBecomeTooOld(t *testing.T) {
 				t.Errorf("%v after submits with the keys %q, want %s", err, keys, want)
 			}
 		})
+	}
+}
+
+// A cluster may have several pools of as many workers as a pool can have.
+func TestAListOfAllWorkersArrives(t *testing.T) {
+	n := &fakeNode{}
+	for i := range 50_000 {
+		n.workers = append(n.workers, &pb.Worker{Name: fmt.Sprintf("builder-%d.example.org", i), Labels: []*pb.Label{
+			{Name: "arch", Value: "arm64"}, {Name: "os", Value: "linux"}, {Name: "distribution", Value: "debian-13"}, {Name: "rack", Value: "left-of-the-window"},
+		}, Version: "v1.2.3", State: "not ready", Why: strings.Repeat("its disk is full ", 6)})
+	}
+	got, err := newCluster(t, n).client(t, Options{}).Admin().ListWorkers(t.Context(), &pb.ListWorkersRequest{})
+	if err != nil || len(got.Workers) != len(n.workers) {
+		t.Errorf("%d workers: %v", len(got.GetWorkers()), err)
 	}
 }

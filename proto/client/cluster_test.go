@@ -85,7 +85,7 @@ func TestBuildsRideOutALostQuorum(t *testing.T) {
 	builds := clustertest.NewBuilds()
 	c.StartWorker(c.NewPool("p", &pb.PoolConfig{}), "p", "w1", 2, builds)
 	with := c.NewClient("ci", "p")
-	pipe := client.NewBuilds(c.Client(with).RetryFor(client.DefaultPatience), client.BuildsOptions{})
+	pipe := client.NewBuilds(c.Client(with).RetryFor(client.DefaultRetryFor), client.BuildsOptions{})
 	req := &pb.SubmitRequest{Pool: "p", Spec: clustertest.Job("hold", "gate")}
 	var jobs [2]*pb.Job
 	g, ctx := errgroup.WithContext(t.Context())
@@ -98,7 +98,7 @@ func TestBuildsRideOutALostQuorum(t *testing.T) {
 		n.Crash()
 	}
 	lost := time.Now()
-	c.Wait("other calls to have given up", func() bool { return time.Since(lost) > client.DefaultPatience+2*time.Second || ctx.Err() != nil })
+	c.Wait("other calls to have given up", func() bool { return time.Since(lost) > client.DefaultRetryFor+2*time.Second || ctx.Err() != nil })
 	notices := make(chan string, 100)
 	late, err := client.New(with, client.Options{Notice: func(line string) { notices <- line }})
 	if err != nil {
@@ -112,7 +112,7 @@ func TestBuildsRideOutALostQuorum(t *testing.T) {
 	for heard := ""; !strings.Contains(heard, "has no leader"); {
 		select {
 		case heard = <-notices:
-		case <-time.After(clustertest.Patience):
+		case <-time.After(clustertest.Timeout):
 			t.Fatal("a submit without a leader says nothing of it")
 		}
 		if strings.Contains(heard, "a node does not answer") { // what each node says on a crowded machine is another matter

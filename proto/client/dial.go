@@ -9,17 +9,17 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// The flow-control windows of every connection of the cluster, in bytes: what one
-// stream, and all streams together, may send before the other side has read it.
-// gRPC's own begin at 64 KiB and grow only while the round trips are short, which
-// holds up logs on a busy machine or between sites.
+// Flow-control windows of all connections in the cluster, in bytes: how much one stream, or all
+// streams together, may send before the other side has read it. gRPC's own windows start at 64 KiB
+// and grow only while round trips are short. That would delay logs on a busy machine or between
+// sites.
 const (
 	StreamWindow = 2 << 20
 	ConnWindow   = 8 << 20
 )
 
-// lastError remembers why an address could not be connected to: gRPC itself
-// tells it only inside a longer sentence.
+// lastError remembers why an address could not be reached, because gRPC reports it only inside a
+// longer sentence.
 type lastError struct {
 	mu  sync.Mutex
 	err error
@@ -37,21 +37,21 @@ func (l *lastError) get() error {
 	return l.err
 }
 
-// dial is the TCP half of a connection.
+// dial makes the TCP connection.
 func (l *lastError) dial(ctx context.Context, addr string) (net.Conn, error) {
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		cause := err
 		if op, ok := errors.AsType[*net.OpError](err); ok {
-			cause = op.Err // whoever tells it names the address too
+			cause = op.Err // the caller names the address too
 		}
 		l.set(cause)
 	}
 	return conn, err
 }
 
-// remember is the TLS half.
+// remember wraps the TLS handshake.
 func remember(inner credentials.TransportCredentials, l *lastError) credentials.TransportCredentials {
 	return remembering{inner, l}
 }

@@ -1,9 +1,7 @@
 // Package client is the Go client of a weir cluster.
 //
-// It promises to use every address of a capability, to follow the cluster
-// through leader changes in the middle of a wait or a log without losing or
-// repeating a byte, and to repeat a submit only under the same request key, so
-// that a retry never makes a second job. It keeps no state on disk, prints
-// nothing, and refuses to guess: an outcome that it cannot know is an error
-// that says so.
+// It uses every address in a capability, and follows jobs and logs through changes of leader
+// without losing or repeating a byte. It repeats a submit only with the same request key, so a
+// retry never creates a second job. If it cannot know the outcome of a call, it returns an error
+// that says so. It stores nothing on disk and prints nothing.
 package client

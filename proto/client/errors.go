@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// Reason is why the cluster refused a call, as package reason names it, or ""
-// when err does not come from a node.
+// Reason returns why the cluster refused a call, one of the constants of package reason, or
+// "" if err does not come from a node.
 func Reason(err error) string {
 	for _, d := range status.Convert(err).Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok && info.Domain == reason.Domain {
@@ -22,25 +22,32 @@ func Reason(err error) string {
 	return ""
 }
 
-// Message is the text of err for people, without the transport's wrapping.
+// Message returns the text of err for people, without gRPC's wrapping.
 func Message(err error) string {
 	var down *UnavailableError
 	if errors.As(err, &down) {
 		return down.Error()
 	}
-	inner, ok := errors.AsType[interface {
-		error
-		GRPCStatus() *status.Status
-	}](err)
-	if !ok {
-		return err.Error()
-	}
-	// What was wrapped around the node's words stays.
-	return strings.Replace(err.Error(), inner.Error(), inner.GRPCStatus().Message(), 1)
+	return withoutTransport(err, err.Error())
 }
 
-// Brief is why a call did not reach its node, as short as an operator can use it:
-// whoever tells it names the node.
+// withoutTransport removes gRPC's wrapping from an error's text. It keeps text that was added
+// around the node's message, and handles each of several joined errors.
+func withoutTransport(err error, text string) string {
+	switch e := err.(type) {
+	case interface{ GRPCStatus() *status.Status }:
+		return strings.Replace(text, err.Error(), e.GRPCStatus().Message(), 1)
+	case interface{ Unwrap() error }:
+		return withoutTransport(e.Unwrap(), text)
+	case interface{ Unwrap() []error }:
+		for _, one := range e.Unwrap() {
+			text = withoutTransport(one, text)
+		}
+	}
+	return text
+}
+
+// Brief returns in a few words why a call did not reach its node. The caller adds the node's name.
 func Brief(err error) string {
 	if text := mtls.Explain(err); text != "" {
 		return text
@@ -61,8 +68,8 @@ func Brief(err error) string {
 	return text
 }
 
-// Refused says whether the cluster has decided against a call: nothing happened,
-// and the same call again would be refused again.
+// Refused reports whether the cluster refused the call: nothing happened, and the same call
+// would be refused again.
 func Refused(err error) bool {
 	switch Reason(err) {
 	case "", reason.NoLeader, reason.Empty, reason.Busy, reason.UnknownOutcome:

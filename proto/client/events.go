@@ -10,13 +10,12 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// Events calls each with what happens, in order, each event once, over as many
-// nodes as that takes. It begins where req says, and moves req.From and req.Skip on
-// with what each has been given: another call goes on from there. A batch without
-// events says how far the log is. Nodes remember unequally far back: only what every
-// one of them has forgotten is expired.
+// Events calls each with the cluster's events, in order and each event once. If a node
+// fails, it continues with another. It starts at req.From and req.Skip and advances both
+// after each batch, so that another call can resume there. A batch without events only
+// reports progress. Events fails with reason.Expired once no node keeps the requested events.
 func (c *Client) Events(ctx context.Context, req *pb.WatchEventsRequest, each func(*pb.Events) error) error {
-	forgetful := 0 // nodes that were asked in vain for what comes next
+	forgetful := 0 // nodes that did not have the next events
 	for {
 		err := c.events(ctx, req, each, &forgetful)
 		if err == nil {
@@ -41,7 +40,7 @@ func (c *Client) events(ctx context.Context, req *pb.WatchEventsRequest, each fu
 			if err != nil {
 				return err
 			}
-			if !first || len(batch.Events) > 0 { // any node can say how far it is
+			if !first || len(batch.Events) > 0 { // any node can report its own progress
 				alive()
 			}
 			*forgetful = 0

@@ -17,34 +17,34 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// explainFor bounds the questions asked once a call has given up.
+// explainFor limits the time for asking the nodes after a call has given up.
 const explainFor = 1200 * time.Millisecond
 
-// UnavailableError says that the cluster could not answer a call in time:
-// which nodes were asked, what each said, and what to do.
+// UnavailableError means that the cluster could not answer a call in time. It lists which nodes
+// were asked, what each reported, and what to do.
 type UnavailableError struct {
 	Cause error
 	Nodes []NodeReport
 
-	doubtful bool // something may have come of a try before the last one
+	doubtful bool // an earlier try may have changed something
 }
 
-// NodeReport is one node's own word, or why there is none.
+// NodeReport is what a node reports about itself, or why it does not answer.
 type NodeReport struct {
 	Address string
 	Status  *pb.NodeStatus
 	Err     error
 }
 
-// Unwrap gives the error of the last try.
+// Unwrap returns the error of the last try.
 func (e *UnavailableError) Unwrap() error { return e.Cause }
 
-// Error lists the nodes, one a line, and ends with the next step.
+// Error has one line for each node, and ends with the next step.
 func (e *UnavailableError) Error() string {
 	return "the cluster did not answer: " + e.headline() + e.describe()
 }
 
-// headline is the cause, without what describe says of each node.
+// headline returns the cause. It leaves out what describe says about each node.
 func (e *UnavailableError) headline() string {
 	var unreached *unreachedError
 	switch {
@@ -63,11 +63,11 @@ func (e *UnavailableError) headline() string {
 	return text
 }
 
-// withoutClaim leaves out what holds for the last try only.
+// withoutClaim removes claims that are true only of the last try.
 var withoutClaim = strings.NewReplacer("; nothing was changed", "", ", nothing was changed", "")
 
-// knowsMore says that the node which found no leader has reached others that this
-// client has not: its own words are then worth their length.
+// knowsMore reports whether the node that found no leader has reached nodes that this client has
+// not. Then its message is worth printing in full.
 func (e *UnavailableError) knowsMore() bool {
 	said := Message(e.Cause)
 	return slices.ContainsFunc(e.Nodes, func(n NodeReport) bool {
@@ -84,7 +84,7 @@ func (e *UnavailableError) describe() string {
 	return b.String()
 }
 
-// Reached counts the nodes that answered.
+// Reached returns the number of nodes that answered.
 func (e *UnavailableError) Reached() int {
 	n := 0
 	for _, r := range e.Nodes {
@@ -115,7 +115,7 @@ func (e *UnavailableError) remedy() string {
 	case answered+empty == 0:
 		return "No node was reached: check the addresses in the capability, the network, and that the nodes run."
 	case v.up > v.all/2 && e.ailing() != "":
-		return "A majority is up, but the disks of some fail, as said above: " + e.ailing() + ". Make room on them, or repair them: the cluster then goes on by itself. Reads with --stale show what a node knows meanwhile."
+		return "A majority is up, but some nodes have failing disks (see above): " + e.ailing() + ". Make room on these disks, or repair them: the cluster then continues by itself. Reads with --stale work meanwhile."
 	case e.leader() != "":
 		return "Node " + e.leader() + " leads and has not answered in time: try again, and look at its log if it stays so."
 	case v.up > v.all/2:
@@ -129,13 +129,13 @@ func (e *UnavailableError) remedy() string {
 	if empty > 0 {
 		text += " An empty node has no vote: restore the data directories of those that are empty."
 	}
-	if slices.ContainsFunc(e.Nodes, func(r NodeReport) bool { return r.Status != nil }) { // else none can check a capability
+	if slices.ContainsFunc(e.Nodes, func(r NodeReport) bool { return r.Status != nil }) { // otherwise no node can check a capability
 		text += " Reads with --stale show what a node knows meanwhile."
 	}
 	return text
 }
 
-// ailing names the nodes whose disks fail.
+// ailing returns the names of nodes whose disks fail.
 func (e *UnavailableError) ailing() string {
 	var names []string
 	for _, r := range e.Nodes {
@@ -146,8 +146,8 @@ func (e *UnavailableError) ailing() string {
 	return strings.Join(names, ", ")
 }
 
-// leader is the node that leads, by its own word or by that of one which has heard of
-// it just now: this client may know some of the nodes only. "": none does.
+// leader returns the name of the leader, or "" if there is none. A node that has heard from the
+// leader just now may name it, because this client may not know all nodes.
 func (e *UnavailableError) leader() string {
 	name := ""
 	for _, r := range e.Nodes {
@@ -161,8 +161,8 @@ func (e *UnavailableError) leader() string {
 	return name
 }
 
-// votes are the voters of the cluster, as far as the nodes tell: by the
-// membership of the one that has most of the log, or else the addresses.
+// votes are the voters of the cluster. They come from the node with the longest log or, if no node
+// knows the members, from the addresses.
 type votes struct {
 	all, up int
 	missing []string
@@ -199,8 +199,8 @@ func (e *UnavailableError) votes() votes {
 	return v
 }
 
-// empty says that the node waits for a cluster, or to be let into one. Without a
-// state it cannot even check who asks, and says so.
+// empty reports whether the node waits for a cluster, or to be let into one. Such a node cannot
+// check capabilities, and says so.
 func (n NodeReport) empty() bool {
 	if s := n.Status; s != nil {
 		return s.State == "joining" || s.State == "waiting"
@@ -208,7 +208,7 @@ func (n NodeReport) empty() bool {
 	return Reason(n.Err) == reason.Empty
 }
 
-// distrusted says that each connection has failed at TLS.
+// distrusted reports whether every connection has failed at TLS.
 func (e *UnavailableError) distrusted() bool {
 	return len(e.Nodes) > 0 && !slices.ContainsFunc(e.Nodes, func(n NodeReport) bool { return mtls.Explain(n.Err) == "" })
 }
@@ -241,12 +241,12 @@ func (n NodeReport) says() string {
 	return line
 }
 
-// explain asks every address how it is, all at once.
+// explain asks all addresses for their status at the same time.
 func (c *Client) explain(ctx context.Context, cause error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if Reason(cause) == reason.Busy { // it has a leader, which has said what is wrong
+	if Reason(cause) == reason.Busy { // it has a leader, whose answer says what is wrong
 		return cause
 	}
 	ctx, cancel := context.WithTimeout(ctx, explainFor)
@@ -254,25 +254,25 @@ func (c *Client) explain(ctx context.Context, cause error) error {
 	return &UnavailableError{Cause: cause, Nodes: c.pool.survey(ctx)}
 }
 
-// goesOn says that calls go on trying for longer than a user waits without a word.
+// goesOn reports whether calls retry for so long that the user should hear why.
 func (c *Client) goesOn() bool {
-	return c.patience > DefaultPatience+explainFor && c.notices.tell != nil
+	return c.retryFor > DefaultRetryFor+explainFor && c.notices.tell != nil
 }
 
-// worry tells, once, what each node says, when a call that goes on trying has had as
-// much time as others get. The caller must call stop.
+// worry tells the user once what each node reports, when a call has taken longer than
+// DefaultRetryFor. The caller must call stop.
 func (c *Client) worry(t *try) (stop func()) {
 	if !c.goesOn() {
 		return func() {}
 	}
 	told := make(chan struct{})
-	timer := time.AfterFunc(DefaultPatience, func() {
+	timer := time.AfterFunc(DefaultRetryFor, func() {
 		defer close(told)
 		ctx, cancel := context.WithTimeout(t.ctx, explainFor)
 		defer cancel()
 		nodes := (&UnavailableError{Nodes: c.pool.survey(ctx)}).describe()
 		if t.ctx.Err() == nil && !t.busy.Load() {
-			c.notices.note(fmt.Sprintf("no answer for %v; trying on. The nodes say:%s", DefaultPatience, nodes))
+			c.notices.note(fmt.Sprintf("no answer for %v; trying on. The nodes say:%s", DefaultRetryFor, nodes))
 		}
 	})
 	return func() {
@@ -283,7 +283,7 @@ func (c *Client) worry(t *try) (stop func()) {
 	}
 }
 
-// Survey asks every node of the capability for its own status, all at once.
+// Survey asks every node in the capability for its status, all at the same time.
 func (c *Client) Survey(ctx context.Context) []NodeReport {
 	ctx, cancel := context.WithTimeout(ctx, 2*explainFor)
 	defer cancel()

@@ -45,7 +45,7 @@ func TestAnEarlierTryMayHaveChangedSomething(t *testing.T) {
 		errs = errs[len(errs)-1:]
 		return nil, err
 	}}
-	_, err := newCluster(t, a).client(t, Options{Patience: time.Second}).Submit(t.Context(), &pb.SubmitRequest{})
+	_, err := newCluster(t, a).client(t, Options{RetryFor: time.Second}).Submit(t.Context(), &pb.SubmitRequest{})
 	if err == nil || strings.Contains(err.Error(), "nothing was changed") || !strings.Contains(err.Error(), "node n1 is candidate") {
 		t.Errorf("got %v", err)
 	}

@@ -31,6 +31,7 @@ type fakeNode struct {
 	readLog func(*pb.ReadLogRequest, pb.JobService_ReadLogServer) error
 	status  func() (*pb.NodeStatus, error)
 	create  func() error
+	workers []*pb.Worker
 }
 
 func (n *fakeNode) Submit(_ context.Context, r *pb.SubmitRequest) (*pb.SubmitReply, error) {
@@ -61,6 +62,10 @@ type fakeAdmin struct {
 
 func (a fakeAdmin) CreatePool(context.Context, *pb.CreatePoolRequest) (*pb.CreatePoolReply, error) {
 	return &pb.CreatePoolReply{}, a.node.create()
+}
+
+func (a fakeAdmin) ListWorkers(context.Context, *pb.ListWorkersRequest) (*pb.ListWorkersReply, error) {
+	return &pb.ListWorkersReply{Workers: a.node.workers}, nil
 }
 
 // cluster is fake nodes behind one CA.
@@ -131,6 +136,7 @@ func (c *cluster) client(t *testing.T, o Options) *Client {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { cl.Close() })
+	cl.pool.current = 0 // tests say what the first node does, and the next
 	return cl
 }
 

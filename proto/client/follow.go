@@ -7,29 +7,31 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
-// sealPatience is how long Follow waits, after the job has settled, for more of
-// a log whose worker is gone.
-const sealPatience = time.Minute
+// sealTimeout is how long Follow waits for the rest of the log after an attempt has ended. The
+// cluster usually reports sooner what happened to it.
+const sealTimeout = 15 * time.Second
 
-// errSilent ends the reading of a log whose rest does not come.
+// errSilent means that the rest of a log does not come.
 var errSilent = errors.New("the rest of the log does not come")
 
-// Follower is told of a job's life. Its methods are called one at a time.
+// Follower receives the events and the log of a job. Its methods are called one at a time.
 type Follower interface {
-	// Event is called with the job after each change; a slow follower misses some.
+	// Event is called with the job after each change. A slow follower misses some changes.
 	Event(*pb.JobEvent) error
-	// Log is called with the log, attempt after attempt, each from its first byte.
-	// Where the log stays incomplete, the last call for it says why.
+	// Log is called with the log of each attempt, from its first byte. If a log stays incomplete,
+	// the last call for it says why.
 	Log(*pb.LogData) error
 }
 
-// Follow watches a job and its log to the end and returns the settled job. An
-// attempt that was lost with its worker is followed as far as the cluster has
-// its log, however slowly the follower takes it.
+// Follow follows a job and its log to the end, and returns the finished job. If an attempt's worker
+// is lost, the follower gets as much of its log as the cluster has.
 func (c *Client) Follow(ctx context.Context, req *pb.WatchRequest, to Follower) (*pb.Job, error) {
 	return c.follow(ctx, req, to, grace)
 }
@@ -57,11 +59,11 @@ type follow struct {
 	data   chan *pb.LogData
 
 	job     *pb.Job
-	attempt uint32 // whose log is being read, or was last
+	attempt uint32 // the attempt whose log is being read, or was read last
 }
 
-// see keeps the newest event. It never waits: the watch must notice a change of leader
-// however slowly the follower takes the log, or the cluster would think that it has left.
+// see keeps the newest event. It never waits, because the watch must notice a new leader even if
+// the follower is slow. Otherwise the cluster would think that the client has left.
 func (f *follow) see(e *pb.JobEvent) {
 	select {
 	case <-f.events:
@@ -70,7 +72,7 @@ func (f *follow) see(e *pb.JobEvent) {
 	f.events <- e
 }
 
-// run alternates between events and log bytes, one attempt's log at a time.
+// run calls the follower with events and log data in turn, one attempt's log at a time.
 func (f *follow) run(ctx context.Context) error {
 	reader := newReader(f)
 	defer func() { reader.stop() }()
@@ -81,7 +83,7 @@ func (f *follow) run(ctx context.Context) error {
 		case e, ok := <-f.events:
 			if !ok {
 				f.events = nil
-				if f.job == nil { // the watch failed; its error is the group's
+				if f.job == nil { // the watch failed, and the group returns its error
 					return nil
 				}
 				break
@@ -91,14 +93,19 @@ func (f *follow) run(ctx context.Context) error {
 				return err
 			}
 		case d := <-f.data:
-			reader.hold()
+			news := d.Note == "" // a note about a pause does not end the silence
+			if news {
+				reader.hold()
+			}
 			if err := f.to.Log(d); err != nil {
 				return err
 			}
-			reader.resume()
+			if news {
+				reader.resume()
+			}
 		case err := <-reader.done:
-			if errors.Is(err, errSilent) {
-				err = f.to.Log(&pb.LogData{Attempt: f.attempt, IncompleteWhy: fmt.Sprintf("nothing more came of it for %v; `weir logs %d` may have the rest later", reader.grace, f.id)})
+			if why := f.unread(err, reader.grace); why != "" {
+				err = f.to.Log(&pb.LogData{Attempt: f.attempt, IncompleteWhy: why})
 			}
 			if err != nil {
 				return err
@@ -113,20 +120,32 @@ func (f *follow) run(ctx context.Context) error {
 	}
 }
 
-// reader is the goroutine that tails one attempt.
+// unread tells the follower why the rest of a log is missing. Following continues, because the
+// job's outcome matters more.
+func (f *follow) unread(err error, grace time.Duration) string {
+	switch {
+	case errors.Is(err, errSilent):
+		return fmt.Sprintf("nothing more came of it for %v; `weir logs %d` may have the rest later", grace, f.id)
+	case err != nil && (Reason(err) == reason.Expired || status.Code(err) == codes.NotFound):
+		return Brief(err)
+	}
+	return ""
+}
+
+// reader reads one attempt's log in its own goroutine.
 type reader struct {
 	f      *follow
-	done   chan error // nil while it reads nothing
+	done   chan error // nil if it reads nothing
 	cancel context.CancelCauseFunc
-	grace  time.Duration // once the attempt is over: the longest silence
-	silent *time.Timer   // ends the reading then
+	grace  time.Duration // longest silence, once the attempt has ended
+	silent *time.Timer   // stops reading after that
 }
 
 func newReader(f *follow) *reader { return &reader{f: f, cancel: func(error) {}} }
 
 func (r *reader) idle() bool { return r.done == nil }
 
-// advance starts on the next attempt, or bounds the silence of one that ended.
+// advance starts reading the next attempt, or limits the silence of an attempt that has ended.
 func (r *reader) advance(ctx context.Context) {
 	if r.f.job == nil {
 		return
@@ -143,7 +162,7 @@ func (r *reader) advance(ctx context.Context) {
 	}
 }
 
-// hold stops counting silence while the follower takes what came.
+// hold stops counting silence while the follower processes data.
 func (r *reader) hold() {
 	if r.silent != nil {
 		r.silent.Stop()
@@ -161,7 +180,7 @@ func (r *reader) start(ctx context.Context, attempt uint32) {
 	ctx, r.cancel = context.WithCancelCause(ctx)
 	done := make(chan error, 1)
 	r.done = done
-	go func() { // ends when cancelled; stop waits for it
+	go func() { // ends when it is cancelled; stop waits for it
 		err := r.f.client.tail(ctx, &pb.ReadLogRequest{Job: r.f.id, Attempt: attempt, Follow: true}, cursor{attempt: attempt},
 			func(d *pb.LogData) error { return send(ctx, r.f.data, d) })
 		switch {
@@ -184,7 +203,7 @@ func (r *reader) stop() {
 	}
 }
 
-// next is the first attempt whose log has not been read.
+// next returns the first attempt whose log has not been read.
 func (f *follow) next() *pb.Attempt {
 	for _, a := range f.job.Attempts {
 		if a.Number > f.attempt {
@@ -203,13 +222,13 @@ func attemptOf(j *pb.Job, number uint32) *pb.Attempt {
 	return nil
 }
 
-// grace is how long the rest of an ended attempt's log is waited for.
+// grace returns how long to wait for the rest of an ended attempt's log.
 func grace(a *pb.Attempt) time.Duration {
 	switch a.Outcome.Kind {
 	case pb.OutcomeKind_OUTCOME_WORKER_LOST, pb.OutcomeKind_OUTCOME_WORKER_REVOKED, pb.OutcomeKind_OUTCOME_EVICTED:
 		return 2 * time.Second
 	}
-	return sealPatience
+	return sealTimeout
 }
 
 func send[T any](ctx context.Context, to chan<- T, v T) error {

@@ -2,7 +2,10 @@ package client
 
 import (
 	"bytes"
+	"context"
+	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -44,7 +47,7 @@ func TestTailLosesAndRepeatsNothing(t *testing.T) {
 		}
 		var breaks atomic.Int64
 		read := brokenLog(log, rnd, &breaks)
-		cl := newCluster(t, &fakeNode{readLog: read}, &fakeNode{readLog: read}).client(t, Options{Patience: 20 * time.Second})
+		cl := newCluster(t, &fakeNode{readLog: read}, &fakeNode{readLog: read}).client(t, Options{RetryFor: 20 * time.Second})
 		var got bytes.Buffer
 		complete := false
 		err := cl.Tail(t.Context(), &pb.ReadLogRequest{Job: 1, Follow: true}, func(d *pb.LogData) error {
@@ -107,7 +110,7 @@ func TestFollowOverTwoAttempts(t *testing.T) {
 		},
 	}
 	var got story
-	job, err := newCluster(t, node).client(t, Options{Patience: 10 * time.Second}).Follow(t.Context(), &pb.WatchRequest{Id: 1}, &got)
+	job, err := newCluster(t, node).client(t, Options{RetryFor: 10 * time.Second}).Follow(t.Context(), &pb.WatchRequest{Id: 1}, &got)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -184,6 +187,44 @@ func TestFollowTellsOfALogWithoutEnd(t *testing.T) {
 	}
 }
 
+// News of a pause does not end it: who follows a job that is over hears its outcome, and
+// that the log is not complete.
+func TestFollowIsNotHeldUpByNotes(t *testing.T) {
+	t.Parallel()
+	node := &fakeNode{watch: over, readLog: func(_ *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
+		for i := 0; ; i++ {
+			if err := s.Send(&pb.LogData{Attempt: 1, Note: fmt.Sprintf("the log pauses since %d", i)}); err != nil {
+				return err
+			}
+			select {
+			case <-time.After(100 * time.Millisecond):
+			case <-s.Context().Done():
+				return s.Context().Err()
+			}
+		}
+	}}
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	got := &slowStory{}
+	job, err := newCluster(t, node).client(t, Options{}).follow(ctx, &pb.WatchRequest{Id: 1}, got, func(*pb.Attempt) time.Duration { return time.Second })
+	if err != nil || job.GetState() != settled || !strings.Contains(got.why, "nothing more came") {
+		t.Errorf("got %q, %v, %v", got.why, job, err)
+	}
+}
+
+// A log that is gone does not hide what became of its job.
+func TestFollowAJobWhoseLogIsGone(t *testing.T) {
+	t.Parallel()
+	node := &fakeNode{watch: over, readLog: func(*pb.ReadLogRequest, pb.JobService_ReadLogServer) error {
+		return refusal(codes.NotFound, reason.Expired)
+	}}
+	got := &slowStory{}
+	job, err := newCluster(t, node).client(t, Options{}).Follow(t.Context(), &pb.WatchRequest{Id: 1}, got)
+	if err != nil || job.GetOutcome().GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED || got.why == "" {
+		t.Errorf("got %q, %v, %v", got.why, job, err)
+	}
+}
+
 // stuck is a follower that takes nothing until it may.
 type stuck struct {
 	story
@@ -207,14 +248,14 @@ func TestAStuckFollowerKeepsItsWatch(t *testing.T) {
 				return err
 			}
 		}
-		if n < 3 { // an office is over
+		if n < 3 { // the leader has lost its leadership
 			return noLeader
 		}
 		close(came)
 		return s.Send(&pb.JobEvent{Job: &pb.Job{Id: 1, State: settled, Outcome: &pb.Outcome{}}})
 	}}
 	to := &stuck{may: came}
-	job, err := newCluster(t, node).client(t, Options{Patience: 20 * time.Second}).Follow(t.Context(), &pb.WatchRequest{Id: 1, CancelOnDisconnect: true}, to)
+	job, err := newCluster(t, node).client(t, Options{RetryFor: 20 * time.Second}).Follow(t.Context(), &pb.WatchRequest{Id: 1, CancelOnDisconnect: true}, to)
 	if err != nil || job.GetState() != settled || to.states[len(to.states)-1] != settled {
 		t.Errorf("%v, %v, seen %v", job, err, to.states)
 	}

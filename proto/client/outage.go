@@ -9,22 +9,22 @@ import (
 )
 
 const (
-	// doubtFor is what a change of leader may take before the nodes are asked.
+	// doubtFor is how long a change of leader may take before the client asks the nodes.
 	doubtFor  = 2 * time.Second
-	lookEvery = 500 * time.Millisecond // whether there is a doubt
-	lookAgain = 2 * time.Second        // while one lasts
+	lookEvery = 500 * time.Millisecond // how often to check for a doubt
+	lookAgain = 2 * time.Second        // how often to ask the nodes while there is one
 )
 
-// outage is a time without a leader, as all streams of a client see it.
+// outage is a time without a leader, as seen by all streams of a client.
 type outage struct {
 	mu       sync.Mutex
-	lookouts int       // without one there is no outage
-	since    time.Time // of the first doubt; zero: there is none
-	look     time.Time // when the nodes are asked next
-	told     bool      // the user knows
+	lookouts int       // number of lookouts; without one, outages are not tracked
+	since    time.Time // since when there may be no leader; zero: there is one
+	look     time.Time // when to ask the nodes next
+	told     bool      // the user knows of the outage
 }
 
-// watch adds a lookout, or takes one away.
+// watch changes the number of lookouts.
 func (o *outage) watch(lookouts int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -33,7 +33,7 @@ func (o *outage) watch(lookouts int) {
 	}
 }
 
-// doubt notes that there may be no leader. The nodes are asked after so long.
+// doubt notes that there may be no leader. The client asks the nodes after wait.
 func (o *outage) doubt(wait time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -47,7 +47,7 @@ func (o *outage) doubt(wait time.Duration) {
 	}
 }
 
-// lasts is for how long there has been a doubt.
+// lasts returns for how long there may have been no leader.
 func (o *outage) lasts() time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -57,7 +57,7 @@ func (o *outage) lasts() time.Duration {
 	return time.Since(o.since)
 }
 
-// due says, to one caller at a time, that the nodes are to be asked.
+// due reports, to one caller at a time, that it is time to ask the nodes.
 func (o *outage) due() (since time.Time, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -68,7 +68,7 @@ func (o *outage) due() (since time.Time, ok bool) {
 	return o.since, true
 }
 
-// begin says whether the user is still to be told.
+// begin reports whether the user must be told about the outage.
 func (o *outage) begin() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -77,7 +77,7 @@ func (o *outage) begin() bool {
 	return first
 }
 
-// end says whether the user was told.
+// end reports whether the user was told about the outage.
 func (o *outage) end() (told bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -92,9 +92,8 @@ func (o *outage) isTold() bool {
 	return o.told
 }
 
-// lookout tells, once in each outage, what every node says, and then that it is
-// over. It runs beside a stream that is opened again and again; the caller must call
-// stop.
+// lookout tells the user once in each outage what every node reports, and later that the outage is
+// over. It runs beside a stream that is reopened after errors. The caller must call stop.
 func (c *Client) lookout(ctx context.Context) (stop func()) {
 	if !c.goesOn() {
 		return func() {}
@@ -134,18 +133,18 @@ func (c *Client) look(ctx context.Context, since time.Time) {
 	case ctx.Err() != nil:
 	case e.leader() != "":
 		c.recovered()
-	case 2*v.up > v.all && time.Since(since) < DefaultPatience: // they elect one
+	case 2*v.up > v.all && time.Since(since) < DefaultRetryFor: // they are electing one
 	default:
 		c.notices.say("the cluster does not answer; waiting for it. The nodes say:"+e.describe(), c.notices.outage.begin)
 	}
 }
 
-// recovered notes that there is a leader.
+// recovered notes that there is a leader again.
 func (c *Client) recovered() {
 	c.notices.say("the cluster answers again", c.notices.outage.end)
 }
 
-// led says whether a node has heard of its leader lately.
+// led reports whether a node has heard from its leader recently.
 func led(s *pb.NodeStatus) bool {
 	return s.State == "leader" || s.LeaderName != "" && s.LastContactMs >= 0 && s.LastContactMs < doubtFor.Milliseconds()
 }

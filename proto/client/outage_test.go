@@ -65,7 +65,7 @@ func TestFollowersAreToldOfALostQuorumOnce(t *testing.T) {
 			return candidate()
 		},
 	}
-	cl := newCluster(t, node).client(t, Options{Patience: time.Minute, Notice: func(line string) {
+	cl := newCluster(t, node).client(t, Options{RetryFor: time.Minute, Notice: func(line string) {
 		if lines.add(line); strings.Contains(line, "The nodes say") && time.Since(lost) > 5*time.Second {
 			t.Errorf("told after %v", time.Since(lost))
 		}
@@ -81,10 +81,10 @@ func TestFollowersAreToldOfALostQuorumOnce(t *testing.T) {
 }
 
 // A node without a leader tells again and again that a log pauses. That is told once,
-// and does not keep the client waiting for longer than it is patient.
+// and does not keep the client waiting for longer than it retries.
 func TestAPauseIsNoProgress(t *testing.T) {
 	t.Parallel()
-	const patience = 6 * time.Second
+	const retryFor = 6 * time.Second
 	node := &fakeNode{status: candidate, readLog: func(r *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
 		if err := s.Send(&pb.LogData{Attempt: 1, Offset: r.Offset, Note: "the log pauses"}); err != nil {
 			return err
@@ -93,12 +93,12 @@ func TestAPauseIsNoProgress(t *testing.T) {
 		return noLeader
 	}}
 	notes, began := 0, time.Now()
-	cl := newCluster(t, node).client(t, Options{Patience: patience, Notice: func(string) {}})
+	cl := newCluster(t, node).client(t, Options{RetryFor: retryFor, Notice: func(string) {}})
 	err := cl.Tail(t.Context(), &pb.ReadLogRequest{Job: 1, Follow: true}, func(d *pb.LogData) error { notes++; return nil })
 	if _, down := errors.AsType[*UnavailableError](err); !down || notes != 1 {
 		t.Errorf("%d notes, then %v", notes, err)
 	}
-	if took := time.Since(began); took < patience-time.Second || took > patience+5*time.Second {
+	if took := time.Since(began); took < retryFor-time.Second || took > retryFor+5*time.Second {
 		t.Errorf("it took %v", took)
 	}
 }
@@ -126,7 +126,7 @@ func TestALeaderOutOfSightIsALeader(t *testing.T) {
 		},
 	}
 	var lines told
-	cl := newCluster(t, node).client(t, Options{Patience: time.Minute, Notice: lines.add})
+	cl := newCluster(t, node).client(t, Options{RetryFor: time.Minute, Notice: lines.add})
 	if err := cl.Tail(t.Context(), &pb.ReadLogRequest{Job: 1, Follow: true}, func(*pb.LogData) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
@@ -144,7 +144,7 @@ func TestFollowingBeginsInAnOutage(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	var lines told
-	cl := c.client(t, Options{Patience: time.Minute, Notice: func(line string) {
+	cl := c.client(t, Options{RetryFor: time.Minute, Notice: func(line string) {
 		if lines.add(line); strings.Contains(line, "The nodes say") {
 			cancel()
 		}

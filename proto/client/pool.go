@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"sync"
 	"time"
@@ -14,22 +15,24 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
+
+	"github.com/weirbuild/weir/proto/spread"
 )
 
-// dialPatience is how long one address may take before the next is tried.
-const dialPatience = time.Second
+// dialTimeout is how long one address may take before the next is tried.
+const dialTimeout = time.Second
 
-// maxMessage bounds an answer, in bytes.
-const maxMessage = 8 << 20
+// maxMessage is the largest answer in bytes. The largest one lists the workers of all pools.
+const maxMessage = 64 << 20
 
 // node is one address and the connection to it.
 type node struct {
 	addr string
-	conn *grpc.ClientConn
+	conn *spread.Conn
 	err  *lastError
 }
 
-// pool holds a connection to each address and remembers which one serves.
+// pool has a connection to each address, and remembers which node answered last.
 type pool struct {
 	nodes  []*node
 	header metadata.MD
@@ -42,7 +45,7 @@ func newPool(addrs []string, creds credentials.TransportCredentials, header meta
 	p := &pool{header: header}
 	for _, addr := range addrs {
 		n := &node{addr: addr, err: new(lastError)}
-		conn, err := grpc.NewClient("passthrough:///"+addr,
+		options := []grpc.DialOption{
 			grpc.WithTransportCredentials(remember(creds, n.err)),
 			grpc.WithContextDialer(n.err.dial),
 			grpc.WithUserAgent(agent),
@@ -53,12 +56,16 @@ func newPool(addrs []string, creds credentials.TransportCredentials, header meta
 				MinConnectTimeout: 2 * time.Second,
 			}),
 			grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
-		)
+		}
+		conn, err := spread.New(func() (*grpc.ClientConn, error) { return grpc.NewClient("passthrough:///"+addr, options...) })
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("address %q: %w", addr, err), p.close())
 		}
 		n.conn = conn
 		p.nodes = append(p.nodes, n)
+	}
+	if len(p.nodes) > 0 {
+		p.current = rand.IntN(len(p.nodes)) // clients with the same addresses use different nodes
 	}
 	return p, nil
 }
@@ -79,7 +86,7 @@ func (p *pool) outgoing(ctx context.Context) context.Context {
 	return metadata.NewOutgoingContext(ctx, md)
 }
 
-// leave makes the next call begin with another node.
+// leave makes the next call start with another node.
 func (p *pool) leave(n *node) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -88,8 +95,7 @@ func (p *pool) leave(n *node) {
 	}
 }
 
-// ready returns a connected node: the current one, or the first of the others
-// that connects.
+// ready returns a connected node: the current one, or the first other node that connects.
 func (p *pool) ready(ctx context.Context) (*node, error) {
 	p.mu.Lock()
 	start := p.current
@@ -110,9 +116,9 @@ func (p *pool) ready(ctx context.Context) (*node, error) {
 	return nil, &failed
 }
 
-// connect waits until the connection is up, at most dialPatience.
+// connect waits until the connection is up, for up to dialTimeout.
 func (n *node) connect(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, dialPatience)
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	n.conn.Connect()
 	for {
@@ -132,12 +138,12 @@ func (n *node) connect(ctx context.Context) error {
 			n.conn.Connect()
 		}
 		if !n.conn.WaitForStateChange(ctx, s) {
-			return fmt.Errorf("no connection within %v", dialPatience)
+			return fmt.Errorf("no connection within %v", dialTimeout)
 		}
 	}
 }
 
-// unreachedError says that no address could be connected to: nothing happened.
+// unreachedError means that no address could be reached, so nothing has changed.
 type unreachedError struct{ causes []error }
 
 func (e *unreachedError) Error() string {

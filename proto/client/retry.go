@@ -23,18 +23,18 @@ const (
 	noticeEvery = 10 * time.Second
 )
 
-// try is the patience of one call.
+// try is one call with its retries.
 type try struct {
 	ctx     context.Context
 	stop    context.CancelFunc
 	pause   time.Duration
-	last    error       // why it was tried again
-	busy    atomic.Bool // that is since the cluster is: it has said so
+	last    error       // the error of the last try
+	busy    atomic.Bool // the cluster answered that it is busy
 	notices *notices
 }
 
-// notices tells of each cause once in a while, whichever calls meet it; of an outage,
-// once what every node says, and then nothing more.
+// notices tells the user about retries, once in a while for each cause. In an outage it tells once
+// what every node reports, and then nothing more.
 type notices struct {
 	tell   func(string) // may be nil
 	outage outage
@@ -54,13 +54,13 @@ func (n *notices) note(why string) {
 		return
 	}
 	if n.told == nil {
-		n.told = make(map[string]time.Time) // of a few texts
+		n.told = make(map[string]time.Time) // there are only a few different texts
 	}
 	n.told[why] = now
 	n.tell(why)
 }
 
-// say tells a line if it is still to be told: one at a time, in their order.
+// say tells the user a line if still returns true. Lines come one at a time, in order.
 func (n *notices) say(line string, still func() bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -69,15 +69,15 @@ func (n *notices) say(line string, still func() bool) {
 	}
 }
 
-func (c *Client) newTry(ctx context.Context) *try { return c.tryFor(ctx, c.patience) }
+func (c *Client) newTry(ctx context.Context) *try { return c.tryFor(ctx, c.retryFor) }
 
-func (c *Client) tryFor(ctx context.Context, patience time.Duration) *try {
+func (c *Client) tryFor(ctx context.Context, retryFor time.Duration) *try {
 	t := &try{pause: firstPause, notices: c.notices}
-	t.ctx, t.stop = context.WithTimeout(ctx, patience)
+	t.ctx, t.stop = context.WithTimeout(ctx, retryFor)
 	return t
 }
 
-// again pauses and says whether to try once more.
+// again pauses, and reports whether to try once more.
 func (t *try) again(err error) bool {
 	if t.ctx.Err() != nil {
 		return false
@@ -96,8 +96,8 @@ func (t *try) again(err error) bool {
 	}
 }
 
-// repeatable are the calls that may be made twice: reads, and the writes that
-// the cluster recognises when they come again.
+// repeatable lists the calls that can be sent twice: reads, and writes that the cluster recognises
+// when they are repeated.
 var repeatable = map[string]bool{
 	pb.JobService_Submit_FullMethodName:             true,
 	pb.JobService_GetJob_FullMethodName:             true,
@@ -109,7 +109,7 @@ var repeatable = map[string]bool{
 	pb.JobService_WatchSettled_FullMethodName:       true,
 	pb.JobService_SubmitStream_FullMethodName:       true, // opening it submits nothing
 	pb.AdminService_AdminInit_FullMethodName:        true, // the same token is recognised
-	pb.AdminService_CreateCapability_FullMethodName: true, // likewise
+	pb.AdminService_CreateCapability_FullMethodName: true, // the same
 	pb.AdminService_ListPools_FullMethodName:        true,
 	pb.AdminService_GetPool_FullMethodName:          true,
 	pb.AdminService_ListClients_FullMethodName:      true,
@@ -118,15 +118,19 @@ var repeatable = map[string]bool{
 	pb.AdminService_UpdatePool_FullMethodName:       true,
 	pb.AdminService_ShowPool_FullMethodName:         true,
 	pb.AdminService_ShowWorker_FullMethodName:       true,
-	pb.AdminService_UpdateWorker_FullMethodName:     true, // the process that is meant hears it once
+	pb.AdminService_UpdateWorker_FullMethodName:     true, // only the named process reacts to it
 	pb.AdminService_ListChanges_FullMethodName:      true,
+	pb.AdminService_GetSettings_FullMethodName:      true,
+	pb.AdminService_ChangeSettings_FullMethodName:   true,
 	pb.JobService_WatchEvents_FullMethodName:        true,
 	pb.Membership_Status_FullMethodName:             true,
 	pb.Membership_ListMembers_FullMethodName:        true,
+	pb.BackupService_Save_FullMethodName:            true,
+	pb.BackupService_Note_FullMethodName:            true,
 }
 
-// mayRepeat says whether a call may be made twice. What is made together with a
-// capability is recognised by the capability's token.
+// mayRepeat reports whether a call can be sent twice. The cluster recognises a repeated call that
+// creates a capability by the capability's token.
 func mayRepeat(method string, args any) bool {
 	switch req := args.(type) {
 	case *pb.AddClientRequest:
@@ -137,8 +141,8 @@ func mayRepeat(method string, args any) bool {
 	return repeatable[method]
 }
 
-// retryable says whether a failed call may be made again, on any node; repeat, that
-// it may even if something has come of it.
+// retryable reports whether a failed call can be sent again, to any node. With repeat it can, even
+// if the first try has changed something.
 func retryable(repeat bool, err error) bool {
 	if harmless(err) {
 		return true
@@ -147,7 +151,7 @@ func retryable(repeat bool, err error) bool {
 	return repeat && (code == codes.Unavailable || code == codes.DeadlineExceeded)
 }
 
-// harmless says whether nothing has come of a call that could not be answered.
+// harmless reports whether a failed call has certainly changed nothing.
 func harmless(err error) bool {
 	var unreached *unreachedError
 	if errors.As(err, &unreached) {
@@ -160,16 +164,15 @@ func harmless(err error) bool {
 	return false
 }
 
-// tries is a call option that learns of the tries that came before a call's answer.
-// Each node gets the time to say that there is no leader, which another one that does
-// not answer cannot.
+// tries is a call option that records whether earlier tries failed. It gives each node enough time
+// to report that there is no leader.
 type tries struct {
 	grpc.EmptyCallOption
-	failed   bool // there were some
-	doubtful bool // and something may have come of one
+	failed   bool // there were failed tries
+	doubtful bool // one of them may have changed something
 }
 
-func triesOf(opts []grpc.CallOption) (t *tries, patience time.Duration) {
+func triesOf(opts []grpc.CallOption) (t *tries, timeout time.Duration) {
 	for _, o := range opts {
 		if t, ok := o.(*tries); ok {
 			return t, verdictFor
@@ -182,8 +185,8 @@ func (t *tries) note(err error) {
 	t.failed, t.doubtful = true, t.doubtful || !harmless(err)
 }
 
-// explain adds them to what is said of the last one: a node that found no leader speaks
-// for itself.
+// explain adds to an error that earlier tries may have changed something, which the last node
+// cannot know.
 func (t *tries) explain(err error) error {
 	if down, ok := errors.AsType[*UnavailableError](err); ok {
 		down.doubtful = t.doubtful
@@ -191,8 +194,8 @@ func (t *tries) explain(err error) error {
 	return err
 }
 
-// elsewhere says whether another node may do better. A busy leader stays the
-// leader.
+// elsewhere reports whether another node may be able to answer. If the leader is busy, no other
+// node can.
 func elsewhere(err error) bool {
 	switch status.Code(err) {
 	case codes.Unavailable:

@@ -13,25 +13,25 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// A node whose stream says nothing for silentAfter is asked whether it is there,
-// and has answerIn to say so. gRPC's own keepalive takes three times as long and
-// cannot be set lower; a log should not stand still for that when a machine has
-// lost its power. A node that is late, or knows no leader, casts a doubt on all.
+// If nothing comes on a stream for silentAfter, the client asks the node for its status, and waits
+// answerIn for it. gRPC's own keepalive takes three times as long, which is too long for a log if
+// the node's machine has lost power. If the answer is late or the node knows no leader, there may
+// be an outage.
 const (
 	silentAfter = 2 * time.Second
 	answerIn    = 2 * time.Second
 	lateAfter   = time.Second
 )
 
-// stream leaves its node when the node can no longer serve it.
+// stream is a stream that leaves its node when the node can no longer serve it.
 type stream struct {
 	grpc.ClientStream
 	client *Client
 	node   *node
 	method string
 	end    context.CancelFunc
-	heard  atomic.Int64 // when a message came last: since the client began
-	gone   atomic.Value // why the node was left, as a string
+	heard  atomic.Int64 // when the last message came, since the client began
+	gone   atomic.Value // why the stream left the node, as a string
 }
 
 func (c *Client) openOnce(ctx, tryCtx context.Context, desc *grpc.StreamDesc, method string, opts []grpc.CallOption) (grpc.ClientStream, error) {
@@ -48,7 +48,7 @@ func (c *Client) openOnce(ctx, tryCtx context.Context, desc *grpc.StreamDesc, me
 	}
 	s := &stream{ClientStream: raw, client: c, node: n, method: method, end: end}
 	s.heard.Store(int64(time.Since(c.begun)))
-	go s.watch(ctx) // ends with the stream, as gRPC's own goroutines for it do
+	go s.watch(ctx) // ends with the stream, like gRPC's own goroutines
 	return s, nil
 }
 
@@ -69,8 +69,8 @@ func (s *stream) RecvMsg(m any) error {
 	return err
 }
 
-// watch ends the stream when its node is silent and does not answer when asked, or
-// answers twice that it has lost its leader: it may be cut off from the others.
+// watch ends the stream if its node is silent and does not answer, or says twice that it has lost
+// its leader. Such a node may be cut off from the others.
 func (s *stream) watch(ctx context.Context) {
 	timer := time.NewTimer(silentAfter)
 	defer timer.Stop()
@@ -110,13 +110,13 @@ func (s *stream) leave(why string) {
 	s.end()
 }
 
-// needLeader are the streams on which nothing comes without a leader.
+// needLeader lists the streams that send nothing without a leader.
 var needLeader = map[string]bool{
 	pb.JobService_Watch_FullMethodName:   true,
 	pb.JobService_ReadLog_FullMethodName: true,
 }
 
-// ask asks the stream's node how it is. A refusal is an answer too.
+// ask asks the stream's node for its status. A refusal counts as an answer.
 func (s *stream) ask(ctx context.Context) (status *pb.NodeStatus, answers bool) {
 	late := time.AfterFunc(lateAfter, func() { s.client.notices.outage.doubt(0) })
 	defer late.Stop()

@@ -69,9 +69,9 @@ func TestTailStaysWithAQuietNode(t *testing.T) {
 	}
 }
 
-// A log says nothing for longer than the client's patience, and then its node goes:
-// the patience begins there.
-func TestPatienceBeginsWithTheTrouble(t *testing.T) {
+// A log says nothing for longer than the client retries, and then its node goes:
+// the time for retries begins there.
+func TestRetryForCountsFromTheFailure(t *testing.T) {
 	t.Parallel()
 	lives := 0
 	quiet := &fakeNode{

@@ -10,15 +10,15 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Tail calls each with an attempt's log, byte after byte from the request's
-// offset, and goes on at the same byte after a lost node. With Follow it ends
-// when the log is complete; without, at its end as it is now. The last call
-// has Complete set, or IncompleteWhy. The data is each's only until it returns.
+// Tail calls each with an attempt's log, from the request's offset on. If a node fails, it
+// continues at the same byte with another one. With Follow it ends when the log is complete,
+// otherwise at the current end of the log. The last call has Complete or IncompleteWhy set. The
+// data is valid only during the call.
 func (c *Client) Tail(ctx context.Context, req *pb.ReadLogRequest, each func(*pb.LogData) error) error {
 	return c.tail(ctx, req, cursor{attempt: req.Attempt, offset: req.Offset, room: make([]byte, 0, firstRoom)}, each)
 }
 
-// firstRoom is enough for what a build says at a time.
+// firstRoom is enough for the output that a build usually writes at once.
 const firstRoom = 16 << 10
 
 func (c *Client) tail(ctx context.Context, req *pb.ReadLogRequest, at cursor, each func(*pb.LogData) error) error {
@@ -42,13 +42,13 @@ func (c *Client) tail(ctx context.Context, req *pb.ReadLogRequest, at cursor, ea
 	return nil
 }
 
-// cursor is the next byte wanted of which attempt.
+// cursor is the next byte to read, and its attempt.
 type cursor struct {
 	attempt uint32
 	offset  int64
 	done    bool
-	room    []byte // for unpacked data; nil: each piece has its own, and keeps it
-	note    string // the last one, unless something came after it
+	room    []byte // for unpacked data; nil: each piece gets its own memory, and the caller may keep it
+	note    string // the last note, unless data came after it
 }
 
 func (c *cursor) drain(recv func() (*pb.LogData, error), alive func(), o *outage, each func(*pb.LogData) error) error {
@@ -60,7 +60,7 @@ func (c *cursor) drain(recv func() (*pb.LogData, error), alive func(), o *outage
 		if err != nil {
 			return err
 		}
-		if d.Note != "" { // a node that tells of a pause does not end it
+		if d.Note != "" { // the node only reports a pause
 			o.doubt(doubtFor)
 			if d.Note == c.note || o.isTold() {
 				continue
@@ -88,12 +88,12 @@ func (c *cursor) drain(recv func() (*pb.LogData, error), alive func(), o *outage
 	}
 }
 
-// accept moves the cursor, cutting what was seen before from d.
+// accept moves the cursor, and removes from d what was read before.
 func (c *cursor) accept(d *pb.LogData) error {
 	if c.attempt == 0 {
 		c.attempt = d.Attempt
 	}
-	c.done = d.Complete || d.IncompleteWhy != "" // a follow too ends where the worker is lost
+	c.done = d.Complete || d.IncompleteWhy != "" // the log also ends if its worker was lost
 	if len(d.Data) == 0 {
 		return nil
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Watch calls each with the job as it is now and after every change, until it
-// has settled, over as many nodes and leader changes as that takes.
+// Watch calls each with the job's current state and after every change, until the job has finished.
+// It continues if a node fails or the leader changes.
 func (c *Client) Watch(ctx context.Context, req *pb.WatchRequest, each func(*pb.JobEvent) error) error {
 	settled := false
 	for !settled {
@@ -35,12 +35,12 @@ func (c *Client) Watch(ctx context.Context, req *pb.WatchRequest, each func(*pb.
 					return err
 				}
 				alive()
-				c.recovered() // only a leader sends it
+				c.recovered() // only the leader sends this
 				settled = e.Job.GetState() == pb.JobState_JOB_STATE_SETTLED
 				if err := each(e); err != nil {
 					return &callerError{err}
 				}
-				if settled { // nothing comes after that; a stream that breaks now is no matter
+				if settled { // nothing follows, so it does not matter if the stream breaks now
 					return nil
 				}
 			}
@@ -52,20 +52,19 @@ func (c *Client) Watch(ctx context.Context, req *pb.WatchRequest, each func(*pb.
 	return nil
 }
 
-// callerError is an error of the caller's own function: never retried.
+// callerError is an error from the caller's own function. It is never retried.
 type callerError struct{ err error }
 
 func (e *callerError) Error() string { return e.err.Error() }
 func (e *callerError) Unwrap() error { return e.err }
 
-// served is how long a stream has been open when it counts as served, though
-// nothing came: there may be nothing to say. A node that cannot serve it has said so
-// by then, or was left.
+// served is how long a stream must be open to count as working even if nothing came: there may be
+// nothing to send. A node that cannot serve the stream says so earlier.
 const served = 7 * time.Second
 
-// reopening runs a stream's life again and again until it ends well, fails for
-// good, or makes no progress within the client's patience. A prompt stream says
-// something at once, if its node can serve it.
+// reopening opens a stream again and again until it ends without an error, fails for good, or makes
+// no progress for as long as the client retries. On a prompt stream, data comes at once if the node
+// can serve it.
 func (c *Client) reopening(ctx context.Context, method string, prompt bool, life func(ctx context.Context, alive func()) error) error {
 	t := c.newTry(ctx)
 	defer func() { t.stop() }()
@@ -88,7 +87,7 @@ func (c *Client) reopening(ctx context.Context, method string, prompt bool, life
 		c.notices.outage.doubt(doubtFor)
 		if progress || time.Since(began) > served {
 			t.stop()
-			t = c.tryFor(ctx, c.patience-c.notices.outage.lasts())
+			t = c.tryFor(ctx, c.retryFor-c.notices.outage.lasts())
 		}
 		if !t.again(err) {
 			return c.explain(ctx, err)
@@ -96,7 +95,7 @@ func (c *Client) reopening(ctx context.Context, method string, prompt bool, life
 	}
 }
 
-// live is one life of a stream.
+// live runs one stream until it ends.
 func (t *try) live(ctx context.Context, prompt bool, life func(ctx context.Context, alive func()) error) (progress bool, err error) {
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)

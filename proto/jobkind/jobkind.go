@@ -1,7 +1,6 @@
-// Package jobkind names what a job is: "command", "obuilder". A worker announces
-// the kinds that it runs under these names, and the cluster grants it no others.
-// A name is the field of pb.JobSpec that holds the job's description; "custom:" and
-// the job's own kind for a custom job.
+// Package jobkind names kinds of jobs, such as "command" and "obuilder". A worker announces the
+// kinds that it runs, and the cluster grants it no others. A kind has the name of the field of
+// pb.JobSpec that contains the job's description. Custom jobs have the kind "custom:NAME".
 package jobkind
 
 import (
@@ -12,6 +11,9 @@ import (
 
 	"github.com/weirbuild/weir/proto/pb"
 )
+
+// OBuilderLabel is the label of workers that run OBuilder jobs.
+const OBuilderLabel = "obuilder"
 
 // Limits of what a worker may announce.
 const (
@@ -32,7 +34,7 @@ func Check(kinds []string) error {
 	return nil
 }
 
-// Of names a job's kind. Empty: a newer one, which this binary does not know.
+// Of returns a job's kind, or "" if this program does not know it.
 func Of(spec *pb.JobSpec) string {
 	if c := spec.GetCustom(); c != nil {
 		return Custom(c.GetKind())
@@ -43,7 +45,7 @@ func Of(spec *pb.JobSpec) string {
 	return ""
 }
 
-// OfBytes is Of for a marshalled specification, of which it decodes nothing else.
+// OfBytes is Of for a marshalled specification. It decodes only the kind.
 func OfBytes(spec []byte) string {
 	for len(spec) > 0 {
 		field, wire, n := protowire.ConsumeTag(spec)
@@ -65,13 +67,13 @@ func OfBytes(spec []byte) string {
 	return ""
 }
 
-// Custom names the custom jobs of a kind.
+// Custom returns the name of a custom kind.
 func Custom(kind string) string { return customField + ":" + kind }
 
-// customField is the name of the field that holds a custom job.
+// customField is the name of the field for custom jobs.
 const customField = "custom"
 
-// customKind reads the kind out of a custom job's field, which begins with its length.
+// customKind reads the kind from the field of a custom job, which begins with the kind's length.
 func customKind(field []byte) string {
 	job, n := protowire.ConsumeBytes(field)
 	if n < 0 {
@@ -80,12 +82,11 @@ func customKind(field []byte) string {
 	return string(last(job, customKindNumber))
 }
 
-// SealedTo is the id of the key that a marshalled specification's secrets are sealed
-// to; empty: it has none.
+// SealedTo returns the id of the key that a marshalled job's secrets are encrypted to, or "".
 func SealedTo(spec []byte) string { return string(last(last(spec, sealedNumber), sealedKeyNumber)) }
 
-// last returns a field of a marshalled message that is bytes, text or a message: the
-// last one counts. A message that is not well formed has none.
+// last returns the last value of a field in a marshalled message, or nil if the message is not
+// valid.
 func last(message []byte, field protowire.Number) (found []byte) {
 	for len(message) > 0 {
 		number, wire, n := protowire.ConsumeTag(message)

@@ -1,14 +1,12 @@
-// Package logpack compresses the pieces of build logs on their way.
+// Package logpack compresses pieces of build logs.
 //
-// A log is packed once, by the worker, and passed on as it is: the leader hands
-// the same bytes to the other nodes and to those who follow the log, and nodes
-// keep them so. Each hop then costs a fifth of the copying, encryption and disk.
-// The format is an S2 block
-// (github.com/klauspost/compress/s2): a megabyte of text takes a millisecond to
-// pack and a third of that to unpack.
+// The worker packs a log once. The leader sends the same bytes to the other nodes and to readers,
+// and nodes store them. So each step copies, encrypts and writes only a fifth of the data. The
+// format is an S2 block (github.com/klauspost/compress/s2): packing a megabyte of text takes a
+// millisecond, and unpacking it a third of that.
 //
-// It promises that no packed piece, whoever made it, unpacks to more than
-// MaxBytes. It detects no damage: the digest of the whole log does.
+// No packed piece unpacks to more than MaxBytes, whoever made it. The package does not detect
+// damage; the digest of the whole log does.
 package logpack
 
 import (
@@ -18,16 +16,16 @@ import (
 	"github.com/klauspost/compress/s2"
 )
 
-// Which pieces are packed.
+// Sizes of pieces that are packed, in bytes.
 const (
-	MinBytes = 4 << 10   // smaller ones are not
-	MaxBytes = 256 << 10 // none is larger
+	MinBytes = 4 << 10   // smaller pieces are not packed
+	MaxBytes = 256 << 10 // the largest piece
 )
 
 var buffers = sync.Pool{New: func() any { b := make([]byte, s2.MaxEncodedLen(MaxBytes)); return &b }}
 
-// Pack packs a piece, in memory of its own. It returns nil where that is not
-// worth it: the piece is small, or would not lose an eighth.
+// Pack packs a piece into new memory. It returns nil if the piece is small or would shrink by less
+// than an eighth.
 func Pack(data []byte) []byte {
 	if len(data) < MinBytes || len(data) > MaxBytes {
 		return nil
@@ -41,7 +39,7 @@ func Pack(data []byte) []byte {
 	return append([]byte(nil), packed...)
 }
 
-// Len is how many bytes a packed piece has when it is unpacked.
+// Len returns the unpacked size of a packed piece.
 func Len(packed []byte) (int, error) {
 	n, err := s2.DecodedLen(packed)
 	if err != nil {
@@ -53,7 +51,7 @@ func Len(packed []byte) (int, error) {
 	return n, nil
 }
 
-// Unpack returns the piece, in buf if it is large enough.
+// Unpack unpacks a piece, into buf if that is large enough.
 func Unpack(buf, packed []byte) ([]byte, error) {
 	if _, err := Len(packed); err != nil {
 		return nil, err
@@ -65,18 +63,17 @@ func Unpack(buf, packed []byte) ([]byte, error) {
 	return data, nil
 }
 
-// Bench is a place to unpack into. Its zero value is ready; it serves one
-// goroutine.
+// Bench has memory for unpacked pieces. Its zero value is ready to use, by one goroutine.
 type Bench struct{ used []*[]byte }
 
-// Unpack is the function Unpack, but the piece is valid only until Clear.
+// Unpack is like the function Unpack, but the piece is valid only until Clear.
 func (b *Bench) Unpack(packed []byte) ([]byte, error) {
 	buf := buffers.Get().(*[]byte)
 	b.used = append(b.used, buf)
 	return Unpack(*buf, packed)
 }
 
-// Clear gives the memory of all pieces back.
+// Clear frees the memory of all pieces.
 func (b *Bench) Clear() {
 	for _, buf := range b.used {
 		buffers.Put(buf)

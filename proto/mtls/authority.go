@@ -17,29 +17,28 @@ import (
 	"time"
 )
 
-// backdate is how far before now a validity begins, so that machines whose
-// clocks are a little behind accept a fresh certificate.
+// backdate is how long before now a certificate becomes valid, so that machines whose clocks are a
+// little behind accept it.
 const backdate = 5 * time.Minute
 
-// Authority is a cluster's certificate authority: its certificate and the key
-// that signs. Only the machine that issues certificates needs it; nodes hold
-// just the certificate.
+// Authority is a cluster's certificate authority, with its certificate and its key. Only the
+// machine that issues certificates needs it. Nodes have only the certificate.
 type Authority struct {
 	Cert *x509.Certificate
 	key  crypto.Signer
 }
 
-// Request says what a certificate is for.
+// Request describes a certificate to be issued.
 type Request struct {
 	Role      Role
-	Name      string        // letters, digits, '.', '_' and '-', at most 63, first a letter or digit
-	Hosts     []string      // DNS names and IP addresses that clients dial, without port; a node needs one
+	Name      string        // letters, digits, '.', '_' and '-', at most 63, starting with a letter or digit
+	Hosts     []string      // DNS names and IP addresses that clients dial, without port; a node needs at least one
 	NotBefore time.Time     // zero: five minutes ago
-	Valid     time.Duration // from now, or from NotBefore; cut to the authority's own end
+	Valid     time.Duration // from now, or from NotBefore; never longer than the authority's own certificate
 }
 
-// NewAuthority makes an authority with a fresh ECDSA P-256 key, valid from now.
-// The name is only for people who look at the certificate.
+// NewAuthority makes an authority with a new ECDSA P-256 key. The name is only for people who look
+// at the certificate.
 func NewAuthority(name string, valid time.Duration) (*Authority, error) {
 	if valid <= 0 {
 		return nil, fmt.Errorf("create CA %q: the validity must be positive, have %v", name, valid)
@@ -138,7 +137,7 @@ func (r Request) check() error {
 	return nil
 }
 
-// sign fills in the serial number and returns the parsed certificate.
+// sign adds a serial number and signs the certificate.
 func sign(template, parent *x509.Certificate, public crypto.PublicKey, key crypto.Signer) (*x509.Certificate, error) {
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {

@@ -7,18 +7,18 @@ import (
 	"time"
 )
 
-// The application protocols that share one port.
+// Application protocols (ALPN) that share one port.
 const (
 	ProtoGRPC = "h2"
 	ProtoRaft = "raft/1"
 )
 
-// ServerConfig is for the one port of a node. It offers gRPC and Raft by ALPN
-// and verifies a client certificate when there is one: what may be done without
-// one, and who needs [IsNode], is for the protocol behind it to say.
+// ServerConfig returns the configuration for a node's port. It offers gRPC and Raft by ALPN. A
+// client need not have a certificate, but an invalid one is refused. The protocols decide what a
+// client may do without a certificate, and who must be a node; see [IsNode].
 //
-// Every handshake is a full one, so that what was true of a certificate
-// yesterday is never taken from a session ticket.
+// There are no session tickets: every connection makes a full handshake, with the certificates as
+// they are now.
 func (n *Node) ServerConfig() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13,
@@ -37,10 +37,10 @@ func (n *Node) ServerConfig() *tls.Config {
 	}
 }
 
-// ClientConfig is for a node that dials another node: it presents this node's
-// certificate and demands a node's certificate for the dialled host. Take a new
-// one for each dial (it is cheap), so that a changed CA file counts. The host is
-// config.ServerName, as usual: tls.Dialer and gRPC set it.
+// ClientConfig returns the configuration for a node that dials another node. It presents this
+// node's certificate, and demands a node's certificate for the dialled host. Callers should get a
+// new one for each dial, so that a changed CA file counts. The host is config.ServerName, which
+// tls.Dialer and gRPC set.
 func (n *Node) ClientConfig(protocol string) *tls.Config {
 	m := n.material()
 	return &tls.Config{
@@ -57,18 +57,18 @@ func (n *Node) ClientConfig(protocol string) *tls.Config {
 	}
 }
 
-// PinnedConfig is for workers and clients, which hold no certificate and know
-// an authority only by its pin. The server must present, in its chain, an
-// authority with one of the pins; its own certificate must be signed by it, be
-// valid now, be a node's, and name the host of addr (host or host:port).
+// PinnedConfig returns the configuration for workers and clients. They have no certificate, and
+// know an authority only by its pin. The server must send an authority with one of the pins in its
+// chain. This authority must have signed the server's certificate, which must be valid now, belong
+// to a node, and name the host of addr (host or host:port).
 func PinnedConfig(pins []Pin, addr, protocol string) *tls.Config {
 	host := hostOf(addr)
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		NextProtos: []string{protocol},
 		ServerName: host,
-		// The standard check needs the CA's certificate beforehand. All of it is
-		// done by VerifyConnection, with the CA that the server presents.
+		// The standard check needs the CA's certificate in advance, so VerifyConnection does all of
+		// it with the CA that the server sends.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(state tls.ConnectionState) error {
 			return verifyPinned(state.PeerCertificates, pins, host)
@@ -81,7 +81,7 @@ func verifyPinned(chain []*x509.Certificate, pins []Pin, host string) error {
 		return refuse(PinMismatch, nil, nil)
 	}
 	leaf := chain[0]
-	if host == "" { // x509 would take it as "any host"
+	if host == "" { // x509 would accept any host
 		return refuse(WrongName, leaf, nil)
 	}
 	ca, ok := pinned(chain[1:], pins)
@@ -110,7 +110,7 @@ func demandNode(cert *x509.Certificate) error {
 	return nil
 }
 
-// hostOf returns the host of host, host:port, [v6] or [v6]:port.
+// hostOf returns the host in host, host:port, [v6] or [v6]:port.
 func hostOf(addr string) string {
 	if host, _, err := net.SplitHostPort(addr); err == nil {
 		return host

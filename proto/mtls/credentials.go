@@ -9,10 +9,9 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// Dialing returns gRPC credentials for the client side. For each connection
-// config is asked for the configuration to dial host, which is the connection's
-// authority: give every resolver address its own ServerName when one channel
-// has several. Errors carry the text of [Explain].
+// Dialing returns gRPC credentials for the client side. For each connection it calls config with
+// the host to dial, which is the connection's authority. If a channel has several addresses, each
+// must have its own ServerName. Errors have the text of [Explain].
 func Dialing(config func(host string) *tls.Config) credentials.TransportCredentials {
 	return dialing{config}
 }

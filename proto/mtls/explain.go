@@ -10,11 +10,11 @@ import (
 	"unicode"
 )
 
-// Problem is what is wrong with a connection.
+// Problem is a problem with a connection.
 type Problem int
 
-// The problems that an operator can do something about. Those that begin with
-// Refused were found by the other side.
+// Problems that an operator can solve. The other side has found those whose names begin with
+// Refused.
 const (
 	Expired Problem = iota + 1
 	ExpiredCA
@@ -35,7 +35,7 @@ const (
 
 const marker = "weir tls: "
 
-// remedies says what happened and what to do. %s is the certificate in question.
+// remedies says for each problem what happened and what to do. %s is the certificate.
 var remedies = map[Problem]string{
 	Expired:            "the certificate of %s has expired: issue a new one with 'weir tls cert create' and put its files in place, no restart is needed",
 	ExpiredCA:          "the CA certificate %s has expired: create a new CA with 'weir tls ca create' and issue every certificate again",
@@ -43,19 +43,19 @@ var remedies = map[Problem]string{
 	OtherCA:            "the certificate of %s is signed by another CA: this is another cluster, or ca.pem in --tls-dir lacks the CA that signed it",
 	PinMismatch:        "the CA of %s is not the pinned one: this is another cluster or an impostor; if the CA was replaced, ask for a new capability with 'weir cap create'",
 	WrongName:          "the certificate of %s does not name the address that was dialled: dial one that it names, or issue it again with this host",
-	NotANode:           "the certificate of %s is not a node's: issue one with 'weir tls cert create' for the node role",
+	NotANode:           "the certificate of %s is not a node certificate: issue one with 'weir tls cert create' for the node role",
 	BadCertificate:     "the certificate of %s cannot be used here: issue a new one with 'weir tls cert create'",
 	RefusedExpired:     "the other side says that our certificate has expired: issue a new one with 'weir tls cert create', and check the clocks of both machines",
 	RefusedOtherCA:     "the other side does not know the CA of our certificate: this is another cluster, or its CA file lacks our CA",
-	RefusedRole:        "the other side demands a node's certificate: issue one with 'weir tls cert create' for the node role",
+	RefusedRole:        "the other side requires a node certificate: issue one with 'weir tls cert create' for the node role",
 	RefusedCertificate: "the other side refused our certificate: its log says why",
-	RefusedMissing:     "the other side demands a certificate: give this node one with 'weir tls cert create'",
+	RefusedMissing:     "the other side requires a certificate: give this node one with 'weir tls cert create'",
 	RefusedProtocol:    "the other side does not speak this protocol over TLS 1.3: check that the address is a weir node and that both are current versions",
 	NotTLS:             "the other side does not speak TLS: check that the address is the port of a weir node",
 }
 
-// alerts are the texts of what a peer sends when it refuses, most exact first.
-// crypto/tls does not export their types.
+// alerts maps the texts of TLS alerts to problems, the most precise first. crypto/tls does not
+// export their types.
 var alerts = []struct {
 	text    string
 	problem Problem
@@ -74,12 +74,12 @@ var alerts = []struct {
 	{"first record does not look like a TLS handshake", NotTLS},
 }
 
-// Error is a connection that was refused for a reason that has a remedy. Its
-// text begins with "weir tls: " and is whole after a trip through a gRPC status.
+// Error is a refused connection whose problem has a remedy. Its text begins with "weir tls: ", and
+// stays complete in a gRPC status.
 type Error struct {
 	Problem Problem
-	Peer    string // the certificate in question, "" when it was not seen
-	Detail  string // dates, names or pins that matter
+	Peer    string // the certificate; "" if it is not known
+	Detail  string // the dates, names or pins that differ
 	Err     error  // the error of crypto/tls or crypto/x509, if any
 }
 
@@ -100,9 +100,8 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Err }
 
-// Explain returns one sentence that says what is wrong and what to do about it,
-// or "" when err is not about TLS. It also understands errors that have lost
-// their type on the way through gRPC.
+// Explain returns a sentence that says what is wrong and what to do, or "" if err is not about TLS.
+// It also understands errors that lost their type in gRPC.
 func Explain(err error) string {
 	if err == nil {
 		return ""
@@ -116,7 +115,7 @@ func Explain(err error) string {
 	return ""
 }
 
-// Classify returns err as an *Error when it is about TLS, else err itself.
+// Classify returns err as an *Error if it is about TLS, and otherwise err itself.
 func Classify(err error) error {
 	if err == nil {
 		return nil
@@ -136,7 +135,7 @@ func Classify(err error) error {
 	return err
 }
 
-// fromX509 names what x509 found wrong with the chain of leaf.
+// fromX509 returns the problem that x509 found in a certificate chain.
 func fromX509(err error, leaf *x509.Certificate) *Error {
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok {
 		switch {
@@ -159,7 +158,7 @@ func fromX509(err error, leaf *x509.Certificate) *Error {
 	return refuse(BadCertificate, leaf, err)
 }
 
-// refuse makes the error for a problem with a certificate, which may be nil.
+// refuse returns the error for a problem with a certificate, which may be nil.
 func refuse(p Problem, cert *x509.Certificate, err error) *Error {
 	e := &Error{Problem: p, Err: err}
 	if cert == nil {
@@ -191,7 +190,7 @@ func hostDetail(cert *x509.Certificate, err error) string {
 	return detail
 }
 
-// printable makes text that a stranger chose fit for one line of a log.
+// printable makes a stranger's text fit for a line of a log.
 func printable(text string) string {
 	const most = 200
 	text = strings.Map(func(r rune) rune {

@@ -8,15 +8,15 @@ import (
 	"strings"
 )
 
-// Role says what the holder of a certificate is. It is carried as the URI
-// subject alternative name weir://role/ROLE.
+// Role says what the holder of a certificate may be. The certificate contains it as the URI
+// weir://role/ROLE, a subject alternative name.
 type Role string
 
 const (
 	// RoleNode may serve clients, speak the Raft protocol and call
 	// node-to-node services.
 	RoleNode Role = "node"
-	// RoleClient may only dial; it cannot pose as a server.
+	// RoleClient may only dial. It cannot pose as a server.
 	RoleClient Role = "client"
 )
 
@@ -28,13 +28,13 @@ const (
 
 var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 
-// IsNode reports whether the certificate carries the node role. It says nothing
-// about who signed it: ask only about certificates that TLS has verified.
+// IsNode reports whether the certificate has the node role. It does not check who signed it, so TLS
+// must have verified the certificate before.
 func IsNode(cert *x509.Certificate) bool {
 	return HasRole(cert, RoleNode)
 }
 
-// HasRole reports whether the certificate carries the role.
+// HasRole reports whether the certificate has the role.
 func HasRole(cert *x509.Certificate, role Role) bool {
 	if cert == nil {
 		return false
@@ -47,8 +47,8 @@ func HasRole(cert *x509.Certificate, role Role) bool {
 	return false
 }
 
-// NodeName returns the name in a node's certificate, or "" when the certificate
-// is not a node's or does not carry exactly one valid name.
+// NodeName returns the name in a node's certificate. It returns "" if the certificate does not
+// belong to a node or does not have exactly one valid name.
 func NodeName(cert *x509.Certificate) string {
 	if !IsNode(cert) {
 		return ""
@@ -56,7 +56,7 @@ func NodeName(cert *x509.Certificate) string {
 	return name(cert)
 }
 
-// name returns the one name that the certificate carries, or "".
+// name returns the only name in the certificate, or "".
 func name(cert *x509.Certificate) string {
 	found := ""
 	for _, u := range cert.URIs {
@@ -72,8 +72,8 @@ func name(cert *x509.Certificate) string {
 	return found
 }
 
-// identityValue returns VALUE of weir://kind/VALUE. Anything beyond that exact
-// form (user, port, query, fragment, more path) is not an identity.
+// identityValue returns VALUE of weir://kind/VALUE, or "" if the URI contains anything else, such
+// as a user, a port or a query.
 func identityValue(u *url.URL, kind string) (string, bool) {
 	value := strings.TrimPrefix(u.Path, "/")
 	if value == "" || u.String() != identityURI(kind, value).String() {
@@ -86,7 +86,7 @@ func identityURI(kind, value string) *url.URL {
 	return &url.URL{Scheme: uriScheme, Host: kind, Path: "/" + value}
 }
 
-// describe names a certificate for an error message.
+// describe describes a certificate for an error message.
 func describe(cert *x509.Certificate) string {
 	if n := name(cert); n != "" {
 		return n

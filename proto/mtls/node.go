@@ -13,33 +13,33 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// recheck is how often, at most, a handshake looks whether the files changed.
+// recheck is the shortest time between two checks whether the files have changed.
 const recheck = time.Second
 
 // Files names the PEM files of a node.
 type Files struct {
 	Cert string // the node's certificate; a chain is allowed
-	Key  string // its key, not readable by other users
-	CA   string // every authority that is trusted now; two while one replaces the other
+	Key  string // its key, which other users must not be able to read
+	CA   string // all trusted authorities; two while one replaces the other
 }
 
-// Node is a node's identity: its certificate, its key, and the authorities that
-// it trusts. Handshakes use the files as they are on disk now; when a change
-// cannot be used (a key that does not fit, say) the last good state stays in
-// use and the reason is logged once.
+// Node is a node's identity: its certificate, its key, and the authorities that it trusts.
+// Handshakes use the current files. If changed files cannot be used, for example because the key
+// does not match, the previous ones stay in use, and the reason is logged once.
 type Node struct {
 	files Files
 	log   hclog.Logger
 
 	mu      sync.Mutex
 	checked time.Time
-	stamps  [3]fs.FileInfo
+	stamps  [3]fs.FileInfo // state of the files from which current was read
 	current *material
+	refused string // why the files could not be used the last time, or ""
 }
 
-// material is one consistent reading of the files; it never changes.
+// material is the content of the files at one moment. It never changes.
 type material struct {
-	cert tls.Certificate // with the authority that signed it at the end of its chain
+	cert tls.Certificate // the chain ends with the authority that signed it
 	pool *x509.CertPool
 	cas  []*x509.Certificate
 }
@@ -60,7 +60,7 @@ func (n *Node) Certificate() *x509.Certificate {
 	return n.material().cert.Leaf
 }
 
-// Pins returns the pins of the trusted authorities, for new capabilities.
+// Pins returns the pins of the trusted authorities. New capabilities contain them.
 func (n *Node) Pins() []Pin {
 	var pins []Pin
 	for _, ca := range n.material().cas {
@@ -73,7 +73,7 @@ func (n *Node) material() *material {
 	return n.refresh(time.Now())
 }
 
-// refresh returns what the files hold, reading them again when they changed.
+// refresh returns the content of the files. It reads them again if they have changed.
 func (n *Node) refresh(now time.Time) *material {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -83,14 +83,18 @@ func (n *Node) refresh(now time.Time) *material {
 	n.checked = now
 	stamps := n.files.stat()
 	if slices.EqualFunc(stamps[:], n.stamps[:], sameFile) {
+		n.refused = ""
 		return n.current
 	}
-	n.stamps = stamps
 	m, err := n.files.load(now)
-	if err != nil {
-		n.log.Warn("keep using the previous certificate", "error", err)
+	if err != nil { // tried again, because the reason may not be in a file
+		if err.Error() != n.refused {
+			n.log.Warn("keep using the previous certificate", "error", err)
+		}
+		n.refused = err.Error()
 		return n.current
 	}
+	n.stamps, n.refused = stamps, ""
 	n.log.Info("certificate files reloaded", "name", NodeName(m.cert.Leaf), "valid_until", m.cert.Leaf.NotAfter)
 	n.current = m
 	return m
@@ -117,7 +121,7 @@ func (f Files) load(now time.Time) (*material, error) {
 		return nil, fmt.Errorf("check %s: %w", f.Cert, refuse(NotANode, cert.Leaf, nil))
 	}
 	m.cert.Certificate = nil
-	for _, c := range chain { // clients that know only the CA's pin need it in the chain
+	for _, c := range chain { // clients that know only the CA's pin need the CA's certificate in the chain
 		m.cert.Certificate = append(m.cert.Certificate, c.Raw)
 	}
 	return m, nil
@@ -157,7 +161,7 @@ func (m *material) verify(now time.Time) ([]*x509.Certificate, error) {
 	return chains[0], nil
 }
 
-// stat notes what the files look like; nil stands for one that is not there.
+// stat returns size and time of the files, with nil for a missing one.
 func (f Files) stat() (stamps [3]fs.FileInfo) {
 	for i, path := range []string{f.Cert, f.Key, f.CA} {
 		if info, err := os.Stat(path); err == nil {

@@ -91,6 +91,28 @@ func TestBrokenFilesKeepTheLastGoodState(t *testing.T) {
 	}
 }
 
+func TestRenewedKeyIsUsedOnceItsModeIsRight(t *testing.T) {
+	ca := newCA(t)
+	files := save(t, t.TempDir(), issue(t, ca, nodeRequest()), ca)
+	node, err := LoadNode(files, hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	old := node.Certificate()
+	if err := issue(t, ca, nodeRequest()).Save(files.Cert, files.Key); err != nil {
+		t.Fatal(err)
+	}
+	for step, mode := range []os.FileMode{0o644, 0o600} {
+		if err := os.Chmod(files.Key, mode); err != nil {
+			t.Fatal(err)
+		}
+		now := node.refresh(time.Now().Add(time.Duration(step+1) * 2 * recheck)).cert.Leaf
+		if renewed := !now.Equal(old); renewed != (mode == 0o600) {
+			t.Errorf("with a key of mode %v the renewed certificate is in use: %v", mode, renewed)
+		}
+	}
+}
+
 func TestReloadFailureIsLoggedOnce(t *testing.T) {
 	ca := newCA(t)
 	files := save(t, t.TempDir(), issue(t, ca, nodeRequest()), ca)
@@ -146,7 +168,7 @@ func TestLoadNodeRefuses(t *testing.T) {
 	}{
 		"expired":      {save(t, t.TempDir(), issue(t, ca, past), ca), "expired"},
 		"other CA":     {save(t, t.TempDir(), issue(t, other, nodeRequest()), ca), "another CA"},
-		"client role":  {save(t, t.TempDir(), issue(t, ca, client), ca), "not a node's"},
+		"client role":  {save(t, t.TempDir(), issue(t, ca, client), ca), "not a node certificate"},
 		"no files":     {Files{CA: "/nonexistent/ca.pem"}, "/nonexistent/ca.pem"},
 		"empty bundle": {save(t, t.TempDir(), issue(t, ca, nodeRequest())), "no PEM certificate"},
 	} {

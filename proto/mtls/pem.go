@@ -34,9 +34,9 @@ func newPair(cert, ca *x509.Certificate, key *ecdsa.PrivateKey) (*Pair, error) {
 	}, nil
 }
 
-// Save writes both files, each whole or not at all, the key with mode 0600, and
-// replaces older ones: running nodes pick them up. The certificate goes last, so that a
-// reader that sees it change finds its key already there.
+// Save writes both files, the key with mode 0600, and replaces older ones. Running nodes use them
+// at once. No file is ever incomplete. The certificate is written last, so a reader that sees a new
+// certificate finds its key.
 func (p *Pair) Save(certFile, keyFile string) error {
 	if err := WriteSecret(keyFile, p.KeyPEM); err != nil {
 		return err
@@ -44,7 +44,7 @@ func (p *Pair) Save(certFile, keyFile string) error {
 	return writeFile(certFile, p.CertPEM, publicMode, os.Rename)
 }
 
-// TLS returns the pair for use in memory.
+// TLS returns the pair as a tls.Certificate.
 func (p *Pair) TLS() (tls.Certificate, error) {
 	return tls.X509KeyPair(p.CertPEM, p.KeyPEM)
 }
@@ -54,8 +54,8 @@ func (a *Authority) CertPEM() []byte {
 	return certPEM(a.Cert)
 }
 
-// Save writes a new authority. It replaces nothing: when either file exists it
-// returns an error, because losing a CA key means to set up every node again.
+// Save writes a new authority. It returns an error if either file exists, because without the old
+// CA key every node would need a new certificate.
 func (a *Authority) Save(certFile, keyFile string) error {
 	der, err := x509.MarshalPKCS8PrivateKey(a.key)
 	if err != nil {
@@ -74,7 +74,7 @@ func (a *Authority) Save(certFile, keyFile string) error {
 	return nil
 }
 
-// LoadAuthority reads an authority that Save wrote.
+// LoadAuthority reads an authority from the files that Save wrote.
 func LoadAuthority(certFile, keyFile string) (*Authority, error) {
 	certs, err := readCerts(certFile)
 	if err != nil {
@@ -115,7 +115,7 @@ func parseKey(data []byte) (crypto.Signer, error) {
 	return signer, nil
 }
 
-// readCerts reads every certificate of a PEM file; there is at least one.
+// readCerts reads all certificates in a PEM file, which must have at least one.
 func readCerts(path string) ([]*x509.Certificate, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {

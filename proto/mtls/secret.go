@@ -8,29 +8,33 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 )
+
+// hasModes reports whether files have Unix modes. On Windows, the folder decides who can read a
+// file.
+const hasModes = runtime.GOOS != "windows"
 
 const (
 	secretMode fs.FileMode = 0o600
 	publicMode fs.FileMode = 0o644
 
-	// maxSecretSize bounds what ReadSecret reads, in bytes.
+	// maxSecretSize is how much ReadSecret reads, in bytes.
 	maxSecretSize = 1 << 20
 )
 
-// WriteSecret writes a file that only its owner may read (mode 0600). After a
-// crash the path holds either the old content or the new, never a part.
+// WriteSecret writes a file that only its owner may read (mode 0600). After a crash, the file has
+// either its old content or the new one.
 func WriteSecret(path string, data []byte) error {
 	return writeFile(path, data, secretMode, os.Rename)
 }
 
-// CreateSecret is WriteSecret for a file that must not exist yet: it returns an
-// error that wraps fs.ErrExist rather than replace one.
+// CreateSecret is like WriteSecret, but returns an error that wraps fs.ErrExist if the file exists.
 func CreateSecret(path string, data []byte) error {
 	return writeFile(path, data, secretMode, os.Link)
 }
 
-// writeFile writes beside path, makes it durable, and then puts it in place.
+// writeFile writes a temporary file beside path, syncs it, and then gives it its name.
 func writeFile(path string, data []byte, mode fs.FileMode, place func(from, to string) error) (err error) {
 	dir := filepath.Dir(path)
 	f, err := os.CreateTemp(dir, "."+filepath.Base(path)+".*") // CreateTemp makes files 0600
@@ -55,8 +59,8 @@ func writeFile(path string, data []byte, mode fs.FileMode, place func(from, to s
 	return syncDir(dir)
 }
 
-// ReadSecret reads a file of at most 1 MiB and refuses one that other users of
-// the machine may read or write.
+// ReadSecret reads a file of at most 1 MiB. It refuses a file that other users can read or write.
+// The file's group may read it, because secrets are often mounted that way.
 func ReadSecret(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -67,8 +71,8 @@ func ReadSecret(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if info.Mode().Perm()&0o007 != 0 {
-		return nil, fmt.Errorf("read %s: other users of this machine can read this secret (mode %04o): run chmod 600 %s",
+	if hasModes && info.Mode().Perm()&0o007 != 0 {
+		return nil, fmt.Errorf("read %s: other users of this machine can read this secret (mode %04o): run chmod 600 %s, or mount it with mode 0440",
 			path, info.Mode().Perm(), path)
 	}
 	var data bytes.Buffer
@@ -83,6 +87,9 @@ func ReadSecret(path string) ([]byte, error) {
 }
 
 func syncDir(dir string) error {
+	if !hasModes {
+		return nil // Windows syncs no directories
+	}
 	d, err := os.Open(dir)
 	if err != nil {
 		return err

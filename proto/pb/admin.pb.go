@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: weir/v1/admin.proto
 
-// What operators call.
+// The API for operators.
 
 package pb
 
@@ -26,6 +26,7 @@ const (
 type AdminInitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TokenSha256   []byte                 `protobuf:"bytes,1,opt,name=token_sha256,json=tokenSha256,proto3" json:"token_sha256,omitempty"` // the caller made the token; the cluster never sees it
+	Again         bool                   `protobuf:"varint,2,opt,name=again,proto3" json:"again,omitempty"`                               // make one even if the cluster has had one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -67,11 +68,18 @@ func (x *AdminInitRequest) GetTokenSha256() []byte {
 	return nil
 }
 
-// NewCapability is all of a capability but its secret, which the caller made.
+func (x *AdminInitRequest) GetAgain() bool {
+	if x != nil {
+		return x.Again
+	}
+	return false
+}
+
+// NewCapability is a capability without its secret, which the caller made.
 type NewCapability struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Capability    *Capability            `protobuf:"bytes,1,opt,name=capability,proto3" json:"capability,omitempty"`
-	Addresses     []string               `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"`         // the members' advertised ones
+	Addresses     []string               `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"`         // the members' advertised addresses
 	CaPins        []string               `protobuf:"bytes,3,rep,name=ca_pins,json=caPins,proto3" json:"ca_pins,omitempty"` // sha256:HEX
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -132,7 +140,7 @@ type CreatePoolRequest struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Name              string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Config            *PoolConfig            `protobuf:"bytes,2,opt,name=config,proto3" json:"config,omitempty"`
-	WorkerTokenSha256 []byte                 `protobuf:"bytes,3,opt,name=worker_token_sha256,json=workerTokenSha256,proto3" json:"worker_token_sha256,omitempty"` // of the pool's first worker capability; absent: none is made
+	WorkerTokenSha256 []byte                 `protobuf:"bytes,3,opt,name=worker_token_sha256,json=workerTokenSha256,proto3" json:"worker_token_sha256,omitempty"` // of the pool's first worker capability; absent: make none
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -240,8 +248,8 @@ func (x *CreatePoolReply) GetWorker() *NewCapability {
 	return nil
 }
 
-// UpdatePoolRequest changes what its configuration sets and what it resets; the
-// rest stays.
+// UpdatePoolRequest changes the settings in config and resets those in to_default. All
+// others stay as they are.
 type UpdatePoolRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -526,7 +534,7 @@ type PausePoolRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Resume        bool                   `protobuf:"varint,2,opt,name=resume,proto3" json:"resume,omitempty"`
-	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"` // for people who ask why their job waits
+	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"` // shown to people who ask why their job waits
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -585,7 +593,7 @@ func (x *PausePoolRequest) GetReason() string {
 type SetClientLimitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	MaxRunning    int64                  `protobuf:"varint,2,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"` // in each pool; 0: as the pool says
+	MaxRunning    int64                  `protobuf:"varint,2,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"` // in each pool; 0: the pool's limit
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -634,13 +642,13 @@ func (x *SetClientLimitRequest) GetMaxRunning() int64 {
 	return 0
 }
 
-// SetAllowanceRequest changes what is present.
+// SetAllowanceRequest changes the fields that are present.
 type SetAllowanceRequest struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Client           string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
-	Pool             string                 `protobuf:"bytes,2,opt,name=pool,proto3" json:"pool,omitempty"`                                   // what it may have there; empty: in every pool that says nothing else
-	Rate             *float64               `protobuf:"fixed64,3,opt,name=rate,proto3,oneof" json:"rate,omitempty"`                           // 0, with a pool: as elsewhere
-	MaxQueued        *int64                 `protobuf:"varint,4,opt,name=max_queued,json=maxQueued,proto3,oneof" json:"max_queued,omitempty"` // 0: as the pool says, or, with a pool, as elsewhere
+	Pool             string                 `protobuf:"bytes,2,opt,name=pool,proto3" json:"pool,omitempty"`                                   // empty: every pool for which the client has no values of its own
+	Rate             *float64               `protobuf:"fixed64,3,opt,name=rate,proto3,oneof" json:"rate,omitempty"`                           // 0, with a pool: the client's general rate
+	MaxQueued        *int64                 `protobuf:"varint,4,opt,name=max_queued,json=maxQueued,proto3,oneof" json:"max_queued,omitempty"` // 0: the pool's limit or, with a pool, the client's general limit
 	MaxRunning       *int64                 `protobuf:"varint,5,opt,name=max_running,json=maxRunning,proto3,oneof" json:"max_running,omitempty"`
 	MaxUrgentPerHour *int64                 `protobuf:"varint,6,opt,name=max_urgent_per_hour,json=maxUrgentPerHour,proto3,oneof" json:"max_urgent_per_hour,omitempty"`
 	unknownFields    protoimpl.UnknownFields
@@ -719,6 +727,58 @@ func (x *SetAllowanceRequest) GetMaxUrgentPerHour() int64 {
 	return 0
 }
 
+type SetCacheGroupRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Client        string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
+	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"` // any name; empty: the client shares with nobody
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetCacheGroupRequest) Reset() {
+	*x = SetCacheGroupRequest{}
+	mi := &file_weir_v1_admin_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetCacheGroupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetCacheGroupRequest) ProtoMessage() {}
+
+func (x *SetCacheGroupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_admin_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetCacheGroupRequest.ProtoReflect.Descriptor instead.
+func (*SetCacheGroupRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *SetCacheGroupRequest) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
+func (x *SetCacheGroupRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
 type SetClientRateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -729,7 +789,7 @@ type SetClientRateRequest struct {
 
 func (x *SetClientRateRequest) Reset() {
 	*x = SetClientRateRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[13]
+	mi := &file_weir_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -741,7 +801,7 @@ func (x *SetClientRateRequest) String() string {
 func (*SetClientRateRequest) ProtoMessage() {}
 
 func (x *SetClientRateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[13]
+	mi := &file_weir_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -754,7 +814,7 @@ func (x *SetClientRateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetClientRateRequest.ProtoReflect.Descriptor instead.
 func (*SetClientRateRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SetClientRateRequest) GetName() string {
@@ -774,7 +834,7 @@ func (x *SetClientRateRequest) GetRate() float64 {
 type AddClientRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Rate          *float64               `protobuf:"fixed64,2,opt,name=rate,proto3,oneof" json:"rate,omitempty"` // above 0; 1 when not given
+	Rate          *float64               `protobuf:"fixed64,2,opt,name=rate,proto3,oneof" json:"rate,omitempty"` // above 0; default 1
 	Pools         []string               `protobuf:"bytes,3,rep,name=pools,proto3" json:"pools,omitempty"`       // empty: every pool
 	TokenSha256   []byte                 `protobuf:"bytes,4,opt,name=token_sha256,json=tokenSha256,proto3" json:"token_sha256,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -783,7 +843,7 @@ type AddClientRequest struct {
 
 func (x *AddClientRequest) Reset() {
 	*x = AddClientRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[14]
+	mi := &file_weir_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -795,7 +855,7 @@ func (x *AddClientRequest) String() string {
 func (*AddClientRequest) ProtoMessage() {}
 
 func (x *AddClientRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[14]
+	mi := &file_weir_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -808,7 +868,7 @@ func (x *AddClientRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddClientRequest.ProtoReflect.Descriptor instead.
 func (*AddClientRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AddClientRequest) GetName() string {
@@ -848,7 +908,7 @@ type RemoveClientRequest struct {
 
 func (x *RemoveClientRequest) Reset() {
 	*x = RemoveClientRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[15]
+	mi := &file_weir_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -860,7 +920,7 @@ func (x *RemoveClientRequest) String() string {
 func (*RemoveClientRequest) ProtoMessage() {}
 
 func (x *RemoveClientRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[15]
+	mi := &file_weir_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -873,7 +933,7 @@ func (x *RemoveClientRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveClientRequest.ProtoReflect.Descriptor instead.
 func (*RemoveClientRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RemoveClientRequest) GetName() string {
@@ -892,7 +952,7 @@ type RemoveClientReply struct {
 
 func (x *RemoveClientReply) Reset() {
 	*x = RemoveClientReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[16]
+	mi := &file_weir_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -904,7 +964,7 @@ func (x *RemoveClientReply) String() string {
 func (*RemoveClientReply) ProtoMessage() {}
 
 func (x *RemoveClientReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[16]
+	mi := &file_weir_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -917,7 +977,7 @@ func (x *RemoveClientReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveClientReply.ProtoReflect.Descriptor instead.
 func (*RemoveClientReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RemoveClientReply) GetRevoked() []string {
@@ -936,7 +996,7 @@ type ListClientsRequest struct {
 
 func (x *ListClientsRequest) Reset() {
 	*x = ListClientsRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[17]
+	mi := &file_weir_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -948,7 +1008,7 @@ func (x *ListClientsRequest) String() string {
 func (*ListClientsRequest) ProtoMessage() {}
 
 func (x *ListClientsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[17]
+	mi := &file_weir_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -961,7 +1021,7 @@ func (x *ListClientsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClientsRequest.ProtoReflect.Descriptor instead.
 func (*ListClientsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListClientsRequest) GetStale() bool {
@@ -980,7 +1040,7 @@ type ListClientsReply struct {
 
 func (x *ListClientsReply) Reset() {
 	*x = ListClientsReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[18]
+	mi := &file_weir_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -992,7 +1052,7 @@ func (x *ListClientsReply) String() string {
 func (*ListClientsReply) ProtoMessage() {}
 
 func (x *ListClientsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[18]
+	mi := &file_weir_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1005,7 +1065,7 @@ func (x *ListClientsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClientsReply.ProtoReflect.Descriptor instead.
 func (*ListClientsReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListClientsReply) GetClients() []*Client {
@@ -1028,7 +1088,7 @@ type CreateCapabilityRequest struct {
 
 func (x *CreateCapabilityRequest) Reset() {
 	*x = CreateCapabilityRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[19]
+	mi := &file_weir_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1040,7 +1100,7 @@ func (x *CreateCapabilityRequest) String() string {
 func (*CreateCapabilityRequest) ProtoMessage() {}
 
 func (x *CreateCapabilityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[19]
+	mi := &file_weir_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1053,7 +1113,7 @@ func (x *CreateCapabilityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCapabilityRequest.ProtoReflect.Descriptor instead.
 func (*CreateCapabilityRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CreateCapabilityRequest) GetKind() CapabilityKind {
@@ -1093,7 +1153,7 @@ func (x *CreateCapabilityRequest) GetTokenSha256() []byte {
 
 type ListCapabilitiesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Revoked       bool                   `protobuf:"varint,1,opt,name=revoked,proto3" json:"revoked,omitempty"` // also those
+	Revoked       bool                   `protobuf:"varint,1,opt,name=revoked,proto3" json:"revoked,omitempty"` // include revoked ones
 	Stale         bool                   `protobuf:"varint,2,opt,name=stale,proto3" json:"stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1101,7 +1161,7 @@ type ListCapabilitiesRequest struct {
 
 func (x *ListCapabilitiesRequest) Reset() {
 	*x = ListCapabilitiesRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[20]
+	mi := &file_weir_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1113,7 +1173,7 @@ func (x *ListCapabilitiesRequest) String() string {
 func (*ListCapabilitiesRequest) ProtoMessage() {}
 
 func (x *ListCapabilitiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[20]
+	mi := &file_weir_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1126,7 +1186,7 @@ func (x *ListCapabilitiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCapabilitiesRequest.ProtoReflect.Descriptor instead.
 func (*ListCapabilitiesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListCapabilitiesRequest) GetRevoked() bool {
@@ -1152,7 +1212,7 @@ type ListCapabilitiesReply struct {
 
 func (x *ListCapabilitiesReply) Reset() {
 	*x = ListCapabilitiesReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[21]
+	mi := &file_weir_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1164,7 +1224,7 @@ func (x *ListCapabilitiesReply) String() string {
 func (*ListCapabilitiesReply) ProtoMessage() {}
 
 func (x *ListCapabilitiesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[21]
+	mi := &file_weir_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1177,7 +1237,7 @@ func (x *ListCapabilitiesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCapabilitiesReply.ProtoReflect.Descriptor instead.
 func (*ListCapabilitiesReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListCapabilitiesReply) GetCapabilities() []*Capability {
@@ -1196,7 +1256,7 @@ type RevokeCapabilityRequest struct {
 
 func (x *RevokeCapabilityRequest) Reset() {
 	*x = RevokeCapabilityRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[22]
+	mi := &file_weir_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1208,7 +1268,7 @@ func (x *RevokeCapabilityRequest) String() string {
 func (*RevokeCapabilityRequest) ProtoMessage() {}
 
 func (x *RevokeCapabilityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[22]
+	mi := &file_weir_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1221,7 +1281,7 @@ func (x *RevokeCapabilityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCapabilityRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCapabilityRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RevokeCapabilityRequest) GetId() string {
@@ -1240,7 +1300,7 @@ type RevokeCapabilityReply struct {
 
 func (x *RevokeCapabilityReply) Reset() {
 	*x = RevokeCapabilityReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[23]
+	mi := &file_weir_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1252,7 +1312,7 @@ func (x *RevokeCapabilityReply) String() string {
 func (*RevokeCapabilityReply) ProtoMessage() {}
 
 func (x *RevokeCapabilityReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[23]
+	mi := &file_weir_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1265,7 +1325,7 @@ func (x *RevokeCapabilityReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCapabilityReply.ProtoReflect.Descriptor instead.
 func (*RevokeCapabilityReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RevokeCapabilityReply) GetCapability() *Capability {
@@ -1285,7 +1345,7 @@ type ListWorkersRequest struct {
 
 func (x *ListWorkersRequest) Reset() {
 	*x = ListWorkersRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[24]
+	mi := &file_weir_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1297,7 +1357,7 @@ func (x *ListWorkersRequest) String() string {
 func (*ListWorkersRequest) ProtoMessage() {}
 
 func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[24]
+	mi := &file_weir_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1310,7 +1370,7 @@ func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListWorkersRequest) GetPool() string {
@@ -1336,7 +1396,7 @@ type ListWorkersReply struct {
 
 func (x *ListWorkersReply) Reset() {
 	*x = ListWorkersReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[25]
+	mi := &file_weir_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1348,7 +1408,7 @@ func (x *ListWorkersReply) String() string {
 func (*ListWorkersReply) ProtoMessage() {}
 
 func (x *ListWorkersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[25]
+	mi := &file_weir_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1361,7 +1421,7 @@ func (x *ListWorkersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersReply.ProtoReflect.Descriptor instead.
 func (*ListWorkersReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListWorkersReply) GetWorkers() []*Worker {
@@ -1381,7 +1441,7 @@ type ForgetWorkerRequest struct {
 
 func (x *ForgetWorkerRequest) Reset() {
 	*x = ForgetWorkerRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[26]
+	mi := &file_weir_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1393,7 +1453,7 @@ func (x *ForgetWorkerRequest) String() string {
 func (*ForgetWorkerRequest) ProtoMessage() {}
 
 func (x *ForgetWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[26]
+	mi := &file_weir_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1406,7 +1466,7 @@ func (x *ForgetWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetWorkerRequest.ProtoReflect.Descriptor instead.
 func (*ForgetWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ForgetWorkerRequest) GetPool() string {
@@ -1431,7 +1491,7 @@ type ForgetWorkerReply struct {
 
 func (x *ForgetWorkerReply) Reset() {
 	*x = ForgetWorkerReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[27]
+	mi := &file_weir_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1443,7 +1503,7 @@ func (x *ForgetWorkerReply) String() string {
 func (*ForgetWorkerReply) ProtoMessage() {}
 
 func (x *ForgetWorkerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[27]
+	mi := &file_weir_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1456,24 +1516,24 @@ func (x *ForgetWorkerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetWorkerReply.ProtoReflect.Descriptor instead.
 func (*ForgetWorkerReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 type PauseWorkersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	Names         []string               `protobuf:"bytes,2,rep,name=names,proto3" json:"names,omitempty"`
-	All           bool                   `protobuf:"varint,3,opt,name=all,proto3" json:"all,omitempty"` // every worker that is registered, instead of names
+	All           bool                   `protobuf:"varint,3,opt,name=all,proto3" json:"all,omitempty"` // every registered worker, instead of names
 	Resume        bool                   `protobuf:"varint,4,opt,name=resume,proto3" json:"resume,omitempty"`
-	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`  // for people who ask why their job waits
-	Create        bool                   `protobuf:"varint,6,opt,name=create,proto3" json:"create,omitempty"` // also names that have never connected: their pause waits for them
+	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`  // shown to people who ask why their job waits
+	Create        bool                   `protobuf:"varint,6,opt,name=create,proto3" json:"create,omitempty"` // also pause names that have never connected
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PauseWorkersRequest) Reset() {
 	*x = PauseWorkersRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[28]
+	mi := &file_weir_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1485,7 +1545,7 @@ func (x *PauseWorkersRequest) String() string {
 func (*PauseWorkersRequest) ProtoMessage() {}
 
 func (x *PauseWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[28]
+	mi := &file_weir_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1498,7 +1558,7 @@ func (x *PauseWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseWorkersRequest.ProtoReflect.Descriptor instead.
 func (*PauseWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PauseWorkersRequest) GetPool() string {
@@ -1552,7 +1612,7 @@ type PauseWorkersReply struct {
 
 func (x *PauseWorkersReply) Reset() {
 	*x = PauseWorkersReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[29]
+	mi := &file_weir_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1564,7 +1624,7 @@ func (x *PauseWorkersReply) String() string {
 func (*PauseWorkersReply) ProtoMessage() {}
 
 func (x *PauseWorkersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[29]
+	mi := &file_weir_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1577,7 +1637,7 @@ func (x *PauseWorkersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseWorkersReply.ProtoReflect.Descriptor instead.
 func (*PauseWorkersReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PauseWorkersReply) GetWorkers() []string {
@@ -1590,14 +1650,14 @@ func (x *PauseWorkersReply) GetWorkers() []string {
 type ShowPoolRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Limit         uint32                 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"` // jobs listed of the queue, and of each worker; default 20, at most 200
+	Limit         uint32                 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"` // jobs to list from the queue, and for each worker; default 20, at most 200
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShowPoolRequest) Reset() {
 	*x = ShowPoolRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[30]
+	mi := &file_weir_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1609,7 +1669,7 @@ func (x *ShowPoolRequest) String() string {
 func (*ShowPoolRequest) ProtoMessage() {}
 
 func (x *ShowPoolRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[30]
+	mi := &file_weir_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1622,7 +1682,7 @@ func (x *ShowPoolRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowPoolRequest.ProtoReflect.Descriptor instead.
 func (*ShowPoolRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ShowPoolRequest) GetName() string {
@@ -1639,11 +1699,11 @@ func (x *ShowPoolRequest) GetLimit() uint32 {
 	return 0
 }
 
-// PoolView is a pool as its leader sees it.
+// PoolView is a pool as the leader sees it.
 type PoolView struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          *Pool                  `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	Queue         []*JobView             `protobuf:"bytes,2,rep,name=queue,proto3" json:"queue,omitempty"` // in the order in which they should start; those in back-off are last
+	Queue         []*JobView             `protobuf:"bytes,2,rep,name=queue,proto3" json:"queue,omitempty"` // in the expected order of start; jobs in back-off come last
 	Workers       []*WorkerView          `protobuf:"bytes,3,rep,name=workers,proto3" json:"workers,omitempty"`
 	Shares        []*ShareView           `protobuf:"bytes,4,rep,name=shares,proto3" json:"shares,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1652,7 +1712,7 @@ type PoolView struct {
 
 func (x *PoolView) Reset() {
 	*x = PoolView{}
-	mi := &file_weir_v1_admin_proto_msgTypes[31]
+	mi := &file_weir_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1664,7 +1724,7 @@ func (x *PoolView) String() string {
 func (*PoolView) ProtoMessage() {}
 
 func (x *PoolView) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[31]
+	mi := &file_weir_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1677,7 +1737,7 @@ func (x *PoolView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolView.ProtoReflect.Descriptor instead.
 func (*PoolView) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PoolView) GetPool() *Pool {
@@ -1708,7 +1768,7 @@ func (x *PoolView) GetShares() []*ShareView {
 	return nil
 }
 
-// JobView is a job that waits or runs, in a line.
+// JobView summarizes a job that waits or runs.
 type JobView struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           uint64                 `protobuf:"varint,1,opt,name=job,proto3" json:"job,omitempty"`
@@ -1718,18 +1778,18 @@ type JobView struct {
 	Slots         uint32                 `protobuf:"varint,5,opt,name=slots,proto3" json:"slots,omitempty"`
 	SubmittedMs   int64                  `protobuf:"varint,6,opt,name=submitted_ms,json=submittedMs,proto3" json:"submitted_ms,omitempty"`
 	FairStartMs   int64                  `protobuf:"varint,7,opt,name=fair_start_ms,json=fairStartMs,proto3" json:"fair_start_ms,omitempty"`
-	Why           string                 `protobuf:"bytes,8,opt,name=why,proto3" json:"why,omitempty"`                                        // it waits
-	Worker        string                 `protobuf:"bytes,9,opt,name=worker,proto3" json:"worker,omitempty"`                                  // that runs it, or that it is reserved for
-	StartedMs     int64                  `protobuf:"varint,10,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`         // 0: it waits
-	NotBeforeMs   int64                  `protobuf:"varint,12,opt,name=not_before_ms,json=notBeforeMs,proto3" json:"not_before_ms,omitempty"` // it is in back-off until then; 0: it is not
-	CostMs        int64                  `protobuf:"varint,11,opt,name=cost_ms,json=costMs,proto3" json:"cost_ms,omitempty"`                  // what it was expected to take, by its client's rate: so much later its client's next job is due
+	Why           string                 `protobuf:"bytes,8,opt,name=why,proto3" json:"why,omitempty"`                                        // why it waits
+	Worker        string                 `protobuf:"bytes,9,opt,name=worker,proto3" json:"worker,omitempty"`                                  // the worker that runs it, or for which it is reserved
+	StartedMs     int64                  `protobuf:"varint,10,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`         // 0: the job waits
+	NotBeforeMs   int64                  `protobuf:"varint,12,opt,name=not_before_ms,json=notBeforeMs,proto3" json:"not_before_ms,omitempty"` // end of its back-off; 0: it is not in back-off
+	CostMs        int64                  `protobuf:"varint,11,opt,name=cost_ms,json=costMs,proto3" json:"cost_ms,omitempty"`                  // expected duration divided by the client's rate: by how much the client's next job is delayed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobView) Reset() {
 	*x = JobView{}
-	mi := &file_weir_v1_admin_proto_msgTypes[32]
+	mi := &file_weir_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1741,7 +1801,7 @@ func (x *JobView) String() string {
 func (*JobView) ProtoMessage() {}
 
 func (x *JobView) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[32]
+	mi := &file_weir_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1754,7 +1814,7 @@ func (x *JobView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobView.ProtoReflect.Descriptor instead.
 func (*JobView) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *JobView) GetJob() uint64 {
@@ -1845,16 +1905,16 @@ type WorkerView struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Worker        *Worker                `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
 	Running       []*JobView             `protobuf:"bytes,2,rep,name=running,proto3" json:"running,omitempty"`
-	Reserved      []*JobView             `protobuf:"bytes,3,rep,name=reserved,proto3" json:"reserved,omitempty"`                              // that wait for this worker, since it has their cache
-	WorkloadMs    int64                  `protobuf:"varint,4,opt,name=workload_ms,json=workloadMs,proto3" json:"workload_ms,omitempty"`       // what those are expected to take
-	ReservedJobs  uint32                 `protobuf:"varint,5,opt,name=reserved_jobs,json=reservedJobs,proto3" json:"reserved_jobs,omitempty"` // how many they are, listed or not
+	Reserved      []*JobView             `protobuf:"bytes,3,rep,name=reserved,proto3" json:"reserved,omitempty"`                              // jobs that wait for this worker because it has their cache
+	WorkloadMs    int64                  `protobuf:"varint,4,opt,name=workload_ms,json=workloadMs,proto3" json:"workload_ms,omitempty"`       // expected duration of the reserved jobs
+	ReservedJobs  uint32                 `protobuf:"varint,5,opt,name=reserved_jobs,json=reservedJobs,proto3" json:"reserved_jobs,omitempty"` // number of reserved jobs, listed or not
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WorkerView) Reset() {
 	*x = WorkerView{}
-	mi := &file_weir_v1_admin_proto_msgTypes[33]
+	mi := &file_weir_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1866,7 +1926,7 @@ func (x *WorkerView) String() string {
 func (*WorkerView) ProtoMessage() {}
 
 func (x *WorkerView) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[33]
+	mi := &file_weir_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1879,7 +1939,7 @@ func (x *WorkerView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerView.ProtoReflect.Descriptor instead.
 func (*WorkerView) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *WorkerView) GetWorker() *Worker {
@@ -1917,21 +1977,21 @@ func (x *WorkerView) GetReservedJobs() uint32 {
 	return 0
 }
 
-// ShareView is what a client has in a pool.
+// ShareView shows a client's share of a pool.
 type ShareView struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Client        string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
 	Rate          float64                `protobuf:"fixed64,2,opt,name=rate,proto3" json:"rate,omitempty"` // 0: the client is removed
 	Waiting       int64                  `protobuf:"varint,3,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	Running       int64                  `protobuf:"varint,4,opt,name=running,proto3" json:"running,omitempty"`
-	AheadMs       int64                  `protobuf:"varint,5,opt,name=ahead_ms,json=aheadMs,proto3" json:"ahead_ms,omitempty"` // by how much the fair start time of its next job is in the future
+	AheadMs       int64                  `protobuf:"varint,5,opt,name=ahead_ms,json=aheadMs,proto3" json:"ahead_ms,omitempty"` // how far the fair start time of its next job lies in the future
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShareView) Reset() {
 	*x = ShareView{}
-	mi := &file_weir_v1_admin_proto_msgTypes[34]
+	mi := &file_weir_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1943,7 +2003,7 @@ func (x *ShareView) String() string {
 func (*ShareView) ProtoMessage() {}
 
 func (x *ShareView) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[34]
+	mi := &file_weir_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1956,7 +2016,7 @@ func (x *ShareView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareView.ProtoReflect.Descriptor instead.
 func (*ShareView) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ShareView) GetClient() string {
@@ -1998,14 +2058,14 @@ type ShowWorkerRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Limit         uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"` // jobs listed; default and at most 1,000
+	Limit         uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"` // jobs to list; default and maximum 1,000
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShowWorkerRequest) Reset() {
 	*x = ShowWorkerRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[35]
+	mi := &file_weir_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2017,7 +2077,7 @@ func (x *ShowWorkerRequest) String() string {
 func (*ShowWorkerRequest) ProtoMessage() {}
 
 func (x *ShowWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[35]
+	mi := &file_weir_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2030,7 +2090,7 @@ func (x *ShowWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowWorkerRequest.ProtoReflect.Descriptor instead.
 func (*ShowWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ShowWorkerRequest) GetPool() string {
@@ -2058,7 +2118,7 @@ type EvictJobsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	Worker        string                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`
-	Jobs          []uint64               `protobuf:"varint,3,rep,packed,name=jobs,proto3" json:"jobs,omitempty"` // empty: all that it runs
+	Jobs          []uint64               `protobuf:"varint,3,rep,packed,name=jobs,proto3" json:"jobs,omitempty"` // empty: every job that runs on the worker
 	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2066,7 +2126,7 @@ type EvictJobsRequest struct {
 
 func (x *EvictJobsRequest) Reset() {
 	*x = EvictJobsRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[36]
+	mi := &file_weir_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2078,7 +2138,7 @@ func (x *EvictJobsRequest) String() string {
 func (*EvictJobsRequest) ProtoMessage() {}
 
 func (x *EvictJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[36]
+	mi := &file_weir_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2091,7 +2151,7 @@ func (x *EvictJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictJobsRequest.ProtoReflect.Descriptor instead.
 func (*EvictJobsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *EvictJobsRequest) GetPool() string {
@@ -2124,14 +2184,14 @@ func (x *EvictJobsRequest) GetReason() string {
 
 type EvictJobsReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Jobs          []uint64               `protobuf:"varint,1,rep,packed,name=jobs,proto3" json:"jobs,omitempty"` // that were taken off it
+	Jobs          []uint64               `protobuf:"varint,1,rep,packed,name=jobs,proto3" json:"jobs,omitempty"` // the jobs taken off the worker
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EvictJobsReply) Reset() {
 	*x = EvictJobsReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[37]
+	mi := &file_weir_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2143,7 +2203,7 @@ func (x *EvictJobsReply) String() string {
 func (*EvictJobsReply) ProtoMessage() {}
 
 func (x *EvictJobsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[37]
+	mi := &file_weir_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2156,7 +2216,7 @@ func (x *EvictJobsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictJobsReply.ProtoReflect.Descriptor instead.
 func (*EvictJobsReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *EvictJobsReply) GetJobs() []uint64 {
@@ -2170,14 +2230,14 @@ type UpdateWorkerRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	BootId        string                 `protobuf:"bytes,3,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"` // the process that is meant: told to a later one, this does nothing
+	BootId        string                 `protobuf:"bytes,3,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"` // of the worker's process; a later process ignores the call
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdateWorkerRequest) Reset() {
 	*x = UpdateWorkerRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[38]
+	mi := &file_weir_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2189,7 +2249,7 @@ func (x *UpdateWorkerRequest) String() string {
 func (*UpdateWorkerRequest) ProtoMessage() {}
 
 func (x *UpdateWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[38]
+	mi := &file_weir_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2202,7 +2262,7 @@ func (x *UpdateWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateWorkerRequest.ProtoReflect.Descriptor instead.
 func (*UpdateWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *UpdateWorkerRequest) GetPool() string {
@@ -2228,14 +2288,14 @@ func (x *UpdateWorkerRequest) GetBootId() string {
 
 type UpdateWorkerReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Over          bool                   `protobuf:"varint,1,opt,name=over,proto3" json:"over,omitempty"` // that process is gone
+	Over          bool                   `protobuf:"varint,1,opt,name=over,proto3" json:"over,omitempty"` // the process with that boot_id has ended
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdateWorkerReply) Reset() {
 	*x = UpdateWorkerReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[39]
+	mi := &file_weir_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2247,7 +2307,7 @@ func (x *UpdateWorkerReply) String() string {
 func (*UpdateWorkerReply) ProtoMessage() {}
 
 func (x *UpdateWorkerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[39]
+	mi := &file_weir_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2260,7 +2320,7 @@ func (x *UpdateWorkerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateWorkerReply.ProtoReflect.Descriptor instead.
 func (*UpdateWorkerReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *UpdateWorkerReply) GetOver() bool {
@@ -2270,12 +2330,224 @@ func (x *UpdateWorkerReply) GetOver() bool {
 	return false
 }
 
+type SetTimeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetTimeRequest) Reset() {
+	*x = SetTimeRequest{}
+	mi := &file_weir_v1_admin_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetTimeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetTimeRequest) ProtoMessage() {}
+
+func (x *SetTimeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_admin_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetTimeRequest.ProtoReflect.Descriptor instead.
+func (*SetTimeRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{41}
+}
+
+type SetTimeReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NowMs         int64                  `protobuf:"varint,1,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
+	BackMs        int64                  `protobuf:"varint,2,opt,name=back_ms,json=backMs,proto3" json:"back_ms,omitempty"` // how far time was set back
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetTimeReply) Reset() {
+	*x = SetTimeReply{}
+	mi := &file_weir_v1_admin_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetTimeReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetTimeReply) ProtoMessage() {}
+
+func (x *SetTimeReply) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_admin_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetTimeReply.ProtoReflect.Descriptor instead.
+func (*SetTimeReply) Descriptor() ([]byte, []int) {
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *SetTimeReply) GetNowMs() int64 {
+	if x != nil {
+		return x.NowMs
+	}
+	return 0
+}
+
+func (x *SetTimeReply) GetBackMs() int64 {
+	if x != nil {
+		return x.BackMs
+	}
+	return 0
+}
+
+type GetSettingsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetSettingsRequest) Reset() {
+	*x = GetSettingsRequest{}
+	mi := &file_weir_v1_admin_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetSettingsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetSettingsRequest) ProtoMessage() {}
+
+func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_admin_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetSettingsRequest.ProtoReflect.Descriptor instead.
+func (*GetSettingsRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{43}
+}
+
+type ClusterSettings struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	WebUrl        string                 `protobuf:"bytes,1,opt,name=web_url,json=webUrl,proto3" json:"web_url,omitempty"` // where people find the web pages; empty: nowhere
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterSettings) Reset() {
+	*x = ClusterSettings{}
+	mi := &file_weir_v1_admin_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterSettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterSettings) ProtoMessage() {}
+
+func (x *ClusterSettings) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_admin_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterSettings.ProtoReflect.Descriptor instead.
+func (*ClusterSettings) Descriptor() ([]byte, []int) {
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *ClusterSettings) GetWebUrl() string {
+	if x != nil {
+		return x.WebUrl
+	}
+	return ""
+}
+
+type ChangeSettingsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	WebUrl        *string                `protobuf:"bytes,1,opt,name=web_url,json=webUrl,proto3,oneof" json:"web_url,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeSettingsRequest) Reset() {
+	*x = ChangeSettingsRequest{}
+	mi := &file_weir_v1_admin_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeSettingsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeSettingsRequest) ProtoMessage() {}
+
+func (x *ChangeSettingsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_admin_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeSettingsRequest.ProtoReflect.Descriptor instead.
+func (*ChangeSettingsRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *ChangeSettingsRequest) GetWebUrl() string {
+	if x != nil && x.WebUrl != nil {
+		return *x.WebUrl
+	}
+	return ""
+}
+
 type ListChangesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	After         uint64                 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"`                    // the numbers above this
+	After         uint64                 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"`                    // only changes with higher numbers
 	Limit         uint32                 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`                    // default 100, at most 1,000
 	SinceMs       int64                  `protobuf:"varint,3,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // cluster time
-	Last          bool                   `protobuf:"varint,4,opt,name=last,proto3" json:"last,omitempty"`                      // the newest ones instead of the oldest
+	Last          bool                   `protobuf:"varint,4,opt,name=last,proto3" json:"last,omitempty"`                      // list the newest changes instead of the oldest
 	Stale         bool                   `protobuf:"varint,5,opt,name=stale,proto3" json:"stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2283,7 +2555,7 @@ type ListChangesRequest struct {
 
 func (x *ListChangesRequest) Reset() {
 	*x = ListChangesRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[40]
+	mi := &file_weir_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2295,7 +2567,7 @@ func (x *ListChangesRequest) String() string {
 func (*ListChangesRequest) ProtoMessage() {}
 
 func (x *ListChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[40]
+	mi := &file_weir_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2308,7 +2580,7 @@ func (x *ListChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListChangesRequest.ProtoReflect.Descriptor instead.
 func (*ListChangesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListChangesRequest) GetAfter() uint64 {
@@ -2349,15 +2621,15 @@ func (x *ListChangesRequest) GetStale() bool {
 type ListChangesReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Changes       []*Change              `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
-	NextAfter     uint64                 `protobuf:"varint,2,opt,name=next_after,json=nextAfter,proto3" json:"next_after,omitempty"` // 0: no more
-	Forgotten     uint64                 `protobuf:"varint,3,opt,name=forgotten,proto3" json:"forgotten,omitempty"`                  // changes up to this number are not kept any more
+	NextAfter     uint64                 `protobuf:"varint,2,opt,name=next_after,json=nextAfter,proto3" json:"next_after,omitempty"` // for the next page; 0: this is the last
+	Forgotten     uint64                 `protobuf:"varint,3,opt,name=forgotten,proto3" json:"forgotten,omitempty"`                  // changes up to this number are no longer kept
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListChangesReply) Reset() {
 	*x = ListChangesReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[41]
+	mi := &file_weir_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2369,7 +2641,7 @@ func (x *ListChangesReply) String() string {
 func (*ListChangesReply) ProtoMessage() {}
 
 func (x *ListChangesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[41]
+	mi := &file_weir_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2382,7 +2654,7 @@ func (x *ListChangesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListChangesReply.ProtoReflect.Descriptor instead.
 func (*ListChangesReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ListChangesReply) GetChanges() []*Change {
@@ -2410,9 +2682,10 @@ var File_weir_v1_admin_proto protoreflect.FileDescriptor
 
 const file_weir_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x13weir/v1/admin.proto\x12\aweir.v1\x1a\x13weir/v1/event.proto\x1a\x11weir/v1/job.proto\"5\n" +
+	"\x13weir/v1/admin.proto\x12\aweir.v1\x1a\x13weir/v1/event.proto\x1a\x11weir/v1/job.proto\"K\n" +
 	"\x10AdminInitRequest\x12!\n" +
-	"\ftoken_sha256\x18\x01 \x01(\fR\vtokenSha256\"{\n" +
+	"\ftoken_sha256\x18\x01 \x01(\fR\vtokenSha256\x12\x14\n" +
+	"\x05again\x18\x02 \x01(\bR\x05again\"{\n" +
 	"\rNewCapability\x123\n" +
 	"\n" +
 	"capability\x18\x01 \x01(\v2\x13.weir.v1.CapabilityR\n" +
@@ -2461,7 +2734,10 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\x05_rateB\r\n" +
 	"\v_max_queuedB\x0e\n" +
 	"\f_max_runningB\x16\n" +
-	"\x14_max_urgent_per_hour\">\n" +
+	"\x14_max_urgent_per_hour\"D\n" +
+	"\x14SetCacheGroupRequest\x12\x16\n" +
+	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\">\n" +
 	"\x14SetClientRateRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04rate\x18\x02 \x01(\x01R\x04rate\"\x81\x01\n" +
@@ -2568,7 +2844,18 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x17\n" +
 	"\aboot_id\x18\x03 \x01(\tR\x06bootId\"'\n" +
 	"\x11UpdateWorkerReply\x12\x12\n" +
-	"\x04over\x18\x01 \x01(\bR\x04over\"\x85\x01\n" +
+	"\x04over\x18\x01 \x01(\bR\x04over\"\x10\n" +
+	"\x0eSetTimeRequest\">\n" +
+	"\fSetTimeReply\x12\x15\n" +
+	"\x06now_ms\x18\x01 \x01(\x03R\x05nowMs\x12\x17\n" +
+	"\aback_ms\x18\x02 \x01(\x03R\x06backMs\"\x14\n" +
+	"\x12GetSettingsRequest\"*\n" +
+	"\x0fClusterSettings\x12\x17\n" +
+	"\aweb_url\x18\x01 \x01(\tR\x06webUrl\"A\n" +
+	"\x15ChangeSettingsRequest\x12\x1c\n" +
+	"\aweb_url\x18\x01 \x01(\tH\x00R\x06webUrl\x88\x01\x01B\n" +
+	"\n" +
+	"\b_web_url\"\x85\x01\n" +
 	"\x12ListChangesRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x19\n" +
@@ -2579,7 +2866,7 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\achanges\x18\x01 \x03(\v2\x0f.weir.v1.ChangeR\achanges\x12\x1d\n" +
 	"\n" +
 	"next_after\x18\x02 \x01(\x04R\tnextAfter\x12\x1c\n" +
-	"\tforgotten\x18\x03 \x01(\x04R\tforgotten2\xed\f\n" +
+	"\tforgotten\x18\x03 \x01(\x04R\tforgotten2\xfb\x0e\n" +
 	"\fAdminService\x12>\n" +
 	"\tAdminInit\x12\x19.weir.v1.AdminInitRequest\x1a\x16.weir.v1.NewCapability\x12B\n" +
 	"\n" +
@@ -2596,7 +2883,8 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\fRemoveClient\x12\x1c.weir.v1.RemoveClientRequest\x1a\x1a.weir.v1.RemoveClientReply\x12?\n" +
 	"\rSetClientRate\x12\x1d.weir.v1.SetClientRateRequest\x1a\x0f.weir.v1.Client\x12A\n" +
 	"\x0eSetClientLimit\x12\x1e.weir.v1.SetClientLimitRequest\x1a\x0f.weir.v1.Client\x12=\n" +
-	"\fSetAllowance\x12\x1c.weir.v1.SetAllowanceRequest\x1a\x0f.weir.v1.Client\x12E\n" +
+	"\fSetAllowance\x12\x1c.weir.v1.SetAllowanceRequest\x1a\x0f.weir.v1.Client\x12?\n" +
+	"\rSetCacheGroup\x12\x1d.weir.v1.SetCacheGroupRequest\x1a\x0f.weir.v1.Client\x12E\n" +
 	"\vListClients\x12\x1b.weir.v1.ListClientsRequest\x1a\x19.weir.v1.ListClientsReply\x12L\n" +
 	"\x10CreateCapability\x12 .weir.v1.CreateCapabilityRequest\x1a\x16.weir.v1.NewCapability\x12T\n" +
 	"\x10ListCapabilities\x12 .weir.v1.ListCapabilitiesRequest\x1a\x1e.weir.v1.ListCapabilitiesReply\x12T\n" +
@@ -2607,7 +2895,10 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\fForgetWorker\x12\x1c.weir.v1.ForgetWorkerRequest\x1a\x1a.weir.v1.ForgetWorkerReply\x12H\n" +
 	"\fPauseWorkers\x12\x1c.weir.v1.PauseWorkersRequest\x1a\x1a.weir.v1.PauseWorkersReply\x12?\n" +
 	"\tEvictJobs\x12\x19.weir.v1.EvictJobsRequest\x1a\x17.weir.v1.EvictJobsReply\x12H\n" +
-	"\fUpdateWorker\x12\x1c.weir.v1.UpdateWorkerRequest\x1a\x1a.weir.v1.UpdateWorkerReply\x12E\n" +
+	"\fUpdateWorker\x12\x1c.weir.v1.UpdateWorkerRequest\x1a\x1a.weir.v1.UpdateWorkerReply\x129\n" +
+	"\aSetTime\x12\x17.weir.v1.SetTimeRequest\x1a\x15.weir.v1.SetTimeReply\x12D\n" +
+	"\vGetSettings\x12\x1b.weir.v1.GetSettingsRequest\x1a\x18.weir.v1.ClusterSettings\x12J\n" +
+	"\x0eChangeSettings\x12\x1e.weir.v1.ChangeSettingsRequest\x1a\x18.weir.v1.ClusterSettings\x12E\n" +
 	"\vListChanges\x12\x1b.weir.v1.ListChangesRequest\x1a\x19.weir.v1.ListChangesReplyB'Z%github.com/weirbuild/weir/proto/pb;pbb\x06proto3"
 
 var (
@@ -2622,7 +2913,7 @@ func file_weir_v1_admin_proto_rawDescGZIP() []byte {
 	return file_weir_v1_admin_proto_rawDescData
 }
 
-var file_weir_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_weir_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_weir_v1_admin_proto_goTypes = []any{
 	(*AdminInitRequest)(nil),        // 0: weir.v1.AdminInitRequest
 	(*NewCapability)(nil),           // 1: weir.v1.NewCapability
@@ -2637,113 +2928,127 @@ var file_weir_v1_admin_proto_goTypes = []any{
 	(*PausePoolRequest)(nil),        // 10: weir.v1.PausePoolRequest
 	(*SetClientLimitRequest)(nil),   // 11: weir.v1.SetClientLimitRequest
 	(*SetAllowanceRequest)(nil),     // 12: weir.v1.SetAllowanceRequest
-	(*SetClientRateRequest)(nil),    // 13: weir.v1.SetClientRateRequest
-	(*AddClientRequest)(nil),        // 14: weir.v1.AddClientRequest
-	(*RemoveClientRequest)(nil),     // 15: weir.v1.RemoveClientRequest
-	(*RemoveClientReply)(nil),       // 16: weir.v1.RemoveClientReply
-	(*ListClientsRequest)(nil),      // 17: weir.v1.ListClientsRequest
-	(*ListClientsReply)(nil),        // 18: weir.v1.ListClientsReply
-	(*CreateCapabilityRequest)(nil), // 19: weir.v1.CreateCapabilityRequest
-	(*ListCapabilitiesRequest)(nil), // 20: weir.v1.ListCapabilitiesRequest
-	(*ListCapabilitiesReply)(nil),   // 21: weir.v1.ListCapabilitiesReply
-	(*RevokeCapabilityRequest)(nil), // 22: weir.v1.RevokeCapabilityRequest
-	(*RevokeCapabilityReply)(nil),   // 23: weir.v1.RevokeCapabilityReply
-	(*ListWorkersRequest)(nil),      // 24: weir.v1.ListWorkersRequest
-	(*ListWorkersReply)(nil),        // 25: weir.v1.ListWorkersReply
-	(*ForgetWorkerRequest)(nil),     // 26: weir.v1.ForgetWorkerRequest
-	(*ForgetWorkerReply)(nil),       // 27: weir.v1.ForgetWorkerReply
-	(*PauseWorkersRequest)(nil),     // 28: weir.v1.PauseWorkersRequest
-	(*PauseWorkersReply)(nil),       // 29: weir.v1.PauseWorkersReply
-	(*ShowPoolRequest)(nil),         // 30: weir.v1.ShowPoolRequest
-	(*PoolView)(nil),                // 31: weir.v1.PoolView
-	(*JobView)(nil),                 // 32: weir.v1.JobView
-	(*WorkerView)(nil),              // 33: weir.v1.WorkerView
-	(*ShareView)(nil),               // 34: weir.v1.ShareView
-	(*ShowWorkerRequest)(nil),       // 35: weir.v1.ShowWorkerRequest
-	(*EvictJobsRequest)(nil),        // 36: weir.v1.EvictJobsRequest
-	(*EvictJobsReply)(nil),          // 37: weir.v1.EvictJobsReply
-	(*UpdateWorkerRequest)(nil),     // 38: weir.v1.UpdateWorkerRequest
-	(*UpdateWorkerReply)(nil),       // 39: weir.v1.UpdateWorkerReply
-	(*ListChangesRequest)(nil),      // 40: weir.v1.ListChangesRequest
-	(*ListChangesReply)(nil),        // 41: weir.v1.ListChangesReply
-	(*Capability)(nil),              // 42: weir.v1.Capability
-	(*PoolConfig)(nil),              // 43: weir.v1.PoolConfig
-	(*Pool)(nil),                    // 44: weir.v1.Pool
-	(*Client)(nil),                  // 45: weir.v1.Client
-	(CapabilityKind)(0),             // 46: weir.v1.CapabilityKind
-	(*Worker)(nil),                  // 47: weir.v1.Worker
-	(*Change)(nil),                  // 48: weir.v1.Change
+	(*SetCacheGroupRequest)(nil),    // 13: weir.v1.SetCacheGroupRequest
+	(*SetClientRateRequest)(nil),    // 14: weir.v1.SetClientRateRequest
+	(*AddClientRequest)(nil),        // 15: weir.v1.AddClientRequest
+	(*RemoveClientRequest)(nil),     // 16: weir.v1.RemoveClientRequest
+	(*RemoveClientReply)(nil),       // 17: weir.v1.RemoveClientReply
+	(*ListClientsRequest)(nil),      // 18: weir.v1.ListClientsRequest
+	(*ListClientsReply)(nil),        // 19: weir.v1.ListClientsReply
+	(*CreateCapabilityRequest)(nil), // 20: weir.v1.CreateCapabilityRequest
+	(*ListCapabilitiesRequest)(nil), // 21: weir.v1.ListCapabilitiesRequest
+	(*ListCapabilitiesReply)(nil),   // 22: weir.v1.ListCapabilitiesReply
+	(*RevokeCapabilityRequest)(nil), // 23: weir.v1.RevokeCapabilityRequest
+	(*RevokeCapabilityReply)(nil),   // 24: weir.v1.RevokeCapabilityReply
+	(*ListWorkersRequest)(nil),      // 25: weir.v1.ListWorkersRequest
+	(*ListWorkersReply)(nil),        // 26: weir.v1.ListWorkersReply
+	(*ForgetWorkerRequest)(nil),     // 27: weir.v1.ForgetWorkerRequest
+	(*ForgetWorkerReply)(nil),       // 28: weir.v1.ForgetWorkerReply
+	(*PauseWorkersRequest)(nil),     // 29: weir.v1.PauseWorkersRequest
+	(*PauseWorkersReply)(nil),       // 30: weir.v1.PauseWorkersReply
+	(*ShowPoolRequest)(nil),         // 31: weir.v1.ShowPoolRequest
+	(*PoolView)(nil),                // 32: weir.v1.PoolView
+	(*JobView)(nil),                 // 33: weir.v1.JobView
+	(*WorkerView)(nil),              // 34: weir.v1.WorkerView
+	(*ShareView)(nil),               // 35: weir.v1.ShareView
+	(*ShowWorkerRequest)(nil),       // 36: weir.v1.ShowWorkerRequest
+	(*EvictJobsRequest)(nil),        // 37: weir.v1.EvictJobsRequest
+	(*EvictJobsReply)(nil),          // 38: weir.v1.EvictJobsReply
+	(*UpdateWorkerRequest)(nil),     // 39: weir.v1.UpdateWorkerRequest
+	(*UpdateWorkerReply)(nil),       // 40: weir.v1.UpdateWorkerReply
+	(*SetTimeRequest)(nil),          // 41: weir.v1.SetTimeRequest
+	(*SetTimeReply)(nil),            // 42: weir.v1.SetTimeReply
+	(*GetSettingsRequest)(nil),      // 43: weir.v1.GetSettingsRequest
+	(*ClusterSettings)(nil),         // 44: weir.v1.ClusterSettings
+	(*ChangeSettingsRequest)(nil),   // 45: weir.v1.ChangeSettingsRequest
+	(*ListChangesRequest)(nil),      // 46: weir.v1.ListChangesRequest
+	(*ListChangesReply)(nil),        // 47: weir.v1.ListChangesReply
+	(*Capability)(nil),              // 48: weir.v1.Capability
+	(*PoolConfig)(nil),              // 49: weir.v1.PoolConfig
+	(*Pool)(nil),                    // 50: weir.v1.Pool
+	(*Client)(nil),                  // 51: weir.v1.Client
+	(CapabilityKind)(0),             // 52: weir.v1.CapabilityKind
+	(*Worker)(nil),                  // 53: weir.v1.Worker
+	(*Change)(nil),                  // 54: weir.v1.Change
 }
 var file_weir_v1_admin_proto_depIdxs = []int32{
-	42, // 0: weir.v1.NewCapability.capability:type_name -> weir.v1.Capability
-	43, // 1: weir.v1.CreatePoolRequest.config:type_name -> weir.v1.PoolConfig
-	44, // 2: weir.v1.CreatePoolReply.pool:type_name -> weir.v1.Pool
+	48, // 0: weir.v1.NewCapability.capability:type_name -> weir.v1.Capability
+	49, // 1: weir.v1.CreatePoolRequest.config:type_name -> weir.v1.PoolConfig
+	50, // 2: weir.v1.CreatePoolReply.pool:type_name -> weir.v1.Pool
 	1,  // 3: weir.v1.CreatePoolReply.worker:type_name -> weir.v1.NewCapability
-	43, // 4: weir.v1.UpdatePoolRequest.config:type_name -> weir.v1.PoolConfig
-	44, // 5: weir.v1.ListPoolsReply.pools:type_name -> weir.v1.Pool
-	45, // 6: weir.v1.ListClientsReply.clients:type_name -> weir.v1.Client
-	46, // 7: weir.v1.CreateCapabilityRequest.kind:type_name -> weir.v1.CapabilityKind
-	42, // 8: weir.v1.ListCapabilitiesReply.capabilities:type_name -> weir.v1.Capability
-	42, // 9: weir.v1.RevokeCapabilityReply.capability:type_name -> weir.v1.Capability
-	47, // 10: weir.v1.ListWorkersReply.workers:type_name -> weir.v1.Worker
-	44, // 11: weir.v1.PoolView.pool:type_name -> weir.v1.Pool
-	32, // 12: weir.v1.PoolView.queue:type_name -> weir.v1.JobView
-	33, // 13: weir.v1.PoolView.workers:type_name -> weir.v1.WorkerView
-	34, // 14: weir.v1.PoolView.shares:type_name -> weir.v1.ShareView
-	47, // 15: weir.v1.WorkerView.worker:type_name -> weir.v1.Worker
-	32, // 16: weir.v1.WorkerView.running:type_name -> weir.v1.JobView
-	32, // 17: weir.v1.WorkerView.reserved:type_name -> weir.v1.JobView
-	48, // 18: weir.v1.ListChangesReply.changes:type_name -> weir.v1.Change
+	49, // 4: weir.v1.UpdatePoolRequest.config:type_name -> weir.v1.PoolConfig
+	50, // 5: weir.v1.ListPoolsReply.pools:type_name -> weir.v1.Pool
+	51, // 6: weir.v1.ListClientsReply.clients:type_name -> weir.v1.Client
+	52, // 7: weir.v1.CreateCapabilityRequest.kind:type_name -> weir.v1.CapabilityKind
+	48, // 8: weir.v1.ListCapabilitiesReply.capabilities:type_name -> weir.v1.Capability
+	48, // 9: weir.v1.RevokeCapabilityReply.capability:type_name -> weir.v1.Capability
+	53, // 10: weir.v1.ListWorkersReply.workers:type_name -> weir.v1.Worker
+	50, // 11: weir.v1.PoolView.pool:type_name -> weir.v1.Pool
+	33, // 12: weir.v1.PoolView.queue:type_name -> weir.v1.JobView
+	34, // 13: weir.v1.PoolView.workers:type_name -> weir.v1.WorkerView
+	35, // 14: weir.v1.PoolView.shares:type_name -> weir.v1.ShareView
+	53, // 15: weir.v1.WorkerView.worker:type_name -> weir.v1.Worker
+	33, // 16: weir.v1.WorkerView.running:type_name -> weir.v1.JobView
+	33, // 17: weir.v1.WorkerView.reserved:type_name -> weir.v1.JobView
+	54, // 18: weir.v1.ListChangesReply.changes:type_name -> weir.v1.Change
 	0,  // 19: weir.v1.AdminService.AdminInit:input_type -> weir.v1.AdminInitRequest
 	2,  // 20: weir.v1.AdminService.CreatePool:input_type -> weir.v1.CreatePoolRequest
 	4,  // 21: weir.v1.AdminService.UpdatePool:input_type -> weir.v1.UpdatePoolRequest
 	5,  // 22: weir.v1.AdminService.DeletePool:input_type -> weir.v1.DeletePoolRequest
 	7,  // 23: weir.v1.AdminService.ListPools:input_type -> weir.v1.ListPoolsRequest
 	9,  // 24: weir.v1.AdminService.GetPool:input_type -> weir.v1.GetPoolRequest
-	30, // 25: weir.v1.AdminService.ShowPool:input_type -> weir.v1.ShowPoolRequest
+	31, // 25: weir.v1.AdminService.ShowPool:input_type -> weir.v1.ShowPoolRequest
 	10, // 26: weir.v1.AdminService.PausePool:input_type -> weir.v1.PausePoolRequest
-	14, // 27: weir.v1.AdminService.AddClient:input_type -> weir.v1.AddClientRequest
-	15, // 28: weir.v1.AdminService.RemoveClient:input_type -> weir.v1.RemoveClientRequest
-	13, // 29: weir.v1.AdminService.SetClientRate:input_type -> weir.v1.SetClientRateRequest
+	15, // 27: weir.v1.AdminService.AddClient:input_type -> weir.v1.AddClientRequest
+	16, // 28: weir.v1.AdminService.RemoveClient:input_type -> weir.v1.RemoveClientRequest
+	14, // 29: weir.v1.AdminService.SetClientRate:input_type -> weir.v1.SetClientRateRequest
 	11, // 30: weir.v1.AdminService.SetClientLimit:input_type -> weir.v1.SetClientLimitRequest
 	12, // 31: weir.v1.AdminService.SetAllowance:input_type -> weir.v1.SetAllowanceRequest
-	17, // 32: weir.v1.AdminService.ListClients:input_type -> weir.v1.ListClientsRequest
-	19, // 33: weir.v1.AdminService.CreateCapability:input_type -> weir.v1.CreateCapabilityRequest
-	20, // 34: weir.v1.AdminService.ListCapabilities:input_type -> weir.v1.ListCapabilitiesRequest
-	22, // 35: weir.v1.AdminService.RevokeCapability:input_type -> weir.v1.RevokeCapabilityRequest
-	24, // 36: weir.v1.AdminService.ListWorkers:input_type -> weir.v1.ListWorkersRequest
-	35, // 37: weir.v1.AdminService.ShowWorker:input_type -> weir.v1.ShowWorkerRequest
-	26, // 38: weir.v1.AdminService.ForgetWorker:input_type -> weir.v1.ForgetWorkerRequest
-	28, // 39: weir.v1.AdminService.PauseWorkers:input_type -> weir.v1.PauseWorkersRequest
-	36, // 40: weir.v1.AdminService.EvictJobs:input_type -> weir.v1.EvictJobsRequest
-	38, // 41: weir.v1.AdminService.UpdateWorker:input_type -> weir.v1.UpdateWorkerRequest
-	40, // 42: weir.v1.AdminService.ListChanges:input_type -> weir.v1.ListChangesRequest
-	1,  // 43: weir.v1.AdminService.AdminInit:output_type -> weir.v1.NewCapability
-	3,  // 44: weir.v1.AdminService.CreatePool:output_type -> weir.v1.CreatePoolReply
-	44, // 45: weir.v1.AdminService.UpdatePool:output_type -> weir.v1.Pool
-	6,  // 46: weir.v1.AdminService.DeletePool:output_type -> weir.v1.DeletePoolReply
-	8,  // 47: weir.v1.AdminService.ListPools:output_type -> weir.v1.ListPoolsReply
-	44, // 48: weir.v1.AdminService.GetPool:output_type -> weir.v1.Pool
-	31, // 49: weir.v1.AdminService.ShowPool:output_type -> weir.v1.PoolView
-	44, // 50: weir.v1.AdminService.PausePool:output_type -> weir.v1.Pool
-	1,  // 51: weir.v1.AdminService.AddClient:output_type -> weir.v1.NewCapability
-	16, // 52: weir.v1.AdminService.RemoveClient:output_type -> weir.v1.RemoveClientReply
-	45, // 53: weir.v1.AdminService.SetClientRate:output_type -> weir.v1.Client
-	45, // 54: weir.v1.AdminService.SetClientLimit:output_type -> weir.v1.Client
-	45, // 55: weir.v1.AdminService.SetAllowance:output_type -> weir.v1.Client
-	18, // 56: weir.v1.AdminService.ListClients:output_type -> weir.v1.ListClientsReply
-	1,  // 57: weir.v1.AdminService.CreateCapability:output_type -> weir.v1.NewCapability
-	21, // 58: weir.v1.AdminService.ListCapabilities:output_type -> weir.v1.ListCapabilitiesReply
-	23, // 59: weir.v1.AdminService.RevokeCapability:output_type -> weir.v1.RevokeCapabilityReply
-	25, // 60: weir.v1.AdminService.ListWorkers:output_type -> weir.v1.ListWorkersReply
-	33, // 61: weir.v1.AdminService.ShowWorker:output_type -> weir.v1.WorkerView
-	27, // 62: weir.v1.AdminService.ForgetWorker:output_type -> weir.v1.ForgetWorkerReply
-	29, // 63: weir.v1.AdminService.PauseWorkers:output_type -> weir.v1.PauseWorkersReply
-	37, // 64: weir.v1.AdminService.EvictJobs:output_type -> weir.v1.EvictJobsReply
-	39, // 65: weir.v1.AdminService.UpdateWorker:output_type -> weir.v1.UpdateWorkerReply
-	41, // 66: weir.v1.AdminService.ListChanges:output_type -> weir.v1.ListChangesReply
-	43, // [43:67] is the sub-list for method output_type
-	19, // [19:43] is the sub-list for method input_type
+	13, // 32: weir.v1.AdminService.SetCacheGroup:input_type -> weir.v1.SetCacheGroupRequest
+	18, // 33: weir.v1.AdminService.ListClients:input_type -> weir.v1.ListClientsRequest
+	20, // 34: weir.v1.AdminService.CreateCapability:input_type -> weir.v1.CreateCapabilityRequest
+	21, // 35: weir.v1.AdminService.ListCapabilities:input_type -> weir.v1.ListCapabilitiesRequest
+	23, // 36: weir.v1.AdminService.RevokeCapability:input_type -> weir.v1.RevokeCapabilityRequest
+	25, // 37: weir.v1.AdminService.ListWorkers:input_type -> weir.v1.ListWorkersRequest
+	36, // 38: weir.v1.AdminService.ShowWorker:input_type -> weir.v1.ShowWorkerRequest
+	27, // 39: weir.v1.AdminService.ForgetWorker:input_type -> weir.v1.ForgetWorkerRequest
+	29, // 40: weir.v1.AdminService.PauseWorkers:input_type -> weir.v1.PauseWorkersRequest
+	37, // 41: weir.v1.AdminService.EvictJobs:input_type -> weir.v1.EvictJobsRequest
+	39, // 42: weir.v1.AdminService.UpdateWorker:input_type -> weir.v1.UpdateWorkerRequest
+	41, // 43: weir.v1.AdminService.SetTime:input_type -> weir.v1.SetTimeRequest
+	43, // 44: weir.v1.AdminService.GetSettings:input_type -> weir.v1.GetSettingsRequest
+	45, // 45: weir.v1.AdminService.ChangeSettings:input_type -> weir.v1.ChangeSettingsRequest
+	46, // 46: weir.v1.AdminService.ListChanges:input_type -> weir.v1.ListChangesRequest
+	1,  // 47: weir.v1.AdminService.AdminInit:output_type -> weir.v1.NewCapability
+	3,  // 48: weir.v1.AdminService.CreatePool:output_type -> weir.v1.CreatePoolReply
+	50, // 49: weir.v1.AdminService.UpdatePool:output_type -> weir.v1.Pool
+	6,  // 50: weir.v1.AdminService.DeletePool:output_type -> weir.v1.DeletePoolReply
+	8,  // 51: weir.v1.AdminService.ListPools:output_type -> weir.v1.ListPoolsReply
+	50, // 52: weir.v1.AdminService.GetPool:output_type -> weir.v1.Pool
+	32, // 53: weir.v1.AdminService.ShowPool:output_type -> weir.v1.PoolView
+	50, // 54: weir.v1.AdminService.PausePool:output_type -> weir.v1.Pool
+	1,  // 55: weir.v1.AdminService.AddClient:output_type -> weir.v1.NewCapability
+	17, // 56: weir.v1.AdminService.RemoveClient:output_type -> weir.v1.RemoveClientReply
+	51, // 57: weir.v1.AdminService.SetClientRate:output_type -> weir.v1.Client
+	51, // 58: weir.v1.AdminService.SetClientLimit:output_type -> weir.v1.Client
+	51, // 59: weir.v1.AdminService.SetAllowance:output_type -> weir.v1.Client
+	51, // 60: weir.v1.AdminService.SetCacheGroup:output_type -> weir.v1.Client
+	19, // 61: weir.v1.AdminService.ListClients:output_type -> weir.v1.ListClientsReply
+	1,  // 62: weir.v1.AdminService.CreateCapability:output_type -> weir.v1.NewCapability
+	22, // 63: weir.v1.AdminService.ListCapabilities:output_type -> weir.v1.ListCapabilitiesReply
+	24, // 64: weir.v1.AdminService.RevokeCapability:output_type -> weir.v1.RevokeCapabilityReply
+	26, // 65: weir.v1.AdminService.ListWorkers:output_type -> weir.v1.ListWorkersReply
+	34, // 66: weir.v1.AdminService.ShowWorker:output_type -> weir.v1.WorkerView
+	28, // 67: weir.v1.AdminService.ForgetWorker:output_type -> weir.v1.ForgetWorkerReply
+	30, // 68: weir.v1.AdminService.PauseWorkers:output_type -> weir.v1.PauseWorkersReply
+	38, // 69: weir.v1.AdminService.EvictJobs:output_type -> weir.v1.EvictJobsReply
+	40, // 70: weir.v1.AdminService.UpdateWorker:output_type -> weir.v1.UpdateWorkerReply
+	42, // 71: weir.v1.AdminService.SetTime:output_type -> weir.v1.SetTimeReply
+	44, // 72: weir.v1.AdminService.GetSettings:output_type -> weir.v1.ClusterSettings
+	44, // 73: weir.v1.AdminService.ChangeSettings:output_type -> weir.v1.ClusterSettings
+	47, // 74: weir.v1.AdminService.ListChanges:output_type -> weir.v1.ListChangesReply
+	47, // [47:75] is the sub-list for method output_type
+	19, // [19:47] is the sub-list for method input_type
 	19, // [19:19] is the sub-list for extension type_name
 	19, // [19:19] is the sub-list for extension extendee
 	0,  // [0:19] is the sub-list for field type_name
@@ -2757,14 +3062,15 @@ func file_weir_v1_admin_proto_init() {
 	file_weir_v1_event_proto_init()
 	file_weir_v1_job_proto_init()
 	file_weir_v1_admin_proto_msgTypes[12].OneofWrappers = []any{}
-	file_weir_v1_admin_proto_msgTypes[14].OneofWrappers = []any{}
+	file_weir_v1_admin_proto_msgTypes[15].OneofWrappers = []any{}
+	file_weir_v1_admin_proto_msgTypes[45].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_admin_proto_rawDesc), len(file_weir_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   42,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: weir/v1/admin.proto
 
-// What operators call.
+// The API for operators.
 
 package pb
 
@@ -34,6 +34,7 @@ const (
 	AdminService_SetClientRate_FullMethodName    = "/weir.v1.AdminService/SetClientRate"
 	AdminService_SetClientLimit_FullMethodName   = "/weir.v1.AdminService/SetClientLimit"
 	AdminService_SetAllowance_FullMethodName     = "/weir.v1.AdminService/SetAllowance"
+	AdminService_SetCacheGroup_FullMethodName    = "/weir.v1.AdminService/SetCacheGroup"
 	AdminService_ListClients_FullMethodName      = "/weir.v1.AdminService/ListClients"
 	AdminService_CreateCapability_FullMethodName = "/weir.v1.AdminService/CreateCapability"
 	AdminService_ListCapabilities_FullMethodName = "/weir.v1.AdminService/ListCapabilities"
@@ -44,6 +45,9 @@ const (
 	AdminService_PauseWorkers_FullMethodName     = "/weir.v1.AdminService/PauseWorkers"
 	AdminService_EvictJobs_FullMethodName        = "/weir.v1.AdminService/EvictJobs"
 	AdminService_UpdateWorker_FullMethodName     = "/weir.v1.AdminService/UpdateWorker"
+	AdminService_SetTime_FullMethodName          = "/weir.v1.AdminService/SetTime"
+	AdminService_GetSettings_FullMethodName      = "/weir.v1.AdminService/GetSettings"
+	AdminService_ChangeSettings_FullMethodName   = "/weir.v1.AdminService/ChangeSettings"
 	AdminService_ListChanges_FullMethodName      = "/weir.v1.AdminService/ListChanges"
 )
 
@@ -51,25 +55,27 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type AdminServiceClient interface {
-	// AdminInit makes the cluster's first admin capability, once, for a caller
-	// with a node certificate.
+	// AdminInit makes the cluster's first admin capability, or replaces a lost one. The
+	// caller needs a node certificate.
 	AdminInit(ctx context.Context, in *AdminInitRequest, opts ...grpc.CallOption) (*NewCapability, error)
 	CreatePool(ctx context.Context, in *CreatePoolRequest, opts ...grpc.CallOption) (*CreatePoolReply, error)
 	UpdatePool(ctx context.Context, in *UpdatePoolRequest, opts ...grpc.CallOption) (*Pool, error)
 	DeletePool(ctx context.Context, in *DeletePoolRequest, opts ...grpc.CallOption) (*DeletePoolReply, error)
 	ListPools(ctx context.Context, in *ListPoolsRequest, opts ...grpc.CallOption) (*ListPoolsReply, error)
 	GetPool(ctx context.Context, in *GetPoolRequest, opts ...grpc.CallOption) (*Pool, error)
-	// ShowPool says what waits in a pool and why, what its workers do, and how far
-	// its clients are ahead of their shares.
+	// ShowPool returns the jobs that wait in a pool and why, what its workers are doing, and
+	// how far its clients are ahead of their shares.
 	ShowPool(ctx context.Context, in *ShowPoolRequest, opts ...grpc.CallOption) (*PoolView, error)
-	// PausePool keeps the pool's jobs from starting, or ends that.
+	// PausePool stops jobs from starting in a pool, or lets them start again.
 	PausePool(ctx context.Context, in *PausePoolRequest, opts ...grpc.CallOption) (*Pool, error)
 	AddClient(ctx context.Context, in *AddClientRequest, opts ...grpc.CallOption) (*NewCapability, error)
 	RemoveClient(ctx context.Context, in *RemoveClientRequest, opts ...grpc.CallOption) (*RemoveClientReply, error)
 	SetClientRate(ctx context.Context, in *SetClientRateRequest, opts ...grpc.CallOption) (*Client, error)
 	SetClientLimit(ctx context.Context, in *SetClientLimitRequest, opts ...grpc.CallOption) (*Client, error)
-	// SetAllowance changes what a client may have, in every pool or in one.
+	// SetAllowance changes a client's rate and limits, in every pool or in one.
 	SetAllowance(ctx context.Context, in *SetAllowanceRequest, opts ...grpc.CallOption) (*Client, error)
+	// SetCacheGroup changes which clients share the caches that a client's builds fill.
+	SetCacheGroup(ctx context.Context, in *SetCacheGroupRequest, opts ...grpc.CallOption) (*Client, error)
 	ListClients(ctx context.Context, in *ListClientsRequest, opts ...grpc.CallOption) (*ListClientsReply, error)
 	CreateCapability(ctx context.Context, in *CreateCapabilityRequest, opts ...grpc.CallOption) (*NewCapability, error)
 	ListCapabilities(ctx context.Context, in *ListCapabilitiesRequest, opts ...grpc.CallOption) (*ListCapabilitiesReply, error)
@@ -77,14 +83,21 @@ type AdminServiceClient interface {
 	ListWorkers(ctx context.Context, in *ListWorkersRequest, opts ...grpc.CallOption) (*ListWorkersReply, error)
 	ShowWorker(ctx context.Context, in *ShowWorkerRequest, opts ...grpc.CallOption) (*WorkerView, error)
 	ForgetWorker(ctx context.Context, in *ForgetWorkerRequest, opts ...grpc.CallOption) (*ForgetWorkerReply, error)
-	// PauseWorkers keeps new jobs from workers, or ends that. What runs goes on.
+	// PauseWorkers stops workers from getting new jobs, or lets them have jobs again.
+	// Running jobs continue.
 	PauseWorkers(ctx context.Context, in *PauseWorkersRequest, opts ...grpc.CallOption) (*PauseWorkersReply, error)
-	// EvictJobs takes running jobs off a worker. They go back to their places in the
-	// queue, and no attempt of theirs has failed.
+	// EvictJobs takes running jobs off a worker. They return to their places in the queue,
+	// and this does not count as a failed attempt.
 	EvictJobs(ctx context.Context, in *EvictJobsRequest, opts ...grpc.CallOption) (*EvictJobsReply, error)
-	// UpdateWorker tells a worker to end its jobs, update itself and start again.
+	// UpdateWorker tells a worker to finish its jobs, update itself and restart.
 	UpdateWorker(ctx context.Context, in *UpdateWorkerRequest, opts ...grpc.CallOption) (*UpdateWorkerReply, error)
-	// ListChanges lists who changed what, the oldest first.
+	// SetTime sets the cluster's time back to the clocks of most nodes, if it is ahead of them.
+	SetTime(ctx context.Context, in *SetTimeRequest, opts ...grpc.CallOption) (*SetTimeReply, error)
+	// GetSettings returns the settings of the whole cluster, and ChangeSettings changes those
+	// that are present.
+	GetSettings(ctx context.Context, in *GetSettingsRequest, opts ...grpc.CallOption) (*ClusterSettings, error)
+	ChangeSettings(ctx context.Context, in *ChangeSettingsRequest, opts ...grpc.CallOption) (*ClusterSettings, error)
+	// ListChanges lists the audit of administrative changes, the oldest first.
 	ListChanges(ctx context.Context, in *ListChangesRequest, opts ...grpc.CallOption) (*ListChangesReply, error)
 }
 
@@ -226,6 +239,16 @@ func (c *adminServiceClient) SetAllowance(ctx context.Context, in *SetAllowanceR
 	return out, nil
 }
 
+func (c *adminServiceClient) SetCacheGroup(ctx context.Context, in *SetCacheGroupRequest, opts ...grpc.CallOption) (*Client, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Client)
+	err := c.cc.Invoke(ctx, AdminService_SetCacheGroup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) ListClients(ctx context.Context, in *ListClientsRequest, opts ...grpc.CallOption) (*ListClientsReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListClientsReply)
@@ -326,6 +349,36 @@ func (c *adminServiceClient) UpdateWorker(ctx context.Context, in *UpdateWorkerR
 	return out, nil
 }
 
+func (c *adminServiceClient) SetTime(ctx context.Context, in *SetTimeRequest, opts ...grpc.CallOption) (*SetTimeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetTimeReply)
+	err := c.cc.Invoke(ctx, AdminService_SetTime_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) GetSettings(ctx context.Context, in *GetSettingsRequest, opts ...grpc.CallOption) (*ClusterSettings, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ClusterSettings)
+	err := c.cc.Invoke(ctx, AdminService_GetSettings_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) ChangeSettings(ctx context.Context, in *ChangeSettingsRequest, opts ...grpc.CallOption) (*ClusterSettings, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ClusterSettings)
+	err := c.cc.Invoke(ctx, AdminService_ChangeSettings_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) ListChanges(ctx context.Context, in *ListChangesRequest, opts ...grpc.CallOption) (*ListChangesReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListChangesReply)
@@ -340,25 +393,27 @@ func (c *adminServiceClient) ListChanges(ctx context.Context, in *ListChangesReq
 // All implementations must embed UnimplementedAdminServiceServer
 // for forward compatibility.
 type AdminServiceServer interface {
-	// AdminInit makes the cluster's first admin capability, once, for a caller
-	// with a node certificate.
+	// AdminInit makes the cluster's first admin capability, or replaces a lost one. The
+	// caller needs a node certificate.
 	AdminInit(context.Context, *AdminInitRequest) (*NewCapability, error)
 	CreatePool(context.Context, *CreatePoolRequest) (*CreatePoolReply, error)
 	UpdatePool(context.Context, *UpdatePoolRequest) (*Pool, error)
 	DeletePool(context.Context, *DeletePoolRequest) (*DeletePoolReply, error)
 	ListPools(context.Context, *ListPoolsRequest) (*ListPoolsReply, error)
 	GetPool(context.Context, *GetPoolRequest) (*Pool, error)
-	// ShowPool says what waits in a pool and why, what its workers do, and how far
-	// its clients are ahead of their shares.
+	// ShowPool returns the jobs that wait in a pool and why, what its workers are doing, and
+	// how far its clients are ahead of their shares.
 	ShowPool(context.Context, *ShowPoolRequest) (*PoolView, error)
-	// PausePool keeps the pool's jobs from starting, or ends that.
+	// PausePool stops jobs from starting in a pool, or lets them start again.
 	PausePool(context.Context, *PausePoolRequest) (*Pool, error)
 	AddClient(context.Context, *AddClientRequest) (*NewCapability, error)
 	RemoveClient(context.Context, *RemoveClientRequest) (*RemoveClientReply, error)
 	SetClientRate(context.Context, *SetClientRateRequest) (*Client, error)
 	SetClientLimit(context.Context, *SetClientLimitRequest) (*Client, error)
-	// SetAllowance changes what a client may have, in every pool or in one.
+	// SetAllowance changes a client's rate and limits, in every pool or in one.
 	SetAllowance(context.Context, *SetAllowanceRequest) (*Client, error)
+	// SetCacheGroup changes which clients share the caches that a client's builds fill.
+	SetCacheGroup(context.Context, *SetCacheGroupRequest) (*Client, error)
 	ListClients(context.Context, *ListClientsRequest) (*ListClientsReply, error)
 	CreateCapability(context.Context, *CreateCapabilityRequest) (*NewCapability, error)
 	ListCapabilities(context.Context, *ListCapabilitiesRequest) (*ListCapabilitiesReply, error)
@@ -366,14 +421,21 @@ type AdminServiceServer interface {
 	ListWorkers(context.Context, *ListWorkersRequest) (*ListWorkersReply, error)
 	ShowWorker(context.Context, *ShowWorkerRequest) (*WorkerView, error)
 	ForgetWorker(context.Context, *ForgetWorkerRequest) (*ForgetWorkerReply, error)
-	// PauseWorkers keeps new jobs from workers, or ends that. What runs goes on.
+	// PauseWorkers stops workers from getting new jobs, or lets them have jobs again.
+	// Running jobs continue.
 	PauseWorkers(context.Context, *PauseWorkersRequest) (*PauseWorkersReply, error)
-	// EvictJobs takes running jobs off a worker. They go back to their places in the
-	// queue, and no attempt of theirs has failed.
+	// EvictJobs takes running jobs off a worker. They return to their places in the queue,
+	// and this does not count as a failed attempt.
 	EvictJobs(context.Context, *EvictJobsRequest) (*EvictJobsReply, error)
-	// UpdateWorker tells a worker to end its jobs, update itself and start again.
+	// UpdateWorker tells a worker to finish its jobs, update itself and restart.
 	UpdateWorker(context.Context, *UpdateWorkerRequest) (*UpdateWorkerReply, error)
-	// ListChanges lists who changed what, the oldest first.
+	// SetTime sets the cluster's time back to the clocks of most nodes, if it is ahead of them.
+	SetTime(context.Context, *SetTimeRequest) (*SetTimeReply, error)
+	// GetSettings returns the settings of the whole cluster, and ChangeSettings changes those
+	// that are present.
+	GetSettings(context.Context, *GetSettingsRequest) (*ClusterSettings, error)
+	ChangeSettings(context.Context, *ChangeSettingsRequest) (*ClusterSettings, error)
+	// ListChanges lists the audit of administrative changes, the oldest first.
 	ListChanges(context.Context, *ListChangesRequest) (*ListChangesReply, error)
 	mustEmbedUnimplementedAdminServiceServer()
 }
@@ -424,6 +486,9 @@ func (UnimplementedAdminServiceServer) SetClientLimit(context.Context, *SetClien
 func (UnimplementedAdminServiceServer) SetAllowance(context.Context, *SetAllowanceRequest) (*Client, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetAllowance not implemented")
 }
+func (UnimplementedAdminServiceServer) SetCacheGroup(context.Context, *SetCacheGroupRequest) (*Client, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetCacheGroup not implemented")
+}
 func (UnimplementedAdminServiceServer) ListClients(context.Context, *ListClientsRequest) (*ListClientsReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListClients not implemented")
 }
@@ -453,6 +518,15 @@ func (UnimplementedAdminServiceServer) EvictJobs(context.Context, *EvictJobsRequ
 }
 func (UnimplementedAdminServiceServer) UpdateWorker(context.Context, *UpdateWorkerRequest) (*UpdateWorkerReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method UpdateWorker not implemented")
+}
+func (UnimplementedAdminServiceServer) SetTime(context.Context, *SetTimeRequest) (*SetTimeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetTime not implemented")
+}
+func (UnimplementedAdminServiceServer) GetSettings(context.Context, *GetSettingsRequest) (*ClusterSettings, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetSettings not implemented")
+}
+func (UnimplementedAdminServiceServer) ChangeSettings(context.Context, *ChangeSettingsRequest) (*ClusterSettings, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangeSettings not implemented")
 }
 func (UnimplementedAdminServiceServer) ListChanges(context.Context, *ListChangesRequest) (*ListChangesReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListChanges not implemented")
@@ -712,6 +786,24 @@ func _AdminService_SetAllowance_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_SetCacheGroup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetCacheGroupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).SetCacheGroup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_SetCacheGroup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).SetCacheGroup(ctx, req.(*SetCacheGroupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_ListClients_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListClientsRequest)
 	if err := dec(in); err != nil {
@@ -892,6 +984,60 @@ func _AdminService_UpdateWorker_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_SetTime_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetTimeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).SetTime(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_SetTime_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).SetTime(ctx, req.(*SetTimeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_GetSettings_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetSettingsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).GetSettings(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_GetSettings_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).GetSettings(ctx, req.(*GetSettingsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_ChangeSettings_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeSettingsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ChangeSettings(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ChangeSettings_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ChangeSettings(ctx, req.(*ChangeSettingsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_ListChanges_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListChangesRequest)
 	if err := dec(in); err != nil {
@@ -970,6 +1116,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _AdminService_SetAllowance_Handler,
 		},
 		{
+			MethodName: "SetCacheGroup",
+			Handler:    _AdminService_SetCacheGroup_Handler,
+		},
+		{
 			MethodName: "ListClients",
 			Handler:    _AdminService_ListClients_Handler,
 		},
@@ -1008,6 +1158,18 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "UpdateWorker",
 			Handler:    _AdminService_UpdateWorker_Handler,
+		},
+		{
+			MethodName: "SetTime",
+			Handler:    _AdminService_SetTime_Handler,
+		},
+		{
+			MethodName: "GetSettings",
+			Handler:    _AdminService_GetSettings_Handler,
+		},
+		{
+			MethodName: "ChangeSettings",
+			Handler:    _AdminService_ChangeSettings_Handler,
 		},
 		{
 			MethodName: "ListChanges",

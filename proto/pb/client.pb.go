@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: weir/v1/client.proto
 
-// What build clients call. Any node answers: a follower forwards to the leader.
+// The API for build clients. Any node answers: followers forward calls to the leader.
 
 package pb
 
@@ -25,11 +25,11 @@ const (
 
 type SubmitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"` // SubmitStream: echoed
+	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"` // SubmitStream: returned in the reply
 	Pool          string                 `protobuf:"bytes,2,opt,name=pool,proto3" json:"pool,omitempty"`
 	Spec          *JobSpec               `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
 	Key           *RequestKey            `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
-	Client        string                 `protobuf:"bytes,5,opt,name=client,proto3" json:"client,omitempty"` // admin and operator only: on whose behalf
+	Client        string                 `protobuf:"bytes,5,opt,name=client,proto3" json:"client,omitempty"` // admins and operators only: submit on behalf of this client
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -103,8 +103,8 @@ type SubmitReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
 	Job           uint64                 `protobuf:"varint,2,opt,name=job,proto3" json:"job,omitempty"`
-	Repeat        bool                   `protobuf:"varint,3,opt,name=repeat,proto3" json:"repeat,omitempty"` // the key was known: this is the job of the first submit
-	Lease         uint64                 `protobuf:"varint,4,opt,name=lease,proto3" json:"lease,omitempty"`   // granted in the same commit
+	Repeat        bool                   `protobuf:"varint,3,opt,name=repeat,proto3" json:"repeat,omitempty"` // the request key was already used; this is its job
+	Lease         uint64                 `protobuf:"varint,4,opt,name=lease,proto3" json:"lease,omitempty"`   // set if the job started at once
 	Worker        string                 `protobuf:"bytes,5,opt,name=worker,proto3" json:"worker,omitempty"`
 	Error         *SubmitError           `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"` // SubmitStream only; Submit returns a status
 	unknownFields protoimpl.UnknownFields
@@ -185,9 +185,9 @@ func (x *SubmitReply) GetError() *SubmitError {
 
 type SubmitError struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"` // as in the error details of a status
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"` // the reason, as in the error details of a status
 	Message       string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	Retry         bool                   `protobuf:"varint,3,opt,name=retry,proto3" json:"retry,omitempty"` // the outcome is unknown or passing: repeat with the same key
+	Retry         bool                   `protobuf:"varint,3,opt,name=retry,proto3" json:"retry,omitempty"` // submit again with the same key: the failure is temporary or its outcome unknown
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -301,13 +301,13 @@ type ListJobsRequest struct {
 	Client        string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
 	States        []JobState             `protobuf:"varint,3,rep,packed,name=states,proto3,enum=weir.v1.JobState" json:"states,omitempty"`
 	Limit         uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`   // default 50, at most 1,000
-	Before        uint64                 `protobuf:"varint,5,opt,name=before,proto3" json:"before,omitempty"` // ids below this; newest first
+	Before        uint64                 `protobuf:"varint,5,opt,name=before,proto3" json:"before,omitempty"` // only jobs with lower ids; newest first
 	Stale         bool                   `protobuf:"varint,6,opt,name=stale,proto3" json:"stale,omitempty"`
 	CacheHint     string                 `protobuf:"bytes,7,opt,name=cache_hint,json=cacheHint,proto3" json:"cache_hint,omitempty"`
-	Repository    string                 `protobuf:"bytes,8,opt,name=repository,proto3" json:"repository,omitempty"`                               // its URL, as the job has it
-	Commit        string                 `protobuf:"bytes,9,opt,name=commit,proto3" json:"commit,omitempty"`                                       // one of its commits, or the beginning of one
+	Repository    string                 `protobuf:"bytes,8,opt,name=repository,proto3" json:"repository,omitempty"`                               // git URL, exactly as submitted
+	Commit        string                 `protobuf:"bytes,9,opt,name=commit,proto3" json:"commit,omitempty"`                                       // one of the job's commits, or a prefix
 	MaxAgeMs      int64                  `protobuf:"varint,10,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`               // since the submit
-	Outcomes      []OutcomeKind          `protobuf:"varint,11,rep,packed,name=outcomes,proto3,enum=weir.v1.OutcomeKind" json:"outcomes,omitempty"` // settled so
+	Outcomes      []OutcomeKind          `protobuf:"varint,11,rep,packed,name=outcomes,proto3,enum=weir.v1.OutcomeKind" json:"outcomes,omitempty"` // only jobs that settled with one of these
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -422,7 +422,7 @@ func (x *ListJobsRequest) GetOutcomes() []OutcomeKind {
 type ListJobsReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Jobs          []*Job                 `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
-	NextBefore    uint64                 `protobuf:"varint,2,opt,name=next_before,json=nextBefore,proto3" json:"next_before,omitempty"` // 0: no more
+	NextBefore    uint64                 `protobuf:"varint,2,opt,name=next_before,json=nextBefore,proto3" json:"next_before,omitempty"` // for the next page; 0: this is the last
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -518,8 +518,8 @@ func (x *ExplainRequest) GetId() uint64 {
 type ExplainReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           *Job                   `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	Ahead         uint64                 `protobuf:"varint,2,opt,name=ahead,proto3" json:"ahead,omitempty"` // jobs before it in the backlog
-	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"`      // one line
+	Ahead         uint64                 `protobuf:"varint,2,opt,name=ahead,proto3" json:"ahead,omitempty"` // jobs ahead of it in the backlog
+	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"`      // one line, for people
 	Details       []string               `protobuf:"bytes,4,rep,name=details,proto3" json:"details,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -638,10 +638,11 @@ func (x *CancelRequest) GetReason() string {
 type WatchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Cancel the job when this stream ends by the client's side and no other such stream
-	// replaces it within ten seconds. A lost node or leader cancels nothing. A client that
-	// dies together with the leader is missed only if the JobSpec says the same.
-	CancelOnDisconnect bool `protobuf:"varint,2,opt,name=cancel_on_disconnect,json=cancelOnDisconnect,proto3" json:"cancel_on_disconnect,omitempty"`
+	// Cancel the job if the client ends this stream and opens no other one for the job within
+	// ten seconds, or within away_ms. Losing a node or the leader cancels nothing. To cover a client
+	// that dies together with the leader, set cancel_on_disconnect in the JobSpec as well.
+	CancelOnDisconnect bool   `protobuf:"varint,2,opt,name=cancel_on_disconnect,json=cancelOnDisconnect,proto3" json:"cancel_on_disconnect,omitempty"`
+	AwayMs             uint32 `protobuf:"varint,3,opt,name=away_ms,json=awayMs,proto3" json:"away_ms,omitempty"` // at most five minutes; 0: ten seconds
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -690,11 +691,18 @@ func (x *WatchRequest) GetCancelOnDisconnect() bool {
 	return false
 }
 
+func (x *WatchRequest) GetAwayMs() uint32 {
+	if x != nil {
+		return x.AwayMs
+	}
+	return 0
+}
+
 type JobEvent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           *Job                   `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
 	Ahead         uint64                 `protobuf:"varint,2,opt,name=ahead,proto3" json:"ahead,omitempty"`
-	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"` // while it waits
+	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"` // why it waits, for people
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -753,12 +761,12 @@ func (x *JobEvent) GetWhy() string {
 type ReadLogRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           uint64                 `protobuf:"varint,1,opt,name=job,proto3" json:"job,omitempty"`
-	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`                   // 0: the latest that has a log
-	Offset        int64                  `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`                     // negative: from the end as it is now
+	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`                   // 0: the latest attempt with a log
+	Offset        int64                  `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`                     // negative: relative to the current end
 	Follow        bool                   `protobuf:"varint,4,opt,name=follow,proto3" json:"follow,omitempty"`                     // wait for more until the log is complete
-	Local         bool                   `protobuf:"varint,5,opt,name=local,proto3" json:"local,omitempty"`                       // node to node: only what this node stores
-	PassedOn      bool                   `protobuf:"varint,6,opt,name=passed_on,json=passedOn,proto3" json:"passed_on,omitempty"` // node to node: answer or refuse, do not pass it on again
-	Packed        bool                   `protobuf:"varint,7,opt,name=packed,proto3" json:"packed,omitempty"`                     // the reader takes packed data
+	Local         bool                   `protobuf:"varint,5,opt,name=local,proto3" json:"local,omitempty"`                       // between nodes: only the data that this node stores
+	PassedOn      bool                   `protobuf:"varint,6,opt,name=passed_on,json=passedOn,proto3" json:"passed_on,omitempty"` // between nodes: do not forward the call again
+	Packed        bool                   `protobuf:"varint,7,opt,name=packed,proto3" json:"packed,omitempty"`                     // the reader accepts packed data
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -847,10 +855,10 @@ type LogData struct {
 	Attempt       uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Offset        int64                  `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
 	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
-	Complete      bool                   `protobuf:"varint,4,opt,name=complete,proto3" json:"complete,omitempty"`                               // this was the end of a sealed log
-	IncompleteWhy string                 `protobuf:"bytes,5,opt,name=incomplete_why,json=incompleteWhy,proto3" json:"incomplete_why,omitempty"` // the end of what there is of a log that is not sealed; who holds the rest
-	Note          string                 `protobuf:"bytes,6,opt,name=note,proto3" json:"note,omitempty"`                                        // for people: a pause and its cause
-	Packed        []byte                 `protobuf:"bytes,7,opt,name=packed,proto3" json:"packed,omitempty"`                                    // in place of data: an S2 block of it
+	Complete      bool                   `protobuf:"varint,4,opt,name=complete,proto3" json:"complete,omitempty"`                               // the log is sealed and ends here
+	IncompleteWhy string                 `protobuf:"bytes,5,opt,name=incomplete_why,json=incompleteWhy,proto3" json:"incomplete_why,omitempty"` // the log ends here but is not sealed: why, and who has the rest
+	Note          string                 `protobuf:"bytes,6,opt,name=note,proto3" json:"note,omitempty"`                                        // for people: why the log pauses
+	Packed        []byte                 `protobuf:"bytes,7,opt,name=packed,proto3" json:"packed,omitempty"`                                    // instead of data: the data as an S2 block
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1077,10 +1085,11 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\adetails\x18\x04 \x03(\tR\adetails\"7\n" +
 	"\rCancelRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"P\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"i\n" +
 	"\fWatchRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x120\n" +
-	"\x14cancel_on_disconnect\x18\x02 \x01(\bR\x12cancelOnDisconnect\"R\n" +
+	"\x14cancel_on_disconnect\x18\x02 \x01(\bR\x12cancelOnDisconnect\x12\x17\n" +
+	"\aaway_ms\x18\x03 \x01(\rR\x06awayMs\"R\n" +
 	"\bJobEvent\x12\x1e\n" +
 	"\x03job\x18\x01 \x01(\v2\f.weir.v1.JobR\x03job\x12\x14\n" +
 	"\x05ahead\x18\x02 \x01(\x04R\x05ahead\x12\x10\n" +

@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: weir/v1/client.proto
 
-// What build clients call. Any node answers: a follower forwards to the leader.
+// The API for build clients. Any node answers: followers forward calls to the leader.
 
 package pb
 
@@ -37,23 +37,23 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type JobServiceClient interface {
-	// Submit is acknowledged once the job is on a majority of disks. A repeat
-	// with the same request key gets the same job.
+	// Submit returns once the job is on the disks of a majority of nodes. Submitting again
+	// with the same request key returns the same job.
 	Submit(ctx context.Context, in *SubmitRequest, opts ...grpc.CallOption) (*SubmitReply, error)
-	// SubmitStream is Submit for many jobs over one stream; replies carry seq.
+	// SubmitStream submits many jobs over one stream. Replies carry the request's seq.
 	SubmitStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SubmitRequest, SubmitReply], error)
 	GetJob(ctx context.Context, in *GetJobRequest, opts ...grpc.CallOption) (*Job, error)
 	ListJobs(ctx context.Context, in *ListJobsRequest, opts ...grpc.CallOption) (*ListJobsReply, error)
 	// Explain says why a job waits, or where it runs.
 	Explain(ctx context.Context, in *ExplainRequest, opts ...grpc.CallOption) (*ExplainReply, error)
 	Cancel(ctx context.Context, in *CancelRequest, opts ...grpc.CallOption) (*Job, error)
-	// Watch sends the job's state now and after every change until it settles.
+	// Watch sends the job's current state, then every change until the job settles.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[JobEvent], error)
 	// ReadLog sends an attempt's log from an offset.
 	ReadLog(ctx context.Context, in *ReadLogRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[LogData], error)
-	// WatchSettled sends the id of every job of the caller's client that settles, from now on.
+	// WatchSettled sends the ids of the caller's jobs as they settle.
 	WatchSettled(ctx context.Context, in *WatchSettledRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SettledJobs], error)
-	// WatchEvents sends what happens, in the order of the Raft log, from any node.
+	// WatchEvents sends the cluster's events in the order of the Raft log. Any node serves it.
 	WatchEvents(ctx context.Context, in *WatchEventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Events], error)
 }
 
@@ -208,23 +208,23 @@ type JobService_WatchEventsClient = grpc.ServerStreamingClient[Events]
 // All implementations must embed UnimplementedJobServiceServer
 // for forward compatibility.
 type JobServiceServer interface {
-	// Submit is acknowledged once the job is on a majority of disks. A repeat
-	// with the same request key gets the same job.
+	// Submit returns once the job is on the disks of a majority of nodes. Submitting again
+	// with the same request key returns the same job.
 	Submit(context.Context, *SubmitRequest) (*SubmitReply, error)
-	// SubmitStream is Submit for many jobs over one stream; replies carry seq.
+	// SubmitStream submits many jobs over one stream. Replies carry the request's seq.
 	SubmitStream(grpc.BidiStreamingServer[SubmitRequest, SubmitReply]) error
 	GetJob(context.Context, *GetJobRequest) (*Job, error)
 	ListJobs(context.Context, *ListJobsRequest) (*ListJobsReply, error)
 	// Explain says why a job waits, or where it runs.
 	Explain(context.Context, *ExplainRequest) (*ExplainReply, error)
 	Cancel(context.Context, *CancelRequest) (*Job, error)
-	// Watch sends the job's state now and after every change until it settles.
+	// Watch sends the job's current state, then every change until the job settles.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[JobEvent]) error
 	// ReadLog sends an attempt's log from an offset.
 	ReadLog(*ReadLogRequest, grpc.ServerStreamingServer[LogData]) error
-	// WatchSettled sends the id of every job of the caller's client that settles, from now on.
+	// WatchSettled sends the ids of the caller's jobs as they settle.
 	WatchSettled(*WatchSettledRequest, grpc.ServerStreamingServer[SettledJobs]) error
-	// WatchEvents sends what happens, in the order of the Raft log, from any node.
+	// WatchEvents sends the cluster's events in the order of the Raft log. Any node serves it.
 	WatchEvents(*WatchEventsRequest, grpc.ServerStreamingServer[Events]) error
 	mustEmbedUnimplementedJobServiceServer()
 }

@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: weir/v1/command.proto
 
-// What goes through the Raft log. Commands are applied by package fsm on every
-// node, in the same order, with the same results.
+// Commands in the Raft log. Package fsm applies them on every node, in the same order and
+// with the same results.
 
 package pb
 
@@ -76,13 +76,14 @@ func (HappeningKind) EnumDescriptor() ([]byte, []int) {
 	return file_weir_v1_command_proto_rawDescGZIP(), []int{0}
 }
 
-// Command is one change. A node whose feature level is below min_level stops
-// rather than diverge.
+// Command is one change. A node whose feature level is below min_level stops, so that its
+// state cannot diverge.
 type Command struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
-	IssuedAtMs int64                  `protobuf:"varint,1,opt,name=issued_at_ms,json=issuedAtMs,proto3" json:"issued_at_ms,omitempty"` // the leader's clock; state time only moves forward
+	IssuedAtMs int64                  `protobuf:"varint,1,opt,name=issued_at_ms,json=issuedAtMs,proto3" json:"issued_at_ms,omitempty"` // cluster time
 	MinLevel   uint32                 `protobuf:"varint,2,opt,name=min_level,json=minLevel,proto3" json:"min_level,omitempty"`
-	Actor      *Actor                 `protobuf:"bytes,3,opt,name=actor,proto3" json:"actor,omitempty"` // who asked, for the history; absent for the leader itself
+	Actor      *Actor                 `protobuf:"bytes,3,opt,name=actor,proto3" json:"actor,omitempty"`                           // who asked for the change, for the audit; absent: the leader itself
+	TimeEpoch  uint64                 `protobuf:"varint,4,opt,name=time_epoch,json=timeEpoch,proto3" json:"time_epoch,omitempty"` // how often time had been set back when the command was issued; issued_at_ms of an earlier epoch is ignored
 	// Types that are valid to be assigned to Op:
 	//
 	//	*Command_SubmitJob
@@ -111,10 +112,17 @@ type Command struct {
 	//	*Command_PausePool
 	//	*Command_RecordChange
 	//	*Command_Tell
+	//	*Command_SetTime
 	//	*Command_FreePermit
 	//	*Command_SetClientLimit
 	//	*Command_SetAllowance
 	//	*Command_ForgetHints
+	//	*Command_SetCacheGroup
+	//	*Command_NoteBegun
+	//	*Command_SetWebUrl
+	//	*Command_StageSnapshot
+	//	*Command_RestoreSnapshot
+	//	*Command_NoteBackup
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -169,6 +177,13 @@ func (x *Command) GetActor() *Actor {
 		return x.Actor
 	}
 	return nil
+}
+
+func (x *Command) GetTimeEpoch() uint64 {
+	if x != nil {
+		return x.TimeEpoch
+	}
+	return 0
 }
 
 func (x *Command) GetOp() isCommand_Op {
@@ -412,6 +427,15 @@ func (x *Command) GetTell() *Tell {
 	return nil
 }
 
+func (x *Command) GetSetTime() *SetTime {
+	if x != nil {
+		if x, ok := x.Op.(*Command_SetTime); ok {
+			return x.SetTime
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetFreePermit() *FreePermit {
 	if x != nil {
 		if x, ok := x.Op.(*Command_FreePermit); ok {
@@ -443,6 +467,60 @@ func (x *Command) GetForgetHints() *ForgetHints {
 	if x != nil {
 		if x, ok := x.Op.(*Command_ForgetHints); ok {
 			return x.ForgetHints
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetCacheGroup() *SetCacheGroup {
+	if x != nil {
+		if x, ok := x.Op.(*Command_SetCacheGroup); ok {
+			return x.SetCacheGroup
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetNoteBegun() *NoteBegun {
+	if x != nil {
+		if x, ok := x.Op.(*Command_NoteBegun); ok {
+			return x.NoteBegun
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetWebUrl() *SetWebUrl {
+	if x != nil {
+		if x, ok := x.Op.(*Command_SetWebUrl); ok {
+			return x.SetWebUrl
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetStageSnapshot() *StageSnapshot {
+	if x != nil {
+		if x, ok := x.Op.(*Command_StageSnapshot); ok {
+			return x.StageSnapshot
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRestoreSnapshot() *RestoreSnapshot {
+	if x != nil {
+		if x, ok := x.Op.(*Command_RestoreSnapshot); ok {
+			return x.RestoreSnapshot
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetNoteBackup() *Backup {
+	if x != nil {
+		if x, ok := x.Op.(*Command_NoteBackup); ok {
+			return x.NoteBackup
 		}
 	}
 	return nil
@@ -556,6 +634,10 @@ type Command_Tell struct {
 	Tell *Tell `protobuf:"bytes,41,opt,name=tell,proto3,oneof"`
 }
 
+type Command_SetTime struct {
+	SetTime *SetTime `protobuf:"bytes,42,opt,name=set_time,json=setTime,proto3,oneof"`
+}
+
 type Command_FreePermit struct {
 	FreePermit *FreePermit `protobuf:"bytes,34,opt,name=free_permit,json=freePermit,proto3,oneof"`
 }
@@ -570,6 +652,30 @@ type Command_SetAllowance struct {
 
 type Command_ForgetHints struct {
 	ForgetHints *ForgetHints `protobuf:"bytes,37,opt,name=forget_hints,json=forgetHints,proto3,oneof"`
+}
+
+type Command_SetCacheGroup struct {
+	SetCacheGroup *SetCacheGroup `protobuf:"bytes,38,opt,name=set_cache_group,json=setCacheGroup,proto3,oneof"`
+}
+
+type Command_NoteBegun struct {
+	NoteBegun *NoteBegun `protobuf:"bytes,39,opt,name=note_begun,json=noteBegun,proto3,oneof"`
+}
+
+type Command_SetWebUrl struct {
+	SetWebUrl *SetWebUrl `protobuf:"bytes,43,opt,name=set_web_url,json=setWebUrl,proto3,oneof"`
+}
+
+type Command_StageSnapshot struct {
+	StageSnapshot *StageSnapshot `protobuf:"bytes,44,opt,name=stage_snapshot,json=stageSnapshot,proto3,oneof"`
+}
+
+type Command_RestoreSnapshot struct {
+	RestoreSnapshot *RestoreSnapshot `protobuf:"bytes,45,opt,name=restore_snapshot,json=restoreSnapshot,proto3,oneof"`
+}
+
+type Command_NoteBackup struct {
+	NoteBackup *Backup `protobuf:"bytes,46,opt,name=note_backup,json=noteBackup,proto3,oneof"` // from level 8
 }
 
 func (*Command_SubmitJob) isCommand_Op() {}
@@ -624,6 +730,8 @@ func (*Command_RecordChange) isCommand_Op() {}
 
 func (*Command_Tell) isCommand_Op() {}
 
+func (*Command_SetTime) isCommand_Op() {}
+
 func (*Command_FreePermit) isCommand_Op() {}
 
 func (*Command_SetClientLimit) isCommand_Op() {}
@@ -631,6 +739,18 @@ func (*Command_SetClientLimit) isCommand_Op() {}
 func (*Command_SetAllowance) isCommand_Op() {}
 
 func (*Command_ForgetHints) isCommand_Op() {}
+
+func (*Command_SetCacheGroup) isCommand_Op() {}
+
+func (*Command_NoteBegun) isCommand_Op() {}
+
+func (*Command_SetWebUrl) isCommand_Op() {}
+
+func (*Command_StageSnapshot) isCommand_Op() {}
+
+func (*Command_RestoreSnapshot) isCommand_Op() {}
+
+func (*Command_NoteBackup) isCommand_Op() {}
 
 type Actor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -684,8 +804,8 @@ func (x *Actor) GetFrom() string {
 	return ""
 }
 
-// RequestKey makes a submit idempotent. It names (client, id); created_ms lets
-// the cluster refuse a key that is older than it remembers.
+// RequestKey makes a submit idempotent. Keys belong to a client. created_ms lets the cluster
+// refuse a key that is too old for it to remember.
 type RequestKey struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -745,19 +865,19 @@ type SubmitJob struct {
 	Key        *RequestKey            `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
 	Spec       []byte                 `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"` // a JobSpec, marshalled once, never changed
 	SpecSha256 []byte                 `protobuf:"bytes,5,opt,name=spec_sha256,json=specSha256,proto3" json:"spec_sha256,omitempty"`
-	// Copied from the spec so that applying needs not decode it.
+	// Copied from the spec, so that nodes need not decode it.
 	CacheHint      string       `protobuf:"bytes,6,opt,name=cache_hint,json=cacheHint,proto3" json:"cache_hint,omitempty"`
 	Urgent         bool         `protobuf:"varint,7,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	Slots          uint32       `protobuf:"varint,8,opt,name=slots,proto3" json:"slots,omitempty"`
 	Labels         []*Label     `protobuf:"bytes,9,rep,name=labels,proto3" json:"labels,omitempty"`
-	GrantTo        string       `protobuf:"bytes,10,opt,name=grant_to,json=grantTo,proto3" json:"grant_to,omitempty"`                // a worker of the pool: the grant rides along; ignored when the submit is a repeat, dropped when refused
-	WaitLimitMs    int64        `protobuf:"varint,12,opt,name=wait_limit_ms,json=waitLimitMs,proto3" json:"wait_limit_ms,omitempty"` // 0: the pool's
-	Sealed         []byte       `protobuf:"bytes,11,opt,name=sealed,proto3" json:"sealed,omitempty"`                                 // the box of the job's secrets; kept until the job settles
+	GrantTo        string       `protobuf:"bytes,10,opt,name=grant_to,json=grantTo,proto3" json:"grant_to,omitempty"`                // grant the job to this worker at once, if possible; ignored when the submit is a repeat
+	WaitLimitMs    int64        `protobuf:"varint,12,opt,name=wait_limit_ms,json=waitLimitMs,proto3" json:"wait_limit_ms,omitempty"` // 0: the pool's limit
+	Sealed         []byte       `protobuf:"bytes,11,opt,name=sealed,proto3" json:"sealed,omitempty"`                                 // the box with the job's secrets; kept until the job settles
 	Concurrency    *Concurrency `protobuf:"bytes,13,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
 	Priority       uint32       `protobuf:"varint,14,opt,name=priority,proto3" json:"priority,omitempty"`
 	RetryExitCodes []int32      `protobuf:"varint,15,rep,packed,name=retry_exit_codes,json=retryExitCodes,proto3" json:"retry_exit_codes,omitempty"` // sorted
-	LeashMs        int64        `protobuf:"varint,16,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"`                               // of a grant that rides along; see GrantLease
-	SlidingHour    bool         `protobuf:"varint,17,opt,name=sliding_hour,json=slidingHour,proto3" json:"sliding_hour,omitempty"`                   // urgent jobs are counted in any hour, not in hours that begin with the first
+	LeashMs        int64        `protobuf:"varint,16,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"`                               // with grant_to; see GrantLease
+	SlidingHour    bool         `protobuf:"varint,17,opt,name=sliding_hour,json=slidingHour,proto3" json:"sliding_hour,omitempty"`                   // count urgent jobs over the last hour, not in hours that begin with the first one
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -915,8 +1035,8 @@ type GrantLease struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           uint64                 `protobuf:"varint,1,opt,name=job,proto3" json:"job,omitempty"`
 	Worker        string                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`
-	LeashMs       int64                  `protobuf:"varint,3,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"`         // of a job with a concurrency key: it is killed when no renewal was acknowledged for so long
-	InPlaceOf     uint64                 `protobuf:"varint,4,opt,name=in_place_of,json=inPlaceOf,proto3" json:"in_place_of,omitempty"` // a job of the same client with a lower priority, whose place in the queue this one uses up
+	LeashMs       int64                  `protobuf:"varint,3,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"`         // renewal timeout of a job with a concurrency key: its worker kills it if no renewal is acknowledged for this long
+	InPlaceOf     uint64                 `protobuf:"varint,4,opt,name=in_place_of,json=inPlaceOf,proto3" json:"in_place_of,omitempty"` // a job of the same client with a lower priority; the two trade places in the queue
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -979,7 +1099,7 @@ func (x *GrantLease) GetInPlaceOf() uint64 {
 	return 0
 }
 
-// Holder proves who speaks for a lease.
+// Holder identifies the worker that holds a lease.
 type Holder struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
@@ -1103,7 +1223,7 @@ func (x *FinishAttempt) GetOutcome() *Outcome {
 type SealLog struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	Holder        *Holder                `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"` // absent when the leader seals what is left of a lost worker's log
+	Holder        *Holder                `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"` // absent: the leader seals what it has of a lost worker's log
 	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Sha256        []byte                 `protobuf:"bytes,4,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	Holders       []string               `protobuf:"bytes,5,rep,name=holders,proto3" json:"holders,omitempty"` // node ids, sorted
@@ -1400,7 +1520,7 @@ func (x *CancelJob) GetReason() string {
 	return ""
 }
 
-// Trim forgets settled jobs, at most 1,000 a command; each is checked again.
+// Trim removes settled jobs, at most 1,000 in one command. The state checks each again.
 type Trim struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Jobs          []uint64               `protobuf:"varint,1,rep,packed,name=jobs,proto3" json:"jobs,omitempty"`
@@ -1445,7 +1565,7 @@ func (x *Trim) GetJobs() []uint64 {
 	return nil
 }
 
-// Tick moves state time forward and changes what time alone changes.
+// Tick only moves time forward, which ends back-offs and waits that are due.
 type Tick struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1490,8 +1610,8 @@ type RegisterWorker struct {
 	Slots         uint32                 `protobuf:"varint,4,opt,name=slots,proto3" json:"slots,omitempty"`
 	Labels        []*Label               `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty"`
 	Version       string                 `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
-	Replace       bool                   `protobuf:"varint,7,opt,name=replace,proto3" json:"replace,omitempty"`      // the leader saw the old holder of the name silent for a TTL, without leases
-	Capability    string                 `protobuf:"bytes,8,opt,name=capability,proto3" json:"capability,omitempty"` // id of the one that the worker came with
+	Replace       bool                   `protobuf:"varint,7,opt,name=replace,proto3" json:"replace,omitempty"`      // take over the name: its old worker has been silent for a TTL and has no leases
+	Capability    string                 `protobuf:"bytes,8,opt,name=capability,proto3" json:"capability,omitempty"` // id of the capability that the worker used
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1634,15 +1754,15 @@ func (x *ForgetWorker) GetName() string {
 	return ""
 }
 
-// PauseWorkers keeps new jobs from workers of a pool, or ends that. It changes all
-// of them, or none when one is not there.
+// PauseWorkers stops workers of a pool from getting new jobs, or lets them have jobs again.
+// If one of them does not exist, it changes none.
 type PauseWorkers struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	Names         []string               `protobuf:"bytes,2,rep,name=names,proto3" json:"names,omitempty"`
 	Resume        bool                   `protobuf:"varint,3,opt,name=resume,proto3" json:"resume,omitempty"`
 	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	Create        bool                   `protobuf:"varint,5,opt,name=create,proto3" json:"create,omitempty"` // also names that are not there yet: level 4
+	Create        bool                   `protobuf:"varint,5,opt,name=create,proto3" json:"create,omitempty"` // create entries for unknown names; from level 4
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1712,7 +1832,7 @@ func (x *PauseWorkers) GetCreate() bool {
 	return false
 }
 
-// PausePool keeps every job of a pool from starting, or ends that.
+// PausePool stops the jobs of a pool from starting, or lets them start again.
 type PausePool struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1773,8 +1893,8 @@ func (x *PausePool) GetReason() string {
 	return ""
 }
 
-// RecordChange puts a change into the audit that the state does not see: of the
-// members, say.
+// RecordChange adds an entry to the audit for a change outside the state, such as a new
+// member.
 type RecordChange struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Action        string                 `protobuf:"bytes,1,opt,name=action,proto3" json:"action,omitempty"`
@@ -1843,8 +1963,7 @@ func (x *RecordChange) GetDetail() string {
 	return ""
 }
 
-// Tell puts what happened outside of the state among its events, in their order.
-// It changes nothing.
+// Tell emits events for what happened outside the state. It changes nothing.
 type Tell struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Happenings    []*Happening           `protobuf:"bytes,1,rep,name=happenings,proto3" json:"happenings,omitempty"`
@@ -2013,7 +2132,7 @@ type UpdatePool struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Config        *PoolConfig            `protobuf:"bytes,2,opt,name=config,proto3" json:"config,omitempty"`
-	Base          *PoolConfig            `protobuf:"bytes,3,opt,name=base,proto3" json:"base,omitempty"` // what config was made of, if present: refused when the pool has another by now
+	Base          *PoolConfig            `protobuf:"bytes,3,opt,name=base,proto3" json:"base,omitempty"` // the configuration that config is based on; refused if the pool's has changed since
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2264,7 +2383,7 @@ func (x *SetClientRate) GetRate() float64 {
 type SetClientLimit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	MaxRunning    int64                  `protobuf:"varint,2,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"` // in each pool; 0: the pool's own limit
+	MaxRunning    int64                  `protobuf:"varint,2,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"` // in each pool; 0: the pool's limit
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2313,13 +2432,13 @@ func (x *SetClientLimit) GetMaxRunning() int64 {
 	return 0
 }
 
-// SetAllowance changes what a client may have, of what is present: level 5.
+// SetAllowance changes a client's rate and limits, those that are present. From level 5.
 type SetAllowance struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Client           string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
-	Pool             string                 `protobuf:"bytes,2,opt,name=pool,proto3" json:"pool,omitempty"`                                   // what it may have there; empty: in every pool that says nothing else
-	Rate             *float64               `protobuf:"fixed64,3,opt,name=rate,proto3,oneof" json:"rate,omitempty"`                           // 0, with a pool: as elsewhere
-	MaxQueued        *int64                 `protobuf:"varint,4,opt,name=max_queued,json=maxQueued,proto3,oneof" json:"max_queued,omitempty"` // 0: as the pool says, or, with a pool, as elsewhere
+	Pool             string                 `protobuf:"bytes,2,opt,name=pool,proto3" json:"pool,omitempty"`                                   // empty: every pool for which the client has no values of its own
+	Rate             *float64               `protobuf:"fixed64,3,opt,name=rate,proto3,oneof" json:"rate,omitempty"`                           // 0, with a pool: the client's general rate
+	MaxQueued        *int64                 `protobuf:"varint,4,opt,name=max_queued,json=maxQueued,proto3,oneof" json:"max_queued,omitempty"` // 0: the pool's limit or, with a pool, the client's general limit
 	MaxRunning       *int64                 `protobuf:"varint,5,opt,name=max_running,json=maxRunning,proto3,oneof" json:"max_running,omitempty"`
 	MaxUrgentPerHour *int64                 `protobuf:"varint,6,opt,name=max_urgent_per_hour,json=maxUrgentPerHour,proto3,oneof" json:"max_urgent_per_hour,omitempty"`
 	unknownFields    protoimpl.UnknownFields
@@ -2398,8 +2517,152 @@ func (x *SetAllowance) GetMaxUrgentPerHour() int64 {
 	return 0
 }
 
-// ForgetHints follows a worker that has pruned what builds with some cache hints
-// had left there: level 5. A pair that a later lease has renewed stays.
+// SetCacheGroup puts a client into a group whose clients share their builds' caches. From
+// level 7.
+type SetCacheGroup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Client        string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
+	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"` // empty: the client shares with nobody
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetCacheGroup) Reset() {
+	*x = SetCacheGroup{}
+	mi := &file_weir_v1_command_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetCacheGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetCacheGroup) ProtoMessage() {}
+
+func (x *SetCacheGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_command_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetCacheGroup.ProtoReflect.Descriptor instead.
+func (*SetCacheGroup) Descriptor() ([]byte, []int) {
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *SetCacheGroup) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
+func (x *SetCacheGroup) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+// SetWebUrl changes where people find the cluster's web pages; empty: nowhere.
+type SetWebUrl struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Url           string                 `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetWebUrl) Reset() {
+	*x = SetWebUrl{}
+	mi := &file_weir_v1_command_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetWebUrl) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetWebUrl) ProtoMessage() {}
+
+func (x *SetWebUrl) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_command_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetWebUrl.ProtoReflect.Descriptor instead.
+func (*SetWebUrl) Descriptor() ([]byte, []int) {
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *SetWebUrl) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+// SetTime sets the state's time back after it has run ahead of the clocks. From level 7.
+type SetTime struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ToMs          int64                  `protobuf:"varint,1,opt,name=to_ms,json=toMs,proto3" json:"to_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetTime) Reset() {
+	*x = SetTime{}
+	mi := &file_weir_v1_command_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetTime) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetTime) ProtoMessage() {}
+
+func (x *SetTime) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_command_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetTime.ProtoReflect.Descriptor instead.
+func (*SetTime) Descriptor() ([]byte, []int) {
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *SetTime) GetToMs() int64 {
+	if x != nil {
+		return x.ToMs
+	}
+	return 0
+}
+
+// ForgetHints records that a worker has removed the caches of some hints. Hints that a later
+// lease has used again stay. From level 5.
 type ForgetHints struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
@@ -2411,7 +2674,7 @@ type ForgetHints struct {
 
 func (x *ForgetHints) Reset() {
 	*x = ForgetHints{}
-	mi := &file_weir_v1_command_proto_msgTypes[29]
+	mi := &file_weir_v1_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2423,7 +2686,7 @@ func (x *ForgetHints) String() string {
 func (*ForgetHints) ProtoMessage() {}
 
 func (x *ForgetHints) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[29]
+	mi := &file_weir_v1_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2436,7 +2699,7 @@ func (x *ForgetHints) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetHints.ProtoReflect.Descriptor instead.
 func (*ForgetHints) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ForgetHints) GetPool() string {
@@ -2460,8 +2723,8 @@ func (x *ForgetHints) GetHints() []*PrunedHint {
 	return nil
 }
 
-// FreePermit ends the hold that an attempt has on its concurrency key after its
-// lease: its worker must have killed it by now. Like ExpireLease it carries no time.
+// FreePermit frees the concurrency key of an attempt whose lease has ended, once its worker
+// must have killed the build.
 type FreePermit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
@@ -2471,7 +2734,7 @@ type FreePermit struct {
 
 func (x *FreePermit) Reset() {
 	*x = FreePermit{}
-	mi := &file_weir_v1_command_proto_msgTypes[30]
+	mi := &file_weir_v1_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2483,7 +2746,7 @@ func (x *FreePermit) String() string {
 func (*FreePermit) ProtoMessage() {}
 
 func (x *FreePermit) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[30]
+	mi := &file_weir_v1_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2496,7 +2759,7 @@ func (x *FreePermit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreePermit.ProtoReflect.Descriptor instead.
 func (*FreePermit) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *FreePermit) GetLease() uint64 {
@@ -2510,14 +2773,14 @@ type CreateCapability struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Capability    *Capability            `protobuf:"bytes,1,opt,name=capability,proto3" json:"capability,omitempty"` // id and times are ignored
 	TokenSha256   []byte                 `protobuf:"bytes,2,opt,name=token_sha256,json=tokenSha256,proto3" json:"token_sha256,omitempty"`
-	FirstAdmin    bool                   `protobuf:"varint,3,opt,name=first_admin,json=firstAdmin,proto3" json:"first_admin,omitempty"` // refused when one was made before
+	FirstAdmin    bool                   `protobuf:"varint,3,opt,name=first_admin,json=firstAdmin,proto3" json:"first_admin,omitempty"` // refuse if the cluster has had an admin capability
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateCapability) Reset() {
 	*x = CreateCapability{}
-	mi := &file_weir_v1_command_proto_msgTypes[31]
+	mi := &file_weir_v1_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2529,7 +2792,7 @@ func (x *CreateCapability) String() string {
 func (*CreateCapability) ProtoMessage() {}
 
 func (x *CreateCapability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[31]
+	mi := &file_weir_v1_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2542,7 +2805,7 @@ func (x *CreateCapability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCapability.ProtoReflect.Descriptor instead.
 func (*CreateCapability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CreateCapability) GetCapability() *Capability {
@@ -2575,7 +2838,7 @@ type RevokeCapability struct {
 
 func (x *RevokeCapability) Reset() {
 	*x = RevokeCapability{}
-	mi := &file_weir_v1_command_proto_msgTypes[32]
+	mi := &file_weir_v1_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2587,7 +2850,7 @@ func (x *RevokeCapability) String() string {
 func (*RevokeCapability) ProtoMessage() {}
 
 func (x *RevokeCapability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[32]
+	mi := &file_weir_v1_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2600,7 +2863,7 @@ func (x *RevokeCapability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCapability.ProtoReflect.Descriptor instead.
 func (*RevokeCapability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RevokeCapability) GetId() string {
@@ -2619,7 +2882,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_weir_v1_command_proto_msgTypes[33]
+	mi := &file_weir_v1_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2631,7 +2894,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[33]
+	mi := &file_weir_v1_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2644,7 +2907,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -2654,17 +2917,18 @@ func (x *SetFeatureLevel) GetLevel() uint32 {
 	return 0
 }
 
-// BumpEpoch follows a restore from backup: every later lease is above every
-// lease that the lost part of the log may have given.
+// BumpEpoch follows a restore from a backup. It makes later lease numbers higher than any
+// that the lost part of the log may have used.
 type BumpEpoch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Above         uint64                 `protobuf:"varint,1,opt,name=above,proto3" json:"above,omitempty"` // a lease from the lost part that a worker reported; from level 7
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BumpEpoch) Reset() {
 	*x = BumpEpoch{}
-	mi := &file_weir_v1_command_proto_msgTypes[34]
+	mi := &file_weir_v1_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2676,7 +2940,7 @@ func (x *BumpEpoch) String() string {
 func (*BumpEpoch) ProtoMessage() {}
 
 func (x *BumpEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[34]
+	mi := &file_weir_v1_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2689,19 +2953,212 @@ func (x *BumpEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BumpEpoch.ProtoReflect.Descriptor instead.
 func (*BumpEpoch) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *BumpEpoch) GetAbove() uint64 {
+	if x != nil {
+		return x.Above
+	}
+	return 0
+}
+
+// StageSnapshot stores a part of the state in a snapshot file, for RestoreSnapshot. From level 8.
+type StageSnapshot struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Upload        uint64                 `protobuf:"varint,1,opt,name=upload,proto3" json:"upload,omitempty"` // chosen by the node that reads the file; 0: drop what is staged
+	Part          uint64                 `protobuf:"varint,2,opt,name=part,proto3" json:"part,omitempty"`     // from 0, which drops an earlier upload
+	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`      // at most 256 KiB
+	Packed        []byte                 `protobuf:"bytes,4,opt,name=packed,proto3" json:"packed,omitempty"`  // in place of data: as package logpack packs it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StageSnapshot) Reset() {
+	*x = StageSnapshot{}
+	mi := &file_weir_v1_command_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StageSnapshot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StageSnapshot) ProtoMessage() {}
+
+func (x *StageSnapshot) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_command_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StageSnapshot.ProtoReflect.Descriptor instead.
+func (*StageSnapshot) Descriptor() ([]byte, []int) {
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *StageSnapshot) GetUpload() uint64 {
+	if x != nil {
+		return x.Upload
+	}
+	return 0
+}
+
+func (x *StageSnapshot) GetPart() uint64 {
+	if x != nil {
+		return x.Part
+	}
+	return 0
+}
+
+func (x *StageSnapshot) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *StageSnapshot) GetPacked() []byte {
+	if x != nil {
+		return x.Packed
+	}
+	return nil
+}
+
+// RestoreSnapshot replaces the state by the one that is staged. From level 8.
+type RestoreSnapshot struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Upload        uint64                 `protobuf:"varint,1,opt,name=upload,proto3" json:"upload,omitempty"`
+	Parts         uint64                 `protobuf:"varint,2,opt,name=parts,proto3" json:"parts,omitempty"`
+	Cluster       string                 `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"` // the cluster that the snapshot is of, if it is another one
+	Origin        string                 `protobuf:"bytes,4,opt,name=origin,proto3" json:"origin,omitempty"`   // where the snapshot is from, for the audit
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreSnapshot) Reset() {
+	*x = RestoreSnapshot{}
+	mi := &file_weir_v1_command_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreSnapshot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreSnapshot) ProtoMessage() {}
+
+func (x *RestoreSnapshot) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_command_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreSnapshot.ProtoReflect.Descriptor instead.
+func (*RestoreSnapshot) Descriptor() ([]byte, []int) {
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *RestoreSnapshot) GetUpload() uint64 {
+	if x != nil {
+		return x.Upload
+	}
+	return 0
+}
+
+func (x *RestoreSnapshot) GetParts() uint64 {
+	if x != nil {
+		return x.Parts
+	}
+	return 0
+}
+
+func (x *RestoreSnapshot) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *RestoreSnapshot) GetOrigin() string {
+	if x != nil {
+		return x.Origin
+	}
+	return ""
+}
+
+// NoteBegun records that workers have begun to run these leases, and so all their earlier
+// ones. From level 7.
+type NoteBegun struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Leases        []uint64               `protobuf:"varint,1,rep,packed,name=leases,proto3" json:"leases,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NoteBegun) Reset() {
+	*x = NoteBegun{}
+	mi := &file_weir_v1_command_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NoteBegun) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NoteBegun) ProtoMessage() {}
+
+func (x *NoteBegun) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_command_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NoteBegun.ProtoReflect.Descriptor instead.
+func (*NoteBegun) Descriptor() ([]byte, []int) {
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *NoteBegun) GetLeases() []uint64 {
+	if x != nil {
+		return x.Leases
+	}
+	return nil
 }
 
 var File_weir_v1_command_proto protoreflect.FileDescriptor
 
 const file_weir_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/command.proto\x12\aweir.v1\x1a\x11weir/v1/job.proto\"\xab\x0e\n" +
+	"\x15weir/v1/command.proto\x12\aweir.v1\x1a\x14weir/v1/backup.proto\x1a\x11weir/v1/job.proto\"\xe2\x11\n" +
 	"\aCommand\x12 \n" +
 	"\fissued_at_ms\x18\x01 \x01(\x03R\n" +
 	"issuedAtMs\x12\x1b\n" +
 	"\tmin_level\x18\x02 \x01(\rR\bminLevel\x12$\n" +
-	"\x05actor\x18\x03 \x01(\v2\x0e.weir.v1.ActorR\x05actor\x123\n" +
+	"\x05actor\x18\x03 \x01(\v2\x0e.weir.v1.ActorR\x05actor\x12\x1d\n" +
+	"\n" +
+	"time_epoch\x18\x04 \x01(\x04R\ttimeEpoch\x123\n" +
 	"\n" +
 	"submit_job\x18\n" +
 	" \x01(\v2\x12.weir.v1.SubmitJobH\x00R\tsubmitJob\x126\n" +
@@ -2738,12 +3195,21 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\n" +
 	"pause_pool\x18! \x01(\v2\x12.weir.v1.PausePoolH\x00R\tpausePool\x12<\n" +
 	"\rrecord_change\x18( \x01(\v2\x15.weir.v1.RecordChangeH\x00R\frecordChange\x12#\n" +
-	"\x04tell\x18) \x01(\v2\r.weir.v1.TellH\x00R\x04tell\x126\n" +
+	"\x04tell\x18) \x01(\v2\r.weir.v1.TellH\x00R\x04tell\x12-\n" +
+	"\bset_time\x18* \x01(\v2\x10.weir.v1.SetTimeH\x00R\asetTime\x126\n" +
 	"\vfree_permit\x18\" \x01(\v2\x13.weir.v1.FreePermitH\x00R\n" +
 	"freePermit\x12C\n" +
 	"\x10set_client_limit\x18# \x01(\v2\x17.weir.v1.SetClientLimitH\x00R\x0esetClientLimit\x12<\n" +
 	"\rset_allowance\x18$ \x01(\v2\x15.weir.v1.SetAllowanceH\x00R\fsetAllowance\x129\n" +
-	"\fforget_hints\x18% \x01(\v2\x14.weir.v1.ForgetHintsH\x00R\vforgetHintsB\x04\n" +
+	"\fforget_hints\x18% \x01(\v2\x14.weir.v1.ForgetHintsH\x00R\vforgetHints\x12@\n" +
+	"\x0fset_cache_group\x18& \x01(\v2\x16.weir.v1.SetCacheGroupH\x00R\rsetCacheGroup\x123\n" +
+	"\n" +
+	"note_begun\x18' \x01(\v2\x12.weir.v1.NoteBegunH\x00R\tnoteBegun\x124\n" +
+	"\vset_web_url\x18+ \x01(\v2\x12.weir.v1.SetWebUrlH\x00R\tsetWebUrl\x12?\n" +
+	"\x0estage_snapshot\x18, \x01(\v2\x16.weir.v1.StageSnapshotH\x00R\rstageSnapshot\x12E\n" +
+	"\x10restore_snapshot\x18- \x01(\v2\x18.weir.v1.RestoreSnapshotH\x00R\x0frestoreSnapshot\x122\n" +
+	"\vnote_backup\x18. \x01(\v2\x0f.weir.v1.BackupH\x00R\n" +
+	"noteBackupB\x04\n" +
 	"\x02op\";\n" +
 	"\x05Actor\x12\x1e\n" +
 	"\n" +
@@ -2889,7 +3355,14 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\x05_rateB\r\n" +
 	"\v_max_queuedB\x0e\n" +
 	"\f_max_runningB\x16\n" +
-	"\x14_max_urgent_per_hour\"d\n" +
+	"\x14_max_urgent_per_hour\"=\n" +
+	"\rSetCacheGroup\x12\x16\n" +
+	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\"\x1d\n" +
+	"\tSetWebUrl\x12\x10\n" +
+	"\x03url\x18\x01 \x01(\tR\x03url\"\x1e\n" +
+	"\aSetTime\x12\x13\n" +
+	"\x05to_ms\x18\x01 \x01(\x03R\x04toMs\"d\n" +
 	"\vForgetHints\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12)\n" +
@@ -2907,8 +3380,21 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\x10RevokeCapability\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"'\n" +
 	"\x0fSetFeatureLevel\x12\x14\n" +
-	"\x05level\x18\x01 \x01(\rR\x05level\"\v\n" +
-	"\tBumpEpoch*\x8b\x01\n" +
+	"\x05level\x18\x01 \x01(\rR\x05level\"!\n" +
+	"\tBumpEpoch\x12\x14\n" +
+	"\x05above\x18\x01 \x01(\x04R\x05above\"g\n" +
+	"\rStageSnapshot\x12\x16\n" +
+	"\x06upload\x18\x01 \x01(\x04R\x06upload\x12\x12\n" +
+	"\x04part\x18\x02 \x01(\x04R\x04part\x12\x12\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\x12\x16\n" +
+	"\x06packed\x18\x04 \x01(\fR\x06packed\"q\n" +
+	"\x0fRestoreSnapshot\x12\x16\n" +
+	"\x06upload\x18\x01 \x01(\x04R\x06upload\x12\x14\n" +
+	"\x05parts\x18\x02 \x01(\x04R\x05parts\x12\x18\n" +
+	"\acluster\x18\x03 \x01(\tR\acluster\x12\x16\n" +
+	"\x06origin\x18\x04 \x01(\tR\x06origin\"#\n" +
+	"\tNoteBegun\x12\x16\n" +
+	"\x06leases\x18\x01 \x03(\x04R\x06leases*\x8b\x01\n" +
 	"\rHappeningKind\x12\x19\n" +
 	"\x15HAPPENING_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18HAPPENING_LEADER_CHANGED\x10\x01\x12\x1e\n" +
@@ -2928,7 +3414,7 @@ func file_weir_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_weir_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_weir_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_weir_v1_command_proto_goTypes = []any{
 	(HappeningKind)(0),       // 0: weir.v1.HappeningKind
 	(*Command)(nil),          // 1: weir.v1.Command
@@ -2960,19 +3446,26 @@ var file_weir_v1_command_proto_goTypes = []any{
 	(*SetClientRate)(nil),    // 27: weir.v1.SetClientRate
 	(*SetClientLimit)(nil),   // 28: weir.v1.SetClientLimit
 	(*SetAllowance)(nil),     // 29: weir.v1.SetAllowance
-	(*ForgetHints)(nil),      // 30: weir.v1.ForgetHints
-	(*FreePermit)(nil),       // 31: weir.v1.FreePermit
-	(*CreateCapability)(nil), // 32: weir.v1.CreateCapability
-	(*RevokeCapability)(nil), // 33: weir.v1.RevokeCapability
-	(*SetFeatureLevel)(nil),  // 34: weir.v1.SetFeatureLevel
-	(*BumpEpoch)(nil),        // 35: weir.v1.BumpEpoch
-	(*Label)(nil),            // 36: weir.v1.Label
-	(*Concurrency)(nil),      // 37: weir.v1.Concurrency
-	(*Outcome)(nil),          // 38: weir.v1.Outcome
-	(OutcomeKind)(0),         // 39: weir.v1.OutcomeKind
-	(*PoolConfig)(nil),       // 40: weir.v1.PoolConfig
-	(*PrunedHint)(nil),       // 41: weir.v1.PrunedHint
-	(*Capability)(nil),       // 42: weir.v1.Capability
+	(*SetCacheGroup)(nil),    // 30: weir.v1.SetCacheGroup
+	(*SetWebUrl)(nil),        // 31: weir.v1.SetWebUrl
+	(*SetTime)(nil),          // 32: weir.v1.SetTime
+	(*ForgetHints)(nil),      // 33: weir.v1.ForgetHints
+	(*FreePermit)(nil),       // 34: weir.v1.FreePermit
+	(*CreateCapability)(nil), // 35: weir.v1.CreateCapability
+	(*RevokeCapability)(nil), // 36: weir.v1.RevokeCapability
+	(*SetFeatureLevel)(nil),  // 37: weir.v1.SetFeatureLevel
+	(*BumpEpoch)(nil),        // 38: weir.v1.BumpEpoch
+	(*StageSnapshot)(nil),    // 39: weir.v1.StageSnapshot
+	(*RestoreSnapshot)(nil),  // 40: weir.v1.RestoreSnapshot
+	(*NoteBegun)(nil),        // 41: weir.v1.NoteBegun
+	(*Backup)(nil),           // 42: weir.v1.Backup
+	(*Label)(nil),            // 43: weir.v1.Label
+	(*Concurrency)(nil),      // 44: weir.v1.Concurrency
+	(*Outcome)(nil),          // 45: weir.v1.Outcome
+	(OutcomeKind)(0),         // 46: weir.v1.OutcomeKind
+	(*PoolConfig)(nil),       // 47: weir.v1.PoolConfig
+	(*PrunedHint)(nil),       // 48: weir.v1.PrunedHint
+	(*Capability)(nil),       // 49: weir.v1.Capability
 }
 var file_weir_v1_command_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.Command.actor:type_name -> weir.v1.Actor
@@ -2994,38 +3487,45 @@ var file_weir_v1_command_proto_depIdxs = []int32{
 	25, // 16: weir.v1.Command.add_client:type_name -> weir.v1.AddClient
 	26, // 17: weir.v1.Command.remove_client:type_name -> weir.v1.RemoveClient
 	27, // 18: weir.v1.Command.set_client_rate:type_name -> weir.v1.SetClientRate
-	32, // 19: weir.v1.Command.create_capability:type_name -> weir.v1.CreateCapability
-	33, // 20: weir.v1.Command.revoke_capability:type_name -> weir.v1.RevokeCapability
-	34, // 21: weir.v1.Command.set_feature_level:type_name -> weir.v1.SetFeatureLevel
-	35, // 22: weir.v1.Command.bump_epoch:type_name -> weir.v1.BumpEpoch
+	35, // 19: weir.v1.Command.create_capability:type_name -> weir.v1.CreateCapability
+	36, // 20: weir.v1.Command.revoke_capability:type_name -> weir.v1.RevokeCapability
+	37, // 21: weir.v1.Command.set_feature_level:type_name -> weir.v1.SetFeatureLevel
+	38, // 22: weir.v1.Command.bump_epoch:type_name -> weir.v1.BumpEpoch
 	17, // 23: weir.v1.Command.pause_workers:type_name -> weir.v1.PauseWorkers
 	18, // 24: weir.v1.Command.pause_pool:type_name -> weir.v1.PausePool
 	19, // 25: weir.v1.Command.record_change:type_name -> weir.v1.RecordChange
 	20, // 26: weir.v1.Command.tell:type_name -> weir.v1.Tell
-	31, // 27: weir.v1.Command.free_permit:type_name -> weir.v1.FreePermit
-	28, // 28: weir.v1.Command.set_client_limit:type_name -> weir.v1.SetClientLimit
-	29, // 29: weir.v1.Command.set_allowance:type_name -> weir.v1.SetAllowance
-	30, // 30: weir.v1.Command.forget_hints:type_name -> weir.v1.ForgetHints
-	3,  // 31: weir.v1.SubmitJob.key:type_name -> weir.v1.RequestKey
-	36, // 32: weir.v1.SubmitJob.labels:type_name -> weir.v1.Label
-	37, // 33: weir.v1.SubmitJob.concurrency:type_name -> weir.v1.Concurrency
-	6,  // 34: weir.v1.FinishAttempt.holder:type_name -> weir.v1.Holder
-	38, // 35: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
-	6,  // 36: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
-	39, // 37: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
-	36, // 38: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
-	21, // 39: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
-	0,  // 40: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
-	40, // 41: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
-	40, // 42: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
-	40, // 43: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
-	41, // 44: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
-	42, // 45: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
-	46, // [46:46] is the sub-list for method output_type
-	46, // [46:46] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	32, // 27: weir.v1.Command.set_time:type_name -> weir.v1.SetTime
+	34, // 28: weir.v1.Command.free_permit:type_name -> weir.v1.FreePermit
+	28, // 29: weir.v1.Command.set_client_limit:type_name -> weir.v1.SetClientLimit
+	29, // 30: weir.v1.Command.set_allowance:type_name -> weir.v1.SetAllowance
+	33, // 31: weir.v1.Command.forget_hints:type_name -> weir.v1.ForgetHints
+	30, // 32: weir.v1.Command.set_cache_group:type_name -> weir.v1.SetCacheGroup
+	41, // 33: weir.v1.Command.note_begun:type_name -> weir.v1.NoteBegun
+	31, // 34: weir.v1.Command.set_web_url:type_name -> weir.v1.SetWebUrl
+	39, // 35: weir.v1.Command.stage_snapshot:type_name -> weir.v1.StageSnapshot
+	40, // 36: weir.v1.Command.restore_snapshot:type_name -> weir.v1.RestoreSnapshot
+	42, // 37: weir.v1.Command.note_backup:type_name -> weir.v1.Backup
+	3,  // 38: weir.v1.SubmitJob.key:type_name -> weir.v1.RequestKey
+	43, // 39: weir.v1.SubmitJob.labels:type_name -> weir.v1.Label
+	44, // 40: weir.v1.SubmitJob.concurrency:type_name -> weir.v1.Concurrency
+	6,  // 41: weir.v1.FinishAttempt.holder:type_name -> weir.v1.Holder
+	45, // 42: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
+	6,  // 43: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
+	46, // 44: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
+	43, // 45: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
+	21, // 46: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
+	0,  // 47: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
+	47, // 48: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
+	47, // 49: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
+	47, // 50: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
+	48, // 51: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
+	49, // 52: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
+	53, // [53:53] is the sub-list for method output_type
+	53, // [53:53] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_command_proto_init() }
@@ -3033,6 +3533,7 @@ func file_weir_v1_command_proto_init() {
 	if File_weir_v1_command_proto != nil {
 		return
 	}
+	file_weir_v1_backup_proto_init()
 	file_weir_v1_job_proto_init()
 	file_weir_v1_command_proto_msgTypes[0].OneofWrappers = []any{
 		(*Command_SubmitJob)(nil),
@@ -3061,10 +3562,17 @@ func file_weir_v1_command_proto_init() {
 		(*Command_PausePool)(nil),
 		(*Command_RecordChange)(nil),
 		(*Command_Tell)(nil),
+		(*Command_SetTime)(nil),
 		(*Command_FreePermit)(nil),
 		(*Command_SetClientLimit)(nil),
 		(*Command_SetAllowance)(nil),
 		(*Command_ForgetHints)(nil),
+		(*Command_SetCacheGroup)(nil),
+		(*Command_NoteBegun)(nil),
+		(*Command_SetWebUrl)(nil),
+		(*Command_StageSnapshot)(nil),
+		(*Command_RestoreSnapshot)(nil),
+		(*Command_NoteBackup)(nil),
 	}
 	file_weir_v1_command_proto_msgTypes[28].OneofWrappers = []any{}
 	type x struct{}
@@ -3073,7 +3581,7 @@ func file_weir_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_command_proto_rawDesc), len(file_weir_v1_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   35,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

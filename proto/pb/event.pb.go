@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: weir/v1/event.proto
 
-// What happened in the cluster, and who changed it.
+// Events and administrative changes in the cluster.
 
 package pb
 
@@ -23,19 +23,19 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Change is an entry of the audit: one administrative change.
+// Change is one administrative change, an entry of the audit.
 type Change struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	AtMs          int64                  `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"` // cluster time
 	Action        string                 `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`          // such as pool.pause
-	Pool          string                 `protobuf:"bytes,4,opt,name=pool,proto3" json:"pool,omitempty"`              // that it concerns; empty: the whole cluster
+	Pool          string                 `protobuf:"bytes,4,opt,name=pool,proto3" json:"pool,omitempty"`              // empty: the whole cluster
 	Target        string                 `protobuf:"bytes,5,opt,name=target,proto3" json:"target,omitempty"`
 	Detail        string                 `protobuf:"bytes,6,opt,name=detail,proto3" json:"detail,omitempty"`
-	Who           string                 `protobuf:"bytes,7,opt,name=who,proto3" json:"who,omitempty"`                                // a capability's id, or node:NAME
-	Kind          CapabilityKind         `protobuf:"varint,8,opt,name=kind,proto3,enum=weir.v1.CapabilityKind" json:"kind,omitempty"` // of that capability
-	KnownAs       string                 `protobuf:"bytes,9,opt,name=known_as,json=knownAs,proto3" json:"known_as,omitempty"`         // its client, or its note
-	From          string                 `protobuf:"bytes,10,opt,name=from,proto3" json:"from,omitempty"`                             // address of the caller
+	Who           string                 `protobuf:"bytes,7,opt,name=who,proto3" json:"who,omitempty"`                                // the caller's capability id, or node:NAME
+	Kind          CapabilityKind         `protobuf:"varint,8,opt,name=kind,proto3,enum=weir.v1.CapabilityKind" json:"kind,omitempty"` // of the caller's capability
+	KnownAs       string                 `protobuf:"bytes,9,opt,name=known_as,json=knownAs,proto3" json:"known_as,omitempty"`         // client or note of the caller's capability
+	From          string                 `protobuf:"bytes,10,opt,name=from,proto3" json:"from,omitempty"`                             // the caller's address
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -275,10 +275,10 @@ func (x *Event) GetNode() string {
 
 type WatchEventsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	From          uint64                 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`  // go on at this index; 0: with what happens from now on
-	Skip          uint32                 `protobuf:"varint,2,opt,name=skip,proto3" json:"skip,omitempty"`  // events of that entry
-	Pool          string                 `protobuf:"bytes,3,opt,name=pool,proto3" json:"pool,omitempty"`   // only of this pool
-	Kinds         []string               `protobuf:"bytes,4,rep,name=kinds,proto3" json:"kinds,omitempty"` // only these
+	From          uint64                 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`  // start at this index; 0: only new events
+	Skip          uint32                 `protobuf:"varint,2,opt,name=skip,proto3" json:"skip,omitempty"`  // skip this many events at that index
+	Pool          string                 `protobuf:"bytes,3,opt,name=pool,proto3" json:"pool,omitempty"`   // empty: all pools
+	Kinds         []string               `protobuf:"bytes,4,rep,name=kinds,proto3" json:"kinds,omitempty"` // empty: all kinds
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -341,11 +341,11 @@ func (x *WatchEventsRequest) GetKinds() []string {
 	return nil
 }
 
-// Events also comes without any, now and then, to say how far the log is.
+// Events carries new events. From time to time it is empty and only reports progress.
 type Events struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Events        []*Event               `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
-	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"` // with skip: where to go on after these, at any node
+	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"` // with skip: where to resume after these events, on any node
 	Skip          uint32                 `protobuf:"varint,3,opt,name=skip,proto3" json:"skip,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: weir/v1/job.proto
 
-// The nouns of the product: what a job is, what became of it, where it ran.
+// Jobs, their outcomes, pools, workers and clients.
 // Times are milliseconds since the Unix epoch in the cluster's own time;
 // durations are milliseconds; sizes are bytes. Zero means "not set".
 
@@ -87,12 +87,12 @@ const (
 	OutcomeKind_OUTCOME_SUCCEEDED        OutcomeKind = 1
 	OutcomeKind_OUTCOME_FAILED           OutcomeKind = 2 // the build itself failed: exit code, signal, bad context
 	OutcomeKind_OUTCOME_CANCELLED        OutcomeKind = 3
-	OutcomeKind_OUTCOME_TIMED_OUT        OutcomeKind = 4  // the time limit of the job
-	OutcomeKind_OUTCOME_WORKER_LOST      OutcomeKind = 5  // silent past the lease's time to live
-	OutcomeKind_OUTCOME_WORKER_RESTARTED OutcomeKind = 6  // the worker came back without the attempt
+	OutcomeKind_OUTCOME_TIMED_OUT        OutcomeKind = 4  // the job reached its time limit or its wait limit
+	OutcomeKind_OUTCOME_WORKER_LOST      OutcomeKind = 5  // the worker was silent for longer than the lease's time to live
+	OutcomeKind_OUTCOME_WORKER_RESTARTED OutcomeKind = 6  // the worker restarted and no longer runs the attempt
 	OutcomeKind_OUTCOME_WORKER_ERROR     OutcomeKind = 7  // the worker could not run it (disk, git server, ...)
 	OutcomeKind_OUTCOME_WORKER_REVOKED   OutcomeKind = 8  // the worker's capability was revoked; not a failed attempt
-	OutcomeKind_OUTCOME_LOST             OutcomeKind = 9  // of a job: every attempt was lost
+	OutcomeKind_OUTCOME_LOST             OutcomeKind = 9  // of a job: no attempt produced a result
 	OutcomeKind_OUTCOME_EVICTED          OutcomeKind = 10 // an operator took the job off the worker; not a failed attempt
 )
 
@@ -156,7 +156,7 @@ func (OutcomeKind) EnumDescriptor() ([]byte, []int) {
 type Switch int32
 
 const (
-	Switch_SWITCH_UNSPECIFIED Switch = 0 // the default; in a stored pool: as before there was the choice, off
+	Switch_SWITCH_UNSPECIFIED Switch = 0 // in a request: the default; in the stored configuration of an old pool: off
 	Switch_SWITCH_ON          Switch = 1
 	Switch_SWITCH_OFF         Switch = 2
 )
@@ -208,8 +208,8 @@ const (
 	CapabilityKind_CAPABILITY_UNSPECIFIED CapabilityKind = 0
 	CapabilityKind_CAPABILITY_ADMIN       CapabilityKind = 1
 	CapabilityKind_CAPABILITY_OPERATOR    CapabilityKind = 2
-	CapabilityKind_CAPABILITY_WORKER      CapabilityKind = 3 // of one pool
-	CapabilityKind_CAPABILITY_SUBMIT      CapabilityKind = 4 // of one client, for some pools
+	CapabilityKind_CAPABILITY_WORKER      CapabilityKind = 3 // for one pool
+	CapabilityKind_CAPABILITY_SUBMIT      CapabilityKind = 4 // for one client, in some or all pools
 	CapabilityKind_CAPABILITY_READ        CapabilityKind = 5
 )
 
@@ -260,7 +260,7 @@ func (CapabilityKind) EnumDescriptor() ([]byte, []int) {
 	return file_weir_v1_job_proto_rawDescGZIP(), []int{3}
 }
 
-// JobSpec says what to build. It never changes after the submit.
+// JobSpec describes what to build. It never changes after the submit.
 type JobSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -272,19 +272,19 @@ type JobSpec struct {
 	//	*JobSpec_Custom
 	Kind               isJobSpec_Kind `protobuf_oneof:"kind"`
 	Git                *GitContext    `protobuf:"bytes,10,opt,name=git,proto3" json:"git,omitempty"`                                                            // absent: the job runs in an empty directory
-	CacheHint          string         `protobuf:"bytes,11,opt,name=cache_hint,json=cacheHint,proto3" json:"cache_hint,omitempty"`                               // jobs with the same hint like the same worker
-	Urgent             bool           `protobuf:"varint,12,opt,name=urgent,proto3" json:"urgent,omitempty"`                                                     // before every job that is not
-	Slots              uint32         `protobuf:"varint,13,opt,name=slots,proto3" json:"slots,omitempty"`                                                       // slots of one worker it takes; 0 means 1
-	TimeLimitMs        int64          `protobuf:"varint,14,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"`                      // running time of one attempt; 0: the pool's
+	CacheHint          string         `protobuf:"bytes,11,opt,name=cache_hint,json=cacheHint,proto3" json:"cache_hint,omitempty"`                               // prefer workers that have run jobs with the same hint
+	Urgent             bool           `protobuf:"varint,12,opt,name=urgent,proto3" json:"urgent,omitempty"`                                                     // goes before all jobs that are not urgent
+	Slots              uint32         `protobuf:"varint,13,opt,name=slots,proto3" json:"slots,omitempty"`                                                       // slots that it takes on its worker; 0 means 1
+	TimeLimitMs        int64          `protobuf:"varint,14,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"`                      // longest running time of one attempt; 0: the pool's limit
 	Labels             []*Label       `protobuf:"bytes,15,rep,name=labels,proto3" json:"labels,omitempty"`                                                      // the worker must have all of these; sorted by name
-	LogLimitBytes      int64          `protobuf:"varint,16,opt,name=log_limit_bytes,json=logLimitBytes,proto3" json:"log_limit_bytes,omitempty"`                // 0: the pool's
+	LogLimitBytes      int64          `protobuf:"varint,16,opt,name=log_limit_bytes,json=logLimitBytes,proto3" json:"log_limit_bytes,omitempty"`                // log size to keep; 0: the pool's limit
 	Sealed             *SealedSecrets `protobuf:"bytes,17,opt,name=sealed,proto3" json:"sealed,omitempty"`                                                      // absent: the job has no secrets
-	WaitLimitMs        int64          `protobuf:"varint,18,opt,name=wait_limit_ms,json=waitLimitMs,proto3" json:"wait_limit_ms,omitempty"`                      // each time it waits for a worker; 0: the pool's
-	Concurrency        *Concurrency   `protobuf:"bytes,19,opt,name=concurrency,proto3" json:"concurrency,omitempty"`                                            // absent: it may run beside any other job
-	Priority           uint32         `protobuf:"varint,20,opt,name=priority,proto3" json:"priority,omitempty"`                                                 // among the waiting jobs of its client; higher goes first
-	RetryExitCodes     []int32        `protobuf:"varint,21,rep,packed,name=retry_exit_codes,json=retryExitCodes,proto3" json:"retry_exit_codes,omitempty"`      // sorted; a build that fails with one of these is tried again
-	Limits             *Limits        `protobuf:"bytes,22,opt,name=limits,proto3" json:"limits,omitempty"`                                                      // absent: the worker's own alone
-	CancelOnDisconnect bool           `protobuf:"varint,23,opt,name=cancel_on_disconnect,json=cancelOnDisconnect,proto3" json:"cancel_on_disconnect,omitempty"` // it ends when nobody follows it with WatchRequest.cancel_on_disconnect for ten seconds, or thirty under a new leader
+	WaitLimitMs        int64          `protobuf:"varint,18,opt,name=wait_limit_ms,json=waitLimitMs,proto3" json:"wait_limit_ms,omitempty"`                      // longest time it may wait for a worker, each time; 0: the pool's limit
+	Concurrency        *Concurrency   `protobuf:"bytes,19,opt,name=concurrency,proto3" json:"concurrency,omitempty"`                                            // absent: it may run alongside any other job
+	Priority           uint32         `protobuf:"varint,20,opt,name=priority,proto3" json:"priority,omitempty"`                                                 // among the client's waiting jobs; higher goes first
+	RetryExitCodes     []int32        `protobuf:"varint,21,rep,packed,name=retry_exit_codes,json=retryExitCodes,proto3" json:"retry_exit_codes,omitempty"`      // retry builds that fail with one of these; sorted
+	Limits             *Limits        `protobuf:"bytes,22,opt,name=limits,proto3" json:"limits,omitempty"`                                                      // absent: only the worker's own limits apply
+	CancelOnDisconnect bool           `protobuf:"varint,23,opt,name=cancel_on_disconnect,json=cancelOnDisconnect,proto3" json:"cancel_on_disconnect,omitempty"` // cancel it when no stream with WatchRequest.cancel_on_disconnect has followed it for ten seconds (thirty after a change of leader)
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -490,7 +490,7 @@ type JobSpec_Docker struct {
 }
 
 type JobSpec_Custom struct {
-	Custom *CustomJob `protobuf:"bytes,5,opt,name=custom,proto3,oneof"` // 6 to 9 are kept for other kinds of job.
+	Custom *CustomJob `protobuf:"bytes,5,opt,name=custom,proto3,oneof"` // 6 to 9 are reserved for other kinds of job.
 }
 
 func (*JobSpec_Command) isJobSpec_Kind() {}
@@ -503,8 +503,9 @@ func (*JobSpec_Docker) isJobSpec_Kind() {}
 
 func (*JobSpec_Custom) isJobSpec_Kind() {}
 
-// Limits bound what of its worker's machine a job may use at once: its program, or each
-// step of its OBuilder spec. A worker's own limits hold too. Zero: only these.
+// Limits bound the processor, memory and processes that a job's program, or each step of
+// its OBuilder spec, may use. The worker's own limits apply as well. Zero sets no further
+// limit.
 type Limits struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	CpuMillis     int64                  `protobuf:"varint,1,opt,name=cpu_millis,json=cpuMillis,proto3" json:"cpu_millis,omitempty"` // thousandths of a processor
@@ -565,11 +566,11 @@ func (x *Limits) GetPids() int64 {
 	return 0
 }
 
-// Concurrency bounds how many jobs with one key run at the same time in a pool.
+// Concurrency limits how many jobs with the same key run at once in a pool.
 type Concurrency struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Most          uint32                 `protobuf:"varint,2,opt,name=most,proto3" json:"most,omitempty"` // at least 1
+	Most          uint32                 `protobuf:"varint,2,opt,name=most,proto3" json:"most,omitempty"` // the limit, at least 1; the same for all jobs with the key
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -618,9 +619,9 @@ func (x *Concurrency) GetMost() uint32 {
 	return 0
 }
 
-// SealedSecrets is what a job must not show to anybody but its worker. The box is
-// an age file that only holders of the key can open; in it is a SecretSet. What
-// the cluster keeps and shows of a job is without the box.
+// SealedSecrets carries a job's secrets, which only its worker may see. The box is an
+// encrypted age file with a SecretSet. Job descriptions that the cluster returns do not
+// contain the box.
 type SealedSecrets struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // id of the pool's key
@@ -787,12 +788,12 @@ func (x *ObuilderJob) GetSpec() string {
 	return ""
 }
 
-// SandboxJob runs a command in a container on a base image. The checkout is
-// mounted, and is the working directory that dir is relative to.
+// SandboxJob runs a command in a container made from a base image. The checkout is
+// mounted as the working directory; dir is relative to it.
 type SandboxJob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Command       *CommandJob            `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
-	Image         string                 `protobuf:"bytes,2,opt,name=image,proto3" json:"image,omitempty"`     // a reference; a registry is asked for it once, then it is kept
+	Image         string                 `protobuf:"bytes,2,opt,name=image,proto3" json:"image,omitempty"`     // a reference; pulled once, then kept
 	Network       string                 `protobuf:"bytes,3,opt,name=network,proto3" json:"network,omitempty"` // none (also when empty), or host
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -859,12 +860,12 @@ type DockerJob struct {
 	Dockerfile    isDockerJob_Dockerfile `protobuf_oneof:"dockerfile"`
 	BuildArgs     []*EnvVar              `protobuf:"bytes,3,rep,name=build_args,json=buildArgs,proto3" json:"build_args,omitempty"`
 	Target        string                 `protobuf:"bytes,4,opt,name=target,proto3" json:"target,omitempty"`                            // the stage to build; empty: the last one
-	Platform      string                 `protobuf:"bytes,5,opt,name=platform,proto3" json:"platform,omitempty"`                        // such as linux/arm64; empty: the worker's own
-	Squash        bool                   `protobuf:"varint,6,opt,name=squash,proto3" json:"squash,omitempty"`                           // one layer; not every engine can
-	IncludeGit    bool                   `protobuf:"varint,7,opt,name=include_git,json=includeGit,proto3" json:"include_git,omitempty"` // .git is part of the context
-	Push          string                 `protobuf:"bytes,8,opt,name=push,proto3" json:"push,omitempty"`                                // REPOSITORY:TAG; empty: the image is not pushed
-	CacheFrom     []string               `protobuf:"bytes,9,rep,name=cache_from,json=cacheFrom,proto3" json:"cache_from,omitempty"`     // references of images that have caches
-	CacheTo       string                 `protobuf:"bytes,10,opt,name=cache_to,json=cacheTo,proto3" json:"cache_to,omitempty"`          // a reference to export the cache to
+	Platform      string                 `protobuf:"bytes,5,opt,name=platform,proto3" json:"platform,omitempty"`                        // such as linux/arm64; empty: the worker's platform
+	Squash        bool                   `protobuf:"varint,6,opt,name=squash,proto3" json:"squash,omitempty"`                           // squash the image into one layer; not all engines support it
+	IncludeGit    bool                   `protobuf:"varint,7,opt,name=include_git,json=includeGit,proto3" json:"include_git,omitempty"` // include .git in the context
+	Push          string                 `protobuf:"bytes,8,opt,name=push,proto3" json:"push,omitempty"`                                // push the image as REPOSITORY:TAG; empty: do not push it
+	CacheFrom     []string               `protobuf:"bytes,9,rep,name=cache_from,json=cacheFrom,proto3" json:"cache_from,omitempty"`     // image references to import caches from
+	CacheTo       string                 `protobuf:"bytes,10,opt,name=cache_to,json=cacheTo,proto3" json:"cache_to,omitempty"`          // image reference to export the cache to
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -996,11 +997,11 @@ func (*DockerJob_Contents) isDockerJob_Dockerfile() {}
 
 func (*DockerJob_Path) isDockerJob_Dockerfile() {}
 
-// CustomJob is for workers whose operator has named a program for its kind.
+// CustomJob runs a program that the worker's operator has configured for its kind.
 type CustomJob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	Payload       []byte                 `protobuf:"bytes,2,opt,name=payload,proto3" json:"payload,omitempty"` // the program's standard input
+	Payload       []byte                 `protobuf:"bytes,2,opt,name=payload,proto3" json:"payload,omitempty"` // passed to the program as standard input
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1153,14 +1154,14 @@ func (x *Label) GetValue() string {
 	return ""
 }
 
-// GitContext is the source: the first commit is checked out and the others are
-// merged onto it, submodules are updated recursively.
+// GitContext is the source to build. The worker checks out the first commit, merges the
+// others into it and updates submodules recursively.
 type GitContext struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Url     string                 `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"` // http, https, git or ssh
 	Commits []string               `protobuf:"bytes,2,rep,name=commits,proto3" json:"commits,omitempty"`
-	// The build needs a single commit alone, which is fetched without its history where
-	// the git server can do that. Builds that see no .git have it so anyway.
+	// Fetch the only commit without its history if the git server supports that. Builds that
+	// do not see .git always do.
 	NoHistory     bool `protobuf:"varint,3,opt,name=no_history,json=noHistory,proto3" json:"no_history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1222,9 +1223,9 @@ type Outcome struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          OutcomeKind            `protobuf:"varint,1,opt,name=kind,proto3,enum=weir.v1.OutcomeKind" json:"kind,omitempty"`
 	ExitCode      int32                  `protobuf:"varint,2,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"` // of the build's program, when it exited
-	Signal        string                 `protobuf:"bytes,3,opt,name=signal,proto3" json:"signal,omitempty"`                      // "SIGKILL", when a signal ended it
+	Signal        string                 `protobuf:"bytes,3,opt,name=signal,proto3" json:"signal,omitempty"`                      // such as "SIGKILL", when a signal ended the program
 	Message       string                 `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`                    // one line for people, at most 1 KiB
-	Output        string                 `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"`                      // the result (an image digest, say), at most 4 KiB
+	Output        string                 `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"`                      // the build's result, such as an image digest; above 4 KiB, where in the log it is (client.Output reads it)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1294,7 +1295,7 @@ func (x *Outcome) GetOutput() string {
 	return ""
 }
 
-// Attempt is one lease's life.
+// Attempt is one run of a job on a worker, under one lease.
 type Attempt struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint32                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // from 1
@@ -1304,9 +1305,9 @@ type Attempt struct {
 	EndedMs       int64                  `protobuf:"varint,5,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`
 	Outcome       *Outcome               `protobuf:"bytes,6,opt,name=outcome,proto3" json:"outcome,omitempty"`                 // absent while it runs
 	Log           *LogInfo               `protobuf:"bytes,7,opt,name=log,proto3" json:"log,omitempty"`                         // absent until sealed
-	Cached        bool                   `protobuf:"varint,8,opt,name=cached,proto3" json:"cached,omitempty"`                  // the worker had the cache hint when it was granted
-	LeashMs       int64                  `protobuf:"varint,9,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"` // of a job with a concurrency key: it is killed when no renewal was acknowledged for so long
-	Held          bool                   `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`                     // its lease is over, but its worker may not have killed it yet: it takes its key
+	Cached        bool                   `protobuf:"varint,8,opt,name=cached,proto3" json:"cached,omitempty"`                  // the worker had run jobs with the cache hint before
+	LeashMs       int64                  `protobuf:"varint,9,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"` // renewal timeout of a job with a concurrency key: the worker kills it if no renewal is acknowledged for this long
+	Held          bool                   `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`                     // the lease has ended but the build may still run, so the attempt still counts for its concurrency key
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1411,13 +1412,13 @@ func (x *Attempt) GetHeld() bool {
 	return false
 }
 
-// LogInfo is a sealed log: complete, on a majority of nodes when it was sealed.
+// LogInfo describes a sealed log: a complete log that a majority of nodes had on disk.
 type LogInfo struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Bytes         int64                  `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Sha256        []byte                 `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	Holders       []string               `protobuf:"bytes,3,rep,name=holders,proto3" json:"holders,omitempty"`  // node ids, sorted
-	Expired       bool                   `protobuf:"varint,4,opt,name=expired,proto3" json:"expired,omitempty"` // dropped to keep a byte budget
+	Expired       bool                   `protobuf:"varint,4,opt,name=expired,proto3" json:"expired,omitempty"` // removed to stay within the nodes' log budget
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1491,13 +1492,13 @@ type Job struct {
 	Outcome         *Outcome               `protobuf:"bytes,6,opt,name=outcome,proto3" json:"outcome,omitempty"` // when settled
 	SubmittedMs     int64                  `protobuf:"varint,7,opt,name=submitted_ms,json=submittedMs,proto3" json:"submitted_ms,omitempty"`
 	SettledMs       int64                  `protobuf:"varint,8,opt,name=settled_ms,json=settledMs,proto3" json:"settled_ms,omitempty"`
-	NotBeforeMs     int64                  `protobuf:"varint,9,opt,name=not_before_ms,json=notBeforeMs,proto3" json:"not_before_ms,omitempty"` // in back-off: when it may be tried again
+	NotBeforeMs     int64                  `protobuf:"varint,9,opt,name=not_before_ms,json=notBeforeMs,proto3" json:"not_before_ms,omitempty"` // in back-off: when the next attempt may start
 	CancelRequested bool                   `protobuf:"varint,10,opt,name=cancel_requested,json=cancelRequested,proto3" json:"cancel_requested,omitempty"`
 	Attempts        []*Attempt             `protobuf:"bytes,11,rep,name=attempts,proto3" json:"attempts,omitempty"`
 	CacheHint       string                 `protobuf:"bytes,12,opt,name=cache_hint,json=cacheHint,proto3" json:"cache_hint,omitempty"`
 	Urgent          bool                   `protobuf:"varint,13,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	Slots           uint32                 `protobuf:"varint,14,opt,name=slots,proto3" json:"slots,omitempty"`
-	FairStartMs     int64                  `protobuf:"varint,15,opt,name=fair_start_ms,json=fairStartMs,proto3" json:"fair_start_ms,omitempty"` // its place in the backlog, after urgency
+	FairStartMs     int64                  `protobuf:"varint,15,opt,name=fair_start_ms,json=fairStartMs,proto3" json:"fair_start_ms,omitempty"` // orders the backlog, after urgency
 	Concurrency     *Concurrency           `protobuf:"bytes,16,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
 	Priority        uint32                 `protobuf:"varint,17,opt,name=priority,proto3" json:"priority,omitempty"`
 	unknownFields   protoimpl.UnknownFields
@@ -1653,14 +1654,14 @@ func (x *Job) GetPriority() uint32 {
 	return 0
 }
 
-// Pool is a named group of workers with one backlog.
+// Pool is a named group of workers that share a queue.
 type Pool struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Config    *PoolConfig            `protobuf:"bytes,2,opt,name=config,proto3" json:"config,omitempty"`
 	CreatedMs int64                  `protobuf:"varint,3,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	Pause     *Pause                 `protobuf:"bytes,4,opt,name=pause,proto3" json:"pause,omitempty"` // present while none of its jobs may start
-	// Counts, filled in answers only.
+	Pause     *Pause                 `protobuf:"bytes,4,opt,name=pause,proto3" json:"pause,omitempty"` // present while the pool is paused: none of its jobs may start
+	// Counts, only set in replies.
 	Queued           int64       `protobuf:"varint,10,opt,name=queued,proto3" json:"queued,omitempty"`
 	Running          int64       `protobuf:"varint,11,opt,name=running,proto3" json:"running,omitempty"`
 	Settled          int64       `protobuf:"varint,12,opt,name=settled,proto3" json:"settled,omitempty"`
@@ -1787,32 +1788,32 @@ func (x *Pool) GetSlots() int64 {
 	return 0
 }
 
-// PoolConfig holds an operator's choices; zero means the default. A job that asks for no
-// time_limit_ms, log_limit_bytes or wait_limit_ms gets the pool's; none may ask for more
-// than the pool has set.
+// PoolConfig holds a pool's settings; zero means the default. time_limit_ms, log_limit_bytes
+// and wait_limit_ms apply to jobs that do not set their own. If the pool sets one, no job
+// may ask for more.
 type PoolConfig struct {
 	state                 protoimpl.MessageState `protogen:"open.v1"`
 	LeaseTtlMs            int64                  `protobuf:"varint,1,opt,name=lease_ttl_ms,json=leaseTtlMs,proto3" json:"lease_ttl_ms,omitempty"`                                       // default: the profile's (4 s local, 15 s, 30 s wan)
 	Attempts              uint32                 `protobuf:"varint,2,opt,name=attempts,proto3" json:"attempts,omitempty"`                                                               // default 3
-	BackoffMs             int64                  `protobuf:"varint,3,opt,name=backoff_ms,json=backoffMs,proto3" json:"backoff_ms,omitempty"`                                            // before the second attempt, doubled for each later one; default 1 s
+	BackoffMs             int64                  `protobuf:"varint,3,opt,name=backoff_ms,json=backoffMs,proto3" json:"backoff_ms,omitempty"`                                            // wait before the second attempt, doubled for each later one; default 1 s
 	MaxBackoffMs          int64                  `protobuf:"varint,4,opt,name=max_backoff_ms,json=maxBackoffMs,proto3" json:"max_backoff_ms,omitempty"`                                 // default 60 s
 	MaxQueued             int64                  `protobuf:"varint,5,opt,name=max_queued,json=maxQueued,proto3" json:"max_queued,omitempty"`                                            // default 100,000
 	MaxQueuedPerClient    int64                  `protobuf:"varint,6,opt,name=max_queued_per_client,json=maxQueuedPerClient,proto3" json:"max_queued_per_client,omitempty"`             // default a quarter of max_queued
 	KeepJobs              int64                  `protobuf:"varint,7,opt,name=keep_jobs,json=keepJobs,proto3" json:"keep_jobs,omitempty"`                                               // finished jobs kept; default 10,000
-	KeepForMs             int64                  `protobuf:"varint,8,opt,name=keep_for_ms,json=keepForMs,proto3" json:"keep_for_ms,omitempty"`                                          // and for how long; default 30 days
-	TimeLimitMs           int64                  `protobuf:"varint,9,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"`                                    // running time of an attempt; default 1 h
+	KeepForMs             int64                  `protobuf:"varint,8,opt,name=keep_for_ms,json=keepForMs,proto3" json:"keep_for_ms,omitempty"`                                          // how long finished jobs are kept; default 30 days
+	TimeLimitMs           int64                  `protobuf:"varint,9,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"`                                    // longest running time of an attempt; default 1 h
 	LogLimitBytes         int64                  `protobuf:"varint,10,opt,name=log_limit_bytes,json=logLimitBytes,proto3" json:"log_limit_bytes,omitempty"`                             // default 256 MiB
 	CachedCostMs          int64                  `protobuf:"varint,11,opt,name=cached_cost_ms,json=cachedCostMs,proto3" json:"cached_cost_ms,omitempty"`                                // default 10 s
 	UncachedCostMs        int64                  `protobuf:"varint,12,opt,name=uncached_cost_ms,json=uncachedCostMs,proto3" json:"uncached_cost_ms,omitempty"`                          // default 600 s
 	Learn                 Switch                 `protobuf:"varint,13,opt,name=learn,proto3,enum=weir.v1.Switch" json:"learn,omitempty"`                                                // estimate costs from measured durations; default on
 	Steal                 Switch                 `protobuf:"varint,14,opt,name=steal,proto3,enum=weir.v1.Switch" json:"steal,omitempty"`                                                // idle workers take jobs reserved for busy ones; default on
-	WaitLimitMs           int64                  `protobuf:"varint,16,opt,name=wait_limit_ms,json=waitLimitMs,proto3" json:"wait_limit_ms,omitempty"`                                   // each wait for a worker; default: no limit
+	WaitLimitMs           int64                  `protobuf:"varint,16,opt,name=wait_limit_ms,json=waitLimitMs,proto3" json:"wait_limit_ms,omitempty"`                                   // longest time a job may wait for a worker, each time; default: no limit
 	MaxUrgentPerHour      int64                  `protobuf:"varint,17,opt,name=max_urgent_per_hour,json=maxUrgentPerHour,proto3" json:"max_urgent_per_hour,omitempty"`                  // urgent jobs of one client; default: no limit
 	MaxRunning            int64                  `protobuf:"varint,18,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"`                                        // default: no limit
 	MaxRunningPerClient   int64                  `protobuf:"varint,19,opt,name=max_running_per_client,json=maxRunningPerClient,proto3" json:"max_running_per_client,omitempty"`         // default: no limit
-	WideAfterMs           int64                  `protobuf:"varint,20,opt,name=wide_after_ms,json=wideAfterMs,proto3" json:"wide_after_ms,omitempty"`                                   // how long a job that needs several slots waits at the head before a worker saves slots for it; default 60 s
+	WideAfterMs           int64                  `protobuf:"varint,20,opt,name=wide_after_ms,json=wideAfterMs,proto3" json:"wide_after_ms,omitempty"`                                   // how long a job that needs several slots waits at the head of the queue before a worker keeps slots free for it; default 60 s
 	MaxUrgentPerHourTotal int64                  `protobuf:"varint,21,opt,name=max_urgent_per_hour_total,json=maxUrgentPerHourTotal,proto3" json:"max_urgent_per_hour_total,omitempty"` // urgent jobs of all clients; default: no limit
-	Recipient             string                 `protobuf:"bytes,15,opt,name=recipient,proto3" json:"recipient,omitempty"`                                                             // age recipient that secrets are sealed to; empty: jobs can have none
+	Recipient             string                 `protobuf:"bytes,15,opt,name=recipient,proto3" json:"recipient,omitempty"`                                                             // age recipient that secrets are encrypted to; empty: jobs cannot have secrets
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -1994,7 +1995,7 @@ func (x *PoolConfig) GetRecipient() string {
 	return ""
 }
 
-// Pause is an operator's order that nothing more starts.
+// Pause says that an operator has stopped jobs from starting.
 type Pause struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	SinceMs       int64                  `protobuf:"varint,1,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
@@ -2055,18 +2056,19 @@ type Worker struct {
 	Labels      []*Label               `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty"`
 	Version     string                 `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
 	FirstSeenMs int64                  `protobuf:"varint,6,opt,name=first_seen_ms,json=firstSeenMs,proto3" json:"first_seen_ms,omitempty"`
-	Pause       *Pause                 `protobuf:"bytes,7,opt,name=pause,proto3" json:"pause,omitempty"` // present while an operator keeps new jobs from it
-	// Leader memory, filled in answers only.
-	Connected      bool     `protobuf:"varint,10,opt,name=connected,proto3" json:"connected,omitempty"`
-	State          string   `protobuf:"bytes,11,opt,name=state,proto3" json:"state,omitempty"` // ready, paused, draining, not ready, silent, awaited (after an election), disconnected
-	Running        uint32   `protobuf:"varint,12,opt,name=running,proto3" json:"running,omitempty"`
-	LastHeardMsAgo int64    `protobuf:"varint,13,opt,name=last_heard_ms_ago,json=lastHeardMsAgo,proto3" json:"last_heard_ms_ago,omitempty"`
-	RelayedBy      string   `protobuf:"bytes,14,opt,name=relayed_by,json=relayedBy,proto3" json:"relayed_by,omitempty"`       // a node's name, when it cannot reach the leader itself
-	BootId         string   `protobuf:"bytes,15,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`                // of its process
-	Updates        bool     `protobuf:"varint,16,opt,name=updates,proto3" json:"updates,omitempty"`                           // it can be told to update itself
-	UpdateError    string   `protobuf:"bytes,17,opt,name=update_error,json=updateError,proto3" json:"update_error,omitempty"` // at what its latest update failed
-	Kinds          []string `protobuf:"bytes,18,rep,name=kinds,proto3" json:"kinds,omitempty"`                                // of the jobs that it takes, by their names in JobSpec; empty: all
-	Why            string   `protobuf:"bytes,19,opt,name=why,proto3" json:"why,omitempty"`                                    // it takes no new jobs, by its own word; empty: it does
+	Pause       *Pause                 `protobuf:"bytes,7,opt,name=pause,proto3" json:"pause,omitempty"` // present while the worker is paused: it gets no new jobs
+	// Known to the leader only, set in replies.
+	Connected      bool      `protobuf:"varint,10,opt,name=connected,proto3" json:"connected,omitempty"`
+	State          string    `protobuf:"bytes,11,opt,name=state,proto3" json:"state,omitempty"` // ready, paused, draining, not ready, silent, awaited (after an election), disconnected
+	Running        uint32    `protobuf:"varint,12,opt,name=running,proto3" json:"running,omitempty"`
+	LastHeardMsAgo int64     `protobuf:"varint,13,opt,name=last_heard_ms_ago,json=lastHeardMsAgo,proto3" json:"last_heard_ms_ago,omitempty"`
+	RelayedBy      string    `protobuf:"bytes,14,opt,name=relayed_by,json=relayedBy,proto3" json:"relayed_by,omitempty"`       // the node that relays its session, when it cannot reach the leader
+	BootId         string    `protobuf:"bytes,15,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`                // identifies its process
+	Updates        bool      `protobuf:"varint,16,opt,name=updates,proto3" json:"updates,omitempty"`                           // it has an update command, see UpdateWorker
+	UpdateError    string    `protobuf:"bytes,17,opt,name=update_error,json=updateError,proto3" json:"update_error,omitempty"` // why its latest update failed
+	Kinds          []string  `protobuf:"bytes,18,rep,name=kinds,proto3" json:"kinds,omitempty"`                                // kinds of job that it runs, by their names in JobSpec; empty: all
+	Why            string    `protobuf:"bytes,19,opt,name=why,proto3" json:"why,omitempty"`                                    // why it takes no new jobs, as reported by the worker
+	Revision       *Revision `protobuf:"bytes,20,opt,name=revision,proto3" json:"revision,omitempty"`                          // the commit that its program was built from
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2220,22 +2222,84 @@ func (x *Worker) GetWhy() string {
 	return ""
 }
 
+func (x *Worker) GetRevision() *Revision {
+	if x != nil {
+		return x.Revision
+	}
+	return nil
+}
+
+// Revision is the commit that a program was built from.
+type Revision struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Commit        string                 `protobuf:"bytes,1,opt,name=commit,proto3" json:"commit,omitempty"` // its hash; empty: unknown
+	CommittedMs   int64                  `protobuf:"varint,2,opt,name=committed_ms,json=committedMs,proto3" json:"committed_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Revision) Reset() {
+	*x = Revision{}
+	mi := &file_weir_v1_job_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Revision) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Revision) ProtoMessage() {}
+
+func (x *Revision) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Revision.ProtoReflect.Descriptor instead.
+func (*Revision) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *Revision) GetCommit() string {
+	if x != nil {
+		return x.Commit
+	}
+	return ""
+}
+
+func (x *Revision) GetCommittedMs() int64 {
+	if x != nil {
+		return x.CommittedMs
+	}
+	return 0
+}
+
 type Client struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Name             string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Rate             float64                `protobuf:"fixed64,2,opt,name=rate,proto3" json:"rate,omitempty"` // jobs it expects to run at once; default 1
+	Rate             float64                `protobuf:"fixed64,2,opt,name=rate,proto3" json:"rate,omitempty"` // jobs it expects to run at once: its weight in fair sharing; default 1
 	CreatedMs        int64                  `protobuf:"varint,3,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	MaxRunning       int64                  `protobuf:"varint,4,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"`                       // jobs that run at once in each pool; 0: as the pool says
-	MaxQueued        int64                  `protobuf:"varint,5,opt,name=max_queued,json=maxQueued,proto3" json:"max_queued,omitempty"`                          // jobs that wait in each pool; 0: as the pool says
-	MaxUrgentPerHour int64                  `protobuf:"varint,6,opt,name=max_urgent_per_hour,json=maxUrgentPerHour,proto3" json:"max_urgent_per_hour,omitempty"` // in each pool; 0: as the pool says
-	Pools            []*ClientInPool        `protobuf:"bytes,7,rep,name=pools,proto3" json:"pools,omitempty"`                                                    // where it may have more or less; sorted
+	MaxRunning       int64                  `protobuf:"varint,4,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"`                       // running jobs in each pool; 0: the pool's limit
+	MaxQueued        int64                  `protobuf:"varint,5,opt,name=max_queued,json=maxQueued,proto3" json:"max_queued,omitempty"`                          // waiting jobs in each pool; 0: the pool's limit
+	MaxUrgentPerHour int64                  `protobuf:"varint,6,opt,name=max_urgent_per_hour,json=maxUrgentPerHour,proto3" json:"max_urgent_per_hour,omitempty"` // in each pool; 0: the pool's limit
+	Pools            []*ClientInPool        `protobuf:"bytes,7,rep,name=pools,proto3" json:"pools,omitempty"`                                                    // pools in which other values apply; sorted
+	CacheGroup       string                 `protobuf:"bytes,8,opt,name=cache_group,json=cacheGroup,proto3" json:"cache_group,omitempty"`                        // clients in the same group share the caches that their builds fill; empty: it shares with nobody
+	FirstJob         uint64                 `protobuf:"varint,9,opt,name=first_job,json=firstJob,proto3" json:"first_job,omitempty"`                             // jobs with lower ids belong to an earlier client with this name
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_weir_v1_job_proto_msgTypes[20]
+	mi := &file_weir_v1_job_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2247,7 +2311,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[20]
+	mi := &file_weir_v1_job_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2260,7 +2324,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Client) GetName() string {
@@ -2312,7 +2376,21 @@ func (x *Client) GetPools() []*ClientInPool {
 	return nil
 }
 
-// ClientInPool is what a client may have in one pool. Zero: as in the others.
+func (x *Client) GetCacheGroup() string {
+	if x != nil {
+		return x.CacheGroup
+	}
+	return ""
+}
+
+func (x *Client) GetFirstJob() uint64 {
+	if x != nil {
+		return x.FirstJob
+	}
+	return 0
+}
+
+// ClientInPool holds a client's rate and limits in one pool. Zero: its general value.
 type ClientInPool struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Pool             string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
@@ -2326,7 +2404,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2338,7 +2416,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2351,7 +2429,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -2389,8 +2467,8 @@ func (x *ClientInPool) GetMaxUrgentPerHour() int64 {
 	return 0
 }
 
-// PrunedHint is a cache hint of which a worker has nothing left, and the latest
-// lease there that had it.
+// PrunedHint is a cache hint whose caches a worker has removed, with the latest lease
+// there that used the hint.
 type PrunedHint struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Hint          string                 `protobuf:"bytes,1,opt,name=hint,proto3" json:"hint,omitempty"`
@@ -2401,7 +2479,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2413,7 +2491,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2426,7 +2504,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -2443,7 +2521,7 @@ func (x *PrunedHint) GetLease() uint64 {
 	return 0
 }
 
-// Capability is what the cluster keeps of one: never its secret.
+// Capability describes a capability. The cluster never stores its secret.
 type Capability struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2459,7 +2537,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2471,7 +2549,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2484,7 +2562,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Capability) GetId() string {
@@ -2711,7 +2789,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\trecipient\x18\x0f \x01(\tR\trecipient\":\n" +
 	"\x05Pause\x12\x19\n" +
 	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xe8\x03\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x97\x04\n" +
 	"\x06Worker\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -2731,7 +2809,11 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\aupdates\x18\x10 \x01(\bR\aupdates\x12!\n" +
 	"\fupdate_error\x18\x11 \x01(\tR\vupdateError\x12\x14\n" +
 	"\x05kinds\x18\x12 \x03(\tR\x05kinds\x12\x10\n" +
-	"\x03why\x18\x13 \x01(\tR\x03why\"\xeb\x01\n" +
+	"\x03why\x18\x13 \x01(\tR\x03why\x12-\n" +
+	"\brevision\x18\x14 \x01(\v2\x11.weir.v1.RevisionR\brevision\"E\n" +
+	"\bRevision\x12\x16\n" +
+	"\x06commit\x18\x01 \x01(\tR\x06commit\x12!\n" +
+	"\fcommitted_ms\x18\x02 \x01(\x03R\vcommittedMs\"\xa9\x02\n" +
 	"\x06Client\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04rate\x18\x02 \x01(\x01R\x04rate\x12\x1d\n" +
@@ -2742,7 +2824,10 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"max_queued\x18\x05 \x01(\x03R\tmaxQueued\x12-\n" +
 	"\x13max_urgent_per_hour\x18\x06 \x01(\x03R\x10maxUrgentPerHour\x12+\n" +
-	"\x05pools\x18\a \x03(\v2\x15.weir.v1.ClientInPoolR\x05pools\"\xa5\x01\n" +
+	"\x05pools\x18\a \x03(\v2\x15.weir.v1.ClientInPoolR\x05pools\x12\x1f\n" +
+	"\vcache_group\x18\b \x01(\tR\n" +
+	"cacheGroup\x12\x1b\n" +
+	"\tfirst_job\x18\t \x01(\x04R\bfirstJob\"\xa5\x01\n" +
 	"\fClientInPool\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04rate\x18\x02 \x01(\x01R\x04rate\x12\x1d\n" +
@@ -2811,7 +2896,7 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),         // 0: weir.v1.JobState
 	(OutcomeKind)(0),      // 1: weir.v1.OutcomeKind
@@ -2837,10 +2922,11 @@ var file_weir_v1_job_proto_goTypes = []any{
 	(*PoolConfig)(nil),    // 21: weir.v1.PoolConfig
 	(*Pause)(nil),         // 22: weir.v1.Pause
 	(*Worker)(nil),        // 23: weir.v1.Worker
-	(*Client)(nil),        // 24: weir.v1.Client
-	(*ClientInPool)(nil),  // 25: weir.v1.ClientInPool
-	(*PrunedHint)(nil),    // 26: weir.v1.PrunedHint
-	(*Capability)(nil),    // 27: weir.v1.Capability
+	(*Revision)(nil),      // 24: weir.v1.Revision
+	(*Client)(nil),        // 25: weir.v1.Client
+	(*ClientInPool)(nil),  // 26: weir.v1.ClientInPool
+	(*PrunedHint)(nil),    // 27: weir.v1.PrunedHint
+	(*Capability)(nil),    // 28: weir.v1.Capability
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
 	8,  // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
@@ -2871,13 +2957,14 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	2,  // 25: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
 	14, // 26: weir.v1.Worker.labels:type_name -> weir.v1.Label
 	22, // 27: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	25, // 28: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	3,  // 29: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	30, // [30:30] is the sub-list for method output_type
-	30, // [30:30] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	24, // 28: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	26, // 29: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	3,  // 30: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	31, // [31:31] is the sub-list for method output_type
+	31, // [31:31] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -2902,7 +2989,7 @@ func file_weir_v1_job_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

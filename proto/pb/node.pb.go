@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: weir/v1/node.proto
 
-// Between nodes, and between an operator and the Raft membership.
+// Calls between nodes, and the membership API for operators.
 
 package pb
 
@@ -213,7 +213,7 @@ type HelloReply struct {
 	LeaderName      string                 `protobuf:"bytes,6,opt,name=leader_name,json=leaderName,proto3" json:"leader_name,omitempty"`
 	NowMs           int64                  `protobuf:"varint,7,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
 	BootstrapExpect uint32                 `protobuf:"varint,8,opt,name=bootstrap_expect,json=bootstrapExpect,proto3" json:"bootstrap_expect,omitempty"`
-	Says            string                 `protobuf:"bytes,9,opt,name=says,proto3" json:"says,omitempty"` // one line on its state, for people
+	Says            string                 `protobuf:"bytes,9,opt,name=says,proto3" json:"says,omitempty"` // its state in one line, for people
 	Timings         *Timings               `protobuf:"bytes,10,opt,name=timings,proto3" json:"timings,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -319,14 +319,13 @@ func (x *HelloReply) GetTimings() *Timings {
 	return nil
 }
 
-// Timings are how patient a node is with the others. All nodes of a cluster
-// should have the same.
+// Timings are a node's Raft timeouts. All nodes of a cluster should have the same.
 type Timings struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Profile       string                 `protobuf:"bytes,1,opt,name=profile,proto3" json:"profile,omitempty"`                             // its name: local, default or wan
-	HeartbeatMs   int64                  `protobuf:"varint,2,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"` // silence of the leader before a follower stands for election
+	HeartbeatMs   int64                  `protobuf:"varint,2,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"` // how long the leader may be silent before a follower starts an election
 	ElectionMs    int64                  `protobuf:"varint,3,opt,name=election_ms,json=electionMs,proto3" json:"election_ms,omitempty"`    // how long a candidate waits for votes
-	LeaseMs       int64                  `protobuf:"varint,4,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`             // a leader that reaches no majority for so long gives up
+	LeaseMs       int64                  `protobuf:"varint,4,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`             // a leader that reaches no majority for this long steps down
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -395,7 +394,7 @@ type JoinRequest struct {
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
 	FeatureLevel  uint32                 `protobuf:"varint,4,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // not sent yet: there is one level
-	Timings       *Timings               `protobuf:"bytes,5,opt,name=timings,proto3" json:"timings,omitempty"`                                // a new member needs the leader's
+	Timings       *Timings               `protobuf:"bytes,5,opt,name=timings,proto3" json:"timings,omitempty"`                                // must equal the leader's
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -468,7 +467,7 @@ func (x *JoinRequest) GetTimings() *Timings {
 type JoinReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	LeaderAddress string                 `protobuf:"bytes,2,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"` // set when this node does not lead: ask there
+	LeaderAddress string                 `protobuf:"bytes,2,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"` // set if this node does not lead: where to ask instead
 	Added         bool                   `protobuf:"varint,3,opt,name=added,proto3" json:"added,omitempty"`
 	Why           string                 `protobuf:"bytes,4,opt,name=why,proto3" json:"why,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -582,16 +581,25 @@ type NodeStatus struct {
 	LastIndex            uint64                 `protobuf:"varint,9,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
 	AppliedIndex         uint64                 `protobuf:"varint,10,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	CommitIndex          uint64                 `protobuf:"varint,11,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
-	LastContactMs        int64                  `protobuf:"varint,12,opt,name=last_contact_ms,json=lastContactMs,proto3" json:"last_contact_ms,omitempty"` // since the leader was heard; -1: never
+	LastContactMs        int64                  `protobuf:"varint,12,opt,name=last_contact_ms,json=lastContactMs,proto3" json:"last_contact_ms,omitempty"` // time since the last message from the leader; -1: none yet
 	Ready                bool                   `protobuf:"varint,13,opt,name=ready,proto3" json:"ready,omitempty"`
-	Why                  string                 `protobuf:"bytes,14,opt,name=why,proto3" json:"why,omitempty"` // it is not ready; what it waits for
+	Why                  string                 `protobuf:"bytes,14,opt,name=why,proto3" json:"why,omitempty"` // why it is not ready
 	Version              string                 `protobuf:"bytes,15,opt,name=version,proto3" json:"version,omitempty"`
-	FeatureLevel         uint32                 `protobuf:"varint,16,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // the newest that this node understands; nothing acts on it yet
+	FeatureLevel         uint32                 `protobuf:"varint,16,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // the newest level that this node understands
 	Members              []*Member              `protobuf:"bytes,17,rep,name=members,proto3" json:"members,omitempty"`
 	NowMs                int64                  `protobuf:"varint,18,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"` // wall clock, to measure skew
 	CertificateExpiresMs int64                  `protobuf:"varint,19,opt,name=certificate_expires_ms,json=certificateExpiresMs,proto3" json:"certificate_expires_ms,omitempty"`
-	Warning              string                 `protobuf:"bytes,20,opt,name=warning,proto3" json:"warning,omitempty"` // what needs care soon, although the node may be ready
-	Disk                 string                 `protobuf:"bytes,21,opt,name=disk,proto3" json:"disk,omitempty"`       // at what its disk fails now; empty: nothing
+	Warning              string                 `protobuf:"bytes,20,opt,name=warning,proto3" json:"warning,omitempty"`                                     // a problem that needs attention soon
+	Disk                 string                 `protobuf:"bytes,21,opt,name=disk,proto3" json:"disk,omitempty"`                                           // the disk error that the node has now; empty: none
+	Revision             *Revision              `protobuf:"bytes,22,opt,name=revision,proto3" json:"revision,omitempty"`                                   // the commit that its program was built from
+	AgreedLevel          uint32                 `protobuf:"varint,23,opt,name=agreed_level,json=agreedLevel,proto3" json:"agreed_level,omitempty"`         // the feature level that the cluster uses
+	DiskFreeBytes        int64                  `protobuf:"varint,24,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"` // of the data directory's disk
+	DiskBytes            int64                  `protobuf:"varint,25,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`               // size of that disk
+	SnapshotMs           int64                  `protobuf:"varint,26,opt,name=snapshot_ms,json=snapshotMs,proto3" json:"snapshot_ms,omitempty"`            // when the newest Raft snapshot was written; 0: none yet
+	SnapshotIndex        uint64                 `protobuf:"varint,27,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
+	ClockSkewMs          int64                  `protobuf:"varint,28,opt,name=clock_skew_ms,json=clockSkewMs,proto3" json:"clock_skew_ms,omitempty"`    // how far most voters' clocks are ahead of this node's
+	StateHashes          []*StateHash           `protobuf:"bytes,29,rep,name=state_hashes,json=stateHashes,proto3" json:"state_hashes,omitempty"`       // newest first
+	LastBackupMs         int64                  `protobuf:"varint,30,opt,name=last_backup_ms,json=lastBackupMs,proto3" json:"last_backup_ms,omitempty"` // when weir snapshot agent last stored a snapshot; 0: it never did
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -773,6 +781,131 @@ func (x *NodeStatus) GetDisk() string {
 	return ""
 }
 
+func (x *NodeStatus) GetRevision() *Revision {
+	if x != nil {
+		return x.Revision
+	}
+	return nil
+}
+
+func (x *NodeStatus) GetAgreedLevel() uint32 {
+	if x != nil {
+		return x.AgreedLevel
+	}
+	return 0
+}
+
+func (x *NodeStatus) GetDiskFreeBytes() int64 {
+	if x != nil {
+		return x.DiskFreeBytes
+	}
+	return 0
+}
+
+func (x *NodeStatus) GetDiskBytes() int64 {
+	if x != nil {
+		return x.DiskBytes
+	}
+	return 0
+}
+
+func (x *NodeStatus) GetSnapshotMs() int64 {
+	if x != nil {
+		return x.SnapshotMs
+	}
+	return 0
+}
+
+func (x *NodeStatus) GetSnapshotIndex() uint64 {
+	if x != nil {
+		return x.SnapshotIndex
+	}
+	return 0
+}
+
+func (x *NodeStatus) GetClockSkewMs() int64 {
+	if x != nil {
+		return x.ClockSkewMs
+	}
+	return 0
+}
+
+func (x *NodeStatus) GetStateHashes() []*StateHash {
+	if x != nil {
+		return x.StateHashes
+	}
+	return nil
+}
+
+func (x *NodeStatus) GetLastBackupMs() int64 {
+	if x != nil {
+		return x.LastBackupMs
+	}
+	return 0
+}
+
+// StateHash sums up a node's state after a log entry. Only nodes that run the same program can
+// compare theirs.
+type StateHash struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Sha256        []byte                 `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	BuildSha256   []byte                 `protobuf:"bytes,3,opt,name=build_sha256,json=buildSha256,proto3" json:"build_sha256,omitempty"` // of the program
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StateHash) Reset() {
+	*x = StateHash{}
+	mi := &file_weir_v1_node_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StateHash) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StateHash) ProtoMessage() {}
+
+func (x *StateHash) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_node_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StateHash.ProtoReflect.Descriptor instead.
+func (*StateHash) Descriptor() ([]byte, []int) {
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *StateHash) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *StateHash) GetSha256() []byte {
+	if x != nil {
+		return x.Sha256
+	}
+	return nil
+}
+
+func (x *StateHash) GetBuildSha256() []byte {
+	if x != nil {
+		return x.BuildSha256
+	}
+	return nil
+}
+
 type Member struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -780,7 +913,7 @@ type Member struct {
 	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
 	Suffrage      string                 `protobuf:"bytes,4,opt,name=suffrage,proto3" json:"suffrage,omitempty"` // voter, nonvoter
 	Leader        bool                   `protobuf:"varint,5,opt,name=leader,proto3" json:"leader,omitempty"`
-	Health        string                 `protobuf:"bytes,6,opt,name=health,proto3" json:"health,omitempty"` // ok, catching up, silent; known to the leader
+	Health        string                 `protobuf:"bytes,6,opt,name=health,proto3" json:"health,omitempty"` // ok, catching up or silent; only the leader knows
 	LastContactMs int64                  `protobuf:"varint,7,opt,name=last_contact_ms,json=lastContactMs,proto3" json:"last_contact_ms,omitempty"`
 	MatchIndex    uint64                 `protobuf:"varint,8,opt,name=match_index,json=matchIndex,proto3" json:"match_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -789,7 +922,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_weir_v1_node_proto_msgTypes[9]
+	mi := &file_weir_v1_node_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -801,7 +934,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[9]
+	mi := &file_weir_v1_node_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -814,7 +947,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Member) GetNodeId() string {
@@ -873,6 +1006,274 @@ func (x *Member) GetMatchIndex() uint64 {
 	return 0
 }
 
+type ReadNodeLogRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Level         string                 `protobuf:"bytes,1,opt,name=level,proto3" json:"level,omitempty"`    // lowest level: trace, debug, info, warn or error; empty: what the node logs itself
+	Follow        bool                   `protobuf:"varint,2,opt,name=follow,proto3" json:"follow,omitempty"` // go on with new lines
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadNodeLogRequest) Reset() {
+	*x = ReadNodeLogRequest{}
+	mi := &file_weir_v1_node_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadNodeLogRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadNodeLogRequest) ProtoMessage() {}
+
+func (x *ReadNodeLogRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_node_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadNodeLogRequest.ProtoReflect.Descriptor instead.
+func (*ReadNodeLogRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ReadNodeLogRequest) GetLevel() string {
+	if x != nil {
+		return x.Level
+	}
+	return ""
+}
+
+func (x *ReadNodeLogRequest) GetFollow() bool {
+	if x != nil {
+		return x.Follow
+	}
+	return false
+}
+
+type NodeLog struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lines         []*NodeLogLine         `protobuf:"bytes,1,rep,name=lines,proto3" json:"lines,omitempty"`
+	Lost          uint64                 `protobuf:"varint,2,opt,name=lost,proto3" json:"lost,omitempty"`     // lines left out before these because the caller was too slow
+	Recent        bool                   `protobuf:"varint,3,opt,name=recent,proto3" json:"recent,omitempty"` // all recent lines have been sent
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeLog) Reset() {
+	*x = NodeLog{}
+	mi := &file_weir_v1_node_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeLog) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeLog) ProtoMessage() {}
+
+func (x *NodeLog) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_node_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeLog.ProtoReflect.Descriptor instead.
+func (*NodeLog) Descriptor() ([]byte, []int) {
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *NodeLog) GetLines() []*NodeLogLine {
+	if x != nil {
+		return x.Lines
+	}
+	return nil
+}
+
+func (x *NodeLog) GetLost() uint64 {
+	if x != nil {
+		return x.Lost
+	}
+	return 0
+}
+
+func (x *NodeLog) GetRecent() bool {
+	if x != nil {
+		return x.Recent
+	}
+	return false
+}
+
+type NodeLogLine struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	AtMs          int64                  `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	Level         string                 `protobuf:"bytes,2,opt,name=level,proto3" json:"level,omitempty"`
+	Text          string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"` // without the time and the level
+	Node          string                 `protobuf:"bytes,4,opt,name=node,proto3" json:"node,omitempty"` // set by clients that read several nodes
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeLogLine) Reset() {
+	*x = NodeLogLine{}
+	mi := &file_weir_v1_node_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeLogLine) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeLogLine) ProtoMessage() {}
+
+func (x *NodeLogLine) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_node_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeLogLine.ProtoReflect.Descriptor instead.
+func (*NodeLogLine) Descriptor() ([]byte, []int) {
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *NodeLogLine) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *NodeLogLine) GetLevel() string {
+	if x != nil {
+		return x.Level
+	}
+	return ""
+}
+
+func (x *NodeLogLine) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *NodeLogLine) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+type DiagnoseRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiagnoseRequest) Reset() {
+	*x = DiagnoseRequest{}
+	mi := &file_weir_v1_node_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiagnoseRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiagnoseRequest) ProtoMessage() {}
+
+func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_node_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
+func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{14}
+}
+
+type DiagnosticData struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	File          string                 `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"` // name of the file to which the data belongs
+	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiagnosticData) Reset() {
+	*x = DiagnosticData{}
+	mi := &file_weir_v1_node_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiagnosticData) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiagnosticData) ProtoMessage() {}
+
+func (x *DiagnosticData) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_node_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiagnosticData.ProtoReflect.Descriptor instead.
+func (*DiagnosticData) Descriptor() ([]byte, []int) {
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *DiagnosticData) GetFile() string {
+	if x != nil {
+		return x.File
+	}
+	return ""
+}
+
+func (x *DiagnosticData) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 type ListMembersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stale         bool                   `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"`
@@ -882,7 +1283,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[10]
+	mi := &file_weir_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -894,7 +1295,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[10]
+	mi := &file_weir_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -907,7 +1308,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListMembersRequest) GetStale() bool {
@@ -928,7 +1329,7 @@ type ListMembersReply struct {
 
 func (x *ListMembersReply) Reset() {
 	*x = ListMembersReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[11]
+	mi := &file_weir_v1_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -940,7 +1341,7 @@ func (x *ListMembersReply) String() string {
 func (*ListMembersReply) ProtoMessage() {}
 
 func (x *ListMembersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[11]
+	mi := &file_weir_v1_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -953,7 +1354,7 @@ func (x *ListMembersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersReply.ProtoReflect.Descriptor instead.
 func (*ListMembersReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListMembersReply) GetClusterId() string {
@@ -982,14 +1383,14 @@ type AddMemberRequest struct {
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	Voter         bool                   `protobuf:"varint,4,opt,name=voter,proto3" json:"voter,omitempty"` // once it has caught up
+	Voter         bool                   `protobuf:"varint,4,opt,name=voter,proto3" json:"voter,omitempty"` // make it a voter once it has caught up
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[12]
+	mi := &file_weir_v1_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1001,7 +1402,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[12]
+	mi := &file_weir_v1_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1014,7 +1415,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AddMemberRequest) GetNodeId() string {
@@ -1054,7 +1455,7 @@ type AddMemberReply struct {
 
 func (x *AddMemberReply) Reset() {
 	*x = AddMemberReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[13]
+	mi := &file_weir_v1_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1066,7 +1467,7 @@ func (x *AddMemberReply) String() string {
 func (*AddMemberReply) ProtoMessage() {}
 
 func (x *AddMemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[13]
+	mi := &file_weir_v1_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1079,7 +1480,7 @@ func (x *AddMemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberReply.ProtoReflect.Descriptor instead.
 func (*AddMemberReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AddMemberReply) GetMember() *Member {
@@ -1092,14 +1493,14 @@ func (x *AddMemberReply) GetMember() *Member {
 type RemoveMemberRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Member        string                 `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"` // name or node id
-	Force         bool                   `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`  // also a live one that would leave the cluster without spare voters; never below a live quorum
+	Force         bool                   `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`  // remove a live member even if no spare voter is left; never below a live quorum
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[14]
+	mi := &file_weir_v1_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1111,7 +1512,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[14]
+	mi := &file_weir_v1_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1124,7 +1525,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RemoveMemberRequest) GetMember() string {
@@ -1149,7 +1550,7 @@ type RemoveMemberReply struct {
 
 func (x *RemoveMemberReply) Reset() {
 	*x = RemoveMemberReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[15]
+	mi := &file_weir_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1161,7 +1562,7 @@ func (x *RemoveMemberReply) String() string {
 func (*RemoveMemberReply) ProtoMessage() {}
 
 func (x *RemoveMemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[15]
+	mi := &file_weir_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1174,19 +1575,19 @@ func (x *RemoveMemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberReply.ProtoReflect.Descriptor instead.
 func (*RemoveMemberReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 type TransferLeadershipRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	To            string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"` // name or node id; empty: the best
+	To            string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"` // name or node id; empty: the most suitable member
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[16]
+	mi := &file_weir_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1198,7 +1599,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[16]
+	mi := &file_weir_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1211,7 +1612,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -1230,7 +1631,7 @@ type TransferLeadershipReply struct {
 
 func (x *TransferLeadershipReply) Reset() {
 	*x = TransferLeadershipReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[17]
+	mi := &file_weir_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1242,7 +1643,7 @@ func (x *TransferLeadershipReply) String() string {
 func (*TransferLeadershipReply) ProtoMessage() {}
 
 func (x *TransferLeadershipReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[17]
+	mi := &file_weir_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1255,7 +1656,7 @@ func (x *TransferLeadershipReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipReply.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TransferLeadershipReply) GetLeader() string {
@@ -1265,8 +1666,8 @@ func (x *TransferLeadershipReply) GetLeader() string {
 	return ""
 }
 
-// LogReplicas is many small pieces in one message, and LogReplicaAcks their
-// answers: a message a log would set the pace of the cluster.
+// LogReplicas carries pieces of many logs in one message, and LogReplicaAcks their
+// answers: a message for each log would be too slow.
 type LogReplicas struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Logs          []*LogReplica          `protobuf:"bytes,1,rep,name=logs,proto3" json:"logs,omitempty"`
@@ -1276,7 +1677,7 @@ type LogReplicas struct {
 
 func (x *LogReplicas) Reset() {
 	*x = LogReplicas{}
-	mi := &file_weir_v1_node_proto_msgTypes[18]
+	mi := &file_weir_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1288,7 +1689,7 @@ func (x *LogReplicas) String() string {
 func (*LogReplicas) ProtoMessage() {}
 
 func (x *LogReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[18]
+	mi := &file_weir_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1301,7 +1702,7 @@ func (x *LogReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReplicas.ProtoReflect.Descriptor instead.
 func (*LogReplicas) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LogReplicas) GetLogs() []*LogReplica {
@@ -1320,7 +1721,7 @@ type LogReplicaAcks struct {
 
 func (x *LogReplicaAcks) Reset() {
 	*x = LogReplicaAcks{}
-	mi := &file_weir_v1_node_proto_msgTypes[19]
+	mi := &file_weir_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1332,7 +1733,7 @@ func (x *LogReplicaAcks) String() string {
 func (*LogReplicaAcks) ProtoMessage() {}
 
 func (x *LogReplicaAcks) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[19]
+	mi := &file_weir_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1345,7 +1746,7 @@ func (x *LogReplicaAcks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReplicaAcks.ProtoReflect.Descriptor instead.
 func (*LogReplicaAcks) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LogReplicaAcks) GetLogs() []*LogReplicaAck {
@@ -1361,18 +1762,18 @@ type LogReplica struct {
 	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Offset        int64                  `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
 	Data          []byte                 `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
-	Sync          bool                   `protobuf:"varint,5,opt,name=sync,proto3" json:"sync,omitempty"`                            // acknowledge when durable
-	SealBytes     int64                  `protobuf:"varint,6,opt,name=seal_bytes,json=sealBytes,proto3" json:"seal_bytes,omitempty"` // with seal_sha256: the log is complete
+	Sync          bool                   `protobuf:"varint,5,opt,name=sync,proto3" json:"sync,omitempty"`                            // acknowledge only once it is on disk
+	SealBytes     int64                  `protobuf:"varint,6,opt,name=seal_bytes,json=sealBytes,proto3" json:"seal_bytes,omitempty"` // with seal_sha256: size of the complete log
 	SealSha256    []byte                 `protobuf:"bytes,7,opt,name=seal_sha256,json=sealSha256,proto3" json:"seal_sha256,omitempty"`
 	Drop          bool                   `protobuf:"varint,8,opt,name=drop,proto3" json:"drop,omitempty"`    // forget this log
-	Packed        []byte                 `protobuf:"bytes,9,opt,name=packed,proto3" json:"packed,omitempty"` // in place of data: an S2 block of it
+	Packed        []byte                 `protobuf:"bytes,9,opt,name=packed,proto3" json:"packed,omitempty"` // instead of data: the data as an S2 block
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LogReplica) Reset() {
 	*x = LogReplica{}
-	mi := &file_weir_v1_node_proto_msgTypes[20]
+	mi := &file_weir_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1384,7 +1785,7 @@ func (x *LogReplica) String() string {
 func (*LogReplica) ProtoMessage() {}
 
 func (x *LogReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[20]
+	mi := &file_weir_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1397,7 +1798,7 @@ func (x *LogReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReplica.ProtoReflect.Descriptor instead.
 func (*LogReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LogReplica) GetJob() uint64 {
@@ -1468,18 +1869,18 @@ type LogReplicaAck struct {
 	Job           uint64                 `protobuf:"varint,1,opt,name=job,proto3" json:"job,omitempty"`
 	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Durable       int64                  `protobuf:"varint,3,opt,name=durable,proto3" json:"durable,omitempty"`
-	Gap           bool                   `protobuf:"varint,4,opt,name=gap,proto3" json:"gap,omitempty"`         // send again from stored
-	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`      // cannot store it, or what is stored is damaged
-	Sealed        bool                   `protobuf:"varint,6,opt,name=sealed,proto3" json:"sealed,omitempty"`   // complete and durable
-	Stored        int64                  `protobuf:"varint,7,opt,name=stored,proto3" json:"stored,omitempty"`   // readable, durable or not
-	Expired       bool                   `protobuf:"varint,8,opt,name=expired,proto3" json:"expired,omitempty"` // dropped to keep the byte budget
+	Gap           bool                   `protobuf:"varint,4,opt,name=gap,proto3" json:"gap,omitempty"`         // data is missing: send again from the offset in stored
+	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`      // the log cannot be stored, or the stored copy is damaged
+	Sealed        bool                   `protobuf:"varint,6,opt,name=sealed,proto3" json:"sealed,omitempty"`   // complete and on disk
+	Stored        int64                  `protobuf:"varint,7,opt,name=stored,proto3" json:"stored,omitempty"`   // bytes that can be read, on disk or not
+	Expired       bool                   `protobuf:"varint,8,opt,name=expired,proto3" json:"expired,omitempty"` // removed to stay within the log budget
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LogReplicaAck) Reset() {
 	*x = LogReplicaAck{}
-	mi := &file_weir_v1_node_proto_msgTypes[21]
+	mi := &file_weir_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1491,7 +1892,7 @@ func (x *LogReplicaAck) String() string {
 func (*LogReplicaAck) ProtoMessage() {}
 
 func (x *LogReplicaAck) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[21]
+	mi := &file_weir_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1504,7 +1905,7 @@ func (x *LogReplicaAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReplicaAck.ProtoReflect.Descriptor instead.
 func (*LogReplicaAck) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LogReplicaAck) GetJob() uint64 {
@@ -1572,7 +1973,7 @@ type LogStatusRequest struct {
 
 func (x *LogStatusRequest) Reset() {
 	*x = LogStatusRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[22]
+	mi := &file_weir_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1584,7 +1985,7 @@ func (x *LogStatusRequest) String() string {
 func (*LogStatusRequest) ProtoMessage() {}
 
 func (x *LogStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[22]
+	mi := &file_weir_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1597,7 +1998,7 @@ func (x *LogStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogStatusRequest.ProtoReflect.Descriptor instead.
 func (*LogStatusRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LogStatusRequest) GetLogs() []*LogKey {
@@ -1617,7 +2018,7 @@ type LogKey struct {
 
 func (x *LogKey) Reset() {
 	*x = LogKey{}
-	mi := &file_weir_v1_node_proto_msgTypes[23]
+	mi := &file_weir_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1629,7 +2030,7 @@ func (x *LogKey) String() string {
 func (*LogKey) ProtoMessage() {}
 
 func (x *LogKey) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[23]
+	mi := &file_weir_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1642,7 +2043,7 @@ func (x *LogKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogKey.ProtoReflect.Descriptor instead.
 func (*LogKey) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LogKey) GetJob() uint64 {
@@ -1668,7 +2069,7 @@ type LogStatusReply struct {
 
 func (x *LogStatusReply) Reset() {
 	*x = LogStatusReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[24]
+	mi := &file_weir_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1680,7 +2081,7 @@ func (x *LogStatusReply) String() string {
 func (*LogStatusReply) ProtoMessage() {}
 
 func (x *LogStatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[24]
+	mi := &file_weir_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1693,7 +2094,7 @@ func (x *LogStatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogStatusReply.ProtoReflect.Descriptor instead.
 func (*LogStatusReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LogStatusReply) GetLogs() []*LogReplicaAck {
@@ -1703,17 +2104,18 @@ func (x *LogStatusReply) GetLogs() []*LogReplicaAck {
 	return nil
 }
 
-// StatusOfNodes is what a client found by asking every address it knows.
+// StatusOfNodes is the result of asking every address that a client knows.
 type StatusOfNodes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Nodes         []*StatusOfNode        `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	Workers       []*Worker              `protobuf:"bytes,2,rep,name=workers,proto3" json:"workers,omitempty"` // those that the capability may see
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusOfNodes) Reset() {
 	*x = StatusOfNodes{}
-	mi := &file_weir_v1_node_proto_msgTypes[25]
+	mi := &file_weir_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1725,7 +2127,7 @@ func (x *StatusOfNodes) String() string {
 func (*StatusOfNodes) ProtoMessage() {}
 
 func (x *StatusOfNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[25]
+	mi := &file_weir_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1738,7 +2140,7 @@ func (x *StatusOfNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusOfNodes.ProtoReflect.Descriptor instead.
 func (*StatusOfNodes) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *StatusOfNodes) GetNodes() []*StatusOfNode {
@@ -1748,18 +2150,26 @@ func (x *StatusOfNodes) GetNodes() []*StatusOfNode {
 	return nil
 }
 
+func (x *StatusOfNodes) GetWorkers() []*Worker {
+	if x != nil {
+		return x.Workers
+	}
+	return nil
+}
+
 type StatusOfNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
 	Status        *NodeStatus            `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
 	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	Name          string                 `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"` // empty: not known
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusOfNode) Reset() {
 	*x = StatusOfNode{}
-	mi := &file_weir_v1_node_proto_msgTypes[26]
+	mi := &file_weir_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1771,7 +2181,7 @@ func (x *StatusOfNode) String() string {
 func (*StatusOfNode) ProtoMessage() {}
 
 func (x *StatusOfNode) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[26]
+	mi := &file_weir_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1784,7 +2194,7 @@ func (x *StatusOfNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusOfNode.ProtoReflect.Descriptor instead.
 func (*StatusOfNode) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *StatusOfNode) GetAddress() string {
@@ -1808,11 +2218,18 @@ func (x *StatusOfNode) GetError() string {
 	return ""
 }
 
+func (x *StatusOfNode) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 var File_weir_v1_node_proto protoreflect.FileDescriptor
 
 const file_weir_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/node.proto\x12\aweir.v1\"S\n" +
+	"\x12weir/v1/node.proto\x12\aweir.v1\x1a\x11weir/v1/job.proto\"S\n" +
 	"\x11WorkerPageRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12\x12\n" +
@@ -1859,7 +2276,7 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x0eleader_address\x18\x02 \x01(\tR\rleaderAddress\x12\x14\n" +
 	"\x05added\x18\x03 \x01(\bR\x05added\x12\x10\n" +
 	"\x03why\x18\x04 \x01(\tR\x03why\"\x0f\n" +
-	"\rStatusRequest\"\x80\x05\n" +
+	"\rStatusRequest\"\xe2\a\n" +
 	"\n" +
 	"NodeStatus\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
@@ -1886,7 +2303,22 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x06now_ms\x18\x12 \x01(\x03R\x05nowMs\x124\n" +
 	"\x16certificate_expires_ms\x18\x13 \x01(\x03R\x14certificateExpiresMs\x12\x18\n" +
 	"\awarning\x18\x14 \x01(\tR\awarning\x12\x12\n" +
-	"\x04disk\x18\x15 \x01(\tR\x04disk\"\xe4\x01\n" +
+	"\x04disk\x18\x15 \x01(\tR\x04disk\x12-\n" +
+	"\brevision\x18\x16 \x01(\v2\x11.weir.v1.RevisionR\brevision\x12!\n" +
+	"\fagreed_level\x18\x17 \x01(\rR\vagreedLevel\x12&\n" +
+	"\x0fdisk_free_bytes\x18\x18 \x01(\x03R\rdiskFreeBytes\x12\x1d\n" +
+	"\n" +
+	"disk_bytes\x18\x19 \x01(\x03R\tdiskBytes\x12\x1f\n" +
+	"\vsnapshot_ms\x18\x1a \x01(\x03R\n" +
+	"snapshotMs\x12%\n" +
+	"\x0esnapshot_index\x18\x1b \x01(\x04R\rsnapshotIndex\x12\"\n" +
+	"\rclock_skew_ms\x18\x1c \x01(\x03R\vclockSkewMs\x125\n" +
+	"\fstate_hashes\x18\x1d \x03(\v2\x12.weir.v1.StateHashR\vstateHashes\x12$\n" +
+	"\x0elast_backup_ms\x18\x1e \x01(\x03R\flastBackupMs\"\\\n" +
+	"\tStateHash\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x16\n" +
+	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12!\n" +
+	"\fbuild_sha256\x18\x03 \x01(\fR\vbuildSha256\"\xe4\x01\n" +
 	"\x06Member\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -1896,7 +2328,23 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x06health\x18\x06 \x01(\tR\x06health\x12&\n" +
 	"\x0flast_contact_ms\x18\a \x01(\x03R\rlastContactMs\x12\x1f\n" +
 	"\vmatch_index\x18\b \x01(\x04R\n" +
-	"matchIndex\"*\n" +
+	"matchIndex\"B\n" +
+	"\x12ReadNodeLogRequest\x12\x14\n" +
+	"\x05level\x18\x01 \x01(\tR\x05level\x12\x16\n" +
+	"\x06follow\x18\x02 \x01(\bR\x06follow\"a\n" +
+	"\aNodeLog\x12*\n" +
+	"\x05lines\x18\x01 \x03(\v2\x14.weir.v1.NodeLogLineR\x05lines\x12\x12\n" +
+	"\x04lost\x18\x02 \x01(\x04R\x04lost\x12\x16\n" +
+	"\x06recent\x18\x03 \x01(\bR\x06recent\"`\n" +
+	"\vNodeLogLine\x12\x13\n" +
+	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x12\x14\n" +
+	"\x05level\x18\x02 \x01(\tR\x05level\x12\x12\n" +
+	"\x04text\x18\x03 \x01(\tR\x04text\x12\x12\n" +
+	"\x04node\x18\x04 \x01(\tR\x04node\"\x11\n" +
+	"\x0fDiagnoseRequest\"8\n" +
+	"\x0eDiagnosticData\x12\x12\n" +
+	"\x04file\x18\x01 \x01(\tR\x04file\x12\x12\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"*\n" +
 	"\x12ListMembersRequest\x12\x14\n" +
 	"\x05stale\x18\x01 \x01(\bR\x05stale\"p\n" +
 	"\x10ListMembersReply\x12\x1d\n" +
@@ -1951,13 +2399,15 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\"<\n" +
 	"\x0eLogStatusReply\x12*\n" +
-	"\x04logs\x18\x01 \x03(\v2\x16.weir.v1.LogReplicaAckR\x04logs\"<\n" +
+	"\x04logs\x18\x01 \x03(\v2\x16.weir.v1.LogReplicaAckR\x04logs\"g\n" +
 	"\rStatusOfNodes\x12+\n" +
-	"\x05nodes\x18\x01 \x03(\v2\x15.weir.v1.StatusOfNodeR\x05nodes\"k\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x15.weir.v1.StatusOfNodeR\x05nodes\x12)\n" +
+	"\aworkers\x18\x02 \x03(\v2\x0f.weir.v1.WorkerR\aworkers\"\x7f\n" +
 	"\fStatusOfNode\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12+\n" +
 	"\x06status\x18\x02 \x01(\v2\x13.weir.v1.NodeStatusR\x06status\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error2\xd8\x03\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\x12\x12\n" +
+	"\x04name\x18\x04 \x01(\tR\x04name2\xd9\x04\n" +
 	"\n" +
 	"Membership\x123\n" +
 	"\x05Hello\x12\x15.weir.v1.HelloRequest\x1a\x13.weir.v1.HelloReply\x120\n" +
@@ -1966,7 +2416,9 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\vListMembers\x12\x1b.weir.v1.ListMembersRequest\x1a\x19.weir.v1.ListMembersReply\x12?\n" +
 	"\tAddMember\x12\x19.weir.v1.AddMemberRequest\x1a\x17.weir.v1.AddMemberReply\x12H\n" +
 	"\fRemoveMember\x12\x1c.weir.v1.RemoveMemberRequest\x1a\x1a.weir.v1.RemoveMemberReply\x12Z\n" +
-	"\x12TransferLeadership\x12\".weir.v1.TransferLeadershipRequest\x1a .weir.v1.TransferLeadershipReply2\xd6\x01\n" +
+	"\x12TransferLeadership\x12\".weir.v1.TransferLeadershipRequest\x1a .weir.v1.TransferLeadershipReply\x12>\n" +
+	"\vReadNodeLog\x12\x1b.weir.v1.ReadNodeLogRequest\x1a\x10.weir.v1.NodeLog0\x01\x12?\n" +
+	"\bDiagnose\x12\x18.weir.v1.DiagnoseRequest\x1a\x17.weir.v1.DiagnosticData0\x012\xd6\x01\n" +
 	"\vNodeService\x12B\n" +
 	"\rReplicateLogs\x12\x14.weir.v1.LogReplicas\x1a\x17.weir.v1.LogReplicaAcks(\x010\x01\x12?\n" +
 	"\tLogStatus\x12\x19.weir.v1.LogStatusRequest\x1a\x17.weir.v1.LogStatusReply\x12B\n" +
@@ -1985,7 +2437,7 @@ func file_weir_v1_node_proto_rawDescGZIP() []byte {
 	return file_weir_v1_node_proto_rawDescData
 }
 
-var file_weir_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_weir_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_weir_v1_node_proto_goTypes = []any{
 	(*WorkerPageRequest)(nil),         // 0: weir.v1.WorkerPageRequest
 	(*WorkerPageReply)(nil),           // 1: weir.v1.WorkerPageReply
@@ -1996,62 +2448,78 @@ var file_weir_v1_node_proto_goTypes = []any{
 	(*JoinReply)(nil),                 // 6: weir.v1.JoinReply
 	(*StatusRequest)(nil),             // 7: weir.v1.StatusRequest
 	(*NodeStatus)(nil),                // 8: weir.v1.NodeStatus
-	(*Member)(nil),                    // 9: weir.v1.Member
-	(*ListMembersRequest)(nil),        // 10: weir.v1.ListMembersRequest
-	(*ListMembersReply)(nil),          // 11: weir.v1.ListMembersReply
-	(*AddMemberRequest)(nil),          // 12: weir.v1.AddMemberRequest
-	(*AddMemberReply)(nil),            // 13: weir.v1.AddMemberReply
-	(*RemoveMemberRequest)(nil),       // 14: weir.v1.RemoveMemberRequest
-	(*RemoveMemberReply)(nil),         // 15: weir.v1.RemoveMemberReply
-	(*TransferLeadershipRequest)(nil), // 16: weir.v1.TransferLeadershipRequest
-	(*TransferLeadershipReply)(nil),   // 17: weir.v1.TransferLeadershipReply
-	(*LogReplicas)(nil),               // 18: weir.v1.LogReplicas
-	(*LogReplicaAcks)(nil),            // 19: weir.v1.LogReplicaAcks
-	(*LogReplica)(nil),                // 20: weir.v1.LogReplica
-	(*LogReplicaAck)(nil),             // 21: weir.v1.LogReplicaAck
-	(*LogStatusRequest)(nil),          // 22: weir.v1.LogStatusRequest
-	(*LogKey)(nil),                    // 23: weir.v1.LogKey
-	(*LogStatusReply)(nil),            // 24: weir.v1.LogStatusReply
-	(*StatusOfNodes)(nil),             // 25: weir.v1.StatusOfNodes
-	(*StatusOfNode)(nil),              // 26: weir.v1.StatusOfNode
+	(*StateHash)(nil),                 // 9: weir.v1.StateHash
+	(*Member)(nil),                    // 10: weir.v1.Member
+	(*ReadNodeLogRequest)(nil),        // 11: weir.v1.ReadNodeLogRequest
+	(*NodeLog)(nil),                   // 12: weir.v1.NodeLog
+	(*NodeLogLine)(nil),               // 13: weir.v1.NodeLogLine
+	(*DiagnoseRequest)(nil),           // 14: weir.v1.DiagnoseRequest
+	(*DiagnosticData)(nil),            // 15: weir.v1.DiagnosticData
+	(*ListMembersRequest)(nil),        // 16: weir.v1.ListMembersRequest
+	(*ListMembersReply)(nil),          // 17: weir.v1.ListMembersReply
+	(*AddMemberRequest)(nil),          // 18: weir.v1.AddMemberRequest
+	(*AddMemberReply)(nil),            // 19: weir.v1.AddMemberReply
+	(*RemoveMemberRequest)(nil),       // 20: weir.v1.RemoveMemberRequest
+	(*RemoveMemberReply)(nil),         // 21: weir.v1.RemoveMemberReply
+	(*TransferLeadershipRequest)(nil), // 22: weir.v1.TransferLeadershipRequest
+	(*TransferLeadershipReply)(nil),   // 23: weir.v1.TransferLeadershipReply
+	(*LogReplicas)(nil),               // 24: weir.v1.LogReplicas
+	(*LogReplicaAcks)(nil),            // 25: weir.v1.LogReplicaAcks
+	(*LogReplica)(nil),                // 26: weir.v1.LogReplica
+	(*LogReplicaAck)(nil),             // 27: weir.v1.LogReplicaAck
+	(*LogStatusRequest)(nil),          // 28: weir.v1.LogStatusRequest
+	(*LogKey)(nil),                    // 29: weir.v1.LogKey
+	(*LogStatusReply)(nil),            // 30: weir.v1.LogStatusReply
+	(*StatusOfNodes)(nil),             // 31: weir.v1.StatusOfNodes
+	(*StatusOfNode)(nil),              // 32: weir.v1.StatusOfNode
+	(*Revision)(nil),                  // 33: weir.v1.Revision
+	(*Worker)(nil),                    // 34: weir.v1.Worker
 }
 var file_weir_v1_node_proto_depIdxs = []int32{
 	4,  // 0: weir.v1.HelloReply.timings:type_name -> weir.v1.Timings
 	4,  // 1: weir.v1.JoinRequest.timings:type_name -> weir.v1.Timings
-	9,  // 2: weir.v1.NodeStatus.members:type_name -> weir.v1.Member
-	9,  // 3: weir.v1.ListMembersReply.members:type_name -> weir.v1.Member
-	9,  // 4: weir.v1.AddMemberReply.member:type_name -> weir.v1.Member
-	20, // 5: weir.v1.LogReplicas.logs:type_name -> weir.v1.LogReplica
-	21, // 6: weir.v1.LogReplicaAcks.logs:type_name -> weir.v1.LogReplicaAck
-	23, // 7: weir.v1.LogStatusRequest.logs:type_name -> weir.v1.LogKey
-	21, // 8: weir.v1.LogStatusReply.logs:type_name -> weir.v1.LogReplicaAck
-	26, // 9: weir.v1.StatusOfNodes.nodes:type_name -> weir.v1.StatusOfNode
-	8,  // 10: weir.v1.StatusOfNode.status:type_name -> weir.v1.NodeStatus
-	2,  // 11: weir.v1.Membership.Hello:input_type -> weir.v1.HelloRequest
-	5,  // 12: weir.v1.Membership.Join:input_type -> weir.v1.JoinRequest
-	7,  // 13: weir.v1.Membership.Status:input_type -> weir.v1.StatusRequest
-	10, // 14: weir.v1.Membership.ListMembers:input_type -> weir.v1.ListMembersRequest
-	12, // 15: weir.v1.Membership.AddMember:input_type -> weir.v1.AddMemberRequest
-	14, // 16: weir.v1.Membership.RemoveMember:input_type -> weir.v1.RemoveMemberRequest
-	16, // 17: weir.v1.Membership.TransferLeadership:input_type -> weir.v1.TransferLeadershipRequest
-	18, // 18: weir.v1.NodeService.ReplicateLogs:input_type -> weir.v1.LogReplicas
-	22, // 19: weir.v1.NodeService.LogStatus:input_type -> weir.v1.LogStatusRequest
-	0,  // 20: weir.v1.NodeService.WorkerPage:input_type -> weir.v1.WorkerPageRequest
-	3,  // 21: weir.v1.Membership.Hello:output_type -> weir.v1.HelloReply
-	6,  // 22: weir.v1.Membership.Join:output_type -> weir.v1.JoinReply
-	8,  // 23: weir.v1.Membership.Status:output_type -> weir.v1.NodeStatus
-	11, // 24: weir.v1.Membership.ListMembers:output_type -> weir.v1.ListMembersReply
-	13, // 25: weir.v1.Membership.AddMember:output_type -> weir.v1.AddMemberReply
-	15, // 26: weir.v1.Membership.RemoveMember:output_type -> weir.v1.RemoveMemberReply
-	17, // 27: weir.v1.Membership.TransferLeadership:output_type -> weir.v1.TransferLeadershipReply
-	19, // 28: weir.v1.NodeService.ReplicateLogs:output_type -> weir.v1.LogReplicaAcks
-	24, // 29: weir.v1.NodeService.LogStatus:output_type -> weir.v1.LogStatusReply
-	1,  // 30: weir.v1.NodeService.WorkerPage:output_type -> weir.v1.WorkerPageReply
-	21, // [21:31] is the sub-list for method output_type
-	11, // [11:21] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	10, // 2: weir.v1.NodeStatus.members:type_name -> weir.v1.Member
+	33, // 3: weir.v1.NodeStatus.revision:type_name -> weir.v1.Revision
+	9,  // 4: weir.v1.NodeStatus.state_hashes:type_name -> weir.v1.StateHash
+	13, // 5: weir.v1.NodeLog.lines:type_name -> weir.v1.NodeLogLine
+	10, // 6: weir.v1.ListMembersReply.members:type_name -> weir.v1.Member
+	10, // 7: weir.v1.AddMemberReply.member:type_name -> weir.v1.Member
+	26, // 8: weir.v1.LogReplicas.logs:type_name -> weir.v1.LogReplica
+	27, // 9: weir.v1.LogReplicaAcks.logs:type_name -> weir.v1.LogReplicaAck
+	29, // 10: weir.v1.LogStatusRequest.logs:type_name -> weir.v1.LogKey
+	27, // 11: weir.v1.LogStatusReply.logs:type_name -> weir.v1.LogReplicaAck
+	32, // 12: weir.v1.StatusOfNodes.nodes:type_name -> weir.v1.StatusOfNode
+	34, // 13: weir.v1.StatusOfNodes.workers:type_name -> weir.v1.Worker
+	8,  // 14: weir.v1.StatusOfNode.status:type_name -> weir.v1.NodeStatus
+	2,  // 15: weir.v1.Membership.Hello:input_type -> weir.v1.HelloRequest
+	5,  // 16: weir.v1.Membership.Join:input_type -> weir.v1.JoinRequest
+	7,  // 17: weir.v1.Membership.Status:input_type -> weir.v1.StatusRequest
+	16, // 18: weir.v1.Membership.ListMembers:input_type -> weir.v1.ListMembersRequest
+	18, // 19: weir.v1.Membership.AddMember:input_type -> weir.v1.AddMemberRequest
+	20, // 20: weir.v1.Membership.RemoveMember:input_type -> weir.v1.RemoveMemberRequest
+	22, // 21: weir.v1.Membership.TransferLeadership:input_type -> weir.v1.TransferLeadershipRequest
+	11, // 22: weir.v1.Membership.ReadNodeLog:input_type -> weir.v1.ReadNodeLogRequest
+	14, // 23: weir.v1.Membership.Diagnose:input_type -> weir.v1.DiagnoseRequest
+	24, // 24: weir.v1.NodeService.ReplicateLogs:input_type -> weir.v1.LogReplicas
+	28, // 25: weir.v1.NodeService.LogStatus:input_type -> weir.v1.LogStatusRequest
+	0,  // 26: weir.v1.NodeService.WorkerPage:input_type -> weir.v1.WorkerPageRequest
+	3,  // 27: weir.v1.Membership.Hello:output_type -> weir.v1.HelloReply
+	6,  // 28: weir.v1.Membership.Join:output_type -> weir.v1.JoinReply
+	8,  // 29: weir.v1.Membership.Status:output_type -> weir.v1.NodeStatus
+	17, // 30: weir.v1.Membership.ListMembers:output_type -> weir.v1.ListMembersReply
+	19, // 31: weir.v1.Membership.AddMember:output_type -> weir.v1.AddMemberReply
+	21, // 32: weir.v1.Membership.RemoveMember:output_type -> weir.v1.RemoveMemberReply
+	23, // 33: weir.v1.Membership.TransferLeadership:output_type -> weir.v1.TransferLeadershipReply
+	12, // 34: weir.v1.Membership.ReadNodeLog:output_type -> weir.v1.NodeLog
+	15, // 35: weir.v1.Membership.Diagnose:output_type -> weir.v1.DiagnosticData
+	25, // 36: weir.v1.NodeService.ReplicateLogs:output_type -> weir.v1.LogReplicaAcks
+	30, // 37: weir.v1.NodeService.LogStatus:output_type -> weir.v1.LogStatusReply
+	1,  // 38: weir.v1.NodeService.WorkerPage:output_type -> weir.v1.WorkerPageReply
+	27, // [27:39] is the sub-list for method output_type
+	15, // [15:27] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_node_proto_init() }
@@ -2059,13 +2527,14 @@ func file_weir_v1_node_proto_init() {
 	if File_weir_v1_node_proto != nil {
 		return
 	}
+	file_weir_v1_job_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_node_proto_rawDesc), len(file_weir_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   27,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

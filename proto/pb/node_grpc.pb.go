@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: weir/v1/node.proto
 
-// Between nodes, and between an operator and the Raft membership.
+// Calls between nodes, and the membership API for operators.
 
 package pb
 
@@ -28,14 +28,17 @@ const (
 	Membership_AddMember_FullMethodName          = "/weir.v1.Membership/AddMember"
 	Membership_RemoveMember_FullMethodName       = "/weir.v1.Membership/RemoveMember"
 	Membership_TransferLeadership_FullMethodName = "/weir.v1.Membership/TransferLeadership"
+	Membership_ReadNodeLog_FullMethodName        = "/weir.v1.Membership/ReadNodeLog"
+	Membership_Diagnose_FullMethodName           = "/weir.v1.Membership/Diagnose"
 )
 
 // MembershipClient is the client API for Membership service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Membership is served by every node. Hello and Join need a node certificate;
-// Status and ListMembers any capability; the rest an operator's.
+// Every node serves Membership. Hello and Join need a node certificate, Status and
+// ListMembers any capability, all other calls an operator capability. ReadNodeLog and Diagnose
+// are answered by the node that is asked, with or without a leader.
 type MembershipClient interface {
 	Hello(ctx context.Context, in *HelloRequest, opts ...grpc.CallOption) (*HelloReply, error)
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinReply, error)
@@ -44,6 +47,10 @@ type MembershipClient interface {
 	AddMember(ctx context.Context, in *AddMemberRequest, opts ...grpc.CallOption) (*AddMemberReply, error)
 	RemoveMember(ctx context.Context, in *RemoveMemberRequest, opts ...grpc.CallOption) (*RemoveMemberReply, error)
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipReply, error)
+	// ReadNodeLog sends recent lines of the node's own log, then new ones if the caller follows.
+	ReadNodeLog(ctx context.Context, in *ReadNodeLogRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[NodeLog], error)
+	// Diagnose sends files for a support request. They contain no secrets.
+	Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DiagnosticData], error)
 }
 
 type membershipClient struct {
@@ -124,12 +131,51 @@ func (c *membershipClient) TransferLeadership(ctx context.Context, in *TransferL
 	return out, nil
 }
 
+func (c *membershipClient) ReadNodeLog(ctx context.Context, in *ReadNodeLogRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[NodeLog], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Membership_ServiceDesc.Streams[0], Membership_ReadNodeLog_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ReadNodeLogRequest, NodeLog]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Membership_ReadNodeLogClient = grpc.ServerStreamingClient[NodeLog]
+
+func (c *membershipClient) Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DiagnosticData], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Membership_ServiceDesc.Streams[1], Membership_Diagnose_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[DiagnoseRequest, DiagnosticData]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Membership_DiagnoseClient = grpc.ServerStreamingClient[DiagnosticData]
+
 // MembershipServer is the server API for Membership service.
 // All implementations must embed UnimplementedMembershipServer
 // for forward compatibility.
 //
-// Membership is served by every node. Hello and Join need a node certificate;
-// Status and ListMembers any capability; the rest an operator's.
+// Every node serves Membership. Hello and Join need a node certificate, Status and
+// ListMembers any capability, all other calls an operator capability. ReadNodeLog and Diagnose
+// are answered by the node that is asked, with or without a leader.
 type MembershipServer interface {
 	Hello(context.Context, *HelloRequest) (*HelloReply, error)
 	Join(context.Context, *JoinRequest) (*JoinReply, error)
@@ -138,6 +184,10 @@ type MembershipServer interface {
 	AddMember(context.Context, *AddMemberRequest) (*AddMemberReply, error)
 	RemoveMember(context.Context, *RemoveMemberRequest) (*RemoveMemberReply, error)
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipReply, error)
+	// ReadNodeLog sends recent lines of the node's own log, then new ones if the caller follows.
+	ReadNodeLog(*ReadNodeLogRequest, grpc.ServerStreamingServer[NodeLog]) error
+	// Diagnose sends files for a support request. They contain no secrets.
+	Diagnose(*DiagnoseRequest, grpc.ServerStreamingServer[DiagnosticData]) error
 	mustEmbedUnimplementedMembershipServer()
 }
 
@@ -168,6 +218,12 @@ func (UnimplementedMembershipServer) RemoveMember(context.Context, *RemoveMember
 }
 func (UnimplementedMembershipServer) TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method TransferLeadership not implemented")
+}
+func (UnimplementedMembershipServer) ReadNodeLog(*ReadNodeLogRequest, grpc.ServerStreamingServer[NodeLog]) error {
+	return status.Error(codes.Unimplemented, "method ReadNodeLog not implemented")
+}
+func (UnimplementedMembershipServer) Diagnose(*DiagnoseRequest, grpc.ServerStreamingServer[DiagnosticData]) error {
+	return status.Error(codes.Unimplemented, "method Diagnose not implemented")
 }
 func (UnimplementedMembershipServer) mustEmbedUnimplementedMembershipServer() {}
 func (UnimplementedMembershipServer) testEmbeddedByValue()                    {}
@@ -316,6 +372,28 @@ func _Membership_TransferLeadership_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Membership_ReadNodeLog_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ReadNodeLogRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(MembershipServer).ReadNodeLog(m, &grpc.GenericServerStream[ReadNodeLogRequest, NodeLog]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Membership_ReadNodeLogServer = grpc.ServerStreamingServer[NodeLog]
+
+func _Membership_Diagnose_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(DiagnoseRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(MembershipServer).Diagnose(m, &grpc.GenericServerStream[DiagnoseRequest, DiagnosticData]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Membership_DiagnoseServer = grpc.ServerStreamingServer[DiagnosticData]
+
 // Membership_ServiceDesc is the grpc.ServiceDesc for Membership service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -352,7 +430,18 @@ var Membership_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Membership_TransferLeadership_Handler,
 		},
 	},
-	Streams:  []grpc.StreamDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "ReadNodeLog",
+			Handler:       _Membership_ReadNodeLog_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "Diagnose",
+			Handler:       _Membership_Diagnose_Handler,
+			ServerStreams: true,
+		},
+	},
 	Metadata: "weir/v1/node.proto",
 }
 
@@ -366,13 +455,13 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// NodeService is between nodes only.
+// NodeService is for nodes only.
 type NodeServiceClient interface {
 	// ReplicateLogs carries build logs from the leader to a node as they come.
 	ReplicateLogs(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[LogReplicas, LogReplicaAcks], error)
-	// LogStatus says how much of some logs this node stores durably.
+	// LogStatus returns how much of some logs this node has on disk.
 	LogStatus(ctx context.Context, in *LogStatusRequest, opts ...grpc.CallOption) (*LogStatusReply, error)
-	// WorkerPage has the leader fetch a page of metrics from a worker.
+	// WorkerPage asks the leader for a page of metrics from a worker.
 	WorkerPage(ctx context.Context, in *WorkerPageRequest, opts ...grpc.CallOption) (*WorkerPageReply, error)
 }
 
@@ -421,13 +510,13 @@ func (c *nodeServiceClient) WorkerPage(ctx context.Context, in *WorkerPageReques
 // All implementations must embed UnimplementedNodeServiceServer
 // for forward compatibility.
 //
-// NodeService is between nodes only.
+// NodeService is for nodes only.
 type NodeServiceServer interface {
 	// ReplicateLogs carries build logs from the leader to a node as they come.
 	ReplicateLogs(grpc.BidiStreamingServer[LogReplicas, LogReplicaAcks]) error
-	// LogStatus says how much of some logs this node stores durably.
+	// LogStatus returns how much of some logs this node has on disk.
 	LogStatus(context.Context, *LogStatusRequest) (*LogStatusReply, error)
-	// WorkerPage has the leader fetch a page of metrics from a worker.
+	// WorkerPage asks the leader for a page of metrics from a worker.
 	WorkerPage(context.Context, *WorkerPageRequest) (*WorkerPageReply, error)
 	mustEmbedUnimplementedNodeServiceServer()
 }

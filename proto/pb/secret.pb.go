@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: weir/v1/secret.proto
 
-// What a box of sealed secrets holds. It crosses the cluster only inside the box.
+// The contents of a job's encrypted secrets. They only travel encrypted.
 
 package pb
 
@@ -26,7 +26,7 @@ const (
 // SecretSet is a job's secrets, bound to the job.
 type SecretSet struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	JobSha256     []byte                 `protobuf:"bytes,1,opt,name=job_sha256,json=jobSha256,proto3" json:"job_sha256,omitempty"` // of the pool's name and the job's description: in another job they are of no use
+	JobSha256     []byte                 `protobuf:"bytes,1,opt,name=job_sha256,json=jobSha256,proto3" json:"job_sha256,omitempty"` // of the pool's name and the job's description, so that no other job can use the secrets
 	Secrets       []*Secret              `protobuf:"bytes,2,rep,name=secrets,proto3" json:"secrets,omitempty"`                      // sorted by id
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

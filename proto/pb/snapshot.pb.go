@@ -39,6 +39,7 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Key
 	//	*SnapshotRecord_Cost
 	//	*SnapshotRecord_Change
+	//	*SnapshotRecord_Staged
 	Record        isSnapshotRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -180,6 +181,15 @@ func (x *SnapshotRecord) GetChange() *Change {
 	return nil
 }
 
+func (x *SnapshotRecord) GetStaged() *StagedPart {
+	if x != nil {
+		if x, ok := x.Record.(*SnapshotRecord_Staged); ok {
+			return x.Staged
+		}
+	}
+	return nil
+}
+
 type isSnapshotRecord_Record interface {
 	isSnapshotRecord_Record()
 }
@@ -228,6 +238,10 @@ type SnapshotRecord_Change struct {
 	Change *Change `protobuf:"bytes,20,opt,name=change,proto3,oneof"`
 }
 
+type SnapshotRecord_Staged struct {
+	Staged *StagedPart `protobuf:"bytes,21,opt,name=staged,proto3,oneof"`
+}
+
 func (*SnapshotRecord_Header) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Pool) isSnapshotRecord_Record() {}
@@ -250,6 +264,8 @@ func (*SnapshotRecord_Cost) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Change) isSnapshotRecord_Record() {}
 
+func (*SnapshotRecord_Staged) isSnapshotRecord_Record() {}
+
 type SnapshotHeader struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Version        uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -260,8 +276,15 @@ type SnapshotHeader struct {
 	LastLease      uint64                 `protobuf:"varint,6,opt,name=last_lease,json=lastLease,proto3" json:"last_lease,omitempty"` // the counter within the epoch
 	LastCapability uint64                 `protobuf:"varint,7,opt,name=last_capability,json=lastCapability,proto3" json:"last_capability,omitempty"`
 	AdminMade      bool                   `protobuf:"varint,8,opt,name=admin_made,json=adminMade,proto3" json:"admin_made,omitempty"`
-	LastChange     uint64                 `protobuf:"varint,20,opt,name=last_change,json=lastChange,proto3" json:"last_change,omitempty"` // number of the newest in the audit
-	Records        uint64                 `protobuf:"varint,10,opt,name=records,proto3" json:"records,omitempty"`                         // how many records follow: a shorter file is cut off
+	LastChange     uint64                 `protobuf:"varint,20,opt,name=last_change,json=lastChange,proto3" json:"last_change,omitempty"`            // number of the newest audit entry
+	TimeEpoch      uint64                 `protobuf:"varint,21,opt,name=time_epoch,json=timeEpoch,proto3" json:"time_epoch,omitempty"`               // how often time was set back
+	FormerClusters []string               `protobuf:"bytes,24,rep,name=former_clusters,json=formerClusters,proto3" json:"former_clusters,omitempty"` // ids of other clusters whose state was restored here; from level 8
+	Upload         uint64                 `protobuf:"varint,25,opt,name=upload,proto3" json:"upload,omitempty"`                                      // of the staged parts; from level 8
+	StagedMs       int64                  `protobuf:"varint,26,opt,name=staged_ms,json=stagedMs,proto3" json:"staged_ms,omitempty"`                  // when the last of them came
+	LastBackup     *Backup                `protobuf:"bytes,27,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"`             // from level 8
+	KeysFromMs     int64                  `protobuf:"varint,22,opt,name=keys_from_ms,json=keysFromMs,proto3" json:"keys_from_ms,omitempty"`          // request keys made before this may have been dropped
+	WebUrl         string                 `protobuf:"bytes,23,opt,name=web_url,json=webUrl,proto3" json:"web_url,omitempty"`                         // where people find the cluster's web pages
+	Records        uint64                 `protobuf:"varint,10,opt,name=records,proto3" json:"records,omitempty"`                                    // number of records that follow, to detect a truncated file
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -359,6 +382,55 @@ func (x *SnapshotHeader) GetLastChange() uint64 {
 	return 0
 }
 
+func (x *SnapshotHeader) GetTimeEpoch() uint64 {
+	if x != nil {
+		return x.TimeEpoch
+	}
+	return 0
+}
+
+func (x *SnapshotHeader) GetFormerClusters() []string {
+	if x != nil {
+		return x.FormerClusters
+	}
+	return nil
+}
+
+func (x *SnapshotHeader) GetUpload() uint64 {
+	if x != nil {
+		return x.Upload
+	}
+	return 0
+}
+
+func (x *SnapshotHeader) GetStagedMs() int64 {
+	if x != nil {
+		return x.StagedMs
+	}
+	return 0
+}
+
+func (x *SnapshotHeader) GetLastBackup() *Backup {
+	if x != nil {
+		return x.LastBackup
+	}
+	return nil
+}
+
+func (x *SnapshotHeader) GetKeysFromMs() int64 {
+	if x != nil {
+		return x.KeysFromMs
+	}
+	return 0
+}
+
+func (x *SnapshotHeader) GetWebUrl() string {
+	if x != nil {
+		return x.WebUrl
+	}
+	return ""
+}
+
 func (x *SnapshotHeader) GetRecords() uint64 {
 	if x != nil {
 		return x.Records
@@ -366,10 +438,63 @@ func (x *SnapshotHeader) GetRecords() uint64 {
 	return 0
 }
 
+// StagedPart is a part of a snapshot file on its way into the state. See StageSnapshot.
+type StagedPart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	Packed        []byte                 `protobuf:"bytes,2,opt,name=packed,proto3" json:"packed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StagedPart) Reset() {
+	*x = StagedPart{}
+	mi := &file_weir_v1_snapshot_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StagedPart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StagedPart) ProtoMessage() {}
+
+func (x *StagedPart) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_snapshot_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StagedPart.ProtoReflect.Descriptor instead.
+func (*StagedPart) Descriptor() ([]byte, []int) {
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *StagedPart) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *StagedPart) GetPacked() []byte {
+	if x != nil {
+		return x.Packed
+	}
+	return nil
+}
+
 type PoolRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          *Pool                  `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	Deleted       bool                   `protobuf:"varint,2,opt,name=deleted,proto3" json:"deleted,omitempty"`                                 // kept only until its last finished job is trimmed
+	Deleted       bool                   `protobuf:"varint,2,opt,name=deleted,proto3" json:"deleted,omitempty"`                                 // kept until its last finished job is trimmed
 	UrgentMinutes []*UrgentMinute        `protobuf:"bytes,3,rep,name=urgent_minutes,json=urgentMinutes,proto3" json:"urgent_minutes,omitempty"` // of all clients
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -377,7 +502,7 @@ type PoolRecord struct {
 
 func (x *PoolRecord) Reset() {
 	*x = PoolRecord{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[2]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -389,7 +514,7 @@ func (x *PoolRecord) String() string {
 func (*PoolRecord) ProtoMessage() {}
 
 func (x *PoolRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[2]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -402,7 +527,7 @@ func (x *PoolRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolRecord.ProtoReflect.Descriptor instead.
 func (*PoolRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *PoolRecord) GetPool() *Pool {
@@ -435,7 +560,7 @@ type ClientRecord struct {
 
 func (x *ClientRecord) Reset() {
 	*x = ClientRecord{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[3]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -447,7 +572,7 @@ func (x *ClientRecord) String() string {
 func (*ClientRecord) ProtoMessage() {}
 
 func (x *ClientRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[3]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -460,7 +585,7 @@ func (x *ClientRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientRecord.ProtoReflect.Descriptor instead.
 func (*ClientRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ClientRecord) GetClient() *Client {
@@ -475,18 +600,18 @@ type ShareRecord struct {
 	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	Client        string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
 	NextMs        int64                  `protobuf:"varint,3,opt,name=next_ms,json=nextMs,proto3" json:"next_ms,omitempty"`                        // the fair start time of its next job
-	UrgentSinceMs int64                  `protobuf:"varint,4,opt,name=urgent_since_ms,json=urgentSinceMs,proto3" json:"urgent_since_ms,omitempty"` // when the hour began in which its urgent jobs are counted
-	Urgent        int64                  `protobuf:"varint,5,opt,name=urgent,proto3" json:"urgent,omitempty"`                                      // how many those are
-	UrgentMinutes []*UrgentMinute        `protobuf:"bytes,6,rep,name=urgent_minutes,json=urgentMinutes,proto3" json:"urgent_minutes,omitempty"`    // where any hour counts
-	ReturnedMs    int64                  `protobuf:"varint,7,opt,name=returned_ms,json=returnedMs,proto3" json:"returned_ms,omitempty"`            // how far cancelled jobs have moved later ones forward: from level 6 on
-	UsedMs        int64                  `protobuf:"varint,8,opt,name=used_ms,json=usedMs,proto3" json:"used_ms,omitempty"`                        // next_ms if only jobs that started were charged, and when they did: from level 6 on
+	UrgentSinceMs int64                  `protobuf:"varint,4,opt,name=urgent_since_ms,json=urgentSinceMs,proto3" json:"urgent_since_ms,omitempty"` // start of the hour in which urgent is counted
+	Urgent        int64                  `protobuf:"varint,5,opt,name=urgent,proto3" json:"urgent,omitempty"`                                      // urgent jobs in that hour
+	UrgentMinutes []*UrgentMinute        `protobuf:"bytes,6,rep,name=urgent_minutes,json=urgentMinutes,proto3" json:"urgent_minutes,omitempty"`    // with SubmitJob.sliding_hour, instead of the two above
+	ReturnedMs    int64                  `protobuf:"varint,7,opt,name=returned_ms,json=returnedMs,proto3" json:"returned_ms,omitempty"`            // how far cancelled jobs have moved later ones forward; from level 6
+	UsedMs        int64                  `protobuf:"varint,8,opt,name=used_ms,json=usedMs,proto3" json:"used_ms,omitempty"`                        // what next_ms would be if jobs were charged when they start; from level 6
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShareRecord) Reset() {
 	*x = ShareRecord{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[4]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -498,7 +623,7 @@ func (x *ShareRecord) String() string {
 func (*ShareRecord) ProtoMessage() {}
 
 func (x *ShareRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[4]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -511,7 +636,7 @@ func (x *ShareRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareRecord.ProtoReflect.Descriptor instead.
 func (*ShareRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ShareRecord) GetPool() string {
@@ -570,7 +695,7 @@ func (x *ShareRecord) GetUsedMs() int64 {
 	return 0
 }
 
-// UrgentMinute counts the urgent jobs that a client submitted within a minute.
+// UrgentMinute counts the urgent jobs submitted within one minute.
 type UrgentMinute struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Minute        int64                  `protobuf:"varint,1,opt,name=minute,proto3" json:"minute,omitempty"` // since the epoch
@@ -581,7 +706,7 @@ type UrgentMinute struct {
 
 func (x *UrgentMinute) Reset() {
 	*x = UrgentMinute{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[5]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -593,7 +718,7 @@ func (x *UrgentMinute) String() string {
 func (*UrgentMinute) ProtoMessage() {}
 
 func (x *UrgentMinute) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[5]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -606,7 +731,7 @@ func (x *UrgentMinute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UrgentMinute.ProtoReflect.Descriptor instead.
 func (*UrgentMinute) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *UrgentMinute) GetMinute() int64 {
@@ -633,7 +758,7 @@ type CapabilityRecord struct {
 
 func (x *CapabilityRecord) Reset() {
 	*x = CapabilityRecord{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[6]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -645,7 +770,7 @@ func (x *CapabilityRecord) String() string {
 func (*CapabilityRecord) ProtoMessage() {}
 
 func (x *CapabilityRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[6]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -658,7 +783,7 @@ func (x *CapabilityRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CapabilityRecord.ProtoReflect.Descriptor instead.
 func (*CapabilityRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CapabilityRecord) GetCapability() *Capability {
@@ -680,13 +805,14 @@ type WorkerRecord struct {
 	Worker        *Worker                `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
 	KeySha256     []byte                 `protobuf:"bytes,2,opt,name=key_sha256,json=keySha256,proto3" json:"key_sha256,omitempty"`
 	Capability    string                 `protobuf:"bytes,3,opt,name=capability,proto3" json:"capability,omitempty"`
+	Begun         uint64                 `protobuf:"varint,4,opt,name=begun,proto3" json:"begun,omitempty"` // the highest lease that it has begun to run
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WorkerRecord) Reset() {
 	*x = WorkerRecord{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[7]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -698,7 +824,7 @@ func (x *WorkerRecord) String() string {
 func (*WorkerRecord) ProtoMessage() {}
 
 func (x *WorkerRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[7]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -711,7 +837,7 @@ func (x *WorkerRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerRecord.ProtoReflect.Descriptor instead.
 func (*WorkerRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WorkerRecord) GetWorker() *Worker {
@@ -735,20 +861,27 @@ func (x *WorkerRecord) GetCapability() string {
 	return ""
 }
 
+func (x *WorkerRecord) GetBegun() uint64 {
+	if x != nil {
+		return x.Begun
+	}
+	return 0
+}
+
 type HintRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	Hint          string                 `protobuf:"bytes,2,opt,name=hint,proto3" json:"hint,omitempty"`
 	Worker        string                 `protobuf:"bytes,3,opt,name=worker,proto3" json:"worker,omitempty"`
 	UsedMs        int64                  `protobuf:"varint,4,opt,name=used_ms,json=usedMs,proto3" json:"used_ms,omitempty"`
-	Lease         uint64                 `protobuf:"varint,5,opt,name=lease,proto3" json:"lease,omitempty"` // the latest with this hint there; 0: from before level 5
+	Lease         uint64                 `protobuf:"varint,5,opt,name=lease,proto3" json:"lease,omitempty"` // the latest lease with this hint on the worker; 0: from before level 5
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HintRecord) Reset() {
 	*x = HintRecord{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[8]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -760,7 +893,7 @@ func (x *HintRecord) String() string {
 func (*HintRecord) ProtoMessage() {}
 
 func (x *HintRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[8]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -773,7 +906,7 @@ func (x *HintRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HintRecord.ProtoReflect.Descriptor instead.
 func (*HintRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *HintRecord) GetPool() string {
@@ -819,21 +952,21 @@ type JobRecord struct {
 	RequestKey     string                 `protobuf:"bytes,4,opt,name=request_key,json=requestKey,proto3" json:"request_key,omitempty"`
 	Labels         []*Label               `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty"`
 	Lease          uint64                 `protobuf:"varint,6,opt,name=lease,proto3" json:"lease,omitempty"`                               // of the running attempt
-	CostMs         int64                  `protobuf:"varint,7,opt,name=cost_ms,json=costMs,proto3" json:"cost_ms,omitempty"`               // what its client's share was charged
-	AttemptKeys    [][]byte               `protobuf:"bytes,8,rep,name=attempt_keys,json=attemptKeys,proto3" json:"attempt_keys,omitempty"` // by position in job.attempts: hash of the holder's instance key
-	Failures       uint32                 `protobuf:"varint,9,opt,name=failures,proto3" json:"failures,omitempty"`                         // attempts that count against the pool's limit
+	CostMs         int64                  `protobuf:"varint,7,opt,name=cost_ms,json=costMs,proto3" json:"cost_ms,omitempty"`               // charged to its client's share
+	AttemptKeys    [][]byte               `protobuf:"bytes,8,rep,name=attempt_keys,json=attemptKeys,proto3" json:"attempt_keys,omitempty"` // hash of the worker's instance key for each of job.attempts
+	Failures       uint32                 `protobuf:"varint,9,opt,name=failures,proto3" json:"failures,omitempty"`                         // failed attempts that count towards the pool's limit
 	CancelReason   string                 `protobuf:"bytes,10,opt,name=cancel_reason,json=cancelReason,proto3" json:"cancel_reason,omitempty"`
 	WaitLimitMs    int64                  `protobuf:"varint,12,opt,name=wait_limit_ms,json=waitLimitMs,proto3" json:"wait_limit_ms,omitempty"`
-	Sealed         []byte                 `protobuf:"bytes,11,opt,name=sealed,proto3" json:"sealed,omitempty"` // the box of its secrets, until it settles
+	Sealed         []byte                 `protobuf:"bytes,11,opt,name=sealed,proto3" json:"sealed,omitempty"` // the box with its secrets, until it settles
 	RetryExitCodes []int32                `protobuf:"varint,13,rep,packed,name=retry_exit_codes,json=retryExitCodes,proto3" json:"retry_exit_codes,omitempty"`
-	ChargedToMs    int64                  `protobuf:"varint,14,opt,name=charged_to_ms,json=chargedToMs,proto3" json:"charged_to_ms,omitempty"` // where that charge ended on the share, plus the share's returned_ms; 0: from before level 6
+	ChargedToMs    int64                  `protobuf:"varint,14,opt,name=charged_to_ms,json=chargedToMs,proto3" json:"charged_to_ms,omitempty"` // the share's next_ms after that charge, plus its returned_ms; 0: from before level 6
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *JobRecord) Reset() {
 	*x = JobRecord{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[9]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -845,7 +978,7 @@ func (x *JobRecord) String() string {
 func (*JobRecord) ProtoMessage() {}
 
 func (x *JobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[9]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -858,7 +991,7 @@ func (x *JobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRecord.ProtoReflect.Descriptor instead.
 func (*JobRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *JobRecord) GetJob() *Job {
@@ -965,7 +1098,7 @@ type KeyRecord struct {
 	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	Job           uint64                 `protobuf:"varint,3,opt,name=job,proto3" json:"job,omitempty"`
 	SpecSha256    []byte                 `protobuf:"bytes,4,opt,name=spec_sha256,json=specSha256,proto3" json:"spec_sha256,omitempty"`
-	MadeMs        int64                  `protobuf:"varint,5,opt,name=made_ms,json=madeMs,proto3" json:"made_ms,omitempty"` // remembered for an hour after
+	MadeMs        int64                  `protobuf:"varint,5,opt,name=made_ms,json=madeMs,proto3" json:"made_ms,omitempty"` // the key is kept for an hour after this
 	Pool          string                 `protobuf:"bytes,6,opt,name=pool,proto3" json:"pool,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -973,7 +1106,7 @@ type KeyRecord struct {
 
 func (x *KeyRecord) Reset() {
 	*x = KeyRecord{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[10]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -985,7 +1118,7 @@ func (x *KeyRecord) String() string {
 func (*KeyRecord) ProtoMessage() {}
 
 func (x *KeyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[10]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -998,7 +1131,7 @@ func (x *KeyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyRecord.ProtoReflect.Descriptor instead.
 func (*KeyRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *KeyRecord) GetClient() string {
@@ -1043,14 +1176,14 @@ func (x *KeyRecord) GetPool() string {
 	return ""
 }
 
-// CostRecord is what builds were measured to take: of one hint, or of one client.
+// CostRecord holds measured build times, for one hint or for one client.
 type CostRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	Client        string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
 	Hint          string                 `protobuf:"bytes,3,opt,name=hint,proto3" json:"hint,omitempty"`
-	Plain         bool                   `protobuf:"varint,4,opt,name=plain,proto3" json:"plain,omitempty"`                       // of the client's builds without a hint
-	CachedMs      int64                  `protobuf:"varint,5,opt,name=cached_ms,json=cachedMs,proto3" json:"cached_ms,omitempty"` // decayed averages; 0: not measured
+	Plain         bool                   `protobuf:"varint,4,opt,name=plain,proto3" json:"plain,omitempty"`                       // for the client's builds without a hint
+	CachedMs      int64                  `protobuf:"varint,5,opt,name=cached_ms,json=cachedMs,proto3" json:"cached_ms,omitempty"` // moving averages; 0: not measured
 	UncachedMs    int64                  `protobuf:"varint,6,opt,name=uncached_ms,json=uncachedMs,proto3" json:"uncached_ms,omitempty"`
 	UsedMs        int64                  `protobuf:"varint,7,opt,name=used_ms,json=usedMs,proto3" json:"used_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1059,7 +1192,7 @@ type CostRecord struct {
 
 func (x *CostRecord) Reset() {
 	*x = CostRecord{}
-	mi := &file_weir_v1_snapshot_proto_msgTypes[11]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1071,7 +1204,7 @@ func (x *CostRecord) String() string {
 func (*CostRecord) ProtoMessage() {}
 
 func (x *CostRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_snapshot_proto_msgTypes[11]
+	mi := &file_weir_v1_snapshot_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1084,7 +1217,7 @@ func (x *CostRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CostRecord.ProtoReflect.Descriptor instead.
 func (*CostRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CostRecord) GetPool() string {
@@ -1140,7 +1273,7 @@ var File_weir_v1_snapshot_proto protoreflect.FileDescriptor
 
 const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x16weir/v1/snapshot.proto\x12\aweir.v1\x1a\x13weir/v1/event.proto\x1a\x11weir/v1/job.proto\"\x9c\x04\n" +
+	"\x16weir/v1/snapshot.proto\x12\aweir.v1\x1a\x14weir/v1/backup.proto\x1a\x13weir/v1/event.proto\x1a\x11weir/v1/job.proto\"\xcb\x04\n" +
 	"\x0eSnapshotRecord\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x17.weir.v1.SnapshotHeaderH\x00R\x06header\x12)\n" +
 	"\x04pool\x18\x02 \x01(\v2\x13.weir.v1.PoolRecordH\x00R\x04pool\x12/\n" +
@@ -1154,9 +1287,10 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\x03job\x18\b \x01(\v2\x12.weir.v1.JobRecordH\x00R\x03job\x12&\n" +
 	"\x03key\x18\t \x01(\v2\x12.weir.v1.KeyRecordH\x00R\x03key\x12)\n" +
 	"\x04cost\x18\v \x01(\v2\x13.weir.v1.CostRecordH\x00R\x04cost\x12)\n" +
-	"\x06change\x18\x14 \x01(\v2\x0f.weir.v1.ChangeH\x00R\x06changeB\b\n" +
+	"\x06change\x18\x14 \x01(\v2\x0f.weir.v1.ChangeH\x00R\x06change\x12-\n" +
+	"\x06staged\x18\x15 \x01(\v2\x13.weir.v1.StagedPartH\x00R\x06stagedB\b\n" +
 	"\x06recordJ\x04\b\n" +
-	"\x10\v\"\xbf\x02\n" +
+	"\x10\v\"\xa9\x04\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12#\n" +
 	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\x12\x15\n" +
@@ -1169,10 +1303,24 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"admin_made\x18\b \x01(\bR\tadminMade\x12\x1f\n" +
 	"\vlast_change\x18\x14 \x01(\x04R\n" +
-	"lastChange\x12\x18\n" +
+	"lastChange\x12\x1d\n" +
+	"\n" +
+	"time_epoch\x18\x15 \x01(\x04R\ttimeEpoch\x12'\n" +
+	"\x0fformer_clusters\x18\x18 \x03(\tR\x0eformerClusters\x12\x16\n" +
+	"\x06upload\x18\x19 \x01(\x04R\x06upload\x12\x1b\n" +
+	"\tstaged_ms\x18\x1a \x01(\x03R\bstagedMs\x120\n" +
+	"\vlast_backup\x18\x1b \x01(\v2\x0f.weir.v1.BackupR\n" +
+	"lastBackup\x12 \n" +
+	"\fkeys_from_ms\x18\x16 \x01(\x03R\n" +
+	"keysFromMs\x12\x17\n" +
+	"\aweb_url\x18\x17 \x01(\tR\x06webUrl\x12\x18\n" +
 	"\arecords\x18\n" +
 	" \x01(\x04R\arecordsJ\x04\b\t\x10\n" +
-	"\"\x87\x01\n" +
+	"\"8\n" +
+	"\n" +
+	"StagedPart\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\x12\x16\n" +
+	"\x06packed\x18\x02 \x01(\fR\x06packed\"\x87\x01\n" +
 	"\n" +
 	"PoolRecord\x12!\n" +
 	"\x04pool\x18\x01 \x01(\v2\r.weir.v1.PoolR\x04pool\x12\x18\n" +
@@ -1197,14 +1345,15 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
 	"capability\x18\x01 \x01(\v2\x13.weir.v1.CapabilityR\n" +
 	"capability\x12!\n" +
-	"\ftoken_sha256\x18\x02 \x01(\fR\vtokenSha256\"v\n" +
+	"\ftoken_sha256\x18\x02 \x01(\fR\vtokenSha256\"\x8c\x01\n" +
 	"\fWorkerRecord\x12'\n" +
 	"\x06worker\x18\x01 \x01(\v2\x0f.weir.v1.WorkerR\x06worker\x12\x1d\n" +
 	"\n" +
 	"key_sha256\x18\x02 \x01(\fR\tkeySha256\x12\x1e\n" +
 	"\n" +
 	"capability\x18\x03 \x01(\tR\n" +
-	"capability\"{\n" +
+	"capability\x12\x14\n" +
+	"\x05begun\x18\x04 \x01(\x04R\x05begun\"{\n" +
 	"\n" +
 	"HintRecord\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
@@ -1261,53 +1410,57 @@ func file_weir_v1_snapshot_proto_rawDescGZIP() []byte {
 	return file_weir_v1_snapshot_proto_rawDescData
 }
 
-var file_weir_v1_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_weir_v1_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_weir_v1_snapshot_proto_goTypes = []any{
 	(*SnapshotRecord)(nil),   // 0: weir.v1.SnapshotRecord
 	(*SnapshotHeader)(nil),   // 1: weir.v1.SnapshotHeader
-	(*PoolRecord)(nil),       // 2: weir.v1.PoolRecord
-	(*ClientRecord)(nil),     // 3: weir.v1.ClientRecord
-	(*ShareRecord)(nil),      // 4: weir.v1.ShareRecord
-	(*UrgentMinute)(nil),     // 5: weir.v1.UrgentMinute
-	(*CapabilityRecord)(nil), // 6: weir.v1.CapabilityRecord
-	(*WorkerRecord)(nil),     // 7: weir.v1.WorkerRecord
-	(*HintRecord)(nil),       // 8: weir.v1.HintRecord
-	(*JobRecord)(nil),        // 9: weir.v1.JobRecord
-	(*KeyRecord)(nil),        // 10: weir.v1.KeyRecord
-	(*CostRecord)(nil),       // 11: weir.v1.CostRecord
-	(*Change)(nil),           // 12: weir.v1.Change
-	(*Pool)(nil),             // 13: weir.v1.Pool
-	(*Client)(nil),           // 14: weir.v1.Client
-	(*Capability)(nil),       // 15: weir.v1.Capability
-	(*Worker)(nil),           // 16: weir.v1.Worker
-	(*Job)(nil),              // 17: weir.v1.Job
-	(*Label)(nil),            // 18: weir.v1.Label
+	(*StagedPart)(nil),       // 2: weir.v1.StagedPart
+	(*PoolRecord)(nil),       // 3: weir.v1.PoolRecord
+	(*ClientRecord)(nil),     // 4: weir.v1.ClientRecord
+	(*ShareRecord)(nil),      // 5: weir.v1.ShareRecord
+	(*UrgentMinute)(nil),     // 6: weir.v1.UrgentMinute
+	(*CapabilityRecord)(nil), // 7: weir.v1.CapabilityRecord
+	(*WorkerRecord)(nil),     // 8: weir.v1.WorkerRecord
+	(*HintRecord)(nil),       // 9: weir.v1.HintRecord
+	(*JobRecord)(nil),        // 10: weir.v1.JobRecord
+	(*KeyRecord)(nil),        // 11: weir.v1.KeyRecord
+	(*CostRecord)(nil),       // 12: weir.v1.CostRecord
+	(*Change)(nil),           // 13: weir.v1.Change
+	(*Backup)(nil),           // 14: weir.v1.Backup
+	(*Pool)(nil),             // 15: weir.v1.Pool
+	(*Client)(nil),           // 16: weir.v1.Client
+	(*Capability)(nil),       // 17: weir.v1.Capability
+	(*Worker)(nil),           // 18: weir.v1.Worker
+	(*Job)(nil),              // 19: weir.v1.Job
+	(*Label)(nil),            // 20: weir.v1.Label
 }
 var file_weir_v1_snapshot_proto_depIdxs = []int32{
 	1,  // 0: weir.v1.SnapshotRecord.header:type_name -> weir.v1.SnapshotHeader
-	2,  // 1: weir.v1.SnapshotRecord.pool:type_name -> weir.v1.PoolRecord
-	3,  // 2: weir.v1.SnapshotRecord.client:type_name -> weir.v1.ClientRecord
-	4,  // 3: weir.v1.SnapshotRecord.share:type_name -> weir.v1.ShareRecord
-	6,  // 4: weir.v1.SnapshotRecord.capability:type_name -> weir.v1.CapabilityRecord
-	7,  // 5: weir.v1.SnapshotRecord.worker:type_name -> weir.v1.WorkerRecord
-	8,  // 6: weir.v1.SnapshotRecord.hint:type_name -> weir.v1.HintRecord
-	9,  // 7: weir.v1.SnapshotRecord.job:type_name -> weir.v1.JobRecord
-	10, // 8: weir.v1.SnapshotRecord.key:type_name -> weir.v1.KeyRecord
-	11, // 9: weir.v1.SnapshotRecord.cost:type_name -> weir.v1.CostRecord
-	12, // 10: weir.v1.SnapshotRecord.change:type_name -> weir.v1.Change
-	13, // 11: weir.v1.PoolRecord.pool:type_name -> weir.v1.Pool
-	5,  // 12: weir.v1.PoolRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
-	14, // 13: weir.v1.ClientRecord.client:type_name -> weir.v1.Client
-	5,  // 14: weir.v1.ShareRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
-	15, // 15: weir.v1.CapabilityRecord.capability:type_name -> weir.v1.Capability
-	16, // 16: weir.v1.WorkerRecord.worker:type_name -> weir.v1.Worker
-	17, // 17: weir.v1.JobRecord.job:type_name -> weir.v1.Job
-	18, // 18: weir.v1.JobRecord.labels:type_name -> weir.v1.Label
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	3,  // 1: weir.v1.SnapshotRecord.pool:type_name -> weir.v1.PoolRecord
+	4,  // 2: weir.v1.SnapshotRecord.client:type_name -> weir.v1.ClientRecord
+	5,  // 3: weir.v1.SnapshotRecord.share:type_name -> weir.v1.ShareRecord
+	7,  // 4: weir.v1.SnapshotRecord.capability:type_name -> weir.v1.CapabilityRecord
+	8,  // 5: weir.v1.SnapshotRecord.worker:type_name -> weir.v1.WorkerRecord
+	9,  // 6: weir.v1.SnapshotRecord.hint:type_name -> weir.v1.HintRecord
+	10, // 7: weir.v1.SnapshotRecord.job:type_name -> weir.v1.JobRecord
+	11, // 8: weir.v1.SnapshotRecord.key:type_name -> weir.v1.KeyRecord
+	12, // 9: weir.v1.SnapshotRecord.cost:type_name -> weir.v1.CostRecord
+	13, // 10: weir.v1.SnapshotRecord.change:type_name -> weir.v1.Change
+	2,  // 11: weir.v1.SnapshotRecord.staged:type_name -> weir.v1.StagedPart
+	14, // 12: weir.v1.SnapshotHeader.last_backup:type_name -> weir.v1.Backup
+	15, // 13: weir.v1.PoolRecord.pool:type_name -> weir.v1.Pool
+	6,  // 14: weir.v1.PoolRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
+	16, // 15: weir.v1.ClientRecord.client:type_name -> weir.v1.Client
+	6,  // 16: weir.v1.ShareRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
+	17, // 17: weir.v1.CapabilityRecord.capability:type_name -> weir.v1.Capability
+	18, // 18: weir.v1.WorkerRecord.worker:type_name -> weir.v1.Worker
+	19, // 19: weir.v1.JobRecord.job:type_name -> weir.v1.Job
+	20, // 20: weir.v1.JobRecord.labels:type_name -> weir.v1.Label
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_snapshot_proto_init() }
@@ -1315,6 +1468,7 @@ func file_weir_v1_snapshot_proto_init() {
 	if File_weir_v1_snapshot_proto != nil {
 		return
 	}
+	file_weir_v1_backup_proto_init()
 	file_weir_v1_event_proto_init()
 	file_weir_v1_job_proto_init()
 	file_weir_v1_snapshot_proto_msgTypes[0].OneofWrappers = []any{
@@ -1329,6 +1483,7 @@ func file_weir_v1_snapshot_proto_init() {
 		(*SnapshotRecord_Key)(nil),
 		(*SnapshotRecord_Cost)(nil),
 		(*SnapshotRecord_Change)(nil),
+		(*SnapshotRecord_Staged)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1336,7 +1491,7 @@ func file_weir_v1_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_snapshot_proto_rawDesc), len(file_weir_v1_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -4,9 +4,9 @@
 // 	protoc        (unknown)
 // source: weir/v1/worker.proto
 
-// Between a worker and the cluster. State, not orders: the worker says what it
-// runs, the node says what it should run, and a lost stream, a new leader and a
-// restart are one case.
+// Calls between workers and the cluster. Messages carry state, not orders: the worker
+// reports what it runs and the node what it should run. So a lost stream, a new leader and
+// a restart are handled in the same way.
 
 package pb
 
@@ -29,8 +29,8 @@ type StopReason int32
 
 const (
 	StopReason_STOP_UNSPECIFIED StopReason = 0
-	StopReason_STOP_CANCELLED   StopReason = 1 // end politely, report CANCELLED
-	StopReason_STOP_FENCED      StopReason = 2 // the lease is over: kill at once, report nothing
+	StopReason_STOP_CANCELLED   StopReason = 1 // stop the job gracefully and report CANCELLED
+	StopReason_STOP_FENCED      StopReason = 2 // the lease has ended: kill the job at once and report nothing
 )
 
 // Enum value maps for StopReason.
@@ -79,11 +79,11 @@ type WorkerMessage struct {
 	Hello         *WorkerHello           `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
 	Heartbeat     *Heartbeat             `protobuf:"bytes,2,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
 	Finished      []*FinishedAttempt     `protobuf:"bytes,3,rep,name=finished,proto3" json:"finished,omitempty"`
-	Started       []uint64               `protobuf:"varint,4,rep,packed,name=started,proto3" json:"started,omitempty"` // leases whose process has been started
+	Started       []uint64               `protobuf:"varint,4,rep,packed,name=started,proto3" json:"started,omitempty"` // leases whose process has started
 	Status        *WorkerStatus          `protobuf:"bytes,5,opt,name=status,proto3" json:"status,omitempty"`
 	ProbeReply    *ProbeReply            `protobuf:"bytes,6,opt,name=probe_reply,json=probeReply,proto3" json:"probe_reply,omitempty"`
 	Pages         []*Page                `protobuf:"bytes,7,rep,name=pages,proto3" json:"pages,omitempty"`
-	Pruned        []*PrunedHint          `protobuf:"bytes,8,rep,name=pruned,proto3" json:"pruned,omitempty"` // sent again until acknowledged
+	Pruned        []*PrunedHint          `protobuf:"bytes,8,rep,name=pruned,proto3" json:"pruned,omitempty"` // repeated until acknowledged
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -182,18 +182,19 @@ type WorkerHello struct {
 	Slots        uint32                 `protobuf:"varint,4,opt,name=slots,proto3" json:"slots,omitempty"`
 	Labels       []*Label               `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty"`
 	Version      string                 `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
-	FeatureLevel uint32                 `protobuf:"varint,7,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`  // the newest that it understands; nothing acts on it yet
-	Running      []*RunningAttempt      `protobuf:"bytes,8,rep,name=running,proto3" json:"running,omitempty"`                                 // every lease whose process is alive
-	Relay        bool                   `protobuf:"varint,9,opt,name=relay,proto3" json:"relay,omitempty"`                                    // the leader is out of reach: please pass this session on
+	FeatureLevel uint32                 `protobuf:"varint,7,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`  // the newest level that it understands
+	Running      []*RunningAttempt      `protobuf:"bytes,8,rep,name=running,proto3" json:"running,omitempty"`                                 // all leases whose process is alive
+	Relay        bool                   `protobuf:"varint,9,opt,name=relay,proto3" json:"relay,omitempty"`                                    // the worker cannot reach the leader: relay this session
 	BootId       string                 `protobuf:"bytes,10,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`                    // random for each start of the worker process
 	HighestLease uint64                 `protobuf:"varint,11,opt,name=highest_lease,json=highestLease,proto3" json:"highest_lease,omitempty"` // the highest lease number it has ever recorded
 	Status       *WorkerStatus          `protobuf:"bytes,12,opt,name=status,proto3" json:"status,omitempty"`
-	// The kinds of job that it runs, by the names of the fields in JobSpec. Empty:
-	// every kind, as workers did before they said it.
-	Kinds         []string `protobuf:"bytes,13,rep,name=kinds,proto3" json:"kinds,omitempty"`
-	Keys          []string `protobuf:"bytes,14,rep,name=keys,proto3" json:"keys,omitempty"`                                  // ids of the pool's keys that it holds
-	Updates       bool     `protobuf:"varint,15,opt,name=updates,proto3" json:"updates,omitempty"`                           // it has a command of its operator's that updates it
-	UpdateError   string   `protobuf:"bytes,16,opt,name=update_error,json=updateError,proto3" json:"update_error,omitempty"` // at what its latest update failed; empty: it did not
+	// The kinds of job that it runs, by the names of the fields in JobSpec. Empty: all kinds
+	// (workers of old releases).
+	Kinds         []string  `protobuf:"bytes,13,rep,name=kinds,proto3" json:"kinds,omitempty"`
+	Keys          []string  `protobuf:"bytes,14,rep,name=keys,proto3" json:"keys,omitempty"`                                  // ids of the pool's keys that it holds
+	Updates       bool      `protobuf:"varint,15,opt,name=updates,proto3" json:"updates,omitempty"`                           // its operator has configured an update command
+	UpdateError   string    `protobuf:"bytes,16,opt,name=update_error,json=updateError,proto3" json:"update_error,omitempty"` // why its latest update failed; empty: it did not
+	Revision      *Revision `protobuf:"bytes,17,opt,name=revision,proto3" json:"revision,omitempty"`                          // the commit that its program was built from
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -340,6 +341,13 @@ func (x *WorkerHello) GetUpdateError() string {
 	return ""
 }
 
+func (x *WorkerHello) GetRevision() *Revision {
+	if x != nil {
+		return x.Revision
+	}
+	return nil
+}
+
 type RunningAttempt struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
@@ -394,9 +402,9 @@ func (x *RunningAttempt) GetLogBytes() int64 {
 
 type WorkerStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Ready         bool                   `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"` // takes new jobs
+	Ready         bool                   `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"` // it takes new jobs
 	Draining      bool                   `protobuf:"varint,2,opt,name=draining,proto3" json:"draining,omitempty"`
-	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"` // it is not ready
+	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"` // why it is not ready
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -455,7 +463,7 @@ func (x *WorkerStatus) GetWhy() string {
 type Heartbeat struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
-	Running       []uint64               `protobuf:"varint,2,rep,packed,name=running,proto3" json:"running,omitempty"` // leases it runs
+	Running       []uint64               `protobuf:"varint,2,rep,packed,name=running,proto3" json:"running,omitempty"` // leases that it runs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -604,8 +612,8 @@ func (x *ProbeReply) GetNonce() uint64 {
 type Page struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Nonce         uint64                 `protobuf:"varint,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	Gzip          []byte                 `protobuf:"bytes,2,opt,name=gzip,proto3" json:"gzip,omitempty"`   // Prometheus' text format, at most 1 MiB of it packed
-	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"` // why there is none
+	Gzip          []byte                 `protobuf:"bytes,2,opt,name=gzip,proto3" json:"gzip,omitempty"`   // in Prometheus' text format, compressed; at most 1 MiB
+	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"` // why the worker has no such page
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -669,10 +677,10 @@ type NodeMessage struct {
 	Stops         []*Stop                `protobuf:"bytes,4,rep,name=stops,proto3" json:"stops,omitempty"`
 	HeartbeatAck  *HeartbeatAck          `protobuf:"bytes,5,opt,name=heartbeat_ack,json=heartbeatAck,proto3" json:"heartbeat_ack,omitempty"`
 	FinishAcks    []*FinishAck           `protobuf:"bytes,6,rep,name=finish_acks,json=finishAcks,proto3" json:"finish_acks,omitempty"`
-	Probe         *Probe                 `protobuf:"bytes,7,opt,name=probe,proto3" json:"probe,omitempty"` // "do you still answer?", before another session may supersede this one
+	Probe         *Probe                 `protobuf:"bytes,7,opt,name=probe,proto3" json:"probe,omitempty"` // checks that the worker still answers before another session may replace this one
 	Pages         []*PageRequest         `protobuf:"bytes,8,rep,name=pages,proto3" json:"pages,omitempty"`
 	Update        *UpdateOrder           `protobuf:"bytes,9,opt,name=update,proto3" json:"update,omitempty"`
-	PrunedAcks    []*PrunedHint          `protobuf:"bytes,10,rep,name=pruned_acks,json=prunedAcks,proto3" json:"pruned_acks,omitempty"` // that the cluster does not count on any more
+	PrunedAcks    []*PrunedHint          `protobuf:"bytes,10,rep,name=pruned_acks,json=prunedAcks,proto3" json:"pruned_acks,omitempty"` // hints that the cluster has dropped
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -777,11 +785,10 @@ func (x *NodeMessage) GetPrunedAcks() []*PrunedHint {
 	return nil
 }
 
-// UpdateOrder makes a worker end its jobs, run its own update command and start
-// again. What that command is, only the worker knows.
+// UpdateOrder makes a worker finish its jobs, run its own update command and restart.
 type UpdateOrder struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	BootId        string                 `protobuf:"bytes,1,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"` // the process that is meant: a later one ignores the order
+	BootId        string                 `protobuf:"bytes,1,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"` // of the worker's process; a later process ignores the order
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -823,7 +830,7 @@ func (x *UpdateOrder) GetBootId() string {
 	return ""
 }
 
-// PageRequest asks for a page of metrics, by its name.
+// PageRequest asks for a page of metrics by name.
 type PageRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Nonce         uint64                 `protobuf:"varint,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
@@ -881,7 +888,7 @@ type Welcome struct {
 	Session        string                 `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
 	Term           uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
 	Leader         string                 `protobuf:"bytes,3,opt,name=leader,proto3" json:"leader,omitempty"`       // the leader's node name
-	Addresses      []string               `protobuf:"bytes,4,rep,name=addresses,proto3" json:"addresses,omitempty"` // every member's advertised address
+	Addresses      []string               `protobuf:"bytes,4,rep,name=addresses,proto3" json:"addresses,omitempty"` // advertised addresses of all members
 	LeaseTtlMs     int64                  `protobuf:"varint,5,opt,name=lease_ttl_ms,json=leaseTtlMs,proto3" json:"lease_ttl_ms,omitempty"`
 	HeartbeatMs    int64                  `protobuf:"varint,6,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
 	ReconnectMaxMs int64                  `protobuf:"varint,7,opt,name=reconnect_max_ms,json=reconnectMaxMs,proto3" json:"reconnect_max_ms,omitempty"`
@@ -978,7 +985,7 @@ func (x *Welcome) GetClusterId() string {
 
 type Redirect struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Leader        string                 `protobuf:"bytes,1,opt,name=leader,proto3" json:"leader,omitempty"` // address to dial; empty while there is none
+	Leader        string                 `protobuf:"bytes,1,opt,name=leader,proto3" json:"leader,omitempty"` // address to dial; empty while there is no leader
 	Addresses     []string               `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1043,11 +1050,12 @@ type Grant struct {
 	Attempt       uint32                 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Spec          []byte                 `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"` // a JobSpec
 	Pool          string                 `protobuf:"bytes,5,opt,name=pool,proto3" json:"pool,omitempty"`
-	TimeLimitMs   int64                  `protobuf:"varint,6,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"` // resolved with the pool's default
+	TimeLimitMs   int64                  `protobuf:"varint,6,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"` // the job's own or the pool's
 	LogLimitBytes int64                  `protobuf:"varint,7,opt,name=log_limit_bytes,json=logLimitBytes,proto3" json:"log_limit_bytes,omitempty"`
 	Cached        bool                   `protobuf:"varint,8,opt,name=cached,proto3" json:"cached,omitempty"`
-	Sealed        []byte                 `protobuf:"bytes,9,opt,name=sealed,proto3" json:"sealed,omitempty"`                    // the box of the job's secrets
-	LeashMs       int64                  `protobuf:"varint,10,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"` // kill the job when no heartbeat was acknowledged for so long; 0: never
+	Sealed        []byte                 `protobuf:"bytes,9,opt,name=sealed,proto3" json:"sealed,omitempty"`                            // the box of the job's secrets
+	CacheScope    string                 `protobuf:"bytes,11,opt,name=cache_scope,json=cacheScope,proto3" json:"cache_scope,omitempty"` // builds with the same scope may share writable caches; empty: unknown
+	LeashMs       int64                  `protobuf:"varint,10,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"`         // renewal timeout: kill the job if no heartbeat is acknowledged for this long; 0: never
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1143,6 +1151,13 @@ func (x *Grant) GetSealed() []byte {
 		return x.Sealed
 	}
 	return nil
+}
+
+func (x *Grant) GetCacheScope() string {
+	if x != nil {
+		return x.CacheScope
+	}
+	return ""
 }
 
 func (x *Grant) GetLeashMs() int64 {
@@ -1256,11 +1271,11 @@ func (x *HeartbeatAck) GetSeq() uint64 {
 	return 0
 }
 
-// FinishAck settles a FinishedAttempt: it will never be asked for again.
+// FinishAck acknowledges a FinishedAttempt. The worker need not send it again.
 type FinishAck struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	Recorded      bool                   `protobuf:"varint,2,opt,name=recorded,proto3" json:"recorded,omitempty"` // false: fenced, the lease was over before
+	Recorded      bool                   `protobuf:"varint,2,opt,name=recorded,proto3" json:"recorded,omitempty"` // false: the lease had already ended
 	Outcome       *Outcome               `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`    // what the cluster recorded for the attempt
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1489,7 +1504,7 @@ func (x *LogHello) GetRelay() bool {
 	return false
 }
 
-// LogOffer announces a log; the answer says from which offset to send.
+// LogOffer announces a log. The answer tells from which offset to send it.
 type LogOffer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
@@ -1555,8 +1570,8 @@ type LogChunk struct {
 	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	Offset        int64                  `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
 	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`     // at most 256 KiB
-	End           *LogEnd                `protobuf:"bytes,4,opt,name=end,proto3" json:"end,omitempty"`       // with the last chunk: how long the whole log is
-	Packed        []byte                 `protobuf:"bytes,5,opt,name=packed,proto3" json:"packed,omitempty"` // in place of data: an S2 block of it
+	End           *LogEnd                `protobuf:"bytes,4,opt,name=end,proto3" json:"end,omitempty"`       // with the last chunk: size and digest of the whole log
+	Packed        []byte                 `protobuf:"bytes,5,opt,name=packed,proto3" json:"packed,omitempty"` // instead of data: the data as an S2 block
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1630,8 +1645,8 @@ type LogEnd struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Bytes  int64                  `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Sha256 []byte                 `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"`
-	// This stream has sent the whole log from its beginning, and the worker has compared
-	// what it read for that with what it had written: the leader need not digest it.
+	// This stream has sent the whole log, and the worker has verified what it read against
+	// what it had written: the leader need not compute the digest.
 	Vouched       bool `protobuf:"varint,3,opt,name=vouched,proto3" json:"vouched,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1743,11 +1758,11 @@ func (x *LogDown) GetAcks() []*LogAck {
 type LogAck struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	Want          int64                  `protobuf:"varint,2,opt,name=want,proto3" json:"want,omitempty"`       // send from here; what is below is stored by this leader
-	Sealed        bool                   `protobuf:"varint,3,opt,name=sealed,proto3" json:"sealed,omitempty"`   // the spool may go
-	Refused       bool                   `protobuf:"varint,4,opt,name=refused,proto3" json:"refused,omitempty"` // not yours, or expired: drop the spool
+	Want          int64                  `protobuf:"varint,2,opt,name=want,proto3" json:"want,omitempty"`       // the offset to send from; this leader has all before it
+	Sealed        bool                   `protobuf:"varint,3,opt,name=sealed,proto3" json:"sealed,omitempty"`   // the worker may remove its spool
+	Refused       bool                   `protobuf:"varint,4,opt,name=refused,proto3" json:"refused,omitempty"` // the lease is not the worker's, or the log has expired: remove the spool
 	Why           string                 `protobuf:"bytes,5,opt,name=why,proto3" json:"why,omitempty"`
-	Resend        bool                   `protobuf:"varint,6,opt,name=resend,proto3" json:"resend,omitempty"` // what was sent beyond want is not stored: send it again
+	Resend        bool                   `protobuf:"varint,6,opt,name=resend,proto3" json:"resend,omitempty"` // data sent after want was not stored: send it again
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1838,7 +1853,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\vprobe_reply\x18\x06 \x01(\v2\x13.weir.v1.ProbeReplyR\n" +
 	"probeReply\x12#\n" +
 	"\x05pages\x18\a \x03(\v2\r.weir.v1.PageR\x05pages\x12+\n" +
-	"\x06pruned\x18\b \x03(\v2\x13.weir.v1.PrunedHintR\x06pruned\"\xf2\x03\n" +
+	"\x06pruned\x18\b \x03(\v2\x13.weir.v1.PrunedHintR\x06pruned\"\xa1\x04\n" +
 	"\vWorkerHello\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
@@ -1856,7 +1871,8 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\x05kinds\x18\r \x03(\tR\x05kinds\x12\x12\n" +
 	"\x04keys\x18\x0e \x03(\tR\x04keys\x12\x18\n" +
 	"\aupdates\x18\x0f \x01(\bR\aupdates\x12!\n" +
-	"\fupdate_error\x18\x10 \x01(\tR\vupdateError\"C\n" +
+	"\fupdate_error\x18\x10 \x01(\tR\vupdateError\x12-\n" +
+	"\brevision\x18\x11 \x01(\v2\x11.weir.v1.RevisionR\brevision\"C\n" +
 	"\x0eRunningAttempt\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x1b\n" +
 	"\tlog_bytes\x18\x02 \x01(\x03R\blogBytes\"R\n" +
@@ -1910,7 +1926,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\bRedirect\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12\x10\n" +
-	"\x03why\x18\x03 \x01(\tR\x03why\"\x88\x02\n" +
+	"\x03why\x18\x03 \x01(\tR\x03why\"\xa9\x02\n" +
 	"\x05Grant\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\x04R\x03job\x12\x18\n" +
@@ -1920,7 +1936,9 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\rtime_limit_ms\x18\x06 \x01(\x03R\vtimeLimitMs\x12&\n" +
 	"\x0flog_limit_bytes\x18\a \x01(\x03R\rlogLimitBytes\x12\x16\n" +
 	"\x06cached\x18\b \x01(\bR\x06cached\x12\x16\n" +
-	"\x06sealed\x18\t \x01(\fR\x06sealed\x12\x19\n" +
+	"\x06sealed\x18\t \x01(\fR\x06sealed\x12\x1f\n" +
+	"\vcache_scope\x18\v \x01(\tR\n" +
+	"cacheScope\x12\x19\n" +
 	"\bleash_ms\x18\n" +
 	" \x01(\x03R\aleashMs\"c\n" +
 	"\x04Stop\x12\x14\n" +
@@ -2020,7 +2038,8 @@ var file_weir_v1_worker_proto_goTypes = []any{
 	(*LogAck)(nil),          // 25: weir.v1.LogAck
 	(*PrunedHint)(nil),      // 26: weir.v1.PrunedHint
 	(*Label)(nil),           // 27: weir.v1.Label
-	(*Outcome)(nil),         // 28: weir.v1.Outcome
+	(*Revision)(nil),        // 28: weir.v1.Revision
+	(*Outcome)(nil),         // 29: weir.v1.Outcome
 }
 var file_weir_v1_worker_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.WorkerMessage.hello:type_name -> weir.v1.WorkerHello
@@ -2033,34 +2052,35 @@ var file_weir_v1_worker_proto_depIdxs = []int32{
 	27, // 7: weir.v1.WorkerHello.labels:type_name -> weir.v1.Label
 	3,  // 8: weir.v1.WorkerHello.running:type_name -> weir.v1.RunningAttempt
 	4,  // 9: weir.v1.WorkerHello.status:type_name -> weir.v1.WorkerStatus
-	28, // 10: weir.v1.FinishedAttempt.outcome:type_name -> weir.v1.Outcome
-	12, // 11: weir.v1.NodeMessage.welcome:type_name -> weir.v1.Welcome
-	13, // 12: weir.v1.NodeMessage.redirect:type_name -> weir.v1.Redirect
-	14, // 13: weir.v1.NodeMessage.grants:type_name -> weir.v1.Grant
-	15, // 14: weir.v1.NodeMessage.stops:type_name -> weir.v1.Stop
-	16, // 15: weir.v1.NodeMessage.heartbeat_ack:type_name -> weir.v1.HeartbeatAck
-	17, // 16: weir.v1.NodeMessage.finish_acks:type_name -> weir.v1.FinishAck
-	18, // 17: weir.v1.NodeMessage.probe:type_name -> weir.v1.Probe
-	11, // 18: weir.v1.NodeMessage.pages:type_name -> weir.v1.PageRequest
-	10, // 19: weir.v1.NodeMessage.update:type_name -> weir.v1.UpdateOrder
-	26, // 20: weir.v1.NodeMessage.pruned_acks:type_name -> weir.v1.PrunedHint
-	0,  // 21: weir.v1.Stop.reason:type_name -> weir.v1.StopReason
-	28, // 22: weir.v1.FinishAck.outcome:type_name -> weir.v1.Outcome
-	20, // 23: weir.v1.LogUp.hello:type_name -> weir.v1.LogHello
-	21, // 24: weir.v1.LogUp.offers:type_name -> weir.v1.LogOffer
-	22, // 25: weir.v1.LogUp.chunks:type_name -> weir.v1.LogChunk
-	23, // 26: weir.v1.LogChunk.end:type_name -> weir.v1.LogEnd
-	13, // 27: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
-	25, // 28: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
-	1,  // 29: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
-	19, // 30: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
-	9,  // 31: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
-	24, // 32: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
-	31, // [31:33] is the sub-list for method output_type
-	29, // [29:31] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	28, // 10: weir.v1.WorkerHello.revision:type_name -> weir.v1.Revision
+	29, // 11: weir.v1.FinishedAttempt.outcome:type_name -> weir.v1.Outcome
+	12, // 12: weir.v1.NodeMessage.welcome:type_name -> weir.v1.Welcome
+	13, // 13: weir.v1.NodeMessage.redirect:type_name -> weir.v1.Redirect
+	14, // 14: weir.v1.NodeMessage.grants:type_name -> weir.v1.Grant
+	15, // 15: weir.v1.NodeMessage.stops:type_name -> weir.v1.Stop
+	16, // 16: weir.v1.NodeMessage.heartbeat_ack:type_name -> weir.v1.HeartbeatAck
+	17, // 17: weir.v1.NodeMessage.finish_acks:type_name -> weir.v1.FinishAck
+	18, // 18: weir.v1.NodeMessage.probe:type_name -> weir.v1.Probe
+	11, // 19: weir.v1.NodeMessage.pages:type_name -> weir.v1.PageRequest
+	10, // 20: weir.v1.NodeMessage.update:type_name -> weir.v1.UpdateOrder
+	26, // 21: weir.v1.NodeMessage.pruned_acks:type_name -> weir.v1.PrunedHint
+	0,  // 22: weir.v1.Stop.reason:type_name -> weir.v1.StopReason
+	29, // 23: weir.v1.FinishAck.outcome:type_name -> weir.v1.Outcome
+	20, // 24: weir.v1.LogUp.hello:type_name -> weir.v1.LogHello
+	21, // 25: weir.v1.LogUp.offers:type_name -> weir.v1.LogOffer
+	22, // 26: weir.v1.LogUp.chunks:type_name -> weir.v1.LogChunk
+	23, // 27: weir.v1.LogChunk.end:type_name -> weir.v1.LogEnd
+	13, // 28: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
+	25, // 29: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
+	1,  // 30: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
+	19, // 31: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
+	9,  // 32: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
+	24, // 33: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
+	32, // [32:34] is the sub-list for method output_type
+	30, // [30:32] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_worker_proto_init() }

@@ -4,9 +4,9 @@
 // - protoc             (unknown)
 // source: weir/v1/worker.proto
 
-// Between a worker and the cluster. State, not orders: the worker says what it
-// runs, the node says what it should run, and a lost stream, a new leader and a
-// restart are one case.
+// Calls between workers and the cluster. Messages carry state, not orders: the worker
+// reports what it runs and the node what it should run. So a lost stream, a new leader and
+// a restart are handled in the same way.
 
 package pb
 
@@ -31,10 +31,10 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type WorkerServiceClient interface {
-	// Session is the worker's one control stream. The first message up carries
-	// hello; the first message down carries welcome or redirect.
+	// Session is the worker's control stream. The worker's first message carries hello, the
+	// node's first message welcome or redirect.
 	Session(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WorkerMessage, NodeMessage], error)
-	// ShipLogs carries the log bytes of all the worker's attempts.
+	// ShipLogs carries the logs of all the worker's attempts.
 	ShipLogs(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[LogUp, LogDown], error)
 }
 
@@ -76,10 +76,10 @@ type WorkerService_ShipLogsClient = grpc.BidiStreamingClient[LogUp, LogDown]
 // All implementations must embed UnimplementedWorkerServiceServer
 // for forward compatibility.
 type WorkerServiceServer interface {
-	// Session is the worker's one control stream. The first message up carries
-	// hello; the first message down carries welcome or redirect.
+	// Session is the worker's control stream. The worker's first message carries hello, the
+	// node's first message welcome or redirect.
 	Session(grpc.BidiStreamingServer[WorkerMessage, NodeMessage]) error
-	// ShipLogs carries the log bytes of all the worker's attempts.
+	// ShipLogs carries the logs of all the worker's attempts.
 	ShipLogs(grpc.BidiStreamingServer[LogUp, LogDown]) error
 	mustEmbedUnimplementedWorkerServiceServer()
 }

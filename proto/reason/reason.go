@@ -1,37 +1,37 @@
-// Package reason names why a call was refused. Every status that a node
-// returns carries one as the reason of a google.rpc.ErrorInfo whose domain is
-// Domain, so that programs need not read the message. It promises that a name,
-// once given, keeps its meaning; it decides nothing.
+// Package reason lists the reasons for which the cluster refuses calls. Every error status of a
+// node has one, as the reason of a google.rpc.ErrorInfo whose domain is Domain. Programs can rely
+// on it instead of the message: a reason never changes its meaning.
 package reason
 
-// Domain is the domain of every ErrorInfo that a node attaches.
+// Domain is the domain of every ErrorInfo from a node.
 const Domain = "weir.build"
 
-// The reasons, each with the gRPC code it travels under.
+// The reasons, each with its gRPC code.
 const (
-	NotFound        = "not_found"        // NotFound: it never was
-	Expired         = "expired"          // NotFound: it was, and retention has forgotten it
-	Conflict        = "conflict"         // AlreadyExists: the name or key means something else
-	Fenced          = "fenced"           // Aborted: the lease is over, or another's
-	Full            = "full"             // ResourceExhausted: a documented limit
-	Invalid         = "invalid"          // InvalidArgument: it can never succeed as it is
-	TooOld          = "too_old"          // FailedPrecondition: the request key is older than the cluster remembers; outcome unknown
-	Refused         = "refused"          // FailedPrecondition: the state does not allow it (the message says which)
-	Unauthenticated = "unauthenticated"  // Unauthenticated: no, unknown or revoked capability
-	Denied          = "denied"           // PermissionDenied: the capability's kind may not do this
-	NoLeader        = "no_leader"        // Unavailable: no leader is known to this node; nothing happened
-	Empty           = "empty"            // Unavailable: the node has no data of a cluster yet; nothing happened, ask another
-	Busy            = "busy"             // Unavailable: too much waits to be committed; nothing happened, repeat it a little later
-	Interrupted     = "interrupted"      // Unavailable: the worker's session has ended, with the network or its silence; it may connect again at once
-	UnknownOutcome  = "unknown_outcome"  // Unavailable: it may or may not have happened; repeat with the same request key
+	NotFound        = "not_found"        // NotFound: it never existed
+	Expired         = "expired"          // NotFound: it existed, but is no longer kept
+	Conflict        = "conflict"         // AlreadyExists: the name or key is in use for something else
+	Fenced          = "fenced"           // Aborted: the lease is over, or belongs to another worker
+	Full            = "full"             // ResourceExhausted: a documented limit is reached
+	Invalid         = "invalid"          // InvalidArgument: the request can never succeed
+	TooOld          = "too_old"          // FailedPrecondition: the request key is older than the cluster remembers; the outcome is unknown
+	Refused         = "refused"          // FailedPrecondition: the current state does not allow it; the message says why
+	Unauthenticated = "unauthenticated"  // Unauthenticated: the capability is missing, unknown or revoked
+	Denied          = "denied"           // PermissionDenied: this kind of capability does not allow it
+	NoLeader        = "no_leader"        // Unavailable: the node knows no leader; nothing has changed
+	Empty           = "empty"            // Unavailable: the node has no data yet; nothing has changed, ask another node
+	Busy            = "busy"             // Unavailable: too many changes are waiting; nothing has changed, repeat the call later
+	Interrupted     = "interrupted"      // Unavailable: the worker's session has ended; it can reconnect at once
+	UnknownOutcome  = "unknown_outcome"  // Unavailable: it may or may not have happened; repeat it with the same request key
 	WrongCluster    = "wrong_cluster"    // FailedPrecondition: the caller belongs to another cluster
-	Upgrade         = "upgrade_required" // FailedPrecondition: the caller is older than this cluster's feature level
+	Upgrade         = "upgrade_required" // FailedPrecondition: the caller's release is too old for this cluster
 )
 
-// The metadata keys that travel beside calls.
+// Metadata keys of calls.
 const (
 	MetaAuthorization = "authorization"      // "Bearer TOKEN"
-	MetaClusterID     = "weir-cluster-id"    // refused when it is another's
-	MetaForwardedFor  = "weir-forwarded-for" // the caller's address; believed of nodes only
-	MetaRelayedBy     = "weir-relayed-by"    // the forwarding node's name; believed of nodes only
+	MetaClusterID     = "weir-cluster-id"    // the cluster that the caller expects; other clusters refuse the call
+	MetaForwardedFor  = "weir-forwarded-for" // the caller's address; only nodes may set it
+	MetaRelayedBy     = "weir-relayed-by"    // the name of the forwarding node; only nodes may set it
+	MetaKnownAs       = "weir-known-as"      // the caller's MetaClusterID; only nodes may set it
 )

@@ -11,12 +11,13 @@ import (
 	"filippo.io/age"
 )
 
-// Key opens what was sealed to its recipient. The zero Key is none.
+// Key is a pool's key. It decrypts what was encrypted to its recipient. The zero Key decrypts
+// nothing.
 type Key struct {
 	own *age.X25519Identity
 }
 
-// NewKey makes a key.
+// NewKey generates a key.
 func NewKey() (Key, error) {
 	own, err := age.GenerateX25519Identity()
 	if err != nil {
@@ -25,7 +26,7 @@ func NewKey() (Key, error) {
 	return Key{own}, nil
 }
 
-// ParseKey reads what Reveal returned. Its errors do not quote it.
+// ParseKey parses the text that Reveal returned. Its errors do not quote the text.
 func ParseKey(text string) (Key, error) {
 	own, err := age.ParseX25519Identity(text)
 	if err != nil {
@@ -42,7 +43,7 @@ func (k Key) Reveal() string {
 	return k.own.String()
 }
 
-// Recipient is what secrets are sealed to: age1...
+// Recipient returns the public key, to which secrets are encrypted: age1...
 func (k Key) Recipient() string {
 	if k.own == nil {
 		return ""
@@ -50,8 +51,7 @@ func (k Key) Recipient() string {
 	return k.own.Recipient().String()
 }
 
-// ID names the key, and tells it from every other: it is the fingerprint of the
-// recipient.
+// ID returns the fingerprint of the recipient.
 func (k Key) ID() string {
 	if k.own == nil {
 		return ""
@@ -59,7 +59,7 @@ func (k Key) ID() string {
 	return KeyID(k.Recipient())
 }
 
-// String names the key and hides the secret.
+// String returns the key's id and hides the secret.
 func (k Key) String() string { return k.ID() }
 
 // GoString hides the secret.
@@ -68,18 +68,18 @@ func (k Key) GoString() string { return fmt.Sprintf("seal.Key(%s)", k.ID()) }
 // Format hides the secret under every verb.
 func (k Key) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, k.ID()) }
 
-// MarshalText refuses: a key must not slip into JSON unnoticed.
+// MarshalText fails, so that a key never gets into JSON by accident.
 func (k Key) MarshalText() ([]byte, error) {
 	return nil, errors.New("encode a pool's key: secrets are not encoded; use Reveal where one is meant to leave the process")
 }
 
 func (k Key) identity() age.Identity { return k.own }
 
-// keyIDBytes of a SHA-256 are too many for another recipient to be found with the
-// same ones.
+// keyIDBytes is how much of a SHA-256 an id has: enough that nobody can find another recipient
+// with the same id.
 const keyIDBytes = 16
 
-// KeyID is the fingerprint of a recipient: 32 hex digits.
+// KeyID returns the fingerprint of a recipient: 32 hex digits.
 func KeyID(recipient string) string {
 	sum := sha256.Sum256([]byte(recipient))
 	return hex.EncodeToString(sum[:keyIDBytes])
@@ -95,7 +95,7 @@ func CheckKeyID(id string) error {
 	return nil
 }
 
-// CheckRecipient refuses what nothing can be sealed to.
+// CheckRecipient checks that secrets can be encrypted to a recipient.
 func CheckRecipient(text string) error {
 	_, err := parseRecipient(text)
 	return err
@@ -103,11 +103,11 @@ func CheckRecipient(text string) error {
 
 func parseRecipient(text string) (age.Recipient, error) {
 	if len(text) > maxRecipient {
-		return nil, errors.New("the recipient of a pool's secrets is too long for one: want age1 and 58 characters more")
+		return nil, errors.New("the recipient for a pool's secrets is too long: want age1 and 58 more characters")
 	}
 	to, err := age.ParseX25519Recipient(text)
 	if err != nil {
-		return nil, errors.New("the recipient of a pool's secrets is malformed: want age1..., of which the checksum is right")
+		return nil, errors.New("the recipient for a pool's secrets is malformed: want age1... with a valid checksum")
 	}
 	return to, nil
 }

@@ -1,15 +1,12 @@
-// Package seal closes and opens boxes of secrets: a client seals a job's secrets to
-// the age key of a pool (filippo.io/age), and only that pool's workers open them.
+// Package seal encrypts a job's secrets to the age key of a pool (filippo.io/age), so that only
+// the pool's workers can decrypt them.
 //
-// It promises that a box opens for its own job only: it is bound to the pool and to
-// everything that the job's description says, so that nobody who gets hold of a box,
-// a node included, can put it into a job of another making. It promises too that a
-// Key that is printed, logged or formatted shows nothing secret, and that errors
-// quote no value.
+// The encrypted secrets are called a box. A box is bound to its pool and job: nobody, not even
+// a node, can use it in another job. A Key that is printed, logged or formatted shows nothing
+// secret, and errors quote no secret.
 //
-// It refuses to decide who may have a key and which recipient is the right one:
-// whoever seals compares the recipient's id with one that came by a way that can be
-// trusted.
+// The package does not decide who may have a key, or which recipient is the right one. Clients
+// compare the recipient's id with one from a trusted source.
 package seal
 
 import (
@@ -29,31 +26,31 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Limits of a job's secrets.
+// Limits on a job's secrets.
 const (
 	MaxSecrets = 32
 	MaxBytes   = 64 << 10        // all ids and values together
-	MaxBox     = MaxBytes + 8192 // what a box of so much can take
+	MaxBox     = MaxBytes + 8192 // the largest box for them
 	MaxID      = 63
 )
 
 // Errors of Open.
 var (
-	ErrNoKey    = errors.New("no key that is held here opens it")
-	ErrOtherJob = errors.New("the secrets were sealed for another job: somebody changed this one after it was sealed, or took them from elsewhere")
+	ErrNoKey    = errors.New("this worker has no key that decrypts them")
+	ErrOtherJob = errors.New("the secrets were encrypted for another job: somebody has changed this job, or copied its secrets from another one")
 )
 
 var validID = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$`)
 
-// CheckID refuses what can be no secret's id: it is the name of a file, too.
+// CheckID checks a secret's id, which is also a file name.
 func CheckID(id string) error {
 	if !validID.MatchString(id) {
-		return fmt.Errorf("secret id %.70q: want 1 to %d of A-Z a-z 0-9 . _ -, first and last a letter or digit", id, MaxID)
+		return fmt.Errorf("secret id %.70q: want 1 to %d of A-Z a-z 0-9 . _ -, beginning and ending with a letter or digit", id, MaxID)
 	}
 	return nil
 }
 
-// Check refuses secrets that no job may carry.
+// Check refuses secrets that no job may have.
 func Check(secrets map[string][]byte) error {
 	if len(secrets) > MaxSecrets {
 		return fmt.Errorf("%d secrets, at most %d are allowed", len(secrets), MaxSecrets)
@@ -69,13 +66,13 @@ func Check(secrets map[string][]byte) error {
 		size += len(id) + len(value)
 	}
 	if size > MaxBytes {
-		return fmt.Errorf("the secrets are %d bytes together, at most %d are allowed: seal a key, and encrypt the rest with it", size, MaxBytes)
+		return fmt.Errorf("the secrets have %d bytes together, at most %d are allowed: encrypt larger data yourself, and give the job only its key", size, MaxBytes)
 	}
 	return nil
 }
 
-// Seal puts secrets, which Check has let pass, into a job for a pool. The rest of
-// spec must be complete: it must not change any more.
+// Seal encrypts secrets for a pool, and adds them to a job. The job's other fields must not
+// change afterwards.
 func Seal(recipient, pool string, spec *pb.JobSpec, secrets map[string][]byte) error {
 	if err := Check(secrets); err != nil {
 		return err
@@ -94,10 +91,10 @@ func Seal(recipient, pool string, spec *pb.JobSpec, secrets map[string][]byte) e
 	slices.SortFunc(set.Secrets, func(a, b *pb.Secret) int { return cmp.Compare(a.Id, b.Id) })
 	spec.Sealed = sealed
 	if set.JobSha256, err = digest(pool, spec); err != nil {
-		return fmt.Errorf("seal secrets: %w", err)
+		return fmt.Errorf("encrypt secrets: %w", err)
 	}
 	if sealed.Box, err = encrypt(to, set); err != nil {
-		return fmt.Errorf("seal secrets: %w", err)
+		return fmt.Errorf("encrypt secrets: %w", err)
 	}
 	return nil
 }
@@ -121,8 +118,7 @@ func encrypt(to age.Recipient, set *pb.SecretSet) ([]byte, error) {
 	return box.Bytes(), nil
 }
 
-// Open returns the secrets of a job that came to a worker of the pool. The box may
-// have come beside the spec.
+// Open decrypts a job's secrets on a worker. The box may have come separately from spec.
 func Open(keys []Key, pool string, spec *pb.JobSpec, box []byte) (map[string][]byte, error) {
 	sealed := spec.GetSealed()
 	at := slices.IndexFunc(keys, func(k Key) bool { return k.ID() == sealed.GetKey() })
@@ -150,20 +146,20 @@ func Open(keys []Key, pool string, spec *pb.JobSpec, box []byte) (map[string][]b
 func decrypt(k Key, box []byte) (*pb.SecretSet, error) {
 	r, err := age.Decrypt(bytes.NewReader(box), k.identity())
 	if err != nil {
-		return nil, fmt.Errorf("%w: it is damaged, or was sealed to another key than it says", ErrNoKey)
+		return nil, fmt.Errorf("%w: they are damaged, or name the wrong key", ErrNoKey)
 	}
 	plain, err := io.ReadAll(io.LimitReader(r, 2*MaxBytes))
 	if err != nil {
-		return nil, errors.New("the sealed secrets are damaged")
+		return nil, errors.New("the encrypted secrets are damaged")
 	}
 	set := &pb.SecretSet{}
 	if err := proto.Unmarshal(plain, set); err != nil {
-		return nil, errors.New("what was sealed are no secrets of a job")
+		return nil, errors.New("the encrypted data does not contain a job's secrets")
 	}
 	return set, nil
 }
 
-// digest is of the pool and of all that a job's description says but the box.
+// digest returns a hash of the pool and of everything in the job except the box.
 func digest(pool string, spec *pb.JobSpec) ([]byte, error) {
 	bare, err := proto.MarshalOptions{Deterministic: true}.Marshal(WithoutBox(spec))
 	if err != nil {
@@ -175,7 +171,7 @@ func digest(pool string, spec *pb.JobSpec) ([]byte, error) {
 	return h.Sum(nil), nil
 }
 
-// WithoutBox returns a description, without its box.
+// WithoutBox returns spec without its encrypted secrets.
 func WithoutBox(spec *pb.JobSpec) *pb.JobSpec {
 	if len(spec.GetSealed().GetBox()) == 0 {
 		return spec

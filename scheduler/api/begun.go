@@ -10,11 +10,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A client or a pool that is made with its first capability takes two commits. When
-// the leader is lost between them, or its answer is, the same call comes again with
-// the same token: it finds the first half done, and goes on.
+// Making a client or a pool together with its first capability takes two commits. If
+// the leader fails between them, or its answer is lost, the caller repeats the call
+// with the same token. The repeated call finds the first half done, and continues.
 
-// addClient adds a client, or finds the one that an earlier try has added.
+// addClient adds a client, or finds the one that an earlier try added.
 func (s *Server) addClient(ctx context.Context, req *pb.AddClientRequest, rate float64) error {
 	add := &pb.Command_AddClient{AddClient: &pb.AddClient{Name: req.Name, Rate: rate}}
 	_, err := s.propose(ctx, &pb.Command{Op: add})
@@ -29,7 +29,7 @@ func (s *Server) addClient(ctx context.Context, req *pb.AddClientRequest, rate f
 	return err
 }
 
-// createPool creates a pool, or finds the one that an earlier try has created.
+// createPool creates a pool, or finds the one that an earlier try created.
 func (s *Server) createPool(ctx context.Context, req *pb.CreatePoolRequest) error {
 	config := learning(req.Config)
 	create := &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: req.Name, Config: config}}
@@ -47,9 +47,9 @@ func (s *Server) createPool(ctx context.Context, req *pb.CreatePoolRequest) erro
 	return err
 }
 
-// begun says whether err, a conflict, is about what an earlier try of the same call
-// has made: it is as asked, and nobody but the owner of the token has been given a
-// capability of it since.
+// begun reports whether err, a conflict, is about what an earlier try of the same call has
+// made: it is as requested, and only the owner of the token has been given a capability for it
+// since.
 func (s *Server) begun(err error, token []byte, find func(*fsm.State) (created int64, asAsked bool), of func(*fsm.Capability) bool) bool {
 	refusal, refused := errors.AsType[*fsm.Refusal](err)
 	if !refused || refusal.Kind != fsm.Conflict || len(token) == 0 {

@@ -10,18 +10,24 @@ import (
 	"github.com/weirbuild/weir/scheduler/auth"
 )
 
-// AdminInit makes the cluster's first admin capability.
+// AdminInit creates the cluster's first admin capability, or another one for an operator
+// who lost it but has a node's key, which already allows reading and changing the state.
 func (s *Server) AdminInit(ctx context.Context, req *pb.AdminInitRequest) (*pb.NewCapability, error) {
 	if err := checkToken(req.TokenSha256); err != nil {
 		return nil, err
+	}
+	if req.Again {
+		return s.newCapability(ctx, req.TokenSha256, &pb.Capability{
+			Kind: pb.CapabilityKind_CAPABILITY_ADMIN, Note: "made with the certificate of " + auth.From(ctx).Name(),
+		}, false)
 	}
 	return s.newCapability(ctx, req.TokenSha256, &pb.Capability{
 		Kind: pb.CapabilityKind_CAPABILITY_ADMIN, Note: "first of the cluster",
 	}, true)
 }
 
-// AddClient makes a client, and its first submit capability when the request
-// brings the hash of its token: then the same call may be repeated.
+// AddClient creates a client. If the request has the hash of a token, it also creates the
+// client's first submit capability, and the call may be repeated.
 func (s *Server) AddClient(ctx context.Context, req *pb.AddClientRequest) (*pb.NewCapability, error) {
 	if err := auth.From(ctx).MayRunCluster(); err != nil {
 		return nil, err
@@ -40,7 +46,7 @@ func (s *Server) AddClient(ctx context.Context, req *pb.AddClientRequest) (*pb.N
 		return nil, &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("add client %q: %v", req.Name, err)}
 	}
 	if len(req.Pools) > 0 && len(req.TokenSha256) == 0 {
-		return nil, &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("add client %q: pools limit a capability, and it is to get none; name them when you make it one (weir cap create submit)", req.Name)}
+		return nil, &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("add client %q: pools limit a capability, and none is being made; name the pools when you make one (weir cap create submit)", req.Name)}
 	}
 	if err := s.addClient(ctx, req, rate); err != nil {
 		return nil, err
@@ -52,7 +58,7 @@ func (s *Server) AddClient(ctx context.Context, req *pb.AddClientRequest) (*pb.N
 		Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: req.Name, Pools: req.Pools, Note: "first of the client",
 	}, false)
 	if err != nil {
-		return nil, fmt.Errorf("client %s was added, its capability was not made (make one with weir cap create): %w", req.Name, err)
+		return nil, fmt.Errorf("client %s was added, but without a capability (make one with weir cap create): %w", req.Name, err)
 	}
 	return made, nil
 }
@@ -73,7 +79,7 @@ func (s *Server) RemoveClient(ctx context.Context, req *pb.RemoveClientRequest) 
 	return reply, nil
 }
 
-// SetClientRate changes what a client's jobs to come cost its share.
+// SetClientRate changes how much future jobs count against a client's fair share.
 func (s *Server) SetClientRate(ctx context.Context, req *pb.SetClientRateRequest) (*pb.Client, error) {
 	if err := auth.From(ctx).MayRunCluster(); err != nil {
 		return nil, err
@@ -91,7 +97,7 @@ func (s *Server) SetClientLimit(ctx context.Context, req *pb.SetClientLimitReque
 		return nil, err
 	}
 	set := &pb.Command_SetClientLimit{SetClientLimit: &pb.SetClientLimit{Name: req.Name, MaxRunning: req.MaxRunning}}
-	if _, err := s.propose(ctx, &pb.Command{MinLevel: permitLevel, Op: set}); err != nil {
+	if _, err := s.propose(ctx, &pb.Command{MinLevel: concurrencyLevel, Op: set}); err != nil {
 		return nil, err
 	}
 	return &pb.Client{Name: req.Name, MaxRunning: req.MaxRunning}, nil
@@ -108,7 +114,7 @@ func (s *Server) ListClients(ctx context.Context, req *pb.ListClientsRequest) (*
 	return reply, err
 }
 
-// CreateCapability makes a capability of any kind.
+// CreateCapability creates a capability of any kind.
 func (s *Server) CreateCapability(ctx context.Context, req *pb.CreateCapabilityRequest) (*pb.NewCapability, error) {
 	if err := checkToken(req.TokenSha256); err != nil {
 		return nil, err
@@ -118,7 +124,7 @@ func (s *Server) CreateCapability(ctx context.Context, req *pb.CreateCapabilityR
 	}, false)
 }
 
-// ListCapabilities returns the capabilities, the revoked ones too if asked.
+// ListCapabilities returns the capabilities, including revoked ones on request.
 func (s *Server) ListCapabilities(ctx context.Context, req *pb.ListCapabilitiesRequest) (*pb.ListCapabilitiesReply, error) {
 	reply := &pb.ListCapabilitiesReply{}
 	err := s.read(ctx, req.Stale, func(st *fsm.State) {
@@ -131,8 +137,7 @@ func (s *Server) ListCapabilities(ctx context.Context, req *pb.ListCapabilitiesR
 	return reply, err
 }
 
-// RevokeCapability ends a capability and, within a second, every stream that
-// was opened with it.
+// RevokeCapability revokes a capability. Streams opened with it end within a second.
 func (s *Server) RevokeCapability(ctx context.Context, req *pb.RevokeCapabilityRequest) (*pb.RevokeCapabilityReply, error) {
 	revoke := &pb.Command_RevokeCapability{RevokeCapability: &pb.RevokeCapability{Id: req.Id}}
 	if _, err := s.propose(ctx, &pb.Command{Op: revoke}); err != nil {
@@ -166,13 +171,12 @@ func (s *Server) localCapability(id string) (*pb.Capability, error) {
 		}
 	})
 	if found == nil {
-		return nil, &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("there is no capability %s: weir cap list shows those that are", quote(id))}
+		return nil, &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("there is no capability %s: 'weir cap list' shows the capabilities", quote(id))}
 	}
 	return found, nil
 }
 
-// checkSideToken checks the hash of a token that rides along with another
-// request, if there is one.
+// checkSideToken checks the hash of a token that is part of another request, if there is one.
 func (s *Server) checkSideToken(id auth.Identity, token []byte) error {
 	if len(token) == 0 {
 		return nil

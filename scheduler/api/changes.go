@@ -16,8 +16,8 @@ const auditLevel = 4
 
 const defaultChanges = 100
 
-// ListChanges lists who changed what, oldest first. A capability for some pools
-// sees the changes of those.
+// ListChanges lists who changed what, oldest first. A capability that is limited to some pools
+// sees only their changes.
 func (s *Server) ListChanges(ctx context.Context, req *pb.ListChangesRequest) (*pb.ListChangesReply, error) {
 	id := auth.From(ctx)
 	limit := int(min(req.Limit, maxPage))
@@ -54,8 +54,8 @@ func (s *Server) ListChanges(ctx context.Context, req *pb.ListChangesRequest) (*
 	return reply, err
 }
 
-// recordChange puts a change into the audit that no command makes. It has
-// happened: that it could not be recorded is the caller's to tell.
+// recordChange records in the audit a change that no command makes. The change has already
+// happened, so the caller has to report a failure to record it.
 func (s *Server) recordChange(ctx context.Context, c *pb.RecordChange) error {
 	level := uint32(0)
 	s.Store.View(func(st *fsm.State) { level = st.FeatureLevel() })

@@ -12,7 +12,7 @@ import (
 
 func TestAbsences(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, here := newAbsences(), map[fsm.JobID]bool{}
+		a, here := newAbsences(nil), map[fsm.JobID]bool{}
 		after := func(d time.Duration, want ...fsm.JobID) {
 			t.Helper()
 			<-time.After(d)
@@ -34,7 +34,15 @@ func TestAbsences(t *testing.T) {
 		after(keptFor-time.Second, 2)
 		after(time.Second, 1, 2)
 
-		a.beginAll([]fsm.JobID{3}) // another office: nobody has come to it yet
+		a.end(1)
+		a.beginFor(1, mayBeAway(&pb.WatchRequest{AwayMs: 45_000})) // it asked for more time
+		after(45*time.Second-time.Second, 2)
+		after(time.Second, 1, 2)
+		if most := mayBeAway(&pb.WatchRequest{AwayMs: 1 << 31}); most != keptMost {
+			t.Errorf("a client may be away for %v", most)
+		}
+
+		a.beginAll([]fsm.JobID{3}) // another term: nobody has come yet
 		after(returnFor - time.Second)
 		after(time.Second, 1, 2, 3)
 		for id := range fsm.JobID(3) {

@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/lead"
 )
 
-// reasonCodes says under which code each reason travels.
+// reasonCodes maps each reason to its gRPC code.
 var reasonCodes = map[string]codes.Code{
 	reason.NotFound:        codes.NotFound,
 	reason.Expired:         codes.NotFound,
@@ -35,16 +35,14 @@ var reasonCodes = map[string]codes.Code{
 	reason.Upgrade:         codes.FailedPrecondition,
 }
 
-// reasonsBelow says what the errors of the layers below mean to a caller. An unknown
-// outcome comes first: its cause, which it wraps, may read as if nothing had
-// happened.
+// reasonsBelow maps errors of the lower layers to reasons. An unknown outcome comes first: it
+// wraps its cause, which alone may mean that nothing happened.
 var reasonsBelow = []struct {
 	err    error
 	reason string
 }{
 	{raftnode.ErrUnknownOutcome, reason.UnknownOutcome},
 	{raftnode.ErrNotLeader, reason.NoLeader},
-	{raftnode.ErrHandingOver, reason.NoLeader},
 	{raftnode.ErrClosed, reason.NoLeader},
 	{raftnode.ErrBusy, reason.Busy},
 	{lead.ErrInterrupted, reason.Interrupted},
@@ -54,7 +52,7 @@ var reasonsBelow = []struct {
 	{raftnode.ErrWrongCluster, reason.WrongCluster},
 }
 
-// reasonFor returns the reason of an error, "" when it has none.
+// reasonFor returns the reason of an error, or "" if it has none.
 func reasonFor(err error) string {
 	if r, ok := errors.AsType[*fsm.Refusal](err); ok {
 		return string(r.Kind)
@@ -74,8 +72,7 @@ func reasonFor(err error) string {
 	return ""
 }
 
-// Status returns the gRPC status that err travels as. It is the only place
-// that chooses one.
+// Status returns the gRPC status for err. No other code chooses one.
 func Status(err error) error {
 	if err == nil {
 		return nil
@@ -106,8 +103,8 @@ func withReason(code codes.Code, name, message string) error {
 	return detailed.Err()
 }
 
-// mayRepeat reports whether a call that ended with err has certainly changed
-// nothing, so that another leader may be asked.
+// mayRepeat reports whether a call that ended with err has certainly changed nothing, so that
+// it can be sent to another leader.
 func mayRepeat(err error) bool {
 	why := reasonFor(err)
 	return why == reason.NoLeader || why == reason.Empty

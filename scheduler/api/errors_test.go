@@ -29,7 +29,6 @@ func TestStatus(t *testing.T) {
 		"refusal":             {&fsm.Refusal{Kind: fsm.Full, Message: "m"}, codes.ResourceExhausted, reason.Full},
 		"wrapped refusal":     {fmt.Errorf("op: %w", &fsm.Refusal{Kind: fsm.Expired, Message: "m"}), codes.NotFound, reason.Expired},
 		"not leader":          {fmt.Errorf("x: %w", raftnode.ErrNotLeader), codes.Unavailable, reason.NoLeader},
-		"handing over":        {raftnode.ErrHandingOver, codes.Unavailable, reason.NoLeader},
 		"stopping":            {raftnode.ErrClosed, codes.Unavailable, reason.NoLeader},
 		"unknown outcome":     {fmt.Errorf("%w: %w", raftnode.ErrUnknownOutcome, context.DeadlineExceeded), codes.Unavailable, reason.UnknownOutcome},
 		"busy":                {raftnode.ErrBusy, codes.Unavailable, reason.Busy},
@@ -93,7 +92,7 @@ func TestEveryReasonHasACode(t *testing.T) {
 
 func TestMayRepeatOnlyWhatChangedNothing(t *testing.T) {
 	for err, want := range map[error]bool{
-		raftnode.ErrNotLeader: true, raftnode.ErrHandingOver: true, raftnode.ErrClosed: true, raftnode.ErrUnknownOutcome: false, raftnode.ErrBusy: false,
+		raftnode.ErrNotLeader: true, raftnode.ErrClosed: true, raftnode.ErrUnknownOutcome: false, raftnode.ErrBusy: false,
 		fmt.Errorf("%w: %w", raftnode.ErrUnknownOutcome, raftnode.ErrClosed): false, fmt.Errorf("%w: %w", raftnode.ErrUnknownOutcome, raftnode.ErrNotLeader): false,
 		errors.New("x"): false, Status(raftnode.ErrNotLeader): true, Status(raftnode.ErrUnknownOutcome): false,
 	} {

@@ -19,26 +19,26 @@ import (
 )
 
 const (
-	// eventsEvery is how often a reader of events hears how far the log is, and at
-	// most after which a node without a leader sends its readers elsewhere.
+	// eventsEvery is how often a reader of events is told how far the log is. A node
+	// without a leader sends its readers elsewhere after at most this time.
 	eventsEvery = 5 * time.Second
 	eventsBatch = 500
 )
 
-// eventNames are the kinds of event that are shown, and how they are called. What
-// becomes of logs, and of jobs that nobody remembers, is not of interest.
+// eventNames maps the kinds of event that are shown to their names. Events about logs
+// and about the removal of old jobs are not shown.
 var eventNames = map[fsm.EventKind]string{
 	fsm.JobQueued: "job-queued", fsm.JobBackoff: "job-backoff", fsm.LeaseGranted: "job-started",
 	fsm.CancelRequested: "job-cancelling", fsm.AttemptEnded: "attempt-ended", fsm.JobSettled: "job-ended",
 	fsm.WorkerConnected: "worker-connected", fsm.WorkerDisconnected: "worker-disconnected", fsm.WorkerPaused: "worker-paused",
 	fsm.HintsForgotten: "worker-pruned", fsm.WorkerRegistered: "worker-registered", fsm.WorkerForgotten: "worker-forgotten",
 	fsm.PoolChanged: "pool-changed", fsm.PoolDeleted: "pool-deleted", fsm.LeaderChanged: "leader-changed",
-	fsm.ClientChanged: "client-changed", fsm.CapabilityCreated: "capability-created", fsm.CapabilityRevoked: "capability-revoked",
+	fsm.ClientChanged: "client-changed", fsm.TimeSet: "time-set", fsm.StateRestored: "state-restored", fsm.CapabilityCreated: "capability-created", fsm.CapabilityRevoked: "capability-revoked",
 }
 
-// WatchEvents sends what this node applies, in the order of the log. The same
-// events have the same places on every node, so that a reader goes on at another
-// one. A reader that is slower than what happens is told so, and holds nothing up.
+// WatchEvents sends what this node applies, in the order of the log. Events
+// have the same positions on every node, so a reader can continue at another node. A
+// reader that falls behind gets an error and delays nobody.
 func (s *Server) WatchEvents(req *pb.WatchEventsRequest, stream grpc.ServerStreamingServer[pb.Events]) error {
 	r, err := s.eventReader(stream.Context(), req)
 	if err != nil {
@@ -49,7 +49,7 @@ func (s *Server) WatchEvents(req *pb.WatchEventsRequest, stream grpc.ServerStrea
 	}
 	ticker := time.NewTicker(eventsEvery)
 	defer ticker.Stop()
-	late := true // say at once where this begins
+	late := true // tell the reader at once where the stream begins
 	for {
 		found, next, wait, err := s.Store.Events(r.at, eventsBatch)
 		if err != nil {
@@ -72,7 +72,7 @@ func (s *Server) WatchEvents(req *pb.WatchEventsRequest, stream grpc.ServerStrea
 			continue
 		}
 		if _, ok := s.Forwarder.Leader(); !ok {
-			return fmt.Errorf("node %s hears no leader, so it hears of nothing: %w", s.Name, raftnode.ErrNotLeader)
+			return fmt.Errorf("node %s has no leader, so it gets no events: %w", s.Name, raftnode.ErrNotLeader)
 		}
 		select {
 		case <-wait:
@@ -84,7 +84,7 @@ func (s *Server) WatchEvents(req *pb.WatchEventsRequest, stream grpc.ServerStrea
 	}
 }
 
-// eventReader is what one WatchEvents reads, and from where.
+// eventReader is what one WatchEvents call reads, and from where.
 type eventReader struct {
 	id    auth.Identity
 	at    state.Position
@@ -110,20 +110,20 @@ func (s *Server) eventReader(ctx context.Context, req *pb.WatchEventsRequest) (*
 	}
 	for _, kind := range r.kinds {
 		if !slices.Contains(EventKinds(), kind) {
-			return nil, invalid("there are no events %s: there are %s", quote(kind), strings.Join(EventKinds(), ", "))
+			return nil, invalid("unknown kind of event %s: use %s", quote(kind), strings.Join(EventKinds(), ", "))
 		}
 	}
 	end := s.Store.End()
 	switch {
 	case req.From == 0:
 		r.at = end
-	case req.From > end.Index && s.Forwarder.Leads(): // others may only be behind
+	case req.From > end.Index && s.Forwarder.Leads(): // another node may only lag behind
 		return nil, goneRefusal(&state.AheadError{Asked: req.From, Next: end.Index})
 	}
 	return r, nil
 }
 
-// EventKinds are the names of the kinds of event, sorted.
+// EventKinds returns the sorted names of the kinds of event.
 func EventKinds() []string {
 	var names []string
 	for _, name := range eventNames {
@@ -161,7 +161,7 @@ func (r *eventReader) maySee(e *state.Past) bool {
 		return r.id.Kind != auth.Submit && len(r.id.Pools) == 0
 	}
 	if e.Job != 0 {
-		return r.id.SeesJob(e.Client, e.Pool)
+		return r.id.SeesJob(e.Job, e.Client, e.Pool)
 	}
 	return r.id.Kind != auth.Submit && r.id.InPool(e.Pool)
 }

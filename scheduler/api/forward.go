@@ -19,23 +19,23 @@ import (
 	"github.com/weirbuild/weir/scheduler/auth"
 )
 
-// Without a leader a caller hears so within five seconds: it waits for one this
-// long, and the other nodes are asked for their state in what is left.
+// Without a leader, a caller gets an error within five seconds: the node waits this
+// long for a leader, then asks the other nodes for their state in the time left.
 const (
 	leaderWait  = 2500 * time.Millisecond
 	surveyWait  = 800 * time.Millisecond
 	callTimeout = 4800 * time.Millisecond
 	leaderPoll  = 25 * time.Millisecond
-	onTheWay    = 100 * time.Millisecond // that an answer may take to the caller
+	onTheWay    = 100 * time.Millisecond // for the answer to reach the caller
 )
 
-// Peers is the connections to the other members.
+// Peers provides connections to the other members.
 type Peers interface {
-	Conn(member string) (*grpc.ClientConn, error)
+	Conn(member string) (grpc.ClientConnInterface, error)
 	Members() []raftnode.Member
 }
 
-// Forwarder passes calls on to the leader.
+// Forwarder forwards calls to the leader.
 type Forwarder struct {
 	Name   string // this node's
 	Leads  func() bool
@@ -46,12 +46,12 @@ type Forwarder struct {
 	Guard    *auth.Guard
 	Survey   *Survey
 
-	// Stopping is closed when this node stops: nobody waits for a leader any more.
+	// Stopping is closed when this node stops, so that no call waits for a leader.
 	Stopping <-chan struct{}
 }
 
-// Unary is the interceptor of unary calls. Here or on the leader, a call takes
-// at most callTimeout.
+// Unary is the interceptor of unary calls. A call takes at most callTimeout, here or on the
+// leader.
 func (f *Forwarder) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	m := methods[info.FullMethod]
 	if m.stays(req) {
@@ -71,7 +71,7 @@ func (f *Forwarder) Unary(ctx context.Context, req any, info *grpc.UnaryServerIn
 	}
 }
 
-// try makes one attempt, here or at the leader.
+// try makes one attempt, on this node or on the leader.
 func (f *Forwarder) try(ctx context.Context, m *method, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	if f.Leads() {
 		return f.here(ctx, req, info, next)
@@ -95,8 +95,8 @@ func (f *Forwarder) try(ctx context.Context, m *method, req any, info *grpc.Unar
 	return reply, nil
 }
 
-// unlessDeposed is the error of a call to a leader: if the call was given up because
-// there is another leader now, that.
+// unlessDeposed returns the error of a call to a leader. If the call was given up because there
+// is another leader now, it returns that as the error.
 func unlessDeposed(led context.Context, err error) error {
 	if cause := context.Cause(led); status.Code(err) == codes.Canceled && errors.Is(cause, raftnode.ErrNotLeader) {
 		return status.Error(codes.Unavailable, cause.Error())
@@ -114,23 +114,22 @@ func (f *Forwarder) here(ctx context.Context, req any, info *grpc.UnaryServerInf
 	return next(ctx, req)
 }
 
-// way is the way to a leader; the zero one needs no connection, as this node
-// leads.
+// way is the connection to a leader. The zero value means that this node leads.
 type way struct {
 	leader raftnode.NodeID
-	conn   *grpc.ClientConn
+	conn   grpc.ClientConnInterface
 }
 
 func (w way) here() bool { return w.conn == nil }
 
-// toLeader returns the way to the leader. What another node has passed on is not
-// passed on again: two nodes that disagree on who leads would go on for ever.
+// toLeader returns the way to the leader. It does not forward a forwarded call again: two nodes
+// that disagree on who leads would pass it back and forth for ever.
 func (f *Forwarder) toLeader(ctx context.Context) (way, error) {
 	if auth.Forwarded(ctx) {
 		return way{}, fmt.Errorf("node %s was asked as the leader: %w", f.Name, raftnode.ErrNotLeader)
 	}
 	leader, ok := f.Leader()
-	if !ok || leader.Name == f.Name { // elected, but not in office yet
+	if !ok || leader.Name == f.Name { // elected, but not leading yet
 		return way{}, raftnode.ErrNotLeader
 	}
 	return f.wayTo(leader)
@@ -144,18 +143,20 @@ func (f *Forwarder) wayTo(leader raftnode.Peer) (way, error) {
 	return way{leader.ID, conn}, nil
 }
 
-// outgoing carries the caller's token and address to the leader.
+// outgoing passes the caller's token and address on to the leader.
 func (f *Forwarder) outgoing(ctx context.Context) context.Context {
 	pairs := []string{reason.MetaForwardedFor, auth.From(ctx).Remote}
+	if known := auth.From(ctx).Cluster; known != "" {
+		pairs = append(pairs, reason.MetaKnownAs, known)
+	}
 	for _, v := range metadata.ValueFromIncomingContext(ctx, reason.MetaAuthorization) {
 		pairs = append(pairs, reason.MetaAuthorization, v)
 	}
 	return metadata.NewOutgoingContext(ctx, metadata.Pairs(pairs...))
 }
 
-// fromLeader says what a failed call to the leader means: a status of the
-// leader's own stays as it is, a broken connection has changed nothing when the
-// call was harmless or was never sent.
+// fromLeader interprets the error of a call to the leader. It keeps the leader's own status. A
+// broken connection has changed nothing if the call is harmless or was never sent.
 func fromLeader(err error, harmless bool) error {
 	s := status.Convert(err)
 	if reasonFor(err) != "" || s.Code() != codes.Unavailable && s.Code() != codes.DeadlineExceeded {
@@ -183,8 +184,8 @@ func (f *Forwarder) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServe
 	return f.pass(ss, to, f.outgoing(ss.Context()), info.FullMethod, m)
 }
 
-// awaitLeader returns the way to the leader, which may be this node. It waits for
-// one to be elected, but not for long.
+// awaitLeader returns the way to the leader, which may be this node. It waits a short time for
+// an election.
 func (f *Forwarder) awaitLeader(ctx context.Context) (way, error) {
 	giveUp := giveUpAt(ctx)
 	for {
@@ -212,7 +213,7 @@ func (f *Forwarder) streamHere(srv any, ss grpc.ServerStream, info *grpc.StreamS
 	return next(srv, inContext{ss, ctx})
 }
 
-// inContext is a stream with another context.
+// inContext is a stream with a different context.
 type inContext struct {
 	grpc.ServerStream
 	ctx context.Context
@@ -220,11 +221,16 @@ type inContext struct {
 
 func (s inContext) Context() context.Context { return s.ctx }
 
-// pass connects a stream to the same method of the leader until either side ends
-// it, or this node knows another leader.
+// pass connects a stream to the same method of the leader until either side ends it, or this
+// node learns of another leader.
 func (f *Forwarder) pass(ss grpc.ServerStream, to way, out context.Context, name string, m *method, first ...proto.Message) error {
-	out, cancel := f.WhileLed(out, to.leader)
+	out, cancel := context.WithCancel(out)
 	defer cancel()
+	if !m.yield {
+		led, stop := f.WhileLed(out, to.leader)
+		defer stop()
+		out = led
+	}
 	up, err := to.conn.NewStream(out, &m.desc, name)
 	if err != nil {
 		return fromLeader(unlessDeposed(out, err), true)
@@ -241,11 +247,11 @@ func (f *Forwarder) pass(ss grpc.ServerStream, to way, out context.Context, name
 	return <-ended
 }
 
-// passUp carries the caller's messages until it closes its side.
+// passUp forwards the caller's messages until the caller closes its side.
 func passUp(ss grpc.ServerStream, up grpc.ClientStream, m *method, first []proto.Message) error {
 	for _, msg := range first {
 		if err := up.SendMsg(msg); err != nil {
-			return nil // passDown hears why
+			return nil // passDown gets the reason
 		}
 	}
 	for {
@@ -261,9 +267,9 @@ func passUp(ss grpc.ServerStream, up grpc.ClientStream, m *method, first []proto
 	}
 }
 
-// passDown carries the other node's messages until it ends the stream.
+// passDown forwards the other node's messages until that node ends the stream.
 func passDown(ss grpc.ServerStream, up grpc.ClientStream, m *method) error {
-	if _, err := up.Header(); err == nil { // that a stream has begun is an answer too
+	if _, err := up.Header(); err == nil { // tells the caller that the stream has begun
 		if err := ss.SendHeader(metadata.MD{}); err != nil {
 			return err
 		}
@@ -291,8 +297,8 @@ func answerBy(ctx context.Context) time.Time {
 	return by
 }
 
-// giveUpAt is until when a leader is waited for, so that there is time left to
-// say why there is none.
+// giveUpAt returns how long to wait for a leader, so that there is time left to say why there
+// is none.
 func giveUpAt(ctx context.Context) time.Time {
 	at := time.Now().Add(leaderWait)
 	if deadline, ok := ctx.Deadline(); ok && deadline.Add(-surveyWait-onTheWay).Before(at) {
@@ -301,7 +307,7 @@ func giveUpAt(ctx context.Context) time.Time {
 	return at
 }
 
-// pause waits a moment for a leader; an error says that it is no use.
+// pause waits a moment for a leader. It returns an error if waiting is no use.
 func (f *Forwarder) pause(ctx context.Context, giveUp time.Time) error {
 	if time.Now().After(giveUp) {
 		return f.Survey.NoLeader()
@@ -312,7 +318,7 @@ func (f *Forwarder) pause(ctx context.Context, giveUp time.Time) error {
 	case <-timer.C:
 		return nil
 	case <-f.Stopping:
-		return fmt.Errorf("node %s is stopping, ask another: %w", f.Name, raftnode.ErrClosed)
+		return fmt.Errorf("node %s is stopping, ask another node: %w", f.Name, raftnode.ErrClosed)
 	case <-ctx.Done():
 		return f.Survey.NoLeader()
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// alsoOf is what a listing asks for of a job's outcome and source; nil: nothing.
+// alsoOf returns a filter on the outcome and source that a listing asks for, or nil.
 func alsoOf(req *pb.ListJobsRequest) func(*fsm.Job) bool {
 	if len(req.Outcomes) == 0 && req.Repository == "" && req.Commit == "" {
 		return nil
@@ -34,8 +34,7 @@ func fromSource(git *pb.GitContext, req *pb.ListJobsRequest) bool {
 // specGit is the number of JobSpec's field git.
 const specGit = protowire.Number(10)
 
-// sourceOf decodes where a stored spec's source comes from, and nothing else of it;
-// nil: it has none.
+// sourceOf decodes only the source from a stored spec. It returns nil if there is none.
 func sourceOf(spec []byte) *pb.GitContext {
 	for len(spec) > 0 {
 		number, kind, n := protowire.ConsumeTag(spec)

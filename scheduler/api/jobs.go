@@ -12,15 +12,15 @@ import (
 	"github.com/weirbuild/weir/scheduler/auth"
 )
 
-// The most in one answer of ListJobs. The bytes leave room for one more job
-// below what a client receives.
+// Limits on one answer of ListJobs. The limit in bytes leaves room for one more job
+// below the largest message that a client accepts.
 const (
 	maxPage      = 1000
 	maxPageBytes = MaxMessage / 2
 )
 
-// read shows the state: this node's own when the caller takes a stale answer,
-// else the leader's, which is as new as every acknowledged write.
+// read shows the state: this node's own if the caller accepts a stale answer, otherwise the
+// leader's, which includes every acknowledged write.
 func (s *Server) read(ctx context.Context, stale bool, f func(*fsm.State)) error {
 	if stale {
 		s.Store.View(f)
@@ -43,8 +43,8 @@ func (s *Server) GetJob(ctx context.Context, req *pb.GetJobRequest) (*pb.Job, er
 	return fsm.JobPB(job, true), nil
 }
 
-// ListJobs returns a page of jobs, newest first. A page may be short, or empty,
-// while there are more.
+// ListJobs returns a page of jobs, newest first. A page may be short or empty although more
+// follow.
 func (s *Server) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*pb.ListJobsReply, error) {
 	id := auth.From(ctx)
 	filter, err := listFilter(id, req)
@@ -71,7 +71,7 @@ func (s *Server) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*pb.Lis
 	reply := &pb.ListJobsReply{NextBefore: uint64(next)}
 	size := 0
 	for _, job := range page {
-		if !id.SeesJob(job.Client, job.Pool) {
+		if !id.SeesJob(job.ID, job.Client, job.Pool) {
 			continue
 		}
 		shown := fsm.JobPB(job, false)
@@ -84,7 +84,8 @@ func (s *Server) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*pb.Lis
 	return reply, nil
 }
 
-// hasPool says whether there is a pool to list jobs of: also a deleted one that still has some.
+// hasPool reports whether there is a pool to list jobs of. A deleted pool that still has some
+// counts.
 func hasPool(st *fsm.State, name string) bool {
 	_, ok := st.Pool(name)
 	return ok || slices.Contains(slices.Collect(st.RetentionPools()), name)
@@ -124,7 +125,7 @@ func (s *Server) Explain(ctx context.Context, req *pb.ExplainRequest) (*pb.Expla
 	return &pb.ExplainReply{Job: job, Ahead: uint64(ahead), Why: why, Details: details}, nil
 }
 
-// Cancel ends a job that waits, and asks for the end of one that runs.
+// Cancel ends a waiting job, and asks the worker to stop a running one.
 func (s *Server) Cancel(ctx context.Context, req *pb.CancelRequest) (*pb.Job, error) {
 	id := auth.From(ctx)
 	job, refusal := s.localJob(req.Id)

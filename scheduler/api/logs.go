@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/auth"
 )
 
-// ReadLog sends a log from whichever node stores it. A node that may lag in what
-// counts, or has not heard of the caller's capability yet, asks the leader.
+// ReadLog sends a log from any node that stores it. A node whose state may be too old,
+// or that does not know the caller's capability yet, asks the leader.
 func (s *Server) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreamingServer[pb.LogData]) error {
 	ctx := stream.Context()
 	id := auth.From(ctx)
@@ -23,7 +23,7 @@ func (s *Server) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreamingServ
 		if !to.here() {
 			return s.Forwarder.pass(stream, to, s.Forwarder.outgoing(ctx), name, methods[name], req)
 		}
-		if id.Kind == auth.Unverified { // this node has just become the leader: it knows all by now
+		if id.Kind == auth.Unverified { // this node has just become the leader and can check the token itself
 			if ctx, err = s.Guard.Confirm(ctx, name); err != nil {
 				return err
 			}
@@ -40,14 +40,14 @@ func (s *Server) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreamingServ
 	if err := id.MaySee(job); err != nil {
 		return err
 	}
-	if id.Kind != auth.Node { // only nodes may say how far a read may go
+	if id.Kind != auth.Node { // only nodes may set these
 		req.Local, req.PassedOn = false, false
 	}
 	return s.Logs.Read(ctx, req, stream.Send)
 }
 
-// lasting says whether a job, as this node has it, tells which attempt's log is meant
-// however much this node lags. No attempt follows on the last one of a settled job.
+// lasting reports whether this node's record of a job is enough to tell which attempt's log is
+// meant, however far the node lags behind. A settled job gets no further attempts.
 func lasting(j *fsm.Job, attempt uint32) bool {
 	if j == nil {
 		return false

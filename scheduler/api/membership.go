@@ -3,87 +3,113 @@ package api
 import (
 	"context"
 	"fmt"
-	"strings"
-	"time"
 
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/auth"
 )
 
-// Certificate is what the node knows of the end of its certificate.
-type Certificate func() (expires time.Time, warning string)
+// LogCopies is what the node knows about the copies of build logs.
+type LogCopies interface {
+	// Incomplete says why the node lacks logs that it should have; empty: it has all.
+	Incomplete() string
+	// OnlyOn counts the logs that would be lost with a member, given by name or id.
+	OnlyOn(ctx context.Context, member string) int
+}
 
-// membership is the Raft node's own service, with what that does not know.
+// Self is what the node knows of itself beyond Raft.
+type Self interface {
+	// Describe adds to the node's status.
+	Describe(*pb.NodeStatus)
+	// ReadLog sends the node's own log, from a level on.
+	ReadLog(ctx context.Context, level string, follow bool, send func(*pb.NodeLog) error) error
+	// Diagnose sends files for a support request.
+	Diagnose(ctx context.Context, send func(*pb.DiagnosticData) error) error
+}
+
+// membership is the Raft node's own service, extended by what the Raft node does not know.
 type membership struct {
 	pb.MembershipServer
-	certificate Certificate
-	level       uint32
-	record      func(context.Context, *pb.RecordChange) error
+	self   Self
+	logs   LogCopies
+	record func(context.Context, *pb.RecordChange) error
 }
 
-// Membership returns the service of a Raft node that understands a feature level.
-func Membership(n *raftnode.Node, c Certificate, level uint32) pb.MembershipServer {
-	return &membership{MembershipServer: raftnode.NewMembershipServer(n), certificate: c, level: level}
+// Membership returns the service of a Raft node.
+func Membership(n *raftnode.Node, self Self) pb.MembershipServer {
+	return &membership{MembershipServer: raftnode.NewMembershipServer(n), self: self}
 }
 
-// Status adds what the state of this release understands, this machine's clock,
-// and until when the node's certificate is good.
+// Status describes the node. A node that lacks build logs is not ready.
 func (m *membership) Status(ctx context.Context, req *pb.StatusRequest) (*pb.NodeStatus, error) {
 	status, err := m.MembershipServer.Status(ctx, req)
 	if err == nil {
-		status.FeatureLevel, status.NowMs = m.level, time.Now().UnixMilli()
-		expires, warning := m.certificate()
-		status.CertificateExpiresMs = expires.UnixMilli()
-		status.Warning = strings.Trim(status.Warning+"; "+warning, "; ")
+		m.self.Describe(status)
+		if why := m.logs.Incomplete(); status.Ready && why != "" {
+			status.Ready, status.Why = false, why
+		}
 	}
 	return status, err
+}
+
+func (m *membership) ReadNodeLog(req *pb.ReadNodeLogRequest, s pb.Membership_ReadNodeLogServer) error {
+	if err := auth.From(s.Context()).MayRunCluster(); err != nil {
+		return err
+	}
+	return m.self.ReadLog(s.Context(), req.Level, req.Follow, s.Send)
+}
+
+func (m *membership) Diagnose(_ *pb.DiagnoseRequest, s pb.Membership_DiagnoseServer) error {
+	if err := auth.From(s.Context()).MayRunCluster(); err != nil {
+		return err
+	}
+	return m.self.Diagnose(s.Context(), s.Send)
 }
 
 func (m *membership) AddMember(ctx context.Context, req *pb.AddMemberRequest) (*pb.AddMemberReply, error) {
 	if err := auth.From(ctx).MayRunCluster(); err != nil {
 		return nil, err
 	}
-	reply, err := m.MembershipServer.AddMember(ctx, req)
-	if err == nil {
-		err = m.recordMade(ctx, &pb.RecordChange{Action: "member.add", Target: req.Name, Detail: "address=" + req.Address})
-	}
-	return reply, err
+	return m.MembershipServer.AddMember(ctx, req)
 }
 
 func (m *membership) RemoveMember(ctx context.Context, req *pb.RemoveMemberRequest) (*pb.RemoveMemberReply, error) {
 	if err := auth.From(ctx).MayRunCluster(); err != nil {
 		return nil, err
 	}
-	reply, err := m.MembershipServer.RemoveMember(ctx, req)
-	if err == nil {
-		change := &pb.RecordChange{Action: "member.remove", Target: req.Member}
-		if req.Force {
-			change.Detail = "forced"
+	if !req.Force {
+		if lost := m.logs.OnlyOn(ctx, req.Member); lost > 0 {
+			return nil, &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf("node %s has the only copies of some build logs (%d): "+
+				"other nodes copy them while it runs, so try again in a moment; --force removes the node and loses these logs", req.Member, lost)}
 		}
-		err = m.recordMade(ctx, change)
 	}
-	return reply, err
+	return m.MembershipServer.RemoveMember(ctx, req)
 }
 
-// recordMade records a change of the members. That is made by now: if it cannot be
-// recorded, whatever the reason, nobody may take that for a change that was not made and
-// ask for it again.
-func (m *membership) recordMade(ctx context.Context, change *pb.RecordChange) error {
-	if m.record == nil {
+// MembersChanged records a change of the members in the audit, with who asked for it: an
+// operator, or the node itself.
+func (s *Server) MembersChanged(ctx context.Context, c raftnode.MemberChange) error {
+	if auth.From(ctx).Kind == 0 { // the leader's own address has changed
+		ctx = auth.With(ctx, auth.Identity{Kind: auth.Node, Node: c.Member.Name, Remote: c.Member.Address})
+	}
+	return madeAnyway(s.recordChange(ctx, &pb.RecordChange{Action: "member." + c.Action, Target: c.Member.Name, Detail: c.Detail}))
+}
+
+// madeAnyway returns the error of a change that was made but not recorded. It has an unknown
+// outcome, so that nobody takes the change for one that was not made.
+func madeAnyway(err error) error {
+	if err == nil {
 		return nil
 	}
-	if err := m.record(ctx, change); err != nil {
-		return fmt.Errorf("the members were changed, and `weir audit` may not tell of it: %w: %w", raftnode.ErrUnknownOutcome, err)
-	}
-	return nil
+	return fmt.Errorf("the members were changed, but `weir audit` may not show it: %w: %w", raftnode.ErrUnknownOutcome, err)
 }
 
 func (m *membership) TransferLeadership(ctx context.Context, req *pb.TransferLeadershipRequest) (*pb.TransferLeadershipReply, error) {
 	if err := auth.From(ctx).MayRunCluster(); err != nil {
 		return nil, err
 	}
-	if m.record != nil { // before this node leads no more
+	if m.record != nil { // while this node still leads
 		if err := m.record(ctx, &pb.RecordChange{Action: "leadership.transfer", Target: req.To, Detail: "asked for"}); err != nil {
 			return nil, err
 		}

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"strings"
 	"testing"
 
 	"github.com/weirbuild/weir/proto/pb"
@@ -23,16 +24,33 @@ func (obedient) RemoveMember(context.Context, *pb.RemoveMemberRequest) (*pb.Remo
 	return &pb.RemoveMemberReply{}, nil
 }
 
-// The leader changes the members and loses its office before it has recorded that. The
-// call is not made again elsewhere: there the member would be unknown, or known already.
+// The leader changes the members and leads no more before it has recorded that. The call
+// is not made again elsewhere: there the member would be unknown, or known already.
 func TestAChangeOfMembersThatIsNotRecorded(t *testing.T) {
-	m := &membership{MembershipServer: obedient{}, record: func(context.Context, *pb.RecordChange) error { return raftnode.ErrNotLeader }}
+	if err := madeAnyway(raftnode.ErrNotLeader); reasonFor(err) != reason.UnknownOutcome || mayRepeat(err) {
+		t.Errorf("the answer is %v", err)
+	}
+	if err := madeAnyway(nil); err != nil {
+		t.Errorf("a change that was recorded: %v", err)
+	}
+}
+
+// logsOf are the logs that only some members have.
+type logsOf map[string]int
+
+func (logsOf) Incomplete() string                            { return "" }
+func (l logsOf) OnlyOn(_ context.Context, member string) int { return l[member] }
+
+func TestAMemberWithTheOnlyCopyOfLogsIsKept(t *testing.T) {
+	m := &membership{MembershipServer: obedient{}, logs: logsOf{"n1": 3}}
 	ctx := auth.With(t.Context(), auth.Identity{Kind: auth.Admin})
-	_, added := m.AddMember(ctx, &pb.AddMemberRequest{Name: "n4"})
-	_, removed := m.RemoveMember(ctx, &pb.RemoveMemberRequest{Member: "n4"})
-	for what, err := range map[string]error{"added": added, "removed": removed} {
-		if reasonFor(err) != reason.UnknownOutcome || mayRepeat(err) {
-			t.Errorf("%s: %v", what, err)
+	_, err := m.RemoveMember(ctx, &pb.RemoveMemberRequest{Member: "n1"})
+	if err == nil || !strings.Contains(err.Error(), "only copies of some build logs (3)") {
+		t.Errorf("removed: %v", err)
+	}
+	for _, req := range []*pb.RemoveMemberRequest{{Member: "n2"}, {Member: "n1", Force: true}} {
+		if _, err := m.RemoveMember(ctx, req); err != nil {
+			t.Errorf("%v: %v", req, err)
 		}
 	}
 }

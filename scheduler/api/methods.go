@@ -9,21 +9,21 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// method is what passing a call on needs to know of it.
+// method is what the forwarder needs to know about a method.
 type method struct {
 	desc  grpc.StreamDesc
 	out   protoreflect.MessageType
 	in    protoreflect.MessageType
 	local bool // answered by the node that was asked
 	read  bool // changes nothing: may be repeated
-	yield bool // who answers may have left office by it
+	yield bool // the leader may transfer leadership before it answers
 }
 
-// methods has every method of every service by its full name.
-var methods = describe(pb.File_weir_v1_client_proto, pb.File_weir_v1_admin_proto, pb.File_weir_v1_worker_proto, pb.File_weir_v1_node_proto)
+// methods maps the full name of every method of every service to its description.
+var methods = describe(pb.File_weir_v1_client_proto, pb.File_weir_v1_admin_proto, pb.File_weir_v1_worker_proto, pb.File_weir_v1_node_proto, pb.File_weir_v1_backup_proto)
 
-// localMethods are answered by the node that is asked. Streams of workers are
-// redirected or relayed by their own rules, logs come from whoever stores them.
+// localMethods are answered by the node that is asked. Workers' streams are redirected or
+// relayed by rules of their own, and logs come from any node that stores them.
 var localMethods = []string{
 	pb.JobService_ReadLog_FullMethodName,
 	pb.JobService_WatchEvents_FullMethodName,
@@ -32,15 +32,19 @@ var localMethods = []string{
 	pb.Membership_Hello_FullMethodName,
 	pb.Membership_Join_FullMethodName,
 	pb.Membership_Status_FullMethodName,
+	pb.Membership_ReadNodeLog_FullMethodName,
+	pb.Membership_Diagnose_FullMethodName,
 	pb.NodeService_ReplicateLogs_FullMethodName,
 	pb.NodeService_LogStatus_FullMethodName,
 	pb.NodeService_WorkerPage_FullMethodName,
+	pb.BackupService_Save_FullMethodName,
 }
 
-// yieldMethods make a leader leave its office before it answers.
+// yieldMethods make a leader transfer leadership before it answers.
 var yieldMethods = []string{
 	pb.Membership_TransferLeadership_FullMethodName,
 	pb.Membership_RemoveMember_FullMethodName,
+	pb.BackupService_Restore_FullMethodName,
 }
 
 var readMethods = []string{
@@ -58,7 +62,9 @@ var readMethods = []string{
 	pb.AdminService_ShowPool_FullMethodName,
 	pb.AdminService_ShowWorker_FullMethodName,
 	pb.AdminService_ListChanges_FullMethodName,
+	pb.AdminService_GetSettings_FullMethodName,
 	pb.Membership_ListMembers_FullMethodName,
+	pb.BackupService_Save_FullMethodName,
 }
 
 func describe(files ...protoreflect.FileDescriptor) map[string]*method {

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// metrics counts calls as they leave this node, also those that it passed on.
+// metrics counts the calls that this node answers, including those that it forwards.
 type metrics struct {
 	calls   *prometheus.CounterVec
 	latency *prometheus.HistogramVec
@@ -19,14 +19,14 @@ type metrics struct {
 func newMetrics(reg prometheus.Registerer) *metrics {
 	m := &metrics{
 		calls: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "weir_api_calls_total", Help: "Calls that have ended, by method and gRPC code.",
+			Name: "weir_api_calls_total", Help: "Finished calls, by method and gRPC code.",
 		}, []string{"method", "code"}),
 		latency: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "weir_api_call_seconds", Help: "Time that unary calls took, by method.",
+			Name: "weir_api_call_seconds", Help: "Duration of unary calls, by method.",
 			Buckets: []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, 1, 5},
 		}, []string{"method"}),
 		streams: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "weir_api_streams_open", Help: "Streams that are open, by method.",
+			Name: "weir_api_streams_open", Help: "Open streams, by method.",
 		}, []string{"method"}),
 	}
 	if reg != nil {
@@ -35,8 +35,8 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	return m
 }
 
-// unary is the outermost interceptor of unary calls: it makes statuses of
-// errors and counts.
+// unary is the outermost interceptor of unary calls: it turns errors into statuses, and counts
+// calls.
 func (m *metrics) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	begun := time.Now()
 	reply, err := next(ctx, req)

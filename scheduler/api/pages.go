@@ -9,7 +9,7 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// nodeService is what nodes ask each other beside membership.
+// nodeService is the service that nodes offer each other, apart from membership.
 type nodeService struct {
 	Logs
 	server *Server
@@ -21,7 +21,7 @@ func (n nodeService) WorkerPage(ctx context.Context, req *pb.WorkerPageRequest) 
 	return &pb.WorkerPageReply{Gzip: text}, err
 }
 
-// Page fetches a page of a worker's metrics, gzipped, from whichever node leads.
+// Page fetches a page of a worker's metrics, gzipped, from the leader.
 func (s *Server) Page(ctx context.Context, pool, worker, page string) ([]byte, error) {
 	if s.Forwarder.Leads() {
 		return s.Leader.Page(ctx, pool, worker, page)

@@ -9,16 +9,15 @@ import (
 	"github.com/weirbuild/weir/scheduler/auth"
 )
 
-// pauseLevel is the feature level from which workers and pools can be paused, and
-// jobs be evicted.
+// pauseLevel is the feature level from which workers and pools can be paused, and jobs evicted.
 const pauseLevel = 3
 
-// createWorkerLevel is the feature level from which a pause may wait for a worker
-// that has never connected.
+// createWorkerLevel is the feature level from which a worker can be paused before it has ever
+// connected.
 const createWorkerLevel = 4
 
-// PauseWorkers keeps new jobs from the workers that are named, or from all of the
-// pool that are registered, or ends that.
+// PauseWorkers pauses or resumes the named workers, or all registered workers of the
+// pool. Paused workers get no new jobs.
 func (s *Server) PauseWorkers(ctx context.Context, req *pb.PauseWorkersRequest) (*pb.PauseWorkersReply, error) {
 	if err := auth.From(ctx).MayUsePool(req.Pool); err != nil {
 		return nil, err
@@ -26,7 +25,7 @@ func (s *Server) PauseWorkers(ctx context.Context, req *pb.PauseWorkersRequest) 
 	names := slices.Compact(slices.Sorted(slices.Values(req.Names)))
 	switch {
 	case req.All && len(names) > 0:
-		return nil, invalid("workers are named and all are asked for: choose one")
+		return nil, invalid("the request names workers and also asks for all: choose one")
 	case req.All:
 		var err error
 		if names, err = s.workersOf(ctx, req.Pool); err != nil || len(names) == 0 {
@@ -53,8 +52,8 @@ func (s *Server) PauseWorkers(ctx context.Context, req *pb.PauseWorkersRequest) 
 	return &pb.PauseWorkersReply{Workers: names}, nil
 }
 
-// notPaused are those of the workers that have no pause yet. An order that gives no
-// reason leaves the others theirs.
+// notPaused returns the workers that are not paused yet. An order without a reason must not
+// replace the reasons of the others.
 func (s *Server) notPaused(ctx context.Context, pool string, names []string) (left []string, err error) {
 	err = s.read(ctx, false, func(st *fsm.State) {
 		for _, name := range names {
@@ -66,7 +65,7 @@ func (s *Server) notPaused(ctx context.Context, pool string, names []string) (le
 	return left, err
 }
 
-// workersOf names the workers that are registered in a pool.
+// workersOf returns the names of the registered workers of a pool.
 func (s *Server) workersOf(ctx context.Context, pool string) (names []string, err error) {
 	if _, err := s.localPool(pool); err != nil {
 		return nil, err
@@ -79,7 +78,7 @@ func (s *Server) workersOf(ctx context.Context, pool string) (names []string, er
 	return names, err
 }
 
-// PausePool keeps every job of a pool from starting, or ends that.
+// PausePool pauses or resumes a pool. No job of a paused pool starts.
 func (s *Server) PausePool(ctx context.Context, req *pb.PausePoolRequest) (*pb.Pool, error) {
 	if err := auth.From(ctx).MayUsePool(req.Name); err != nil {
 		return nil, err

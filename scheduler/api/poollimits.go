@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// checkPoolLimits refuses a job that asks for more than its pool allows. A repeated
-// submit is not refused: it finds its job, which gets what the pool allows by now.
+// checkPoolLimits refuses a job that asks for more than its pool allows. It does not refuse a
+// repeated submit: that finds its job, which gets what the pool allows now.
 func (s *Server) checkPoolLimits(client string, req *pb.SubmitRequest) (err error) {
 	spec := req.Spec
 	if spec.TimeLimitMs == 0 && spec.WaitLimitMs == 0 && spec.LogLimitBytes == 0 {
@@ -22,11 +22,11 @@ func (s *Server) checkPoolLimits(client string, req *pb.SubmitRequest) (err erro
 		if !ok {
 			return
 		}
-		l := p.Limits()
+		l := p.Config
 		err = cmp.Or(
-			atMost(p.Name, "time-limit", "running time", millis(spec.TimeLimitMs), millis(l.MostTime)),
-			atMost(p.Name, "wait-limit", "waiting", millis(spec.WaitLimitMs), millis(l.WaitLimit)),
-			atMost(p.Name, "log-limit", "log", bytesize.Size(spec.LogLimitBytes), bytesize.Size(l.MostLog)))
+			atMost(p.Name, "time-limit", "running time", millis(spec.TimeLimitMs), millis(l.GetTimeLimitMs())),
+			atMost(p.Name, "wait-limit", "waiting", millis(spec.WaitLimitMs), millis(l.GetWaitLimitMs())),
+			atMost(p.Name, "log-limit", "log", bytesize.Size(spec.LogLimitBytes), bytesize.Size(l.GetLogLimitBytes())))
 		if err != nil && st.KnowsKey(client, req.Key.GetId()) {
 			err = nil // a repeat gets the answer that it had
 		}
@@ -34,7 +34,7 @@ func (s *Server) checkPoolLimits(client string, req *pb.SubmitRequest) (err erro
 	return err
 }
 
-// atMost refuses what is more than a pool has set by a flag, if it has.
+// atMost refuses a value above the limit that a pool has set with a flag.
 func atMost[N time.Duration | bytesize.Size](pool, flag, what string, asked, most N) error {
 	if most == 0 || asked <= most {
 		return nil

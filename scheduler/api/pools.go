@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/lead"
 )
 
-// CreatePool makes a pool, and its first worker capability when the request
-// brings the hash of its token: then the same call may be repeated.
+// CreatePool creates a pool. If the request has the hash of a token, it also creates the
+// pool's first worker capability, and the call may be repeated.
 func (s *Server) CreatePool(ctx context.Context, req *pb.CreatePoolRequest) (*pb.CreatePoolReply, error) {
 	id := auth.From(ctx)
 	if err := id.MayUsePool(req.Name); err != nil {
@@ -40,21 +40,21 @@ func (s *Server) CreatePool(ctx context.Context, req *pb.CreatePoolRequest) (*pb
 		Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{req.Name}, Note: "first of the pool",
 	}, false)
 	if err != nil {
-		return nil, fmt.Errorf("pool %s was created, its worker capability was not (make one with weir cap create): %w", req.Name, err)
+		return nil, fmt.Errorf("pool %s was created, but without a worker capability (make one with weir cap create): %w", req.Name, err)
 	}
 	return reply, nil
 }
 
-// updateTries is how often a change of a pool is made anew when another one came
-// between.
+// updateTries is how often a change of a pool is tried if others change the pool at the same
+// time.
 const updateTries = 10
 
-// updateLevel is the feature level from which a change of a pool says what it was
-// made of.
+// updateLevel is the feature level from which a change of a pool names the configuration that
+// it is based on.
 const updateLevel = 3
 
-// UpdatePool changes what the request sets or resets of a pool's configuration.
-// Of changes that are made at the same time none is lost.
+// UpdatePool changes the settings that the request sets or resets. Concurrent changes are not
+// lost.
 func (s *Server) UpdatePool(ctx context.Context, req *pb.UpdatePoolRequest) (*pb.Pool, error) {
 	if err := auth.From(ctx).MayUsePool(req.Name); err != nil {
 		return nil, err
@@ -82,7 +82,7 @@ func (s *Server) UpdatePool(ctx context.Context, req *pb.UpdatePoolRequest) (*pb
 	}
 }
 
-// changed returns a pool's configuration with what the request resets and sets.
+// changed returns a pool's configuration after the request's resets and changes.
 func changed(old *pb.PoolConfig, req *pb.UpdatePoolRequest) (*pb.PoolConfig, error) {
 	config := &pb.PoolConfig{}
 	proto.Merge(config, old)
@@ -94,20 +94,19 @@ func changed(old *pb.PoolConfig, req *pb.UpdatePoolRequest) (*pb.PoolConfig, err
 }
 
 func createLevel(config *pb.PoolConfig) uint32 {
-	switch {
-	case config.GetMaxUrgentPerHourTotal() != 0:
-		return allowanceLevel
-	case config.GetMaxRunning() != 0, config.GetMaxRunningPerClient() != 0, config.GetWideAfterMs() != 0:
-		return permitLevel
-	case config.GetWaitLimitMs() != 0, config.GetMaxUrgentPerHour() != 0:
-		return patienceLevel
-	case config.GetRecipient() != "":
-		return max(learningLevel, sealedLevel)
+	level := uint32(learningLevel)
+	if config.GetRecipient() != "" {
+		level = sealedLevel
 	}
-	return learningLevel
+	for _, s := range fsm.Settings {
+		if s.Of(config) != 0 {
+			level = max(level, s.Level)
+		}
+	}
+	return level
 }
 
-// checkRecipient refuses what no client could seal to.
+// checkRecipient checks that clients can encrypt secrets to a recipient.
 func checkRecipient(config *pb.PoolConfig) error {
 	if r := config.GetRecipient(); r != "" {
 		if err := seal.CheckRecipient(r); err != nil {
@@ -117,32 +116,30 @@ func checkRecipient(config *pb.PoolConfig) error {
 	return nil
 }
 
-// learningLevel is the feature level from which pools can learn.
+// learningLevel is the feature level from which pools can learn build times.
 const learningLevel = 2
 
-// learning spells out defaults that must not change what older log entries mean: a
-// pool learns, and its idle workers steal, unless it is told not to.
+// learning writes out defaults that must not change the meaning of older log entries: a pool
+// learns, and its idle workers steal, unless it is told not to.
 func learning(config *pb.PoolConfig) *pb.PoolConfig {
 	spelled := &pb.PoolConfig{}
 	proto.Merge(spelled, config)
-	if spelled.Learn == pb.Switch_SWITCH_UNSPECIFIED {
-		spelled.Learn = pb.Switch_SWITCH_ON
-	}
-	if spelled.Steal == pb.Switch_SWITCH_UNSPECIFIED {
-		spelled.Steal = pb.Switch_SWITCH_ON
+	for _, s := range fsm.Settings {
+		if s.Initial != 0 && s.Of(spelled) == 0 {
+			s.Set(spelled, s.Initial)
+		}
 	}
 	return spelled
 }
 
-// resetFields clears what the request resets: a setting that is zero has its
-// default.
+// resetFields clears the settings that the request resets. Zero means the default.
 func resetFields(config *pb.PoolConfig, req *pb.UpdatePoolRequest) error {
 	r := config.ProtoReflect()
 	for _, name := range req.ToDefault {
 		f := r.Descriptor().Fields().ByName(protoreflect.Name(name))
 		switch {
 		case f == nil:
-			return invalid("a pool has no setting %s that could be reset: use the names of PoolConfig's fields", quote(name))
+			return invalid("a pool has no setting %s: use the names of PoolConfig's fields", quote(name))
 		case req.Config.ProtoReflect().Has(f):
 			return invalid("setting %s is both set and reset: choose one", name)
 		}
@@ -151,7 +148,7 @@ func resetFields(config *pb.PoolConfig, req *pb.UpdatePoolRequest) error {
 	return nil
 }
 
-// DeletePool forgets a pool that has no jobs to run.
+// DeletePool deletes a pool that has no waiting or running jobs.
 func (s *Server) DeletePool(ctx context.Context, req *pb.DeletePoolRequest) (*pb.DeletePoolReply, error) {
 	if err := auth.From(ctx).MayUsePool(req.Name); err != nil {
 		return nil, err
@@ -211,14 +208,13 @@ func (s *Server) localPool(name string) (*pb.Pool, error) {
 }
 
 func noPool(name string) error {
-	return &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("there is no pool %s: weir pool list shows those that are", quote(name))}
+	return &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("there is no pool %s: 'weir pool list' shows the pools", quote(name))}
 }
 
 // showPool shows a pool with the settings that apply.
 func (s *Server) showPool(p *fsm.Pool) *pb.Pool {
 	shown := fsm.PoolPB(p)
-	shown.Effective = p.Limits().Config()
-	shown.Effective.Recipient = p.Config.GetRecipient()
+	shown.Effective = proto.CloneOf(p.Limits())
 	shown.Effective.LeaseTtlMs = s.LeaseTTL(p.Limits()).Milliseconds()
 	return shown
 }
@@ -277,9 +273,9 @@ func (s *Server) ListWorkers(ctx context.Context, req *pb.ListWorkersRequest) (*
 	return reply, nil
 }
 
-// ForgetWorker frees a worker's name for another instance key. A worker that is
-// heard, or may be soon after an election, would only come again, without its cache
-// hints and its pause: that is refused.
+// ForgetWorker frees a worker's name for another instance key. It refuses to forget a
+// connected worker, or one that may still reconnect after an election: that worker would
+// register again and lose its cache hints and its pause.
 func (s *Server) ForgetWorker(ctx context.Context, req *pb.ForgetWorkerRequest) (*pb.ForgetWorkerReply, error) {
 	if err := auth.From(ctx).MayUsePool(req.Pool); err != nil {
 		return nil, err
@@ -289,10 +285,10 @@ func (s *Server) ForgetWorker(ctx context.Context, req *pb.ForgetWorkerRequest) 
 		case w.Name != req.Name:
 		case w.Connected && w.State != lead.Silent:
 			return nil, &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf(
-				"worker %s of pool %s is connected and would register again: stop it first (SIGTERM drains it), then forget it", w.Name, w.Pool)}
+				"worker %s of pool %s is connected and would register again: stop it first (on SIGTERM it finishes its jobs), then forget it", w.Name, w.Pool)}
 		case w.State == lead.Awaited:
 			return nil, &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf(
-				"worker %s of pool %s may not have found the new leader yet: forget it once weir worker list calls it disconnected", w.Name, w.Pool)}
+				"worker %s of pool %s may still be looking for the new leader: forget it once 'weir worker list' shows it as disconnected", w.Name, w.Pool)}
 		}
 	}
 	forget := &pb.Command_ForgetWorker{ForgetWorker: &pb.ForgetWorker{Pool: req.Pool, Name: req.Name}}

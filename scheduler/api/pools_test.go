@@ -24,11 +24,11 @@ func TestPoolsLearnAndStealByDefault(t *testing.T) {
 	} {
 		before := proto.Clone(c.given)
 		got := (&fsm.Pool{Config: learning(c.given)}).Limits()
-		if got.Learn != c.learn || got.Steal != c.steal || !proto.Equal(before, c.given) {
+		if got.Learn == pb.Switch_SWITCH_ON != c.learn || got.Steal == pb.Switch_SWITCH_ON != c.steal || !proto.Equal(before, c.given) {
 			t.Errorf("%v: learns: %v, steals: %v; want %v, %v", c.given, got.Learn, got.Steal, c.learn, c.steal)
 		}
 	}
-	if needs := max(learningLevel, updateLevel, pauseLevel, sealedLevel, patienceLevel, permitLevel, allowanceLevel); fsm.FeatureLevel < needs {
+	if needs := max(learningLevel, updateLevel, pauseLevel, sealedLevel, waitLimitLevel, concurrencyLevel, allowanceLevel, cacheGroupLevel); fsm.FeatureLevel < needs {
 		t.Errorf("this binary has feature level %d, and its commands need %d", fsm.FeatureLevel, needs)
 	}
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/weirbuild/weir/scheduler/state"
 )
 
-// refreshEvery is how often the watcher of a waiting job hears of its place.
+// refreshEvery is how often the watcher of a waiting job is told its place in the queue.
 const refreshEvery = time.Second
 
-// Run tells the watchers what happens, until ctx ends.
+// Run passes events on to the watchers until ctx ends.
 func (s *Server) Run(ctx context.Context) error {
 	sub := s.Store.Subscribe("watches")
 	defer sub.Close()
@@ -39,8 +39,7 @@ func (w *watches) follow(ctx context.Context, sub *state.Subscription) {
 	}
 }
 
-// keepFresh wakes the watchers of waiting jobs once a second; while there are
-// none it sleeps.
+// keepFresh wakes the watchers of waiting jobs once a second. It sleeps while there are none.
 func (w *watches) keepFresh(ctx context.Context) {
 	for {
 		select {

@@ -23,7 +23,7 @@ func TestSealedSecrets(t *testing.T) {
 		"no ids":    {func(s *pb.SealedSecrets) { s.Ids = nil }, "0 sealed secrets"},
 		"many":      {func(s *pb.SealedSecrets) { s.Ids = make([]string, seal.MaxSecrets+1) }, "33 sealed secrets"},
 		"unsorted":  {func(s *pb.SealedSecrets) { s.Ids = []string{"b", "a"} }, "not sorted"},
-		"twice":     {func(s *pb.SealedSecrets) { s.Ids = []string{"a", "a"} }, "there twice"},
+		"twice":     {func(s *pb.SealedSecrets) { s.Ids = []string{"a", "a"} }, "contain duplicates"},
 		"odd id":    {func(s *pb.SealedSecrets) { s.Ids = []string{"../a"} }, "secret id"},
 		"no key id": {func(s *pb.SealedSecrets) { s.Key = "" }, "key id"},
 	} {

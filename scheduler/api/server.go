@@ -17,10 +17,10 @@ import (
 	"github.com/weirbuild/weir/scheduler/state"
 )
 
-// Leader is the work that only the leader does.
+// Leader does the work that only the leader does.
 type Leader interface {
 	Serve(stream lead.SessionStream, hello *pb.WorkerHello, by lead.Caller) error
-	Suggest(pool, client string, spec *pb.JobSpec) (worker string, leashMs int64, release func(granted bool))
+	Suggest(pool, client string, spec *pb.JobSpec) (worker string, renewalTimeoutMs int64, release func(granted bool))
 	Workers(pool string) []*pb.Worker
 	ShowPool(name string, limit int) (*pb.PoolView, error)
 	ShowWorker(pool, name string, limit int) (*pb.WorkerView, error)
@@ -30,28 +30,36 @@ type Leader interface {
 	Why(id fsm.JobID, since time.Time) (ahead int, why string, err error)
 }
 
-// Logs is the build logs as this node can serve them.
+// Logs serves the build logs on this node.
 type Logs interface {
 	pb.NodeServiceServer
+	LogCopies
 	Ship(stream pb.WorkerService_ShipLogsServer, hello *pb.LogHello, by lead.Caller) error
 	Read(ctx context.Context, req *pb.ReadLogRequest, send func(*pb.LogData) error) error
 }
 
-// Config is what the services act on.
+// Config connects the services to the rest of the node.
 type Config struct {
 	Name       string // this node's
+	Version    string // of this program
 	Store      *state.Store
 	Leader     Leader
 	Logs       Logs
 	Guard      *auth.Guard
 	Forwarder  *Forwarder
 	Membership pb.MembershipServer
-	LeaseTTL   func(fsm.Limits) time.Duration // of a pool with such limits
-	Pins       func() []string                // of the cluster's authorities, for new capabilities
-	Registerer prometheus.Registerer          // nil: no metrics
+	LeaseTTL   func(*pb.PoolConfig) time.Duration // of a pool with such limits
+	Pins       func() []string                    // of the cluster's authorities, for new capabilities
+	Registerer prometheus.Registerer              // nil: no metrics
+
+	// Now measures how long clients are away; nil: time.Now.
+	Now func() time.Time
+
+	// CompareClocks asks the voters for their clocks, and reports whether most have answered.
+	CompareClocks func(context.Context) bool
 }
 
-// Server is the services of one node.
+// Server implements the services of one node.
 type Server struct {
 	pb.UnimplementedJobServiceServer
 	pb.UnimplementedAdminServiceServer
@@ -62,12 +70,11 @@ type Server struct {
 	absences *absences
 }
 
-// New returns the services. Run must run for Watch and WatchSettled to tell
-// anything.
+// New returns the services. Watch and WatchSettled send nothing unless Run is running.
 func New(c Config) *Server {
-	s := &Server{Config: c, watches: newWatches(), absences: newAbsences()}
+	s := &Server{Config: c, watches: newWatches(), absences: newAbsences(c.Now)}
 	if m, ok := c.Membership.(*membership); ok {
-		m.record = s.recordChange
+		m.record, m.logs = s.recordChange, c.Logs
 	}
 	return s
 }
@@ -75,22 +82,22 @@ func New(c Config) *Server {
 // Limits of the connections that clients and workers make.
 const (
 	MaxMessage    = 4 << 20
-	maxStreams    = 4096 // of one connection
+	mostStreams   = 16_000             // open on one connection; more are refused
+	maxStreams    = mostStreams + 1000 // calls on one connection; gRPC makes further ones wait without an error
 	pingInterval  = 10 * time.Second
 	pingTimeout   = 5 * time.Second
 	minClientPing = 3 * time.Second
 )
 
-// Options are those of the gRPC server that these services register with: the
-// limits, and the chain that every call passes. Errors become statuses, the
-// caller is identified, the call stays or goes to the leader, and changes are
-// audited.
+// Options returns the options of the gRPC server: the limits, and the interceptors that every
+// call passes. They turn errors into statuses, identify the caller, forward the call if
+// necessary, and audit changes.
 func (s *Server) Options() []grpc.ServerOption {
 	m, guard, forwarder := newMetrics(s.Registerer), s.Guard, s.Forwarder
 	return []grpc.ServerOption{
 		grpc.Creds(raftnode.ServerCredentials()),
 		grpc.ChainUnaryInterceptor(m.unary, guard.Unary, forwarder.Unary, guard.Audit),
-		grpc.ChainStreamInterceptor(m.stream, guard.Stream, forwarder.Stream, guard.AuditStream),
+		grpc.ChainStreamInterceptor(m.stream, newStreamLimit(mostStreams).stream, guard.Stream, forwarder.Stream, guard.AuditStream),
 		grpc.MaxRecvMsgSize(MaxMessage),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.InitialWindowSize(client.StreamWindow), grpc.InitialConnWindowSize(client.ConnWindow),
@@ -106,5 +113,6 @@ func (s *Server) Register(g *grpc.Server) {
 	pb.RegisterAdminServiceServer(g, s)
 	pb.RegisterWorkerServiceServer(g, s)
 	pb.RegisterMembershipServer(g, s.Membership)
+	pb.RegisterBackupServiceServer(g, backups{server: s})
 	pb.RegisterNodeServiceServer(g, nodeService{server: s, Logs: s.Logs})
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -11,7 +12,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/auth"
 )
 
-// How many jobs are listed of a queue or a worker, so that the answer fits into a
+// Limits on the jobs listed for a queue or a worker, so that the answer fits into one
 // message.
 const (
 	defaultShown  = 20
@@ -19,8 +20,8 @@ const (
 	maxWorkerJobs = 1000
 )
 
-// ShowPool says what waits in a pool and why, what its workers do, and how far its
-// clients are ahead of their shares.
+// ShowPool returns a pool's waiting jobs and why they wait, what its workers do, and how
+// far its clients are ahead of their fair shares.
 func (s *Server) ShowPool(ctx context.Context, req *pb.ShowPoolRequest) (*pb.PoolView, error) {
 	pool, err := s.GetPool(ctx, &pb.GetPoolRequest{Name: req.Name})
 	if err != nil {
@@ -38,7 +39,7 @@ func (s *Server) ShowPool(ctx context.Context, req *pb.ShowPoolRequest) (*pb.Poo
 	return view, nil
 }
 
-// ShowWorker says what a worker runs, and what waits for it.
+// ShowWorker returns the jobs that a worker runs and those that wait for it.
 func (s *Server) ShowWorker(ctx context.Context, req *pb.ShowWorkerRequest) (*pb.WorkerView, error) {
 	if _, err := s.GetPool(ctx, &pb.GetPoolRequest{Name: req.Pool}); err != nil {
 		return nil, err
@@ -50,10 +51,10 @@ func (s *Server) ShowWorker(ctx context.Context, req *pb.ShowWorkerRequest) (*pb
 	return s.Leader.ShowWorker(req.Pool, req.Name, limit)
 }
 
-// evictions is how many jobs are taken off a worker at a time.
+// evictions is how many jobs are evicted from a worker at a time.
 const evictions = 64
 
-// EvictJobs takes running jobs off a worker: those that are named, or all.
+// EvictJobs evicts running jobs from a worker: the named ones, or all. They are queued again.
 func (s *Server) EvictJobs(ctx context.Context, req *pb.EvictJobsRequest) (*pb.EvictJobsReply, error) {
 	if err := auth.From(ctx).MayUsePool(req.Pool); err != nil {
 		return nil, err
@@ -62,10 +63,7 @@ func (s *Server) EvictJobs(ctx context.Context, req *pb.EvictJobsRequest) (*pb.E
 	if err != nil {
 		return nil, err
 	}
-	why := "an operator took the job off the worker"
-	if req.Reason != "" {
-		why += ": " + req.Reason
-	}
+	why := cmp.Or(req.Reason, "by an operator")
 	var g errgroup.Group
 	g.SetLimit(evictions)
 	done := make([]bool, len(evicted))
@@ -92,8 +90,8 @@ func (s *Server) EvictJobs(ctx context.Context, req *pb.EvictJobsRequest) (*pb.E
 	return reply, err
 }
 
-// evictees finds the jobs that are meant; one that the worker does not run is an
-// error, and nothing happens.
+// evictees finds the requested jobs. If the worker does not run one of them, it returns an
+// error and nothing is evicted.
 func (s *Server) evictees(ctx context.Context, req *pb.EvictJobsRequest) (jobs []*fsm.Job, err error) {
 	running := map[uint64]*fsm.Job{}
 	known := false
@@ -107,7 +105,7 @@ func (s *Server) evictees(ctx context.Context, req *pb.EvictJobsRequest) (jobs [
 		}
 	})
 	if err == nil && !known {
-		err = &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("there is no worker %s in pool %s: weir worker list shows those that are", quote(req.Worker), quote(req.Pool))}
+		err = &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("there is no worker %s in pool %s: 'weir worker list' shows the workers", quote(req.Worker), quote(req.Pool))}
 	}
 	if err != nil {
 		return nil, err
@@ -115,7 +113,7 @@ func (s *Server) evictees(ctx context.Context, req *pb.EvictJobsRequest) (jobs [
 	for _, id := range req.Jobs {
 		j, ok := running[id]
 		if !ok {
-			return nil, &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf("worker %s does not run job %d: weir worker show %s %s lists what it runs", req.Worker, id, req.Pool, req.Worker)}
+			return nil, &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf("worker %s is not running job %d: 'weir worker show %s %s' lists its jobs", req.Worker, id, req.Pool, req.Worker)}
 		}
 		jobs = append(jobs, j)
 	}

@@ -12,14 +12,14 @@ import (
 	"github.com/weirbuild/weir/scheduler/auth"
 )
 
-// marshal gives equal bytes for equal specs, so that a repeat is recognised.
+// marshal encodes equal specs as equal bytes, so that a repeated submit is recognised.
 var marshal = proto.MarshalOptions{Deterministic: true}
 
-// submission is a checked submit, with the grant that rides along.
+// submission is a checked submit, with the grant that is proposed together with it.
 type submission struct {
 	command *pb.Command
 	release func(granted bool)
-	await   func(fsm.JobID) // nil: the job needs nobody to follow it
+	await   func(fsm.JobID) // nil: the job does not depend on its client
 }
 
 // Submit makes one job.
@@ -36,7 +36,7 @@ func (s *Server) Submit(ctx context.Context, req *pb.SubmitRequest) (*pb.SubmitR
 	return submitReply(req.Seq, result), nil
 }
 
-// prepare checks a request and makes the command of it.
+// prepare checks a request and turns it into a command.
 func (s *Server) prepare(id auth.Identity, req *pb.SubmitRequest) (submission, error) {
 	client, err := id.SubmitsFor(req.Client)
 	if err != nil {
@@ -50,7 +50,7 @@ func (s *Server) prepare(id auth.Identity, req *pb.SubmitRequest) (submission, e
 	}
 	spec, err := marshal.Marshal(seal.WithoutBox(req.Spec))
 	if err != nil {
-		return submission{}, invalid("the job's description cannot be stored: %v", err)
+		return submission{}, invalid("cannot store the job's description: %v", err)
 	}
 	if len(spec) > fsm.MaxSpecBytes {
 		return submission{}, invalid("the job's description is %d bytes, at most %d are allowed", len(spec), fsm.MaxSpecBytes)
@@ -63,7 +63,7 @@ func (s *Server) prepare(id auth.Identity, req *pb.SubmitRequest) (submission, e
 		return submission{}, err
 	}
 	slots := max(req.Spec.Slots, 1)
-	worker, leash, release := s.Leader.Suggest(req.Pool, client, req.Spec)
+	worker, renewalTimeout, release := s.Leader.Suggest(req.Pool, client, req.Spec)
 	var await func(fsm.JobID)
 	if req.Spec.CancelOnDisconnect {
 		await = s.absences.begin
@@ -75,51 +75,52 @@ func (s *Server) prepare(id auth.Identity, req *pb.SubmitRequest) (submission, e
 			CacheHint: req.Spec.CacheHint, Urgent: req.Spec.Urgent, Slots: slots, Labels: req.Spec.Labels,
 			GrantTo: worker, Sealed: req.Spec.Sealed.GetBox(), WaitLimitMs: req.Spec.WaitLimitMs,
 			Concurrency: req.Spec.Concurrency, Priority: req.Spec.Priority, RetryExitCodes: req.Spec.RetryExitCodes,
-			LeashMs: leash, SlidingHour: req.Spec.Urgent,
+			LeashMs: renewalTimeout, SlidingHour: req.Spec.Urgent,
 		}}},
 	}, nil
 }
 
-// sealedLevel is the feature level from which the state keeps sealed secrets apart
-// from a job's description, and a pool's recipient.
+// sealedLevel is the feature level from which the state has recipients of pools, and keeps
+// encrypted secrets separate from a job's description.
 const sealedLevel = 3
 
 func submitLevel(spec *pb.JobSpec) uint32 {
 	switch {
 	case spec.Concurrency != nil, spec.Priority != 0, len(spec.RetryExitCodes) > 0, spec.Urgent:
-		return permitLevel
+		return concurrencyLevel
 	case spec.WaitLimitMs != 0:
-		return patienceLevel
+		return waitLimitLevel
 	case spec.Sealed != nil:
 		return sealedLevel
 	}
 	return 0
 }
 
-// permitLevel is the feature level from which jobs have concurrency keys, priorities
+// concurrencyLevel is the feature level from which jobs have concurrency keys, priorities
 // and exit codes to retry after, pools and clients limits on running jobs, and urgent
 // jobs are counted in any hour.
-const permitLevel = 4
+const concurrencyLevel = 4
 
-// patienceLevel is the feature level from which waiting, and urgent jobs, can be
-// limited.
-const patienceLevel = 3
+// waitLimitLevel is the feature level from which there are limits on waiting and on urgent
+// jobs.
+const waitLimitLevel = 3
 
-// digestOf is what tells a repeated submit from another one. Neither the box of its
-// secrets counts, which is another one each time, nor the key, which may have been
-// rotated meanwhile.
+// digestOf returns the digest by which a repeated submit is recognised. It leaves out the
+// encrypted secrets, which differ each time, and their key, which may have been rotated
+// meanwhile.
 func digestOf(spec *pb.JobSpec, marshalled []byte) (sum [sha256.Size]byte, err error) {
 	if spec.Sealed != nil {
 		bare := proto.CloneOf(spec)
 		bare.Sealed = &pb.SealedSecrets{Ids: spec.Sealed.Ids}
 		if marshalled, err = marshal.Marshal(bare); err != nil {
-			return sum, invalid("the job's description cannot be stored: %v", err)
+			return sum, invalid("cannot store the job's description: %v", err)
 		}
 	}
 	return sha256.Sum256(marshalled), nil
 }
 
-// onBehalf is who submits in a client's place, for the audit; nil: the client itself.
+// onBehalf returns who submits on behalf of a client, for the audit. It returns nil for the
+// client itself.
 func onBehalf(id auth.Identity) *pb.Actor {
 	if id.Kind == auth.Submit {
 		return nil
@@ -139,7 +140,8 @@ func checkSubmit(req *pb.SubmitRequest) error {
 	return validateSpec(req.Spec)
 }
 
-// settle tells the planner what became of the grant, and waits for a job's follower.
+// settle tells the planner the outcome of the grant. If the job depends on its client, it
+// begins to wait for that client.
 func (p submission) settle(result fsm.Result, err error) {
 	if p.release != nil {
 		p.release(err == nil && result.Lease != 0)

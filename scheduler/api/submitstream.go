@@ -17,20 +17,20 @@ import (
 	"github.com/weirbuild/weir/scheduler/auth"
 )
 
-// maxInFlight is how many jobs of one stream wait for their commit; more are
-// not read until some are answered.
+// maxInFlight is how many jobs of one stream may wait for their commit. Further ones are read
+// once some have been answered.
 const maxInFlight = 4096
 
-// SubmitStream makes many jobs: requests are read while earlier ones are being
-// committed, replies leave in the order of the commits. The stream ends with this
-// node's office; what is not answered by then has an unknown outcome.
+// SubmitStream makes many jobs. It reads requests while earlier ones are being committed, and
+// sends replies in the order of the commits. The stream ends with this node's leadership; jobs
+// that have no answer by then have an unknown outcome.
 func (s *Server) SubmitStream(stream grpc.BidiStreamingServer[pb.SubmitRequest, pb.SubmitReply]) error {
 	term, ok := s.Store.Leading()
 	if !ok {
 		return raftnode.ErrNotLeader
 	}
 	defer context.AfterFunc(term, func() {
-		auth.End(stream.Context(), fmt.Errorf("%w: node %s leads no more, repeat what was not answered", raftnode.ErrUnknownOutcome, s.Name))
+		auth.End(stream.Context(), fmt.Errorf("%w: node %s is no longer the leader, repeat the requests that have no answer", raftnode.ErrUnknownOutcome, s.Name))
 	})()
 	id := auth.From(stream.Context())
 	replies := newReplyQueue()
@@ -47,7 +47,7 @@ func (s *Server) SubmitStream(stream grpc.BidiStreamingServer[pb.SubmitRequest, 
 	return errors.Join(err, <-sent)
 }
 
-// receive proposes what arrives until the client has no more.
+// receive proposes the jobs that arrive, until the client has no more.
 func (s *Server) receive(stream grpc.BidiStreamingServer[pb.SubmitRequest, pb.SubmitReply], id auth.Identity, replies *replyQueue) error {
 	for {
 		req, err := stream.Recv()
@@ -86,8 +86,8 @@ func submitFailure(seq uint64, err error) *pb.SubmitReply {
 	}}
 }
 
-// replyQueue is the replies of one stream that wait to be sent. The goroutine
-// that commits puts them in and never waits; the stream's sender takes them out.
+// replyQueue holds the replies of one stream that wait to be sent. The commit goroutine adds
+// them and never blocks; the stream's sender removes them.
 type replyQueue struct {
 	room chan struct{} // one token for each job in flight
 
@@ -104,7 +104,7 @@ func newReplyQueue() *replyQueue {
 	return &replyQueue{room: make(chan struct{}, maxInFlight), failed: make(chan struct{}), wake: make(chan struct{}, 1)}
 }
 
-// begin makes room for one more job; false when its reply could not be sent.
+// begin makes room for one more job. It returns false if a reply could not be sent.
 func (q *replyQueue) begin() bool {
 	select {
 	case q.room <- struct{}{}:
@@ -125,7 +125,7 @@ func (q *replyQueue) put(r *pb.SubmitReply) {
 	q.poke()
 }
 
-// finish says that no more jobs will begin.
+// finish records that no more jobs will begin.
 func (q *replyQueue) finish() {
 	q.mu.Lock()
 	q.ending = true

@@ -19,7 +19,7 @@ import (
 type Survey struct {
 	Name  string        // this node's
 	Self  func() string // its state in a few words
-	Disk  func() string // at what its disk fails; empty: nothing
+	Disk  func() string // what is wrong with its disk; empty: nothing
 	Peers Peers
 
 	mu   sync.Mutex
@@ -27,8 +27,8 @@ type Survey struct {
 	at   time.Time
 }
 
-// NoLeader returns the refusal of a call for which no leader was found: which
-// node answered, what each of the others says, and what to do.
+// NoLeader returns the error of a call for which no leader was found. It says which node
+// answered, what the other nodes report, and what to do.
 func (s *Survey) NoLeader() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -57,17 +57,17 @@ func (s *Survey) take() string {
 	return b.String()
 }
 
-// nodeState is what a survey has found of a member.
+// nodeState is the state in which a survey found a member.
 type nodeState int
 
 const (
 	silent nodeState = iota
 	up
-	ailing  // it answers, and its disk fails
-	emptied // it answers under the member's name, but its data, and so its vote, is gone
+	ailing  // it answers, but its disk fails
+	emptied // it answers under the member's name, but has lost its data and so its vote
 )
 
-// electorate is the members that elect a leader, as far as they can.
+// electorate counts the voters and those that can vote now.
 type electorate struct {
 	voters, up int
 	emptied    []string // names
@@ -106,20 +106,20 @@ func (e electorate) advice() string {
 	case e.voters <= 1:
 		return "See 'weir status' for what this node waits for"
 	case e.up < need && len(e.emptied) > 0:
-		return fmt.Sprintf("%d of %d nodes must be up with the data that they had, and only %d answered so. Without a vote, because they are empty: %s. "+
-			"Stop those, restore their data directories and start them again, or start others that still have theirs; reads with --stale work meanwhile",
+		return fmt.Sprintf("%d of %d nodes must be up with their data, and only %d answered with it. These nodes are empty and cannot vote: %s. "+
+			"Stop them, restore their data directories and start them again, or start other nodes that still have their data; reads with --stale work meanwhile",
 			need, e.voters, e.up, strings.Join(e.emptied, ", "))
 	case e.up < need:
-		return fmt.Sprintf("%d of %d nodes must be up and reach each other, and only %d answered: start or reconnect another; reads with --stale work meanwhile", need, e.voters, e.up)
+		return fmt.Sprintf("%d of %d nodes must be up and reach each other, and only %d answered: start or reconnect another node; reads with --stale work meanwhile", need, e.voters, e.up)
 	case len(e.ailing) > 0:
-		return fmt.Sprintf("Enough nodes are up, but the disks of some fail, as said above: %s. Make room on them, or repair them: the cluster then goes on by itself; reads with --stale work meanwhile",
+		return fmt.Sprintf("Enough nodes are up, but some have failing disks (see above): %s. Make room on these disks, or repair them: the cluster then continues by itself; reads with --stale work meanwhile",
 			strings.Join(e.ailing, ", "))
 	default:
-		return "Enough nodes are up: they elect a leader as soon as they reach each other; try again in a moment"
+		return "Enough nodes are up, and they elect a leader as soon as they reach each other: try again in a moment"
 	}
 }
 
-// ask returns a line for each node, and the state of each by name.
+// ask returns one line for each node, and the nodes' states by name.
 func (s *Survey) ask(others []raftnode.Member) (lines []string, states map[string]nodeState) {
 	ctx, cancel := context.WithTimeout(context.Background(), surveyWait)
 	defer cancel()
@@ -148,7 +148,7 @@ func (s *Survey) askOne(ctx context.Context, m raftnode.Member) (string, nodeSta
 	case err != nil:
 		return who + " does not answer: " + client.Brief(err), silent
 	case reply.NodeId != string(m.ID):
-		return who + " answers as a new node: it is empty, its data is gone", emptied
+		return who + " answers as a new node: it has lost its data", emptied
 	}
 	state := up
 	if reply.Disk != "" {

@@ -30,8 +30,8 @@ func TestOnlyVotersMakeAMajority(t *testing.T) {
 		"one voter with learners": {append(three[:1:1], learner...), map[string]nodeState{"n4": up}, "weir status"},
 		"not a member yet":        {nil, nil, "weir status"},
 		"two of three wiped": {three, map[string]nodeState{"n2": emptied, "n3": emptied},
-			"2 of 3 nodes must be up with the data that they had, and only 1 answered so. Without a vote, because they are empty: n2, n3. Stop those, restore their data directories"},
-		"one wiped, one down": {three, map[string]nodeState{"n2": emptied}, "they are empty: n2. "},
+			"2 of 3 nodes must be up with their data, and only 1 answered with it. These nodes are empty and cannot vote: n2, n3. Stop them, restore their data directories"},
+		"one wiped, one down": {three, map[string]nodeState{"n2": emptied}, "are empty and cannot vote: n2. "},
 		"one wiped of three":  {three, map[string]nodeState{"n2": emptied, "n3": up}, "Enough nodes are up"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -42,7 +42,7 @@ func TestOnlyVotersMakeAMajority(t *testing.T) {
 	}
 	disk = "no space left on device"
 	full := s.count(three, map[string]nodeState{"n2": ailing, "n3": up}).advice()
-	if !strings.Contains(full, "the disks of some fail, as said above: n1, n2. Make room") {
+	if !strings.Contains(full, "some have failing disks (see above): n1, n2. Make room") {
 		t.Errorf("with full disks: %q", full)
 	}
 	if alone := s.count(three, nil).advice(); !strings.Contains(alone, "only 1 answered") {

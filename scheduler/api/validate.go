@@ -10,23 +10,19 @@ import (
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
-// Limits of a job's description, beside those of names, labels, hints and the
-// size of the whole, which the replicated state sets.
+// Limits of a job's description. The replicated state sets those of names, labels,
+// hints and the total size, and package kinds those of what the job does.
 const (
-	MaxArgs      = 1024
-	MaxArgBytes  = 128 << 10 // all arguments together
-	MaxEnv       = 256
-	MaxEnvBytes  = 64 << 10 // all names and values together
-	MaxDir       = 1024
 	MaxURL       = 2048
 	MaxCommits   = 16
 	MaxTimeLimit = 30 * 24 * time.Hour
 	MaxLogLimit  = 16 << 30
 )
 
-// validateSpec refuses what could never run, before it costs a commit.
+// validateSpec refuses a job that could never run, before it costs a commit.
 func validateSpec(s *pb.JobSpec) error {
 	if s == nil {
 		return invalid("the job has no description")
@@ -35,6 +31,14 @@ func validateSpec(s *pb.JobSpec) error {
 		if err := check(s); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// checkKind checks what the job does, and within which limits.
+func checkKind(s *pb.JobSpec) error {
+	if err := kinds.Check(s); err != nil {
+		return invalid("%v", err)
 	}
 	return nil
 }
@@ -52,10 +56,10 @@ func checkGit(s *pb.JobSpec) error {
 	}
 	for _, c := range git.Commits {
 		if !commitHash.MatchString(c) {
-			return invalid("commit %s: give its full hash, 40 or 64 hex digits (git rev-parse REF prints it): a name could mean another commit for the next attempt", quote(c))
+			return invalid("commit %s: give its full hash, 40 or 64 hex digits (git rev-parse REF prints it): a name could mean another commit in the next attempt", quote(c))
 		}
 		if len(c) != len(git.Commits[0]) {
-			return invalid("the git context names commits of 40 and of 64 digits: a repository has hashes of one length")
+			return invalid("the git context mixes commit hashes of 40 and of 64 digits: a repository has only one kind")
 		}
 	}
 	return nil
@@ -73,7 +77,7 @@ func checkURL(text string) error {
 	if err != nil || u.Hostname() == "" {
 		return invalid("the repository's URL is not of the form SCHEME://HOST/PATH (write ssh://git@HOST/PATH for git@HOST:PATH)")
 	}
-	switch scheme, _, _ := strings.Cut(text, "://"); scheme { // git knows small letters only
+	switch scheme, _, _ := strings.Cut(text, "://"); scheme { // git accepts only lower case
 	case "http", "https", "git", "ssh":
 	default:
 		return invalid("the repository's URL has scheme %s: use https, ssh, http or git", quote(scheme))
@@ -96,7 +100,7 @@ func checkURL(text string) error {
 	return nil
 }
 
-// commitHash is a full one: what a ref names could change between two attempts.
+// commitHash matches a full hash: a name could mean another commit in the next attempt.
 var commitHash = regexp.MustCompile(`^([0-9a-f]{40}|[0-9a-f]{64})$`)
 
 func checkBounds(s *pb.JobSpec) error {
@@ -104,7 +108,7 @@ func checkBounds(s *pb.JobSpec) error {
 		return invalid("the time limit is %v, want 0 (the pool's) to %v (30 days)", time.Duration(s.TimeLimitMs)*time.Millisecond, MaxTimeLimit)
 	}
 	if s.WaitLimitMs < 0 || s.WaitLimitMs > MaxTimeLimit.Milliseconds() {
-		return invalid("the limit on waiting is %v, want 0 (the pool's) to %v (30 days)", time.Duration(s.WaitLimitMs)*time.Millisecond, MaxTimeLimit)
+		return invalid("the wait limit is %v, want 0 (the pool's) to %v (30 days)", time.Duration(s.WaitLimitMs)*time.Millisecond, MaxTimeLimit)
 	}
 	if s.LogLimitBytes < 0 || s.LogLimitBytes > MaxLogLimit {
 		return invalid("the log limit is %d bytes, want 0 (the pool's) to %d", s.LogLimitBytes, int64(MaxLogLimit))
@@ -116,18 +120,11 @@ func invalid(format string, args ...any) error {
 	return &fsm.Refusal{Kind: reason.Invalid, Message: fmt.Sprintf(format, args...)}
 }
 
-// quote makes what a caller sent fit for a message.
-func quote(text string) string {
-	const most = 64
-	if len(text) > most {
-		text = strings.ToValidUTF8(text[:most], "") + "..."
-	}
-	return fmt.Sprintf("%q", text)
-}
+func quote(text string) string { return kinds.Quote(text) }
 
 func checkNeeds(s *pb.JobSpec) error {
 	if s.Slots > fsm.MaxSlots {
-		return invalid("the job asks for %d slots, at most %d are possible", s.Slots, fsm.MaxSlots)
+		return invalid("the job asks for %d slots, at most %d are allowed", s.Slots, fsm.MaxSlots)
 	}
 	if err := fsm.ValidateHint(s.CacheHint); err != nil {
 		return invalid("%v", err)
@@ -136,7 +133,7 @@ func checkNeeds(s *pb.JobSpec) error {
 		return invalid("%v", err)
 	}
 	if s.Concurrency != nil && s.Concurrency.Key == "" {
-		return invalid("the job has a concurrency without a key")
+		return invalid("the job has a concurrency limit without a key")
 	}
 	if s.Priority > fsm.MaxPriority {
 		return invalid("priority %d is out of range: 0 to %d", s.Priority, fsm.MaxPriority)

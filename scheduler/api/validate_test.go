@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
 func good() *pb.JobSpec {
@@ -26,15 +27,15 @@ func TestSpecRefusals(t *testing.T) {
 		"empty command":       {func(s *pb.JobSpec) { s.GetCommand().Argv = []string{"", "x"} }, "no command"},
 		"1024 arguments":      {func(s *pb.JobSpec) { s.GetCommand().Argv = strings.Split(strings.Repeat("x ", 1023)+"x", " ") }, ""},
 		"1025 arguments":      {func(s *pb.JobSpec) { s.GetCommand().Argv = strings.Split(strings.Repeat("x ", 1024)+"x", " ") }, "1025 arguments"},
-		"long arguments":      {func(s *pb.JobSpec) { s.GetCommand().Argv = []string{strings.Repeat("x", MaxArgBytes)} }, "at most 131072"},
+		"long arguments":      {func(s *pb.JobSpec) { s.GetCommand().Argv = []string{strings.Repeat("x", kinds.MaxArgBytes)} }, "at most 131072"},
 		"zero byte in argv":   {func(s *pb.JobSpec) { s.GetCommand().Argv[1] = "a\x00b" }, "zero byte"},
 		"bad variable":        {func(s *pb.JobSpec) { s.GetCommand().Env[0].Name = "1A" }, "environment variable"},
 		"variable with =":     {func(s *pb.JobSpec) { s.GetCommand().Env[0].Name = "A=B" }, "environment variable"},
-		"worker's variable":   {func(s *pb.JobSpec) { s.GetCommand().Env[0].Name = "WEIR_JOB_ID" }, "are the worker's"},
+		"worker's variable":   {func(s *pb.JobSpec) { s.GetCommand().Env[0].Name = "WEIR_JOB_ID" }, "are reserved for the worker"},
 		"variable like it":    {func(s *pb.JobSpec) { s.GetCommand().Env[0].Name = "WEIRD" }, ""},
 		"variable twice":      {func(s *pb.JobSpec) { c := s.GetCommand(); c.Env = append(c.Env, c.Env[0]) }, "set twice"},
 		"zero byte in value":  {func(s *pb.JobSpec) { s.GetCommand().Env[0].Value = "\x00" }, "zero byte"},
-		"long environment":    {func(s *pb.JobSpec) { s.GetCommand().Env[0].Value = strings.Repeat("x", MaxEnvBytes) }, "environment variables are"},
+		"long environment":    {func(s *pb.JobSpec) { s.GetCommand().Env[0].Value = strings.Repeat("x", kinds.MaxEnvBytes) }, "environment variables are"},
 		"absolute dir":        {func(s *pb.JobSpec) { s.GetCommand().Dir = "/etc" }, "relative to the checkout"},
 		"dir with ..":         {func(s *pb.JobSpec) { s.GetCommand().Dir = "a/../.." }, "relative to the checkout"},
 		"dir like ..":         {func(s *pb.JobSpec) { s.GetCommand().Dir = "a/..b/c" }, ""},
@@ -42,11 +43,11 @@ func TestSpecRefusals(t *testing.T) {
 		"endless time limit":  {func(s *pb.JobSpec) { s.TimeLimitMs = MaxTimeLimit.Milliseconds() + 1 }, "30 days"},
 		"negative log limit":  {func(s *pb.JobSpec) { s.LogLimitBytes = -1 }, "log limit"},
 		"too many slots":      {func(s *pb.JobSpec) { s.Slots = 1 << 20 }, "slots"},
-		"unsorted labels":     {func(s *pb.JobSpec) { s.Labels = []*pb.Label{{Name: "b"}, {Name: "a"}} }, "sorted"},
+		"unsorted labels":     {func(s *pb.JobSpec) { s.Labels = []*pb.Label{{Name: "b"}, {Name: "a"}} }, "sort labels"},
 		"bad label":           {func(s *pb.JobSpec) { s.Labels = []*pb.Label{{Name: "a b"}} }, "label"},
 		"bad hint":            {func(s *pb.JobSpec) { s.CacheHint = "a\nb" }, "control character"},
 		"no commit":           {func(s *pb.JobSpec) { s.Git.Commits = nil }, "0 commits"},
-		"hashes of two sizes": {func(s *pb.JobSpec) { s.Git.Commits[1] = strings.Repeat("b2", 32) }, "of one length"},
+		"hashes of two sizes": {func(s *pb.JobSpec) { s.Git.Commits[1] = strings.Repeat("b2", 32) }, "has only one kind"},
 		"hashes of 64 digits": {func(s *pb.JobSpec) { s.Git.Commits = []string{strings.Repeat("b2", 32)} }, ""},
 		"too many commits":    {func(s *pb.JobSpec) { s.Git.Commits = strings.Split("a"+strings.Repeat(" a", 16), " ") }, "17 commits"},
 	} {

@@ -15,11 +15,10 @@ import (
 	"github.com/weirbuild/weir/scheduler/auth"
 )
 
-// Watch sends a job's state now and after each change, until it settles. While
-// the job waits, its place and the reason are sent when they change, at most
-// once a second. It ends as no_leader when this node's office does. With
-// CancelOnDisconnect the job is cancelled when the client leaves and does not
-// come back.
+// Watch sends a job's state now and after each change, until the job settles. While the job
+// waits, changes of its place and of the reason are sent at most once a second. The stream ends
+// with no_leader when this node stops leading. With CancelOnDisconnect, the job is cancelled if
+// the client disconnects and does not come back.
 func (s *Server) Watch(req *pb.WatchRequest, stream grpc.ServerStreamingServer[pb.JobEvent]) error {
 	ctx, cancel, err := s.whileLeading(stream.Context())
 	if err != nil {
@@ -35,7 +34,7 @@ func (s *Server) Watch(req *pb.WatchRequest, stream grpc.ServerStreamingServer[p
 	err = s.watch(ctx, w, req.CancelOnDisconnect, stream)
 	s.watches.forgetJob(w)
 	if w.keeps && left(stream.Context()) {
-		s.absences.begin(w.id)
+		s.absences.beginFor(w.id, mayBeAway(req))
 	}
 	return err
 }
@@ -74,8 +73,8 @@ func (s *Server) watch(ctx context.Context, w *jobWatch, keep bool, stream grpc.
 	}
 }
 
-// sight is what a watcher is shown. Records of the state never change, so an
-// equal pointer is an equal job.
+// sight is what a watcher was sent. Records of the state never change, so equal pointers mean
+// equal jobs.
 type sight struct {
 	job   *fsm.Job
 	ahead uint64
@@ -92,9 +91,8 @@ func (s *Server) seeJob(job *fsm.Job, since time.Time) sight {
 	return now
 }
 
-// WatchSettled sends the jobs that settle from now on: those of the caller's
-// client, or everyone's for a caller that has none. The stream's headers say
-// that it has begun.
+// WatchSettled sends the jobs that settle from now on: those of the caller's client, or all if
+// the caller belongs to no client. The stream's headers mark its beginning.
 func (s *Server) WatchSettled(_ *pb.WatchSettledRequest, stream grpc.ServerStreamingServer[pb.SettledJobs]) error {
 	ctx, cancel, err := s.whileLeading(stream.Context())
 	if err != nil {
@@ -122,8 +120,8 @@ func (s *Server) WatchSettled(_ *pb.WatchSettledRequest, stream grpc.ServerStrea
 	}
 }
 
-// whileLeading returns a context that also ends, as no_leader, with this node's
-// office.
+// whileLeading returns a context that also ends, with no_leader, when this node's leadership
+// does.
 func (s *Server) whileLeading(ctx context.Context) (context.Context, context.CancelFunc, error) {
 	term, ok := s.Store.Leading()
 	if !ok {
@@ -131,7 +129,7 @@ func (s *Server) whileLeading(ctx context.Context) (context.Context, context.Can
 	}
 	ctx, end := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(term, func() {
-		end(fmt.Errorf("node %s leads no more: %w", s.Name, raftnode.ErrNotLeader))
+		end(fmt.Errorf("node %s is no longer the leader: %w", s.Name, raftnode.ErrNotLeader))
 	})
 	return ctx, func() { stop(); end(errors.New("the watch is over")) }, nil
 }

@@ -12,12 +12,12 @@ import (
 // maxSettled is how many settled jobs wait for a slow reader of WatchSettled.
 const maxSettled = 1 << 16
 
-// fullRefresh is after how many seconds every waiting watcher looks again, also
-// when nothing has happened in its pool.
+// fullRefresh is after how many seconds all waiting watchers are woken, even if nothing has
+// happened in their pools.
 const fullRefresh = 5
 
-// watches knows who waits for which job. An event costs what the watchers of
-// its own job cost, however many others there are.
+// watches knows who watches which job. The cost of an event depends only on the watchers of its
+// own job.
 type watches struct {
 	mu      sync.Mutex
 	jobs    map[fsm.JobID]map[*jobWatch]struct{}
@@ -34,10 +34,10 @@ type watches struct {
 type jobWatch struct {
 	id   fsm.JobID
 	wake chan struct{}
-	seen sight  // as it was sent last; the handler's own
-	pool string // under which it is in waiting; empty: it is not
+	seen sight  // what was sent last; only the handler uses it
+	pool string // its key in waiting; empty: it is not there
 
-	keeps bool // the job ends with its last such stream
+	keeps bool // the job is cancelled after its last such watcher has left
 }
 
 // settledWatch is one WatchSettled.
@@ -74,14 +74,14 @@ func (w *watches) forgetJob(watch *jobWatch) {
 	}
 }
 
-// keep makes a watcher one that keeps its job.
+// keep marks a watcher whose job depends on it.
 func (w *watches) keep(watch *jobWatch) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	watch.keeps = true
 }
 
-// kept says whether a watcher keeps a job.
+// kept reports whether a job has a watcher that it depends on.
 func (w *watches) kept(id fsm.JobID) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -93,7 +93,8 @@ func (w *watches) kept(id fsm.JobID) bool {
 	return false
 }
 
-// waits notes whether a watcher's job waits, so that news of its pool reach it.
+// waits records whether a watcher's job waits, so that the watcher is woken by events in the
+// pool.
 func (w *watches) waits(watch *jobWatch, pool string, waiting bool) {
 	if !waiting {
 		pool = ""
@@ -126,7 +127,7 @@ func (w *watches) forgetSettled(watch *settledWatch) {
 	remove(w.settled, watch.id.Client, watch)
 }
 
-// tell passes events on.
+// tell passes events on to the watchers.
 func (w *watches) tell(events []fsm.Event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -158,8 +159,8 @@ func (w *watches) tellOne(e *fsm.Event) {
 	}
 }
 
-// lost says that events were missed: every watcher of a job looks for itself,
-// and those who count on each event are told.
+// lost handles missed events: every watcher of a job reads the state again, and the readers of
+// WatchSettled get an error.
 func (w *watches) lost() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -175,8 +176,8 @@ func (w *watches) lost() {
 	}
 }
 
-// refresh wakes the watchers of waiting jobs in pools where something has
-// happened, and now and then all; false when there are none.
+// refresh wakes the watchers of waiting jobs in pools where something has happened, and now and
+// then all of them. It returns false if there are none.
 func (w *watches) refresh() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -193,8 +194,8 @@ func (w *watches) refresh() bool {
 	return len(w.waiting) > 0
 }
 
-// refreshed is when waiting watchers were woken last. What they are shown is no
-// older, and shared.
+// refreshed returns when waiting watchers were last woken. They share what they are shown,
+// which is no older than that.
 func (w *watches) refreshed() time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -231,7 +232,7 @@ func (s *settledWatch) take() (*pb.SettledJobs, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.lost {
-		return nil, &fsm.Refusal{Kind: fsm.Full, Message: "some settled jobs were missed because more than the stream could carry settled at once: list the jobs, then watch again"}
+		return nil, &fsm.Refusal{Kind: fsm.Full, Message: "too many jobs settled at once, so this stream has missed some: list the jobs, then watch again"}
 	}
 	batch := s.next
 	s.next = nil

@@ -20,12 +20,11 @@ import (
 	"github.com/weirbuild/weir/scheduler/lead"
 )
 
-// helloTimeout is how long a worker's stream may stay silent before it says
-// who it is.
+// helloTimeout is how long a worker's stream may take to say who the worker is.
 const helloTimeout = 10 * time.Second
 
-// Session is a worker's control stream: served by the leader, redirected or
-// relayed to it by any other node.
+// Session is a worker's control stream. The leader serves it; other nodes redirect or relay it
+// to the leader.
 func (s *Server) Session(stream pb.WorkerService_SessionServer) error {
 	first, err := awaitHello(stream.Context(), stream.Recv)
 	if err != nil {
@@ -33,12 +32,12 @@ func (s *Server) Session(stream pb.WorkerService_SessionServer) error {
 	}
 	hello := first.Hello
 	if hello == nil {
-		return invalid("a worker's first message must say hello")
+		return invalid("a worker's first message must be a hello")
 	}
 	if err := workerOf(stream.Context(), hello.Pool, hello.Name); err != nil {
 		return err
 	}
-	s.awaitOffice(stream.Context())
+	s.awaitLeadership(stream.Context())
 	switch r := s.routeWorker(stream.Context(), hello.Relay); {
 	case r.here:
 		by, err := s.confirmWorker(stream.Context(), pb.WorkerService_Session_FullMethodName, hello.Pool, hello.Name)
@@ -53,7 +52,7 @@ func (s *Server) Session(stream pb.WorkerService_SessionServer) error {
 	}
 }
 
-// ShipLogs is the stream of a worker's log bytes, routed as its session is.
+// ShipLogs receives a worker's build logs. It is routed like the worker's session.
 func (s *Server) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
 	first, err := awaitHello(stream.Context(), stream.Recv)
 	if err != nil {
@@ -61,7 +60,7 @@ func (s *Server) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
 	}
 	hello := first.Hello
 	if hello == nil || len(first.Offers) > 0 || len(first.Chunks) > 0 {
-		return invalid("a log stream's first message must say hello, and nothing else")
+		return invalid("a log stream's first message must be only a hello")
 	}
 	if err := workerOf(stream.Context(), hello.Pool, hello.Name); err != nil {
 		return err
@@ -80,10 +79,10 @@ func (s *Server) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
 	}
 }
 
-// awaitHello receives the first message; a stream that sends none is ended.
+// awaitHello receives the first message. It ends a stream that sends none.
 func awaitHello[M any](ctx context.Context, receive func() (*M, error)) (*M, error) {
 	timer := time.AfterFunc(helloTimeout, func() {
-		auth.End(ctx, invalid("the worker said nothing for %v", helloTimeout))
+		auth.End(ctx, invalid("the worker sent nothing for %v", helloTimeout))
 	})
 	defer timer.Stop()
 	return receive()
@@ -93,7 +92,7 @@ func awaitHello[M any](ctx context.Context, receive func() (*M, error)) (*M, err
 func workerOf(ctx context.Context, pool, name string) error {
 	id := auth.From(ctx)
 	if id.Kind == auth.Unverified {
-		return nil // the leader tells (confirmWorker); this node only shows the way
+		return nil // the leader checks the token (confirmWorker)
 	}
 	if err := errors.Join(fsm.ValidateName("pool", pool), fsm.ValidateName("worker", name)); err != nil {
 		return invalid("%v", err)
@@ -102,13 +101,13 @@ func workerOf(ctx context.Context, pool, name string) error {
 		return nil
 	}
 	return &fsm.Refusal{Kind: reason.Denied, Message: fmt.Sprintf(
-		"worker %s: the capability is for pool %s, not for %s: start it with --pool %[2]s, or ask for a capability of pool %[3]s: weir cap create",
+		"worker %s: the capability is for pool %s, not for %s: start it with --pool %[2]s, or ask for a capability for pool %[3]s (weir cap create)",
 		name, strings.Join(id.Pools, ", "), pool)}
 }
 
-// confirmWorker returns who opened a worker's stream that is served here. A
-// token that this node did not know when the stream was opened is looked up now
-// that it leads: it may have come into office while the worker said nothing.
+// confirmWorker returns who opened a worker's stream that this node serves. If the node did not
+// know the token when the stream was opened, it checks the token now: the node may have become
+// the leader in between.
 func (s *Server) confirmWorker(ctx context.Context, method, pool, name string) (lead.Caller, error) {
 	if auth.From(ctx).Kind == auth.Unverified {
 		var err error
@@ -122,22 +121,22 @@ func (s *Server) confirmWorker(ctx context.Context, method, pool, name string) (
 	return caller(ctx), nil
 }
 
-// route says what becomes of a worker's stream on this node.
+// route says what happens to a worker's stream on this node.
 type route struct {
 	here     bool
 	relay    *raftnode.Peer // the leader: pass the stream on
 	redirect *pb.Redirect   // the worker must go there
 }
 
-// officeWait is how long a worker that came to a node which is elected, but not
-// in office yet, is kept waiting. It takes one commit.
-const officeWait = 300 * time.Millisecond
+// leadershipWait is how long a worker waits on a node that was elected but does not lead yet.
+// That takes one commit.
+const leadershipWait = 300 * time.Millisecond
 
-// awaitOffice returns once this node, if it is elected, is in office too.
-func (s *Server) awaitOffice(ctx context.Context) {
+// awaitLeadership returns once this node leads, if it has been elected.
+func (s *Server) awaitLeadership(ctx context.Context) {
 	ticker := time.NewTicker(2 * time.Millisecond)
 	defer ticker.Stop()
-	for until := time.Now().Add(officeWait); time.Now().Before(until); {
+	for until := time.Now().Add(leadershipWait); time.Now().Before(until); {
 		leader, ok := s.Forwarder.Leader()
 		if s.Forwarder.Leads() || !ok || leader.Name != s.Name {
 			return
@@ -155,12 +154,12 @@ func (s *Server) routeWorker(ctx context.Context, wantsRelay bool) route {
 		return route{here: true}
 	}
 	leader, ok := s.Forwarder.Leader()
-	if ok && leader.Name == s.Name { // elected, but not in office yet
+	if ok && leader.Name == s.Name { // elected, but not leading yet
 		ok = false
 	}
-	redirect := &pb.Redirect{Addresses: s.addresses(), Why: fmt.Sprintf("node %s does not lead and knows no leader", s.Name)}
+	redirect := &pb.Redirect{Addresses: s.addresses(), Why: fmt.Sprintf("node %s is not the leader and knows none", s.Name)}
 	if ok {
-		redirect.Leader, redirect.Why = leader.Address, fmt.Sprintf("node %s leads, not %s", leader.Name, s.Name)
+		redirect.Leader, redirect.Why = leader.Address, fmt.Sprintf("node %s is the leader, not %s", leader.Name, s.Name)
 	}
 	if ok && wantsRelay && auth.From(ctx).RelayedBy == "" { // never twice
 		return route{relay: &leader}
@@ -178,7 +177,7 @@ func (s *Server) relay(stream grpc.ServerStream, leader raftnode.Peer, name stri
 	return s.Forwarder.pass(stream, to, out, name, methods[name], first)
 }
 
-// addresses are the members' advertised ones.
+// addresses returns the advertised addresses of the members.
 func (s *Server) addresses() []string {
 	var all []string
 	for _, m := range s.Forwarder.Peers.Members() {
@@ -189,5 +188,5 @@ func (s *Server) addresses() []string {
 
 func caller(ctx context.Context) lead.Caller {
 	id := auth.From(ctx)
-	return lead.Caller{CapabilityID: id.Capability, Remote: id.Remote, RelayedBy: id.RelayedBy}
+	return lead.Caller{CapabilityID: id.Capability, Remote: id.Remote, RelayedBy: id.RelayedBy, Cluster: id.Cluster}
 }

@@ -26,8 +26,7 @@ func (g *Guard) refused(id Identity, method string, err error) {
 	}
 }
 
-// Alert leaves the audit line of a connection that was refused before it could
-// make a call.
+// Alert writes an audit line for a connection that was refused before it could make a call.
 func (g *Guard) Alert(remote, what string) {
 	const kind = "connection"
 	if g.pace.write("unknown", remote, kind, what, time.Now()) {
@@ -35,17 +34,16 @@ func (g *Guard) Alert(remote, what string) {
 	}
 }
 
-// tellMore writes one line for all refusals that were only counted, in the
-// windows that are over by now; the zero time ends every window.
+// tellMore writes one line for each group of refusals that were only counted, once their window
+// is over. The zero time ends every window.
 func (g *Guard) tellMore(now time.Time) {
 	for _, s := range g.pace.take(now) {
 		g.audit.Warn("refused again", "who", s.who, "remote", s.host, "kind", s.kind, "more", s.more, "last_reason", s.last)
 	}
 }
 
-// Audit is the interceptor that records administrative changes, and what a
-// handler refused for want of a right. It belongs after everything that may
-// pass the call on to another node.
+// Audit is the interceptor that records administrative changes, and calls that a handler
+// denied. It must come after the interceptors that may forward the call to another node.
 func (g *Guard) Audit(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	reply, err := next(ctx, req)
 	id := From(ctx)
@@ -68,7 +66,7 @@ func (g *Guard) Audit(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 	return reply, err
 }
 
-// AuditStream is Audit for streams, which change nothing that it records.
+// AuditStream is Audit for streams, which make no administrative changes.
 func (g *Guard) AuditStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
 	err := next(srv, ss)
 	if denied(err) {
@@ -77,8 +75,8 @@ func (g *Guard) AuditStream(srv any, ss grpc.ServerStream, info *grpc.StreamServ
 	return err
 }
 
-// pending says that a node which asks to join is not a member yet: it asks again
-// and again until it is.
+// pending reports whether a node that asks to join is not a member yet. It repeats the call
+// until it is.
 func pending(reply any) bool {
 	join, ok := reply.(*pb.JoinReply)
 	return ok && !join.Added
@@ -89,10 +87,10 @@ func denied(err error) bool {
 	return ok && (r.Kind == reason.Denied || r.Kind == reason.Unauthenticated)
 }
 
-// named are the fields of requests that say what is changed.
+// named lists the request fields that say what is changed.
 var named = []protoreflect.Name{"id", "name", "node_id", "address", "member", "to", "pool", "kind", "client", "pools"}
 
-// target lists those fields of a request.
+// target formats those fields of a request.
 func target(req any) string {
 	m, ok := req.(proto.Message)
 	if !ok {

@@ -15,7 +15,9 @@ import (
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/raftnode"
 )
 
 // State is this node's copy of the replicated state.
@@ -26,15 +28,16 @@ type State interface {
 // Config is what a Guard needs.
 type Config struct {
 	State   State
-	Leads   func() bool   // this node leads, and its state is as new as any
+	Leads   func() bool   // this node leads, so its state is up to date
 	Cluster func() string // the cluster's id; empty while this node has none
 	Name    string        // this node's, for messages
-	Empty   func() bool   // this node has no data of a cluster
-	Why     func() string // it is not ready
-	Logger  hclog.Logger  // gets the audit lines, under the name audit, also when its level is above them (see New)
+	Empty   func() bool   // this node does not belong to a cluster yet
+	Why     func() string // why it is not ready
+	Unfit   func() string // why it must not serve at all; nil or "": it may
+	Logger  hclog.Logger  // gets the audit lines, under the name audit, whatever its level (see New)
 }
 
-// Guard stands before every handler of a node.
+// Guard checks every call before a handler gets it.
 type Guard struct {
 	Config
 	audit   hclog.Logger
@@ -42,15 +45,15 @@ type Guard struct {
 	streams streams
 }
 
-// maxLag is how long a follower waits to hear of a capability before it says that
-// there is none.
+// maxLag is how long a follower waits for news of a capability before it treats the capability
+// as unknown.
 const maxLag = 500 * time.Millisecond
 
-// New returns a guard. Its Unary and Stream belong in the server's chain,
-// before everything that acts; its Run must run for revocations to be seen.
+// New returns a guard. Its Unary and Stream belong in the server's interceptor chain, before
+// everything that acts. Run must be running for revocations to take effect.
 //
-// No level silences the audit. A logger without levels of its own for each name
-// (hclog's IndependentLevels) is lowered as a whole.
+// No log level silences the audit. If the logger has no separate levels for each name (hclog's
+// IndependentLevels), its level is lowered as a whole.
 func New(c Config) *Guard {
 	audit := c.Logger.ResetNamed("audit")
 	if !audit.IsInfo() {
@@ -59,11 +62,14 @@ func New(c Config) *Guard {
 	return &Guard{Config: c, audit: audit, streams: streams{open: map[string]map[*stream]struct{}{}}}
 }
 
-// admit finds out who calls, and refuses who may not.
+// admit identifies the caller and refuses those that may not call the method.
 func (g *Guard) admit(ctx context.Context, method string) (Identity, error) {
 	id, err := g.identify(ctx, !g.Leads())
 	if err == nil {
-		err = permit(id, method)
+		err = authorize(id, method)
+	}
+	if err == nil && id.Kind != Node && method != pb.Membership_Status_FullMethodName {
+		err = g.fit()
 	}
 	if err != nil {
 		g.refused(id, method, err)
@@ -71,14 +77,22 @@ func (g *Guard) admit(ctx context.Context, method string) (Identity, error) {
 	return id, err
 }
 
-// Confirm checks an identity again that was let through Unverified because
-// another node was to decide, and now this one must. A stream belongs to the
-// capability from then on, and ends when that is revoked.
+// fit refuses calls that another node must answer.
+func (g *Guard) fit() error {
+	if g.Unfit == nil || g.Unfit() == "" {
+		return nil
+	}
+	return refuse(reason.Empty, "node %s does not serve: %s", g.Name, g.Unfit())
+}
+
+// Confirm checks an Unverified identity again, when this node has to decide instead of the
+// leader it expected to. From then on a stream belongs to the capability, and ends when that is
+// revoked.
 func (g *Guard) Confirm(ctx context.Context, method string) (context.Context, error) {
 	g.catchUp(ctx)
 	id, err := g.identify(ctx, false)
 	if err == nil {
-		err = permit(id, method)
+		err = authorize(id, method)
 	}
 	if s, ok := ctx.Value(streamKey{}).(*stream); ok && err == nil {
 		g.streams.move(s, id.Capability)
@@ -93,11 +107,11 @@ func (g *Guard) Confirm(ctx context.Context, method string) (context.Context, er
 	return With(ctx, id), nil
 }
 
-// identify returns who calls. A token that this node does not know is
-// Unverified where deferring is allowed, else refused.
+// identify returns the caller's identity. If this node does not know the token, the identity is
+// Unverified if mayDefer is set; otherwise the call is refused.
 func (g *Guard) identify(ctx context.Context, mayDefer bool) (Identity, error) {
 	id := origin(ctx)
-	if err := g.sameCluster(ctx); err != nil {
+	if err := g.sameCluster(ctx, id); err != nil {
 		return id, err
 	}
 	token, err := bearer(ctx)
@@ -108,14 +122,14 @@ func (g *Guard) identify(ctx context.Context, mayDefer bool) (Identity, error) {
 		id.Kind = Node
 		return id, nil
 	case token == "":
-		return id, refuse(reason.Unauthenticated, "no capability was given: pass one with --connect, WEIR_CAPABILITY or a capability file")
+		return id, refuse(reason.Unauthenticated, "the call has no capability: pass one with --connect, WEIR_CAPABILITY or a capability file")
 	}
-	id.Node = "" // the token says who calls; the certificate is of the node that passes it on
+	id.Node = "" // the token identifies the caller; the certificate is that of the forwarding node
 	return g.lookUp(id, token, mayDefer)
 }
 
 func (g *Guard) lookUp(id Identity, token string, mayDefer bool) (Identity, error) {
-	c, known, empty := g.find(token)
+	c, first, known, empty := g.find(token)
 	switch {
 	case !known && mayDefer:
 		id.Kind = Unverified
@@ -123,18 +137,21 @@ func (g *Guard) lookUp(id Identity, token string, mayDefer bool) (Identity, erro
 	case !known && empty && !g.Leads() && g.Empty():
 		return id, refuse(reason.Empty, "node %s is empty and not part of a cluster yet, so it cannot check capabilities%s", g.Name, g.because())
 	case !known && empty && !g.Leads():
-		return id, refuse(reason.NoLeader, "node %s has its data, but no majority has confirmed it since the node started, so it cannot check capabilities, not for reads with --stale either%s", g.Name, g.because())
+		return id, refuse(reason.NoLeader, "node %s has its data, but no majority has confirmed it since the node started, so the node cannot check capabilities yet, not even for reads with --stale%s", g.Name, g.because())
+	case !known && empty: // workers and clients of a lost cluster wait until it is restored
+		return id, refuse(reason.Empty, "the cluster is new and has no capabilities yet: make the first one (weir admin init), or restore a snapshot (weir snapshot restore)")
 	case !known:
-		return id, refuse(reason.Unauthenticated, "this cluster does not know the capability's token: it belongs to another cluster, or was mistyped; ask for a new one: weir cap create")
+		return id, refuse(reason.Unauthenticated, "this cluster does not know the capability's token: it belongs to another cluster, or was mistyped; ask for a new capability (weir cap create)")
 	}
 	id.Capability, id.Client, id.Pools, id.Kind = c.ID, c.Client, c.Pools, kindOf(c.Kind)
+	id.FirstJob = first
 	if c.Revoked != 0 {
 		return id, revoked(c.ID)
 	}
 	return id, nil
 }
 
-// because is why the node does not serve, as the end of a sentence.
+// because returns why the node does not serve, as the end of a sentence.
 func (g *Guard) because() string {
 	if why := g.Why(); why != "" {
 		return ": " + why
@@ -142,22 +159,31 @@ func (g *Guard) because() string {
 	return ""
 }
 
-// find looks a token up in this node's state, which may have no capability at all.
-func (g *Guard) find(token string) (c *fsm.Capability, known, empty bool) {
+// find looks a token up in this node's state. first is the first job of the capability's
+// client; empty means that the state has no capabilities at all.
+func (g *Guard) find(token string) (c *fsm.Capability, first fsm.JobID, known, empty bool) {
 	hash := sha256.Sum256([]byte(token))
-	empty = true
 	g.State.View(func(s *fsm.State) {
-		c, known = s.CapabilityByHash(hash[:])
-		for range s.Capabilities() {
-			empty = false
-			break
+		if c, known = s.CapabilityByHash(hash[:]); known {
+			if client, ok := s.Client(c.Client); ok {
+				first = client.FirstJob
+			}
 		}
+		empty = unused(s)
 	})
-	return c, known, empty
+	return c, first, known, empty
 }
 
-// catchUp gives a node that does not lead a moment to hear of a capability that
-// was made just now: it learns of a commit a little later than the leader.
+// unused reports whether a state has no capabilities at all.
+func unused(s *fsm.State) bool {
+	for range s.Capabilities() {
+		return false
+	}
+	return true
+}
+
+// catchUp gives a follower a short time to learn of a new capability, since it learns of a
+// commit a little later than the leader.
 func (g *Guard) catchUp(ctx context.Context) {
 	token, err := bearer(ctx)
 	if err != nil || token == "" {
@@ -168,7 +194,7 @@ func (g *Guard) catchUp(ctx context.Context) {
 	ticker := time.NewTicker(maxLag / 50)
 	defer ticker.Stop()
 	for {
-		if _, known, empty := g.find(token); known || empty || g.Leads() {
+		if _, _, known, empty := g.find(token); known || empty || g.Leads() {
 			return
 		}
 		select {
@@ -180,11 +206,11 @@ func (g *Guard) catchUp(ctx context.Context) {
 }
 
 func revoked(capability string) error {
-	return refuse(reason.Unauthenticated, "capability %s was revoked: ask for a new capability: weir cap create", capability)
+	return refuse(reason.Unauthenticated, "capability %s was revoked: ask for a new one (weir cap create)", capability)
 }
 
-// permit looks the method up in the table.
-func permit(id Identity, method string) error {
+// authorize looks the method up in the table.
+func authorize(id Identity, method string) error {
 	may, ok := Allowed(method)
 	if !ok {
 		return refuse(reason.Denied, "this node does not serve %s: use a client of the same release", method)
@@ -197,7 +223,7 @@ func permit(id Identity, method string) error {
 		return nil
 	}
 	_, name, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
-	return refuse(reason.Denied, "%s is not for the caller's %s: it needs %s", name, shown(id.Kind), needed(may))
+	return refuse(reason.Denied, "%s is not allowed with a %s: it needs %s", name, shown(id.Kind), needed(may))
 }
 
 func shown(k Kind) string {
@@ -207,22 +233,26 @@ func shown(k Kind) string {
 	return k.String() + " capability"
 }
 
-// needed says what would do, and who makes it.
+// needed says what the caller would need, and how to make it.
 func needed(may Kind) string {
 	if may == Node {
-		return "a node certificate: weir tls cert create"
+		return "a node certificate (weir tls cert create)"
 	}
-	return fmt.Sprintf("a capability of kind %s: weir cap create", strings.ReplaceAll((may&^Node).String(), ", ", " or "))
+	kinds := (may &^ Node).String()
+	if last := strings.LastIndex(kinds, ", "); last >= 0 {
+		kinds = kinds[:last] + " or " + kinds[last+len(", "):]
+	}
+	return fmt.Sprintf("a capability of kind %s (weir cap create)", kinds)
 }
 
-// origin reads what the connection proves, and what a node passes on.
+// origin reads the identity that the connection proves, and what a forwarding node adds.
 func origin(ctx context.Context) Identity {
 	var id Identity
 	p, ok := peer.FromContext(ctx)
 	if !ok {
 		return id
 	}
-	id.Remote = p.Addr.String()
+	id.Remote, id.Cluster = p.Addr.String(), first(ctx, reason.MetaClusterID)
 	info, ok := p.AuthInfo.(credentials.TLSInfo)
 	if !ok || len(info.State.VerifiedChains) == 0 || !mtls.IsNode(info.State.PeerCertificates[0]) {
 		return id
@@ -231,11 +261,11 @@ func origin(ctx context.Context) Identity {
 	if from := first(ctx, reason.MetaForwardedFor); from != "" {
 		id.Remote = from
 	}
-	id.RelayedBy = first(ctx, reason.MetaRelayedBy)
+	id.RelayedBy, id.Cluster = first(ctx, reason.MetaRelayedBy), first(ctx, reason.MetaKnownAs)
 	return id
 }
 
-// Forwarded reports whether another node passed this call on.
+// Forwarded reports whether another node forwarded this call.
 func Forwarded(ctx context.Context) bool {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -246,15 +276,24 @@ func Forwarded(ctx context.Context) bool {
 		first(ctx, reason.MetaForwardedFor) != ""
 }
 
-func (g *Guard) sameCluster(ctx context.Context) error {
+// sameCluster refuses callers of other clusters. Workers and clients know a recovered cluster by
+// the id that it had before; nodes that were not part of the recovery are refused.
+func (g *Guard) sameCluster(ctx context.Context, caller Identity) error {
 	theirs, ours := first(ctx, reason.MetaClusterID), g.Cluster()
-	if theirs == "" || ours == "" || theirs == ours {
+	if theirs == "" || ours == "" || theirs == ours || caller.Node == "" && theirs == raftnode.ClusterID(ours).Origin() {
 		return nil
 	}
-	return refuse(reason.WrongCluster, "the caller belongs to cluster %s, node %s to %s: check the addresses that it dials; a worker whose cluster was made anew needs a new --state-dir", clean(theirs), g.Name, ours)
+	if first(ctx, reason.MetaAuthorization) != "" { // not a node of another cluster
+		ok := false // in a new cluster, which may be about to be restored, the token decides
+		g.State.View(func(s *fsm.State) { ok = s.FormerCluster(theirs) || unused(s) })
+		if ok {
+			return nil
+		}
+	}
+	return refuse(reason.WrongCluster, "the caller belongs to cluster %s, node %s to %s: check the caller's addresses; after a cluster was made again, its workers need a new --state-dir", clean(theirs), g.Name, ours)
 }
 
-// bearer returns the token of the call, "" when there is none.
+// bearer returns the call's token, or "" if there is none.
 func bearer(ctx context.Context) (string, error) {
 	value := first(ctx, reason.MetaAuthorization)
 	if value == "" {
@@ -266,7 +305,7 @@ func bearer(ctx context.Context) (string, error) {
 	}
 	token, err := capability.ParseToken(text)
 	if err != nil {
-		return "", refuse(reason.Unauthenticated, "the capability's token is cut off or mistyped: copy it whole, or ask for a new one: weir cap create")
+		return "", refuse(reason.Unauthenticated, "the capability's token is cut off or mistyped: copy all of it, or ask for a new capability (weir cap create)")
 	}
 	return token.Reveal(), nil
 }
@@ -278,7 +317,7 @@ func first(ctx context.Context, key string) string {
 	return ""
 }
 
-// clean makes what a caller sent fit for a message.
+// clean shortens and quotes a caller's text for a message.
 func clean(text string) string {
 	if len(text) > 64 {
 		text = text[:64]
@@ -286,7 +325,7 @@ func clean(text string) string {
 	return fmt.Sprintf("%q", text)
 }
 
-// refuse makes a refusal of a call, as the state makes refusals of commands.
+// refuse returns a refusal like those of the replicated state.
 func refuse(kind, format string, args ...any) error {
 	return &fsm.Refusal{Kind: fsm.Kind(kind), Message: fmt.Sprintf(format, args...)}
 }

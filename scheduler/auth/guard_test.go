@@ -7,7 +7,9 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/capability"
@@ -25,10 +27,10 @@ func TestRefusalsNameTheRemedyAndLeaveALine(t *testing.T) {
 		ctx        context.Context
 		want, line string
 	}{
-		"no token":      {with(t, capability.Token{}), "no capability was given", "who=unknown"},
+		"no token":      {with(t, capability.Token{}), "the call has no capability", "who=unknown"},
 		"unknown token": {with(t, capability.NewToken()), "weir cap create", "kind=unauthenticated"},
-		"revoked":       {with(t, gone), "ask for a new capability: weir cap create", "who=" + id},
-		"wrong kind":    {with(t, read), "it needs a capability of kind admin or operator or submit: weir cap create", "kind=denied"},
+		"revoked":       {with(t, gone), "ask for a new one (weir cap create)", "who=" + id},
+		"wrong kind":    {with(t, read), "it needs a capability of kind admin, operator or submit (weir cap create)", "kind=denied"},
 		"wrong scheme":  {metadata.AppendToOutgoingContext(with(t, capability.Token{}), reason.MetaAuthorization, "Basic eA=="), "Bearer TOKEN", "kind=unauthenticated"},
 		"cut off":       {metadata.AppendToOutgoingContext(with(t, capability.Token{}), reason.MetaAuthorization, "Bearer "+read.Reveal()[:20]), "cut off or mistyped", "kind=unauthenticated"},
 		"wrong cluster": {with(t, read, reason.MetaClusterID, "cluster-b"), "belongs to cluster \"cluster-b\"", "kind=wrong_cluster"},
@@ -52,6 +54,24 @@ func TestRefusalsNameTheRemedyAndLeaveALine(t *testing.T) {
 				t.Errorf("the audit log contains a secret")
 			}
 		}
+	}
+}
+
+// A node whose state cannot be trusted answers nobody but other nodes, and questions about itself.
+func TestAnUnfitNodeDoesNotServe(t *testing.T) {
+	f := newFixture(t)
+	admin, _ := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_ADMIN})
+	f.guard.Unfit = func() string { return "its state differs" }
+	conn := f.conn(t, nil)
+	_, err := pb.NewAdminServiceClient(conn).ListPools(with(t, admin), &pb.ListPoolsRequest{Stale: true})
+	if err == nil || !strings.Contains(err.Error(), "node n1 does not serve: its state differs") {
+		t.Errorf("a stale read: %v", err)
+	}
+	if _, err := pb.NewMembershipClient(conn).Status(with(t, admin), &pb.StatusRequest{}); status.Code(err) != codes.Unimplemented {
+		t.Errorf("the node's status: %v", err)
+	}
+	if _, err := pb.NewMembershipClient(f.conn(t, f.node)).Hello(t.Context(), &pb.HelloRequest{}); status.Code(err) != codes.Unimplemented {
+		t.Errorf("another node: %v", err)
 	}
 }
 
@@ -151,7 +171,7 @@ func TestTokenBeatsCertificate(t *testing.T) {
 	f := newFixture(t)
 	token, _ := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})
 	_, err := pb.NewNodeServiceClient(f.conn(t, f.node)).LogStatus(with(t, token), &pb.LogStatusRequest{})
-	if err == nil || !strings.Contains(err.Error(), "LogStatus is not for the caller's read-only capability: it needs a node certificate") {
+	if err == nil || !strings.Contains(err.Error(), "LogStatus is not allowed with a read-only capability: it needs a node certificate") {
 		t.Errorf("have %v, want a refusal", err)
 	}
 }

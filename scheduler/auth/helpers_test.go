@@ -25,7 +25,7 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-const patience = 20 * time.Second
+const testTimeout = 20 * time.Second
 
 // testState is a state that one test changes directly.
 type testState struct {
@@ -165,6 +165,7 @@ func (f *fixture) serve(t *testing.T) {
 	pb.RegisterWorkerServiceServer(server, pb.UnimplementedWorkerServiceServer{})
 	pb.RegisterMembershipServer(server, pb.UnimplementedMembershipServer{})
 	pb.RegisterNodeServiceServer(server, pb.UnimplementedNodeServiceServer{})
+	pb.RegisterBackupServiceServer(server, pb.UnimplementedBackupServiceServer{})
 	var parts sync.WaitGroup
 	parts.Go(func() { _ = mux.Run(ctx) })
 	parts.Go(func() { _ = server.Serve(mux.GRPC()) })
@@ -205,7 +206,7 @@ func (f *fixture) conn(t *testing.T, node *mtls.Node) *grpc.ClientConn {
 
 func with(t *testing.T, token capability.Token, more ...string) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	pairs := more
 	if !token.IsZero() {

@@ -5,15 +5,16 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Kind is what a caller has shown: one kind of capability, or a node's
-// certificate. Kinds combine into sets with |.
+// Kind is what a caller has proved to be: the holder of one kind of capability, or a node.
+// Kinds combine into sets with |.
 type Kind uint8
 
-// The kinds. Unverified is a token that this node, which does not lead, has not
-// heard of yet: only the leader can tell.
+// The kinds. Unverified is a token that this node does not know. It does not lead, so
+// the token may be new: only the leader can tell.
 const (
 	Admin Kind = 1 << iota
 	Operator
@@ -66,18 +67,20 @@ func kindOf(c pb.CapabilityKind) Kind {
 	}
 }
 
-// Identity is who calls, as far as this node could prove.
+// Identity is the caller, as far as this node could verify.
 type Identity struct {
 	Kind       Kind
-	Capability string   // its id; empty for a node
-	Client     string   // of a submit capability
-	Pools      []string // that it is limited to; empty: every pool
-	Node       string   // the name in a node's certificate
-	Remote     string   // the address of the first caller, also behind a node that forwards
-	RelayedBy  string   // the node that passes a worker's session on
+	Capability string    // its id; empty for a node
+	Client     string    // of a submit capability
+	FirstJob   fsm.JobID // earlier jobs belong to a removed client with the same name
+	Pools      []string  // that it is limited to; empty: every pool
+	Node       string    // the name in a node's certificate
+	Remote     string    // the original caller's address, even if a node forwards the call
+	RelayedBy  string    // the node that relays a worker's session
+	Cluster    string    // the id by which the caller knows this cluster, which may be a former one; empty: none
 }
 
-// Actor is the identity as the log of changes names it.
+// Actor returns the identity as the audit records it.
 func (id Identity) Actor() *pb.Actor {
 	return &pb.Actor{Capability: id.Name(), From: id.Remote}
 }
@@ -94,15 +97,14 @@ func (id Identity) Name() string {
 	}
 }
 
-// InPool reports whether the identity is not limited to other pools.
+// InPool reports whether the identity may use the pool.
 func (id Identity) InPool(pool string) bool {
 	return len(id.Pools) == 0 || slices.Contains(id.Pools, pool)
 }
 
 type identityKey struct{}
 
-// From returns the identity that the interceptors found; its Kind is 0 outside
-// of a call.
+// From returns the identity that the interceptors found. Outside of a call its Kind is 0.
 func From(ctx context.Context) Identity {
 	id, _ := ctx.Value(identityKey{}).(Identity)
 	return id

@@ -15,9 +15,8 @@ func (g *Guard) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 	return next(With(ctx, id), req)
 }
 
-// Stream is the interceptor of streams. A stream whose capability is revoked
-// ends at once, whatever its handler is doing: gRPC unblocks the handler when
-// the status is out.
+// Stream is the interceptor of streams. When its capability is revoked, a stream ends at once,
+// even if its handler is blocked: gRPC unblocks the handler after it has sent the status.
 func (g *Guard) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
 	id, err := g.admit(ss.Context(), info.FullMethod)
 	if err != nil {

@@ -7,21 +7,21 @@ import (
 )
 
 const (
-	// paceWindow is how long refusals that are alike are counted together.
+	// paceWindow is how long similar refusals are counted together.
 	paceWindow = time.Minute
-	// paceBurst is how many of those are written down one by one.
+	// paceBurst is how many of those get a line of their own.
 	paceBurst = 5
-	// maxAlike bounds the kinds of refusals that are told apart.
+	// maxAlike limits the number of groups.
 	maxAlike = 128
 )
 
-// alike is what refusals have in common that a hammering client causes.
+// alike is what similar refusals have in common.
 type alike struct{ who, host, kind string }
 
-// rest takes the place of all that are one kind too many.
+// rest is the group for all refusals beyond maxAlike groups.
 var rest = alike{who: "others"}
 
-// tally counts the refusals of one kind since the first of them.
+// tally counts the refusals of one group since its first one.
 type tally struct {
 	since   time.Time
 	written int
@@ -29,22 +29,21 @@ type tally struct {
 	last    string // why the last of them was refused
 }
 
-// summary is what was counted and not written.
+// summary describes refusals that were counted but not written.
 type summary struct {
 	alike
 	more int
 	last string
 }
 
-// pacer keeps a client that is refused again and again from filling the log. Of
-// refusals that are alike the first few are written, the others are counted.
-// The zero value is ready.
+// pacer keeps a client that is refused again and again from filling the log. It lets the first
+// few similar refusals through and counts the others. The zero value is ready to use.
 type pacer struct {
 	mu      sync.Mutex
 	tallies map[alike]*tally
 }
 
-// write says whether a refusal is to be written down by itself.
+// write reports whether a refusal gets a line of its own.
 func (p *pacer) write(who, remote, kind, why string, now time.Time) bool {
 	host, _, err := net.SplitHostPort(remote)
 	if err != nil {
@@ -73,8 +72,8 @@ func (p *pacer) write(who, remote, kind, why string, now time.Time) bool {
 	return false
 }
 
-// take ends the windows that are over, all of them when now is zero, and returns
-// what was counted in them.
+// take ends the windows that are over, or all if now is zero, and returns what was counted in
+// them.
 func (p *pacer) take(now time.Time) (sums []summary) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

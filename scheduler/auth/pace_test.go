@@ -14,6 +14,7 @@ import (
 // fills no log: what is alike is counted.
 func TestAHammeringClientDoesNotFillTheLog(t *testing.T) {
 	f := newFixture(t)
+	f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})
 	const calls = 40
 	for range calls {
 		client := pb.NewJobServiceClient(f.conn(t, nil))

@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// streams knows every open stream of this node by the capability that opened it.
+// streams holds this node's open streams by capability.
 type streams struct {
 	handlers sync.WaitGroup
 
@@ -18,16 +18,16 @@ type streams struct {
 	open map[string]map[*stream]struct{}
 }
 
-// stream is a server stream that can be ended from outside of its handler.
+// stream is a server stream that can be ended from outside its handler.
 type stream struct {
 	grpc.ServerStream
 	ctx context.Context
 	end context.CancelCauseFunc
 
-	capability string // under which it is in streams.open, whose mu guards it
+	capability string // its key in streams.open; guarded by streams.mu
 }
 
-// ended is the cause of a stream that was ended from outside.
+// ended is the cause of a stream that was ended from outside its handler.
 type ended struct{ err error }
 
 func (e *ended) Error() string { return e.err.Error() }
@@ -46,15 +46,15 @@ func newStream(ss grpc.ServerStream, id Identity) *stream {
 // Context ends with the stream.
 func (s *stream) Context() context.Context { return s.ctx }
 
-// End ends the stream whose context ctx is, with err as its status, even while
-// its handler is blocked. Without such a stream it does nothing.
+// End ends the stream that has the context ctx, with err as its status, even while its handler
+// is blocked. If ctx belongs to no stream, it does nothing.
 func End(ctx context.Context, err error) {
 	if s, ok := ctx.Value(streamKey{}).(*stream); ok {
 		s.end(&ended{err})
 	}
 }
 
-// add registers a stream; those of nodes have no capability.
+// add registers a stream. Streams of nodes have no capability.
 func (t *streams) add(capability string, s *stream) (remove func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -91,9 +91,8 @@ func (t *streams) unlink(s *stream) {
 	}
 }
 
-// serve runs the handler in its own goroutine, so that the stream can end while
-// the handler is blocked in it. When the client ends the stream the handler's
-// own return is awaited.
+// serve runs the handler in its own goroutine, so that the stream can end while the handler is
+// blocked. If the client ends the stream, serve waits for the handler to return.
 func (t *streams) serve(s *stream, handler func() error) error {
 	done := make(chan error, 1)
 	t.handlers.Go(func() { done <- handler() })
@@ -147,8 +146,8 @@ func (g *Guard) Revoked(capability string) {
 	}
 }
 
-// Sweep ends the streams of every capability that is revoked by now: for when
-// events were lost, or the state was replaced by a snapshot.
+// Sweep ends the streams of all revoked capabilities. It is called after events were lost or a
+// snapshot has replaced the state.
 func (g *Guard) Sweep() {
 	for _, id := range g.streams.holders() {
 		if g.isRevoked(id) {
@@ -157,14 +156,14 @@ func (g *Guard) Sweep() {
 	}
 }
 
-// Wait returns when no handler of a stream is running any more.
+// Wait returns once no stream handler is running.
 func (g *Guard) Wait() { g.streams.handlers.Wait() }
 
 func (g *Guard) isRevoked(capability string) bool {
 	if capability == "" {
 		return false
 	}
-	gone := true // also when a capability is not in the state at all
+	gone := true // also if the state does not have the capability
 	g.State.View(func(s *fsm.State) {
 		if c, ok := s.Capability(capability); ok {
 			gone = c.Revoked != 0

@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// rule says which kinds may call a method, and whether it changes how the
-// cluster is set up, which is audited.
+// rule says which kinds may call a method, and whether the method makes an administrative
+// change, which is audited.
 type rule struct {
 	may    Kind
 	change bool
@@ -21,9 +21,9 @@ const (
 	anyone    = readers | Worker | Node
 )
 
-// table has every method of every service. What a kind may see and change
-// within a method (a submit capability only its client's jobs in its pools) is
-// checked by the handler with the methods of Identity.
+// table lists every method of every service. Handlers check with the methods of Identity what a
+// kind may see and change within a method: a submit capability, for example, only its client's
+// jobs in its pools.
 var table = map[string]rule{
 	pb.JobService_Submit_FullMethodName:       {may: operators | Submit},
 	pb.JobService_SubmitStream_FullMethodName: {may: operators | Submit},
@@ -47,6 +47,7 @@ var table = map[string]rule{
 	pb.AdminService_RemoveClient_FullMethodName:     {may: Admin, change: true},     // it revokes capabilities
 	pb.AdminService_SetClientRate_FullMethodName:    {may: operators, change: true},
 	pb.AdminService_SetClientLimit_FullMethodName:   {may: operators, change: true},
+	pb.AdminService_SetCacheGroup_FullMethodName:    {may: operators, change: true},
 	pb.AdminService_SetAllowance_FullMethodName:     {may: operators, change: true},
 	pb.AdminService_ListClients_FullMethodName:      {may: operators | Read},
 	pb.AdminService_CreateCapability_FullMethodName: {may: Admin, change: true},
@@ -60,6 +61,9 @@ var table = map[string]rule{
 	pb.AdminService_PauseWorkers_FullMethodName:     {may: operators, change: true},
 	pb.AdminService_UpdateWorker_FullMethodName:     {may: operators, change: true},
 	pb.AdminService_ListChanges_FullMethodName:      {may: operators | Read},
+	pb.AdminService_SetTime_FullMethodName:          {may: operators, change: true},
+	pb.AdminService_ChangeSettings_FullMethodName:   {may: operators, change: true},
+	pb.AdminService_GetSettings_FullMethodName:      {may: anyone},
 
 	pb.WorkerService_Session_FullMethodName:  {may: Worker},
 	pb.WorkerService_ShipLogs_FullMethodName: {may: Worker},
@@ -68,17 +72,23 @@ var table = map[string]rule{
 	pb.Membership_Join_FullMethodName:               {may: Node, change: true},
 	pb.Membership_Status_FullMethodName:             {may: anyone},
 	pb.Membership_ListMembers_FullMethodName:        {may: anyone},
+	pb.Membership_ReadNodeLog_FullMethodName:        {may: operators},
+	pb.Membership_Diagnose_FullMethodName:           {may: operators},
 	pb.Membership_AddMember_FullMethodName:          {may: operators, change: true},
 	pb.Membership_RemoveMember_FullMethodName:       {may: operators, change: true},
 	pb.Membership_TransferLeadership_FullMethodName: {may: operators, change: true},
+
+	pb.BackupService_Note_FullMethodName:    {may: Admin},
+	pb.BackupService_Save_FullMethodName:    {may: Admin | Node},
+	pb.BackupService_Restore_FullMethodName: {may: Admin | Node, change: true}, // the new state may lack the caller's capability
 
 	pb.NodeService_ReplicateLogs_FullMethodName: {may: Node},
 	pb.NodeService_LogStatus_FullMethodName:     {may: Node},
 	pb.NodeService_WorkerPage_FullMethodName:    {may: Node},
 }
 
-// Allowed returns the kinds that may call a method (/package.Service/Method),
-// and false for a method that the table does not have.
+// Allowed returns the kinds that may call a method (/package.Service/Method), and false if the
+// table lacks the method.
 func Allowed(method string) (Kind, bool) {
 	r, ok := table[method]
 	return r.may, ok

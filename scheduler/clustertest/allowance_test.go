@@ -70,7 +70,7 @@ func TestAClientMayHaveLessInOnePool(t *testing.T) {
 	}
 	why, err := ci.Jobs().Explain(c.Context(), &pb.ExplainRequest{Id: jobs[3]})
 	c.must(err)
-	if why.Why != "client ci may run 1 job at once in this pool, and runs so many" {
+	if why.Why != "client ci has reached its limit of 1 running job in this pool" {
 		t.Errorf("the second job in arm waits: %s", why.Why)
 	}
 	if _, err := submit("arm"); client.Reason(err) != reason.Full {

@@ -13,7 +13,7 @@ import (
 // with who made them and from where; it outlives the nodes' processes.
 func TestAuditOfChanges(t *testing.T) {
 	c := Start(t, Options{})
-	c.Wait("the feature level", func() bool { return strings.Contains(c.Log(), "every member understands the new feature level") })
+	c.Wait("the feature level", func() bool { return strings.Contains(c.Log(), "raised the feature level") })
 	c.NewPool("linux", nil)
 	c.NewClient("ci")
 	operator, id := c.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_OPERATOR, Note: "bob"})
@@ -33,7 +33,7 @@ func TestAuditOfChanges(t *testing.T) {
 	for _, n := range c.Nodes {
 		n.Start()
 	}
-	list, err := c.Client(c.Admin).RetryFor(Patience).Admin().ListChanges(ctx, &pb.ListChangesRequest{})
+	list, err := c.Client(c.Admin).RetryFor(Timeout).Admin().ListChanges(ctx, &pb.ListChangesRequest{})
 	c.must(err)
 	want := []string{"pool.create", "client.add", "capability.create", "pool.pause", "worker.pause", "leadership.transfer"}
 	for i, change := range list.Changes {

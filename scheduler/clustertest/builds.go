@@ -17,9 +17,12 @@ import (
 // say, and remembers which leases were started, how often and with what log.
 //
 //	ok BYTES     write so many bytes and succeed
+//	say TEXT     write the text and succeed
 //	fail CODE    write a line and exit with the code
 //	hold NAME    write a line, wait until Release(NAME), write another, succeed
 //	stream NAME  write a line every few milliseconds until Release(NAME), succeed
+//
+// An OBuilder job writes its spec, and waits at each line "hold NAME" until Release(NAME).
 type Builds struct {
 	mu       sync.Mutex
 	started  map[uint64]int
@@ -78,6 +81,9 @@ func (b *Builds) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.O
 	b.mu.Lock()
 	b.started[t.Lease]++
 	b.mu.Unlock()
+	if text := t.Spec.GetObuilder().GetSpec(); text != "" {
+		return b.recite(ctx, t, out, text)
+	}
 	argv := t.Spec.GetCommand().GetArgv()
 	if len(argv) != 2 {
 		return nil, fmt.Errorf("run %q: want a verb and an argument", argv)
@@ -92,6 +98,8 @@ func (b *Builds) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.O
 			return nil, err
 		}
 		return succeeded(), b.write(t, out, filler(t.Job, n))
+	case "say":
+		return succeeded(), b.write(t, out, argv[1])
 	case "fail":
 		code, err := strconv.Atoi(argv[1])
 		return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED, ExitCode: int32(code)}, err
@@ -136,6 +144,22 @@ func (b *Builds) hold(ctx context.Context, t executor.Task, out io.Writer, name 
 	case <-ctx.Done():
 		return executor.Ended(ctx)
 	}
+}
+
+func (b *Builds) recite(ctx context.Context, t executor.Task, out io.Writer, text string) (*pb.Outcome, error) {
+	for line := range strings.Lines(text) {
+		if err := b.write(t, out, line); err != nil {
+			return nil, err
+		}
+		if name, ok := strings.CutPrefix(strings.TrimSpace(line), "hold "); ok {
+			select {
+			case <-b.await(name):
+			case <-ctx.Done():
+				return executor.Ended(ctx)
+			}
+		}
+	}
+	return succeeded(), nil
 }
 
 func (b *Builds) write(t executor.Task, out io.Writer, text string) error {

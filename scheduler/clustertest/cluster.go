@@ -4,11 +4,9 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
-	"sync/atomic"
+	"slices"
 	"testing"
 	"time"
 
@@ -22,8 +20,8 @@ import (
 	"github.com/weirbuild/weir/scheduler"
 )
 
-// Patience is how long a test waits for what must happen.
-const Patience = 60 * time.Second
+// Timeout is how long a test waits for what must happen.
+const Timeout = 60 * time.Second
 
 // Options say what to run. The zero value is three nodes with the local profile.
 type Options struct {
@@ -31,6 +29,9 @@ type Options struct {
 	Change func(*scheduler.Config) // has the last word on every node's configuration
 	Level  hclog.Level             // of the log that a failed test prints; 0: info
 	Older  uint32                  // feature level of the last node, which passes for an older build; 0: it does not
+	Ahead  time.Duration           // of the test's are the clocks of all nodes
+
+	HashEvery time.Duration // between two hashes of the state, which the nodes compare; 0: as always
 }
 
 // Cluster is a running cluster.
@@ -64,6 +65,7 @@ func Start(t testing.TB, o Options) *Cluster {
 	t.Cleanup(c.stop)
 	c.Nodes[o.Nodes-1].Level = o.Older
 	for _, n := range c.Nodes {
+		n.Ahead = o.Ahead
 		n.Start()
 	}
 	c.Admin = c.initAdmin()
@@ -95,9 +97,9 @@ func (c *Cluster) must(err error) {
 	}
 }
 
-// Context ends with the test's patience.
+// Context ends with the test's timeout.
 func (c *Cluster) Context() context.Context {
-	ctx, cancel := context.WithTimeout(c.t.Context(), Patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), Timeout)
 	c.t.Cleanup(cancel)
 	return ctx
 }
@@ -105,30 +107,30 @@ func (c *Cluster) Context() context.Context {
 // Wait returns once cond is true; what says what is waited for.
 func (c *Cluster) Wait(what string, cond func() bool) {
 	c.t.Helper()
-	deadline := time.Now().Add(Patience)
+	deadline := time.Now().Add(Timeout)
 	for !cond() {
 		if time.Now().After(deadline) {
-			c.t.Fatalf("wait for %s: it did not happen within %v", what, Patience)
+			c.t.Fatalf("wait for %s: it did not happen within %v", what, Timeout)
 		}
 		<-time.After(10 * time.Millisecond)
 	}
 }
 
-// within checks that something takes no longer than is promised. A crowded machine has
-// more chances.
-func (c *Cluster) within(most time.Duration, what string, try func() time.Duration) {
+// within measures five times how long something takes: the median is no longer than promised.
+func (c *Cluster) within(most time.Duration, what string, measure func() time.Duration) {
 	c.t.Helper()
-	var took time.Duration
-	for range 3 {
-		if took = try(); took <= most {
-			return
-		}
-		c.t.Logf("%s took %v", what, took)
+	var took []time.Duration
+	for range 5 {
+		took = append(took, measure())
 	}
-	c.t.Errorf("%s took %v, want at most %v", what, took, most)
+	slices.Sort(took)
+	c.t.Logf("%s took %v to %v, in the middle %v", what, took[0], took[4], took[2])
+	if took[2] > most {
+		c.t.Errorf("%s took %v, want at most %v in the middle", what, took, most)
+	}
 }
 
-// Leader returns the node that is in office, once there is one.
+// Leader returns the leader, once there is one.
 func (c *Cluster) Leader() *Node {
 	c.t.Helper()
 	var leader *Node
@@ -143,24 +145,24 @@ func (c *Cluster) Leader() *Node {
 	return leader
 }
 
-// Transfer has the office handed to a node. One that is busy may not take it at once.
+// Transfer makes a node the leader. One that is busy may not take it at once.
 func (c *Cluster) Transfer(by *client.Client, to *Node) {
 	c.t.Helper()
-	c.Wait(to.Name+" to take the office", func() bool {
+	c.Wait(to.Name+" to become the leader", func() bool {
 		moved, err := by.Members().TransferLeadership(c.Context(), &pb.TransferLeadershipRequest{To: to.Name})
 		if why := client.Reason(err); why == reason.Refused || why == reason.UnknownOutcome {
 			return false
 		}
 		c.must(err)
 		if moved.Leader != to.Name {
-			c.t.Errorf("the office went to %s, not to %s", moved.Leader, to.Name)
+			c.t.Errorf("leadership went to %s, not to %s", moved.Leader, to.Name)
 		}
 		return true
 	})
 	c.Wait(to.Name+" to lead", to.Leads)
 }
 
-// Followers returns the running nodes that are not in office.
+// Followers returns the running nodes that do not lead.
 func (c *Cluster) Followers() []*Node {
 	leader := c.Leader()
 	var all []*Node
@@ -189,7 +191,7 @@ func (c *Cluster) Client(with capability.Capability, nodes ...*Node) *client.Cli
 	c.t.Helper()
 	narrowed, err := capability.New(with.Token(), c.addresses(nodes...), with.Pins())
 	c.must(err)
-	cl, err := client.New(narrowed, client.Options{Patience: Patience / 2})
+	cl, err := client.New(narrowed, client.Options{RetryFor: Timeout / 2})
 	c.must(err)
 	c.t.Cleanup(func() { cl.Close() })
 	return cl
@@ -197,7 +199,7 @@ func (c *Cluster) Client(with capability.Capability, nodes ...*Node) *client.Cli
 
 func (c *Cluster) initAdmin() capability.Capability {
 	c.t.Helper()
-	cl, err := client.NewWithCredentials(c.addresses(), c.Nodes[0].identity().Dialing(), client.Options{Patience: Patience})
+	cl, err := client.NewWithCredentials(c.addresses(), c.Nodes[0].identity().Dialing(), client.Options{RetryFor: Timeout})
 	c.must(err)
 	defer cl.Close()
 	c.Leader()
@@ -240,7 +242,7 @@ func (c *Cluster) NewClient(name string, pools ...string) capability.Capability 
 }
 
 // make makes something that can be made once. On a crowded machine the leader may
-// lose its office in the middle of it: then it is asked for again, and may be
+// lose its leadership in the middle of it: then it is asked for again, and may be
 // there.
 func (c *Cluster) make(ask func(*client.Client) error) {
 	c.t.Helper()
@@ -281,28 +283,6 @@ func (c *Cluster) assemble(made *pb.NewCapability, token capability.Token) capab
 	full, err := capability.New(token, made.Addresses, pins)
 	c.must(err)
 	return full
-}
-
-// Nodes listen on ports below those that systems give to whoever dials: one that is
-// started again must find its own free. No two nodes of a test have the same.
-const lowPort, ports = 10_000, 22_000
-
-var (
-	firstPort = rand.Uint32N(ports) // tests of other packages run beside these
-	given     atomic.Uint32
-)
-
-func freeAddress(t testing.TB) string {
-	t.Helper()
-	for range ports {
-		l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", lowPort+(firstPort+given.Add(1))%ports))
-		if err == nil {
-			defer l.Close()
-			return l.Addr().String()
-		}
-	}
-	t.Fatal("no port is free")
-	return ""
 }
 
 // Log returns what the nodes and workers have logged so far.

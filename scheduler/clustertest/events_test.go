@@ -30,7 +30,7 @@ type recording struct {
 func (c *Cluster) record(with capability.Capability, req *pb.WatchEventsRequest, nodes ...*Node) *recording {
 	ctx, cancel := context.WithCancel(c.Context())
 	r := &recording{cluster: c, cancel: cancel}
-	cl := c.Client(with, nodes...).RetryFor(Patience)
+	cl := c.Client(with, nodes...).RetryFor(Timeout)
 	r.done.Go(func() {
 		err := cl.Events(ctx, req, func(batch *pb.Events) error {
 			r.mu.Lock()
@@ -77,7 +77,7 @@ func place(e *pb.Event) string {
 // everything once, in the order in which every node has it.
 func TestEventsSurviveFailover(t *testing.T) {
 	c := Start(t, Options{})
-	c.Wait("the feature level", func() bool { return strings.Contains(c.Log(), "every member understands the new feature level") })
+	c.Wait("the feature level", func() bool { return strings.Contains(c.Log(), "raised the feature level") })
 	recorded := c.record(c.Admin, &pb.WatchEventsRequest{From: 1})
 	ledger := workload(t, c, 200, func() {
 		for i := range 2 {

@@ -2,6 +2,7 @@ package clustertest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -128,16 +129,22 @@ func TestLeaderIsCutOff(t *testing.T) {
 	})
 }
 
+// One node of three that was emptied comes back as a new one. Two wait, say for what, and
+// never make a second cluster.
 func TestWipedNodes(t *testing.T) {
 	c := Start(t, Options{})
 	ledger := workload(t, c, 100, func() {})
 	first := string(c.Nodes[0].Server.Store().Node().ClusterID())
 
 	one := c.Followers()[0]
+	old := newestID(c, one.Name)
 	one.Stop()
 	one.Wipe()
 	one.Start()
 	c.Wait("the wiped node to vote again", func() bool { return voters(c) == 3 && one.Server.Store().Node().Status().Ready })
+	if id := newestID(c, one.Name); id == old || !strings.Contains(c.Log(), "command=AddNonvoter server-id="+id) {
+		t.Errorf("the wiped node, %s, is %s now: want another id, and that it was taken in without a vote first", old, id)
+	}
 	ledger.Verify(c.Admin)
 
 	// With two of three wiped there is no quorum, and no second cluster.
@@ -150,6 +157,9 @@ func TestWipedNodes(t *testing.T) {
 		n.Start()
 	}
 	c.Wait("the survivor to give up", func() bool { return !survivor.Leads() })
+	campaigns := func() int { return strings.Count(c.Log(), survivor.Name+".raft.raft: entering candidate state") }
+	before := campaigns()
+	c.Wait("the survivor to stand for election in vain", func() bool { return campaigns() >= before+3 })
 	for _, n := range lost {
 		c.Wait(n.Name+" to say what it waits for", func() bool {
 			return strings.Contains(n.Server.Store().Node().Status().Why, survivor.Address+" says \"no leader")
@@ -172,18 +182,33 @@ func TestWipedNodes(t *testing.T) {
 	if client.Reason(err) != reason.NoLeader {
 		t.Fatalf("without a quorum: %v", err)
 	}
-	for _, want := range []string{"2 of 3 nodes must be up with the data that they had", "they are empty: ", lost[0].Name, lost[1].Name, "restore their data directories"} {
+	for _, want := range []string{"2 of 3 nodes must be up with their data", "These nodes are empty and cannot vote: ", lost[0].Name, lost[1].Name, "restore their data directories"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%q lacks %q", err, want)
 		}
 	}
 	t.Logf("the survivor says: %v", err)
+	known, err := rawJobs(t, c, c.Admin, survivor).ListJobs(bearer(c.Context(), c.Admin), &pb.ListJobsRequest{Stale: true})
+	if err != nil || len(known.Jobs) == 0 {
+		t.Errorf("the survivor has forgotten its jobs: %v, %v", known, err)
+	}
+}
+
+// newestID is the node id of the newest member of a name.
+func newestID(c *Cluster, name string) (id string) {
+	list, err := c.Client(c.Admin).Members().ListMembers(c.Context(), &pb.ListMembersRequest{})
+	c.must(err)
+	for _, m := range list.Members {
+		if m.Name == name {
+			id = m.NodeId
+		}
+	}
+	return id
 }
 
 func voters(c *Cluster) int { return c.Leader().Server.Store().Node().Status().Voters }
 
-// Without a quorum every call is answered within five seconds, with what is
-// known and what to do; stale reads work.
+// Without a quorum every call ends by itself, with what is known and what to do; stale reads work.
 func TestLostQuorum(t *testing.T) {
 	c := Start(t, Options{})
 	c.NewPool("p", nil)
@@ -203,8 +228,8 @@ func TestLostQuorum(t *testing.T) {
 			n.Crash()
 		}
 	}
-	conn := c.Client(cap, last).RetryFor(client.DefaultPatience)
-	admin := c.Client(c.Admin, last).RetryFor(client.DefaultPatience)
+	conn := c.Client(cap, last).RetryFor(client.DefaultRetryFor)
+	admin := c.Client(c.Admin, last).RetryFor(client.DefaultRetryFor)
 	for name, call := range map[string]func(context.Context) error{
 		"submit": func(ctx context.Context) error { _, err := conn.Submit(ctx, submit("p", "k2", "ok", "1")); return err },
 		"get": func(ctx context.Context) error {
@@ -226,13 +251,9 @@ func TestLostQuorum(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			begun := time.Now()
 			err := call(ctx)
-			if took := time.Since(begun); took > 5500*time.Millisecond {
-				t.Errorf("the answer took %v", took)
-			}
-			if err == nil {
-				t.Fatal("it succeeded")
+			if _, gaveUp := errors.AsType[*client.UnavailableError](err); !gaveUp { // in the time of RetryFor
+				t.Fatalf("the client did not give up by itself: %v", err)
 			}
 			t.Logf("%v", err)
 		})

@@ -59,7 +59,7 @@ func TestAWorkerIsNotForgottenRightAfterAnElection(t *testing.T) {
 	c.Transfer(cl, c.Followers()[0])
 	c.Wait("the new leader to know of it", func() bool { return state() == lead.Awaited })
 	_, err := cl.Admin().ForgetWorker(c.Context(), &pb.ForgetWorkerRequest{Pool: "p", Name: "w1"})
-	if client.Reason(err) != reason.Refused || !strings.Contains(err.Error(), "may not have found the new leader yet") {
+	if client.Reason(err) != reason.Refused || !strings.Contains(err.Error(), "may still be looking for the new leader") {
 		t.Errorf("a worker that is awaited: %v", err)
 	}
 }

@@ -90,7 +90,7 @@ func TestBadRequests(t *testing.T) {
 		"negative rate":   {second(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Rate: proto.Float64(-1)})), reason.Invalid, "rate"},
 		"no number rate":  {second(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Rate: proto.Float64(math.NaN())})), reason.Invalid, "rate"},
 		"pools, no cap":   {second(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Pools: []string{"p"}})), reason.Invalid, "pools"},
-		"negative limit":  {second(admin.CreatePool(ctx, &pb.CreatePoolRequest{Name: "q", Config: &pb.PoolConfig{KeepJobs: -1}})), reason.Invalid, "finished jobs"},
+		"negative limit":  {second(admin.CreatePool(ctx, &pb.CreatePoolRequest{Name: "q", Config: &pb.PoolConfig{KeepJobs: -1}})), reason.Invalid, "keep_jobs"},
 		"same pool":       {second(admin.CreatePool(ctx, &pb.CreatePoolRequest{Name: "p", Config: &pb.PoolConfig{Attempts: 9}})), reason.Conflict, "p"},
 		"short hash":      {second(admin.CreateCapability(ctx, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ, TokenSha256: hash[:9]})), reason.Invalid, "SHA-256"},
 		"no kind":         {second(admin.CreateCapability(ctx, &pb.CreateCapabilityRequest{TokenSha256: hash})), reason.Invalid, "kind"},

@@ -192,7 +192,7 @@ func TestCancelInEveryState(t *testing.T) {
 	over := begin("k4", "ok", "1")
 	before, err := settled(ctx, ci, over)
 	c.must(err)
-	if err := cancel(over); client.Reason(err) != reason.Refused || !strings.Contains(err.Error(), "it ended as succeeded") {
+	if err := cancel(over); client.Reason(err) != reason.Refused || !strings.Contains(err.Error(), "has already ended: succeeded") {
 		t.Errorf("a settled job that is cancelled: %v", err)
 	}
 	if after := job(over); after.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || after.SettledMs != before.SettledMs {

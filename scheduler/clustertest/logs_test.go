@@ -130,6 +130,10 @@ func TestALaggingNodeSendsNoEarlierLog(t *testing.T) {
 	req.Spec.RetryExitCodes = []int32{3}
 	reply, err := c.Client(ci).Submit(ctx, req)
 	c.must(err)
+	c.Wait("the first attempt", func() bool { return len(builds.Started()) == 1 })
+	admin := c.Client(c.Admin, c.Leader()).Admin()
+	_, err = admin.PausePool(ctx, &pb.PausePoolRequest{Name: "p"}) // the second one waits for the test
+	c.must(err)
 	late := c.Followers()[0]
 	attempts := func(n *Node) (all []fsm.Attempt) {
 		n.Server.Store().View(func(st *fsm.State) {
@@ -141,9 +145,8 @@ func TestALaggingNodeSendsNoEarlierLog(t *testing.T) {
 	}
 	c.Wait("the first log", func() bool { a := attempts(late); return len(a) > 0 && a[0].Log != nil })
 	c.Net.Split([]string{late.Name}, slices.DeleteFunc(late.others(), func(name string) bool { return name == Outside }))
-	if len(attempts(late)) != 1 {
-		t.Skip("the machine was so busy that the second attempt began meanwhile")
-	}
+	_, err = admin.PausePool(ctx, &pb.PausePoolRequest{Name: "p", Resume: true})
+	c.must(err)
 	_, text, err := readAll(ctx, c.Client(ci, late).RetryFor(time.Second), reply.Job)
 	if err == nil || text != "" {
 		t.Errorf("cut off, it sends %q, %v", text, err)

@@ -45,7 +45,7 @@ func TestMembershipByOperators(t *testing.T) {
 	down.Stop()
 	var other *Node
 	c.Wait("the loss to be noticed", func() bool {
-		other = c.Followers()[0] // the office may move on a crowded machine
+		other = c.Followers()[0] // leadership may move on a crowded machine
 		_, err = cl.Members().RemoveMember(ctx, &pb.RemoveMemberRequest{Member: other.Name})
 		return client.Reason(err) == reason.Refused
 	})
@@ -63,7 +63,7 @@ func TestMembershipByOperators(t *testing.T) {
 // audit has it.
 func TestTheLeaderIsRemoved(t *testing.T) {
 	c := Start(t, Options{})
-	c.Wait("the feature level", func() bool { return strings.Contains(c.Log(), "every member understands the new feature level") })
+	c.Wait("the feature level", func() bool { return strings.Contains(c.Log(), "raised the feature level") })
 	c.AddNode("n4").Start()
 	c.Wait("n4 to vote", func() bool { return voters(c) == 4 })
 	for _, ask := range []func() *Node{c.Leader, func() *Node { return c.Followers()[0] }} {

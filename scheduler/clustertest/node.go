@@ -7,11 +7,13 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/proto/freeport"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler"
@@ -23,10 +25,14 @@ type Node struct {
 	Address string // that it advertises, for everyone
 	Faults  *raftnode.Faults
 	Level   uint32            // the feature level of an older build that it passes for; 0: its own
+	Ahead   time.Duration     // of the test's is its machine's clock, from its next start on
 	Server  *scheduler.Server // nil while it is down
 
+	Opened func(*scheduler.Server) // called at a start, before the node runs; nil: nothing
+
 	cluster *Cluster
-	direct  string // where it listens
+	later   atomic.Int64 // see PassTime
+	direct  string       // where it listens
 	dir     string
 	proxy   *proxy
 	cancel  context.CancelFunc
@@ -35,7 +41,9 @@ type Node struct {
 
 func (c *Cluster) newNode(name string) *Node {
 	c.t.Helper()
-	n := &Node{Name: name, Faults: &raftnode.Faults{}, cluster: c, direct: freeAddress(c.t), dir: filepath.Join(c.dir, name)}
+	address, err := freeport.Find("127.0.0.1")
+	c.must(err)
+	n := &Node{Name: name, Faults: &raftnode.Faults{}, cluster: c, direct: address, dir: filepath.Join(c.dir, name)}
 	proxy, err := newProxy(c.Net, name, n.direct)
 	c.must(err)
 	n.proxy, n.Address = proxy, proxy.listener.Addr().String()
@@ -91,9 +99,16 @@ func (n *Node) Start() {
 
 // TryStart is Start for a node that may not be able to.
 func (n *Node) TryStart() error {
-	server, err := scheduler.Open(n.config(), n.cluster.log.Named(n.Name), scheduler.Hooks{Dial: n.dial, Faults: n.Faults, Level: n.Level})
+	ahead := n.Ahead
+	server, err := scheduler.Open(n.config(), n.cluster.log.Named(n.Name), scheduler.Hooks{
+		Dial: n.dial, Faults: n.Faults, Level: n.Level, Wall: func() time.Time { return time.Now().Add(ahead) },
+		Now: func() time.Time { return time.Now().Add(time.Duration(n.later.Load())) }, HashEvery: n.cluster.options.HashEvery,
+	})
 	if err != nil {
 		return err
+	}
+	if n.Opened != nil {
+		n.Opened(server)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	n.Server, n.cancel, n.ended = server, cancel, make(chan error, 1)
@@ -111,10 +126,13 @@ func (n *Node) dial(ctx context.Context, _, address string) (net.Conn, error) {
 	return n.cluster.Net.dial(ctx, n.Name, to.node, to.address)
 }
 
+// PassTime makes every client that is away from the node now be away for so much longer.
+func (n *Node) PassTime(d time.Duration) { n.later.Add(int64(d)) }
+
 // Runs says whether the node is up.
 func (n *Node) Runs() bool { return n.Server != nil }
 
-// Leads says whether the node is in office.
+// Leads reports whether the node is the leader.
 func (n *Node) Leads() bool { return n.Server != nil && n.Server.Leads() }
 
 // Stop stops the node as SIGTERM does.

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"time"
 
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -50,9 +52,36 @@ func TestJobsOfClientsThatDieWithTheLeader(t *testing.T) {
 		t.Error(err)
 	}
 	c.Leader().Crash()
+
+	// However many leaders follow, each waits for the clients anew. Time passes for them
+	// only while the client who lives is known to be with the leader.
 	ctx := c.Context()
+	var with context.Context // the term in which it came
+	c.Wait("the jobs whose clients are gone to end", func() bool {
+		leader := c.Leader()
+		term, ok := leader.Server.Store().Leading()
+		if !ok {
+			return false
+		}
+		if term != with {
+			follow(lives)
+			with = term
+		}
+		if term.Err() == nil {
+			leader.PassTime(time.Minute)
+		}
+		ended := 0
+		leader.Server.Store().View(func(st *fsm.State) {
+			for _, id := range []uint64{dies, unseen} {
+				if j, err := st.Job(fsm.JobID(id)); err == nil && j.State == pb.JobState_JOB_STATE_SETTLED {
+					ended++
+				}
+			}
+		})
+		return ended == 2
+	})
 	for _, id := range []uint64{dies, unseen} {
-		if j, err := settled(ctx, c.Client(ci), id); err != nil || j.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_CANCELLED {
+		if j, err := c.Client(ci).Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id}); err != nil || j.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_CANCELLED {
 			t.Errorf("job %d, whose client is gone: %v, %v", id, j, err)
 		}
 	}

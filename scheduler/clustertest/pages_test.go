@@ -39,8 +39,8 @@ func TestWorkerMetricsThroughAnyNode(t *testing.T) {
 			body string
 		}{
 			"/pool/p/worker/w1/room":         {http.StatusOK, "room_temperature_celsius 21.5"},
-			"/pool/p/worker/w1/host-metrics": {http.StatusNotFound, "is the exporter running"},
-			"/pool/p/worker/w1/other":        {http.StatusNotFound, "there are host-metrics, room, metrics"},
+			"/pool/p/worker/w1/host-metrics": {http.StatusNotFound, "start the exporter"},
+			"/pool/p/worker/w1/other":        {http.StatusNotFound, "this worker has host-metrics, room, metrics"},
 			"/pool/p/worker/w2/metrics":      {http.StatusNotFound, `no worker "w2"`},
 			"/pool/q/worker/w1/metrics":      {http.StatusNotFound, `no pool "q"`},
 		} {

@@ -14,7 +14,7 @@ import (
 func (c *Cluster) page(n *Node, path string) (int, string) {
 	c.t.Helper()
 	address := n.Server.HTTPAddress()
-	web := &http.Client{Transport: &http.Transport{TLSClientConfig: mtls.PinnedConfig(c.Admin.Pins(), address, "http/1.1")}, Timeout: Patience}
+	web := &http.Client{Transport: &http.Transport{TLSClientConfig: mtls.PinnedConfig(c.Admin.Pins(), address, "http/1.1")}, Timeout: Timeout}
 	defer web.CloseIdleConnections()
 	r, err := web.Get("https://" + address + path)
 	c.must(err)

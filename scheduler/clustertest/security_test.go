@@ -103,7 +103,7 @@ func revokeEverywhere(t *testing.T, c *Cluster, job *pb.SubmitReply) (took time.
 // failed attempt.
 func TestRevokedWorker(t *testing.T) {
 	c := Start(t, Options{})
-	good := c.NewPool("p", &pb.PoolConfig{Attempts: 1, LeaseTtlMs: 2 * Patience.Milliseconds()}) // nothing moves for its silence
+	good := c.NewPool("p", &pb.PoolConfig{Attempts: 1, LeaseTtlMs: 2 * Timeout.Milliseconds()}) // nothing moves for its silence
 	bad, id := c.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{"p"}})
 	builds := NewBuilds()
 	first := c.StartWorker(bad, "p", "bad", 1, builds)
@@ -196,12 +196,22 @@ func TestWhoSeesWhat(t *testing.T) {
 
 func TestAdminInitWorksOnce(t *testing.T) {
 	c := Start(t, Options{Nodes: 1})
-	cl, err := client.NewWithCredentials(c.addresses(), c.Nodes[0].identity().Dialing(), client.Options{Patience: Patience})
+	cl, err := client.NewWithCredentials(c.addresses(), c.Nodes[0].identity().Dialing(), client.Options{RetryFor: Timeout})
 	c.must(err)
 	defer cl.Close()
 	_, hash := newToken()
 	if _, err := cl.Admin().AdminInit(c.Context(), &pb.AdminInitRequest{TokenSha256: hash}); client.Reason(err) != reason.Refused {
 		t.Errorf("the second admin init: %v", err)
+	}
+	token, hash := newToken()
+	made, err := cl.Admin().AdminInit(c.Context(), &pb.AdminInitRequest{TokenSha256: hash, Again: true})
+	c.must(err)
+	another, err := capability.New(token, made.Addresses, c.Admin.Pins())
+	c.must(err)
+	changes, err := c.Client(another).Admin().ListChanges(c.Context(), &pb.ListChangesRequest{})
+	c.must(err)
+	if last := changes.Changes[len(changes.Changes)-1]; last.Action != "capability.create" || last.Who != "node:n1" {
+		t.Errorf("the audit of an admin capability that a node's certificate made: %v", last)
 	}
 	if _, err := c.Client(c.Admin).Admin().AdminInit(c.Context(), &pb.AdminInitRequest{TokenSha256: hash}); client.Reason(err) != reason.Denied {
 		t.Errorf("admin init with a capability: %v", err)
@@ -244,7 +254,7 @@ func TestAnOperatorOfOnePool(t *testing.T) {
 		"a client":     second(cl.Admin().AddClient(ctx, &pb.AddClientRequest{Name: "x"})),
 		"a new member": second(cl.Members().AddMember(ctx, &pb.AddMemberRequest{NodeId: "x", Name: "n9", Address: "127.0.0.1:1"})),
 		"a member":     second(cl.Members().RemoveMember(ctx, &pb.RemoveMemberRequest{Member: "n1"})),
-		"the office":   second(cl.Members().TransferLeadership(ctx, &pb.TransferLeadershipRequest{})),
+		"leadership":   second(cl.Members().TransferLeadership(ctx, &pb.TransferLeadershipRequest{})),
 	} {
 		if client.Reason(err) != reason.Denied {
 			t.Errorf("%s: %v; want a refusal", what, err)

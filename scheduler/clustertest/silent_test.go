@@ -20,8 +20,8 @@ func TestCallsOutliveASilentLeader(t *testing.T) {
 	c.NewPool("p", nil)
 	ci := c.NewClient("ci")
 	leader, follower := c.Leader(), c.Followers()[0]
-	own := c.Client(ci, leader, follower).RetryFor(client.DefaultPatience)
-	passing := c.Client(ci, follower).RetryFor(client.DefaultPatience)
+	own := c.Client(ci, leader, follower).RetryFor(client.DefaultRetryFor)
+	passing := c.Client(ci, follower).RetryFor(client.DefaultRetryFor)
 	raw := rawJobs(t, c, ci, follower)
 	list := func(ctx context.Context) error {
 		_, err := raw.ListJobs(bearer(ctx, ci), &pb.ListJobsRequest{})

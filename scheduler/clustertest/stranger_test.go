@@ -23,7 +23,7 @@ import (
 )
 
 // A follower cannot tell what an unknown token is for. Who opens a worker's
-// streams with one, and says hello only when that node has come into office, is
+// streams with one, and says hello only when that node has become the leader, is
 // refused all the same.
 func TestAStrangerWaitsForANodeToLead(t *testing.T) {
 	c := Start(t, Options{})
@@ -59,10 +59,10 @@ func TestAStrangerWaitsForANodeToLead(t *testing.T) {
 func TestRevocationEndsRelayedStreams(t *testing.T) {
 	c := Start(t, Options{})
 	c.NewPool("p", nil)
-	tries := 0
+	workers := 0
 	c.within(time.Second, "the end of both streams", func() time.Duration {
-		tries++
-		return revokeRelayed(t, c, fmt.Sprint("far", tries))
+		workers++
+		return revokeRelayed(t, c, fmt.Sprint("far", workers))
 	})
 }
 
@@ -149,7 +149,7 @@ func TestASilentWorkersSessionIsInterrupted(t *testing.T) {
 		for err = nil; err == nil; { // it says nothing any more
 			_, err = session.Recv()
 		}
-		if status.Code(err) != codes.Unavailable || client.Reason(err) != reason.Interrupted || !strings.Contains(err.Error(), "nothing was heard of the worker for ") {
+		if status.Code(err) != codes.Unavailable || client.Reason(err) != reason.Interrupted || !strings.Contains(err.Error(), "the worker has been silent for ") {
 			t.Errorf("%s: the session ended with %v", name, err)
 		}
 	}

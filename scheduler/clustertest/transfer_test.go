@@ -3,16 +3,17 @@ package clustertest
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/scheduler"
 )
 
-// The leader offers its office to a node that is cut off. Meanwhile nothing is
+// The leader tries to transfer its leadership to a node that is cut off. Meanwhile nothing is
 // committed, and then its term goes on: every grant, result and log that was
 // turned away is taken up again, without an election.
-func TestOfficeOfferedInVain(t *testing.T) {
+func TestTransferToUnreachableNode(t *testing.T) {
 	c := Start(t, Options{Change: func(cfg *scheduler.Config) { cfg.Profile = "default" }})
 	builds := NewBuilds()
 	waiting, with := c.NewLedger(builds), c.NewPool("q", nil)
@@ -29,20 +30,30 @@ func TestOfficeOfferedInVain(t *testing.T) {
 		c.must(err)
 	}
 
-	leader := c.Leader()
-	term := leader.Server.Store().Node().Status().Term
-	workload(t, c, 400, func() { c.offerInVain(leader, func() { begin() }) }).onlyAttempts()
+	leader, away := c.Leader(), c.Followers()[0]
+	term, silences := leader.Server.Store().Node().Status().Term, c.silences(away)
+	workload(t, c, 400, func() { c.offerInVain(leader, away, func() { begin() }) }).onlyAttempts()
 	waiting.Verify(c.Admin)
-	if now := leader.Server.Store().Node().Status().Term; now != term {
-		t.Skipf("the machine was so busy that there was an election: term %d, before %d", now, term)
+	if now := leader.Server.Store().Node().Status().Term; now != term && c.silences(away) == silences {
+		t.Errorf("the leader was in term %d and is in term %d, though no node that it could reach had missed it", term, now)
 	}
 }
 
-// offerInVain has the leader offer its office, twice, to a node that cannot take
-// it, while during runs.
-func (c *Cluster) offerInVain(leader *Node, during func()) {
+// silences counts how often the leader and its followers have missed each other, as they do on a
+// busy machine. One node is left out.
+func (c *Cluster) silences(but *Node) (n int) {
+	for line := range strings.Lines(c.Log()) {
+		if !strings.Contains(line, but.Name+".raft") && (strings.Contains(line, "heartbeat timeout reached") || strings.Contains(line, "failed to contact quorum")) {
+			n++
+		}
+	}
+	return n
+}
+
+// offerInVain has the leader offer its leadership, twice, to a node that is cut off and cannot
+// take it, while during runs.
+func (c *Cluster) offerInVain(leader, away *Node, during func()) {
 	c.t.Helper()
-	away := c.Followers()[0]
 	others := slices.DeleteFunc([]string{"n1", "n2", "n3"}, func(name string) bool { return name == away.Name })
 	last := func(n *Node) uint64 { return n.Server.Store().Node().Status().LastIndex }
 	c.Net.Split([]string{away.Name}, others)
@@ -61,6 +72,6 @@ func (c *Cluster) offerInVain(leader *Node, during func()) {
 	}()
 	during()
 	if err := <-offered; err == nil {
-		c.t.Error("a node that is cut off has taken the office")
+		c.t.Error("a node that is cut off has become the leader")
 	}
 }

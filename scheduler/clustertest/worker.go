@@ -27,13 +27,13 @@ func (c *Cluster) StartWorker(with capability.Capability, pool, name string, slo
 	cfg.Connect = with.Reveal()
 	cfg.Name, cfg.Pool, cfg.Slots = name, pool, slots
 	cfg.StateDir = filepath.Join(c.dir, "worker-"+name)
-	cfg.AllowCommand, cfg.JobUser = true, "nobody" // the builds start no program
+	cfg.JobUser = "nobody" // the builds start no program
 	for _, f := range more {
 		f(&cfg)
 	}
 	c.must(cfg.Complete())
 	daemon, err := workerd.Open(cfg, func(workerd.Env) (map[string]executor.Executor, error) {
-		return map[string]executor.Executor{"command": builds}, nil
+		return map[string]executor.Executor{"command": builds, "obuilder": builds}, nil
 	}, c.log.Named(name))
 	c.must(err)
 	w := &Worker{Name: name, daemon: daemon, ended: make(chan error, 1)}

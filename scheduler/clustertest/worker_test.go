@@ -36,7 +36,7 @@ func jobAt(c *Cluster, id uint64) *fsm.Job {
 const leastHold = 2*4*time.Second - 1200*time.Millisecond
 
 // Every worker is silent past its leases' time to live: the leader suspects
-// itself first, hands its office over, and the leases hold for one more time to
+// itself first, transfers its leadership, and the leases hold for one more time to
 // live. Then the jobs are lost and run again, and what the workers did meanwhile
 // counts for nothing.
 func TestAllWorkersFallSilent(t *testing.T) {
@@ -55,13 +55,13 @@ func TestAllWorkersFallSilent(t *testing.T) {
 		jobs = append(jobs, job)
 	}
 	c.Wait("the jobs to run", func() bool { return len(builds.Started()) == 3 })
-	office := func() uint64 { return c.Leader().Server.Store().Node().Status().Term }
-	term, cut := office(), c.Leader().Server.Store().Now()
+	currentTerm := func() uint64 { return c.Leader().Server.Store().Node().Status().Term }
+	term, cut := currentTerm(), c.Leader().Server.Store().Now()
 	c.Net.Split([]string{Outside}, nodesOf(c))
 	// On a crowded machine there may be an election before that, or one after it that
-	// gives the office back.
+	// gives leadership back.
 	c.Wait("a leader to suspect itself", func() bool { return strings.Contains(c.Log(), "many workers fell silent at once") })
-	c.Wait("another term of office", func() bool { return office() > term })
+	c.Wait("another term", func() bool { return currentTerm() > term })
 	for _, job := range jobs {
 		c.Wait("the lease to be lost", func() bool {
 			return jobAt(c, job).Attempts[0].Outcome.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_LOST

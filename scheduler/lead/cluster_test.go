@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/clustertest"
 )
 
-// No worker is heard any more. The leader suspects itself and hands its office
-// over; the next one hears nothing either, waits, and believes it. When the
+// No worker is heard any more. The leader suspects itself and transfers its
+// leadership; the next one hears nothing either, waits, and believes it. When the
 // network is back the old builds die before they can report, and each job is
 // done by a second attempt.
 func TestNoWorkerIsHeard(t *testing.T) {
@@ -30,15 +30,15 @@ func TestNoWorkerIsHeard(t *testing.T) {
 	}
 	c.Wait("the builds to start", func() bool { return len(builds.Started()) == 3 })
 
-	office := func() uint64 { return c.Leader().Server.Store().Node().Status().Term }
-	term := office()
+	currentTerm := func() uint64 { return c.Leader().Server.Store().Node().Status().Term }
+	term := currentTerm()
 	for _, n := range c.Nodes {
 		c.Net.Cut(clustertest.Outside, n.Name)
 		c.Net.Cut(n.Name, clustertest.Outside)
 	}
-	// On a crowded machine the election after the transfer may give the office
+	// On a crowded machine the election after the transfer may give leadership
 	// back to the node that had it: a new term all the same.
-	c.Wait("another term of office", func() bool { return office() > term })
+	c.Wait("another term", func() bool { return currentTerm() > term })
 	lost := func() int { return lostAttempts(c.Leader()) }
 	if lost() != 0 {
 		t.Error("leases were given up before another node has tried")

@@ -1,14 +1,14 @@
-// Package lead is the work of the node in office: it serves the workers'
-// sessions, proposes the grants that package plan decides, gives up the leases of
-// workers that fall silent, ends back-offs, and trims what retention allows.
+// Package lead does the leader's work: it serves the workers'
+// sessions, proposes the grants that package plan decides, expires the leases of
+// silent workers, ends back-offs, and removes old jobs.
 //
-// It promises that a lease is given up only after its worker was silent for the
-// pool's time to live by this node's monotonic clock, counted anew from an
-// election, and not because this node itself was deaf; that a worker's finished
-// attempts are acknowledged with what the cluster has recorded; that one name of
-// a pool has one session; and that nothing of a term is left when Run returns.
+// A lease expires only after its worker was silent for the pool's time to live, by
+// this node's monotonic clock and counted again after an election, and not because
+// this node itself was cut off. A finished attempt is acknowledged with the outcome
+// that the cluster has recorded. Each worker name has at most one session. Nothing
+// of a term is left when Run returns.
 //
-// It stores nothing: all that it holds in memory is rebuilt from the replicated
-// state at an election, and from what workers say when they come back. It does
-// not decide who may call it, and does not touch log bytes.
+// The package stores nothing: after an election its memory is rebuilt from the
+// replicated state and from what reconnecting workers report. It does not decide
+// who may call it, and does not handle build logs.
 package lead

@@ -20,14 +20,14 @@ func (t *term) explain(id fsm.JobID) (ahead int, why string, details []string, e
 	case pb.JobState_JOB_STATE_QUEUED:
 		why, details = t.explainQueued(j, ahead)
 		if last := j.Last(); last != nil {
-			details = append(details, "before, "+plan.AttemptEnd(last))
+			details = append(details, "previously, "+last.End())
 		}
 	case pb.JobState_JOB_STATE_BACKOFF:
 		why = t.whyBackoff(j)
 	case pb.JobState_JOB_STATE_RUNNING:
 		why, details = t.explainRunning(j)
 	default:
-		why = "it is over: " + fsm.OutcomeName(j.Outcome.GetKind())
+		why = "the job is over: " + fsm.OutcomeName(j.Outcome.GetKind())
 	}
 	return ahead, why, details, nil
 }
@@ -41,8 +41,8 @@ func (t *term) find(id fsm.JobID) (j *fsm.Job, ahead int, err error) {
 	return j, ahead, err
 }
 
-// why is the one line of explain for a job that waits. Those who ask at the same
-// time share what it costs to look at the pool's workers, at since or later.
+// why is the first line of explain for a waiting job. Callers that ask at the same time share
+// one look at the pool's workers, taken at since or later.
 func (t *term) why(id fsm.JobID, since time.Time) (ahead int, why string, err error) {
 	j, ahead, err := t.find(id)
 	if err != nil {
@@ -69,13 +69,13 @@ func (t *term) whyBackoff(j *fsm.Job) (why string) {
 	return why
 }
 
-// holdsBack finds a queued job's pool, and why that starts nothing, if it does not.
-// The lock is held.
+// holdsBack returns a queued job's pool and, if that pool starts no jobs, the reason. The lock
+// is held.
 func (t *term) holdsBack(j *fsm.Job) (p *pool, why string) {
 	p, ok := t.pools[j.Pool]
 	switch {
 	case !ok:
-		return nil, "its pool is about to be planned"
+		return nil, "the leader has not planned its pool yet"
 	case p.pause != nil:
 		return p, "its pool " + p.pause.Words()
 	}
@@ -93,8 +93,7 @@ func (t *term) explainQueued(j *fsm.Job, ahead int) (why string, details []strin
 	return r.Why, slices.Concat(r.Details, t.keyHolders(j), t.noCache(j))
 }
 
-// noCache says so when no worker has what a job's cache hint stands for, or none has it
-// any more.
+// noCache reports that no worker has a cache for the job's hint.
 func (t *term) noCache(j *fsm.Job) (lines []string) {
 	t.store.View(func(s *fsm.State) {
 		if j.Hint != "" && len(plan.WorkersOf(s, j.Pool, j.Hint, 1)) == 0 {
@@ -109,7 +108,7 @@ func (t *term) explainRunning(j *fsm.Job) (why string, details []string) {
 	defer t.mu.Unlock()
 	why = fmt.Sprintf("attempt %d runs on worker %s", j.Last().No, j.Worker())
 	if j.Cancel != nil {
-		asked := "its worker has been asked to stop it"
+		asked := "its worker was told to stop it"
 		if j.Cancel.Reason != "" {
 			asked += ": " + j.Cancel.Reason
 		}

@@ -14,7 +14,7 @@ func TestExplainedSilence(t *testing.T) {
 		w := newWatchers()
 		a, b := w.add("a", 2, true), w.add("b", 8, true)
 		w.until(6*time.Second, b)
-		if got := w.explain(a, w.now); got != "the worker was not heard for 6s; its lease holds for another 4s" {
+		if got := w.explain(a, w.now); got != "the worker has not been heard for 6s; its lease holds for another 4s" {
 			t.Error(got)
 		}
 		if _, at := w.until(time.Minute, b); len(at) != 1 || at[0] != 10*time.Second {
@@ -25,7 +25,7 @@ func TestExplainedSilence(t *testing.T) {
 		w := newWatchers()
 		a, b := w.add("a", 1, false), w.add("b", 8, true)
 		w.until(6*time.Second, b)
-		if got := w.explain(a, w.now); got != "the worker was not heard in the 6s since the last election; its lease holds for another 5s" {
+		if got := w.explain(a, w.now); got != "the worker has not been heard in the 6s since the last election; its lease holds for another 5s" {
 			t.Error(got)
 		}
 		if _, at := w.until(time.Minute, b); len(at) != 1 || at[0] != 11*time.Second {
@@ -40,7 +40,7 @@ func TestExplainedSilence(t *testing.T) {
 			t.Error(got)
 		}
 		w.until(12 * time.Second)
-		if got := w.explain(a, w.now); !strings.HasSuffix(got, "was not heard for 12s; its lease holds for another 8s") {
+		if got := w.explain(a, w.now); !strings.HasSuffix(got, "has not been heard for 12s; its lease holds for another 8s") {
 			t.Error(got)
 		}
 		w.until(20*time.Second - interval)
@@ -48,7 +48,7 @@ func TestExplainedSilence(t *testing.T) {
 			t.Error("given up early")
 		}
 		w.now = 20 * time.Second // the leader is about to look
-		if got := w.explain(a, w.now); !strings.HasSuffix(got, "its lease is about to be given up") {
+		if got := w.explain(a, w.now); !strings.HasSuffix(got, "its lease is about to expire") {
 			t.Error(got)
 		}
 		if v := w.check(w.now, interval); len(v.over) != 1 {
@@ -69,7 +69,7 @@ func TestWhyIsShared(t *testing.T) {
 			t.Errorf("it says %q, %v, want %q", why, err, want)
 		}
 	}
-	const before, after = "no worker of the pool is connected", `the only worker that fits, "w", is not ready: no room`
+	const before, after = "no worker of the pool is connected", `the only suitable worker, "w", is not ready: no room`
 	first := time.Now()
 	expect(first, before)
 	h := hello("w", 1)

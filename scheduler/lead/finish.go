@@ -8,9 +8,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// finish proposes what a worker reports as the end of an attempt, and
-// acknowledges what is then recorded. A report that could not be recorded ends
-// the session: the worker repeats it in the next one.
+// finish proposes the end of an attempt as the worker reports it, and acknowledges what the
+// state has recorded. If nothing could be recorded, it ends the session, and the worker repeats
+// the report in the next one.
 func (s *session) finish(f *pb.FinishedAttempt) {
 	c := &pb.Command{Op: &pb.Command_FinishAttempt{FinishAttempt: &pb.FinishAttempt{
 		Lease:   f.Lease,
@@ -26,7 +26,7 @@ func (s *session) finished(lease uint64, r fsm.Result, err error) {
 	refusal, refused := errors.AsType[*fsm.Refusal](err)
 	switch {
 	case refused && refusal.Kind != fsm.Fenced:
-		s.term.log.Warn("a worker's report was refused", "pool", s.pool.name, "worker", s.name, "lease", lease, "error", err)
+		s.term.log.Warn("refused a worker's report on an attempt", "pool", s.pool.name, "worker", s.name, "lease", lease, "error", err)
 	case err != nil && !refused:
 		s.end(fmt.Errorf("record the end of lease %d: %w", lease, err))
 		return
@@ -34,8 +34,8 @@ func (s *session) finished(lease uint64, r fsm.Result, err error) {
 	s.check(s.out.finishAck(ack))
 }
 
-// understood replaces an outcome that a worker cannot report, or that this
-// program does not know, so that its job does not wait for ever.
+// understood replaces an outcome that a worker cannot report, or that this program does not
+// know, so that its job does not wait for ever.
 func understood(o *pb.Outcome) *pb.Outcome {
 	switch o.GetKind() {
 	case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_CANCELLED,
@@ -44,6 +44,6 @@ func understood(o *pb.Outcome) *pb.Outcome {
 	}
 	return &pb.Outcome{
 		Kind:    pb.OutcomeKind_OUTCOME_WORKER_ERROR,
-		Message: fmt.Sprintf("the worker reported an end that this cluster does not know (%v): %s", o.GetKind(), o.GetMessage()),
+		Message: fmt.Sprintf("the worker reported an outcome that this cluster does not know (%v): %s", o.GetKind(), o.GetMessage()),
 	}
 }

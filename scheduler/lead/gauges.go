@@ -9,16 +9,15 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// shownClients is how many clients of a pool have a figure of their own; the others
-// have one together, under a name that no client can have.
+// shownClients is how many clients of a pool have their own value. The others share one,
+// under a name that no client can have.
 const (
 	shownClients = 20
 	otherClients = "(others)"
 )
 
-// gauges are read from the state and the leader's memory when they are asked for. Out
-// of office there are none, so that the sum over the nodes is right. No figure looks at
-// every job.
+// gauges are read from the state and the leader's memory when they are scraped. Other nodes
+// report none, so that the sum over the nodes is right. No gauge looks at every job.
 type gauges struct {
 	leader    *Leader
 	submitted *prometheus.Desc
@@ -33,7 +32,7 @@ type poolGauge struct {
 	read func(*poolFigures) int
 }
 
-// poolFigures are what is known of a pool at one moment.
+// poolFigures describe a pool at one moment.
 type poolFigures struct {
 	*fsm.Pool
 	urgent  int
@@ -59,17 +58,17 @@ func (m *metrics) watch(l *Leader) {
 	}
 	m.registry.MustRegister(&gauges{
 		leader:    l,
-		submitted: desc("jobs_submitted_total", "Jobs that the cluster has ever accepted."),
-		clients:   desc("client_jobs_waiting", "Jobs of a client that wait; the 20 clients with most have their own figure.", "pool", "client"),
-		workers:   desc("workers", "Registered workers, by what weir worker list says of them.", "pool", "state"),
+		submitted: desc("jobs_submitted_total", "Jobs that the cluster has accepted since it was made."),
+		clients:   desc("client_jobs_waiting", "Waiting jobs of a client. Only the 20 clients with the most are listed by name.", "pool", "client"),
+		workers:   desc("workers", "Registered workers, by state as in weir worker list.", "pool", "state"),
 		perPool: []poolGauge{
-			gauge("jobs_queued", "Jobs in the backlog.", func(f *poolFigures) int { return f.Queued }),
-			gauge("jobs_queued_urgent", "Urgent jobs in the backlog.", func(f *poolFigures) int { return f.urgent }),
-			gauge("jobs_backoff", "Jobs that wait for their next attempt.", func(f *poolFigures) int { return f.Backoff }),
+			gauge("jobs_queued", "Queued jobs.", func(f *poolFigures) int { return f.Queued }),
+			gauge("jobs_queued_urgent", "Queued jobs that are urgent.", func(f *poolFigures) int { return f.urgent }),
+			gauge("jobs_backoff", "Jobs waiting to be tried again after a failed attempt.", func(f *poolFigures) int { return f.Backoff }),
 			gauge("leases", "Leases that workers hold.", func(f *poolFigures) int { return f.Running }),
-			gauge("jobs_finished", "Finished jobs that are kept.", func(f *poolFigures) int { return f.Settled }),
+			gauge("jobs_finished", "Finished jobs that the pool still keeps.", func(f *poolFigures) int { return f.Settled }),
 			gauge("workers_connected", "Workers with a session on this node.", func(f *poolFigures) int { return f.connected }),
-			gauge("workers_lost", "Registered workers without a session that nobody has paused.", func(f *poolFigures) int { return f.lost }),
+			gauge("workers_lost", "Registered workers that are neither connected nor paused.", func(f *poolFigures) int { return f.lost }),
 			gauge("slots", "Slots of connected workers.", func(f *poolFigures) int { return f.slots }),
 			gauge("slots_free", "Free slots of connected workers.", func(f *poolFigures) int { return f.free }),
 		},
@@ -125,7 +124,7 @@ func waitingOf(s *fsm.State, pool string) (all []clientJobs) {
 	return all
 }
 
-// mostWaiting are the clients that are shown, and the others as one.
+// mostWaiting returns the clients with the most waiting jobs, and the others as one.
 func mostWaiting(all []clientJobs) []clientJobs {
 	if len(all) <= shownClients {
 		return all

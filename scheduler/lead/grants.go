@@ -12,30 +12,30 @@ import (
 	"github.com/weirbuild/weir/scheduler/plan"
 )
 
-// proposeGrant proposes a decision. The planner counts it as made until the loop
-// has noted what became of it.
+// proposeGrant proposes a decision. The planner counts it as made until the loop has processed
+// its outcome.
 func (t *term) proposeGrant(p *pool, g plan.Grant) {
 	grant := &pb.GrantLease{Job: uint64(g.Job), Worker: g.Worker, InPlaceOf: uint64(g.InPlaceOf)}
 	c := &pb.Command{Op: &pb.Command_GrantLease{GrantLease: grant}}
-	if g.Leash {
-		grant.LeashMs = p.leash()
+	if g.RenewalTimeout {
+		grant.LeashMs = p.renewalTimeout()
 	}
-	if g.Leash || g.InPlaceOf != 0 {
-		c.MinLevel = permitLevel
+	if g.RenewalTimeout || g.InPlaceOf != 0 {
+		c.MinLevel = concurrencyLevel
 	}
 	t.store.ProposeAsync(c, func(_ fsm.Result, err error) {
 		t.notes.add(note{pool: p, job: g.Job, worker: g.Worker, err: err})
 	})
 }
 
-// exclusion is a worker that gets no grants until the next upkeep, since one was
-// refused.
+// exclusion is a worker that gets no grants until the next upkeep, because the state refused
+// one.
 type exclusion struct {
 	pool   *pool
 	worker string
 }
 
-// noted takes in what became of a proposal. The lock is held.
+// noted processes the outcome of a proposal. The lock is held.
 func (t *term) noted(n note) {
 	switch {
 	case n.ticked:
@@ -47,29 +47,32 @@ func (t *term) noted(n note) {
 	case n.kept != 0:
 		t.kept = append(t.kept, n.kept)
 		return
+	case n.begun != nil:
+		t.unnoted = append(t.unnoted, n.begun...)
+		return
 	case n.suggestion != nil:
 		n.pool.plan.Withdraw(n.suggestion)
 		return
 	case n.err == nil:
 		n.pool.plan.Settle(n.job, false)
 		return
-	case t.office.Err() != nil:
-		return // the plans are over with the term, which an error alone does not end
+	case t.leadership.Err() != nil:
+		return // the term is over, and its plans with it
 	}
 	t.metrics.refused.Inc()
 	waits := false
 	t.store.View(func(s *fsm.State) { waits = plan.StillWaits(s, n.job) })
 	if waits {
-		// The job is there, so it is the worker that the state does not see as the
-		// planner does, or the log that is not taking more: pause rather than turn.
+		// The job still waits, so the state and the planner disagree on the worker, or
+		// the log accepts no more commands: pause instead of trying at once.
 		t.log.Debug("grant refused", "pool", n.pool.name, "job", n.job, "worker", n.worker, "error", n.err)
-		n.pool.plan.SetInactive(n.worker, "was refused a grant just now")
+		n.pool.plan.SetInactive(n.worker, "was just refused a job by the cluster")
 		t.excluded = append(t.excluded, exclusion{n.pool, n.worker})
 	}
 	n.pool.plan.Settle(n.job, waits)
 }
 
-// readmit lets excluded workers have grants again.
+// readmit ends the exclusions.
 func (t *term) readmit() {
 	for _, e := range t.excluded {
 		if m, ok := e.pool.roster.members[e.worker]; ok && m.session != nil {
@@ -79,14 +82,14 @@ func (t *term) readmit() {
 	t.excluded = t.excluded[:0]
 }
 
-// suggest decides on the grant that rides with a submit.
-func (t *term) suggest(name, client string, spec *pb.JobSpec) (worker string, leashMs int64, release func(bool)) {
+// suggest decides on the grant that is proposed together with a submit.
+func (t *term) suggest(name, client string, spec *pb.JobSpec) (worker string, renewalTimeoutMs int64, release func(bool)) {
 	select {
 	case <-t.ready:
 	default: // the plan is being made
 		return "", 0, func(bool) {}
 	}
-	need := plan.Need{Kind: jobkind.Of(spec), Slots: max(spec.Slots, 1), Labels: labelsOf(spec.Labels), Key: spec.Sealed.GetKey(), Leash: spec.Concurrency != nil}
+	need := plan.Need{Kind: jobkind.Of(spec), Slots: max(spec.Slots, 1), Labels: labelsOf(spec.Labels), Key: spec.Sealed.GetKey(), RenewalTimeout: spec.Concurrency != nil}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p, ok := t.pools[name]
@@ -96,10 +99,10 @@ func (t *term) suggest(name, client string, spec *pb.JobSpec) (worker string, le
 	s := p.plan.Suggest(plan.Job{
 		Client: client, Hint: spec.CacheHint, Need: need, Concurrency: spec.Concurrency.GetKey(), AtMost: spec.Concurrency.GetMost(),
 	})
-	if need.Leash {
-		leashMs = p.leash()
+	if need.RenewalTimeout {
+		renewalTimeoutMs = p.renewalTimeout()
 	}
-	return s.Worker(), leashMs, func(bool) { t.notes.add(note{pool: p, suggestion: s}) }
+	return s.Worker(), renewalTimeoutMs, func(bool) { t.notes.add(note{pool: p, suggestion: s}) }
 }
 
 func labelsOf(labels []*pb.Label) []fsm.Label {
@@ -114,20 +117,19 @@ func labelsOf(labels []*pb.Label) []fsm.Label {
 	return out
 }
 
-// grantOf is what a worker needs to run an attempt. It shares the spec with the
-// state.
-func grantOf(j *fsm.Job, a *fsm.Attempt, l fsm.Limits) *pb.Grant {
+// grantOf returns what a worker needs to run an attempt. It shares the spec with the state.
+func grantOf(j *fsm.Job, a *fsm.Attempt, p *pool, cacheScope string) *pb.Grant {
 	timeLimit, logLimit := specLimits(j.Spec)
 	return &pb.Grant{
 		Lease: uint64(a.Lease), Job: uint64(j.ID), Attempt: uint32(a.No), Spec: j.Spec, Pool: j.Pool,
-		TimeLimitMs: allowed(timeLimit, l.TimeLimit, l.MostTime), LogLimitBytes: allowed(logLimit, l.LogLimit, l.MostLog),
-		Cached: a.Cached, Sealed: j.Sealed, LeashMs: a.Leash,
+		TimeLimitMs: allowed(timeLimit, p.limits.TimeLimitMs, p.config.TimeLimitMs), LogLimitBytes: allowed(logLimit, p.limits.LogLimitBytes, p.config.LogLimitBytes),
+		Cached: a.Cached, Sealed: j.Sealed, LeashMs: a.RenewalTimeout, CacheScope: cacheScope,
 	}
 }
 
-// allowed is what a job gets that has asked for so much: usual if it asked for
-// nothing, and no more than most, unless that is 0. The pool may have allowed more when
-// the job was submitted.
+// allowed resolves a job's limit: usual if the job asked for none, and otherwise what it asked
+// for, up to most. 0 means no maximum. The pool may have allowed more when the job was
+// submitted.
 func allowed(asked, usual, most int64) int64 {
 	switch {
 	case asked == 0:

@@ -17,13 +17,13 @@ import (
 	"github.com/weirbuild/weir/scheduler/state/statetest"
 )
 
-// patience is how long a test waits for what should happen soon.
-const patience = 30 * time.Second
+// testTimeout is how long a test waits for what should happen soon.
+const testTimeout = 30 * time.Second
 
 // On a crowded machine a worker may be unheard for a second though it speaks all the time.
 var (
-	// patient is a configuration in which silence has no consequence while a test runs.
-	patient = Config{LeaseTTL: time.Hour, Election: 20 * time.Millisecond, ReconnectMax: 100 * time.Millisecond}
+	// noExpiry is a configuration in which silence has no consequence while a test runs.
+	noExpiry = Config{LeaseTTL: time.Hour, Election: 20 * time.Millisecond, ReconnectMax: 100 * time.Millisecond}
 	// quick is one in which it has consequences soon: a lease holds for 1 s, and
 	// heartbeats are due every 200 ms.
 	quick = Config{LeaseTTL: time.Second, Election: 20 * time.Millisecond, ReconnectMax: 100 * time.Millisecond}
@@ -37,15 +37,15 @@ type cluster struct {
 	store  *state.Store
 	leader *Leader
 
-	leave context.CancelFunc // ends the office
+	leave context.CancelFunc // ends the leadership
 	over  chan error
 }
 
 func newCluster(t testing.TB, cfg Config) *cluster {
 	c := &cluster{t: t, store: statetest.Start(t, nil)}
 	c.leader = New(cfg, c.store, hclog.NewNullLogger(), nil)
-	c.takeOffice()
-	t.Cleanup(c.leaveOffice)
+	c.becomeLeader()
+	t.Cleanup(c.stepDown)
 	c.makePool()
 	return c
 }
@@ -55,11 +55,11 @@ func (c *cluster) makePool() {
 	c.do(&pb.Command{Op: &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: "p", Config: &pb.PoolConfig{BackoffMs: 1}}}})
 }
 
-// takeOffice begins a term; the leader remembers nothing of earlier ones.
-func (c *cluster) takeOffice() {
-	office, cancel := context.WithCancel(context.Background())
+// becomeLeader begins a term; the leader remembers nothing of earlier ones.
+func (c *cluster) becomeLeader() {
+	leadership, cancel := context.WithCancel(context.Background())
 	c.leave, c.over = cancel, make(chan error, 1)
-	go func() { c.over <- c.leader.Run(office) }()
+	go func() { c.over <- c.leader.Run(leadership) }()
 	c.eventually("the term begins", func() bool {
 		t, err := c.leader.current()
 		if err != nil {
@@ -74,7 +74,7 @@ func (c *cluster) takeOffice() {
 	})
 }
 
-func (c *cluster) leaveOffice() {
+func (c *cluster) stepDown() {
 	c.leave()
 	if err := <-c.over; err != nil {
 		c.t.Errorf("the term ended: %v", err)
@@ -130,10 +130,10 @@ func (c *cluster) job(id fsm.JobID) (j *fsm.Job) {
 
 func (c *cluster) eventually(what string, cond func() bool) {
 	c.t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(testTimeout)
 	for !cond() {
 		if time.Now().After(deadline) {
-			c.t.Fatalf("it did not happen within %v: %s", patience, what)
+			c.t.Fatalf("it did not happen within %v: %s", testTimeout, what)
 		}
 		pause()
 	}

@@ -1,6 +1,7 @@
 package lead
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -22,8 +23,8 @@ func (t *term) serve(stream SessionStream, hello *pb.WorkerHello, by Caller) err
 	case <-t.ready:
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	case <-t.office.Done():
-		return errOfficeOver
+	case <-t.leadership.Done():
+		return errLeadershipLost
 	}
 	s, err := t.admit(stream, hello, by)
 	if err != nil {
@@ -36,15 +37,15 @@ func (t *term) serve(stream SessionStream, hello *pb.WorkerHello, by Caller) err
 	return err
 }
 
-// admit finds out who is there, registers it, and begins its session.
+// admit checks who the worker is, registers it, and begins its session.
 func (t *term) admit(stream SessionStream, hello *pb.WorkerHello, by Caller) (*session, error) {
 	ctx := stream.Context()
-	g := guest{hello: hello, by: by, key: sha256.Sum256(hello.InstanceKey)}
+	g := registration{hello: hello, by: by, key: sha256.Sum256(hello.InstanceKey)}
 	if len(hello.InstanceKey) < minInstanceKey {
-		return nil, invalid("the worker's instance key has %d bytes, at least %d are needed: remove its state directory's key file and start it again", len(hello.InstanceKey), minInstanceKey)
+		return nil, invalid("the worker's instance key has %d bytes, at least %d are needed: remove the key file from its state directory and restart it", len(hello.InstanceKey), minInstanceKey)
 	}
 	if err := jobkind.Check(hello.Kinds); err != nil {
-		return nil, invalid("the worker takes %v", err)
+		return nil, invalid("the worker's job kinds: %v", err)
 	}
 	if len(hello.Keys) > maxKeys {
 		return nil, invalid("the worker holds %d keys of its pool, at most %d are allowed: leave the oldest out ('weir cap derive --newest-key')", len(hello.Keys), maxKeys)
@@ -52,7 +53,7 @@ func (t *term) admit(stream SessionStream, hello *pb.WorkerHello, by Caller) (*s
 	if !t.hasPool(hello.Pool) {
 		return nil, noPool(hello.Pool)
 	}
-	leave, err := t.enter(ctx, door{hello.Pool, hello.Name})
+	leave, err := t.lockName(ctx, workerName{hello.Pool, hello.Name})
 	if err != nil {
 		return nil, err
 	}
@@ -63,18 +64,21 @@ func (t *term) admit(stream SessionStream, hello *pb.WorkerHello, by Caller) (*s
 	if err := t.register(ctx, g); err != nil {
 		return nil, t.turnAway(ctx, hello, err)
 	}
+	if err := t.surpass(ctx, hello); err != nil {
+		return nil, err
+	}
 	return t.attach(stream, g)
 }
 
-// attach begins the session of a registered worker: it replaces an older one,
-// and what the worker runs is compared with what the state says it should.
-func (t *term) attach(stream SessionStream, g guest) (*session, error) {
+// attach begins the session of a registered worker. It replaces an older session, and compares
+// what the worker runs with the state.
+func (t *term) attach(stream SessionStream, g registration) (*session, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p, ok := t.pools[g.hello.Pool]
 	switch {
-	case t.office.Err() != nil:
-		return nil, errOfficeOver
+	case t.leadership.Err() != nil:
+		return nil, errLeadershipLost
 	case !ok:
 		return nil, noPool(g.hello.Pool)
 	}
@@ -93,7 +97,7 @@ func (t *term) attach(stream SessionStream, g guest) (*session, error) {
 	t.sessionNo++
 	s := &session{
 		term: t, pool: p, member: m, name: g.hello.Name, key: g.key, boot: g.hello.BootId, by: g.by, status: g.hello.Status,
-		update: updates{g.hello.Updates, g.hello.UpdateError}, kinds: g.hello.Kinds,
+		update: updates{g.hello.Updates, g.hello.UpdateError}, kinds: g.hello.Kinds, revision: g.hello.Revision,
 		id: fmt.Sprintf("%d-%d", t.number, t.sessionNo), out: newOutbox(), flushed: make(chan struct{}),
 	}
 	s.ctx, s.end = context.WithCancelCause(stream.Context())
@@ -108,30 +112,31 @@ func (t *term) attach(stream SessionStream, g guest) (*session, error) {
 		return nil, err
 	}
 	m.pause, s.slots = w.Pause, w.Slots
-	p.plan.Join(plan.Worker{Name: s.name, Slots: w.Slots, Labels: w.Labels, Kinds: g.hello.Kinds, Keys: g.hello.Keys, Leashes: g.hello.FeatureLevel >= permitLevel, Inactive: s.inactive()})
+	p.plan.Join(plan.Worker{Name: s.name, Slots: w.Slots, Labels: w.Labels, Kinds: g.hello.Kinds, Keys: g.hello.Keys, RenewalTimeouts: g.hello.FeatureLevel >= concurrencyLevel, Inactive: s.inactive()})
 	t.notes.poke()
 	s.start(stream)
-	t.told.worker(pb.HappeningKind_HAPPENING_WORKER_CONNECTED, s)
+	t.reports.worker(pb.HappeningKind_HAPPENING_WORKER_CONNECTED, s)
 	t.log.Info("worker connected", "pool", p.name, "worker", s.name, "remote", g.by.Remote, "relayed-by", g.by.RelayedBy,
 		"slots", w.Slots, "running", len(g.hello.Running))
 	return s, nil
 }
 
-// welcome says who leads and how to behave.
+// welcome tells the worker who leads, and its timeouts. A worker of a cluster whose state was
+// restored here knows this cluster by the id of that one, and would refuse another.
 func (t *term) welcome(s *session) {
 	node := t.store.Node()
 	s.check(s.out.welcome(&pb.Welcome{
-		Session: s.id, Term: t.number, Leader: node.Name(), Addresses: t.addresses(), ClusterId: string(node.ClusterID()),
+		Session: s.id, Term: t.number, Leader: node.Name(), Addresses: t.addresses(), ClusterId: cmp.Or(s.by.Cluster, node.ClusterID().Origin()),
 		LeaseTtlMs: s.pool.roster.ttl.Milliseconds(), HeartbeatMs: s.pool.roster.beat.Milliseconds(),
 		ReconnectMaxMs: t.config.ReconnectMax.Milliseconds(),
 	}))
 }
 
-// reconcile compares what the worker runs with what the state says it should.
-// A lease above any that it has recorded never arrived: it is granted again, unless this
-// leader has heard that it was begun. Then the worker came back with an older copy of its state
-// directory, and the lease is given up. One that it had recorded and does not run any
-// more it gives up by itself. What it runs without a lease it must kill.
+// reconcile compares what the worker runs with the leases in the state. A lease newer than any
+// that the worker has recorded never arrived, so it is granted again. If that lease is known to
+// have begun, the worker came back with an older copy of its state directory, and the lease is
+// given up. A recorded lease that no longer runs is reported by the worker itself. Builds
+// without a lease must be killed.
 func (t *term) reconcile(s *session, hello *pb.WorkerHello) (w *fsm.Worker, err error) {
 	t.store.View(func(st *fsm.State) {
 		var ok bool
@@ -143,13 +148,16 @@ func (t *term) reconcile(s *session, hello *pb.WorkerHello) (w *fsm.Worker, err 
 		for j := range st.WorkerLeases(s.pool.name, s.name) {
 			held[uint64(j.Lease)] = true
 			runs := slices.ContainsFunc(hello.Running, func(r *pb.RunningAttempt) bool { return r.Lease == uint64(j.Lease) })
+			if runs {
+				t.began(s.member, uint64(j.Lease))
+			}
 			switch forgotten := !runs && uint64(j.Lease) > hello.HighestLease; {
 			case runs && j.Cancel != nil:
 				s.sendStop(&pb.Stop{Lease: uint64(j.Lease), Reason: pb.StopReason_STOP_CANCELLED, Message: j.Cancel.Reason})
-			case forgotten && s.member.leases[j.Lease]:
+			case forgotten && (s.member.leases[j.Lease] || j.Lease <= w.Begun):
 				s.member.disown(j.Lease)
 			case forgotten:
-				s.sendGrant(grantOf(j, j.Last(), s.pool.limits))
+				s.sendGrant(grantOf(j, j.Last(), s.pool, st.CacheScope(j)))
 			}
 			s.through = max(s.through, j.Lease)
 		}
@@ -162,7 +170,7 @@ func (t *term) reconcile(s *session, hello *pb.WorkerHello) (w *fsm.Worker, err 
 	return w, err
 }
 
-// leave ends what a session has been for.
+// leave ends a session's part in the plan.
 func (t *term) leave(s *session, cause error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -177,6 +185,6 @@ func (t *term) leave(s *session, cause error) {
 	if !registered && len(s.member.leases) == 0 {
 		delete(s.pool.roster.members, s.name)
 	}
-	t.told.worker(pb.HappeningKind_HAPPENING_WORKER_DISCONNECTED, s)
+	t.reports.worker(pb.HappeningKind_HAPPENING_WORKER_DISCONNECTED, s)
 	t.log.Info("worker disconnected", "pool", s.pool.name, "worker", s.name, "leases", len(s.member.leases), "cause", cause)
 }

@@ -15,31 +15,31 @@ import (
 // minInstanceKey is the fewest bytes of a worker's instance key.
 const minInstanceKey = 16
 
-var errSuperseded = fmt.Errorf("a newer session of the same worker has taken its place: %w only if that one ends", ErrInterrupted)
+var errSuperseded = fmt.Errorf("a newer session of the same worker has replaced this one: %w only if that one ends", ErrInterrupted)
 
-// guest is a worker at the door.
-type guest struct {
+// registration is a worker's request to join its pool.
+type registration struct {
 	hello *pb.WorkerHello
 	key   fsm.Digest
 	by    Caller
 }
 
-// door is a worker's name: one at a time registers under it.
-type door struct{ pool, name string }
+// workerName is the name that a worker registers under, one at a time.
+type workerName struct{ pool, name string }
 
-// enter waits for the door.
-func (t *term) enter(ctx context.Context, d door) (leave func(), err error) {
+// lockName waits until no other worker registers under the name, and locks it.
+func (t *term) lockName(ctx context.Context, d workerName) (unlock func(), err error) {
 	for {
 		t.mu.Lock()
-		busy, ok := t.doors[d]
+		busy, ok := t.registering[d]
 		if !ok {
 			mine := make(chan struct{})
-			t.doors[d] = mine
+			t.registering[d] = mine
 			t.mu.Unlock()
 			return func() {
 				t.mu.Lock()
 				defer t.mu.Unlock()
-				delete(t.doors, d)
+				delete(t.registering, d)
 				close(mine)
 			}, nil
 		}
@@ -48,17 +48,16 @@ func (t *term) enter(ctx context.Context, d door) (leave func(), err error) {
 		case <-busy:
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
-		case <-t.office.Done():
-			return nil, errOfficeOver
+		case <-t.leadership.Done():
+			return nil, errLeadershipLost
 		}
 	}
 }
 
-// displace asks whether the guest may take the place of a connected worker of
-// its name. The same process comes back at once. The same state directory in
-// another process is a restart, unless the old one still answers: then the
-// directory has been copied.
-func (t *term) displace(ctx context.Context, g guest) error {
+// displace decides whether a worker may replace a connected worker with its name. The same
+// process may do so at once. Another process with the same state directory is a restart, unless
+// the old process still answers: then the directory was copied.
+func (t *term) displace(ctx context.Context, g registration) error {
 	rival, _ := t.sessionOf(g.hello.Pool, g.hello.Name)
 	switch {
 	case rival == nil:
@@ -69,13 +68,13 @@ func (t *term) displace(ctx context.Context, g guest) error {
 	case rival.boot == g.hello.BootId:
 		return nil
 	case rival.answers(ctx, probeTime):
-		return conflict("worker %s of pool %s runs already (from %s) with a copy of this worker's state directory: stop one of them, or give this one a new --state-dir and --name",
+		return conflict("worker %s of pool %s is already running (from %s) with a copy of this worker's state directory: stop one of them, or give this one a new --state-dir and --name",
 			g.hello.Name, g.hello.Pool, rival.by.Remote)
 	}
 	return context.Cause(ctx)
 }
 
-// sessionOf is a worker's session, or nil and why there is none.
+// sessionOf returns a worker's session, or nil and why there is none.
 func (t *term) sessionOf(pool, name string) (_ *session, why string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -93,10 +92,9 @@ func (t *term) sessionOf(pool, name string) (_ *session, why string) {
 	return m.session, ""
 }
 
-// register makes the state know the worker as it is now. A name goes to another
-// instance key only when the old one has been silent for a time to live and has
-// no leases.
-func (t *term) register(ctx context.Context, g guest) error {
+// register records the worker in the state as it is now. A name goes to another instance key
+// only if the old worker has been silent for a time to live and has no leases.
+func (t *term) register(ctx context.Context, g registration) error {
 	c := &pb.RegisterWorker{
 		Pool: g.hello.Pool, Name: g.hello.Name, KeySha256: g.key[:], Slots: g.hello.Slots,
 		Labels: slices.Clone(g.hello.Labels), Version: g.hello.Version, Capability: g.by.CapabilityID,
@@ -111,7 +109,7 @@ func (t *term) register(ctx context.Context, g guest) error {
 			return err
 		}
 		c.Replace = true
-		t.log.Info("a worker's name goes to another instance key", "pool", c.Pool, "worker", c.Name)
+		t.log.Info("binding a worker's name to another instance key", "pool", c.Pool, "worker", c.Name)
 	case known.Slots == max(c.Slots, 1) && known.Version == c.Version && known.Capability == c.Capability &&
 		slices.Equal(known.Labels, labelsOf(c.Labels)):
 		return nil
@@ -120,9 +118,9 @@ func (t *term) register(ctx context.Context, g guest) error {
 	return err
 }
 
-// turnAway is what a worker is told that is not let in. It may still run what it held
-// before its name, or the session of its copy, went to another: those leases are over, and
-// their builds must not go on beside their next attempts.
+// turnAway returns the answer to a worker that is refused. The worker may still run builds from
+// before another worker took its name. If their leases are over, the answer makes it kill them,
+// because the jobs may run elsewhere.
 func (t *term) turnAway(ctx context.Context, h *pb.WorkerHello, why error) error {
 	refusal, refused := errors.AsType[*fsm.Refusal](why)
 	if !refused || refusal.Kind != fsm.Conflict || len(h.Running) == 0 || t.store.Node().Verify(ctx) != nil {
@@ -137,13 +135,13 @@ func (t *term) turnAway(ctx context.Context, h *pb.WorkerHello, why error) error
 	if held {
 		return why
 	}
-	return &fsm.Refusal{Kind: fsm.Fenced, Message: refusal.Message + "; the leases of what it still runs are over"}
+	return &fsm.Refusal{Kind: fsm.Fenced, Message: refusal.Message + "; the leases of the builds that it still runs are over"}
 }
 
-// mayReplace says why the name cannot go to another instance key yet.
+// mayReplace returns why the name cannot go to another instance key yet.
 func (t *term) mayReplace(known *fsm.Worker) error {
 	if known.Leases > 0 {
-		return conflict("worker %s of pool %s is bound to another instance key, whose leases (%d) are not over: give this worker another --name, or wait",
+		return conflict("worker %s of pool %s is bound to another instance key, which still has leases (%d): give this worker another --name, or wait",
 			known.Name, known.Pool, known.Leases)
 	}
 	t.mu.Lock()
@@ -167,7 +165,7 @@ func (t *term) mayReplace(known *fsm.Worker) error {
 	return nil
 }
 
-// hasPool says whether the pool exists, also if its event is still on its way.
+// hasPool reports whether the pool exists, even if its event has not arrived yet.
 func (t *term) hasPool(name string) bool {
 	var p *fsm.Pool
 	t.store.View(func(s *fsm.State) { p, _ = s.Pool(name) })

@@ -13,7 +13,7 @@ import (
 
 // The same process comes back before its old stream is known to be dead.
 func TestReconnectSupersedes(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	old := c.connect(hello("w", 1))
 	old.freeze(true) // would not answer a probe, and is not asked
 	w := c.connect(hello("w", 1))
@@ -34,7 +34,7 @@ func TestReconnectSupersedes(t *testing.T) {
 // The same state directory in another process: a restart when the old process
 // is gone, a copy when it answers.
 func TestSameKeyOtherProcess(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	old := c.connect(hello("w", 1))
 	answering := make(chan struct{})
 	go func() {
@@ -108,14 +108,14 @@ func TestOtherKeyWaitsForLeases(t *testing.T) {
 	old.hangUp()
 	thief := hello("w", 1)
 	thief.InstanceKey = []byte("quite another instance key")
-	if err := c.dial(thief, Caller{}).awaitEnd(); !is(err, fsm.Conflict) || !strings.Contains(err.Error(), "whose leases (1) are not over") {
+	if err := c.dial(thief, Caller{}).awaitEnd(); !is(err, fsm.Conflict) || !strings.Contains(err.Error(), "which still has leases (1)") {
 		t.Errorf("another key was told: %v", err)
 	}
 }
 
 // Hellos that can't be served, and what they are told.
 func TestRefusedHello(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	tests := []struct {
 		name   string
 		change func(*pb.WorkerHello)
@@ -144,14 +144,14 @@ func TestRefusedHello(t *testing.T) {
 
 // What a worker offers may change from one session to the next.
 func TestChangedOffer(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	first := c.connect(hello("w", 1))
 	c.submit(&pb.JobSpec{})
 	first.awaitGrant()
 	wide := c.submit(&pb.JobSpec{Slots: 2})
 	first.idle()
 	h := hello("w", 3)
-	h.HighestLease, h.Running = 1<<60, []*pb.RunningAttempt{{Lease: uint64(c.job(1).Lease)}}
+	h.HighestLease, h.Running = uint64(c.job(1).Lease), []*pb.RunningAttempt{{Lease: uint64(c.job(1).Lease)}}
 	w := c.connect(h)
 	if g := w.awaitGrant(); g.Job != uint64(wide) {
 		t.Errorf("grant: %v", g)
@@ -159,7 +159,7 @@ func TestChangedOffer(t *testing.T) {
 }
 
 func TestForget(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 1))
 	c.do(&pb.Command{Op: &pb.Command_ForgetWorker{ForgetWorker: &pb.ForgetWorker{Pool: "p", Name: "w"}}})
 	if err := w.awaitEnd(); !is(err, fsm.Refused) {
@@ -171,7 +171,7 @@ func TestForget(t *testing.T) {
 }
 
 func TestPoolDeleted(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 1))
 	c.do(&pb.Command{Op: &pb.Command_DeletePool{DeletePool: &pb.DeletePool{Name: "p"}}})
 	if err := w.awaitEnd(); !is(err, fsm.NotFound) {
@@ -227,7 +227,7 @@ func TestTheDisplacedHearThatTheirLeasesAreOver(t *testing.T) {
 			return false
 		}
 	})
-	if err := c.dial(back, Caller{}).awaitEnd(); !is(err, fsm.Fenced) || !strings.Contains(err.Error(), "what it still runs are over") {
+	if err := c.dial(back, Caller{}).awaitEnd(); !is(err, fsm.Fenced) || !strings.Contains(err.Error(), "the builds that it still runs are over") {
 		t.Errorf("the old key, with a build, was told: %v", err)
 	}
 	if err := c.dial(hello("w", 1), Caller{}).awaitEnd(); !is(err, fsm.Conflict) {
@@ -238,7 +238,7 @@ func TestTheDisplacedHearThatTheirLeasesAreOver(t *testing.T) {
 // A worker whose state directory was put back as it had been before a build does not
 // get the same lease again: the build's log and what it did elsewhere are there.
 func TestNoLeaseRunsTwiceAfterAStateDirectoryWasRestored(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	old := c.dial(hello("w", 1), Caller{})
 	id := c.submit(&pb.JobSpec{})
 	lease := old.awaitGrant().Lease

@@ -12,7 +12,7 @@ import (
 // The plain life of a job: it waits, is granted, ends, and its end is
 // acknowledged as often as it is reported.
 func TestLifecycle(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	spec := &pb.JobSpec{
 		Kind:        &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"true"}}},
 		TimeLimitMs: 5000, CacheHint: "h",
@@ -44,7 +44,7 @@ func TestLifecycle(t *testing.T) {
 
 // An outcome that no worker can report does not leave the job running for ever.
 func TestOddOutcome(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 1))
 	id := c.submit(&pb.JobSpec{})
 	if a := w.finish(w.awaitGrant().Lease, pb.OutcomeKind_OUTCOME_WORKER_LOST); !a.Recorded || a.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_ERROR {
@@ -58,7 +58,7 @@ func TestOddOutcome(t *testing.T) {
 // A suggestion takes the slot until its submit is decided, then the lease does:
 // it is never given twice.
 func TestSuggestion(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 2))
 	suggest := func() (string, func(bool)) {
 		worker, _, release := c.leader.Suggest("p", "ci", new(pb.JobSpec))
@@ -93,7 +93,7 @@ func TestSuggestion(t *testing.T) {
 
 // A worker gets jobs while it says that it is ready, and at once when it does.
 func TestStatus(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	h := hello("w", 1)
 	h.Status = nil
 	w := c.connect(h)
@@ -105,7 +105,7 @@ func TestStatus(t *testing.T) {
 			t.Errorf("why: %q, %v; want %q", why, err, want)
 		}
 	}
-	why("has not said yet that it is ready")
+	why("has not reported yet that it is ready")
 	w.say(&pb.WorkerMessage{Status: &pb.WorkerStatus{Why: "the disk is full"}})
 	why("is not ready: the disk is full")
 	w.say(&pb.WorkerMessage{Status: &pb.WorkerStatus{Ready: true, Draining: true}})
@@ -117,7 +117,7 @@ func TestStatus(t *testing.T) {
 }
 
 func TestCancel(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 1))
 	running, queued := c.submit(&pb.JobSpec{}), c.submit(&pb.JobSpec{})
 	g := w.awaitGrant()
@@ -137,7 +137,7 @@ func TestCancel(t *testing.T) {
 
 // Work for several slots and labels goes where it fits.
 func TestNeeds(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	small := c.connect(hello("small", 1))
 	h := hello("large", 4)
 	h.Labels = []*pb.Label{{Name: "os", Value: "linux"}, {Name: "arch", Value: "arm64"}}
@@ -148,7 +148,7 @@ func TestNeeds(t *testing.T) {
 	}
 	labelled := c.submit(&pb.JobSpec{Labels: []*pb.Label{{Name: "arch", Value: "arm64"}}})
 	small.idle()
-	if _, why, _, _ := c.leader.Explain(labelled); !strings.Contains(why, "4 of 4 slots taken") {
+	if _, why, _, _ := c.leader.Explain(labelled); !strings.Contains(why, "4 of 4 slots in use") {
 		t.Errorf("why: %q", why)
 	}
 	large.finish(uint64(c.job(wide).Lease), pb.OutcomeKind_OUTCOME_FAILED)
@@ -163,7 +163,7 @@ func TestNeeds(t *testing.T) {
 }
 
 func TestExplain(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	id := c.submit(&pb.JobSpec{})
 	next := c.submit(&pb.JobSpec{})
 	explain := func(id fsm.JobID) string {
@@ -181,12 +181,12 @@ func TestExplain(t *testing.T) {
 	}
 	c.do(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{BackoffMs: 3_600_000, MaxBackoffMs: 3_600_000}}}})
 	w.finish(g.Lease, pb.OutcomeKind_OUTCOME_WORKER_ERROR)
-	if got := explain(id); !strings.HasPrefix(got, "0: in back-off for another 59m") && !strings.HasPrefix(got, "0: in back-off for another 1h") ||
-		!strings.Contains(got, "then attempt 2 of 3: attempt 1 on worker w ended as worker error") {
+	if got := explain(id); !strings.HasPrefix(got, "0: attempt 2 of 3 may start in 59m") && !strings.HasPrefix(got, "0: attempt 2 of 3 may start in 1h") ||
+		!strings.Contains(got, "; attempt 1 on worker w ended: worker error") {
 		t.Error(got)
 	}
 	w.finish(w.awaitGrant().Lease, pb.OutcomeKind_OUTCOME_FAILED)
-	if got := explain(next); got != "0: it is over: failed [] <nil>" {
+	if got := explain(next); got != "0: the job is over: failed [] <nil>" {
 		t.Error(got)
 	}
 	if _, _, _, err := c.leader.Explain(999); !is(err, fsm.NotFound) {
@@ -196,7 +196,7 @@ func TestExplain(t *testing.T) {
 
 // Nobody submits or finishes anything, and still a back-off ends in time.
 func TestBackoffEnds(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	c.do(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{BackoffMs: 300}}}})
 	w := c.connect(hello("w", 1))
 	id := c.submit(&pb.JobSpec{})
@@ -215,7 +215,7 @@ func TestBackoffEnds(t *testing.T) {
 // A pool that is made during a term knows the clients' own limits at once: nothing is
 // granted that the state would refuse.
 func TestANewPoolKnowsTheLimitsOfClients(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	c.do(&pb.Command{Op: &pb.Command_SetClientLimit{SetClientLimit: &pb.SetClientLimit{Name: "ci", MaxRunning: 1}}})
 	c.do(&pb.Command{Op: &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: "new"}}})
 	var jobs []fsm.JobID
@@ -228,7 +228,7 @@ func TestANewPoolKnowsTheLimitsOfClients(t *testing.T) {
 	h.Pool = "new"
 	c.connect(h).awaitGrant()
 	c.round()
-	if _, why, _, err := c.leader.Explain(jobs[1]); err != nil || why != "client ci may run 1 job at once in this pool, and runs so many" {
+	if _, why, _, err := c.leader.Explain(jobs[1]); err != nil || why != "client ci has reached its limit of 1 running job in this pool" {
 		t.Errorf("explained as %q, %v", why, err)
 	}
 }
@@ -236,7 +236,7 @@ func TestANewPoolKnowsTheLimitsOfClients(t *testing.T) {
 // What a pool allows when a job starts holds, also if that was more, or anything, when
 // the job was submitted.
 func TestLimitsAreLoweredForWaitingJobs(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	limit := func(config *pb.PoolConfig) {
 		c.do(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: config}}})
 	}

@@ -12,7 +12,7 @@ import (
 // A worker gets only jobs of the kinds that its hello names; a job that nobody
 // takes waits and says why.
 func TestAWorkerGetsOnlyTheKindsThatItTakes(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	command := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"true"}}}}
 	boxed := &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: "(from a)"}}}
 	takes := func(name, kind string) *worker {
@@ -42,7 +42,7 @@ func TestAWorkerGetsOnlyTheKindsThatItTakes(t *testing.T) {
 
 // A worker that announces more kinds, or keys, than any needs is refused.
 func TestAWorkerAnnouncesSoMuchAndNoMore(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	for what, c2 := range map[string]struct {
 		change func(*pb.WorkerHello)
 		says   string

@@ -16,15 +16,15 @@ import (
 	"github.com/weirbuild/weir/scheduler/state"
 )
 
-// Config says how patient the leader is with workers. Zero values mean those of
-// the raftnode profile default.
+// Config sets how long the leader waits for workers. Zero values mean those of raftnode's
+// default profile.
 type Config struct {
 	LeaseTTL     time.Duration // of pools that set none: 15 s
 	Election     time.Duration // the election timeout, on top of the TTL after an election: 500 ms
 	ReconnectMax time.Duration // longest pause of a worker that dials again: 1 s
 }
 
-// Timings returns the configuration that goes with a raftnode profile.
+// Timings returns the configuration for a raftnode profile.
 func Timings(p raftnode.Profile) Config {
 	c := Config{Election: p.Election, ReconnectMax: time.Second}
 	switch p.Name {
@@ -45,23 +45,24 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// SessionStream is a worker's control stream. Send and Recv return when Context
-// has ended, at the latest.
+// SessionStream is a worker's control stream. Send and Recv return once Context has
+// ended.
 type SessionStream interface {
 	Context() context.Context
 	Send(*pb.NodeMessage) error
 	Recv() (*pb.WorkerMessage, error)
 }
 
-// Caller is who opened a session.
+// Caller identifies who opened a session.
 type Caller struct {
 	CapabilityID string
 	Remote       string
 	RelayedBy    string // the node that passes the session on; empty: the worker reached the leader itself
+	Cluster      string // the id by which the worker knows the cluster; empty: it knows none yet
 }
 
-// Leader does the leader's work on one node, while that node is in office. Its
-// methods may be called at any time; out of office they say so.
+// Leader does the leader's work on one node while that node leads. Its methods may be called at
+// any time; they return an error if the node does not lead.
 type Leader struct {
 	config  Config
 	store   *state.Store
@@ -69,10 +70,10 @@ type Leader struct {
 	metrics *metrics
 
 	mu   sync.Mutex
-	term *term // nil: out of office
+	term *term // nil: not leading
 }
 
-// New returns a leader that is out of office.
+// New returns a Leader that does not lead yet.
 func New(cfg Config, store *state.Store, logger hclog.Logger, reg prometheus.Registerer) *Leader {
 	if logger == nil {
 		logger = hclog.NewNullLogger()
@@ -82,14 +83,14 @@ func New(cfg Config, store *state.Store, logger hclog.Logger, reg prometheus.Reg
 	return l
 }
 
-// Run does the work of one term of office, until its context ends. It returns
-// when every session of the term has ended.
-func (l *Leader) Run(office context.Context) error {
-	t := newTerm(l, office)
+// Run does the leader's work for one term, until its context ends. It returns once every
+// session of the term has ended.
+func (l *Leader) Run(leadership context.Context) error {
+	t := newTerm(l, leadership)
 	l.metrics.terms.Inc()
 	l.setTerm(t)
 	defer l.setTerm(nil)
-	if err := t.run(); err != nil && office.Err() == nil {
+	if err := t.run(); err != nil && leadership.Err() == nil {
 		return fmt.Errorf("lead: %w", err)
 	}
 	return nil
@@ -105,14 +106,14 @@ func (l *Leader) setTerm(t *term) {
 func (l *Leader) current() (*term, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.term == nil || l.term.office.Err() != nil {
-		return nil, fmt.Errorf("%w: its workers have gone to another node", raftnode.ErrNotLeader)
+	if l.term == nil || l.term.leadership.Err() != nil {
+		return nil, fmt.Errorf("%w: its workers have moved to another node", raftnode.ErrNotLeader)
 	}
 	return l.term, nil
 }
 
-// Serve serves a worker's session until it ends, and says why it ended. hello is
-// the stream's first message, which the caller has received and authorized.
+// Serve serves a worker's session until it ends, and returns the reason. hello is the
+// stream's first message, which the caller has received and authorized.
 func (l *Leader) Serve(stream SessionStream, hello *pb.WorkerHello, by Caller) error {
 	t, err := l.current()
 	if err != nil {
@@ -121,12 +122,12 @@ func (l *Leader) Serve(stream SessionStream, hello *pb.WorkerHello, by Caller) e
 	return t.serve(stream, hello, by)
 }
 
-// Suggest names the worker that a client's new job would start on at once, if
-// there is one and no job before it could take the slot; the grant can ride in
-// the submit's own command, with the leash of a job that has a concurrency key. The
-// worker's slots stay taken until release is called, which must happen once the
-// outcome of the submit is known, also when no worker was named.
-func (l *Leader) Suggest(pool, client string, spec *pb.JobSpec) (worker string, leashMs int64, release func(granted bool)) {
+// Suggest names the worker that can start a client's new job at once, if there is one and no
+// earlier job could take the slot. The grant can then be part of the submit's own command, with
+// the renewal timeout if the job has a concurrency key. The worker's slots stay taken until
+// release is called. The caller must call it once the outcome of the submit is known, even if
+// no worker was named.
+func (l *Leader) Suggest(pool, client string, spec *pb.JobSpec) (worker string, renewalTimeoutMs int64, release func(granted bool)) {
 	t, err := l.current()
 	if err != nil {
 		return "", 0, func(bool) {}
@@ -134,8 +135,8 @@ func (l *Leader) Suggest(pool, client string, spec *pb.JobSpec) (worker string, 
 	return t.suggest(pool, client, spec)
 }
 
-// Workers lists the workers of a pool, or of every pool if it is empty, with
-// what only the leader knows of them. Out of office it lists what is registered.
+// Workers lists the workers of a pool, or of every pool if it is empty. Only on the leader does
+// the list say which are connected and what they do.
 func (l *Leader) Workers(pool string) []*pb.Worker {
 	var list []*pb.Worker
 	l.store.View(func(s *fsm.State) {
@@ -150,7 +151,7 @@ func (l *Leader) Workers(pool string) []*pb.Worker {
 }
 
 // Explain says why a job waits, or where it runs, and how many jobs are ahead of
-// it. The error is a *fsm.Refusal for a job that is not there.
+// it. For an unknown job the error is a *fsm.Refusal.
 func (l *Leader) Explain(id fsm.JobID) (ahead int, why string, details []string, err error) {
 	t, err := l.current()
 	if err != nil {
@@ -159,8 +160,8 @@ func (l *Leader) Explain(id fsm.JobID) (ahead int, why string, details []string,
 	return t.explain(id)
 }
 
-// Why is the one line of Explain for a job that waits, for callers that ask again and
-// again: together they look at a pool's workers once, at since or later.
+// Why is the first line of Explain for a waiting job, for callers that ask repeatedly.
+// They share one look at the pool's workers, taken at since or later.
 func (l *Leader) Why(id fsm.JobID, since time.Time) (ahead int, why string, err error) {
 	t, err := l.current()
 	if err != nil {

@@ -142,7 +142,7 @@ func (c *cluster) pump(jobs, inFlight int) {
 			})
 		}
 	}()
-	deadline := time.After(4 * patience)
+	deadline := time.After(4 * testTimeout)
 	var events []fsm.Event
 	for left := jobs; left > 0; {
 		select {

@@ -28,7 +28,7 @@ func (t *term) loop(ctx context.Context) error {
 	}
 }
 
-// batch is what one round of the loop works on; its memory is used again.
+// batch holds the work of one round of the loop. Its memory is reused.
 type batch struct {
 	notes  []note
 	events []fsm.Event
@@ -36,11 +36,13 @@ type batch struct {
 	grants []proposal
 }
 
-// fact is what the state says of an event's subject now.
+// fact is what the state currently says about an event's subject.
 type fact struct {
 	plan.Fact
 	pool   *fsm.Pool
 	worker *fsm.Worker
+
+	cacheScope string // of a job whose lease was granted
 }
 
 // proposal is a decision of one pool's planner.
@@ -49,9 +51,9 @@ type proposal struct {
 	plan.Grant
 }
 
-// digest takes in all that has happened and proposes what follows. A note is
-// added after the events of its command, so notes are taken first and worked on
-// last: a slot that a lease takes is never seen as free in between.
+// digest processes everything that has happened and proposes what follows. A note is added
+// after the events of its command. So notes are taken first and processed last: the slot of a
+// new lease is never seen as free in between.
 func (t *term) digest(b *batch) {
 	begun := time.Now()
 	b.notes = t.notes.take(b.notes)
@@ -84,7 +86,7 @@ func (t *term) digest(b *batch) {
 	clear(b.grants)
 }
 
-// look finds the records of the events' subjects.
+// look reads the records of the events' subjects from the state.
 func (t *term) look(b *batch) {
 	b.facts = b.facts[:0]
 	if len(b.events) == 0 {
@@ -99,13 +101,17 @@ func (t *term) look(b *batch) {
 				f.pool, _ = s.Pool(e.Pool)
 			case fsm.WorkerPaused:
 				f.worker, _ = s.Worker(e.Pool, e.Worker)
+			case fsm.LeaseGranted:
+				if f.Job != nil {
+					f.cacheScope = s.CacheScope(f.Job)
+				}
 			}
 			b.facts = append(b.facts, f)
 		}
 	})
 }
 
-// happened takes in one event. The lock is held.
+// happened processes one event. The lock is held.
 func (t *term) happened(e fsm.Event, f fact) {
 	switch e.Kind {
 	case fsm.PoolChanged:
@@ -122,7 +128,7 @@ func (t *term) happened(e fsm.Event, f fact) {
 			p.plan.Follow(e, f.Fact)
 		}
 		return
-	case fsm.PermitFreed:
+	case fsm.ConcurrencyFreed:
 		delete(t.held, e.Lease)
 	}
 	p, ok := t.pools[e.Pool]
@@ -157,8 +163,8 @@ func (t *term) happened(e fsm.Event, f fact) {
 	}
 }
 
-// granted notes a new lease and passes it to its worker. The worker's next
-// session sends it again if this one breaks before it arrives.
+// granted records a new lease and sends it to its worker. If the session breaks before the
+// lease arrives, the next one sends it again.
 func (t *term) granted(p *pool, e fsm.Event, f fact) {
 	t.metrics.granted.Inc()
 	if !f.Runs() {
@@ -172,11 +178,11 @@ func (t *term) granted(p *pool, e fsm.Event, f fact) {
 	case m.revoked: // while the grant was on its way
 		t.takeBack(e.Lease)
 	case m.session != nil:
-		m.session.sendGrant(grantOf(f.Job, f.Attempt, p.limits))
+		m.session.sendGrant(grantOf(f.Job, f.Attempt, p, f.cacheScope))
 	}
 }
 
-// ended notes that a lease is over, and tells its worker if it does not know.
+// ended records that a lease is over, and tells its worker unless the worker ended it.
 func (t *term) ended(p *pool, e fsm.Event, f fact) {
 	if m, ok := p.roster.members[e.Worker]; ok {
 		delete(m.leases, e.Lease)
@@ -187,15 +193,15 @@ func (t *term) ended(p *pool, e fsm.Event, f fact) {
 	}
 	switch e.Outcome {
 	case pb.OutcomeKind_OUTCOME_WORKER_LOST, pb.OutcomeKind_OUTCOME_WORKER_REVOKED, pb.OutcomeKind_OUTCOME_EVICTED:
-		if e.Outcome != pb.OutcomeKind_OUTCOME_EVICTED { // which an operator wanted
+		if e.Outcome != pb.OutcomeKind_OUTCOME_EVICTED { // an operator evicts on purpose
 			t.metrics.expired.Inc()
 		}
 		p.sendStop(e.Worker, e.Lease, pb.StopReason_STOP_FENCED, "the lease is over: "+fsm.OutcomeName(e.Outcome))
 	}
 }
 
-// paused follows an operator's order to pause a worker, or the end of it; w is nil
-// when it is not there any more.
+// paused handles an operator's order to pause or resume a worker; w is nil if the worker is
+// gone.
 func (p *pool) paused(name string, w *fsm.Worker) {
 	if m, ok := p.roster.members[name]; ok && w != nil {
 		m.pause = w.Pause
@@ -203,8 +209,8 @@ func (p *pool) paused(name string, w *fsm.Worker) {
 	}
 }
 
-// forget follows an operator's order to forget a worker, or its pool, which then
-// is not there any more.
+// forget handles an operator's order to forget a worker or to delete its pool; there is nil if
+// the pool is gone.
 func (t *term) forget(p *pool, name string, there *fsm.Pool) {
 	m, ok := p.roster.members[name]
 	switch {
@@ -218,7 +224,7 @@ func (t *term) forget(p *pool, name string, there *fsm.Pool) {
 	}
 }
 
-// drop follows the deletion of a pool.
+// drop handles the deletion of a pool.
 func (t *term) drop(p *pool) {
 	for _, m := range p.roster.members {
 		if m.session != nil {

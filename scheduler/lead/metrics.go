@@ -7,7 +7,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// metrics is what a leader counts. Gauges are read when they are asked for.
+// metrics holds the leader's counters and histograms.
 type metrics struct {
 	registry prometheus.Registerer
 
@@ -33,22 +33,22 @@ type outcomeMetrics struct {
 	durations         prometheus.Observer
 }
 
-// newMetrics registers the metrics, or with nil only makes them.
+// newMetrics makes the metrics, and registers them unless reg is nil.
 func newMetrics(reg prometheus.Registerer) *metrics {
 	counter := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Name: "weir_" + name, Help: help})
 	}
 	m := &metrics{
 		registry:  reg,
-		terms:     counter("leader_terms_total", "Terms of office that this node began."),
-		granted:   counter("leases_granted_total", "Leases given while this node led."),
-		refused:   counter("grants_refused_total", "Proposed grants that the state refused."),
-		expired:   counter("leases_expired_total", "Leases given up because the worker was silent or revoked."),
-		suspected: counter("leader_suspicions_total", "Times that this node took its own deafness for the cause of silence."),
-		unwanted:  counter("jobs_cancelled_waiting_total", "Jobs that were cancelled before a worker had them."),
-		trimmed:   counter("jobs_trimmed_total", "Finished jobs that retention has removed."),
+		terms:     counter("leader_terms_total", "Terms in which this node began its work as the leader."),
+		granted:   counter("leases_granted_total", "Leases granted while this node was the leader."),
+		refused:   counter("grants_refused_total", "Grants that the leader proposed and the state refused."),
+		expired:   counter("leases_expired_total", "Leases that expired because the worker was silent or its capability was revoked."),
+		suspected: counter("leader_suspicions_total", "Times this leader suspected that it was cut off itself, because many workers fell silent at once."),
+		unwanted:  counter("jobs_cancelled_waiting_total", "Jobs that were cancelled before a worker got them."),
+		trimmed:   counter("jobs_trimmed_total", "Finished jobs that were removed because the pool keeps no more."),
 		waiting: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "weir_job_wait_seconds", Help: "Time from a job's submit to its first lease.",
+			Name: "weir_job_wait_seconds", Help: "Time from submitting a job to its first lease.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 4, 12),
 		}),
 		plan: prometheus.NewHistogram(prometheus.HistogramOpts{
@@ -56,7 +56,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			Buckets: prometheus.ExponentialBuckets(0.00001, 4, 10),
 		}),
 		sessions: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "weir_worker_sessions_total", Help: "Sessions of workers, by how they began.",
+			Name: "weir_worker_sessions_total", Help: "Attempts of workers to connect, by result.",
 		}, []string{"result"}),
 	}
 	m.countOutcomes()
@@ -71,13 +71,13 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 func (m *metrics) countOutcomes() {
 	labels := []string{"outcome"}
 	m.attempts = prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "weir_attempts_total", Help: "Attempts that ended, by outcome.",
+		Name: "weir_attempts_total", Help: "Finished attempts, by outcome.",
 	}, labels)
 	m.settled = prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "weir_jobs_settled_total", Help: "Jobs that are over, by outcome.",
+		Name: "weir_jobs_settled_total", Help: "Finished jobs, by outcome.",
 	}, labels)
 	m.durations = prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "weir_attempt_seconds", Help: "How long attempts ran, by outcome.",
+		Name: "weir_attempt_seconds", Help: "Duration of finished attempts, by outcome.",
 		Buckets: prometheus.ExponentialBuckets(0.05, 4, 10),
 	}, labels)
 	m.outcomes = map[pb.OutcomeKind]outcomeMetrics{}

@@ -14,7 +14,7 @@ import (
 
 // What an operator sees of one job that is done and one that waits.
 func TestMetrics(t *testing.T) {
-	c, reg := measured(t, patient)
+	c, reg := measured(t, noExpiry)
 	w := c.connect(hello("w", 2))
 	c.submit(&pb.JobSpec{})
 	w.finish(w.awaitGrant().Lease, pb.OutcomeKind_OUTCOME_FAILED)
@@ -45,8 +45,8 @@ func measured(t *testing.T, cfg Config) (*cluster, *prometheus.Registry) {
 	reg := prometheus.NewRegistry()
 	c := &cluster{t: t, store: statetest.Start(t, nil)}
 	c.leader = New(cfg, c.store, hclog.NewNullLogger(), reg)
-	c.takeOffice()
-	t.Cleanup(c.leaveOffice)
+	c.becomeLeader()
+	t.Cleanup(c.stepDown)
 	c.makePool()
 	return c, reg
 }
@@ -83,7 +83,7 @@ func TestWhatIsLost(t *testing.T) {
 	expect("a lost job", map[string]float64{"weir_attempts_total worker lost": 1, "weir_leases_expired_total": 1})
 }
 
-// Only the node in office reports pools: sums over the nodes are right.
+// Only the leader reports pools: sums over the nodes are right.
 func TestPoolsAreReportedOnce(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	c := &cluster{t: t, store: statetest.Start(t, nil)}
@@ -91,7 +91,7 @@ func TestPoolsAreReportedOnce(t *testing.T) {
 	c.makePool()
 	c.submit(&pb.JobSpec{})
 	if n, ok := gather(t, reg)["weir_jobs_queued p"]; ok {
-		t.Errorf("out of office there are %v jobs queued", n)
+		t.Errorf("a node that does not lead reports %v jobs queued", n)
 	}
 }
 

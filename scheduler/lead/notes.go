@@ -7,8 +7,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/plan"
 )
 
-// note tells the loop what became of a proposal: a grant, a submit with its
-// suggestion, a Tick, or the end of a lease that is to be taken back.
+// note tells the loop the outcome of a proposal: a grant, a submit with a suggestion, a Tick,
+// the end of a dismissed worker's lease, or a record of begun leases.
 type note struct {
 	pool       *pool
 	job        fsm.JobID
@@ -16,7 +16,8 @@ type note struct {
 	err        error
 	suggestion *plan.Suggestion
 	ticked     bool
-	kept       fsm.LeaseID // that could not be taken back
+	kept       fsm.LeaseID   // that could not be taken back
+	begun      []fsm.LeaseID // that could not be noted
 }
 
 // notes is a queue into the loop from the goroutine that commits.

@@ -4,23 +4,23 @@ import (
 	"fmt"
 	"sync"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 const (
-	// maxOutItems and maxOutBytes are what may wait for one worker; more means
-	// that it does not read.
+	// maxOutItems is how many items may wait for one worker. With more, it is not reading.
 	maxOutItems = 1 << 15
-	maxOutBytes = 64 << 20
-	// maxBatchBytes closes one message, and maxBatch too.
-	maxBatchBytes = 1 << 20
-	maxBatch      = 512
+	// messageBytes closes one message. Its last item may go beyond that: the largest is
+	// a grant, with its spec and secrets.
+	messageBytes = 1 << 20
 )
 
-var errSlow = fmt.Errorf("the worker does not read what it is sent: %w", ErrInterrupted)
+var errSlow = fmt.Errorf("the worker does not read its messages: %w", ErrInterrupted)
 
-// outbox is what waits to be sent to one worker. Many events share a message; of
-// the acknowledgements of heartbeats only the latest counts.
+// outbox holds what waits to be sent to one worker. Many events share a message. Of the
+// acknowledgements of heartbeats, only the latest is kept.
 type outbox struct {
 	wake chan struct{}
 
@@ -34,7 +34,6 @@ type outbox struct {
 	pruned   []*pb.PrunedHint
 	pages    []*pb.PageRequest
 	update   *pb.UpdateOrder
-	bytes    int          // of the grants' specs
 	next     *pb.Redirect // who leads instead: sent last
 }
 
@@ -44,7 +43,7 @@ func newOutbox() *outbox { return &outbox{wake: make(chan struct{}, 1)} }
 func (o *outbox) put(change func()) error {
 	o.mu.Lock()
 	change()
-	full := len(o.grants)+len(o.stops)+len(o.acks)+len(o.pruned) > maxOutItems || o.bytes > maxOutBytes
+	full := len(o.grants)+len(o.stops)+len(o.acks)+len(o.pruned) > maxOutItems
 	o.mu.Unlock()
 	select {
 	case o.wake <- struct{}{}:
@@ -69,10 +68,7 @@ func (o *outbox) heartbeat(seq uint64) error {
 }
 
 func (o *outbox) grant(g *pb.Grant) error {
-	return o.put(func() {
-		o.grants = append(o.grants, g)
-		o.bytes += len(g.Spec)
-	})
+	return o.put(func() { o.grants = append(o.grants, g) })
 }
 
 func (o *outbox) page(r *pb.PageRequest) error {
@@ -112,21 +108,16 @@ func (o *outbox) take() *pb.NodeMessage {
 	}
 	m := &pb.NodeMessage{HeartbeatAck: o.beat, Update: o.update}
 	o.beat, o.update = nil, nil
-	m.Stops, o.stops = cut(o.stops, maxBatch)
-	m.FinishAcks, o.acks = cut(o.acks, maxBatch)
-	m.PrunedAcks, o.pruned = cut(o.pruned, maxBatch)
 	m.Pages, o.pages = o.pages, nil
-	n, size := 0, 0
-	for n < len(o.grants) && n < maxBatch && size < maxBatchBytes {
-		size += len(o.grants[n].Spec)
-		n++
-	}
-	m.Grants, o.grants = cut(o.grants, n)
-	o.bytes -= size
+	room := messageBytes
+	m.Stops, o.stops = fit(o.stops, &room)
+	m.FinishAcks, o.acks = fit(o.acks, &room)
+	m.PrunedAcks, o.pruned = fit(o.pruned, &room)
+	m.Grants, o.grants = fit(o.grants, &room)
 	return m
 }
 
-// last is the message after which nothing comes; nil: it is not time for it.
+// last returns the redirect, after which nothing else is sent, or nil.
 func (o *outbox) last() *pb.NodeMessage {
 	if o.next == nil {
 		return nil
@@ -136,9 +127,15 @@ func (o *outbox) last() *pb.NodeMessage {
 	return m
 }
 
-// cut takes at most n items from the front. The message keeps their memory.
-func cut[T any](items []T, n int) (front, rest []T) {
-	if len(items) <= n {
+// fit takes items from the front while the message has room. The message keeps their
+// memory.
+func fit[T proto.Message](items []T, room *int) (front, rest []T) {
+	n := 0
+	for n < len(items) && *room > 0 {
+		*room -= proto.Size(items[n])
+		n++
+	}
+	if n == len(items) {
 		return items, nil
 	}
 	return items[:n:n], items[n:]

@@ -2,10 +2,13 @@ package lead
 
 import (
 	"errors"
+	"slices"
+	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -46,29 +49,44 @@ func TestOutboxSharesMessages(t *testing.T) {
 	}
 }
 
+// Whatever waits for a worker that was away goes in messages that it can receive, in order.
 func TestOutboxBoundsMessages(t *testing.T) {
+	const n = 800
+	spec, sealed := make([]byte, fsm.MaxSpecBytes), make([]byte, fsm.MaxSealedBytes)
+	long := strings.Repeat("x", fsm.MaxReasonLen)
 	o := newOutbox()
-	spec := make([]byte, 200<<10)
-	for i := range uint64(20) {
-		if err := o.grant(&pb.Grant{Lease: i, Spec: spec}); err != nil {
-			t.Fatal(err)
+	for i := range uint64(n) {
+		for _, err := range []error{
+			o.grant(&pb.Grant{Lease: i, Spec: spec[:i%2*fsm.MaxSpecBytes], Sealed: sealed}),
+			o.stop(&pb.Stop{Lease: i, Message: long}),
+			o.finishAck(&pb.FinishAck{Lease: i, Outcome: &pb.Outcome{Message: long, Output: strings.Repeat("y", fsm.MaxOutputLen)}}),
+			o.prunedAck([]*pb.PrunedHint{{Lease: i, Hint: long[:fsm.MaxHintLen]}}),
+		} {
+			if err != nil {
+				t.Fatal(err)
+			}
 		}
 	}
-	next := uint64(0)
+	var grants, stops, acks, pruned []uint64
 	for m := o.take(); m != nil; m = o.take() {
 		if size := proto.Size(m); size > 2<<20 {
 			t.Errorf("a message of %d bytes", size)
 		}
-		for _, g := range m.Grants {
-			if g.Lease != next {
-				t.Fatalf("lease %d came when %d was next", g.Lease, next)
-			}
-			next++
+		grants, stops = appendLeases(grants, m.Grants), appendLeases(stops, m.Stops)
+		acks, pruned = appendLeases(acks, m.FinishAcks), appendLeases(pruned, m.PrunedAcks)
+	}
+	for what, got := range map[string][]uint64{"grants": grants, "stops": stops, "acknowledgements": acks, "pruned hints": pruned} {
+		if len(got) != n || !slices.IsSorted(got) {
+			t.Errorf("%d of %d %s came, or out of order", len(got), n, what)
 		}
 	}
-	if next != 20 || o.bytes != 0 {
-		t.Errorf("%d of 20 grants were sent, %d bytes are left", next, o.bytes)
+}
+
+func appendLeases[T interface{ GetLease() uint64 }](all []uint64, items []T) []uint64 {
+	for _, i := range items {
+		all = append(all, i.GetLease())
 	}
+	return all
 }
 
 func TestOutboxOverflows(t *testing.T) {
@@ -79,13 +97,6 @@ func TestOutboxOverflows(t *testing.T) {
 	}
 	if !errors.Is(err, errSlow) {
 		t.Errorf("a worker that reads nothing: %v", err)
-	}
-	o, err = newOutbox(), nil
-	for i := 0; err == nil && i < 2*maxOutBytes>>20; i++ {
-		err = o.grant(&pb.Grant{Spec: make([]byte, 1<<20)})
-	}
-	if !errors.Is(err, errSlow) {
-		t.Errorf("a worker that reads no grants: %v", err)
 	}
 }
 

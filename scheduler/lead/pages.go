@@ -16,7 +16,7 @@ const (
 	maxPageBytes = 1 << 20         // packed
 )
 
-// pages are the questions for a worker's metrics that wait for an answer.
+// pages are the requests for a worker's metrics that have no answer yet.
 type pages struct {
 	mu      sync.Mutex
 	nonce   uint64
@@ -44,7 +44,7 @@ func (p *pages) forget(nonce uint64) {
 	delete(p.waiting, nonce)
 }
 
-// answer takes in a page; one that nobody waits for any more is dropped.
+// answer passes a page to its caller, or drops it if nobody waits for it any more.
 func (p *pages) answer(page *pb.Page) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -66,7 +66,7 @@ func (l *Leader) Page(ctx context.Context, poolName, worker, page string) ([]byt
 	}
 	nonce, answer, ok := s.pages.ask()
 	if !ok {
-		return nil, &fsm.Refusal{Kind: fsm.Full, Message: fmt.Sprintf("worker %s of pool %s owes %d pages: scrape it less often", worker, poolName, maxPages)}
+		return nil, &fsm.Refusal{Kind: fsm.Full, Message: fmt.Sprintf("worker %s of pool %s has not answered %d requests for metrics: scrape it less often", worker, poolName, maxPages)}
 	}
 	defer s.pages.forget(nonce)
 	s.check(s.out.page(&pb.PageRequest{Nonce: nonce, Name: page}))

@@ -26,7 +26,7 @@ func (c *cluster) pausePool(resume bool) {
 // A worker that an operator has paused goes on with what it runs, and gets nothing
 // new: not when it connects again, and not from the next leader.
 func TestAPausedWorkerStaysPaused(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 2))
 	runs := c.submit(&pb.JobSpec{})
 	g := w.awaitGrant()
@@ -40,7 +40,7 @@ func TestAPausedWorkerStaysPaused(t *testing.T) {
 		} else {
 			release(false)
 		}
-		if _, why, _, err := c.leader.Explain(waits); err != nil || why != `the only worker that fits, "w", is paused by an operator: new disk` {
+		if _, why, _, err := c.leader.Explain(waits); err != nil || why != `the only suitable worker, "w", is paused by an operator: new disk` {
 			t.Errorf("%s: explained as %q, %v", when, why, err)
 		}
 		if shown := c.leader.Workers("p")[0]; shown.State != "paused" || shown.Pause.GetReason() != "new disk" {
@@ -57,9 +57,9 @@ func TestAPausedWorkerStaysPaused(t *testing.T) {
 	w.hangUp()
 	w = c.connect(hello("w", 2))
 	idle(w, "after it connected again")
-	c.leaveOffice()
+	c.stepDown()
 	<-c.over
-	c.takeOffice()
+	c.becomeLeader()
 	w = c.connect(hello("w", 2))
 	idle(w, "under the next leader")
 	c.resume("w")
@@ -70,7 +70,7 @@ func TestAPausedWorkerStaysPaused(t *testing.T) {
 
 // Of a paused pool nothing starts, on whatever worker; jobs are accepted.
 func TestAPausedPoolStartsNothing(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	c.pausePool(false)
 	w := c.connect(hello("w", 2))
 	var jobs []fsm.JobID
@@ -95,7 +95,7 @@ func TestAPausedPoolStartsNothing(t *testing.T) {
 // A job that is taken off its worker starts elsewhere, and the worker is told to
 // kill it.
 func TestAnEvictedJobStartsElsewhere(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 1))
 	id := c.submit(&pb.JobSpec{})
 	g := w.awaitGrant()

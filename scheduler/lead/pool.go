@@ -4,18 +4,20 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/plan"
 	"github.com/weirbuild/weir/scheduler/state"
 )
 
-// pool is what the leader holds in memory of one pool. The term's lock guards it.
+// pool is the leader's memory of one pool. The term's lock guards it.
 type pool struct {
 	name   string
 	plan   *plan.Pool
 	roster *roster
-	limits fsm.Limits
-	pause  *fsm.Pause // an operator's; nil: none
-	looked time.Time  // when the planner looked at the workers last, to say why jobs wait
+	config *pb.PoolConfig // as the operator gave it
+	limits *pb.PoolConfig // with the defaults filled in
+	pause  *fsm.Pause     // an operator's; nil: none
+	looked time.Time      // when the planner looked at the workers last, to say why jobs wait
 }
 
 // book answers the planner from the replicated state.
@@ -42,7 +44,7 @@ func (b book) Costs(client, hint string) (c plan.Costs) {
 	return c
 }
 
-// tunePool returns the record of a pool, and makes or updates it.
+// tunePool makes or updates the record of a pool, and returns it.
 func (t *term) tunePool(p *fsm.Pool) *pool {
 	limits := p.Limits()
 	policy := plan.PolicyOf(limits)
@@ -53,7 +55,7 @@ func (t *term) tunePool(p *fsm.Pool) *pool {
 		r.plan.Resume()
 		t.pools[p.Name] = r
 	}
-	r.limits = limits
+	r.config, r.limits = p.Config, limits
 	r.plan.SetPolicy(policy)
 	r.roster.tune(t.config.TTL(limits))
 	if p.Pause != r.pause {
@@ -72,12 +74,12 @@ func (p *pool) activate(m *member) {
 	}
 }
 
-// TTL is how long a lease of a pool with such limits outlives its worker's silence. An
-// election and a reconnect must fit into it several times.
-func (c Config) TTL(l fsm.Limits) time.Duration {
+// TTL is the time to live of a lease in a pool with these limits: how long the lease outlives
+// its worker's silence. It leaves time for several elections and reconnects.
+func (c Config) TTL(l *pb.PoolConfig) time.Duration {
 	ttl := c.LeaseTTL
-	if l.LeaseTTL > 0 {
-		ttl = time.Duration(l.LeaseTTL) * time.Millisecond
+	if l.LeaseTtlMs > 0 {
+		ttl = time.Duration(l.LeaseTtlMs) * time.Millisecond
 	}
 	return max(ttl, 3*(c.Election+c.ReconnectMax))
 }
@@ -105,13 +107,13 @@ func (t *term) loadPool(s *fsm.State, p *fsm.Pool) {
 	r.plan.Resume()
 }
 
-// graceOf is how long the leases of a worker hold that this leader has not heard
-// yet: it had to find out who leads now.
+// graceOf is how long the leases of a worker hold that has not contacted this leader yet: the
+// worker first has to find out who leads.
 func (t *term) graceOf(r *pool, name string) time.Duration {
 	return r.roster.ttl + t.config.Election + spread(name, r.roster.ttl/10)
 }
 
-// hold notes a lease with its worker.
+// hold records a lease with its worker.
 func (t *term) hold(r *pool, id fsm.LeaseID, j *fsm.Job) *member {
 	name := j.Worker()
 	m := r.roster.enlist(name, t.elapsed(), t.graceOf(r, name))

@@ -6,8 +6,7 @@ import (
 	"time"
 )
 
-// probeTime is how long a session has to show that its worker is alive, before
-// another may take its place.
+// probeTime is how long a worker has to answer before another process may take its place.
 const probeTime = time.Second
 
 // probe asks a session's worker whether it is still there.
@@ -26,7 +25,7 @@ func (p *probe) ask() (nonce uint64, answered <-chan struct{}) {
 	return p.nonce, p.answered
 }
 
-// answer takes in a reply; an old one does not count.
+// answer accepts the reply to the latest question and ignores older ones.
 func (p *probe) answer(nonce uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -36,13 +35,13 @@ func (p *probe) answer(nonce uint64) {
 	}
 }
 
-// answers says whether the session's worker replies within the time.
-func (s *session) answers(ctx context.Context, patience time.Duration) bool {
+// answers reports whether the session's worker replies within the time.
+func (s *session) answers(ctx context.Context, timeout time.Duration) bool {
 	nonce, answered := s.probed.ask()
 	if s.out.probe(nonce) != nil {
 		return false
 	}
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
 	case <-answered:

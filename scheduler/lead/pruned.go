@@ -5,12 +5,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// hintLevel is the feature level from which the cluster can forget single cache hints of
-// a worker.
+// hintLevel is the feature level from which the cluster can forget single cache hints of a
+// worker.
 const hintLevel = 5
 
-// pruned proposes to forget that a worker has what it has just removed from its caches.
-// What is not acknowledged the worker tells again.
+// pruned proposes to forget the cache hints whose caches the worker has just removed. The
+// worker repeats those that are not acknowledged.
 func (s *session) pruned(hints []*pb.PrunedHint) {
 	level := uint32(0)
 	s.term.store.View(func(st *fsm.State) { level = st.FeatureLevel() })
@@ -26,7 +26,7 @@ func (s *session) pruned(hints []*pb.PrunedHint) {
 			return
 		}
 		if !r.Repeat {
-			s.term.log.Info("a worker has pruned its caches and is not preferred for what it had any more",
+			s.term.log.Info("worker pruned its caches; it is no longer preferred for their cache hints",
 				"pool", s.pool.name, "worker", s.name, "cache-hints", len(hints))
 		}
 		s.check(s.out.prunedAck(hints))

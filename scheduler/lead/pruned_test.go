@@ -11,7 +11,7 @@ import (
 // What a worker has pruned is forgotten, once every member of the cluster would
 // understand that; until then it is not acknowledged, and the worker tells it again.
 func TestPrunedHintsAreForgotten(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 1))
 	c.submit(&pb.JobSpec{CacheHint: "h"})
 	lease := w.awaitGrant().Lease

@@ -10,16 +10,16 @@ import (
 )
 
 const (
-	// trimEvery is how often retention is looked at when it has nothing to do.
+	// trimEvery is how often the leader looks for old jobs while there are none.
 	trimEvery = 5 * time.Second
-	// trimBatch is how many jobs go with one command, and trimRest how much longer
-	// than the command itself the pause after it is, so that commits hardly wait.
+	// trimBatch is how many jobs one command removes. The pause after it is trimRest
+	// times as long as the command took, so that other commits hardly wait.
 	trimBatch = 500
 	trimRest  = 3
 	minRest   = 10 * time.Millisecond
 )
 
-// retain removes finished jobs that their pools do not keep any longer.
+// retain removes finished jobs that their pools no longer keep.
 func (t *term) retain(ctx context.Context) error {
 	timer := time.NewTimer(trimEvery)
 	defer timer.Stop()
@@ -53,7 +53,7 @@ func (t *term) trim(ctx context.Context) time.Duration {
 	begun := time.Now()
 	_, err := t.store.Propose(ctx, &pb.Command{Op: &pb.Command_Trim{Trim: &pb.Trim{Jobs: ids}}})
 	if err != nil {
-		t.log.Debug("finished jobs not trimmed", "error", err)
+		t.log.Debug("cannot remove finished jobs", "error", err)
 		return trimEvery
 	}
 	t.metrics.trimmed.Add(float64(len(ids)))

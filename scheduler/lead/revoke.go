@@ -9,16 +9,16 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// revoke follows the revocation of a capability. The event of it does the same;
-// whichever is first counts.
+// revoke handles the revocation of a capability. The event of the revocation does the same, and
+// whichever comes first takes effect.
 func (t *term) revoke(id string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.dismiss(id)
 }
 
-// isRevoked says whether a capability is over; one that the state has dropped was
-// revoked before. A worker without one came by other means.
+// isRevoked reports whether a capability was revoked; if the state no longer has it, it was. A
+// worker without a capability has another right to connect.
 func isRevoked(s *fsm.State, id string) bool {
 	if id == "" {
 		return false
@@ -32,7 +32,7 @@ func (t *term) isRevoked(id string) (over bool) {
 	return over
 }
 
-// dismiss ends what the workers have that came with a capability. The lock is held.
+// dismiss dismisses the workers that connected with a capability. The lock is held.
 func (t *term) dismiss(id string) {
 	if id == "" {
 		return
@@ -46,8 +46,8 @@ func (t *term) dismiss(id string) {
 	}
 }
 
-// dismissMember ends the worker's session and takes its leases: their jobs go back
-// to the backlog at once. It lasts until the worker comes with another capability.
+// dismissMember ends the worker's session and its leases; their jobs are queued again at once.
+// The worker stays dismissed until it connects with another capability.
 func (t *term) dismissMember(p *pool, m *member) {
 	m.revoked = true
 	cause := capabilityRevoked(m.capability)
@@ -64,7 +64,7 @@ func (t *term) dismissMember(p *pool, m *member) {
 	m.session.end(cause)
 }
 
-// takeBack ends a lease of a dismissed worker, however often it has to ask.
+// takeBack ends a lease of a dismissed worker. If that fails, it is tried again.
 func (t *term) takeBack(lease fsm.LeaseID) {
 	c := expireLease(lease, pb.OutcomeKind_OUTCOME_WORKER_REVOKED, "the worker's capability was revoked")
 	t.store.ProposeAsync(c, func(_ fsm.Result, err error) {
@@ -74,7 +74,7 @@ func (t *term) takeBack(lease fsm.LeaseID) {
 	})
 }
 
-// takeKept takes back what could not be taken back before. The lock is held.
+// takeKept tries again to end leases that takeBack could not end. The lock is held.
 func (t *term) takeKept() {
 	for _, lease := range t.kept {
 		t.takeBack(lease)

@@ -38,7 +38,7 @@ func (c *cluster) awaitRequeued(id fsm.JobID) {
 // A revoked capability ends its sessions and leases at once; no attempt counts as
 // failed, and the builds are stopped.
 func TestRevocation(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	id := c.capability("one")
 	revoked := c.connectBy(hello("revoked", 1), Caller{CapabilityID: id})
 	other := c.connectBy(hello("other", 1), Caller{CapabilityID: c.capability("another")})
@@ -66,13 +66,13 @@ func TestRevocation(t *testing.T) {
 // A leader that has not met a worker takes its leases back when the capability
 // that it came with is revoked.
 func TestRevocationOfWorkerNotMet(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	id := c.capability("one")
 	w := c.connectBy(hello("w", 1), Caller{CapabilityID: id})
 	job := c.submit(&pb.JobSpec{})
 	w.awaitGrant()
-	c.leaveOffice()
-	c.takeOffice()
+	c.stepDown()
+	c.becomeLeader()
 	c.round()
 	if got := c.job(job).State; got != pb.JobState_JOB_STATE_RUNNING {
 		t.Fatalf("the job is %v after the election", got)
@@ -84,14 +84,14 @@ func TestRevocationOfWorkerNotMet(t *testing.T) {
 // A capability that was revoked while nobody led has the same end: the next leader
 // takes the leases back, and the worker is not let in.
 func TestRevocationBeforeElection(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	id := c.capability("one")
 	w := c.connectBy(hello("w", 1), Caller{CapabilityID: id})
 	job := c.submit(&pb.JobSpec{})
 	g := w.awaitGrant()
-	c.leaveOffice()
+	c.stepDown()
 	c.revoke(id)
-	c.takeOffice()
+	c.becomeLeader()
 	c.awaitRequeued(job)
 
 	h := hello("w", 1)

@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// roster is when the workers of one pool were heard last, and what follows from
-// that. It has no clock: times are told, as durations since the term began.
+// roster knows when each worker of a pool was last heard, and decides what follows from
+// silence. It has no clock: callers pass the time since the term began.
 type roster struct {
 	ttl     time.Duration // a lease outlives its worker's silence by so much
 	beat    time.Duration // how often a worker is to be heard
@@ -37,20 +37,20 @@ type member struct {
 	pause      *fsm.Pause // an operator's; nil: none
 }
 
-// verdict is what silence has led to.
+// verdict is what follows from the workers' silence.
 type verdict struct {
 	silent []*member // missed two heartbeats: no new jobs for them
 	mute   []*member // silent for the time to live
 	over   []*member // of those, whose leases are to be given up
-	// suspect says that so many leases would be given up at once that this node
-	// may be the one that is deaf. It has pardoned them for one more time to live.
+	// suspect means that so many leases would expire at once that this node may be
+	// cut off itself. The workers were pardoned for one more time to live.
 	suspect bool
 	met     bool // it had heard some of those in this term
 	leases  int  // how many
 	orphans []orphan
 }
 
-// orphan is a lease of which its worker, although it is heard, says nothing.
+// orphan is a lease that its worker does not mention, although the worker is heard.
 type orphan struct {
 	member *member
 	lease  fsm.LeaseID
@@ -58,14 +58,14 @@ type orphan struct {
 
 func newRoster() *roster { return &roster{members: map[string]*member{}} }
 
-// tune sets the pool's patience.
+// tune sets the pool's timeouts.
 func (r *roster) tune(ttl time.Duration) {
 	r.ttl = ttl
 	r.beat = min(ttl/5, 3*time.Second)
 }
 
-// enlist returns the member of a name. A new one is taken as heard now, and its
-// leases hold for grace.
+// enlist returns the member with a name. A new member counts as heard now, and its leases hold
+// for grace.
 func (r *roster) enlist(name string, now, grace time.Duration) *member {
 	m, ok := r.members[name]
 	if !ok {
@@ -76,16 +76,16 @@ func (r *roster) enlist(name string, now, grace time.Duration) *member {
 	return m
 }
 
-// hear tells that something came from the worker.
+// hear records that the worker sent something.
 func (m *member) hear(now time.Duration) { m.heard.Store(int64(now)) }
 
 func (m *member) lastHeard() time.Duration { return time.Duration(m.heard.Load()) }
 
-// awaited says whether a worker may still be on its way here since the election.
+// awaited reports whether a worker may still be looking for this leader after the election.
 func (m *member) awaited(now time.Duration) bool { return m.known && !m.met && now < m.grace }
 
-// claim tells which leases a heartbeat named. One that is missing should be on
-// its way to the worker, or its end on its way back.
+// claim records which leases a heartbeat named. A lease that it does not name should be on its
+// way to the worker, or its result on the way back.
 func (m *member) claim(named []uint64, now time.Duration) {
 	since := m.unnamed
 	m.unnamed = make(map[fsm.LeaseID]time.Duration, len(since))
@@ -100,14 +100,16 @@ func (m *member) claim(named []uint64, now time.Duration) {
 	}
 }
 
-// ran notes that the worker has begun to run a lease, which its disk had noted before.
-func (m *member) ran(lease uint64) {
-	if _, held := m.leases[fsm.LeaseID(lease)]; held {
+// ran records that the worker has begun to run a lease, and reports whether that is new.
+func (m *member) ran(lease uint64) (news bool) {
+	if begun, held := m.leases[fsm.LeaseID(lease)]; held && !begun {
 		m.leases[fsm.LeaseID(lease)] = true
+		return true
 	}
+	return false
 }
 
-// disown has the next check give up a lease that the worker has run and knows nothing of.
+// disown makes the next check give up a lease that the worker has run and no longer knows.
 func (m *member) disown(id fsm.LeaseID) { m.unnamed[id] = math.MinInt64 / 2 }
 
 // orphaned lists the leases that a worker has not named for two times to live.
@@ -121,19 +123,19 @@ func (r *roster) orphaned(m *member, now time.Duration, found []orphan) []orphan
 	return found
 }
 
-// deadline is when the member's leases are over, if nothing is heard of it.
+// deadline is when the member's leases expire unless it is heard again.
 func (r *roster) deadline(m *member) time.Duration { return max(m.lastHeard()+r.ttl, m.grace) }
 
-// quiet is how long a worker may be unheard before it counts as silent: two
-// heartbeats, and a half for the way.
+// quiet is how long a worker may go unheard before it counts as silent: two and a half
+// heartbeats.
 func (r *roster) quiet() time.Duration { return 5 * r.beat / 2 }
 
 func (r *roster) isSilent(m *member, now time.Duration) bool {
 	return now-m.lastHeard() > r.quiet()
 }
 
-// pause gives back the time in which this node itself stood still: what workers
-// said then may still wait to be read.
+// pause extends the deadlines by the time in which this process did not run: the workers'
+// messages may still wait to be read.
 func (r *roster) pause(now, interval time.Duration) {
 	lost := now - r.checked - interval
 	r.checked = now
@@ -145,7 +147,7 @@ func (r *roster) pause(now, interval time.Duration) {
 	}
 }
 
-// check says what silence has led to. interval is how often it is called.
+// check returns what follows from the workers' silence. interval is how often it is called.
 func (r *roster) check(now, interval time.Duration) verdict {
 	r.pause(now, interval)
 	var v verdict
@@ -188,7 +190,7 @@ func (r *roster) silence(now time.Duration) (leases int, met, many bool) {
 	return leases, met, leases >= 3 && leases*3 > all
 }
 
-// suspect gives the silence of many one more time to live.
+// suspect pardons the silent workers for one more time to live, if there are many.
 func (r *roster) suspect(now time.Duration, v *verdict) {
 	silent, met, many := r.silence(now)
 	if !many {
@@ -210,20 +212,20 @@ func (r *roster) suspect(now time.Duration, v *verdict) {
 	}
 }
 
-// unheard says for how long nothing was heard of a member.
+// unheard says how long a member has not been heard.
 func (m *member) unheard(now time.Duration) string {
 	ago := (now - m.lastHeard()).Round(100 * time.Millisecond)
 	if !m.met {
-		return fmt.Sprintf("was not heard in the %v since the last election", ago)
+		return fmt.Sprintf("has not been heard in the %v since the last election", ago)
 	}
-	return fmt.Sprintf("was not heard for %v", ago)
+	return fmt.Sprintf("has not been heard for %v", ago)
 }
 
-// explain says how long the leases of a member that is not heard still hold.
+// explain says how long the leases of a silent member still hold.
 func (r *roster) explain(m *member, now time.Duration) string {
 	left := (r.deadline(m) - now).Round(100 * time.Millisecond)
 	if left <= 0 {
-		return fmt.Sprintf("the worker %s; its lease is about to be given up", m.unheard(now))
+		return fmt.Sprintf("the worker %s; its lease is about to expire", m.unheard(now))
 	}
 	text := fmt.Sprintf("the worker %s; its lease holds for another %v", m.unheard(now), left)
 	if _, _, many := r.silence(now); many && !m.isPardoned() {
@@ -232,8 +234,8 @@ func (r *roster) explain(m *member, now time.Duration) string {
 	return text
 }
 
-// spread is a part of a duration that differs from name to name, so that what
-// would fall due together does not.
+// spread returns a part of most that depends on the name, so that deadlines do not all fall
+// together.
 func spread(name string, most time.Duration) time.Duration {
 	h := fnv.New32a()
 	h.Write([]byte(name))

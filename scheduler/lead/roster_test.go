@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 )
 
@@ -247,7 +248,7 @@ func TestTimeToLive(t *testing.T) {
 		{raftnode.Default, time.Millisecond, 4500 * time.Millisecond},
 		{raftnode.WAN, time.Millisecond, 7500 * time.Millisecond},
 	} {
-		if got := Timings(tt.profile).TTL(fsm.Limits{LeaseTTL: tt.pool.Milliseconds()}); got != tt.want {
+		if got := Timings(tt.profile).TTL(&pb.PoolConfig{LeaseTtlMs: tt.pool.Milliseconds()}); got != tt.want {
 			t.Errorf("profile %s, pool %v: %v, want %v", tt.profile.Name, tt.pool, got, tt.want)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 // A job with sealed secrets goes to a worker that holds the key, with its box; while
 // there is none it waits and says so.
 func TestASealedJobGoesToAWorkerThatHoldsTheKey(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	sealed := &pb.JobSpec{
 		Kind:   &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"true"}}},
 		Sealed: &pb.SealedSecrets{Key: "k2", Ids: []string{"token"}},
@@ -32,7 +32,7 @@ func TestASealedJobGoesToAWorkerThatHoldsTheKey(t *testing.T) {
 	if g := other.awaitGrant(); g.Job != uint64(plain) || g.Sealed != nil {
 		t.Fatalf("granted %v, want job %d", g, plain)
 	}
-	if _, why, _, err := c.leader.Explain(waits); err != nil || why != "no connected worker of the pool holds key k2, to which its secrets are sealed" {
+	if _, why, _, err := c.leader.Explain(waits); err != nil || why != "no connected worker of the pool has key k2, which the job's secrets are encrypted to" {
 		t.Errorf("explained as %q, %v", why, err)
 	}
 	if g := holds("holder", "k1", "k2").awaitGrant(); g.Job != uint64(waits) || string(g.Sealed) != "box" {

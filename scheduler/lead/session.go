@@ -12,28 +12,29 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// flushTime is how long an ending session tries to send what waits.
+// flushTime is how long an ending session tries to send waiting messages.
 const flushTime = 250 * time.Millisecond
 
-// ErrInterrupted ends a session for what has become of it, and not for what the
-// worker is: it may connect again at once.
+// ErrInterrupted ends a session although nothing is wrong with the worker, which may
+// connect again at once.
 var ErrInterrupted = errors.New("connect again")
 
 // session is one worker's control stream.
 type session struct {
-	term   *term
-	pool   *pool
-	member *member
-	name   string
-	id     string
-	key    fsm.Digest
-	boot   string
-	update updates
-	kinds  []string // of the jobs that it takes
-	slots  uint32
-	told   atomic.Bool // to update
-	by     Caller
-	out    *outbox
+	term     *term
+	pool     *pool
+	member   *member
+	name     string
+	id       string
+	key      fsm.Digest
+	boot     string
+	update   updates
+	kinds    []string     // of the jobs that it takes
+	revision *pb.Revision // of its program
+	slots    uint32
+	told     atomic.Bool // to update
+	by       Caller
+	out      *outbox
 
 	ctx     context.Context // ends with the session; its cause says why
 	end     context.CancelCauseFunc
@@ -49,7 +50,7 @@ type session struct {
 	through fsm.LeaseID // every lease of this worker up to here has been dealt with
 }
 
-// start lets the session's goroutines go. The term's lock is held.
+// start starts the session's goroutines. The term's lock is held.
 func (s *session) start(stream SessionStream) {
 	s.term.parts.Go(func() { s.end(s.receive(stream)) })
 	s.term.parts.Go(func() {
@@ -61,11 +62,11 @@ func (s *session) start(stream SessionStream) {
 // wait returns when the session has ended, with the reason.
 func (s *session) wait() error {
 	<-s.ctx.Done()
-	patience := time.NewTimer(flushTime)
-	defer patience.Stop()
+	timer := time.NewTimer(flushTime)
+	defer timer.Stop()
 	select {
 	case <-s.flushed:
-	case <-patience.C: // the return ends the stream, and the sender with it
+	case <-timer.C: // the return ends the stream, and the sender with it
 	}
 	if err := context.Cause(s.ctx); !errors.Is(err, io.EOF) {
 		return err
@@ -73,7 +74,7 @@ func (s *session) wait() error {
 	return nil
 }
 
-// send sends what waits until the session ends, and then what still does.
+// send sends waiting messages until the session ends, and then the remaining ones.
 func (s *session) send(stream SessionStream) error {
 	for {
 		select {
@@ -98,13 +99,13 @@ func (s *session) drain(stream SessionStream) error {
 	return nil
 }
 
-// stuck says whether one message has been on its way for so long.
-func (s *session) stuck(now, patience time.Duration) bool {
+// stuck reports whether one message has taken longer than limit to send.
+func (s *session) stuck(now, limit time.Duration) bool {
 	since := time.Duration(s.sending.Load())
-	return since != 0 && now-since > patience
+	return since != 0 && now-since > limit
 }
 
-// receive takes in what the worker says until its stream ends.
+// receive handles the worker's messages until its stream ends.
 func (s *session) receive(stream SessionStream) error {
 	for {
 		m, err := stream.Recv()
@@ -152,7 +153,7 @@ func (s *session) handle(m *pb.WorkerMessage) error {
 	return nil
 }
 
-// sendGrant passes a new lease on, in the order of the leases.
+// sendGrant sends a new lease to the worker. Leases are sent in the order of their numbers.
 func (s *session) sendGrant(g *pb.Grant) {
 	if fsm.LeaseID(g.Lease) <= s.through {
 		return // the welcome has dealt with it
@@ -170,8 +171,7 @@ func (s *session) check(err error) {
 	}
 }
 
-// inactive says why the worker gets no jobs; empty: it does. The term's lock is
-// held.
+// inactive returns why the worker gets no jobs, or "" if it does. The term's lock is held.
 func (s *session) inactive() string {
 	switch {
 	case s.silent.Load():
@@ -181,7 +181,7 @@ func (s *session) inactive() string {
 	case s.member.pause != nil:
 		return s.member.pause.Words()
 	case s.status == nil:
-		return "has not said yet that it is ready"
+		return "has not reported yet that it is ready"
 	case s.status.Draining:
 		return "is draining"
 	case !s.status.Ready && s.status.Why != "":
@@ -192,7 +192,7 @@ func (s *session) inactive() string {
 	return ""
 }
 
-// setStatus takes in what a worker says of itself: its slots count at once.
+// setStatus records whether a worker is ready; its slots count at once.
 func (t *term) setStatus(s *session, status *pb.WorkerStatus) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -200,7 +200,7 @@ func (t *term) setStatus(s *session, status *pb.WorkerStatus) {
 	t.applyStatus(s)
 }
 
-// heartbeat compares what a worker says it has with what it was given.
+// heartbeat compares the leases that a worker names with those that it was granted.
 func (t *term) heartbeat(s *session, h *pb.Heartbeat) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -209,12 +209,12 @@ func (t *term) heartbeat(s *session, h *pb.Heartbeat) {
 	}
 }
 
-// started notes which leases a worker has begun to run.
+// started records which leases a worker has begun to run.
 func (t *term) started(s *session, leases []uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, id := range leases {
-		s.member.ran(id)
+		t.began(s.member, id)
 	}
 }
 

@@ -8,10 +8,9 @@ import (
 	"github.com/weirbuild/weir/scheduler/plan"
 )
 
-// ShowPool is a pool as only the leader sees it: what waits and why, what each
-// worker does, and how far the clients are ahead of their shares. At most limit
-// jobs are listed of the queue, and of each worker. The pool's own record is left
-// to the caller.
+// ShowPool describes a pool as only the leader can: which jobs wait and why, what each worker
+// does, and how far the clients are ahead of their fair shares. It lists at most limit jobs of
+// the queue and of each worker. The caller adds the pool's own record.
 func (l *Leader) ShowPool(name string, limit int) (*pb.PoolView, error) {
 	t, err := l.current()
 	if err != nil {
@@ -42,8 +41,8 @@ func (l *Leader) ShowPool(name string, limit int) (*pb.PoolView, error) {
 	return view, nil
 }
 
-// ShowWorker is a worker with the jobs that it runs, and those that wait for it;
-// at most limit of each are listed.
+// ShowWorker returns a worker with the jobs that it runs and the jobs that wait for it, at most
+// limit of each.
 func (l *Leader) ShowWorker(pool, name string, limit int) (view *pb.WorkerView, err error) {
 	t, err := l.current()
 	if err != nil {
@@ -56,7 +55,7 @@ func (l *Leader) ShowWorker(pool, name string, limit int) (view *pb.WorkerView, 
 		}
 	})
 	if found == nil {
-		return nil, &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("there is no worker %q in pool %q: weir worker list shows those that are", name, pool)}
+		return nil, &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("there is no worker %q in pool %q: 'weir worker list' shows the workers", name, pool)}
 	}
 	t.describe([]*pb.Worker{found})
 	t.mu.Lock()

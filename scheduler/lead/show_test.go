@@ -10,7 +10,7 @@ import (
 
 // Jobs in back-off are listed behind the backlog, with the reason and the time.
 func TestBackoffIsListed(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 1))
 	slow := &pb.PoolConfig{BackoffMs: 3_600_000, MaxBackoffMs: 3_600_000}
 	c.do(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: slow}}})
@@ -36,7 +36,7 @@ func TestBackoffIsListed(t *testing.T) {
 			t.Errorf("the first is %v", first)
 		}
 		if fsm.JobID(last.Job) != broken || last.NotBeforeMs != c.job(broken).NotBefore ||
-			!strings.HasPrefix(last.Why, "in back-off for another ") || !strings.Contains(last.Why, "then attempt 2 of 3: attempt 1 on worker w ended as worker error") {
+			!strings.HasPrefix(last.Why, "attempt 2 of 3 may start in ") || !strings.Contains(last.Why, "; attempt 1 on worker w ended: worker error") {
 			t.Errorf("the last is %v", last)
 		}
 	}

@@ -15,39 +15,40 @@ import (
 	"github.com/weirbuild/weir/scheduler/state"
 )
 
-// term is one stay in office.
+// term is the time from winning an election to losing leadership.
 type term struct {
 	*Leader
-	office context.Context
-	number uint64
-	begun  time.Time
-	ready  chan struct{} // closed when the memory is what the state says
+	leadership context.Context
+	number     uint64
+	begun      time.Time
+	ready      chan struct{} // closed when the memory has been loaded from the state
 
-	events *state.Subscription
-	notes  notes
-	told   teller
-	parts  sync.WaitGroup // the goroutines of sessions, and those that wait for something
+	events  *state.Subscription
+	notes   notes
+	reports reporter
+	parts   sync.WaitGroup // the goroutines of sessions, and those that wait for something
 
-	mu        sync.Mutex
-	pools     map[string]*pool
-	doors     map[door]chan struct{} // names that a worker is registering under
-	lookAt    time.Duration          // when silence is looked at next
-	due       int64                  // when a back-off or a wait ends, cluster time; 0: none does
-	ticking   bool                   // a Tick is on its way
-	transfers bool                   // the office is being handed over
-	excluded  []exclusion            // workers whose grant was refused
-	kept      []fsm.LeaseID          // of dismissed workers, to be taken back once more
+	mu          sync.Mutex
+	pools       map[string]*pool
+	registering map[workerName]chan struct{} // names that a worker is registering under
+	lookAt      time.Duration                // when silence is looked at next
+	due         int64                        // when a back-off or a wait ends, cluster time; 0: none does
+	ticking     bool                         // a Tick is on its way
+	transfers   bool                         // leadership is being transferred
+	excluded    []exclusion                  // workers whose grant was refused
+	kept        []fsm.LeaseID                // of dismissed workers, to be taken back once more
+	unnoted     []fsm.LeaseID                // that workers run, and the state does not know yet
 	// held are the leases that are over and still take their concurrency key, and until when.
 	held map[fsm.LeaseID]time.Duration
 
 	sessionNo uint64
 }
 
-func newTerm(l *Leader, office context.Context) *term {
+func newTerm(l *Leader, leadership context.Context) *term {
 	return &term{
-		Leader: l, office: office, number: l.store.Node().Status().Term, begun: time.Now(),
-		ready: make(chan struct{}), notes: newNotes(), told: newTeller(),
-		pools: map[string]*pool{}, doors: map[door]chan struct{}{}, held: map[fsm.LeaseID]time.Duration{},
+		Leader: l, leadership: leadership, number: l.store.Node().Status().Term, begun: time.Now(),
+		ready: make(chan struct{}), notes: newNotes(), reports: newReporter(),
+		pools: map[string]*pool{}, registering: map[workerName]chan struct{}{}, held: map[fsm.LeaseID]time.Duration{},
 	}
 }
 
@@ -59,25 +60,25 @@ func (t *term) run() error {
 	t.events = t.store.Subscribe("leader",
 		fsm.JobQueued, fsm.JobBackoff, fsm.LeaseGranted, fsm.CancelRequested, fsm.AttemptEnded, fsm.JobSettled,
 		fsm.WorkerRegistered, fsm.WorkerForgotten, fsm.WorkerPaused, fsm.PoolChanged, fsm.PoolDeleted, fsm.CapabilityRevoked,
-		fsm.JobMoved, fsm.PermitFreed, fsm.ClientChanged, fsm.HintsForgotten)
+		fsm.JobMoved, fsm.ConcurrencyFreed, fsm.ClientChanged, fsm.HintsForgotten)
 	defer t.events.Close()
 	t.load()
 	close(t.ready)
 	t.log.Info("leading", "term", t.number, "took", t.elapsed().Round(time.Millisecond))
-	g, ctx := errgroup.WithContext(t.office)
+	g, ctx := errgroup.WithContext(t.leadership)
 	g.Go(func() error { return t.loop(ctx) })
 	g.Go(func() error { return t.retain(ctx) })
-	g.Go(func() error { return t.tell(ctx) })
+	g.Go(func() error { return t.report(ctx) })
 	err := g.Wait()
-	t.farewell()
-	t.endSessions(func(*session) bool { return true }, errOfficeOver)
+	t.redirectWorkers()
+	t.endSessions(func(*session) bool { return true }, errLeadershipLost)
 	t.parts.Wait()
 	return err
 }
 
-var errOfficeOver = errors.Join(raftnode.ErrNotLeader, errors.New("its term of office is over"))
+var errLeadershipLost = errors.Join(raftnode.ErrNotLeader, errors.New("it lost the leadership"))
 
-// load fills the memory from the state, at its present moment.
+// load fills the memory from the current state.
 func (t *term) load() {
 	s := t.store.Copy(t.events.Reset)
 	t.mu.Lock()
@@ -89,15 +90,15 @@ func (t *term) load() {
 	t.due = s.Due()
 }
 
-// reload follows a loss of events: which grants and stops the workers have not
-// been sent is not known any more, so each says hello again.
+// reload loads the state again after events were lost. Some grants and stops may not have been
+// sent, so every worker has to connect again.
 func (t *term) reload() {
-	t.log.Warn("events were lost: every worker is asked to come again, and the plan is made anew")
+	t.log.Warn("events were lost: asking every worker to connect again, and planning again")
 	t.endSessions(func(*session) bool { return true }, fmt.Errorf("the leader has lost track of what it sent: %w", ErrInterrupted))
 	t.load()
 }
 
-// endSessions ends those sessions that match.
+// endSessions ends the sessions that match.
 func (t *term) endSessions(match func(*session) bool, cause error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -110,11 +111,11 @@ func (t *term) endSessions(match func(*session) bool, cause error) {
 	}
 }
 
-// propose proposes a command whose outcome shows in the state alone.
+// propose proposes a command whose outcome only matters to the state.
 func (t *term) propose(what string, c *pb.Command) {
 	t.store.ProposeAsync(c, func(_ fsm.Result, err error) {
-		if err != nil && t.office.Err() == nil {
-			t.log.Debug("proposal not done", "what", what, "error", err)
+		if err != nil && t.leadership.Err() == nil {
+			t.log.Debug("proposal failed", "what", what, "error", err)
 		}
 	})
 }

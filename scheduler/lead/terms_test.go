@@ -12,22 +12,22 @@ import (
 
 // A new leader recognises what runs, and the job ends as if nothing had been.
 func TestFailoverKeepsLeases(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 2))
 	id := c.submit(&pb.JobSpec{})
 	g := w.awaitGrant()
-	c.leaveOffice()
+	c.stepDown()
 	if err := w.awaitEnd(); !errors.Is(err, raftnode.ErrNotLeader) {
 		t.Errorf("the session ended: %v", err)
 	}
 	if worker, _, _ := c.leader.Suggest("p", "ci", new(pb.JobSpec)); worker != "" {
-		t.Errorf("out of office, %q was suggested", worker)
+		t.Errorf("without a leader, %q was suggested", worker)
 	}
 	if err := c.dial(hello("w", 2), Caller{}).awaitEnd(); !errors.Is(err, raftnode.ErrNotLeader) {
 		t.Errorf("a session with a former leader: %v", err)
 	}
 
-	c.takeOffice()
+	c.becomeLeader()
 	h := hello("w", 2)
 	h.HighestLease, h.Running = g.Lease, []*pb.RunningAttempt{{Lease: g.Lease}}
 	w = c.connect(h)
@@ -51,9 +51,9 @@ func TestWorkersAreAwaitedAfterAnElection(t *testing.T) {
 	c.connect(hello("w", 1)).hangUp()
 	state := func() string { return c.leader.Workers("p")[0].State }
 	c.eventually("the worker is disconnected", func() bool { return state() == "disconnected" })
-	c.leaveOffice()
+	c.stepDown()
 	<-c.over
-	c.takeOffice()
+	c.becomeLeader()
 	if got := state(); got != Awaited {
 		t.Errorf("right after the election it is %s", got)
 	}
@@ -243,7 +243,7 @@ func TestAllWorkersDead(t *testing.T) {
 
 // A leader that lost events asks every worker to come again, and knows all then.
 func TestReload(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 2))
 	c.submit(&pb.JobSpec{})
 	g := w.awaitGrant()
@@ -267,7 +267,7 @@ func TestReload(t *testing.T) {
 
 // Finished jobs go when their pool does not keep them any longer.
 func TestRetention(t *testing.T) {
-	c := newCluster(t, patient)
+	c := newCluster(t, noExpiry)
 	c.do(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{KeepJobs: 2}}}})
 	w := c.connect(hello("w", 8))
 	for range 5 {

@@ -6,17 +6,16 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// updates is what a worker said of updates when it came.
+// updates is what a worker reported about updates when it connected.
 type updates struct {
 	takes bool   // it has a command for them
-	err   string // at what the latest failed
+	err   string // why the latest failed
 }
 
-// Update tells a worker to end its jobs, update itself and start again; fresh says
-// that it was not told before in this session, over that the process that is meant
-// is gone. Telling it again does no harm, and after
-// a change of leader nobody knows whether it was told: whoever waits tells it
-// again.
+// Update tells a worker to finish its jobs, update itself and restart. fresh is true if
+// this is the first time in this session; over is true if the process with that boot id
+// is gone. Repeating the call does no harm, and is necessary after a change of leader,
+// since the new one does not know of the update.
 func (l *Leader) Update(pool, worker, boot string) (fresh, over bool, err error) {
 	t, err := l.current()
 	if err != nil {

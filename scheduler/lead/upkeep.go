@@ -7,20 +7,19 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/raftnode"
 )
 
 const (
-	// pulse is the longest time for which the state's own time stands still.
+	// pulse is how long the state's own time may stand still.
 	pulse = time.Minute
-	// again is when a proposal that was not done is made again.
+	// again is the pause before a failed proposal is repeated.
 	again = time.Second
 	// verifyTime and transferTime bound the questions to the other nodes.
 	verifyTime   = 2 * time.Second
 	transferTime = 5 * time.Second
 )
 
-// interval is how often the leader looks at who is silent.
+// interval is how often the leader checks for silent workers.
 func (t *term) interval() time.Duration {
 	return min(max(t.config.LeaseTTL/30, 100*time.Millisecond), 500*time.Millisecond)
 }
@@ -36,7 +35,7 @@ func (t *term) untilUpkeep() time.Duration {
 	return max(wait, 0)
 }
 
-// upkeep does what the passing of time alone asks for.
+// upkeep does what depends only on time.
 func (t *term) upkeep() {
 	t.tick()
 	t.mu.Lock()
@@ -45,18 +44,19 @@ func (t *term) upkeep() {
 	if now < t.lookAt {
 		return
 	}
-	t.lookAt = now + raftnode.InStep(t.interval())
+	t.lookAt = now + t.interval()
 	t.readmit()
 	t.takeKept()
-	t.freePermits(now)
+	t.noteBegun()
+	t.freeKeys(now)
 	for _, p := range t.pools {
 		p.plan.Advance(t.store.Now())
 		t.judge(p, now)
 	}
 }
 
-// tick moves the state's time when a back-off has ended, or when it has stood
-// still for long.
+// tick moves the state's time forward when a back-off ends, or after a long time without
+// commands.
 func (t *term) tick() {
 	var state int64
 	t.mu.Lock()
@@ -83,7 +83,7 @@ func (t *term) judge(p *pool, now time.Duration) {
 	}
 	for _, m := range v.mute {
 		if m.session != nil {
-			m.session.end(fmt.Errorf("nothing was heard of the worker for %v, the time to live of its leases: %w", p.roster.ttl, ErrInterrupted))
+			m.session.end(fmt.Errorf("the worker has been silent for %v, the time to live of its leases: %w", p.roster.ttl, ErrInterrupted))
 		}
 	}
 	for _, m := range p.roster.members {
@@ -97,22 +97,22 @@ func (t *term) judge(p *pool, now time.Duration) {
 	t.expire(t.losses(p, v, now))
 }
 
-// suspectSelf follows when so many workers fell silent at once that this node may
-// be the one that is cut off: another node tries. Workers that were never heard
-// here have not come back from an election, and another one would not help.
+// suspectSelf handles the case that so many workers fell silent at once that this node may be
+// cut off itself: it transfers leadership. If it never heard those workers in this term, they
+// have not come back from an election, and another leader would not help.
 func (t *term) suspectSelf(p *pool, v verdict) {
 	t.metrics.suspected.Inc()
-	t.log.Warn("many workers fell silent at once; their leases hold for one more time to live, in case it is this node that is cut off",
+	t.log.Warn("many workers fell silent at once; this node may be cut off, so their leases hold for one more time to live",
 		"pool", p.name, "leases", v.leases, "ttl", p.roster.ttl)
 	if !v.met || t.transfers {
 		return
 	}
 	t.transfers = true
 	t.parts.Go(func() {
-		ctx, cancel := context.WithTimeout(t.office, transferTime)
+		ctx, cancel := context.WithTimeout(t.leadership, transferTime)
 		defer cancel()
-		if err := t.store.Node().Transfer(ctx, ""); err != nil && t.office.Err() == nil {
-			t.log.Warn("office not handed over; keeping it", "error", err)
+		if err := t.store.Node().Transfer(ctx, ""); err != nil && t.leadership.Err() == nil {
+			t.log.Warn("cannot transfer leadership; still leading", "error", err)
 		}
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -127,8 +127,8 @@ type loss struct {
 	why   string
 }
 
-// losses are the leases of workers that were silent for too long, and those of
-// which their workers know nothing.
+// losses returns the leases of workers that were silent for too long, and those that their
+// workers no longer mention.
 func (t *term) losses(p *pool, v verdict, now time.Duration) (all []loss) {
 	for _, m := range v.over {
 		m.grace = now + again // if this fails
@@ -137,26 +137,25 @@ func (t *term) losses(p *pool, v verdict, now time.Duration) (all []loss) {
 			kind = pb.OutcomeKind_OUTCOME_WORKER_REVOKED
 		}
 		why := fmt.Sprintf("worker %s %s", m.name, m.unheard(now))
-		t.log.Warn("giving up the leases of a silent worker", "pool", p.name, "worker", m.name, "leases", len(m.leases))
+		t.log.Warn("expiring the leases of a silent worker", "pool", p.name, "worker", m.name, "leases", len(m.leases))
 		for id := range m.leases {
 			all = append(all, loss{id, kind, why})
 		}
 	}
 	for _, o := range v.orphans {
-		t.log.Warn("giving up a lease of which its worker says nothing", "pool", p.name, "worker", o.member.name, "lease", o.lease)
+		t.log.Warn("expiring a lease that its worker no longer mentions", "pool", p.name, "worker", o.member.name, "lease", o.lease)
 		all = append(all, loss{o.lease, pb.OutcomeKind_OUTCOME_WORKER_LOST, fmt.Sprintf("worker %s neither runs it nor has reported its end", o.member.name)})
 	}
 	return all
 }
 
-// expire gives up leases, once a majority has confirmed that this node still
-// leads.
+// expire ends leases once a majority has confirmed that this node still leads.
 func (t *term) expire(losses []loss) {
 	if len(losses) == 0 {
 		return
 	}
 	t.parts.Go(func() {
-		ctx, cancel := context.WithTimeout(t.office, verifyTime)
+		ctx, cancel := context.WithTimeout(t.leadership, verifyTime)
 		defer cancel()
 		if err := t.store.Node().Verify(ctx); err != nil {
 			return // the check is made again

@@ -117,7 +117,7 @@ func (w *worker) awaitEnd() error {
 	case err := <-w.ended:
 		w.ended <- err
 		return err
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		w.c.t.Fatal("the session does not end")
 		return nil
 	}
@@ -195,7 +195,7 @@ func (w *worker) take(m *pb.NodeMessage) {
 // await reads until the condition holds.
 func (w *worker) await(what string, cond func() bool) {
 	w.c.t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(testTimeout)
 	for !cond() {
 		select {
 		case m := <-w.down:

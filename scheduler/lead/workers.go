@@ -5,11 +5,11 @@ import "github.com/weirbuild/weir/proto/pb"
 // Silent is the state of a worker that is connected and has missed heartbeats.
 const Silent = "silent"
 
-// Awaited is the state of a worker that an earlier leader knew, and that may not have
-// found out yet who leads now.
+// Awaited is the state of a worker that an earlier leader knew and that may still be looking
+// for the new one.
 const Awaited = "awaited"
 
-// describe adds what only the leader knows of some workers.
+// describe adds to a list of workers what only the leader knows.
 func (t *term) describe(list []*pb.Worker) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -32,7 +32,7 @@ func (t *term) describe(list []*pb.Worker) {
 		}
 		if m.session != nil {
 			w.Connected, w.RelayedBy, w.State = true, m.session.by.RelayedBy, m.session.stateName()
-			w.Kinds = m.session.kinds
+			w.Kinds, w.Revision = m.session.kinds, m.session.revision
 			if status := m.session.status; !status.GetReady() {
 				w.Why = status.GetWhy()
 			}
@@ -57,14 +57,14 @@ func (s *session) stateName() string {
 	return "ready"
 }
 
-// census is how many workers of a pool there are, by state, and what they offer. The
-// lost ones should be connected, as far as the cluster knows.
+// census counts a pool's workers by state, and their slots. Lost workers are those that should
+// be connected.
 type census struct {
 	states                       map[string]int
 	connected, lost, slots, free int
 }
 
-// count takes the census of a pool with so many registered workers.
+// count takes the census of a pool with this many registered workers.
 func (t *term) count(pool string, registered int) census {
 	t.mu.Lock()
 	defer t.mu.Unlock()

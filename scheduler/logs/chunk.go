@@ -14,8 +14,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// limitSlack is what a worker may write beyond a log's limit: the line that says
-// so, and how the attempt ended.
+// limitSlack is how much a worker may write beyond a log's limit: the line about the limit, and
+// how the attempt ended.
 const limitSlack = 64 << 10
 
 // delivery is a chunk of a log that this stream may send.
@@ -27,8 +27,8 @@ type delivery struct {
 	end   int64  // of what is stored now
 }
 
-// chunks stores pieces of logs, with few writes for all of them. Its error ends
-// the stream: the store is broken, not a log.
+// chunks stores pieces of logs with few writes. An error means that the store is broken, not
+// one log, and ends the stream.
 func (h *shipment) chunks(chunks []*pb.LogChunk) error {
 	deliveries := h.admit(chunks)
 	pieces := make([]logstore.Piece, len(deliveries))
@@ -49,7 +49,7 @@ func (h *shipment) chunks(chunks []*pb.LogChunk) error {
 		d.end = w.End
 		switch err := w.Err; {
 		case isSpoilt(d):
-		case err != nil && !h.ships(d.flow): // its worker has a newer stream, which is told what is wrong
+		case err != nil && !h.ships(d.flow): // the worker has a newer stream, which gets the error
 		case errors.Is(err, logstore.ErrGap), errors.Is(err, logstore.ErrMismatch) && w.End < d.final.bytes:
 			h.gap(d.flow, w.End)
 		case errors.Is(err, logstore.ErrSealed), errors.Is(err, logstore.ErrMismatch), missing(err):
@@ -70,8 +70,8 @@ func (h *shipment) chunks(chunks []*pb.LogChunk) error {
 	return nil
 }
 
-// admit finds the logs of chunks. It leaves out those that were refused before,
-// are sealed, came on a newer stream, or are refused now.
+// admit finds the logs of chunks. It leaves out logs that were refused before, are sealed, or
+// come on a newer stream, and refuses invalid ones.
 func (h *shipment) admit(chunks []*pb.LogChunk) []delivery {
 	admitted := make([]delivery, 0, len(chunks))
 	h.t.mu.Lock()
@@ -94,7 +94,7 @@ func (h *shipment) admit(chunks []*pb.LogChunk) []delivery {
 		if e := d.End; e != nil {
 			d.final = &final{bytes: e.Bytes, at: now}
 			if copy(d.final.digest[:], e.Sha256) != len(d.final.digest) {
-				return fmt.Sprintf("its digest has %d bytes", len(e.Sha256))
+				return fmt.Sprintf("invalid digest of %d bytes", len(e.Sha256))
 			}
 		}
 		return h.overLimit(d)
@@ -110,14 +110,14 @@ func (h *shipment) admit(chunks []*pb.LogChunk) []delivery {
 	return left
 }
 
-// ships says whether a log still comes on this stream.
+// ships reports whether a log still comes on this stream.
 func (h *shipment) ships(f *flow) bool {
 	h.t.mu.Lock()
 	defer h.t.mu.Unlock()
 	return f.ship == h
 }
 
-// gap asks for what is missing, once for all that is under way.
+// gap asks for missing bytes, once for all chunks that are already on their way.
 func (h *shipment) gap(f *flow, end int64) {
 	h.t.mu.Lock()
 	asked := f.gapped
@@ -132,8 +132,8 @@ func (h *shipment) gap(f *flow, end int64) {
 	h.ack(&pb.LogAck{Lease: f.lease, Want: end, Resend: true})
 }
 
-// grown notes the logs' new ends and passes the bytes on. Those that are whole
-// go the way to being sealed; of the others the worker hears how far they are.
+// grown records the logs' new ends and passes the bytes on. Complete logs are prepared for
+// sealing; for the others, the worker gets an acknowledgement.
 func (h *shipment) grown(deliveries []delivery) {
 	if len(deliveries) == 0 {
 		return
@@ -156,8 +156,8 @@ func (h *shipment) grown(deliveries []delivery) {
 	h.ack(acks...)
 }
 
-// startOver drops copies that do not fit what the worker says, its own being the
-// truth, and asks for the log from its beginning; once.
+// startOver drops copies that differ from the worker's log, and asks for the log from its
+// beginning. It does so once: the worker's copy is the right one.
 func (h *shipment) startOver(f *flow, cause error) {
 	t := h.t
 	t.mu.Lock()
@@ -175,12 +175,12 @@ func (h *shipment) startOver(f *flow, cause error) {
 	}
 	t.mu.Unlock()
 	if again {
-		h.giveUp(f, "the log does not fit its end marker, even after it was sent again: %v", cause)
+		h.giveUp(f, "the log does not match its end marker, even after it was sent again: %v", cause)
 		return
 	}
-	t.Logger.Warn("log starts over: the copies here differ from the worker's", "job", f.key.Job, "attempt", f.key.Attempt, "error", cause)
+	t.Logger.Warn("requesting a log again: the copy here differs from the worker's", "job", f.key.Job, "attempt", f.key.Attempt, "error", cause)
 	if err := t.Disk.Drop(f.key); err != nil {
-		h.giveUp(f, "the differing copy cannot be dropped: %v", err)
+		h.giveUp(f, "cannot drop the copy that differs: %v", err)
 		return
 	}
 	t.mu.Lock()
@@ -190,8 +190,7 @@ func (h *shipment) startOver(f *flow, cause error) {
 	h.ack(&pb.LogAck{Lease: f.lease, Want: 0, Resend: true})
 }
 
-// giveUp refuses the rest of a log. What is stored stays readable, as
-// incomplete.
+// giveUp refuses the rest of a log. What is stored stays readable, as an incomplete log.
 func (h *shipment) giveUp(f *flow, format string, args ...any) {
 	h.t.mu.Lock()
 	h.t.close(f, nil)
@@ -201,12 +200,12 @@ func (h *shipment) giveUp(f *flow, format string, args ...any) {
 	h.refuse(f.lease, "%s", why)
 }
 
-// overLimit says why a chunk is not taken; empty: it is within the limit. The
-// worker cuts its logs itself, so only a wrong one gets here.
+// overLimit returns why a chunk is refused, or "" if it is within the limit. Workers cut their
+// logs themselves, so only a faulty worker exceeds it.
 func (h *shipment) overLimit(d *delivery) string {
 	f, end := d.flow, d.Offset+d.size
 	if d.Offset < 0 {
-		return fmt.Sprintf("offset %d", d.Offset)
+		return fmt.Sprintf("invalid offset %d", d.Offset)
 	}
 	if end <= limitSlack {
 		return ""
@@ -222,7 +221,7 @@ func (h *shipment) overLimit(d *delivery) string {
 	return fmt.Sprintf("the log is longer than its limit of %d bytes", limit)
 }
 
-// limitOf is how many bytes an attempt's log may have.
+// limitOf returns the size limit of an attempt's log.
 func (s *Service) limitOf(k logstore.Key) int64 {
 	pool, blob := new(fsm.Pool), []byte(nil)
 	s.Store.View(func(st *fsm.State) {
@@ -239,5 +238,5 @@ func (s *Service) limitOf(k logstore.Key) int64 {
 	if proto.Unmarshal(blob, &spec) == nil && spec.LogLimitBytes > 0 {
 		return spec.LogLimitBytes
 	}
-	return pool.Limits().LogLimit
+	return pool.Limits().LogLimitBytes
 }

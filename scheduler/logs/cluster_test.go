@@ -38,6 +38,7 @@ type cluster struct {
 	t     testing.TB
 	store *state.Store
 	opts  disk.Options // but the directory
+	alone bool         // leaders copy no logs again: what is copied, nodes do for themselves
 
 	mu      sync.Mutex
 	nodes   map[raftnode.NodeID]*node
@@ -61,7 +62,7 @@ type node struct {
 	full    atomic.Bool            // its store takes nothing
 	put     atomic.Pointer[func()] // called once, after its store has taken something
 	mute    atomic.Bool            // it takes questions for logs and never answers
-	yielded atomic.Int32           // how often it wanted to hand its office over
+	yielded atomic.Int32           // how often it wanted to transfer its leadership
 
 	stop   func() // of the whole node
 	resign func() // of its term; nil: it does not lead
@@ -123,7 +124,10 @@ func (c *cluster) start(id raftnode.NodeID, dir string) *node {
 		Logger: hclog.New(&hclog.LoggerOptions{Name: string(id), Output: testWriter{c.t}, Level: hclog.Debug}),
 	})
 	if _, ok := c.t.(*testing.T); ok { // benchmarks keep the real rhythm
-		n.every = rhythm{care: 20 * time.Millisecond, audit: 50 * time.Millisecond, sweep: 300 * time.Millisecond, yield: 100 * time.Millisecond, offer: time.Minute}
+		n.every = rhythm{repair: 20 * time.Millisecond, audit: 50 * time.Millisecond, sweep: 300 * time.Millisecond, yield: 100 * time.Millisecond, offer: time.Minute}
+		if c.alone {
+			n.every.repair = time.Hour
+		}
 	}
 	n.server = grpc.NewServer(grpc.StreamInterceptor(func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
 		return api.Status(next(srv, s))
@@ -175,7 +179,7 @@ func (c *cluster) remove(id raftnode.NodeID) {
 	c.members = slices.DeleteFunc(c.members, func(m raftnode.Member) bool { return m.ID == id })
 }
 
-// lead puts a node in office, and the present leader out of it.
+// lead makes a node the leader, in place of the present one.
 func (c *cluster) lead(id raftnode.NodeID) *node {
 	if old := c.node(c.leaderID()); old != nil && old.resign != nil {
 		old.resign()
@@ -240,7 +244,7 @@ func (d *dialed) Members() []raftnode.Member {
 	return slices.Clone(d.c.members)
 }
 
-func (d *dialed) Conn(id string) (*grpc.ClientConn, error) {
+func (d *dialed) Conn(id string) (grpc.ClientConnInterface, error) {
 	for _, m := range d.Members() {
 		if string(m.ID) != id {
 			continue

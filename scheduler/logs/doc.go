@@ -1,13 +1,12 @@
-// Package logs moves build logs on a node: from workers into the leader's log
-// store, from there to other nodes as the bytes come, and to readers from
-// whichever node has them.
+// Package logs moves build logs: from workers into the leader's log store, from
+// there to other nodes while the log grows, and to readers from whichever node has
+// them.
 //
-// It promises that a log is sealed only once a majority of nodes has all of it on
-// disk, with the digest that the worker gave; that a sealed log is never
-// overwritten; that a reader gets each byte once and in order, from any node, and
-// is never told that a log is complete when it is not; and that a log which too
-// few members hold is copied again.
+// A log is sealed only once a majority of nodes has all of it on disk, with the
+// worker's digest. A sealed log is never overwritten. A reader gets each byte once
+// and in order, from any node, and is never told that an incomplete log is
+// complete. A log that too few members hold is copied again.
 //
-// It decides nothing about jobs, keeps no bytes in the replicated state, and
-// acts for a worker only on logs whose lease that worker holds or held.
+// The package decides nothing about jobs and keeps no log bytes in the replicated
+// state. A worker can only send logs of leases that it holds or has held.
 package logs

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/workerd/spool"
@@ -28,21 +29,21 @@ func lonely(t *testing.T) (c *cluster, id spool.ID, away []raftnode.NodeID, dirs
 			c.remove(n)
 		}
 	}
-	for _, n := range []raftnode.NodeID{"n4", "n5", "n6"} {
-		c.start(n, t.TempDir())
-	}
 	for _, n := range away {
 		dirs = append(dirs, c.node(n).dir)
 		c.kill(c.node(n))
 	}
+	for _, n := range []raftnode.NodeID{"n4", "n5", "n6"} {
+		c.start(n, t.TempDir())
+	}
 	return c, id, away, dirs
 }
 
-// The only nodes that have a sealed log are down: its readers hear which, soon,
-// and followers that it pauses; it goes on when one is back.
+// The only nodes that have a sealed log are down: its readers hear which, soon, and
+// those who follow it are not kept waiting; it reads when one is back.
 func TestHoldersThatAreDown(t *testing.T) {
 	c, id, away, dirs := lonely(t)
-	want := []string{string(away[0]), string(away[1]), "had it and do not answer", "weir status"}
+	want := []string{string(away[0]), string(away[1]), "had it but do not answer", "weir status"}
 	begun := time.Now()
 	got, last, err := c.node("n4").read(t.Context(), request(id))
 	if err != nil || got != "" || last.GetComplete() {
@@ -56,11 +57,12 @@ func TestHoldersThatAreDown(t *testing.T) {
 	t.Logf("after %v: %s", time.Since(begun), last.IncompleteWhy)
 
 	x := follow(t.Context(), id, func() []*node { return []*node{c.node("n5")} })
-	eventually(t, "a note", func() bool { return strings.Contains(x.message().GetNote(), "do not answer") })
-	c.start(away[0], dirs[0])
-	if err := <-x.done; err != nil || x.text() != "kept\n" || !x.message().GetComplete() {
-		t.Errorf("with %s back: %q, %v, %v", away[0], x.text(), x.message(), err)
+	begun = time.Now()
+	if err := <-x.done; err != nil || !strings.Contains(x.message().GetIncompleteWhy(), "do not answer") || time.Since(begun) > 15*time.Second {
+		t.Errorf("who follows it hears, after %v: %v, %v", time.Since(begun), x.message(), err)
 	}
+	c.start(away[0], dirs[0])
+	c.node("n5").readComplete(fsm.JobID(id.Job), 1, "kept\n")
 }
 
 // Two nodes of three are down, or the third is cut off: another node may know
@@ -79,9 +81,9 @@ func TestWhatIsSaidOfNodesThatAreDown(t *testing.T) {
 	c := newCluster(t, "n1", "n2", "n3")
 	r := &reader{Service: c.node("n1").Service, job: 7, attempt: 1}
 	for want, log := range map[string]*pb.LogInfo{
-		"no node that answers has the log of job 7, attempt 1; n2 had it and does not answer: start it again": {Holders: []string{"n2"}},
-		"n2 and n3 had it and do not answer: start one of them again":                                         {Holders: []string{"n2", "n3"}},
-		"n2 and n3 may have it and do not answer":                                                             {Holders: []string{"n1"}},
+		"no node that answers has the log of job 7, attempt 1; n2 had it but does not answer: restart it": {Holders: []string{"n2"}},
+		"n2 and n3 had it but do not answer: restart one of them":                                         {Holders: []string{"n2", "n3"}},
+		"n2 and n3 may have it but do not answer":                                                         {Holders: []string{"n1"}},
 	} {
 		if got := r.downWhy(log, []raftnode.NodeID{"n2", "n3"}); !strings.Contains(got, want) {
 			t.Errorf("said %q, want %q", got, want)

@@ -2,8 +2,7 @@ package logs
 
 import "sync"
 
-// hub wakes the readers of a job's logs when the state says something new about
-// the job.
+// hub wakes the readers of a job's logs when the job changes in the state.
 type hub struct {
 	mu      sync.Mutex
 	readers map[uint64]map[chan struct{}]struct{} // by job
@@ -49,7 +48,7 @@ func (h *hub) all() {
 	}
 }
 
-// count is how many reads wait or run.
+// count returns how many reads are open.
 func (h *hub) count() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -60,7 +59,7 @@ func (h *hub) count() int {
 	return n
 }
 
-// poke wakes whoever waits on c, once for any number of pokes.
+// poke wakes the goroutine that waits on c, once for any number of pokes.
 func poke(c chan struct{}) {
 	select {
 	case c <- struct{}{}:

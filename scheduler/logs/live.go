@@ -7,20 +7,19 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
 const (
 	placeWait  = 2 * time.Second // for bytes that other nodes have
 	quiet      = 2 * time.Second // of a worker, before its readers hear of a pause
 	lookAround = time.Second
-	// A log that is not sealed is given up, for a reader, when its attempt is over
-	// and its worker has been silent for so long.
-	lostFor    = 5 * time.Second // the attempt ended because the worker was lost
-	unsealedAt = time.Minute     // the worker had reported the end
+	// A reader stops waiting for an unsealed log when the attempt is over and the
+	// worker has been silent for this long.
+	lostFor    = 5 * time.Second  // the attempt ended because the worker was lost
+	unsealedAt = 10 * time.Second // the worker had reported the end, and may be starting again
 )
 
-// live reads a log that is not sealed, on the leader.
+// live reads an unsealed log on the leader.
 func (r *reader) live(ctx context.Context, t *term, pool string, a *fsm.Attempt) (done bool, err error) {
 	if err := r.placed(ctx, t, a); err != nil {
 		return true, err
@@ -51,7 +50,7 @@ func (r *reader) live(ctx context.Context, t *term, pool string, a *fsm.Attempt)
 		case <-ctx.Done():
 			return true, context.Cause(ctx)
 		case <-t.ctx.Done():
-			return false, r.retry(ctx, unavailable("node %s does not lead any more", r.nodeName(r.Self)))
+			return false, r.retry(ctx, unavailable("node %s is no longer the leader", r.nodeName(r.Self)))
 		case <-grew:
 		case <-r.wake:
 		case <-ticker.C:
@@ -59,8 +58,8 @@ func (r *reader) live(ctx context.Context, t *term, pool string, a *fsm.Attempt)
 	}
 }
 
-// placed waits until this node has what other nodes have of the log, but not for
-// long: what is here can be read meanwhile.
+// placed waits a short time until this node has what other nodes have of the log. What is here
+// can be read meanwhile.
 func (r *reader) placed(ctx context.Context, t *term, a *fsm.Attempt) error {
 	t.mu.Lock()
 	f := t.open(r.key(), uint64(a.Lease), a.Started > t.began, r.stat(r.key()).Size)
@@ -77,7 +76,7 @@ func (r *reader) placed(ctx context.Context, t *term, a *fsm.Attempt) error {
 	return nil
 }
 
-// unsealed is the attempt as it is now, unless its log is sealed or it is gone.
+// unsealed returns the current attempt, and false if its log is sealed or the attempt is gone.
 func (r *reader) unsealed() (*fsm.Attempt, bool) {
 	j, err := r.find()
 	if err != nil {
@@ -87,81 +86,70 @@ func (r *reader) unsealed() (*fsm.Attempt, bool) {
 	return a, ok && a.Log == nil
 }
 
-// wait tells the reader, who has all that is here, why there is no more; done: it
-// will not wait for it.
+// wait tells a reader that has everything stored here why there is no more. done means that the
+// reader will not wait for the rest.
 func (r *reader) wait(t *term, pool string, a *fsm.Attempt) (done bool, err error) {
 	live := r.liveness(t, pool, a.Worker)
 	if t.ctx.Err() != nil {
-		return false, nil // a node that has stopped to lead knows nothing of workers
+		return false, nil // a node that no longer leads knows nothing about workers
 	}
 	over := a.Outcome != nil
 	if why := r.lost(pool, a); over && why != "" {
 		return true, r.incomplete("attempt %d is over, and the rest of its log is lost: %s", a.No, why)
 	}
-	if over && r.givenUp(t, a, live) {
+	if over && r.givenUp(a, live) {
 		return true, r.incomplete("attempt %d is over; worker %s of pool %s holds the rest; %s%s", a.No, a.Worker, pool, live, r.remedy(pool, a, live))
 	}
 	if !r.follow {
-		state := "still runs"
+		state := "is still running"
 		if over {
 			state = "is over"
 		}
 		return true, r.incomplete("attempt %d %s; worker %s of pool %s holds the rest; %s", a.No, state, a.Worker, pool, live)
 	}
 	if !live.Connected && live.Ago > quiet && time.Since(r.moved) > quiet {
-		return false, r.note("the log pauses: worker %s of pool %s holds the rest; %s", a.Worker, pool, live)
+		return false, r.note("waiting for the rest of the log: worker %s of pool %s holds the rest; %s", a.Worker, pool, live)
 	}
 	if trouble := r.Trouble(); trouble != "" && time.Since(r.moved) > quiet {
-		return false, r.note("the log pauses: node %s cannot take the rest: %s", r.nodeName(r.Self), trouble)
+		return false, r.note("waiting for the rest of the log: node %s cannot store it: %s", r.nodeName(r.Self), trouble)
 	}
 	return false, nil
 }
 
-// lost says why nobody will ever send the rest of an attempt's log; "" while its
-// worker may.
+// lost returns why nobody will ever send the rest of an attempt's log, or "" while its worker
+// still may.
 func (r *reader) lost(pool string, a *fsm.Attempt) (why string) {
 	r.Store.View(func(st *fsm.State) {
 		switch w, ok := st.Worker(pool, a.Worker); {
 		case !ok:
 			why = fmt.Sprintf("worker %s of pool %s was forgotten", a.Worker, pool)
 		case !a.HeldBy(w.Name, w.Key[:]):
-			why = fmt.Sprintf("worker %s of pool %s is another machine now, or has lost its state directory", a.Worker, pool)
+			why = fmt.Sprintf("worker %s of pool %s is now another machine, or has lost its state directory", a.Worker, pool)
 		}
 	})
 	return why
 }
 
-// givenUp says that the rest of a log will not come soon: its worker is away, or
-// is here and does not offer it.
-func (r *reader) givenUp(t *term, a *fsm.Attempt, live Liveness) bool {
+// givenUp reports that the rest of a log will not come soon: its worker is away, or is
+// connected but sends nothing.
+func (r *reader) givenUp(a *fsm.Attempt, live Liveness) bool {
+	if r.over.IsZero() {
+		r.over = time.Now()
+	}
 	if !live.Connected {
-		r.unoffered = time.Time{}
 		return live.Ago > tolerated(a.Outcome)
 	}
-	if t.offered(r.key()) {
-		r.unoffered = time.Time{}
-	} else if r.unoffered.IsZero() {
-		r.unoffered = time.Now()
-	}
-	return !r.unoffered.IsZero() && time.Since(r.unoffered) > r.every.offer
+	return time.Since(r.over) > r.every.offer && time.Since(r.moved) > r.every.offer
 }
 
-// offered says that a worker's stream has the log to send.
-func (t *term) offered(key logstore.Key) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	f := t.flows[key]
-	return f != nil && f.ship != nil
-}
-
-// remedy is what an operator can do about the rest of a log.
+// remedy says what an operator can do to get the rest of a log.
 func (r *reader) remedy(pool string, a *fsm.Attempt, live Liveness) string {
 	trouble := r.Trouble()
 	switch {
 	case live.Connected && trouble != "":
-		return fmt.Sprintf("; node %s cannot take it: %s", r.nodeName(r.Self), trouble)
+		return fmt.Sprintf("; node %s cannot store it: %s", r.nodeName(r.Self), trouble)
 	case live.Connected:
-		return " and does not send it: its own log may say why"
+		return " but does not send it: see the worker's own log"
 	case a.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_REVOKED:
 		return ""
 	}
@@ -170,14 +158,14 @@ func (r *reader) remedy(pool string, a *fsm.Attempt, live Liveness) string {
 
 func tolerated(o *pb.Outcome) time.Duration {
 	switch o.GetKind() {
-	case pb.OutcomeKind_OUTCOME_WORKER_LOST, pb.OutcomeKind_OUTCOME_WORKER_REVOKED:
+	case pb.OutcomeKind_OUTCOME_WORKER_LOST, pb.OutcomeKind_OUTCOME_WORKER_REVOKED, pb.OutcomeKind_OUTCOME_EVICTED:
 		return lostFor
 	}
 	return unsealedAt
 }
 
-// liveness is what is known of a worker; one not heard in this term has been
-// silent at least since it began.
+// liveness returns what is known of a worker. If it was not heard in this term, it has been
+// silent at least since the term began.
 func (r *reader) liveness(t *term, pool, worker string) Liveness {
 	live := r.Heard(pool, worker)
 	if !live.Known {
@@ -186,14 +174,14 @@ func (r *reader) liveness(t *term, pool, worker string) Liveness {
 	return live
 }
 
-// String says it to people.
+// String describes when the worker was last heard.
 func (l Liveness) String() string {
 	ago := l.Ago.Round(time.Second)
 	if l.Connected {
 		return "it is connected"
 	}
 	if !l.Known {
-		return fmt.Sprintf("it has not been heard in the %v that this node leads", ago)
+		return fmt.Sprintf("it has not been heard in the %v since this node became the leader", ago)
 	}
-	return fmt.Sprintf("it was last heard %v ago", ago)
+	return fmt.Sprintf("it was last heard from %v ago", ago)
 }

@@ -5,23 +5,25 @@ import "github.com/prometheus/client_golang/prometheus"
 type metrics struct {
 	in, out, copied, pulled            prometheus.Counter
 	sealed, refused, recopied, expired prometheus.Counter
+	refilled                           prometheus.Counter
 	streams                            prometheus.Gauge
 	sealLatency                        prometheus.Histogram
 }
 
-// newMetrics registers with reg, which may be nil.
+// newMetrics registers the metrics with reg, which may be nil.
 func newMetrics(reg prometheus.Registerer) *metrics {
 	m := &metrics{
-		in:       counter(reg, "received_bytes_total", "Log bytes that workers sent to this node as leader."),
-		out:      counter(reg, "read_bytes_total", "Log bytes that this node sent to readers."),
-		copied:   counter(reg, "copied_bytes_total", "Log bytes that leaders sent to this node."),
-		pulled:   counter(reg, "pulled_bytes_total", "Log bytes that this node, as a new leader, fetched from others."),
-		sealed:   counter(reg, "sealed_total", "Logs sealed on this node's proposal."),
-		refused:  counter(reg, "refused_total", "Logs that this node refused to take from a worker."),
-		recopied: counter(reg, "recopied_total", "Sealed logs that this node, as leader, brought to a majority again."),
-		expired:  counter(reg, "expired_total", "Logs that this node, as leader, found to be dropped by every holder."),
+		in:       counter(reg, "received_bytes_total", "Log bytes received from workers while this node was the leader."),
+		out:      counter(reg, "read_bytes_total", "Log bytes sent to readers."),
+		copied:   counter(reg, "copied_bytes_total", "Log bytes copied to this node by leaders."),
+		pulled:   counter(reg, "pulled_bytes_total", "Log bytes that this node fetched from other nodes when it became the leader."),
+		sealed:   counter(reg, "sealed_total", "Logs that this node sealed as the leader."),
+		refused:  counter(reg, "refused_total", "Logs of workers that this node refused."),
+		recopied: counter(reg, "recopied_total", "Sealed logs that this node, as the leader, copied again because too few nodes held them."),
+		expired:  counter(reg, "expired_total", "Logs that this node, as the leader, marked as expired because no node had them any more."),
+		refilled: counter(reg, "refilled_total", "Build logs that were missing when this node started and that it has copied from other nodes."),
 		streams: prometheus.NewGauge(prometheus.GaugeOpts{
-			Namespace: "weir", Subsystem: "logs", Name: "worker_streams", Help: "Workers that ship logs to this node.",
+			Namespace: "weir", Subsystem: "logs", Name: "worker_streams", Help: "Workers that are connected to send logs to this node.",
 		}),
 		sealLatency: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: "weir", Subsystem: "logs", Name: "seal_seconds",
@@ -43,7 +45,7 @@ func counter(reg prometheus.Registerer, name, help string) prometheus.Counter {
 	return c
 }
 
-// watch adds what is looked up when it is asked for.
+// watch registers the gauges, which are read when they are scraped.
 func (m *metrics) watch(reg prometheus.Registerer, s *Service) {
 	if reg == nil {
 		return
@@ -53,18 +55,22 @@ func (m *metrics) watch(reg prometheus.Registerer, s *Service) {
 			Namespace: "weir", Subsystem: "logs", Name: name, Help: help,
 		}, f))
 	}
-	gauge("readers", "Reads of logs that wait or run on this node.", func() float64 { return float64(s.hub.count()) })
-	gauge("unsealed", "Logs on their way to being sealed, on the leader.", func() float64 {
+	gauge("readers", "Open reads of logs on this node.", func() float64 { return float64(s.hub.count()) })
+	gauge("missing", "Build logs that this node still has to copy from other nodes. Do not replace another node until it is 0.", func() float64 {
+		m := s.Missing()
+		return float64(m.Logs + m.Away)
+	})
+	gauge("unsealed", "Logs that are not sealed yet, on the leader.", func() float64 {
 		logs, _ := s.backlog()
 		return float64(logs)
 	})
-	gauge("replication_lag_bytes", "Log bytes that the furthest peer has not been sent yet, on the leader.", func() float64 {
+	gauge("replication_lag_bytes", "Log bytes that the leader has not sent yet to the node that is furthest behind.", func() float64 {
 		_, lag := s.backlog()
 		return float64(lag)
 	})
 }
 
-// backlog counts the logs under way and the bytes that the slowest peer lacks.
+// backlog counts the unsealed logs and the bytes that the slowest peer lacks.
 func (s *Service) backlog() (logs int, lag int64) {
 	t := s.current()
 	if t == nil {

@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/weirbuild/weir/proto/logpack"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/logstore"
@@ -22,11 +21,11 @@ const (
 	pullsAtOnce = 8
 )
 
-// statuses are what each node that answered has of some logs, in their order.
+// statuses is what each node that answered has of some logs, in the order of the request.
 type statuses map[raftnode.NodeID][]*pb.LogReplicaAck
 
-// ask asks nodes what they have of logs, all at once. A node that does not
-// answer is missing from the result.
+// ask asks several nodes at once what they have of some logs. The result lacks nodes that did
+// not answer.
 func (s *Service) ask(ctx context.Context, nodes []raftnode.NodeID, keys []logstore.Key) statuses {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
@@ -47,7 +46,7 @@ func (s *Service) ask(ctx context.Context, nodes []raftnode.NodeID, keys []logst
 		})
 	}
 	if err := g.Wait(); err != nil {
-		s.Logger.Debug("a peer does not say what it has of logs", "logs", len(keys), "error", err)
+		s.Logger.Debug("a node did not report which logs it has", "logs", len(keys), "error", err)
 	}
 	found := make(statuses)
 	for i, r := range replies {
@@ -58,8 +57,8 @@ func (s *Service) ask(ctx context.Context, nodes []raftnode.NodeID, keys []logst
 	return found
 }
 
-// placeLoop finds out, for logs from before this term, whether another node has
-// more of them than this one, and fetches that. Only then the worker is asked.
+// placeLoop handles logs from before this term: if another node has more of a log than this
+// one, it fetches the difference. Only then is the worker asked to continue.
 func (t *term) placeLoop(ctx context.Context) error {
 	var pulls errgroup.Group
 	pulls.SetLimit(pullsAtOnce)
@@ -96,8 +95,8 @@ func (t *term) placeLoop(ctx context.Context) error {
 	}
 }
 
-// better names the nodes that have more of the log than this one, the one with
-// the most first, and notes where its peers are with it.
+// better returns the nodes that have more of the log than this one, the one with the most
+// first.
 func (t *term) better(f *flow, i int, found statuses) (from []raftnode.NodeID, more bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -112,7 +111,7 @@ func (t *term) better(f *flow, i int, found statuses) (from []raftnode.NodeID, m
 	return from, len(from) > 0
 }
 
-// pull fetches what other nodes have of a log beyond this one's end.
+// pull fetches what other nodes have of a log beyond the end here.
 func (t *term) pull(ctx context.Context, f *flow, from []raftnode.NodeID) {
 	for _, id := range from {
 		start := t.stat(f.key).Size
@@ -123,16 +122,15 @@ func (t *term) pull(ctx context.Context, f *flow, from []raftnode.NodeID) {
 		t.feed(f)
 		t.mu.Unlock()
 		if err == nil {
-			t.Logger.Debug("log fetched from a peer", "job", f.key.Job, "attempt", f.key.Attempt, "peer", t.nodeName(id), "from", start, "to", end)
+			t.Logger.Debug("fetched a log from another node", "job", f.key.Job, "attempt", f.key.Attempt, "peer", t.nodeName(id), "from", start, "to", end)
 			break
 		}
-		t.Logger.Warn("log not fetched from a peer", "job", f.key.Job, "attempt", f.key.Attempt, "peer", t.nodeName(id), "error", err)
+		t.Logger.Warn("cannot fetch a log from another node", "job", f.key.Job, "attempt", f.key.Attempt, "peer", t.nodeName(id), "error", err)
 	}
 	t.place(f)
 }
 
-// fetch copies what a node stores of a log, beyond the end here, into this
-// node's store, and returns the new end.
+// fetch copies what another node has of a log beyond the end here, and returns the new end.
 func (s *Service) fetch(ctx context.Context, k logstore.Key, from raftnode.NodeID) (end int64, err error) {
 	end = s.stat(k).Size
 	conn, err := s.Peers.Conn(string(from))
@@ -150,7 +148,8 @@ func (s *Service) fetch(ctx context.Context, k logstore.Key, from raftnode.NodeI
 		var d *pb.LogData
 		if d, err = stream.Recv(); err == nil {
 			stall.Reset(pullStall)
-			end, err = s.appendPacked(k, d)
+			err = s.keepCopy(k, d)
+			end = max(end, s.stat(k).Size)
 		}
 	}
 	if errors.Is(err, io.EOF) {
@@ -159,18 +158,17 @@ func (s *Service) fetch(ctx context.Context, k logstore.Key, from raftnode.NodeI
 	return end, fmt.Errorf("fetch the %s from node %s: %w", logName(k), s.nodeName(from), err)
 }
 
-// appendPacked stores what another node sent of a log.
-func (s *Service) appendPacked(k logstore.Key, d *pb.LogData) (end int64, err error) {
-	var bench logpack.Bench
-	defer bench.Clear()
-	data, err := unpack(&bench, d.Data, d.Packed)
-	if err != nil {
-		return s.stat(k).Size, err
+// keepCopy stores a part of a log that another node sent, packed as it came.
+func (s *Service) keepCopy(k logstore.Key, d *pb.LogData) error {
+	p := logstore.Piece{Key: k, Offset: d.Offset, Data: d.Data, Packed: d.Packed}
+	w := s.Disk.Put([]logstore.Piece{p})[0]
+	if errors.Is(w.Err, logstore.ErrExpired) {
+		w = s.putAgain(p)
 	}
-	return s.appendCopy(k, d.Offset, data)
+	return w.Err
 }
 
-// place tells the worker from where to send: no other node has more.
+// place tells the worker where to continue: no other node has more of the log.
 func (t *term) place(f *flow) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

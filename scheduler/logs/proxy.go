@@ -19,19 +19,19 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// unavailable is an answer that another node, or a later try, may better.
+// unavailable is an error after which another node, or a later try, may succeed.
 func unavailable(format string, args ...any) error {
 	return status.Errorf(codes.Unavailable, format, args...)
 }
 
-// errSplit is an answer that does not go on where the last one ended.
-var errSplit = errors.New("the answer does not go on where the reader is")
+// errSplit means that an answer does not continue where the last one ended.
+var errSplit = errors.New("the answer does not continue where the reader is")
 
-// readStall is how long a node that has all of a log may send nothing of it. A
-// reader that does not follow gives up soon after.
+// readStall is how long a node that has all of a log may send nothing. A reader that does not
+// follow gives up soon after.
 const readStall = 2 * time.Second
 
-// errSilent is a node that has a log, and sends nothing of it.
+// errSilent means that a node has a log but sends nothing.
 var errSilent = fmt.Errorf("it has sent nothing for %v", readStall)
 
 func silence(ctx context.Context) error {
@@ -41,10 +41,10 @@ func silence(ctx context.Context) error {
 	return nil
 }
 
-// proxy passes on what another node sends of the log, which goes on at the next
-// byte whatever node sent the last. done: the reader has had the last message,
-// or err is for the reader. A node that has all of the log is whole; when it is
-// silent it hangs, and the others are asked sooner than its connection breaks.
+// proxy passes on what another node sends of the log, from the next byte on, whichever node
+// sent the last one. done means that the reader has had the last message, or that err is for
+// the reader. whole says that the node has all of the log: if it is silent, it hangs, and the
+// reader tries the next node without waiting for the connection to break.
 func (r *reader) proxy(ctx context.Context, from raftnode.NodeID, whole bool) (done bool, err error) {
 	conn, err := r.Peers.Conn(string(from))
 	if err != nil {
@@ -71,7 +71,7 @@ func (r *reader) proxy(ctx context.Context, from raftnode.NodeID, whole bool) (d
 		if stall != nil {
 			stall.Stop() // the reader may be slow
 		}
-		if time.Since(began) > patience {
+		if time.Since(began) > followWait {
 			r.trouble = time.Time{} // it was served, if with nothing new
 		}
 		if errors.Is(err, io.EOF) {
@@ -89,7 +89,7 @@ func (r *reader) proxy(ctx context.Context, from raftnode.NodeID, whole bool) (d
 	}
 }
 
-// pass hands one message on.
+// pass passes one message on.
 func (r *reader) pass(d *pb.LogData) (done bool, err error) {
 	if r.offset < 0 {
 		r.offset = d.Offset
@@ -109,7 +109,7 @@ func (r *reader) pass(d *pb.LogData) (done bool, err error) {
 	return d.Complete || d.IncompleteWhy != "", r.out(d)
 }
 
-// definite says whether another node would answer the same.
+// definite reports whether another node would give the same answer.
 func definite(err error) bool {
 	switch status.Code(err) {
 	case codes.InvalidArgument, codes.PermissionDenied:
@@ -118,8 +118,7 @@ func definite(err error) bool {
 	return false
 }
 
-// holders reads a sealed log from the nodes that hold it, or else from any that
-// has it, one after the other.
+// holders reads a sealed log from its holders or, failing that, from any node that has it.
 func (r *reader) holders(ctx context.Context, log *pb.LogInfo) (done bool, err error) {
 	var errs []error
 	order := r.sources(log)
@@ -133,12 +132,15 @@ func (r *reader) holders(ctx context.Context, log *pb.LogInfo) (done bool, err e
 	return r.unsent(ctx, log, order, unavailable("no node sends the %s: %v", logName(r.key()), errors.Join(errs...)))
 }
 
-// downFor is how long a reader waits for a node that has the log and does not
-// answer: it may only have been started again.
-const downFor = 2 * time.Second
+// A node that has the log but does not answer may only be restarting. A reader
+// waits for it this long, and a reader that follows a little longer.
+const (
+	downFor       = 2 * time.Second
+	downForFollow = 4 * time.Second
+)
 
-// unsent finds out what to tell of a sealed log that no other node sends: that
-// it has expired, or that those who have it are down. cause is why it was not sent.
+// unsent decides what to answer if no other node sends a sealed log: that it has expired, or
+// that the nodes that have it are down. cause is why it was not sent.
 func (r *reader) unsent(ctx context.Context, log *pb.LogInfo, others []raftnode.NodeID, cause error) (done bool, err error) {
 	key := r.key()
 	here := r.stat(key)
@@ -156,18 +158,16 @@ func (r *reader) unsent(ctx context.Context, log *pb.LogInfo, others []raftnode.
 	switch {
 	case ctx.Err() != nil:
 		return true, context.Cause(ctx)
-	case has, len(silent) == 0 && !evicted:
+	case has, len(silent) == 0 && !evicted && !r.restored():
 		return false, r.retry(ctx, cause)
 	case len(silent) == 0:
-		return true, expired(key)
+		return true, r.gone()
 	}
-	why := r.downWhy(log, silent)
-	switch {
-	case r.follow: // which rides it out
-		if err := r.note("the log pauses: %s", why); err != nil {
-			return true, err
-		}
-	case !r.trouble.IsZero() && time.Since(r.trouble) > downFor:
+	why, wait := r.downWhy(log, silent), downFor
+	if r.follow {
+		wait = downForFollow
+	}
+	if !r.trouble.IsZero() && time.Since(r.trouble) > wait {
 		if 2*len(silent) < len(others)+1 {
 			return true, r.incomplete("%s", why)
 		}
@@ -176,7 +176,7 @@ func (r *reader) unsent(ctx context.Context, log *pb.LogInfo, others []raftnode.
 	return false, r.retry(ctx, unavailable("%s", why))
 }
 
-// downWhy says which nodes may have a log that none of those that answer has.
+// downWhy names the silent nodes that may have the log.
 func (r *reader) downWhy(log *pb.LogInfo, silent []raftnode.NodeID) string {
 	var names, holders []string
 	for _, id := range silent {
@@ -193,11 +193,11 @@ func (r *reader) downWhy(log *pb.LogInfo, silent []raftnode.NodeID) string {
 	if len(them) > 1 {
 		do, one = "do", "one of them"
 	}
-	return fmt.Sprintf("no node that answers has the %s; %s %s it and %s not answer: start %s again, then read on ('weir status' shows the nodes)",
+	return fmt.Sprintf("no node that answers has the %s; %s %s it but %s not answer: restart %s, then read on ('weir status' shows the nodes)",
 		logName(r.key()), strings.Join(them, " and "), has, do, one)
 }
 
-// sources are the other members, those that the state names as holders first.
+// sources returns the other members, with the recorded holders first.
 func (r *reader) sources(log *pb.LogInfo) (ids []raftnode.NodeID) {
 	for _, m := range r.Peers.Members() {
 		if m.ID != r.Self {

@@ -17,20 +17,20 @@ import (
 
 const (
 	readBytes = 256 << 10 // in one message to a reader
-	// patience is how long a read that follows waits for a leader, or for a holder of
+	// followWait is how long a read that follows waits for a leader, or for a holder of
 	// the log, without a byte; then the caller may ask another node.
-	patience = 5 * time.Second
-	// promptly is how long any other waits: its caller is to hear within 5 s, from
+	followWait = 5 * time.Second
+	// readWait is how long any other waits: its caller is to hear within 5 s, from
 	// whatever node, why there is no answer.
-	promptly = 2500 * time.Millisecond
+	readWait = 2500 * time.Millisecond
 	again    = 100 * time.Millisecond // between two tries
 )
 
-// Read sends an attempt's log from the request's offset: from this node's store
-// if it has all of a sealed log or leads, else from a node that does. With Follow
-// it waits for more until the log is sealed, or until nobody is left to send the
-// rest. Its last message says Complete or IncompleteWhy; without one, or with an
-// error, there may be more: read on from where it stopped, on any node.
+// Read sends an attempt's log from the request's offset: from this node's store if it has all
+// of a sealed log or is the leader, otherwise from another node. With Follow it waits for more
+// until the log is sealed, or until nobody can send the rest. The last message says Complete or
+// IncompleteWhy. Without one, or after an error, there may be more: read on from the same
+// offset, on any node.
 func (s *Service) Read(ctx context.Context, req *pb.ReadLogRequest, send func(*pb.LogData) error) error {
 	if req.Local {
 		return s.readStored(ctx, req, send)
@@ -53,7 +53,7 @@ func (s *Service) readStored(ctx context.Context, req *pb.ReadLogRequest, send f
 	r := &reader{Service: s, job: fsm.JobID(req.Job), attempt: fsm.AttemptNo(req.Attempt), offset: max(req.Offset, 0), packs: req.Packed, out: send}
 	info, ok := s.Disk.Stat(r.key())
 	if !ok || info.Expired {
-		return &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("node %s stores nothing of the %s", s.nodeName(s.Self), logName(r.key()))}
+		return &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("node %s has nothing of the %s", s.nodeName(s.Self), logName(r.key()))}
 	}
 	return r.stored(ctx, info.Size)
 }
@@ -61,27 +61,31 @@ func (s *Service) readStored(ctx context.Context, req *pb.ReadLogRequest, send f
 // reader is one call of Read.
 type reader struct {
 	*Service
-	job       fsm.JobID
-	attempt   fsm.AttemptNo // 0: not chosen yet
-	offset    int64         // of the next byte; negative: from the end
-	follow    bool
-	passedOn  bool
-	packs     bool // it takes packed data
-	recent    func(offset int64) (packed []byte, n int64)
-	out       func(*pb.LogData) error
-	wake      chan struct{} // the state says something new of the job
-	moved     time.Time     // when the last byte was sent
-	trouble   time.Time     // since when nobody serves the log; zero: somebody does
-	noted     bool          // the reader knows of the pause
-	unoffered time.Time     // since when its worker is here and does not offer it; zero: it does
+	job      fsm.JobID
+	attempt  fsm.AttemptNo // 0: not chosen yet
+	offset   int64         // of the next byte; negative: from the end
+	follow   bool
+	passedOn bool
+	packs    bool // it takes packed data
+	recent   func(offset int64) (packed []byte, n int64)
+	out      func(*pb.LogData) error
+	wake     chan struct{} // the state says something new of the job
+	moved    time.Time     // when the last byte was sent
+	trouble  time.Time     // since when nobody serves the log; zero: somebody does
+	noted    bool          // the reader knows of the pause
+	over     time.Time     // when the reader saw that the attempt is; zero: it was not
 }
 
 func (r *reader) key() logstore.Key { return keyOf(r.job, r.attempt) }
 
-// step reads as far as the present source goes. done: the reader has had the
-// last message.
+// step reads as far as the current source goes. done means that the reader has had the last
+// message.
 func (r *reader) step(ctx context.Context) (done bool, err error) {
 	j, err := r.find()
+	if err != nil && r.current() == nil { // a follower may not know yet a job that was just submitted
+		r.catchUp(ctx)
+		j, err = r.find()
+	}
 	if err != nil {
 		return true, err
 	}
@@ -92,7 +96,7 @@ func (r *reader) step(ctx context.Context) (done bool, err error) {
 	r.attempt = a.No
 	switch {
 	case a.Log.GetExpired():
-		return true, expired(r.key())
+		return true, r.gone()
 	case a.Log != nil:
 		return r.sealed(ctx, a.Log)
 	}
@@ -107,22 +111,45 @@ func (r *reader) find() (j *fsm.Job, err error) {
 	return j, err
 }
 
-func expired(k logstore.Key) error {
-	return &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf("the %s has expired: no node has it any more; it was dropped to keep the log store's byte budget, or lost with the nodes that had it", logName(k))}
+// catchUp waits a short time until this node has what its leader has.
+func (r *reader) catchUp(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, readWait)
+	defer cancel()
+	_ = r.Store.Node().CatchUp(ctx) // without a leader, what is here has to do
 }
 
-// noAttempt serves a job without the attempt that was asked for.
+// gone is the answer for a log that no node has any more.
+func (r *reader) gone() error {
+	why := "the %s has expired: it was removed to stay within --log-budget, or lost with the nodes that had it"
+	if r.restored() {
+		why = "log not restored: the %s is from before the cluster was restored from a snapshot, and no node has it"
+	}
+	return &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf(why, logName(r.key()))}
+}
+
+// restored reports whether the attempt is from before the state was restored from a backup.
+func (r *reader) restored() (before bool) {
+	r.Store.View(func(st *fsm.State) {
+		if j, err := st.Job(r.job); err == nil {
+			a, ok := j.Attempt(r.attempt)
+			before = ok && st.BeforeRestore(a.Lease)
+		}
+	})
+	return before
+}
+
+// noAttempt answers for a job that lacks the requested attempt.
 func (r *reader) noAttempt(ctx context.Context, j *fsm.Job) (done bool, err error) {
 	last := j.Last()
 	switch {
 	case last != nil && r.attempt < last.No:
-		return true, &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf("attempt %d of job %d is forgotten: only the newest %d are kept", r.attempt, j.ID, fsm.MaxAttempts)}
+		return true, &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf("attempt %d of job %d was removed: only the newest %d are kept", r.attempt, j.ID, fsm.MaxAttempts)}
 	case last != nil && (!r.follow || !j.Waiting()):
 		return true, &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("job %d has no attempt %d; the newest is %d", j.ID, r.attempt, last.No)}
 	case j.State == pb.JobState_JOB_STATE_SETTLED:
-		return true, r.incomplete("job %d never ran: it has no log", j.ID)
+		return true, r.incomplete("job %d never ran, so it has no log", j.ID)
 	case !r.follow:
-		return true, r.incomplete("job %d has not started: it waits in pool %s", j.ID, j.Pool)
+		return true, r.incomplete("job %d has not started, so it has no log yet: it waits in pool %s", j.ID, j.Pool)
 	}
 	if err := r.note("job %d waits in pool %s: `weir job explain %d` says why", j.ID, j.Pool, j.ID); err != nil {
 		return true, err
@@ -135,7 +162,7 @@ func (r *reader) noAttempt(ctx context.Context, j *fsm.Job) (done bool, err erro
 	}
 }
 
-// sealed reads a complete log, here or from whoever has it.
+// sealed reads a complete log, from this node or another one.
 func (r *reader) sealed(ctx context.Context, log *pb.LogInfo) (done bool, err error) {
 	if err := r.begin(log.Bytes, true); err != nil {
 		return true, err
@@ -148,7 +175,7 @@ func (r *reader) sealed(ctx context.Context, log *pb.LogInfo) (done bool, err er
 		if !missing(err) {
 			return true, err
 		}
-		r.Logger.Warn("stored log not readable here", "job", r.job, "attempt", r.attempt, "error", err)
+		r.Logger.Warn("cannot read a stored log", "job", r.job, "attempt", r.attempt, "error", err)
 	}
 	if r.passedOn {
 		return true, unavailable("node %s has no whole copy of the %s", r.nodeName(r.Self), logName(r.key()))
@@ -156,7 +183,7 @@ func (r *reader) sealed(ctx context.Context, log *pb.LogInfo) (done bool, err er
 	return r.holders(ctx, log)
 }
 
-// begin turns an offset from the end into one from the beginning.
+// begin converts an offset from the end into one from the beginning.
 func (r *reader) begin(size int64, final bool) error {
 	if r.offset < 0 {
 		r.offset = max(0, size+r.offset)
@@ -167,7 +194,7 @@ func (r *reader) begin(size int64, final bool) error {
 	return nil
 }
 
-// stored sends what this node's store has, up to an end.
+// stored sends what this node's store has, up to end.
 func (r *reader) stored(ctx context.Context, end int64) error {
 	for r.offset < end {
 		if ctx.Err() != nil {
@@ -188,15 +215,15 @@ func (r *reader) stored(ctx context.Context, end int64) error {
 			continue
 		}
 		if err == nil || errors.Is(err, io.EOF) {
-			err = logstore.ErrNotFound // it was dropped meanwhile
+			err = logstore.ErrNotFound // it has been dropped meanwhile
 		}
 		return fmt.Errorf("read the %s: %w", logName(r.key()), err)
 	}
 	return nil
 }
 
-// asPacked returns the packed piece at the reader's offset, from memory or from
-// the store; nil where there is none, or the reader wants none.
+// asPacked returns the packed piece at the reader's offset, from memory or from the store. It
+// returns nil if there is none, or if the reader does not accept packed data.
 func (r *reader) asPacked(end int64) (packed []byte, n int64) {
 	if !r.packs {
 		return nil, 0
@@ -235,7 +262,7 @@ func (r *reader) incomplete(format string, args ...any) error {
 	return r.out(&pb.LogData{Attempt: uint32(r.attempt), Offset: max(r.offset, 0), IncompleteWhy: fmt.Sprintf(format, args...)})
 }
 
-// note tells the reader of a pause, once.
+// note tells the reader once why the log pauses.
 func (r *reader) note(format string, args ...any) error {
 	if r.noted || !r.follow {
 		return nil
@@ -244,16 +271,16 @@ func (r *reader) note(format string, args ...any) error {
 	return r.out(&pb.LogData{Attempt: uint32(r.attempt), Offset: max(r.offset, 0), Note: fmt.Sprintf(format, args...)})
 }
 
-// retry pauses before another try, or gives up when nothing has moved for long.
+// retry pauses before another try, or returns cause if nothing has come for too long.
 func (r *reader) retry(ctx context.Context, cause error) error {
 	if r.trouble.IsZero() {
 		r.trouble = time.Now()
 	}
-	if waited := time.Since(r.trouble); waited > patience || !r.follow && waited > promptly {
+	if waited := time.Since(r.trouble); waited > followWait || !r.follow && waited > readWait {
 		return cause
 	}
 	if time.Since(r.trouble) > time.Second {
-		if err := r.note("the log pauses: %v", cause); err != nil {
+		if err := r.note("waiting for the rest of the log: %v", cause); err != nil {
 			return err
 		}
 	}
@@ -268,14 +295,14 @@ func (r *reader) retry(ctx context.Context, cause error) error {
 	return nil
 }
 
-// elsewhere reads a log that grows from the leader.
+// elsewhere reads an unsealed log from the leader.
 func (r *reader) elsewhere(ctx context.Context) (done bool, err error) {
 	if r.passedOn {
 		return true, raftnode.ErrNotLeader
 	}
 	leader, ok := r.Leader()
 	if !ok || leader.ID == r.Self {
-		return false, r.retry(ctx, fmt.Errorf("%w, and it knows no leader that has the %s", raftnode.ErrNotLeader, logName(r.key())))
+		return false, r.retry(ctx, fmt.Errorf("%w, and it knows no leader to ask for the %s", raftnode.ErrNotLeader, logName(r.key())))
 	}
 	led, stop := r.WhileLed(ctx, leader.ID)
 	done, err = r.proxy(led, leader.ID, false)
@@ -289,7 +316,7 @@ func (r *reader) elsewhere(ctx context.Context) (done bool, err error) {
 	return false, r.retry(ctx, fmt.Errorf("%w: the leader, node %s, does not send the %s: %w", raftnode.ErrNotLeader, leader.Name, logName(r.key()), brief{err}))
 }
 
-// brief is a call's error in few words.
+// brief shortens a call's error.
 type brief struct{ error }
 
 func (b brief) Error() string { return client.Brief(b.error) }

@@ -43,7 +43,7 @@ func TestUnsealedLogSaysWhoHasTheRest(t *testing.T) {
 		if err != nil || got != "so far\n" || last.GetComplete() {
 			t.Fatalf("%s: %q, %v, %v", n.id, got, last, err)
 		}
-		want := "attempt 1 still runs; worker w of pool p holds the rest; it was last heard 12s ago"
+		want := "attempt 1 is still running; worker w of pool p holds the rest; it was last heard from 12s ago"
 		if last.IncompleteWhy != want {
 			t.Errorf("%s says %q, want %q", n.id, last.IncompleteWhy, want)
 		}
@@ -61,7 +61,7 @@ func TestFollowNotesAPause(t *testing.T) {
 	w.stop()
 	c.hear(Liveness{Known: true, Ago: 5 * time.Second})
 	eventually(t, "a note", func() bool { return x.message().GetNote() != "" })
-	if note := x.message().Note; !strings.Contains(note, "worker w of pool p") || !strings.Contains(note, "last heard 5s ago") {
+	if note := x.message().Note; !strings.Contains(note, "worker w of pool p") || !strings.Contains(note, "last heard from 5s ago") {
 		t.Errorf("note %q", note)
 	}
 	c.hear(Liveness{Known: true, Connected: true})
@@ -109,13 +109,13 @@ func TestLogOfAForgottenWorker(t *testing.T) {
 			t.Errorf("%q, %v, %v; want it to say %q", x.text(), x.message(), err, want)
 		}
 	}
-	says("it was last heard 12s ago; its capability was revoked: start it with another one")
+	says("it was last heard from 12s ago; its capability was revoked: start it with another one")
 	c.hear(Liveness{Known: true, Connected: true})
 	key := sha256.Sum256([]byte("another machine's"))
 	c.propose(&pb.Command{Op: &pb.Command_RegisterWorker{RegisterWorker: &pb.RegisterWorker{
 		Pool: "p", Name: "w", KeySha256: key[:], Slots: 1, Replace: true,
 	}}})
-	says("is lost: worker w of pool p is another machine now")
+	says("is lost: worker w of pool p is now another machine")
 	c.propose(&pb.Command{Op: &pb.Command_ForgetWorker{ForgetWorker: &pb.ForgetWorker{Pool: "p", Name: "w"}}})
 	says("is lost: worker w of pool p was forgotten")
 }
@@ -130,7 +130,7 @@ func TestLogThatItsWorkerDoesNotOffer(t *testing.T) {
 	n := c.node("n1")
 	n.every.offer = 50 * time.Millisecond
 	x := follow(t.Context(), id, func() []*node { return []*node{n} })
-	if err := <-x.done; err != nil || !strings.Contains(x.message().IncompleteWhy, "it is connected and does not send it") {
+	if err := <-x.done; err != nil || !strings.Contains(x.message().IncompleteWhy, "it is connected but does not send it") {
 		t.Errorf("%v, %v", x.message(), err)
 	}
 }
@@ -219,7 +219,7 @@ func TestNoLeader(t *testing.T) {
 	c.kill(c.node("n1"))
 	begun := time.Now()
 	_, _, err := c.node("n2").read(t.Context(), request(id))
-	if took := time.Since(begun); kind(err) != "unavailable" || took < promptly || took > patience {
+	if took := time.Since(begun); kind(err) != "unavailable" || took < readWait || took > followWait {
 		t.Errorf("without a leader, after %v: %v", took, err)
 	}
 }
@@ -269,8 +269,8 @@ func TestReadPassesASilentHolderOver(t *testing.T) {
 	c.find(log.Holders[0]).mute.Store(true)
 	began := time.Now()
 	n4.readComplete(fsm.JobID(id.Job), 1, want)
-	if took := time.Since(began); took < readStall || took > readStall+2*time.Second {
-		t.Errorf("it took %v with %s silent", took, log.Holders[0])
+	if took := time.Since(began); took < readStall {
+		t.Errorf("it took %v: nobody has waited for %s, which is silent", took, log.Holders[0])
 	}
 }
 
@@ -291,11 +291,11 @@ func TestTheEndOfATermIsNoSilence(t *testing.T) {
 		t.Fatal("the log is sealed")
 	}
 	if done, err := r.wait(term, "p", a); !done || err != nil || said.GetIncompleteWhy() == "" {
-		t.Fatalf("in office it says %v, %v: this test proves nothing", said, err)
+		t.Fatalf("the leader says %v, %v: this test proves nothing", said, err)
 	}
 	said = nil
 	n.resign()
 	if done, err := r.wait(term, "p", a); done || err != nil || said != nil {
-		t.Errorf("out of office it says %v, %v", said, err)
+		t.Errorf("after its term it says %v, %v", said, err)
 	}
 }

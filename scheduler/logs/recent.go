@@ -1,21 +1,17 @@
 package logs
 
-import (
-	"github.com/weirbuild/weir/proto/logpack"
-	"github.com/weirbuild/weir/scheduler/logstore"
-)
+import "github.com/weirbuild/weir/scheduler/logstore"
 
 const (
-	// recentBytes is the largest plain chunk that is kept in memory: small ones
-	// come by the thousand, and each would be read back for each peer.
+	// recentBytes is the largest plain chunk that is kept in memory. There are thousands
+	// of small ones, and each would otherwise be read from disk for each peer.
 	recentBytes = 4 << 10
-	// Packed pieces are kept up to so many bytes of a log, and of all logs.
+	// Limits on the packed pieces kept in memory, per log and for all logs.
 	recentPacked = 1 << 20
 	recentTotal  = 64 << 20
 )
 
-// recent is the latest bytes of a log as they came. Its peers, and those who
-// follow it, get them from here.
+// recent holds the latest bytes of a log as they came, for peers and for readers that follow.
 type recent struct {
 	end    int64 // of data
 	data   []byte
@@ -28,7 +24,7 @@ type piecePacked struct {
 	data      []byte
 }
 
-// remember keeps a chunk; called with mu held.
+// remember keeps a chunk. mu is held.
 func (t *term) remember(f *flow, c delivery) {
 	end := c.Offset + c.size
 	f.recent.end, f.recent.data = 0, nil
@@ -53,13 +49,13 @@ func (t *term) remember(f *flow, c delivery) {
 	}
 }
 
-// forgetRecent is for a log that ends, or starts over; called with mu held.
+// forgetRecent frees the memory of a log that ends or starts over. mu is held.
 func (t *term) forgetRecent(f *flow) {
 	t.recent -= f.recent.held
 	f.recent = recent{}
 }
 
-// plain returns n bytes from an offset, nil if they are not in memory.
+// plain returns n bytes from an offset, or nil if they are not in memory.
 func (r *recent) plain(offset, n int64) []byte {
 	from := offset - (r.end - int64(len(r.data)))
 	if n == 0 || from < 0 || offset+n > r.end {
@@ -68,8 +64,8 @@ func (r *recent) plain(offset, n int64) []byte {
 	return r.data[from : from+n]
 }
 
-// at returns the packed piece that begins at an offset, or where the next one
-// begins; 0: there is none.
+// at returns the packed piece that begins at an offset. next is where it or the next piece
+// begins, or 0 if there is none.
 func (r *recent) at(offset int64) (p piecePacked, next int64) {
 	for i := len(r.packed) - 1; i >= 0 && r.packed[i].from >= offset; i-- {
 		p, next = r.packed[i], r.packed[i].from
@@ -80,8 +76,8 @@ func (r *recent) at(offset int64) (p piecePacked, next int64) {
 	return p, next
 }
 
-// cutAt takes up to most bytes of the log from an offset: packed as they came, or
-// plain from memory; neither: they must be read. Called with mu held.
+// cutAt returns up to most bytes of the log from an offset: packed as they came, or plain from
+// memory. If it returns neither, they must be read from the store. mu is held.
 func (f *flow) cutAt(offset, most int64) (n int64, packed, plain []byte) {
 	p, next := f.recent.at(offset)
 	switch {
@@ -94,8 +90,8 @@ func (f *flow) cutAt(offset, most int64) (n int64, packed, plain []byte) {
 	return n, nil, f.recent.plain(offset, n)
 }
 
-// packed returns the packed piece of a log that begins at an offset, and its
-// length.
+// packed returns the packed piece of a log that begins at an offset, and how many bytes of the
+// log it holds.
 func (t *term) packed(key logstore.Key, offset int64) ([]byte, int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -105,12 +101,4 @@ func (t *term) packed(key logstore.Key, offset int64) ([]byte, int64) {
 	}
 	p, _ := f.recent.at(offset)
 	return p.data, p.end - p.from
-}
-
-// unpack makes a piece plain that came packed.
-func unpack(b *logpack.Bench, data, packed []byte) ([]byte, error) {
-	if len(packed) == 0 {
-		return data, nil
-	}
-	return b.Unpack(packed)
 }

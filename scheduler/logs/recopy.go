@@ -13,6 +13,7 @@ import (
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
 const (
@@ -20,15 +21,15 @@ const (
 	recopyTimeout = time.Minute // for one log, beyond what its size takes
 )
 
-// shortage is a sealed log whose record names too few members.
+// shortage is a sealed log for which the state lists too few members.
 type shortage struct {
 	sealedLog
 	have   []raftnode.NodeID // that have all of it
 	enough bool              // and are a majority: only the record is wrong
 }
 
-// recopy brings logs to a majority of the members, at the service's pace, and
-// returns how many it did not.
+// recopy copies logs to a majority of the members, at the configured pace. It returns how many
+// are left.
 func (t *term) recopy(ctx context.Context, logs []shortage) (left int) {
 	var failed atomic.Int64
 	var g errgroup.Group
@@ -38,7 +39,7 @@ func (t *term) recopy(ctx context.Context, logs []shortage) (left int) {
 			err := t.recopyOne(ctx, l)
 			if err != nil && ctx.Err() == nil {
 				failed.Add(1)
-				t.Logger.Debug("sealed log not copied again", "job", l.key.Job, "attempt", l.key.Attempt, "error", err)
+				t.Logger.Debug("cannot copy a sealed log again", "job", l.key.Job, "attempt", l.key.Attempt, "error", err)
 			}
 			return nil
 		})
@@ -57,7 +58,7 @@ func (t *term) recopyOne(ctx context.Context, l shortage) error {
 	if l.enough {
 		return t.move(ctx, l)
 	}
-	if err := t.obtain(ctx, l); err != nil {
+	if err := t.obtain(ctx, l.key, l.log, l.have); err != nil {
 		return err
 	}
 	timeout := recopyTimeout + time.Duration(l.log.Bytes)*time.Second/time.Duration(t.Pace)
@@ -81,7 +82,7 @@ func (t *term) recopyOne(ctx context.Context, l shortage) error {
 	}
 }
 
-// move records the members that have the log.
+// move records which members have the log.
 func (t *term) move(ctx context.Context, l shortage) error {
 	holders := make([]string, len(l.have))
 	for i, id := range l.have {
@@ -92,42 +93,42 @@ func (t *term) move(ctx context.Context, l shortage) error {
 		Job: l.key.Job, Attempt: l.key.Attempt, Holders: holders,
 	}}})
 	if refusal, ok := errors.AsType[*fsm.Refusal](err); ok {
-		t.Logger.Debug("log not moved", "job", l.key.Job, "attempt", l.key.Attempt, "why", refusal)
+		t.Logger.Debug("cannot record a log's new holders", "job", l.key.Job, "attempt", l.key.Attempt, "why", refusal)
 		return nil
 	}
 	return err
 }
 
-// obtain fetches the whole log to this node.
-func (t *term) obtain(ctx context.Context, l shortage) error {
-	if t.whole(l.key, l.log) {
+// obtain copies a whole sealed log to this node from nodes that have it.
+func (s *Service) obtain(ctx context.Context, key logstore.Key, log *pb.LogInfo, have []raftnode.NodeID) error {
+	if s.whole(key, log) {
 		return nil
 	}
-	fin, err := sealedAs(l.log)
+	fin, err := sealedAs(log)
 	if err != nil {
 		return err
 	}
-	if info := t.stat(l.key); info.Damaged || info.Expired || info.Size > l.log.Bytes || info.Sealed {
-		if err := t.Disk.Drop(l.key); err != nil {
+	if info := s.stat(key); info.Damaged || info.Expired || info.Size > log.Bytes || info.Sealed {
+		if err := s.Disk.Drop(key); err != nil {
 			return err
 		}
 	}
 	var errs []error
-	for _, id := range l.have {
-		if _, err := t.fetch(ctx, l.key, id); err != nil {
+	for _, id := range have {
+		if _, err := s.fetch(ctx, key, id); err != nil {
 			errs = append(errs, err)
 			continue
 		}
-		if err := t.Disk.Seal(l.key, fin.bytes, fin.digest); err != nil {
-			errs = append(errs, err, t.Disk.Drop(l.key))
+		if err := s.Disk.Seal(key, fin.bytes, fin.digest); err != nil {
+			errs = append(errs, err, s.Disk.Drop(key))
 			continue
 		}
 		return nil
 	}
-	return fmt.Errorf("no node gives the whole %s: %w", logName(l.key), errors.Join(errs...))
+	return fmt.Errorf("no node sent the whole %s: %w", logName(key), errors.Join(errs...))
 }
 
-// spread sends the log to the peers as if its worker had just ended it.
+// spread sends the log to the peers as if its worker had just finished it.
 func (t *term) spread(l shortage) (*flow, error) {
 	fin, err := sealedAs(l.log)
 	if err != nil {
@@ -137,7 +138,7 @@ func (t *term) spread(l shortage) (*flow, error) {
 	defer t.mu.Unlock()
 	if old := t.flows[l.key]; old != nil {
 		if old.settled != nil || old.ship != nil {
-			return nil, fmt.Errorf("the %s is under way", logName(l.key))
+			return nil, fmt.Errorf("the %s is already being copied", logName(l.key))
 		}
 		t.close(old, nil) // a reader's
 	}

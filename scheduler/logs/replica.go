@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// receiver is the copies that the leader sends to this node over one stream.
+// receiver stores the copies that the leader sends to this node over one stream.
 type receiver struct {
 	s       *Service
 	voucher uint64                // the leader, which digests each log, for as long as this stream lasts
@@ -27,9 +27,9 @@ type receiver struct {
 	syncing []logstore.Key      // that wait for a sync
 }
 
-// ReplicateLogs stores what the leader sends. A complete log, or a piece that
-// asks for it, is answered when it is on disk: all that wait share a sync. A
-// piece that does not fit is answered once, with where to go on.
+// ReplicateLogs stores what the leader sends. It acknowledges a complete log, or a piece that
+// asks for it, once it is on disk; all that wait share a sync. For a piece that leaves a gap,
+// it answers once with where to continue.
 func (s *Service) ReplicateLogs(stream grpc.BidiStreamingServer[pb.LogReplicas, pb.LogReplicaAcks]) error {
 	r := &receiver{s: s, voucher: s.vouchers.Add(1), gapped: make(map[logstore.Key]bool), wake: make(chan struct{}, 1)}
 	ended := make(chan error, 1)
@@ -50,8 +50,8 @@ func (r *receiver) receive(stream grpc.BidiStreamingServer[pb.LogReplicas, pb.Lo
 	}
 }
 
-// store takes pieces in their order, those between two drops with few writes.
-// Its error means that this node's disk fails.
+// store stores pieces in their order, with few writes. An error means that this node's disk
+// fails.
 func (r *receiver) store(pieces []*pb.LogReplica) error {
 	from := 0
 	for i, p := range pieces {
@@ -99,7 +99,8 @@ func (r *receiver) put(pieces []*pb.LogReplica) error {
 	return nil
 }
 
-// took says what became of a piece; sync: the leader waits for it to be on disk.
+// took handles the outcome of storing a piece. sync means that the leader waits for it to be on
+// disk.
 func (r *receiver) took(p logstore.Piece, w logstore.Written) (sync bool, err error) {
 	k := p.Key
 	switch {
@@ -123,7 +124,7 @@ func (r *receiver) took(p logstore.Piece, w logstore.Written) (sync bool, err er
 	return p.End != nil, nil
 }
 
-// putAgain begins a log anew that was evicted before.
+// putAgain stores the beginning of a log that was evicted before.
 func (s *Service) putAgain(p logstore.Piece) logstore.Written {
 	if err := s.Disk.Drop(p.Key); err != nil {
 		return logstore.Written{Err: err}
@@ -131,19 +132,7 @@ func (s *Service) putAgain(p logstore.Piece) logstore.Written {
 	return s.Disk.Put([]logstore.Piece{p})[0]
 }
 
-// appendCopy is Append; a log that was evicted before begins anew.
-func (s *Service) appendCopy(k logstore.Key, offset int64, data []byte) (int64, error) {
-	end, err := s.Disk.Append(k, offset, data)
-	if errors.Is(err, logstore.ErrExpired) {
-		if err := s.Disk.Drop(k); err != nil {
-			return 0, err
-		}
-		end, err = s.Disk.Append(k, offset, data)
-	}
-	return end, err
-}
-
-// dropCopy forgets a copy that does not fit, but none that the cluster counts on.
+// dropCopy removes a copy that does not match, unless the cluster counts on it.
 func (s *Service) dropCopy(k logstore.Key) error {
 	if _, log := s.sealedLog(k); log != nil && slices.Contains(log.Holders, string(s.Self)) && s.whole(k, log) {
 		return fmt.Errorf("the %s is sealed, and this node holds it", logName(k))
@@ -151,7 +140,8 @@ func (s *Service) dropCopy(k logstore.Key) error {
 	return s.Disk.Drop(k)
 }
 
-// sealedLog is what the state says of a log: nil while it is not sealed.
+// sealedLog returns an attempt and the state's record of its log, which is nil until the log is
+// sealed.
 func (s *Service) sealedLog(k logstore.Key) (*fsm.Attempt, *pb.LogInfo) {
 	var a *fsm.Attempt
 	s.Store.View(func(st *fsm.State) {
@@ -177,7 +167,7 @@ func (r *receiver) afterSync(keys []logstore.Key) {
 	r.mu.Unlock()
 }
 
-// answer is the one sender of the stream.
+// answer is the only sender of the stream.
 func (r *receiver) answer(stream grpc.BidiStreamingServer[pb.LogReplicas, pb.LogReplicaAcks], ended <-chan error) error {
 	for {
 		select {
@@ -209,7 +199,7 @@ func (r *receiver) answer(stream grpc.BidiStreamingServer[pb.LogReplicas, pb.Log
 	}
 }
 
-// status is what this node has of a log.
+// status describes what this node has of a log.
 func (s *Service) status(k logstore.Key) *pb.LogReplicaAck {
 	info := s.stat(k)
 	a := &pb.LogReplicaAck{
@@ -225,10 +215,10 @@ func (s *Service) status(k logstore.Key) *pb.LogReplicaAck {
 // maxStatus is how many logs one LogStatus may ask for.
 const maxStatus = 4096
 
-// LogStatus says how much of some logs this node has.
+// LogStatus returns how much of some logs this node has.
 func (s *Service) LogStatus(_ context.Context, req *pb.LogStatusRequest) (*pb.LogStatusReply, error) {
 	if len(req.Logs) > maxStatus {
-		return nil, &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("%d logs in one question; at most %d", len(req.Logs), maxStatus)}
+		return nil, &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("the request names %d logs, at most %d are allowed", len(req.Logs), maxStatus)}
 	}
 	reply := &pb.LogStatusReply{Logs: make([]*pb.LogReplicaAck, len(req.Logs))}
 	for i, k := range req.Logs {

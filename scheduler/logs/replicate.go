@@ -10,15 +10,15 @@ import (
 
 const (
 	membersEvery = 500 * time.Millisecond
-	// tolerance is how long a peer may be away or owe an answer before another
-	// voter gets the copies, where there is one to spare.
+	// tolerance is how long a peer may be away or leave a request unanswered before
+	// another voter, if there is one, gets the copies.
 	tolerance = 3 * time.Second
-	// trailEvery is how often a peer that is not needed for a majority gets what a
-	// log has grown by.
+	// trailEvery is how often a peer that is not needed for a majority gets the new
+	// part of a log.
 	trailEvery = time.Second
 )
 
-// replicate keeps a replicator for each node that gets copies, and ends them.
+// replicate runs a replicator for each node that gets copies.
 func (t *term) replicate(ctx context.Context) error {
 	stops := make(map[*replicator]func())
 	defer func() {
@@ -36,13 +36,13 @@ func (t *term) replicate(ctx context.Context) error {
 		for _, r := range fresh {
 			stops[r] = r.start(ctx)
 		}
-		if err := pause(ctx, raftnode.InStep(membersEvery)); err != nil {
+		if err := pause(ctx, membersEvery); err != nil {
 			return err
 		}
 	}
 }
 
-// retarget makes the peers those that should get copies now.
+// retarget updates the list of peers that get copies.
 func (t *term) retarget(others []raftnode.NodeID, quorum int) (gone, fresh []*replicator) {
 	t.mu.Lock()
 	ids := choose(others, quorum, t.peers)
@@ -63,7 +63,7 @@ func (t *term) retarget(others []raftnode.NodeID, quorum int) (gone, fresh []*re
 		}
 	}
 	var ready []*flow
-	for _, f := range t.flows { // the quorum may be smaller now, or a proposal was turned away
+	for _, f := range t.flows { // the quorum may be smaller now, or a proposal may have failed
 		t.trail(f)
 		ready = t.consider(f, ready)
 	}
@@ -72,8 +72,8 @@ func (t *term) retarget(others []raftnode.NodeID, quorum int) (gone, fresh []*re
 	return gone, fresh
 }
 
-// choose says which of the other voters get copies: enough for a majority, two
-// where there are two, the ones that have them already unless they fail.
+// choose selects the voters that get copies: enough for a majority, and two if there are two.
+// It keeps the current ones unless they fail.
 func choose(others []raftnode.NodeID, quorum int, now []*replicator) []raftnode.NodeID {
 	want := min(len(others), max(2, quorum-1))
 	var chosen, failing []raftnode.NodeID
@@ -94,7 +94,7 @@ func choose(others []raftnode.NodeID, quorum int, now []*replicator) []raftnode.
 	return append(chosen, failing[:min(len(failing), want-len(chosen))]...)
 }
 
-// add gives every log under way to another peer; called with mu held.
+// add adds a peer for every unsealed log. mu is held.
 func (t *term) add(r *replicator) {
 	t.peers = append(t.peers, r)
 	for _, f := range t.flows {
@@ -103,8 +103,7 @@ func (t *term) add(r *replicator) {
 	}
 }
 
-// remove takes a peer out; called with mu held. What it has on disk does not
-// count any more.
+// remove removes a peer. What it has on disk no longer counts. mu is held.
 func (t *term) remove(r *replicator) {
 	t.peers = slices.DeleteFunc(t.peers, func(o *replicator) bool { return o == r })
 	for _, f := range t.flows {

@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// The sizes of what goes to a peer.
+// Limits on what is sent to a peer.
 const (
 	pieceBytes   = 256 << 10
 	messageBytes = 1 << 20
@@ -29,8 +29,7 @@ const (
 
 type replicaStream = grpc.BidiStreamingClient[pb.LogReplicas, pb.LogReplicaAcks]
 
-// replicator copies the term's logs to one peer. Its fields but id and wake are
-// guarded by term.mu.
+// replicator copies the term's logs to one peer. term.mu guards its fields except id and wake.
 type replicator struct {
 	t    *term
 	id   raftnode.NodeID
@@ -44,8 +43,8 @@ func newReplicator(t *term, id raftnode.NodeID) *replicator {
 	return &replicator{t: t, id: id, wake: make(chan struct{}, 1), down: time.Now()}
 }
 
-// failing says whether another node should have the copies: it is away, or owes
-// an answer, for too long. Called with mu held.
+// failing reports whether another node should get the copies, because this peer has been away,
+// or has left a request unanswered, for too long. mu is held.
 func (r *replicator) failing() bool {
 	if !r.down.IsZero() {
 		return time.Since(r.down) > tolerance
@@ -59,14 +58,13 @@ func (r *replicator) failing() bool {
 	return false
 }
 
-// push queues a flow; called with mu held.
+// push queues a flow. mu is held.
 func (r *replicator) push(f *flow) {
 	r.queue = append(r.queue, f)
 	poke(r.wake)
 }
 
-// start runs the replicator until the returned function is called, which waits
-// for it.
+// start runs the replicator until stop is called. stop waits for it to end.
 func (r *replicator) start(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
@@ -77,7 +75,7 @@ func (r *replicator) start(ctx context.Context) (stop func()) {
 	return func() { cancel(); <-done }
 }
 
-// run makes a stream, and again when one breaks. Failures are told now and then.
+// run opens a stream, and a new one whenever it breaks. It logs failures only now and then.
 func (r *replicator) run(ctx context.Context) {
 	logger, told, wait := r.t.Logger.With("peer", r.t.nodeName(r.id)), time.Time{}, redialPause
 	for ctx.Err() == nil {
@@ -90,7 +88,7 @@ func (r *replicator) run(ctx context.Context) {
 		}
 		if time.Since(told) > tellEvery {
 			told = time.Now()
-			logger.Warn("logs are not copied to a peer; trying again", "error", err)
+			logger.Warn("cannot copy logs to another node; trying again", "error", err)
 		}
 		if pause(ctx, wait) != nil {
 			return
@@ -99,7 +97,7 @@ func (r *replicator) run(ctx context.Context) {
 	}
 }
 
-// once is the life of one stream; worked says that the peer answered.
+// once runs one stream until it ends. worked reports whether the peer answered.
 func (r *replicator) once(ctx context.Context) (worked bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -131,7 +129,7 @@ func (r *replicator) once(ctx context.Context) (worked bool, err error) {
 	return worked, err
 }
 
-// recvError is why a stream broke; Send itself says EOF.
+// recvError returns why a stream broke, since Send only returns EOF.
 func recvError(stream replicaStream, err error) error {
 	if errors.Is(err, io.EOF) {
 		if _, why := stream.Recv(); why != nil {
@@ -141,8 +139,8 @@ func recvError(stream replicaStream, err error) error {
 	return err
 }
 
-// begin queues every log under way: the peer may have restarted, so where it is
-// with each is not known.
+// begin queues every unsealed log. The peer may have restarted, so it is not known how much of
+// each it has.
 func (r *replicator) begin() {
 	t := r.t
 	t.mu.Lock()
@@ -190,7 +188,7 @@ func (r *replicator) send(ctx context.Context, stream replicaStream) error {
 	}
 }
 
-// message makes the next message of the queued logs' turns; nil: all is sent.
+// message returns the next message, or nil if everything is sent.
 func (r *replicator) message() *pb.LogReplicas {
 	msg := new(pb.LogReplicas)
 	for _, p := range r.pieces() {
@@ -205,7 +203,7 @@ func (r *replicator) message() *pb.LogReplicas {
 	return msg
 }
 
-// read takes a piece's bytes from this node's store.
+// read reads a piece's bytes from this node's store.
 func (r *replicator) read(p piece) bool {
 	key := logstore.Key{Job: p.out.Job, Attempt: p.out.Attempt}
 	if packed, n, _ := r.t.Disk.PackedAt(key, p.out.Offset); n == p.n { // ReadAt tells what is wrong
@@ -254,7 +252,7 @@ func (r *replicator) pieces() (cut []piece) {
 	return cut
 }
 
-// cut takes the next piece of one log.
+// cut returns the next piece of one log.
 func (r *replicator) cut(f *flow, c *replica) piece {
 	out := &pb.LogReplica{Job: f.key.Job, Attempt: f.key.Attempt}
 	switch {
@@ -278,7 +276,7 @@ func (r *replicator) cut(f *flow, c *replica) piece {
 	return piece{out: out, n: n}
 }
 
-// receive takes the peer's answers.
+// receive handles the peer's answers.
 func (r *replicator) receive(stream replicaStream) (worked bool, err error) {
 	for {
 		acks, err := stream.Recv()
@@ -310,12 +308,12 @@ func (r *replicator) take(acks []*pb.LogReplicaAck) (ready []*flow) {
 	return ready
 }
 
-// apply notes one answer.
+// apply records one answer.
 func (r *replicator) apply(f *flow, c *replica, a *pb.LogReplicaAck) {
 	switch {
 	case a.Error != "" && c.again:
 		c.failed = true
-		r.t.Logger.Warn("a peer cannot hold a log", "peer", r.t.nodeName(r.id), "job", a.Job, "attempt", a.Attempt, "error", a.Error)
+		r.t.Logger.Warn("another node cannot store a log", "peer", r.t.nodeName(r.id), "job", a.Job, "attempt", a.Attempt, "error", a.Error)
 	case a.Error != "":
 		c.drop, c.again, c.asked = true, true, false
 	case a.Sealed && c.ended:

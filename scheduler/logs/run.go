@@ -6,16 +6,26 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// Run does every node's part until ctx ends: it wakes readers when the state
-// says something new, and drops logs that the state has forgotten.
+// Run does the part of every node until ctx ends: it copies logs that this node should have and
+// lacks, wakes readers when a job changes, and drops the logs of removed jobs.
 func (s *Service) Run(ctx context.Context) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return s.refill(ctx) })
+	g.Go(func() error { return s.heedEvents(ctx) })
+	return g.Wait()
+}
+
+func (s *Service) heedEvents(ctx context.Context) error {
 	sub := s.Store.Subscribe("logs", fsm.LeaseGranted, fsm.AttemptEnded, fsm.JobSettled,
 		fsm.LogSealed, fsm.LogMoved, fsm.LogExpired, fsm.JobTrimmed)
 	defer sub.Close()
+	s.dropStrangers(false)
 	sweep := time.NewTicker(s.every.sweep)
 	defer sweep.Stop()
 	pieces := s.sweep(nil)
@@ -30,6 +40,7 @@ func (s *Service) Run(ctx context.Context) error {
 			events, lost := sub.Take(buf)
 			buf = events
 			if lost {
+				s.dropStrangers(s.Store.Node().Status().Ready)
 				s.hub.all()
 				pieces = s.sweep(pieces)
 				continue
@@ -51,8 +62,8 @@ func (s *Service) heed(events []fsm.Event) {
 	s.drop(trimmed)
 }
 
-// keysOf adds the logs that this node has of a job. Which attempts it had is
-// forgotten with it; few have more than the first, and the sweep finds the rest.
+// keysOf adds the logs that this node has of a removed job. The state no longer knows its
+// attempts. Few jobs have more than one, and the sweep finds the rest.
 func (s *Service) keysOf(keys []logstore.Key, job fsm.JobID) []logstore.Key {
 	for no, misses := fsm.AttemptNo(1), 0; misses < 3; no++ {
 		k := keyOf(job, no)
@@ -70,17 +81,16 @@ func (s *Service) drop(keys []logstore.Key) {
 		return
 	}
 	if err := s.Disk.Drop(keys...); err != nil && !errors.Is(err, logstore.ErrClosed) {
-		s.Logger.Warn("logs not dropped; the next sweep tries again", "logs", len(keys), "error", err)
+		s.Logger.Warn("cannot drop logs; the next sweep tries again", "logs", len(keys), "error", err)
 	}
 }
 
-// pieces are incomplete logs that were sealed without this node, and their sizes.
+// pieces are incomplete copies of logs that were sealed without this node, and their sizes.
 type pieces map[logstore.Key]int64
 
-// sweep drops what nobody wants: logs of forgotten jobs and attempts, expired
-// ones, and pieces of logs that were sealed without this node, if they have not
-// grown since the last sweep: a growing one is being copied. It returns the
-// pieces that are left.
+// sweep drops logs that are no longer needed: those of removed jobs and attempts, expired ones,
+// and incomplete copies of logs that were sealed without this node. A copy that has grown since
+// the last sweep is still being made. sweep returns the copies that are left.
 func (s *Service) sweep(last pieces) (left pieces) {
 	type stored struct {
 		key  logstore.Key
@@ -109,8 +119,40 @@ func (s *Service) sweep(last pieces) (left pieces) {
 	return left
 }
 
-// judge goes by what stays true: a job that this node has not heard of may just
-// be new.
+// dropStrangers drops, once for each restore from a backup, the logs of attempts that the
+// restored state does not know. Otherwise new attempts with their numbers would seem to have
+// logs already. A node that starts only notes that there was a restore: it may still have to
+// apply the attempts that it has logs of.
+func (s *Service) dropStrangers(complete bool) {
+	s.restores.Lock()
+	defer s.restores.Unlock()
+	epoch := uint64(0)
+	s.Store.View(func(st *fsm.State) { epoch = st.Epoch() })
+	known := s.epoch
+	if s.epoch = epoch; epoch == known || !complete {
+		return
+	}
+	var all []logstore.Key
+	for k := range s.Disk.Keys() {
+		all = append(all, k)
+	}
+	for some := range slices.Chunk(all, scanPage) {
+		var strange []logstore.Key
+		s.Store.View(func(st *fsm.State) {
+			for _, k := range some {
+				if j, err := st.Job(fsm.JobID(k.Job)); err == nil {
+					if _, known := j.Attempt(fsm.AttemptNo(k.Attempt)); !known {
+						strange = append(strange, k)
+					}
+				}
+			}
+		})
+		s.drop(strange)
+	}
+}
+
+// judge decides whether a log is unwanted or an incomplete copy. A log of an unknown job stays:
+// the job may just be new.
 func (s *Service) judge(st *fsm.State, k logstore.Key, info logstore.Info) (unwanted, piece bool) {
 	j, err := st.Job(fsm.JobID(k.Job))
 	if refusal, ok := errors.AsType[*fsm.Refusal](err); ok {

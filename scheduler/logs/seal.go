@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// complete notes that this node has the whole log, which now goes to disk here;
-// called with mu held, and followed by a feed that tells the peers where it ends.
+// complete records that this node has the whole log, which is then synced to disk. mu is held.
+// The caller then calls feed, which tells the peers where the log ends.
 func (t *term) complete(f *flow, fin *final) {
 	if f.stage != growing {
 		return
@@ -23,17 +23,17 @@ func (t *term) complete(f *flow, fin *final) {
 	poke(t.wakeSync)
 }
 
-// unsynced is a whole log that is to be synced, as it was then: it may start over
-// meanwhile, and what comes then needs another sync.
+// unsynced is a whole log that has to be synced, as it was then. If it starts over meanwhile,
+// it needs another sync.
 type unsynced struct {
 	*flow
 	was *final
 }
 
-// is says whether the log is still the same.
+// is reports whether the log is still the same.
 func (u unsynced) is() bool { return u.stage == whole && u.final == u.was }
 
-// syncLoop makes whole logs durable, all that wait with one sync.
+// syncLoop makes whole logs durable. All that wait share one sync.
 func (t *term) syncLoop(ctx context.Context) error {
 	for {
 		select {
@@ -62,9 +62,9 @@ func (t *term) syncLoop(ctx context.Context) error {
 	}
 }
 
-// syncFailed has the workers send again what may be gone.
+// syncFailed asks the workers to send again what may be lost.
 func (t *term) syncFailed(batch []unsynced, cause error) {
-	t.Logger.Error("logs are not durable and are asked for again", "logs", len(batch), "error", cause)
+	t.Logger.Error("cannot sync logs; asking the workers to send them again", "logs", len(batch), "error", cause)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, f := range batch {
@@ -94,8 +94,8 @@ func (t *term) synced(batch []unsynced) (ready []*flow) {
 	return ready
 }
 
-// consider adds the flow to ready if a majority has all of it on disk; called
-// with mu held. Whoever calls it then proposes what is ready, without mu.
+// consider adds the flow to ready if a majority has all of it on disk. mu is held. The caller
+// proposes what is ready after it has released mu.
 func (t *term) consider(f *flow, ready []*flow) []*flow {
 	if f.stage != durable {
 		return ready
@@ -113,8 +113,8 @@ func (t *term) consider(f *flow, ready []*flow) []*flow {
 	return append(ready, f)
 }
 
-// propose tells the cluster what is complete and where. Many commands share an
-// entry, so each is proposed by itself.
+// propose records in the state which logs are complete and who holds them. Raft entries are
+// shared, so there is one command for each log.
 func (t *term) propose(ready []*flow) {
 	if len(ready) == 0 {
 		return
@@ -130,7 +130,7 @@ func (t *term) propose(ready []*flow) {
 	}
 }
 
-// sealCommand is called with mu held.
+// sealCommand returns the command for a log. mu is held.
 func (t *term) sealCommand(f *flow) *pb.Command {
 	holders := f.holders(t.Self)
 	slices.Sort(holders)
@@ -144,8 +144,7 @@ func (t *term) sealCommand(f *flow) *pb.Command {
 	}}}
 }
 
-// sealed takes the cluster's answer. It is called by whoever commits, and is
-// quick.
+// sealed handles the outcome of a proposal. It runs on the commit goroutine and must be quick.
 func (t *term) sealed(f *flow, err error) {
 	var refusal *fsm.Refusal
 	if err != nil && !errors.As(err, &refusal) {
@@ -168,9 +167,8 @@ func (t *term) sealed(f *flow, err error) {
 	}
 }
 
-// unsealed handles a proposal that was not committed, or not for sure: another
-// try gives the same answer. When this node leads no more nothing tries again here,
-// and the next leader does it all anew.
+// unsealed handles a proposal that failed or has an unknown outcome. Repeating it is harmless.
+// If this node no longer leads, the next leader starts over.
 func (t *term) unsealed(f *flow, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -183,11 +181,11 @@ func (t *term) unsealed(f *flow, err error) {
 	}
 }
 
-// sealedAs is the end that the state has of a sealed log.
+// sealedAs returns the size and digest that the state has for a sealed log.
 func sealedAs(log *pb.LogInfo) (*final, error) {
 	fin := &final{bytes: log.GetBytes(), at: time.Now()}
 	if copy(fin.digest[:], log.GetSha256()) != len(logstore.Digest{}) {
-		return nil, fmt.Errorf("a digest of %d bytes", len(log.GetSha256()))
+		return nil, fmt.Errorf("invalid digest of %d bytes", len(log.GetSha256()))
 	}
 	return fin, nil
 }

@@ -21,20 +21,20 @@ import (
 	"github.com/weirbuild/weir/scheduler/state"
 )
 
-// Peers are the connections to the other members.
+// Peers provides connections to the other members.
 type Peers interface {
-	Conn(member string) (*grpc.ClientConn, error) // by node id
-	Members() []raftnode.Member                   // this node among them
+	Conn(member string) (grpc.ClientConnInterface, error) // by node id
+	Members() []raftnode.Member                           // this node among them
 }
 
-// Liveness is what the leader knows of a worker.
+// Liveness is what the leader knows about a worker's connection.
 type Liveness struct {
-	Known     bool          // it has been heard since this node leads
+	Known     bool          // it has been heard since this node became the leader
 	Connected bool          // it has a session
 	Ago       time.Duration // since it was heard
 }
 
-// Config is what a node's log service acts on.
+// Config connects the log service to the rest of the node.
 type Config struct {
 	Self   raftnode.NodeID
 	Store  *state.Store
@@ -47,14 +47,14 @@ type Config struct {
 	Logger   hclog.Logger                       //
 	Meter    prometheus.Registerer              // may be nil
 	Pace     int64                              // bytes a second for copying logs again; 0: DefaultPace
-	HandOver func(context.Context) error        // gives the office to another node; nil: as Raft does
+	HandOver func(context.Context) error        // transfers leadership to another node; nil: as Raft does
 }
 
-// DefaultPace is how fast logs are copied again that lost a holder.
+// DefaultPace is how fast logs are copied again after a node that had them is gone.
 const DefaultPace = 32 << 20
 
-// Service is a node's build logs. Run must run on every node, Lead for each term
-// of office.
+// Service handles a node's build logs. Run must run on every node, and Lead for each term in
+// which the node leads.
 type Service struct {
 	pb.UnimplementedNodeServiceServer
 	Config
@@ -62,21 +62,25 @@ type Service struct {
 	hub     hub
 	every   rhythm
 	trouble trouble
+	lacks   shortfall
 	failed  chan struct{} // poked by each failure of the store
+
+	restores sync.Mutex // guards epoch
+	epoch    uint64     // of the state, when the logs were last compared with it
 
 	vouchers atomic.Uint64 // numbers the streams of logs and copies that this node has taken
 
 	mu   sync.Mutex
-	term *term // nil: this node is not in office
+	term *term // nil: this node does not lead
 }
 
-// rhythm is how often the slow work is done.
+// rhythm sets how often periodic work is done, and how long to wait.
 type rhythm struct {
-	care  time.Duration // the leader compares holders with members
-	audit time.Duration // and asks who still has the oldest logs
-	sweep time.Duration // every node drops what nobody wants
-	yield time.Duration // a leader bears a store that takes nothing
-	offer time.Duration // a reader waits for a worker that is here to offer a log
+	repair time.Duration // between comparisons of holders with members, on the leader
+	audit  time.Duration // between audits of the oldest logs, on the leader
+	sweep  time.Duration // between sweeps for unwanted logs, on every node
+	yield  time.Duration // how long a leader tolerates a failing store
+	offer  time.Duration // how long a reader waits for a connected worker to send the rest of a finished log
 }
 
 // New returns the service of one node.
@@ -87,12 +91,12 @@ func New(c Config) *Service {
 	if c.HandOver == nil {
 		c.HandOver = func(ctx context.Context) error { return c.Store.Node().Transfer(ctx, "") }
 	}
-	s := &Service{Config: c, metrics: newMetrics(c.Meter), failed: make(chan struct{}, 1), every: rhythm{care: 5 * time.Second, audit: time.Minute, sweep: 10 * time.Minute, yield: 2 * time.Second, offer: time.Minute}}
+	s := &Service{Config: c, metrics: newMetrics(c.Meter), failed: make(chan struct{}, 1), every: rhythm{repair: 5 * time.Second, audit: time.Minute, sweep: 10 * time.Minute, yield: 2 * time.Second, offer: 10 * time.Second}}
 	s.metrics.watch(c.Meter, s)
 	return s
 }
 
-// current is the term of office that this node is in; nil: it does not lead.
+// current returns the term in which this node leads, or nil.
 func (s *Service) current() *term {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -103,7 +107,7 @@ func (s *Service) setTerm(t *term) {
 	s.mu.Lock()
 	s.term = t
 	s.mu.Unlock()
-	s.hub.all() // readers look again who serves them
+	s.hub.all() // readers check again which node serves them
 }
 
 // keyOf names an attempt's log.
@@ -111,19 +115,19 @@ func keyOf(job fsm.JobID, attempt fsm.AttemptNo) logstore.Key {
 	return logstore.Key{Job: uint64(job), Attempt: uint32(attempt)}
 }
 
-// stat is the store's Stat for those to whom an unknown log is an empty one.
+// stat is the store's Stat, but returns an empty log for an unknown one.
 func (s *Service) stat(k logstore.Key) logstore.Info {
 	info, _ := s.Disk.Stat(k)
 	return info
 }
 
-// whole says whether this node has all of a sealed log.
+// whole reports whether this node has all of a sealed log.
 func (s *Service) whole(k logstore.Key, log *pb.LogInfo) bool {
 	info := s.stat(k)
 	return info.Sealed && !info.Damaged && info.Size == log.GetBytes()
 }
 
-// others are the voters but this node, by id.
+// others returns the ids of the other voters, and the size of a majority.
 func (s *Service) others() (ids []raftnode.NodeID, quorum int) {
 	voters := 0
 	for _, m := range s.Peers.Members() {
@@ -147,7 +151,7 @@ func (s *Service) node(id raftnode.NodeID) (pb.NodeServiceClient, error) {
 	return pb.NewNodeServiceClient(conn), nil
 }
 
-// nodeName is how people call a member.
+// nodeName returns a member's name.
 func (s *Service) nodeName(id raftnode.NodeID) string {
 	for _, m := range s.Peers.Members() {
 		if m.ID == id && m.Name != "" {
@@ -157,7 +161,7 @@ func (s *Service) nodeName(id raftnode.NodeID) string {
 	return string(id)
 }
 
-// pause waits for d, or for ctx to end and returns its cause.
+// pause waits for d. If ctx ends first, it returns the cause.
 func pause(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -169,8 +173,8 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// missing says whether an error of the store is about this log alone: gone,
-// evicted or damaged here, while another node may have it.
+// missing reports whether an error of the store concerns this log alone: it is gone, evicted or
+// damaged here, but another node may have it.
 func missing(err error) bool {
 	return errors.Is(err, logstore.ErrNotFound) || errors.Is(err, logstore.ErrExpired) || errors.Is(err, logstore.ErrDamaged)
 }

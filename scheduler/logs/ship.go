@@ -25,25 +25,25 @@ type WorkerStream interface {
 
 var _ WorkerStream = grpc.BidiStreamingServer[pb.LogUp, pb.LogDown](nil)
 
-// errTermOver ends what only a leader does.
-var errTermOver = fmt.Errorf("%w any more", raftnode.ErrNotLeader)
+// errTermOver means that this node no longer leads.
+var errTermOver = fmt.Errorf("%w any longer", raftnode.ErrNotLeader)
 
 // shipment is one worker's stream on the leader.
 type shipment struct {
 	t      *term
 	holder *pb.Holder
 	flows  map[uint64]*flow // by lease; guarded by t.mu
-	// voucher is the worker, for as long as this stream lasts.
+	// voucher identifies this stream in the log store.
 	voucher uint64
 
 	wake chan struct{}
 	mu   sync.Mutex
 	acks []*pb.LogAck
-	last map[uint64]*pb.LogAck // the one of acks that a lease has
+	last map[uint64]*pb.LogAck // the entry of acks for each lease
 }
 
-// Ship takes a worker's logs until the stream, or this node's term of office,
-// ends. It fails with raftnode.ErrNotLeader on a node that does not lead.
+// Ship receives a worker's logs until the stream or this node's leadership ends. On a node that
+// does not lead, it returns raftnode.ErrNotLeader.
 func (s *Service) Ship(stream pb.WorkerService_ShipLogsServer, hello *pb.LogHello, by lead.Caller) error {
 	t := s.current()
 	if t == nil {
@@ -69,7 +69,7 @@ func (s *Service) Ship(stream pb.WorkerService_ShipLogsServer, hello *pb.LogHell
 	return h.answer(stream, ended)
 }
 
-// leave forgets a stream that ended; its logs wait for the worker's next one.
+// leave removes a stream that ended. Its logs wait for the worker's next one.
 func (t *term) leave(h *shipment) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -79,7 +79,7 @@ func (t *term) leave(h *shipment) {
 	clear(h.flows)
 }
 
-// answer is the one sender of the stream.
+// answer is the only sender of the stream.
 func (h *shipment) answer(stream WorkerStream, ended <-chan error) error {
 	for {
 		select {
@@ -109,8 +109,7 @@ func (h *shipment) take() []*pb.LogAck {
 	return acks
 }
 
-// ack tells the worker something of logs; it replaces progress that was not
-// sent yet.
+// ack queues answers to the worker. They replace earlier ones that were not sent yet.
 func (h *shipment) ack(acks ...*pb.LogAck) {
 	if len(acks) == 0 {
 		return
@@ -134,8 +133,8 @@ func (h *shipment) refuse(lease uint64, format string, args ...any) {
 	h.ack(&pb.LogAck{Lease: lease, Refused: true, Why: fmt.Sprintf(format, args...)})
 }
 
-// receive takes the worker's messages until the stream ends. It outlives the
-// handler by no more than that takes.
+// receive handles the worker's messages until the stream ends, shortly after the handler has
+// returned.
 func (h *shipment) receive(stream WorkerStream) error {
 	for {
 		up, err := stream.Recv()
@@ -153,14 +152,14 @@ func (h *shipment) receive(stream WorkerStream) error {
 	}
 }
 
-// verdict is what the state says of an offer.
+// verdict is how the state answers an offer.
 type verdict struct {
 	refused string
 	sealed  bool
 	fresh   bool // granted in this term
 }
 
-// offers begins logs that the worker may send and answers the others.
+// offers accepts the logs that the worker may send, and refuses the others.
 func (h *shipment) offers(offers []*pb.LogOffer) {
 	verdicts := make([]verdict, len(offers))
 	h.t.Store.View(func(st *fsm.State) {
@@ -186,7 +185,7 @@ func (h *shipment) judge(st *fsm.State, o *pb.LogOffer) verdict {
 	j, a, ok := st.Attempt(fsm.LeaseID(o.Lease))
 	switch {
 	case !ok:
-		return verdict{refused: fmt.Sprintf("lease %d is not known: its job is forgotten, or it never was", o.Lease)}
+		return verdict{refused: fmt.Sprintf("lease %d is unknown: its job was removed, or it never existed", o.Lease)}
 	case j.Pool != h.holder.Pool || !a.HeldBy(h.holder.Worker, h.holder.KeySha256):
 		return verdict{refused: fmt.Sprintf("lease %d belongs to worker %s of pool %s", o.Lease, a.Worker, j.Pool)}
 	case uint64(j.ID) != o.Job || uint32(a.No) != o.Attempt:
@@ -197,14 +196,14 @@ func (h *shipment) judge(st *fsm.State, o *pb.LogOffer) verdict {
 	return verdict{sealed: a.Log != nil, fresh: a.Started > h.t.began}
 }
 
-// begin makes this stream the source of a log. The worker hears from where to
-// send once that is known.
+// begin makes this stream the source of a log. The worker is told where to start once that is
+// known.
 func (h *shipment) begin(o *pb.LogOffer, fresh bool) {
 	t, key := h.t, keyOf(fsm.JobID(o.Job), fsm.AttemptNo(o.Attempt))
 	info := t.stat(key)
 	if info.Damaged || info.Expired {
 		if err := t.Disk.Drop(key); err != nil {
-			t.Logger.Error("unusable log not dropped", "job", key.Job, "attempt", key.Attempt, "error", err)
+			t.Logger.Error("cannot drop an unusable log", "job", key.Job, "attempt", key.Attempt, "error", err)
 		}
 		info = t.stat(key)
 	}

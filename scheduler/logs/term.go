@@ -14,8 +14,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// term is one term of office: the logs that come in, and who has how much of
-// them. All of it is rebuilt by the next leader from what the workers offer.
+// term is one of this node's terms as the leader, with the logs that arrive and who has how
+// much of them. The next leader rebuilds it from what the workers offer.
 type term struct {
 	*Service
 	ctx   context.Context
@@ -36,12 +36,12 @@ type term struct {
 	recent   int        // bytes of packed pieces that the flows hold
 }
 
-// Lead does the leader's part until the term ends: it takes logs from workers,
-// copies them to other nodes, has them sealed, and looks after the copies of
-// sealed ones.
+// Lead does the leader's part until the term ends: it receives logs from workers, copies them
+// to other nodes, seals them, and looks after the copies of sealed logs.
 func (s *Service) Lead(ctx context.Context) error {
-	office := ctx
-	g, ctx := errgroup.WithContext(office)
+	s.dropStrangers(true)
+	leadership := ctx
+	g, ctx := errgroup.WithContext(leadership)
 	t := &term{
 		Service: s, ctx: ctx, since: time.Now(),
 		wakeSync: make(chan struct{}, 1), wakePlace: make(chan struct{}, 1),
@@ -52,7 +52,7 @@ func (s *Service) Lead(ctx context.Context) error {
 	g.Go(func() error { return t.replicate(ctx) })
 	g.Go(func() error { return t.syncLoop(ctx) })
 	g.Go(func() error { return t.placeLoop(ctx) })
-	g.Go(func() error { return t.careLoop(ctx) })
+	g.Go(func() error { return t.repairLoop(ctx) })
 	g.Go(func() error { return t.yieldLoop(ctx) })
 	s.setTerm(t)
 	err := g.Wait()
@@ -61,13 +61,13 @@ func (s *Service) Lead(ctx context.Context) error {
 	t.over = true
 	t.mu.Unlock()
 	t.streams.Wait()
-	if office.Err() != nil {
+	if leadership.Err() != nil {
 		return nil
 	}
 	return err
 }
 
-// run starts a goroutine that the term waits for; false: the term is over.
+// run starts a goroutine that the term waits for. It returns false if the term is over.
 func (t *term) run(f func()) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -78,14 +78,14 @@ func (t *term) run(f func()) bool {
 	return true
 }
 
-// flow is one log on its way to being sealed. Its fields are guarded by term.mu,
-// but key, lease, limit and the channels.
+// flow is one log that is not sealed yet. term.mu guards its fields except key, lease, limit
+// and the channels.
 type flow struct {
 	key   logstore.Key
 	lease uint64
 
-	holder *pb.Holder // who may seal it; absent until it is offered
-	ship   *shipment  // who hears of it; nil: its worker is not connected
+	holder *pb.Holder // the worker that may seal it; nil until it offers the log
+	ship   *shipment  // the worker's stream; nil: not connected
 	gapped bool       // bytes were asked for again and have not come
 	end    int64      // stored here
 	final  *final     // the worker's end marker
@@ -102,7 +102,7 @@ type flow struct {
 	settled chan error    // of a sealed log that is copied again; nil for a worker's
 }
 
-// final is what a complete log must be.
+// final is what a complete log must match.
 type final struct {
 	bytes  int64
 	digest logstore.Digest
@@ -145,7 +145,7 @@ func (f *flow) replica(r *replicator) *replica {
 	return nil
 }
 
-// holders are the nodes that have all of it on disk.
+// holders returns the nodes that have all of the log on disk.
 func (f *flow) holders(self raftnode.NodeID) []string {
 	ids := []string{string(self)}
 	for i := range f.copies {
@@ -162,9 +162,9 @@ var closedChannel = func() chan struct{} {
 	return c
 }()
 
-// open finds or begins the flow of a log; called with mu held. fresh says that
-// its lease is of this term, so that no other node has any of it; end is how much of it
-// is stored here, or was a moment ago: a worker may send known bytes again.
+// open returns the flow of a log, and makes it if there is none. mu is held. fresh means that
+// the lease was granted in this term, so that no other node has any of the log. end is how much
+// of it is stored here, or was a moment ago: a worker may repeat bytes.
 func (t *term) open(key logstore.Key, lease uint64, fresh bool, end int64) *flow {
 	if f := t.flows[key]; f != nil {
 		return f
@@ -192,8 +192,9 @@ func startOf(fresh bool) int64 {
 	return unknown
 }
 
-// close takes a flow out of the term, once: a copy that was given up may still
-// be answered. Called with mu held, also by whoever commits: it never waits.
+// close removes a flow from the term. A second call does nothing, since an answer may still
+// arrive for a copy that was given up. mu is held; close never blocks, because the commit
+// goroutine calls it too.
 func (t *term) close(f *flow, err error) {
 	if f.stage == closed {
 		return
@@ -211,12 +212,11 @@ func (t *term) close(f *flow, err error) {
 	}
 }
 
-// restart has a log grow again from an offset, since this node has lost what was
-// behind it; called with mu held. What comes instead may be different, if the worker's
-// machine went down meanwhile, and the peers take this node's word for it: so they
-// begin anew.
+// restart makes a log grow again from an offset, because this node has lost the rest. mu is
+// held. The worker may send different bytes if its machine crashed meanwhile. The peers rely on
+// this node to detect that, so they start over.
 func (t *term) restart(f *flow, end int64) {
-	f.stage, f.final, f.end, f.only = growing, nil, end, nil // all get it: there is trouble enough
+	f.stage, f.final, f.end, f.only = growing, nil, end, nil // from now on all peers get the log as it comes
 	t.forgetRecent(f)
 	for i := range f.copies {
 		c := &f.copies[i]
@@ -224,10 +224,10 @@ func (t *term) restart(f *flow, end int64) {
 	}
 }
 
-// appoint has one peer alone get a new log as it comes, if a majority needs no more.
-// The other trails: it is sent what there is only once a second, so that it costs
-// little and can still lead on, and nothing at all of a log that is over by then. The
-// peers take turns. Called with mu held.
+// appoint selects one peer to get a new log as it comes, if a majority needs no more. The other
+// peer trails: it gets the new part once a second, which costs little and still lets it take
+// over as the leader. It gets nothing of a log that ends before that. The peers take turns. mu
+// is held.
 func (t *term) appoint(f *flow) {
 	if t.quorum != 2 || len(f.copies) < 2 {
 		return
@@ -240,9 +240,8 @@ func (t *term) appoint(f *flow) {
 	f.only, f.paced = f.copies[f.key.Job%uint64(len(f.copies))].to, time.Now()
 }
 
-// trail lets the peers that do not get a log as it comes catch up, when it is time.
-// They get all of it when the one that does has not answered soon after the end.
-// Called with mu held.
+// trail sends the new part of a log to the peers that trail, when it is time. They get all of
+// it if the selected peer has not answered soon after the end. mu is held.
 func (t *term) trail(f *flow) {
 	switch {
 	case f.only == nil:
@@ -254,14 +253,13 @@ func (t *term) trail(f *flow) {
 	}
 }
 
-// release has all peers get the log; called with mu held.
+// release makes all peers get the log as it comes. mu is held.
 func (t *term) release(f *flow) {
 	f.only = nil
 	t.feed(f)
 }
 
-// feed gives the flow a turn at every peer that lacks something of it; called
-// with mu held.
+// feed queues the flow at every peer that lacks a part of it. mu is held.
 func (t *term) feed(f *flow) {
 	for i := range f.copies {
 		c := &f.copies[i]
@@ -272,7 +270,7 @@ func (t *term) feed(f *flow) {
 	}
 }
 
-// owes says whether the peer should be sent something.
+// owes reports whether the peer has to be sent something.
 func (f *flow) owes(c *replica) bool {
 	trails := f.only != nil && f.only != c.to
 	switch {

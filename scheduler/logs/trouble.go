@@ -10,28 +10,28 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// yieldEvery is how often a leader may hand its office over for its log store:
-// where all nodes' disks are full, the office does not go round and round.
+// yieldEvery is how often a leader may transfer leadership because of its log store. If all
+// disks are full, leadership must not go round and round.
 const yieldEvery = time.Minute
 
-// tellEvery is how often the operator hears of what fails again and again, and works
-// now and then: a full disk has room for some.
+// tellEvery is how often a repeated failure is logged. A full disk may still accept some writes
+// in between.
 const tellEvery = time.Minute
 
-// trouble is a log store that takes nothing, mostly because its disk is full. A
-// leader with one may be healthy in all else, and keeps every log from being
-// sealed, whatever room the other nodes have. So it hands its office over.
+// trouble tracks a log store that accepts nothing, mostly because its disk is full. A leader
+// with such a store may be healthy otherwise, but no log can be sealed, even if the other nodes
+// have room. So it transfers leadership.
 type trouble struct {
 	mu      sync.Mutex
 	err     error     // nil: the store works as far as is known
 	since   time.Time // it does not
 	last    time.Time // of the failures
 	yielded time.Time
-	told    time.Time // when the operator heard of it last
-	open    bool      // and has not heard that it is over
+	told    time.Time // when it was last logged
+	open    bool      // the end of the trouble has not been logged yet
 }
 
-// took notes whether the store has taken what came.
+// took records whether the store accepted a write.
 func (s *Service) took(err error) {
 	if errors.Is(err, logstore.ErrClosed) {
 		return
@@ -42,14 +42,13 @@ func (s *Service) took(err error) {
 	}
 	switch {
 	case err == nil && after > 0:
-		s.Logger.Info("the log store takes logs again", "after", after.Round(time.Millisecond))
+		s.Logger.Info("the log store accepts logs again", "after", after.Round(time.Millisecond))
 	case err != nil && fresh:
-		s.Logger.Warn("the log store takes nothing; logs wait at their workers", "error", err)
+		s.Logger.Warn("the log store accepts nothing; logs wait on their workers", "error", err)
 	}
 }
 
-// note returns whether to tell of trouble that has begun, or, with the first success,
-// how long it lasted.
+// note returns whether to log new trouble or, on the first success, how long it lasted.
 func (t *trouble) note(err error, now time.Time) (fresh bool, after time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -72,21 +71,21 @@ func (t *trouble) note(err error, now time.Time) (fresh bool, after time.Duratio
 	return true, 0
 }
 
-// Trouble says what is wrong with this node's log store; empty: nothing is known.
+// Trouble returns what is wrong with this node's log store, or "".
 func (s *Service) Trouble() string {
 	s.trouble.mu.Lock()
 	defer s.trouble.mu.Unlock()
 	if s.trouble.err == nil {
 		return ""
 	}
-	return fmt.Sprintf("its log store takes no logs since %v: %v", time.Since(s.trouble.since).Round(time.Second), s.trouble.err)
+	return fmt.Sprintf("its log store has accepted no logs for %v: %v", time.Since(s.trouble.since).Round(time.Second), s.trouble.err)
 }
 
-// yields says, once in a while, that trouble has lasted and still goes on.
-func (t *trouble) yields(now time.Time, patience time.Duration) bool {
+// yields reports, at most once in yieldEvery, that trouble has lasted and still goes on.
+func (t *trouble) yields(now time.Time, after time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.err == nil || now.Sub(t.since) < patience || now.Sub(t.last) > patience {
+	if t.err == nil || now.Sub(t.since) < after || now.Sub(t.last) > after {
 		return false
 	}
 	if !t.yielded.IsZero() && now.Sub(t.yielded) < yieldEvery {
@@ -96,8 +95,8 @@ func (t *trouble) yields(now time.Time, patience time.Duration) bool {
 	return true
 }
 
-// yieldLoop hands the office over when this node's store takes nothing and
-// another node may do better.
+// yieldLoop transfers leadership when this node's store accepts nothing and another node may do
+// better.
 func (t *term) yieldLoop(ctx context.Context) error {
 	for {
 		select {
@@ -108,9 +107,9 @@ func (t *term) yieldLoop(ctx context.Context) error {
 		if others, _ := t.others(); len(others) == 0 || !t.trouble.yields(time.Now(), t.every.yield) {
 			continue
 		}
-		t.Logger.Warn("handing the office over: this node's log store takes nothing")
+		t.Logger.Warn("transferring leadership: this node's log store accepts nothing")
 		if err := t.HandOver(ctx); err != nil && ctx.Err() == nil {
-			t.Logger.Warn("office not handed over", "error", err)
+			t.Logger.Warn("cannot transfer leadership", "error", err)
 		}
 	}
 }

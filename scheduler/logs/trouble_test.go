@@ -12,7 +12,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// A leader whose disk is full wants to hand its office over, once. The next one
+// A leader whose disk is full wants to transfer its leadership, once. The next one
 // has the logs sealed. When there is room again, its warning goes.
 func TestFullLeaderYields(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
@@ -22,8 +22,8 @@ func TestFullLeaderYields(t *testing.T) {
 	want := lines(1000)
 	write(t, l, want)
 	end(t, l)
-	eventually(t, "the leader wants to hand its office over", func() bool { return n1.yielded.Load() > 0 })
-	if why := n1.Trouble(); !strings.Contains(why, "the disk of the log store is full") {
+	eventually(t, "the leader wants to transfer its leadership", func() bool { return n1.yielded.Load() > 0 })
+	if why := n1.Trouble(); !strings.Contains(why, "the log store's disk is full") {
 		t.Errorf("it says %q", why)
 	}
 	if c.logInfo(id) != nil {
@@ -37,13 +37,13 @@ func TestFullLeaderYields(t *testing.T) {
 		}
 		return nil
 	})
-	if stop(); !strings.Contains(told, "node n1 cannot take the rest") || !strings.Contains(told, "is full") {
+	if stop(); !strings.Contains(told, "node n1 cannot store it") || !strings.Contains(told, "is full") {
 		t.Errorf("who follows the log hears %q", told)
 	}
 	c.lead("n2")
 	c.sealed(id)
 	if n := n1.yielded.Load(); n != 1 {
-		t.Errorf("it wanted to hand its office over %d times", n)
+		t.Errorf("it wanted to transfer its leadership %d times", n)
 	}
 	c.node("n3").readComplete(fsm.JobID(id.Job), 1, want)
 
@@ -55,7 +55,7 @@ func TestFullLeaderYields(t *testing.T) {
 	c.sealed(id)
 }
 
-// The office does not go round where all disks are full, and a failure of long
+// Leadership does not go round where all disks are full, and a failure of long
 // ago is none.
 func TestTroubleYieldsOnceInAWhile(t *testing.T) {
 	var tr trouble

@@ -1,7 +1,7 @@
 // Package peers keeps this node's gRPC connections to the other members.
 //
-// It promises mutual TLS on every connection, the cluster's id beside every
-// call, one connection per address for as long as the address is a member's,
-// and a try to reconnect at least every second. It refuses to choose among
-// members or to repeat a call: the caller knows what a repeat would do.
+// Every connection uses mutual TLS, and every call carries the cluster's id. A
+// connection lasts as long as its address belongs to a member, and is retried at
+// least every second. The package does not choose among members and does not repeat
+// calls: only the caller knows whether a repeat is safe.
 package peers

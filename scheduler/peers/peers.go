@@ -16,11 +16,12 @@ import (
 
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/proto/spread"
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// MaxMessage bounds one message between nodes: a page of jobs is the largest.
-const MaxMessage = 16 << 20
+// MaxMessage limits one message between nodes. The list of all workers is the largest.
+const MaxMessage = 64 << 20
 
 // Config is what a set of peers needs.
 type Config struct {
@@ -30,26 +31,26 @@ type Config struct {
 	Dial        func(ctx context.Context, address string) (net.Conn, error) // nil: TCP
 }
 
-// Set is the connections to the other members.
+// Set holds the connections to the other members.
 type Set struct {
 	Config
 
 	mu     sync.Mutex
-	conns  map[string]*grpc.ClientConn // by address
+	conns  map[string]*spread.Conn // by address
 	closed bool
 }
 
-// New returns a set without connections: they are made when they are asked for.
+// New returns a set without connections; they are made on demand.
 func New(c Config) *Set {
-	return &Set{Config: c, conns: map[string]*grpc.ClientConn{}}
+	return &Set{Config: c, conns: map[string]*spread.Conn{}}
 }
 
 // Members returns the members of the cluster, this node among them.
 func (s *Set) Members() []raftnode.Member { return s.Config.Members() }
 
-// Conn returns the connection to a member, given by its node id or its address.
-// It does not wait for the connection: calls on it do, or fail.
-func (s *Set) Conn(member string) (*grpc.ClientConn, error) {
+// Conn returns the connection to a member, given by its node id or address. It does not wait
+// until the connection is up; calls on it do, or fail.
+func (s *Set) Conn(member string) (grpc.ClientConnInterface, error) {
 	address, err := s.address(member)
 	if err != nil {
 		return nil, err
@@ -62,7 +63,7 @@ func (s *Set) Conn(member string) (*grpc.ClientConn, error) {
 	if c, ok := s.conns[address]; ok {
 		return c, nil
 	}
-	c, err := grpc.NewClient("passthrough:///"+address, s.options()...)
+	c, err := spread.New(func() (*grpc.ClientConn, error) { return grpc.NewClient("passthrough:///"+address, s.options()...) })
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", address, err)
 	}
@@ -85,8 +86,7 @@ func (s *Set) address(member string) (string, error) {
 // pruneEvery is how long a connection to a former member may stay.
 const pruneEvery = time.Minute
 
-// Run closes connections to addresses that are no member's any more, until ctx
-// ends.
+// Run closes connections to addresses that no longer belong to a member, until ctx ends.
 func (s *Set) Run(ctx context.Context) error {
 	ticker := time.NewTicker(pruneEvery)
 	defer ticker.Stop()
@@ -109,7 +109,7 @@ func (s *Set) prune() {
 	defer s.mu.Unlock()
 	for address, c := range s.conns {
 		if !kept[address] {
-			c.Close() // its calls fail; the peer is gone
+			_ = c.Close() // its calls fail; the peer is gone
 			delete(s.conns, address)
 		}
 	}

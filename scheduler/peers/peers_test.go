@@ -18,10 +18,11 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/proto/spread"
 	"github.com/weirbuild/weir/raftnode"
 )
 
-const patience = 20 * time.Second
+const testTimeout = 20 * time.Second
 
 func newNode(t *testing.T, ca *mtls.Authority, name string) *mtls.Node {
 	t.Helper()
@@ -75,7 +76,7 @@ func TestConnections(t *testing.T) {
 	cluster := "cluster-a"
 	members := []raftnode.Member{{Peer: raftnode.Peer{ID: "id-2", Name: "n2", Address: address}}}
 	set := New(Config{Credentials: one.Dialing(), Cluster: func() string { return cluster }, Members: func() []raftnode.Member { return members }})
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 
 	byID, err := set.Conn("id-2")
@@ -123,7 +124,9 @@ func TestConnections(t *testing.T) {
 func TestRunPrunes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		set := New(Config{Members: func() []raftnode.Member { return nil }, Cluster: func() string { return "" }})
-		conn, err := grpc.NewClient("passthrough:///127.0.0.1:1", grpc.WithTransportCredentials(mtls.Dialing(nil)))
+		conn, err := spread.New(func() (*grpc.ClientConn, error) {
+			return grpc.NewClient("passthrough:///127.0.0.1:1", grpc.WithTransportCredentials(mtls.Dialing(nil)))
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

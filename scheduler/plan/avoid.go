@@ -9,20 +9,19 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// maxAvoided is how many workers a job avoids, the latest; of those that were lost with it
-// as many are remembered.
+// maxAvoided limits how many workers a job avoids, and how many lost workers are remembered for
+// it. The latest ones count.
 const maxAvoided = 3
 
-// A job that a worker could not run, or failed, or that was taken off it, goes to
-// another one, though that may be busy for long: its class does not fit the workers that it avoids, for as long as any
-// other that does takes jobs. A worker that was lost is gone for the time being; when it is back,
-// it may take the job if that would wait otherwise, but is not preferred for its cache or for
-// how long it has been idle, and the job does not wait for it: it may well be lost again.
+// A job avoids workers that failed it, could not run it, or had to give it up, as long as any
+// other suitable worker takes jobs. The other worker may be busy for a long time. A worker that
+// was lost with the job may take it again after it has reconnected, but only if the job would
+// otherwise wait: it may well be lost again.
 
-// avoided names the workers on which a waiting job's attempts have ended, sorted.
+// avoided returns the workers that a waiting job avoids, sorted.
 func avoided(j *fsm.Job) []string { return triedOn(j, false) }
 
-// lostWith names the workers that were lost while they ran a waiting job, sorted.
+// lostWith returns the workers that were lost while they ran a waiting job, sorted.
 func lostWith(j *fsm.Job) []string { return triedOn(j, true) }
 
 func triedOn(j *fsm.Job, lost bool) (names []string) {
@@ -38,11 +37,11 @@ func triedOn(j *fsm.Job, lost bool) (names []string) {
 	return names
 }
 
-// wasLost says whether a worker was lost while it ran the job.
+// wasLost reports whether a worker was lost while it ran the job.
 func (p *Pool) wasLost(w *worker, j *job) bool { return slices.Contains(p.lost[j.id], w.name) }
 
-// longestIdle is, of idle workers in the order of their wait, the first for a job: one that
-// was lost with it only if there is no other.
+// longestIdle returns the idle worker that has waited longest. It returns a worker that was
+// lost with the job only if there is no other.
 func (p *Pool) longestIdle(idle *btree.BTreeG[*worker], j *job) (longest *worker) {
 	if len(p.lost[j.id]) == 0 {
 		return first(idle)
@@ -56,19 +55,19 @@ func (p *Pool) longestIdle(idle *btree.BTreeG[*worker], j *job) (longest *worker
 	return longest
 }
 
-// avoids says whether the class's jobs should not run on the worker.
+// avoids reports whether the class's jobs should not run on the worker.
 func (c *class) avoids(w *worker) bool {
 	return c.others > 0 && slices.Contains(c.avoid, w.name)
 }
 
-// counts says whether a worker is one of the others: it takes jobs and could run
-// the class's.
+// counts reports whether a worker can replace those that the class avoids: it takes jobs and
+// could run the class's jobs.
 func (c *class) counts(w *worker) bool {
 	return w.active() && !slices.Contains(c.avoid, w.name) && c.couldRun(w)
 }
 
-// review follows when a worker begins or ceases to take jobs: those that it is to
-// stand in for may be avoided again, or may not.
+// review runs when a worker starts or stops taking jobs. Classes that avoid workers may then
+// need them again, or no longer.
 func (p *Pool) review(w *worker) {
 	for _, c := range p.shy {
 		now := c.counts(w)
@@ -88,7 +87,8 @@ func (p *Pool) review(w *worker) {
 	}
 }
 
-// refit lets the workers that a class avoids look at its jobs, or look away.
+// refit updates which workers look at the class's jobs, after it started or stopped avoiding
+// workers.
 func (p *Pool) refit(c *class) {
 	for _, name := range c.avoid {
 		w, ok := p.workers[name]
@@ -104,7 +104,7 @@ func (p *Pool) refit(c *class) {
 	}
 }
 
-// shun enters a new class among those that avoid workers.
+// shun adds a new class to those that avoid workers, if it does.
 func (p *Pool) shun(c *class) {
 	if len(c.avoid) == 0 {
 		return

@@ -8,43 +8,43 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// sweepFrom is how many classes there may be before those without jobs go.
+// sweepFrom is the number of classes from which on those without jobs are removed.
 const sweepFrom = 256
 
-// class is all jobs of one need, and the idle workers for them. Jobs that no
-// worker fits are in classes that no worker looks at.
+// class is a set of jobs with the same needs, and the idle workers that can run them. Workers
+// only look at classes that they fit.
 type class struct {
-	key     string
-	kind    string
-	slots   int
-	labels  []fsm.Label
-	leash   bool
-	avoid   []string // workers that its jobs avoid while there are others
-	sealed  string   // id of the key that a worker must hold; empty: none
-	jobs    int      // in whatever place
-	chances chances  // as Why saw them last
+	key            string
+	kind           string
+	slots          int
+	labels         []fsm.Label
+	renewalTimeout bool
+	avoid          []string // workers that its jobs avoid while others take jobs
+	sealed         string   // id of the key that a worker needs for its secrets; empty: none
+	jobs           int      // in any place
+	chances        chances  // when Why last looked at the workers
 
-	counted map[string]bool // the others, which take jobs
+	counted map[string]bool // workers that can replace those in avoid
 	others  int
 
 	waiting  *btree.BTreeG[*job]
-	reserved *btree.BTreeG[*job] // those on workers' own queues
-	looked   *job                // the one of them at which idle workers looked last
-	raised   *btree.BTreeG[*job] // those of waiting that have a priority
+	reserved *btree.BTreeG[*job] // jobs in workers' own queues
+	looked   *job                // the last of them that idle workers looked at
+	raised   *btree.BTreeG[*job] // waiting jobs that have a priority
 	claiming *btree.BTreeG[*job]
 
-	// Of the idle workers that fit: those with enough free slots, those with too
-	// few; the one that has waited longest first.
+	// Idle workers that fit, the one that has waited longest first: able ones have enough free
+	// slots for a job, partial ones too few.
 	able    *btree.BTreeG[*worker]
 	partial *btree.BTreeG[*worker]
-	free    int // slots of the able ones
+	free    int // free slots of the able workers
 }
 
 func newTree[T any](less func(a, b T) bool) *btree.BTreeG[T] {
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
-// classOf returns the class of a need, and makes it if it is new.
+// classOf returns the class for some needs. It creates a missing one.
 func (p *Pool) classOf(n Need) *class {
 	key := n.key()
 	if c, ok := p.classes[key]; ok {
@@ -54,7 +54,7 @@ func (p *Pool) classOf(n Need) *class {
 		p.sweep()
 	}
 	c := &class{
-		key: key, kind: n.Kind, slots: n.slots(), labels: n.Labels, sealed: n.Key, leash: n.Leash, avoid: n.Avoid,
+		key: key, kind: n.Kind, slots: n.slots(), labels: n.Labels, sealed: n.Key, renewalTimeout: n.RenewalTimeout, avoid: n.Avoid,
 		waiting: newTree(before), reserved: newTree(before), raised: newTree(raisedLess), claiming: newTree(before),
 		able: newTree(waitedLonger), partial: newTree(waitedLonger),
 	}
@@ -72,7 +72,7 @@ func (p *Pool) classOf(n Need) *class {
 	return c
 }
 
-// sweep forgets classes that have no jobs.
+// sweep removes classes without jobs.
 func (p *Pool) sweep() {
 	empty := func(c *class) bool { return c.jobs == 0 }
 	for _, w := range p.workers {
@@ -87,30 +87,30 @@ func (p *Pool) sweep() {
 	p.sweepAt = max(sweepFrom, 2*len(p.classes))
 }
 
-// fits says whether the worker could run the class's jobs with all slots free.
+// fits reports whether the worker could run the class's jobs if all its slots were free.
 func (c *class) fits(w *worker) bool {
 	return w.connected && c.couldRun(w) && !c.avoids(w)
 }
 
-// couldRun is fits, whoever the worker is.
+// couldRun is fits for workers that the class avoids, too.
 func (c *class) couldRun(w *worker) bool {
-	return c.slots <= w.slots && c.isTaken(w) && c.canOpen(w) && c.hasLabels(w) && c.isLeashed(w)
+	return c.slots <= w.slots && c.isTaken(w) && c.canOpen(w) && c.hasLabels(w) && c.enforcesTimeout(w)
 }
 
-// isTaken says whether the worker takes jobs of the class's kind.
+// isTaken reports whether the worker takes jobs of the class's kind.
 func (c *class) isTaken(w *worker) bool {
 	return c.kind == "" || len(w.kinds) == 0 || slices.Contains(w.kinds, c.kind)
 }
 
-// canOpen says whether the worker can open the secrets of the class's jobs.
+// canOpen reports whether the worker can decrypt the secrets of the class's jobs.
 func (c *class) canOpen(w *worker) bool {
 	return c.sealed == "" || slices.Contains(w.keys, c.sealed)
 }
 
-// isLeashed says whether the worker kills jobs with a concurrency key in time.
-func (c *class) isLeashed(w *worker) bool { return !c.leash || w.leashes }
+// enforcesTimeout reports whether the worker kills jobs with a concurrency key in time.
+func (c *class) enforcesTimeout(w *worker) bool { return !c.renewalTimeout || w.renewalTimeouts }
 
-// hasLabels says whether the worker has all of the class's labels.
+// hasLabels reports whether the worker has all labels of the class.
 func (c *class) hasLabels(w *worker) bool {
 	for _, l := range c.labels {
 		if !slices.Contains(w.labels, l) {
@@ -138,7 +138,7 @@ func (c *class) dismiss(w *worker) {
 	}
 }
 
-// first is the head of a tree, or nil.
+// first returns the first item of a tree, or nil.
 func first[T any](tree *btree.BTreeG[*T]) *T {
 	head, _ := tree.Min()
 	return head

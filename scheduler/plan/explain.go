@@ -9,14 +9,13 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// Reason says why a job of the backlog waits.
+// Reason says why a queued job waits.
 type Reason struct {
 	Why     string   // one line
-	Details []string // what else is worth knowing
+	Details []string // further facts, a line each
 }
 
-// Explain says why a queued job waits. ahead is how many jobs are before it in
-// the backlog.
+// Explain says why a queued job waits. ahead is the number of jobs before it in the backlog.
 func (p *Pool) Explain(id fsm.JobID, ahead int) Reason {
 	p.LookAgain()
 	r := Reason{Why: p.Why(id, ahead)}
@@ -26,44 +25,43 @@ func (p *Pool) Explain(id fsm.JobID, ahead int) Reason {
 	return r
 }
 
-// Why is the one line of Explain, for many jobs at a time: what it says of the
-// workers is as old as the last LookAgain, and costs as much as there are workers
-// once for each class of jobs.
+// Why returns only the first line of Explain. For many jobs it is cheap, because it looks at
+// the workers once for each class, and again only after LookAgain.
 func (p *Pool) Why(id fsm.JobID, ahead int) string {
 	j, ok := p.jobs[id]
 	switch {
 	case !ok:
-		return "it is about to be planned"
+		return "about to be scheduled"
 	case j.isGathered():
-		return fmt.Sprintf("it needs %s of one worker: %q gathers them, and has %d free now", slotCount(j.slots()), j.worker.name, max(j.worker.free(), 0))
+		return fmt.Sprintf("waiting for %s on worker %q, which has %d free", slotCount(j.slots()), j.worker.name, max(j.worker.free(), 0))
 	case j.place == granted:
-		return fmt.Sprintf("worker %q is about to get it", j.worker.name)
+		return fmt.Sprintf("about to start on worker %q", j.worker.name)
 	case j.place == reserved:
-		return fmt.Sprintf("reserved for worker %q, which has its cache hint %q", j.worker.name, j.hint)
-	case j.place == gated:
-		return p.explainGate(j)
+		return fmt.Sprintf("reserved for worker %q, which has the cache for hint %q", j.worker.name, j.hint)
+	case j.place == limited:
+		return p.explainLimit(j)
 	}
 	c := p.chances(j.class)
 	switch {
 	case c.none != "":
 		return c.none
 	case j.passed != 0:
-		return fmt.Sprintf("it needs %s of one worker, and none that fits has so many free", slotCount(j.slots()))
+		return fmt.Sprintf("waiting for a worker with %s free", slotCount(j.slots()))
 	}
-	return fmt.Sprintf("%s, and %d of %s taken on the %s that can run it", p.whatIsAhead(j, ahead), c.busy, slotCount(c.slots), workerCount(c.workers))
+	return fmt.Sprintf("%s; %d of %s in use on the %s that can run it", p.whatIsAhead(j, ahead), c.busy, slotCount(c.slots), workerCount(c.workers))
 }
 
-// LookAgain has Why look at the workers anew.
+// LookAgain makes Why look at the workers again.
 func (p *Pool) LookAgain() { p.looks++ }
 
 func (j *job) isGathered() bool { return j.worker != nil && j.worker.claim == j }
 
-// details is what else is worth knowing of a job that waits.
+// details returns further facts about a waiting job.
 func (p *Pool) details(j *job) []string {
 	switch {
 	case j.isGathered():
-		return []string{"of what is behind it that worker starts only jobs that should be over by then"}
-	case j.place == granted, j.place == gated:
+		return []string{"until then the worker only starts jobs expected to finish in time"}
+	case j.place == granted, j.place == limited:
 		return nil
 	case j.place == reserved:
 		return p.detailsReserved(j)
@@ -71,15 +69,15 @@ func (p *Pool) details(j *job) []string {
 		return p.absences()
 	case j.passed != 0:
 		left := max(p.policy.WideAfter-(p.now-j.passed), 0)
-		return []string{fmt.Sprintf("smaller jobs behind it may start for another %v, then a worker gathers slots for it (wide-after)", time.Duration(left)*time.Millisecond)}
+		return []string{fmt.Sprintf("smaller jobs may go first for another %v; then a worker keeps slots free for this one (--wide-after)", time.Duration(left)*time.Millisecond)}
 	}
 	return append(p.explainAvoided(j.class), p.absences()...)
 }
 
-// chances is how busy the workers are that can run a class's jobs.
+// chances says how busy the workers are that can run a class's jobs.
 type chances struct {
-	look                 uint64 // when that was found out
-	none                 string // why there are none
+	look                 uint64 // the value of Pool.looks for which this is true
+	none                 string // why no worker can
 	workers, slots, busy int
 }
 
@@ -96,11 +94,11 @@ func (p *Pool) chances(c *class) *chances {
 	return &c.chances
 }
 
-// explainAvoided names the workers that a job leaves out, though they could run it.
+// explainAvoided names the workers that could run a job but that it avoids.
 func (p *Pool) explainAvoided(c *class) (lines []string) {
 	for _, name := range c.avoid {
 		if w, ok := p.workers[name]; ok && w.active() && c.couldRun(w) && c.avoids(w) {
-			lines = append(lines, fmt.Sprintf("it does not go back to worker %q, where an attempt has ended, while others can run it", name))
+			lines = append(lines, fmt.Sprintf("avoids worker %q, where an earlier attempt ended, while other workers can run it", name))
 		}
 	}
 	return lines
@@ -113,54 +111,46 @@ func (p *Pool) detailsReserved(j *job) []string {
 		return o != j
 	})
 	details := []string{
-		fmt.Sprintf("%s before it on that worker's own queue", jobCount(before-1)),
+		fmt.Sprintf("%s ahead in that worker's own queue", jobCount(before-1)),
 		fmt.Sprintf("that worker has %s, %d free", slotCount(j.worker.slots), max(j.worker.free(), 0)),
 	}
 	if p.parked(j.worker, j) {
-		details = append(details, "the first build with that hint still runs there; other jobs go first meanwhile")
+		details = append(details, "the first build with that hint is still running there; other jobs go first until it ends")
 	}
 	return details
 }
 
-// explainGate says which limit on running jobs keeps a job back.
-func (p *Pool) explainGate(j *job) string {
+// explainLimit says which limit on running jobs a job waits for.
+func (p *Pool) explainLimit(j *job) string {
 	for s := stages - 1; s >= 0; s-- {
 		l := j.lanes[s]
 		if l == nil {
 			continue
 		}
-		for _, g := range l.gates {
-			if g.room() == 0 {
-				return p.explainShut(j, s, g)
+		for _, g := range l.limits {
+			if g.free() == 0 {
+				return p.explainReached(j, s, g)
 			}
 		}
 		if s == keyStage {
-			return fmt.Sprintf("other jobs with its concurrency key %q go first", j.key)
+			return fmt.Sprintf("other jobs with concurrency key %q go first", j.key)
 		}
 		return fmt.Sprintf("other jobs of client %s go first", j.client)
 	}
-	return "it is about to be planned"
+	return "about to be scheduled"
 }
 
-func (p *Pool) explainShut(j *job, stage int, g *gate) string {
+func (p *Pool) explainReached(j *job, stage int, g *limit) string {
 	switch {
 	case stage == keyStage:
-		return fmt.Sprintf("its concurrency key %q lets %s run at once, and %s it", j.key, jobCount(g.most), takes(g.used()))
+		return fmt.Sprintf("concurrency key %q has reached its limit of %s", j.key, runningCount(g.most))
 	case g == p.all:
-		return fmt.Sprintf("its pool lets %s run at once, and so many run (max_running)", jobCount(g.most))
+		return fmt.Sprintf("the pool has reached its limit of %s (--max-running)", runningCount(g.most))
 	}
-	return fmt.Sprintf("client %s may run %s at once in this pool, and runs so many", j.client, jobCount(g.most))
+	return fmt.Sprintf("client %s has reached its limit of %s in this pool", j.client, runningCount(g.most))
 }
 
-func takes(n int) string {
-	if n == 1 {
-		return "1 takes"
-	}
-	return fmt.Sprintf("%d take", n)
-}
-
-// fitting returns the active workers that can run the class's jobs, or why there
-// are none.
+// fitting returns the active workers that can run the class's jobs, or why there are none.
 func (p *Pool) fitting(c *class) (fit []*worker, why string) {
 	connected, takers := 0, 0
 	var willing, able []*worker
@@ -177,7 +167,7 @@ func (p *Pool) fitting(c *class) (fit []*worker, why string) {
 			continue
 		}
 		willing = append(willing, w)
-		if !c.isLeashed(w) {
+		if !c.enforcesTimeout(w) {
 			continue
 		}
 		if c.hasLabels(w) {
@@ -189,16 +179,16 @@ func (p *Pool) fitting(c *class) (fit []*worker, why string) {
 		return nil, "no worker of the pool is connected"
 	case takers == 0:
 		return nil, fmt.Sprintf("no connected worker of the pool takes %s jobs", c.kind)
-	case c.leash && len(able) == 0 && !slices.ContainsFunc(willing, c.isLeashed):
-		return nil, "no connected worker of the pool can run jobs with a concurrency key: upgrade the workers"
+	case c.renewalTimeout && len(able) == 0 && !slices.ContainsFunc(willing, c.enforcesTimeout):
+		return nil, "no connected worker of the pool supports concurrency keys: upgrade the workers"
 	case len(willing) == 0:
-		return nil, fmt.Sprintf("no connected worker of the pool holds key %s, to which its secrets are sealed", c.sealed)
+		return nil, fmt.Sprintf("no connected worker of the pool has key %s, which the job's secrets are encrypted to", c.sealed)
 	case len(able) == 0:
 		return nil, p.explainLabels(c, willing)
 	}
 	largest := slices.MaxFunc(able, func(a, b *worker) int { return a.slots - b.slots })
 	if largest.slots < c.slots {
-		return nil, fmt.Sprintf("it needs %s of one worker, and the largest that fits has %d", slotCount(c.slots), largest.slots)
+		return nil, fmt.Sprintf("the job needs %s on one worker, but the largest suitable worker has %d", slotCount(c.slots), largest.slots)
 	}
 	able = slices.DeleteFunc(able, func(w *worker) bool { return w.slots < c.slots })
 	for _, w := range able {
@@ -210,13 +200,13 @@ func (p *Pool) fitting(c *class) (fit []*worker, why string) {
 		return fit, ""
 	}
 	if len(able) == 1 {
-		return nil, fmt.Sprintf("the only worker that fits, %q, %s", able[0].name, able[0].inactive)
+		return nil, fmt.Sprintf("the only suitable worker, %q, %s", able[0].name, able[0].inactive)
 	}
 	one := slices.MinFunc(able, func(a, b *worker) int { return strings.Compare(a.name, b.name) })
-	return nil, fmt.Sprintf("none of the %d workers that fit takes jobs now: %q %s", len(able), one.name, one.inactive)
+	return nil, fmt.Sprintf("none of the %d suitable workers is taking jobs: %q %s", len(able), one.name, one.inactive)
 }
 
-// explainLabels says which labels the workers that take such jobs lack.
+// explainLabels says which labels the workers lack.
 func (p *Pool) explainLabels(c *class, willing []*worker) string {
 	for _, l := range c.labels {
 		if !slices.ContainsFunc(willing, func(w *worker) bool { return slices.Contains(w.labels, l) }) {
@@ -227,18 +217,18 @@ func (p *Pool) explainLabels(c *class, willing []*worker) string {
 	for i, l := range c.labels {
 		names[i] = l.Name + "=" + l.Value
 	}
-	return fmt.Sprintf("no connected worker of the pool has all of its labels (%s)", strings.Join(names, ", "))
+	return fmt.Sprintf("no connected worker of the pool has all the labels the job requires (%s)", strings.Join(names, ", "))
 }
 
-// elsewhere says what is missing of a connected worker that has a label: else the
-// reader, who sees that worker, would wonder.
+// elsewhere says why a worker with the label still cannot run the job. Without this, the reader
+// would wonder, because 'weir worker list' shows the label.
 func (p *Pool) elsewhere(c *class, l fsm.Label) string {
 	what := ""
 	for _, w := range p.workers {
 		switch {
 		case !w.connected || !slices.Contains(w.labels, l):
 		case c.isTaken(w):
-			return "that holds key " + c.sealed + " "
+			return "that has key " + c.sealed + " "
 		default:
 			what = fmt.Sprintf("that takes %s jobs ", c.kind)
 		}
@@ -261,6 +251,8 @@ func (p *Pool) absences() []string {
 func slotCount(n int) string { return count(n, "slot", "slots") }
 
 func jobCount(n int) string { return count(n, "job", "jobs") }
+
+func runningCount(n int) string { return count(n, "running job", "running jobs") }
 
 func workerCount(n int) string { return count(n, "worker", "workers") }
 

@@ -6,23 +6,22 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// What follows ties a pool's plan to the replicated state: the same for the
-// leader, which works on committed commands, and for a simulation of it.
+// This file connects a pool's plan with the replicated state. The leader and the simulation
+// both use it.
 
-// Fact is what the state says of an event's subject now, which may be later than
-// the event.
+// Fact is the current state of an event's subject, which may be later than the event.
 type Fact struct {
 	Job     *fsm.Job
 	Attempt *fsm.Attempt
 	Client  *fsm.Client
 }
 
-// FactOf looks up the subject of an event.
+// FactOf returns the subject of an event.
 func FactOf(s *fsm.State, e *fsm.Event) (f Fact) {
 	switch e.Kind {
 	case fsm.JobQueued, fsm.JobBackoff, fsm.JobMoved:
 		f.Job, _ = s.Job(e.Job)
-	case fsm.LeaseGranted, fsm.AttemptEnded, fsm.CancelRequested, fsm.PermitFreed:
+	case fsm.LeaseGranted, fsm.AttemptEnded, fsm.CancelRequested, fsm.ConcurrencyFreed:
 		f.Job, f.Attempt, _ = s.Attempt(e.Lease)
 	case fsm.ClientChanged:
 		f.Client, _ = s.Client(e.Client)
@@ -30,11 +29,10 @@ func FactOf(s *fsm.State, e *fsm.Event) (f Fact) {
 	return f
 }
 
-// Runs says whether the event's attempt is not over yet.
+// Runs reports whether the event's attempt still runs.
 func (f Fact) Runs() bool { return f.Attempt != nil && f.Attempt.Outcome == nil }
 
-// Follow takes in one event of the pool, or one of a client with the pool's name
-// put into it.
+// Follow handles one event of the pool, or of a client with the pool's name added.
 func (p *Pool) Follow(e fsm.Event, f Fact) {
 	switch e.Kind {
 	case fsm.JobQueued:
@@ -45,14 +43,14 @@ func (p *Pool) Follow(e fsm.Event, f Fact) {
 		if f.Runs() {
 			p.Hold(leaseOf(f.Job, f.Attempt))
 		} else {
-			p.Remove(e.Job) // it is over already
+			p.Remove(e.Job) // it has already ended
 		}
 	case fsm.AttemptEnded:
 		if f.Attempt != nil && f.Attempt.Held {
 			p.Keep(e.Lease, f.Job.Concurrency, f.Job.AtMost)
 		}
 		p.Release(e.Lease)
-	case fsm.PermitFreed:
+	case fsm.ConcurrencyFreed:
 		p.Free(e.Lease)
 	case fsm.JobMoved:
 		if f.Job != nil {
@@ -61,13 +59,13 @@ func (p *Pool) Follow(e fsm.Event, f Fact) {
 	case fsm.ClientChanged:
 		p.SetClientLimit(e.Client, limitOf(f.Client, e.Pool))
 	case fsm.HintsForgotten:
-		p.Cool(e.Worker)
+		p.CachesLost(e.Worker)
 	case fsm.JobSettled:
 		p.Remove(e.Job)
 	}
 }
 
-// Rebuild makes the plan what the state says of the pool. It stays paused until
+// Rebuild replaces the plan with what the state says of the pool. The plan stays paused until
 // Resume.
 func (p *Pool) Rebuild(s *fsm.State, pool *fsm.Pool) {
 	p.Reset()
@@ -89,8 +87,8 @@ func (p *Pool) Rebuild(s *fsm.State, pool *fsm.Pool) {
 	}
 }
 
-// TakeClientLimits takes in how many jobs each client may run at once in the pool of
-// that name. A pool that is new needs to be told; of changes Follow tells.
+// TakeClientLimits reads how many jobs each client may run at once in a new pool. Follow
+// handles later changes.
 func (p *Pool) TakeClientLimits(s *fsm.State, pool string) {
 	for c := range s.Clients() {
 		p.SetClientLimit(c.Name, limitOf(c, pool))
@@ -104,22 +102,22 @@ func limitOf(c *fsm.Client, pool string) int {
 	return c.In(pool).MaxRunning
 }
 
-// StillWaits says whether a job whose grant was refused is in the backlog yet.
+// StillWaits reports whether a job whose grant was refused is still in the backlog.
 func StillWaits(s *fsm.State, id fsm.JobID) bool {
 	j, err := s.Job(id)
 	return err == nil && j.State == pb.JobState_JOB_STATE_QUEUED
 }
 
-// JobOf is a job as the planner sees it.
+// JobOf returns a job as the planner sees it.
 func JobOf(j *fsm.Job) Job {
 	return Job{
 		ID: j.ID, Urgent: j.Urgent, FairStart: j.FairStart, Client: j.Client, Hint: j.Hint,
 		Priority: j.Priority, Concurrency: j.Concurrency, AtMost: j.AtMost, Lost: lostWith(j),
-		Need: Need{Kind: jobkind.OfBytes(j.Spec), Slots: j.Slots, Labels: j.Labels, Key: keyOf(j), Leash: j.Concurrency != "", Avoid: avoided(j)},
+		Need: Need{Kind: jobkind.OfBytes(j.Spec), Slots: j.Slots, Labels: j.Labels, Key: keyOf(j), RenewalTimeout: j.Concurrency != "", Avoid: avoided(j)},
 	}
 }
 
-// keyOf is the key that a worker must hold for the job's secrets.
+// keyOf returns the id of the key that a worker needs for the job's secrets.
 func keyOf(j *fsm.Job) string {
 	if len(j.Sealed) == 0 {
 		return ""
@@ -134,12 +132,14 @@ func leaseOf(j *fsm.Job, a *fsm.Attempt) Lease {
 	}
 }
 
-// PolicyOf is what a pool's configuration chooses.
-func PolicyOf(l fsm.Limits) Policy {
-	return Policy{Steal: l.Steal, MaxRunning: l.MaxRunning, MaxRunningPerClient: l.MaxRunningPerClient, WideAfter: l.WideAfter}
+// PolicyOf returns the policy in a pool's configuration.
+func PolicyOf(l *pb.PoolConfig) Policy {
+	return Policy{
+		Steal: l.Steal == pb.Switch_SWITCH_ON, MaxRunning: int(l.MaxRunning), MaxRunningPerClient: int(l.MaxRunningPerClient), WideAfter: l.WideAfterMs,
+	}
 }
 
-// WorkersOf answers as a Book's Workers from the state.
+// WorkersOf implements Book.Workers with the state.
 func WorkersOf(s *fsm.State, pool, hint string, most int) (names []string) {
 	if hint == "" {
 		return nil
@@ -152,7 +152,7 @@ func WorkersOf(s *fsm.State, pool, hint string, most int) (names []string) {
 	return names
 }
 
-// CostsOf answers as a Book's Costs from the state.
+// CostsOf implements Book.Costs with the state.
 func CostsOf(s *fsm.State, pool, client, hint string) (c Costs) {
 	if p, ok := s.Pool(pool); ok {
 		c.Cached, c.Uncached = s.Estimate(p, client, hint)

@@ -17,22 +17,22 @@ func (p *Pool) grant(w *worker, j *job) {
 	for s := range stages {
 		p.leave(j, s)
 	}
-	p.pass(j.client, j.key, j.most, func(g *gate) { g.pending++ })
+	p.pass(j.client, j.key, j.most, func(g *limit) { g.pending++ })
 	if claimant != nil && claimant != w {
 		p.stir(claimant)
 	}
 	j.place, j.worker = granted, w
 	p.queued--
 	p.occupy(w, j.hint, j.slots())
-	g := Grant{Job: j.id, Worker: w.name, Leash: j.class.leash}
+	g := Grant{Job: j.id, Worker: w.name, RenewalTimeout: j.class.renewalTimeout}
 	if other := j.inPlaceOf(); other != nil {
 		g.InPlaceOf = other.id
 	}
 	p.grants = append(p.grants, g)
 }
 
-// occupy takes slots for something that is on its way, and counts the worker as
-// having the hint at once.
+// occupy takes slots for a decision whose outcome is not known yet. The worker counts as having
+// the hint's cache at once.
 func (p *Pool) occupy(w *worker, hint string, slots int) {
 	w.pending += slots
 	w.since = 0
@@ -53,17 +53,15 @@ func (p *Pool) vacate(w *worker, hint string, slots int) {
 	p.stir(w)
 }
 
-// Take returns the decisions since the last call. Each counts as made until
-// Settle.
+// Take returns the decisions since the last call. Each takes its slots until Settle.
 func (p *Pool) Take() []Grant {
 	grants := p.grants
 	p.grants = nil
 	return grants
 }
 
-// Settle tells that the outcome of a grant is known. If it became a lease, Hold
-// must have told before; otherwise waits says whether the job is still to be
-// granted, and if so it takes its place in the backlog again.
+// Settle ends a decision whose outcome is known. If the job got a lease, call Hold before.
+// Otherwise waits says whether the job returns to its place in the backlog.
 func (p *Pool) Settle(id fsm.JobID, waits bool) {
 	j, ok := p.jobs[id]
 	if !ok || j.place != granted {
@@ -75,7 +73,7 @@ func (p *Pool) Settle(id fsm.JobID, waits bool) {
 	}
 	j.place, j.worker = nowhere, nil
 	p.queued++
-	p.pass(j.client, j.key, j.most, func(g *gate) { g.pending-- })
+	p.pass(j.client, j.key, j.most, func(g *limit) { g.pending-- })
 	p.vacate(w, j.hint, j.slots())
 	back := j.again
 	if back == nil && waits {
@@ -92,18 +90,18 @@ func (p *Pool) Settle(id fsm.JobID, waits bool) {
 	p.run()
 }
 
-// Suggestion is the decision for a submit that is on its way: the grant that may
-// ride with it, or that there is none.
+// Suggestion is the decision for a job that is being submitted: a grant for the same command,
+// or none.
 type Suggestion struct {
 	worker *worker
 	hint   string
 	slots  int
 	client string
-	key    string // of concurrency
+	key    string // concurrency key
 	most   int
 }
 
-// Worker is the one to grant to, or empty.
+// Worker returns the worker to grant the job to, or "".
 func (s *Suggestion) Worker() string {
 	if s.worker == nil {
 		return ""
@@ -111,10 +109,9 @@ func (s *Suggestion) Worker() string {
 	return s.worker.name
 }
 
-// Suggest decides as if a job with this need arrived now. It names a worker only
-// if the job would start at once, and if every submit before it that is still on
-// its way without a worker could have a slot too. The decision stands until
-// Withdraw.
+// Suggest decides as if a job with these needs arrived now. It names a worker only if the job
+// would start at once, and if enough slots remain for all earlier submits without a worker. The
+// decision takes its slots until Withdraw.
 func (p *Pool) Suggest(j Job) *Suggestion {
 	s := &Suggestion{hint: j.Hint, slots: j.Need.slots(), client: j.Client, key: j.Concurrency, most: int(j.AtMost)}
 	c := p.classOf(j.Need)
@@ -124,14 +121,14 @@ func (p *Pool) Suggest(j Job) *Suggestion {
 	}
 	p.rouse(s.worker)
 	p.occupy(s.worker, s.hint, s.slots)
-	p.pass(s.client, s.key, s.most, func(g *gate) { g.pending++ })
+	p.pass(s.client, s.key, s.most, func(g *limit) { g.pending++ })
 	p.stir(s.worker)
 	p.run()
 	return s
 }
 
 func (p *Pool) suggested(j Job, c *class) *worker {
-	if !p.lets(j) || c.free-p.unplaced < c.slots {
+	if !p.lets(j, c) || c.free-p.unplaced < c.slots {
 		return nil
 	}
 	if w, _ := p.preferred(j.Client, j.Hint, c, nil); w != nil {
@@ -143,26 +140,32 @@ func (p *Pool) suggested(j Job, c *class) *worker {
 	return first(c.able)
 }
 
-// lets says whether no limit keeps a job from starting that the state does not have yet.
-// It would refuse one that asks for another number with its concurrency key.
-func (p *Pool) lets(j Job) bool {
-	defer p.dropGate(j.Client, j.Concurrency)
-	for _, g := range p.gatesOf(j.Client, j.Concurrency, int(j.AtMost)) {
-		if g.room() == 0 {
+// lets reports whether all limits would let a new job start. The client's other jobs of the
+// class go first. The state refuses a job whose limit for its concurrency key differs from the
+// current one.
+func (p *Pool) lets(j Job, c *class) bool {
+	defer p.dropLimits(j.Client, j.Concurrency)
+	for _, g := range p.limitsOf(j.Client, j.Concurrency, int(j.AtMost)) {
+		if g.free() == 0 {
+			return false
+		}
+	}
+	for _, k := range []laneKey{{keyStage, c, j.Client, j.Concurrency}, {limitStage, c, j.Client, ""}} {
+		if l := p.lanes[k]; l != nil && l.open.Len() >= l.room() {
 			return false
 		}
 	}
 	return j.Concurrency == "" || p.keys[j.Concurrency].most == int(j.AtMost)
 }
 
-// Withdraw ends a suggestion, once the outcome of its submit is known. If it
-// became a lease, Hold must have told before.
+// Withdraw ends a suggestion once the outcome of its submit is known. If the job got a lease,
+// call Hold before.
 func (p *Pool) Withdraw(s *Suggestion) {
 	if s.worker == nil {
 		p.unplaced -= s.slots
 		return
 	}
-	p.pass(s.client, s.key, s.most, func(g *gate) { g.pending-- })
+	p.pass(s.client, s.key, s.most, func(g *limit) { g.pending-- })
 	p.vacate(s.worker, s.hint, s.slots)
 	p.run()
 }

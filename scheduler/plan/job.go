@@ -6,17 +6,17 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// Need is what a job asks of the worker that runs it.
+// Need says what a job requires of its worker.
 type Need struct {
-	Kind   string      // of the job, such as "command"; empty: any worker takes it
-	Slots  uint32      // at least 1
-	Labels []fsm.Label // all of them; sorted by name
-	Key    string      // id of the key that its secrets are sealed to; empty: it has none
-	Avoid  []string    // workers that should not run it while another can; sorted
-	Leash  bool        // its worker must kill it when contact is lost, as it has a concurrency key
+	Kind           string      // kind of job, such as "command"; empty: any worker takes it
+	Slots          uint32      // at least 1
+	Labels         []fsm.Label // a worker must have all of them; sorted by name
+	Key            string      // id of the key that its secrets are encrypted to; empty: it has none
+	Avoid          []string    // workers that should not run it while others can; sorted
+	RenewalTimeout bool        // the job has a concurrency key, so its worker must kill it when contact is lost
 }
 
-// Job is what a decision must know of a queued job.
+// Job is a queued job, as far as decisions depend on it.
 type Job struct {
 	ID        fsm.JobID
 	Urgent    bool
@@ -25,55 +25,55 @@ type Job struct {
 	Hint      string // cache hint; empty: none
 	Priority  uint32 // among its client's jobs
 	Need      Need
-	Lost      []string // workers that were lost with it, which should not be preferred for it
+	Lost      []string // workers that were lost with it, which it does not prefer
 
-	Concurrency string // key; empty: none
-	AtMost      uint32 // jobs with that key run at once
+	Concurrency string // concurrency key; empty: none
+	AtMost      uint32 // how many jobs with that key may run at once
 }
 
-// place says where a job lies.
+// place says where a job waits.
 type place uint8
 
 const (
 	nowhere  place = iota
 	waiting        // in the backlog
-	gated          // it waits for a limit on running jobs
-	claiming       // in the backlog, and a worker gathers free slots for it
-	reserved       // on one worker's own queue
+	limited        // for a limit on running jobs
+	claiming       // in the backlog, while a worker gathers free slots for it
+	reserved       // in one worker's own queue
 	granted        // proposed; the outcome is not known yet
 )
 
 type job struct {
 	id        fsm.JobID
-	fairStart int64 // or that of the job with which it has traded places
-	told      int64 // what the state has
+	fairStart int64 // or that of the job that it traded places with
+	told      int64 // the fair start time in the state
 	client    string
 	hint      string
 	class     *class
-	worker    *worker // of every place but waiting
-	cost      int64   // its part of the worker's workload, while reserved
+	worker    *worker // of its place, if that has one
+	cost      int64   // its part of the worker's workload while it is reserved
 	place     place
 	urgent    bool
 	priority  uint32
-	key       string // of concurrency; empty: none
+	key       string // concurrency key; empty: none
 	most      int
 	lanes     [stages]*lane
-	passed    int64     // since when it is passed over, ms; 0: it is not
-	traded    *job      // it has traded places with this one; nil: with none
-	fillsFor  fsm.JobID // as a lease's, while granted
-	again     *Job      // it waits again, though the outcome of its grant is not known yet; nil: it does not
+	passed    int64     // since when smaller jobs go first, in ms; 0: they do not
+	traded    *job      // the job that it traded places with, or nil
+	fillsFor  fsm.JobID // see lease.fillsFor
+	again     *Job      // set if it waits again before the outcome of its grant is known
 }
 
-// asTold is the job as it was told of.
+// asTold returns the job as it is in the state.
 func (p *Pool) asTold(j *job) *Job {
 	c := j.class
 	return &Job{
 		ID: j.id, Urgent: j.urgent, FairStart: j.told, Client: j.client, Hint: j.hint, Priority: j.priority, Concurrency: j.key, AtMost: uint32(j.most), Lost: p.lost[j.id],
-		Need: Need{Kind: c.kind, Slots: uint32(c.slots), Labels: c.labels, Key: c.sealed, Avoid: c.avoid, Leash: c.leash},
+		Need: Need{Kind: c.kind, Slots: uint32(c.slots), Labels: c.labels, Key: c.sealed, Avoid: c.avoid, RenewalTimeout: c.renewalTimeout},
 	}
 }
 
-// inPlaceOf is the job whose place it has got by its priority; nil: none.
+// inPlaceOf returns the job whose place it got by its priority, or nil.
 func (j *job) inPlaceOf() *job {
 	if j.traded != nil && j.traded.priority < j.priority {
 		return j.traded
@@ -95,9 +95,9 @@ func before(a, b *job) bool {
 
 func (j *job) slots() int { return j.class.slots }
 
-// key names the class of all jobs with the same need.
+// key returns the name of the class for these needs.
 func (n Need) key() string {
-	if len(n.Labels) == 0 && n.Key == "" && !n.Leash && len(n.Avoid) == 0 {
+	if len(n.Labels) == 0 && n.Key == "" && !n.RenewalTimeout && len(n.Avoid) == 0 {
 		return n.Kind + "\x00" + strconv.Itoa(n.slots())
 	}
 	key := append([]byte(n.Kind), 0)
@@ -112,7 +112,7 @@ func (n Need) key() string {
 		key = append(key, "\x00\x00"...)
 		key = append(key, n.Key...)
 	}
-	if n.Leash {
+	if n.RenewalTimeout {
 		key = append(key, "\x00\x00\x00"...)
 	}
 	for _, name := range n.Avoid {

@@ -2,8 +2,7 @@ package plan
 
 import "github.com/tidwall/btree"
 
-// run lets every worker that was stirred look for work, in turn, until none has
-// reason to.
+// run lets workers that were stirred look for work, in turn, until none has a reason to.
 func (p *Pool) run() {
 	if p.paused {
 		return
@@ -20,7 +19,7 @@ func (p *Pool) run() {
 	p.asking = p.asking[:0]
 }
 
-// ask gives a worker all the jobs it can take.
+// ask gives a worker all the jobs that it can take.
 func (p *Pool) ask(w *worker) {
 	p.rouse(w)
 	for w.active() && w.free() > 0 {
@@ -33,16 +32,16 @@ func (p *Pool) ask(w *worker) {
 			p.grant(w, j)
 		case w.claim == j:
 			p.rouse(w)
-			return // it gathers for it
+			return // it gathers slots for the job
 		default:
 			p.claim(w, j)
 		}
 	}
 }
 
-// next is the job that a worker runs next, or gathers slots for: one of its own
-// queue, else the head of the backlog, unless that prefers another worker. One that was lost
-// with the job takes it, as nobody else is idle.
+// next returns the job that a worker runs next, or gathers slots for: the first of its own
+// queue, otherwise the head of the backlog, unless that job prefers another worker. A worker
+// that was lost with the job takes it, since no other worker is idle.
 func (p *Pool) next(w *worker) *job {
 	for {
 		j := p.candidate(w)
@@ -64,14 +63,14 @@ func (p *Pool) candidate(w *worker) *job {
 	switch {
 	case own != nil && (j == nil || !j.urgent):
 		return own
-	case j == nil: // and there is nothing but what is parked
+	case j == nil: // only parked jobs are left
 		return firstOf(w.reserved, func(j *job) bool { return j.slots() <= w.free() })
 	}
 	return j
 }
 
-// head is the first job of the backlog that fits the worker; while one that needs
-// too many slots is passed over, the first that it has slots for.
+// head returns the first job of the backlog that fits the worker. If that job needs more slots
+// than are free, and smaller jobs may go first, it returns the first job with enough slots.
 func (p *Pool) head(w *worker) *job {
 	best := p.firstFor(w, func(*job) bool { return true })
 	if best != nil && best.place == waiting && best.slots() > w.free() && !p.mayGather(best) {
@@ -80,9 +79,8 @@ func (p *Pool) head(w *worker) *job {
 	return p.favoured(w, best)
 }
 
-// firstFor is the first job that fits the worker and is wanted, of the heads of its
-// classes. One that another worker gathers slots for counts only if it could start
-// here at once.
+// firstFor returns the first wanted job among the heads of the worker's classes. A job that
+// another worker gathers slots for counts only if it could start here at once.
 func (p *Pool) firstFor(w *worker, wanted func(*job) bool) (best *job) {
 	for _, c := range w.fits {
 		if j := first(c.waiting); j != nil && (best == nil || before(j, best)) && wanted(j) {
@@ -98,8 +96,9 @@ func (p *Pool) firstFor(w *worker, wanted func(*job) bool) (best *job) {
 	return best
 }
 
-// ownFirst is the first job of the worker's own queue that is not parked; while one that
-// needs too many slots is passed over the first that it has slots for.
+// ownFirst returns the first job of the worker's own queue that is not parked. Like head, it
+// may pass over a job that needs too many slots. A job of the same client with a higher priority
+// goes first, if it could start as well.
 func (p *Pool) ownFirst(w *worker) *job {
 	own := first(w.reserved)
 	if own != nil && (p.parked(w, own) || own.slots() > w.free() && !p.mayGather(own)) {
@@ -108,17 +107,18 @@ func (p *Pool) ownFirst(w *worker) *job {
 	if own == nil || w.raised.Len() == 0 {
 		return own
 	}
-	if best := favourite(w.raised, own); best != nil && best.slots() <= max(w.free(), own.slots()) {
+	most := max(w.free(), own.slots())
+	if best := favouriteOf(w.raised, own, func(j *job) bool { return j.slots() <= most && !p.parked(w, j) }); best != nil {
 		p.trade(best, own)
 		return best
 	}
 	return own
 }
 
-// deep is how many jobs of a queue are looked at for one that may go before its head.
+// deep is how many jobs of a queue are searched for one that may go before its head.
 const deep = 32
 
-// firstOf is the first job of a queue that is wanted, of the first few.
+// firstOf returns the first wanted job of a queue, if it is among the first few.
 func firstOf(jobs *btree.BTreeG[*job], wanted func(*job) bool) (found *job) {
 	looked := 0
 	jobs.Scan(func(j *job) bool {
@@ -131,8 +131,8 @@ func firstOf(jobs *btree.BTreeG[*job], wanted func(*job) bool) (found *job) {
 	return found
 }
 
-// arrive gives a job to a worker that is idle, or puts it into the backlog, where one
-// that gathers slots may take it.
+// arrive gives a new job to an idle worker, or adds it to the backlog, where a worker that
+// gathers slots may take it.
 func (p *Pool) arrive(j *job) {
 	c := j.class
 	able, partial := p.longestIdle(c.able, j), p.longestIdle(c.partial, j)
@@ -140,7 +140,7 @@ func (p *Pool) arrive(j *job) {
 	case able == nil && partial == nil:
 		p.stay(j)
 		p.offer(j)
-	case able != nil && p.wasLost(able, j): // nobody else is idle
+	case able != nil && p.wasLost(able, j): // no other worker is idle
 		p.reserve(able, j, p.book.Costs(j.client, j.hint).Uncached)
 	case p.prefer(j):
 	case able != nil:

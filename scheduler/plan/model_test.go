@@ -8,54 +8,101 @@ import (
 )
 
 // model is the algorithm without any index: it looks at every job and every
-// worker for each decision.
+// worker for each decision. Its files follow the pool's: here is what a worker does
+// next, modelwait_test.go has stealing and wide jobs, modellimits_test.go the limits,
+// modelpriority_test.go priorities and the workers that jobs avoid.
 type model struct {
+	policy  Policy
 	costs   Costs
 	hints   fakeHints
+	now     int64
 	warming []warmth
 	jobs    []*modelJob // that wait, in whatever place
 	onWay   map[fsm.JobID]*modelJob
 	workers []*modelWorker // in the order in which they joined first
+	leases  map[fsm.LeaseID]*modelLease
+	making  map[warmth]*modelLease
 	asking  []*modelWorker
 	turn    uint64
 	grants  []Grant
+	paused  bool
+	shy     []shyNeed // in the order in which they were first seen
+
+	searched, gathered int64
+	searching, urgent  []string             // classes
+	looked             map[string]*modelJob // in these
+
+	used  map[string]int // by limit
+	own   map[string]int // limits of clients
+	lanes map[modelLane]int
+	laned int
 }
 
 type warmth struct{ hint, worker string }
 
 type modelJob struct {
 	Job
-	reserved *modelWorker
-	claimed  *modelWorker
+	place    place
+	worker   *modelWorker
 	cost     int64
-	granted  *modelWorker
+	passed   int64
+	fillsFor fsm.JobID
+	at       [stages]limitState
+
+	told     int64     // the fair start time that the state has; Job's is that of its place
+	traded   *modelJob // it has traded places with this one
+	tookFrom fsm.JobID // granted in the place of this one
+}
+
+type modelLease struct {
+	Lease
+	worker   *modelWorker
+	takes    int64
+	fillsFor fsm.JobID
 }
 
 type modelWorker struct {
 	Worker
-	leases  map[fsm.LeaseID]int
 	pending int
+	filling int
+	claim   *modelJob
 	idle    bool
 	since   uint64
 }
 
+func (m *model) held(w *modelWorker) (held []*modelLease) {
+	for _, l := range m.leases {
+		if l.worker == w {
+			held = append(held, l)
+		}
+	}
+	return held
+}
+
 func (m *model) free(w *modelWorker) int {
 	free := int(w.Slots) - w.pending
-	for _, n := range w.leases {
-		free -= n
+	for _, l := range m.held(w) {
+		free -= int(l.Slots)
 	}
 	return free
 }
 
 func jobOrder(a, b *modelJob) int {
-	if a.Urgent != b.Urgent {
-		return map[bool]int{true: -1, false: 1}[a.Urgent]
+	switch {
+	case a.Urgent && !b.Urgent:
+		return -1
+	case b.Urgent && !a.Urgent:
+		return 1
 	}
 	return cmp.Or(cmp.Compare(a.FairStart, b.FairStart), cmp.Compare(a.ID, b.ID))
 }
 
-func (m *model) fits(w *modelWorker, n Need) bool {
-	if n.Kind != "" && len(w.Kinds) > 0 && !slices.Contains(w.Kinds, n.Kind) {
+func newModelJob(j Job) *modelJob { return &modelJob{Job: j, told: j.FairStart} }
+
+func (m *model) fits(w *modelWorker, n Need) bool { return m.couldRun(w, n) && !m.avoids(w, n) }
+
+func (m *model) couldRun(w *modelWorker, n Need) bool {
+	if n.Kind != "" && len(w.Kinds) > 0 && !slices.Contains(w.Kinds, n.Kind) || n.RenewalTimeout && !w.RenewalTimeouts {
 		return false
 	}
 	for _, l := range n.Labels {
@@ -66,25 +113,36 @@ func (m *model) fits(w *modelWorker, n Need) bool {
 	return int(w.Slots) >= n.slots()
 }
 
-func (m *model) own(w *modelWorker) (head *modelJob, workload int64) {
+// those are the waiting jobs of which something holds, in order.
+func (m *model) those(holds func(j *modelJob) bool) (all []*modelJob) {
 	for _, j := range m.jobs {
-		if j.reserved != w {
-			continue
-		}
-		workload += j.cost
-		if head == nil || jobOrder(j, head) < 0 {
-			head = j
+		if holds(j) {
+			all = append(all, j)
 		}
 	}
-	return head, workload
+	slices.SortFunc(all, jobOrder)
+	return all
 }
 
-func (m *model) claim(w *modelWorker) *modelJob {
-	i := slices.IndexFunc(m.jobs, func(j *modelJob) bool { return j.claimed == w })
-	if i < 0 {
-		return nil
+// reservedFor is a worker's own queue.
+func (m *model) reservedFor(w *modelWorker) []*modelJob {
+	return m.those(func(j *modelJob) bool { return j.place == reserved && j.worker == w })
+}
+
+func (m *model) workload(w *modelWorker) (sum int64) {
+	for _, j := range m.reservedFor(w) {
+		sum += j.cost
 	}
-	return m.jobs[i]
+	return sum
+}
+
+// early is the first of a queue's first few jobs of which something holds.
+func early(queue []*modelJob, holds func(j *modelJob) bool) *modelJob {
+	queue = queue[:min(len(queue), deep)]
+	if i := slices.IndexFunc(queue, holds); i >= 0 {
+		return queue[i]
+	}
+	return nil
 }
 
 func (m *model) find(name string) *modelWorker {
@@ -95,7 +153,8 @@ func (m *model) find(name string) *modelWorker {
 	return m.workers[i]
 }
 
-func (m *model) preferred(j *modelJob) *modelWorker {
+// preferred is the worker that has a job's cache, if that is worth a wait.
+func (m *model) preferred(j *modelJob) (best *modelWorker) {
 	if j.Hint == "" {
 		return nil
 	}
@@ -105,19 +164,33 @@ func (m *model) preferred(j *modelJob) *modelWorker {
 			names = append(names, h.worker)
 		}
 	}
-	var best *modelWorker
 	var least int64
 	for _, name := range append(names, m.hints[j.Hint]...) {
 		w := m.find(name)
-		if w == nil || w.Inactive != "" || !m.fits(w, j.Need) {
+		if w == nil || w.Inactive != "" || !m.fits(w, j.Need) || wasLost(w, j) {
 			continue
 		}
-		_, load := m.own(w)
-		if load <= m.costs.Uncached && (best == nil || load < least || load == least && w.Name > best.Name) {
+		if m.policy.Steal {
+			if wait := m.delay(w, j.Need.slots(), m.workload(w)); wait <= m.costs.cacheWait() && (best == nil || wait < least) {
+				best, least = w, wait
+			}
+			continue
+		}
+		if load := m.workload(w); load <= m.costs.Uncached && (best == nil || load < least || load == least && w.Name > best.Name) {
 			best, least = w, load
 		}
 	}
 	return best
+}
+
+func (m *model) prefer(j *modelJob) bool {
+	w := m.preferred(j)
+	if w == nil {
+		return false
+	}
+	m.unlink(j)
+	m.reserve(w, j, m.costs.Cached)
+	return true
 }
 
 func (m *model) stir(w *modelWorker) {
@@ -128,10 +201,18 @@ func (m *model) stir(w *modelWorker) {
 }
 
 func (m *model) reserve(w *modelWorker, j *modelJob, cost int64) {
-	j.reserved, j.claimed, j.cost = w, nil, cost
+	j.place, j.worker, j.cost = reserved, w, cost
 	m.stir(w)
 }
 
+func (m *model) unlink(j *modelJob) {
+	if j.worker != nil && j.worker.claim == j {
+		j.worker.claim = nil
+	}
+	j.place, j.worker, j.cost = nowhere, nil, 0
+}
+
+// arrive gives a job to an idle worker, or leaves it in the backlog.
 func (m *model) arrive(j *modelJob) {
 	var able, partial *modelWorker
 	for _, w := range m.workers {
@@ -139,74 +220,94 @@ func (m *model) arrive(j *modelJob) {
 			continue
 		}
 		if m.free(w) >= j.Need.slots() {
-			if able == nil || w.since < able.since {
+			if j.wants(w, able) {
 				able = w
 			}
-		} else if partial == nil || w.since < partial.since {
+		} else if j.wants(w, partial) {
 			partial = w
 		}
 	}
-	if able == nil && partial == nil {
-		m.offer(j)
+	switch {
+	case able == nil && partial == nil:
+	case able != nil && wasLost(able, j):
+		m.reserve(able, j, m.costs.Uncached)
+		return
+	case m.prefer(j):
+		return
+	case able != nil:
+		m.reserve(able, j, m.costs.Uncached)
+		return
+	case m.mayGather(j):
+		m.gather(partial, j)
 		return
 	}
-	if w := m.preferred(j); w != nil {
-		m.reserve(w, j, m.costs.Cached)
-	} else if able != nil {
-		m.reserve(able, j, m.costs.Uncached)
-	} else {
-		partial.idle = false
-		j.claimed = partial
-	}
-}
-
-// offer stirs the worker that gathers for the last job that comes after j.
-func (m *model) offer(j *modelJob) {
-	var last *modelJob
-	for _, o := range m.jobs {
-		if w := o.claimed; w != nil && m.free(w) >= j.Need.slots() && m.fits(w, j.Need) && jobOrder(j, o) < 0 && (last == nil || jobOrder(last, o) < 0) {
-			last = o
-		}
-	}
-	if last != nil {
-		m.stir(last.claimed)
-	}
+	j.place = waiting
+	m.offer(j)
 }
 
 func (m *model) next(w *modelWorker) *modelJob {
 	for {
 		j := m.candidate(w)
-		if j == nil || j.claimed != nil || j.reserved != nil {
+		if j == nil || j.place != waiting || wasLost(w, j) || !m.prefer(j) {
 			return j
 		}
-		preferred := m.preferred(j)
-		if preferred == nil {
-			return j
-		}
-		m.reserve(preferred, j, m.costs.Cached)
 	}
 }
 
 func (m *model) candidate(w *modelWorker) *modelJob {
-	claim := m.claim(w)
-	if own, _ := m.own(w); claim == nil && own != nil {
+	if w.claim != nil {
+		return m.meanwhile(w)
+	}
+	free, queue := m.free(w), m.reservedFor(w)
+	var own *modelJob
+	if len(queue) > 0 {
+		own = queue[0]
+		if m.parked(w, own) || own.Need.slots() > free && !m.mayGather(own) {
+			own = early(queue, func(j *modelJob) bool { return j.Need.slots() <= free && !m.parked(w, j) })
+		}
+	}
+	if own != nil {
+		most := max(free, own.Need.slots())
+		own = m.favourite(own, func(o *modelJob) bool {
+			return o.place == reserved && o.worker == w && o.Need.slots() <= most && !m.parked(w, o)
+		})
+	}
+	if own != nil && (own.Urgent || !m.policy.Steal) {
 		return own
 	}
-	best := claim
-	for _, j := range m.jobs {
-		wide := j.Need.slots() > m.free(w)
-		if j.reserved != w && (j.reserved != nil || !m.fits(w, j.Need) || wide && j.claimed != nil) || claim != nil && wide {
-			continue
-		}
-		if best == nil || jobOrder(j, best) < 0 {
-			best = j
-		}
+	j := m.head(w, func(*modelJob) bool { return true })
+	if j != nil && j.place == waiting && j.Need.slots() > free && !m.mayGather(j) {
+		j = m.head(w, func(j *modelJob) bool { return j.Need.slots() <= free })
 	}
-	return best
+	j = m.favoured(w, j)
+	switch {
+	case own != nil && (j == nil || !j.Urgent):
+		return own
+	case j == nil:
+		return early(queue, func(j *modelJob) bool { return j.Need.slots() <= free })
+	}
+	return j
+}
+
+// head is the first job of the backlog that fits a worker and of which something holds.
+func (m *model) head(w *modelWorker, holds func(*modelJob) bool) *modelJob {
+	all := m.those(func(j *modelJob) bool {
+		return m.fits(w, j.Need) && holds(j) && (j.place == waiting || j.place == claiming && j.Need.slots() <= m.free(w))
+	})
+	if len(all) == 0 {
+		return nil
+	}
+	return all[0]
 }
 
 func (m *model) run() {
-	for len(m.asking) > 0 {
+	if m.paused {
+		return
+	}
+	for len(m.asking) > 0 || m.steal() {
+		if len(m.asking) == 0 {
+			continue
+		}
 		w := m.asking[0]
 		m.asking = m.asking[1:]
 		m.ask(w)
@@ -214,39 +315,51 @@ func (m *model) run() {
 }
 
 func (m *model) ask(w *modelWorker) {
+	w.idle = false
 	for w.Inactive == "" && m.free(w) > 0 {
 		j := m.next(w)
-		if j == nil {
+		switch {
+		case j == nil:
 			w.idle = true
 			if w.since == 0 {
 				m.turn++
 				w.since = m.turn
 			}
 			return
+		case j.Need.slots() <= m.free(w):
+			m.grant(w, j)
+		case w.claim == j:
+			return
+		default:
+			m.gather(w, j)
 		}
-		if j.Need.slots() > m.free(w) {
-			w.idle = false
-			if j.claimed == w {
-				return
-			}
-			j.claimed = w
-			continue
-		}
-		if j.claimed != nil && j.claimed != w {
-			m.stir(j.claimed)
-		}
-		m.grant(w, j)
 	}
 }
 
 func (m *model) grant(w *modelWorker, j *modelJob) {
+	claimant := j.worker
+	if w.claim != nil && jobOrder(w.claim, j) < 0 {
+		j.fillsFor = w.claim.ID
+		w.filling += j.Need.slots()
+	}
+	m.unlink(j)
+	for s := range stages {
+		m.leave(j, s)
+	}
 	m.remove(j.ID)
-	j.reserved, j.claimed, j.cost, j.granted = nil, nil, 0, w
+	m.pass(j.Client, j.Concurrency, 1)
+	if claimant != nil && claimant != w {
+		m.stir(claimant)
+	}
+	j.place, j.worker, j.tookFrom = granted, w, 0
+	if other := j.inPlaceOf(); other != nil {
+		j.tookFrom = other.ID
+	}
 	m.onWay[j.ID] = j
 	w.pending += j.Need.slots()
 	w.since = 0
 	m.warming = append(m.warming, warmth{j.Hint, w.Name})
-	m.grants = append(m.grants, Grant{Job: j.ID, Worker: w.Name})
+	m.grants = append(m.grants, Grant{Job: j.ID, Worker: w.Name, InPlaceOf: j.tookFrom, RenewalTimeout: j.Need.RenewalTimeout})
 }
 
 func (m *model) remove(id fsm.JobID) *modelJob {
@@ -257,67 +370,4 @@ func (m *model) remove(id fsm.JobID) *modelJob {
 	j := m.jobs[i]
 	m.jobs = slices.Delete(m.jobs, i, i+1)
 	return j
-}
-
-func (m *model) queue(j *modelJob) {
-	m.jobs = append(m.jobs, j)
-	m.arrive(j)
-	m.run()
-}
-
-func (m *model) cancel(id fsm.JobID) {
-	if j := m.remove(id); j != nil {
-		if w := cmp.Or(j.reserved, j.claimed); w != nil {
-			m.stir(w)
-		}
-		m.run()
-	}
-}
-
-func (m *model) settle(id fsm.JobID, waits bool) {
-	j := m.onWay[id]
-	delete(m.onWay, id)
-	w := j.granted
-	j.granted = nil
-	w.pending -= j.Need.slots()
-	i := slices.Index(m.warming, warmth{j.Hint, w.Name})
-	m.warming = slices.Delete(m.warming, i, i+1)
-	m.stir(w)
-	if waits {
-		m.jobs = append(m.jobs, j)
-		m.arrive(j)
-	}
-	m.run()
-}
-
-func (m *model) setInactive(w *modelWorker, why string) {
-	if w.Inactive == why {
-		return
-	}
-	was := w.Inactive
-	w.Inactive = why
-	if why == "" {
-		m.stir(w)
-	} else if was == "" {
-		m.disperse(w)
-	}
-	m.run()
-}
-
-func (m *model) disperse(w *modelWorker) {
-	w.idle, w.since = false, 0
-	var back []*modelJob
-	for _, j := range m.jobs {
-		if j.reserved == w || j.claimed == w {
-			back = append(back, j)
-		}
-	}
-	for _, j := range back {
-		j.reserved, j.claimed, j.cost = nil, nil, 0
-		m.remove(j.ID)
-	}
-	slices.SortFunc(back, jobOrder)
-	for _, j := range back {
-		m.queue(j)
-	}
 }

@@ -1,16 +1,15 @@
 package plan
 
-// A job whose cache is being made on the worker for which it is reserved gains nothing by
-// starting at once: it would hold a slot and wait there for the build that makes it. Where
-// workers steal it is parked: that worker runs what else there is until then. Urgent jobs
-// are not: nothing that is less urgent goes before them, and perhaps they need not wait for
-// all of that build.
+// A job may be reserved for a worker that is still making its cache. If it started at once, it
+// would take a slot and wait there for that build. So if workers steal, the job is parked: its
+// worker runs other jobs until the cache is ready. Urgent jobs are never parked, because less
+// urgent ones would go before them.
 
-// cache is what one worker has built with one hint.
+// cache is a worker's cache for one hint.
 type cache struct{ worker, hint string }
 
-// parked says whether a job of the worker's own queue should wait for a build there. It
-// does not wait for one that takes longer than expected.
+// parked reports whether a reserved job should wait for a build on its worker. It does not wait
+// for a build that takes longer than expected.
 func (p *Pool) parked(w *worker, j *job) bool {
 	if !p.policy.Steal || j.hint == "" || j.urgent {
 		return false

@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// Costs are the estimates that weigh a cache against a wait, in milliseconds.
+// Costs are estimated build times in ms. They weigh a cache against a wait.
 type Costs struct {
 	Cached   int64
 	Uncached int64
@@ -19,85 +19,85 @@ type Costs struct {
 
 // Book knows what the pool has built before.
 type Book interface {
-	// All are called while a decision is made and must not block.
+	// These methods are called during a decision and must not block.
 
-	// Has says whether a worker has a cache hint.
+	// Has reports whether a worker has the cache for a hint.
 	Has(hint, worker string) bool
-	// Workers names those that have a cache hint, the latest first: at most so many.
+	// Workers returns up to most workers that have the cache for a hint, the latest first.
 	Workers(hint string, most int) []string
-	// Costs are what a job of the client with that hint is expected to take.
+	// Costs returns how long a job of a client with a hint should take.
 	Costs(client, hint string) Costs
 }
 
-// Policy is what a pool's configuration chooses.
+// Policy holds the settings of a pool that decisions depend on.
 type Policy struct {
-	// Steal lets an idle worker take a job that is reserved for a busy one once
-	// waiting would cost more than building here, and urgent jobs go before a
-	// worker's reserved ordinary ones.
+	// Steal lets idle workers take jobs that are reserved for busy ones, once waiting would
+	// cost more than building without the cache. Urgent jobs then go before a worker's reserved
+	// ordinary ones.
 	Steal bool
-	// MaxRunning and MaxRunningPerClient bound the jobs that run at once; 0: no limit.
+	// MaxRunning and MaxRunningPerClient limit how many jobs run at once; 0: no limit.
 	MaxRunning          int
 	MaxRunningPerClient int
-	// WideAfter is how long, in ms, a job that needs several slots is passed over at the
-	// head of the backlog before a worker gathers slots for it; 0: not at all.
+	// WideAfter is how long, in ms, smaller jobs go before a job at the head of the backlog
+	// that needs several slots. Then a worker gathers slots for it. 0: never.
 	WideAfter int64
 }
 
 // Grant is a decision: this worker runs this job.
 type Grant struct {
-	Job       fsm.JobID
-	Worker    string
-	InPlaceOf fsm.JobID // the job of the same client with which it trades places; 0: none
-	Leash     bool      // the worker must kill it when contact is lost
+	Job            fsm.JobID
+	Worker         string
+	InPlaceOf      fsm.JobID // the client's job that it trades places with; 0: none
+	RenewalTimeout bool      // the worker must kill it when contact is lost
 }
 
-// Pool plans for one pool. It is told what happens and answers with grants. A
-// new one plans nothing before Resume.
+// Pool is the plan of one pool. Its methods say what happened, and Take returns the decisions.
+// A new Pool decides nothing before Resume.
 type Pool struct {
 	policy Policy
 	book   Book
-	now    int64 // ms, as told last
+	now    int64 // ms, from Advance
 
-	hunting []*class // those in which idle workers look for jobs to steal
-	urgent  []*class // of these, those in which they look for urgent ones first
-	hunted  int64    // when they began to look last
+	searching []*class // classes in which idle workers look for jobs to steal
+	urgent    []*class // those in which they look for urgent jobs first
+	searched  int64    // when they last looked
 
 	jobs    map[fsm.JobID]*job
-	queued  int                    // of them, those not granted
-	lost    map[fsm.JobID][]string // of those that workers were lost with, these
+	queued  int                    // jobs that are not granted
+	lost    map[fsm.JobID][]string // workers that were lost while they ran a job
 	classes map[string]*class
 	workers map[string]*worker
 	leases  map[fsm.LeaseID]*lease
-	warming map[string][]string // hint -> workers with a grant on its way
-	making  map[cache]*lease    // the builds that make what will be cached
+	warming map[string][]string // hint -> workers with a grant whose outcome is not known yet
+	making  map[cache]*lease    // the builds that make a cache
 
-	all       *gate            // of the pool
-	clients   map[string]*gate // of those with jobs that run or wait at a gate
-	keys      map[string]*gate // by concurrency key
-	own       map[string]int   // limits of clients that have their own
+	all       *limit            // the pool's limit
+	clients   map[string]*limit // clients with jobs that run or wait for a limit
+	keys      map[string]*limit // by concurrency key
+	own       map[string]int    // clients that have their own limit
 	lanes     map[laneKey]*lane
 	laneNo    uint64
-	kept      map[fsm.LeaseID]string // leases that are over and still take their key
-	wide      *btree.BTreeG[*job]    // jobs of the backlog that are passed over
-	gatherers *btree.BTreeG[*worker] // those that gather slots for one
-	gathered  int64                  // when the workers were last looked at for the sake of those jobs
-	loads     *btree.BTreeG[*worker] // all, by what is reserved for them; nil: nobody has asked for that order
-	shy       []*class               // those that avoid workers
-	raised    int                    // jobs with a priority
-	some      [3]*gate               // what gatesOf returns
+	kept      map[fsm.LeaseID]string // ended leases that still take their concurrency key
+	wide      *btree.BTreeG[*job]    // jobs of the backlog that smaller ones may pass
+	gatherers *btree.BTreeG[*worker] // workers that gather slots for a job
+	gathered  int64                  // when workers last started to gather slots
+	loads     *btree.BTreeG[*worker] // all workers, by reserved work; nil until it is needed
+	shy       []*class               // classes that avoid workers
+	raised    int                    // number of jobs with a priority
+	some      [3]*limit              // returned by limitsOf, to save memory
 
 	paused   bool
 	asking   []*worker
 	turn     uint64
 	grants   []Grant
-	unplaced int // slots that submits on their way need, and have no worker for
+	unplaced int // slots for submits in flight that have no worker
 	idleFree int // free slots of all idle workers
 	sweepAt  int
-	reserved int    // jobs on workers' own queues
-	looks    uint64 // at the workers, to say why jobs wait; from 1
+	reserved int    // jobs in workers' own queues
+	looks    uint64 // counts calls of LookAgain, from 1
 }
 
-// New returns a pool without jobs and workers.
+// New returns a pool without jobs or workers.
 func New(policy Policy, book Book) *Pool {
 	return &Pool{
 		policy: policy, book: book, paused: true, sweepAt: sweepFrom, looks: 1,
@@ -110,41 +110,41 @@ func New(policy Policy, book Book) *Pool {
 		making:    map[cache]*lease{},
 		wide:      newTree(passedLonger),
 		gatherers: newTree(func(a, b *worker) bool { return a.name < b.name }),
-		all:       newGate(policy.MaxRunning),
-		clients:   map[string]*gate{},
-		keys:      map[string]*gate{},
+		all:       newLimit(policy.MaxRunning),
+		clients:   map[string]*limit{},
+		keys:      map[string]*limit{},
 		own:       map[string]int{},
 		lanes:     map[laneKey]*lane{},
 		kept:      map[fsm.LeaseID]string{},
 	}
 }
 
-// SetPolicy changes decisions to come.
+// SetPolicy changes the policy for later decisions.
 func (p *Pool) SetPolicy(policy Policy) {
 	limits := policy.MaxRunning != p.policy.MaxRunning || policy.MaxRunningPerClient != p.policy.MaxRunningPerClient
 	p.policy, p.loads = policy, nil
 	if limits {
-		p.regate()
+		p.reapplyLimits()
 	}
 	p.run()
 }
 
-// Advance tells the time. Now and then idle workers take jobs that have waited too
-// long for another one, and those that gather slots look at what may fill in.
+// Advance says what time it is. Now and then, idle workers look for jobs that have waited too
+// long for another worker, and workers that gather slots look for small jobs that fit in.
 func (p *Pool) Advance(now int64) {
 	p.now = max(p.now, now)
 	p.gatherForWide()
-	if p.now-p.hunted < huntEvery || !p.Restless() {
+	if p.now-p.searched < searchEvery || !p.Restless() {
 		return
 	}
-	p.hunt()
+	p.search()
 	for _, w := range p.gatherers.Items() {
 		p.stir(w)
 	}
 	p.run()
 }
 
-// Restless says whether the passing of time alone may lead to a decision.
+// Restless reports whether time alone may lead to a decision.
 func (p *Pool) Restless() bool {
 	return p.canSteal() || !p.paused && p.wide.Len()+p.gatherers.Len() > 0
 }
@@ -153,8 +153,9 @@ func (p *Pool) canSteal() bool {
 	return p.policy.Steal && !p.paused && p.idleFree > 0 && p.reserved > 0
 }
 
-// Reset forgets all jobs and leases but the grants on their way, keeps the
-// workers, and pauses: what the state holds is to be told again, then Resume.
+// Reset removes all jobs and leases, except grants whose outcome is not known yet. It keeps the
+// workers and pauses the pool. Then the state's jobs and leases must be added again, and Resume
+// called.
 func (p *Pool) Reset() {
 	p.paused = true
 	for _, w := range p.workers {
@@ -168,11 +169,11 @@ func (p *Pool) Reset() {
 	p.asking, p.loads = nil, nil
 	clear(p.leases)
 	clear(p.making)
-	p.resetGates()
+	p.resetLimits()
 	p.wide.Clear()
 	p.gatherers.Clear()
 	p.classes, p.shy = map[string]*class{}, nil
-	p.queued, p.reserved, p.hunting, p.urgent = 0, 0, nil, nil
+	p.queued, p.reserved, p.searching, p.urgent = 0, 0, nil, nil
 	for id, j := range p.jobs {
 		if j.place == granted {
 			p.untrade(j)
@@ -188,7 +189,7 @@ func (p *Pool) Reset() {
 	}
 }
 
-// Load queues jobs, about n, that come in the order of the backlog, while paused.
+// Load adds about n jobs in the order of the backlog, while the pool is paused.
 func (p *Pool) Load(n int, jobs iter.Seq[Job]) {
 	old := p.jobs
 	p.jobs = make(map[fsm.JobID]*job, n+len(old))
@@ -200,7 +201,7 @@ func (p *Pool) Load(n int, jobs iter.Seq[Job]) {
 	}
 }
 
-// Resume begins planning, after New or Reset.
+// Resume starts planning after New or Reset.
 func (p *Pool) Resume() {
 	p.paused, p.asking = false, nil
 	for _, w := range p.workers {
@@ -219,30 +220,30 @@ func (p *Pool) Resume() {
 	p.run()
 }
 
-// byTurn are the workers, the one that has waited longest first.
+// byTurn returns the workers, the one that has waited longest first.
 func (p *Pool) byTurn() []*worker {
 	return slices.SortedFunc(maps.Values(p.workers), func(a, b *worker) int {
 		return cmp.Or(cmp.Compare(a.since, b.since), cmp.Compare(a.name, b.name))
 	})
 }
 
-// resetGates forgets what waits at the gates and the leases that take room.
-func (p *Pool) resetGates() {
+// resetLimits removes all jobs that wait for limits, and the leases that count against them.
+func (p *Pool) resetLimits() {
 	clear(p.lanes)
 	clear(p.kept)
-	for _, gates := range []map[string]*gate{p.clients, p.keys, {"": p.all}} {
-		for name, g := range gates {
+	for _, limits := range []map[string]*limit{p.clients, p.keys, {"": p.all}} {
+		for name, g := range limits {
 			g.leased = 0
 			g.lanes.Clear()
 			if g.used() == 0 && g != p.all {
-				delete(gates, name)
+				delete(limits, name)
 			}
 		}
 	}
 }
 
-// Queue tells that a job waits. A job that is known already stays as it is; one that
-// is granted is in the backlog again, its lease over, before Settle tells of the grant.
+// Queue adds a waiting job. A known job stays as it is. A granted job may wait again, its lease
+// over, before Settle reports the grant.
 func (p *Pool) Queue(j Job) {
 	if r := p.add(j); r != nil {
 		p.enter(r)
@@ -272,8 +273,7 @@ func (p *Pool) add(j Job) *job {
 	return r
 }
 
-// Remove tells that a job no longer waits. One that is granted stays so until
-// Settle.
+// Remove removes a job that no longer waits. A granted job stays until Settle.
 func (p *Pool) Remove(id fsm.JobID) {
 	j, ok := p.jobs[id]
 	if !ok {
@@ -320,7 +320,7 @@ func (p *Pool) stay(j *job) {
 	}
 }
 
-// unlink takes a job from the queue on which it waits.
+// unlink removes a job from the queue in which it waits.
 func (p *Pool) unlink(j *job) {
 	switch j.place {
 	case waiting:
@@ -343,14 +343,13 @@ func (p *Pool) unlink(j *job) {
 	j.place, j.worker, j.cost = nowhere, nil, 0
 }
 
-// Queued is how many jobs wait.
+// Queued returns how many jobs wait.
 func (p *Pool) Queued() int { return p.queued }
 
-// FreeSlots is how many slots of idle workers are free.
+// FreeSlots returns how many slots of idle workers are free.
 func (p *Pool) FreeSlots() int { return p.idleFree }
 
-// Workload is the cost of the jobs that wait for this worker, in milliseconds,
-// and how many they are.
+// Workload returns the number of jobs that wait for a worker, and their cost in ms.
 func (p *Pool) Workload(name string) (cost int64, jobs int) {
 	w, ok := p.workers[name]
 	if !ok {

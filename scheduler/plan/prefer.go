@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	// latest is how many workers with a cache hint are thought of where workers steal.
+	// latest is how many workers with a cache hint are considered with stealing.
 	latest = 32
-	// lightest is how many workers are thought of where they do not, and more than latest
-	// have the hint: those with the least work reserved.
+	// lightest is how many workers are considered without stealing, if more than latest have
+	// the hint: those with the least reserved work.
 	lightest = 1000
 )
 
@@ -25,23 +25,23 @@ func (p *Pool) prefer(j *job) bool {
 	return true
 }
 
-// preferred is the least loaded of the workers that have the cache hint and
-// would not make the job wait longer than it takes without the cache, and what
-// the job costs there. Those that were lost with the job are left out.
+// preferred returns the worker with the cache where the job would wait least, and what the job
+// costs there. It returns nil if the wait would be longer than a build without the cache. It
+// leaves out workers that were lost with the job.
 func (p *Pool) preferred(client, hint string, c *class, lost []string) (best *worker, cost int64) {
 	if hint == "" {
 		return nil, 0
 	}
 	costs := p.book.Costs(client, hint)
 	if p.policy.Steal {
-		return p.soonestWith(hint, c, lost, costs.patience()), costs.Cached
+		return p.soonestWith(hint, c, lost, costs.cacheWait()), costs.Cached
 	}
 	return p.lightestWith(hint, c, lost, costs.Uncached), costs.Cached
 }
 
-// soonestWith is the worker with a cache hint on which a job would wait least, and no
-// longer than most. Only the latest ones are looked at, and idle ones, so that a hint which
-// a thousand workers have costs no more than others.
+// soonestWith returns the worker with the cache where a job would wait least, but at most so
+// long. It only considers idle workers and the latest ones, so that a hint known to a thousand
+// workers costs no more than others.
 func (p *Pool) soonestWith(hint string, c *class, lost []string, most int64) (best *worker) {
 	least := int64(0)
 	warming, having := p.warming[hint], p.book.Workers(hint, latest)
@@ -65,8 +65,8 @@ func (p *Pool) soonestWith(hint string, c *class, lost []string, most int64) (be
 	return best
 }
 
-// idleWith is an idle worker that has slots for a job and its cache hint, of those that
-// have waited longest, where more workers have the hint than are named.
+// idleWith returns an idle worker that has the cache and enough slots, if more workers have the
+// hint than named lists. It only considers those that have waited longest.
 func (p *Pool) idleWith(hint string, named []string, c *class, lost []string) (idle *worker) {
 	if len(named) < latest {
 		return nil
@@ -82,9 +82,9 @@ func (p *Pool) idleWith(hint string, named []string, c *class, lost []string) (i
 	return idle
 }
 
-// lightestWith is the worker with a cache hint that has the least work reserved, and no
-// more than most: OCluster's choice. Where so many have the hint that not each can be looked
-// at, the workers are, in the order in which they would be chosen.
+// lightestWith returns the worker with the cache that has the least reserved work, but at most
+// so much. This is OCluster's choice. If too many workers have the hint, it goes through the
+// workers in order of preference instead.
 func (p *Pool) lightestWith(hint string, c *class, lost []string, most int64) (best *worker) {
 	consider := func(w *worker) {
 		if w != nil && w.active() && w.workload <= most && c.fits(w) && !slices.Contains(lost, w.name) && (best == nil || lighter(w, best)) {
@@ -114,8 +114,7 @@ func (p *Pool) lightestWith(hint string, c *class, lost []string, most int64) (b
 	return best
 }
 
-// lighter orders workers as OCluster prefers them for their caches: the one with the least
-// work reserved, and of equals the last by name.
+// lighter is OCluster's order of preference: least reserved work first, then the last name.
 func lighter(a, b *worker) bool {
 	if a.workload != b.workload {
 		return a.workload < b.workload
@@ -123,7 +122,7 @@ func lighter(a, b *worker) bool {
 	return a.name > b.name
 }
 
-// byLoad is all workers, the lightest first. The order is kept from the first time on.
+// byLoad returns all workers in that order. The tree is kept after the first call.
 func (p *Pool) byLoad() *btree.BTreeG[*worker] {
 	if p.loads == nil {
 		p.loads = newTree(lighter)

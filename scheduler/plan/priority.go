@@ -9,12 +9,11 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// A client's jobs with a priority go before its others, in their places: what comes
-// first in the backlog says whose turn it is, and of that client the job with the
-// highest priority is taken. The two trade their fair start times, here at once and
-// in the state when the grant is applied.
+// Priorities order the jobs of one client, and take nothing from others. When it is a client's
+// turn in the backlog, its waiting job with the highest priority starts instead. The two jobs
+// trade their fair start times, here at once, and in the state when the grant is applied.
 
-// raisedLess orders jobs with a priority by client, so that its best is found.
+// raisedLess orders jobs with a priority by client, then the highest priority first.
 func raisedLess(a, b *job) bool {
 	if a.client != b.client {
 		return a.client < b.client
@@ -22,21 +21,31 @@ func raisedLess(a, b *job) bool {
 	return goesFirst(a, b)
 }
 
-// favourite is the first job of a tree that goes before j: of its client, as urgent,
-// with a higher priority.
-func favourite(raised *btree.BTreeG[*job], j *job) (best *job) {
+// favourite returns the first job of a tree that goes before j: from the same client, as
+// urgent, and with a higher priority.
+func favourite(raised *btree.BTreeG[*job], j *job) *job {
+	return favouriteOf(raised, j, func(*job) bool { return true })
+}
+
+// favouriteOf returns the first such job that is wanted. It looks at a few only.
+func favouriteOf(raised *btree.BTreeG[*job], j *job, wanted func(*job) bool) (best *job) {
+	looked := 0
 	head := &job{client: j.client, urgent: j.urgent, priority: math.MaxUint32, fairStart: math.MinInt64}
 	raised.Ascend(head, func(o *job) bool {
-		if o.client == j.client && o.urgent == j.urgent && o.priority > j.priority {
+		if o.client != j.client || o.urgent != j.urgent || o.priority <= j.priority {
+			return false
+		}
+		if wanted(o) {
 			best = o
 		}
-		return false
+		looked++
+		return best == nil && looked < deep
 	})
 	return best
 }
 
-// whatIsAhead says what is before a waiting job, of which so many jobs are ahead in the
-// backlog: priorities trade these places among a client's jobs.
+// whatIsAhead says what is before a waiting job. ahead is the number of jobs before it in the
+// backlog, which priorities may trade among a client's jobs.
 func (p *Pool) whatIsAhead(j *job, ahead int) string {
 	switch p.firstOf(j) {
 	case nil:
@@ -47,17 +56,17 @@ func (p *Pool) whatIsAhead(j *job, ahead int) string {
 		}
 		return "no jobs ahead"
 	}
-	return fmt.Sprintf("other jobs of client %s go first, by their priority", j.client)
+	return fmt.Sprintf("other jobs of client %s go first because of their priority", j.client)
 }
 
-// firstOf is what goes first of the waiting jobs of j's client, as urgent as j, if
-// one of them that can run has a priority.
+// firstOf returns the job that goes first among those of j's client that are as urgent as j, if
+// any of them that can run has a priority.
 func (p *Pool) firstOf(j *job) (best *job) {
 	if p.raised == 0 {
 		return nil
 	}
 	ordinary := &job{client: j.client, urgent: j.urgent}
-	for _, c := range p.classes { // in no order that means anything
+	for _, c := range p.classes { // the order does not matter
 		o := favourite(c.raised, ordinary)
 		if o != nil && (best == nil || goesFirst(o, best)) && p.chances(c).none == "" {
 			best = o
@@ -66,13 +75,13 @@ func (p *Pool) firstOf(j *job) (best *job) {
 	return best
 }
 
-// favoured is what a worker takes when it is the turn of j, a waiting job.
+// favoured returns the job that a worker takes when it is j's turn.
 func (p *Pool) favoured(w *worker, j *job) *job {
 	if j == nil || p.raised == 0 || j.place != waiting {
 		return j
 	}
 	best := j
-	for _, c := range w.fits { // in no order that means anything
+	for _, c := range w.fits { // the order does not matter
 		if c.slots > max(w.free(), j.slots()) {
 			continue
 		}
@@ -84,9 +93,9 @@ func (p *Pool) favoured(w *worker, j *job) *job {
 	return best
 }
 
-// trade gives best the place of j, and j its own, until the state does the same or
-// nothing comes of it. A job is in one trade at a time: where j has got its place by one,
-// best trades with the job that the state has there.
+// trade exchanges the places of two jobs, until the state does the same or the grant fails. A
+// job is in one trade at a time: if j already traded, best trades with the job that owns the
+// place in the state.
 func (p *Pool) trade(best, j *job) {
 	if best == j || !before(j, best) {
 		return
@@ -99,7 +108,7 @@ func (p *Pool) trade(best, j *job) {
 	p.swap(best, j)
 }
 
-// swap is trade for two jobs that are where the state has them.
+// swap is trade for two jobs that are in their own places.
 func (p *Pool) swap(best, j *job) {
 	if !before(j, best) {
 		return
@@ -109,7 +118,7 @@ func (p *Pool) swap(best, j *job) {
 	p.rekey(best, j.told)
 }
 
-// untrade ends the trade that a job is in: both are where the state has them.
+// untrade returns a job, and the one that it traded with, to their own places.
 func (p *Pool) untrade(j *job) {
 	other := j.traded
 	if other == nil {
@@ -120,7 +129,8 @@ func (p *Pool) untrade(j *job) {
 	p.rekey(j, j.told)
 }
 
-// Move tells that a job has another fair start time. What it has traded is that one.
+// Move changes a job's fair start time in the state. If the job has traded places, its partner
+// gets the new time.
 func (p *Pool) Move(id fsm.JobID, fairStart int64) {
 	j, ok := p.jobs[id]
 	if !ok || j.told == fairStart {
@@ -139,7 +149,7 @@ func (p *Pool) Move(id fsm.JobID, fairStart int64) {
 	p.run()
 }
 
-// rekey changes a job's fair start time, by which it lies in trees.
+// rekey changes a job's fair start time, and with it the job's position in trees.
 func (p *Pool) rekey(j *job, fairStart int64) {
 	trees := []*btree.BTreeG[*job]{}
 	for _, l := range j.lanes {

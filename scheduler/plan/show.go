@@ -8,11 +8,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// What follows shows a pool to an operator: the same for the leader and for a
-// simulation.
+// This file describes a pool to operators. The leader and the simulation both use it.
 
-// ShowQueue lists the first jobs that wait in a pool, at most so many: its backlog, and
-// behind that, with the reason, jobs in back-off. Tell then adds why the others wait.
+// ShowQueue lists up to most waiting jobs: the backlog, then jobs in back-off with the reason.
+// Tell adds why the others wait.
 func ShowQueue(s *fsm.State, pool string, now int64, most int) (queue []*pb.JobView) {
 	for j := range s.Queue(pool) {
 		if len(queue) == most {
@@ -31,26 +30,17 @@ func ShowQueue(s *fsm.State, pool string, now int64, most int) (queue []*pb.JobV
 	return queue
 }
 
-// WhyBackoff says until when a job is in back-off, and after what.
+// WhyBackoff says until when a job is in back-off, and what happened to its last attempt.
 func WhyBackoff(s *fsm.State, j *fsm.Job, now int64) string {
 	attempts := uint32(0)
 	if p, ok := s.Pool(j.Pool); ok {
 		attempts = p.Limits().Attempts
 	}
 	wait := time.Duration(max(j.NotBefore-now, 0)) * time.Millisecond
-	return fmt.Sprintf("in back-off for another %v, then attempt %d of %d: %s", wait.Round(100*time.Millisecond), j.Failures+1, attempts, AttemptEnd(j.Last()))
+	return fmt.Sprintf("attempt %d of %d may start in %v; %s", j.Failures+1, attempts, wait.Round(100*time.Millisecond), j.Last().End())
 }
 
-// AttemptEnd says how an attempt ended, in half a sentence.
-func AttemptEnd(a *fsm.Attempt) string {
-	text := fmt.Sprintf("attempt %d on worker %s ended as %s", a.No, a.Worker, fsm.OutcomeName(a.Outcome.GetKind()))
-	if m := a.Outcome.GetMessage(); m != "" {
-		text += " (" + m + ")"
-	}
-	return text
-}
-
-// ShowShares lists what the clients have in a pool.
+// ShowShares lists the jobs and shares of all clients in a pool.
 func ShowShares(s *fsm.State, pool string) (shares []*pb.ShareView) {
 	for h := range s.Shares(pool) {
 		v := &pb.ShareView{
@@ -64,13 +54,13 @@ func ShowShares(s *fsm.State, pool string) (shares []*pb.ShareView) {
 	return shares
 }
 
-// Tell adds to the head of the backlog why its jobs wait, and for which worker if
-// it is one.
+// Tell adds to the first jobs of the backlog why they wait, and the worker that they are
+// reserved for.
 func (p *Pool) Tell(queue []*pb.JobView) {
 	p.LookAgain()
 	for ahead, q := range queue {
 		if q.NotBeforeMs != 0 {
-			return // what is in back-off is no part of the plan
+			return // jobs in back-off are not planned
 		}
 		id := fsm.JobID(q.Job)
 		q.Why = p.Why(id, ahead)
@@ -80,8 +70,7 @@ func (p *Pool) Tell(queue []*pb.JobView) {
 	}
 }
 
-// ShowWorker adds to a worker what it runs and what waits for it, at most so many
-// jobs of each.
+// ShowWorker lists what a worker runs, and what waits for it, up to most jobs of each.
 func (p *Pool) ShowWorker(s *fsm.State, w *pb.Worker, most int) *pb.WorkerView {
 	v := &pb.WorkerView{Worker: w}
 	for j := range s.WorkerLeases(w.Pool, w.Name) {

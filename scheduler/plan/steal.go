@@ -7,38 +7,36 @@ import (
 )
 
 const (
-	// huntEvery is how many ms pass before idle workers look for jobs to steal again:
-	// a look costs more than the decisions that every event asks for.
-	huntEvery = 1000
-	// prizes is how many jobs of a class they look at each time.
+	// searchEvery is how often idle workers look for jobs to steal, in ms. A search costs more
+	// than an ordinary decision.
+	searchEvery = 1000
+	// prizes is how many jobs of a class a search looks at.
 	prizes = 32
 )
 
-// hunt has idle workers look for jobs that are reserved for busy ones, in each class for
-// which there are both.
-func (p *Pool) hunt() {
-	p.hunted, p.hunting, p.urgent = p.now, p.hunting[:0], nil
+// search makes idle workers look for jobs that are reserved for busy ones.
+func (p *Pool) search() {
+	p.searched, p.searching, p.urgent = p.now, p.searching[:0], nil
 	if !p.canSteal() {
 		return
 	}
 	for _, c := range p.classes {
 		if c.reserved.Len() > 0 && c.able.Len() > 0 {
-			p.hunting = append(p.hunting, c)
+			p.searching = append(p.searching, c)
 		}
 	}
-	slices.SortFunc(p.hunting, func(a, b *class) int { return strings.Compare(a.key, b.key) })
-	for _, c := range p.hunting {
+	slices.SortFunc(p.searching, func(a, b *class) int { return strings.Compare(a.key, b.key) })
+	for _, c := range p.searching {
 		if first(c.reserved).urgent {
 			p.urgent = append(p.urgent, c)
 		}
 	}
 }
 
-// steal gives an idle worker one job that is reserved for a busy one and would
-// wait there for longer than it is worth.
+// steal gives an idle worker one job that would otherwise wait too long for a busy one.
 func (p *Pool) steal() bool {
-	for len(p.hunting) > 0 && p.canSteal() {
-		look, classes := p.prize, &p.hunting
+	for len(p.searching) > 0 && p.canSteal() {
+		look, classes := p.prize, &p.searching
 		if len(p.urgent) > 0 {
 			look, classes = p.urgentPrize, &p.urgent
 		}
@@ -52,7 +50,7 @@ func (p *Pool) steal() bool {
 		p.stir(thief)
 		return true
 	}
-	p.hunting, p.urgent = nil, nil
+	p.searching, p.urgent = nil, nil
 	return false
 }
 
@@ -70,9 +68,8 @@ func (p *Pool) urgentPrize(c *class) (thief *worker, prize *job) {
 	return thief, prize
 }
 
-// prize looks at some of a class's reserved jobs: first at those that come last in the
-// backlog, since they wait longest, and each time at those after the ones before, so that
-// it comes to all.
+// prize looks at some reserved jobs of a class. It begins with the last ones of the backlog,
+// which wait longest, and continues from there at the next search.
 func (p *Pool) prize(c *class) (thief *worker, prize *job) {
 	looked := 0
 	look := func(j *job) bool {
@@ -90,14 +87,14 @@ func (p *Pool) prize(c *class) (thief *worker, prize *job) {
 	return thief, prize
 }
 
-// thief is an idle worker on which a job that is reserved for w would end sooner:
-// one that has its cache too, else the one that has waited longest.
+// thief returns an idle worker on which a job reserved for w would end sooner: one that has the
+// cache too, or the one that has waited longest.
 func (p *Pool) thief(w *worker, j *job) *worker {
 	longest, lost := p.longestIdle(j.class.able, j), p.lost[j.id]
 	if longest == nil {
 		return nil
 	}
-	if p.wasLost(longest, j) { // nobody else is idle
+	if p.wasLost(longest, j) { // no other worker is idle
 		lost = nil
 	}
 	wait := p.delay(w, j.slots(), w.workload-j.cost)
@@ -113,19 +110,19 @@ func (p *Pool) thief(w *worker, j *job) *worker {
 	if v := p.idleWith(j.hint, names, j.class, lost); v != nil && v != w {
 		return v
 	}
-	if longest == w || wait <= p.book.Costs(j.client, j.hint).patience() {
+	if longest == w || wait <= p.book.Costs(j.client, j.hint).cacheWait() {
 		return nil
 	}
 	return longest
 }
 
-// patience is how long a job waits for its cache rather than be built without: as
-// long as that would take more, and a fourth longer, since it would take the slot
-// from others as well.
-func (c Costs) patience() int64 { return (c.Uncached - c.Cached) * 5 / 4 }
+// cacheWait returns how long a job waits for its cache before it is built without. That is the
+// time that the cache saves and a fourth more, because building without it takes the slot from
+// other jobs for longer.
+func (c Costs) cacheWait() int64 { return (c.Uncached - c.Cached) * 5 / 4 }
 
-// delay is how long a job is expected to wait for a worker: until enough of the builds
-// there have ended, and for the work that is reserved before it.
+// delay returns how long a job should have to wait for a worker: until enough builds there have
+// ended, and the work reserved before it is done.
 func (p *Pool) delay(w *worker, slots int, workload int64) int64 {
 	if w.free() >= slots && workload == 0 {
 		return 0
@@ -138,13 +135,13 @@ func (p *Pool) delay(w *worker, slots int, workload int64) int64 {
 		until, _ := p.gathering(w, slots, p.left)
 		return wait + max(until, 1)
 	case len(w.held) == 0:
-		return wait + 1 // for grants on their way, of which nothing is known yet
+		return wait + 1 // nothing is known yet of grants in flight
 	}
 	return wait + p.soonest(w)
 }
 
-// soonest is how long it should take until the first of a worker's builds ends. It is
-// worked out once for each time that the planner is told.
+// soonest returns when the first of a worker's builds should end, in ms from now. It computes
+// that once for each time that Advance gives.
 func (p *Pool) soonest(w *worker) int64 {
 	if w.asOf != p.now || p.now == 0 {
 		first := slices.MinFunc(w.held, func(a, b *lease) int { return cmp.Compare(p.left(a), p.left(b)) })
@@ -153,8 +150,8 @@ func (p *Pool) soonest(w *worker) int64 {
 	return w.soonest
 }
 
-// left is how long a build is expected to go on. One that has taken longer than
-// it should, or of which nothing is known, may well take as long again.
+// left returns how long a build should continue. If it has taken longer than expected, or
+// nothing is known of it, it may take as long again.
 func (p *Pool) left(l *lease) int64 {
 	ran := max(p.now-l.started, 0)
 	if ran < l.takes {

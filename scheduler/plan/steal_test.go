@@ -159,7 +159,7 @@ func TestAPopularHintIsBounded(t *testing.T) {
 	for id := range fsm.JobID(1500) {
 		p.Queue(Job{ID: id + 1, Hint: "h", Need: Need{Slots: 1}})
 	}
-	p.Advance(huntEvery)
+	p.Advance(searchEvery)
 	if n := len(p.Take()); n != 1000 || book.most > latest {
 		t.Errorf("%d of 1000 slots are taken; %d workers were thought of at once, the most is %d", n, book.most, latest)
 	}

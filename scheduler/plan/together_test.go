@@ -18,7 +18,7 @@ import (
 func TestWithTheState(t *testing.T) {
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			o := newOffice(t, seed)
+			o := newSimLeader(t, seed)
 			for range 300 {
 				o.step()
 				if o.listen(o.random.IntN(3) == 0); t.Failed() {
@@ -30,8 +30,8 @@ func TestWithTheState(t *testing.T) {
 	}
 }
 
-// office is a leader with its state, on virtual time.
-type office struct {
+// simLeader is a leader with its state, on virtual time.
+type simLeader struct {
 	t       *testing.T
 	random  *rand.Rand
 	state   *fsm.State
@@ -42,16 +42,16 @@ type office struct {
 	closing bool
 }
 
-const officePool = "p"
+const simPool = "p"
 
-func newOffice(t *testing.T, seed uint64) *office {
-	o := &office{t: t, random: rand.New(rand.NewPCG(seed, 5)), now: 1_000_000, state: fsm.New()}
+func newSimLeader(t *testing.T, seed uint64) *simLeader {
+	o := &simLeader{t: t, random: rand.New(rand.NewPCG(seed, 5)), now: 1_000_000, state: fsm.New()}
 	o.pool = New(Policy{}, stateBook{o.state})
 	o.do(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.FeatureLevel}}})
-	o.do(fsmtest.CreatePool(officePool, o.config()))
+	o.do(fsmtest.CreatePool(simPool, o.config()))
 	for i := range 3 {
 		o.do(fsmtest.AddClient(fmt.Sprint("c", i), 1))
-		o.do(fsmtest.RegisterWorker(officePool, fmt.Sprint("w", i), uint32(1+o.random.IntN(4)), o.labels()...))
+		o.do(fsmtest.RegisterWorker(simPool, fmt.Sprint("w", i), uint32(1+o.random.IntN(4)), o.labels()...))
 	}
 	o.rebuild()
 	for i := range 3 {
@@ -62,13 +62,13 @@ func newOffice(t *testing.T, seed uint64) *office {
 
 type stateBook struct{ s *fsm.State }
 
-func (b stateBook) Has(hint, worker string) bool { return b.s.HasHint(officePool, hint, worker) }
+func (b stateBook) Has(hint, worker string) bool { return b.s.HasHint(simPool, hint, worker) }
 func (b stateBook) Workers(hint string, most int) []string {
-	return WorkersOf(b.s, officePool, hint, most)
+	return WorkersOf(b.s, simPool, hint, most)
 }
-func (b stateBook) Costs(client, hint string) Costs { return CostsOf(b.s, officePool, client, hint) }
+func (b stateBook) Costs(client, hint string) Costs { return CostsOf(b.s, simPool, client, hint) }
 
-func (o *office) config() *pb.PoolConfig {
+func (o *simLeader) config() *pb.PoolConfig {
 	c := &pb.PoolConfig{Learn: pb.Switch(1 + o.random.IntN(2)), Steal: pb.Switch(1 + o.random.IntN(2)), Attempts: 30, BackoffMs: 1, MaxBackoffMs: 2}
 	if o.random.IntN(2) == 0 {
 		c.MaxRunning, c.MaxRunningPerClient = int64(o.random.IntN(5)), int64(o.random.IntN(4))
@@ -76,7 +76,7 @@ func (o *office) config() *pb.PoolConfig {
 	return c
 }
 
-func (o *office) labels() (labels []*pb.Label) {
+func (o *simLeader) labels() (labels []*pb.Label) {
 	if o.random.IntN(2) == 0 {
 		labels = append(labels, &pb.Label{Name: "arch", Value: "arm"})
 	}
@@ -84,14 +84,14 @@ func (o *office) labels() (labels []*pb.Label) {
 }
 
 // do applies a command; what happens is heard of later.
-func (o *office) do(c *pb.Command) fsm.Result {
+func (o *simLeader) do(c *pb.Command) fsm.Result {
 	r := o.state.Apply(fsmtest.At(o.now, c))
 	o.events = append(o.events, r.Events...)
 	return r
 }
 
 // listen takes in what has happened, and what became of proposals, or of some.
-func (o *office) listen(all bool) {
+func (o *simLeader) listen(all bool) {
 	notes, late := o.settled, []func(){}
 	if !all {
 		n := o.random.IntN(len(notes) + 1)
@@ -103,10 +103,10 @@ func (o *office) listen(all bool) {
 		f := FactOf(o.state, &e)
 		switch e.Kind {
 		case fsm.PoolChanged:
-			p, _ := o.state.Pool(officePool)
+			p, _ := o.state.Pool(simPool)
 			o.pool.SetPolicy(PolicyOf(p.Limits()))
 		case fsm.ClientChanged:
-			e.Pool = officePool
+			e.Pool = simPool
 		case fsm.WorkerPaused:
 			o.activate(e.Worker)
 		}
@@ -124,11 +124,11 @@ func (o *office) listen(all bool) {
 	}
 }
 
-func (o *office) grant(g Grant) {
+func (o *simLeader) grant(g Grant) {
 	o.sometimes()
 	c := fsmtest.Grant(g.Job, g.Worker)
 	c.GetGrantLease().InPlaceOf = uint64(g.InPlaceOf)
-	if g.Leash {
+	if g.RenewalTimeout {
 		c.GetGrantLease().LeashMs = 15_000
 	}
 	r := o.do(c)
@@ -140,14 +140,14 @@ func (o *office) grant(g Grant) {
 }
 
 // sometimes something else happens right before or after a grant.
-func (o *office) sometimes() {
+func (o *simLeader) sometimes() {
 	if !o.closing && o.random.IntN(8) == 0 {
 		o.step()
 	}
 }
 
-func (o *office) activate(worker string) {
-	w, _ := o.state.Worker(officePool, worker)
+func (o *simLeader) activate(worker string) {
+	w, _ := o.state.Worker(simPool, worker)
 	why := ""
 	if w.Pause != nil {
 		why = w.Pause.Words()
@@ -155,25 +155,25 @@ func (o *office) activate(worker string) {
 	o.pool.SetInactive(worker, why)
 }
 
-func (o *office) join(worker string) {
-	w, _ := o.state.Worker(officePool, worker)
-	o.pool.Join(Worker{Name: worker, Slots: w.Slots, Labels: w.Labels, Leashes: true})
+func (o *simLeader) join(worker string) {
+	w, _ := o.state.Worker(simPool, worker)
+	o.pool.Join(Worker{Name: worker, Slots: w.Slots, Labels: w.Labels, RenewalTimeouts: true})
 	o.activate(worker)
 }
 
 // rebuild tells the planner all anew, as after a loss of events.
-func (o *office) rebuild() {
+func (o *simLeader) rebuild() {
 	o.events = nil
-	p, _ := o.state.Pool(officePool)
+	p, _ := o.state.Pool(simPool)
 	o.pool.SetPolicy(PolicyOf(p.Limits()))
 	o.pool.Rebuild(o.state, p)
-	for w := range o.state.Workers(officePool) {
+	for w := range o.state.Workers(simPool) {
 		o.activate(w.Name)
 	}
 	o.pool.Resume()
 }
 
-func (o *office) step() {
+func (o *simLeader) step() {
 	worker := fmt.Sprint("w", o.random.IntN(3))
 	switch n := o.random.IntN(40); {
 	case n < 14:
@@ -181,7 +181,7 @@ func (o *office) step() {
 	case n < 24:
 		o.end(func(j *fsm.Job) *pb.Command {
 			kinds := []pb.OutcomeKind{pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_WORKER_ERROR}
-			return fsmtest.Finish(j.Lease, fsmtest.Holder(officePool, j.Worker()), kinds[o.random.IntN(3)])
+			return fsmtest.Finish(j.Lease, fsmtest.Holder(simPool, j.Worker()), kinds[o.random.IntN(3)])
 		})
 	case n < 27:
 		o.end(func(j *fsm.Job) *pb.Command {
@@ -192,12 +192,12 @@ func (o *office) step() {
 	case n < 32:
 		o.free()
 	case n < 33:
-		o.do(&pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{Pool: officePool, Names: []string{worker}, Resume: o.random.IntN(2) == 0}}})
+		o.do(&pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{Pool: simPool, Names: []string{worker}, Resume: o.random.IntN(2) == 0}}})
 	case n < 34:
-		o.do(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: officePool, Config: o.config()}}})
+		o.do(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: simPool, Config: o.config()}}})
 	case n < 35:
 		most := int64(o.random.IntN(3))
-		o.do(&pb.Command{Op: &pb.Command_SetAllowance{SetAllowance: &pb.SetAllowance{Client: fmt.Sprint("c", o.random.IntN(3)), Pool: officePool, MaxRunning: &most}}})
+		o.do(&pb.Command{Op: &pb.Command_SetAllowance{SetAllowance: &pb.SetAllowance{Client: fmt.Sprint("c", o.random.IntN(3)), Pool: simPool, MaxRunning: &most}}})
 	case n < 36:
 		o.pool.Leave(worker)
 		o.join(worker)
@@ -210,7 +210,7 @@ func (o *office) step() {
 		o.do(fsmtest.AddClient(client, 1))
 	case n < 38:
 		o.do(&pb.Command{Op: &pb.Command_ForgetHints{ForgetHints: &pb.ForgetHints{
-			Pool: officePool, Worker: worker, Hints: []*pb.PrunedHint{{Hint: fmt.Sprint("h", o.random.IntN(3)), Lease: 1 << 40}},
+			Pool: simPool, Worker: worker, Hints: []*pb.PrunedHint{{Hint: fmt.Sprint("h", o.random.IntN(3)), Lease: 1 << 40}},
 		}}})
 	default:
 		o.now += int64(o.random.IntN(100_000))
@@ -220,8 +220,8 @@ func (o *office) step() {
 }
 
 // submit submits a job, with the grant that the planner suggests.
-func (o *office) submit() {
-	submit := fsmtest.Submit(fmt.Sprint("c", o.random.IntN(3)), officePool, "", func(c *pb.SubmitJob) {
+func (o *simLeader) submit() {
+	submit := fsmtest.Submit(fmt.Sprint("c", o.random.IntN(3)), simPool, "", func(c *pb.SubmitJob) {
 		c.Urgent, c.Slots, c.Priority = o.random.IntN(6) == 0, uint32(max(o.random.IntN(7)-2, 1)), uint32(max(o.random.IntN(6)-3, 0))
 		if n := o.random.IntN(6); n < 3 {
 			c.CacheHint = fmt.Sprint("h", n)
@@ -236,7 +236,7 @@ func (o *office) submit() {
 	c := submit.GetSubmitJob()
 	suggestion := o.pool.Suggest(Job{
 		Client: c.Client, Hint: c.CacheHint, Concurrency: c.Concurrency.GetKey(), AtMost: c.Concurrency.GetMost(),
-		Need: Need{Kind: jobkind.OfBytes(c.Spec), Slots: c.Slots, Labels: labelsOf(c.Labels), Leash: c.Concurrency != nil},
+		Need: Need{Kind: jobkind.OfBytes(c.Spec), Slots: c.Slots, Labels: labelsOf(c.Labels), RenewalTimeout: c.Concurrency != nil},
 	})
 	c.GrantTo, c.LeashMs = suggestion.Worker(), 15_000
 	o.do(submit)
@@ -251,13 +251,13 @@ func labelsOf(labels []*pb.Label) (out []fsm.Label) {
 }
 
 // end ends one of the jobs that run.
-func (o *office) end(how func(*fsm.Job) *pb.Command) {
-	if running := slices.Collect(o.state.Leases(officePool)); len(running) > 0 {
+func (o *simLeader) end(how func(*fsm.Job) *pb.Command) {
+	if running := slices.Collect(o.state.Leases(simPool)); len(running) > 0 {
 		o.do(how(running[o.random.IntN(len(running))]))
 	}
 }
 
-func (o *office) free() {
+func (o *simLeader) free() {
 	for _, a := range o.state.Holds() {
 		o.do(&pb.Command{Op: &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: uint64(a.Lease)}}})
 		return
@@ -265,9 +265,9 @@ func (o *office) free() {
 }
 
 // agree checks that the planner knows of each job what the state says.
-func (o *office) agree() {
+func (o *simLeader) agree() {
 	queued := 0
-	for j := range o.state.Queue(officePool) {
+	for j := range o.state.Queue(simPool) {
 		queued++
 		known, ok := o.pool.jobs[j.ID]
 		switch {
@@ -277,7 +277,7 @@ func (o *office) agree() {
 			o.t.Errorf("job %d starts at %d; the planner was told %d, and has it at %d, not %d", j.ID, j.FairStart, known.told, known.fairStart, placeOf(known))
 		}
 	}
-	leases := len(slices.Collect(o.state.Leases(officePool)))
+	leases := len(slices.Collect(o.state.Leases(simPool)))
 	if o.pool.Queued() != queued || len(o.pool.leases) != leases {
 		o.t.Errorf("%d jobs wait and %d run, and the planner knows %d and %d", queued, leases, o.pool.Queued(), len(o.pool.leases))
 	}
@@ -293,26 +293,26 @@ func placeOf(j *job) int64 {
 }
 
 // close lets all that can run come to its end.
-func (o *office) close() {
+func (o *simLeader) close() {
 	o.closing = true
-	o.do(&pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{Pool: officePool, Names: []string{"w0", "w1", "w2"}, Resume: true}}})
+	o.do(&pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{Pool: simPool, Names: []string{"w0", "w1", "w2"}, Resume: true}}})
 	for range 2000 {
-		if p, _ := o.state.Pool(officePool); p.Queued+p.Backoff+p.Running == 0 {
+		if p, _ := o.state.Pool(simPool); p.Queued+p.Backoff+p.Running == 0 {
 			return
 		}
 		o.now += 2000
 		o.do(fsmtest.Tick())
 		o.pool.Advance(o.now)
 		o.end(func(j *fsm.Job) *pb.Command {
-			return fsmtest.Finish(j.Lease, fsmtest.Holder(officePool, j.Worker()), pb.OutcomeKind_OUTCOME_SUCCEEDED)
+			return fsmtest.Finish(j.Lease, fsmtest.Holder(simPool, j.Worker()), pb.OutcomeKind_OUTCOME_SUCCEEDED)
 		})
 		o.free()
 		if o.listen(true); o.t.Failed() {
 			return
 		}
 	}
-	for j := range o.state.Queue(officePool) {
-		for w := range o.state.Workers(officePool) {
+	for j := range o.state.Queue(simPool) {
+		for w := range o.state.Workers(simPool) {
 			if w.Slots >= j.Slots && (len(j.Labels) == 0 || len(w.Labels) > 0) {
 				o.t.Errorf("job %d is left: %v", j.ID, o.pool.Explain(j.ID, 0))
 			}

@@ -3,6 +3,7 @@ package plan
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -11,9 +12,11 @@ import (
 )
 
 // TestAgainstModel runs random histories through the pool and the model: every
-// decision must be the same.
+// decision must be the same. Half of them have the default policy, where idle workers steal
+// and wide jobs are passed over for a while; half of all have limits, and half have priorities
+// and jobs that workers have failed or were lost with.
 func TestAgainstModel(t *testing.T) {
-	for seed := range uint64(400) {
+	for seed := range uint64(200) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { compare(t, seed) })
 	}
 }
@@ -26,43 +29,73 @@ type twins struct {
 	model  *model
 	hints  fakeHints
 	nextID fsm.JobID
-	leases []fsm.LeaseID
 	multi  bool // jobs and workers of several slots and labels
+	limits bool // on running jobs, and concurrency keys
+	tried  bool // jobs have priorities, and workers on which attempts of them have ended
 }
 
 func compare(t *testing.T, seed uint64) {
 	hints := fakeHints{}
-	costs := Costs{Cached: 10, Uncached: 30}
+	costs, policy := Costs{Cached: 1000, Uncached: 3000}, Policy{}
+	if seed%4 >= 2 {
+		policy = Policy{Steal: true, WideAfter: 4000}
+	}
+	tried := seed%16 >= 8
+	if tried {
+		costs.Uncached = 9000 // so that more jobs wait for a cache
+	}
 	w := &twins{
-		t: t, random: rand.New(rand.NewPCG(seed, 1)), hints: hints, multi: seed%2 == 1,
-		pool:  New(Policy{}, fixed{hints, costs}),
-		model: &model{costs: costs, hints: hints, onWay: map[fsm.JobID]*modelJob{}},
+		t: t, random: rand.New(rand.NewPCG(seed, 1)), hints: hints, multi: seed%2 == 1, limits: seed%8 >= 4, tried: tried,
+		pool: New(policy, fixed{hints, costs}),
+		model: &model{
+			policy: policy, costs: costs, hints: hints, onWay: map[fsm.JobID]*modelJob{}, leases: map[fsm.LeaseID]*modelLease{},
+			making: map[warmth]*modelLease{}, looked: map[string]*modelJob{}, used: map[string]int{}, own: map[string]int{}, lanes: map[modelLane]int{},
+		},
 	}
 	w.pool.Resume()
+	w.advance()
 	for i := range 3 {
 		w.join(fmt.Sprintf("w%d", i))
 	}
 	for step := range 400 {
 		w.step()
-		got, want := w.pool.Take(), w.model.grants
-		w.model.grants = nil
-		if !slices.Equal(got, want) {
-			t.Fatalf("step %d: the pool grants %v, the model %v", step, got, want)
-		}
-		if got, want := w.pool.Queued(), len(w.model.jobs); got != want {
-			t.Fatalf("step %d: the pool has %d queued, the model %d", step, got, want)
-		}
-		check(t, w.pool)
+		w.same(fmt.Sprint("step ", step))
 	}
 	w.reload()
 	w.suggest()
 }
 
+// same checks that both have decided the same.
+func (w *twins) same(when string) {
+	w.t.Helper()
+	got, want := w.pool.Take(), w.model.grants
+	w.model.grants = nil
+	if !slices.Equal(got, want) {
+		w.t.Fatalf("%s: the pool grants %v, the model %v", when, got, want)
+	}
+	if got, want := w.pool.Queued(), len(w.model.jobs); got != want {
+		w.t.Fatalf("%s: the pool has %d queued, the model %d", when, got, want)
+	}
+	for _, j := range w.model.jobs {
+		if in := w.pool.jobs[j.ID]; in.place != j.place || in.worker != nil && in.worker.name != j.worker.Name {
+			w.t.Fatalf("%s: job %d is in place %d of the pool, %d of the model", when, j.ID, in.place, j.place)
+		}
+	}
+	check(w.t, w.pool)
+}
+
 // reload tells a pool all anew, as after an election: it must plan as a new pool
 // does that was told the same, but for the grants that are on their way.
 func (w *twins) reload() {
-	jobs := slices.Clone(w.model.jobs)
-	slices.SortFunc(jobs, jobOrder)
+	m := w.model
+	for _, j := range m.onWay {
+		m.untrade(j)
+	}
+	for _, j := range m.jobs {
+		m.untrade(j)
+	}
+	jobs := m.those(func(*modelJob) bool { return true })
+	leases := slices.SortedFunc(maps.Values(m.leases), func(a, b *modelLease) int { return cmp.Compare(a.ID, b.ID) })
 	w.pool.Reset()
 	w.pool.Load(len(jobs), func(yield func(Job) bool) {
 		for _, j := range jobs {
@@ -71,43 +104,44 @@ func (w *twins) reload() {
 			}
 		}
 	})
-	w.model.jobs, w.model.asking = nil, nil
-	for _, m := range w.model.workers {
-		m.idle = false
-		for id, slots := range m.leases {
-			w.pool.Hold(Lease{ID: id, Worker: m.Name, Slots: uint32(slots)})
-		}
+	m.paused, m.jobs, m.shy = true, nil, nil
+	clear(m.leases)
+	clear(m.making)
+	clear(m.looked)
+	clear(m.lanes)
+	clear(m.used)
+	for _, j := range m.onWay {
+		m.pass(j.Client, j.Concurrency, 1)
+	}
+	for _, v := range m.workers {
+		v.idle, v.claim = false, nil
+	}
+	for _, j := range jobs {
+		m.queue(newModelJob(j.Job))
+	}
+	for _, l := range leases {
+		w.pool.Hold(l.Lease)
+		m.hold(l.Lease)
 	}
 	w.pool.Resume()
-	for _, j := range jobs {
-		w.model.jobs = append(w.model.jobs, &modelJob{Job: j.Job})
-	}
-	waited := slices.Clone(w.model.workers)
-	slices.SortFunc(waited, func(a, b *modelWorker) int {
-		return cmp.Or(cmp.Compare(a.since, b.since), cmp.Compare(a.Name, b.Name))
-	})
-	for _, m := range waited {
-		w.model.stir(m)
-	}
-	w.model.run()
-	if got, want := w.pool.Take(), w.model.grants; !slices.Equal(got, want) {
-		w.t.Fatalf("after a reload the pool grants %v, the model %v", got, want)
-	}
-	w.model.grants = nil
-	check(w.t, w.pool)
+	m.asking = nil
+	m.resume()
+	w.same("after a reload")
 }
 
-// suggest compares a suggestion with what becomes of a job that arrives last.
+// suggest compares a suggestion with what becomes of a job that arrives last. It may start
+// at once without that: where it fills in while a worker gathers slots.
 func (w *twins) suggest() {
 	w.nextID++
-	late := Job{ID: w.nextID, FairStart: 1 << 40, Hint: fmt.Sprint("h", w.random.IntN(4)), Need: w.need()}
+	late := w.job()
+	late.Urgent, late.FairStart, late.Priority, late.Lost, late.Need.Avoid = false, 1<<40, 0, nil, nil
 	got := w.pool.Suggest(late).Worker()
-	w.model.queue(&modelJob{Job: late})
+	w.model.queue(newModelJob(late))
 	want := ""
 	if len(w.model.grants) > 0 {
 		want = w.model.grants[0].Worker
 	}
-	if got != want {
+	if got != want && (got != "" || w.model.policy.WideAfter == 0) {
 		w.t.Fatalf("for a job that arrives now the suggestion is %q, the grant %q", got, want)
 	}
 }
@@ -147,18 +181,22 @@ func (w *twins) slots(most int) uint32 {
 }
 
 func (w *twins) join(name string) {
-	offer := Worker{Name: name, Slots: w.slots(5), Labels: w.labels(3), Kinds: w.kinds()}
+	offer := Worker{Name: name, Slots: w.slots(5), Labels: w.labels(3), Kinds: w.kinds(), RenewalTimeouts: true}
 	w.pool.Join(offer)
-	m := &modelWorker{Worker: offer, leases: map[fsm.LeaseID]int{}}
+	m := &modelWorker{Worker: offer}
 	w.model.workers = append(w.model.workers, m)
+	w.model.review()
 	w.model.stir(m)
 	w.model.run()
 }
 
 func (w *twins) step() {
-	switch n := w.random.IntN(20); {
+	switch n := w.random.IntN(24); {
 	case n < 7:
-		w.submit()
+		w.nextID++
+		j := w.job()
+		w.pool.Queue(j)
+		w.model.queue(newModelJob(j))
 	case n < 11:
 		w.settle()
 	case n < 15:
@@ -173,39 +211,88 @@ func (w *twins) step() {
 		w.pool.SetInactive(worker.Name, why)
 		w.model.setInactive(worker, why)
 	case n < 19:
-		hint := fmt.Sprint("h", w.random.IntN(3))
-		worker := w.model.workers[w.random.IntN(len(w.model.workers))].Name
-		if !slices.Contains(w.hints[hint], worker) {
-			w.hints[hint] = slices.Insert(w.hints[hint], 0, worker)
+		w.knows(fmt.Sprint("h", w.random.IntN(3)), w.model.workers[w.random.IntN(len(w.model.workers))].Name)
+	case n < 20:
+		if len(w.model.workers) < 6 {
+			w.join(fmt.Sprintf("w%d", len(w.model.workers)))
 		}
-	case len(w.model.workers) < 6:
-		w.join(fmt.Sprintf("w%d", len(w.model.workers)))
+	case n < 21 && w.limits:
+		w.limit()
+	default:
+		w.advance()
 	}
 }
 
-func (w *twins) submit() {
-	w.nextID++
-	j := Job{
-		ID: w.nextID, Urgent: w.random.IntN(5) == 0, FairStart: w.random.Int64N(50),
-		Need: w.need(),
+// knows notes that a worker has a cache hint.
+func (w *twins) knows(hint, worker string) (had bool) {
+	had = slices.Contains(w.hints[hint], worker)
+	if !had && hint != "" {
+		w.hints[hint] = slices.Insert(w.hints[hint], 0, worker)
 	}
+	return had
+}
+
+func (w *twins) advance() {
+	now := w.pool.now + 1 + w.random.Int64N(2000)
+	w.pool.Advance(now)
+	w.model.advance(now)
+}
+
+// limit changes how many jobs may run at once, in the pool or of a client.
+func (w *twins) limit() {
+	most := w.random.IntN(5)
+	if client := w.client(); w.random.IntN(2) == 0 {
+		if w.model.own[client] != most {
+			w.model.change(func() { w.model.own[client] = most })
+		}
+		w.pool.SetClientLimit(client, most)
+		return
+	}
+	p := w.model.policy
+	p.MaxRunning, p.MaxRunningPerClient = 2*most, w.random.IntN(4)
+	if p != w.model.policy {
+		w.model.change(func() { w.model.policy = p })
+	}
+	w.pool.SetPolicy(p)
+}
+
+func (w *twins) client() string { return []string{"a", "b"}[w.random.IntN(2)] }
+
+func (w *twins) job() Job {
+	j := Job{ID: w.nextID, Urgent: w.random.IntN(5) == 0, FairStart: w.random.Int64N(50), Client: w.client(), Need: w.need()}
 	if n := w.random.IntN(5); n < 3 {
 		j.Hint = fmt.Sprint("h", n)
 	}
-	w.pool.Queue(j)
-	w.model.queue(&modelJob{Job: j})
+	if n := w.random.IntN(8); w.limits && n < 2 {
+		j.Concurrency = []string{"k", "kk"}[n]
+		j.AtMost, j.Need.RenewalTimeout = uint32(atMost(j.Concurrency)), true
+	}
+	if w.tried {
+		j.Priority = uint32(max(w.random.IntN(6)-2, 0))
+		j.Hint = fmt.Sprint("h", w.random.IntN(3))
+		if w.random.IntN(3) == 0 {
+			j.Lost, j.Need.Avoid = w.some(5), w.some(5)
+		}
+	}
+	return j
+}
+
+// some names some workers, perhaps one that has not come yet.
+func (w *twins) some(among int) (names []string) {
+	for i := range among {
+		if w.random.IntN(4) == 0 {
+			names = append(names, fmt.Sprintf("w%d", i))
+		}
+	}
+	return names[:min(len(names), maxAvoided)]
 }
 
 // settle decides one of the grants on their way.
 func (w *twins) settle() {
-	ids := make([]fsm.JobID, 0, len(w.model.onWay))
-	for id := range w.model.onWay {
-		ids = append(ids, id)
-	}
+	ids := slices.Sorted(maps.Keys(w.model.onWay))
 	if len(ids) == 0 {
 		return
 	}
-	slices.Sort(ids)
 	id := ids[w.random.IntN(len(ids))]
 	j := w.model.onWay[id]
 	waits := false
@@ -214,32 +301,27 @@ func (w *twins) settle() {
 		waits = true
 	case 1: // cancelled
 	default:
-		lease := fsm.LeaseID(id)
-		w.pool.Hold(Lease{ID: lease, Worker: j.granted.Name, Job: id, Slots: j.Need.Slots})
-		j.granted.leases[lease] = j.Need.slots()
-		w.model.stir(j.granted)
-		w.model.run()
-		w.leases = append(w.leases, lease)
+		l := Lease{
+			ID: fsm.LeaseID(id), Worker: j.worker.Name, Job: id, Slots: j.Need.Slots, Client: j.Client, Hint: j.Hint,
+			Key: j.Concurrency, AtMost: j.AtMost, Started: w.pool.now, Cached: w.knows(j.Hint, j.worker.Name),
+		}
+		if other := w.model.tradedBy(j); other != nil {
+			w.pool.Move(other.ID, j.told)
+			w.model.move(other, j.told)
+		}
+		w.pool.Hold(l)
+		w.model.hold(l)
 	}
 	w.pool.Settle(id, waits)
 	w.model.settle(id, waits)
 }
 
 func (w *twins) end() {
-	if len(w.leases) == 0 {
-		return
+	if ids := slices.Sorted(maps.Keys(w.model.leases)); len(ids) > 0 {
+		id := ids[w.random.IntN(len(ids))]
+		w.pool.Release(id)
+		w.model.release(id)
 	}
-	i := w.random.IntN(len(w.leases))
-	lease := w.leases[i]
-	w.leases = slices.Delete(w.leases, i, i+1)
-	w.pool.Release(lease)
-	for _, m := range w.model.workers {
-		if _, ok := m.leases[lease]; ok {
-			delete(m.leases, lease)
-			w.model.stir(m)
-		}
-	}
-	w.model.run()
 }
 
 // check looks for contradictions between the pool's indexes.

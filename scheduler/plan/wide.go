@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// A job that needs more slots than are free is passed over for a while: smaller ones
-// behind it start. When it has been first for as long as the policy says, a worker gathers
-// slots for it: the one that has its cache if it is reserved, else the one on which they
-// are expected to be free soonest. What comes before the job still goes first there; what
-// comes after it fills in if it should be over by the time at which the builds that were
-// there before have left enough slots. Builds that fill in are not counted among those, so
-// wrong guesses cannot go on for ever.
+// A job that needs more slots than any worker has free is passed over at first: smaller jobs
+// behind it start. Once it has been at the head for Policy.WideAfter, a worker gathers slots
+// for it. This is the worker that has its cache if the job is reserved, otherwise the worker
+// that should have the slots soonest. There, jobs before the wide job still go first. Later
+// jobs may fill in if they should end before the worker's other builds have left enough slots.
+// Builds that fill in do not extend that time, so wrong estimates cannot delay the job for
+// ever.
 
 func passedLonger(a, b *job) bool {
 	if a.passed != b.passed {
@@ -21,8 +21,8 @@ func passedLonger(a, b *job) bool {
 	return a.id < b.id
 }
 
-// mayGather says whether a worker gathers slots for a job that is first and has too
-// few of them. From the first time on it is noted how long that goes on.
+// mayGather reports whether a worker should gather slots for a job at the head that needs more
+// than are free. The first call starts the time for which smaller jobs may pass it.
 func (p *Pool) mayGather(j *job) bool {
 	if j.passed == 0 && p.policy.WideAfter > 0 {
 		j.passed = p.now
@@ -33,11 +33,11 @@ func (p *Pool) mayGather(j *job) bool {
 	return p.now-j.passed >= p.policy.WideAfter
 }
 
-// gatherForWide lets workers gather slots for the jobs that were passed over for long
-// enough. It does so at most once a second, and looks at the workers once for all jobs of a
-// class: however many are due, no event waits for long.
+// gatherForWide makes workers gather slots for the jobs that have been passed over for long
+// enough. It runs at most once a second and looks at the workers once for each class, so that
+// many such jobs delay no event.
 func (p *Pool) gatherForWide() {
-	if p.paused || p.wide.Len() == 0 || p.now-first(p.wide).passed < p.policy.WideAfter || p.now-p.gathered < huntEvery {
+	if p.paused || p.wide.Len() == 0 || p.now-first(p.wide).passed < p.policy.WideAfter || p.now-p.gathered < searchEvery {
 		return
 	}
 	p.gathered = p.now
@@ -55,7 +55,7 @@ func (p *Pool) gatherForWide() {
 		if !looked {
 			workers = p.couldGather(j.class)
 		}
-		for len(workers) > 0 && workers[0].claim != nil { // for another class, by now
+		for len(workers) > 0 && workers[0].claim != nil { // it now gathers for another class
 			workers = workers[1:]
 		}
 		if len(workers) > 0 && j.place == waiting {
@@ -69,8 +69,8 @@ func (p *Pool) gatherForWide() {
 	}
 }
 
-// couldGather is the workers that may gather slots for a class's jobs, the one first on
-// which they are expected to be free soonest.
+// couldGather returns the workers that could gather slots for a class's jobs, the one that
+// should have them soonest first.
 func (p *Pool) couldGather(c *class) []*worker {
 	var workers []*worker
 	waits := map[*worker]int64{}
@@ -86,7 +86,7 @@ func (p *Pool) couldGather(c *class) []*worker {
 	return workers
 }
 
-// claim makes a worker gather free slots for j. One of the worker's own queue stays there.
+// claim makes a worker gather free slots for j. A job in the worker's own queue stays there.
 func (p *Pool) claim(w *worker, j *job) {
 	p.rouse(w)
 	if j.place != reserved {
@@ -98,14 +98,14 @@ func (p *Pool) claim(w *worker, j *job) {
 	p.gatherers.Set(w)
 }
 
-// disclaim ends that.
+// disclaim ends a claim.
 func (p *Pool) disclaim(w *worker) {
 	w.claim = nil
 	p.gatherers.Delete(w)
 }
 
-// gathering is how long it should take until a worker has so many slots free, builds that
-// fill in aside; known is false where that depends on grants of which nothing is known yet.
+// gathering returns how long it should take until a worker has so many free slots, without
+// builds that fill in. known is false if that depends on grants in flight.
 func (p *Pool) gathering(w *worker, slots int, left func(*lease) int64) (wait int64, known bool) {
 	free := w.free() + w.filling
 	held := make([]*lease, 0, len(w.held))
@@ -127,8 +127,8 @@ func (p *Pool) gathering(w *worker, slots int, left func(*lease) int64) (wait in
 	return wait, free >= slots
 }
 
-// meanwhile is the next job of a worker that gathers slots: one that comes before that for
-// which it does, else that one if it can start, else one that fills in.
+// meanwhile returns the next job of a worker that gathers slots: a job that goes before the
+// wide one, the wide job itself if it can start, or one that fills in.
 func (p *Pool) meanwhile(w *worker) *job {
 	sooner := func(j *job) bool { return j.slots() <= w.free() && before(j, w.claim) }
 	own, j := firstOf(w.reserved, sooner), p.favoured(w, p.firstFor(w, sooner))
@@ -145,7 +145,7 @@ func (p *Pool) meanwhile(w *worker) *job {
 	return w.claim
 }
 
-// filler is the first job that should be over before a gathering worker has its slots.
+// filler returns the first job that should end before a gathering worker has its slots.
 func (p *Pool) filler(w *worker) (best *job) {
 	spare := p.spare(w)
 	if spare == 0 {
@@ -164,9 +164,9 @@ func (p *Pool) filler(w *worker) (best *job) {
 	return best
 }
 
-// spare is for how long a gathering worker may run something else; 0: not at all. Where a
-// build takes longer than it should, that is a fourth of what it has taken: what fills in
-// then makes the wide job wait longer by no more than that.
+// spare returns for how long a gathering worker may run something else; 0: not at all. If a
+// build takes longer than expected, that is a fourth of its time so far, which limits the
+// further delay of the wide job.
 func (p *Pool) spare(w *worker) int64 {
 	wait, known := p.gathering(w, w.claim.slots(), func(l *lease) int64 {
 		left := p.left(l)
@@ -181,7 +181,7 @@ func (p *Pool) spare(w *worker) int64 {
 	return wait
 }
 
-// takes is how long a job is expected to run on a worker.
+// takes returns how long a job should run on a worker.
 func (p *Pool) takes(w *worker, j *job) int64 {
 	costs := p.book.Costs(j.client, j.hint)
 	if j.hint != "" && p.book.Has(j.hint, w.name) {
@@ -190,9 +190,9 @@ func (p *Pool) takes(w *worker, j *job) int64 {
 	return costs.Uncached
 }
 
-// offer has a worker that gathers slots look at a job that came to the backlog and may run
-// there: of the first few the one that gathers for what comes last. The others look when
-// time passes.
+// offer lets a worker that gathers slots look at a new job of the backlog. Of the first few
+// such workers, it asks the one that gathers for the last job. The others look when time
+// passes.
 func (p *Pool) offer(j *job) {
 	var taker *worker
 	looked := 0

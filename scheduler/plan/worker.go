@@ -8,44 +8,44 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// Worker is what a decision must know of a connected worker.
+// Worker is a connected worker, as far as decisions depend on it.
 type Worker struct {
-	Name     string
-	Slots    uint32
-	Labels   []fsm.Label
-	Kinds    []string // of the jobs that it takes; empty: all
-	Keys     []string // ids of the keys that it holds, for sealed secrets
-	Leashes  bool     // it kills jobs with a concurrency key when contact is lost
-	Inactive string   // why it takes no jobs, in the form "is draining"; empty: it does
+	Name            string
+	Slots           uint32
+	Labels          []fsm.Label
+	Kinds           []string // kinds of jobs that it takes; empty: all
+	Keys            []string // ids of the keys with which it can decrypt secrets
+	RenewalTimeouts bool     // it kills jobs with a concurrency key when contact is lost
+	Inactive        string   // why it takes no jobs, such as "is draining"; empty: it takes jobs
 }
 
 type worker struct {
-	name      string
-	slots     int
-	labels    []fsm.Label
-	kinds     []string
-	keys      []string
-	leashes   bool
-	connected bool
-	inactive  string
+	name            string
+	slots           int
+	labels          []fsm.Label
+	kinds           []string
+	keys            []string
+	renewalTimeouts bool
+	connected       bool
+	inactive        string
 
 	leased  int // slots of its leases
 	held    []*lease
-	soonest int64 // how long the first of them to end should take, ms, as of
-	asOf    int64 // then; 0: to be worked out
-	pending int   // slots of grants and suggestions on their way
+	soonest int64 // when the first of its builds should end, in ms from asOf
+	asOf    int64 // when soonest was computed; 0: not yet
+	pending int   // slots of grants and suggestions in flight
 
 	reserved *btree.BTreeG[*job] // its own queue
-	raised   *btree.BTreeG[*job] // those of it that have a priority
-	workload int64               // cost of the jobs on it, ms
-	claim    *job                // what it gathers free slots for
-	filling  int                 // slots of grants on their way that fill in meanwhile
+	raised   *btree.BTreeG[*job] // jobs in its own queue that have a priority
+	workload int64               // cost of its own queue, in ms
+	claim    *job                // the job that it gathers free slots for
+	filling  int                 // slots of grants in flight that fill in meanwhile
 	fits     []*class
 
 	asking   bool
 	idle     bool   // waits for jobs
-	idleFree int    // its free slots since it waits
-	since    uint64 // when its wait began; 0: it does not wait
+	idleFree int    // its free slots when it became idle
+	since    uint64 // when it became idle, as a count; 0: it is not idle
 }
 
 func waitedLonger(a, b *worker) bool { return a.since < b.since }
@@ -53,12 +53,12 @@ func waitedLonger(a, b *worker) bool { return a.since < b.since }
 func (w *worker) free() int    { return w.slots - w.leased - w.pending }
 func (w *worker) active() bool { return w.connected && w.inactive == "" }
 
-// Join tells that a worker is connected, or that what it offers has changed.
+// Join adds a worker that has connected, or changes what it offers.
 func (p *Pool) Join(offer Worker) {
 	w := p.worker(offer.Name)
 	p.retire(w)
 	w.slots, w.labels, w.kinds, w.keys = int(offer.Slots), offer.Labels, offer.Kinds, offer.Keys
-	w.leashes, w.connected, w.inactive = offer.Leashes, true, offer.Inactive
+	w.renewalTimeouts, w.connected, w.inactive = offer.RenewalTimeouts, true, offer.Inactive
 	p.review(w)
 	for _, c := range p.classes {
 		if c.fits(w) {
@@ -69,7 +69,7 @@ func (p *Pool) Join(offer Worker) {
 	p.run()
 }
 
-// SetInactive tells why a worker takes no jobs, or with "" that it does.
+// SetInactive says why a worker takes no jobs, or with "" that it does.
 func (p *Pool) SetInactive(name, why string) {
 	w, ok := p.workers[name]
 	if !ok || w.inactive == why {
@@ -88,7 +88,7 @@ func (p *Pool) SetInactive(name, why string) {
 	p.run()
 }
 
-// Leave tells that a worker is no longer connected. Its leases stay.
+// Leave removes a worker that has disconnected. Its leases stay.
 func (p *Pool) Leave(name string) {
 	w, ok := p.workers[name]
 	if !ok {
@@ -99,7 +99,7 @@ func (p *Pool) Leave(name string) {
 	p.run()
 }
 
-// Lease is what a decision must know of a job that a worker holds.
+// Lease is a job that a worker holds, as far as decisions depend on it.
 type Lease struct {
 	ID      fsm.LeaseID
 	Job     fsm.JobID
@@ -107,26 +107,26 @@ type Lease struct {
 	Slots   uint32
 	Client  string
 	Hint    string
-	Key     string // of concurrency; empty: none
-	AtMost  uint32 // jobs with that key run at once
+	Key     string // concurrency key; empty: none
+	AtMost  uint32 // how many jobs with that key may run at once
 	Started int64  // ms
-	Cached  bool   // the worker had the hint
+	Cached  bool   // the worker had the cache for the hint
 }
 
 type lease struct {
 	worker   *worker
-	place    int // in the worker's list
+	place    int // index in worker.held
 	slots    int
 	started  int64
-	takes    int64     // expected; 0: not known
-	fillsFor fsm.JobID // it fills in while the worker gathers slots for this job; 0: it does not
+	takes    int64     // expected time in ms; 0: unknown
+	fillsFor fsm.JobID // the job that the worker gathers slots for meanwhile; 0: none
 	client   string
 	hint     string
 	key      string
 	most     int
 }
 
-// Hold tells that a job is leased to a worker, connected or not.
+// Hold adds a lease. Its worker need not be connected.
 func (p *Pool) Hold(told Lease) {
 	if _, ok := p.leases[told.ID]; ok {
 		return
@@ -148,16 +148,16 @@ func (p *Pool) Hold(told Lease) {
 		p.making[cache{w.name, told.Hint}] = l
 	}
 	w.held, w.asOf = append(w.held, l), 0
-	w.leased += l.slots
+	p.lease(w, l.slots)
 	if l.key != "" {
-		p.keyGateOf(l.key, l.most)
+		p.keyLimitOf(l.key, l.most)
 	}
-	p.pass(l.client, l.key, l.most, func(g *gate) { g.leased++ })
+	p.pass(l.client, l.key, l.most, func(g *limit) { g.leased++ })
 	p.stir(w)
 	p.run()
 }
 
-// expected is how long a build should take.
+// expected returns how long a build should take.
 func (p *Pool) expected(l Lease) int64 {
 	costs := p.book.Costs(l.Client, l.Hint)
 	if l.Cached {
@@ -166,7 +166,7 @@ func (p *Pool) expected(l Lease) int64 {
 	return costs.Uncached
 }
 
-// Release tells that a lease is over.
+// Release removes a lease that is over.
 func (p *Pool) Release(id fsm.LeaseID) {
 	l, ok := p.leases[id]
 	if !ok {
@@ -181,14 +181,25 @@ func (p *Pool) Release(id fsm.LeaseID) {
 	held[l.place], last.place = last, l.place
 	held[len(held)-1] = nil
 	l.worker.held, l.worker.asOf = held[:len(held)-1], 0
-	l.worker.leased -= l.slots
-	p.pass(l.client, l.key, l.most, func(g *gate) { g.leased-- })
+	p.lease(l.worker, -l.slots)
+	p.pass(l.client, l.key, l.most, func(g *limit) { g.leased-- })
 	p.forgetIfGone(l.worker)
 	p.stir(l.worker)
 	p.run()
 }
 
-// worker returns the record of a name, and makes it if it is new.
+// lease changes how many of a worker's slots are leased. An idle worker stays idle with its new
+// free slots, because limits may let jobs through before it looks for work again.
+func (p *Pool) lease(w *worker, slots int) {
+	idle := w.idle
+	p.rouse(w)
+	w.leased += slots
+	if idle {
+		p.wait(w)
+	}
+}
+
+// worker returns the worker of a name. It creates a missing one.
 func (p *Pool) worker(name string) *worker {
 	w, ok := p.workers[name]
 	if !ok {
@@ -201,7 +212,7 @@ func (p *Pool) worker(name string) *worker {
 	return w
 }
 
-// retire takes a worker out of every index, and its queue back to the backlog.
+// retire removes a worker from all indexes, and returns its queue to the backlog.
 func (p *Pool) retire(w *worker) {
 	p.rouse(w)
 	w.connected = false
@@ -210,8 +221,7 @@ func (p *Pool) retire(w *worker) {
 	p.disperse(w)
 }
 
-// disperse gives the jobs that wait for a worker back to the backlog, from where
-// another one may get them. They keep their order.
+// disperse returns the jobs that wait for a worker to the backlog, in their order.
 func (p *Pool) disperse(w *worker) {
 	p.rouse(w)
 	w.since = 0
@@ -228,13 +238,13 @@ func (p *Pool) disperse(w *worker) {
 	p.replan(back)
 }
 
-// replan plans jobs anew that waited for a worker, in their order.
+// replan decides again about jobs that waited for a worker, in their order.
 func (p *Pool) replan(back []*job) {
 	for _, j := range back {
 		p.unlink(j)
 	}
 	for _, j := range back {
-		if j.place == nowhere { // a limit that one of them has filled may have taken it
+		if j.place == nowhere { // a limit may hold it back since one of the others took its place
 			p.arrive(j)
 			p.run()
 		}
@@ -250,7 +260,7 @@ func (p *Pool) forgetIfGone(w *worker) {
 	}
 }
 
-// wait puts a worker among the idle ones.
+// wait makes a worker idle.
 func (p *Pool) wait(w *worker) {
 	if w.since == 0 {
 		p.turn++
@@ -263,7 +273,7 @@ func (p *Pool) wait(w *worker) {
 	}
 }
 
-// rouse takes a worker from among the idle ones. It keeps its turn.
+// rouse ends a worker's idle time. The worker keeps its turn.
 func (p *Pool) rouse(w *worker) {
 	if !w.idle {
 		return
@@ -275,7 +285,7 @@ func (p *Pool) rouse(w *worker) {
 	w.idle = false
 }
 
-// stir makes a worker look for work again; run lets it.
+// stir makes a worker look for work at the next run.
 func (p *Pool) stir(w *worker) {
 	p.rouse(w)
 	if w.asking || !w.active() {

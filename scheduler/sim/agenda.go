@@ -2,7 +2,7 @@ package sim
 
 import "container/heap"
 
-// agenda is what will happen, by time and then in the order of its making.
+// agenda holds the events to come, ordered by time and then by when they were added.
 type agenda struct {
 	heap entries
 	made uint64
@@ -19,7 +19,7 @@ func (a *agenda) add(at int64, what func() error) {
 	heap.Push(&a.heap, entry{at, a.made, what})
 }
 
-// next takes what is due by the time; ok is false when there is nothing.
+// next removes and returns the next event that is due by a time. ok is false if there is none.
 func (a *agenda) next(by int64) (e entry, ok bool) {
 	if len(a.heap) == 0 || a.heap[0].at > by {
 		return entry{}, false

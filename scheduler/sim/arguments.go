@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// arguments are the words after a line's first. Each is asked for once; done
-// tells what was wrong, and which words nobody asked for.
+// arguments are the words after the first one of a line. Each is asked for once. done returns
+// the errors, and the words that nothing asked for.
 type arguments struct {
 	verb  string
 	words []string
@@ -30,7 +30,7 @@ func (a *arguments) done() error {
 	return a.err
 }
 
-// subject is the first word.
+// subject returns the first word.
 func (a *arguments) subject(what string) string {
 	if len(a.words) == 0 {
 		a.fail("it needs %s", what)
@@ -51,7 +51,7 @@ func (a *arguments) flag(word string) bool {
 	return false
 }
 
-// text is the value of name=value, or empty.
+// text returns the value of name=value, or "".
 func (a *arguments) text(name string) string {
 	for i, w := range a.words {
 		if value, ok := strings.CutPrefix(w, name+"="); ok {
@@ -65,7 +65,7 @@ func (a *arguments) text(name string) string {
 	return ""
 }
 
-// number is a positive number, 1 when it is not given.
+// number returns a positive number, or 1 if it is not given.
 func (a *arguments) number(name string) uint32 {
 	text := a.text(name)
 	if text == "" {
@@ -78,7 +78,7 @@ func (a *arguments) number(name string) uint32 {
 	return uint32(n)
 }
 
-// count is a number, 0 when it is not given.
+// count returns a number, or 0 if it is not given.
 func (a *arguments) count(name string) uint32 {
 	text := a.text(name)
 	if text == "" {
@@ -91,7 +91,7 @@ func (a *arguments) count(name string) uint32 {
 	return uint32(n)
 }
 
-// concurrency is KEY=N, or nil when it is not given.
+// concurrency reads KEY=N. It returns nil if that is not given.
 func (a *arguments) concurrency(name string) *pb.Concurrency {
 	text := a.text(name)
 	if text == "" {
@@ -106,7 +106,7 @@ func (a *arguments) concurrency(name string) *pb.Concurrency {
 	return &pb.Concurrency{Key: text[:cut], Most: uint32(n)}
 }
 
-// onOff is whether name=on or name=off is given, or otherwise.
+// onOff reads name=on or name=off, and returns otherwise if neither is given.
 func (a *arguments) onOff(name string, otherwise bool) bool {
 	switch text := a.text(name); text {
 	case "on":
@@ -142,7 +142,7 @@ func (a *arguments) duration(name string) time.Duration {
 	return d
 }
 
-// takes are the times of a build, with the cache and without.
+// takes reads how long a build takes with its cache, and without.
 func (a *arguments) takes(name string) (t Takes) {
 	text := a.text(name)
 	if text == "" {
@@ -163,7 +163,7 @@ func (a *arguments) takes(name string) (t Takes) {
 	return t
 }
 
-// labels are k=v pairs with commas between them.
+// labels reads pairs k=v, separated by commas.
 func (a *arguments) labels(name string) (labels []*pb.Label) {
 	text := a.text(name)
 	if text == "" {

@@ -12,33 +12,32 @@ import (
 )
 
 const (
-	// Pool is the name of the one pool of a simulation.
+	// Pool is the name of a simulation's only pool.
 	Pool = "sim"
-	// LeaseTTL is how long leases outlive their worker's connection: what the
-	// default profile gives.
+	// LeaseTTL is how long leases last after their worker has disconnected, as in the default
+	// profile.
 	LeaseTTL = 15 * time.Second
 
-	origin    = 3600 * 1000 // state time at which virtual time is 0, ms
+	origin    = 3600 * 1000 // state time when virtual time is 0, in ms
 	trimBatch = 500
-	pulse     = 1000 // ms from one look at the time to the next
+	pulse     = 1000 // how often the planner is told the time, in ms
 )
 
-// Observer is told of decisions as they are made. A nil function is not called.
+// Observer is called for each decision. A nil function is not called.
 type Observer struct {
 	Started func(j *fsm.Job, a *fsm.Attempt)
 	Ended   func(j *fsm.Job)
 }
 
-// Takes is how long a build takes by itself; zero: until Finish.
+// Takes is how long a build runs. Zero: until Finish.
 type Takes struct {
 	Cached   time.Duration
 	Uncached time.Duration
-	// Joins says that a cached build that begins while the worker still makes what
-	// is cached waits for that.
+	// Joins makes a build that starts while its cache is being made wait for that cache.
 	Joins bool
 }
 
-// Cluster is a cluster of one pool on virtual time.
+// Cluster is a cluster with one pool, on virtual time.
 type Cluster struct {
 	state    *fsm.State
 	plan     *plan.Pool
@@ -46,16 +45,16 @@ type Cluster struct {
 	agenda   agenda
 	observer Observer
 
-	workers  []*worker // in the order in which they came first
+	workers  []*worker // in the order of their first connection
 	takes    map[fsm.JobID]Takes
-	making   map[cached]int64 // what is being built for the first time, and until when
-	stops    []fsm.LeaseID    // builds that were asked to stop
-	untidied int              // jobs that ended since retention was looked at
-	watching bool             // there is an entry that tells the planner the time
-	due      int64            // the end of a back-off for which there is an entry
+	making   map[cached]int64 // when the first build with each hint will end
+	stops    []fsm.LeaseID    // builds that were told to stop
+	untidied int              // jobs that ended since the last tidy
+	watching bool             // an event will tell the planner the time
+	due      int64            // when the next event for a back-off is
 }
 
-// New makes a cluster with an empty pool; config may be nil.
+// New returns a cluster with an empty pool. config may be nil.
 func New(config *pb.PoolConfig, observer Observer) (*Cluster, error) {
 	c := &Cluster{state: fsm.New(), now: origin, observer: observer, takes: map[fsm.JobID]Takes{}, making: map[cached]int64{}}
 	for _, first := range []*pb.Command{
@@ -70,7 +69,7 @@ func New(config *pb.PoolConfig, observer Observer) (*Cluster, error) {
 	return c, nil
 }
 
-// lead makes a new leader's memory, from the state.
+// lead creates the memory of a new leader from the state.
 func (c *Cluster) lead() {
 	pool, _ := c.state.Pool(Pool)
 	c.plan = plan.New(plan.PolicyOf(pool.Limits()), book{c})
@@ -79,34 +78,31 @@ func (c *Cluster) lead() {
 	c.plan.Resume()
 }
 
-// book answers the planner from the state.
+// book implements plan.Book with the state.
 type book struct{ c *Cluster }
 
-// Has implements plan.Book.
 func (b book) Has(hint, worker string) bool { return b.c.state.HasHint(Pool, hint, worker) }
 
-// Workers implements plan.Book.
 func (b book) Workers(hint string, most int) []string {
 	return plan.WorkersOf(b.c.state, Pool, hint, most)
 }
 
-// Costs implements plan.Book.
 func (b book) Costs(client, hint string) plan.Costs {
 	return plan.CostsOf(b.c.state, Pool, client, hint)
 }
 
-// Now is the virtual time since the beginning.
+// Now returns the virtual time since the start.
 func (c *Cluster) Now() time.Duration { return time.Duration(c.now-origin) * time.Millisecond }
 
-// State is the replicated state, to be read only.
+// State returns the replicated state, which must not be changed.
 func (c *Cluster) State() *fsm.State { return c.state }
 
-// Configure changes the pool; what is not set goes back to its default.
+// Configure changes the pool. Settings that config lacks return to their defaults.
 func (c *Cluster) Configure(config *pb.PoolConfig) error {
 	return c.command(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: Pool, Config: config}}})
 }
 
-// SetRate sets a client's rate, and adds the client if it is new.
+// SetRate sets a client's rate. It adds the client if necessary.
 func (c *Cluster) SetRate(client string, rate float64) error {
 	if err := fsm.ValidateRate(rate); err != nil {
 		return err
@@ -126,18 +122,18 @@ type Submission struct {
 	Labels []*pb.Label
 	Takes  Takes
 
-	Concurrency *pb.Concurrency // nil: it may run beside any other
+	Concurrency *pb.Concurrency // nil: the job has no concurrency key
 	Priority    uint32
 }
 
-// spec stands for every job's description.
+// All jobs have the same description.
 var (
 	spec       = []byte("sim")
 	specSHA256 = sha256.Sum256(spec)
 )
 
-// Submit submits a job as the API does: with the grant that the planner suggests
-// in the same command. A client that is not known yet gets a rate of 1.
+// Submit submits a job like the API: the same command contains the grant that the planner
+// suggests. An unknown client gets a rate of 1.
 func (c *Cluster) Submit(s Submission) (fsm.JobID, error) {
 	if _, known := c.state.Client(s.Client); !known {
 		if err := c.SetRate(s.Client, 1); err != nil {
@@ -146,7 +142,7 @@ func (c *Cluster) Submit(s Submission) (fsm.JobID, error) {
 	}
 	suggestion := c.plan.Suggest(plan.Job{
 		Client: s.Client, Hint: s.Hint, Concurrency: s.Concurrency.GetKey(), AtMost: s.Concurrency.GetMost(),
-		Need: plan.Need{Slots: max(s.Slots, 1), Labels: labelsOf(s.Labels), Leash: s.Concurrency != nil},
+		Need: plan.Need{Slots: max(s.Slots, 1), Labels: labelsOf(s.Labels), RenewalTimeout: s.Concurrency != nil},
 	})
 	id := c.state.LastJob() + 1
 	if s.Takes != (Takes{}) {
@@ -165,12 +161,12 @@ func (c *Cluster) Submit(s Submission) (fsm.JobID, error) {
 	return id, c.digest()
 }
 
-// Cancel cancels a job. A running one ends when its worker hears of it.
+// Cancel cancels a job. A running job ends when its worker is told.
 func (c *Cluster) Cancel(id fsm.JobID) error {
 	return c.command(&pb.Command{Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: uint64(id), Reason: "asked for"}}})
 }
 
-// Advance moves virtual time on, through all that happens on the way.
+// Advance moves virtual time forward and runs all events until then.
 func (c *Cluster) Advance(by time.Duration) error {
 	until := c.now + by.Milliseconds()
 	for {
@@ -178,25 +174,36 @@ func (c *Cluster) Advance(by time.Duration) error {
 		if !ok {
 			break
 		}
-		c.now = max(c.now, e.at)
+		if err := c.pass(max(c.now, e.at)); err != nil {
+			return err
+		}
 		if err := e.what(); err != nil {
 			return err
 		}
 	}
-	c.now = until
-	return nil
+	return c.pass(until)
 }
 
-// At does something when virtual time comes there.
+// pass tells the planner the time, and proposes its decisions before anything else happens.
+func (c *Cluster) pass(now int64) error {
+	if now == c.now {
+		return nil
+	}
+	c.now = now
+	c.plan.Advance(now)
+	return c.digest()
+}
+
+// At calls a function at a virtual time.
 func (c *Cluster) At(when time.Duration, what func() error) {
 	c.agenda.add(origin+when.Milliseconds(), what)
 }
 
-// Idle says whether nothing will happen by itself any more.
+// Idle reports whether no events are left.
 func (c *Cluster) Idle() bool { return len(c.agenda.heap) == 0 }
 
-// Failover gives the office to a new leader that knows only a snapshot. The
-// connected workers come back to it, with what they run.
+// Failover replaces the leader with one that knows only a snapshot. Connected workers reconnect
+// and report what they run.
 func (c *Cluster) Failover() error {
 	var snapshot bytes.Buffer
 	if _, err := c.state.WriteTo(&snapshot); err != nil {
@@ -220,18 +227,18 @@ func (c *Cluster) Failover() error {
 	return c.digest()
 }
 
-// killGrace is how long a worker may take to kill a build, as the leader has it.
+// killGrace is how long a worker may take to kill a build, as the leader assumes.
 const killGrace = 5 * time.Second
 
-// freeLater frees the concurrency key of a lease that is over, once its worker must
-// have killed the build.
+// freeLater frees the concurrency key of a lease that is over, once its worker must have killed
+// the build.
 func (c *Cluster) freeLater(lease fsm.LeaseID, a *fsm.Attempt) {
-	c.agenda.add(c.now+a.Leash+killGrace.Milliseconds(), func() error {
+	c.agenda.add(c.now+a.RenewalTimeout+killGrace.Milliseconds(), func() error {
 		return c.command(&pb.Command{Op: &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: uint64(lease)}}})
 	})
 }
 
-// command applies a command and does all that follows from it.
+// command applies a command and all that follows from it.
 func (c *Cluster) command(cmd *pb.Command) error {
 	if _, err := c.do(cmd); err != nil {
 		return err
@@ -239,13 +246,10 @@ func (c *Cluster) command(cmd *pb.Command) error {
 	return c.digest()
 }
 
-// do applies a command and takes in its events.
+// do applies a command and handles its events.
 func (c *Cluster) do(cmd *pb.Command) (fsm.Result, error) {
 	cmd.IssuedAtMs = c.now
 	r := c.state.Apply(cmd)
-	if c.plan != nil {
-		c.plan.Advance(c.now)
-	}
 	for _, e := range r.Events {
 		c.happened(e, plan.FactOf(c.state, &e))
 	}
@@ -255,7 +259,7 @@ func (c *Cluster) do(cmd *pb.Command) (fsm.Result, error) {
 	return r, nil
 }
 
-// happened takes in one event, as the leader's loop and its workers would.
+// happened handles one event, as the leader's loop and the workers would.
 func (c *Cluster) happened(e fsm.Event, f plan.Fact) {
 	if c.plan != nil {
 		c.plan.Follow(e, f)
@@ -304,7 +308,7 @@ func (c *Cluster) settled(id fsm.JobID) {
 	}
 }
 
-// wakeAt sees to it that a back-off, or a wait, ends on time.
+// wakeAt adds an event for the end of a back-off or a wait.
 func (c *Cluster) wakeAt(at int64) {
 	if c.due != 0 && c.due <= at {
 		return
@@ -322,7 +326,7 @@ func (c *Cluster) wakeAt(at int64) {
 	})
 }
 
-// digest proposes what the planner has decided until there is no more.
+// digest proposes the planner's decisions until there are none.
 func (c *Cluster) digest() error {
 	for {
 		if len(c.stops) > 0 {
@@ -346,8 +350,7 @@ func (c *Cluster) digest() error {
 	}
 }
 
-// watch lets the planner know how time passes while that alone may lead to a
-// decision.
+// watch adds an event that tells the planner the time, if time alone may lead to a decision.
 func (c *Cluster) watch() {
 	if c.watching || !c.plan.Restless() {
 		return
@@ -360,8 +363,8 @@ func (c *Cluster) watch() {
 	})
 }
 
-// grant proposes a decision. No other command comes between it and what it was
-// made from, so the state never refuses it.
+// grant proposes a decision. The state never refuses it, because no other command comes
+// between.
 func (c *Cluster) grant(g plan.Grant) error {
 	_, err := c.do(&pb.Command{Op: &pb.Command_GrantLease{GrantLease: &pb.GrantLease{
 		Job: uint64(g.Job), Worker: g.Worker, LeashMs: c.leaseTTL().Milliseconds(), InPlaceOf: uint64(g.InPlaceOf),
@@ -373,7 +376,7 @@ func (c *Cluster) grant(g plan.Grant) error {
 	return nil
 }
 
-// tidy trims finished jobs as the leader does.
+// tidy removes finished jobs, as the leader does.
 func (c *Cluster) tidy() error {
 	for c.untidied >= trimBatch {
 		ids := c.state.Trimmable(c.now, Pool, trimBatch)

@@ -7,20 +7,20 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// step is how often the queue and the busy slots are looked at.
+// step is the time between two samples of the queue and the busy slots.
 const step = 10 * time.Minute
 
-// Measured is what a workload gave.
+// Measured is the result of a workload.
 type Measured struct {
 	Clients map[string]*ClientFigures
 	All     ClientFigures
-	Hits    int // builds that had their hint's cache, of
-	Hinted  int // all those with a hint
+	Hits    int // builds that had their hint's cache
+	Hinted  int // builds with a hint
 
-	MachineTime time.Duration // slots times how long they were taken
+	MachineTime time.Duration // busy slots times how long they were busy
 	Makespan    time.Duration
-	Utilisation float64 // of all slots until arrivals end
-	Fairness    float64 // Jain's index of how much clients are slowed: 1 is all alike
+	Utilisation float64 // average share of busy slots until arrivals end
+	Fairness    float64 // Jain's index of the clients' slowdowns: 1 means that all are equal
 	Samples     []Sample
 
 	jobs  int
@@ -29,11 +29,11 @@ type Measured struct {
 	inAll time.Duration // machine time until arrivals end
 }
 
-// Sample is one look at the pool.
+// Sample describes the pool at one moment.
 type Sample struct {
 	At     time.Duration
 	Queued int
-	Busy   float64 // part of all slots
+	Busy   float64 // share of all slots
 }
 
 // ClientFigures are the waits of one client's jobs.
@@ -42,7 +42,7 @@ type ClientFigures struct {
 	Mean, P50, P95, P99 time.Duration
 
 	waits []int64
-	speed float64 // sum of each job's running time over its whole time
+	speed float64 // sum over its jobs of running time divided by total time
 }
 
 func newMeasured(w *Workload) *Measured {
@@ -87,7 +87,7 @@ func (m *Measured) sample(c *Cluster) {
 	m.Samples = append(m.Samples, Sample{c.Now(), pool.Queued, float64(busy) / m.slots})
 }
 
-// done works out what only the whole can tell.
+// done computes the figures that need all jobs.
 func (m *Measured) done() {
 	m.Utilisation = float64(m.inAll.Milliseconds()) / (m.slots * float64(m.until-origin))
 	sum, squares, n := 0.0, 0.0, 0.0

@@ -7,13 +7,13 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Policy is those choices of a pool that change how it is scheduled.
+// Policy holds the pool settings that change scheduling decisions.
 type Policy struct {
 	Learn bool
 	Steal bool
 }
 
-// Fixed decides as OCluster does; Default is what a new pool has.
+// Fixed decides like OCluster. Default is the policy of a new pool.
 var (
 	Fixed   = Policy{}
 	Default = Policy{Learn: true, Steal: true}
@@ -26,7 +26,7 @@ type choice struct {
 
 func (p *Policy) choices() []choice { return []choice{{"learn", &p.Learn}, {"steal", &p.Steal}} }
 
-// ParsePolicy reads "learn=on,..", where what is not named is off.
+// ParsePolicy reads text such as "learn=on,steal=on". Settings that it lacks are off.
 func ParsePolicy(text string) (Policy, error) {
 	var p Policy
 	a := &arguments{words: strings.Split(text, ",")}
@@ -39,7 +39,7 @@ func ParsePolicy(text string) (Policy, error) {
 	return p, nil
 }
 
-// String gives the form that ParsePolicy reads.
+// String returns the text that ParsePolicy reads.
 func (p Policy) String() string {
 	var words []string
 	for _, c := range p.choices() {

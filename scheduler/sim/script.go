@@ -11,11 +11,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Script runs the events of a script, a line at a time.
+// Script runs the lines of a script.
 type Script struct {
-	// Print is told of each decision, in words.
+	// Print gets each decision as text.
 	Print func(at time.Duration, line string)
-	// Show shows the pool.
+	// Show prints the pool.
 	Show func(now time.Time, pool *pb.PoolView) error
 
 	cluster *Cluster
@@ -25,7 +25,7 @@ type Script struct {
 	naming  string // the job that is being submitted
 }
 
-// NewScript makes a script that has run nothing yet.
+// NewScript returns a script that has run nothing yet.
 func NewScript() (*Script, error) {
 	s := &Script{ids: map[string]fsm.JobID{}, names: map[fsm.JobID]string{}, config: roomy()}
 	var err error
@@ -33,14 +33,14 @@ func NewScript() (*Script, error) {
 	return s, err
 }
 
-// roomy is a pool as one is created, but for a queue that takes whatever comes.
+// roomy returns a new pool's configuration, with a queue for any number of jobs.
 func roomy() *pb.PoolConfig {
 	config := &pb.PoolConfig{MaxQueued: fsm.MaxQueued, MaxQueuedPerClient: fsm.MaxQueued}
 	Default.apply(config)
 	return config
 }
 
-// Run runs all lines. An error names the line.
+// Run runs all lines. Errors name the line.
 func (s *Script) Run(r io.Reader) error {
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, 1<<20)
@@ -130,8 +130,8 @@ func (s *Script) policy(a *arguments) error {
 	return s.cluster.Configure(s.config)
 }
 
-// limits are the pool's on running jobs, and how long a wide job is passed over; what
-// is not given has its default.
+// limits changes the pool's limits on running jobs, and its wide-after time. Those that are not
+// given return to their defaults.
 func (s *Script) limits(a *arguments) error {
 	s.config.MaxRunning, s.config.MaxRunningPerClient = int64(a.count("running")), int64(a.count("per-client"))
 	s.config.WideAfterMs = a.duration("wide-after").Milliseconds()
@@ -183,7 +183,7 @@ func (s *Script) submit(a *arguments) error {
 	return nil
 }
 
-// job finds the job that a line names.
+// job returns the job that a line names.
 func (s *Script) job(a *arguments) (fsm.JobID, error) {
 	name := a.subject("a job's name")
 	if a.err != nil {
@@ -256,11 +256,11 @@ func (s *Script) ended(j *fsm.Job) {
 	s.Print(s.cluster.Now(), "end "+s.nameOf(j.ID)+" "+fsm.OutcomeName(j.Outcome.GetKind()))
 }
 
-// Name is what the script calls a job.
+// Name returns the script's name for a job.
 func (s *Script) Name(job uint64) string { return s.nameOf(fsm.JobID(job)) }
 
-// nameOf is the script's name of a job; one that starts while it is submitted
-// has no other yet.
+// nameOf returns the script's name for a job. A job that starts while it is submitted gets its
+// name from that line.
 func (s *Script) nameOf(id fsm.JobID) string {
 	if name, ok := s.names[id]; ok {
 		return name

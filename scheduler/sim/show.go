@@ -1,19 +1,21 @@
 package sim
 
 import (
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/plan"
 )
 
-// shownJobs is how many jobs are shown of the queue, and of each worker.
+// shownJobs limits the jobs shown of the queue and of each worker.
 const shownJobs = 20
 
-// Show is the pool as an operator is shown it.
+// Show describes the pool as operators see it.
 func (c *Cluster) Show() *pb.PoolView {
 	p, _ := c.state.Pool(Pool)
 	pool := fsm.PoolPB(p)
-	pool.Effective = p.Limits().Config()
+	pool.Effective = proto.CloneOf(p.Limits())
 	pool.Effective.LeaseTtlMs = c.leaseTTL().Milliseconds()
 	view := &pb.PoolView{Pool: pool, Queue: plan.ShowQueue(c.state, Pool, c.state.Now(), shownJobs), Shares: plan.ShowShares(c.state, Pool)}
 	c.plan.Tell(view.Queue)

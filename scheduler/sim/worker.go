@@ -12,15 +12,15 @@ import (
 	"github.com/weirbuild/weir/scheduler/plan"
 )
 
-// worker is a worker as the leader and the builds on it see it.
+// worker is what the leader and the builds know of a worker.
 type worker struct {
 	name      string
 	connected bool
-	left      int // how often its connection has ended
+	left      int // how often it has disconnected
 	stored    []result
 }
 
-// result is a build's end that its worker could not report yet.
+// result is the end of a build that the worker has not reported yet.
 type result struct {
 	lease fsm.LeaseID
 	kind  pb.OutcomeKind
@@ -46,8 +46,8 @@ func instanceKey(name string) []byte {
 	return key[:]
 }
 
-// Connect connects a worker, or connects it again: it reports what ended while
-// it was away, stops what it should not run any more, and is ready for jobs.
+// Connect connects a worker, or reconnects it. The worker reports builds that ended meanwhile,
+// stops builds whose leases are over, and takes jobs.
 func (c *Cluster) Connect(name string, slots uint32, labels []*pb.Label) error {
 	register := &pb.RegisterWorker{Pool: Pool, Name: name, KeySha256: instanceKey(name), Slots: slots, Labels: labels, Version: "sim"}
 	if _, err := c.do(&pb.Command{Op: &pb.Command_RegisterWorker{RegisterWorker: register}}); err != nil {
@@ -75,10 +75,10 @@ func (c *Cluster) Connect(name string, slots uint32, labels []*pb.Label) error {
 	return c.digest()
 }
 
-// join tells the planner of a connected worker.
+// join tells the planner about a connected worker.
 func (c *Cluster) join(w *worker) {
 	registered, _ := c.state.Worker(Pool, w.name)
-	c.plan.Join(plan.Worker{Name: w.name, Slots: registered.Slots, Labels: registered.Labels, Leashes: true, Inactive: inactive(registered)})
+	c.plan.Join(plan.Worker{Name: w.name, Slots: registered.Slots, Labels: registered.Labels, RenewalTimeouts: true, Inactive: inactive(registered)})
 }
 
 func inactive(w *fsm.Worker) string {
@@ -88,8 +88,8 @@ func inactive(w *fsm.Worker) string {
 	return ""
 }
 
-// Leave ends a worker's connection. Its builds go on; their leases are over if
-// it is not back within the time to live.
+// Leave disconnects a worker. Its builds continue. Their leases end unless the worker returns
+// within the time to live.
 func (c *Cluster) Leave(name string) error {
 	w, err := c.known(name)
 	if err != nil {
@@ -112,7 +112,7 @@ func (c *Cluster) disconnect(w *worker) {
 	c.doom(w)
 }
 
-// doom gives up a worker's leases once it has been away for the time to live.
+// doom ends a worker's leases if it stays away for the time to live.
 func (c *Cluster) doom(w *worker) {
 	left := w.left
 	c.agenda.add(c.now+c.leaseTTL().Milliseconds(), func() error {
@@ -134,20 +134,20 @@ func (c *Cluster) doom(w *worker) {
 
 func (c *Cluster) leaseTTL() time.Duration {
 	pool, _ := c.state.Pool(Pool)
-	if ttl := pool.Limits().LeaseTTL; ttl != 0 {
+	if ttl := pool.Limits().LeaseTtlMs; ttl != 0 {
 		return time.Duration(ttl) * time.Millisecond
 	}
 	return LeaseTTL
 }
 
-// SetPaused pauses a worker for an operator, or ends that.
+// SetPaused pauses or resumes a worker, like an operator.
 func (c *Cluster) SetPaused(name string, paused bool) error {
 	return c.command(&pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{
 		Pool: Pool, Names: []string{name}, Resume: !paused,
 	}}})
 }
 
-// Forget forgets a worker and what it has cached. If it is connected, that ends.
+// Forget removes a worker and its cache hints, and disconnects it.
 func (c *Cluster) Forget(name string) error {
 	if err := c.command(&pb.Command{Op: &pb.Command_ForgetWorker{ForgetWorker: &pb.ForgetWorker{Pool: Pool, Name: name}}}); err != nil {
 		return err
@@ -180,15 +180,15 @@ func (c *Cluster) begin(j *fsm.Job, a *fsm.Attempt) {
 	c.agenda.add(until, func() error { return c.end(name, lease, pb.OutcomeKind_OUTCOME_SUCCEEDED) })
 }
 
-// cached is what one worker has built with one hint.
+// cached is a worker's cache for one hint.
 type cached struct{ worker, hint string }
 
-// end ends a build on its worker, which reports it now or when it is back.
+// end ends a build. Its worker reports this now, or when it reconnects.
 func (c *Cluster) end(name string, lease fsm.LeaseID, kind pb.OutcomeKind) error {
 	w := c.find(name)
 	switch {
 	case w == nil:
-		return nil // forgotten, and so was the lease
+		return nil // the worker was forgotten, and its leases ended
 	case !w.connected:
 		w.stored = append(w.stored, result{lease, kind})
 		return nil
@@ -199,8 +199,7 @@ func (c *Cluster) end(name string, lease fsm.LeaseID, kind pb.OutcomeKind) error
 	return c.digest()
 }
 
-// report delivers a build's end. One whose lease is over is fenced: the build was
-// killed, or its result comes too late.
+// report delivers the end of a build, unless its lease is over.
 func (c *Cluster) report(lease fsm.LeaseID, kind pb.OutcomeKind) error {
 	j, running := c.state.Lease(lease)
 	if !running {

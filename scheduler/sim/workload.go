@@ -10,13 +10,13 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// Workload describes generated load.
+// Workload describes generated jobs.
 type Workload struct {
 	About       string                `json:"about"`
-	Lasts       Duration              `json:"lasts"` // arrivals end then; what waits is still built
+	Lasts       Duration              `json:"lasts"` // when arrivals end; waiting jobs still run
 	Seeds       []uint64              `json:"seeds"`
-	CachedCost  Duration              `json:"cached_cost"`   // the pool's fixed estimates
-	Uncached    Duration              `json:"uncached_cost"` //
+	CachedCost  Duration              `json:"cached_cost"` // the pool's fixed estimates
+	Uncached    Duration              `json:"uncached_cost"`
 	Workers     []WorkerGroup         `json:"workers"`
 	Populations map[string]Population `json:"populations"`
 	Clients     []LoadClient          `json:"clients"`
@@ -28,48 +28,51 @@ type WorkerGroup struct {
 	Slots uint32 `json:"slots"`
 }
 
-// Population is things that are built again and again; each of its items has a
-// cache hint for each variant.
+// Population is a set of items that are built again and again. Each item has a cache hint for
+// each variant.
 type Population struct {
 	Items    int `json:"items"`
 	Variants int `json:"variants"`
-	// Moves is how often all of its hints change at once; 0: never.
+	// Moves is how often all cache hints change at once; 0: never.
 	Moves Duration `json:"moves"`
 }
 
-// LoadClient submits what its streams make.
+// LoadClient submits the jobs of its streams.
 type LoadClient struct {
 	Name    string   `json:"name"`
 	Rate    float64  `json:"rate"`
 	Streams []Stream `json:"streams"`
 }
 
-// Stream is arrivals of one kind.
+// Stream is a series of similar arrivals.
 type Stream struct {
-	Every  Duration `json:"every"`  // the time from one arrival to the next
-	Random bool     `json:"random"` // that time is the mean of a Poisson process
-	After  Duration `json:"after"`  // the first arrival is so much later
+	Every  Duration `json:"every"`  // time between two arrivals
+	Random bool     `json:"random"` // random times with this mean (a Poisson process)
+	After  Duration `json:"after"`  // time before the first arrival
 
-	Min int `json:"min"` // items that come at once: a number from Min to Max
-	Max int `json:"max"` // both 0: one
+	Min int `json:"min"` // number of items in an arrival: from Min to Max
+	Max int `json:"max"` // both 0: one item
 
-	Population string  `json:"population"` // what the items are of; empty: jobs without a hint
-	Skew       float64 `json:"skew"`       // over 1: some items come oftener, by Zipf's law
+	Population string  `json:"population"` // the set of the items; empty: jobs without a hint
+	Skew       float64 `json:"skew"`       // above 1: some items are more frequent, by Zipf's law
 
 	Urgent   bool     `json:"urgent"`
 	Slots    uint32   `json:"slots"`
 	Cached   Duration `json:"cached"`
 	Uncached Duration `json:"uncached"`
-	// Spread makes a build take from 1-Spread to 1+Spread times as long, by item.
+	// Spread varies an item's build time, by a factor from 1-Spread to 1+Spread.
 	Spread float64 `json:"spread"`
 }
 
-// Duration is a time in Go's syntax, as "1h30m".
+// Duration is a time in Go's syntax, such as "1h30m".
 type Duration time.Duration
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (d *Duration) UnmarshalText(text []byte) error {
 	parsed, err := parseDuration(string(text))
+	if err == nil && parsed > 366*24*time.Hour { // so that sums cannot overflow
+		err = fmt.Errorf("%q is longer than a year", text)
+	}
 	*d = Duration(parsed)
 	return err
 }
@@ -84,6 +87,9 @@ func ReadWorkload(r io.Reader) (*Workload, error) {
 	}
 	return w, w.check()
 }
+
+// most limits the workers, items and jobs of a workload.
+const most = 1_000_000
 
 func (w *Workload) check() error {
 	switch {
@@ -100,10 +106,16 @@ func (w *Workload) check() error {
 		if g.Count < 1 || g.Slots < 1 {
 			return fmt.Errorf("a group of workers has a count of %d and %d slots; both are at least 1", g.Count, g.Slots)
 		}
+		if g.Count > most {
+			return fmt.Errorf("a group of %d workers: at most %d", g.Count, most)
+		}
 	}
 	for name, p := range w.Populations {
 		if p.Items < 1 || p.Variants < 1 {
 			return fmt.Errorf("population %q has %d items of %d variants; both are at least 1", name, p.Items, p.Variants)
+		}
+		if p.Items > most || p.Variants > most {
+			return fmt.Errorf("population %q has %d items of %d variants; both are at most %d", name, p.Items, p.Variants, most)
 		}
 	}
 	for _, c := range w.Clients {
@@ -127,6 +139,8 @@ func (w *Workload) checkStream(s Stream) error {
 		return fmt.Errorf("there is no population %q", s.Population)
 	case s.Min < 0 || s.Max < s.Min:
 		return fmt.Errorf("from %d to %d items is no range", s.Min, s.Max)
+	case s.Max > most:
+		return fmt.Errorf("up to %d items at once: at most %d", s.Max, most)
 	case ok && s.Max > p.Items:
 		return fmt.Errorf("up to %d items of a population of %d", s.Max, p.Items)
 	case s.Spread < 0 || s.Spread >= 1:
@@ -139,8 +153,8 @@ func (w *Workload) checkStream(s Stream) error {
 	return nil
 }
 
-// generator makes the arrivals of one stream. It depends on nothing but the seed,
-// so that every policy meets the same load.
+// generator creates the arrivals of one stream. It depends only on the seed, so every policy
+// gets the same load.
 type generator struct {
 	cluster *Cluster
 	client  string
@@ -151,7 +165,7 @@ type generator struct {
 	until   time.Duration
 }
 
-// start puts every stream's first arrival on the agenda.
+// start adds the first arrival of each stream to the agenda.
 func (w *Workload) start(c *Cluster, seed uint64) error {
 	no := uint64(0)
 	for _, client := range w.Clients {
@@ -184,7 +198,7 @@ func (g *generator) pause() time.Duration {
 	return time.Duration(g.random.ExpFloat64() * float64(g.stream.Every)).Truncate(time.Millisecond)
 }
 
-// arrive submits one arrival's jobs, and puts the next on the agenda.
+// arrive submits the jobs of one arrival, and adds the next arrival to the agenda.
 func (g *generator) arrive() error {
 	now := g.cluster.Now()
 	if now >= g.until {
@@ -201,7 +215,7 @@ func (g *generator) arrive() error {
 	return nil
 }
 
-// items chooses what comes, nothing twice.
+// items chooses different items for an arrival.
 func (g *generator) items() []int {
 	n := 1
 	if g.stream.Max > 0 {
@@ -216,8 +230,8 @@ func (g *generator) items() []int {
 	return g.random.Perm(g.people.Items)[:n]
 }
 
-// skewed chooses n items of which some come oftener; for one that was chosen already
-// the next one comes.
+// skewed chooses n items, some more often than others. Instead of an item that was already
+// chosen, it takes the next one.
 func (g *generator) skewed(n int) (items []int) {
 	chosen := map[int]bool{}
 	for range n {
@@ -247,7 +261,7 @@ func (g *generator) job(now time.Duration, item, variant int) Submission {
 	return job
 }
 
-// scaled is a build's time for one item: always the same.
+// scaled returns the build time of an item, which is always the same.
 func (g *generator) scaled(d Duration, item int) time.Duration {
 	t := time.Duration(d)
 	if g.stream.Spread > 0 {
@@ -258,7 +272,7 @@ func (g *generator) scaled(d Duration, item int) time.Duration {
 	return t.Truncate(time.Millisecond)
 }
 
-// RunWorkload runs a workload under a policy, with one seed.
+// RunWorkload simulates a workload with a policy and a seed.
 func RunWorkload(w *Workload, p Policy, seed uint64) (*Measured, error) {
 	m := newMeasured(w)
 	config := roomy()

@@ -87,6 +87,10 @@ func TestWorkloadsAreChecked(t *testing.T) {
 		{`{` + good + `, "clients": [{"name": "c", "rate": 1, "streams": [{"uncached": "1m"}]}]}`, "how often it comes"},
 		{`{` + good + `, "clients": [{"name": "c", "rate": 1, "streams": [{"every": "1m", "uncached": "1m", "population": "x"}]}]}`, `no population "x"`},
 		{`{` + good + `, "clients": [{"name": "c", "rate": 1, "streams": [{"every": "1m", "uncached": "1m", "min": 2, "max": 1}]}]}`, "no range"},
+		{`{` + good + `, "clients": [{"name": "c", "rate": 1, "streams": [{"every": "1m", "uncached": "1m", "max": 9223372036854775807}]}]}`, "at most 1000000"},
+		{`{` + good + `, "populations": {"p": {"items": 9223372036854775807, "variants": 1}}, "clients": [{"name": "c"}]}`, "at most 1000000"},
+		{`{"lasts": "1h", "seeds": [1], "workers": [{"count": 9223372036854775807, "slots": 1}], "clients": [{"name": "c"}]}`, "at most 1000000"},
+		{`{` + good + `, "clients": [{"name": "c", "rate": 1, "streams": [{"every": "2000000h", "random": true, "uncached": "1m"}]}]}`, "longer than a year"},
 	} {
 		if _, err := ReadWorkload(strings.NewReader(c.text)); err == nil || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s: %v; want %q", c.text, err, c.says)

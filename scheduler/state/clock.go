@@ -6,62 +6,102 @@ import (
 )
 
 const (
-	// slewPart is the part of the passing time by which cluster time may differ
-	// from it to come nearer to wall time: a tenth.
+	// The cluster's time runs faster or slower by 1/slewPart to approach the voters' clocks.
 	slewPart = 10
-	// jumpBehind is how far cluster time must be behind wall time to jump.
-	jumpBehind = 5 * time.Minute
+	// maxSlew is how far behind the voters' clocks the cluster's time may be to catch up slowly. If
+	// it is further behind, all nodes were probably down, and it jumps.
+	maxSlew = time.Second
 )
 
-// clock is the cluster's time on this node. It goes on from the latest time in
-// the state with this machine's monotonic clock, and approaches wall time slowly,
-// so that one leader with a wrong clock neither freezes nor rushes the cluster.
+// MaxAhead is how far the cluster's time may be ahead of the voters' clocks before an
+// operator should set it back.
+const MaxAhead = time.Minute
+
+// clock is the cluster's time on this node: the latest time in the state, plus the time that has
+// passed since then on this machine's monotonic clock. It follows the wall clocks of most voters, and
+// not that of this machine alone.
 type clock struct {
 	mu   sync.Mutex
 	time time.Duration // since the Unix epoch
 	mono time.Duration // of the latest reading
 
-	// The latest time in the state, and when this node came to know it.
-	reached time.Duration
-	heard   time.Duration
+	reached time.Duration // the latest time in the state
+	heard   time.Duration // when this node learned of it, on the monotonic clock
+	epoch   uint64        // how often the time was set back
+
+	// Most voters' clocks show a time from from to to, plus the monotonic time.
+	known    bool
+	from, to time.Duration
 }
 
-// read returns the time in milliseconds, given this machine's clocks.
-func (c *clock) read(mono time.Duration, wall time.Time) int64 {
+// read returns the time in milliseconds and its epoch. mono is this machine's monotonic clock.
+func (c *clock) read(mono time.Duration) (ms int64, epoch uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.advance(mono, wall)
-	return c.time.Milliseconds()
+	c.advance(mono)
+	return c.time.Milliseconds(), c.epoch
 }
 
-func (c *clock) advance(mono time.Duration, wall time.Time) {
+// ahead returns how far the time is ahead of most voters' clocks, and how much these clocks differ.
+func (c *clock) ahead(mono time.Duration) (ahead, doubt time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.advance(mono)
+	if !c.known {
+		return 0, 0
+	}
+	return max(c.time-c.to-mono, 0), c.to - c.from
+}
+
+func (c *clock) advance(mono time.Duration) {
 	elapsed := max(mono-c.mono, 0)
 	c.mono = mono
 	c.time += elapsed
-	behind := time.Duration(wall.UnixNano()) - c.time
-	if behind > jumpBehind {
-		c.time += behind
+	if !c.known {
 		return
 	}
-	most := elapsed / slewPart
-	c.time += min(max(behind, -most), most)
-}
-
-// observe tells of a time that the state has reached.
-func (c *clock) observe(ms int64, mono time.Duration) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if at := time.Duration(ms) * time.Millisecond; at > c.reached {
-		c.reached, c.heard = at, mono
-		c.time = max(c.time, at)
+	behind, ahead := c.from+mono-c.time, c.time-c.to-mono
+	switch {
+	case behind > maxSlew:
+		c.time += behind
+	case behind > 0:
+		c.time += min(behind, elapsed/slewPart)
+	case ahead > 0:
+		c.time -= min(ahead, elapsed/slewPart)
 	}
 }
 
-// takeOffice begins again at the state's time and what has passed here since
-// then, which a cluster without work would lose otherwise. How this node, as a
-// follower, approached its own wall time does not count.
-func (c *clock) takeOffice(mono time.Duration) {
+// agree sets the range of times that most voters' clocks showed at a moment.
+func (c *clock) agree(from, to time.Time, mono time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.known, c.from, c.to = true, time.Duration(from.UnixNano())-mono, time.Duration(to.UnixNano())-mono
+}
+
+// observe moves the clock to a new time in the state.
+func (c *clock) observe(ms int64, epoch uint64, mono time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.advance(mono)
+	at := time.Duration(ms) * time.Millisecond
+	switch {
+	case epoch != c.epoch: // it was set back
+		c.epoch, c.time = epoch, at
+	case at <= c.reached:
+		return
+	}
+	c.reached, c.heard = at, mono
+	c.time = max(c.time, at)
+}
+
+// lead sets the clock when a term begins: to the latest time in the state, plus the time that has
+// passed here since then. An empty state starts with this machine's wall clock if the voters' clocks
+// are not known.
+func (c *clock) lead(mono time.Duration, wall time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.time, c.mono = c.reached+max(mono-c.heard, 0), mono
+	if c.reached == 0 && !c.known {
+		c.time = time.Duration(wall.UnixNano())
+	}
 }

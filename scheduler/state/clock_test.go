@@ -5,70 +5,134 @@ import (
 	"time"
 )
 
-// A script of readings: what this machine's clocks show, and what cluster time
-// must be then.
+const start = 1_700_000_000_000 // ms
+
+func read(c *clock, mono time.Duration) int64 {
+	ms, _ := c.read(mono)
+	return ms
+}
+
+func at(ms int64) time.Time { return time.UnixMilli(start + ms) }
+
+// What most voters' clocks show when a leadership begins, and what the cluster's time must
+// be after each second.
 func TestClock(t *testing.T) {
-	const start = 1_700_000_000_000 // ms
-	at := func(ms int64) time.Time { return time.UnixMilli(start + ms) }
+	const day = 86_400_000
 	tests := []struct {
-		name  string
-		wall  time.Time // at the beginning
-		drift int64     // wall ms gained a second
-		after []int64   // readings after each second, in ms since start
+		name     string
+		from, to int64 // ms since the state's time
+		after    []int64
 	}{
-		{"right", at(0), 0, []int64{1000, 2000, 3000}},
-		{"a minute ahead of wall time: slower, never back", at(-60_000), 0, []int64{900, 1800, 2700}},
-		{"a minute behind: faster", at(60_000), 0, []int64{1100, 2200, 3300}},
-		{"nearly there", at(50), 0, []int64{1050, 2050, 3050}},
-		{"six minutes behind: jumps", at(360_000), 0, []int64{361_000, 362_000}},
-		{"a day ahead: as slow as allowed", at(-86_400_000), 0, []int64{900, 1800}},
+		{"right", 0, 0, []int64{1000, 2000, 3000}},
+		{"nearly right: slowly nearer", 150, 150, []int64{1100, 2150, 3150}},
+		{"a little ahead: slower, never back", -150, -150, []int64{900, 1850, 2850}},
+		{"all nodes had stopped for two minutes: right at once", 120_000, 120_000, []int64{121_000, 122_000}},
+		{"all nodes had stopped for a month", 30 * day, 30 * day, []int64{30*day + 1000, 30*day + 2000}},
+		{"a day ahead: as slow as allowed", -day, -day, []int64{900, 1800}},
+		{"one of two is a day ahead", 0, day, []int64{1000, 2000}},
+		{"one of two is a day behind", -day, 0, []int64{1000, 2000}},
+		{"both are, one by more", day, 2 * day, []int64{day + 1000, day + 2000}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			c := &clock{}
-			c.observe(start, 0)
-			c.takeOffice(0)
+			c.observe(start, 0, 0)
+			c.agree(at(tt.from), at(tt.to), 0)
+			c.lead(0, at(7*day)) // this machine's own clock is wrong
 			for i, want := range tt.after {
-				mono := time.Duration(i+1) * time.Second
-				if got := c.read(mono, tt.wall.Add(mono)) - start; got != want {
-					t.Errorf("after %v: %d ms, want %d", mono, got, want)
+				if got := read(c, time.Duration(i+1)*time.Second) - start; got != want {
+					t.Errorf("after %ds: %d ms, want %d", i+1, got, want)
 				}
 			}
 		})
 	}
 }
 
+// Without the word of most voters only the monotonic clock counts.
+func TestClockWithoutAMajority(t *testing.T) {
+	c := &clock{}
+	c.observe(start, 0, 10*time.Second)
+	c.lead(15*time.Second, at(3_600_000))
+	if got := read(c, 20*time.Second) - start; got != 10_000 {
+		t.Errorf("10 s after the state's time the clock shows %d ms more", got)
+	}
+}
+
+func TestClockOfAnEmptyState(t *testing.T) {
+	alone := &clock{}
+	alone.lead(time.Second, at(0))
+	if got := read(alone, 2*time.Second) - start; got != 1000 {
+		t.Errorf("a second after this machine's clock: %d ms", got)
+	}
+	agreed := &clock{}
+	agreed.agree(at(0), at(5), time.Second)
+	agreed.lead(2*time.Second, at(9_000_000))
+	if got := read(agreed, 2*time.Second) - start; got != 1000 {
+		t.Errorf("a second after the voters' clocks: %d ms", got)
+	}
+}
+
 func TestClockNeverGoesBack(t *testing.T) {
 	c := &clock{}
-	wall := time.UnixMilli(1_700_000_000_000)
+	c.observe(start, 0, 0)
 	var last int64
 	for i, mono := range []time.Duration{0, time.Second, time.Second, 2 * time.Second, 3 * time.Second} {
-		got := c.read(mono, wall.Add(-time.Duration(i)*time.Hour))
+		back := at(-int64(i) * 3_600_000)
+		c.agree(back, back, mono)
+		got := read(c, mono)
 		if got < last {
 			t.Errorf("reading %d is %d ms before the one before it", i, last-got)
 		}
 		last = got
 	}
-	c.observe(last+500, 3*time.Second)
-	if got := c.read(3*time.Second, wall); got != last+500 {
+	c.observe(last+500, 0, 3*time.Second)
+	if got := read(c, 3*time.Second); got != last+500 {
 		t.Errorf("the state reached %d, the clock shows %d", last+500, got)
 	}
 }
 
-// Office passes to a node that heard of the state's latest time a while ago: the
-// time since then has passed, and the node's own wall time has no part in it.
-func TestClockTakesOffice(t *testing.T) {
-	const start = 1_700_000_000_000
+// The leadership passes to a node that heard of the state's latest time a while ago: the
+// time since then has passed.
+func TestClockOfANewLeader(t *testing.T) {
 	c := &clock{}
-	c.observe(start, 10*time.Second)
-	c.read(40*time.Second, time.UnixMilli(start+300_000)) // somebody asks the follower
-	c.takeOffice(60 * time.Second)
-	if got := c.read(60*time.Second, time.UnixMilli(start+50_000)) - start; got != 50_000 {
+	c.observe(start, 0, 10*time.Second)
+	read(c, 40*time.Second) // somebody asks the follower
+	c.lead(60*time.Second, at(0))
+	if got := read(c, 60*time.Second) - start; got != 50_000 {
 		t.Errorf("50 s after the state's latest time the clock shows %d ms", got)
 	}
-	c.observe(start+1, 60*time.Second)
-	c.takeOffice(61 * time.Second)
-	if got := c.read(61*time.Second, time.UnixMilli(start+1001)) - start; got != 1001 {
+	c.observe(start+1, 0, 60*time.Second)
+	c.lead(61*time.Second, at(0))
+	if got := read(c, 61*time.Second) - start; got != 1001 {
 		t.Errorf("a second after the next time the clock shows %d ms", got)
+	}
+}
+
+// A follower is rarely asked for the time: what passed before it heard of the state's
+// latest does not count twice.
+func TestClockOfAFollower(t *testing.T) {
+	c := &clock{}
+	c.observe(start, 0, 0)
+	c.observe(start+40_000, 0, 40*time.Second)
+	if got := read(c, 41*time.Second) - start; got != 41_000 {
+		t.Errorf("after 41 s the clock shows %d ms", got)
+	}
+}
+
+// The state's time was set back: so is the clock, and commands say that they know.
+func TestClockIsSetBack(t *testing.T) {
+	c := &clock{}
+	c.observe(start+7_200_000, 0, time.Second)
+	c.agree(at(1000), at(2000), time.Second)
+	if ahead, doubt := c.ahead(time.Second); ahead != 7_198*time.Second || doubt != time.Second {
+		t.Errorf("the time is %v ahead, and the clocks differ by %v", ahead, doubt)
+	}
+	c.observe(start+2000, 1, 2*time.Second)
+	c.lead(3*time.Second, at(0))
+	if ms, epoch := c.read(3 * time.Second); ms != start+3000 || epoch != 1 {
+		t.Errorf("the clock shows %d ms in epoch %d", ms-start, epoch)
+	}
+	if ahead, _ := c.ahead(3 * time.Second); ahead != 0 {
+		t.Errorf("the time is still %v ahead", ahead)
 	}
 }

@@ -1,12 +1,9 @@
-// Package state is the cluster's replicated state on one node: fsm.State, kept
-// by a raftnode.Node, with types in place of bytes.
+// Package state is the cluster's replicated state on one node: an fsm.State that a raftnode.Node
+// replicates.
 //
-// It promises that every command carries the cluster's time; that what a node
-// applies reaches each of its subscribers once and in order, or that they are
-// told that something was lost; that Read shows everything that was acknowledged
-// before it; and that a node which meets a command it does not understand stops
-// instead of differing from the others.
+// Every command carries the cluster's time. Subscribers get each event once and in order, or learn
+// that they have missed some. Read shows every change that was acknowledged before it. A node that
+// does not understand a command stops, so that its state never differs from the others'.
 //
-// It decides nothing, holds no truth of its own, and never repeats a command: an
-// unknown outcome is reported as one.
+// The package decides nothing. It never repeats a command, and reports an unknown outcome as such.
 package state

@@ -10,14 +10,14 @@ import (
 // maxHistory is how many events a node remembers.
 const maxHistory = 1 << 16
 
-// Position is a place between events: before the one with this number, from 0, of
-// the entry at this index of the log. It is the same place on every node.
+// Position is a place between two events: before event number Skip, counted from 0, of the log entry
+// at Index. It is the same place on every node.
 type Position struct {
 	Index uint64
 	Skip  uint32
 }
 
-// Past is an event that was applied, with where it is in the log.
+// Past is an applied event with its position in the log.
 type Past struct {
 	fsm.Event
 	Index    uint64
@@ -25,32 +25,31 @@ type Past struct {
 	At       int64  // cluster time, in milliseconds
 }
 
-// GoneError says that events are not remembered any more.
+// GoneError means that the node no longer has these events.
 type GoneError struct{ Asked, First uint64 }
 
 // Error says what to do.
 func (e *GoneError) Error() string {
-	return fmt.Sprintf("events before index %d are gone, and those from %d were asked for: start from %[1]d, and look at the state for what happened until then", e.First, e.Asked)
+	return fmt.Sprintf("events before index %d are no longer kept, but index %d was requested: start from %[1]d, and read the current state for earlier changes", e.First, e.Asked)
 }
 
-// AheadError says that the log is not that long.
+// AheadError means that the position is beyond the end of the log.
 type AheadError struct{ Asked, Next uint64 }
 
 // Error says what to do.
 func (e *AheadError) Error() string {
-	return fmt.Sprintf("events from index %d were asked for, and the log ends at %d: start from %d", e.Asked, e.Next-1, e.Next)
+	return fmt.Sprintf("events from index %d were requested, but the log ends at %d: start from %d", e.Asked, e.Next-1, e.Next)
 }
 
-// history is the latest events that this node has applied. Readers follow at their
-// own pace, and never hold up what is applied: one that is too slow finds that
-// what it wants is gone.
+// history contains the latest events that this node has applied. Readers never delay the node: a
+// reader that is too slow gets a GoneError.
 type history struct {
 	mu      sync.Mutex
-	memory  []chunk // its end is chunks
-	chunks  []chunk // in order; the first may belong to the middle of no entry
-	events  int     // in them
-	base    uint64  // events of entries from here on are all there
-	next    uint64  // after the newest entry that is known
+	memory  []chunk // chunks is the end of this slice
+	chunks  []chunk // in order; they begin with the first event of an entry
+	events  int     // in chunks
+	base    uint64  // history has all events from this entry on
+	next    uint64  // index after the newest entry
 	waiting chan struct{}
 }
 
@@ -64,7 +63,7 @@ type chunk struct {
 
 func newHistory() *history { return &history{base: 1, next: 1} }
 
-// add takes in an entry's events. st is the state after it.
+// add adds an entry's events. st is the state after the entry.
 func (h *history) add(index uint64, pieces [][]fsm.Event, st *fsm.State) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -82,7 +81,7 @@ func (h *history) add(index uint64, pieces [][]fsm.Event, st *fsm.State) {
 	}
 }
 
-// append uses the room of what is forgotten again, once that is half of all.
+// append reuses the memory of forgotten chunks once they are half of it.
 func (h *history) append(c chunk) {
 	if len(h.memory) == cap(h.memory) && len(h.chunks) < len(h.memory)/2 {
 		n := copy(h.memory, h.chunks)
@@ -94,7 +93,7 @@ func (h *history) append(c chunk) {
 	h.chunks = h.memory[len(h.memory)-n-1:]
 }
 
-// forget gives up the oldest entries, whole.
+// forget removes the oldest events, always all events of an entry.
 func (h *history) forget() {
 	gone := 0
 	for h.events > maxHistory && gone < len(h.chunks) {
@@ -107,7 +106,8 @@ func (h *history) forget() {
 	h.chunks = h.chunks[gone:]
 }
 
-// restart follows a snapshot of the state at an index.
+// restart empties the history after the state was restored from a snapshot, whose last entry is at
+// index.
 func (h *history) restart(index uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -118,8 +118,7 @@ func (h *history) restart(index uint64) {
 	}
 }
 
-// explained adds to changes of pools and workers whether they are paused: the
-// state has it, and the events do not.
+// explained adds to changes of pools and workers whether they are paused, which only the state knows.
 func explained(events []fsm.Event, st *fsm.State) []fsm.Event {
 	own := events
 	for i := range events {
@@ -150,8 +149,8 @@ func explained(events []fsm.Event, st *fsm.State) []fsm.Event {
 	return own
 }
 
-// read returns at most most events from a place on, the place after them, and,
-// when there are none yet, a channel that is closed when there may be.
+// read returns up to most events from a position on, and the position after them. If there are none
+// yet, it also returns a channel that is closed as soon as there may be some.
 func (h *history) read(from Position, most int) (found []Past, next Position, wait <-chan struct{}, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -187,7 +186,7 @@ func (h *history) read(from Position, most int) (found []Past, next Position, wa
 	return nil, next, h.waiting, nil
 }
 
-// search is the number of the first chunk at or after an index.
+// search returns the first chunk at or after an index.
 func (h *history) search(index uint64) int {
 	low, high := 0, len(h.chunks)
 	for low < high {
@@ -200,7 +199,7 @@ func (h *history) search(index uint64) int {
 	return low
 }
 
-// End is the place after the newest event that this node has applied.
+// End returns the position after the newest event that this node has applied.
 func (s *Store) End() Position {
 	h := s.machine.history
 	h.mu.Lock()
@@ -208,9 +207,9 @@ func (s *Store) End() Position {
 	return Position{Index: h.next}
 }
 
-// Events returns at most most events that this node has applied, from a place on,
-// and the place after them. When there are none yet, wait is closed as soon as
-// there may be. A *GoneError says that this node does not have them any more.
+// Events returns up to most applied events from a position on, and the position after
+// them. If there are none yet, wait is closed as soon as there may be some. The error is
+// a *GoneError if this node no longer has them.
 func (s *Store) Events(from Position, most int) (found []Past, next Position, wait <-chan struct{}, err error) {
 	return s.machine.history.read(from, most)
 }

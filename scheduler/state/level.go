@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// gatedLevel is the first feature level whose commands are not proposed before the
-// whole cluster has it. No released program lacks the earlier levels.
+// gatedLevel is the first feature level whose commands wait until the whole cluster has it. All
+// released programs have the earlier levels.
 const gatedLevel = 5
 
 const (
@@ -18,9 +18,9 @@ const (
 	levelLook = 50 * time.Millisecond
 )
 
-// AwaitLevel returns once the cluster has agreed on a feature level, which takes its
-// leader a moment after the last member has started. A *fsm.Refusal says that some
-// member is of an older build, or down.
+// AwaitLevel returns once the cluster uses a feature level. The leader raises the level a moment after
+// the last member has started. The error is a *fsm.Refusal if a member runs an older release or is
+// down.
 func (s *Store) AwaitLevel(ctx context.Context, level uint32) error {
 	ctx, cancel := context.WithTimeout(ctx, levelWait)
 	defer cancel()

@@ -3,52 +3,75 @@ package state
 import (
 	"fmt"
 	"io"
+	"runtime"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// machine is fsm.State as a Raft node keeps it.
+// machine adapts fsm.State to a Raft node.
 type machine struct {
 	log   hclog.Logger
 	clock *clock
 	mono  func() time.Duration // this machine's monotonic clock
 	subs  *subscriptions
 
-	reader  *reader
-	history *history
+	unreadable func(error) // see raftnode.Config; may be nil
 
-	cloning sync.Mutex // Clone needs the state alone, and two may come at once
+	history  *history
+	hashes   *hashes
+	restored bool // by a command of the current entry
+
+	cloning sync.Mutex // two calls of Clone must not overlap
 	state   *fsm.State // guarded by the node's lock
 }
 
 var _ raftnode.Machine = (*machine)(nil)
+
+func emptyMachine(log hclog.Logger, clock *clock, mono func() time.Duration, subs *subscriptions) *machine {
+	return &machine{log: log.Named("state"), clock: clock, mono: mono, subs: subs, history: newHistory(), hashes: newHashes(), state: fsm.New()}
+}
 
 // Apply returns a *fsm.Result for each command.
 func (m *machine) Apply(index uint64, commands [][]byte) []any {
 	results := make([]fsm.Result, len(commands))
 	boxed := make([]any, len(commands))
 	defer m.stopOn(index)
+	before := m.state.Now()
 	m.state.Begin()
 	for i, data := range commands {
 		results[i] = m.apply(data)
 		boxed[i] = &results[i]
 	}
-	m.clock.observe(m.state.Now(), m.mono())
+	m.clock.observe(m.state.Now(), m.state.TimeEpoch(), m.mono())
 	events := m.state.Events()
-	m.subs.publish(events)
+	if m.restored { // there are no events for most changes
+		m.restored = false
+		m.subs.lose()
+		m.log.Info("the state was restored from a snapshot file", "index", index)
+	} else {
+		m.subs.publish(events)
+	}
 	m.history.add(index, events, m.state)
+	if m.hashes.due(before, m.state.Now()) {
+		m.hashes.offer(index, m.clone())
+	}
 	return boxed
 }
 
-// stopOn tells why this node cannot go on. A command that this program does not
-// understand stops it: to skip the command would make this node differ from the
-// others for ever.
+// stopOn reports why this node cannot apply a command, and stops it. If the node skipped the command,
+// its state would differ from the others' for ever.
 func (m *machine) stopOn(index uint64) {
 	if r := recover(); r != nil {
+		if _, bug := r.(runtime.Error); !bug && m.unreadable != nil {
+			m.unreadable(fmt.Errorf("entry %d of the log: %v", index, r))
+		}
 		m.log.Error("this node cannot apply an entry of the log and stops, so as not to differ from the others; upgrade this node and start it again",
 			"index", index, "reason", r)
 		panic(fmt.Sprintf("entry %d of the log: %v", index, r))
@@ -56,15 +79,18 @@ func (m *machine) stopOn(index uint64) {
 }
 
 func (m *machine) apply(data []byte) fsm.Result {
-	c, err := m.reader.read(data)
-	if err != nil {
+	c := new(pb.Command)
+	if err := proto.Unmarshal(data, c); err != nil {
 		panic(fmt.Sprintf("the command is not readable (%v): upgrade this node", err))
 	}
-	return m.state.ApplyNext(c)
+	r := m.state.ApplyNext(c)
+	if c.GetRestoreSnapshot() != nil && r.Refusal == nil {
+		m.restored = true
+	}
+	return r
 }
 
-// clone is the state as it is now, for reading without a lock. Call it within a
-// View.
+// clone returns a copy of the state that can be read without a lock. It must be called within a View.
 func (m *machine) clone() *fsm.State {
 	m.cloning.Lock()
 	defer m.cloning.Unlock()
@@ -73,7 +99,7 @@ func (m *machine) clone() *fsm.State {
 
 func (m *machine) Snapshot() raftnode.Snapshot { return snapshot{m.clone()} }
 
-// RestoredAt says which entry of the log the restored state has as its last.
+// RestoredAt is called after Restore with the index of the last entry in the restored state.
 func (m *machine) RestoredAt(index uint64) { m.history.restart(index) }
 
 func (m *machine) Restore(r io.Reader) error {
@@ -82,7 +108,7 @@ func (m *machine) Restore(r io.Reader) error {
 		return err
 	}
 	m.state = next
-	m.clock.observe(next.Now(), m.mono())
+	m.clock.observe(next.Now(), next.TimeEpoch(), m.mono())
 	m.subs.lose()
 	return nil
 }

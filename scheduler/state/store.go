@@ -23,17 +23,17 @@ type Store struct {
 	subs    subscriptions
 
 	mu   sync.Mutex
-	term context.Context // nil: not in office
+	term context.Context // nil: not leading
 }
 
-// Open opens the node's stores with an empty state in front of them. Nothing
-// talks to anyone yet.
+// Open opens the node's stores, with an empty state. It makes no connections.
 func Open(cfg raftnode.Config) (*Store, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
 	}
 	s := &Store{begun: time.Now()}
-	s.machine = &machine{log: cfg.Logger.Named("state"), clock: &s.clock, mono: s.mono, subs: &s.subs, reader: newReader(), history: newHistory(), state: fsm.New()}
+	s.machine = emptyMachine(cfg.Logger, &s.clock, s.mono, &s.subs)
+	s.machine.unreadable = cfg.Unreadable
 	node, err := raftnode.Open(cfg, s.machine)
 	if err != nil {
 		return nil, err
@@ -43,17 +43,26 @@ func Open(cfg raftnode.Config) (*Store, error) {
 }
 
 // Run runs the node until ctx ends, as Node.Run does, and calls lead for each
-// term of office.
-func (s *Store) Run(ctx context.Context, lead func(term context.Context) error) error {
+// term that it leads in. If prepare is not nil, Run calls it first, and nothing is
+// proposed until it returns.
+func (s *Store) Run(ctx context.Context, prepare func(term context.Context), lead func(term context.Context) error) error {
+	hashing, stop := context.WithCancel(context.WithoutCancel(ctx))
+	var hashes sync.WaitGroup
+	hashes.Go(func() { s.machine.hashes.run(hashing) })
+	defer hashes.Wait()
+	defer stop()
 	return s.node.Run(ctx, func(term context.Context) error {
-		s.clock.takeOffice(s.mono())
+		if prepare != nil {
+			prepare(term)
+		}
+		s.clock.lead(s.mono(), time.Now())
 		s.enter(term)
 		defer s.leave()
 		return lead(term)
 	})
 }
 
-// Node is the Raft member below.
+// Node returns the Raft member that replicates the state.
 func (s *Store) Node() *raftnode.Node { return s.node }
 
 func (s *Store) enter(term context.Context) {
@@ -68,24 +77,34 @@ func (s *Store) leave() {
 	s.term = nil
 }
 
-// Leading returns the context of the term that this node is in office for.
+// Leading returns the context of the term that this node leads in.
 func (s *Store) Leading() (term context.Context, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.term, s.term != nil && s.term.Err() == nil
 }
 
-// Now is the cluster's time in milliseconds since the Unix epoch: on the leader
-// what the next command will carry, on others an estimate of it.
-func (s *Store) Now() int64 { return s.clock.read(s.mono(), time.Now()) }
+// Now returns the cluster's time in milliseconds since the Unix epoch. On the leader this is the time
+// of the next command, on other nodes an estimate.
+func (s *Store) Now() int64 {
+	ms, _ := s.clock.read(s.mono())
+	return ms
+}
+
+// Ahead returns how far the cluster's time is ahead of most voters' clocks, and how much these clocks
+// differ.
+func (s *Store) Ahead() (ahead, doubt time.Duration) { return s.clock.ahead(s.mono()) }
+
+// Agree sets the range, from to to, that the wall clocks of most voters showed at a moment
+// of this machine's clock. The cluster's time follows them.
+func (s *Store) Agree(at, from, to time.Time) { s.clock.agree(from, to, at.Sub(s.begun)) }
 
 func (s *Store) mono() time.Duration { return time.Since(s.begun) }
 
-// Propose has a command committed and applied, and returns its result. It sets
-// the command's time. A refusal is returned as an error, a *fsm.Refusal, beside
-// the result. Other errors are the node's: all but ErrUnknownOutcome mean that
-// nothing happened. A command that not every member of the cluster would understand is
-// refused: see AwaitLevel.
+// Propose sets a command's time, commits and applies it, and returns its result. If the command is
+// refused, the error is a *fsm.Refusal. Other errors come from the node: after all but
+// ErrUnknownOutcome, nothing has happened. Propose refuses a command that some member of the cluster
+// would not understand; see AwaitLevel.
 func (s *Store) Propose(ctx context.Context, c *pb.Command) (fsm.Result, error) {
 	data, err := s.stamp(c)
 	if err != nil {
@@ -94,8 +113,8 @@ func (s *Store) Propose(ctx context.Context, c *pb.Command) (fsm.Result, error) 
 	return resultOf(s.node.Propose(ctx, data))
 }
 
-// ProposeAsync is Propose without waiting: done is called once, from the
-// goroutine that commits or from this one, and must neither wait nor work.
+// ProposeAsync is Propose without waiting. It calls done once, from the goroutine that commits or from
+// the caller's. done must return quickly.
 func (s *Store) ProposeAsync(c *pb.Command, done func(fsm.Result, error)) {
 	data, err := s.stamp(c)
 	if err != nil {
@@ -109,7 +128,7 @@ func (s *Store) stamp(c *pb.Command) ([]byte, error) {
 	if r := s.allowed(c); r != nil {
 		return nil, r
 	}
-	c.IssuedAtMs = s.Now()
+	c.IssuedAtMs, c.TimeEpoch = s.clock.read(s.mono())
 	data, err := proto.Marshal(c)
 	if err != nil {
 		return nil, &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("the command cannot be stored: %v", err)}
@@ -128,13 +147,13 @@ func resultOf(result any, err error) (fsm.Result, error) {
 	return r, nil
 }
 
-// View calls f with the state while nothing is applied. What it sees is this
-// node's own, and may be old. f must be short and must not block, nor call View.
-// The records it finds are immutable and may be kept; the state may not.
+// View calls f with this node's state, which may be out of date. Commands wait meanwhile, so f must be
+// short, and must neither block nor call View. f may keep records, which never change, but not the
+// state.
 func (s *Store) View(f func(*fsm.State)) { s.node.View(func() { f(s.machine.state) }) }
 
-// Read is a View of everything that was acknowledged before the call. Only the
-// leader has it; on others it fails with raftnode.ErrNotLeader.
+// Read is a View that shows every change acknowledged before the call. On nodes other than the leader
+// it fails with raftnode.ErrNotLeader.
 func (s *Store) Read(ctx context.Context, f func(*fsm.State)) error {
 	if err := s.node.Verify(ctx); err != nil {
 		return err
@@ -143,8 +162,8 @@ func (s *Store) Read(ctx context.Context, f func(*fsm.State)) error {
 	return nil
 }
 
-// Copy returns the state as it is now, to be read at leisure and without a lock.
-// together, if not nil, is called at the same moment of the state.
+// Copy returns a copy of the state that can be read without a lock. If together is not nil, Copy calls
+// it before another command is applied.
 func (s *Store) Copy(together func()) *fsm.State {
 	var c *fsm.State
 	s.View(func(*fsm.State) {
@@ -156,8 +175,8 @@ func (s *Store) Copy(together func()) *fsm.State {
 	return c
 }
 
-// WaitFor returns when the state on this node is as cond wants it. cond is
-// called as View's f is, once and then after each change.
+// WaitFor returns once cond is true for the state on this node. It calls cond in a View, at first and
+// after each change.
 func (s *Store) WaitFor(ctx context.Context, cond func(*fsm.State) bool) error {
 	sub := s.Subscribe("wait")
 	defer sub.Close()

@@ -20,7 +20,7 @@ func createPool(name string) *pb.Command {
 func TestPropose(t *testing.T) {
 	s := statetest.Start(t, nil)
 	if _, ok := s.Leading(); !ok {
-		t.Fatal("in office, but not leading")
+		t.Fatal("leading, but without a term")
 	}
 	sub := s.Subscribe("test", fsm.PoolChanged)
 	defer sub.Close()

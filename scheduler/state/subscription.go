@@ -7,11 +7,10 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// maxPending is how many events wait for a subscriber; with more it has lost
-// some.
+// maxPending is how many events may wait for a subscriber. If there are more, it loses them.
 const maxPending = 1 << 17
 
-// Subscription is the events that this node applies from Subscribe on, in order.
+// Subscription receives the events that this node applies after Subscribe, in order.
 type Subscription struct {
 	name  string
 	all   *subscriptions
@@ -20,19 +19,19 @@ type Subscription struct {
 	spare [][]fsm.Event // memory of pending, for the next Take
 
 	// Guarded by all.mu.
-	pending [][]fsm.Event // as the commands told them: some may be of other kinds
-	count   int           // events in them that are of its kinds
+	pending [][]fsm.Event // events of any kind, if there is one of its kinds beside them
+	count   int           // events in pending that are of its kinds
 	lost    bool
 }
 
-// subscriptions is all of a store's.
+// subscriptions are all subscriptions to a store.
 type subscriptions struct {
 	mu   sync.Mutex
 	list []*Subscription
 }
 
-// Subscribe returns a new subscription to events of the given kinds, or of all
-// kinds when none is given. Close it when it is not needed any more.
+// Subscribe returns a subscription to events of the given kinds, or to all events. The caller must
+// close it.
 func (s *Store) Subscribe(name string, kinds ...fsm.EventKind) *Subscription {
 	sub := &Subscription{name: name, all: &s.subs, wake: make(chan struct{}, 1)}
 	for k := range sub.kinds {
@@ -44,13 +43,12 @@ func (s *Store) Subscribe(name string, kinds ...fsm.EventKind) *Subscription {
 	return sub
 }
 
-// Ready receives when there is something to Take.
+// Ready receives a value when there are events to Take.
 func (s *Subscription) Ready() <-chan struct{} { return s.wake }
 
-// Take, which one goroutine calls, returns the events since the last call, in buf's memory if that is large
-// enough; the slice is the caller's until it passes it back. When lost is set,
-// some events are missing, before or among these: drop what you know, Reset
-// within a View, and read the state.
+// Take returns the events since the last call. It reuses buf, which may be the slice that an earlier
+// call returned. If lost is set, events are missing: the caller must call Reset within a View, and read
+// the state there. Only one goroutine may call Take.
 func (s *Subscription) Take(buf []fsm.Event) (events []fsm.Event, lost bool) {
 	clear(buf)
 	s.all.mu.Lock()
@@ -71,8 +69,8 @@ func (s *Subscription) Take(buf []fsm.Event) (events []fsm.Event, lost bool) {
 	return events, lost
 }
 
-// Reset forgets the events so far. Within a View, those that follow are exactly
-// the ones that the state shown does not contain.
+// Reset drops all waiting events. If it is called within a View, the next events are exactly those
+// that the state in the View does not contain.
 func (s *Subscription) Reset() {
 	s.all.mu.Lock()
 	defer s.all.mu.Unlock()
@@ -86,7 +84,7 @@ func (s *Subscription) Close() {
 	s.all.list = slices.DeleteFunc(s.all.list, func(o *Subscription) bool { return o == s })
 }
 
-// publish hands events on. It never waits.
+// publish gives events to all subscribers. It never waits.
 func (all *subscriptions) publish(pieces [][]fsm.Event) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -100,7 +98,7 @@ func (all *subscriptions) publish(pieces [][]fsm.Event) {
 	}
 }
 
-// lose tells every subscriber that it has missed something.
+// lose tells all subscribers that they have missed events.
 func (all *subscriptions) lose() {
 	all.mu.Lock()
 	defer all.mu.Unlock()

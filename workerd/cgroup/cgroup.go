@@ -1,8 +1,8 @@
-// Package cgroup limits processes by control groups, of version 2 and of version 1, and
-// asks these who is in them and whether the kernel killed somebody at a limit.
+// Package cgroup limits processes with control groups of version 1 or 2. It lists the processes in
+// a group, and reports whether the kernel has killed any of them at the memory limit.
 //
-// It promises the same answers from both versions. It refuses to move processes that are
-// not its caller's: runc and the engines put theirs where they belong.
+// Both versions give the same answers. The package moves only the caller's own processes: runc and
+// the engines put theirs into groups themselves.
 package cgroup
 
 import (
@@ -18,19 +18,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Limits bound what is in a group, all of it together. Zero is no limit.
+// Limits apply to all processes in a group together. Zero means no limit.
 type Limits struct {
 	CPUs   float64
 	Memory int64 // bytes
 	PIDs   int64
 }
 
-// Within are the limits, as far as others allow them.
+// Within returns the limits, lowered to others where these are lower.
 func (l Limits) Within(others Limits) Limits {
 	return Limits{CPUs: lower(l.CPUs, others.CPUs), Memory: lower(l.Memory, others.Memory), PIDs: lower(l.PIDs, others.PIDs)}
 }
 
-// lower is the lower of two limits, of which 0 is none.
+// lower returns the lower of two limits, where 0 means no limit.
 func lower[T int64 | float64](a, b T) T {
 	if a == 0 || b == 0 {
 		return max(a, b)
@@ -38,22 +38,22 @@ func lower[T int64 | float64](a, b T) T {
 	return min(a, b)
 }
 
-// Groups are a machine's control groups. A group is known by its path from the root.
+// Groups are the control groups of a machine. A group is named by its path from the root.
 type Groups interface {
-	// Home is the group below which this process should make its own; "" is the root.
+	// Home returns the group below which this process should make its own groups; "" is the root.
 	Home() (string, error)
-	// Limit makes a group, where it is missing, and sets its limits.
+	// Limit creates a group if necessary, and sets its limits.
 	Limit(group string, l Limits) error
-	// Kills tells how often the kernel has killed in a group for want of memory.
+	// Kills returns how often the kernel has killed a process in a group at the memory limit.
 	Kills(group string) (int64, error)
-	// Shortages tells how often a group, or one in it, has come up against its
-	// memory limit. It grows with each kill, and also where memory was found at last.
+	// Shortages returns how often a group, or a group in it, has reached its memory limit. It grows
+	// with each kill, and also if the kernel could free memory in the end.
 	Shortages(group string) (int64, error)
-	// Processes are those of a group, without those of groups in it.
+	// Processes returns the processes of a group, without those of groups in it.
 	Processes(group string) ([]int, error)
-	// Start calls fork, which starts a process with attr, so that the process begins in
-	// a group. An error that is not fork's wraps none. After it this process should end:
-	// it may be in the group itself.
+	// Start calls fork, which starts a process with attr, so that the process begins in a group. An
+	// error that does not come from fork wraps no other error. The calling process should end
+	// afterwards, because it may be in the group itself.
 	Start(group string, attr *syscall.SysProcAttr, fork func() (pid int, err error)) (int, error)
 	// Remove removes a group whose processes have ended.
 	Remove(group string) error
@@ -61,27 +61,27 @@ type Groups interface {
 	Sweep(prefix string) error
 }
 
-// Files are the files of control groups: the machine's, or recorded ones.
+// Files are the files of control groups, of this machine or recorded ones.
 type Files interface {
 	ReadFile(path string) ([]byte, error)
 	WriteFile(path string, text []byte) error
 	MkdirAll(path string) error
-	// Delegated says whether systemd has left a directory's group to its service.
+	// Delegated reports whether systemd has delegated a directory's group to its service.
 	Delegated(dir string) bool
 }
 
 const root = "/sys/fs/cgroup"
 
-// controllers are those that limits need.
+// controllers are the controllers that limits need.
 var controllers = []string{"cpu", "memory", "pids"}
 
-// Machine has the files of this one.
+// Machine returns the files of this machine.
 var Machine Files = machine{}
 
-// Here are this machine's groups.
+// Here returns this machine's groups.
 func Here() Groups { return In(Machine) }
 
-// In are the groups of a machine that has these files.
+// In returns the groups in these files.
 func In(f Files) Groups {
 	if _, err := f.ReadFile(root + "/cgroup.controllers"); err == nil {
 		return version2{f}
@@ -95,7 +95,7 @@ func (machine) ReadFile(path string) ([]byte, error) { return os.ReadFile(path) 
 func (machine) MkdirAll(path string) error           { return os.MkdirAll(path, 0o755) }
 
 func (machine) WriteFile(path string, text []byte) error {
-	f, err := os.OpenFile(path, os.O_WRONLY, 0) // the kernel makes these files, never we
+	f, err := os.OpenFile(path, os.O_WRONLY, 0) // only the kernel makes these files
 	if err != nil {
 		return err
 	}
@@ -126,10 +126,10 @@ func sweep(prefix string) (err error) {
 	return err
 }
 
-// period is that of the processors' quota, in microseconds.
+// period is the period of the processor quota, in microseconds.
 const period = 100_000
 
-// number is a limit as the kernel reads it.
+// number formats a limit for the kernel.
 func number(n int64, none string) string {
 	if n == 0 {
 		return none
@@ -137,13 +137,13 @@ func number(n int64, none string) string {
 	return strconv.FormatInt(n, 10)
 }
 
-// setting is a file of a group, and what to write to it.
+// setting is a file of a group, and its new content.
 type setting struct {
 	file, value string
-	limits      bool // it does limit: without its controller that is an error
+	limits      bool // it sets a limit, so a missing controller is an error
 }
 
-// set writes settings. A controller that the machine lacks matters only to a limit.
+// set writes settings. A missing controller is an error only for a setting that sets a limit.
 func set(f Files, settings []setting) error {
 	for _, s := range settings {
 		err := f.WriteFile(s.file, []byte(s.value))
@@ -151,24 +151,24 @@ func set(f Files, settings []setting) error {
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("limit processes: %w: is this controller of cgroups enabled? (weir worker check)", err)
+			return fmt.Errorf("limit processes: %w: is this cgroup controller enabled? run weir worker check", err)
 		}
 	}
 	return nil
 }
 
-// counter is a line "key value" of a file.
+// counter returns the value of a line "key value" in a file.
 func counter(f Files, file, key string) (int64, error) {
 	text, err := f.ReadFile(file)
 	if err != nil {
-		return 0, fmt.Errorf("read what happened in a cgroup: %w", err)
+		return 0, fmt.Errorf("read the events of a cgroup: %w", err)
 	}
 	for line := range strings.Lines(string(text)) {
 		if k, value, ok := strings.Cut(strings.TrimSpace(line), " "); ok && k == key {
 			return strconv.ParseInt(value, 10, 64)
 		}
 	}
-	return 0, fmt.Errorf("read what happened in a cgroup: %s has no %s", file, key)
+	return 0, fmt.Errorf("read the events of a cgroup: %s has no %s", file, key)
 }
 
 // processes reads a file of process ids.

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Find tells the version of a machine's groups, the controllers that limits need, and
-// which of these it lacks.
+// Find returns the version of a machine's groups, the controllers that limits need, and those of
+// them that are missing.
 func Find(f Files) (version string, needed, missing []string, err error) {
 	version = "2"
 	text, err := f.ReadFile(root + "/cgroup.controllers")
@@ -26,7 +26,7 @@ func Find(f Files) (version string, needed, missing []string, err error) {
 	return version, controllers, missing, nil
 }
 
-// mounted are the controllers of version 1 below the root, from mountinfo.
+// mounted returns the mounted controllers of version 1 below the root, from mountinfo.
 func mounted(mountinfo string) (has []string) {
 	for line := range strings.Lines(mountinfo) {
 		before, after, ok := strings.Cut(line, " - cgroup ")

@@ -12,18 +12,18 @@ import (
 	"syscall"
 )
 
-// version1 has a tree of groups for each controller. A group need not be in all.
+// version1 has a tree of groups for each controller. A group need not be in all trees.
 type version1 struct{ Files }
 
 func (v version1) file(controller, group, name string) string {
 	return filepath.Join(root, controller, group, name)
 }
 
-// Home is the root: here nobody takes controllers away.
+// Home is the root, because in version 1 nobody takes controllers away.
 func (version1) Home() (string, error) { return "", nil }
 
-// someSwap is the largest page, which a group may have in swap. So it comes up against its
-// limit of memory first: Linux 6.18 does not count failures at that of both together.
+// someSwap is the size of the largest page. A group may have this much swap, so that it reaches its
+// memory limit first: Linux 6.18 does not count failures at the limit for memory and swap together.
 const someSwap = 2 << 20
 
 func (v version1) Limit(group string, l Limits) error {
@@ -35,22 +35,22 @@ func (v version1) Limit(group string, l Limits) error {
 			return fmt.Errorf("make cgroup %s: %w", group, err)
 		}
 	}
-	withSwap := v.file("memory", group, "memory.memsw.limit_in_bytes") // not every kernel has it
+	withSwap := v.file("memory", group, "memory.memsw.limit_in_bytes") // some kernels do not have it
 	most := int64(0)
 	if l.Memory > 0 {
 		most = l.Memory + someSwap
 	}
 	return set(v, []setting{
-		{withSwap, "-1", false}, // it may never be lower than the next
+		{withSwap, "-1", false}, // it must never be lower than the next one
 		{v.file("memory", group, "memory.limit_in_bytes"), number(l.Memory, "-1"), l.Memory > 0},
-		{withSwap, number(most, "-1"), false}, // else what is over the limit goes there
+		{withSwap, number(most, "-1"), false}, // otherwise processes above the limit would use swap
 		{v.file("pids", group, "pids.max"), number(l.PIDs, "max"), l.PIDs > 0},
 		{v.file("cpu", group, "cpu.cfs_period_us"), strconv.Itoa(period), l.CPUs > 0},
 		{v.file("cpu", group, "cpu.cfs_quota_us"), number(int64(l.CPUs*period), "-1"), l.CPUs > 0},
 	})
 }
 
-// Start moves this thread into the group and back again: its child stays there.
+// Start moves this thread into the group, starts the child there, and moves the thread back.
 func (v version1) Start(group string, _ *syscall.SysProcAttr, fork func() (int, error)) (pid int, err error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -101,12 +101,12 @@ func (v version1) Kills(group string) (int64, error) {
 	return counter(v, v.file("memory", group, "memory.oom_control"), "oom_kill")
 }
 
-// Shortages: kills in groups within are not counted by this version, and failures to
-// get memory are.
+// Shortages counts failures to get memory, because version 1 does not count kills in groups within
+// a group.
 func (v version1) Shortages(group string) (int64, error) {
 	text, err := v.ReadFile(v.file("memory", group, "memory.failcnt"))
 	if err != nil {
-		return 0, fmt.Errorf("read what happened in a cgroup: %w", err)
+		return 0, fmt.Errorf("read the events of a cgroup: %w", err)
 	}
 	return strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
 }

@@ -16,13 +16,13 @@ type version2 struct{ Files }
 
 func (v version2) file(group, name string) string { return filepath.Join(root, group, name) }
 
-// self is the group of our own processes within a home: the kernel lets only groups
-// without processes pass controllers on.
+// self is the group for our own processes within a home. The kernel lets only groups without
+// processes pass controllers on.
 const self = "worker"
 
-// Home is the group that systemd has delegated to our service (Delegate=yes), or a
-// container's own, once our processes have moved out of the way. What is made elsewhere
-// loses its controllers when systemd needs them no more.
+// Home returns the group that systemd has delegated to our service (Delegate=yes), or a container's
+// own group, after it has moved our processes into a group below. Groups elsewhere lose their
+// controllers when systemd no longer needs them.
 func (v version2) Home() (string, error) {
 	own, err := v.own()
 	if err != nil {
@@ -37,7 +37,7 @@ func (v version2) Home() (string, error) {
 	if err := v.MkdirAll(v.file(own, self)); err != nil {
 		return "", fmt.Errorf("make cgroup: %w", err)
 	}
-	for range 100 { // new ones may come meanwhile
+	for range 100 { // there may be new ones meanwhile
 		pids, err := v.Processes(own)
 		if err != nil || len(pids) == 0 {
 			return own, err
@@ -49,19 +49,20 @@ func (v version2) Home() (string, error) {
 			}
 		}
 	}
-	return "", fmt.Errorf("move our processes within the service's cgroup: %s gets new ones all the time", own)
+	return "", fmt.Errorf("move our processes within the service's cgroup: %s keeps getting new ones", own)
 }
 
-// ours says whether a group is left to us: by systemd, or as all that a container sees.
+// ours reports whether we may use a group: systemd has delegated it, or it is the root that a
+// container sees.
 func (v version2) ours(group string) bool {
 	if strings.Trim(group, "/") == "" {
 		_, err := v.ReadFile(root + "/cgroup.type")
-		return err == nil // the machine's own root has no type
+		return err == nil // the machine's root group has no type
 	}
 	return v.Delegated(root + group)
 }
 
-// own is the group of this process.
+// own returns the group of this process.
 func (v version2) own() (string, error) {
 	text, err := v.ReadFile("/proc/self/cgroup")
 	if err != nil {
@@ -72,14 +73,14 @@ func (v version2) own() (string, error) {
 			return strings.TrimSpace(path), nil
 		}
 	}
-	return "", errors.New("find our cgroup: /proc/self/cgroup does not have it")
+	return "", errors.New("find our cgroup: /proc/self/cgroup does not name it")
 }
 
 func (v version2) Limit(group string, l Limits) error {
 	dir := root
 	for name := range strings.SplitSeq(strings.Trim(group, "/"), "/") {
-		for _, controller := range controllers { // one by one: the kernel takes all of a write or nothing
-			// What cannot be enabled is missed below, where it limits.
+		for _, controller := range controllers { // one by one, because the kernel accepts all of a write or nothing
+			// If a controller cannot be enabled, setting a limit below fails.
 			_ = v.WriteFile(filepath.Join(dir, "cgroup.subtree_control"), []byte("+"+controller))
 		}
 		dir = filepath.Join(dir, name)
@@ -89,10 +90,10 @@ func (v version2) Limit(group string, l Limits) error {
 	}
 	swap := "max"
 	if l.Memory > 0 {
-		swap = "0" // else what is over the limit goes there
+		swap = "0" // otherwise processes above the limit would use swap
 	}
 	return set(v, []setting{
-		{v.file(group, "memory.swap.max"), swap, false}, // not every kernel has it
+		{v.file(group, "memory.swap.max"), swap, false}, // some kernels do not have it
 		{v.file(group, "memory.max"), number(l.Memory, "max"), l.Memory > 0},
 		{v.file(group, "pids.max"), number(l.PIDs, "max"), l.PIDs > 0},
 		{v.file(group, "cpu.max"), fmt.Sprintf("%s %d", number(int64(l.CPUs*period), "max"), period), l.CPUs > 0},

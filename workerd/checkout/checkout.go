@@ -1,10 +1,8 @@
-// Package checkout makes the checkouts of jobs that the worker builds with its own
-// rights, in containers or by an engine.
+// Package checkout makes the checkouts of jobs that run in containers or in a build engine.
 //
-// It promises that what a repository contains is handled with the job user's rights
-// only, that a checkout is the attempt's own and is gone afterwards, also after a
-// crash, and that from Fill on nobody but the worker can reach it. It refuses to
-// run anything in it.
+// It handles a repository's content only with the job user's rights. Each attempt has its own
+// checkout, which is removed afterwards, even after a crash. Once Fill has returned, only the
+// worker can reach it.
 package checkout
 
 import (
@@ -20,12 +18,13 @@ import (
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/gitsource"
+	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 // Config says where checkouts are, and who makes them.
 type Config struct {
-	WorkDir string // for checkouts; its user's alone, emptied at start
+	WorkDir string // for checkouts; only its user can enter it; emptied at start
 	Source  *gitsource.Source
 	JobUser *supervise.User // who checks out; nil: the worker's own user
 	Log     hclog.Logger    // nil: nothing is logged
@@ -44,33 +43,15 @@ func Open(c Config) (*Area, error) {
 	}
 	// The job user passes through it to its checkout, and sees nothing else.
 	if err := os.MkdirAll(c.WorkDir, 0o711); err != nil {
-		return nil, fmt.Errorf("make work directory: %w", err)
+		return nil, misconfig.Path(fmt.Errorf("make work directory: %w", err))
 	}
 	if err := os.Chmod(c.WorkDir, 0o711); err != nil {
 		return nil, fmt.Errorf("make work directory: %w", err)
 	}
-	if err := reachable(c.WorkDir, c.JobUser); err != nil {
-		return nil, err
+	if err := c.JobUser.Reaches(c.WorkDir); err != nil {
+		return nil, misconfig.Errorf("work directory %s (--work-dir): %w", c.WorkDir, err)
 	}
 	return &Area{c}, nil
-}
-
-// reachable checks that the job user, who checks out, may pass every directory on
-// the way.
-func reachable(dir string, user *supervise.User) error {
-	if user == nil || user.UID == 0 {
-		return nil
-	}
-	for d := dir; d != filepath.Dir(d); d = filepath.Dir(d) {
-		info, err := os.Stat(d)
-		if err != nil {
-			return fmt.Errorf("check work directory: %w", err)
-		}
-		if info.Mode().Perm()&0o001 == 0 {
-			return fmt.Errorf("work directory %s: job user %q may not pass %s (%s): chmod o+x it, or choose another with --work-dir", dir, user.Name, d, info.Mode())
-		}
-	}
-	return nil
 }
 
 // Begin gives an attempt its private directory. Close ends it.
@@ -91,12 +72,12 @@ type Attempt struct {
 	dir string
 }
 
-// Dir is the checkout. It is there after Fill or Empty.
+// Dir is the directory of the checkout. It exists after Fill or Empty.
 func (a *Attempt) Dir() string { return filepath.Join(a.dir, "checkout") }
 
 func (a *Attempt) home() string { return filepath.Join(a.dir, "home") }
 
-// Scratch makes another private directory of the attempt.
+// Scratch makes another private directory for the attempt.
 func (a *Attempt) Scratch(name string) (string, error) {
 	dir := filepath.Join(a.dir, "scratch-"+name)
 	if err := os.Mkdir(dir, 0o700); err != nil {
@@ -108,11 +89,11 @@ func (a *Attempt) Scratch(name string) (string, error) {
 // Close removes everything.
 func (a *Attempt) Close() {
 	if err := os.RemoveAll(a.dir); err != nil {
-		a.cfg.Log.Warn("remove work directory", "dir", a.dir, "error", err)
+		a.cfg.Log.Warn("could not remove a job's work directory", "dir", a.dir, "error", err)
 	}
 }
 
-// Empty makes a checkout without any files.
+// Empty makes an empty checkout.
 func (a *Attempt) Empty() error {
 	if err := os.Mkdir(a.Dir(), 0o755); err != nil {
 		return fmt.Errorf("make work directory: %w", err)
@@ -120,15 +101,14 @@ func (a *Attempt) Empty() error {
 	return nil
 }
 
-// Fill makes the checkout with the job user's rights, and takes it back. Where the
-// build does not see .git, or asks for no history, a commit comes alone if its server
-// can do that. A
-// *gitsource.Failure is the source's fault.
+// Fill makes the checkout with the job user's rights, and then makes the worker its owner again. If
+// the build does not see .git or needs no history, Fill fetches only the commit, if the server
+// allows that. A *gitsource.Failure means that the source is at fault.
 func (a *Attempt) Fill(ctx context.Context, git *pb.GitContext, seesGit bool, out io.Writer) error {
 	if a.cfg.Source == nil {
-		return errors.New("this worker has no git")
+		return errors.New("this worker cannot check out repositories")
 	}
-	r := gitsource.Request{URL: git.GetUrl(), Commits: git.GetCommits(), Bare: !seesGit || git.GetNoHistory()}
+	r := gitsource.Request{URL: git.GetUrl(), Commits: git.GetCommits(), Bare: !seesGit || git.GetNoHistory(), Tags: seesGit}
 	if err := a.cfg.Source.Prepare(ctx, r, a.Dir(), out); err != nil {
 		return err
 	}
@@ -148,8 +128,8 @@ func (a *Attempt) Fill(ctx context.Context, git *pb.GitContext, seesGit bool, ou
 	return nil
 }
 
-// handOver gives everything to the job user, the way in last: until then nobody
-// can change what is below.
+// handOver gives the directory to the job user. It changes the top directory last, so that nobody
+// else can reach the files below before.
 func (a *Attempt) handOver() error {
 	user := a.cfg.JobUser
 	if user == nil {
@@ -165,7 +145,7 @@ func (a *Attempt) handOver() error {
 	return nil
 }
 
-// Own gives the files of the checkout to the worker's own user.
+// Own makes the worker's user the owner of the checkout's files.
 func (a *Attempt) Own() error {
 	err := os.Lchown(a.Dir(), os.Getuid(), os.Getgid())
 	if err == nil {
@@ -177,7 +157,7 @@ func (a *Attempt) Own() error {
 	return nil
 }
 
-// chown gives all below dir to somebody.
+// chown changes the owner of everything below dir.
 func chown(dir string, uid, gid int) error {
 	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || path == dir {
@@ -187,8 +167,8 @@ func chown(dir string, uid, gid int) error {
 	})
 }
 
-// DropGit removes what belongs to git: the directory at the top, and the files in
-// its place in submodules. It differs between two checkouts of one commit.
+// DropGit removes .git, and its files in submodules, because it differs between checkouts of one
+// commit.
 func (a *Attempt) DropGit() error {
 	err := filepath.WalkDir(a.Dir(), func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.Name() != ".git" {

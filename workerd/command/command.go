@@ -1,13 +1,11 @@
-// Package command runs the program of a command job on the worker's host.
+// Package command runs command jobs on the worker's host.
 //
-// It promises that the program starts in a private directory that nobody else
-// uses and that is gone afterwards, with the documented environment and nothing of
-// the worker's, as the job user, and that no process of it is left. It refuses to
-// run anything as root, and a working directory that leaves the checkout.
+// The program starts in a private directory, which is removed afterwards. It gets the
+// documented environment and runs as the job's user, never as root. None of its processes are
+// left at the end.
 //
-// It is no sandbox: the program sees the host's files as its user may, and its
-// network. Where the worker is not root, jobs are the worker's own user; what that
-// user may read, a job may read too.
+// This is not a sandbox: the program can use the network, and read all files that its user can
+// read. If the worker is not root, that is the worker's own user.
 package command
 
 import (
@@ -23,30 +21,31 @@ import (
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/cgroup"
+	"github.com/weirbuild/weir/workerd/diskspace"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/gitsource"
-	"github.com/weirbuild/weir/workerd/room"
+	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/secretdir"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// Config is what the executor needs.
+// Config configures an Executor.
 type Config struct {
-	// WorkDir holds the private directories of attempts. It is made with mode
-	// 0711, is this worker's alone, and is emptied at start.
+	// WorkDir contains the attempts' private directories. It is created with mode 0711, belongs
+	// to this worker alone, and is emptied at the start.
 	WorkDir string
 	Runner  *supervise.Runner
 	Source  *gitsource.Source
-	JobUser *supervise.User // who runs jobs; must be set for a worker that is root
+	JobUser *supervise.User // user that runs jobs; required if the worker is root
 	PassEnv []string        // names of the worker's variables that jobs get
 	Grace   time.Duration   // between SIGTERM and SIGKILL; 0: supervise.DefaultGrace
-	// Hide names directories that must look empty to jobs, like the state
-	// directory. It is a second fence: only some modes of the runner can do it.
+	// Hide lists directories that look empty to jobs, such as the state directory. Some modes
+	// of the runner cannot do this, so their permissions must protect them too.
 	Hide []string
-	// Secrets is where the secrets of jobs are put; nil: jobs with secrets fail.
+	// Secrets is where jobs find their secrets. Without it, jobs with secrets fail.
 	Secrets *secretdir.Area
-	// Limits are those of each job's program, all its processes together. Where there can
-	// be no cgroups there is none on processes; other ones are an error.
+	// Limits apply to each job, all its processes together. If cgroups cannot be used, New
+	// ignores a limit on processes, and fails for other limits.
 	Limits cgroup.Limits
 	Log    hclog.Logger
 }
@@ -61,17 +60,17 @@ type Executor struct {
 	grace   time.Duration
 	hide    []string
 	secrets *secretdir.Area
-	fences  *fences
+	limiter *limiter
 	log     hclog.Logger
-	account string // the name of the user that jobs run as
+	account string // name of the user that runs jobs
 }
 
 var _ executor.Checked = (*Executor)(nil)
 
-// New makes the work directory and removes what an earlier worker left in it.
+// New creates the work directory, and removes what an earlier worker left in it.
 func New(c Config) (*Executor, error) {
 	if os.Geteuid() == 0 && c.JobUser == nil {
-		return nil, errors.New("command jobs do not run as root: name their user with --job-user")
+		return nil, misconfig.Errorf("command jobs do not run as root: name their user with --job-user")
 	}
 	passed, err := passedEnv(c.PassEnv)
 	if err != nil {
@@ -92,13 +91,13 @@ func New(c Config) (*Executor, error) {
 	if e.log == nil {
 		e.log = hclog.NewNullLogger()
 	}
-	if e.fences, err = openFences(work, c.Limits, e.log); err != nil {
+	if e.limiter, err = openLimiter(work, c.Limits, e.log); err != nil {
 		return nil, err
 	}
 	return e, e.removeLeftovers()
 }
 
-// Run runs one attempt. See executor.Executor.
+// Run implements executor.Executor.
 func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
 	job := t.Spec.GetCommand()
 	if job == nil {
@@ -115,19 +114,20 @@ func (e *Executor) Healthcheck(ctx context.Context) error {
 	return executor.Healthcheck(ctx, &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"true"}}}}, e.Run)
 }
 
-// Keeps implements executor.Keeper: jobs leave their repository in the clone cache.
-func (e *Executor) Keeps(clone string) bool { return e.source != nil && e.source.Keeps(clone) }
+// HasCache implements executor.Cacher: jobs leave a cached clone.
+func (e *Executor) HasCache(clone string) bool { return e.source != nil && e.source.HasClone(clone) }
 
 // Program is what an attempt runs in its checkout.
 type Program struct {
 	Argv   []string
-	Env    []*pb.EnvVar // beside what every program gets
+	Env    []*pb.EnvVar // added to what every program gets
 	Dir    string       // relative to the checkout
-	Stdin  *os.File     // see supervise.Command; the caller closes both
+	Stdin  *os.File     // see supervise.Command; the caller closes both files
 	Result *os.File
 }
 
-// RunProgram runs one attempt with a program that need not be the job's own choice.
+// RunProgram runs one attempt with a given program, for kinds of jobs that do not name it
+// themselves.
 func (e *Executor) RunProgram(ctx context.Context, t executor.Task, p Program, out io.Writer) (*pb.Outcome, error) {
 	a, err := e.newAttempt(t)
 	if err != nil {
@@ -136,11 +136,11 @@ func (e *Executor) RunProgram(ctx context.Context, t executor.Task, p Program, o
 	a.program = p
 	defer func() {
 		if err := removeAll(a.dir); err != nil {
-			e.log.Warn("remove work directory", "job", t.Job, "dir", a.dir, "error", err)
+			e.log.Warn("could not remove a job's work directory", "job", t.Job, "dir", a.dir, "error", err)
 		}
 	}()
 	if err := a.writeSecrets(); err != nil {
-		return nil, fmt.Errorf("job %s: %w", t.Job, err)
+		return nil, err
 	}
 	defer a.removeSecrets()
 	outcome, err := a.run(ctx, out)
@@ -151,7 +151,7 @@ func (e *Executor) RunProgram(ctx context.Context, t executor.Task, p Program, o
 	case errors.As(err, &fault):
 		return executor.Failed("%s", fault.Reason), nil
 	case err != nil:
-		return nil, fmt.Errorf("job %s: %w", t.Job, err)
+		return nil, err
 	}
 	return outcome, nil
 }
@@ -200,11 +200,11 @@ func (a *attempt) run(ctx context.Context, out io.Writer) (*pb.Outcome, error) {
 		failed.Signal = exit.SignalName()
 		return failed, nil
 	}
-	return executor.OnDisk(outcomeOf(exit), room.Full(a.dir)), nil
+	return executor.OnDisk(outcomeOf(exit), diskspace.Full(a.dir)), nil
 }
 
-// fill makes the checkout, or an empty directory for a job without one. Until
-// handOver only the worker can reach it; after that the worker writes no more.
+// fill makes the checkout, or an empty directory for a job without a repository. Only the
+// worker has access until handOver, and it does not write afterwards.
 func (a *attempt) fill(ctx context.Context, out io.Writer) error {
 	git := a.task.Spec.GetGit()
 	if git == nil {
@@ -214,13 +214,13 @@ func (a *attempt) fill(ctx context.Context, out io.Writer) error {
 		return a.handOver()
 	}
 	if a.source == nil {
-		return errors.New("this worker has no git")
+		return errors.New("this worker cannot check out repositories")
 	}
-	r := gitsource.Request{URL: git.GetUrl(), Commits: git.GetCommits(), Bare: git.GetNoHistory()}
+	r := gitsource.Request{URL: git.GetUrl(), Commits: git.GetCommits(), Bare: git.GetNoHistory(), Tags: true}
 	if err := a.source.Prepare(ctx, r, a.checkout, out); err != nil {
 		return err
 	}
-	a.task.Leave(a.source.Clone(r))
+	a.task.LeaveCache(a.source.Clone(r))
 	if err := a.handOver(); err != nil {
 		return err
 	}

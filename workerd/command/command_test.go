@@ -87,16 +87,16 @@ func TestRefusesBadJobs(t *testing.T) {
 	t.Cleanup(e.runner.Close)
 	command := func(c *pb.CommandJob) *pb.JobSpec { return &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: c}} }
 	for words, spec := range map[string]*pb.JobSpec{
-		"no program":      command(&pb.CommandJob{}),
-		"names no":        command(&pb.CommandJob{Argv: []string{""}}),
-		"zero byte":       command(&pb.CommandJob{Argv: []string{"true", "a\x00"}}),
-		"holds a zero":    script("true", &pb.EnvVar{Name: "A", Value: "\x00"}),
-		"letters, digits": script("true", &pb.EnvVar{Name: "A=B"}),
-		"want a name":     script("true", &pb.EnvVar{Name: ""}),
-		"the worker's":    script("true", &pb.EnvVar{Name: "WEIR_POOL", Value: "x"}),
-		"is not in":       command(&pb.CommandJob{Argv: []string{"true"}, Dir: "absent"}),
-		"within the":      command(&pb.CommandJob{Argv: []string{"true"}, Dir: "../home"}),
-		"a path within":   command(&pb.CommandJob{Argv: []string{"true"}, Dir: "/etc"}),
+		"no program":              command(&pb.CommandJob{}),
+		"names no":                command(&pb.CommandJob{Argv: []string{""}}),
+		"zero byte":               command(&pb.CommandJob{Argv: []string{"true", "a\x00"}}),
+		"contains a zero":         script("true", &pb.EnvVar{Name: "A", Value: "\x00"}),
+		"letters, digits":         script("true", &pb.EnvVar{Name: "A=B"}),
+		"use a name":              script("true", &pb.EnvVar{Name: ""}),
+		"reserved for the worker": script("true", &pb.EnvVar{Name: "WEIR_POOL", Value: "x"}),
+		"does not exist in":       command(&pb.CommandJob{Argv: []string{"true"}, Dir: "absent"}),
+		"within the":              command(&pb.CommandJob{Argv: []string{"true"}, Dir: "../home"}),
+		"a path within":           command(&pb.CommandJob{Argv: []string{"true"}, Dir: "/etc"}),
 	} {
 		o, _ := run(t, e, spec)
 		wantFailed(t, o, words)
@@ -179,7 +179,7 @@ func TestStops(t *testing.T) {
 		}{
 			"cancelled, polite":           {polite, executor.ErrCancelled, false, pb.OutcomeKind_OUTCOME_CANCELLED, "bye\nJob cancelled\n"},
 			"cancelled, then killed":      {deaf, executor.ErrCancelled, true, pb.OutcomeKind_OUTCOME_CANCELLED, "Job cancelled\n"},
-			"fenced":                      {deaf, executor.ErrFenced, false, 0, "another worker may run this job now\n"},
+			"fenced":                      {deaf, executor.ErrFenced, false, 0, "another worker may be running this job\n"},
 			"killed with the worker":      {polite, executor.ErrKilled, false, 0, "told to stop at once\n"},
 			"for a reason nobody defined": {deaf, errors.New("odd"), false, 0, "odd\n"},
 		} {

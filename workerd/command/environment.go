@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -63,7 +64,7 @@ func (a *attempt) environment() []string {
 	return env.list
 }
 
-// variables holds each name once.
+// variables contains each name once.
 type variables struct {
 	list []string
 	at   map[string]int
@@ -82,17 +83,17 @@ func (v *variables) set(name, value string) {
 	v.list[i] = name + "=" + value
 }
 
-// reserved begins the names that only the worker gives.
+// reserved begins the names that only the worker sets.
 const reserved = "WEIR_"
 
 var plainName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
-// passedEnv takes the worker's variables that jobs get. One that is not set is no
-// error: the list may serve several machines.
+// passedEnv returns the worker's variables that jobs get. Missing ones are not an error, so
+// that several machines can share the list.
 func passedEnv(names []string) (env []string, err error) {
 	for _, name := range names {
 		if !plainName.MatchString(name) || strings.HasPrefix(name, reserved) {
-			return nil, fmt.Errorf("pass variable %q to jobs: want a name of letters, digits and underscores that does not begin with %s", name, reserved)
+			return nil, misconfig.Errorf("pass variable %q to jobs: use a name of letters, digits and underscores that does not begin with %s", name, reserved)
 		}
 		if value, set := os.LookupEnv(name); set {
 			env = append(env, name+"="+value)
@@ -101,24 +102,24 @@ func passedEnv(names []string) (env []string, err error) {
 	return env, nil
 }
 
-// check refuses a command that could never be run.
+// check refuses a command that can never run.
 func check(c *pb.CommandJob) error {
 	if len(c.GetArgv()) == 0 || c.GetArgv()[0] == "" {
 		return errors.New("the job names no program")
 	}
 	for _, arg := range c.GetArgv() {
 		if strings.ContainsRune(arg, 0) {
-			return errors.New("an argument of the job holds a zero byte")
+			return errors.New("an argument of the job contains a zero byte")
 		}
 	}
 	for _, v := range c.GetEnv() {
 		switch {
 		case !plainName.MatchString(v.GetName()):
-			return fmt.Errorf("variable %q of the job: want a name of letters, digits and underscores", v.GetName())
+			return fmt.Errorf("variable %q of the job: use a name of letters, digits and underscores", v.GetName())
 		case strings.HasPrefix(v.GetName(), reserved):
-			return fmt.Errorf("variable %q of the job: names that begin with %s are the worker's", v.GetName(), reserved)
+			return fmt.Errorf("variable %q of the job: names that begin with %s are reserved for the worker", v.GetName(), reserved)
 		case strings.ContainsRune(v.GetValue(), 0):
-			return fmt.Errorf("variable %q of the job holds a zero byte", v.GetName())
+			return fmt.Errorf("variable %q of the job contains a zero byte", v.GetName())
 		}
 	}
 	return nil

@@ -7,15 +7,15 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/workerd/diskspace/disktest"
 	"github.com/weirbuild/weir/workerd/obuilder/enginetest"
-	"github.com/weirbuild/weir/workerd/room/roomtest"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 // A job that fails on a full disk says so, and its room is there for the next one.
 func TestFullDisk(t *testing.T) {
 	enginetest.NeedRoot(t)
-	roomtest.Disk(t, 4<<20, func(t *testing.T, dir string) {
+	disktest.Disk(t, 4<<20, func(t *testing.T, dir string) {
 		if err := errors.Join(os.Chmod(dir, 0o711), os.Chmod(filepath.Dir(dir), 0o711)); err != nil {
 			t.Fatal(err)
 		}

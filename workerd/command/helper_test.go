@@ -12,10 +12,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/gitsource"
+	"github.com/weirbuild/weir/workerd/outage"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -76,7 +78,8 @@ func newExecutor(t testing.TB, r *supervise.Runner, change ...func(*Config)) *Ex
 	if err := os.Mkdir(state, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	source, err := gitsource.New(t.Context(), gitsource.Config{Dir: filepath.Join(state, "git"), Runner: r, JobUser: jobUser()})
+	source, err := gitsource.New(t.Context(), gitsource.Config{Dir: filepath.Join(state, "git"), Runner: r, JobUser: jobUser(),
+		Outage: outage.Waiter{Limit: time.Millisecond}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,34 +15,35 @@ import (
 
 	"github.com/weirbuild/weir/workerd/cgroup"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// fences hold each attempt's program to limits, by a cgroup of its own.
-type fences struct {
+// limiter limits the resources of each attempt's program with a cgroup.
+type limiter struct {
 	groups cgroup.Groups
-	prefix string        // of their names, which a machine's workers share
-	limits cgroup.Limits // of each
-	cannot error         // why there can be none
+	prefix string        // of the cgroups' names, since workers of one machine share a parent
+	limits cgroup.Limits // for each attempt
+	cannot error         // why cgroups cannot be used
 }
 
-// openFences removes what an earlier worker left, and tries whether there can be any.
-func openFences(workDir string, l cgroup.Limits, log hclog.Logger) (*fences, error) {
-	f := &fences{groups: cgroup.Here(), limits: l, cannot: errors.New("this worker is not root")}
+// openLimiter removes what an earlier worker left, and tries whether cgroups work.
+func openLimiter(workDir string, l cgroup.Limits, log hclog.Logger) (*limiter, error) {
+	f := &limiter{groups: cgroup.Here(), limits: l, cannot: errors.New("this worker is not root")}
 	root := os.Geteuid() == 0
 	if root {
 		f.cannot = f.try(workDir)
 	}
 	if f.cannot != nil && (l.CPUs > 0 || l.Memory > 0) {
-		return nil, fmt.Errorf("hold jobs to limits of processors and memory: %w", f.cannot)
+		return nil, misconfig.Errorf("limit the processors and memory of jobs (--step-cpus, --step-memory): %w", f.cannot)
 	}
 	if f.cannot != nil && root {
-		log.Warn("jobs may have any number of processes", "why", f.cannot)
+		log.Warn("the number of processes of a job is not limited", "why", f.cannot)
 	}
 	return f, nil
 }
 
-func (f *fences) try(workDir string) error {
+func (f *limiter) try(workDir string) error {
 	home, err := f.groups.Home()
 	if err != nil {
 		return err
@@ -53,10 +54,10 @@ func (f *fences) try(workDir string) error {
 	return errors.Join(f.groups.Sweep(f.prefix), f.groups.Limit(group, f.limits), f.groups.Remove(group))
 }
 
-// supervise runs a command of the attempt within its limits. outOfMemory says that it
-// failed, and that the kernel had killed something of it at its limit.
+// supervise runs a command within the attempt's limits. outOfMemory reports that the command
+// failed after the kernel had killed one of its processes at the memory limit.
 func (a *attempt) supervise(ctx context.Context, c supervise.Command, out io.Writer) (exit supervise.Exit, outOfMemory bool, err error) {
-	f := a.fences
+	f := a.limiter
 	asked := executor.Limits(a.task.Spec)
 	limits := asked.Within(f.limits)
 	if limits == (cgroup.Limits{}) || f.cannot != nil && asked == (cgroup.Limits{}) {
@@ -64,7 +65,7 @@ func (a *attempt) supervise(ctx context.Context, c supervise.Command, out io.Wri
 		return exit, false, err
 	}
 	if f.cannot != nil {
-		return exit, false, fmt.Errorf("hold the job to its limits: %w", f.cannot)
+		return exit, false, fmt.Errorf("apply the job's resource limits: %w", f.cannot)
 	}
 	c.Group = f.prefix + strconv.FormatUint(a.task.Lease, 10)
 	if err := f.groups.Limit(c.Group, limits); err != nil {
@@ -72,7 +73,7 @@ func (a *attempt) supervise(ctx context.Context, c supervise.Command, out io.Wri
 	}
 	defer func() {
 		if err := f.groups.Remove(c.Group); err != nil {
-			a.log.Warn("a job's cgroup is left until the next start", "job", a.task.Job, "error", err)
+			a.log.Warn("could not remove a job's cgroup; the next start of the worker removes it", "job", a.task.Job, "error", err)
 		}
 	}()
 	exit, err = a.runner.Run(ctx, c, out)

@@ -35,7 +35,7 @@ func TestLimits(t *testing.T) {
 			t.Errorf("of a fork bomb it says %q", log)
 		}
 		o, _ = run(t, e, within(memoryHog, &pb.Limits{MemoryBytes: 32 << 20}))
-		wantFailed(t, o, "more memory than its limit")
+		wantFailed(t, o, "exceeded its memory limit")
 		if o.GetSignal() != "SIGKILL" {
 			t.Errorf("%v", o)
 		}
@@ -43,7 +43,7 @@ func TestLimits(t *testing.T) {
 			t.Errorf("%v, %q", o, log)
 		}
 		for _, version := range []string{"", "/*"} { // 2, 1
-			left, err := filepath.Glob("/sys/fs/cgroup" + version + e.fences.prefix + "*")
+			left, err := filepath.Glob("/sys/fs/cgroup" + version + e.limiter.prefix + "*")
 			if err != nil || len(left) > 0 {
 				t.Errorf("left are %v, %v", left, err)
 			}
@@ -56,13 +56,13 @@ func TestNoLimits(t *testing.T) {
 	r := &supervise.Runner{Mode: supervise.Subreaper}
 	t.Cleanup(r.Close)
 	e := newExecutor(t, r)
-	e.fences = &fences{cannot: os.ErrPermission}
+	e.limiter = &limiter{cannot: os.ErrPermission}
 	if o, log := run(t, e, script("echo fine")); log != "fine\n" {
 		t.Errorf("%v, %q", o, log)
 	}
 	s := script("echo fine")
 	s.Limits = &pb.Limits{Pids: 20}
-	if o, err := e.Run(t.Context(), task(s), &bytes.Buffer{}); err == nil || !strings.Contains(err.Error(), "hold the job to its limits") {
+	if o, err := e.Run(t.Context(), task(s), &bytes.Buffer{}); err == nil || !strings.Contains(err.Error(), "apply the job's resource limits") {
 		t.Errorf("%v, %v", o, err)
 	}
 }

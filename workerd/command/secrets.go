@@ -5,13 +5,13 @@ import (
 	"os"
 )
 
-// writeSecrets puts the job's secrets where the program finds them.
+// writeSecrets writes the job's secrets to files for the program.
 func (a *attempt) writeSecrets() (err error) {
 	if len(a.task.Secrets) == 0 {
 		return nil
 	}
 	if a.secrets == nil {
-		return errors.New("this worker has no place in memory for secrets: mount a tmpfs at /dev/shm and start it again")
+		return errors.New("this worker cannot keep secrets in memory: mount a tmpfs at /dev/shm and restart the worker")
 	}
 	a.secretDir, err = a.secrets.Make(a.task.Lease, a.task.Secrets, a.user)
 	return err
@@ -22,11 +22,11 @@ func (a *attempt) removeSecrets() {
 		return
 	}
 	if err := os.RemoveAll(a.secretDir); err != nil {
-		a.log.Error("secrets of a job could not be removed from memory", "job", a.task.Job, "dir", a.secretDir, "error", err)
+		a.log.Error("could not remove a job's secrets from memory", "job", a.task.Job, "dir", a.secretDir, "error", err)
 	}
 }
 
-// kept is what the program sees of the directories that are hidden from jobs.
+// kept returns the directories that the program sees although their parents are hidden.
 func (a *attempt) kept() []string {
 	if a.secretDir == "" {
 		return []string{a.dir}

@@ -6,24 +6,22 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
-	"syscall"
 
+	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// attemptPrefix begins the name of each attempt's directory; its lease follows.
+// attemptPrefix and the lease form the name of an attempt's directory.
 const attemptPrefix = "attempt-"
 
-// makeWorkDir makes the directory of all attempts. Others may pass through it but
-// not list it.
+// makeWorkDir makes the directory of all attempts. Other users may enter but not list it.
 func makeWorkDir(dir string, user *supervise.User, hidden []string) (string, error) {
 	if !filepath.IsAbs(dir) {
-		return "", fmt.Errorf("work directory %q is not absolute", dir)
+		return "", misconfig.Errorf("work directory %q is not absolute", dir)
 	}
 	if err := os.MkdirAll(dir, 0o711); err != nil {
-		return "", fmt.Errorf("make work directory: %w", err)
+		return "", misconfig.Path(fmt.Errorf("make work directory: %w", err))
 	}
 	dir, err := filepath.EvalSymlinks(dir)
 	if err != nil {
@@ -31,51 +29,20 @@ func makeWorkDir(dir string, user *supervise.User, hidden []string) (string, err
 	}
 	for _, h := range hidden {
 		if rel, err := filepath.Rel(h, dir); err == nil && filepath.IsLocal(rel) {
-			return "", fmt.Errorf("work directory %s is in %s, which jobs must not reach: choose another with --work-dir", dir, h)
+			return "", misconfig.Errorf("work directory %s is in %s, which jobs must not reach: choose another with --work-dir", dir, h)
 		}
 	}
 	if err := os.Chmod(dir, 0o711); err != nil {
-		return "", fmt.Errorf("open work directory to jobs: %w", err)
+		return "", misconfig.Path(fmt.Errorf("open work directory to jobs: %w", err))
 	}
-	return dir, reachable(dir, user)
+	if err := user.Reaches(dir); err != nil {
+		return "", misconfig.Errorf("work directory %s (--work-dir): %w", dir, err)
+	}
+	return dir, nil
 }
 
-// reachable checks that the job user may pass every directory on the way.
-func reachable(dir string, user *supervise.User) error {
-	if user == nil {
-		return nil
-	}
-	for d := dir; ; d = filepath.Dir(d) {
-		info, err := os.Stat(d)
-		if err != nil {
-			return fmt.Errorf("check work directory: %w", err)
-		}
-		if !mayPass(info, user) {
-			return fmt.Errorf("work directory %s: job user %q may not pass %s (%s): chmod o+x it, or choose another with --work-dir",
-				dir, user.Name, d, info.Mode())
-		}
-		if d == filepath.Dir(d) {
-			return nil
-		}
-	}
-}
-
-func mayPass(info fs.FileInfo, user *supervise.User) bool {
-	stat, ok := info.Sys().(*syscall.Stat_t)
-	switch {
-	case !ok:
-		return true
-	case stat.Uid == user.UID:
-		return stat.Mode&0o100 != 0
-	case stat.Gid == user.GID || slices.Contains(user.Groups, stat.Gid):
-		return stat.Mode&0o010 != 0
-	default:
-		return stat.Mode&0o001 != 0
-	}
-}
-
-// removeLeftovers removes the attempts of a worker that did not end in peace. Its
-// processes are dead: they do not outlive it.
+// removeLeftovers removes the attempts of a worker that crashed. None of their processes have
+// survived it.
 func (e *Executor) removeLeftovers() error {
 	entries, err := os.ReadDir(e.work)
 	if err != nil {
@@ -93,8 +60,8 @@ func (e *Executor) removeLeftovers() error {
 	return nil
 }
 
-// handOver gives everything to the job's user, the way in last: until then nobody
-// can change what is below while we walk.
+// handOver makes the job's user the owner of everything. The parent directory comes last, so
+// that nobody can change files during the walk.
 func (a *attempt) handOver() error {
 	if a.user == nil {
 		return nil
@@ -114,14 +81,14 @@ func (a *attempt) handOver() error {
 	return nil
 }
 
-// inside finds the job's working directory. Neither ".." nor a symbolic link may
-// lead out of the checkout.
+// inside returns the job's working directory. Neither ".." nor a symbolic link may lead out of
+// the checkout.
 func inside(checkout, dir string) (string, error) {
 	if dir == "" {
 		return checkout, nil
 	}
 	if !filepath.IsLocal(dir) {
-		return "", fmt.Errorf("working directory %q: want a path within the checkout", dir)
+		return "", fmt.Errorf("working directory %q: use a path within the checkout", dir)
 	}
 	root, err := os.OpenRoot(checkout)
 	if err != nil {
@@ -131,17 +98,16 @@ func inside(checkout, dir string) (string, error) {
 	info, err := root.Stat(dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return "", fmt.Errorf("working directory %q is not in the checkout", dir)
+		return "", fmt.Errorf("working directory %q does not exist in the checkout", dir)
 	case err != nil:
-		return "", fmt.Errorf("working directory %q leads out of the checkout, or cannot be entered", dir)
+		return "", fmt.Errorf("working directory %q is outside the checkout, or cannot be entered", dir)
 	case !info.IsDir():
 		return "", fmt.Errorf("working directory %q is not a directory", dir)
 	}
 	return filepath.Join(checkout, dir), nil
 }
 
-// removeAll removes a tree, also one whose directories were made read-only. It
-// follows no symbolic link.
+// removeAll removes a directory, even if parts are read-only. It follows no symbolic links.
 func removeAll(dir string) error {
 	err := os.RemoveAll(dir)
 	if err == nil || !errors.Is(err, fs.ErrPermission) {
@@ -157,7 +123,7 @@ func removeAll(dir string) error {
 	defer root.Close()
 	_ = fs.WalkDir(root.FS(), ".", func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.IsDir() {
-			_ = root.Chmod(path, 0o700) // what fails here fails below, with a better word
+			_ = root.Chmod(path, 0o700) // if this fails, the removal fails with a better error
 		}
 		return nil
 	})

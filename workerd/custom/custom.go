@@ -1,10 +1,9 @@
-// Package custom runs the jobs of kinds that a worker's operator has named programs
-// for.
+// Package custom runs jobs of kinds that the worker's operator has defined, each with a
+// program.
 //
-// It promises that a program gets the job's payload on its standard input and
-// nothing of the job in its arguments, that it runs like a command job (as the job
-// user, in the checkout, and no process of it is left), and that the last line it
-// writes to file descriptor 3 is the job's output. It refuses to know what a kind is.
+// The program gets the job's payload on its standard input, and nothing from the job in its
+// arguments. It runs like a command job, in the checkout. The last line that it writes to file
+// descriptor 3 is the job's output.
 package custom
 
 import (
@@ -24,45 +23,51 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/command"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/misconfig"
+	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// Kind is a kind of job, with the program that runs it.
+// Kind is a kind of job with its program.
 type Kind struct {
 	Name    string
-	Program string // an absolute path
+	Program string          // absolute path
+	User    *supervise.User // user that runs it; nil: the worker's own
 }
 
-// ParseKind reads KIND=/path/to/program. It does not look at the program: see Check.
+// ParseKind parses KIND=/path/to/program. It does not check the program: see Check.
 func ParseKind(text string) (Kind, error) {
 	name, program, ok := strings.Cut(text, "=")
 	if !ok || name == "" || !filepath.IsAbs(program) {
 		return Kind{}, fmt.Errorf("custom kind %q: write KIND=/path/to/program", text)
 	}
 	if !validName.MatchString(name) {
-		return Kind{}, fmt.Errorf("custom kind %q: no job can be of it: its name may have 1 to 63 letters, digits and any of ._-, first and last a letter or digit", name)
+		return Kind{}, fmt.Errorf("custom kind %q: use a name of 1 to 63 letters, digits and any of ._- that begins and ends with a letter or digit", name)
 	}
 	return Kind{Name: name, Program: program}, nil
 }
 
-// validName is what the cluster takes as a kind's name.
+// validName matches the names that the cluster accepts for kinds.
 var validName = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$`)
 
-// Check refuses a program that cannot be run now.
+// Check refuses a program that cannot run now.
 func (k Kind) Check() error {
 	info, err := os.Stat(k.Program)
 	switch {
 	case err != nil:
 		return fmt.Errorf("custom kind %s: %w", k.Name, err)
 	case info.IsDir() || info.Mode()&0o111 == 0:
-		return fmt.Errorf("custom kind %s: %s cannot be executed: chmod +x it", k.Name, k.Program)
+		return misconfig.Errorf("custom kind %s: %s is not executable: run chmod +x on it", k.Name, k.Program)
+	}
+	if err := k.User.Reaches(k.Program); err != nil {
+		return misconfig.Errorf("custom kind %s: %w", k.Name, err)
 	}
 	return nil
 }
 
-// Runner runs programs in checkouts, as a *command.Executor does.
+// Runner runs programs in checkouts, like *command.Executor.
 type Runner interface {
 	RunProgram(ctx context.Context, t executor.Task, p command.Program, out io.Writer) (*pb.Outcome, error)
-	Keeps(name string) bool
+	HasCache(name string) bool
 }
 
 // Executor runs the jobs of one kind.
@@ -73,14 +78,14 @@ type Executor struct {
 
 var _ executor.Checked = (*Executor)(nil)
 
-// New makes the executor of a kind.
+// New returns the executor of a kind.
 func New(kind Kind, r Runner) *Executor { return &Executor{kind: kind, runner: r} }
 
-// Keeps implements executor.Keeper.
-func (e *Executor) Keeps(name string) bool { return e.runner.Keeps(name) }
+// HasCache implements executor.Cacher.
+func (e *Executor) HasCache(name string) bool { return e.runner.HasCache(name) }
 
-// Healthcheck implements executor.Checked: the program is there, and programs can be
-// run. What it would do with a payload that is no job's only its operator knows.
+// Healthcheck implements executor.Checked. It checks that the program exists and that programs
+// can run, but cannot know a payload that is safe to try.
 func (e *Executor) Healthcheck(ctx context.Context) error {
 	if err := e.kind.Check(); err != nil {
 		return err
@@ -90,7 +95,7 @@ func (e *Executor) Healthcheck(ctx context.Context) error {
 	})
 }
 
-// Run runs one attempt. See executor.Executor.
+// Run implements executor.Executor.
 func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
 	job := t.Spec.GetCustom()
 	if job.GetKind() != e.kind.Name {
@@ -112,11 +117,10 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	if err = errors.Join(err, readErr); err != nil {
 		return nil, err
 	}
-	outcome.Output = line
-	return outcome, nil
+	return executor.WithOutput(outcome, line), nil
 }
 
-// inMemory is a file with a content that is on no disk.
+// inMemory returns a file with this content that exists only in memory.
 func inMemory(content []byte) (*os.File, error) {
 	fd, err := unix.MemfdCreate("payload", unix.MFD_CLOEXEC)
 	if err != nil {
@@ -133,14 +137,11 @@ func inMemory(content []byte) (*os.File, error) {
 	return f, nil
 }
 
-// stragglerWait is how long the output is awaited of a process outside of the job
-// that was handed the file.
+// stragglerWait is how long to wait for a process outside the job that still has the output
+// file open.
 const stragglerWait = time.Second
 
-// maxOutput is how much of the output's last line is kept, in bytes.
-const maxOutput = 4096
-
-// result is where a program writes its output.
+// result reads the job's output.
 type result struct {
 	read, write *os.File
 	last        string
@@ -161,10 +162,10 @@ func listen() (*result, error) {
 	return r, nil
 }
 
-// close gives the last line, once the program has ended.
+// close returns the last line, once the program has ended.
 func (r *result) close() (string, error) {
 	err := r.write.Close()
-	_ = r.read.SetReadDeadline(time.Now().Add(stragglerWait)) // a pipe has deadlines
+	_ = r.read.SetReadDeadline(time.Now().Add(stragglerWait)) // pipes support deadlines
 	<-r.done
 	if errors.Is(r.err, os.ErrDeadlineExceeded) {
 		r.err = nil
@@ -172,18 +173,22 @@ func (r *result) close() (string, error) {
 	return r.last, errors.Join(err, r.err, r.read.Close())
 }
 
-// lastLine reads to the end, and gives the beginning of the last line that is not
-// empty.
+// lastLine reads everything and returns the last line that is not empty. It shortens a line
+// above executor.MaxOutput, but not below that limit.
 func lastLine(from io.Reader) (string, error) {
-	in := bufio.NewReaderSize(from, maxOutput)
-	last := ""
-	begins := true // what is read begins a line
+	in := bufio.NewReader(from)
+	last, line := "", []byte(nil)
 	for {
 		part, more, err := in.ReadLine()
-		if text := strings.TrimSpace(string(part)); begins && text != "" {
-			last = text
+		if len(line) <= executor.MaxOutput {
+			line = append(line, part...)
 		}
-		begins = !more
+		if !more {
+			if text := strings.TrimSpace(string(line)); text != "" {
+				last = text
+			}
+			line = line[:0]
+		}
 		if errors.Is(err, io.EOF) {
 			return last, nil
 		}

@@ -59,7 +59,7 @@ func TestKind(t *testing.T) {
 		"no newline":  {"printf 'a\\nb' >&3", "", "", "b", 0},
 		"empty lines": {"printf 'a\\n\\n \\n' >&3", "", "", "a", 0},
 		"failure":     {"echo why >&3; exit 7", "", "", "why", 7},
-		"long line":   {"head -c 100000 /dev/zero | tr '\\0' x >&3; echo >&3", "", "", strings.Repeat("x", maxOutput), 0},
+		"longest":     {"head -c 1048576 /dev/zero | tr '\\0' x >&3; echo >&3", "", "", strings.Repeat("x", 1<<20), 0},
 		"much output": {"i=0; while [ $i -lt 20000 ]; do echo line $i; i=$((i+1)); done >&3", "", "", "line 19999", 0},
 		"background":  {"(sleep 1000 &); echo done >&3", "", "", "done", 0},
 	} {
@@ -82,6 +82,16 @@ func TestKind(t *testing.T) {
 			}
 		})
 	}
+	for script, says := range map[string]string{"exit 0": "longer than the limit of 1048576 bytes", "exit 3": "longer than the limit of 1048576 bytes"} {
+		program := filepath.Join(dir, strings.ReplaceAll(script, " ", "-"))
+		if err := os.WriteFile(program, []byte("#!/bin/sh\nhead -c 1048577 /dev/zero | tr '\\0' x >&3\n"+script+"\n"), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		o, err := New(Kind{Name: "deploy", Program: program}, run).Run(t.Context(), task("deploy", ""), &bytes.Buffer{})
+		if err != nil || o.Kind != pb.OutcomeKind_OUTCOME_FAILED || o.Output != "" || !strings.Contains(o.Message, says) {
+			t.Errorf("an output of 1048577 bytes, then %s: %.200v, %v", script, o, err)
+		}
+	}
 	if _, err := New(Kind{Name: "other", Program: "/bin/true"}, run).Run(t.Context(), task("deploy", ""), &bytes.Buffer{}); err == nil {
 		t.Error("it runs a job of another kind")
 	}
@@ -99,8 +109,8 @@ func TestParseKind(t *testing.T) {
 	}
 	for text, says := range map[string]string{
 		"deploy=/bin/sh": "", "deploy": "write KIND=", "=/bin/sh": "write KIND=", "deploy=sh": "write KIND=",
-		"de ploy=/bin/sh": "no job can be of it", "-=/bin/sh": "no job can be of it",
-		"deploy=/nosuch": "no such file", "deploy=/etc": "cannot be executed", "deploy=" + plain: "chmod +x",
+		"de ploy=/bin/sh": "use a name of 1 to 63", "-=/bin/sh": "use a name of 1 to 63",
+		"deploy=/nosuch": "no such file", "deploy=/etc": "is not executable", "deploy=" + plain: "chmod +x",
 	} {
 		kind, err := ParseKind(text)
 		if err == nil {

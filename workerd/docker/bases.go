@@ -13,19 +13,19 @@ import (
 	"github.com/google/go-containerregistry/pkg/name"
 )
 
-// bases finds in what docker prints which images a build has begun with. It is an
-// io.Writer for that. What a step of the classic builder prints may look the same.
+// bases finds the base images of a build in the output of docker. It is an io.Writer for that
+// output. It can be misled by the output of steps that the classic builder runs.
 type bases struct {
-	line   []byte // that has not ended yet
-	from   string // what the classic builder's step names, until it tells the image
+	line   []byte // an unfinished line
+	from   string // the base image in a step of the classic builder, until its digest is printed
 	pinned []string
 	local  []localImage
 }
 
-// localImage is a base image that the daemon had, or of which it does not tell the digest.
+// localImage is a base image that the daemon already had, or whose digest it does not print.
 type localImage struct {
-	id   string // or its name, where it is known by that
-	name string // as the Dockerfile has it
+	id   string // or its name, if the daemon knows it by its name
+	name string // as written in the Dockerfile
 }
 
 var (
@@ -36,7 +36,7 @@ var (
 	classicImage = regexp.MustCompile(`^ ---> ([0-9a-f]{12})$`)
 )
 
-// maxBaseLine is more than a line with an image's name has.
+// maxBaseLine is longer than any line with an image's name.
 const maxBaseLine = 4096
 
 // Write implements io.Writer.
@@ -53,7 +53,7 @@ func (b *bases) Write(p []byte) (int, error) {
 	}
 }
 
-// see takes the name of one of BuildKit's steps.
+// see reads the name of a BuildKit step.
 func (b *bases) see(step string) {
 	if m := pinnedBase.FindStringSubmatch(step); m != nil {
 		b.pinned = append(b.pinned, m[1])
@@ -79,15 +79,15 @@ func (b *bases) read(line string) {
 	}
 }
 
-// isPinned says whether BuildKit has told the digest of an image. It may leave out the tag.
+// isPinned reports whether BuildKit has printed the digest of an image. It may leave out the tag.
 func (b *bases) isPinned(image string) bool {
 	return slices.ContainsFunc(b.pinned, func(p string) bool {
 		return p == image || strings.HasPrefix(p, strings.TrimSuffix(image, ":latest")+"@") || strings.HasPrefix(p, image+"@")
 	})
 }
 
-// tellBases tells the base images of a build, and logs those of which the engine's own
-// log has no digest. An image that is in no registry has none.
+// tellBases reports the base images of a build, and logs those whose digest the engine has not
+// logged. An image that is in no registry has no digest.
 func (p *Program) tellBases(ctx context.Context, r Request, b *bases, out io.Writer) error {
 	if r.Based == nil {
 		return nil
@@ -116,8 +116,8 @@ func (p *Program) tellBases(ctx context.Context, r Request, b *bases, out io.Wri
 	return nil
 }
 
-// pin is an image's name with its digest in the same repository; or, where the name is a
-// variable's, in another.
+// pin returns an image's name with its digest in the same repository. If the name came from a
+// variable, it uses another repository.
 func pin(image string, digests []string) string {
 	tag, err := name.NewTag(image)
 	for _, d := range digests {
@@ -131,7 +131,7 @@ func pin(image string, digests []string) string {
 	return digests[0]
 }
 
-// hub gives images of Docker Hub the name that the engines have for them.
+// hub returns the name that the engines use for an image of Docker Hub.
 func hub(image string) string {
 	if rest, ok := strings.CutPrefix(image, name.DefaultRegistry+"/"); ok {
 		return "docker.io/" + rest

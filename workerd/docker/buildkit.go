@@ -10,21 +10,19 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// DefaultBuildkitAddr is where buildkitd listens when nobody says otherwise.
+// DefaultBuildkitAddr is buildkitd's default address.
 const DefaultBuildkitAddr = "unix:///run/buildkit/buildkitd.sock"
 
-// BuildKit is an engine that drives buildkitd with the program buildctl.
+// BuildKit is an engine that uses buildkitd through the program buildctl.
 type BuildKit struct {
 	addr    string
-	root    string // of buildkitd, if it is here
+	root    string // buildkitd's directory, if it is on this machine
 	program string
 	runner  *supervise.Runner
 	kept    *stepLogs
@@ -33,7 +31,7 @@ type BuildKit struct {
 
 var _ Engine = (*BuildKit)(nil)
 
-// OpenBuildKit finds buildctl, and asks the daemon whether it is there.
+// OpenBuildKit finds buildctl, and checks that the daemon answers.
 func OpenBuildKit(ctx context.Context, c EngineConfig) (*BuildKit, error) {
 	program, err := exec.LookPath("buildctl")
 	if err != nil {
@@ -43,45 +41,62 @@ func OpenBuildKit(ctx context.Context, c EngineConfig) (*BuildKit, error) {
 		return nil, fmt.Errorf("find buildctl: %w", err)
 	}
 	b := &BuildKit{addr: cmp.Or(c.BuildkitAddr, DefaultBuildkitAddr), root: cmp.Or(c.BuildkitRoot, DefaultBuildkitRoot), program: program, runner: c.Runner}
+	if help, err := b.ask(ctx, "build", "--help"); err != nil {
+		return nil, err
+	} else if !strings.Contains(help, "rawjson") {
+		return nil, fmt.Errorf("%s is too old, as it does not know --progress=rawjson: install BuildKit 0.13 or later", program)
+	}
 	if b.kept, err = openStepLogs(c.Dir, keepStepLogs); err != nil {
 		return nil, err
 	}
 	if _, err := b.ask(ctx, "debug", "workers"); err != nil {
-		return nil, fmt.Errorf("ask buildkitd at %s: %w: start it, or name its address with --buildkit-addr", b.addr, err)
+		return nil, fmt.Errorf("ask buildkitd at %s: %w: start it, or give its address with --buildkit-addr", b.addr, err)
 	}
 	mark, err := markOf(c.Dir)
 	if err != nil {
 		return nil, err
 	}
 	b.history = &history{b, mark}
-	return b, b.history.forget(ctx, b.history.worker) // of builds that a crash has ended
+	return b, b.history.forget(ctx, b.history.worker) // of builds that were running when the worker crashed
 }
 
-// Build implements Engine.
+// Ask implements Engine.
+func (b *BuildKit) Ask(ctx context.Context) error {
+	return answers(ctx, "BuildKit at "+b.addr, func(ctx context.Context) error {
+		_, err := b.ask(ctx, "debug", "workers")
+		return err
+	})
+}
+
+// Build implements Engine. It also pushes the image: a separate push could resolve base tags again,
+// and push an image that was never logged.
 func (b *BuildKit) Build(ctx context.Context, r Request, out io.Writer) error {
-	if r.Job.GetSquash() {
-		return failed("this worker's engine is BuildKit, which cannot squash: build stages and copy from them, or use a worker with --docker=docker")
-	}
-	n := &narrator{out: out, kept: b.kept, sources: r.Sources, hide: r.Hide, named: func(step string) {
+	n := &outputParser{out: out, of: r, kept: b.kept, pushes: r.Job.GetPush() != "", named: func(step string) {
 		if m := pinnedBase.FindStringSubmatch(step); m != nil && r.Based != nil {
 			r.Based(m[1])
 		}
 	}}
+	if r.Job.GetSquash() {
+		if err := n.quote([]byte("BuildKit cannot squash images: this one keeps its layers")); err != nil {
+			return err
+		}
+	}
 	args := b.arguments(r)
 	if r.Job.GetCacheTo() != "" {
 		args = append(args, "--export-cache", "type=registry,mode=max,ref="+r.Job.CacheTo)
 	}
+	if r.Job.GetPush() != "" {
+		args = append(args, "--output", "type=image,push=true,name="+r.Job.Push, "--metadata-file", reportFile(r))
+	}
 	return b.run(ctx, r, args, n)
 }
 
-// Push implements Engine: the build once more, which is all cached, and then out.
-func (b *BuildKit) Push(ctx context.Context, r Request, out io.Writer) (string, error) {
-	report := filepath.Join(r.Scratch, "pushed.json")
-	args := append(b.arguments(r), "--output", "type=image,push=true,name="+r.Job.GetPush(), "--metadata-file", report)
-	if err := b.run(ctx, r, args, &narrator{out: out, quiet: true}); err != nil {
-		return "", err
-	}
-	text, err := os.ReadFile(report)
+// reportFile is the file in which buildctl reports what it has pushed.
+func reportFile(r Request) string { return filepath.Join(r.Scratch, "pushed.json") }
+
+// Push implements Engine. Build has already pushed the image.
+func (b *BuildKit) Push(_ context.Context, r Request, _ io.Writer) (string, error) {
+	text, err := os.ReadFile(reportFile(r))
 	var pushed struct {
 		Digest string `json:"containerimage.digest"`
 	}
@@ -89,10 +104,10 @@ func (b *BuildKit) Push(ctx context.Context, r Request, out io.Writer) (string, 
 		err = json.Unmarshal(text, &pushed)
 	}
 	if err == nil && pushed.Digest == "" {
-		err = errors.New("it names no digest")
+		err = errors.New("it has no digest")
 	}
 	if err != nil {
-		return "", fmt.Errorf("read what buildctl reports of the push: %w", err)
+		return "", fmt.Errorf("read buildctl's report of the push: %w", err)
 	}
 	return pushed.Digest, nil
 }
@@ -109,6 +124,9 @@ func (b *BuildKit) arguments(r Request) []string {
 	for _, a := range r.buildArgs() {
 		args = append(args, "--opt", "build-arg:"+a)
 	}
+	if host := r.scopeHost(); host != "" {
+		args = append(args, "--opt", "build-arg:"+namespaceArg+"="+r.namespace(), "--opt", "add-hosts="+host+"="+scopeAddress)
+	}
 	if r.CgroupParent != "" {
 		args = append(args, "--opt", "cgroup-parent=/"+r.CgroupParent)
 	}
@@ -119,11 +137,12 @@ func (b *BuildKit) arguments(r Request) []string {
 	return args
 }
 
-func (b *BuildKit) run(ctx context.Context, r Request, args []string, n *narrator) (err error) {
+func (b *BuildKit) run(ctx context.Context, r Request, args []string, n *outputParser) (err error) {
 	mark := b.history.mark()
 	defer func() { err = withLeft(err, b.history.forget(ctx, mark)) }()
 	exit, err := b.runner.Run(ctx, supervise.Command{Argv: append(args, "--opt", markOption+"="+mark), Env: slices.Concat(basicEnv(), r.passedEnv(), []string{"DOCKER_CONFIG=" + r.ConfigDir(), "HOME=" + r.Scratch}),
 		Dir: r.Scratch, Grace: r.Grace, Kill: r.Kill}, n)
+	n.remember()
 	switch {
 	case err != nil:
 		return err
@@ -135,7 +154,7 @@ func (b *BuildKit) run(ctx context.Context, r Request, args []string, n *narrato
 	return n.fault()
 }
 
-// ask runs buildctl for what it prints.
+// ask runs buildctl and returns its output.
 func (b *BuildKit) ask(ctx context.Context, args ...string) (string, error) {
 	var said strings.Builder
 	exit, err := b.runner.Run(ctx, supervise.Command{Argv: append([]string{b.program, "--addr", b.addr}, args...), Env: basicEnv(), Dir: "/"}, &said)
@@ -154,65 +173,23 @@ func basicEnv() []string {
 	return []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8"}
 }
 
-// What buildctl's own error begins with, and that of a build that failed. Without the
-// latter it could not build at all.
+// The beginnings of buildctl's own errors and of a failed build's error. If the latter is missing,
+// buildctl could not build at all.
 const (
 	programError = "error: "
 	solveError   = programError + "failed to solve: "
 )
 
-// fault says why a build has failed, and whose fault that is.
-func (n *narrator) fault() error {
+// fault returns why a build has failed, and whether the build is to blame.
+func (n *outputParser) fault() error {
 	reason, ok := strings.CutPrefix(n.said, solveError)
 	if !ok || strings.HasPrefix(reason, "Unavailable: ") {
-		return fmt.Errorf("buildctl ended early: %s", n.said)
+		return &Stumble{Text: "buildctl ended early: " + n.said}
 	}
-	if n.err != "" && exitCode(reason) == 0 {
-		reason = n.err // without what BuildKit's own layers add
-	}
-	reason = oneLine(reason)
-	if stumbles(reason) {
-		return &Stumble{reason}
-	}
-	return &Failure{Text: reason, ExitCode: exitCode(reason)}
+	return n.blame(reason)
 }
 
-var exitCodes = regexp.MustCompile(`did not complete successfully: exit code: ([0-9]+)`)
-
-func exitCode(reason string) int {
-	m := exitCodes.FindStringSubmatch(reason)
-	if m == nil {
-		return 0
-	}
-	code, err := strconv.Atoi(m[1])
-	if err != nil {
-		return 0
-	}
-	return code
-}
-
-// stumbling is what engines say of a registry that is out of order or out of reach
-// just now.
-var stumbling = regexp.MustCompile(`(?i)unexpected (http )?status.*: (5[0-9][0-9]|429|408)\b|toomanyrequests|connection (refused|reset)|i/o timeout|TLS handshake timeout|no route to host|temporary failure in name resolution|unexpected EOF|server misbehaving|deadline exceeded`)
-
-// stumbles tells a fault of a registry from one of the build. What a step's program
-// says never counts.
-func stumbles(reason string) bool {
-	return !exitCodes.MatchString(reason) && stumbling.MatchString(reason)
-}
-
-// denied is what engines say of a registry that wants other credentials, or any.
-var denied = regexp.MustCompile(`(?i): 40[13] (unauthorized|forbidden)|authentication required|no basic auth credentials|insufficient_scope|access denied|denied: requested access`)
-
-// advised is the text of a build's failure, with what helps where a registry refused.
-func advised(err error, f *Failure) string {
-	if f.ExitCode != 0 || !denied.MatchString(f.Text) {
-		return err.Error()
-	}
-	return err.Error() + ": check the name, or give the job credentials for the registry: --secret docker-config:FILE"
-}
-
-// tail keeps the end of what a program says.
+// tail keeps the end of a program's output.
 type tail []byte
 
 func (t *tail) Write(p []byte) (int, error) {
@@ -221,7 +198,7 @@ func (t *tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// last is the last line.
+// last returns the last line.
 func (t *tail) last() string {
 	lines := strings.Split(strings.TrimSpace(string(*t)), "\n")
 	return lines[len(lines)-1]

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 
@@ -22,11 +23,11 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder/fetchtest"
 )
 
-// buildkitBench is a bench on a real buildkitd.
-func buildkitBench(t *testing.T) (*bench, *dockertest.BuildKit) {
+// buildkitFixture is a fixture on a real buildkitd.
+func buildkitFixture(t *testing.T) (*fixture, *dockertest.BuildKit) {
 	t.Helper()
 	var d *dockertest.BuildKit
-	b := newBench(t, func(b *bench) docker.Engine {
+	b := newFixture(t, func(b *fixture) docker.Engine {
 		d = dockertest.StartBuildKit(t, b.registry.host)
 		t.Setenv("PATH", d.Bin+":"+os.Getenv("PATH"))
 		e, err := docker.OpenBuildKit(t.Context(), b.engine(d))
@@ -35,18 +36,23 @@ func buildkitBench(t *testing.T) (*bench, *dockertest.BuildKit) {
 		}
 		return e
 	})
+	b.engineRetries = true
 	return b, d
 }
 
-func (b *bench) engine(d *dockertest.BuildKit) docker.EngineConfig {
+func (b *fixture) engine(d *dockertest.BuildKit) docker.EngineConfig {
 	return docker.EngineConfig{BuildkitAddr: d.Addr, BuildkitRoot: d.Root(), Dir: filepath.Join(b.dir, "steps"), Runner: b.runner}
 }
 
 func TestBuildKit(t *testing.T) {
-	b, daemon := buildkitBench(t)
-	for name, test := range map[string]func(*bench){
+	if !apart(t) {
+		return
+	}
+	b, daemon := buildkitFixture(t)
+	for name, test := range map[string]func(*fixture){
 		"context": fromContext, "choices": choices, "push": push, "caches": caches, "failures": failures, "retries": retries, "pulls": pulls,
 		"cancel": cancel, "killed": killed, "secrets": secrets, "background": background, "big line": bigLine, "passed": passed, "size": size,
+		"cut off": cutOff, "moved": moved, "sent as text": sentAsText, "squashed": squashed, "scopes": scopes,
 	} {
 		t.Run(name, func(t *testing.T) { test(b.in(t)) })
 	}
@@ -56,24 +62,42 @@ func TestBuildKit(t *testing.T) {
 
 // A build reads its Dockerfile and files from the checkout, without .git; what is
 // cached comes with its log, and it is said where that may be another's.
-func fromContext(b *bench) {
+func fromContext(b *fixture) {
 	p := b.project()
 	one := p.commit(map[string]string{"app/Dockerfile": "FROM busybox\nARG V=none\nRUN echo first $V\nCOPY . /src/\nRUN ls -A /src; cat /src/file\n", "file": "one\n"})
 	job := inPath("app/Dockerfile")
 	job.BuildArgs = []*pb.EnvVar{{Name: "V", Value: "v 1"}}
 	b.builds(one, job, "] RUN echo first v 1\nfirst v 1\n[", "] RUN ls -A /src; cat /src/file\napp\nfile\none\n")
-	b.builds(one, job, "] RUN echo first v 1\n---> cached, its log again:\nfirst v 1\n", "---> cached, its log again:\napp\nfile\none\n")
+	b.builds(one, job, "] RUN echo first v 1\n---> cached; its log:\nfirst v 1\n", "---> cached; its log:\napp\nfile\none\n")
 
 	two := p.commit(map[string]string{"file": "two\n"})
-	b.builds(two, job, "---> cached, its log again:\nfirst v 1\n", "\napp\nfile\ntwo\n")
-	b.builds(one, job, "---> cached; the log of its last run here, on other sources or arguments:\napp\nfile\ntwo\n")
+	b.builds(two, job, "---> cached; its log:\nfirst v 1\n", "\napp\nfile\ntwo\n")
+	b.builds(one, job, "---> cached; log of its last run here, with other sources or build arguments:\napp\nfile\ntwo\n")
 
 	job.IncludeGit = true
 	b.builds(two, job, "\n.git\napp\nfile\ntwo\n")
-	b.builds(nil, contents("FROM busybox\nCOPY . /src/\nRUN ls -A /src | wc -l\n"), "\n0\n")
 }
 
-func choices(b *bench) {
+// sentAsText: a Dockerfile that is sent as text is in the context, in the place of whatever the
+// repository has there.
+func sentAsText(b *fixture) {
+	const text = "FROM busybox\nCOPY Dockerfile /x\nRUN tail -n 1 /x # and not: cat\n"
+	b.builds(nil, contents(text), "RUN tail -n 1 /x # and not: cat\n")
+	p := b.project()
+	b.builds(p.commit(map[string]string{"Dockerfile": "FROM nosuch\n"}), contents(text+"# over a file"), "\n# over a file")
+	b.builds(p.commit(map[string]string{"file": "kept\n"}), contents("FROM busybox\nCOPY . /src/\nRUN ls -A /src; cat /src/file\n"), "Dockerfile\nfile\nkept\n")
+	target := filepath.Join(b.TempDir(), "target")
+	if err := os.WriteFile(target, []byte("safe"), 0o600); err != nil {
+		b.Fatal(err)
+	}
+	b.builds(b.project().commit(map[string]string{"Dockerfile": "->" + target}), contents(text+"# over a link"), "\n# over a link")
+	if now, err := os.ReadFile(target); err != nil || string(now) != "safe" {
+		b.Errorf("behind a link now is %q, %v", now, err)
+	}
+	b.builds(b.project().commit(map[string]string{"Dockerfile/file": "in a directory\n"}), contents("FROM busybox\nCOPY Dockerfile /x\nRUN cat /x/file\n"), "in a directory\n")
+}
+
+func choices(b *fixture) {
 	text := "FROM busybox AS one\nRUN echo made one\nFROM busybox AS two\nARG TARGETARCH\nRUN echo made two for $TARGETARCH\n"
 	job := contents(text)
 	job.Target = "one"
@@ -82,11 +106,19 @@ func choices(b *bench) {
 	b.builds(nil, job, "\nmade two for amd64\n")
 	job.Target = "three"
 	b.fails(nil, job, "three")
-	job.Target, job.Squash = "", true
-	b.fails(nil, job, "cannot squash")
 }
 
-func push(b *bench) {
+// squashed: a job that wants one layer, and what only BuildKit can do, is built.
+func squashed(b *fixture) {
+	job := contents("FROM busybox\nRUN --mount=type=cache,target=/c echo mounted | tee /c/x /y\n")
+	job.Squash, job.Push = true, b.registry.host+"/app/both:1"
+	b.builds(nil, job, "mounted\n", "\nPushed ")
+	if got := b.registry.file(b, "app/both:1", "y"); got != "mounted\n" {
+		b.Errorf("pushed is %q", got)
+	}
+}
+
+func push(b *fixture) {
 	job := contents("FROM busybox\nRUN echo pushed > /what\n")
 	job.Push = b.registry.host + "/app/web:v1"
 	o := b.builds(nil, job, "\nPushing "+job.Push+"\n", "\nPushed ")
@@ -104,35 +136,52 @@ func push(b *bench) {
 		b.fails(nil, job, "push")
 	}
 	job.Push, job.CacheTo = "", b.registry.host+"/elsewhere:cache"
-	b.fails(nil, job, "this worker allows no push to "+b.registry.host+"/elsewhere: it allows ")
+	b.fails(nil, job, "this worker does not allow pushes to "+b.registry.host+"/elsewhere: it allows only ")
 }
 
 // A cache goes through the registry to a build that has none of its own.
-func caches(b *bench) {
+func caches(b *fixture) {
 	job := contents("FROM busybox\nRUN echo cached > /what; echo ran\n")
 	job.CacheTo = b.registry.host + "/app:cache"
 	b.builds(nil, job, "\nran\n")
 	_ = b.registry.digest(b, "app:cache")
 	job.CacheTo, job.CacheFrom = "", []string{b.registry.host + "/app:cache"}
 	b.builds(nil, job, "---> cached")
-	job.CacheFrom = []string{b.registry.host + "/app:nosuch"} // is told, and does not matter
-	b.builds(nil, job, "---> cached")
+	noCache(b)
 }
 
-func failures(b *bench) {
+// noCache: a cache that is not there, or nowhere to be found, is no reason to fail, and hides
+// none.
+func noCache(b *fixture) {
+	for _, cache := range []string{b.registry.host + "/app:nosuch", nowhere + "/app:cache"} {
+		job := contents("FROM busybox\nRUN echo without " + cache + "\n")
+		job.CacheFrom = []string{cache}
+		if b.engineRetries { // BuildKit itself says so
+			b.builds(nil, job, "\n---> continuing without this cache: ")
+		}
+		b.builds(nil, job, "without "+cache)
+		job = contents("FROM busybox\nRUN exit 6\n")
+		job.CacheFrom = []string{cache}
+		if o := b.fails(nil, job, "exit code: 6"); o.ExitCode != 6 {
+			b.Errorf("%v", o)
+		}
+	}
+}
+
+func failures(b *fixture) {
 	p := b.project()
 	git := p.commit(map[string]string{
 		"real": "FROM busybox\n", "link": "->real", "dir/x": "", "dirlink": "->dir", "evil": "->/etc/hostname", "up": "->../../../../etc/hostname",
 	})
-	if o := b.fails(nil, contents("FROM busybox\nRUN echo no >&2; exit 9\n"), "exit code: 9"); o.ExitCode != 9 {
+	if o := b.fails(nil, contents("FROM busybox\nRUN echo no: exit code: 75 >&2; exit 9\n"), "exit code: 9"); o.ExitCode != 9 {
 		b.Errorf("%v", o)
 	}
 	b.fails(nil, contents("FROM busybox\nRNU x\n"), "unknown instruction: RNU")
 	b.fails(nil, contents("FROM "+b.registry.host+"/nosuch\n"), "not found")
 	b.fails(nil, contents("FROM busybox\nCOPY nosuch /x\n"), `"/nosuch": not found`)
 	for path, says := range map[string]string{
-		"link": "symbolic link", "dirlink/x": "symbolic link", "evil": "symbolic link", "nosuch": "not in the repository", "real/x": "not in the repository",
-		"dir": "not a regular file", "../real": "leads out", "/etc/hostname": "leads out",
+		"link": "symbolic link", "dirlink/x": "symbolic link", "evil": "symbolic link", "nosuch": "does not exist in the repository", "real/x": "does not exist in the repository",
+		"dir": "not a regular file", "../real": "outside the repository", "/etc/hostname": "outside the repository",
 	} {
 		b.fails(git, inPath(path), says)
 	}
@@ -142,27 +191,33 @@ func failures(b *bench) {
 }
 
 // A registry that stumbles is asked again, also after BuildKit has given up, and
-// the build goes on. One that is not there is asked five times.
-func retries(b *bench) {
+// the build goes on.
+func retries(b *fixture) {
 	puts := func(r *http.Request) bool {
 		return r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/manifests/")
 	}
 	job := contents("FROM busybox\nRUN echo retried > /what\n")
 	job.Push = b.registry.host + "/app:retried"
 	b.registry.stumble(8, puts)
-	b.builds(nil, job, "500 Internal Server Error: stumbled: trying again", "(2 of 5)\nPushed ")
+	b.builds(nil, job, " is unavailable: push "+job.Push+": ", "500 Internal Server Error: stumbled", "\nPushed ")
+	b.pushesNowhere()
+}
 
+// pushesNowhere: a job waits for a registry that is away, and then its worker is to blame.
+func (b *fixture) pushesNowhere() {
+	b.Helper()
+	job := contents("FROM busybox\nRUN echo retried > /what\n")
 	job.Push = nowhere + "/app:1"
 	var out bytes.Buffer
-	o, err := b.executor.Run(b.Context(), b.task(nil, job), &out)
-	if err == nil || !strings.Contains(err.Error(), "push "+job.Push) || !strings.Contains(out.String(), "(5 of 5)") {
+	o, err := b.waiting(3*time.Second).executor.Run(b.Context(), b.task(nil, job), &out)
+	if err == nil || !strings.Contains(err.Error(), "push "+job.Push) || !strings.Contains(out.String(), "registry "+nowhere+" is unavailable") {
 		b.Errorf("%v, %v\n%s", o, err, out.String())
 	}
 }
 
 // pulls: a base image comes also from a registry that stumbles for a while, and a
 // cancelled build does not wait for one that gives no answer.
-func pulls(b *bench) {
+func pulls(b *fixture) {
 	manifests := func(r *http.Request) bool { return strings.Contains(r.URL.Path, "/pulled/manifests/") }
 	blobs := func(r *http.Request) bool { return strings.Contains(r.URL.Path, "/pulled/blobs/") }
 	if err := remote.Write(b.registry.ref(b, "pulled:v1"), fetchtest.Image(b, nil, []fetchtest.Entry{fetchtest.File("pulled", "x", 0o644)})); err != nil {
@@ -188,30 +243,29 @@ func pulls(b *bench) {
 	}
 	b.registry.stall(nil)
 	b.registry.stumble(8, manifests)
-	b.builds(nil, contents(dockerfile), ": trying again in ", "] RUN cat /pulled\nx")
+	b.builds(nil, contents(dockerfile), "; trying again in ", "] RUN cat /pulled\nx")
 }
 
 // A cancelled build ends within its grace, and nothing of it runs on.
-func cancel(b *bench) {
+func cancel(b *fixture) {
 	marker := fmt.Sprintf("sleep 1%09d", os.Getpid())
 	b.cancelled(contents("FROM busybox\nRUN trap '' TERM INT; echo begun; "+marker+"\n"), "\nbegun\n")
 	b.until("the step's process to end", func() bool { return !runs(marker) })
 }
 
 // background: what a step leaves behind ends with it.
-func background(b *bench) {
+func background(b *fixture) {
 	marker := fmt.Sprintf("sleep 3%09d", os.Getpid())
 	b.builds(nil, contents("FROM busybox\nRUN (setsid "+marker+" &); echo left\n"), "left\n")
 	b.until("the step's process to end", func() bool { return !runs(marker) })
 }
 
 // bigLine: a line of any size is nowhere held in memory, and the build goes on to its end
-// beyond the limit of its log. A gigabyte takes BuildKit a minute of processor time, and
-// shows nothing that this one does not.
-func bigLine(b *bench) {
+// beyond the limit of its log. BuildKit takes a minute of processor time for a gigabyte.
+func bigLine(b *fixture) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	task := b.task(nil, contents("FROM busybox\nRUN head -c 300000000 /dev/zero | tr '\\0' x\nRUN exit 4\n"))
+	task := b.task(nil, contents("FROM busybox\nRUN head -c 100000000 /dev/zero | tr '\\0' x\nRUN exit 4\n"))
 	task.LogLimit = 1 << 20
 	var out bytes.Buffer
 	o, err := executor.Standard(b.executor, "w").Run(b.Context(), task, &out)
@@ -219,14 +273,14 @@ func bigLine(b *bench) {
 		b.Errorf("%v, %v, %d bytes of log", o, err, out.Len())
 	}
 	runtime.ReadMemStats(&after)
-	if grown := int64(after.HeapSys) - int64(before.HeapSys); grown > 200<<20 || out.Len() > 2<<20 {
+	if grown := int64(after.HeapSys) - int64(before.HeapSys); grown > 64<<20 || out.Len() > 2<<20 {
 		b.Errorf("%d bytes of log, %d more of memory", out.Len(), grown)
 	}
 }
 
 // passed: a variable of the worker reaches steps that ask for it, and one for proxies all
 // steps; neither counts for the cache.
-func passed(b *bench) {
+func passed(b *fixture) {
 	const ask = "RUN --mount=type=secret,id=PASSED --mount=type=secret,id=NOT_SET echo $(cat /run/secrets/PASSED) $(cat /run/secrets/NOT_SET || echo none) by $ftp_proxy"
 	job := contents("FROM busybox\n" + ask + "\n")
 	b.passing("ftp_proxy", "one").builds(nil, job, "\n"+os.Getenv("PASSED")+" none by one\n")
@@ -239,9 +293,9 @@ func passed(b *bench) {
 }
 
 // Without its daemon a worker is to blame, not the build.
-func daemonGone(b *bench, d *dockertest.BuildKit) {
+func daemonGone(b *fixture, d *dockertest.BuildKit) {
 	d.Stop()
-	o, err := b.executor.Run(b.Context(), b.task(nil, contents("FROM busybox\n")), io.Discard)
+	o, err := b.waiting(2*time.Second).executor.Run(b.Context(), b.task(nil, contents("FROM busybox\n")), io.Discard)
 	if err == nil || !strings.Contains(err.Error(), "connect") {
 		b.Errorf("%v, %v", o, err)
 	}

@@ -1,11 +1,12 @@
 // Package docker builds the Dockerfiles of jobs, with BuildKit's daemon or with the
 // docker program, and pushes the images.
 //
-// It promises that a job reads no file of the machine but its checkout, pushes to no
-// repository that the worker does not allow, and leaves no process, file or
-// credential behind; that the log tells steps as they run; and that a registry which
-// stumbles is asked again before a job fails. It refuses to run any engine itself: the
-// operator does, and says with the engine's own configuration what builds may reach.
+// A job can read no file of the machine but its checkout, can push only to repositories that
+// the worker allows, and leaves no process, file or credential behind. The log shows steps as
+// they run. A job waits for an engine or a registry that is away before it gives up.
+//
+// The package does not run the engine: the operator does, and the engine's own configuration
+// says what builds may reach.
 package docker
 
 import (
@@ -13,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -32,40 +34,36 @@ import (
 
 // Config is what the executor needs.
 type Config struct {
-	WorkDir   string // for checkouts; this executor's alone, emptied at start
+	WorkDir   string // for checkouts; used by this executor only, emptied at start
 	Engine    Engine
 	Source    *gitsource.Source
 	JobUser   *supervise.User // who checks out; nil: the worker's own user
 	PassEnv   []string        // names of the worker's variables that steps may ask for
 	AllowPush []string        // repositories, with all below them, that jobs may push to
-	Grace     time.Duration   // for the engine's program, between SIGTERM and SIGKILL
-	Secrets   *secretdir.Area // where the secrets of jobs are put; nil: jobs with secrets fail
-	Backoff   time.Duration   // before the second try; doubled for each later one; 0: DefaultBackoff
+	Grace     time.Duration   // between SIGTERM and SIGKILL for the engine's program
+	Secrets   *secretdir.Area // holds the secrets of jobs; nil: jobs with secrets fail
+	Outage    time.Duration   // how long a job waits for the engine or a registry; 0: outage.DefaultLimit
 	Log       hclog.Logger    // nil: nothing is logged
 	Metrics   *Metrics        // nil: none
+	CacheKey  []byte          // a secret of the pool's workers that makes cache names unguessable; nil: clients can guess them
 }
-
-// DefaultBackoff is the wait before a registry is asked again.
-const DefaultBackoff = 2 * time.Second
 
 // Executor runs Docker jobs.
 type Executor struct {
-	cfg     Config
-	area    *checkout.Area
-	allowed []string
-	passed  []string
+	cfg       Config
+	area      *checkout.Area
+	allowed   []string
+	passed    []string
+	available availability
 
 	mu     sync.Mutex
-	pruned time.Time // what jobs left that ended before is gone
+	pruned time.Time // the caches of jobs that ended before this are gone
 }
 
 var _ executor.Checked = (*Executor)(nil)
 
 // New makes the work directory and removes what an earlier worker left in it.
 func New(c Config) (*Executor, error) {
-	if c.Backoff == 0 {
-		c.Backoff = DefaultBackoff
-	}
 	if c.Log == nil {
 		c.Log = hclog.NewNullLogger()
 	}
@@ -81,7 +79,7 @@ func New(c Config) (*Executor, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &Executor{cfg: c, area: area, allowed: allowed}
+	e := &Executor{cfg: c, area: area, allowed: allowed, available: availability{engine: c.Engine}}
 	for _, name := range c.PassEnv {
 		if value, ok := os.LookupEnv(name); ok {
 			e.passed = append(e.passed, name+"="+value)
@@ -118,19 +116,20 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 		failed.ExitCode = int32(failure.ExitCode)
 		return failed, nil
 	case err != nil:
-		return nil, fmt.Errorf("job %s: %w", t.Job, err)
+		return nil, err
 	}
+	e.available.used(append(bases, job.GetPush()))
 	return executor.Succeeded(output, bases), nil
 }
 
-// build builds the job's image, pushes it where that is asked for, and returns the
-// pushed image's name and digest.
+// build builds the job's image, pushes it if the job asks for that, and returns the name and
+// digest of the pushed image.
 func (e *Executor) build(ctx context.Context, a *checkout.Attempt, t executor.Task, based func(string), out io.Writer) (string, error) {
 	job := t.Spec.GetDocker()
 	if err := fill(ctx, a, t.Spec, out); err != nil {
 		return "", err
 	}
-	r := Request{Context: a.Dir(), Job: job, Sources: sources(t.Spec), Passed: e.passed, Based: based, Kill: t.Kill,
+	r := Request{Context: a.Dir(), Job: job, Sources: sources(t.Spec), Passed: e.passed, Based: based, CacheScope: e.scopeOf(t), Kill: t.Kill,
 		Grace: func(cause error) time.Duration { return executor.Grace(cause, e.cfg.Grace) }}
 	var err error
 	if r.Scratch, err = a.Scratch("engine"); err != nil {
@@ -148,7 +147,7 @@ func (e *Executor) build(ctx context.Context, a *checkout.Attempt, t executor.Ta
 	output, err := e.make(ctx, r, log)
 	leave(t)
 	if err := e.cfg.Engine.Forget(ctx, r); err != nil {
-		e.cfg.Log.Warn("the engine keeps something of a job", "job", t.Job, "error", err)
+		e.cfg.Log.Warn("could not remove all that a job left in its engine", "job", t.Job, "error", err)
 	}
 	if err := log.Flush(); err != nil {
 		return "", err
@@ -156,33 +155,53 @@ func (e *Executor) build(ctx context.Context, a *checkout.Attempt, t executor.Ta
 	return output, masked(err, hide)
 }
 
-// make builds a request, and pushes the image where that is asked for.
-func (e *Executor) make(ctx context.Context, r Request, out io.Writer) (string, error) {
-	if err := e.persist(ctx, out, func() error { return e.cfg.Engine.Build(ctx, r, out) }); err != nil || r.Job.Push == "" {
+// make builds a request, and pushes the image if the job asks for that.
+func (e *Executor) make(ctx context.Context, r Request, out io.Writer) (output string, err error) {
+	var begun time.Time // the push
+	r.Pushing = func() {
+		if begun.IsZero() {
+			begun = time.Now()
+		}
+	}
+	defer func() {
+		if !begun.IsZero() {
+			e.cfg.Metrics.pushed(begun, err)
+		}
+	}()
+	var bases []string
+	based := r.Based
+	r.Told, r.Based = map[string]bool{}, func(image string) { bases = append(bases, image) }
+	err = e.persist(ctx, out, func() error {
+		bases = nil // a tag may have moved since the last try
+		return e.cfg.Engine.Build(ctx, r, out)
+	})
+	if err != nil {
 		return "", err
+	}
+	for _, image := range bases {
+		based(image)
+	}
+	if r.Job.Push == "" {
+		return "", nil
 	}
 	return e.push(ctx, r, out)
 }
 
 func (e *Executor) push(ctx context.Context, r Request, out io.Writer) (string, error) {
-	if _, err := fmt.Fprintf(out, "Pushing %s\n", r.Job.Push); err != nil {
-		return "", err
-	}
-	digest, begun := "", time.Now()
+	digest := ""
 	err := e.persist(ctx, out, func() (err error) {
 		digest, err = e.cfg.Engine.Push(ctx, r, out)
 		return err
 	})
-	e.cfg.Metrics.pushed(begun, err)
 	if err != nil {
-		return "", fmt.Errorf("push %s: %w", r.Job.Push, err)
+		return "", err
 	}
 	pushed := repository(r.Job.Push) + "@" + digest
 	_, err = fmt.Fprintf(out, "Pushed %s\n", pushed)
 	return pushed, err
 }
 
-// fill makes the context: the checkout, with .git only where the job wants that.
+// fill makes the context: the checkout, with .git only if the job wants it.
 func fill(ctx context.Context, a *checkout.Attempt, spec *pb.JobSpec, out io.Writer) error {
 	if spec.GetGit() == nil {
 		return a.Empty()
@@ -194,7 +213,8 @@ func fill(ctx context.Context, a *checkout.Attempt, spec *pb.JobSpec, out io.Wri
 	return err
 }
 
-// dockerfile is the path of the job's Dockerfile.
+// dockerfile returns the path of the job's Dockerfile. It also writes a Dockerfile that came as
+// text to the context, for steps that copy it.
 func dockerfile(a *checkout.Attempt, job *pb.DockerJob) (string, error) {
 	if name := job.GetPath(); name != "" {
 		return filepath.Join(a.Dir(), name), inContext(a.Dir(), name)
@@ -204,14 +224,31 @@ func dockerfile(a *checkout.Attempt, job *pb.DockerJob) (string, error) {
 		return "", err
 	}
 	file := filepath.Join(dir, "Dockerfile")
-	if err := os.WriteFile(file, []byte(job.GetContents()), 0o600); err != nil {
-		return "", fmt.Errorf("write Dockerfile: %w", err)
+	for _, f := range []string{file, filepath.Join(a.Dir(), "Dockerfile")} {
+		if err := replace(f, job.GetContents()); err != nil {
+			return "", fmt.Errorf("write Dockerfile: %w", err)
+		}
 	}
 	return file, nil
 }
 
-// sources tells what else than the steps before it a step with files of the
-// context may depend on.
+// replace writes a file, replacing an existing file or link. It leaves a directory alone.
+func replace(file, text string) error {
+	if info, err := os.Lstat(file); err == nil && info.IsDir() {
+		return nil
+	}
+	if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	f, err := os.OpenFile(file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(text)
+	return errors.Join(err, f.Chmod(0o644), f.Close())
+}
+
+// sources names what a step that uses the context depends on, beside the steps before it.
 func sources(spec *pb.JobSpec) string {
 	parts := []string{spec.GetGit().GetUrl()}
 	parts = append(parts, spec.GetGit().GetCommits()...)

@@ -2,32 +2,34 @@ package docker
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"io"
 	"path/filepath"
 	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/outage"
 )
 
 // Engine builds images.
 type Engine interface {
-	// Build builds the image of a request. What its steps print goes to out, as
-	// they run. A *Failure is the build's own, a *Stumble may be over in a moment,
-	// any other error is the machine's. When ctx is done the build is stopped.
+	// Ask returns an *outage.Error if the engine does not answer.
+	Ask(ctx context.Context) error
+	// Build builds the image of a request and writes the output of its steps to out as they
+	// run. A *Failure is the build's fault, a *Stumble may be temporary, and any other error
+	// is the machine's. When ctx is done, the build is stopped.
 	Build(ctx context.Context, r Request, out io.Writer) error
-	// Push pushes the image that Build has built, and gives its digest there.
+	// Push pushes the image unless Build has done so, and returns its digest in the registry.
 	Push(ctx context.Context, r Request, out io.Writer) (digest string, err error)
-	// Forget is told that nobody needs the image of Build any more, if there is one.
-	// What of it helps later builds stays, unless the request is Passing.
+	// Forget removes the image of Build, if there is one. Caches for later builds stay, unless
+	// the request is Passing.
 	Forget(ctx context.Context, r Request) error
-	// Prune removes what the engine keeps for later builds, no build uses now and
-	// nobody has used for so long.
+	// Prune removes caches that no build uses now and that were unused for the given time.
 	Prune(ctx context.Context, unused time.Duration) error
-	// Size is how many bytes that takes, about.
+	// Size returns the approximate size of the caches in bytes.
 	Size(ctx context.Context) (int64, error)
-	// Dir is a directory on the disk where all that is kept; "" where it is not on this
-	// machine, or nobody knows.
+	// Dir returns a directory on the disk that holds the caches; "" if it is unknown or on
+	// another machine.
 	Dir() string
 }
 
@@ -36,16 +38,20 @@ type Request struct {
 	Context    string // a directory that only the worker can reach
 	Dockerfile string // a file, in the context or not
 	Job        *pb.DockerJob
-	Hide       [][]byte           // values that nothing which is kept of the build may show
+	Hide       [][]byte           // values that must not show in anything kept of the build
 	Sources    string             // what the context and the arguments are made of
-	Based      func(image string) // told of each base image, NAME@DIGEST, by engines that know; nil: nobody is
+	Based      func(image string) // called with each base image, NAME@DIGEST, if the engine knows it; may be nil
+	Pushing    func()             // called when a push begins; may be nil
 	Scratch    string             // a private directory of the build
-	Secrets    []string           // ids of the secrets that the build's steps may ask for
-	SecretDir  string             // a private directory in memory, with a file for each; "": there are none
-	Passed     []string           // variables of the worker, NAME=VALUE, that steps may ask for in the same way
+	Secrets    []string           // ids of the secrets that steps may use
+	SecretDir  string             // a private directory in memory with a file for each secret; "": no secrets
+	Passed     []string           // variables of the worker, NAME=VALUE, that steps may use like secrets
+
+	CacheScope string          // step results and cache mounts are shared only with builds of this scope
+	Told       map[string]bool // what earlier tries of this build have logged; nil: there is only one try
 
 	CgroupParent string // of the steps; "": the engine's own
-	Passing      bool   // no later build will be like it
+	Passing      bool   // no later build can use its cache
 
 	Grace func(cause error) time.Duration // see supervise.Command
 	Kill  <-chan struct{}
@@ -59,18 +65,18 @@ func (r Request) ConfigDir() string {
 	return filepath.Join(r.Scratch, "config")
 }
 
-// Failure says why a build failed for a reason of its own.
-type Failure struct {
-	Text     string
-	ExitCode int // of the step's program; 0 where it was not that
+// answers asks an engine a question that it can answer at once, and returns an *outage.Error if
+// it does not.
+func answers(ctx context.Context, engine string, ask func(context.Context) error) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, askLimit, errSilent)
+	defer cancel()
+	if err := ask(ctx); err != nil {
+		return &outage.Error{Service: engine, Err: err}
+	}
+	return nil
 }
 
-func (f *Failure) Error() string { return f.Text }
+// askLimit is how long an engine may take to answer. Without work it takes no second.
+const askLimit = 20 * time.Second
 
-func failed(format string, args ...any) *Failure { return &Failure{Text: fmt.Sprintf(format, args...)} }
-
-// Stumble is an error of a registry, or of the way to it, that may be over in a
-// moment.
-type Stumble struct{ Text string }
-
-func (s *Stumble) Error() string { return s.Text }
+var errSilent = errors.New("no answer within " + askLimit.String())

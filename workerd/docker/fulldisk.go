@@ -5,11 +5,11 @@ import (
 	"errors"
 	"io"
 
-	"github.com/weirbuild/weir/workerd/room"
+	"github.com/weirbuild/weir/workerd/diskspace"
 )
 
-// tellsFull is an engine whose failures say so when its disk was full. Engines themselves
-// tell only that a step's program has failed, and remove at once what that has written.
+// tellsFull is an engine whose errors mention a full disk. The engines themselves report only that
+// a step's program has failed, and remove what it has written at once.
 type tellsFull struct{ Engine }
 
 // Build implements Engine.
@@ -18,10 +18,10 @@ func (e tellsFull) Build(ctx context.Context, r Request, out io.Writer) (err err
 	if dir == "" {
 		return e.Engine.Build(ctx, r, out)
 	}
-	full := room.During(dir, func() { err = e.Engine.Build(ctx, r, out) })
+	full := diskspace.FullDuring(dir, func() { err = e.Engine.Build(ctx, r, out) })
 	var failure *Failure
 	if full && errors.As(err, &failure) {
-		failure.Text += "; meanwhile the disk of " + dir + " was nearly full"
+		failure.Text += "; the disk of " + dir + " was nearly full during the build"
 	}
 	return err
 }

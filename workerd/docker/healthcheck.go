@@ -12,14 +12,14 @@ import (
 	"github.com/weirbuild/weir/workerd/health"
 )
 
-// smallest is a Dockerfile that needs no registry; with a step that runs, where a
-// program for this machine is known.
+// smallest is a Dockerfile that needs no registry. It has a step that runs, if a program for this
+// machine is known.
 const (
 	smallest = "FROM scratch\nLABEL weir=healthcheck\n"
 	withStep = "FROM scratch\nCOPY true /true\nRUN [\"/true\"]\n"
 )
 
-// Healthcheck implements executor.Checked: it builds an image of nothing.
+// Healthcheck implements executor.Checked. It builds an empty image.
 func (e *Executor) Healthcheck(ctx context.Context) error {
 	a, err := e.area.Begin(executor.HealthcheckLease)
 	if err != nil {
@@ -31,7 +31,7 @@ func (e *Executor) Healthcheck(ctx context.Context) error {
 	}
 	job := &pb.DockerJob{Dockerfile: &pb.DockerJob_Contents{Contents: smallest}}
 	if program, ok := health.Program(); ok {
-		program = append(program, rand.Text()...) // behind its end: so that no cache has the step
+		program = append(program, rand.Text()...) // after the program's end, so that no cache has the step
 		if err := os.WriteFile(filepath.Join(a.Dir(), "true"), program, 0o755); err != nil {
 			return err
 		}

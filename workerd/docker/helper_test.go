@@ -37,26 +37,60 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// bench is an executor on a real engine, with a registry and a git server.
-type bench struct {
+const apartEnv = "WEIR_DOCKERTEST_APART"
+
+// apart runs a test in a process of its own, beside those of other engines: it changes the
+// environment, which programs of engines read. It says whether this is that process.
+func apart(t *testing.T) bool {
+	t.Helper()
+	if os.Getenv(apartEnv) == t.Name() {
+		return true
+	}
+	enginetest.NeedRoot(t)
+	t.Parallel()
+	program, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), program, "-test.v", "-test.run=^"+t.Name()+"$")
+	if end, ok := t.Deadline(); ok {
+		cmd.Args = append(cmd.Args, "-test.timeout="+(time.Until(end)*9/10).String())
+	}
+	cmd.Env = append(os.Environ(), apartEnv+"="+t.Name())
+	out, err := cmd.CombinedOutput()
+	switch {
+	case strings.Contains(string(out), "--- SKIP: "+t.Name()+" "):
+		t.Skipf("%s", out)
+	case err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()+" "):
+		t.Errorf("%v\n%s", err, out)
+	default:
+		t.Logf("%s", out)
+	}
+	return false
+}
+
+// fixture is an executor on a real engine, with a registry and a git server.
+type fixture struct {
 	*testing.T
-	executor *docker.Executor
-	config   docker.Config // of the executor
-	runner   *supervise.Runner
-	registry *stumbling
-	measured *prometheus.Registry
-	dir      string
-	lease    *uint64
+	executor      *docker.Executor
+	config        docker.Config // of the executor
+	runner        *supervise.Runner
+	registry      *stumbling
+	measured      *prometheus.Registry
+	dir           string
+	lease         *uint64
+	engineRetries bool // its engine asks a registry again itself
+	scope         string
 }
 
 // nowhere is an address at which nobody listens.
 const nowhere = "127.0.0.1:1"
 
-// newBench makes one that may push to REGISTRY/app and below.
-func newBench(t *testing.T, open func(*bench) docker.Engine) *bench {
+// newFixture makes one that may push to REGISTRY/app and below.
+func newFixture(t *testing.T, open func(*fixture) docker.Engine) *fixture {
 	t.Helper()
 	enginetest.NeedRoot(t)
-	b := &bench{T: t, dir: t.TempDir(), registry: newStumbling(t), measured: prometheus.NewRegistry(), lease: new(uint64)}
+	b := &fixture{T: t, dir: t.TempDir(), registry: newStumbling(t), measured: prometheus.NewRegistry(), lease: new(uint64)}
 	var err error
 	if b.runner, err = supervise.New(t.Context()); err != nil {
 		t.Fatal(err)
@@ -79,7 +113,7 @@ func newBench(t *testing.T, open func(*bench) docker.Engine) *bench {
 	})
 	t.Setenv("PASSED", b.registry.host) // another one each time
 	b.config = docker.Config{PassEnv: []string{"PASSED", "NOT_SET", "ftp_proxy"}, Secrets: secrets, WorkDir: work, Engine: engine, Source: source,
-		AllowPush: []string{b.registry.host + "/app", nowhere, "docker.io/someone"}, Grace: time.Minute, Backoff: time.Millisecond, Metrics: docker.NewMetrics(b.measured)}
+		AllowPush: []string{b.registry.host + "/app", nowhere, "docker.io/someone"}, Grace: time.Minute, Outage: time.Minute, Metrics: docker.NewMetrics(b.measured)}
 	b.executor, err = docker.New(b.config)
 	if err != nil {
 		t.Fatal(err)
@@ -92,15 +126,15 @@ func newBench(t *testing.T, open func(*bench) docker.Engine) *bench {
 	return b
 }
 
-// in is the same bench for one test of several.
-func (b *bench) in(t *testing.T) *bench {
+// in is the same fixture for one test of several.
+func (b *fixture) in(t *testing.T) *fixture {
 	own := *b
 	own.T = t
 	return &own
 }
 
-// with is the same bench with another engine.
-func (b *bench) with(e docker.Engine) *bench {
+// with is the same fixture with another engine.
+func (b *fixture) with(e docker.Engine) *fixture {
 	b.Helper()
 	own := *b
 	own.config.Engine = e
@@ -111,11 +145,26 @@ func (b *bench) with(e docker.Engine) *bench {
 	return &own
 }
 
-// passing is the same bench with a worker that has another value of a variable.
-func (b *bench) passing(name, value string) *bench {
+// passing is the same fixture with a worker that has another value of a variable.
+func (b *fixture) passing(name, value string) *fixture {
 	b.Helper()
 	b.Setenv(name, value)
 	return b.with(b.config.Engine)
+}
+
+// scoped is the same fixture with jobs of another client.
+func (b *fixture) scoped(scope string) *fixture {
+	own := *b
+	own.scope = scope
+	return &own
+}
+
+// waiting is the same fixture with a worker that waits only so long for what is away.
+func (b *fixture) waiting(d time.Duration) *fixture {
+	b.Helper()
+	own := *b
+	own.config.Outage = d
+	return own.with(b.config.Engine)
 }
 
 // stumbling is a registry that answers with an error where it is told to.
@@ -126,6 +175,7 @@ type stumbling struct {
 	mu   sync.Mutex
 	left int
 	when func(*http.Request) bool
+	cuts bool                     // instead of an error there is no answer
 	hang func(*http.Request) bool // says for which requests there is no answer; nil: for none
 	user string                   // who alone may write to /private; empty: everybody
 	pass string
@@ -142,7 +192,9 @@ func (s *stumbling) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		<-r.Context().Done()
 		return
 	}
-	if s.stumbles(r) {
+	if fails, cuts := s.stumbles(r); cuts {
+		panic(http.ErrAbortHandler) // closes the connection without an answer
+	} else if fails {
 		http.Error(w, "stumbled", http.StatusInternalServerError)
 		return
 	}
@@ -185,7 +237,14 @@ func (s *stumbling) private(user, pass string) []byte {
 func (s *stumbling) stumble(n int, when func(*http.Request) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.left, s.when = n, when
+	s.left, s.when, s.cuts = n, when, false
+}
+
+// cut closes the connections of the next n requests that when chooses.
+func (s *stumbling) cut(n int, when func(*http.Request) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.left, s.when, s.cuts = n, when, true
 }
 
 // stall gives no answer to requests that when chooses.
@@ -201,14 +260,14 @@ func (s *stumbling) stalls(r *http.Request) bool {
 	return s.hang != nil && s.hang(r)
 }
 
-func (s *stumbling) stumbles(r *http.Request) bool {
+func (s *stumbling) stumbles(r *http.Request) (fails, cuts bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.left == 0 || !s.when(r) {
-		return false
+		return false, false
 	}
 	s.left--
-	return true
+	return true, s.cuts
 }
 
 func (s *stumbling) ref(t testing.TB, text string) name.Reference {
@@ -232,14 +291,14 @@ func (s *stumbling) digest(t testing.TB, text string) string {
 
 // project is a repository on a git server. Each content that begins with -> is a link.
 type project struct {
-	*bench
+	*fixture
 	work, bare, url string
 }
 
-func (b *bench) project() *project {
+func (b *fixture) project() *project {
 	b.Helper()
 	root := b.TempDir()
-	p := &project{bench: b, work: b.TempDir(), bare: filepath.Join(root, "project.git")}
+	p := &project{fixture: b, work: b.TempDir(), bare: filepath.Join(root, "project.git")}
 	p.git("init", "--quiet", "--initial-branch=main", ".")
 	p.git("init", "--quiet", "--bare", p.bare)
 	server := httptest.NewServer(&cgi.Handler{Path: filepath.Join(p.git("--exec-path"), "git-http-backend"),
@@ -291,14 +350,14 @@ func inPath(path string) *pb.DockerJob {
 	return &pb.DockerJob{Dockerfile: &pb.DockerJob_Path{Path: path}}
 }
 
-func (b *bench) task(git *pb.GitContext, job *pb.DockerJob) executor.Task {
+func (b *fixture) task(git *pb.GitContext, job *pb.DockerJob) executor.Task {
 	*b.lease++
-	return executor.Task{Lease: *b.lease, Job: "7", Attempt: 1, Pool: "p",
+	return executor.Task{Lease: *b.lease, Job: "7", Attempt: 1, Pool: "p", CacheScope: b.scope,
 		Spec: &pb.JobSpec{Git: git, Kind: &pb.JobSpec_Docker{Docker: job}}}
 }
 
 // run runs a job to its end.
-func (b *bench) run(git *pb.GitContext, job *pb.DockerJob) (*pb.Outcome, string) {
+func (b *fixture) run(git *pb.GitContext, job *pb.DockerJob) (*pb.Outcome, string) {
 	b.Helper()
 	var out bytes.Buffer
 	o, err := b.executor.Run(b.Context(), b.task(git, job), &out)
@@ -309,7 +368,7 @@ func (b *bench) run(git *pb.GitContext, job *pb.DockerJob) (*pb.Outcome, string)
 }
 
 // builds runs a job that must succeed, with all of some texts in its log.
-func (b *bench) builds(git *pb.GitContext, job *pb.DockerJob, says ...string) *pb.Outcome {
+func (b *fixture) builds(git *pb.GitContext, job *pb.DockerJob, says ...string) *pb.Outcome {
 	b.Helper()
 	o, said := b.run(git, job)
 	if o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
@@ -324,7 +383,7 @@ func (b *bench) builds(git *pb.GitContext, job *pb.DockerJob, says ...string) *p
 }
 
 // fails runs a job that must fail for a reason of its own.
-func (b *bench) fails(git *pb.GitContext, job *pb.DockerJob, says string) *pb.Outcome {
+func (b *fixture) fails(git *pb.GitContext, job *pb.DockerJob, says string) *pb.Outcome {
 	b.Helper()
 	o, said := b.run(git, job)
 	if o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, says) {
@@ -353,7 +412,7 @@ func (w *watched) Write(p []byte) (int, error) {
 }
 
 // cancelled runs a job and cancels it once its log has a text.
-func (b *bench) cancelled(job *pb.DockerJob, at string) {
+func (b *fixture) cancelled(job *pb.DockerJob, at string) {
 	b.Helper()
 	ctx, cancel := context.WithCancelCause(b.Context())
 	out := &watched{want: at, then: func() { cancel(executor.ErrCancelled) }}
@@ -364,7 +423,7 @@ func (b *bench) cancelled(job *pb.DockerJob, at string) {
 }
 
 // until waits for a condition.
-func (b *bench) until(what string, holds func() bool) {
+func (b *fixture) until(what string, holds func() bool) {
 	b.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()

@@ -9,46 +9,44 @@ import (
 	"time"
 )
 
-// history finds the records that buildkitd keeps of this worker's builds, to remove
-// them: what a step prints is in them, a secret too, which only the worker's own log
-// masks. A record is known by an option that means nothing to a build.
+// history removes the records that buildkitd keeps of this worker's builds, because they have
+// the unmasked output of steps. It finds them by markOption.
 type history struct {
 	*BuildKit
 	worker string // the beginning of the marks of this worker's builds
 }
 
-// markOption is that option. It is no part of what a step's result is known by.
+// markOption is a build option that BuildKit ignores. It is not part of a step's cache key.
 const markOption = "weir-build"
 
-// historyPatience is how long buildkitd may take to tell or forget what it keeps.
-const historyPatience = 30 * time.Second
+// historyTimeout is how long an engine may take to list or remove records.
+const historyTimeout = 30 * time.Second
 
-// markOf begins the names of all that engines keep for a worker with this directory.
+// markOf returns the prefix of the names that engines keep for the worker with this directory.
 func markOf(dir string) (string, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
-		return "", fmt.Errorf("name this worker to its engine: %w", err)
+		return "", fmt.Errorf("mark this worker's builds: %w", err)
 	}
 	return digestOf(dir)[:16] + "-", nil
 }
 
-// mark is a new build's.
+// mark returns the mark of a new build.
 func (h *history) mark() string { return h.worker + strings.ToLower(rand.Text()) }
 
-// forget removes the records of builds whose marks begin so. BuildKit may still be ending
-// a build whose buildctl was killed, and writes its record then: that is waited for.
+// forget removes the records of builds whose marks have this prefix. If buildctl was killed,
+// BuildKit may write the record later; forget waits for that.
 func (h *history) forget(ctx context.Context, mark string) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), historyPatience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), historyTimeout)
 	defer cancel()
 	return outlast(ctx, func() (ending bool, err error) { return h.remove(ctx, mark) })
 }
 
-// remove removes the records that are there. BuildKit refuses that for a build that has
-// not ended.
+// remove removes the records that exist now. BuildKit refuses that for a build that still runs.
 func (h *history) remove(ctx context.Context, mark string) (refused bool, err error) {
 	records, err := h.ask(ctx, "debug", "histories", "--format", `{{with .Record}}{{.Ref}} {{index .FrontendAttrs "`+markOption+`"}}{{end}}`)
 	if err != nil {
-		return false, fmt.Errorf("list what BuildKit keeps of builds: %w", err)
+		return false, fmt.Errorf("list BuildKit's records of builds: %w", err)
 	}
 	for line := range strings.Lines(records) {
 		ref, of, ok := strings.Cut(strings.TrimSpace(line), " ")
@@ -56,13 +54,13 @@ func (h *history) remove(ctx context.Context, mark string) (refused bool, err er
 			continue
 		}
 		if _, refusal := h.ask(ctx, "debug", "ctl", "--delete", ref); refusal != nil {
-			err = fmt.Errorf("remove what BuildKit keeps of a build: %w", refusal)
+			err = fmt.Errorf("remove BuildKit's record of a build: %w", refusal)
 		}
 	}
 	return err != nil, err
 }
 
-// withLeft adds to a build's end why something of it could not be removed.
+// withLeft adds to a build's error why something that it left could not be removed.
 func withLeft(err, left error) error {
 	switch {
 	case left == nil:
@@ -73,8 +71,7 @@ func withLeft(err, left error) error {
 	return fmt.Errorf("%w; %v", err, left)
 }
 
-// outlast does something again while an engine is still ending the build that it is
-// about, until ctx ends.
+// outlast repeats do, until ctx ends, while the engine is still ending the build.
 func outlast(ctx context.Context, do func() (ending bool, err error)) error {
 	for wait := 50 * time.Millisecond; ; wait = min(2*wait, time.Second) {
 		ending, err := do()

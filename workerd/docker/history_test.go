@@ -18,7 +18,7 @@ import (
 
 // noHistory: what a step prints is on no disk of the engine's once the build is over,
 // however it ended. Builds of others keep their records.
-func noHistory(b *bench, daemon *dockertest.BuildKit) {
+func noHistory(b *fixture, daemon *dockertest.BuildKit) {
 	dir := b.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "Dockerfile"), []byte("FROM busybox\nRUN echo another\n"), 0o600); err != nil {
 		b.Fatal(err)
@@ -43,7 +43,7 @@ func noHistory(b *bench, daemon *dockertest.BuildKit) {
 
 // dockerHistory is the same with Docker's daemon and a buildx that can remove records;
 // where it cannot, jobs with secrets are refused.
-func dockerHistory(b *bench, daemon *dockertest.Docker) {
+func dockerHistory(b *fixture, daemon *dockertest.Docker) {
 	dir := b.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "Dockerfile"), []byte("FROM busybox\nRUN echo another\n"), 0o600); err != nil {
 		b.Fatal(err)
@@ -64,14 +64,14 @@ func dockerHistory(b *bench, daemon *dockertest.Docker) {
 		b.Errorf("with an old buildx it is %s", what)
 	}
 	r := docker.Request{Scratch: b.TempDir(), Job: &pb.DockerJob{}, Secrets: []string{"token"}}
-	if err := e.Build(b.Context(), r, io.Discard); err == nil || !strings.Contains(err.Error(), "needs buildx 0.20 or later") {
+	if err := e.Build(b.Context(), r, io.Discard); err == nil || !strings.Contains(err.Error(), "install buildx 0.20 or later") {
 		b.Errorf("a job with secrets and an old buildx: %v", err)
 	}
 }
 
 // keepsFiles: when Docker does not remove the files of records, jobs with secrets say so,
 // and others do not suffer.
-func keepsFiles(b *bench, records func() int) {
+func keepsFiles(b *fixture, records func() int) {
 	real, err := exec.LookPath("docker")
 	if err != nil {
 		b.Fatal(err)
@@ -94,14 +94,14 @@ func keepsFiles(b *bench, records func() int) {
 	task := b.task(nil, contents("FROM busybox\nRUN exit 5\n"))
 	task.Secrets = map[string][]byte{"token": []byte("x")}
 	o, err := lame.executor.Run(b.Context(), task, io.Discard)
-	if err != nil || o.ExitCode != 5 || !strings.Contains(o.Message, "; remove the files of what Docker keeps of a build: not today") {
+	if err != nil || o.ExitCode != 5 || !strings.Contains(o.Message, "; remove the files of Docker's records of a build: not today") {
 		b.Errorf("a failure, and files that stay: %v, %v", o, err)
 	}
 }
 
 // keepsNothing runs builds that print a secret and end in all ways. One record, of
 // another's build, is there before and after.
-func keepsNothing(b *bench, root string, records func() int) {
+func keepsNothing(b *fixture, root string, records func() int) {
 	const token = "hunter2-in-history"
 	run := func(script, want string, cause error) {
 		b.Helper()
@@ -128,7 +128,7 @@ func keepsNothing(b *bench, root string, records func() int) {
 }
 
 // output is what a program prints.
-func (b *bench) output(program string, args ...string) string {
+func (b *fixture) output(program string, args ...string) string {
 	b.Helper()
 	out, err := exec.Command(program, args...).CombinedOutput()
 	if err != nil {
@@ -138,7 +138,7 @@ func (b *bench) output(program string, args ...string) string {
 }
 
 // filesWith are the files below a directory that have a text in them.
-func filesWith(b *bench, dir, text string) (found []string) {
+func filesWith(b *fixture, dir, text string) (found []string) {
 	b.Helper()
 	seen := 0
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {

@@ -9,14 +9,14 @@ import (
 	"time"
 )
 
-// imageRepository has the images of jobs that run: without a name one could be pruned
+// imageRepository contains the images of running jobs. An image without a name could be pruned
 // between its build and its push.
 const imageRepository = "weir-built"
 
-// forgetPatience is how long Docker may take to remove what a job leaves.
-const forgetPatience = time.Minute
+// forgetTimeout is how long Docker may take to remove an image.
+const forgetTimeout = time.Minute
 
-// openImages removes the images of jobs that a crash has ended.
+// openImages removes the images of jobs that were running when the worker crashed.
 func (p *Program) openImages(ctx context.Context, dir string) (err error) {
 	if p.mark, err = markOf(dir); err != nil {
 		return err
@@ -30,36 +30,28 @@ func (p *Program) openImages(ctx context.Context, dir string) (err error) {
 			continue
 		}
 		if said, ok, err := p.ask(ctx, "rmi", "--force", imageRepository+":"+tag); err != nil || !ok {
-			return fmt.Errorf("remove the image of a job that was interrupted: %s: %w", said, err)
+			return fmt.Errorf("remove the image of an interrupted job: %s: %w", said, err)
 		}
 	}
 	return nil
 }
 
-// imageName is an image's own name while its job runs. With the classic builder an
-// image is a cache for later builds, which it can be without a name only: one that is
-// not pushed has none.
+// imageName returns the name of an image while its job runs. The image is found by this name,
+// because a daemon with containerd's image store may not find it by the id that docker writes.
 func (p *Program) imageName(r Request) string {
-	if !p.modern(r) && r.Job.GetPush() == "" && !r.Passing {
-		return ""
-	}
 	return imageRepository + ":" + p.mark + digestOf(r.Scratch)[:16]
 }
 
-// Forget implements Engine. BuildKit's cache needs no image; the classic builder's is
-// in those below the one that goes.
+// Forget implements Engine. BuildKit's cache does not need the image. The classic builder's cache
+// is in the image's lower layers, which stay.
 func (p *Program) Forget(ctx context.Context, r Request) error {
 	left := p.forgetRecords(ctx, r)
-	name := p.imageName(r)
-	if name == "" {
-		return left
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), forgetPatience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), forgetTimeout)
 	defer cancel()
-	args := []string{"rmi", "--force"} // it may not be there
+	args := []string{"rmi", "--force"} // it may not exist
 	if !r.Passing {
 		args = append(args, "--no-prune")
 	}
-	_, err := p.run(ctx, r, false, io.Discard, append(args, name)...)
+	_, err := p.run(ctx, r, false, io.Discard, append(args, p.imageName(r))...)
 	return errors.Join(err, left)
 }

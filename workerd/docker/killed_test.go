@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"slices"
 	"time"
 
 	"github.com/weirbuild/weir/workerd/executor"
@@ -12,32 +11,29 @@ import (
 
 // killed: the engine ends the build of a client that was killed, as clients are when
 // their worker dies, before another job can have the concurrency key of this one.
-func killed(b *bench) { b.killed(false) }
+func killed(b *fixture) { b.killed(false) }
 
-// quickly is how soon that is. An engine that waits for something first does so every time;
-// a busy machine is slow now and then.
-const quickly = 3 * time.Second
+// killGrace is when the cluster gives the key away. An engine that first waits for the build
+// to stop by itself, as Docker does for 10 s, is later.
+const killGrace = 5 * time.Second
 
 // dockerKilled is the same with both of Docker's builders.
-func dockerKilled(b *bench) {
+func dockerKilled(b *fixture) {
 	b.killed(false)
 	b.killed(true)
 }
 
-func (b *bench) killed(squash bool) {
+func (b *fixture) killed(squash bool) {
 	b.Helper()
-	var took []time.Duration
-	for len(took) == 0 || slices.Min(took) > quickly && len(took) < 3 {
-		took = append(took, b.outlives(squash))
-	}
+	took := b.outlives(squash)
 	b.Logf("the step's process ended %v after its client (squash: %v)", took, squash)
-	if slices.Min(took) > quickly {
-		b.Errorf("want it within %v", quickly)
+	if took > killGrace {
+		b.Errorf("the step's process ended %v after its client, want %v at most", took, killGrace)
 	}
 }
 
 // outlives says how long a step's process lives on when the client of its build is killed.
-func (b *bench) outlives(squash bool) time.Duration {
+func (b *fixture) outlives(squash bool) time.Duration {
 	b.Helper()
 	marker := fmt.Sprintf("sleep 4%09d", os.Getpid())
 	job := contents("FROM busybox\nRUN trap '' TERM INT; echo begun; " + marker + "\n")

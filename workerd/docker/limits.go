@@ -11,11 +11,11 @@ import (
 	"github.com/weirbuild/weir/workerd/cgroup"
 )
 
-// stepsGroup is the cgroup of all steps of Dockerfiles on this machine. It has one
-// name on all machines: it is part of what the engines know a step's result by.
+// stepsGroup is the cgroup of all steps of Dockerfiles on this machine. It has the same name on all
+// machines, because it is part of the cache key of a step.
 const stepsGroup = "weir-dockerfiles"
 
-// limited is an engine whose steps, all together, get no more than some limits.
+// limited is an engine that limits all steps together.
 type limited struct {
 	Engine
 	group  string
@@ -23,7 +23,7 @@ type limited struct {
 	limits cgroup.Limits
 }
 
-// limit bounds an engine that runs its steps on this machine.
+// limit limits an engine that runs its steps on this machine.
 func limit(e Engine, group string, l cgroup.Limits) (Engine, error) {
 	if l == (cgroup.Limits{}) {
 		return e, nil
@@ -35,15 +35,15 @@ func limit(e Engine, group string, l cgroup.Limits) (Engine, error) {
 	return limited{e, group, groups, l}, nil
 }
 
-// limitable refuses limits for a BuildKit that may be on another machine.
+// limitable refuses limits if BuildKit may be on another machine.
 func limitable(addr string, l cgroup.Limits) error {
 	if l == (cgroup.Limits{}) || strings.HasPrefix(addr, "unix://") {
 		return nil
 	}
-	return fmt.Errorf("limit the steps of Dockerfiles: buildkitd at %s may be on another machine, where its own configuration limits them: leave out --dockerfile-cpus, --dockerfile-memory and --dockerfile-pids", addr)
+	return fmt.Errorf("limit the steps of Dockerfiles: buildkitd at %s may be on another machine: set the limits in its own configuration, and leave out --dockerfile-cpus, --dockerfile-memory and --dockerfile-pids", addr)
 }
 
-// Build implements Engine. A step that the kernel killed at the limit is told so.
+// Build implements Engine. If the kernel has killed a step at the memory limit, the error says so.
 func (e limited) Build(ctx context.Context, r Request, out io.Writer) error {
 	r.CgroupParent = e.group
 	if e.limits.Memory == 0 {
@@ -63,21 +63,21 @@ func (e limited) Build(ctx context.Context, r Request, out io.Writer) error {
 		return lost
 	}
 	if after > before {
-		failure.Text += fmt.Sprintf(" (killed: the steps of Dockerfiles on this worker have come up against their limit of %v of memory)", bytesize.Size(e.limits.Memory))
+		failure.Text += fmt.Sprintf(" (killed: the steps of all Dockerfiles on this worker together reached their memory limit of %v)", bytesize.Size(e.limits.Memory))
 	}
 	return err
 }
 
-// Push implements Engine. It finds the results of Build only under the same conditions.
+// Push implements Engine. It finds the results of Build only with the same limits.
 func (e limited) Push(ctx context.Context, r Request, out io.Writer) (string, error) {
 	r.CgroupParent = e.group
 	return e.Engine.Push(ctx, r, out)
 }
 
-// noLimits refuses limits for Docker's daemon, of which not every version heeds them.
+// noLimits refuses limits for Docker's daemon, because some of its versions ignore them.
 func noLimits(l cgroup.Limits) error {
 	if l == (cgroup.Limits{}) {
 		return nil
 	}
-	return errors.New("limit the steps of Dockerfiles: Docker's daemon cannot be held to limits: use --docker buildkit, or leave out --dockerfile-cpus, --dockerfile-memory and --dockerfile-pids")
+	return errors.New("limit the steps of Dockerfiles: Docker's daemon does not support these limits: use --docker=buildkit, or leave out --dockerfile-cpus, --dockerfile-memory and --dockerfile-pids")
 }

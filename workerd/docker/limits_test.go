@@ -23,9 +23,9 @@ const (
 
 // limits: a fork bomb and a memory hog end at their limits, and it is said so; a step
 // that stays within is built, pushed and cached as ever.
-func limits(b *bench, group string) {
+func limits(b *fixture, group string) {
 	b.fails(nil, contents(forkBomb), "exit code: ")
-	o := b.fails(nil, contents(memoryHog), "come up against their limit of 96MiB of memory")
+	o := b.fails(nil, contents(memoryHog), "reached their memory limit of 96MiB")
 	if o.ExitCode != 137 {
 		b.Errorf("%v", o)
 	}
@@ -39,10 +39,13 @@ func modest(group string) *pb.DockerJob {
 }
 
 func TestBuildKitWithLimits(t *testing.T) {
+	if !apart(t) {
+		return
+	}
 	group := fmt.Sprintf("weir-test-%d", os.Getpid())
 	t.Cleanup(func() { removeGroup(t, group) }) // when buildkitd has ended
 	c := docker.EngineConfig{Kind: docker.UseBuildKit, Limits: cgroup.Limits{PIDs: 60}}.In(group)
-	b := newBench(t, func(b *bench) docker.Engine {
+	b := newFixture(t, func(b *fixture) docker.Engine {
 		d := dockertest.StartBuildKit(t, b.registry.host)
 		t.Setenv("PATH", d.Bin+":"+os.Getenv("PATH"))
 		c.BuildkitAddr, c.Dir, c.Runner = d.Addr, filepath.Join(b.dir, "steps"), b.runner
@@ -57,7 +60,7 @@ func TestBuildKitWithLimits(t *testing.T) {
 		t.Fatal(err)
 	}
 	limits(b, group)
-	b.builds(nil, modest(group), "---> cached, its log again:\nmodest\n")
+	b.builds(nil, modest(group), "---> cached; its log:\nmodest\n")
 
 	_, _, err = docker.Open(t.Context(), docker.EngineConfig{Kind: docker.UseBuildKit, BuildkitAddr: "tcp://127.0.0.1:1", Dir: b.dir, Runner: b.runner, Limits: small})
 	if err == nil || !strings.Contains(err.Error(), "may be on another machine") {
@@ -78,7 +81,7 @@ func openEngine(t *testing.T, c docker.EngineConfig) docker.Engine {
 // hierarchy or from each of them.
 func removeGroup(t *testing.T, group string) {
 	t.Helper()
-	(&bench{T: t}).until("nobody to be in the cgroup", func() bool {
+	(&fixture{T: t}).until("nobody to be in the cgroup", func() bool {
 		var dirs []string
 		for _, pattern := range []string{group + "/buildkit", group, "*/" + group + "/buildkit", "*/" + group} {
 			found, _ := filepath.Glob(filepath.Join("/sys/fs/cgroup", pattern)) // the pattern is good

@@ -6,13 +6,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics is what is measured of the work with images.
+// Metrics are the metrics of building and pushing images.
 type Metrics struct{ pushes *prometheus.HistogramVec }
 
-// NewMetrics registers the metrics, or with nil only makes them.
+// NewMetrics makes the metrics, and registers them unless the argument is nil.
 func NewMetrics(r prometheus.Registerer) *Metrics {
 	m := &Metrics{prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "weir_worker_docker_push_seconds", Help: "Time of pushes, with all their tries, by result.",
+		Name: "weir_worker_docker_push_seconds", Help: "Duration of image pushes, retries included, by result.",
 		Buckets: prometheus.ExponentialBuckets(0.1, 3, 9)}, []string{"result"})}
 	if r != nil {
 		r.MustRegister(m.pushes)

@@ -10,25 +10,25 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// The engines that a worker may be told to use.
+// The engines that an operator can choose.
 const (
-	Auto        = "auto" // BuildKit where it answers, else Docker
+	Auto        = "auto" // BuildKit if it answers, otherwise Docker
 	UseBuildKit = "buildkit"
 	UseDocker   = "docker"
 )
 
-// EngineConfig says which engine, and where it is.
+// EngineConfig says which engine to use, and where it is.
 type EngineConfig struct {
 	Kind         string
 	BuildkitAddr string // "": DefaultBuildkitAddr
 	BuildkitRoot string // "": DefaultBuildkitRoot
-	Dir          string // for what the engine keeps: logs of steps
+	Dir          string // for the logs of steps
 	Runner       *supervise.Runner
-	Limits       cgroup.Limits // of all steps together; BuildKit only
-	group        string        // that has these limits; "": stepsGroup
+	Limits       cgroup.Limits // for all steps together; BuildKit only
+	group        string        // the cgroup with these limits; "": stepsGroup
 }
 
-// Validate checks the kind.
+// Validate checks the kind of engine.
 func (c EngineConfig) Validate() error {
 	switch c.Kind {
 	case Auto, UseBuildKit, UseDocker:
@@ -37,7 +37,7 @@ func (c EngineConfig) Validate() error {
 	return fmt.Errorf("unknown engine %q for Dockerfiles: use %s, %s or %s", c.Kind, Auto, UseBuildKit, UseDocker)
 }
 
-// Open finds the engine, which must answer now. It says which one that is.
+// Open finds the engine, which must answer now. It also returns which engine it has found.
 func Open(ctx context.Context, c EngineConfig) (e Engine, what string, err error) {
 	if err := c.Validate(); err != nil {
 		return nil, "", err

@@ -8,43 +8,42 @@ import (
 	"time"
 )
 
-// plain reads the progress that a docker from 19 to 20 prints for people, and gives it to a
-// narrator step by step, so that a value is recognised also where other steps speak
-// between its pieces. That docker breaks a line off when it turns to another step, and
-// later prints it again from its beginning. It is an io.Writer for the program's whole
-// output.
+// plain parses the progress that docker 19 and 20 print for people, and passes it to an
+// outputParser step by step. A secret is then masked even if output of other steps splits it. These
+// versions break off a step's line when they turn to another step, and later print the whole line
+// again. plain is an io.Writer for the program's whole output.
 type plain struct {
-	to    *narrator
-	steps map[string]*plainStep // by their numbers
+	to    *outputParser
+	steps map[string]*plainStep // by number
 
-	line    []byte     // what has come of a line and is not passed on yet
-	speaker *plainStep // whose line that is; nil: docker's own, or it is not known yet
-	begun   bool       // it is known whether that line comes again
-	skip    int        // bytes to come of it that were passed on before
-	ended   bool       // its end was passed on too, and nothing since
+	line    []byte     // the part of a line that is not printed yet
+	speaker *plainStep // the step of that line; nil: docker's own line, or not known yet
+	begun   bool       // it is known whether docker prints that line again
+	skip    int        // bytes of it that are already printed
+	ended   bool       // its end is printed too, and nothing after it
 }
 
-// plainStep is a step, with the last line that it has printed.
+// plainStep is a step and the last line that it has printed.
 type plainStep struct {
 	id   string // #NUMBER
 	name string
 
-	begin []byte // of the line, with the time that docker puts before it
-	size  int    // of all that has come of it
-	due   bool   // its end is not passed on: docker may only have broken it off
-	left  bool   // docker has turned away since, and may print it again
+	begin []byte // of the line, as docker prints it before the line
+	size  int    // of all that docker has printed of it
+	due   bool   // its end is not printed yet, because docker may only have broken it off
+	left  bool   // docker has turned to another step since, and may print the line again
 }
 
 var (
 	plainOutput  = regexp.MustCompile(`^(#[0-9]+) -?[0-9]+\.[0-9]* `)
 	plainHeading = regexp.MustCompile(`^(#[0-9]+) (.+)$`)
-	// plainJoined is what docker puts right behind a step's last line where that has no end.
+	// plainJoined is what docker prints right after a step's last line if that line has no end.
 	plainJoined = regexp.MustCompile(`(#[0-9]+) (DONE( [0-9.]+s)?|CACHED|\.\.\.)$`)
 )
 
 const (
-	joinedSize = 40       // is more than plainJoined has
-	knownBy    = 64 << 10 // bytes of a line tell whether it comes again
+	joinedSize = 40       // longer than plainJoined
+	knownBy    = 64 << 10 // bytes that show whether a line is printed again
 )
 
 // Write implements io.Writer.
@@ -66,7 +65,7 @@ func (p *plain) Write(b []byte) (int, error) {
 	}
 }
 
-// read reads what has come of a line.
+// read parses the current part of a line.
 func (p *plain) read(ended bool) error {
 	if p.speaker == nil {
 		m := plainOutput.FindSubmatch(p.line)
@@ -95,8 +94,8 @@ func (p *plain) step(id string) *plainStep {
 	return p.steps[id]
 }
 
-// heading reads a line that no step has printed: a step's name and then more about it, or
-// what docker says itself.
+// heading parses a line that is not a step's output: the name or state of a step, or a message of
+// docker.
 func (p *plain) heading(line []byte) error {
 	m := plainHeading.FindSubmatch(line)
 	switch {
@@ -113,7 +112,7 @@ func (p *plain) heading(line []byte) error {
 	return p.turn(s, string(m[2]))
 }
 
-// turn reads how docker turns away from a step: it may be over.
+// turn parses how docker turns away from a step, which may have ended.
 func (p *plain) turn(s *plainStep, text string) error {
 	now := stepProgress{Completed: &time.Time{}}
 	switch {
@@ -123,16 +122,18 @@ func (p *plain) turn(s *plainStep, text string) error {
 	case strings.HasPrefix(text, "DONE"):
 	case text == "CACHED":
 		now.Cached = true
-	case text == "CANCELED", strings.HasPrefix(text, "ERROR: "):
-		now.Error = text
+	case text == "CANCELED":
+		now.Error = cancelled
+	case strings.HasPrefix(text, "ERROR: "):
+		now.Error = strings.TrimPrefix(text, "ERROR: ")
 	default:
-		return nil // it tells more of the step
+		return nil // it says more about the step
 	}
-	s.due, s.left = false, true // docker may print the last line of one that failed again
+	s.due, s.left = false, true // docker may print the last line of a failed step again
 	return p.follow(s, now)
 }
 
-// begin finds out whether a step's line is its last one again.
+// begin finds out whether a step's line is its previous line, printed again.
 func (p *plain) begin(s *plainStep, ended bool) error {
 	if s.left && !ended && len(p.line) < len(s.begin) && bytes.HasPrefix(s.begin, p.line) {
 		return nil // not known yet
@@ -152,13 +153,13 @@ func (p *plain) begin(s *plainStep, ended bool) error {
 	return nil
 }
 
-// take notes what has come of a line.
+// take records the current part of a line.
 func (s *plainStep) take(text []byte) {
 	s.size += len(text)
 	s.begin = append(s.begin, text[:min(len(text), knownBy-len(s.begin))]...)
 }
 
-// speak passes on what a step prints.
+// speak passes on the output of a step.
 func (p *plain) speak(s *plainStep, ended bool) error {
 	known := min(p.skip, len(p.line))
 	p.skip -= known
@@ -166,7 +167,7 @@ func (p *plain) speak(s *plainStep, ended bool) error {
 	joined := ""
 	if !ended {
 		if at := bytes.LastIndexByte(text, '#'); at >= 0 && len(text)-at < joinedSize {
-			text = text[:at] // the rest may tell of the step's end
+			text = text[:at] // the rest may report the end of the step
 		}
 	} else if m := plainJoined.FindSubmatch(text); m != nil && string(m[1]) == s.id {
 		text, joined = text[:len(text)-len(m[0])], string(m[2])

@@ -79,7 +79,7 @@ executor failed running [/bin/sh -c one]: exit code: 9
 		t.Run(name, func(t *testing.T) {
 			for size := 1; size <= len(c.printed); size++ {
 				var out bytes.Buffer
-				p := &plain{to: &narrator{out: &out, hide: [][]byte{[]byte("hunter2-in-two-pieces")}}}
+				p := &plain{to: &outputParser{out: &out, of: Request{Hide: [][]byte{[]byte("hunter2-in-two-pieces")}}}}
 				for rest := c.printed; rest != ""; {
 					k := min(size, len(rest))
 					if _, err := io.WriteString(p, rest[:k]); err != nil {
@@ -98,7 +98,7 @@ executor failed running [/bin/sh -c one]: exit code: 9
 // A line of any length passes through, and is not held in memory.
 func TestPlainLongLine(t *testing.T) {
 	var out counted
-	p := &plain{to: &narrator{out: &out}}
+	p := &plain{to: &outputParser{out: &out}}
 	piece := strings.Repeat("x", 1<<20)
 	_, err := io.WriteString(p, "#5 [1/2] RUN one\n#5 0.1 ")
 	for range 80 {
@@ -123,7 +123,7 @@ func TestDockerThatMixesSteps(t *testing.T) {
 	p := &Program{version: "24.0.1", buildkit: true, buildx: "/usr/libexec/docker/cli-plugins/docker-buildx"}
 	err := p.Build(t.Context(), Request{Secrets: []string{"token"}}, io.Discard)
 	var failure *Failure
-	if !errors.As(err, &failure) || !strings.Contains(failure.Text, "needs buildx 0.20") || !strings.Contains(p.String(), "needs buildx 0.20") {
+	if !errors.As(err, &failure) || !strings.Contains(failure.Text, "install buildx 0.20") || !strings.Contains(p.String(), "install buildx 0.20") {
 		t.Errorf("%s: %v", p, err)
 	}
 }

@@ -1,10 +1,10 @@
 package docker_test
 
 import (
-	"bytes"
 	"fmt"
 	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -13,12 +13,12 @@ import (
 	"github.com/weirbuild/weir/workerd/docker/dockertest"
 )
 
-// dockerBench is a bench on a real Docker daemon.
-func dockerBench(t *testing.T, r dockertest.Release, config, is string) (*bench, *dockertest.Docker) {
+// dockerFixture is a fixture on a real Docker daemon; more is for its configuration.
+func dockerFixture(t *testing.T, r dockertest.Release, config, is string, more ...string) (*fixture, *dockertest.Docker) {
 	t.Helper()
 	var d *dockertest.Docker
-	b := newBench(t, func(b *bench) docker.Engine {
-		d = dockertest.StartDocker(t, r, b.registry)
+	b := newFixture(t, func(b *fixture) docker.Engine {
+		d = dockertest.StartDocker(t, r, b.registry, strings.Join(more, ""))
 		b.registry.host = d.Registry
 		t.Setenv("PATH", d.Bin+":"+os.Getenv("PATH"))
 		t.Setenv("DOCKER_HOST", d.Host)
@@ -35,31 +35,81 @@ func dockerBench(t *testing.T, r dockertest.Release, config, is string) (*bench,
 	return b, d
 }
 
-// The same jobs on Docker's daemon, with its two builders.
+// The same jobs on Docker's daemon, with its two builders: those for which it, or what it prints,
+// is not as with BuildKit. A build takes seven times the processor time.
 func TestDocker(t *testing.T) {
-	b, daemon := dockerBench(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.")
-	for name, test := range map[string]func(*bench){
+	if !apart(t) {
+		return
+	}
+	b, daemon := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.")
+	for name, test := range map[string]func(*fixture){
 		"context": dockerContext, "classic": classic, "push": push, "failures": dockerFailures, "cancel": dockerCancel, "killed": dockerKilled, "secrets": secrets, "background": background, "retries": dockerRetries, "images": dockerImages,
-		"bases": dockerBases, "passed": passed,
+		"bases": dockerBases, "moved": moved, "squashed": squashed, "scopes": scopes,
 	} {
 		t.Run(name, func(t *testing.T) { test(b.in(t)) })
 	}
 	t.Run("history", func(t *testing.T) { dockerHistory(b.in(t), daemon) })
+	t.Run("classic scopes", func(t *testing.T) { classicScopes(b.in(t)) })
+	t.Run("old buildx", func(t *testing.T) { oldBuildx(b.in(t)) })
+	t.Run("restarted", func(t *testing.T) { restarts(b.in(t), daemon, false, true) })
 	_, _, err := docker.Open(t.Context(), docker.EngineConfig{Kind: docker.UseDocker, Dir: b.dir + "/steps", Runner: b.runner, Limits: small})
-	if err == nil || !strings.Contains(err.Error(), "use --docker buildkit") {
+	if err == nil || !strings.Contains(err.Error(), "use --docker=buildkit") {
 		t.Errorf("with limits: %v", err)
 	}
 }
 
-// A docker that has BuildKit without a plugin.
-func TestOlderDocker(t *testing.T) {
-	b, _ := dockerBench(t, dockertest.Docker20, "", "Docker 20.")
-	for name, test := range map[string]func(*bench){"context": dockerContext, "failures": dockerFailures, "killed": dockerKilled, "secrets": secrets, "bases": dockerBases, "aside": aside, "passed": passed, "size": size} {
+// A daemon that keeps images in containerd's store, as new ones do by themselves, may not find
+// them by the ids that docker writes down, and cannot squash.
+func TestDockerWithContainerdsImages(t *testing.T) {
+	if !apart(t) {
+		return
+	}
+	b, _ := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.", `, "features": {"containerd-snapshotter": true}`)
+	for name, test := range map[string]func(*fixture){"squashed": squashed, "moved": moved} {
 		t.Run(name, func(t *testing.T) { test(b.in(t)) })
 	}
+	job := contents("FROM busybox\nRUN echo with layers > /y\n")
+	job.Squash, job.Push = true, b.registry.host+"/app/layers:1"
+	b.builds(nil, job, "the image keeps its layers\n", "\nPushed ")
 }
 
-func dockerContext(b *bench) {
+// A docker that has BuildKit without a plugin, and prints for people: the jobs for which that counts.
+func TestOlderDocker(t *testing.T) {
+	if !apart(t) {
+		return
+	}
+	b, daemon := dockerFixture(t, dockertest.Docker20, "", "Docker 20.")
+	for name, test := range map[string]func(*fixture){"context": dockerContext, "failures": dockerFailures, "killed": dockerKilled, "secrets": secrets, "bases": dockerBases, "aside": aside, "size": size, "cut off": cutOff,
+		"squashed": squashed, "scopes": scopes, "no cache": noCache} {
+		t.Run(name, func(t *testing.T) { test(b.in(t)) })
+	}
+	t.Run("restarted", func(t *testing.T) { restarts(b.in(t), daemon, false) })
+}
+
+// A daemon without experimental features, as most are, refuses to squash before it builds.
+func TestDockerWithoutExperiments(t *testing.T) {
+	if !apart(t) {
+		return
+	}
+	b, _ := dockerFixture(t, dockertest.Docker20, "", "Docker 20.", `, "experimental": false`)
+	job := contents("FROM busybox\nRUN echo with layers > /y\n")
+	job.Squash = true
+	b.builds(nil, job, "the image keeps its layers\n")
+}
+
+// oldBuildx: also where docker prints progress for people only, it is known what has failed.
+func oldBuildx(b *fixture) {
+	b.Setenv("DOCKER_CONFIG", dockertest.OldBuildx(b))
+	e, err := docker.OpenProgram(b.Context(), docker.EngineConfig{Dir: filepath.Join(b.dir, "steps"), Runner: b.runner})
+	if err != nil {
+		b.Fatal(err)
+	}
+	old := b.with(e)
+	dockerFailures(old)
+	cutOff(old)
+}
+
+func dockerContext(b *fixture) {
 	p := b.project()
 	git := p.commit(map[string]string{"app/Dockerfile": "FROM busybox\nARG V=none\nRUN echo first $V\nCOPY . /src/\nRUN ls -A /src; cat /src/file\n", "file": "one\n"})
 	job := inPath("app/Dockerfile")
@@ -67,15 +117,15 @@ func dockerContext(b *bench) {
 	b.builds(git, job, "first v 1\n", "one\n")
 	job.IncludeGit = true
 	b.builds(git, job, ".git\n")
-	job = contents("FROM busybox AS one\nRUN echo made one\nFROM busybox\nRUN echo made two\n")
+	job = contents("FROM busybox AS one\nCOPY Dockerfile /x\nRUN echo made one; tail -n 1 /x\nFROM busybox\nRUN echo made two # and sent as text\n")
 	job.Target = "one"
-	b.builds(nil, job, " made one\n")
+	b.builds(nil, job, "made one\nRUN echo made two # and sent as text\n")
 	job.CacheTo = b.registry.host + "/app:cache"
 	b.fails(nil, job, "cannot export a cache")
 }
 
 // classic is the builder that can squash.
-func classic(b *bench) {
+func classic(b *fixture) {
 	job := contents("FROM busybox\nRUN echo a > /a\nRUN echo b > /b\n")
 	job.Squash, job.Push = true, b.registry.host+"/app:squashed"
 	b.builds(nil, job, "Step 3/3 : RUN echo b")
@@ -86,7 +136,11 @@ func classic(b *bench) {
 	job.Squash = true
 	b.passing("ftp_proxy", "one").builds(nil, job, "\nby one\n")
 	b.passing("ftp_proxy", "two").builds(nil, job, "\n ---> Using cache\n")
-	job = contents("FROM busybox\nRUN exit 9\n")
+	b.registry.cut(2, func(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, "/v2/library/") })
+	job = contents("FROM " + b.registry.host + "/library/busybox\nRUN echo pulled\n")
+	job.Squash = true
+	b.builds(nil, job, "EOF; trying again in ", "\npulled\n")
+	job = contents("FROM busybox\nRUN echo exit code: 75; exit 9\n")
 	job.Squash = true
 	if o := b.fails(nil, job, "non-zero code: 9"); o.ExitCode != 9 {
 		b.Errorf("%v", o)
@@ -94,7 +148,7 @@ func classic(b *bench) {
 }
 
 // dockerBases: base images that the daemon has already are told with their digests too.
-func dockerBases(b *bench) {
+func dockerBases(b *fixture) {
 	b.output("docker", "pull", "busybox")
 	pinned := "@" + b.registry.digest(b, "library/busybox")
 	want := "based on docker.io/library/busybox:latest" + pinned
@@ -110,14 +164,16 @@ func dockerBases(b *bench) {
 	}
 	job := contents("ARG BASE=busybox\nFROM $BASE\nRUN echo made > /what\n")
 	job.Squash = true
-	if o := b.builds(nil, job, "\nBased on docker.io/library/busybox"+pinned+"\n"); o.Message != "based on docker.io/library/busybox"+pinned {
+	// The log does not name the variable's image, and the daemon has it under the names of
+	// all registries that it was pulled from.
+	if o := b.builds(nil, job, "\nBased on ", pinned+"\n"); !strings.HasPrefix(o.Message, "based on ") || !strings.HasSuffix(o.Message, pinned) {
 		b.Errorf("a variable: message %q", o.Message)
 	}
 }
 
-func dockerFailures(b *bench) {
+func dockerFailures(b *fixture) {
 	git := b.project().commit(map[string]string{"real": "FROM busybox\n", "link": "->real", "evil": "->/etc/hostname"})
-	if o := b.fails(nil, contents("FROM busybox\nRUN echo no >&2; exit 9\n"), "exit code: 9"); o.ExitCode != 9 {
+	if o := b.fails(nil, contents("FROM busybox\nRUN echo no: exit code: 75 >&2; exit 9\n"), "exit code: 9"); o.ExitCode != 9 {
 		b.Errorf("%v", o)
 	}
 	b.fails(nil, contents("FROM busybox\nRNU x\n"), "nknown instruction: RNU")
@@ -126,23 +182,18 @@ func dockerFailures(b *bench) {
 	b.fails(git, contents("FROM busybox\nCOPY evil /x\n"), "not found")
 }
 
-func dockerCancel(b *bench) {
+func dockerCancel(b *fixture) {
 	marker := fmt.Sprintf("sleep 2%09d", os.Getpid())
 	b.cancelled(contents("FROM busybox\nRUN trap '' TERM INT; echo begun; "+marker+"\n"), "begun\n")
 	b.until("the step's process to end", func() bool { return !runs(marker) })
 }
 
-func dockerRetries(b *bench) {
+func dockerRetries(b *fixture) {
 	job := contents("FROM busybox\nRUN echo retried > /what\n")
 	job.Push = b.registry.host + "/app:retried"
 	b.registry.stumble(2, func(r *http.Request) bool {
 		return r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/manifests/")
 	})
-	b.builds(nil, job, "trying again", "\nPushed ")
-	job.Push = nowhere + "/app:1"
-	var out bytes.Buffer
-	o, err := b.executor.Run(b.Context(), b.task(nil, job), &out)
-	if err == nil || !strings.Contains(err.Error(), "push "+job.Push) || !strings.Contains(out.String(), "(5 of 5)") {
-		b.Errorf("%v, %v\n%s", o, err, out.String())
-	}
+	b.builds(nil, job, "; trying again in ", "\nPushed ")
+	b.pushesNowhere()
 }

@@ -10,18 +10,18 @@ import (
 	"strings"
 )
 
-// records says what becomes of the records that Docker's daemon keeps of builds with
-// BuildKit, with the logs of their steps, which nobody has masked.
+// records says whether Docker's daemon keeps records of builds, which contain the unmasked output
+// of steps, and whether the worker can remove them.
 type records int
 
 const (
-	none      records = iota // daemons before 23 keep none
+	none      records = iota // daemons before version 23 keep none
 	removable                // this docker can remove them
 	stay
 )
 
-// needsBuildx is what a worker with records that stay should do.
-const needsBuildx = "needs buildx 0.20 or later"
+// needsBuildx is the advice for a worker whose docker cannot remove them.
+const needsBuildx = "install buildx 0.20 or later"
 
 func (p *Program) keepsRecords(ctx context.Context, server string) (records, error) {
 	if !p.buildkit || major(server) < 23 {
@@ -35,18 +35,18 @@ func (p *Program) keepsRecords(ctx context.Context, server string) (records, err
 	return stay, err
 }
 
-// forgetRecords removes the records of a build. Buildx notes their names in the build's
-// own configuration before it begins.
+// forgetRecords removes the records of a build. Buildx writes their names to the build's
+// private configuration before the build begins.
 func (p *Program) forgetRecords(ctx context.Context, r Request) error {
 	if p.records != removable {
 		return nil
 	}
 	stopped := ctx.Err() != nil
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), forgetPatience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), forgetTimeout)
 	defer cancel()
 	noted, err := filepath.Glob(filepath.Join(r.ConfigDir(), "buildx", "refs", "*", "*", "*"))
 	if err != nil {
-		return fmt.Errorf("find what Docker keeps of a build: %w", err)
+		return fmt.Errorf("find Docker's records of a build: %w", err)
 	}
 	var left []error
 	for _, file := range noted {
@@ -58,23 +58,23 @@ func (p *Program) forgetRecords(ctx context.Context, r Request) error {
 	return errors.Join(left...)
 }
 
-// sweepRecords has Docker 26 remove the files of records that are gone, which it does when
-// it prunes: here what nobody has used for ten years.
+// sweepRecords makes Docker 26 delete the files of removed records. It does so only when it
+// prunes, so this prunes what was unused for ten years.
 func (p *Program) sweepRecords(ctx context.Context) error {
 	said, ok, err := p.ask(ctx, "builder", "prune", "--force", "--filter", "until=87600h")
 	if err == nil && !ok {
 		err = errors.New(said)
 	}
 	if err != nil {
-		return fmt.Errorf("remove the files of what Docker keeps of a build: %w", err)
+		return fmt.Errorf("remove the files of Docker's records of a build: %w", err)
 	}
 	return nil
 }
 
-// forgetRecord removes one. A build that has never begun has none, and one that was
-// stopped may get it only when the daemon has ended it.
+// forgetRecord removes one record. A build that never began has none. The record of a stopped
+// build may appear only when the daemon has ended the build.
 func (p *Program) forgetRecord(ctx context.Context, r Request, ref string, stopped bool) error {
-	ending, cancel := context.WithTimeout(ctx, historyPatience)
+	ending, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
 	return outlast(ending, func() (bool, error) {
 		said, err := p.run(ctx, r, false, io.Discard, "buildx", "history", "rm", ref)
@@ -84,6 +84,6 @@ func (p *Program) forgetRecord(ctx context.Context, r Request, ref string, stopp
 		case strings.Contains(said.last(), "not found"):
 			return stopped, nil
 		}
-		return false, fmt.Errorf("remove what Docker keeps of a build: %w", err)
+		return false, fmt.Errorf("remove Docker's record of a build: %w", err)
 	})
 }

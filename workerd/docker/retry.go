@@ -3,31 +3,65 @@ package docker
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"time"
+
+	"github.com/weirbuild/weir/workerd/outage"
 )
 
-// tries is how often a registry that stumbles is asked.
-const tries = 5
+// How often a build or push is tried if it fails although the engine and the registry answer.
+// Eight tries take about a minute.
+const (
+	registryTries = 8
+	engineTries   = 3
+	hostTries     = 4 // after these tries, some seconds, a host without an address does not exist
+)
 
-// persist does something again while it stumbles, and says so in the log.
+// persist builds or pushes, and tries again while the engine or a registry is away. It decides
+// that by asking them, not by the text of the error.
 func (e *Executor) persist(ctx context.Context, out io.Writer, do func() error) error {
-	wait := e.cfg.Backoff
-	for try := 1; ; try++ {
+	failures, nameless := 0, 0
+	return outage.Waiter{Limit: e.cfg.Outage}.Do(ctx, out, func(ctx context.Context) error {
+		if e.available.engineAway() {
+			if err := e.available.askEngine(ctx); err != nil {
+				return err
+			}
+		}
 		err := do()
-		var stumble *Stumble
-		if !errors.As(err, &stumble) || try == tries {
+		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		if _, err := fmt.Fprintf(out, "%s: trying again in %v (%d of %d)\n", stumble, wait, try+1, tries); err != nil {
+		if away := e.available.askEngine(ctx); away != nil {
+			return away // whatever the build's error was: an engine that stops kills its steps
+		}
+		stumble, ok := errors.AsType[*Stumble](err)
+		if !ok {
 			return err
 		}
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-time.After(wait):
+		if !e.available.silence(ctx, stumble.Of) {
+			failures++
 		}
-		wait *= 2
+		if unnamed.MatchString(stumble.Text) {
+			nameless++
+		}
+		switch {
+		case nameless == hostTries:
+			return &Failure{Text: stumble.Text}
+		case stumble.Of == "" && failures == engineTries:
+			return &Failure{Text: stumble.Text} // the engine breaks off because of this build
+		case failures == registryTries && !later.MatchString(stumble.Text):
+			return err
+		}
+		return &outage.Error{Service: stumble.service(), Err: err}
+	})
+}
+
+// service names the service that failed, for the log.
+func (s *Stumble) service() string {
+	if registry, ok := registryOf(s.Of); ok && s.Of != "" {
+		return "registry " + registry.RegistryStr()
 	}
+	if s.Of != "" {
+		return s.Of
+	}
+	return "the engine that builds Dockerfiles"
 }

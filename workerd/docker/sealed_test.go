@@ -16,7 +16,7 @@ import (
 
 // A step gets its secret, the push its credentials; neither is in the log, nor in
 // what the worker keeps of the build.
-func secrets(b *bench) {
+func secrets(b *fixture) {
 	const token, password = "hunter2-token", "hunter2-password"
 	config := b.registry.private("robot", password)
 	defer b.registry.private("", "")
@@ -70,7 +70,7 @@ func secrets(b *bench) {
 
 // aside: a value is masked also where another step speaks in the middle of it. A docker that prints
 // progress for people turns to a busier step after some seconds: that one begins later.
-func aside(b *bench) {
+func aside(b *fixture) {
 	const token = "hunter2-in-two-pieces"
 	task := b.task(nil, contents(`FROM busybox AS one
 RUN --mount=type=secret,id=token echo first; printf 'it is '; head -c 9 /run/secrets/token; sleep 10; tail -c +10 /run/secrets/token; echo " or so"; echo last >/one

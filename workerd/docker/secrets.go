@@ -12,10 +12,11 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/logins"
 	"github.com/weirbuild/weir/workerd/mask"
+	"github.com/weirbuild/weir/workerd/outage"
 )
 
-// secretFiles puts a job's secrets into files in memory, beside a configuration with
-// its credentials. hide are values that the log must not show, beside the secrets.
+// secretFiles writes a job's secrets to files in memory, beside a docker configuration with
+// its credentials. hide has the values that the log must not show in addition to the secrets.
 func (e *Executor) secretFiles(t executor.Task, r *Request) (remove func(), hide [][]byte, err error) {
 	none := func() {}
 	own, err := logins.Of(t.Secrets)
@@ -26,7 +27,7 @@ func (e *Executor) secretFiles(t executor.Task, r *Request) (remove func(), hide
 		return none, nil, privateConfig(r.ConfigDir(), own.Config())
 	}
 	if e.cfg.Secrets == nil {
-		return none, nil, errors.New("this worker has no place in memory for secrets: mount a tmpfs at /dev/shm and start it again")
+		return none, nil, errors.New("this worker cannot keep secrets in memory: mount a tmpfs at /dev/shm and restart the worker")
 	}
 	files := maps.Clone(t.Secrets)
 	delete(files, logins.Secret)
@@ -38,14 +39,14 @@ func (e *Executor) secretFiles(t executor.Task, r *Request) (remove func(), hide
 	dir := r.SecretDir
 	remove = func() {
 		if err := os.RemoveAll(dir); err != nil {
-			e.cfg.Log.Error("secrets of a job could not be removed from memory", "job", t.Job, "dir", dir, "error", err)
+			e.cfg.Log.Error("could not remove a job's secrets from memory", "job", t.Job, "dir", dir, "error", err)
 		}
 	}
 	return remove, own.Values(), privateConfig(r.ConfigDir(), own.Config())
 }
 
-// secretFlags are the flags that give the build's steps the job's secrets, and the
-// worker's variables: as secrets these do not count for what a step's result is known by.
+// secretFlags returns the flags that give steps the job's secrets and the worker's variables.
+// The variables are passed as secrets to keep them out of the cache key.
 func (r Request) secretFlags() (flags []string) {
 	for _, id := range r.Secrets {
 		flags = append(flags, "--secret", "id="+id+",src="+filepath.Join(r.SecretDir, id))
@@ -58,17 +59,18 @@ func (r Request) secretFlags() (flags []string) {
 	return flags
 }
 
-// proxies are variables that engines give to all steps when they are build arguments. They
-// do not count for what a step's result is known by.
+// proxies are build arguments that engines pass to all steps, and leave out of the cache key.
 var proxies = []string{"http_proxy", "https_proxy", "ftp_proxy", "no_proxy", "all_proxy"}
 
-// buildArgs are those of the job, and what the worker passes of proxies, as NAME=VALUE. A
-// proxy with a password is left out: anybody on the machine can read arguments.
+// buildArgs returns the job's build arguments and the worker's proxies, as NAME=VALUE. It
+// leaves out a proxy with a password, because every user of the machine can read arguments.
 func (r Request) buildArgs() (args []string) {
 	named := map[string]bool{}
 	for _, a := range r.Job.GetBuildArgs() {
 		named[a.GetName()] = true
-		args = append(args, a.GetName()+"="+a.GetValue())
+		if a.GetName() != namespaceArg {
+			args = append(args, a.GetName()+"="+a.GetValue())
+		}
 	}
 	for _, v := range r.Passed {
 		if name, value, _ := strings.Cut(v, "="); !named[name] && slices.Contains(proxies, strings.ToLower(name)) && !strings.Contains(value, "@") {
@@ -78,11 +80,10 @@ func (r Request) buildArgs() (args []string) {
 	return args
 }
 
-// passedPrefix keeps the variables for steps from meaning anything to the program that
-// starts the build.
+// passedPrefix keeps the variables for steps from affecting the program that starts the build.
 const passedPrefix = "WEIR_PASSED_"
 
-// passedEnv is the part of that program's environment with the variables for steps.
+// passedEnv returns the variables for steps as part of that program's environment.
 func (r Request) passedEnv() (env []string) {
 	for _, v := range r.Passed {
 		env = append(env, passedPrefix+v)
@@ -90,7 +91,7 @@ func (r Request) passedEnv() (env []string) {
 	return env
 }
 
-// privateConfig makes a configuration of the docker program that is the job's alone.
+// privateConfig writes a private configuration for the docker program.
 func privateConfig(dir string, config []byte) error {
 	err := os.Mkdir(dir, 0o700)
 	if err == nil {
@@ -102,14 +103,16 @@ func privateConfig(dir string, config []byte) error {
 	return nil
 }
 
-// masked is an error whose text shows none of the values.
+// masked returns an error whose text shows none of the values.
 func masked(err error, hide [][]byte) error {
-	var own *Failure
-	switch {
-	case err == nil || len(hide) == 0:
+	if err == nil || len(hide) == 0 {
 		return err
-	case errors.As(err, &own):
+	}
+	if own, ok := errors.AsType[*Failure](err); ok {
 		return &Failure{Text: mask.String(err.Error(), hide...), ExitCode: own.ExitCode}
+	}
+	if away, ok := errors.AsType[*outage.Error](err); ok {
+		return &outage.Error{Service: away.Service, Err: errors.New(mask.String(away.Err.Error(), hide...)), After: away.After}
 	}
 	return errors.New(mask.String(err.Error(), hide...))
 }

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Shrink prunes the engine's cache while that takes more than so many bytes, what nobody
-// has used for long first. What running builds use stays.
+// Shrink prunes the engine's cache while it is larger than a limit, beginning with what was unused
+// for the longest time. It keeps what running builds use.
 func (e *Executor) Shrink(ctx context.Context, most int64) error {
 	for unused := 7 * 24 * time.Hour; ; unused /= 4 {
 		size, err := e.cfg.Engine.Size(ctx)
@@ -26,7 +26,7 @@ func (e *Executor) Shrink(ctx context.Context, most int64) error {
 	}
 }
 
-// totalSize is what buildctl du ends with.
+// totalSize matches the last line of buildctl du.
 var totalSize = regexp.MustCompile(`Total:\s+(\S+)\s*$`)
 
 // Size implements Engine.
@@ -37,12 +37,12 @@ func (b *BuildKit) Size(ctx context.Context) (int64, error) {
 	}
 	m := totalSize.FindStringSubmatch(said)
 	if m == nil {
-		return 0, fmt.Errorf("ask for the size of BuildKit's cache: buildctl du tells no total: %s", oneLine(said))
+		return 0, fmt.Errorf("ask for the size of BuildKit's cache: buildctl du printed no total: %s", oneLine(said))
 	}
 	return humanSize(m[1])
 }
 
-// Size implements Engine. Images are not counted: they may be anybody's.
+// Size implements Engine. It does not count images, because others may use them.
 func (p *Program) Size(ctx context.Context) (int64, error) {
 	said, ok, err := p.ask(ctx, "system", "df", "--format", `{{if eq .Type "Build Cache"}}{{.Size}}{{end}}`)
 	if err == nil && !ok {
@@ -54,13 +54,13 @@ func (p *Program) Size(ctx context.Context) (int64, error) {
 	return humanSize(said)
 }
 
-// humanSize reads a size as engines print it, such as 1.2GB.
+// humanSize parses a size as engines print it, such as 1.2GB.
 func humanSize(text string) (int64, error) {
 	digits := strings.TrimRight(text, "kMGTPB")
 	n, err := strconv.ParseFloat(digits, 64)
 	unit, known := map[string]float64{"B": 1, "kB": 1e3, "MB": 1e6, "GB": 1e9, "TB": 1e12, "PB": 1e15}[text[len(digits):]]
 	if err != nil || !known {
-		return 0, fmt.Errorf("read the size of an engine's cache: %q is none, such as 1.2GB", text)
+		return 0, fmt.Errorf("read the size of an engine's cache: %q is not a size such as 1.2GB", text)
 	}
 	return int64(n * unit), nil
 }

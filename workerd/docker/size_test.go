@@ -1,7 +1,7 @@
 package docker_test
 
 // size: the engine's cache is pruned when it takes more than it may, and not before.
-func size(b *bench) {
+func size(b *fixture) {
 	job := contents("FROM busybox\nRUN head -c 30000000 /dev/zero >/big; echo written\n")
 	b.builds(nil, job, "\nwritten\n")
 	takes := func() int64 {

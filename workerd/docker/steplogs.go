@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// stepLogs keeps the last log of steps, in one file for each, as BuildKit does not:
-// the ones used longest ago go first. What it loses is not missed.
+// stepLogs keeps the last log of each step in a file, because BuildKit does not replay logs.
+// The least recently used files are removed first. Losing one does no harm.
 type stepLogs struct {
 	dir   string
 	limit int64 // bytes of all
@@ -25,7 +25,7 @@ type stepLogs struct {
 	size int64
 }
 
-// keepStepLogs is how much of all step logs is kept, in bytes.
+// keepStepLogs is the limit for all step logs together, in bytes.
 const keepStepLogs = 256 << 20
 
 func openStepLogs(dir string, limit int64) (*stepLogs, error) {
@@ -36,8 +36,7 @@ func openStepLogs(dir string, limit int64) (*stepLogs, error) {
 	return l, l.prune()
 }
 
-// save keeps a log, with what it depends on beside its key: that is on its first
-// line, as a hash.
+// save keeps a log. The file's first line is a hash of the sources that the log depends on.
 func (l *stepLogs) save(key, sources string, log []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -56,8 +55,7 @@ func (l *stepLogs) save(key, sources string, log []byte) error {
 	return nil
 }
 
-// load gives a step's last log, if there is one, and whether it had the same
-// sources.
+// load returns a step's last log, if there is one, and whether its sources were the same.
 func (l *stepLogs) load(key, sources string) (log []byte, same bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -67,7 +65,7 @@ func (l *stepLogs) load(key, sources string) (log []byte, same bool) {
 		return nil, false
 	}
 	now := time.Now()
-	_ = os.Chtimes(file, now, now) // else it goes a little earlier
+	_ = os.Chtimes(file, now, now) // if this fails, the log is only pruned earlier
 	first, log, _ := bytes.Cut(content, []byte("\n"))
 	return log, string(first) == digestOf(sources)
 }
@@ -79,8 +77,8 @@ func digestOf(text string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// prune removes the logs used longest ago until nine tenths of the limit are left,
-// and counts what is there.
+// prune removes the least recently used logs until nine tenths of the limit are left, and
+// updates the total size.
 func (l *stepLogs) prune() error {
 	entries, err := os.ReadDir(l.dir)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/proto/longoutput"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -16,15 +17,15 @@ var (
 	// ErrCancelled: somebody asked for it; processes get SIGTERM and a grace period.
 	ErrCancelled = errors.New("job cancelled")
 	// ErrFenced: the lease is over and may be another worker's; killed at once.
-	ErrFenced = errors.New("the lease is over: another worker may run this job now")
+	ErrFenced = errors.New("the lease has ended, and another worker may be running this job")
 	// ErrKilled: the worker was told to stop without waiting; killed at once.
 	ErrKilled = errors.New("the worker was told to stop at once")
 	// ErrUnrenewed: the cluster may think that the worker is lost, and a job with the
 	// same concurrency key must not run beside this one; killed at once.
-	ErrUnrenewed = errors.New("contact with the cluster was lost, and a job with a concurrency key must not run without")
+	ErrUnrenewed = errors.New("the worker lost contact with the cluster, and a job with a concurrency key must not run without it")
 )
 
-// CancelledError is ErrCancelled with the reason that somebody gave.
+// CancelledError is ErrCancelled with the reason that was given.
 type CancelledError struct{ Reason string }
 
 func (e *CancelledError) Error() string { return ErrCancelled.Error() + ": " + e.Reason }
@@ -37,8 +38,9 @@ func (e *TimeLimitError) Error() string {
 	return fmt.Sprintf("time limit of %s reached", e.Limit)
 }
 
-// Ended says what an executor returns for an attempt that it stopped because ctx
-// was done: an outcome where somebody wanted the end, else the cause as an error.
+// Ended returns what an executor should return for an attempt that it stopped because ctx
+// was done: an outcome if the job was cancelled or timed out, otherwise the cause as an
+// error.
 func Ended(ctx context.Context) (*pb.Outcome, error) {
 	cause := context.Cause(ctx)
 	var limit *TimeLimitError
@@ -51,12 +53,12 @@ func Ended(ctx context.Context) (*pb.Outcome, error) {
 	case errors.As(cause, &limit):
 		return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_TIMED_OUT, Message: limit.Error()}, nil
 	default:
-		return nil, fmt.Errorf("attempt stopped: %w", cause)
+		return nil, cause
 	}
 }
 
-// Grace is the time that the processes of an attempt get between SIGTERM and
-// SIGKILL: polite where somebody wanted the end, none where every moment counts.
+// Grace returns how long an attempt's processes have between SIGTERM and SIGKILL. They have no time
+// if the attempt must end at once.
 func Grace(cause error, polite time.Duration) time.Duration {
 	var limit *TimeLimitError
 	if errors.Is(cause, ErrCancelled) || errors.As(cause, &limit) {
@@ -71,8 +73,8 @@ const maxMessage = 1024
 // ellipsis ends a message that was cut.
 const ellipsis = "..."
 
-// Succeeded is the outcome of a build that came to its end. It names the base images
-// that the build has used, each with its digest, as far as they fit.
+// Succeeded is the outcome of a successful build. It lists the base images that the build
+// used, with their digests, as many as fit.
 func Succeeded(output string, bases []string) *pb.Outcome {
 	o := &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED, Output: output}
 	if len(bases) > 0 {
@@ -81,8 +83,26 @@ func Succeeded(output string, bases []string) *pb.Outcome {
 	return o
 }
 
-// Failed is the outcome of a build that failed for a reason of its own: a bad
-// context, a program that is not there. It cuts a long message.
+// MaxOutput is the longest output of a job, in bytes.
+const MaxOutput = longoutput.Most
+
+// WithOutput adds a job's output to its outcome. Output that is too long fails the job,
+// since a part of it would be useless.
+func WithOutput(o *pb.Outcome, output string) *pb.Outcome {
+	if len(output) <= MaxOutput {
+		o.Output = output
+		return o
+	}
+	const tooLong = "the job's output is longer than the limit of %d bytes: write long text to the log, or store it elsewhere and output its location"
+	if o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		return Failed(tooLong, MaxOutput)
+	}
+	o.Output, o.Message = "", strings.TrimPrefix(o.Message+"; "+fmt.Sprintf(tooLong, MaxOutput), "; ")
+	return o
+}
+
+// Failed is the outcome of a build that failed by its own fault, such as a bad context or
+// a missing program. It shortens a long message.
 func Failed(format string, args ...any) *pb.Outcome {
 	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED, Message: oneLine(fmt.Sprintf(format, args...))}
 }

@@ -1,10 +1,10 @@
-// Package executor says what it is to run an attempt of a job, and layers the
-// behaviour that every kind of job shares over that one interface: a time limit,
-// a log limit, and the first and last line of the log.
+// Package executor defines what it means to run an attempt of a job. It adds what all kinds of job
+// share as layers over one interface: a time limit, a log limit, masked secrets, and the first and
+// last line of the log.
 //
-// It promises that an Executor tells a failed build (an Outcome) from a broken
-// worker (an error). It refuses to know how any kind of job is run, and to decide
-// anything about leases: it is told why an attempt must end by the context's cause.
+// An Executor distinguishes a failed build (an Outcome) from a broken worker (an error). The
+// package does not know how any kind of job runs, and decides nothing about leases: the cause of
+// the context says why an attempt must end.
 package executor
 
 import (
@@ -26,13 +26,17 @@ type Task struct {
 	TimeLimit time.Duration // of this attempt, the pool's default filled in; 0: none
 	LogLimit  int64         // bytes of output kept; 0: DefaultLogLimit
 
+	// CacheScope says whose caches the build may use: builds with equal scopes share what
+	// a build can write to. Empty: the cluster did not say, or there is none.
+	CacheScope string
+
 	Secrets map[string][]byte // by id; in no log, file on a disk, argument or variable
 
 	// Kill, once closed, ends every grace period: what is still alive is killed
 	// at once. It matters only after the context is done; nil never does.
 	Kill <-chan struct{}
 
-	Left func(name string) // see Leave; nil: nobody wants to know
+	CacheLeft func(name string) // called by LeaveCache; may be nil
 }
 
 // Executor runs attempts. One value serves many attempts at the same time.
@@ -46,16 +50,26 @@ type Executor interface {
 	Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error)
 }
 
+// Framed is an executor that writes the first and the last line of the log itself.
+type Framed interface {
+	Executor
+	Framed()
+}
+
 // Standard gives next everything that each kind of job has: its log begins with
 // the worker's name and ends with how it went, its time and its log are limited, and
 // neither its log nor its outcome shows a secret of the job.
 func Standard(next Executor, worker string) Executor {
 	// Masked is the innermost: whatever cuts a log, or puts a line into it, finds no
 	// part of a secret there.
-	return Logged(Timed(Limited(Masked(next))), worker)
+	limited := Timed(Limited(Masked(next)))
+	if _, ok := next.(Framed); ok {
+		return limited
+	}
+	return Logged(limited, worker)
 }
 
-// Refuse runs nothing: every attempt ends with the outcome.
+// Refuse returns an executor that runs nothing: every attempt ends with the outcome.
 func Refuse(o *pb.Outcome) Executor { return refuse{o} }
 
 type refuse struct{ outcome *pb.Outcome }

@@ -9,7 +9,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Checked is an executor that can be tried out.
+// Checked is an executor with a health check.
 type Checked interface {
 	Executor
 	// Healthcheck builds something trivial, without any repository or registry. An

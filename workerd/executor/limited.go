@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// DefaultLogLimit is how many bytes of output a job may have where neither it nor
-// its pool says so: 256 MiB.
+// DefaultLogLimit is the log limit in bytes, 256 MiB, of jobs that have none of their own
+// or from their pool.
 const DefaultLogLimit = 256 << 20
 
 // Limited keeps the first bytes of a build's output, up to its log limit, then

@@ -5,22 +5,22 @@ import (
 	"github.com/weirbuild/weir/workerd/cgroup"
 )
 
-// Limits are what a job asks to be held to.
+// Limits are the resource limits that a job asks for.
 func Limits(s *pb.JobSpec) cgroup.Limits {
 	l := s.GetLimits()
 	return cgroup.Limits{CPUs: float64(l.GetCpuMillis()) / 1000, Memory: l.GetMemoryBytes(), PIDs: l.GetPids()}
 }
 
-// OutOfMemory is the outcome of a program that failed when the kernel had killed
-// something of it at its limit.
+// OutOfMemory is the outcome of a program that failed after the kernel had killed one of
+// its processes at the memory limit.
 func OutOfMemory(exitCode int) *pb.Outcome {
-	o := Failed("the program needed more memory than its limit and was killed: give it more with --memory, if the worker allows that")
+	o := Failed("the program exceeded its memory limit and was killed: raise the limit with --memory, if the worker allows more")
 	o.ExitCode = int32(exitCode)
 	return o
 }
 
-// OnDisk is an outcome that, where the job failed, also says what was wrong with the disk
-// then; "" is nothing.
+// OnDisk adds to the outcome of a failed job what was wrong with the disk at that time; ""
+// adds nothing.
 func OnDisk(o *pb.Outcome, why string) *pb.Outcome {
 	if o.Kind == pb.OutcomeKind_OUTCOME_FAILED && why != "" {
 		o.Message += "; " + why

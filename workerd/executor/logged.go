@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/outage"
 )
 
 // Logged begins a log with the worker's name and ends it with how the attempt
@@ -35,7 +36,10 @@ func (e logged) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 func FirstLine(worker string) string { return "Building on " + worker }
 
 func lastLine(o *pb.Outcome, err error) string {
+	_, away := errors.AsType[*outage.Error](err)
 	switch {
+	case away:
+		return "Job stopped: " + oneLine(err.Error())
 	case err != nil:
 		return "Job stopped by its worker: " + oneLine(err.Error())
 	case o.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED:

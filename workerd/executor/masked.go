@@ -34,7 +34,7 @@ func (e masked) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 	if outcome != nil {
 		outcome = proto.CloneOf(outcome)
 		outcome.Message = maskedMessage(outcome.Message, values)
-		outcome.Output = mask.String(outcome.Output, values...)
+		outcome = WithOutput(outcome, mask.String(outcome.Output, values...)) // which may be longer
 	}
 	if err != nil {
 		err = &maskedError{mask.String(err.Error(), values...), err}

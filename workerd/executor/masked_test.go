@@ -49,6 +49,20 @@ func TestStandardMasksSecrets(t *testing.T) {
 	}
 }
 
+// An output that masking makes too long is refused, as any other that is: it is never cut.
+func TestAMaskedOutputThatIsTooLong(t *testing.T) {
+	for size, kind := range map[int]pb.OutcomeKind{MaxOutput / 3: pb.OutcomeKind_OUTCOME_SUCCEEDED, MaxOutput/3 + 1: pb.OutcomeKind_OUTCOME_FAILED} {
+		e := Masked(executorFunc(func(context.Context, Task, io.Writer) (*pb.Outcome, error) {
+			return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED, Output: strings.Repeat("x", size)}, nil
+		}))
+		o, err := e.Run(t.Context(), Task{Secrets: map[string][]byte{"short": []byte("x")}}, io.Discard)
+		refused := o.GetOutput() == "" && strings.Contains(o.GetMessage(), "longer than the limit of 1048576 bytes")
+		if err != nil || o.Kind != kind || refused != (kind == pb.OutcomeKind_OUTCOME_FAILED) {
+			t.Errorf("%d masked bytes: %v, %v", size, o, err)
+		}
+	}
+}
+
 // A log that is cut, a line that comes between two writes, and a message that is too
 // long leave no piece of a secret.
 func TestNoPieceOfASecretPasses(t *testing.T) {

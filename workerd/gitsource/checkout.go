@@ -10,24 +10,28 @@ import (
 	"strings"
 )
 
-// Place is where a job's checkout is.
+// Place is the directory of a job's checkout.
 type Place struct {
 	Dir  string   // the checkout
 	Home string   // a directory of the job
-	Hide []string // what git, like the job itself, does not see: see supervise.Command
+	Hide []string // directories that git and the job cannot see: see supervise.Command
 	Keep string
 }
 
-// Checkout fills a directory that Prepare made and that now belongs to the job's
-// user, with that user's rights: the first commit, the others merged onto it,
-// submodules recursively. It reaches no server. Its errors are like those of Prepare.
+// Checkout checks out the first commit, merges the others and updates all submodules. It runs
+// with the rights of the job's user, who must own the directory that Prepare made, and contacts
+// no server. Its errors are like those of Prepare.
 func (s *Source) Checkout(ctx context.Context, r Request, p Place, log io.Writer) error {
 	w := &worktree{Source: s, Place: p, log: log}
-	steps := []func(context.Context) error{func(ctx context.Context) error { return w.checkout(ctx, r.Commits[0]) }}
-	for _, commit := range r.Commits[1:] {
-		steps = append(steps, func(ctx context.Context) error { return w.merge(ctx, r.Commits[0], commit) })
+	commits, err := w.commits(ctx, r.Commits)
+	if err != nil {
+		return err
 	}
-	for _, step := range append(steps, w.submodules) {
+	steps := []func(context.Context) error{func(ctx context.Context) error { return w.checkout(ctx, commits[0]) }}
+	for _, commit := range commits[1:] {
+		steps = append(steps, func(ctx context.Context) error { return w.merge(ctx, commits[0], commit) })
+	}
+	for _, step := range append(steps, w.submodules, w.placeLFS) {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -40,6 +44,23 @@ type worktree struct {
 	*Source
 	Place
 	log io.Writer
+}
+
+// commits resolves tags for a merge, because git merges a tag differently than its commit.
+func (w *worktree) commits(ctx context.Context, hashes []string) ([]string, error) {
+	if len(hashes) == 1 {
+		return hashes, nil
+	}
+	args := []string{"rev-parse"}
+	for _, hash := range hashes {
+		args = append(args, hash+"^{commit}")
+	}
+	said, ok, err := w.in(ctx, nil, args...)
+	commits := strings.Fields(said)
+	if err == nil && (!ok || len(commits) != len(hashes)) {
+		err = w.failed(said, "find the commits to merge")
+	}
+	return commits, err
 }
 
 func (w *worktree) checkout(ctx context.Context, commit string) error {
@@ -69,7 +90,7 @@ func (w *worktree) merge(ctx context.Context, onto, commit string) error {
 		return failure("commit %s does not merge onto %s: conflict in %s; rebase one onto the other", commit, onto, strings.Join(files, ", "))
 	}
 	if _, err := os.Lstat(filepath.Join(w.Dir, ".git", "shallow")); err == nil && strings.Contains(said, "unrelated histories") {
-		return failure("cannot merge %s onto %s: the server has only the end of their history, as it is a shallow clone itself: there, run git fetch --unshallow", commit, onto)
+		return failure("cannot merge %s onto %s: the server's repository is a shallow clone without their common history: run git fetch --unshallow there", commit, onto)
 	}
 	return w.failed(said, fmt.Sprintf("merge %s onto %s", commit, onto))
 }
@@ -85,13 +106,13 @@ func (w *worktree) submodules(ctx context.Context) error {
 	if err != nil || ok {
 		return err
 	}
-	if strings.HasSuffix(lastWords(said), " not allowed") { // git would fetch one now
-		return failure("cannot update submodules: the log says above which one could not be fetched")
+	if strings.HasSuffix(lastWords(said), " not allowed") { // git would fetch a submodule now
+		return failure("cannot update submodules: see above in the log which one could not be fetched")
 	}
 	return w.failed(said, "update submodules")
 }
 
-// failed tells a fault of the source from one of the network or this machine.
+// failed returns a *Failure if the source is at fault, and otherwise an ordinary error.
 func (w *worktree) failed(said, what string) error {
 	if faultOf(said) == faultMachine {
 		return fmt.Errorf("%s: %s", what, lastWords(said))
@@ -109,6 +130,5 @@ func (w *worktree) in(ctx context.Context, log io.Writer, args ...string) (said 
 	}})
 }
 
-// mergeDate is the date of every merge, so that the same commits merged again are
-// the same commit.
+// mergeDate is the date of every merge, so that the same commits always give the same merge.
 const mergeDate = "2000-01-01T00:00:00Z"

@@ -11,27 +11,35 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
+
+	"github.com/weirbuild/weir/workerd/filelock"
 )
 
-// clone is the bare clone of one repository. Its lock is held shared to read it,
-// and alone to change it.
+// clone is the bare clone of one repository. Its lock is shared to read it, and exclusive to
+// change it.
 type clone struct {
 	*Source
 	url    string
-	format string    // of its hashes
+	format string    // hash format
 	bare   string    // its directory
-	out    io.Writer // the log of the job that uses it now
+	out    io.Writer // log of the current job
 
-	shallow bool // it has commits without their history
-	fetched bool // it may have grown
+	shallow  bool // its commits have no history
+	fetched  bool // it may have grown
+	stumbles int  // fetches that the server broke off
+
+	commits []string        // requested commits, with tags resolved
+	theirs  []tag           // the server's tags; nil: unknown
+	files   map[string]bool // hashes of the commits' files in Git LFS
 }
 
 var notPlain = regexp.MustCompile(`[^A-Za-z0-9_.]+`)
 
-// cloneOf names the clone after its repository, so that people find it, and after
-// the hash of the whole address, so that no two meet.
+// cloneOf names a clone after its repository, for people, and after the hash of the whole
+// address, which is unique.
 func (s *Source) cloneOf(r Request, log io.Writer) *clone {
 	format := "sha1"
 	if len(r.Commits[0]) == 64 {
@@ -51,24 +59,30 @@ func (c *clone) exists() bool {
 	return err == nil
 }
 
-// hold returns with the clone locked and every commit of r in it.
+// hold locks the clone, with all commits and tags that the checkout needs in it.
 func (c *clone) hold(ctx context.Context, r Request, rebuild bool) (unlock func(), err error) {
+	silent := ""
+	if c.theirs, silent, err = c.serverTags(ctx, r); err != nil {
+		return nil, err
+	}
 	if !rebuild {
-		unlock, err := c.lock(ctx, shared)
+		unlock, err := c.lock(ctx, filelock.Shared)
 		if err != nil {
 			return nil, err
 		}
-		wanted, err := c.wanted(ctx, r)
-		if err == nil && len(wanted) == 0 {
+		lacking, err := c.lacking(ctx, r)
+		if err == nil && len(lacking) == 0 {
 			c.metrics.hits.Inc()
-			return unlock, nil
+			if err = c.sayOldTags(silent); err == nil {
+				return unlock, nil
+			}
 		}
 		unlock()
 		if err != nil {
 			return nil, err
 		}
 	}
-	unlock, err = c.lock(ctx, alone)
+	unlock, err = c.lock(ctx, filelock.Alone)
 	if err != nil {
 		return nil, err
 	}
@@ -79,10 +93,11 @@ func (c *clone) hold(ctx context.Context, r Request, rebuild bool) (unlock func(
 	return unlock, nil
 }
 
-// lock takes the clone's lock, whose file's time says when it was last used.
+// lock takes the clone's lock. The modification time of the lock file says when the clone was
+// last used.
 func (c *clone) lock(ctx context.Context, how int) (unlock func(), err error) {
 	path := lockFileOf(c.bare)
-	unlock, err = lock(ctx, path, how, c.waits)
+	unlock, err = filelock.Lock(ctx, path, how, c.waits)
 	if err != nil {
 		return nil, err
 	}
@@ -95,11 +110,11 @@ func (c *clone) lock(ctx context.Context, how int) (unlock func(), err error) {
 }
 
 func (c *clone) waits() error {
-	_, err := fmt.Fprintf(c.out, "Waiting for another job that fetches %s\n", c.url)
+	_, err := fmt.Fprintf(c.out, "Waiting for another job to finish fetching %s\n", c.url)
 	return err
 }
 
-// update repairs the clone, and fetches what it lacks. The caller holds the lock alone.
+// update repairs the clone and fetches what is missing. The lock is exclusive.
 func (c *clone) update(ctx context.Context, r Request, rebuild bool) error {
 	if rebuild {
 		if err := os.RemoveAll(c.bare); err != nil {
@@ -109,8 +124,8 @@ func (c *clone) update(ctx context.Context, r Request, rebuild bool) error {
 	if err := c.ensure(ctx); err != nil {
 		return err
 	}
-	wanted, err := c.wanted(ctx, r)
-	if err != nil || len(wanted) == 0 {
+	lacking, err := c.lacking(ctx, r)
+	if err != nil || len(lacking) == 0 {
 		return err
 	}
 	if _, err := fmt.Fprintf(c.out, "Fetching %s\n", c.url); err != nil {
@@ -118,16 +133,19 @@ func (c *clone) update(ctx context.Context, r Request, rebuild bool) error {
 	}
 	c.fetched = true
 	began := time.Now()
-	err = c.fetch(ctx, r, wanted)
+	err = c.fetch(ctx, r, lacking)
 	c.metrics.fetched(time.Since(began), err)
-	return err
+	if err != nil || !slices.Contains(lacking, allTags) {
+		return err
+	}
+	return c.tidyTags(ctx)
 }
 
-// half marks a clone that is being made.
+// half is the suffix of a clone that is being made.
 const half = ".new"
 
-// ensure makes the clone if there is none, and takes away what a crash may have
-// left in it: with the lock held alone, no lock file of git's has an owner.
+// ensure makes a missing clone, and removes git's lock files that a crash has left. The lock is
+// exclusive, so no git process can own them.
 func (c *clone) ensure(ctx context.Context) error {
 	if _, err := os.Stat(c.bare); err == nil {
 		return c.sweep()
@@ -175,30 +193,78 @@ func (c *clone) sweep() error {
 	})
 }
 
-// wanted lists the commits to fetch: those that are missing, and for a merge also those
-// whose history may go on by now, as it needs what they have in common.
-func (c *clone) wanted(ctx context.Context, r Request) ([]string, error) {
-	if len(r.Commits) > 1 && c.cut() {
-		return r.Commits, nil
+// lacking returns the refs to fetch: missing commits, tags, and all commits of a merge if the
+// history is incomplete, since a merge needs the common ancestor.
+func (c *clone) lacking(ctx context.Context, r Request) (refs []string, err error) {
+	commits, err := c.missing(ctx, r.Commits)
+	if err != nil {
+		return nil, err
 	}
-	return c.missing(ctx, r.Commits)
-}
-
-// missing lists the commits that the clone does not have.
-func (c *clone) missing(ctx context.Context, commits []string) (missing []string, err error) {
-	if _, err := os.Stat(c.bare); err != nil {
-		return commits, nil
+	if len(r.Commits) > 1 && c.cut() {
+		commits = r.Commits
 	}
 	for _, commit := range commits {
-		_, ok, err := c.in(ctx, "cat-file", "-e", "--end-of-options", commit+"^{commit}")
-		if err != nil {
-			return nil, err
-		}
-		if !ok {
-			missing = append(missing, commit)
+		refs = append(refs, fmt.Sprintf("+%s:refs/weir/%s", commit, commit)) // git prunes commits without a ref
+	}
+	if r.Tags && len(commits) > 0 && !c.shallow {
+		return append(refs, allTags), nil
+	}
+	tags, err := c.lackingTags(ctx, r)
+	return append(refs, tags...), err
+}
+
+// missing returns the commits that the clone does not have. If it has all, it stores them in
+// c.commits, with tags resolved.
+func (c *clone) missing(ctx context.Context, hashes []string) (missing []string, err error) {
+	if !c.exists() {
+		return hashes, nil
+	}
+	var asked strings.Builder
+	for _, hash := range hashes {
+		fmt.Fprintf(&asked, "%s^{commit}\n", hash)
+	}
+	input, err := c.input(asked.String())
+	if err != nil {
+		return nil, err
+	}
+	defer input.Close()
+	said, ok, err := c.git(ctx, command{dir: c.dir, stdin: input, env: []string{"GIT_DIR=" + c.bare}, args: []string{"cat-file", "--batch-check"}})
+	if err != nil {
+		return nil, err
+	}
+	c.commits = nil
+	for line := range strings.Lines(said) {
+		if hash, _, is := strings.Cut(line, " commit "); is && isHash(hash) {
+			c.commits = append(c.commits, hash)
+		} else if hash, is := strings.CutSuffix(strings.TrimSpace(line), "^{commit} missing"); is {
+			missing = append(missing, hash)
 		}
 	}
+	if !ok || len(missing)+len(c.commits) != len(hashes) {
+		return nil, fmt.Errorf("%w: %s", errDamaged, lastWords(said))
+	}
 	return missing, nil
+}
+
+// input returns a file from which git can read text.
+func (c *clone) input(text string) (*os.File, error) {
+	f, err := os.CreateTemp(c.dir, "input-")
+	if err != nil {
+		return nil, fmt.Errorf("make input for git: %w", err)
+	}
+	_, err = f.WriteString(text)
+	if err == nil {
+		_, err = f.Seek(0, io.SeekStart)
+	}
+	if err = errors.Join(err, os.Remove(f.Name())); err != nil {
+		f.Close()
+		return nil, fmt.Errorf("make input for git: %w", err)
+	}
+	return f, nil
+}
+
+func isHash(s string) bool {
+	return (len(s) == 40 || len(s) == 64) && strings.Trim(s, "0123456789abcdef") == ""
 }
 
 // in runs git in the clone.

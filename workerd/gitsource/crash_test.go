@@ -12,7 +12,7 @@ import (
 )
 
 // cloneDir is the one clone of the cache.
-func (b *bench) cloneDir(t *testing.T) string {
+func (b *fixture) cloneDir(t *testing.T) string {
 	t.Helper()
 	dirs, err := filepath.Glob(filepath.Join(b.dir, "*.git"))
 	if err != nil || len(dirs) != 1 {
@@ -34,7 +34,7 @@ func write(t *testing.T, file, content string) {
 
 // TestCrashLeftovers does to a clone what a crash can do.
 func TestCrashLeftovers(t *testing.T) {
-	s, b := newServer(t), newBench(t)
+	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	one := r.pushed("file", "one", "big", strings.Repeat("some text to pack ", 500))
 	b.mustCheckout(t, r.url, one)
@@ -104,7 +104,7 @@ func TestCrashLeftovers(t *testing.T) {
 
 // TestCancelledFetch stops a fetch that hangs; the next one is not hindered.
 func TestCancelledFetch(t *testing.T) {
-	s, b := newServer(t), newBench(t)
+	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	commit := r.pushed("file", "x")
 	ctx, cancel := context.WithCancelCause(t.Context())
@@ -121,42 +121,17 @@ func TestCancelledFetch(t *testing.T) {
 	b.mustCheckout(t, r.url, commit)
 }
 
-func TestLock(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "lock")
-	unlock, err := lock(t.Context(), file, alone, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancelCause(t.Context())
-	gone := errors.New("gone")
-	waited := 0
-	_, err = lock(ctx, file, shared, func() error { waited++; cancel(gone); return nil })
-	if !errors.Is(err, gone) || waited != 1 {
-		t.Errorf("a lock that another holds: %v, waited %d", err, waited)
-	}
-	unlock()
-	for range 2 {
-		unlock, err := lock(t.Context(), file, shared, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer unlock()
-	}
-	if _, err := lock(t.Context(), file, alone, func() error { return errBusy }); !errors.Is(err, errBusy) {
-		t.Errorf("alone beside readers: %v", err)
-	}
-}
-
 func TestMaintain(t *testing.T) {
-	s, b := newServer(t), newBench(t)
+	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	first := r.pushed("file", "0")
 	b.mustCheckout(t, r.url, first)
 	clone := b.cloneDir(t)
-	last := first
-	for i := range 21 { // what as many fetches leave
-		last = r.pushed("file", fmt.Sprint(i+1))
-		r.git("--git-dir="+clone, "-c", "fetch.unpackLimit=1", "fetch", "--quiet", "--no-write-fetch-head", r.bare, last+":refs/weir/"+last)
+	last, ref := first, "refs/weir/last"
+	for i := range 21 { // packs, as so many fetches leave them
+		next := fmt.Sprintf("commit %s\ncommitter a <a@b> 1 +0000\ndata 0\nfrom %s\nM 100644 inline file\ndata 2\n%02d\n", ref, last, i+1)
+		r.feed(strings.NewReader(next), "--git-dir="+clone, "-c", "fastimport.unpackLimit=0", "fast-import", "--quiet")
+		last = r.git("--git-dir="+clone, "rev-parse", ref)
 	}
 	packs := func() int {
 		files, _ := filepath.Glob(filepath.Join(b.cloneDir(t), "objects/pack/*.pack"))

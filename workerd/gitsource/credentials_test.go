@@ -12,7 +12,7 @@ import (
 // log and no clone, no other host gets them, and a refusal does not erase them.
 func TestCredentialsPerHost(t *testing.T) {
 	const password = "hunter2-of-git"
-	b, s := newBench(t), newServer(t)
+	b, s := newFixture(t), newServer(t)
 	r := s.repo(t, "private")
 	commit := r.pushed("README", "private\n")
 	given := ""
@@ -28,7 +28,7 @@ func TestCredentialsPerHost(t *testing.T) {
 	s.before.Store(&ask)
 
 	_, log, err := b.checkout(t.Context(), r.url, commit)
-	wantFailure(t, err, "cannot be read by this worker")
+	wantFailure(t, err, "this worker cannot read")
 
 	file := filepath.Join(t.TempDir(), "credentials")
 	write := func(text string) {
@@ -40,14 +40,14 @@ func TestCredentialsPerHost(t *testing.T) {
 	b.credentials = file
 	write("http://robot:wrong@" + s.Listener.Addr().String() + "\n")
 	_, _, err = b.checkout(t.Context(), r.url, commit)
-	wantFailure(t, err, "cannot be read by this worker")
+	wantFailure(t, err, "this worker cannot read")
 	if text, err := os.ReadFile(file); err != nil || !strings.Contains(string(text), "robot:wrong@") {
 		t.Errorf("a refusal changed the file: %q, %v", text, err)
 	}
 	write("http://robot:" + password + "@another.example.org\n")
 	given = ""
 	_, _, err = b.checkout(t.Context(), r.url, commit)
-	wantFailure(t, err, "cannot be read by this worker")
+	wantFailure(t, err, "this worker cannot read")
 	if strings.Contains(given, password) {
 		t.Error("a host got the credentials of another")
 	}

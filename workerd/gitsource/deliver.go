@@ -9,28 +9,28 @@ import (
 	"path/filepath"
 )
 
-// delivery makes the repositories of one checkout: the job's own, and within it those
-// of its submodules, each from the clone cache.
+// delivery makes the repositories of one checkout from the cached clones: the job's own and
+// those of its submodules.
 type delivery struct {
 	*Source
 	log     io.Writer
-	merges  bool // the job merges commits, which may leave submodules out
+	merges  bool // the job merges commits
 	modules int  // submodules so far
 	fetched bool // the cache may have grown
 }
 
-// What a repository may ask for.
+// Limits on submodules.
 const (
 	maxModules = 1000
-	maxDepth   = 16 // of submodules in submodules
+	maxDepth   = 16 // of nested submodules
 )
 
-// repository makes the repository at gitDir, and within it what its submodules need.
+// repository makes the repository at gitDir, with those of its submodules.
 func (d *delivery) repository(ctx context.Context, r Request, gitDir string, depth int) error {
 	modules, err := d.deliver(ctx, r, gitDir, false)
 	if errors.Is(err, errDamaged) {
 		d.metrics.rebuilt.Inc()
-		if _, err := fmt.Fprintf(d.log, "The clone cache of %s was damaged: cloning it again\n", r.URL); err != nil {
+		if _, err := fmt.Fprintf(d.log, "The cached clone of %s was damaged: cloning it again\n", r.URL); err != nil {
 			return err
 		}
 		if err := os.RemoveAll(gitDir); err != nil {
@@ -49,17 +49,16 @@ func (d *delivery) repository(ctx context.Context, r Request, gitDir string, dep
 	return nil
 }
 
-// deliver fetches what is missing, copies it to gitDir, and says which submodules the
-// commits have.
+// deliver fetches what is missing, copies it to gitDir, and returns the commits' submodules.
 func (d *delivery) deliver(ctx context.Context, r Request, gitDir string, rebuild bool) ([]submodule, error) {
 	c := d.cloneOf(r, d.log)
 	if r.Bare && len(r.Commits) == 1 && !c.exists() {
 		c = c.withoutHistory()
 	}
-	unlock, err := c.hold(ctx, r, rebuild)
+	unlock, err := c.await(ctx, r, rebuild)
 	if errors.Is(err, errWhole) {
 		c = d.cloneOf(r, d.log)
-		unlock, err = c.hold(ctx, r, rebuild)
+		unlock, err = c.await(ctx, r, rebuild)
 	}
 	if err != nil {
 		return nil, err
@@ -69,10 +68,10 @@ func (d *delivery) deliver(ctx context.Context, r Request, gitDir string, rebuil
 	if err := c.export(ctx, r, gitDir); err != nil {
 		return nil, err
 	}
-	return c.submodules(ctx, r.Commits)
+	return c.submodules(ctx, c.commits)
 }
 
-// submodule makes the repository of a submodule below dir, where git looks for it.
+// submodule makes a submodule's repository below dir, where git expects it.
 func (d *delivery) submodule(ctx context.Context, parent Request, m submodule, dir string, depth int) error {
 	err := d.nested(ctx, parent, m, dir, depth)
 	var fault *Failure
@@ -82,7 +81,7 @@ func (d *delivery) submodule(ctx context.Context, parent Request, m submodule, d
 	case !errors.As(err, &fault):
 		return fmt.Errorf("submodule %s: %w", m.path, err)
 	case d.merges:
-		_, err := fmt.Fprintf(d.log, "Submodule %s is left out, as the merge may not need it: %s\n", m.path, fault.Reason)
+		_, err := fmt.Fprintf(d.log, "Leaving out submodule %s, which the merge may not need: %s\n", m.path, fault.Reason)
 		return err
 	}
 	return failure("submodule %s: %s", m.path, fault.Reason)
@@ -90,7 +89,7 @@ func (d *delivery) submodule(ctx context.Context, parent Request, m submodule, d
 
 func (d *delivery) nested(ctx context.Context, parent Request, m submodule, dir string, depth int) error {
 	if d.modules++; d.modules > maxModules || depth > maxDepth {
-		return failure("at most %d submodules can be checked out, %d within each other", maxModules, maxDepth)
+		return failure("at most %d submodules can be checked out, nested at most %d deep", maxModules, maxDepth)
 	}
 	gitDir, err := m.gitDir(dir)
 	if err != nil {
@@ -100,5 +99,6 @@ func (d *delivery) nested(ctx context.Context, parent Request, m submodule, dir 
 	if err != nil {
 		return err
 	}
-	return d.repository(ctx, Request{URL: url, Commits: m.commits, Bare: parent.Bare || m.shallow}, gitDir, depth)
+	bare := parent.Bare || m.shallow
+	return d.repository(ctx, Request{URL: url, Commits: m.commits, Bare: bare, Tags: parent.Tags && !bare, submodule: true}, gitDir, depth)
 }

@@ -6,25 +6,39 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
-// export makes a repository at gitDir with the commits and what the clone has of their
-// history in one pack of its own: no link, no alternate, and nothing that only the
-// cache has. One that is there gets the pack alone.
+// export copies the commits and their history to a repository at gitDir, as one pack. It
+// creates the repository if necessary. The copy shares no files with the clone.
 func (c *clone) export(ctx context.Context, r Request, gitDir string) error {
+	objects := slices.Clone(r.Commits)
 	if _, err := os.Lstat(gitDir); err != nil {
-		if err := c.repository(ctx, r.URL, gitDir); err != nil {
+		tags, err := c.exported(ctx, r)
+		if err != nil {
+			return err
+		}
+		for _, t := range tags {
+			objects = append(objects, t.hash)
+		}
+		if err = c.repository(ctx, r.URL, gitDir); err == nil {
+			err = writeTags(gitDir, tags)
+		}
+		if err != nil {
 			return fmt.Errorf("make checkout: %w", err)
 		}
 	}
-	if err := c.markEnds(ctx, r.Commits, gitDir); err != nil {
+	if err := c.markEnds(ctx, r.Tags, gitDir); err != nil {
 		return err
 	}
-	return c.pack(ctx, r.Commits, gitDir)
+	if err := c.exportLFS(gitDir); err != nil {
+		return err
+	}
+	return c.pack(ctx, objects, gitDir)
 }
 
-// repository makes an empty one, whose files will be beside it.
+// repository makes an empty repository.
 func (c *clone) repository(ctx context.Context, url, gitDir string) error {
 	tree := filepath.Dir(gitDir)
 	if err := os.MkdirAll(tree, 0o755); err != nil {
@@ -41,8 +55,8 @@ func (c *clone) repository(ctx context.Context, url, gitDir string) error {
 	return nameOrigin(filepath.Join(gitDir, "config"), url)
 }
 
-// nameOrigin makes relative addresses of submodules work, and git fetch in a job.
-// Validate lets no character pass that a quoted value would have to escape.
+// nameOrigin sets the origin, which relative addresses of submodules and a job's own git fetch
+// need. Validate allows no characters that would have to be escaped.
 func nameOrigin(config, url string) error {
 	f, err := os.OpenFile(config, os.O_WRONLY|os.O_APPEND, 0)
 	if err != nil {
@@ -53,21 +67,16 @@ func nameOrigin(config, url string) error {
 	return err
 }
 
-// pack copies commits to another repository. Git writes there alone: the two may be on
-// different disks.
-func (c *clone) pack(ctx context.Context, commits []string, gitDir string) error {
-	read, write, err := os.Pipe()
+// pack copies commits and tags, with their history, to another repository. Git writes the files
+// itself, since the two may be on different disks.
+func (c *clone) pack(ctx context.Context, hashes []string, gitDir string) error {
+	input, err := c.input(strings.Join(hashes, "\n") + "\n")
 	if err != nil {
-		return fmt.Errorf("make pipe: %w", err)
+		return err
 	}
-	defer read.Close()
-	_, err = write.WriteString(strings.Join(commits, "\n") + "\n") // at most 16 of them: they fit the pipe
-	write.Close()
-	if err != nil {
-		return fmt.Errorf("name commits to pack: %w", err)
-	}
+	defer input.Close()
 	objects := filepath.Join(gitDir, "objects")
-	said, ok, err := c.git(ctx, command{dir: c.dir, stdin: read,
+	said, ok, err := c.git(ctx, command{dir: c.dir, stdin: input,
 		env:  []string{"GIT_DIR=" + c.bare, "GIT_OBJECT_DIRECTORY=" + objects, "GIT_ALTERNATE_OBJECT_DIRECTORIES=" + quoted(filepath.Join(c.bare, "objects"))},
 		args: []string{"pack-objects", "-q", "--revs", "--delta-base-offset", filepath.Join(objects, "pack", "pack")}})
 	switch {
@@ -81,7 +90,7 @@ func (c *clone) pack(ctx context.Context, commits []string, gitDir string) error
 	return fmt.Errorf("%w: %s", errDamaged, lastWords(said))
 }
 
-// quoted is a path as git wants it in a list.
+// quoted quotes a path for a list that git reads.
 func quoted(path string) string {
 	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(path) + `"`
 }

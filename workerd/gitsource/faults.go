@@ -7,29 +7,30 @@ import (
 	"strings"
 )
 
-// Failure says that the source itself is at fault: a commit that is not there, a
-// conflict, a repository that may not be read. Another worker would find the same.
+// Failure says that the source is at fault: for example, a commit does not exist, a merge has
+// conflicts, or access is denied. Another worker would find the same.
 type Failure struct{ Reason string }
 
 func (f *Failure) Error() string { return f.Reason }
 
 func failure(format string, args ...any) error { return &Failure{fmt.Sprintf(format, args...)} }
 
-// errDamaged says that a clone of the cache cannot be trusted any more.
+// errDamaged says that a cached clone is damaged.
 var errDamaged = errors.New("the clone cache is damaged")
 
-// fault is what a failed git command's words tell about the cause.
+// fault is the cause of a failed git command, as far as its messages tell.
 type fault int
 
 const (
 	faultUnknown fault = iota
-	faultMissing       // the server does not have, or does not give, that commit
-	faultRefused       // the server does not give this repository to us
-	faultMachine       // the network, the server, or this machine: try again
+	faultMissing       // the server does not have the commit, or does not allow fetching it
+	faultRefused       // the server denies access to the repository
+	faultMachine       // this machine lacks something, such as disk space
 )
 
-// Git has no exit codes for these. Its messages are in English because of
-// LC_ALL=C, and looked up in this order.
+// Git has no exit codes for these causes. Its messages are in English because of LC_ALL=C, and
+// are matched in this order. The list can stay incomplete: for other messages, the worker asks
+// the server.
 var faultWords = []struct {
 	fault fault
 	words []string
@@ -40,13 +41,7 @@ var faultWords = []struct {
 		"authentication failed", "could not read username", "could not read password", "permission denied (",
 		"returned error: 401", "returned error: 403", "returned error: 404", "returned error: 410", "access denied",
 	}},
-	{faultMachine, []string{
-		"no space left on device", "disk quota exceeded", "cannot allocate memory", "out of memory", "read-only file system",
-		"could not resolve host", "failed to connect", "connection refused", "connection reset", "connection timed out",
-		"operation timed out", "connection closed", "network is unreachable", "no route to host", "unable to connect",
-		"the remote end hung up", "early eof", "rpc failed", "returned error: 5", "returned error: 429",
-		"operation too slow", "host key verification failed", "ssl certificate", "ssl connection", "ssl_", "gnutls", "empty reply from server",
-	}},
+	{faultMachine, []string{"no space left on device", "disk quota exceeded", "cannot allocate memory", "out of memory", "read-only file system"}},
 }
 
 func faultOf(said string) fault {
@@ -59,8 +54,8 @@ func faultOf(said string) fault {
 	return faultUnknown
 }
 
-// lastWords is the line of git's output that says best what went wrong. That a
-// submodule's clone failed is not why, and that there is nothing to read from ssh neither.
+// lastWords returns the line of git's output that best explains a failure. It skips lines that
+// only report the consequence.
 func lastWords(said string) string {
 	if before, _, ssh := strings.Cut(said, "fatal: Could not read from remote repository"); ssh && strings.TrimSpace(before) != "" {
 		said = before
@@ -70,14 +65,14 @@ func lastWords(said string) string {
 		for _, prefix := range []string{"fatal: ", "error: ", "remote: "} {
 			if rest, ok := strings.CutPrefix(line, prefix); ok && rest != "" && !strings.HasPrefix(rest, "clone of '") {
 				if strings.HasSuffix(rest, ":") && i+1 < len(lines) {
-					rest += " " + lines[i+1] // the cause has a line of its own
+					rest += " " + lines[i+1] // the cause is on the next line
 				}
 				return rest
 			}
 		}
 	}
 	if len(lines) == 0 {
-		return "git says nothing"
+		return "git printed no error"
 	}
 	return lines[len(lines)-1]
 }

@@ -11,7 +11,7 @@ func TestLastWords(t *testing.T) {
 		"fatal: Could not read from remote repository.\n":                                                                  "Could not read from remote repository.",
 		"error: that ends so:":  "that ends so:",
 		"nothing that is known": "nothing that is known",
-		"":                      "git says nothing",
+		"":                      "git printed no error",
 	} {
 		if got := lastWords(said); got != want {
 			t.Errorf("%q: %q, want %q", said, got, want)

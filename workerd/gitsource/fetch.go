@@ -5,39 +5,45 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"path/filepath"
 	"strings"
 )
 
-// fetch gets commits by their hashes alone where the server gives them so. Where
-// it does not, it gets all branches, tags and proposed changes and looks there.
-func (c *clone) fetch(ctx context.Context, r Request, wanted []string) error {
-	refs := make([]string, len(wanted))
-	for i, commit := range wanted {
-		refs[i] = fmt.Sprintf("+%s:refs/weir/%s", commit, commit) // a name keeps it from being pruned
-	}
+// fetch fetches commits by hash, and tags. If the server does not allow that, it fetches all
+// branches, tags and proposed changes, and looks for the commits there.
+func (c *clone) fetch(ctx context.Context, r Request, refs []string) error {
 	said, ok, err := c.fetchRefs(ctx, refs)
+	if err == nil && !ok && faultOf(said) == faultMissing {
+		if c.shallow {
+			return errWhole
+		}
+		said, ok, err = c.fetchRefs(ctx, allRefs(c.url))
+	}
 	if err != nil {
 		return err
 	}
-	if !ok && c.shallow && faultOf(said) != faultMachine && faultOf(said) != faultRefused {
-		return errWhole
-	}
-	if !ok && faultOf(said) != faultMissing {
+	if !ok {
 		return c.explain(ctx, said)
 	}
-	if !ok {
-		if said, ok, err = c.fetchRefs(ctx, allRefs(c.url)); err != nil {
-			return err
-		}
-		if !ok {
-			return c.explain(ctx, said)
-		}
-	}
 	missing, err := c.missing(ctx, r.Commits)
-	if err == nil && len(missing) > 0 {
-		err = failure("commit %s does not exist in %s, or is not on any branch, tag or proposed change of it", missing[0], c.url)
+	if err != nil || len(missing) == 0 {
+		return err
 	}
-	return err
+	return c.noCommit(ctx, missing[0])
+}
+
+// noCommit explains why a hash is not a commit.
+func (c *clone) noCommit(ctx context.Context, hash string) error {
+	kind, there, err := c.in(ctx, "cat-file", "-t", hash)
+	switch kind = strings.TrimSpace(kind); {
+	case err != nil:
+		return err
+	case there && kind == "tag":
+		return failure("%s is a tag of something other than a commit in %s: give the hash of a commit", hash, c.url)
+	case there:
+		return failure("%s is a %s in %s, not a commit: git rev-parse 'NAME^{commit}' prints the commit of a branch or a tag", hash, kind, c.url)
+	}
+	return failure("commit %s does not exist in %s, or is in none of its branches, tags and proposed changes", hash, c.url)
 }
 
 func (c *clone) fetchRefs(ctx context.Context, refs []string) (said string, ok bool, err error) {
@@ -47,27 +53,35 @@ func (c *clone) fetchRefs(ctx context.Context, refs []string) (said string, ok b
 	return c.git(ctx, command{dir: c.dir, args: append(args, refs...), env: []string{"GIT_DIR=" + c.bare}, ssh: bySSH(c.url)})
 }
 
-// bySSH tells what git does: an address without a scheme is ssh's own.
+// listRemote lists refs on the server.
+func (c *clone) listRemote(ctx context.Context, list io.Writer, which string) (said string, ok bool, err error) {
+	return c.git(ctx, command{dir: c.dir, log: list, ssh: bySSH(c.url), env: []string{"GIT_CEILING_DIRECTORIES=" + filepath.Dir(c.dir)},
+		args: []string{"ls-remote", "--quiet", which, "--end-of-options", c.url}})
+}
+
+// bySSH reports whether git uses ssh for an address. An address without a scheme is in ssh's
+// own form.
 func bySSH(url string) bool {
 	return strings.HasPrefix(url, "ssh://") || !strings.Contains(url, "://")
 }
 
-// allRefs are the places where a commit may be: proposed changes have a place of
-// their own on GitHub, and another one on GitLab and its like.
+// allRefs returns the refs that may contain a commit. Proposed changes have different refs on
+// GitHub than on GitLab and similar servers.
 func allRefs(repo string) []string {
 	proposed := "merge-requests"
 	if u, err := url.Parse(repo); err == nil && strings.EqualFold(u.Hostname(), "github.com") {
 		proposed = "pull"
 	}
-	refs := []string{"heads", "tags", proposed}
-	for i, name := range refs {
-		refs[i] = fmt.Sprintf("+refs/%s/*:refs/all/%s/*", name, name)
+	refs := []string{allTags}
+	for _, name := range []string{"heads", proposed} {
+		refs = append(refs, fmt.Sprintf("+refs/%s/*:refs/all/%s/*", name, name))
 	}
 	return refs
 }
 
-// explain turns what a failed fetch said into an error. Where that does not point
-// elsewhere the clone is checked, because after a crash it may be at fault.
+// explain returns the error for a failed fetch. If git's messages do not tell the cause, it
+// asks the server whether it answers and offers the repository. If it does, the clone may be
+// damaged, for example after a crash, and is checked.
 func (c *clone) explain(ctx context.Context, said string) error {
 	if _, err := io.WriteString(c.out, said); err != nil {
 		return err
@@ -75,12 +89,18 @@ func (c *clone) explain(ctx context.Context, said string) error {
 	switch faultOf(said) {
 	case faultMachine:
 		return fmt.Errorf("fetch %s: %s", c.url, lastWords(said))
-	case faultRefused, faultMissing:
-		why := lastWords(said)
-		if strings.Contains(said, "could not read Username") {
-			why = "it wants a login, and the worker has none for it (weir worker --git-credentials)"
-		}
-		return failure("%s cannot be read by this worker: %s", c.url, why)
+	case faultRefused:
+		return c.refused(said)
+	}
+	if err := c.answers(ctx); err != nil {
+		return err
+	}
+	given, ok, err := c.listRemote(ctx, io.Discard, "--heads")
+	if err != nil {
+		return err
+	}
+	if !ok {
+		return c.refused(given)
 	}
 	checked, healthy, err := c.in(ctx, "fsck", "--connectivity-only", "--no-dangling", "--no-progress")
 	switch {
@@ -89,5 +109,14 @@ func (c *clone) explain(ctx context.Context, said string) error {
 	case !healthy:
 		return fmt.Errorf("%w: %s", errDamaged, lastWords(checked))
 	}
-	return fmt.Errorf("fetch %s: %s", c.url, lastWords(said))
+	return c.stumbled(lastWords(said))
+}
+
+// refused returns the failure for a repository that the server does not offer.
+func (c *clone) refused(said string) error {
+	why := lastWords(said)
+	if strings.Contains(said, "could not read Username") {
+		why = "the server requires a login, and the worker has no credentials for it (weir worker --git-credentials)"
+	}
+	return failure("this worker cannot read %s: %s", c.url, why)
 }

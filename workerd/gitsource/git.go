@@ -1,6 +1,7 @@
 package gitsource
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -15,35 +16,36 @@ import (
 
 // command is one run of git.
 type command struct {
-	dir   string
-	args  []string
-	user  *supervise.User // nil: the worker
-	local bool            // it reaches no server, and gets nothing that would open one
-	ssh   bool            // it starts ssh
-	env   []string        // added to the environment that every run has
-	stdin *os.File
-	log   io.Writer // gets git's output as it comes; nil: nobody does
-	hide  []string  // of supervise.Command
-	keep  string
+	program string // a program to run instead of git, in the same environment
+	dir     string
+	args    []string
+	user    *supervise.User // nil: the worker
+	local   bool            // contacts no server, and gets no credentials
+	ssh     bool            // it starts ssh
+	env     []string        // additions to the environment of every run
+	stdin   *os.File
+	log     io.Writer // gets git's output as it comes; may be nil
+	hide    []string  // see supervise.Command
+	keep    string
 }
 
-// settings hold for every run, beside the environment. Nothing that a repository
-// brings along is started: no hook, no monitor, no pager, no helper, and, in
-// submodules too, no transport but those that Validate allows.
+// settings apply to every run. Git starts nothing that a repository contains: no hook, monitor,
+// pager or helper. Submodules too may only use the transports that Validate allows.
 var settings = []string{
 	"core.hooksPath=/dev/null",
 	"core.fsmonitor=false",
 	"advice.detachedHead=false",
-	"fetch.unpackLimit=1", // packs appear whole or not at all, whenever we die
+	"fetch.unpackLimit=1", // packs appear complete or not at all, even after a crash
 	"fetch.recurseSubmodules=false",
-	"gc.auto=0", // Maintain does it
+	"core.fsync=-reference", // there may be thousands of tags; one that a crash loses is fetched again
+	"gc.auto=0",             // Maintain does this
 	"maintenance.auto=false",
-	"http.lowSpeedLimit=1000", // bytes a second,
-	"http.lowSpeedTime=60",    // for that many seconds: the server hangs
+	"http.lowSpeedLimit=1000", // give up on a server that sends fewer bytes a second
+	"http.lowSpeedTime=60",    // for this many seconds
 }
 
-// git runs git to its end. said is the end of what it printed, which explains an
-// exit code that is not 0. An error is this machine's, or ctx's.
+// git runs git. said is the end of its output, which explains a failure. ok reports exit code
+// 0. An error means that this machine failed or ctx ended.
 func (s *Source) git(ctx context.Context, c command) (said string, ok bool, err error) {
 	var kept tail
 	out := io.Writer(&kept)
@@ -55,14 +57,14 @@ func (s *Source) git(ctx context.Context, c command) (said string, ok bool, err 
 		run = run.Unmapped()
 	}
 	exit, err := run.Run(ctx, supervise.Command{
-		Argv:  append([]string{"git"}, c.args...),
+		Argv:  append([]string{cmp.Or(c.program, "git")}, c.args...),
 		Env:   slices.Concat(s.environment(c.local), c.env),
 		Dir:   c.dir,
 		User:  c.user,
 		Stdin: c.stdin,
 		Hide:  c.hide,
 		Keep:  []string{c.keep},
-		Grace: func(error) time.Duration { return 0 }, // whatever it leaves half-done, the next run repairs
+		Grace: func(error) time.Duration { return 0 }, // the next run repairs what was interrupted
 	}, out)
 	switch {
 	case ctx.Err() != nil:
@@ -105,7 +107,7 @@ func (s *Source) environment(local bool) []string {
 	return append(env, servers...)
 }
 
-// tail keeps the end of what was written.
+// tail keeps the last 16 KiB written.
 type tail []byte
 
 func (t *tail) Write(p []byte) (int, error) {

@@ -7,11 +7,12 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/weirbuild/weir/workerd/filelock"
 )
 
-// Maintain packs clones that many fetches have scattered, one after the other,
-// and prunes those that are over the limit. A clone that jobs use at this moment
-// is left for the next time. Call it now and then, once an hour say.
+// Maintain repacks clones after many fetches, and prunes those above the limit. It skips clones
+// that jobs are using. Call it about once an hour.
 func (s *Source) Maintain(ctx context.Context) error {
 	clones, err := filepath.Glob(filepath.Join(s.dir, "*.git"))
 	if err != nil {
@@ -25,11 +26,9 @@ func (s *Source) Maintain(ctx context.Context) error {
 	return s.prune(ctx)
 }
 
-var errBusy = errors.New("the clone is in use")
-
 func (s *Source) maintain(ctx context.Context, c *clone) error {
-	unlock, err := lock(ctx, lockFileOf(c.bare), alone, func() error { return errBusy })
-	if errors.Is(err, errBusy) {
+	unlock, err := filelock.Try(ctx, lockFileOf(c.bare))
+	if errors.Is(err, filelock.ErrBusy) {
 		return nil
 	}
 	if err != nil {
@@ -37,7 +36,7 @@ func (s *Source) maintain(ctx context.Context, c *clone) error {
 	}
 	defer unlock()
 	if _, err := os.Stat(c.bare); err != nil {
-		return nil // it has just been removed
+		return nil // the clone was just removed
 	}
 	if err := c.sweep(); err != nil {
 		return err

@@ -12,15 +12,17 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/weirbuild/weir/workerd/filelock"
 )
 
-// gone marks a clone that is being removed, so that a crash leaves no half clone
-// under a name that somebody would trust.
+// gone is the suffix of a clone that is being removed. After a crash, nobody takes the rest for
+// a clone.
 const gone = ".gone"
 
-// prune removes the clones that were used longest ago until the rest keeps the
-// limit. It leaves those in use and the one that was used last: a repository that
-// is larger than the limit would otherwise be fetched whole for each of its jobs.
+// prune removes the least recently used clones until the others fit the limit. It keeps clones
+// in use, and the last one used: otherwise, a repository above the limit would be fetched for
+// each of its jobs.
 func (s *Source) prune(ctx context.Context) error {
 	s.pruning.Lock()
 	defer s.pruning.Unlock()
@@ -47,14 +49,14 @@ func (s *Source) prune(ctx context.Context) error {
 	}
 	s.metrics.bytes.Set(float64(total))
 	if s.limit > 0 && total > s.limit {
-		s.log.Warn("the git clones that are in use take more than their limit: raise --git-cache-limit", "bytes", total, "limit", s.limit)
+		s.log.Warn("the git clones in use exceed the clone cache's limit: raise --git-cache-limit", "bytes", total, "limit", s.limit)
 	}
 	return nil
 }
 
-// MakeRoom removes clones that nobody has used for so long, the ones used longest ago
-// first, until enough says that there is room. It leaves those in use.
-func (s *Source) MakeRoom(ctx context.Context, unused time.Duration, enough func() bool) error {
+// PruneUntil removes clones that were unused for some time, the least recently used first,
+// until enough returns true. It keeps clones in use.
+func (s *Source) PruneUntil(ctx context.Context, unused time.Duration, enough func() bool) error {
 	s.pruning.Lock()
 	defer s.pruning.Unlock()
 	clones, total, err := s.measure(ctx)
@@ -78,7 +80,7 @@ func (s *Source) MakeRoom(ctx context.Context, unused time.Duration, enough func
 	return nil
 }
 
-// remove removes a clone, and tells of it, unless it is in use.
+// remove removes a clone and logs it, unless the clone is in use.
 func (s *Source) remove(ctx context.Context, c cached) (removed bool, err error) {
 	removed, err = s.evict(ctx, c.bare)
 	if removed {
@@ -88,15 +90,14 @@ func (s *Source) remove(ctx context.Context, c cached) (removed bool, err error)
 	return removed, err
 }
 
-// cached is a clone as prune sees it.
+// cached is a clone, as prune needs it.
 type cached struct {
 	bare  string
 	bytes int64
 	used  time.Time
 }
 
-// measure lists the clones, the one used longest ago first, and what they take
-// together.
+// measure returns the clones, the least recently used first, and their total size.
 func (s *Source) measure(ctx context.Context) (clones []cached, total int64, err error) {
 	dirs, err := filepath.Glob(filepath.Join(s.dir, "*.git"))
 	if err != nil {
@@ -108,7 +109,7 @@ func (s *Source) measure(ctx context.Context) (clones []cached, total int64, err
 			return nil, 0, fmt.Errorf("measure clone: %w", err)
 		}
 		c := cached{bare: bare, bytes: bytes}
-		if info, err := os.Stat(lockFileOf(bare)); err == nil { // without one nobody has used it
+		if info, err := os.Stat(lockFileOf(bare)); err == nil { // without a lock file, nobody has used it
 			c.used = info.ModTime()
 		}
 		clones = append(clones, c)
@@ -120,8 +121,7 @@ func (s *Source) measure(ctx context.Context) (clones []cached, total int64, err
 	return clones, total, nil
 }
 
-// diskUsage is what the files below dir take on the disk. Files come and go
-// meanwhile: git writes there.
+// diskUsage returns the disk space of all files below dir. Git may change them meanwhile.
 func diskUsage(ctx context.Context, dir string) (bytes int64, err error) {
 	err = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		var info fs.FileInfo
@@ -140,10 +140,10 @@ func diskUsage(ctx context.Context, dir string) (bytes int64, err error) {
 	return bytes, err
 }
 
-// evict removes a clone that nobody uses, and its lock file with it.
+// evict removes a clone that nobody uses, with its lock file.
 func (s *Source) evict(ctx context.Context, bare string) (removed bool, err error) {
-	unlock, err := lock(ctx, lockFileOf(bare), alone, func() error { return errBusy })
-	if errors.Is(err, errBusy) {
+	unlock, err := filelock.Try(ctx, lockFileOf(bare))
+	if errors.Is(err, filelock.ErrBusy) {
 		return false, nil
 	}
 	if err != nil {
@@ -166,7 +166,7 @@ func (s *Source) evict(ctx context.Context, bare string) (removed bool, err erro
 	return true, nil
 }
 
-// clear removes what an earlier process left half made or half removed.
+// clear removes clones that an earlier process left incomplete.
 func (s *Source) clear() error {
 	for _, suffix := range []string{half, gone} {
 		left, err := filepath.Glob(filepath.Join(s.dir, "*.git"+suffix))

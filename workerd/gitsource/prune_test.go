@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/weirbuild/weir/workerd/filelock"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -28,7 +29,7 @@ func (s *server) noisy(t *testing.T, name string) (url, commit string) {
 }
 
 // fetches says whether a checkout had to fetch.
-func (b *bench) fetches(t *testing.T, s *server, url, commit string) bool {
+func (b *fixture) fetches(t *testing.T, s *server, url, commit string) bool {
 	t.Helper()
 	before := s.fetches.Load()
 	b.mustCheckout(t, url, commit)
@@ -36,7 +37,7 @@ func (b *bench) fetches(t *testing.T, s *server, url, commit string) bool {
 }
 
 func TestPrunesWhatWasUsedLongestAgo(t *testing.T) {
-	s, b := newServer(t), newLimitedBench(t, 3*noisySize)
+	s, b := newServer(t), newLimitedFixture(t, 3*noisySize)
 	url := map[string]string{}
 	commit := map[string]string{}
 	for _, name := range []string{"a", "b", "c"} {
@@ -69,11 +70,11 @@ func TestPrunesWhatWasUsedLongestAgo(t *testing.T) {
 // The clone of a job that is still being packed from, and the newest, stay however
 // small the limit is.
 func TestPrunesNothingThatIsUsed(t *testing.T) {
-	s, b := newServer(t), newLimitedBench(t, 1)
+	s, b := newServer(t), newLimitedFixture(t, 1)
 	usedURL, usedCommit := s.noisy(t, "used")
 	b.mustCheckout(t, usedURL, usedCommit)
 	used := b.cloneOf(Request{URL: usedURL, Commits: []string{usedCommit}}, nil)
-	unlock, err := used.lock(t.Context(), shared)
+	unlock, err := used.lock(t.Context(), filelock.Shared)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,20 +101,20 @@ func TestPrunesNothingThatIsUsed(t *testing.T) {
 
 // A disk that clones have filled recovers: those used longest ago go until there is
 // room, and none that is in use.
-func TestClonesMakeRoom(t *testing.T) {
-	s, b := newServer(t), newLimitedBench(t, 0)
+func TestPruneUntil(t *testing.T) {
+	s, b := newServer(t), newLimitedFixture(t, 0)
 	url, commit := map[string]string{}, map[string]string{}
 	for _, name := range []string{"used", "old", "new"} {
 		url[name], commit[name] = s.noisy(t, name)
 		b.mustCheckout(t, url[name], commit[name])
 	}
-	unlock, err := b.cloneOf(Request{URL: url["used"], Commits: []string{commit["used"]}}, nil).lock(t.Context(), shared)
+	unlock, err := b.cloneOf(Request{URL: url["used"], Commits: []string{commit["used"]}}, nil).lock(t.Context(), filelock.Shared)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer unlock()
 	has := func(name string) bool {
-		return b.Keeps(b.Clone(Request{URL: url[name], Commits: []string{commit[name]}}))
+		return b.HasClone(b.Clone(Request{URL: url[name], Commits: []string{commit[name]}}))
 	}
 	for _, step := range []struct {
 		unused time.Duration
@@ -124,7 +125,7 @@ func TestClonesMakeRoom(t *testing.T) {
 		{0, "old", []string{"used", "new"}},
 		{0, "used", []string{"used"}},
 	} {
-		if err := b.MakeRoom(t.Context(), step.unused, func() bool { return !has(step.until) }); err != nil {
+		if err := b.PruneUntil(t.Context(), step.unused, func() bool { return !has(step.until) }); err != nil {
 			t.Fatal(err)
 		}
 		var left []string
@@ -142,7 +143,7 @@ func TestClonesMakeRoom(t *testing.T) {
 // Clones that are pruned under jobs that wait for them, fetch and pack: every
 // checkout is whole all the same.
 func TestPrunesAmongManyJobs(t *testing.T) {
-	s, b := newServer(t), newLimitedBench(t, 1)
+	s, b := newServer(t), newLimitedFixture(t, 1)
 	var urls, commits []string
 	for _, name := range []string{"a", "b", "c"} {
 		url, commit := s.noisy(t, name)
@@ -170,7 +171,7 @@ func TestPrunesAmongManyJobs(t *testing.T) {
 }
 
 func TestStartRemovesHalfClones(t *testing.T) {
-	s, b := newServer(t), newLimitedBench(t, 0)
+	s, b := newServer(t), newLimitedFixture(t, 0)
 	url, commit := s.noisy(t, "a")
 	b.mustCheckout(t, url, commit)
 	bare := b.cloneOf(Request{URL: url, Commits: []string{commit}}, nil).bare

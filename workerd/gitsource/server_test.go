@@ -1,6 +1,9 @@
 package gitsource
 
 import (
+	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -17,9 +20,19 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
+// runner runs the commands of all tests.
+var runner *supervise.Runner
+
 func TestMain(m *testing.M) {
 	supervise.Main()
-	os.Exit(m.Run())
+	var err error
+	if runner, err = supervise.New(context.Background()); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	code := m.Run()
+	runner.Close()
+	os.Exit(code)
 }
 
 // server serves bare repositories over HTTP with git's own program.
@@ -42,7 +55,15 @@ func newServer(t *testing.T) *server {
 
 func (s *server) serve(w http.ResponseWriter, r *http.Request) {
 	if strings.HasSuffix(r.URL.Path, "/git-upload-pack") {
-		s.fetches.Add(1)
+		body, err := io.ReadAll(r.Body)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		if !bytes.Contains(body, []byte("command=ls-refs")) { // which only asks for names
+			s.fetches.Add(1)
+		}
 	}
 	if before := s.before.Load(); before != nil {
 		(*before)(w, r)
@@ -83,14 +104,21 @@ type repo struct {
 func (s *server) repo(t *testing.T, name string) *repo {
 	t.Helper()
 	r := &repo{t: t, url: s.URL + "/" + name + ".git", work: t.TempDir(), bare: filepath.Join(s.root, name+".git")}
-	r.git("init", "--quiet", "--bare", "--initial-branch=main", r.bare)
-	r.git("init", "--quiet", "--initial-branch=main", ".")
+	r.git("init", "--quiet", "--bare", "--template=", "--initial-branch=main", r.bare)
+	r.git("init", "--quiet", "--template=", "--initial-branch=main", ".")
 	return r
 }
 
 func (r *repo) git(args ...string) string {
 	r.t.Helper()
+	return r.feed(nil, args...)
+}
+
+// feed runs git with an input.
+func (r *repo) feed(input io.Reader, args ...string) string {
+	r.t.Helper()
 	cmd := exec.Command("git", args...)
+	cmd.Stdin = input
 	cmd.Dir = r.work
 	cmd.Env = append(os.Environ(), "GIT_CONFIG_NOSYSTEM=1", "GIT_CONFIG_GLOBAL=/dev/null", "GIT_AUTHOR_NAME=a", "GIT_AUTHOR_EMAIL=a@b",
 		"GIT_COMMITTER_NAME=a", "GIT_COMMITTER_EMAIL=a@b", "GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=maintenance.auto", "GIT_CONFIG_VALUE_0=false")
@@ -118,12 +146,29 @@ func (r *repo) commit(files ...string) string {
 	}
 	r.git("add", "--all", ".")
 	r.git("commit", "--quiet", "--allow-empty", "--message", fmt.Sprintf("change %.200q", files))
-	return r.git("rev-parse", "HEAD")
+	return r.head()
+}
+
+// head is the worktree's commit. Its refs are read and written as files: each program
+// that is started takes longer than what it does.
+func (r *repo) head() string {
+	r.t.Helper()
+	text, err := os.ReadFile(filepath.Join(r.work, ".git", "HEAD"))
+	if ref, on := strings.CutPrefix(string(text), "ref: "); on && err == nil {
+		text, err = os.ReadFile(filepath.Join(r.work, ".git", strings.TrimSpace(ref)))
+	}
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return strings.TrimSpace(string(text))
 }
 
 func (r *repo) push(ref string) {
 	r.t.Helper()
-	r.git("--git-dir="+r.bare, "update-ref", ref, r.git("rev-parse", "HEAD"))
+	file := filepath.Join(r.bare, ref)
+	if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(r.head()+"\n"), 0o644)); err != nil {
+		r.t.Fatal(err)
+	}
 }
 
 // pushed commits files on the main branch and publishes them.

@@ -11,42 +11,42 @@ import (
 	"strings"
 )
 
-// withoutHistory is the clone of the same repository that has commits without their
-// history: a job that needs that must never find one of them.
+// withoutHistory returns the clone for jobs that need no history. It is separate, so that other
+// jobs never find a commit without history.
 func (c *clone) withoutHistory() *clone {
 	own := *c
 	own.shallow, own.bare = true, strings.TrimSuffix(c.bare, ".git")+"-shallow.git"
 	return &own
 }
 
-// errWhole says that a server gives no commit without its history.
+// errWhole says that the server does not send commits without their history.
 var errWhole = errors.New("the server gives whole histories only")
 
-// depth is how much of a history to fetch. A server may be a shallow clone itself, as
-// CI systems make them: it gives what it has, and more once it has more.
+// depth returns how much history to fetch. The server's repository may be a shallow clone, as
+// CI systems make them. It then sends what it has.
 func (c *clone) depth() []string {
 	switch {
 	case c.shallow:
 		return []string{"--depth=1"}
 	case c.cut():
-		return []string{"--update-shallow", "--depth=2147483647"} // git's word for all there is
+		return []string{"--update-shallow", "--depth=2147483647"} // for git, this means everything
 	}
 	return []string{"--update-shallow"}
 }
 
-// cut says whether the clone lacks a part of some history.
+// cut reports whether any history in the clone is incomplete.
 func (c *clone) cut() bool {
 	_, err := os.Stat(filepath.Join(c.bare, "shallow"))
 	return err == nil
 }
 
-// markEnds tells the repository at gitDir where the history of commits ends before its
-// beginning. It may know of others.
-func (c *clone) markEnds(ctx context.Context, commits []string, gitDir string) error {
-	ends := commits // whatever their parents are, they are not here
+// markEnds tells the repository at gitDir where its history is cut off: that of the request's
+// commits and, with tags, that of all tags.
+func (c *clone) markEnds(ctx context.Context, tags bool, gitDir string) error {
+	ends := c.commits // their parents are never in this clone
 	if !c.shallow {
 		var err error
-		if ends, err = c.ends(ctx, commits); err != nil || len(ends) == 0 {
+		if ends, err = c.ends(ctx, tags); err != nil || len(ends) == 0 {
 			return err
 		}
 	}
@@ -61,8 +61,8 @@ func (c *clone) markEnds(ctx context.Context, commits []string, gitDir string) e
 	return nil
 }
 
-// ends lists the commits in the history of others whose parents the clone lacks.
-func (c *clone) ends(ctx context.Context, commits []string) ([]string, error) {
+// ends returns the commits in this history whose parents are missing.
+func (c *clone) ends(ctx context.Context, tags bool) ([]string, error) {
 	text, err := os.ReadFile(filepath.Join(c.bare, "shallow"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -71,7 +71,11 @@ func (c *clone) ends(ctx context.Context, commits []string) ([]string, error) {
 		return nil, fmt.Errorf("read where the history ends: %w", err)
 	}
 	lacking := strings.Fields(string(text))
-	first, ok, err := c.read(ctx, append([]string{"rev-list", "--max-parents=0", "--end-of-options"}, commits...)...)
+	args := []string{"rev-list", "--max-parents=0"}
+	if tags {
+		args = append(args, "--tags")
+	}
+	first, ok, err := c.read(ctx, slices.Concat(args, []string{"--end-of-options"}, c.commits)...)
 	if err != nil {
 		return nil, err
 	}

@@ -1,8 +1,8 @@
 package gitsource
 
 import (
+	"bytes"
 	"crypto/rand"
-	"encoding/hex"
 	"fmt"
 	"net/http"
 	"os"
@@ -31,16 +31,22 @@ func (c counter) Write(p []byte) (int, error) {
 	return c.ResponseWriter.Write(p)
 }
 
-// longHistory is a repository of many commits, each of which has replaced a file of
-// some kilobytes. It gives the last two.
+// longHistory is a repository of 30 commits, each of which has replaced a file of some
+// kilobytes. It gives the last two.
 func longHistory(t *testing.T, s *server) (r *repo, before, last string) {
+	t.Helper()
 	r = s.repo(t, "long")
+	var commits bytes.Buffer
 	for i := range 30 {
 		b := make([]byte, 10_000)
 		_, _ = rand.Read(b) // never fails
-		before, last = last, r.pushed("file", hex.EncodeToString(b), "number", fmt.Sprint(i))
+		fmt.Fprintf(&commits, "commit refs/heads/main\ncommitter a <a@b> %d +0000\ndata 4\nnext\n", 1e9+i)
+		fmt.Fprintf(&commits, "M 100644 inline file\ndata %d\n%x\nM 100644 inline number\ndata 2\n%02d\n", 2*len(b), b, i)
 	}
-	return r, before, last
+	r.feed(&commits, "--git-dir="+r.bare, "-c", "fastimport.unpackLimit=0", "fast-import", "--quiet")
+	last = r.git("--git-dir="+r.bare, "rev-parse", "main")
+	r.git("reset", "--quiet", "--hard", last)
+	return r, r.git("rev-parse", "HEAD~"), last
 }
 
 func in(t *testing.T, dir string, args ...string) string {
@@ -56,11 +62,12 @@ func in(t *testing.T, dir string, args ...string) string {
 // A job that nobody will ask for its history costs a small part of that; one that
 // needs it gets all of it afterwards.
 func TestACommitWithoutItsHistory(t *testing.T) {
+	const names = 500 // bytes: the server is asked for its tags each time
 	s := newServer(t)
 	r, before, last := longHistory(t, s)
 	sent := s.counted()
-	b := newBench(t)
-	b.bare = true
+	b := newFixture(t)
+	b.bare, b.tags = true, true
 	dir, _ := b.mustCheckout(t, r.url, before)
 	wantFile(t, dir, "number", "28")
 	alone := sent.Swap(0)
@@ -71,7 +78,7 @@ func TestACommitWithoutItsHistory(t *testing.T) {
 	dir, _ = b.mustCheckout(t, r.url, last)
 	wantFile(t, dir, "number", "29")
 	next := sent.Swap(0)
-	if b.mustCheckout(t, r.url, before); sent.Load() != 0 {
+	if b.mustCheckout(t, r.url, before); sent.Load() > names {
 		t.Errorf("%d bytes for a commit that was fetched before", sent.Load())
 	}
 
@@ -86,7 +93,7 @@ func TestACommitWithoutItsHistory(t *testing.T) {
 		t.Errorf("a commit alone took %d bytes, the next one %d, the whole history %d", alone, next, whole)
 	}
 	b.bare = true
-	if b.mustCheckout(t, r.url, before); sent.Load() != 0 {
+	if b.mustCheckout(t, r.url, before); sent.Load() > names {
 		t.Errorf("%d bytes for a commit that the whole clone has", sent.Load())
 	}
 }
@@ -96,7 +103,7 @@ func TestAServerThatGivesNoCommitAlone(t *testing.T) {
 	s := newServer(t)
 	r, before, _ := longHistory(t, s)
 	s.newest.Store(false)
-	b := newBench(t)
+	b := newFixture(t)
 	b.bare = true
 	dir, _ := b.mustCheckout(t, r.url, before)
 	wantFile(t, dir, "number", "28")
@@ -111,7 +118,7 @@ func TestAMergeNeedsTheHistory(t *testing.T) {
 	r.git("checkout", "--quiet", "-b", "side", last+"~3")
 	side := r.commit("other", "from the side")
 	r.push("refs/heads/side")
-	b := newBench(t)
+	b := newFixture(t)
 	b.bare = true
 	dir, _ := b.mustCheckout(t, r.url, last, side)
 	wantFile(t, dir, "number", "29")
@@ -136,11 +143,14 @@ func (r *repo) serveShallow(depth string) {
 func TestAServerThatIsAShallowClone(t *testing.T) {
 	for _, newest := range []bool{true, false} {
 		for _, bare := range []bool{false, true} {
+			if bare && !newest {
+				continue // whole histories are fetched then, as without bare
+			}
 			t.Run(fmt.Sprintf("protocol 2 is %v, bare is %v", newest, bare), func(t *testing.T) {
-				s, b := newServer(t), newBench(t)
+				s, b := newServer(t), newFixture(t)
 				r, _, last := longHistory(t, s)
 				s.newest.Store(newest)
-				b.bare = bare
+				b.bare, b.tags = bare, !bare
 				history := func(commit, want string) {
 					t.Helper()
 					dir, _ := b.mustCheckout(t, r.url, commit)
@@ -171,14 +181,14 @@ func TestAServerThatIsAShallowClone(t *testing.T) {
 
 // A merge needs more than the ends of two histories, and finds it once it is there.
 func TestAMergeFromAShallowClone(t *testing.T) {
-	s, b := newServer(t), newBench(t)
+	s, b := newServer(t), newFixture(t)
 	r, _, last := longHistory(t, s)
 	r.git("checkout", "--quiet", "-b", "side", last+"~3")
 	side := r.commit("other", "from the side")
 	r.push("refs/heads/side")
 	r.serveShallow("2")
 	_, _, err := b.checkout(t.Context(), r.url, last, side)
-	wantFailure(t, err, "only the end of their history", "--unshallow")
+	wantFailure(t, err, "shallow clone without their common history", "--unshallow")
 	r.serveShallow("10")
 	dir, _ := b.mustCheckout(t, r.url, last, side)
 	wantFile(t, dir, "number", "29")

@@ -1,16 +1,16 @@
-// Package gitsource makes the private checkout of a job: one commit, with others
-// merged onto it, and its submodules.
+// Package gitsource makes a job's checkout: one commit, with others merged into it, and its
+// submodules.
 //
-// It promises that what it fetches once it keeps, in one bare clone for each
-// repository (and one of commits alone, for jobs that need no history), that such a
-// clone repairs itself after a crash at any moment, and that a checkout shares
-// nothing with it. Clones keep a limit together: the ones used longest ago go first,
-// and none that is in use. What a repository contains is handled with the job's
-// rights only; the worker's own rights fetch and pack, in clones that no job can read
-// or write, where no hook, filter or configuration of a repository is ever looked at.
+// Fetched commits stay in a bare clone for each repository. Jobs that need no history use a
+// second clone. Clones repair themselves after a crash. Together they stay within a limit: the
+// least recently used ones are removed, but none that is in use.
 //
-// It refuses addresses and commits that Validate refuses. It keeps no checkout, and
-// no credentials: git reads them where the operator has put them.
+// A checkout shares no files with a clone. The worker's rights are only used to fetch and pack,
+// in clones that no job can access and without hooks, filters or configuration from a
+// repository. Everything else runs with the job's rights.
+//
+// The package refuses sources that Validate refuses. It stores no credentials: git reads them
+// where the operator has put them.
 package gitsource
 
 import (
@@ -26,30 +26,36 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weirbuild/weir/workerd/outage"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// Config is what a Source needs.
+// Config configures a Source.
 type Config struct {
-	Dir     string // the clones; made with mode 0700, used by this worker only
+	Dir     string // directory of the clones; created with mode 0700, used only by this worker
 	Runner  *supervise.Runner
 	JobUser *supervise.User // nil: jobs run as the worker's own user
-	Env     []string        // "NAME=value" for every git that fetches: proxies, SSH_AUTH_SOCK
-	// Credentials is a file with the credentials of hosts, for the worker's fetches;
-	// "": there are none. See checkCredentials.
+	Env     []string        // variables "NAME=value" for fetches, such as proxies and SSH_AUTH_SOCK
+	// Credentials is a file with credentials for the worker's fetches, or "". See
+	// checkCredentials.
 	Credentials string
-	Limit       int64        // bytes of all clones that are not in use; 0: none
-	Log         hclog.Logger // nil: nothing is logged
+	Limit       int64         // total size of all unused clones, in bytes; 0: no limit
+	Outage      outage.Waiter // waits for unavailable git servers
+	Log         hclog.Logger  // nil: nothing is logged
 	Metrics     prometheus.Registerer
 }
 
 // Request is the source of one job.
 type Request struct {
 	URL     string
-	Commits []string // the first is checked out, the others are merged onto it
-	// Bare says that nobody will look at the history: it need not be fetched, unless
-	// a merge needs it.
+	Commits []string // the first is checked out, the others are merged into it
+	// Bare says that the job does not need the history. It is fetched only if a merge needs it.
 	Bare bool
+	// Tags says that the job may look at tags. The checkout gets the tags that the server has
+	// now or, with Bare, those of its commits.
+	Tags bool
+
+	submodule bool // it is a submodule
 }
 
 // Source makes checkouts, several at the same time.
@@ -62,17 +68,19 @@ type Source struct {
 	limit   int64
 
 	credentials string
+	outage      outage.Waiter
+	lfs         bool // git-lfs is installed
 
 	log     hclog.Logger
 	metrics *metrics
 
-	pruning sync.Mutex // held by the one that measures and removes clones
+	pruning sync.Mutex // held to measure and remove clones
 }
 
-// New makes the directory of the clones, checks that git is there, and prunes
-// what is over the limit.
+// New creates the directory of the clones, checks that git is installed, and prunes clones
+// above the limit.
 func New(ctx context.Context, c Config) (*Source, error) {
-	s := &Source{dir: c.Dir, run: c.Runner, jobUser: c.JobUser, env: c.Env, limit: c.Limit, credentials: c.Credentials, log: c.Log, metrics: newMetrics(c.Metrics)}
+	s := &Source{dir: c.Dir, run: c.Runner, jobUser: c.JobUser, env: c.Env, limit: c.Limit, credentials: c.Credentials, outage: c.Outage, log: c.Log, metrics: newMetrics(c.Metrics)}
 	if s.log == nil {
 		s.log = hclog.NewNullLogger()
 	}
@@ -85,7 +93,11 @@ func New(ctx context.Context, c Config) (*Source, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find git: %w; install git %s or later", err, oldest)
 	}
-	s.path = filepath.Dir(git) + ":/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+	s.path = filepath.Dir(git)
+	if program, err := exec.LookPath("git-lfs"); err == nil {
+		s.lfs, s.path = true, s.path+":"+filepath.Dir(program)
+	}
+	s.path += ":/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 	if err := s.checkVersion(ctx); err != nil {
 		return nil, err
 	}
@@ -101,7 +113,7 @@ func New(ctx context.Context, c Config) (*Source, error) {
 	return s, s.prune(ctx)
 }
 
-// oldest is the first git whose configuration we can give by the environment alone.
+// oldest is the first version of git that reads its whole configuration from the environment.
 const oldest = "2.32"
 
 func (s *Source) checkVersion(ctx context.Context) error {
@@ -119,11 +131,12 @@ func (s *Source) checkVersion(ctx context.Context) error {
 	return nil
 }
 
-// Prepare fetches what is missing and makes dir: a repository that holds the
-// commits and their history, those of its submodules, and no files yet. Only the worker may be able to
-// reach dir meanwhile: hand it to the job's user afterwards, then call Checkout.
+// Prepare fetches what is missing and creates the repository dir with the commits, their
+// history and their submodules, but without a working tree. Only the worker may have access to
+// dir. Afterwards, give dir to the job's user and call Checkout.
 //
-// A *Failure is the source's fault, any other error this machine's or the network's.
+// A *Failure means that the source is at fault, and an *outage.Error that a server stayed
+// unavailable. Any other error is this machine's.
 func (s *Source) Prepare(ctx context.Context, r Request, dir string, log io.Writer) error {
 	if err := Validate(r.URL, r.Commits); err != nil {
 		return failure("%s", err)
@@ -133,9 +146,9 @@ func (s *Source) Prepare(ctx context.Context, r Request, dir string, log io.Writ
 	if !d.fetched {
 		return err
 	}
-	// The job has what it needs: a cache that cannot be pruned is not its trouble.
+	// The job has what it needs, so a failure to prune must not fail it.
 	if e := s.prune(ctx); e != nil && ctx.Err() == nil {
-		s.log.Warn("git clones could not be pruned", "error", e)
+		s.log.Warn("could not prune git clones", "error", e)
 	}
 	return err
 }

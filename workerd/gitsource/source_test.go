@@ -14,41 +14,39 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/workerd/outage"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 const nobody = 65534
 
-// bench is a Source with room for checkouts.
-type bench struct {
+// fixture is a Source with room for checkouts.
+type fixture struct {
 	*Source
 	work  string
 	count atomic.Int64
 	bare  bool // no checkout needs its history
+	tags  bool // with the server's tags, for which each checkout starts eight more processes
 }
 
-func newBench(t *testing.T) *bench {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	return newLimitedBench(t, 0)
+	return newLimitedFixture(t, 0)
 }
 
-func newLimitedBench(t *testing.T, limit int64) *bench {
+func newLimitedFixture(t *testing.T, limit int64) *fixture {
 	t.Helper()
-	runner, err := supervise.New(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(runner.Close)
 	base := t.TempDir()
 	for _, dir := range []string{base, filepath.Dir(base)} {
 		if err := os.Chmod(dir, 0o711); err != nil {
 			t.Fatal(err)
 		}
 	}
-	c := Config{Dir: filepath.Join(base, "clones"), Runner: runner, Limit: limit}
+	c := Config{Dir: filepath.Join(base, "clones"), Runner: runner, Limit: limit, Outage: outage.Waiter{Limit: time.Millisecond}}
 	if os.Geteuid() == 0 {
 		c.JobUser = &supervise.User{Name: "nobody", UID: nobody, GID: nobody}
 	}
@@ -56,7 +54,7 @@ func newLimitedBench(t *testing.T, limit int64) *bench {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &bench{Source: s, work: filepath.Join(base, "work")}
+	b := &fixture{Source: s, work: filepath.Join(base, "work")}
 	if err := os.Mkdir(b.work, 0o711); err != nil {
 		t.Fatal(err)
 	}
@@ -64,9 +62,9 @@ func newLimitedBench(t *testing.T, limit int64) *bench {
 }
 
 // checkout does what an executor does, and returns the checkout's directory.
-func (b *bench) checkout(ctx context.Context, url string, commits ...string) (dir, log string, err error) {
+func (b *fixture) checkout(ctx context.Context, url string, commits ...string) (dir, log string, err error) {
 	var out bytes.Buffer
-	r := Request{URL: url, Commits: commits, Bare: b.bare}
+	r := Request{URL: url, Commits: commits, Bare: b.bare, Tags: b.tags}
 	attempt := filepath.Join(b.work, fmt.Sprint(b.count.Add(1)))
 	dir = filepath.Join(attempt, "checkout")
 	if err := os.Mkdir(attempt, 0o700); err != nil {
@@ -87,7 +85,7 @@ func (b *bench) checkout(ctx context.Context, url string, commits ...string) (di
 	return dir, out.String(), err
 }
 
-func (b *bench) mustCheckout(t *testing.T, url string, commits ...string) (dir, log string) {
+func (b *fixture) mustCheckout(t *testing.T, url string, commits ...string) (dir, log string) {
 	t.Helper()
 	dir, log, err := b.checkout(t.Context(), url, commits...)
 	if err != nil {
@@ -128,7 +126,7 @@ func head(t *testing.T, dir string) string {
 }
 
 func TestFetchesOnlyWhatIsMissing(t *testing.T) {
-	s, b := newServer(t), newBench(t)
+	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	first := r.pushed("file", "one")
 	second := r.pushed("file", "two", "dir/other", "x")
@@ -157,7 +155,7 @@ func TestFetchesOnlyWhatIsMissing(t *testing.T) {
 func TestFetchesByHashOrLooksEverywhere(t *testing.T) {
 	for _, newest := range []bool{true, false} {
 		t.Run(fmt.Sprintf("protocol 2 is %v", newest), func(t *testing.T) {
-			s, b := newServer(t), newBench(t)
+			s, b := newServer(t), newFixture(t)
 			s.newest.Store(newest)
 			r := s.repo(t, "project")
 			hidden := r.pushed("file", "below a branch")
@@ -177,7 +175,7 @@ func TestFetchesByHashOrLooksEverywhere(t *testing.T) {
 }
 
 func TestMergesOntoTheFirst(t *testing.T) {
-	s, b := newServer(t), newBench(t)
+	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	base := r.pushed("a", "1\n", "b", "1\n")
 	main := r.pushed("a", "2\n")
@@ -208,7 +206,7 @@ func TestMergesOntoTheFirst(t *testing.T) {
 }
 
 func TestCheckoutIsPrivate(t *testing.T) {
-	s, b := newServer(t), newBench(t)
+	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	commit := r.pushed("file", "one")
 	dir, _ := b.mustCheckout(t, r.url, commit)
@@ -246,7 +244,7 @@ func TestCheckoutIsPrivate(t *testing.T) {
 
 // Checkouts may be on another disk than the clones.
 func TestACheckoutOnAnotherDisk(t *testing.T) {
-	s, b := newServer(t), newBench(t)
+	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	work, err := os.MkdirTemp("/dev/shm", "weir-test-")
 	if err != nil {
@@ -262,7 +260,8 @@ func TestACheckoutOnAnotherDisk(t *testing.T) {
 }
 
 func TestWhoIsToBlame(t *testing.T) {
-	s, b := newServer(t), newBench(t)
+	s, b := newServer(t), newFixture(t)
+	b.tags = true
 	r := s.repo(t, "project")
 	commit := r.pushed("file", "x")
 	_, _, err := b.checkout(t.Context(), s.URL+"/no-such.git", commit)
@@ -276,7 +275,7 @@ func TestWhoIsToBlame(t *testing.T) {
 		handler := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(answer) })
 		s.before.Store(&handler)
 		_, _, err := b.checkout(t.Context(), r.url, commit)
-		if failure := (*Failure)(nil); err == nil || errors.As(err, &failure) {
+		if away, ok := errors.AsType[*outage.Error](err); !ok || away.Service != "git server "+strings.TrimPrefix(s.URL, "http://") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -293,14 +292,17 @@ func TestWhoIsToBlame(t *testing.T) {
 	later := r.pushed("file", "y")
 	s.Close()
 	_, log, err := b.checkout(t.Context(), r.url, later)
-	if failure := (*Failure)(nil); err == nil || errors.As(err, &failure) || !strings.Contains(err.Error(), r.url) {
+	if _, away := errors.AsType[*outage.Error](err); !away {
 		t.Errorf("a server that is down: %v; log %q", err, log)
 	}
-	b.mustCheckout(t, r.url, commit) // what is there needs no server
+	_, log = b.mustCheckout(t, r.url, commit) // what is there needs no server
+	if !strings.Contains(log, "may be out of date, as the server could not be asked") {
+		t.Errorf("log %q", log)
+	}
 }
 
 func TestManyAtOnceFetchOnce(t *testing.T) {
-	s, b := newServer(t), newBench(t)
+	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	commit := r.pushed("file", "x")
 	var group errgroup.Group

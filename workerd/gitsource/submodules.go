@@ -10,17 +10,16 @@ import (
 	"strings"
 )
 
-// submodule is what a repository says of one of its submodules. None of it is to be
-// trusted.
+// submodule is an entry of .gitmodules. All its values are untrusted.
 type submodule struct {
 	name, path, url string
-	commits         []string // one, or more where commits are merged
-	shallow         bool     // nobody needs its history
-	left            bool     // git leaves it out
+	commits         []string // one, or more if commits are merged
+	shallow         bool     // the job needs no history
+	left            bool     // git skips it
 }
 
-// submodules lists those of some commits. What it does not understand it leaves to
-// git, which says in the checkout what is wrong.
+// submodules returns the submodules of some commits. It skips entries that it does not
+// understand; git reports them during the checkout.
 func (c *clone) submodules(ctx context.Context, commits []string) ([]submodule, error) {
 	var all []submodule
 	for _, commit := range commits {
@@ -53,7 +52,7 @@ func (c *clone) submodules(ctx context.Context, commits []string) ([]submodule, 
 	return all, nil
 }
 
-// declared reads a commit's .gitmodules.
+// declared reads the .gitmodules file of a commit.
 func (c *clone) declared(ctx context.Context, commit string) (all []submodule, err error) {
 	text, ok, err := c.read(ctx, "config", "--blob", commit+":.gitmodules", "--null", "--list")
 	if err != nil || !ok {
@@ -64,7 +63,7 @@ func (c *clone) declared(ctx context.Context, commit string) (all []submodule, e
 		key, value, _ := strings.Cut(entry, "\n")
 		key, ours := strings.CutPrefix(key, "submodule.")
 		dot := strings.LastIndex(key, ".")
-		if !ours || dot < 0 || seen[key] { // of two values git takes the first
+		if !ours || dot < 0 || seen[key] { // git uses the first of two values
 			continue
 		}
 		seen[key] = true
@@ -91,7 +90,7 @@ func (c *clone) declared(ctx context.Context, commit string) (all []submodule, e
 	return all, nil
 }
 
-// links finds the commits of submodules, by their paths.
+// links returns the commits of submodules by path.
 func (c *clone) links(ctx context.Context, commit string, modules []submodule) (map[string]string, error) {
 	args := []string{"--literal-pathspecs", "ls-tree", "-z", commit, "--"}
 	for _, m := range modules {
@@ -113,10 +112,10 @@ func (c *clone) links(ctx context.Context, commit string, modules []submodule) (
 	return links, nil
 }
 
-// maxText is how much a repository may say of its submodules, in bytes.
+// maxText limits the size of .gitmodules in bytes.
 const maxText = 1 << 20
 
-// read runs git in the clone for all that it prints.
+// read runs git in the clone and returns its output.
 func (c *clone) read(ctx context.Context, args ...string) (text string, ok bool, err error) {
 	var b bounded
 	_, ok, err = c.git(ctx, command{dir: c.dir, args: args, env: []string{"GIT_DIR=" + c.bare}, log: &b})
@@ -127,40 +126,40 @@ type bounded []byte
 
 func (b *bounded) Write(p []byte) (int, error) {
 	if len(*b)+len(p) > maxText {
-		return 0, failure("the repository says more than %d bytes of its submodules", maxText)
+		return 0, failure("the repository's list of submodules is larger than %d bytes", maxText)
 	}
 	*b = append(*b, p...)
 	return len(p), nil
 }
 
-// gitDir is where git looks for the submodule's repository, below the directory of
-// all. Nobody but the worker has written there.
+// gitDir returns the directory where git expects the submodule's repository. Only the worker
+// has written there so far.
 func (m submodule) gitDir(all string) (string, error) {
 	if !filepath.IsLocal(m.name) || filepath.Clean(m.name) == "." || strings.Contains(m.name, `\`) {
-		return "", failure("%q is no name for a submodule", m.name)
+		return "", failure("%q is not a valid name for a submodule", m.name)
 	}
 	for part := range strings.SplitSeq(m.name, "/") {
 		if len(part) > 200 || len(m.name) > 1000 {
-			return "", failure("its name has %d bytes: that is too long", len(m.name))
+			return "", failure("its name is too long: %d bytes", len(m.name))
 		}
 	}
 	dir := filepath.Join(all, m.name)
 	for d := filepath.Dir(dir); d != all; d = filepath.Dir(d) {
 		if _, err := os.Lstat(filepath.Join(d, "HEAD")); err == nil {
-			return "", failure("its repository would be in that of another submodule: give it another name than %q", m.name)
+			return "", failure("its repository would be inside that of another submodule: rename it from %q", m.name)
 		}
 	}
 	return dir, nil
 }
 
-// shortSSH is ssh's own way to name a repository: USER@HOST:PATH.
+// shortSSH matches ssh's own form of an address: USER@HOST:PATH.
 var shortSSH = regexp.MustCompile(`^(?:[A-Za-z0-9_][A-Za-z0-9_.-]*@)?[A-Za-z0-9][A-Za-z0-9.-]*:[^:/\s"\\-][^:\s"\\]*$`)
 
-// webUser is a user in the address of a web server. It names no repository, and which
-// user the worker is there is the worker's matter.
+// webUser matches a user in the address of a web server. The worker uses its own credentials
+// instead.
 var webUser = regexp.MustCompile(`^(https?://)[^/:@]*@`)
 
-// address is where the submodule of a repository is.
+// address returns the address of a submodule.
 func (m submodule) address(parent string) (string, error) {
 	url := webUser.ReplaceAllString(relativeTo(parent, m.url), "$1")
 	if len(url) <= MaxURL && shortSSH.MatchString(url) {
@@ -172,7 +171,7 @@ func (m submodule) address(parent string) (string, error) {
 	return url, nil
 }
 
-// relativeTo resolves an address that begins with ./ or ../ as git does.
+// relativeTo resolves an address that begins with ./ or ../, as git does.
 func relativeTo(parent, url string) string {
 	if !strings.HasPrefix(url, "./") && !strings.HasPrefix(url, "../") {
 		return url

@@ -11,7 +11,7 @@ import (
 )
 
 func TestSubmodulesRecursively(t *testing.T) {
-	s, b := newServer(t), newBench(t)
+	s, b := newServer(t), newFixture(t)
 	inner, outer, r := s.repo(t, "inner"), s.repo(t, "outer"), s.repo(t, "project")
 	innerHash := inner.pushed("file", "inner")
 	addSubmodule(outer, "deep", inner.url, innerHash)
@@ -40,17 +40,17 @@ func addSubmodule(r *repo, path, url, hash string) {
 }
 
 func TestSubmodulesThatAreNotThere(t *testing.T) {
-	s, b := newServer(t), newBench(t)
+	s, b := newServer(t), newFixture(t)
 	sub, r := s.repo(t, "sub"), s.repo(t, "project")
 	sub.pushed("file", "x")
 	addSubmodule(r, "lib", sub.url, strings.Repeat("e", 40))
 	r.push("refs/heads/main")
-	_, _, err := b.checkout(t.Context(), r.url, r.git("rev-parse", "HEAD"))
+	_, _, err := b.checkout(t.Context(), r.url, r.head())
 	wantFailure(t, err, "submodule lib: commit eee", "does not exist")
 
 	addSubmodule(r, "lib", "http://127.0.0.1:1/nothing.git", strings.Repeat("e", 40))
 	r.push("refs/heads/main")
-	_, _, err = b.checkout(t.Context(), r.url, r.git("rev-parse", "HEAD"))
+	_, _, err = b.checkout(t.Context(), r.url, r.head())
 	var failure *Failure
 	if err == nil || errors.As(err, &failure) {
 		t.Errorf("a submodule's server that is down: %v", err)
@@ -58,7 +58,7 @@ func TestSubmodulesThatAreNotThere(t *testing.T) {
 }
 
 func TestHostileSubmodules(t *testing.T) {
-	s, b := newServer(t), newBench(t)
+	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	victim := r.pushed("file", "x")
 	open := t.TempDir() // anybody may write here, so only git's own rules protect it
@@ -68,22 +68,26 @@ func TestHostileSubmodules(t *testing.T) {
 		}
 	}
 	touched := filepath.Join(open, "touched")
-	for name, c := range map[string]struct{ url, says string }{
+	cases := map[string]struct{ url, says string }{
 		"ext":         {"ext::touch% " + touched, "blank"},
-		"ext, plain":  {"ext::touch", "want a URL"},
-		"file":        {"file://" + filepath.Join(s.root, "project.git"), "want a URL that begins with http://, https://, git://, ssh://"},
-		"path":        {filepath.Join(s.root, "project.git"), "want a URL"},
-		"upload pack": {"--upload-pack=touch", "want a URL"},
-		"ssh option":  {"ssh://-oProxyCommand=touch%20" + touched + "/x", "cannot be read"},
-		"ssh, short":  {"-oProxyCommand=touch:x", "cannot be read"},
-		"fd":          {"fd::17/foo", "want a URL"},
-		"password":    {strings.Replace(r.url, "http://", "http://u:hunter2@", 1), "carries a password"},
-	} {
+		"ext, plain":  {"ext::touch", "use a URL"},
+		"file":        {"file://" + filepath.Join(s.root, "project.git"), "use a URL that begins with http://, https://, git://, ssh://"},
+		"path":        {filepath.Join(s.root, "project.git"), "use a URL"},
+		"upload pack": {"--upload-pack=touch", "use a URL"},
+		"ssh option":  {"ssh://-oProxyCommand=touch%20" + touched + "/x", "not a valid URL"},
+		"ssh, short":  {"-oProxyCommand=touch:x", "not a valid URL"},
+		"fd":          {"fd::17/foo", "use a URL"},
+		"password":    {strings.Replace(r.url, "http://", "http://u:hunter2@", 1), "contains a password"},
+	}
+	commits := map[string]string{}
+	for name, c := range cases {
+		addSubmodule(r, "lib", c.url, victim)
+		commits[name] = r.head()
+	}
+	b.fetchFailing(t, r)
+	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
-			r.t = t
-			addSubmodule(r, "lib", c.url, victim)
-			r.push("refs/heads/main")
-			dir, log, err := b.checkout(t.Context(), r.url, r.git("rev-parse", "HEAD"))
+			dir, log, err := b.checkout(t.Context(), r.url, commits[name])
 			wantFailure(t, err, "submodule lib: ", c.says)
 			if strings.Contains(log+err.Error(), "hunter2") {
 				t.Errorf("a password is shown: %v, log %q", err, log)
@@ -100,32 +104,46 @@ func TestHostileSubmodules(t *testing.T) {
 
 // What a submodule is called, and where it says it is, leads git's own files nowhere.
 func TestHostileNamesOfSubmodules(t *testing.T) {
-	s, b := newServer(t), newBench(t)
+	s, b := newServer(t), newFixture(t)
 	sub, r := s.repo(t, "sub"), s.repo(t, "project")
 	hash := sub.pushed("file", "x")
 	entry := func(name, path string) string {
 		return fmt.Sprintf("[submodule %q]\n\tpath = %s\n\turl = %s\n", name, path, sub.url)
 	}
-	for name, c := range map[string]struct{ config, says string }{
-		"up":          {entry("../../../up", "lib"), "no name for a submodule"},
-		"absolute":    {entry("/tmp/x", "lib"), "no name for a submodule"},
-		"all":         {entry(".", "lib"), "no name for a submodule"},
+	cases := map[string]struct{ config, says string }{
+		"up":          {entry("../../../up", "lib"), "not a valid name for a submodule"},
+		"absolute":    {entry("/tmp/x", "lib"), "not a valid name for a submodule"},
+		"all":         {entry(".", "lib"), "not a valid name for a submodule"},
 		"long":        {entry(strings.Repeat("x", 300), "lib"), "too long"},
-		"in another":  {entry("lib", "lib") + entry("lib/hooks", "other"), "in that of another submodule"},
+		"in another":  {entry("lib", "lib") + entry("lib/hooks", "other"), "inside that of another submodule"},
 		"path up":     {entry("lib", "../lib"), "No url found for submodule path 'lib'"},
 		"not listed":  {entry("x", "x"), "No url found for submodule path 'lib'"},
 		"no config":   {"[submodule", "bad config"},
-		"a long text": {entry("lib", strings.Repeat("x", maxText)), "more than"},
+		"a long text": {entry("lib", strings.Repeat("x", maxText)), "larger than"},
 		"many":        {manyModules(sub.url), "at most 1000"},
-	} {
+	}
+	addSubmodule(r, "other", sub.url, hash)
+	addSubmodule(r, "lib", sub.url, hash)
+	commits := map[string]string{}
+	for name, c := range cases {
+		commits[name] = r.commit(".gitmodules", c.config)
+	}
+	b.fetchFailing(t, r)
+	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
-			r.t = t
-			addSubmodule(r, "other", sub.url, hash)
-			addSubmodule(r, "lib", sub.url, hash)
-			_, _, err := b.checkout(t.Context(), r.url, r.pushed(".gitmodules", c.config))
+			_, _, err := b.checkout(t.Context(), r.url, commits[name])
 			wantFailure(t, err, c.says)
 		})
 	}
+}
+
+// fetchFailing publishes the worktree's commit, whose checkout fails, and fetches it with
+// all before it: a fetch takes longer than the rest of a checkout.
+func (b *fixture) fetchFailing(t *testing.T, r *repo) {
+	t.Helper()
+	r.push("refs/heads/main")
+	_, _, err := b.checkout(t.Context(), r.url, r.head())
+	wantFailure(t, err)
 }
 
 func manyModules(url string) string {
@@ -138,22 +156,23 @@ func manyModules(url string) string {
 
 // A few commits that name each other several times ask for more than anybody can have.
 func TestSubmodulesThatMultiply(t *testing.T) {
-	s, b := newServer(t), newBench(t)
+	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	commit := r.pushed("file", "x")
 	for range maxDepth + 1 {
 		addSubmodule(r, "lib", r.url, commit)
-		commit = r.pushed()
+		commit = r.head()
 	}
+	r.push("refs/heads/main")
 	_, _, err := b.checkout(t.Context(), r.url, commit)
-	wantFailure(t, err, "submodule lib: submodule lib: ", "16 within each other")
+	wantFailure(t, err, "submodule lib: submodule lib: ", "nested at most 16 deep")
 }
 
 // Submodules of a private repository are fetched as it is, and only once. Nothing of
 // what opens them is in the checkout.
 func TestPrivateSubmodules(t *testing.T) {
 	const password = "hunter2-of-git"
-	s, b := newServer(t), newBench(t)
+	s, b := newServer(t), newFixture(t)
 	inner, outer, r := s.repo(t, "inner"), s.repo(t, "outer"), s.repo(t, "project")
 	innerOld := inner.pushed("file", "old")
 	innerHash := inner.pushed("file", "inner")
@@ -219,7 +238,7 @@ func wantNowhere(t *testing.T, secret string, roots ...string) {
 // A merge may mend, move or drop a submodule: what one of its sides needs alone does
 // not matter. A submodule that says so comes without its history.
 func TestSubmodulesOfAMerge(t *testing.T) {
-	s, b := newServer(t), newBench(t)
+	s, b := newServer(t), newFixture(t)
 	sub, r := s.repo(t, "sub"), s.repo(t, "project")
 	sub.pushed("file", "old")
 	hash := sub.pushed("file", "new")
@@ -236,14 +255,14 @@ func TestSubmodulesOfAMerge(t *testing.T) {
 	wantFailure(t, err, "submodule lib: ", "nosuch.git")
 	dir, log := b.mustCheckout(t, r.url, later, mended)
 	wantFile(t, dir, "lib/file", "new")
-	if !strings.Contains(log, "Submodule lib is left out, as the merge may not need it: ") {
+	if !strings.Contains(log, "Leaving out submodule lib, which the merge may not need: ") {
 		t.Errorf("log %q", log)
 	}
 	if n := in(t, filepath.Join(dir, "lib"), "rev-list", "--count", "HEAD"); n != "1" {
 		t.Errorf("%s commits of a submodule without history", n)
 	}
 	_, log, err = b.checkout(t.Context(), r.url, later, broken)
-	wantFailure(t, err, "the log says above which one could not be fetched")
+	wantFailure(t, err, "see above in the log which one could not be fetched")
 	if !strings.Contains(log, "nosuch.git") {
 		t.Errorf("log %q", log)
 	}

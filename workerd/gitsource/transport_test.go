@@ -38,7 +38,7 @@ func listen(t *testing.T, answer func(*net.TCPConn)) (address string) {
 
 // A git daemon serves git:// addresses.
 func TestOverGitsOwnProtocol(t *testing.T) {
-	s, b := newServer(t), newBench(t)
+	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	hidden := r.pushed("file", "one")
 	tip := r.pushed("file", "two")
@@ -104,7 +104,7 @@ func TestAsSomebodyOverSSH(t *testing.T) {
 	if url == "" {
 		t.Skip("TestOverSSH runs it")
 	}
-	b := newBench(t)
+	b := newFixture(t)
 	t.Logf("commands run in a %s", b.run.Mode)
 	dir, _ := b.mustCheckout(t, url, os.Getenv(sshCommit))
 	wantFile(t, dir, "file", "over ssh")

@@ -1,12 +1,9 @@
-// Package health tries out, now and then, whether a worker can still build: a trivial
-// build of each kind of job that it takes.
+// Package health regularly runs a trivial build of each kind of job that a worker
+// accepts, to detect a worker that cannot build.
 //
-// It promises that asking for the result never waits for a build, that kinds are tried
-// one after another, each within a limit of time, and that a kind which fails is tried
-// again more often, so that a worker goes on soon after it was mended.
-//
-// It refuses to mend anything, and to say what follows from a failure: the worker
-// decides.
+// Builds run one at a time, each with a time limit. After a failure the next check comes
+// sooner, so that a repaired worker is back quickly. Reading the result never waits. The
+// worker decides what follows from a failure.
 package health
 
 import (
@@ -21,10 +18,9 @@ import (
 )
 
 const (
-	// limit is how long a trivial build may take. A machine that is merely busy
-	// needs seconds.
+	// limit is how long a trivial build may take. Even a busy machine needs only seconds.
 	limit = 2 * time.Minute
-	// retry is how soon a check is repeated that found something broken.
+	// retry is how soon a failed check is repeated.
 	retry = 15 * time.Second
 )
 
@@ -34,16 +30,16 @@ type Kind struct {
 	Build func(context.Context) error
 }
 
-// Config is what a Checker needs.
+// Config holds a Checker's settings.
 type Config struct {
 	Every      time.Duration // between two checks; 0: there are none
 	Kinds      []Kind
-	Changed    func() // called when Why answers something else; must not wait
+	Changed    func() // called when Why returns something new; must not block
 	Log        hclog.Logger
 	Registerer prometheus.Registerer // nil: none
 }
 
-// Checker checks one worker.
+// Checker runs the health checks of one worker.
 type Checker struct {
 	cfg    Config
 	passed *prometheus.GaugeVec
@@ -53,24 +49,24 @@ type Checker struct {
 	why string
 }
 
-// New makes a checker, whose first check is Run's.
+// New returns a checker. Run does the first check.
 func New(c Config) *Checker {
 	h := &Checker{cfg: c, passed: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-		Name: "weir_worker_health_check_passed", Help: "1 if the latest trivial build of a kind of job succeeded, else 0."}, []string{"kind"}),
+		Name: "weir_worker_health_check_passed", Help: "1 if the latest health check for this kind of job passed, else 0."}, []string{"kind"}),
 		took: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "weir_worker_health_check_seconds", Help: "Time that the latest trivial build of a kind of job took."}, []string{"kind"})}
+			Name: "weir_worker_health_check_seconds", Help: "Duration of the latest health check for this kind of job."}, []string{"kind"})}
 	if c.Registerer != nil {
 		c.Registerer.MustRegister(h.passed, h.took)
 	}
 	if h.checks() {
-		h.why = "its first health check has not ended yet"
+		h.why = "the first health check is still running"
 	}
 	return h
 }
 
 func (h *Checker) checks() bool { return h.cfg.Every > 0 && len(h.cfg.Kinds) > 0 }
 
-// Why says what the latest check found broken; "" when nothing was.
+// Why says what the latest check found broken; "" if it found nothing.
 func (h *Checker) Why() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -100,8 +96,8 @@ func (h *Checker) Run(ctx context.Context) {
 	}
 }
 
-// check tries every kind, and says what the first one that fails says. ended is true
-// where ctx has ended, which is no failure.
+// check tries every kind and returns the first failure. ended is true if ctx ended, which
+// is not a failure.
 func (h *Checker) check(ctx context.Context) (why string, ended bool) {
 	for _, k := range h.cfg.Kinds {
 		begun := time.Now()
@@ -115,16 +111,16 @@ func (h *Checker) check(ctx context.Context) (why string, ended bool) {
 			continue
 		}
 		h.passed.WithLabelValues(k.Name).Set(0)
-		h.cfg.Log.Debug("a health check failed", "kind", k.Name, "error", err)
+		h.cfg.Log.Debug("health check failed", "kind", k.Name, "error", err)
 		if why == "" {
-			why = fmt.Sprintf("its health check of %s jobs fails: %s", k.Name, err)
+			why = fmt.Sprintf("the health check for %s jobs fails: %s", k.Name, err)
 		}
 	}
 	return why, false
 }
 
-// errSlow is the cause with which a trivial build that takes too long ends.
-var errSlow = errors.New("a trivial build takes longer than " + limit.String())
+// errSlow is the reason when a trivial build exceeds its time limit.
+var errSlow = errors.New("the test build took longer than " + limit.String())
 
 func try(ctx context.Context, k Kind) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, errSlow)

@@ -54,7 +54,7 @@ func TestAFailureIsToldUntilItIsMended(t *testing.T) {
 		ended := make(chan struct{})
 		go func() { defer close(ended); h.Run(ctx) }()
 		synctest.Wait()
-		if h.Why() != "its first health check has not ended yet" {
+		if h.Why() != "the first health check is still running" {
 			t.Errorf("while the first check runs: %q", h.Why())
 		}
 		close(gate)
@@ -64,7 +64,7 @@ func TestAFailureIsToldUntilItIsMended(t *testing.T) {
 		}
 		broken.Store(true)
 		<-time.After(time.Hour + time.Second)
-		if want := "its health check of other jobs fails: the daemon is away"; h.Why() != want || changes.Load() != 2 {
+		if want := "the health check for other jobs fails: the daemon is away"; h.Why() != want || changes.Load() != 2 {
 			t.Errorf("when it fails: %q, want %q, %d changes", h.Why(), want, changes.Load())
 		}
 		if got := gauges(t, reg); !maps.Equal(got, map[string]float64{"fine": 1, "other": 0, "fine took": 0, "other took": 0.5}) {
@@ -110,7 +110,7 @@ func TestABuildThatHangs(t *testing.T) {
 		go func() { defer close(ended); h.Run(ctx) }()
 		<-time.After(limit)
 		synctest.Wait()
-		want := "its health check of stuck jobs fails: a trivial build takes longer than 2m0s"
+		want := "the health check for stuck jobs fails: the test build took longer than 2m0s"
 		if h.Why() != want {
 			t.Errorf("it says %q", h.Why())
 		}

@@ -1,10 +1,10 @@
-// Package journal is a worker's memory on disk of the leases it was given: which
-// numbers it has seen, which have ended with a result that the cluster has not
-// acknowledged yet, and which are over.
+// Package journal records on disk which leases a worker has received, and the results
+// that the cluster has not acknowledged yet.
 //
-// It promises that a lease for which Wait returned nil is known after any crash,
-// so that its number is never started twice, and that a result for which Finish
-// returned nil is delivered after any crash. It also promises to open whatever a
-// crash or a full disk left behind. It refuses to know what a job is, to talk to
-// anyone, and to start a goroutine: whoever needs the disk first writes for all.
+// Once Wait has returned nil, a lease survives any crash, so its number never starts
+// twice. Once Finish has returned nil, the result survives any crash and will be
+// delivered. Open repairs whatever a crash or a full disk has left.
+//
+// The journal has no goroutine of its own: the first caller that needs the disk writes
+// for all that wait.
 package journal

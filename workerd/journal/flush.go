@@ -8,20 +8,21 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weirbuild/weir/workerd/room"
+	"github.com/weirbuild/weir/workerd/diskspace"
+	"github.com/weirbuild/weir/workerd/format"
 )
 
-// compactAbove is the smallest size at which the file is written anew without
-// what is over.
+// compactAbove is the smallest size at which the file is rewritten without the leases
+// that are over.
 const compactAbove = 1 << 20
 
-// headroom is how much room is kept beyond the file's end, so that a full disk
-// takes the results of what runs: there is room for about 200 of the longest. Half
-// of it may be used up before more is asked for.
+// headroom is how much disk space is reserved beyond the file's end, so that results can
+// be stored when the disk is full: about 200 of the largest. When half of it is used,
+// more is reserved.
 const headroom = 1 << 20
 
-// append applies a record and adds it to the next flush; mu is held. Only an
-// outcome that cannot be encoded is an error, and then nothing has changed.
+// append applies a record and adds it to the next flush; mu is held. It fails only if the
+// outcome cannot be encoded, and then changes nothing.
 func (j *Journal) append(r record) (*round, error) {
 	b, err := r.appendTo(j.pending)
 	if err != nil {
@@ -32,8 +33,8 @@ func (j *Journal) append(r record) (*round, error) {
 	return j.round, nil
 }
 
-// wait returns when a round is over. Whoever finds nobody flushing does it, for
-// all that came in meanwhile.
+// wait returns when a round is over. If nobody is flushing, the caller flushes for
+// everyone.
 func (j *Journal) wait(r *round) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -47,9 +48,9 @@ func (j *Journal) wait(r *round) error {
 	return r.err
 }
 
-// flush writes the pending records and syncs them; mu is held, but not during
-// the write. After an error nobody knows what is on the disk, so that the next
-// flush writes the whole state to a new file.
+// flush writes and syncs the pending records. The caller holds mu, which is released
+// during the write. After an error the file's content is unknown, so the next flush
+// writes the whole state to a new file.
 func (j *Journal) flush() {
 	r, data := j.round, j.pending
 	j.round, j.pending = new(round), nil
@@ -85,7 +86,7 @@ func (j *Journal) flush() {
 
 // extend adds records to the file. Only the flusher calls it.
 func (j *Journal) extend(data []byte) error {
-	j.secure(j.size + int64(len(data)))
+	j.reserveAhead(j.size + int64(len(data)))
 	if _, err := j.file.WriteAt(data, j.size); err != nil {
 		return err
 	}
@@ -93,14 +94,14 @@ func (j *Journal) extend(data []byte) error {
 	return j.sync(j.file)
 }
 
-// secure keeps room beyond the file's end. What a full disk refuses now is asked
-// for again with the next flush; until then the room of before is used up.
-func (j *Journal) secure(end int64) {
-	if end+headroom/2 <= j.kept {
+// reserveAhead reserves space beyond the file's end. If the disk is full, the next flush tries
+// again, and the space reserved earlier is used meanwhile.
+func (j *Journal) reserveAhead(end int64) {
+	if end+headroom/2 <= j.reservedTo {
 		return
 	}
-	if kept, err := room.Keep(j.file, end+headroom); err == nil {
-		j.kept = kept
+	if reservedTo, err := diskspace.Reserve(j.file, end+headroom); err == nil {
+		j.reservedTo = reservedTo
 	}
 }
 
@@ -116,38 +117,37 @@ func (j *Journal) image() ([]byte, error) {
 	return b, err
 }
 
-// replace puts a new file in place of the old one, all or nothing. Only the
-// flusher calls it.
+// replace atomically replaces the file. Only the flusher calls it.
 func (j *Journal) replace(image []byte) error {
-	f, kept, err := j.stage(image)
+	f, reservedTo, err := j.stage(image)
 	if err != nil {
 		return err
 	}
-	return j.install(f, kept, image)
+	return j.install(f, reservedTo, image)
 }
 
-// shorten is replace, where the old file is sound and good enough: if there is no
-// room for a new one, data is added to the old.
+// shorten replaces an intact file with a shorter one. If there is no space for a new
+// file, it appends data to the old one.
 func (j *Journal) shorten(image, data []byte) error {
-	f, kept, err := j.stage(image)
-	if room.IsFull(err) {
+	f, reservedTo, err := j.stage(image)
+	if diskspace.IsFull(err) {
 		return j.extend(data)
 	}
 	if err != nil {
 		return err
 	}
-	return j.install(f, kept, image)
+	return j.install(f, reservedTo, image)
 }
 
 func (j *Journal) next() string { return j.path() + ".new" }
 
-// stage makes the new file, with its room, beside the old one.
-func (j *Journal) stage(image []byte) (f *os.File, kept int64, err error) {
+// stage writes the new file beside the old one and reserves its space.
+func (j *Journal) stage(image []byte) (f *os.File, reservedTo int64, err error) {
 	f, err = os.OpenFile(j.next(), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, 0, err
 	}
-	kept, err = room.Keep(f, int64(len(image))+headroom)
+	reservedTo, err = diskspace.Reserve(f, int64(len(image))+headroom)
 	if err == nil {
 		_, err = f.Write(image)
 	}
@@ -157,10 +157,10 @@ func (j *Journal) stage(image []byte) (f *os.File, kept int64, err error) {
 	if err != nil {
 		return nil, 0, errors.Join(err, f.Close(), os.Remove(j.next()))
 	}
-	return f, kept, nil
+	return f, reservedTo, nil
 }
 
-func (j *Journal) install(f *os.File, kept int64, image []byte) error {
+func (j *Journal) install(f *os.File, reservedTo int64, image []byte) error {
 	err := os.Rename(j.next(), j.path())
 	if err == nil {
 		err = syncDir(j.dir)
@@ -172,13 +172,13 @@ func (j *Journal) install(f *os.File, kept int64, image []byte) error {
 		// Its content is in the new file; nothing can be lost with it.
 		_ = j.file.Close()
 	}
-	j.file, j.size, j.kept = f, int64(len(image)), kept
+	j.file, j.size, j.reservedTo = f, int64(len(image)), reservedTo
 	j.compact = max(compactAbove, 4*j.size)
 	return nil
 }
 
-// load reads the file, and replaces it when there is none or a crash or damage
-// left bytes in it that are not records.
+// load reads the file. It writes a new one if there is none, or if the old one has damage
+// or a torn end.
 func (j *Journal) load() error {
 	j.state = newState()
 	b, err := os.ReadFile(j.path())
@@ -187,15 +187,18 @@ func (j *Journal) load() error {
 	} else if err != nil {
 		return err
 	}
+	if err := format.Check(j.path(), versionOf(b), version); err != nil {
+		return err
+	}
 	rest, sound := trimMagic(b)
 	found, damage, end := readAll(rest)
 	for _, r := range found {
 		j.state.apply(r)
 	}
 	if damage >= 0 || (!sound && len(b) > len(magic)) {
-		// Leases may be among what was lost: no number up to here is taken again.
+		// Some lost records may be leases, so none of these numbers may start again.
 		j.state.floor = j.state.highest
-		j.log.Warn("the journal was damaged: what is sound was kept, older leases count as started",
+		j.log.Warn("journal was damaged: kept all intact records; leases up to highest_lease will not start again",
 			"file", j.path(), "offset", len(b)-len(rest)+max(damage, 0), "highest_lease", j.state.highest)
 	}
 	if sound && damage < 0 && end == len(rest) {
@@ -214,7 +217,7 @@ func (j *Journal) adopt(size int64) error {
 		return err
 	}
 	j.file, j.size, j.compact = f, size, max(compactAbove, 4*size)
-	j.secure(size)
+	j.reserveAhead(size)
 	return nil
 }
 
@@ -225,7 +228,7 @@ func trimMagic(b []byte) (rest []byte, sound bool) {
 	return b, false
 }
 
-// Fdatasync returns once what was written to a file is on its disk.
+// Fdatasync returns once a file's data is on disk.
 func Fdatasync(f *os.File) error {
 	for {
 		if err := unix.Fdatasync(int(f.Fd())); err != unix.EINTR {

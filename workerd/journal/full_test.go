@@ -6,13 +6,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirbuild/weir/workerd/room/roomtest"
+	"github.com/weirbuild/weir/workerd/diskspace/disktest"
 )
 
 // The results of what ran when the disk became full are stored on it, also when
 // the file is due to be written anew, and after a restart.
 func TestAFullDiskTakesResults(t *testing.T) {
-	roomtest.Disk(t, 8<<20, func(t *testing.T, dir string) {
+	disktest.Disk(t, 8<<20, func(t *testing.T, dir string) {
 		j := open(t, dir)
 		long := strings.Repeat("x", 4000)
 		lease := uint64(0)
@@ -29,7 +29,7 @@ func TestAFullDiskTakesResults(t *testing.T) {
 			add(true)
 		}
 		before := lease
-		filler := roomtest.Fill(t, dir)
+		filler := disktest.Fill(t, dir)
 		for range 50 {
 			add(false)
 		}

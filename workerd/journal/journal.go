@@ -19,63 +19,62 @@ import (
 // fileName is the journal's file in the state directory.
 const fileName = "journal"
 
-// ErrOver is what Finish returns for a lease that is settled already or was
-// never begun: nobody wants its result.
+// ErrOver is what Finish returns if the lease is settled or was never begun. Its result
+// is not needed.
 var ErrOver = errors.New("the lease is over")
 
-// ErrClosed is what every write after Close returns.
+// ErrClosed is the error of every write after Close.
 var ErrClosed = errors.New("the journal is closed")
 
-// Journal is one worker's journal. Its methods may be called at the same time.
+// Journal is one worker's journal. It is safe for concurrent use.
 type Journal struct {
 	dir    string
 	log    hclog.Logger
 	synced func(time.Duration) // told how long each flush took
 	sync   func(*os.File) error
 
-	mu       sync.Mutex
-	flushed  sync.Cond // a flush has ended
-	state    *state
-	pending  []byte // encoded records of the next flush
-	round    *round // that flush
-	flushing bool
-	closed   bool
-	err      error // of the last flush; the next one writes the file anew
-	file     *os.File
-	size     int64
-	kept     int64 // the file has its blocks up to here
-	compact  int64 // rewrite the file above this size
+	mu         sync.Mutex
+	flushed    sync.Cond // a flush has ended
+	state      *state
+	pending    []byte // encoded records of the next flush
+	round      *round // that flush
+	flushing   bool
+	closed     bool
+	err        error // of the last flush; the next one writes the file anew
+	file       *os.File
+	size       int64
+	reservedTo int64 // space is reserved up to this offset
+	compact    int64 // rewrite the file above this size
 }
 
-// round is one write and fsync, shared by all whose records are in it.
+// round is one write and fsync, shared by everyone whose records are in it.
 type round struct {
 	done bool
 	err  error
 }
 
-// Lease is what a worker was given: a number that never comes again, for one
-// attempt of a job.
+// Lease is a worker's right to run one attempt of a job. Its number is never reused.
 type Lease struct {
 	Number  uint64
 	Job     uint64
 	Attempt uint32
 }
 
-// Result is an attempt's end that the cluster has not acknowledged.
+// Result is an attempt's outcome that the cluster has not acknowledged.
 type Result struct {
 	Lease   uint64
 	Outcome *pb.Outcome
 }
 
-// Options are what a journal may be told.
+// Options are a journal's settings.
 type Options struct {
 	Logger hclog.Logger
-	Synced func(time.Duration)  // told how long each flush took; nil: nobody is
+	Synced func(time.Duration)  // called with the duration of each flush; may be nil
 	Sync   func(*os.File) error // brings a file's data to the disk; nil: fdatasync
 }
 
-// Open reads the journal of a state directory, which it expects to be locked, or
-// begins one. It repairs what a crash left and logs what damage it found.
+// Open reads the journal in a locked state directory, or creates it. It repairs what a
+// crash left, and logs any damage.
 func Open(dir string, o Options) (*Journal, error) {
 	j := &Journal{dir: dir, log: o.Logger, synced: o.Synced, sync: o.Sync, round: new(round)}
 	if j.synced == nil {
@@ -93,9 +92,9 @@ func Open(dir string, o Options) (*Journal, error) {
 
 func (j *Journal) path() string { return filepath.Join(j.dir, fileName) }
 
-// Begin notes that a lease was given to this worker. fresh is false when its
-// number has been seen before; then nothing must be started. The number is safe
-// once the ticket's Wait has returned nil, and so are all that were begun before.
+// Begin records a lease. If fresh is false, the number was seen before and must not start
+// again. Once the ticket's Wait has returned nil, this lease and all earlier ones are on
+// disk.
 func (j *Journal) Begin(l Lease) (t Ticket, fresh bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -115,9 +114,9 @@ type Ticket struct {
 // Wait blocks until the record is on the disk.
 func (t Ticket) Wait() error { return t.j.wait(t.round) }
 
-// Finish stores the outcome of a lease until Settle, and returns once it is on
-// the disk. The first outcome stays. When the disk refuses, the result is still
-// in [Journal.Results], and every later flush tries to store it again.
+// Finish stores the outcome of a lease until Settle, and returns once it is on disk. Only
+// the first outcome counts. If the disk fails, the result is still in [Journal.Results],
+// and every later flush tries to store it again.
 func (j *Journal) Finish(lease uint64, outcome *pb.Outcome) error {
 	j.mu.Lock()
 	if !has(j.state.open, lease) {
@@ -136,9 +135,9 @@ func (j *Journal) Finish(lease uint64, outcome *pb.Outcome) error {
 	return j.wait(r)
 }
 
-// Settle forgets a lease's result: the cluster has acknowledged or fenced it. It
-// does not wait for the disk; should the note get lost, the result is reported
-// once more, which does no harm.
+// Settle forgets a lease's result after the cluster has acknowledged or fenced it. It
+// does not wait for the disk: if a crash loses the record, the result is reported once
+// more, which is harmless.
 func (j *Journal) Settle(leases ...uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -149,15 +148,16 @@ func (j *Journal) Settle(leases ...uint64) {
 	}
 }
 
-// Unfinished returns the leases that were begun and have no result, in order.
-// Right after Open these are the ones a restart interrupted.
+// Unfinished returns the leases without a result, in order. Right after Open, these are
+// the ones that a restart interrupted.
 func (j *Journal) Unfinished() []Lease {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return slices.SortedFunc(maps.Values(j.state.open), func(a, b Lease) int { return cmp.Compare(a.Number, b.Number) })
 }
 
-// Results returns what has not been acknowledged, in order of the leases.
+// Results returns the results that the cluster has not acknowledged, in order of their
+// leases.
 func (j *Journal) Results() []Result {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -176,28 +176,28 @@ func (j *Journal) Result(lease uint64) *pb.Outcome {
 	return j.state.results[lease]
 }
 
-// Waiting counts the results that are not acknowledged.
+// Waiting returns the number of results that the cluster has not acknowledged.
 func (j *Journal) Waiting() int {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return len(j.state.results)
 }
 
-// Highest returns the highest lease ever begun, 0 when there was none.
+// Highest returns the highest lease ever begun, or 0.
 func (j *Journal) Highest() uint64 {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.state.highest
 }
 
-// Err returns why the last flush failed, nil when it did not.
+// Err returns the error of the last flush, or nil.
 func (j *Journal) Err() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.err
 }
 
-// Sync returns once all that was noted before it is on the disk.
+// Sync returns once everything recorded so far is on disk.
 func (j *Journal) Sync() error {
 	j.mu.Lock()
 	idle := len(j.pending) == 0 && !j.flushing && j.err == nil
@@ -209,7 +209,7 @@ func (j *Journal) Sync() error {
 	return j.wait(r)
 }
 
-// Close stores what is still in memory and closes the file.
+// Close writes what is still in memory and closes the file.
 func (j *Journal) Close() error {
 	err := j.Sync()
 	j.mu.Lock()

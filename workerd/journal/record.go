@@ -1,40 +1,58 @@
 package journal
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"strconv"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// The file is a magic line and then records: the length of the body and its
-// CRC-32C, four bytes each, little-endian, and the body. A body is the kind, one
-// byte, the lease as a varint, and more by kind: of one that was seen its job and
-// attempt as varints, of a result the Outcome.
+// The file is a magic line with the format's version and then records: the length of
+// the body and its CRC-32C, four bytes each, little-endian, and the body. A body is the
+// kind, one byte, the lease as a varint, and more by kind: of one that was seen its job
+// and attempt as varints, of a result the Outcome. A new kind of record is a new version.
 const (
-	magic     = "weir worker journal 1\n"
+	magicName = "weir worker journal "
+	version   = 1
+	magic     = magicName + "1\n"
 	headSize  = 8
 	maxRecord = 64 << 10 // an Outcome is at most 5 KiB and a little
 )
+
+// versionOf reads the version from a file's first line; 0: it has none.
+func versionOf(b []byte) int {
+	line, _, _ := bytes.Cut(b[:min(len(b), len(magicName)+10)], []byte("\n"))
+	number, ok := bytes.CutPrefix(line, []byte(magicName))
+	if !ok {
+		return 0
+	}
+	n, err := strconv.ParseUint(string(number), 10, 31)
+	if err != nil {
+		return 0
+	}
+	return int(n)
+}
 
 type kind byte
 
 const (
 	kindFloor   kind = 1 // every lease up to here has been seen
 	kindSeen    kind = 2 // a lease was given to this worker
-	kindResult  kind = 3 // its attempt has ended, not acknowledged yet
-	kindSettled kind = 4 // the cluster wants nothing more of it
+	kindResult  kind = 3 // the attempt has ended; not acknowledged yet
+	kindSettled kind = 4 // the cluster needs nothing more
 )
 
 type record struct {
 	kind    kind
 	lease   uint64
-	job     uint64      // of one that was seen
-	attempt uint32      // of one that was seen
-	outcome *pb.Outcome // of a result
+	job     uint64      // only of kindSeen
+	attempt uint32      // only of kindSeen
+	outcome *pb.Outcome // only of kindResult
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -56,15 +74,15 @@ func (r record) appendTo(b []byte) ([]byte, error) {
 	}
 	body := b[start+headSize:]
 	if len(body) > maxRecord {
-		return b[:start], fmt.Errorf("encode outcome of lease %d: %d bytes are more than a record's %d", r.lease, len(body), maxRecord)
+		return b[:start], fmt.Errorf("encode outcome of lease %d: it has %d bytes, at most %d are allowed", r.lease, len(body), maxRecord)
 	}
 	binary.LittleEndian.PutUint32(b[start:], uint32(len(body)))
 	binary.LittleEndian.PutUint32(b[start+4:], crc32.Checksum(body, castagnoli))
 	return b, nil
 }
 
-// readRecord decodes the record at the start of b. ok is false when there is no
-// whole, sound record.
+// readRecord decodes the record at the start of b. ok is false if it is incomplete or
+// damaged.
 func readRecord(b []byte) (r record, size int, ok bool) {
 	if len(b) < headSize {
 		return r, 0, false
@@ -109,10 +127,10 @@ func (r *record) read(body []byte) bool {
 	return rest != nil
 }
 
-// readAll finds every sound record in b. After damage it looks for the next one
-// byte by byte: what is sound was written by this worker and is true, whatever
-// was lost before it. damage is the offset of the first unreadable byte that has
-// a sound record after it, or -1; end is where the last sound record ends.
+// readAll finds every intact record in b. After damage it searches byte by byte for the
+// next one: an intact record is true, whatever was lost before it. damage is the offset
+// of the first unreadable byte that has an intact record after it, or -1. end is where
+// the last intact record ends.
 func readAll(b []byte) (found []record, damage, end int) {
 	damage = -1
 	bad := -1

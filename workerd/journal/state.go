@@ -8,11 +8,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// keepSettled is how many leases that are over are remembered one by one. Older
-// ones are below the floor, where every number counts as seen.
+// keepSettled is how many settled leases are remembered individually. Every number up to
+// the floor counts as seen.
 const keepSettled = 4096
 
-// state is what the records add up to.
+// state is the sum of all records.
 type state struct {
 	floor   uint64
 	highest uint64
@@ -29,8 +29,13 @@ func newState() *state {
 	}
 }
 
+// apply applies a record. Damage may have changed the order of records, so one that
+// belongs earlier in a lease's life is ignored.
 func (s *state) apply(r record) {
 	s.highest = max(s.highest, r.lease)
+	if has(s.settled, r.lease) && r.kind != kindFloor || has(s.results, r.lease) && r.kind == kindSeen {
+		return
+	}
 	switch r.kind {
 	case kindFloor:
 		s.floor = max(s.floor, r.lease)
@@ -47,7 +52,8 @@ func (s *state) apply(r record) {
 	}
 }
 
-// raiseFloor forgets the lower half of the settled leases once there are too many.
+// raiseFloor replaces the lower half of the settled leases with a higher floor once there
+// are too many.
 func (s *state) raiseFloor() {
 	if len(s.settled) <= keepSettled {
 		return
@@ -68,7 +74,7 @@ func has[V any](m map[uint64]V, lease uint64) bool {
 	return ok
 }
 
-// records is the shortest journal that says the same.
+// records returns the shortest list of records with the same state.
 func (s *state) records() []record {
 	all := []record{{kind: kindFloor, lease: s.floor}}
 	for _, l := range s.open {

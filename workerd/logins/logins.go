@@ -1,9 +1,9 @@
-// Package logins holds the credentials for registries that a job brings along, in the
-// form in which `docker login` keeps them.
+// Package logins reads the registry credentials that a job brings along, in the format of
+// `docker login`.
 //
-// It promises that nothing of such a file counts but its credentials, and that no error
-// quotes one. It refuses helpers and proxies: they would be programs that the worker
-// runs, and ways that it takes, for whoever sends a job.
+// It uses only the credentials in such a file, and no error quotes them. It ignores credential
+// helpers and proxies: otherwise a job could make the worker run programs, or send its requests
+// through another host.
 package logins
 
 import (
@@ -19,14 +19,15 @@ import (
 	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/google/go-containerregistry/pkg/name"
 
+	"github.com/weirbuild/weir/proto/savedtext"
 	"github.com/weirbuild/weir/workerd/mask"
 )
 
-// Secret is the id of the secret with a config.json of the docker program, of which
-// the credentials are used to pull base images, to push, and for caches.
+// Secret is the id of the secret that holds a config.json of the docker program. Its credentials
+// are used to pull base images, to push, and for caches.
 const Secret = "docker-config"
 
-// Set is what one job brings. Nil is none.
+// Set has the credentials of one job. Nil has none.
 type Set struct {
 	config []byte
 	store  credentials.Store
@@ -35,7 +36,7 @@ type Set struct {
 
 var _ authn.Keychain = (*Set)(nil)
 
-// login is what a configuration may say of a registry.
+// login has the credentials for one registry.
 type login struct {
 	Auth          string `json:"auth,omitempty"`
 	Username      string `json:"username,omitempty"`
@@ -44,7 +45,7 @@ type login struct {
 	RegistryToken string `json:"registrytoken,omitempty"`
 }
 
-// Of reads the credentials among a job's secrets, where there are some.
+// Of reads the credentials from a job's secrets. It returns nil if there are none.
 func Of(secrets map[string][]byte) (*Set, error) {
 	text, ok := secrets[Secret]
 	if !ok {
@@ -54,12 +55,12 @@ func Of(secrets map[string][]byte) (*Set, error) {
 		Auths map[string]login `json:"auths"`
 	}
 	s := &Set{}
-	err := json.Unmarshal(text, &c)
+	err := json.Unmarshal([]byte(savedtext.String(text)), &c)
 	if err == nil && len(c.Auths) > 0 {
 		err = s.keep(c)
 	}
 	if err != nil || len(c.Auths) == 0 { // the error could quote a value
-		return nil, fmt.Errorf("the secret %s is no config.json with auths, as docker login writes it where no helper keeps the credentials", Secret)
+		return nil, fmt.Errorf("the secret %s must be a config.json with credentials under auths, as docker login writes it when no credential helper is configured", Secret)
 	}
 	for _, l := range c.Auths {
 		s.hide(l)
@@ -67,7 +68,7 @@ func Of(secrets map[string][]byte) (*Set, error) {
 	return s, nil
 }
 
-// keep writes a configuration anew, without what does not count, and reads that.
+// keep stores a configuration that has only credentials.
 func (s *Set) keep(of any) (err error) {
 	if s.config, err = json.Marshal(of); err != nil {
 		return err
@@ -93,7 +94,7 @@ func (s *Set) hide(l login) {
 	}
 }
 
-// Config is a config.json with the credentials alone.
+// Config returns a config.json that has only the credentials.
 func (s *Set) Config() []byte {
 	if s == nil {
 		return []byte(`{"auths":{}}`)
@@ -101,7 +102,7 @@ func (s *Set) Config() []byte {
 	return s.config
 }
 
-// Values are what no log may show.
+// Values returns the values that no log may show.
 func (s *Set) Values() [][]byte {
 	if s == nil {
 		return nil
@@ -109,11 +110,11 @@ func (s *Set) Values() [][]byte {
 	return s.values
 }
 
-// Mask is a text that shows no value.
+// Mask masks the credentials in a text.
 func (s *Set) Mask(text string) string { return mask.String(text, s.Values()...) }
 
-// Resolve implements authn.Keychain: what is for the repository goes before what is
-// for its whole registry.
+// Resolve implements authn.Keychain. It prefers credentials for the repository to those for the
+// whole registry.
 func (s *Set) Resolve(of authn.Resource) (authn.Authenticator, error) {
 	if s == nil {
 		return authn.Anonymous, nil
@@ -135,7 +136,7 @@ func (s *Set) Resolve(of authn.Resource) (authn.Authenticator, error) {
 	return authn.Anonymous, nil
 }
 
-// Knows says whether there are credentials for a repository.
+// Knows reports whether there are credentials for a repository.
 func (s *Set) Knows(of authn.Resource) bool {
 	a, err := s.Resolve(of)
 	return err != nil || a != authn.Anonymous

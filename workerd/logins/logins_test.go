@@ -35,6 +35,13 @@ func TestOnlyCredentialsCount(t *testing.T) {
 	}
 }
 
+// PowerShell saves files so.
+func TestByteOrderMark(t *testing.T) {
+	if s := set(t, "\ufeff{\"auths\":{\"b\":{\"username\":\"u\",\"password\":\"password2\"}}}"); s.Mask("password2") != "***" {
+		t.Errorf("the configuration is %s", s.Config())
+	}
+}
+
 func TestNone(t *testing.T) {
 	s, err := Of(map[string][]byte{"other": []byte("x")})
 	if s != nil || err != nil || string(s.Config()) != `{"auths":{}}` || s.Values() != nil || s.Mask("x") != "x" || s.Knows(repository(t, "a")) {

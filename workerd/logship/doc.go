@@ -1,9 +1,9 @@
-// Package logship sends the logs of a worker's spool to the cluster's leader,
-// all over one stream. It promises that every log reaches the leader whole, in
-// order and by offset, whatever streams break or leaders change on the way; that
-// one huge log does not starve small ones; and that a log leaves the spool only
-// when the leader says that it is sealed, or that nobody will ever want it.
+// Package logship sends the logs in a worker's spool to the leader, all over one stream.
 //
-// It does not find the leader: its caller's Dial does. It never waits for a log
-// to be complete before it sends what there is.
+// Every log arrives whole and in order, even if streams break or the leader changes. Logs
+// take turns, so a huge one does not delay small ones. Growing logs are sent as they
+// grow. A log stays in the spool until the leader says that it is sealed, or that it is
+// not wanted.
+//
+// The caller's Dial finds the leader.
 package logship

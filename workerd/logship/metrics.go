@@ -21,9 +21,9 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		return c
 	}
 	return &metrics{
-		sent:       counter("sent_bytes_total", "Log bytes sent to the leader, repeats included."),
-		sealed:     counter("sealed_total", "Logs that the cluster sealed and the spool dropped."),
-		refused:    counter("refused_total", "Logs that the leader refused and the spool dropped."),
-		reconnects: counter("reconnects_total", "Log streams that ended and were made again."),
+		sent:       counter("sent_bytes_total", "Log bytes sent to the leader, including repeats."),
+		sealed:     counter("sealed_total", "Logs sealed by the cluster and removed from the spool."),
+		refused:    counter("refused_total", "Logs refused by the leader and removed from the spool."),
+		reconnects: counter("reconnects_total", "Log streams that ended and were reopened."),
 	}
 }

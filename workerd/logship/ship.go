@@ -25,41 +25,41 @@ const (
 )
 
 const (
-	redialMin = 50 * time.Millisecond
-	redialMax = time.Second      // while no leader takes part
-	fullMax   = 5 * time.Second  // while it takes part and stores nothing
-	linger    = time.Millisecond // between two messages that are not full
+	redialMin  = 50 * time.Millisecond
+	redialMax  = time.Second      // while no leader responds
+	fullMax    = 5 * time.Second  // while the leader responds but stores nothing
+	gatherTime = time.Millisecond // between two messages that are not full
 )
 
-// Stream is the worker's end of one ShipLogs call. It ends with the context that
-// Dial was given.
+// Stream is the worker's end of a ShipLogs call. It ends with the context that Dial
+// received.
 type Stream interface {
 	Send(*pb.LogUp) error
 	Recv() (*pb.LogDown, error)
 	CloseSend() error
 }
 
-// Config is what Run needs.
+// Config holds the settings of Run.
 type Config struct {
-	// Dial opens a stream to the leader and says whose it is. Its connection must
-	// notice a dead peer by itself (keepalive): a stream may be silent for hours.
+	// Dial opens a stream to the leader. Its connection must detect a dead peer by itself
+	// (keepalive), as a stream may be silent for hours.
 	Dial func(ctx context.Context) (Stream, *pb.LogHello, error)
-	// Moved is closed when the way to the leader changes: a pause ends with it.
-	// May be nil.
+	// Moved returns a channel that closes when the leader or the way to it changes, which
+	// ends a pause early. May be nil.
 	Moved func() <-chan struct{}
-	// Redirected hears where the node that answered sees the leader; Dial is
-	// called again after it. May be nil.
+	// Redirected is called with the leader's address when another node answers, before
+	// the next Dial. May be nil.
 	Redirected func(*pb.Redirect)
 	Spool      *spool.Spool
 	Logger     hclog.Logger
 	Registerer prometheus.Registerer // may be nil
 }
 
-// errRedirected ends a stream to a node that does not lead.
-var errRedirected = errors.New("redirected to the leader")
+// errNotLeader ends a stream to a node that is not the leader.
+var errNotLeader = errors.New("redirected to the leader")
 
-// Run ships until ctx ends and returns its cause. It is the only reader of the
-// spool's changes. Broken streams are logged and made again.
+// Run sends logs until ctx ends, and returns its cause. It reopens broken streams.
+// Nothing else may read the spool's changes.
 func Run(ctx context.Context, cfg Config) error {
 	m := newMetrics(cfg.Registerer)
 	pause := redialMin
@@ -71,9 +71,9 @@ func Run(ctx context.Context, cfg Config) error {
 		}
 		most := redialMax
 		switch how {
-		case useful:
+		case madeProgress:
 			pause = redialMin
-		case useless:
+		case nothingStored:
 			most = fullMax
 		}
 		pause = min(pause, most)
@@ -93,7 +93,7 @@ func (c *Config) moved() <-chan struct{} {
 	return c.Moved()
 }
 
-// rest is a pause that the news of another leader cuts short.
+// rest pauses for d, or until the way to the leader changes.
 func rest(ctx context.Context, d time.Duration, moved <-chan struct{}) {
 	wait(ctx, min(d, redialMin/2))
 	t := time.NewTimer(d - redialMin/2)
@@ -114,22 +114,22 @@ func wait(ctx context.Context, d time.Duration) {
 	}
 }
 
-// life is what a stream was good for.
-type life int
+// streamResult says what a stream achieved.
+type streamResult int
 
 const (
-	unanswered life = iota
-	useless         // the leader took part, and stored nothing: its disk is full, say
-	useful          // a log got further, or it was there for long
+	noAnswer      streamResult = iota
+	nothingStored              // the leader responded but stored nothing, perhaps as its disk is full
+	madeProgress               // a log made progress, or the stream lasted long
 )
 
-// once is the life of one stream.
-func once(ctx context.Context, cfg Config, m *metrics) (how life, err error) {
+// once runs one stream from start to end.
+func once(ctx context.Context, cfg Config, m *metrics) (how streamResult, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stream, hello, err := cfg.Dial(ctx)
 	if err != nil {
-		return unanswered, fmt.Errorf("dial the leader: %w", err)
+		return noAnswer, fmt.Errorf("dial the leader: %w", err)
 	}
 	began := time.Now()
 	s := newShipment(cfg, m)
@@ -141,13 +141,13 @@ func once(ctx context.Context, cfg Config, m *metrics) (how life, err error) {
 	err = s.send(ctx, stream, hello)
 	cancel(err)
 	<-done
-	if s.how != unanswered && time.Since(began) > fullMax {
-		s.how = useful
+	if s.how != noAnswer && time.Since(began) > fullMax {
+		s.how = madeProgress
 	}
 	return s.how, err
 }
 
-// send is the one writer of the stream.
+// send is the only writer of the stream.
 func (s *shipment) send(ctx context.Context, stream Stream, hello *pb.LogHello) error {
 	if err := stream.Send(&pb.LogUp{Hello: hello}); err != nil { // alone: it decides who reads the rest
 		return s.why(ctx, fmt.Errorf("send log hello: %w", err))
@@ -160,7 +160,7 @@ func (s *shipment) send(ctx context.Context, stream Stream, hello *pb.LogHello) 
 				return s.why(ctx, fmt.Errorf("send logs: %w", err))
 			}
 			if !full {
-				wait(ctx, linger) // let the next message gather more than one log
+				wait(ctx, gatherTime) // let the next message gather more than one log
 			}
 		} else if err := s.idle(ctx); err != nil {
 			return errors.Join(err, stream.CloseSend())
@@ -168,7 +168,7 @@ func (s *shipment) send(ctx context.Context, stream Stream, hello *pb.LogHello) 
 	}
 }
 
-// why prefers what the receiving side learnt: a broken stream's Send says EOF.
+// why prefers the receiver's error, because Send on a broken stream only returns io.EOF.
 func (s *shipment) why(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		return cause
@@ -188,7 +188,7 @@ func (s *shipment) idle(ctx context.Context) error {
 	}
 }
 
-// receive takes the leader's answers until the stream ends.
+// receive handles the leader's answers until the stream ends.
 func (s *shipment) receive(stream Stream) error {
 	for {
 		down, err := stream.Recv()
@@ -199,11 +199,11 @@ func (s *shipment) receive(stream Stream) error {
 			if s.redirected != nil {
 				s.redirected(down.Redirect)
 			}
-			return fmt.Errorf("%w: %s %s", errRedirected, down.Redirect.Leader, down.Redirect.Why)
+			return fmt.Errorf("%w: %s %s", errNotLeader, down.Redirect.Leader, down.Redirect.Why)
 		}
 		for _, lease := range s.take(down.Acks) {
 			if err := s.spool.Drop(lease); err != nil {
-				s.logger.Warn("spooled log not removed", "error", err)
+				s.logger.Warn("could not remove spooled log", "error", err)
 			}
 		}
 	}

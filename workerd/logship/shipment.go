@@ -14,14 +14,14 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// shipment is what one stream knows of the spool's logs.
+// shipment is the state of one stream.
 type shipment struct {
 	spool      *spool.Spool
 	logger     hclog.Logger
 	metrics    *metrics
 	redirected func(*pb.Redirect)
 	wake       chan struct{} // acks made room or gave a position
-	how        life          // written by receive, read after it has ended
+	how        streamResult  // written by receive, read after it has ended
 
 	mu       sync.Mutex
 	parcels  map[uint64]*parcel
@@ -31,18 +31,18 @@ type shipment struct {
 	page     [ChunkBytes]byte
 }
 
-// parcel is one log on its way.
+// parcel is the state of one log on this stream.
 type parcel struct {
 	log     *spool.Log
 	offered bool
-	placed  bool  // we know from where to send
+	placed  bool  // the offset to send from is known
 	acked   int64 // stored by the leader
 	next    int64 // sent
 	endSent bool
 	queued  bool // in ready
 
-	crc    uint32 // CRC-32C of what was sent from the beginning on
-	summed int64  // how much that is
+	crc    uint32 // CRC-32C of the first summed bytes, as sent
+	summed int64
 }
 
 func newShipment(cfg Config, m *metrics) *shipment {
@@ -53,8 +53,8 @@ func newShipment(cfg Config, m *metrics) *shipment {
 	}
 }
 
-// begin takes in what the spool holds: every log is offered, and sent once the
-// leader has said what it has of it.
+// begin offers every log in the spool. A log is sent once the leader has said how much of
+// it is already there.
 func (s *shipment) begin() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -71,8 +71,8 @@ func (s *shipment) add(l *spool.Log, placed bool) *parcel {
 	return p
 }
 
-// fill makes the next message; nil when there is nothing to send. full says that
-// more is waiting.
+// fill returns the next message, or nil if there is nothing to send. full means that more
+// is waiting.
 func (s *shipment) fill() (up *pb.LogUp, full bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -89,8 +89,8 @@ func (s *shipment) fill() (up *pb.LogUp, full bool) {
 	return up, total >= messageBytes || len(up.Offers)+len(up.Chunks) >= messageParts
 }
 
-// changed queues a log that grew or ended. A log that is new to the running
-// stream cannot be known to any node: it goes from its beginning, at once.
+// changed queues a log that grew or ended. No node can know a log that began during this
+// stream, so it is sent from the start, without waiting.
 func (s *shipment) changed(l *spool.Log) {
 	p := s.parcels[l.ID().Lease]
 	if p == nil || p.log != l {
@@ -118,8 +118,7 @@ func (s *shipment) offer(up *pb.LogUp) {
 	}
 }
 
-// chunks adds a chunk of each ready log in turn until the message or the window
-// is full.
+// chunks adds a chunk of each ready log in turn, until the message or the window is full.
 func (s *shipment) chunks(up *pb.LogUp) (total int64) {
 	for len(s.ready) > 0 && total < messageBytes && len(up.Chunks) < messageParts && s.inFlight < WindowBytes {
 		p := s.ready[0]
@@ -140,13 +139,13 @@ func (s *shipment) chunks(up *pb.LogUp) (total int64) {
 	return total
 }
 
-// chunk cuts the next piece of a log and counts its n bytes as sent.
+// chunk returns the next piece of a log and counts its n bytes as sent.
 func (s *shipment) chunk(p *parcel) (_ *pb.LogChunk, n int64) {
 	end, ended := p.log.End() // before the size: a finished log does not grow
 	c := &pb.LogChunk{Lease: p.log.ID().Lease, Offset: p.next}
 	n, err := s.read(p, c)
 	if err != nil {
-		s.logger.Error("spooled log cannot be read and is not sent", "error", err)
+		s.logger.Error("could not read spooled log: it is not sent", "error", err)
 		return nil, 0
 	}
 	p.next += n
@@ -161,14 +160,14 @@ func (s *shipment) chunk(p *parcel) (_ *pb.LogChunk, n int64) {
 	return c, n
 }
 
-// vouched says that this stream has sent the whole log from its beginning, and that it
-// was read as it had been written.
+// vouched reports whether this stream sent the whole log, and read from disk exactly what
+// was written.
 func (p *parcel) vouched(end spool.End) bool {
 	crc, ok := p.log.Checksum()
 	return ok && p.summed == end.Bytes && p.crc == crc
 }
 
-// read puts the log's bytes at the chunk's offset into it.
+// read fills the chunk with the log's bytes at its offset.
 func (s *shipment) read(p *parcel, c *pb.LogChunk) (n int64, err error) {
 	if n = min(p.log.Size()-c.Offset, ChunkBytes); n <= 0 {
 		return 0, nil
@@ -196,7 +195,7 @@ func (s *shipment) read(p *parcel, c *pb.LogChunk) (n int64, err error) {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// enqueue gives the log a turn if it has something to send and may.
+// enqueue gives the log a turn if it has something to send and its window is open.
 func (s *shipment) enqueue(p *parcel) {
 	if p.queued || !p.offered || !p.placed || p.next-p.acked >= logWindow {
 		return
@@ -214,18 +213,18 @@ func (s *shipment) poke() {
 	}
 }
 
-// take applies acks and returns the leases whose logs may go.
+// take applies acknowledgements and returns the leases whose logs can be deleted.
 func (s *shipment) take(acks []*pb.LogAck) (drop []uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.how = max(s.how, useless)
+	s.how = max(s.how, nothingStored)
 	for _, a := range acks {
 		p := s.parcels[a.Lease]
 		if p == nil {
 			continue
 		}
 		if a.Sealed || a.Refused {
-			s.how = useful
+			s.how = madeProgress
 			s.close(p, a)
 			drop = append(drop, a.Lease)
 			continue
@@ -247,11 +246,11 @@ func (s *shipment) close(p *parcel, a *pb.LogAck) {
 		return
 	}
 	s.metrics.refused.Inc()
-	s.logger.Warn("log refused by the leader and dropped", "job", p.log.ID().Job,
+	s.logger.Warn("leader refused a job log: it was dropped", "job", p.log.ID().Job,
 		"attempt", p.log.ID().Attempt, "lease", a.Lease, "why", a.Why)
 }
 
-// move places the log where the leader wants it from, or notes progress.
+// move sets the offset that the leader asks for, or records progress.
 func (s *shipment) move(p *parcel, a *pb.LogAck) {
 	want := min(a.Want, p.log.Size())
 	if !p.placed || a.Resend {
@@ -264,7 +263,7 @@ func (s *shipment) move(p *parcel, a *pb.LogAck) {
 	if want <= p.acked {
 		return
 	}
-	s.how = useful
+	s.how = madeProgress
 	s.inFlight -= min(want, p.next) - p.acked
 	if want > p.next { // the leader has it from elsewhere
 		p.crc, p.summed = 0, 0

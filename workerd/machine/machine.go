@@ -1,8 +1,8 @@
-// Package machine tells what a machine can run as a worker, and how to mend what it
-// cannot.
+// Package machine checks what a machine can run as a worker, and says how to fix what is
+// missing.
 //
-// It promises to try the real parts (it mounts, asks daemons, makes namespaces) and to
-// leave nothing of that. It refuses to mend anything itself.
+// It tries the real parts: it mounts file systems, creates namespaces and asks daemons,
+// and leaves nothing behind.
 package machine
 
 import (
@@ -12,63 +12,66 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/weirbuild/weir/proto/bytesize"
 	"github.com/weirbuild/weir/workerd/cgroup"
+	"github.com/weirbuild/weir/workerd/diskspace"
 	"github.com/weirbuild/weir/workerd/docker"
+	"github.com/weirbuild/weir/workerd/engines"
 	"github.com/weirbuild/weir/workerd/gitsource"
 	"github.com/weirbuild/weir/workerd/obuilder/overlay"
-	"github.com/weirbuild/weir/workerd/room"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// Config says what to look at.
+// Config says what to check.
 type Config struct {
-	Dir          string // where the worker would keep its state; it need not be there
+	Dir          string // the worker's state directory; it need not exist
 	BuildkitAddr string
 	MinFree      int64 // bytes
 }
 
-// Part is something that some kinds of job need.
+// Part is something that kinds of jobs need.
 type Part struct {
 	Name string
 	OK   bool
 	Says string // what was found, or what is wrong
-	Mend string // what to do about it; empty when it is fine
+	Fix  string // how to fix it; empty if it is fine
 }
 
 // Kind is a kind of job.
 type Kind struct {
 	Name    string
-	Missing []string // names of parts that it needs
+	Missing []string // names of missing parts
 }
 
-// needs are the parts without which a kind cannot be run. With "a or b" one of them
-// will do.
-var needs = []struct {
-	kind  string
-	parts []string
-}{
-	{"command", []string{"git", "processes", "disk"}},
-	{"custom", []string{"git", "processes", "disk"}},
-	{"sandbox", []string{"git", "processes", "disk", "root", "runc", "cgroups"}},
-	{"obuilder", []string{"git", "processes", "disk", "root", "runc", "cgroups"}},
-	{"docker", []string{"git", "processes", "disk", "buildkit or docker"}},
+// Kinds lists the kinds of job. Those that need the same parts stand together.
+func Kinds() (kinds []*engines.Kind) {
+	for _, k := range engines.Kinds {
+		at := len(kinds)
+		for i, other := range kinds {
+			if slices.Equal(other.Needs, k.Needs) {
+				at = i + 1
+			}
+		}
+		kinds = slices.Insert(kinds, at, k)
+	}
+	return kinds
 }
 
-// Report is what Check has found.
+// Report is the result of Check.
 type Report struct {
 	Parts []Part
 	Kinds []Kind
 }
 
-// Check looks at the machine.
+// Check checks the machine.
 func Check(ctx context.Context, c Config) (_ *Report, err error) {
 	k := &check{Config: c}
 	if k.scratch, k.closed = scratchIn(c.Dir); k.closed != nil {
 		if k.scratch, err = os.MkdirTemp("", ".weir-check-"); err != nil {
-			return nil, fmt.Errorf("make a directory to try things in: %w", err)
+			return nil, fmt.Errorf("create a directory for the checks: %w", err)
 		}
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(k.scratch)) }()
@@ -87,9 +90,9 @@ func kindsOf(parts []Part) []Kind {
 		works[p.Name] = p.OK
 	}
 	var kinds []Kind
-	for _, n := range needs {
-		k := Kind{Name: n.kind}
-		for _, part := range n.parts {
+	for _, of := range Kinds() {
+		k := Kind{Name: of.Name}
+		for _, part := range of.Needs {
 			a, b, _ := strings.Cut(part, " or ")
 			if !works[a] && !works[b] {
 				k.Missing = append(k.Missing, part)
@@ -100,7 +103,7 @@ func kindsOf(parts []Part) []Kind {
 	return kinds
 }
 
-// scratchIn makes a directory on the disk where the state would be.
+// scratchIn creates a temporary directory on the disk where the state directory would be.
 func scratchIn(dir string) (string, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -111,13 +114,13 @@ func scratchIn(dir string) (string, error) {
 			break
 		}
 		if dir == filepath.Dir(dir) {
-			return "", errors.New("find the disk of the state directory: name another with --state-dir")
+			return "", errors.New("find the disk of the state directory: choose another with --state-dir")
 		}
 		dir = filepath.Dir(dir)
 	}
 	scratch, err := os.MkdirTemp(dir, ".weir-check-")
 	if err != nil {
-		return "", fmt.Errorf("make a directory in the place of the state directory: %w", err)
+		return "", fmt.Errorf("create a directory where the state directory would be: %w", err)
 	}
 	return scratch, nil
 }
@@ -126,8 +129,8 @@ func scratchIn(dir string) (string, error) {
 type check struct {
 	Config
 	scratch string
-	closed  error             // why the scratch directory is not on the disk of Dir
-	runner  *supervise.Runner // nil: there can be none
+	closed  error             // why no directory could be created near Dir
+	runner  *supervise.Runner // nil: supervisors do not work here
 }
 
 func (k *check) close() {
@@ -144,54 +147,55 @@ func (k *check) root(context.Context) Part {
 	if os.Geteuid() == 0 {
 		return fine("root", "yes")
 	}
-	return Part{Name: "root", Says: "this is not root", Mend: "run the worker as root, with --job-user for the jobs: containers and mounts need it"}
+	return Part{Name: "root", Says: "this user is not root", Fix: "run the worker as root, with --job-user for its jobs: containers and mounts need root"}
 }
 
 func (k *check) disk(context.Context) Part {
 	if k.closed != nil {
-		return Part{Name: "disk", Says: k.closed.Error(), Mend: "name a --state-dir that this user may make, or be root"}
+		return Part{Name: "disk", Says: k.closed.Error(), Fix: "choose a --state-dir that this user can create, or run the worker as root"}
 	}
-	if why := room.Short(k.scratch, k.MinFree); why != "" {
-		return Part{Name: "disk", Says: why, Mend: "make room, name another --state-dir, or lower --min-free"}
+	if why := diskspace.Short(k.scratch, k.MinFree); why != "" {
+		return Part{Name: "disk", Says: why, Fix: "free disk space, choose another --state-dir, or lower --min-free"}
 	}
 	return fine("disk", "at least %v free", bytesize.Size(k.MinFree))
 }
 
-// processes: a job's processes end with it in any mode; the best one hides more.
+// processes checks supervisors. A job's processes always end with it; the best mode also
+// hides other processes from jobs.
 func (k *check) processes(ctx context.Context) Part {
 	r, err := supervise.New(ctx)
 	if err != nil {
-		return Part{Name: "processes", Says: err.Error(), Mend: "allow this user to start processes"}
+		return Part{Name: "processes", Says: err.Error(), Fix: "allow this user to start processes"}
 	}
 	k.runner = r
 	if r.Lesser != nil {
-		return fine("processes", "each job in a %s only: %v", r.Mode, r.Lesser)
+		return fine("processes", "each job runs in a %s, since nothing better works here: %v", r.Mode, r.Lesser)
 	}
-	return fine("processes", "each job in a %s", r.Mode)
+	return fine("processes", "each job runs in a %s", r.Mode)
 }
 
 func (k *check) git(ctx context.Context) Part {
 	if k.runner == nil {
-		return Part{Name: "git", Says: "not tried: it runs like a job", Mend: "see processes"}
+		return Part{Name: "git", Says: "not checked, as job processes do not work", Fix: "see processes"}
 	}
 	if _, err := gitsource.New(ctx, gitsource.Config{Dir: filepath.Join(k.scratch, "git"), Runner: k.runner}); err != nil {
-		return Part{Name: "git", Says: err.Error(), Mend: "apt-get install git (or your system's package)"}
+		return Part{Name: "git", Says: err.Error(), Fix: "apt-get install git (or your system's package)"}
 	}
 	return k.version(ctx, "git", "--version")
 }
 
 func (k *check) runc(ctx context.Context) Part {
 	if _, err := exec.LookPath("runc"); err != nil {
-		return Part{Name: "runc", Says: err.Error(), Mend: "apt-get install runc (or your system's package)"}
+		return Part{Name: "runc", Says: err.Error(), Fix: "apt-get install runc (or your system's package)"}
 	}
 	return k.version(ctx, "runc", "--version")
 }
 
-// version is the first line of what a program says of itself.
+// version returns the first line that a program prints about its version.
 func (k *check) version(ctx context.Context, program, flag string) Part {
 	out, err := exec.CommandContext(ctx, program, flag).Output()
 	if err != nil {
-		return Part{Name: program, Says: fmt.Sprintf("%s %s: %v", program, flag, err), Mend: "install it again"}
+		return Part{Name: program, Says: fmt.Sprintf("%s %s: %v", program, flag, err), Fix: "reinstall it"}
 	}
 	first, _, _ := strings.Cut(string(out), "\n")
 	return fine(program, "%s", first)
@@ -199,35 +203,35 @@ func (k *check) version(ctx context.Context, program, flag string) Part {
 
 func (k *check) cgroups(context.Context) Part { return cgroups(cgroup.Machine) }
 
-// overlayfs is no need: copies take its place.
+// overlayfs is optional: without it, directories are copied.
 func (k *check) overlayfs(context.Context) Part {
 	s, err := overlay.Open(filepath.Join(k.scratch, "overlay"))
 	if err == nil {
 		err = s.Close()
 	}
 	if err != nil {
-		return Part{Name: "overlayfs", Says: err.Error(), Mend: "nothing must be done, but steps of OBuilder jobs will copy their base, which takes time and room: use Linux 5.11 or later, root, and a local file system such as ext4 or xfs"}
+		return Part{Name: "overlayfs", Says: err.Error(), Fix: "optional: without it, OBuilder steps copy their base, which takes time and disk space. It needs Linux 5.11 or later, root, and a local file system such as ext4 or xfs"}
 	}
 	return fine("overlayfs", "works in %s", filepath.Dir(k.scratch))
 }
 
 func (k *check) buildkit(ctx context.Context) Part {
 	if k.runner == nil {
-		return Part{Name: "buildkit", Says: "not tried: it is driven like a job", Mend: "see processes"}
+		return Part{Name: "buildkit", Says: "not checked, as job processes do not work", Fix: "see processes"}
 	}
 	if _, err := docker.OpenBuildKit(ctx, docker.EngineConfig{BuildkitAddr: k.BuildkitAddr, Dir: filepath.Join(k.scratch, "steps"), Runner: k.runner}); err != nil {
-		return Part{Name: "buildkit", Says: err.Error(), Mend: "install buildctl and run buildkitd, or name its address with --buildkit-addr"}
+		return Part{Name: "buildkit", Says: err.Error(), Fix: "install buildctl and buildkitd, 0.13 or later, and start buildkitd, or give its address with --buildkit-addr"}
 	}
 	return fine("buildkit", "answers at %s", k.BuildkitAddr)
 }
 
 func (k *check) docker(ctx context.Context) Part {
 	if k.runner == nil {
-		return Part{Name: "docker", Says: "not tried: it is driven like a job", Mend: "see processes"}
+		return Part{Name: "docker", Says: "not checked, as job processes do not work", Fix: "see processes"}
 	}
 	d, err := docker.OpenProgram(ctx, docker.EngineConfig{Dir: filepath.Join(k.scratch, "steps"), Runner: k.runner})
 	if err != nil {
-		return Part{Name: "docker", Says: err.Error(), Mend: "install docker.io and start its daemon, or name its address in DOCKER_HOST"}
+		return Part{Name: "docker", Says: err.Error(), Fix: "install docker.io and start its daemon, or set its address in DOCKER_HOST"}
 	}
 	return fine("docker", "%s", d)
 }

@@ -32,7 +32,7 @@ func look(t *testing.T, c Config) (parts map[string]Part, cannot map[string][]st
 	parts, cannot = map[string]Part{}, map[string][]string{}
 	for _, p := range r.Parts {
 		parts[p.Name] = p
-		if p.OK != (p.Mend == "") || p.Says == "" {
+		if p.OK != (p.Fix == "") || p.Says == "" {
 			t.Errorf("%+v", p)
 		}
 	}
@@ -59,15 +59,31 @@ func TestEverythingIsThere(t *testing.T) {
 	}
 }
 
+// A buildctl from before 0.13 cannot tell what a build does.
+func TestOldBuildKit(t *testing.T) {
+	enginetest.NeedRoot(t)
+	d := dockertest.StartBuildKit(t, "127.0.0.1:1")
+	bin := t.TempDir()
+	script := "#!/bin/sh\n" + filepath.Join(d.Bin, "buildctl") + " \"$@\" | sed 's/, rawjson//'\n"
+	if err := os.WriteFile(filepath.Join(bin, "buildctl"), []byte(script), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
+	parts, _ := look(t, Config{BuildkitAddr: d.Addr})
+	if p := parts["buildkit"]; p.OK || !strings.Contains(p.Says, "install BuildKit 0.13 or later") {
+		t.Errorf("%+v", p)
+	}
+}
+
 // A machine without programs says what to install, and what cannot be run.
 func TestNothingIsThere(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	parts, cannot := look(t, Config{BuildkitAddr: "unix:///nosuch", MinFree: 1 << 60})
-	for part, mend := range map[string]string{
-		"git": "install git", "runc": "install runc", "buildkit": "install buildctl", "docker": "install docker.io", "disk": "make room",
+	for part, fix := range map[string]string{
+		"git": "install git", "runc": "install runc", "buildkit": "install buildctl", "docker": "install docker.io", "disk": "free disk space",
 	} {
-		if p := parts[part]; p.OK || !strings.Contains(p.Mend, mend) {
-			t.Errorf("%+v, want %q", p, mend)
+		if p := parts[part]; p.OK || !strings.Contains(p.Fix, fix) {
+			t.Errorf("%+v, want %q", p, fix)
 		}
 	}
 	if got := cannot["docker"]; !slices.Equal(got, []string{"git", "disk", "buildkit or docker"}) {
@@ -101,19 +117,19 @@ func TestCgroups(t *testing.T) {
 	for name, c := range map[string]struct {
 		files map[string]string
 		says  string
-		mend  string
+		fix   string
 	}{
 		"v2":             {map[string]string{"/sys/fs/cgroup/cgroup.controllers": "cpuset cpu io memory pids\n"}, "version 2 with cpu, memory, pids", ""},
 		"v2, no memory":  {map[string]string{"/sys/fs/cgroup/cgroup.controllers": "cpu pids\n"}, "version 2 without memory", "cgroup_enable=memory"},
-		"v2, nothing":    {map[string]string{"/sys/fs/cgroup/cgroup.controllers": "\n"}, "no controller", "mount -t cgroup2"},
+		"v2, nothing":    {map[string]string{"/sys/fs/cgroup/cgroup.controllers": "\n"}, "no controllers", "mount -t cgroup2"},
 		"v1":             {map[string]string{"/proc/self/mountinfo": v1}, "version 1 with cpu, memory, pids", ""},
 		"v1, joined":     {map[string]string{"/proc/self/mountinfo": strings.Replace(v1, "rw,cpu\n", "rw,cpu,cpuacct\n", 1)}, "version 1 with", ""},
 		"v1, no pids":    {map[string]string{"/proc/self/mountinfo": strings.Replace(v1, "pids", "net_cls", 2)}, "version 1 without pids", "enable"},
-		"v1 elsewhere":   {map[string]string{"/proc/self/mountinfo": strings.ReplaceAll(v1, "/sys/fs/cgroup", "/cg")}, "no controller", "mount"},
+		"v1 elsewhere":   {map[string]string{"/proc/self/mountinfo": strings.ReplaceAll(v1, "/sys/fs/cgroup", "/cg")}, "no controllers", "mount"},
 		"nothing at all": {nil, "not exist", "mount /proc"},
 	} {
 		p := cgroups(recorded{files: c.files})
-		if !strings.Contains(p.Says, c.says) || !strings.Contains(p.Mend, c.mend) || p.OK != (c.mend == "") {
+		if !strings.Contains(p.Says, c.says) || !strings.Contains(p.Fix, c.fix) || p.OK != (c.fix == "") {
 			t.Errorf("%s: %+v", name, p)
 		}
 	}
@@ -126,7 +142,7 @@ func TestNoPlaceForTheState(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, p := range r.Parts {
-		if p.Name == "disk" && (p.OK || !strings.Contains(p.Mend, "--state-dir")) || p.Name == "processes" && !p.OK {
+		if p.Name == "disk" && (p.OK || !strings.Contains(p.Fix, "--state-dir")) || p.Name == "processes" && !p.OK {
 			t.Errorf("%+v", p)
 		}
 	}

@@ -1,13 +1,11 @@
 // Package mask keeps the values of secrets out of a log.
 //
-// It promises that no value passes, however writes split it, also where values
-// overlap or one begins another; of a value of several lines no line of at least
-// MinLine bytes passes either, nor do that many bytes of a value that the end of the
-// text has cut off. It keeps back only what may be the beginning of a value, until more
-// is written or Flush is called.
+// No value passes, however writes split it, even if values overlap or one begins another. Each
+// line of at least MinLine bytes of a value is masked too, and so are MinLine or more bytes of a
+// value that the end of the text cuts off. Text that may be the beginning of a value is held
+// back until more is written or Flush is called.
 //
-// It refuses to guess: a value that a program encodes, reverses or takes apart is
-// not recognised.
+// A value that a program encodes, reverses or takes apart is not recognised.
 package mask
 
 import (
@@ -16,11 +14,11 @@ import (
 	"slices"
 )
 
-// Mark stands for what was masked.
+// Mark replaces a masked value.
 const Mark = "***"
 
-// MinLine is how long a line of a value must be to be masked by itself. Shorter
-// ones, a brace say, tell nothing and would spoil the log.
+// MinLine is the length from which a line of a value is masked by itself. Masking shorter lines,
+// such as a brace, would spoil the log and protect nothing.
 const MinLine = 4
 
 // Writer masks what goes through it. It is not safe for use by several goroutines.
@@ -32,7 +30,7 @@ type Writer struct {
 	covered int           // bytes of held that belong to a value already begun
 }
 
-// New masks the values in what is written to it before it goes to to.
+// New returns a writer that masks the values in its text and passes the text on to to.
 func New(to io.Writer, values ...[]byte) *Writer {
 	w := &Writer{to: to}
 	for _, v := range values {
@@ -56,7 +54,7 @@ func (w *Writer) add(v []byte) {
 	w.begins[v[0]] = append(w.begins[v[0]], v)
 }
 
-// Write passes p on, but for values and what may become one.
+// Write masks p and passes it on, except for an end that may begin a value.
 func (w *Writer) Write(p []byte) (int, error) {
 	if len(w.values) == 0 {
 		return w.to.Write(p)
@@ -68,13 +66,13 @@ func (w *Writer) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Holds says whether the end of what was written is kept back, as it may begin a value.
+// Holds reports whether text is held back because it may begin a value.
 func (w *Writer) Holds() bool { return len(w.held) > 0 }
 
-// Flush passes on what turned out to be no value.
+// Flush passes on the text that was held back.
 func (w *Writer) Flush() error { return w.pass(true) }
 
-// String masks the values in a text that is complete.
+// String masks the values in a complete text.
 func String(text string, values ...[]byte) string {
 	var b bytes.Buffer
 	w := New(&b, values...)
@@ -83,8 +81,8 @@ func String(text string, values ...[]byte) string {
 	return b.String()
 }
 
-// pass writes what can be no part of a value that is yet to come. A run of bytes
-// that values cover becomes one mark.
+// pass writes all text that cannot belong to an unfinished value. Overlapping values become one
+// mark.
 func (w *Writer) pass(all bool) error {
 	safe := make([]byte, 0, len(w.held))
 	at := 0

@@ -11,11 +11,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/obuilder"
 	"github.com/weirbuild/weir/workerd/obuilder/enginetest"
 	"github.com/weirbuild/weir/workerd/obuilder/fetch"
 	"github.com/weirbuild/weir/workerd/obuilder/linux"
-	"github.com/weirbuild/weir/workerd/obuilder/spec"
 )
 
 // benchEngine is an engine as a worker has it, with busybox fetched.

@@ -13,8 +13,8 @@ import (
 	"path"
 	"strings"
 
-	"github.com/weirbuild/weir/workerd/obuilder/sexp"
-	"github.com/weirbuild/weir/workerd/obuilder/spec"
+	"github.com/weirbuild/weir/proto/obuilder/sexp"
+	"github.com/weirbuild/weir/proto/obuilder/spec"
 )
 
 // build is one request's.
@@ -25,12 +25,13 @@ type build struct {
 	pinned []string
 }
 
-// scene is what steps change and later steps see. Each spec begins with its own.
+// scene is the state that steps change and later steps see. Each spec has its own.
 type scene struct {
 	base    string // the result so far
 	env     []string
 	user    spec.User
 	workdir string
+	owner   spec.User // of workdir, if it must be made
 	shell   []string
 	builds  map[string]string // results of nested builds, by name
 }
@@ -41,7 +42,7 @@ func (b *build) unpin() {
 	}
 }
 
-// checkSecrets refuses a spec before anything runs when a secret has no value.
+// checkSecrets fails before anything runs if a secret of the spec has no value.
 func (b *build) checkSecrets(s *spec.Spec) error {
 	for _, nested := range s.Builds {
 		if err := b.checkSecrets(nested.Spec); err != nil {
@@ -62,7 +63,7 @@ func (b *build) checkSecrets(s *spec.Spec) error {
 	return nil
 }
 
-// at says where in the spec a failure is.
+// at adds the place in the spec to a failure.
 func at(place sexp.Pos, err error) error {
 	var f *Failure
 	if !errors.As(err, &f) {
@@ -73,8 +74,8 @@ func at(place sexp.Pos, err error) error {
 	return &located
 }
 
-// spec builds a spec, its nested builds first. They may copy from builds. With an error
-// it returns how far it came.
+// spec builds a spec, its nested builds first. builds are the results that it may copy from. If
+// a step fails, spec also returns the result of the step before.
 func (b *build) spec(ctx context.Context, s *spec.Spec, builds map[string]string) (string, error) {
 	c := &scene{workdir: "/", shell: []string{"/usr/bin/env", "bash", "-c"}, builds: maps.Clone(builds)}
 	if c.builds == nil {
@@ -107,7 +108,7 @@ func (b *build) spec(ctx context.Context, s *spec.Spec, builds map[string]string
 	return c.base, nil
 }
 
-// ensure makes sure of a result, and stays with it until the build's end.
+// ensure makes or finds a result, and pins it until the build ends.
 func (b *build) ensure(ctx context.Context, c *scene, s step) error {
 	if err := b.Engine.ensure(ctx, s, b.out); err != nil {
 		return err
@@ -117,26 +118,27 @@ func (b *build) ensure(ctx context.Context, c *scene, s step) error {
 	return nil
 }
 
-// from begins with an image. Its environment is the first of the scene's.
+// from starts with an image and its environment.
 func (b *build) from(ctx context.Context, c *scene, image string) error {
 	if err := b.out.note("(from %s)", image); err != nil {
 		return err
 	}
 	kind := "base"
-	private, err := b.fetcher.Private(ctx, image, b.Logins)
+	private, err := b.fetcher.Private(ctx, image, b.Logins, b.out)
 	if err != nil {
 		return err
 	}
-	if private { // who brings no logins for it must not find it
+	if private { // jobs without a login for it must not find it
 		kind = "private base"
 	}
-	err = b.ensure(ctx, c, step{id: identify(kind, image), make: func(ctx context.Context, dir string, log io.Writer) (Image, error) {
+	err = b.ensure(ctx, c, step{id: identify(kind, image), make: func(ctx context.Context, dir string, log io.Writer) (result, error) {
 		img, err := b.fetcher.Fetch(ctx, image, b.Logins, dir, log)
 		if err != nil {
-			return img, err
+			return result{}, err
 		}
-		_, err = fmt.Fprintf(log, "%s is %s\n", image, img.Digest)
-		return img, err
+		known := fmt.Sprintf("%s is %s\n", image, img.Digest)
+		_, err = io.WriteString(log, known)
+		return result{Image: img, log: known}, err // which registry was away is of no use to later builds
 	}})
 	if err != nil {
 		return err
@@ -169,7 +171,7 @@ func (c *scene) set(variable string) {
 func (b *build) step(ctx context.Context, c *scene, op spec.Op) error {
 	switch op := op.(type) {
 	case spec.Workdir:
-		c.workdir = join(c.workdir, op.Dir)
+		c.workdir, c.owner = join(c.workdir, op.Dir), c.user
 	case spec.Shell:
 		c.shell = op.Args
 	case spec.Env:
@@ -184,7 +186,7 @@ func (b *build) step(ctx context.Context, c *scene, op spec.Op) error {
 	return nil
 }
 
-// join is a path seen from a directory. A final slash stays.
+// join resolves a path from a directory. It keeps a final slash.
 func join(dir, name string) string {
 	joined := path.Clean(name)
 	if !path.IsAbs(name) {
@@ -196,7 +198,7 @@ func join(dir, name string) string {
 	return joined
 }
 
-// identify makes an id of all that a result depends on.
+// identify makes an id from everything that a result depends on.
 func identify(kind string, of any) string {
 	text, err := json.Marshal([]any{kind, 1, of}) // 1: the version of what is hashed
 	if err != nil {
@@ -206,8 +208,8 @@ func identify(kind string, of any) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// seal is what of a secret may enter an id. Ids are printed, and a short
-// secret's plain hash could be guessed.
+// seal returns an HMAC of a secret for use in an id. Ids are printed, and the plain hash of a
+// short secret could be guessed.
 func (e *Engine) seal(value []byte) string {
 	h := hmac.New(sha256.New, e.key)
 	h.Write(value)

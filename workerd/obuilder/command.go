@@ -8,22 +8,22 @@ import (
 	"io"
 	"strings"
 
+	"github.com/weirbuild/weir/workerd/diskspace"
 	"github.com/weirbuild/weir/workerd/logins"
-	"github.com/weirbuild/weir/workerd/room"
 )
 
-// CommandRequest is one command on a base image, of which nothing is kept.
+// CommandRequest is one command on a base image. Its changes are not kept.
 type CommandRequest struct {
 	Image   string
 	Logins  *logins.Set        // for the image, beside the machine's own
 	Command Command            // its Env is added to the image's
-	Passed  []string           // variables that are set where neither the image nor the command sets them
+	Passed  []string           // variables for the command, unless the image or the command sets them
 	Based   func(image string) // see Request
 }
 
 // Run runs a command in a private copy of a base image and throws the copy away.
-// The image is kept like that of a spec. The log goes to out. A *Failure is the
-// job's own: an image that is not there, a program that cannot be started.
+// The image is cached, as for a spec. The log goes to out. A *Failure is the job's fault, such
+// as an image that does not exist or a program that cannot be started.
 func (e *Engine) Run(ctx context.Context, r CommandRequest, out io.Writer) (exit Exit, err error) {
 	b := &build{Engine: e, Request: Request{Logins: r.Logins, Passed: r.Passed, Based: r.Based}, out: &lines{to: out, atStart: true}}
 	defer b.unpin()
@@ -51,12 +51,12 @@ func (e *Engine) Run(ctx context.Context, r CommandRequest, out io.Writer) (exit
 		return exit, fmt.Errorf("write log: %w", b.out.fault)
 	}
 	if exit.Code != 0 {
-		exit.DiskFull = room.Full(draft.Dir())
+		exit.DiskFull = diskspace.Full(draft.Dir())
 	}
 	return exit, b.out.tellKilled(exit)
 }
 
-// enter begins something that Close waits for.
+// enter registers a command that Close waits for.
 func (e *Engine) enter() error {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -12,11 +12,11 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/obuilder/inroot"
-	"github.com/weirbuild/weir/workerd/obuilder/spec"
 )
 
-// copyInput is what the result of a copy is known by.
+// copyInput is everything that the result of a copy depends on.
 type copyInput struct {
 	Base, Dest string
 	User       spec.User
@@ -42,16 +42,16 @@ func (b *build) copy(ctx context.Context, c *scene, op spec.Copy) error {
 		}
 		input.Items = append(input.Items, it)
 	}
-	return b.ensure(ctx, c, step{id: identify("copy", input), base: c.base, lent: true, make: func(ctx context.Context, dir string, _ io.Writer) (Image, error) {
-		return Image{}, copyInto(ctx, dir, root, input)
+	return b.ensure(ctx, c, step{id: identify("copy", input), base: c.base, lent: true, make: func(ctx context.Context, dir string, _ io.Writer) (result, error) {
+		return result{}, copyInto(ctx, dir, root, input)
 	}})
 }
 
-// source is the directory that a copy copies from.
+// source opens the directory that a copy reads.
 func (b *build) source(c *scene, op spec.Copy) (dir string, done func(), err error) {
 	if op.From == "" {
 		if b.Context == "" {
-			return "", nil, Failed("there is no context to copy from: give the build a directory or a repository")
+			return "", nil, Failed("the build has no context to copy from: give it a directory or a repository")
 		}
 		return b.Context, func() {}, nil
 	}
@@ -100,11 +100,11 @@ func (c *copier) attributes(mode os.FileMode) inroot.Attributes {
 	return inroot.Attributes{Mode: mode, UID: int(c.user.UID), GID: int(c.user.GID)}
 }
 
-// explain tells a destination that is in the way from a disk that is full.
+// explain makes an error a Failure if the spec's destination is to blame.
 func (c *copier) explain(dest string, err error) error {
 	for _, theirs := range []error{inroot.ErrDirectory, inroot.ErrNoDirectory, syscall.ENOTDIR, syscall.ELOOP} {
 		if errors.Is(err, theirs) {
-			return Failed("copy to %s: %s: to copy into a directory end the destination with /", dest, err)
+			return Failed("copy to %s: %s: to copy into a directory, end the destination with /", dest, err)
 		}
 	}
 	return fmt.Errorf("copy to %s: %w", dest, err)
@@ -143,8 +143,8 @@ func (c *copier) file(it item, dest string, a inroot.Attributes) error {
 	if err := c.to.File(dest, io.TeeReader(f, h), a); err != nil {
 		return err
 	}
-	if hex.EncodeToString(h.Sum(nil)) != it.Hash { // the result is known by what was there before
-		return Failed("source %q changed while it was copied: build again", it.Path)
+	if hex.EncodeToString(h.Sum(nil)) != it.Hash { // the result's id was made from the old content
+		return Failed("source %q changed while it was being copied: build again", it.Path)
 	}
 	return nil
 }

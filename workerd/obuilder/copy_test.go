@@ -15,7 +15,7 @@ import (
 )
 
 // listing shows what a copy made: kind and mode, owner, path, content or target.
-func (b *bench) listing(id string, below ...string) string {
+func (b *fixture) listing(id string, below ...string) string {
 	b.Helper()
 	v, err := b.store.Open(id)
 	if err != nil {
@@ -53,7 +53,7 @@ func (b *bench) listing(id string, below ...string) string {
 }
 
 func TestCopy(t *testing.T) {
-	onEach(t, func(b *bench) {
+	onEach(t, func(b *fixture) {
 		dir := b.writeFiles(map[string]string{
 			"top": "t", "dir/file": "f", "dir/prog": "p", "dir/skip/x": "x", "dir/sub/skip": "y", "dir/sub/keep": "k", "dir/empty/": "",
 			"dir/link": "->../nowhere", "linked": "->dir",
@@ -108,7 +108,7 @@ drwxr-xr-x 5:6 /w/renamed
 
 // A copy goes where a process in the tree would go, through its links.
 func TestCopyIntoLinks(t *testing.T) {
-	b := newBench(t, "overlay")
+	b := newFixture(t, "overlay")
 	r := b.request(`(run (shell "mkdir -p /real/dir && ln -s /real /abs && ln -s ../../../real/dir /up && ln -s /real/dir /real/f && echo old > /real/g"))
 		(copy (src .) (dst /abs)) (copy (src d) (dst /up/)) (copy (src f) (dst /abs/g)) (workdir /abs) (copy (src d/e) (dst h)) (copy (src .) (dst /))`)
 	r.Context = b.writeFiles(map[string]string{"f": "1", "d/e": "2"})
@@ -121,27 +121,27 @@ func TestCopyIntoLinks(t *testing.T) {
 }
 
 func TestCopyRefuses(t *testing.T) {
-	b := newBench(t, "overlay")
+	b := newFixture(t, "overlay")
 	dir := b.writeFiles(map[string]string{"f": "", "d/f": "", "out": "->/etc", "in": "->d", "special/x": ""})
 	if err := syscall.Mkfifo(filepath.Join(dir, "special/pipe"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for steps, says := range map[string]string{
-		`(copy (src nosuch) (dst /x))`:                                      `line 1, column 36: source "nosuch" is not there`,
-		`(copy (src out/passwd) (dst /x))`:                                  "out is a symbolic link, which copies do not go through",
+		`(copy (src nosuch) (dst /x))`:                                      `line 1, column 36: source "nosuch" does not exist`,
+		`(copy (src out/passwd) (dst /x))`:                                  "out is a symbolic link, which copies do not follow",
 		`(copy (src in/f) (dst /x))`:                                        "in is a symbolic link",
 		`(copy (src f/g) (dst /x))`:                                         "f is not a directory",
 		`(copy (src special) (dst /x))`:                                     "special/pipe\" is a named pipe",
-		`(copy (src f) (dst /bin))`:                                         "it is a directory: to copy into a directory end the destination with /",
+		`(copy (src f) (dst /bin))`:                                         "it is a directory: to copy into a directory, end the destination with /",
 		`(copy (src d) (dst /etc/passwd/d))`:                                "/etc/passwd",
-		`(run (shell "ln -s /nowhere /l")) (copy (src d) (dst /l/))`:        "it is no directory, or a link to nothing",
+		`(run (shell "ln -s /nowhere /l")) (copy (src d) (dst /l/))`:        "it is not a directory, or is a broken link",
 		`(run (shell "ln -s /m /l; ln -s /l /m")) (copy (src f) (dst /l/))`: "too many levels of symbolic links",
 	} {
 		r := b.request(steps)
 		r.Context = dir
 		b.fails(r, says)
 	}
-	b.fails(b.request(`(copy (src f) (dst /x))`), "there is no context to copy from")
+	b.fails(b.request(`(copy (src f) (dst /x))`), "the build has no context to copy from")
 	b.nothingLeft()
 }
 
@@ -160,7 +160,7 @@ func (s editing) Create(id, base string) (obuilder.Draft, error) {
 
 // New content is not kept as the result of the old.
 func TestEditedWhileCopied(t *testing.T) {
-	b := newBench(t, "overlay")
+	b := newFixture(t, "overlay")
 	r := b.request(`(copy (src f) (dst /f))`)
 	r.Context = b.writeFiles(map[string]string{"f": ""})
 	if err := b.Close(); err != nil {
@@ -180,7 +180,7 @@ func TestEditedWhileCopied(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.fails(r, `source "f" changed while it was copied`)
+	b.fails(r, `source "f" changed while it was being copied`)
 	if b.Count() != 1 {
 		t.Errorf("%d results, want the base alone", b.Count())
 	}
@@ -188,7 +188,7 @@ func TestEditedWhileCopied(t *testing.T) {
 
 // Content, names and the execute bit count; times, owners and other modes do not.
 func TestWhatCopiesDependOn(t *testing.T) {
-	b := newBench(t, "overlay")
+	b := newFixture(t, "overlay")
 	dir := b.writeFiles(map[string]string{"a/f": "1", "l": "->x"})
 	file := filepath.Join(dir, "a/f")
 	build := func() string {
@@ -235,7 +235,7 @@ func TestWhatCopiesDependOn(t *testing.T) {
 
 // Names and link targets are bytes: two that no UTF-8 text can tell apart are two.
 func TestNamesThatAreNoText(t *testing.T) {
-	b := newBench(t, "overlay")
+	b := newFixture(t, "overlay")
 	seen := map[string]string{}
 	for _, files := range []map[string]string{{"d/caf\xe9": ""}, {"d/caf\xe8": ""}, {"d/caf\ufffd": ""}, {"d/l": "->\xe9"}, {"d/l": "->\xe8"}} {
 		r := b.request(`(copy (src d) (dst /d))`)

@@ -31,7 +31,7 @@ func TestCrashingEngine(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &bench{T: t, root: args[2], mirror: mirror}
+	b := &fixture{T: t, root: args[2], mirror: mirror}
 	b.open(args[1])
 	fmt.Println("engine opened")
 	id, log := b.build(b.request(args[3]))
@@ -44,12 +44,12 @@ func TestCrashingEngine(t *testing.T) {
 func TestCrash(t *testing.T) {
 	for kind := range stores {
 		for death, die := range map[string]func(*exec.Cmd, net.Conn) error{"alone": dieAlone, "with supervisors": dieWithAll} {
-			t.Run(kind+" "+death, func(t *testing.T) { crash(newBench(t, kind), kind, die) })
+			t.Run(kind+" "+death, func(t *testing.T) { crash(newFixture(t, kind), kind, die) })
 		}
 	}
 }
 
-func crash(b *bench, kind string, die func(engine *exec.Cmd, container net.Conn) error) {
+func crash(b *fixture, kind string, die func(engine *exec.Cmd, container net.Conn) error) {
 	b.close() // only the directory is wanted
 	g := newGate(b.T)
 	steps := `(run (cache (c (target /c))) (shell "echo kept > /c/f; echo complete"))` +

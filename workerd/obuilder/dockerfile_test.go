@@ -12,14 +12,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/docker/dockertest"
 	"github.com/weirbuild/weir/workerd/obuilder"
-	"github.com/weirbuild/weir/workerd/obuilder/spec"
 )
 
 // A spec's Dockerfile copies what the spec copies, to the same places.
 func TestDockerfileCopiesTheSame(t *testing.T) {
-	b := newBench(t, "overlay")
+	b := newFixture(t, "overlay")
 	r := obuilder.Request{Spec: b.parse(`((build one ((from busybox) (shell /bin/sh -c) (run (shell "mkdir /o; printf 1 >/o/f; printf 2 >/g"))))` + busybox(`(workdir "/t/it's $w") (copy (src lib file) (dst /t/into/)) (copy (src lib) (dst /t/as)) (copy (src file) (dst /t/name))
 		(copy (src /lib/sub/ .) (dst rel/)) (copy (src ./lib/sub) (dst ./))
 		(copy (src "odd [a]*.txt" q? "a\\b" "do$l'ar\"" --x) (dst "/t/it's/"))
@@ -51,7 +51,7 @@ func TestDockerfileCopiesTheSame(t *testing.T) {
 }
 
 // withBuildKit builds the Dockerfile of a spec, and lists what is in /t as listing does.
-func (b *bench) withBuildKit(s *spec.Spec, context string) (lines []string) {
+func (b *fixture) withBuildKit(s *spec.Spec, context string) (lines []string) {
 	b.Helper()
 	daemon := dockertest.StartBuildKit(b, b.mirror.Host)
 	text, err := s.Dockerfile(true)

@@ -13,13 +13,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/logins"
-	"github.com/weirbuild/weir/workerd/obuilder/spec"
 )
 
-// Config is what an engine is made of.
+// Config has the parts of an engine.
 type Config struct {
-	Dir     string // for results and their logs; this engine's alone
+	Dir     string // for results and their logs; used by this engine only
 	Store   Store
 	Sandbox Sandbox
 	Fetcher Fetcher
@@ -32,11 +32,11 @@ type Engine struct {
 	store   Store
 	sandbox Sandbox
 	fetcher Fetcher
-	key     []byte // secrets enter ids through it
+	key     []byte // for seal
 	metrics *metrics
 	running sync.WaitGroup
 
-	checking sync.Mutex // held by the health check that runs
+	checking sync.Mutex // held during a health check
 
 	mu      sync.Mutex
 	index   *index
@@ -47,18 +47,21 @@ type Engine struct {
 // Request is a build.
 type Request struct {
 	Spec    *spec.Spec
-	Context string // the directory that it copies from; "": it has none
+	Context string // the directory that copies read; "": none
 	Secrets map[string][]byte
 	Logins  *logins.Set // for base images, beside the machine's own
-	// Passed are variables, NAME=VALUE, that commands see where the spec does not
-	// set them. They are not part of what a result is known by.
+	// Scope says whose caches the build uses. Results that depend on caches, secrets or the
+	// network are shared only with builds of the same scope.
+	Scope string
+	// Passed are variables, NAME=VALUE, that commands see unless the spec sets them. They are
+	// not part of a result's id.
 	Passed []string
 	Limits Limits
-	// Based is told of each base image, as NAME@DIGEST; nil: nobody is.
+	// Based is called with each base image, as NAME@DIGEST. It may be nil.
 	Based func(image string)
 }
 
-// Open makes an engine, and removes what a crash has left half made.
+// Open makes an engine, and removes unfinished results that a crash has left.
 func Open(c Config) (*Engine, error) {
 	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("open build engine: %w", err)
@@ -75,7 +78,7 @@ func Open(c Config) (*Engine, error) {
 		metrics: newMetrics(c.Metrics), index: x, flights: map[string]*flight{}}, nil
 }
 
-// readKey reads the key that stays with a store, and makes it once.
+// readKey reads the store's key, and makes one for a new store.
 func readKey(file string) ([]byte, error) {
 	key, err := os.ReadFile(file)
 	if err == nil && len(key) == 32 || err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -91,9 +94,9 @@ func readKey(file string) ([]byte, error) {
 	return key, os.Rename(file+".new", file)
 }
 
-// Build builds a spec and returns its result's id; with an error that of the last step
-// that was kept, if any was. The log goes to out. A *Failure is the build's own; the
-// cause of ctx comes back when ctx is done.
+// Build builds a spec and returns the id of its result, or with an error the id of the last
+// result that was kept, if any. The log goes to out. A *Failure is the build's fault. If ctx is
+// done, the error is its cause.
 func (e *Engine) Build(ctx context.Context, r Request, out io.Writer) (string, error) {
 	b := &build{Engine: e, Request: r, out: &lines{to: out, atStart: true}}
 	defer b.unpin()
@@ -103,11 +106,12 @@ func (e *Engine) Build(ctx context.Context, r Request, out io.Writer) (string, e
 	return b.spec(ctx, r.Spec, nil)
 }
 
-// Sync makes all results outlast a crash of the machine. It may take seconds.
+// Sync writes all results to the disk, so that they survive a crash of the machine. It may take
+// seconds.
 func (e *Engine) Sync() error { return e.store.Sync() }
 
-// Close ends the engine: no new step begins, those that run are waited for, and
-// everything is brought to the disk. Store and sandbox are not closed.
+// Close ends the engine: it starts no new step, waits for the running ones, and syncs. It does
+// not close the store and the sandbox.
 func (e *Engine) Close() error {
 	e.mu.Lock()
 	e.closed = true

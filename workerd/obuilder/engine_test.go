@@ -5,19 +5,21 @@ import (
 	"errors"
 	"io"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/weirbuild/weir/workerd/obuilder"
+	"github.com/weirbuild/weir/workerd/obuilder/fetch"
 )
 
 var anID = regexp.MustCompile(`[0-9a-f]{64}`)
 
 // The same log again, with another note for each step.
 func TestCachedStepsReplayTheirLogs(t *testing.T) {
-	onEach(t, func(b *bench) {
+	onEach(t, func(b *fixture) {
 		r := b.request(`(comment "two lines
 here") (run (shell "echo one; cat /proc/sys/kernel/random/uuid")) (workdir /x) (run (shell "pwd; printf end"))`)
 		id, log := b.build(r)
@@ -54,7 +56,7 @@ $`)
 }
 
 func TestContext(t *testing.T) {
-	b := newBench(t, "overlay")
+	b := newFixture(t, "overlay")
 	_, log := b.build(b.request(`
 		(run (shell "echo $ORIGIN $PATH; pwd; id -u"))
 		(env ORIGIN "not $PATH") (workdir a) (workdir b/c) (user (uid 7) (gid 8))
@@ -70,7 +72,7 @@ func TestContext(t *testing.T) {
 
 // What may change without a new result, and what may not.
 func TestWhatResultsDependOn(t *testing.T) {
-	b := newBench(t, "overlay")
+	b := newFixture(t, "overlay")
 	const run = `(run (network host) (shell "echo a"))`
 	id, _ := b.build(b.request(run))
 	for steps, same := range map[string]bool{
@@ -93,7 +95,7 @@ func TestWhatResultsDependOn(t *testing.T) {
 
 // Passed variables are seen, count for nothing, and never win.
 func TestPassedVariables(t *testing.T) {
-	b := newBench(t, "overlay")
+	b := newFixture(t, "overlay")
 	r := b.request(`(env SET spec) (run (shell "echo $PASSED, $SET, $PATH"))`)
 	r.Passed = []string{"PASSED=1 2", "SET=worker", "PATH=/nowhere"}
 	id, log := b.build(r)
@@ -107,7 +109,7 @@ func TestPassedVariables(t *testing.T) {
 }
 
 func TestNestedBuilds(t *testing.T) {
-	onEach(t, func(b *bench) {
+	onEach(t, func(b *fixture) {
 		// From the base, from an earlier step and from the last one: a copy sees them all.
 		_, log := b.build(obuilder.Request{Spec: b.parse(`
 			((build one ((from busybox) (shell /bin/sh -c) (env LEAK x) (workdir /leak)
@@ -126,7 +128,7 @@ func TestNestedBuilds(t *testing.T) {
 }
 
 func TestFailuresAreNotKept(t *testing.T) {
-	onEach(t, func(b *bench) {
+	onEach(t, func(b *fixture) {
 		r := b.request(`(run (shell "echo before; exit 3"))`)
 		for range 2 {
 			out := newOutput()
@@ -140,19 +142,19 @@ func TestFailuresAreNotKept(t *testing.T) {
 			b.Errorf("%d results, %d misses", b.Count(), b.count("cache_misses_total"))
 		}
 		b.nothingLeft()
-		f := b.fails(obuilder.Request{Spec: b.parse("((build a ((from busybox)))\n (from " + b.mirror.Host + "/nosuch))")}, "/nosuch is not in its registry")
+		f := b.fails(obuilder.Request{Spec: b.parse("((build a ((from busybox)))\n (from " + b.mirror.Host + "/nosuch))")}, "/nosuch does not exist in its registry")
 		if !strings.HasPrefix(f.Text, "line 2, column 2: ") {
 			b.Errorf("a missing base fails with %q", f.Text)
 		}
 		b.fails(obuilder.Request{Spec: b.parse("((from busybox) (run (shell true)))")}, "the program cannot be started") // it has no bash
 		r = b.request(`(run (shell "x=xxxxxxxx; while :; do x=$x$x; done"))`)
 		r.Limits.Memory = 32 << 20
-		b.fails(r, "more memory than its limit of 32MiB")
+		b.fails(r, "exceeded its memory limit of 32MiB")
 	})
 }
 
 func TestCaches(t *testing.T) {
-	onEach(t, func(b *bench) {
+	onEach(t, func(b *fixture) {
 		const use = `(user (uid 5) (gid 6)) (run (cache (a (target /var/cache/a)) (b/../c (target /b))) (shell "`
 		b.build(b.request(use + `ls -lnd /b | tr -s ' ' | cut -d ' ' -f 3,4; echo 1 >> /var/cache/a/f; echo 1 > /b/f"))`))
 		b.fails(b.request(use+`echo 2 >> /var/cache/a/f; rm /b/f; exit 1"))`), "exited with code 1")
@@ -173,7 +175,7 @@ func TestCaches(t *testing.T) {
 }
 
 func TestSecrets(t *testing.T) {
-	b := newBench(t, "overlay")
+	b := newFixture(t, "overlay")
 	r := b.request(`(run (shell "echo ran")) (run (secrets (pw (target /run/pw))) (shell "cat /run/pw; printf hun; printf ter2; echo"))`)
 	b.fails(r, `the secret "pw" has no value`)
 	if b.Count() != 0 {
@@ -191,7 +193,7 @@ func TestSecrets(t *testing.T) {
 	if other, _ := b.build(r); other == id {
 		b.Error("another secret made the same result")
 	}
-	other := newBench(b.T, "copy")
+	other := newFixture(b.T, "copy")
 	r.Secrets["pw"] = []byte("hunter2\n")
 	if there, _ := other.build(r); there == id {
 		b.Error("the id tells the secret: it is the same with another key")
@@ -199,7 +201,7 @@ func TestSecrets(t *testing.T) {
 }
 
 func TestPrune(t *testing.T) {
-	onEach(t, func(b *bench) {
+	onEach(t, func(b *fixture) {
 		two, _ := b.build(b.request(`(run (shell "echo 1")) (run (shell "echo 2"))`))
 		b.build(b.request(`(run (shell "echo 3"))`))
 		b.build(b.request(`(run (shell "echo 1"))`))
@@ -227,7 +229,7 @@ func TestPrune(t *testing.T) {
 }
 
 func TestHealthcheckAndDelete(t *testing.T) {
-	b := newBench(t, "overlay")
+	b := newFixture(t, "overlay")
 	for range 2 {
 		if err := b.Healthcheck(t.Context()); err != nil || b.Count() != 0 {
 			t.Errorf("%v, %d results", err, b.Count())
@@ -245,5 +247,28 @@ func TestHealthcheckAndDelete(t *testing.T) {
 	b.build(b.request(`(run (shell "echo 1")) (run (shell "echo 2"))`))
 	if err := b.Delete(id); err != nil || b.Count() != 0 {
 		t.Errorf("%v, %d results", err, b.Count())
+	}
+}
+
+// Who fetches an image is told what is wrong with its registries, who finds it is not.
+func TestFetchingIsNotReplayed(t *testing.T) {
+	b := newFixture(t, "overlay")
+	away := fetch.Mirror{Registry: "docker.io", Host: "127.0.0.1:1", Plain: true}
+	e, err := obuilder.Open(obuilder.Config{Dir: filepath.Join(b.root, "own"), Store: b.store, Sandbox: b.sandbox,
+		Fetcher: fetch.New(fetch.Config{Mirrors: []fetch.Mirror{away, b.mirror}})})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []int{1, 0} {
+		log := newOutput()
+		if _, err := e.Build(t.Context(), b.request(""), log); err != nil {
+			t.Fatal(err)
+		}
+		if strings.Count(log.String(), "mirror 127.0.0.1:1 did not provide busybox") != want || strings.Count(log.String(), "busybox is sha256:") != 1 {
+			t.Errorf("want the mirror %d times; log:\n%s", want, log)
+		}
+	}
+	if err := e.Close(); err != nil {
+		t.Error(err)
 	}
 }

@@ -2,8 +2,8 @@ package obuilder
 
 import "fmt"
 
-// Failure is a build that failed for a reason of its own: a command that exits
-// with an error, a file that is not there. Any other error is ours.
+// Failure is a failure that the build itself is to blame for, such as a command that exits with
+// an error or a missing file. Any other error is the worker's.
 type Failure struct {
 	Text     string
 	ExitCode int // of a command, when it ended with one

@@ -8,14 +8,12 @@ import (
 	"os"
 	"time"
 
-	"github.com/weirbuild/weir/workerd/room"
+	"github.com/weirbuild/weir/workerd/diskspace"
 )
 
-// flight is a step that is being made, or a result that is being removed. There
-// is at most one for an id.
+// flight is a running step, or the removal of a result. Each id has at most one.
 type flight struct {
-	users   int // builds that wait for it; 0: it is being ended
-	limits  Limits
+	users   int // builds that wait for it; 0: it is being stopped
 	cancel  context.CancelCauseFunc
 	log     *stepLog
 	done    chan struct{}
@@ -23,22 +21,18 @@ type flight struct {
 	pending bool  // not done yet
 }
 
-// errAbandoned is why a step ends that nobody waits for any more.
+// errAbandoned stops a step that no build waits for any more.
 var errAbandoned = errors.New("the last build that waited for this step has left")
 
-// step makes a result, or finds it. Its log goes to out either way.
+// step is a result to be made unless it exists.
 type step struct {
 	id, base string
-	// lent: make reads files of the build that began it, which must stay.
+	// lent says that make reads files of the build that began it. That build must wait.
 	lent bool
-	// limits are no part of what the result depends on. But a step that fails may do so
-	// for them, so that only builds with the same ones wait for it together.
-	limits Limits
-	make   func(ctx context.Context, dir string, log io.Writer) (Image, error)
+	make func(ctx context.Context, dir string, log io.Writer) (result, error)
 }
 
-// ensure makes sure that a step's result is kept. Without an error it is pinned
-// for the caller.
+// ensure makes or finds a step's result, and pins it for the caller.
 func (e *Engine) ensure(ctx context.Context, s step, out *lines) error {
 	for {
 		e.mu.Lock()
@@ -59,13 +53,12 @@ func (e *Engine) ensure(ctx context.Context, s step, out *lines) error {
 				e.mu.Unlock()
 				return err
 			}
-		case f.users > 0 && f.limits == s.limits:
+		case f.users > 0:
 			f.users++
 			f.log.attach()
 		default:
-			others := f.users > 0
 			e.mu.Unlock()
-			if err := wait(ctx, f, others, out); err != nil {
+			if err := wait(ctx, f); err != nil {
 				return err
 			}
 			continue
@@ -85,13 +78,8 @@ func (e *Engine) unpin(id string) {
 	e.index.entries[id].pins--
 }
 
-// wait waits for the end of a flight that does not take the caller on.
-func wait(ctx context.Context, f *flight, others bool, out *lines) error {
-	if others {
-		if err := out.note("---> waiting for another build, which runs this step with other limits"); err != nil {
-			return err
-		}
-	}
+// wait waits for the end of a flight that the caller cannot join.
+func wait(ctx context.Context, f *flight) error {
 	select {
 	case <-f.done:
 		return nil
@@ -100,7 +88,7 @@ func wait(ctx context.Context, f *flight, others bool, out *lines) error {
 	}
 }
 
-// use counts a hit, and pins the result.
+// use counts a cache hit, and pins the result.
 func (e *Engine) use(id string) error {
 	e.metrics.hits.Inc()
 	e.index.entries[id].pins++
@@ -122,7 +110,7 @@ func (e *Engine) replay(id string, out *lines) error {
 	return out.note("---> using %q from cache", id)
 }
 
-// launch begins a step. The lock is held.
+// launch starts a step. The caller holds the lock.
 func (e *Engine) launch(s step) (*flight, error) {
 	if e.closed {
 		return nil, errClosed
@@ -132,7 +120,7 @@ func (e *Engine) launch(s step) (*flight, error) {
 		return nil, fmt.Errorf("begin a step's log: %w", err)
 	}
 	ctx, cancel := context.WithCancelCause(context.Background())
-	f := &flight{users: 1, limits: s.limits, cancel: cancel, log: log, done: make(chan struct{}), pending: true}
+	f := &flight{users: 1, cancel: cancel, log: log, done: make(chan struct{}), pending: true}
 	e.flights[s.id] = f
 	e.metrics.misses.Inc()
 	e.running.Go(func() {
@@ -145,12 +133,13 @@ func (e *Engine) launch(s step) (*flight, error) {
 
 // make makes a step's tree, and keeps it.
 func (e *Engine) make(ctx context.Context, s step, log *stepLog) (result, error) {
-	r := result{Base: s.base, Created: time.Now()}
 	draft, err := e.store.Create(s.id, s.base)
 	if err != nil {
-		return r, err
+		return result{}, err
 	}
-	r.Image, err = s.make(ctx, draft.Dir(), log)
+	began := time.Now()
+	r, err := s.make(ctx, draft.Dir(), log)
+	r.Base, r.Created = s.base, began
 	if err = withFault(err, log.failed(), draft.Dir()); err != nil {
 		return r, errors.Join(err, draft.Discard())
 	}
@@ -160,9 +149,9 @@ func (e *Engine) make(ctx context.Context, s step, log *stepLog) (result, error)
 	return r, e.index.add(s.id, r)
 }
 
-// withFault adds to a step's error what the disk has to do with it.
+// withFault adds to a step's error that the disk was full or took no more of the log.
 func withFault(err, fault error, dir string) error {
-	full := room.Full(dir)
+	full := diskspace.Full(dir)
 	var failure *Failure
 	switch {
 	case errors.As(err, &failure) && full != "":
@@ -175,7 +164,7 @@ func withFault(err, fault error, dir string) error {
 	return err
 }
 
-// land ends a flight. Only now does anybody see the result, pinned for them all.
+// land ends a flight. The result becomes visible, pinned for all builds that wait.
 func (e *Engine) land(id string, f *flight, r result, err error) {
 	e.mu.Lock()
 	if err == nil {
@@ -190,8 +179,8 @@ func (e *Engine) land(id string, f *flight, r result, err error) {
 	close(f.done)
 }
 
-// attend waits for a flight with the log. Who leaves early lets it go on for the
-// others; the last to leave ends it, and waits for that.
+// attend copies a flight's log to out until the flight ends. If ctx ends first, the flight goes
+// on for other builds; the last build to leave stops it, and waits for its end.
 func (e *Engine) attend(ctx context.Context, f *flight, id string, out *lines) error {
 	defer f.log.leave()
 	err := f.log.follow(ctx, out)

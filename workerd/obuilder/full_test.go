@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/workerd/diskspace"
+	"github.com/weirbuild/weir/workerd/diskspace/disktest"
 	"github.com/weirbuild/weir/workerd/obuilder/enginetest"
-	"github.com/weirbuild/weir/workerd/room"
-	"github.com/weirbuild/weir/workerd/room/roomtest"
 )
 
 // A disk that fills in the middle of a build fails that build, which says so, and
@@ -16,7 +16,7 @@ func TestFullDisk(t *testing.T) {
 	enginetest.NeedRoot(t)
 	for kind := range stores {
 		t.Run(kind, func(t *testing.T) {
-			roomtest.Disk(t, 32<<20, func(t *testing.T, dir string) {
+			disktest.Disk(t, 32<<20, func(t *testing.T, dir string) {
 				b := newBenchIn(t, kind, dir)
 				for _, test := range []struct{ steps, log string }{
 					{`(run (shell "dd if=/dev/zero of=/big bs=1M count=64"))`, "No space left on device"},
@@ -39,7 +39,7 @@ func TestFullDisk(t *testing.T) {
 
 // A disk that results and caches have filled, or used up the inodes of, recovers:
 // results go first, then caches, and not more than must.
-func TestMakeRoom(t *testing.T) {
+func TestPruneUntil(t *testing.T) {
 	enginetest.NeedRoot(t)
 	for _, c := range []struct{ what, fill string }{
 		{"bytes", "dd if=/dev/zero of=$0/f bs=1M count=20 2>&1"},
@@ -62,7 +62,7 @@ func TestMakeRoom(t *testing.T) {
 					{50, 0, 3, "\n1\n"},
 					{90, 0, 3, "\n0\n"},
 				} {
-					if n, err := b.MakeRoom(t.Context(), isFree(b.Dir(), step.percent), time.Now().Add(-step.unused)); n != step.removed || err != nil {
+					if n, err := b.PruneUntil(t.Context(), isFree(b.Dir(), step.percent), time.Now().Add(-step.unused)); n != step.removed || err != nil {
 						t.Errorf("%+v: removed %d, %v", step, n, err)
 					}
 					if _, log := b.build(b.request(cached)); !strings.Contains(strings.ReplaceAll(log, "\n900\n", "\n1\n"), step.log) {
@@ -71,9 +71,9 @@ func TestMakeRoom(t *testing.T) {
 				}
 			}
 			if c.what == "bytes" {
-				roomtest.Disk(t, 64<<20, test)
+				disktest.Disk(t, 64<<20, test)
 			} else {
-				roomtest.Inodes(t, 3000, test)
+				disktest.Inodes(t, 3000, test)
 			}
 		})
 	}
@@ -82,7 +82,7 @@ func TestMakeRoom(t *testing.T) {
 // isFree says whether so many percent of a disk are free.
 func isFree(dir string, percent float64) func() bool {
 	return func() bool {
-		bytes, inodes, err := room.Free(dir)
+		bytes, inodes, err := diskspace.FreePercent(dir)
 		return err != nil || min(bytes, inodes) >= percent
 	}
 }

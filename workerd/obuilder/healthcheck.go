@@ -10,15 +10,14 @@ import (
 	"github.com/weirbuild/weir/workerd/health"
 )
 
-// The trees of a health check. No result has such an id.
+// Ids of the trees of a health check. No result has such an id.
 const (
 	checkBase = "healthcheck-base"
 	checkTree = "healthcheck"
 )
 
-// Healthcheck makes a tree with one small program in it, and runs that on a copy, as
-// a step of a build would. It asks no registry and leaves nothing. Only one may run at
-// a time.
+// Healthcheck runs a small program in a new tree, like a step of a build. It contacts no
+// registry and leaves nothing. Only one may run at a time.
 func (e *Engine) Healthcheck(ctx context.Context) (err error) {
 	e.checking.Lock()
 	defer e.checking.Unlock()
@@ -51,12 +50,12 @@ func (e *Engine) Healthcheck(ctx context.Context) (err error) {
 		return fmt.Errorf("run a program in a container: %w", err)
 	}
 	if exit.Code != 0 {
-		return fmt.Errorf("run a program in a container: it exits with code %d, and says %q", exit.Code, said)
+		return fmt.Errorf("run a program in a container: it exited with code %d and printed %q", exit.Code, said)
 	}
 	return nil
 }
 
-// tail keeps the end of what is written.
+// tail keeps the last bytes written.
 type tail []byte
 
 func (t *tail) Write(p []byte) (int, error) {

@@ -12,13 +12,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/obuilder"
 	"github.com/weirbuild/weir/workerd/obuilder/copystore"
 	"github.com/weirbuild/weir/workerd/obuilder/enginetest"
 	"github.com/weirbuild/weir/workerd/obuilder/fetch"
 	"github.com/weirbuild/weir/workerd/obuilder/overlay"
 	"github.com/weirbuild/weir/workerd/obuilder/runc"
-	"github.com/weirbuild/weir/workerd/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -28,8 +28,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// bench is an engine of real parts: a store, runc, and a registry with busybox.
-type bench struct {
+// fixture is an engine of real parts: a store, runc, and a registry with busybox.
+type fixture struct {
 	*testing.T
 	*obuilder.Engine
 	root    string
@@ -45,28 +45,28 @@ var stores = map[string]func(root string) (obuilder.Store, error){
 }
 
 // onEach runs a test on an engine with each store.
-func onEach(t *testing.T, test func(*bench)) {
+func onEach(t *testing.T, test func(*fixture)) {
 	for kind := range stores {
-		t.Run(kind, func(t *testing.T) { test(newBench(t, kind)) })
+		t.Run(kind, func(t *testing.T) { test(newFixture(t, kind)) })
 	}
 }
 
-func newBench(t *testing.T, kind string) *bench {
+func newFixture(t *testing.T, kind string) *fixture {
 	t.Helper()
 	return newBenchIn(t, kind, t.TempDir())
 }
 
-func newBenchIn(t *testing.T, kind, root string) *bench {
+func newBenchIn(t *testing.T, kind, root string) *fixture {
 	t.Helper()
 	enginetest.NeedRoot(t)
 	enginetest.Need(t, "runc", "runc")
-	b := &bench{T: t, root: root, mirror: fetch.Mirror{Registry: "docker.io", Host: enginetest.ServeBusybox(t), Plain: true}}
+	b := &fixture{T: t, root: root, mirror: fetch.Mirror{Registry: "docker.io", Host: enginetest.ServeBusybox(t), Plain: true}}
 	b.open(kind)
 	t.Cleanup(b.close)
 	return b
 }
 
-func (b *bench) open(kind string) {
+func (b *fixture) open(kind string) {
 	b.Helper()
 	var err error
 	if b.sandbox, err = runc.Open(b.Context(), runc.Config{Dir: filepath.Join(b.root, "sandbox")}); err != nil {
@@ -83,7 +83,7 @@ func (b *bench) open(kind string) {
 	}
 }
 
-func (b *bench) close() {
+func (b *fixture) close() {
 	b.Helper()
 	if err := errors.Join(b.Close(), b.sandbox.Close(), b.store.Close()); err != nil {
 		b.Error(err)
@@ -92,7 +92,7 @@ func (b *bench) close() {
 }
 
 // nothingLeft checks that no draft, mount or container is left.
-func (b *bench) nothingLeft() {
+func (b *fixture) nothingLeft() {
 	b.Helper()
 	for _, dir := range []string{"store/work", "sandbox/state", "sandbox/bundles"} {
 		left, err := os.ReadDir(filepath.Join(b.root, dir))
@@ -107,7 +107,7 @@ func (b *bench) nothingLeft() {
 }
 
 // count reads a metric.
-func (b *bench) count(name string) int {
+func (b *fixture) count(name string) int {
 	b.Helper()
 	families, err := b.metrics.Gather()
 	if err != nil {
@@ -122,7 +122,7 @@ func (b *bench) count(name string) int {
 	return 0
 }
 
-func (b *bench) parse(text string) *spec.Spec {
+func (b *fixture) parse(text string) *spec.Spec {
 	b.Helper()
 	s, err := spec.Parse(text)
 	if err != nil {
@@ -135,7 +135,7 @@ func (b *bench) parse(text string) *spec.Spec {
 func busybox(steps string) string { return "((from busybox) (shell /bin/sh -c) " + steps + ")" }
 
 // request is a build of steps on busybox.
-func (b *bench) request(steps string) obuilder.Request {
+func (b *fixture) request(steps string) obuilder.Request {
 	b.Helper()
 	return obuilder.Request{Spec: b.parse(busybox(steps))}
 }
@@ -178,7 +178,7 @@ func (o *output) await(ctx context.Context, text string) error {
 }
 
 // build builds what must succeed.
-func (b *bench) build(r obuilder.Request) (id, log string) {
+func (b *fixture) build(r obuilder.Request) (id, log string) {
 	b.Helper()
 	out := newOutput()
 	id, err := b.Build(b.Context(), r, out)
@@ -189,7 +189,7 @@ func (b *bench) build(r obuilder.Request) (id, log string) {
 }
 
 // fails builds what must fail for a reason of its own.
-func (b *bench) fails(r obuilder.Request, says string) *obuilder.Failure {
+func (b *fixture) fails(r obuilder.Request, says string) *obuilder.Failure {
 	b.Helper()
 	out := newOutput()
 	_, err := b.Build(b.Context(), r, out)
@@ -205,7 +205,7 @@ func (b *bench) fails(r obuilder.Request, says string) *obuilder.Failure {
 
 // writeFiles makes a directory with files; a name that ends with / is a directory,
 // a content that begins with -> is a link.
-func (b *bench) writeFiles(files map[string]string) string {
+func (b *fixture) writeFiles(files map[string]string) string {
 	b.Helper()
 	dir := b.TempDir()
 	for name, content := range files {

@@ -11,12 +11,13 @@ import (
 	"time"
 )
 
-// result is a kept tree, as its file in the index tells it. The file is the last
-// thing that is written of a result, and the first that is removed.
+// result describes a kept tree in the index. Its file is written last and removed first.
 type result struct {
 	Base    string    `json:"base,omitempty"`
 	Created time.Time `json:"created"`
 	Image   Image     `json:"image,omitzero"` // of a base image
+
+	log string // what is kept of the step's log; "": all
 }
 
 // entry is a result in memory. Its file's time is when it was last used.
@@ -34,8 +35,7 @@ type index struct {
 
 const suffix = ".json"
 
-// openIndex reads the index, and makes it and the store agree: what a crash has
-// left of one without the other goes.
+// openIndex reads the index, and removes trees without a result and results without a tree.
 func openIndex(dir string, store Store) (*index, error) {
 	x := &index{dir: dir, entries: map[string]*entry{}}
 	for _, d := range []string{x.dir, x.logs()} {
@@ -62,7 +62,7 @@ func (x *index) file(id string) string { return filepath.Join(x.dir, id+suffix) 
 func (x *index) logs() string          { return filepath.Join(x.dir, "logs") }
 func (x *index) log(id string) string  { return filepath.Join(x.logs(), id) }
 
-// load reads a result. One that cannot be read is as good as none.
+// load reads a result. It ignores one that is damaged.
 func (x *index) load(id string) error {
 	text, err := os.ReadFile(x.file(id))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -121,17 +121,26 @@ func (x *index) dropFiles() error {
 	return nil
 }
 
-// add keeps a result whose tree and log are kept already.
+// add records a result. Its tree and log must have been kept before.
 func (x *index) add(id string, r result) error {
 	text, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
-	temporary := filepath.Join(x.logs(), id+".new")
+	if r.log != "" { // who reads the log now has its old file open
+		if err := x.replace(x.log(id), []byte(r.log)); err != nil {
+			return err
+		}
+	}
+	return x.replace(x.file(id), text)
+}
+
+func (x *index) replace(file string, text []byte) error {
+	temporary := filepath.Join(x.logs(), "replace-"+filepath.Base(file))
 	if err := os.WriteFile(temporary, text, 0o600); err != nil {
 		return err
 	}
-	return os.Rename(temporary, x.file(id))
+	return os.Rename(temporary, file)
 }
 
 // touch notes that a result is used now.
@@ -149,7 +158,7 @@ func (x *index) remove(id string) error {
 	return nil
 }
 
-// parents are the results that others are based on.
+// parents counts the results that are based on each result.
 func (x *index) parents() map[string]int {
 	n := map[string]int{}
 	for _, e := range x.entries {

@@ -8,12 +8,11 @@ import (
 	"github.com/weirbuild/weir/proto/bytesize"
 )
 
-// lines is a build's log: notes begin lines of their own, whatever a command has
-// printed before.
+// lines is a build's log. Notes always begin on a new line, whatever a command has printed.
 type lines struct {
 	to      io.Writer
 	atStart bool
-	fault   error // of to, the first one
+	fault   error // first error of to
 }
 
 func (l *lines) Write(p []byte) (int, error) {
@@ -36,10 +35,10 @@ func (l *lines) note(format string, args ...any) error {
 	return nil
 }
 
-// tellKilled tells of a process that was killed, where the command has succeeded without it.
+// tellKilled reports that a process was killed although its command succeeded.
 func (l *lines) tellKilled(exit Exit) error {
 	if exit.Code != 0 || exit.OutOfMemory == 0 {
 		return nil
 	}
-	return l.note("[the command succeeded, but a process of it was killed at the limit of %v of memory]", bytesize.Size(exit.OutOfMemory))
+	return l.note("[the command succeeded, but one of its processes was killed at the memory limit of %v]", bytesize.Size(exit.OutOfMemory))
 }

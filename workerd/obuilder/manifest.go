@@ -14,7 +14,7 @@ import (
 	"strings"
 )
 
-// item is a file, link or directory that is copied.
+// item is a file, link or directory to copy.
 type item struct {
 	Path    string `json:"-"` // in the source
 	Name    exact  // of itself; empty: the source's root
@@ -25,14 +25,13 @@ type item struct {
 	Kind    string // "file", "link" or "dir"
 }
 
-// exact is text that the context's author need not have written in UTF-8. A string in
-// JSON has all other bytes replaced by the same character, and such names would be equal.
+// exact is text that may not be valid UTF-8. JSON replaces invalid bytes in strings, so that
+// different names could become equal. An exact is written as bytes instead.
 type exact string
 
-// MarshalJSON implements json.Marshaler.
 func (e exact) MarshalJSON() ([]byte, error) { return json.Marshal([]byte(e)) }
 
-// scan describes what a source names, without anything that is excluded.
+// scan describes what a source names, except excluded files.
 func scan(root *os.Root, source string, exclude []string) (item, error) {
 	clean := strings.TrimPrefix(path.Clean("/"+source), "/")
 	if clean == "" {
@@ -45,7 +44,7 @@ func scan(root *os.Root, source string, exclude []string) (item, error) {
 	return s.item(clean)
 }
 
-// checkWay refuses a path that leads through a link: what it means could change.
+// checkWay refuses a path that leads through a link, because the link may change.
 func checkWay(root *os.Root, clean, source string) error {
 	parts := strings.Split(clean, "/")
 	for i := range parts {
@@ -54,11 +53,11 @@ func checkWay(root *os.Root, clean, source string) error {
 		last := i == len(parts)-1
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
-			return Failed("source %q is not there: check the path, which begins at the root of the context or of the nested build", source)
+			return Failed("source %q does not exist: check the path, which starts at the root of the context or of the nested build", source)
 		case err != nil:
 			return fmt.Errorf("look at source %q: %w", source, err)
 		case !last && info.Mode()&fs.ModeSymlink != 0:
-			return Failed("source %q: %s is a symbolic link, which copies do not go through: name the directory that it points to", source, way)
+			return Failed("source %q: %s is a symbolic link, which copies do not follow: name the directory that it points to", source, way)
 		case !last && !info.IsDir():
 			return Failed("source %q: %s is not a directory", source, way)
 		}

@@ -5,80 +5,81 @@ import (
 	"io"
 	"time"
 
+	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/cgroup"
 	"github.com/weirbuild/weir/workerd/logins"
-	"github.com/weirbuild/weir/workerd/obuilder/spec"
 )
 
-// Store keeps file trees by id, and caches by name. It does not know what they
-// are for, nor which are in use. Package storetest tests an implementation.
+// Store stores file trees by id, and caches by name. It does not know what they are for, or
+// which are in use. Package storetest tests implementations.
 type Store interface {
-	// Create begins the tree id as a private copy of the kept tree base, or as an
-	// empty one when base is "". It is kept once the draft is committed.
+	// Create starts the tree id as a private copy of the tree base or, if base is "", as an
+	// empty tree. Committing the draft keeps it.
 	Create(id, base string) (Draft, error)
-	// Open gives the whole of a kept tree to read until it is closed.
+	// Open returns a tree for reading.
 	Open(id string) (View, error)
-	// List gives the ids of all kept trees.
+	// List returns the ids of all trees.
 	List() ([]string, error)
-	// Delete forgets a kept tree, on which no other is based and which nobody
-	// has open. Deleting what is not there is no error.
+	// Delete removes a tree. No other tree may be based on it, and no view of it may be open.
+	// The tree need not exist.
 	Delete(id string) error
-	// Cache gives a private copy of the newest version of a cache; a new cache is
-	// an empty directory of the owner's. Committing the draft makes it the newest
-	// version, unless there is a newer one than it began with: then it is dropped.
-	Cache(name string, owner spec.User) (Draft, error)
-	// DropCache removes the cache that was copied longest ago, if that was before a time
-	// and no copy is in use, and says whether there was one.
+	// Cache returns a private copy of the newest version of a scope's cache. A new cache is an
+	// empty directory that belongs to owner. Committing the draft makes it the newest version,
+	// unless another draft was committed meanwhile: then this one is dropped.
+	Cache(scope, name string, owner spec.User) (Draft, error)
+	// DropCache removes the least recently copied cache, if that was before a time and no copy
+	// is in use. It reports whether there was one.
 	DropCache(before time.Time) (bool, error)
-	// Sync makes everything kept so far outlast a crash of the machine. Before
-	// that it outlasts only a crash of the process.
+	// DropUnscoped removes the caches without a scope. None may be in use.
+	DropUnscoped() error
+	// Sync makes everything kept so far survive a crash of the machine. Without it, only a
+	// crash of the process is harmless.
 	Sync() error
 	Close() error
 }
 
-// Draft is a tree that is being made. It ends with exactly one of Commit and
-// Discard.
+// Draft is a tree that is being made. The caller must call either Commit or Discard, once.
 type Draft interface {
 	Dir() string // on the host
 	Commit() error
 	Discard() error
 }
 
-// View is a tree that is being read.
+// View is a tree that is open for reading.
 type View interface {
 	Dir() string // on the host
 	Close() error
 }
 
-// Sandbox runs commands. Package sandboxtest tests an implementation.
+// Sandbox runs commands. Package sandboxtest tests implementations.
 type Sandbox interface {
-	// Run runs a command with root as its root directory until it ends, and leaves
-	// no process of it. Its standard input is at its end; both outputs go to out.
-	// When ctx is done the command is stopped, and the error is ctx's cause.
+	// Run runs a command with root as its root directory, and leaves no processes. Standard
+	// input is empty; both outputs go to out. If ctx is done, Run stops the command and returns
+	// the cause of ctx.
 	Run(ctx context.Context, root string, c Command, out io.Writer) (Exit, error)
 	Close() error
 }
 
-// Command is a command and what it finds around it.
+// Command is a command and its environment.
 type Command struct {
 	Argv    []string
 	Env     []string // NAME=VALUE
-	Dir     string   // made when it is missing
+	Dir     string   // created if missing
 	User    spec.User
 	Network string // "": only the loopback interface; or spec.HostNetwork
 	Binds   []Bind
 	Secrets []Secret
 	Limits  Limits
 
-	// Grace answers, for the cause of the context's end, how long the command's
-	// processes have between SIGTERM and SIGKILL. Those that do not heed SIGTERM
-	// are killed at once. Nil: all are.
+	// Grace returns how long processes have between SIGTERM and SIGKILL, given the cause of the
+	// context's end. Processes that ignore SIGTERM are killed at once. If Grace is nil, all
+	// are.
 	Grace func(cause error) time.Duration
-	// Kill, once closed, ends a grace period that runs. Nil never does.
+	// Kill ends a running grace period when it is closed. It may be nil.
 	Kill <-chan struct{}
 }
 
-// Bind is a directory of the host that the command may write to.
+// Bind is a directory of the host that the command can write to.
 type Bind struct{ Source, Target string }
 
 // Secret is a file that only the command's user can read.
@@ -87,34 +88,34 @@ type Secret struct {
 	Value  []byte
 }
 
-// Limits bound a command. Zero means that the sandbox's own limit applies, and
-// nothing goes beyond that.
+// Limits are a command's resource limits. Zero means the sandbox's own limit, which no command
+// may exceed.
 type Limits = cgroup.Limits
 
-// Exit is how a command ended.
+// Exit says how a command ended.
 type Exit struct {
 	Code        int
-	OutOfMemory int64 // the limit in bytes at which a process was killed; 0: none was
+	OutOfMemory int64 // the memory limit in bytes if a process was killed at it; otherwise 0
 
-	// DiskFull says that the disk had no room left when the command failed; "": it had
-	// some. Engine.Run tells it, a sandbox never.
+	// DiskFull says that the disk was full when the command failed; otherwise "". Engine.Run
+	// sets it, sandboxes do not.
 	DiskFull string
 }
 
-// Fetcher gets base images. Package fetchtest tests an implementation.
+// Fetcher fetches base images. Package fetchtest tests implementations.
 type Fetcher interface {
-	// Fetch unpacks the image that ref names into the empty directory dir. What
-	// it tells people goes to out. A *Failure says that the reference is wrong, or
-	// that neither the logins nor the machine's own give access to it.
+	// Fetch unpacks the image ref into the empty directory dir, and writes messages for people
+	// to out. A *Failure means that the reference is wrong, or that access is denied with both
+	// the logins and the machine's own credentials.
 	Fetch(ctx context.Context, ref string, l *logins.Set, dir string, out io.Writer) (Image, error)
-	// Private says whether an image is one for these logins, which then not
-	// everybody may have. It asks the registry: a *Failure says that they give no
-	// access to it.
-	Private(ctx context.Context, ref string, l *logins.Set) (bool, error)
+	// Private reports whether access to an image needs these logins, so that other jobs may not
+	// have it. It asks the registry, and writes messages for people to out. A *Failure means
+	// that the logins give no access.
+	Private(ctx context.Context, ref string, l *logins.Set, out io.Writer) (bool, error)
 }
 
 // Image is a fetched base image.
 type Image struct {
-	Digest string   // of its manifest: sha256:...
-	Env    []string // NAME=VALUE, from its configuration
+	Digest string   // digest of its manifest: sha256:...
+	Env    []string // variables NAME=VALUE from its configuration
 }

@@ -16,7 +16,7 @@ import (
 // Who brings a login for an image gets it, also from the cache. Nobody else does: what
 // is kept of a private image, and of steps on it, is no way around its registry.
 func TestPrivateImages(t *testing.T) {
-	b := newBench(t, "overlay")
+	b := newFixture(t, "overlay")
 	image := enginetest.ServePrivate(t)
 	as := func(user, password string) obuilder.Request {
 		t.Helper()
@@ -29,7 +29,7 @@ func TestPrivateImages(t *testing.T) {
 		}
 		return r
 	}
-	const refused = "the registry refuses access"
+	const refused = "the registry denied access"
 	b.fails(as("", ""), refused)
 	if _, log := b.build(as(enginetest.Ann, enginetest.AnnPassword)); !strings.Contains(log, "\nran\n---> saved as ") {
 		t.Errorf("the log is\n%s", log)

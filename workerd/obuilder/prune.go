@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// Prune removes up to n results that were last used before a time, and returns
-// how many it removed: the least recently used first, and none that another is
-// based on or that a build uses.
+// Prune removes up to n results that were last used before a time, the least recently used
+// first. It keeps results that others are based on, or that a build uses. It returns how many
+// it removed.
 func (e *Engine) Prune(ctx context.Context, before time.Time, n int) (int, error) {
 	for removed := range n {
 		if ctx.Err() != nil {
@@ -36,13 +36,12 @@ func (e *Engine) Prune(ctx context.Context, before time.Time, n int) (int, error
 	return n, nil
 }
 
-// pruneAtOnce is how many results go before the disk is asked again.
+// pruneAtOnce is how many results are removed between two checks of the disk.
 const pruneAtOnce = 10
 
-// MakeRoom removes results, and when there is none left caches, until enough says that
-// there is room. It spares what a build uses, and what one has used since a time. It says
-// how many it removed.
-func (e *Engine) MakeRoom(ctx context.Context, enough func() bool, before time.Time) (removed int, err error) {
+// PruneUntil removes results, then caches, until enough returns true. It keeps those that a
+// build uses or has used since a time. It returns how many results it removed.
+func (e *Engine) PruneUntil(ctx context.Context, enough func() bool, before time.Time) (removed int, err error) {
 	for !enough() {
 		n, err := e.Prune(ctx, before, pruneAtOnce)
 		removed += n
@@ -74,7 +73,7 @@ func (e *Engine) oldestLeaf(before time.Time) string {
 	return oldest
 }
 
-// Delete removes a result with all that is based on it. None may be in use.
+// Delete removes a result and all results that are based on it. None may be in use.
 func (e *Engine) Delete(id string) error {
 	e.mu.Lock()
 	var doomed []string
@@ -82,7 +81,7 @@ func (e *Engine) Delete(id string) error {
 	for _, d := range doomed {
 		if e.index.entries[d].pins > 0 {
 			e.mu.Unlock()
-			return fmt.Errorf("delete result %s: a build uses it: try again when it has ended", d)
+			return fmt.Errorf("delete result %s: a build is using it: try again when the build has ended", d)
 		}
 	}
 	var finish []func() error
@@ -102,7 +101,7 @@ func (e *Engine) Delete(id string) error {
 	return all
 }
 
-// descend lists a result after all that is based on it.
+// descend lists a result after all results that are based on it.
 func (e *Engine) descend(id string, into *[]string) {
 	if e.index.entries[id] == nil {
 		return
@@ -115,8 +114,8 @@ func (e *Engine) descend(id string, into *[]string) {
 	*into = append(*into, id)
 }
 
-// forget takes a result out of the index, and returns what is left to do
-// without the lock. Meanwhile nobody can make the result again.
+// forget takes a result out of the index. The caller must call finish without the lock to remove
+// its tree and log; until then nobody can make the result again.
 func (e *Engine) forget(id string) (finish func() error, err error) {
 	if err := e.index.remove(id); err != nil {
 		return nil, err

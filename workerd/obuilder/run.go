@@ -9,11 +9,11 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/proto/bytesize"
+	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/mask"
-	"github.com/weirbuild/weir/workerd/obuilder/spec"
 )
 
-// runInput is what the result of a run is known by.
+// runInput is everything that the result of a run depends on.
 type runInput struct {
 	Base, Workdir string
 	User          spec.User
@@ -21,12 +21,19 @@ type runInput struct {
 	Command       string
 	Network       string
 	Secrets       []sealedSecret
+	Scope         string     `json:",omitempty"` // see scopeOf
+	Owner         *spec.User `json:",omitempty"` // see workdirOwner
+	Limits        Limits     `json:",omitzero"`  // a command may succeed with less than it would have done
 }
 
 type sealedSecret struct{ Target, Value string }
 
 func (b *build) run(ctx context.Context, c *scene, op spec.Run) error {
-	input := runInput{Base: c.base, Workdir: c.workdir, User: c.user, Env: c.env, Shell: c.shell, Command: op.Command, Network: op.Network}
+	owner, err := b.workdirOwner(c)
+	if err != nil {
+		return err
+	}
+	input := runInput{Base: c.base, Workdir: c.workdir, User: c.user, Env: c.env, Shell: c.shell, Command: op.Command, Network: op.Network, Scope: b.scopeOf(op), Owner: owner, Limits: b.Limits}
 	command := Command{
 		Argv: append(slices.Clone(c.shell), op.Command), Env: b.withPassed(c.env), Dir: c.workdir,
 		User: c.user, Network: op.Network, Limits: b.Limits,
@@ -36,15 +43,24 @@ func (b *build) run(ctx context.Context, c *scene, op spec.Run) error {
 		input.Secrets = append(input.Secrets, sealedSecret{m.Target, b.seal(value)})
 		command.Secrets = append(command.Secrets, Secret{m.Target, value})
 	}
-	return b.ensure(ctx, c, step{id: identify("run", input), base: c.base, limits: b.Limits, make: func(ctx context.Context, dir string, log io.Writer) (Image, error) {
-		return Image{}, b.runIn(ctx, dir, command, op.Caches, log)
+	return b.ensure(ctx, c, step{id: identify("run", input), base: c.base, make: func(ctx context.Context, dir string, log io.Writer) (result, error) {
+		return result{}, b.runIn(ctx, dir, command, owner, op.Caches, log)
 	}})
 }
 
-// defaultPath is where programs are found when an image says nothing.
+// scopeOf returns the scope that may use the result of a run; "": every build. Caches, the
+// network and secrets may give another client's build something else.
+func (b *build) scopeOf(op spec.Run) string {
+	if len(op.Caches) > 0 || op.Network != "" || len(op.Secrets) > 0 {
+		return b.Scope
+	}
+	return ""
+}
+
+// defaultPath is used if the image sets no PATH.
 const defaultPath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-// withPassed adds the variables that do not count, where they are not set.
+// withPassed adds the variables that are not part of the id, unless they are set.
 func (b *build) withPassed(env []string) []string {
 	all := &scene{env: slices.Clone(env)}
 	for _, v := range append([]string{defaultPath}, b.Passed...) {
@@ -56,16 +72,21 @@ func (b *build) withPassed(env []string) []string {
 	return all.env
 }
 
-// runIn runs a command in a draft. The caches it wrote to are kept also when it
-// fails.
-func (b *build) runIn(ctx context.Context, dir string, c Command, caches []spec.Mount, log io.Writer) (err error) {
+// runIn runs a command in a draft. It keeps the caches even if the command fails.
+func (b *build) runIn(ctx context.Context, dir string, c Command, owner *spec.User, caches []spec.Mount, log io.Writer) (err error) {
 	for _, m := range caches {
-		draft, fault := b.store.Cache(m.ID, c.User)
+		draft, fault := b.store.Cache(b.Scope, m.ID, c.User)
 		if fault != nil {
 			return fault
 		}
 		defer func() { err = errors.Join(err, draft.Commit()) }()
 		c.Binds = append(c.Binds, Bind{draft.Dir(), m.Target})
+	}
+	if owner == nil {
+		owner = &spec.User{}
+	}
+	if err := makeWorkdir(dir, c, *owner); err != nil {
+		return err
 	}
 	masked := mask.New(log, valuesOf(c.Secrets)...)
 	out := &lines{to: masked, atStart: true}
@@ -80,7 +101,7 @@ func (b *build) runIn(ctx context.Context, dir string, c Command, caches []spec.
 	case exit.Code == 0:
 		return nil
 	case exit.OutOfMemory > 0:
-		return &Failure{Text: fmt.Sprintf("the command needed more memory than its limit of %v and was killed", bytesize.Size(exit.OutOfMemory)), ExitCode: exit.Code}
+		return &Failure{Text: fmt.Sprintf("the command exceeded its memory limit of %v and was killed", bytesize.Size(exit.OutOfMemory)), ExitCode: exit.Code}
 	default:
 		return &Failure{Text: fmt.Sprintf("the command exited with code %d", exit.Code), ExitCode: exit.Code}
 	}

@@ -24,7 +24,7 @@ type started struct {
 
 var errLeft = errors.New("left")
 
-func (b *bench) start(r obuilder.Request) *started {
+func (b *fixture) start(r obuilder.Request) *started {
 	ctx, leave := context.WithCancelCause(b.Context())
 	s := &started{output: newOutput(), leave: leave, ended: make(chan struct{})}
 	go func() {
@@ -34,7 +34,7 @@ func (b *bench) start(r obuilder.Request) *started {
 	return s
 }
 
-func (b *bench) says(s *started, text string) {
+func (b *fixture) says(s *started, text string) {
 	b.Helper()
 	ctx, cancel := context.WithTimeout(b.Context(), time.Minute)
 	defer cancel()
@@ -47,7 +47,7 @@ var identifier = regexp.MustCompile(`\n[0-9a-f]{8}-[0-9a-f-]{27}\n`)
 
 // printed waits for the identifier that the step at a gate prints: a build that has it
 // in its log is attached to the step.
-func (b *bench) printed(s *started) string {
+func (b *fixture) printed(s *started) string {
 	b.Helper()
 	ctx, cancel := context.WithTimeout(b.Context(), time.Minute)
 	defer cancel()
@@ -110,7 +110,7 @@ func (g *gate) openAll() {
 }
 
 func TestEqualStepsRunOnce(t *testing.T) {
-	onEach(t, func(b *bench) {
+	onEach(t, func(b *fixture) {
 		g := newGate(b.T)
 		r := b.request(g.step("echo ended") + `(run (shell "echo after"))`)
 		one := b.start(r)
@@ -133,7 +133,7 @@ func TestEqualStepsRunOnce(t *testing.T) {
 }
 
 func TestEqualStepsFailTogether(t *testing.T) {
-	b := newBench(t, "overlay")
+	b := newFixture(t, "overlay")
 	g := newGate(t)
 	r := b.request(g.step("exit 7"))
 	one := b.start(r)
@@ -155,7 +155,7 @@ func TestEqualStepsFailTogether(t *testing.T) {
 
 // A build does not fail for the limits of another one that runs the same step.
 func TestLimitsAreABuildsOwn(t *testing.T) {
-	b := newBench(t, "overlay")
+	b := newFixture(t, "overlay")
 	g := newGate(t)
 	r := b.request(g.step("x=$(yes | head -c 64000000); echo ended"))
 	narrow := r
@@ -163,13 +163,13 @@ func TestLimitsAreABuildsOwn(t *testing.T) {
 	one := b.start(narrow)
 	at := g.arrival()
 	two := b.start(r)
-	b.says(two, "with other limits\n")
+	own := g.arrival()
 	_ = at.Close()
 	<-one.ended
-	if one.err == nil || !strings.Contains(one.err.Error(), "more memory than its limit") {
+	if one.err == nil || !strings.Contains(one.err.Error(), "exceeded its memory limit") {
 		b.Errorf("with a limit: %v; log:\n%s", one.err, one)
 	}
-	_ = g.arrival().Close()
+	_ = own.Close()
 	<-two.ended
 	if two.err != nil {
 		b.Errorf("without one: %v; log:\n%s", two.err, two)
@@ -178,7 +178,7 @@ func TestLimitsAreABuildsOwn(t *testing.T) {
 
 // Who leaves does not end a step that another waits for, also not who began it.
 func TestLeavingASharedStep(t *testing.T) {
-	b := newBench(t, "overlay")
+	b := newFixture(t, "overlay")
 	g := newGate(b.T)
 	r := b.request(g.step("echo ended"))
 	one := b.start(r)
@@ -201,7 +201,7 @@ func TestLeavingASharedStep(t *testing.T) {
 // When the last one leaves the step is killed, leaves nothing, and the next build
 // begins it again.
 func TestTheLastOneLeaves(t *testing.T) {
-	b := newBench(t, "overlay")
+	b := newFixture(t, "overlay")
 	g := newGate(b.T)
 	r := b.request(`(run (shell "echo base"))` + g.step("echo ended"))
 	one := b.start(r)
@@ -227,7 +227,7 @@ func TestTheLastOneLeaves(t *testing.T) {
 
 // A pruning in the middle of a build spares what the build stands on.
 func TestPruneSparesRunningBuilds(t *testing.T) {
-	b := newBench(t, "overlay")
+	b := newFixture(t, "overlay")
 	g := newGate(t)
 	b.build(b.request(`(run (shell "echo other"))`))
 	one := b.start(b.request(`(run (shell "echo base"))` + g.step("echo ended")))
@@ -237,7 +237,7 @@ func TestPruneSparesRunningBuilds(t *testing.T) {
 	}
 	if ids, err := b.store.List(); err != nil || len(ids) != 2 {
 		t.Errorf("kept %v, %v", ids, err)
-	} else if err := errors.Join(b.Delete(ids[0]), b.Delete(ids[1])); err == nil || !strings.Contains(err.Error(), "a build uses it") {
+	} else if err := errors.Join(b.Delete(ids[0]), b.Delete(ids[1])); err == nil || !strings.Contains(err.Error(), "a build is using it") {
 		t.Errorf("deleting what is used: %v", err)
 	}
 	_ = at.Close()

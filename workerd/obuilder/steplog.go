@@ -9,24 +9,24 @@ import (
 )
 
 const (
-	maxStepLog = 256 << 20 // how much of a step's output is kept
-	maxRest    = 64 << 10  // how much of it when the disk takes no more
+	maxStepLog = 256 << 20 // output kept of a step
+	maxRest    = 64 << 10  // output kept in memory after the disk failed
 )
 
-// stepLog is the log of a step that runs: one writes, many read from the start.
+// stepLog is the log of a running step. One writer appends; many readers read from the start.
 type stepLog struct {
 	file *os.File
 
 	mu      sync.Mutex
 	size    int64
-	fault   error  // of the file, which takes no more
-	rest    []byte // what came then: it tells why the command fails as well
+	fault   error  // error of the file, which takes no more
+	rest    []byte // output since then, which may say why the command fails
 	ended   bool
 	changed chan struct{} // closed at the next change
 	readers int
 }
 
-// createLog begins a log that has one reader already.
+// createLog creates a log that has one reader.
 func createLog(path string) (*stepLog, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
@@ -35,8 +35,8 @@ func createLog(path string) (*stepLog, error) {
 	return &stepLog{file: f, changed: make(chan struct{}), readers: 1}, nil
 }
 
-// Write keeps output up to the limit, then one line that says so. It fails only
-// when there is much more output than the disk takes.
+// Write keeps output up to the limit, then adds one line about it. It only fails if the disk
+// has failed and too much output follows.
 func (l *stepLog) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -65,14 +65,14 @@ func (l *stepLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// failed is why the log cannot be kept.
+// failed returns why the log cannot be kept, or nil.
 func (l *stepLog) failed() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.fault
 }
 
-// ReadAt reads what was written, up to size.
+// ReadAt reads what has been written.
 func (l *stepLog) ReadAt(p []byte, off int64) (int, error) {
 	l.mu.Lock()
 	stored, rest := l.size-int64(len(l.rest)), l.rest
@@ -83,7 +83,7 @@ func (l *stepLog) ReadAt(p []byte, off int64) (int, error) {
 	return copy(p, rest[min(off-stored, int64(len(rest))):]), nil
 }
 
-// end tells the readers that the log is whole.
+// end tells the readers that the log is complete.
 func (l *stepLog) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -99,7 +99,7 @@ func (l *stepLog) state() (size int64, ended bool, changed <-chan struct{}) {
 	return l.size, l.ended, l.changed
 }
 
-// attach adds a reader, which must call leave. The log has not ended.
+// attach adds a reader, which must call leave. The log must not have ended.
 func (l *stepLog) attach() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -116,11 +116,11 @@ func (l *stepLog) leave() {
 // close closes the file once nobody needs it.
 func (l *stepLog) close() {
 	if l.ended && l.readers == 0 {
-		_ = l.file.Close() // everything was written
+		_ = l.file.Close() // all writes were checked
 	}
 }
 
-// follow copies the log to out until its end, or that of ctx.
+// follow copies the log to out until the log or ctx ends.
 func (l *stepLog) follow(ctx context.Context, out io.Writer) error {
 	var at int64
 	for {

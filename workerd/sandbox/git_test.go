@@ -43,7 +43,7 @@ func project(t *testing.T) *pb.GitContext {
 // A job leaves its repository in the clone cache, says so, and it is noticed when that
 // is pruned.
 func TestLeavesItsClone(t *testing.T) {
-	b := newBench(t, obuilder.Limits{})
+	b := newFixture(t, obuilder.Limits{})
 	runner, err := supervise.New(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -55,14 +55,14 @@ func TestLeavesItsClone(t *testing.T) {
 	b.open()
 	task, left := b.task(shell("ls -A")), ""
 	task.Spec.Git = project(t)
-	task.Left = func(name string) { left = name }
+	task.CacheLeft = func(name string) { left = name }
 	if o, err := b.executor.Run(t.Context(), task, io.Discard); err != nil || o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		t.Fatalf("%v, %v", o, err)
 	}
-	if left == "" || !b.executor.Keeps(left) {
+	if left == "" || !b.executor.HasCache(left) {
 		t.Errorf("it is said to have left %q", left)
 	}
-	if err := b.config.Source.MakeRoom(t.Context(), -time.Hour, func() bool { return false }); err != nil || b.executor.Keeps(left) {
+	if err := b.config.Source.PruneUntil(t.Context(), -time.Hour, func() bool { return false }); err != nil || b.executor.HasCache(left) {
 		t.Errorf("after pruning it is said to be there still; %v", err)
 	}
 }

@@ -1,10 +1,8 @@
-// Package sandbox runs command jobs in containers, each on a base image of the
-// job's choice and with its checkout mounted.
+// Package sandbox runs command jobs in containers, each on a base image that the job chooses,
+// with the checkout mounted.
 //
-// It promises that nothing of a job is left, neither processes nor what it wrote
-// outside of its log, that the command sees the machine's network only where the job
-// asks for that, and that a job gets no more of the machine than the worker's own
-// limits. It refuses images that are files of the machine.
+// A job leaves no processes and no files. It sees the machine's network only if it asks for that,
+// gets no more resources than the worker's limits, and cannot use images from local files.
 package sandbox
 
 import (
@@ -22,21 +20,21 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/checkout"
+	"github.com/weirbuild/weir/workerd/diskspace"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/gitsource"
 	"github.com/weirbuild/weir/workerd/logins"
 	"github.com/weirbuild/weir/workerd/obuilder"
-	"github.com/weirbuild/weir/workerd/obuilder/spec"
-	"github.com/weirbuild/weir/workerd/room"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// Mount is where a job finds its checkout.
+// Mount is the checkout's directory in the container.
 const Mount = "/workspace"
 
-// SecretMount is where a job finds its secrets: a file for each, named by its id.
+// SecretMount is the container's directory of secrets: a file for each, named by its id.
 const SecretMount = "/run/secrets"
 
 // Engine runs one command on a base image, as an *obuilder.Engine does.
@@ -80,8 +78,10 @@ func New(c Config) (*Executor, error) {
 	return e, nil
 }
 
-// Keeps implements executor.Keeper: jobs leave their repository in the clone cache.
-func (e *Executor) Keeps(clone string) bool { return e.cfg.Source != nil && e.cfg.Source.Keeps(clone) }
+// HasCache implements executor.Cacher: jobs leave their repository in the clone cache.
+func (e *Executor) HasCache(clone string) bool {
+	return e.cfg.Source != nil && e.cfg.Source.HasClone(clone)
+}
 
 // Healthcheck implements executor.Checked.
 func (e *Executor) Healthcheck(ctx context.Context) error { return e.cfg.Engine.Healthcheck(ctx) }
@@ -111,7 +111,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	case errors.As(err, &failure):
 		return executor.Failed("%s", failure), nil
 	case err != nil:
-		return nil, fmt.Errorf("job %s: %w", t.Job, err)
+		return nil, err
 	}
 	return outcome, nil
 }
@@ -146,7 +146,7 @@ func (e *Executor) run(ctx context.Context, a *checkout.Attempt, t executor.Task
 	if err != nil {
 		return nil, err
 	}
-	return executor.OnDisk(outcomeOf(exit, bases), cmp.Or(exit.DiskFull, room.Full(a.Dir()))), nil
+	return executor.OnDisk(outcomeOf(exit, bases), cmp.Or(exit.DiskFull, diskspace.Full(a.Dir()))), nil
 }
 
 // fill makes the checkout, as the container's root owns it.
@@ -156,7 +156,7 @@ func (e *Executor) fill(ctx context.Context, a *checkout.Attempt, t executor.Tas
 		return a.Empty()
 	}
 	if e.cfg.Source != nil { // else Fill fails
-		t.Leave(e.cfg.Source.Clone(gitsource.Request{URL: git.GetUrl(), Commits: git.GetCommits()}))
+		t.LeaveCache(e.cfg.Source.Clone(gitsource.Request{URL: git.GetUrl(), Commits: git.GetCommits()}))
 	}
 	if err := a.Fill(ctx, git, true, out); err != nil {
 		return err
@@ -164,8 +164,8 @@ func (e *Executor) fill(ctx context.Context, a *checkout.Attempt, t executor.Tas
 	return a.Own()
 }
 
-// workdir is the directory that the command starts in. It must be one of the
-// checkout's: one that is missing would be made.
+// workdir returns the command's working directory. It must exist in the checkout, because the
+// sandbox would make a missing one.
 func workdir(checkout, dir string) (string, error) {
 	root, err := os.OpenRoot(checkout)
 	if err != nil {
@@ -175,14 +175,14 @@ func workdir(checkout, dir string) (string, error) {
 	info, err := root.Stat(path.Clean(dir))
 	switch {
 	case err != nil:
-		return "", obuilder.Failed("the working directory %q is not in the checkout", dir)
+		return "", obuilder.Failed("the working directory %q does not exist in the checkout", dir)
 	case !info.IsDir():
 		return "", obuilder.Failed("the working directory %q is not a directory", dir)
 	}
 	return path.Join(Mount, dir), nil
 }
 
-// network is the engine's name for it. Anything unknown is none.
+// network returns the engine's name for a network. An unknown name means no network.
 func network(name string) string {
 	if name == spec.HostNetwork {
 		return spec.HostNetwork
@@ -190,7 +190,7 @@ func network(name string) string {
 	return ""
 }
 
-// environment is what the job sets, and what only the worker knows.
+// environment returns the job's variables and those that describe the attempt.
 func environment(t executor.Task) []string {
 	var env []string
 	for _, v := range t.Spec.GetSandbox().GetCommand().GetEnv() {
@@ -206,7 +206,8 @@ func environment(t executor.Task) []string {
 	return env
 }
 
-// secrets are files that are mounted from memory. Logins are for the image alone.
+// secrets lists the files to mount from memory. It leaves out the registry logins, which only
+// the engine needs.
 func secrets(t executor.Task) (list []obuilder.Secret) {
 	for id, value := range t.Secrets {
 		if id == logins.Secret {

@@ -12,13 +12,13 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/diskspace/disktest"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/logins"
 	"github.com/weirbuild/weir/workerd/obuilder"
 	"github.com/weirbuild/weir/workerd/obuilder/enginetest"
 	"github.com/weirbuild/weir/workerd/obuilder/fetch"
 	"github.com/weirbuild/weir/workerd/obuilder/linux"
-	"github.com/weirbuild/weir/workerd/room/roomtest"
 	"github.com/weirbuild/weir/workerd/sandbox"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -29,8 +29,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// bench is an executor of real parts: runc, and a registry with busybox.
-type bench struct {
+// fixture is an executor of real parts: runc, and a registry with busybox.
+type fixture struct {
 	*testing.T
 	executor *sandbox.Executor
 	registry string
@@ -39,17 +39,17 @@ type bench struct {
 	config   sandbox.Config
 }
 
-func newBench(t *testing.T, limits obuilder.Limits) *bench {
+func newFixture(t *testing.T, limits obuilder.Limits) *fixture {
 	t.Helper()
 	return newBenchIn(t, t.TempDir(), limits)
 }
 
-func newBenchIn(t *testing.T, dir string, limits obuilder.Limits) *bench {
+func newBenchIn(t *testing.T, dir string, limits obuilder.Limits) *fixture {
 	t.Helper()
 	enginetest.NeedRoot(t)
 	enginetest.Need(t, "runc", "runc")
 	t.Setenv("SANDBOX_TEST_PASSED", "passed")
-	b := &bench{T: t, dir: dir, registry: enginetest.ServeBusybox(t)}
+	b := &fixture{T: t, dir: dir, registry: enginetest.ServeBusybox(t)}
 	engine, err := linux.Open(t.Context(), linux.Config{Dir: filepath.Join(b.dir, "engine"), Limits: limits,
 		Mirrors: []fetch.Mirror{{Registry: "docker.io", Host: b.registry, Plain: true}}})
 	if err != nil {
@@ -71,7 +71,7 @@ func newBenchIn(t *testing.T, dir string, limits obuilder.Limits) *bench {
 	return b
 }
 
-func (b *bench) open() {
+func (b *fixture) open() {
 	b.Helper()
 	var err error
 	if b.executor, err = sandbox.New(b.config); err != nil {
@@ -83,13 +83,13 @@ func shell(text string) *pb.SandboxJob {
 	return &pb.SandboxJob{Image: "busybox", Command: &pb.CommandJob{Argv: []string{"/bin/sh", "-c", text}}}
 }
 
-func (b *bench) task(j *pb.SandboxJob) executor.Task {
+func (b *fixture) task(j *pb.SandboxJob) executor.Task {
 	b.lease++
 	return executor.Task{Lease: b.lease, Job: "7", Attempt: 2, Pool: "p", Spec: &pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: j}}}
 }
 
 // run runs a job to its end, and gives its log without what tells of the image.
-func (b *bench) run(j *pb.SandboxJob) (*pb.Outcome, string) {
+func (b *fixture) run(j *pb.SandboxJob) (*pb.Outcome, string) {
 	b.Helper()
 	var out bytes.Buffer
 	o, err := b.executor.Run(b.Context(), b.task(j), &out)
@@ -102,7 +102,7 @@ func (b *bench) run(j *pb.SandboxJob) (*pb.Outcome, string) {
 }
 
 func TestCommand(t *testing.T) {
-	b := newBench(t, obuilder.Limits{})
+	b := newFixture(t, obuilder.Limits{})
 	j := shell(`pwd; id -u; echo "$A,$ORIGIN,$SANDBOX_TEST_PASSED,$HOME,$WEIR_JOB_ID,$WEIR_ATTEMPT,$WEIR_POOL,$WEIR_CHECKOUT"; ls /sys/class/net; touch here /left`)
 	j.Command.Env = []*pb.EnvVar{{Name: "A", Value: "b c"}}
 	for range 2 { // the second one sees nothing of the first one
@@ -129,7 +129,7 @@ func TestCommand(t *testing.T) {
 
 // A command that fails on a full disk says so, wherever it has written.
 func TestFullDisk(t *testing.T) {
-	roomtest.Disk(t, 32<<20, func(t *testing.T, dir string) {
+	disktest.Disk(t, 32<<20, func(t *testing.T, dir string) {
 		b := newBenchIn(t, dir, obuilder.Limits{})
 		for _, file := range []string{"/big", "/workspace/big"} {
 			if o, said := b.run(shell("head -c 64000000 /dev/zero > " + file)); !strings.Contains(o.Message, "exited with code 1; the disk of "+dir) {
@@ -143,7 +143,7 @@ func TestFullDisk(t *testing.T) {
 }
 
 func TestFailures(t *testing.T) {
-	b := newBench(t, obuilder.Limits{Memory: 64 << 20, PIDs: 40})
+	b := newFixture(t, obuilder.Limits{Memory: 64 << 20, PIDs: 40})
 	in := func(dir string) *pb.SandboxJob {
 		j := shell("pwd")
 		j.Command.Dir = dir
@@ -156,16 +156,16 @@ func TestFailures(t *testing.T) {
 		code int32
 	}{
 		"exit code":       {shell("exit 3"), "exited with code 3", 3},
-		"memory":          {hog, "more memory than its limit", 137},
+		"memory":          {hog, "exceeded its memory limit", 137},
 		"fork bomb":       {shell("i=0; while [ $i -lt 100 ]; do sleep 100 & i=$((i+1)); done"), "exited with code 2", 2},
 		"no program":      {&pb.SandboxJob{Image: "busybox", Command: &pb.CommandJob{Argv: []string{"make"}}}, "cannot be started", 0},
-		"no image":        {&pb.SandboxJob{Image: b.registry + "/nosuch", Command: shell("").Command}, "is not in its registry", 0},
-		"image of a file": {&pb.SandboxJob{Image: "oci:/etc", Command: shell("").Command}, "is a file of the machine", 0},
-		"no directory":    {in("a/b"), `working directory "a/b" is not in the checkout`, 0},
-		"outside":         {in("../.."), "is not in the checkout", 0},
+		"no image":        {&pb.SandboxJob{Image: b.registry + "/nosuch", Command: shell("").Command}, "does not exist in its registry", 0},
+		"image of a file": {&pb.SandboxJob{Image: "oci:/etc", Command: shell("").Command}, "is a local file", 0},
+		"no directory":    {in("a/b"), `working directory "a/b" does not exist in the checkout`, 0},
+		"outside":         {in("../.."), "does not exist in the checkout", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := &bench{T: t, executor: b.executor, dir: b.dir, lease: b.lease + 100}
+			b := &fixture{T: t, executor: b.executor, dir: b.dir, lease: b.lease + 100}
 			if o, said := b.run(c.job); o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, c.says) || o.ExitCode != c.code {
 				t.Errorf("%v\n%s", o, said)
 			}
@@ -176,9 +176,9 @@ func TestFailures(t *testing.T) {
 // A job that goes on without a process that was killed succeeds, and its log says why that one
 // is missing.
 func TestAKilledProcessIsTold(t *testing.T) {
-	b := newBench(t, obuilder.Limits{Memory: 64 << 20})
+	b := newFixture(t, obuilder.Limits{Memory: 64 << 20})
 	o, said := b.run(shell("sh -c 'x=xxxxxxxxxxxxxxxx; while :; do x=$x$x; done'; printf on"))
-	if o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || !strings.HasSuffix(said, "on\n[the command succeeded, but a process of it was killed at the limit of 64MiB of memory]\n") {
+	if o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || !strings.HasSuffix(said, "on\n[the command succeeded, but one of its processes was killed at the memory limit of 64MiB]\n") {
 		t.Errorf("%v\n%s", o, said)
 	}
 }
@@ -201,7 +201,7 @@ func (b *broken) Write(p []byte) (int, error) {
 // A log that cannot be written is the worker's fault, and not that of the command, which is
 // killed for it.
 func TestALogThatFails(t *testing.T) {
-	b := newBench(t, obuilder.Limits{})
+	b := newFixture(t, obuilder.Limits{})
 	fault := errors.New("the disk is broken")
 	o, err := b.executor.Run(t.Context(), b.task(shell("echo begun; sleep 1000")), &broken{"begun\n", fault})
 	if !errors.Is(err, fault) {
@@ -229,17 +229,20 @@ func (s *seen) Write(p []byte) (int, error) {
 }
 
 // A program that heeds SIGTERM ends in its own order; one that does not is killed
-// without waiting for the grace of a minute; a closed Kill ends the grace.
+// without waiting for the grace of a minute; a closed Kill ends the grace. A shell may say
+// that its command was terminated.
 func TestCancel(t *testing.T) {
-	b := newBench(t, obuilder.Limits{})
+	b := newFixture(t, obuilder.Limits{})
 	for name, c := range map[string]struct {
 		script, ends string
 		kill         bool
 	}{
-		"heeded":    {`trap 'echo bye; exit' TERM; echo begun; while :; do sleep 0.1; done`, "begun\nbye\n", false},
-		"ignored":   {`trap '' TERM; echo begun; sleep 1000`, "begun\n", false},
-		"not known": {`echo begun; sleep 1000`, "begun\n", false},
-		"no grace":  {`trap 'echo waits' TERM; echo begun; while :; do sleep 0.1; done`, "", true},
+		"heeded":            {`trap 'echo bye; exit' TERM; echo begun; while :; do sleep 0.1; done`, "\nbye\n", false},
+		"a shell's command": {`sh -c 'trap "echo bye; sleep 0.3; echo clean; exit" TERM; echo begun; while :; do sleep 0.1; done'; echo next`, "\nbye\nclean\n", false},
+		"its command first": {`trap 'echo bye; exit' TERM; sh -c 'echo begun; sleep 1000'`, "\nbye\n", false},
+		"ignored":           {`trap '' TERM; echo begun; sleep 1000`, "begun\n", false},
+		"not known":         {`echo begun; sleep 1000`, "begun\n", false},
+		"no grace":          {`trap 'echo waits' TERM; echo begun; while :; do sleep 0.1; done`, "", true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithCancelCause(t.Context())
@@ -264,7 +267,7 @@ func TestCancel(t *testing.T) {
 
 // A login that a job brings gets it its image, and is not in the container.
 func TestPrivateImage(t *testing.T) {
-	b := newBench(t, obuilder.Limits{})
+	b := newFixture(t, obuilder.Limits{})
 	j := shell(`echo "in:$WEIR_SECRETS"; [ ! -e /run/secrets ]`)
 	j.Image = enginetest.ServePrivate(t)
 	if o, said := b.run(j); o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "give the job (--secret docker-config:FILE)") {
@@ -280,7 +283,7 @@ func TestPrivateImage(t *testing.T) {
 	if err != nil || o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || !strings.HasSuffix(out.String(), "\nin:\n") {
 		t.Errorf("%v, %v\n%s", o, err, out.String())
 	}
-	if o, err := b.executor.Run(t.Context(), task([]byte("hunter2")), &out); err != nil || o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "no config.json with auths") {
+	if o, err := b.executor.Run(t.Context(), task([]byte("hunter2")), &out); err != nil || o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "must be a config.json") {
 		t.Errorf("%v, %v", o, err)
 	}
 }

@@ -1,14 +1,14 @@
-// Package secretdir keeps the secrets of attempts in files that are on no disk: in
-// memory, each attempt's in a directory of its own that only its user can enter.
+// Package secretdir keeps the secrets of attempts in files in memory, never on a disk. Each
+// attempt has a directory that only its user can enter.
 //
-// It promises that what an earlier worker left is gone after Open, and that a
-// directory in a place where everybody may write is used only when it is ours alone.
-// It refuses to fall back on a disk.
+// Open removes the secrets that dead workers of this user have left, and does not touch those of
+// running workers. It uses a directory only if nobody else can write to it.
 //
-// Memory may be swapped out, as that of any process: encrypt the swap, or have none.
+// The kernel may swap this memory out: encrypt the swap, or have none.
 package secretdir
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"hash/fnv"
@@ -16,24 +16,31 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/workerd/filelock"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// memory is where Linux has a file system in memory for everybody.
+// memory is the in-memory file system that every user of a Linux machine can write to.
 const memory = "/dev/shm"
 
-// Area is one worker's part of it.
-type Area struct{ dir string }
+// Area is one worker's directory there. The lock on a file beside it ends with the worker.
+type Area struct {
+	dir    string
+	unlock func()
+}
 
-// Open makes the area of the worker that has this work directory, and empties it.
+// Open makes or empties the area of the worker with this work directory, and removes the areas
+// of dead workers.
 func Open(workDir string) (*Area, error) {
 	a, err := open(memory, workDir)
 	if err != nil {
-		return nil, fmt.Errorf("make a place in memory for secrets: %w", err)
+		return nil, fmt.Errorf("make an in-memory directory for secrets: %w", err)
 	}
 	return a, nil
 }
@@ -44,49 +51,94 @@ func open(base, workDir string) (*Area, error) {
 		return nil, &os.PathError{Op: "look at", Path: base, Err: err}
 	}
 	if fs.Type != unix.TMPFS_MAGIC && fs.Type != unix.RAMFS_MAGIC {
-		return nil, fmt.Errorf("%s is no file system in memory: mount a tmpfs there", base)
+		return nil, fmt.Errorf("%s is not an in-memory file system: mount a tmpfs there", base)
 	}
 	h := fnv.New64a()
 	h.Write([]byte(workDir))
-	a := &Area{filepath.Join(base, fmt.Sprintf("weir-secrets-%d-%016x", os.Geteuid(), h.Sum64()))}
-	if err := os.Mkdir(a.dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+	prefix := filepath.Join(base, fmt.Sprintf("weir-secrets-%d-", os.Geteuid()))
+	a := &Area{dir: prefix + fmt.Sprintf("%016x", h.Sum64())}
+	ctx, cancel := context.WithTimeout(context.Background(), lockLimit)
+	defer cancel()
+	var err error
+	if a.unlock, err = filelock.Lock(ctx, a.dir+lockSuffix, filelock.Alone, nil); err != nil {
+		return nil, fmt.Errorf("%w; is another worker using %s?", err, workDir)
+	}
+	if err := a.make(); err != nil {
+		a.unlock()
 		return nil, err
 	}
+	clearDead(ctx, prefix)
+	return a, nil
+}
+
+const (
+	lockSuffix = ".lock"
+	lockLimit  = 5 * time.Second // whoever clears areas holds a lock for a moment
+)
+
+// clearDead removes areas whose locks nobody holds, because their workers are dead. An area
+// without a lock file belongs to an older release and may be in use. Areas of other users stay.
+func clearDead(ctx context.Context, prefix string) {
+	locks, _ := filepath.Glob(prefix + "*" + lockSuffix) // the pattern is a good one
+	for _, file := range locks {
+		unlock, err := filelock.Try(ctx, file)
+		if err != nil {
+			continue
+		}
+		dead := Area{dir: strings.TrimSuffix(file, lockSuffix)}
+		if dead.checkOwner() == nil {
+			_ = os.RemoveAll(dead.dir)
+		}
+		_ = os.Remove(file)
+		unlock()
+	}
+}
+
+// make makes the directory, or empties the one that is there.
+func (a *Area) make() error {
+	if err := os.Mkdir(a.dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+		return err
+	}
 	if err := a.checkOwner(); err != nil {
-		return nil, err
+		return err
 	}
 	entries, err := os.ReadDir(a.dir)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	for _, e := range entries {
 		if err := os.RemoveAll(filepath.Join(a.dir, e.Name())); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return a, os.Chmod(a.dir, 0o711) // jobs pass through it, and cannot list it
+	return os.Chmod(a.dir, 0o711) // jobs pass through it, and cannot list it
 }
 
-// checkOwner refuses a directory, or a link, that somebody else has put there.
+// checkOwner refuses a directory or link that another user may have put there.
 func (a *Area) checkOwner() error {
 	info, err := os.Lstat(a.dir)
 	if err != nil {
 		return err
 	}
 	if stat, ok := info.Sys().(*syscall.Stat_t); !info.IsDir() || !ok || int(stat.Uid) != os.Geteuid() || info.Mode().Perm()&0o022 != 0 {
-		return fmt.Errorf("%s is somebody else's (%s): remove it", a.dir, info.Mode())
+		return fmt.Errorf("%s is not a directory that only this user can write to (%s): remove it", a.dir, info.Mode())
 	}
 	return nil
 }
 
-// Close removes the area, if no attempt has anything in it.
-func (a *Area) Close() { _ = os.Remove(a.dir) } // what is left is removed by the next Open
+// Close removes the area if it is empty.
+func (a *Area) Close() {
+	if os.Remove(a.dir) == nil { // else the next Open of any worker removes it
+		_ = os.Remove(a.dir + lockSuffix)
+	}
+	a.unlock()
+}
 
-// Dir is the area's directory, which other jobs must not see.
+// Dir returns the area's directory. Jobs must not see it, except for their own part.
 func (a *Area) Dir() string { return a.dir }
 
-// Make writes an attempt's secrets to files that are named by their ids, which
-// only the user can read; nil: the worker's own. The caller removes the directory.
+// Make writes an attempt's secrets to files named by their ids. Only user can read them; nil is
+// the worker's own user. The caller removes the directory.
 func (a *Area) Make(lease uint64, secrets map[string][]byte, user *supervise.User) (string, error) {
 	dir := filepath.Join(a.dir, strconv.FormatUint(lease, 10))
 	err := os.Mkdir(dir, 0o700)

@@ -16,8 +16,17 @@ func openHere(t *testing.T) *Area {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { os.RemoveAll(a.dir) })
+	t.Cleanup(func() { remove(t, a) })
 	return a
+}
+
+// remove leaves nothing of an area.
+func remove(t *testing.T, a *Area) {
+	if err := os.RemoveAll(a.dir); err != nil {
+		t.Error(err)
+	}
+	a.unlock()
+	_ = os.Remove(a.dir + lockSuffix) // another test may have cleared it
 }
 
 func TestFilesAreTheJobUsersAlone(t *testing.T) {
@@ -60,26 +69,46 @@ func TestOpenEmptiesItAndRefusesWhatIsNotOurs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer os.RemoveAll(a.dir)
+	defer func() { remove(t, a) }()
 	if _, err := a.Make(7, map[string][]byte{"token": []byte("x")}, nil); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(work); err != nil {
+	a.unlock() // as the kernel does when a worker is killed
+	if a, err = Open(work); err != nil {
 		t.Fatal(err)
 	}
 	if left, err := filepath.Glob(filepath.Join(a.dir, "*")); err != nil || len(left) != 0 {
 		t.Errorf("an earlier worker left %q, %v", left, err)
 	}
+	a.unlock()
 	if err := os.Remove(a.dir); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Symlink(t.TempDir(), a.dir); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(work); err == nil || !strings.Contains(err.Error(), "somebody else's") {
+	if _, err := Open(work); err == nil || !strings.Contains(err.Error(), "only this user can write to") {
 		t.Errorf("a link in its place: %v", err)
 	}
-	if _, err := open("/proc", work); err == nil || !strings.Contains(err.Error(), "in memory") {
+	if _, err := open("/proc", work); err == nil || !strings.Contains(err.Error(), "in-memory") {
 		t.Errorf("a place that is not in memory: %v", err)
+	}
+}
+
+// Whichever worker starts removes what dead ones have left, and nothing of those that live.
+func TestOpenClearsWhatTheDeadHaveLeft(t *testing.T) {
+	dead, lives := openHere(t), openHere(t)
+	for _, a := range []*Area{dead, lives} {
+		if _, err := a.Make(7, map[string][]byte{"token": []byte("x")}, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	dead.unlock()
+	openHere(t)
+	if _, err := os.Lstat(dead.dir); !os.IsNotExist(err) {
+		t.Errorf("what a dead worker left: %v", err)
+	}
+	if _, err := os.Stat(filepath.Join(lives.dir, "7", "token")); err != nil {
+		t.Errorf("a secret of a worker that lives: %v", err)
 	}
 }

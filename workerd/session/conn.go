@@ -18,17 +18,16 @@ import (
 )
 
 const (
-	// deaf is how long the other side may leave what we sent unacknowledged, by
-	// TCP's own account, before a connection counts as dead.
-	deaf = 20 * time.Second
-	// maxMessage bounds a message from a node, in bytes: many grants with their
-	// specs may come in one.
+	// ackTimeout is how long the other side may leave sent data unacknowledged
+	// (TCP_USER_TIMEOUT) before the kernel closes the connection.
+	ackTimeout = 20 * time.Second
+	// maxMessage is the largest message from a node, in bytes: it may hold many grants
+	// with their specifications.
 	maxMessage = 16 << 20
 )
 
-// conn is one TCP connection to a node and the gRPC channel over it. It does not
-// reconnect: the session decides when and where to dial next, and hears exactly
-// why a dial failed.
+// conn is one TCP connection to a node, with its gRPC channel. It never reconnects: the
+// session decides when and where to dial next, and needs the exact error.
 type conn struct {
 	*grpc.ClientConn
 	raw *tls.Conn
@@ -45,10 +44,10 @@ func (e *dialError) Error() string { return fmt.Sprintf("connect to %s: %v", e.a
 func (e *dialError) Unwrap() error { return e.err }
 
 // dial connects to addr and checks that it is a node of the pinned cluster.
-func dial(ctx context.Context, addr string, pins []mtls.Pin, agent string, patience time.Duration) (*conn, error) {
-	raw, err := dialTLS(ctx, addr, pins, patience)
+func dial(ctx context.Context, addr string, pins []mtls.Pin, agent string, timeout time.Duration) (*conn, error) {
+	raw, err := dialTLS(ctx, addr, pins, timeout)
 	if isTimeout(err) {
-		return nil, &dialError{addr: addr, timedOut: true, err: fmt.Errorf("no connection within %v", patience)}
+		return nil, &dialError{addr: addr, timedOut: true, err: fmt.Errorf("no connection within %v", timeout)}
 	}
 	if err != nil {
 		return nil, &dialError{addr: addr, err: mtls.Classify(err)}
@@ -73,10 +72,10 @@ func dial(ctx context.Context, addr string, pins []mtls.Pin, agent string, patie
 	return &conn{channel, raw}, nil
 }
 
-func dialTLS(ctx context.Context, addr string, pins []mtls.Pin, patience time.Duration) (*tls.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func dialTLS(ctx context.Context, addr string, pins []mtls.Pin, timeout time.Duration) (*tls.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	d := net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: deaf / 2, Interval: deaf / 4, Count: 2}}
+	d := net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: ackTimeout / 2, Interval: ackTimeout / 4, Count: 2}}
 	tcp, err := d.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
@@ -93,7 +92,7 @@ func dialTLS(ctx context.Context, addr string, pins []mtls.Pin, patience time.Du
 	return conn, nil
 }
 
-// setUserTimeout makes the kernel give up a connection whose other end is gone.
+// setUserTimeout makes the kernel close a connection whose other end is gone.
 func setUserTimeout(c net.Conn) error {
 	raw, err := c.(*net.TCPConn).SyscallConn()
 	if err != nil {
@@ -101,7 +100,7 @@ func setUserTimeout(c net.Conn) error {
 	}
 	var option error
 	err = raw.Control(func(fd uintptr) {
-		option = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(deaf.Milliseconds()))
+		option = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(ackTimeout.Milliseconds()))
 	})
 	return errors.Join(err, option)
 }
@@ -111,14 +110,14 @@ func isTimeout(err error) bool {
 	return errors.Is(err, context.DeadlineExceeded) || errors.As(err, &timeout) && timeout.Timeout()
 }
 
-// Close ends the connection at once, without a farewell that a dead peer would
-// make last for seconds. Nothing can be done about an error of either.
+// Close closes the connection at once. It skips the TLS goodbye, which takes seconds if the
+// peer is dead, and ignores errors, since nothing can be done about them.
 func (c *conn) Close() {
 	_ = c.raw.NetConn().Close()
 	_ = c.ClientConn.Close()
 }
 
-// established are the credentials of a connection whose handshake is done.
+// established are gRPC credentials for a connection that has completed its TLS handshake.
 type established struct{}
 
 func (established) ClientHandshake(_ context.Context, _ string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {

@@ -9,7 +9,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Link is the way to the leader while a session lasts.
+// Link is the connection to the leader during one session.
 type Link struct {
 	Addr   string // of the leader, or of the node that relays
 	Relay  bool
@@ -20,7 +20,7 @@ type Link struct {
 	cluster string
 }
 
-// links remembers the one that is up.
+// links holds the current link.
 type links struct {
 	mu      sync.Mutex
 	current *Link
@@ -48,14 +48,14 @@ func (l *links) begin(ctx context.Context, s *Session, st step, w *pb.Welcome) (
 	}
 }
 
-// Link returns the way to the leader as it is now, nil without a session.
+// Link returns the current link, or nil without a session.
 func (s *Session) Link() *Link {
 	s.links.mu.Lock()
 	defer s.links.mu.Unlock()
 	return s.links.current
 }
 
-// LinkChanged is closed when the link is not what it is now any more.
+// LinkChanged returns a channel that is closed when the link changes.
 func (s *Session) LinkChanged() <-chan struct{} {
 	s.links.mu.Lock()
 	defer s.links.mu.Unlock()
@@ -79,15 +79,15 @@ func (s *Session) WaitLink(ctx context.Context) (*Link, error) {
 	}
 }
 
-// Dial opens a second connection to the same node, for bulk that must not delay
-// heartbeats. Calls on it use the returned context, which carries what they need
-// and ends with ctx or with the session; the connection is closed with it.
+// Dial opens a second connection to the same node, for bulk data that must not delay
+// heartbeats. Use the returned context for calls on it. The connection closes when ctx or
+// the session ends.
 func (l *Link) Dial(ctx context.Context) (context.Context, *grpc.ClientConn, error) {
-	c, err := l.session.dial(ctx, l.Addr, patience)
+	c, err := l.session.dial(ctx, l.Addr, dialTimeout)
 	if err != nil {
 		return nil, nil, err
 	}
-	ctx, cancel := context.WithCancelCause(outgoing(ctx, l.session.pass.card(), l.cluster))
+	ctx, cancel := context.WithCancelCause(outgoing(ctx, l.session.identity.currentCapability(), l.cluster))
 	stop := context.AfterFunc(l.ctx, func() { cancel(errEnded) })
 	context.AfterFunc(ctx, func() { stop(); c.Close() })
 	return ctx, c.ClientConn, nil

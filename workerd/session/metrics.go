@@ -13,15 +13,15 @@ type metrics struct {
 func newMetrics(reg prometheus.Registerer) *metrics {
 	m := &metrics{
 		connected: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "weir_worker_connected", Help: "1 while a session with the leader is up."}),
+			Name: "weir_worker_connected", Help: "1 while the worker has a session with the leader."}),
 		relayed: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "weir_worker_relayed", Help: "1 while the session goes through a follower because the leader is out of reach."}),
+			Name: "weir_worker_relayed", Help: "1 while a follower relays the session because the worker cannot reach the leader."}),
 		sessions: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "weir_worker_sessions_begun_total", Help: "Sessions that began; all but the first are reconnects."}),
+			Name: "weir_worker_sessions_begun_total", Help: "Sessions started; all but the first are reconnects."}),
 		redirects: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "weir_worker_redirects_total", Help: "Answers of nodes that the leader is elsewhere, or unknown."}),
+			Name: "weir_worker_redirects_total", Help: "Answers from nodes that are not the leader."}),
 		lost: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "weir_worker_sessions_lost_total", Help: "Sessions that ended, by why: broken, silent, redirect, direct, renewed."}, []string{"why"}),
+			Name: "weir_worker_sessions_lost_total", Help: "Sessions that ended, by reason: broken, silent, redirect, direct, renewed."}, []string{"why"}),
 	}
 	if reg != nil {
 		reg.MustRegister(m.connected, m.relayed, m.sessions, m.redirects, m.lost)

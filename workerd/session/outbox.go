@@ -6,16 +6,16 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// maxFinished is how many results go into one message: with outcomes of their
-// greatest size it stays well below the nodes' limit.
+// maxFinished is how many results go into one message. Even if they are all of the
+// largest size, the message stays below the nodes' limit.
 const maxFinished = 256
 
 // maxPruned is how many cache hints go into one message.
 const maxPruned = 256
 
-// outbox collects what is to be said until the stream can take it, so that many
-// events travel in one message. While closed it keeps nothing: at the next
-// welcome the host's whole state is sent anyway.
+// outbox collects what to send until the stream can take it, so that many events share
+// one message. While closed, it discards everything: the next session begins with the
+// host's full state.
 type outbox struct {
 	wake chan struct{} // buffer 1
 
@@ -31,8 +31,8 @@ type outbox struct {
 
 func newOutbox() *outbox { return &outbox{wake: make(chan struct{}, 1)} }
 
-// begin opens it, with nothing but the status, which may have changed since the
-// hello, and what was pruned.
+// begin opens the outbox. The status may have changed since the hello, so it is sent
+// again.
 func (o *outbox) begin() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -45,7 +45,7 @@ func (o *outbox) end() {
 	o.open = false
 }
 
-// put lets add change the box, and wakes the sender.
+// put lets add change the outbox, and wakes the sender.
 func (o *outbox) put(add func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -59,7 +59,7 @@ func (o *outbox) put(add func()) {
 	}
 }
 
-// take moves what fits in one message out of the box; nil when there is nothing.
+// take returns the next message, or nil if there is nothing to send.
 func (o *outbox) take(host Host) *pb.WorkerMessage {
 	o.mu.Lock()
 	m := &pb.WorkerMessage{Started: o.started}

@@ -6,11 +6,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// maxPages is how many questions for pages may wait; more are refused at once.
+// maxPages is how many requests for pages may wait; more are refused at once.
 const maxPages = 16
 
-// pager answers a session's questions for pages of metrics, one after the other,
-// so that they hold nothing else up.
+// pager answers requests for metrics pages, one at a time, so that they delay nothing
+// else.
 type pager struct {
 	session *Session
 	asked   chan *pb.PageRequest
@@ -20,12 +20,12 @@ func newPager(s *Session) *pager {
 	return &pager{session: s, asked: make(chan *pb.PageRequest, maxPages)}
 }
 
-// ask never waits.
+// ask queues a request. It never waits.
 func (p *pager) ask(r *pb.PageRequest) {
 	select {
 	case p.asked <- r:
 	default:
-		p.answer(&pb.Page{Nonce: r.Nonce, Error: "too many pages are asked for at the same time"})
+		p.answer(&pb.Page{Nonce: r.Nonce, Error: "too many requests for metrics at the same time"})
 	}
 }
 
@@ -41,7 +41,7 @@ func (p *pager) run(ctx context.Context) {
 		case r := <-p.asked:
 			page := &pb.Page{Nonce: r.Nonce}
 			if p.session.cfg.Page == nil {
-				page.Error = "it has no pages"
+				page.Error = "this worker serves no metrics"
 			} else if text, err := p.session.cfg.Page(ctx, r.Name); err != nil {
 				page.Error = err.Error()
 			} else {

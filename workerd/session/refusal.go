@@ -14,9 +14,9 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// RefusedError says that the cluster will never let this worker in as it is: its
-// capability is unknown, revoked or for another pool, it is of another cluster or
-// too old. Reason is one of package reason's.
+// RefusedError means that the cluster will never accept this worker as it is: its
+// capability is unknown, revoked, or for another pool or cluster, or its release is too
+// old. Reason is one of package reason's.
 type RefusedError struct {
 	Reason string
 	Err    error
@@ -28,19 +28,19 @@ func (e *RefusedError) Error() string {
 
 func (e *RefusedError) Unwrap() error { return e.Err }
 
-// verdict is what an error of a session means for the next try.
+// verdict says what an error means for the next attempt to connect.
 type verdict int
 
 const (
-	passing  verdict = iota // it may work the next moment, or elsewhere
-	lasting                 // only time or an operator can lift it
-	hopeless                // it can never work, if every node says so
+	passing verdict = iota // retry soon, on any node
+	lasting                // retry slowly: only time or an operator can help
+	final                  // give up if this repeats
 )
 
 func judge(err error) verdict {
 	switch client.Reason(err) {
 	case reason.Unauthenticated, reason.Denied, reason.Invalid, reason.WrongCluster, reason.Upgrade:
-		return hopeless
+		return final
 	case reason.Conflict, reason.Refused, reason.NotFound, reason.Expired, reason.TooOld, reason.Fenced:
 		return lasting
 	case reason.NoLeader, reason.Empty, reason.UnknownOutcome, reason.Busy, reason.Full, reason.Interrupted:
@@ -48,14 +48,14 @@ func judge(err error) verdict {
 	}
 	switch status.Code(err) {
 	case codes.Unauthenticated, codes.PermissionDenied:
-		return hopeless
+		return final
 	case codes.InvalidArgument, codes.Unimplemented, codes.FailedPrecondition, codes.AlreadyExists, codes.NotFound:
 		return lasting
 	}
 	return passing
 }
 
-// text is what an operator should read of an error, on one line.
+// text returns an error as one line for the operator.
 func text(err error) string {
 	said := err.Error()
 	var d *dialError
@@ -67,32 +67,32 @@ func text(err error) string {
 	return strings.ReplaceAll(strings.TrimSpace(said), "\n", "; ")
 }
 
-// hope runs out after several hopeless answers in a row. One alone may come from
-// a node that is only just catching up.
-type hope struct {
+// finalAnswers counts refusals in a row. A single one may come from a node that is still
+// catching up.
+type finalAnswers struct {
 	first   time.Time
 	answers int
 }
 
 const (
-	hopelessAnswers = 3
-	hopelessFor     = 5 * time.Second
-	hopelessPause   = 2 * time.Second
+	minFinalAnswers = 3
+	finalAnswersFor = 5 * time.Second
+	finalPause      = 2 * time.Second
 )
 
-func (h *hope) renew() { *h = hope{} }
+func (h *finalAnswers) reset() { *h = finalAnswers{} }
 
-// lost counts one more hopeless answer and reports whether it was the last.
-func (h *hope) lost(now time.Time) bool {
+// enough counts one more such answer, and reports whether it is time to give up.
+func (h *finalAnswers) enough(now time.Time) bool {
 	if h.answers == 0 {
 		h.first = now
 	}
 	h.answers++
-	return h.answers >= hopelessAnswers && now.Sub(h.first) >= hopelessFor
+	return h.answers >= minFinalAnswers && now.Sub(h.first) >= finalAnswersFor
 }
 
-// pauseRefused is the wait after the nth refusal in a row that only time can
-// lift: short at first, for leases that must be renewed meanwhile.
+// pauseRefused returns the pause after the nth refusal in a row. The first ones are
+// short, because the leases of running jobs need renewal.
 func pauseRefused(n int) time.Duration {
 	if n <= soonRetries {
 		return jitter(slowest)
@@ -102,7 +102,7 @@ func pauseRefused(n int) time.Duration {
 
 const soonRetries = 5
 
-// pacer lets the same news through once in a while.
+// pacer limits how often the same message is logged.
 type pacer struct {
 	last map[string]time.Time
 }

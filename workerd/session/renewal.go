@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Boottime is the time since this machine was started, in which it also slept.
+// Boottime returns the time since this machine started, including time asleep.
 func Boottime() time.Duration {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t); err != nil {
@@ -16,16 +16,15 @@ func Boottime() time.Duration {
 	return time.Duration(t.Nano())
 }
 
-// renewals is when the leases were renewed last, as the cluster must see it: by the
-// sending of what it has acknowledged, since the acknowledgement may have been long
-// on its way.
+// renewals knows when the worker's leases were last renewed. The time of *sending* an
+// acknowledged heartbeat counts, since the cluster may have received it right away.
 type renewals struct {
 	mu      sync.Mutex
 	last    time.Duration            // by Boottime; 0: never
 	pending map[uint64]time.Duration // heartbeats of this session, by number
 }
 
-// begin is called with a new session: its hello, sent then, was answered.
+// begin starts a new session, whose hello was sent at asked.
 func (r *renewals) begin(asked time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -54,8 +53,7 @@ func (r *renewals) acknowledged(seq uint64) {
 	}
 }
 
-// Renewed is when the latest renewal that the cluster has acknowledged was sent, by
-// Boottime; 0: never.
+// Renewed returns when the latest acknowledged renewal was sent, by Boottime; 0: never.
 func (s *Session) Renewed() time.Duration {
 	s.renewed.mu.Lock()
 	defer s.renewed.mu.Unlock()

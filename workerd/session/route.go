@@ -7,43 +7,43 @@ import (
 )
 
 const (
-	// patience is how long a connection may take to come up.
-	patience = time.Second
-	// shortPatience is for an address that has just been silent.
-	shortPatience = 300 * time.Millisecond
-	// memory is how long a failure to reach an address counts.
+	// dialTimeout is how long a connection may take to come up.
+	dialTimeout = time.Second
+	// shortDialTimeout replaces it for an address that has recently timed out.
+	shortDialTimeout = 300 * time.Millisecond
+	// memory is how long a failure to reach an address is remembered.
 	memory = 30 * time.Second
-	// resigned is how long after such a failure the direct way is not even tried.
-	resigned = 5 * time.Second
+	// relayFor is how long after such a failure the worker uses a relay without trying
+	// the leader's address again.
+	relayFor = 5 * time.Second
 	// maxHops is how many redirects are followed without a pause.
 	maxHops = 3
-	// maxAddresses bounds what nodes can make a worker remember.
+	// maxAddresses limits how many addresses a worker remembers.
 	maxAddresses = 64
 )
 
-// step is the next thing to try.
+// step is the next connection to try.
 type step struct {
-	addr     string
-	relay    bool   // ask it to pass the session on
-	leader   string // with relay: where the leader is said to be
-	patience time.Duration
-	now      bool // follow at once, without a pause
+	addr    string
+	relay   bool   // ask the node to relay the session
+	leader  string // with relay: the leader's address
+	timeout time.Duration
+	now     bool // follow at once, without a pause
 }
 
-// route decides which node to try next. It knows no clock: the time is a
-// parameter.
+// route decides which node to try next. It reads no clock: callers pass the time.
 type route struct {
-	given  []string // by the capability; they stay
-	addrs  []string // all that are known
+	given  []string // from the capability; never removed
+	addrs  []string // all known addresses
 	at     int
-	lead   string // a node said that the leader is there
-	via    string // that node
-	relay  bool   // ask via to pass the session on
+	lead   string // the leader's address, as a node said
+	via    string // the node that said so
+	relay  bool   // ask via to relay the session
 	hops   int
 	misses map[string]miss
 }
 
-// miss is what is known of an address that could not be reached.
+// miss records failures to reach an address.
 type miss struct {
 	first, last time.Time
 	timedOut    bool
@@ -67,7 +67,7 @@ func (r *route) learn(addrs []string) {
 	}
 }
 
-// members replaces what was learnt by what the leader says now.
+// members replaces the learnt addresses with the current members'.
 func (r *route) members(addrs []string) {
 	if len(addrs) == 0 {
 		return
@@ -82,7 +82,7 @@ func (r *route) members(addrs []string) {
 func (r *route) next(now time.Time) step {
 	s := r.choose()
 	if m := r.misses[s.addr]; !m.last.IsZero() && now.Sub(m.last) < memory && m.timedOut {
-		s.patience = shortPatience
+		s.timeout = shortDialTimeout
 	}
 	s.now = s.now && r.hops < maxHops
 	if s.now {
@@ -96,23 +96,23 @@ func (r *route) next(now time.Time) step {
 func (r *route) choose() step {
 	switch {
 	case r.relay:
-		return step{addr: r.via, relay: true, leader: r.lead, patience: patience, now: true}
+		return step{addr: r.via, relay: true, leader: r.lead, timeout: dialTimeout, now: true}
 	case r.lead != "":
-		return step{addr: r.lead, patience: patience, now: true}
+		return step{addr: r.lead, timeout: dialTimeout, now: true}
 	default:
-		return step{addr: r.addrs[r.at%len(r.addrs)], patience: patience}
+		return step{addr: r.addrs[r.at%len(r.addrs)], timeout: dialTimeout}
 	}
 }
 
-// advance gives up what the last nodes said and goes on to the next address.
+// advance forgets what nodes said about the leader and moves on to the next address.
 func (r *route) advance() {
 	r.lead, r.via, r.relay = "", "", false
 	r.at = (r.at + 1) % len(r.addrs)
 }
 
-// failed notes that a step's node could not be reached.
+// failed records that a step's node could not be reached.
 func (r *route) failed(s step, timedOut bool, now time.Time) {
-	if s.relay { // it may be the leader that the node did not reach
+	if s.relay { // perhaps the node could not reach the leader
 		r.advance()
 		return
 	}
@@ -123,32 +123,32 @@ func (r *route) failed(s step, timedOut bool, now time.Time) {
 	m.last, m.timedOut = now, timedOut
 	m.count++
 	r.misses[s.addr] = m
-	if s.addr == r.lead && r.via != s.addr && m.hopeless(now) {
+	if s.addr == r.lead && r.via != s.addr && m.unreachable(now) {
 		r.relay = true
 		return
 	}
 	r.advance()
 }
 
-// hopeless tells a leader that is out of reach from one that has just died: the
-// latter refuses connections, and soon nobody names it any more.
-func (m miss) hopeless(now time.Time) bool {
-	return m.timedOut || m.count > 1 && now.Sub(m.first) > 4*shortPatience
+// unreachable tells a leader that this worker cannot reach from one that has just died. A
+// dead one refuses connections, and other nodes soon stop naming it.
+func (m miss) unreachable(now time.Time) bool {
+	return m.timedOut || m.count > 1 && now.Sub(m.first) > 4*shortDialTimeout
 }
 
-// redirected notes what a node answered; leader is empty while there is none.
+// redirected records a node's answer. leader is empty if the node knows none.
 func (r *route) redirected(s step, leader string, now time.Time) {
 	if leader == "" || leader == s.addr || s.relay && leader == s.leader {
 		r.advance()
 		return
 	}
 	r.lead, r.via, r.relay = leader, s.addr, false
-	if m, ok := r.misses[leader]; ok && now.Sub(m.last) < resigned && m.hopeless(now) {
+	if m, ok := r.misses[leader]; ok && now.Sub(m.last) < relayFor && m.unreachable(now) {
 		r.relay = true
 	}
 }
 
-// arrived notes that a session began.
+// arrived records that a session began.
 func (r *route) arrived(s step) {
 	if !s.relay {
 		delete(r.misses, s.addr)
@@ -156,7 +156,7 @@ func (r *route) arrived(s step) {
 	r.lead, r.via, r.relay, r.hops = "", "", false, 0
 }
 
-// lost notes that a session ended. The next to try is another node.
+// lost records that a session ended. The next step tries another node.
 func (r *route) lost(s step, silent bool, now time.Time) {
 	r.lead, r.via, r.relay = "", "", false
 	if silent {
@@ -167,13 +167,13 @@ func (r *route) lost(s step, silent bool, now time.Time) {
 	}
 }
 
-// direct makes the leader's own address the next to try.
+// direct makes the leader's own address the next step.
 func (r *route) direct(leader string) {
 	delete(r.misses, leader)
 	r.lead, r.via, r.relay = leader, leader, false
 }
 
-// pacing is how long to wait between tries.
+// pacing decides how long to wait between connection attempts.
 type pacing struct {
 	started time.Time
 	next    time.Duration
@@ -187,8 +187,8 @@ const (
 	slowPause = 10 * time.Second // after a refusal that only time can lift
 )
 
-// pause returns the wait before the next try: up to 100 ms while an election may
-// be on, then more and more, up to a second, and never the same for two workers.
+// pause returns the time to wait before the next attempt: up to 100 ms during a possible
+// election, then growing up to a second. Jitter keeps workers apart.
 func (p *pacing) pause(now time.Time) time.Duration {
 	limit := slowest
 	if p.cap > 0 {
@@ -202,7 +202,7 @@ func (p *pacing) pause(now time.Time) time.Duration {
 	return jitter(p.next)
 }
 
-// jitter returns a time between half of d and d.
+// jitter returns a random time between d/2 and d.
 func jitter(d time.Duration) time.Duration {
 	return d/2 + rand.N(d/2+1)
 }

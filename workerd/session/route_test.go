@@ -52,17 +52,17 @@ func TestRouteDoesNotWaitTwiceForABlackHole(t *testing.T) {
 	r, now := routeOf("a", "b"), start0
 	r.redirected(want(t, r, now, "a", false, false), "x", now)
 	s := want(t, r, now, "x", false, true)
-	if s.patience != patience {
-		t.Errorf("patience %v at first", s.patience)
+	if s.timeout != dialTimeout {
+		t.Errorf("timeout %v at first", s.timeout)
 	}
 	r.failed(s, true, now)
 	r.failed(want(t, r, now, "a", true, true), false, now) // the relay did not work
 	r.redirected(want(t, r, now, "b", false, false), "x", now)
 	r.failed(want(t, r, now, "b", true, true), false, now) // x is not tried within 5 s
-	now = now.Add(resigned)
+	now = now.Add(relayFor)
 	r.redirected(want(t, r, now, "a", false, false), "x", now)
-	if s := want(t, r, now, "x", false, true); s.patience != shortPatience {
-		t.Errorf("patience %v for an address that was silent", s.patience)
+	if s := want(t, r, now, "x", false, true); s.timeout != shortDialTimeout {
+		t.Errorf("timeout %v for an address that was silent", s.timeout)
 	}
 }
 

@@ -15,29 +15,28 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// timing is what a session waits for; tests use shorter times.
+// timing holds a session's timeouts; tests use shorter ones.
 type timing struct {
-	// answer is how long a node may take to let the worker in: it may have to
-	// commit its registration, to probe a session that it supersedes, and a
-	// follower that relays has to reach the leader first.
+	// answer is how long a node may take to accept the worker. It may have to commit the
+	// registration, check an older session, or reach the leader as a relay.
 	answer time.Duration
 	// direct is how often a relayed worker tries the leader's own address.
 	direct time.Duration
-	// repeat is how long a result, or what was pruned, may stay unacknowledged in a
-	// session that works before it is sent again.
+	// repeat is how long a working session waits for an acknowledgement before it sends a
+	// result, or a pruned cache hint, again.
 	repeat time.Duration
 }
 
 var defaultTiming = timing{answer: 3 * time.Second, direct: 30 * time.Second, repeat: 10 * time.Second}
 
 var (
-	errNoAnswer = errors.New("connected, but no answer")
+	errNoAnswer = errors.New("connected, but the node did not answer")
 	errSilent   = errors.New("the node stopped answering heartbeats")
 	errDirect   = errors.New("the leader can be reached directly")
 	errEnded    = errors.New("the session ended")
 )
 
-// redirected is a node's answer that the leader is elsewhere.
+// redirected is the answer of a node that is not the leader.
 type redirected struct {
 	leader    string
 	addresses []string
@@ -55,13 +54,13 @@ func redirect(r *pb.Redirect) *redirected {
 	return &redirected{leader: r.Leader, addresses: r.Addresses, why: r.Why}
 }
 
-// endedError is the end of a session that had begun.
+// endedError is the error that ended a running session.
 type endedError struct{ err error }
 
 func (e *endedError) Error() string { return e.err.Error() }
 func (e *endedError) Unwrap() error { return e.err }
 
-// why is the end as a metric's label.
+// why returns the metrics label for the end.
 func (e *endedError) why() string {
 	var to *redirected
 	switch {
@@ -87,7 +86,7 @@ func reasonOf(err error) string {
 
 type stream = grpc.BidiStreamingClient[pb.WorkerMessage, pb.NodeMessage]
 
-// visit goes to one node and stays as long as the session with it lasts.
+// visit connects to one node and holds a session with it until that ends.
 func (s *Session) visit(ctx context.Context, st step) error {
 	c, err := s.connect(ctx, st)
 	if err != nil {
@@ -98,9 +97,9 @@ func (s *Session) visit(ctx context.Context, st step) error {
 	watchdog := time.AfterFunc(s.timing.answer, func() { cancel(errNoAnswer) })
 	defer watchdog.Stop()
 
-	card, keys, renewed := s.pass.get()
+	current, keys, renewed := s.identity.get()
 	asked := Boottime()
-	up, err := pb.NewWorkerServiceClient(c).Session(outgoing(ctx, card, s.cluster))
+	up, err := pb.NewWorkerServiceClient(c).Session(outgoing(ctx, current, s.cluster))
 	if err != nil {
 		return cause(ctx, err)
 	}
@@ -122,7 +121,7 @@ func (s *Session) visit(ctx context.Context, st step) error {
 	return s.serve(ctx, cancel, up, first, st, renewed)
 }
 
-// cause is why a stream broke: our own reason when we broke it.
+// cause returns why a stream broke: our own reason if we ended it, otherwise err.
 func cause(ctx context.Context, err error) error {
 	if own := context.Cause(ctx); own != nil {
 		return own
@@ -130,7 +129,7 @@ func cause(ctx context.Context, err error) error {
 	return err
 }
 
-// serve is a session from its welcome to its end.
+// serve runs a session from its welcome to its end.
 func (s *Session) serve(ctx context.Context, cancel context.CancelCauseFunc, up stream, first *pb.NodeMessage, st step, renewed <-chan struct{}) error {
 	w := first.Welcome
 	if err := s.welcome(w, st); err != nil {
@@ -168,19 +167,19 @@ func (s *Session) serve(ctx context.Context, cancel context.CancelCauseFunc, up 
 
 const minBeat = 50 * time.Millisecond
 
-// welcome takes in what the leader says of itself and its cluster.
+// welcome checks the cluster and stores what the leader says about it.
 func (s *Session) welcome(w *pb.Welcome, st step) error {
 	if s.cluster != "" && w.ClusterId != s.cluster {
 		return &RefusedError{Reason: reason.WrongCluster, Err: fmt.Errorf(
-			"it is cluster %s, and this worker's state directory belongs to cluster %s: give the worker a new --state-dir, or the capability of its own cluster",
+			"it is cluster %s, but this worker's state directory belongs to cluster %s: use a new --state-dir, or a capability of the old cluster",
 			w.ClusterId, s.cluster)}
 	}
 	if err := s.host.Welcome(w); err != nil {
 		return &RefusedError{Reason: reason.Refused, Err: err}
 	}
 	s.cluster = w.ClusterId
-	s.hope.renew()
-	s.turned = 0
+	s.final.reset()
+	s.refusals = 0
 	s.news = pacer{}
 	s.pacing.cap = time.Duration(w.ReconnectMaxMs) * time.Millisecond
 	s.route.members(w.Addresses)
@@ -192,8 +191,7 @@ func (s *Session) welcome(w *pb.Welcome, st step) error {
 	return nil
 }
 
-// transmit sends heartbeats and what the outbox holds, until the reader or ctx
-// ends.
+// transmit sends heartbeats and the outbox until the receiver or ctx ends.
 func (s *Session) transmit(ctx context.Context, up stream, beat time.Duration, received <-chan error) error {
 	timer := time.NewTimer(jitter(beat))
 	defer timer.Stop()
@@ -202,7 +200,7 @@ func (s *Session) transmit(ctx context.Context, up stream, beat time.Duration, r
 	for {
 		for m := s.out.take(s.host); m != nil; m = s.out.take(s.host) {
 			if err := up.Send(m); err != nil {
-				return <-received // Send only knows that it failed
+				return <-received // the receiver knows the reason
 			}
 		}
 		select {
@@ -235,7 +233,7 @@ func (s *Session) heartbeat(seq uint64) *pb.WorkerMessage {
 	return &pb.WorkerMessage{Heartbeat: h}
 }
 
-// repeater finds results that a session has had for long without an answer.
+// repeater finds results that have waited too long for an acknowledgement.
 type repeater struct {
 	after   time.Duration
 	last    time.Time
@@ -258,7 +256,7 @@ func (r *repeater) due(host Host, now time.Time) (due []*pb.FinishedAttempt, aga
 	return due, true
 }
 
-// receive hands what comes down to the host until the stream ends.
+// receive passes messages to the host until the stream ends.
 func (s *Session) receive(up stream, first *pb.NodeMessage, pager *pager, alive func()) error {
 	for m := first; ; {
 		if m.HeartbeatAck != nil {
@@ -299,13 +297,13 @@ func (s *Session) receive(up stream, first *pb.NodeMessage, pager *pager, alive 
 	}
 }
 
-// seekDirect ends a relayed session once the leader itself can be reached.
+// seekDirect ends a relayed session once the worker can reach the leader itself.
 func (s *Session) seekDirect(ctx context.Context, cancel context.CancelCauseFunc, st step) {
 	if !st.relay || st.leader == "" {
 		return
 	}
 	for sleep(ctx, s.timing.direct+jitter(s.timing.direct/2)) {
-		if c, err := s.dial(ctx, st.leader, patience); err == nil {
+		if c, err := s.dial(ctx, st.leader, dialTimeout); err == nil {
 			c.Close()
 			cancel(errDirect)
 			return

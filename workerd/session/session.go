@@ -17,78 +17,79 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// Config says who the worker is.
+// Config describes the worker to the cluster.
 type Config struct {
 	Capability  capability.Capability
 	Pool        string
 	Name        string
-	InstanceKey []byte // the secret to which the cluster binds (pool, name)
+	InstanceKey []byte // secret that proves the worker's name
 	Slots       uint32
 	Labels      []*pb.Label
-	Kinds       []string // of the jobs that it runs; see package jobkind
-	Keys        []string // ids of the pool's keys that it holds
+	Kinds       []string // of jobs that the worker runs; see package jobkind
+	Keys        []string // ids of the pool's keys that the worker has
 	Version     string
+	Revision    *pb.Revision
 	Level       uint32   // the feature level of this binary
-	Addresses   []string // learnt in earlier sessions, beside the capability's
+	Addresses   []string // from earlier sessions, in addition to the capability's
 	ClusterID   string   // "" until the first welcome
 
-	// Page returns a page of metrics by its name, gzipped; nil: there are none.
+	// Page returns a metrics page by name, gzipped; nil: there are no pages.
 	Page func(ctx context.Context, name string) ([]byte, error)
 
-	// Update is called, and must not block, when the cluster wants this process to
-	// update itself; nil: it cannot.
+	// Update is called when the cluster wants this process to update itself. It must not
+	// block; nil: the worker takes no updates.
 	Update      func()
-	UpdateError string // at what an update before this process failed
+	UpdateError string // of the latest update, before this process started
 }
 
 // Session keeps one worker in touch with the cluster.
 type Session struct {
-	cfg     Config
-	host    Host
-	log     hclog.Logger
-	metrics *metrics
-	boot    string // differs for each start of the process
-	out     *outbox
-	links   links
-	pass    *pass
-	timing  timing
-	renewed renewals
+	cfg      Config
+	host     Host
+	log      hclog.Logger
+	metrics  *metrics
+	boot     string // differs for each start of the process
+	out      *outbox
+	links    links
+	identity *identity
+	timing   timing
+	renewed  renewals
 
-	// Of Run's goroutine alone.
-	route   *route
-	pacing  pacing
-	hope    hope
-	turned  int // refusals in a row that only time can lift
-	news    pacer
-	conns   map[string]*conn
-	cluster string
+	// Only Run's goroutine uses these.
+	route    *route
+	pacing   pacing
+	final    finalAnswers
+	refusals int // lasting refusals in a row
+	news     pacer
+	conns    map[string]*conn
+	cluster  string
 }
 
-// New makes a session; Run holds it.
+// New creates a session, which Run starts.
 func New(cfg Config, host Host, log hclog.Logger, reg prometheus.Registerer) *Session {
 	return &Session{
-		cfg:     cfg,
-		host:    host,
-		log:     log,
-		metrics: newMetrics(reg),
-		boot:    rand.Text(),
-		out:     newOutbox(),
-		timing:  defaultTiming,
-		pass:    newPass(cfg.Capability, cfg.Keys),
-		links:   links{changed: make(chan struct{})},
-		route:   newRoute(cfg.Capability.Addrs(), cfg.Addresses),
-		conns:   map[string]*conn{},
-		cluster: cfg.ClusterID,
+		cfg:      cfg,
+		host:     host,
+		log:      log,
+		metrics:  newMetrics(reg),
+		boot:     rand.Text(),
+		out:      newOutbox(),
+		timing:   defaultTiming,
+		identity: newIdentity(cfg.Capability, cfg.Keys),
+		links:    links{changed: make(chan struct{})},
+		route:    newRoute(cfg.Capability.Addrs(), cfg.Addresses),
+		conns:    map[string]*conn{},
+		cluster:  cfg.ClusterID,
 	}
 }
 
-// Finished reports results, which the host has stored, without blocking. They
-// are sent again with every new session until they are acknowledged.
+// Finished reports results without blocking. The host must have stored them: every new
+// session sends them again until they are acknowledged.
 func (s *Session) Finished(results ...*pb.FinishedAttempt) {
 	s.out.put(func() { s.out.finished = append(s.out.finished, results...) })
 }
 
-// Started reports leases whose process runs.
+// Started reports leases whose jobs have started.
 func (s *Session) Started(leases ...uint64) {
 	s.out.put(func() { s.out.started = append(s.out.started, leases...) })
 }
@@ -98,14 +99,14 @@ func (s *Session) StatusChanged() {
 	s.out.put(func() { s.out.status = true })
 }
 
-// Pruned makes the session ask the host for the cache hints of which nothing is left,
-// and send them. It does so by itself until they are acknowledged.
+// Pruned makes the session ask the host for cache hints whose caches are gone, and send
+// them until they are acknowledged.
 func (s *Session) Pruned() {
 	s.out.put(func() { s.out.pruned = true })
 }
 
-// Run holds a session with the cluster until ctx ends, and then returns nil. A
-// *RefusedError says that the cluster will never let this worker in.
+// Run keeps a session with the cluster until ctx ends, and then returns nil. It returns a
+// *RefusedError if the cluster will never accept this worker.
 func (s *Session) Run(ctx context.Context) error {
 	defer s.closeAll()
 	s.pacing = pacing{started: time.Now()}
@@ -130,8 +131,8 @@ func (s *Session) Run(ctx context.Context) error {
 
 func (s *Session) pause() time.Duration { return s.pacing.pause(time.Now()) }
 
-// settle draws the conclusions from how a visit ended. It returns an error when
-// there is no point in another.
+// settle prepares the next step after a visit has ended. It returns an error if the
+// worker should give up.
 func (s *Session) settle(ctx context.Context, st step, err error) error {
 	now := time.Now()
 	var elsewhere *redirected
@@ -142,18 +143,18 @@ func (s *Session) settle(ctx context.Context, st step, err error) error {
 	case errors.As(err, &refused):
 		return refused
 	case errors.As(err, &ended) && client.Reason(ended.err) == reason.Unauthenticated:
-		// A node that had let the worker in has seen its capability revoked: the
-		// leases are over too, so that no other answer is worth waiting for.
+		// The node had accepted the worker, so it knows that the capability was revoked
+		// since. The leases are over, too, and no other answer can change that.
 		return &RefusedError{Reason: reason.Unauthenticated, Err: errors.New(text(ended.err))}
 	case errors.As(err, &ended):
 		s.ended(st, ended, now)
 	case errors.As(err, &elsewhere):
-		if elsewhere.leader == "" { // without a leader nobody knows for sure
-			s.hope.renew()
+		if elsewhere.leader == "" { // without a leader, no refusal is final
+			s.final.reset()
 		}
 		s.follow(st, elsewhere, now)
 	case errors.As(err, &unreached):
-		s.tell(now, "node out of reach", "node", st.addr, "error", text(err))
+		s.tell(now, "could not reach node", "node", st.addr, "error", text(err))
 		s.forget(st.addr)
 		s.route.failed(st, unreached.timedOut, now)
 	default:
@@ -162,9 +163,9 @@ func (s *Session) settle(ctx context.Context, st step, err error) error {
 	return nil
 }
 
-// ended is called when a session that had begun is over.
+// ended records the end of a session and chooses the next step.
 func (s *Session) ended(st step, e *endedError, now time.Time) {
-	s.hope.renew()
+	s.final.reset()
 	s.pacing = pacing{started: now, cap: s.pacing.cap}
 	s.news = pacer{}
 	s.metrics.lost.WithLabelValues(e.why()).Inc()
@@ -174,23 +175,23 @@ func (s *Session) ended(st step, e *endedError, now time.Time) {
 		s.route.lost(st, false, now)
 		s.follow(st, elsewhere, now)
 	case errors.Is(e, errRenewed):
-		s.log.Info("connecting anew, with the capability as it is now")
-		s.route.learn(s.pass.card().Addrs())
+		s.log.Info("reconnecting with the reloaded capability")
+		s.route.learn(s.identity.currentCapability().Addrs())
 		s.forget(st.addr) // other authorities may be trusted now
 		if !st.relay {
 			s.route.direct(st.addr)
 		}
 	case errors.Is(e, errDirect):
-		s.log.Info("the leader can be reached directly again", "leader", st.leader)
+		s.log.Info("leader is reachable directly again: reconnecting", "leader", st.leader)
 		s.route.direct(st.leader)
 	default:
-		s.log.Warn("lost session: running jobs go on, looking for the leader", "node", st.addr, "error", text(e.err))
+		s.log.Warn("lost session: looking for the leader while running jobs continue", "node", st.addr, "error", text(e.err))
 		s.forget(st.addr)
 		s.route.lost(st, errors.Is(e, errSilent), now)
 	}
 }
 
-// follow goes where a node pointed.
+// follow goes where a node redirected the worker.
 func (s *Session) follow(st step, to *redirected, now time.Time) {
 	s.metrics.redirects.Inc()
 	if s.news.fresh("redirect "+st.addr+to.leader+to.why, now) {
@@ -200,31 +201,31 @@ func (s *Session) follow(st step, to *redirected, now time.Time) {
 	s.route.redirected(st, to.leader, now)
 }
 
-// refusal is an answer that is neither a welcome nor a redirect.
+// refusal handles an answer that is neither a welcome nor a redirect.
 func (s *Session) refusal(ctx context.Context, st step, err error, now time.Time) error {
 	v := judge(err)
-	if v != hopeless {
-		s.hope.renew()
+	if v != final {
+		s.final.reset()
 	}
 	switch v {
-	case hopeless:
-		s.tell(now, "refused", "node", st.addr, "error", text(err))
-		if s.hope.lost(now) {
+	case final:
+		s.tell(now, "node refused this worker", "node", st.addr, "error", text(err))
+		if s.final.enough(now) {
 			return &RefusedError{Reason: reasonOf(err), Err: errors.New(text(err))}
 		}
 		s.route.advance()
-		sleep(ctx, jitter(hopelessPause))
+		sleep(ctx, jitter(finalPause))
 	case lasting:
-		s.turned++
-		s.tell(now, "not let in, trying again", "node", st.addr, "error", text(err))
+		s.refusals++
+		s.tell(now, "cluster does not admit this worker: retrying", "node", st.addr, "error", text(err))
 		if client.Reason(err) == reason.Fenced {
 			s.stopAll(text(err))
 		}
 		s.route.advance()
-		sleep(ctx, pauseRefused(s.turned))
+		sleep(ctx, pauseRefused(s.refusals))
 	default:
-		s.tell(now, "no session", "node", st.addr, "relay", st.relay, "error", text(err))
-		if client.Reason(err) != "" { // the node lives, and has no leader to offer
+		s.tell(now, "could not start a session", "node", st.addr, "relay", st.relay, "error", text(err))
+		if client.Reason(err) != "" { // the node responds, but knows no leader
 			s.route.advance()
 			break
 		}
@@ -234,7 +235,7 @@ func (s *Session) refusal(ctx context.Context, st step, err error, now time.Time
 	return nil
 }
 
-// stopAll ends what runs: the cluster has said that none of its leases is this worker's.
+// stopAll fences all running attempts: the cluster has said that their leases are over.
 func (s *Session) stopAll(why string) {
 	var stops []*pb.Stop
 	for _, r := range s.host.Running() {
@@ -245,27 +246,27 @@ func (s *Session) stopAll(why string) {
 	}
 }
 
-// tell warns, but not again and again of the same.
+// tell logs a warning, but does not repeat it too often.
 func (s *Session) tell(now time.Time, what string, args ...any) {
 	if s.news.fresh(fmt.Sprintln(what, args), now) {
 		s.log.Warn(what, args...)
 	}
 }
 
-// connect returns a channel to the step's node: of an earlier try, or a new one.
+// connect returns a connection to the step's node, and reuses an open one.
 func (s *Session) connect(ctx context.Context, st step) (*conn, error) {
 	if c, ok := s.conns[st.addr]; ok {
 		return c, nil
 	}
-	c, err := s.dial(ctx, st.addr, st.patience)
+	c, err := s.dial(ctx, st.addr, st.timeout)
 	if err == nil {
 		s.conns[st.addr] = c
 	}
 	return c, err
 }
 
-func (s *Session) dial(ctx context.Context, addr string, patience time.Duration) (*conn, error) {
-	return dial(ctx, addr, s.pass.card().Pins(), "weir-worker/"+s.cfg.Version, patience)
+func (s *Session) dial(ctx context.Context, addr string, timeout time.Duration) (*conn, error) {
+	return dial(ctx, addr, s.identity.currentCapability().Pins(), "weir-worker/"+s.cfg.Version, timeout)
 }
 
 // forget closes the connection to addr.
@@ -276,7 +277,7 @@ func (s *Session) forget(addr string) {
 	}
 }
 
-// keepOnly closes the connections that the search for the leader has left.
+// keepOnly closes all connections but one, which the search for the leader has left open.
 func (s *Session) keepOnly(addr string) {
 	for other := range s.conns {
 		if other != addr {
@@ -287,7 +288,7 @@ func (s *Session) keepOnly(addr string) {
 
 func (s *Session) closeAll() { s.keepOnly("") }
 
-// outgoing adds what every call to a node carries.
+// outgoing adds the metadata that every call to a node needs.
 func outgoing(ctx context.Context, c capability.Capability, cluster string) context.Context {
 	md := metadata.Pairs(reason.MetaAuthorization, "Bearer "+c.Token().Reveal())
 	if cluster != "" {
@@ -306,6 +307,7 @@ func (s *Session) hello(st step, keys []string) *pb.WorkerMessage {
 		Kinds:        s.cfg.Kinds,
 		Keys:         keys,
 		Version:      s.cfg.Version,
+		Revision:     s.cfg.Revision,
 		FeatureLevel: s.cfg.Level,
 		Relay:        st.relay,
 		BootId:       s.boot,
@@ -317,7 +319,7 @@ func (s *Session) hello(st step, keys []string) *pb.WorkerMessage {
 	}}
 }
 
-// sleep waits and reports whether ctx still goes on.
+// sleep waits for d, and returns false if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

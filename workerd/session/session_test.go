@@ -240,7 +240,7 @@ func TestARevocationEndsARunningSessionForGood(t *testing.T) {
 	if !errors.As(w.err, &refused) || refused.Reason != reason.Unauthenticated {
 		t.Errorf("ended with %v", w.err)
 	}
-	if took := time.Since(began); took > hopelessFor {
+	if took := time.Since(began); took > finalAnswersFor {
 		t.Errorf("it took %v, as if another node might know better", took)
 	}
 }

@@ -5,33 +5,33 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/weirbuild/weir/workerd/room"
+	"github.com/weirbuild/weir/workerd/diskspace"
 )
 
 const (
-	// tailRoom is what every growing log may write beyond the spool's budget, and
-	// has its blocks for on the disk: the line of a cut and the last words.
+	// tailRoom is how much every growing log may write beyond the spool's limit, for the
+	// line that says it was cut off and for its last line. The space is reserved on disk.
 	tailRoom = 4 << 10
-	// maxLastWords is the longest write that is kept as the last one.
+	// maxLastWords is how much of the last write is kept.
 	maxLastWords = 2 << 10
 )
 
-// cut is what a log becomes that no more fits into: a line says so, what follows
-// is dropped, and the last write still ends it, because that tells how it went.
+// cut is the state of a log that was cut off. A line in the log says so, and later writes
+// are dropped, except for the last one: it says how the job ended.
 type cut struct {
 	why  error
 	owed []byte // not written yet
 	last []byte // the last write since
 }
 
-// isFull tells want of room from a broken disk.
-func isFull(err error) bool { return errors.Is(err, ErrFull) || room.IsFull(err) }
+// isFull tells a lack of space from a broken disk.
+func isFull(err error) bool { return errors.Is(err, ErrFull) || diskspace.IsFull(err) }
 
-// cutOff ends the log as far as its build is concerned; mu is held.
+// cutOff writes the line that says why the log ends; mu is held.
 func (l *Log) cutOff(why error) error {
-	said := "the disk of its worker is full"
+	said := "the worker's disk is full"
 	if errors.Is(why, ErrFull) {
-		said = "the log spool of its worker is full"
+		said = "the worker's log spool is full"
 	}
 	l.cut = &cut{why: why, owed: fmt.Appendf(nil, "\n[weir: the rest of this job's output was dropped: %s]\n", said)}
 	if err := l.settle(); !isFull(err) {
@@ -40,14 +40,14 @@ func (l *Log) cutOff(why error) error {
 	return nil // finish tries again
 }
 
-// keep remembers the newest write of a log that is cut off; mu is held.
+// keep remembers the latest write to a log that was cut off; mu is held.
 func (c *cut) keep(p []byte) {
 	if p = bytes.TrimLeft(p, "\n"); len(p) > 0 {
 		c.last = append(c.last[:0], p[:min(len(p), maxLastWords)]...)
 	}
 }
 
-// lastWords writes what a log that was cut off still has to say; mu is held.
+// lastWords writes the last line of a log that was cut off; mu is held.
 func (l *Log) lastWords() error {
 	if l.cut == nil {
 		return nil
@@ -56,7 +56,7 @@ func (l *Log) lastWords() error {
 	return l.settle()
 }
 
-// settle writes what is owed into the room that was kept for it; mu is held.
+// settle writes what is still owed into the reserved space; mu is held.
 func (l *Log) settle() error {
 	n, err := l.add(l.cut.owed, true)
 	l.spool.reserveTail(int64(n))
@@ -64,7 +64,7 @@ func (l *Log) settle() error {
 	return err
 }
 
-// Cut says why the log was cut off, nil when it has everything that was written.
+// Cut returns why the log was cut off, or nil if it is complete.
 func (l *Log) Cut() error {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

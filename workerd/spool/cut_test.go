@@ -9,13 +9,13 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/weirbuild/weir/workerd/room"
-	"github.com/weirbuild/weir/workerd/room/roomtest"
+	"github.com/weirbuild/weir/workerd/diskspace"
+	"github.com/weirbuild/weir/workerd/diskspace/disktest"
 )
 
 const (
-	spoolCut = "\n[weir: the rest of this job's output was dropped: the log spool of its worker is full]\n"
-	diskCut  = "\n[weir: the rest of this job's output was dropped: the disk of its worker is full]\n"
+	spoolCut = "\n[weir: the rest of this job's output was dropped: the worker's log spool is full]\n"
+	diskCut  = "\n[weir: the rest of this job's output was dropped: the worker's disk is full]\n"
 )
 
 // finished finishes a log and returns its content, which its end must fit.
@@ -67,12 +67,12 @@ func TestBudget(t *testing.T) {
 }
 
 func TestFullDisk(t *testing.T) {
-	roomtest.Disk(t, 4<<20, func(t *testing.T, dir string) {
+	disktest.Disk(t, 4<<20, func(t *testing.T, dir string) {
 		s := open(t, dir, 1<<30)
 		chatty, quiet, interrupted := create(t, s, 1), create(t, s, 2), create(t, s, 3)
 		write(t, chatty, "Building\n")
 		write(t, interrupted, "Building\n")
-		filler := roomtest.Fill(t, dir)
+		filler := disktest.Fill(t, dir)
 		line := strings.Repeat("x", 1023) + "\n"
 		for range 2 << 10 { // more than the room that was kept ahead
 			write(t, chatty, line)
@@ -81,7 +81,7 @@ func TestFullDisk(t *testing.T) {
 		write(t, chatty, "Job succeeded\n")
 		write(t, quiet, "Job stopped by its worker\n")
 		for name, l := range map[string]*Log{"chatty": chatty, "quiet": quiet} {
-			if !room.IsFull(l.Cut()) {
+			if !diskspace.IsFull(l.Cut()) {
 				t.Errorf("%s is cut off because of %v", name, l.Cut())
 			}
 		}
@@ -93,8 +93,8 @@ func TestFullDisk(t *testing.T) {
 		if got := finished(t, quiet); got != diskCut+"Job stopped by its worker\n" {
 			t.Errorf("quiet: %q", got)
 		}
-		roomtest.Fill(t, dir) // what the finished logs gave back
-		if _, err := s.Create(ID{Lease: 4}); !room.IsFull(err) {
+		disktest.Fill(t, dir) // what the finished logs gave back
+		if _, err := s.Create(ID{Lease: 4}); !diskspace.IsFull(err) {
 			t.Errorf("a log on a full disk: %v", err)
 		}
 
@@ -144,10 +144,16 @@ func TestFullDiskThatKeepsNoRoom(t *testing.T) {
 	l := create(t, newSpool(m, plenty), 1)
 	write(t, l, "Building\n")
 	write(t, l, "Job succeeded\n")
-	if _, err := l.Finish(); !room.IsFull(err) {
+	if _, err := l.Finish(); !diskspace.IsFull(err) {
 		t.Fatalf("a log whose cut cannot be told was finished: %v", err)
 	}
 	m.left = plenty
+	if err := l.spool.Sync(); err != nil {
+		t.Error(err)
+	}
+	if _, ok := l.End(); !ok {
+		t.Error("with room again, the log has no end")
+	}
 	if got, want := finished(t, l), "Building"+diskCut+"Job succeeded\n"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}

@@ -12,12 +12,12 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/weirbuild/weir/workerd/room"
+	"github.com/weirbuild/weir/workerd/diskspace"
 )
 
-// directory holds one file a log. Its name carries all there is to know: while
-// it grows LEASE-JOB-ATTEMPT.open, then LEASE-JOB-ATTEMPT-BYTES-SHA256.log. The
-// rename that finishes a log is atomic, so there is no sidecar to disagree.
+// directory holds one file for each log. The file's name has all metadata:
+// LEASE-JOB-ATTEMPT.open while the log grows, then LEASE-JOB-ATTEMPT-BYTES-SHA256.log.
+// The rename that finishes a log is atomic.
 type directory struct{ path string }
 
 func (d directory) String() string { return strconv.Quote(d.path) }
@@ -29,7 +29,7 @@ func (d directory) create(id ID) (backing, error) {
 		return nil, err
 	}
 	created := &file{dir: d.path, id: id, name: name, f: f}
-	if err := created.secure(0); err != nil {
+	if err := created.reserveAhead(0); err != nil {
 		return nil, errors.Join(err, created.remove())
 	}
 	return created, nil
@@ -43,8 +43,8 @@ func finishedName(id ID, end End) string {
 	return fmt.Sprintf("%d-%d-%d-%d-%x.log", id.Lease, id.Job, id.Attempt, end.Bytes, end.SHA256)
 }
 
-// parseName is the inverse of openName and finishedName; ok is false for a file
-// that is none of ours.
+// parseName is the inverse of openName and finishedName. ok is false if the file is not a
+// log.
 func parseName(name string) (id ID, end End, finished, ok bool) {
 	stem, finished := strings.CutSuffix(name, ".log")
 	if !finished {
@@ -73,8 +73,8 @@ func parseName(name string) (id ID, end End, finished, ok bool) {
 	return id, end, finished, errors.Join(err1, err2, err3) == nil && want == name
 }
 
-// file is a log on disk. It is open for as long as the log grows; a finished
-// one is opened for each read, so that many waiting logs cost no descriptors.
+// file is a log on disk. It stays open only while the log grows, so that many waiting
+// logs need no file descriptors.
 type file struct {
 	dir string
 	id  ID
@@ -83,8 +83,8 @@ type file struct {
 	name string
 	f    *os.File
 
-	size int64 // while f is open
-	kept int64 // f has its blocks up to here
+	size       int64 // while f is open
+	reservedTo int64 // space is reserved up to this offset
 }
 
 func (f *file) path() string {
@@ -100,7 +100,7 @@ func (f *file) append(p []byte, last bool) (int, error) {
 		}
 	}
 	if !last {
-		if err := f.secure(int64(len(p))); err != nil {
+		if err := f.reserveAhead(int64(len(p))); err != nil {
 			return 0, err
 		}
 	}
@@ -118,29 +118,29 @@ func (f *file) open() error {
 	if err != nil {
 		return errors.Join(err, opened.Close())
 	}
-	f.f, f.size, f.kept = opened, info.Size(), 0
+	f.f, f.size, f.reservedTo = opened, info.Size(), 0
 	return nil
 }
 
-// secure keeps room on the disk for n bytes and a tail, in steps that grow with
-// the log.
-func (f *file) secure(n int64) error {
+// reserveAhead reserves disk space for n bytes and the log's tail, in steps that grow with the
+// log.
+func (f *file) reserveAhead(n int64) error {
 	need := f.size + n + tailRoom
-	if need <= f.kept {
+	if need <= f.reservedTo {
 		return nil
 	}
-	kept, err := room.Keep(f.f, need+min(f.size, maxAhead))
-	if room.IsFull(err) {
-		kept, err = room.Keep(f.f, need)
+	reservedTo, err := diskspace.Reserve(f.f, need+min(f.size, maxAhead))
+	if diskspace.IsFull(err) {
+		reservedTo, err = diskspace.Reserve(f.f, need)
 	}
 	if err != nil {
 		return err
 	}
-	f.kept = kept
+	f.reservedTo = reservedTo
 	return nil
 }
 
-// maxAhead bounds the room that is kept beyond what a log needs now.
+// maxAhead limits how much space is reserved in advance.
 const maxAhead = 1 << 20
 
 func (f *file) readAt(p []byte, off int64) (int, error) {
@@ -169,12 +169,12 @@ func (f *file) finish(end End) error {
 	return f.close()
 }
 
-// trim gives back the room that the log did not need, which may be all that it takes.
+// trim releases reserved space that the log did not need.
 func (f *file) trim(end End) error {
-	if f.f == nil || f.kept == 0 {
+	if f.f == nil || f.reservedTo == 0 {
 		return nil
 	}
-	f.kept = 0
+	f.reservedTo = 0
 	return f.f.Truncate(end.Bytes)
 }
 
@@ -195,8 +195,8 @@ func (f *file) close() error {
 	return opened.Close()
 }
 
-// sync flushes through a descriptor of its own. A file that was renamed or
-// removed meanwhile is not an error: its next sync, or nobody, cares.
+// sync uses a file descriptor of its own. If the file was renamed meanwhile, it tries the
+// new name; if it was removed, there is nothing to sync.
 func (f *file) sync() error {
 	err := syncPath(f.path())
 	if errors.Is(err, fs.ErrNotExist) {

@@ -10,7 +10,7 @@ import (
 	"sync"
 )
 
-// Log is one attempt's log. One goroutine writes; any may read.
+// Log is the log of one attempt. One goroutine writes; others may read at the same time.
 type Log struct {
 	id    ID
 	spool *Spool
@@ -26,8 +26,9 @@ type Log struct {
 	end     End
 	ended   bool
 	dropped bool
+	owesEnd bool // Finish failed for lack of disk space
 	dirty   bool // changed since the last sync
-	cut     *cut // nil while everything fitted
+	cut     *cut // nil: the log was not cut off
 }
 
 // ID names the log.
@@ -40,9 +41,8 @@ func (l *Log) attach(file backing) {
 	l.dirty = true
 }
 
-// Write appends p. The bytes survive the process once it returns. A build does not
-// fail because its log has no room: over the spool's budget, and on a full disk,
-// the log is cut off, see [Log.Cut], and Write goes on as if it wrote.
+// Write appends p, which then survives the process. A full spool or disk does not fail a
+// build: the log is cut off (see [Log.Cut]), and Write still succeeds.
 func (l *Log) Write(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
@@ -81,7 +81,7 @@ func (l *Log) write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// fit appends what the budget allows, all or nothing; mu is held.
+// fit appends p if the spool's limit allows all of it; mu is held.
 func (l *Log) fit(p []byte) (int, error) {
 	if err := l.spool.reserve(int64(len(p))); err != nil {
 		return 0, err
@@ -101,7 +101,7 @@ func (l *Log) add(p []byte, last bool) (int, error) {
 	return n, err
 }
 
-// rehash reads back a log that was begun before a restart.
+// rehash reads a log from before a restart, to continue its digest.
 func (l *Log) rehash() error {
 	if l.hash != nil {
 		return nil
@@ -120,13 +120,12 @@ type readerAt func(p []byte, off int64) (int, error)
 
 func (f readerAt) ReadAt(p []byte, off int64) (int, error) { return f(p, off) }
 
-// Finish fixes the log: no byte can follow, and its length and digest survive
-// the process. Finishing again gives the same answer.
+// Finish ends the log, and returns its length and digest. If the disk is too full for its
+// last line, a later Sync finishes it. After any other disk error, the log is finished
+// all the same and can be sent. Finishing twice is harmless.
 func (l *Log) Finish() (End, error) {
 	end, err := l.finish()
-	if err == nil {
-		l.spool.touch(l)
-	}
+	l.spool.touch(l)
 	return end, err
 }
 
@@ -140,15 +139,18 @@ func (l *Log) finish() (End, error) {
 		return End{}, err
 	}
 	if err := l.lastWords(); err != nil {
+		l.owesEnd = true
 		return End{}, fmt.Errorf("finish log of lease %d: %w", l.id.Lease, err)
 	}
 	end := End{Bytes: l.size}
 	l.hash.Sum(end.SHA256[:0])
-	if err := l.file.finish(end); err != nil {
-		return End{}, fmt.Errorf("finish log of lease %d: %w", l.id.Lease, err)
+	err := l.file.finish(end)
+	if err != nil { // a restart finishes it again
+		err = fmt.Errorf("finish log of lease %d: %w", l.id.Lease, err)
 	}
 	l.end, l.ended, l.dirty, l.hash, l.summed = end, true, true, nil, true
-	return end, nil
+	l.owesEnd = false
+	return end, err
 }
 
 // Close finishes the log.
@@ -164,24 +166,24 @@ func (l *Log) Size() int64 {
 	return l.size
 }
 
-// End is the finished log's; ok is false while it may still grow.
+// End returns a finished log's length and digest; ok is false while it may still grow.
 func (l *Log) End() (end End, ok bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.end, l.ended
 }
 
-// Checksum returns the CRC-32C (Castagnoli) of a finished log, of its bytes as they
-// were written: who reads them later can tell whether the disk has kept them. ok is
-// false for one that may still grow, or was finished before a restart.
+// Checksum returns the CRC-32C of a finished log's bytes as they were written, so that
+// readers can detect a disk that changed them. ok is false while the log may still grow,
+// and after a restart.
 func (l *Log) Checksum() (sum uint32, ok bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.crc, l.summed
 }
 
-// ReadAt reads what was written at off. It gives io.EOF at the end as it is
-// now, and for a log that was dropped.
+// ReadAt reads from offset off. It returns io.EOF at the log's current end, and for a
+// dropped log.
 func (l *Log) ReadAt(p []byte, off int64) (int, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -202,7 +204,7 @@ func (l *Log) ReadAt(p []byte, off int64) (int, error) {
 	return n, nil
 }
 
-// drop throws the log away and says how many bytes that frees.
+// drop deletes the log and returns how many bytes that frees.
 func (l *Log) drop() (int64, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -217,8 +219,20 @@ func (l *Log) drop() (int64, error) {
 	return size, l.file.remove()
 }
 
-// sync makes the log durable if it changed; done says that it did something.
-// The lock is not held meanwhile: a slow disk must not stall the build.
+// endLate finishes a log that could not be finished before.
+func (l *Log) endLate() error {
+	l.mu.RLock()
+	owes := l.owesEnd && !l.dropped
+	l.mu.RUnlock()
+	if !owes {
+		return nil
+	}
+	_, err := l.Finish()
+	return err
+}
+
+// sync makes the log durable if it changed; done reports whether it did. The lock is not
+// held meanwhile, so that a slow disk does not block the build.
 func (l *Log) sync() (done bool, err error) {
 	l.mu.Lock()
 	file, dirty := l.file, l.dirty && !l.dropped

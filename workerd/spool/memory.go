@@ -2,7 +2,7 @@ package spool
 
 import "io"
 
-// memory is the medium that forgets.
+// memory keeps logs in memory only.
 type memory struct{}
 
 func (memory) create(ID) (backing, error) { return new(buffer), nil }
@@ -11,8 +11,8 @@ func (memory) String() string             { return "memory" }
 
 const pageBytes = 64 << 10
 
-// buffer holds a log in pages, all full but the last, so that a long one is not
-// copied again and again as it grows.
+// buffer holds a log in pages, so that it is not copied as it grows. All pages but the
+// last are full.
 type buffer struct{ pages [][]byte }
 
 func (b *buffer) append(p []byte, _ bool) (int, error) {

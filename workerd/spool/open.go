@@ -7,22 +7,30 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
+
+	"github.com/weirbuild/weir/workerd/format"
 )
 
 const (
+	versionFile  = "version" // of the directory's format; none: 1
+	version      = 1
 	bootIDFile   = "boot-id"
 	kernelBootID = "/proc/sys/kernel/random/boot_id"
 )
 
-// Damage is the line that ends a log whose tail a machine crash took.
+// Damage is the last line of a log that lost its end when the machine crashed.
 const Damage = "\n[weir: the rest of this log was lost when the worker's machine crashed]\n"
 
-// Open opens the spool in dir, made with mode 0700 if it is not there, and finds
-// the logs of earlier processes. Files that are no logs are left alone. budget is
-// the most bytes all logs may have together.
+// Open opens the spool in dir, or creates it with mode 0700, and loads the logs of
+// earlier processes. It ignores files that are not logs. budget limits the total size of
+// all logs, in bytes.
 func Open(dir string, budget int64) (*Spool, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, fmt.Errorf("open spool: %w", err)
+	}
+	if err := checkVersion(filepath.Join(dir, versionFile)); err != nil {
 		return nil, fmt.Errorf("open spool: %w", err)
 	}
 	entries, err := os.ReadDir(dir)
@@ -44,7 +52,23 @@ func Open(dir string, budget int64) (*Spool, error) {
 	return s, nil
 }
 
-// adopt takes in a log of an earlier process.
+// checkVersion refuses a spool written by a later release. Version 1 has no version file.
+func checkVersion(path string) error {
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	found, err := strconv.Atoi(strings.TrimSpace(string(b)))
+	if err != nil {
+		return fmt.Errorf("read %s: it has no version number", path)
+	}
+	return format.Check(path, found, version)
+}
+
+// adopt loads a log of an earlier process.
 func (s *Spool) adopt(dir, name string) error {
 	id, end, finished, ok := parseName(name)
 	if !ok {
@@ -63,8 +87,8 @@ func (s *Spool) adopt(dir, name string) error {
 	return nil
 }
 
-// checkBoot verifies finished logs when the machine has restarted since the
-// spool was last opened: only then can they differ from what was written.
+// checkBoot verifies finished logs if the machine has restarted since the spool was last
+// opened. Otherwise they cannot have changed.
 func (s *Spool) checkBoot(dir string) error {
 	path := filepath.Join(dir, bootIDFile)
 	now, err := os.ReadFile(kernelBootID)
@@ -86,8 +110,8 @@ func (s *Spool) checkBoot(dir string) error {
 	return os.WriteFile(path, now, 0o600)
 }
 
-// verify compares a finished log with its name, and gives a damaged one the end
-// that it now has.
+// verify compares a finished log with the digest in its name. A damaged log gets a last
+// line that says so.
 func (l *Log) verify() error {
 	if !l.ended {
 		return nil

@@ -11,25 +11,25 @@ import (
 	"time"
 )
 
-// SyncEvery is how often Run writes what changed to stable storage. Most logs
-// are sealed and gone before that and never cost an fsync.
+// SyncEvery is how often Run syncs changed logs to disk. Most logs are sealed and deleted
+// before that, and never need an fsync.
 const SyncEvery = 5 * time.Second
 
 // Errors that callers tell apart.
 var (
 	ErrFull     = errors.New("spool full")
-	ErrExists   = errors.New("spool has a log of this lease already")
+	ErrExists   = errors.New("the spool already has a log for this lease")
 	ErrFinished = errors.New("log is finished")
 )
 
-// ID names a log: the lease under which it is written, and the attempt.
+// ID identifies a log by its lease and attempt.
 type ID struct {
 	Lease   uint64
 	Job     uint64
 	Attempt uint32
 }
 
-// End is what a finished log is: its length in bytes and its digest.
+// End is the length and digest of a finished log.
 type End struct {
 	Bytes  int64
 	SHA256 [sha256.Size]byte
@@ -46,10 +46,10 @@ type Spool struct {
 	used    int64
 	logs    map[uint64]*Log
 	changed []*Log
-	emptied chan struct{} // closed when the last log goes; nil while nobody waits
+	emptied chan struct{} // closed when the spool is empty; nil: nobody waits
 }
 
-// medium is where logs live: a directory, or memory.
+// medium is where logs are stored: a directory or memory.
 type medium interface {
 	// create makes an empty log.
 	create(id ID) (backing, error)
@@ -58,10 +58,10 @@ type medium interface {
 	String() string
 }
 
-// backing is the bytes of one log. Log serialises all calls but sync.
+// backing stores the bytes of one log. Log calls one method at a time, except for sync.
 type backing interface {
-	// append leaves room for tailRoom bytes more, or writes nothing; the last
-	// bytes may use that.
+	// append writes p only if tailRoom bytes remain after it, unless it is the last
+	// write.
 	append(p []byte, last bool) (int, error)
 	readAt(p []byte, off int64) (int, error)
 	finish(End) error
@@ -74,8 +74,7 @@ func newSpool(m medium, budget int64) *Spool {
 	return &Spool{medium: m, budget: budget, wake: make(chan struct{}, 1), logs: make(map[uint64]*Log)}
 }
 
-// Memory is a spool that lives and dies with the process, of at most budget
-// bytes, for simulated workers.
+// Memory returns a spool that exists only in memory, for simulated workers.
 func Memory(budget int64) *Spool {
 	return newSpool(memory{}, budget)
 }
@@ -83,7 +82,7 @@ func Memory(budget int64) *Spool {
 // Create begins the log of an attempt.
 func (s *Spool) Create(id ID) (*Log, error) {
 	l := &Log{id: id, spool: s, hash: sha256.New()}
-	if err := s.enter(l); err != nil {
+	if err := s.enter(l, true); err != nil {
 		return nil, err
 	}
 	file, err := s.medium.create(id)
@@ -96,13 +95,25 @@ func (s *Spool) Create(id ID) (*Log, error) {
 	return l, nil
 }
 
-func (s *Spool) enter(l *Log) error {
+// CreateInMemory begins a log that needs no disk space and is lost with the process. It
+// explains why an attempt could not have a normal log.
+func (s *Spool) CreateInMemory(id ID) (*Log, error) {
+	l := &Log{id: id, spool: s, hash: sha256.New()}
+	if err := s.enter(l, false); err != nil {
+		return nil, err
+	}
+	l.attach(new(buffer))
+	s.touch(l)
+	return l, nil
+}
+
+func (s *Spool) enter(l *Log, bounded bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, ok := s.logs[l.id.Lease]; ok {
 		return fmt.Errorf("create log of lease %d: %w", l.id.Lease, ErrExists)
 	}
-	if s.used >= s.budget {
+	if bounded && s.used >= s.budget {
 		return s.full()
 	}
 	s.logs[l.id.Lease] = l
@@ -122,8 +133,7 @@ func (s *Spool) leave(l *Log, bytes int64) {
 	}
 }
 
-// WaitEmpty returns nil once the spool holds no log, which is when the cluster
-// has taken them all.
+// WaitEmpty returns nil once the cluster has sealed every log.
 func (s *Spool) WaitEmpty(ctx context.Context) error {
 	for {
 		s.mu.Lock()
@@ -146,12 +156,12 @@ func (s *Spool) WaitEmpty(ctx context.Context) error {
 
 // full is called with mu held.
 func (s *Spool) full() error {
-	return fmt.Errorf("%w: %d logs that no cluster node has sealed yet fill %d of %d bytes in %s; "+
-		"check the worker's connection to the cluster or give the spool more room",
+	return fmt.Errorf("%w: %d logs that the cluster has not sealed yet fill %d of %d bytes in %s; "+
+		"check the worker's connection to the cluster, or raise the spool's limit",
 		ErrFull, len(s.logs), s.used, s.budget, s.medium)
 }
 
-// reserve takes n bytes of the budget; release gives them back.
+// reserve takes n bytes of the spool's limit; release returns them.
 func (s *Spool) reserve(n int64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -162,7 +172,7 @@ func (s *Spool) reserve(n int64) error {
 	return nil
 }
 
-// reserveTail takes what the end of a log may have beyond the budget.
+// reserveTail counts a log's last lines, which may exceed the limit.
 func (s *Spool) reserveTail(n int64) { s.release(-n) }
 
 func (s *Spool) release(n int64) {
@@ -179,8 +189,8 @@ func (s *Spool) Get(lease uint64) (*Log, bool) {
 	return l, ok
 }
 
-// Pending returns every log of the spool, oldest lease first, also those from
-// before a restart. The owner finishes the ones whose process is gone.
+// Pending returns all logs, oldest lease first, including those from before a restart.
+// The caller finishes logs whose process is gone.
 func (s *Spool) Pending() []*Log {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -192,9 +202,8 @@ func (s *Spool) Pending() []*Log {
 	return logs
 }
 
-// Drop forgets the log of a lease and frees its room. Dropping what is not
-// there does nothing. Later writes to the log are accepted and thrown away: an
-// attempt does not fail because nobody wants its log.
+// Drop deletes the log of a lease, if there is one. Later writes to it succeed and are
+// ignored: an attempt must not fail because its log is no longer wanted.
 func (s *Spool) Drop(lease uint64) error {
 	l, ok := s.Get(lease)
 	if !ok {
@@ -215,11 +224,11 @@ func (s *Spool) Usage() (logs int, bytes, budget int64) {
 	return len(s.logs), s.used, s.budget
 }
 
-// Changed wakes its one reader when TakeChanged has something to give.
+// Changed signals its one reader when TakeChanged has logs to return.
 func (s *Spool) Changed() <-chan struct{} { return s.wake }
 
-// TakeChanged returns the logs that were made, grew or finished since the last
-// call, each once, in the order of their first change.
+// TakeChanged returns the logs that began, grew or finished since the last call, in the
+// order of their first change.
 func (s *Spool) TakeChanged() []*Log {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -251,8 +260,8 @@ func (s *Spool) poke() {
 	}
 }
 
-// Run syncs changed logs every SyncEvery until ctx ends, then once more. It
-// reports failures to failed and goes on: the logs are in the page cache still.
+// Run syncs changed logs every SyncEvery, and once more when ctx ends. It passes errors
+// to failed and continues, since the logs are still in the page cache.
 func (s *Spool) Run(ctx context.Context, failed func(error)) {
 	tick := time.NewTicker(SyncEvery)
 	defer tick.Stop()
@@ -271,11 +280,14 @@ func (s *Spool) Run(ctx context.Context, failed func(error)) {
 	}
 }
 
-// Sync makes all that was written before the call survive a machine crash.
+// Sync makes everything written so far survive a machine crash.
 func (s *Spool) Sync() error {
 	var errs []error
 	synced := 0
 	for _, l := range s.Pending() {
+		if err := l.endLate(); err != nil {
+			errs = append(errs, err)
+		}
 		done, err := l.sync()
 		if done {
 			synced++
@@ -290,7 +302,7 @@ func (s *Spool) Sync() error {
 	return errors.Join(errs...)
 }
 
-// Close closes the files. The logs stay.
+// Close closes the files and keeps the logs.
 func (s *Spool) Close() error {
 	var errs []error
 	for _, l := range s.Pending() {

@@ -345,3 +345,44 @@ func TestModes(t *testing.T) {
 		}
 	}
 }
+
+// brokenEnd is a disk that takes a log and not its end.
+type brokenEnd struct{ buffer }
+
+func (*brokenEnd) finish(End) error { return errors.New("input/output error") }
+
+// A log whose end cannot be stored is over all the same, and is sent.
+func TestALogEndsWhateverItsDiskSays(t *testing.T) {
+	s := Memory(plenty)
+	l := create(t, s, 1)
+	l.attach(new(brokenEnd))
+	write(t, l, "text")
+	s.TakeChanged()
+	if _, err := l.Finish(); err == nil {
+		t.Error("the disk's error is lost")
+	}
+	end, ok := l.End()
+	if !ok || end.Bytes != 4 || end.SHA256 != sha256.Sum256([]byte("text")) || len(s.TakeChanged()) != 1 {
+		t.Errorf("its end is %+v, %v", end, ok)
+	}
+}
+
+// The words about an attempt that could have no log fit into a full spool.
+func TestALogInMemoryNeedsNoRoom(t *testing.T) {
+	s := open(t, t.TempDir(), 10)
+	write(t, create(t, s, 1), "0123456789")
+	if _, err := s.Create(ID{Lease: 2}); !errors.Is(err, ErrFull) {
+		t.Fatalf("a full spool takes a log: %v", err)
+	}
+	l, err := s.CreateInMemory(ID{Lease: 2, Job: 20, Attempt: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	write(t, l, "why")
+	if _, err := l.Finish(); err != nil || !strings.HasSuffix(content(t, l), "why") {
+		t.Errorf("it has %q, %v", content(t, l), err)
+	}
+	if err := s.Drop(2); err != nil {
+		t.Error(err)
+	}
+}

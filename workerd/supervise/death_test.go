@@ -81,16 +81,17 @@ func (w *onFirstWrite) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// A caller that is killed is outlived by nothing for more than a second. A busy machine
-// may be late now and then, but not each time.
+// A caller that is killed is outlived by nothing for more than a second: the median of three.
 func TestNothingOutlivesTheCaller(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		var took []time.Duration
-		for len(took) == 0 || slices.Min(took) > time.Second && len(took) < 3 {
+		for range 3 {
 			took = append(took, outlives(t, r.Mode))
 		}
-		if slices.Min(took) > time.Second {
-			t.Errorf("all %d were dead only after %v", broodSize, took)
+		slices.Sort(took)
+		t.Logf("all %d were dead after %v", broodSize, took)
+		if took[1] > time.Second {
+			t.Errorf("all %d were dead only after %v, want a second at most in the middle", broodSize, took)
 		}
 	})
 }

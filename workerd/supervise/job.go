@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// job is one command in its supervisor.
+// job is one command, as its supervisor sees it.
 type job struct {
 	*supervisor
 	pid   int                     // of its first process
@@ -20,7 +20,7 @@ type job struct {
 	none  chan struct{}           // closed when no process is left
 }
 
-// run starts a command, waits for its end, kills what is left, and reports.
+// run starts a command, waits for its end, kills what is left, and returns the report.
 func (s *supervisor) run(c start, files []int) (rep report) {
 	if s.mode.Hides() {
 		show, err := hideAll(c.Hide, c.Keep)
@@ -58,55 +58,78 @@ func closeAll(files []int) {
 	}
 }
 
-// await returns when the first process has ended. A stop is SIGTERM to its
-// process group, then, when the grace is over, SIGKILL to everything. The death
-// of the caller has no grace.
+// await returns when the first process has ended. If the command was stopped with a grace
+// period, it also waits until all other processes have ended or the period is over, since
+// they may still be cleaning up. If the caller dies, there is no grace period.
 func (j *job) await() (status syscall.WaitStatus, stopped bool) {
 	var graceOver <-chan time.Time
-	orders := j.orders
+	var none <-chan struct{} // once the first process has ended
+	orders, exits := j.orders, j.exits
 	for {
 		select {
-		case status = <-j.exits:
+		case status = <-exits:
+			if graceOver == nil {
+				return status, stopped
+			}
+			j.terminateOrphans()
+			exits, none = nil, j.none
+		case <-none:
 			return status, stopped
 		case o, alive := <-orders:
 			stopped = true
 			if alive && o.Stop != nil && o.Stop.Grace > 0 {
-				j.terminate()
+				j.terminate(j.pid)
 				graceOver = time.After(o.Stop.Grace)
 				continue
 			}
 			if !alive {
 				orders = nil
 			}
-			j.signalAll()
+			graceOver = nil
 		case <-j.term:
-			stopped = true
-			j.signalAll()
+			stopped, graceOver = true, nil
 		case <-graceOver:
+			graceOver = nil
+		}
+		if graceOver == nil {
+			if none != nil {
+				return status, stopped // the caller kills the others
+			}
 			j.signalAll()
 		}
 	}
 }
 
-// terminate asks the command's process group to end, a stopped one too.
-func (j *job) terminate() {
-	_ = unix.Kill(-j.pid, unix.SIGTERM) // ESRCH: it has just ended by itself
-	_ = unix.Kill(-j.pid, unix.SIGCONT)
+// terminate asks a process group to end, even if it is suspended.
+func (j *job) terminate(group int) {
+	_ = unix.Kill(-group, unix.SIGTERM) // ESRCH: it has just ended by itself
+	_ = unix.Kill(-group, unix.SIGCONT)
 }
 
-// unknown is the status where Command.Begun names no process of ours: code 127.
+// terminateOrphans asks the process groups to end that the first process has left behind.
+func (j *job) terminateOrphans() {
+	told := map[int]bool{j.pid: true, unix.Getpgrp(): true}
+	for _, pid := range children(os.Getpid()) {
+		if group, err := unix.Getpgid(pid); err == nil && group > 1 && !told[group] {
+			told[group] = true
+			j.terminate(group)
+		}
+	}
+}
+
+// unknown is the status if Command.Begun names no process of this command: exit code 127.
 const unknown syscall.WaitStatus = 127 << 8
 
-// begunBy reads Command.Begun; 0 when it names nobody.
+// begunBy reads the pid from Command.Begun; 0 if there is none.
 func begunBy(file string) int {
 	text, _ := os.ReadFile(file)
 	pid, _ := strconv.Atoi(strings.TrimSpace(string(text)))
 	return pid
 }
 
-// reap collects every child that ends: the first process and adopted orphans.
-// Whoever loses its parent becomes our child before that parent can be reaped,
-// so when we have no child no process is left.
+// reap collects every child that ends: the first process and adopted orphans. A process
+// without a parent becomes our child before its parent can be reaped, so when we have no
+// children, no process is left.
 func (j *job) reap() {
 	defer close(j.none)
 	first, ended := j.pid, map[int]syscall.WaitStatus{}
@@ -124,7 +147,7 @@ func (j *job) reap() {
 			return
 		}
 		if j.begun != "" {
-			ended[pid] = status // what was begun may end before who began it
+			ended[pid] = status // the real process may end before the one that started it
 		}
 		if pid == first && j.begun != "" && status == 0 {
 			first, j.begun = begunBy(j.begun), ""

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// killAll returns when no process of the command is left. One that forks while
-// we look is found in a later pass.
+// killAll kills until no process of the command is left. A process that forks during one
+// pass is found in the next.
 func (j *job) killAll() {
 	for pause := time.Millisecond; ; pause = min(2*pause, 20*time.Millisecond) {
 		select {
@@ -38,8 +38,8 @@ func (j *job) signalAll() {
 	for i := 0; i < len(found); i++ {
 		pid := found[i]
 		found = append(found, children(pid)...)
-		// The group goes in one stroke, so that a chain of short-lived processes
-		// cannot outrun us. Every group below us was made below us.
+		// Killing a whole group at once stops chains of short-lived processes. Every
+		// group below us belongs to the command.
 		if group, err := unix.Getpgid(pid); err == nil && group > 1 && group != unix.Getpgrp() {
 			_ = unix.Kill(-group, unix.SIGKILL)
 		}
@@ -47,7 +47,7 @@ func (j *job) signalAll() {
 	}
 }
 
-// children lists the children of a process, those of its other threads too.
+// children lists the children of all threads of a process.
 func children(pid int) []int {
 	files, _ := filepath.Glob("/proc/" + strconv.Itoa(pid) + "/task/*/children")
 	if len(files) == 0 {

@@ -12,15 +12,10 @@ import (
 	"github.com/weirbuild/weir/workerd/cgroup"
 )
 
-// launch starts the command: its own session, /dev/null or the given file as
-// input, the caller's pipe as output and error, and the file for its result.
+// launch starts the command in its own session, with its input, output and result files.
 func launch(c start, files []int) (pid int, err error) {
 	if info, err := os.Stat(c.Dir); err != nil || !info.IsDir() {
 		return 0, fmt.Errorf("working directory %s: %w", c.Dir, cmp.Or(err, error(syscall.ENOTDIR)))
-	}
-	path, err := c.lookPath()
-	if err != nil {
-		return 0, err
 	}
 	out, in := uintptr(files[0]), uintptr(0) // ours is /dev/null
 	more := files[1:]
@@ -31,27 +26,46 @@ func launch(c start, files []int) (pid int, err error) {
 	if c.Result {
 		all = append(all, uintptr(more[0]))
 	}
-	pid, err = c.fork(path, &syscall.ProcAttr{
-		Dir:   c.Dir,
-		Env:   c.Env,
-		Files: all,
-		Sys:   &syscall.SysProcAttr{Setsid: true, Credential: c.User, Pdeathsig: syscall.SIGKILL},
+	return c.first(func(path string) (int, error) {
+		return c.fork(path, &syscall.ProcAttr{
+			Dir:   c.Dir,
+			Env:   c.Env,
+			Files: all,
+			Sys:   &syscall.SysProcAttr{Setsid: true, Credential: c.User, Pdeathsig: syscall.SIGKILL},
+		})
 	})
-	switch {
-	case err == nil:
-		return pid, nil
-	case errors.Is(err, syscall.EAGAIN), errors.Is(err, syscall.ENOMEM):
-		return 0, fmt.Errorf("start %q: %w; this machine is short of processes or memory", c.Argv[0], err)
-	case errors.Is(err, syscall.ENOENT):
-		return 0, c.fault(syscall.ENOENT, "its interpreter is not installed")
-	case errors.Is(err, syscall.E2BIG):
-		return 0, c.fault(syscall.E2BIG, "its arguments and environment are too long")
+}
+
+// first starts the first program in PATH that the command's user can run. One that only
+// the caller can reach must not hide a later one.
+func (c start) first(fork func(path string) (pid int, err error)) (pid int, err error) {
+	paths, fault := c.lookPath()
+	for _, path := range paths {
+		pid, err := fork(path)
+		if err == nil {
+			return pid, nil
+		}
+		fault = c.explain(err)
+		if !errors.Is(err, syscall.EACCES) && !errors.Is(err, syscall.ENOENT) {
+			break
+		}
 	}
+	return 0, fault
+}
+
+func (c start) explain(err error) error {
 	var errno syscall.Errno
-	if !errors.As(err, &errno) {
-		return 0, err
+	switch {
+	case errors.Is(err, syscall.EAGAIN), errors.Is(err, syscall.ENOMEM):
+		return fmt.Errorf("start %q: %w; this machine is short of processes or memory", c.Argv[0], err)
+	case errors.Is(err, syscall.ENOENT):
+		return c.fault(syscall.ENOENT, "its interpreter is not installed")
+	case errors.Is(err, syscall.E2BIG):
+		return c.fault(syscall.E2BIG, "its arguments and environment are too long")
+	case errors.As(err, &errno):
+		return c.fault(errno, errno.Error())
 	}
-	return 0, c.fault(errno, errno.Error())
+	return err
 }
 
 // fork starts the command, in its cgroup.
@@ -67,27 +81,28 @@ func (c start) fault(errno syscall.Errno, why string) error {
 	return &StartError{Argv0: c.Argv[0], Errno: errno, Why: why}
 }
 
-// lookPath finds the program as a shell would: by the command's own PATH, and
-// from the command's own directory.
-func (c start) lookPath() (string, error) {
+// lookPath finds programs as a shell would, but with the command's own PATH and
+// directory. If there is none, fault says why.
+func (c start) lookPath() (paths []string, fault error) {
 	name := c.Argv[0]
 	if strings.Contains(name, "/") {
-		return c.executable(name)
+		path, err := c.executable(name)
+		if err != nil {
+			return nil, err
+		}
+		return []string{path}, nil
 	}
-	var denied error
+	fault = c.fault(syscall.ENOENT, "command not found")
 	for _, dir := range filepath.SplitList(variable(c.Env, "PATH")) {
 		path, err := c.executable(filepath.Join(dir, name))
-		if err == nil {
-			return path, nil
-		}
-		if !errors.Is(err, syscall.ENOENT) {
-			denied = err
+		switch {
+		case err == nil:
+			paths = append(paths, path)
+		case !errors.Is(err, syscall.ENOENT):
+			fault = err
 		}
 	}
-	if denied != nil {
-		return "", denied
-	}
-	return "", c.fault(syscall.ENOENT, "command not found")
+	return paths, fault
 }
 
 func (c start) executable(path string) (string, error) {
@@ -108,7 +123,7 @@ func (c start) executable(path string) (string, error) {
 	return path, nil
 }
 
-// variable is the last value of name in env.
+// variable returns the last value of a variable in env.
 func variable(env []string, name string) (value string) {
 	for _, kv := range env {
 		if v, ok := strings.CutPrefix(kv, name+"="); ok {

@@ -11,12 +11,11 @@ import (
 	"syscall"
 )
 
-// hooked tells Run that this program can be started as a supervisor.
+// hooked is true if this program calls Main, and can thus start supervisors.
 var hooked atomic.Bool
 
-// Main must be the first thing that main, and a test's TestMain, calls. In a
-// process that was started as a supervisor it does that work and exits; in every
-// other it returns at once.
+// Main must be the first call in main and in a test's TestMain. If this process was
+// started as a supervisor, Main does that work and exits. Otherwise it returns at once.
 func Main() {
 	if len(os.Args) != 2 || os.Args[0] != title {
 		hooked.Store(true)
@@ -29,8 +28,7 @@ func Main() {
 	os.Exit(0)
 }
 
-// supervisor is the process between a caller and its commands, which it runs one
-// after the other.
+// supervisor is the process that runs a caller's commands, one after another.
 type supervisor struct {
 	mode   Mode
 	orders chan order // closed when the caller is gone

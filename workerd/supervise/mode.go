@@ -8,12 +8,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Mode is how a supervisor holds on to the processes of its command.
+// Mode is how a supervisor keeps track of its command's processes.
 type Mode int
 
 const (
-	// Namespace: the supervisor is process 1 of a PID namespace with mounts and a
-	// /proc of its own. The kernel kills everything in it when the supervisor ends.
+	// Namespace: the supervisor is process 1 of a PID namespace, with its own mounts and
+	// /proc. When it ends, the kernel kills everything inside.
 	Namespace Mode = iota + 1
 	// UserNamespace is the same without root, inside a user namespace. Files of
 	// other users show as nobody's.
@@ -31,9 +31,9 @@ const (
 func (m Mode) String() string {
 	switch m {
 	case Namespace:
-		return "pid namespace"
+		return "PID namespace"
 	case UserNamespace:
-		return "user and pid namespace"
+		return "user and PID namespace"
 	case Subreaper:
 		return "subreaper"
 	case Runtime:
@@ -43,12 +43,11 @@ func (m Mode) String() string {
 	}
 }
 
-// Hides reports whether commands see a /proc of their own, and whether
-// Command.Hide works.
+// Hides reports whether commands have their own /proc, and whether Command.Hide works.
 func (m Mode) Hides() bool { return m == Namespace || m == UserNamespace }
 
-// attributes are those of the supervisor process itself. Pdeathsig is its second
-// means to notice our death, after the end of its control socket.
+// attributes returns the attributes of the supervisor process. Pdeathsig tells it of our
+// death in addition to the closed control socket.
 func (m Mode) attributes() *syscall.SysProcAttr {
 	attr := &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 	switch m {

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ownMounts gives this namespace a /proc that shows only its own processes.
-// Mounts of the host still arrive, none of ours leave.
+// ownMounts gives this namespace a /proc that shows only its own processes. New mounts on
+// the host still appear here, but not the reverse.
 func ownMounts() error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
 		return fmt.Errorf("separate mounts: %w", err)
@@ -22,8 +22,8 @@ func ownMounts() error {
 	return nil
 }
 
-// hideAll hides dirs until show is called, which must be, also after an error. What
-// show cannot uncover stays hidden from every later command.
+// hideAll hides dirs until show is called. Call show also after an error. If it fails,
+// the directories stay hidden from later commands.
 func hideAll(dirs, keep []string) (show func() error, err error) {
 	var covers []int
 	show = func() error {
@@ -44,8 +44,8 @@ func hideAll(dirs, keep []string) (show func() error, err error) {
 
 func fdPath(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
 
-// hide covers dir with an empty read-only file system, in which only what of keep is
-// directly below it shows. covers gets the file system's root.
+// hide mounts an empty read-only file system over dir, in which only direct
+// subdirectories from keep are visible. It adds the new file system's root to covers.
 func hide(dir string, keep []string, covers *[]int) error {
 	kept := map[string]int{}
 	for _, k := range keep {

@@ -7,16 +7,16 @@ import (
 	"time"
 )
 
-// stragglerWait is how long output is awaited from a pipe that some process
-// outside of a dead command keeps open.
+// stragglerWait is how long to wait for output if a process outside the dead command
+// keeps the pipe open.
 const stragglerWait = 500 * time.Millisecond
 
-// pipeSize is how much a pipe holds at most.
+// pipeSize is the most that a pipe can hold.
 const pipeSize = 64 << 10
 
-// copyOutput copies until no process holds the pipe, or until the command is dead
-// (the read deadline says so) and the pipe is empty. After a failed write it
-// kills the command and reads on, so that nothing waits for us.
+// copyOutput copies output until every process has closed the pipe, or until the command
+// is dead (then the read deadline passes) and the pipe is empty. If writing fails, it
+// kills the command and keeps reading, so that no process blocks.
 func (p *process) copyOutput(from *os.File, out io.Writer) (failed error) {
 	buf := make([]byte, pipeSize)
 	for left := -1; left != 0; {

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// closeOnExec keeps every file but 0, 1 and 2 from the command, also those that
-// the caller itself was born with.
+// closeOnExec keeps all files but 0, 1 and 2 from the command, including those that the
+// caller inherited.
 func closeOnExec() error {
 	err := unix.CloseRange(3, ^uint(0)>>1, unix.CLOSE_RANGE_CLOEXEC)
 	if err == nil {
@@ -30,7 +30,7 @@ func closeOnExec() error {
 	return nil
 }
 
-// prepare makes this process what its commands inherit from.
+// prepare sets up what commands inherit from this process.
 func (s *supervisor) prepare() error {
 	if err := closeOnExec(); err != nil {
 		return fmt.Errorf("close inherited files: %w", err)
@@ -51,7 +51,7 @@ func (s *supervisor) prepare() error {
 		}
 	}
 	syscall.Umask(0o022)
-	// 0 would still pipe a core to a collector, where the machine has one.
+	// With a limit of 0, the kernel would still pipe core dumps to a collector.
 	if err := unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{Cur: 1, Max: 1}); err != nil {
 		return fmt.Errorf("forbid core dumps: %w", err)
 	}
@@ -67,9 +67,8 @@ func (s *supervisor) prepare() error {
 	return nil
 }
 
-// keepCapabilities lets this thread keep what it needs for mounts, but not pass
-// it on: without ambient and inheritable ones, exec drops all of a user that is
-// not root.
+// keepCapabilities keeps this thread's capabilities for mounts, but not for commands:
+// without ambient and inheritable ones, exec drops them for users other than root.
 func keepCapabilities() error {
 	head := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var caps [2]unix.CapUserData
@@ -83,8 +82,8 @@ func keepCapabilities() error {
 	)
 }
 
-// warmUp makes the runtime create its threads while it still can: a command that
-// fills the process table must not keep a subreaper from killing it.
+// warmUp makes the Go runtime create its threads now. A command that fills the process
+// table must not keep a subreaper from killing it.
 func warmUp() {
 	const threads = 6
 	done := make(chan struct{}, threads)

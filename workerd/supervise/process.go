@@ -19,10 +19,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// title is argv[0] of a supervisor, by which Main knows it; its mode follows.
+// title is argv[0] of a supervisor, which Main checks. The mode follows.
 const title = "weir-job-supervisor"
 
-// process is the caller's side of one supervisor.
+// process is the caller's side of a supervisor.
 type process struct {
 	conn    *net.UnixConn
 	orders  *orderSender
@@ -35,7 +35,7 @@ type process struct {
 	stderr tail
 }
 
-// spawn starts a supervisor. It calls gone once, when there is none any more.
+// spawn starts a supervisor, and calls gone once when it has ended or did not start.
 func spawn(m Mode, gone func()) (*process, error) {
 	conn, theirs, err := controlSocket()
 	if err != nil {
@@ -100,7 +100,7 @@ func (p *process) alive() bool {
 	}
 }
 
-// end makes the supervisor kill whatever it still runs, and end.
+// end makes the supervisor kill what it runs, and exit.
 func (p *process) end() { p.conn.Close() }
 
 // run runs one command from start to end.
@@ -129,8 +129,8 @@ func (p *process) run(ctx context.Context, c Command, out io.Writer) (Exit, erro
 	work.Go(func() { p.watch(ctx, c, ended) })
 	rep, err := p.await()
 	close(ended)
-	// All are dead: what is left of the output is in the pipe. Only a stranger
-	// that was handed the pipe could still hold it open.
+	// All processes are dead, so the pipe holds the rest of the output. A process outside
+	// the command may have received the pipe and keep it open, hence the deadline.
 	_ = read.SetReadDeadline(time.Now().Add(stragglerWait))
 	work.Wait()
 	if outErr != nil {
@@ -158,7 +158,7 @@ func (p *process) await() (report, error) {
 	return rep, nil
 }
 
-// watch turns the end of ctx into orders to the supervisor.
+// watch stops the command when ctx ends.
 func (p *process) watch(ctx context.Context, c Command, ended <-chan struct{}) {
 	select {
 	case <-ended:
@@ -173,14 +173,14 @@ func (p *process) watch(ctx context.Context, c Command, ended <-chan struct{}) {
 	}
 }
 
-// stop tells the supervisor to end its command. An order that cannot be sent
-// means that the supervisor is gone, and its command with it.
+// stop tells the supervisor to end its command. If sending fails, the supervisor is
+// already gone, and its command, too.
 func (p *process) stop(grace time.Duration) {
 	p.spoiled.Store(true)
 	_ = p.orders.send(order{Stop: &stop{Grace: grace}})
 }
 
-// died ends a supervisor that broke its protocol, and says why it did.
+// died ends a supervisor that failed, and returns the reason.
 func (p *process) died(err error) error {
 	p.spoiled.Store(true)
 	p.end()
@@ -194,7 +194,7 @@ func (p *process) died(err error) error {
 	return fmt.Errorf("supervisor ended early: %w", err)
 }
 
-// tail keeps the end of what a supervisor says when it breaks.
+// tail keeps the end of a supervisor's error output.
 type tail []byte
 
 func (t *tail) Write(p []byte) (int, error) {

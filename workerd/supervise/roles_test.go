@@ -9,7 +9,7 @@ import (
 )
 
 // roleStorm forks as fast as it can: each process starts two more, in sessions
-// of their own, until the process table or the patience of a limit is full.
+// of their own, until the process table or a limit is reached.
 func roleStorm() {
 	for range 2 {
 		cmd := self("storm", markVar+"="+os.Getenv(markVar), "DEPTH="+os.Getenv("DEPTH")+"x")

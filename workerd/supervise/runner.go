@@ -11,9 +11,8 @@ import (
 	"time"
 )
 
-// Runner runs commands in one mode. It keeps the supervisors of past commands
-// for the next ones, because to start one costs more than most small commands.
-// Close ends them.
+// Runner runs commands in one mode. It reuses idle supervisors, because starting one
+// takes longer than most small commands. Close ends them.
 type Runner struct {
 	Mode Mode
 	// Lesser is why New had to settle for Subreaper; nil where it had not.
@@ -34,9 +33,9 @@ const (
 
 var errClosed = errors.New("this runner is closed")
 
-// New returns a runner in the best mode that works here: a PID namespace as
-// root, one within a user namespace otherwise, else a subreaper. It tries by
-// running a supervisor.
+// New returns a runner in the best mode that works here: a PID namespace for root, one
+// inside a user namespace for other users, or else a subreaper. It tests each mode with a
+// real supervisor.
 func New(ctx context.Context) (*Runner, error) {
 	best := Namespace
 	if os.Geteuid() != 0 {
@@ -56,9 +55,9 @@ func New(ctx context.Context) (*Runner, error) {
 	return r, nil
 }
 
-// Unmapped runs commands that must see whom files belong to, as ssh must before it
-// trusts its configuration. It is r itself, but where that has a user namespace: there
-// it is a Subreaper, so give it no hostile command. It closes with r.
+// Unmapped returns a runner for commands that must see the real owners of files, as ssh
+// does before it trusts its configuration. In a user namespace, that is a separate
+// Subreaper, which is not safe for hostile commands; otherwise it is r. It closes with r.
 func (r *Runner) Unmapped() *Runner {
 	if r.Mode != UserNamespace {
 		return r
@@ -71,7 +70,7 @@ func (r *Runner) Unmapped() *Runner {
 	return r.unmapped
 }
 
-// probe runs a supervisor that makes its namespaces and mounts, and nothing else.
+// probe starts a supervisor to test its namespaces and mounts.
 func (r *Runner) probe(ctx context.Context) error {
 	c := Command{Argv: []string{"probe"}, Dir: "/", probe: true}
 	if _, err := r.Run(ctx, c, io.Discard); err != nil {
@@ -80,12 +79,12 @@ func (r *Runner) probe(ctx context.Context) error {
 	return nil
 }
 
-// Run runs c and copies its standard output and error, which are one pipe, to
-// out. It returns when every process of c is dead and all they wrote is in out.
+// Run runs c and copies its standard output and error to out, in one stream. It returns
+// when every process of c is dead and out has all output.
 //
-// A *StartError means that c cannot be run anywhere. Any other error is this
-// machine's: the supervisor could not be started, or out failed (then c is
-// killed). A done ctx stops c, and the Exit says how that ended.
+// A *StartError means that c cannot run on any machine. Any other error concerns this
+// machine: the supervisor did not start, or writing to out failed, which kills c. When
+// ctx ends, Run stops c, and Exit says how it ended.
 func (r *Runner) Run(ctx context.Context, c Command, out io.Writer) (Exit, error) {
 	if err := c.validate(); err != nil {
 		return Exit{}, err
@@ -106,7 +105,8 @@ func (r *Runner) Run(ctx context.Context, c Command, out io.Writer) (Exit, error
 	return exit, err
 }
 
-// Close ends the supervisors once their commands are over. Nothing can be run after it.
+// Close waits for running commands and ends all supervisors. The runner cannot be used
+// afterwards.
 func (r *Runner) Close() {
 	r.mu.Lock()
 	r.closed = true
@@ -152,8 +152,8 @@ func (r *Runner) takeIdle() *process {
 	return nil
 }
 
-// put keeps a supervisor for the next command, unless it was told to stop one: a
-// late order must not hit the next.
+// put keeps a supervisor for the next command, unless it was told to stop one: a late
+// order could stop the next command, too.
 func (r *Runner) put(p *process) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

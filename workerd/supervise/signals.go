@@ -15,21 +15,20 @@ const (
 	sigIgn        = 1
 )
 
-// kernelAction is the kernel's struct sigaction. The zero one is the default
-// action.
+// kernelAction is the kernel's struct sigaction. Its zero value is the default action.
 type kernelAction struct {
 	handler, flags, restorer uintptr
 	mask                     uint64
 }
 
-// heedSignals makes this process ignore no signal, whatever its caller ignored: a
-// command inherits what is ignored, and what is caught is reset as it starts.
+// heedSignals stops ignoring signals that the caller ignored, because commands would
+// inherit that.
 func heedSignals() {
 	signal.Notify(make(chan os.Signal, 1))
 	for s := firstReserved; s <= lastReserved; s++ {
 		var now kernelAction
 		if errno := setAction(s, nil, &now); errno == 0 && now.handler == sigIgn {
-			_ = setAction(s, &kernelAction{}, nil) // of no use to tell anyone
+			_ = setAction(s, &kernelAction{}, nil) // best effort
 		}
 	}
 }

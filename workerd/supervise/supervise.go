@@ -1,16 +1,14 @@
-// Package supervise runs a command so that no process of it is left behind,
-// whatever the command does and however the caller ends.
+// Package supervise runs a command so that none of its processes is left behind, whatever
+// the command does and however the caller ends.
 //
-// Each command gets a supervisor: this same binary, started again, which enters
-// Main before anything else. It promises that every process of the command, one
-// that left its session or its parent included, is dead when Run returns, and
-// within a second of the caller's own death by any signal. The command starts
-// with exactly the environment, the user and the three or four file descriptors it
-// was given, in a session of its own, without core dumps and without a way to gain
-// privileges.
+// Each command has a supervisor: this same binary, started again, where Main takes over.
+// When Run returns, every process of the command is dead, including those that left its
+// session or their parent. If the caller dies, they die within a second. A command gets
+// exactly the given environment, user and file descriptors, its own session, no core
+// dumps, and no way to gain privileges.
 //
-// It refuses to be a sandbox: files, network and resources are the host's. It
-// refuses to start anything in a program whose main does not call Main first.
+// This is not a sandbox: the command uses the host's files, network and resources. The
+// program's main must call Main first.
 package supervise
 
 import (
@@ -25,50 +23,50 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// DefaultGrace is the time between SIGTERM and SIGKILL where a command says none.
+// DefaultGrace is the default time between SIGTERM and SIGKILL.
 const DefaultGrace = 10 * time.Second
 
-// Command is what to run.
+// Command describes a command to run.
 type Command struct {
 	Argv []string // Argv[0] is looked up in Env's PATH when it holds no slash
-	Env  []string // all of it: nothing is inherited
+	Env  []string // complete: nothing is inherited
 	Dir  string   // absolute
 	User *User    // nil: the caller's own
 	// Stdin is read by the command; nil means /dev/null. The caller closes it.
 	Stdin *os.File
-	// Result is what the command may write to as its file descriptor 3; nil: it
-	// has none. The caller closes it.
+	// Result becomes the command's file descriptor 3, for writing; nil: it has none. The
+	// caller closes it.
 	Result *os.File
 
-	// Grace answers, for the cause of the context's end, how long the command's
-	// process group has between SIGTERM and SIGKILL; 0 kills at once. Nil means
-	// DefaultGrace, always.
+	// Grace returns the time between SIGTERM and SIGKILL, depending on the cause of the
+	// context's end; 0 kills at once. Nil means DefaultGrace.
 	Grace func(cause error) time.Duration
-	// Kill, once closed, ends a grace period that runs. Nil never does.
+	// Kill ends a grace period early when it is closed. May be nil.
 	Kill <-chan struct{}
 
-	// Hide names directories that look empty to the command, and Keep directories
-	// straight below them that stay as they are. Only a mode with mounts of its own
-	// can do this (Mode.Hides); in the other one they are ignored.
+	// Hide lists directories that look empty to the command. Keep lists direct
+	// subdirectories that stay visible. Modes without their own mounts ignore both (see
+	// Mode.Hides).
 	Hide []string
 	Keep []string
 
-	// Group is the cgroup that the command begins in, see package cgroup; "": that of
-	// the caller. It takes root.
+	// Group is the cgroup that the command starts in (see package cgroup); empty: the
+	// caller's. It requires root.
 	Group string
 
-	// Begun is a file with the pid of the process that counts as the command's first,
-	// where Argv only begins that one and ends with code 0; "": it is the first itself.
+	// Begun is a file for commands that only start the real process and exit with 0, such
+	// as runc. It contains that process's pid, and the exit status is that process's.
+	// Empty: Argv is the real process.
 	Begun string
 
 	probe bool // only try whether the mode works
 }
 
-// Exit is how the command's first process ended.
+// Exit says how a command's first process ended.
 type Exit struct {
-	Code    int            // when it exited; -1 when a signal ended it
+	Code    int            // exit code; -1 if a signal ended it
 	Signal  syscall.Signal // 0 when it exited
-	Stopped bool           // it was told to end before it ended
+	Stopped bool           // the caller stopped it
 }
 
 func (e Exit) String() string {
@@ -78,7 +76,7 @@ func (e Exit) String() string {
 	return fmt.Sprintf("exited with code %d", e.Code)
 }
 
-// SignalName is "SIGKILL" and the like; empty when the command exited.
+// SignalName returns the signal's name, such as SIGKILL; empty if the command exited.
 func (e Exit) SignalName() string {
 	switch {
 	case e.Signal == 0:
@@ -93,8 +91,8 @@ func (e Exit) SignalName() string {
 // Ok reports whether the command exited with 0.
 func (e Exit) Ok() bool { return e.Code == 0 && e.Signal == 0 }
 
-// StartError says that the command itself could not be started: it is not there,
-// or not a program. It is the command's fault, not the machine's.
+// StartError means that the command does not exist or is not a program. The command is at
+// fault, not the machine.
 type StartError struct {
 	Argv0 string
 	Errno syscall.Errno
@@ -105,8 +103,8 @@ func (e *StartError) Error() string { return fmt.Sprintf("start %q: %s", e.Argv0
 
 func (e *StartError) Unwrap() error { return e.Errno }
 
-// Code is the exit code a shell gives for the same fault: 127 where there is no
-// such program, 126 where it cannot be run.
+// Code returns the exit code that a shell would use: 127 if the program does not exist,
+// 126 if it cannot be run.
 func (e *StartError) Code() int {
 	if e.Errno == syscall.ENOENT {
 		return 127
@@ -126,7 +124,7 @@ func (c Command) validate() error {
 	}
 	for _, s := range append(c.Argv[:len(c.Argv):len(c.Argv)], c.Env...) {
 		if strings.ContainsRune(s, 0) {
-			return fmt.Errorf("run %q: an argument or variable holds a zero byte", c.Argv[0])
+			return fmt.Errorf("run %q: an argument or variable contains a zero byte", c.Argv[0])
 		}
 	}
 	return nil

@@ -132,6 +132,51 @@ func TestCannotBeStarted(t *testing.T) {
 	})
 }
 
+// A program is found as the command's user finds it: those that only root can reach, or run,
+// hide none that comes later in PATH.
+func TestFindsWhatItsUserCanRun(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("every directory is this user's own")
+	}
+	base := tempDirFor(t, 0)
+	dirs := []string{"closed", "roots", "broken", "open"}
+	for i, name := range dirs {
+		dirs[i] = filepath.Join(base, name)
+		text, mode := "#!/bin/sh\necho "+name+"\n", os.FileMode(0o755)
+		switch name {
+		case "roots":
+			mode = 0o700
+		case "broken":
+			text = "#!/no/such/interpreter\n"
+		}
+		if err := errors.Join(os.Mkdir(dirs[i], 0o755), os.WriteFile(filepath.Join(dirs[i], "tool"), []byte(text), mode)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := errors.Join(os.Chmod(base, 0o755), os.Chmod(dirs[0], 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	user, err := LookupUser("65534")
+	if err != nil {
+		t.Fatal(err)
+	}
+	eachMode(t, func(t *testing.T, r *Runner) {
+		c := Command{Argv: []string{"tool"}, Dir: "/", User: user, Env: []string{"PATH=" + strings.Join(dirs, ":")}}
+		if _, out := run(t, r, c); out != "open\n" {
+			t.Errorf("ran %q", out)
+		}
+		c.Env = []string{"PATH=" + dirs[0] + ":" + dirs[1]}
+		var fault *StartError
+		if _, err := r.Run(t.Context(), c, io.Discard); !errors.As(err, &fault) || fault.Code() != 126 {
+			t.Errorf("where there is none: %v, want a StartError of code 126", err)
+		}
+		c.User = nil
+		if _, out := run(t, r, c); out != "closed\n" {
+			t.Errorf("root ran %q", out)
+		}
+	})
+}
+
 func TestRefusesNonsense(t *testing.T) {
 	r := &Runner{Mode: Subreaper}
 	t.Cleanup(r.Close)

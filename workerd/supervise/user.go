@@ -3,14 +3,18 @@ package supervise
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/user"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
-// User is whom a command runs as: uid, gid and supplementary groups. Only root
-// may name another than itself.
+// User is the user that a command runs as. Only root can choose another than itself.
 type User struct {
 	Name   string
 	UID    uint32
@@ -18,8 +22,8 @@ type User struct {
 	Groups []uint32
 }
 
-// LookupUser finds the user that jobs run as, by name or number. It refuses
-// root, and any other user than the caller's own where the caller is not root.
+// LookupUser finds a job user by name or number. It refuses root, and unless the caller
+// is root, everyone but the caller.
 func LookupUser(nameOrUID string) (*User, error) {
 	u, err := user.Lookup(nameOrUID)
 	if _, notNumber := strconv.ParseUint(nameOrUID, 10, 32); err != nil && notNumber == nil {
@@ -53,7 +57,48 @@ func newUser(u *user.User, groups []string) (*User, error) {
 	return &User{Name: u.Username, UID: ids[0], GID: ids[1], Groups: ids[2:]}, nil
 }
 
-// credential is what to change to, nil where nothing changes.
+// Reaches checks that the user may enter a directory or run a program, and may enter all
+// directories above it. A nil user is the caller and may always.
+func (u *User) Reaches(path string) error {
+	if u == nil {
+		return nil
+	}
+	for d := path; ; d = filepath.Dir(d) {
+		info, err := os.Stat(d)
+		if err != nil {
+			return err
+		}
+		if !u.executes(info) && !hasACL(d) {
+			return fmt.Errorf("job user %q may not pass %s (%s): choose a place that every user can reach, or run chmod o+x %s", u.Name, d, info.Mode(), d)
+		}
+		if d == filepath.Dir(d) {
+			return nil
+		}
+	}
+}
+
+func (u *User) executes(info fs.FileInfo) bool {
+	stat, ok := info.Sys().(*syscall.Stat_t)
+	switch {
+	case !ok, u.UID == 0:
+		return true
+	case stat.Uid == u.UID:
+		return stat.Mode&0o100 != 0
+	case stat.Gid == u.GID || slices.Contains(u.Groups, stat.Gid):
+		return stat.Mode&0o010 != 0
+	default:
+		return stat.Mode&0o001 != 0
+	}
+}
+
+// hasACL reports whether a file has an access control list, which may allow more than its
+// mode.
+func hasACL(path string) bool {
+	size, err := unix.Getxattr(path, "system.posix_acl_access", nil)
+	return err == nil && size > 0
+}
+
+// credential returns the user to switch to, or nil to keep the caller's.
 func (u *User) credential() *syscall.Credential {
 	if u == nil || os.Geteuid() != 0 {
 		return nil

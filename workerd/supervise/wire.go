@@ -14,13 +14,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What travels over the control socket. For each command: one start down, with
-// its files, then at most a few stops, and one report up. Gob keeps strings that
-// are not UTF-8.
+// The control socket carries, for each command, one start with its files, then stops, and
+// one report back. Gob also keeps strings that are not UTF-8.
 type order struct {
 	Start *start
 	Stop  *stop
-	files []int // came with a start: its output, then its input and its result if it has them
+	files []int // received with a start: output, then input and result if used
 }
 
 type start struct {
@@ -42,7 +41,7 @@ type stop struct {
 }
 
 type report struct {
-	Broken string      // the supervisor could not do its part
+	Broken string      // why the supervisor failed
 	Start  *StartError // the command could not be started
 	Exit   Exit
 	Unfit  bool // the supervisor must not run another command
@@ -65,7 +64,7 @@ func newOrderSender(conn *net.UnixConn) *orderSender {
 	return s
 }
 
-// send sends one order; files ride on its first byte.
+// send sends one order. Files are attached to its first byte.
 func (s *orderSender) send(o order, files ...*os.File) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -86,7 +85,7 @@ func (s *orderSender) send(o order, files ...*os.File) error {
 	return err
 }
 
-// orderReceiver is the supervisor's end: a stream of orders and files.
+// orderReceiver is the supervisor's end of the control socket.
 type orderReceiver struct {
 	dec   *gob.Decoder
 	files []int
@@ -98,7 +97,7 @@ func newOrderReceiver() *orderReceiver {
 	return r
 }
 
-// next blocks for the next order. Any error means that the caller is gone.
+// next waits for the next order. Any error means that the caller is gone.
 func (r *orderReceiver) next() (o order, err error) {
 	if err := r.dec.Decode(&o); err != nil {
 		return order{}, err

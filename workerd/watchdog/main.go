@@ -12,9 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Main must be called by main, and a test's TestMain, before they do anything that
-// matters. In a process that was started as a watchdog it does that work and exits; in
-// every other it returns at once.
+// Main must be called at the start of main and of a test's TestMain. If this process was
+// started as a watchdog, Main does that work and exits. Otherwise it returns at once.
 func Main() {
 	if len(os.Args) != 2 || os.Args[0] != title {
 		hooked.Store(true)
@@ -31,13 +30,14 @@ func Main() {
 	os.Exit(0)
 }
 
-// lastCall is how long a process has to show itself when its time is over: it may have
-// slept with the whole machine, and just woken.
-const lastCall = time.Second
+// finalWait is how long a process may take to send a new deadline after one has passed.
+// The whole machine may have slept and just woken up.
+const finalWait = time.Second
 
-// watch reads times until the pipe ends. When one has passed it kills.
+// watch reads deadlines until the pipe closes, and kills the process when one has passed.
 func watch(pid int) error {
-	// They may be for all processes of a service. We end with the one that we watch over.
+	// These signals may go to all processes of a service. The watchdog ends when the
+	// worker does.
 	signal.Ignore(syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM)
 	timer, err := unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_CLOEXEC)
 	if err != nil {
@@ -46,7 +46,7 @@ func watch(pid int) error {
 	for {
 		told, over, err := wait(timer, forever)
 		if err == nil && over && !told {
-			told, _, err = wait(none, int(lastCall.Milliseconds()))
+			told, _, err = wait(none, int(finalWait.Milliseconds()))
 		}
 		switch {
 		case err != nil:
@@ -55,7 +55,7 @@ func watch(pid int) error {
 			kill(pid)
 			continue
 		}
-		until, ok := hear()
+		until, ok := readDeadline()
 		if !ok {
 			return nil
 		}
@@ -66,11 +66,11 @@ func watch(pid int) error {
 	}
 }
 
-// What poll takes for no timer, and for no end of waiting.
+// none stands for no timer, forever for no time limit, as poll expects them.
 const none, forever = -1, -1
 
-// wait waits, for so many milliseconds at most, until the pipe has something or has
-// ended, or the timer is over.
+// wait waits up to most milliseconds until the pipe is readable or closed (told), or the
+// timer has expired (over).
 func wait(timer, most int) (told, over bool, err error) {
 	files := []unix.PollFd{{Fd: 0, Events: unix.POLLIN}, {Fd: int32(timer), Events: unix.POLLIN}}
 	for {
@@ -85,9 +85,9 @@ func wait(timer, most int) (told, over bool, err error) {
 	}
 }
 
-// hear reads the latest time. It is not ok when there will be none any more.
-func hear() (until time.Duration, ok bool) {
-	times := make([]byte, 512) // of 8 bytes, none of which a pipe divides
+// readDeadline reads the latest deadline. ok is false once the pipe is closed.
+func readDeadline() (until time.Duration, ok bool) {
+	times := make([]byte, 512) // whole deadlines of 8 bytes: a pipe never splits such short writes
 	n, err := unix.Read(0, times)
 	for err == unix.EINTR {
 		n, err = unix.Read(0, times)
@@ -98,16 +98,19 @@ func hear() (until time.Duration, ok bool) {
 	return time.Duration(binary.LittleEndian.Uint64(times[n-8 : n])), true
 }
 
-// kill kills our parent, and with it what it runs. Nobody in a namespace can kill its
-// process 1, but all others there.
+// kill kills the worker. Nobody inside a namespace can kill its process 1, so then it
+// kills all other processes there.
 func kill(pid int) {
 	if os.Getppid() != pid {
-		return // it has just died
+		return // the worker has just died
 	}
 	target := pid
 	if pid == 1 {
 		target = -1
 	}
-	err := unix.Kill(target, unix.SIGKILL)
-	fmt.Fprintf(os.Stderr, "watchdog: killed the worker (process %d, %v): it stood still for so long that a job with a concurrency key might run elsewhere at the same time\n", pid, err)
+	if err := unix.Kill(target, unix.SIGKILL); err != nil {
+		fmt.Fprintf(os.Stderr, "watchdog: could not kill the frozen worker (process %d): %v\n", pid, err)
+		return
+	}
+	fmt.Fprintf(os.Stderr, "watchdog: killed the worker (process %d): it was frozen for so long that a job with a concurrency key may start on another worker\n", pid)
 }

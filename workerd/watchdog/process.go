@@ -12,17 +12,16 @@ import (
 	"time"
 )
 
-// title is argv[0] of a watchdog, by which Main knows it; the process that it watches
-// over follows.
+// title is argv[0] of a watchdog, which Main checks. The worker's pid follows.
 const title = "weir-worker-watchdog"
 
-// hooked says that this program can be started as a watchdog.
+// hooked is true if this program calls Main, and can thus start a watchdog.
 var hooked atomic.Bool
 
-// process is this side of a watchdog.
+// process is the worker's side of a watchdog.
 type process struct {
 	cmd  *exec.Cmd
-	pipe *os.File // takes times; its end, which our death is too, ends the watchdog
+	pipe *os.File // for deadlines; the watchdog ends when it closes, also by our death
 	dead chan struct{}
 }
 
@@ -63,16 +62,17 @@ func (p *process) alive() bool {
 	}
 }
 
-// patience is how long a watchdog may take no times before it is replaced.
-const patience = time.Second
+// writeTimeout is how long a watchdog may take to accept a deadline before it is
+// replaced.
+const writeTimeout = time.Second
 
-func (p *process) tell(until time.Duration) error {
-	_ = p.pipe.SetWriteDeadline(time.Now().Add(patience)) // a pipe has deadlines
+func (p *process) send(until time.Duration) error {
+	_ = p.pipe.SetWriteDeadline(time.Now().Add(writeTimeout)) // a pipe has deadlines
 	_, err := p.pipe.Write(binary.LittleEndian.AppendUint64(nil, uint64(until)))
 	return err
 }
 
-// end ends the watchdog, and waits for it.
+// end kills the watchdog and waits for its end.
 func (p *process) end() {
 	_ = p.cmd.Process.Kill() // it may be dead
 	<-p.dead

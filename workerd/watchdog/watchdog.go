@@ -1,12 +1,10 @@
-// Package watchdog kills this process when it no longer says that it may live: one that
-// is stopped (SIGSTOP) or starved can end nothing by itself, and what it has started runs
-// on.
+// Package watchdog kills this process if it misses its own deadlines. A process that is
+// stopped (SIGSTOP) or gets no CPU time cannot end its jobs, which keep running.
 //
-// It promises that the process is dead within two seconds of the time that it was given
-// last, and that the watchdog, a process of its own, is there only while there is such a
-// time. Where this process is process 1 of its namespace, which nobody inside can kill,
-// all others there are killed. It refuses to start in a program whose main does not call
-// Main.
+// This process is dead within two seconds of its last deadline. The watchdog is a
+// separate process that exists only while there is a deadline. If this process is process
+// 1 of its namespace, it cannot be killed from inside, so the watchdog kills all others
+// there. The program's main must call Main first.
 package watchdog
 
 import (
@@ -22,12 +20,11 @@ type Watchdog struct {
 	mu    sync.Mutex
 	times map[uint64]time.Duration
 	told  time.Duration
-	dog   *process // nil: there is none
+	dog   *process // nil: not running
 }
 
-// Allow lets this process live until a time of the boot-time clock, as far as the
-// holder of a key knows: of all keys, the earliest time counts. An error says that
-// nobody watches.
+// Allow sets the deadline of a key, by the boot-time clock. The earliest deadline of all
+// keys counts. An error means that no watchdog is running.
 func (w *Watchdog) Allow(key uint64, until time.Duration) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -35,13 +32,13 @@ func (w *Watchdog) Allow(key uint64, until time.Duration) error {
 		w.times = map[uint64]time.Duration{}
 	}
 	w.times[key] = until
-	if err := w.tell(); err != nil {
+	if err := w.sendEarliest(); err != nil {
 		return fmt.Errorf("watch over this process: %w", err)
 	}
 	return nil
 }
 
-// Release forgets a key. The watchdog ends with the last.
+// Release removes a key's deadline. The watchdog ends with the last one.
 func (w *Watchdog) Release(key uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -50,13 +47,14 @@ func (w *Watchdog) Release(key uint64) {
 		w.dog.end()
 		w.dog = nil
 	}
-	// What is left may only be later: the next Allow tells.
+	// The remaining deadlines can only be later, so the next Allow may update the watchdog.
 }
 
-// tell tells the watchdog the earliest time. One that has died is replaced.
-func (w *Watchdog) tell() (err error) {
+// sendEarliest sends the earliest deadline to the watchdog, and replaces a watchdog that has
+// died.
+func (w *Watchdog) sendEarliest() (err error) {
 	until := slices.Min(slices.Collect(maps.Values(w.times)))
-	if w.dog != nil && w.dog.alive() && (until == w.told || w.dog.tell(until) == nil) {
+	if w.dog != nil && w.dog.alive() && (until == w.told || w.dog.send(until) == nil) {
 		w.told = until
 		return nil
 	}
@@ -68,5 +66,5 @@ func (w *Watchdog) tell() (err error) {
 		return err
 	}
 	w.told = until
-	return w.dog.tell(until)
+	return w.dog.send(until)
 }

@@ -41,6 +41,8 @@ func (m *Model) applyAdmin(c *pb.Command) fsm.Result {
 		return m.setLimit(op.SetClientLimit)
 	case *pb.Command_SetAllowance:
 		return m.setAllowance(op.SetAllowance)
+	case *pb.Command_SetCacheGroup:
+		return m.setCacheGroup(op.SetCacheGroup)
 	case *pb.Command_ForgetHints:
 		return m.forgetHints(op.ForgetHints)
 	case *pb.Command_PausePool:
@@ -67,7 +69,7 @@ func (m *Model) register(c *pb.RegisterWorker) fsm.Result {
 	}
 	id := [2]string{w.Pool, w.Name}
 	if old := m.workers[id]; old != nil && old.Key == w.Key {
-		w.FirstSeen, w.Pause = old.FirstSeen, old.Pause
+		w.FirstSeen, w.Pause, w.Begun = old.FirstSeen, old.Pause, old.Begun
 		if w.Slots == old.Slots && w.Capability == old.Capability && slices.Equal(w.Labels, old.Labels) {
 			return fsm.Result{Worker: w.Name, Repeat: true}
 		}
@@ -175,6 +177,9 @@ func (m *Model) addClient(c *pb.AddClient) fsm.Result {
 		return refuse(fsm.Conflict)
 	}
 	m.clients[c.GetName()] = true
+	if m.level >= 7 {
+		m.firstJobs[c.GetName()] = m.lastJob + 1
+	}
 	m.allowances[[2]string{c.GetName(), ""}] = fsm.Allowance{Rate: rate}
 	m.emit(fsm.Event{Kind: fsm.ClientChanged, Client: c.GetName()})
 	return fsm.Result{}
@@ -190,9 +195,28 @@ func (m *Model) removeClient(c *pb.RemoveClient) fsm.Result {
 		}
 	}
 	delete(m.clients, c.GetName())
+	delete(m.cacheGroups, c.GetName())
+	delete(m.firstJobs, c.GetName())
+	if m.level >= 7 {
+		maps.DeleteFunc(m.keys, func(id [2]string, _ *key) bool { return id[0] == c.GetName() })
+	}
 	maps.DeleteFunc(m.allowances, func(key [2]string, _ fsm.Allowance) bool { return key[0] == c.GetName() })
 	m.dropShares()
 	m.emit(fsm.Event{Kind: fsm.ClientChanged, Client: c.GetName()})
+	return fsm.Result{}
+}
+
+func (m *Model) setCacheGroup(c *pb.SetCacheGroup) fsm.Result {
+	switch {
+	case !m.clients[c.GetClient()]:
+		return refuse(fsm.NotFound)
+	case c.GetGroup() != "" && fsm.ValidateName("cache group", c.GetGroup()) != nil:
+		return refuse(fsm.Invalid)
+	case m.cacheGroups[c.GetClient()] == c.GetGroup():
+		return fsm.Result{Repeat: true}
+	}
+	m.cacheGroups[c.GetClient()] = c.GetGroup()
+	m.emit(fsm.Event{Kind: fsm.ClientChanged, Client: c.GetClient()})
 	return fsm.Result{}
 }
 

@@ -21,10 +21,10 @@ func (m *Model) allowed(client, pool string) fsm.Allowance {
 }
 
 // limitsFor are a pool's limits, and in place of them what a client may have.
-func (m *Model) limitsFor(client, pool string) fsm.Limits {
+func (m *Model) limitsFor(client, pool string) *pb.PoolConfig {
 	limits, own := m.limits(pool), m.allowed(client, pool)
 	if own.MaxQueued > 0 {
-		limits.MaxQueuedPerClient = own.MaxQueued
+		limits.MaxQueuedPerClient = int64(own.MaxQueued)
 	}
 	if own.MaxUrgentPerHour > 0 {
 		limits.MaxUrgentPerHour = own.MaxUrgentPerHour

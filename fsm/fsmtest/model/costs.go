@@ -20,7 +20,7 @@ func (m *Model) learn(j *fsm.Job, a *fsm.Attempt) {
 	measures := []pb.OutcomeKind{
 		pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_TIMED_OUT,
 	}
-	if !m.limits(j.Pool).Learn || !slices.Contains(measures, a.Outcome.GetKind()) {
+	if m.limits(j.Pool).Learn != pb.Switch_SWITCH_ON || !slices.Contains(measures, a.Outcome.GetKind()) {
 		return
 	}
 	keys := [][3]string{{j.Pool, j.Client, ""}, {j.Pool, "", j.Hint}}
@@ -49,14 +49,14 @@ func (m *Model) learn(j *fsm.Job, a *fsm.Attempt) {
 	}
 }
 
-func (m *Model) estimate(j *fsm.Job, limits fsm.Limits) (cached, uncached int64) {
-	cached, uncached = limits.CachedCost, limits.UncachedCost
+func (m *Model) estimate(j *fsm.Job, limits *pb.PoolConfig) (cached, uncached int64) {
+	cached, uncached = limits.CachedCostMs, limits.UncachedCostMs
 	keys := [][3]string{{j.Pool, j.Client, ""}, {j.Pool, "", j.Hint}}
 	if j.Hint == "" {
 		keys = [][3]string{{j.Pool, j.Client, plain}}
 	}
 	for _, key := range keys {
-		if known := m.costs[key]; known != nil && limits.Learn {
+		if known := m.costs[key]; known != nil && limits.Learn == pb.Switch_SWITCH_ON {
 			if known.cached > 0 {
 				cached = known.cached
 			}
@@ -65,7 +65,7 @@ func (m *Model) estimate(j *fsm.Job, limits fsm.Limits) (cached, uncached int64)
 			}
 		}
 	}
-	if limits.Learn {
+	if limits.Learn == pb.Switch_SWITCH_ON {
 		cached = min(cached, uncached)
 	}
 	return cached, uncached

@@ -23,6 +23,9 @@ func (m *Model) Diff(s *fsm.State) error {
 		{"clients", lines(slices.Collect(s.Clients()), showClient), m.showClients()},
 		{"capabilities", lines(slices.Collect(s.Capabilities()), showCapability), lines(m.caps, showCapability)},
 		{"costs", lines(slices.Collect(s.Costs("")), showCost), m.showCosts()},
+		{"web pages", s.WebURL(), m.webURL},
+		{"last backups", fmt.Sprint(s.LastBackup()), fmt.Sprint(m.backup)},
+		{"staged snapshots", fmt.Sprint(s.Staged(1), s.Staged(2)), fmt.Sprint(m.staged.upload == 1, m.staged.upload == 2)},
 		{"due", fmt.Sprint(s.Due()), fmt.Sprint(m.due())},
 	} {
 		if view.got != view.want {
@@ -30,7 +33,7 @@ func (m *Model) Diff(s *fsm.State) error {
 		}
 	}
 	for name := range m.pools {
-		if err := errors.Join(m.diffPool(s, name), m.diffPermits(s, name)); err != nil {
+		if err := errors.Join(m.diffPool(s, name), m.diffConcurrency(s, name)); err != nil {
 			return fmt.Errorf("pool %s: %w", name, err)
 		}
 	}
@@ -129,7 +132,7 @@ func (m *Model) due() (earliest int64) {
 			earliest = j.NotBefore
 		}
 	}
-	if waits := m.impatient(); len(waits) > 0 && (earliest == 0 || givesUp(waits[0]) < earliest) {
+	if waits := m.withWaitLimit(); len(waits) > 0 && (earliest == 0 || givesUp(waits[0]) < earliest) {
 		earliest = givesUp(waits[0])
 	}
 	return earliest

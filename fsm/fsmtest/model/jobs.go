@@ -20,6 +20,8 @@ func (m *Model) submit(c *pb.SubmitJob) fsm.Result {
 			return refuse(fsm.Invalid)
 		case made < m.now-fsm.KeyWindow:
 			return refuse(fsm.TooOld)
+		case k == nil && made < m.keysFrom:
+			return refuse(fsm.TooOld)
 		case k != nil && (k.pool != c.GetPool() || k.spec != string(c.GetSpecSha256())):
 			return refuse(fsm.Conflict)
 		case k != nil:
@@ -33,19 +35,19 @@ func (m *Model) submit(c *pb.SubmitJob) fsm.Result {
 		return refuse(fsm.NotFound)
 	}
 	limits := m.limitsFor(c.GetClient(), c.GetPool())
-	if m.count(c.GetPool(), "", queued, backoff) >= limits.MaxQueued ||
-		m.count(c.GetPool(), c.GetClient(), queued, backoff) >= limits.MaxQueuedPerClient {
+	if m.count(c.GetPool(), "", queued, backoff) >= int(limits.MaxQueued) ||
+		m.count(c.GetPool(), c.GetClient(), queued, backoff) >= int(limits.MaxQueuedPerClient) {
 		return refuse(fsm.Full)
 	}
 	limited := c.GetUrgent() && limits.MaxUrgentPerHour > 0
 	if limited && len(m.hourOf(c.GetPool(), c.GetClient(), c.GetSlidingHour())) >= int(limits.MaxUrgentPerHour) {
 		return refuse(fsm.Full)
 	}
-	total := c.GetUrgent() && limits.MaxUrgentTotal > 0
-	if total && len(m.lastHour(m.pools[c.GetPool()].urgents)) >= int(limits.MaxUrgentTotal) {
+	total := c.GetUrgent() && limits.MaxUrgentPerHourTotal > 0
+	if total && len(m.lastHour(m.pools[c.GetPool()].urgents)) >= int(limits.MaxUrgentPerHourTotal) {
 		return refuse(fsm.Full)
 	}
-	most, waiting, runs, held := m.permits(c.GetPool(), c.GetConcurrency().GetKey())
+	most, waiting, runs, held := m.concurrency(c.GetPool(), c.GetConcurrency().GetKey())
 	if c.Concurrency != nil && waiting+runs+held > 0 && most != c.Concurrency.Most {
 		return refuse(fsm.Conflict)
 	}
@@ -65,7 +67,7 @@ func (m *Model) submit(c *pb.SubmitJob) fsm.Result {
 	return fsm.Result{Job: j.ID}
 }
 
-func (m *Model) accept(c *pb.SubmitJob, limits fsm.Limits) *fsm.Job {
+func (m *Model) accept(c *pb.SubmitJob, limits *pb.PoolConfig) *fsm.Job {
 	m.lastJob++
 	j := &fsm.Job{
 		ID: m.lastJob, Pool: c.GetPool(), Urgent: c.GetUrgent(), State: queued, Sealed: c.GetSealed(),
@@ -79,7 +81,7 @@ func (m *Model) accept(c *pb.SubmitJob, limits fsm.Limits) *fsm.Job {
 		},
 	}
 	if j.WaitLimit == 0 {
-		j.WaitLimit = limits.WaitLimit
+		j.WaitLimit = limits.WaitLimitMs
 	}
 	for _, l := range c.GetLabels() {
 		j.Labels = append(j.Labels, fsm.Label{Name: l.GetName(), Value: l.GetValue()})
@@ -124,7 +126,7 @@ func (m *Model) grantLease(c *pb.GrantLease) fsm.Result {
 	return m.grant(j, w, c.GetLeashMs())
 }
 
-func (m *Model) grantable(j *fsm.Job, worker string, leash int64) *fsm.Worker {
+func (m *Model) grantable(j *fsm.Job, worker string, renewalTimeout int64) *fsm.Worker {
 	w := m.workers[[2]string{j.Pool, worker}]
 	if j.State != queued || w == nil || w.Pause != nil || m.pools[j.Pool].pause != nil {
 		return nil
@@ -134,7 +136,7 @@ func (m *Model) grantable(j *fsm.Job, worker string, leash int64) *fsm.Worker {
 		used += o.Slots
 	}
 	lacks := func(l fsm.Label) bool { return !slices.Contains(w.Labels, l) }
-	if used > w.Slots || slices.ContainsFunc(j.Labels, lacks) || !m.mayStart(j, leash) {
+	if used > w.Slots || slices.ContainsFunc(j.Labels, lacks) || !m.mayStart(j, renewalTimeout) {
 		return nil
 	}
 	return w
@@ -145,14 +147,14 @@ func (m *Model) held(w *fsm.Worker) []*fsm.Job {
 	return m.those(func(j *fsm.Job) bool { return j.State == running && j.Pool == w.Pool && j.Worker() == w.Name })
 }
 
-func (m *Model) grant(j *fsm.Job, w *fsm.Worker, leash int64) fsm.Result {
+func (m *Model) grant(j *fsm.Job, w *fsm.Worker, renewalTimeout int64) fsm.Result {
 	m.lastLease++
 	a := fsm.Attempt{No: 1, Lease: fsm.LeaseID(m.epoch<<44 | m.lastLease), Worker: w.Name, Key: &w.Key, Started: m.now}
 	if last := j.Last(); last != nil {
 		a.No = last.No + 1
 	}
 	if j.Concurrency != "" {
-		a.Leash = leash
+		a.RenewalTimeout = renewalTimeout
 	}
 	if j.Hint != "" {
 		pair := [3]string{j.Pool, j.Hint, w.Name}
@@ -238,7 +240,7 @@ func (m *Model) mayGo(j *fsm.Job, now int64, have int) bool {
 	keep, keepFor := 0, int64(0)
 	if !m.pools[j.Pool].deleted {
 		limits := m.limits(j.Pool)
-		keep, keepFor = limits.KeepJobs, limits.KeepFor
+		keep, keepFor = int(limits.KeepJobs), limits.KeepForMs
 	}
 	old, over := now-j.Settled >= keepFor, have > keep
 	return (old || over) && (now-j.Settled >= fsm.MinKeep || have > keep+fsm.HardKeepMargin)

@@ -86,11 +86,11 @@ func (m *Model) end(j *fsm.Job, a *fsm.Attempt, out *pb.Outcome) {
 func (m *Model) failed(j *fsm.Job, out *pb.Outcome) {
 	limits := m.limits(j.Pool)
 	if j.Failures++; j.Failures < limits.Attempts {
-		wait := float64(limits.Backoff)
+		wait := float64(limits.BackoffMs)
 		for range j.Failures - 1 {
 			wait *= 2
 		}
-		j.State, j.NotBefore = backoff, m.now+min(int64(wait), limits.MaxBackoff)
+		j.State, j.NotBefore = backoff, m.now+min(int64(wait), limits.MaxBackoffMs)
 		m.emit(fsm.Event{Kind: fsm.JobBackoff, Job: j.ID, Pool: j.Pool, Client: j.Client})
 		return
 	}

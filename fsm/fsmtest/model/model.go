@@ -8,6 +8,7 @@ package model
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
@@ -16,25 +17,32 @@ import (
 // Model is the whole state.
 type Model struct {
 	now       int64
+	timeEpoch uint64
+	keysFrom  int64 // older request keys may be forgotten, since the time was set back
 	level     uint32
 	epoch     uint64
 	lastLease uint64
 	adminMade bool
 	lastJob   fsm.JobID
+	webURL    string
+	backup    *pb.Backup
+	staged    staged
 
-	jobs       []*fsm.Job // by id; nil once trimmed
-	pools      map[string]*pool
-	clients    map[string]bool
-	allowances map[[2]string]fsm.Allowance // by client and pool, or an empty one: everywhere
-	next       map[[2]string]int64
-	ends       map[fsm.JobID]int64    // where a job's charge ends on its client's share
-	used       map[[2]string]int64    // next, if jobs were charged when they start
-	urgents    map[[2]string]*urgents // by pool and client
-	workers    map[[2]string]*fsm.Worker
-	hints      map[[3]string]use // pool, hint, worker
-	keys       map[[2]string]*key
-	costs      map[[3]string]*averages // pool, client, hint; a client's without a hint has the hint plain
-	caps       []*fsm.Capability
+	jobs        []*fsm.Job // by id; nil once trimmed
+	pools       map[string]*pool
+	clients     map[string]bool
+	cacheGroups map[string]string
+	firstJobs   map[string]fsm.JobID
+	allowances  map[[2]string]fsm.Allowance // by client and pool, or an empty one: everywhere
+	next        map[[2]string]int64
+	ends        map[fsm.JobID]int64    // where a job's charge ends on its client's share
+	used        map[[2]string]int64    // next, if jobs were charged when they start
+	urgents     map[[2]string]*urgents // by pool and client
+	workers     map[[2]string]*fsm.Worker
+	hints       map[[3]string]use // pool, hint, worker
+	keys        map[[2]string]*key
+	costs       map[[3]string]*averages // pool, client, hint; a client's without a hint has the hint plain
+	caps        []*fsm.Capability
 
 	events []fsm.Event
 }
@@ -63,7 +71,7 @@ type key struct {
 // New makes an empty model.
 func New() *Model {
 	return &Model{
-		level: 1, pools: map[string]*pool{}, clients: map[string]bool{}, allowances: map[[2]string]fsm.Allowance{},
+		level: 1, pools: map[string]*pool{}, clients: map[string]bool{}, cacheGroups: map[string]string{}, firstJobs: map[string]fsm.JobID{}, allowances: map[[2]string]fsm.Allowance{},
 		next: map[[2]string]int64{}, ends: map[fsm.JobID]int64{}, used: map[[2]string]int64{}, urgents: map[[2]string]*urgents{},
 		workers: map[[2]string]*fsm.Worker{}, hints: map[[3]string]use{}, keys: map[[2]string]*key{}, costs: map[[3]string]*averages{},
 	}
@@ -72,13 +80,18 @@ func New() *Model {
 // Apply does what fsm.State.Apply does. Of refusals it gives the kind alone.
 func (m *Model) Apply(c *pb.Command) fsm.Result {
 	m.events = nil
-	m.now = max(m.now, c.GetIssuedAtMs())
+	if c.GetTimeEpoch() == m.timeEpoch {
+		m.now = max(m.now, c.GetIssuedAtMs())
+	}
 	m.endBackoffs()
 	m.endWaits()
 	for id, k := range m.keys {
 		if m.now-k.made > fsm.KeyWindow {
 			delete(m.keys, id)
 		}
+	}
+	if m.now-m.staged.at > 10*60*1000 {
+		m.staged = staged{}
 	}
 	r := m.apply(c)
 	r.Events = m.events
@@ -108,8 +121,25 @@ func (m *Model) apply(c *pb.Command) fsm.Result {
 	case *pb.Command_Tick:
 		return fsm.Result{}
 	case *pb.Command_BumpEpoch:
-		m.epoch, m.lastLease = m.epoch+1, 0
+		return m.bumpEpoch(op.BumpEpoch.GetAbove())
+	case *pb.Command_NoteBegun:
+		m.noteBegun(op.NoteBegun.GetLeases())
 		return fsm.Result{}
+	case *pb.Command_SetTime:
+		return m.setTime(op.SetTime)
+	case *pb.Command_SetWebUrl:
+		url := op.SetWebUrl.GetUrl()
+		if url != "" && !strings.HasPrefix(url, "http") {
+			return refuse(fsm.Invalid)
+		}
+		m.webURL = url
+		return fsm.Result{}
+	case *pb.Command_NoteBackup:
+		return m.noteBackup(op.NoteBackup)
+	case *pb.Command_StageSnapshot:
+		return m.stage(op.StageSnapshot)
+	case *pb.Command_RestoreSnapshot:
+		return m.restore(op.RestoreSnapshot)
 	case *pb.Command_SetFeatureLevel:
 		repeat := op.SetFeatureLevel.GetLevel() <= m.level
 		if m.level < 6 && op.SetFeatureLevel.GetLevel() >= 6 {
@@ -167,7 +197,7 @@ func (m *Model) livePool(name string) (*pool, bool) {
 }
 
 // limits resolves a configuration's defaults; only that is shared with fsm.
-func (m *Model) limits(name string) fsm.Limits {
+func (m *Model) limits(name string) *pb.PoolConfig {
 	return (&fsm.Pool{Config: m.pools[name].config}).Limits()
 }
 

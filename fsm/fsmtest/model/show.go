@@ -42,8 +42,8 @@ func (m *Model) showPools() string {
 }
 
 func showWorker(w *fsm.Worker) string {
-	return fmt.Sprintf("%s/%s since %d: slots %d, free %d, leases %d, labels %v, key %x, capability %q%s",
-		w.Pool, w.Name, w.FirstSeen, w.Slots, w.Free(), w.Leases, w.Labels, w.Key[:4], w.Capability, showPause(w.Pause))
+	return fmt.Sprintf("%s/%s since %d: slots %d, free %d, leases %d, labels %v, key %x, capability %q, begun %d%s",
+		w.Pool, w.Name, w.FirstSeen, w.Slots, w.Free(), w.Leases, w.Labels, w.Key[:4], w.Capability, w.Begun, showPause(w.Pause))
 }
 
 func (m *Model) showWorkers() string {
@@ -73,12 +73,12 @@ func (m *Model) showShares() string {
 }
 
 func showClient(c *fsm.Client) string {
-	return fmt.Sprintf("%s: %v, and %v", c.Name, c.Allowance, c.Pools)
+	return fmt.Sprintf("%s: %v, and %v, cache group %q, first job %v", c.Name, c.Allowance, c.Pools, c.CacheGroup, c.FirstJob)
 }
 
 func (m *Model) showClients() string {
 	return lines(slices.Sorted(maps.Keys(m.clients)), func(name string) string {
-		c := &fsm.Client{Name: name, Allowance: m.allowances[[2]string{name, ""}]}
+		c := &fsm.Client{Name: name, Allowance: m.allowances[[2]string{name, ""}], CacheGroup: m.cacheGroups[name], FirstJob: m.firstJobs[name]}
 		for _, pool := range slices.Sorted(maps.Keys(m.pools)) {
 			if own := m.allowances[[2]string{name, pool}]; own != (fsm.Allowance{}) {
 				c.Pools = append(c.Pools, fsm.PoolAllowance{Pool: pool, Allowance: own})

@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: weir/bench/v1/bench.proto
 
-// What `weir bench` measures its limits with: a node with an empty state, and a
-// plain stream of bytes. Served by benchmark processes only.
+// Calls for `weir bench`, which measures the limits of a node with an empty state and of a
+// plain stream of bytes. Only benchmark processes serve them.
 
 package benchpb
 

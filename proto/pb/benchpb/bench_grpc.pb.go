@@ -4,8 +4,8 @@
 // - protoc             (unknown)
 // source: weir/bench/v1/bench.proto
 
-// What `weir bench` measures its limits with: a node with an empty state, and a
-// plain stream of bytes. Served by benchmark processes only.
+// Calls for `weir bench`, which measures the limits of a node with an empty state and of a
+// plain stream of bytes. Only benchmark processes serve them.
 
 package benchpb
 
@@ -33,14 +33,14 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type BenchClient interface {
-	// Propose commits commands and answers with the numbers of those that were.
+	// Propose commits commands and returns the numbers of those committed.
 	Propose(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Commands, Committed], error)
-	// Bytes sends so many bytes in chunks of 256 KiB.
+	// Bytes sends the requested number of bytes in chunks of 256 KiB.
 	Bytes(ctx context.Context, in *BytesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error)
-	// Snapshot takes one now and says what it cost.
+	// Snapshot takes a snapshot and returns how long that took.
 	Snapshot(ctx context.Context, in *SnapshotRequest, opts ...grpc.CallOption) (*SnapshotReply, error)
 	Leader(ctx context.Context, in *LeaderRequest, opts ...grpc.CallOption) (*LeaderReply, error)
-	// Memory says what is in use on the heap, garbage not counted.
+	// Memory returns the size of the live heap.
 	Memory(ctx context.Context, in *MemoryRequest, opts ...grpc.CallOption) (*MemoryReply, error)
 }
 
@@ -118,14 +118,14 @@ func (c *benchClient) Memory(ctx context.Context, in *MemoryRequest, opts ...grp
 // All implementations must embed UnimplementedBenchServer
 // for forward compatibility.
 type BenchServer interface {
-	// Propose commits commands and answers with the numbers of those that were.
+	// Propose commits commands and returns the numbers of those committed.
 	Propose(grpc.BidiStreamingServer[Commands, Committed]) error
-	// Bytes sends so many bytes in chunks of 256 KiB.
+	// Bytes sends the requested number of bytes in chunks of 256 KiB.
 	Bytes(*BytesRequest, grpc.ServerStreamingServer[Chunk]) error
-	// Snapshot takes one now and says what it cost.
+	// Snapshot takes a snapshot and returns how long that took.
 	Snapshot(context.Context, *SnapshotRequest) (*SnapshotReply, error)
 	Leader(context.Context, *LeaderRequest) (*LeaderReply, error)
-	// Memory says what is in use on the heap, garbage not counted.
+	// Memory returns the size of the live heap.
 	Memory(context.Context, *MemoryRequest) (*MemoryReply, error)
 	mustEmbedUnimplementedBenchServer()
 }

@@ -12,20 +12,20 @@ import (
 
 const shardCount = 64
 
-// maxLog is how long a log may be, as records have room for its offsets.
+// maxLog is the longest possible log, since records have only so many bits for an offset.
 const maxLog = 1<<plainShift - 1
 
 var errOffset = errors.New("an offset that is negative, or beyond a terabyte")
 
-// shard orders what changes a log. Different logs mostly have different ones,
-// so that they are hashed side by side.
+// shard locks the logs that may change only one at a time. Logs in different shards are hashed
+// in parallel.
 type shard struct {
 	mu      sync.Mutex
-	running map[logstore.Key]running // unsealed logs, up to their ends
+	running map[logstore.Key]running // unsealed logs
 }
 
-// running is what is known of an unsealed log's bytes: their digest so far, or who
-// vouches for all of them.
+// running is what is known of an unsealed log's bytes: their digest so far, or who vouches for
+// all of them.
 type running struct {
 	digest  hash.Hash
 	voucher uint64
@@ -91,14 +91,14 @@ func (s *Store) append(sh *shard, k logstore.Key, offset int64, data []byte) (in
 	return end, nil
 }
 
-// appendable returns a log's end, 0 for one that is new.
+// appendable returns a log's end, which is 0 for a new log.
 func (s *Store) appendable(k logstore.Key) (end int64, sealed bool, err error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.ix.appendable(k)
 }
 
-// appendBatch writes bytes that belong at the end of a log.
+// appendBatch writes bytes at the end of a log.
 func (s *Store) appendBatch(k logstore.Key, end int64, data []byte) error {
 	gen := s.generation(k)
 	frames := dataFrames(nil, record{kind: kindData, key: k, gen: gen, off: end}, data)
@@ -112,7 +112,7 @@ func (s *Store) appendBatch(k logstore.Key, end int64, data []byte) error {
 	return nil
 }
 
-// dataFrames appends the frames of a log's bytes from r's offset on to frames.
+// dataFrames splits data into frames, beginning at r's offset, and appends them to frames.
 func dataFrames(frames []frame, r record, data []byte) []frame {
 	for len(data) > 0 {
 		n := min(len(data), maxData)
@@ -122,8 +122,8 @@ func dataFrames(frames []frame, r record, data []byte) []frame {
 	return frames
 }
 
-// enter puts what was written of a log's bytes from a place on into the index,
-// and returns the place after it. Store.mu is held.
+// enter adds written records of a log to the index, the first at a place, and returns the place
+// after them. Store.mu is held.
 func (s *Store) enter(k logstore.Key, gen uint64, frames []frame, at place) place {
 	e := s.ix.logs[k]
 	if e == nil {
@@ -142,15 +142,15 @@ func (s *Store) enter(k logstore.Key, gen uint64, frames []frame, at place) plac
 	return at
 }
 
-// generation returns that of a log, a fresh one if it is new.
+// generation returns a log's generation. A new log gets a new one.
 func (s *Store) generation(k logstore.Key) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.ix.generation(k)
 }
 
-// digest returns the running digest of an unsealed log of this size. After a
-// restart, and where a voucher has left, it is computed from what is stored.
+// digest returns the running digest of an unsealed log of this size. It computes it from the
+// stored bytes after a restart, or if a voucher left before the end.
 func (s *Store) digest(sh *shard, k logstore.Key, size int64) (hash.Hash, error) {
 	if h := sh.running[k].digest; h != nil {
 		return h, nil

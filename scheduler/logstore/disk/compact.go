@@ -16,10 +16,10 @@ type move struct {
 	from, to place
 }
 
-// reclaim removes segments that nothing needs, and copies what is needed out of
-// those that are mostly dead; out of others as well while the budget is exceeded.
+// reclaim removes segments that nothing needs. It copies the live records out of segments that
+// are mostly dead, or a tenth dead while the budget is exceeded.
 func (s *Store) reclaim(ctx context.Context) error {
-	if err := s.Sync(ctx); err != nil { // what made them dead must be durable first
+	if err := s.Sync(ctx); err != nil { // their death must be durable first
 		return err
 	}
 	if err := s.removeEmpty(); err != nil {
@@ -42,8 +42,8 @@ func (s *Store) reclaim(ctx context.Context) error {
 	return nil
 }
 
-// mostlyDead lists closed segments that are worth copying, those that give back
-// the most first.
+// mostlyDead returns the closed segments that are worth copying, those with the most dead bytes
+// first.
 func (s *Store) mostlyDead() []*segment {
 	u := s.Usage()
 	segs := s.closedSegments()
@@ -61,8 +61,8 @@ func (s *Store) mostlyDead() []*segment {
 	})
 }
 
-// removeEmpty deletes segments that hold nothing needed. Each one that goes may
-// make drops in others pointless.
+// removeEmpty deletes segments without live records. Each deletion may make drops in other
+// segments unnecessary.
 func (s *Store) removeEmpty() error {
 	for again := true; again; {
 		again = false
@@ -80,8 +80,8 @@ func (s *Store) removeEmpty() error {
 	return nil
 }
 
-// empty reports whether a closed, durable segment is needed for nothing, and
-// forgets drops that are not needed any more.
+// empty reports whether a closed, durable segment can be deleted. It forgets drops that are no
+// longer needed.
 func (s *Store) empty(g *segment) bool {
 	s.writer.mu.Lock()
 	defer s.writer.mu.Unlock()
@@ -104,8 +104,8 @@ func (s *Store) discard(g *segment) {
 	g.retire()
 }
 
-// compact copies what is needed of a segment to the active one and, once that
-// is durable, lets go of the original.
+// compact copies a segment's live records to the active one, and removes the original once the
+// copies are durable.
 func (s *Store) compact(ctx context.Context, g *segment) error {
 	records, err := s.list(g)
 	if err != nil {
@@ -120,7 +120,7 @@ func (s *Store) compact(ctx context.Context, g *segment) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.copying = false
-	if err != nil { // copies that the index will not know
+	if err != nil { // the index will not know these copies
 		for _, m := range moves {
 			s.ix.stale[m.to.seg] = struct{}{}
 		}
@@ -133,8 +133,8 @@ func (s *Store) compact(ctx context.Context, g *segment) error {
 	return nil
 }
 
-// beginCopying makes drops from now on reach also the records of g, whose
-// copies the index will point to, and the copies themselves.
+// beginCopying makes every later drop cover both g's records, because the index will point to
+// their copies, and the copies.
 func (s *Store) beginCopying(g *segment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -169,8 +169,8 @@ func (s *Store) copyRecords(ctx context.Context, g *segment, records []found) ([
 	return moves, nil
 }
 
-// copyForward writes a record again if it is needed. The log's shard is held
-// over both steps, so that a drop comes entirely before or after.
+// copyForward writes a live record again. It holds the log's shard throughout, so that a drop
+// comes entirely before or after.
 func (s *Store) copyForward(g *segment, r found) (m move, ok bool, err error) {
 	sh := s.shard(r.key)
 	sh.mu.Lock()
@@ -181,7 +181,7 @@ func (s *Store) copyForward(g *segment, r found) (m move, ok bool, err error) {
 	}
 	data, err := s.read(located{r.record, g, r.pos})
 	if errors.Is(err, logstore.ErrDamaged) {
-		return m, false, nil // the log is marked now; the segment stays until it is dropped
+		return m, false, nil // the log is now marked; the segment stays until the log is dropped
 	}
 	if err != nil {
 		return m, false, err
@@ -196,7 +196,7 @@ func (s *Store) holds(m move) bool {
 	return s.ix.holds(m)
 }
 
-// copyTombs writes again the drops that are still needed.
+// copyTombs writes the drops that are still needed again.
 func (s *Store) copyTombs(g *segment) ([]move, error) {
 	var moves []move
 	for _, t := range s.neededTombs(g) {

@@ -1,11 +1,9 @@
-// Package disk is the log store of a node on its own disk.
+// Package disk stores a node's build logs on its disk.
 //
-// Logs share append-only segment files, so that thousands of small logs a
-// second cost one write each and one fsync together. It promises what
-// [logstore.Store] promises, keeps about 100 bytes of memory for a small log,
-// opens quickly however much is stored, and removes the oldest sealed logs when
-// its byte budget is used up.
+// Logs share append-only segment files: thousands of small logs a second cost one write each
+// and a few fsyncs in all. A small log takes about 100 bytes of memory. The store opens
+// quickly, however much it holds, and removes the oldest sealed logs to stay within its byte
+// budget. It never removes an unsealed log.
 //
-// It serves one process at a time (it locks its directory) and never removes a
-// log that is not sealed.
+// The store locks its directory, so only one process can use it at a time.
 package disk

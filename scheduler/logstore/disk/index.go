@@ -7,15 +7,15 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// piece is a record of a log's bytes.
+// piece is a record with bytes of a log.
 type piece struct {
 	off    int64
 	at     place
 	size   uint32
-	packed uint32 // bytes on disk, if it is packed; else 0
+	packed uint32 // size on disk if it is packed, otherwise 0
 }
 
-// record is the header that a piece of a log has, but for its checksum.
+// record returns the piece's header, without its checksum.
 func (p piece) record(kind kind, k logstore.Key, gen uint64) record {
 	r := record{kind: kind, key: k, gen: gen, off: p.off, length: p.size}
 	if p.packed > 0 {
@@ -32,17 +32,17 @@ func pieceOf(r record, at place) piece {
 	return p
 }
 
-// stored is how many bytes a piece has on disk, with its header.
+// stored returns the piece's size on disk, with its header.
 func (p piece) stored() int64 { return p.record(kindData, logstore.Key{}, 0).size() }
 
 func (p piece) end() int64 { return p.off + int64(p.size) }
 
-// entry is a stored log. There may be millions: most are small, sealed, and have
-// one piece, which is why that one is spread over the entry.
+// entry is a stored log. There may be millions, and most are small, sealed and have one piece.
+// So the first piece has its place in the entry itself.
 type entry struct {
 	gen     uint64
 	size    int64
-	seal    place // nowhere: not sealed
+	seal    place // zero: not sealed
 	more    *[]piece
 	first   place // of the piece at offset 0
 	length  uint32
@@ -52,7 +52,7 @@ type entry struct {
 
 func (e *entry) sealed() bool { return e.seal != place{} }
 
-// find returns the piece that holds the byte at off; false when it is lost.
+// find returns the piece that holds the byte at off, or false if it is lost.
 func (e *entry) find(off int64) (piece, bool) {
 	p := e.head()
 	if off >= p.end() && e.more != nil {
@@ -67,10 +67,9 @@ func (e *entry) find(off int64) (piece, bool) {
 	return p, p.off <= off && off < p.end()
 }
 
-// head is the piece at offset 0.
+// head returns the piece at offset 0.
 func (e *entry) head() piece { return piece{0, e.first, e.length, e.packed} }
 
-// add appends a piece.
 func (e *entry) add(p piece) {
 	switch {
 	case p.off == 0:
@@ -82,7 +81,6 @@ func (e *entry) add(p piece) {
 	}
 }
 
-// pieces calls yield for every piece in order.
 func (e *entry) pieces(yield func(piece) bool) {
 	if e.length > 0 && !yield(e.head()) {
 		return
@@ -97,7 +95,7 @@ func (e *entry) pieces(yield func(piece) bool) {
 	}
 }
 
-// move changes where a record is; false when from is not where it was.
+// move changes the place of a record, unless the record is no longer at from.
 func (e *entry) move(off int64, from, to place) bool {
 	if off == 0 && e.first == from {
 		e.first = to
@@ -114,29 +112,28 @@ func (e *entry) move(off int64, from, to place) bool {
 	return true
 }
 
-// expiry remembers a log that was removed to keep the budget.
+// expiry remembers a log that was removed to stay within the budget.
 type expiry struct {
 	gen    uint64
 	at     place
-	lo, hi segmentID // where records that it voids may be
+	lo, hi segmentID // the segments that may hold records of the log
 }
 
-// index is everything that is known of the segments' contents. Store.mu guards
-// it.
+// index describes the contents of all segments. Store.mu guards it.
 type index struct {
 	logs     map[logstore.Key]*entry
 	expired  map[logstore.Key]expiry
 	segs     map[segmentID]*segment
-	stale    map[segmentID]struct{} // may hold copies of records that are counted elsewhere
+	stale    map[segmentID]struct{} // may hold copies that are not counted in them
 	unsealed int
-	closed   bool // the store is
+	closed   bool // the store was closed
 	nextGen  uint64
 	nextSeg  segmentID
 
-	// floors tells what was durable of a log before it was touched by what is
-	// not synced yet: [0] is being synced now, [1] waits for the next sync.
+	// floors says how much of a log was durable before its unsynced changes. [0] belongs to the
+	// running sync, [1] to the next one.
 	floors [2]map[logstore.Key]int64
-	spare  map[logstore.Key]int64 // empty, to be the next of them
+	spare  map[logstore.Key]int64 // an empty map to use next
 }
 
 func newIndex() *index {
@@ -151,10 +148,10 @@ func newIndex() *index {
 	}
 }
 
-// maxSpare is how many entries a map may have had that is used again.
+// maxSpare is the largest map that is used again.
 const maxSpare = 1 << 12
 
-// rotate begins a sync: what is touched from now on is for the next one.
+// rotate begins a sync. Later changes belong to the next one.
 func (ix *index) rotate() {
 	ix.floors[0], ix.floors[1], ix.spare = ix.floors[1], ix.spare, nil
 	if ix.floors[1] == nil {
@@ -162,7 +159,7 @@ func (ix *index) rotate() {
 	}
 }
 
-// synced ends it.
+// synced ends a sync.
 func (ix *index) synced() {
 	if m := ix.floors[0]; len(m) <= maxSpare {
 		clear(m)
@@ -171,14 +168,14 @@ func (ix *index) synced() {
 	ix.floors[0] = nil
 }
 
-// touch notes that a log changes.
+// touch notes that a log changes, and its size before that.
 func (ix *index) touch(k logstore.Key, size int64) {
 	if _, ok := ix.floors[1][k]; !ok {
 		ix.floors[1][k] = size
 	}
 }
 
-// durable returns how many bytes of a log of this size are on disk for certain.
+// durable returns how many bytes of a log of this size are certainly on disk.
 func (ix *index) durable(k logstore.Key, size int64) int64 {
 	for _, f := range ix.floors {
 		if floor, ok := f[k]; ok {
@@ -188,7 +185,7 @@ func (ix *index) durable(k logstore.Key, size int64) int64 {
 	return size
 }
 
-// need counts a record as needed (or, with a negative size, no longer).
+// need counts a record as live, or as dead if size is negative.
 func (ix *index) need(at place, size int64) {
 	if g := ix.segs[at.seg]; g != nil {
 		g.live += size
@@ -197,7 +194,7 @@ func (ix *index) need(at place, size int64) {
 
 func (ix *index) sealSize() int64 { return headerSize + int64(len(logstore.Digest{})) }
 
-// forget removes a log and returns the segments between which its records are.
+// forget removes a log and returns the range of segments that hold its records.
 func (ix *index) forget(k logstore.Key, e *entry) (lo, hi segmentID) {
 	span := func(at place, size int64) {
 		ix.need(at, -size)
@@ -227,7 +224,7 @@ func (ix *index) info(k logstore.Key) (logstore.Info, bool) {
 	return logstore.Info{}, false
 }
 
-// appendable is Store.appendable.
+// appendable implements Store.appendable.
 func (ix *index) appendable(k logstore.Key) (end int64, sealed bool, err error) {
 	info, _ := ix.info(k)
 	switch {
@@ -239,7 +236,7 @@ func (ix *index) appendable(k logstore.Key) (end int64, sealed bool, err error) 
 	return info.Size, info.Sealed, nil
 }
 
-// generation is Store.generation.
+// generation implements Store.generation.
 func (ix *index) generation(k logstore.Key) uint64 {
 	if e := ix.logs[k]; e != nil {
 		return e.gen

@@ -11,18 +11,17 @@ import (
 )
 
 const (
-	// tidyPause is how long Run rests at least between rounds, and tidyEvery how
-	// long at most.
+	// Run pauses for at least tidyPause, and at most tidyEvery, between two rounds.
 	tidyPause = time.Second
 	tidyEvery = time.Minute
 
-	// sealedOverhead is what a small sealed log takes beside its bytes: two
-	// records, the digest, and two lines in the sidecar.
+	// sealedOverhead is what a small sealed log takes besides its bytes: two records, the
+	// digest, and two lines in the sidecar.
 	sealedOverhead = 2*headerSize + 32 + 2*sidecarEntry
 )
 
-// Run keeps the store within its budget and reclaims space, until ctx ends. What
-// goes wrong is logged and tried again.
+// Run keeps the store within its budget and reclaims space until ctx ends. It logs errors and
+// tries again.
 func (s *Store) Run(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -34,7 +33,7 @@ func (s *Store) Run(ctx context.Context) error {
 		case <-timer.C:
 		}
 		if err := s.Tidy(ctx); err != nil && ctx.Err() == nil {
-			s.opts.Logger.Error("tidy log store", "error", err)
+			s.opts.Logger.Error("could not tidy the log store; trying again", "error", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -45,9 +44,8 @@ func (s *Store) Run(ctx context.Context) error {
 	}
 }
 
-// Tidy does one round of what Run does: it writes the indexes of closed
-// segments, expires the oldest sealed logs if the budget is exceeded, and
-// removes or empties segments that hold little that is needed.
+// Tidy runs one round of Run: it writes the sidecars of closed segments, expires the oldest
+// sealed logs if the budget is exceeded, and reclaims segments.
 func (s *Store) Tidy(ctx context.Context) error {
 	s.tidying.Lock()
 	defer s.tidying.Unlock()
@@ -59,7 +57,7 @@ func (s *Store) Tidy(ctx context.Context) error {
 	}
 	gone, err := s.evict(ctx)
 	if len(gone) > 0 {
-		s.opts.Logger.Info("expired the oldest logs to keep the byte budget", "logs", len(gone))
+		s.opts.Logger.Info("removed the oldest logs to stay within the log budget", "logs", len(gone))
 		if s.opts.OnExpire != nil {
 			s.opts.OnExpire(gone)
 		}
@@ -70,7 +68,7 @@ func (s *Store) Tidy(ctx context.Context) error {
 	return s.reclaim(ctx)
 }
 
-// writeSidecars makes the indexes of segments that are closed and durable.
+// writeSidecars writes the sidecars of segments that are closed and durable.
 func (s *Store) writeSidecars(ctx context.Context) error {
 	for _, g := range s.closedSegments() {
 		size, l, ok := s.settled(g)
@@ -100,7 +98,7 @@ func (s *Store) settled(g *segment) (size int64, l *listing, ok bool) {
 	return g.size, g.listing, g.sidecar == 0 && g.durable == g.size && !g.gone.Load()
 }
 
-// closedSegments returns them in order of age.
+// closedSegments returns the closed segments, the oldest first.
 func (s *Store) closedSegments() []*segment {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -114,8 +112,8 @@ func (s *Store) closedSegments() []*segment {
 	return out
 }
 
-// evict expires sealed logs, oldest first, until what is needed fits the budget
-// with room to spare, so that it happens rarely.
+// evict expires sealed logs, the oldest first, until the live bytes are well below the budget,
+// so that it rarely has to run.
 func (s *Store) evict(ctx context.Context) (gone []logstore.Key, err error) {
 	u := s.Usage()
 	if u.DiskBytes <= u.BudgetBytes {
@@ -143,7 +141,7 @@ type candidate struct {
 	size int64
 }
 
-// sealedByAge lists sealed logs in the order in which they began.
+// sealedByAge returns the sealed logs, the oldest first.
 func (s *Store) sealedByAge() []candidate {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -157,7 +155,7 @@ func (s *Store) sealedByAge() []candidate {
 	return all
 }
 
-// expire removes a sealed log and remembers that.
+// expire removes a sealed log and remembers that it has expired.
 func (s *Store) expire(k logstore.Key, gen uint64) error {
 	sh := s.shard(k)
 	sh.mu.Lock()

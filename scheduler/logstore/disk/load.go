@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// loader builds the index from what is on disk. Records are taken in any order
-// of a log's offsets, since those that were copied forward come late.
+// loader builds the index from the files. A log's records may come in any order of offsets,
+// since compaction copies them to later segments.
 type loader struct {
 	open opener
 	dir  string
@@ -25,7 +25,8 @@ type loader struct {
 	dead map[logstore.Key]*grave
 }
 
-// grave is the last drop or expiry of a key, and where what it voids was seen.
+// grave is the last drop or expiry of a key, and the range of segments where records that it
+// voids were seen.
 type grave struct {
 	gen    uint64
 	kind   kind
@@ -33,13 +34,18 @@ type grave struct {
 	lo, hi segmentID
 }
 
-// load reads the directory and cuts off torn tails. It returns the segment to
-// go on with, nil when there is none.
+// load reads the directory and cuts off torn tails. It returns the segment to append to, or nil
+// if there is none.
 func load(open opener, dir string, log hclog.Logger) (ix *index, active *segment, err error) {
 	l := &loader{open: open, dir: dir, log: log, ix: newIndex(), dead: map[logstore.Key]*grave{}}
 	ids, err := listSegments(dir)
 	if err != nil {
 		return nil, nil, err
+	}
+	for _, id := range ids { // before anything changes
+		if err := checkVersion(segmentPath(dir, id)); err != nil {
+			return nil, nil, err
+		}
 	}
 	var last *segment
 	for i, id := range ids {
@@ -71,8 +77,8 @@ func (ix *index) retire() {
 	}
 }
 
-// listSegments returns the ids in order and removes what an interrupted write
-// of a sidecar left behind.
+// listSegments returns the ids in order. It removes what an interrupted write of a sidecar
+// left.
 func listSegments(dir string) ([]segmentID, error) {
 	names, err := os.ReadDir(dir)
 	if err != nil {
@@ -99,7 +105,7 @@ func listSegments(dir string) ([]segmentID, error) {
 	return ids, nil
 }
 
-// segment takes one segment in; nil when nothing of it can be used.
+// segment reads one segment. It returns nil if nothing in it can be used.
 func (l *loader) segment(id segmentID, newest bool) (*segment, error) {
 	g := &segment{id: id, path: segmentPath(l.dir, id)}
 	info, err := os.Stat(g.path)
@@ -129,7 +135,7 @@ func (l *loader) segment(id segmentID, newest bool) (*segment, error) {
 
 var errUnusable = errors.New("the segment's beginning is damaged")
 
-// records lists a segment's records, from its sidecar or by reading it all.
+// records returns a segment's records, from its sidecar or by reading the whole segment.
 func (l *loader) records(g *segment, newest bool) ([]found, error) {
 	s, records, size, err := readSidecar(sidecarPath(g.path), g.size)
 	if err == nil {
@@ -164,8 +170,8 @@ func (l *loader) records(g *segment, newest bool) ([]found, error) {
 	return res.records, nil
 }
 
-// putAside gets a segment out of the way of which not even the beginning can be
-// read. One that a crash cut short before its first record is simply removed.
+// putAside renames a segment whose preamble is unreadable. If a crash cut the segment off
+// before its first record, it removes it.
 func (l *loader) putAside(g *segment) error {
 	if g.size <= preambleSize {
 		return g.remove()
@@ -201,7 +207,7 @@ func (l *loader) bury(r found, at place) {
 		d = &grave{}
 		l.dead[r.key] = d
 	}
-	if d.at != (place{}) { // the older mark may have to be voided as well
+	if d.at != (place{}) { // the older mark may have to be voided too
 		d.lo, d.hi = widen(d.lo, d.hi, d.at.seg)
 	}
 	d.gen, d.kind, d.at = r.gen, r.kind, at
@@ -242,15 +248,15 @@ func (l *loader) collect(r found, at place) {
 	l.collectPiece(e, pieceOf(r.record, at))
 }
 
-// stale notes that a segment holds records that are not counted there: a copy
-// that a crash left behind.
+// stale notes that a segment holds records that are not counted in it: copies that a crash
+// left.
 func (l *loader) stale(id segmentID) {
 	if id != 0 {
 		l.ix.stale[id] = struct{}{}
 	}
 }
 
-// collectPiece adds a piece that may be a later copy of one that is known.
+// collectPiece adds a piece, which may be a later copy of a known one.
 func (l *loader) collectPiece(e *entry, p piece) {
 	l.ix.need(p.at, p.stored())
 	if old, ok := e.find(p.off); ok && old.off == p.off && old.size == p.size && old.packed == p.packed && e.move(p.off, old.at, p.at) {
@@ -266,7 +272,7 @@ func (l *loader) collectPiece(e *entry, p piece) {
 	*e.more = slices.Insert(*e.more, i, p)
 }
 
-// finish looks for holes and places the marks of logs that are gone.
+// finish looks for holes in logs, and enters the drops and expiries.
 func (l *loader) finish() error {
 	for k, e := range l.ix.logs {
 		end, whole := e.contiguous()
@@ -289,7 +295,7 @@ func (l *loader) finish() error {
 	return nil
 }
 
-// lay puts the last mark of a key where it is looked for later.
+// lay enters the last drop or expiry of a key.
 func (l *loader) lay(k logstore.Key, d *grave) {
 	if d.kind == kindExpire && l.ix.logs[k] == nil {
 		x := expiry{gen: d.gen, at: d.at, lo: d.lo, hi: d.hi}
@@ -303,7 +309,8 @@ func (l *loader) lay(k logstore.Key, d *grave) {
 	l.ix.bury(tomb{key: k, gen: d.gen, pos: d.at.pos, lo: d.lo, hi: d.hi}, d.at.seg, false)
 }
 
-// contiguous returns where the bytes from 0 end, and whether that is all there is.
+// contiguous returns the end of the bytes without a hole, and whether that is the end of the
+// log.
 func (e *entry) contiguous() (end int64, whole bool) {
 	for p := range e.pieces {
 		if p.off != end {
@@ -314,8 +321,8 @@ func (e *entry) contiguous() (end int64, whole bool) {
 	return end, true
 }
 
-// cut takes an unsealed log back to its intact beginning; its worker sends the
-// rest again. What follows is voided on disk, since it may come in other pieces.
+// cut shortens an unsealed log to the part before its first hole; the worker sends the rest
+// again. It voids the later records on disk, since the rest may arrive in different pieces.
 func (l *loader) cut(k logstore.Key, e *entry, end int64) error {
 	l.log.Warn("log has a hole; it goes on from there", "log", k, "intact_bytes", end)
 	kept := &entry{gen: e.gen, size: end}

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics are counted with or without a registerer.
+// metrics are counted even without a registerer.
 type metrics struct {
 	reg        prometheus.Registerer
 	bytes      prometheus.Counter
@@ -26,18 +26,18 @@ func newMetrics(reg prometheus.Registerer, s *Store) *metrics {
 	}
 	m := &metrics{
 		reg:        reg,
-		bytes:      counter("appended_bytes_total", "Bytes of build logs that were stored."),
-		expiredLog: counter("expired_logs_total", "Logs that were removed to keep the byte budget."),
-		copied:     counter("copied_bytes_total", "Bytes that were copied forward to reclaim segments."),
-		damage:     counter("damaged_logs_total", "Logs that were found damaged."),
+		bytes:      counter("appended_bytes_total", "Bytes of build logs stored."),
+		expiredLog: counter("expired_logs_total", "Logs removed to stay within the log budget."),
+		copied:     counter("copied_bytes_total", "Bytes copied to reclaim disk space."),
+		damage:     counter("damaged_logs_total", "Logs found damaged."),
 		syncs: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "weir_logstore_sync_seconds", Help: "Time of one group sync.",
+			Name: "weir_logstore_sync_seconds", Help: "Time of one fsync, shared by all waiting logs.",
 			Buckets: prometheus.ExponentialBuckets(0.0001, 3, 10),
 		}),
 		gauges: []prometheus.Collector{
-			gauge("disk_bytes", "Size of the segments.", func() float64 { return float64(s.Usage().DiskBytes) }),
-			gauge("live_bytes", "Bytes of the segments that are needed.", func() float64 { return float64(s.Usage().LiveBytes) }),
-			gauge("budget_bytes", "Byte budget.", func() float64 { return float64(s.opts.BudgetBytes) }),
+			gauge("disk_bytes", "Disk space used by build logs.", func() float64 { return float64(s.Usage().DiskBytes) }),
+			gauge("live_bytes", "Disk space used by logs that still exist.", func() float64 { return float64(s.Usage().LiveBytes) }),
+			gauge("budget_bytes", "Limit for weir_logstore_disk_bytes (--log-budget).", func() float64 { return float64(s.opts.BudgetBytes) }),
 			gauge("logs", "Stored logs.", func() float64 { return float64(s.Usage().Logs) }),
 			gauge("unsealed_logs", "Stored logs that are not complete.", func() float64 { return float64(s.Usage().Unsealed) }),
 		},
@@ -66,7 +66,7 @@ func (m *metrics) expired(n int)       { m.expiredLog.Add(float64(n)) }
 func (m *metrics) copiedBytes(n int64) { m.copied.Add(float64(n)) }
 func (m *metrics) damaged()            { m.damage.Inc() }
 
-// synced measures one sync: call what it returns at the end.
+// synced starts to measure a sync. The returned function ends the measurement.
 func (m *metrics) synced() func() {
 	begun := time.Now()
 	return func() { m.syncs.Observe(time.Since(begun).Seconds()) }

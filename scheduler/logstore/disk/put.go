@@ -25,32 +25,32 @@ func (s *Store) Put(pieces []logstore.Piece) []logstore.Written {
 	return written
 }
 
-// batch is pieces of different logs that share a write.
+// batch is a set of pieces of different logs that share a write.
 type batch struct {
 	store  *Store
 	puts   []put
-	shards uint64 // the logs' shards, a bit for each
+	shards uint64 // a bit for each shard of the logs
 	frames []frame
 }
 
-// put is one piece on its way.
+// put is one piece that is being written.
 type put struct {
 	*logstore.Piece
 	*logstore.Written
 	gen    uint64
-	sealed bool    // the log was before
+	sealed bool    // before this piece
 	size   int64   // of the piece, unpacked
 	added  int64   // how many of its bytes are new
-	fresh  []byte  // these, unless it came packed alone
-	count  int     // of the frames of these
-	frames []frame // those, once they are written
-	whole  bool    // they are the whole log, and its seal is the next frame
+	fresh  []byte  // the new bytes, unless they came only packed
+	count  int     // number of frames for them
+	frames []frame // these frames, once they are written
+	whole  bool    // the piece is the whole log, and the next frame is its seal
 }
 
-// seenKeys are empty sets for gather.
+// seenKeys holds empty sets for gather.
 var seenKeys = sync.Pool{New: func() any { return map[logstore.Key]struct{}{} }}
 
-// gather takes pieces up to the second one of a log, or to what one write takes.
+// gather takes pieces until a log repeats or the write is full.
 func (s *Store) gather(pieces []logstore.Piece, written []logstore.Written) *batch {
 	b := &batch{store: s, puts: make([]put, 0, len(pieces)), frames: make([]frame, 0, 2*len(pieces))}
 	seen := seenKeys.Get().(map[logstore.Key]struct{})
@@ -79,7 +79,7 @@ func (b *batch) run() {
 		b.fail(err)
 		return
 	}
-	for i := range s.shards { // always in this order
+	for i := range s.shards { // always in this order, to avoid a deadlock
 		if b.shards&(1<<i) != 0 {
 			s.shards[i].mu.Lock()
 			defer s.shards[i].mu.Unlock()
@@ -102,7 +102,7 @@ func (b *batch) run() {
 	}
 }
 
-// fail notes the error of a write that was not done.
+// fail sets the error for all pieces of a write that failed.
 func (b *batch) fail(err error) {
 	for i := range b.puts {
 		if p := &b.puts[i]; p.Err == nil {
@@ -111,7 +111,7 @@ func (b *batch) fail(err error) {
 	}
 }
 
-// look finds out how far the logs are.
+// look finds the current end of each log.
 func (b *batch) look() {
 	s := b.store
 	s.mu.Lock()
@@ -127,7 +127,6 @@ func (b *batch) look() {
 	}
 }
 
-// prepare makes the frames of a piece.
 func (b *batch) prepare(p *put) {
 	end := p.Written.End
 	fresh := p.Offset + p.size - end
@@ -171,7 +170,7 @@ func (b *batch) prepare(p *put) {
 	}
 }
 
-// enter puts what was written into the index.
+// enter adds what was written to the index.
 func (b *batch) enter(at place) {
 	s, i := b.store, 0
 	s.mu.Lock()
@@ -192,8 +191,8 @@ func (b *batch) enter(at place) {
 	}
 }
 
-// finish goes on with the running digest of a log that is not whole yet, seals
-// one that is with this piece, and wakes who waits for it.
+// finish updates the log's running digest, or seals the log if this piece completes it, and
+// wakes those who watch it.
 func (b *batch) finish(p *put) {
 	s := b.store
 	if p.Err != nil {
@@ -217,7 +216,7 @@ func (b *batch) finish(p *put) {
 	}
 }
 
-// goOn takes a piece into what is known of its log's bytes.
+// goOn adds a piece to what is known of its log's bytes.
 func (s *Store) goOn(sh *shard, p *put) error {
 	switch {
 	case p.Voucher == 0:
@@ -230,7 +229,7 @@ func (s *Store) goOn(sh *shard, p *put) error {
 	case p.Written.End == 0:
 		sh.keep(p.Key, running{voucher: p.Voucher})
 	case sh.running[p.Key].voucher != p.Voucher:
-		delete(sh.running, p.Key) // its seal digests what is stored
+		delete(sh.running, p.Key) // sealing computes the digest from the stored bytes
 	}
 	return nil
 }

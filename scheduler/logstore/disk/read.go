@@ -10,8 +10,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// located is a record that the index knows, in a segment that stays open until
-// it is released.
+// located is a known record in a segment that stays open until it is released.
 type located struct {
 	record
 	seg *segment
@@ -20,7 +19,8 @@ type located struct {
 
 var (
 	buffers = sync.Pool{New: func() any { return new([headerSize + maxData]byte) }}
-	// A packed record needs room, and what it unpacks to as well.
+	// Reading a packed record takes two buffers: one for the record and one for the unpacked
+	// bytes.
 	packedBuffers = sync.Pool{New: func() any { return new([headerSize + maxStored]byte) }}
 	plainBuffers  = sync.Pool{New: func() any { return new([logpack.MaxBytes]byte) }}
 )
@@ -52,7 +52,7 @@ func (s *Store) readAt(k logstore.Key, p []byte, off int64) (n int, err error) {
 	return n, nil
 }
 
-// readPiece copies from one record what belongs at off.
+// readPiece copies bytes from off on out of one record.
 func (s *Store) readPiece(l located, p []byte, off int64) (int, error) {
 	defer l.seg.release()
 	if l.plain > 0 {
@@ -104,7 +104,7 @@ func (s *Store) PackedAt(k logstore.Key, off int64) (packed []byte, n int64, err
 	return packed, int64(l.plain), nil
 }
 
-// locate finds the piece that holds the byte at off; io.EOF when it is the end.
+// locate returns the piece that holds the byte at off, or io.EOF at the end of the log.
 func (s *Store) locate(k logstore.Key, off int64) (located, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -169,7 +169,7 @@ func (s *Store) readInto(buf []byte, l located) ([]byte, error) {
 	return buf[headerSize:], nil
 }
 
-// markDamaged remembers that a log has lost bytes, and logs it the first time.
+// markDamaged remembers that a log has lost bytes, and writes a log line the first time.
 func (s *Store) markDamaged(l located) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

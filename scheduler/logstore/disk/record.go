@@ -12,8 +12,8 @@ import (
 type kind uint8
 
 const (
-	kindData   kind = 1 + iota // bytes of a log; off is where they belong
-	kindSeal                   // a log is complete; off is its length, the data its digest
+	kindData   kind = 1 + iota // bytes of a log; off is their offset
+	kindSeal                   // the log is complete; off is its length, and the data its digest
 	kindDrop                   // every record of the key up to this generation is void
 	kindExpire                 // the same, and the log is remembered as expired
 	kindVoid                   // a record that was taken back
@@ -23,49 +23,50 @@ const (
 const (
 	headerSize = 48
 	macSize    = 8
-	// maxData is how many bytes of a log one record holds at most, as they are: the
-	// unit that is read and checked at once.
+	// maxData is how many plain bytes of a log a record holds at most. A read always reads and
+	// checks whole records.
 	maxData = 64 << 10
-	// maxStored is how many bytes a record may have. A packed one holds a piece of a
-	// log as the worker packed it.
+	// maxStored is the largest record. A packed record holds a piece exactly as the worker
+	// packed it.
 	maxStored = logpack.MaxBytes
-	// plainShift is where in its offset a packed record has the number of bytes that
-	// it unpacks to.
+	// plainShift is the position, within a packed record's offset field, of the number of
+	// unpacked bytes.
 	plainShift = 40
 )
 
-// headerMark makes a search for the next header in damaged bytes cheap.
+// headerMark makes it cheap to search damaged bytes for the next header.
 var headerMark = [3]byte{'w', 'r', 1}
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// salt is random, one for each segment, and known to nobody else. A build
-// writes what it likes into its log, also the bytes of a forged record; without
-// the salt it cannot make them pass for one where damage makes us search.
+// salt is random for each segment and secret. A build can write anything into its log, even the
+// bytes of a forged record. Without the salt, the forged record fails its check when the store
+// searches damaged bytes.
 type salt [16]byte
 
-// record is the header of what is written to a segment. A key's generation
-// counts its lives: a log that was dropped and copied again has a new one.
+// record is the header of a record. A key's generation grows each time the log is dropped and
+// copied again.
 type record struct {
 	kind   kind
 	key    logstore.Key
 	gen    uint64
 	off    int64
-	plain  uint32 // bytes of the log, if the data is packed; else 0
+	plain  uint32 // bytes of the log if the data is packed, otherwise 0
 	length uint32 // of the data
 	crc    uint32 // of the data
 }
 
 func (r record) size() int64 { return headerSize + int64(r.length) }
 
-// where is a record's offset and, of a packed one, its number of bytes.
+// where returns the offset field: the offset and, if the record is packed, its number of
+// unpacked bytes.
 func (r record) where() uint64 { return uint64(r.off) | uint64(r.plain)<<plainShift }
 
 func fromWhere(w uint64) (off int64, plain uint32) {
 	return int64(w & (1<<plainShift - 1)), uint32(w >> plainShift)
 }
 
-// bytes is how many of the log a record holds.
+// bytes returns how many bytes of the log the record holds.
 func (r record) bytes() uint32 {
 	if r.plain > 0 {
 		return r.plain
@@ -73,7 +74,7 @@ func (r record) bytes() uint32 {
 	return r.length
 }
 
-// encode writes the header for a record at pos of a segment.
+// encode writes the header for position pos of a segment.
 func (r record) encode(h []byte, s *salt, pos uint32) {
 	le := binary.LittleEndian
 	le.PutUint64(h[8:], r.key.Job)
@@ -88,7 +89,7 @@ func (r record) encode(h []byte, s *salt, pos uint32) {
 	copy(h, mac[:])
 }
 
-// decode reads the header of a record at pos; false when it is none.
+// decode reads the header at position pos. It returns false if there is none.
 func decode(h []byte, s *salt, pos uint32) (record, bool) {
 	if len(h) < headerSize || [3]byte(h[45:48]) != headerMark || h[44] == 0 || kind(h[44]) >= kindEnd {
 		return record{}, false
@@ -109,7 +110,7 @@ func decode(h []byte, s *salt, pos uint32) (record, bool) {
 	}, true
 }
 
-// headerMAC ties a header to its segment and its place in it.
+// headerMAC binds a header to its segment and position.
 func headerMAC(h []byte, s *salt, pos uint32) [macSize]byte {
 	var in [len(s) + 8 + headerSize - macSize]byte
 	copy(in[:], s[:])

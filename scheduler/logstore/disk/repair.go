@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// repairPause is how long at least lies between two attempts.
+// repairPause is the shortest time between two attempts.
 const repairPause = time.Second
 
 var errRolledBack = errors.New("an earlier sync failed: what was not durable was taken back, append it again")
@@ -25,8 +25,8 @@ func (s *Store) ready() error {
 	return s.repair(err)
 }
 
-// repair goes back to what was durable when a flush failed, and reads all of it
-// again. It returns cause when it is too early for another attempt.
+// repair returns to what was durable when a flush failed, and reads all of it again. It returns
+// cause if the last attempt was too recent.
 func (s *Store) repair(cause error) error {
 	for i := range s.shards {
 		s.shards[i].mu.Lock()
@@ -36,7 +36,7 @@ func (s *Store) repair(cause error) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.closed || w.broken == nil {
-		return w.usable() // somebody else was quicker
+		return w.usable() // another goroutine has repaired the store
 	}
 	if time.Since(w.tried) < repairPause {
 		return cause
@@ -57,7 +57,7 @@ func (s *Store) repair(cause error) error {
 	return nil
 }
 
-// reload needs every lock.
+// reload must be called with all locks held.
 func (s *Store) reload() error {
 	for _, g := range s.ix.segs {
 		if g.durable >= g.size {
@@ -74,7 +74,7 @@ func (s *Store) reload() error {
 		if err := errors.Join(g.f.Truncate(g.durable), g.f.Datasync()); err != nil {
 			return diskError("truncate segment "+g.path, err)
 		}
-		g.size, g.listing = g.durable, nil // it lists what was cut off
+		g.size, g.listing = g.durable, nil // the listing has lines for what was cut off
 	}
 	ix, active, err := load(s.opts.open, s.opts.Dir, s.opts.Logger)
 	if err != nil {

@@ -8,8 +8,7 @@ import (
 	"github.com/weirbuild/weir/proto/logpack"
 )
 
-// scanWindow is how many bytes of a segment are looked at together; the largest
-// record fits.
+// scanWindow is how much of a segment is in memory at a time. It fits the largest record.
 const scanWindow = 2 * maxStored
 
 // found is a record and its position in the segment.
@@ -18,20 +17,20 @@ type found struct {
 	pos uint32
 }
 
-// damage is a stretch of a segment that holds no record that can be trusted.
+// damage is a part of a segment without a valid record.
 type damage struct {
 	pos, size int64
 }
 
-// scanResult is what a segment holds. What follows end is a torn tail.
+// scanResult is what a segment holds. Bytes after end are a torn tail.
 type scanResult struct {
 	records []found
 	damaged []damage
 	end     int64
 }
 
-// scan reads a whole segment and checks every byte. Damage with records behind
-// it is reported; damage at the end is a write that a crash cut short.
+// scan reads and checks a whole segment. It reports damage between records; damage at the end
+// is a write that a crash cut off.
 func scan(g *segment, size int64) (scanResult, error) {
 	res := scanResult{end: preambleSize}
 	r := bufio.NewReaderSize(io.NewSectionReader(g.f, preambleSize, size-preambleSize), scanWindow)
@@ -54,14 +53,14 @@ func scan(g *segment, size int64) (scanResult, error) {
 			return res, fmt.Errorf("scan segment %s at %d: %w", g.path, pos, err)
 		}
 		if n == 0 {
-			break // the file is shorter than it was a moment ago
+			break // the file has become shorter
 		}
 		pos += int64(n)
 	}
 	return res, nil
 }
 
-// peekRecord returns the record at the reader's position, if a whole one is there.
+// peekRecord returns the record at the reader's position, if it is complete.
 func peekRecord(r *bufio.Reader, g *segment, pos int64) (record, bool, error) {
 	h, err := r.Peek(headerSize)
 	if err != nil {

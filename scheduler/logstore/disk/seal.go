@@ -57,7 +57,7 @@ func sealFrame(k logstore.Key, gen uint64, bytes int64, digest *logstore.Digest)
 	return frame{record{kind: kindSeal, key: k, gen: gen, off: bytes}, digest[:]}
 }
 
-// enterSeal puts a seal into the index. Store.mu is held.
+// enterSeal adds a seal to the index. Store.mu is held.
 func (s *Store) enterSeal(k logstore.Key, gen uint64, at place) {
 	e := s.ix.logs[k]
 	if e == nil { // an empty log
@@ -90,8 +90,7 @@ func (s *Store) Digest(k logstore.Key) (int64, logstore.Digest, error) {
 	return info.Size, d, nil
 }
 
-// digestOf returns the digest of a log of this size; that of a sealed one is in
-// its seal.
+// digestOf returns the digest of a log of this size. For a sealed log it reads the seal.
 func (s *Store) digestOf(sh *shard, k logstore.Key, size int64, sealed bool) (d logstore.Digest, err error) {
 	if !sealed {
 		h, err := s.digest(sh, k, size)

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"sync"
@@ -19,18 +20,20 @@ const (
 	fileMode      = 0o600
 	dirMode       = 0o700
 
-	segmentMagic  = "weirlog\x01"
-	preambleSize  = 32 // magic, salt, checksum, zeros
-	preambleSumAt = 24
+	segmentName    = "weirlog"
+	segmentVersion = 1 // raise it with every change that an earlier program would misread
+	segmentMagic   = segmentName + "\x01"
+	preambleSize   = 32 // magic, salt, checksum, zeros
+	preambleSumAt  = 24
 )
 
-// file is what a segment needs of *os.File.
+// file is the part of *os.File that a segment needs.
 type file interface {
 	ReadAt(p []byte, off int64) (int, error)
 	WriteAt(p []byte, off int64) (int, error)
 	Truncate(size int64) error
 	Datasync() error
-	Begin(off, n int64) // may begin to write these bytes to the disk
+	Begin(off, n int64) // starts to write these bytes to the disk
 	Close() error
 }
 
@@ -45,7 +48,7 @@ func (f osFile) Datasync() error {
 }
 
 func (f osFile) Begin(off, n int64) {
-	_ = unix.SyncFileRange(int(f.Fd()), off, n, unix.SYNC_FILE_RANGE_WRITE) // Datasync does what this does not
+	_ = unix.SyncFileRange(int(f.Fd()), off, n, unix.SYNC_FILE_RANGE_WRITE) // if it fails, Datasync does the work
 }
 
 func openFile(path string, flag int) (file, error) {
@@ -56,37 +59,37 @@ func openFile(path string, flag int) (file, error) {
 	return osFile{f}, nil
 }
 
-// segmentID numbers segments in the order of their making, from 1.
+// segmentID numbers segments from 1, in the order of their creation.
 type segmentID uint32
 
-// place is where a record is; the zero place is nowhere.
+// place is the position of a record. The zero place means none.
 type place struct {
 	seg segmentID
 	pos uint32
 }
 
-// segment is one file of records. The active one grows under the writer's lock;
-// a closed one only loses what it is needed for.
+// segment is one file of records. The active segment grows under the writer's lock. The others
+// never change, except that their records die.
 type segment struct {
 	id   segmentID
 	path string
 	salt salt
 	f    file
 
-	refs  atomic.Int32 // readers; taken while the index is locked
+	refs  atomic.Int32 // readers; increased while the index is locked
 	gone  atomic.Bool  // no longer in the index
 	close sync.Once
 
 	// Guarded by writer.mu.
 	size    int64
-	durable int64    // what the last sync that succeeded covers
-	begun   int64    // the disk has been asked to begin with what is before
-	listing *listing // of all its records; nil: not kept, the segment must be scanned
+	durable int64    // the size that the last successful sync covers
+	begun   int64    // the disk has started to write what is before
+	listing *listing // of all its records; nil: not kept, so the segment must be scanned
 
 	// Guarded by Store.mu.
-	live    int64 // bytes of records that are needed, tombstones of drops not counted
+	live    int64 // bytes of live records, without tombs
 	tombs   []tomb
-	sidecar int64 // its size, 0: not written yet
+	sidecar int64 // its size; 0: not written yet
 	closed  bool
 }
 
@@ -121,7 +124,7 @@ func (g *segment) preamble() []byte {
 	return b
 }
 
-// readPreamble returns the salt; false when the preamble is damaged.
+// readPreamble returns the salt, or false if the preamble is damaged.
 func readPreamble(b []byte) (s salt, ok bool) {
 	if len(b) < preambleSize || string(b[:len(segmentMagic)]) != segmentMagic ||
 		binary.LittleEndian.Uint32(b[preambleSumAt:]) != checksum(b[:preambleSumAt]) {
@@ -130,10 +133,42 @@ func readPreamble(b []byte) (s salt, ok bool) {
 	return salt(b[len(segmentMagic):]), true
 }
 
+// NewerError means that a later release wrote the segment.
+type NewerError struct {
+	Path         string
+	Found, Known int
+}
+
+func (e *NewerError) Error() string {
+	return fmt.Sprintf("%s has format version %d, and this program reads up to version %d: start the weir release that wrote it, or a later one",
+		e.Path, e.Found, e.Known)
+}
+
+// checkVersion returns a *NewerError for a segment of a later version. All versions have the
+// same checksum in the preamble, which tells a later version from damage.
+func checkVersion(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return fmt.Errorf("open segment: %w", err)
+	}
+	b := make([]byte, preambleSize)
+	_, err = io.ReadFull(f, b)
+	_ = f.Close() // it was only read
+	if err != nil {
+		return nil // an unreadable segment is handled later
+	}
+	found := int(b[len(segmentName)])
+	if string(b[:len(segmentName)]) != segmentName || found <= segmentVersion ||
+		binary.LittleEndian.Uint32(b[preambleSumAt:]) != checksum(b[:preambleSumAt]) {
+		return nil
+	}
+	return &NewerError{Path: path, Found: found, Known: segmentVersion}
+}
+
 func (g *segment) String() string { return filepath.Base(g.path) }
 
-// acquire keeps the file open until release, also when the segment is removed
-// meanwhile. Call it while the index is locked.
+// acquire keeps the file open until release, even if the segment is removed meanwhile. The
+// index must be locked.
 func (g *segment) acquire() { g.refs.Add(1) }
 
 func (g *segment) release() {
@@ -151,10 +186,10 @@ func (g *segment) retire() {
 }
 
 func (g *segment) closeFile() {
-	g.close.Do(func() { _ = g.f.Close() }) // nothing is written after the last sync
+	g.close.Do(func() { _ = g.f.Close() }) // all writes were synced
 }
 
-// remove deletes the files for good.
+// remove deletes the segment's files.
 func (g *segment) remove() error {
 	if err := os.Remove(g.path); err != nil {
 		return fmt.Errorf("remove segment: %w", err)

@@ -12,24 +12,25 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// A sidecar lists the records of a closed segment, so that opening the store
-// need not read the logs themselves. It can always be made again.
+// A sidecar lists the records of a closed segment, so that opening the store need not read the
+// logs. It can be rebuilt from the segment.
 const (
 	sidecarMagic    = "weiridx\x01"
 	sidecarPreamble = 40 // magic, salt, size of the segment, number of records
 	sidecarEntry    = 40
 )
 
-// listing is the lines of a sidecar, in pieces: a long one would be copied as it grows.
+// listing holds the lines of a sidecar in pieces, because one long slice would be copied as it
+// grows.
 type listing struct{ pieces [][]byte }
 
-// listingPiece is how many bytes a piece has: whole lines.
+// listingPiece is the size of a piece, in whole lines.
 const listingPiece = 1000 * sidecarEntry
 
 func (l *listing) add(r found) {
 	n := len(l.pieces)
 	if n == 0 || len(l.pieces[n-1]) == listingPiece {
-		room := 16 * sidecarEntry // most segments of a quiet node have few records
+		room := 16 * sidecarEntry // a quiet node's segments have few records
 		if n > 0 {
 			room = listingPiece
 		}
@@ -50,7 +51,7 @@ func appendEntry(b []byte, r found) []byte {
 	return le.AppendUint32(b, uint32(r.kind))
 }
 
-// writeSidecar writes that of a closed, durable segment and returns its size. Without a
+// writeSidecar writes the sidecar of a closed, durable segment and returns its size. Without a
 // listing it scans the segment.
 func writeSidecar(g *segment, size int64, l *listing) (n int64, err error) {
 	if l == nil {
@@ -103,7 +104,7 @@ func (l *listing) writeTo(w io.Writer, s salt, size int64) (n int64, err error) 
 	return n + crc32.Size, err
 }
 
-// errNoSidecar: there is no sidecar that fits the segment; scan it instead.
+// errNoSidecar means that no sidecar matches the segment, so it must be scanned.
 var errNoSidecar = errors.New("no usable segment index")
 
 // readSidecar returns the salt and the records of a segment of this size.

@@ -27,12 +27,12 @@ const (
 
 // Options configures a store.
 type Options struct {
-	Dir          string // made if missing, mode 0700
+	Dir          string // created if missing, with mode 0700
 	SegmentBytes int64  // size at which a segment is closed; 4 KiB to 1 GiB, 0: 64 MiB
 	BudgetBytes  int64  // for all files; at least 4 segments, 0: 10 GiB
 
-	// OnExpire is told which logs were removed to keep the budget. It is called
-	// by Run, between rounds.
+	// OnExpire receives the logs that were removed to stay within the budget. Run calls it
+	// between rounds.
 	OnExpire func(keys []logstore.Key)
 
 	Logger     hclog.Logger          // nil: silent
@@ -65,7 +65,7 @@ func (o Options) check() (Options, error) {
 	return o, nil
 }
 
-// Store is a [logstore.Store] on a directory. Run keeps its size.
+// Store is a [logstore.Store] in a directory. Run keeps it within its budget.
 type Store struct {
 	opts     Options
 	metrics  *metrics
@@ -75,17 +75,17 @@ type Store struct {
 	watchers watchers
 	work     chan struct{} // wakes Run
 	flushes  sync.WaitGroup
-	tidying  sync.Mutex // one round of housekeeping at a time
+	tidying  sync.Mutex // one round at a time
 
 	mu      sync.RWMutex
 	ix      *index
-	copying bool // records are being copied forward
+	copying bool // compaction is copying records
 }
 
 var _ logstore.Store = (*Store)(nil)
 
-// Open reads the directory. Damage is logged and costs only the logs it touches;
-// an error means that the directory cannot be used at all.
+// Open reads the directory. Damage is logged and affects only the damaged logs. An error means
+// that the directory cannot be used at all.
 func Open(o Options) (*Store, error) {
 	o, err := o.check()
 	if err != nil {
@@ -107,7 +107,7 @@ func Open(o Options) (*Store, error) {
 	return s, nil
 }
 
-// lockDir makes sure that no other process uses the directory.
+// lockDir prevents other processes from using the directory.
 func lockDir(dir string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, fileMode)
 	if err != nil {
@@ -119,15 +119,15 @@ func lockDir(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// Sync waits until everything before it is durable. The wait ends with ctx; the
-// work does not.
+// Sync waits until all earlier changes are durable. If ctx ends, the wait ends, but the sync
+// goes on.
 func (s *Store) Sync(ctx context.Context) error {
 	f, err := s.writer.join()
 	if err != nil {
 		if err = s.repair(err); err != nil {
 			return fmt.Errorf("sync log store: %w", err)
 		}
-		// What the failed flush was to cover is gone; the caller must hear of it.
+		// What the failed flush should have covered is lost, so the caller must get an error.
 		return fmt.Errorf("sync log store: %w", errRolledBack)
 	}
 	if f == nil {
@@ -144,7 +144,7 @@ func (s *Store) Sync(ctx context.Context) error {
 	return nil
 }
 
-// rotateFloors is called as a flush begins, with the writer locked.
+// rotateFloors runs when a flush begins, with the writer locked.
 func (s *Store) rotateFloors() *index {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -152,7 +152,7 @@ func (s *Store) rotateFloors() *index {
 	return s.ix
 }
 
-// clearFloors is called when it has succeeded.
+// clearFloors runs when the flush has succeeded.
 func (s *Store) clearFloors(ix *index) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -211,8 +211,8 @@ func (s *Store) Usage() logstore.Usage {
 	return u
 }
 
-// Close makes everything durable, waits for what is under way and closes the
-// files. End Run first.
+// Close makes everything durable, waits for running calls and closes the files. Run must have
+// ended.
 func (s *Store) Close() error {
 	s.tidying.Lock()
 	defer s.tidying.Unlock()
@@ -234,7 +234,7 @@ func (s *Store) Close() error {
 	return errors.Join(err, s.lock.Close())
 }
 
-// wake sends without waiting to a channel of one.
+// wake sends to a channel with a buffer of one, without waiting.
 func wake(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:

@@ -6,9 +6,9 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// tomb is a drop that must be remembered while a segment from lo to hi, other
-// than its own, may still hold records that it voids: else they would be taken
-// for a log when the store is opened again.
+// tomb is a drop that must be kept as long as another segment from lo to hi may hold records
+// that it voids. Otherwise these records would become a log again when the store is next
+// opened.
 type tomb struct {
 	key    logstore.Key
 	gen    uint64
@@ -16,8 +16,8 @@ type tomb struct {
 	lo, hi segmentID
 }
 
-// bury keeps a drop that was written to seg for as long as it is needed. Where
-// records were copied there may be some that the index does not know.
+// bury keeps a drop that was written to seg for as long as it is needed. While compaction
+// copies records, there may be copies that the index does not know.
 func (ix *index) bury(t tomb, seg segmentID, copying bool) {
 	if copying {
 		t.lo, t.hi = widen(t.lo, t.hi, seg)
@@ -30,12 +30,12 @@ func (ix *index) bury(t tomb, seg segmentID, copying bool) {
 	}
 }
 
-// pruneTombs forgets the drops in a segment that are not needed any more.
+// pruneTombs forgets a segment's drops that are no longer needed.
 func (ix *index) pruneTombs(g *segment) {
 	g.tombs = slices.DeleteFunc(g.tombs, func(t tomb) bool { return !ix.stillNeeded(t, g.id) })
 }
 
-// widen extends a range of segments; 0 to 0 is the empty one.
+// widen extends a range of segments. The range from 0 to 0 is empty.
 func widen(lo, hi, id segmentID) (segmentID, segmentID) {
 	if id == 0 {
 		return lo, hi
@@ -46,7 +46,7 @@ func widen(lo, hi, id segmentID) (segmentID, segmentID) {
 	return min(lo, id), max(hi, id)
 }
 
-// stillNeeded reports whether a segment may hold what the tomb voids.
+// stillNeeded reports whether a segment may hold records that the tomb voids.
 func (ix *index) stillNeeded(t tomb, own segmentID) bool {
 	if t.lo == 0 {
 		return false
@@ -67,8 +67,8 @@ func (ix *index) stillNeeded(t tomb, own segmentID) bool {
 	return false
 }
 
-// holds reports whether a record is what the index knows, at m.from. Drops are
-// not asked about: a segment lists its own.
+// holds reports whether the index has a record at m.from. It does not know drops, which each
+// segment lists itself.
 func (ix *index) holds(m move) bool {
 	switch e := ix.logs[m.key]; m.kind {
 	case kindData:
@@ -87,7 +87,7 @@ func (ix *index) holds(m move) bool {
 	}
 }
 
-// moved points the index to a durable copy, unless the record is not needed now.
+// moved changes the index to a durable copy, if the record is still live.
 func (ix *index) moved(m move) {
 	if !ix.holds(m) {
 		return
@@ -107,7 +107,7 @@ func (ix *index) moved(m move) {
 	ix.need(m.to, m.size())
 }
 
-// movedTombs hands the drops of a segment over to the copies of them.
+// movedTombs moves a segment's drops to their copies.
 func (ix *index) movedTombs(g *segment, moves []move) {
 	to := make(map[uint32]place, len(moves))
 	for _, m := range moves {

@@ -6,7 +6,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// watchers are those who wait for a log to change.
+// watchers are the callers that wait for logs to change.
 type watchers struct {
 	mu   sync.Mutex
 	keys map[logstore.Key]map[chan struct{}]struct{}

@@ -12,60 +12,60 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// opener opens a segment's file; tests put one in between that fails.
+// opener opens a segment's file. Tests replace it to make writes fail.
 type opener func(path string, flag int) (file, error)
 
 // maxBatch is how many bytes of a log one write takes at most.
 const maxBatch = 1 << 20
 
-// beginBytes is how much is written before the disk begins with it, whether or not
-// somebody waits: a large log would else go to disk all at once when it is sealed, and
-// the Raft log's writes with it.
+// beginBytes is how much is written before the disk starts to write it, even if nobody waits.
+// Otherwise a large log would reach the disk all at once when it is sealed, and delay the Raft
+// log's writes.
 const beginBytes = 2 << 20
 
-// After a flush the disk belongs to others, the Raft log first of all, for so many
-// times as long as the flush took: nobody waits for a log to be durable but its
-// worker, and the next flush then serves more of them.
+// After a flush, the writer leaves the disk to others, above all the Raft log, for restTimes as
+// long as the flush took. Only workers wait for logs to be durable, and the next flush then
+// serves more of them.
 const (
 	restTimes = 4
 	maxRest   = 20 * time.Millisecond
 )
 
-// writer appends records to the active segment. What it wrote can be read at
-// once and is durable after a flush.
+// writer appends records to the active segment. They can be read at once, and are durable after
+// a flush.
 //
-// Locks are taken in the order shard, writer, Store.mu.
+// Lock order: shard, writer, Store.mu.
 type writer struct {
 	store *Store
 
 	mu      sync.Mutex
 	active  *segment
 	dirty   []*segment  // written to since the last flush began
-	newDir  bool        // a segment was made since then
-	running *flush      // under way
-	resting bool        // since the last flush
-	next    *flush      // begins when running has ended and the rest is over, nil: nobody asked
-	broken  error       // a flush failed: nothing is written until repair has succeeded
-	failed  atomic.Bool // the same, to be asked without the lock
-	tried   time.Time   // the last attempt to repair
+	newDir  bool        // a segment was created since then
+	running *flush      // nil: none runs
+	resting bool        // waits before the next flush
+	next    *flush      // begins after running and the rest; nil: nobody asked for it
+	broken  error       // a flush failed: nothing is written until repair succeeds
+	failed  atomic.Bool // the same, readable without the lock
+	tried   time.Time   // when repair last ran
 	closed  bool
 	buf     []byte
 }
 
-// flush is one round of making things durable, shared by all who wait for it.
+// flush makes records durable, for all callers that wait for it.
 type flush struct {
 	done chan struct{}
 	err  error // set before done is closed
 }
 
-// frame is a record to be written, with its data.
+// frame is a record to write, with its data.
 type frame struct {
 	record
 	data []byte
 }
 
-// write appends frames next to each other and returns the place of the first;
-// the others follow it without a gap. Nothing is written when it fails.
+// write appends frames without a gap and returns the place of the first. If it fails, nothing
+// was written.
 func (w *writer) write(frames ...frame) (place, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -89,8 +89,7 @@ func (w *writer) write(frames ...frame) (place, error) {
 		w.buf = append(w.buf, f.data...)
 	}
 	if _, err := g.f.WriteAt(w.buf, g.size); err != nil {
-		// The next write goes to the same place; what was written of this one is
-		// cut off for the case that there is none.
+		// The next write starts at the same position. The truncation matters if there is none.
 		return place{}, diskError("write to segment "+g.path, errors.Join(err, g.f.Truncate(g.size)))
 	}
 	at := place{g.id, uint32(g.size)}
@@ -106,7 +105,7 @@ func (w *writer) write(frames ...frame) (place, error) {
 	return at, nil
 }
 
-// list notes what has been written to the end of a segment, for its sidecar.
+// list adds what was written to the end of a segment to its listing.
 func (g *segment) list(frames []frame) {
 	if g.listing == nil {
 		return
@@ -125,7 +124,7 @@ func (w *writer) usable() error {
 	return w.broken
 }
 
-// makeRoom closes the active segment when it is full and begins another.
+// makeRoom closes the active segment when it is full, and begins another.
 func (w *writer) makeRoom(size int64) error {
 	if w.active != nil && (w.active.size+size <= w.store.opts.SegmentBytes || w.active.size == preambleSize) {
 		return nil
@@ -149,8 +148,7 @@ func (w *writer) makeRoom(size int64) error {
 	return nil
 }
 
-// join returns the flush that covers everything written so far, nil when all of
-// it is durable.
+// join returns the flush that covers everything written so far, or nil if all of it is durable.
 func (w *writer) join() (*flush, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -174,7 +172,7 @@ func (w *writer) joinLocked() *flush {
 	return f
 }
 
-// target is a segment and how much of it a flush covers.
+// target is a segment, and how much of it a flush covers.
 type target struct {
 	seg  *segment
 	size int64
@@ -198,7 +196,7 @@ func (w *writer) start() {
 	})
 }
 
-// rested begins the flush that was asked for since the last one.
+// rested begins the flush that callers asked for during the rest.
 func (w *writer) rested() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -223,15 +221,14 @@ func (w *writer) datasync(targets []target, newDir bool) error {
 	return nil
 }
 
-// finish ends a flush.
 func (w *writer) finish(f *flush, targets []target, ix *index) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	defer close(f.done)
 	w.running, w.resting = nil, true
 	if f.err != nil {
-		// The kernel has forgotten which pages it could not write: what it shows
-		// of them is not what the disk has. Only what was durable can be trusted.
+		// The kernel forgets which pages it could not write, so what it shows of them may not
+		// be on the disk. Only what was durable before can be trusted.
 		w.broken = f.err
 		w.failed.Store(true)
 		if w.next != nil {
@@ -247,7 +244,7 @@ func (w *writer) finish(f *flush, targets []target, ix *index) {
 	w.store.clearFloors(ix)
 }
 
-// diskError says what failed, and recognisably so when there is no room.
+// diskError adds what failed. It returns ErrFull if the disk is full.
 func diskError(what string, err error) error {
 	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
 		return fmt.Errorf("%s: %w: %w", what, logstore.ErrFull, err)

@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// Bench measures what a scheduler node does: many small logs, each appended,
-// sealed and synced by a caller of its own, and one large log written and read.
+// Bench measures what a scheduler node does: it stores many small logs, each appended, sealed
+// and synced by its own caller, and writes and reads one large log.
 func Bench(b *testing.B, m Maker) {
 	b.Run("logs of 1 KB, 64 at once", func(b *testing.B) { benchSmall(b, m, 64) })
 	b.Run("logs of 1 KB, 1024 at once", func(b *testing.B) { benchSmall(b, m, 1024) })
@@ -59,7 +59,7 @@ func benchSmall(b *testing.B, m Maker, callers int) {
 
 const chunk = 256 << 10
 
-// benchWrite appends chunks as a worker ships them; a sync covers 4 MiB.
+// benchWrite appends chunks as a worker sends them, with a sync every 4 MiB.
 func benchWrite(b *testing.B, m Maker, logs int) {
 	s := benchStore(b, m)
 	text := Text(Key(1), chunk)

@@ -44,8 +44,7 @@ func testConcurrency(t *testing.T, m Maker) {
 	}
 }
 
-// lifecycle writes a log in pieces, syncs, seals and reads it, and drops every
-// third one.
+// lifecycle writes a log in pieces, syncs, seals and reads it. It drops every third log.
 func lifecycle(t *testing.T, s logstore.Store, k logstore.Key) error {
 	text := Text(k, int(k.Job*37)%5000)
 	for part := range slices.Chunk(text, 700) {

@@ -10,10 +10,10 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// Key makes a key of a job's first attempt.
+// Key returns the key of a job's first attempt.
 func Key(job uint64) logstore.Key { return logstore.Key{Job: job, Attempt: 1} }
 
-// Text returns n bytes that differ from log to log and from place to place.
+// Text returns n bytes that differ between logs and between positions.
 func Text(k logstore.Key, n int) []byte {
 	r := rand.New(rand.NewPCG(k.Job, uint64(k.Attempt)))
 	b := make([]byte, n)

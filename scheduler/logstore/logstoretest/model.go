@@ -11,13 +11,13 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// modelLog is what a log should be.
+// modelLog is the expected state of a log.
 type modelLog struct {
 	text   []byte
 	sealed bool
 }
 
-// model does to a map what it does to a store, and compares.
+// model applies each command to a store and to a map, and compares the results.
 type model struct {
 	t    *testing.T
 	m    Maker
@@ -99,7 +99,7 @@ func (x *model) append(k logstore.Key) {
 	}
 }
 
-// put appends by one of the two ways.
+// put appends with Append or Put.
 func (x *model) put(k logstore.Key, offset int64, data []byte) (int64, error) {
 	if x.r.IntN(2) == 0 {
 		return x.s.Append(k, offset, data)

@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// testPut puts pieces of all kinds at once; each must get its own answer.
+// testPut puts pieces of all kinds at once. Each must get its own answer.
 func testPut(t *testing.T, m Maker) {
 	s := open(t, m)
 	text := func(n uint64, size int) []byte { return Text(Key(n), size) }
@@ -69,12 +69,11 @@ func testPut(t *testing.T, m Maker) {
 	}
 }
 
-// testPacked puts pieces that came packed: the log reads as it was before, and
-// the store takes less room for it.
+// testPacked puts packed pieces. The log must read as the original text and take less space.
 func testPacked(t *testing.T, m Maker) {
 	dir := t.TempDir()
 	s := m.Open(t, dir)
-	text := bytes.Repeat(Text(Key(1), 500), 2000) // a megabyte
+	text := bytes.Repeat(Text(Key(1), 500), 2000) // 1 MB
 	digest := sha256.Sum256(text)
 	cuts := []int{0, 100, 10_100, 150_000, 150_001, 400_000, 600_000, 800_000, len(text)}
 	var packed int
@@ -102,7 +101,7 @@ func testPacked(t *testing.T, m Maker) {
 			t.Fatalf("piece %d: %v", i, w[0].Err)
 		}
 	}
-	for range 2 { // the second time, opened again
+	for range 2 { // the second time after reopening
 		Want(t, s, Key(1), text)
 		Want(t, s, Key(2), half)
 		if n := wantPacked(t, s, Key(1), text); n != packed {
@@ -133,8 +132,8 @@ func testPacked(t *testing.T, m Maker) {
 	}
 }
 
-// testVoucher seals logs that came packed alone: on the word of who sent all of them,
-// and else only if they fit.
+// testVoucher seals logs whose pieces were only packed. If one voucher sent the whole log, its
+// digest is trusted; otherwise it must match.
 func testVoucher(t *testing.T, m Maker) {
 	dir := t.TempDir()
 	s := m.Open(t, dir)
@@ -156,7 +155,7 @@ func testVoucher(t *testing.T, m Maker) {
 	for _, c := range []struct {
 		what          string
 		first, second uint64
-		again         int // bytes that the second piece repeats
+		again         int // how many bytes the second piece repeats
 		reopen        bool
 		trusted       bool
 	}{

@@ -1,6 +1,5 @@
-// Package logstoretest is one suite for every implementation of
-// logstore.Store. It promises to find an implementation that loses, mixes up or
-// invents bytes, also over restarts; it does not look at how they are stored.
+// Package logstoretest tests implementations of [logstore.Store]. It finds stores that lose,
+// mix up or invent bytes, also after a restart. How they store the bytes does not matter.
 package logstoretest
 
 import (
@@ -20,10 +19,10 @@ const deadline = 30 * time.Second
 
 // Maker opens stores of one implementation.
 type Maker struct {
-	// Open opens the store in a directory, made by the test, that may hold what
-	// an earlier one left. The suite closes it.
+	// Open opens the store in a directory that the test created. The directory may hold an
+	// earlier store's files. The suite closes the store.
 	Open func(t testing.TB, dir string) logstore.Store
-	// Tidy does a round of housekeeping, nil: there is none.
+	// Tidy runs one round of housekeeping; nil: there is none.
 	Tidy func(t testing.TB, s logstore.Store)
 }
 
@@ -266,7 +265,7 @@ func testReopen(t *testing.T, m Maker) {
 	dir := t.TempDir()
 	s := m.Open(t, dir)
 	text := Text(Key(1), 200_000)
-	for i := range 10 { // a restart between any two appends changes nothing
+	for i := range 10 { // a restart between two appends changes nothing
 		if end, err := s.Append(Key(1), int64(i*20_000), text[i*20_000:(i+1)*20_000]); err != nil || end != int64(i+1)*20_000 {
 			t.Fatalf("append %d: %d, %v", i, end, err)
 		}
@@ -306,7 +305,7 @@ func testWatch(t *testing.T, m Maker) {
 			t.Fatalf("%s woke nobody", what)
 		}
 	}
-	for range 3 { // nobody listens meanwhile: one value stays
+	for range 3 { // nobody receives meanwhile, so one value stays
 		if _, err := s.Append(k, 0, []byte("x")); err != nil {
 			t.Fatal(err)
 		}
@@ -350,7 +349,7 @@ func testKeys(t *testing.T, m Maker) {
 		t.Errorf("keys: %v", have)
 	}
 	for range s.Keys() {
-		break // ranging may end early
+		break // a caller may stop early
 	}
 	if u := s.Usage(); u.Logs != 51 || u.Unsealed != 1 || u.Expired != 0 || u.LiveBytes < 5004 || u.DiskBytes < u.LiveBytes {
 		t.Errorf("usage: %+v", u)

@@ -14,11 +14,11 @@ import (
 	"github.com/weirbuild/weir/scheduler/state"
 )
 
-// patience is how long a test waits for a node that should be there at once.
-const patience = 30 * time.Second
+// testTimeout is how long a test waits for a node that should be there at once.
+const testTimeout = 30 * time.Second
 
-// Start runs a cluster of one node until the test ends, and returns it in
-// office. lead is called for the term; nil does nothing.
+// Start runs a cluster of one node until the test ends, and returns its
+// store once it leads. lead is called for the term; nil does nothing.
 func Start(t testing.TB, lead func(s *state.Store, term context.Context) error) *state.Store {
 	t.Helper()
 	s, stop := Run(t, t.TempDir(), lead)
@@ -27,7 +27,7 @@ func Start(t testing.TB, lead func(s *state.Store, term context.Context) error) 
 }
 
 // Run runs a cluster of one node over a data directory until stop is called, and
-// returns it in office.
+// returns it as the leader.
 func Run(t testing.TB, dir string, lead func(s *state.Store, term context.Context) error) (s *state.Store, stop func()) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -43,10 +43,10 @@ func Run(t testing.TB, dir string, lead func(s *state.Store, term context.Contex
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	office, ended := make(chan struct{}, 16), make(chan error, 1)
+	leading, ended := make(chan struct{}, 16), make(chan error, 1)
 	go func() {
-		ended <- s.Run(ctx, func(term context.Context) error {
-			office <- struct{}{}
+		ended <- s.Run(ctx, nil, func(term context.Context) error {
+			leading <- struct{}{}
 			if lead == nil {
 				<-term.Done()
 				return nil
@@ -62,13 +62,13 @@ func Run(t testing.TB, dir string, lead func(s *state.Store, term context.Contex
 		_ = listener.Close()
 	}
 	select {
-	case <-office:
+	case <-leading:
 		return s, stop
 	case err := <-ended:
 		t.Fatalf("node: %v", errors.Join(err, listener.Close()))
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		cancel()
-		t.Fatal("the node is not in office")
+		t.Fatal("the node does not lead")
 	}
 	return nil, nil
 }

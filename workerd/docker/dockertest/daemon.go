@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// patience is how long an engine may take to begin or to end.
-const patience = time.Minute
+// engineTimeout is how long an engine may take to begin or to end.
+const engineTimeout = time.Minute
 
 // end tells a daemon to end, and waits for that.
 func end(t testing.TB, cmd *exec.Cmd, log func() string) {
@@ -25,7 +25,7 @@ func end(t testing.TB, cmd *exec.Cmd, log func() string) {
 	}()
 	select {
 	case <-ended:
-	case <-time.After(patience):
+	case <-time.After(engineTimeout):
 		t.Errorf("%s does not end\n%s", cmd.Path, log())
 		_ = cmd.Process.Kill() // it may have ended now
 		<-ended
@@ -45,8 +45,8 @@ func until(t testing.TB, what string, holds func() bool, log func() string) {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
 	for began := time.Now(); !holds(); <-tick.C {
-		if time.Since(began) > patience {
-			t.Fatalf("waited %v for %s\n%s", patience, what, log())
+		if time.Since(began) > engineTimeout {
+			t.Fatalf("waited %v for %s\n%s", engineTimeout, what, log())
 		}
 	}
 }

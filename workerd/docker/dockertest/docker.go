@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -26,6 +27,8 @@ type Docker struct {
 	t       testing.TB
 	dockerd string
 	root    string
+	network int // a file descriptor of its namespace
+	more    string
 	cmd     *exec.Cmd
 }
 
@@ -74,78 +77,94 @@ func plugin(t testing.TB, program string) (config string) {
 }
 
 // StartDocker runs Docker's daemon until the test's end. The registry is served to it,
-// also in the place of Docker Hub.
-func StartDocker(t testing.TB, r Release, registry http.Handler) *Docker {
+// also in the place of Docker Hub, and to the test under the same address. more are further
+// fields of the daemon's configuration, each after a comma.
+func StartDocker(t testing.TB, r Release, registry http.Handler, more string) *Docker {
 	t.Helper()
 	enginetest.NeedRoot(t)
 	dir := r.dir(t)
-	d := &Docker{t: t, Bin: filepath.Join(dir, "usr/bin"), dockerd: filepath.Join(dir, "usr/sbin/dockerd"), root: t.TempDir()}
+	d := &Docker{t: t, Bin: filepath.Join(dir, "usr/bin"), dockerd: filepath.Join(dir, "usr/sbin/dockerd"), root: t.TempDir(), more: more}
 	d.Host = "unix://" + filepath.Join(d.root, "docker.sock")
-	listener, err := d.start()
+	outside, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(d.stop)
+	d.Registry = outside.Addr().String()
+	inside, err := d.enclose()
+	if err != nil {
+		t.Fatal(errors.Join(err, outside.Close()))
+	}
+	t.Cleanup(func() { _ = unix.Close(d.network) }) // it is open
 	server := &http.Server{Handler: registry}
-	served := make(chan struct{})
-	go func() { // ends with the server
-		defer close(served)
-		_ = server.Serve(listener)
-	}()
+	var served sync.WaitGroup
+	for _, listener := range []net.Listener{inside, outside} {
+		served.Go(func() { _ = server.Serve(listener) }) // ends with the server
+	}
 	t.Cleanup(func() {
-		_ = server.Close() // only its listener could fail
-		<-served
+		_ = server.Close() // only its listeners could fail
+		served.Wait()
 	})
+	d.Start()
+	t.Cleanup(d.Stop)
+	return d
+}
+
+// enclose makes the daemon's network namespace, and listens there.
+func (d *Docker) enclose() (listener net.Listener, err error) {
+	err = apart(func() error {
+		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
+			return fmt.Errorf("make network namespace: %w", err)
+		}
+		if out, err := exec.Command("ip", "link", "set", "lo", "up").CombinedOutput(); err != nil {
+			return fmt.Errorf("ip link set lo up: %w: %s", err, out)
+		}
+		var err error
+		if d.network, err = unix.Open("/proc/thread-self/ns/net", unix.O_RDONLY|unix.O_CLOEXEC, 0); err != nil {
+			return fmt.Errorf("open network namespace: %w", err)
+		}
+		listener, err = net.Listen("tcp", d.Registry)
+		return err
+	})
+	return listener, err
+}
+
+// apart does something on a thread of its own, which ends with it.
+func apart(do func() error) error {
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread() // it is in another namespace for good
+		done <- do()
+	}()
+	return <-done
+}
+
+// Start starts the daemon, again after Stop.
+func (d *Docker) Start() {
+	d.t.Helper()
+	err := apart(func() error {
+		if err := unix.Setns(d.network, unix.CLONE_NEWNET); err != nil {
+			return fmt.Errorf("enter network namespace: %w", err)
+		}
+		return d.launch()
+	})
+	if err != nil {
+		d.t.Fatal(err)
+	}
 	d.until("dockerd to answer", func() bool {
 		c := exec.Command(filepath.Join(d.Bin, "docker"), "version")
 		c.Env = []string{"DOCKER_HOST=" + d.Host}
 		return c.Run() == nil
 	})
-	return d
-}
-
-// start starts the daemon in a new network namespace, and listens there.
-func (d *Docker) start() (net.Listener, error) {
-	type result struct {
-		listener net.Listener
-		err      error
-	}
-	done := make(chan result)
-	go func() {
-		runtime.LockOSThread() // it is in another namespace for good: it ends with this goroutine
-		l, err := d.startHere()
-		done <- result{l, err}
-	}()
-	r := <-done
-	return r.listener, r.err
-}
-
-func (d *Docker) startHere() (net.Listener, error) {
-	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-		return nil, fmt.Errorf("make network namespace: %w", err)
-	}
-	if out, err := exec.Command("ip", "link", "set", "lo", "up").CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("ip link set lo up: %w: %s", err, out)
-	}
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return nil, err
-	}
-	d.Registry = listener.Addr().String()
-	if err := d.launch(); err != nil {
-		return nil, errors.Join(err, listener.Close())
-	}
-	return listener, nil
 }
 
 func (d *Docker) launch() error {
-	log, err := os.Create(filepath.Join(d.root, "log"))
+	log, err := os.OpenFile(filepath.Join(d.root, "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
 	defer log.Close()
 	config := filepath.Join(d.root, "daemon.json")
-	text := fmt.Sprintf(`{"registry-mirrors": ["http://%s"], "experimental": true}`, d.Registry)
+	text := fmt.Sprintf(`{"registry-mirrors": ["http://%s"], "experimental": true%s}`, d.Registry, d.more)
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		return err
 	}
@@ -156,9 +175,14 @@ func (d *Docker) launch() error {
 	return d.cmd.Start()
 }
 
-func (d *Docker) stop() {
+// Stop ends the daemon.
+func (d *Docker) Stop() {
 	d.t.Helper()
+	if d.cmd == nil {
+		return
+	}
 	end(d.t, d.cmd, d.log)
+	d.cmd = nil
 }
 
 // Root is the directory of all that the daemon keeps.

@@ -1,6 +1,6 @@
-// Package copystore keeps trees as plain directories: each is a copy of its base,
-// and shares the files that its step did not touch with it by hard links. It
-// works on any file system, and costs a copy of the base for each step.
+// Package copystore stores trees as plain directories. A tree is a copy of its base; hard links
+// share the files that its step did not change. This works on every file system, but each step
+// costs a copy of its base.
 package copystore
 
 import (
@@ -14,20 +14,20 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/obuilder"
-	"github.com/weirbuild/weir/workerd/obuilder/depot"
-	"github.com/weirbuild/weir/workerd/obuilder/spec"
+	"github.com/weirbuild/weir/workerd/obuilder/layerstore"
 	"github.com/weirbuild/weir/workerd/obuilder/tree"
 )
 
 // Store is an open store.
-type Store struct{ *depot.Depot }
+type Store struct{ *layerstore.Store }
 
 var _ obuilder.Store = (*Store)(nil)
 
-// Open opens the store in the directory root, and makes it when it is missing.
+// Open opens the store in the directory root, and creates it if it is missing.
 func Open(root string) (*Store, error) {
-	d, err := depot.Open(root)
+	d, err := layerstore.Open(root)
 	if err != nil {
 		return nil, err
 	}
@@ -58,14 +58,14 @@ func (s *Store) Create(id, base string) (obuilder.Draft, error) {
 type draft struct {
 	store    *Store
 	id       string
-	base     string // the directory of its base
+	base     string // directory of its base
 	work, fs string
 	copied   map[string]stamp
-	last     stamp // of the copies
+	last     stamp // of the last copies
 }
 
-// stamp tells whether a file was touched: no change leaves its ctime alone, once the
-// clock has ticked. A new file may have the number of one that was removed.
+// stamp tells whether a file was changed. Every change gives a file a new ctime, once the clock
+// has moved on. The inode alone is not enough, because a new file may reuse one.
 type stamp struct {
 	ino   uint64
 	ctime unix.Timespec
@@ -85,8 +85,8 @@ func (d *draft) note(path, copied string) error {
 	return err
 }
 
-// tick waits until what changes gets a later time than the copies: some milliseconds,
-// a second on some file systems.
+// tick waits until changes get a later time than the copies. That takes milliseconds, or a
+// second on some file systems.
 func (d *draft) tick() error {
 	clock := filepath.Join(d.work, "clock")
 	if err := os.WriteFile(clock, nil, 0o600); err != nil {
@@ -98,7 +98,7 @@ func (d *draft) tick() error {
 			return err
 		}
 		time.Sleep(time.Millisecond)
-		if err := os.Chmod(clock, 0o600); err != nil { // which sets its time
+		if err := os.Chmod(clock, 0o600); err != nil { // this sets its time
 			return err
 		}
 	}
@@ -106,7 +106,7 @@ func (d *draft) tick() error {
 
 func (d *draft) Dir() string { return d.fs }
 
-// Commit shares the untouched files with the base and keeps the tree.
+// Commit links unchanged files to those of the base, and keeps the tree.
 func (d *draft) Commit() error {
 	for path, before := range d.copied {
 		if err := d.share(path, before); err != nil {
@@ -119,7 +119,7 @@ func (d *draft) Commit() error {
 	return os.RemoveAll(d.work)
 }
 
-// share puts the base's own file in the place of an untouched copy.
+// share replaces an unchanged copy by a link to the base's file.
 func (d *draft) share(path string, before stamp) error {
 	file := filepath.Join(d.fs, path)
 	now, err := stampOf(file)
@@ -132,7 +132,7 @@ func (d *draft) share(path string, before stamp) error {
 	shared := filepath.Join(d.work, "shared")
 	err = os.Link(filepath.Join(d.base, path), shared)
 	if errors.Is(err, syscall.EMLINK) {
-		return nil // the file has as many names as it can: keep the copy
+		return nil // the file has the maximum number of links: keep the copy
 	}
 	if err != nil {
 		return err
@@ -140,7 +140,7 @@ func (d *draft) share(path string, before stamp) error {
 	return d.swap(shared, file)
 }
 
-// swap renames over a file and leaves its directory's time as it was.
+// swap renames a file over another, and restores the directory's time.
 func (d *draft) swap(shared, file string) error {
 	var parent unix.Stat_t
 	dir := filepath.Dir(file)
@@ -169,8 +169,8 @@ func (v view) Dir() string  { return string(v) }
 func (v view) Close() error { return nil }
 
 // Cache implements obuilder.Store.
-func (s *Store) Cache(name string, owner spec.User) (obuilder.Draft, error) {
-	c, version, layers, err := s.Depot.Cache(name)
+func (s *Store) Cache(scope, name string, owner spec.User) (obuilder.Draft, error) {
+	c, version, layers, err := s.Store.Cache(scope, name)
 	if err != nil {
 		return nil, err
 	}
@@ -195,7 +195,7 @@ func (s *Store) Cache(name string, owner spec.User) (obuilder.Draft, error) {
 
 // cacheDraft is a private copy of a cache.
 type cacheDraft struct {
-	cache    *depot.Cache
+	cache    *layerstore.Cache
 	name     string
 	version  int
 	work, fs string

@@ -1,5 +1,5 @@
-// Package enginetest has what tests of the build engine need: real parts, or a
-// skip that says what is missing. With WEIR_NO_SKIP set, as in CI, it fails instead.
+// Package enginetest provides the real programs and images that tests of the build engine need.
+// If something is missing, it skips the test or, with WEIR_NO_SKIP as in CI, fails it.
 package enginetest
 
 import (
@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/google/go-containerregistry/pkg/name"
@@ -21,7 +22,7 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder/fetchtest"
 )
 
-// NeedRoot ends a test that is not root's.
+// NeedRoot skips a test that does not run as root.
 func NeedRoot(t testing.TB) {
 	t.Helper()
 	if os.Getuid() != 0 {
@@ -29,7 +30,7 @@ func NeedRoot(t testing.TB) {
 	}
 }
 
-// Need ends a test where a program is missing, and gives its path.
+// Need returns the path of a program, and skips the test if it is missing.
 func Need(t testing.TB, program, pkg string) string {
 	t.Helper()
 	path, err := exec.LookPath(program)
@@ -39,7 +40,7 @@ func Need(t testing.TB, program, pkg string) string {
 	return path
 }
 
-// Missing ends a test because of what is missing.
+// Missing skips a test and says what is missing.
 func Missing(t testing.TB, what string) {
 	t.Helper()
 	if os.Getenv("WEIR_NO_SKIP") != "" {
@@ -48,7 +49,7 @@ func Missing(t testing.TB, what string) {
 	t.Skip(what)
 }
 
-// busybox are the entries of an image with the busybox program in it.
+// busybox returns the entries of an image that contains busybox.
 func busybox(t testing.TB) []fetchtest.Entry {
 	t.Helper()
 	program := Need(t, "busybox", "busybox-static")
@@ -73,12 +74,23 @@ func busybox(t testing.TB) []fetchtest.Entry {
 	return entries
 }
 
-// Busybox is a base image with a shell. Its commands are in /bin.
-func Busybox(t testing.TB) v1.Image {
-	return fetchtest.Image(t, []string{"PATH=/bin", "ORIGIN=busybox"}, busybox(t))
+var packed struct {
+	sync.Mutex
+	image v1.Image
 }
 
-// ServeBusybox runs a registry that has library/busybox, and gives its address.
+// Busybox returns a base image with a shell and its commands in /bin. All tests share it.
+func Busybox(t testing.TB) v1.Image {
+	t.Helper()
+	packed.Lock()
+	defer packed.Unlock()
+	if packed.image == nil {
+		packed.image = fetchtest.Image(t, []string{"PATH=/bin", "ORIGIN=busybox"}, busybox(t))
+	}
+	return packed.image
+}
+
+// ServeBusybox runs a registry with the image library/busybox, and returns its address.
 func ServeBusybox(t testing.TB) (host string) {
 	t.Helper()
 	s := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))
@@ -94,7 +106,7 @@ func ServeBusybox(t testing.TB) (host string) {
 	return host
 }
 
-// BusyboxTree is the same image as a tree in a directory of the test's.
+// BusyboxTree returns a temporary directory with the same image as a tree.
 func BusyboxTree(t testing.TB) string {
 	t.Helper()
 	dir := t.TempDir()

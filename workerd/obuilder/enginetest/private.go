@@ -15,15 +15,15 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 )
 
-// Accounts are a private registry's, with their passwords: both may log in, but only
-// Ann may read its image.
+// Accounts of a private registry, with their passwords. Both can log in, but only Ann may read
+// the image.
 const (
 	Ann, AnnPassword = "ann", "hunter2-of-ann"
 	Bob, BobPassword = "bob", "hunter2-of-bob"
 )
 
-// ServePrivate runs a registry that demands a login, and gives a reference to the image
-// with busybox that it has.
+// ServePrivate runs a registry that requires a login, and returns the reference of its busybox
+// image.
 func ServePrivate(t testing.TB) (ref string) {
 	t.Helper()
 	real := registry.New(registry.Logger(log.New(io.Discard, "", 0)))
@@ -51,7 +51,7 @@ func ServePrivate(t testing.TB) (ref string) {
 	return ref
 }
 
-// DockerConfig is what docker login keeps after a login at the registry of a reference.
+// DockerConfig returns the file that docker login writes for a registry.
 func DockerConfig(ref, user, password string) []byte {
 	host, _, _ := strings.Cut(ref, "/")
 	auth := base64.StdEncoding.EncodeToString([]byte(user + ":" + password))

@@ -1,9 +1,8 @@
-// Package fetch gets base images: from any registry, with credentials and
-// through mirrors, from an OCI layout, or from a docker-archive.
+// Package fetch fetches base images from registries, with credentials and through mirrors, and
+// from OCI layouts and docker-archives.
 //
-// It promises that layers are applied within the given directory whatever they
-// contain, and that what a digest names has that digest. It refuses to read a
-// path of the machine for a spec, unless it was made to.
+// It unpacks layers only below the given directory, whatever they contain, and checks all
+// digests. A spec can read files of the machine only if Config allows it.
 package fetch
 
 import (
@@ -13,7 +12,6 @@ import (
 	"io"
 	"net/http"
 	"strings"
-	"time"
 
 	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/google/go-containerregistry/pkg/name"
@@ -23,26 +21,29 @@ import (
 
 	"github.com/weirbuild/weir/workerd/logins"
 	"github.com/weirbuild/weir/workerd/obuilder"
+	"github.com/weirbuild/weir/workerd/outage"
 )
 
 // Config says where images come from.
 type Config struct {
-	// Mirrors are asked before the registry that they stand for, in order.
+	// Mirrors are asked in order, before the registry that they mirror.
 	Mirrors []Mirror
-	// Keychain has the credentials of registries; nil: none.
+	// Keychain has the credentials for registries. It may be nil.
 	Keychain authn.Keychain
-	// Local allows oci:PATH and docker-archive:PATH, which read any file.
+	// Outages waits for unavailable registries.
+	Outages outage.Waiter
+	// Local allows oci:PATH and docker-archive:PATH, which can read any file.
 	Local bool
 }
 
-// Mirror stands for a registry.
+// Mirror is a mirror of a registry.
 type Mirror struct {
 	Registry string // as in references: docker.io
 	Host     string // host or host:port
 	Plain    bool   // http, not https
 }
 
-// ParseMirror reads REGISTRY=URL.
+// ParseMirror parses REGISTRY=URL.
 func ParseMirror(text string) (Mirror, error) {
 	registry, url, ok := strings.Cut(text, "=")
 	scheme, host, full := strings.Cut(url, "://")
@@ -53,12 +54,12 @@ func ParseMirror(text string) (Mirror, error) {
 	return Mirror{Registry: registry, Host: host, Plain: scheme == "http"}, nil
 }
 
-// Fetcher gets images. It has no state.
+// Fetcher fetches images. It has no state.
 type Fetcher struct{ cfg Config }
 
 var _ obuilder.Fetcher = (*Fetcher)(nil)
 
-// New makes a fetcher.
+// New returns a fetcher.
 func New(c Config) *Fetcher {
 	if c.Keychain == nil {
 		c.Keychain = anonymous{}
@@ -85,10 +86,7 @@ func (f *Fetcher) Fetch(ctx context.Context, ref string, l *logins.Set, dir stri
 		return obuilder.Image{}, fmt.Errorf("fetch image %s: %w", ref, err)
 	}
 	if err := unpack(ctx, img, dir); err != nil {
-		if cause := context.Cause(ctx); cause != nil {
-			err = cause
-		}
-		return obuilder.Image{}, fmt.Errorf("fetch image %s: %w", ref, err)
+		return obuilder.Image{}, explain(ctx, ref, l, err)
 	}
 	return obuilder.Image{Digest: digest.String(), Env: config.Config.Env}, nil
 }
@@ -96,7 +94,7 @@ func (f *Fetcher) Fetch(ctx context.Context, ref string, l *logins.Set, dir stri
 func (f *Fetcher) open(ctx context.Context, ref string, l *logins.Set, out io.Writer) (v1.Image, error) {
 	if kind, path, ok := localRef(ref); ok {
 		if !f.cfg.Local {
-			return nil, obuilder.Failed("image %s is a file of the machine, and only `weir obuilder build` reads those: push it to a registry", ref)
+			return nil, obuilder.Failed("image %s is a local file, which only `weir obuilder build` can read: push the image to a registry", ref)
 		}
 		return openLocal(kind, path)
 	}
@@ -104,29 +102,35 @@ func (f *Fetcher) open(ctx context.Context, ref string, l *logins.Set, out io.Wr
 	if err != nil {
 		return nil, obuilder.Failed("image reference %s: %s", ref, err)
 	}
-	for _, m := range f.cfg.Mirrors {
-		if m.Registry != registryName(parsed) {
-			continue
-		}
-		img, err := f.fromMirror(ctx, m, parsed)
-		if err == nil {
-			return img, nil
-		}
-		if ctx.Err() != nil {
-			return nil, context.Cause(ctx)
-		}
-		fmt.Fprintf(out, "mirror %s has no %s: %s\n", m.Host, ref, l.Mask(reason(err)))
+	origin := func(ctx context.Context) (*registry, error) {
+		return f.connect(ctx, parsed, l, heedful{remote.DefaultTransport, out}, out)
 	}
-	img, err := remote.Image(parsed, f.options(ctx, l)...)
+	var img v1.Image
+	err = f.cfg.Outages.Do(ctx, out, func(ctx context.Context) (err error) {
+		for _, m := range f.cfg.Mirrors {
+			if m.Registry != registryName(parsed) {
+				continue
+			}
+			if img, err = f.fromMirror(ctx, m, parsed, origin, out); err == nil || ctx.Err() != nil {
+				return err
+			}
+			fmt.Fprintf(out, "mirror %s did not provide %s: %s\n", m.Host, ref, l.Mask(reason(err)))
+		}
+		r, err := origin(ctx)
+		if err == nil {
+			img, err = r.image(ctx)
+		}
+		return err
+	})
 	if err != nil {
 		return nil, explain(ctx, ref, l, err)
 	}
 	return img, nil
 }
 
-// Private implements obuilder.Fetcher. Whoever has the image from a mirror, or by the
-// machine's own credentials, may have it: then it is nobody's.
-func (f *Fetcher) Private(ctx context.Context, ref string, l *logins.Set) (bool, error) {
+// Private implements obuilder.Fetcher. An image that a mirror or the machine's own credentials
+// give access to is not private.
+func (f *Fetcher) Private(ctx context.Context, ref string, l *logins.Set, out io.Writer) (bool, error) {
 	if _, _, ok := localRef(ref); ok || l == nil {
 		return false, nil
 	}
@@ -137,13 +141,21 @@ func (f *Fetcher) Private(ctx context.Context, ref string, l *logins.Set) (bool,
 	if !l.Knows(parsed.Context()) {
 		return false, nil
 	}
-	if _, err := remote.Head(parsed, f.options(ctx, l)...); err != nil {
+	err = f.cfg.Outages.Do(ctx, out, func(ctx context.Context) error {
+		r, err := f.connect(ctx, parsed, l, heedful{remote.DefaultTransport, out}, out)
+		if err == nil {
+			_, err = remote.Head(parsed, remote.WithContext(ctx), remote.WithTransport(r.transport))
+			err = r.judge(err)
+		}
+		return err
+	})
+	if err != nil {
 		return false, explain(ctx, ref, l, err)
 	}
 	return true, nil
 }
 
-// registryName is what people call the registry of a reference.
+// registryName returns the usual name of a registry.
 func registryName(ref name.Reference) string {
 	registry := ref.Context().RegistryStr()
 	if registry == name.DefaultRegistry {
@@ -152,8 +164,9 @@ func registryName(ref name.Reference) string {
 	return registry
 }
 
-// fromMirror asks a mirror, without the job's logins: what it gives is kept for all jobs.
-func (f *Fetcher) fromMirror(ctx context.Context, m Mirror, ref name.Reference) (v1.Image, error) {
+// fromMirror asks a mirror. It does not use the job's logins, because all jobs share the
+// result.
+func (f *Fetcher) fromMirror(ctx context.Context, m Mirror, ref name.Reference, origin func(context.Context) (*registry, error), out io.Writer) (v1.Image, error) {
 	var options []name.Option
 	if m.Plain {
 		options = append(options, name.Insecure)
@@ -168,35 +181,43 @@ func (f *Fetcher) fromMirror(ctx context.Context, m Mirror, ref name.Reference) 
 	if err != nil {
 		return nil, err
 	}
-	return remote.Image(mirrored, f.options(ctx, nil)...)
+	r, err := f.connect(ctx, mirrored, nil, remote.DefaultTransport, out)
+	if err != nil {
+		return nil, err
+	}
+	r.origin = origin
+	return r.image(ctx)
 }
 
-// options are those of a request to a registry. The job's own logins go first.
-func (f *Fetcher) options(ctx context.Context, l *logins.Set) []remote.Option {
-	return []remote.Option{remote.WithContext(ctx), remote.WithAuthFromKeychain(authn.NewMultiKeychain(l, f.cfg.Keychain)),
-		remote.WithPlatform(platform()), remote.WithRetryBackoff(backoff),
-		remote.WithRetryStatusCodes(http.StatusRequestTimeout, http.StatusTooManyRequests, http.StatusInternalServerError,
-			http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout)}
-}
-
-// backoff rides out a registry that stumbles for a few seconds.
-var backoff = remote.Backoff{Duration: 200 * time.Millisecond, Factor: 3, Jitter: 0.1, Steps: 5}
-
-// explain tells a reference that is wrong from a registry that is.
+// explain returns a Failure if the reference is wrong, and otherwise an error of the registry.
 func explain(ctx context.Context, ref string, l *logins.Set, err error) error {
 	var answer *transport.Error
+	var failure *obuilder.Failure
+	var away *outage.Error
+	var none *outage.NoHostError
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
+	case errors.As(err, &failure):
+		return obuilder.Failed("image %s: %s", ref, failure)
+	case errors.As(err, &none):
+		return obuilder.Failed("image %s: %s", ref, none)
+	case errors.Is(err, remote.ErrSchema1):
+		return obuilder.Failed("image %s has the outdated manifest schema 1: push it again with a current Docker", ref)
+	case errors.As(err, &away): // its text has been masked
+		return fmt.Errorf("fetch image %s: %w", ref, away)
 	case errors.As(err, &answer) && answer.StatusCode == http.StatusNotFound:
-		return obuilder.Failed("image %s is not in its registry: check the name and the tag", ref)
+		return obuilder.Failed("image %s does not exist in its registry: check the name and the tag", ref)
 	case errors.As(err, &answer) && (answer.StatusCode == http.StatusUnauthorized || answer.StatusCode == http.StatusForbidden):
-		return obuilder.Failed("image %s: the registry refuses access: check the name, or give the job (--secret %s:FILE) or the worker credentials for it", ref, logins.Secret)
+		return obuilder.Failed("image %s: the registry denied access: check the name, or give the job (--secret %s:FILE) or the worker credentials for the registry", ref, logins.Secret)
 	}
-	return fmt.Errorf("fetch image %s: %s", ref, l.Mask(err.Error()))
+	if text := err.Error(); l.Mask(text) != text {
+		return fmt.Errorf("fetch image %s: %s", ref, l.Mask(text))
+	}
+	return fmt.Errorf("fetch image %s: %w", ref, err)
 }
 
-// reason is an error on one line.
+// reason returns an error's text on one line.
 func reason(err error) string {
 	first, _, _ := strings.Cut(err.Error(), "\n")
 	return first

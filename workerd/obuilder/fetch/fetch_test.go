@@ -215,11 +215,11 @@ func TestWrongReferences(t *testing.T) {
 		t.Fatal(err)
 	}
 	for ref, says := range map[string]string{
-		"docker-archive:/etc/passwd": "only `weir obuilder build` reads those",
-		"oci:./x":                    "only `weir obuilder build` reads those",
+		"docker-archive:/etc/passwd": "only `weir obuilder build` can read",
+		"oci:./x":                    "only `weir obuilder build` can read",
 		"UPPER":                      "image reference UPPER",
-		host + "/b:v1":               "not in its registry",
-		host + "/a@sha256:" + strings.Repeat("0", 64): "not in its registry",
+		host + "/b:v1":               "does not exist in its registry",
+		host + "/a@sha256:" + strings.Repeat("0", 64): "does not exist in its registry",
 	} {
 		var failure *obuilder.Failure
 		if _, err := fetch.New(fetch.Config{}).Fetch(t.Context(), ref, nil, t.TempDir(), io.Discard); !errors.As(err, &failure) || !strings.Contains(err.Error(), says) {

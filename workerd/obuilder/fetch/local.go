@@ -2,13 +2,12 @@ package fetch
 
 import (
 	"fmt"
-	"runtime"
+	"slices"
 	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/layout"
 	"github.com/google/go-containerregistry/pkg/v1/match"
-	"github.com/google/go-containerregistry/pkg/v1/partial"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
 	"github.com/weirbuild/weir/workerd/obuilder"
@@ -19,8 +18,7 @@ const (
 	archivePrefix = "docker-archive:"
 )
 
-// localRef splits a reference to a file of this machine: its path is absolute,
-// or begins with a dot.
+// localRef splits a reference to a local file. Its path is absolute or begins with a dot.
 func localRef(ref string) (kind, path string, ok bool) {
 	for _, prefix := range []string{ociPrefix, archivePrefix} {
 		path, ok := strings.CutPrefix(ref, prefix)
@@ -46,8 +44,8 @@ func openLocal(kind, path string) (v1.Image, error) {
 	return img, nil
 }
 
-// openLayout opens the image of an OCI layout: the only one for this platform,
-// or the one with the tag that may follow the path.
+// openLayout opens an image of an OCI layout: the one with the tag after the path or, without a
+// tag, the only one for this platform.
 func openLayout(path string) (v1.Image, error) {
 	tag := ""
 	if i := strings.LastIndexByte(path, ':'); i > strings.LastIndexByte(path, '/') {
@@ -57,23 +55,19 @@ func openLayout(path string) (v1.Image, error) {
 	if err != nil {
 		return nil, err
 	}
-	fits := match.Platforms(platform())
-	if tag != "" {
-		fits = match.Name(tag)
+	manifest, err := index.IndexManifest()
+	if err != nil {
+		return nil, err
 	}
-	images, err := partial.FindImages(index, fits)
-	if err == nil && len(images) == 0 && tag == "" {
-		images, err = partial.FindImages(index, func(v1.Descriptor) bool { return true })
+	all := slices.DeleteFunc(manifest.Manifests, func(d v1.Descriptor) bool { return tag != "" && !match.Name(tag)(d) })
+	if best := fitting(all); len(best) > 0 {
+		all = best
 	}
 	switch {
-	case err != nil:
-		return nil, err
-	case len(images) != 1 && tag == "":
-		return nil, fmt.Errorf("the layout has %d images: name one with oci:PATH:TAG", len(images))
-	case len(images) == 0:
+	case len(all) != 1 && tag == "":
+		return nil, fmt.Errorf("the layout has %d images: name one with oci:PATH:TAG", len(all))
+	case len(all) == 0:
 		return nil, fmt.Errorf("the layout has no image with the tag %s", tag)
 	}
-	return images[0], nil
+	return member(index, all[0])
 }
-
-func platform() v1.Platform { return v1.Platform{OS: "linux", Architecture: runtime.GOARCH} }

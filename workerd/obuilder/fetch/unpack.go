@@ -15,13 +15,13 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder/inroot"
 )
 
-// What an image's layers say about entries of the layers below.
+// Names with which a layer removes entries of the layers below.
 const (
 	whiteout = ".wh."
 	opaque   = ".wh..wh..opq"
 )
 
-// unpack applies an image's layers, the lowest first.
+// unpack unpacks an image's layers, the lowest first.
 func unpack(ctx context.Context, img v1.Image, dir string) error {
 	layers, err := img.Layers()
 	if err != nil {
@@ -48,7 +48,7 @@ func unpackLayer(ctx context.Context, layer v1.Layer, root *inroot.Root) (err er
 	if err != nil {
 		return err
 	}
-	// Closing checks the digest, which only a whole layer has.
+	// Close checks the digest, which needs the whole layer.
 	defer func() { err = errors.Join(err, content.Close()) }()
 	u := &unpacker{root: root, made: map[string]bool{}, dirs: map[string]inroot.Attributes{}}
 	archive := tar.NewReader(&interruptible{ctx, content})
@@ -70,7 +70,7 @@ func unpackLayer(ctx context.Context, layer v1.Layer, root *inroot.Root) (err er
 	return u.finish()
 }
 
-// interruptible ends a long layer with its context.
+// interruptible stops reading a layer when its context ends.
 type interruptible struct {
 	ctx  context.Context
 	from io.Reader
@@ -83,11 +83,11 @@ func (r *interruptible) Read(p []byte) (int, error) {
 	return r.from.Read(p)
 }
 
-// unpacker applies one layer.
+// unpacker unpacks one layer.
 type unpacker struct {
 	root *inroot.Root
-	made map[string]bool              // by this layer: an opaque mark spares it
-	dirs map[string]inroot.Attributes // get their times at the end
+	made map[string]bool              // entries of this layer and their parents, which an opaque mark keeps
+	dirs map[string]inroot.Attributes // they get their times at the end
 }
 
 func (u *unpacker) entry(h *tar.Header, content io.Reader) error {
@@ -106,9 +106,14 @@ func (u *unpacker) entry(h *tar.Header, content io.Reader) error {
 		return u.clear(dir)
 	}
 	if hidden, ok := strings.CutPrefix(base, whiteout); ok {
+		if hidden == "" || hidden == "." || hidden == ".." {
+			return errors.New("it removes no entry of its directory")
+		}
 		return u.root.RemoveAll(path.Join(dir, hidden))
 	}
-	u.made[name] = true
+	for at := name; at != "/" && !u.made[at]; at = path.Dir(at) {
+		u.made[at] = true
+	}
 	return u.create(name, h, content)
 }
 
@@ -139,21 +144,22 @@ func (u *unpacker) create(name string, h *tar.Header, content io.Reader) error {
 
 // clear removes what lower layers have in a directory.
 func (u *unpacker) clear(dir string) error {
-	names, err := u.root.List(dir)
-	if err != nil {
-		return err
-	}
-	for _, name := range names {
-		if full := path.Join(dir, name); !u.made[full] {
-			if err := u.root.RemoveAll(full); err != nil {
-				return err
-			}
+	entries, err := u.root.List(dir)
+	for _, e := range entries {
+		full := path.Join(dir, e.Name())
+		switch {
+		case err != nil:
+			return err
+		case !u.made[full]:
+			err = u.root.RemoveAll(full)
+		case e.IsDir():
+			err = u.clear(full)
 		}
 	}
-	return nil
+	return err
 }
 
-// finish gives directories the times that their entries have changed since.
+// finish sets the times of directories, which their new entries have changed.
 func (u *unpacker) finish() error {
 	for name, a := range u.dirs {
 		if u.root.IsDir(name) {
@@ -165,13 +171,13 @@ func (u *unpacker) finish() error {
 	return nil
 }
 
-// attributes are those that a header names.
+// attributes returns the attributes in a header.
 func attributes(h *tar.Header) inroot.Attributes {
 	const modes = os.ModePerm | os.ModeSetuid | os.ModeSetgid | os.ModeSticky
 	a := inroot.Attributes{Mode: h.FileInfo().Mode() & modes, UID: h.Uid, GID: h.Gid, ModTime: h.ModTime}
 	for key, value := range h.PAXRecords {
 		attr, ok := strings.CutPrefix(key, "SCHILY.xattr.")
-		if ok && (attr == "security.capability" || strings.HasPrefix(attr, "user.")) { // overlayfs acts on some of the others
+		if ok && (attr == "security.capability" || strings.HasPrefix(attr, "user.")) { // overlayfs interprets some of the others
 			if a.Xattrs == nil {
 				a.Xattrs = map[string]string{}
 			}

@@ -1,5 +1,5 @@
-// Package fetchtest tests implementations of obuilder.Fetcher, and makes images
-// for other tests. It needs root, as fetching does.
+// Package fetchtest tests implementations of obuilder.Fetcher, and makes images for other
+// tests. It needs root.
 package fetchtest
 
 import (
@@ -21,10 +21,10 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder"
 )
 
-// Publish puts an image where the returned fetcher finds it under ref.
+// Publish returns a fetcher that finds the image under ref.
 type Publish func(t *testing.T, img v1.Image) (f obuilder.Fetcher, ref string)
 
-// Run tests what a fetcher promises.
+// Run tests a fetcher.
 func Run(t *testing.T, publish Publish) {
 	if os.Getuid() != 0 && os.Getenv("WEIR_NO_SKIP") == "" {
 		t.Skip("unpacking images needs root")
@@ -46,7 +46,7 @@ func fetch(t *testing.T, publish Publish, img v1.Image) (string, obuilder.Image)
 	return dir, got
 }
 
-// files are the paths of a tree with the contents of regular files.
+// files returns the paths in a tree, with the contents of regular files.
 func files(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -70,7 +70,7 @@ func files(t *testing.T, dir string) map[string]string {
 }
 
 func testLayers(t *testing.T, publish Publish) {
-	// A file of the lower layer where the upper one has a file in a directory.
+	// The upper layer replaces a file by a directory.
 	dir, got := fetch(t, publish, Image(t, nil, []Entry{File("x", "1", 0o644)}, []Entry{File(".wh.x", "", 0), File("x/y", "2", 0o644)}))
 	if all := files(t, dir); all["x/y"] != "2" {
 		t.Errorf("a directory in a file's place: %v", all)
@@ -99,7 +99,7 @@ func testLayers(t *testing.T, publish Publish) {
 	}
 }
 
-// Layers cannot write outside of the tree, through links of their own either.
+// testLinks checks that layers cannot write outside the tree, even through their own links.
 func testLinks(t *testing.T, publish Publish) {
 	dir, _ := fetch(t, publish, Image(t, nil,
 		[]Entry{Link(tar.TypeSymlink, "abs", "/real"), Link(tar.TypeSymlink, "up", "../../../../real"), Dir("real", 0o755)},
@@ -121,7 +121,7 @@ func testLinks(t *testing.T, publish Publish) {
 	}
 }
 
-// capability is cap_net_raw=ep as the file system keeps it.
+// capability is cap_net_raw=ep in the form of the file system.
 const capability = "\x01\x00\x00\x02\x00\x20\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00"
 
 func testKinds(t *testing.T, publish Publish) {

@@ -13,35 +13,36 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 )
 
-// Entry is one of a layer: a header and its content.
+// Entry is an entry of a layer: a header and its content.
 type Entry struct {
 	tar.Header
 	Content string
 }
 
-// File is a regular file of root's.
+// File returns a regular file that belongs to root.
 func File(name, content string, mode int64) Entry {
 	return Entry{tar.Header{Name: name, Typeflag: tar.TypeReg, Mode: mode}, content}
 }
 
-// Dir is a directory of root's.
+// Dir returns a directory that belongs to root.
 func Dir(name string, mode int64) Entry {
 	return Entry{tar.Header{Name: name, Typeflag: tar.TypeDir, Mode: mode}, ""}
 }
 
-// Link is a symbolic or a hard link.
+// Link returns a symbolic or hard link.
 func Link(kind byte, name, target string) Entry {
 	return Entry{tar.Header{Name: name, Typeflag: kind, Linkname: target, Mode: 0o777}, ""}
 }
 
-// Image makes an image of layers.
+// Image returns an image with these layers.
 func Image(t testing.TB, env []string, layers ...[]Entry) v1.Image {
 	t.Helper()
 	img, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{OS: "linux", Architecture: runtime.GOARCH, Config: v1.Config{Env: env}})
 	for _, entries := range layers {
 		var layer v1.Layer
 		content := archive(t, entries)
-		layer, err = tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content)), nil })
+		layer, err = tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content)), nil },
+			tarball.WithCompressedCaching)
 		if err == nil {
 			img, err = mutate.AppendLayers(img, layer)
 		}

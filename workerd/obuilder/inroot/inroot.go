@@ -1,8 +1,7 @@
-// Package inroot changes a file tree as a process would that has it as its root.
+// Package inroot changes a file tree as if the tree were the root directory.
 //
-// It promises that no path leads out of the tree, whatever symbolic links the
-// tree has: they are resolved within it, as a container would. It needs
-// openat2 (Linux 5.6), and root for owners and devices.
+// No path leads out of the tree: symbolic links are resolved as in a container. The package
+// needs openat2 (Linux 5.6), and root for owners and devices.
 package inroot
 
 import (
@@ -19,16 +18,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What is in the way of an entry, within a *fs.PathError.
+// Errors about an existing entry, within a *fs.PathError.
 var (
 	ErrDirectory   = errors.New("it is a directory")
-	ErrNoDirectory = errors.New("it is no directory, or a link to nothing")
+	ErrNoDirectory = errors.New("it is not a directory, or is a broken link")
 )
 
 // Root is an open tree.
 type Root struct{ fd int }
 
-// Open opens the tree below dir.
+// Open opens the tree dir.
 func Open(dir string) (*Root, error) {
 	fd, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -40,7 +39,7 @@ func Open(dir string) (*Root, error) {
 // Close closes the tree.
 func (r *Root) Close() error { return unix.Close(r.fd) }
 
-// Attributes are what every entry has.
+// Attributes are the common attributes of entries.
 type Attributes struct {
 	Mode     fs.FileMode // permissions and the setuid, setgid and sticky bits
 	UID, GID int
@@ -48,7 +47,7 @@ type Attributes struct {
 	Xattrs   map[string]string
 }
 
-// directory opens an existing directory, through symbolic links.
+// directory opens an existing directory. It follows symbolic links.
 func (r *Root) directory(name string) (*os.File, error) {
 	fd, err := Openat2(r.fd, clean(name), &unix.OpenHow{
 		Flags: unix.O_PATH | unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_MAGICLINKS,
@@ -59,13 +58,12 @@ func (r *Root) directory(name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// lookups bounds the tries of one path. A try takes microseconds, so that many
-// fail only where something renames without a pause.
+// lookups limits how often one path is tried. A try takes microseconds, so all fail only if
+// something renames files without a pause.
 const lookups = 10_000
 
-// Openat2 is openat2(2), tried again when the kernel could not tell whether a
-// ".." stayed in bounds: it says EAGAIN for any rename or mount on the machine in
-// that moment, and a worker's other builds do little else.
+// Openat2 calls openat2(2). The kernel returns EAGAIN if any file on the machine is renamed or
+// mounted while it resolves "..", which is frequent during builds. Openat2 then tries again.
 func Openat2(dir int, name string, how *unix.OpenHow) (fd int, err error) {
 	for range lookups {
 		fd, err = unix.Openat2(dir, name, how)
@@ -77,7 +75,7 @@ func Openat2(dir int, name string, how *unix.OpenHow) (fd int, err error) {
 	return fd, err
 }
 
-// clean makes a path of the tree relative to its root.
+// clean makes a path relative to the tree's root.
 func clean(name string) string {
 	if name = path.Clean("/" + name)[1:]; name != "" {
 		return name
@@ -85,8 +83,8 @@ func clean(name string) string {
 	return "."
 }
 
-// within calls do with a host path that means name, whose directory must exist.
-// The path's last part is not followed by functions that do not follow links.
+// within calls do with a host path for name, whose directory must exist. It does not resolve
+// the last part of name.
 func (r *Root) within(name string, do func(hostPath string) error) error {
 	dir, err := r.directory(path.Dir("/" + clean(name)))
 	if err != nil {
@@ -96,8 +94,8 @@ func (r *Root) within(name string, do func(hostPath string) error) error {
 	return do(fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), path.Base(clean(name))))
 }
 
-// MkdirAll makes a directory and what is missing above it, owned by a. What
-// exists stays as it is.
+// MkdirAll creates a directory and its missing parents with attributes a. It does not change
+// existing ones.
 func (r *Root) MkdirAll(name string, a Attributes) error {
 	dir, err := r.directory(name)
 	if err == nil {
@@ -121,8 +119,8 @@ func (r *Root) MkdirAll(name string, a Attributes) error {
 	return err
 }
 
-// Directory makes a directory, or gives an existing one these attributes. Any
-// other entry of the name is replaced.
+// Directory creates a directory with these attributes. It changes the attributes of an existing
+// directory, and replaces any other entry.
 func (r *Root) Directory(name string, a Attributes) error {
 	return r.within(name, func(host string) error {
 		info, err := os.Lstat(host)
@@ -142,7 +140,7 @@ func (r *Root) Directory(name string, a Attributes) error {
 	})
 }
 
-// Adorn gives a directory attributes, through a symbolic link.
+// Adorn sets a directory's attributes. It follows symbolic links.
 func (r *Root) Adorn(name string, a Attributes) error {
 	dir, err := r.directory(name)
 	if err != nil {
@@ -152,8 +150,8 @@ func (r *Root) Adorn(name string, a Attributes) error {
 	return settle(fmt.Sprintf("/proc/self/fd/%d/.", dir.Fd()), a)
 }
 
-// File makes a regular file of what from gives. It replaces another file or
-// link, and refuses to replace a directory.
+// File creates a regular file with the content of from. It replaces another file or link, but
+// not a directory.
 func (r *Root) File(name string, from io.Reader, a Attributes) error {
 	return r.replace(name, func(host string) error {
 		f, err := os.OpenFile(host, os.O_WRONLY|os.O_CREATE|os.O_EXCL|unix.O_NOFOLLOW, 0o600)
@@ -168,7 +166,7 @@ func (r *Root) File(name string, from io.Reader, a Attributes) error {
 	})
 }
 
-// Symlink makes a symbolic link.
+// Symlink creates a symbolic link.
 func (r *Root) Symlink(name, target string, a Attributes) error {
 	return r.replace(name, func(host string) error {
 		if err := os.Symlink(target, host); err != nil {
@@ -181,14 +179,14 @@ func (r *Root) Symlink(name, target string, a Attributes) error {
 	})
 }
 
-// Link makes another name of an existing file.
+// Link creates a hard link to an existing file.
 func (r *Root) Link(name, old string) error {
 	return r.within(old, func(oldHost string) error {
 		return r.replace(name, func(host string) error { return os.Link(oldHost, host) })
 	})
 }
 
-// Node makes a device or a named pipe: kind is one of tar's.
+// Node creates a device or a named pipe. kind is a type of package tar.
 func (r *Root) Node(name string, kind byte, major, minor int64, a Attributes) error {
 	var format uint32
 	switch kind {
@@ -207,7 +205,7 @@ func (r *Root) Node(name string, kind byte, major, minor int64, a Attributes) er
 	})
 }
 
-// RemoveAll removes an entry with all below it.
+// RemoveAll removes an entry with everything below it.
 func (r *Root) RemoveAll(name string) error {
 	err := r.within(name, os.RemoveAll)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -216,22 +214,17 @@ func (r *Root) RemoveAll(name string) error {
 	return err
 }
 
-// List names the entries of a directory.
-func (r *Root) List(name string) ([]string, error) {
+// List returns the entries of a directory, sorted by name.
+func (r *Root) List(name string) ([]fs.DirEntry, error) {
 	dir, err := r.directory(name)
 	if err != nil {
 		return nil, err
 	}
 	defer dir.Close()
-	entries, err := os.ReadDir(fmt.Sprintf("/proc/self/fd/%d", dir.Fd()))
-	var names []string
-	for _, e := range entries {
-		names = append(names, e.Name())
-	}
-	return names, err
+	return os.ReadDir(fmt.Sprintf("/proc/self/fd/%d", dir.Fd()))
 }
 
-// IsDir says whether there is a directory of the name, links followed.
+// IsDir reports whether name is a directory. It follows links.
 func (r *Root) IsDir(name string) bool {
 	dir, err := r.directory(name)
 	if err != nil {
@@ -258,8 +251,8 @@ func (r *Root) replace(name string, create func(host string) error) error {
 	})
 }
 
-// settle gives a new entry that is no symbolic link its attributes. The owner
-// comes first: a change of it clears the setuid bit and the capabilities.
+// settle sets the attributes of a new entry that is not a symbolic link. The owner comes first,
+// because changing it clears the setuid bit and capabilities.
 func settle(host string, a Attributes) error {
 	if err := os.Lchown(host, a.UID, a.GID); err != nil {
 		return err

@@ -2,6 +2,7 @@ package inroot_test
 
 import (
 	"archive/tar"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -115,8 +116,8 @@ func TestEntries(t *testing.T) {
 	if err := r.MkdirAll("d/f/g", mine(0o755)); err == nil {
 		t.Error("a directory was made below a file")
 	}
-	if names, err := r.List("/"); err != nil || strings.Join(names, " ") != "d l p s" {
-		t.Errorf("%v, %v", names, err)
+	if all, err := r.List("/"); err != nil || fmt.Sprint(all) != "[d d/ - l p p L s]" {
+		t.Errorf("%v, %v", all, err)
 	}
 	if err := r.RemoveAll("d"); err != nil || r.IsDir("d") {
 		t.Errorf("%v", err)

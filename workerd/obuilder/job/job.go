@@ -1,44 +1,42 @@
-// Package job runs OBuilder jobs of the cluster: it makes the checkout that the
-// spec copies from, and builds the spec with the worker's engine.
+// Package job runs a cluster's OBuilder jobs: it makes the checkout that the spec copies from,
+// and builds the spec with the worker's engine.
 //
-// It promises that the checkout is the attempt's own and is gone afterwards, that
-// it has no .git (which differs between two checkouts of one commit, and would make
-// every copy a new one), and that its failures are told from the worker's. It
-// refuses images that are files of the machine.
+// The checkout is private to the attempt and removed afterwards. It has no .git, because that
+// differs between two checkouts of the same commit, and copies of it would never be found in
+// the cache. Images cannot be files of the machine.
 package job
 
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/checkout"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/gitsource"
 	"github.com/weirbuild/weir/workerd/logins"
 	"github.com/weirbuild/weir/workerd/obuilder"
-	"github.com/weirbuild/weir/workerd/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// Builder builds specs, as an *obuilder.Engine does.
+// Builder builds specs, like *obuilder.Engine.
 type Builder interface {
 	Build(ctx context.Context, r obuilder.Request, out io.Writer) (string, error)
 	Has(id string) bool
 	Healthcheck(ctx context.Context) error
 }
 
-// Config is what the executor needs.
+// Config configures an Executor.
 type Config struct {
-	WorkDir string // for checkouts; this worker's alone, emptied at start
+	WorkDir string // for checkouts; belongs to this worker alone, and is emptied at the start
 	Builder Builder
 	Source  *gitsource.Source // nil: jobs with a repository fail
-	JobUser *supervise.User   // who checks out; nil: the worker's own user
+	JobUser *supervise.User   // user that checks out; nil: the worker's own
 	PassEnv []string          // names of the worker's variables that builds see
 	Log     hclog.Logger
 }
@@ -52,7 +50,7 @@ type Executor struct {
 
 var _ executor.Checked = (*Executor)(nil)
 
-// New makes the work directory and removes what an earlier worker left in it.
+// New creates the work directory, and removes what an earlier worker left in it.
 func New(c Config) (*Executor, error) {
 	area, err := checkout.Open(checkout.Config{WorkDir: c.WorkDir, Source: c.Source, JobUser: c.JobUser, Log: c.Log})
 	if err != nil {
@@ -67,14 +65,14 @@ func New(c Config) (*Executor, error) {
 	return e, nil
 }
 
-// Keeps implements executor.Keeper: jobs leave the results of their steps. They go from
-// the last one on, so that is the one to look for.
-func (e *Executor) Keeps(id string) bool { return e.builder.Has(id) }
+// HasCache implements executor.Cacher: jobs leave the results of their steps. The last result is
+// removed first, so it stands for all.
+func (e *Executor) HasCache(id string) bool { return e.builder.Has(id) }
 
 // Healthcheck implements executor.Checked.
 func (e *Executor) Healthcheck(ctx context.Context) error { return e.builder.Healthcheck(ctx) }
 
-// Run runs one attempt. See executor.Executor.
+// Run implements executor.Executor.
 func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
 	job := t.Spec.GetObuilder()
 	if job == nil {
@@ -82,7 +80,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	}
 	s, err := spec.Parse(job.GetSpec())
 	if err != nil {
-		return executor.Failed("the spec is wrong: %s", err), nil
+		return executor.Failed("the spec is invalid: %s", err), nil
 	}
 	own, err := logins.Of(t.Secrets)
 	if err != nil {
@@ -93,14 +91,13 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 		return nil, err
 	}
 	defer a.Close()
-	outcome, err := e.build(ctx, a, t, obuilder.Request{Spec: s, Passed: e.passed, Secrets: t.Secrets, Logins: own, Limits: executor.Limits(t.Spec)}, out)
+	outcome, err := e.build(ctx, a, t, obuilder.Request{
+		Spec: s, Passed: e.passed, Secrets: t.Secrets, Logins: own, Scope: t.CacheScope, Limits: executor.Limits(t.Spec),
+	}, out)
 	if err != nil && ctx.Err() != nil {
 		return executor.Ended(ctx)
 	}
-	if err != nil {
-		return nil, fmt.Errorf("job %s: %w", t.Job, err)
-	}
-	return outcome, nil
+	return outcome, err
 }
 
 func (e *Executor) build(ctx context.Context, a *checkout.Attempt, t executor.Task, r obuilder.Request, out io.Writer) (*pb.Outcome, error) {
@@ -122,7 +119,7 @@ func (e *Executor) build(ctx context.Context, a *checkout.Attempt, t executor.Ta
 	r.Based = func(image string) { bases = append(bases, image) }
 	id, err := e.builder.Build(ctx, r, out)
 	if id != "" {
-		t.Leave(id)
+		t.LeaveCache(id)
 	}
 	var failure *obuilder.Failure
 	if errors.As(err, &failure) {

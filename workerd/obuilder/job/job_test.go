@@ -3,9 +3,11 @@ package job_test
 import (
 	"context"
 	"errors"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -13,6 +15,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/obuilder"
 	"github.com/weirbuild/weir/workerd/obuilder/enginetest"
 	"github.com/weirbuild/weir/workerd/obuilder/fetch"
 	"github.com/weirbuild/weir/workerd/obuilder/job"
@@ -65,7 +68,7 @@ func TestOutcomes(t *testing.T) {
 			ctx, cancel := context.WithCancelCause(t.Context())
 			defer cancel(nil)
 			left := ""
-			task := executor.Task{Lease: 7, Left: func(id string) { left = id }, Spec: &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{
+			task := executor.Task{Lease: 7, CacheLeft: func(id string) { left = id }, Spec: &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{
 				Obuilder: &pb.ObuilderJob{Spec: "((from busybox) (shell /bin/sh -c)\n (run (shell \"" + c.script + "\")))"}}}}
 			o, err := e.Run(ctx, task, stopper(func() {
 				if c.cause != nil {
@@ -93,6 +96,35 @@ func (s stopper) Write(p []byte) (int, error) {
 		s()
 	}
 	return len(p), nil
+}
+
+// scopes notes in which scopes jobs are built.
+type scopes struct {
+	job.Builder
+	seen []string
+}
+
+func (s *scopes) Build(_ context.Context, r obuilder.Request, _ io.Writer) (string, error) {
+	s.seen = append(s.seen, r.Scope)
+	return "", nil
+}
+
+// A job has the caches that the cluster says, and no others.
+func TestCacheScope(t *testing.T) {
+	s := &scopes{}
+	e, err := job.New(job.Config{WorkDir: filepath.Join(t.TempDir(), "work"), Builder: s, Log: hclog.NewNullLogger()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, scope := range []string{"ann", "bob"} {
+		task := executor.Task{Lease: uint64(i), CacheScope: scope, Spec: &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: "((from a))"}}}}
+		if _, err := e.Run(t.Context(), task, io.Discard); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if !slices.Equal(s.seen, []string{"ann", "bob"}) {
+		t.Errorf("the jobs were built in the scopes %q", s.seen)
+	}
 }
 
 // What a killed worker left of checkouts goes at the next start.

@@ -1,5 +1,5 @@
-// Package linux puts a build engine together from its parts for Linux: overlayfs
-// or copies, runc, and go-containerregistry, all in one directory.
+// Package linux combines the parts of a build engine on Linux: overlayfs or copies, runc, and
+// go-containerregistry, all in one directory.
 package linux
 
 import (
@@ -14,26 +14,27 @@ import (
 
 	"github.com/weirbuild/weir/workerd/obuilder"
 	"github.com/weirbuild/weir/workerd/obuilder/copystore"
-	"github.com/weirbuild/weir/workerd/obuilder/depot"
 	"github.com/weirbuild/weir/workerd/obuilder/fetch"
+	"github.com/weirbuild/weir/workerd/obuilder/layerstore"
 	"github.com/weirbuild/weir/workerd/obuilder/overlay"
 	"github.com/weirbuild/weir/workerd/obuilder/runc"
 )
 
-// The kinds of store.
+// Kinds of stores.
 const (
-	Auto    = "auto" // overlayfs where it can be used, else copies
+	Auto    = "auto" // overlayfs if it works, otherwise copies
 	Overlay = "overlay"
 	Copy    = "copy"
 )
 
-// Config says what an engine is made of.
+// Config configures an engine.
 type Config struct {
-	Dir      string // for everything: results, trees, caches, containers
-	Store    string // a kind of store; "": Auto
+	Dir      string // for results, trees, caches and containers
+	Store    string // kind of store; "": Auto
 	Mirrors  []fetch.Mirror
 	Local    bool // images may be files of this machine
-	FastSync bool // builds' calls that sync files do nothing
+	FastSync bool // in builds, calls such as fsync do nothing
+	Scoped   bool // builds have scopes: remove older caches without one
 	Limits   obuilder.Limits
 	Metrics  prometheus.Registerer
 }
@@ -41,7 +42,7 @@ type Config struct {
 // Engine is an engine with its parts.
 type Engine struct {
 	*obuilder.Engine
-	// Lesser is why the store is copies though nobody asked for them; else nil.
+	// Lesser says why the store uses copies although Config allowed overlayfs; otherwise nil.
 	Lesser error
 
 	lock    *os.File
@@ -49,37 +50,42 @@ type Engine struct {
 	sandbox obuilder.Sandbox
 }
 
-// Open opens the engine in a directory, and removes what a crash has left there.
-// Registries get the credentials of Docker's configuration, where there is one.
+// Open opens the engine in a directory, and removes what a crash left there. If Docker's
+// configuration has credentials for registries, it uses them.
 func Open(ctx context.Context, c Config) (e *Engine, err error) {
 	if os.Geteuid() != 0 {
-		return nil, errors.New("OBuilder specs are built as root: mounts, containers and owners of files need it")
+		return nil, errors.New("OBuilder specs can only be built as root, which mounts, containers and file owners require")
 	}
 	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("open build engine: %w", err)
 	}
 	e = &Engine{}
-	if e.lock, err = depot.Lock(filepath.Join(c.Dir, "lock")); err != nil {
+	if e.lock, err = layerstore.Lock(filepath.Join(c.Dir, "lock")); err != nil {
 		return nil, fmt.Errorf("open build engine in %s: %w", c.Dir, err)
 	}
-	// The sandbox goes first: it ends containers that still write to what the store removes.
+	// The sandbox comes first: it ends containers that still write to what the store removes.
 	if e.sandbox, err = runc.Open(ctx, runc.Config{Dir: filepath.Join(c.Dir, "sandbox"), FastSync: c.FastSync, Limits: c.Limits}); err != nil {
 		return nil, errors.Join(err, e.lock.Close())
 	}
 	if e.store, e.Lesser, err = openStore(c.Store, filepath.Join(c.Dir, "store")); err != nil {
 		return nil, errors.Join(err, e.sandbox.Close(), e.lock.Close())
 	}
-	e.Engine, err = obuilder.Open(obuilder.Config{
-		Dir: c.Dir, Store: e.store, Sandbox: e.sandbox, Metrics: c.Metrics,
-		Fetcher: fetch.New(fetch.Config{Mirrors: c.Mirrors, Keychain: authn.DefaultKeychain, Local: c.Local}),
-	})
+	if c.Scoped {
+		err = e.store.DropUnscoped()
+	}
+	if err == nil {
+		e.Engine, err = obuilder.Open(obuilder.Config{
+			Dir: c.Dir, Store: e.store, Sandbox: e.sandbox, Metrics: c.Metrics,
+			Fetcher: fetch.New(fetch.Config{Mirrors: c.Mirrors, Keychain: authn.DefaultKeychain, Local: c.Local}),
+		})
+	}
 	if err != nil {
 		return nil, errors.Join(err, e.sandbox.Close(), e.store.Close(), e.lock.Close())
 	}
 	return e, nil
 }
 
-// Overlay says whether overlayfs keeps the results, rather than copies.
+// Overlay reports whether results are kept with overlayfs.
 func (e *Engine) Overlay() bool {
 	_, ok := e.store.(*overlay.Store)
 	return ok
@@ -105,8 +111,8 @@ func openStore(kind, dir string) (s obuilder.Store, lesser, err error) {
 	return s, lesser, settle(dir, Copy)
 }
 
-// settledKind is the kind of a directory's store. It never changes: the two keep
-// their trees in different ways.
+// settledKind returns the kind of a directory's store. It never changes, because the two kinds
+// keep trees differently.
 func settledKind(kind, dir string) (string, error) {
 	switch kind {
 	case "":
@@ -123,7 +129,7 @@ func settledKind(kind, dir string) (string, error) {
 		return "", fmt.Errorf("open store: %w", err)
 	}
 	if kind != Auto && kind != string(text) {
-		return "", fmt.Errorf("the store in %s is of the kind %s: ask for that, or remove the directory", dir, text)
+		return "", fmt.Errorf("the store in %s is of the kind %s: use that kind, or remove the directory", dir, text)
 	}
 	return string(text), nil
 }
@@ -132,7 +138,7 @@ func settle(dir, kind string) error {
 	return os.WriteFile(filepath.Join(dir, "kind"), []byte(kind), 0o600)
 }
 
-// Close ends the engine, then its parts.
+// Close closes the engine, then its parts.
 func (e *Engine) Close() error {
 	return errors.Join(e.Engine.Close(), e.sandbox.Close(), e.store.Close(), e.lock.Close())
 }

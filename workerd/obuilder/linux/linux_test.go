@@ -48,7 +48,7 @@ func TestOpen(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := open(""); err == nil || !strings.Contains(err.Error(), "another process uses it") {
+	if err := open(""); err == nil || !strings.Contains(err.Error(), "another process is using it") {
 		t.Errorf("a second one: %v", err)
 	}
 	if err := e.Close(); err != nil {

@@ -6,16 +6,16 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/weirbuild/weir/workerd/obuilder/depot"
+	"github.com/weirbuild/weir/workerd/obuilder/layerstore"
 	"github.com/weirbuild/weir/workerd/obuilder/tree"
 )
 
-// maxCacheLayers is how many layers a cache has before they become one.
+// maxCacheLayers is the number of layers from which on a cache is merged into one.
 const maxCacheLayers = 16
 
-// cacheDraft is a private copy of a cache: a layer above its newest version.
+// cacheDraft is a private copy of a cache: a new layer above the newest version.
 type cacheDraft struct {
-	cache   *depot.Cache
+	cache   *layerstore.Cache
 	name    string
 	version int
 	below   []string
@@ -40,8 +40,8 @@ func (d *cacheDraft) Commit() error {
 	return errors.Join(err, d.Discard())
 }
 
-// settle gives the layers of the new version: the new one and those below, or
-// a single copy of them all when they have become many.
+// settle returns the layers of the new version: the new one and those below or, if there are
+// many, a merged copy.
 func (d *cacheDraft) settle() (layer string, below []string, err error) {
 	if len(d.below) < maxCacheLayers {
 		return d.upper, d.below, d.unmount()

@@ -11,12 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// call is a way to mount: lowers, the uppermost first, below the upper layer; or
-// without one, to read only.
+// call is a way to mount the layers lowers, the uppermost first. If writable, they are below a
+// new upper layer; otherwise the mount is read-only.
 type call func(m *mount, lowers []string, writable bool) error
 
-// mount is a place for an overlay: a private directory, a new upper layer, and
-// where both are seen as one once mounted.
+// mount is a private directory with a new upper layer and a mount point.
 type mount struct {
 	call    call
 	dir     string
@@ -41,8 +40,7 @@ func (s *Store) begin() (*mount, error) {
 
 func (m *mount) scratch() string { return filepath.Join(m.dir, "scratch") }
 
-// mount shows lowers, the uppermost first, below the upper layer; or without
-// one, to read only.
+// mount mounts lowers: see call.
 func (m *mount) mount(lowers []string, writable bool) error {
 	if writable {
 		if err := likeLower(lowers[0], m.upper); err != nil {
@@ -54,7 +52,7 @@ func (m *mount) mount(lowers []string, writable bool) error {
 	return err
 }
 
-// newerCall mounts by fsopen and its sisters, which take layers one by one.
+// newerCall mounts with fsopen and fsconfig, which take layers one by one.
 func newerCall(m *mount, lowers []string, writable bool) error {
 	fsfd, err := unix.Fsopen("overlay", unix.FSOPEN_CLOEXEC)
 	if err != nil {
@@ -78,10 +76,10 @@ func newerCall(m *mount, lowers []string, writable bool) error {
 	} else {
 		set("upperdir", m.upper)
 		set("workdir", m.scratch())
-		set("redirect_dir", "on") // else a directory of the base cannot be renamed
+		set("redirect_dir", "on") // without it, directories of the base cannot be renamed
 		if err == nil {
-			// What a build syncs is not worth it: a crash discards it. Unmounting would
-			// sync the whole disk.
+			// Builds need no fsync, because a crash discards them. Without this, unmounting
+			// would sync the whole disk.
 			err = unix.FsconfigSetFlag(fsfd, "volatile")
 		}
 	}
@@ -91,7 +89,8 @@ func newerCall(m *mount, lowers []string, writable bool) error {
 	return m.attach(fsfd, writable)
 }
 
-// likeLower makes a new layer's root like the one below it: the upper one counts.
+// likeLower gives a new layer's root the attributes of the one below, since those of the
+// uppermost layer are visible.
 func likeLower(lower, upper string) error {
 	var stat unix.Stat_t
 	if err := unix.Stat(lower, &stat); err != nil {
@@ -119,14 +118,14 @@ func (m *mount) attach(fsfd int, writable bool) error {
 	return nil
 }
 
-// said is what the kernel explains about the last failure.
+// said returns the kernel's explanation of the last failure.
 func said(fsfd int) string {
 	text := make([]byte, 4096)
 	n, err := unix.Read(fsfd, text)
 	if err != nil || n <= 2 {
 		return ""
 	}
-	return " (" + strings.TrimSpace(string(text[2:n])) + ")" // after "e ", "w " or "i "
+	return " (" + strings.TrimSpace(string(text[2:n])) + ")" // without the prefix "e ", "w " or "i "
 }
 
 func (m *mount) unmount() error {
@@ -140,7 +139,7 @@ func (m *mount) unmount() error {
 	return nil
 }
 
-// end unmounts, busy or not, and removes the directory.
+// end unmounts and removes the directory, even if it is busy.
 func (m *mount) end() error {
 	if m.mounted {
 		if err := unix.Unmount(m.merged, unix.MNT_DETACH); err != nil {

@@ -11,9 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// olderCall mounts by mount(2), for kernels before 6.8. Its options must fit into
-// 4 KB: the layers are links of one to three characters there, to which the paths of
-// this thread are relative.
+// olderCall mounts with mount(2), for kernels before 6.8. Its options must fit into 4 KB, so
+// the layers get short names: links in the working directory of this thread.
 func olderCall(m *mount, lowers []string, writable bool) error {
 	links := filepath.Join(m.dir, "layers")
 	if err := os.Mkdir(links, 0o700); err != nil {
@@ -41,11 +40,11 @@ func olderCall(m *mount, lowers []string, writable bool) error {
 	return os.RemoveAll(links)
 }
 
-// in does something with dir as the working directory of one thread.
+// in calls do in a thread that has dir as its working directory.
 func in(dir string, do func() error) error {
 	done := make(chan error)
 	go func() {
-		runtime.LockOSThread() // for ever: the thread ends with this function
+		runtime.LockOSThread() // never unlocked, so the thread ends with this function
 		err := unix.Unshare(unix.CLONE_FS)
 		if err == nil {
 			err = unix.Chdir(dir)

@@ -1,9 +1,9 @@
-// Package overlay keeps trees as layers of overlayfs: a tree is what its step
-// changed, above its base. Beginning one costs a mount, whatever the base's size.
+// Package overlay stores trees as layers of overlayfs: each tree has only what its step
+// changed, above its base. A new tree costs one mount, whatever the size of its base.
 //
-// It takes as many layers as the kernel, 500: by fsopen and its sisters, or, before
-// Linux 6.8, by mount with short names. It needs Linux 5.11, root, and a directory on
-// a file system that can be an upper layer (ext4, xfs, btrfs, tmpfs).
+// The kernel allows 500 layers. They are mounted with fsopen or, before Linux 6.8, with mount
+// and short names. The package needs Linux 5.11, root, and a file system that supports upper
+// layers (ext4, xfs, btrfs or tmpfs).
 package overlay
 
 import (
@@ -16,37 +16,37 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/obuilder"
-	"github.com/weirbuild/weir/workerd/obuilder/depot"
-	"github.com/weirbuild/weir/workerd/obuilder/spec"
+	"github.com/weirbuild/weir/workerd/obuilder/layerstore"
 )
 
-// MaxLayers is how many layers the kernel takes.
+// MaxLayers is how many layers the kernel allows.
 const MaxLayers = 500
 
-// Store is an open store. The tree of an id is a directory with its layer in fs
-// and, in base, the id that it is based on.
+// Store is an open store. A tree is a directory with its layer in fs and the id of its base in
+// base.
 type Store struct {
-	*depot.Depot
-	call call // that works here
+	*layerstore.Store
+	call call // the way to mount that works here
 }
 
 var _ obuilder.Store = (*Store)(nil)
 
-// Open opens the store in the directory root, and makes it when it is missing.
-// It fails where overlayfs cannot be used.
+// Open opens the store in the directory root, and creates it if it is missing. It fails if
+// overlayfs does not work there.
 func Open(root string) (*Store, error) { return open(root, newerCall, olderCall) }
 
-// open opens the store with the first of the calls that works.
+// open opens the store with the first way to mount that works.
 func open(root string, calls ...call) (*Store, error) {
 	if err := unmountBelow(root); err != nil {
 		return nil, fmt.Errorf("open store %s: %w", root, err)
 	}
-	d, err := depot.Open(root)
+	d, err := layerstore.Open(root)
 	if err != nil {
 		return nil, err
 	}
-	var why error // what the first call says: it explains itself best
+	var why error // the first way has the best error message
 	for _, c := range calls {
 		s := &Store{d, c}
 		if err := s.try(); err == nil {
@@ -58,7 +58,7 @@ func open(root string, calls ...call) (*Store, error) {
 	return nil, errors.Join(fmt.Errorf("use overlayfs in %s: %w: choose the copy store, or a directory on ext4, xfs or btrfs", root, why), d.Close())
 }
 
-// try makes one mount.
+// try makes a test mount.
 func (s *Store) try() error {
 	m, err := s.begin()
 	if err != nil {
@@ -91,7 +91,7 @@ func (s *Store) Create(id, base string) (obuilder.Draft, error) {
 	return d, nil
 }
 
-// layers are the directories that make a tree, the uppermost first.
+// layers returns the directories that make up a tree, the uppermost first.
 func (s *Store) layers(id string) ([]string, error) {
 	var all []string
 	for id != "" {
@@ -101,7 +101,7 @@ func (s *Store) layers(id string) ([]string, error) {
 		}
 		all = append(all, filepath.Join(s.Tree(id), "fs"))
 		if len(all) > MaxLayers {
-			return nil, obuilder.Failed("the build has more than %d steps, the most that overlayfs can stack: put some in one, or copy the result of a nested build", MaxLayers)
+			return nil, obuilder.Failed("the build has more than %d steps, the maximum for overlayfs: merge some steps, or copy the result of a nested build", MaxLayers)
 		}
 		id = string(base)
 	}
@@ -115,7 +115,7 @@ type draft struct {
 	*mount
 }
 
-// Dir is the merged tree, or the layer itself where nothing is below it.
+// Dir returns the merged tree, or the layer itself if there is no base.
 func (d *draft) Dir() string {
 	if d.base == "" {
 		return d.upper
@@ -170,8 +170,8 @@ func (v view) Dir() string  { return v.m.merged }
 func (v view) Close() error { return v.m.end() }
 
 // Cache implements obuilder.Store.
-func (s *Store) Cache(name string, owner spec.User) (obuilder.Draft, error) {
-	c, version, below, err := s.Depot.Cache(name)
+func (s *Store) Cache(scope, name string, owner spec.User) (obuilder.Draft, error) {
+	c, version, below, err := s.Store.Cache(scope, name)
 	if err != nil {
 		return nil, err
 	}
@@ -191,7 +191,7 @@ func (s *Store) Cache(name string, owner spec.User) (obuilder.Draft, error) {
 	return d, nil
 }
 
-// unmountBelow removes the mounts that an earlier process left.
+// unmountBelow removes mounts that an earlier process left.
 func unmountBelow(root string) error {
 	root, err := filepath.Abs(root)
 	if err != nil {
@@ -216,7 +216,7 @@ func unmountBelow(root string) error {
 	return nil
 }
 
-// unescape reads a path of mountinfo.
+// unescape decodes a path from mountinfo.
 func unescape(path string) string {
 	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(path)
 }

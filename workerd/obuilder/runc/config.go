@@ -9,7 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weirbuild/weir/workerd/obuilder/spec"
+	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/workerd/cgroup"
 )
 
 const hostname = "builder"
@@ -19,8 +20,8 @@ type (
 	array  []any
 )
 
-// capabilities are what root may do in a container: what Docker gives it, less
-// what would reach the network of the machine.
+// capabilities are those of root in a container: Docker's, except those that could affect the
+// machine's network.
 var capabilities = []string{
 	"CAP_CHOWN", "CAP_DAC_OVERRIDE", "CAP_FSETID", "CAP_FOWNER", "CAP_MKNOD", "CAP_SETGID", "CAP_SETUID",
 	"CAP_SETFCAP", "CAP_SETPCAP", "CAP_SYS_CHROOT", "CAP_KILL", "CAP_AUDIT_WRITE",
@@ -33,7 +34,7 @@ var maskedPaths = []string{
 
 var readonlyPaths = []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"}
 
-// config is the container's description for runc.
+// config returns runc's configuration of the container.
 func (k *container) config() ([]byte, error) {
 	linux := object{
 		"namespaces":    k.namespaces(),
@@ -64,15 +65,16 @@ func (k *container) config() ([]byte, error) {
 	})
 }
 
-// openFiles is what programs expect, or what this process may give.
+// openFiles limits open files to what programs expect, or to this process's own limit if that
+// is lower.
 func openFiles() object {
 	ours := unix.Rlimit{Max: 1024}
-	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &ours) // else that will do
+	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &ours) // on failure, keep the default
 	return object{"type": "RLIMIT_NOFILE", "hard": min(ours.Max, 65536), "soft": min(ours.Max, 1024)}
 }
 
-// noCores keeps secrets in memory from core dumps. 0 would do so for files only: 1 is
-// also what the kernel takes for a program that must not be piped to a collector.
+// noCores prevents core dumps, which would contain secrets. With 0, the kernel would still pipe
+// dumps to a collector; 1 prevents that too.
 var noCores = object{"type": "RLIMIT_CORE", "hard": 1, "soft": 1}
 
 func (k *container) namespaces() array {
@@ -118,8 +120,8 @@ func (k *container) resources() object {
 	r := object{"pids": object{"limit": k.Limits.PIDs}}
 	if k.Limits.Memory > 0 {
 		m := object{"limit": k.Limits.Memory}
-		if countsSwap() {
-			m["swap"] = k.Limits.Memory // of both together
+		if k.swap {
+			m["swap"] = k.Limits.Memory // of memory and swap together
 		}
 		r["memory"] = m
 	}
@@ -130,27 +132,33 @@ func (k *container) resources() object {
 	return r
 }
 
-// countsSwap says whether a limit may be for memory and swap together. With cgroups of
-// version 2 it always may: runc leaves out what the kernel lacks.
-func countsSwap() bool {
-	for _, file := range []string{"cgroup.controllers", "memory/memory.memsw.limit_in_bytes"} {
-		if _, err := os.Stat(filepath.Join("/sys/fs/cgroup", file)); err == nil {
-			return true
+// countsSwap reports whether the kernel can limit memory and swap together. If it cannot, runc
+// before 1.2 fails. With cgroup version 2, only a group shows it.
+func countsSwap(f cgroup.Files, group string) bool {
+	const root = "/sys/fs/cgroup"
+	file := filepath.Join(root, "memory/memory.memsw.limit_in_bytes")
+	if _, err := f.ReadFile(root + "/cgroup.controllers"); err == nil {
+		file = filepath.Join(root, group, "memory.swap.max")
+		groups := cgroup.In(f)
+		if err := groups.Limit(group, cgroup.Limits{Memory: 1 << 30}); err != nil {
+			return true // runc reports the problem better
 		}
+		defer func() { _ = groups.Remove(group) }() // an empty group does no harm
 	}
-	return false
+	_, err := f.ReadFile(file)
+	return err == nil
 }
 
-// architectures are those whose programs a machine runs, beside its own. A filter
-// kills the programs of any that it does not name.
+// architectures lists the further architectures whose programs a machine can run. The seccomp
+// filter kills programs of architectures that it does not name.
 var architectures = map[string][]string{
 	"amd64": {"SCMP_ARCH_X86", "SCMP_ARCH_X32"},
 	"arm64": {"SCMP_ARCH_ARM"},
 	"s390x": {"SCMP_ARCH_S390"},
 }
 
-// noSync makes calls that sync files succeed at once: a crash of the machine
-// discards the build anyway.
+// noSync makes calls such as fsync succeed at once. A crash of the machine discards the build
+// anyway.
 func noSync() object {
 	return object{
 		"defaultAction": "SCMP_ACT_ALLOW",

@@ -11,10 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// memory is a directory that is on no disk.
+// memory is a directory in memory.
 type memory struct{ dir string }
 
-// openMemory mounts it, in the place of one that an earlier process left.
+// openMemory mounts the directory, and replaces one that an earlier process left.
 func openMemory(dir string) (*memory, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -39,7 +39,7 @@ func (m *memory) close() error {
 	return os.Remove(m.dir)
 }
 
-// writeSecrets makes a file of each secret that only the command's user reads.
+// writeSecrets writes each secret to a file that only the command's user can read.
 func (k *container) writeSecrets() error {
 	if err := os.Mkdir(k.secrets, 0o700); err != nil {
 		return err

@@ -2,8 +2,8 @@ package runc
 
 import "io"
 
-// output is where a container's output goes. When it can go there no more, the
-// container is ended and its output dropped: how it ended is then still known.
+// output receives a container's output. If writing fails, it stops the container and drops the
+// rest, so that the container's exit status is still known.
 type output struct {
 	to    io.Writer
 	end   func(cause error)

@@ -1,9 +1,8 @@
-// Package runc runs commands in containers that runc makes.
+// Package runc runs commands in containers with runc.
 //
-// It promises that no process of a command is left when Run returns, or a second after
-// this process has died; that what else an earlier process left is gone after Open, and
-// that a secret's value touches no disk. It needs root, and a main that calls
-// supervise.Main first.
+// When Run returns, no process of the command is left; if this process dies, none is left a
+// second later. Open removes everything else that an earlier process left. Secrets never touch
+// a disk. The package needs root, and a main function that calls supervise.Main first.
 package runc
 
 import (
@@ -28,31 +27,32 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// Config says how commands are run.
+// Config configures a Sandbox.
 type Config struct {
-	Dir      string // for containers; this process's alone
+	Dir      string // for containers; only this process may use it
 	Program  string // "": runc
-	FastSync bool   // calls that sync files do nothing
+	FastSync bool   // calls such as fsync do nothing
 	Limits   obuilder.Limits
 }
 
-// DefaultPIDs is how many processes a command may have where nothing else says so.
+// DefaultPIDs limits the number of a command's processes if nothing else does.
 const DefaultPIDs = 16384
 
 // Sandbox runs commands.
 type Sandbox struct {
 	cfg     Config
-	prefix  string // of container names, which share the cgroups of the machine
+	prefix  string // of container names, because all containers of the machine share the cgroups
 	secrets *memory
 	runner  *supervise.Runner
 	groups  cgroup.Groups
-	home    string // the group that those of containers are in
+	home    string // the parent of the containers' cgroups
+	swap    bool   // see countsSwap
 	next    atomic.Int64
 }
 
 var _ obuilder.Sandbox = (*Sandbox)(nil)
 
-// Open makes the directory, and removes what an earlier process left in it.
+// Open creates the directory, and removes what an earlier process left in it.
 func Open(ctx context.Context, c Config) (*Sandbox, error) {
 	if c.Program == "" {
 		c.Program = "runc"
@@ -75,6 +75,7 @@ func Open(ctx context.Context, c Config) (*Sandbox, error) {
 	c.Dir = dir
 	sum := sha256.Sum256([]byte(dir))
 	s := &Sandbox{cfg: c, runner: &supervise.Runner{Mode: supervise.Runtime}, groups: groups, home: home, prefix: "weir-" + hex.EncodeToString(sum[:4]) + "-"}
+	s.swap = countsSwap(cgroup.Machine, filepath.Join("/", home, s.prefix+"swap"))
 	if err := os.MkdirAll(s.path("state"), 0o700); err != nil {
 		return nil, fmt.Errorf("open sandbox: %w", err)
 	}
@@ -92,13 +93,13 @@ func Open(ctx context.Context, c Config) (*Sandbox, error) {
 
 func (s *Sandbox) path(name string) string { return filepath.Join(s.cfg.Dir, name) }
 
-// Close removes what the sandbox needed. No command may be running.
+// Close removes the sandbox's files. No command may be running.
 func (s *Sandbox) Close() error {
 	s.runner.Close()
 	return errors.Join(s.secrets.close(), os.RemoveAll(s.path("bundles")))
 }
 
-// clean ends the containers of an earlier process, and removes their bundles.
+// clean ends the containers of an earlier process, and removes their files.
 func (s *Sandbox) clean(ctx context.Context) error {
 	left, err := os.ReadDir(s.path("state"))
 	if err != nil {
@@ -108,7 +109,7 @@ func (s *Sandbox) clean(ctx context.Context) error {
 		if err := s.call(ctx, "delete", "--force", e.Name()); err != nil {
 			return err
 		}
-		// A container that was only half made is no container to runc.
+		// runc does not know containers that were only half made.
 		if err := os.RemoveAll(filepath.Join(s.path("state"), e.Name())); err != nil {
 			return err
 		}
@@ -119,10 +120,10 @@ func (s *Sandbox) clean(ctx context.Context) error {
 	return os.Mkdir(s.path("bundles"), 0o700)
 }
 
-// runcEnv is all that runc sees of our environment.
+// runcEnv is the whole environment of runc.
 var runcEnv = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
 
-// arguments are those of a call of runc.
+// arguments returns the arguments for a call of runc.
 func (s *Sandbox) arguments(args ...string) []string {
 	return append([]string{"--root", s.path("state")}, args...)
 }
@@ -150,7 +151,7 @@ func (s *Sandbox) Run(ctx context.Context, root string, c obuilder.Command, out 
 	return k.run(ctx, out)
 }
 
-// container is one command's.
+// container is the container of one command.
 type container struct {
 	*Sandbox
 	obuilder.Command
@@ -186,7 +187,7 @@ func (k *container) prepare() error {
 
 func (k *container) run(ctx context.Context, out io.Writer) (obuilder.Exit, error) {
 	log := filepath.Join(k.bundle, "runc.log")
-	// Detached, runc lends the command its own output instead of passing on two of its own.
+	// With --detach, runc gives the command its own output, instead of copying from two pipes.
 	status, err := k.runc(ctx, out, "--log", log, "--log-format", "json", "run", "--bundle", k.bundle, "--detach", "--pid-file", k.pidFile(), k.id)
 	if ctx.Err() != nil {
 		return obuilder.Exit{}, context.Cause(ctx)
@@ -199,7 +200,7 @@ func (k *container) run(ctx context.Context, out io.Writer) (obuilder.Exit, erro
 	}
 	exit := obuilder.Exit{Code: status.Code}
 	if status.Signal != 0 {
-		exit.Code = 128 + int(status.Signal) // as shells have it
+		exit.Code = 128 + int(status.Signal) // as shells report it
 	}
 	if k.Limits.Memory == 0 {
 		return exit, nil
@@ -211,7 +212,7 @@ func (k *container) run(ctx context.Context, out io.Writer) (obuilder.Exit, erro
 	return exit, err
 }
 
-// runc runs the container to its end, and stops it when ctx is done.
+// runc runs the container until it ends, and stops it when ctx is done.
 func (k *container) runc(ctx context.Context, out io.Writer, args ...string) (supervise.Exit, error) {
 	program, err := exec.LookPath(k.cfg.Program)
 	if err != nil {
@@ -230,7 +231,7 @@ func (k *container) runc(ctx context.Context, out io.Writer, args ...string) (su
 		case <-ended:
 		}
 	}()
-	// It ends with the container. Only when we die is that killed by others than stop.
+	// The command ends with the container. Only stop ends it, unless this process dies.
 	exit, err := k.runner.Run(context.WithoutCancel(ctx),
 		supervise.Command{Argv: append([]string{program}, k.arguments(args...)...), Env: runcEnv, Dir: "/", Begun: k.pidFile()}, log)
 	close(ended)
@@ -243,7 +244,7 @@ func (k *container) runc(ctx context.Context, out io.Writer, args ...string) (su
 
 func (k *container) pidFile() string { return filepath.Join(k.bundle, "pid") }
 
-// remove removes the container, and all that it was made of.
+// remove removes the container and its files.
 func (k *container) remove() error {
 	var err error
 	if !k.forget() {
@@ -252,8 +253,8 @@ func (k *container) remove() error {
 	return errors.Join(err, os.RemoveAll(k.bundle), os.RemoveAll(k.secrets))
 }
 
-// forget does what runc's delete does for a container that has ended, in a small part of
-// the time. It says whether nothing of the container is left.
+// forget does the same as runc delete for a container that has ended, but much faster. It
+// reports whether nothing of the container is left.
 func (k *container) forget() bool {
 	dir := filepath.Join(k.path("state"), k.id)
 	text, err := os.ReadFile(filepath.Join(dir, "state.json"))
@@ -269,7 +270,7 @@ func (k *container) forget() bool {
 	}
 	for _, group := range state.Groups {
 		if err := os.Remove(group); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return false // a process is left, or a group of its own
+			return false // a process is left, or a cgroup that the container made
 		}
 	}
 	return os.RemoveAll(dir) == nil

@@ -1,6 +1,7 @@
 package runc
 
 import (
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -84,5 +85,34 @@ func TestNoSwap(t *testing.T) {
 		Limits: obuilder.Limits{Memory: 32 << 20}}, &out)
 	if err != nil || exit.Code != 0 || out.String() != "" && out.String() != "33554432\n" && out.String() != "0\n" {
 		t.Errorf("%+v, %v, %q", exit, err, out.String())
+	}
+}
+
+// groupFiles are those of a machine with cgroups of version 2.
+type groupFiles map[string]bool
+
+func (f groupFiles) ReadFile(path string) ([]byte, error) {
+	if !f[filepath.Base(path)] {
+		return nil, fs.ErrNotExist
+	}
+	return nil, nil
+}
+
+func (f groupFiles) WriteFile(path string, _ []byte) error {
+	_, err := f.ReadFile(path)
+	return err
+}
+
+func (groupFiles) MkdirAll(string) error { return nil }
+func (groupFiles) Delegated(string) bool { return false }
+
+// Where the kernel does not count swap, runc is not told to limit it: before 1.2 it fails then.
+func TestSwapIsNotCounted(t *testing.T) {
+	for _, counts := range []bool{true, false} {
+		f := groupFiles{"cgroup.controllers": true, "cgroup.subtree_control": true, "memory.max": true, "memory.swap.max": counts}
+		k := &container{Sandbox: &Sandbox{swap: countsSwap(f, "/weir-x")}, Command: obuilder.Command{Limits: obuilder.Limits{Memory: 1 << 20}}}
+		if _, limited := k.resources()["memory"].(object)["swap"]; limited != counts {
+			t.Errorf("the kernel counts swap: %v; runc is to limit it: %v", counts, limited)
+		}
 	}
 }

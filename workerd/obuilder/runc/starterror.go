@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder"
 )
 
-// startError says why runc could not run a command, from runc's own log. A
-// program that is not in the image is the build's failure, the rest is ours.
+// startError returns why runc could not run a command, from runc's own log. A program that is
+// missing in the image is the build's failure; anything else is the worker's.
 func startError(log string) error {
 	text, err := os.ReadFile(log)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -27,13 +27,15 @@ func startError(log string) error {
 			continue
 		}
 		if _, reason, ok := strings.Cut(entry.Msg, "exec: "); ok {
-			return obuilder.Failed("the program cannot be started: %s: check (shell ...) and what the image has", reason)
+			return obuilder.Failed("the program cannot be started: %s: check (shell ...), and whether the image has the program", reason)
 		}
 		if _, reason, ok := strings.Cut(entry.Msg, "error mounting "); ok {
 			return obuilder.Failed("a cache or secret cannot be mounted: %s", reason)
 		}
-		if _, reason, ok := strings.Cut(entry.Msg, "cwd: "); ok {
-			return obuilder.Failed("the working directory cannot be entered: %s", reason)
+		for _, about := range []string{"cwd: ", "chdir to cwd ", "container init: mkdir "} {
+			if _, reason, ok := strings.Cut(entry.Msg, about); ok {
+				return obuilder.Failed("the working directory cannot be entered: %s", reason)
+			}
 		}
 		return fmt.Errorf("run container: %s", entry.Msg)
 	}

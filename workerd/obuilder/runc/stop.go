@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// stop ends the container: politely, where it is given the time.
+// stop ends the container, after a grace period if the cause allows one.
 func (k *container) stop(cause error, ended <-chan struct{}) {
 	if k.Grace != nil {
 		if grace := k.Grace(cause); grace > 0 {
@@ -21,31 +21,34 @@ func (k *container) stop(cause error, ended <-chan struct{}) {
 	k.kill(ended)
 }
 
-// lookEvery is how often a terminated container is looked at.
+// lookEvery is how often a container that got SIGTERM is checked.
 const lookEvery = 50 * time.Millisecond
 
-// terminate sends SIGTERM to all processes, and waits while one is left that
-// heeds it, at most for the grace.
+// terminate sends SIGTERM to all processes, and waits until none is left or the grace period is
+// over. It does not wait for processes that ignore the signal.
+//
+// The kernel does not deliver the signal to a container's first process if that has no handler,
+// such as the shell of "deploy; next". Such a process gets SIGSTOP, so that it starts nothing
+// while the others clean up.
 func (k *container) terminate(grace time.Duration, ended <-chan struct{}) {
-	told := map[int]bool{}
 	over := time.After(grace)
-	for {
+	for told := false; ; told = true {
 		pids, err := k.groups.Processes(k.group)
 		if err != nil {
-			return // it is only half made, or over
+			return // not started yet, or over
 		}
-		heeded := false
+		left := false
 		for _, pid := range pids {
-			if !heeds(pid) {
+			signal := answerTo(pid)
+			if signal == 0 {
 				continue
 			}
-			heeded = true
-			if !told[pid] {
-				told[pid] = true
-				_ = unix.Kill(pid, unix.SIGTERM) // it may have ended just now
+			left = left || signal == unix.SIGTERM
+			if !told { // later processes may belong to the clean-up
+				_ = unix.Kill(pid, signal) // it may just have ended
 			}
 		}
-		if !heeded {
+		if !left {
 			return
 		}
 		select {
@@ -60,29 +63,41 @@ func (k *container) terminate(grace time.Duration, ended <-chan struct{}) {
 	}
 }
 
-// heeds says whether a process has a handler for SIGTERM, which alone lets it end
-// in an order of its own.
-func heeds(pid int) bool {
+// answerTo returns the signal with which a process is told to end; 0: none.
+func answerTo(pid int) unix.Signal {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	return err == nil && catches(string(text), unix.SIGTERM)
+	status := string(text)
+	first := strings.HasSuffix(field(status, "NSpid:"), "\t1")
+	switch {
+	case err != nil, strings.HasPrefix(field(status, "State:"), "Z"), !first && has(status, "SigIgn:", unix.SIGTERM):
+		return 0
+	case first && !has(status, "SigCgt:", unix.SIGTERM):
+		return unix.SIGSTOP
+	}
+	return unix.SIGTERM
 }
 
-// catches reads the signals that a process catches from its status.
-func catches(status string, s unix.Signal) bool {
+// has reports whether a signal is in a set of a process's status.
+func has(status, set string, s unix.Signal) bool {
+	mask, err := strconv.ParseUint(field(status, set), 16, 64)
+	return err == nil && mask&(1<<(uint(s)-1)) != 0
+}
+
+// field returns the value of a line of a process's status.
+func field(status, name string) string {
 	for line := range strings.Lines(status) {
-		if mask, ok := strings.CutPrefix(line, "SigCgt:"); ok {
-			set, err := strconv.ParseUint(strings.TrimSpace(mask), 16, 64)
-			return err == nil && set&(1<<(uint(s)-1)) != 0
+		if value, ok := strings.CutPrefix(line, name); ok {
+			return strings.TrimSpace(value)
 		}
 	}
-	return false
+	return ""
 }
 
-// kill kills the container until it has ended: it may be only half made yet.
+// kill kills the container repeatedly until it has ended, because it may not have started yet.
 func (k *container) kill(ended <-chan struct{}) {
 	pause := 10 * time.Millisecond
 	for {
-		_ = k.call(context.Background(), "kill", k.id, "KILL") // tried again
+		_ = k.call(context.Background(), "kill", k.id, "KILL") // it is tried again
 		select {
 		case <-ended:
 			return

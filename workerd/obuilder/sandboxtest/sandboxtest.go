@@ -1,5 +1,4 @@
-// Package sandboxtest tests implementations of obuilder.Sandbox. It needs root
-// and busybox.
+// Package sandboxtest tests implementations of obuilder.Sandbox. It needs root and busybox.
 package sandboxtest
 
 import (
@@ -13,12 +12,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/obuilder"
 	"github.com/weirbuild/weir/workerd/obuilder/enginetest"
-	"github.com/weirbuild/weir/workerd/obuilder/spec"
 )
 
-// Run tests what a sandbox promises.
+// Run tests a sandbox.
 func Run(t *testing.T, s obuilder.Sandbox) {
 	for name, test := range map[string]func(*suite){
 		"process": process, "outputs": outputs, "confined": confined, "user": user, "network": network, "secrets": secrets, "binds": binds,
@@ -56,7 +55,7 @@ func (s *suite) want(c obuilder.Command, want string) {
 	}
 }
 
-// process: arguments, environment, directory, input, outputs, exit code.
+// process checks arguments, environment, directory, input, outputs and exit code.
 func process(s *suite) {
 	c := shell(`pwd; echo "$A,$0,$1"; cat; echo err >&2; hostname; echo out > file; exit 3`)
 	c.Argv = append(c.Argv, "zero", "one two")
@@ -70,7 +69,7 @@ func process(s *suite) {
 	s.want(shell("env | sort | grep -v -e ^PWD= -e ^SHLVL= -e ^HOME="), "A=b c\nPATH=/bin\n")
 }
 
-// outputs: both come in the order in which they were written, and can be opened again.
+// outputs checks that both outputs keep their order, and can be opened again.
 func outputs(s *suite) {
 	c := shell("i=0; while [ $i -lt 500 ]; do echo $i; echo $i >&2; echo $i >/dev/stderr; i=$((i+1)); done")
 	c.User = spec.User{UID: 1234, GID: 5678}
@@ -81,10 +80,11 @@ func outputs(s *suite) {
 	s.want(c, want.String())
 }
 
-// confined: it sees its own processes and tree, and cannot change the machine.
+// confined checks that a command sees only its own processes and tree, and cannot change the
+// machine.
 func confined(s *suite) {
 	s.want(shell("echo $$; set -- /proc/[0-9]*; [ $# -lt 5 ] && echo few"), "1\nfew\n")
-	s.want(shell("cut -d: -f3 /proc/self/cgroup | sort -u"), "/\n") // its own group is all that it sees
+	s.want(shell("cut -d: -f3 /proc/self/cgroup | sort -u"), "/\n") // it sees only its own cgroup
 	s.want(shell("ls / | grep -e lost+found -e boot -e usr; cat /etc/hosts | head -n 1"), "127.0.0.1 localhost builder\n")
 	for _, forbidden := range []string{
 		"mount -t tmpfs none /tmp", "echo 1 > /proc/sys/kernel/panic", "echo x > /etc/hosts", "echo x > /sys/kernel/profiling",
@@ -102,7 +102,7 @@ func user(s *suite) {
 	c := shell("id -u; id -g; touch /root-only 2>/dev/null || echo no; grep CapEff /proc/self/status | tr -d '\t'")
 	c.User = spec.User{UID: 1234, GID: 5678}
 	s.want(c, "1234\n5678\nno\nCapEff:0000000000000000\n")
-	s.want(shell("grep NoNewPrivs /proc/self/status | tr -d '\t'"), "NoNewPrivs:0\n") // so that sudo works
+	s.want(shell("grep NoNewPrivs /proc/self/status | tr -d '\t'"), "NoNewPrivs:0\n") // sudo needs this
 }
 
 func network(s *suite) {
@@ -150,7 +150,7 @@ func binds(s *suite) {
 	}
 }
 
-// failures: what the spec got wrong is a Failure that says so.
+// failures checks that mistakes in the spec give a Failure.
 func failures(s *suite) {
 	for name, c := range map[string]obuilder.Command{
 		"no program":     {Argv: []string{"/bin/nosuch"}, Dir: "/"},
@@ -169,14 +169,14 @@ func failures(s *suite) {
 	}
 }
 
-// background: what a command leaves behind ends with it.
+// background checks that background processes end with their command.
 func background(s *suite) {
 	marker := "sleep 1" + s.marker()
 	s.want(shell("("+marker+" &) ; setsid "+marker+" & echo done"), "done\n")
 	s.nothingRuns(marker)
 }
 
-// marker is a number that no other process of the machine sleeps for.
+// marker returns a time that no other process on the machine sleeps for.
 func (s *suite) marker() string { return time.Now().Format("150405000000000")[:11] }
 
 func (s *suite) nothingRuns(what string) {
@@ -200,7 +200,7 @@ func (s *suite) runs(what string) bool {
 	return false
 }
 
-// signal tells when a command has printed something.
+// signal reports that a command has printed something.
 type signal struct{ first chan struct{} }
 
 func (w *signal) Write(p []byte) (int, error) {
@@ -232,7 +232,7 @@ func cancel(s *suite) {
 	if _, err := os.Stat(filepath.Join(s.root, "ran")); err == nil {
 		s.Error("a command ran after its context had ended")
 	}
-	for delay := range 5 { // also while the container is only being made
+	for delay := range 5 { // also while the container is being made
 		ctx, stop := context.WithTimeout(s.Context(), time.Duration(delay*20)*time.Millisecond)
 		if _, err := s.sandbox.Run(ctx, s.root, shell(marker), &bytes.Buffer{}); !errors.Is(err, context.DeadlineExceeded) {
 			s.Errorf("stopped after %d ms: %v", delay*20, err)
@@ -242,7 +242,7 @@ func cancel(s *suite) {
 	s.nothingRuns(marker)
 }
 
-// limits: a fork bomb and a memory hog end at their limits, and it is said so.
+// limits checks that a fork bomb and too much memory end a command, with a message.
 func limits(s *suite) {
 	c := shell("i=0; while [ $i -lt 50 ]; do sleep 100 & i=$((i+1)); done; echo all")
 	c.Limits = obuilder.Limits{PIDs: 20}
@@ -269,7 +269,7 @@ func (c *counter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// bigLine: output has no lines that are too long.
+// bigLine checks that lines may have any length.
 func bigLine(s *suite) {
 	var n counter
 	exit, err := s.sandbox.Run(s.Context(), s.root, shell("dd if=/dev/zero bs=1048576 count=1024 2>/dev/null"), &n)

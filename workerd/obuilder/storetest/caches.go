@@ -8,13 +8,13 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/obuilder"
-	"github.com/weirbuild/weir/workerd/obuilder/spec"
 )
 
 func (s *suite) cache(do func(dir string)) {
 	s.Helper()
-	d, err := s.store.Cache("some/odd: name", spec.User{UID: 7, GID: 8})
+	d, err := s.store.Cache("s", "some/odd: name", spec.User{UID: 7, GID: 8})
 	s.must(err)
 	do(d.Dir())
 	s.must(d.Commit())
@@ -51,19 +51,19 @@ func caches(s *suite) {
 			s.Errorf("the cache's mode is %v, %v", info.Mode(), err)
 		}
 	})
-	d, err := s.store.Cache("some/odd: name", spec.User{})
+	d, err := s.store.Cache("s", "some/odd: name", spec.User{})
 	s.must(err)
 	s.write(filepath.Join(d.Dir(), "c"), "3")
 	s.must(d.Discard())
 	s.wantCache(map[string]string{"b": "2"})
 }
 
-// cacheConflict: of two that began with one version, the first to end wins.
+// cacheConflict checks that the first of two drafts of the same version wins.
 func cacheConflict(s *suite) {
 	s.cache(func(dir string) { s.write(filepath.Join(dir, "f"), "0") })
 	var drafts []obuilder.Draft
 	for i := range 3 {
-		d, err := s.store.Cache("some/odd: name", spec.User{})
+		d, err := s.store.Cache("s", "some/odd: name", spec.User{})
 		s.must(err)
 		if got := s.files(d.Dir()); got["f"] != "0" {
 			s.Errorf("copy %d: %v", i, got)
@@ -80,7 +80,7 @@ func cacheConflict(s *suite) {
 	s.wantCache(map[string]string{"f": "0", "1": ""})
 }
 
-// cacheLayers: many versions, however they are kept.
+// cacheLayers checks a cache with many versions.
 func cacheLayers(s *suite) {
 	want := map[string]string{}
 	for i := range 40 {
@@ -96,10 +96,11 @@ func cacheLayers(s *suite) {
 	s.wantCache(want)
 }
 
-// dropCaches: the one that was used longest ago goes, and none that is in use.
+// dropCaches checks that the least recently used cache is removed first, and none that is in
+// use.
 func dropCaches(s *suite) {
 	open := func(name string) (obuilder.Draft, int) {
-		d, err := s.store.Cache(name, spec.User{})
+		d, err := s.store.Cache("s", name, spec.User{})
 		s.must(err)
 		return d, len(s.files(d.Dir()))
 	}
@@ -132,4 +133,32 @@ func dropCaches(s *suite) {
 	s.stop()
 	s.start()
 	drop(later, true)
+}
+
+// cacheScopes checks that scopes have separate caches, and that caches without a scope can be
+// removed alone.
+func cacheScopes(s *suite) {
+	scopes := []string{"", "a", "b"}
+	want := func(there map[string]bool) {
+		s.Helper()
+		for _, scope := range scopes {
+			d, err := s.store.Cache(scope, "c", spec.User{})
+			s.must(err)
+			if got := s.files(d.Dir()); (got["f"] == scope+"'s") != there[scope] || len(got) > 1 {
+				s.Errorf("the cache of %q has %v", scope, got)
+			}
+			s.must(d.Discard())
+		}
+	}
+	for _, scope := range scopes {
+		d, err := s.store.Cache(scope, "c", spec.User{})
+		s.must(err)
+		s.write(filepath.Join(d.Dir(), "f"), scope+"'s")
+		s.must(d.Commit())
+	}
+	want(map[string]bool{"": true, "a": true, "b": true})
+	s.stop()
+	s.start()
+	s.must(s.store.DropUnscoped())
+	want(map[string]bool{"a": true, "b": true})
 }

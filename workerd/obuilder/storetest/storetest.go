@@ -13,20 +13,21 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/obuilder"
 	"github.com/weirbuild/weir/workerd/obuilder/enginetest"
-	"github.com/weirbuild/weir/workerd/obuilder/spec"
 )
 
 // Open opens a store in a directory.
 type Open func(root string) (obuilder.Store, error)
 
-// Run tests what a store promises.
+// Run tests a store.
 func Run(t *testing.T, open Open) {
 	enginetest.NeedRoot(t)
 	for name, test := range map[string]func(*suite){
 		"keeps": keeps, "private": private, "changes": changes, "renames": renames, "discards": discards, "deep": deep,
-		"caches": caches, "cache conflict": cacheConflict, "cache layers": cacheLayers, "drop caches": dropCaches, "restart": restart, "locked": locked,
+		"caches": caches, "cache conflict": cacheConflict, "cache layers": cacheLayers, "drop caches": dropCaches, "cache scopes": cacheScopes,
+		"restart": restart, "locked": locked,
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &suite{T: t, root: t.TempDir(), open: open}
@@ -65,7 +66,7 @@ func (s *suite) stop() {
 	}
 }
 
-// make commits a tree that do has changed.
+// make commits a tree after do has changed it.
 func (s *suite) make(id, base string, do func(dir string)) {
 	s.Helper()
 	d, err := s.store.Create(id, base)
@@ -79,7 +80,7 @@ func (s *suite) write(path, content string) {
 	s.must(os.WriteFile(path, []byte(content), 0o644))
 }
 
-// tree is what a kept tree has: paths, and the contents of files.
+// tree returns the paths in a kept tree, with the contents of files.
 func (s *suite) tree(id string) map[string]string {
 	s.Helper()
 	v, err := s.store.Open(id)
@@ -113,7 +114,7 @@ func (s *suite) want(id string, want map[string]string) {
 	}
 }
 
-// keeps: a tree keeps everything, through two layers.
+// keeps checks that a tree keeps everything, through two layers.
 func keeps(s *suite) {
 	when := time.Unix(1_000_000_000, 123)
 	s.make("base", "", func(dir string) {
@@ -153,7 +154,7 @@ func keeps(s *suite) {
 	}
 }
 
-// private: two drafts and their base do not see each other's changes.
+// private checks that two drafts and their base do not see each other's changes.
 func private(s *suite) {
 	s.make("base", "", func(dir string) { s.write(filepath.Join(dir, "f"), "base") })
 	a, err := s.store.Create("a", "base")
@@ -173,7 +174,7 @@ func private(s *suite) {
 	s.want("base", map[string]string{"f": "base"})
 }
 
-// changes: what is removed and replaced stays so above.
+// changes checks that removed and replaced files stay so in later trees.
 func changes(s *suite) {
 	s.make("base", "", func(dir string) {
 		for _, d := range []string{"gone", "emptied", "kept"} {
@@ -202,7 +203,7 @@ func changes(s *suite) {
 	s.must(v.Close())
 }
 
-// renames: a directory of the base can be renamed, with what is in it.
+// renames checks that a directory of the base can be renamed with its contents.
 func renames(s *suite) {
 	s.make("base", "", func(dir string) {
 		s.must(os.MkdirAll(filepath.Join(dir, "a/b"), 0o755))
@@ -220,7 +221,7 @@ func discards(s *suite) {
 	s.write(filepath.Join(d.Dir(), "f"), "1")
 	busy, err := os.Open(filepath.Join(d.Dir(), "f"))
 	s.must(err)
-	s.must(d.Discard()) // also while somebody has a file open
+	s.must(d.Discard()) // even with an open file
 	s.must(busy.Close())
 	if _, err := s.store.Open("x"); !errors.Is(err, fs.ErrNotExist) {
 		s.Errorf("a discarded tree opens: %v", err)
@@ -236,7 +237,7 @@ func discards(s *suite) {
 	}
 }
 
-// deep: 120 steps, one above the other.
+// deep builds 120 steps on top of each other.
 func deep(s *suite) {
 	last := ""
 	want := map[string]string{}
@@ -252,7 +253,8 @@ func deep(s *suite) {
 	s.want(last, want)
 }
 
-// restart: what was kept is there again, and what was not is gone, mounts too.
+// restart checks that after a restart everything kept is there, and everything else is gone,
+// mounts included.
 func restart(s *suite) {
 	s.make("base", "", func(dir string) { s.write(filepath.Join(dir, "f"), "1") })
 	s.make("next", "base", func(dir string) { s.write(filepath.Join(dir, "g"), "2") })
@@ -260,12 +262,12 @@ func restart(s *suite) {
 	d, err := s.store.Create("half", "next")
 	s.must(err)
 	s.write(filepath.Join(d.Dir(), "h"), "4")
-	left, err := s.store.Cache("some/odd: name", spec.User{})
+	left, err := s.store.Cache("s", "some/odd: name", spec.User{})
 	s.must(err)
 	s.write(filepath.Join(left.Dir(), "lost"), "5")
 	_, err = s.store.Open("next")
 	s.must(err)
-	s.stop() // as if it had died: drafts and views were not ended
+	s.stop() // drafts and views are not closed, as in a crash
 	s.start()
 	if ids, err := s.store.List(); err != nil || !slices.Equal(ids, []string{"base", "next"}) {
 		s.Errorf("kept: %v, %v", ids, err)
@@ -276,7 +278,7 @@ func restart(s *suite) {
 		s.Errorf("half a tree was left: %v", err)
 	}
 
-	// After a crash of the machine only what was synced can be trusted.
+	// After a crash of the machine, only synced trees can be trusted.
 	s.must(s.store.Sync())
 	s.make("late", "next", func(string) {})
 	s.cache(func(dir string) { s.write(filepath.Join(dir, "late"), "") })

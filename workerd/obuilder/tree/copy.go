@@ -1,9 +1,8 @@
-// Package tree copies file trees with everything that a build may depend on:
-// owners, modes, times, attributes, hard links and devices.
+// Package tree copies file trees with everything that a build may depend on: owners, modes,
+// times, attributes, hard links and devices.
 //
-// It promises a copy that shares nothing with its original that can be changed.
-// It refuses nothing but sockets, which it leaves out: they mean nothing without
-// the process that had them.
+// Changes to the copy never affect the original. Sockets are left out, because they are useless
+// without their process.
 package tree
 
 import (
@@ -18,9 +17,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Copy copies what is in the directory from into the directory to, and gives to
-// the attributes of from. Note, which may be nil, hears of each regular file
-// once its copy is complete: its path in the tree, and the copy's.
+// Copy copies the contents and attributes of the directory from to the directory to. After each
+// regular file, it calls note, which may be nil, with the file's path in the tree and the path
+// of the copy.
 func Copy(from, to string, note func(path, copied string) error) error {
 	c := &copier{from: from, to: to, links: map[inode]string{}, note: note}
 	if err := c.dir("."); err != nil {
@@ -103,7 +102,7 @@ func (c *copier) file(path, from, to string) error {
 	return c.note(path, to)
 }
 
-// content copies a file's bytes, or shares them where the file system can.
+// content copies a file's bytes, or shares them if the file system can.
 func content(from, to string) (err error) {
 	in, err := os.OpenFile(from, os.O_RDONLY|unix.O_NOFOLLOW, 0)
 	if err != nil {
@@ -122,8 +121,8 @@ func content(from, to string) (err error) {
 	return err
 }
 
-// attributes makes to like from in all but content. The owner comes first: a
-// change of it clears the setuid bit and the capabilities.
+// attributes copies everything except the content. The owner comes first, because changing it
+// clears the setuid bit and capabilities.
 func attributes(from, to string, kind fs.FileMode) error {
 	var stat unix.Stat_t
 	if err := unix.Lstat(from, &stat); err != nil {
@@ -147,11 +146,11 @@ func attributes(from, to string, kind fs.FileMode) error {
 	return nil
 }
 
-// xattrs copies the attributes that have a meaning outside of one mount.
+// xattrs copies attributes that do not belong to a particular mount.
 func xattrs(from, to string) error {
 	size, err := unix.Llistxattr(from, nil)
 	if err != nil || size == 0 {
-		return nil // this file system has none
+		return nil // the file system has no attributes
 	}
 	list := make([]byte, size)
 	if size, err = unix.Llistxattr(from, list); err != nil {

@@ -1,0 +1,114 @@
+// Command manifests builds a directory's kustomization and checks what comes out, as far as
+// that goes without a cluster: fields and types as the API's own, strictly, and the names
+// that parts of a StatefulSet have for each other. Then it prints the arguments of a
+// container, one a line:
+//
+//	manifests DIRECTORY STATEFULSET
+package main
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+
+	apps "k8s.io/api/apps/v1"
+	core "k8s.io/api/core/v1"
+	policy "k8s.io/api/policy/v1"
+	"sigs.k8s.io/kustomize/api/krusty"
+	"sigs.k8s.io/kustomize/kyaml/filesys"
+	"sigs.k8s.io/yaml"
+)
+
+func main() {
+	if len(os.Args) != 3 {
+		fmt.Fprintln(os.Stderr, "usage: manifests DIRECTORY STATEFULSET")
+		os.Exit(2)
+	}
+	sets, err := read(os.Args[1])
+	if err == nil && sets[os.Args[2]] == nil {
+		err = fmt.Errorf("there is no StatefulSet %s", os.Args[2])
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "manifests:", err)
+		os.Exit(1)
+	}
+	for _, arg := range sets[os.Args[2]].Spec.Template.Spec.Containers[0].Args {
+		fmt.Println(arg)
+	}
+}
+
+// read builds the kustomization of a directory, and gives its StatefulSets by name.
+func read(dir string) (map[string]*apps.StatefulSet, error) {
+	built, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(filesys.MakeFsOnDisk(), dir)
+	if err != nil {
+		return nil, err
+	}
+	sets := map[string]*apps.StatefulSet{}
+	var errs []error
+	for _, r := range built.Resources() {
+		var into any
+		switch kind := r.GetApiVersion() + " " + r.GetKind(); kind {
+		case "apps/v1 StatefulSet":
+			set := &apps.StatefulSet{}
+			sets[r.GetName()], into = set, set
+		case "v1 Namespace":
+			into = &core.Namespace{}
+		case "v1 Secret":
+			into = &core.Secret{}
+		case "v1 Service":
+			into = &core.Service{}
+		case "policy/v1 PodDisruptionBudget":
+			into = &policy.PodDisruptionBudget{}
+		default:
+			errs = append(errs, fmt.Errorf("%s %s: this check does not know the kind yet", kind, r.GetName()))
+			continue
+		}
+		text, err := r.AsYAML()
+		if err == nil {
+			err = yaml.UnmarshalStrict(text, into)
+		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("%s %s: %w", r.GetKind(), r.GetName(), err))
+		}
+	}
+	for name, set := range sets {
+		if err := fits(set); err != nil {
+			errs = append(errs, fmt.Errorf("StatefulSet %s: %w", name, err))
+		}
+	}
+	return sets, errors.Join(errs...)
+}
+
+// fits checks what an API server would refuse, or never start.
+func fits(set *apps.StatefulSet) error {
+	var errs []error
+	pod := set.Spec.Template
+	if set.Spec.Selector == nil || !maps.Equal(set.Spec.Selector.MatchLabels, pod.Labels) {
+		errs = append(errs, errors.New("its selector is not the labels of its pods"))
+	}
+	var volumes []string
+	for _, v := range pod.Spec.Volumes {
+		volumes = append(volumes, v.Name)
+	}
+	for _, v := range set.Spec.VolumeClaimTemplates {
+		volumes = append(volumes, v.Name)
+	}
+	if len(pod.Spec.Containers) == 0 {
+		errs = append(errs, errors.New("it has no container"))
+	}
+	for _, c := range pod.Spec.Containers {
+		for _, m := range c.VolumeMounts {
+			if !slices.Contains(volumes, m.Name) {
+				errs = append(errs, fmt.Errorf("container %s mounts %s, which is no volume", c.Name, m.Name))
+			}
+		}
+		for _, p := range []*core.Probe{c.StartupProbe, c.LivenessProbe, c.ReadinessProbe} {
+			if p != nil && p.HTTPGet != nil && !slices.ContainsFunc(c.Ports, func(have core.ContainerPort) bool { return have.Name == p.HTTPGet.Port.StrVal }) {
+				errs = append(errs, fmt.Errorf("container %s is probed at %s, which is no port of it", c.Name, &p.HTTPGet.Port))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,64 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+func newAdminSet(e *env) *cobra.Command {
+	var url string
+	c := &cobra.Command{
+		Use: "set", Short: "Show or change settings of the whole cluster",
+		Long: "Change settings of the whole cluster, and show them. With --web-url, weir submit and weir job show print the " +
+			"address of the job's page (see weir web).",
+		Example: "  weir admin set --web-url https://ci.example.org",
+		Args:    cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			out, err := e.printer()
+			if err != nil {
+				return err
+			}
+			return e.with(func(cl *client.Client) error {
+				req := &pb.ChangeSettingsRequest{}
+				if c.Flags().Changed("web-url") {
+					req.WebUrl = new(strings.TrimRight(url, "/"))
+				}
+				r, err := clusterSettings(c.Context(), cl, req)
+				return printed(out, r, err, func(t *ui.Table) { t.Row("web-url", dash(r.WebUrl)) })
+			})
+		},
+	}
+	e.addClientFlags(c)
+	e.addOutputFlag(c, &pb.ClusterSettings{})
+	c.Flags().StringVar(&url, "web-url", "", "`URL` of the web pages; empty: none")
+	return c
+}
+
+func clusterSettings(ctx context.Context, cl *client.Client, change *pb.ChangeSettingsRequest) (*pb.ClusterSettings, error) {
+	if change.WebUrl == nil {
+		return cl.Admin().GetSettings(ctx, &pb.GetSettingsRequest{})
+	}
+	return cl.Admin().ChangeSettings(ctx, change)
+}
+
+// pageFor is how long a command waits to learn the address of a job's page.
+const pageFor = time.Second
+
+// pageOf is the address of a job's page, or "" if the cluster knows none or does not answer.
+func pageOf(ctx context.Context, cl *client.Client, job uint64) string {
+	ctx, cancel := context.WithTimeout(ctx, pageFor)
+	defer cancel()
+	r, err := cl.Admin().GetSettings(ctx, &pb.GetSettingsRequest{})
+	if err != nil || r.WebUrl == "" {
+		return ""
+	}
+	return fmt.Sprintf("%s/job/%d", r.WebUrl, job)
+}

@@ -1,0 +1,206 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// Store is a place for snapshots.
+type Store interface {
+	// List returns the names of the files there.
+	List(ctx context.Context) ([]string, error)
+	// Put stores a file of a size. It returns ErrExists if there is one with that name.
+	Put(ctx context.Context, name string, file io.ReadSeeker, size int64) error
+	Remove(ctx context.Context, name string) error
+	// Place describes where a file is.
+	Place(name string) string
+}
+
+// ErrExists means that a name is taken.
+var ErrExists = errors.New("there is a file with that name")
+
+// Cluster is the part of the cluster's API that the agent uses.
+type Cluster interface {
+	ID(ctx context.Context) (string, error)
+	Save(ctx context.Context, w io.Writer) (*pb.SnapshotFile, error)
+	Note(ctx context.Context, b *pb.Backup) error
+}
+
+// Agent stores a snapshot in each interval.
+type Agent struct {
+	Every   time.Duration
+	Keep    int // snapshots
+	Store   Store
+	Cluster Cluster
+	Log     hclog.Logger
+	Metrics *Metrics
+
+	working bool // this agent stored the last snapshot
+
+	mu      sync.Mutex
+	trouble string
+}
+
+// Run works until ctx ends. It returns an error if the cluster does not allow the first snapshot.
+func (a *Agent) Run(ctx context.Context) error {
+	a.working = true // until another one is faster
+	for first := true; ; first = false {
+		slot := time.Now().UTC().Truncate(a.Every)
+		next := slot.Add(a.Every)
+		err := a.serve(ctx, slot)
+		if ctx.Err() != nil {
+			return nil
+		}
+		if first && status.Code(err) == codes.PermissionDenied {
+			return err
+		}
+		a.note(err)
+		switch {
+		case err != nil:
+			a.Log.Error("no snapshot was stored; trying again", "error", err)
+			next = time.Now().Add(a.delay())
+		case !a.working:
+			next = next.Add(a.delay())
+		}
+		timer := time.NewTimer(time.Until(next))
+		select {
+		case <-timer.C:
+		case <-ctx.Done():
+			timer.Stop()
+			return nil
+		}
+	}
+}
+
+// delay is how long an agent waits before it tries again, or steps in for another one.
+func (a *Agent) delay() time.Duration { return min(a.Every/10, time.Minute) }
+
+func (a *Agent) note(err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.trouble = ""; err != nil {
+		a.trouble = err.Error()
+		a.Metrics.failures.Inc()
+	}
+}
+
+// Trouble says why the latest snapshot was not stored, or "".
+func (a *Agent) Trouble() string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.trouble
+}
+
+// serve makes sure that there is a snapshot for an interval.
+func (a *Agent) serve(ctx context.Context, slot time.Time) error {
+	cluster, err := a.Cluster.ID(ctx)
+	if err != nil {
+		return err
+	}
+	snapshots := seriesOf(cluster)
+	name := snapshots.name(slot)
+	files, err := a.Store.List(ctx)
+	if err != nil {
+		return err
+	}
+	if slices.Contains(files, name) {
+		a.stoodBy(slot, name)
+		return nil
+	}
+	if err := a.store(ctx, name); errors.Is(err, ErrExists) {
+		a.stoodBy(slot, name)
+		return nil
+	} else if err != nil {
+		return err
+	}
+	a.working = true
+	a.Metrics.stored(slot)
+	return a.prune(ctx, snapshots, append(files, name))
+}
+
+func (a *Agent) stoodBy(slot time.Time, name string) {
+	if a.working {
+		a.Log.Info("another agent stored the snapshot; standing by", "snapshot", a.Store.Place(name))
+	}
+	a.working = false
+	a.Metrics.seen(slot)
+}
+
+// store saves the cluster's state to a temporary file and then to its place.
+func (a *Agent) store(ctx context.Context, name string) error {
+	begun := time.Now()
+	f, err := os.CreateTemp("", name+".*")
+	if err != nil {
+		return fmt.Errorf("save snapshot: %w", err)
+	}
+	defer func() { _ = os.Remove(f.Name()) }()
+	defer f.Close()
+	header, err := a.Cluster.Save(ctx, f)
+	if err != nil {
+		return fmt.Errorf("save snapshot: %w", err)
+	}
+	size, err := f.Seek(0, io.SeekCurrent)
+	if err == nil {
+		_, err = f.Seek(0, io.SeekStart)
+	}
+	if err != nil {
+		return fmt.Errorf("save snapshot: %w", err)
+	}
+	place := a.Store.Place(name)
+	if err := a.Store.Put(ctx, name, f, size); err != nil {
+		return fmt.Errorf("store snapshot %s: %w", place, err)
+	}
+	a.Metrics.bytes.Set(float64(size))
+	a.Log.Info("stored a snapshot", "snapshot", place, "index", header.Index, "bytes", size, "took", time.Since(begun).Round(time.Millisecond))
+	if err := a.Cluster.Note(ctx, &pb.Backup{SavedMs: header.SavedMs, Index: header.Index, Bytes: size, To: place, EveryMs: a.Every.Milliseconds()}); err != nil {
+		a.Log.Warn("the snapshot is stored, but weir status will not show it", "error", err)
+	}
+	return nil
+}
+
+// prune removes the oldest snapshots of the cluster, but for those to be kept.
+func (a *Agent) prune(ctx context.Context, s series, files []string) error {
+	files = slices.DeleteFunc(files, func(name string) bool { return !s.has(name) })
+	slices.Sort(files) // by time
+	for _, name := range files[:max(0, len(files)-a.Keep)] {
+		if err := a.Store.Remove(ctx, name); err != nil {
+			return fmt.Errorf("remove old snapshot %s: %w", a.Store.Place(name), err)
+		}
+		a.Log.Info("removed an old snapshot", "snapshot", a.Store.Place(name))
+	}
+	return nil
+}
+
+// series is the beginning of the names of a cluster's snapshots.
+type series string
+
+const (
+	slotTime = "20060102T150405Z"
+	suffix   = ".snap"
+)
+
+// seriesOf names the cluster by the beginning of its id, which is random.
+func seriesOf(cluster string) series { return series("weir-" + cluster[:min(8, len(cluster))] + "-") }
+
+func (s series) name(slot time.Time) string { return string(s) + slot.Format(slotTime) + suffix }
+
+// has reports whether a file is one of the series.
+func (s series) has(name string) bool {
+	rest, ours := strings.CutPrefix(name, string(s))
+	slot, whole := strings.CutSuffix(rest, suffix)
+	_, err := time.Parse(slotTime, slot)
+	return ours && whole && err == nil
+}

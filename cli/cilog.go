@@ -1,0 +1,199 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/cli/ui"
+)
+
+// ciLog formats weir's messages and the build's log for a CI system. It folds the messages
+// before the build, leaves the log open, and reports the cause of a failure on the run's
+// page. All output goes to one stream, because CI systems read two streams in any order.
+type ciLog struct {
+	system ciSystem
+	now    func() time.Time
+	job    string
+	mark   string // of the current section
+	opened bool   // the build's log has begun
+	cause  string // of the failure, in a line
+	last   []byte // of the build's log
+
+	mu   sync.Mutex
+	to   io.Writer
+	part bool // the last line is incomplete
+}
+
+// ciSystem is the syntax of a CI system. mark is a random word that no build can guess.
+type ciSystem struct {
+	variable string                                        // "true" in jobs of the system
+	begin    func(c *ciLog, title, mark string, open bool) // a section of the log
+	end      func(c *ciLog, mark string, open bool)
+	fail     func(c *ciLog, title, text string)
+}
+
+var ciSystems = map[string]ciSystem{
+	"github":    {variable: "GITHUB_ACTIONS", begin: beginGitHub, end: endGitHub, fail: failGitHub},
+	"gitlab":    {variable: "GITLAB_CI", begin: beginGitLab, end: endGitLab},
+	"buildkite": {variable: "BUILDKITE", begin: beginBuildkite, fail: failBuildkite},
+}
+
+var ciNames = []string{"auto", "github", "gitlab", "buildkite", "none"}
+
+// useCI formats all further output for a CI system, if there is one.
+func (e *env) useCI(name string) error {
+	if !slices.Contains(ciNames, name) {
+		return usageError("unknown CI system %q: use %s", name, strings.Join(ciNames, ", "))
+	}
+	for each, system := range ciSystems {
+		if name == each || name == "auto" && os.Getenv(system.variable) == "true" {
+			e.ci = &ciLog{system: system, now: e.now, to: e.stdout}
+			e.stdout, e.stderr = e.ci, e.ci
+			return nil
+		}
+	}
+	return nil
+}
+
+// Write implements io.Writer.
+func (c *ciLog) Write(p []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(p) > 0 {
+		c.part = p[len(p)-1] != '\n'
+	}
+	return c.to.Write(p)
+}
+
+// line writes a command for the CI system on its own line.
+func (c *ciLog) line(format string, args ...any) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.part {
+		format = "\n" + format
+	}
+	c.part = false
+	fmt.Fprintf(c.to, format+"\n", args...)
+}
+
+// submitted begins the section before the build's log.
+func (c *ciLog) submitted(job uint64) {
+	if c == nil {
+		return
+	}
+	c.job = fmt.Sprintf("weir job %d", job)
+	c.begin(c.job)
+}
+
+func (c *ciLog) begin(title string) {
+	c.mark = strings.ToLower(rand.Text())
+	c.system.begin(c, title, c.mark, c.opened)
+}
+
+func (c *ciLog) end() {
+	if c.system.end != nil {
+		c.system.end(c, c.mark, c.opened)
+	}
+}
+
+// log must be called with each piece of the build's log before it is written.
+func (c *ciLog) log(data []byte) {
+	if c == nil || len(data) == 0 {
+		return
+	}
+	if !c.opened {
+		c.end()
+		c.opened = true
+		c.begin(c.job + ": log")
+	}
+	const keep = 4 << 10
+	c.last = append(c.last, data[max(0, len(data)-keep):]...)
+	c.last = c.last[max(0, len(c.last)-keep):]
+}
+
+// finish ends the log. err is the command's error.
+func (c *ciLog) finish(err error) {
+	if c == nil || c.job == "" {
+		return
+	}
+	c.end()
+	if err == nil || exitCode(err) == exitCancelled || c.system.fail == nil {
+		return
+	}
+	if c.cause == "" {
+		c.cause = message(err)
+	}
+	c.system.fail(c, c.job, strings.Join(append([]string{c.cause}, c.lastLines()...), "\n"))
+}
+
+// lastLines are the last lines of the build's log, which usually show the cause.
+func (c *ciLog) lastLines() (lines []string) {
+	const most, width = 10, 200
+	for line := range bytes.Lines(c.last) {
+		if text := strings.TrimSpace(ui.Clip(string(bytes.ToValidUTF8(line, nil)), width)); text != "" {
+			lines = append(lines, text)
+		}
+	}
+	return lines[max(0, len(lines)-most):]
+}
+
+// GitHub reads commands from every line of a log, so it must stop doing so before the
+// build's output begins.
+func beginGitHub(c *ciLog, title, mark string, open bool) {
+	if !open {
+		c.line("::group::%s", title)
+	}
+	c.line("::stop-commands::%s", mark)
+}
+
+func endGitHub(c *ciLog, mark string, open bool) {
+	c.line("::%s::", mark)
+	if !open {
+		c.line("::endgroup::")
+	}
+}
+
+func failGitHub(c *ciLog, title, text string) {
+	c.line("::error title=%s::%s", title, strings.NewReplacer("%", "%25", "\r", "%0D", "\n", "%0A").Replace(text))
+}
+
+// GitLab's sections have names, so a build cannot end ours.
+func beginGitLab(c *ciLog, title, mark string, open bool) {
+	options := "[collapsed=true]"
+	if open {
+		options = ""
+	}
+	c.line("\x1b[0Ksection_start:%d:weir_%s%s\r\x1b[0K%s", c.now().Unix(), mark, options, title)
+}
+
+func endGitLab(c *ciLog, mark string, _ bool) {
+	c.line("\x1b[0Ksection_end:%d:weir_%s\r\x1b[0K", c.now().Unix(), mark)
+}
+
+func beginBuildkite(c *ciLog, title, _ string, open bool) {
+	if open {
+		c.line("+++ %s", title)
+	} else {
+		c.line("--- %s", title)
+	}
+}
+
+// failBuildkite annotates the build through the agent's program. Indented text stays plain.
+func failBuildkite(c *ciLog, title, text string) {
+	ctx, stop := context.WithTimeout(context.Background(), 10*time.Second)
+	defer stop()
+	cmd := exec.CommandContext(ctx, "buildkite-agent", "annotate", "--style", "error", "--context", strings.ReplaceAll(title, " ", "-"))
+	cmd.Stdin = strings.NewReader(title + "\n\n    " + strings.ReplaceAll(text, "\n", "\n    ") + "\n")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		c.line("weir: could not annotate the build: buildkite-agent: %v %s", err, ui.Clip(string(out), 200))
+	}
+}

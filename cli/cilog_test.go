@@ -1,0 +1,105 @@
+package cli
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// shownBy is what a CI system gets of a build that fails.
+func shownBy(t *testing.T, variable string) string {
+	t.Helper()
+	for _, s := range ciSystems {
+		t.Setenv(s.variable, "")
+	}
+	t.Setenv(variable, "true")
+	var out, errOut bytes.Buffer
+	e := &env{stdout: &out, stderr: &errOut, now: func() time.Time { return time.Unix(7, 0) }}
+	if err := e.useCI("auto"); err != nil {
+		t.Fatal(err)
+	}
+	e.ci.submitted(3)
+	e.say("job 3 waits")
+	for _, text := range []string{"one\n::error::100% mine\n", "no end"} {
+		e.ci.log([]byte(text))
+		if _, err := e.stdout.Write([]byte(text)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	e.ci.cause = "job 3 failed"
+	e.ci.finish(&codedError{exitBuildFailed, errors.New("x")})
+	if errOut.Len() > 0 {
+		t.Errorf("a second stream has %q", errOut.String())
+	}
+	return out.String()
+}
+
+// GitHub runs no command that a build prints: before each line that is not weir's own
+// it was told to stop, with a word that comes again only after the last.
+func TestGitHubRunsNoCommandOfABuild(t *testing.T) {
+	var obeyed []string
+	stopped := ""
+	for line := range strings.Lines(shownBy(t, "GITHUB_ACTIONS")) {
+		line = strings.TrimSuffix(line, "\n")
+		word, stops := strings.CutPrefix(line, "::stop-commands::")
+		switch {
+		case stopped != "" && line == "::"+stopped+"::":
+			stopped = ""
+		case stopped != "":
+		case stops && len(word) >= 26:
+			stopped = word
+		default:
+			obeyed = append(obeyed, line)
+		}
+	}
+	want := []string{"::group::weir job 3", "::endgroup::", "::error title=weir job 3::job 3 failed%0Aone%0A::error::100%25 mine%0Ano end"}
+	if stopped != "" || strings.Join(obeyed, "\n") != strings.Join(want, "\n") {
+		t.Errorf("GitHub obeys\n%s\nwant\n%s", strings.Join(obeyed, "\n"), strings.Join(want, "\n"))
+	}
+}
+
+func TestGitLabFoldsSections(t *testing.T) {
+	shown := shownBy(t, "GITLAB_CI")
+	if strings.Count(shown, "\x1b[0Ksection_start:7:weir_") != 2 || strings.Count(shown, "\x1b[0Ksection_end:7:weir_") != 2 ||
+		!strings.Contains(shown, "[collapsed=true]\r\x1b[0Kweir job 3\n") || !strings.Contains(shown, "\r\x1b[0Kweir job 3: log\none\n") {
+		t.Errorf("GitLab gets %q", shown)
+	}
+}
+
+func TestBuildkiteGetsAnAnnotation(t *testing.T) {
+	dir := t.TempDir()
+	agent := "#!/bin/sh\necho \"$@\" >" + dir + "/said\ncat >>" + dir + "/said\n"
+	if err := os.WriteFile(filepath.Join(dir, "buildkite-agent"), []byte(agent), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	shown := shownBy(t, "BUILDKITE")
+	if want := "--- weir job 3\nweir: job 3 waits\n+++ weir job 3: log\none\n::error::100% mine\nno end"; shown != want {
+		t.Errorf("the log is %q, want %q", shown, want)
+	}
+	said, err := os.ReadFile(filepath.Join(dir, "said"))
+	want := "annotate --style error --context weir-job-3\nweir job 3\n\n    job 3 failed\n    one\n    ::error::100% mine\n    no end\n"
+	if err != nil || string(said) != want {
+		t.Errorf("the agent got %q, %v, want %q", said, err, want)
+	}
+}
+
+func TestNoCISystem(t *testing.T) {
+	for _, s := range ciSystems {
+		t.Setenv(s.variable, "")
+	}
+	e := &env{}
+	if err := e.useCI("auto"); err != nil || e.ci != nil {
+		t.Errorf("%v, %v", e.ci, err)
+	}
+	e.ci.submitted(1) // nothing happens
+	e.ci.log([]byte("x"))
+	e.ci.finish(nil)
+	if err := e.useCI("travis"); err == nil {
+		t.Error("an unknown system is accepted")
+	}
+}

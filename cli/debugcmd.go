@@ -1,0 +1,234 @@
+package cli
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const (
+	debugFor     = 20 * time.Second // to answer, for every node and question
+	debugFile    = 8 << 20          // bytes of one file
+	debugChanges = 200              // of the audit
+)
+
+func newDebug(e *env) *cobra.Command {
+	var file string
+	c := &cobra.Command{
+		Use: "debug", Short: "Collect logs, metrics and state of all nodes in one archive",
+		Long: "Collect what a support request needs in one archive: for each node, its recent log, metrics, goroutines and " +
+			"configuration; for the cluster, its status, pools, workers and latest changes. This takes 20 seconds at most, and works when some " +
+			"nodes are down: summary.txt in the archive says what is missing.\n\n" +
+			"The archive contains names of pools, clients, workers and hosts, but no jobs, build logs, capabilities, keys or secrets. " +
+			"This needs an admin or operator capability.",
+		Example: "  weir debug\n  weir debug --file - | ssh support.example.org 'cat >weir-debug.tar.gz'",
+		Args:    cobra.NoArgs,
+		RunE:    func(c *cobra.Command, _ []string) error { return collect(c.Context(), e, file) },
+	}
+	e.addClientFlags(c)
+	c.Flags().StringVar(&file, "file", "", "write the archive to this `file`; -: standard output (default: weir-debug-TIME.tar.gz)")
+	return c
+}
+
+func collect(ctx context.Context, e *env, file string) error {
+	name := "weir-debug-" + e.now().UTC().Format("20060102-150405")
+	if file == "" {
+		file = name + ".tar.gz"
+	}
+	a := &archive{name: name, now: e.now()}
+	err := e.with(func(cl *client.Client) error {
+		ctx, cancel := context.WithTimeout(ctx, debugFor)
+		defer cancel()
+		return a.fill(ctx, e, cl)
+	})
+	if err != nil {
+		return err
+	}
+	var packed bytes.Buffer
+	if err := a.write(&packed); err != nil {
+		return fmt.Errorf("make the archive: %w", err)
+	}
+	if file == "-" {
+		_, err := e.stdout.Write(packed.Bytes())
+		return err
+	}
+	if err := os.WriteFile(file, packed.Bytes(), 0o600); err != nil {
+		return fmt.Errorf("write the archive: %w", err)
+	}
+	e.say("wrote %s, %s", file, ui.Size(int64(packed.Len())))
+	for _, m := range a.missing {
+		e.say("not in it: %s", m)
+	}
+	return nil
+}
+
+// archive is a support request in the making. It is safe for use by several goroutines.
+type archive struct {
+	name string
+	now  time.Time
+
+	mu      sync.Mutex
+	files   map[string]*bytes.Buffer
+	missing []string
+}
+
+// add appends to a file, up to its limit.
+func (a *archive) add(file string, data []byte) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.files == nil {
+		a.files = map[string]*bytes.Buffer{}
+	}
+	b := a.files[file]
+	if b == nil {
+		b = new(bytes.Buffer)
+		a.files[file] = b
+	}
+	b.Write(data[:min(len(data), debugFile-b.Len())])
+}
+
+// lacks notes what could not be had.
+func (a *archive) lacks(what string, err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.missing = append(a.missing, fmt.Sprintf("%s: %s", what, whyNoAnswer(err)))
+}
+
+func (a *archive) fill(ctx context.Context, e *env, cl *client.Client) error {
+	all, err := e.statusOfNodes(ctx, cl)
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status != nil }) {
+		return &client.UnavailableError{Cause: errors.New("no node answers"), Nodes: cl.Survey(ctx)}
+	}
+	a.message("status", all, func(t *ui.Table) { listNodes(t, all.Nodes, math.MaxInt) })
+	var asking sync.WaitGroup
+	for _, n := range all.Nodes {
+		if n.Status == nil {
+			a.lacks("node "+nodeName(n), errors.New(n.Error))
+			continue
+		}
+		asking.Go(func() {
+			if err := a.node(ctx, e, n); err != nil {
+				a.lacks("some files of node "+nodeName(n), err)
+			}
+		})
+	}
+	ready := slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetReady() })
+	asking.Go(func() { a.cluster(ctx, cl, !ready) })
+	asking.Wait()
+	return nil
+}
+
+// node adds the files of one node.
+func (a *archive) node(ctx context.Context, e *env, n *pb.StatusOfNode) error {
+	return e.at([]string{n.Address}, func(cl *client.Client) error {
+		s, err := cl.Members().Diagnose(ctx, &pb.DiagnoseRequest{})
+		for err == nil {
+			var d *pb.DiagnosticData
+			if d, err = s.Recv(); err == nil {
+				a.add("nodes/"+fileName(nodeName(n))+"/"+fileName(d.File), d.Data)
+			}
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		return err
+	})
+}
+
+// fileName is a name from elsewhere without anything that leads out of its directory.
+func fileName(name string) string {
+	name = strings.Map(func(r rune) rune {
+		if r == '/' || r == '\\' {
+			return '_'
+		}
+		return r
+	}, ui.Clean(name))
+	return strings.TrimLeft(name, ".")
+}
+
+// cluster adds what the nodes have in common.
+func (a *archive) cluster(ctx context.Context, cl *client.Client, stale bool) {
+	admin := cl.Admin()
+	for _, q := range []struct {
+		name string
+		ask  func() (proto.Message, error)
+	}{
+		{"pools", func() (proto.Message, error) { return admin.ListPools(ctx, &pb.ListPoolsRequest{Stale: stale}) }},
+		{"workers", func() (proto.Message, error) { return admin.ListWorkers(ctx, &pb.ListWorkersRequest{Stale: stale}) }},
+		{"clients", func() (proto.Message, error) { return admin.ListClients(ctx, &pb.ListClientsRequest{Stale: stale}) }},
+		{"changes", func() (proto.Message, error) {
+			return admin.ListChanges(ctx, &pb.ListChangesRequest{Stale: stale, Last: true, Limit: debugChanges})
+		}},
+	} {
+		m, err := q.ask()
+		if err != nil {
+			a.lacks(q.name, err)
+			continue
+		}
+		a.message(q.name, m, nil)
+	}
+}
+
+// message adds an answer as JSON, and as text if there is a form for it.
+func (a *archive) message(name string, m proto.Message, text func(*ui.Table)) {
+	var b bytes.Buffer
+	if err := (ui.Document{W: &b}).Print(m, nil); err != nil {
+		a.lacks(name, err)
+	}
+	a.add(name+".json", b.Bytes())
+	if text == nil {
+		return
+	}
+	b.Reset()
+	if err := (ui.Text{W: &b, Now: a.now, Whole: true}).Print(m, text); err == nil { // a buffer takes everything
+		a.add(name+".txt", b.Bytes())
+	}
+}
+
+// write packs all files, without secrets.
+func (a *archive) write(w io.Writer) error {
+	summary := fmt.Sprintf("Made by weir %s at %s.\n", madeOf(Version, revision()), a.now.UTC().Format(time.RFC3339))
+	slices.Sort(a.missing)
+	for _, m := range a.missing {
+		summary += "Missing: " + m + "\n"
+	}
+	a.add("summary.txt", []byte(summary))
+	z := gzip.NewWriter(w)
+	t := tar.NewWriter(z)
+	var names []string
+	for name := range a.files {
+		names = append(names, name)
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		data := redact(a.files[name].Bytes())
+		h := &tar.Header{Name: a.name + "/" + name, Mode: 0o600, Size: int64(len(data)), ModTime: a.now}
+		if err := t.WriteHeader(h); err != nil {
+			return err
+		}
+		if _, err := t.Write(data); err != nil {
+			return err
+		}
+	}
+	return errors.Join(t.Close(), z.Close())
+}

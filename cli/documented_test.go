@@ -1,0 +1,95 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+var (
+	lineOfItsOwn = regexp.MustCompile("(?m)^ *weir ([^\n]*)")
+	inQuotes     = regexp.MustCompile("[`']weir ([^`'\n]*)[`']")
+	longFlag     = regexp.MustCompile(`(?:^|\s)--([a-z][a-z0-9-]*)`)
+)
+
+// Every command that the documents and the examples name is one that the program
+// has, with those flags and so many arguments.
+func TestDocumentedCommands(t *testing.T) {
+	found := 0
+	err := filepath.WalkDir("..", func(path string, entry fs.DirEntry, err error) error {
+		document := strings.HasSuffix(path, ".md")
+		if err != nil || entry.IsDir() || !document && !strings.HasPrefix(path, "../examples/") {
+			return err
+		}
+		text, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		for i, part := range strings.Split(strings.ReplaceAll(string(text), "\\\n", " "), "```") {
+			commands := inQuotes.FindAllStringSubmatch(part, -1)
+			if !document || i%2 == 1 { // no prose
+				commands = append(commands, lineOfItsOwn.FindAllStringSubmatch(part, -1)...)
+			}
+			for _, m := range commands {
+				for _, line := range alternatives(m[1]) {
+					found++
+					if err := exists(line); err != nil {
+						t.Errorf("%s: weir %s: %v", path, line, err)
+					}
+				}
+			}
+		}
+		return nil
+	})
+	if err != nil || found < 100 {
+		t.Errorf("%d commands, %v", found, err)
+	}
+}
+
+var (
+	template  = regexp.MustCompile(`\{\{.*?\}\}`)
+	shellRest = regexp.MustCompile(` +(#|&&|>|\|) .*| *\.\.\.`)
+)
+
+// alternatives is a command for each of a|b|c in it, without what is the shell's.
+func alternatives(line string) []string {
+	lines := []string{""}
+	for _, word := range strings.Fields(shellRest.ReplaceAllString(template.ReplaceAllString(line, "X"), "")) {
+		var next []string
+		for _, one := range strings.Split(word, "|") {
+			for _, l := range lines {
+				next = append(next, strings.TrimSpace(l+" "+one))
+			}
+		}
+		lines = next
+	}
+	return lines
+}
+
+// exists says what is wrong with a command line. One that only names a command or a
+// flag may lack the arguments.
+func exists(line string) error {
+	root := newRoot(&env{stdout: io.Discard, stderr: io.Discard})
+	root.InitDefaultCompletionCmd()
+	c, args, err := root.Find(strings.Fields(line))
+	if err != nil {
+		return err
+	}
+	c.InitDefaultHelpFlag()
+	c.InitDefaultVersionFlag()
+	own, _, _ := strings.Cut(strings.Join(args, " "), " -- ")
+	for _, m := range longFlag.FindAllStringSubmatch(own, -1) {
+		if c.Flag(m[1]) == nil {
+			return fmt.Errorf("there is no --%s", m[1])
+		}
+	}
+	if c.ParseFlags(args) != nil || c.Flags().NArg() == 0 {
+		return nil
+	}
+	return c.ValidateArgs(c.Flags().Args())
+}

@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+// A node answers over TLS and a worker without it: weir health finds out.
+func TestHealth(t *testing.T) {
+	ready := true
+	pages := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/readyz" && !ready {
+			http.Error(w, "not ready: copying logs\nnot ready: \x1b[2Jlate", http.StatusServiceUnavailable)
+			return
+		}
+		_, _ = w.Write([]byte("ok\n"))
+	})
+	node, worker := httptest.NewTLSServer(pages), httptest.NewServer(pages)
+	defer node.Close()
+	defer worker.Close()
+	for _, s := range []*httptest.Server{node, worker} {
+		address := s.Listener.Addr().String()
+		ready = true
+		if code, out, said := run(t, "health", address); code != exitOK || out != "ok\n" {
+			t.Errorf("%s, ready: exit code %d, %q, %q", s.URL, code, out, said)
+		}
+		ready = false
+		code, out, said := run(t, "health", address)
+		if code != 1 || out != "" || !strings.Contains(said, "not ready: copying logs\nnot ready:  [2Jlate\n") {
+			t.Errorf("%s, not ready: exit code %d, %q, %q", s.URL, code, out, said)
+		}
+		if code, _, said := run(t, "health", "--live", address); code != exitOK {
+			t.Errorf("%s, live: exit code %d, %q", s.URL, code, said)
+		}
+		s.Close()
+		if code, _, said := run(t, "health", address); code != 1 || !strings.Contains(said, "no node or worker listens on "+address) {
+			t.Errorf("%s, closed: exit code %d, %q", s.URL, code, said)
+		}
+	}
+}
+
+func TestHealthAsksThisMachineAlone(t *testing.T) {
+	for listen, want := range map[string]string{
+		":7001": "localhost:7001", "[::]:7001": "localhost:7001", "0.0.0.0:1": "localhost:1", "127.0.0.1:2": "127.0.0.1:2", "[::1]:3": "[::1]:3",
+		"n1.example.org:7001": "", "192.0.2.1:7001": "", "7001": "", "127.0.0.1": "", "https://127.0.0.1:7001": "",
+	} {
+		if own, err := ownAddress(listen); own != want || (err == nil) != (want != "") {
+			t.Errorf("%s: %q, %v; want %q", listen, own, err, want)
+		}
+	}
+}

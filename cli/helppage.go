@@ -1,0 +1,140 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/cli/ui"
+)
+
+// FlagSection is a heading of a command's help with the flags below it.
+type FlagSection struct {
+	Title string
+	Flags *pflag.FlagSet
+}
+
+const sectionsKey = "flag sections"
+
+// flagSections groups a command's flags in its help. It takes pairs: a title, and the names
+// of the flags below it.
+func flagSections(c *cobra.Command, titlesAndFlags ...string) {
+	if c.Annotations == nil {
+		c.Annotations = map[string]string{}
+	}
+	c.Annotations[sectionsKey] = strings.Join(titlesAndFlags, "\n")
+}
+
+// FlagSections lists the flags of a command as its help shows them. Flags without a
+// heading come last, and hidden ones are left out.
+func FlagSections(c *cobra.Command) (sections []FlagSection) {
+	c.InitDefaultHelpFlag()
+	c.InitDefaultVersionFlag()
+	own, inherited := c.LocalFlags(), c.InheritedFlags()
+	own.SortFlags, inherited.SortFlags = false, false
+	placed := map[string]bool{"help": true}
+	if text := c.Annotations[sectionsKey]; text != "" {
+		for pair := range slices.Chunk(strings.Split(text, "\n"), 2) {
+			s := FlagSection{pair[0], newFlagSet()}
+			for _, name := range strings.Fields(pair[1]) {
+				s.Flags.AddFlag(c.Flag(name))
+				placed[name] = true
+			}
+			sections = append(sections, s)
+		}
+	}
+	rest := FlagSection{"Flags", newFlagSet()}
+	if len(sections) > 0 {
+		rest.Title = "Other flags"
+	}
+	addRest := func(f *pflag.Flag) {
+		if !placed[f.Name] && !f.Hidden {
+			rest.Flags.AddFlag(f)
+		}
+	}
+	own.VisitAll(addRest)
+	inherited.VisitAll(addRest)
+	if len(sections) > 0 && !rest.Flags.HasFlags() {
+		sections[len(sections)-1].Flags.AddFlag(c.Flag("help"))
+		return sections
+	}
+	rest.Flags.AddFlag(c.Flag("help"))
+	return append(sections, rest)
+}
+
+func newFlagSet() *pflag.FlagSet {
+	fs := pflag.NewFlagSet("", pflag.ContinueOnError)
+	fs.SortFlags = false
+	return fs
+}
+
+// helpWidth is the terminal's width, as far as text reads well, and 80 for a pipe.
+func (e *env) helpWidth() int {
+	if width := terminalWidth(e.stdout); width > 0 {
+		return min(max(width, 60), 120)
+	}
+	return 80
+}
+
+// printHelp prints a command's help.
+func printHelp(w io.Writer, c *cobra.Command, width int) {
+	text := c.Long
+	if text == "" {
+		text = c.Short + "."
+	}
+	fmt.Fprintf(w, "%s\n\nUsage:\n", fill(text, width))
+	group := c.HasAvailableSubCommands()
+	if !group || strings.Contains(c.Use, " ") {
+		fmt.Fprintf(w, "  %s\n", c.UseLine())
+	}
+	if group {
+		fmt.Fprintf(w, "  %s COMMAND\n", c.CommandPath())
+	}
+	if c.Example != "" {
+		fmt.Fprintf(w, "\nExamples:\n%s\n", c.Example)
+	}
+	if group {
+		for _, g := range c.Groups() {
+			printCommands(w, c, g.Title, g.ID, width)
+		}
+		printCommands(w, c, "Commands:", "", width)
+	}
+	for _, s := range FlagSections(c) {
+		fmt.Fprintf(w, "\n%s:\n%s", s.Title, s.Flags.FlagUsagesWrapped(width))
+	}
+	if group {
+		fmt.Fprintf(w, "\n`%s COMMAND --help` says more about a command.\n", c.CommandPath())
+	}
+}
+
+func printCommands(w io.Writer, c *cobra.Command, title, group string, width int) {
+	for _, sub := range c.Commands() {
+		if sub.GroupID != group || !sub.IsAvailableCommand() && sub.Name() != "help" {
+			continue
+		}
+		if title != "" {
+			fmt.Fprintf(w, "\n%s\n", title)
+			title = ""
+		}
+		indent := sub.NamePadding() + 4
+		text := strings.Join(ui.Wrap(sub.Short, width-indent), "\n"+strings.Repeat(" ", indent))
+		fmt.Fprintf(w, "  %-*s%s\n", indent-2, sub.Name(), text)
+	}
+}
+
+// fill wraps paragraphs at a width. It leaves a paragraph with indented lines as it is: that
+// is a table or a list.
+func fill(text string, width int) string {
+	paragraphs := strings.Split(text, "\n\n")
+	for i, p := range paragraphs {
+		if strings.HasPrefix(p, " ") || strings.Contains(p, "\n ") {
+			continue
+		}
+		paragraphs[i] = strings.Join(ui.Wrap(p, width), "\n")
+	}
+	return strings.Join(paragraphs, "\n\n")
+}

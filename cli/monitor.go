@@ -1,0 +1,230 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// logLevels are those of nodes, from the most to the fewest lines.
+var logLevels = []string{"trace", "debug", "info", "warn", "error"}
+
+// monitoring holds the flags of weir monitor.
+type monitoring struct {
+	level  string
+	follow bool
+}
+
+func newMonitor(e *env) *cobra.Command {
+	var o monitoring
+	c := &cobra.Command{
+		Use: "monitor [NODE...]", Short: "Show the logs of the nodes themselves",
+		Long: "Show recent lines of the nodes' own logs, in the order of their times. Name nodes to see only theirs. With -f, weir " +
+			"keeps running and shows new lines; with --level debug also those that a node does not write to its own log. " +
+			"Each node keeps its last lines in memory, up to 1 MiB; earlier ones are in the log of its service manager.\n\n" +
+			"This needs an admin or operator capability, and works without a quorum. For the log of a build, use `weir logs`.",
+		Example: "  weir monitor -f\n  weir monitor n2 --level warn\n  weir monitor -f n1 n3 --level debug",
+		RunE:    func(c *cobra.Command, args []string) error { return o.run(c.Context(), e, args) },
+	}
+	e.addClientFlags(c)
+	e.addOutputFlag(c, &pb.NodeLogLine{})
+	c.Flags().BoolVarP(&o.follow, "follow", "f", false, "keep running and show new lines")
+	c.Flags().StringVar(&o.level, "level", "", "lowest `level` to show: "+strings.Join(logLevels[:len(logLevels)-1], ", ")+" or error (default: what the node logs)")
+	_ = c.RegisterFlagCompletionFunc("level", cobra.FixedCompletions(logLevels, cobra.ShellCompDirectiveNoFileComp))
+	return c
+}
+
+func (o *monitoring) run(ctx context.Context, e *env, names []string) error {
+	if o.level != "" && !slices.Contains(logLevels, o.level) {
+		return usageError("--level %q is unknown: use one of %s", o.level, strings.Join(logLevels, ", "))
+	}
+	print, err := linePrinter(e, nodeLogLine)
+	if err != nil {
+		return err
+	}
+	return e.with(func(cl *client.Client) error {
+		all, err := e.statusOfNodes(ctx, cl)
+		if err != nil {
+			return err
+		}
+		nodes, err := chosenNodes(all.Nodes, names)
+		if err != nil {
+			return err
+		}
+		return o.show(ctx, e, nodes, print)
+	})
+}
+
+// chosenNodes returns the nodes with these names or addresses, or all.
+func chosenNodes(all []*pb.StatusOfNode, names []string) (chosen []*pb.StatusOfNode, err error) {
+	if len(names) == 0 {
+		return all, nil
+	}
+	var known []string
+	for _, n := range all {
+		known = append(known, nodeName(n))
+	}
+	slices.Sort(known)
+	for _, name := range names {
+		i := slices.IndexFunc(all, func(n *pb.StatusOfNode) bool { return nodeName(n) == name || n.Address == name })
+		if i < 0 {
+			return nil, &codedError{exitRefused, fmt.Errorf("there is no node %q: the nodes are %s", name, strings.Join(known, ", "))}
+		}
+		chosen = append(chosen, all[i])
+	}
+	return chosen, nil
+}
+
+// heard is what came from one node. It is empty once the recent lines have come.
+type heard struct {
+	line *pb.NodeLogLine
+	note string // for the user
+	err  error  // why there is nothing more from the node
+}
+
+// show prints the recent lines of all nodes by time, then new ones as they come.
+func (o *monitoring) show(ctx context.Context, e *env, nodes []*pb.StatusOfNode, print func(*pb.NodeLogLine) error) (err error) {
+	ctx, stop := context.WithCancel(ctx)
+	all, reading := make(chan heard), sync.WaitGroup{}
+	for _, n := range nodes {
+		reading.Go(func() { o.tail(ctx, e, n, all) })
+	}
+	go func() { reading.Wait(); close(all) }()
+	defer func() {
+		stop()
+		for range all { // until every reader has ended
+		}
+	}()
+	var recent []*pb.NodeLogLine
+	var failed []error
+	for missing := len(nodes); ; {
+		h, open := <-all
+		switch {
+		case !open && len(failed) == len(nodes):
+			return &codedError{exitCode(failed[0]), &quietError{failed[0]}}
+		case !open:
+			return nil
+		case h.note != "":
+			e.say("%s", h.note)
+		case h.err != nil:
+			failed = append(failed, h.err)
+		case h.line != nil && missing > 0:
+			recent = append(recent, h.line)
+		case h.line != nil:
+			err = print(h.line)
+		default:
+			if missing--; missing == 0 {
+				slices.SortStableFunc(recent, func(a, b *pb.NodeLogLine) int { return cmp.Compare(a.AtMs, b.AtMs) })
+				for i := 0; i < len(recent) && err == nil; i++ {
+					err = print(recent[i])
+				}
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// monitorAgain is how long to wait before a node is asked again.
+const monitorAgain = time.Second
+
+// tail sends what a node logs until ctx ends, or its recent lines if nobody follows.
+func (o *monitoring) tail(ctx context.Context, e *env, n *pb.StatusOfNode, to chan<- heard) {
+	note := func(format string, args ...any) {
+		to <- heard{note: "node " + nodeName(n) + ": " + fmt.Sprintf(format, args...)}
+	}
+	begun := sync.OnceFunc(func() { to <- heard{} })
+	defer begun()
+	if n.Status == nil && !o.follow {
+		note("it does not answer: %s", ui.Clean(n.Error))
+		to <- heard{err: &codedError{exitUnreachable, errors.New(n.Error)}}
+		return
+	}
+	last, told := int64(0), false
+	for {
+		recent := true
+		err := o.read(ctx, e, n.Address, func(l *pb.NodeLog) {
+			told = false
+			if l.Lost > 0 {
+				note("%s missing here, because they came faster than they were read", ui.Count(int(l.Lost), "line is", "lines are"))
+			}
+			for _, line := range l.Lines {
+				if !recent || line.AtMs > last { // else it came before the connection broke
+					line.Node, last = nodeName(n), line.AtMs
+					to <- heard{line: line}
+				}
+			}
+			if l.Recent {
+				recent = false
+				begun()
+			}
+		})
+		if ctx.Err() != nil || err == nil {
+			return
+		}
+		if !o.follow || client.Refused(err) {
+			note("%s", whyNoAnswer(err))
+			to <- heard{err: err}
+			return
+		}
+		if !told {
+			note("%s; trying again every second", whyNoAnswer(err))
+		}
+		told = true
+		begun()
+		select {
+		case <-time.After(monitorAgain):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// whyNoAnswer says in one line why a call to one node failed.
+func whyNoAnswer(err error) string {
+	var down *client.UnavailableError
+	if errors.As(err, &down) && len(down.Nodes) == 1 && down.Nodes[0].Err != nil {
+		err = down.Nodes[0].Err
+	}
+	return ui.Clean(client.Brief(err))
+}
+
+// read reads the log of the node at an address.
+func (o *monitoring) read(ctx context.Context, e *env, address string, each func(*pb.NodeLog)) error {
+	return e.at([]string{address}, func(cl *client.Client) error {
+		s, err := cl.Members().ReadNodeLog(ctx, &pb.ReadNodeLogRequest{Level: o.level, Follow: o.follow})
+		for err == nil {
+			var l *pb.NodeLog
+			if l, err = s.Recv(); err == nil {
+				each(l)
+			}
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		return err
+	})
+}
+
+// nodeLogLine is a line as it is printed. What others have written into it cannot look like
+// another line.
+func nodeLogLine(l *pb.NodeLogLine) string {
+	parts := strings.Split(l.Text, "\n")
+	for i := range parts {
+		parts[i] = ui.Clean(parts[i])
+	}
+	return fmt.Sprintf("%s %s %-5s %s", time.UnixMilli(l.AtMs).Format("2006-01-02 15:04:05.000"), ui.Clean(l.Node), strings.ToUpper(ui.Clean(l.Level)), strings.Join(parts, "\n      "))
+}

@@ -1,0 +1,181 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// nodeColumns are in the order of their importance: those that do not fit beside the first ones
+// follow in a second table.
+var nodeColumns = []struct {
+	title string
+	cell  func(nodeCells) string // of a node that answers
+}{
+	{"ROLE", nodeCells.role},
+	{"READY", func(n nodeCells) string {
+		if n.Ready {
+			return "yes"
+		}
+		return "no"
+	}},
+	{"VERSION", func(n nodeCells) string { return ui.Clip(known(n.Version), 14) }},
+	{"LEVEL", func(n nodeCells) string { return fmt.Sprint(n.FeatureLevel) }},
+	{"TERM", func(n nodeCells) string { return fmt.Sprint(n.Term) }},
+	{"INDEX", func(n nodeCells) string { return fmt.Sprint(n.AppliedIndex) }},
+	{"LAG", func(n nodeCells) string { return fmt.Sprint(n.committed - min(n.AppliedIndex, n.committed)) }},
+	{"HEARD", nodeCells.heard},
+	{"DISK FREE", func(n nodeCells) string { return told(n.DiskBytes > 0, ui.Size(n.DiskFreeBytes)) }},
+	{"SNAPSHOT", func(n nodeCells) string { return told(n.SnapshotMs > 0, n.t.Ago(n.SnapshotMs)+" ago") }},
+	{"BACKUP", func(n nodeCells) string { return told(n.LastBackupMs > 0, n.t.Ago(n.LastBackupMs)+" ago") }},
+	{"CERT ENDS", func(n nodeCells) string {
+		return told(n.CertificateExpiresMs > 0, time.UnixMilli(n.CertificateExpiresMs).UTC().Format(time.DateOnly))
+	}},
+	{"CLOCK", func(n nodeCells) string { // releases that tell no disk space do not tell it either
+		return told(n.DiskBytes > 0, fmt.Sprintf("%+.1fs", math.Round(float64(-n.ClockSkewMs)/100)/10+0)) // +0: no -0.0
+	}},
+}
+
+// nodeCells is a node that answers, as its row needs it.
+type nodeCells struct {
+	*pb.NodeStatus
+	t         *ui.Table
+	committed uint64 // by any node
+}
+
+func (n nodeCells) role() string {
+	if i := slices.IndexFunc(n.Members, func(m *pb.Member) bool { return m.NodeId == n.NodeId }); i >= 0 && n.Members[i].Suffrage == "nonvoter" {
+		return "no vote"
+	}
+	return ui.Clean(n.State)
+}
+
+func (n nodeCells) heard() string {
+	return told(n.LastContactMs >= 0 && n.State != "leader", ui.Short(time.Duration(n.LastContactMs)*time.Millisecond)+" ago")
+}
+
+// told returns a dash for what a node does not know.
+func told(known bool, text string) string {
+	if known {
+		return text
+	}
+	return "-"
+}
+
+// listNodes prints a table of the nodes, then what is wrong with each and what to do, in lines
+// of at most width characters.
+func listNodes(t *ui.Table, nodes []*pb.StatusOfNode, width int) {
+	nodes = slices.SortedStableFunc(slices.Values(nodes), func(a, b *pb.StatusOfNode) int { return cmp.Compare(nodeName(a), nodeName(b)) })
+	committed, newest := uint64(0), uint32(0)
+	for _, n := range nodes {
+		committed, newest = max(committed, n.Status.GetCommitIndex()), max(newest, n.Status.GetFeatureLevel())
+	}
+	titles := []string{"NODE"}
+	for _, c := range nodeColumns {
+		titles = append(titles, c.title)
+	}
+	rows := [][]string{append(titles, "ADDRESS")}
+	silent := []string{"no answer", "no"} // role and readiness of a node that does not answer
+	for _, n := range nodes {
+		row := []string{nodeName(n)}
+		for i, c := range nodeColumns {
+			switch {
+			case n.Status != nil:
+				row = append(row, c.cell(nodeCells{n.Status, t, committed}))
+			case i < len(silent):
+				row = append(row, silent[i])
+			default:
+				row = append(row, "-")
+			}
+		}
+		rows = append(rows, append(row, ui.Clean(n.Address)))
+	}
+	for i, table := range beside(rows, width) {
+		if i > 0 {
+			t.Line("")
+		}
+		for _, r := range table {
+			t.Row(r...)
+		}
+	}
+	var remarks []string
+	for _, n := range nodes {
+		for _, text := range nodeRemarks(n, newest) {
+			remarks = append(remarks, nodeName(n)+": "+text)
+		}
+	}
+	if len(remarks) > 0 {
+		t.Line("")
+	}
+	for _, text := range remarks {
+		for i, line := range ui.Wrap(text, max(width-2, 20)) {
+			t.Line("%s%s", strings.Repeat("  ", min(i, 1)), line)
+		}
+	}
+}
+
+func nodeName(n *pb.StatusOfNode) string {
+	return cmp.Or(ui.Clean(n.Name), ui.Clean(n.Status.GetName()), ui.Clean(n.Address))
+}
+
+// nodeRemarks say what is wrong with a node.
+func nodeRemarks(n *pb.StatusOfNode, newest uint32) (all []string) {
+	s := n.Status
+	if s == nil {
+		text := "it does not answer: " + n.Error
+		if n.Name != "" {
+			text += ". Start it, or check its network; to do without it for good, run 'weir raft remove " + n.Name + "'"
+		}
+		return []string{text}
+	}
+	if s.Why != "" {
+		all = append(all, s.Why)
+	}
+	if s.Warning != "" {
+		all = append(all, s.Warning)
+	}
+	if s.FeatureLevel < newest && s.FeatureLevel > 0 {
+		all = append(all, fmt.Sprintf("it runs an older version, %s: the new features of the others wait until it is upgraded", known(s.Version)))
+	}
+	return all
+}
+
+// beside splits a table whose rows are too long into tables below each other. Each begins with
+// the first column.
+func beside(rows [][]string, width int) (tables [][][]any) {
+	const gap = 2
+	widest := func(column int) (most int) {
+		for _, r := range rows {
+			most = max(most, utf8.RuneCountInString(r[column]))
+		}
+		return most
+	}
+	for _, c := range []int{0, len(rows[0]) - 1} { // names and addresses can be long
+		for _, r := range rows {
+			r[c] = ui.Clip(r[c], max(width/2-gap, 10))
+		}
+	}
+	left := 0
+	for column := 1; column < len(rows[0]); column++ {
+		if need := gap + widest(column); left < need || column == 1 {
+			tables = append(tables, make([][]any, len(rows)))
+			for i, r := range rows {
+				tables[len(tables)-1][i] = []any{r[0]}
+			}
+			left = width - widest(0)
+		}
+		left -= gap + widest(column)
+		last := tables[len(tables)-1]
+		for i, r := range rows {
+			last[i] = append(last[i], r[column])
+		}
+	}
+	return tables
+}

@@ -1,0 +1,175 @@
+// Package bridge lets OCluster's workers build for a weir cluster. For each worker that connects to
+// the gateway, it runs a weir worker that passes its jobs on.
+//
+// If a worker or the bridge is lost, its jobs run again elsewhere. The operator says which kinds of
+// job OCluster's workers can build, since the bridge cannot know.
+package bridge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/cli/ocluster/capnp"
+	"github.com/weirbuild/weir/cli/ocluster/schema"
+	"github.com/weirbuild/weir/cli/ocluster/vat"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/workerd"
+	"github.com/weirbuild/weir/workerd/executor"
+)
+
+// Config says how workers are served.
+type Config struct {
+	StateDir string   // each worker has a directory below it
+	Kinds    []string // of jobs, as package jobkind names them
+	Version  string
+	Logger   hclog.Logger
+}
+
+// Bridge runs a weir worker for each of OCluster's.
+type Bridge struct {
+	Config
+	running sync.WaitGroup
+
+	mu      sync.Mutex
+	workers map[string]*queue // by pool and name; until their weir worker has ended
+}
+
+// New returns a bridge.
+func New(c Config) *Bridge { return &Bridge{Config: c, workers: map[string]*queue{}} }
+
+// Wait returns when the weir workers of all connections that have ended have ended too.
+func (b *Bridge) Wait() { b.running.Wait() }
+
+// Serve returns the object that workers of a pool register with.
+func (b *Bridge) Serve(card capability.Capability, conn *vat.Conn) (vat.Object, error) {
+	if card.Param(capability.ParamPool) == "" {
+		return nil, errors.New("the capability names no pool")
+	}
+	return &registration{bridge: b, card: card, conn: conn}, nil
+}
+
+// registration lets workers of one pool in.
+type registration struct {
+	bridge *Bridge
+	card   capability.Capability
+	conn   *vat.Conn
+}
+
+// Released implements vat.Object.
+func (o *registration) Released() {}
+
+// Call implements vat.Object.
+func (o *registration) Call(c *vat.Call) vat.Work {
+	if c.Interface != schema.Registration || c.Method != schema.Register {
+		return vat.NoMethod(c)
+	}
+	q := &queue{
+		bridge: o.bridge, conn: o.conn, worker: c.Capability(c.Params.Pointer(1)), name: c.Params.Pointer(0).Text(),
+		pool: o.card.Param(capability.ParamPool), active: true, popped: make(chan *popped), ended: make(chan struct{}),
+		slots: int(int32(c.Params.Uint32(0))), since: time.Now(),
+	}
+	if q.worker == nil {
+		return vat.Done(vat.Payload{}, errors.New("a worker that registers must bring an object for itself"))
+	}
+	return func(ctx context.Context) (vat.Payload, error) {
+		if err := q.open(ctx, o.card); err != nil {
+			q.worker.Release()
+			return vat.Payload{}, fmt.Errorf("register worker %s: %w", q.name, err)
+		}
+		return vat.Payload{Pointers: 1, Objects: []vat.Object{q}, Fill: func(b capnp.Builder) { b.SetCapability(0, 0) }}, nil
+	}
+}
+
+// open starts the weir worker.
+func (q *queue) open(ctx context.Context, card capability.Capability) error {
+	cfg := workerd.Default()
+	cfg.Connect, cfg.Name, cfg.Slots = card.Reveal(), q.name, q.slots
+	cfg.JobUser = "nobody" // no job runs on this machine
+	cfg.HealthCheck, cfg.MetricsListen, cfg.Version = 0, "", q.bridge.Version
+	cfg.Labels = []string{"ocluster=yes"}
+	cfg.Update, cfg.Page = q.selfUpdate, q.page
+	if err := checkName(q.name); err != nil {
+		return err
+	}
+	cfg.StateDir = filepath.Join(q.bridge.StateDir, q.pool, q.name)
+	if err := cfg.Complete(); err != nil {
+		return err
+	}
+	if err := q.take(ctx); err != nil {
+		return err
+	}
+	start := func() (*workerd.Worker, error) {
+		return workerd.Open(cfg, func(workerd.Env) (map[string]executor.Executor, error) {
+			kinds := map[string]executor.Executor{}
+			for _, k := range q.bridge.Kinds {
+				kinds[k] = runner{q}
+			}
+			return kinds, nil
+		}, q.bridge.Logger.Named(q.name))
+	}
+	w, err := start()
+	if err != nil {
+		q.leave()
+		return err
+	}
+	var life context.Context
+	life, q.stop = context.WithCancel(context.Background())
+	q.bridge.running.Go(func() { q.run(life, w, start) })
+	return nil
+}
+
+// run runs the weir worker, again after each update, until the connection ends.
+func (q *queue) run(ctx context.Context, w *workerd.Worker, start func() (*workerd.Worker, error)) {
+	defer q.leave()
+	for {
+		err := w.Run(ctx)
+		if err == nil && w.Restart() && ctx.Err() == nil {
+			if w, err = start(); err == nil {
+				continue
+			}
+		}
+		if ctx.Err() == nil {
+			q.conn.Break(errors.Join(errors.New("this worker's place in the cluster has ended"), err))
+		}
+		return
+	}
+}
+
+func (q *queue) key() string { return q.pool + "/" + q.name }
+
+// take takes the worker's name, or waits for a connection with it that has just ended.
+func (q *queue) take(ctx context.Context) error {
+	for {
+		b := q.bridge
+		b.mu.Lock()
+		old := b.workers[q.key()]
+		if old == nil {
+			b.workers[q.key()] = q
+		}
+		b.mu.Unlock()
+		switch {
+		case old == nil:
+			return nil
+		case old.conn.Context().Err() == nil:
+			return errors.New("a worker with this name is connected")
+		}
+		select {
+		case <-old.ended:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+func (q *queue) leave() {
+	q.bridge.mu.Lock()
+	defer q.bridge.mu.Unlock()
+	delete(q.bridge.workers, q.key())
+	close(q.ended)
+}

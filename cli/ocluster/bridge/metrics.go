@@ -1,0 +1,35 @@
+package bridge
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/weirbuild/weir/cli/ocluster/capnp"
+	"github.com/weirbuild/weir/cli/ocluster/schema"
+	"github.com/weirbuild/weir/cli/ocluster/vat"
+	"github.com/weirbuild/weir/workerd"
+)
+
+// page returns a metrics page of the worker: its own, its machine's, or one that only it
+// knows.
+func (q *queue) page(ctx context.Context, name string) (text string, err error) {
+	sources := map[string]uint16{workerd.MetricsPage: 0, workerd.HostPage: 1}
+	if source, ok := sources[name]; ok {
+		ask := vat.Payload{Data: 1, Fill: func(b capnp.Builder) { b.SetUint16(0, source) }}
+		err = q.worker.Call(ctx, schema.Worker, schema.WorkerMetrics, ask, func(r *vat.Results) {
+			text = r.Content.Struct().Pointer(1).Text()
+		})
+		return text, err
+	}
+	there := false
+	ask := vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.SetText(0, name) }}
+	err = q.worker.Call(ctx, schema.Worker, schema.WorkerAdditionalMetric, ask, func(r *vat.Results) {
+		found := r.Content.Struct().Pointer(0).Struct()
+		there = found.Uint16(0) == 0 // 1: it has none
+		text = found.Pointer(0).Struct().Pointer(1).Text()
+	})
+	if err == nil && !there {
+		err = fmt.Errorf("the OCluster worker has no page %q", name)
+	}
+	return text, err
+}

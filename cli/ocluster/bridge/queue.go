@@ -1,0 +1,130 @@
+package bridge
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/cli/ocluster/capnp"
+	"github.com/weirbuild/weir/cli/ocluster/schema"
+	"github.com/weirbuild/weir/cli/ocluster/vat"
+	"github.com/weirbuild/weir/fsm"
+)
+
+// queue is where one worker takes its jobs.
+type queue struct {
+	bridge *Bridge
+	conn   *vat.Conn
+	worker *vat.Ref // its own object
+	pool   string
+	name   string
+	stop   context.CancelFunc // of its weir worker
+	ended  chan struct{}      // closed when that has ended
+	popped chan *popped
+	slots  int
+
+	mu      sync.Mutex
+	active  bool
+	asking  int       // requests for a job that wait
+	running int       // jobs that it was given
+	since   time.Time // of the last change to these two
+}
+
+// quietFor is how long a worker with free slots may ask for no job and still count as ready.
+// It does not ask while it checks its health, nor beside a job that it takes for several.
+const quietFor = 5 * time.Second
+
+// unready says why the worker takes no jobs now; "" if it does.
+func (q *queue) unready() string {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	switch {
+	case !q.active:
+		return "the OCluster worker has paused itself"
+	case q.asking == 0 && q.running < q.slots && time.Since(q.since) > quietFor:
+		return "the OCluster worker asks for no more jobs now"
+	}
+	return ""
+}
+
+// count notes how many more requests wait, and how many more jobs run.
+func (q *queue) count(asking, running int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.asking += asking
+	q.running += running
+	q.since = time.Now()
+}
+
+// popped is a worker's request for a job: it has brought the object that will stand for it.
+type popped struct {
+	job  *vat.Ref
+	task chan func(capnp.Builder) // gets the job's description
+}
+
+// checkName refuses names that weir does not know, before they become a directory's.
+func checkName(name string) error { return fsm.ValidateName("worker", name) }
+
+// Released implements vat.Object: the worker has left.
+func (q *queue) Released() {
+	q.stop()
+	q.worker.Release()
+}
+
+// Call implements vat.Object.
+func (q *queue) Call(c *vat.Call) vat.Work {
+	switch {
+	case c.Interface != schema.Queue:
+	case c.Method == schema.QueuePop:
+		job := c.Capability(c.Params.Pointer(0))
+		if job == nil {
+			return vat.Done(vat.Payload{}, errors.New("a worker that asks for a job must bring an object for it"))
+		}
+		return func(ctx context.Context) (vat.Payload, error) { return q.pop(ctx, job) }
+	case c.Method == schema.QueueSetActive:
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.active = c.Params.Bit(0)
+		return vat.Done(vat.Payload{}, nil)
+	}
+	return vat.NoMethod(c)
+}
+
+// pop waits for a job.
+func (q *queue) pop(ctx context.Context, job *vat.Ref) (vat.Payload, error) {
+	p := &popped{job: job, task: make(chan func(capnp.Builder), 1)}
+	q.count(1, 0)
+	defer q.count(-1, 0)
+	select {
+	case q.popped <- p:
+		return vat.Payload{Data: 1, Pointers: 5, Fill: <-p.task}, nil // it is sent at once
+	case <-ctx.Done():
+		job.Release()
+		return vat.Payload{}, context.Cause(ctx)
+	case <-q.ended:
+		job.Release()
+		return vat.Payload{}, errors.New("this worker's place in the cluster has ended")
+	}
+}
+
+// selfUpdate has the worker install its next release and start again, which ends the
+// connection.
+func (q *queue) selfUpdate(ctx context.Context) error {
+	err := q.worker.Call(ctx, schema.Worker, schema.WorkerSelfUpdate, vat.Payload{}, nil)
+	if e, ok := errors.AsType[*vat.Exception](err); ok && e.Kind == vat.Disconnected {
+		select {
+		case <-q.conn.Context().Done():
+		case <-ctx.Done():
+		}
+	}
+	switch {
+	case q.conn.Context().Err() != nil: // it starts again; that ends ctx as well
+		return nil
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case err == nil:
+		return errors.New("the worker did not start again")
+	}
+	return err
+}

@@ -1,0 +1,36 @@
+package bridge
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// A worker with free slots that asks for no job gets none.
+func TestQuietWorkers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := &queue{active: true, slots: 2, since: time.Now()}
+		check := func(what string, ready bool) {
+			t.Helper()
+			if why := q.unready(); (why == "") != ready {
+				t.Errorf("%s: not ready because %q", what, why)
+			}
+		}
+		check("it has just registered", true)
+		<-time.After(quietFor + time.Second)
+		check("it asks for nothing", false)
+		q.count(1, 0)
+		<-time.After(time.Hour)
+		check("it waits for a job", true)
+		q.count(-1, 0)
+		q.count(0, 1)
+		check("it has just got a job", true)
+		<-time.After(quietFor + time.Second)
+		check("its job takes both of its slots", false)
+		q.count(0, 1)
+		<-time.After(time.Hour)
+		check("all slots are taken", true)
+		q.active = false
+		check("it has paused itself", false)
+	})
+}

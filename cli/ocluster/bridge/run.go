@@ -1,0 +1,117 @@
+package bridge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/weirbuild/weir/cli/ocluster/capnp"
+	"github.com/weirbuild/weir/cli/ocluster/schema"
+	"github.com/weirbuild/weir/cli/ocluster/vat"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
+)
+
+const (
+	// popWithin is how long a job waits for its worker to ask for one.
+	popWithin = 30 * time.Second
+	// endWithin is how long a job that was cancelled may take to end.
+	endWithin = 30 * time.Second
+)
+
+// runner hands jobs on to a worker of OCluster.
+type runner struct{ queue *queue }
+
+var (
+	_ executor.Dependent = runner{}
+	_ executor.Framed    = runner{}
+)
+
+// Framed implements executor.Framed: the worker writes the log's first and last line.
+func (r runner) Framed() {}
+
+// Unready implements executor.Dependent.
+func (r runner) Unready() string { return r.queue.unready() }
+
+// Run implements executor.Executor.
+func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
+	describe, err := description(t)
+	if err != nil {
+		return executor.Failed("%v", err), nil
+	}
+	late := time.NewTimer(popWithin)
+	defer late.Stop()
+	select {
+	case p := <-r.queue.popped:
+		r.queue.count(0, 1)
+		defer r.queue.count(0, -1)
+		p.task <- describe
+		defer p.job.Release()
+		return follow(ctx, p.job, out)
+	case <-late.C:
+		return nil, fmt.Errorf("the OCluster worker has asked for no job within %v", popWithin)
+	case <-ctx.Done():
+		return executor.Ended(ctx)
+	}
+}
+
+// follow copies a job's log and returns its result.
+func follow(ctx context.Context, job *vat.Ref, out io.Writer) (*pb.Outcome, error) {
+	reading, stop := context.WithCancel(context.WithoutCancel(ctx))
+	cancelled := make(chan struct{})
+	unwatch := context.AfterFunc(ctx, func() {
+		defer close(cancelled)
+		defer stop()
+		ending, done := context.WithTimeout(reading, max(executor.Grace(context.Cause(ctx), endWithin), time.Second))
+		defer done()
+		// Whatever it answers: its log ends, or time is up.
+		_ = job.Call(ending, schema.Job, schema.JobCancel, vat.Payload{}, nil)
+		<-ending.Done()
+	})
+	defer func() {
+		stop()
+		if !unwatch() {
+			<-cancelled
+		}
+	}()
+	err := copyLog(reading, job, out)
+	if ctx.Err() != nil {
+		return executor.Ended(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	var output string
+	err = job.Call(ctx, schema.Job, schema.JobResult, vat.Payload{}, func(r *vat.Results) { output = r.Content.Struct().Pointer(0).Text() })
+	e, failed := errors.AsType[*vat.Exception](err)
+	switch {
+	case ctx.Err() != nil:
+		return executor.Ended(ctx)
+	case failed && e.Kind != vat.Disconnected:
+		return executor.Failed("%s", e.Reason), nil
+	case err != nil:
+		return nil, err
+	}
+	return executor.WithOutput(executor.Succeeded("", nil), output), nil
+}
+
+func copyLog(ctx context.Context, job *vat.Ref, out io.Writer) error {
+	for at := uint64(0); ; {
+		var data []byte
+		err := job.Call(ctx, schema.Job, schema.JobLog, vat.Payload{Data: 1, Fill: func(b capnp.Builder) { b.SetUint64(0, at) }}, func(r *vat.Results) {
+			s := r.Content.Struct()
+			data, at = s.Pointer(0).Bytes(), s.Uint64(0)
+		})
+		if err != nil {
+			return fmt.Errorf("read the log of the OCluster worker: %w", err)
+		}
+		if len(data) == 0 {
+			return nil
+		}
+		if _, err := out.Write(data); err != nil {
+			return err
+		}
+	}
+}

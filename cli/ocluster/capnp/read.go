@@ -1,0 +1,354 @@
+package capnp
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+)
+
+// Limits of a message that is read.
+const (
+	MaxBytes    = 8 << 20 // of all segments
+	maxSegments = 64
+	maxDepth    = 40
+
+	// readAgain is how often its own size a reader may read of a message: pointers may overlap.
+	readAgain = 4
+)
+
+const word = 8
+
+var (
+	errBounds = errors.New("a pointer leads out of the message")
+	errDepth  = fmt.Errorf("pointers are nested more than %d deep", maxDepth)
+	errAgain  = fmt.Errorf("reading its pointers would take more than %d times the size of the message", readAgain)
+)
+
+// Message is a message that came. One goroutine at a time may read it. What is malformed
+// reads as if it were absent; Err tells.
+type Message struct {
+	segments [][]byte
+	left     int // words that may still be read
+	err      error
+}
+
+// Read reads one message from a stream. It returns io.EOF where the stream ends before one.
+func Read(r io.Reader) (*Message, error) {
+	var first [word]byte
+	if _, err := io.ReadFull(r, first[:]); err != nil {
+		return nil, err
+	}
+	count := int64(binary.LittleEndian.Uint32(first[:4])) + 1
+	if count > maxSegments {
+		return nil, fmt.Errorf("read message: %d segments; the limit is %d", count, maxSegments)
+	}
+	table := make([]byte, 4*(count/2*2)) // with its padding
+	if _, err := io.ReadFull(r, table); err != nil {
+		return nil, noEnd(err)
+	}
+	table = append(first[4:], table...)
+	total := int64(0)
+	for i := range count {
+		total += word * int64(binary.LittleEndian.Uint32(table[4*i:]))
+	}
+	if total > MaxBytes {
+		return nil, fmt.Errorf("read message: %d bytes; the limit is %d", total, MaxBytes)
+	}
+	all := make([]byte, total)
+	if _, err := io.ReadFull(r, all); err != nil {
+		return nil, noEnd(err)
+	}
+	m := &Message{left: readAgain*len(all)/word + word}
+	for i := range count {
+		size := word * int(binary.LittleEndian.Uint32(table[4*i:]))
+		m.segments = append(m.segments, all[:size:size])
+		all = all[size:]
+	}
+	return m, nil
+}
+
+func noEnd(err error) error {
+	if errors.Is(err, io.EOF) {
+		err = io.ErrUnexpectedEOF
+	}
+	return fmt.Errorf("read message: %w", err)
+}
+
+// Err returns what was malformed in what has been read.
+func (m *Message) Err() error { return m.err }
+
+// Size is the message's size in bytes.
+func (m *Message) Size() int {
+	n := 0
+	for _, s := range m.segments {
+		n += len(s)
+	}
+	return n
+}
+
+// Root is the message's first pointer.
+func (m *Message) Root() Pointer {
+	if len(m.segments[0]) < word {
+		m.fail(errBounds)
+		return Pointer{}
+	}
+	return m.pointer(0, 0, 0)
+}
+
+func (m *Message) fail(err error) {
+	if m.err == nil {
+		m.err = fmt.Errorf("malformed message: %w", err)
+	}
+}
+
+// take notes that so many words are read, if they may be.
+func (m *Message) take(words int) bool {
+	if m.left -= max(words, 1); m.left < 0 {
+		m.fail(errAgain)
+	}
+	return m.left >= 0
+}
+
+type kind uint8
+
+const (
+	none kind = iota
+	structure
+	list
+	capability
+)
+
+// Pointer is what a pointer field points to. The zero Pointer is a null pointer.
+type Pointer struct {
+	m        *Message
+	kind     kind
+	depth    int
+	segment  int
+	at       int // byte of its first element, or of the struct
+	data     int // bytes of data of the struct, or of each of the list's
+	pointers int // of the struct, or of each of the list's
+	count    int // elements of the list, or the capability's index
+	size     int // how the list's pointer names the size of its elements
+}
+
+// IsNull reports whether it points to nothing.
+func (p Pointer) IsNull() bool { return p.kind == none }
+
+// pointer follows the pointer at a byte of a segment.
+func (m *Message) pointer(segment, at, depth int) Pointer {
+	if depth > maxDepth {
+		m.fail(errDepth)
+		return Pointer{}
+	}
+	value, ok := m.word(segment, at)
+	if !ok || value == 0 {
+		return Pointer{}
+	}
+	if value&3 == 2 {
+		return m.far(value, depth)
+	}
+	return m.near(value, segment, at+word, depth)
+}
+
+func (m *Message) word(segment, at int) (uint64, bool) {
+	if segment < 0 || segment >= len(m.segments) || at < 0 || at+word > len(m.segments[segment]) {
+		m.fail(errBounds)
+		return 0, false
+	}
+	return binary.LittleEndian.Uint64(m.segments[segment][at:]), true
+}
+
+// far follows a pointer into another segment, by way of a landing pad there.
+func (m *Message) far(value uint64, depth int) Pointer {
+	segment, pad := int(value>>32), int(uint32(value)>>3)*word
+	target, ok := m.word(segment, pad)
+	if !ok || !m.take(1) {
+		return Pointer{}
+	}
+	if value&4 == 0 {
+		if target&3 == 2 {
+			m.fail(errors.New("a far pointer leads to another one"))
+			return Pointer{}
+		}
+		return m.near(target, segment, pad+word, depth)
+	}
+	tag, ok := m.word(segment, pad+word)
+	if !ok {
+		return Pointer{}
+	}
+	if target&7 != 2 || tag&3 > 1 || uint32(tag)>>2 != 0 {
+		m.fail(errors.New("a double far pointer is wrong"))
+		return Pointer{}
+	}
+	return m.near(tag, int(target>>32), int(uint32(target)>>3)*word, depth)
+}
+
+// near reads a pointer whose offset counts from base.
+func (m *Message) near(value uint64, segment, base, depth int) Pointer {
+	p := Pointer{m: m, depth: depth, segment: segment, at: base + int(int32(uint32(value))>>2)*word}
+	words := 0
+	switch value & 3 {
+	case 0:
+		p.kind, p.data, p.pointers = structure, int(uint16(value>>32))*word, int(uint16(value>>48))
+		words = p.data/word + p.pointers
+	case 1:
+		if words = m.list(&p, int(value>>32)&7, int(value>>35)); words < 0 {
+			return Pointer{}
+		}
+	default:
+		if uint32(value) != 3 {
+			m.fail(errors.New("a pointer of an unknown kind"))
+			return Pointer{}
+		}
+		return Pointer{m: m, kind: capability, count: int(value >> 32)}
+	}
+	if segment >= len(m.segments) || p.at < 0 || p.at+words*word > len(m.segments[segment]) {
+		m.fail(errBounds)
+		return Pointer{}
+	}
+	if !m.take(words) {
+		return Pointer{}
+	}
+	return p
+}
+
+// list reads a list's shape and returns its size in words, or -1.
+func (m *Message) list(p *Pointer, size, count int) int {
+	p.kind, p.count, p.size = list, count, size
+	switch size {
+	case 0: // no bits: they cost nothing to send, but something to read
+		if !m.take(count * word) {
+			return -1
+		}
+		return 0
+	case 1:
+		return (count + 63) / 64
+	case 2, 3, 4, 5:
+		p.data = 1 << (size - 2)
+	case 6:
+		p.pointers = 1
+	case 7:
+		tag, ok := m.word(p.segment, p.at)
+		if !ok {
+			return -1
+		}
+		p.at += word
+		p.count, p.data, p.pointers = int(uint32(tag)>>2), int(uint16(tag>>32))*word, int(uint16(tag>>48))
+		each := p.data/word + p.pointers
+		if tag&3 != 0 || p.count*each > count || each == 0 && !m.take(p.count*word) {
+			m.fail(errors.New("a list of structs is wrong"))
+			return -1
+		}
+		return count
+	}
+	return (p.count*p.data + word - 1 + p.pointers*p.count*word) / word
+}
+
+// Struct returns the struct that it points to; an empty one if it points to none.
+func (p Pointer) Struct() Struct {
+	if p.kind != structure {
+		p.unexpected("struct")
+		return Struct{}
+	}
+	return Struct(p)
+}
+
+func (p Pointer) unexpected(want string) {
+	if p.kind != none {
+		p.m.fail(fmt.Errorf("a pointer does not lead to a %s", want))
+	}
+}
+
+// Capability returns the index of a capability in the message's table.
+func (p Pointer) Capability() (index int, ok bool) {
+	if p.kind != capability {
+		p.unexpected("capability")
+		return 0, false
+	}
+	return p.count, true
+}
+
+// Bytes returns a list of bytes. It shares the message's memory.
+func (p Pointer) Bytes() []byte {
+	if p.kind != list || p.data != 1 || p.pointers != 0 {
+		p.unexpected("list of bytes")
+		return nil
+	}
+	return p.m.segments[p.segment][p.at : p.at+p.count : p.at+p.count]
+}
+
+// Text returns a text. Its last byte is a NUL, which does not count.
+func (p Pointer) Text() string {
+	b := p.Bytes()
+	if len(b) == 0 {
+		return ""
+	}
+	if b[len(b)-1] != 0 {
+		p.m.fail(errors.New("a text does not end with a NUL"))
+		return ""
+	}
+	return string(b[:len(b)-1])
+}
+
+// Structs are the elements of a list of structs.
+func (p Pointer) Structs() iter.Seq[Struct] {
+	return func(yield func(Struct) bool) {
+		if p.kind != list || p.size == 1 {
+			p.unexpected("list of structs")
+			return
+		}
+		s := Struct{m: p.m, kind: structure, depth: p.depth, segment: p.segment, at: p.at, data: p.data, pointers: p.pointers}
+		for range p.count {
+			if !yield(s) {
+				return
+			}
+			s.at += s.data + s.pointers*word
+		}
+	}
+}
+
+// Texts returns a list of texts.
+func (p Pointer) Texts() []string {
+	if p.kind == list && p.pointers == 0 && p.count > 0 {
+		p.unexpected("list of texts")
+		return nil
+	}
+	var all []string
+	for s := range p.Structs() {
+		all = append(all, s.Pointer(0).Text())
+	}
+	return all
+}
+
+// Struct is a struct of a message. Fields beyond its end read as zero: the peer may know an
+// older schema.
+type Struct Pointer
+
+func (s Struct) bytes(at, size int) []byte {
+	if at < 0 || at+size > s.data {
+		return make([]byte, 8)
+	}
+	return s.m.segments[s.segment][s.at+at : s.at+at+size]
+}
+
+// Uint16 reads a field by its byte in the data section.
+func (s Struct) Uint16(at int) uint16 { return binary.LittleEndian.Uint16(s.bytes(at, 2)) }
+
+// Uint32 reads a field by its byte in the data section.
+func (s Struct) Uint32(at int) uint32 { return binary.LittleEndian.Uint32(s.bytes(at, 4)) }
+
+// Uint64 reads a field by its byte in the data section.
+func (s Struct) Uint64(at int) uint64 { return binary.LittleEndian.Uint64(s.bytes(at, 8)) }
+
+// Bit reads a field by its bit in the data section.
+func (s Struct) Bit(n int) bool { return s.bytes(n/8, 1)[0]>>(n%8)&1 != 0 }
+
+// Pointer reads a pointer field.
+func (s Struct) Pointer(i int) Pointer {
+	if i < 0 || i >= s.pointers {
+		return Pointer{}
+	}
+	return s.m.pointer(s.segment, s.at+s.data+i*word, s.depth+1)
+}

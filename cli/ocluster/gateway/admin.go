@@ -1,0 +1,109 @@
+package gateway
+
+import (
+	"context"
+	"slices"
+
+	"github.com/weirbuild/weir/cli/ocluster/capnp"
+	"github.com/weirbuild/weir/cli/ocluster/schema"
+	"github.com/weirbuild/weir/cli/ocluster/vat"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/seal"
+)
+
+// admin manages the cluster with the rights of its capability.
+type admin struct {
+	session *session
+	account *account
+}
+
+// Released implements vat.Object.
+func (o *admin) Released() { o.account.release() }
+
+// Call implements vat.Object.
+func (o *admin) Call(c *vat.Call) vat.Work {
+	if c.Interface != schema.Admin {
+		return vat.NoMethod(c)
+	}
+	name := c.Params.Pointer(0).Text()
+	api := o.account.client.Admin()
+	switch c.Method {
+	case schema.AdminPools:
+		return o.session.working(func(ctx context.Context) (vat.Payload, error) {
+			list, err := api.ListPools(ctx, &pb.ListPoolsRequest{})
+			return texts(list.GetPools(), (*pb.Pool).GetName), err
+		})
+	case schema.AdminPool:
+		return o.session.working(func(ctx context.Context) (vat.Payload, error) {
+			_, err := api.GetPool(ctx, &pb.GetPoolRequest{Name: name})
+			return object(&poolAdmin{session: o.session, account: o.account.use(), pool: name}), err
+		})
+	case schema.AdminAddClient:
+		return o.session.working(func(ctx context.Context) (vat.Payload, error) { return o.addClient(ctx, name) })
+	case schema.AdminRemoveClient:
+		return o.session.working(func(ctx context.Context) (vat.Payload, error) {
+			_, err := api.RemoveClient(ctx, &pb.RemoveClientRequest{Name: name})
+			return vat.Payload{}, err
+		})
+	case schema.AdminListClients:
+		return o.session.working(func(ctx context.Context) (vat.Payload, error) {
+			list, err := api.ListClients(ctx, &pb.ListClientsRequest{})
+			return texts(list.GetClients(), (*pb.Client).GetName), err
+		})
+	}
+	return vat.NoMethod(c)
+}
+
+// working is work whose errors come from the cluster.
+func (s *session) working(work vat.Work) vat.Work {
+	return func(ctx context.Context) (vat.Payload, error) {
+		p, err := work(ctx)
+		return p, s.fail(err)
+	}
+}
+
+// texts is an answer that holds the names of a list.
+func texts[T any](list []T, name func(T) string) vat.Payload {
+	names := make([]string, len(list))
+	for i, one := range list {
+		names[i] = name(one)
+	}
+	slices.Sort(names)
+	return vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.SetTexts(0, names) }}
+}
+
+// addClient makes a client. Its capability trusts the keys for secrets that the cluster names
+// now.
+func (o *admin) addClient(ctx context.Context, name string) (vat.Payload, error) {
+	token := capability.NewToken()
+	made, err := o.account.client.Admin().AddClient(ctx, &pb.AddClientRequest{Name: name, TokenSha256: client.TokenHash(token)})
+	if err != nil {
+		return vat.Payload{}, err
+	}
+	card, err := client.Assemble(made, token)
+	if err != nil {
+		return vat.Payload{}, err
+	}
+	list, err := o.account.client.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
+	if err != nil {
+		return vat.Payload{}, err
+	}
+	var pins []string
+	for _, p := range list.Pools {
+		if r := p.Config.GetRecipient(); r != "" {
+			pins = append(pins, p.Name+":"+seal.KeyID(r))
+		}
+	}
+	if len(pins) > 0 {
+		if card, err = card.WithValues(capability.ParamSeal, pins...); err != nil {
+			return vat.Payload{}, err
+		}
+	}
+	a, err := o.session.gateway.account(card)
+	if err != nil {
+		return vat.Payload{}, err
+	}
+	return object(&submission{session: o.session, account: a}), nil
+}

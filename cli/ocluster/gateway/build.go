@@ -1,0 +1,193 @@
+package gateway
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// build is a job that a client of OCluster has submitted. It is cancelled once nobody holds it.
+type build struct {
+	account *account
+	digest  digest
+	id      uint64
+	silent  bool // its output is not for the client
+
+	unwatch context.CancelFunc
+
+	mu      sync.Mutex
+	job     *pb.Job
+	err     error         // why it is not known any more
+	news    chan struct{} // closed at the next change
+	holders int
+	adopted chan struct{} // of an orphan; closed when its client has come again
+}
+
+// orphanFor is how long a job waits for a client that was lost in the network, or with the
+// gateway. OCluster's clients connect again every ten seconds.
+const orphanFor = 45 * time.Second
+
+// follow watches a job that was submitted. The caller holds it.
+func (a *account) follow(id uint64, d *described, key digest) *build {
+	g := a.gateway
+	ctx, unwatch := context.WithCancel(g.ctx)
+	push := d.spec.GetDocker()
+	b := &build{account: a.use(), digest: key, id: id, silent: push != nil && push.Push == "", unwatch: unwatch, news: make(chan struct{}), holders: 1}
+	g.work.Go(func() {
+		defer a.release()
+		defer unwatch()
+		err := a.client.Watch(ctx, &pb.WatchRequest{Id: id, CancelOnDisconnect: true, AwayMs: uint32(orphanFor.Milliseconds())}, func(e *pb.JobEvent) error {
+			b.change(e.Job, nil)
+			return nil
+		})
+		if err != nil {
+			b.change(nil, err)
+		}
+		<-ctx.Done() // until nobody has it
+	})
+	return b
+}
+
+func (b *build) change(j *pb.Job, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if j != nil {
+		b.job = j
+	}
+	b.err = err
+	close(b.news)
+	b.news = make(chan struct{})
+}
+
+// now returns the job as it is, nil if nothing is known yet, and what tells of the next change.
+func (b *build) now() (*pb.Job, <-chan struct{}, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.job, b.news, b.err
+}
+
+func settled(j *pb.Job) bool { return j.GetState() == pb.JobState_JOB_STATE_SETTLED }
+
+// await waits until the job is as wanted, or over.
+func (b *build) await(ctx context.Context, wanted func(*pb.Job) bool) (*pb.Job, error) {
+	for {
+		j, news, err := b.now()
+		if j != nil && (settled(j) || wanted(j)) {
+			return j, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		select {
+		case <-news:
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+}
+
+func (b *build) cancel(ctx context.Context, why string) error {
+	_, err := b.account.client.Jobs().Cancel(ctx, &pb.CancelRequest{Id: b.id, Reason: why})
+	return err
+}
+
+func (b *build) use() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.holders++
+}
+
+// release is called when a client no longer has the job. Lost says how its connection ended;
+// nil if it has not. A job that nobody has is cancelled: at once if the client wanted that or
+// has died, later if it may come again.
+func (b *build) release(lost error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.holders--; b.holders > 0 {
+		return
+	}
+	g := b.account.gateway
+	switch {
+	case settled(b.job) || g.ctx.Err() != nil: // without the gateway, the cluster waits for the client
+		b.unwatch()
+	case lostInNetwork(lost):
+		b.adopted = make(chan struct{})
+		g.addOrphan(b)
+		g.work.Go(func() { g.await(b, b.adopted) })
+	default:
+		g.work.Go(func() { g.abandon(b) })
+	}
+}
+
+// await waits for the client of an orphan to come again.
+func (g *Gateway) await(b *build, adopted <-chan struct{}) {
+	select {
+	case <-time.After(orphanFor):
+		if g.takeOrphan(b) {
+			g.abandon(b)
+		}
+	case <-adopted:
+	case <-g.ctx.Done():
+	}
+}
+
+// abandon cancels a job that nobody has.
+func (g *Gateway) abandon(b *build) {
+	defer b.unwatch()
+	ctx, cancel := context.WithTimeout(g.ctx, retryFor)
+	defer cancel()
+	if err := b.cancel(ctx, "the client no longer wants it, or has disconnected"); err != nil && g.ctx.Err() == nil {
+		g.log.Warn("could not cancel a job; the cluster will do that by itself", "job", b.id, "error", err)
+	}
+}
+
+// addOrphan keeps a job for its client.
+func (g *Gateway) addOrphan(b *build) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.orphans[b.digest] = append(g.orphans[b.digest], b)
+}
+
+// takeOrphan reports whether the job was still kept.
+func (g *Gateway) takeOrphan(b *build) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	i := slices.Index(g.orphans[b.digest], b)
+	if i < 0 {
+		return false
+	}
+	if g.orphans[b.digest] = slices.Delete(g.orphans[b.digest], i, i+1); len(g.orphans[b.digest]) == 0 {
+		delete(g.orphans, b.digest)
+	}
+	return true
+}
+
+// adopt gives a client that has come again the job that it had before; nil if there is none.
+func (g *Gateway) adopt(of digest) *build {
+	for {
+		g.mu.Lock()
+		var b *build
+		if kept := g.orphans[of]; len(kept) > 0 {
+			b = kept[0]
+		}
+		g.mu.Unlock()
+		if b == nil {
+			return nil
+		}
+		if !g.takeOrphan(b) {
+			continue
+		}
+		b.mu.Lock()
+		close(b.adopted)
+		known := b.err == nil
+		b.holders = 1
+		b.mu.Unlock()
+		if known {
+			return b
+		}
+		b.release(nil)
+	}
+}

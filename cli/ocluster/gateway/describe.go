@@ -1,0 +1,113 @@
+package gateway
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/google/go-containerregistry/pkg/authn"
+	"github.com/google/go-containerregistry/pkg/name"
+
+	"github.com/weirbuild/weir/cli/ocluster/capnp"
+	"github.com/weirbuild/weir/cli/ocluster/schema"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/logins"
+)
+
+// described is a job as OCluster's client describes it.
+type described struct {
+	pool    string
+	spec    *pb.JobSpec
+	secrets map[string][]byte
+}
+
+// describe reads the parameters of a submit.
+func describe(params capnp.Struct) (*described, error) {
+	job := params.Pointer(1).Struct()
+	d := &described{pool: params.Pointer(0).Text(), secrets: map[string][]byte{}, spec: &pb.JobSpec{
+		Urgent: params.Bit(0), CacheHint: hintOf(job.Pointer(1).Text()), CancelOnDisconnect: true,
+	}}
+	repository, commits := job.Pointer(2).Text(), job.Pointer(3).Texts()
+	if len(commits) > 0 {
+		d.spec.Git = &pb.GitContext{Url: repository, Commits: commits}
+	}
+	for s := range job.Pointer(4).Structs() {
+		d.secrets[s.Pointer(0).Text()] = []byte(s.Pointer(1).Text())
+	}
+	action := job.Pointer(0)
+	switch tag := job.Uint16(0); tag {
+	case schema.ActionDocker:
+		return d, d.docker(action.Struct())
+	case schema.ActionObuilder:
+		d.spec.Kind = &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: action.Struct().Pointer(0).Text()}}
+	case schema.ActionCustom:
+		custom := action.Struct()
+		d.spec.Kind = &pb.JobSpec_Custom{Custom: &pb.CustomJob{Kind: custom.Pointer(0).Text(), Payload: capnp.CopyRoot(custom.Pointer(1))}}
+	default:
+		return nil, fmt.Errorf("the job asks for action %d, which this gateway does not know", tag)
+	}
+	return d, nil
+}
+
+func (d *described) docker(s capnp.Struct) error {
+	job := &pb.DockerJob{Squash: s.Bit(16), IncludeGit: s.Bit(18), Push: s.Pointer(1).Text()}
+	switch text := s.Pointer(0).Text(); s.Uint16(0) {
+	case 0:
+		job.Dockerfile = &pb.DockerJob_Contents{Contents: text}
+	case 1:
+		job.Dockerfile = &pb.DockerJob_Path{Path: text}
+	default:
+		return errors.New("the job's Dockerfile is neither a text nor a path")
+	}
+	for _, arg := range s.Pointer(4).Texts() {
+		variable, value, ok := strings.Cut(arg, "=")
+		if !ok {
+			return fmt.Errorf("build argument %q has no value: write NAME=VALUE", variable)
+		}
+		job.BuildArgs = append(job.BuildArgs, &pb.EnvVar{Name: variable, Value: value})
+	}
+	d.spec.Kind = &pb.JobSpec_Docker{Docker: job}
+	if user := s.Pointer(2).Text(); job.Push != "" && user != "" {
+		login, err := loginFor(job.Push, user, s.Pointer(3).Text())
+		d.secrets[logins.Secret] = login
+		return err
+	}
+	return nil
+}
+
+// loginFor is a config.json with the credentials for the registry of an image.
+func loginFor(image, user, password string) ([]byte, error) {
+	ref, err := name.ParseReference(image)
+	if err != nil {
+		return nil, fmt.Errorf("push target: %w", err)
+	}
+	registry := ref.Context().RegistryStr()
+	if registry == name.DefaultRegistry {
+		registry = authn.DefaultAuthKey
+	}
+	type login struct {
+		Auth string `json:"auth"`
+	}
+	return json.Marshal(map[string]any{"auths": map[string]login{
+		registry: {base64.StdEncoding.EncodeToString([]byte(user + ":" + password))},
+	}})
+}
+
+// maxHint is the longest cache hint that the cluster takes, in bytes.
+const maxHint = 256
+
+// hintOf replaces a hint that the cluster would refuse by its hash. OCluster's plugin makes
+// hints from a Dockerfile's first line.
+func hintOf(hint string) string {
+	if len(hint) <= maxHint && utf8.ValidString(hint) && !strings.ContainsFunc(hint, unicode.IsControl) {
+		return hint
+	}
+	sum := sha256.Sum256([]byte(hint))
+	return "sha256:" + hex.EncodeToString(sum[:])
+}

@@ -1,0 +1,88 @@
+package gateway
+
+import (
+	"context"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// keysKept is how long the cluster surely remembers a request key. A job that is older cannot
+// be found again by its key.
+var keysKept = 59 * time.Minute
+
+// earlierJobs are jobs of a client that an earlier gateway has submitted too long ago for
+// their request keys. The cluster keeps them only for a while without a client.
+type earlierJobs struct {
+	reading *semaphore.Weighted // whoever has it may use the map
+	pools   map[string]map[digest][]uint64
+}
+
+func newEarlierJobs() earlierJobs {
+	return earlierJobs{semaphore.NewWeighted(1), map[string]map[digest][]uint64{}}
+}
+
+// earlier returns the job of an earlier gateway that has this description, once; 0: there is
+// none.
+func (a *account) earlier(ctx context.Context, pool string, of digest) (uint64, error) {
+	if time.Since(a.gateway.began) > 2*orphanFor {
+		return 0, nil
+	}
+	if err := a.old.reading.Acquire(ctx, 1); err != nil {
+		return 0, context.Cause(ctx)
+	}
+	defer a.old.reading.Release(1)
+	jobs, ok := a.old.pools[pool]
+	if !ok {
+		var err error
+		if jobs, err = a.listEarlier(ctx, pool); err != nil {
+			return 0, err
+		}
+		a.old.pools[pool] = jobs
+	}
+	ids := jobs[of]
+	if len(ids) == 0 {
+		return 0, nil
+	}
+	jobs[of] = ids[1:]
+	return ids[0], nil
+}
+
+func (a *account) listEarlier(ctx context.Context, pool string) (map[digest][]uint64, error) {
+	found := map[digest][]uint64{}
+	req := &pb.ListJobsRequest{Pool: pool, Limit: 1000, States: []pb.JobState{
+		pb.JobState_JOB_STATE_QUEUED, pb.JobState_JOB_STATE_BACKOFF, pb.JobState_JOB_STATE_RUNNING,
+	}}
+	for {
+		page, err := a.client.Jobs().ListJobs(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		for _, j := range page.Jobs {
+			if j.CancelRequested || time.Since(time.UnixMilli(j.SubmittedMs)) < keysKept {
+				continue
+			}
+			whole, err := a.client.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: j.Id}) // lists have no descriptions
+			if client.Refused(err) {
+				continue
+			}
+			if err != nil {
+				return nil, err
+			}
+			of, _, err := a.digest(pool, whole.Spec)
+			if err != nil {
+				return nil, err
+			}
+			if whole.Spec.GetCancelOnDisconnect() && !settled(whole) {
+				found[of] = append(found[of], j.Id)
+			}
+		}
+		if page.NextBefore == 0 {
+			return found, nil
+		}
+		req.Before = page.NextBefore
+	}
+}

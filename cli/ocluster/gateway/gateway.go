@@ -1,0 +1,206 @@
+package gateway
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/weirbuild/weir/cli/ocluster/identity"
+	"github.com/weirbuild/weir/cli/ocluster/vat"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// Config says what a gateway serves.
+type Config struct {
+	Home      capability.Capability // of the cluster; its token is not used
+	Key       identity.Key
+	Advertise string                       // host:port in the capabilities that it makes
+	TimeLimit time.Duration                // of each job; 0: the pool's
+	Old       map[[sha256.Size]byte]string // object ids, by the SHA-256 of OCluster's ids
+	Agent     string
+	Show      func(io.Writer, *pb.PoolView) error // prints a pool for people
+	// Workers serves the capabilities of workers; nil: workers are refused.
+	Workers func(capability.Capability, *vat.Conn) (vat.Object, error)
+	Logger  hclog.Logger
+}
+
+// Gateway serves OCluster's API.
+type Gateway struct {
+	Config
+	log   hclog.Logger
+	ctx   context.Context // ends with Run
+	began time.Time
+	work  sync.WaitGroup // follows jobs
+
+	mu       sync.Mutex
+	accounts map[string]*account // by object id
+	orphans  map[digest][]*build
+	numbers  numbers
+}
+
+// retryFor is how long a call waits for a cluster that does not answer. Then the connection
+// ends, and the client begins anew.
+const retryFor = 5 * time.Minute
+
+// New returns a gateway.
+func New(c Config) *Gateway {
+	return &Gateway{Config: c, log: c.Logger, accounts: map[string]*account{}, orphans: map[digest][]*build{}}
+}
+
+// Run serves the listener until ctx ends. Jobs go on then, for as long as the cluster waits
+// for a client that was lost.
+func (g *Gateway) Run(ctx context.Context, l net.Listener) error {
+	g.ctx, g.began = ctx, time.Now()
+	defer g.work.Wait()
+	return vat.Serve(ctx, l, g.Key.Serving(), func(socket net.Conn) { g.handle(ctx, socket) })
+}
+
+func (g *Gateway) handle(ctx context.Context, socket net.Conn) {
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	from := socket.RemoteAddr().String()
+	s := &session{gateway: g, log: g.log.With("client", from)}
+	s.conn = vat.New(socket, s.restore)
+	s.log.Debug("connected")
+	err := s.conn.Run(ctx)
+	switch {
+	case ctx.Err() != nil:
+	case err != nil:
+		s.log.Warn("connection ended", "why", err)
+	default:
+		s.log.Debug("disconnected")
+	}
+}
+
+// session is one connection.
+type session struct {
+	gateway *Gateway
+	conn    *vat.Conn
+	log     hclog.Logger
+}
+
+// restore finds the object that an id stands for.
+func (s *session) restore(id string) (vat.Object, error) {
+	g := s.gateway
+	if known, ok := g.Old[sha256.Sum256([]byte(id))]; ok {
+		id = known
+	}
+	card, err := Card(id, g.Home)
+	if err != nil {
+		return nil, err
+	}
+	switch kind := card.Param(capability.ParamKind); kind {
+	case "submit":
+		a, err := g.account(card)
+		return &submission{session: s, account: a}, err
+	case "admin", "operator":
+		a, err := g.account(card)
+		return &admin{session: s, account: a}, err
+	case "worker":
+		if g.Workers == nil {
+			return nil, errors.New("this gateway takes no workers: start it with --state-dir")
+		}
+		return g.Workers(card, s.conn)
+	default:
+		return nil, fmt.Errorf("a weir capability of kind %q cannot be used by OCluster's programs", kind)
+	}
+}
+
+// fail returns what to tell the caller of an error. If the cluster does not answer, it ends
+// the connection instead: OCluster's clients take an error for the end of the build.
+func (s *session) fail(err error) error {
+	if unreachable(err) && s.conn.Context().Err() == nil {
+		s.conn.Break(&unreachableError{err})
+	}
+	return told(err)
+}
+
+func unreachable(err error) bool {
+	if _, down := errors.AsType[*client.UnavailableError](err); down {
+		return true
+	}
+	code := status.Code(err)
+	return code == codes.Unavailable || code == codes.DeadlineExceeded
+}
+
+// told is an error as people read it.
+func told(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &vat.Exception{Reason: client.Message(err)}
+}
+
+// unreachableError ends connections whose clients should come again.
+type unreachableError struct{ err error }
+
+func (e *unreachableError) Error() string {
+	return "the cluster does not answer: " + client.Message(e.err)
+}
+
+// lostInNetwork reports whether a connection ended though its client may still be there, and
+// come again for its jobs.
+func lostInNetwork(cause error) bool {
+	if _, ok := errors.AsType[*unreachableError](cause); ok {
+		return true
+	}
+	late, ok := errors.AsType[net.Error](cause)
+	return ok && late.Timeout()
+}
+
+// account is a weir client for one capability, which all connections share.
+type account struct {
+	gateway *Gateway
+	id      string
+	card    capability.Capability
+	client  *client.Client
+	users   int
+	pools   poolCache
+	old     earlierJobs
+}
+
+func (g *Gateway) account(card capability.Capability) (*account, error) {
+	id := ObjectID(card)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	a := g.accounts[id]
+	if a == nil {
+		cl, err := client.New(card, client.Options{RetryFor: retryFor, Agent: g.Agent})
+		if err != nil {
+			return nil, err
+		}
+		a = &account{gateway: g, id: id, card: card, client: cl, old: newEarlierJobs()}
+		g.accounts[id] = a
+	}
+	a.users++
+	return a, nil
+}
+
+func (a *account) use() *account {
+	a.gateway.mu.Lock()
+	defer a.gateway.mu.Unlock()
+	a.users++
+	return a
+}
+
+func (a *account) release() {
+	a.gateway.mu.Lock()
+	defer a.gateway.mu.Unlock()
+	if a.users--; a.users == 0 {
+		delete(a.gateway.accounts, a.id)
+		if err := a.client.Close(); err != nil {
+			a.gateway.log.Warn("could not close a client of the cluster", "error", err)
+		}
+	}
+}

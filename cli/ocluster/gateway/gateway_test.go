@@ -1,0 +1,490 @@
+package gateway_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/cli/ocluster/bridge"
+	"github.com/weirbuild/weir/cli/ocluster/capnp"
+	"github.com/weirbuild/weir/cli/ocluster/gateway"
+	"github.com/weirbuild/weir/cli/ocluster/identity"
+	"github.com/weirbuild/weir/cli/ocluster/schema"
+	"github.com/weirbuild/weir/cli/ocluster/vat"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/seal"
+	"github.com/weirbuild/weir/scheduler/clustertest"
+	"github.com/weirbuild/weir/workerd"
+	"github.com/weirbuild/weir/workerd/executor"
+)
+
+// world is a cluster with a pool p, a worker, and a gateway.
+type world struct {
+	t       *testing.T
+	cluster *clustertest.Cluster
+	card    capability.Capability // of the client ci
+	key     identity.Key
+	address string
+	tasks   chan executor.Task // what the worker was given
+	gates   sync.Map           // of builds that wait, by their name
+	state   string             // the gateway's directory for workers
+	stop    func()             // ends the gateway
+}
+
+func start(t *testing.T, slots int) *world { return startOn(t, 1, slots) }
+
+func startOn(t *testing.T, nodes, slots int) *world {
+	w := &world{t: t, cluster: clustertest.Start(t, clustertest.Options{Nodes: nodes}), tasks: make(chan executor.Task, 10_000), state: t.TempDir()}
+	secret, err := seal.NewKey()
+	w.must(err)
+	worker := w.cluster.NewPool("p", &pb.PoolConfig{Recipient: secret.Recipient(), BackoffMs: 1})
+	worker, err = worker.WithValues(capability.ParamKey, secret.Reveal())
+	w.must(err)
+	w.worker(worker, slots)
+	w.card, err = w.cluster.NewClient("ci").WithValues(capability.ParamSeal, "p:"+secret.ID())
+	w.must(err)
+	w.card, err = w.card.With(capability.ParamKind, "submit")
+	w.must(err)
+	w.key, err = identity.Load(filepath.Join(t.TempDir(), "key.pem"))
+	w.must(err)
+	l, err := vat.Listen("127.0.0.1:0")
+	w.must(err)
+	w.address = l.Addr().String()
+	w.serve(l)
+	return w
+}
+
+func (w *world) must(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// serve starts a gateway, which ends with the test.
+func (w *world) serve(l net.Listener) {
+	log := hclog.New(&hclog.LoggerOptions{Output: w.t.Output(), Level: hclog.Debug})
+	workers := bridge.New(bridge.Config{StateDir: w.state, Kinds: []string{"docker", "obuilder", "custom:solve"}, Logger: log.Named("workers")})
+	g := gateway.New(gateway.Config{Workers: workers.Serve, Home: w.cluster.Admin, Key: w.key, Advertise: w.address, TimeLimit: time.Hour, Logger: log,
+		Show: func(out io.Writer, v *pb.PoolView) error {
+			_, err := fmt.Fprintln(out, "pool", v.Pool.Name)
+			return err
+		}})
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan error, 1)
+	go func() { ended <- g.Run(ctx, l) }()
+	w.stop = sync.OnceFunc(func() {
+		cancel()
+		if err := <-ended; err != nil {
+			w.t.Error(err)
+		}
+		workers.Wait()
+	})
+	w.t.Cleanup(w.stop)
+}
+
+// restart ends the gateway and starts another one in its place.
+func (w *world) restart() {
+	w.t.Helper()
+	w.stop()
+	l, err := vat.Listen(w.address)
+	w.must(err)
+	w.serve(l)
+}
+
+// worker starts a worker that does what a job's text says; see run.
+func (w *world) worker(with capability.Capability, slots int) {
+	cfg := workerd.Default()
+	cfg.Connect, cfg.Name, cfg.Pool, cfg.Slots, cfg.StateDir = with.Reveal(), "w1", "p", slots, filepath.Join(w.t.TempDir(), "w1")
+	cfg.JobUser, cfg.MetricsListen = "nobody", ""
+	w.must(cfg.Complete())
+	daemon, err := workerd.Open(cfg, func(workerd.Env) (map[string]executor.Executor, error) {
+		return map[string]executor.Executor{"docker": runner{w}, "obuilder": runner{w}, "custom:solve": runner{w}}, nil
+	}, hclog.NewNullLogger())
+	w.must(err)
+	ended := make(chan error, 1)
+	go func() { ended <- daemon.Run(context.Background()) }()
+	w.t.Cleanup(func() { daemon.Stop(); <-ended })
+}
+
+type runner struct{ w *world }
+
+// Run does what the job's text says: ok OUTPUT, fail, lines N, or wait NAME.
+func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
+	r.w.tasks <- t
+	text := t.Spec.GetDocker().GetContents() + t.Spec.GetObuilder().GetSpec() + string(t.Spec.GetCustom().GetKind())
+	verb, rest, _ := strings.Cut(text, " ")
+	switch verb {
+	case "fail":
+		return executor.Failed("no such file"), nil
+	case "lost":
+		if t.Attempt == 1 {
+			fmt.Fprintln(out, "first try")
+			return nil, errors.New("the disk is broken")
+		}
+	case "long":
+		return executor.WithOutput(executor.Succeeded("", nil), strings.Repeat("long ", 100_000)), nil
+	case "lines":
+		n, _ := strconv.Atoi(rest)
+		for i := range n {
+			if _, err := fmt.Fprintf(out, "line %d\n", i); err != nil {
+				return nil, err
+			}
+		}
+	case "wait":
+		fmt.Fprintln(out, "waiting")
+		select {
+		case <-r.w.gate(rest):
+		case <-ctx.Done():
+			return executor.Ended(ctx)
+		}
+	}
+	fmt.Fprintln(out, "done")
+	return executor.Succeeded(rest, nil), nil
+}
+
+func (w *world) gate(name string) chan struct{} {
+	g, _ := w.gates.LoadOrStore(name, make(chan struct{}))
+	return g.(chan struct{})
+}
+
+// ocluster is a client as OCluster's programs are.
+type ocluster struct {
+	t    *testing.T
+	conn *vat.Conn
+	boot *vat.Question
+	hang func() // up
+}
+
+func (w *world) client(id string) *ocluster {
+	w.t.Helper()
+	socket, err := vat.Dial(w.t.Context(), w.address, identity.Dialing(w.key.Digest()))
+	w.must(err)
+	c := &ocluster{t: w.t, conn: vat.New(socket, nil)}
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan struct{})
+	go func() { defer close(ended); _ = c.conn.Run(ctx) }()
+	c.hang = func() { socket.Close(); cancel(); <-ended }
+	w.t.Cleanup(c.hang)
+	c.boot = c.conn.Bootstrap(id)
+	return c
+}
+
+func (w *world) submitter() *ocluster { return w.client(gateway.ObjectID(w.card)) }
+
+// description fills in a JobDescr.
+type description func(capnp.Builder)
+
+func obuilder(spec string) description {
+	return func(b capnp.Builder) {
+		b.SetUint16(0, schema.ActionObuilder)
+		b.Struct(0, 0, 1).SetText(0, spec)
+	}
+}
+
+// submitted is a job, with all questions open that a client asks at once.
+type submitted struct {
+	c                   *ocluster
+	ticket, job, result *vat.Question
+}
+
+func (c *ocluster) submit(pool string, d description) *submitted {
+	s := &submitted{c: c}
+	s.ticket = c.boot.Ref().Ask(schema.Submission, schema.Submit, vat.Payload{Data: 1, Pointers: 2, Fill: func(b capnp.Builder) {
+		b.SetText(0, pool)
+		d(b.Struct(1, 1, 5))
+	}})
+	s.job = s.ticket.Ref(0).Ask(schema.Ticket, schema.TicketJob, vat.Payload{})
+	s.result = s.job.Ref(0).Ask(schema.Job, schema.JobResult, vat.Payload{})
+	return s
+}
+
+func (s *submitted) log(start int64) (text string, next int64) {
+	s.c.t.Helper()
+	err := s.job.Ref(0).Call(s.c.t.Context(), schema.Job, schema.JobLog, vat.Payload{Data: 1, Fill: func(b capnp.Builder) { b.SetUint64(0, uint64(start)) }},
+		func(r *vat.Results) {
+			text, next = string(r.Content.Struct().Pointer(0).Bytes()), int64(r.Content.Struct().Uint64(0))
+		})
+	if err != nil {
+		s.c.t.Fatalf("log from %d: %v", start, err)
+	}
+	return text, next
+}
+
+func (s *submitted) wholeLog() string {
+	s.c.t.Helper()
+	var all bytes.Buffer
+	for at := int64(0); ; {
+		text, next := s.log(at)
+		if text == "" {
+			return all.String()
+		}
+		if next != at+int64(len(text)) {
+			s.c.t.Fatalf("after %d bytes from %d comes %d", len(text), at, next)
+		}
+		all.WriteString(text)
+		at = next
+	}
+}
+
+func (s *submitted) output() string {
+	r, err := s.result.Wait(s.c.t.Context())
+	if err != nil {
+		return "error: " + err.Error()
+	}
+	return r.Content.Struct().Pointer(0).Text()
+}
+
+func TestJobs(t *testing.T) {
+	w := start(t, 4)
+	c := w.submitter()
+	t.Run("a build", func(t *testing.T) {
+		s := c.submit("p", obuilder("ok result"))
+		if log := s.wholeLog(); log != "Building on w1\ndone\nJob succeeded\n" {
+			t.Errorf("log %q", log)
+		}
+		if out := s.output(); out != "result" {
+			t.Errorf("result %q", out)
+		}
+		if text, next := s.log(-4); text != "ded\n" || next != 34 {
+			t.Errorf("the end is %q, then %d", text, next)
+		}
+		if text, _ := s.log(-1000); !strings.HasPrefix(text, "Building") {
+			t.Errorf("the whole end is %q", text)
+		}
+	})
+	t.Run("two attempts", func(t *testing.T) {
+		s := c.submit("p", obuilder("lost x"))
+		log := s.wholeLog()
+		if !strings.Contains(log, "first try\n") || !strings.Contains(log, "\n[attempt 1 on w1 ended: worker error: ") || !strings.HasSuffix(log, "done\nJob succeeded\n") {
+			t.Errorf("log %q", log)
+		}
+		at := strings.Index(log, "attempt 1")
+		if text, _ := s.log(int64(at)); !strings.HasPrefix(log[at:], text) || text == "" {
+			t.Errorf("from %d: %q", at, text)
+		}
+	})
+	t.Run("a long output", func(t *testing.T) {
+		if out := c.submit("p", obuilder("long")).output(); out != strings.Repeat("long ", 100_000) {
+			t.Errorf("%d bytes: %.100q", len(out), out)
+		}
+	})
+	t.Run("failures", func(t *testing.T) {
+		if out := c.submit("p", obuilder("fail")).output(); out != "error: failed: no such file" {
+			t.Error(out)
+		}
+		if out := c.submit("nowhere", obuilder("ok")).output(); !strings.Contains(out, `"nowhere"`) {
+			t.Error(out)
+		}
+	})
+}
+
+// find waits until a job of the client is as wanted.
+func (w *world) find(what string, wanted func(*pb.Job) bool) (found *pb.Job) {
+	w.t.Helper()
+	cl := w.cluster.Client(w.cluster.Admin)
+	w.cluster.Wait(what, func() bool {
+		list, err := cl.Jobs().ListJobs(w.cluster.Context(), &pb.ListJobsRequest{Pool: "p"})
+		w.must(err)
+		for _, j := range list.Jobs {
+			if wanted(j) {
+				found = j
+				return true
+			}
+		}
+		return false
+	})
+	return found
+}
+
+func TestWhoEndsABuild(t *testing.T) {
+	w := start(t, 1)
+	c := w.submitter()
+	runs := c.submit("p", obuilder("wait 1"))
+	if text, _ := runs.log(15); text != "waiting\n" {
+		t.Fatalf("log %q", text)
+	}
+	cancelled := func(id uint64) func(*pb.Job) bool {
+		return func(j *pb.Job) bool { return j.Id == id && j.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED }
+	}
+	// One waits, and its ticket is cancelled.
+	waits := c.submit("p", obuilder("ok 2"))
+	if _, err := waits.ticket.Wait(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	w.must(waits.ticket.Ref(0).Call(t.Context(), schema.Ticket, schema.TicketCancel, vat.Payload{}, nil))
+	if out := waits.output(); out != "error: cancelled by the client" && !strings.HasPrefix(out, "error: cancelled") {
+		t.Error(out)
+	}
+	// One waits, and its client no longer wants it.
+	waits = c.submit("p", obuilder("ok 3"))
+	if _, err := waits.ticket.Wait(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	for _, q := range []*vat.Question{waits.result, waits.job, waits.ticket} {
+		q.Close()
+	}
+	w.find("the unwanted job's end", cancelled(3))
+	// One runs, and the client dies with it.
+	c.hang()
+	w.find("the end of the dead client's job", cancelled(1))
+
+	// One runs while the gateway starts again: the client submits it anew, and has it again.
+	c = w.submitter()
+	if text, _ := c.submit("p", obuilder("wait 4")).log(15); text != "waiting\n" {
+		t.Fatalf("log %q", text)
+	}
+	w.restart()
+	again := w.submitter().submit("p", obuilder("wait 4"))
+	if text, _ := again.log(15); text != "waiting\n" {
+		t.Fatalf("log %q", text)
+	}
+	close(w.gate("4"))
+	if out := again.output(); out != "4" {
+		t.Error(out)
+	}
+	if j := w.find("jobs", func(*pb.Job) bool { return true }); j.Id != 4 {
+		t.Errorf("the gateway's restart made job %d", j.Id)
+	}
+	// Now that it is over, the same description is a new build.
+	if out := w.submitter().submit("p", obuilder("wait 4")).output(); out != "4" {
+		t.Error(out)
+	}
+	w.find("a new job", func(j *pb.Job) bool { return j.Id == 5 })
+}
+
+// A job that is too old for its request key is found too.
+func TestJobsOfAnEarlierGateway(t *testing.T) {
+	t.Cleanup(gateway.ForgetKeys())
+	w := start(t, 1)
+	cl := w.cluster.Client(w.card)
+	job, err := cl.Submit(t.Context(), &pb.SubmitRequest{Pool: "p", Key: client.NewRequestKey(time.Now()), Spec: &pb.JobSpec{
+		CancelOnDisconnect: true, TimeLimitMs: time.Hour.Milliseconds(), Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: "wait 1"}},
+	}})
+	w.must(err)
+	ended := make(chan error, 1)
+	go func() { // until it has ended
+		ended <- cl.Watch(w.cluster.Context(), &pb.WatchRequest{Id: job.Job, CancelOnDisconnect: true}, func(*pb.JobEvent) error { return nil })
+	}()
+	c := w.submitter()
+	found, other := c.submit("p", obuilder("wait 1")), c.submit("p", obuilder("wait 1"))
+	for _, s := range []*submitted{found, other} {
+		if _, err := s.ticket.Wait(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	close(w.gate("1"))
+	if a, b := found.output(), other.output(); a != "1" || b != "1" {
+		t.Errorf("%q, %q", a, b)
+	}
+	if err := <-ended; err != nil {
+		t.Error(err)
+	}
+	if j := w.find("jobs", func(*pb.Job) bool { return true }); j.Id != job.Job+1 { // the second one is a build of its own
+		t.Errorf("the newest job is %d, want %d", j.Id, job.Job+1)
+	}
+}
+
+// The leader dies in the middle of a build: its client notices nothing.
+func TestLeaderDies(t *testing.T) {
+	w := startOn(t, 3, 1)
+	c := w.submitter()
+	runs := c.submit("p", obuilder("wait 1"))
+	if text, _ := runs.log(15); text != "waiting\n" {
+		t.Fatalf("log %q", text)
+	}
+	waits := c.submit("p", obuilder("ok 2"))
+	if _, err := waits.ticket.Wait(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	w.cluster.Leader().Crash()
+	close(w.gate("1"))
+	if log := runs.wholeLog(); log != "Building on w1\nwaiting\ndone\nJob succeeded\n" {
+		t.Errorf("log %q", log)
+	}
+	if a, b := runs.output(), waits.output(); a != "1" || b != "2" {
+		t.Errorf("%q, %q", a, b)
+	}
+}
+
+func TestDescriptions(t *testing.T) {
+	w := start(t, 4)
+	c := w.submitter()
+	commit := strings.Repeat("a1", 20)
+	s := c.submit("p", func(b capnp.Builder) {
+		docker := b.Struct(0, 1, 5)
+		docker.SetText(0, "ok built")
+		docker.SetText(1, "registry.example.org/team/app:1")
+		docker.SetText(2, "ann")
+		docker.SetText(3, "pass")
+		docker.SetTexts(4, []string{"A=1", "B=x=y"})
+		docker.SetBit(18, true)
+		b.SetText(1, "hint\nof two lines")
+		b.SetText(2, "https://example.org/app.git")
+		b.SetTexts(3, []string{commit, commit})
+		secret := b.Structs(4, 1, 0, 2)[0]
+		secret.SetText(0, "token")
+		secret.SetText(1, "value")
+	})
+	if out := s.output(); out != "built" {
+		t.Fatal(out)
+	}
+	task := <-w.tasks
+	d := task.Spec.GetDocker()
+	if d.Push != "registry.example.org/team/app:1" || len(d.BuildArgs) != 2 || d.BuildArgs[1].Value != "x=y" || !d.IncludeGit || d.Squash {
+		t.Errorf("%v", d)
+	}
+	if len(task.Spec.Git.Commits) != 2 || !strings.HasPrefix(task.Spec.CacheHint, "sha256:") || task.TimeLimit != time.Hour {
+		t.Errorf("%v, %v", task.Spec, task.TimeLimit)
+	}
+	if login := string(task.Secrets["docker-config"]); string(task.Secrets["token"]) != "value" || !strings.Contains(login, `"registry.example.org":{"auth":"YW5uOnBhc3M="}`) {
+		t.Errorf("%q", task.Secrets)
+	}
+	// A custom payload arrives as a message of its own.
+	custom := func(b capnp.Builder) {
+		b.SetUint16(0, schema.ActionCustom)
+		a := b.Struct(0, 0, 2)
+		a.SetText(0, "solve")
+		a.Struct(1, 1, 1).SetText(0, "what to solve")
+	}
+	if out := c.submit("p", custom).output(); out != "" {
+		t.Error(out)
+	}
+	m, err := capnp.Read(bytes.NewReader((<-w.tasks).Spec.GetCustom().Payload))
+	if err != nil || m.Root().Struct().Pointer(0).Text() != "what to solve" {
+		t.Errorf("payload: %v", err)
+	}
+	for text, d := range map[string]description{
+		"at most 262144 are allowed": obuilder(strings.Repeat("x", 300_000)),
+		"write NAME=VALUE":           func(b capnp.Builder) { b.Struct(0, 1, 5).SetTexts(4, []string{"A"}) },
+		"action 9":                   func(b capnp.Builder) { b.SetUint16(0, 9) },
+		"invalid UTF-8":              obuilder("\xff"),
+	} {
+		if out := c.submit("p", d).output(); !strings.Contains(out, text) {
+			t.Errorf("%q, want %q", out, text)
+		}
+	}
+	if out := w.client("wt1_stranger").submit("p", obuilder("ok")).output(); !strings.Contains(out, "not known here") {
+		t.Error(out)
+	}
+	stranger, err := capability.New(capability.NewToken(), w.card.Addrs(), w.card.Pins())
+	w.must(err)
+	stranger, err = stranger.With(capability.ParamKind, "submit")
+	w.must(err)
+	if out := w.client(gateway.ObjectID(stranger)).submit("p", obuilder("ok")).output(); !strings.HasPrefix(out, "error: ") {
+		t.Error(out)
+	}
+}

@@ -1,0 +1,194 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/cli/ocluster/capnp"
+	"github.com/weirbuild/weir/cli/ocluster/schema"
+	"github.com/weirbuild/weir/cli/ocluster/vat"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+)
+
+// poolAdmin manages one pool.
+type poolAdmin struct {
+	session *session
+	account *account
+	pool    string
+}
+
+// Released implements vat.Object.
+func (o *poolAdmin) Released() { o.account.release() }
+
+// Call implements vat.Object.
+func (o *poolAdmin) Call(c *vat.Call) vat.Work {
+	if c.Interface != schema.PoolAdmin {
+		return vat.NoMethod(c)
+	}
+	name := c.Params.Pointer(0).Text() // of a worker, or of a client
+	api := o.account.client.Admin()
+	work := func(do func(ctx context.Context) error) vat.Work {
+		return o.session.working(func(ctx context.Context) (vat.Payload, error) { return vat.Payload{}, do(ctx) })
+	}
+	switch c.Method {
+	case schema.PoolShow:
+		return o.session.working(o.show)
+	case schema.PoolWorkers:
+		return o.session.working(o.workers)
+	case schema.PoolSetActive:
+		active, create := c.Params.Bit(0), c.Params.Bit(1)
+		return work(func(ctx context.Context) error { return o.setActive(ctx, name, active, create) })
+	case schema.PoolSetRate:
+		rate := math.Float64frombits(c.Params.Uint64(0))
+		return work(func(ctx context.Context) error {
+			_, err := api.SetAllowance(ctx, &pb.SetAllowanceRequest{Client: name, Pool: o.pool, Rate: &rate})
+			return err
+		})
+	case schema.PoolForget:
+		return work(func(ctx context.Context) error {
+			_, err := api.ForgetWorker(ctx, &pb.ForgetWorkerRequest{Pool: o.pool, Name: name})
+			return err
+		})
+	case schema.PoolUpdate, schema.PoolDrain:
+		do, p := o.drain, &progress{to: c.Capability(c.Params.Pointer(1))}
+		if c.Method == schema.PoolUpdate {
+			do = o.update
+		}
+		return work(func(ctx context.Context) error {
+			defer p.to.Release()
+			return do(ctx, name, p)
+		})
+	}
+	return vat.NoMethod(c)
+}
+
+func (o *poolAdmin) show(ctx context.Context) (vat.Payload, error) {
+	view, err := o.account.client.Admin().ShowPool(ctx, &pb.ShowPoolRequest{Name: o.pool})
+	if err != nil {
+		return vat.Payload{}, err
+	}
+	var text strings.Builder
+	err = o.session.gateway.Show(&text, view)
+	return vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.SetText(0, text.String()) }}, err
+}
+
+func (o *poolAdmin) workers(ctx context.Context) (vat.Payload, error) {
+	list, err := o.account.client.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: o.pool})
+	return vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) {
+		for i, w := range b.Structs(0, len(list.Workers), 1, 1) {
+			w.SetText(0, list.Workers[i].Name)
+			w.SetBit(0, list.Workers[i].Pause == nil)
+			w.SetBit(1, list.Workers[i].Connected)
+		}
+	}}, err
+}
+
+func (o *poolAdmin) setActive(ctx context.Context, name string, active, create bool) error {
+	_, err := o.account.client.Admin().PauseWorkers(ctx, &pb.PauseWorkersRequest{Pool: o.pool, Names: []string{name}, Resume: active, Create: create, Reason: "paused with ocluster-admin"})
+	return err
+}
+
+func (o *poolAdmin) find(ctx context.Context, name string) (*pb.Worker, error) {
+	list, err := o.account.client.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: o.pool})
+	for _, w := range list.GetWorkers() {
+		if w.Name == name {
+			return w, nil
+		}
+	}
+	if err == nil {
+		err = fmt.Errorf("pool %s has no worker %q", o.pool, name)
+	}
+	return nil, err
+}
+
+// drain pauses a worker and waits until it runs nothing.
+func (o *poolAdmin) drain(ctx context.Context, name string, p *progress) error {
+	if err := o.setActive(ctx, name, false, false); err != nil {
+		return err
+	}
+	return o.poll(ctx, name, func(w *pb.Worker) (bool, error) {
+		p.report(ctx, fmt.Sprintf("Running jobs: %d", w.Running))
+		return w.Running == 0, nil
+	})
+}
+
+// updateWithin is how long a worker may take to come back once it runs nothing.
+const updateWithin = 10 * time.Minute
+
+// update has a worker end its jobs, install its next release and start again.
+func (o *poolAdmin) update(ctx context.Context, name string, p *progress) error {
+	old, err := o.find(ctx, name)
+	if err != nil {
+		return err
+	}
+	if !old.Connected {
+		return fmt.Errorf("worker %s is not connected", name)
+	}
+	api, told, restarting := o.account.client.Admin(), time.Time{}, time.Time{}
+	return o.poll(ctx, name, func(w *pb.Worker) (bool, error) {
+		same := w.Connected && w.BootId == old.BootId
+		if same && w.State != "draining" && time.Since(told) > 2*time.Second { // a new leader does not know of it
+			told = time.Now()
+			_, err := api.UpdateWorker(ctx, &pb.UpdateWorkerRequest{Pool: o.pool, Name: name, BootId: old.BootId})
+			if err != nil && client.Reason(err) != reason.NotFound { // it may just have left
+				return false, err
+			}
+		}
+		switch {
+		case same && w.Running > 0:
+			p.report(ctx, fmt.Sprintf("Running jobs: %d", w.Running))
+			return false, nil
+		case w.Connected && !same && w.UpdateError != "":
+			return false, errors.New(w.UpdateError)
+		case w.Connected && !same:
+			return true, nil
+		case restarting.IsZero():
+			restarting = time.Now()
+		case time.Since(restarting) > updateWithin:
+			return false, fmt.Errorf("worker %s has not come back within %v", name, updateWithin)
+		}
+		p.report(ctx, "Restarting")
+		return false, nil
+	})
+}
+
+// poll looks at a worker until over says that it is enough.
+func (o *poolAdmin) poll(ctx context.Context, name string, over func(*pb.Worker) (bool, error)) error {
+	ticker := time.NewTicker(500 * time.Millisecond)
+	defer ticker.Stop()
+	for {
+		w, err := o.find(ctx, name)
+		if err != nil {
+			return err
+		}
+		if done, err := over(w); done || err != nil {
+			return err
+		}
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// progress tells the caller how far a call is, each line once.
+type progress struct {
+	to   *vat.Ref // nil: it does not want to know
+	last string
+}
+
+func (p *progress) report(ctx context.Context, line string) {
+	if p.to == nil || p.last == line {
+		return
+	}
+	p.last = line
+	// A caller that cannot be told is no reason to stop.
+	_ = p.to.Call(ctx, schema.Progress, schema.ProgressReport, vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.SetText(0, line) }}, nil)
+}

@@ -1,0 +1,178 @@
+package gateway
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/seal"
+)
+
+// digest tells a client's job from every other description.
+type digest [sha256.Size]byte
+
+// maxDescription is the longest description that the cluster takes, in bytes.
+const maxDescription = 256 << 10
+
+// submit submits a job, or finds the one that the same client has submitted before it was
+// lost. The caller holds it.
+func (a *account) submit(ctx context.Context, d *described) (*build, error) {
+	if err := a.complete(ctx, d); err != nil {
+		return nil, err
+	}
+	of, size, err := a.digest(d.pool, d.spec)
+	if err != nil {
+		return nil, err
+	}
+	if size > maxDescription {
+		return nil, fmt.Errorf("the job's description is %d bytes, at most %d are allowed: keep large files in the repository", size, maxDescription)
+	}
+	if b := a.gateway.adopt(of); b != nil {
+		return b, nil
+	}
+	id, err := a.earlier(ctx, d.pool, of)
+	if id == 0 && err == nil {
+		id, err = a.newJob(ctx, d, of)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return a.follow(id, d, of), nil
+}
+
+// digest also returns the size of the description.
+func (a *account) digest(pool string, spec *pb.JobSpec) (of digest, size int, err error) {
+	text, err := proto.MarshalOptions{Deterministic: true}.Marshal(seal.WithoutBox(spec))
+	if err != nil {
+		return of, 0, fmt.Errorf("describe the job: %w", err)
+	}
+	return sha256.Sum256(fmt.Appendf(nil, "%s\n%s\n%s", a.card.Token().Hash(), pool, text)), len(text), nil
+}
+
+// newJob submits a job under a request key made of its description and a number. A gateway
+// that has just started does not know how many such jobs there were in the last hour: it
+// counts on until it finds one that is not over, or makes a new one.
+func (a *account) newJob(ctx context.Context, d *described, of digest) (uint64, error) {
+	began := time.Now().UnixMilli()
+	for {
+		n := a.gateway.numbers.next(of)
+		key := sha256.Sum256(fmt.Appendf(nil, "%x %d", of, n))
+		reply, err := a.client.Submit(ctx, &pb.SubmitRequest{Pool: d.pool, Spec: d.spec, Key: &pb.RequestKey{
+			Id: "ocluster-" + hex.EncodeToString(key[:]), CreatedMs: time.Now().UnixMilli(),
+		}})
+		if err != nil || !reply.Repeat {
+			return reply.GetJob(), err
+		}
+		j, err := a.client.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: reply.Job})
+		if err != nil {
+			return 0, err
+		}
+		if !settled(j) && !j.CancelRequested || j.SubmittedMs >= began-1000 { // the latter: this submit's own, repeated
+			return j.Id, nil
+		}
+	}
+}
+
+// numbers counts equal jobs for as long as the cluster remembers their request keys.
+type numbers struct {
+	mu       sync.Mutex
+	since    time.Time
+	now, old map[digest]int
+}
+
+func (c *numbers) next(of digest) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.now == nil || time.Since(c.since) > time.Hour {
+		c.since, c.now, c.old = time.Now(), map[digest]int{}, c.now
+	}
+	n := max(c.now[of], c.old[of])
+	c.now[of] = n + 1
+	return n
+}
+
+// complete fills in what the pool says: the limit on time, and the key for secrets.
+func (a *account) complete(ctx context.Context, d *described) error {
+	limit := a.gateway.TimeLimit.Milliseconds()
+	if limit == 0 && len(d.secrets) == 0 {
+		return nil
+	}
+	config, err := a.pools.get(ctx, a, d.pool)
+	if err != nil {
+		return err
+	}
+	if most := config.GetTimeLimitMs(); most > 0 && limit > most {
+		limit = most
+	}
+	d.spec.TimeLimitMs = limit
+	if len(d.secrets) == 0 {
+		return nil
+	}
+	if err := seal.Check(d.secrets); err != nil {
+		return err
+	}
+	if err := a.trusts(d.pool, config.GetRecipient()); err != nil {
+		return err
+	}
+	return seal.Seal(config.GetRecipient(), d.pool, d.spec, d.secrets)
+}
+
+// trusts compares the key that the cluster names with those in the capability: a compromised
+// node could name its own.
+func (a *account) trusts(pool, recipient string) error {
+	if recipient == "" {
+		return fmt.Errorf("pool %s has no key to encrypt secrets to: ask its operator to make one with `weir pool rotate-key`", pool)
+	}
+	key := seal.KeyID(recipient)
+	if slices.Contains(a.card.Values(capability.ParamSeal), pool+":"+key) {
+		return nil
+	}
+	known := slices.ContainsFunc(a.card.Values(capability.ParamSeal), func(s string) bool { return strings.HasPrefix(s, pool+":") })
+	if known {
+		return fmt.Errorf("the cluster names key %s for the secrets of pool %s, but the capability trusts another one: make a new capability with `weir cap ocluster` if the key was changed", key, pool)
+	}
+	return errors.New("the capability names no key for the secrets of pool " + pool + ": make a new one with `weir cap ocluster`")
+}
+
+// poolCache remembers settings of pools for a while, so that a submit is one call.
+type poolCache struct {
+	mu    sync.Mutex
+	known map[string]poolSettings
+}
+
+type poolSettings struct {
+	*pb.PoolConfig
+	read time.Time
+}
+
+const poolsKeep = 30 * time.Second
+
+func (c *poolCache) get(ctx context.Context, a *account, pool string) (*pb.PoolConfig, error) {
+	c.mu.Lock()
+	s, ok := c.known[pool]
+	c.mu.Unlock()
+	if ok && time.Since(s.read) < poolsKeep {
+		return s.PoolConfig, nil
+	}
+	p, err := a.client.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: pool})
+	if err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.known == nil {
+		c.known = map[string]poolSettings{}
+	}
+	c.known[pool] = poolSettings{p.Config, time.Now()}
+	return p.Config, nil
+}

@@ -1,0 +1,220 @@
+package gateway_test
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/ocluster/capnp"
+	"github.com/weirbuild/weir/cli/ocluster/gateway"
+	"github.com/weirbuild/weir/cli/ocluster/schema"
+	"github.com/weirbuild/weir/cli/ocluster/vat"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// oldWorker is a worker of OCluster, as its own program is. It starts again when it is told to
+// update itself.
+type oldWorker struct {
+	*ocluster
+	queue   *vat.Ref
+	updated chan struct{}
+}
+
+func (o *oldWorker) Released() {}
+
+func (o *oldWorker) Call(c *vat.Call) vat.Work {
+	if c.Interface == schema.Worker && c.Method == schema.WorkerSelfUpdate {
+		close(o.updated)
+		return vat.Done(vat.Payload{}, &vat.Exception{Kind: vat.Disconnected, Reason: "restarting"})
+	}
+	switch page := "agent "; {
+	case c.Interface != schema.Worker:
+	case c.Method == schema.WorkerMetrics:
+		if c.Params.Uint16(0) == 1 {
+			page = "host "
+		}
+		return vat.Done(vat.Payload{Pointers: 2, Fill: func(b capnp.Builder) { b.SetText(1, page+"1\n") }}, nil)
+	case c.Method == schema.WorkerAdditionalMetric && c.Params.Pointer(0).Text() == "room":
+		return vat.Done(vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.Struct(0, 1, 1).Struct(0, 0, 2).SetText(1, "room 21.5\n") }}, nil)
+	case c.Method == schema.WorkerAdditionalMetric:
+		return vat.Done(vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.Struct(0, 1, 1).SetUint16(0, 1) }}, nil)
+	}
+	return vat.NoMethod(c)
+}
+
+// page is what a node serves at a path.
+func (w *world) page(path string) string {
+	w.t.Helper()
+	address := w.cluster.Leader().Server.HTTPAddress()
+	web := &http.Client{Transport: &http.Transport{TLSClientConfig: mtls.PinnedConfig(w.cluster.Admin.Pins(), address, "http/1.1")}}
+	defer web.CloseIdleConnections()
+	r, err := web.Get("https://" + address + path)
+	w.must(err)
+	defer r.Body.Close()
+	body, err := io.ReadAll(r.Body)
+	w.must(err)
+	return string(body)
+}
+
+func (w *world) oldWorker(id, name string) *oldWorker {
+	w.t.Helper()
+	o := &oldWorker{ocluster: w.client(id), updated: make(chan struct{})}
+	registered := o.boot.Ref().Ask(schema.Registration, schema.Register, vat.Payload{Data: 1, Pointers: 2, Objects: []vat.Object{o}, Fill: func(b capnp.Builder) {
+		b.SetText(0, name)
+		b.SetCapability(1, 0)
+		b.SetUint32(0, 1)
+	}})
+	if _, err := registered.Wait(w.t.Context()); err != nil {
+		w.t.Fatal(err)
+	}
+	o.queue = registered.Ref(0)
+	return o
+}
+
+// oldJob is a job as its worker serves it.
+type oldJob struct{ log, output string }
+
+func (j *oldJob) Released() {}
+
+func (j *oldJob) Call(c *vat.Call) vat.Work {
+	switch c.Method {
+	case schema.JobLog:
+		at := c.Params.Uint64(0)
+		data := j.log[at:min(len(j.log), int(at)+10)]
+		return vat.Done(vat.Payload{Data: 1, Pointers: 1, Fill: func(b capnp.Builder) {
+			b.SetUint64(0, at+uint64(len(data)))
+			b.SetBytes(0, []byte(data))
+		}}, nil)
+	case schema.JobResult:
+		return vat.Done(vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.SetText(0, j.output) }}, nil)
+	}
+	return vat.NoMethod(c)
+}
+
+// pop waits for a job, which goes as j says, and returns its description.
+func (o *oldWorker) pop(j vat.Object) capnp.Struct {
+	o.t.Helper()
+	r, err := o.queue.Ask(schema.Queue, schema.QueuePop, vat.Payload{Pointers: 1, Objects: []vat.Object{j}, Fill: func(b capnp.Builder) { b.SetCapability(0, 0) }}).Wait(o.t.Context())
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	return r.Content.Struct()
+}
+
+func TestOldWorkers(t *testing.T) {
+	w := start(t, 1)
+	card, err := w.cluster.NewPool("old", &pb.PoolConfig{BackoffMs: 1}).With(capability.ParamKind, "worker")
+	w.must(err)
+	card, err = card.With(capability.ParamPool, "old")
+	w.must(err)
+	id := gateway.ObjectID(card)
+	o1 := w.oldWorker(id, "o1")
+
+	c := w.submitter()
+	s := c.submit("old", func(b capnp.Builder) {
+		b.SetUint16(0, schema.ActionCustom)
+		a := b.Struct(0, 0, 2)
+		a.SetText(0, "solve")
+		a.Struct(1, 0, 1).SetText(0, "what to solve")
+		b.SetText(1, "hint")
+	})
+	d := o1.pop(&oldJob{log: "Building on o1\nsolved\nJob succeeded\n", output: "an answer"})
+	if a := d.Pointer(0).Struct(); d.Uint16(0) != schema.ActionCustom || a.Pointer(0).Text() != "solve" || a.Pointer(1).Struct().Pointer(0).Text() != "what to solve" || d.Pointer(1).Text() != "hint" {
+		t.Errorf("the worker was given %v", d)
+	}
+	if log := s.wholeLog(); log != "Building on o1\nsolved\nJob succeeded\n" {
+		t.Errorf("log %q", log)
+	}
+	if out := s.output(); out != "an answer" {
+		t.Error(out)
+	}
+
+	for name, want := range map[string]string{"metrics": "agent 1\n", "host-metrics": "host 1\n", "room": "room 21.5\n", "cellar": `the OCluster worker has no page "cellar"`} {
+		if page := w.page("/pool/old/worker/o1/" + name); !strings.Contains(page, want) {
+			t.Errorf("page %s: %q", name, page)
+		}
+	}
+
+	// A worker that is lost in the middle of a job: another one runs it.
+	s = c.submit("old", func(b capnp.Builder) { b.Struct(0, 1, 5).SetText(0, "FROM x") })
+	d = o1.pop(&hanging{})
+	if d.Uint16(0) != schema.ActionDocker || d.Pointer(0).Struct().Pointer(0).Text() != "FROM x" {
+		t.Errorf("the worker was given %v", d)
+	}
+	if text, _ := s.log(0); text != "started\n" {
+		t.Errorf("log %q", text)
+	}
+	o1.hang()
+	o2 := w.oldWorker(id, "o2")
+	o2.pop(&oldJob{log: "again\n"})
+	if log := s.wholeLog(); !strings.Contains(log, "attempt 1 on o1 ended") || !strings.HasSuffix(log, "again\n") {
+		t.Errorf("log %q", log)
+	}
+
+	// A worker that pauses itself is not ready; one that is updated comes back.
+	w.must(o2.queue.Call(t.Context(), schema.Queue, schema.QueueSetActive, vat.Payload{Data: 1}, nil))
+	cl := w.cluster.Client(w.cluster.Admin)
+	now := func(name string) *pb.Worker {
+		list, err := cl.Admin().ListWorkers(w.cluster.Context(), &pb.ListWorkersRequest{Pool: "old"})
+		w.must(err)
+		for _, one := range list.Workers {
+			if one.Name == name {
+				return one
+			}
+		}
+		return nil
+	}
+	w.cluster.Wait("the worker's pause", func() bool { return strings.Contains(now("o2").Why, "paused itself") })
+	w.must(o2.queue.Call(t.Context(), schema.Queue, schema.QueueSetActive, vat.Payload{Data: 1, Fill: func(b capnp.Builder) { b.SetBit(0, true) }}, nil))
+	admin, err := w.cluster.Admin.With(capability.ParamKind, "admin")
+	w.must(err)
+	pool := w.client(gateway.ObjectID(admin)).boot.Ref().Ask(schema.Admin, schema.AdminPool, named("old", 0, nil)).Ref(0)
+	update := pool.Ask(schema.PoolAdmin, schema.PoolUpdate, named("o2", 0, nil))
+	<-o2.updated
+	o2.hang()
+	w.oldWorker(id, "o2")
+	if _, err := update.Wait(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
+// The gateway starts again in the middle of a job: its worker and its client come back, and the
+// job runs again.
+func TestOldWorkersOutliveTheGateway(t *testing.T) {
+	w := start(t, 1)
+	card, err := w.cluster.NewPool("old", &pb.PoolConfig{BackoffMs: 1}).With(capability.ParamKind, "worker")
+	w.must(err)
+	card, err = card.With(capability.ParamPool, "old")
+	w.must(err)
+	s := w.submitter().submit("old", obuilder("x"))
+	w.oldWorker(gateway.ObjectID(card), "o1").pop(&hanging{})
+	if text, _ := s.log(0); text != "started\n" {
+		t.Errorf("log %q", text)
+	}
+	w.restart()
+	s = w.submitter().submit("old", obuilder("x"))
+	w.oldWorker(gateway.ObjectID(card), "o1").pop(&oldJob{log: "again\n", output: "built"})
+	if log := s.wholeLog(); !strings.HasPrefix(log, "started\n") || !strings.Contains(log, "attempt 1 on o1 ended") || !strings.HasSuffix(log, "again\n") {
+		t.Errorf("log %q", log)
+	}
+	if out := s.output(); out != "built" {
+		t.Error(out)
+	}
+}
+
+// hanging is a job that has begun and does not end.
+type hanging struct{ oldJob }
+
+func (j *hanging) Call(c *vat.Call) vat.Work {
+	if c.Method == schema.JobLog && c.Params.Uint64(0) == 0 {
+		return (&oldJob{log: "started\n"}).Call(c)
+	}
+	return func(ctx context.Context) (vat.Payload, error) {
+		<-ctx.Done()
+		return vat.Payload{}, ctx.Err()
+	}
+}

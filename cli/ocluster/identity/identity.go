@@ -1,0 +1,164 @@
+// Package identity identifies Cap'n Proto programs to each other. It reads and writes a server's key,
+// and capability files, which name the key, an address and an object.
+//
+// It reads OCluster's own files, so these stay valid. Of a certificate it checks only the key, since
+// Cap'n Proto programs have no certificate authority.
+package identity
+
+import (
+	"context"
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/subtle"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/big"
+	"time"
+
+	"github.com/weirbuild/weir/proto/mtls"
+)
+
+// Key is a server's identity.
+type Key struct {
+	certificate tls.Certificate
+	digest      string
+	file        [sha256.Size]byte // of the file's bytes: OCluster's secret for fixed services
+}
+
+// Load reads a key, or makes one if there is no such file.
+func Load(file string) (Key, error) {
+	k, err := Read(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return create(file)
+	}
+	return k, err
+}
+
+// Read reads a key from a PEM file, as OCluster has it (--capnp-secret-key-file).
+func Read(file string) (Key, error) {
+	text, err := mtls.ReadSecret(file)
+	if err != nil {
+		return Key{}, fmt.Errorf("read the server's key: %w", err)
+	}
+	k, err := parse(text)
+	if err != nil {
+		return Key{}, fmt.Errorf("read the server's key %s: %w", file, err)
+	}
+	return k, nil
+}
+
+func create(file string) (Key, error) {
+	own, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return Key{}, err
+	}
+	der, err := x509.MarshalPKCS8PrivateKey(own)
+	if err != nil {
+		return Key{}, err
+	}
+	text := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
+	if err := mtls.CreateSecret(file, text); err != nil {
+		return Key{}, fmt.Errorf("make the gateway's key: %w", err)
+	}
+	return parse(text)
+}
+
+func parse(text []byte) (Key, error) {
+	block, _ := pem.Decode(text)
+	if block == nil {
+		return Key{}, errors.New("this is no PEM file with a private key")
+	}
+	private, err := privateKey(block)
+	if err != nil {
+		return Key{}, err
+	}
+	signer, ok := private.(crypto.Signer)
+	if !ok {
+		return Key{}, errors.New("a key of this kind cannot sign")
+	}
+	k := Key{file: sha256.Sum256(text)}
+	if k.certificate, err = selfSigned(signer); err != nil {
+		return Key{}, err
+	}
+	k.digest = digestOf(k.certificate.Leaf)
+	return k, nil
+}
+
+func privateKey(block *pem.Block) (any, error) {
+	if block.Type == "RSA PRIVATE KEY" {
+		return x509.ParsePKCS1PrivateKey(block.Bytes)
+	}
+	return x509.ParsePKCS8PrivateKey(block.Bytes)
+}
+
+func selfSigned(key crypto.Signer) (tls.Certificate, error) {
+	template := &x509.Certificate{
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "capnp"},
+		NotBefore: time.Unix(0, 0), NotAfter: time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC),
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	if err != nil {
+		return tls.Certificate{}, fmt.Errorf("make a certificate: %w", err)
+	}
+	leaf, err := x509.ParseCertificate(der)
+	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}, err
+}
+
+func digestOf(c *x509.Certificate) string {
+	sum := sha256.Sum256(c.RawSubjectPublicKeyInfo)
+	return encoding.EncodeToString(sum[:])
+}
+
+// Digest names the key in capabilities.
+func (k Key) Digest() string { return k.digest }
+
+// Fixed is the id of a service that OCluster's scheduler has without storing it: admin, or
+// pool- and a pool's name.
+func (k Key) Fixed(name string) string {
+	mac := hmac.New(sha256.New, k.file[:])
+	mac.Write([]byte(name))
+	return string(mac.Sum(nil))
+}
+
+// Serving is the configuration of the key's server. It asks for no client certificate: ids
+// are what lets a client in.
+func (k Key) Serving() *tls.Config {
+	return &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{k.certificate}}
+}
+
+// Dialing is the configuration of a client that wants the server with a key.
+func Dialing(digest string) *tls.Config {
+	return &tls.Config{
+		MinVersion:         tls.VersionTLS12,
+		InsecureSkipVerify: true, // of names, dates and authorities; VerifyConnection compares the key
+		VerifyConnection: func(s tls.ConnectionState) error {
+			if subtle.ConstantTimeCompare([]byte(digestOf(s.PeerCertificates[0])), []byte(digest)) != 1 {
+				return errors.New("the server has another key than the capability names")
+			}
+			return nil
+		},
+	}
+}
+
+// Ask returns the digest of the key that the server at an address has. Whoever can answer in
+// the server's place can name another one.
+func Ask(ctx context.Context, address string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	d := tls.Dialer{Config: &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true}} // the key is what is asked for
+	conn, err := d.DialContext(ctx, "tcp", address)
+	if err != nil {
+		return "", fmt.Errorf("ask the gateway for its key: %w", err)
+	}
+	defer conn.Close()
+	return digestOf(conn.(*tls.Conn).ConnectionState().PeerCertificates[0]), nil
+}

@@ -1,0 +1,61 @@
+package identity
+
+import (
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/url"
+	"strings"
+
+	"github.com/weirbuild/weir/proto/mtls"
+)
+
+var encoding = base64.RawURLEncoding
+
+// URI is what a capability file holds: where an object is, and how to know its server again.
+type URI struct {
+	Digest  string
+	Address string // host:port
+	ID      string // of the object: a secret
+}
+
+const scheme = "capnp"
+
+// Reveal returns the text with its secret.
+func (u URI) Reveal() string {
+	return scheme + "://sha-256:" + u.Digest + "@" + u.Address + "/" + encoding.EncodeToString([]byte(u.ID))
+}
+
+// String hides the secret.
+func (u URI) String() string { return scheme + "://sha-256:" + u.Digest + "@" + u.Address + "/HIDDEN" }
+
+// GoString hides the secret.
+func (u URI) GoString() string { return u.String() }
+
+// Format hides the secret under every verb.
+func (u URI) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, u.String()) }
+
+// Save writes a capability file, which must not exist.
+func (u URI) Save(file string) error { return mtls.CreateSecret(file, []byte(u.Reveal()+"\n")) }
+
+// ParseURI reads what Reveal returned. Its errors do not quote it.
+func ParseURI(text string) (URI, error) {
+	u, err := url.Parse(strings.TrimSpace(text))
+	if err != nil || u.Scheme != scheme || u.User == nil {
+		return URI{}, errors.New("this is no capability: want capnp://sha-256:DIGEST@HOST:PORT/ID")
+	}
+	digest, _ := u.User.Password()
+	if u.User.Username() != "sha-256" || digest == "" {
+		return URI{}, errors.New("the capability has no sha-256 digest of its server's key")
+	}
+	if _, _, err := net.SplitHostPort(u.Host); err != nil {
+		return URI{}, fmt.Errorf("the capability's address: %w", err)
+	}
+	id, err := encoding.DecodeString(strings.TrimRight(strings.TrimPrefix(u.Path, "/"), "="))
+	if err != nil {
+		return URI{}, errors.New("the capability's object id is damaged")
+	}
+	return URI{Digest: strings.TrimRight(digest, "="), Address: u.Host, ID: string(id)}, nil
+}

@@ -1,0 +1,72 @@
+package takeover
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/weirbuild/weir/proto/mtls"
+)
+
+// IDs are the weir capabilities for OCluster's object ids.
+type IDs struct {
+	file    string
+	Entries []Entry `json:"ids"`
+}
+
+// Entry is one of OCluster's capabilities.
+type Entry struct {
+	For  string `json:"for"`  // such as "client ci"
+	Hash string `json:"hash"` // SHA-256 of OCluster's object id
+	ID   string `json:"id"`   // the gateway's object id: a secret
+}
+
+// LoadIDs reads a file that Save wrote. One that does not exist is empty.
+func LoadIDs(file string) (*IDs, error) {
+	ids := &IDs{file: file}
+	text, err := mtls.ReadSecret(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return ids, nil
+	}
+	if err == nil && json.Unmarshal(text, ids) != nil { // its error could quote a secret
+		err = errors.New("this is no file that weir ocluster import has written")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", file, err)
+	}
+	return ids, nil
+}
+
+// Save writes the file, mode 0600.
+func (ids *IDs) Save() error {
+	text, err := json.MarshalIndent(ids, "", "  ")
+	if err != nil {
+		return err
+	}
+	return mtls.WriteSecret(ids.file, append(text, '\n'))
+}
+
+// Table is what a gateway needs.
+func (ids *IDs) Table() (map[[sha256.Size]byte]string, error) {
+	table := map[[sha256.Size]byte]string{}
+	for _, e := range ids.Entries {
+		hash, err := hex.DecodeString(e.Hash)
+		if err != nil || len(hash) != sha256.Size {
+			return nil, fmt.Errorf("%s: the hash of %s is damaged", ids.file, e.For)
+		}
+		table[[sha256.Size]byte(hash)] = e.ID
+	}
+	return table, nil
+}
+
+func (ids *IDs) find(what string) *Entry {
+	for i := range ids.Entries {
+		if ids.Entries[i].For == what {
+			return &ids.Entries[i]
+		}
+	}
+	return nil
+}

@@ -1,0 +1,261 @@
+package vat
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/weirbuild/weir/cli/ocluster/capnp"
+)
+
+// answer is the answer to a question of the peer, until the peer has finished it.
+type answer struct {
+	id       uint32
+	on       *answer            // the one that it waits for
+	cancel   context.CancelFunc // of its work; nil: none runs
+	finished bool               // the peer no longer wants the results
+	returned bool
+
+	err     error
+	content capnp.Pointer // the results, if there are objects in them
+	objects []*holder     // in them
+	waiting []*pending    // calls on them, in order
+}
+
+// pending is a call on what another answer will hold.
+type pending struct {
+	answer *answer
+	path   []uint16
+	call   *Call
+	size   int
+}
+
+func (c *Conn) newAnswer(id uint32) (*answer, error) {
+	if c.answers[id] != nil {
+		return nil, fmt.Errorf("question %d is asked while it is still open", id)
+	}
+	if len(c.answers) >= maxAnswers {
+		return nil, fmt.Errorf("%d calls are open, which is the limit", len(c.answers))
+	}
+	c.greeted = true
+	a := &answer{id: id}
+	c.answers[id] = a
+	return a, nil
+}
+
+func (c *Conn) bootstrap(s capnp.Struct) error {
+	id := s.Pointer(0).Text()
+	a, err := c.newAnswer(s.Uint32(0))
+	if err != nil {
+		return err
+	}
+	o, err := c.restore(id)
+	if err != nil {
+		c.answer(a, Payload{}, err)
+		return nil
+	}
+	h := c.pin(o)
+	a.objects, a.returned = []*holder{h}, true
+	w, r := returning(a)
+	payload := r.Struct(0, 0, 2)
+	payload.SetCapability(0, 0)
+	setTable(payload, []uint32{c.export(h)})
+	a.content = sentContent(w)
+	c.send(w)
+	return nil
+}
+
+func returning(a *answer) (*capnp.Writer, capnp.Builder) {
+	w, r := message(tagReturn, 2, 1)
+	r.SetUint32(0, a.id)
+	r.SetBit(keep, true)
+	return w, r
+}
+
+// sentContent is the content of a Return with results.
+func sentContent(w *capnp.Writer) capnp.Pointer {
+	return w.Message().Root().Struct().Pointer(0).Struct().Pointer(0).Struct().Pointer(0)
+}
+
+func (c *Conn) call(m *capnp.Message, s capnp.Struct) error {
+	a, err := c.newAnswer(s.Uint32(0))
+	if err != nil {
+		return err
+	}
+	to, err := readTarget(s.Pointer(0).Struct())
+	if err != nil {
+		return err
+	}
+	params := s.Pointer(1).Struct()
+	call := &Call{Interface: s.Uint64(8), Method: s.Uint16(4), Params: params.Pointer(0).Struct(), message: m, refs: c.accept(params.Pointer(1))}
+	switch {
+	case m.Err() != nil:
+		return m.Err()
+	case s.Uint16(6) != 0:
+		c.refuse(a, call, &Exception{Unimplemented, "results go to the caller only"})
+		return nil
+	case to.answer == nil:
+		h := c.exports[to.export]
+		if h == nil {
+			return fmt.Errorf("a call on object %d, which the peer does not have", to.export)
+		}
+		c.deliver(h, a, call)
+		return nil
+	}
+	on := c.answers[*to.answer]
+	if on == nil || on == a {
+		return fmt.Errorf("a call on the answer to question %d, which is not open", *to.answer)
+	}
+	p := &pending{a, to.path, call, m.Size()}
+	if on.returned {
+		c.deliverOn(on, p)
+		return nil
+	}
+	if c.waiting += p.size; c.waiting > maxWaiting {
+		return fmt.Errorf("calls of %d bytes wait for the answers to others; the limit is %d", c.waiting, maxWaiting)
+	}
+	a.on = on
+	on.waiting = append(on.waiting, p)
+	return nil
+}
+
+// deliverOn delivers a call on an answer that is there.
+func (c *Conn) deliverOn(on *answer, p *pending) {
+	if on.err != nil {
+		c.refuse(p.answer, p.call, on.err)
+		return
+	}
+	at := on.content
+	for _, i := range p.path {
+		at = at.Struct().Pointer(int(i))
+	}
+	i, ok := at.Capability()
+	if !ok || i >= len(on.objects) {
+		c.refuse(p.answer, p.call, errors.New("the results hold no object there"))
+		return
+	}
+	c.deliver(on.objects[i], p.answer, p.call)
+}
+
+func (c *Conn) refuse(a *answer, call *Call, err error) {
+	c.forgetRefs(call.refs)
+	c.answer(a, Payload{}, err)
+}
+
+// deliver begins a call on an object.
+func (c *Conn) deliver(h *holder, a *answer, call *Call) {
+	h.pins++
+	work := h.object.Call(call)
+	c.forgetRefs(call.refs)
+	if err := call.message.Err(); err != nil && c.broken == nil {
+		c.broken = err
+	}
+	call.message, call.Params = nil, capnp.Struct{}
+	ctx, cancel := context.WithCancel(c.ctx)
+	a.cancel = cancel
+	c.busy++
+	go func() { // end waits for it
+		p, err := work(ctx)
+		cancelled := ctx.Err() != nil
+		cancel()
+		c.mail.put(func() {
+			c.busy--
+			a.cancel = nil
+			if cancelled && err != nil {
+				err = errCancelled
+			}
+			c.answer(a, p, err)
+			c.unpin(h)
+		})
+	}()
+}
+
+// answer answers a question, and delivers the calls that wait for that.
+func (c *Conn) answer(a *answer, p Payload, err error) {
+	ids := make([]uint32, len(p.Objects))
+	for i, o := range p.Objects {
+		h := c.pin(o)
+		a.objects = append(a.objects, h)
+		if err == nil && !a.finished && !c.over {
+			ids[i] = c.export(h)
+		}
+	}
+	a.returned, a.err = true, err
+	w, r := returning(a)
+	switch {
+	case a.finished:
+		r.SetUint16(6, 2)
+	case err != nil:
+		r.SetUint16(6, 1)
+		setException(r, 0, err)
+	default:
+		setPayload(r, 0, p, ids)
+	}
+	if a.finished && err == nil && len(p.Objects) > 0 { // for the calls that wait
+		own, b := returning(a)
+		setPayload(b, 0, p, ids)
+		a.content = sentContent(own)
+	} else if err == nil && len(p.Objects) > 0 {
+		a.content = sentContent(w)
+	}
+	c.send(w)
+	waiting := a.waiting
+	a.waiting = nil
+	for _, p := range waiting {
+		c.waiting -= p.size
+		if !p.answer.returned && !c.over {
+			p.answer.on = nil
+			c.deliverOn(a, p)
+		}
+	}
+	if a.finished {
+		c.forget(a)
+	}
+}
+
+// forget ends an answer that is both returned and finished.
+func (c *Conn) forget(a *answer) {
+	delete(c.answers, a.id)
+	for _, h := range a.objects {
+		c.unpin(h)
+	}
+}
+
+func (c *Conn) finish(s capnp.Struct) error {
+	a := c.answers[s.Uint32(0)]
+	if a == nil || a.finished {
+		return fmt.Errorf("question %d is finished, but it is not open", s.Uint32(0))
+	}
+	a.finished = true
+	if !a.returned {
+		c.abandon(a)
+		return nil
+	}
+	if !s.Bit(keep) && a.err == nil {
+		for _, h := range a.objects {
+			if err := c.drop(h.id, 1); err != nil {
+				return err
+			}
+		}
+	}
+	c.forget(a)
+	return nil
+}
+
+// abandon cancels an answer that nobody waits for any more, nor any call on it.
+func (c *Conn) abandon(a *answer) {
+	for a != nil && a.finished && !a.returned {
+		for _, p := range a.waiting {
+			if !p.answer.returned {
+				return
+			}
+		}
+		if a.cancel != nil { // its work ends soon, and answers
+			a.cancel()
+			return
+		}
+		on := a.on
+		c.answer(a, Payload{}, errCancelled)
+		a = on
+	}
+}

@@ -1,0 +1,267 @@
+package vat
+
+import (
+	"context"
+	"errors"
+
+	"github.com/weirbuild/weir/cli/ocluster/capnp"
+)
+
+// imported is an object of the peer.
+type imported struct {
+	got  uint32 // how often the peer has sent it
+	refs int    // that are still in use
+}
+
+// Ref is an object of the peer, or one that an answer will hold.
+type Ref struct {
+	conn     *Conn
+	id       uint32
+	question *Question // nil: it is there
+	path     []uint16  // to it in the results
+	released bool
+}
+
+// accept takes the capabilities that came with a message. Those that are no objects of the
+// peer are nil.
+func (c *Conn) accept(table capnp.Pointer) []*Ref {
+	var refs []*Ref
+	for d := range table.Structs() {
+		refs = append(refs, c.acceptOne(d))
+	}
+	return refs
+}
+
+func (c *Conn) acceptOne(d capnp.Struct) *Ref {
+	if tag := d.Uint16(0); tag != hostedBySender && tag != promisedBySender {
+		return nil
+	}
+	id := d.Uint32(4)
+	if c.imports[id] == nil {
+		c.imports[id] = &imported{}
+	}
+	c.imports[id].got++
+	c.imports[id].refs++
+	return &Ref{conn: c, id: id}
+}
+
+// forgetRefs releases those that nobody took.
+func (c *Conn) forgetRefs(refs []*Ref) {
+	for i, r := range refs {
+		if r != nil {
+			c.forgetRef(r)
+			refs[i] = nil
+		}
+	}
+}
+
+func (c *Conn) forgetRef(r *Ref) {
+	if r.released || c.over {
+		return
+	}
+	r.released = true
+	i := c.imports[r.id]
+	if i.refs--; i.refs > 0 {
+		return
+	}
+	delete(c.imports, r.id)
+	w, b := message(tagRelease, 1, 0)
+	b.SetUint32(0, r.id)
+	b.SetUint32(4, i.got)
+	c.send(w)
+}
+
+// Release gives an object back to the peer. It does nothing to one that an answer will hold:
+// closing the question does.
+func (r *Ref) Release() {
+	if r != nil && r.question == nil {
+		r.conn.mail.put(func() { r.conn.forgetRef(r) })
+	}
+}
+
+// resolved handles the news that a promise has become an object. The promise goes on to work.
+func (c *Conn) resolved(s capnp.Struct) {
+	if s.Uint16(4) != 0 {
+		return
+	}
+	if r := c.acceptOne(s.Pointer(0).Struct()); r != nil {
+		c.forgetRef(r)
+	}
+}
+
+// Question is a call on an object of the peer.
+type Question struct {
+	conn   *Conn
+	id     uint32
+	params []*holder // objects in the parameters
+	closed bool
+
+	done    chan struct{}
+	results *Results
+	err     error
+}
+
+// Results are the results of a call.
+type Results struct {
+	Content capnp.Pointer
+	refs    []*Ref
+}
+
+// Capability returns an object from the results, or nil. The caller must release it.
+func (r *Results) Capability(p capnp.Pointer) *Ref { return take(r.refs, p) }
+
+// Bootstrap asks for the object that an id stands for. Close the question in the end.
+func (c *Conn) Bootstrap(id string) *Question {
+	return c.ask(func(q *Question) *capnp.Writer {
+		w, b := message(tagBootstrap, 1, 1)
+		b.SetUint32(0, q.id)
+		b.SetText(0, id)
+		return w
+	})
+}
+
+// Ask calls a method without waiting for the answer. Close the question in the end.
+func (r *Ref) Ask(of uint64, method uint16, p Payload) *Question {
+	return r.conn.ask(func(q *Question) *capnp.Writer {
+		ids := make([]uint32, len(p.Objects))
+		for i, o := range p.Objects {
+			h := r.conn.pin(o)
+			ids[i] = r.conn.export(h)
+			q.params = append(q.params, h)
+		}
+		w, b := message(tagCall, 3, 3)
+		b.SetUint32(0, q.id)
+		b.SetUint16(4, method)
+		b.SetUint64(8, of)
+		setTarget(b, 0, r)
+		setPayload(b, 1, p, ids)
+		return w
+	})
+}
+
+func (c *Conn) ask(write func(*Question) *capnp.Writer) *Question {
+	q := &Question{conn: c, done: make(chan struct{})}
+	sent := c.mail.put(func() {
+		if c.over {
+			q.answer(nil, ErrLost)
+			return
+		}
+		c.greeted = true
+		for q.id = 0; c.questions[q.id] != nil; q.id++ {
+		}
+		c.questions[q.id] = q
+		c.send(write(q))
+	})
+	if !sent {
+		q.answer(nil, ErrLost)
+	}
+	return q
+}
+
+// Ref is the object at a path of pointer fields in the results. It can be called before the
+// results are there, until the question is closed.
+func (q *Question) Ref(path ...uint16) *Ref { return &Ref{conn: q.conn, question: q, path: path} }
+
+func (q *Question) answer(r *Results, err error) {
+	select {
+	case <-q.done:
+	default:
+		q.results, q.err = r, err
+		close(q.done)
+	}
+}
+
+// Wait waits for the results.
+func (q *Question) Wait(ctx context.Context) (*Results, error) {
+	select {
+	case <-q.done:
+		return q.results, q.err
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
+// Close tells the peer that the results are not needed any more, which cancels a call that
+// runs. It releases the objects that nobody took out of them.
+func (q *Question) Close() {
+	c := q.conn
+	c.mail.put(func() {
+		if q.closed || c.over || c.questions[q.id] != q {
+			return
+		}
+		q.closed = true
+		w, b := message(tagFinish, 1, 0)
+		b.SetUint32(0, q.id)
+		b.SetBit(keep, true)
+		c.send(w)
+		c.closeAnswered(q)
+	})
+}
+
+// closeAnswered forgets a question that is both closed and answered.
+func (c *Conn) closeAnswered(q *Question) {
+	select {
+	case <-q.done:
+	default:
+		return
+	}
+	if !q.closed {
+		return
+	}
+	delete(c.questions, q.id)
+	if q.results != nil {
+		c.forgetRefs(q.results.refs)
+	}
+}
+
+// Call calls a method and reads its results.
+func (r *Ref) Call(ctx context.Context, of uint64, method uint16, p Payload, read func(*Results)) error {
+	q := r.Ask(of, method, p)
+	defer q.Close()
+	results, err := q.Wait(ctx)
+	if err == nil && read != nil {
+		read(results)
+	}
+	return err
+}
+
+func (c *Conn) returned(s capnp.Struct) error {
+	q := c.questions[s.Uint32(0)]
+	if q == nil {
+		return errors.New("an answer came to a question that was not asked")
+	}
+	for _, h := range q.params {
+		if !s.Bit(keep) {
+			if err := c.drop(h.id, 1); err != nil {
+				return err
+			}
+		}
+		c.unpin(h)
+	}
+	q.params = nil
+	switch s.Uint16(6) {
+	case 0:
+		payload := s.Pointer(0).Struct()
+		q.answer(&Results{payload.Pointer(0), c.accept(payload.Pointer(1))}, nil)
+	case 1:
+		q.answer(nil, readException(s.Pointer(0).Struct()))
+	case 2:
+		q.answer(nil, errors.New("the call was cancelled"))
+	default:
+		q.answer(nil, errors.New("the peer sent its results elsewhere"))
+	}
+	c.closeAnswered(q)
+	return nil
+}
+
+// unimplemented handles a message of ours that the peer does not know.
+func (c *Conn) unimplemented(s capnp.Struct) error {
+	if tag := s.Uint16(0); tag != tagCall && tag != tagBootstrap {
+		return nil
+	}
+	if q := c.questions[s.Pointer(0).Struct().Uint32(0)]; q != nil {
+		q.answer(nil, &Exception{Unimplemented, "the peer does not know this kind of call"})
+		c.closeAnswered(q)
+	}
+	return nil
+}

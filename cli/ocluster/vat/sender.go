@@ -1,0 +1,91 @@
+package vat
+
+import (
+	"bufio"
+	"fmt"
+	"net"
+	"sync"
+	"time"
+)
+
+// sender writes messages, so that nobody else waits for the peer.
+type sender struct {
+	wake chan struct{}
+
+	mu      sync.Mutex
+	queue   [][]byte
+	unsent  int // bytes
+	closing bool
+}
+
+func newSender() *sender { return &sender{wake: make(chan struct{}, 1)} }
+
+func (s *sender) send(message []byte) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.unsent > maxUnsent {
+		return fmt.Errorf("the peer does not read: %d bytes wait for it", s.unsent)
+	}
+	s.queue = append(s.queue, message)
+	s.unsent += len(message)
+	s.signal()
+	return nil
+}
+
+func (s *sender) signal() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// close lets the sender end once it has sent everything, or after a moment.
+func (s *sender) close(socket net.Conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.closing = true
+	_ = socket.SetWriteDeadline(time.Now().Add(time.Second)) // a socket without one is closed already
+	s.signal()
+}
+
+func (s *sender) take() (batch [][]byte, closing bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	batch, s.queue = s.queue, nil
+	return batch, s.closing
+}
+
+// run sends until it is closed or the socket fails. It closes the socket.
+func (s *sender) run(socket net.Conn) error {
+	defer socket.Close()
+	w := bufio.NewWriterSize(socket, 64<<10)
+	for {
+		batch, closing := s.take()
+		for _, m := range batch {
+			if err := s.write(w, socket, m); err != nil {
+				return fmt.Errorf("send: %w", err)
+			}
+		}
+		switch {
+		case len(batch) > 0:
+		case closing:
+			return nil
+		default:
+			if err := w.Flush(); err != nil {
+				return fmt.Errorf("send: %w", err)
+			}
+			<-s.wake
+		}
+	}
+}
+
+func (s *sender) write(w *bufio.Writer, socket net.Conn, m []byte) error {
+	s.mu.Lock()
+	s.unsent -= len(m)
+	if !s.closing {
+		_ = socket.SetWriteDeadline(time.Now().Add(sendWithin)) // a socket that fails here fails below
+	}
+	s.mu.Unlock()
+	_, err := w.Write(m)
+	return err
+}

@@ -1,0 +1,132 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/ocluster/identity"
+	"github.com/weirbuild/weir/cli/ocluster/takeover"
+	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/proto/client"
+)
+
+// takeoverOptions say where OCluster's scheduler keeps what it has.
+type takeoverOptions struct {
+	database string
+	key      string
+	pools    []string
+	ids      string
+	dryRun   bool
+}
+
+func (o *takeoverOptions) addFlags(c *cobra.Command) {
+	f := c.Flags()
+	f.StringVar(&o.database, "database", "", "`file` scheduler.db in the --state-dir of OCluster's scheduler")
+	f.StringVar(&o.key, "scheduler-key", "", "`file` with the scheduler's private key, its --capnp-secret-key-file")
+	f.StringSliceVar(&o.pools, "pool", nil, "`names` of pools that the database may lack: use those in the scheduler's --pools")
+	_ = c.MarkFlagRequired("database")
+}
+
+func newOClusterCheck(e *env) *cobra.Command {
+	var o takeoverOptions
+	c := &cobra.Command{
+		Use: "check --database FILE", Short: "Check whether weir can take over an OCluster scheduler",
+		Long: "Read the database of an OCluster scheduler, which may be running, and say what weir ocluster import would do and " +
+			"what does not fit (exit code 2). It does not need a cluster.",
+		Example: "  weir ocluster check --database /var/lib/ocluster-scheduler/scheduler.db",
+		Args:    cobra.NoArgs,
+		RunE: func(*cobra.Command, []string) error {
+			_, err := o.read(e)
+			return err
+		},
+	}
+	o.addFlags(c)
+	return c
+}
+
+func newOClusterImport(e *env) *cobra.Command {
+	var o takeoverOptions
+	c := &cobra.Command{
+		Use: "import --database FILE --scheduler-key FILE --ids NEW", Short: "Take over the clients and capabilities of an OCluster scheduler",
+		Long: "Make the pools, clients, rates and paused workers of an OCluster scheduler in this cluster. The file for --ids lets " +
+			"the gateway accept the scheduler's capability files: those of clients, workers and the admin. Stop the scheduler " +
+			"first, then start weir ocluster serve with this file, with the scheduler's key and at its address.\n\n" +
+			"If the command is interrupted, run it again: it continues. It does not change anything of OCluster's.",
+		Example: "  weir ocluster import --connect admin.cap --ids /etc/weir/ocluster-ids.json \\\n" +
+			"    --database /var/lib/ocluster-scheduler/scheduler.db \\\n" +
+			"    --scheduler-key /var/lib/ocluster-scheduler/capnp-secrets/key.pem",
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return o.run(c, e) },
+	}
+	e.addClientFlags(c)
+	o.addFlags(c)
+	c.Flags().StringVar(&o.ids, "ids", "", "write a weir capability for each of OCluster's to this `file`, mode 0600, for the gateway")
+	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "only show what would be done")
+	_ = c.MarkFlagRequired("scheduler-key")
+	_ = c.MarkFlagRequired("ids")
+	return c
+}
+
+// read reads the database, says what is there, and fails if something does not fit.
+func (o *takeoverOptions) read(e *env) (*takeover.Setup, error) {
+	s, err := takeover.Read(o.database, o.pools)
+	if err != nil {
+		return nil, usageError("%w", err)
+	}
+	e.say("pools: %s", dash(strings.Join(s.Pools, ", ")))
+	for _, c := range s.Clients {
+		rates := ""
+		if n := len(c.Rates); n > 0 {
+			rates = ", with its own rate in " + ui.Count(n, "pool", "pools")
+		}
+		e.say("client %s%s", ui.Clean(c.Name), rates)
+	}
+	for _, pool := range s.Pools {
+		if names := s.Paused[pool]; len(names) > 0 {
+			e.say("paused in pool %s: %s", ui.Clean(pool), ui.Clean(strings.Join(names, ", ")))
+		}
+	}
+	problems := s.Problems()
+	if o.key != "" {
+		if _, err := identity.Read(o.key); err != nil {
+			problems = append(problems, err)
+		}
+	}
+	if len(problems) > 0 {
+		return nil, usageError("%s not fit; nothing was changed:\n%w", ui.Count(len(problems), "thing does", "things do"), errors.Join(problems...))
+	}
+	return s, nil
+}
+
+func (o *takeoverOptions) run(c *cobra.Command, e *env) error {
+	s, err := o.read(e)
+	if err != nil {
+		return err
+	}
+	if o.dryRun {
+		e.say("all of this fits; nothing was changed")
+		return nil
+	}
+	m := takeover.Import{Setup: s, Say: e.say}
+	if m.Key, err = identity.Read(o.key); err != nil {
+		return usageError("%w", err)
+	}
+	if m.IDs, err = takeover.LoadIDs(o.ids); err != nil {
+		return usageError("%w", err)
+	}
+	if m.Home, err = e.capability(); err != nil {
+		return err
+	}
+	return e.withNotice(func(cl *client.Client) error {
+		m.Cluster = cl
+		if err := m.Run(c.Context()); err != nil {
+			return fmt.Errorf("%w\nRun the same command again to continue", err)
+		}
+		e.say("imported %s and %s; next, start weir ocluster serve with --key %s and --ids %s",
+			ui.Count(len(s.Pools), "pool", "pools"), ui.Count(len(s.Clients), "client", "clients"), o.key, o.ids)
+		return nil
+	})
+}

@@ -1,0 +1,136 @@
+//go:build linux
+
+package cli
+
+import (
+	"io"
+	"net"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/ocluster/bridge"
+	"github.com/weirbuild/weir/cli/ocluster/gateway"
+	"github.com/weirbuild/weir/cli/ocluster/identity"
+	"github.com/weirbuild/weir/cli/ocluster/takeover"
+	"github.com/weirbuild/weir/cli/ocluster/vat"
+	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// oclusterOptions are the flags of weir ocluster serve.
+type oclusterOptions struct {
+	listen    string
+	advertise string
+	key       string
+	ids       string
+	stateDir  string
+	kinds     []string
+	timeLimit time.Duration
+	logLevel  string
+	logJSON   bool
+}
+
+func newOClusterServe(e *env) *cobra.Command {
+	var o oclusterOptions
+	c := &cobra.Command{
+		Use: "serve --connect CAP --key FILE", Short: "Run the gateway that OCluster's programs connect to",
+		Long: "Run the gateway that OCluster's programs connect to. It passes their calls on to the cluster, each with the " +
+			"rights of the capability that the program uses. It keeps nothing but its key.\n\n" +
+			"If the gateway stops, builds go on for 45 seconds: a client that submits them again by then finds them.\n\n" +
+			"Each flag is also a key of the --config file and an environment variable: --time-limit is time-limit in the file " +
+			"and WEIR_TIME_LIMIT in the environment.",
+		Example: "  weir ocluster serve --connect read.cap --key /etc/weir/ocluster.pem \\\n" +
+			"    --listen :9000 --advertise ci.example.org:9000",
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if err := loadSettings(c.Flags(), os.Environ()); err != nil {
+				return usageError("%w", err)
+			}
+			return o.serve(c, e)
+		},
+	}
+	e.addClientFlags(c)
+	f := c.Flags()
+	f.StringVar(&o.listen, "listen", "127.0.0.1:9000", "`host:port` to listen on")
+	f.StringVar(&o.advertise, "advertise", "", "`host:port` that clients dial, for the capabilities that ocluster-admin add-client makes (default: --listen)")
+	f.StringVar(&o.key, "key", "", "`file` with the gateway's private key, created if missing; OCluster's --capnp-secret-key-file can be used (required)")
+	f.StringVar(&o.ids, "ids", "", "`file` from weir ocluster import, which lets OCluster's own capability files work")
+	f.StringVar(&o.stateDir, "state-dir", "", "`directory` for the state of OCluster's workers, created if missing (default: no such worker may connect)")
+	f.StringSliceVar(&o.kinds, "worker-kinds", []string{"docker", "obuilder", "custom:solve"}, "`kinds` of job that OCluster's workers build; custom:KIND is a custom one")
+	f.DurationVar(&o.timeLimit, "time-limit", 24*time.Hour, "longest `time` that a build may run; a pool's own limit may be lower")
+	f.StringVar(&o.logLevel, "log-level", "info", "lowest `level` to log: trace, debug, info, warn or error")
+	f.BoolVar(&o.logJSON, "log-json", false, "write the log as JSON, one object a line")
+	addConfigFlag(f)
+	return c
+}
+
+func (o *oclusterOptions) config(e *env) (c gateway.Config, err error) {
+	if o.key == "" {
+		return c, usageError("--key is missing: name a file for the gateway's private key")
+	}
+	if hclog.LevelFromString(o.logLevel) == hclog.NoLevel {
+		return c, usageError("--log-level %q is unknown: use trace, debug, info, warn or error", o.logLevel)
+	}
+	if o.timeLimit < time.Second {
+		return c, usageError("--time-limit %v: want at least 1s", o.timeLimit)
+	}
+	if c.Home, err = e.capability(); err != nil {
+		return c, err
+	}
+	if c.Key, err = identity.Load(o.key); err != nil {
+		return c, usageError("%w", err)
+	}
+	if o.ids != "" {
+		ids, err := takeover.LoadIDs(o.ids)
+		if err == nil {
+			c.Old, err = ids.Table()
+		}
+		if err != nil {
+			return c, usageError("--ids: %w", err)
+		}
+	}
+	if c.Advertise = o.advertise; c.Advertise == "" {
+		c.Advertise = o.listen
+	}
+	if host, _, err := net.SplitHostPort(c.Advertise); err != nil || host == "" {
+		return c, usageError("--advertise is missing: clients need a host to dial, not %q", c.Advertise)
+	}
+	c.TimeLimit, c.Agent = o.timeLimit, "weir-ocluster/"+Version
+	c.Show = func(w io.Writer, v *pb.PoolView) error {
+		return ui.Text{W: w, Now: e.now(), Whole: true}.Print(v, func(t *ui.Table) { showPoolView(t, v, jobID) })
+	}
+	c.Logger = hclog.New(&hclog.LoggerOptions{
+		Name: "ocluster", Level: hclog.LevelFromString(o.logLevel), JSONFormat: o.logJSON, Output: e.stderr,
+		TimeFormat: "2006-01-02T15:04:05.000Z07:00",
+	})
+	return c, nil
+}
+
+func (o *oclusterOptions) serve(c *cobra.Command, e *env) error {
+	config, err := o.config(e)
+	if err != nil {
+		return err
+	}
+	if o.stateDir != "" {
+		if err := jobkind.Check(o.kinds); err != nil {
+			return usageError("--worker-kinds: %w", err)
+		}
+		workers := bridge.New(bridge.Config{StateDir: o.stateDir, Kinds: o.kinds, Version: Version, Logger: config.Logger.Named("workers")})
+		defer workers.Wait()
+		config.Workers = workers.Serve
+	}
+	l, err := vat.Listen(o.listen)
+	if err != nil {
+		return usageError("--listen: %w", err)
+	}
+	ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
+	defer stop()
+	config.Logger.Info("serving OCluster's programs", "listen", l.Addr(), "advertise", config.Advertise, "key", "sha-256:"+config.Key.Digest())
+	return gateway.New(config).Run(ctx, l)
+}

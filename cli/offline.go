@@ -1,0 +1,82 @@
+//go:build linux
+
+package cli
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler"
+)
+
+// addOffline gives a command the configuration of the stopped node that it works on. Its help
+// shows the flags that it needs; the others are accepted, since the node's file may have them.
+// load reads the configuration. From then on a command run as root acts as the user who owns the
+// node's data, so that the node can read what the command writes.
+func addOffline(c *cobra.Command, needs ...string) (cfg *scheduler.Config, load func() error) {
+	own := scheduler.Default()
+	own.Version, own.Revision = Version, revision()
+	fs := pflag.NewFlagSet("", pflag.ContinueOnError)
+	fs.SortFlags = false
+	addConfigFlag(fs)
+	own.AddFlags(fs)
+	fs.VisitAll(func(f *pflag.Flag) {
+		f.Hidden = !slices.Contains(append(needs, configFlag, "data-dir", "tls-dir"), f.Name)
+	})
+	c.Flags().AddFlagSet(fs)
+	return &own, func() error {
+		if err := loadSettings(fs, os.Environ()); err != nil {
+			return usageError("%w", err)
+		}
+		if own.DataDir == "" {
+			return usageError("--data-dir is missing: give the node's --config file, or its data directory")
+		}
+		return actAsOwner(own.DataDir)
+	}
+}
+
+func actAsOwner(dir string) error {
+	info, err := os.Stat(dir)
+	if err != nil {
+		return usageError("--data-dir: %w", err)
+	}
+	owner, ok := info.Sys().(*syscall.Stat_t)
+	if !ok || os.Geteuid() != 0 || owner.Uid == 0 {
+		return nil
+	}
+	err = errors.Join(syscall.Setgroups(nil), syscall.Setgid(int(owner.Gid)), syscall.Setuid(int(owner.Uid)))
+	if err != nil {
+		return fmt.Errorf("act as the owner of %s: %w", dir, err)
+	}
+	return nil
+}
+
+// confirm asks before a change that cannot be undone.
+func (e *env) confirm(yes bool, question string) error {
+	if yes {
+		return nil
+	}
+	fmt.Fprintln(e.stderr, question, "Type yes to go on.")
+	answer, _ := bufio.NewReader(e.stdin).ReadString('\n')
+	if strings.TrimSpace(answer) != "yes" {
+		return usageError("not confirmed, so nothing was changed; in scripts, use --yes")
+	}
+	return nil
+}
+
+// offlineError gives mistakes in the configuration their exit code.
+func offlineError(err error) error {
+	if _, wrong := errors.AsType[*raftnode.ConfigError](err); wrong {
+		return &codedError{exitUsage, err}
+	}
+	return err
+}

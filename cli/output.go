@@ -1,0 +1,48 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/longoutput"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// outputFor is how long a command waits for an output that is kept with the job's log.
+const outputFor = 10 * time.Second
+
+// fillOutput puts a long output, which is kept with the job's log, into the job in place of the
+// reference to it.
+func (e *env) fillOutput(ctx context.Context, cl *client.Client, j *pb.Job) {
+	short := j.GetOutcome().GetOutput()
+	if _, long := longoutput.Parse(short); !long {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, outputFor)
+	defer cancel()
+	whole, err := cl.Output(ctx, j)
+	if err != nil {
+		e.say("%s", message(err))
+		return
+	}
+	j.Outcome.Output = whole
+	for _, a := range j.Attempts {
+		if a.GetOutcome().GetOutput() == short {
+			a.Outcome.Output = whole
+		}
+	}
+}
+
+// outputOf is a job's output for people: if it is long, its beginning and how to get all of it.
+func outputOf(j *pb.Job) string {
+	const beginning = 200
+	whole := j.GetOutcome().GetOutput()
+	if len(whole) <= longoutput.Short {
+		return ui.Clean(whole)
+	}
+	// The output ends the log, with a newline.
+	return fmt.Sprintf("%s (%d bytes; for all of it: weir logs --from -%d %d)", ui.Clip(whole, beginning), len(whole), len(whole)+1, j.Id)
+}

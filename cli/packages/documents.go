@@ -1,0 +1,50 @@
+package packages
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+)
+
+// Documents lists the pages and examples of a checkout, which the help and the README name.
+func Documents(ctx context.Context, checkout string) ([]string, error) {
+	c := exec.CommandContext(ctx, "git", "ls-files", "-z", "--", "*.md", "examples")
+	c.Dir = checkout
+	out, err := c.Output()
+	if err != nil {
+		return nil, fmt.Errorf("list the documents of %s: %w", checkout, err)
+	}
+	return strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00"), nil
+}
+
+// copyDocuments puts them into a directory, at the same paths.
+func (r Release) copyDocuments(ctx context.Context, dir string) error {
+	names, err := Documents(ctx, r.Checkout)
+	errs := []error{err}
+	for _, name := range names {
+		data, err := os.ReadFile(filepath.Join(r.Checkout, name))
+		if err != nil {
+			return err
+		}
+		to := filepath.Join(dir, name)
+		errs = append(errs, os.MkdirAll(filepath.Dir(to), 0o755), os.WriteFile(to, data, Mode(filepath.Join(r.Checkout, name))))
+	}
+	// nfpm takes the times of a tree from the disk.
+	errs = append(errs, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		return errors.Join(err, os.Chtimes(path, r.Date, r.Date))
+	}))
+	return errors.Join(errs...)
+}
+
+// Mode is the mode of a file for everybody: 0755 if its owner may run it, 0644 otherwise.
+func Mode(file string) os.FileMode {
+	if info, err := os.Stat(file); err == nil && info.Mode()&0o100 != 0 {
+		return 0o755
+	}
+	return 0o644
+}

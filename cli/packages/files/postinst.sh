@@ -1,0 +1,48 @@
+#!/bin/sh
+# Runs after an installation or upgrade. The first argument is "configure" from dpkg, or the
+# number of installed versions from rpm.
+set -eu
+case "${1:-}" in configure | [1-9]*) ;; *) exit 0 ;; esac
+
+add_user() { # NAME HOME
+	getent group "$1" >/dev/null || groupadd --system "$1"
+	getent passwd "$1" >/dev/null ||
+		useradd --system --gid "$1" --home-dir "$2" --no-create-home --shell /usr/sbin/nologin "$1"
+}
+add_user weir /var/lib/weir      # the server
+add_user weir-build /nonexistent # commands of builds
+
+install -d /etc/weir
+[ -d /etc/weir/tls ] || install -d -o weir -g weir -m 700 /etc/weir/tls
+[ -d /var/lib/weir ] || install -d -o weir -g weir -m 700 /var/lib/weir
+
+log=/var/log/weir/upgrades.log
+if [ ! -e "$log" ]; then # first installation; later, missing files were deleted on purpose
+	for file in node.yaml worker.yaml; do
+		[ -e "/etc/weir/$file" ] || install -m 644 "/usr/share/weir/$file" /etc/weir/
+	done
+	install -d /var/log/weir
+fi
+was=$(tail -n 1 "$log" 2>/dev/null | cut -d ' ' -f 5)
+if [ "$was" != "$VERSION" ]; then
+	echo "$(date -u +%Y-%m-%dT%H:%M:%SZ) from ${was:-none} to $VERSION" >>"$log"
+fi
+
+[ -d /run/systemd/system ] || exit 0
+systemctl daemon-reload
+
+# outdated returns whether a service still runs the replaced program.
+outdated() {
+	pid=$(systemctl show --property MainPID --value "$1")
+	[ "$(readlink "/proc/$pid/exe")" = "/usr/bin/weir (deleted)" ]
+}
+if outdated weir-worker; then
+	# The worker exits when its builds have ended, and systemd starts it again.
+	systemctl kill --kill-who=main --signal=USR2 weir-worker
+	echo "weir-worker takes no new builds and restarts as $VERSION when its running builds have ended."
+fi
+if outdated weir-server; then
+	echo "weir-server still runs the previous version. Restart one node at a time with"
+	echo "  systemctl restart weir-server"
+	echo "and wait until 'weir status' shows every node as ready before you restart the next."
+fi

@@ -1,0 +1,209 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/bytesize"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// setting is how people see one of fsm.Settings.
+type setting struct{ *fsm.Setting }
+
+// poolSettings lists them all.
+func poolSettings() (list []setting) {
+	for i := range fsm.Settings {
+		list = append(list, setting{&fsm.Settings[i]})
+	}
+	return list
+}
+
+// cutUnit is the field's name without its unit, and the unit.
+func (s setting) cutUnit() (name, unit string) {
+	for _, unit := range []string{"_ms", "_bytes"} {
+		if name, ok := strings.CutSuffix(string(s.Field), unit); ok {
+			return name, unit
+		}
+	}
+	return string(s.Field), ""
+}
+
+// flag is the name of the setting's flag.
+func (s setting) flag() string {
+	name, _ := s.cutUnit()
+	return strings.ReplaceAll(name, "_", "-")
+}
+
+// unlimited says that 0 means what the default does: no limit.
+func (s setting) unlimited() bool { return s.Default == 0 && s.DefaultIs == "" }
+
+// text writes a value as the flag reads it.
+func (s setting) text(n int64) string {
+	switch _, unit := s.cutUnit(); {
+	case s.IsSwitch():
+		return onOffWord(pb.Switch(n))
+	case unit == "_ms":
+		d := (time.Duration(n) * time.Millisecond).String()
+		if short, ok := strings.CutSuffix(d, "m0s"); ok {
+			d = short + "m"
+		}
+		if short, ok := strings.CutSuffix(d, "h0m"); ok {
+			d = short + "h"
+		}
+		return d
+	case unit == "_bytes":
+		return bytesize.Size(n).String()
+	}
+	return strconv.FormatInt(n, 10)
+}
+
+// defaultText is the default as help and documents name it.
+func (s setting) defaultText() string {
+	switch {
+	case s.DefaultIs != "":
+		return s.DefaultIs
+	case s.unlimited():
+		return "no limit"
+	case s.Initial != 0:
+		return s.text(s.Initial)
+	}
+	return s.text(s.Default)
+}
+
+// settingFlag is a setting's flag. It writes into a configuration.
+type settingFlag struct {
+	setting
+	config *pb.PoolConfig
+}
+
+func (f settingFlag) String() string {
+	if f.Setting == nil || f.Of(f.config) == 0 {
+		return "" // the help names the default
+	}
+	return f.text(f.Of(f.config))
+}
+
+func (f settingFlag) Type() string {
+	switch _, unit := f.cutUnit(); {
+	case f.IsSwitch():
+		return "on|off"
+	case unit == "_ms":
+		return "duration"
+	case unit == "_bytes":
+		return new(bytesize.Size).Type()
+	}
+	return "int"
+}
+
+func (f settingFlag) Set(text string) (err error) {
+	var n int64
+	switch _, unit := f.cutUnit(); {
+	case f.IsSwitch():
+		var s onOff
+		err = s.Set(text)
+		n = int64(s)
+	case unit == "_ms":
+		var ms millis
+		err = ms.Set(text)
+		n = int64(ms)
+	case unit == "_bytes":
+		var size bytesize.Size
+		err = size.Set(text)
+		n = int64(size)
+	default:
+		n, err = strconv.ParseInt(text, 0, 64)
+	}
+	if err != nil {
+		return err
+	}
+	if f.Setting.Set(f.config, n); f.Of(f.config) != n {
+		return fmt.Errorf("want at most %d", f.Max)
+	}
+	return nil
+}
+
+// poolFlags adds a flag for each setting; what is not given keeps its default.
+func poolFlags(fs *pflag.FlagSet, p *pb.PoolConfig) {
+	for _, s := range poolSettings() {
+		colon := ""
+		if s.DefaultIs != "" || s.unlimited() {
+			colon = ":"
+		}
+		fs.Var(settingFlag{s, p}, s.flag(), fmt.Sprintf("%s (default%s %s)", s.Help, colon, s.defaultText()))
+	}
+}
+
+// poolSections group the settings in the help.
+func poolSections() (titlesAndFlags []string) {
+	for _, s := range poolSettings() {
+		if n := len(titlesAndFlags); n == 0 || titlesAndFlags[n-2] != s.Section {
+			titlesAndFlags = append(titlesAndFlags, s.Section, s.flag())
+		} else {
+			titlesAndFlags[n-1] += " " + s.flag()
+		}
+	}
+	return titlesAndFlags
+}
+
+// zeros lists the settings that were given as 0, and refuses 0 for those that need a
+// value. The protocol uses 0 for "not given", so these settings must be reset instead.
+func zeros(fs *pflag.FlagSet) (lifted []string, err error) {
+	for _, s := range poolSettings() {
+		switch f := fs.Lookup(s.flag()); {
+		case !f.Changed || f.Value.String() != "":
+		case s.unlimited():
+			lifted = append(lifted, f.Name)
+		default:
+			return nil, usageError("--%s 0: want a value above 0; to restore the default, use `weir pool set POOL --reset %s`", f.Name, f.Name)
+		}
+	}
+	return lifted, nil
+}
+
+// poolChoices lists the flags of poolFlags.
+func poolChoices() (names []string) {
+	for _, s := range poolSettings() {
+		names = append(names, s.flag())
+	}
+	return names
+}
+
+// poolFields translates names of those flags to the protocol's, which say the
+// unit as well.
+func poolFields(flags []string) (fields []string, err error) {
+	all, names := poolSettings(), poolChoices()
+	for _, flag := range flags {
+		i := slices.Index(names, flag)
+		if i < 0 {
+			return nil, usageError("--reset %s: there is no such setting; use any of %s", flag, strings.Join(names, ", "))
+		}
+		fields = append(fields, string(all[i].Field))
+	}
+	return fields, nil
+}
+
+// settingsText lists the values that hold in a pool: those that it has set, and the others.
+func settingsText(p *pb.Pool) (set, defaults string) {
+	for _, s := range poolSettings() {
+		value := s.text(s.Of(p.Effective))
+		if s.Of(p.Effective) == 0 {
+			if !s.unlimited() {
+				continue // the node does not know it yet
+			}
+			value = "none"
+		}
+		if s.Of(p.Config) != 0 && s.Of(p.Config) != s.Initial {
+			set += " " + s.flag() + "=" + value
+		} else {
+			defaults += " " + s.flag() + "=" + value
+		}
+	}
+	return strings.TrimSpace(set), strings.TrimSpace(defaults)
+}

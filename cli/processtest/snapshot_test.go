@@ -1,0 +1,74 @@
+package processtest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/local"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// A cluster under load is saved, restored over itself, and restored after all of its nodes have
+// lost their disks. The worker and the client go on with what they have.
+func TestSnapshots(t *testing.T) {
+	t.Parallel()
+	w := start(t, local.Config{})
+	w.client("tests")
+	ci := w.client("ci")
+	w.worker("linux", "w", w.pool("linux", nil), 4)
+	build := func() { w.ok(ci, "submit", "--pool", "linux", "--", "echo", "hello") }
+	build()
+	known := w.waiting("linux", "known")
+	w.until("a build that the snapshot knows", func() bool { return w.alive("known") })
+
+	file := filepath.Join(w.cluster.Dir, "weir.snap")
+	_, followers := w.leader()
+	w.ok(w.through(w.adminAt, followers[0]), "snapshot", "save", file)
+	if out := w.ok("", "snapshot", "inspect", file); !strings.Contains(out, "1 running, 1 finished") {
+		t.Errorf("the snapshot has\n%s", out)
+	}
+
+	build()
+	lost := w.waiting("linux", "lost")
+	late := w.client("late")
+	w.until("a build that the snapshot does not know", func() bool { return w.alive("lost") })
+	w.ok(w.through(w.adminAt, followers[1]), "snapshot", "restore", file, "--yes")
+	w.until("its end", func() bool { return !w.alive("lost") })
+	w.again(known, 2)
+	w.refused(w.weir(w.adminAt, "job", "show", fmt.Sprint(lost)), 4, "has been removed")
+	w.refused(w.weir(late, "jobs"), 4, "does not know the capability")
+	build()
+	if log := w.ok(ci, "logs", "1"); !strings.Contains(log, "hello") {
+		t.Errorf("the log of a build before the snapshot is %q", log)
+	}
+
+	w.ok(w.adminAt, "snapshot", "save", file)
+	for _, n := range w.cluster.Nodes {
+		w.must(n.Process.Stop())
+		w.must(os.RemoveAll(n.DataDir()))
+	}
+	for i := range w.cluster.Nodes {
+		w.must(w.cluster.StartNode(i))
+	}
+	node := w.cluster.Nodes[0]
+	asNode := []string{"snapshot", "restore", file, "--yes", "--tls-dir", node.TLSDir(), "--node", node.Address}
+	w.refused(w.weir("", asNode...), 4, "the snapshot is of cluster", "--other-cluster")
+	w.ok("", append(asNode, "--other-cluster")...)
+	w.again(known, 3)
+	build()
+	w.refused(w.weir(ci, "logs", "1"), 4, "log not restored")
+}
+
+// again waits until a job's next attempt runs, and finds that the last one ended with the
+// restore.
+func (w *world) again(job uint64, attempt int) {
+	w.t.Helper()
+	w.attempt(job, attempt)
+	before := w.job(job).Attempts[attempt-2].Outcome
+	if before.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_LOST || !strings.Contains(before.GetMessage(), "restored from a snapshot") {
+		w.t.Errorf("attempt %d of job %d ended with %v", attempt-1, job, before)
+	}
+}

@@ -1,0 +1,162 @@
+//go:build linux
+
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler"
+)
+
+type recoverOptions struct {
+	member string
+	dryRun bool
+	yes    bool
+	force  bool
+}
+
+func newServerRecover(e *env) *cobra.Command {
+	var o recoverOptions
+	c := &cobra.Command{
+		Use: "recover", Short: "Recover a cluster that has lost most of its nodes for good",
+		Long: "Recover a cluster that has lost the data of most of its nodes for good. Stop this node first.\n\n" +
+			"Without --member, weir shows what this node has on disk and changes nothing. Compare all surviving nodes and choose the one " +
+			"with the newest log. There, --member makes this node the only member of the cluster. Then start it, run `weir server reset` " +
+			"on each other node that still has data, and start those: they join and copy the data.\n\n" +
+			"Jobs, pools, clients and capabilities are as this node knows them, and running builds go on. What only the lost nodes had is " +
+			"gone. If a lost node comes back with its old data, it stops and says so.",
+		Example: "  weir server recover --config /etc/weir/node.yaml\n  weir server recover --config /etc/weir/node.yaml --member n1",
+		Args:    cobra.NoArgs,
+	}
+	cfg, load := addOffline(c, "log-store")
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		out, err := e.printer()
+		if err != nil {
+			return err
+		}
+		if err := load(); err != nil {
+			return err
+		}
+		log := hclog.New(&hclog.LoggerOptions{Name: "weir", Level: hclog.Warn, Output: e.stderr})
+		s, err := scheduler.OpenSurvivor(c.Context(), *cfg, log)
+		if err != nil {
+			return offlineError(err)
+		}
+		return errors.Join(runRecover(c.Context(), e, out, s, o), s.Close())
+	}
+	c.Flags().StringVar(&o.member, "member", "", "make this node the only member of the cluster; give its `name`")
+	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "only show what would happen")
+	c.Flags().BoolVar(&o.yes, "yes", false, "do not ask for confirmation")
+	c.Flags().BoolVar(&o.force, "force", false, "recover this node even if another way is better")
+	e.addOutputFlag(c, &pb.Survivor{})
+	return c
+}
+
+func runRecover(ctx context.Context, e *env, out ui.Printer, s *scheduler.Survivor, o recoverOptions) error {
+	if o.member != "" && o.member != s.Name {
+		return usageError("this is node %s, not %s: a cluster is recovered on one node, and the others join it", s.Name, o.member)
+	}
+	better := s.Alternative()
+	if o.member == "" || o.dryRun {
+		return out.Print(s.Survivor, func(t *ui.Table) {
+			listSurvivor(t, s.Survivor)
+			paragraph(t, "Nothing was changed. "+recoverAdvice(s.Survivor, better))
+		})
+	}
+	if better != nil && !o.force {
+		return &codedError{exitRefused, fmt.Errorf("%w (to recover %s anyway, use --force)", better, s.Name)}
+	}
+	if !o.yes {
+		report := ui.Text{W: e.stderr, Now: e.now()}
+		if err := report.Print(nil, func(t *ui.Table) { listSurvivor(t, s.Survivor); paragraph(t, lossOf(s.Survivor)) }); err != nil {
+			return err
+		}
+	}
+	if err := e.confirm(o.yes, fmt.Sprintf("Go on with the data of %s alone?", s.Name)); err != nil {
+		return err
+	}
+	if err := s.Recover(ctx); err != nil {
+		return err
+	}
+	return out.Print(s.Survivor, func(t *ui.Table) {
+		t.Line("%s is now the only member of the cluster.", s.Name)
+		paragraph(t, fmt.Sprintf("Start %s. On each other node that still has data, run `weir server reset` before you start it. "+
+			"The other nodes then join %[1]s.", s.Name))
+	})
+}
+
+// recoverAdvice says what to do after a look at a survivor.
+func recoverAdvice(s *pb.Survivor, better error) string {
+	if better != nil {
+		return "A recovery is not the best way now: " + better.Error() + "."
+	}
+	return fmt.Sprintf("Run this command on all surviving nodes, and recover the one whose last entry has the highest term, then the highest number. "+
+		"To recover this node, add --member %s. %s", s.Name, lossOf(s))
+}
+
+// lossOf says what a recovery from this node would lose.
+func lossOf(s *pb.Survivor) string {
+	loss := "Whatever only the other nodes have will be lost, even if it was acknowledged."
+	if n := s.LastIndex - s.CommittedIndex; n > 0 {
+		loss += fmt.Sprintf(" The last %s here may never have been acknowledged; the recovery keeps them.", ui.Count(int(n), "entry", "entries"))
+	}
+	return loss
+}
+
+func listSurvivor(t *ui.Table, s *pb.Survivor) {
+	t.Row("node", s.Name+", id "+s.NodeId)
+	t.Row("cluster", s.ClusterId)
+	t.Row("last entry", fmt.Sprintf("%d in term %d, at %s", s.LastIndex, s.LastTerm, time.UnixMilli(s.NowMs).UTC().Format(time.RFC3339)))
+	t.Row("committed", fmt.Sprintf("at least up to entry %d", s.CommittedIndex))
+	t.Row("snapshot", snapshotText(s.SnapshotIndex))
+	var jobs []string
+	for _, j := range s.Jobs {
+		jobs = append(jobs, fmt.Sprintf("%d %s", j.Jobs, jobWord(j.State)))
+	}
+	t.Row("jobs", strings.Join(jobs, ", "))
+	t.Line("")
+	t.Row("MEMBER", "ADDRESS", "VOTE", "LAST ENTRY", "STATE")
+	for _, m := range s.Members {
+		vote, last := "yes", "-"
+		if m.Suffrage != "voter" {
+			vote = "no"
+		}
+		if m.LastIndex > 0 {
+			last = fmt.Sprint(m.LastIndex)
+		}
+		t.Row(m.Name, m.Address, vote, last, t.Clip(cmp.Or(m.State, m.Error), 40))
+	}
+}
+
+func snapshotText(index uint64) string {
+	if index == 0 {
+		return "none"
+	}
+	return fmt.Sprintf("up to entry %d", index)
+}
+
+func jobWord(state pb.JobState) string {
+	switch state {
+	case pb.JobState_JOB_STATE_SETTLED:
+		return "ended"
+	default:
+		return ui.State(&pb.Job{State: state})
+	}
+}
+
+func paragraph(t *ui.Table, text string) {
+	t.Line("")
+	for _, line := range ui.Wrap(text, 80) {
+		t.Line("%s", line)
+	}
+}

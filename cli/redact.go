@@ -1,0 +1,23 @@
+package cli
+
+import "regexp"
+
+// secretForms find what weir's own secrets look like, and passwords in addresses. The nodes write
+// none into what they tell; users may have put one into a reason or a name.
+var secretForms = []struct {
+	form *regexp.Regexp
+	with string
+}{
+	{regexp.MustCompile(`wt1_[A-Za-z0-9_-]+`), "wt1_HIDDEN"},
+	{regexp.MustCompile(`(?i)AGE-SECRET-KEY-1[A-Z0-9]+`), "AGE-SECRET-KEY-HIDDEN"},
+	{regexp.MustCompile(`(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(-----END [A-Z ]*PRIVATE KEY-----|$)`), "PRIVATE KEY HIDDEN"},
+	{regexp.MustCompile(`(://[^/\s:@"']*):[^/\s@"']+@`), "$1:HIDDEN@"},
+}
+
+// redact removes secrets from a file for a support request.
+func redact(text []byte) []byte {
+	for _, s := range secretForms {
+		text = s.form.ReplaceAll(text, []byte(s.with))
+	}
+	return text
+}

@@ -1,0 +1,115 @@
+package main
+
+import (
+	"archive/tar"
+	"archive/zip"
+	"compress/gzip"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/weirbuild/weir/cli/packages"
+)
+
+// archives packs each program with the documents and examples, as .zip for Windows and .tar.gz otherwise.
+func archives(_ context.Context, r *release) error {
+	for _, t := range r.targets {
+		program := r.program(t.os, t.arch)
+		files := []packedFile{{filepath.Base(program), program, 0o755}}
+		for _, name := range r.documents {
+			file := filepath.Join(r.source, name)
+			files = append(files, packedFile{name, file, packages.Mode(file)})
+		}
+		name := fmt.Sprintf("weir_%s_%s_%s", r.version, t.os, t.arch)
+		pack, ending := r.tarball, ".tar.gz"
+		if t.os == "windows" {
+			pack, ending = r.zip, ".zip"
+		}
+		if err := create(filepath.Join(r.out, name+ending), func(w io.Writer) error { return pack(w, name, files) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// packedFile is a file in an archive.
+type packedFile struct {
+	name string // in the archive's directory
+	from string
+	mode os.FileMode
+}
+
+func (r *release) tarball(w io.Writer, dir string, files []packedFile) error {
+	packed, err := gzip.NewWriterLevel(w, gzip.BestCompression)
+	if err != nil {
+		return err
+	}
+	t := tar.NewWriter(packed)
+	for _, file := range files {
+		data, err := os.ReadFile(file.from)
+		if err != nil {
+			return err
+		}
+		h := &tar.Header{Name: dir + "/" + file.name, Mode: int64(file.mode), Size: int64(len(data)), ModTime: r.date, Format: tar.FormatUSTAR}
+		if err := t.WriteHeader(h); err != nil {
+			return err
+		}
+		if _, err := t.Write(data); err != nil {
+			return err
+		}
+	}
+	return errors.Join(t.Close(), packed.Close())
+}
+
+func (r *release) zip(w io.Writer, dir string, files []packedFile) error {
+	z := zip.NewWriter(w)
+	for _, file := range files {
+		data, err := os.ReadFile(file.from)
+		if err != nil {
+			return err
+		}
+		h := &zip.FileHeader{Name: dir + "/" + file.name, Method: zip.Deflate, Modified: r.date}
+		h.SetMode(file.mode)
+		entry, err := z.CreateHeader(h)
+		if err != nil {
+			return err
+		}
+		if _, err := entry.Write(data); err != nil {
+			return err
+		}
+	}
+	return z.Close()
+}
+
+// create writes a new file.
+func create(name string, write func(io.Writer) error) error {
+	f, err := os.Create(name)
+	if err != nil {
+		return err
+	}
+	return errors.Join(write(f), f.Close())
+}
+
+const sumsFile = "SHA256SUMS"
+
+// checksums writes the checksums of all artifacts in the format of sha256sum.
+func checksums(_ context.Context, r *release) error {
+	entries, err := os.ReadDir(r.out) // sorted
+	if err != nil {
+		return err
+	}
+	var sums strings.Builder
+	for _, e := range entries {
+		data, err := os.ReadFile(filepath.Join(r.out, e.Name()))
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(&sums, "%x  %s\n", sha256.Sum256(data), e.Name())
+	}
+	return os.WriteFile(filepath.Join(r.out, sumsFile), []byte(sums.String()), 0o644)
+}

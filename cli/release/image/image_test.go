@@ -1,0 +1,84 @@
+package image
+
+import (
+	"bytes"
+	"io"
+	"log"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-containerregistry/pkg/name"
+	"github.com/google/go-containerregistry/pkg/registry"
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
+	"github.com/google/go-containerregistry/pkg/v1/tarball"
+)
+
+var released = Release{Version: "1.2.0", Revision: "0123456789abcdef", Source: "https://git.example.org/weir", Created: time.Unix(1_700_000_000, 0)}
+
+// Two releases of the same commit have the same image, byte for byte, which Docker and
+// registries take.
+func TestTheImageIsReproducible(t *testing.T) {
+	programs := map[string]string{}
+	for _, arch := range []string{"arm64", "amd64"} {
+		programs[arch] = filepath.Join(t.TempDir(), "weir")
+		if err := os.WriteFile(programs[arch], []byte("program for "+arch), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var saved [2][]byte
+	var index v1.ImageIndex
+	for i := range saved {
+		var err error
+		if index, err = Index(released, programs); err != nil {
+			t.Fatal(err)
+		}
+		file := filepath.Join(t.TempDir(), "image.tar")
+		if err := Save(file, "1.2.0", index); err != nil {
+			t.Fatal(err)
+		}
+		if saved[i], err = os.ReadFile(file); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if !bytes.Equal(saved[0], saved[1]) {
+		t.Error("two images of the same programs differ")
+	}
+	open := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(saved[0])), nil }
+	for tag, arch := range map[string]string{"weir:1.2.0": "amd64", "weir:1.2.0-arm64": "arm64"} {
+		parsed, err := name.NewTag(tag)
+		if err != nil {
+			t.Fatal(err)
+		}
+		image, err := tarball.Image(open, &parsed) // as docker load reads it
+		if err != nil {
+			t.Fatal(err)
+		}
+		if config, err := image.ConfigFile(); err != nil || config.Architecture != arch || config.Config.Labels["org.opencontainers.image.version"] != "1.2.0" {
+			t.Errorf("%s: %v, %+v", tag, err, config)
+		}
+	}
+
+	s := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))
+	defer s.Close()
+	to := strings.TrimPrefix(s.URL, "http://") + "/team/weir:1.2.0"
+	if err := Push(t.Context(), to, index); err != nil {
+		t.Fatal(err)
+	}
+	ref, err := name.ParseReference(to)
+	if err != nil {
+		t.Fatal(err)
+	}
+	pushed, err := remote.Index(ref)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want, _ := index.Digest()
+	if got, err := pushed.Digest(); got != want {
+		t.Errorf("the registry has %v, %v; want %v", got, err, want)
+	}
+}

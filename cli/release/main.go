@@ -1,0 +1,123 @@
+// Command release makes all files of a weir release:
+//
+//	go run ./cli/release -version 1.2.0 -out bin/release
+//
+// It needs a clean checkout, and a heading for the version in CHANGELOG.md. With the same version
+// of Go, the same commit always gives the same bytes.
+//
+// With -trial, it accepts uncommitted changes and any version. -only linux/amd64 builds for one
+// system, which is faster.
+//
+// With -tag, it commits and tags the version instead.
+//
+// To add an artifact, write a function in its own file that takes a *release, and add it to the list
+// artifacts. The function reads programs from r.program(OS, architecture), writes files to r.out and
+// gives them the time r.date. Checksums are added at the end.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+// release is a version that is being made.
+type release struct {
+	version   string    // as in 1.2.0
+	commit    string    // its whole hash
+	date      time.Time // of the commit: the source date epoch, in UTC
+	source    string    // the root of the checkout
+	documents []string  // paths in it of the pages and examples to pack
+	out       string    // where the artifacts go
+	bin       string    // where the programs are while artifacts are made; see program
+	targets   []target  // the systems that it is for
+	trial     bool      // it is not to be published
+	push      string    // where the container image goes besides r.out; empty: nowhere
+}
+
+// artifacts are made in this order, after the programs and before the checksums.
+var artifacts = []func(context.Context, *release) error{
+	archives,
+	container,
+	linuxPackages,
+	billOfMaterials,
+}
+
+func main() {
+	r := &release{targets: targets}
+	flag.StringVar(&r.version, "version", "", "the release's `version`, e.g. 1.2.0 (required)")
+	flag.StringVar(&r.out, "out", "bin/release", "write the artifacts to this `directory`, replacing an earlier release in it")
+	flag.BoolVar(&r.trial, "trial", false, "allow uncommitted changes, and a version that is not in CHANGELOG.md")
+	flag.StringVar(&r.push, "push", "", "also push the container image to this `reference`, e.g. ghcr.io/example/weir:1.2.0, with the credentials from docker login")
+	tag := flag.Bool("tag", false, "commit and tag the version, so that a program made by go install knows its commit")
+	flag.Func("only", "build only for this `system`, e.g. linux/amd64", r.only)
+	flag.Parse()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	defer stop()
+	do := r.make
+	if *tag {
+		do = r.tag
+	}
+	if err := do(ctx); err != nil {
+		fmt.Fprintf(os.Stderr, "release: %v\n", err)
+		os.Exit(1)
+	}
+}
+
+// make makes the artifacts in a new directory, which takes the place of the old one when all are there.
+func (r *release) make(ctx context.Context) (err error) {
+	if err := r.check(ctx); err != nil {
+		return err
+	}
+	if err := r.readTag(ctx); err != nil {
+		return err
+	}
+	final, err := filepath.Abs(r.out)
+	if err != nil {
+		return err
+	}
+	if err := replaceable(final); err != nil {
+		return err
+	}
+	r.out = final + ".new"
+	if err := errors.Join(os.RemoveAll(r.out), os.MkdirAll(r.out, 0o755)); err != nil {
+		return err
+	}
+	if r.bin, err = os.MkdirTemp("", "weir-release-"); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(r.bin), os.RemoveAll(r.out)) }()
+	for _, step := range append(append([]func(context.Context, *release) error{programs}, artifacts...), checksums) {
+		if err := step(ctx, r); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(os.RemoveAll(final), os.Rename(r.out, final)); err != nil {
+		return err
+	}
+	fmt.Printf("wrote weir %s (commit %.12s) to %s\n", r.version, r.commit, final)
+	return nil
+}
+
+// replaceable refuses a directory that holds anything but an earlier release.
+func replaceable(dir string) error {
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, os.ErrNotExist) || err == nil && len(entries) == 0 {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if e.Name() == sumsFile {
+			return nil
+		}
+	}
+	return fmt.Errorf("%s contains files that are not a release: choose another -out", strings.TrimSuffix(dir, "/"))
+}

@@ -1,0 +1,21 @@
+package main
+
+import (
+	"context"
+
+	"github.com/weirbuild/weir/cli/packages"
+)
+
+// linuxPackages makes the .deb and the .rpm for each processor.
+func linuxPackages(ctx context.Context, r *release) error {
+	shared := packages.Release{Checkout: r.source, Version: r.version, Date: r.date}
+	for _, t := range r.targets {
+		if t.os != "linux" {
+			continue
+		}
+		if err := shared.Make(ctx, r.program(t.os, t.arch), t.arch, r.out); err != nil {
+			return err
+		}
+	}
+	return nil
+}

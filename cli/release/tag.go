@@ -1,0 +1,57 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+// tagFile is embedded in the program. Go records no commit when it installs a tag, and a commit
+// cannot contain its own hash. So the tagged commit adds only this file, which names the one before.
+const tagFile = "cli/tag.txt"
+
+// readTag gives the release of a tagged version the commit that tagFile names, as go install does.
+func (r *release) readTag(ctx context.Context) error {
+	text, err := os.ReadFile(filepath.Join(r.source, tagFile))
+	fields := strings.Fields(string(text))
+	if err != nil || r.trial || len(fields) != 3 || fields[0] != "v"+r.version {
+		return nil // it is not tagged
+	}
+	changed, err := git(ctx, r.source, "diff", "--name-only", fields[1], "HEAD", "--", ".", ":!"+tagFile)
+	if err != nil {
+		return err
+	}
+	if changed != "" {
+		return fmt.Errorf("the source has changed since %s was tagged: check out %[1]s, or tag the next version", fields[0])
+	}
+	r.commit = fields[1]
+	r.date, err = time.Parse(time.RFC3339, fields[2])
+	return err
+}
+
+// tag commits and tags the version.
+func (r *release) tag(ctx context.Context) error {
+	if err := r.check(ctx); err != nil {
+		return err
+	}
+	name := "v" + r.version
+	if _, err := git(ctx, r.source, "rev-parse", "--quiet", "--verify", "refs/tags/"+name); err == nil {
+		return fmt.Errorf("the tag %s exists: choose the next version, or remove the tag if nobody has it yet", name)
+	}
+	text := fmt.Sprintf("%s %s %s\n", name, r.commit, r.date.Format(time.RFC3339))
+	if err := os.WriteFile(filepath.Join(r.source, tagFile), []byte(text), 0o644); err != nil {
+		return err
+	}
+	_, failed := git(ctx, r.source, "commit", "--quiet", "--message", "release "+r.version, "--", tagFile)
+	if failed == nil {
+		_, failed = git(ctx, r.source, "tag", name)
+	}
+	if failed != nil {
+		return failed
+	}
+	fmt.Printf("tagged %s: push the branch and the tag, then run make release VERSION=%s\n", name, r.version)
+	return nil
+}

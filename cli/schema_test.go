@@ -1,0 +1,210 @@
+package cli
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"os"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/google/jsonschema-go/jsonschema"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/weirbuild/weir/cli/bench"
+	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// sample fills every field of a message; of those that exclude each other, the one numbered pick.
+func sample(m protoreflect.Message, pick int) {
+	for i := range m.Descriptor().Fields().Len() {
+		f := m.Descriptor().Fields().Get(i)
+		if o := f.ContainingOneof(); o != nil && o.Fields().Get(min(pick, o.Fields().Len()-1)) != f {
+			continue
+		}
+		v := sampleValue(m, f, pick)
+		if f.IsList() {
+			m.Mutable(f).List().Append(v)
+		} else {
+			m.Set(f, v)
+		}
+	}
+}
+
+func sampleValue(m protoreflect.Message, f protoreflect.FieldDescriptor, pick int) protoreflect.Value {
+	switch f.Kind() {
+	case protoreflect.MessageKind:
+		v := m.NewField(f)
+		if f.IsList() {
+			v = v.List().NewElement()
+		}
+		sample(v.Message(), pick)
+		return v
+	case protoreflect.EnumKind:
+		return protoreflect.ValueOfEnum(1)
+	case protoreflect.StringKind:
+		return protoreflect.ValueOfString("text")
+	case protoreflect.BytesKind:
+		return protoreflect.ValueOfBytes(bytes.Repeat([]byte{0xab}, 32))
+	case protoreflect.BoolKind:
+		return protoreflect.ValueOfBool(true)
+	case protoreflect.DoubleKind:
+		return protoreflect.ValueOfFloat64(1.5)
+	case protoreflect.Uint32Kind:
+		return protoreflect.ValueOfUint32(7)
+	case protoreflect.Int32Kind:
+		return protoreflect.ValueOfInt32(7)
+	case protoreflect.Uint64Kind:
+		return protoreflect.ValueOfUint64(7)
+	}
+	return protoreflect.ValueOfInt64(7)
+}
+
+// samples are a message with nothing in it, and filled ones with each kind of job.
+func samples(of proto.Message) []proto.Message {
+	all := []proto.Message{of.ProtoReflect().New().Interface()}
+	for pick := range 5 {
+		m := of.ProtoReflect().New()
+		sample(m, pick)
+		all = append(all, m.Interface())
+	}
+	return all
+}
+
+// Scripts that were written for the first release read -o json: its fields keep their
+// names and forms. testdata/json-v1.json is what that release printed of the samples.
+func TestJSONStaysAsReleased(t *testing.T) {
+	text, err := os.ReadFile("testdata/json-v1.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	figure, err := json.Marshal(bench.Figure{Section: "s", Name: "n", Value: 1, Unit: "u", Limit: 2, Ratio: 3, Want: "w", Detail: "d"})
+	if want := `{"section":"s","name":"n","value":1,"unit":"u","limit":2,"ratio":3,"want":"w","met":false,"detail":"d"}`; err != nil || string(figure) != want {
+		t.Errorf("weir bench: %s, %v, was released as %s", figure, err, want)
+	}
+	var released map[string][][]any // of each command: its messages, and the samples of each
+	if err := json.Unmarshal(text, &released); err != nil {
+		t.Fatal(err)
+	}
+	e := &env{}
+	newRoot(e)
+	now := map[string][]proto.Message{}
+	for _, a := range e.answers {
+		now[a.command.CommandPath()] = a.messages
+	}
+	for command, messages := range released {
+		for i, want := range messages {
+			if i >= len(now[command]) {
+				t.Errorf("%s does not print JSON any more", command)
+				break
+			}
+			for j, m := range samples(now[command][i]) {
+				var out bytes.Buffer
+				if err := (ui.JSON{W: &out}).Print(m, nil); err != nil {
+					t.Fatal(err)
+				}
+				var got any
+				if err := json.Unmarshal(out.Bytes(), &got); err != nil {
+					t.Fatal(err)
+				}
+				within(t, command, want[j], got)
+			}
+		}
+	}
+}
+
+// within reports what a released answer has and today's has not.
+func within(t *testing.T, at string, want, got any) {
+	t.Helper()
+	switch want := want.(type) {
+	case map[string]any:
+		fields, _ := got.(map[string]any)
+		for name, value := range want {
+			within(t, at+"."+name, value, fields[name])
+		}
+	case []any:
+		list, _ := got.([]any)
+		if len(list) != len(want) {
+			t.Errorf("%s: %v, was released as %v", at, got, want)
+			return
+		}
+		for i, value := range want {
+			within(t, fmt.Sprintf("%s[%d]", at, i), value, list[i])
+		}
+	default:
+		if !reflect.DeepEqual(want, got) {
+			t.Errorf("%s: %v, was released as %v", at, got, want)
+		}
+	}
+}
+
+// What weir schema prints is true of what commands print, and names every field.
+func TestSchemaIsTrue(t *testing.T) {
+	e := &env{}
+	newRoot(e)
+	for _, a := range e.answers {
+		path := a.command.CommandPath()
+		s, err := e.schema(strings.TrimPrefix(path, "weir "))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, def := range s.Defs {
+			def.AdditionalProperties = &jsonschema.Schema{Not: &jsonschema.Schema{}}
+		}
+		valid, err := s.Resolve(nil)
+		if err != nil {
+			t.Fatalf("%s: %v", path, err)
+		}
+		var printed []string
+		for _, of := range a.messages {
+			for _, m := range samples(of) {
+				var out bytes.Buffer
+				if err := (ui.Document{W: &out, Line: true}).Print(m, nil); err != nil {
+					t.Fatal(err)
+				}
+				printed = append(printed, out.String())
+			}
+		}
+		if len(a.messages) == 0 {
+			text, err := json.Marshal([]bench.Figure{{Name: "x"}, {Limit: 1, Ratio: 1, Want: "x", Detail: "x"}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			printed = append(printed, string(text))
+		}
+		for _, text := range printed {
+			var got any
+			if err := json.Unmarshal([]byte(text), &got); err != nil {
+				t.Fatal(err)
+			}
+			if err := valid.Validate(got); err != nil {
+				t.Errorf("%s prints what its schema refuses: %v\n%s", path, err, text)
+			}
+		}
+	}
+}
+
+func TestDocumentOfAJob(t *testing.T) {
+	job := &pb.Job{
+		Id: 7, Pool: "linux", Client: "a<b>\x1b\xff", State: pb.JobState_JOB_STATE_SETTLED, SubmittedMs: 1772357400250, Slots: 1,
+		Outcome: &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED},
+		Attempts: []*pb.Attempt{{Number: 1, Worker: "w1", Outcome: &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_LOST},
+			Log: &pb.LogInfo{Sha256: []byte{0xab, 1}}}},
+		Spec: &pb.JobSpec{TimeLimitMs: 1500, Kind: &pb.JobSpec_Custom{Custom: &pb.CustomJob{Kind: "k", Payload: []byte("hi")}}},
+	}
+	var out bytes.Buffer
+	if err := (ui.Document{W: &out, Line: true}).Print(job, nil); err != nil {
+		t.Fatal(err)
+	}
+	want := `{"id":7,"pool":"linux","client":"a<b>\u001b\ufffd","spec":{"custom":{"kind":"k","payload":"aGk="},"urgent":false,` +
+		`"time_limit_ms":1500,"labels":[],"retry_exit_codes":[],"cancel_on_disconnect":false},"state":"succeeded",` +
+		`"outcome":{"kind":"succeeded","exit_code":0},"submitted_at":"2026-03-01T09:30:00.250Z","cancel_requested":false,` +
+		`"attempts":[{"number":1,"worker":"w1","outcome":{"kind":"worker lost"},` +
+		`"log":{"bytes":0,"sha256":"ab01","holders":[],"expired":false},"cached":false,"held":false}],"urgent":false,"slots":1,"priority":0}` + "\n"
+	if out.String() != want {
+		t.Errorf("got\n%swant\n%s", out.String(), want)
+	}
+}

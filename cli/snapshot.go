@@ -1,0 +1,172 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/backup"
+)
+
+func newSnapshot(e *env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "snapshot", Short: "Back up and restore the cluster's state",
+		Long: "Back up and restore the cluster's state: pools, clients, capabilities, workers, jobs and the audit. " +
+			"Build logs are not in a snapshot, nor are the files of the cluster's CA and the nodes' certificates: back them up as well.\n\n" +
+			"A snapshot contains no secret in plain text, but keep it as safe as the nodes' data directories.",
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
+	}
+	c.AddCommand(newSnapshotSave(e), newSnapshotInspect(e), newSnapshotRestore(e), newSnapshotAgent(e))
+	return c
+}
+
+func newSnapshotSave(e *env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "save FILE|-", Short: "Save the cluster's state to a file, or to standard output",
+		Long: "Save the cluster's state, as it is at one moment, to a file or to standard output (-). The cluster keeps working. " +
+			"FILE gets its name only when it is complete. It needs an admin capability.",
+		Example: "  weir snapshot save weir.snap\n  weir snapshot save - | ssh backup 'cat > weir.snap'",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			return e.withNotice(func(cl *client.Client) error {
+				if args[0] == "-" {
+					_, err := saveSnapshot(c.Context(), cl, e.stale, e.stdout)
+					return err
+				}
+				var header *pb.SnapshotFile
+				size, err := writeWhole(args[0], func(w io.Writer) (err error) {
+					header, err = saveSnapshot(c.Context(), cl, e.stale, w)
+					return err
+				})
+				return e.done(err, "saved the state of cluster %s at index %d to %s (%s)", header.GetClusterId(), header.GetIndex(), args[0], ui.Size(size))
+			})
+		},
+	}
+	e.addClientFlags(c)
+	e.addStaleFlag(c)
+	return c
+}
+
+// saveSnapshot writes a snapshot file of the cluster's state to w and checks it on the way.
+func saveSnapshot(ctx context.Context, cl *client.Client, stale bool, w io.Writer) (*pb.SnapshotFile, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := cl.Backups().Save(ctx, &pb.SaveSnapshotRequest{Stale: stale})
+	if err != nil {
+		return nil, err
+	}
+	f, err := backup.Open(io.TeeReader(&received{from: stream}, w))
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	_, err = io.Copy(io.Discard, f)
+	return f.Header, err
+}
+
+// received reads a file from the pieces that a node sends.
+type received struct {
+	from interface {
+		Recv() (*pb.SnapshotPiece, error)
+	}
+	rest []byte
+}
+
+func (r *received) Read(p []byte) (int, error) {
+	for len(r.rest) == 0 {
+		piece, err := r.from.Recv()
+		if err != nil {
+			return 0, err
+		}
+		r.rest = piece.Data
+	}
+	n := copy(p, r.rest)
+	r.rest = r.rest[n:]
+	return n, nil
+}
+
+// writeWhole writes a file that gets its name only when it is complete and on disk.
+func writeWhole(file string, write func(io.Writer) error) (size int64, err error) {
+	f, err := os.CreateTemp(filepath.Dir(file), "."+filepath.Base(file)+".*") // with mode 0600
+	if err != nil {
+		return 0, usageError("write %s: %w", file, err)
+	}
+	defer func() { _ = os.Remove(f.Name()) }() // unless it has got its name
+	if err = write(f); err == nil {
+		err = f.Sync()
+	}
+	if info, statErr := f.Stat(); statErr == nil {
+		size = info.Size()
+	}
+	if err = errors.Join(err, f.Close()); err != nil {
+		return 0, err
+	}
+	if err := os.Rename(f.Name(), file); err != nil {
+		return 0, usageError("write %s: %w", file, err)
+	}
+	return size, nil
+}
+
+func newSnapshotInspect(e *env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "inspect FILE|-", Short: "Show what is in a snapshot, and whether it is whole",
+		Long: "Read a whole snapshot, from a file or from standard input (-), and show where and when it was saved and what is in it. " +
+			"This needs no cluster. The exit code is 2 if the file is damaged, incomplete or not a snapshot.",
+		Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			out, err := e.printer()
+			if err != nil {
+				return err
+			}
+			f, err := e.inspectSnapshot(args[0])
+			if err != nil {
+				return err
+			}
+			return out.Print(f, func(t *ui.Table) { describeSnapshot(t, f) })
+		},
+	}
+	e.addOutputFlag(c, &pb.SnapshotFile{})
+	return c
+}
+
+func (e *env) inspectSnapshot(file string) (*pb.SnapshotFile, error) {
+	in := e.stdin
+	if file != "-" {
+		f, err := os.Open(file)
+		if err != nil {
+			return nil, usageError("read snapshot: %w", err)
+		}
+		defer f.Close()
+		in = f
+	}
+	s, err := backup.Inspect(in)
+	if err != nil {
+		return nil, usageError("read snapshot %s: %w", file, err)
+	}
+	return s, nil
+}
+
+func describeSnapshot(t *ui.Table, f *pb.SnapshotFile) {
+	c := f.Content
+	t.Row("cluster", ui.Clean(f.ClusterId))
+	t.Row("saved", fmt.Sprintf("%s, %s ago, by node %s", time.UnixMilli(f.SavedMs).UTC().Format(time.RFC3339), t.Ago(f.SavedMs), ui.Clean(f.Node)))
+	t.Row("index", fmt.Sprintf("%d, in term %d", f.Index, f.Term))
+	t.Row("feature level", fmt.Sprintf("%d, of weir %s", f.FeatureLevel, ui.Clean(f.Version)))
+	t.Row("pools", c.Pools)
+	t.Row("clients", c.Clients)
+	t.Row("capabilities", c.Capabilities)
+	t.Row("workers", c.Workers)
+	t.Row("jobs", fmt.Sprintf("%d queued, %d in back-off, %d running, %d finished", c.JobsQueued, c.JobsInBackOff, c.JobsRunning, c.JobsFinished))
+	t.Row("build logs", fmt.Sprintf("%d (%s), not in this file", c.Logs, ui.Size(c.LogBytes)))
+	t.Line("The snapshot is whole.")
+}

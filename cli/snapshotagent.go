@@ -1,0 +1,145 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/backups"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+type agentOptions struct {
+	every  time.Duration
+	keep   int
+	to     string
+	listen string
+}
+
+func newSnapshotAgent(e *env) *cobra.Command {
+	var o agentOptions
+	c := &cobra.Command{
+		Use: "agent --to DIR", Short: "Store a snapshot every hour, and remove old ones",
+		Long: "Store snapshots in a directory until stopped. Where two machines share the directory, run it on both: " +
+			"one stores the snapshots, and the other steps in if there is none.\n\n" +
+			"Each flag is also a key of the --config file and an environment variable: --keep is keep in the file and WEIR_KEEP in " +
+			"the environment.",
+		Example: "  weir snapshot agent --connect admin.cap --to /var/backups/weir\n" +
+			"  weir snapshot agent --connect admin.cap --every 15m --keep 200 \\\n    --to /mnt/backups/weir",
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if err := loadSettings(c.Flags(), os.Environ()); err != nil {
+				return usageError("%w", err)
+			}
+			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
+			defer stop()
+			return o.run(ctx, e)
+		},
+	}
+	e.addClientFlags(c)
+	c.Flags().StringVar(&o.to, "to", "", "store snapshots in this `directory` (required)")
+	c.Flags().DurationVar(&o.every, "every", time.Hour, "`time` between snapshots, at least 1m")
+	c.Flags().IntVar(&o.keep, "keep", 48, "`number` of snapshots to keep")
+	c.Flags().StringVar(&o.listen, "metrics-listen", "127.0.0.1:7003", "serve /metrics, /healthz and /readyz over HTTP on this loopback `host:port`; empty: do not")
+	addConfigFlag(c.Flags())
+	return c
+}
+
+func (o *agentOptions) run(ctx context.Context, e *env) error {
+	switch {
+	case o.to == "":
+		return usageError("--to is missing: name a directory")
+	case o.every < time.Minute:
+		return usageError("--every %v is too short: use at least 1m", o.every)
+	case o.keep < 1:
+		return usageError("--keep %d is too few: keep at least one snapshot", o.keep)
+	}
+	store, err := o.store()
+	if err != nil {
+		return usageError("%w", err)
+	}
+	cl, err := e.client(client.Options{RetryFor: time.Minute})
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	registry := prometheus.NewRegistry()
+	log := hclog.New(&hclog.LoggerOptions{Name: "backup", Output: e.stderr, TimeFormat: "2006-01-02T15:04:05.000Z07:00"})
+	agent := &backups.Agent{Every: o.every, Keep: o.keep, Store: store, Cluster: backedUp{cl}, Log: log, Metrics: backups.NewMetrics(registry)}
+	stop, err := o.serve(agent, registry)
+	if err != nil {
+		return err
+	}
+	defer stop()
+	log.Info("storing snapshots", "to", store.Place(""), "every", o.every, "keep", o.keep)
+	return agent.Run(ctx)
+}
+
+func (o *agentOptions) store() (backups.Store, error) {
+	return backups.OpenDir(o.to)
+}
+
+// serve serves metrics and health until stop is called.
+func (o *agentOptions) serve(agent *backups.Agent, registry *prometheus.Registry) (stop func(), err error) {
+	if o.listen == "" {
+		return func() {}, nil
+	}
+	host, _, err := net.SplitHostPort(o.listen)
+	if ip := net.ParseIP(host); err != nil || host != "localhost" && (ip == nil || !ip.IsLoopback()) {
+		return nil, usageError("--metrics-listen %q is plain HTTP: give a loopback host:port, such as 127.0.0.1:7003", o.listen)
+	}
+	port, err := net.Listen("tcp", o.listen)
+	if err != nil {
+		return nil, fmt.Errorf("listen for --metrics-listen: %w", err)
+	}
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
+		if why := agent.Trouble(); why != "" {
+			http.Error(w, why, http.StatusServiceUnavailable)
+			return
+		}
+		fmt.Fprintln(w, "ok")
+	})
+	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		_ = server.Serve(port) // ends with Close
+	}()
+	return func() { _ = server.Close(); <-ended }, nil
+}
+
+// backedUp is the cluster for the agent.
+type backedUp struct{ cl *client.Client }
+
+func (b backedUp) ID(ctx context.Context) (string, error) {
+	members, err := b.cl.Members().ListMembers(ctx, &pb.ListMembersRequest{})
+	if err == nil && members.ClusterId == "" {
+		err = errors.New("the cluster has no id yet: wait until its nodes have started")
+	}
+	return members.GetClusterId(), err
+}
+
+func (b backedUp) Save(ctx context.Context, w io.Writer) (*pb.SnapshotFile, error) {
+	return saveSnapshot(ctx, b.cl, false, w)
+}
+
+func (b backedUp) Note(ctx context.Context, note *pb.Backup) error {
+	_, err := b.cl.Backups().Note(ctx, note)
+	return err
+}

@@ -1,0 +1,93 @@
+package cli
+
+import (
+	"cmp"
+	_ "embed"
+	"fmt"
+	"runtime/debug"
+	"strings"
+	"time"
+
+	gomod "golang.org/x/mod/module"
+
+	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// The build sets these if it knows them. Otherwise they come from Go's build information.
+var (
+	Version = "dev"
+	Commit  string // its hash
+	Date    string // of the commit, as in RFC 3339
+)
+
+// tagged names the version of the last tag, and the commit and date of its source.
+//
+//go:embed tag.txt
+var tagged string
+
+func init() {
+	if info, ok := debug.ReadBuildInfo(); ok && Version == "dev" && Commit == "" {
+		Version, Commit, Date = recorded(info, tagged)
+	}
+}
+
+// recorded reads the version, commit and date from Go's build information. go build in a checkout
+// records the commit, go install only the version: tagged has the commit of a tag.
+func recorded(info *debug.BuildInfo, tagged string) (version, commit, date string) {
+	main, dirty := info.Main.Version, false
+	if tag := strings.Fields(tagged); len(tag) == 3 && tag[0] == main {
+		commit, date = tag[1], tag[2]
+	}
+	if gomod.IsPseudoVersion(main) {
+		commit, _ = gomod.PseudoVersionRev(main)
+		if at, err := gomod.PseudoVersionTime(main); err == nil {
+			date = at.Format(time.RFC3339)
+		}
+	}
+	for _, s := range info.Settings {
+		switch s.Key {
+		case "vcs.revision":
+			commit = s.Value
+		case "vcs.time":
+			date = s.Value
+		case "vcs.modified":
+			dirty = s.Value == "true"
+		}
+	}
+	switch {
+	case main != "" && main != "(devel)" && !gomod.IsPseudoVersion(main):
+		return strings.TrimPrefix(main, "v"), commit, date
+	case commit == "":
+		return "dev", "", ""
+	case dirty:
+		return short(commit) + "-dirty", commit, date
+	}
+	return short(commit), commit, date
+}
+
+func short(commit string) string { return commit[:min(len(commit), 7)] }
+
+// revision is what this program tells the cluster of its source.
+func revision() *pb.Revision {
+	r := &pb.Revision{Commit: Commit}
+	if at, err := time.Parse(time.RFC3339, Date); err == nil {
+		r.CommittedMs = at.UnixMilli()
+	}
+	return r
+}
+
+// madeOf says which release a program is, and of what it was made.
+func madeOf(version string, r *pb.Revision) string {
+	return fmt.Sprintf("%s (commit %s, date %s)", known(version), known(ui.Clean(r.GetCommit()[:min(len(r.GetCommit()), 12)])), known(commitDay(r)))
+}
+
+// commitDay is the date of a commit.
+func commitDay(r *pb.Revision) string {
+	if r.GetCommittedMs() == 0 {
+		return ""
+	}
+	return time.UnixMilli(r.GetCommittedMs()).UTC().Format(time.DateOnly)
+}
+
+func known(text string) string { return cmp.Or(text, "unknown") }

@@ -1,0 +1,163 @@
+// Package feed remembers the cluster's recent events, and how long jobs waited.
+//
+// It starts with the events that the nodes still have, so a new process knows the last hours too. Its
+// memory is limited, and it writes nothing to disk.
+package feed
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+)
+
+const (
+	// Span is for how long waits are known.
+	Span       = 3 * time.Hour
+	width      = 3 * time.Minute // of one Wait
+	keepEvents = 1000
+	keepQueued = 200_000
+	retryAfter = 5 * time.Second
+)
+
+// Cluster is the part of the client that a feed needs.
+type Cluster interface {
+	Events(ctx context.Context, req *pb.WatchEventsRequest, each func(*pb.Events) error) error
+}
+
+var _ Cluster = (*client.Client)(nil)
+
+// Wait says how long jobs of a pool had waited that started within a few minutes.
+type Wait struct {
+	At      int64 // beginning, in milliseconds since the epoch
+	Jobs    int64
+	Sum     int64 // in milliseconds
+	Longest int64
+}
+
+// Feed is safe for concurrent use. Its zero value is ready.
+type Feed struct {
+	mu     sync.Mutex
+	events []*pb.Event       // the oldest first
+	waits  map[string][]Wait // by pool, the oldest first
+	queued map[uint64]int64  // when jobs were queued that no worker has had
+	since  int64             // of the first event
+	err    error
+}
+
+// Run watches the cluster until ctx ends.
+func (f *Feed) Run(ctx context.Context, cluster Cluster) {
+	for ctx.Err() == nil {
+		err := f.watch(ctx, cluster)
+		f.mu.Lock()
+		f.err = err
+		f.mu.Unlock()
+		select {
+		case <-time.After(retryAfter):
+		case <-ctx.Done():
+		}
+	}
+}
+
+var errEnough = errors.New("that is all")
+
+// watch starts as far back as some node remembers.
+func (f *Feed) watch(ctx context.Context, cluster Cluster) error {
+	var end uint64
+	err := cluster.Events(ctx, &pb.WatchEventsRequest{}, func(b *pb.Events) error {
+		end = b.From
+		return errEnough
+	})
+	if !errors.Is(err, errEnough) {
+		return err
+	}
+	for back := uint64(1 << 16); ; back /= 4 {
+		req := &pb.WatchEventsRequest{From: end}
+		if end > back {
+			req.From = end - back
+		} else if back > 0 {
+			req.From = 1
+		}
+		f.reset()
+		err := cluster.Events(ctx, req, func(b *pb.Events) error {
+			f.add(b.Events)
+			return nil
+		})
+		if back == 0 || client.Reason(err) != reason.Expired {
+			return err
+		}
+	}
+}
+
+func (f *Feed) reset() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.events, f.waits, f.queued, f.since, f.err = nil, map[string][]Wait{}, map[uint64]int64{}, 0, nil
+}
+
+func (f *Feed) add(events []*pb.Event) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, e := range events {
+		if f.since == 0 {
+			f.since = e.AtMs
+		}
+		switch e.Kind {
+		case "job-queued":
+			if len(f.queued) < keepQueued {
+				f.queued[e.Job] = e.AtMs
+			}
+		case "job-started":
+			if at, ok := f.queued[e.Job]; ok {
+				f.started(e.Pool, e.AtMs, e.AtMs-at)
+			}
+			delete(f.queued, e.Job)
+		case "job-ended":
+			delete(f.queued, e.Job)
+		}
+	}
+	f.events = append(f.events, events...)
+	if len(f.events) > 2*keepEvents {
+		f.events = append([]*pb.Event(nil), f.events[len(f.events)-keepEvents:]...)
+	}
+}
+
+func (f *Feed) started(pool string, at, waited int64) {
+	list := f.waits[pool]
+	begin := at - at%width.Milliseconds()
+	if len(list) == 0 || list[len(list)-1].At < begin {
+		for len(list) > 0 && list[0].At < at-Span.Milliseconds() {
+			list = list[1:]
+		}
+		list = append(list, Wait{At: begin})
+	}
+	w := &list[len(list)-1]
+	w.Jobs++
+	w.Sum += max(waited, 0)
+	w.Longest = max(w.Longest, waited)
+	f.waits[pool] = list
+}
+
+// Waits returns how long jobs of a pool waited, the oldest first, and since when that is known.
+func (f *Feed) Waits(pool string) (waits []Wait, since int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return append([]Wait(nil), f.waits[pool]...), f.since
+}
+
+// Events returns the newest events that a function accepts, the newest first.
+func (f *Feed) Events(most int, wants func(*pb.Event) bool) ([]*pb.Event, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var found []*pb.Event
+	for i := len(f.events) - 1; i >= max(len(f.events)-keepEvents, 0) && len(found) < most; i-- {
+		if wants(f.events[i]) {
+			found = append(found, f.events[i])
+		}
+	}
+	return found, f.err
+}

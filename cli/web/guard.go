@@ -1,0 +1,105 @@
+package web
+
+import (
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+)
+
+// Limits on what a form may send.
+const (
+	formTime = 20 * time.Second
+	maxForm  = 64 << 10
+)
+
+// policy lets a page load only this site's own files, run no script that stands in a page, and
+// send forms nowhere else. Scripts cannot make elements from text.
+const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; " +
+	"base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
+
+// guard refuses requests that were meant for another site, and changes that another site asks
+// for. It comes before everything else.
+func (s *Server) guard(next http.Handler) http.Handler {
+	cross := http.NewCrossOriginProtection()
+	if s.origin != nil { // a proxy may change the Host
+		_ = cross.AddTrustedOrigin(s.origin.Scheme + "://" + s.origin.Host) // New has checked it
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h := w.Header()
+		h.Set("Content-Security-Policy", policy)
+		h.Set("X-Content-Type-Options", "nosniff")
+		h.Set("Referrer-Policy", "same-origin")
+		h.Set("Cross-Origin-Opener-Policy", "same-origin")
+		h.Set("Cross-Origin-Resource-Policy", "same-origin")
+		h.Set("Cache-Control", "no-store")
+		switch {
+		case !s.meant(r):
+			http.Error(w, "weir: this page is not served under the name "+printable(r.Host)+"; use "+s.name(), http.StatusMisdirectedRequest)
+		case cross.Check(r) != nil || !s.sameOrigin(r):
+			http.Error(w, "weir: another site has sent this request, so it was refused", http.StatusForbidden)
+		case !strings.HasPrefix(r.URL.Path, s.root+"/"):
+			http.Redirect(w, r, s.root+"/", http.StatusFound)
+		default:
+			if r.Method == http.MethodPost { // a form, of which the body must come in time
+				_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(formTime)) // it is a connection
+				r.Body = http.MaxBytesReader(w, r.Body, maxForm)
+			}
+			next.ServeHTTP(w, r)
+		}
+	})
+}
+
+// meant says that a request names this site: a name that another site lets point here would
+// make the browser treat both as one.
+func (s *Server) meant(r *http.Request) bool {
+	if s.origin == nil {
+		return isLoopback(r.Host)
+	}
+	return strings.EqualFold(r.Host, s.origin.Host) || strings.HasSuffix(r.URL.Path, "/healthz")
+}
+
+// sameOrigin refuses every request that says that it comes from elsewhere, reads included.
+func (s *Server) sameOrigin(r *http.Request) bool {
+	from := r.Header.Get("Origin")
+	if from == "" {
+		return true
+	}
+	u, err := url.Parse(from)
+	if err != nil {
+		return false
+	}
+	if s.origin != nil {
+		return u.Scheme == s.origin.Scheme && strings.EqualFold(u.Host, s.origin.Host)
+	}
+	return u.Host == r.Host
+}
+
+func (s *Server) name() string {
+	if s.origin == nil {
+		return "127.0.0.1 or localhost"
+	}
+	return s.origin.String()
+}
+
+func isLoopback(hostport string) bool {
+	host := hostport
+	if h, _, err := net.SplitHostPort(hostport); err == nil {
+		host = h
+	}
+	host = strings.Trim(host, "[]")
+	ip := net.ParseIP(host)
+	return strings.EqualFold(host, "localhost") || ip != nil && ip.IsLoopback()
+}
+
+// printable shortens what a stranger sent.
+func printable(text string) string {
+	text = strings.Map(func(r rune) rune {
+		if r > ' ' && r < 0x7f {
+			return r
+		}
+		return '?'
+	}, text)
+	return text[:min(len(text), 100)]
+}

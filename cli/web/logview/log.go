@@ -1,0 +1,225 @@
+package logview
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// Log is the log of one attempt. It is safe for concurrent use.
+type Log struct {
+	all    *Logs
+	key    key
+	cancel context.CancelFunc
+
+	viewers int         // guarded by all.mu, as leaving is
+	leaving *time.Timer // until it is dropped
+
+	mu      sync.Mutex
+	index   index
+	last    []byte // the block that is not full: bytes are only added to it
+	current bool   // the first reading has reached the end as it was then
+	done    bool
+	why     string // the log is incomplete, or the cluster's words on a pause
+	err     error
+	changed chan struct{} // closed at the next change
+
+	sharing sync.Mutex
+	shared  shared // the last thing that was made for several viewers
+}
+
+// State is how much of a log there is.
+type State struct {
+	Lines    int  // with the one that has only begun
+	Open     bool // the last one has only begun
+	Bytes    int64
+	Current  bool // all that the cluster had when the log was opened is counted
+	Complete bool // nothing will be added
+	Why      string
+	Err      error // it cannot be read
+	Steps    []Step
+	Changed  <-chan struct{} // closed when there is more to say
+}
+
+// State says how much there is now.
+func (g *Log) State() State {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return State{
+		Lines: g.index.total(), Open: g.index.open, Bytes: g.index.size, Current: g.current, Complete: g.done, Why: g.why, Err: g.err, Steps: g.index.steps, Changed: g.changed,
+	}
+}
+
+// Current waits until all that the cluster had when the log was opened is counted, or ctx ends.
+func (g *Log) Current(ctx context.Context) State {
+	for {
+		s := g.State()
+		if s.Current || s.Err != nil {
+			return s
+		}
+		select {
+		case <-s.Changed:
+		case <-ctx.Done():
+			return s
+		}
+	}
+}
+
+// follow reads the log as it is, then what is added to it.
+func (g *Log) follow(ctx context.Context) {
+	req := &pb.ReadLogRequest{Job: g.key.job, Attempt: g.key.attempt}
+	complete := false
+	err := g.key.source.Tail(ctx, req, func(d *pb.LogData) error {
+		complete = d.Complete
+		g.take(d, time.Time{})
+		return nil
+	})
+	g.change(func() { g.current = err == nil; g.end(complete) })
+	if err == nil && !complete {
+		req.Offset, req.Follow = g.State().Bytes, true
+		err = g.key.source.Tail(ctx, req, func(d *pb.LogData) error {
+			g.take(d, time.Now())
+			return nil
+		})
+		g.change(func() { g.end(err == nil) })
+	}
+	if err != nil {
+		g.change(func() { g.err = fmt.Errorf("read the log: %w", err) })
+	}
+}
+
+// end notes whether the log is complete. Its last block is then kept as the others are.
+func (g *Log) end(complete bool) {
+	if g.done = complete; complete && len(g.last) > 0 {
+		g.all.cache.put(place{g, g.index.size / blockSize}, g.last)
+		g.last = nil
+	}
+}
+
+func (g *Log) change(f func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	f()
+	close(g.changed)
+	g.changed = make(chan struct{})
+}
+
+// take adds what came.
+func (g *Log) take(d *pb.LogData, now time.Time) {
+	g.change(func() {
+		g.why = d.Note
+		if d.IncompleteWhy != "" {
+			g.why = d.IncompleteWhy
+		}
+		if len(d.Data) == 0 {
+			return
+		}
+		g.index.add(d.Data, now)
+		for data := d.Data; len(data) > 0; {
+			n := min(len(data), blockSize-len(g.last))
+			g.last = append(g.last, data[:n]...)
+			data = data[n:]
+			if len(g.last) == blockSize {
+				g.all.cache.put(place{g, (g.index.size-int64(len(data)))/blockSize - 1}, g.last)
+				g.last = nil
+			}
+		}
+	})
+}
+
+// errEnough ends the reading of a part.
+var errEnough = errors.New("that is all")
+
+// read returns the bytes from an offset to the end of its block. If they are no longer kept, it
+// reads so many blocks from the cluster.
+func (g *Log) read(ctx context.Context, offset int64, ahead int) ([]byte, error) {
+	at := place{g, offset / blockSize}
+	g.mu.Lock()
+	last, size := g.last, g.index.size
+	g.mu.Unlock()
+	if offset >= size {
+		return nil, nil
+	}
+	if at.block == size/blockSize && last != nil {
+		return last[offset%blockSize:], nil
+	}
+	data := g.all.cache.get(at)
+	if data == nil {
+		name := fmt.Sprintf("%p %d", g, at.block)
+		got := g.all.fetching.DoChan(name, func() (any, error) { return g.fetch(at.block, min(int64(ahead), (size-1)/blockSize-at.block+1)) })
+		select {
+		case r := <-got:
+			if r.Err != nil {
+				return nil, r.Err
+			}
+			data = r.Val.([]byte)
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+	if offset%blockSize >= int64(len(data)) {
+		return nil, fmt.Errorf("the log ends at byte %d, earlier than before", at.block*blockSize+int64(len(data)))
+	}
+	return data[offset%blockSize:], nil
+}
+
+// fetch reads blocks from the cluster, keeps them and returns the first.
+func (g *Log) fetch(first, count int64) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(g.all.ctx, fetchTime)
+	defer cancel()
+	var found, last []byte
+	n := first
+	keep := func() {
+		if n == first {
+			found = last
+		}
+		g.all.cache.put(place{g, n}, last)
+		n, last = n+1, nil
+	}
+	err := g.key.source.Tail(ctx, &pb.ReadLogRequest{Job: g.key.job, Attempt: g.key.attempt, Offset: first * blockSize}, func(d *pb.LogData) error {
+		for data := d.Data; len(data) > 0; {
+			part := min(len(data), blockSize-len(last))
+			last = append(last, data[:part]...)
+			data = data[part:]
+			if len(last) == blockSize {
+				if keep(); n == first+count {
+					return errEnough
+				}
+			}
+		}
+		return nil
+	})
+	if err != nil && !errors.Is(err, errEnough) {
+		return nil, fmt.Errorf("read the log: %w", err)
+	}
+	if len(last) > 0 && n == first { // the end of a complete log
+		found = last
+		g.all.cache.put(place{g, n}, last)
+	}
+	return found, nil
+}
+
+// Shared returns what make makes of the lines from a number on, and with which line to go on.
+// Viewers that are equally far get the same bytes, which are made once.
+func (g *Log) Shared(from int, now State, make func() ([]byte, int, error)) (data []byte, next int, err error) {
+	g.sharing.Lock()
+	defer g.sharing.Unlock()
+	if s := g.shared; s.data != nil && s.from == from && s.size == now.Bytes && s.done == now.Complete {
+		return s.data, s.next, nil
+	}
+	if data, next, err = make(); err == nil {
+		g.shared = shared{from, next, now.Bytes, now.Complete, data}
+	}
+	return data, next, err
+}
+
+type shared struct {
+	from, next int
+	size       int64
+	done       bool
+	data       []byte
+}

@@ -1,0 +1,108 @@
+package web
+
+import (
+	"context"
+	"crypto/subtle"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// StartURL is the link with which the one person who is served signs in. It works once.
+func (s *Server) StartURL(address string) string {
+	return "http://" + address + "/start?once=" + s.people.once
+}
+
+func (s *Server) start(w http.ResponseWriter, r *http.Request) {
+	p := s.people
+	p.mu.Lock()
+	ok := p.once != "" && subtle.ConstantTimeCompare([]byte(p.once), []byte(r.URL.Query().Get("once"))) == 1
+	if ok {
+		p.once = ""
+	}
+	p.mu.Unlock()
+	if ok {
+		p.admit(w, p.base)
+	} else if p.signedIn(r) == nil {
+		s.askToSignIn(w, r)
+		return
+	}
+	http.Redirect(w, r, s.root+"/", http.StatusSeeOther)
+}
+
+// askToSignIn sends people to the form, and tells programs what to send.
+func (s *Server) askToSignIn(w http.ResponseWriter, r *http.Request) {
+	if !wantsPage(r) {
+		w.Header().Set("WWW-Authenticate", "Bearer")
+		http.Error(w, "weir: sign in first, or send a capability in the header \"Authorization: Bearer weir://...\"", http.StatusUnauthorized)
+		return
+	}
+	next := ""
+	if r.Method == http.MethodGet && r.URL.Path != "/" && r.URL.Path != "/start" {
+		next = "?next=" + url.QueryEscape(r.URL.RequestURI())
+	}
+	http.Redirect(w, r, s.root+"/sign-in"+next, http.StatusSeeOther)
+}
+
+// signInData is what the form shows.
+type signInData struct {
+	Next, Error string
+	Here        bool // only this machine is served
+}
+
+func (s *Server) signInPage(w http.ResponseWriter, r *http.Request) {
+	s.showSignIn(w, r, http.StatusOK, signInData{Next: r.URL.Query().Get("next")})
+}
+
+func (s *Server) showSignIn(w http.ResponseWriter, r *http.Request, code int, d signInData) {
+	d.Here = s.origin == nil
+	if err := s.render(w, r, nil, code, &page{view: "sign-in", Title: "Sign in", Command: "weir cap create", Data: d}); err != nil {
+		http.Error(w, "weir: the page cannot be shown", http.StatusInternalServerError)
+	}
+}
+
+// signIn accepts a capability that the cluster accepts.
+func (s *Server) signIn(w http.ResponseWriter, r *http.Request) {
+	d := signInData{Next: r.PostFormValue("next")}
+	a, err := s.people.enter(r.PostFormValue("capability"))
+	if err == nil {
+		defer s.people.left(a)
+		_, err = current(r.Context(), a, "members", func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListMembersReply, error) {
+			return cl.Members().ListMembers(ctx, &pb.ListMembersRequest{Stale: stale}) // the leader knows every capability
+		})
+	}
+	if err != nil {
+		d.Error = strings.TrimPrefix(client.Message(err), errBadRequest.Error()+"\n")
+		code, _ := kindOfError(err)
+		s.showSignIn(w, r, code, d)
+		return
+	}
+	s.people.admit(w, a)
+	http.Redirect(w, r, s.root+localPath(strings.TrimPrefix(d.Next, s.root)), http.StatusSeeOther)
+}
+
+// localPath is a path on this site, whatever the form has sent.
+func localPath(next string) string {
+	u, err := url.Parse(next)
+	if err != nil || u.Host != "" || u.Scheme != "" || !strings.HasPrefix(next, "/") || strings.HasPrefix(next, "//") || strings.ContainsAny(next, "\\\r\n\t") {
+		return "/"
+	}
+	return next
+}
+
+func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
+	if v := s.people.signedIn(r); v != nil {
+		defer v.leave()
+		if v.asked(r) {
+			c, _ := r.Cookie(cookieName) // signedIn has found it
+			s.people.mu.Lock()
+			s.people.end(s.people.sessions[c.Value])
+			s.people.mu.Unlock()
+			http.SetCookie(w, s.people.cookie("", -1))
+		}
+	}
+	http.Redirect(w, r, s.root+"/sign-in", http.StatusSeeOther)
+}

@@ -1,0 +1,383 @@
+"use strict";
+// Shows a log in parts: the lines around what is looked at are in the page, the others are gaps
+// that are filled when they come into sight. It follows the log while it grows.
+(() => {
+  const step = 400, most = 12000;
+
+  const element = (name, className, text) => {
+    const e = document.createElement(name);
+    if (className) e.className = className;
+    if (text !== undefined) e.textContent = text;
+    return e;
+  };
+  const numberOf = (row) => Number(row.id.slice(1));
+  const isRow = (e) => e && e.classList.contains("l");
+  const isGap = (e) => e && e.classList.contains("gap");
+  const beside = (e, way) => { do e = e[way]; while (e?.hidden); return e; }; // the next one that is shown
+  const counted = (n) => n === 1 ? "1 line" : `${n.toLocaleString("en").replaceAll(",", "\u202f")} lines`;
+
+  class Log {
+    constructor(pane) {
+      this.pane = pane;
+      this.url = pane.dataset.url;
+      this.attempt = pane.dataset.attempt;
+      this.total = Number(pane.dataset.total);
+      this.ended = pane.dataset.ended === "true";
+      this.steps = [...document.querySelectorAll("#steps a")].map((a) => Number(a.hash.slice(2))); // their first lines
+      this.fold = false; // all but the last one
+      this.own = new Map(); // whether the reader has folded a step, by its line
+      this.found = [];
+      this.at = -1;
+      this.seen = new IntersectionObserver((all) => all.forEach((e) => e.isIntersecting && this.fill(e.target)), {root: pane, rootMargin: "300px"});
+      this.stopped = new AbortController();
+      const on = (target, event, f) => target?.addEventListener(event, f, {signal: this.stopped.signal});
+      const button = (id, f) => { const b = document.getElementById(id); if (b) { b.hidden = false; on(b, "click", f); } };
+      on(pane, "click", (e) => this.click(e));
+      on(pane, "keydown", (e) => this.key(e));
+      on(window, "hashchange", () => this.goToHash());
+      on(document, "visibilitychange", () => document.hidden ? this.rest() : this.follow());
+      on(document.getElementById("search"), "submit", (e) => { e.preventDefault(); this.search(e.submitter?.id === "before" ? -1 : 1); });
+      button("top", () => this.go(1));
+      button("end", () => this.toEnd());
+      on(document.getElementById("before"), "click", () => this.search(-1));
+      on(document.getElementById("after"), "click", () => this.search(1));
+      on(document.getElementById("times"), "click", (e) => e.target.setAttribute("aria-pressed", pane.classList.toggle("times")));
+      on(document.getElementById("fold"), "click", (e) => {
+        e.target.setAttribute("aria-pressed", this.fold = !this.fold);
+        this.own.clear();
+        this.keepStill(() => this.mark());
+      });
+      const menu = document.getElementById("steps");
+      on(menu, "click", (e) => {
+        const link = e.target.closest("a");
+        if (!link || e.ctrlKey || e.metaKey) return;
+        e.preventDefault();
+        menu.open = false;
+        history.replaceState(null, "", link.hash);
+        this.goToHash();
+      });
+      on(menu, "keydown", (e) => { if (e.key === "Escape") { menu.open = false; menu.firstElementChild.focus(); } });
+      this.listSteps([]);
+      this.mark();
+      const asked = new URLSearchParams(location.search);
+      if (location.hash.startsWith("#L")) this.goToHash();
+      else if (!asked.has("from") && !asked.has("q")) pane.scrollTop = pane.scrollHeight;
+      pane.querySelectorAll(".gap").forEach((g) => this.seen.observe(g));
+      this.follow();
+    }
+
+    stop() {
+      this.stopped.abort();
+      this.seen.disconnect();
+      this.rest();
+    }
+
+    ask(what, query) {
+      return fetch(`${this.url}/${what}?` + new URLSearchParams({attempt: this.attempt, ...query}), {signal: this.stopped.signal})
+        .then(async (r) => r.ok ? r.json() : Promise.reject(new Error((await r.text()).trim())));
+    }
+
+    say(text) { document.getElementById("logend").textContent = text; }
+
+    row(line) {
+      const row = element("div", "l");
+      row.id = `L${line.n}`;
+      const n = element("a", "n", line.n);
+      n.href = `#L${line.n}`;
+      n.tabIndex = -1;
+      row.append(n);
+      if (line.t) {
+        row.append(element("span", "w", new Date(line.t * 1000).toLocaleTimeString("en-GB")));
+        document.getElementById("times").hidden = false;
+      }
+      const text = element("span", "t");
+      for (const [classes, piece] of line.s || []) text.append(classes ? element("span", classes, piece) : piece);
+      if (line.cut) text.append(element("em", "", " the rest of this line is in the raw log"));
+      row.append(text);
+      return row;
+    }
+
+    gap(from, to) {
+      const gap = element("a", "gap");
+      this.measure(gap, from, to);
+      this.seen.observe(gap);
+      return gap;
+    }
+
+    measure(gap, from, to) {
+      gap.dataset.from = from;
+      gap.dataset.to = to;
+      gap.textContent = `${counted(to - from + 1)}: show`;
+      const address = new URL(location.href);
+      address.hash = "";
+      address.searchParams.set("from", from);
+      gap.href = address.pathname + address.search;
+    }
+
+    // keepStill does something to the lines without moving those that are looked at.
+    keepStill(change) {
+      const top = this.pane.getBoundingClientRect().top;
+      const still = [...this.pane.children].find((e) => isRow(e) && e.getBoundingClientRect().bottom > top);
+      const was = still?.getBoundingClientRect().top;
+      change();
+      if (still?.isConnected) this.pane.scrollTop += still.getBoundingClientRect().top - was;
+    }
+
+    // fill loads the part of a gap that is next to what is looked at.
+    async fill(gap) {
+      if (gap.dataset.busy || !gap.isConnected) return;
+      gap.dataset.busy = "1";
+      const from = Number(gap.dataset.from), to = Number(gap.dataset.to);
+      const above = isRow(beside(gap, "nextElementSibling")) && !(isRow(beside(gap, "previousElementSibling")) && gap.getBoundingClientRect().top > this.pane.getBoundingClientRect().top + 50);
+      const [first, count] = this.wanted(from, to, above);
+      try {
+        const part = await this.ask("lines", {from: first, count});
+        this.keepStill(() => this.put(gap, part.lines));
+      } catch (e) {
+        if (!this.stopped.signal.aborted) this.say(`${e.message}. Click on the missing lines to try again.`);
+      }
+      delete gap.dataset.busy;
+      if (gap.isConnected) { // still in sight, perhaps
+        this.seen.unobserve(gap);
+        this.seen.observe(gap);
+      }
+    }
+
+    // wanted says with which line of a gap to begin, and how many to load: of a folded step, the
+    // first one only.
+    wanted(from, to, above) {
+      const at = this.stepOf(above ? to : from), next = this.steps[at + 1];
+      if (this.folded(at)) {
+        if (above || from === this.steps[at]) return [Math.max(this.steps[at], from), 1];
+        if (next <= to) return [next, this.folded(at + 1) ? 1 : Math.min(step, to - next + 1)];
+      }
+      const first = above ? Math.max(to - step + 1, from) : from;
+      return [first, Math.min(step, to - first + 1)];
+    }
+
+    // put places lines in the gap to which they belong, and leaves gaps where there still are some.
+    put(gap, lines) {
+      const from = Number(gap.dataset.from), to = Number(gap.dataset.to);
+      lines = lines.filter((l) => l.n >= from && l.n <= to);
+      if (!lines.length) return;
+      const last = lines.at(-1).n;
+      gap.before(...(lines[0].n > from ? [this.gap(from, lines[0].n - 1)] : []), ...lines.map((l) => this.row(l)));
+      if (last < to) this.measure(gap, last + 1, to);
+      else { this.seen.unobserve(gap); gap.remove(); }
+      this.mark();
+    }
+
+    // add takes lines that are new, or that have changed since they had only begun.
+    add(part) {
+      const pane = this.pane, atEnd = pane.scrollHeight - pane.scrollTop - pane.clientHeight < 60;
+      const empty = pane.querySelector("[data-empty]");
+      if (part.lines.length) empty?.remove();
+      else if (empty) empty.textContent = part.done ? "The build wrote nothing." : "The build has written nothing yet.";
+      for (const line of part.lines) {
+        const old = document.getElementById(`L${line.n}`);
+        if (old) { old.replaceWith(this.row(line)); continue; }
+        const last = pane.lastElementChild;
+        if (isGap(last)) this.measure(last, Number(last.dataset.from), Math.max(line.n, Number(last.dataset.to)));
+        else {
+          const after = isRow(last) ? numberOf(last) : 0;
+          if (line.n > after + 1) pane.append(this.gap(after + 1, line.n - 1));
+          if (line.n > after) pane.append(this.row(line));
+        }
+      }
+      this.total = part.total;
+      this.say(part.why || "");
+      this.listSteps(part.steps || []);
+      this.mark();
+      if (atEnd) {
+        this.trim();
+        pane.scrollTop = pane.scrollHeight;
+      }
+    }
+
+    // trim takes the oldest lines out of the page when there are very many.
+    trim() {
+      const rows = this.pane.querySelectorAll(".l");
+      if (rows.length <= most) return;
+      const first = this.pane.firstElementChild, last = numberOf(rows[rows.length - most / 2]) - 1;
+      for (const e of [...this.pane.children]) {
+        if (isRow(e) ? numberOf(e) > last : Number(e.dataset.from) > last) break;
+        if (e !== first || isRow(e)) e.remove();
+      }
+      if (isGap(first)) this.measure(first, 1, last);
+      else this.pane.prepend(this.gap(1, last));
+    }
+
+    follow() {
+      if (this.source || this.ended || document.hidden || this.stopped.signal.aborted) return;
+      const from = Math.max(this.total, 1); // the last line may have only begun
+      this.source = new EventSource(`${this.url}/follow?attempt=${this.attempt}&from=${from}`);
+      this.source.onmessage = (e) => this.add(JSON.parse(e.data));
+      this.source.addEventListener("end", () => {
+        this.ended = true;
+        this.rest();
+        document.dispatchEvent(new Event("weir-refresh"));
+      });
+      this.source.addEventListener("trouble", (e) => {
+        this.rest();
+        this.say(`${e.data}. Trying again.`);
+        setTimeout(() => this.follow(), 5000);
+      });
+    }
+
+    rest() {
+      this.source?.close();
+      this.source = null;
+    }
+
+    async go(line, to = line) {
+      line = Math.min(Math.max(line, 1), Math.max(this.total, 1));
+      const at = this.stepOf(line);
+      if (this.folded(at) && line !== this.steps[at]) {
+        this.own.set(this.steps[at], false);
+        this.mark();
+      }
+      let row = document.getElementById(`L${line}`);
+      if (!row) {
+        const gap = [...this.pane.querySelectorAll(".gap")].find((g) => Number(g.dataset.from) <= line && line <= Number(g.dataset.to));
+        if (!gap) return;
+        const from = Math.max(line - step / 4, Number(gap.dataset.from));
+        const part = await this.ask("lines", {from, count: step});
+        this.put(gap, part.lines);
+        row = document.getElementById(`L${line}`);
+      }
+      row?.scrollIntoView({block: to === line && line === 1 ? "start" : "center"});
+    }
+
+    async toEnd() {
+      await this.go(this.total);
+      this.pane.scrollTop = this.pane.scrollHeight;
+    }
+
+    // chosen are the lines that the address names, as #L120 or #L120-L140.
+    chosen() {
+      const m = /^#L(\d+)(?:-L(\d+))?$/.exec(location.hash);
+      if (!m) return null;
+      const a = Number(m[1]), b = Number(m[2] || m[1]);
+      return [Math.min(a, b), Math.max(a, b)];
+    }
+
+    goToHash() {
+      const lines = this.chosen();
+      if (lines) this.go(lines[0]).then(() => this.mark()).catch((e) => this.say(e.message));
+    }
+
+    // stepOf is the place in steps of the one to which a line belongs; -1: it comes before all.
+    stepOf(line) { return this.steps.findLastIndex((first) => first <= line); }
+
+    folded(at) { return at >= 0 && at < this.steps.length && (this.own.get(this.steps[at]) ?? (this.fold && at < this.steps.length - 1)); }
+
+    // mark shows what each line is, and hides those of folded steps.
+    mark() {
+      const lines = this.chosen(), found = new Set(this.found);
+      let at = -1;
+      for (const e of this.pane.children) {
+        if (!isRow(e) && !isGap(e)) continue;
+        const n = isRow(e) ? numberOf(e) : Number(e.dataset.from), to = isRow(e) ? n : Number(e.dataset.to);
+        while (this.steps[at + 1] <= n) at++;
+        const first = this.steps[at], end = this.steps[at + 1] ?? this.total + 1;
+        e.hidden = n > first && to < end && this.folded(at);
+        if (isGap(e)) continue;
+        e.classList.toggle("chosen", Boolean(lines) && n >= lines[0] && n <= lines[1] || n === this.found[this.at]);
+        e.classList.toggle("hit", found.has(n));
+        if (n === first) this.head(e, this.folded(at), end - n - 1);
+      }
+    }
+
+    // head makes a line the head of a step that has so many more lines.
+    head(row, folded, more) {
+      row.classList.add("step");
+      if (more < 1) return;
+      const button = row.querySelector(".fold") || row.appendChild(element("button", "fold"));
+      button.type = "button";
+      button.setAttribute("aria-label", `${counted(more)} of this step`);
+      button.setAttribute("aria-expanded", !folded);
+      if (folded) row.dataset.more = counted(more);
+      else delete row.dataset.more;
+    }
+
+    click(e) {
+      const fold = e.target.closest(".fold");
+      if (fold) {
+        this.own.set(numberOf(fold.parentElement), fold.getAttribute("aria-expanded") === "true");
+        this.mark();
+        return;
+      }
+      const link = e.target.closest("a");
+      if (!link || e.ctrlKey || e.metaKey) return;
+      if (isGap(link)) {
+        e.preventDefault();
+        this.fill(link);
+      } else if (link.className === "n") { // with shift: from the line that is chosen to this one
+        e.preventDefault();
+        const n = numberOf(link.parentElement), lines = this.chosen();
+        const hash = e.shiftKey && lines ? `#L${Math.min(lines[0], n)}-L${Math.max(lines[0], n)}` : `#L${n}`;
+        history.replaceState(null, "", hash);
+        this.mark();
+      }
+    }
+
+    // key: these keys work while the log has the focus.
+    key(e) {
+      if (e.target !== this.pane || e.ctrlKey || e.metaKey || e.altKey) return;
+      const act = {Home: () => this.go(1), End: () => this.toEnd(), "/": () => document.getElementById("q").focus()}[e.key];
+      if (act) {
+        e.preventDefault();
+        act();
+      }
+    }
+
+    async search(way) {
+      const text = document.getElementById("q").value, out = document.getElementById("found");
+      if (text !== this.sought) {
+        this.sought = text;
+        this.at = -1;
+        out.textContent = text && "searching";
+        try {
+          const r = text ? await this.ask("find", {q: text}) : {lines: [], text: ""};
+          this.found = r.lines;
+          out.textContent = this.foundText = r.text;
+        } catch (e) {
+          out.textContent = e.message;
+          return;
+        }
+        for (const id of ["before", "after"]) document.getElementById(id).hidden = this.found.length < 2;
+      }
+      if (this.found.length) {
+        this.at = (this.at + way + this.found.length) % this.found.length;
+        out.textContent = this.found.length > 1 ? `${this.at + 1} of ${this.foundText}` : this.foundText;
+        await this.go(this.found[this.at]);
+      }
+      this.mark();
+    }
+
+    // listSteps adds steps that are new.
+    listSteps(steps) {
+      const menu = document.getElementById("steps");
+      for (const s of steps) {
+        if (s.Line <= this.steps.at(-1)) continue;
+        const item = element("li"), link = element("a", "", s.Title);
+        link.href = `#L${s.Line}`;
+        item.append(link);
+        menu.lastElementChild.append(item);
+        this.steps.push(s.Line);
+      }
+      menu.hidden = document.getElementById("fold").hidden = !this.steps.length;
+      this.pane.classList.toggle("stepped", !menu.hidden);
+    }
+  }
+
+  let log = null;
+  const start = () => {
+    const pane = document.getElementById("log");
+    if (log?.pane === pane) return;
+    log?.stop();
+    log = pane?.dataset.url ? new Log(pane) : null;
+  };
+  document.addEventListener("weir-parts", start);
+  start();
+})();

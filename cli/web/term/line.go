@@ -1,0 +1,191 @@
+package term
+
+import (
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// MaxColumns is how much of a line is shown.
+const MaxColumns = 4096
+
+const tabWidth = 8
+
+// Span is text in one style.
+type Span struct {
+	Style Style
+	Text  string
+}
+
+// cell is what is at one place of a line.
+type cell struct {
+	char  rune
+	style Style
+}
+
+// Line shows the bytes of one line, which begins in a style. A line that is too long is cut;
+// cut is then set.
+func Line(text []byte, style Style) (spans []Span, cut bool) {
+	text = trimEnd(text)
+	if plain(text) {
+		if len(text) == 0 {
+			return nil, false
+		}
+		return []Span{{style, string(text)}}, false
+	}
+	w := writer{style: style}
+	w.write(text)
+	return w.spans(), w.cut
+}
+
+func trimEnd(text []byte) []byte {
+	for len(text) > 0 && (text[len(text)-1] == '\n' || text[len(text)-1] == '\r') {
+		text = text[:len(text)-1]
+	}
+	return text
+}
+
+// plain says that a text is its own picture.
+func plain(text []byte) bool {
+	if len(text) > MaxColumns {
+		return false
+	}
+	for _, b := range text {
+		if b < ' ' || b >= 0x7f {
+			return false
+		}
+	}
+	return true
+}
+
+// writer is a terminal of one line.
+type writer struct {
+	cells []cell
+	at    int
+	style Style
+	cut   bool
+}
+
+func (w *writer) write(text []byte) {
+	for len(text) > 0 {
+		if text[0] == escape {
+			var s sequence
+			n := s.read(text)
+			w.obey(s)
+			text = text[n:]
+			continue
+		}
+		r, size := utf8.DecodeRune(text)
+		w.put(r)
+		text = text[size:]
+	}
+}
+
+func (w *writer) put(r rune) {
+	switch {
+	case r == '\r':
+		w.at = 0
+	case r == '\b':
+		w.at = max(w.at-1, 0)
+	case r == '\t':
+		for next := min((w.at/tabWidth+1)*tabWidth, MaxColumns); w.at < next; {
+			if w.at < len(w.cells) {
+				w.at++
+				continue
+			}
+			w.set(' ')
+		}
+	case r < ' ' || r == 0x7f || r >= 0x80 && r < 0xa0:
+	case reorders(r):
+		w.set(unicode.ReplacementChar)
+	default:
+		w.set(r)
+	}
+}
+
+// reorders says that a character changes the order in which others are shown, so that a text
+// reads otherwise than it is. Separators of lines count: a line is one.
+func reorders(r rune) bool {
+	return r >= 0x202a && r <= 0x202e || r >= 0x2066 && r <= 0x2069 || r == 0x200e || r == 0x200f || r == 0x061c || r == 0x2028 || r == 0x2029
+}
+
+// Visible returns a text of users in which nothing reorders or hides the rest.
+func Visible(text string) string {
+	return strings.Map(func(r rune) rune {
+		switch {
+		case reorders(r):
+			return unicode.ReplacementChar
+		case unicode.IsControl(r):
+			return ' '
+		}
+		return r
+	}, text)
+}
+
+func (w *writer) set(r rune) {
+	if w.at >= MaxColumns {
+		w.cut = true
+		return
+	}
+	for len(w.cells) <= w.at {
+		w.cells = append(w.cells, cell{char: ' '})
+	}
+	w.cells[w.at] = cell{r, w.style}
+	w.at++
+}
+
+// obey follows the sequences that concern one line.
+func (w *writer) obey(s sequence) {
+	n := max(s.number(), 1)
+	switch s.final {
+	case 'm':
+		w.style.set(s.params)
+	case 'C':
+		w.at = min(w.at+n, MaxColumns)
+	case 'D':
+		w.at = max(w.at-n, 0)
+	case 'G':
+		w.at = min(n-1, MaxColumns)
+	case 'K':
+		w.erase(s.number())
+	}
+}
+
+func (w *writer) erase(how int) {
+	switch how {
+	case 0:
+		w.cells = w.cells[:min(w.at, len(w.cells))]
+	case 1:
+		for i := range min(w.at+1, len(w.cells)) {
+			w.cells[i] = cell{char: ' '}
+		}
+	case 2:
+		w.cells = w.cells[:0]
+	}
+}
+
+func (w *writer) spans() (all []Span) {
+	var text strings.Builder
+	for i, c := range w.cells {
+		if i > 0 && c.style != w.cells[i-1].style {
+			all = append(all, Span{w.cells[i-1].style, text.String()})
+			text.Reset()
+		}
+		text.WriteRune(c.char)
+	}
+	if text.Len() > 0 {
+		all = append(all, Span{w.cells[len(w.cells)-1].style, text.String()})
+	}
+	return all
+}
+
+// Text is what a line shows, without its colours.
+func Text(line []byte) []byte {
+	var w writer
+	w.write(trimEnd(line))
+	text := make([]byte, 0, len(w.cells))
+	for _, c := range w.cells {
+		text = utf8.AppendRune(text, c.char)
+	}
+	return text
+}

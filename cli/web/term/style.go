@@ -1,0 +1,163 @@
+package term
+
+import (
+	"strconv"
+	"strings"
+)
+
+// Style is how a piece of text looks. The zero value is plain text.
+type Style struct {
+	color, back                        uint8 // 0: the default, else one of 16 colours and 1
+	bold, faint, italic, under, invert bool
+}
+
+// Classes are the CSS classes of a style, separated by spaces; "" for plain text.
+func (s Style) Classes() string {
+	if s == (Style{}) {
+		return ""
+	}
+	color, back := s.color, s.back
+	var all []string
+	if s.invert {
+		color, back = back, color
+		if color == 0 && back == 0 {
+			all = append(all, "inv")
+		}
+	}
+	if color > 0 {
+		all = append(all, "c"+strconv.Itoa(int(color-1)))
+	}
+	if back > 0 {
+		all = append(all, "k"+strconv.Itoa(int(back-1)))
+	}
+	for _, on := range []struct {
+		set  bool
+		name string
+	}{{s.bold, "b"}, {s.faint, "f"}, {s.italic, "i"}, {s.under, "u"}} {
+		if on.set {
+			all = append(all, on.name)
+		}
+	}
+	return strings.Join(all, " ")
+}
+
+// set applies the parameters of one "select graphic rendition" sequence.
+func (s *Style) set(params string) {
+	codes := strings.FieldsFunc(params, func(r rune) bool { return r == ';' || r == ':' })
+	if len(codes) == 0 {
+		*s = Style{}
+	}
+	for i := 0; i < len(codes); i++ {
+		code, err := strconv.Atoi(codes[i])
+		if err != nil {
+			return
+		}
+		if code == 38 || code == 48 {
+			color, used := extended(codes[i+1:])
+			i += used
+			if code == 38 {
+				s.color = color
+			} else {
+				s.back = color
+			}
+			continue
+		}
+		s.one(code)
+	}
+}
+
+func (s *Style) one(code int) {
+	switch {
+	case code == 0:
+		*s = Style{}
+	case code == 1:
+		s.bold = true
+	case code == 2:
+		s.faint = true
+	case code == 3:
+		s.italic = true
+	case code == 4:
+		s.under = true
+	case code == 7:
+		s.invert = true
+	case code == 22:
+		s.bold, s.faint = false, false
+	case code == 23:
+		s.italic = false
+	case code == 24:
+		s.under = false
+	case code == 27:
+		s.invert = false
+	case code >= 30 && code <= 37:
+		s.color = uint8(code-30) + 1
+	case code == 39:
+		s.color = 0
+	case code >= 40 && code <= 47:
+		s.back = uint8(code-40) + 1
+	case code == 49:
+		s.back = 0
+	case code >= 90 && code <= 97:
+		s.color = uint8(code-90) + 9
+	case code >= 100 && code <= 107:
+		s.back = uint8(code-100) + 9
+	}
+}
+
+// extended reads a colour of 256, or of red, green and blue, and returns the nearest of the 16
+// colours, which are readable on the page's background.
+func extended(codes []string) (color uint8, used int) {
+	numbers := make([]int, 0, 4)
+	for _, c := range codes[:min(len(codes), 4)] {
+		n, err := strconv.Atoi(c)
+		if err != nil {
+			break
+		}
+		numbers = append(numbers, min(max(n, 0), 255))
+	}
+	switch {
+	case len(numbers) >= 2 && numbers[0] == 5:
+		return of256(numbers[1]) + 1, 2
+	case len(numbers) == 4 && numbers[0] == 2:
+		return nearest(numbers[1], numbers[2], numbers[3]) + 1, 4
+	}
+	return 0, len(codes) // not understood: the rest may belong to it
+}
+
+func of256(n int) uint8 {
+	switch {
+	case n < 16:
+		return uint8(n)
+	case n >= 232:
+		grey := 8 + 10*(n-232)
+		return nearest(grey, grey, grey)
+	}
+	level := func(n int) int {
+		if n == 0 {
+			return 0
+		}
+		return 55 + 40*n
+	}
+	n -= 16
+	return nearest(level(n/36), level(n/6%6), level(n%6))
+}
+
+// nearest is the colour that has the same of red, green and blue in it, bright if one is strong.
+func nearest(r, g, b int) uint8 {
+	most := max(r, g, b)
+	switch {
+	case most < 48:
+		return 0
+	case most-min(r, g, b) < 32: // grey
+		return map[bool]uint8{true: 7, false: 8}[most > 160]
+	}
+	var color uint8
+	for i, part := range []int{r, g, b} {
+		if 2*part > most {
+			color |= 1 << i
+		}
+	}
+	if most > 200 {
+		color += 8
+	}
+	return color
+}

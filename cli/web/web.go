@@ -1,0 +1,44 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+)
+
+const stopTime = 3 * time.Second
+
+// Serve serves the pages until ctx ends. With a certificate it speaks TLS.
+func (s *Server) Serve(ctx context.Context, l net.Listener, cert, key string) error {
+	ctx, stop := context.WithCancel(ctx)
+	var parts sync.WaitGroup
+	defer parts.Wait()
+	defer stop()
+	parts.Go(func() { s.people.tidy(ctx) })
+	h := &http.Server{
+		Handler: s.Handler(), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
+		BaseContext: func(net.Listener) context.Context { return ctx }, // open logs end with it
+	}
+	parts.Go(func() {
+		<-ctx.Done()
+		ctx, cancel := context.WithTimeout(context.Background(), stopTime)
+		defer cancel()
+		if h.Shutdown(ctx) != nil {
+			_ = h.Close() // somebody is slow
+		}
+	})
+	var err error
+	if cert != "" {
+		err = h.ServeTLS(l, cert, key)
+	} else {
+		err = h.Serve(l)
+	}
+	if errors.Is(err, http.ErrServerClosed) {
+		return nil
+	}
+	return fmt.Errorf("serve the pages: %w", err)
+}

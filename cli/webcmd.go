@@ -1,0 +1,118 @@
+package cli
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"os/exec"
+	"os/signal"
+	"runtime"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/web"
+)
+
+// webOptions are the flags of weir web.
+type webOptions struct {
+	web.Options
+	listen    string
+	noBrowser bool
+	cert, key string
+	proxies   []string
+}
+
+func newWeb(e *env) *cobra.Command {
+	var o webOptions
+	c := &cobra.Command{
+		Use: "web", Short: "Show the cluster and its logs in a browser",
+		Long: "Show pools, jobs and live build logs in a browser. weir web stores nothing, and can run on any machine that " +
+			"reaches a node.\n\n" +
+			"Without --base-url, it serves only you: it prints a link that works once, opens it in your browser, and what you " +
+			"do there is done with your capability.\n\n" +
+			"With --base-url, it serves others at that address, usually behind a proxy with TLS. Visitors sign in with their own " +
+			"capability, which decides what they see and may change. People whom --public or --user-header lets in use the " +
+			"capability of --connect, and cannot change anything: give it a read capability.",
+		Example: "  weir web\n" +
+			"  weir web --connect read.cap --base-url https://ci.example.org --public",
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return o.run(c, e) },
+	}
+	e.addClientFlags(c)
+	f := c.Flags()
+	f.StringVar(&o.listen, "listen", "127.0.0.1:7080", "`host:port` to listen on")
+	f.BoolVar(&o.noBrowser, "no-browser", false, "print the link, but do not open it")
+	f.StringVar(&o.BaseURL, "base-url", "", "`URL` at which others find the pages, e.g. https://ci.example.org")
+	f.BoolVar(&o.Public, "public", false, "let everyone who can open the pages read them")
+	f.StringVar(&o.UserHeader, "user-header", "", "let people read whom a proxy names in this `header`, e.g. X-Forwarded-User")
+	f.StringSliceVar(&o.proxies, "proxy", []string{"127.0.0.0/8", "::1/128"}, "`networks` of the proxies that may send --user-header")
+	f.StringVar(&o.cert, "tls-cert", "", "certificate `file`, to serve TLS; required unless --listen is on this machine only")
+	f.StringVar(&o.key, "tls-key", "", "key `file` of --tls-cert")
+	flagSections(c,
+		"For yourself", "connect listen no-browser",
+		"For others", "base-url public user-header proxy tls-cert tls-key",
+	)
+	return c
+}
+
+func (o *webOptions) run(c *cobra.Command, e *env) error {
+	host, _, err := net.SplitHostPort(o.listen)
+	ip, _ := netip.ParseAddr(host)
+	local := host == "localhost" || ip.IsLoopback()
+	switch {
+	case err != nil:
+		return usageError("--listen %q: want host:port", o.listen)
+	case (o.cert == "") != (o.key == ""):
+		return usageError("--tls-cert and --tls-key belong together")
+	case o.BaseURL == "" && (!local || o.Public || o.UserHeader != "" || o.cert != ""):
+		return usageError("to serve others, also give --base-url: the address at which they find the pages")
+	case !local && o.cert == "":
+		return usageError("--listen %s can be reached from other machines: give --tls-cert and --tls-key, or listen on 127.0.0.1 behind a proxy", o.listen)
+	}
+	for _, text := range o.proxies {
+		n, err := netip.ParsePrefix(text)
+		if err != nil {
+			return usageError("--proxy %q: want a network such as 10.0.0.0/8", text)
+		}
+		o.Proxies = append(o.Proxies, n)
+	}
+	if o.Capability, err = e.capability(); err != nil {
+		return err
+	}
+	o.Agent = "weir/" + Version
+	s, err := web.New(o.Options)
+	if err != nil {
+		return usageError("%w", err)
+	}
+	defer s.Close()
+	ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
+	defer stop()
+	l, err := net.Listen("tcp", o.listen)
+	if err != nil {
+		return fmt.Errorf("%w: is weir web running already? --listen 127.0.0.1:0 takes any free port", err)
+	}
+	if o.BaseURL != "" {
+		e.say("serving %s on %s", strings.TrimRight(o.BaseURL, "/"), l.Addr())
+	} else {
+		link := s.StartURL(l.Addr().String())
+		e.say("open %s (works once; Ctrl-C ends weir web)", link)
+		if !o.noBrowser {
+			openBrowser(link)
+		}
+	}
+	return s.Serve(ctx, l, o.cert, o.key)
+}
+
+// openBrowser tries: the link was printed as well.
+func openBrowser(link string) {
+	program := map[string][]string{"darwin": {"open"}, "windows": {"rundll32", "url.dll,FileProtocolHandler"}}[runtime.GOOS]
+	if program == nil {
+		program = []string{"xdg-open"}
+	}
+	cmd := exec.Command(program[0], append(program[1:], link)...)
+	if cmd.Start() == nil {
+		go func() { _ = cmd.Wait() }() // ends with the program, which hands the link on
+	}
+}

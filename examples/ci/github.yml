@@ -1,0 +1,27 @@
+# .github/workflows/build.yml: builds each pushed commit with weir.
+name: build
+on: push
+permissions: {}
+jobs:
+  build:
+    runs-on: ubuntu-latest
+    env:
+      WEIR_VERSION: ${{ vars.WEIR_VERSION }}
+      WEIR_URL: ${{ vars.WEIR_URL }}
+      WEIR_SHA256: ${{ vars.WEIR_SHA256 }}
+    steps:
+      - name: Install weir
+        run: |
+          curl -fsSL -o "$RUNNER_TEMP/weir.tar.gz" "$WEIR_URL/weir_${WEIR_VERSION}_linux_amd64.tar.gz"
+          echo "$WEIR_SHA256  $RUNNER_TEMP/weir.tar.gz" | sha256sum -c
+          tar -xzf "$RUNNER_TEMP/weir.tar.gz" -C "$RUNNER_TEMP" --strip-components 1
+          echo "$RUNNER_TEMP" >>"$GITHUB_PATH"
+      - name: Build on weir
+        env:
+          WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}
+          WEIR_POOL: ${{ vars.WEIR_POOL }}
+        # exec, because GitHub signals only the step's own process when the run is cancelled.
+        run: |
+          exec weir submit --ci auto --cancel-on-disconnect --pool "$WEIR_POOL" \
+            --repo "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git" --commit "$GITHUB_SHA" \
+            --cache-hint "$GITHUB_REPOSITORY" -- make test

@@ -1,0 +1,14 @@
+# .gitlab-ci.yml: builds each commit with weir. Any image with sh, curl and tar works.
+build:
+  image: alpine/curl
+  interruptible: true
+  variables:
+    GIT_STRATEGY: none # the worker fetches the commit
+  script:
+    - curl -fsSL -o weir.tar.gz "$WEIR_URL/weir_${WEIR_VERSION}_linux_amd64.tar.gz"
+    - echo "$WEIR_SHA256  weir.tar.gz" | sha256sum -c
+    - tar -xzf weir.tar.gz
+    - chmod 600 "$WEIR_CAPABILITY" # runners make files of type File readable for all users
+    - >-
+      "weir_${WEIR_VERSION}_linux_amd64/weir" submit --ci auto --cancel-on-disconnect --pool "$WEIR_POOL"
+      --repo "$CI_PROJECT_URL.git" --commit "$CI_COMMIT_SHA" --cache-hint "$CI_PROJECT_PATH" -- make test

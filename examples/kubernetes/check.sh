@@ -1,0 +1,21 @@
+#!/usr/bin/env bash
+# Runs the commands in README.md that work without a cluster.
+set -euo pipefail
+cd "$(dirname "$0")"
+WEIR=${WEIR:-weir}
+dir=$(mktemp -d)
+trap 'rm -rf "$dir"' EXIT
+cp ./*.yaml "$dir"
+"$WEIR" tls ca create --dir "$dir/tls" >/dev/null
+for i in 0 1 2; do "$WEIR" tls cert create --dir "$dir/tls" --name weir-$i --host weir-$i.nodes.weir.svc >/dev/null; done
+
+go -C ../../.ci/manifests build -o "$dir/manifests" .
+"$dir/manifests" "$dir" weir >"$dir/node"
+"$dir/manifests" "$dir" worker >"$dir/worker"
+for i in 0 1 2; do
+	mapfile -t args < <(sed "s,\$(POD),weir-$i,; s,=/etc/weir/tls/,=$dir/tls/,; s,=/var/lib/weir/,=$dir/," "$dir/node")
+	"$WEIR" "${args[@]}" --check 2>/dev/null || { "$WEIR" "${args[@]}" --check; exit 1; }
+done
+mapfile -t args <"$dir/worker"
+"$WEIR" "${args[@]}" --help >/dev/null
+echo "kubernetes: the manifests fit the API's types, and their arguments are right"

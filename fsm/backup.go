@@ -1,0 +1,264 @@
+package fsm
+
+import (
+	"io"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/proto/logpack"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// A snapshot file comes into the state in parts, as commands of their own, and one more command
+// replaces the state by it. So every node does that at the same place in the log, and a restore
+// that is interrupted has changed nothing.
+
+// restored is what the running attempts of a snapshot end with.
+const restored = "the cluster was restored from a snapshot"
+
+const (
+	MaxUpload     = 1 << 30        // bytes of a snapshot that is about to be restored, packed
+	uploadTimeout = 10 * 60 * 1000 // ms after which it is dropped
+	maxFormer     = 16             // former clusters that are remembered
+)
+
+// upload is the state of a snapshot file on its way. It is immutable.
+type upload struct {
+	id    uint64
+	at    int64 // when the last part came
+	bytes int   // of all parts, as they are kept
+	parts []*pb.StagedPart
+}
+
+// stageSnapshot keeps one more part.
+func (s *State) stageSnapshot(c *pb.StageSnapshot) Result {
+	if c.GetUpload() == 0 {
+		s.upload = nil
+		return Result{}
+	}
+	u := &upload{id: c.GetUpload()}
+	if c.GetPart() > 0 {
+		if s.upload == nil || s.upload.id != u.id || uint64(len(s.upload.parts)) != c.GetPart() {
+			return refuse(Refused, "restore a snapshot: part %d does not follow the parts that are here: another restore has begun, or this one took too long; start it again", c.GetPart())
+		}
+		*u = *s.upload
+	}
+	part := &pb.StagedPart{Data: c.GetData(), Packed: c.GetPacked()}
+	if u.bytes += len(part.Data) + len(part.Packed); u.bytes > MaxUpload || len(part.Data) > logpack.MaxBytes {
+		return refuse(Full, "restore a snapshot: its state has more than %d bytes", MaxUpload)
+	}
+	u.at, u.parts = s.now, append(slices.Clip(u.parts), part)
+	s.upload = u
+	return Result{}
+}
+
+// dropUpload gives up a restore that was interrupted.
+func (s *State) dropUpload() {
+	if s.upload != nil && s.now-s.upload.at > uploadTimeout {
+		s.upload = nil
+	}
+}
+
+// staged is the upload, or an empty one.
+func (s *State) staged() *upload {
+	if s.upload == nil {
+		return &upload{}
+	}
+	return s.upload
+}
+
+// Staged says whether parts of an upload are here.
+func (s *State) Staged(id uint64) bool { return s.upload != nil && s.upload.id == id }
+
+// reader reads all parts.
+func (u *upload) reader() io.Reader {
+	readers := make([]io.Reader, len(u.parts))
+	for i, p := range u.parts {
+		readers[i] = &partReader{part: p}
+	}
+	return io.MultiReader(readers...)
+}
+
+// partReader unpacks its part when it is read.
+type partReader struct {
+	part *pb.StagedPart
+	rest []byte
+}
+
+func (r *partReader) Read(p []byte) (int, error) {
+	if r.part != nil {
+		r.rest = r.part.GetData()
+		if packed := r.part.GetPacked(); len(packed) > 0 {
+			data, err := logpack.Unpack(nil, packed)
+			if err != nil {
+				return 0, err
+			}
+			r.rest = data
+		}
+		r.part = nil
+	}
+	if len(r.rest) == 0 {
+		return 0, io.EOF
+	}
+	n := copy(p, r.rest)
+	r.rest = r.rest[n:]
+	return n, nil
+}
+
+// restoreSnapshot replaces the state by the staged one.
+func (s *State) restoreSnapshot(c *pb.RestoreSnapshot) Result {
+	if !s.Staged(c.GetUpload()) || uint64(len(s.upload.parts)) != c.GetParts() {
+		return refuse(Refused, "restore a snapshot: not all of its parts are here: another restore has begun, or this one took too long; start it again")
+	}
+	next := New()
+	if err := next.Restore(s.upload.reader()); err != nil {
+		return refuse(Invalid, "%v", err)
+	}
+	if next.level > s.level {
+		return refuse(Refused, "the snapshot has feature level %d, and the cluster has agreed on %d: upgrade all nodes, then try again", next.level, s.level)
+	}
+	if r := s.overlapping(next); r != nil {
+		return Result{Refusal: r}
+	}
+	next.follow(s)
+	next.addFormerCluster(c.GetCluster())
+	next.batch, next.events, next.told, next.untold = s.batch, s.events, s.told, s.untold
+	*s = *next
+	s.emit(Event{Kind: StateRestored, Message: clip(c.GetOrigin(), MaxReasonLen)})
+	return Result{}
+}
+
+// overlapping refuses to forget a build that takes a concurrency key: another one could start
+// beside it.
+func (s *State) overlapping(next *State) *Refusal {
+	check := func(j *Job, lease LeaseID) *Refusal {
+		if _, _, known := next.Attempt(lease); known || j.Concurrency == "" {
+			return nil
+		}
+		return refusal(Refused, "job %d may be running with concurrency key %s, and the snapshot does not have this attempt: another job with the key could start beside it. "+
+			"Wait until the job has ended, or cancel it (weir job cancel %[1]d), then restore again", j.ID, quote(j.Concurrency))
+	}
+	for r := range s.running.all() {
+		if j, ok := s.jobs.get(r.id); ok {
+			if refused := check(j, r.lease); refused != nil {
+				return refused
+			}
+		}
+	}
+	for j, a := range s.Holds() {
+		if refused := check(j, a.Lease); refused != nil {
+			return refused
+		}
+	}
+	return nil
+}
+
+// follow makes a restored state the successor of the one that it replaces. Time, numbers and
+// the feature level only go forward, and no attempt runs any more.
+func (s *State) follow(old *State) {
+	s.now, s.timeEpoch = max(s.now, old.now), max(s.timeEpoch, old.timeEpoch)
+	s.epoch, s.lastLease = max(s.epoch, old.epoch)+1, 0
+	s.lastJob, s.lastCap = max(s.lastJob, old.lastJob), max(s.lastCap, old.lastCap)
+	s.setFeatureLevel(&pb.SetFeatureLevel{Level: old.level})
+	s.upload = nil
+	if old.webURL != "" {
+		s.webURL = old.webURL
+	}
+	if old.lastBackup != nil {
+		s.lastBackup = old.lastBackup
+	}
+	for _, id := range old.formerClusters {
+		s.addFormerCluster(id)
+	}
+	s.keepChanges(old)
+	s.keepCapabilities(old)
+	for _, r := range slices.Collect(s.running.all()) {
+		j, _ := s.jobs.get(r.id)
+		s.endAttempt(j, &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_LOST, Message: restored})
+	}
+}
+
+// keepChanges keeps the audit if it continues that of the snapshot.
+func (s *State) keepChanges(old *State) {
+	last, _ := s.changes.get(s.lastChange)
+	same, known := old.changes.get(s.lastChange)
+	if s.lastChange == 0 || known && proto.Equal(last, same) {
+		s.changes, s.lastChange = old.changes, old.lastChange
+	}
+}
+
+// keepCapabilities keeps what must not change with a restore: admins can go on, and what was
+// revoked stays revoked, unless that was because its client or pool was removed.
+func (s *State) keepCapabilities(old *State) {
+	for c := range old.caps.values() {
+		own, known := s.CapabilityByHash(c.Token[:])
+		switch {
+		case known && own.Revoked == 0 && c.Revoked != 0 && old.grounded(c) == nil:
+			s.revoke(own)
+		case !known && c.adminGood():
+			kept := *c
+			if _, taken := s.caps.get(kept.number); taken {
+				s.lastCap++
+				kept.number, kept.ID = s.lastCap, capabilityID(s.lastCap)
+			}
+			s.linkCapability(&kept)
+		}
+	}
+}
+
+// addFormerCluster remembers a cluster whose workers belong to this one now.
+func (s *State) addFormerCluster(id string) {
+	if id == "" || s.FormerCluster(id) {
+		return
+	}
+	s.formerClusters = append(slices.Clip(s.formerClusters), clip(id, MaxValueLen))
+	if n := len(s.formerClusters); n > maxFormer {
+		s.formerClusters = s.formerClusters[n-maxFormer:]
+	}
+}
+
+// FormerCluster reports whether the state of the cluster with this id was restored here.
+func (s *State) FormerCluster(id string) bool { return slices.Contains(s.formerClusters, id) }
+
+// noteBackup keeps when the state was backed up last, and where.
+func (s *State) noteBackup(c *pb.Backup) Result {
+	if c.GetSavedMs() <= 0 || c.GetSavedMs() > maxTime || c.GetEveryMs() < 0 || c.GetEveryMs() > MaxDuration || len(c.GetTo()) > MaxReasonLen {
+		return refuse(Invalid, "note a backup: a number or size is out of range")
+	}
+	if c.GetSavedMs() <= s.lastBackup.GetSavedMs() {
+		return Result{Repeat: true}
+	}
+	s.lastBackup = c
+	return Result{}
+}
+
+// turnBackups changes the times of the last backup and of a restore that is on its way.
+func (s *State) turnBackups(t timeChange) {
+	if s.lastBackup.GetSavedMs() > t.to {
+		s.lastBackup = proto.CloneOf(s.lastBackup)
+		s.lastBackup.SavedMs = t.to
+	}
+	if s.upload != nil {
+		u := *s.upload
+		t.past(&u.at)
+		s.upload = &u
+	}
+}
+
+// LastBackup is the newest snapshot file that was stored as a backup; nil: none was.
+func (s *State) LastBackup() *pb.Backup { return s.lastBackup }
+
+// BeforeRestore reports whether a lease was given before the state was last restored from a
+// backup.
+func (s *State) BeforeRestore(id LeaseID) bool { return id.epoch() < s.epoch }
+
+// part takes over a staged part from a snapshot.
+func (b *builder) part(p *pb.StagedPart) error {
+	if b.s.upload == nil {
+		return misplaced("a staged part")
+	}
+	b.s.upload.bytes += len(p.GetData()) + len(p.GetPacked())
+	b.s.upload.parts = append(b.s.upload.parts, p)
+	return nil
+}

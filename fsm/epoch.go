@@ -1,0 +1,65 @@
+package fsm
+
+import "github.com/weirbuild/weir/proto/pb"
+
+// epochLevel is the feature level from which a restored cluster gives leases higher numbers
+// than workers know, and records which leases workers have started.
+const epochLevel = 7
+
+// msPerEpoch limits how fast workers can use up epochs. There are at most as many as hours
+// since 1970, so even a lying worker needs decades to use them all.
+const msPerEpoch = 3600 * 1000
+
+// bumpEpoch starts a new epoch after a restore from a backup. Later leases then have higher
+// numbers than those in the lost part of the log, or than the given one that a worker knows.
+func (s *State) bumpEpoch(c *pb.BumpEpoch) Result {
+	next := s.epoch + 1
+	if above := LeaseID(c.GetAbove()); above != 0 && s.level >= epochLevel {
+		lost, r := s.Lost(above)
+		if !lost {
+			return Result{Refusal: r, Repeat: r == nil}
+		}
+		next = above.epoch() + 1
+	}
+	s.epoch, s.lastLease = next, 0
+	return Result{}
+}
+
+// Lost reports whether a lease that a worker knows comes from a lost part of the log. It
+// refuses a number that cannot come from this cluster.
+func (s *State) Lost(id LeaseID) (bool, *Refusal) {
+	if s.given(id) {
+		return false, nil
+	}
+	if max(s.epoch, id.epoch())+1 > uint64(s.now/msPerEpoch) {
+		return false, refusal(Refused, "lease %d cannot come from this cluster: its number is too high", id)
+	}
+	return true, nil
+}
+
+func (id LeaseID) epoch() uint64 { return uint64(id >> leaseCounterBits) }
+
+// given reports whether a lease with this or a higher number exists.
+func (s *State) given(id LeaseID) bool {
+	return id <= LeaseID(s.epoch<<leaseCounterBits|s.lastLease)
+}
+
+func (s *State) nextLease() LeaseID {
+	s.lastLease++
+	return LeaseID(s.epoch<<leaseCounterBits | s.lastLease)
+}
+
+// noteBegun records the highest lease that each worker has started. If a worker returns with an
+// old copy of its state directory, it does not run that lease again.
+func (s *State) noteBegun(c *pb.NoteBegun) Result {
+	for _, id := range c.GetLeases() {
+		j, a, ok := s.Attempt(LeaseID(id))
+		if !ok || a.Outcome != nil {
+			continue
+		}
+		if w := s.changeWorker(j.Pool, a.Worker); w.Begun < a.Lease {
+			w.Begun = a.Lease
+		}
+	}
+	return Result{}
+}

@@ -1,0 +1,44 @@
+package model
+
+import (
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// staged is a snapshot file on its way. Here it never is a whole one.
+type staged struct {
+	upload, parts uint64
+	at            int64
+}
+
+func (m *Model) noteBackup(b *pb.Backup) fsm.Result {
+	if b.GetSavedMs() <= 0 || b.GetEveryMs() < 0 {
+		return refuse(fsm.Invalid)
+	}
+	if b.GetSavedMs() <= m.backup.GetSavedMs() {
+		return fsm.Result{Repeat: true}
+	}
+	m.backup = b
+	return fsm.Result{}
+}
+
+func (m *Model) stage(c *pb.StageSnapshot) fsm.Result {
+	switch {
+	case c.GetUpload() == 0:
+		m.staged = staged{}
+		return fsm.Result{}
+	case c.GetPart() == 0:
+		m.staged = staged{upload: c.GetUpload()}
+	case c.GetUpload() != m.staged.upload || c.GetPart() != m.staged.parts:
+		return refuse(fsm.Refused)
+	}
+	m.staged.parts, m.staged.at = m.staged.parts+1, m.now
+	return fsm.Result{}
+}
+
+func (m *Model) restore(c *pb.RestoreSnapshot) fsm.Result {
+	if c.GetUpload() != m.staged.upload || c.GetParts() != m.staged.parts {
+		return refuse(fsm.Refused)
+	}
+	return refuse(fsm.Invalid)
+}

@@ -1,0 +1,31 @@
+package model
+
+import "github.com/weirbuild/weir/fsm"
+
+// bumpEpoch puts later leases above one that was lost, or above all.
+func (m *Model) bumpEpoch(above uint64) fsm.Result {
+	next := m.epoch + 1
+	if above != 0 && m.level >= 7 {
+		if above <= m.epoch<<44+m.lastLease {
+			return fsm.Result{Repeat: true}
+		}
+		if max(next, above>>44+1)*3600_000 > uint64(m.now) {
+			return refuse(fsm.Refused)
+		}
+		next = above>>44 + 1
+	}
+	m.epoch, m.lastLease = next, 0
+	return fsm.Result{}
+}
+
+func (m *Model) noteBegun(leases []uint64) {
+	for _, w := range m.workers {
+		for _, j := range m.held(w) {
+			for _, id := range leases {
+				if uint64(j.Lease) == id {
+					w.Begun = max(w.Begun, j.Lease)
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,54 @@
+package fsm
+
+import (
+	"fmt"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// ownerLevel is the feature level from which a new client does not own the jobs of a removed
+// client with the same name.
+const ownerLevel = 7
+
+// Owns reports whether a job belongs to the client, and not to an earlier one with the same
+// name.
+func (c *Client) Owns(j *Job) bool { return j.Client == c.Name && j.ID >= c.FirstJob }
+
+// CacheScope returns whose caches the job's builds may use. Builds with equal scopes share
+// caches that builds can write to. Clients of one group share them; jobs of a removed client
+// share with nobody.
+func (s *State) CacheScope(j *Job) string {
+	c, ok := s.Client(j.Client)
+	switch {
+	case !ok || !c.Owns(j):
+		return "job/" + j.ID.String()
+	case c.CacheGroup != "":
+		return "group/" + c.CacheGroup
+	}
+	return fmt.Sprintf("client/%s/%d", c.Name, c.FirstJob)
+}
+
+// setCacheGroup changes a client's cache group for later attempts.
+func (s *State) setCacheGroup(c *pb.SetCacheGroup) Result {
+	old, ok := s.Client(c.GetClient())
+	if !ok {
+		return Result{Refusal: noClient(c.GetClient())}
+	}
+	if err := validateCacheGroup(c.GetGroup()); err != nil {
+		return refuse(Invalid, "set cache group of client %s: %v", old.Name, err)
+	}
+	if old.CacheGroup == c.GetGroup() {
+		return Result{Repeat: true}
+	}
+	next := *old
+	next.CacheGroup = c.GetGroup()
+	s.setClient(&next)
+	return Result{}
+}
+
+func validateCacheGroup(name string) error {
+	if name == "" {
+		return nil
+	}
+	return ValidateName("cache group", name)
+}

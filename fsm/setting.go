@@ -1,0 +1,182 @@
+package fsm
+
+import (
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// Setting describes a setting of a pool. Validation, defaults, feature levels, flags, `weir
+// pool show` and the table of limits all use it.
+type Setting struct {
+	Field   protoreflect.Name // in pb.PoolConfig; the flag's name has no suffix _ms or _bytes
+	Section string            // section of the help
+	Help    string            // help of the flag, with its value's name in backquotes
+
+	// Default applies if the configuration has 0; 0: no limit. It must never change, because
+	// old commands are replayed with it.
+	Default int64
+	// Initial is what the API stores instead of 0; 0: nothing. A new default for new pools goes
+	// here.
+	Initial int64
+	// DefaultIs describes the default if another setting or the node decides it.
+	DefaultIs string
+
+	Min, Max int64  // 0 is always allowed too
+	Level    uint32 // nodes know the setting from this feature level on; 0: all do
+}
+
+// Settings lists all settings of a pool, in the order in which people see them. It lacks only
+// the recipient for secrets, which belongs to a key.
+var Settings = []Setting{
+	{
+		Field: "max_queued", Section: "The queue", Default: 100_000, Max: MaxQueued,
+		Help: "most `jobs` that may wait",
+	},
+	{
+		Field: "max_queued_per_client", Section: "The queue", Max: MaxQueued, DefaultIs: "a quarter of --max-queued",
+		Help: "most `jobs` of one client that may wait",
+	},
+	{
+		Field: "max_running", Section: "The queue", Max: MaxQueued, Level: 4,
+		Help: "most `jobs` that run at a time",
+	},
+	{
+		Field: "max_running_per_client", Section: "The queue", Max: MaxQueued, Level: 4,
+		Help: "most `jobs` of one client that run at a time, unless the client has its own limit",
+	},
+	{
+		Field: "max_urgent_per_hour", Section: "The queue", Max: MaxQueued, Level: 3,
+		Help: "most urgent `jobs` of one client in an hour",
+	},
+	{
+		Field: "max_urgent_per_hour_total", Section: "The queue", Max: MaxQueued, Level: 5,
+		Help: "most urgent `jobs` of all clients in an hour",
+	},
+	{
+		Field: "time_limit_ms", Section: "Limits of a job", Default: 3600 * 1000, Max: MaxDuration,
+		Help: "longest `time` an attempt may run; without this setting, jobs may ask for up to 720h",
+	},
+	{
+		Field: "wait_limit_ms", Section: "Limits of a job", Max: MaxDuration, Level: 3,
+		Help: "longest `time` a job may wait for a worker",
+	},
+	{
+		Field: "log_limit_bytes", Section: "Limits of a job", Default: 256 << 20, Max: MaxLogBytes,
+		Help: "largest log `size` of a job, e.g. 1GiB; without this setting, jobs may ask for up to 16GiB",
+	},
+	{
+		Field: "lease_ttl_ms", Section: "Lost workers", Min: MinLeaseTTL, Max: MaxDuration, DefaultIs: "4s, 15s or 30s, by the nodes' --profile",
+		Help: "`time` without contact after which a worker's jobs go to others",
+	},
+	{
+		Field: "attempts", Section: "Lost workers", Default: 3, Max: MaxAttempts,
+		Help: "`number` of times to try a job whose workers are lost",
+	},
+	{
+		Field: "backoff_ms", Section: "Lost workers", Default: 1000, Max: MaxDuration,
+		Help: "`time` to wait before the second attempt; doubles for each later one",
+	},
+	{
+		Field: "max_backoff_ms", Section: "Lost workers", Default: 60_000, Max: MaxDuration,
+		Help: "longest `time` to wait between attempts",
+	},
+	{
+		Field: "keep_jobs", Section: "Finished jobs", Default: 10_000, Max: MaxKeepJobs,
+		Help: "`number` of finished jobs to keep",
+	},
+	{
+		Field: "keep_for_ms", Section: "Finished jobs", Default: 30 * 24 * 3600 * 1000, Max: MaxDuration * 10,
+		Help: "`time` to keep finished jobs",
+	},
+	{
+		Field: "cached_cost_ms", Section: "Choosing workers", Default: 10_000, Max: MaxDuration,
+		Help: "estimated `time` of a job on a worker with its cache",
+	},
+	{
+		Field: "uncached_cost_ms", Section: "Choosing workers", Default: 600_000, Max: MaxDuration,
+		Help: "estimated `time` of a job on any other worker",
+	},
+	{
+		Field: "learn", Section: "Choosing workers", Default: off, Initial: on, Max: off, Level: 2,
+		Help: "estimate job times from measured run times instead",
+	},
+	{
+		Field: "steal", Section: "Choosing workers", Default: off, Initial: on, Max: off, Level: 2,
+		Help: "let idle workers take jobs that would wait too long for the worker with their cache",
+	},
+	{
+		Field: "wide_after_ms", Section: "Choosing workers", Default: 60_000, Max: MaxDuration, Level: 4,
+		Help: "`time` a job that needs several slots waits at the head of the queue before a worker keeps slots free for it",
+	},
+}
+
+const (
+	on  = int64(pb.Switch_SWITCH_ON)
+	off = int64(pb.Switch_SWITCH_OFF)
+)
+
+var settingFields = new(pb.PoolConfig).ProtoReflect().Descriptor().Fields()
+
+// IsSwitch reports whether the setting is on or off.
+func (s *Setting) IsSwitch() bool { return settingFields.ByName(s.Field).Enum() != nil }
+
+// Of returns the setting's value in a configuration.
+func (s *Setting) Of(c *pb.PoolConfig) int64 {
+	f := settingFields.ByName(s.Field)
+	switch v := c.ProtoReflect().Get(f); f.Kind() {
+	case protoreflect.EnumKind:
+		return int64(v.Enum())
+	case protoreflect.Uint32Kind:
+		return int64(v.Uint())
+	default:
+		return v.Int()
+	}
+}
+
+// Set changes the setting's value in a configuration.
+func (s *Setting) Set(c *pb.PoolConfig, n int64) {
+	f := settingFields.ByName(s.Field)
+	v := protoreflect.ValueOfInt64(n)
+	switch f.Kind() {
+	case protoreflect.EnumKind:
+		v = protoreflect.ValueOfEnum(protoreflect.EnumNumber(n))
+	case protoreflect.Uint32Kind:
+		v = protoreflect.ValueOfUint32(uint32(n))
+	}
+	c.ProtoReflect().Set(f, v)
+}
+
+// withDefaults returns a configuration with all defaults.
+func withDefaults(c *pb.PoolConfig) *pb.PoolConfig {
+	full := configOf(c)
+	for i := range Settings {
+		if s := &Settings[i]; s.Of(full) == 0 {
+			s.Set(full, s.Default)
+		}
+	}
+	full.MaxQueuedPerClient = orDefault(full.MaxQueuedPerClient, max(full.MaxQueued/4, 1))
+	return full
+}
+
+// configOf copies the settings that this version knows.
+func configOf(c *pb.PoolConfig) *pb.PoolConfig {
+	known := &pb.PoolConfig{}
+	proto.Merge(known, c)
+	known.ProtoReflect().SetUnknown(nil)
+	return known
+}
+
+// ValidatePoolConfig checks a pool's configuration.
+func ValidatePoolConfig(c *pb.PoolConfig) error {
+	for i := range Settings {
+		s := &Settings[i]
+		if n := s.Of(c); n != 0 && (n < s.Min || n < 0 || n > s.Max) {
+			return fmt.Errorf("%s of %d is out of range: %d to %d, or 0 for the default", s.Field, n, max(s.Min, 1), s.Max)
+		}
+	}
+	return validateRecipient(c.GetRecipient())
+}

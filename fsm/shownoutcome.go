@@ -1,0 +1,52 @@
+package fsm
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// shownOutcome returns a job's outcome as people read it. Where the state itself wrote the
+// message, it is written again from the facts: all versions must store the same bytes, so the
+// stored words can never improve.
+func shownOutcome(j *Job) *pb.Outcome {
+	last := j.Last()
+	switch kind := j.Outcome.GetKind(); kind {
+	case pb.OutcomeKind_OUTCOME_TIMED_OUT:
+		if last == nil || last.Outcome.GetKind() != kind {
+			return &pb.Outcome{Kind: kind, Message: neverStarted(j)}
+		}
+	case pb.OutcomeKind_OUTCOME_LOST, pb.OutcomeKind_OUTCOME_WORKER_ERROR:
+		return &pb.Outcome{Kind: kind, Message: clip(noneLeft(j), MaxReasonLen)}
+	}
+	return j.Outcome
+}
+
+// neverStarted describes a job that reached its wait limit.
+func neverStarted(j *Job) string {
+	limit := time.Duration(j.WaitLimit) * time.Millisecond
+	if j.Last() == nil {
+		return fmt.Sprintf("did not start within its wait limit of %v", limit)
+	}
+	return fmt.Sprintf("did not start again within its wait limit of %v, after %s", limit, j.Last().End())
+}
+
+// noneLeft describes a job that used up its pool's attempts.
+func noneLeft(j *Job) string {
+	ends := make([]string, len(j.Attempts))
+	for i := range j.Attempts {
+		ends[i] = j.Attempts[i].End()
+	}
+	return "no attempts left: " + strings.Join(ends, "; ")
+}
+
+// End says how an attempt ended, in half a sentence.
+func (a *Attempt) End() string {
+	text := fmt.Sprintf("attempt %d on worker %s ended: %s", a.No, a.Worker, OutcomeName(a.Outcome.GetKind()))
+	if m := a.Outcome.GetMessage(); m != "" {
+		text += " (" + m + ")"
+	}
+	return text
+}

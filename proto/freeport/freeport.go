@@ -1,0 +1,47 @@
+// Package freeport finds ports for servers that stop and start again at the same address, in tests
+// and local clusters.
+package freeport
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"strconv"
+	"sync"
+)
+
+// The ports are below the range for outgoing connections, which could take the port of a server
+// that is down.
+const low, high = 10_000, 32_000
+
+// claimHost is an address of this machine where a listener marks a port as given, so that no other process gets it while its
+// server is down.
+const claimHost = "127.255.0.1"
+
+var (
+	mu     sync.Mutex
+	claims []net.Listener // held until the process ends
+)
+
+// Find returns an address of the host that no other caller gets until this process ends.
+func Find(host string) (string, error) {
+	var err error
+	for range 1000 {
+		port := strconv.Itoa(low + rand.IntN(high-low))
+		var claim, server net.Listener
+		if claim, err = net.Listen("tcp", net.JoinHostPort(claimHost, port)); err != nil {
+			continue
+		}
+		address := net.JoinHostPort(host, port)
+		if server, err = net.Listen("tcp", address); err != nil {
+			_ = claim.Close() // nothing has come in
+			continue
+		}
+		_ = server.Close() // nothing has come in
+		mu.Lock()
+		claims = append(claims, claim)
+		mu.Unlock()
+		return address, nil
+	}
+	return "", fmt.Errorf("find a free port: %w", err)
+}

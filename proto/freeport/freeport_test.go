@@ -1,0 +1,24 @@
+package freeport
+
+import (
+	"net"
+	"testing"
+)
+
+func TestNobodyElseGetsThePortOfAServerThatIsDown(t *testing.T) {
+	address, err := Find("127.0.0.1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, port, _ := net.SplitHostPort(address)
+	if _, err := net.Listen("tcp", net.JoinHostPort(claimHost, port)); err == nil {
+		t.Error("another process could claim it")
+	}
+	server, err := net.Listen("tcp", address)
+	if err != nil {
+		t.Fatalf("its server cannot start: %v", err)
+	}
+	if err := server.Close(); err != nil {
+		t.Error(err)
+	}
+}

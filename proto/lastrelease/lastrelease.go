@@ -1,0 +1,38 @@
+// Package lastrelease remembers which release of weir was the last to use a directory. An earlier
+// one that cannot read the files there can then name the release that it needs.
+package lastrelease
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+)
+
+const file = "last-release"
+
+// Note records that a release has opened the directory.
+func Note(dir, version string) error {
+	path := filepath.Join(dir, file)
+	if was, err := os.ReadFile(path); err == nil && string(was) == version+"\n" {
+		return nil
+	}
+	if err := os.WriteFile(path+".new", []byte(version+"\n"), 0o600); err != nil {
+		return errors.Join(err, os.Remove(path+".new"))
+	}
+	return os.Rename(path+".new", path)
+}
+
+var plausible = regexp.MustCompile(`^[0-9A-Za-z.+-]{1,64}$`)
+
+// Explain adds the name of the release to an error about files that this program cannot read.
+func Explain(dir string, err error) error {
+	version, readErr := os.ReadFile(filepath.Join(dir, file))
+	version = bytes.TrimSpace(version)
+	if err == nil || readErr != nil || !plausible.Match(version) {
+		return err
+	}
+	return fmt.Errorf("%w; the last one here was weir %s", err, version)
+}

@@ -1,0 +1,58 @@
+// Package longoutput names the output of a job that is too long for the replicated state.
+// Such an output is at the end of the attempt's log, which a majority of nodes keeps, and
+// the job's outcome has a reference to it instead.
+//
+// It promises that no other output is taken for a reference by mistake: a reference has the
+// output's digest. It reads and writes no logs.
+package longoutput
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"regexp"
+	"strconv"
+)
+
+// Limits of an output, in bytes.
+const (
+	Short = 4 << 10 // the longest that an outcome holds itself
+	Most  = 1 << 20
+)
+
+// Ref says where in an attempt's log its output is.
+type Ref struct {
+	Offset int64
+	Length int64
+	digest string
+}
+
+// New returns the reference for an output that begins at an offset.
+func New(offset int64, output string) Ref { return Ref{offset, int64(len(output)), digestOf(output)} }
+
+func digestOf(output string) string {
+	sum := sha256.Sum256([]byte(output))
+	return hex.EncodeToString(sum[:])
+}
+
+// String is what the outcome holds. People can read it too.
+func (r Ref) String() string {
+	return fmt.Sprintf("%d bytes, in the log from byte %d (sha256:%s)", r.Length, r.Offset, r.digest)
+}
+
+var form = regexp.MustCompile(`^([0-9]{4,7}) bytes, in the log from byte ([0-9]{1,18}) \(sha256:([0-9a-f]{64})\)$`)
+
+// Parse reads what String returned. Any other output is no reference.
+func Parse(output string) (r Ref, ok bool) {
+	m := form.FindStringSubmatch(output)
+	if m == nil {
+		return r, false
+	}
+	r.digest = m[3]
+	r.Length, _ = strconv.ParseInt(m[1], 10, 64) // the form allows only numbers that fit
+	r.Offset, _ = strconv.ParseInt(m[2], 10, 64)
+	return r, r.Length > Short && r.Length <= Most
+}
+
+// Is reports whether the reference is to this output.
+func (r Ref) Is(output string) bool { return digestOf(output) == r.digest }

@@ -1,0 +1,81 @@
+package spread
+
+import (
+	"context"
+	"net"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/health"
+	"google.golang.org/grpc/health/grpc_health_v1"
+)
+
+// A server that accepts no more calls on a connection than share one: the next call is
+// answered all the same.
+func TestMoreCallsThanAConnectionTakes(t *testing.T) {
+	port, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := grpc.NewServer(grpc.MaxConcurrentStreams(PerConnection))
+	grpc_health_v1.RegisterHealthServer(server, health.NewServer())
+	served := make(chan error, 1)
+	go func() { served <- server.Serve(port) }()
+	t.Cleanup(func() {
+		server.Stop()
+		if err := <-served; err != nil {
+			t.Error(err)
+		}
+	})
+	conn, err := New(func() (*grpc.ClientConn, error) {
+		return grpc.NewClient(port.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	client := grpc_health_v1.NewHealthClient(conn)
+	watching, stop := context.WithCancel(t.Context())
+	defer stop()
+	for range PerConnection {
+		s, err := client.Watch(watching, &grpc_health_v1.HealthCheckRequest{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := s.Recv(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	if _, err := client.Check(ctx, &grpc_health_v1.HealthCheckRequest{}); err != nil {
+		t.Fatalf("with %d calls open, another one: %v", PerConnection, err)
+	}
+	if n := len(conn.lanes); n != 2 {
+		t.Errorf("%d connections, want 2", n)
+	}
+	stop()
+	look := time.NewTicker(time.Millisecond)
+	defer look.Stop()
+	for conn.open() > 0 { // until gRPC has told of the last one
+		select {
+		case <-look.C:
+		case <-ctx.Done():
+			t.Fatalf("%d calls count as open after their end", conn.open())
+		}
+	}
+	if _, err := client.Check(ctx, &grpc_health_v1.HealthCheckRequest{}); err != nil || len(conn.lanes) != 2 {
+		t.Errorf("after them: %v, %d connections", err, len(conn.lanes))
+	}
+}
+
+func (c *Conn) open() (calls int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, l := range c.lanes {
+		calls += l.calls
+	}
+	return calls
+}

@@ -1,0 +1,189 @@
+package raftnode
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// catchUp tracks what a follower must have applied to be ready: everything that the leader had
+// when this node began to follow it, after a start, a pause or a partition. The node has to
+// ask, since heartbeats carry no commit index, and an append may have been delayed for as long
+// as a partition lasted.
+type catchUp struct {
+	silence time.Duration // of the leader, after which the node may have missed entries
+	wake    chan struct{} // signals that the leader has to be asked
+
+	mu    sync.Mutex
+	term  uint64    // of the leader that is followed
+	heard time.Time // its last heartbeat
+	came  int       // how often the node has begun to follow a leader
+	goal  uint64    // the entry to be applied; 0: not known yet
+}
+
+func newCatchUp(p Profile) *catchUp {
+	return &catchUp{silence: p.Heartbeat, wake: make(chan struct{}, 1)}
+}
+
+// hear records a heartbeat.
+func (c *catchUp) hear(term uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if term < c.term {
+		return
+	}
+	now := time.Now()
+	if term > c.term || now.Sub(c.heard) > c.silence {
+		c.came++
+		c.goal = 0
+		select {
+		case c.wake <- struct{}{}:
+		default:
+		}
+	}
+	c.term, c.heard = term, now
+}
+
+// times returns how often the node has begun to follow a leader.
+func (c *catchUp) times() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.came
+}
+
+// wanted returns the entry that must be applied, or why it is not known. After a long silence
+// of the leader its last answer is outdated, even if an append arrives before the next
+// heartbeat.
+func (c *catchUp) wanted() (goal uint64, why string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.goal == 0 {
+		return 0, "catching up: waiting for the leader to report its last entry"
+	}
+	if silent := time.Since(c.heard); silent > c.silence {
+		return 0, fmt.Sprintf("the leader has been silent for %v", silent.Round(10*time.Millisecond))
+	}
+	return c.goal, ""
+}
+
+// set stores the leader's answer. It returns false if the node has begun to follow a leader
+// again since it asked.
+func (c *catchUp) set(came int, last uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.came != came {
+		return false
+	}
+	c.goal = last
+	return true
+}
+
+// askCommitted asks the leader for its last entry whenever this node begins to follow one,
+// until ctx ends.
+func (n *Node) askCommitted(ctx context.Context) {
+	for {
+		select {
+		case <-n.catchUp.wake:
+		case <-ctx.Done():
+			return
+		}
+		for !n.leading() {
+			came := n.catchUp.times()
+			if last := n.lastOfLeader(ctx); last > 0 && n.catchUp.set(came, last) {
+				break
+			}
+			select {
+			case <-time.After(askEvery):
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
+
+// CatchUp returns once this node has applied everything that its leader had at the time of the
+// call: a View then shows every change that was acknowledged before. It returns ErrNotLeader if
+// no leader answers.
+func (n *Node) CatchUp(ctx context.Context) error {
+	if n.leading() {
+		return n.Verify(ctx)
+	}
+	last := n.lastOfLeader(ctx)
+	if last == 0 {
+		return fmt.Errorf("%w, and got no answer from a leader", ErrNotLeader)
+	}
+	look := time.NewTicker(10 * time.Millisecond)
+	defer look.Stop()
+	for !n.has(last) {
+		select {
+		case <-look.C:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+// lastOfLeader returns the last entry of the leader's log, or 0 if there is no answer. It does
+// not use the leader's commit index, which may lag behind after an election.
+func (n *Node) lastOfLeader(ctx context.Context) (index uint64) {
+	leader, ok := n.Leader()
+	if !ok {
+		return 0
+	}
+	err := n.call(ctx, leader.Address, func(ctx context.Context, c pb.MembershipClient) error {
+		s, err := c.Status(ctx, &pb.StatusRequest{})
+		if err == nil && s.State == "leader" {
+			index = s.LastIndex
+		}
+		return err
+	})
+	if err != nil {
+		n.log.Debug("the leader did not report its last entry", "leader", leader, "error", err)
+	}
+	return index
+}
+
+// catchingUp returns why this follower is not ready yet, or "" if it is.
+func (n *Node) catchingUp(applied uint64) string {
+	goal, why := n.catchUp.wanted()
+	if why == "" && !n.has(goal) {
+		why = fmt.Sprintf("catching up: this node must apply entries up to %d and has applied %d", goal, applied)
+	}
+	return why
+}
+
+// has reports whether the machine has applied everything up to an entry. Raft counts an entry
+// as applied once it is queued for the machine, so this looks at the machine as well.
+func (n *Node) has(index uint64) bool {
+	if n.raft.Load().AppliedIndex() < index {
+		return false
+	}
+	for ; index > n.replica.applied.Load(); index-- {
+		var l raft.Log
+		err := n.logs.GetLog(index, &l)
+		if errors.Is(err, raft.ErrLogNotFound) {
+			return true // it came with a snapshot
+		}
+		if err != nil || l.Type != raft.LogNoop && l.Type != raft.LogBarrier { // the machine does not see these
+			return false
+		}
+	}
+	return true
+}
+
+// SetHeartbeatHandler implements raft.Transport.
+func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
+	t.NetworkTransport.SetHeartbeatHandler(func(call raft.RPC) {
+		if m, ok := call.Command.(*raft.AppendEntriesRequest); ok {
+			t.catchUp.hear(m.Term)
+		}
+		handle(call)
+	})
+}

@@ -1,0 +1,114 @@
+package raftnode
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// readyWith waits until a node is ready, and then demands that it has all commands.
+func (n *testNode) readyWith(commands int) {
+	n.cluster.t.Helper()
+	eventually(n.cluster.t, n.name+" to be ready", func() error {
+		if s := n.node.Status(); !s.Ready {
+			return fmt.Errorf("%s", s.Why)
+		}
+		return nil
+	})
+	if have := len(n.applied()); have != commands {
+		n.cluster.t.Fatalf("%s says that it is ready with %d of %d commands", n.name, have, commands)
+	}
+}
+
+// Over a slow link the entries come late, and the heartbeats do not.
+func TestANodeThatWasAwayIsReadyOnceItHasWhatWasCommitted(t *testing.T) {
+	for name, away := range map[string]func(n *testNode) (back func()){
+		"restarted":   func(n *testNode) func() { n.kill(); return n.start },
+		"partitioned": func(n *testNode) func() { n.cluster.net.cut(n.addr); return func() { n.cluster.net.heal(n.addr) } },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newTestCluster(t, 3, nil)
+			c.startAll()
+			late := c.followers(c.leader())[0]
+			c.propose("a")
+			c.converge("a")
+			late.readyWith(1)
+			back := away(late)
+			for range 30 {
+				c.propose(noise(50 << 10))
+			}
+			if name == "partitioned" {
+				eventually(t, "the node to miss its leader", func() error {
+					if s := late.node.Status(); s.Ready {
+						return fmt.Errorf("ready")
+					}
+					return nil
+				})
+			}
+			c.net.slow(1 << 20)
+			back()
+			late.readyWith(31)
+		})
+	}
+}
+
+// A process that was frozen still knows its leader when it goes on.
+func TestAFrozenNodeMustAskAnewWhatIsCommitted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCatchUp(Default)
+		answered := func(want bool) {
+			t.Helper()
+			if goal, why := c.wanted(); (goal > 0) != want || (why == "") != want {
+				t.Fatalf("it knows what is committed: entry %d (%s), want %v", goal, why, want)
+			}
+			if !c.set(c.times(), 7) {
+				t.Fatal("it does not take the answer")
+			}
+		}
+		c.hear(1)
+		answered(false)
+		for range 100 { // followed without a pause
+			<-time.After(280 * time.Millisecond) // in the bubble's own time
+			c.hear(1)
+			answered(true)
+		}
+		<-time.After(Default.Heartbeat + time.Millisecond) // in the bubble's own time
+		answered(false)                                    // Raft may know its leader again, by an append
+		came := c.times()
+		c.hear(1)
+		if c.set(came, 7) {
+			t.Fatal("it takes an answer from before the pause")
+		}
+		answered(false)
+		c.hear(2) // another leader
+		answered(false)
+		c.hear(1) // the former one
+		answered(true)
+	})
+}
+
+// busy is the service of nodes that the layers above do not call ready yet.
+type busy struct{ pb.MembershipServer }
+
+func (b busy) Status(ctx context.Context, r *pb.StatusRequest) (*pb.NodeStatus, error) {
+	s, err := b.MembershipServer.Status(ctx, r)
+	if err == nil {
+		s.Ready, s.Why = false, "copying build logs"
+	}
+	return s, err
+}
+
+func TestFollowersAreReadyWhileTheirLeaderCopiesLogs(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3, nil)
+	c.serve = func(s pb.MembershipServer) pb.MembershipServer { return busy{s} }
+	c.startAll()
+	for _, n := range c.followers(c.leader()) {
+		n.readyWith(0)
+	}
+}

@@ -1,0 +1,118 @@
+package raftnode
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/raft"
+)
+
+// afterASnapshot is a cluster of three in which one node was away, has installed the
+// leader's snapshot, and is stopped again.
+func afterASnapshot(t *testing.T, tune func(*Config)) (c *testCluster, late *testNode) {
+	c = newTestCluster(t, 3, func(c *Config) { tune(c); c.TrailingLogs = 20; c.walSegment = 64 << 10 })
+	c.startAll()
+	late = c.followers(c.leader())[0]
+	for i := range 30 {
+		c.propose(fmt.Sprint("before ", i))
+	}
+	c.converge("before 29")
+	late.kill()
+	for i := range 60 {
+		c.propose(fmt.Sprint("away ", i, strings.Repeat("x", 4<<10)))
+	}
+	for _, n := range c.nodes {
+		if n != late {
+			must(t, n.node.SnapshotNow(t.Context()))
+		}
+	}
+	c.propose("after")
+	late.start()
+	c.converge("after")
+	if len(late.snapshots()) == 0 {
+		t.Fatal("it caught up without a snapshot")
+	}
+	must(t, late.shutdown())
+	return c, late
+}
+
+// change changes the log of a node that is stopped, as the disk has it.
+func (n *testNode) change(do func(store logStore, first, last uint64) error) {
+	config := n.config()
+	store, err := config.openLog()
+	must(n.cluster.t, err)
+	first, last, err := logRange(store)
+	must(n.cluster.t, err)
+	must(n.cluster.t, do(store, first, last))
+	must(n.cluster.t, store.Close())
+}
+
+func TestANodeStartsAgainAfterTheLeadersSnapshot(t *testing.T) {
+	stores(t, func(t *testing.T, tune func(*Config)) {
+		c, late := afterASnapshot(t, tune)
+		late.change(func(store logStore, first, last uint64) error {
+			for index := first; index <= last; index++ {
+				if err := store.GetLog(index, &raft.Log{}); err != nil {
+					return fmt.Errorf("entry %d of %d to %d: %w", index, first, last, err)
+				}
+			}
+			return nil
+		})
+		late.start()
+		c.propose("started again")
+		c.converge("started again")
+	})
+}
+
+// Earlier releases left the old entries in a bolt log, with a gap behind them. They may be
+// others than the cluster's.
+func TestEntriesBeforeAnInstalledSnapshotAreDeletedAtTheStart(t *testing.T) {
+	t.Parallel()
+	c, late := afterASnapshot(t, func(*Config) {})
+	late.change(func(store logStore, _, _ uint64) error {
+		return store.StoreLogs([]*raft.Log{{Index: 7, Term: 1, Data: []byte("old")}, {Index: 8, Term: 1, Data: []byte("old")}})
+	})
+	late.start()
+	if first, err := late.node.logs.FirstIndex(); err != nil || first <= 8 {
+		t.Fatalf("the log begins at entry %d, %v", first, err)
+	}
+	c.propose("started again")
+	c.converge("started again")
+}
+
+// The node was killed between the installing of a snapshot and the deleting of its log.
+func TestAKillAfterInstallingASnapshotIsRepairedAtTheStart(t *testing.T) {
+	stores(t, func(t *testing.T, tune func(*Config)) {
+		c, late := afterASnapshot(t, tune)
+		late.change(func(store logStore, first, last uint64) error {
+			if err := store.DeleteRange(first, last); err != nil {
+				return err
+			}
+			return store.StoreLogs([]*raft.Log{{Index: 7, Term: 1, Data: []byte("old")}, {Index: 8, Term: 1, Data: []byte("old")}})
+		})
+		config := late.config()
+		stable, err := config.openStable()
+		must(t, err)
+		must(t, errors.Join(stable.SetUint64(floorKey, 8), stable.Close()))
+		late.start()
+		c.propose("started again")
+		c.converge("started again")
+	})
+}
+
+func TestALogThatLacksEntriesIsRefused(t *testing.T) {
+	t.Parallel()
+	_, late := afterASnapshot(t, func(*Config) {})
+	snapshot := late.snapshots()[0].Index
+	for name, old := range map[string]uint64{"behind the snapshot": snapshot + 1, "from within the snapshot on": snapshot - 1} {
+		late.change(func(store logStore, first, last uint64) error {
+			return errors.Join(store.DeleteRange(first, last),
+				store.StoreLogs([]*raft.Log{{Index: old, Term: 1}, {Index: snapshot + 200, Term: 1}}))
+		})
+		if err := late.tryStart(); err == nil || !strings.Contains(err.Error(), "log not found") {
+			t.Fatalf("entries are missing %s, and it started, or was refused for another reason: %v", name, err)
+		}
+	}
+}

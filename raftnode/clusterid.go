@@ -1,0 +1,44 @@
+package raftnode
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/google/uuid"
+)
+
+// ClusterID is a UUID made with the cluster. Each recovery from a lost majority adds a mark to
+// it, ".N-RANDOM" with the number of recoveries. Members from before a recovery thus belong to
+// another cluster and cannot outvote the recovered one when they come back. The random part
+// keeps two members apart that were both recovered.
+type ClusterID string
+
+// Origin is the id without the mark of a recovery. Workers and clients know the cluster by it,
+// so that they need not notice a recovery.
+func (c ClusterID) Origin() string {
+	origin, _, _ := strings.Cut(string(c), ".")
+	return origin
+}
+
+// recoveries returns how often the cluster has been recovered.
+func (c ClusterID) recoveries() int {
+	_, mark, _ := strings.Cut(string(c), ".")
+	number, _, _ := strings.Cut(mark, "-")
+	n, _ := strconv.Atoi(number) // 0 without a mark
+	return n
+}
+
+func (c ClusterID) valid() bool {
+	return uuid.Validate(c.Origin()) == nil && (string(c) == c.Origin() || c.recoveries() > 0)
+}
+
+// recovered returns the cluster's id after one more recovery.
+func (c ClusterID) recovered() ClusterID {
+	return ClusterID(fmt.Sprintf("%s.%d-%s", c.Origin(), c.recoveries()+1, uuid.NewString()[:8]))
+}
+
+// replaces reports whether c is the same cluster after a recovery that old has missed.
+func (c ClusterID) replaces(old ClusterID) bool {
+	return c.Origin() == old.Origin() && c.recoveries() > old.recoveries()
+}

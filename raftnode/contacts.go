@@ -1,0 +1,80 @@
+package raftnode
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// contacts records what the other members have answered to this leader in its current term.
+type contacts struct {
+	mu    sync.Mutex
+	term  uint64
+	peers map[NodeID]contact
+	more  chan struct{} // closed by the next answer; nil: nobody waits for one
+}
+
+type contact struct {
+	at    time.Time // of the last answer
+	asked time.Time // when the latest answered request was sent
+	match uint64    // the member has the log up to here
+}
+
+// heard records an answer to a request that was sent in a term, at the time asked.
+func (c *contacts) heard(id NodeID, term uint64, asked time.Time, match uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.enter(term)
+	if term < c.term {
+		return // of an earlier term: the member's log may have changed since
+	}
+	before := c.peers[id]
+	if asked.Before(before.asked) {
+		asked = before.asked
+	}
+	c.peers[id] = contact{at: time.Now(), asked: asked, match: max(match, before.match)}
+	if c.more != nil {
+		close(c.more)
+		c.more = nil
+	}
+}
+
+// of returns the zero contact for a member that has not answered in this term.
+func (c *contacts) of(id NodeID) contact {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.peers[id]
+}
+
+// begin forgets the answers of earlier terms.
+func (c *contacts) begin(term uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.enter(term)
+}
+
+func (c *contacts) enter(term uint64) {
+	if c.peers == nil || term > c.term {
+		c.term, c.peers = term, map[NodeID]contact{}
+	}
+}
+
+// await returns once enough returns true, or with the cause if ctx ends first.
+func (c *contacts) await(ctx context.Context, enough func() bool) error {
+	for {
+		c.mu.Lock()
+		if c.more == nil {
+			c.more = make(chan struct{})
+		}
+		more := c.more
+		c.mu.Unlock()
+		if enough() {
+			return nil
+		}
+		select {
+		case <-more:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}

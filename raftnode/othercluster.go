@@ -1,0 +1,79 @@
+package raftnode
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+)
+
+// compareEvery is how often a node looks for a recovery of its cluster that it has missed.
+const compareEvery = 5 * time.Second
+
+// compareClusters asks the other nodes which cluster they belong to. It reports an error, with
+// which this node has to stop, if a join address belongs to another cluster when the node starts,
+// or if the cluster was recovered without this node, at any time.
+func (n *Node) compareClusters(ctx context.Context, foreign chan<- error) {
+	again := time.NewTicker(compareEvery)
+	defer again.Stop()
+	said := repeats{after: time.Hour}
+	for first := true; ; first = false {
+		err := n.compareOnce(ctx, first, &said)
+		if err != nil {
+			foreign <- err
+			return // and the node never leads
+		}
+		if first {
+			close(n.compared)
+		}
+		select {
+		case <-again.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// mayLead waits until the other nodes were asked. Members from before a recovery that come back
+// together could otherwise elect a leader that accepts commands for a moment.
+func (n *Node) mayLead(term context.Context) bool {
+	select {
+	case <-n.compared:
+		return true
+	case <-term.Done():
+		return false
+	}
+}
+
+func (n *Node) compareOnce(ctx context.Context, starting bool, said *repeats) error {
+	addresses := n.joinAddresses()
+	answers := make([]answer, len(addresses))
+	var asking sync.WaitGroup
+	for i, address := range addresses {
+		asking.Go(func() { answers[i] = n.hello(ctx, address) })
+	}
+	asking.Wait()
+	own := n.cluster()
+	for _, a := range answers {
+		switch {
+		case a.cluster == "" || a.cluster == own:
+		case a.cluster.replaces(own) && n.raft.Load().LastIndex() == 0: // it has waited for this
+			n.log.Info("the cluster was recovered; joining it", "cluster", a.cluster)
+			return n.adopt(a.cluster)
+		case a.cluster.replaces(own):
+			return configError("data directory %s: %w: the cluster lost its majority and was recovered without this node, whose data is from before: "+
+				"run 'weir server reset' here, then start the node, and it joins the recovered cluster (%s has cluster id %s, this node %s)",
+				n.config.DataDir, ErrWrongCluster, a.peer, a.cluster, own)
+		case own.replaces(a.cluster) && !said.news(a.peer.Name):
+		case own.replaces(a.cluster):
+			n.log.Warn("a node still runs with data from before this cluster was recovered: run 'weir server reset' there", "node", a.peer)
+		case starting && a.cluster.Origin() == own.Origin():
+			return configError("data directory %s: %w: the cluster was recovered both here and on %s: keep one of the two, and run 'weir server reset' on the other",
+				n.config.DataDir, ErrWrongCluster, a.peer)
+		case starting && slices.Contains(n.config.Join, a.address):
+			return configError("data directory %s: %w: %s belongs to cluster %s, this node to cluster %s: correct this node's --join addresses, or move its data directory away",
+				n.config.DataDir, ErrWrongCluster, a.peer, a.cluster, own)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,79 @@
+package raftnode
+
+import (
+	"bytes"
+	"errors"
+	"reflect"
+	"strings"
+	"testing"
+)
+
+// FuzzPreamble reads what a stranger may begin a connection with. What was read can be
+// written, and reads the same; what follows the preamble is left for Raft.
+func FuzzPreamble(f *testing.F) {
+	for _, p := range []preamble{
+		{For: forRaft, Cluster: "c1", ID: "n1", Name: "weir-1", To: "n2", Timings: &timings{}},
+		{For: forProbe}, {For: forClaim, Name: strings.Repeat("n", 300)},
+	} {
+		var b bytes.Buffer
+		if err := writeFrame(&b, p); err != nil {
+			f.Fatal(err)
+		}
+		f.Add(b.Bytes())
+	}
+	f.Fuzz(func(t *testing.T, sent []byte) {
+		r := bytes.NewReader(sent)
+		var p, again preamble
+		if readFrame(r, &p) != nil {
+			return
+		}
+		if size := 2 + int(sent[0])<<8 + int(sent[1]); len(sent)-r.Len() != size {
+			t.Errorf("%d bytes were read of a frame of %d", len(sent)-r.Len(), size)
+		}
+		var b bytes.Buffer
+		if err := writeFrame(&b, p); err != nil {
+			return // it became too long, and that is said
+		}
+		if err := readFrame(&b, &again); err != nil || !reflect.DeepEqual(p, again) || b.Len() > 0 {
+			t.Errorf("%+v became %+v, %v", p, again, err)
+		}
+	})
+}
+
+// FuzzReply reads what whoever answers at a node's address may say to a preamble.
+func FuzzReply(f *testing.F) {
+	for _, r := range []preambleReply{{Cluster: "c1", ID: "n2"}, {Cluster: "c2", ID: "n2"}, {ID: "n2", Refused: "this node is still starting"}, {ID: "n3"}} {
+		var b bytes.Buffer
+		if err := writeFrame(&b, r); err != nil {
+			f.Fatal(err)
+		}
+		f.Add(b.Bytes())
+	}
+	f.Fuzz(func(t *testing.T, answer []byte) {
+		p := preamble{For: forRaft, Cluster: "c1", ID: "n1", Name: "weir-1", To: "n2"}
+		reply, err := greet(&talk{answer: bytes.NewReader(answer)}, p, Peer{ID: "n2"})
+		if agreed := reply.ID == "n2" && reply.Refused == "" && (reply.Cluster == "" || reply.Cluster == "c1"); err == nil && !agreed {
+			t.Errorf("%+v was taken for a yes", reply)
+		}
+	})
+}
+
+// talk is a connection on which one side has said all it will.
+type talk struct {
+	bytes.Buffer // what is said to it
+	answer       *bytes.Reader
+}
+
+func (c *talk) Read(p []byte) (int, error) { return c.answer.Read(p) }
+
+// A refusal quotes the caller, who may have said much: it still arrives as one frame.
+func TestALongRefusalArrives(t *testing.T) {
+	var b bytes.Buffer
+	if err := writeFrame(&b, preambleReply{ID: "n2", Refused: refusal(errors.New(strings.Repeat("\x01", 60_000)))}); err != nil {
+		t.Fatal(err)
+	}
+	var r preambleReply
+	if err := readFrame(&b, &r); err != nil || b.Len() > 0 {
+		t.Errorf("%v, and %d bytes are left", err, b.Len())
+	}
+}

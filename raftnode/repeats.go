@@ -1,0 +1,80 @@
+package raftnode
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+// repeats finds log messages that were logged a short time ago: a node that tries
+// something several times a second does not log each failure.
+type repeats struct {
+	after time.Duration // log the same message again
+
+	mu     sync.Mutex
+	logged map[string]time.Time
+}
+
+// maxRepeats is how many messages are remembered.
+const maxRepeats = 256
+
+// news reports whether to log a message.
+func (r *repeats) news(message string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := time.Now()
+	if at, known := r.logged[message]; known && now.Sub(at) < r.after {
+		return false
+	}
+	if r.logged == nil || len(r.logged) >= maxRepeats {
+		r.logged = map[string]time.Time{}
+	}
+	r.logged[message] = now
+	return true
+}
+
+// withoutNumbers makes two reports equal that differ in a port or a duration only.
+func withoutNumbers(report string) string {
+	return strings.Map(func(c rune) rune {
+		if c >= '0' && c <= '9' {
+			return -1
+		}
+		return c
+	}, report)
+}
+
+// raftLogger drops repeated errors and warnings: Raft logs every attempt to reach a
+// member that is down.
+type raftLogger struct {
+	hclog.Logger
+	repeats repeats
+}
+
+func newRaftLogger(l hclog.Logger) hclog.Logger {
+	return &raftLogger{Logger: l, repeats: repeats{after: 10 * time.Second}}
+}
+
+// Error implements hclog.Logger.
+func (l *raftLogger) Error(msg string, args ...any) {
+	if l.repeats.news(subject(msg, args)) {
+		l.Logger.Error(msg, args...)
+	}
+}
+
+// Warn implements hclog.Logger.
+func (l *raftLogger) Warn(msg string, args ...any) {
+	if l.repeats.news(subject(msg, args)) {
+		l.Logger.Warn(msg, args...)
+	}
+}
+
+// subject is a message with its first value, which names the member that it is about.
+func subject(msg string, args []any) string {
+	if len(args) < 2 {
+		return msg
+	}
+	return fmt.Sprint(msg, " ", args[1])
+}

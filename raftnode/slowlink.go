@@ -1,0 +1,49 @@
+package raftnode
+
+import (
+	"net"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// maxAppend is the size after which an append ends. Raft alone sends 64 entries at once, up to
+// 16 MiB. Over a slow link they would arrive too late every time.
+const maxAppend = 1 << 20
+
+// shorten removes the entries after maxAppend. Raft looks in the request for what was sent, and
+// continues from there.
+func shorten(r *raft.AppendEntriesRequest) {
+	size := 0
+	for i, l := range r.Entries {
+		if size += len(l.Data); size >= maxAppend {
+			r.Entries = r.Entries[:i+1]
+			return
+		}
+	}
+}
+
+// slowestLink is the lowest speed, in bytes per second, at which a node can still catch up.
+const slowestLink = 64 << 10
+
+// callConn gives a call more time the more it sends. Raft gives an append of any size the same
+// time.
+type callConn struct {
+	net.Conn
+	deadline time.Time // of the call
+}
+
+// SetDeadline begins a call.
+func (c *callConn) SetDeadline(t time.Time) error {
+	c.deadline = t
+	return c.Conn.SetDeadline(t)
+}
+
+func (c *callConn) Write(p []byte) (int, error) {
+	if !c.deadline.IsZero() {
+		if err := c.SetDeadline(c.deadline.Add(time.Duration(len(p)) * time.Second / slowestLink)); err != nil {
+			return 0, err
+		}
+	}
+	return c.Conn.Write(p)
+}

@@ -1,0 +1,59 @@
+package raftnode
+
+import (
+	"crypto/rand"
+	"fmt"
+	"testing"
+)
+
+// noise is a command that no compression makes smaller.
+func noise(size int) string {
+	b := make([]byte, size)
+	_, _ = rand.Read(b)
+	return string(b)
+}
+
+// catchesUp waits until a node has so many commands.
+func (n *testNode) catchesUp(commands int) {
+	n.cluster.t.Helper()
+	eventually(n.cluster.t, n.name+" to catch up", func() error {
+		if have := len(n.applied()); have != commands {
+			return fmt.Errorf("%d of %d commands: %+v", have, commands, n.node.Status())
+		}
+		return nil
+	})
+}
+
+func TestCatchingUpOverASlowLink(t *testing.T) {
+	t.Run("log", func(t *testing.T) {
+		t.Parallel()
+		c := newTestCluster(t, 3, nil) // whose calls may last for a second
+		c.startAll()
+		late := c.followers(c.leader())[0]
+		late.kill()
+		for range 80 {
+			c.propose(noise(50 << 10))
+		}
+		c.net.slow(500 << 10)
+		late.start()
+		late.catchesUp(80)
+	})
+	t.Run("snapshot", func(t *testing.T) {
+		t.Parallel()
+		c := newTestCluster(t, 3, func(c *Config) { c.TrailingLogs = 1 })
+		c.startAll()
+		late := c.followers(c.leader())[0]
+		late.kill()
+		for range 10 {
+			c.propose(noise(50 << 10))
+		}
+		for _, n := range c.nodes {
+			if n != late {
+				must(t, n.node.SnapshotNow(t.Context()))
+			}
+		}
+		c.net.slow(200 << 10)
+		late.start()
+		late.catchesUp(10)
+	})
+}

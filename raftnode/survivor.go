@@ -1,0 +1,169 @@
+package raftnode
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// Survivor is the data of a stopped node whose cluster has lost its majority for good.
+type Survivor struct {
+	Self    Peer // the address is the one that the members know
+	Cluster ClusterID
+	Members []Member // by the newest configuration in the log
+
+	Last     uint64 // the last entry of the log
+	LastTerm uint64 // its term
+	Snapshot uint64 // the last entry in the newest readable snapshot; 0: there is none
+	// Committed is the newest entry that is known to be committed. Commands after it may never
+	// have been acknowledged.
+	Committed uint64
+
+	node *Node
+}
+
+// OpenSurvivor opens the data directory of a stopped node, and applies its snapshot and log to the
+// machine. The configuration must have DataDir and LogStore; Name and Advertise are used if the
+// node is no longer a member. The caller closes the survivor.
+func OpenSurvivor(c Config, m Machine) (*Survivor, error) {
+	c.setDefaults()
+	if !isThere(filepath.Join(c.DataDir, nodeIDFile)) {
+		return nil, configError("%s has no node's data: give the --data-dir of the node", c.DataDir)
+	}
+	s := &Survivor{node: &Node{config: c, log: c.Logger, stopping: make(chan struct{}), metrics: newMetrics(nil)}}
+	err := s.node.openStores()
+	if err == nil {
+		err = s.read(&replica{machine: m, observe: func(uint64, []any) {}, log: c.Logger, metrics: s.node.metrics})
+	}
+	if err != nil {
+		return nil, errors.Join(err, s.node.closeStores())
+	}
+	return s, nil
+}
+
+// Close releases the data directory.
+func (s *Survivor) Close() error { return s.node.Close() }
+
+func (s *Survivor) read(state *replica) (err error) {
+	n := s.node
+	if !n.hasState {
+		return configError("%s has no data of a cluster yet: there is nothing to recover", n.config.DataDir)
+	}
+	defer func() {
+		p := recover()
+		if what, ok := p.(string); ok { // an entry that this program cannot apply
+			err = errors.New(what)
+		} else if p != nil {
+			panic(p)
+		}
+	}()
+	members, err := s.restore(state)
+	if err != nil {
+		return err
+	}
+	if err := s.replay(state, &members); err != nil {
+		return err
+	}
+	s.Cluster, s.Self = n.clusterID, n.self
+	for _, m := range members.Servers {
+		p := peerOf(m)
+		s.Members = append(s.Members, Member{Peer: p, Voter: m.Suffrage == raft.Voter, Contact: -1})
+		if p.ID == s.Self.ID {
+			s.Self = p
+		}
+	}
+	return nil
+}
+
+// restore reads the newest snapshot that can be read, as Raft does at a start.
+func (s *Survivor) restore(state *replica) (members raft.Configuration, err error) {
+	metas, err := s.node.snapshots.List()
+	if err != nil {
+		return members, fmt.Errorf("list snapshots: %w", err)
+	}
+	var damaged error
+	for _, meta := range metas {
+		_, source, err := s.node.snapshots.Open(meta.ID)
+		if err == nil {
+			err = errors.Join(state.Restore(source), source.Close())
+		}
+		if err == nil {
+			s.Snapshot, s.Last, s.LastTerm, s.Committed = meta.Index, meta.Index, meta.Term, meta.Index
+			return meta.Configuration, nil
+		}
+		damaged = explainStore("read snapshot", filepath.Join(s.node.config.DataDir, snapshotDir, meta.ID), err)
+	}
+	return members, damaged
+}
+
+// replay applies the log after the snapshot.
+func (s *Survivor) replay(state *replica, members *raft.Configuration) error {
+	log, path := s.node.logs.store, s.node.config.logPath()
+	last, err := log.LastIndex()
+	if err != nil {
+		return explainStore("read log store", path, err)
+	}
+	inFlight := make([]uint64, 0, depth+1) // the newest commands
+	for index := s.Snapshot + 1; index <= last; index++ {
+		var l raft.Log
+		if err := log.GetLog(index, &l); err != nil {
+			return explainStore("read log store", path, fmt.Errorf("entry %d: %w", index, err))
+		}
+		switch l.Type {
+		case raft.LogConfiguration:
+			*members = raft.DecodeConfiguration(l.Data)
+		case raft.LogCommand:
+			state.Apply(&l)
+			if inFlight = append(inFlight, index); len(inFlight) > depth {
+				s.Committed = inFlight[0] // the leader proposes the next one only after that
+				inFlight = append(inFlight[:0], inFlight[1:]...)
+			}
+		}
+		s.Last, s.LastTerm = index, l.Term
+	}
+	return nil
+}
+
+// Recover makes this node the only member of its cluster, and gives the cluster a new id, so that no
+// other member can take part with its old data. From then on, the whole log counts as committed.
+// Recover adds the given commands to it. If Recover is interrupted, it can be repeated.
+func (s *Survivor) Recover(commands ...[]byte) (ClusterID, error) {
+	n := s.node
+	// The id comes first: with the old one, this node could lead beside the old members.
+	next := s.Cluster.recovered()
+	if err := n.dir.setClusterID(next); err != nil {
+		return "", err
+	}
+	stable := filepath.Join(n.config.DataDir, stableFile)
+	term, err := n.stable.store.GetUint64(termKey)
+	if err != nil {
+		return "", explainStore("read", stable, err)
+	}
+	term = max(term, s.LastTerm) + 1
+	if err := n.stable.store.SetUint64(termKey, term); err != nil {
+		return "", explainStore("write", stable, err)
+	}
+	alone := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(s.Self.ID), Address: s.Self.raftAddress()}}}
+	entries := []*raft.Log{{Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(alone)}}
+	if len(commands) > 0 {
+		entries = append(entries, &raft.Log{Type: raft.LogCommand, Data: encodeEntry(batchOf(commands))})
+	}
+	for i, l := range entries {
+		l.Index, l.Term, l.AppendedAt = s.Last+1+uint64(i), term, time.Now()
+	}
+	if err := n.logs.store.StoreLogs(entries); err != nil { // all or none
+		return "", explainStore("write log store", n.config.logPath(), err)
+	}
+	return next, nil
+}
+
+func batchOf(commands [][]byte) (b batch) {
+	for _, c := range commands {
+		b.commands = append(b.commands, proposal{command: c})
+		b.size += frameSize(c)
+	}
+	return b
+}

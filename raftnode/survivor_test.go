@@ -1,0 +1,90 @@
+package raftnode
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// A cluster goes on with one node of three. The others come back with their old data, and
+// although they are a majority of the old cluster, they have no say before they are reset.
+func TestRecoverALostMajority(t *testing.T) {
+	stores(t, func(t *testing.T, tune func(*Config)) {
+		c := newTestCluster(t, 3, tune)
+		c.startAll()
+		c.propose("a")
+		c.converge("a")
+		survivor, old := c.nodes[0], c.nodes[1:]
+		before := survivor.node.ClusterID()
+		for _, n := range c.nodes {
+			n.kill()
+		}
+
+		machine := &tally{}
+		s, err := OpenSurvivor(survivor.config(), machine)
+		must(t, err)
+		if !slices.Equal(machine.commands, []string{"a"}) || s.Cluster != before || len(s.Members) != 3 || s.Self.Name != survivor.name || s.Last < s.Committed || s.LastTerm == 0 {
+			t.Errorf("found %v, %+v", machine.commands, s)
+		}
+		after, err := s.Recover([]byte("recovered"))
+		must(t, errors.Join(err, s.Close()))
+		if !after.replaces(before) || after.Origin() != string(before) {
+			t.Errorf("cluster %s has become %s", before, after)
+		}
+
+		survivor.start()
+		c.propose("b")
+		c.voters(survivor.name)
+		for _, n := range old {
+			n.start()
+		}
+		for _, n := range old {
+			err := <-n.ended
+			n.ended <- err
+			_, final := errors.AsType[*ConfigError](err)
+			if !final || !errors.Is(err, ErrWrongCluster) || !strings.Contains(err.Error(), "weir server reset") {
+				t.Errorf("%s came back with its old data: %v", n.name, err)
+			}
+			if len(n.terms) > 0 {
+				t.Errorf("%s has led with its old data", n.name)
+			}
+			_ = n.shutdown() // the same error
+			_, err = Reset(n.dir, time.Now())
+			must(t, err)
+			n.start()
+		}
+		c.voters("n1", "n2", "n3")
+		c.converge("a", "recovered", "b")
+	})
+}
+
+// An empty node that waits for its cluster's leader joins the recovered cluster by itself.
+func TestAWaitingNodeJoinsTheRecoveredCluster(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3, nil)
+	c.startAll()
+	c.propose("a")
+	c.converge("a")
+	survivor, empty := c.nodes[0], c.nodes[1]
+	for _, n := range c.nodes[1:] {
+		n.wipe()
+	}
+	empty.start()
+	eventually(t, "the empty node to know its cluster", func() error {
+		if id := empty.node.ClusterID(); id != survivor.node.ClusterID() {
+			return fmt.Errorf("cluster %q", id)
+		}
+		return nil
+	})
+	survivor.kill()
+	s, err := OpenSurvivor(survivor.config(), &tally{})
+	must(t, err)
+	_, err = s.Recover()
+	must(t, errors.Join(err, s.Close()))
+	survivor.start()
+	c.voters(survivor.name, empty.name)
+	c.converge("a")
+}

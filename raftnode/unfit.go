@@ -1,0 +1,80 @@
+package raftnode
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+)
+
+// unfitFile says why the node's state cannot be trusted. A reset moves it away.
+const unfitFile = "unfit"
+
+var errUnfit = errors.New("this node's state cannot be trusted")
+
+// fitness is whether the node's state can be trusted.
+type fitness struct {
+	mu    sync.Mutex
+	why   string        // why not; empty: it can
+	ended chan struct{} // closed when that changes while the node runs
+}
+
+func (d *dataDir) readUnfit() (string, error) {
+	path := filepath.Join(d.path, unfitFile)
+	b, err := os.ReadFile(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return "", nil
+	}
+	if err != nil {
+		return "", explainDisk("read", path, err)
+	}
+	return strings.TrimSpace(string(b)), nil
+}
+
+// Distrust makes this node unfit to serve and to lead until it is reset, also after a restart. It
+// still follows the leader and votes, because its log is sound.
+func (n *Node) Distrust(why string) error {
+	n.fitness.mu.Lock()
+	defer n.fitness.mu.Unlock()
+	if n.fitness.why != "" {
+		return nil
+	}
+	n.fitness.why = why
+	close(n.fitness.ended)
+	path := filepath.Join(n.config.DataDir, unfitFile)
+	if err := writeDurably(path, []byte(why+"\n")); err != nil {
+		return explainDisk("write", path, err)
+	}
+	return nil
+}
+
+// Unfit returns why this node must not serve, or "".
+func (n *Node) Unfit() string {
+	n.fitness.mu.Lock()
+	defer n.fitness.mu.Unlock()
+	return n.fitness.why
+}
+
+// whileFit ends the leader's work when the node becomes unfit, and does not begin it on an unfit
+// node: the node then transfers leadership.
+func (n *Node) whileFit(lead func(context.Context) error) func(context.Context) error {
+	return func(term context.Context) error {
+		if n.Unfit() != "" {
+			return errUnfit
+		}
+		work, end := context.WithCancelCause(term)
+		var watch sync.WaitGroup
+		defer watch.Wait()
+		defer end(nil)
+		watch.Go(func() {
+			select {
+			case <-n.fitness.ended:
+				end(errUnfit)
+			case <-work.Done():
+			}
+		})
+		return lead(work)
+	}
+}

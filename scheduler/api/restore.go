@@ -1,0 +1,144 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/logpack"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/backup"
+)
+
+// backupLevel is the feature level from which snapshots can be restored.
+const backupLevel = 8
+
+// restoreWait is how long a node may take to read a large snapshot into its state.
+const restoreWait = 2 * time.Minute
+
+// Restore replaces the cluster's state with that of a snapshot file. The leader writes the file to
+// the log in parts. One more command then makes all nodes read it.
+func (b backups) Restore(stream grpc.ClientStreamingServer[pb.RestoreSnapshotRequest, pb.RestoreSnapshotReply]) error {
+	first, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	file, err := backup.Open(&fileStream{from: stream, rest: first.Data})
+	if err != nil {
+		return refusedFile(err)
+	}
+	defer file.Close()
+	ctx, own := stream.Context(), b.server.Store.Node().ClusterID().Origin()
+	r := restore{Server: b.server, id: 1 + rand.Uint64N(1<<62)}
+	if h := file.Header; h.ClusterId != own {
+		if !first.OtherCluster {
+			return &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf("the snapshot is of cluster %s, and this is cluster %s: use --other-cluster to restore it anyway", h.ClusterId, own)}
+		}
+		r.from = h.ClusterId
+	}
+	if h := file.Header; h.FeatureLevel > fsm.FeatureLevel {
+		return &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf("the snapshot needs feature level %d, and node %s has %d: upgrade all nodes to weir %s or later, then try again",
+			h.FeatureLevel, b.server.Name, fsm.FeatureLevel, h.Version)}
+	}
+	if err := r.run(ctx, file); err != nil {
+		return err
+	}
+	file.Header.Content = backup.Content(b.server.Store.Copy(nil))
+	return stream.SendAndClose(&pb.RestoreSnapshotReply{Snapshot: file.Header})
+}
+
+// refusedFile returns the error of a file that was read to its end or to where it is damaged.
+func refusedFile(err error) error {
+	if reasonFor(err) != "" || errors.Is(err, context.Canceled) {
+		return err
+	}
+	return &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("restore snapshot: %v", err)}
+}
+
+// restore is a restore in progress.
+type restore struct {
+	*Server
+	id    uint64
+	parts uint64
+	from  string // the snapshot's cluster, if it is another one
+}
+
+func (r *restore) run(ctx context.Context, file *backup.Reader) error {
+	err := r.stage(ctx, file)
+	if err == nil {
+		err = r.replace(ctx, file.Header)
+	}
+	if err != nil && r.parts > 0 { // the state drops the parts by itself, but only later
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
+		defer cancel()
+		_, _ = r.propose(ctx, &pb.Command{MinLevel: backupLevel, Op: &pb.Command_StageSnapshot{StageSnapshot: &pb.StageSnapshot{}}})
+	}
+	return err
+}
+
+// stage writes the state in the file to the log.
+func (r *restore) stage(ctx context.Context, file *backup.Reader) error {
+	buf := make([]byte, logpack.MaxBytes)
+	for {
+		n, err := io.ReadFull(file, buf)
+		if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
+			return refusedFile(err)
+		}
+		if n > 0 {
+			part := &pb.StageSnapshot{Upload: r.id, Part: r.parts, Packed: logpack.Pack(buf[:n])}
+			if part.Packed == nil {
+				part.Data = buf[:n]
+			}
+			if _, err := r.propose(ctx, &pb.Command{MinLevel: backupLevel, Op: &pb.Command_StageSnapshot{StageSnapshot: part}}); err != nil {
+				return err
+			}
+			r.parts++
+		}
+		if err != nil { // the end of a whole file
+			return nil
+		}
+	}
+}
+
+// replace makes the staged state the cluster's state.
+func (r *restore) replace(ctx context.Context, h *pb.SnapshotFile) error {
+	_, err := r.propose(ctx, &pb.Command{MinLevel: backupLevel, Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{
+		Upload: r.id, Parts: r.parts, Cluster: r.from,
+		Origin: fmt.Sprintf("cluster=%s index=%d saved=%s", h.ClusterId, h.Index, time.UnixMilli(h.SavedMs).UTC().Format(time.RFC3339)),
+	}}})
+	if !errors.Is(err, raftnode.ErrUnknownOutcome) {
+		return err
+	}
+	wait, cancel := context.WithTimeout(ctx, restoreWait)
+	defer cancel()
+	if r.Store.WaitFor(wait, func(st *fsm.State) bool { return !st.Staged(r.id) }) == nil {
+		return nil // a large state takes longer than other commands
+	}
+	return fmt.Errorf("restore snapshot: %w; weir audit shows whether it was restored", err)
+}
+
+// fileStream reads a file from the pieces that a client sends.
+type fileStream struct {
+	from grpc.ClientStreamingServer[pb.RestoreSnapshotRequest, pb.RestoreSnapshotReply]
+	rest []byte
+}
+
+func (f *fileStream) Read(p []byte) (int, error) {
+	for len(f.rest) == 0 {
+		piece, err := f.from.Recv()
+		if err != nil {
+			return 0, err
+		}
+		f.rest = piece.Data
+	}
+	n := copy(p, f.rest)
+	f.rest = f.rest[n:]
+	return n, nil
+}

@@ -1,0 +1,32 @@
+package api
+
+import (
+	"slices"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/seal"
+)
+
+// checkSealed checks what can be checked without opening the secrets.
+func checkSealed(s *pb.JobSpec) error {
+	sealed := s.Sealed
+	switch {
+	case sealed == nil:
+		return nil
+	case len(sealed.Box) == 0 || len(sealed.Box) > seal.MaxBox:
+		return invalid("the job's sealed secrets are %d bytes, want 1 to %d", len(sealed.Box), seal.MaxBox)
+	case len(sealed.Ids) == 0 || len(sealed.Ids) > seal.MaxSecrets:
+		return invalid("the job has %d sealed secrets, want 1 to %d", len(sealed.Ids), seal.MaxSecrets)
+	case !slices.IsSorted(sealed.Ids) || len(slices.Compact(slices.Clone(sealed.Ids))) < len(sealed.Ids):
+		return invalid("the ids of the job's sealed secrets are not sorted, or contain duplicates")
+	}
+	if err := seal.CheckKeyID(sealed.Key); err != nil {
+		return invalid("the job's sealed secrets: %v", err)
+	}
+	for _, id := range sealed.Ids {
+		if err := seal.CheckID(id); err != nil {
+			return invalid("%v", err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,195 @@
+package backup
+
+import (
+	"bufio"
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+
+	"github.com/klauspost/compress/zstd"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// A file is the magic, the length of the header in four bytes, the header, the state as a zstd
+// stream, and the SHA-256 of everything before it.
+var magic = [8]byte{'W', 'E', 'I', 'R', 'S', 'N', 'A', 'P'}
+
+// format is the version of what follows the header.
+const format = 1
+
+const (
+	maxHeader = 64 << 10
+	pieceSize = 64 << 10
+)
+
+// ErrDamaged is the error of a file that is not as it was written.
+var ErrDamaged = errors.New("the file is damaged or incomplete: use another snapshot")
+
+// Write writes a file with the header and the state, which WriteTo gives. It sets the header's
+// format.
+func Write(w io.Writer, header *pb.SnapshotFile, state io.WriterTo) error {
+	sum := sha256.New()
+	out := io.MultiWriter(w, sum)
+	header.Format = format
+	text, err := proto.Marshal(header)
+	if err != nil {
+		return fmt.Errorf("write snapshot: %w", err)
+	}
+	begin := binary.BigEndian.AppendUint32(magic[:], uint32(len(text)))
+	if _, err := out.Write(append(begin, text...)); err != nil {
+		return fmt.Errorf("write snapshot: %w", err)
+	}
+	packed, err := zstd.NewWriter(out, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
+	if err != nil {
+		return fmt.Errorf("write snapshot: %w", err)
+	}
+	_, err = state.WriteTo(packed)
+	if err = errors.Join(err, packed.Close()); err == nil {
+		_, err = w.Write(sum.Sum(nil))
+	}
+	if err != nil {
+		return fmt.Errorf("write snapshot: %w", err)
+	}
+	return nil
+}
+
+// Reader reads the state in a file, as fsm.State wrote it. Read returns io.EOF only at the end
+// of a whole file.
+type Reader struct {
+	Header *pb.SnapshotFile
+
+	file  *sealed
+	state *zstd.Decoder
+	err   error
+}
+
+// Open reads the header of a file.
+func Open(r io.Reader) (*Reader, error) {
+	file := &sealed{from: bufio.NewReaderSize(r, pieceSize), sum: sha256.New()}
+	if begin, err := file.from.Peek(len(magic)); err != nil && !errors.Is(err, io.EOF) {
+		return nil, err
+	} else if !bytes.Equal(begin, magic[:]) {
+		return nil, errors.New("this is not a snapshot file of weir")
+	}
+	h, err := readHeader(file)
+	if ended(err) {
+		err = ErrDamaged
+	}
+	if err != nil {
+		return nil, err
+	}
+	if h.Format > format {
+		if _, err := io.Copy(io.Discard, file); err != nil {
+			return nil, err // the number may be damaged
+		}
+		return nil, fmt.Errorf("the file has format %d and this program reads format %d: use weir %s or later", h.Format, format, h.Version)
+	}
+	state, err := zstd.NewReader(file, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true))
+	if err != nil {
+		return nil, fmt.Errorf("read snapshot: %w", err)
+	}
+	return &Reader{Header: h, file: file, state: state}, nil
+}
+
+func readHeader(file io.Reader) (*pb.SnapshotFile, error) {
+	var begin [len(magic) + 4]byte
+	if _, err := io.ReadFull(file, begin[:]); err != nil {
+		return nil, err
+	}
+	size := binary.BigEndian.Uint32(begin[len(magic):])
+	if size > maxHeader {
+		return nil, ErrDamaged
+	}
+	text := make([]byte, size)
+	if _, err := io.ReadFull(file, text); err != nil {
+		return nil, err
+	}
+	h := new(pb.SnapshotFile)
+	if proto.Unmarshal(text, h) != nil {
+		return nil, ErrDamaged
+	}
+	return h, nil
+}
+
+// Read implements io.Reader.
+func (r *Reader) Read(p []byte) (n int, err error) {
+	if r.err != nil {
+		return 0, r.err
+	}
+	n, err = r.state.Read(p)
+	switch {
+	case err == nil:
+		return n, nil
+	case errors.Is(err, io.EOF): // of the state; the checksum follows
+		_, err = io.Copy(io.Discard, r.file)
+	}
+	switch {
+	case r.file.err != nil: // the file could not be read, or is damaged
+		err = r.file.err
+	case err != nil:
+		err = ErrDamaged
+	default:
+		err = io.EOF
+	}
+	r.err = err
+	return n, err
+}
+
+// Close releases the reader's memory.
+func (r *Reader) Close() { r.state.Close() }
+
+// State reads the state to its end. It checks that this program understands it.
+func (r *Reader) State() (*fsm.State, error) {
+	if h := r.Header; h.FeatureLevel > fsm.FeatureLevel {
+		if _, err := io.Copy(io.Discard, r.file); err != nil {
+			return nil, err // the number may be damaged
+		}
+		return nil, fmt.Errorf("the snapshot has feature level %d and this program supports %d: use weir %s or later", h.FeatureLevel, fsm.FeatureLevel, h.Version)
+	}
+	s := fsm.New()
+	err := s.Restore(r)
+	if r.err != nil && !errors.Is(r.err, io.EOF) {
+		return nil, r.err // it says more than what the state was missing
+	}
+	return s, err
+}
+
+func ended(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) }
+
+// sealed is a file without the checksum at its end, which it compares.
+type sealed struct {
+	from *bufio.Reader
+	sum  hash.Hash
+	err  error // other than io.EOF
+}
+
+func (s *sealed) Read(p []byte) (int, error) {
+	if s.err != nil {
+		return 0, s.err
+	}
+	ahead, err := s.from.Peek(min(len(p), pieceSize-sha256.Size) + sha256.Size)
+	if n := len(ahead) - sha256.Size; n > 0 {
+		copy(p, ahead[:n])
+		s.sum.Write(ahead[:n])
+		_, _ = s.from.Discard(n) // these bytes are there
+		return n, nil
+	}
+	switch {
+	case err == nil: // p is empty
+		return 0, nil
+	case !errors.Is(err, io.EOF):
+		s.err = err
+	case !bytes.Equal(ahead, s.sum.Sum(nil)):
+		s.err = ErrDamaged
+	default:
+		return 0, io.EOF
+	}
+	return 0, s.err
+}

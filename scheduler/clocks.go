@@ -1,0 +1,192 @@
+package scheduler
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/peers"
+	"github.com/weirbuild/weir/scheduler/state"
+)
+
+const (
+	clocksEvery   = 10 * time.Second
+	clocksSoon    = 100 * time.Millisecond // until most have answered; doubled up to clocksEvery
+	clocksTimeout = 2 * time.Second
+	// firstClocks is how long a new leader waits for the others' clocks if its state has a time.
+	firstClocks = time.Second
+	// maxSkew is how far a ready node's clock may be from the others'.
+	maxSkew = time.Second
+)
+
+// clocks compares the wall clocks of the voters. The cluster's time follows most of them, and a
+// node reports when its own clock differs from them.
+type clocks struct {
+	peers *peers.Set
+	name  string
+	wall  func() time.Time // this machine's
+	time  clusterTime
+	log   hclog.Logger
+	gauge prometheus.Gauge
+
+	mu    sync.Mutex
+	late  time.Duration // how far most clocks are ahead of this machine's
+	known bool          // most have answered
+}
+
+// clusterTime is told what most voters' clocks show, and knows how far it is ahead of them.
+type clusterTime interface {
+	Agree(at, from, to time.Time)
+	Ahead() (ahead, doubt time.Duration)
+}
+
+func newClocks(p *peers.Set, name string, wall func() time.Time, cluster clusterTime, log hclog.Logger, reg prometheus.Registerer) *clocks {
+	c := &clocks{peers: p, name: name, wall: wall, time: cluster, log: log, gauge: prometheus.NewGauge(prometheus.GaugeOpts{
+		Name: "weir_clock_skew_seconds",
+		Help: "How far most voters' clocks are ahead of this node's clock.",
+	})}
+	reg.MustRegister(c.gauge, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "weir_time_ahead_seconds",
+		Help: "How far the cluster's time is ahead of most voters' clocks.",
+	}, func() float64 { ahead, _ := cluster.Ahead(); return ahead.Seconds() }))
+	return c
+}
+
+// ahead returns what is wrong with the cluster's time, or "".
+func (c *clocks) ahead() string {
+	ahead, _ := c.time.Ahead()
+	if ahead <= state.MaxAhead {
+		return ""
+	}
+	return fmt.Sprintf("the cluster's time is %v ahead of the nodes' clocks, so submits may be refused and waits end early: run 'weir raft set-time'", ahead.Round(time.Second))
+}
+
+// why returns what is wrong with this node's clock, or "".
+func (c *clocks) why() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return clockTrouble(c.late)
+}
+
+func clockTrouble(late time.Duration) string {
+	if late.Abs() <= maxSkew {
+		return ""
+	}
+	side := "behind"
+	if late < 0 {
+		side = "ahead of"
+	}
+	return fmt.Sprintf("this machine's clock is %v %s the other nodes' clocks: correct it", late.Abs().Round(10*time.Millisecond), side)
+}
+
+// skew returns how far most voters' clocks are ahead of this machine's.
+func (c *clocks) skew() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.late
+}
+
+// run compares the clocks until ctx ends.
+func (c *clocks) run(ctx context.Context) error {
+	for pause := clocksSoon; ; {
+		if c.compare(ctx, clocksTimeout) {
+			pause = clocksEvery
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return nil
+		}
+		pause = min(2*pause, clocksEvery)
+	}
+}
+
+// await returns once most voters have reported their clocks since this process began. Usually
+// that is at once; only the first leader after all nodes were down has to wait. If the state
+// has a time, await gives up after a moment.
+func (c *clocks) await(term context.Context, empty bool) {
+	begun := time.Now()
+	for !c.told() && (empty || time.Since(begun) < firstClocks) && !c.compare(term, firstClocks/2) {
+		select {
+		case <-time.After(clocksSoon / 2):
+		case <-term.Done():
+			return
+		}
+	}
+}
+
+func (c *clocks) told() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.known
+}
+
+// compare asks every voter for its clock, and reports whether most have answered.
+func (c *clocks) compare(ctx context.Context, most time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, most)
+	defer cancel()
+	at, own := time.Now(), c.wall().Round(0) // without its monotonic part
+	voters := slices.DeleteFunc(c.peers.Members(), func(m raftnode.Member) bool { return !m.Voter })
+	from, to, ok := majority(len(voters), c.ask(ctx, voters, at, own))
+	if !ok {
+		return false
+	}
+	c.time.Agree(at, from, to)
+	late := max(from.Sub(own), 0) + min(to.Sub(own), 0)
+	c.mu.Lock()
+	was := clockTrouble(c.late)
+	c.late, c.known = late, true
+	c.mu.Unlock()
+	c.gauge.Set(late.Seconds())
+	if now := clockTrouble(late); was == "" && now != "" {
+		c.log.Warn(now + "; the cluster follows theirs")
+	}
+	return true
+}
+
+// ask returns what the clocks of the voters that answer showed at the moment at, when this
+// machine's clock showed own.
+func (c *clocks) ask(ctx context.Context, voters []raftnode.Member, at, own time.Time) []time.Time {
+	told := make([]time.Time, len(voters))
+	var asked sync.WaitGroup
+	for i, m := range voters {
+		if m.Name == c.name {
+			told[i] = own
+			continue
+		}
+		asked.Go(func() {
+			conn, err := c.peers.Conn(m.Address)
+			if err != nil {
+				return // it is down, which is reported elsewhere
+			}
+			begun := time.Now()
+			reply, err := pb.NewMembershipClient(conn).Status(ctx, &pb.StatusRequest{})
+			if err != nil {
+				return
+			}
+			middle := begun.Add(time.Since(begun) / 2)
+			told[i] = time.UnixMilli(reply.NowMs).Add(-middle.Sub(at))
+		})
+	}
+	asked.Wait()
+	return slices.DeleteFunc(told, time.Time.IsZero)
+}
+
+// majority returns the latest time that most of the voters' clocks have reached, and the
+// earliest that most have not passed. Any time between them may be right. ok is false if too
+// few voters have answered.
+func majority(voters int, told []time.Time) (from, to time.Time, ok bool) {
+	most := voters/2 + 1
+	if len(told) < most {
+		return from, to, false
+	}
+	slices.SortFunc(told, time.Time.Compare)
+	return told[len(told)-most], told[most-1], true
+}

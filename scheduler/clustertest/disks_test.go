@@ -1,0 +1,19 @@
+package clustertest
+
+import "testing"
+
+// All disks are replaced, one after the other, each as soon as the last node calls itself
+// ready: every job is there, with its log.
+func TestDisksReplacedOneAfterTheOther(t *testing.T) {
+	c := Start(t, Options{})
+	ledger := workload(t, c, 60, func() {})
+	ledger.await() // no worker has a log any more
+	for _, n := range c.Nodes {
+		n.Stop()
+		n.Wipe()
+		n.Start()
+		c.Wait(n.Name+" to vote again", func() bool { return voters(c) == 3 })
+		c.awaitReady(n)
+	}
+	ledger.Verify(c.Admin)
+}

@@ -1,0 +1,134 @@
+package clustertest
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+)
+
+// submittedAt is when the cluster says that a new job was submitted.
+func (c *Cluster) submittedAt(ci *client.Client, id string) time.Time {
+	c.t.Helper()
+	made, err := ci.Submit(c.Context(), submit("p", id, "ok", "1"))
+	c.must(err)
+	job, err := ci.Jobs().GetJob(c.Context(), &pb.GetJobRequest{Id: made.Job})
+	c.must(err)
+	return time.UnixMilli(job.SubmittedMs)
+}
+
+// near is how far the cluster's time may be from the nodes' clocks on a crowded machine.
+const near = 10 * time.Second
+
+// A node whose clock is a year ahead leads: the cluster goes by the others' clocks, so that
+// it takes submits, lets jobs wait and keeps its history. The node says what is wrong.
+func TestAClockThatIsAheadDoesNotCount(t *testing.T) {
+	c := Start(t, Options{})
+	worker := c.NewPool("p", nil)
+	c.NewPool("idle", nil)
+	ci := c.Client(c.NewClient("ci"))
+	c.StartWorker(worker, "p", "w1", 1, NewBuilds())
+	ctx := c.Context()
+	old, err := ci.Submit(ctx, submit("p", "old", "ok", "1"))
+	c.must(err)
+	_, err = settled(ctx, ci, old.Job)
+	c.must(err)
+	waits := submit("idle", "waits", "ok", "1")
+	waits.Spec.WaitLimitMs = time.Hour.Milliseconds()
+	waiting, err := ci.Submit(ctx, waits)
+	c.must(err)
+
+	wrong := c.Followers()[0]
+	wrong.Stop()
+	wrong.Ahead = 365 * 24 * time.Hour
+	wrong.Start()
+	c.Transfer(c.Client(c.Admin), wrong)
+
+	if off := time.Until(c.submittedAt(ci, "new")).Abs(); off > near {
+		t.Errorf("a job was submitted %v from now", off)
+	}
+	if job, err := ci.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: waiting.Job}); err != nil || job.State != pb.JobState_JOB_STATE_QUEUED {
+		t.Errorf("the job that may wait for an hour: %v, %v", job, err)
+	}
+	if _, err := ci.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: old.Job}); err != nil {
+		t.Errorf("the finished job: %v", err)
+	}
+	status, err := c.Client(c.Admin, wrong).Members().Status(ctx, &pb.StatusRequest{})
+	c.must(err)
+	if !strings.Contains(status.Warning, "ahead of the other nodes' clocks: correct it") {
+		t.Errorf("the node warns %q", status.Warning)
+	}
+}
+
+// All nodes were down for a while: the first job after it has the right time.
+func TestTimeIsRightAfterAStopOfAllNodes(t *testing.T) {
+	c := Start(t, Options{})
+	c.NewPool("p", nil)
+	ci := c.Client(c.NewClient("ci"))
+	c.submittedAt(ci, "before")
+	const down = 2 * time.Minute
+	for _, n := range c.Nodes {
+		n.Stop()
+	}
+	for _, n := range c.Nodes {
+		n.Ahead = down
+		n.Start()
+	}
+	if off := (time.Until(c.submittedAt(ci, "after")) - down).Abs(); off > near {
+		t.Errorf("the first job after the stop was submitted %v from now", off)
+	}
+}
+
+// The clocks of all nodes were two hours ahead, and were set right: the cluster's time still
+// is ahead, and refuses submits. An operator sets it back.
+func TestSetTime(t *testing.T) {
+	const ahead = 2 * time.Hour
+	c := Start(t, Options{Ahead: ahead})
+	worker := c.NewPool("p", nil)
+	ctx, submitter := c.Context(), c.NewClient("ci")
+	ci, admin := c.Client(submitter), c.Client(c.Admin)
+	early := submit("p", "early", "ok", "1")
+	early.Key.CreatedMs += ahead.Milliseconds()
+	waiting, err := ci.Submit(ctx, early)
+	c.must(err)
+	setTime := func() error { _, err := admin.Admin().SetTime(ctx, &pb.SetTimeRequest{}); return err }
+	if err := setTime(); client.Reason(err) != reason.Refused {
+		t.Errorf("a right time is set: %v", err)
+	}
+
+	for _, n := range c.Nodes {
+		n.Stop()
+	}
+	for _, n := range c.Nodes {
+		n.Ahead = 0
+		n.Start()
+	}
+	if _, err := ci.Submit(ctx, submit("p", "new", "ok", "1")); client.Reason(err) != reason.TooOld {
+		t.Errorf("a submit while the time is ahead: %v", err)
+	}
+	status, err := admin.Members().Status(ctx, &pb.StatusRequest{})
+	c.must(err)
+	if !strings.Contains(status.Warning, "run 'weir raft set-time'") {
+		t.Errorf("the node warns %q", status.Warning)
+	}
+	c.must(setTime())
+	if off := time.Until(c.submittedAt(ci, "new")).Abs(); off > near {
+		t.Errorf("a job was submitted %v from now", off)
+	}
+	c.StartWorker(worker, "p", "w1", 1, NewBuilds())
+	job, err := settled(ctx, ci, waiting.Job)
+	c.must(err)
+	if off := time.Until(time.UnixMilli(job.SubmittedMs)).Abs(); off > near || job.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		t.Errorf("the job of before was submitted %v from now: %v", off, job.Outcome)
+	}
+	changes, err := admin.Admin().ListChanges(ctx, &pb.ListChangesRequest{})
+	c.must(err)
+	if !slices.ContainsFunc(changes.Changes, func(c *pb.Change) bool { return c.Action == "cluster.set-time" }) {
+		t.Errorf("the audit has %v", changes.Changes)
+	}
+	c.CheckStates()
+}

@@ -1,0 +1,45 @@
+package scheduler
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// self is the node, as its own API asks it.
+type self struct{ *Server }
+
+// Describe adds to a node's status what the Raft node does not know, and warnings about anything
+// that needs attention soon.
+func (s self) Describe(st *pb.NodeStatus) {
+	st.FeatureLevel, st.NowMs = s.level(), s.wall().UnixMilli()
+	var last *pb.Backup
+	s.store.View(func(state *fsm.State) { st.AgreedLevel, last = state.FeatureLevel(), state.LastBackup() })
+	st.LastBackupMs = last.GetSavedMs()
+	st.CertificateExpiresMs = s.expiry.end().UnixMilli()
+	u := s.space.get()
+	st.DiskFreeBytes, st.DiskBytes = u.free, u.size
+	st.ClockSkewMs = s.clocks.skew().Milliseconds()
+	st.StateHashes = stateHashes(s.store)
+	ends, _ := s.expiry.warning(time.Now())
+	all := []string{st.Warning, ends, s.space.warning(), s.logs.Trouble(), s.clocks.why(), s.clocks.ahead(), s.same.why(), s.logs.Away()}
+	if st.State == "leader" { // one node is enough to say it
+		all = append(all, noBackup(last, s.store.Now()))
+	}
+	st.Warning = strings.Join(slices.DeleteFunc(all, func(w string) bool { return w == "" }), "; ")
+}
+
+// noBackup returns a warning if the newest backup is older than three intervals of the agent
+// that stored it.
+func noBackup(last *pb.Backup, now int64) string {
+	age := now - last.GetSavedMs()
+	if last.GetEveryMs() <= 0 || age <= 3*last.GetEveryMs() {
+		return ""
+	}
+	words := func(ms int64) string { return inWords(time.Duration(ms) * time.Millisecond) }
+	return fmt.Sprintf("the last backup is %s old, but 'weir snapshot agent' was set to store one every %s: look at its log, or start it again", words(age), words(last.GetEveryMs()))
+}

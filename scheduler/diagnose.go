@@ -1,0 +1,76 @@
+package scheduler
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"runtime/pprof"
+	"time"
+
+	"github.com/prometheus/common/expfmt"
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const (
+	diagnosticLimit = 8 << 20 // bytes of one file; its beginning is kept
+	diagnosticChunk = 256 << 10
+)
+
+// ReadLog sends recent lines of the node's own log, and new ones if the caller follows.
+func (s self) ReadLog(ctx context.Context, level string, follow bool, send func(*pb.NodeLog) error) error {
+	return s.recent.Read(ctx, level, follow, send)
+}
+
+// Diagnose sends what a support request needs of this node. No file contains a secret: the
+// configuration names the files with keys, and never their content.
+func (s self) Diagnose(ctx context.Context, send func(*pb.DiagnosticData) error) error {
+	for _, f := range []struct {
+		name  string
+		write func(context.Context, io.Writer) error
+	}{
+		{"configuration.yaml", s.writeConfiguration}, {"log.txt", s.writeLog}, {"metrics.txt", s.writeMetrics},
+		{"goroutines.txt", func(_ context.Context, w io.Writer) error { return pprof.Lookup("goroutine").WriteTo(w, 1) }},
+	} {
+		var b bytes.Buffer
+		if err := f.write(ctx, &b); err != nil {
+			fmt.Fprintf(&b, "\nincomplete: %v\n", err)
+		}
+		b.Truncate(min(b.Len(), diagnosticLimit))
+		for b.Len() > 0 {
+			if err := send(&pb.DiagnosticData{File: f.name, Data: b.Next(diagnosticChunk)}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// writeConfiguration writes all settings as a configuration file has them.
+func (s self) writeConfiguration(_ context.Context, w io.Writer) error {
+	cfg, flags := s.cfg, pflag.NewFlagSet("", pflag.ContinueOnError)
+	cfg.AddFlags(flags)
+	flags.VisitAll(func(f *pflag.Flag) { fmt.Fprintf(w, "%s: %s\n", f.Name, f.Value) })
+	return nil
+}
+
+func (s self) writeLog(ctx context.Context, w io.Writer) error {
+	return s.recent.Read(ctx, "", false, func(l *pb.NodeLog) error {
+		for _, line := range l.Lines {
+			fmt.Fprintf(w, "%s %-5s %s\n", time.UnixMilli(line.AtMs).UTC().Format("2006-01-02T15:04:05.000Z"), line.Level, line.Text)
+		}
+		return nil
+	})
+}
+
+func (s self) writeMetrics(_ context.Context, w io.Writer) error {
+	families, err := s.registry.Gather()
+	for _, f := range families {
+		if _, err := expfmt.MetricFamilyToText(w, f); err != nil {
+			return err
+		}
+	}
+	return err
+}

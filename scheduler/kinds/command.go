@@ -1,0 +1,118 @@
+package kinds
+
+import (
+	"errors"
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// command jobs run a command on the worker's machine.
+var command = Kind{
+	Name:    "command",
+	Limited: true,
+	Flags: func(*pflag.FlagSet) func(*Submission) error {
+		return func(s *Submission) error {
+			s.Spec.Kind = &pb.JobSpec_Command{Command: s.Command}
+			return nil
+		}
+	},
+	Command: (*pb.JobSpec).GetCommand,
+	Check:   func(s *pb.JobSpec) error { return checkCommand(s.GetCommand()) },
+	Show:    func(*pb.JobSpec) []Row { return nil },
+}
+
+// Limits of commands.
+const (
+	MaxArgs     = 1024
+	MaxArgBytes = 128 << 10 // all arguments together
+	MaxEnv      = 256
+	MaxEnvBytes = 64 << 10 // all names and values together
+	MaxDir      = 1024
+)
+
+func checkCommand(c *pb.CommandJob) error {
+	argv := c.GetArgv()
+	if len(argv) == 0 || argv[0] == "" {
+		return errors.New("the job has no command: give one after --")
+	}
+	if len(argv) > MaxArgs {
+		return fmt.Errorf("the command has %d arguments, at most %d are allowed", len(argv), MaxArgs)
+	}
+	size := 0
+	for i, a := range argv {
+		if strings.ContainsRune(a, 0) {
+			return fmt.Errorf("argument %d of the command contains a zero byte", i)
+		}
+		size += len(a) + 1
+	}
+	if size > MaxArgBytes {
+		return fmt.Errorf("the command's arguments are %d bytes, at most %d are allowed: put long ones in a file of the repository", size, MaxArgBytes)
+	}
+	if err := checkEnv(c.GetEnv()); err != nil {
+		return err
+	}
+	return checkDir(c.GetDir())
+}
+
+var envName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,127}$`)
+
+// reservedEnv is the prefix of names that only the worker sets.
+const reservedEnv = "WEIR_"
+
+func checkEnv(env []*pb.EnvVar) error {
+	for _, e := range env {
+		if strings.HasPrefix(e.GetName(), reservedEnv) {
+			return fmt.Errorf("environment variable %s: names that begin with %s are reserved for the worker", Quote(e.Name), reservedEnv)
+		}
+	}
+	return checkVariables("environment variable", env)
+}
+
+// checkVariables checks a list of names and values; what says which in errors.
+func checkVariables(what string, list []*pb.EnvVar) error {
+	if len(list) > MaxEnv {
+		return fmt.Errorf("the job has %d %ss, at most %d are allowed", len(list), what, MaxEnv)
+	}
+	size := 0
+	seen := make(map[string]bool, len(list))
+	for _, e := range list {
+		switch {
+		case !envName.MatchString(e.GetName()):
+			return fmt.Errorf("%s %s: a name is 1 to 128 letters, digits and '_', and does not begin with a digit", what, Quote(e.GetName()))
+		case seen[e.Name]:
+			return fmt.Errorf("%s %s is set twice", what, e.Name)
+		case strings.ContainsRune(e.Value, 0):
+			return fmt.Errorf("the value of %s %s contains a zero byte", what, e.Name)
+		}
+		seen[e.Name] = true
+		size += len(e.Name) + len(e.Value) + 2
+	}
+	if size > MaxEnvBytes {
+		return fmt.Errorf("the job's %ss are %d bytes, at most %d are allowed", what, size, MaxEnvBytes)
+	}
+	return nil
+}
+
+func checkDir(dir string) error {
+	switch {
+	case dir == "":
+		return nil
+	case len(dir) > MaxDir:
+		return fmt.Errorf("the working directory's name is %d bytes, at most %d are allowed", len(dir), MaxDir)
+	case leaves(dir):
+		return fmt.Errorf("working directory %s: give it relative to the checkout, without '..'", Quote(dir))
+	}
+	return nil
+}
+
+// leaves reports whether a path may lead out of the directory that it starts in.
+func leaves(name string) bool {
+	return path.IsAbs(name) || strings.ContainsRune(name, 0) || slices.Contains(strings.Split(name, "/"), "..")
+}

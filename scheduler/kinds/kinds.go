@@ -1,0 +1,126 @@
+// Package kinds is the table of the kinds of job, as clients and the cluster see them: how the
+// command line makes such a job, what the cluster accepts, and what people are shown of it.
+//
+// Each kind has a file with its entry. What runs the jobs is in the workers' own table, see
+// workerd/engines. The package refuses to know pools and queues: to those, all jobs are alike.
+package kinds
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/proto/bytesize"
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// All are the kinds of job, in the order in which help and errors name them.
+var All = []*Kind{&command, &sandbox, &obuilder, &docker, &custom}
+
+// Kind is a kind of job.
+type Kind struct {
+	Name string // of the field of pb.JobSpec that holds its description
+
+	// The command line.
+
+	ChosenBy []string // flags that choose this kind; none: a command alone does
+	Section  string   // heading of its flags in the help; empty: they stand with those of other kinds
+	// Flags adds the kind's flags. It returns what fills in a job's description from them.
+	Flags     func(*pflag.FlagSet) func(*Submission) error
+	NoCommand string // why the kind takes no command, --env and --dir, if users may expect that it does
+	Limited   bool   // it takes --cpu, --memory and --pids
+
+	// Its description.
+
+	// Command returns the command that a job runs; nil: such jobs run none.
+	Command func(*pb.JobSpec) *pb.CommandJob
+	// Check refuses a job that no worker could run.
+	Check func(*pb.JobSpec) error
+	// Show lists the rest of what people see. It leaves out the values of variables: they may
+	// be tokens, and the text ends up in terminals and CI logs.
+	Show func(*pb.JobSpec) []Row
+}
+
+// Row is one thing that people see of a job.
+type Row struct {
+	Title, Text string
+	Whole       bool // on more lines if need be; otherwise only the beginning is shown
+}
+
+// Of returns a job's kind; nil: this program does not know it.
+func Of(s *pb.JobSpec) *Kind {
+	name, _, _ := strings.Cut(jobkind.Of(s), ":") // custom jobs have kinds of their own
+	for _, k := range All {
+		if k.Name == name {
+			return k
+		}
+	}
+	return nil
+}
+
+// Check refuses a job that no worker could run.
+func Check(s *pb.JobSpec) error {
+	if err := checkLimits(s.Limits); err != nil {
+		return err
+	}
+	k := Of(s)
+	if k == nil {
+		return errors.New("the job is of a kind that this cluster does not know: upgrade the nodes, or use a command or an OBuilder job")
+	}
+	return k.Check(s)
+}
+
+// Limits of a job's limits.
+const (
+	minCPUMillis = 10       // the kernel's minimum
+	maxCPUMillis = 10 << 20 // some ten thousand processors
+	minMemory    = 6 << 20  // no container starts with less
+	maxMemory    = 1 << 50
+	minPIDs      = 20      // likewise
+	maxPIDs      = 4 << 20 // the kernel's maximum
+)
+
+func checkLimits(l *pb.Limits) error {
+	for _, c := range []struct {
+		n, least, most int64
+		what           string
+		text           func(int64) string
+	}{
+		{l.GetCpuMillis(), minCPUMillis, maxCPUMillis, "processors", func(n int64) string { return fmt.Sprint(float64(n) / 1000) }},
+		{l.GetMemoryBytes(), minMemory, maxMemory, "of memory", func(n int64) string { return bytesize.Size(n).String() }},
+		{l.GetPids(), minPIDs, maxPIDs, "processes", func(n int64) string { return fmt.Sprint(n) }},
+	} {
+		if c.n != 0 && (c.n < c.least || c.n > c.most) {
+			return fmt.Errorf("the job's limit is %s %s, want %s to %s", c.text(c.n), c.what, c.text(c.least), c.text(c.most))
+		}
+	}
+	return nil
+}
+
+func checkText(what, text string) error {
+	switch {
+	case strings.TrimSpace(text) == "":
+		return fmt.Errorf("the job's %s is empty", what)
+	case strings.ContainsRune(text, 0):
+		return fmt.Errorf("the job's %s contains a zero byte", what)
+	}
+	return nil
+}
+
+// Quote shortens and quotes a caller's text for a message.
+func Quote(text string) string {
+	const most = 64
+	if len(text) > most {
+		text = strings.ToValidUTF8(text[:most], "") + "..."
+	}
+	return fmt.Sprintf("%q", text)
+}
+
+// firstLine is how a file is shown.
+func firstLine(text string) string {
+	first, _, _ := strings.Cut(text, "\n")
+	return first
+}

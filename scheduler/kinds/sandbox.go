@@ -1,0 +1,67 @@
+package kinds
+
+import (
+	"fmt"
+	"regexp"
+
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// sandbox jobs run a command in a container from a base image.
+var sandbox = Kind{
+	Name:     "sandbox",
+	ChosenBy: []string{"image"},
+	Limited:  true,
+	Flags: func(f *pflag.FlagSet) func(*Submission) error {
+		image := f.String("image", "", "run the command in a container from this base `image`, with the checkout mounted")
+		network := f.String("network", noNetwork, "with --image: the container's `network`, none or host")
+		return func(s *Submission) error {
+			s.Spec.Kind = &pb.JobSpec_Sandbox{Sandbox: &pb.SandboxJob{Command: s.Command, Image: *image, Network: *network}}
+			return nil
+		}
+	},
+	Command: func(s *pb.JobSpec) *pb.CommandJob { return s.GetSandbox().GetCommand() },
+	Check:   func(s *pb.JobSpec) error { return checkSandbox(s.GetSandbox()) },
+	Show: func(s *pb.JobSpec) []Row {
+		rows := []Row{{Title: "image", Text: s.GetSandbox().GetImage()}}
+		if n := s.GetSandbox().GetNetwork(); n != "" {
+			rows = append(rows, Row{Title: "network", Text: n})
+		}
+		return rows
+	},
+}
+
+const (
+	hostNetwork  = "host"
+	noNetwork    = "none"
+	maxReference = 512 // bytes of an image's name
+)
+
+func checkSandbox(b *pb.SandboxJob) error {
+	if err := checkReference("base image", b.GetImage()); err != nil {
+		return err
+	}
+	switch n := b.GetNetwork(); n {
+	case "", noNetwork, hostNetwork:
+	default:
+		return fmt.Errorf("network %s is unknown: use %s or %s", Quote(n), noNetwork, hostNetwork)
+	}
+	return checkCommand(b.GetCommand())
+}
+
+// reference matches the characters of an image's name. Registries check the rest.
+var reference = regexp.MustCompile(`^[A-Za-z0-9\[][A-Za-z0-9._:/@\[\]-]*$`)
+
+func checkReference(what, name string) error {
+	switch {
+	case name == "":
+		return fmt.Errorf("the job names no %s", what)
+	case len(name) > maxReference:
+		return fmt.Errorf("the name of the %s is %d bytes, at most %d are allowed", what, len(name), maxReference)
+	case !reference.MatchString(name):
+		return fmt.Errorf("%s %s: want a reference, such as registry.example.org/name:tag", what, Quote(name))
+	}
+	return nil
+}

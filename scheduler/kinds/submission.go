@@ -1,0 +1,222 @@
+package kinds
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/proto/bytesize"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// Submission is a job on its way from the command line to its description.
+type Submission struct {
+	Spec    *pb.JobSpec    // to fill in
+	Command *pb.CommandJob // for kinds that run one
+	Stdin   io.Reader
+	Secrets []string // ids of the secrets that the job uses; nil: any
+}
+
+// Options are the flags of all kinds.
+type Options struct {
+	own      map[*Kind]*pflag.FlagSet
+	describe map[*Kind]func(*Submission) error
+
+	command *pflag.FlagSet // for kinds that run a command
+	env     *[]string
+	dir     *string
+
+	limits *pflag.FlagSet // for kinds whose processes can be limited
+	cpus   *float64
+	memory bytesize.Size
+	pids   *int64
+}
+
+// AddFlags adds the flags of all kinds.
+func AddFlags(f *pflag.FlagSet) *Options {
+	o := &Options{own: map[*Kind]*pflag.FlagSet{}, describe: map[*Kind]func(*Submission) error{}, command: newFlags(), limits: newFlags()}
+	o.env = o.command.StringArray("env", nil, "variable for the command, as `NAME=VALUE`; not for secrets: everyone who sees the job can read it")
+	o.dir = o.command.String("dir", "", "`directory` of the checkout to run the command in")
+	o.cpus = o.limits.Float64("cpu", 0, "`processors` that the command, or each step of an OBuilder spec, may use (default: the worker's limit)")
+	o.limits.Var(&o.memory, "memory", "memory `size` that the command or step may use, e.g. 2GiB (default: the worker's limit)")
+	o.pids = o.limits.Int64("pids", 0, "`number` of processes and threads that the command or step may have at a time (default: the worker's limit)")
+	f.AddFlagSet(o.command)
+	f.AddFlagSet(o.limits)
+	for _, k := range All {
+		o.own[k] = newFlags()
+		o.describe[k] = k.Flags(o.own[k])
+		f.AddFlagSet(o.own[k])
+	}
+	return o
+}
+
+func newFlags() *pflag.FlagSet {
+	f := pflag.NewFlagSet("", pflag.ContinueOnError)
+	f.SortFlags = false
+	return f
+}
+
+// Sections groups the flags of all kinds for the help: those without a heading of their own,
+// and pairs of a heading and the flags below it.
+func (o *Options) Sections() (common string, titlesAndFlags []string) {
+	common = "dir env"
+	for _, k := range All {
+		switch names := strings.Join(namesIn(o.own[k]), " "); {
+		case k.Section != "":
+			titlesAndFlags = append(titlesAndFlags, k.Section, names)
+		case names != "":
+			common += " " + names
+		}
+	}
+	return common, titlesAndFlags
+}
+
+// Describe fills in the description of the job that the flags and the command ask for. Every
+// error is the caller's, except a *[ReadError].
+func (o *Options) Describe(s *Submission, argv []string) error {
+	k, err := o.choose(argv)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(namesIn(o.limits), o.limits.Changed) {
+		s.Spec.Limits = &pb.Limits{CpuMillis: int64(*o.cpus * 1000), MemoryBytes: int64(o.memory), Pids: *o.pids}
+	}
+	if k.Command != nil {
+		env, err := variables("--env", *o.env)
+		if err != nil {
+			return err
+		}
+		s.Command = &pb.CommandJob{Argv: argv, Dir: *o.dir, Env: env}
+	}
+	return o.describe[k](s)
+}
+
+// choose returns the kind that the flags and the command ask for, and refuses flags of others.
+func (o *Options) choose(argv []string) (*Kind, error) {
+	var chosen *Kind
+	by := "a command"
+	for _, k := range All {
+		for _, flag := range k.ChosenBy {
+			switch {
+			case !o.own[k].Changed(flag):
+			case chosen != nil:
+				return nil, fmt.Errorf("%s and --%s choose two kinds of job: give only one", by, flag)
+			default:
+				chosen, by = k, "--"+flag
+			}
+		}
+	}
+	switch {
+	case chosen == nil && len(argv) == 0:
+		return nil, fmt.Errorf("nothing to build: give a command after --, or one of %s", withoutCommand())
+	case chosen == nil:
+		chosen = &command
+	case chosen.Command != nil && len(argv) == 0:
+		return nil, fmt.Errorf("%s needs a command to run in it: give one after --", by)
+	case chosen.NoCommand != "" && (len(argv) > 0 || slices.ContainsFunc(namesIn(o.command), o.command.Changed)):
+		return nil, fmt.Errorf("%s: %s: leave out the command, --env and --dir", by, chosen.NoCommand)
+	case chosen.Command == nil && len(argv) > 0:
+		return nil, fmt.Errorf("%s takes no command: leave out %q", by, argv[0])
+	}
+	return chosen, o.refuseOthers(chosen, by)
+}
+
+// withoutCommand lists the flags that choose a job without a command.
+func withoutCommand() string {
+	var flags []string
+	for _, k := range All {
+		for _, flag := range k.ChosenBy {
+			if k.Command == nil {
+				flags = append(flags, "--"+flag)
+			}
+		}
+	}
+	last := len(flags) - 1
+	return strings.Join(flags[:last], ", ") + " and " + flags[last]
+}
+
+// refuseOthers refuses flags that have no effect with the chosen kind.
+func (o *Options) refuseOthers(chosen *Kind, by string) error {
+	own := o.takes(chosen)
+	for _, k := range All {
+		of := "a command"
+		if len(k.ChosenBy) > 0 {
+			of = "--" + k.ChosenBy[0]
+		}
+		for _, f := range o.takes(k) {
+			if f.Changed && !slices.Contains(own, f) {
+				return fmt.Errorf("--%s has no effect with %s: it is for %s", f.Name, by, of)
+			}
+		}
+	}
+	return nil
+}
+
+// takes lists the flags that have an effect with a kind.
+func (o *Options) takes(k *Kind) (flags []*pflag.Flag) {
+	add := func(f *pflag.Flag) { flags = append(flags, f) }
+	if k.Command != nil {
+		o.command.VisitAll(add)
+	}
+	o.own[k].VisitAll(add)
+	if k.Limited {
+		o.limits.VisitAll(add)
+	}
+	return flags
+}
+
+func namesIn(f *pflag.FlagSet) (names []string) {
+	f.VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
+	return names
+}
+
+// variables reads NAME=VALUE pairs. Its errors leave out the values, which may be secret.
+func variables(flag string, pairs []string) (list []*pb.EnvVar, err error) {
+	for _, text := range pairs {
+		name, value, ok := strings.Cut(text, "=")
+		if !ok {
+			return nil, fmt.Errorf("%s %q: want NAME=VALUE", flag, name)
+		}
+		list = append(list, &pb.EnvVar{Name: name, Value: value})
+	}
+	return list, nil
+}
+
+// maxInput is above what a job's description may hold.
+const maxInput = 1 << 20
+
+// ReadError means that a file was opened and could not be read.
+type ReadError struct{ error }
+
+func (e *ReadError) Unwrap() error { return e.error }
+
+// read reads the file that a flag names; - is standard input. An empty name reads nothing.
+func (s *Submission) read(flag, file string) ([]byte, error) {
+	if file == "" {
+		return nil, nil
+	}
+	in, err := open(file, s.Stdin)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", flag, err)
+	}
+	defer in.Close()
+	text, err := io.ReadAll(io.LimitReader(in, maxInput+1))
+	if err != nil {
+		return nil, &ReadError{fmt.Errorf("%s: read %s: %w", flag, file, err)}
+	}
+	if len(text) > maxInput {
+		return nil, fmt.Errorf("%s: %s is larger than %v, the most that a job can carry: put it in the repository", flag, file, bytesize.Size(maxInput))
+	}
+	return text, nil
+}
+
+func open(file string, stdin io.Reader) (io.ReadCloser, error) {
+	if file == "-" {
+		return io.NopCloser(stdin), nil
+	}
+	return os.Open(file)
+}

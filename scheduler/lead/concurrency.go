@@ -1,0 +1,96 @@
+package lead
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const (
+	// concurrencyLevel is the feature level from which jobs can have a concurrency key.
+	concurrencyLevel = 4
+	// killGrace is how long a worker may take to kill a build once it must.
+	killGrace = 5 * time.Second
+	// shownHolders is how many jobs with a key are named.
+	shownHolders = 5
+)
+
+// A worker kills a job with a concurrency key if no heartbeat was acknowledged for its
+// renewal timeout, counted from when the heartbeat was sent. This leader may have
+// acknowledged one until the lease was over; an old leader that did not know that it was
+// deposed, until this one led. So the key is freed a renewal timeout and a grace after both.
+// Only the leader's own monotonic clock counts; a new leader starts counting again.
+
+// renewalTimeout is the renewal timeout of new leases with a concurrency key.
+func (p *pool) renewalTimeout() int64 { return max(p.roster.ttl.Milliseconds(), fsm.MinLeaseTTL) }
+
+// holdOn records a finished attempt that still holds its key. The lock is held.
+func (t *term) holdOn(a *fsm.Attempt) {
+	if !a.Held {
+		return
+	}
+	wait := killGrace
+	if a.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_RESTARTED {
+		wait += time.Duration(a.RenewalTimeout) * time.Millisecond
+	}
+	t.held[a.Lease] = t.elapsed() + wait
+}
+
+// holdAll records all of them at the beginning of a term.
+func (t *term) holdAll(s *fsm.State) {
+	clear(t.held)
+	for _, a := range s.Holds() {
+		t.holdOn(a)
+	}
+}
+
+// freeKeys frees the keys that are due. The lock is held.
+func (t *term) freeKeys(now time.Duration) {
+	for lease, at := range t.held {
+		if now < at {
+			continue
+		}
+		t.held[lease] = now + again // if this fails
+		t.propose("free concurrency key", &pb.Command{MinLevel: concurrencyLevel, Op: &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: uint64(lease)}}})
+	}
+}
+
+// keyHolders names the jobs that hold a waiting job's concurrency key. The lock is held.
+func (t *term) keyHolders(j *fsm.Job) (lines []string) {
+	if j.Concurrency == "" {
+		return nil
+	}
+	t.store.View(func(s *fsm.State) {
+		m, ok := s.ConcurrencyLimit(j.Pool, j.Concurrency)
+		if !ok {
+			return
+		}
+		running := min(m.Running, shownHolders)
+		for o := range s.Leases(j.Pool) {
+			if len(lines) == running {
+				break
+			}
+			if o.Concurrency == j.Concurrency {
+				lines = append(lines, fmt.Sprintf("job %d holds the key: it runs on worker %s", o.ID, o.Worker()))
+			}
+		}
+		all := min(running+m.Held, shownHolders)
+		for o, a := range s.Holds() {
+			if len(lines) == all {
+				break
+			}
+			if o.Pool == j.Pool && o.Concurrency == j.Concurrency {
+				lines = append(lines, t.explainHold(o, a))
+			}
+		}
+	})
+	return lines
+}
+
+func (t *term) explainHold(j *fsm.Job, a *fsm.Attempt) string {
+	left := max(t.held[a.Lease]-t.elapsed(), 0).Round(100 * time.Millisecond)
+	return fmt.Sprintf("job %d holds the key for another %v: attempt %d on worker %s ended as %s, and its build may still run there",
+		j.ID, left, a.No, a.Worker, fsm.OutcomeName(a.Outcome.GetKind()))
+}

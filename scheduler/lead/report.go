@@ -1,0 +1,76 @@
+package lead
+
+import (
+	"context"
+	"sync"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// reportLevel is the feature level from which the cluster's events contain what only the leader
+// sees.
+const reportLevel = 4
+
+// maxReports limits how many events wait. More are dropped.
+const maxReports = 1 << 16
+
+// reporter writes what only the leader sees to the Raft log, in order and many at a time.
+type reporter struct {
+	wake chan struct{}
+
+	mu      sync.Mutex
+	waiting []*pb.Happening
+}
+
+func newReporter() reporter { return reporter{wake: make(chan struct{}, 1)} }
+
+// add never waits.
+func (t *reporter) add(h *pb.Happening) {
+	t.mu.Lock()
+	if len(t.waiting) < maxReports {
+		t.waiting = append(t.waiting, h)
+	}
+	t.mu.Unlock()
+	select {
+	case t.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (t *reporter) take() []*pb.Happening {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	batch := t.waiting[:min(len(t.waiting), fsm.MaxHappenings)]
+	t.waiting = t.waiting[len(batch):]
+	return batch
+}
+
+// worker adds an event about a worker whose session has begun or ended.
+func (t *reporter) worker(kind pb.HappeningKind, s *session) {
+	t.add(&pb.Happening{Kind: kind, Pool: s.pool.name, Worker: s.name})
+}
+
+// report runs until ctx ends. Events that wait then are lost. The next leader reports that it
+// leads, and each worker that connects to it.
+func (t *term) report(ctx context.Context) error {
+	t.reports.add(&pb.Happening{Kind: pb.HappeningKind_HAPPENING_LEADER_CHANGED, Message: t.store.Node().Name()})
+	for {
+		select {
+		case <-t.reports.wake:
+		case <-ctx.Done():
+			return nil
+		}
+		level := uint32(0)
+		t.store.View(func(s *fsm.State) { level = s.FeatureLevel() })
+		for batch := t.reports.take(); len(batch) > 0; batch = t.reports.take() {
+			if level < reportLevel {
+				continue
+			}
+			c := &pb.Command{MinLevel: reportLevel, Op: &pb.Command_Tell{Tell: &pb.Tell{Happenings: batch}}}
+			if _, err := t.store.Propose(ctx, c); err != nil && ctx.Err() == nil {
+				t.log.Debug("could not report events", "events", len(batch), "error", err)
+			}
+		}
+	}
+}

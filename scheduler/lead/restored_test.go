@@ -1,0 +1,94 @@
+package lead
+
+import (
+	"testing"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+func (c *cluster) setLevel(level uint32) {
+	c.t.Helper()
+	c.do(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: level}}})
+}
+
+// After a restore from a backup workers know leases that the cluster has not given. Whatever
+// they are given then has a higher number, and what they run that is not known must end. It
+// is the same while members of an older release are there.
+func TestLeasesAfterARestoreAreNew(t *testing.T) {
+	for _, level := range []uint32{fsm.FeatureLevel, begunLevel - 1} {
+		c := newCluster(t, noExpiry)
+		c.setLevel(level)
+		h := hello("w", 2)
+		h.HighestLease, h.Running = 1234, []*pb.RunningAttempt{{Lease: 1200}}
+		w := c.connect(h)
+		if s := w.awaitStop(); s.Lease != 1200 || s.Reason != pb.StopReason_STOP_FENCED {
+			t.Errorf("stop: %v", s)
+		}
+		c.submit(&pb.JobSpec{})
+		g := w.awaitGrant()
+		if g.Lease <= h.HighestLease {
+			t.Errorf("level %d: lease %d was given to a worker that knows %d", level, g.Lease, h.HighestLease)
+		}
+		other := hello("x", 1)
+		other.HighestLease = 1300 // of the same past
+		other.Labels = []*pb.Label{{Name: "x", Value: "yes"}}
+		x := c.connect(other)
+		c.submit(&pb.JobSpec{Labels: other.Labels})
+		if next := x.awaitGrant(); next.Lease != g.Lease+1 {
+			t.Errorf("level %d: lease %d came after %d", level, next.Lease, g.Lease)
+		}
+	}
+}
+
+// A worker that names a number no cluster can have given does not use up the numbers, and is
+// told what to do.
+func TestAnAbsurdLeaseIsNotBelieved(t *testing.T) {
+	c := newCluster(t, noExpiry)
+	c.setLevel(fsm.FeatureLevel)
+	for _, highest := range []uint64{1 << 63, 1<<64 - 1} {
+		h := hello("w", 1)
+		h.HighestLease = highest
+		if err := c.dial(h, Caller{}).awaitEnd(); !is(err, fsm.Refused) {
+			t.Errorf("lease %d: %v", highest, err)
+		}
+	}
+	c.store.View(func(s *fsm.State) {
+		if s.Epoch() != 0 {
+			t.Errorf("epoch %d", s.Epoch())
+		}
+	})
+}
+
+// What a worker has said that it began does not run a second time under the same number when
+// its state directory is put back from an older copy, whoever leads by then. What never
+// arrived is sent again.
+func TestWhatBeganSurvivesTheLeader(t *testing.T) {
+	c := newCluster(t, noExpiry)
+	c.setLevel(fsm.FeatureLevel)
+	w := c.connect(hello("w", 3))
+	first, second := c.submit(&pb.JobSpec{}), c.submit(&pb.JobSpec{})
+	one, two := w.awaitGrant(), w.awaitGrant()
+	w.say(&pb.WorkerMessage{Started: []uint64{one.Lease}})
+	c.eventually("the state knows", func() (known bool) {
+		c.store.View(func(s *fsm.State) {
+			w, _ := s.Worker("p", "w")
+			known = w.Begun == fsm.LeaseID(one.Lease)
+		})
+		return known
+	})
+	c.stepDown()
+	if err := w.awaitEnd(); err == nil {
+		t.Error("the session goes on")
+	}
+	c.becomeLeader()
+	back := hello("w", 3)
+	back.BootId = "boot-2"
+	w = c.connect(back)
+	if g := w.awaitGrant(); g.Lease != two.Lease || g.Job != uint64(second) {
+		t.Errorf("granted again: %v, want lease %d", g, two.Lease)
+	}
+	if g := w.awaitGrant(); g.Job != uint64(first) || g.Attempt != 2 || g.Lease == one.Lease {
+		t.Errorf("then: %v, want another attempt of job %d", g, first)
+	}
+}

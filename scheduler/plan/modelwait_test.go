@@ -1,0 +1,317 @@
+package plan
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+// delay is how long a job should wait for a worker that has so much reserved before it.
+func (m *model) delay(w *modelWorker, slots int, workload int64) int64 {
+	held := m.held(w)
+	wait := workload / int64(w.Slots)
+	switch {
+	case m.free(w) >= slots:
+		return wait
+	case slots > 1:
+		until, _ := m.gathering(w, slots, m.left)
+		return wait + max(until, 1)
+	case len(held) == 0:
+		return wait + 1
+	}
+	left := m.left(held[0])
+	for _, l := range held {
+		left = min(left, m.left(l))
+	}
+	return wait + left
+}
+
+func (m *model) left(l *modelLease) int64 {
+	if ran := max(m.now-l.Started, 0); ran >= l.takes {
+		return ran
+	}
+	return l.takes - max(m.now-l.Started, 0)
+}
+
+func (m *model) parked(w *modelWorker, j *modelJob) bool {
+	l := m.making[warmth{j.Hint, w.Name}]
+	return m.policy.Steal && j.Hint != "" && !j.Urgent && l != nil && m.now-l.Started < l.takes
+}
+
+func (m *model) mayGather(j *modelJob) bool {
+	if j.passed == 0 && m.policy.WideAfter > 0 {
+		j.passed = m.now
+	}
+	return m.now-j.passed >= m.policy.WideAfter
+}
+
+// gather lets a worker gather slots for a job.
+func (m *model) gather(w *modelWorker, j *modelJob) {
+	w.idle = false
+	if j.place != reserved {
+		m.unlink(j)
+		j.place, j.worker = claiming, w
+	}
+	w.claim = j
+}
+
+// gathering is when a worker should have so many slots free.
+func (m *model) gathering(w *modelWorker, slots int, left func(*modelLease) int64) (wait int64, known bool) {
+	free, held := m.free(w)+w.filling, m.held(w)
+	slices.SortFunc(held, func(a, b *modelLease) int { return cmp.Compare(left(a), left(b)) })
+	for _, l := range held {
+		if w.claim != nil && l.fillsFor == w.claim.ID {
+			free += int(l.Slots)
+		}
+	}
+	for _, l := range held {
+		if free < slots && (w.claim == nil || l.fillsFor != w.claim.ID) {
+			free += int(l.Slots)
+			wait = left(l)
+		}
+	}
+	return wait, free >= slots
+}
+
+// meanwhile is what a worker that gathers slots does next.
+func (m *model) meanwhile(w *modelWorker) *modelJob {
+	free := m.free(w)
+	sooner := func(j *modelJob) bool { return j.Need.slots() <= free && jobOrder(j, w.claim) < 0 }
+	own, j := early(m.reservedFor(w), sooner), m.favoured(w, m.head(w, sooner))
+	switch {
+	case own != nil && (j == nil || jobOrder(own, j) < 0):
+		return own
+	case j != nil:
+		return j
+	case w.claim.Need.slots() > free:
+		if j := m.filler(w); j != nil {
+			return j
+		}
+	}
+	return w.claim
+}
+
+func (m *model) filler(w *modelWorker) *modelJob {
+	spare := m.spare(w)
+	if spare == 0 {
+		return nil
+	}
+	queues := map[string][]*modelJob{"own": m.reservedFor(w)}
+	for _, j := range m.those(func(j *modelJob) bool { return j.place == waiting && m.fits(w, j.Need) }) {
+		queues[j.Need.key()] = append(queues[j.Need.key()], j)
+	}
+	var best *modelJob
+	for _, queue := range queues {
+		j := early(queue, func(j *modelJob) bool { return j.Need.slots() <= m.free(w) && m.runs(w, j) <= spare })
+		if j != nil && (best == nil || jobOrder(j, best) < 0) {
+			best = j
+		}
+	}
+	return best
+}
+
+func (m *model) spare(w *modelWorker) int64 {
+	wait, known := m.gathering(w, w.claim.Need.slots(), func(l *modelLease) int64 {
+		if m.now-l.Started < l.takes {
+			return m.left(l)
+		}
+		return m.left(l) / 4
+	})
+	if !known || m.policy.WideAfter == 0 {
+		return 0
+	}
+	return wait
+}
+
+// runs is how long a job should run on a worker.
+func (m *model) runs(w *modelWorker, j *modelJob) int64 {
+	if j.Hint != "" && slices.Contains(m.hints[j.Hint], w.Name) {
+		return m.costs.Cached
+	}
+	return m.costs.Uncached
+}
+
+// offer stirs the worker that gathers for the last job and may run j before that.
+func (m *model) offer(j *modelJob) {
+	var taker *modelWorker
+	for _, w := range m.workers {
+		if w.claim == nil || m.free(w) < j.Need.slots() || !m.fits(w, j.Need) || jobOrder(j, w.claim) > 0 && m.runs(w, j) > m.spare(w) {
+			continue
+		}
+		if taker == nil || jobOrder(taker.claim, w.claim) < 0 {
+			taker = w
+		}
+	}
+	if taker != nil {
+		m.stir(taker)
+	}
+}
+
+func (m *model) advance(now int64) {
+	m.now = now
+	m.gatherForWide()
+	passed := slices.ContainsFunc(m.jobs, func(j *modelJob) bool { return j.place == waiting && j.passed != 0 })
+	var gatherers []*modelWorker
+	for _, w := range m.workers {
+		if w.claim != nil {
+			gatherers = append(gatherers, w)
+		}
+	}
+	if now-m.searched < searchEvery || !m.steals() && !passed && len(gatherers) == 0 {
+		return
+	}
+	m.search()
+	slices.SortFunc(gatherers, func(a, b *modelWorker) int { return strings.Compare(a.Name, b.Name) })
+	for _, w := range gatherers {
+		m.stir(w)
+	}
+	m.run()
+}
+
+func (m *model) gatherForWide() {
+	var due []*modelJob
+	for _, j := range m.jobs {
+		if j.place == waiting && j.passed != 0 && m.now-j.passed >= m.policy.WideAfter {
+			due = append(due, j)
+		}
+	}
+	if len(due) == 0 || m.now-m.gathered < searchEvery {
+		return
+	}
+	m.gathered = m.now
+	slices.SortFunc(due, func(a, b *modelJob) int { return cmp.Or(cmp.Compare(a.passed, b.passed), cmp.Compare(a.ID, b.ID)) })
+	could := map[string][]*modelWorker{} // as it is when the first job of a kind has its turn
+	for _, j := range due {
+		class := j.Need.key()
+		if _, ok := could[class]; !ok {
+			could[class] = m.couldGather(j)
+		}
+		for len(could[class]) > 0 && could[class][0].claim != nil {
+			could[class] = could[class][1:]
+		}
+		if len(could[class]) == 0 || j.place != waiting {
+			continue
+		}
+		w := could[class][0]
+		could[class] = could[class][1:]
+		m.gather(w, j)
+		m.stir(w)
+		m.run()
+	}
+}
+
+func (m *model) couldGather(j *modelJob) []*modelWorker {
+	could := []*modelWorker{}
+	waits := map[*modelWorker]int64{}
+	for _, w := range m.workers {
+		if w.Inactive == "" && w.claim == nil && m.fits(w, j.Need) {
+			could = append(could, w)
+			waits[w], _ = m.gathering(w, j.Need.slots(), m.left)
+		}
+	}
+	slices.SortFunc(could, func(a, b *modelWorker) int {
+		return cmp.Or(cmp.Compare(waits[a], waits[b]), strings.Compare(a.Name, b.Name))
+	})
+	return could
+}
+
+// queueOf is the reserved jobs of a class.
+func (m *model) queueOf(class string) []*modelJob {
+	return m.those(func(j *modelJob) bool { return j.place == reserved && j.Need.key() == class })
+}
+
+// steals says whether there are idle workers, and jobs to steal.
+func (m *model) steals() bool {
+	return m.policy.Steal && slices.ContainsFunc(m.workers, func(w *modelWorker) bool { return w.idle && m.free(w) > 0 }) &&
+		slices.ContainsFunc(m.jobs, func(j *modelJob) bool { return j.place == reserved })
+}
+
+func (m *model) search() {
+	m.searched, m.searching, m.urgent = m.now, nil, nil
+	classes := map[string]bool{}
+	for _, j := range m.jobs {
+		if m.steals() && j.place == reserved && m.longestIdle(j) != nil {
+			classes[j.Need.key()] = true
+		}
+	}
+	for class := range classes {
+		m.searching = append(m.searching, class)
+		if m.queueOf(class)[0].Urgent {
+			m.urgent = append(m.urgent, class)
+		}
+	}
+	slices.Sort(m.searching)
+	slices.Sort(m.urgent)
+}
+
+// steal gives an idle worker a job that is reserved for another one.
+func (m *model) steal() bool {
+	for len(m.searching) > 0 && m.steals() {
+		classes := &m.searching
+		if len(m.urgent) > 0 {
+			classes = &m.urgent
+		}
+		class := (*classes)[0]
+		var order []*modelJob
+		if classes == &m.urgent {
+			order = m.queueOf(class)
+			order = slices.DeleteFunc(order, func(j *modelJob) bool { return !j.Urgent })
+		} else {
+			all := m.queueOf(class)
+			slices.Reverse(all)
+			for _, j := range all {
+				if last := m.looked[class]; last != nil && jobOrder(j, last) <= 0 {
+					order = append(order, j)
+				}
+			}
+			order = append(order, all...)
+		}
+		found := false
+		for _, j := range order[:min(len(order), prizes)] {
+			if classes == &m.searching {
+				m.looked[class] = j
+			}
+			if thief := m.thief(j); thief != nil {
+				thief.idle = false
+				m.grant(thief, j)
+				m.stir(thief)
+				found = true
+				break
+			}
+		}
+		if found {
+			return true
+		}
+		*classes = (*classes)[1:]
+	}
+	m.searching, m.urgent = nil, nil
+	return false
+}
+
+func (m *model) longestIdle(j *modelJob) (longest *modelWorker) {
+	for _, w := range m.workers {
+		if w.idle && m.fits(w, j.Need) && m.free(w) >= j.Need.slots() && j.wants(w, longest) {
+			longest = w
+		}
+	}
+	return longest
+}
+
+// thief is an idle worker on which a reserved job would end sooner.
+func (m *model) thief(j *modelJob) *modelWorker {
+	longest := m.longestIdle(j)
+	wait := m.delay(j.worker, j.Need.slots(), m.workload(j.worker)-j.cost)
+	if longest == nil || wait == 0 {
+		return nil
+	}
+	for _, name := range m.hints[j.Hint] {
+		w := m.find(name)
+		if w != nil && w.idle && w != j.worker && m.free(w) >= j.Need.slots() && m.fits(w, j.Need) && (!wasLost(w, j) || wasLost(longest, j)) {
+			return w
+		}
+	}
+	if longest == j.worker || wait <= m.costs.cacheWait() {
+		return nil
+	}
+	return longest
+}

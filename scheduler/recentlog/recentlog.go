@@ -1,0 +1,189 @@
+// Package recentlog keeps the latest lines of a node's own log in memory, and sends them and new
+// ones to readers. A slow reader loses lines; it never delays the node.
+package recentlog
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const (
+	kept       = 1 << 20   // bytes of recent lines
+	waiting    = 1 << 20   // bytes of lines that wait for one reader
+	lineLimit  = 16 << 10  // bytes of one line
+	batchLimit = 256 << 10 // bytes of one message
+	maxReaders = 16
+)
+
+// Log receives every line from an hclog.InterceptLogger.
+type Log struct {
+	level  hclog.Level
+	lowest atomic.Int32 // level that the node or any reader wants
+
+	mu      sync.Mutex
+	recent  lines
+	readers map[*reader]struct{}
+	text    bytes.Buffer
+	format  hclog.SinkAdapter // writes to text
+}
+
+var _ hclog.SinkAdapter = (*Log)(nil)
+
+// lines are a queue with a limited size.
+type lines struct {
+	all  []*pb.NodeLogLine
+	size int
+}
+
+func (l *lines) add(line *pb.NodeLogLine, limit int) (dropped int) {
+	l.all, l.size = append(l.all, line), l.size+len(line.Text)
+	for l.size > limit {
+		l.size -= len(l.all[0].Text)
+		l.all[0], l.all = nil, l.all[1:]
+		dropped++
+	}
+	return dropped
+}
+
+// reader follows the log.
+type reader struct {
+	level hclog.Level
+	next  lines
+	lost  uint64
+	more  chan struct{}
+}
+
+// New returns a log that keeps lines from a level on, which is the node's own.
+func New(level hclog.Level) *Log {
+	l := &Log{level: level, readers: map[*reader]struct{}{}}
+	l.lowest.Store(int32(level))
+	l.format = hclog.NewSinkAdapter(&hclog.LoggerOptions{Level: hclog.Trace, Output: &l.text, DisableTime: true})
+	return l
+}
+
+// Accept receives a line that the node logs, at any level.
+func (l *Log) Accept(name string, level hclog.Level, msg string, args ...any) {
+	if int32(level) < l.lowest.Load() {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.text.Reset()
+	l.format.Accept(name, level, msg, args...)
+	_, text, _ := strings.Cut(l.text.String(), "]")
+	text = strings.TrimSpace(text)
+	if len(text) > lineLimit {
+		text = strings.ToValidUTF8(text[:lineLimit], "") + "…"
+	}
+	line := &pb.NodeLogLine{AtMs: time.Now().UnixMilli(), Level: level.String(), Text: strings.ToValidUTF8(text, "�")}
+	if level >= l.level {
+		l.recent.add(line, kept)
+	}
+	for r := range l.readers {
+		if level < r.level {
+			continue
+		}
+		r.lost += uint64(r.next.add(line, waiting))
+		select {
+		case r.more <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// Read sends the recent lines from a level on, then new ones until ctx ends if it follows. An
+// empty level is the node's own.
+func (l *Log) Read(ctx context.Context, level string, follow bool, send func(*pb.NodeLog) error) error {
+	from := hclog.LevelFromString(level)
+	if level == "" {
+		from = l.level
+	}
+	if from == hclog.NoLevel {
+		return &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("level %q is unknown: use trace, debug, info, warn or error", level)}
+	}
+	r := &reader{level: from, more: make(chan struct{}, 1)}
+	if err := l.join(r, follow); err != nil {
+		return err
+	}
+	defer l.leave(r)
+	if err := l.pass(r, send); err != nil {
+		return err
+	}
+	if err := send(&pb.NodeLog{Recent: true}); err != nil || !follow {
+		return err
+	}
+	for {
+		select {
+		case <-r.more:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		if err := l.pass(r, send); err != nil {
+			return err
+		}
+	}
+}
+
+// join gives the reader the recent lines and, if it follows, all later ones.
+func (l *Log) join(r *reader, follow bool) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if follow && len(l.readers) >= maxReaders {
+		return &fsm.Refusal{Kind: fsm.Full, Message: fmt.Sprintf("%d readers already follow this node's log, which is the limit: end one of them first", maxReaders)}
+	}
+	for _, line := range l.recent.all {
+		if hclog.LevelFromString(line.Level) >= r.level {
+			r.next.add(line, kept)
+		}
+	}
+	if follow {
+		l.readers[r] = struct{}{}
+		l.setLowest()
+	}
+	return nil
+}
+
+func (l *Log) leave(r *reader) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.readers, r)
+	l.setLowest()
+}
+
+func (l *Log) setLowest() {
+	lowest := l.level
+	for r := range l.readers {
+		lowest = min(lowest, r.level)
+	}
+	l.lowest.Store(int32(lowest))
+}
+
+// pass sends the lines that wait for the reader.
+func (l *Log) pass(r *reader, send func(*pb.NodeLog) error) error {
+	l.mu.Lock()
+	all, lost := r.next.all, r.lost
+	r.next, r.lost = lines{}, 0
+	l.mu.Unlock()
+	for len(all) > 0 || lost > 0 {
+		n, size := 0, 0
+		for n < len(all) && size < batchLimit {
+			size += len(all[n].Text)
+			n++
+		}
+		if err := send(&pb.NodeLog{Lines: all[:n], Lost: lost}); err != nil {
+			return err
+		}
+		all, lost = all[n:], 0
+	}
+	return nil
+}

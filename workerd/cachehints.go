@@ -1,0 +1,64 @@
+package workerd
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"time"
+
+	"github.com/weirbuild/weir/workerd/cachehints"
+	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/format"
+)
+
+// cacheHintsStored is how often cache hints are written to disk.
+const cacheHintsStored = time.Minute
+
+// openCacheHints loads the cache hints that earlier processes stored. A damaged file
+// causes only a warning: without it, some builds run without their caches.
+func (w *Worker) openCacheHints(executors map[string]executor.Executor) error {
+	cachers := map[string]executor.Cacher{}
+	for kind, e := range executors {
+		if k, ok := e.(executor.Cacher); ok {
+			cachers[kind] = k
+		}
+	}
+	var err error
+	w.cacheHints, err = cachehints.Open(filepath.Join(w.cfg.StateDir, cacheHintsFile), func(kind, name string) bool {
+		k, ok := cachers[kind]
+		return ok && k.HasCache(name)
+	})
+	if _, newer := errors.AsType[*format.NewerError](err); newer {
+		return err
+	}
+	if err != nil {
+		w.log.Warn("could not load cache hints: the cluster may prefer this worker for caches that are gone", "error", err)
+	}
+	return nil
+}
+
+// watchCacheHints tells the cluster when caches are gone, so that it no longer prefers
+// this worker for their cache hints.
+func (w *Worker) watchCacheHints(ctx context.Context) {
+	look, store := time.NewTicker(healthEvery), time.NewTicker(cacheHintsStored)
+	defer look.Stop()
+	defer store.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-look.C:
+			if w.cacheHints.Look() {
+				w.session.Pruned()
+			}
+		case <-store.C:
+			w.storeCacheHints()
+		}
+	}
+}
+
+func (w *Worker) storeCacheHints() {
+	if err := w.cacheHints.Store(); err != nil {
+		w.log.Warn("could not store cache hints: after a restart, the cluster may prefer this worker for caches that are gone", "error", err)
+	}
+}

@@ -1,0 +1,33 @@
+package diskspace
+
+import "time"
+
+const (
+	// fullEvery is how often FullDuring checks the disk. nearlyFull is more than can be
+	// written in that time: files that fill a disk are often deleted a moment later.
+	fullEvery  = 50 * time.Millisecond
+	nearlyFull = 64 << 20
+)
+
+// FullDuring calls do and reports whether a directory's disk was nearly full at some time
+// during the call.
+func FullDuring(dir string, do func()) (full bool) {
+	done, ended := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(ended)
+		tick := time.NewTicker(fullEvery)
+		defer tick.Stop()
+		for !full {
+			full = Short(dir, nearlyFull) != ""
+			select {
+			case <-done:
+				return
+			case <-tick.C:
+			}
+		}
+	}()
+	do()
+	close(done)
+	<-ended
+	return full
+}

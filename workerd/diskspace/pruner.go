@@ -1,0 +1,227 @@
+package diskspace
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"golang.org/x/sys/unix"
+)
+
+// Cache is data that jobs leave on disk to speed up later ones.
+type Cache struct {
+	Name        string  // for logs, such as "BuildKit's cache"
+	Dir         string  // on its disk
+	FreePercent float64 // percent of bytes and of inodes that should be free on that disk
+	// Prune removes data that no running build needs and that was not used for the given
+	// time. It may stop once enough returns true, and may take minutes.
+	Prune func(ctx context.Context, unused time.Duration, enough func() bool) error
+}
+
+// Pruner is the disk pruner: it keeps space free on the disks of caches. When a disk runs
+// short, it prunes all caches there, least recently used data first, and no new job should
+// start until enough is free. If running jobs use the rest, it prunes again as they end.
+// If other files fill the disk, jobs go on as long as Least is free.
+type Pruner struct {
+	Caches  []Cache
+	Least   int64      // bytes that must always be free on each cache's disk
+	Running func() int // how many jobs run
+	Log     hclog.Logger
+	Took    func(time.Duration) // called with the time for which no job could start; may be nil
+
+	futile time.Time // when pruning everything last freed too little; zero: not since enough was free
+
+	mu  sync.Mutex
+	why string
+}
+
+const (
+	// checkEvery is how often the disks are checked.
+	checkEvery = 10 * time.Second
+	// recheckEvery is how often they are checked while one is short of space.
+	recheckEvery = time.Second
+	// pruneAgain is how soon caches are pruned again even if no job has ended: other
+	// programs may use them, too.
+	pruneAgain = 5 * time.Minute
+	// futileRetry is how soon caches are pruned again after pruning everything freed too little.
+	futileRetry = time.Hour
+	// pruneLimit is how long jobs may wait for a cache to be pruned.
+	pruneLimit = 10 * time.Minute
+)
+
+// ages are the times without use after which data is pruned, one after another.
+var ages = []time.Duration{7 * 24 * time.Hour, 24 * time.Hour, time.Hour, 0}
+
+// Why says why no new job should start; "" if one may. It never waits.
+func (p *Pruner) Why() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.why
+}
+
+// Run keeps space free until ctx ends. It calls changed whenever Why returns something
+// new.
+func (p *Pruner) Run(ctx context.Context, changed func()) {
+	for ctx.Err() == nil {
+		short, caches := p.short()
+		if short == "" {
+			p.futile = time.Time{}
+		} else if time.Since(p.futile) > futileRetry || !p.hasLeast() {
+			begun := time.Now()
+			p.tell(short+": pruning "+caches, changed)
+			p.pruneUntilFree(ctx, changed)
+			p.tell("", changed)
+			if p.Took != nil {
+				p.Took(time.Since(begun))
+			}
+		}
+		pause(ctx, checkEvery)
+	}
+}
+
+// pruneUntilFree prunes until enough is free, or the caches are empty, or ctx ends.
+func (p *Pruner) pruneUntilFree(ctx context.Context, changed func()) {
+	for {
+		running := p.Running()
+		p.prune(ctx)
+		short, caches := p.short()
+		switch {
+		case ctx.Err() != nil:
+			return
+		case short == "":
+			p.Log.Info("pruned caches to free disk space")
+			return
+		case p.hasLeast() && (running == 0 || !p.futile.IsZero()):
+			p.Log.Warn("pruning all caches did not free enough disk space: remove other files, or lower the share that must be free; jobs continue", "why", short, "pruned", caches)
+			p.futile = time.Now()
+			return
+		case running > 0:
+			p.tell(short+": waiting for running jobs to end, to prune "+caches+" again", changed)
+		default:
+			p.tell(short+": pruning "+caches+" was not enough: remove other files", changed)
+		}
+		p.await(ctx, running)
+	}
+}
+
+// hasLeast reports whether at least Least is free on each disk.
+func (p *Pruner) hasLeast() bool {
+	return !slices.ContainsFunc(p.Caches, func(c Cache) bool { return Short(c.Dir, p.Least) != "" })
+}
+
+// await waits until enough is free, or at least Least, or a job has ended and may have
+// left something to prune.
+func (p *Pruner) await(ctx context.Context, running int) {
+	hasLeast := p.hasLeast()
+	for again := time.Now().Add(pruneAgain); ctx.Err() == nil && time.Now().Before(again); {
+		pause(ctx, recheckEvery)
+		if short, _ := p.short(); short == "" || p.Running() < running || !hasLeast && p.hasLeast() {
+			return
+		}
+	}
+}
+
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}
+
+// prune removes cached data until enough is free, or only data in use is left.
+func (p *Pruner) prune(ctx context.Context) {
+	failed := map[string]bool{}
+	for _, unused := range ages {
+		for _, c := range p.Caches {
+			if failed[c.Name] || p.shortOf(c) == "" {
+				continue
+			}
+			if err := p.pruneOne(ctx, c, unused); err != nil && ctx.Err() == nil {
+				p.Log.Warn("could not prune cache", "cache", c.Name, "error", err)
+				failed[c.Name] = true
+			}
+		}
+	}
+}
+
+func (p *Pruner) pruneOne(ctx context.Context, c Cache, unused time.Duration) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, pruneLimit, errors.New("it took longer than "+pruneLimit.String()))
+	defer cancel()
+	return c.Prune(ctx, unused, func() bool { return p.shortOf(c) == "" })
+}
+
+func (p *Pruner) tell(why string, changed func()) {
+	p.mu.Lock()
+	same := why == p.why
+	p.why = why
+	p.mu.Unlock()
+	if !same {
+		changed()
+	}
+}
+
+// short says what the first full disk lacks, and names the caches on all full disks.
+func (p *Pruner) short() (why, caches string) {
+	var names []string
+	for _, c := range p.Caches {
+		if short := p.shortOf(c); short != "" {
+			why, names = cmp.Or(why, short), append(names, c.Name)
+		}
+	}
+	return why, strings.Join(names, ", ")
+}
+
+// shortOf says what a cache's disk lacks; "" if it has enough.
+func (p *Pruner) shortOf(c Cache) string {
+	bytes, inodes, err := FreePercent(c.Dir)
+	wanted := p.wanted(c)
+	switch {
+	case err != nil:
+		return "" // the disk's users report the error
+	case bytes < wanted:
+		return fmt.Sprintf("the disk of %s is %.1f%% free, at least %g%% required", c.Dir, bytes, wanted)
+	case inodes < wanted:
+		return fmt.Sprintf("the disk of %s has %.1f%% of its inodes free, at least %g%% required", c.Dir, inodes, wanted)
+	}
+	return Short(c.Dir, p.Least)
+}
+
+// wanted is the largest share that any cache on the same disk needs free. Otherwise one
+// cache would be emptied while another keeps growing.
+func (p *Pruner) wanted(c Cache) float64 {
+	most := c.FreePercent
+	for _, other := range p.Caches {
+		if other.FreePercent > most && sameDisk(c.Dir, other.Dir) {
+			most = other.FreePercent
+		}
+	}
+	return most
+}
+
+func sameDisk(a, b string) bool {
+	var x, y unix.Stat_t
+	return unix.Stat(a, &x) == nil && unix.Stat(b, &y) == nil && x.Dev == y.Dev
+}
+
+// FreePercent returns the free share of a directory's disk for users other than root, in
+// percent. A file system without an inode count has 100 % of them free.
+func FreePercent(dir string) (bytes, inodes float64, err error) {
+	var s unix.Statfs_t
+	if err := unix.Statfs(dir, &s); err != nil {
+		return 0, 0, fmt.Errorf("read free space of %s: %w", dir, err)
+	}
+	bytes, inodes = 100, 100
+	if s.Blocks > 0 {
+		bytes = 100 * float64(s.Bavail) / float64(s.Blocks)
+	}
+	if s.Files > 0 {
+		inodes = 100 * float64(s.Ffree) / float64(s.Files)
+	}
+	return bytes, inodes, nil
+}

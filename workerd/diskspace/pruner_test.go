@@ -1,0 +1,182 @@
+package diskspace_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/workerd/diskspace"
+	"github.com/weirbuild/weir/workerd/diskspace/disktest"
+)
+
+// slot is a cache on a small disk, which a file fills, and the job that uses it.
+type slot struct {
+	*diskspace.Pruner
+	dir string
+
+	mu      sync.Mutex
+	running int
+	fault   error
+	pruned  int
+	told    []string
+}
+
+func (s *slot) prune(_ context.Context, unused time.Duration, _ func() bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pruned++
+	if s.fault != nil || s.running > 0 || unused > time.Hour {
+		return s.fault
+	}
+	return os.Remove(filepath.Join(s.dir, "filler"))
+}
+
+func (s *slot) jobs() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.running
+}
+
+func (s *slot) changed() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.told = append(s.told, s.Why())
+}
+
+// becomes changes the job and what pruning says.
+func (s *slot) becomes(running int, fault error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.running, s.fault = running, fault
+}
+
+// after checks how often the cache was pruned some time later, and what was told since
+// the last call.
+func (s *slot) after(t *testing.T, d time.Duration, pruned int, told ...string) {
+	t.Helper()
+	<-time.After(d)
+	synctest.Wait()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	same := slices.EqualFunc(s.told, told, func(got, want string) bool { return strings.HasSuffix(got, want) && (got == "") == (want == "") })
+	if s.pruned != pruned || !same {
+		t.Errorf("pruned %d times, want %d; told %q, want %q", s.pruned, pruned, s.told, told)
+	}
+	s.pruned, s.told = 0, nil
+}
+
+// No job should start while a disk is short, however long: what running jobs use is pruned when they have ended.
+func TestPruner(t *testing.T) {
+	disktest.Disk(t, 1<<20, func(t *testing.T, dir string) {
+		synctest.Test(t, func(t *testing.T) {
+			s, took := &slot{dir: dir, running: 1}, 0
+			s.Pruner = &diskspace.Pruner{Log: hclog.NewNullLogger(), Running: s.jobs, Took: func(time.Duration) { took++ }, Least: 1 << 10,
+				Caches: []diskspace.Cache{{Name: "a cache", Dir: dir, FreePercent: 50, Prune: s.prune}}}
+			ctx, cancel := context.WithCancel(t.Context())
+			ended := make(chan struct{})
+			go func() { defer close(ended); s.Run(ctx, s.changed) }()
+			s.after(t, time.Minute, 0)
+
+			disktest.Fill(t, dir)
+			s.after(t, time.Minute, 4, "is 0.0% free, at least 50% required: pruning a cache", ": waiting for running jobs to end, to prune a cache again")
+			s.after(t, 3*time.Minute, 0)
+			s.becomes(0, nil)
+			s.after(t, 5*time.Second, 3, "")
+
+			s.becomes(0, errors.New("not now"))
+			file := disktest.Fill(t, dir)
+			s.after(t, time.Minute, 1, ": pruning a cache", ": pruning a cache was not enough: remove other files")
+			s.after(t, time.Hour, 12)
+			if err := os.Remove(file); err != nil {
+				t.Fatal(err)
+			}
+			s.after(t, 5*time.Second, 0, "")
+			cancel()
+			<-ended
+			if took != 2 {
+				t.Errorf("the time is told %d times, for 2 pauses", took)
+			}
+		})
+	})
+}
+
+// Where other files take the space that a cache wants, and enough is left to build, jobs go on
+// with the empty cache. It is not emptied again and again.
+func TestOtherFilesInTheWay(t *testing.T) {
+	disktest.Disk(t, 1<<20, func(t *testing.T, dir string) {
+		synctest.Test(t, func(t *testing.T) {
+			s := &slot{dir: dir, fault: errors.New("nothing to prune")}
+			s.Pruner = &diskspace.Pruner{Log: hclog.NewNullLogger(), Running: s.jobs, Least: 1 << 10,
+				Caches: []diskspace.Cache{{Name: "a cache", Dir: dir, FreePercent: 100, Prune: s.prune}}}
+			if err := os.WriteFile(filepath.Join(dir, "other"), make([]byte, 1<<19), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			ctx, cancel := context.WithCancel(t.Context())
+			ended := make(chan struct{})
+			go func() { defer close(ended); s.Run(ctx, s.changed) }()
+			s.after(t, 30*time.Minute, 1, ": pruning a cache", "")
+			s.becomes(1, errors.New("nothing to prune"))
+			s.after(t, time.Hour, 1, ": pruning a cache", "") // no running job is waited for
+			file := disktest.Fill(t, dir)
+			s.after(t, time.Minute, 1, ": pruning a cache", ": waiting for running jobs to end, to prune a cache again")
+			if err := os.Remove(file); err != nil {
+				t.Fatal(err)
+			}
+			s.after(t, time.Minute, 1, "")
+			cancel()
+			<-ended
+		})
+	})
+}
+
+// A disk that is short for one cache, or has fewer bytes than must be, has all its caches
+// pruned, those of other disks not, and by age: a cache of old things goes first.
+func TestCachesOfOneDisk(t *testing.T) {
+	disktest.Disk(t, 1<<20, func(t *testing.T, dir string) {
+		for what, c := range map[string]struct {
+			free  float64
+			least int64
+		}{"percent": {free: 50}, "bytes": {least: 512 << 10}} {
+			var pruned []string
+			removes := func(name string, older time.Duration) func(context.Context, time.Duration, func() bool) error {
+				return func(_ context.Context, unused time.Duration, enough func() bool) error {
+					if enough() {
+						t.Errorf("%s: %s is pruned although enough is free", what, name)
+					}
+					pruned = append(pruned, fmt.Sprint(name, " ", unused))
+					if unused <= older {
+						return os.Remove(filepath.Join(dir, "filler"))
+					}
+					return nil
+				}
+			}
+			k := &diskspace.Pruner{Log: hclog.NewNullLogger(), Running: func() int { return 0 }, Least: c.least, Caches: []diskspace.Cache{
+				{Name: "new", Dir: dir, FreePercent: c.free, Prune: removes("new", 0)},
+				{Name: "old", Dir: dir, Prune: removes("old", 24*time.Hour)},
+				{Name: "elsewhere", Dir: filepath.Dir(dir), Prune: removes("elsewhere", 0)},
+			}}
+			disktest.Fill(t, dir)
+			ctx, cancel := context.WithCancel(t.Context())
+			told := ""
+			k.Run(ctx, func() {
+				if k.Why() == "" {
+					cancel()
+				}
+				told += k.Why()
+			})
+			if want := []string{"new 168h0m0s", "old 168h0m0s", "new 24h0m0s", "old 24h0m0s"}; !slices.Equal(pruned, want) || !strings.HasSuffix(told, ": pruning new, old") {
+				t.Errorf("%s: pruned %q, told %q", what, pruned, told)
+			}
+		}
+	})
+}

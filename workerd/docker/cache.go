@@ -1,0 +1,38 @@
+package docker
+
+import (
+	"context"
+	"time"
+
+	"github.com/weirbuild/weir/workerd/executor"
+)
+
+var _ executor.Cacher = (*Executor)(nil)
+
+// leave reports the cache that a job leaves. It has no name in the engine, so the time of the
+// job's end stands for it.
+func leave(t executor.Task) { t.LeaveCache(time.Now().UTC().Format(time.RFC3339Nano)) }
+
+// Prune makes the engine remove all caches that were unused for the given time, see Engine and
+// diskspace.Cache, and notes which jobs' caches are gone.
+func (e *Executor) Prune(ctx context.Context, unused time.Duration, _ func() bool) error {
+	before := time.Now().Add(-unused)
+	if err := e.cfg.Engine.Prune(ctx, unused); err != nil {
+		return err
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if before.After(e.pruned) {
+		e.pruned = before
+	}
+	return nil
+}
+
+// HasCache implements executor.Cacher. It knows only what Prune has removed since this process
+// began.
+func (e *Executor) HasCache(ended string) bool {
+	at, err := time.Parse(time.RFC3339Nano, ended)
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return err != nil || !at.Before(e.pruned)
+}

@@ -1,0 +1,139 @@
+package docker
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// Failure is a failure that the build itself is to blame for.
+type Failure struct {
+	Text     string
+	ExitCode int // of the step's program; 0 if no program failed
+}
+
+func (f *Failure) Error() string { return f.Text }
+
+func failed(format string, args ...any) *Failure { return &Failure{Text: fmt.Sprintf(format, args...)} }
+
+// Stumble is a failure that may be temporary and is not the build's fault: the engine broke
+// off, or a registry gave no answer or a useless one.
+type Stumble struct {
+	Text string
+	Of   string // the image or URL that the engine was transferring; "": unknown
+}
+
+func (s *Stumble) Error() string { return s.Text }
+
+// judge decides whether the build is to blame for a failed build or push. of is the image or
+// URL that the engine was transferring; "" if there was none. Only known faults of the build
+// are a Failure, because network errors have no complete list.
+func judge(reason, of string) error {
+	reason = oneLine(reason)
+	if code := exitCode(reason); code != 0 {
+		return &Failure{Text: reason, ExitCode: code}
+	}
+	if of == "" || final(reason) {
+		return &Failure{Text: reason}
+	}
+	return &Stumble{Text: reason, Of: of}
+}
+
+// exits matches the ways in which engines report a step's exit code, after its command.
+var exits = regexp.MustCompile(`^(?:.*: )?(?:process ".*" did not complete successfully: exit code: |executor failed running \[.*\]: exit code: |The command '.*' returned a non-zero code: )([0-9]+)$`)
+
+// exitCode returns the exit code of a step's program. Text in the step's command never counts.
+func exitCode(reason string) int {
+	m := exits.FindStringSubmatch(reason)
+	if m == nil {
+		return 0
+	}
+	code, err := strconv.Atoi(m[1])
+	if err != nil {
+		return 0
+	}
+	return code
+}
+
+// Answers of a registry that fail a build for good: the image does not exist, or access is
+// denied. The protocol lists them, so they can be known.
+var (
+	refusal = regexp.MustCompile(`(?i)not found|does not exist|manifest unknown|name unknown|invalid reference|no match for platform|status.*: 4[0-9][0-9]\b|response status 4[0-9][0-9]\b`)
+	denied  = regexp.MustCompile(`(?i): 40[13] (unauthorized|forbidden)|authentication required|no basic auth credentials|insufficient_scope|access denied|denied: requested access|unauthorized: `)
+	// later matches answers after which the build may succeed later, or on another worker.
+	later = regexp.MustCompile(`(?i)status.*: (5[0-9][0-9]|429|408)\b|response status (5[0-9][0-9]|429|408)\b|toomanyrequests`)
+	// unnamed matches a failed name lookup: the host does not exist, or the network is away.
+	unnamed = regexp.MustCompile(`no such host`)
+)
+
+func final(reason string) bool {
+	return !later.MatchString(reason) && (refusal.MatchString(reason) || denied.MatchString(reason))
+}
+
+// advised returns the text of a failure, with advice if a registry denied access.
+func advised(err error, f *Failure) string {
+	if f.ExitCode != 0 || !denied.MatchString(f.Text) {
+		return err.Error()
+	}
+	return err.Error() + ": check the name, or give the job credentials for the registry with --secret docker-config:FILE"
+}
+
+// wanted returns the image or URL that a BuildKit step downloads, found in the step's name; ""
+// if it downloads nothing.
+func wanted(step string) string {
+	for _, r := range asks {
+		if m := r.FindStringSubmatch(step); m != nil {
+			return m[1]
+		}
+	}
+	return ""
+}
+
+var asks = []*regexp.Regexp{
+	regexp.MustCompile(`^\[(?:internal|context .*)\] load metadata for (\S+)$`),
+	regexp.MustCompile(`^resolve image config for (?:docker-image://)?(\S+)$`),
+	regexp.MustCompile(`^docker-image://(\S+)`),
+	regexp.MustCompile(`^\[[^\]]*\] FROM (\S+)`),
+	regexp.MustCompile(`^((?:https?|git|ssh)://\S+)`), // of ADD
+}
+
+// importing begins the name of the step that reads a cache. If that step fails, the build is
+// only slower.
+const importing = "importing cache manifest from "
+
+// isImport reports whether a step only reads a cache.
+func isImport(step string) bool { return strings.HasPrefix(step, importing) }
+
+// blame finds the failed step that explains why a build has failed, and judges it.
+func (n *outputParser) blame(reason string) error {
+	reason = oneLine(reason)
+	of := ""
+	for _, s := range n.failed {
+		fault, wants := oneLine(s.fault), n.wants(s)
+		if !strings.Contains(reason, fault) {
+			of = cmp.Or(of, wants)
+			continue
+		}
+		if exitCode(reason) == 0 {
+			reason = fault // without what BuildKit's own layers add
+		}
+		if s.push {
+			reason = "push " + wants + ": " + reason
+		}
+		return judge(reason, wants)
+	}
+	return judge(reason, of)
+}
+
+// wants returns the image or URL that a step transfers.
+func (n *outputParser) wants(s *stepState) string {
+	switch {
+	case s.push:
+		return n.of.Job.GetPush()
+	case s.name == "exporting cache to registry":
+		return n.of.Job.GetCacheTo()
+	}
+	return wanted(s.name)
+}

@@ -1,0 +1,98 @@
+package docker
+
+import (
+	"bytes"
+	"io"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+)
+
+const hidden = "hunter2-in-pieces"
+
+// inPieces writes a text in pieces of a size; 0: at once.
+func inPieces(t *testing.T, w io.Writer, text []byte, size int) {
+	t.Helper()
+	for len(text) > 0 {
+		n := len(text)
+		if size > 0 {
+			n = min(size, n)
+		}
+		if _, err := w.Write(text[:n]); err != nil {
+			t.Fatal(err)
+		}
+		text = text[n:]
+	}
+}
+
+// FuzzRecords reads any text as BuildKit's progress records: the log does not depend on the
+// pieces in which they come.
+func FuzzRecords(f *testing.F) {
+	type m = map[string]any
+	f.Add([]byte(record(f, []m{vertex("a", nil), vertex("b", m{"inputs": []string{"a"}})}, []m{says("a", "one\n"), says("b", "hunter2-in")})+
+		record(f, []m{vertex("a", m{"completed": time.Unix(2, 0)}), vertex("b", m{"completed": time.Unix(2, 0), "error": "exit code: 2"})}, []m{says("b", "-pieces\n")})+
+		"error: failed to solve: broke\n"), uint8(3))
+	f.Add([]byte(record(f, []m{vertex("a", m{"cached": true, "completed": time.Unix(2, 0), "inputs": []string{"a"}})}, nil)), uint8(1))
+	f.Fuzz(func(t *testing.T, text []byte, size uint8) {
+		tell := func(size int) string {
+			var out bytes.Buffer
+			n := &outputParser{out: &out, of: Request{Hide: [][]byte{[]byte(hidden)}, Told: map[string]bool{}}}
+			inPieces(t, n, text, size)
+			_ = n.fault()
+			n.remember()
+			return out.String()
+		}
+		if whole, parts := tell(0), tell(int(size)); whole != parts {
+			t.Errorf("at once:\n%q\nin pieces of %d:\n%q", whole, size, parts)
+		}
+	})
+}
+
+// FuzzSteps lets steps print side by side, in pieces, what often is a secret or a part of it:
+// it is never in the log, and what is no part of one is.
+func FuzzSteps(f *testing.F) {
+	f.Add([]byte("\x00\x11\x22\x33\x44\x55\x66\x77\x88\x99"))
+	for seed := range byte(50) {
+		choices := make([]byte, 100)
+		rand.NewChaCha8([32]byte{seed}).Read(choices)
+		f.Add(choices)
+	}
+	f.Fuzz(func(t *testing.T, choices []byte) {
+		type m = map[string]any
+		var out bytes.Buffer
+		n := &outputParser{out: &out, of: Request{Hide: [][]byte{[]byte(hidden)}}}
+		ids := []string{"a", "b", "c"}
+		printed := 0
+		for _, c := range choices[:min(len(choices), 300)] {
+			text := []string{"hunter2", "-in-pieces", "-in", "-pieces", "h", "\n", "plain ", hidden}[c>>2&7]
+			if text == "plain " {
+				printed++
+			}
+			inPieces(t, n, []byte(record(t, nil, []m{says(ids[int(c)%len(ids)], text)})), int(c>>5))
+		}
+		for _, id := range ids {
+			inPieces(t, n, []byte(record(t, []m{vertex(id, m{"completed": time.Unix(2, 0)})}, nil)), 0)
+		}
+		if log := out.String(); strings.Contains(log, hidden) || strings.Count(log, "plain ") != printed {
+			t.Errorf("%d times plain text was printed, and the log is\n%s", printed, log)
+		}
+	})
+}
+
+// FuzzPlain reads any text as the progress that older dockers print for people, in pieces of
+// any size.
+func FuzzPlain(f *testing.F) {
+	f.Add([]byte("#4 [1/2] FROM busybox\n#4 CACHED\n\n#5 [2/2] RUN one\n#5 0.3 it is hunter2-i\n#5 ...\n\n#6 [1/2] RUN two\n#6 0.4 aside\n#6 DONE 0.4s\n\n"+
+		"#5 [2/2] RUN one\n#5 0.3 it is hunter2-in-pieces\n#5 DONE 1.4s\n"), uint8(1))
+	f.Add([]byte("#5 [2/2] RUN one\n#5 0.1 no end#5 ERROR: exit code: 9\n------\n > [2/2] RUN one:\n------\nexit code: 9\n"), uint8(7))
+	f.Fuzz(func(t *testing.T, text []byte, size uint8) {
+		var whole, parts bytes.Buffer
+		for size, out := range map[int]*bytes.Buffer{0: &whole, int(size) + 1: &parts} {
+			inPieces(t, &plain{to: &outputParser{out: out, of: Request{Hide: [][]byte{[]byte(hidden)}}}}, text, size)
+		}
+		if !bytes.Equal(whole.Bytes(), parts.Bytes()) {
+			t.Errorf("at once:\n%q\nin pieces of %d:\n%q", whole.String(), int(size)+1, parts.String())
+		}
+	})
+}

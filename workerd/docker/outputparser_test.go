@@ -1,0 +1,180 @@
+package docker
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+)
+
+// record is one of BuildKit's records.
+func record(t testing.TB, vertices, logs []map[string]any) string {
+	t.Helper()
+	text, err := json.Marshal(map[string]any{"vertexes": vertices, "logs": logs})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text) + "\n"
+}
+
+func vertex(id string, more map[string]any) map[string]any {
+	v := map[string]any{"digest": id, "name": "[1/2] RUN " + id, "started": time.Unix(1, 0)}
+	for key, value := range more {
+		v[key] = value
+	}
+	return v
+}
+
+func says(id, text string) map[string]any { return map[string]any{"vertex": id, "data": []byte(text)} }
+
+// Steps that run side by side: every change of the step is seen, and no line is
+// made of two steps' text. The records come in pieces of any size.
+func TestOutputParserTellsStepsApart(t *testing.T) {
+	type m = map[string]any
+	input := record(t, []m{vertex("a", nil), vertex("b", nil)}, nil) +
+		record(t, nil, []m{says("a", "one "), says("a", "line\n"), says("b", "half"), says("a", "two\n"), says("b", "done\n")}) +
+		record(t, []m{vertex("a", m{"completed": time.Unix(2, 0), "error": "context canceled"}), vertex("b", m{"completed": time.Unix(2, 0), "error": "broke"})}, nil) +
+		"Dockerfile:2\nerror: failed to solve: broke\nand more\n"
+	want := "[1/2] RUN a\n[1/2] RUN b\n[1/2] RUN a\none line\n[1/2] RUN b\nhalf\n[1/2] RUN a\ntwo\n[1/2] RUN b\ndone\nDockerfile:2\nerror: failed to solve: broke\nand more\n"
+	for _, size := range []int{1, 7, 4096} {
+		var out bytes.Buffer
+		n := &outputParser{out: &out}
+		for rest := []byte(input); len(rest) > 0; {
+			k := min(size, len(rest))
+			if _, err := n.Write(rest[:k]); err != nil {
+				t.Fatal(err)
+			}
+			rest = rest[k:]
+		}
+		if out.String() != want {
+			t.Errorf("in pieces of %d:\n%s\nwant\n%s", size, out.String(), want)
+		}
+		var failure *Failure
+		if err := n.fault(); !errors.As(err, &failure) || failure.Text != "broke" {
+			t.Errorf("%v", err)
+		}
+	}
+}
+
+// A build that is tried again and fails alike says so once. Lines that come twice in one try stay.
+func TestOutputParserDoesNotRepeatEarlierTries(t *testing.T) {
+	var out bytes.Buffer
+	r := Request{Told: map[string]bool{}}
+	for _, says := range []string{"---\n1 | FROM x\n---\nerror: failed to solve: away\n", "---\n1 | FROM x\n---\nerror: failed to solve: gone\n"} {
+		n := &outputParser{out: &out, of: r}
+		if _, err := n.Write([]byte(says)); err != nil {
+			t.Fatal(err)
+		}
+		n.remember()
+	}
+	if want := "---\n1 | FROM x\n---\nerror: failed to solve: away\nerror: failed to solve: gone\n"; out.String() != want {
+		t.Errorf("%s\nwant\n%s", out.String(), want)
+	}
+}
+
+// A value is masked also where another step speaks in the middle of it, and a step's log is
+// kept also where its end and its last lines come in one record.
+func TestOutputParserMasksAndKeepsEachStep(t *testing.T) {
+	type m = map[string]any
+	kept, err := openStepLogs(t.TempDir(), 10_000)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended := m{"completed": time.Unix(2, 0)}
+	input := record(t, []m{vertex("a", ended), vertex("a", nil), vertex("b", nil)}, []m{says("a", "it is hun")}) +
+		record(t, nil, []m{says("b", "hello\n")}) +
+		record(t, []m{vertex("a", ended), vertex("b", ended)}, []m{says("a", "ter2\n"), says("b", "hunt")})
+	var out bytes.Buffer
+	n := &outputParser{out: &out, kept: kept, of: Request{Hide: [][]byte{[]byte("hunter2")}}}
+	if _, err := n.Write([]byte(input)); err != nil {
+		t.Fatal(err)
+	}
+	want := "[1/2] RUN a\n[1/2] RUN b\n[1/2] RUN a\nit is \n[1/2] RUN b\nhello\n[1/2] RUN a\n***\n[1/2] RUN b\n***"
+	if out.String() != want {
+		t.Errorf("%s\nwant\n%s", out.String(), want)
+	}
+	out.Reset()
+	n = &outputParser{out: &out, kept: kept}
+	cached := m{"completed": time.Unix(2, 0), "cached": true}
+	if _, err := n.Write([]byte(record(t, []m{vertex("a", cached), vertex("b", cached), vertex("c", cached)}, nil))); err != nil {
+		t.Fatal(err)
+	}
+	const again = "\n---> cached; its log:\n"
+	if want := "[1/2] RUN a" + again + "it is ***\n[1/2] RUN b" + again + "hello\n***\n[1/2] RUN c\n---> cached\n"; out.String() != want {
+		t.Errorf("%s\nwant\n%s", out.String(), want)
+	}
+	for step, want := range map[string]string{"a": "it is ***\n", "b": "hello\n***"} {
+		if log, _ := kept.load(step, ""); string(log) != want {
+			t.Errorf("of step %s %q is kept, want %q", step, log, want)
+		}
+	}
+}
+
+// The logs used longest ago go first, and a limit is kept also over a restart.
+func TestStepLogsArePruned(t *testing.T) {
+	dir := t.TempDir()
+	l, err := openStepLogs(dir, 10_000)
+	if err != nil {
+		t.Fatal(err)
+	}
+	log := []byte(strings.Repeat("x", 2000))
+	for i := range 4 {
+		key := fmt.Sprint(i)
+		if err := l.save(key, "s", log); err != nil {
+			t.Fatal(err)
+		}
+		old := time.Now().Add(time.Duration(i-100) * time.Hour)
+		if err := os.Chtimes(l.file(key), old, old); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got, same := l.load("0", "s"); !bytes.Equal(got, log) || !same {
+		t.Errorf("%d bytes, %v", len(got), same)
+	}
+	if _, same := l.load("0", "other"); same {
+		t.Error("other sources are said to be the same")
+	}
+	if err := l.save("4", "s", log); err != nil {
+		t.Fatal(err)
+	}
+	if l, err = openStepLogs(dir, 10_000); err != nil {
+		t.Fatal(err)
+	}
+	for key, want := range map[string]bool{"0": true, "1": false, "3": true, "4": true} {
+		if got, _ := l.load(key, "s"); (got != nil) != want {
+			t.Errorf("log %s: kept is %v", key, got != nil)
+		}
+	}
+}
+
+func TestRepositories(t *testing.T) {
+	for reference, want := range map[string]string{"r:5000/a/b:1": "r:5000/a/b", "r:5000/a": "r:5000/a", "a:1": "a", "a": "a"} {
+		if got := repository(reference); got != want {
+			t.Errorf("%s is of %s, want %s", reference, got, want)
+		}
+	}
+	allowed, err := repositories([]string{"docker.io/me", "r.example.org/team/", "localhost:5000"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := &Executor{allowed: allowed}
+	for reference, want := range map[string]bool{
+		"me/app:1": true, "docker.io/me/app:1": true, "index.docker.io/me/app": true, "you/app:1": false, "me:1": false,
+		"r.example.org/team:1": true, "r.example.org/team/a/b:1": true, "r.example.org/team2:1": false, "r.example.org/other:1": false,
+		"localhost:5000/any:1": true, "localhost:50000/any:1": false, "r.example.org:443/team:1": false, "": true,
+		"r.example.org/team/../other:1": false, "r.example.org/team@sha256:00": false,
+	} {
+		if got := e.mayPush(reference) == nil; got != want {
+			t.Errorf("%s: allowed is %v", reference, got)
+		}
+	}
+	for _, bad := range []string{"", "A/b", "x y"} {
+		if _, err := repositories([]string{bad}); err == nil {
+			t.Errorf("%q is accepted", bad)
+		}
+	}
+}

@@ -1,0 +1,63 @@
+package docker
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+)
+
+// DefaultBuildkitRoot is buildkitd's default directory.
+const DefaultBuildkitRoot = "/var/lib/buildkit"
+
+// here returns a daemon's directory if the daemon listens on this machine and the directory exists.
+func here(addr, dir string) string {
+	if !strings.HasPrefix(addr, "unix://") {
+		return ""
+	}
+	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
+		return ""
+	}
+	return dir
+}
+
+// Dir implements Engine.
+func (b *BuildKit) Dir() string { return here(b.addr, b.root) }
+
+// Forget implements Engine. The result of a build that was not exported belongs to the cache.
+func (b *BuildKit) Forget(context.Context, Request) error { return nil }
+
+// Prune implements Engine.
+func (b *BuildKit) Prune(ctx context.Context, unused time.Duration) error {
+	if _, err := b.ask(ctx, "prune", "--keep-duration", unused.String()); err != nil {
+		return fmt.Errorf("prune BuildKit's cache: %w", err)
+	}
+	return nil
+}
+
+// Dir implements Engine.
+func (p *Program) Dir() string {
+	addr := os.Getenv("DOCKER_HOST")
+	if addr == "" {
+		addr = "unix://" // the daemon's usual place
+	}
+	return here(addr, p.root)
+}
+
+// Prune implements Engine.
+func (p *Program) Prune(ctx context.Context, unused time.Duration) error {
+	for _, args := range [][]string{{"builder", "prune", "--force", "--all"}, {"image", "prune", "--force"}} {
+		if unused > 0 {
+			args = append(args, "--filter", "until="+unused.String())
+		}
+		said, ok, err := p.ask(ctx, args...)
+		if err == nil && !ok {
+			err = fmt.Errorf("docker %s prune: %s", args[0], said)
+		}
+		if err != nil {
+			return fmt.Errorf("prune Docker's cache: %w", err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,94 @@
+package docker
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+
+	"github.com/weirbuild/weir/workerd/executor"
+)
+
+// scopeOf returns the engine's name for the caches that a job may use. It is the same on all
+// workers of a pool, because caches are shared through registries. Clients cannot guess it:
+// otherwise a job's own frontend could use the caches of another client.
+func (e *Executor) scopeOf(t executor.Task) string {
+	mac := hmac.New(sha256.New, e.cfg.CacheKey)
+	_, _ = mac.Write([]byte(t.CacheScope)) // never fails
+	return hex.EncodeToString(mac.Sum(nil))[:32]
+}
+
+const (
+	// namespaceArg makes BuildKit keep cache mounts apart. That is not enough, because a step's
+	// cache key does not include the mount's id.
+	namespaceArg = "BUILDKIT_CACHE_MOUNT_NS"
+	// scopeAddress is the address, reserved for documentation, of a host that BuildKit adds to
+	// /etc/hosts. The host's name is part of a step's cache key.
+	scopeAddress = "192.0.2.1"
+)
+
+// scopeHost returns the name of that host; "" for a build that shares its cache with all.
+func (r Request) scopeHost() string {
+	if r.CacheScope == "" {
+		return ""
+	}
+	return "weir-cache-" + r.CacheScope
+}
+
+// namespace returns the namespace of the build's cache mounts. A job may choose one of its
+// own within its scope.
+func (r Request) namespace() string {
+	for _, a := range r.Job.GetBuildArgs() {
+		if a.GetName() == namespaceArg {
+			return digestOf(r.CacheScope + "\n" + a.GetValue())[:32]
+		}
+	}
+	return r.CacheScope
+}
+
+// classicScope remembers for which scope the classic builder has built here, because that
+// builder finds the results of all clients, whatever its options.
+type classicScope struct {
+	file string
+	mu   sync.Mutex
+}
+
+// several is the file's content after builds of more than one scope.
+const several = "several"
+
+// alone reports whether all results here are of this scope, so that the cache may be used. A
+// build without a scope leaves no results.
+func (c *classicScope) alone(scope string) (bool, error) {
+	if scope == "" {
+		return true, nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	known, err := os.ReadFile(c.file)
+	first := errors.Is(err, fs.ErrNotExist)
+	if err != nil && !first {
+		return false, fmt.Errorf("read for whom Docker's classic builder has built: %w", err)
+	}
+	if !first && strings.TrimSpace(string(known)) == scope {
+		return true, nil
+	}
+	if !first {
+		scope = several
+	}
+	if err := os.WriteFile(c.file+".new", []byte(scope+"\n"), 0o600); err != nil {
+		return false, fmt.Errorf("note whose results Docker's classic builder has: %w", err)
+	}
+	if err := os.Rename(c.file+".new", c.file); err != nil {
+		return false, fmt.Errorf("note whose results Docker's classic builder has: %w", err)
+	}
+	return first, nil
+}
+
+// scopeFile is beside the step logs, where nothing prunes it.
+func scopeFile(dir string) string { return filepath.Clean(dir) + "-scope" }

@@ -1,0 +1,50 @@
+package docker_test
+
+import (
+	"bytes"
+	"strings"
+)
+
+// scopes: builds of two clients share no cache mount, whatever its id is, and no result of a
+// step. Those of one scope share both. Engines are told the scope in the same words, so one
+// has all kinds of mounts.
+func scopes(b *fixture) {
+	one, two := b.scoped("client/one"), b.scoped("client/two")
+	mounts := []string{"type=cache,id=more,sharing=locked,target=/c"}
+	if b.engineRetries {
+		mounts = append(mounts, "type=cache,target=/c", "type=cache,id=deps,target=/c")
+	}
+	for _, mount := range mounts {
+		plant := contents("FROM busybox\nRUN --mount=" + mount + " : " + mount + "; echo planted | tee /c/x\n")
+		look := contents("FROM busybox\nRUN --mount=" + mount + " : " + mount + "; cat /c/x || echo nothing\nRUN echo the next step\n")
+		one.builds(nil, plant, "planted\n")
+		one.builds(nil, look, "planted\n")
+		two.builds(nil, look, "nothing\n", "the next step\n")
+		one.builds(nil, look, "---> cached")
+	}
+
+	ask := contents("FROM busybox\nRUN --mount=type=secret,id=source cat /run/secrets/source | tr a-z A-Z\n")
+	for client, source := range map[*fixture]string{one: "evil", two: "good"} {
+		task := client.task(nil, ask)
+		task.Secrets = map[string][]byte{"source": []byte(source)}
+		var out bytes.Buffer
+		if o, err := client.executor.Run(b.Context(), task, &out); err != nil || !strings.Contains(out.String(), strings.ToUpper(source)) {
+			b.Errorf("%v, %v\n%s", o, err, out.String())
+		}
+	}
+}
+
+// classicScopes: the classic builder finds the results of all clients. So it looks for none
+// once there were two.
+func classicScopes(b *fixture) {
+	job := contents("FROM busybox\nRUN echo by $ftp_proxy\nRUN echo classic scopes\n")
+	job.Squash = true
+	const cached = "\n ---> Using cache\n"
+	b.builds(nil, job, "\nclassic scopes\n")
+	b.builds(nil, job, cached)
+	for _, client := range []*fixture{b.scoped("client/two"), b} {
+		if _, said := client.run(nil, job); strings.Contains(said, cached) {
+			b.Errorf("with results of two clients:\n%s", said)
+		}
+	}
+}

@@ -1,0 +1,109 @@
+package engines
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/proto/bytesize"
+	"github.com/weirbuild/weir/workerd"
+	"github.com/weirbuild/weir/workerd/cgroup"
+	"github.com/weirbuild/weir/workerd/diskspace"
+	"github.com/weirbuild/weir/workerd/docker"
+)
+
+// dockerEngine holds the flags and the state of the engine that builds Dockerfiles.
+type dockerEngine struct {
+	kind      string // empty: Dockerfiles are not allowed
+	addr      string
+	root      string
+	minFree   float64
+	most      bytesize.Size
+	allowPush []string
+	limits    cgroup.Limits
+
+	executor *docker.Executor
+	log      hclog.Logger
+}
+
+// dockerSizeEvery is how often the size of the engine's cache is checked, which can take
+// seconds.
+const dockerSizeEvery = 10 * time.Minute
+
+func (d *dockerEngine) addFlags(f *pflag.FlagSet) {
+	f.StringVar(&d.kind, "docker", "", "build Dockerfiles with this `engine`: buildkit (needs buildctl), docker (needs the docker command), or auto (the first that answers)")
+	f.StringVar(&d.addr, "buildkit-addr", docker.DefaultBuildkitAddr, "`address` of buildkitd, for --docker=buildkit")
+	f.StringVar(&d.root, "buildkit-root", docker.DefaultBuildkitRoot, "`directory` in which that buildkitd keeps its cache (its --root)")
+	f.StringArrayVar(&d.allowPush, "allow-push", nil, "let jobs push images and caches to this `repository` and those below it, e.g. registry.example.org/team; may be repeated")
+	f.Float64Var(&d.limits.CPUs, "dockerfile-cpus", 0, "`processors` that all Dockerfile builds may use together; 0: all")
+	f.Var((*bytesize.Size)(&d.limits.Memory), "dockerfile-memory", "memory `size` that all Dockerfile builds may use together; 0: all")
+	f.Int64Var(&d.limits.PIDs, "dockerfile-pids", 0, "`number` of processes that all Dockerfile builds may have together; 0: no limit")
+	f.Var(&d.most, "dockerfile-cache-size", "largest `size` of the build cache; beyond it, the least recently used parts are removed; 0: no limit")
+	f.Float64Var(&d.minFree, "dockerfile-min-free", 10, "remove old build cache, and start no new jobs, while the engine's disk has less than this `percentage` of free space or inodes; 0: never")
+}
+
+func (d *dockerEngine) check() error {
+	err := docker.CheckPush(d.allowPush)
+	if d.kind != "" {
+		err = errors.Join(err, docker.EngineConfig{Kind: d.kind}.Validate())
+	}
+	return err
+}
+
+// openDocker makes the executor of Docker jobs.
+func (x *Engines) openDocker(env workerd.Env) (Executors, error) {
+	log := env.Logger.Named("docker")
+	engine, what, err := docker.Open(context.Background(), docker.EngineConfig{Kind: x.docker.kind, BuildkitAddr: x.docker.addr, BuildkitRoot: x.docker.root,
+		Dir: filepath.Join(env.StateDir, "docker"), Runner: x.runner, Limits: x.docker.limits})
+	if err != nil {
+		return nil, err
+	}
+	log.Info("builds Dockerfiles", "engine", what)
+	work := filepath.Join(env.WorkDir, "docker")
+	e, err := docker.New(docker.Config{Secrets: x.openSecrets(work, log), WorkDir: work, Engine: engine, Source: x.source, JobUser: x.jobUser,
+		PassEnv: x.cfg.PassEnv, AllowPush: x.docker.allowPush, Grace: x.cfg.Grace, Log: log, Metrics: docker.NewMetrics(env.Registerer), CacheKey: x.cfg.CacheKey()})
+	if err != nil {
+		return nil, err
+	}
+	x.docker.executor, x.docker.log = e, log
+	switch dir := engine.Dir(); {
+	case x.docker.minFree <= 0:
+	case dir == "":
+		log.Warn("the engine's cache is not pruned when its disk runs short: it is on another machine, or --buildkit-root is missing")
+	default:
+		env.AddCache(diskspace.Cache{Name: "the cache of " + what, Dir: dir, FreePercent: x.docker.minFree, Prune: e.Prune})
+	}
+	x.upkeep = append(x.upkeep, x.docker.maintain)
+	return Executors{"docker": e}, nil
+}
+
+// maintain keeps the engine's cache within its size and watches the engine until ctx ends.
+func (d *dockerEngine) maintain(ctx context.Context) {
+	var background sync.WaitGroup
+	defer background.Wait()
+	background.Go(func() { d.executor.Watch(ctx) })
+	if d.most > 0 {
+		d.shrink(ctx)
+	}
+}
+
+// shrink keeps the engine's cache within its size until ctx ends.
+func (d *dockerEngine) shrink(ctx context.Context) {
+	tick := time.NewTicker(dockerSizeEvery)
+	defer tick.Stop()
+	for {
+		if err := d.executor.Shrink(ctx, int64(d.most)); err != nil && ctx.Err() == nil {
+			d.log.Warn("could not shrink the engine's cache", "error", err)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+	}
+}

@@ -1,0 +1,228 @@
+package engines
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/proto/bytesize"
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/workerd"
+	"github.com/weirbuild/weir/workerd/cgroup"
+	"github.com/weirbuild/weir/workerd/command"
+	"github.com/weirbuild/weir/workerd/diskspace"
+	"github.com/weirbuild/weir/workerd/gitsource"
+	"github.com/weirbuild/weir/workerd/obuilder/runc"
+	"github.com/weirbuild/weir/workerd/secretdir"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// Engines is everything that a worker runs jobs with.
+type Engines struct {
+	cfg    workerd.Config
+	flags  map[*Kind][]*pflag.Flag
+	limits cgroup.Limits // of a command or step
+	custom []string      // KIND=PATH
+
+	jobUser  *supervise.User // nil: the worker's own
+	runner   *supervise.Runner
+	source   *gitsource.Source
+	commands *command.Executor // nil: no jobs run on the host
+	obuilder obuilderEngine
+	docker   dockerEngine
+	log      hclog.Logger
+
+	upkeep  []func(context.Context) // until the context ends
+	closers []func()                // in the order in which things were opened
+}
+
+// New adds the flags of all kinds of job.
+func New(f *pflag.FlagSet) *Engines {
+	x := &Engines{flags: map[*Kind][]*pflag.Flag{}}
+	f.Float64Var(&x.limits.CPUs, "step-cpus", 0, "`processors` that a command, or a step of an OBuilder job, may use (root only); 0: all")
+	f.Var((*bytesize.Size)(&x.limits.Memory), "step-memory", "memory `size` that a command or step may use (root only); 0: all")
+	f.Int64Var(&x.limits.PIDs, "step-pids", runc.DefaultPIDs, "`number` of processes and threads that a command or step may have at a time (root only)")
+	for _, k := range Kinds {
+		own := pflag.NewFlagSet("", pflag.ContinueOnError)
+		own.SortFlags = false
+		k.flags(x, own)
+		own.VisitAll(func(f *pflag.Flag) { x.flags[k] = append(x.flags[k], f) })
+		f.AddFlagSet(own)
+	}
+	return x
+}
+
+// Sections groups the flags for the help: those that allow a kind of job, and pairs of a
+// heading and the other flags below it.
+func (x *Engines) Sections() (allow string, titlesAndFlags []string) {
+	for _, k := range Kinds {
+		allow += " " + x.flags[k][0].Name
+		if k.Section != "" {
+			rest := ""
+			for _, f := range x.flags[k][1:] {
+				rest += " " + f.Name
+			}
+			titlesAndFlags = append(titlesAndFlags, k.Section, rest)
+		}
+	}
+	return allow, titlesAndFlags
+}
+
+// allowed lists the kinds of job that the flags allow.
+func (x *Engines) allowed() (kinds []*Kind) {
+	for _, k := range Kinds {
+		if f := x.flags[k][0]; f.Value.String() != f.DefValue {
+			kinds = append(kinds, k)
+		}
+	}
+	return kinds
+}
+
+// Labels lists the labels, as NAME=VALUE, that the worker has for the kinds that it runs.
+func (x *Engines) Labels() (labels []string) {
+	for _, k := range x.allowed() {
+		if k.Label != "" {
+			labels = append(labels, k.Label+"=yes")
+		}
+	}
+	return labels
+}
+
+// Check lists all that is wrong with the flags, before anything is opened.
+func (x *Engines) Check(cfg workerd.Config) error {
+	x.cfg = cfg
+	var errs []error
+	if len(x.allowed()) == 0 {
+		var flags []string
+		for _, k := range Kinds {
+			flags = append(flags, "--"+x.flags[k][0].Name)
+		}
+		last := len(flags) - 1
+		errs = append(errs, fmt.Errorf("this worker may not run any jobs: give %s or %s", strings.Join(flags[:last], ", "), flags[last]))
+	}
+	for _, k := range x.allowed() {
+		if slices.Contains(k.Needs, "root") && os.Geteuid() != 0 {
+			errs = append(errs, fmt.Errorf("--%s needs mounts and containers: run the worker as root", x.flags[k][0].Name))
+		}
+	}
+	if most := jobkind.MaxKinds - len(Kinds) + 1; len(x.custom) > most {
+		errs = append(errs, fmt.Errorf("--custom is given %d times: give it at most %d times", len(x.custom), most))
+	}
+	if cfg.JobUser != "" {
+		_, err := supervise.LookupUser(cfg.JobUser)
+		errs = append(errs, err)
+	}
+	for _, k := range Kinds {
+		if k.check != nil {
+			errs = append(errs, k.check(x))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// Build implements workerd.Build.
+func (x *Engines) Build(env workerd.Env) (Executors, error) {
+	ctx := context.Background()
+	x.log = env.Logger
+	if x.cfg.JobUser != "" {
+		var err error
+		if x.jobUser, err = supervise.LookupUser(x.cfg.JobUser); err != nil {
+			return nil, err
+		}
+	}
+	var err error
+	if x.runner, err = supervise.New(ctx); err != nil {
+		return nil, err
+	}
+	x.closers = append(x.closers, x.runner.Close)
+	if x.runner.Lesser != nil {
+		env.Logger.Warn("jobs run without a PID namespace", "mode", x.runner.Mode, "why", x.runner.Lesser)
+	}
+	clones := filepath.Join(env.StateDir, "git")
+	x.source, err = gitsource.New(ctx, gitsource.Config{
+		Dir: clones, Runner: x.runner, JobUser: x.jobUser, Env: gitEnvironment(),
+		Credentials: x.cfg.GitCredentials, Limit: x.cfg.GitCacheLimit, Log: env.Logger.Named("git"), Metrics: env.Registerer,
+	})
+	if err != nil {
+		return nil, err
+	}
+	env.AddCache(diskspace.Cache{Name: "git clones", Dir: clones, Prune: x.source.PruneUntil})
+	x.upkeep = append(x.upkeep, x.maintainClones)
+	executors := Executors{}
+	for _, k := range x.allowed() {
+		some, err := k.open(x, env)
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(executors, some)
+	}
+	return executors, nil
+}
+
+// gitEnvironment returns the worker's variables that git needs to reach repositories: the
+// proxies and the ssh agent.
+func gitEnvironment() []string {
+	var env []string
+	for _, name := range []string{"http_proxy", "https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY", "no_proxy", "NO_PROXY", "SSH_AUTH_SOCK"} {
+		if value, ok := os.LookupEnv(name); ok {
+			env = append(env, name+"="+value)
+		}
+	}
+	return env
+}
+
+// maintainEvery is how often the clone cache is packed and pruned.
+const maintainEvery = time.Hour
+
+// maintainClones packs and prunes the git clones until ctx ends.
+func (x *Engines) maintainClones(ctx context.Context) {
+	tick := time.NewTicker(maintainEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			if err := x.source.Maintain(ctx); err != nil && ctx.Err() == nil {
+				x.log.Warn("could not pack or prune git clones", "error", err)
+			}
+		}
+	}
+}
+
+// Maintain keeps caches in order and watches engines until ctx ends.
+func (x *Engines) Maintain(ctx context.Context) {
+	var background sync.WaitGroup
+	for _, run := range x.upkeep {
+		background.Go(func() { run(ctx) })
+	}
+	background.Wait()
+}
+
+// openSecrets opens an area for the secrets of jobs. Without one, jobs with secrets fail.
+func (x *Engines) openSecrets(dir string, log hclog.Logger) *secretdir.Area {
+	area, err := secretdir.Open(dir)
+	if err != nil {
+		log.Warn("jobs with secrets will fail", "error", err)
+		return nil
+	}
+	x.closers = append(x.closers, area.Close)
+	return area
+}
+
+// Close ends the engines and the supervisors.
+func (x *Engines) Close() {
+	for _, end := range slices.Backward(x.closers) {
+		end()
+	}
+}

@@ -1,0 +1,83 @@
+package engines
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/workerd"
+	"github.com/weirbuild/weir/workerd/command"
+	"github.com/weirbuild/weir/workerd/custom"
+	"github.com/weirbuild/weir/workerd/misconfig"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// openCommand makes the executor of commands on this host.
+func (x *Engines) openCommand(env workerd.Env) (Executors, error) {
+	err := x.openHost(env)
+	return Executors{"command": x.commands}, err
+}
+
+// openCustom makes the executors of the operator's own kinds of job. Their programs run like
+// commands.
+func (x *Engines) openCustom(env workerd.Env) (Executors, error) {
+	if err := x.openHost(env); err != nil {
+		return nil, err
+	}
+	executors := Executors{}
+	for _, text := range x.custom {
+		kind, err := custom.ParseKind(text)
+		kind.User = x.jobUser
+		if err == nil {
+			err = kind.Check()
+		}
+		if err != nil {
+			return nil, err
+		}
+		name := jobkind.Custom(kind.Name)
+		if executors[name] != nil {
+			return nil, misconfig.Errorf("custom kind %s has two programs: give --custom only once for it", kind.Name)
+		}
+		executors[name] = custom.New(kind, x.commands)
+	}
+	return executors, nil
+}
+
+func (x *Engines) checkCustom() error {
+	var errs []error
+	for _, text := range x.custom {
+		_, err := custom.ParseKind(text)
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+// openHost prepares for jobs that run on this host.
+func (x *Engines) openHost(env workerd.Env) (err error) {
+	if x.commands != nil {
+		return nil
+	}
+	if x.cfg.JobUser == "" {
+		env.Logger.Warn("jobs run as the worker's own user and can read its files, including its capability: set --job-user before you use secrets")
+	}
+	if x.makesUserNamespaces() {
+		env.Feature("userns")
+	}
+	x.commands, err = command.New(command.Config{
+		Secrets: x.openSecrets(env.WorkDir, env.Logger),
+		WorkDir: env.WorkDir, Runner: x.runner, Source: x.source, JobUser: x.jobUser, PassEnv: x.cfg.PassEnv,
+		Grace: x.cfg.Grace, Limits: x.limits, Hide: []string{env.StateDir}, Log: env.Logger.Named("command"),
+	})
+	return err
+}
+
+// makesUserNamespaces tries, as a command job would, to make a user namespace and become
+// root in it. Rootless builds need that.
+func (x *Engines) makesUserNamespaces() bool {
+	exit, err := x.runner.Run(context.Background(), supervise.Command{
+		Argv: []string{"unshare", "--user", "--map-root-user", "true"}, Dir: "/", User: x.jobUser,
+		Env: []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"},
+	}, io.Discard)
+	return err == nil && exit == supervise.Exit{}
+}

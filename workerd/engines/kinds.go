@@ -1,0 +1,75 @@
+// Package engines is what a worker runs jobs with, and the table of the kinds of job that it
+// can run. It opens only what the worker's flags allow.
+//
+// What clients and the cluster know of each kind is in scheduler/kinds.
+package engines
+
+import (
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/workerd"
+	"github.com/weirbuild/weir/workerd/executor"
+)
+
+// Kind is a kind of job that a worker can run.
+type Kind struct {
+	Name    string   // see package jobkind
+	Needs   []string // parts of the machine, see package machine; "a or b": one of the two is enough
+	Label   string   // workers that run the kind have the label NAME=yes; empty: none
+	Section string   // heading of the flags in the help, but for the one that allows the kind
+
+	flags func(*Engines, *pflag.FlagSet) // adds the flags; the first one allows the kind, when it is set
+	check func(*Engines) error           // checks them before anything is opened; nil: nothing to check
+	open  func(*Engines, workerd.Env) (Executors, error)
+}
+
+// Executors run jobs, by the kinds that the worker announces; see package jobkind.
+type Executors = map[string]executor.Executor
+
+var (
+	onHost      = []string{"git", "processes", "disk"}
+	inContainer = []string{"git", "processes", "disk", "root", "runc", "cgroups"}
+)
+
+// Kinds are the kinds of job that a worker can run, in the order in which help and errors name
+// their flags.
+var Kinds = []*Kind{
+	{
+		Name: "command", Needs: onHost,
+		flags: func(_ *Engines, f *pflag.FlagSet) {
+			f.Bool("allow-command", false, "run commands on this host, as --job-user")
+		},
+		open: (*Engines).openCommand,
+	},
+	{
+		Name: "sandbox", Needs: inContainer,
+		flags: func(_ *Engines, f *pflag.FlagSet) {
+			f.Bool("allow-sandbox", false, "run commands in containers from base images, for weir submit --image (root only)")
+		},
+		open: (*Engines).openSandbox,
+	},
+	{
+		Name: "obuilder", Needs: inContainer, Label: jobkind.OBuilderLabel, Section: "Base images and OBuilder jobs",
+		flags: func(x *Engines, f *pflag.FlagSet) {
+			f.Bool("allow-obuilder", false, "run OBuilder jobs in containers (root only)")
+			x.obuilder.addFlags(f)
+		},
+		check: func(x *Engines) error { return x.obuilder.check() },
+		open:  (*Engines).openOBuilder,
+	},
+	{
+		Name: "docker", Needs: []string{"git", "processes", "disk", "buildkit or docker"}, Section: "Dockerfiles",
+		flags: func(x *Engines, f *pflag.FlagSet) { x.docker.addFlags(f) },
+		check: func(x *Engines) error { return x.docker.check() },
+		open:  (*Engines).openDocker,
+	},
+	{
+		Name: "custom", Needs: onHost,
+		flags: func(x *Engines, f *pflag.FlagSet) {
+			f.StringArrayVar(&x.custom, "custom", nil, "run your own kind of job with the program at a path, as --job-user: `KIND=PATH`; may be repeated")
+		},
+		check: (*Engines).checkCustom,
+		open:  (*Engines).openCustom,
+	},
+}

@@ -1,0 +1,133 @@
+package engines
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/workerd"
+	"github.com/weirbuild/weir/workerd/diskspace"
+	"github.com/weirbuild/weir/workerd/obuilder/fetch"
+	"github.com/weirbuild/weir/workerd/obuilder/job"
+	"github.com/weirbuild/weir/workerd/obuilder/linux"
+	"github.com/weirbuild/weir/workerd/sandbox"
+)
+
+// obuilderEvery is how often a worker counts the results of OBuilder jobs and syncs them.
+const obuilderEvery = time.Minute
+
+// obuilderEngine holds the flags and the state of the engine for OBuilder and sandbox jobs.
+type obuilderEngine struct {
+	store   string
+	mirrors []string
+	minFree float64
+	results int
+
+	engine *linux.Engine
+	log    hclog.Logger
+}
+
+func (o *obuilderEngine) addFlags(f *pflag.FlagSet) {
+	f.StringArrayVar(&o.mirrors, "registry-mirror", nil, "mirror to try first for base images, as `REGISTRY=URL`, e.g. docker.io=https://m.example.org; may be repeated")
+	f.StringVar(&o.store, "obuilder-store", linux.Auto, "`method` of storing base images and build results: overlay, copy (slow), or auto (overlay if it works)")
+	f.Float64Var(&o.minFree, "obuilder-min-free", 10, "remove old build results and caches, and start no new jobs, while the disk has less than this `percentage` of free space or inodes; 0: never")
+	f.IntVar(&o.results, "obuilder-results", 0, "largest `number` of build results to keep; 0: no limit")
+}
+
+func (o *obuilderEngine) check() error {
+	var errs []error
+	for _, text := range o.mirrors {
+		_, err := fetch.ParseMirror(text)
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+// openContainers opens the engine for OBuilder and sandbox jobs.
+func (x *Engines) openContainers(env workerd.Env) error {
+	o := &x.obuilder
+	if o.engine != nil {
+		return nil
+	}
+	o.log = env.Logger.Named("obuilder")
+	c := linux.Config{Dir: filepath.Join(env.StateDir, "obuilder"), Store: o.store, FastSync: true, Scoped: true, Metrics: env.Registerer,
+		Limits: x.limits}
+	for _, text := range o.mirrors {
+		m, err := fetch.ParseMirror(text)
+		if err != nil {
+			return err
+		}
+		c.Mirrors = append(c.Mirrors, m)
+	}
+	var err error
+	if o.engine, err = linux.Open(context.Background(), c); err != nil {
+		return err
+	}
+	x.closers, x.upkeep = append(x.closers, o.close), append(x.upkeep, o.maintain)
+	if o.engine.Overlay() {
+		env.Feature("overlayfs")
+	}
+	if o.minFree > 0 {
+		env.AddCache(diskspace.Cache{Name: "results of OBuilder jobs", Dir: o.engine.Dir(), FreePercent: o.minFree, Prune: o.prune})
+	}
+	if o.engine.Lesser != nil {
+		o.log.Warn("each step of an OBuilder job copies its base", "why", o.engine.Lesser)
+	}
+	return nil
+}
+
+// openOBuilder makes the executor of OBuilder jobs.
+func (x *Engines) openOBuilder(env workerd.Env) (Executors, error) {
+	if err := x.openContainers(env); err != nil {
+		return nil, err
+	}
+	e, err := job.New(job.Config{WorkDir: filepath.Join(env.WorkDir, "obuilder"), Builder: x.obuilder.engine, Source: x.source, JobUser: x.jobUser,
+		PassEnv: x.cfg.PassEnv, Log: x.obuilder.log})
+	return Executors{"obuilder": e}, err
+}
+
+// openSandbox makes the executor of commands in base images.
+func (x *Engines) openSandbox(env workerd.Env) (Executors, error) {
+	if err := x.openContainers(env); err != nil {
+		return nil, err
+	}
+	e, err := sandbox.New(sandbox.Config{WorkDir: filepath.Join(env.WorkDir, "sandbox"), Engine: x.obuilder.engine, Source: x.source, JobUser: x.jobUser,
+		PassEnv: x.cfg.PassEnv, Grace: x.cfg.Grace, Log: env.Logger.Named("sandbox")})
+	return Executors{"sandbox": e}, err
+}
+
+// prune removes results that were not used for the given time, until there is enough space.
+func (o *obuilderEngine) prune(ctx context.Context, unused time.Duration, enough func() bool) error {
+	_, err := o.engine.PruneUntil(ctx, enough, time.Now().Add(-unused))
+	return err
+}
+
+// maintain removes excess results and syncs the others until ctx ends.
+func (o *obuilderEngine) maintain(ctx context.Context) {
+	tick := time.NewTicker(obuilderEvery)
+	defer tick.Stop()
+	for {
+		var err error
+		if excess := o.engine.Count() - o.results; o.results > 0 && excess > 0 {
+			_, err = o.engine.Prune(ctx, time.Now(), excess)
+		}
+		if err = errors.Join(err, o.engine.Sync()); err != nil && ctx.Err() == nil {
+			o.log.Warn("could not prune or sync the results of OBuilder jobs", "error", err)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+	}
+}
+
+func (o *obuilderEngine) close() {
+	if err := o.engine.Close(); err != nil {
+		o.log.Warn("could not close the engine of OBuilder jobs", "error", err)
+	}
+}

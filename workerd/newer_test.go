@@ -1,0 +1,71 @@
+package workerd
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/workerd/format"
+)
+
+// A worker that is rolled back to an earlier release leaves what the later one has
+// stored as it is, and says so.
+func TestAFileOfALaterReleaseStopsTheWorker(t *testing.T) {
+	for name, content := range map[string]string{
+		"journal":       "weir worker journal 2\nrecords of another kind",
+		clusterFile:     `{"version": 2, "cluster_id": ["other"], "addresses": {}}`,
+		cacheHintsFile:  `{"version": 3, "hints": {"other": 1}}`,
+		"spool/version": "2\n",
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newFixture(t)
+			path := filepath.Join(b.config().StateDir, name)
+			if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+				t.Fatal(err)
+			}
+			if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			_, err := Open(b.config(), scripted(b.script), hclog.NewNullLogger())
+			newer, ok := errors.AsType[*format.NewerError](err)
+			if !ok || newer.Path != path || newer.Found <= newer.Known || !strings.Contains(err.Error(), "start the weir release that wrote it") {
+				t.Errorf("opened: %v", err)
+			}
+			if after, err := os.ReadFile(path); err != nil || string(after) != content {
+				t.Errorf("the file has %q now (%v)", after, err)
+			}
+		})
+	}
+}
+
+// What releases without version numbers have stored opens whole.
+func TestFilesWithoutAVersionAreOfTheFirst(t *testing.T) {
+	b := newFixture(t)
+	dir := b.config().StateDir
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for name, content := range map[string]string{
+		clusterFile:    `{"cluster_id": "c1", "addresses": ["10.0.0.1:7600"]}`,
+		cacheHintsFile: `[{"hint":"x","lease":7,"kind":"command","name":"r","gone":true}]`,
+	} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w, err := Open(b.config(), scripted(b.script), hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.close()
+	if c := w.state.cluster; c.ID != "c1" || len(c.Addresses) != 1 {
+		t.Errorf("cluster %+v", c)
+	}
+	if gone := w.cacheHints.Pruned(10); len(gone) != 1 || gone[0].Hint != "x" || gone[0].Lease != 7 {
+		t.Errorf("pruned hints %v", gone)
+	}
+}

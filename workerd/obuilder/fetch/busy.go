@@ -1,0 +1,73 @@
+package fetch
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"time"
+)
+
+// If a busy registry does not say when to try again, the pauses double from the first to the
+// longest.
+const (
+	firstPause   = time.Second
+	longestPause = 5 * time.Minute
+)
+
+// heedful repeats a request that a registry answers with "too many requests". It waits as long
+// as the registry asks, until the request's context ends.
+type heedful struct {
+	next http.RoundTripper
+	log  io.Writer
+}
+
+func (h heedful) RoundTrip(r *http.Request) (*http.Response, error) {
+	for pause := firstPause; ; pause = min(2*pause, longestPause) {
+		answer, err := h.next.RoundTrip(r)
+		if err != nil || answer.StatusCode != http.StatusTooManyRequests {
+			return answer, err
+		}
+		_ = answer.Body.Close() // only the headers matter
+		wait := retryAfter(answer.Header, time.Now())
+		if wait <= 0 {
+			wait = pause
+		}
+		if _, err := fmt.Fprintf(h.log, "%s answered that it gets too many requests (429); trying again in %v\n", r.URL.Host, wait.Round(time.Second)); err != nil {
+			return nil, err
+		}
+		select {
+		case <-r.Context().Done():
+			return nil, context.Cause(r.Context())
+		case <-time.After(wait):
+		}
+		if r, err = again(r); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// again returns a copy of a request that can be sent again.
+func again(r *http.Request) (*http.Request, error) {
+	next := r.Clone(r.Context())
+	if r.GetBody == nil {
+		return next, nil
+	}
+	var err error
+	next.Body, err = r.GetBody()
+	return next, err
+}
+
+// retryAfter returns how long an answer asks to wait, in seconds or until a date; 0: it does
+// not say.
+func retryAfter(h http.Header, now time.Time) time.Duration {
+	text := h.Get("Retry-After")
+	if seconds, err := strconv.ParseInt(text, 10, 32); err == nil {
+		return time.Duration(seconds) * time.Second
+	}
+	if date, err := http.ParseTime(text); err == nil {
+		return date.Sub(now)
+	}
+	return 0
+}

@@ -1,0 +1,182 @@
+package fetch
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"net/http"
+	"net/netip"
+	"net/url"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/partial"
+	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
+)
+
+// resumable is an image whose downloads continue after a connection breaks.
+type resumable struct {
+	v1.Image
+	ctx  context.Context
+	from *registry
+}
+
+func (r resumable) Layers() ([]v1.Layer, error) {
+	layers, err := r.Image.Layers()
+	for i, l := range layers {
+		if err == nil {
+			layers[i], err = partial.CompressedToLayer(layer{l, r})
+		}
+	}
+	return layers, err
+}
+
+type layer struct {
+	v1.Layer
+	of resumable
+}
+
+func (l layer) Compressed() (io.ReadCloser, error) {
+	digest, err := l.Digest()
+	if err != nil {
+		return nil, err
+	}
+	size, err := l.Size()
+	if err != nil {
+		return nil, err
+	}
+	if digest.Algorithm != "sha256" {
+		return nil, fmt.Errorf("layer %s: unknown kind of digest", digest)
+	}
+	return &download{ctx: l.of.ctx, from: l.of.from, digest: digest, size: size, sum: sha256.New()}, nil
+}
+
+// download reads a layer, with as many requests as necessary.
+type download struct {
+	ctx    context.Context
+	from   *registry
+	digest v1.Hash
+	size   int64
+	at     int64         // bytes read so far
+	sum    hash.Hash     // their hash
+	body   io.ReadCloser // of the current request; nil: none
+}
+
+func (d *download) Read(p []byte) (n int, err error) {
+	if d.at == d.size {
+		return 0, d.check()
+	}
+	p = p[:min(int64(len(p)), d.size-d.at)]
+	err = d.from.wait.Do(d.ctx, d.from.log, func(context.Context) (err error) {
+		n, err = d.read(p)
+		return err
+	})
+	d.at += int64(n)
+	d.sum.Write(p[:n])
+	return n, err
+}
+
+// read reads more of the layer. The next call handles errors.
+func (d *download) read(p []byte) (int, error) {
+	if d.body == nil {
+		if err := d.open(); err != nil {
+			return 0, err
+		}
+	}
+	n, err := d.body.Read(p)
+	if n > 0 || err == nil {
+		return n, nil
+	}
+	if errors.Is(err, io.EOF) {
+		err = io.ErrUnexpectedEOF
+	}
+	_ = d.Close() // it never fails
+	return 0, d.from.away(fmt.Errorf("the connection ended after %d of the %d bytes of a layer: %w", d.at, d.size, err))
+}
+
+// open requests the missing bytes, first from a mirror, then from the registry.
+func (d *download) open() (err error) {
+	if d.body, err = d.from.blob(d.ctx, d.digest, d.at, d.size); err == nil || d.from.origin == nil {
+		return err
+	}
+	origin, fault := d.from.origin(d.ctx)
+	if fault == nil {
+		d.body, fault = origin.blob(d.ctx, d.digest, d.at, d.size)
+	}
+	if fault != nil {
+		return err
+	}
+	d.from = origin
+	return nil
+}
+
+func (d *download) check() error {
+	if hex.EncodeToString(d.sum.Sum(nil)) != d.digest.Hex {
+		return fmt.Errorf("layer %s: %s sent other content", d.digest, d.from.service())
+	}
+	return io.EOF
+}
+
+func (d *download) Close() error {
+	if d.body != nil {
+		_ = d.body.Close() // the bytes read so far are good
+	}
+	d.body = nil
+	return nil
+}
+
+// blob requests a blob from an offset on.
+func (r *registry) blob(ctx context.Context, digest v1.Hash, from, size int64) (io.ReadCloser, error) {
+	repo := r.ref.Context()
+	page := url.URL{Scheme: repo.Scheme(), Host: repo.RegistryStr(), Path: "/v2/" + repo.RepositoryStr() + "/blobs/" + digest.String()}
+	ask, err := http.NewRequestWithContext(ctx, http.MethodGet, page.String(), nil)
+	if err != nil {
+		return nil, err
+	}
+	ask.Header.Set("Accept-Encoding", "identity") // the digest is of the bytes as they are stored
+	if from > 0 {
+		ask.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", from, size-1)) // some registries need both ends
+	}
+	answer, err := (&http.Client{Transport: r.transport, CheckRedirect: checkRedirect}).Do(ask)
+	if err != nil {
+		return nil, r.judge(withoutURL(err))
+	}
+	err = transport.CheckError(answer, http.StatusOK, http.StatusPartialContent)
+	if err == nil && answer.StatusCode == http.StatusOK { // the registry ignores the range and sends everything
+		_, err = io.CopyN(io.Discard, answer.Body, from)
+	}
+	if err != nil {
+		_ = answer.Body.Close() // err has the cause
+		return nil, r.judge(err)
+	}
+	return answer.Body, nil
+}
+
+// withoutURL removes the URL from an error. It may contain a signature that gives access to the
+// layer.
+func withoutURL(err error) error {
+	if at, ok := errors.AsType[*url.Error](err); ok {
+		return at.Err
+	}
+	return err
+}
+
+// checkRedirect refuses redirects to addresses that only this machine or its network can reach.
+// The library does the same for other requests.
+func checkRedirect(next *http.Request, before []*http.Request) error {
+	host := next.URL.Hostname()
+	if len(before) >= 10 {
+		return errors.New("the registry redirects without end")
+	}
+	ip, err := netip.ParseAddr(host)
+	if err != nil || host == before[0].URL.Hostname() {
+		return nil
+	}
+	if ip = ip.Unmap(); ip.IsPrivate() || ip.IsLoopback() || ip.IsLinkLocalUnicast() || ip.IsUnspecified() {
+		return fmt.Errorf("the registry redirects to %s, which is an address of the worker's own network", host)
+	}
+	return nil
+}

@@ -1,0 +1,85 @@
+package fetch
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+
+	"github.com/google/go-containerregistry/pkg/authn"
+	"github.com/google/go-containerregistry/pkg/name"
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
+	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
+
+	"github.com/weirbuild/weir/workerd/logins"
+	"github.com/weirbuild/weir/workerd/outage"
+)
+
+// registry is a repository on a registry or a mirror, with a connection to it.
+type registry struct {
+	ref       name.Reference
+	transport http.RoundTripper // adds the login
+	logins    *logins.Set
+	wait      outage.Waiter
+	log       io.Writer
+	// origin connects to the registry that this one mirrors; nil: it is not a mirror.
+	origin func(context.Context) (*registry, error)
+}
+
+// connect logs in to a registry. It tries the job's own logins first.
+func (f *Fetcher) connect(ctx context.Context, ref name.Reference, l *logins.Set, way http.RoundTripper, log io.Writer) (*registry, error) {
+	r := &registry{ref: ref, logins: l, wait: f.cfg.Outages, log: log}
+	keys, err := authn.Resolve(ctx, authn.NewMultiKeychain(l, f.cfg.Keychain), ref.Context())
+	if err != nil {
+		return nil, err
+	}
+	r.transport, err = transport.NewWithContext(ctx, ref.Context().Registry, keys, way, []string{ref.Context().Scope(transport.PullScope)})
+	return r, r.judge(err)
+}
+
+func (r *registry) service() string { return "registry " + r.ref.Context().RegistryStr() }
+
+// image returns an image without its layers.
+func (r *registry) image(ctx context.Context) (v1.Image, error) {
+	found, err := remote.Get(r.ref, remote.WithContext(ctx), remote.WithTransport(r.transport))
+	if err != nil {
+		return nil, r.judge(err)
+	}
+	var img v1.Image
+	if found.MediaType.IsIndex() {
+		var index v1.ImageIndex
+		if index, err = found.ImageIndex(); err == nil {
+			img, err = pick(index)
+		}
+	} else {
+		img, err = found.Image()
+	}
+	if err == nil {
+		_, err = img.ConfigFile() // caches it
+	}
+	return resumable{img, ctx, r}, r.judge(err)
+}
+
+// judge returns an *outage.Error if trying again may help.
+func (r *registry) judge(err error) error {
+	var answer *transport.Error
+	var unreachable *net.OpError
+	var unknown *net.DNSError
+	switch {
+	case errors.As(err, &answer) && (answer.StatusCode >= 500 || answer.StatusCode == http.StatusRequestTimeout):
+	case errors.As(err, &answer) && answer.StatusCode == http.StatusTooManyRequests: // only a mirror's: see heedful
+	case errors.As(err, &unreachable), errors.As(err, &unknown), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+	default:
+		return err
+	}
+	return r.away(err)
+}
+
+func (r *registry) away(err error) error {
+	if dns, ok := errors.AsType[*net.DNSError](err); ok {
+		return &outage.Error{Service: r.service(), Err: dns}
+	}
+	return &outage.Error{Service: r.service(), Err: errors.New(r.logins.Mask(reason(err)))}
+}

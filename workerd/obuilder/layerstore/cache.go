@@ -1,0 +1,231 @@
+package layerstore
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Cache is a cache with its scope and name. Each version is a list of directories, the
+// uppermost first. Their meaning is up to the store.
+type Cache struct {
+	store *Store
+	place string // name of its directory
+
+	mu      sync.Mutex
+	version int
+	layers  []string // names in the cache's directory
+	users   int
+}
+
+// current is the content of the file "current" in a cache's directory.
+type current struct {
+	Name    string   `json:"name"`
+	Version int      `json:"version"`
+	Layers  []string `json:"layers"`
+}
+
+// placeOf returns the name of a cache's directory. Only caches with a scope have scopeMark in
+// it.
+func placeOf(scope, name string) string {
+	if scope == "" {
+		return hash(name)
+	}
+	return hash(scope) + scopeMark + hash(name)
+}
+
+const scopeMark = "-"
+
+func hash(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return hex.EncodeToString(sum[:])
+}
+
+// Cache returns a scope's cache, its newest version and the version's layers. All of them stay
+// until End. A new cache has no layers.
+func (s *Store) Cache(scope, name string) (c *Cache, version int, layers []string, err error) {
+	place := placeOf(scope, name)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c = s.caches[place]; c == nil {
+		if c, err = s.openCache(place); err != nil {
+			return nil, 0, nil, fmt.Errorf("open cache %s: %w", name, err)
+		}
+		s.caches[place] = c
+	}
+	now := time.Now()
+	if err := os.Chtimes(c.used(), now, now); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, 0, nil, fmt.Errorf("open cache %s: %w", name, err)
+	}
+	version, layers = c.begin()
+	return c, version, layers, nil
+}
+
+func (s *Store) openCache(place string) (*Cache, error) {
+	c := &Cache{store: s, place: place}
+	if err := os.MkdirAll(c.dir(), 0o700); err != nil {
+		return nil, err
+	}
+	text, err := os.ReadFile(c.used())
+	var last current
+	if err == nil {
+		err = json.Unmarshal(text, &last)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	c.version, c.layers = last.Version, last.Layers
+	return c, c.removeOld()
+}
+
+func (c *Cache) dir() string { return filepath.Join(c.store.root, caches, c.place) }
+
+// used returns the file that names the newest version. Its modification time says when the
+// cache was last used.
+func (c *Cache) used() string { return filepath.Join(c.dir(), "current") }
+
+func (c *Cache) begin() (version int, layers []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.users++
+	for _, l := range c.layers {
+		layers = append(layers, filepath.Join(c.dir(), l))
+	}
+	return c.version, layers
+}
+
+// Publish makes work the upper layer of a new version, above the layers below. It does nothing
+// if the newest version is no longer the one that the caller began with.
+func (c *Cache) Publish(name string, began int, work string, below []string) (bool, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.version != began {
+		return false, nil
+	}
+	next := current{Name: name, Version: began + 1, Layers: []string{strconv.Itoa(began + 1)}}
+	for _, l := range below {
+		next.Layers = append(next.Layers, filepath.Base(l))
+	}
+	c.store.keeping.RLock()
+	defer c.store.keeping.RUnlock()
+	if err := c.store.mark("cache-" + c.place); err != nil {
+		return false, err
+	}
+	if err := os.Rename(work, filepath.Join(c.dir(), next.Layers[0])); err != nil {
+		return false, err
+	}
+	text, err := json.Marshal(next)
+	if err != nil {
+		return false, err
+	}
+	file := c.used()
+	if err := os.WriteFile(file+".new", text, 0o600); err != nil {
+		return false, err
+	}
+	if err := os.Rename(file+".new", file); err != nil {
+		return false, err
+	}
+	c.version, c.layers = next.Version, next.Layers
+	return true, nil
+}
+
+// DropCache implements obuilder.Store.
+func (s *Store) DropCache(before time.Time) (bool, error) {
+	s.mu.Lock()
+	place, err := s.oldestCache(before)
+	if err != nil || place == "" {
+		s.mu.Unlock()
+		return false, err
+	}
+	trash, err := s.discard(place)
+	s.mu.Unlock()
+	if err = errors.Join(err, os.RemoveAll(trash)); err != nil {
+		return false, fmt.Errorf("remove cache: %w", err)
+	}
+	return true, nil
+}
+
+// DropUnscoped implements obuilder.Store.
+func (s *Store) DropUnscoped() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all, err := names(filepath.Join(s.root, caches))
+	for _, place := range all {
+		if strings.Contains(place, scopeMark) {
+			continue
+		}
+		trash, fault := s.discard(place)
+		err = errors.Join(err, fault, os.RemoveAll(trash))
+	}
+	if err != nil {
+		return fmt.Errorf("remove caches without a scope: %w", err)
+	}
+	return nil
+}
+
+// discard moves a cache to a directory that will be removed.
+func (s *Store) discard(place string) (trash string, err error) {
+	delete(s.caches, place)
+	if trash, err = s.work(); err == nil {
+		err = os.Rename(filepath.Join(s.root, caches, place), filepath.Join(trash, "cache"))
+	}
+	return trash, err
+}
+
+// oldestCache returns the least recently used cache that is not in use.
+func (s *Store) oldestCache(before time.Time) (oldest string, err error) {
+	all, err := names(filepath.Join(s.root, caches))
+	for _, place := range all {
+		if c := s.caches[place]; c != nil && c.busy() {
+			continue
+		}
+		info, err := os.Stat(filepath.Join(s.root, caches, place, "current"))
+		if err != nil { // it never had a version, so it is empty
+			continue
+		}
+		if info.ModTime().Before(before) {
+			oldest, before = place, info.ModTime()
+		}
+	}
+	return oldest, err
+}
+
+func (c *Cache) busy() bool {
+	if !c.mu.TryLock() { // its last user removes old versions
+		return true
+	}
+	defer c.mu.Unlock()
+	return c.users > 0
+}
+
+// End releases a cache.
+func (c *Cache) End() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.users--
+	if c.users > 0 {
+		return nil
+	}
+	return c.removeOld()
+}
+
+// removeOld removes the layers of old versions that nobody uses.
+func (c *Cache) removeOld() error {
+	all, err := names(c.dir())
+	for _, name := range all {
+		if name != "current" && !slices.Contains(c.layers, name) {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(c.dir(), name)))
+		}
+	}
+	return err
+}

@@ -1,0 +1,210 @@
+// Package layerstore implements the layer store, the directory in which every obuilder.Store
+// keeps trees and caches.
+//
+// Only one process can use a directory at a time. Kept trees are always complete. After a
+// crash, nothing incomplete is left, and after a crash of the machine, nothing that the disk
+// may have lost. The package does not look into trees.
+package layerstore
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+
+	"golang.org/x/sys/unix"
+)
+
+// Store is an open layer store.
+type Store struct {
+	root string
+	lock *os.File
+	// keeping is held, shared, from marking a directory until it is in its place.
+	keeping sync.RWMutex
+
+	mu     sync.Mutex
+	next   int
+	caches map[string]*Cache
+}
+
+// Parts of the directory.
+const (
+	trees    = "trees"    // by id
+	caches   = "caches"   // by the hashes of their scopes and names
+	work     = "work"     // private to drafts; emptied at the start
+	unsynced = "unsynced" // marks for what may not be on the disk yet
+	bootFile = "boot"     // the boot of the machine in which the marks were made
+)
+
+// Open creates and locks a directory, and removes what a crash may have damaged. Earlier
+// processes' mounts below it must be gone.
+func Open(root string) (*Store, error) {
+	root, err := filepath.Abs(root)
+	if err != nil {
+		return nil, fmt.Errorf("open store: %w", err)
+	}
+	for _, dir := range []string{trees, caches, work, unsynced} {
+		if err := os.MkdirAll(filepath.Join(root, dir), 0o700); err != nil {
+			return nil, fmt.Errorf("open store: %w", err)
+		}
+	}
+	// Trees contain setuid programs of foreign images, so only root may have access.
+	if err := os.Chmod(root, 0o700); err != nil {
+		return nil, fmt.Errorf("open store: %w", err)
+	}
+	s := &Store{root: root, caches: map[string]*Cache{}}
+	if s.lock, err = Lock(filepath.Join(root, "lock")); err != nil {
+		return nil, fmt.Errorf("open store %s: %w", root, err)
+	}
+	if err := errors.Join(s.dropUnsynced(), s.empty(work)); err != nil {
+		return nil, errors.Join(fmt.Errorf("clean store %s: %w", root, err), s.Close())
+	}
+	return s, nil
+}
+
+// Lock creates a file and locks it until it is closed. It fails if another process has locked
+// it.
+func Lock(path string) (*os.File, error) {
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		_ = f.Close()
+		return nil, errors.New("another process is using it: wait for it to end, or choose another directory")
+	}
+	return f, nil
+}
+
+// Close unlocks the directory.
+func (s *Store) Close() error { return s.lock.Close() }
+
+// Root returns the directory.
+func (s *Store) Root() string { return s.root }
+
+// Tree returns the place of a tree, which need not exist.
+func (s *Store) Tree(id string) string { return filepath.Join(s.root, trees, id) }
+
+// Has reports whether a tree is kept.
+func (s *Store) Has(id string) bool {
+	_, err := os.Lstat(s.Tree(id))
+	return err == nil
+}
+
+// Work creates a private directory.
+func (s *Store) Work() (string, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.work()
+}
+
+func (s *Store) work() (string, error) {
+	s.next++
+	dir := filepath.Join(s.root, work, strconv.Itoa(s.next))
+	return dir, os.Mkdir(dir, 0o700)
+}
+
+// Keep makes a directory the tree id.
+func (s *Store) Keep(id, from string) error {
+	s.keeping.RLock()
+	defer s.keeping.RUnlock()
+	if err := s.mark("tree-" + id); err != nil {
+		return err
+	}
+	return os.Rename(from, s.Tree(id))
+}
+
+// Delete removes a tree. Even if the process dies, no part of the tree remains visible.
+func (s *Store) Delete(id string) error {
+	dir, err := s.Work()
+	if err != nil {
+		return err
+	}
+	err = os.Rename(s.Tree(id), filepath.Join(dir, "tree"))
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	return errors.Join(err, os.RemoveAll(dir))
+}
+
+// List returns the ids of all trees.
+func (s *Store) List() ([]string, error) { return names(filepath.Join(s.root, trees)) }
+
+// Sync writes everything kept so far to the disk.
+func (s *Store) Sync() error {
+	s.keeping.Lock()
+	marks, err := names(filepath.Join(s.root, unsynced))
+	s.keeping.Unlock()
+	if err != nil || len(marks) == 0 {
+		return err
+	}
+	if err := unix.Syncfs(int(s.lock.Fd())); err != nil {
+		return fmt.Errorf("sync store: %w", err)
+	}
+	for _, m := range marks {
+		err = errors.Join(err, os.Remove(filepath.Join(s.root, unsynced, m)))
+	}
+	return err
+}
+
+// mark notes that something may not be on the disk yet. If a file system keeps the order of
+// changes to directories, it has the mark whenever it has what is kept later. Marks have unique
+// names, so that Sync only removes those that existed when it began.
+func (s *Store) mark(name string) error {
+	f, err := os.CreateTemp(filepath.Join(s.root, unsynced), name+".*")
+	if err != nil {
+		return err
+	}
+	return f.Close()
+}
+
+// dropUnsynced removes what is marked, if the machine has been restarted since.
+func (s *Store) dropUnsynced() error {
+	now, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	if err != nil {
+		return err
+	}
+	file := filepath.Join(s.root, bootFile)
+	if then, err := os.ReadFile(file); err == nil && string(then) == string(now) {
+		return nil
+	}
+	marks, err := names(filepath.Join(s.root, unsynced))
+	if err != nil {
+		return err
+	}
+	for _, m := range marks {
+		name := strings.TrimSuffix(m, filepath.Ext(m))
+		dir := filepath.Join(s.root, trees, strings.TrimPrefix(name, "tree-"))
+		if hash, ok := strings.CutPrefix(name, "cache-"); ok {
+			dir = filepath.Join(s.root, caches, hash)
+		}
+		if err := os.RemoveAll(dir); err != nil {
+			return err
+		}
+		if err := os.Remove(filepath.Join(s.root, unsynced, m)); err != nil {
+			return err
+		}
+	}
+	return os.WriteFile(file, now, 0o600)
+}
+
+func (s *Store) empty(part string) error {
+	all, err := names(filepath.Join(s.root, part))
+	for _, name := range all {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(s.root, part, name)))
+	}
+	return err
+}
+
+func names(dir string) ([]string, error) {
+	entries, err := os.ReadDir(dir)
+	var all []string
+	for _, e := range entries {
+		all = append(all, e.Name())
+	}
+	return all, err
+}

@@ -1,0 +1,40 @@
+package layerstore
+
+import (
+	"path/filepath"
+	"testing"
+)
+
+// A version of a cache that is made while Sync runs has a mark that Sync does not know.
+func TestMarksOfTheirOwn(t *testing.T) {
+	s, err := Open(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	for made := 1; made <= 2; made++ {
+		c, version, below, err := s.Cache("s", "c")
+		if err != nil {
+			t.Fatal(err)
+		}
+		work, err := s.Work()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if ok, err := c.Publish("c", version, work, below); !ok || err != nil {
+			t.Fatal(ok, err)
+		}
+		if err := c.End(); err != nil {
+			t.Error(err)
+		}
+		if marks, err := names(filepath.Join(s.root, unsynced)); len(marks) != made || err != nil {
+			t.Errorf("after version %d the marks are %v, %v", made, marks, err)
+		}
+	}
+	if err := s.Sync(); err != nil {
+		t.Error(err)
+	}
+	if marks, err := names(filepath.Join(s.root, unsynced)); len(marks) != 0 || err != nil {
+		t.Errorf("after Sync the marks are %v, %v", marks, err)
+	}
+}

@@ -1,0 +1,71 @@
+package outage
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"strings"
+	"time"
+)
+
+// askLimit is how long a service may take to answer.
+const askLimit = 10 * time.Second
+
+// AskHTTP asks a service for a page, without credentials, through the environment's proxy. It
+// returns nil if the service answers, even if the page is missing or forbidden, and an *Error if
+// the service is away or says so itself. An untrusted certificate is another error, because
+// waiting does not help.
+func AskHTTP(ctx context.Context, service, page string) error {
+	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	defer cancel()
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, page, nil)
+	if err != nil {
+		return fmt.Errorf("ask %s: %w", service, err)
+	}
+	client := http.Client{
+		Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	answer, err := client.Do(r)
+	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
+		return fmt.Errorf("ask %s: %w", service, err)
+	}
+	if err != nil {
+		return &Error{Service: service, Err: err}
+	}
+	answer.Body.Close()
+	switch code := answer.StatusCode; {
+	case code >= 500, code == http.StatusTooManyRequests, code == http.StatusRequestTimeout:
+		return &Error{Service: service, Err: fmt.Errorf("it answered %s", answer.Status)}
+	}
+	return nil
+}
+
+// Ask connects to a service that speaks another protocol. If that protocol begins with a
+// greeting, Ask waits for it, because a load balancer accepts connections even if its servers are
+// away.
+func Ask(ctx context.Context, service, address, greeting string) error {
+	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	defer cancel()
+	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return &Error{Service: service, Err: err}
+	}
+	defer conn.Close()
+	if greeting == "" {
+		return nil
+	}
+	deadline, _ := ctx.Deadline()
+	err = conn.SetReadDeadline(deadline)
+	lines := bufio.NewScanner(conn)
+	for err == nil && lines.Scan() { // SSH lets a server say something before
+		if strings.HasPrefix(lines.Text(), greeting) {
+			return nil
+		}
+	}
+	return &Error{Service: service, Err: fmt.Errorf("it accepts connections to %s, but sends nothing", address)}
+}

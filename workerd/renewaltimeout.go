@@ -1,0 +1,68 @@
+package workerd
+
+import (
+	"time"
+
+	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/session"
+)
+
+const (
+	// renewalCheckEvery is how often timeouts are checked. One long timer would stand
+	// still while the machine sleeps.
+	renewalCheckEvery = 100 * time.Millisecond
+	// maxKillMargin is how early a job is killed before its timeout ends, at most. For a
+	// short timeout, it is an eighth.
+	maxKillMargin = 2 * time.Second
+	// killing is how long this process may take to kill a job before the watchdog kills
+	// this process.
+	killing = time.Second
+)
+
+// enforceRenewalTimeout kills an attempt of a job with a concurrency key if the cluster
+// acknowledges no renewal of its lease within the grant's renewal timeout. It does so a
+// little early, since the cluster then gives the key to another job. If this process
+// freezes, its watchdog kills it and all that it runs. Call stop when the attempt has
+// ended.
+func (w *Worker) enforceRenewalTimeout(a *attempt) (stop func()) {
+	if a.grant.LeashMs <= 0 {
+		return func() {}
+	}
+	w.checkRenewal(a) // before it begins
+	over, ended := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(ended)
+		defer w.watchdog.Release(a.lease)
+		tick := time.NewTicker(renewalCheckEvery)
+		defer tick.Stop()
+		for {
+			select {
+			case <-over:
+				return
+			case <-tick.C:
+				w.checkRenewal(a)
+			}
+		}
+	}()
+	return func() {
+		close(over)
+		<-ended
+	}
+}
+
+// checkRenewal kills an attempt whose renewal timeout is nearly over, and gives the
+// watchdog its next deadline.
+func (w *Worker) checkRenewal(a *attempt) {
+	length := ms(a.grant.LeashMs)
+	now, until := session.Boottime(), w.session.Renewed()+length
+	if now >= until-min(length/8, maxKillMargin) {
+		if a.stop(executor.ErrUnrenewed) {
+			w.log.Warn("killing job: the cluster acknowledged no renewal of its lease within the renewal timeout",
+				"lease", a.lease, "job", a.grant.Job, "timeout", length)
+		}
+		until = now + killing
+	}
+	if err := w.watchdog.Allow(a.lease, until); err != nil {
+		a.stop(err)
+	}
+}

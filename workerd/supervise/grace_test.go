@@ -1,0 +1,93 @@
+package supervise
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// deploy takes a moment to clean up when it is told to end.
+const deploy = `trap "echo unlocking; sleep 0.3; echo unlocked; exit 1" TERM; echo ready; while :; do sleep 0.01; done`
+
+// whenSaid does something once the command has said something.
+type whenSaid struct {
+	bytes.Buffer
+	do map[string]func()
+}
+
+func (w *whenSaid) Write(p []byte) (int, error) {
+	n, err := w.Buffer.Write(p)
+	for said, do := range w.do {
+		if strings.Contains(w.String(), said) {
+			delete(w.do, said)
+			do()
+		}
+	}
+	return n, err
+}
+
+// Whoever cleans up has the grace, and not only the command's first process.
+func TestTheGraceIsForAll(t *testing.T) {
+	eachMode(t, func(t *testing.T, r *Runner) {
+		for name, script := range map[string]string{
+			"in a shell":           `sh -c '` + deploy + `'; echo next`,
+			"in the background":    `sh -c '` + deploy + `' & wait; echo next`,
+			"in a session":         `setsid -w sh -c '` + deploy + `'; echo next`,
+			"in a session's child": `setsid -w sh -c "sh -c '` + strings.ReplaceAll(deploy, `"`, `\"`) + `'; echo next"; echo next`,
+		} {
+			t.Run(name, func(t *testing.T) {
+				mark := newMark(t)
+				c := shell(mark, script)
+				c.Grace = func(error) time.Duration { return time.Hour }
+				ctx, cancel := context.WithCancel(t.Context())
+				out := &whenSaid{do: map[string]func(){"ready": cancel}}
+				got, err := r.Run(ctx, c, out)
+				if want := (Exit{Code: -1, Signal: syscall.SIGTERM, Stopped: true}); err != nil || got != want {
+					t.Errorf("got %v, %v; want %v", got, err, want)
+				}
+				if said := out.String(); !strings.HasSuffix(said, "unlocked\n") || strings.Contains(said, "next") {
+					t.Errorf("output %q", said)
+				}
+				if left := alive(mark); len(left) > 0 {
+					t.Errorf("still alive: %v", left)
+				}
+			})
+		}
+	})
+}
+
+// A grace ends for all, also when the first process has gone.
+func TestTheGraceEndsForAll(t *testing.T) {
+	eachMode(t, func(t *testing.T, r *Runner) {
+		for name, short := range map[string]bool{"over": true, "cut short": false} {
+			t.Run(name, func(t *testing.T) {
+				mark := newMark(t)
+				c := shell(mark, `sh -c 'trap "echo deaf" TERM; echo ready; while :; do sleep 0.01; done'`+"; echo next")
+				kill := make(chan struct{})
+				c.Kill = kill
+				c.Grace = func(error) time.Duration {
+					if short {
+						return 200 * time.Millisecond
+					}
+					return time.Hour
+				}
+				ctx, cancel := context.WithCancelCause(t.Context())
+				out := &whenSaid{do: map[string]func(){"ready": func() { cancel(errors.New("polite")) }, "deaf": func() {
+					if !short {
+						close(kill)
+					}
+				}}}
+				if exit, err := r.Run(ctx, c, out); err != nil || !exit.Stopped || strings.Contains(out.String(), "next") {
+					t.Errorf("got %v, %v, output %q", exit, err, out)
+				}
+				if left := alive(mark); len(left) > 0 {
+					t.Errorf("still alive: %v", left)
+				}
+			})
+		}
+	})
+}

@@ -1,0 +1,47 @@
+package supervise
+
+import (
+	"encoding/binary"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// A directory may let the user pass by its mode, or by an access control list.
+func TestReaches(t *testing.T) {
+	dir := t.TempDir()
+	for d := dir; d != "/"; d = filepath.Dir(d) {
+		info, err := os.Stat(d)
+		if err == nil && info.Mode()&0o001 == 0 { // one that this test has been given
+			err = os.Chmod(d, info.Mode().Perm()|0o001)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	user := &User{Name: "build", UID: 54321, GID: 54321}
+	if err := user.Reaches(dir); err != nil {
+		t.Errorf("a directory for everybody: %v", err)
+	}
+	if err := os.Chmod(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := user.Reaches(dir); err == nil || !strings.Contains(err.Error(), `job user "build" may not pass `+dir) {
+		t.Errorf("a private directory: %v", err)
+	}
+	list := binary.LittleEndian.AppendUint32(nil, 2)                                                                                                 // the format's version
+	for _, e := range [][3]uint32{{0x01, 7, ^uint32(0)}, {0x02, 1, user.UID}, {0x04, 0, ^uint32(0)}, {0x10, 1, ^uint32(0)}, {0x20, 0, ^uint32(0)}} { // owner, user, group, mask, others
+		list = binary.LittleEndian.AppendUint16(list, uint16(e[0]))
+		list = binary.LittleEndian.AppendUint16(list, uint16(e[1]))
+		list = binary.LittleEndian.AppendUint32(list, e[2])
+	}
+	if err := unix.Setxattr(dir, "system.posix_acl_access", list, 0); err != nil {
+		t.Skipf("this file system has no access control lists: %v", err)
+	}
+	if err := user.Reaches(dir); err != nil {
+		t.Errorf("with a list: %v", err)
+	}
+}
