@@ -115,7 +115,7 @@ func testFullDisk(t *testing.T, store string, mebibytes int) {
 		d.fill()
 	}
 	again := w.submitUntilRefused(ci)
-	a := w.weir(ci, "submit", "--pool", "p", "--retry-for", "5s", "--", "true")
+	a := w.refusedCommand(ci)
 	t.Logf("with all disks full a submit ended after %v with exit code %d: %s", a.took.Round(time.Millisecond), a.code, a.err)
 	w.refused(a, 3, "no space left on device", "Make room on these disks")
 	if a.took > 5*time.Second+answerWithin+crowd {
@@ -134,6 +134,18 @@ func testFullDisk(t *testing.T, store string, mebibytes int) {
 	if extra := w.ledger.verify(); extra != 0 {
 		t.Errorf("%d attempts were repeated", extra)
 	}
+}
+
+// refusedCommand runs weir submit until it fails. One refusal does not mean that the next submit is
+// refused too: another leader may find room in the files of its stores.
+func (w *world) refusedCommand(ci string) answer {
+	w.t.Helper()
+	var a answer
+	w.until("weir submit to fail", func() bool {
+		a = w.weir(ci, "submit", "--pool", "p", "--retry-for", "5s", "--detach", "--", "true", strings.Repeat("x", 120_000))
+		return a.code != 0
+	})
+	return a
 }
 
 // submitUntilRefused uses up the room that the stores' files have inside, with
