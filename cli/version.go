@@ -5,6 +5,7 @@ import (
 	_ "embed"
 	"fmt"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,10 +27,34 @@ var (
 //go:embed tag.txt
 var tagged string
 
+// archived has the commit, its date and its tag once git archive has filled them in.
+//
+//go:embed archive.txt
+var archived string
+
 func init() {
-	if info, ok := debug.ReadBuildInfo(); ok && Version == "dev" && Commit == "" {
-		Version, Commit, Date = recorded(info, tagged)
+	if Commit != "" {
+		return
 	}
+	version, commit, date := ofArchive(archived, tagged)
+	if info, ok := debug.ReadBuildInfo(); ok && commit == "" {
+		version, commit, date = recorded(info, tagged)
+	}
+	if Commit, Date = commit, date; Version == "dev" {
+		Version = version
+	}
+}
+
+// ofArchive reads the version, commit and date of a source archive. Other sources have no commit here.
+func ofArchive(archived, tagged string) (version, commit, date string) {
+	fields := strings.Fields(archived)
+	if len(fields) < 2 || strings.HasPrefix(archived, "$") {
+		return "dev", "", ""
+	}
+	if tag := strings.Fields(tagged); len(tag) == 3 && slices.Contains(fields[2:], tag[0]) {
+		return strings.TrimPrefix(tag[0], "v"), tag[1], tag[2]
+	}
+	return short(fields[0]), fields[0], fields[1]
 }
 
 // recorded reads the version, commit and date from Go's build information. go build in a checkout

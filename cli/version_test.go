@@ -37,6 +37,21 @@ func TestVersionOfEveryBuild(t *testing.T) {
 	}
 }
 
+func TestVersionOfASourceArchive(t *testing.T) {
+	const hash, at = "42e8b8d0c1f2a3b4c5d6e7f8091a2b3c4d5e6f70", "2026-12-21T17:45:46+01:00"
+	for archive, want := range map[string][3]string{
+		"$Format:%H %cI %(describe:tags)$\n":     {"dev", "", ""},
+		hash + " " + at + " \n":                  {"42e8b8d", hash, at},
+		hash + " " + at + " v1.2.0-3-g42e8b8d\n": {"42e8b8d", hash, at},
+		hash + " " + at + " v1.2.0\n":            {"1.2.0", "d463dcb", "2026-12-20T00:00:00Z"},
+	} {
+		version, commit, date := ofArchive(archive, "v1.2.0 d463dcb 2026-12-20T00:00:00Z\n")
+		if got := [3]string{version, commit, date}; got != want {
+			t.Errorf("%q: %q, want %q", archive, got, want)
+		}
+	}
+}
+
 // Each version stands once, with who runs it; nodes and workers of before tell no commit.
 func TestStatusListsVersions(t *testing.T) {
 	now := &pb.Revision{Commit: "42e8b8d0c1f2a3b4", CommittedMs: 1797875146000}
