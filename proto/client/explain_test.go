@@ -51,6 +51,16 @@ func TestAnEarlierTryMayHaveChangedSomething(t *testing.T) {
 	}
 }
 
+func TestAFollowedJobIsAChange(t *testing.T) {
+	a := &fakeNode{status: candidate, watch: func(*pb.WatchRequest, pb.JobService_WatchServer) error {
+		return refusalThatSays("no leader, nothing was changed: node n1 answers")
+	}}
+	_, err := newCluster(t, a).client(t, Options{RetryFor: time.Second}).Follow(t.Context(), &pb.WatchRequest{Id: 1}, nil)
+	if err == nil || strings.Contains(err.Error(), "nothing was changed") {
+		t.Errorf("got %v", err)
+	}
+}
+
 func refusalThatSays(text string) error {
 	s, _ := status.FromError(refusal(codes.Unavailable, reason.NoLeader))
 	p := s.Proto()
