@@ -76,7 +76,7 @@ bench: build ## measure everything against its limit; takes some minutes
 	@bin/weir bench
 	@$(GO) test -run '^$$' -bench . -benchtime 20x ./workerd/obuilder
 
-engines: ## get BuildKit and Docker for tests that run as root; some minutes, once
+engines: ## get an S3 server for the tests and, as root, BuildKit and Docker; some minutes, once
 	@.ci/engines
 
 browser: ## get Chromium and axe-core for the tests of the web pages

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -23,22 +25,24 @@ import (
 )
 
 type agentOptions struct {
-	every  time.Duration
-	keep   int
-	to     string
-	listen string
+	every    time.Duration
+	keep     int
+	to       string
+	endpoint string
+	listen   string
 }
 
 func newSnapshotAgent(e *env) *cobra.Command {
 	var o agentOptions
 	c := &cobra.Command{
-		Use: "agent --to DIR", Short: "Store a snapshot every hour, and remove old ones",
-		Long: "Store snapshots in a directory until stopped. Where two machines share the directory, run it on both: " +
+		Use: "agent --to DIR|s3://BUCKET/PREFIX", Short: "Store a snapshot every hour, and remove old ones",
+		Long: "Store snapshots in a directory or an S3 bucket until stopped. Where two machines share that place, run it on both: " +
 			"one stores the snapshots, and the other steps in if there is none.\n\n" +
+			"Keys for S3 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from ~/.aws/credentials.\n\n" +
 			"Each flag is also a key of the --config file and an environment variable: --keep is keep in the file and WEIR_KEEP in " +
 			"the environment.",
 		Example: "  weir snapshot agent --connect admin.cap --to /var/backups/weir\n" +
-			"  weir snapshot agent --connect admin.cap --every 15m --keep 200 \\\n    --to /mnt/backups/weir",
+			"  weir snapshot agent --connect admin.cap --every 15m --keep 200 \\\n    --to s3://backups/weir",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := loadSettings(c.Flags(), os.Environ()); err != nil {
@@ -50,7 +54,8 @@ func newSnapshotAgent(e *env) *cobra.Command {
 		},
 	}
 	e.addClientFlags(c)
-	c.Flags().StringVar(&o.to, "to", "", "store snapshots in this `directory` (required)")
+	c.Flags().StringVar(&o.to, "to", "", "store snapshots in this `place`: a directory or s3://BUCKET/PREFIX (required)")
+	c.Flags().StringVar(&o.endpoint, "s3-endpoint", "", "https `URL` of the S3 server (default: $AWS_ENDPOINT_URL, or Amazon S3)")
 	c.Flags().DurationVar(&o.every, "every", time.Hour, "`time` between snapshots, at least 1m")
 	c.Flags().IntVar(&o.keep, "keep", 48, "`number` of snapshots to keep")
 	c.Flags().StringVar(&o.listen, "metrics-listen", "127.0.0.1:7003", "serve /metrics, /healthz and /readyz over HTTP on this loopback `host:port`; empty: do not")
@@ -61,7 +66,7 @@ func newSnapshotAgent(e *env) *cobra.Command {
 func (o *agentOptions) run(ctx context.Context, e *env) error {
 	switch {
 	case o.to == "":
-		return usageError("--to is missing: name a directory")
+		return usageError("--to is missing: name a directory or s3://BUCKET/PREFIX")
 	case o.every < time.Minute:
 		return usageError("--every %v is too short: use at least 1m", o.every)
 	case o.keep < 1:
@@ -89,6 +94,12 @@ func (o *agentOptions) run(ctx context.Context, e *env) error {
 }
 
 func (o *agentOptions) store() (backups.Store, error) {
+	switch {
+	case strings.HasPrefix(o.to, backups.S3Scheme):
+		return backups.OpenS3(o.to, cmp.Or(o.endpoint, os.Getenv("AWS_ENDPOINT_URL")))
+	case strings.Contains(o.to, "://") || o.endpoint != "":
+		return nil, errors.New("--to does not name a bucket: use s3://BUCKET/PREFIX, or a directory without --s3-endpoint")
+	}
 	return backups.OpenDir(o.to)
 }
 

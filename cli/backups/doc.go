@@ -1,4 +1,4 @@
-// Package backups keeps snapshots of a cluster in a directory.
+// Package backups keeps snapshots of a cluster in a directory or an S3 bucket.
 //
 // Time is divided into intervals, and each has at most one snapshot: a snapshot's name contains its
 // interval, and no two files can have the same name. So several agents can run at once: the one that
