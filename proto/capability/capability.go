@@ -57,6 +57,15 @@ func New(token Token, addrs []string, pins []mtls.Pin) (Capability, error) {
 	return c, nil
 }
 
+// At returns a copy with other addresses and pins.
+func (c Capability) At(addrs []string, pins []mtls.Pin) (Capability, error) {
+	c.addrs, c.pins = slices.Clone(addrs), slices.Clone(pins)
+	if err := c.check(); err != nil {
+		return Capability{}, fmt.Errorf("change capability: %w", err)
+	}
+	return c, nil
+}
+
 // With returns a copy with a parameter.
 func (c Capability) With(key, value string) (Capability, error) {
 	return c.WithValues(key, value)

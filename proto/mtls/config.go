@@ -1,6 +1,7 @@
 package mtls
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"net"
@@ -32,6 +33,7 @@ func (n *Node) ServerConfig() *tls.Config {
 				ClientAuth:             tls.VerifyClientCertIfGiven,
 				ClientCAs:              m.pool,
 				SessionTicketsDisabled: true,
+				VerifyConnection:       m.trusts,
 			}, nil
 		},
 	}
@@ -52,7 +54,7 @@ func (n *Node) ClientConfig(protocol string) *tls.Config {
 			return &m.cert, nil
 		},
 		VerifyConnection: func(state tls.ConnectionState) error {
-			return demandNode(state.PeerCertificates[0])
+			return cmp.Or(m.trusts(state), demandNode(state.PeerCertificates[0]))
 		},
 	}
 }

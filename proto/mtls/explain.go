@@ -31,6 +31,7 @@ const (
 	RefusedMissing
 	RefusedProtocol
 	NotTLS
+	Revoked
 )
 
 const marker = "weir tls: "
@@ -45,6 +46,7 @@ var remedies = map[Problem]string{
 	WrongName:          "the certificate of %s does not name the address that was dialled: dial one that it names, or issue it again with this host",
 	NotANode:           "the certificate of %s is not a node certificate: issue one with 'weir tls cert create' for the node role",
 	BadCertificate:     "the certificate of %s cannot be used here: issue a new one with 'weir tls cert create'",
+	Revoked:            "the certificate of %s was revoked: issue a new one with 'weir tls cert create'",
 	RefusedExpired:     "the other side says that our certificate has expired: issue a new one with 'weir tls cert create', and check the clocks of both machines",
 	RefusedOtherCA:     "the other side does not know the CA of our certificate: this is another cluster, or its CA file lacks our CA",
 	RefusedRole:        "the other side requires a node certificate: issue one with 'weir tls cert create' for the node role",

@@ -20,7 +20,7 @@ const recheck = time.Second
 type Files struct {
 	Cert string // the node's certificate; a chain is allowed
 	Key  string // its key, which other users must not be able to read
-	CA   string // all trusted authorities; two while one replaces the other
+	CA   string // all trusted authorities; two while one replaces the other. Also their revocation lists
 }
 
 // Node is a node's identity: its certificate, its key, and the authorities that it trusts.
@@ -39,18 +39,22 @@ type Node struct {
 
 // material is the content of the files at one moment. It never changes.
 type material struct {
-	cert tls.Certificate // the chain ends with the authority that signed it
-	pool *x509.CertPool
-	cas  []*x509.Certificate
+	cert    tls.Certificate // the chain ends with the authority that signed it
+	pool    *x509.CertPool
+	cas     []*x509.Certificate
+	revoked map[serial]bool
 }
 
 // LoadNode reads the files. It refuses a certificate that is not signed by an
-// authority in the CA file, is not valid now, or lacks the node role.
+// authority in the CA file, is not valid now, was revoked, or lacks the node role.
 func LoadNode(files Files, log hclog.Logger) (*Node, error) {
 	n := &Node{files: files, log: log, checked: time.Now(), stamps: files.stat()}
 	var err error
 	if n.current, err = files.load(n.checked); err != nil {
 		return nil, fmt.Errorf("load node certificate: %w", err)
+	}
+	if own := n.current.cert.Leaf; n.current.revoked[serialOf(own)] {
+		return nil, fmt.Errorf("load node certificate: check %s: %w", files.Cert, refuse(Revoked, own, nil))
 	}
 	return n, nil
 }
@@ -112,6 +116,9 @@ func (f Files) load(now time.Time) (*material, error) {
 	m := &material{cert: cert, cas: cas, pool: x509.NewCertPool()}
 	for _, ca := range cas {
 		m.pool.AddCert(ca)
+	}
+	if m.revoked, err = readRevoked(f.CA); err != nil {
+		return nil, err
 	}
 	chain, err := m.verify(now)
 	if err != nil {

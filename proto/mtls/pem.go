@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 )
 
 const (
@@ -88,11 +89,14 @@ func LoadAuthority(certFile, keyFile string) (*Authority, error) {
 	if err != nil {
 		return nil, fmt.Errorf("load CA key %s: %w", keyFile, err)
 	}
-	cert := certs[0]
-	public, ok := cert.PublicKey.(interface{ Equal(crypto.PublicKey) bool })
-	if !ok || !public.Equal(key.Public()) {
+	i := slices.IndexFunc(certs, func(c *x509.Certificate) bool {
+		public, ok := c.PublicKey.(interface{ Equal(crypto.PublicKey) bool })
+		return ok && public.Equal(key.Public())
+	})
+	if i < 0 {
 		return nil, fmt.Errorf("load CA: %s is not the key of %s", keyFile, certFile)
 	}
+	cert := certs[i]
 	if !cert.IsCA {
 		return nil, fmt.Errorf("load CA: %s is not a CA certificate", certFile)
 	}
