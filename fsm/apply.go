@@ -146,6 +146,8 @@ func (s *State) apply(c *pb.Command) Result {
 		return s.stageSnapshot(op.StageSnapshot)
 	case *pb.Command_RestoreSnapshot:
 		return s.restoreSnapshot(op.RestoreSnapshot)
+	case *pb.Command_SetAutopilot:
+		return s.setAutopilot(op.SetAutopilot)
 	case *pb.Command_NoteBackup:
 		return s.noteBackup(op.NoteBackup)
 	default:

@@ -171,6 +171,7 @@ func (s *State) follow(old *State) {
 	for _, id := range old.formerClusters {
 		s.addFormerCluster(id)
 	}
+	s.keepAutopilot(old)
 	s.keepChanges(old)
 	s.keepCapabilities(old)
 	for _, r := range slices.Collect(s.running.all()) {

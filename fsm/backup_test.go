@@ -173,6 +173,21 @@ func TestRefusedRestores(t *testing.T) {
 	}
 }
 
+// The members of the cluster that was saved are not those of the one that is restored.
+func TestRestoreKeepsOwnMemberRoles(t *testing.T) {
+	saved, s := fsm.New(), fsm.New()
+	fsmtest.Apply(t, saved, fsmtest.SetAutopilot(5, "old"))
+	own := fsmtest.SetAutopilot(3, "new")
+	own.GetSetAutopilot().Settings = nil
+	level := &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: 8}}}
+	for _, c := range append([]*pb.Command{level, own}, staging(snapshot(t, saved), 1)...) {
+		fsmtest.Apply(t, s, c)
+	}
+	if a := s.Autopilot(); a.Settings.GetMinVoters() != 5 || len(a.Roles) != 1 || a.Roles[0].Zone != "new" {
+		t.Errorf("after the restore: %v", a)
+	}
+}
+
 func TestLastBackup(t *testing.T) {
 	s := fsm.New()
 	note := func(c *pb.Command) string { return strings.TrimSpace(fsmtest.Render(s.Apply(fsmtest.At(10_000, c)))) }

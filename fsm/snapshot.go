@@ -49,7 +49,7 @@ func (s *State) header() *pb.SnapshotHeader {
 		Version: snapshotVersion, FeatureLevel: s.level, NowMs: s.now, LastJob: uint64(s.lastJob),
 		Epoch: s.epoch, LastLease: s.lastLease, LastCapability: s.lastCap, AdminMade: s.adminMade,
 		Records: uint64(records), LastChange: s.lastChange, TimeEpoch: s.timeEpoch, KeysFromMs: s.keysFrom, WebUrl: s.webURL,
-		FormerClusters: s.formerClusters, Upload: s.staged().id, StagedMs: s.staged().at, LastBackup: s.lastBackup,
+		FormerClusters: s.formerClusters, Upload: s.staged().id, StagedMs: s.staged().at, LastBackup: s.lastBackup, Autopilot: s.autopilot,
 	}
 }
 

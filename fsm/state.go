@@ -22,6 +22,7 @@ type State struct {
 
 	formerClusters []string // ids of clusters whose state was restored here
 	lastBackup     *pb.Backup
+	autopilot      *pb.Autopilot
 	upload         *upload // the snapshot that is being restored, or nil
 
 	jobs  series[JobID, *Job]

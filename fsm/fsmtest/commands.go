@@ -122,6 +122,13 @@ func SetWebURL(url string) *pb.Command {
 	return &pb.Command{MinLevel: 8, Op: &pb.Command_SetWebUrl{SetWebUrl: &pb.SetWebUrl{Url: url}}}
 }
 
+// SetAutopilot sets the fewest voters, and gives a member a zone.
+func SetAutopilot(minVoters uint32, zone string) *pb.Command {
+	return &pb.Command{MinLevel: 8, Op: &pb.Command_SetAutopilot{SetAutopilot: &pb.Autopilot{
+		Settings: &pb.AutopilotSettings{MinVoters: &minVoters}, Roles: []*pb.MemberRole{{NodeId: "n1", Zone: zone}},
+	}}}
+}
+
 // NoteBackup notes a backup of an agent that stores one every so many milliseconds.
 func NoteBackup(savedMs, everyMs int64) *pb.Command {
 	return &pb.Command{MinLevel: 8, Op: &pb.Command_NoteBackup{NoteBackup: &pb.Backup{SavedMs: savedMs, EveryMs: everyMs, Index: 1, To: "/backups"}}}

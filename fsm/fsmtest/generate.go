@@ -34,7 +34,7 @@ func NewGenerator(seed uint64) *Generator {
 		{6, g.register}, {2, g.forget}, {4, g.pool}, {3, g.poolSet}, {1, g.poolDelete}, {3, g.client},
 		{1, g.clientRemove}, {2, g.clientRate}, {3, g.capability}, {2, g.revoke}, {2, g.cluster},
 		{4, g.pause}, {2, g.pausePool}, {3, g.freePermit}, {1, g.clientLimit}, {2, g.allowance}, {1, g.cacheGroup}, {3, g.forgetHints}, {4, g.begun}, {1, g.recordChange}, {2, g.tell},
-		{1, g.setTime}, {1, g.setWebURL}, {2, g.noteBackup}, {3, g.stageSnapshot}, {1, g.restoreSnapshot},
+		{1, g.setTime}, {1, g.setWebURL}, {1, g.setAutopilot}, {2, g.noteBackup}, {3, g.stageSnapshot}, {1, g.restoreSnapshot},
 	}
 	for _, m := range g.moves {
 		g.total += m.weight
@@ -55,6 +55,9 @@ func (g *Generator) Next(s *fsm.State) *pb.Command {
 	c.TimeEpoch = g.epoch
 	return c
 }
+
+// setAutopilot has too few voters now and then.
+func (g *Generator) setAutopilot(*fsm.State) *pb.Command { return SetAutopilot(2+g.r.Uint32N(4), "a") }
 
 // setWebURL is a bad one now and then.
 func (g *Generator) setWebURL(*fsm.State) *pb.Command {

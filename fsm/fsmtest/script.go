@@ -136,8 +136,9 @@ var verbs = map[string]func(*words) *pb.Command{
 		}
 		return &pb.Command{MinLevel: 7, Op: &pb.Command_NoteBegun{NoteBegun: c}}
 	},
-	"set-web-url": func(w *words) *pb.Command { return SetWebURL(w.arg()) },
-	"set-time":    func(w *words) *pb.Command { return SetTime(int64(w.id())) },
+	"set-web-url":   func(w *words) *pb.Command { return SetWebURL(w.arg()) },
+	"set-autopilot": func(w *words) *pb.Command { return SetAutopilot(uint32(w.id()), w.arg()) },
+	"set-time":      func(w *words) *pb.Command { return SetTime(int64(w.id())) },
 }
 
 func parseWorker(w *words) *pb.Command {

@@ -123,6 +123,7 @@ type Command struct {
 	//	*Command_StageSnapshot
 	//	*Command_RestoreSnapshot
 	//	*Command_NoteBackup
+	//	*Command_SetAutopilot
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -526,6 +527,15 @@ func (x *Command) GetNoteBackup() *Backup {
 	return nil
 }
 
+func (x *Command) GetSetAutopilot() *Autopilot {
+	if x != nil {
+		if x, ok := x.Op.(*Command_SetAutopilot); ok {
+			return x.SetAutopilot
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -678,6 +688,10 @@ type Command_NoteBackup struct {
 	NoteBackup *Backup `protobuf:"bytes,46,opt,name=note_backup,json=noteBackup,proto3,oneof"` // from level 8
 }
 
+type Command_SetAutopilot struct {
+	SetAutopilot *Autopilot `protobuf:"bytes,47,opt,name=set_autopilot,json=setAutopilot,proto3,oneof"` // from level 8
+}
+
 func (*Command_SubmitJob) isCommand_Op() {}
 
 func (*Command_GrantLease) isCommand_Op() {}
@@ -751,6 +765,8 @@ func (*Command_StageSnapshot) isCommand_Op() {}
 func (*Command_RestoreSnapshot) isCommand_Op() {}
 
 func (*Command_NoteBackup) isCommand_Op() {}
+
+func (*Command_SetAutopilot) isCommand_Op() {}
 
 type Actor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3151,7 +3167,7 @@ var File_weir_v1_command_proto protoreflect.FileDescriptor
 
 const file_weir_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/command.proto\x12\aweir.v1\x1a\x14weir/v1/backup.proto\x1a\x11weir/v1/job.proto\"\xe2\x11\n" +
+	"\x15weir/v1/command.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x14weir/v1/backup.proto\x1a\x11weir/v1/job.proto\"\x9d\x12\n" +
 	"\aCommand\x12 \n" +
 	"\fissued_at_ms\x18\x01 \x01(\x03R\n" +
 	"issuedAtMs\x12\x1b\n" +
@@ -3209,7 +3225,8 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\x0estage_snapshot\x18, \x01(\v2\x16.weir.v1.StageSnapshotH\x00R\rstageSnapshot\x12E\n" +
 	"\x10restore_snapshot\x18- \x01(\v2\x18.weir.v1.RestoreSnapshotH\x00R\x0frestoreSnapshot\x122\n" +
 	"\vnote_backup\x18. \x01(\v2\x0f.weir.v1.BackupH\x00R\n" +
-	"noteBackupB\x04\n" +
+	"noteBackup\x129\n" +
+	"\rset_autopilot\x18/ \x01(\v2\x12.weir.v1.AutopilotH\x00R\fsetAutopilotB\x04\n" +
 	"\x02op\";\n" +
 	"\x05Actor\x12\x1e\n" +
 	"\n" +
@@ -3459,13 +3476,14 @@ var file_weir_v1_command_proto_goTypes = []any{
 	(*RestoreSnapshot)(nil),  // 40: weir.v1.RestoreSnapshot
 	(*NoteBegun)(nil),        // 41: weir.v1.NoteBegun
 	(*Backup)(nil),           // 42: weir.v1.Backup
-	(*Label)(nil),            // 43: weir.v1.Label
-	(*Concurrency)(nil),      // 44: weir.v1.Concurrency
-	(*Outcome)(nil),          // 45: weir.v1.Outcome
-	(OutcomeKind)(0),         // 46: weir.v1.OutcomeKind
-	(*PoolConfig)(nil),       // 47: weir.v1.PoolConfig
-	(*PrunedHint)(nil),       // 48: weir.v1.PrunedHint
-	(*Capability)(nil),       // 49: weir.v1.Capability
+	(*Autopilot)(nil),        // 43: weir.v1.Autopilot
+	(*Label)(nil),            // 44: weir.v1.Label
+	(*Concurrency)(nil),      // 45: weir.v1.Concurrency
+	(*Outcome)(nil),          // 46: weir.v1.Outcome
+	(OutcomeKind)(0),         // 47: weir.v1.OutcomeKind
+	(*PoolConfig)(nil),       // 48: weir.v1.PoolConfig
+	(*PrunedHint)(nil),       // 49: weir.v1.PrunedHint
+	(*Capability)(nil),       // 50: weir.v1.Capability
 }
 var file_weir_v1_command_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.Command.actor:type_name -> weir.v1.Actor
@@ -3506,26 +3524,27 @@ var file_weir_v1_command_proto_depIdxs = []int32{
 	39, // 35: weir.v1.Command.stage_snapshot:type_name -> weir.v1.StageSnapshot
 	40, // 36: weir.v1.Command.restore_snapshot:type_name -> weir.v1.RestoreSnapshot
 	42, // 37: weir.v1.Command.note_backup:type_name -> weir.v1.Backup
-	3,  // 38: weir.v1.SubmitJob.key:type_name -> weir.v1.RequestKey
-	43, // 39: weir.v1.SubmitJob.labels:type_name -> weir.v1.Label
-	44, // 40: weir.v1.SubmitJob.concurrency:type_name -> weir.v1.Concurrency
-	6,  // 41: weir.v1.FinishAttempt.holder:type_name -> weir.v1.Holder
-	45, // 42: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
-	6,  // 43: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
-	46, // 44: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
-	43, // 45: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
-	21, // 46: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
-	0,  // 47: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
-	47, // 48: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
-	47, // 49: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
-	47, // 50: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
-	48, // 51: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
-	49, // 52: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
-	53, // [53:53] is the sub-list for method output_type
-	53, // [53:53] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	43, // 38: weir.v1.Command.set_autopilot:type_name -> weir.v1.Autopilot
+	3,  // 39: weir.v1.SubmitJob.key:type_name -> weir.v1.RequestKey
+	44, // 40: weir.v1.SubmitJob.labels:type_name -> weir.v1.Label
+	45, // 41: weir.v1.SubmitJob.concurrency:type_name -> weir.v1.Concurrency
+	6,  // 42: weir.v1.FinishAttempt.holder:type_name -> weir.v1.Holder
+	46, // 43: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
+	6,  // 44: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
+	47, // 45: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
+	44, // 46: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
+	21, // 47: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
+	0,  // 48: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
+	48, // 49: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
+	48, // 50: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
+	48, // 51: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
+	49, // 52: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
+	50, // 53: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
+	54, // [54:54] is the sub-list for method output_type
+	54, // [54:54] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_command_proto_init() }
@@ -3533,6 +3552,7 @@ func file_weir_v1_command_proto_init() {
 	if File_weir_v1_command_proto != nil {
 		return
 	}
+	file_weir_v1_autopilot_proto_init()
 	file_weir_v1_backup_proto_init()
 	file_weir_v1_job_proto_init()
 	file_weir_v1_command_proto_msgTypes[0].OneofWrappers = []any{
@@ -3573,6 +3593,7 @@ func file_weir_v1_command_proto_init() {
 		(*Command_StageSnapshot)(nil),
 		(*Command_RestoreSnapshot)(nil),
 		(*Command_NoteBackup)(nil),
+		(*Command_SetAutopilot)(nil),
 	}
 	file_weir_v1_command_proto_msgTypes[28].OneofWrappers = []any{}
 	type x struct{}

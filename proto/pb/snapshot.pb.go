@@ -282,6 +282,7 @@ type SnapshotHeader struct {
 	Upload         uint64                 `protobuf:"varint,25,opt,name=upload,proto3" json:"upload,omitempty"`                                      // of the staged parts; from level 8
 	StagedMs       int64                  `protobuf:"varint,26,opt,name=staged_ms,json=stagedMs,proto3" json:"staged_ms,omitempty"`                  // when the last of them came
 	LastBackup     *Backup                `protobuf:"bytes,27,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"`             // from level 8
+	Autopilot      *Autopilot             `protobuf:"bytes,28,opt,name=autopilot,proto3" json:"autopilot,omitempty"`                                 // from level 8
 	KeysFromMs     int64                  `protobuf:"varint,22,opt,name=keys_from_ms,json=keysFromMs,proto3" json:"keys_from_ms,omitempty"`          // request keys made before this may have been dropped
 	WebUrl         string                 `protobuf:"bytes,23,opt,name=web_url,json=webUrl,proto3" json:"web_url,omitempty"`                         // where people find the cluster's web pages
 	Records        uint64                 `protobuf:"varint,10,opt,name=records,proto3" json:"records,omitempty"`                                    // number of records that follow, to detect a truncated file
@@ -413,6 +414,13 @@ func (x *SnapshotHeader) GetStagedMs() int64 {
 func (x *SnapshotHeader) GetLastBackup() *Backup {
 	if x != nil {
 		return x.LastBackup
+	}
+	return nil
+}
+
+func (x *SnapshotHeader) GetAutopilot() *Autopilot {
+	if x != nil {
+		return x.Autopilot
 	}
 	return nil
 }
@@ -1273,7 +1281,7 @@ var File_weir_v1_snapshot_proto protoreflect.FileDescriptor
 
 const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x16weir/v1/snapshot.proto\x12\aweir.v1\x1a\x14weir/v1/backup.proto\x1a\x13weir/v1/event.proto\x1a\x11weir/v1/job.proto\"\xcb\x04\n" +
+	"\x16weir/v1/snapshot.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x14weir/v1/backup.proto\x1a\x13weir/v1/event.proto\x1a\x11weir/v1/job.proto\"\xcb\x04\n" +
 	"\x0eSnapshotRecord\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x17.weir.v1.SnapshotHeaderH\x00R\x06header\x12)\n" +
 	"\x04pool\x18\x02 \x01(\v2\x13.weir.v1.PoolRecordH\x00R\x04pool\x12/\n" +
@@ -1290,7 +1298,7 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\x06change\x18\x14 \x01(\v2\x0f.weir.v1.ChangeH\x00R\x06change\x12-\n" +
 	"\x06staged\x18\x15 \x01(\v2\x13.weir.v1.StagedPartH\x00R\x06stagedB\b\n" +
 	"\x06recordJ\x04\b\n" +
-	"\x10\v\"\xa9\x04\n" +
+	"\x10\v\"\xdb\x04\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12#\n" +
 	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\x12\x15\n" +
@@ -1310,7 +1318,8 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\x06upload\x18\x19 \x01(\x04R\x06upload\x12\x1b\n" +
 	"\tstaged_ms\x18\x1a \x01(\x03R\bstagedMs\x120\n" +
 	"\vlast_backup\x18\x1b \x01(\v2\x0f.weir.v1.BackupR\n" +
-	"lastBackup\x12 \n" +
+	"lastBackup\x120\n" +
+	"\tautopilot\x18\x1c \x01(\v2\x12.weir.v1.AutopilotR\tautopilot\x12 \n" +
 	"\fkeys_from_ms\x18\x16 \x01(\x03R\n" +
 	"keysFromMs\x12\x17\n" +
 	"\aweb_url\x18\x17 \x01(\tR\x06webUrl\x12\x18\n" +
@@ -1427,12 +1436,13 @@ var file_weir_v1_snapshot_proto_goTypes = []any{
 	(*CostRecord)(nil),       // 12: weir.v1.CostRecord
 	(*Change)(nil),           // 13: weir.v1.Change
 	(*Backup)(nil),           // 14: weir.v1.Backup
-	(*Pool)(nil),             // 15: weir.v1.Pool
-	(*Client)(nil),           // 16: weir.v1.Client
-	(*Capability)(nil),       // 17: weir.v1.Capability
-	(*Worker)(nil),           // 18: weir.v1.Worker
-	(*Job)(nil),              // 19: weir.v1.Job
-	(*Label)(nil),            // 20: weir.v1.Label
+	(*Autopilot)(nil),        // 15: weir.v1.Autopilot
+	(*Pool)(nil),             // 16: weir.v1.Pool
+	(*Client)(nil),           // 17: weir.v1.Client
+	(*Capability)(nil),       // 18: weir.v1.Capability
+	(*Worker)(nil),           // 19: weir.v1.Worker
+	(*Job)(nil),              // 20: weir.v1.Job
+	(*Label)(nil),            // 21: weir.v1.Label
 }
 var file_weir_v1_snapshot_proto_depIdxs = []int32{
 	1,  // 0: weir.v1.SnapshotRecord.header:type_name -> weir.v1.SnapshotHeader
@@ -1448,19 +1458,20 @@ var file_weir_v1_snapshot_proto_depIdxs = []int32{
 	13, // 10: weir.v1.SnapshotRecord.change:type_name -> weir.v1.Change
 	2,  // 11: weir.v1.SnapshotRecord.staged:type_name -> weir.v1.StagedPart
 	14, // 12: weir.v1.SnapshotHeader.last_backup:type_name -> weir.v1.Backup
-	15, // 13: weir.v1.PoolRecord.pool:type_name -> weir.v1.Pool
-	6,  // 14: weir.v1.PoolRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
-	16, // 15: weir.v1.ClientRecord.client:type_name -> weir.v1.Client
-	6,  // 16: weir.v1.ShareRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
-	17, // 17: weir.v1.CapabilityRecord.capability:type_name -> weir.v1.Capability
-	18, // 18: weir.v1.WorkerRecord.worker:type_name -> weir.v1.Worker
-	19, // 19: weir.v1.JobRecord.job:type_name -> weir.v1.Job
-	20, // 20: weir.v1.JobRecord.labels:type_name -> weir.v1.Label
-	21, // [21:21] is the sub-list for method output_type
-	21, // [21:21] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	15, // 13: weir.v1.SnapshotHeader.autopilot:type_name -> weir.v1.Autopilot
+	16, // 14: weir.v1.PoolRecord.pool:type_name -> weir.v1.Pool
+	6,  // 15: weir.v1.PoolRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
+	17, // 16: weir.v1.ClientRecord.client:type_name -> weir.v1.Client
+	6,  // 17: weir.v1.ShareRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
+	18, // 18: weir.v1.CapabilityRecord.capability:type_name -> weir.v1.Capability
+	19, // 19: weir.v1.WorkerRecord.worker:type_name -> weir.v1.Worker
+	20, // 20: weir.v1.JobRecord.job:type_name -> weir.v1.Job
+	21, // 21: weir.v1.JobRecord.labels:type_name -> weir.v1.Label
+	22, // [22:22] is the sub-list for method output_type
+	22, // [22:22] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_snapshot_proto_init() }
@@ -1468,6 +1479,7 @@ func file_weir_v1_snapshot_proto_init() {
 	if File_weir_v1_snapshot_proto != nil {
 		return
 	}
+	file_weir_v1_autopilot_proto_init()
 	file_weir_v1_backup_proto_init()
 	file_weir_v1_event_proto_init()
 	file_weir_v1_job_proto_init()

@@ -24,6 +24,7 @@ func (m *Model) Diff(s *fsm.State) error {
 		{"capabilities", lines(slices.Collect(s.Capabilities()), showCapability), lines(m.caps, showCapability)},
 		{"costs", lines(slices.Collect(s.Costs("")), showCost), m.showCosts()},
 		{"web pages", s.WebURL(), m.webURL},
+		{"autopilot", fmt.Sprint(s.Autopilot()), fmt.Sprint(m.autopilot)},
 		{"last backups", fmt.Sprint(s.LastBackup()), fmt.Sprint(m.backup)},
 		{"staged snapshots", fmt.Sprint(s.Staged(1), s.Staged(2)), fmt.Sprint(m.staged.upload == 1, m.staged.upload == 2)},
 		{"due", fmt.Sprint(s.Due()), fmt.Sprint(m.due())},

@@ -25,6 +25,7 @@ type Model struct {
 	adminMade bool
 	lastJob   fsm.JobID
 	webURL    string
+	autopilot *pb.Autopilot
 	backup    *pb.Backup
 	staged    staged
 
@@ -133,6 +134,12 @@ func (m *Model) apply(c *pb.Command) fsm.Result {
 			return refuse(fsm.Invalid)
 		}
 		m.webURL = url
+		return fsm.Result{}
+	case *pb.Command_SetAutopilot:
+		if op.SetAutopilot.GetSettings().GetMinVoters() < 3 {
+			return refuse(fsm.Invalid)
+		}
+		m.autopilot = op.SetAutopilot
 		return fsm.Result{}
 	case *pb.Command_NoteBackup:
 		return m.noteBackup(op.NoteBackup)

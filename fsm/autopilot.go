@@ -1,0 +1,71 @@
+package fsm
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"regexp"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// Limits of the autopilot's settings.
+const (
+	MinVoters     = 3 // fewer survive no failure
+	maxMinVoters  = 9
+	maxRoles      = 256
+	minAutopilot  = 1000 // milliseconds
+	maxStable     = 3600 * 1000
+	maxRemoveDead = 365 * 24 * 3600 * 1000
+)
+
+var validZone = regexp.MustCompile(`^([A-Za-z0-9][A-Za-z0-9._-]{0,62})?$`)
+
+// Autopilot has the autopilot's settings and the roles of members; nil: none were set.
+func (s *State) Autopilot() *pb.Autopilot { return s.autopilot }
+
+func (s *State) setAutopilot(c *pb.Autopilot) Result {
+	if err := validateAutopilot(c); err != nil {
+		return refuse(Invalid, "%v", err)
+	}
+	s.autopilot = c
+	return Result{}
+}
+
+// keepAutopilot leaves a restored cluster the roles of its own members, and its own settings if it has any.
+func (s *State) keepAutopilot(old *State) {
+	if s.autopilot != nil || old.autopilot != nil {
+		s.autopilot = &pb.Autopilot{Settings: cmp.Or(old.autopilot.GetSettings(), s.autopilot.GetSettings()), Roles: old.autopilot.GetRoles()}
+	}
+}
+
+// ValidateZone checks the name of a zone; empty: no zone.
+func ValidateZone(zone string) error {
+	if !validZone.MatchString(zone) {
+		return fmt.Errorf("zone %.80q: use 1 to 63 letters, digits, '.', '_' and '-', beginning with a letter or digit", zone)
+	}
+	return nil
+}
+
+func validateAutopilot(a *pb.Autopilot) error {
+	if len(a.GetRoles()) > maxRoles {
+		return fmt.Errorf("%d members have a zone or were demoted: at most %d may", len(a.GetRoles()), maxRoles)
+	}
+	for _, r := range a.GetRoles() {
+		if err := ValidateZone(r.GetZone()); err != nil {
+			return err
+		}
+	}
+	s := a.GetSettings()
+	switch stable, dead, voters := s.GetStableAfterMs(), s.GetRemoveDeadAfterMs(), s.GetMinVoters(); {
+	case s == nil:
+		return nil
+	case s.StableAfterMs != nil && (stable < minAutopilot || stable > maxStable):
+		return errors.New("stable-after is out of range: use 1s to 1h")
+	case dead != 0 && (dead < minAutopilot || dead > maxRemoveDead):
+		return errors.New("remove-dead-after is out of range: use 1s to a year, or 0 for never")
+	case s.MinVoters != nil && (voters < MinVoters || voters > maxMinVoters):
+		return fmt.Errorf("min-voters is out of range: use %d to %d", MinVoters, maxMinVoters)
+	}
+	return ValidateZone(s.GetLeaderZone())
+}
