@@ -35,8 +35,10 @@ var accessRows = map[string][]string{
 		pb.AdminService_AddClient_FullMethodName, pb.AdminService_SetClientRate_FullMethodName, pb.AdminService_SetClientLimit_FullMethodName,
 		pb.AdminService_SetAllowance_FullMethodName, pb.AdminService_SetCacheGroup_FullMethodName,
 	},
-	"members: add, remove, transfer; set the time and the web URL": {
+	"change members, autopilot and gossip keys; set the time and the web URL": {
 		pb.Membership_AddMember_FullMethodName, pb.Membership_RemoveMember_FullMethodName, pb.Membership_TransferLeadership_FullMethodName,
+		pb.Membership_SetVote_FullMethodName, pb.Membership_SetAutopilot_FullMethodName,
+		pb.Membership_ListGossipKeys_FullMethodName, pb.Membership_ChangeGossipKeys_FullMethodName,
 		pb.AdminService_SetTime_FullMethodName, pb.AdminService_ChangeSettings_FullMethodName,
 	},
 	"read the nodes' own logs, collect diagnostics": {pb.Membership_ReadNodeLog_FullMethodName, pb.Membership_Diagnose_FullMethodName},
@@ -48,7 +50,7 @@ var accessRows = map[string][]string{
 		pb.BackupService_Save_FullMethodName, pb.BackupService_Restore_FullMethodName, pb.BackupService_Note_FullMethodName,
 	},
 	"run builds, send their logs": {pb.WorkerService_Session_FullMethodName, pb.WorkerService_ShipLogs_FullMethodName},
-	"status of nodes":             {pb.Membership_Status_FullMethodName, pb.Membership_ListMembers_FullMethodName, pb.AdminService_GetSettings_FullMethodName},
+	"status of nodes":             {pb.Membership_Status_FullMethodName, pb.Membership_ListMembers_FullMethodName, pb.Membership_GetAutopilot_FullMethodName, pb.AdminService_GetSettings_FullMethodName},
 }
 
 // The README's table of who may do what says what the nodes enforce: a cell is

@@ -12,10 +12,10 @@ import (
 )
 
 func newCap(e *env) *cobra.Command {
-	c := &cobra.Command{Use: "cap", Short: "Create, derive, list and revoke capabilities", Args: cobra.NoArgs,
+	c := &cobra.Command{Use: "cap", Short: "Create, refresh, list and revoke capabilities", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	e.addClientFlags(c)
-	c.AddCommand(newCapCreate(e), newCapDerive(e), newCapOCluster(e), newCapList(e), newCapRevoke(e))
+	c.AddCommand(newCapCreate(e), newCapDerive(e), newCapRefresh(e), newCapOCluster(e), newCapList(e), newCapRevoke(e))
 	return c
 }
 

@@ -32,6 +32,7 @@ var nodeColumns = []struct {
 	{"INDEX", func(n nodeCells) string { return fmt.Sprint(n.AppliedIndex) }},
 	{"LAG", func(n nodeCells) string { return fmt.Sprint(n.committed - min(n.AppliedIndex, n.committed)) }},
 	{"HEARD", nodeCells.heard},
+	{"ZONE", func(n nodeCells) string { return dash(ui.Clip(n.Zone, 20)) }},
 	{"DISK FREE", func(n nodeCells) string { return told(n.DiskBytes > 0, ui.Size(n.DiskFreeBytes)) }},
 	{"SNAPSHOT", func(n nodeCells) string { return told(n.SnapshotMs > 0, n.t.Ago(n.SnapshotMs)+" ago") }},
 	{"BACKUP", func(n nodeCells) string { return told(n.LastBackupMs > 0, n.t.Ago(n.LastBackupMs)+" ago") }},

@@ -14,7 +14,8 @@ func newRaft(e *env) *cobra.Command {
 	c := &cobra.Command{Use: "raft", Short: "List and change the cluster's nodes", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	e.addClientFlags(c)
-	c.AddCommand(newRaftList(e), newRaftAdd(e), newRaftRemove(e), newRaftTransfer(e), newRaftSetTime(e))
+	c.AddCommand(newRaftList(e), newRaftAdd(e), newRaftRemove(e), newRaftPromote(e), newRaftDemote(e), newRaftTransfer(e),
+		newAutopilot(e), newRaftSetTime(e))
 	return c
 }
 

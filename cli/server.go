@@ -64,8 +64,8 @@ func newServer(e *env) *cobra.Command {
 	addConfigFlag(c.Flags())
 	c.Flags().BoolVar(&check, "check", false, "check the configuration and exit")
 	flagSections(c,
-		"The node", "data-dir tls-dir name listen advertise http-listen",
-		"Finding the other nodes", "bootstrap-expect join gossip-key-file gossip-listen",
+		"The node", "data-dir tls-dir name listen advertise http-listen zone standby",
+		"Finding the other nodes", "bootstrap-expect join gossip gossip-key-file gossip-listen",
 		"Raft and storage", "profile log-store snapshot-entries log-budget",
 		"Logging", "log-level log-json",
 	)

@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"crypto/rand"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/proto/gossipkey"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
@@ -29,12 +28,12 @@ const (
 func newTLS(e *env) *cobra.Command {
 	c := &cobra.Command{Use: "tls", Short: "Create the cluster's CA and node certificates", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
-	ca := &cobra.Command{Use: "ca", Short: "Create the certificate authority (CA)", Args: cobra.NoArgs,
+	ca := &cobra.Command{Use: "ca", Short: "Create and rotate the certificate authority (CA)", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
-	ca.AddCommand(newCACreate(e))
-	cert := &cobra.Command{Use: "cert", Short: "Create node certificates", Args: cobra.NoArgs,
+	ca.AddCommand(newCACreate(e), newCARotate(e), newCARetire(e))
+	cert := &cobra.Command{Use: "cert", Short: "Create and revoke node certificates", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
-	cert.AddCommand(newCertCreate(e))
+	cert.AddCommand(newCertCreate(e), newCertRevoke(e))
 	c.AddCommand(ca, cert)
 	return c
 }
@@ -74,9 +73,7 @@ func createCA(dir, name string, valid time.Duration) error {
 	if err := ca.Save(filepath.Join(dir, caFile), filepath.Join(dir, caKeyFile)); err != nil {
 		return err
 	}
-	key := make([]byte, 32)
-	rand.Read(key)
-	return mtls.CreateSecret(filepath.Join(dir, gossipFile), []byte(base64.StdEncoding.EncodeToString(key)+"\n"))
+	return gossipkey.Create(filepath.Join(dir, gossipFile))
 }
 
 func newCertCreate(e *env) *cobra.Command {
@@ -93,11 +90,11 @@ func newCertCreate(e *env) *cobra.Command {
 			if err := createCert(dir, out, r); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(e.stdout, "wrote %s, %s and %s to %s: copy this directory to the node and give it with --tls-dir\n", nodeFile, nodeKeyFile, caFile, out)
+			_, err := fmt.Fprintf(e.stdout, "wrote the node's files to %s: copy this directory to the node and give it with --tls-dir\n", out)
 			return err
 		},
 	}
-	c.Flags().StringVar(&dir, "dir", "tls", "`directory` with the CA, from weir tls ca create")
+	addCADirFlag(c, &dir)
 	c.Flags().StringVar(&out, "out", "", "`directory` to write to (default: a directory with the node's name in --dir)")
 	c.Flags().StringVar(&r.Name, "name", "", "the node's `name`")
 	c.Flags().StringArrayVar(&r.Hosts, "host", nil, "`host` name or IP address that others dial, without a port; may be repeated")
@@ -108,9 +105,9 @@ func newCertCreate(e *env) *cobra.Command {
 }
 
 func createCert(caDir, out string, r mtls.Request) error {
-	ca, err := mtls.LoadAuthority(filepath.Join(caDir, caFile), filepath.Join(caDir, caKeyFile))
+	ca, err := loadCA(caDir)
 	if err != nil {
-		return usageError("%w", err)
+		return err
 	}
 	pair, err := ca.Issue(r)
 	if err != nil {
@@ -122,8 +119,22 @@ func createCert(caDir, out string, r mtls.Request) error {
 	if err := pair.Save(filepath.Join(out, nodeFile), filepath.Join(out, nodeKeyFile)); err != nil {
 		return err
 	}
-	if err := os.WriteFile(filepath.Join(out, caFile), ca.CertPEM(), 0o644); err != nil {
-		return fmt.Errorf("write CA certificate: %w", err)
+	if err := mtls.CopyTrust(filepath.Join(caDir, caFile), filepath.Join(out, caFile)); err != nil {
+		return err
 	}
-	return nil
+	key, err := os.ReadFile(filepath.Join(caDir, gossipFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("copy gossip key: %w", err)
+	}
+	return mtls.WriteSecret(filepath.Join(out, gossipFile), key)
+}
+
+func loadCA(dir string) (*mtls.Authority, error) {
+	ca, err := mtls.LoadAuthority(filepath.Join(dir, caFile), filepath.Join(dir, caKeyFile))
+	if err != nil {
+		return nil, usageError("%w", err)
+	}
+	return ca, nil
 }

@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -17,7 +18,7 @@ func (n *Node) admit(ctx context.Context, p Peer) (voter bool, err error) {
 		case m.ID == p.ID && m.Peer == p && m.Voter:
 			return true, nil
 		case m.ID == p.ID && m.Peer == p:
-			err := n.Promote(ctx, p.ID)
+			err := n.promoteJoiner(ctx, p.ID)
 			return err == nil, err
 		case m.ID == p.ID:
 			return m.Voter, n.move(ctx, m, p)
@@ -28,6 +29,19 @@ func (n *Node) admit(ctx context.Context, p Peer) (voter bool, err error) {
 		}
 	}
 	return false, n.AddNonvoter(ctx, p)
+}
+
+// ErrNoVote is Config.MayVote's answer for a member that is to serve without a vote.
+var ErrNoVote = errors.New("the member gets no vote")
+
+func (n *Node) promoteJoiner(ctx context.Context, id NodeID) error {
+	if n.term.Load() == nil {
+		return ErrNotLeader
+	}
+	if err := n.config.MayVote(id); err != nil {
+		return err
+	}
+	return n.Promote(ctx, id)
 }
 
 // move changes the name or address of a member.

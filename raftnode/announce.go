@@ -107,9 +107,12 @@ func (n *Node) announce(ctx context.Context) {
 		if !must && known {
 			break
 		}
-		report := ""
+		report, noVote := "", false
 		if must {
-			report = n.askToJoin(ctx)
+			report, noVote = n.askToJoin(ctx)
+		}
+		if noVote {
+			break
 		}
 		if n.setBoot(report); report != "" && said.news(withoutNumbers(report)) {
 			n.log.Info("asking to join the cluster", "report", report)
@@ -139,13 +142,13 @@ func (n *Node) mustAnnounce() (must, known bool) {
 }
 
 // askToJoin asks one address after the other, the leader's first, until one has done what was
-// asked. It returns the answers, or "" on success.
-func (n *Node) askToJoin(ctx context.Context) string {
+// asked. It returns the answers, or "" on success, and whether this node is to stay without a vote.
+func (n *Node) askToJoin(ctx context.Context) (report string, noVote bool) {
 	if n.term.Load() != nil { // it leads, and its address has changed
 		if _, err := n.admit(ctx, n.self); err != nil {
-			return fmt.Sprintf("changing this node's own address: %v", err)
+			return fmt.Sprintf("changing this node's own address: %v", err), false
 		}
-		return ""
+		return "", false
 	}
 	var said []answer
 	led := false
@@ -163,7 +166,7 @@ func (n *Node) askToJoin(ctx context.Context) string {
 			said = append(said, answer{address: addresses[i], err: err})
 			continue
 		case reply.Added:
-			return ""
+			return "", reply.NoVote
 		case reply.LeaderAddress != "" && !slices.Contains(addresses, reply.LeaderAddress):
 			addresses = append(addresses, reply.LeaderAddress)
 		}
@@ -174,7 +177,7 @@ func (n *Node) askToJoin(ctx context.Context) string {
 	if !led {
 		waits += ", which has no leader yet: if this lasts, start the members that are down, and restore the data directories of those that are empty"
 	}
-	return describe(waits, said)
+	return describe(waits, said), false
 }
 
 // strandedEvery is how often a node without a leader asks whether it was removed.

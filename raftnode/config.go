@@ -115,15 +115,19 @@ type Config struct {
 	// MembersChanged is told of each change of the members that this node has made as the
 	// leader, in the context of the call that asked for it. An error is the caller's answer.
 	MembersChanged func(ctx context.Context, change MemberChange) error
+	// MayVote is asked before a member that joins gets its vote. With ErrNoVote, the member stops
+	// asking and serves without one. With any other error, it asks again. Nil: every member may.
+	MayVote func(NodeID) error
 	// Unreadable is told why this program can never apply an entry of the log. If it is nil, or
 	// returns, the node panics.
 	Unreadable func(error)
 	// Audit is called for connections refused for their certificate, name or cluster.
 	Audit func(remote, what string)
 
-	GossipKeyFile string   // 32 bytes in base64, mode 0600; empty: no gossip
-	GossipListen  string   // host:port, TCP and UDP; empty: the host of Advertise, port 7946
-	GossipJoin    []string // host:port of other nodes' gossip; empty: the hosts of Join, at this node's port
+	GossipKeyFile  string   // 32 bytes in base64, mode 0600; empty: no gossip
+	GossipOptional bool     // if gossip cannot start, the node runs without it
+	GossipListen   string   // host:port, TCP and UDP; empty: the host of Advertise, port 7946
+	GossipJoin     []string // host:port of other nodes' gossip; empty: the hosts of Join, at this node's port
 
 	Version    string       // announced to the others
 	Revision   *pb.Revision // told with the status
@@ -184,6 +188,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.MembersChanged == nil {
 		c.MembersChanged = func(context.Context, MemberChange) error { return nil }
+	}
+	if c.MayVote == nil {
+		c.MayVote = func(NodeID) error { return nil }
 	}
 	if c.Audit == nil {
 		c.Audit = func(string, string) {}

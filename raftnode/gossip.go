@@ -27,6 +27,7 @@ type gossip struct {
 	port    int           // of gossip on all machines
 	log     hclog.Logger
 	list    *memberlist.Memberlist
+	keys    *keyring
 
 	unresolved map[string]bool // names; only run uses it
 
@@ -61,7 +62,7 @@ func (n *Node) startGossip() (*gossip, error) {
 }
 
 func (g *gossip) configure(config *Config) (*memberlist.Config, error) {
-	key, err := ReadGossipKey(config.GossipKeyFile)
+	keys, err := openKeyring(config, g.log)
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +88,7 @@ func (g *gossip) configure(config *Config) (*memberlist.Config, error) {
 	c.Name = string(g.self.ID)
 	c.BindAddr, c.BindPort = host, port
 	c.AdvertiseAddr, c.AdvertisePort = advertise, port
-	c.SecretKey = key
+	g.keys, c.Keyring = keys, keys.ring
 	c.Delegate, c.Events = g, g
 	c.MsgpackUseNewTimeFormat = true
 	c.Logger = g.log.StandardLogger(&hclog.StandardLoggerOptions{InferLevels: true})

@@ -161,12 +161,12 @@ func (n *Node) handOverOnStop(r *raft.Raft) {
 	}
 }
 
-// makeWay transfers leadership so that the next leader can remove this node.
+// makeWay transfers leadership so that the next leader can remove or demote this node.
 func (n *Node) makeWay(ctx context.Context, self Member, force bool) error {
 	if err := n.mayRemove(servers(n.raft.Load()), self, force); err != nil {
 		return err
 	}
-	n.log.Info("transferring leadership so that the next leader can remove this node")
+	n.log.Info("transferring leadership so that the next leader can remove or demote this node")
 	if err := n.Transfer(ctx, ""); err != nil {
 		return err
 	}

@@ -149,7 +149,7 @@ func (n *Node) holdMembers(ctx context.Context) (done func(), err error) {
 
 // MemberChange describes a completed change of the members.
 type MemberChange struct {
-	Action string // add, promote (it votes now), move (to another name or address), remove
+	Action string // add, promote, demote, move (to another name or address), remove
 	Member Peer
 	Detail string
 }
@@ -210,6 +210,31 @@ func (n *Node) Promote(ctx context.Context, id NodeID) error {
 		return err
 	}
 	return n.changed(ctx, "promote", promoted, "now a voter")
+}
+
+// Demote takes a member's vote. It refuses what Remove refuses, and a leader leaves its own
+// demotion to the next one in the same way.
+func (n *Node) Demote(ctx context.Context, id NodeID, force bool) error {
+	if err := n.hearVoters(ctx); err != nil {
+		return err
+	}
+	m, err := n.find(string(id))
+	if err != nil || !m.Voter {
+		return err
+	}
+	if m.ID == n.self.ID {
+		return n.makeWay(ctx, m, force)
+	}
+	err = n.change(ctx, func(r *raft.Raft, now []raft.Server, index uint64) (raft.IndexFuture, error) {
+		if err := n.mayRemove(now, m, force); err != nil {
+			return nil, err
+		}
+		return r.DemoteVoter(raft.ServerID(m.ID), index, changeTimeout), nil
+	})
+	if err != nil {
+		return err
+	}
+	return n.changed(ctx, "demote", m.Peer, "no longer a voter")
 }
 
 // Remove removes a member. It refuses if the remaining voters would have no majority that

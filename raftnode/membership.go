@@ -88,6 +88,8 @@ func (s *MembershipServer) Join(ctx context.Context, r *pb.JoinRequest) (*pb.Joi
 	}
 	voter, err := s.node.admit(ctx, Peer{ID: NodeID(r.NodeId), Name: r.Name, Address: r.Address})
 	switch {
+	case errors.Is(err, ErrNoVote):
+		reply.NoVote = true
 	case errors.Is(err, ErrNotLeader) && st.Leader.ID == "":
 		reply.Why = "no leader: " + says(st)
 	case errors.Is(err, ErrNotLeader):
@@ -97,7 +99,7 @@ func (s *MembershipServer) Join(ctx context.Context, r *pb.JoinRequest) (*pb.Joi
 	case !voter:
 		reply.Why = "added as a non-voter, catching up"
 	}
-	reply.Added = voter
+	reply.Added = voter || reply.NoVote
 	return reply, nil
 }
 
@@ -149,7 +151,7 @@ func (s *MembershipServer) AddMember(ctx context.Context, r *pb.AddMemberRequest
 	}
 	m, err := s.node.find(r.NodeId)
 	if m.Voter && !r.Voter {
-		return nil, s.toStatus(fmt.Errorf("%w: %s is a voter already; to make it a non-voter, remove it, empty its data directory, start it without --join and --bootstrap-expect, and add it again", ErrRefused, m.Peer))
+		return nil, s.toStatus(fmt.Errorf("%w: %s is a voter already; to make it a non-voter, run 'weir raft demote %s'", ErrRefused, m.Peer, m.Name))
 	}
 	if err != nil || m.Peer != p {
 		if err := s.node.AddNonvoter(ctx, p); err != nil {

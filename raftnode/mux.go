@@ -32,6 +32,7 @@ type Mux struct {
 
 	grpc, raft muxListener
 	stop       sync.Once
+	certified  sync.Map // open connections whose callers have certificates: *closeNoter to *tls.Conn
 }
 
 // NewMux takes over a TCP listener. The configuration must offer both protocols and verify a
@@ -100,11 +101,15 @@ func (m *Mux) close() {
 
 // handshake returns the connection and the listener that gets it, or nil if it was refused.
 func (m *Mux) handshake(ctx context.Context, raw net.Conn) (net.Conn, *muxListener) {
-	conn := tls.Server(raw, m.config)
+	noted := &closeNoter{raw, &m.certified}
+	conn := tls.Server(noted, m.config)
 	ctx, cancel := context.WithTimeout(ctx, handshakeTime)
 	defer cancel()
 	err := conn.HandshakeContext(ctx)
 	protocol := conn.ConnectionState().NegotiatedProtocol
+	if err == nil && len(conn.ConnectionState().VerifiedChains) > 0 {
+		m.certified.Store(noted, conn)
+	}
 	switch {
 	case err == nil && protocol == mtls.ProtoGRPC:
 		return conn, &m.grpc
@@ -113,7 +118,7 @@ func (m *Mux) handshake(ctx context.Context, raw net.Conn) (net.Conn, *muxListen
 	case err == nil:
 		err = errors.New("the caller offers neither gRPC (h2) nor Raft (raft/1)")
 	}
-	raw.Close()
+	noted.Close()
 	switch problem, ok := errors.AsType[*mtls.Error](mtls.Classify(err)); {
 	case errors.Is(err, errNotANode):
 		m.log.Debug("raft connection refused", "remote", raw.RemoteAddr(), "error", err)
@@ -126,6 +131,28 @@ func (m *Mux) handshake(ctx context.Context, raw net.Conn) (net.Conn, *muxListen
 		m.log.Debug("TLS handshake refused", "remote", raw.RemoteAddr(), "error", err)
 	}
 	return nil, nil
+}
+
+// Recheck closes the connections of callers whose certificates check no longer accepts.
+func (m *Mux) Recheck(check func(tls.ConnectionState) error) {
+	for _, c := range m.certified.Range {
+		conn := c.(*tls.Conn)
+		if err := check(conn.ConnectionState()); err != nil {
+			m.audit(conn.RemoteAddr().String(), mtls.Explain(err))
+			conn.NetConn().Close()
+		}
+	}
+}
+
+// closeNoter is a connection that leaves a set when it is closed.
+type closeNoter struct {
+	net.Conn
+	open *sync.Map
+}
+
+func (c *closeNoter) Close() error {
+	c.open.Delete(c)
+	return c.Conn.Close()
 }
 
 // distrusted is the audit message about a caller that refuses this node's certificate.

@@ -35,12 +35,15 @@ func (n *Node) Run(ctx context.Context, lead func(term context.Context) error) (
 	defer n.stream.end()
 	parts.Go(n.stream.run)
 	if n.config.GossipKeyFile != "" {
-		g, err := n.startGossip()
-		if err != nil {
+		switch g, err := n.startGossip(); {
+		case err == nil:
+			defer g.stop()
+			parts.Go(func() { g.run(work) })
+		case n.config.GossipOptional:
+			n.log.Warn("running without gossip: set --gossip-listen, or --gossip=false", "error", err)
+		default:
 			return err
 		}
-		defer g.stop()
-		parts.Go(func() { g.run(work) })
 	}
 
 	if err := n.bootstrapOrJoin(ctx); ctx.Err() != nil {

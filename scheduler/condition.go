@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
 )
 
 // self is the node, as its own API asks it.
@@ -17,6 +19,7 @@ type self struct{ *Server }
 // that needs attention soon.
 func (s self) Describe(st *pb.NodeStatus) {
 	st.FeatureLevel, st.NowMs = s.level(), s.wall().UnixMilli()
+	st.Zone, st.Standby = s.cfg.Zone, s.cfg.Standby
 	var last *pb.Backup
 	s.store.View(func(state *fsm.State) { st.AgreedLevel, last = state.FeatureLevel(), state.LastBackup() })
 	st.LastBackupMs = last.GetSavedMs()
@@ -31,6 +34,22 @@ func (s self) Describe(st *pb.NodeStatus) {
 		all = append(all, noBackup(last, s.store.Now()))
 	}
 	st.Warning = strings.Join(slices.DeleteFunc(all, func(w string) bool { return w == "" }), "; ")
+}
+
+// statusOf asks a member for its status.
+func (s *Server) statusOf(ctx context.Context, p raftnode.Peer) (*pb.NodeStatus, error) {
+	if p.ID == s.store.Node().ID() {
+		return s.api.Membership.Status(ctx, &pb.StatusRequest{})
+	}
+	conn, err := s.peers.Conn(p.Address)
+	if err != nil {
+		return nil, err
+	}
+	status, err := pb.NewMembershipClient(conn).Status(ctx, &pb.StatusRequest{})
+	if err == nil && status.NodeId != string(p.ID) {
+		return nil, fmt.Errorf("another node answers at the address of %s", p)
+	}
+	return status, err
 }
 
 // noBackup returns a warning if the newest backup is older than three intervals of the agent

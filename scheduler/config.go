@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/bytesize"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
@@ -29,11 +30,14 @@ type Config struct {
 	Listen     string
 	Advertise  string // empty: Listen, when that names a host
 	HTTPListen string // empty: none
+	Zone       string // empty: none
+	Standby    bool
 
 	// First boot only.
 	BootstrapExpect int
 	Join            []string
-	GossipKeyFile   string
+	Gossip          bool
+	GossipKeyFile   string // empty: the one in TLSDir, if there is one
 	GossipListen    string
 
 	// Tuning.
@@ -55,9 +59,10 @@ type Config struct {
 
 // The files of a TLS directory.
 const (
-	caFile   = "ca.pem"
-	certFile = "node.pem"
-	keyFile  = "node-key.pem"
+	caFile     = "ca.pem"
+	certFile   = "node.pem"
+	keyFile    = "node-key.pem"
+	gossipFile = "gossip.key"
 )
 
 // Default returns the configuration that flags start from.
@@ -65,6 +70,7 @@ func Default() Config {
 	return Config{
 		Listen:     ":7000",
 		HTTPListen: "127.0.0.1:7001",
+		Gossip:     true,
 		Profile:    raftnode.Default.Name,
 		LogStore:   raftnode.Bolt,
 		LogBudget:  20 << 30,
@@ -84,10 +90,13 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&c.Listen, "listen", c.Listen, "listen on this `address` for clients, workers and other nodes")
 	fs.StringVar(&c.Advertise, "advertise", c.Advertise, "`host:port` that clients, workers and other nodes dial (default: --listen, if it names a host)")
 	fs.StringVar(&c.HTTPListen, "http-listen", c.HTTPListen, "serve /metrics, /healthz and /readyz over HTTPS on this `address`; empty: do not")
+	fs.StringVar(&c.Zone, "zone", c.Zone, "`name` of the node's zone, such as its datacentre; one node of each zone votes, and the others stand by")
+	fs.BoolVar(&c.Standby, "standby", c.Standby, "vote only while another node has failed; needs --zone")
 
 	fs.IntVar(&c.BootstrapExpect, "bootstrap-expect", c.BootstrapExpect, "first start: create a cluster once this `number` of new nodes have found each other: 1, 3 or 5; 0: only join an existing cluster")
 	fs.StringSliceVar(&c.Join, "join", c.Join, "first start: `host:port` of the other nodes, separated by commas; without --join and --bootstrap-expect, the node waits for weir raft add")
-	fs.StringVar(&c.GossipKeyFile, "gossip-key-file", c.GossipKeyFile, "`file` with the gossip key from weir tls ca create; lets the node find nodes that are not in --join")
+	fs.BoolVar(&c.Gossip, "gossip", c.Gossip, "find nodes that are not in --join by gossip, if there is a key")
+	fs.StringVar(&c.GossipKeyFile, "gossip-key-file", c.GossipKeyFile, "`file` with the gossip key from weir tls ca create (default: "+gossipFile+" in --tls-dir)")
 	fs.StringVar(&c.GossipListen, "gossip-listen", c.GossipListen, "`host:port` for gossip, TCP and UDP (default: the advertised host, port 7946)")
 
 	fs.StringVar(&c.Profile, "profile", c.Profile, "`network` between the nodes: local, default or wan; must be the same on all nodes (to change it, restart them one by one)")
@@ -108,6 +117,12 @@ func (c *Config) Validate() error {
 	c.checkTLS(bad)
 	c.checkAddresses(bad)
 	c.checkFirstBoot(bad)
+	if err := fsm.ValidateZone(c.Zone); err != nil {
+		bad("--zone: %w", err)
+	}
+	if c.Standby && c.Zone == "" {
+		bad("--standby without --zone: name the zone whose voter this node stands by for")
+	}
 	if c.GossipKeyFile != "" {
 		if _, err := raftnode.ReadGossipKey(c.GossipKeyFile); err != nil {
 			bad("--gossip-key-file: %w", err)
@@ -135,6 +150,19 @@ const (
 	minLogBudget       = 256 << 20
 	minSnapshotEntries = 16
 )
+
+// gossipKey returns the file of the gossip key, or "" for no gossip. A node that waits to be added
+// by hand does not look for others unless it is given a key.
+func (c *Config) gossipKey() string {
+	if !c.Gossip {
+		return ""
+	}
+	file := filepath.Join(c.TLSDir, gossipFile)
+	if _, err := os.Stat(file); err != nil || c.GossipKeyFile != "" || len(c.Join) == 0 && c.BootstrapExpect == 0 {
+		return c.GossipKeyFile
+	}
+	return file
+}
 
 type problem func(format string, args ...any)
 

@@ -59,12 +59,8 @@ func (s *Server) understood(ctx context.Context) uint32 {
 		if m.Name == s.cfg.Name {
 			continue
 		}
-		conn, err := s.peers.Conn(m.Address)
+		status, err := s.statusOf(ctx, m.Peer)
 		if err != nil {
-			return 0
-		}
-		status, err := pb.NewMembershipClient(conn).Status(ctx, &pb.StatusRequest{})
-		if err != nil || status.NodeId != string(m.ID) {
 			return 0
 		}
 		level = min(level, status.FeatureLevel)

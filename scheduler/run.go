@@ -12,6 +12,7 @@ import (
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/lastrelease"
 	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/auth"
 )
 
 // Run serves until ctx ends or a part fails. A server runs once.
@@ -42,6 +43,7 @@ func (s *Server) Run(ctx context.Context) (err error) {
 	defer part("clocks", base, s.clocks.run)()
 	defer part("state hashes", base, s.same.run)()
 	defer part("certificate", base, s.expiry.run)()
+	defer part("revoked certificates", base, s.recheckCallers)()
 	defer part("release", base, s.noteRelease)()
 	defer part("disk space", base, s.space.run)()
 	defer part("HTTP", base, s.web.run)()
@@ -75,6 +77,9 @@ func (s *Server) term(leadership context.Context) error {
 	g.Go(func() error { return s.logs.Lead(ctx) })
 	g.Go(func() error { return s.raiseLevel(ctx) })
 	g.Go(func() error { return s.api.Lead(ctx) })
+	g.Go(func() error { // the audit shows its changes as this node's
+		return s.pilot.Lead(auth.With(ctx, auth.Identity{Kind: auth.Node, Node: s.cfg.Name, Remote: s.cfg.advertised()}))
+	})
 	g.Go(func() error { return noticeSetTime(ctx, set.Ready()) })
 	return g.Wait()
 }
@@ -102,6 +107,18 @@ func (s *Server) noteRelease(ctx context.Context) error {
 	}
 	_ = lastrelease.Note(s.cfg.DataDir, s.cfg.Version) // only a hint, for which a full disk may have no room
 	return nil
+}
+
+// recheckCallers ends connections whose certificates have been revoked since their handshake.
+func (s *Server) recheckCallers(ctx context.Context) error {
+	for tick := time.Tick(2 * time.Second); ; {
+		select {
+		case <-tick:
+			s.mux.Recheck(s.tls.Trusts)
+		case <-ctx.Done():
+			return nil
+		}
+	}
 }
 
 func (s *Server) watchRevocations(ctx context.Context) error {

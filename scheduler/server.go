@@ -19,6 +19,7 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/api"
 	"github.com/weirbuild/weir/scheduler/auth"
+	"github.com/weirbuild/weir/scheduler/autopilot"
 	"github.com/weirbuild/weir/scheduler/lead"
 	"github.com/weirbuild/weir/scheduler/logs"
 	"github.com/weirbuild/weir/scheduler/logstore/disk"
@@ -70,6 +71,7 @@ type Server struct {
 	leader *lead.Leader
 	logs   *logs.Service
 	api    *api.Server
+	pilot  *autopilot.Pilot
 	grpc   *grpc.Server
 	clocks *clocks
 	same   *sameState
@@ -142,10 +144,11 @@ func (s *Server) openState() (err error) {
 	s.store, err = state.Open(raftnode.Config{
 		DataDir: s.cfg.DataDir, Name: s.cfg.Name, Advertise: s.cfg.advertised(),
 		BootstrapExpect: s.cfg.BootstrapExpect, Join: s.cfg.Join,
-		GossipKeyFile: s.cfg.GossipKeyFile, GossipListen: s.cfg.GossipListen,
+		GossipKeyFile: s.cfg.gossipKey(), GossipOptional: s.cfg.GossipKeyFile == "", GossipListen: s.cfg.GossipListen,
 		Profile: profile, LogStore: s.cfg.LogStore, SnapshotEntries: s.cfg.SnapshotEntries,
 		Raft: s.mux.Raft(), DialTLS: s.tls.ClientConfig, Dial: s.hooks.Dial, Faults: s.hooks.Faults,
 		Audit:          s.alert,
+		MayVote:        func(id raftnode.NodeID) error { return s.pilot.MayVote(id) },
 		Unreadable:     s.unreadable(),
 		MembersChanged: func(ctx context.Context, c raftnode.MemberChange) error { return s.api.MembersChanged(ctx, c) },
 		Version:        s.cfg.Version, Revision: s.cfg.Revision, Logger: s.log.Named("raft"), Registerer: s.registry,
@@ -195,9 +198,10 @@ func (s *Server) connect() error {
 	})
 	survey := &api.Survey{Name: s.cfg.Name, Self: func() string { return describe(node.Status()) }, Disk: func() string { return node.Status().Disk }, Peers: s.peers}
 	forwarder := &api.Forwarder{Name: s.cfg.Name, Leads: s.Leads, Leader: node.Leader, WhileLed: node.WhileLed, Peers: s.peers, Guard: s.guard, Survey: survey, Stopping: s.stopping}
+	s.pilot = autopilot.New(autopilot.Config{Store: s.store, Heartbeat: s.profile().Heartbeat, Status: s.statusOf, OnlyOn: s.logs.OnlyOn, Logger: s.log.Named("autopilot")})
 	s.api = api.New(api.Config{
 		Name: s.cfg.Name, Version: s.cfg.Version, Store: s.store, Leader: s.leader, Logs: s.logs, Guard: s.guard, Forwarder: forwarder,
-		Membership: api.Membership(node, self{s}), LeaseTTL: timings.TTL, Pins: s.pins, Registerer: s.registry, Now: s.hooks.Now,
+		Membership: api.Membership(node, self{s}, s.pilot), LeaseTTL: timings.TTL, Pins: s.pins, Registerer: s.registry, Now: s.hooks.Now,
 		CompareClocks: func(ctx context.Context) bool { return s.clocks.compare(ctx, clocksTimeout) },
 	})
 	s.grpc = grpc.NewServer(s.api.Options()...)

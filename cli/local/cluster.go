@@ -21,14 +21,16 @@ import (
 
 // Config says what to run. Dir must exist; Binary is the weir program.
 type Config struct {
-	Dir      string
-	Binary   string
-	Nodes    int      // 0: three
-	Profile  string   // "" means local
-	LogStore string   // "" means bolt
-	Host     string   // IP address of all nodes; "" means 127.0.0.1
-	Flags    []string // more flags for every node
-	Command  []string // a node's command; nil: "server", and Start makes an admin capability
+	Dir       string
+	Binary    string
+	Nodes     int                 // 0: three
+	Profile   string              // "" means local
+	LogStore  string              // "" means bolt
+	Host      string              // IP address of all nodes; "" means 127.0.0.1
+	Hosts     []string            // instead of Host: the IP address of each node
+	Flags     []string            // more flags for every node
+	NodeFlags map[string][]string // more flags for a node, by its name
+	Command   []string            // a node's command; nil: "server", and Start makes an admin capability
 }
 
 // Node is one scheduler node; Process is nil while it is down.
@@ -45,6 +47,7 @@ type Cluster struct {
 	Config
 	Nodes []*Node
 	Admin capability.Capability
+	CA    *mtls.Authority
 
 	mu      sync.Mutex
 	workers []*Process
@@ -85,14 +88,19 @@ func (c *Cluster) prepare() error {
 	if err != nil {
 		return err
 	}
-	ports, err := FreePorts(c.Host, 2*c.Config.Nodes)
-	if err != nil {
-		return err
-	}
+	c.CA = ca
 	for i := range c.Config.Nodes {
-		n := &Node{Name: fmt.Sprintf("n%d", i+1), Address: ports[2*i], HTTP: ports[2*i+1]}
+		host := c.Host
+		if c.Hosts != nil {
+			host = c.Hosts[i]
+		}
+		ports, err := FreePorts(host, 2)
+		if err != nil {
+			return err
+		}
+		n := &Node{Name: fmt.Sprintf("n%d", i+1), Address: ports[0], HTTP: ports[1]}
 		n.Dir = filepath.Join(c.Dir, n.Name)
-		if err := writeTLS(ca, n, c.Host); err != nil {
+		if err := writeTLS(ca, n, host); err != nil {
 			return fmt.Errorf("prepare node %s: %w", n.Name, err)
 		}
 		c.Nodes = append(c.Nodes, n)
@@ -148,7 +156,7 @@ func (c *Cluster) StartNode(i int) error {
 	if c.LogStore != "" {
 		args = append(args, "--log-store", c.LogStore)
 	}
-	p, err := launch(n.Name, filepath.Join(n.Dir, "log"), c.Binary, nil, append(args, c.Flags...)...)
+	p, err := launch(n.Name, filepath.Join(n.Dir, "log"), c.Binary, nil, slices.Concat(args, c.Flags, c.NodeFlags[n.Name])...)
 	n.Process = p
 	return err
 }

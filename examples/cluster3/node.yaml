@@ -10,6 +10,10 @@ join:
 # The number of nodes in the cluster: 1, 3 or 5. A single node does not need `join`.
 bootstrap-expect: 3
 
+# With more nodes than datacentres: one node of each zone votes, and the others stand by.
+# zone: paris
+# standby: true
+
 # The network between the nodes: `wan` for several datacentres, `default` for one.
 profile: wan
 

@@ -125,6 +125,11 @@ var repeatable = map[string]bool{
 	pb.JobService_WatchEvents_FullMethodName:        true,
 	pb.Membership_Status_FullMethodName:             true,
 	pb.Membership_ListMembers_FullMethodName:        true,
+	pb.Membership_GetAutopilot_FullMethodName:       true,
+	pb.Membership_SetAutopilot_FullMethodName:       true,
+	pb.Membership_SetVote_FullMethodName:            true,
+	pb.Membership_ListGossipKeys_FullMethodName:     true,
+	pb.Membership_ChangeGossipKeys_FullMethodName:   true,
 	pb.BackupService_Save_FullMethodName:            true,
 	pb.BackupService_Note_FullMethodName:            true,
 }

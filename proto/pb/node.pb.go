@@ -470,6 +470,7 @@ type JoinReply struct {
 	LeaderAddress string                 `protobuf:"bytes,2,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"` // set if this node does not lead: where to ask instead
 	Added         bool                   `protobuf:"varint,3,opt,name=added,proto3" json:"added,omitempty"`
 	Why           string                 `protobuf:"bytes,4,opt,name=why,proto3" json:"why,omitempty"`
+	NoVote        bool                   `protobuf:"varint,5,opt,name=no_vote,json=noVote,proto3" json:"no_vote,omitempty"` // with added: the caller is a member, and gets no vote for now
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -530,6 +531,13 @@ func (x *JoinReply) GetWhy() string {
 		return x.Why
 	}
 	return ""
+}
+
+func (x *JoinReply) GetNoVote() bool {
+	if x != nil {
+		return x.NoVote
+	}
+	return false
 }
 
 type StatusRequest struct {
@@ -600,6 +608,8 @@ type NodeStatus struct {
 	ClockSkewMs          int64                  `protobuf:"varint,28,opt,name=clock_skew_ms,json=clockSkewMs,proto3" json:"clock_skew_ms,omitempty"`    // how far most voters' clocks are ahead of this node's
 	StateHashes          []*StateHash           `protobuf:"bytes,29,rep,name=state_hashes,json=stateHashes,proto3" json:"state_hashes,omitempty"`       // newest first
 	LastBackupMs         int64                  `protobuf:"varint,30,opt,name=last_backup_ms,json=lastBackupMs,proto3" json:"last_backup_ms,omitempty"` // when weir snapshot agent last stored a snapshot; 0: it never did
+	Zone                 string                 `protobuf:"bytes,31,opt,name=zone,proto3" json:"zone,omitempty"`
+	Standby              bool                   `protobuf:"varint,32,opt,name=standby,proto3" json:"standby,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -842,6 +852,20 @@ func (x *NodeStatus) GetLastBackupMs() int64 {
 		return x.LastBackupMs
 	}
 	return 0
+}
+
+func (x *NodeStatus) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *NodeStatus) GetStandby() bool {
+	if x != nil {
+		return x.Standby
+	}
+	return false
 }
 
 // StateHash sums up a node's state after a log entry. Only nodes that run the same program can
@@ -1323,6 +1347,7 @@ type ListMembersReply struct {
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
 	Members       []*Member              `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
+	CaPins        []string               `protobuf:"bytes,4,rep,name=ca_pins,json=caPins,proto3" json:"ca_pins,omitempty"` // sha256:HEX of each CA that the answering node trusts
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1378,6 +1403,252 @@ func (x *ListMembersReply) GetMembers() []*Member {
 	return nil
 }
 
+func (x *ListMembersReply) GetCaPins() []string {
+	if x != nil {
+		return x.CaPins
+	}
+	return nil
+}
+
+type ListGossipKeysRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListGossipKeysRequest) Reset() {
+	*x = ListGossipKeysRequest{}
+	mi := &file_weir_v1_node_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListGossipKeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListGossipKeysRequest) ProtoMessage() {}
+
+func (x *ListGossipKeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_node_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListGossipKeysRequest.ProtoReflect.Descriptor instead.
+func (*ListGossipKeysRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{18}
+}
+
+type ChangeGossipKeysRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Change:
+	//
+	//	*ChangeGossipKeysRequest_Add
+	//	*ChangeGossipKeysRequest_Use
+	//	*ChangeGossipKeysRequest_Remove
+	Change        isChangeGossipKeysRequest_Change `protobuf_oneof:"change"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeGossipKeysRequest) Reset() {
+	*x = ChangeGossipKeysRequest{}
+	mi := &file_weir_v1_node_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeGossipKeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeGossipKeysRequest) ProtoMessage() {}
+
+func (x *ChangeGossipKeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_node_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeGossipKeysRequest.ProtoReflect.Descriptor instead.
+func (*ChangeGossipKeysRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ChangeGossipKeysRequest) GetChange() isChangeGossipKeysRequest_Change {
+	if x != nil {
+		return x.Change
+	}
+	return nil
+}
+
+func (x *ChangeGossipKeysRequest) GetAdd() []byte {
+	if x != nil {
+		if x, ok := x.Change.(*ChangeGossipKeysRequest_Add); ok {
+			return x.Add
+		}
+	}
+	return nil
+}
+
+func (x *ChangeGossipKeysRequest) GetUse() string {
+	if x != nil {
+		if x, ok := x.Change.(*ChangeGossipKeysRequest_Use); ok {
+			return x.Use
+		}
+	}
+	return ""
+}
+
+func (x *ChangeGossipKeysRequest) GetRemove() string {
+	if x != nil {
+		if x, ok := x.Change.(*ChangeGossipKeysRequest_Remove); ok {
+			return x.Remove
+		}
+	}
+	return ""
+}
+
+type isChangeGossipKeysRequest_Change interface {
+	isChangeGossipKeysRequest_Change()
+}
+
+type ChangeGossipKeysRequest_Add struct {
+	Add []byte `protobuf:"bytes,1,opt,name=add,proto3,oneof"` // a key of 32 bytes
+}
+
+type ChangeGossipKeysRequest_Use struct {
+	Use string `protobuf:"bytes,2,opt,name=use,proto3,oneof"` // the id of a key
+}
+
+type ChangeGossipKeysRequest_Remove struct {
+	Remove string `protobuf:"bytes,3,opt,name=remove,proto3,oneof"`
+}
+
+func (*ChangeGossipKeysRequest_Add) isChangeGossipKeysRequest_Change() {}
+
+func (*ChangeGossipKeysRequest_Use) isChangeGossipKeysRequest_Change() {}
+
+func (*ChangeGossipKeysRequest_Remove) isChangeGossipKeysRequest_Change() {}
+
+// GossipKeys names the keys of a node.
+type GossipKeys struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Ids           []string               `protobuf:"bytes,2,rep,name=ids,proto3" json:"ids,omitempty"`   // it encrypts with the first and accepts all; none: it does not gossip
+	Sees          []string               `protobuf:"bytes,3,rep,name=sees,proto3" json:"sees,omitempty"` // names of the other nodes that gossip finds alive
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GossipKeys) Reset() {
+	*x = GossipKeys{}
+	mi := &file_weir_v1_node_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GossipKeys) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GossipKeys) ProtoMessage() {}
+
+func (x *GossipKeys) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_node_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GossipKeys.ProtoReflect.Descriptor instead.
+func (*GossipKeys) Descriptor() ([]byte, []int) {
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *GossipKeys) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *GossipKeys) GetIds() []string {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *GossipKeys) GetSees() []string {
+	if x != nil {
+		return x.Sees
+	}
+	return nil
+}
+
+type GossipKeysOfNodes struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Nodes         []*GossipKeys          `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GossipKeysOfNodes) Reset() {
+	*x = GossipKeysOfNodes{}
+	mi := &file_weir_v1_node_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GossipKeysOfNodes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GossipKeysOfNodes) ProtoMessage() {}
+
+func (x *GossipKeysOfNodes) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_node_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GossipKeysOfNodes.ProtoReflect.Descriptor instead.
+func (*GossipKeysOfNodes) Descriptor() ([]byte, []int) {
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *GossipKeysOfNodes) GetNodes() []*GossipKeys {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
 type AddMemberRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -1390,7 +1661,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[18]
+	mi := &file_weir_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1402,7 +1673,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[18]
+	mi := &file_weir_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1415,7 +1686,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AddMemberRequest) GetNodeId() string {
@@ -1455,7 +1726,7 @@ type AddMemberReply struct {
 
 func (x *AddMemberReply) Reset() {
 	*x = AddMemberReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[19]
+	mi := &file_weir_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1467,7 +1738,7 @@ func (x *AddMemberReply) String() string {
 func (*AddMemberReply) ProtoMessage() {}
 
 func (x *AddMemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[19]
+	mi := &file_weir_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1480,7 +1751,7 @@ func (x *AddMemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberReply.ProtoReflect.Descriptor instead.
 func (*AddMemberReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AddMemberReply) GetMember() *Member {
@@ -1500,7 +1771,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[20]
+	mi := &file_weir_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1512,7 +1783,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[20]
+	mi := &file_weir_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1525,7 +1796,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RemoveMemberRequest) GetMember() string {
@@ -1550,7 +1821,7 @@ type RemoveMemberReply struct {
 
 func (x *RemoveMemberReply) Reset() {
 	*x = RemoveMemberReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[21]
+	mi := &file_weir_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1562,7 +1833,7 @@ func (x *RemoveMemberReply) String() string {
 func (*RemoveMemberReply) ProtoMessage() {}
 
 func (x *RemoveMemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[21]
+	mi := &file_weir_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1575,7 +1846,7 @@ func (x *RemoveMemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberReply.ProtoReflect.Descriptor instead.
 func (*RemoveMemberReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 type TransferLeadershipRequest struct {
@@ -1587,7 +1858,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[22]
+	mi := &file_weir_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1599,7 +1870,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[22]
+	mi := &file_weir_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1612,7 +1883,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -1631,7 +1902,7 @@ type TransferLeadershipReply struct {
 
 func (x *TransferLeadershipReply) Reset() {
 	*x = TransferLeadershipReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[23]
+	mi := &file_weir_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1643,7 +1914,7 @@ func (x *TransferLeadershipReply) String() string {
 func (*TransferLeadershipReply) ProtoMessage() {}
 
 func (x *TransferLeadershipReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[23]
+	mi := &file_weir_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1656,7 +1927,7 @@ func (x *TransferLeadershipReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipReply.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TransferLeadershipReply) GetLeader() string {
@@ -1677,7 +1948,7 @@ type LogReplicas struct {
 
 func (x *LogReplicas) Reset() {
 	*x = LogReplicas{}
-	mi := &file_weir_v1_node_proto_msgTypes[24]
+	mi := &file_weir_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1689,7 +1960,7 @@ func (x *LogReplicas) String() string {
 func (*LogReplicas) ProtoMessage() {}
 
 func (x *LogReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[24]
+	mi := &file_weir_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1702,7 +1973,7 @@ func (x *LogReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReplicas.ProtoReflect.Descriptor instead.
 func (*LogReplicas) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LogReplicas) GetLogs() []*LogReplica {
@@ -1721,7 +1992,7 @@ type LogReplicaAcks struct {
 
 func (x *LogReplicaAcks) Reset() {
 	*x = LogReplicaAcks{}
-	mi := &file_weir_v1_node_proto_msgTypes[25]
+	mi := &file_weir_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1733,7 +2004,7 @@ func (x *LogReplicaAcks) String() string {
 func (*LogReplicaAcks) ProtoMessage() {}
 
 func (x *LogReplicaAcks) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[25]
+	mi := &file_weir_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1746,7 +2017,7 @@ func (x *LogReplicaAcks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReplicaAcks.ProtoReflect.Descriptor instead.
 func (*LogReplicaAcks) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LogReplicaAcks) GetLogs() []*LogReplicaAck {
@@ -1773,7 +2044,7 @@ type LogReplica struct {
 
 func (x *LogReplica) Reset() {
 	*x = LogReplica{}
-	mi := &file_weir_v1_node_proto_msgTypes[26]
+	mi := &file_weir_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1785,7 +2056,7 @@ func (x *LogReplica) String() string {
 func (*LogReplica) ProtoMessage() {}
 
 func (x *LogReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[26]
+	mi := &file_weir_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1798,7 +2069,7 @@ func (x *LogReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReplica.ProtoReflect.Descriptor instead.
 func (*LogReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LogReplica) GetJob() uint64 {
@@ -1880,7 +2151,7 @@ type LogReplicaAck struct {
 
 func (x *LogReplicaAck) Reset() {
 	*x = LogReplicaAck{}
-	mi := &file_weir_v1_node_proto_msgTypes[27]
+	mi := &file_weir_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1892,7 +2163,7 @@ func (x *LogReplicaAck) String() string {
 func (*LogReplicaAck) ProtoMessage() {}
 
 func (x *LogReplicaAck) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[27]
+	mi := &file_weir_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1905,7 +2176,7 @@ func (x *LogReplicaAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReplicaAck.ProtoReflect.Descriptor instead.
 func (*LogReplicaAck) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LogReplicaAck) GetJob() uint64 {
@@ -1973,7 +2244,7 @@ type LogStatusRequest struct {
 
 func (x *LogStatusRequest) Reset() {
 	*x = LogStatusRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[28]
+	mi := &file_weir_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1985,7 +2256,7 @@ func (x *LogStatusRequest) String() string {
 func (*LogStatusRequest) ProtoMessage() {}
 
 func (x *LogStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[28]
+	mi := &file_weir_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1998,7 +2269,7 @@ func (x *LogStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogStatusRequest.ProtoReflect.Descriptor instead.
 func (*LogStatusRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LogStatusRequest) GetLogs() []*LogKey {
@@ -2018,7 +2289,7 @@ type LogKey struct {
 
 func (x *LogKey) Reset() {
 	*x = LogKey{}
-	mi := &file_weir_v1_node_proto_msgTypes[29]
+	mi := &file_weir_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2030,7 +2301,7 @@ func (x *LogKey) String() string {
 func (*LogKey) ProtoMessage() {}
 
 func (x *LogKey) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[29]
+	mi := &file_weir_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2043,7 +2314,7 @@ func (x *LogKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogKey.ProtoReflect.Descriptor instead.
 func (*LogKey) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LogKey) GetJob() uint64 {
@@ -2069,7 +2340,7 @@ type LogStatusReply struct {
 
 func (x *LogStatusReply) Reset() {
 	*x = LogStatusReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[30]
+	mi := &file_weir_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2081,7 +2352,7 @@ func (x *LogStatusReply) String() string {
 func (*LogStatusReply) ProtoMessage() {}
 
 func (x *LogStatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[30]
+	mi := &file_weir_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2094,7 +2365,7 @@ func (x *LogStatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogStatusReply.ProtoReflect.Descriptor instead.
 func (*LogStatusReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LogStatusReply) GetLogs() []*LogReplicaAck {
@@ -2115,7 +2386,7 @@ type StatusOfNodes struct {
 
 func (x *StatusOfNodes) Reset() {
 	*x = StatusOfNodes{}
-	mi := &file_weir_v1_node_proto_msgTypes[31]
+	mi := &file_weir_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2127,7 +2398,7 @@ func (x *StatusOfNodes) String() string {
 func (*StatusOfNodes) ProtoMessage() {}
 
 func (x *StatusOfNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[31]
+	mi := &file_weir_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2140,7 +2411,7 @@ func (x *StatusOfNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusOfNodes.ProtoReflect.Descriptor instead.
 func (*StatusOfNodes) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *StatusOfNodes) GetNodes() []*StatusOfNode {
@@ -2169,7 +2440,7 @@ type StatusOfNode struct {
 
 func (x *StatusOfNode) Reset() {
 	*x = StatusOfNode{}
-	mi := &file_weir_v1_node_proto_msgTypes[32]
+	mi := &file_weir_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2181,7 +2452,7 @@ func (x *StatusOfNode) String() string {
 func (*StatusOfNode) ProtoMessage() {}
 
 func (x *StatusOfNode) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[32]
+	mi := &file_weir_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2194,7 +2465,7 @@ func (x *StatusOfNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusOfNode.ProtoReflect.Descriptor instead.
 func (*StatusOfNode) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *StatusOfNode) GetAddress() string {
@@ -2229,7 +2500,7 @@ var File_weir_v1_node_proto protoreflect.FileDescriptor
 
 const file_weir_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/node.proto\x12\aweir.v1\x1a\x11weir/v1/job.proto\"S\n" +
+	"\x12weir/v1/node.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x11weir/v1/job.proto\"S\n" +
 	"\x11WorkerPageRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12\x12\n" +
@@ -2269,14 +2540,15 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\x12#\n" +
 	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12*\n" +
-	"\atimings\x18\x05 \x01(\v2\x10.weir.v1.TimingsR\atimings\"y\n" +
+	"\atimings\x18\x05 \x01(\v2\x10.weir.v1.TimingsR\atimings\"\x92\x01\n" +
 	"\tJoinReply\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12%\n" +
 	"\x0eleader_address\x18\x02 \x01(\tR\rleaderAddress\x12\x14\n" +
 	"\x05added\x18\x03 \x01(\bR\x05added\x12\x10\n" +
-	"\x03why\x18\x04 \x01(\tR\x03why\"\x0f\n" +
-	"\rStatusRequest\"\xe2\a\n" +
+	"\x03why\x18\x04 \x01(\tR\x03why\x12\x17\n" +
+	"\ano_vote\x18\x05 \x01(\bR\x06noVote\"\x0f\n" +
+	"\rStatusRequest\"\x90\b\n" +
 	"\n" +
 	"NodeStatus\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
@@ -2314,7 +2586,9 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x0esnapshot_index\x18\x1b \x01(\x04R\rsnapshotIndex\x12\"\n" +
 	"\rclock_skew_ms\x18\x1c \x01(\x03R\vclockSkewMs\x125\n" +
 	"\fstate_hashes\x18\x1d \x03(\v2\x12.weir.v1.StateHashR\vstateHashes\x12$\n" +
-	"\x0elast_backup_ms\x18\x1e \x01(\x03R\flastBackupMs\"\\\n" +
+	"\x0elast_backup_ms\x18\x1e \x01(\x03R\flastBackupMs\x12\x12\n" +
+	"\x04zone\x18\x1f \x01(\tR\x04zone\x12\x18\n" +
+	"\astandby\x18  \x01(\bR\astandby\"\\\n" +
 	"\tStateHash\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12!\n" +
@@ -2346,12 +2620,26 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x04file\x18\x01 \x01(\tR\x04file\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"*\n" +
 	"\x12ListMembersRequest\x12\x14\n" +
-	"\x05stale\x18\x01 \x01(\bR\x05stale\"p\n" +
+	"\x05stale\x18\x01 \x01(\bR\x05stale\"\x89\x01\n" +
 	"\x10ListMembersReply\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12)\n" +
-	"\amembers\x18\x03 \x03(\v2\x0f.weir.v1.MemberR\amembers\"o\n" +
+	"\amembers\x18\x03 \x03(\v2\x0f.weir.v1.MemberR\amembers\x12\x17\n" +
+	"\aca_pins\x18\x04 \x03(\tR\x06caPins\"\x17\n" +
+	"\x15ListGossipKeysRequest\"e\n" +
+	"\x17ChangeGossipKeysRequest\x12\x12\n" +
+	"\x03add\x18\x01 \x01(\fH\x00R\x03add\x12\x12\n" +
+	"\x03use\x18\x02 \x01(\tH\x00R\x03use\x12\x18\n" +
+	"\x06remove\x18\x03 \x01(\tH\x00R\x06removeB\b\n" +
+	"\x06change\"F\n" +
+	"\n" +
+	"GossipKeys\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x10\n" +
+	"\x03ids\x18\x02 \x03(\tR\x03ids\x12\x12\n" +
+	"\x04sees\x18\x03 \x03(\tR\x04sees\">\n" +
+	"\x11GossipKeysOfNodes\x12)\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x13.weir.v1.GossipKeysR\x05nodes\"o\n" +
 	"\x10AddMemberRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
@@ -2407,7 +2695,7 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12+\n" +
 	"\x06status\x18\x02 \x01(\v2\x13.weir.v1.NodeStatusR\x06status\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12\x12\n" +
-	"\x04name\x18\x04 \x01(\tR\x04name2\xd9\x04\n" +
+	"\x04name\x18\x04 \x01(\tR\x04name2\xb6\a\n" +
 	"\n" +
 	"Membership\x123\n" +
 	"\x05Hello\x12\x15.weir.v1.HelloRequest\x1a\x13.weir.v1.HelloReply\x120\n" +
@@ -2416,7 +2704,12 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\vListMembers\x12\x1b.weir.v1.ListMembersRequest\x1a\x19.weir.v1.ListMembersReply\x12?\n" +
 	"\tAddMember\x12\x19.weir.v1.AddMemberRequest\x1a\x17.weir.v1.AddMemberReply\x12H\n" +
 	"\fRemoveMember\x12\x1c.weir.v1.RemoveMemberRequest\x1a\x1a.weir.v1.RemoveMemberReply\x12Z\n" +
-	"\x12TransferLeadership\x12\".weir.v1.TransferLeadershipRequest\x1a .weir.v1.TransferLeadershipReply\x12>\n" +
+	"\x12TransferLeadership\x12\".weir.v1.TransferLeadershipRequest\x1a .weir.v1.TransferLeadershipReply\x129\n" +
+	"\aSetVote\x12\x17.weir.v1.SetVoteRequest\x1a\x15.weir.v1.MemberHealth\x12F\n" +
+	"\fGetAutopilot\x12\x1c.weir.v1.GetAutopilotRequest\x1a\x18.weir.v1.AutopilotStatus\x12F\n" +
+	"\fSetAutopilot\x12\x1a.weir.v1.AutopilotSettings\x1a\x1a.weir.v1.AutopilotSettings\x12E\n" +
+	"\x0eListGossipKeys\x12\x1e.weir.v1.ListGossipKeysRequest\x1a\x13.weir.v1.GossipKeys\x12I\n" +
+	"\x10ChangeGossipKeys\x12 .weir.v1.ChangeGossipKeysRequest\x1a\x13.weir.v1.GossipKeys\x12>\n" +
 	"\vReadNodeLog\x12\x1b.weir.v1.ReadNodeLogRequest\x1a\x10.weir.v1.NodeLog0\x01\x12?\n" +
 	"\bDiagnose\x12\x18.weir.v1.DiagnoseRequest\x1a\x17.weir.v1.DiagnosticData0\x012\xd6\x01\n" +
 	"\vNodeService\x12B\n" +
@@ -2437,7 +2730,7 @@ func file_weir_v1_node_proto_rawDescGZIP() []byte {
 	return file_weir_v1_node_proto_rawDescData
 }
 
-var file_weir_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_weir_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_weir_v1_node_proto_goTypes = []any{
 	(*WorkerPageRequest)(nil),         // 0: weir.v1.WorkerPageRequest
 	(*WorkerPageReply)(nil),           // 1: weir.v1.WorkerPageReply
@@ -2457,69 +2750,89 @@ var file_weir_v1_node_proto_goTypes = []any{
 	(*DiagnosticData)(nil),            // 15: weir.v1.DiagnosticData
 	(*ListMembersRequest)(nil),        // 16: weir.v1.ListMembersRequest
 	(*ListMembersReply)(nil),          // 17: weir.v1.ListMembersReply
-	(*AddMemberRequest)(nil),          // 18: weir.v1.AddMemberRequest
-	(*AddMemberReply)(nil),            // 19: weir.v1.AddMemberReply
-	(*RemoveMemberRequest)(nil),       // 20: weir.v1.RemoveMemberRequest
-	(*RemoveMemberReply)(nil),         // 21: weir.v1.RemoveMemberReply
-	(*TransferLeadershipRequest)(nil), // 22: weir.v1.TransferLeadershipRequest
-	(*TransferLeadershipReply)(nil),   // 23: weir.v1.TransferLeadershipReply
-	(*LogReplicas)(nil),               // 24: weir.v1.LogReplicas
-	(*LogReplicaAcks)(nil),            // 25: weir.v1.LogReplicaAcks
-	(*LogReplica)(nil),                // 26: weir.v1.LogReplica
-	(*LogReplicaAck)(nil),             // 27: weir.v1.LogReplicaAck
-	(*LogStatusRequest)(nil),          // 28: weir.v1.LogStatusRequest
-	(*LogKey)(nil),                    // 29: weir.v1.LogKey
-	(*LogStatusReply)(nil),            // 30: weir.v1.LogStatusReply
-	(*StatusOfNodes)(nil),             // 31: weir.v1.StatusOfNodes
-	(*StatusOfNode)(nil),              // 32: weir.v1.StatusOfNode
-	(*Revision)(nil),                  // 33: weir.v1.Revision
-	(*Worker)(nil),                    // 34: weir.v1.Worker
+	(*ListGossipKeysRequest)(nil),     // 18: weir.v1.ListGossipKeysRequest
+	(*ChangeGossipKeysRequest)(nil),   // 19: weir.v1.ChangeGossipKeysRequest
+	(*GossipKeys)(nil),                // 20: weir.v1.GossipKeys
+	(*GossipKeysOfNodes)(nil),         // 21: weir.v1.GossipKeysOfNodes
+	(*AddMemberRequest)(nil),          // 22: weir.v1.AddMemberRequest
+	(*AddMemberReply)(nil),            // 23: weir.v1.AddMemberReply
+	(*RemoveMemberRequest)(nil),       // 24: weir.v1.RemoveMemberRequest
+	(*RemoveMemberReply)(nil),         // 25: weir.v1.RemoveMemberReply
+	(*TransferLeadershipRequest)(nil), // 26: weir.v1.TransferLeadershipRequest
+	(*TransferLeadershipReply)(nil),   // 27: weir.v1.TransferLeadershipReply
+	(*LogReplicas)(nil),               // 28: weir.v1.LogReplicas
+	(*LogReplicaAcks)(nil),            // 29: weir.v1.LogReplicaAcks
+	(*LogReplica)(nil),                // 30: weir.v1.LogReplica
+	(*LogReplicaAck)(nil),             // 31: weir.v1.LogReplicaAck
+	(*LogStatusRequest)(nil),          // 32: weir.v1.LogStatusRequest
+	(*LogKey)(nil),                    // 33: weir.v1.LogKey
+	(*LogStatusReply)(nil),            // 34: weir.v1.LogStatusReply
+	(*StatusOfNodes)(nil),             // 35: weir.v1.StatusOfNodes
+	(*StatusOfNode)(nil),              // 36: weir.v1.StatusOfNode
+	(*Revision)(nil),                  // 37: weir.v1.Revision
+	(*Worker)(nil),                    // 38: weir.v1.Worker
+	(*SetVoteRequest)(nil),            // 39: weir.v1.SetVoteRequest
+	(*GetAutopilotRequest)(nil),       // 40: weir.v1.GetAutopilotRequest
+	(*AutopilotSettings)(nil),         // 41: weir.v1.AutopilotSettings
+	(*MemberHealth)(nil),              // 42: weir.v1.MemberHealth
+	(*AutopilotStatus)(nil),           // 43: weir.v1.AutopilotStatus
 }
 var file_weir_v1_node_proto_depIdxs = []int32{
 	4,  // 0: weir.v1.HelloReply.timings:type_name -> weir.v1.Timings
 	4,  // 1: weir.v1.JoinRequest.timings:type_name -> weir.v1.Timings
 	10, // 2: weir.v1.NodeStatus.members:type_name -> weir.v1.Member
-	33, // 3: weir.v1.NodeStatus.revision:type_name -> weir.v1.Revision
+	37, // 3: weir.v1.NodeStatus.revision:type_name -> weir.v1.Revision
 	9,  // 4: weir.v1.NodeStatus.state_hashes:type_name -> weir.v1.StateHash
 	13, // 5: weir.v1.NodeLog.lines:type_name -> weir.v1.NodeLogLine
 	10, // 6: weir.v1.ListMembersReply.members:type_name -> weir.v1.Member
-	10, // 7: weir.v1.AddMemberReply.member:type_name -> weir.v1.Member
-	26, // 8: weir.v1.LogReplicas.logs:type_name -> weir.v1.LogReplica
-	27, // 9: weir.v1.LogReplicaAcks.logs:type_name -> weir.v1.LogReplicaAck
-	29, // 10: weir.v1.LogStatusRequest.logs:type_name -> weir.v1.LogKey
-	27, // 11: weir.v1.LogStatusReply.logs:type_name -> weir.v1.LogReplicaAck
-	32, // 12: weir.v1.StatusOfNodes.nodes:type_name -> weir.v1.StatusOfNode
-	34, // 13: weir.v1.StatusOfNodes.workers:type_name -> weir.v1.Worker
-	8,  // 14: weir.v1.StatusOfNode.status:type_name -> weir.v1.NodeStatus
-	2,  // 15: weir.v1.Membership.Hello:input_type -> weir.v1.HelloRequest
-	5,  // 16: weir.v1.Membership.Join:input_type -> weir.v1.JoinRequest
-	7,  // 17: weir.v1.Membership.Status:input_type -> weir.v1.StatusRequest
-	16, // 18: weir.v1.Membership.ListMembers:input_type -> weir.v1.ListMembersRequest
-	18, // 19: weir.v1.Membership.AddMember:input_type -> weir.v1.AddMemberRequest
-	20, // 20: weir.v1.Membership.RemoveMember:input_type -> weir.v1.RemoveMemberRequest
-	22, // 21: weir.v1.Membership.TransferLeadership:input_type -> weir.v1.TransferLeadershipRequest
-	11, // 22: weir.v1.Membership.ReadNodeLog:input_type -> weir.v1.ReadNodeLogRequest
-	14, // 23: weir.v1.Membership.Diagnose:input_type -> weir.v1.DiagnoseRequest
-	24, // 24: weir.v1.NodeService.ReplicateLogs:input_type -> weir.v1.LogReplicas
-	28, // 25: weir.v1.NodeService.LogStatus:input_type -> weir.v1.LogStatusRequest
-	0,  // 26: weir.v1.NodeService.WorkerPage:input_type -> weir.v1.WorkerPageRequest
-	3,  // 27: weir.v1.Membership.Hello:output_type -> weir.v1.HelloReply
-	6,  // 28: weir.v1.Membership.Join:output_type -> weir.v1.JoinReply
-	8,  // 29: weir.v1.Membership.Status:output_type -> weir.v1.NodeStatus
-	17, // 30: weir.v1.Membership.ListMembers:output_type -> weir.v1.ListMembersReply
-	19, // 31: weir.v1.Membership.AddMember:output_type -> weir.v1.AddMemberReply
-	21, // 32: weir.v1.Membership.RemoveMember:output_type -> weir.v1.RemoveMemberReply
-	23, // 33: weir.v1.Membership.TransferLeadership:output_type -> weir.v1.TransferLeadershipReply
-	12, // 34: weir.v1.Membership.ReadNodeLog:output_type -> weir.v1.NodeLog
-	15, // 35: weir.v1.Membership.Diagnose:output_type -> weir.v1.DiagnosticData
-	25, // 36: weir.v1.NodeService.ReplicateLogs:output_type -> weir.v1.LogReplicaAcks
-	30, // 37: weir.v1.NodeService.LogStatus:output_type -> weir.v1.LogStatusReply
-	1,  // 38: weir.v1.NodeService.WorkerPage:output_type -> weir.v1.WorkerPageReply
-	27, // [27:39] is the sub-list for method output_type
-	15, // [15:27] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	20, // 7: weir.v1.GossipKeysOfNodes.nodes:type_name -> weir.v1.GossipKeys
+	10, // 8: weir.v1.AddMemberReply.member:type_name -> weir.v1.Member
+	30, // 9: weir.v1.LogReplicas.logs:type_name -> weir.v1.LogReplica
+	31, // 10: weir.v1.LogReplicaAcks.logs:type_name -> weir.v1.LogReplicaAck
+	33, // 11: weir.v1.LogStatusRequest.logs:type_name -> weir.v1.LogKey
+	31, // 12: weir.v1.LogStatusReply.logs:type_name -> weir.v1.LogReplicaAck
+	36, // 13: weir.v1.StatusOfNodes.nodes:type_name -> weir.v1.StatusOfNode
+	38, // 14: weir.v1.StatusOfNodes.workers:type_name -> weir.v1.Worker
+	8,  // 15: weir.v1.StatusOfNode.status:type_name -> weir.v1.NodeStatus
+	2,  // 16: weir.v1.Membership.Hello:input_type -> weir.v1.HelloRequest
+	5,  // 17: weir.v1.Membership.Join:input_type -> weir.v1.JoinRequest
+	7,  // 18: weir.v1.Membership.Status:input_type -> weir.v1.StatusRequest
+	16, // 19: weir.v1.Membership.ListMembers:input_type -> weir.v1.ListMembersRequest
+	22, // 20: weir.v1.Membership.AddMember:input_type -> weir.v1.AddMemberRequest
+	24, // 21: weir.v1.Membership.RemoveMember:input_type -> weir.v1.RemoveMemberRequest
+	26, // 22: weir.v1.Membership.TransferLeadership:input_type -> weir.v1.TransferLeadershipRequest
+	39, // 23: weir.v1.Membership.SetVote:input_type -> weir.v1.SetVoteRequest
+	40, // 24: weir.v1.Membership.GetAutopilot:input_type -> weir.v1.GetAutopilotRequest
+	41, // 25: weir.v1.Membership.SetAutopilot:input_type -> weir.v1.AutopilotSettings
+	18, // 26: weir.v1.Membership.ListGossipKeys:input_type -> weir.v1.ListGossipKeysRequest
+	19, // 27: weir.v1.Membership.ChangeGossipKeys:input_type -> weir.v1.ChangeGossipKeysRequest
+	11, // 28: weir.v1.Membership.ReadNodeLog:input_type -> weir.v1.ReadNodeLogRequest
+	14, // 29: weir.v1.Membership.Diagnose:input_type -> weir.v1.DiagnoseRequest
+	28, // 30: weir.v1.NodeService.ReplicateLogs:input_type -> weir.v1.LogReplicas
+	32, // 31: weir.v1.NodeService.LogStatus:input_type -> weir.v1.LogStatusRequest
+	0,  // 32: weir.v1.NodeService.WorkerPage:input_type -> weir.v1.WorkerPageRequest
+	3,  // 33: weir.v1.Membership.Hello:output_type -> weir.v1.HelloReply
+	6,  // 34: weir.v1.Membership.Join:output_type -> weir.v1.JoinReply
+	8,  // 35: weir.v1.Membership.Status:output_type -> weir.v1.NodeStatus
+	17, // 36: weir.v1.Membership.ListMembers:output_type -> weir.v1.ListMembersReply
+	23, // 37: weir.v1.Membership.AddMember:output_type -> weir.v1.AddMemberReply
+	25, // 38: weir.v1.Membership.RemoveMember:output_type -> weir.v1.RemoveMemberReply
+	27, // 39: weir.v1.Membership.TransferLeadership:output_type -> weir.v1.TransferLeadershipReply
+	42, // 40: weir.v1.Membership.SetVote:output_type -> weir.v1.MemberHealth
+	43, // 41: weir.v1.Membership.GetAutopilot:output_type -> weir.v1.AutopilotStatus
+	41, // 42: weir.v1.Membership.SetAutopilot:output_type -> weir.v1.AutopilotSettings
+	20, // 43: weir.v1.Membership.ListGossipKeys:output_type -> weir.v1.GossipKeys
+	20, // 44: weir.v1.Membership.ChangeGossipKeys:output_type -> weir.v1.GossipKeys
+	12, // 45: weir.v1.Membership.ReadNodeLog:output_type -> weir.v1.NodeLog
+	15, // 46: weir.v1.Membership.Diagnose:output_type -> weir.v1.DiagnosticData
+	29, // 47: weir.v1.NodeService.ReplicateLogs:output_type -> weir.v1.LogReplicaAcks
+	34, // 48: weir.v1.NodeService.LogStatus:output_type -> weir.v1.LogStatusReply
+	1,  // 49: weir.v1.NodeService.WorkerPage:output_type -> weir.v1.WorkerPageReply
+	33, // [33:50] is the sub-list for method output_type
+	16, // [16:33] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_node_proto_init() }
@@ -2527,14 +2840,20 @@ func file_weir_v1_node_proto_init() {
 	if File_weir_v1_node_proto != nil {
 		return
 	}
+	file_weir_v1_autopilot_proto_init()
 	file_weir_v1_job_proto_init()
+	file_weir_v1_node_proto_msgTypes[19].OneofWrappers = []any{
+		(*ChangeGossipKeysRequest_Add)(nil),
+		(*ChangeGossipKeysRequest_Use)(nil),
+		(*ChangeGossipKeysRequest_Remove)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_node_proto_rawDesc), len(file_weir_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   33,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

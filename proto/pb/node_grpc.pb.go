@@ -28,6 +28,11 @@ const (
 	Membership_AddMember_FullMethodName          = "/weir.v1.Membership/AddMember"
 	Membership_RemoveMember_FullMethodName       = "/weir.v1.Membership/RemoveMember"
 	Membership_TransferLeadership_FullMethodName = "/weir.v1.Membership/TransferLeadership"
+	Membership_SetVote_FullMethodName            = "/weir.v1.Membership/SetVote"
+	Membership_GetAutopilot_FullMethodName       = "/weir.v1.Membership/GetAutopilot"
+	Membership_SetAutopilot_FullMethodName       = "/weir.v1.Membership/SetAutopilot"
+	Membership_ListGossipKeys_FullMethodName     = "/weir.v1.Membership/ListGossipKeys"
+	Membership_ChangeGossipKeys_FullMethodName   = "/weir.v1.Membership/ChangeGossipKeys"
 	Membership_ReadNodeLog_FullMethodName        = "/weir.v1.Membership/ReadNodeLog"
 	Membership_Diagnose_FullMethodName           = "/weir.v1.Membership/Diagnose"
 )
@@ -36,9 +41,9 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Every node serves Membership. Hello and Join need a node certificate, Status and
-// ListMembers any capability, all other calls an operator capability. ReadNodeLog and Diagnose
-// are answered by the node that is asked, with or without a leader.
+// Every node serves Membership. Hello and Join need a node certificate, Status, ListMembers and
+// GetAutopilot any capability, all other calls an operator capability. ReadNodeLog, Diagnose and
+// the calls about gossip keys are answered by the node that is asked, with or without a leader.
 type MembershipClient interface {
 	Hello(ctx context.Context, in *HelloRequest, opts ...grpc.CallOption) (*HelloReply, error)
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinReply, error)
@@ -47,6 +52,13 @@ type MembershipClient interface {
 	AddMember(ctx context.Context, in *AddMemberRequest, opts ...grpc.CallOption) (*AddMemberReply, error)
 	RemoveMember(ctx context.Context, in *RemoveMemberRequest, opts ...grpc.CallOption) (*RemoveMemberReply, error)
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipReply, error)
+	// SetVote promotes or demotes a member.
+	SetVote(ctx context.Context, in *SetVoteRequest, opts ...grpc.CallOption) (*MemberHealth, error)
+	GetAutopilot(ctx context.Context, in *GetAutopilotRequest, opts ...grpc.CallOption) (*AutopilotStatus, error)
+	// SetAutopilot changes the settings that the request has, and returns all of them.
+	SetAutopilot(ctx context.Context, in *AutopilotSettings, opts ...grpc.CallOption) (*AutopilotSettings, error)
+	ListGossipKeys(ctx context.Context, in *ListGossipKeysRequest, opts ...grpc.CallOption) (*GossipKeys, error)
+	ChangeGossipKeys(ctx context.Context, in *ChangeGossipKeysRequest, opts ...grpc.CallOption) (*GossipKeys, error)
 	// ReadNodeLog sends recent lines of the node's own log, then new ones if the caller follows.
 	ReadNodeLog(ctx context.Context, in *ReadNodeLogRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[NodeLog], error)
 	// Diagnose sends files for a support request. They contain no secrets.
@@ -131,6 +143,56 @@ func (c *membershipClient) TransferLeadership(ctx context.Context, in *TransferL
 	return out, nil
 }
 
+func (c *membershipClient) SetVote(ctx context.Context, in *SetVoteRequest, opts ...grpc.CallOption) (*MemberHealth, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MemberHealth)
+	err := c.cc.Invoke(ctx, Membership_SetVote_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *membershipClient) GetAutopilot(ctx context.Context, in *GetAutopilotRequest, opts ...grpc.CallOption) (*AutopilotStatus, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AutopilotStatus)
+	err := c.cc.Invoke(ctx, Membership_GetAutopilot_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *membershipClient) SetAutopilot(ctx context.Context, in *AutopilotSettings, opts ...grpc.CallOption) (*AutopilotSettings, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AutopilotSettings)
+	err := c.cc.Invoke(ctx, Membership_SetAutopilot_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *membershipClient) ListGossipKeys(ctx context.Context, in *ListGossipKeysRequest, opts ...grpc.CallOption) (*GossipKeys, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GossipKeys)
+	err := c.cc.Invoke(ctx, Membership_ListGossipKeys_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *membershipClient) ChangeGossipKeys(ctx context.Context, in *ChangeGossipKeysRequest, opts ...grpc.CallOption) (*GossipKeys, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GossipKeys)
+	err := c.cc.Invoke(ctx, Membership_ChangeGossipKeys_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *membershipClient) ReadNodeLog(ctx context.Context, in *ReadNodeLogRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[NodeLog], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Membership_ServiceDesc.Streams[0], Membership_ReadNodeLog_FullMethodName, cOpts...)
@@ -173,9 +235,9 @@ type Membership_DiagnoseClient = grpc.ServerStreamingClient[DiagnosticData]
 // All implementations must embed UnimplementedMembershipServer
 // for forward compatibility.
 //
-// Every node serves Membership. Hello and Join need a node certificate, Status and
-// ListMembers any capability, all other calls an operator capability. ReadNodeLog and Diagnose
-// are answered by the node that is asked, with or without a leader.
+// Every node serves Membership. Hello and Join need a node certificate, Status, ListMembers and
+// GetAutopilot any capability, all other calls an operator capability. ReadNodeLog, Diagnose and
+// the calls about gossip keys are answered by the node that is asked, with or without a leader.
 type MembershipServer interface {
 	Hello(context.Context, *HelloRequest) (*HelloReply, error)
 	Join(context.Context, *JoinRequest) (*JoinReply, error)
@@ -184,6 +246,13 @@ type MembershipServer interface {
 	AddMember(context.Context, *AddMemberRequest) (*AddMemberReply, error)
 	RemoveMember(context.Context, *RemoveMemberRequest) (*RemoveMemberReply, error)
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipReply, error)
+	// SetVote promotes or demotes a member.
+	SetVote(context.Context, *SetVoteRequest) (*MemberHealth, error)
+	GetAutopilot(context.Context, *GetAutopilotRequest) (*AutopilotStatus, error)
+	// SetAutopilot changes the settings that the request has, and returns all of them.
+	SetAutopilot(context.Context, *AutopilotSettings) (*AutopilotSettings, error)
+	ListGossipKeys(context.Context, *ListGossipKeysRequest) (*GossipKeys, error)
+	ChangeGossipKeys(context.Context, *ChangeGossipKeysRequest) (*GossipKeys, error)
 	// ReadNodeLog sends recent lines of the node's own log, then new ones if the caller follows.
 	ReadNodeLog(*ReadNodeLogRequest, grpc.ServerStreamingServer[NodeLog]) error
 	// Diagnose sends files for a support request. They contain no secrets.
@@ -218,6 +287,21 @@ func (UnimplementedMembershipServer) RemoveMember(context.Context, *RemoveMember
 }
 func (UnimplementedMembershipServer) TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method TransferLeadership not implemented")
+}
+func (UnimplementedMembershipServer) SetVote(context.Context, *SetVoteRequest) (*MemberHealth, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetVote not implemented")
+}
+func (UnimplementedMembershipServer) GetAutopilot(context.Context, *GetAutopilotRequest) (*AutopilotStatus, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetAutopilot not implemented")
+}
+func (UnimplementedMembershipServer) SetAutopilot(context.Context, *AutopilotSettings) (*AutopilotSettings, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetAutopilot not implemented")
+}
+func (UnimplementedMembershipServer) ListGossipKeys(context.Context, *ListGossipKeysRequest) (*GossipKeys, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListGossipKeys not implemented")
+}
+func (UnimplementedMembershipServer) ChangeGossipKeys(context.Context, *ChangeGossipKeysRequest) (*GossipKeys, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangeGossipKeys not implemented")
 }
 func (UnimplementedMembershipServer) ReadNodeLog(*ReadNodeLogRequest, grpc.ServerStreamingServer[NodeLog]) error {
 	return status.Error(codes.Unimplemented, "method ReadNodeLog not implemented")
@@ -372,6 +456,96 @@ func _Membership_TransferLeadership_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Membership_SetVote_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetVoteRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MembershipServer).SetVote(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Membership_SetVote_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MembershipServer).SetVote(ctx, req.(*SetVoteRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Membership_GetAutopilot_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetAutopilotRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MembershipServer).GetAutopilot(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Membership_GetAutopilot_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MembershipServer).GetAutopilot(ctx, req.(*GetAutopilotRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Membership_SetAutopilot_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AutopilotSettings)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MembershipServer).SetAutopilot(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Membership_SetAutopilot_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MembershipServer).SetAutopilot(ctx, req.(*AutopilotSettings))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Membership_ListGossipKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListGossipKeysRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MembershipServer).ListGossipKeys(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Membership_ListGossipKeys_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MembershipServer).ListGossipKeys(ctx, req.(*ListGossipKeysRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Membership_ChangeGossipKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeGossipKeysRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MembershipServer).ChangeGossipKeys(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Membership_ChangeGossipKeys_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MembershipServer).ChangeGossipKeys(ctx, req.(*ChangeGossipKeysRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Membership_ReadNodeLog_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(ReadNodeLogRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -428,6 +602,26 @@ var Membership_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "TransferLeadership",
 			Handler:    _Membership_TransferLeadership_Handler,
+		},
+		{
+			MethodName: "SetVote",
+			Handler:    _Membership_SetVote_Handler,
+		},
+		{
+			MethodName: "GetAutopilot",
+			Handler:    _Membership_GetAutopilot_Handler,
+		},
+		{
+			MethodName: "SetAutopilot",
+			Handler:    _Membership_SetAutopilot_Handler,
+		},
+		{
+			MethodName: "ListGossipKeys",
+			Handler:    _Membership_ListGossipKeys_Handler,
+		},
+		{
+			MethodName: "ChangeGossipKeys",
+			Handler:    _Membership_ChangeGossipKeys_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

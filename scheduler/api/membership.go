@@ -8,6 +8,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/auth"
+	"github.com/weirbuild/weir/scheduler/autopilot"
 )
 
 // LogCopies is what the node knows about the copies of build logs.
@@ -33,12 +34,14 @@ type membership struct {
 	pb.MembershipServer
 	self   Self
 	logs   LogCopies
+	pilot  *autopilot.Pilot
+	pins   func() []string
 	record func(context.Context, *pb.RecordChange) error
 }
 
 // Membership returns the service of a Raft node.
-func Membership(n *raftnode.Node, self Self) pb.MembershipServer {
-	return &membership{MembershipServer: raftnode.NewMembershipServer(n), self: self}
+func Membership(n *raftnode.Node, self Self, pilot *autopilot.Pilot) pb.MembershipServer {
+	return &membership{MembershipServer: raftnode.NewMembershipServer(n), self: self, pilot: pilot}
 }
 
 // Status describes the node. A node that lacks build logs is not ready.
@@ -51,6 +54,21 @@ func (m *membership) Status(ctx context.Context, req *pb.StatusRequest) (*pb.Nod
 		}
 	}
 	return status, err
+}
+
+func (m *membership) ListMembers(ctx context.Context, req *pb.ListMembersRequest) (*pb.ListMembersReply, error) {
+	list, err := m.MembershipServer.ListMembers(ctx, req)
+	if err == nil {
+		list.CaPins = m.pins()
+	}
+	return list, err
+}
+
+func (m *membership) ChangeGossipKeys(ctx context.Context, req *pb.ChangeGossipKeysRequest) (*pb.GossipKeys, error) {
+	if err := auth.From(ctx).MayRunCluster(); err != nil {
+		return nil, err
+	}
+	return m.MembershipServer.ChangeGossipKeys(ctx, req)
 }
 
 func (m *membership) ReadNodeLog(req *pb.ReadNodeLogRequest, s pb.Membership_ReadNodeLogServer) error {
@@ -71,7 +89,11 @@ func (m *membership) AddMember(ctx context.Context, req *pb.AddMemberRequest) (*
 	if err := auth.From(ctx).MayRunCluster(); err != nil {
 		return nil, err
 	}
-	return m.MembershipServer.AddMember(ctx, req)
+	reply, err := m.MembershipServer.AddMember(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	return reply, m.pilot.Added(ctx, raftnode.NodeID(req.NodeId), req.Voter)
 }
 
 func (m *membership) RemoveMember(ctx context.Context, req *pb.RemoveMemberRequest) (*pb.RemoveMemberReply, error) {

@@ -34,6 +34,8 @@ var localMethods = []string{
 	pb.Membership_Status_FullMethodName,
 	pb.Membership_ReadNodeLog_FullMethodName,
 	pb.Membership_Diagnose_FullMethodName,
+	pb.Membership_ListGossipKeys_FullMethodName,
+	pb.Membership_ChangeGossipKeys_FullMethodName,
 	pb.NodeService_ReplicateLogs_FullMethodName,
 	pb.NodeService_LogStatus_FullMethodName,
 	pb.NodeService_WorkerPage_FullMethodName,
@@ -44,6 +46,7 @@ var localMethods = []string{
 var yieldMethods = []string{
 	pb.Membership_TransferLeadership_FullMethodName,
 	pb.Membership_RemoveMember_FullMethodName,
+	pb.Membership_SetVote_FullMethodName,
 	pb.BackupService_Restore_FullMethodName,
 }
 
@@ -64,6 +67,7 @@ var readMethods = []string{
 	pb.AdminService_ListChanges_FullMethodName,
 	pb.AdminService_GetSettings_FullMethodName,
 	pb.Membership_ListMembers_FullMethodName,
+	pb.Membership_GetAutopilot_FullMethodName,
 	pb.BackupService_Save_FullMethodName,
 }
 

@@ -74,7 +74,7 @@ type Server struct {
 func New(c Config) *Server {
 	s := &Server{Config: c, watches: newWatches(), absences: newAbsences(c.Now)}
 	if m, ok := c.Membership.(*membership); ok {
-		m.record, m.logs = s.recordChange, c.Logs
+		m.record, m.logs, m.pins = s.recordChange, c.Logs, c.Pins
 	}
 	return s
 }

@@ -88,7 +88,7 @@ func denied(err error) bool {
 }
 
 // named lists the request fields that say what is changed.
-var named = []protoreflect.Name{"id", "name", "node_id", "address", "member", "to", "pool", "kind", "client", "pools"}
+var named = []protoreflect.Name{"id", "name", "node_id", "address", "member", "to", "pool", "kind", "client", "pools", "use", "remove"}
 
 // target formats those fields of a request.
 func target(req any) string {

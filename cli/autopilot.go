@@ -1,0 +1,160 @@
+package cli
+
+import (
+	"context"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+func newAutopilot(e *env) *cobra.Command {
+	c := &cobra.Command{Use: "autopilot", Short: "Show and change how the cluster cares for its nodes", Args: cobra.NoArgs,
+		Long: "The leader's autopilot gives new nodes a vote once they are stable, keeps one working voter in each zone, " +
+			"and removes dead nodes.",
+		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
+	get := autopilotCommand(e, "get", "Show the settings", listAutopilot,
+		func(ctx context.Context, m pb.MembershipClient) (*pb.AutopilotSettings, error) {
+			status, err := m.GetAutopilot(ctx, &pb.GetAutopilotRequest{})
+			return status.GetSettings(), err
+		})
+	health := autopilotCommand(e, "health", "Show the nodes' health, and how many more may fail", listHealth,
+		func(ctx context.Context, m pb.MembershipClient) (*pb.AutopilotStatus, error) {
+			return m.GetAutopilot(ctx, &pb.GetAutopilotRequest{})
+		})
+	c.AddCommand(get, newAutopilotSet(e), health)
+	return c
+}
+
+// autopilotCommand makes one call and prints its answer.
+func autopilotCommand[M proto.Message](e *env, name, short string, text func(*ui.Table, M), call func(context.Context, pb.MembershipClient) (M, error)) *cobra.Command {
+	c := &cobra.Command{
+		Use: name, Short: short, Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			out, err := e.printer()
+			if err != nil {
+				return err
+			}
+			return e.with(func(cl *client.Client) error {
+				answer, err := call(c.Context(), cl.Members())
+				return printed(out, answer, err, func(t *ui.Table) { text(t, answer) })
+			})
+		},
+	}
+	var answer M
+	e.addOutputFlag(c, answer)
+	return c
+}
+
+func newAutopilotSet(e *env) *cobra.Command {
+	var req pb.AutopilotSettings
+	c := autopilotCommand(e, "set", "Change settings", listAutopilot,
+		func(ctx context.Context, m pb.MembershipClient) (*pb.AutopilotSettings, error) {
+			if proto.Size(&req) == 0 {
+				return nil, usageError("nothing to change: `weir raft autopilot set --help` lists the settings")
+			}
+			return m.SetAutopilot(ctx, &req)
+		})
+	c.Example = "  weir raft autopilot set --leader-zone fra --remove-dead-after 6h"
+	f := c.Flags()
+	stable := f.Duration("stable-after", 0, "`time` that a node must work before it votes, and fail before another takes over")
+	dead := f.Duration("remove-dead-after", 0, "remove a node that is silent for this `time`; 0: never")
+	voters := f.Uint32("min-voters", 0, "never leave fewer than this `number` of voters")
+	zone := f.String("leader-zone", "", "prefer a leader in this `zone`; empty: any")
+	c.PreRun = func(*cobra.Command, []string) {
+		if f.Changed("stable-after") {
+			req.StableAfterMs = new(stable.Milliseconds())
+		}
+		if f.Changed("remove-dead-after") {
+			req.RemoveDeadAfterMs = new(dead.Milliseconds())
+		}
+		if f.Changed("min-voters") {
+			req.MinVoters = voters
+		}
+		if f.Changed("leader-zone") {
+			req.LeaderZone = zone
+		}
+	}
+	return c
+}
+
+func listAutopilot(t *ui.Table, s *pb.AutopilotSettings) {
+	dead := "never"
+	if ms := s.GetRemoveDeadAfterMs(); ms > 0 {
+		dead = (time.Duration(ms) * time.Millisecond).String()
+	}
+	t.Row("stable-after", time.Duration(s.GetStableAfterMs())*time.Millisecond)
+	t.Row("remove-dead-after", dead)
+	t.Row("min-voters", s.GetMinVoters())
+	t.Row("leader-zone", dash(s.GetLeaderZone()))
+}
+
+func listHealth(t *ui.Table, s *pb.AutopilotStatus) {
+	t.Row("NAME", "ZONE", "ROLE", "HEALTH", "FOR")
+	for _, m := range s.Members {
+		t.Row(m.Name, dash(m.Role.GetZone()), roleOf(m), m.Health, ui.Short(time.Duration(m.ForMs)*time.Millisecond))
+	}
+	if spare := int(s.GetFailureTolerance()); spare > 0 {
+		t.Line("\nThe cluster survives the loss of %s.", ui.Count(spare, "voter", "voters"))
+	} else {
+		t.Line("\nThe cluster stops if a working voter fails: start or add nodes.")
+	}
+}
+
+func roleOf(m *pb.MemberHealth) string {
+	switch {
+	case m.Leader:
+		return "leader"
+	case m.Voter:
+		return "voter"
+	case m.Role.GetDemoted():
+		return "demoted"
+	case m.Role.GetZone() != "" && m.Stable:
+		return "standby"
+	}
+	return "no vote"
+}
+
+func newRaftPromote(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use: "promote NAME|NODE-ID", Short: "Give a node a vote", Args: cobra.ExactArgs(1),
+		Long: "Give a node a vote. For a node with a zone, this undoes weir raft demote: autopilot decides which node of a zone votes.",
+		RunE: func(c *cobra.Command, args []string) error {
+			return e.setVote(c.Context(), &pb.SetVoteRequest{Member: args[0], Voter: true})
+		},
+	}
+}
+
+func newRaftDemote(e *env) *cobra.Command {
+	force := false
+	c := &cobra.Command{
+		Use: "demote NAME|NODE-ID", Short: "Take a node's vote, unless that would break the quorum", Args: cobra.ExactArgs(1),
+		Long: "Take a node's vote until weir raft promote. The node keeps its copy of the state, and serves clients and workers.",
+		RunE: func(c *cobra.Command, args []string) error {
+			return e.setVote(c.Context(), &pb.SetVoteRequest{Member: args[0], Force: force})
+		},
+	}
+	c.Flags().BoolVar(&force, "force", false, "demote it even if the cluster then has no spare voter")
+	return c
+}
+
+func (e *env) setVote(ctx context.Context, req *pb.SetVoteRequest) error {
+	return e.with(func(cl *client.Client) error {
+		m, err := cl.Members().SetVote(ctx, req)
+		switch {
+		case err != nil:
+			return err
+		case m.Voter:
+			e.say("%s votes", m.Name)
+		case req.Voter:
+			e.say("%s may vote: autopilot promotes it when zone %s needs it", m.Name, m.Role.GetZone())
+		default:
+			e.say("%s has no vote until `weir raft promote %[1]s`", m.Name)
+		}
+		return nil
+	})
+}

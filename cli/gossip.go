@@ -1,0 +1,171 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/gossipkey"
+	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+func newGossip(e *env) *cobra.Command {
+	c := &cobra.Command{Use: "gossip", Short: "Rotate the key that encrypts gossip", Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
+	e.addClientFlags(c)
+	keys := &cobra.Command{Use: "keys", Short: "List and change the gossip keys of all nodes", Args: cobra.NoArgs,
+		Long: "To rotate the gossip key, add a new one, use it, and remove the old one. Every node must answer. " +
+			"A command that failed can be repeated.",
+		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
+	keys.AddCommand(newGossipList(e))
+	for _, change := range []struct {
+		use, short string
+		run        func(context.Context, gossipers, string) error
+	}{
+		{"add FILE", "Accept the key in a file too; a missing file gets a new key", e.addGossipKey},
+		{"use ID", "Encrypt with a key that all nodes accept", e.useGossipKey},
+		{"remove ID", "Stop accepting a key that no node uses", e.removeGossipKey},
+	} {
+		keys.AddCommand(&cobra.Command{Use: change.use, Short: change.short, Args: cobra.ExactArgs(1),
+			RunE: func(c *cobra.Command, args []string) error {
+				nodes, err := e.gossipers(c.Context())
+				if err != nil {
+					return err
+				}
+				if nodes = slices.DeleteFunc(nodes, func(n gossiper) bool { return len(n.Ids) == 0 }); len(nodes) == 0 {
+					return &codedError{exitRefused, fmt.Errorf("no node gossips: put %s into their --tls-dir and restart them one by one", gossipFile)}
+				}
+				return change.run(c.Context(), nodes, args[0])
+			}})
+	}
+	c.AddCommand(keys)
+	return c
+}
+
+// gossiper is a node with its keys.
+type gossiper struct {
+	*pb.GossipKeys
+	address string
+}
+
+type gossipers []gossiper
+
+// gossipers asks every member for its keys.
+func (e *env) gossipers(ctx context.Context) (nodes gossipers, err error) {
+	var list *pb.ListMembersReply
+	if err := e.with(func(cl *client.Client) (err error) {
+		list, err = cl.Members().ListMembers(ctx, &pb.ListMembersRequest{})
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	for _, m := range list.Members {
+		err := e.at([]string{m.Address}, func(cl *client.Client) error {
+			keys, err := cl.Members().ListGossipKeys(ctx, &pb.ListGossipKeysRequest{})
+			nodes = append(nodes, gossiper{keys, m.Address})
+			return err
+		})
+		if err != nil {
+			return nil, fmt.Errorf("ask node %s for its gossip keys: %w", m.Name, err)
+		}
+	}
+	slices.SortFunc(nodes, func(a, b gossiper) int { return strings.Compare(a.Node, b.Node) })
+	return nodes, nil
+}
+
+func (e *env) changeGossipKeys(ctx context.Context, nodes gossipers, req *pb.ChangeGossipKeysRequest) error {
+	for _, n := range nodes {
+		err := e.at([]string{n.address}, func(cl *client.Client) error {
+			_, err := cl.Members().ChangeGossipKeys(ctx, req)
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("change the gossip keys of node %s: %w", n.Node, err)
+		}
+	}
+	return nil
+}
+
+func newGossipList(e *env) *cobra.Command {
+	c := &cobra.Command{
+		Use: "list", Short: "List the ids of each node's keys", Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			out, err := e.printer()
+			if err != nil {
+				return err
+			}
+			nodes, err := e.gossipers(c.Context())
+			all := &pb.GossipKeysOfNodes{}
+			for _, n := range nodes {
+				all.Nodes = append(all.Nodes, n.GossipKeys)
+			}
+			return printed(out, all, err, func(t *ui.Table) {
+				t.Row("NODE", "USES", "ALSO ACCEPTS", "SEES")
+				for _, n := range nodes {
+					if len(n.Ids) == 0 {
+						t.Row(n.Node, "no gossip", "-", "-")
+					} else {
+						t.Row(n.Node, n.Ids[0], dash(strings.Join(n.Ids[1:], " ")), dash(strings.Join(n.Sees, " ")))
+					}
+				}
+			})
+		},
+	}
+	e.addOutputFlag(c, &pb.GossipKeysOfNodes{})
+	return c
+}
+
+func (e *env) addGossipKey(ctx context.Context, nodes gossipers, file string) error {
+	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
+		if err := gossipkey.Create(file); err != nil {
+			return usageError("%w", err)
+		}
+		e.say("wrote a new key to %s (mode 0600)", file)
+	}
+	key, err := mtls.ReadSecret(file)
+	if err == nil {
+		key, err = gossipkey.Parse(file, key)
+	}
+	if err != nil {
+		return usageError("%w", err)
+	}
+	err = e.changeGossipKeys(ctx, nodes, &pb.ChangeGossipKeysRequest{Change: &pb.ChangeGossipKeysRequest_Add{Add: key}})
+	return e.done(err, "added the key; next: weir gossip keys use %s", gossipkey.ID(key))
+}
+
+func (e *env) useGossipKey(ctx context.Context, nodes gossipers, id string) error {
+	for _, n := range nodes {
+		if !slices.Contains(n.Ids, id) {
+			return &codedError{exitRefused, fmt.Errorf("node %s has no gossip key with that id: first run `weir gossip keys add`", n.Node)}
+		}
+	}
+	err := e.changeGossipKeys(ctx, nodes, &pb.ChangeGossipKeysRequest{Change: &pb.ChangeGossipKeysRequest_Use{Use: id}})
+	for _, old := range nodes[0].Ids {
+		if old != id {
+			return e.done(err, "the nodes use key %s; next: weir gossip keys remove %s", id, old)
+		}
+	}
+	return e.done(err, "the nodes use key %s", id)
+}
+
+func (e *env) removeGossipKey(ctx context.Context, nodes gossipers, id string) error {
+	if !slices.ContainsFunc(nodes, func(n gossiper) bool { return slices.Contains(n.Ids, id) }) {
+		return &codedError{exitRefused, errors.New("no node has a gossip key with that id: `weir gossip keys list` shows the ids")}
+	}
+	for _, n := range nodes {
+		if n.Ids[0] == id {
+			return &codedError{exitRefused, fmt.Errorf("node %s uses gossip key %s: first run `weir gossip keys use` with another", n.Node, id)}
+		}
+	}
+	err := e.changeGossipKeys(ctx, nodes, &pb.ChangeGossipKeysRequest{Change: &pb.ChangeGossipKeysRequest_Remove{Remove: id}})
+	return e.done(err, "removed key %s; make sure that each %s has the key in use", id, gossipFile)
+}

@@ -1,0 +1,40 @@
+// Package gossipkey makes, reads and names the keys with which nodes encrypt gossip. Its errors
+// never contain a key.
+package gossipkey
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+	"strings"
+
+	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/proto/savedtext"
+)
+
+// Size is the length of a key in bytes.
+const Size = 32
+
+// Create writes a new key to a file. The error wraps fs.ErrExist if the file exists.
+func Create(path string) error {
+	key := make([]byte, Size)
+	rand.Read(key)
+	return mtls.CreateSecret(path, []byte(base64.StdEncoding.EncodeToString(key)+"\n"))
+}
+
+// Parse reads the content of the file at path.
+func Parse(path string, text []byte) ([]byte, error) {
+	key, err := base64.StdEncoding.DecodeString(strings.TrimSpace(savedtext.String(text)))
+	if err != nil || len(key) != Size {
+		return nil, fmt.Errorf("gossip key %s is not %d bytes in base64: copy it from another node of the cluster", path, Size)
+	}
+	return key, nil
+}
+
+// ID names a key without giving it away.
+func ID(key []byte) string {
+	sum := sha256.Sum256(key)
+	return hex.EncodeToString(sum[:6])
+}

@@ -1,0 +1,128 @@
+package raftnode
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/memberlist"
+
+	"github.com/weirbuild/weir/proto/gossipkey"
+	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// keyringFile is in the data directory once the gossip keys have been changed. It then takes
+// precedence over the configured key.
+const keyringFile = "gossip-keys.json"
+
+// keyring has the key that gossip encrypts with and, during a rotation, one more that it accepts.
+type keyring struct {
+	file string
+
+	mu   sync.Mutex // one change at a time
+	ring *memberlist.Keyring
+}
+
+func openKeyring(config *Config, log hclog.Logger) (*keyring, error) {
+	configured, err := ReadGossipKey(config.GossipKeyFile)
+	if err != nil {
+		return nil, err
+	}
+	k, keys := &keyring{file: filepath.Join(config.DataDir, keyringFile)}, [][]byte{slices.Clone(configured)}
+	switch text, err := mtls.ReadSecret(k.file); {
+	case errors.Is(err, fs.ErrNotExist):
+	case err != nil:
+		return nil, err
+	case json.Unmarshal(text, &keys) != nil || len(keys) == 0:
+		return nil, fmt.Errorf("%s is damaged: copy it from another node", k.file)
+	}
+	if keyIndex(keys, gossipkey.ID(configured)) < 0 {
+		log.Warn("the gossip key was rotated: replace this file with the new key", "file", config.GossipKeyFile, "using", k.file)
+	}
+	k.ring, err = memberlist.NewKeyring(keys, keys[0])
+	return k, err
+}
+
+func keyIndex(keys [][]byte, id string) int {
+	return slices.IndexFunc(keys, func(key []byte) bool { return gossipkey.ID(key) == id })
+}
+
+// change makes a change on disk, then in memory. Repeating a change does nothing.
+func (k *keyring) change(r *pb.ChangeGossipKeysRequest) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	keys := k.ring.GetKeys()
+	switch c := r.Change.(type) {
+	case *pb.ChangeGossipKeysRequest_Add:
+		switch {
+		case len(c.Add) != gossipkey.Size:
+			return fmt.Errorf("a gossip key has %d bytes, not %d", gossipkey.Size, len(c.Add))
+		case keyIndex(keys, gossipkey.ID(c.Add)) >= 0:
+			return nil
+		case len(keys) > 1:
+			return fmt.Errorf("the node has two gossip keys already: first run 'weir gossip keys remove %s'", gossipkey.ID(keys[1]))
+		}
+		return k.save([][]byte{keys[0], c.Add}, k.ring.AddKey, c.Add)
+	case *pb.ChangeGossipKeysRequest_Use:
+		switch keyIndex(keys, c.Use) {
+		case 0:
+			return nil
+		case 1:
+			return k.save([][]byte{keys[1], keys[0]}, k.ring.UseKey, keys[1])
+		}
+		return fmt.Errorf("the node has no gossip key %.20q: first run 'weir gossip keys add'", c.Use)
+	case *pb.ChangeGossipKeysRequest_Remove:
+		switch keyIndex(keys, c.Remove) {
+		case 0:
+			return fmt.Errorf("the node uses gossip key %s: first run 'weir gossip keys use' with another", c.Remove)
+		case 1:
+			return k.save(keys[:1], k.ring.RemoveKey, keys[1])
+		}
+	}
+	return nil
+}
+
+func (k *keyring) save(keys [][]byte, then func(key []byte) error, key []byte) error {
+	text, err := json.Marshal(keys)
+	if err != nil {
+		return err
+	}
+	if err := mtls.WriteSecret(k.file, text); err != nil {
+		return err
+	}
+	return then(key)
+}
+
+// ListGossipKeys names this node's gossip keys.
+func (s *MembershipServer) ListGossipKeys(context.Context, *pb.ListGossipKeysRequest) (*pb.GossipKeys, error) {
+	reply := &pb.GossipKeys{Node: s.node.self.Name}
+	if g := s.node.gossip.Load(); g != nil {
+		for _, key := range g.keys.ring.GetKeys() {
+			reply.Ids = append(reply.Ids, gossipkey.ID(key))
+		}
+		for _, p := range g.peers() {
+			reply.Sees = append(reply.Sees, p.Name)
+		}
+		slices.Sort(reply.Sees)
+	}
+	return reply, nil
+}
+
+// ChangeGossipKeys changes this node's gossip keys.
+func (s *MembershipServer) ChangeGossipKeys(ctx context.Context, r *pb.ChangeGossipKeysRequest) (*pb.GossipKeys, error) {
+	g := s.node.gossip.Load()
+	if g == nil {
+		return nil, s.toStatus(fmt.Errorf("%w: %s does not gossip: put gossip.key into its --tls-dir and restart it", ErrRefused, s.node.self))
+	}
+	if err := g.keys.change(r); err != nil {
+		return nil, s.toStatus(fmt.Errorf("%w: %w", ErrRefused, err))
+	}
+	return s.ListGossipKeys(ctx, nil)
+}

@@ -1,0 +1,88 @@
+package autopilot
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
+)
+
+// Report returns the settings, and the members as this leader sees them.
+func (p *Pilot) Report(ctx context.Context) (*pb.AutopilotStatus, error) {
+	if err := p.node.Verify(ctx); err != nil {
+		return nil, err
+	}
+	c := p.cluster()
+	majority := c.count(func(m member) bool { return m.Voter })/2 + 1
+	working := c.count(func(m member) bool { return m.Voter && m.Health == raftnode.Healthy })
+	status := &pb.AutopilotStatus{
+		Settings: p.withDefaults(p.stored().Settings), FailureTolerance: uint32(max(0, working-majority)),
+		Healthy: c.count(func(m member) bool { return m.Health != raftnode.Healthy }) == 0,
+	}
+	slices.SortFunc(c.members, func(a, b member) int { return strings.Compare(a.Name, b.Name) })
+	for _, m := range c.members {
+		status.Members = append(status.Members, c.health(m))
+	}
+	return status, nil
+}
+
+func (c cluster) health(m member) *pb.MemberHealth {
+	return &pb.MemberHealth{
+		Name: m.Name, Role: &pb.MemberRole{NodeId: string(m.ID), Zone: m.zone, Standby: m.standby, Demoted: m.demoted},
+		Voter: m.Voter, Leader: m.Leader, Health: string(m.Health), ForMs: m.lasted.Milliseconds(), Stable: c.stable(m),
+	}
+}
+
+// Set changes the settings that change has, and returns all of them.
+func (p *Pilot) Set(ctx context.Context, change *pb.AutopilotSettings) (*pb.AutopilotSettings, error) {
+	if err := p.Store.AwaitLevel(ctx, level); err != nil {
+		return nil, err
+	}
+	p.changing.Lock()
+	defer p.changing.Unlock()
+	a := proto.CloneOf(p.stored())
+	proto.Merge(a, &pb.Autopilot{Settings: change})
+	a.Settings.ProtoReflect().SetUnknown(nil) // nobody has checked them
+	return p.withDefaults(a.Settings), p.store(ctx, a)
+}
+
+// SetVote promotes or demotes a member for an operator. A member with a zone is not promoted here,
+// since the next step could undo that.
+func (p *Pilot) SetVote(ctx context.Context, req *pb.SetVoteRequest) (*pb.MemberHealth, error) {
+	if err := p.Store.AwaitLevel(ctx, level); err != nil {
+		return nil, err
+	}
+	p.changing.Lock()
+	defer p.changing.Unlock()
+	m, err := p.cluster().find(req.Member)
+	switch {
+	case err != nil:
+	case !req.Voter:
+		err = p.node.Demote(ctx, m.ID, req.Force)
+	case m.zone == "":
+		err = p.node.Promote(ctx, m.ID)
+	}
+	if err == nil {
+		err = p.noteDemoted(ctx, m.ID, !req.Voter)
+	}
+	if err != nil {
+		return nil, err
+	}
+	c := p.cluster()
+	m, err = c.find(string(m.ID))
+	return c.health(m), err
+}
+
+// Added notes whether an operator wants a member that she has added to vote.
+func (p *Pilot) Added(ctx context.Context, id raftnode.NodeID, voter bool) error {
+	if !p.understood() {
+		return nil
+	}
+	p.changing.Lock()
+	defer p.changing.Unlock()
+	return p.noteDemoted(ctx, id, !voter)
+}

@@ -1,0 +1,85 @@
+package autopilot
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
+)
+
+// level is the feature level from which the state has the settings and the roles.
+const level = 8
+
+func (p *Pilot) understood() (yes bool) {
+	p.Store.View(func(st *fsm.State) { yes = st.FeatureLevel() >= level })
+	return yes
+}
+
+// stored returns the state's own record: do not change it.
+func (p *Pilot) stored() (a *pb.Autopilot) {
+	p.Store.View(func(st *fsm.State) { a = st.Autopilot() })
+	return cmp.Or(a, &pb.Autopilot{})
+}
+
+func (p *Pilot) store(ctx context.Context, a *pb.Autopilot) error {
+	if proto.Equal(a, p.stored()) {
+		return nil
+	}
+	_, err := p.Store.Propose(ctx, &pb.Command{MinLevel: level, Op: &pb.Command_SetAutopilot{SetAutopilot: a}})
+	return err
+}
+
+func (p *Pilot) withDefaults(set *pb.AutopilotSettings) *pb.AutopilotSettings {
+	s := &pb.AutopilotSettings{
+		StableAfterMs: new((10 * p.Heartbeat).Milliseconds()), RemoveDeadAfterMs: new((24 * time.Hour).Milliseconds()),
+		MinVoters: new(uint32(fsm.MinVoters)), LeaderZone: new(""),
+	}
+	proto.Merge(s, set)
+	return s
+}
+
+// roleOf returns a copy of a member's role.
+func roleOf(a *pb.Autopilot, id raftnode.NodeID) *pb.MemberRole {
+	for _, r := range a.Roles {
+		if r.NodeId == string(id) {
+			return proto.CloneOf(r)
+		}
+	}
+	return &pb.MemberRole{NodeId: string(id)}
+}
+
+// changeRoles lets change edit the role of each member, and forgets those of former members. The
+// caller holds p.changing.
+func (p *Pilot) changeRoles(ctx context.Context, change func(raftnode.NodeID, *pb.MemberRole)) error {
+	old := p.stored()
+	a := &pb.Autopilot{Settings: old.Settings}
+	for _, m := range p.node.Members() {
+		role := roleOf(old, m.ID)
+		if change(m.ID, role); role.Zone != "" || role.Demoted {
+			a.Roles = append(a.Roles, role)
+		}
+	}
+	return p.store(ctx, a)
+}
+
+// noteZones stores what members say about themselves: the next leader cannot ask a dead one.
+func (p *Pilot) noteZones(ctx context.Context, seen map[raftnode.NodeID]sighting) error {
+	return p.changeRoles(ctx, func(id raftnode.NodeID, role *pb.MemberRole) {
+		if status := seen[id].status; status != nil {
+			role.Zone, role.Standby = status.Zone, status.Standby
+		}
+	})
+}
+
+func (p *Pilot) noteDemoted(ctx context.Context, member raftnode.NodeID, demoted bool) error {
+	return p.changeRoles(ctx, func(id raftnode.NodeID, role *pb.MemberRole) {
+		if id == member {
+			role.Demoted = demoted
+		}
+	})
+}
