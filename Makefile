@@ -13,7 +13,7 @@ TESTFLAGS ?= -timeout 20m -vet=off -p $(shell echo $$((2 * $$(nproc))))
 # Go starts packages as they are listed. The longest come first: none is then left over at the end.
 LONGEST := ./workerd/docker ./cli/processtest ./scheduler/clustertest ./workerd/gitsource ./raftnode ./workerd/obuilder
 
-.PHONY: help build install tag release platforms demo test race fuzz check lint fmt proto proto-check examples bench selftest vm-test engines browser base-image deps clean
+.PHONY: help build install tag release platforms demo test race chaos fuzz check lint fmt proto proto-check examples bench selftest vm-test engines browser base-image deps clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -44,7 +44,12 @@ test: deps engines browser ## all tests
 # What tests as processes of their own, whole nodes or Docker, the detector cannot see.
 race: export CGO_ENABLED := 1
 race: deps ## the tests under the race detector, but for those of other processes
-	$(GO) test -race $(TESTFLAGS) $$($(GO) list ./... | grep -v -e /processtest$$ -e /selftest$$ -e /workerd/docker$$)
+	$(GO) test -race $(TESTFLAGS) $$($(GO) list ./... | grep -v -e /processtest$$ -e /chaostest$$ -e /selftest$$ -e /workerd/docker$$)
+
+FAULTS ?= 100
+SEED   ?= 1
+chaos: deps ## as root: FAULTS (100) faults on a cluster under load, in the order of SEED (1)
+	WEIR_NO_SKIP=1 $(GO) test -v -count=1 -timeout 0 ./cli/chaostest -run Chaos -faults $(FAULTS) -seed $(SEED)
 
 FUZZTIME ?= 30s
 fuzz: ## run every fuzzer, each for FUZZTIME (30s)

@@ -30,6 +30,7 @@ type Config struct {
 	Hosts     []string            // instead of Host: the IP address of each node
 	Flags     []string            // more flags for every node
 	NodeFlags map[string][]string // more flags for a node, by its name
+	NodesBy   map[string][]string // a program that starts a node, by the node's name; see StartWorkerBy
 	Command   []string            // a node's command; nil: "server", and Start makes an admin capability
 }
 
@@ -156,7 +157,8 @@ func (c *Cluster) StartNode(i int) error {
 	if c.LogStore != "" {
 		args = append(args, "--log-store", c.LogStore)
 	}
-	p, err := launch(n.Name, filepath.Join(n.Dir, "log"), c.Binary, nil, slices.Concat(args, c.Flags, c.NodeFlags[n.Name])...)
+	argv := slices.Concat(c.NodesBy[n.Name], []string{c.Binary}, args, c.Flags, c.NodeFlags[n.Name])
+	p, err := launch(n.Name, filepath.Join(n.Dir, "log"), argv[0], nil, argv[1:]...)
 	n.Process = p
 	return err
 }

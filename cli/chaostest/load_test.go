@@ -1,0 +1,192 @@
+package chaostest
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+)
+
+const (
+	submitters = 6
+	logLines   = 400
+)
+
+// script is a build. It keeps an account outside of weir. The kernel holds the lock of a
+// concurrency key for as long as any process of the build lives.
+const script = `cd "$1"
+note() { echo "$WEIR_JOB_ID $WEIR_ATTEMPT $1 $(date +%s%N)" >>runs; }
+note begins
+if [ -n "$4" ]; then exec 9>"$4"; flock -n 9 || note overlaps; fi
+seq -f "$WEIR_JOB_ID first %g" "$2"
+sleep "$3"
+seq -f "$WEIR_JOB_ID second %g" "$2"
+note ends`
+
+func wholeLog(job uint64, worker string) string {
+	var log strings.Builder
+	fmt.Fprintf(&log, "Building on %s\n", worker)
+	for _, half := range []string{"first", "second"} {
+		for i := range logLines {
+			fmt.Fprintf(&log, "%d %s %d\n", job, half, i+1)
+		}
+	}
+	return log.String() + "Job succeeded\n"
+}
+
+// load is clients that submit, follow, cancel and read jobs, and all that they were told.
+type load struct {
+	*world
+	stop    context.CancelFunc
+	clients sync.WaitGroup
+
+	mu       sync.Mutex
+	jobs     []uint64 // acknowledged
+	calls    map[uint64][]call
+	followed map[uint64]followed
+}
+
+// followed is how a job ended for its submitter.
+type followed struct {
+	job      *pb.Job
+	logWhole bool
+}
+
+func (w *world) beginLoad() *load {
+	running, stop := context.WithCancel(w.t.Context())
+	l := &load{world: w, stop: stop, calls: map[uint64][]call{}, followed: map[uint64]followed{}}
+	for i := range submitters {
+		cl, r := w.dial(testTimeout, w.Addresses()...), rand.New(rand.NewPCG(*seed, uint64(1+i)))
+		l.clients.Go(func() {
+			for running.Err() == nil && !w.t.Failed() {
+				l.build(cl, r, i < 2)
+			}
+		})
+	}
+	for _, a := range w.Addresses() { // also through a node that is cut off
+		cl := w.dial(time.Second, a)
+		l.clients.Go(func() {
+			for i, tick := 0, time.Tick(100*time.Millisecond); running.Err() == nil; <-tick {
+				i++
+				l.read(running, cl, i%submitters)
+			}
+		})
+	}
+	w.t.Cleanup(l.end)
+	return l
+}
+
+func (l *load) end() {
+	l.stop()
+	l.clients.Wait()
+}
+
+func (l *load) note(job uint64, c call) {
+	c.returned = time.Now()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.calls[job] = append(l.calls[job], c); c.op == submitted {
+		l.jobs = append(l.jobs, job)
+	}
+}
+
+func (l *load) submit(cl *client.Client, seconds float64, key string) (job uint64, ok bool) {
+	argv := []string{"sh", "-c", script, "build", l.Dir + "/account", fmt.Sprint(logLines), fmt.Sprintf("%.2f", seconds), key}
+	spec := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: argv}}}
+	if key != "" {
+		spec.Concurrency = &pb.Concurrency{Key: key, Most: 1}
+	}
+	called := time.Now()
+	r, err := cl.Submit(l.t.Context(), &pb.SubmitRequest{Pool: "p", Client: "ci", Spec: spec})
+	if err != nil {
+		l.t.Errorf("a submit failed: %v", err)
+		return 0, false
+	}
+	l.note(r.Job, call{op: submitted, called: called})
+	return r.Job, true
+}
+
+// untilServed returns how long a submit takes now.
+func (l *load) untilServed() time.Duration {
+	begun := time.Now()
+	l.submit(l.admin, 0, "")
+	return time.Since(begun)
+}
+
+// build submits a job, cancels one in six, and follows it to its end.
+func (l *load) build(cl *client.Client, r *rand.Rand, keyed bool) {
+	key := ""
+	if keyed {
+		key = "deploy"
+	}
+	id, ok := l.submit(cl, 4*r.Float64(), key)
+	if !ok {
+		return
+	}
+	if r.IntN(6) == 0 {
+		l.cancel(cl, id)
+	}
+	ctx, cancel := context.WithTimeout(l.t.Context(), 2*testTimeout)
+	defer cancel()
+	logs, called := follower{}, time.Now()
+	j, err := cl.Follow(ctx, &pb.WatchRequest{Id: id}, logs)
+	if err != nil {
+		l.t.Errorf("follow job %d: %v", id, err)
+		return
+	}
+	l.note(id, call{op: read, called: called, saw: stateOf(j)})
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	last := lastAttempt(j)
+	l.followed[id] = followed{j, logs[last.GetNumber()] == wholeLog(id, last.GetWorker())}
+}
+
+func lastAttempt(j *pb.Job) *pb.Attempt {
+	if len(j.Attempts) == 0 {
+		return nil
+	}
+	return j.Attempts[len(j.Attempts)-1]
+}
+
+func (l *load) cancel(cl *client.Client, id uint64) {
+	called := time.Now()
+	switch _, err := cl.Jobs().Cancel(l.t.Context(), &pb.CancelRequest{Id: id}); {
+	case err == nil:
+		l.note(id, call{op: cancelled, called: called})
+	case client.Reason(err) == reason.Refused:
+		l.note(id, call{op: perhapsCancelled, called: called}) // by a try whose answer was lost
+		l.note(id, call{op: tooLateToCancel, called: called})
+	default:
+		l.t.Errorf("cancel job %d: %v", id, err)
+	}
+}
+
+// read reads one of the newest jobs.
+func (l *load) read(ctx context.Context, cl *client.Client, age int) {
+	l.mu.Lock()
+	jobs := l.jobs
+	l.mu.Unlock()
+	if age >= len(jobs) {
+		return
+	}
+	id, called := jobs[len(jobs)-1-age], time.Now()
+	if j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id}); err == nil || client.Reason(err) == reason.NotFound {
+		l.note(id, call{op: read, called: called, saw: stateOf(j)})
+	}
+}
+
+// follower keeps the log of each attempt.
+type follower map[uint32]string
+
+func (follower) Event(*pb.JobEvent) error { return nil }
+
+func (f follower) Log(d *pb.LogData) error {
+	f[d.Attempt] += string(d.Data)
+	return nil
+}
