@@ -66,6 +66,15 @@ func (e *UnavailableError) headline() string {
 // withoutClaim removes claims that are true only of the last try.
 var withoutClaim = strings.NewReplacer("; nothing was changed", "", ", nothing was changed", "")
 
+// ofAJob removes "nothing was changed" from an error about a job that exists. After a submit, it
+// would read as if there were no job.
+func ofAJob(err error) error {
+	if down, ok := errors.AsType[*UnavailableError](err); ok {
+		down.doubtful = true
+	}
+	return err
+}
+
 // knowsMore reports whether the node that found no leader has reached nodes that this client has
 // not. Then its message is worth printing in full.
 func (e *UnavailableError) knowsMore() bool {

@@ -45,9 +45,6 @@ func (c *Client) follow(ctx context.Context, req *pb.WatchRequest, to Follower, 
 	})
 	group.Go(func() error { return f.run(ctx) })
 	if err := group.Wait(); err != nil {
-		if down, ok := errors.AsType[*UnavailableError](err); ok {
-			down.doubtful = true // "nothing was changed" would read as if there were no job
-		}
 		return nil, err
 	}
 	return f.job, nil

@@ -33,7 +33,7 @@ func (c *Client) tail(ctx context.Context, req *pb.ReadLogRequest, at cursor, ea
 			return at.drain(s.Recv, alive, &c.notices.outage, each)
 		})
 		if err != nil {
-			return fmt.Errorf("read log of job %d: %w", req.Job, err)
+			return fmt.Errorf("read log of job %d: %w", req.Job, ofAJob(err))
 		}
 		if !req.Follow {
 			return nil
