@@ -29,14 +29,14 @@ func TestStatusTellsWhatNeedsCare(t *testing.T) {
 	members := []*pb.Member{{NodeId: "1", Name: "n1", Suffrage: "voter"}, {NodeId: "4", Name: "n4", Suffrage: "nonvoter"}}
 	nodes := []*pb.StatusOfNode{
 		{Address: "a:1", Status: &pb.NodeStatus{Name: "n1", NodeId: "1", State: "leader", Ready: true, Version: "0.3.0", FeatureLevel: 8, Term: 4, AppliedIndex: 99, CommitIndex: 100, Members: members,
-			Warning: "the certificate expires", DiskFreeBytes: 3 << 30, DiskBytes: 9 << 30, SnapshotMs: 1_799_999_400_000, LastBackupMs: 1_799_998_800_000, CertificateExpiresMs: 1_800_000_000_000, ClockSkewMs: 120}},
+			Zone: "fra", Warning: "the certificate expires", DiskFreeBytes: 3 << 30, DiskBytes: 9 << 30, SnapshotMs: 1_799_999_400_000, LastBackupMs: 1_799_998_800_000, CertificateExpiresMs: 1_800_000_000_000, ClockSkewMs: 120}},
 		{Address: "b:1", Status: &pb.NodeStatus{Name: "n4", NodeId: "4", State: "follower", Version: "0.1.0", FeatureLevel: 6, AppliedIndex: 70, LastContactMs: 300, Members: members, Why: "catching up", Warning: "no room"}},
 		{Address: "c:1", Name: "n3", Error: "no route"},
 	}
-	want := `NODE  ROLE       READY  VERSION  LEVEL  TERM  INDEX  LAG  HEARD     DISK FREE  SNAPSHOT    BACKUP      CERT ENDS   CLOCK  ADDRESS
-n1    leader     yes    0.3.0    8      4     99     1    -         3.0 GiB    10m00s ago  20m00s ago  2027-01-15  -0.1s  a:1
-n3    no answer  no     -        -      -     -      -    -         -          -           -           -           -      c:1
-n4    no vote    no     0.1.0    6      0     70     30   0.3s ago  -          -           -           -           -      b:1
+	want := `NODE  ROLE       READY  VERSION  LEVEL  TERM  INDEX  LAG  HEARD     ZONE  DISK FREE  SNAPSHOT    BACKUP      CERT ENDS   CLOCK  ADDRESS
+n1    leader     yes    0.3.0    8      4     99     1    -         fra   3.0 GiB    10m00s ago  20m00s ago  2027-01-15  -0.1s  a:1
+n3    no answer  no     -        -      -     -      -    -         -     -          -           -           -           -      c:1
+n4    no vote    no     0.1.0    6      0     70     30   0.3s ago  -     -          -           -           -           -      b:1
 
 n1: the certificate expires
 n3: it does not answer: no route. Start it, or check its network; to do without it for good, run 'weir raft remove n3'
