@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -33,6 +35,8 @@ type availability struct {
 const (
 	// watchEvery is how often Watch asks a silent engine or registry again.
 	watchEvery = 5 * time.Second
+	// hiddenEvery is how often it asks the registries that only the engine seems to reach.
+	hiddenEvery = time.Minute
 	// registryPause is how long a worker takes no jobs because of a silent registry. After
 	// that, a job that uses another registry may show that only this one is away.
 	registryPause = 5 * time.Minute
@@ -84,6 +88,15 @@ func (r *availability) silence(ctx context.Context, image string) bool {
 	return true
 }
 
+// knows reports whether a job has used an image's registry successfully.
+func (r *availability) knows(image string) bool {
+	registry, ok := registryOf(image)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	_, known := r.registries[registry.RegistryStr()]
+	return ok && known
+}
+
 func registryOf(image string) (name.Registry, bool) {
 	ref, err := name.ParseReference(image, name.WeakValidation)
 	if err != nil || strings.Contains(image, "://") {
@@ -110,6 +123,7 @@ func (r *availability) heard(host string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.until = time.Time{}
+	delete(r.hidden, host)
 	if _, known := r.registries[host]; known {
 		r.registries[host] = time.Now()
 	}
@@ -179,10 +193,14 @@ func (e *Executor) Unready() string { return e.available.why() }
 func (e *Executor) Watch(ctx context.Context) {
 	tick := time.NewTicker(watchEvery)
 	defer tick.Stop()
+	hidden := time.NewTicker(hiddenEvery)
+	defer hidden.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
+		case <-hidden.C:
+			e.available.askHidden(ctx)
 		case <-tick.C:
 		}
 		if e.available.why() != "" {
@@ -198,6 +216,21 @@ func (r *availability) askAgain(ctx context.Context) {
 	r.mu.Lock()
 	host := r.silent
 	r.mu.Unlock()
+	r.askHost(ctx, host)
+}
+
+// askHidden asks the registries that only the engine seems to reach. One that was away seems so
+// too, if a job succeeded before the worker had asked it again.
+func (r *availability) askHidden(ctx context.Context) {
+	r.mu.Lock()
+	hosts := slices.Collect(maps.Keys(r.hidden))
+	r.mu.Unlock()
+	for _, host := range hosts {
+		r.askHost(ctx, host)
+	}
+}
+
+func (r *availability) askHost(ctx context.Context, host string) {
 	if registry, err := name.NewRegistry(host); host != "" && err == nil && ask(ctx, registry) == nil {
 		r.heard(host)
 	}

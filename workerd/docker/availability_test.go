@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 )
@@ -86,5 +87,48 @@ func hostWithoutAnAddress(t *testing.T, comesBack bool) {
 	})
 	if _, failed := errors.AsType[*Failure](err); failed == comesBack || !failed && err != nil {
 		t.Errorf("after %d tries: %v", tries, err)
+	}
+}
+
+// A registry that jobs have used exists, whatever name servers say while it is away.
+func TestAKnownRegistryWithoutAnAddress(t *testing.T) {
+	const image = "registry.example/app:1"
+	e := &Executor{available: availability{engine: &silentEngine{}}}
+	e.available.used([]string{image})
+	e.available.hidden["registry.example"] = true // so the worker does not ask it
+	synctest.Test(t, func(t *testing.T) {
+		tries := 0
+		err := e.persist(t.Context(), io.Discard, func() error {
+			if tries++; tries > hostTries {
+				return nil
+			}
+			return judge("dial tcp: lookup registry.example: no such host", image)
+		})
+		if err != nil {
+			t.Errorf("after %d tries: %v", tries, err)
+		}
+	})
+}
+
+// A job may succeed before the worker has noticed that its registry is back. The registry's next
+// outage counts like the first.
+func TestASecondOutageOfARegistry(t *testing.T) {
+	var away atomic.Bool
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if away.Load() {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	}))
+	defer s.Close()
+	image := strings.TrimPrefix(s.URL, "http://") + "/app:1"
+	r := &availability{engine: &silentEngine{}}
+	for i := range 2 {
+		away.Store(false)
+		r.used([]string{image})
+		r.askHidden(t.Context())
+		away.Store(true)
+		if !r.silence(t.Context(), image) || r.why() == "" {
+			t.Errorf("outage %d is not noticed", i+1)
+		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 const (
 	registryTries = 8
 	engineTries   = 3
-	hostTries     = 4 // after these tries, some seconds, a host without an address does not exist
+	hostTries     = 4 // after these tries, some seconds, an unknown host without an address does not exist
 )
 
 // persist builds or pushes, and tries again while the engine or a registry is away. It decides
@@ -40,7 +40,7 @@ func (e *Executor) persist(ctx context.Context, out io.Writer, do func() error) 
 		if !e.available.silence(ctx, stumble.Of) {
 			failures++
 		}
-		if unnamed.MatchString(stumble.Text) {
+		if unnamed.MatchString(stumble.Text) && !e.available.knows(stumble.Of) {
 			nameless++
 		}
 		switch {

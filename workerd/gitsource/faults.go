@@ -26,6 +26,7 @@ const (
 	faultMissing       // the server does not have the commit, or does not allow fetching it
 	faultRefused       // the server denies access to the repository
 	faultMachine       // this machine lacks something, such as disk space
+	faultAway          // the server is away, perhaps behind a proxy or a jump host that answers
 )
 
 // Git has no exit codes for these causes. Its messages are in English because of LC_ALL=C, and
@@ -42,6 +43,10 @@ var faultWords = []struct {
 		"returned error: 401", "returned error: 403", "returned error: 404", "returned error: 410", "access denied",
 	}},
 	{faultMachine, []string{"no space left on device", "disk quota exceeded", "cannot allocate memory", "out of memory", "read-only file system"}},
+	{faultAway, []string{
+		"returned error: 5", "returned error: 408", "returned error: 429", "failed to connect to", "empty reply from server",
+		"connection reset by peer", "ssh: connect to host", "open failed: connect failed",
+	}},
 }
 
 func faultOf(said string) fault {

@@ -2,11 +2,14 @@ package gitsource
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/url"
 	"path/filepath"
 	"strings"
+
+	"github.com/weirbuild/weir/workerd/outage"
 )
 
 // fetch fetches commits by hash, and tags. If the server does not allow that, it fetches all
@@ -98,6 +101,9 @@ func (c *clone) explain(ctx context.Context, said string) error {
 	given, ok, err := c.listRemote(ctx, io.Discard, "--heads")
 	if err != nil {
 		return err
+	}
+	if !ok && faultOf(given) == faultAway {
+		return &outage.Error{Service: c.server(), Err: errors.New(lastWords(given))}
 	}
 	if !ok {
 		return c.refused(given)

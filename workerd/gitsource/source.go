@@ -75,6 +75,7 @@ type Source struct {
 	metrics *metrics
 
 	pruning sync.Mutex // held to measure and remove clones
+	known   sync.Map   // names of the servers whose commits jobs have got
 }
 
 // New creates the directory of the clones, checks that git is installed, and prunes clones

@@ -15,7 +15,7 @@ import (
 // tries, so other jobs can use what the clone has.
 func (c *clone) await(ctx context.Context, r Request, rebuild bool) (unlock func(), err error) {
 	away := false
-	err = c.outage.Do(ctx, c.out, func(ctx context.Context) (err error) {
+	err = c.waiter().Do(ctx, c.out, func(ctx context.Context) (err error) {
 		if away { // the fetch would hold the lock for minutes if the server does not answer
 			if err := c.answers(ctx); err != nil {
 				return err
@@ -33,7 +33,17 @@ func (c *clone) await(ctx context.Context, r Request, rebuild bool) (unlock func
 	if none, ok := errors.AsType[*outage.NoHostError](err); ok {
 		err = failure("%s cannot be read: %s", c.url, none)
 	}
+	if err == nil {
+		c.known.Store(c.server(), true)
+	}
 	return unlock, err
+}
+
+// waiter returns the waiter for the clone's server.
+func (c *clone) waiter() outage.Waiter {
+	w := c.outage
+	_, w.Known = c.known.Load(c.server())
+	return w
 }
 
 // answers checks that the server answers. It does not ask about the repository.

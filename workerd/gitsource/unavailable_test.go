@@ -153,3 +153,41 @@ func TestAnAddressWithoutAHost(t *testing.T) {
 	r := Request{URL: "http://git..nowhere/project.git", Commits: []string{strings.Repeat("a", 40)}} // no name server is asked for such a name
 	wantFailure(t, b.Prepare(t.Context(), r, t.TempDir()+"/checkout", io.Discard), "host git..nowhere does not exist")
 }
+
+// A proxy that asks for the login or redirects still answers while the server behind it is away.
+func TestWaitsForAServerBehindAProxy(t *testing.T) {
+	s, b := newServer(t), newFixture(t)
+	b.outage.Limit = 5 * time.Minute
+	r := s.repo(t, "project")
+	commit := r.pushed("file", "x")
+	log := &firstWrite{of: "trying again", done: make(chan struct{})}
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case <-log.done:
+			s.answer(w, r)
+		default:
+			if strings.HasPrefix(r.UserAgent(), "git/") {
+				w.WriteHeader(http.StatusBadGateway)
+			} else {
+				w.WriteHeader(http.StatusUnauthorized)
+			}
+		}
+	})
+	s.before.Store(&handler)
+	if err := b.Prepare(t.Context(), Request{URL: r.url, Commits: []string{commit}}, t.TempDir()+"/checkout", log); err != nil {
+		t.Error(err)
+	}
+}
+
+// A server that has served a job exists, whatever name servers say while it is away.
+func TestAServerIsKnownAfterACheckout(t *testing.T) {
+	s, b := newServer(t), newFixture(t)
+	r := s.repo(t, "project")
+	commit := r.pushed("file", "x")
+	other := b.cloneOf(Request{URL: s.repo(t, "other").url, Commits: []string{commit}}, io.Discard)
+	before := other.waiter().Known
+	b.mustCheckout(t, r.url, commit)
+	if after := other.waiter().Known; before || !after {
+		t.Errorf("known before the checkout: %v, after it: %v", before, after)
+	}
+}

@@ -56,6 +56,9 @@ const maxUnnamed = 4
 // Waiter waits for services that are away. Its zero value is ready.
 type Waiter struct {
 	Limit time.Duration // for each call of Do; 0: DefaultLimit
+	// Known says that the service has answered before. If name servers do not find its host
+	// now, it is only away: a container loses its name while it restarts.
+	Known bool
 }
 
 // Do calls try until that returns nil or an error that is not an *Error, and logs what it waits
@@ -76,7 +79,7 @@ func (w Waiter) Do(ctx context.Context, log io.Writer, try func(context.Context)
 		if !ok || ctx.Err() != nil {
 			return err
 		}
-		if dns, ok := errors.AsType[*net.DNSError](away); ok && dns.IsNotFound {
+		if dns, ok := errors.AsType[*net.DNSError](away); ok && dns.IsNotFound && !w.Known {
 			if unnamed++; unnamed == maxUnnamed {
 				return &NoHostError{dns.Name}
 			}

@@ -12,6 +12,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync"
 
 	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/google/go-containerregistry/pkg/name"
@@ -54,8 +55,11 @@ func ParseMirror(text string) (Mirror, error) {
 	return Mirror{Registry: registry, Host: host, Plain: scheme == "http"}, nil
 }
 
-// Fetcher fetches images. It has no state.
-type Fetcher struct{ cfg Config }
+// Fetcher fetches images.
+type Fetcher struct {
+	cfg   Config
+	known sync.Map // hosts of the registries that have answered
+}
 
 var _ obuilder.Fetcher = (*Fetcher)(nil)
 
@@ -64,7 +68,7 @@ func New(c Config) *Fetcher {
 	if c.Keychain == nil {
 		c.Keychain = anonymous{}
 	}
-	return &Fetcher{c}
+	return &Fetcher{cfg: c}
 }
 
 type anonymous struct{}
@@ -106,7 +110,7 @@ func (f *Fetcher) open(ctx context.Context, ref string, l *logins.Set, out io.Wr
 		return f.connect(ctx, parsed, l, heedful{remote.DefaultTransport, out}, out)
 	}
 	var img v1.Image
-	err = f.cfg.Outages.Do(ctx, out, func(ctx context.Context) (err error) {
+	err = f.waiter(parsed).Do(ctx, out, func(ctx context.Context) (err error) {
 		for _, m := range f.cfg.Mirrors {
 			if m.Registry != registryName(parsed) {
 				continue
@@ -141,7 +145,7 @@ func (f *Fetcher) Private(ctx context.Context, ref string, l *logins.Set, out io
 	if !l.Knows(parsed.Context()) {
 		return false, nil
 	}
-	err = f.cfg.Outages.Do(ctx, out, func(ctx context.Context) error {
+	err = f.waiter(parsed).Do(ctx, out, func(ctx context.Context) error {
 		r, err := f.connect(ctx, parsed, l, heedful{remote.DefaultTransport, out}, out)
 		if err == nil {
 			_, err = remote.Head(parsed, remote.WithContext(ctx), remote.WithTransport(r.transport))

@@ -30,13 +30,24 @@ type registry struct {
 
 // connect logs in to a registry. It tries the job's own logins first.
 func (f *Fetcher) connect(ctx context.Context, ref name.Reference, l *logins.Set, way http.RoundTripper, log io.Writer) (*registry, error) {
-	r := &registry{ref: ref, logins: l, wait: f.cfg.Outages, log: log}
+	r := &registry{ref: ref, logins: l, log: log}
 	keys, err := authn.Resolve(ctx, authn.NewMultiKeychain(l, f.cfg.Keychain), ref.Context())
 	if err != nil {
 		return nil, err
 	}
 	r.transport, err = transport.NewWithContext(ctx, ref.Context().Registry, keys, way, []string{ref.Context().Scope(transport.PullScope)})
+	if err == nil {
+		f.known.Store(ref.Context().RegistryStr(), true)
+	}
+	r.wait = f.waiter(ref)
 	return r, r.judge(err)
+}
+
+// waiter returns the waiter for an image's registry.
+func (f *Fetcher) waiter(ref name.Reference) outage.Waiter {
+	w := f.cfg.Outages
+	_, w.Known = f.known.Load(ref.Context().RegistryStr())
+	return w
 }
 
 func (r *registry) service() string { return "registry " + r.ref.Context().RegistryStr() }
@@ -67,10 +78,12 @@ func (r *registry) judge(err error) error {
 	var answer *transport.Error
 	var unreachable *net.OpError
 	var unknown *net.DNSError
+	var slow net.Error
 	switch {
 	case errors.As(err, &answer) && (answer.StatusCode >= 500 || answer.StatusCode == http.StatusRequestTimeout):
 	case errors.As(err, &answer) && answer.StatusCode == http.StatusTooManyRequests: // only a mirror's: see heedful
 	case errors.As(err, &unreachable), errors.As(err, &unknown), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+	case errors.As(err, &slow) && slow.Timeout(): // as in a TLS handshake
 	default:
 		return err
 	}

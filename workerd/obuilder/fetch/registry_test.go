@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -16,6 +17,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-containerregistry/pkg/name"
@@ -265,5 +267,39 @@ func TestPlatforms(t *testing.T) {
 				t.Errorf("%s: %v, %v, want %s", ref, img, err, c.want)
 			}
 		}
+	}
+}
+
+// lostNetwork leads to a registry without images. Until a given time, all requests fail.
+type lostNetwork struct {
+	until time.Time
+	err   error
+}
+
+func (n *lostNetwork) RoundTrip(r *http.Request) (*http.Response, error) {
+	if time.Now().Before(n.until) {
+		return nil, n.err
+	}
+	answer := &http.Response{StatusCode: http.StatusNotFound, Body: http.NoBody, Request: r}
+	if r.URL.Path == "/v2/" {
+		answer.StatusCode = http.StatusOK
+	}
+	return answer, nil
+}
+
+// A registry that has answered before is waited for when it loses its name, or stands still.
+func TestAKnownRegistryIsWaitedFor(t *testing.T) {
+	defer func(was http.RoundTripper) { remote.DefaultTransport = was }(remote.DefaultTransport)
+	for _, lost := range []error{&net.DNSError{Name: "registry.example", IsNotFound: true}, os.ErrDeadlineExceeded} {
+		synctest.Test(t, func(t *testing.T) {
+			f := fetch.New(fetch.Config{})
+			for _, away := range []time.Duration{0, 2 * time.Minute} {
+				remote.DefaultTransport = &lostNetwork{time.Now().Add(away), lost}
+				_, err := f.Fetch(t.Context(), "registry.example/app:v1", nil, t.TempDir(), io.Discard)
+				if err == nil || !strings.Contains(err.Error(), "does not exist in its registry") {
+					t.Errorf("away for %v: %v, want the registry's answer", away, err)
+				}
+			}
+		})
 	}
 }
