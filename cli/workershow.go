@@ -44,6 +44,9 @@ func showWorker(t *ui.Table, v *pb.WorkerView) {
 	if v.ReservedJobs > 0 {
 		t.Row("reserved", fmt.Sprintf("%s for it, expected to take %s", ui.Count(int(v.ReservedJobs), "job waits", "jobs wait"), ui.Short(time.Duration(v.WorkloadMs)*time.Millisecond)))
 	}
+	if d := w.Disk; d != nil {
+		t.Row("disk", ui.Size(d.FreeBytes)+" free of "+ui.Size(d.SizeBytes))
+	}
 	if w.LastHeardMsAgo > 0 {
 		t.Row("heard", ui.Short(time.Duration(w.LastHeardMsAgo)*time.Millisecond)+" ago")
 	}

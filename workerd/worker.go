@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -67,6 +68,7 @@ type Worker struct {
 	health     *health.Checker
 	outside    []executor.Dependent
 	pruner     *diskspace.Pruner
+	disk       atomic.Pointer[pb.Disk] // see measureDisk
 	keys       keyring
 	cacheHints *cachehints.Record
 	table      *table
@@ -173,7 +175,7 @@ func (w *Worker) open(build Build) error {
 	}
 	w.session = session.New(session.Config{
 		Update: update, UpdateError: updateError,
-		Page:       pages.page,
+		Page: pages.page, Disk: w.disk.Load,
 		Capability: w.cfg.capability, Keys: keyIDs(w.cfg.keys), Pool: w.cfg.Pool, Name: w.cfg.Name, InstanceKey: w.state.key,
 		Slots: uint32(w.cfg.Slots), Labels: withFound(given, found), Kinds: slices.Sorted(maps.Keys(executors)), Version: w.cfg.Version, Revision: w.cfg.Revision, Level: w.cfg.FeatureLevel,
 		Addresses: w.state.cluster.Addresses, ClusterID: w.state.cluster.ID,
@@ -287,6 +289,7 @@ func (w *Worker) keepHealthy(ctx context.Context) {
 	defer tick.Stop()
 	told := ""
 	for {
+		w.measureDisk()
 		select {
 		case <-ctx.Done():
 			return
@@ -343,16 +346,33 @@ func (w *Worker) why() string {
 	if why := w.pruner.Why(); why != "" {
 		return why
 	}
-	dirs := []string{w.cfg.StateDir, w.cfg.WorkDir}
-	for _, c := range w.pruner.Caches {
-		dirs = append(dirs, c.Dir)
-	}
-	for _, dir := range dirs {
+	for _, dir := range w.dirs() {
 		if why := diskspace.Short(dir, w.cfg.MinFree); why != "" {
 			return why
 		}
 	}
 	return oneLine(cmp.Or(w.missingService(), w.health.Why()))
+}
+
+// dirs returns the directories that jobs fill.
+func (w *Worker) dirs() []string {
+	dirs := []string{w.cfg.StateDir, w.cfg.WorkDir}
+	for _, c := range w.pruner.Caches {
+		dirs = append(dirs, c.Dir)
+	}
+	return dirs
+}
+
+// measureDisk notes the disk with the least free space. Heartbeats only read the note, so
+// that a disk that hangs does not hold them up.
+func (w *Worker) measureDisk() {
+	var least *pb.Disk
+	for _, dir := range w.dirs() {
+		if free, size, err := diskspace.Usage(dir); err == nil && (least == nil || free < least.FreeBytes) {
+			least = &pb.Disk{FreeBytes: free, SizeBytes: size}
+		}
+	}
+	w.disk.Store(least)
 }
 
 func (w *Worker) leaving() bool { return w.drain.set() || w.stop.set() }

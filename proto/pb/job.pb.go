@@ -2069,6 +2069,7 @@ type Worker struct {
 	Kinds          []string  `protobuf:"bytes,18,rep,name=kinds,proto3" json:"kinds,omitempty"`                                // kinds of job that it runs, by their names in JobSpec; empty: all
 	Why            string    `protobuf:"bytes,19,opt,name=why,proto3" json:"why,omitempty"`                                    // why it takes no new jobs, as reported by the worker
 	Revision       *Revision `protobuf:"bytes,20,opt,name=revision,proto3" json:"revision,omitempty"`                          // the commit that its program was built from
+	Disk           *Disk     `protobuf:"bytes,21,opt,name=disk,proto3" json:"disk,omitempty"`                                  // of its disks, the one with the least free space; absent: it has not reported any
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2229,6 +2230,66 @@ func (x *Worker) GetRevision() *Revision {
 	return nil
 }
 
+func (x *Worker) GetDisk() *Disk {
+	if x != nil {
+		return x.Disk
+	}
+	return nil
+}
+
+// Disk is the space on a file system.
+type Disk struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	FreeBytes     int64                  `protobuf:"varint,1,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"` // for users other than root
+	SizeBytes     int64                  `protobuf:"varint,2,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Disk) Reset() {
+	*x = Disk{}
+	mi := &file_weir_v1_job_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Disk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Disk) ProtoMessage() {}
+
+func (x *Disk) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Disk.ProtoReflect.Descriptor instead.
+func (*Disk) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *Disk) GetFreeBytes() int64 {
+	if x != nil {
+		return x.FreeBytes
+	}
+	return 0
+}
+
+func (x *Disk) GetSizeBytes() int64 {
+	if x != nil {
+		return x.SizeBytes
+	}
+	return 0
+}
+
 // Revision is the commit that a program was built from.
 type Revision struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2240,7 +2301,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_job_proto_msgTypes[20]
+	mi := &file_weir_v1_job_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2252,7 +2313,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[20]
+	mi := &file_weir_v1_job_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2265,7 +2326,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Revision) GetCommit() string {
@@ -2299,7 +2360,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2311,7 +2372,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2324,7 +2385,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Client) GetName() string {
@@ -2404,7 +2465,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2416,7 +2477,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2429,7 +2490,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -2479,7 +2540,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2491,7 +2552,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2504,7 +2565,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -2537,7 +2598,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2549,7 +2610,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2562,7 +2623,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Capability) GetId() string {
@@ -2789,7 +2850,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\trecipient\x18\x0f \x01(\tR\trecipient\":\n" +
 	"\x05Pause\x12\x19\n" +
 	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x97\x04\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xba\x04\n" +
 	"\x06Worker\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -2810,7 +2871,13 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\fupdate_error\x18\x11 \x01(\tR\vupdateError\x12\x14\n" +
 	"\x05kinds\x18\x12 \x03(\tR\x05kinds\x12\x10\n" +
 	"\x03why\x18\x13 \x01(\tR\x03why\x12-\n" +
-	"\brevision\x18\x14 \x01(\v2\x11.weir.v1.RevisionR\brevision\"E\n" +
+	"\brevision\x18\x14 \x01(\v2\x11.weir.v1.RevisionR\brevision\x12!\n" +
+	"\x04disk\x18\x15 \x01(\v2\r.weir.v1.DiskR\x04disk\"D\n" +
+	"\x04Disk\x12\x1d\n" +
+	"\n" +
+	"free_bytes\x18\x01 \x01(\x03R\tfreeBytes\x12\x1d\n" +
+	"\n" +
+	"size_bytes\x18\x02 \x01(\x03R\tsizeBytes\"E\n" +
 	"\bRevision\x12\x16\n" +
 	"\x06commit\x18\x01 \x01(\tR\x06commit\x12!\n" +
 	"\fcommitted_ms\x18\x02 \x01(\x03R\vcommittedMs\"\xa9\x02\n" +
@@ -2896,7 +2963,7 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),         // 0: weir.v1.JobState
 	(OutcomeKind)(0),      // 1: weir.v1.OutcomeKind
@@ -2922,11 +2989,12 @@ var file_weir_v1_job_proto_goTypes = []any{
 	(*PoolConfig)(nil),    // 21: weir.v1.PoolConfig
 	(*Pause)(nil),         // 22: weir.v1.Pause
 	(*Worker)(nil),        // 23: weir.v1.Worker
-	(*Revision)(nil),      // 24: weir.v1.Revision
-	(*Client)(nil),        // 25: weir.v1.Client
-	(*ClientInPool)(nil),  // 26: weir.v1.ClientInPool
-	(*PrunedHint)(nil),    // 27: weir.v1.PrunedHint
-	(*Capability)(nil),    // 28: weir.v1.Capability
+	(*Disk)(nil),          // 24: weir.v1.Disk
+	(*Revision)(nil),      // 25: weir.v1.Revision
+	(*Client)(nil),        // 26: weir.v1.Client
+	(*ClientInPool)(nil),  // 27: weir.v1.ClientInPool
+	(*PrunedHint)(nil),    // 28: weir.v1.PrunedHint
+	(*Capability)(nil),    // 29: weir.v1.Capability
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
 	8,  // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
@@ -2957,14 +3025,15 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	2,  // 25: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
 	14, // 26: weir.v1.Worker.labels:type_name -> weir.v1.Label
 	22, // 27: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	24, // 28: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	26, // 29: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	3,  // 30: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	31, // [31:31] is the sub-list for method output_type
-	31, // [31:31] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	25, // 28: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	24, // 29: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	27, // 30: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	3,  // 31: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	32, // [32:32] is the sub-list for method output_type
+	32, // [32:32] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -2989,7 +3058,7 @@ func file_weir_v1_job_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

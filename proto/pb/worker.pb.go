@@ -464,6 +464,7 @@ type Heartbeat struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
 	Running       []uint64               `protobuf:"varint,2,rep,packed,name=running,proto3" json:"running,omitempty"` // leases that it runs
+	Disk          *Disk                  `protobuf:"bytes,3,opt,name=disk,proto3" json:"disk,omitempty"`               // as in Worker
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -508,6 +509,13 @@ func (x *Heartbeat) GetSeq() uint64 {
 func (x *Heartbeat) GetRunning() []uint64 {
 	if x != nil {
 		return x.Running
+	}
+	return nil
+}
+
+func (x *Heartbeat) GetDisk() *Disk {
+	if x != nil {
+		return x.Disk
 	}
 	return nil
 }
@@ -1879,10 +1887,11 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\fWorkerStatus\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\bR\x05ready\x12\x1a\n" +
 	"\bdraining\x18\x02 \x01(\bR\bdraining\x12\x10\n" +
-	"\x03why\x18\x03 \x01(\tR\x03why\"7\n" +
+	"\x03why\x18\x03 \x01(\tR\x03why\"Z\n" +
 	"\tHeartbeat\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x18\n" +
-	"\arunning\x18\x02 \x03(\x04R\arunning\"S\n" +
+	"\arunning\x18\x02 \x03(\x04R\arunning\x12!\n" +
+	"\x04disk\x18\x03 \x01(\v2\r.weir.v1.DiskR\x04disk\"S\n" +
 	"\x0fFinishedAttempt\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12*\n" +
 	"\aoutcome\x18\x02 \x01(\v2\x10.weir.v1.OutcomeR\aoutcome\"\"\n" +
@@ -2039,7 +2048,8 @@ var file_weir_v1_worker_proto_goTypes = []any{
 	(*PrunedHint)(nil),      // 26: weir.v1.PrunedHint
 	(*Label)(nil),           // 27: weir.v1.Label
 	(*Revision)(nil),        // 28: weir.v1.Revision
-	(*Outcome)(nil),         // 29: weir.v1.Outcome
+	(*Disk)(nil),            // 29: weir.v1.Disk
+	(*Outcome)(nil),         // 30: weir.v1.Outcome
 }
 var file_weir_v1_worker_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.WorkerMessage.hello:type_name -> weir.v1.WorkerHello
@@ -2053,34 +2063,35 @@ var file_weir_v1_worker_proto_depIdxs = []int32{
 	3,  // 8: weir.v1.WorkerHello.running:type_name -> weir.v1.RunningAttempt
 	4,  // 9: weir.v1.WorkerHello.status:type_name -> weir.v1.WorkerStatus
 	28, // 10: weir.v1.WorkerHello.revision:type_name -> weir.v1.Revision
-	29, // 11: weir.v1.FinishedAttempt.outcome:type_name -> weir.v1.Outcome
-	12, // 12: weir.v1.NodeMessage.welcome:type_name -> weir.v1.Welcome
-	13, // 13: weir.v1.NodeMessage.redirect:type_name -> weir.v1.Redirect
-	14, // 14: weir.v1.NodeMessage.grants:type_name -> weir.v1.Grant
-	15, // 15: weir.v1.NodeMessage.stops:type_name -> weir.v1.Stop
-	16, // 16: weir.v1.NodeMessage.heartbeat_ack:type_name -> weir.v1.HeartbeatAck
-	17, // 17: weir.v1.NodeMessage.finish_acks:type_name -> weir.v1.FinishAck
-	18, // 18: weir.v1.NodeMessage.probe:type_name -> weir.v1.Probe
-	11, // 19: weir.v1.NodeMessage.pages:type_name -> weir.v1.PageRequest
-	10, // 20: weir.v1.NodeMessage.update:type_name -> weir.v1.UpdateOrder
-	26, // 21: weir.v1.NodeMessage.pruned_acks:type_name -> weir.v1.PrunedHint
-	0,  // 22: weir.v1.Stop.reason:type_name -> weir.v1.StopReason
-	29, // 23: weir.v1.FinishAck.outcome:type_name -> weir.v1.Outcome
-	20, // 24: weir.v1.LogUp.hello:type_name -> weir.v1.LogHello
-	21, // 25: weir.v1.LogUp.offers:type_name -> weir.v1.LogOffer
-	22, // 26: weir.v1.LogUp.chunks:type_name -> weir.v1.LogChunk
-	23, // 27: weir.v1.LogChunk.end:type_name -> weir.v1.LogEnd
-	13, // 28: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
-	25, // 29: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
-	1,  // 30: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
-	19, // 31: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
-	9,  // 32: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
-	24, // 33: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
-	32, // [32:34] is the sub-list for method output_type
-	30, // [30:32] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	29, // 11: weir.v1.Heartbeat.disk:type_name -> weir.v1.Disk
+	30, // 12: weir.v1.FinishedAttempt.outcome:type_name -> weir.v1.Outcome
+	12, // 13: weir.v1.NodeMessage.welcome:type_name -> weir.v1.Welcome
+	13, // 14: weir.v1.NodeMessage.redirect:type_name -> weir.v1.Redirect
+	14, // 15: weir.v1.NodeMessage.grants:type_name -> weir.v1.Grant
+	15, // 16: weir.v1.NodeMessage.stops:type_name -> weir.v1.Stop
+	16, // 17: weir.v1.NodeMessage.heartbeat_ack:type_name -> weir.v1.HeartbeatAck
+	17, // 18: weir.v1.NodeMessage.finish_acks:type_name -> weir.v1.FinishAck
+	18, // 19: weir.v1.NodeMessage.probe:type_name -> weir.v1.Probe
+	11, // 20: weir.v1.NodeMessage.pages:type_name -> weir.v1.PageRequest
+	10, // 21: weir.v1.NodeMessage.update:type_name -> weir.v1.UpdateOrder
+	26, // 22: weir.v1.NodeMessage.pruned_acks:type_name -> weir.v1.PrunedHint
+	0,  // 23: weir.v1.Stop.reason:type_name -> weir.v1.StopReason
+	30, // 24: weir.v1.FinishAck.outcome:type_name -> weir.v1.Outcome
+	20, // 25: weir.v1.LogUp.hello:type_name -> weir.v1.LogHello
+	21, // 26: weir.v1.LogUp.offers:type_name -> weir.v1.LogOffer
+	22, // 27: weir.v1.LogUp.chunks:type_name -> weir.v1.LogChunk
+	23, // 28: weir.v1.LogChunk.end:type_name -> weir.v1.LogEnd
+	13, // 29: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
+	25, // 30: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
+	1,  // 31: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
+	19, // 32: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
+	9,  // 33: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
+	24, // 34: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
+	33, // [33:35] is the sub-list for method output_type
+	31, // [31:33] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_worker_proto_init() }

@@ -47,6 +47,7 @@ type session struct {
 
 	// Guarded by the term's lock.
 	status  *pb.WorkerStatus
+	disk    *pb.Disk    // from its last heartbeat
 	through fsm.LeaseID // every lease of this worker up to here has been dealt with
 }
 
@@ -204,6 +205,7 @@ func (t *term) setStatus(s *session, status *pb.WorkerStatus) {
 func (t *term) heartbeat(s *session, h *pb.Heartbeat) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	s.disk = h.Disk
 	if s.member.session == s {
 		s.member.claim(h.Running, t.elapsed())
 	}

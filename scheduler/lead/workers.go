@@ -32,7 +32,7 @@ func (t *term) describe(list []*pb.Worker) {
 		}
 		if m.session != nil {
 			w.Connected, w.RelayedBy, w.State = true, m.session.by.RelayedBy, m.session.stateName()
-			w.Kinds, w.Revision = m.session.kinds, m.session.revision
+			w.Kinds, w.Revision, w.Disk = m.session.kinds, m.session.revision, m.session.disk
 			if status := m.session.status; !status.GetReady() {
 				w.Why = status.GetWhy()
 			}

@@ -230,6 +230,9 @@ func (s *Session) heartbeat(seq uint64) *pb.WorkerMessage {
 	for i, r := range running {
 		h.Running[i] = r.Lease
 	}
+	if s.cfg.Disk != nil {
+		h.Disk = s.cfg.Disk()
+	}
 	return &pb.WorkerMessage{Heartbeat: h}
 }
 

@@ -33,6 +33,9 @@ type Config struct {
 	Addresses   []string // from earlier sessions, in addition to the capability's
 	ClusterID   string   // "" until the first welcome
 
+	// Disk returns the disk space to report with a heartbeat. It must not block; nil: none is reported.
+	Disk func() *pb.Disk
+
 	// Page returns a metrics page by name, gzipped; nil: there are no pages.
 	Page func(ctx context.Context, name string) ([]byte, error)
 
