@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Tests submit.sh with a build that succeeds, a retried step, and a build that fails.
+# Tests submit.sh with a build that succeeds, a retried step, and a build that fails, and
+# then status.sh.
 set -euo pipefail
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
@@ -13,4 +14,19 @@ code=0
 CI_STEP_ID=check-fail-$$ BUILD='echo broken; exit 7' ./submit.sh >"$dir/out" 2>"$dir/err" || code=$?
 [ $code -eq 1 ] && grep -q broken "$dir/out" && grep -q 'exit code 7' "$dir/err" ||
 	{ cat "$dir/out" "$dir/err" >&2; echo "a failing build gave $code" >&2; exit 1; }
-echo "ci-submit: success, retry and failure as documented"
+
+# This function stands for curl and the code host.
+curl() { echo "$(cat) $*" >>"$STATUSES"; }
+export -f curl
+export STATUSES=$dir/statuses STATUS_URL=https://git.example.org/statuses STATUS_TOKEN=token
+weir admin set --connect "$WEIR_ADMIN" --web-url https://ci.example.org
+for _ in 1 2 3 4 5; do # weir submit leaves out the link if the cluster is slow to tell it
+	code=0
+	CI_STEP_ID=check-status-$$ BUILD='exit 7' ./status.sh >"$dir/out" 2>"$dir/err" || code=$?
+	if grep -q 'its page' "$dir/err"; then break; fi
+done
+for state in pending failure; do
+	[ $code -eq 1 ] && grep -q "Bearer token.*\"$state\".*\"https://ci.example.org/job/[0-9]" "$STATUSES" ||
+		{ cat "$dir/err" "$STATUSES" >&2; echo "status.sh gave $code, and must set the status $state with a link" >&2; exit 1; }
+done
+echo "ci-submit: success, retry, failure and commit status as documented"
