@@ -34,7 +34,10 @@ func newWeb(e *env) *cobra.Command {
 			"do there is done with your capability.\n\n" +
 			"With --base-url, it serves others at that address, usually behind a proxy with TLS. Visitors sign in with their own " +
 			"capability, which decides what they see and may change. People whom --public or --user-header lets in use the " +
-			"capability of --connect, and cannot change anything: give it a read capability.",
+			"capability of --connect, and cannot change anything: give it a read capability.\n\n" +
+			"For scripts: /job/ID/log is a log as text, and /job/ID/log?follow=1 follows it. /job/ID.json and /job/ID/badge.svg " +
+			"show the state of a job, /hint/HINT.json and /hint/HINT/badge.svg that of the last ended job with a cache hint. " +
+			"Scripts sign in with the header \"Authorization: Bearer CAPABILITY\".",
 		Example: "  weir web\n" +
 			"  weir web --connect read.cap --base-url https://ci.example.org --public",
 		Args: cobra.NoArgs,

@@ -90,7 +90,7 @@ func changeJobs(ctx context.Context, v *viewer, r *http.Request) (to, notice str
 	if len(ids) == 1 {
 		return pathTo("job", strconv.FormatUint(last, 10)), notice, nil
 	}
-	return "/jobs", notice, nil
+	return r.URL.RequestURI(), notice, nil // the list, with the same search
 }
 
 func cancelJob(ctx context.Context, v *viewer, r *http.Request, id uint64) (uint64, error) {

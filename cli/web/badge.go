@@ -51,6 +51,28 @@ func (s *Server) summary(w http.ResponseWriter, r *http.Request, v *viewer) erro
 	if err != nil {
 		return err
 	}
+	return s.writeSummary(w, r, j)
+}
+
+// hintSummary serves /hint/NAME.json, the summary of the job that the hint's badge shows.
+// /hint/NAME leads to the hint's jobs.
+func (s *Server) hintSummary(w http.ResponseWriter, r *http.Request, v *viewer) error {
+	hint, ok := strings.CutSuffix(r.PathValue("hint"), ".json")
+	if !ok {
+		http.Redirect(w, r, s.root+"/jobs?"+jobsQuery{Hint: hint, Pool: r.FormValue("pool")}.values().Encode(), http.StatusSeeOther)
+		return nil
+	}
+	j, err := lastEnded(r, v, hint)
+	if err != nil {
+		return err
+	}
+	if j == nil {
+		return fmt.Errorf("%w: no job with cache hint %q has ended", errNoPage, hint)
+	}
+	return s.writeSummary(w, r, j)
+}
+
+func (s *Server) writeSummary(w http.ResponseWriter, r *http.Request, j *pb.Job) error {
 	sum := jobSummary{
 		ID: j.Id, State: ui.State(j), ExitCode: j.GetOutcome().GetExitCode(), Message: j.GetOutcome().GetMessage(), Pool: j.Pool, Client: j.Client,
 		CacheHint: j.CacheHint, SubmittedAt: time.UnixMilli(j.SubmittedMs).UTC(), Page: s.address(r) + fmt.Sprint("/job/", j.Id),
@@ -85,18 +107,27 @@ func (s *Server) jobBadge(w http.ResponseWriter, r *http.Request, v *viewer) err
 }
 
 func (s *Server) hintBadge(w http.ResponseWriter, r *http.Request, v *viewer) error {
-	hint, pool := r.PathValue("hint"), r.FormValue("pool")
-	list, err := ask(r.Context(), v.access, "badge "+pool+" "+hint, func(ctx context.Context, cl *client.Client) (*pb.ListJobsReply, error) {
-		return findJobs(ctx, cl, &pb.ListJobsRequest{Pool: pool, CacheHint: hint, States: states["settled"], Limit: 1})
-	})
+	hint := r.PathValue("hint")
+	j, err := lastEnded(r, v, hint)
 	if err != nil {
 		return err
 	}
-	state := mark{"off", "no build"}
-	if len(list.Jobs) > 0 {
-		state = markOf(list.Jobs[0])
+	if j == nil {
+		return drawBadge(w, hint, mark{"off", "no build"})
 	}
-	return drawBadge(w, hint, state)
+	return drawBadge(w, hint, markOf(j))
+}
+
+// lastEnded returns the newest job with a cache hint that has ended, or nil.
+func lastEnded(r *http.Request, v *viewer, hint string) (*pb.Job, error) {
+	pool := r.FormValue("pool")
+	list, err := current(r.Context(), v.access, fmt.Sprintf("ended %q %q", pool, hint), func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
+		return findJobs(ctx, cl, &pb.ListJobsRequest{Pool: pool, CacheHint: hint, States: states["settled"], Limit: 1, Stale: stale})
+	})
+	if len(list.GetJobs()) == 0 {
+		return nil, err
+	}
+	return list.Jobs[0], nil
 }
 
 // The sizes of a badge, in pixels.

@@ -2,10 +2,12 @@ package web_test
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -24,7 +26,7 @@ import (
 // world is a cluster, the pages and a browser that shows them.
 type world struct {
 	*clustertest.Cluster
-	t       *testing.T
+	t       testing.TB
 	admin   *client.Client
 	builds  *clustertest.Builds
 	browser context.Context
@@ -54,7 +56,7 @@ func (c *complaints) take() []string {
 }
 
 // start starts a cluster, the pages and the browser. Without Chromium the test is skipped.
-func start(t *testing.T) *world {
+func start(t testing.TB, nodes int) *world {
 	t.Helper()
 	program, err := exec.LookPath("chromium")
 	if err != nil {
@@ -63,7 +65,7 @@ func start(t *testing.T) *world {
 		}
 		t.Skip("install chromium to test the pages: ", err)
 	}
-	w := cluster(t)
+	w := cluster(t, nodes)
 	w.browse(program)
 	link := ""
 	w.at, link = w.serve(web.Options{Capability: w.Admin})
@@ -71,19 +73,20 @@ func start(t *testing.T) *world {
 	return w
 }
 
-// cluster starts all but the browser.
-func cluster(t *testing.T) *world {
+// cluster starts all but the browser. On a busy machine, several nodes may be without a leader
+// at any time; one node is not. No lease ends by itself.
+func cluster(t testing.TB, nodes int) *world {
 	t.Helper()
-	w := &world{t: t, Cluster: clustertest.Start(t, clustertest.Options{}), builds: clustertest.NewBuilds(), said: &complaints{}}
+	w := &world{t: t, Cluster: clustertest.Start(t, clustertest.Options{Nodes: nodes}), builds: clustertest.NewBuilds(), said: &complaints{}}
 	w.admin = w.Client(w.Admin)
-	w.StartWorker(w.NewPool("linux", nil), "linux", "w1", 4, w.builds)
+	w.StartWorker(w.NewPool("linux", &pb.PoolConfig{LeaseTtlMs: time.Hour.Milliseconds()}), "linux", "w1", 4, w.builds)
 	return w
 }
 
 // browse starts the browser.
 func (w *world) browse(program string) {
 	w.t.Helper()
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(program))
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(program), chromedp.WSURLReadTimeout(clustertest.Timeout))
 	if os.Geteuid() == 0 {
 		options = append(options, chromedp.NoSandbox)
 	}
@@ -146,10 +149,12 @@ func (w *world) open(address string) {
 	w.do(chromedp.Navigate(address))
 }
 
-// click clicks on something once it is there.
+// click clicks on something once it is shown. A mouse could miss it, because live pages move.
 func (w *world) click(selector string) {
 	w.t.Helper()
-	w.do(chromedp.Click(selector))
+	it := fmt.Sprintf("document.querySelector(%q)", selector)
+	w.holds(it + "?.checkVisibility()")
+	eval[bool](w, it+".click(), true")
 }
 
 // eval evaluates an expression on the page.
@@ -167,17 +172,34 @@ func eval[T any](w *world, expression string) T {
 // shows waits until the page has a text.
 func (w *world) shows(text string) {
 	w.t.Helper()
-	has := ""
-	deadline := time.Now().Add(clustertest.Timeout)
-	for !strings.Contains(has, text) {
-		if time.Now().After(deadline) {
-			w.t.Fatalf("the page has no %q:\n%s", text, has)
+	w.has(`document.body.innerText`, text)
+}
+
+// has waits until the page is loaded, with its scripts, and the value of an expression has a text.
+func (w *world) has(expression, text string) {
+	w.t.Helper()
+	ctx, cancel := context.WithTimeout(w.browser, clustertest.Timeout)
+	defer cancel()
+	for last := ""; ; {
+		got, err := chromedp.Run(ctx, chromedp.Evaluate[string](`document.readyState === "complete" ? String(`+expression+`) : ""`))
+		if err == nil { // otherwise the browser may be between two pages
+			last = got
 		}
-		<-time.After(30 * time.Millisecond)
-		ctx, cancel := context.WithTimeout(w.browser, clustertest.Timeout)
-		has, _ = chromedp.Run(ctx, chromedp.Evaluate[string](`document.body?.innerText ?? ""`)) // the browser may be between two pages
-		cancel()
+		if strings.Contains(last, text) {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			w.t.Fatalf("%s has no %.2000q (%v):\n%.4000s", expression, text, err, last)
+		case <-time.After(30 * time.Millisecond):
+		}
 	}
+}
+
+// holds waits until an expression is true.
+func (w *world) holds(expression string) {
+	w.t.Helper()
+	w.has("Boolean("+expression+")", "true")
 }
 
 // axe is where .ci/browser puts the program that checks pages.
@@ -196,8 +218,10 @@ func (w *world) accessible(page string) {
 		w.t.Skip("run .ci/browser to check the pages: ", err)
 	}
 	w.open(page)
-	found := eval[string](w, string(program)+`;
-		axe.run(document, {runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"]})
+	w.holds(`!document.querySelector("[data-empty]")`)
+	// The page must stand still while it is checked: the answer to a refresh never comes.
+	found := eval[string](w, `XMLHttpRequest.prototype.send = () => {}; stop();`+string(program)+`;
+		axe.run(document, {runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"], resultTypes: ["violations"], preload: false})
 			.then(r => r.violations.map(v => v.id + ": " + v.nodes.map(n => n.html).join("; ")).join("\n"))`)
 	if found != "" {
 		w.t.Errorf("%s:\n%s", page, found)
@@ -214,11 +238,17 @@ func (w *world) scheme(colors string, width int64) {
 	w.must(err)
 }
 
+// harmless are the browser's advice, requests that the pages repeat by themselves, and what
+// testLateLog causes.
+var harmless = regexp.MustCompile(`^debug: |status of 503|net::ERR_|EventSource's response`)
+
 // calm fails the test if the browser has complained.
 func (w *world) calm() {
 	w.t.Helper()
 	for _, line := range w.said.take() {
-		w.t.Errorf("the browser says: %s", line)
+		if !harmless.MatchString(line) {
+			w.t.Errorf("the browser says: %s", line)
+		}
 	}
 }
 
@@ -227,4 +257,13 @@ func (w *world) submit(as capability.Capability, spec *pb.JobSpec) uint64 {
 	r, err := w.Client(as).Submit(w.Context(), &pb.SubmitRequest{Pool: "linux", Spec: spec})
 	w.must(err)
 	return r.Job
+}
+
+// ended waits until a job's log is complete.
+func (w *world) ended(id uint64) {
+	w.t.Helper()
+	w.Wait("the end of the job and of its log", func() bool {
+		j, err := w.admin.Jobs().GetJob(w.Context(), &pb.GetJobRequest{Id: id})
+		return err == nil && j.SettledMs != 0 && j.Attempts[0].Log != nil
+	})
 }

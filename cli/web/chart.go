@@ -40,10 +40,10 @@ func chart(waits []feed.Wait, since int64, now time.Time) template.HTML {
 	}
 	known := "in the last 3 hours"
 	if since > begin {
-		known = "since " + time.UnixMilli(since).Format("15:04")
+		known = "in the last " + short(now.UnixMilli()-since)
 	}
 	text := fmt.Sprintf("on average %s, at most %s %s", short(sum/jobs), short(longest), known)
-	return template.HTML(fmt.Sprintf(`<svg class="chart" viewBox="0 0 %d %d" role="img" aria-label="%s"><title>%s</title><path d="%s"/></svg> <span class="nums">%s</span>`, // numbers only
+	return template.HTML(fmt.Sprintf(`<svg class="chart" viewBox="0 0 %d %d" role="img" aria-label="%s"><title>%s</title><path d="%s"/></svg> <span class="nums">%s<span class="wide note"> on average</span></span>`, // numbers only
 		chartWide, chartHigh, text, text, path.String(), short(sum/jobs)))
 }
 

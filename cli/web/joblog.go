@@ -15,7 +15,8 @@ import (
 
 const (
 	firstShown = 400                    // lines that the page itself has
-	firstWait  = 700 * time.Millisecond // for the lines of a large log to be counted
+	firstWait  = 200 * time.Millisecond // for the lines of a large log to be counted
+	endWait    = 2 * time.Second        // for its last lines, if that takes longer
 	logPause   = 100 * time.Millisecond // between two pieces for a viewer
 	logAlive   = 15 * time.Second       // between two signs of life
 	writeTime  = 20 * time.Second
@@ -24,6 +25,7 @@ const (
 // logData is the part of a log that the page itself shows.
 type logData struct {
 	Lines   []logview.Line
+	End     []logview.Line // the last lines, without numbers, while the log is counted
 	Steps   []logview.Step
 	Total   int
 	Bytes   int64
@@ -93,6 +95,10 @@ func (s *Server) firstLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attempt
 		return d, nil
 	}
 	if !state.Current {
+		ctx, cancel := context.WithTimeout(r.Context(), endWait)
+		defer cancel()
+		d.Total, d.Steps = 0, nil           // log.js follows from the first line
+		d.End, _ = log.End(ctx, firstShown) // an error also ends the counting, which reports it
 		return d, nil
 	}
 	from := max(state.Lines-firstShown+1, 1)
@@ -207,6 +213,8 @@ func renderLines(ctx context.Context, log *logview.Log, state logview.State, kno
 	if err != nil {
 		return nil, from, err
 	}
+	// The log may have grown since state was taken, by a line that has only begun.
+	lines = lines[:min(len(lines), max(state.Lines-from+1, 0))]
 	if next = from + len(lines); state.Open && next > state.Lines {
 		next = state.Lines
 	}
@@ -282,12 +290,12 @@ func (s *Server) followLog(w http.ResponseWriter, r *http.Request, v *viewer) er
 func (s *Server) sendLines(ctx context.Context, log *logview.Log, next int, send func(string, ...any) error) error {
 	alive := time.NewTicker(logAlive)
 	defer alive.Stop()
-	for sent := int64(-1); ; {
+	for sent, why := int64(-1), ""; ; {
 		state := log.State()
 		switch {
 		case state.Err != nil:
 			return send("event: trouble\ndata: %s\n\n", oneLine(state.Err.Error()))
-		case state.Current && (state.Bytes != sent || state.Complete):
+		case state.Current && (state.Bytes != sent || state.Why != why || state.Complete):
 			from := next
 			if state.Lines-next > 2*firstShown { // the viewer fetches what is between when it is wanted
 				from = state.Lines - firstShown
@@ -305,7 +313,7 @@ func (s *Server) sendLines(ctx context.Context, log *logview.Log, next int, send
 			if next = after; behind { // the lines were too long for one piece
 				continue
 			}
-			if sent = state.Bytes; state.Complete {
+			if sent, why = state.Bytes, state.Why; state.Complete {
 				return send("event: end\ndata: \n\n")
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -51,7 +52,11 @@ type jobRow struct {
 }
 
 func (s *Server) overview(r *http.Request, v *viewer) (*page, error) {
+	var nodes []nodeRow
+	var asking sync.WaitGroup
+	asking.Go(func() { nodes = v.nodes(r.Context()) })
 	data, err := current(r.Context(), v.access, "overview", readOverview)
+	asking.Wait()
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +66,7 @@ func (s *Server) overview(r *http.Request, v *viewer) (*page, error) {
 		waits, since := v.news().Waits(p.Name)
 		shown.Pools[i].Waits = chart(waits, since, time.Now())
 	}
-	shown.members(v.nodes(r.Context()))
+	shown.members(nodes)
 	return &page{view: "overview", Title: "Overview", Command: "weir top", Live: 2000, Data: &shown}, nil
 }
 
@@ -165,7 +170,7 @@ func (d *overviewData) members(rows []nodeRow) {
 
 func (d *overviewData) add(pools []*pb.Pool, views []*pb.PoolView, workers []*pb.Worker) {
 	for i, p := range pools {
-		row := poolRow{Pool: p, Used: max(p.Slots-p.FreeSlots, 0)}
+		row := poolRow{Pool: p, Used: p.Running} // slots of paused workers are neither free nor in use
 		d.Queued += p.Queued
 		d.Runs += p.Running
 		if p.Pause != nil {
@@ -175,7 +180,7 @@ func (d *overviewData) add(pools []*pb.Pool, views []*pb.PoolView, workers []*pb
 			d.Problems = append(d.Problems, fmt.Sprintf("pool %s has %s and no connected worker", p.Name, ui.Count(int(p.Queued), "waiting job", "waiting jobs")))
 		}
 		if i < len(views) && views[i] != nil {
-			row.Oldest = d.addJobs(p.Name, views[i])
+			d.addJobs(&row, views[i])
 		}
 		d.Pools = append(d.Pools, row)
 	}
@@ -185,19 +190,19 @@ func (d *overviewData) add(pools []*pb.Pool, views []*pb.PoolView, workers []*pb
 	d.troubled(workers)
 }
 
-func (d *overviewData) addJobs(pool string, v *pb.PoolView) (oldest int64) {
+func (d *overviewData) addJobs(pool *poolRow, v *pb.PoolView) {
 	for _, j := range v.Queue {
-		d.Waiting = append(d.Waiting, jobRow{j, pool})
-		if oldest == 0 || j.SubmittedMs < oldest {
-			oldest = j.SubmittedMs
+		d.Waiting = append(d.Waiting, jobRow{j, pool.Name})
+		if pool.Oldest == 0 || j.SubmittedMs < pool.Oldest {
+			pool.Oldest = j.SubmittedMs
 		}
 	}
 	for _, w := range v.Workers {
 		for _, j := range w.Running {
-			d.Running = append(d.Running, jobRow{j, pool})
+			d.Running = append(d.Running, jobRow{j, pool.Name})
+			pool.Used += max(int64(j.Slots)-1, 0) // its first slot is counted
 		}
 	}
-	return oldest
 }
 
 // troubled tells of workers that take no jobs, without a line for each.

@@ -5,25 +5,26 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
+	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/clustertest"
 )
 
 // TestPages is what people see, in a browser.
 func TestPages(t *testing.T) {
-	w := start(t)
+	w := start(t, 1)
 	ci := w.NewClient("ci")
 	for _, c := range []struct {
 		name string
 		test func(*world)
 	}{
-		{"a log over a leader's death", func(w *world) { testLiveLog(w, w.submit(ci, clustertest.Job("stream", "live"))) }},
+		{"a log that comes late", func(w *world) { testLateLog(w, ci) }},
+		{"a list that changes", func(w *world) { testLiveList(w, ci) }},
 		{"steps", func(w *world) {
-			testSteps(w, w.submit(ci, &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{
-				Spec: "(from alpine)\nbase\n(run (shell make))\none\ntwo\nhold steps\n(copy (src a) (dst b))\nthree\n",
-			}}}))
+			testSteps(w, w.submit(ci, recital("(from alpine)\nbase\n(run (shell make))\none\ntwo\nhold steps\n(copy (src a) (dst b))\nthree\n")))
 		}},
 		{"hostile text", func(w *world) {
 			spec := clustertest.Job("say", hostile)
@@ -45,29 +46,75 @@ func TestPages(t *testing.T) {
 // logText is the whole log as the page has it.
 const logText = `[...document.querySelectorAll("#log .t")].map(e => e.textContent).join("\n") + "\n"`
 
-// testLiveLog: who looks at a running build sees each line once, also when the leader dies.
-func testLiveLog(w *world, id uint64) {
-	w.open(fmt.Sprint("/job/", id))
-	w.shows("line 100\n")
-	dead := w.Leader()
-	dead.Crash()
-	seen := eval[int](w, `document.querySelectorAll("#log .l").length`)
-	w.shows(fmt.Sprintf("line %d\n", seen+300))
-	w.builds.Release("live")
-	w.shows("succeeded")
-	w.shows("Took")
-	j, err := w.admin.Jobs().GetJob(w.Context(), &pb.GetJobRequest{Id: id})
-	w.must(err)
-	if got, want := eval[string](w, logText), w.builds.Payload(j.Attempts[0].Lease); !strings.Contains(got, want) {
-		w.t.Errorf("the page has %d bytes of log, the build wrote %d; the page ends with %q", len(got), len(want), got[max(0, len(got)-200):])
+// Who looks at a running build sees each line once, also when the leader dies.
+func TestLogOverALeadersDeath(t *testing.T) {
+	w := start(t, 3)
+	var text strings.Builder
+	for _, gate := range []string{"before", "during", "after"} {
+		for i := range 100 {
+			fmt.Fprintln(&text, gate, i)
+		}
+		fmt.Fprintln(&text, "hold", gate)
 	}
-	dead.Start()
+	id := w.submit(w.NewClient("ci"), recital(text.String()))
+	w.open(fmt.Sprint("/job/", id))
+	w.has(logText, "hold before")
+	eval[bool](w, "window.same = true")
+	dead := w.Leader()
+	w.builds.Release("before") // these lines are on their way
+	dead.Crash()
+	w.builds.Release("during")
+	w.has(logText, "hold after")
+	w.builds.Release("after")
+	w.has(`"^" + `+logText+` + "$"`, "^Building on w1\n"+text.String()+"Job succeeded\n$")
+	w.shows("Took")
+	w.holds("window.same")
+}
+
+// recital is a job that writes a text, and waits at each line "hold NAME".
+func recital(text string) *pb.JobSpec {
+	return &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: text}}}
+}
+
+// testLateLog: a link to lines works although the page comes before the log, and although the
+// first request to follow the log gets an error page.
+func testLateLog(w *world, ci capability.Capability) {
+	pause := func(resume bool) {
+		_, err := w.admin.Admin().PausePool(w.Context(), &pb.PausePoolRequest{Name: "linux", Resume: resume})
+		w.must(err)
+	}
+	pause(false)
+	id := w.submit(ci, clustertest.Job("ok", "100000"))
+	w.open(fmt.Sprint("/job/", id, "#L120-L122"))
+	w.shows("paused")
+	eval[bool](w, `const Real = EventSource; // until window.mended is set, it asks for what is no stream
+		window.EventSource = class extends Real { constructor(url) { super(window.mended ? url : "/healthz"); } }; true`)
+	pause(true)
+	w.ended(id)
+	w.shows("The log cannot be followed now")
+	eval[bool](w, "window.mended = true")
+	w.has(`[...document.querySelectorAll(".chosen")].map(e => e.id)`, "L120,L121,L122")
+}
+
+// testLiveList: new jobs take neither the focus nor a tick away, and times are the reader's.
+func testLiveList(w *world, ci capability.Capability) {
+	_, err := chromedp.Call(w.browser, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Kathmandu"})
+	w.must(err)
+	box := fmt.Sprintf("#job-%d input", w.submit(ci, clustertest.Job("ok", "1")))
+	w.open("/jobs")
+	w.click(box)
+	eval[bool](w, fmt.Sprintf("document.querySelector(%q).focus(), true", box))
+	w.has(fmt.Sprintf(`document.querySelector("#job-%d time")?.title`, w.submit(ci, clustertest.Job("ok", "1"))), "+5:45")
+	w.holds(fmt.Sprintf(`document.activeElement.matches("%s:checked") && document.querySelectorAll("#list :checked").length === 1`, box))
+	w.click("#all")
+	w.holds(`!document.querySelector("[name=job]:not(:checked)")`)
 }
 
 // testSteps: the steps of a build can be folded, also those that come later.
 func testSteps(w *world, id uint64) {
 	w.open(fmt.Sprint("/job/", id))
-	w.shows("hold steps")
+	w.has(logText, "hold steps")
+	w.holds(`document.getElementById("L7")`)
 	seen := func(want string) {
 		w.t.Helper()
 		if got := eval[string](w, `[...document.querySelectorAll("#log .l")].filter(e => e.offsetParent).map(e => e.querySelector(".t").textContent).join("|")`); got != want {
@@ -85,7 +132,8 @@ func testSteps(w *world, id uint64) {
 	w.click("#fold")
 	seen("Building on w1|(from alpine)|(run (shell make))|(copy (src a) (dst b))|three|Job succeeded")
 	eval[string](w, `location.hash = "#L6"`) // a link to a line opens its step
-	w.shows("two")
+	w.holds(`document.getElementById("L6").checkVisibility()`)
+	w.ended(id)
 	w.accessible(fmt.Sprint("/job/", id))
 }
 
@@ -97,8 +145,7 @@ const (
 
 // testHostile: what users write is text, whatever it looks like.
 func testHostile(w *world, id uint64) {
-	w.open(fmt.Sprint("/job/", id))
-	w.shows("succeeded")
+	w.ended(id)
 	for _, page := range []string{fmt.Sprint("/job/", id), "/jobs", "/"} {
 		w.open(page)
 		w.shows(`"><img src=x onerror=alert(1)><b>hint`)
@@ -107,6 +154,7 @@ func testHostile(w *world, id uint64) {
 		}
 	}
 	w.open(fmt.Sprint("/job/", id))
+	w.has(logText, "Job succeeded")
 	got := eval[string](w, logText)
 	for _, want := range []string{
 		"<script>document.title='taken'</script>\n", "\n<img src=x onerror=alert(1)>\n", "\nred bright\n", "\n100%\n", "\n\ufffdesrever\n", "\n&lt;b&gt; {{.}} ${x} `\n",
@@ -136,23 +184,26 @@ func testChanges(w *world, id uint64) {
 	w.shows("1 job was cancelled.")
 
 	w.open("/pool/linux")
-	w.do(chromedp.SendKeys("#reason", "new <disks>"))
-	w.click("#acts button")
+	eval[string](w, `document.getElementById("reason").value = "new <disks>"`)
+	w.click("#acts [value=pause]")
 	w.shows("Pool linux is paused")
 	w.shows("new <disks>")
 	w.open("/")
 	w.shows("pool linux is paused: new <disks>")
 	w.open("/pool/linux")
-	w.click("#acts button")
+	w.click("#acts [value=unpause]")
 	w.shows("Pool linux starts jobs again.")
 
 	w.open("/worker/linux/w1")
-	w.click("#acts button")
+	w.shows("B free of ")
+	w.click("#acts [value=pause]")
 	w.shows("Worker w1 gets no new jobs.")
+	w.open("/")
+	w.shows("0 of 4")
 	w.open("/workers")
 	w.shows("paused")
 	w.open("/worker/linux/w1")
-	w.click("#acts button")
+	w.click("#acts [value=unpause]")
 	w.shows("Worker w1 gets jobs again.")
 
 	w.open("/events?kind=worker")
@@ -165,13 +216,14 @@ func testChanges(w *world, id uint64) {
 
 // testAccess: in both colour schemes, on a phone, and without a mouse.
 func testAccess(w *world, id uint64) {
+	w.ended(id)
 	job := fmt.Sprint("/job/", id)
 	w.scheme("light", 1280)
-	for _, page := range []string{"/", "/jobs", job, "/pool/linux"} {
+	for _, page := range []string{"/", "/jobs", job, "/pool/linux", "/cluster", "/sign-in"} {
 		w.accessible(page)
 	}
 	w.scheme("dark", 390)
-	for _, page := range []string{job, "/", "/workers", "/audit"} {
+	for _, page := range []string{job, "/", "/workers", "/worker/linux/w1", "/events?kind=worker", "/audit"} {
 		w.accessible(page)
 		if over := eval[int](w, "document.documentElement.scrollWidth - innerWidth"); over > 0 {
 			w.t.Errorf("%s is %d pixels wider than a phone", page, over)
@@ -184,5 +236,5 @@ func testAccess(w *world, id uint64) {
 		w.t.Errorf("after / the focus is at %q", at)
 	}
 	w.do(chromedp.KeyEvent("red\r"))
-	w.shows("1 line")
+	w.has(`document.getElementById("found").textContent`, "1 line")
 }

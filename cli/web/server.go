@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/cli/again"
 	"github.com/weirbuild/weir/cli/web/logview"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
@@ -29,7 +30,7 @@ var files embed.FS
 const liveHeader = "X-Weir-Live"
 
 // logMemory is how many bytes of logs are kept, compressed.
-const logMemory = 64 << 20
+const logMemory = 32 << 20
 
 // Options say what to serve, and to whom.
 type Options struct {
@@ -117,7 +118,7 @@ func (s *Server) Handler() http.Handler {
 	}
 	for pattern, serve := range map[string]server{
 		"GET /job/{id}/log": s.rawLog, "GET /job/{id}/lines": s.logLines, "GET /job/{id}/follow": s.followLog, "GET /job/{id}/find": s.findInLog,
-		"GET /job/{id}/badge.svg": s.jobBadge, "GET /hint/{hint}/badge.svg": s.hintBadge,
+		"GET /job/{id}/badge.svg": s.jobBadge, "GET /hint/{hint}/badge.svg": s.hintBadge, "GET /hint/{hint}": s.hintSummary,
 	} {
 		mux.Handle(pattern, s.direct(serve))
 	}
@@ -189,6 +190,9 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, v *viewer, err err
 		return
 	}
 	p := &page{view: "error", Title: title, Command: "weir status", Data: struct{ Title, Text string }{title, client.Message(err)}}
+	if code == http.StatusServiceUnavailable && r.Method == http.MethodGet {
+		p.Retry, p.Live = true, 2000
+	}
 	if err := s.render(w, r, v, code, p); err != nil {
 		http.Error(w, title, code)
 	}
@@ -199,6 +203,7 @@ func wantsPage(r *http.Request) bool { return strings.Contains(r.Header.Get("Acc
 
 func kindOfError(err error) (code int, title string) {
 	var down *client.UnavailableError
+	var runs *again.RunningError
 	switch why := client.Reason(err); {
 	case errors.Is(err, errNoPage):
 		return http.StatusNotFound, "Page not found"
@@ -206,6 +211,8 @@ func kindOfError(err error) (code int, title string) {
 		return http.StatusBadRequest, "Invalid request"
 	case errors.Is(err, errOldForm):
 		return http.StatusForbidden, "Nothing was changed"
+	case errors.As(err, &runs), errors.Is(err, again.ErrSecrets):
+		return http.StatusConflict, "The job was not submitted again"
 	case errors.Is(err, errTooMany):
 		return http.StatusTooManyRequests, "Too many at a time"
 	case errors.As(err, &down), why == reason.NoLeader, why == reason.Busy, why == reason.Empty:

@@ -61,7 +61,7 @@ var csrf = regexp.MustCompile(`name="csrf" value="([^"]+)"`)
 
 // TestVisitors is what the pages answer, without a browser.
 func TestVisitors(t *testing.T) {
-	w := cluster(t)
+	w := cluster(t, 1)
 	ci := w.NewClient("ci")
 	job := w.submit(ci, clustertest.Job("hold", "shared"))
 	read, _ := w.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ})
@@ -69,7 +69,7 @@ func TestVisitors(t *testing.T) {
 	testPublic(w, read, job)
 	testProxy(w, read, job)
 	testSeveral(w, ci)
-	testWithoutQuorum(w, read, job)
+	testHint(w, ci)
 }
 
 // testShared: each visitor sees and changes what the own capability allows.
@@ -168,11 +168,19 @@ func testSeveral(w *world, ci capability.Capability) {
 	form.Add("job", "999999")
 	send("3 jobs were cancelled. Not done: 999999: ")
 	form["job"] = form["job"][:3]
+	w.Wait("the cancelled jobs to end", func() bool { // only then can they run again
+		list, err := w.admin.Jobs().ListJobs(w.Context(), &pb.ListJobsRequest{States: []pb.JobState{pb.JobState_JOB_STATE_RUNNING}})
+		return err == nil && len(list.Jobs) == 0
+	})
 	form.Set("do", "rerun")
 	send("3 jobs were submitted again.")
 	send("3 jobs were submitted again.")
 	if now := newest(); now != last+3 {
 		w.t.Errorf("3 jobs, submitted again by one form that was sent twice, made %d", now-last)
+	}
+	form.Set("job", fmt.Sprint(last+1))
+	if code, _, _ := v.ask("/jobs", form); code != http.StatusConflict {
+		w.t.Errorf("a job that has not ended was to run again: %d", code)
 	}
 	form["job"] = nil
 	if code, _, _ := v.ask("/jobs", form); code != http.StatusBadRequest {
@@ -180,8 +188,30 @@ func testSeveral(w *world, ci capability.Capability) {
 	}
 }
 
-// testWithoutQuorum: the pages say what is wrong, and show what one node knows.
-func testWithoutQuorum(w *world, read capability.Capability, job uint64) {
+// testHint: a cache hint has a summary, once a job with it has ended.
+func testHint(w *world, ci capability.Capability) {
+	at, _ := w.serve(web.Options{Capability: ci, BaseURL: "http://ci.example.org", Public: true})
+	v := w.visitor(at)
+	if code, _, _ := v.ask("/hint/unknown.json", nil); code != http.StatusNotFound {
+		w.t.Errorf("a hint without jobs: %d", code)
+	}
+	spec := clustertest.Job("fail", "3")
+	spec.CacheHint = "team/app"
+	id := w.submit(ci, spec)
+	w.ended(id)
+	if _, _, text := v.ask(fmt.Sprint("/job/", id), nil); !strings.Contains(text, `"cause">exit code 3<`) {
+		w.t.Errorf("the job's page lacks its exit code: %s", text)
+	}
+	if code, _, text := v.ask("/hint/team%2Fapp.json", nil); code != http.StatusOK || !strings.Contains(text, `"state":"failed","exit_code":3`) {
+		w.t.Errorf("the summary of a hint: %d %s", code, text)
+	}
+}
+
+// Without a quorum, the pages say what is wrong, and show what one node knows.
+func TestWithoutQuorum(t *testing.T) {
+	w := cluster(t, 3)
+	read, _ := w.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ})
+	job := w.submit(w.NewClient("ci"), clustertest.Job("hold", "quorum")) // a node that has it has the capability too
 	at, _ := w.serve(web.Options{Capability: read, BaseURL: "http://ci.example.org", Public: true})
 	v := w.visitor(at)
 	last := w.Nodes[2].Server.Store()
@@ -194,16 +224,17 @@ func testWithoutQuorum(w *world, read capability.Capability, job uint64) {
 	for _, n := range down {
 		n.Crash()
 	}
-	code, _, text := v.ask("/", nil)
 	for _, want := range []string{"The cluster has no leader: ", "2 of its 3 nodes must run", "n1", ": no answer: ", `href="/pool/linux"`, "may be out of date"} {
-		if code != http.StatusOK || !strings.Contains(text, want) {
-			w.t.Errorf("the overview, %d, lacks %q: %s", code, want, text)
-		}
+		w.Wait("the overview to say "+want, func() bool { // it does not wait for slow nodes
+			code, _, text := v.ask("/", nil)
+			return code == http.StatusOK && strings.Contains(text, want)
+		})
 	}
 	for _, page := range []string{"/jobs", fmt.Sprint("/job/", job), "/workers", "/cluster", "/audit"} {
-		if code, _, text := v.ask(page, nil); code != http.StatusOK {
-			w.t.Errorf("%s: %d %s", page, code, text)
-		}
+		w.Wait("the page "+page, func() bool {
+			code, _, _ := v.ask(page, nil)
+			return code == http.StatusOK
+		})
 	}
 	for _, n := range down {
 		n.Start()

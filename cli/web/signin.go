@@ -80,6 +80,7 @@ func (s *Server) signIn(w http.ResponseWriter, r *http.Request) {
 		s.showSignIn(w, r, code, d)
 		return
 	}
+	a.news() // so that the first page has its charts
 	s.people.admit(w, a)
 	http.Redirect(w, r, s.root+localPath(strings.TrimPrefix(d.Next, s.root)), http.StatusSeeOther)
 }

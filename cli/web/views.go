@@ -2,6 +2,7 @@ package web
 
 import (
 	"bytes"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"html/template"
@@ -27,15 +28,15 @@ type page struct {
 	Whole   bool   // the page fills the window
 	Data    any
 	Notice  string // what came of the last change
+	Retry   bool   // it is an error that may pass: the browser loads the page again when it has
 	Old     bool   // it comes from a node that may be out of date
 
 	Root, Assets, Path string
 	Viewer             *viewer // nil: nobody has signed in
 }
 
-// Once is for a form that must not act twice. It stays the same for a minute, so that the page
-// does not seem to change.
-func (p *page) Once() string { return strconv.FormatInt(time.Now().Unix()/60, 36) }
+// Once is for a form that must not act twice. live.js leaves it as it was first shown.
+func (p *page) Once() string { return rand.Text() }
 
 // At says that a link leads to the section in which the page is.
 func (p *page) At(section string) bool {
@@ -79,9 +80,22 @@ func (v views) execute(w io.Writer, p *page) error {
 var words = template.FuncMap{
 	"ago": ago, "moment": moment, "took": took, "short": func(ms int64) string { return ui.Short(time.Duration(ms) * time.Millisecond) },
 	"mark": markOf, "outcome": outcomeMark, "size": ui.Size, "count": count, "number": number, "join": strings.Join,
-	"clock": func(at int64) string { return time.Unix(at, 0).Format(time.TimeOnly) },
-	"kind":  func(k pb.OutcomeKind) mark { return outcomeMark(&pb.Outcome{Kind: k}) }, "worker": workerMark, "spelled": switches.Replace,
-	"last": lastAttempt, "why": func(o *pb.Outcome) string { return strings.TrimPrefix(ui.Why(o), ": ") },
+	"clock": func(at int64) template.HTML {
+		return timeElement(at*1000, "clock", time.Unix(at, 0).Format(time.TimeOnly))
+	},
+	"kind": func(k pb.OutcomeKind) mark { return outcomeMark(&pb.Outcome{Kind: k}) }, "worker": workerMark, "spelled": switches.Replace,
+	"labels": labels, "last": lastAttempt, "why": cause,
+}
+
+// cause says why an attempt or a job ended as it did; "" if its state says all.
+func cause(o *pb.Outcome) string {
+	switch {
+	case o.GetSignal() != "":
+		return "killed by " + o.Signal + ui.Why(o)
+	case o.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && o.ExitCode != 0:
+		return fmt.Sprintf("exit code %d%s", o.ExitCode, ui.Why(o))
+	}
+	return strings.TrimPrefix(ui.Why(o), ": ")
 }
 
 // count is a number with its noun, of any type that has a number or a length.
@@ -116,7 +130,7 @@ func ago(ms int64) template.HTML {
 	if ms == 0 {
 		return "–"
 	}
-	return timeElement(ms, ui.Short(time.Since(time.UnixMilli(ms)))+" ago")
+	return timeElement(ms, "ago", ui.Short(time.Since(time.UnixMilli(ms)))+" ago")
 }
 
 // moment is a moment as a time of the day, or as a date if it is not of today.
@@ -125,17 +139,18 @@ func moment(ms int64) template.HTML {
 		return "–"
 	}
 	t := time.UnixMilli(ms)
-	layout := "15:04:05"
 	if time.Since(t) > 20*time.Hour {
-		layout = "2 Jan 15:04"
+		return timeElement(ms, "date", t.Format("2 Jan 15:04 MST"))
 	}
-	return timeElement(ms, t.Format(layout))
+	return timeElement(ms, "clock", t.Format("15:04:05 MST"))
 }
 
-func timeElement(ms int64, text string) template.HTML {
+// timeElement is a moment in this machine's time zone. live.js writes it again in the reader's, in
+// the form that the class names.
+func timeElement(ms int64, class, text string) template.HTML {
 	t := time.UnixMilli(ms)
-	return template.HTML(fmt.Sprintf(`<time datetime="%s" title="%s">%s</time>`, // numbers and names of months only
-		t.UTC().Format(time.RFC3339), t.Format("Mon 2 Jan 2006 15:04:05 -0700"), text))
+	return template.HTML(fmt.Sprintf(`<time class="%s" datetime="%s" title="%s">%s</time>`, // nothing that users wrote
+		class, t.UTC().Format(time.RFC3339), t.Format("Mon 2 Jan 2006 15:04:05 -0700"), text))
 }
 
 // took is the time from one moment to another; 0 means now.

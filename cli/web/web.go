@@ -19,6 +19,9 @@ func (s *Server) Serve(ctx context.Context, l net.Listener, cert, key string) er
 	defer parts.Wait()
 	defer stop()
 	parts.Go(func() { s.people.tidy(ctx) })
+	if o := s.options; o.BaseURL == "" || o.Public || o.UserHeader != "" {
+		s.people.base.news() // so that the first page has its charts
+	}
 	h := &http.Server{
 		Handler: s.Handler(), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
 		BaseContext: func(net.Listener) context.Context { return ctx }, // open logs end with it

@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-const workerJobs = 100 // shown on a worker's page
+const workerJobs = 1000 // shown on a worker's page
 
 // workerMark is a worker's state with its sign.
 func workerMark(w *pb.Worker) mark {
@@ -64,10 +64,14 @@ func (s *Server) worker(r *http.Request, v *viewer) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
+	var used uint32
+	for _, j := range view.Running {
+		used += j.Slots
+	}
 	return &page{view: "worker", Title: "Worker " + name, Command: ui.CommandLine([]string{"weir", "worker", "show", pool, name}), Live: 2000, Data: struct {
 		*pb.WorkerView
-		Labels string
-	}{view, labels(view.Worker)}}, nil
+		Used uint32 // slots
+	}{view, used}}, nil
 }
 
 func (s *Server) pool(r *http.Request, v *viewer) (*page, error) {

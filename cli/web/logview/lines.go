@@ -3,9 +3,12 @@ package logview
 import (
 	"bytes"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/weirbuild/weir/cli/web/term"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 const (
@@ -17,6 +20,7 @@ const (
 
 	readAhead   = 2
 	searchAhead = 32
+	endBytes    = 32 << 10
 	maxFound    = 1000
 )
 
@@ -51,6 +55,35 @@ func (g *Log) Lines(ctx context.Context, from, count int) (lines []Line, err err
 		return len(lines) < count && spans < maxSpans && text < maxText && number < known.total()
 	})
 	return lines, err
+}
+
+// End returns up to count lines from the end of the log, without their numbers. It reads them by
+// offset, so it does not wait until a large log is counted.
+func (g *Log) End(ctx context.Context, count int) (lines []Line, err error) {
+	var text []byte
+	whole := false
+	err = g.key.source.Tail(ctx, &pb.ReadLogRequest{Job: g.key.job, Attempt: g.key.attempt, Offset: -endBytes}, func(d *pb.LogData) error {
+		if len(text) == 0 {
+			whole = d.Offset == 0
+		}
+		if text = append(text, d.Data...); len(text) >= endBytes {
+			return errEnough
+		}
+		return nil
+	})
+	if err != nil && !errors.Is(err, errEnough) {
+		return nil, fmt.Errorf("read the log: %w", err)
+	}
+	if !whole { // the first line lacks its beginning
+		_, text, _ = bytes.Cut(text, []byte("\n"))
+	}
+	var style term.Style
+	for line := range bytes.Lines(text) {
+		spans, cut := term.Line(line, style)
+		lines = append(lines, Line{Spans: spans, Cut: cut})
+		style = term.After(line, style)
+	}
+	return lines[max(len(lines)-count, 0):], nil
 }
 
 // each calls f with each line from an offset on, at which a line begins, until f returns false.

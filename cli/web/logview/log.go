@@ -78,7 +78,10 @@ func (g *Log) follow(ctx context.Context) {
 		g.take(d, time.Time{})
 		return nil
 	})
-	g.change(func() { g.current = err == nil; g.end(complete) })
+	g.change(func() {
+		g.current, g.why = err == nil, "" // that a running job's log is incomplete is no news
+		g.end(complete)
+	})
 	if err == nil && !complete {
 		req.Offset, req.Follow = g.State().Bytes, true
 		err = g.key.source.Tail(ctx, req, func(d *pb.LogData) error {
@@ -208,11 +211,11 @@ func (g *Log) fetch(first, count int64) ([]byte, error) {
 func (g *Log) Shared(from int, now State, make func() ([]byte, int, error)) (data []byte, next int, err error) {
 	g.sharing.Lock()
 	defer g.sharing.Unlock()
-	if s := g.shared; s.data != nil && s.from == from && s.size == now.Bytes && s.done == now.Complete {
+	if s := g.shared; s.data != nil && s.from == from && s.size == now.Bytes && s.done == now.Complete && s.why == now.Why {
 		return s.data, s.next, nil
 	}
 	if data, next, err = make(); err == nil {
-		g.shared = shared{from, next, now.Bytes, now.Complete, data}
+		g.shared = shared{from, next, now.Bytes, now.Complete, now.Why, data}
 	}
 	return data, next, err
 }
@@ -221,5 +224,6 @@ type shared struct {
 	from, next int
 	size       int64
 	done       bool
+	why        string
 	data       []byte
 }

@@ -64,7 +64,7 @@ func (l *Logs) Open(source Source, job uint64, attempt uint32, isStep func([]byt
 	defer l.mu.Unlock()
 	k := key{source, job, attempt}
 	log := l.logs[k]
-	if log != nil && log.viewers == 0 && log.State().Err != nil { // another try
+	if log != nil && log.State().Err != nil { // another try
 		l.drop(log)
 		log = nil
 	}
@@ -102,7 +102,7 @@ func (g *Log) rest() {
 	if g.viewers > 0 || l.logs[g.key] != g {
 		return
 	}
-	if !g.State().Complete {
+	if s := g.State(); !s.Complete || s.Why != "" { // a lost worker may bring the rest
 		l.drop(g)
 		return
 	}

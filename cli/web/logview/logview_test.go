@@ -24,6 +24,9 @@ func (c *cluster) Tail(ctx context.Context, req *pb.ReadLogRequest, each func(*p
 		return each(&pb.LogData{Attempt: req.Attempt, Offset: int64(offset), Data: []byte(text), Complete: last})
 	}
 	at := int(req.Offset)
+	if at < 0 {
+		at = max(len(c.text)+at, 0)
+	}
 	for at < len(c.text) {
 		n := min(10_007, len(c.text)-at)
 		if err := send(at, c.text[at:at+n], false); err != nil {
@@ -100,6 +103,10 @@ func TestLargeLog(t *testing.T) {
 	defer all.Close()
 	log := all.Open(&cluster{text: text.String()}, 1, 1, nil)
 	defer log.Leave()
+	end, err := log.End(t.Context(), lines)
+	if err != nil || len(end) == 0 || !strings.HasPrefix(end[0].Spans[0].Text, "line 199") || !strings.HasPrefix(end[len(end)-1].Spans[0].Text, "line 200000") {
+		t.Errorf("its end is %v, %v", end, err)
+	}
 	if s := log.Current(t.Context()); s.Lines != lines || s.Bytes != int64(text.Len()) {
 		t.Fatalf("there are %+v", s)
 	}

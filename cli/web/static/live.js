@@ -1,10 +1,11 @@
 "use strict";
-// Keeps the parts of a page fresh: it loads the page again and replaces each part that has
-// changed. A part with the same data-keep stays, since its own script looks after it.
+// Keeps the parts of a page fresh: it loads the page again and changes what differs in each
+// part. A part with the same data-keep stays, since its own script looks after it.
 (() => {
   const main = document.getElementById("main");
   const stale = document.getElementById("stale");
-  let timer = 0, busy = false;
+  const still = document.getElementById("still");
+  let timer = 0, busy = false, paused = false;
 
   // load gives the page as a document: its scripts do not run.
   const load = () => new Promise((done, failed) => {
@@ -24,32 +25,79 @@
     return !s.isCollapsed && part.contains(s.anchorNode);
   };
 
-  // replace puts a new part in the place of the old one, and leaves the focus where it was.
-  const replace = (old, part) => {
-    const focused = old.contains(document.activeElement) ? document.activeElement : null;
-    const same = focused && (focused.id ? `#${CSS.escape(focused.id)}` : focused.getAttribute("href") && `a[href="${CSS.escape(focused.getAttribute("href"))}"]`);
-    for (const d of old.querySelectorAll("details[open]")) part.querySelector(`#${CSS.escape(d.id)}`)?.setAttribute("open", "");
-    for (const box of old.querySelectorAll("input[type=checkbox]:checked")) {
-      const next = part.querySelector(`input[value="${CSS.escape(box.value)}"]`);
-      if (next) next.checked = true;
-    }
-    old.replaceWith(part);
-    if (same) part.querySelector(same)?.focus({preventScroll: true});
+  const format = (options) => new Intl.DateTimeFormat("en-GB", options).format;
+  const forms = {
+    clock: format({timeStyle: "medium"}),
+    date: format({day: "numeric", month: "short", hour: "2-digit", minute: "2-digit"}),
+    full: format({dateStyle: "medium", timeStyle: "long"}),
   };
+
+  // localTimes writes times in the reader's zone.
+  const localTimes = (page) => {
+    for (const t of page.querySelectorAll("time")) {
+      const at = new Date(t.dateTime);
+      t.title = forms.full(at);
+      if (forms[t.className]) t.textContent = forms[t.className](at);
+    }
+  };
+
+  // identity tells nodes apart that must not turn into each other, such as the rows of two jobs,
+  // or two buttons.
+  const identity = (node) => {
+    const link = node.matches?.("li, tr") ? node.querySelector("a") : node;
+    return [node.nodeName, node.id, link?.getAttribute?.("href"), node.nodeName === "BUTTON" && node.value].join();
+  };
+
+  // update makes a node look like another one. It keeps the elements that both have, and with
+  // them the focus, what is ticked or unfolded, a screen reader's place and a click that has begun.
+  const update = (old, next) => {
+    if (old.isEqualNode(next) || old.name === "once") return;
+    if (old.nodeType !== Node.ELEMENT_NODE) {
+      old.data = next.data;
+      return;
+    }
+    for (const name of new Set([...old.getAttributeNames(), ...next.getAttributeNames()])) {
+      if (name === "open") continue;
+      if (next.hasAttribute(name)) old.setAttribute(name, next.getAttribute(name));
+      else old.removeAttribute(name);
+    }
+    const spare = new Map();
+    for (const child of old.childNodes) spare.get(identity(child))?.push(child) ?? spare.set(identity(child), [child]);
+    const children = [...next.childNodes].map((child) => {
+      const same = spare.get(identity(child))?.shift();
+      if (same) update(same, child);
+      return same ?? child;
+    });
+    for (const child of [...spare.values()].flat()) child.remove();
+    let at = old.firstChild;
+    for (const child of children) {
+      while (child !== at && at?.nodeType === Node.TEXT_NODE) { // text moves, not an element, which would lose the focus
+        const text = at;
+        at = at.nextSibling;
+        text.remove();
+      }
+      if (child === at) at = at.nextSibling;
+      else old.insertBefore(child, at);
+    }
+  };
+
+  const parts = (page) => [...page.querySelectorAll("[data-part]")];
+  const layout = (page) => parts(page).map((part) => [part.id, part.dataset.keep]).join();
 
   const refresh = async () => {
     if (busy) return;
     busy = true;
     try {
       const page = await load();
+      if ("retry" in main.dataset) return location.reload(); // the error has passed
       const next = page.getElementById("main");
-      if (page.querySelectorAll("[data-part]").length !== document.querySelectorAll("[data-part]").length) {
-        main.replaceChildren(...document.adoptNode(next).childNodes);
+      localTimes(page);
+      if (layout(page) !== layout(document)) {
+        main.replaceChildren(...main.querySelectorAll(".notice"), ...document.adoptNode(next).childNodes);
       } else {
-        for (const part of page.querySelectorAll("[data-part]")) {
+        for (const part of parts(page)) {
           const old = document.getElementById(part.id);
-          if (!old || copying(old) || old.isEqualNode(part) || part.dataset.keep && old.dataset.keep === part.dataset.keep) continue;
-          replace(old, document.adoptNode(part));
+          if (!part.dataset.keep && !copying(old)) update(old, part);
         }
       }
       document.title = page.title;
@@ -66,10 +114,23 @@
   const plan = () => {
     clearTimeout(timer);
     const every = Number(main.dataset.live);
-    if (every && !document.hidden) timer = setTimeout(refresh, every);
+    if (every && !document.hidden && !paused) timer = setTimeout(refresh, every);
   };
 
-  document.addEventListener("visibilitychange", () => { if (!document.hidden && main.dataset.live) refresh(); else plan(); });
+  document.addEventListener("visibilitychange", () => { if (!document.hidden && !paused && main.dataset.live) refresh(); else plan(); });
   document.addEventListener("weir-refresh", refresh);
+  document.addEventListener("change", (e) => {
+    if (e.target.id === "all") for (const box of e.target.form.querySelectorAll("[name=job]")) box.checked = e.target.checked;
+  });
+  if (still && main.dataset.live) {
+    still.hidden = false;
+    still.addEventListener("click", () => {
+      still.setAttribute("aria-pressed", paused = !paused);
+      plan();
+    });
+  }
+  const next = document.querySelector("[name=next]"); // a link to lines of a log survives the sign-in
+  if (next?.value) next.value += location.hash;
+  localTimes(document);
   plan();
 })();

@@ -57,14 +57,20 @@
         this.goToHash();
       });
       on(menu, "keydown", (e) => { if (e.key === "Escape") { menu.open = false; menu.firstElementChild.focus(); } });
+      document.getElementById("times").hidden = !pane.querySelector(".w");
       this.listSteps([]);
       this.mark();
       const asked = new URLSearchParams(location.search);
       if (location.hash.startsWith("#L")) this.goToHash();
       else if (!asked.has("from") && !asked.has("q")) pane.scrollTop = pane.scrollHeight;
       pane.querySelectorAll(".gap").forEach((g) => this.seen.observe(g));
+      let atEnd = this.atEnd(); // the end stays in sight when the pane's size changes
+      on(pane, "scroll", () => { atEnd = this.atEnd(); });
+      new ResizeObserver(() => { if (atEnd) pane.scrollTop = pane.scrollHeight; }).observe(pane);
       this.follow();
     }
+
+    atEnd() { return this.pane.scrollHeight - this.pane.scrollTop - this.pane.clientHeight < 60; }
 
     stop() {
       this.stopped.abort();
@@ -135,8 +141,10 @@
         this.keepStill(() => this.put(gap, part.lines));
       } catch (e) {
         if (!this.stopped.signal.aborted) this.say(`${e.message}. Click on the missing lines to try again.`);
+        return;
+      } finally {
+        delete gap.dataset.busy;
       }
-      delete gap.dataset.busy;
       if (gap.isConnected) { // still in sight, perhaps
         this.seen.unobserve(gap);
         this.seen.observe(gap);
@@ -159,7 +167,7 @@
     put(gap, lines) {
       const from = Number(gap.dataset.from), to = Number(gap.dataset.to);
       lines = lines.filter((l) => l.n >= from && l.n <= to);
-      if (!lines.length) return;
+      if (!lines.length || !gap.isConnected) return;
       const last = lines.at(-1).n;
       gap.before(...(lines[0].n > from ? [this.gap(from, lines[0].n - 1)] : []), ...lines.map((l) => this.row(l)));
       if (last < to) this.measure(gap, last + 1, to);
@@ -169,8 +177,10 @@
 
     // add takes lines that are new, or that have changed since they had only begun.
     add(part) {
-      const pane = this.pane, atEnd = pane.scrollHeight - pane.scrollTop - pane.clientHeight < 60;
+      const pane = this.pane, atEnd = this.atEnd();
       const empty = pane.querySelector("[data-empty]");
+      const first = !this.total;
+      pane.querySelector("[data-early]")?.remove();
       if (part.lines.length) empty?.remove();
       else if (empty) empty.textContent = part.done ? "The build wrote nothing." : "The build has written nothing yet.";
       for (const line of part.lines) {
@@ -180,7 +190,10 @@
         if (isGap(last)) this.measure(last, Number(last.dataset.from), Math.max(line.n, Number(last.dataset.to)));
         else {
           const after = isRow(last) ? numberOf(last) : 0;
-          if (line.n > after + 1) pane.append(this.gap(after + 1, line.n - 1));
+          if (line.n > after + 1) {
+            if (after) last.remove(); // it may have only begun
+            pane.append(this.gap(Math.max(after, 1), line.n - 1));
+          }
           if (line.n > after) pane.append(this.row(line));
         }
       }
@@ -188,10 +201,11 @@
       this.say(part.why || "");
       this.listSteps(part.steps || []);
       this.mark();
-      if (atEnd) {
+      if (atEnd || first) {
         this.trim();
         pane.scrollTop = pane.scrollHeight;
       }
+      if (first) this.goToHash(); // the page came before the lines were counted
     }
 
     // trim takes the oldest lines out of the page when there are very many.
@@ -217,11 +231,14 @@
         this.rest();
         document.dispatchEvent(new Event("weir-refresh"));
       });
-      this.source.addEventListener("trouble", (e) => {
+      const again = (why) => {
         this.rest();
-        this.say(`${e.data}. Trying again.`);
-        setTimeout(() => this.follow(), 5000);
-      });
+        this.say(`${why}. Trying again.`);
+        setTimeout(() => this.follow(), 2000);
+      };
+      this.source.addEventListener("trouble", (e) => again(e.data));
+      // Browsers connect again by themselves, but not after an error page, such as a proxy's.
+      this.source.onerror = (e) => e.target.readyState === EventSource.CLOSED && again("The log cannot be followed now");
     }
 
     rest() {
@@ -229,23 +246,21 @@
       this.source = null;
     }
 
-    async go(line, to = line) {
+    async go(line) {
       line = Math.min(Math.max(line, 1), Math.max(this.total, 1));
       const at = this.stepOf(line);
       if (this.folded(at) && line !== this.steps[at]) {
         this.own.set(this.steps[at], false);
         this.mark();
       }
-      let row = document.getElementById(`L${line}`);
-      if (!row) {
-        const gap = [...this.pane.querySelectorAll(".gap")].find((g) => Number(g.dataset.from) <= line && line <= Number(g.dataset.to));
-        if (!gap) return;
-        const from = Math.max(line - step / 4, Number(gap.dataset.from));
-        const part = await this.ask("lines", {from, count: step});
-        this.put(gap, part.lines);
-        row = document.getElementById(`L${line}`);
+      const row = () => document.getElementById(`L${line}`);
+      const gap = () => [...this.pane.querySelectorAll(".gap")].find((g) => Number(g.dataset.from) <= line && line <= Number(g.dataset.to));
+      for (const before of [step / 4, 0]) { // an answer has fewer lines if they are long
+        if (row() || !gap()) break;
+        const part = await this.ask("lines", {from: Math.max(line - before, Number(gap().dataset.from)), count: step});
+        if (gap()) this.put(gap(), part.lines); // it may be another one by now
       }
-      row?.scrollIntoView({block: to === line && line === 1 ? "start" : "center"});
+      row()?.scrollIntoView({block: line === 1 ? "start" : "center"});
     }
 
     async toEnd() {
@@ -274,6 +289,7 @@
     // mark shows what each line is, and hides those of folded steps.
     mark() {
       const lines = this.chosen(), found = new Set(this.found);
+      this.pane.style.setProperty("--digits", Math.max(String(this.total).length, 3));
       let at = -1;
       for (const e of this.pane.children) {
         if (!isRow(e) && !isGap(e)) continue;
@@ -343,6 +359,7 @@
           out.textContent = this.foundText = r.text;
         } catch (e) {
           out.textContent = e.message;
+          this.sought = null;
           return;
         }
         for (const id of ["before", "after"]) document.getElementById(id).hidden = this.found.length < 2;
