@@ -1,0 +1,56 @@
+//go:build linux
+
+package cli
+
+import (
+	"bufio"
+	"context"
+	"io"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/proto/freeport"
+)
+
+// Service managers send SIGHUP for a reload.
+func TestANodeSurvivesSIGHUP(t *testing.T) {
+	dir := t.TempDir()
+	for _, args := range []string{"ca create", "cert create --host 127.0.0.1 --name n1"} {
+		if code, _, said := run(t, strings.Fields("tls "+args+" --dir "+dir+"/tls")...); code != exitOK {
+			t.Fatal(said)
+		}
+	}
+	address, err := freeport.Find("127.0.0.1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, stop := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer stop()
+	log, stderr := io.Pipe()
+	ended := make(chan int, 1)
+	go func() {
+		ended <- Main(ctx, []string{"server", "--data-dir", dir + "/data", "--tls-dir", dir + "/tls/n1", "--listen", address,
+			"--http-listen", "", "--bootstrap-expect", "1", "--profile", "local"}, strings.NewReader(""), io.Discard, stderr)
+		_ = stderr.Close() // never fails
+	}()
+	sent, ignored := false, false
+	for lines := bufio.NewScanner(log); lines.Scan(); {
+		t.Log(lines.Text())
+		switch {
+		case !sent && strings.Contains(lines.Text(), "leading"):
+			sent = true
+			if err := syscall.Kill(os.Getpid(), syscall.SIGHUP); err != nil {
+				t.Error(err)
+			}
+		case strings.Contains(lines.Text(), "ignored SIGHUP"):
+			ignored = true
+			stop()
+		}
+	}
+	if code := <-ended; code != exitOK || !ignored {
+		t.Errorf("exit code %d; SIGHUP was ignored: %v", code, ignored)
+	}
+}
