@@ -138,7 +138,7 @@ func showJob(t *ui.Table, j *pb.Job) {
 	t.Row("state", ui.State(j))
 	t.Row("submitted", moment(j.SubmittedMs)+" ("+t.Ago(j.SubmittedMs)+" ago)")
 	if j.SettledMs != 0 {
-		t.Row("ended", moment(j.SettledMs))
+		t.Row("settled", moment(j.SettledMs))
 	}
 	if j.Outcome != nil {
 		t.Row("outcome", ui.Outcome(j.Outcome)+ui.Why(j.Outcome))

@@ -162,7 +162,7 @@ func testRerun(w *world) {
 	run := func(code string, hint string) string {
 		a := w.weir(w.adminAt, "submit", "--client", "tests", "--pool", "rerun", "--cache-hint", hint, "--detach", "--", "sh", "-c", "exit "+code)
 		id := strings.TrimSpace(a.out)
-		w.until("the end of job "+id, func() bool { return strings.Contains(w.ok(w.adminAt, "job", "show", id), "\nended ") })
+		w.until("the end of job "+id, func() bool { return strings.Contains(w.ok(w.adminAt, "job", "show", id), "\nsettled ") })
 		return id
 	}
 	good, bad, killed := run("0", "x"), run("3", "x"), run("137", "y")
