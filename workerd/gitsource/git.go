@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/weirbuild/weir/workerd/supervise"
@@ -45,7 +46,7 @@ var settings = []string{
 }
 
 // git runs git. said is the end of its output, which explains a failure. ok reports exit code
-// 0. An error means that this machine failed or ctx ended.
+// 0. An error means that this machine failed, ctx ended, or git crashed (a *Failure).
 func (s *Source) git(ctx context.Context, c command) (said string, ok bool, err error) {
 	var kept tail
 	out := io.Writer(&kept)
@@ -71,6 +72,8 @@ func (s *Source) git(ctx context.Context, c command) (said string, ok bool, err 
 		return "", false, fmt.Errorf("git %s: %w", c.args[0], context.Cause(ctx))
 	case err != nil:
 		return "", false, err
+	case exit.Signal == syscall.SIGSEGV || exit.Signal == syscall.SIGABRT: // its own doing, unlike a kill
+		return "", false, failure("git %s crashed on this repository (%s): check the commits with git fsck, or ask for a newer git on the workers", c.args[0], exit)
 	case exit.Signal != 0:
 		return "", false, fmt.Errorf("git %s: %s", c.args[0], exit)
 	}

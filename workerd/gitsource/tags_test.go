@@ -1,6 +1,7 @@
 package gitsource
 
 import (
+	"errors"
 	"fmt"
 	"os/exec"
 	"slices"
@@ -183,5 +184,16 @@ func TestReadsTags(t *testing.T) {
 	}
 	if want := []tag{{"refs/tags/v1", a, b}, {"refs/tags/v2", b, ""}}; !slices.Equal(list.tags, want) {
 		t.Errorf("got %v, want %v", list.tags, want)
+	}
+}
+
+// A crash of git would repeat on another worker. A kill, as for lack of memory, need not.
+func TestACrashOfGitIsNotTheWorkersFault(t *testing.T) {
+	b := newFixture(t)
+	for signal, want := range map[string]bool{"SEGV": true, "ABRT": true, "KILL": false} {
+		_, _, err := b.Source.git(t.Context(), command{program: "sh", dir: t.TempDir(), args: []string{"-c", "kill -" + signal + " $$"}})
+		if _, ofSource := errors.AsType[*Failure](err); err == nil || ofSource != want {
+			t.Errorf("SIG%s: %T: %[2]v", signal, err)
+		}
 	}
 }
