@@ -80,6 +80,7 @@ examples: build ## run everything under examples/
 bench: build ## measure everything against its limit; takes some minutes
 	@bin/weir bench
 	@$(GO) test -run '^$$' -bench . -benchtime 20x ./workerd/obuilder
+	@$(GO) test -run '^$$' -bench . -benchtime 1x ./cli/web
 
 engines: ## get an S3 server for the tests and, as root, BuildKit and Docker; some minutes, once
 	@.ci/engines
