@@ -216,7 +216,7 @@ func jenkins(m machine) error {
 	if err != nil {
 		return err
 	}
-	env := []string{"GIT_URL=" + os.Getenv("WEIR_REPO"), "GIT_COMMIT=" + os.Getenv("WEIR_COMMIT"), "BUILD_TAG=jenkins-app-7", "JOB_NAME=app",
+	env := []string{"GIT_URL=" + os.Getenv("WEIR_REPO"), "GIT_COMMIT=" + os.Getenv("WEIR_COMMIT"), "BUILD_TAG=jenkins-my app-7", "JOB_NAME=my app",
 		"WEIR_CAPABILITY=" + os.Getenv("WEIR_CAPABILITY")}
 	steps, sh := shSteps.FindAllSubmatch(text, -1), []string{"sh", "-xe", "-c"}
 	if _, err := m.expect("Jenkins' first stage", sh, string(steps[0][1]), "", 0, []string{"OK"}, env...); err != nil {
