@@ -26,11 +26,7 @@ func TestWhatIsNewWaitsForEveryMember(t *testing.T) {
 	old.Stop()
 	old.Level = 0
 	old.Start()
-	c.Wait("the feature level", func() bool {
-		level := uint32(0)
-		c.Leader().Server.Store().View(func(s *fsm.State) { level = s.FeatureLevel() })
-		return level == fsm.FeatureLevel
-	})
+	c.awaitLevel(fsm.FeatureLevel)
 	now, err := c.Client(c.Admin).Admin().SetAllowance(c.Context(), set)
 	c.must(err)
 	if len(now.Pools) != 1 || now.Pools[0].Pool != "arm" || now.Pools[0].Rate != half || now.Rate != 1 {

@@ -2,7 +2,6 @@ package clustertest
 
 import (
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/weirbuild/weir/proto/pb"
@@ -11,8 +10,8 @@ import (
 // Nodes that join, get a vote and come back without their data are in the audit, which
 // says that they did it themselves.
 func TestTheAuditHasWhatNodesDoThemselves(t *testing.T) {
-	c := Start(t, Options{})
-	c.Wait("the feature level", func() bool { return strings.Contains(c.Log(), "raised the feature level") })
+	t.Parallel()
+	c := Start(t, Options{Change: Steady})
 	fourth := c.AddNode("n4")
 	fourth.Start()
 	c.Wait("n4 to vote", func() bool { return voters(c) == 4 })

@@ -1,7 +1,6 @@
 package clustertest
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/weirbuild/weir/proto/client"
@@ -12,8 +11,8 @@ import (
 // The audit has changes of the state and of the members, made through a follower,
 // with who made them and from where; it outlives the nodes' processes.
 func TestAuditOfChanges(t *testing.T) {
-	c := Start(t, Options{})
-	c.Wait("the feature level", func() bool { return strings.Contains(c.Log(), "raised the feature level") })
+	t.Parallel()
+	c := Start(t, Options{Change: Steady})
 	c.NewPool("linux", nil)
 	c.NewClient("ci")
 	operator, id := c.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_OPERATOR, Note: "bob"})

@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -12,11 +13,13 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler"
 )
 
@@ -69,7 +72,24 @@ func Start(t testing.TB, o Options) *Cluster {
 		n.Start()
 	}
 	c.Admin = c.initAdmin()
+	c.awaitLevel(cmp.Or(o.Older, fsm.FeatureLevel))
 	return c
+}
+
+// Steady is an Options.Change for tests that need the leader to stay: with the longest timeouts,
+// a busy machine causes no election. In return, each election takes two or three seconds.
+func Steady(c *scheduler.Config) { c.Profile = raftnode.WAN.Name }
+
+// awaitLevel waits until every node has applied a feature level. Until then, newer commands are
+// refused and the audit is incomplete.
+func (c *Cluster) awaitLevel(level uint32) {
+	c.t.Helper()
+	for _, n := range c.Nodes {
+		c.Wait(fmt.Sprintf("feature level %d on %s", level, n.Name), func() (has bool) {
+			n.Server.Store().View(func(s *fsm.State) { has = s.FeatureLevel() >= level })
+			return has
+		})
+	}
 }
 
 // AddNode makes one more node, which is not started.

@@ -77,7 +77,6 @@ func place(e *pb.Event) string {
 // everything once, in the order in which every node has it.
 func TestEventsSurviveFailover(t *testing.T) {
 	c := Start(t, Options{})
-	c.Wait("the feature level", func() bool { return strings.Contains(c.Log(), "raised the feature level") })
 	recorded := c.record(c.Admin, &pb.WatchEventsRequest{From: 1})
 	ledger := workload(t, c, 200, func() {
 		for i := range 2 {

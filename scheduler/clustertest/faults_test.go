@@ -47,7 +47,11 @@ func workload(t *testing.T, c *Cluster, jobs int, during func()) *Ledger {
 			return nil
 		})
 	}
-	<-half
+	select {
+	case <-half:
+	case <-ctx.Done():
+		t.Fatal(context.Cause(ctx))
+	}
 	during()
 	c.must(g.Wait())
 	ledger.Verify(c.Admin)
@@ -281,8 +285,9 @@ func TestLostQuorum(t *testing.T) {
 // Workers cannot reach the leader, only followers: their sessions are relayed
 // and no job restarts.
 func TestWorkersReachOnlyFollowers(t *testing.T) {
-	c := Start(t, Options{})
-	worker := c.NewPool("p", nil)
+	t.Parallel()
+	c := Start(t, Options{Change: Steady})
+	worker := c.NewPool("p", &pb.PoolConfig{LeaseTtlMs: 8000})
 	builds := NewBuilds()
 	c.StartWorker(worker, "p", "w1", 2, builds)
 	cap := c.NewClient("ci")

@@ -13,7 +13,8 @@ import (
 
 // A worker that works is not forgotten behind its back; one that has stopped is.
 func TestAConnectedWorkerIsNotForgotten(t *testing.T) {
-	c := Start(t, Options{})
+	t.Parallel()
+	c := Start(t, Options{Change: Steady})
 	with := c.NewPool("p", nil)
 	w := c.StartWorker(with, "p", "w1", 1, NewBuilds())
 	admin := c.Client(c.Admin).Admin()

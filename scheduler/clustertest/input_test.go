@@ -38,7 +38,8 @@ func (bytesCodec) Unmarshal(data []byte, v any) error {
 // Messages that are none, or too large, are refused on every node, which goes
 // on.
 func TestBrokenMessages(t *testing.T) {
-	c := Start(t, Options{})
+	t.Parallel()
+	c := Start(t, Options{Change: Steady})
 	c.NewPool("p", nil)
 	ci := c.NewClient("ci")
 	for _, n := range c.Nodes {

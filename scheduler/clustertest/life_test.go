@@ -69,7 +69,8 @@ func TestOneNode(t *testing.T) {
 
 // Whatever a client asks, it may ask any node.
 func TestFollowersAnswerEverything(t *testing.T) {
-	c := Start(t, Options{})
+	t.Parallel()
+	c := Start(t, Options{Change: Steady})
 	builds := NewBuilds()
 	worker := c.NewPool("p", nil)
 	ledger := c.NewLedger(builds)
@@ -285,7 +286,8 @@ func submitAll(ctx context.Context, cl *client.Client, open map[uint64]*pb.Submi
 }
 
 func TestWatchSettled(t *testing.T) {
-	c := Start(t, Options{})
+	t.Parallel()
+	c := Start(t, Options{Change: Steady})
 	worker := c.NewPool("p", nil)
 	mine, other := c.NewClient("mine"), c.NewClient("other")
 	c.StartWorker(worker, "p", "w1", 4, NewBuilds())

@@ -121,7 +121,8 @@ func TestLogSurvivesASilentLeader(t *testing.T) {
 
 // A node that lags does not take an earlier attempt's log for the latest one.
 func TestALaggingNodeSendsNoEarlierLog(t *testing.T) {
-	c := Start(t, Options{})
+	t.Parallel()
+	c := Start(t, Options{Change: Steady})
 	builds := NewBuilds()
 	c.StartWorker(c.NewPool("p", nil), "p", "w1", 1, builds)
 	ci := c.NewClient("ci")
@@ -130,7 +131,7 @@ func TestALaggingNodeSendsNoEarlierLog(t *testing.T) {
 	req.Spec.RetryExitCodes = []int32{3}
 	reply, err := c.Client(ci).Submit(ctx, req)
 	c.must(err)
-	c.Wait("the first attempt", func() bool { return len(builds.Started()) == 1 })
+	c.Wait("the first attempt", func() bool { return len(builds.Started()) > 0 })
 	admin := c.Client(c.Admin, c.Leader()).Admin()
 	_, err = admin.PausePool(ctx, &pb.PausePoolRequest{Name: "p"}) // the second one waits for the test
 	c.must(err)

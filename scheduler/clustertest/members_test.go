@@ -2,6 +2,7 @@ package clustertest
 
 import (
 	"crypto/tls"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/raftnode"
 )
 
 // The whole cluster stops and starts again from its disks.
@@ -26,7 +28,8 @@ func TestRestartFromDisk(t *testing.T) {
 }
 
 func TestMembershipByOperators(t *testing.T) {
-	c := Start(t, Options{})
+	t.Parallel()
+	c := Start(t, Options{Change: Steady})
 	follower := c.Followers()[0]
 	cl := c.Client(c.Admin, follower)
 	ctx := c.Context()
@@ -43,13 +46,14 @@ func TestMembershipByOperators(t *testing.T) {
 
 	down := c.Followers()[0]
 	down.Stop()
-	var other *Node
-	c.Wait("the loss to be noticed", func() bool {
-		other = c.Followers()[0] // leadership may move on a crowded machine
-		_, err = cl.Members().RemoveMember(ctx, &pb.RemoveMemberRequest{Member: other.Name})
-		return client.Reason(err) == reason.Refused
+	c.Wait("the loss to be noticed", func() bool { // until then the leader would allow the removal
+		return slices.ContainsFunc(c.Leader().Server.Store().Node().Members(), func(m raftnode.Member) bool {
+			return m.Name == down.Name && m.Health == raftnode.Silent
+		})
 	})
-	if !strings.Contains(err.Error(), other.Name) {
+	other := c.Followers()[0]
+	_, err = c.Client(c.Admin).Members().RemoveMember(ctx, &pb.RemoveMemberRequest{Member: other.Name})
+	if client.Reason(err) != reason.Refused || !strings.Contains(err.Error(), other.Name) {
 		t.Errorf("the refusal is %v", err)
 	}
 	for _, want := range []string{"Membership/TransferLeadership target=to=" + follower.Name, "Membership/RemoveMember target=member=n4"} {
@@ -62,8 +66,8 @@ func TestMembershipByOperators(t *testing.T) {
 // The leader is removed like any other member, whichever node is asked, and the
 // audit has it.
 func TestTheLeaderIsRemoved(t *testing.T) {
-	c := Start(t, Options{})
-	c.Wait("the feature level", func() bool { return strings.Contains(c.Log(), "raised the feature level") })
+	t.Parallel()
+	c := Start(t, Options{Change: Steady})
 	c.AddNode("n4").Start()
 	c.Wait("n4 to vote", func() bool { return voters(c) == 4 })
 	for _, ask := range []func() *Node{c.Leader, func() *Node { return c.Followers()[0] }} {

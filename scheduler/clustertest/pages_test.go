@@ -16,11 +16,12 @@ import (
 // Every node passes on the metrics of every worker, its machine's and those that
 // the worker names, and lists them all for Prometheus.
 func TestWorkerMetricsThroughAnyNode(t *testing.T) {
+	t.Parallel()
 	exporter := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintln(w, "room_temperature_celsius 21.5")
 	}))
 	t.Cleanup(exporter.Close)
-	c := Start(t, Options{})
+	c := Start(t, Options{Change: Steady})
 	c.StartWorker(c.NewPool("p", &pb.PoolConfig{}), "p", "w1", 1, NewBuilds(), func(cfg *workerd.Config) {
 		cfg.MetricsPages = []string{"room=" + exporter.URL, "host-metrics=http://127.0.0.1:1/none"}
 	})

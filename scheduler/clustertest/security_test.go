@@ -38,7 +38,8 @@ func bearer(ctx context.Context, with capability.Capability) context.Context {
 // A capability is revoked while its holder reads a log that grows, watches a job
 // and submits, through every node: all of it ends within a second.
 func TestRevocationEndsStreamsEverywhere(t *testing.T) {
-	c := Start(t, Options{})
+	t.Parallel()
+	c := Start(t, Options{Change: Steady})
 	worker := c.NewPool("p", nil)
 	builds := NewBuilds()
 	c.StartWorker(worker, "p", "w1", 2, builds)
@@ -102,7 +103,8 @@ func revokeEverywhere(t *testing.T, c *Cluster, job *pb.SubmitReply) (took time.
 // A revoked worker loses its leases at once: its jobs run elsewhere, without a
 // failed attempt.
 func TestRevokedWorker(t *testing.T) {
-	c := Start(t, Options{})
+	t.Parallel()
+	c := Start(t, Options{Change: Steady})
 	good := c.NewPool("p", &pb.PoolConfig{Attempts: 1, LeaseTtlMs: 2 * Timeout.Milliseconds()}) // nothing moves for its silence
 	bad, id := c.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{"p"}})
 	builds := NewBuilds()

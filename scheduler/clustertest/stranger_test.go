@@ -26,7 +26,8 @@ import (
 // streams with one, and says hello only when that node has become the leader, is
 // refused all the same.
 func TestAStrangerWaitsForANodeToLead(t *testing.T) {
-	c := Start(t, Options{})
+	t.Parallel()
+	c := Start(t, Options{Change: Steady})
 	c.NewPool("p", nil)
 	next := c.Followers()[0]
 	conn := rawConn(t, c, c.Admin, next)
@@ -57,7 +58,8 @@ func TestAStrangerWaitsForANodeToLead(t *testing.T) {
 // A worker that reaches only a follower has both its streams relayed. They end
 // within a second of the revocation of its capability.
 func TestRevocationEndsRelayedStreams(t *testing.T) {
-	c := Start(t, Options{})
+	t.Parallel()
+	c := Start(t, Options{Change: Steady})
 	c.NewPool("p", nil)
 	workers := 0
 	c.within(time.Second, "the end of both streams", func() time.Duration {
@@ -138,15 +140,21 @@ func TestDistrustIsAuditedAndPaced(t *testing.T) {
 // A worker whose session is ended for its silence hears why, and that it may
 // come again: through the leader as through a follower.
 func TestASilentWorkersSessionIsInterrupted(t *testing.T) {
-	c := Start(t, Options{})
+	t.Parallel()
+	c := Start(t, Options{Change: Steady})
 	with := c.NewPool("p", &pb.PoolConfig{LeaseTtlMs: fsm.MinLeaseTTL})
+	sessions := map[string]pb.WorkerService_SessionClient{}
 	for name, n := range map[string]*Node{"direct": c.Leader(), "relayed": c.Followers()[0]} {
 		session, err := pb.NewWorkerServiceClient(rawConn(t, c, with, n)).Session(bearer(c.Context(), with))
 		c.must(err)
 		c.must(session.Send(&pb.WorkerMessage{Hello: &pb.WorkerHello{
 			Pool: "p", Name: name, InstanceKey: bytes.Repeat([]byte(name[:1]), 32), Slots: 1, BootId: "b", Relay: true,
 		}}))
-		for err = nil; err == nil; { // it says nothing any more
+		sessions[name] = session
+	}
+	for name, session := range sessions {
+		var err error
+		for err == nil { // it says nothing any more
 			_, err = session.Recv()
 		}
 		if status.Code(err) != codes.Unavailable || client.Reason(err) != reason.Interrupted || !strings.Contains(err.Error(), "the worker has been silent for ") {

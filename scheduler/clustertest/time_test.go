@@ -57,11 +57,17 @@ func TestAClockThatIsAheadDoesNotCount(t *testing.T) {
 	if _, err := ci.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: old.Job}); err != nil {
 		t.Errorf("the finished job: %v", err)
 	}
-	status, err := c.Client(c.Admin, wrong).Members().Status(ctx, &pb.StatusRequest{})
-	c.must(err)
-	if !strings.Contains(status.Warning, "ahead of the other nodes' clocks: correct it") {
-		t.Errorf("the node warns %q", status.Warning)
-	}
+	c.awaitWarning(c.Client(c.Admin, wrong), "ahead of the other nodes' clocks: correct it")
+}
+
+// awaitWarning waits for a warning in a node's status: each node compares the clocks by itself.
+func (c *Cluster) awaitWarning(cl *client.Client, text string) {
+	c.t.Helper()
+	c.Wait("the warning "+text, func() bool {
+		status, err := cl.Members().Status(c.Context(), &pb.StatusRequest{})
+		c.must(err)
+		return strings.Contains(status.Warning, text)
+	})
 }
 
 // All nodes were down for a while: the first job after it has the right time.
@@ -110,11 +116,7 @@ func TestSetTime(t *testing.T) {
 	if _, err := ci.Submit(ctx, submit("p", "new", "ok", "1")); client.Reason(err) != reason.TooOld {
 		t.Errorf("a submit while the time is ahead: %v", err)
 	}
-	status, err := admin.Members().Status(ctx, &pb.StatusRequest{})
-	c.must(err)
-	if !strings.Contains(status.Warning, "run 'weir raft set-time'") {
-		t.Errorf("the node warns %q", status.Warning)
-	}
+	c.awaitWarning(admin, "run 'weir raft set-time'")
 	c.must(setTime())
 	if off := time.Until(c.submittedAt(ci, "new")).Abs(); off > near {
 		t.Errorf("a job was submitted %v from now", off)
