@@ -19,7 +19,7 @@ import (
 // TestAccess is about who is let in, and who no more.
 func TestAccess(t *testing.T) {
 	t.Parallel()
-	w := start(t, local.Config{})
+	w := start(t, local.Config{Profile: steady})
 	w.client("tests")
 	t.Run("revoked-reader", func(t *testing.T) { testRevokedReader(w.in(t)) })
 	t.Run("revoked-worker", func(t *testing.T) { testRevokedWorker(w.in(t)) })

@@ -142,7 +142,8 @@ func (p *proof) snapshots(boxes bool) {
 		if len(dirs) == 0 {
 			return ""
 		}
-		return slices.MaxFunc(dirs, func(a, b string) int { return strings.Compare(filepath.Base(a), filepath.Base(b)) })
+		made := func(dir string) string { return dir[strings.LastIndex(dir, "-"):] } // of TERM-INDEX-TIME, only the time sorts as text
+		return slices.MaxFunc(dirs, func(a, b string) int { return strings.Compare(made(a), made(b)) })
 	}
 	for _, n := range p.cluster.Nodes {
 		i := 0
@@ -247,7 +248,7 @@ func (p *proof) held(program, says string, argv ...string) {
 	p.look("what weir submit says", []byte(a.out+a.err))
 }
 
-// gate is a server's door: it asks who comes, and lets them wait in front of it.
+// gate makes a server ask for a password, and holds requests until the test lets them pass.
 type gate struct {
 	user, password string
 	open           chan struct{}

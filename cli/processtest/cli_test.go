@@ -18,7 +18,7 @@ import (
 // TestCommands is the command line as people and programs meet it.
 func TestCommands(t *testing.T) {
 	t.Parallel()
-	w := start(t, local.Config{Profile: "default"}) // a loaded machine keeps its leader
+	w := start(t, local.Config{Profile: steady})
 	w.client("tests")
 	capFile := w.pool("a-pool-with-a-rather-long-name", &pb.PoolConfig{BackoffMs: 50})
 	w.worker("a-pool-with-a-rather-long-name", "a-worker-with-a-rather-long-name", capFile, 4)

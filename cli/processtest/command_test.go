@@ -88,7 +88,10 @@ func (c *command) signal(s syscall.Signal) {
 // as where there was no leader at first.
 func (c *command) job() uint64 {
 	c.w.t.Helper()
-	found := regexp.MustCompile(`(?m)^weir: job (\d+)\b`).FindStringSubmatch(c.err.String())
+	line := regexp.MustCompile(`(?m)^weir: job (\d+)\b`)
+	// Standard error is read apart from the output, and may be behind it.
+	c.w.until("the job's number", func() bool { return c.over() || line.MatchString(c.err.String()) })
+	found := line.FindStringSubmatch(c.err.String())
 	if found == nil {
 		c.w.t.Fatalf("no job in %q", c.err)
 	}

@@ -3,7 +3,6 @@ package processtest
 import (
 	"debug/elf"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -25,13 +24,7 @@ func TestInAnEmptyRoot(t *testing.T) {
 		enginetest.Missing(t, fmt.Sprintf("this test needs a static program: set CGO_ENABLED=0 (libraries %v, %v)", libraries, err))
 	}
 	root := publicDir(t)
-	program, err := os.ReadFile(binary)
-	if err == nil {
-		err = os.WriteFile(filepath.Join(root, "weir"), program, 0o755)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	copyProgram(t, binary, filepath.Join(root, "weir"))
 	ports, err := local.FreePorts("127.0.0.1", 2)
 	if err != nil {
 		t.Fatal(err)

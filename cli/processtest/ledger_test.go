@@ -17,18 +17,22 @@ import (
 type build struct {
 	name  string
 	lines int    // of its log
-	pause string // seconds in the middle
+	pause string // seconds in the middle; empty: until the test touches a file of its name
 }
 
 // script notes its start and its end in a shared file, and writes its lines.
 func (b build) script(shared string) string {
 	ran := filepath.Join(shared, "ran")
+	pause := "sleep " + b.pause
+	if b.pause == "" {
+		pause = fmt.Sprintf("until [ -e '%s' ]; do sleep 0.05; done", filepath.Join(shared, b.name))
+	}
 	return fmt.Sprintf(`echo "$WEIR_JOB_ID $WEIR_ATTEMPT begins" >>%[1]s
 seq -f '%[2]s line %%.0f' 1 %[3]d
-sleep %[4]s
+%[4]s
 seq -f '%[2]s line %%.0f' %[5]d %[6]d
 echo "$WEIR_JOB_ID $WEIR_ATTEMPT ends" >>%[1]s
-`, ran, b.name, b.lines/2, b.pause, b.lines/2+1, b.lines)
+`, ran, b.name, b.lines/2, pause, b.lines/2+1, b.lines)
 }
 
 // log is all that the build's attempt must have left.

@@ -9,17 +9,24 @@ import (
 
 	"github.com/weirbuild/weir/cli/local"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/lead"
 )
 
-// TestNetwork is about workers that a network separates from the cluster, at the
-// timings of the default profile.
+// TestNetwork is about workers that a network separates from the cluster, with the
+// leases of the default profile.
 func TestNetwork(t *testing.T) {
 	t.Parallel()
 	wire := newWire(t)
-	w := start(t, local.Config{Host: wire.outer, Profile: "default"})
+	w := start(t, local.Config{Host: wire.outer, Profile: steady})
 	w.client("tests")
 	t.Run("cut", func(t *testing.T) { testShortCut(w.in(t), wire) })
 	t.Run("leader", func(t *testing.T) { testLeaderOutOfReach(w.in(t), wire) })
+}
+
+// defaultLeases is a pool whose leases last as long as with the default profile.
+func defaultLeases() *pb.PoolConfig {
+	return &pb.PoolConfig{LeaseTtlMs: lead.Timings(raftnode.Default).LeaseTTL.Milliseconds()}
 }
 
 // cutTime is how long a cut must restart nothing.
@@ -29,21 +36,22 @@ const cutTime = 5 * time.Second
 // build that ends meanwhile is delivered afterwards, one that is longer never
 // notices, and whoever follows a log misses and repeats nothing.
 func testShortCut(w *world, wire *wire) {
-	capFile := w.pool("cut", nil)
+	capFile := w.pool("cut", defaultLeases())
 	worker := w.startWorker(wire.enter(), "cut", "far", capFile, 4)
 	w.until("the worker to be ready", func() bool { return w.workerState("cut", "far") == "ready" })
 	ci := w.load(w.client("ci"))
-	short, err := w.ledger.submit(w.ctx, ci, "cut", build{name: "short", lines: 100, pause: "2"})
+	short, err := w.ledger.submit(w.ctx, ci, "cut", build{name: "short", lines: 100})
 	w.must(err)
-	long, err := w.ledger.submit(w.ctx, ci, "cut", build{name: "long", lines: 20_000, pause: "8"})
+	long, err := w.ledger.submit(w.ctx, ci, "cut", build{name: "long", lines: 20_000})
 	w.must(err)
 	waiting := w.waiting("cut", "waiting")
-	w.until("all builds", func() bool { return w.alive("waiting") && len(w.ledger.ran()) == 2 })
+	w.until("all builds", func() bool { return w.alive("waiting") && w.exists("ran") && len(w.ledger.ran()) == 2 })
 	follower := w.begin(w.adminAt, "logs", "-f", fmt.Sprint(long))
 	w.until("the log's first half", func() bool { return follower.out.has("long line 10000\n") })
 
 	begun := time.Now()
 	wire.cut()
+	w.touch("short")
 	w.until("the short build to end behind the cut", func() bool { return w.ledger.ran()[fmt.Sprint(short, " 1 ends")] == 1 })
 	w.until("five seconds", func() bool { return time.Since(begun) >= cutTime })
 	lost := wire.dropped()
@@ -55,6 +63,7 @@ func testShortCut(w *world, wire *wire) {
 	w.settled(short)
 	w.t.Logf("the wire was cut for %v (%d packets dropped); the result of a build that ended meanwhile came %v after that",
 		mended.Sub(begun).Round(time.Millisecond), lost, time.Since(mended).Round(time.Millisecond))
+	w.touch("long")
 	w.touch("waiting-1")
 	if j := w.settled(waiting); len(j.Attempts) != 1 || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		w.t.Errorf("the job that waited: %v", j)
@@ -72,7 +81,7 @@ func testShortCut(w *world, wire *wire) {
 // quorum and stays; its workers reach it through a follower, the builds go on,
 // and others come.
 func testLeaderOutOfReach(w *world, wire *wire) {
-	capFile := w.pool("oneway", nil)
+	capFile := w.pool("oneway", defaultLeases())
 	var workers []*local.Process
 	names := []string{"east", "west"}
 	for _, name := range names {

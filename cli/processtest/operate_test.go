@@ -15,7 +15,7 @@ import (
 // TestOperating is what operators do with workers and pools, in one cluster.
 func TestOperating(t *testing.T) {
 	t.Parallel()
-	w := start(t, local.Config{})
+	w := start(t, local.Config{Profile: "default"}) // fewer elections on a busy machine
 	w.client("tests")
 	t.Run("drain", func(t *testing.T) { testDrainCommand(w.in(t)) })
 	t.Run("pool-pause", func(t *testing.T) { testPoolPause(w.in(t)) })

@@ -20,7 +20,8 @@ import (
 // let in no more and can open nothing that is sealed from then on, whatever it kept;
 // the other one runs what was sealed before and after, and loses no job at SIGHUP.
 func TestShutAWorkerOut(t *testing.T) {
-	w := start(t, local.Config{})
+	t.Parallel()
+	w := start(t, local.Config{Profile: steady})
 	v := newVault(w, "keys")
 	value, file := v.secret("token")
 	size := fmt.Sprintf("%d\n", len(value)+1)

@@ -158,13 +158,14 @@ func (l *load) end() {
 // goes on.
 func (w *world) submitterDies(ci string) {
 	w.t.Helper()
-	b := build{name: "orphan", lines: 100, pause: "1"}
+	b := build{name: "orphan", lines: 100}
 	c := w.begin(ci, "submit", "--pool", "p", "--", "sh", "-c", b.script(w.shared))
 	w.until("the build's first lines", func() bool { return c.out.has("orphan line 50\n") })
 	c.signal(syscall.SIGKILL)
 	if a := c.wait(); strings.Contains(a.out, "orphan line 100") {
 		w.t.Fatal("the build was over before its submitter died")
 	}
+	w.touch(b.name)
 	w.ledger.note(c.job(), b)
 }
 

@@ -42,7 +42,8 @@ func (v *vault) secret(name string) (value, file string) {
 // that holds the key; after a rotation the workers that got the new key run what was
 // sealed to either, and one that was left out opens nothing new.
 func TestKeysOfAPool(t *testing.T) {
-	w := start(t, local.Config{})
+	t.Parallel()
+	w := start(t, local.Config{Profile: steady})
 	v := newVault(w, "keys")
 	value, file := v.secret("token")
 	tell := func(ci string, more ...string) *command {

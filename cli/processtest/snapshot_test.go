@@ -15,7 +15,7 @@ import (
 // lost their disks. The worker and the client go on with what they have.
 func TestSnapshots(t *testing.T) {
 	t.Parallel()
-	w := start(t, local.Config{})
+	w := start(t, local.Config{Profile: "default"}) // fewer elections on a busy machine
 	w.client("tests")
 	ci := w.client("ci")
 	w.worker("linux", "w", w.pool("linux", nil), 4)

@@ -36,7 +36,7 @@ func TestUpgrade(t *testing.T) {
 			u.ci = w.client("ci")
 			u.running = map[string]*local.Process{}
 			for _, name := range []string{"w1", "w2"} {
-				u.running[name] = w.worker("p", name, u.capFile, 3)
+				u.running[name] = w.worker("p", name, u.capFile, 3, "--label", "worker="+name)
 			}
 			w.cluster.Binary = binary
 			load := u.begin()
@@ -63,14 +63,8 @@ func releasedProgram(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	program, err := os.ReadFile(strings.TrimSpace(string(path)))
-	if err != nil {
-		t.Fatal(err)
-	}
 	own := filepath.Join(publicDir(t), "weir-released")
-	if err := os.WriteFile(own, program, 0o755); err != nil {
-		t.Fatal(err)
-	}
+	copyProgram(t, strings.TrimSpace(string(path)), own)
 	return own
 }
 
@@ -110,8 +104,8 @@ func (u *upgrade) begin() *errgroup.Group {
 }
 
 // submit begins a build with the released command line.
-func (u *upgrade) submit(b build) *command {
-	return u.old.begin(u.ci, "submit", "--pool", "p", "--", "sh", "-c", b.script(u.shared))
+func (u *upgrade) submit(b build, flags ...string) *command {
+	return u.old.begin(u.ci, slices.Concat([]string{"submit", "--pool", "p"}, flags, []string{"--", "sh", "-c", b.script(u.shared)})...)
 }
 
 // check waits for a build, and compares what its client saw with its log.
@@ -133,10 +127,10 @@ func (u *upgrade) advance() {
 }
 
 // long begins a build that runs until its gate is there.
-func (u *upgrade) long(name string) (b build, c *command) {
+func (u *upgrade) long(name string, flags ...string) (b build, c *command) {
 	u.t.Helper()
-	b = build{name: name, lines: 2000, pause: "0; while ! [ -e " + filepath.Join(u.shared, name) + " ]; do sleep 0.05; done"}
-	c = u.submit(b)
+	b = build{name: name, lines: 2000}
+	c = u.submit(b, flags...)
 	u.until("build "+name, func() bool { return c.out.has(name + " line 1000\n") })
 	return b, c
 }
@@ -166,7 +160,7 @@ func (u *upgrade) nodes() {
 func (u *upgrade) workers() {
 	u.t.Helper()
 	for _, name := range []string{"w1", "w2"} {
-		b, c := u.long("over-" + name)
+		b, c := u.long("over-"+name, "--label", "worker="+name) // an idle worker would exit before it is seen draining
 		p := u.running[name]
 		u.must(p.Signal(syscall.SIGTERM))
 		u.until(name+" to drain", func() bool { return u.workerState("p", name) == "draining" })
@@ -175,7 +169,7 @@ func (u *upgrade) workers() {
 		if code := u.ends(p); code != 0 {
 			u.t.Errorf("worker %s ended with exit code %d", name, code)
 		}
-		u.running[name] = u.worker("p", name, u.capFile, 3)
+		u.running[name] = u.worker("p", name, u.capFile, 3, "--label", "worker="+name)
 		u.advance()
 	}
 }

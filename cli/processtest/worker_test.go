@@ -23,7 +23,7 @@ import (
 // TestWorkers is what happens to workers and their jobs, in one cluster.
 func TestWorkers(t *testing.T) {
 	t.Parallel()
-	w := start(t, local.Config{})
+	w := start(t, local.Config{Profile: "default"}) // fewer elections on a busy machine
 	w.client("tests")
 	t.Run("stopped", func(t *testing.T) { testStoppedWorker(w.in(t)) })
 	t.Run("restarted", func(t *testing.T) { testRestartedWorker(w.in(t)) })
@@ -75,11 +75,20 @@ func (w *world) ended(name string) string {
 // alive says whether a waiting job's processes are there.
 func (w *world) alive(name string) bool { return len(processes(filepath.Join(w.shared, name)+";")) > 0 }
 
+// attemptAlive is alive for one attempt. Counting processes would not tell: a shell that forks is
+// there twice for a moment.
+func (w *world) attemptAlive(name string, attempt int) bool {
+	return slices.ContainsFunc(processes(filepath.Join(w.shared, name)+";"), func(pid int) bool {
+		env, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid)) // it may have ended
+		return strings.Contains(string(env), fmt.Sprintf("WEIR_ATTEMPT=%d\x00", attempt))
+	})
+}
+
 // A worker stops answering with its connections open. Its jobs go elsewhere
 // after the lease's time to live. When it goes on, the old build dies before it
 // can finish, and what another one had finished meanwhile is refused.
 func testStoppedWorker(w *world) {
-	capFile := w.pool("stopped", &pb.PoolConfig{BackoffMs: 50})
+	capFile := w.pool("stopped", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 4500})
 	first := w.worker("stopped", "first", capFile, 2)
 	killed, finished := w.waiting("stopped", "killed"), w.waiting("stopped", "finished")
 	w.until("both builds", func() bool { return w.alive("killed") && w.alive("finished") })
@@ -91,18 +100,17 @@ func testStoppedWorker(w *world) {
 	w.touch("finished-1")
 	w.until("the first build to end under the stopped worker", func() bool { return w.ended("finished") == "1" })
 	a := w.attempt(killed, 2)
-	w.t.Logf("the job ran elsewhere %v after SIGSTOP (time to live 4s)", time.Since(stopped).Round(time.Millisecond))
+	w.t.Logf("the job ran elsewhere %v after SIGSTOP (time to live 4.5s)", time.Since(stopped).Round(time.Millisecond))
 	if a.Worker != "second" {
 		w.t.Errorf("attempt 2 runs on %s", a.Worker)
 	}
 	w.attempt(finished, 2)
 	w.until("the second builds", func() bool {
-		return len(processes(filepath.Join(w.shared, "killed")+";")) >= 2 && len(processes(filepath.Join(w.shared, "finished")+";")) > 0
+		return w.attemptAlive("killed", 1) && w.attemptAlive("killed", 2) && w.attemptAlive("finished", 2)
 	})
 
-	before := len(processes(filepath.Join(w.shared, "killed") + ";"))
 	w.must(first.Signal(syscall.SIGCONT))
-	took := w.until("the old build to die", func() bool { return len(processes(filepath.Join(w.shared, "killed")+";")) < before })
+	took := w.until("the old build to die", func() bool { return !w.attemptAlive("killed", 1) })
 	w.t.Logf("the old build died %v after SIGCONT", took.Round(time.Millisecond))
 	w.until("the worker to be back", func() bool { return w.workerState("stopped", "first") == "ready" })
 	w.touch("killed-1") // nobody is left to see it
@@ -266,19 +274,17 @@ func testDrainedWorker(w *world) {
 // let in, and its old build dies all the same.
 func testDisplacedWorker(w *world) {
 	const pool = "displaced"
-	capFile := w.pool(pool, &pb.PoolConfig{BackoffMs: 50})
+	capFile := w.pool(pool, &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 4500})
 	first := w.worker(pool, "seat", capFile, 1)
 	id := w.waiting(pool, "moved")
 	w.until("the build", func() bool { return w.alive("moved") })
-	builds := func() int { return len(processes(filepath.Join(w.shared, "moved") + ";")) }
-	one := builds()
 	w.must(first.Signal(syscall.SIGSTOP))
 	defer func() { _ = first.Signal(syscall.SIGCONT) }()
 	second := w.startWorker(nil, pool, "taker", capFile, 1, "--name", "seat")
 	w.attempt(id, 2)
-	w.until("both builds", func() bool { return builds() >= 2*one })
+	w.until("both builds", func() bool { return w.attemptAlive("moved", 1) && w.attemptAlive("moved", 2) })
 	w.must(first.Signal(syscall.SIGCONT))
-	took := w.until("the old build to die", func() bool { return builds() <= one })
+	took := w.until("the old build to die", func() bool { return !w.attemptAlive("moved", 1) })
 	w.t.Logf("the old build died %v after SIGCONT", took.Round(time.Millisecond))
 	w.touch("moved-1") // nobody is left to see it
 	w.touch("moved-2")
@@ -344,7 +350,7 @@ func testClonedWorker(w *world) {
 // itself first: it transfers its leadership and waits one more time to live. Then the
 // leases expire, and the jobs go on when there are workers again.
 func testAllWorkersDead(w *world) {
-	capFile := w.pool("dead", &pb.PoolConfig{BackoffMs: 50})
+	capFile := w.pool("dead", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 4500})
 	var workers []*local.Process
 	for _, name := range []string{"d1", "d2"} {
 		workers = append(workers, w.worker("dead", name, capFile, 2))
@@ -368,7 +374,7 @@ func testAllWorkersDead(w *world) {
 	w.t.Logf("the leader suspected itself %v after the workers' death", time.Since(killed).Round(time.Millisecond))
 	w.until("another leader", func() bool { n, _ := w.leader(); return n != before })
 	w.until("the leases to expire", func() bool { return w.job(jobs[0]).Attempts[0].Outcome != nil })
-	w.t.Logf("the leases were over %v after the workers' death (time to live 4s)", time.Since(killed).Round(time.Millisecond))
+	w.t.Logf("the leases were over %v after the workers' death (time to live 4.5s)", time.Since(killed).Round(time.Millisecond))
 	// Two times to live, but for a heartbeat that may have been due, and clocks.
 	for _, id := range jobs {
 		w.until("the lease to expire", func() bool { return w.job(id).Attempts[0].Outcome != nil })

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/exec"
 	"path"
 	"path/filepath"
 	"slices"
@@ -23,6 +24,10 @@ import (
 
 // testTimeout is how long anything that must happen may take on a slow machine.
 const testTimeout = 60 * time.Second
+
+// steady is the profile for tests that need the leader to stay: with the longest timeouts, a busy
+// machine causes no election. In return, each election takes two or three seconds.
+const steady = "wan"
 
 // world is a cluster of processes and those who use it.
 type world struct {
@@ -103,6 +108,15 @@ func publicDir(t *testing.T) string {
 		t.Fatal(err)
 	}
 	return dir
+}
+
+// copyProgram lets another process write the copy. A file that this one writes stays open in the
+// children that other tests fork meanwhile, and cannot run until they have closed it (ETXTBSY).
+func copyProgram(t *testing.T, from, to string) {
+	t.Helper()
+	if out, err := exec.Command("install", "-m", "755", from, to).CombinedOutput(); err != nil {
+		t.Fatalf("copy %s: %v: %s", from, err, out)
+	}
 }
 
 // tellLogs shows the end of every process's log when the test has failed.
