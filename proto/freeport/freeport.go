@@ -11,8 +11,8 @@ import (
 )
 
 // The ports are below the range for outgoing connections, which could take the port of a server
-// that is down.
-const low, high = 10_000, 32_000
+// that is down, and above those in the stored data of release 0.1.0 that tests start.
+const low, high = 18_000, 32_000
 
 // claimHost is an address of this machine where a listener marks a port as given, so that no other process gets it while its
 // server is down.
