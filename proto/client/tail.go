@@ -8,6 +8,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/logpack"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 // Tail calls each with an attempt's log, from the request's offset on. If a node fails, it
@@ -32,6 +33,9 @@ func (c *Client) tail(ctx context.Context, req *pb.ReadLogRequest, at cursor, ea
 			}
 			return at.drain(s.Recv, alive, &c.notices.outage, each)
 		})
+		if Reason(err) == reason.Invalid && at.offset != req.Offset { // the log is now shorter than what was read of it
+			return each(&pb.LogData{Attempt: at.attempt, Offset: at.offset, IncompleteWhy: shrunk})
+		}
 		if err != nil {
 			return fmt.Errorf("read log of job %d: %w", req.Job, ofAJob(err))
 		}
@@ -41,6 +45,8 @@ func (c *Client) tail(ctx context.Context, req *pb.ReadLogRequest, at cursor, ea
 	}
 	return nil
 }
+
+const shrunk = "its worker restarted and had lost the end of it"
 
 // cursor is the next byte to read, and its attempt.
 type cursor struct {
