@@ -347,6 +347,20 @@ func TestARemovedNodeSaysSo(t *testing.T) {
 	}
 }
 
+func TestAVoterThatHasJustDiedDoesNotCount(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3, steady)
+	c.startAll()
+	c.propose("a")
+	c.converge("a")
+	leader := c.leader()
+	followers := c.followers(leader)
+	followers[0].kill()
+	if err := leader.node.Demote(t.Context(), followers[1].node.ID(), true); !errors.Is(err, ErrRefused) {
+		t.Errorf("the only other voter that lives was demoted: %v", err)
+	}
+}
+
 func removedNodeSaysSo(t *testing.T, down bool) {
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)

@@ -173,17 +173,18 @@ func (n *Node) makeWay(ctx context.Context, self Member, force bool) error {
 	return ErrNotLeader
 }
 
-// hearVoters returns once every voter has answered this leader, or has had time to: a new
-// leader does not know yet which voters are alive.
+// hearVoters returns once every voter has answered a new request or counts as silent. A voter that
+// has just died still counts as alive, and a new leader has heard nobody yet.
 func (n *Node) hearVoters(ctx context.Context) error {
-	t := n.term.Load()
+	t, begun := n.term.Load(), time.Now()
 	if t == nil {
 		return ErrNotLeader
 	}
-	heard, cancel := context.WithDeadline(ctx, t.since.Add(2*n.config.Profile.Heartbeat))
+	undecided := func(p Peer) bool {
+		return n.contacts.of(p.ID).asked.Before(begun) && (n.alive(p.ID) || time.Since(t.since) < 2*n.config.Profile.Heartbeat)
+	}
+	heard, cancel := context.WithTimeout(ctx, 2*n.silentAfter())
 	defer cancel()
-	_ = n.contacts.await(heard, func() bool {
-		return !slices.ContainsFunc(n.otherVoters(), func(p Peer) bool { return !n.alive(p.ID) })
-	})
+	_ = n.contacts.await(heard, func() bool { return !slices.ContainsFunc(n.otherVoters(), undecided) })
 	return context.Cause(ctx)
 }

@@ -79,8 +79,10 @@ func (n *Node) addContact(m *Member, commit uint64) {
 
 // alive reports whether a member has answered this leader recently.
 func (n *Node) alive(id NodeID) bool {
-	return id == n.self.ID || time.Since(n.contacts.of(id).at) < max(time.Second, 2*n.config.Profile.Heartbeat)
+	return id == n.self.ID || time.Since(n.contacts.of(id).at) < n.silentAfter()
 }
+
+func (n *Node) silentAfter() time.Duration { return max(time.Second, 2*n.config.Profile.Heartbeat) }
 
 func servers(r *raft.Raft) []raft.Server { return r.GetConfiguration().Configuration().Servers }
 
