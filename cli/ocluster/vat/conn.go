@@ -84,7 +84,7 @@ func (c *Conn) Run(ctx context.Context) error {
 	if err != nil {
 		w, abort := message(tagAbort, 1, 1)
 		abort.SetText(0, err.Error())
-		c.send(w)
+		_ = c.sender.send(w.Bytes()) // a peer that does not read is not told
 	}
 	c.stop(cmp.Or(err, ErrLost))
 	c.sender.close(c.socket)
@@ -152,10 +152,11 @@ func (c *Conn) end() {
 	}
 }
 
-// send sends a message, or breaks the connection.
+// send sends a message, or breaks the connection. Once the connection must end, it sends
+// nothing: the peer would take the error of an interrupted call for its answer.
 func (c *Conn) send(w *capnp.Writer) {
-	if err := c.sender.send(w.Bytes()); err != nil && c.broken == nil {
-		c.broken = err
+	if c.broken == nil && !c.over {
+		c.broken = c.sender.send(w.Bytes())
 	}
 }
 

@@ -66,16 +66,16 @@ func (s *sender) run(socket net.Conn) error {
 				return fmt.Errorf("send: %w", err)
 			}
 		}
-		switch {
-		case len(batch) > 0:
-		case closing:
-			return nil
-		default:
-			if err := w.Flush(); err != nil {
-				return fmt.Errorf("send: %w", err)
-			}
-			<-s.wake
+		if len(batch) > 0 {
+			continue
 		}
+		if err := w.Flush(); err != nil {
+			return fmt.Errorf("send: %w", err)
+		}
+		if closing {
+			return nil
+		}
+		<-s.wake
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/weirbuild/weir/cli/ocluster/capnp"
@@ -118,7 +119,7 @@ func pair(t *testing.T, o *node) (client, server *Conn) {
 	ctx, cancel := context.WithCancel(context.Background())
 	sides.Go(func() { _ = client.Run(ctx) })
 	sides.Go(func() {
-		if err := server.Run(ctx); err != nil && ctx.Err() == nil && !strings.Contains(err.Error(), "canceled") {
+		if err := server.Run(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, io.ErrClosedPipe) {
 			t.Errorf("server: %v", err)
 		}
 	})
@@ -242,6 +243,34 @@ func TestALostPeerReleasesEverything(t *testing.T) {
 		t.Error(text)
 	}
 	<-server.Context().Done()
+}
+
+// breaking is an object whose calls end the connection, and then fail.
+type breaking struct{ conn *Conn }
+
+func (o *breaking) Released() {}
+
+func (o *breaking) Call(*Call) Work {
+	return func(context.Context) (Payload, error) {
+		o.conn.Break(errors.New("come again later"))
+		return Payload{}, errors.New("it failed")
+	}
+}
+
+func TestABrokenConnectionSaysWhyAndAnswersNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := net.Pipe()
+		client, o := New(a, nil), &breaking{}
+		o.conn = New(b, func(string) (Object, error) { return o, nil })
+		go func() { _ = o.conn.Run(t.Context()) }()
+		call := client.Bootstrap("").Ref().Ask(1, 0, Payload{})
+		if err := client.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "come again later") {
+			t.Errorf("the connection ended with %v", err)
+		}
+		if _, err := call.Wait(t.Context()); !errors.Is(err, ErrLost) {
+			t.Errorf("the call ended with %v", err)
+		}
+	})
 }
 
 // recorded is how an OCluster client begins: it asks for an object, submits a job to it, and
