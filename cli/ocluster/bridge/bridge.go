@@ -6,10 +6,12 @@
 package bridge
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -18,7 +20,11 @@ import (
 	"github.com/weirbuild/weir/cli/ocluster/capnp"
 	"github.com/weirbuild/weir/cli/ocluster/schema"
 	"github.com/weirbuild/weir/cli/ocluster/vat"
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/executor"
 )
@@ -80,10 +86,27 @@ func (o *registration) Call(c *vat.Call) vat.Work {
 	return func(ctx context.Context) (vat.Payload, error) {
 		if err := q.open(ctx, o.card); err != nil {
 			q.worker.Release()
+			o.bridge.Logger.Warn("worker refused", "pool", q.pool, "name", q.name, "why", err)
 			return vat.Payload{}, fmt.Errorf("register worker %s: %w", q.name, err)
 		}
 		return vat.Payload{Pointers: 1, Objects: []vat.Object{q}, Fill: func(b capnp.Builder) { b.SetCapability(0, 0) }}, nil
 	}
+}
+
+// admit refuses invalid names and unknown capabilities, before the worker gets a directory.
+func (q *queue) admit(ctx context.Context, card capability.Capability) error {
+	if err := cmp.Or(fsm.ValidateName("pool", q.pool), fsm.ValidateName("worker", q.name)); err != nil {
+		return err
+	}
+	cl, err := client.New(card, client.Options{RetryFor: time.Minute})
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	if _, err := cl.Members().Status(ctx, &pb.StatusRequest{}); err != nil {
+		return errors.New(client.Message(err))
+	}
+	return nil
 }
 
 // open starts the weir worker.
@@ -92,9 +115,12 @@ func (q *queue) open(ctx context.Context, card capability.Capability) error {
 	cfg.Connect, cfg.Name, cfg.Slots = card.Reveal(), q.name, q.slots
 	cfg.JobUser = "nobody" // no job runs on this machine
 	cfg.HealthCheck, cfg.MetricsListen, cfg.Version = 0, "", q.bridge.Version
-	cfg.Labels = []string{"ocluster=yes"}
+	cfg.Labels = []string{"ocluster=yes", "os=unknown", "arch=unknown"} // instead of this machine's
+	if slices.Contains(q.bridge.Kinds, "obuilder") {
+		cfg.Labels = append(cfg.Labels, jobkind.OBuilderLabel+"=yes")
+	}
 	cfg.Update, cfg.Page = q.selfUpdate, q.page
-	if err := checkName(q.name); err != nil {
+	if err := q.admit(ctx, card); err != nil {
 		return err
 	}
 	cfg.StateDir = filepath.Join(q.bridge.StateDir, q.pool, q.name)

@@ -9,7 +9,6 @@ import (
 	"github.com/weirbuild/weir/cli/ocluster/capnp"
 	"github.com/weirbuild/weir/cli/ocluster/schema"
 	"github.com/weirbuild/weir/cli/ocluster/vat"
-	"github.com/weirbuild/weir/fsm"
 )
 
 // queue is where one worker takes its jobs.
@@ -63,9 +62,6 @@ type popped struct {
 	task chan func(capnp.Builder) // gets the job's description
 }
 
-// checkName refuses names that weir does not know, before they become a directory's.
-func checkName(name string) error { return fsm.ValidateName("worker", name) }
-
 // Released implements vat.Object: the worker has left.
 func (q *queue) Released() {
 	q.stop()
@@ -91,20 +87,18 @@ func (q *queue) Call(c *vat.Call) vat.Work {
 	return vat.NoMethod(c)
 }
 
-// pop waits for a job.
+// pop waits for a job. It has no error of its own: that would end OCluster's worker.
 func (q *queue) pop(ctx context.Context, job *vat.Ref) (vat.Payload, error) {
 	p := &popped{job: job, task: make(chan func(capnp.Builder), 1)}
 	q.count(1, 0)
 	defer q.count(-1, 0)
 	select {
 	case q.popped <- p:
-		return vat.Payload{Data: 1, Pointers: 5, Fill: <-p.task}, nil // it is sent at once
+		describe := <-p.task // it is sent at once
+		return vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { describe(b.Struct(0, 1, 5)) }}, nil
 	case <-ctx.Done():
 		job.Release()
 		return vat.Payload{}, context.Cause(ctx)
-	case <-q.ended:
-		job.Release()
-		return vat.Payload{}, errors.New("this worker's place in the cluster has ended")
 	}
 }
 

@@ -114,9 +114,10 @@ func (b *build) release(lost error) {
 	case settled(b.job) || g.ctx.Err() != nil: // without the gateway, the cluster waits for the client
 		b.unwatch()
 	case lostInNetwork(lost):
-		b.adopted = make(chan struct{})
+		adopted := make(chan struct{})
+		b.adopted = adopted
 		g.addOrphan(b)
-		g.work.Go(func() { g.await(b, b.adopted) })
+		g.work.Go(func() { g.await(b, adopted) })
 	default:
 		g.work.Go(func() { g.abandon(b) })
 	}

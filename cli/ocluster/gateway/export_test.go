@@ -7,3 +7,10 @@ func ForgetKeys() (end func()) {
 	keysKept = 0
 	return func() { keysKept = was }
 }
+
+// HasOrphans reports whether a job waits for its client to come again.
+func (g *Gateway) HasOrphans() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return len(g.orphans) > 0
+}

@@ -117,10 +117,14 @@ func (s *session) restore(id string) (vat.Object, error) {
 	}
 }
 
-// fail returns what to tell the caller of an error. If the cluster does not answer, it ends
-// the connection instead: OCluster's clients take an error for the end of the build.
+// fail returns what to tell the caller of an error. If the gateway stops or the cluster does not
+// answer, it ends the connection instead: OCluster's clients take an error for the end of the build.
 func (s *session) fail(err error) error {
-	if unreachable(err) && s.conn.Context().Err() == nil {
+	switch {
+	case err == nil:
+	case s.gateway.ctx.Err() != nil:
+		s.conn.Break(errors.New("the gateway is stopping"))
+	case unreachable(err):
 		s.conn.Break(&unreachableError{err})
 	}
 	return told(err)

@@ -3,6 +3,7 @@ package gateway_test
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -38,6 +39,7 @@ type world struct {
 	card    capability.Capability // of the client ci
 	key     identity.Key
 	address string
+	gateway *gateway.Gateway
 	tasks   chan executor.Task // what the worker was given
 	gates   sync.Map           // of builds that wait, by their name
 	state   string             // the gateway's directory for workers
@@ -46,11 +48,14 @@ type world struct {
 
 func start(t *testing.T, slots int) *world { return startOn(t, 1, slots) }
 
+// leaseMs is so long that no lease expires on a busy machine.
+const leaseMs = 120_000
+
 func startOn(t *testing.T, nodes, slots int) *world {
 	w := &world{t: t, cluster: clustertest.Start(t, clustertest.Options{Nodes: nodes}), tasks: make(chan executor.Task, 10_000), state: t.TempDir()}
 	secret, err := seal.NewKey()
 	w.must(err)
-	worker := w.cluster.NewPool("p", &pb.PoolConfig{Recipient: secret.Recipient(), BackoffMs: 1})
+	worker := w.cluster.NewPool("p", &pb.PoolConfig{Recipient: secret.Recipient(), BackoffMs: 1, LeaseTtlMs: leaseMs})
 	worker, err = worker.WithValues(capability.ParamKey, secret.Reveal())
 	w.must(err)
 	w.worker(worker, slots)
@@ -60,11 +65,16 @@ func startOn(t *testing.T, nodes, slots int) *world {
 	w.must(err)
 	w.key, err = identity.Load(filepath.Join(t.TempDir(), "key.pem"))
 	w.must(err)
+	w.serve(w.listen())
+	return w
+}
+
+// listen takes a new port each time: another process may have taken the last one.
+func (w *world) listen() net.Listener {
 	l, err := vat.Listen("127.0.0.1:0")
 	w.must(err)
 	w.address = l.Addr().String()
-	w.serve(l)
-	return w
+	return l
 }
 
 func (w *world) must(err error) {
@@ -86,6 +96,7 @@ func (w *world) serve(l net.Listener) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- g.Run(ctx, l) }()
+	w.gateway = g
 	w.stop = sync.OnceFunc(func() {
 		cancel()
 		if err := <-ended; err != nil {
@@ -100,9 +111,7 @@ func (w *world) serve(l net.Listener) {
 func (w *world) restart() {
 	w.t.Helper()
 	w.stop()
-	l, err := vat.Listen(w.address)
-	w.must(err)
-	w.serve(l)
+	w.serve(w.listen())
 }
 
 // worker starts a worker that does what a job's text says; see run.
@@ -165,6 +174,7 @@ func (w *world) gate(name string) chan struct{} {
 type ocluster struct {
 	t    *testing.T
 	conn *vat.Conn
+	tcp  net.Conn
 	boot *vat.Question
 	hang func() // up
 }
@@ -173,7 +183,7 @@ func (w *world) client(id string) *ocluster {
 	w.t.Helper()
 	socket, err := vat.Dial(w.t.Context(), w.address, identity.Dialing(w.key.Digest()))
 	w.must(err)
-	c := &ocluster{t: w.t, conn: vat.New(socket, nil)}
+	c := &ocluster{t: w.t, conn: vat.New(socket, nil), tcp: socket.(*tls.Conn).NetConn()}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	go func() { defer close(ended); _ = c.conn.Run(ctx) }()
@@ -277,13 +287,25 @@ func TestJobs(t *testing.T) {
 			t.Errorf("from %d: %q", at, text)
 		}
 	})
+	t.Run("a first read beyond the end", func(t *testing.T) {
+		s := c.submit("p", obuilder("lost y"))
+		if text, _ := s.log(10_000); text != "" {
+			t.Errorf("beyond the end is %q", text)
+		}
+		if text, _ := s.log(-4); text != "ded\n" {
+			t.Fatalf("the end is %q", text)
+		}
+		if log := s.wholeLog(); !strings.Contains(log, "first try\n") || !strings.HasSuffix(log, "done\nJob succeeded\n") {
+			t.Errorf("log %q", log)
+		}
+	})
 	t.Run("a long output", func(t *testing.T) {
 		if out := c.submit("p", obuilder("long")).output(); out != strings.Repeat("long ", 100_000) {
 			t.Errorf("%d bytes: %.100q", len(out), out)
 		}
 	})
 	t.Run("failures", func(t *testing.T) {
-		if out := c.submit("p", obuilder("fail")).output(); out != "error: failed: no such file" {
+		if out := c.submit("p", obuilder("fail")).output(); out != "error: no such file" {
 			t.Error(out)
 		}
 		if out := c.submit("nowhere", obuilder("ok")).output(); !strings.Contains(out, `"nowhere"`) {

@@ -171,7 +171,8 @@ func (l *buildLog) size(ctx context.Context, attempt uint32) (size int64, err er
 	return size, err
 }
 
-// readAttempt reads on in an attempt's log. Nothing means that it ends there.
+// readAttempt reads on in an attempt's log. Nothing means that the caller must look for the
+// piece again.
 func (l *buildLog) readAttempt(ctx context.Context, p *piece, offset int64) ([]byte, error) {
 	r := l.take(p.attempt, offset-p.from)
 	data, over, err := r.next(ctx)
@@ -184,9 +185,27 @@ func (l *buildLog) readAttempt(ctx context.Context, p *piece, offset int64) ([]b
 		l.putBack(r)
 	}
 	if over && err == nil {
-		l.end(p.attempt, offset)
+		err = l.findEnd(ctx, p, r)
 	}
 	return data, err
+}
+
+// findEnd asks where a log ends once a reader gets no more of it. The reader may have begun
+// beyond the end, or have given up on a cluster that was slow.
+func (l *buildLog) findEnd(ctx context.Context, p *piece, r *reader) error {
+	size, err := l.size(ctx, p.attempt)
+	switch {
+	case err != nil && !client.Refused(err):
+		return err
+	case size > r.offset: // there is more
+	case p.end >= 0:
+		return fmt.Errorf("the cluster no longer has the log of attempt %d of job %d", p.attempt, l.build.id)
+	case err != nil || r.offset > r.first:
+		l.end(p.attempt, p.from+r.offset)
+	default:
+		l.end(p.attempt, p.from+size)
+	}
+	return nil
 }
 
 func (l *buildLog) take(attempt uint32, offset int64) *reader {
@@ -215,6 +234,7 @@ func (l *buildLog) close() { l.putBack(nil) }
 type reader struct {
 	build   *build
 	attempt uint32
+	first   int64 // the offset at which it began
 	offset  int64
 	rest    []byte
 	data    chan []byte
@@ -224,7 +244,7 @@ type reader struct {
 
 func newReader(b *build, attempt uint32, offset int64) *reader {
 	ctx, stop := context.WithCancel(b.account.gateway.ctx)
-	r := &reader{build: b, attempt: attempt, offset: offset, data: make(chan []byte, 2), stop: stop}
+	r := &reader{build: b, attempt: attempt, first: offset, offset: offset, data: make(chan []byte, 2), stop: stop}
 	b.account.gateway.work.Go(func() {
 		defer close(r.data)
 		r.failed = b.account.client.Tail(ctx, &pb.ReadLogRequest{Job: b.id, Attempt: attempt, Offset: offset, Follow: true}, func(d *pb.LogData) error {

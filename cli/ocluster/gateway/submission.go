@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/weirbuild/weir/cli/ocluster/capnp"
 	"github.com/weirbuild/weir/cli/ocluster/identity"
@@ -100,9 +101,9 @@ func cancelling(s *session, b *build) vat.Work {
 	}
 }
 
-// ended says how a job ended without a result.
+// ended says how a job ended without a result. OCluster's programs put "Failed: " before it.
 func ended(j *pb.Job) error {
-	return errors.New(ui.Outcome(j.Outcome) + ui.Why(j.Outcome))
+	return errors.New(strings.TrimPrefix(ui.Outcome(j.Outcome)+ui.Why(j.Outcome), "failed: "))
 }
 
 // job stands for a job that a worker has, or has had.

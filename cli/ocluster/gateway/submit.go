@@ -14,7 +14,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/proto/seal"
 )
 
@@ -63,7 +65,9 @@ func (a *account) digest(pool string, spec *pb.JobSpec) (of digest, size int, er
 // that has just started does not know how many such jobs there were in the last hour: it
 // counts on until it finds one that is not over, or makes a new one.
 func (a *account) newJob(ctx context.Context, d *described, of digest) (uint64, error) {
-	began := time.Now().UnixMilli()
+	// A job from this time on is this submit's own, whose first answer was lost. The cluster's
+	// clock may be a little behind.
+	own := max(time.Now().Add(-time.Second).UnixMilli(), a.gateway.began.UnixMilli())
 	for {
 		n := a.gateway.numbers.next(of)
 		key := sha256.Sum256(fmt.Appendf(nil, "%x %d", of, n))
@@ -74,10 +78,13 @@ func (a *account) newJob(ctx context.Context, d *described, of digest) (uint64, 
 			return reply.GetJob(), err
 		}
 		j, err := a.client.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: reply.Job})
+		if why := client.Reason(err); why == reason.NotFound || why == reason.Expired { // over, and no longer kept
+			continue
+		}
 		if err != nil {
 			return 0, err
 		}
-		if !settled(j) && !j.CancelRequested || j.SubmittedMs >= began-1000 { // the latter: this submit's own, repeated
+		if !settled(j) && !j.CancelRequested || j.SubmittedMs >= own {
 			return j.Id, nil
 		}
 	}

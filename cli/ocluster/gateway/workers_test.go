@@ -4,6 +4,8 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -62,17 +64,22 @@ func (w *world) page(path string) string {
 
 func (w *world) oldWorker(id, name string) *oldWorker {
 	w.t.Helper()
+	o, err := w.register(id, name)
+	w.must(err)
+	return o
+}
+
+func (w *world) register(id, name string) (*oldWorker, error) {
+	w.t.Helper()
 	o := &oldWorker{ocluster: w.client(id), updated: make(chan struct{})}
 	registered := o.boot.Ref().Ask(schema.Registration, schema.Register, vat.Payload{Data: 1, Pointers: 2, Objects: []vat.Object{o}, Fill: func(b capnp.Builder) {
 		b.SetText(0, name)
 		b.SetCapability(1, 0)
 		b.SetUint32(0, 1)
 	}})
-	if _, err := registered.Wait(w.t.Context()); err != nil {
-		w.t.Fatal(err)
-	}
+	_, err := registered.Wait(w.t.Context())
 	o.queue = registered.Ref(0)
-	return o
+	return o, err
 }
 
 // oldJob is a job as its worker serves it.
@@ -102,12 +109,12 @@ func (o *oldWorker) pop(j vat.Object) capnp.Struct {
 	if err != nil {
 		o.t.Fatal(err)
 	}
-	return r.Content.Struct()
+	return r.Content.Struct().Pointer(0).Struct()
 }
 
 func TestOldWorkers(t *testing.T) {
 	w := start(t, 1)
-	card, err := w.cluster.NewPool("old", &pb.PoolConfig{BackoffMs: 1}).With(capability.ParamKind, "worker")
+	card, err := w.cluster.NewPool("old", &pb.PoolConfig{BackoffMs: 1, LeaseTtlMs: leaseMs}).With(capability.ParamKind, "worker")
 	w.must(err)
 	card, err = card.With(capability.ParamPool, "old")
 	w.must(err)
@@ -168,6 +175,11 @@ func TestOldWorkers(t *testing.T) {
 		}
 		return nil
 	}
+	for name, value := range map[string]string{"obuilder": "yes", "os": "unknown", "arch": "unknown"} {
+		if labels := now("o2").Labels; !slices.ContainsFunc(labels, func(l *pb.Label) bool { return l.Name == name && l.Value == value }) {
+			t.Errorf("labels %v, want %s=%s", labels, name, value)
+		}
+	}
 	w.cluster.Wait("the worker's pause", func() bool { return strings.Contains(now("o2").Why, "paused itself") })
 	w.must(o2.queue.Call(t.Context(), schema.Queue, schema.QueueSetActive, vat.Payload{Data: 1, Fill: func(b capnp.Builder) { b.SetBit(0, true) }}, nil))
 	admin, err := w.cluster.Admin.With(capability.ParamKind, "admin")
@@ -186,7 +198,7 @@ func TestOldWorkers(t *testing.T) {
 // job runs again.
 func TestOldWorkersOutliveTheGateway(t *testing.T) {
 	w := start(t, 1)
-	card, err := w.cluster.NewPool("old", &pb.PoolConfig{BackoffMs: 1}).With(capability.ParamKind, "worker")
+	card, err := w.cluster.NewPool("old", &pb.PoolConfig{BackoffMs: 1, LeaseTtlMs: leaseMs}).With(capability.ParamKind, "worker")
 	w.must(err)
 	card, err = card.With(capability.ParamPool, "old")
 	w.must(err)
@@ -216,5 +228,20 @@ func (j *hanging) Call(c *vat.Call) vat.Work {
 	return func(ctx context.Context) (vat.Payload, error) {
 		<-ctx.Done()
 		return vat.Payload{}, ctx.Err()
+	}
+}
+
+func TestRefusedWorkersLeaveNothingOnDisk(t *testing.T) {
+	w := start(t, 1)
+	for want, id := range map[string]string{
+		"capability": capability.NewToken().Reveal() + "?kind=worker&pool=p",
+		"pool name":  w.card.Token().Reveal() + "?kind=worker&pool=a/b",
+	} {
+		if _, err := w.register(id, "o1"); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("error %v, want one about the %s", err, want)
+		}
+	}
+	if left, err := os.ReadDir(w.state); err != nil || len(left) > 0 {
+		t.Errorf("the state directory has %v, %v", left, err)
 	}
 }
