@@ -141,7 +141,7 @@ func (g *Gateway) abandon(b *build) {
 	ctx, cancel := context.WithTimeout(g.ctx, retryFor)
 	defer cancel()
 	if err := b.cancel(ctx, "the client no longer wants it, or has disconnected"); err != nil && g.ctx.Err() == nil {
-		g.log.Warn("could not cancel a job; the cluster will do that by itself", "job", b.id, "error", err)
+		g.log.Warn("could not cancel a job that its client has given up", "job", b.id, "error", err)
 	}
 }
 

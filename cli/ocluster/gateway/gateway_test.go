@@ -184,7 +184,7 @@ func (w *world) client(id string) *ocluster {
 	socket, err := vat.Dial(w.t.Context(), w.address, identity.Dialing(w.key.Digest()))
 	w.must(err)
 	c := &ocluster{t: w.t, conn: vat.New(socket, nil), tcp: socket.(*tls.Conn).NetConn()}
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithTimeout(context.Background(), 3*clustertest.Timeout) // no call waits for ever
 	ended := make(chan struct{})
 	go func() { defer close(ended); _ = c.conn.Run(ctx) }()
 	c.hang = func() { socket.Close(); cancel(); <-ended }

@@ -209,6 +209,8 @@ func TestOldWorkersOutliveTheGateway(t *testing.T) {
 	}
 	w.restart()
 	s = w.submitter().submit("old", obuilder("x"))
+	_, err = s.ticket.Wait(t.Context()) // only a job that has not ended is found again
+	w.must(err)
 	w.oldWorker(gateway.ObjectID(card), "o1").pop(&oldJob{log: "again\n", output: "built"})
 	if log := s.wholeLog(); !strings.HasPrefix(log, "started\n") || !strings.Contains(log, "attempt 1 on o1 ended") || !strings.HasSuffix(log, "again\n") {
 		t.Errorf("log %q", log)
