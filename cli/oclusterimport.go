@@ -39,8 +39,11 @@ func newOClusterCheck(e *env) *cobra.Command {
 		Example: "  weir ocluster check --database /var/lib/ocluster-scheduler/scheduler.db",
 		Args:    cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			_, err := o.read(e)
-			return err
+			if _, err := o.read(e); err != nil {
+				return err
+			}
+			e.say("all of this fits")
+			return nil
 		},
 	}
 	o.addFlags(c)
@@ -54,6 +57,8 @@ func newOClusterImport(e *env) *cobra.Command {
 		Long: "Make the pools, clients, rates and paused workers of an OCluster scheduler in this cluster. The file for --ids lets " +
 			"the gateway accept the scheduler's capability files: those of clients, workers and the admin. Stop the scheduler " +
 			"first, then start weir ocluster serve with this file, with the scheduler's key and at its address.\n\n" +
+			"Beside that file, worker-POOL.cap is written for weir's own workers, with the pool's key for secrets. If a pool " +
+			"exists already, copy its worker capability there first.\n\n" +
 			"If the command is interrupted, run it again: it continues. It does not change anything of OCluster's.",
 		Example: "  weir ocluster import --connect admin.cap --ids /etc/weir/ocluster-ids.json \\\n" +
 			"    --database /var/lib/ocluster-scheduler/scheduler.db \\\n" +
@@ -96,7 +101,9 @@ func (o *takeoverOptions) read(e *env) (*takeover.Setup, error) {
 		}
 	}
 	if len(problems) > 0 {
-		return nil, usageError("%s not fit; nothing was changed:\n%w", ui.Count(len(problems), "thing does", "things do"), errors.Join(problems...))
+		return nil, usageError("%s not fit; nothing was changed:\n%w\n"+
+			"Change them in OCluster first; ocluster-admin forget and remove-client remove old names",
+			ui.Count(len(problems), "thing does", "things do"), errors.Join(problems...))
 	}
 	return s, nil
 }

@@ -3,6 +3,8 @@
 package cli
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -21,6 +23,7 @@ import (
 	"github.com/weirbuild/weir/cli/ui"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/api"
 )
 
 // oclusterOptions are the flags of weir ocluster serve.
@@ -59,7 +62,7 @@ func newOClusterServe(e *env) *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&o.listen, "listen", "127.0.0.1:9000", "`host:port` to listen on")
 	f.StringVar(&o.advertise, "advertise", "", "`host:port` that clients dial, for the capabilities that ocluster-admin add-client makes (default: --listen)")
-	f.StringVar(&o.key, "key", "", "`file` with the gateway's private key, created if missing; OCluster's --capnp-secret-key-file can be used (required)")
+	f.StringVar(&o.key, "key", "", "`file` with the gateway's private key, created if missing unless --ids is given; OCluster's --capnp-secret-key-file can be used (required)")
 	f.StringVar(&o.ids, "ids", "", "`file` from weir ocluster import, which lets OCluster's own capability files work")
 	f.StringVar(&o.stateDir, "state-dir", "", "`directory` for the state of OCluster's workers, created if missing (default: no such worker may connect)")
 	f.StringSliceVar(&o.kinds, "worker-kinds", []string{"docker", "obuilder", "custom:solve"}, "`kinds` of job that OCluster's workers build; custom:KIND is a custom one")
@@ -77,28 +80,19 @@ func (o *oclusterOptions) config(e *env) (c gateway.Config, err error) {
 	if hclog.LevelFromString(o.logLevel) == hclog.NoLevel {
 		return c, usageError("--log-level %q is unknown: use trace, debug, info, warn or error", o.logLevel)
 	}
-	if o.timeLimit < time.Second {
-		return c, usageError("--time-limit %v: want at least 1s", o.timeLimit)
+	if o.timeLimit < time.Second || o.timeLimit > api.MaxTimeLimit {
+		return c, usageError("--time-limit %v: want 1s to %v", o.timeLimit, api.MaxTimeLimit)
+	}
+	if err := o.identify(&c); err != nil {
+		return c, usageError("%w", err)
 	}
 	if c.Home, err = e.capability(); err != nil {
 		return c, err
 	}
-	if c.Key, err = identity.Load(o.key); err != nil {
-		return c, usageError("%w", err)
-	}
-	if o.ids != "" {
-		ids, err := takeover.LoadIDs(o.ids)
-		if err == nil {
-			c.Old, err = ids.Table()
-		}
-		if err != nil {
-			return c, usageError("--ids: %w", err)
-		}
-	}
 	if c.Advertise = o.advertise; c.Advertise == "" {
 		c.Advertise = o.listen
 	}
-	if host, _, err := net.SplitHostPort(c.Advertise); err != nil || host == "" {
+	if host, _, err := net.SplitHostPort(c.Advertise); err != nil || host == "" || net.ParseIP(host).IsUnspecified() {
 		return c, usageError("--advertise is missing: clients need a host to dial, not %q", c.Advertise)
 	}
 	c.TimeLimit, c.Agent = o.timeLimit, "weir-ocluster/"+Version
@@ -110,6 +104,31 @@ func (o *oclusterOptions) config(e *env) (c gateway.Config, err error) {
 		TimeFormat: "2006-01-02T15:04:05.000Z07:00",
 	})
 	return c, nil
+}
+
+// identify reads the key and the imported ids. Those work only with the scheduler's key.
+func (o *oclusterOptions) identify(c *gateway.Config) (err error) {
+	if o.ids == "" {
+		c.Key, err = identity.Load(o.key)
+		return err
+	}
+	ids, err := takeover.LoadIDs(o.ids)
+	if err == nil {
+		c.Old, err = ids.Table()
+	}
+	if err != nil {
+		return fmt.Errorf("--ids: %w", err)
+	}
+	if len(c.Old) == 0 {
+		return fmt.Errorf("--ids %s is missing or empty: name the file that weir ocluster import wrote", o.ids)
+	}
+	if c.Key, err = identity.Read(o.key); err != nil {
+		return err
+	}
+	if _, ok := c.Old[sha256.Sum256([]byte(c.Key.Fixed("admin")))]; !ok { // an import writes it last
+		return fmt.Errorf("--ids %s does not belong to --key %s: use the scheduler's key, and let weir ocluster import finish", o.ids, o.key)
+	}
+	return nil
 }
 
 func (o *oclusterOptions) serve(c *cobra.Command, e *env) error {

@@ -27,6 +27,7 @@ import (
 type Setup struct {
 	Pools   []string
 	Clients []Client
+	Workers map[string][]string // by pool
 	Paused  map[string][]string // workers, by pool
 }
 
@@ -45,7 +46,7 @@ func Read(file string, more []string) (*Setup, error) {
 		return nil, fmt.Errorf("read OCluster's database: %w", err)
 	}
 	defer db.Close()
-	s := &Setup{Paused: map[string][]string{}}
+	s := &Setup{Workers: map[string][]string{}, Paused: map[string][]string{}}
 	pools := map[string]bool{}
 	for _, p := range more {
 		pools[p] = true
@@ -141,6 +142,7 @@ func (r *reader) workers(s *Setup, pools map[string]bool) {
 			return err
 		}
 		pools[pool] = true
+		s.Workers[pool] = append(s.Workers[pool], name)
 		if paused.Bool {
 			s.Paused[pool] = append(s.Paused[pool], name)
 		}
@@ -167,7 +169,7 @@ func (s *Setup) Problems() (all []error) {
 	}
 	for _, p := range s.Pools {
 		note(fsm.ValidateName("pool", p))
-		for _, w := range s.Paused[p] {
+		for _, w := range s.Workers[p] {
 			note(fsm.ValidateName("worker", w))
 		}
 	}

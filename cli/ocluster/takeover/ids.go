@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path/filepath"
 
 	"github.com/weirbuild/weir/proto/mtls"
 )
@@ -47,6 +48,11 @@ func (ids *IDs) Save() error {
 		return err
 	}
 	return mtls.WriteSecret(ids.file, append(text, '\n'))
+}
+
+// WorkerFile is where the capability for weir's workers of a pool is: beside the ids.
+func (ids *IDs) WorkerFile(pool string) string {
+	return filepath.Join(filepath.Dir(ids.file), "worker-"+pool+".cap")
 }
 
 // Table is what a gateway needs.

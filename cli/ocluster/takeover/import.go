@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 
 	"github.com/weirbuild/weir/cli/ocluster/gateway"
@@ -64,40 +65,88 @@ func (m *Import) pool(ctx context.Context, name string) error {
 		return err
 	}
 	i := slices.IndexFunc(list.Pools, func(p *pb.Pool) bool { return p.Name == name })
-	params := map[string][]string{capability.ParamPool: {name}}
-	if i < 0 {
-		key, err := seal.NewKey()
-		if err != nil {
-			return err
-		}
-		params[capability.ParamKey] = []string{key.Reveal()}
+	recipient := ""
+	if i >= 0 {
+		recipient = list.Pools[i].Config.GetRecipient()
 	}
-	card, err := m.card("workers of pool "+name, sha256.Sum256([]byte(m.Key.Fixed("pool-"+name))), "worker", params)
+	card, err := m.workerCard(name, i >= 0, recipient)
 	if err != nil {
 		return err
 	}
-	key := seal.Key{}
-	if text := card.Param(capability.ParamKey); text != "" {
-		if key, err = seal.ParseKey(text); err != nil {
+	if i < 0 {
+		key, err := seal.ParseKey(card.Param(capability.ParamKey))
+		if err != nil {
+			return err
+		}
+		recipient = key.Recipient()
+		if _, err := m.Cluster.Admin().CreatePool(ctx, &pb.CreatePoolRequest{Name: name, Config: &pb.PoolConfig{Recipient: recipient}}); err != nil {
 			return err
 		}
 	}
-	recipient := key.Recipient()
-	if i >= 0 {
-		recipient = list.Pools[i].Config.GetRecipient()
-	} else if _, err := m.Cluster.Admin().CreatePool(ctx, &pb.CreatePoolRequest{Name: name, Config: &pb.PoolConfig{Recipient: recipient}}); err != nil {
-		return err
-	}
 	if recipient != "" {
 		m.keys[name] = seal.KeyID(recipient)
-	}
-	if recipient != key.Recipient() {
-		m.Say("pool %s was there before: OCluster's workers cannot open the secrets of its jobs", name)
+	} else {
+		m.Say("pool %s exists and has no key for secrets: jobs with secrets or a registry password will be refused", name)
 	}
 	if err := m.create(ctx, card, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{name}}); err != nil {
 		return err
 	}
+	if err := m.saveForWorkers(name, card); err != nil {
+		return err
+	}
 	return m.pause(ctx, name)
+}
+
+// workerCard makes the capability of a pool's workers. It has a new key for secrets, or the
+// key of a pool that exists.
+func (m *Import) workerCard(pool string, exists bool, recipient string) (card capability.Capability, err error) {
+	what, file := "workers of pool "+pool, m.IDs.WorkerFile(pool)
+	params := map[string][]string{capability.ParamPool: {pool}}
+	switch {
+	case m.IDs.find(what) != nil: // from an earlier run
+	case !exists:
+		if _, err := os.Stat(file); err == nil {
+			return card, fmt.Errorf("%s exists, but the pool does not: move the file away", file)
+		}
+		key, err := seal.NewKey()
+		if err != nil {
+			return card, err
+		}
+		params[capability.ParamKey] = []string{key.Reveal()}
+	case recipient != "":
+		if params[capability.ParamKey], err = keysIn(file, recipient); err != nil {
+			return card, fmt.Errorf("the pool exists, and OCluster's workers need its key for secrets: copy its worker capability to %s (%w)", file, err)
+		}
+	}
+	return m.card(what, sha256.Sum256([]byte(m.Key.Fixed("pool-"+pool))), "worker", params)
+}
+
+// keysIn reads the keys of a worker capability, which must have the recipient's.
+func keysIn(file, recipient string) ([]string, error) {
+	card, err := capability.Load(file)
+	if err != nil {
+		return nil, err
+	}
+	keys := card.Values(capability.ParamKey)
+	for _, text := range keys {
+		if key, err := seal.ParseKey(text); err == nil && key.Recipient() == recipient {
+			return keys, nil
+		}
+	}
+	return nil, fmt.Errorf("the file lacks key %s", seal.KeyID(recipient))
+}
+
+// saveForWorkers writes the capability for weir's own workers, unless there is one.
+func (m *Import) saveForWorkers(pool string, card capability.Capability) error {
+	file := m.IDs.WorkerFile(pool)
+	if _, err := os.Stat(file); !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	if err := card.Save(file); err != nil {
+		return err
+	}
+	m.Say("wrote %s (mode 0600) for weir's workers of pool %s", file, pool)
+	return nil
 }
 
 func (m *Import) pause(ctx context.Context, pool string) error {

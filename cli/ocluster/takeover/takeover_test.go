@@ -14,6 +14,7 @@ import (
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/seal"
 	"github.com/weirbuild/weir/scheduler/clustertest"
 )
 
@@ -81,6 +82,13 @@ func TestImport(t *testing.T) {
 	if err != nil || len(clients.Clients) != 1 || clients.Clients[0].Pools[0].Rate != 12.5 {
 		t.Errorf("%v, %v", clients, err)
 	}
+	pool, err := admin.Admin().GetPool(t.Context(), &pb.GetPoolRequest{Name: "linux"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := keysIn(ids.WorkerFile("linux"), pool.Config.Recipient); err != nil {
+		t.Errorf("weir's workers cannot open secrets: %v", err)
+	}
 	// OCluster's ids now stand for weir's capabilities.
 	table, err := ids.Table()
 	if err != nil {
@@ -106,10 +114,37 @@ func TestImport(t *testing.T) {
 	}
 }
 
+func TestImportIntoAPoolThatExists(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	c := clustertest.Start(t, clustertest.Options{Nodes: 1})
+	secret, err := seal.NewKey()
+	must(err)
+	worker, err := c.NewPool("linux", &pb.PoolConfig{Recipient: secret.Recipient()}).With(capability.ParamKey, secret.Reveal())
+	must(err)
+	ids, err := LoadIDs(filepath.Join(t.TempDir(), "ids.json"))
+	must(err)
+	m := Import{Setup: &Setup{Pools: []string{"linux"}}, Cluster: c.Client(c.Admin), Home: c.Admin, IDs: ids, Say: t.Logf}
+	if err := m.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "copy its worker capability to") {
+		t.Fatalf("without the pool's key: %v", err)
+	}
+	must(worker.Save(ids.WorkerFile("linux")))
+	must(m.Run(t.Context()))
+	card, err := gateway.Card(ids.find("workers of pool linux").ID, c.Admin)
+	must(err)
+	if card.Param(capability.ParamKey) != secret.Reveal() {
+		t.Error("OCluster's workers lack the pool's key")
+	}
+}
+
 func hexOf(b []byte) string { return hex.EncodeToString(b) }
 
 func TestWhatDoesNotFit(t *testing.T) {
-	setup, err := Read(database(t, "INSERT INTO workers VALUES ('linux x86', 'w_', 1)",
+	setup, err := Read(database(t, "INSERT INTO workers VALUES ('linux x86', 'w_', 0)",
 		"INSERT INTO sturdy_refs VALUES (x'"+strings.Repeat("00", 32)+"', 'ocluster-client', x'"+hexOf([]byte("ann@example.org"))+"', '')",
 		"INSERT INTO pool_user_rate VALUES ('linux x86', 'ann@example.org', 0)"), nil)
 	if err != nil {
