@@ -85,7 +85,7 @@ func (c *Client) reopening(ctx context.Context, method string, prompt bool, life
 			return err
 		}
 		c.notices.outage.doubt(doubtFor)
-		if progress || time.Since(began) > served {
+		if progress || !prompt && time.Since(began) > served {
 			t.stop()
 			t = c.tryFor(ctx, c.retryFor-c.notices.outage.lasts())
 		}

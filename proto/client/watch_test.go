@@ -1,0 +1,24 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// The time spent waiting for a node does not make a stream one that has worked.
+func TestWatchGivesUp(t *testing.T) {
+	t.Parallel()
+	a := &fakeNode{}
+	cl := newCluster(t, a).client(t, Options{RetryFor: served + time.Second})
+	a.server.Stop()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	err := cl.Watch(ctx, &pb.WatchRequest{Id: 1}, nil)
+	if _, down := errors.AsType[*UnavailableError](err); !down {
+		t.Errorf("got %v", err)
+	}
+}
