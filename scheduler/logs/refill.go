@@ -150,10 +150,15 @@ func (s *Service) gaps(ctx context.Context) (found []gap, away int) {
 			keys[i] = g.key
 		}
 		answers := s.ask(ctx, others, keys)
+		_, askNonvoters := s.nonvoters(ctx, others, keys)
 		for i, g := range some {
-			g.from = sources(g.log, s.stat(g.key).Size, i, answers)
+			if g.from = sources(g.log, s.stat(g.key).Size, i, answers); len(g.from) >= quorum {
+				continue
+			}
+			if len(g.from) == 0 && g.log != nil {
+				g.from = sources(g.log, 0, i, askNonvoters())
+			}
 			switch {
-			case len(g.from) >= quorum:
 			case len(g.from) > 0:
 				found = append(found, g)
 			case g.log != nil && len(answers) < len(others):

@@ -153,10 +153,19 @@ func (t *term) repair(ctx context.Context, logs []sealedLog, audit bool) (left i
 			keys[i] = l.key
 		}
 		found := t.ask(ctx, others, keys)
+		nonvoters, askNonvoters := t.nonvoters(ctx, others, keys)
 		var short []shortage
 		lost := 0
 		for i, l := range some {
 			c := t.copiesOf(l, i, others, found)
+			if len(c.have) == 0 && !c.evicted {
+				former := t.copiesOf(l, i, nonvoters, askNonvoters())
+				if len(former.have) > 0 {
+					short = append(short, shortage{l, former.have, false})
+					continue
+				}
+				c.all = c.all && former.all
+			}
 			switch {
 			case len(c.have) == 0 && c.all:
 				if t.expire(l) && !c.evicted {

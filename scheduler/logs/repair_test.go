@@ -61,6 +61,22 @@ func (c *cluster) replace(old, with raftnode.NodeID) {
 	}
 }
 
+// All holders of a log lose their votes at once: the new voters copy it from them.
+func TestLogsFollowTheVotes(t *testing.T) {
+	c, w := start(t, "n1")
+	all := c.shipped(w, 3, 2_000)
+	c.node("n1").resign()
+	c.mu.Lock()
+	c.members[0].Voter = false
+	c.mu.Unlock()
+	c.start("n2", t.TempDir())
+	n2 := c.lead("n2")
+	for id, text := range all {
+		eventually(t, "the log's new place", func() bool { log := c.logInfo(id); return log.Expired || held(log, []string{"n2"}) == 1 })
+		n2.readComplete(fsm.JobID(id.Job), 1, text)
+	}
+}
+
 // Two nodes are replaced one after the other, and then the third: every log
 // still reads, from the new ones alone.
 func TestReplaceTheNodesOneAfterTheOther(t *testing.T) {

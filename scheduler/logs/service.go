@@ -143,6 +143,17 @@ func (s *Service) others() (ids []raftnode.NodeID, quorum int) {
 	return ids, voters/2 + 1
 }
 
+// nonvoters returns the other members that are not among voters, and a function that asks them for some logs,
+// once. They get no new logs, but may have the only copies from when they voted.
+func (s *Service) nonvoters(ctx context.Context, voters []raftnode.NodeID, keys []logstore.Key) (ids []raftnode.NodeID, ask func() statuses) {
+	for _, m := range s.Peers.Members() {
+		if !slices.Contains(voters, m.ID) && m.ID != s.Self {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids, sync.OnceValue(func() statuses { return s.ask(ctx, ids, keys) })
+}
+
 func (s *Service) node(id raftnode.NodeID) (pb.NodeServiceClient, error) {
 	conn, err := s.Peers.Conn(string(id))
 	if err != nil {
