@@ -141,6 +141,9 @@ func (e *env) confirmRestore(snapshot, now *pb.SnapshotFile) error {
 
 // restoreSnapshot sends a snapshot file to the cluster.
 func restoreSnapshot(ctx context.Context, cl *client.Client, file io.Reader, otherCluster bool) (*pb.RestoreSnapshotReply, error) {
+	if _, err := cl.Members().ListMembers(ctx, &pb.ListMembersRequest{}); err != nil { // waits for a leader, which a stream does not
+		return nil, err
+	}
 	stream, err := cl.Backups().Restore(ctx)
 	if err != nil {
 		return nil, err
