@@ -116,6 +116,8 @@ func createCert(caDir, out string, r mtls.Request) error {
 	if err := os.MkdirAll(out, 0o700); err != nil {
 		return fmt.Errorf("create TLS directory: %w", err)
 	}
+	keepIssued(caDir, filepath.Join(out, nodeFile))
+	defer keepIssued(caDir, filepath.Join(out, nodeFile))
 	if err := pair.Save(filepath.Join(out, nodeFile), filepath.Join(out, nodeKeyFile)); err != nil {
 		return err
 	}

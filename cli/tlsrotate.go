@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -9,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/ui"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
@@ -91,29 +94,77 @@ func newCertRevoke(e *env) *cobra.Command {
 	dir := ""
 	c := &cobra.Command{
 		Use: "revoke FILE", Short: "Shut out a node's certificate, because its key was stolen",
-		Long: "Add the certificate in FILE to the revocation list in " + caFile + ". Within seconds of getting that file, a node refuses " +
-			"the certificate and closes the connections that were made to it with the certificate. This needs no leader and no restart.",
+		Long: "Add the certificate in FILE, and all others that were issued for its node, to the revocation list in " + caFile + ". " +
+			"Within seconds of getting that file, a node refuses " +
+			"them and closes the connections that were made to it with them. This needs no leader and no restart.",
 		Example: "  weir tls cert revoke tls/n2/node.pem",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
-			ca, err := loadCA(dir)
-			if err != nil {
-				return err
-			}
-			trusted := filepath.Join(dir, caFile)
-			cert, err := ca.Revoke(trusted, args[0])
-			if errors.Is(err, mtls.ErrNotIssued) {
-				if old, none := mtls.LoadAuthority(trusted, filepath.Join(dir, oldKeyFile)); none == nil {
-					cert, err = old.Revoke(trusted, args[0])
-				}
-			}
+			name, count, err := revokeNode(dir, args[0])
 			if err != nil {
 				return usageError("%w", err)
 			}
-			_, err = fmt.Fprintf(e.stdout, "revoked the certificate of %s\nNext: copy %s to every other node, then run weir raft remove %[1]s --force\n", mtls.NodeName(cert), trusted)
+			_, err = fmt.Fprintf(e.stdout, "revoked %s of %s\nNext: copy %s to every other node, then run weir raft remove %[2]s --force\n",
+				ui.Count(count, "certificate", "certificates"), name, filepath.Join(dir, caFile))
 			return err
 		},
 	}
 	addCADirFlag(c, &dir)
 	return c
+}
+
+// revokeNode revokes the certificate in a file, and all others that were issued for its node.
+func revokeNode(dir, file string) (name string, count int, err error) {
+	cert, err := revokeFile(dir, file)
+	if err != nil {
+		return "", 0, err
+	}
+	name = mtls.NodeName(cert)
+	revoked := map[string]bool{string(cert.Raw): true}
+	kept, err := os.ReadDir(filepath.Join(dir, issuedDir, name))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", 0, err
+	}
+	for _, f := range kept {
+		if cert, err := revokeFile(dir, filepath.Join(dir, issuedDir, name, f.Name())); err == nil {
+			revoked[string(cert.Raw)] = true
+		} else if !errors.Is(err, mtls.ErrNotIssued) { // but by a retired CA
+			return "", 0, err
+		}
+	}
+	return name, len(revoked), nil
+}
+
+func revokeFile(dir, file string) (*x509.Certificate, error) {
+	ca, err := loadCA(dir)
+	if err != nil {
+		return nil, err
+	}
+	trusted := filepath.Join(dir, caFile)
+	cert, err := ca.Revoke(trusted, file)
+	if errors.Is(err, mtls.ErrNotIssued) {
+		if old, none := mtls.LoadAuthority(trusted, filepath.Join(dir, oldKeyFile)); none == nil {
+			return old.Revoke(trusted, file)
+		}
+	}
+	return cert, err
+}
+
+// issuedDir has a directory of certificates for each node: a renewal leaves the earlier ones valid.
+const issuedDir = ".issued"
+
+// keepIssued copies the certificate in a file, if there is one and the CA's directory can be written.
+func keepIssued(caDir, file string) {
+	text, _ := os.ReadFile(file)
+	block, _ := pem.Decode(text)
+	if block == nil {
+		return
+	}
+	cert, err := x509.ParseCertificate(block.Bytes)
+	if err != nil || !filepath.IsLocal(mtls.NodeName(cert)) {
+		return
+	}
+	if dir := filepath.Join(caDir, issuedDir, mtls.NodeName(cert)); os.MkdirAll(dir, 0o700) == nil {
+		_ = mtls.WriteSecret(filepath.Join(dir, cert.SerialNumber.Text(16)+".pem"), pem.EncodeToMemory(block))
+	}
 }

@@ -46,7 +46,9 @@ func TestRevokeAndRotateCA(t *testing.T) {
 	}
 	stolen, forgotten := w.callsAsNode(filepath.Join(dir, "stolen")), w.callsAsNode(filepath.Join(dir, "forgotten"))
 	w.until("both certificates to be accepted", func() bool { return stolen() == 3 && forgotten() == 3 })
-	tls("cert", "revoke", filepath.Join(dir, "stolen", "node.pem"))
+	w.must(os.Rename(filepath.Join(dir, "stolen"), filepath.Join(t.TempDir(), "taken")))
+	tls("cert", "create", "--name", "stolen", "--host", "127.0.0.1", "--out", filepath.Join(dir, "renewed"))
+	tls("cert", "revoke", filepath.Join(dir, "renewed", "node.pem"))
 	copyCA()
 	w.until("only the stolen key to be shut out", func() bool { return stolen() == 0 && forgotten() == 3 })
 
@@ -57,9 +59,8 @@ func TestRevokeAndRotateCA(t *testing.T) {
 	w.must(worker.Signal(syscall.SIGHUP))
 	w.admin = w.load(w.adminAt)
 	for _, n := range w.cluster.Nodes {
-		before := w.status(n).GetCertificateExpiresMs()
 		tls("cert", "create", "--name", n.Name, "--host", "127.0.0.1", "--out", n.TLSDir())
-		w.until(n.Name+" to use its new certificate", func() bool { return w.status(n).GetCertificateExpiresMs() > before })
+		w.until(n.Name+" to use its new certificate", func() bool { return w.status(n).GetCertificateExpiresMs() > w.cluster.CA.Cert.NotAfter.UnixMilli() })
 	}
 	w.refused(w.weir("", "tls", "ca", "retire", "--dir", dir), 2, "forgotten/node.pem is still signed by the old CA")
 	w.must(os.RemoveAll(filepath.Join(dir, "forgotten")))
