@@ -44,7 +44,8 @@ func openKeyring(config *Config, log hclog.Logger) (*keyring, error) {
 		return nil, fmt.Errorf("%s is damaged: copy it from another node", k.file)
 	}
 	if keyIndex(keys, gossipkey.ID(configured)) < 0 {
-		log.Warn("the gossip key was rotated: replace this file with the new key", "file", config.GossipKeyFile, "using", k.file)
+		log.Warn("using the gossip keys of the last rotation, not the key file: update that file, or delete the keyring if this node missed a rotation",
+			"file", config.GossipKeyFile, "keyring", k.file)
 	}
 	k.ring, err = memberlist.NewKeyring(keys, keys[0])
 	return k, err
