@@ -118,7 +118,7 @@ func (p *Pilot) cluster() cluster {
 	for _, of := range p.node.Members() {
 		role := roleOf(stored, of.ID)
 		m := member{Member: of, zone: role.Zone, standby: role.Standby, demoted: role.Demoted}
-		if s, ok := seen[m.ID]; ok {
+		if s := seen[m.ID]; s.health == m.Health || s.health == unfit { // otherwise it has just changed
 			m.Health, m.lasted, m.ready = s.health, time.Since(s.since), s.status.GetReady()
 		}
 		c.members = append(c.members, m)
