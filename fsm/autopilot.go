@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -18,8 +17,6 @@ const (
 	maxStable     = 3600 * 1000
 	maxRemoveDead = 365 * 24 * 3600 * 1000
 )
-
-var validZone = regexp.MustCompile(`^([A-Za-z0-9][A-Za-z0-9._-]{0,62})?$`)
 
 // Autopilot has the autopilot's settings and the roles of members; nil: none were set.
 func (s *State) Autopilot() *pb.Autopilot { return s.autopilot }
@@ -41,10 +38,10 @@ func (s *State) keepAutopilot(old *State) {
 
 // ValidateZone checks the name of a zone; empty: no zone.
 func ValidateZone(zone string) error {
-	if !validZone.MatchString(zone) {
-		return fmt.Errorf("zone %.80q: use 1 to 63 letters, digits, '.', '_' and '-', beginning with a letter or digit", zone)
+	if zone == "" {
+		return nil
 	}
-	return nil
+	return ValidateName("zone", zone)
 }
 
 func validateAutopilot(a *pb.Autopilot) error {
