@@ -56,6 +56,7 @@ type load struct {
 type followed struct {
 	job      *pb.Job
 	logWhole bool
+	warned   bool // that the log is incomplete
 }
 
 func (w *world) beginLoad() *load {
@@ -144,7 +145,8 @@ func (l *load) build(cl *client.Client, r *rand.Rand, keyed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	last := lastAttempt(j)
-	l.followed[id] = followed{j, logs[last.GetNumber()] == wholeLog(id, last.GetWorker())}
+	log := logs[last.GetNumber()]
+	l.followed[id] = followed{j, log == wholeLog(id, last.GetWorker()), strings.HasSuffix(log, warning)}
 }
 
 func lastAttempt(j *pb.Job) *pb.Attempt {
@@ -181,6 +183,8 @@ func (l *load) read(ctx context.Context, cl *client.Client, age int) {
 	}
 }
 
+const warning = "(incomplete)"
+
 // follower keeps the log of each attempt.
 type follower map[uint32]string
 
@@ -188,5 +192,8 @@ func (follower) Event(*pb.JobEvent) error { return nil }
 
 func (f follower) Log(d *pb.LogData) error {
 	f[d.Attempt] += string(d.Data)
+	if d.IncompleteWhy != "" {
+		f[d.Attempt] += warning
+	}
 	return nil
 }

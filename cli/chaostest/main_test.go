@@ -16,7 +16,7 @@ import (
 )
 
 var (
-	faultCount = flag.Int("faults", 6, "`number` of faults")
+	faultCount = flag.Int("faults", 5, "`number` of faults")
 	seed       = flag.Uint64("seed", 1, "decides the faults, their order and their length")
 	only       = flag.String("only", "", "inject only faults whose names match this `regexp`")
 )

@@ -111,13 +111,17 @@ func (d death) during(a *pb.Attempt) bool {
 	return d.worker == a.Worker && time.UnixMilli(a.StartedMs).Before(d.to.Add(skew)) && time.UnixMilli(a.EndedMs).After(d.from.Add(-skew))
 }
 
+func (v *verdict) workerDied(a *pb.Attempt) bool {
+	return slices.ContainsFunc(v.w.deaths, func(d death) bool { return d.during(a) })
+}
+
 func (v *verdict) judgeAttempts(j *pb.Job, leases map[uint64]bool) {
 	for _, a := range j.Attempts {
 		if leases[a.Lease] {
 			v.broken(heldTwice, "job %d: %v", j.Id, a)
 		}
 		leases[a.Lease] = true
-		if a != lastAttempt(j) && !slices.ContainsFunc(v.w.deaths, func(d death) bool { return d.during(a) }) {
+		if a != lastAttempt(j) && !v.workerDied(a) {
 			v.broken(restarted, "job %d, concurrency %v: %v", j.Id, j.Concurrency, a)
 		}
 	}
@@ -148,7 +152,7 @@ func (v *verdict) judgeLog(j *pb.Job) {
 	if a.Log == nil && slices.ContainsFunc(v.w.deaths, func(d death) bool { return d.diskLost && d.during(a) }) {
 		return // only that disk had its end
 	}
-	if f, ok := v.load.followed[j.Id]; ok && !f.logWhole {
+	if f, ok := v.load.followed[j.Id]; ok && !f.logWhole && !(f.warned && v.workerDied(a)) {
 		v.broken(logIncomplete, "for the client that followed job %d: %v", j.Id, a)
 	}
 	ctx, cancel := context.WithTimeout(v.w.t.Context(), testTimeout)
