@@ -118,7 +118,7 @@ func (m *Mux) handshake(ctx context.Context, raw net.Conn) (net.Conn, *muxListen
 	case err == nil:
 		err = errors.New("the caller offers neither gRPC (h2) nor Raft (raft/1)")
 	}
-	noted.Close()
+	conn.NetConn().Close()
 	switch problem, ok := errors.AsType[*mtls.Error](mtls.Classify(err)); {
 	case errors.Is(err, errNotANode):
 		m.log.Debug("raft connection refused", "remote", raw.RemoteAddr(), "error", err)
