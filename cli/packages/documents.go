@@ -34,11 +34,14 @@ func (r Release) copyDocuments(ctx context.Context, dir string) error {
 		to := filepath.Join(dir, name)
 		errs = append(errs, os.MkdirAll(filepath.Dir(to), 0o755), os.WriteFile(to, data, Mode(filepath.Join(r.Checkout, name))))
 	}
-	// nfpm takes the times of a tree from the disk.
-	errs = append(errs, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
-		return errors.Join(err, os.Chtimes(path, r.Date, r.Date))
-	}))
 	return errors.Join(errs...)
+}
+
+// normalize undoes the clock and the umask in a directory: nfpm takes times and modes from the disk.
+func (r Release) normalize(dir string) error {
+	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		return errors.Join(err, os.Chmod(path, Mode(path)), os.Chtimes(path, r.Date, r.Date))
+	})
 }
 
 // Mode is the mode of a file for everybody: 0755 if its owner may run it, 0644 otherwise.

@@ -45,7 +45,7 @@ func (r Release) pack(ctx context.Context, program, arch, dir string, packagers 
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(stage)) }()
-	if err := errors.Join(r.fill(stage, program), r.copyDocuments(ctx, filepath.Join(stage, "doc"))); err != nil {
+	if err := errors.Join(r.fill(stage, program), r.copyDocuments(ctx, filepath.Join(stage, "doc")), r.normalize(stage)); err != nil {
 		return fmt.Errorf("collect the packages' files: %w", err)
 	}
 	if dir, err = filepath.Abs(dir); err != nil {
