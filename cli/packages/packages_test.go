@@ -37,7 +37,9 @@ func TestMakeIsReproducible(t *testing.T) {
 		}
 		return made
 	}
+	defer syscall.Umask(syscall.Umask(0o022))
 	first := packages()
+	syscall.Umask(0o077)
 	for name, data := range packages() {
 		if data != first[name] {
 			t.Errorf("%s differs between two runs", name)
