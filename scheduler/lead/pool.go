@@ -50,7 +50,7 @@ func (t *term) tunePool(p *fsm.Pool) *pool {
 	policy := plan.PolicyOf(limits)
 	r, ok := t.pools[p.Name]
 	if !ok {
-		r = &pool{name: p.Name, plan: plan.New(policy, book{t.store, p.Name}), roster: newRoster()}
+		r = &pool{name: p.Name, plan: plan.New(policy, book{t.store, p.Name}), roster: newRoster(t.elapsed())}
 		t.store.View(func(s *fsm.State) { r.plan.TakeClientLimits(s, p.Name) })
 		r.plan.Resume()
 		t.pools[p.Name] = r

@@ -56,7 +56,9 @@ type orphan struct {
 	lease  fsm.LeaseID
 }
 
-func newRoster() *roster { return &roster{members: map[string]*member{}} }
+func newRoster(now time.Duration) *roster {
+	return &roster{members: map[string]*member{}, checked: now}
+}
 
 // tune sets the pool's timeouts.
 func (r *roster) tune(ttl time.Duration) {

@@ -23,7 +23,7 @@ type watchers struct {
 }
 
 func newWatchers() *watchers {
-	w := &watchers{roster: newRoster()}
+	w := &watchers{roster: newRoster(0)}
 	w.tune(ttl)
 	return w
 }
@@ -265,5 +265,17 @@ func TestSpread(t *testing.T) {
 	}
 	if len(seen) < 5 {
 		t.Errorf("hardly spread: %v", seen)
+	}
+}
+
+// The time before a pool was made is not a pause of the leader, by which leases would hold longer.
+func TestLeasesOfANewPoolExpireInTime(t *testing.T) {
+	const made, ttl, interval = 24 * time.Hour, 4 * time.Second, 100 * time.Millisecond
+	r := newRoster(made)
+	r.tune(ttl)
+	m := r.enlist("w", made, 0)
+	r.check(made+interval, interval)
+	if holds := r.deadline(m) - made; holds != ttl {
+		t.Errorf("the leases hold for %v", holds)
 	}
 }
