@@ -223,6 +223,7 @@ func TestAdminInitWorksOnce(t *testing.T) {
 func TestMonitoringPages(t *testing.T) {
 	c := Start(t, Options{Nodes: 1})
 	c.NewPool("p", nil)
+	c.awaitReady(c.Nodes[0])
 	for path, want := range map[string][]string{
 		"/healthz": {"ok"}, "/readyz": {"ready"},
 		"/metrics": {"go_goroutines", "weir_api_calls_total{code=\"OK\",method=\"/weir.v1.AdminService/CreatePool\"} 1", "weir_clock_skew_seconds 0", "weir_certificate_expiry_seconds "},
