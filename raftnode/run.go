@@ -133,7 +133,7 @@ func (n *Node) raftConfig(notify chan<- bool) *raft.Config {
 	c := raft.DefaultConfig()
 	p := n.config.Profile
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = p.Heartbeat, p.Election, p.Lease
-	c.CommitTimeout = 100 * time.Millisecond // twice Raft's default: an idle leader spends half of its work on this
+	c.CommitTimeout = p.Commit // this and heartbeats are what an idle leader spends its time on
 	c.LocalID = raft.ServerID(n.self.ID)
 	c.NotifyCh = notify
 	c.Logger = newRaftLogger(n.log.Named("raft"))
