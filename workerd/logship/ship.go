@@ -63,7 +63,7 @@ var errNotLeader = errors.New("redirected to the leader")
 func Run(ctx context.Context, cfg Config) error {
 	m := newMetrics(cfg.Registerer)
 	pause := redialMin
-	for ctx.Err() == nil {
+	for awaitLog(ctx, cfg.Spool) {
 		moved := cfg.moved()
 		how, err := once(ctx, cfg, m)
 		if ctx.Err() != nil {
@@ -84,6 +84,21 @@ func Run(ctx context.Context, cfg Config) error {
 		pause = min(2*pause, most)
 	}
 	return context.Cause(ctx)
+}
+
+// awaitLog waits until there is a log to send, so that idle workers cost a new leader no second
+// connection. It returns false if ctx ends first.
+func awaitLog(ctx context.Context, s *spool.Spool) bool {
+	for ctx.Err() == nil {
+		if logs, _, _ := s.Usage(); logs > 0 {
+			return true
+		}
+		select {
+		case <-s.Changed():
+		case <-ctx.Done():
+		}
+	}
+	return false
 }
 
 func (c *Config) moved() <-chan struct{} {
