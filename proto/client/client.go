@@ -31,6 +31,7 @@ const DefaultPatience = DefaultRetryFor
 type Options struct {
 	RetryFor  time.Duration     // how long a call is retried while no node can answer it; 0: DefaultRetryFor
 	Notice    func(line string) // called when a call is retried, at most once in ten seconds for the same cause; may be nil
+	Behind    func(line string) // called when a stale read or events come from a node that is not up to date; may be nil
 	ClusterID string            // the id of the cluster; other clusters are refused
 	Agent     string            // user agent, such as "weir/1.2"
 
@@ -72,7 +73,7 @@ func open(addrs []string, creds credentials.TransportCredentials, md metadata.MD
 	if err != nil {
 		return nil, err
 	}
-	return &Client{pool: p, retryFor: cmp.Or(o.RetryFor, o.Patience, DefaultRetryFor), notices: &notices{tell: o.Notice}, begun: time.Now()}, nil
+	return &Client{pool: p, retryFor: cmp.Or(o.RetryFor, o.Patience, DefaultRetryFor), notices: &notices{tell: o.Notice, behind: o.Behind}, begun: time.Now()}, nil
 }
 
 // RetryFor returns a client that shares the connections and retries for this long.
@@ -141,7 +142,9 @@ func (c *Client) invokeOnce(ctx context.Context, method string, args, reply any,
 	if repeat { // not a deadline, because the node would then stop waiting for a leader too early
 		defer time.AfterFunc(timeout, func() { end(errLate) }).Stop()
 	}
-	err = n.conn.Invoke(c.pool.outgoing(ctx), method, args, reply, opts...)
+	var header metadata.MD
+	err = n.conn.Invoke(c.pool.outgoing(ctx), method, args, reply, append([]grpc.CallOption{grpc.Header(&header)}, opts...)...)
+	c.notices.stale(header)
 	if err != nil && context.Cause(ctx) == errLate {
 		err = status.Errorf(codes.DeadlineExceeded, "the node at %s has not answered within %v", n.addr, timeout)
 	}

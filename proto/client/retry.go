@@ -37,6 +37,7 @@ type try struct {
 // what every node reports, and then nothing more.
 type notices struct {
 	tell   func(string) // may be nil
+	behind func(string) // may be nil
 	outage outage
 
 	mu   sync.Mutex

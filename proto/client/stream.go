@@ -30,6 +30,7 @@ type stream struct {
 	node   *node
 	method string
 	end    context.CancelFunc
+	begun  bool         // a message has come
 	heard  atomic.Int64 // when the last message came, since the client began
 	gone   atomic.Value // why the stream left the node, as a string
 }
@@ -56,6 +57,11 @@ func (c *Client) openOnce(ctx, tryCtx context.Context, desc *grpc.StreamDesc, me
 func (s *stream) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
 	if err == nil {
+		if !s.begun {
+			s.begun = true
+			header, _ := s.Header() // it came before the message
+			s.client.notices.stale(header)
+		}
 		s.heard.Store(int64(time.Since(s.client.begun)))
 		return nil
 	}

@@ -26,7 +26,7 @@ func (c *Client) tail(ctx context.Context, req *pb.ReadLogRequest, at cursor, ea
 	for !at.done {
 		err := c.reopening(ctx, pb.JobService_ReadLog_FullMethodName, !req.Follow, func(ctx context.Context, alive func()) error {
 			s, err := c.Jobs().ReadLog(ctx, &pb.ReadLogRequest{
-				Job: req.Job, Attempt: at.attempt, Offset: at.offset, Follow: req.Follow, Local: req.Local, Packed: true,
+				Job: req.Job, Attempt: at.attempt, Offset: at.offset, Follow: req.Follow, Local: req.Local, Stale: req.Stale, Packed: true,
 			})
 			if err != nil {
 				return err

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"net"
+	"strings"
 	"time"
 )
 
@@ -12,7 +13,16 @@ import (
 const (
 	ProtoGRPC = "h2"
 	ProtoRaft = "raft/1"
+	// ProtoWorker is never chosen. Workers offer it besides gRPC, so that a node can tell them from
+	// clients before it spends time on a handshake.
+	ProtoWorker = "weir-worker"
 )
+
+// Busy reports whether a node has refused a handshake because too many callers connect at once.
+// TLS has no alert for that, so it arrives as the one for a server's own trouble.
+func Busy(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "remote error: tls: internal error")
+}
 
 // ServerConfig returns the configuration for a node's port. It offers gRPC and Raft by ALPN. A
 // client need not have a certificate, but an invalid one is refused. The protocols decide what a

@@ -767,6 +767,7 @@ type ReadLogRequest struct {
 	Local         bool                   `protobuf:"varint,5,opt,name=local,proto3" json:"local,omitempty"`                       // between nodes: only the data that this node stores
 	PassedOn      bool                   `protobuf:"varint,6,opt,name=passed_on,json=passedOn,proto3" json:"passed_on,omitempty"` // between nodes: do not forward the call again
 	Packed        bool                   `protobuf:"varint,7,opt,name=packed,proto3" json:"packed,omitempty"`                     // the reader accepts packed data
+	Stale         bool                   `protobuf:"varint,8,opt,name=stale,proto3" json:"stale,omitempty"`                       // answer from this node's own state and copy, which may be some seconds old
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -846,6 +847,13 @@ func (x *ReadLogRequest) GetPassedOn() bool {
 func (x *ReadLogRequest) GetPacked() bool {
 	if x != nil {
 		return x.Packed
+	}
+	return false
+}
+
+func (x *ReadLogRequest) GetStale() bool {
+	if x != nil {
+		return x.Stale
 	}
 	return false
 }
@@ -1093,7 +1101,7 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\bJobEvent\x12\x1e\n" +
 	"\x03job\x18\x01 \x01(\v2\f.weir.v1.JobR\x03job\x12\x14\n" +
 	"\x05ahead\x18\x02 \x01(\x04R\x05ahead\x12\x10\n" +
-	"\x03why\x18\x03 \x01(\tR\x03why\"\xb7\x01\n" +
+	"\x03why\x18\x03 \x01(\tR\x03why\"\xcd\x01\n" +
 	"\x0eReadLogRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -1101,7 +1109,8 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\x06follow\x18\x04 \x01(\bR\x06follow\x12\x14\n" +
 	"\x05local\x18\x05 \x01(\bR\x05local\x12\x1b\n" +
 	"\tpassed_on\x18\x06 \x01(\bR\bpassedOn\x12\x16\n" +
-	"\x06packed\x18\a \x01(\bR\x06packed\"\xbe\x01\n" +
+	"\x06packed\x18\a \x01(\bR\x06packed\x12\x14\n" +
+	"\x05stale\x18\b \x01(\bR\x05stale\"\xbe\x01\n" +
 	"\aLogData\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x12\n" +

@@ -35,3 +35,9 @@ const (
 	MetaRelayedBy     = "weir-relayed-by"    // the name of the forwarding node; only nodes may set it
 	MetaKnownAs       = "weir-known-as"      // the caller's MetaClusterID; only nodes may set it
 )
+
+// Header keys of stale reads and of the events stream.
+const (
+	MetaLastContact = "weir-last-contact-ms" // since the node heard from a leader; missing if it never has
+	MetaBehind      = "weir-behind-bin"      // for people: why the node's state may be older than usual
+)
