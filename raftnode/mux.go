@@ -41,7 +41,7 @@ func NewMux(tcp net.Listener, config *tls.Config, log hclog.Logger, audit func(r
 	if audit == nil {
 		audit = func(string, string) {}
 	}
-	m := &Mux{tcp: tcp, config: demandNodeForRaft(config), log: log, audit: audit}
+	m := &Mux{tcp: tcp, config: paceHandshakes(demandNodeForRaft(config), NewAdmission), log: log, audit: audit}
 	for _, l := range []*muxListener{&m.grpc, &m.raft} {
 		l.conns, l.done, l.addr = make(chan net.Conn), make(chan struct{}), tcp.Addr()
 	}

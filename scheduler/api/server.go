@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 
@@ -68,11 +69,12 @@ type Server struct {
 	Config
 	watches  *watches
 	absences *absences
+	hellos   *rate.Limiter // of workers
 }
 
 // New returns the services. Watch and WatchSettled send nothing unless Run is running.
 func New(c Config) *Server {
-	s := &Server{Config: c, watches: newWatches(), absences: newAbsences(c.Now)}
+	s := &Server{Config: c, watches: newWatches(), absences: newAbsences(c.Now), hellos: raftnode.NewAdmission()}
 	if m, ok := c.Membership.(*membership); ok {
 		m.record, m.logs, m.pins = s.recordChange, c.Logs, c.Pins
 	}

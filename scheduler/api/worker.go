@@ -37,6 +37,9 @@ func (s *Server) Session(stream pb.WorkerService_SessionServer) error {
 	if err := workerOf(stream.Context(), hello.Pool, hello.Name); err != nil {
 		return err
 	}
+	if !s.hellos.Allow() {
+		return &fsm.Refusal{Kind: reason.Busy, Message: fmt.Sprintf("too many workers connect to node %s at once: try again in some seconds", s.Name)}
+	}
 	s.awaitLeadership(stream.Context())
 	switch r := s.routeWorker(stream.Context(), hello.Relay); {
 	case r.here:

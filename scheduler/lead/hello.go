@@ -101,6 +101,9 @@ func (t *term) attach(stream SessionStream, g registration) (*session, error) {
 		id: fmt.Sprintf("%d-%d", t.number, t.sessionNo), out: newOutbox(), flushed: make(chan struct{}),
 	}
 	s.ctx, s.end = context.WithCancelCause(stream.Context())
+	if m.awaited(now) {
+		t.crowd.lastBack = now
+	}
 	m.session, m.met = s, true
 	m.hear(now)
 	clear(m.unnamed)

@@ -150,6 +150,19 @@ func (l *Leader) Workers(pool string) []*pb.Worker {
 	return list
 }
 
+// Worker returns one entry of Workers, or nil.
+func (l *Leader) Worker(pool, name string) (found *pb.Worker) {
+	l.store.View(func(s *fsm.State) {
+		if w, ok := s.Worker(pool, name); ok {
+			found = fsm.WorkerPB(w)
+		}
+	})
+	if t, err := l.current(); err == nil && found != nil {
+		t.describe([]*pb.Worker{found})
+	}
+	return found
+}
+
 // Explain says why a job waits, or where it runs, and how many jobs are ahead of
 // it. For an unknown job the error is a *fsm.Refusal.
 func (l *Leader) Explain(id fsm.JobID) (ahead int, why string, details []string, err error) {

@@ -63,8 +63,8 @@ func (o *outbox) probe(nonce uint64) error {
 	return o.put(func() { o.question = &pb.Probe{Nonce: nonce} })
 }
 
-func (o *outbox) heartbeat(seq uint64) error {
-	return o.put(func() { o.beat = &pb.HeartbeatAck{Seq: seq} })
+func (o *outbox) heartbeat(ack *pb.HeartbeatAck) error {
+	return o.put(func() { o.beat = ack })
 }
 
 func (o *outbox) grant(g *pb.Grant) error {

@@ -26,7 +26,7 @@ func TestOutboxSharesMessages(t *testing.T) {
 		put(o.grant(&pb.Grant{Lease: i}))
 		put(o.stop(&pb.Stop{Lease: i}))
 		put(o.finishAck(&pb.FinishAck{Lease: i}))
-		put(o.heartbeat(i))
+		put(o.heartbeat(&pb.HeartbeatAck{Seq: i}))
 	}
 	<-o.wake
 	if m := o.take(); m.Welcome.GetSession() != "s" || len(m.Grants) != 0 {

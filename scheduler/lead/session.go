@@ -128,8 +128,8 @@ func (s *session) handle(m *pb.WorkerMessage) error {
 		return &fsm.Refusal{Kind: fsm.Invalid, Message: "the worker said hello twice in one session"}
 	}
 	if h := m.Heartbeat; h != nil {
-		s.term.heartbeat(s, h)
-		if err := s.out.heartbeat(h.Seq); err != nil {
+		window := s.term.heartbeat(s, h)
+		if err := s.out.heartbeat(&pb.HeartbeatAck{Seq: h.Seq, ReconnectWindowMs: window.Milliseconds()}); err != nil {
 			return err
 		}
 	}
@@ -201,14 +201,16 @@ func (t *term) setStatus(s *session, status *pb.WorkerStatus) {
 	t.applyStatus(s)
 }
 
-// heartbeat compares the leases that a worker names with those that it was granted.
-func (t *term) heartbeat(s *session, h *pb.Heartbeat) {
+// heartbeat compares the leases that a worker names with those that it was granted. It returns
+// the reconnect window.
+func (t *term) heartbeat(s *session, h *pb.Heartbeat) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s.disk = h.Disk
 	if s.member.session == s {
 		s.member.claim(h.Running, t.elapsed())
 	}
+	return t.crowd.window
 }
 
 // started records which leases a worker has begun to run.

@@ -31,13 +31,14 @@ type term struct {
 	mu          sync.Mutex
 	pools       map[string]*pool
 	registering map[workerName]chan struct{} // names that a worker is registering under
-	lookAt      time.Duration                // when silence is looked at next
-	due         int64                        // when a back-off or a wait ends, cluster time; 0: none does
-	ticking     bool                         // a Tick is on its way
-	transfers   bool                         // leadership is being transferred
-	excluded    []exclusion                  // workers whose grant was refused
-	kept        []fsm.LeaseID                // of dismissed workers, to be taken back once more
-	unnoted     []fsm.LeaseID                // that workers run, and the state does not know yet
+	crowd       crowd
+	lookAt      time.Duration // when silence is looked at next
+	due         int64         // when a back-off or a wait ends, cluster time; 0: none does
+	ticking     bool          // a Tick is on its way
+	transfers   bool          // leadership is being transferred
+	excluded    []exclusion   // workers whose grant was refused
+	kept        []fsm.LeaseID // of dismissed workers, to be taken back once more
+	unnoted     []fsm.LeaseID // that workers run, and the state does not know yet
 	// held are the leases that are over and still take their concurrency key, and until when.
 	held map[fsm.LeaseID]time.Duration
 

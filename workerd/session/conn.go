@@ -84,7 +84,9 @@ func dialTLS(ctx context.Context, addr string, pins []mtls.Pin, timeout time.Dur
 		_ = tcp.Close() // err says what matters
 		return nil, err
 	}
-	conn := tls.Client(tcp, mtls.PinnedConfig(pins, addr, mtls.ProtoGRPC))
+	config := mtls.PinnedConfig(pins, addr, mtls.ProtoGRPC)
+	config.NextProtos = append(config.NextProtos, mtls.ProtoWorker)
+	conn := tls.Client(tcp, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = tcp.Close() // err says what matters
 		return nil, err

@@ -83,12 +83,14 @@ func (s *Session) WaitLink(ctx context.Context) (*Link, error) {
 // heartbeats. Use the returned context for calls on it. The connection closes when ctx or
 // the session ends.
 func (l *Link) Dial(ctx context.Context) (context.Context, *grpc.ClientConn, error) {
-	c, err := l.session.dial(ctx, l.Addr, dialTimeout)
-	if err != nil {
-		return nil, nil, err
-	}
 	ctx, cancel := context.WithCancelCause(outgoing(ctx, l.session.identity.currentCapability(), l.cluster))
 	stop := context.AfterFunc(l.ctx, func() { cancel(errEnded) })
-	context.AfterFunc(ctx, func() { stop(); c.Close() })
+	context.AfterFunc(ctx, func() { stop() })
+	c, err := l.session.dial(ctx, l.Addr, dialTimeout+maxSlack) // the session shows that the node is there
+	if err != nil {
+		cancel(err)
+		return nil, nil, err
+	}
+	context.AfterFunc(ctx, c.Close)
 	return ctx, c.ClientConn, nil
 }

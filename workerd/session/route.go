@@ -81,7 +81,7 @@ func (r *route) members(addrs []string) {
 // next returns what to try now.
 func (r *route) next(now time.Time) step {
 	s := r.choose()
-	if m := r.misses[s.addr]; !m.last.IsZero() && now.Sub(m.last) < memory && m.timedOut {
+	if m := r.misses[s.addr]; !m.last.IsZero() && now.Sub(m.last) < memory && m.timedOut && m.count%4 != 0 { // a distant node needs the full time
 		s.timeout = shortDialTimeout
 	}
 	s.now = s.now && r.hops < maxHops
@@ -128,6 +128,14 @@ func (r *route) failed(s step, timedOut bool, now time.Time) {
 		return
 	}
 	r.advance()
+}
+
+// busy records that a step's node has no time now. Only the leader is worth waiting for.
+func (r *route) busy(s step) {
+	delete(r.misses, s.addr)
+	if s.addr != r.lead {
+		r.advance()
+	}
 }
 
 // unreachable tells a leader that this worker cannot reach from one that has just died. A

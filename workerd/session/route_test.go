@@ -128,3 +128,16 @@ func TestNewsIsPaced(t *testing.T) {
 		t.Error("old news never comes again")
 	}
 }
+
+func TestADistantNodeGetsTheFullTimeAgain(t *testing.T) {
+	r, now := newRoute([]string{"far"}, nil), time.Unix(1000, 0)
+	r.failed(r.next(now), true, now)
+	for range 5 {
+		s := r.next(now)
+		if s.timeout == dialTimeout {
+			return
+		}
+		r.failed(s, true, now)
+	}
+	t.Errorf("after one timeout, the node never gets more than %v", shortDialTimeout)
+}

@@ -94,7 +94,7 @@ func (s *Session) visit(ctx context.Context, st step) error {
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	watchdog := time.AfterFunc(s.timing.answer, func() { cancel(errNoAnswer) })
+	watchdog := time.AfterFunc(s.timing.answer+s.crowd.slack(), func() { cancel(errNoAnswer) })
 	defer watchdog.Stop()
 
 	current, keys, renewed := s.identity.get()
@@ -136,6 +136,7 @@ func (s *Session) serve(ctx context.Context, cancel context.CancelCauseFunc, up 
 		return err
 	}
 	beat := max(time.Duration(w.HeartbeatMs)*time.Millisecond, minBeat)
+	s.crowd.beat = beat
 	silence := 2*beat + min(beat, time.Second)
 	watchdog := time.AfterFunc(silence+beat, func() { cancel(errSilent) })
 	defer watchdog.Stop()
@@ -264,6 +265,7 @@ func (s *Session) receive(up stream, first *pb.NodeMessage, pager *pager, alive 
 	for m := first; ; {
 		if m.HeartbeatAck != nil {
 			s.renewed.acknowledged(m.HeartbeatAck.Seq)
+			s.crowd.window = time.Duration(m.HeartbeatAck.ReconnectWindowMs) * time.Millisecond
 			alive()
 		}
 		if m.Probe != nil {

@@ -5,14 +5,17 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 )
@@ -32,6 +35,10 @@ type Config struct {
 	Level       uint32   // the feature level of this binary
 	Addresses   []string // from earlier sessions, in addition to the capability's
 	ClusterID   string   // "" until the first welcome
+
+	// Dials limits how many sessions of one process connect at a time, so that they do not starve each
+	// other until all time out; nil: no limit.
+	Dials *semaphore.Weighted
 
 	// Disk returns the disk space to report with a heartbeat. It must not block; nil: none is reported.
 	Disk func() *pb.Disk
@@ -61,6 +68,7 @@ type Session struct {
 	// Only Run's goroutine uses these.
 	route    *route
 	pacing   pacing
+	crowd    crowd // and the receiver of a session
 	final    finalAnswers
 	refusals int // lasting refusals in a row
 	news     pacer
@@ -134,6 +142,11 @@ func (s *Session) Run(ctx context.Context) error {
 
 func (s *Session) pause() time.Duration { return s.pacing.pause(time.Now()) }
 
+// giveWay waits for this worker's turn among the many that may be connecting.
+func (s *Session) giveWay(ctx context.Context) {
+	sleep(ctx, s.crowd.pause(len(s.host.Running()) > 0 || len(s.host.Results()) > 0))
+}
+
 // settle prepares the next step after a visit has ended. It returns an error if the
 // worker should give up.
 func (s *Session) settle(ctx context.Context, st step, err error) error {
@@ -151,15 +164,30 @@ func (s *Session) settle(ctx context.Context, st step, err error) error {
 		return &RefusedError{Reason: reason.Unauthenticated, Err: errors.New(text(ended.err))}
 	case errors.As(err, &ended):
 		s.ended(st, ended, now)
+		if !errors.Is(ended, errRenewed) && !errors.Is(ended, errDirect) { // all workers may have lost theirs
+			s.giveWay(ctx)
+		}
+	case mtls.Busy(err) || client.Reason(err) == reason.Busy:
+		s.tell(now, "node is busy with other workers: retrying", "node", st.addr)
+		s.crowd.busy()
+		s.route.busy(st)
+		s.giveWay(ctx)
 	case errors.As(err, &elsewhere):
 		if elsewhere.leader == "" { // without a leader, no refusal is final
 			s.final.reset()
+			s.giveWay(ctx)
 		}
 		s.follow(st, elsewhere, now)
 	case errors.As(err, &unreached):
 		s.tell(now, "could not reach node", "node", st.addr, "error", text(err))
 		s.forget(st.addr)
 		s.route.failed(st, unreached.timedOut, now)
+		if unreached.timedOut {
+			s.crowd.slow()
+		}
+		if !errors.Is(err, syscall.ECONNREFUSED) { // which costs nobody anything
+			s.giveWay(ctx)
+		}
 	default:
 		return s.refusal(ctx, st, err, now)
 	}
@@ -197,6 +225,7 @@ func (s *Session) ended(st step, e *endedError, now time.Time) {
 // follow goes where a node redirected the worker.
 func (s *Session) follow(st step, to *redirected, now time.Time) {
 	s.metrics.redirects.Inc()
+	s.crowd.timeouts = 0
 	if s.news.fresh("redirect "+st.addr+to.leader+to.why, now) {
 		s.log.Info("redirected", "by", st.addr, "leader", to.leader, "why", to.why)
 	}
@@ -228,6 +257,7 @@ func (s *Session) refusal(ctx context.Context, st step, err error, now time.Time
 		sleep(ctx, pauseRefused(s.refusals))
 	default:
 		s.tell(now, "could not start a session", "node", st.addr, "relay", st.relay, "error", text(err))
+		s.giveWay(ctx)
 		if client.Reason(err) != "" { // the node responds, but knows no leader
 			s.route.advance()
 			break
@@ -261,7 +291,7 @@ func (s *Session) connect(ctx context.Context, st step) (*conn, error) {
 	if c, ok := s.conns[st.addr]; ok {
 		return c, nil
 	}
-	c, err := s.dial(ctx, st.addr, st.timeout)
+	c, err := s.dial(ctx, st.addr, st.timeout+s.crowd.slack())
 	if err == nil {
 		s.conns[st.addr] = c
 	}
@@ -269,6 +299,12 @@ func (s *Session) connect(ctx context.Context, st step) (*conn, error) {
 }
 
 func (s *Session) dial(ctx context.Context, addr string, timeout time.Duration) (*conn, error) {
+	if s.cfg.Dials != nil {
+		if err := s.cfg.Dials.Acquire(ctx, 1); err != nil {
+			return nil, err
+		}
+		defer s.cfg.Dials.Release(1)
+	}
 	return dial(ctx, addr, s.identity.currentCapability().Pins(), "weir-worker/"+s.cfg.Version, timeout)
 }
 

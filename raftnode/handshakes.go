@@ -1,0 +1,42 @@
+package raftnode
+
+import (
+	"crypto/tls"
+	"errors"
+	"runtime"
+	"slices"
+
+	"golang.org/x/time/rate"
+
+	"github.com/weirbuild/weir/proto/mtls"
+)
+
+// NewAdmission returns a limit for handshakes, or other work of about a millisecond, that leaves
+// most of each processor to heartbeats and commits.
+func NewAdmission() *rate.Limiter {
+	processors := runtime.GOMAXPROCS(0)
+	return rate.NewLimiter(rate.Limit(250*processors), 100*processors)
+}
+
+var errTooManyHandshakes = errors.New("too many callers connect at once")
+
+// paceHandshakes refuses handshakes beyond a limit, before they cost anything; see mtls.Busy. Raft,
+// workers and all others have a limit each, so that a crowd of workers keeps nobody else out.
+func paceHandshakes(config *tls.Config, limit func() *rate.Limiter) *tls.Config {
+	raft, workers, others := limit(), limit(), limit()
+	paced := config.Clone()
+	paced.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		admission := others
+		switch {
+		case slices.Contains(hello.SupportedProtos, mtls.ProtoRaft):
+			admission = raft
+		case slices.Contains(hello.SupportedProtos, mtls.ProtoWorker):
+			admission = workers
+		}
+		if !admission.Allow() {
+			return nil, errTooManyHandshakes
+		}
+		return config.GetConfigForClient(hello)
+	}
+	return paced
+}
