@@ -50,6 +50,7 @@ func newEvents(e *env) *cobra.Command {
 	c.Flags().StringVar(&o.pool, "pool", "", "only events of this `pool`")
 	c.Flags().StringSliceVar(&o.kinds, "kind", nil, "only events of these `kinds`; separate them with commas or repeat the flag")
 	c.Flags().BoolVarP(&o.follow, "follow", "f", false, "keep running and show new events")
+	e.addNearFlag(c)
 	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
 	_ = c.RegisterFlagCompletionFunc("kind", cobra.FixedCompletions(eventKinds, cobra.ShellCompDirectiveNoFileComp))
 	return c
@@ -69,6 +70,7 @@ func (o *eventing) run(ctx context.Context, e *env) error {
 	if err != nil {
 		return err
 	}
+	e.stale = len(e.near) > 0 // any node answers by itself; the user chose this one, and should know if it lags
 	return e.withNotice(func(cl *client.Client) error {
 		end := uint64(0)
 		if !o.follow {

@@ -39,6 +39,7 @@ func newLogs(e *env) *cobra.Command {
 	c.Flags().Int64Var(&o.from, "from", 0, "start at this `byte`; a negative number counts from the end")
 	c.Flags().DurationVar(&o.retryFor, "retry-for", defaultRetryFor, "with -f: longest `time` to wait for a cluster that does not answer")
 	c.Flags().Uint32Var(&o.attempt, "attempt", 0, "`number` of the attempt (default: the latest with a log)")
+	e.addStaleFlag(c)
 	return c
 }
 
@@ -58,7 +59,7 @@ func runLogs(c *cobra.Command, e *env, o logsOptions, arg string) error {
 		return err
 	}
 	defer cl.Close()
-	req := &pb.ReadLogRequest{Job: id, Attempt: o.attempt, Offset: o.from, Follow: o.follow}
+	req := &pb.ReadLogRequest{Job: id, Attempt: o.attempt, Offset: o.from, Follow: o.follow, Stale: e.stale}
 	for {
 		attempt, why, err := e.printLog(ctx, cl, req)
 		if err == nil && o.follow && o.attempt == 0 && attempt > 0 {

@@ -32,7 +32,8 @@ type env struct {
 	connect  string
 	output   string
 	stale    bool
-	began    bool // the command line was valid
+	near     []string // --node
+	began    bool     // the command line was valid
 	answers  []answer
 	read     capability.Capability
 	readFrom string
@@ -145,10 +146,6 @@ func (e *env) addOutputFlag(c *cobra.Command, answers ...proto.Message) {
 	e.answers = append(e.answers, answer{c, answers})
 }
 
-func (e *env) addStaleFlag(c *cobra.Command) {
-	c.Flags().BoolVar(&e.stale, "stale", false, "answer from a single node's state: this works without a quorum, but may be out of date")
-}
-
 // client connects to the cluster that the user named.
 func (e *env) client(o client.Options) (*client.Client, error) {
 	if o.RetryFor < 0 {
@@ -156,6 +153,9 @@ func (e *env) client(o client.Options) (*client.Client, error) {
 	}
 	c, err := e.capability()
 	if err != nil {
+		return nil, err
+	}
+	if err := e.applyStale(&c, &o); err != nil {
 		return nil, err
 	}
 	o.Agent = "weir/" + Version

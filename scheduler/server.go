@@ -197,7 +197,7 @@ func (s *Server) connect() error {
 		Logger: s.log.Named("logs"), Meter: s.registry,
 	})
 	survey := &api.Survey{Name: s.cfg.Name, Self: func() string { return describe(node.Status()) }, Disk: func() string { return node.Status().Disk }, Peers: s.peers}
-	forwarder := &api.Forwarder{Name: s.cfg.Name, Leads: s.Leads, Leader: node.Leader, WhileLed: node.WhileLed, Peers: s.peers, Guard: s.guard, Survey: survey, Stopping: s.stopping}
+	forwarder := &api.Forwarder{Name: s.cfg.Name, Leads: s.Leads, Status: node.Status, Leader: node.Leader, WhileLed: node.WhileLed, Peers: s.peers, Guard: s.guard, Survey: survey, Stopping: s.stopping}
 	s.pilot = autopilot.New(autopilot.Config{Store: s.store, Heartbeat: s.profile().Heartbeat, Status: s.statusOf, OnlyOn: s.logs.OnlyOn, Logger: s.log.Named("autopilot")})
 	s.api = api.New(api.Config{
 		Name: s.cfg.Name, Version: s.cfg.Version, Store: s.store, Leader: s.leader, Logs: s.logs, Guard: s.guard, Forwarder: forwarder,
@@ -242,10 +242,8 @@ func (s *Server) profile() raftnode.Profile {
 
 // heard returns what the leader knows about a worker's connection, for readers of its log.
 func (s *Server) heard(pool, worker string) logs.Liveness {
-	for _, w := range s.leader.Workers(pool) {
-		if w.Name == worker {
-			return logs.Liveness{Known: w.Connected || w.LastHeardMsAgo > 0, Connected: w.Connected, Ago: time.Duration(w.LastHeardMsAgo) * time.Millisecond}
-		}
+	if w := s.leader.Worker(pool, worker); w != nil {
+		return logs.Liveness{Known: w.Connected || w.LastHeardMsAgo > 0, Connected: w.Connected, Ago: time.Duration(w.LastHeardMsAgo) * time.Millisecond}
 	}
 	return logs.Liveness{}
 }

@@ -39,6 +39,7 @@ type Peers interface {
 type Forwarder struct {
 	Name   string // this node's
 	Leads  func() bool
+	Status func() raftnode.Status
 	Leader func() (raftnode.Peer, bool)
 	// WhileLed binds a context to a leader: see raftnode.Node.
 	WhileLed func(ctx context.Context, leader raftnode.NodeID) (context.Context, context.CancelFunc)
@@ -55,7 +56,11 @@ type Forwarder struct {
 func (f *Forwarder) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	m := methods[info.FullMethod]
 	if m.stays(req) {
-		return f.here(ctx, req, info, next)
+		reply, err := f.here(ctx, req, info, next)
+		if !m.local && auth.From(ctx).Kind != auth.Unverified {
+			_ = grpc.SetHeader(ctx, staleness(f.Status())) // fails only if the caller has gone
+		}
+		return reply, err
 	}
 	ctx, cancel := context.WithDeadline(ctx, answerBy(ctx))
 	defer cancel()

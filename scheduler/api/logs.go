@@ -14,7 +14,7 @@ func (s *Server) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreamingServ
 	ctx := stream.Context()
 	id := auth.From(ctx)
 	job, refusal := s.localJob(req.Job)
-	if id.Kind != auth.Node && (id.Kind == auth.Unverified || !lasting(job, req.Attempt)) {
+	if id.Kind != auth.Node && (id.Kind == auth.Unverified || job == nil || !req.Stale && !lasting(job, req.Attempt)) {
 		name := pb.JobService_ReadLog_FullMethodName
 		to, err := s.Forwarder.awaitLeader(ctx)
 		if err != nil {
@@ -43,15 +43,17 @@ func (s *Server) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreamingServ
 	if id.Kind != auth.Node { // only nodes may set these
 		req.Local, req.PassedOn = false, false
 	}
+	if req.Stale {
+		if err := stream.SendHeader(staleness(s.Store.Node().Status())); err != nil {
+			return err
+		}
+	}
 	return s.Logs.Read(ctx, req, stream.Send)
 }
 
 // lasting reports whether this node's record of a job is enough to tell which attempt's log is
 // meant, however far the node lags behind. A settled job gets no further attempts.
 func lasting(j *fsm.Job, attempt uint32) bool {
-	if j == nil {
-		return false
-	}
 	_, known := j.Attempt(fsm.AttemptNo(attempt))
 	return known && attempt != 0 || j.State == pb.JobState_JOB_STATE_SETTLED
 }

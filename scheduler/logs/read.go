@@ -39,7 +39,7 @@ func (s *Service) Read(ctx context.Context, req *pb.ReadLogRequest, send func(*p
 	defer leave()
 	r := &reader{
 		Service: s, job: fsm.JobID(req.Job), attempt: fsm.AttemptNo(req.Attempt), offset: req.Offset,
-		follow: req.Follow, passedOn: req.PassedOn, packs: req.Packed, out: send, wake: wake,
+		follow: req.Follow, stale: req.Stale, passedOn: req.PassedOn, packs: req.Packed, out: send, wake: wake,
 	}
 	for {
 		if done, err := r.step(ctx); done || err != nil {
@@ -65,6 +65,7 @@ type reader struct {
 	attempt  fsm.AttemptNo // 0: not chosen yet
 	offset   int64         // of the next byte; negative: from the end
 	follow   bool
+	stale    bool
 	passedOn bool
 	packs    bool // it takes packed data
 	recent   func(offset int64) (packed []byte, n int64)
@@ -102,6 +103,9 @@ func (r *reader) step(ctx context.Context) (done bool, err error) {
 	}
 	if t := r.current(); t != nil {
 		return r.live(ctx, t, j.Pool, a)
+	}
+	if r.stale && a.Outcome == nil { // afterwards only the leader knows whether the rest will come
+		return r.ownCopy(ctx)
 	}
 	return r.elsewhere(ctx)
 }
