@@ -8,6 +8,7 @@ import (
 	"os/signal"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/google/jsonschema-go/jsonschema"
 	"github.com/hashicorp/go-hclog"
@@ -37,9 +38,14 @@ func newBench(e *env) *cobra.Command {
 			return bench.Run(ctx, o)
 		}),
 	}
-	c.Flags().StringSliceVar(&o.Only, "only", nil, "`sections` to run (default: all)")
+	c.Flags().StringSliceVar(&o.Only, "only", nil, "`sections` to run (default: all but distance and sizing)")
 	c.Flags().StringSliceVar(&o.Stores, "log-store", nil, "Raft log `stores` to measure (default: all)")
 	c.Flags().IntSliceVar(&o.Loads, "in-flight", nil, "`numbers` of concurrent jobs for the lifecycle section (default 64,256,1024)")
+	c.Flags().StringSliceVar(&o.Profiles, "profile", []string{"local", "default", "wan"}, "`profiles` for the distance section")
+	c.Flags().DurationSliceVar(&o.RoundTrips, "round-trip", []time.Duration{0, 10 * time.Millisecond, 50 * time.Millisecond, 100 * time.Millisecond},
+		"round-trip `times` between nodes for the distance section")
+	c.Flags().DurationVar(&o.LoadFor, "load-for", 0, "`time` of full load at each distance (default 10s)")
+	c.Flags().IntSliceVar(&o.Workers, "workers", []int{2000, 10000}, "`numbers` of workers for the sizing section")
 	c.Flags().BoolVar(&o.Quick, "quick", false, "measure less, for a first impression")
 	c.Flags().StringVar(&o.Dir, "dir", "", "`directory` for all data, which is then kept (default: a temporary one)")
 	e.addOutputFlag(c)
@@ -72,6 +78,7 @@ func newBenchWorkers() *cobra.Command {
 	c.Flags().IntVar(&o.Workers, "workers", 1, "workers")
 	c.Flags().Uint32Var(&o.Slots, "slots", 1, "slots of each")
 	c.Flags().IntVar(&o.LogBytes, "log-bytes", 0, "bytes of each job's log")
+	c.Flags().BoolVar(&o.Hold, "hold", false, "never finish a job")
 	return c
 }
 

@@ -21,13 +21,18 @@ import (
 type Options struct {
 	Binary string
 	Dir    string   // "" makes a temporary one and removes it
-	Only   []string // sections; nil: all
+	Only   []string // sections; nil: all but those on request
 	Quick  bool     // measure less, for a first impression
 	Stores []string // Raft log stores to measure; nil: all
 	Loads  []int    // jobs in flight to measure lifecycles at; nil: 64, 256 and 1024
 	JSON   bool     // one document instead of a table
 	Out    io.Writer
 	Err    io.Writer // progress messages
+
+	Profiles   []string        // for the section distance
+	RoundTrips []time.Duration // between its nodes
+	LoadFor    time.Duration   // how long its full load lasts; 0: some seconds
+	Workers    []int           // for the section sizing
 }
 
 // section is one part of the benchmark.
@@ -46,7 +51,12 @@ var sections = []section{
 	{"logs", "throughput of build logs", (*bench).logs},
 	{"queue", "a queue of a million jobs", (*bench).queue},
 	{"planner", "the scheduler's decisions, without a cluster", (*bench).planner},
+	{"distance", "nodes that are far apart", (*bench).distance},
+	{"sizing", "thousands of workers and a long queue", (*bench).sizing},
 }
+
+// onRequest are the sections that take so long that they run only if they are named.
+var onRequest = []string{"distance", "sizing"}
 
 // Sections lists their names and what they measure.
 func Sections() (names []string, help string) {
@@ -81,7 +91,7 @@ func Run(ctx context.Context, o Options) (err error) {
 		defer func() { err = errors.Join(err, remove()) }()
 	}
 	for _, s := range sections {
-		if len(o.Only) > 0 && !slices.Contains(o.Only, s.name) {
+		if !slices.Contains(o.Only, s.name) && (len(o.Only) > 0 || slices.Contains(onRequest, s.name)) {
 			continue
 		}
 		b.current = s.name

@@ -96,6 +96,14 @@ func (r *rig) waitReady(ctx context.Context) error {
 	})
 }
 
+// term returns the highest Raft term of the nodes. Each election raises it.
+func (r *rig) term(ctx context.Context) (highest int) {
+	for _, n := range r.admin.Survey(ctx) {
+		highest = max(highest, int(n.Status.GetTerm()))
+	}
+	return highest
+}
+
 // poll waits up to a minute for a condition. It reports errors only if the time runs out.
 func poll(ctx context.Context, what string, done func() (bool, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)

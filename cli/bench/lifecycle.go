@@ -83,7 +83,7 @@ func (b *bench) lifecycleOf(ctx context.Context, store string, inFlight int) (er
 	}
 	slices.SortFunc(turns, func(a, b turn) int { return cmp.Compare(a.share(), b.share()) })
 	g, m := turns[len(turns)/2].got, turns[len(turns)/2].most
-	b.show(shareOf(fmt.Sprintf("lifecycles, %s, %d in flight", store, inFlight), g.rate, m.rate, "/s", 0.6,
+	b.show(atLeast(fmt.Sprintf("lifecycles, %s, %d in flight", store, inFlight), g.rate, 1000, m.rate, "/s",
 		fmt.Sprintf("p50 %s, p99 %s; limit: %s and %s", short(g.p50), short(g.p99), short(m.p50), short(m.p99))))
 	b.note("a job took %v; processor time: %v, limit: %v; single runs had ratios from %.2f to %.2f",
 		g.perJob, g.cost, m.cost, turns[0].share(), turns[len(turns)-1].share())

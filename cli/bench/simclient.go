@@ -49,6 +49,13 @@ type simClient struct {
 	done    chan struct{}
 }
 
+func newSimClient(cfg ClientsConfig) *simClient {
+	return &simClient{
+		cfg: cfg, slots: make(chan struct{}, cfg.InFlight), done: make(chan struct{}),
+		begun: map[uint64]time.Time{}, waiting: map[uint64]time.Time{}, early: map[uint64]time.Time{},
+	}
+}
+
 // RunClients is the process of simulated clients; it reports once.
 func RunClients(ctx context.Context, cfg ClientsConfig) error {
 	c, err := capability.Load(cfg.Capability)
@@ -60,10 +67,7 @@ func RunClients(ctx context.Context, cfg ClientsConfig) error {
 		return err
 	}
 	defer cl.Close()
-	s := &simClient{
-		cfg: cfg, slots: make(chan struct{}, cfg.InFlight), done: make(chan struct{}),
-		begun: map[uint64]time.Time{}, waiting: map[uint64]time.Time{}, early: map[uint64]time.Time{},
-	}
+	s := newSimClient(cfg)
 	begin := time.Now()
 	if err := s.run(ctx, cl); err != nil {
 		return err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/pb"
@@ -42,6 +43,9 @@ type simWorker struct {
 	key     []byte
 }
 
+// simDials are enough to keep the processors busy with handshakes.
+var simDials = semaphore.NewWeighted(64)
+
 func newSimWorker(c capability.Capability, pool, name string, slots uint32, logBytes int) *simWorker {
 	w := &simWorker{
 		name: name, pool: pool, spool: spool.Memory(1 << 30), payload: make([]byte, logBytes), key: make([]byte, 32),
@@ -52,7 +56,7 @@ func newSimWorker(c capability.Capability, pool, name string, slots uint32, logB
 	}
 	rand.Read(w.key)
 	w.session = session.New(session.Config{
-		Capability: c, Pool: pool, Name: name, InstanceKey: w.key, Slots: slots, Version: "bench", Level: 1,
+		Capability: c, Pool: pool, Name: name, InstanceKey: w.key, Slots: slots, Version: "bench", Level: 1, Dials: simDials,
 	}, w, hclog.NewNullLogger(), nil)
 	return w
 }
@@ -114,11 +118,11 @@ func (w *simWorker) take(g *pb.Grant) *pb.FinishedAttempt {
 	if w.started != nil {
 		w.started(g)
 	}
-	if w.hold(g) {
+	log, err := w.spool.Create(spool.ID{Lease: g.Lease, Job: g.Job, Attempt: g.Attempt})
+	if err == nil && w.hold(g) {
 		w.held[g.Lease] = true
 		return nil
 	}
-	log, err := w.spool.Create(spool.ID{Lease: g.Lease, Job: g.Job, Attempt: g.Attempt})
 	if err == nil {
 		_, err = log.Write(w.payload)
 		_, finishErr := log.Finish()
@@ -202,6 +206,7 @@ type WorkersConfig struct {
 	Workers    int
 	Slots      uint32
 	LogBytes   int
+	Hold       bool // jobs never end, so there is no progress to report
 }
 
 // workersReport is the progress of a process of simulated workers.
@@ -221,10 +226,13 @@ func RunWorkers(ctx context.Context, cfg WorkersConfig) error {
 	workers := make([]*simWorker, cfg.Workers)
 	for i := range workers {
 		workers[i] = newSimWorker(c, cfg.Pool, fmt.Sprintf("sim%d", i+1), cfg.Slots, cfg.LogBytes)
+		workers[i].hold = func(*pb.Grant) bool { return cfg.Hold }
 		close(workers[i].mayShip)
 		g.Go(func() error { return workers[i].run(ctx) })
 	}
-	g.Go(func() error { return report(ctx, workers) })
+	if !cfg.Hold {
+		g.Go(func() error { return report(ctx, workers) })
+	}
 	return g.Wait()
 }
 

@@ -52,6 +52,14 @@ func shareOf(name string, got, limit float64, unit string, share float64, detail
 	}
 }
 
+// atLeast compares a rate with its minimum, and shows its share of a limit.
+func atLeast(name string, got, least, limit float64, unit, detail string) Figure {
+	return Figure{
+		Name: name, Value: got, Unit: unit, Limit: limit, Ratio: got / limit, Want: fmt.Sprintf(">= %g%s", least, unit), Met: got >= least, Detail: detail,
+		measured: fmt.Sprintf("%.0f%s", got, unit), mark: fmt.Sprintf("%.2f of %.0f, want >= %g", got/limit, limit, least),
+	}
+}
+
 // atMostNumber compares a number with its maximum.
 func atMostNumber(name string, got, most float64, unit, detail string) Figure {
 	return Figure{
@@ -63,6 +71,13 @@ func atMostNumber(name string, got, most float64, unit, detail string) Figure {
 // fact is a figure without a target.
 func fact(name string, value float64, unit, measured, detail string) Figure {
 	return Figure{Name: name, Value: value, Unit: unit, Met: true, Detail: detail, measured: measured}
+}
+
+// median is the median of a sample, without a target.
+func median(name string, s sample) Figure {
+	f := fact(name, s.at(0.5).Seconds(), "s", short(s.at(0.5)), "")
+	f.mark = fmt.Sprintf("worst of %d: %s", len(s), short(s.max()))
+	return f
 }
 
 // short renders a duration in three digits or so.
@@ -79,7 +94,7 @@ func short(d time.Duration) string {
 }
 
 func digits(v float64) string {
-	if v < 10 {
+	if v != 0 && v < 10 {
 		return strconv.FormatFloat(v, 'f', 2, 64)
 	}
 	return strconv.FormatFloat(v, 'f', 0, 64)

@@ -4,6 +4,7 @@
 package local
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,12 +33,16 @@ type Config struct {
 	NodeFlags map[string][]string // more flags for a node, by its name
 	NodesBy   map[string][]string // a program that starts a node, by the node's name; see StartWorkerBy
 	Command   []string            // a node's command; nil: "server", and Start makes an admin capability
+
+	// Proxy starts a proxy to a node, and returns the address that the node advertises; nil: no proxies.
+	Proxy func(to string) (address string, err error)
 }
 
 // Node is one scheduler node; Process is nil while it is down.
 type Node struct {
 	Name    string
 	Address string
+	Listen  string // behind the proxy; empty without one
 	HTTP    string
 	Dir     string
 	Process *Process
@@ -100,6 +105,12 @@ func (c *Cluster) prepare() error {
 			return err
 		}
 		n := &Node{Name: fmt.Sprintf("n%d", i+1), Address: ports[0], HTTP: ports[1]}
+		if c.Proxy != nil {
+			n.Listen = n.Address
+			if n.Address, err = c.Proxy(n.Listen); err != nil {
+				return err
+			}
+		}
 		n.Dir = filepath.Join(c.Dir, n.Name)
 		if err := writeTLS(ca, n, host); err != nil {
 			return fmt.Errorf("prepare node %s: %w", n.Name, err)
@@ -147,7 +158,7 @@ func (c *Cluster) StartNode(i int) error {
 		command = []string{"server"}
 	}
 	args := append(slices.Clone(command),
-		"--name", n.Name, "--data-dir", n.DataDir(), "--listen", n.Address, "--advertise", n.Address,
+		"--name", n.Name, "--data-dir", n.DataDir(), "--listen", cmp.Or(n.Listen, n.Address), "--advertise", n.Address,
 		"--http-listen", n.HTTP, "--tls-dir", n.TLSDir(), "--bootstrap-expect", fmt.Sprint(len(c.Nodes)), "--profile", c.Profile)
 	for _, other := range c.Nodes {
 		if other != n {

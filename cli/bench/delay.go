@@ -1,0 +1,60 @@
+package bench
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"sync"
+	"time"
+)
+
+// delayProxy passes the connections of a listener on to an address, until ctx ends. Bytes take
+// half of the round trip in each direction, and a new connection a whole one, as TCP's handshake does.
+func delayProxy(ctx context.Context, l net.Listener, to string, roundTrip time.Duration) {
+	defer context.AfterFunc(ctx, func() { l.Close() })()
+	var conns sync.WaitGroup
+	defer conns.Wait()
+	for {
+		near, err := l.Accept()
+		if err != nil {
+			return
+		}
+		conns.Go(func() {
+			defer near.Close()
+			defer context.AfterFunc(ctx, func() { near.Close() })()
+			time.Sleep(roundTrip)
+			far, err := net.Dial("tcp", to)
+			if err != nil {
+				return
+			}
+			conns.Go(func() { copyLate(far, near, roundTrip/2) })
+			copyLate(near, far, roundTrip/2)
+		})
+	}
+}
+
+// copyLate copies until from ends, then closes to. It reads on while earlier bytes are on their way.
+func copyLate(to, from net.Conn, delay time.Duration) {
+	type packet struct {
+		data []byte
+		due  time.Time
+	}
+	way := make(chan packet, 1024)
+	go func() {
+		defer close(way)
+		for buf := make([]byte, 64<<10); ; {
+			n, err := from.Read(buf)
+			if err != nil {
+				return
+			}
+			way <- packet{bytes.Clone(buf[:n]), time.Now().Add(delay)}
+		}
+	}()
+	for p := range way {
+		time.Sleep(time.Until(p.due))
+		if _, err := to.Write(p.data); err != nil {
+			from.Close()
+		}
+	}
+	to.Close()
+}
