@@ -23,6 +23,7 @@ type jobData struct {
 	Title   string // what runs
 	Detail  string // all of it, if the title is shorter
 	Source  source
+	Output  outputData
 	Why     string // it waits
 	Ahead   uint64
 	Details []string
@@ -61,7 +62,7 @@ func (s *Server) job(r *http.Request, v *viewer) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &jobData{Job: j, Source: sourceOf(j.Spec.GetGit())}
+	d := &jobData{Job: j, Source: sourceOf(j.Spec.GetGit()), Output: outputOf(r.Context(), v.access, j)}
 	d.Title, d.Detail = describe(j)
 	waits := j.State == pb.JobState_JOB_STATE_QUEUED || j.State == pb.JobState_JOB_STATE_BACKOFF
 	if waits && v.leaderless.Load() {

@@ -152,7 +152,7 @@ func (s *Server) rawLog(w http.ResponseWriter, r *http.Request, v *viewer) error
 	if a == nil {
 		return fmt.Errorf("%w: no worker has had job %d yet, so it has no log", errBadRequest, id)
 	}
-	leave, err := s.streams.enter(v.stream)
+	leave, err := s.streams.enter(v.streams)
 	if err != nil {
 		return err
 	}
@@ -253,7 +253,7 @@ func (s *Server) findInLog(w http.ResponseWriter, r *http.Request, v *viewer) er
 // followLog sends lines as they come, as server-sent events, until the log is complete. Each
 // event's id is the line to go on with.
 func (s *Server) followLog(w http.ResponseWriter, r *http.Request, v *viewer) error {
-	leave, err := s.streams.enter(v.stream)
+	leave, err := s.streams.enter(v.streams)
 	if err != nil {
 		return err
 	}

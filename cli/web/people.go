@@ -54,7 +54,7 @@ type viewer struct {
 	CSRF    string
 	Session bool // it can sign out
 	session *session
-	stream  string
+	streams allowance
 	leave   func()
 }
 
@@ -103,7 +103,7 @@ func (p *people) find(r *http.Request) (*viewer, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &viewer{access: a, stream: fmt.Sprintf("%p", a), leave: func() { p.left(a) }}, nil
+		return &viewer{access: a, streams: allowance{fmt.Sprintf("%p", a), streamsEach}, leave: func() { p.left(a) }}, nil
 	}
 	if v := p.signedIn(r); v != nil {
 		return v, nil
@@ -112,15 +112,34 @@ func (p *people) find(r *http.Request) (*viewer, error) {
 	if o.BaseURL == "" {
 		return nil, nil
 	}
-	from := address(r)
-	trusted := slices.ContainsFunc(o.Proxies, func(n netip.Prefix) bool { return n.Contains(from) })
-	if name := r.Header.Get(o.UserHeader); o.UserHeader != "" && trusted && name != "" {
-		return &viewer{access: p.base, Name: name, stream: "user " + name, leave: func() {}}, nil
+	if name := r.Header.Get(o.UserHeader); o.UserHeader != "" && p.isProxy(address(r)) && name != "" {
+		return &viewer{access: p.base, Name: name, streams: allowance{"user " + name, streamsEach}, leave: func() {}}, nil
 	}
 	if o.Public {
-		return &viewer{access: p.base, leave: func() {}}, nil
+		return &viewer{access: p.base, streams: allowance{"from " + p.place(r), streamsAddress}, leave: func() {}}, nil
 	}
 	return nil, nil
+}
+
+func (p *people) isProxy(a netip.Addr) bool {
+	return slices.ContainsFunc(p.options.Proxies, func(n netip.Prefix) bool { return n.Contains(a) })
+}
+
+// place is the address that a visitor comes from. Each proxy adds its caller to the end of
+// X-Forwarded-For; what stands before that, the visitor may have made up.
+func (p *people) place(r *http.Request) string {
+	from := address(r)
+	for _, text := range slices.Backward(strings.Split(strings.Join(r.Header.Values("X-Forwarded-For"), ","), ",")) {
+		caller, err := netip.ParseAddr(strings.TrimSpace(text))
+		if err != nil || !p.isProxy(from) {
+			break
+		}
+		from = caller.Unmap()
+	}
+	if from.Is6() { // one machine may use all addresses of its network
+		return netip.PrefixFrom(from, 64).Masked().String()
+	}
+	return from.String()
 }
 
 func address(r *http.Request) netip.Addr {
@@ -143,7 +162,7 @@ func (p *people) signedIn(r *http.Request) *viewer {
 	if s.used = time.Now(); s.access != p.base {
 		s.access.users++
 	}
-	return &viewer{access: s.access, Name: s.access.name, Changes: true, CSRF: s.csrf, Session: true, session: s, stream: s.id, leave: func() { p.left(s.access) }}
+	return &viewer{access: s.access, Name: s.access.name, Changes: true, CSRF: s.csrf, Session: true, session: s, streams: allowance{s.id, streamsEach}, leave: func() { p.left(s.access) }}
 }
 
 // tell keeps a line for the viewer's next page.

@@ -45,7 +45,8 @@ type Options struct {
 	// UserHeader names a header in which a proxy says who has signed in there. It counts only if
 	// the request comes from one of Proxies.
 	UserHeader string
-	Proxies    []netip.Prefix
+	// Proxies also tell the addresses of visitors, in X-Forwarded-For.
+	Proxies []netip.Prefix
 }
 
 // Server makes the pages.
@@ -119,6 +120,7 @@ func (s *Server) Handler() http.Handler {
 	for pattern, serve := range map[string]server{
 		"GET /job/{id}/log": s.rawLog, "GET /job/{id}/lines": s.logLines, "GET /job/{id}/follow": s.followLog, "GET /job/{id}/find": s.findInLog,
 		"GET /job/{id}/badge.svg": s.jobBadge, "GET /hint/{hint}/badge.svg": s.hintBadge, "GET /hint/{hint}": s.hintSummary,
+		"GET /job/{id}/output": s.rawOutput,
 	} {
 		mux.Handle(pattern, s.direct(serve))
 	}

@@ -1,0 +1,30 @@
+package web
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// The overview has what nodes and workers warn of, each thing once.
+func TestWarnings(t *testing.T) {
+	var d overviewData
+	d.troubled([]*pb.Worker{{Name: "w1", Pool: "linux", Connected: true, Why: "the disk is nearly full"}, {Name: "w2", Connected: true}})
+	d.members(nodeRows([]client.NodeReport{
+		{Status: &pb.NodeStatus{Name: "n1", State: "leader", Warning: "the last backup is old"}},
+		{Status: &pb.NodeStatus{Name: "n2", Warning: "the certificate expires"}},
+		{Status: &pb.NodeStatus{Name: "n3", Warning: "the certificate expires", Disk: "no space left"}},
+		{Status: &pb.NodeStatus{Name: "n4"}},
+	}))
+	want := []string{
+		"node n1: the last backup is old",
+		"nodes n2, n3: the certificate expires",
+		"node n3: disk error: no space left",
+		"worker w1 of pool linux takes no jobs: the disk is nearly full",
+	}
+	if !slices.Equal(d.Problems, want) {
+		t.Errorf("the problems are %q; want %q", d.Problems, want)
+	}
+}

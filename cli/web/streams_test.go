@@ -1,0 +1,46 @@
+package web
+
+import (
+	"errors"
+	"net/http"
+	"net/netip"
+	"testing"
+)
+
+// A visitor without a name uses up only the streams of the own address.
+func TestStreamsOfAnAddress(t *testing.T) {
+	p := &people{options: Options{BaseURL: "https://ci.example.org", Public: true, Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
+	var s streams
+	enter := func(from string, forwarded ...string) error {
+		v, err := p.find(&http.Request{RemoteAddr: from + ":1", Header: http.Header{"X-Forwarded-For": forwarded}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = s.enter(v.streams)
+		return err
+	}
+	for range streamsAddress {
+		if err := errors.Join(enter("192.0.2.1"), enter("[2001:db8::1]")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, c := range []struct {
+		from      string
+		forwarded []string
+		want      error
+	}{
+		{"192.0.2.1", nil, errTooMany},
+		{"192.0.2.2", nil, nil},
+		{"192.0.2.1", []string{"192.0.2.2"}, errTooMany},
+		{"10.0.0.1", []string{"192.0.2.2"}, nil},
+		{"10.0.0.1", []string{"192.0.2.2, 192.0.2.1"}, errTooMany},
+		{"10.0.0.1", []string{"192.0.2.2", "192.0.2.1, 10.0.0.2"}, errTooMany},
+		{"10.0.0.1", []string{"192.0.2.1, unknown"}, nil},
+		{"[2001:db8::2]", nil, errTooMany},
+		{"[2001:db8:1::1]", nil, nil},
+	} {
+		if err := enter(c.from, c.forwarded...); !errors.Is(err, c.want) {
+			t.Errorf("from %s for %q: %v; want %v", c.from, c.forwarded, err, c.want)
+		}
+	}
+}
