@@ -169,6 +169,10 @@ func (q *queue) run(ctx context.Context, w *workerd.Worker, start func() (*worke
 
 func (q *queue) key() string { return q.pool + "/" + q.name }
 
+// noticeWithin is how long it may take to notice that a worker has hung up. Its next connection
+// can come first.
+const noticeWithin = 5 * time.Second
+
 // take takes the worker's name, or waits for a connection with it that has just ended.
 func (q *queue) take(ctx context.Context) error {
 	for {
@@ -179,14 +183,15 @@ func (q *queue) take(ctx context.Context) error {
 			b.workers[q.key()] = q
 		}
 		b.mu.Unlock()
-		switch {
-		case old == nil:
+		if old == nil {
 			return nil
-		case old.conn.Context().Err() == nil:
-			return errors.New("a worker with this name is connected")
 		}
 		select {
 		case <-old.ended:
+		case <-time.After(noticeWithin):
+			if old.conn.Context().Err() == nil {
+				return errors.New("a worker with this name is connected")
+			}
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
