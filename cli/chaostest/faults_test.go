@@ -26,7 +26,7 @@ var faults = []fault{
 	{"kill a follower", func(s strike) { s.kill(s.follower) }},
 	{"kill a majority", func(s strike) { s.kill(s.leader, s.follower) }},
 	{"kill all nodes", func(s strike) { s.kill(s.Nodes...) }},
-	{"restart a node", func(s strike) { s.must(s.node.Process.Stop()); s.startNode(s.node) }},
+	{"restart a node", func(s strike) { s.stopNode(s.node); s.startNode(s.node) }},
 	{"freeze the leader", func(s strike) { s.freeze(s.leader.Process, s.last) }},
 	{"freeze a follower", func(s strike) { s.freeze(s.follower.Process, s.last) }},
 	{"freeze a worker", func(s strike) { s.freeze(s.workers[s.worker], s.last) }},
@@ -44,8 +44,12 @@ var faults = []fault{
 	{"a node loses packets", func(s strike) { s.cut(s.node.Name, lossy, s.last, everybody...) }},
 	{"a node's link flaps", strike.flap},
 	{"a node's disk is full", strike.fillDisk},
-	{"wipe a node", strike.wipe},
-	{"remove a node and add it again", func(s strike) { s.weir("raft remove --force "+s.node.Name, "shows the members"); s.wipe() }},
+	{"wipe a node", func(s strike) { s.untilLogsCopied(); s.wipe() }},
+	{"remove a node and add it again", func(s strike) {
+		s.untilLogsCopied()
+		s.weir("raft remove --force "+s.node.Name, "shows the members")
+		s.wipe()
+	}},
 	{"demote a node", func(s strike) {
 		s.weir("raft demote --force " + s.node.Name)
 		s.last()
@@ -56,17 +60,30 @@ var faults = []fault{
 	{"save a snapshot", func(s strike) { s.weir("snapshot save weir.snap") }},
 }
 
+// moreFaults take too long to prepare for a short run.
+var moreFaults = []fault{
+	{"the leader's disk hangs", func(s strike) { s.hangDisk(s.leader, 2*s.length) }},
+	{"a follower's disk hangs", func(s strike) { s.hangDisk(s.follower, s.length) }},
+	{"a node's disk is slow", strike.slowDisk},
+	{"a node's clock jumps forward", func(s strike) { s.jump(1) }},
+	{"a node's clock jumps back", func(s strike) { s.jump(-1) }},
+	{"restore a snapshot", strike.restore},
+	{"rotate the gossip key", strike.rotateGossipKey},
+	lateDowngrade,
+}
+
 // strike is the victims and the length of one fault.
 type strike struct {
 	*world
+	load             *load
 	leader, follower *local.Node
 	node             *local.Node // one of these two
 	worker           string
 	length           time.Duration
 }
 
-func (w *world) aim(r *rand.Rand) strike {
-	s := strike{world: w, worker: workers[r.IntN(len(workers))], length: time.Duration(200+r.IntN(3800)) * time.Millisecond}
+func (w *world) aim(l *load, r *rand.Rand) strike {
+	s := strike{world: w, load: l, worker: workers[r.IntN(len(workers))], length: time.Duration(200+r.IntN(3800)) * time.Millisecond}
 	var err error
 	s.leader, err = w.Leader(w.t.Context(), w.admin)
 	w.must(err)
@@ -131,16 +148,16 @@ func (s strike) flap() {
 	}
 }
 
-// fillDisk shrinks a disk to what is on it.
-func (s strike) fillDisk() {
-	disk := s.node.DataDir()
-	s.until(func() error { // the node writes meanwhile
-		var fs syscall.Statfs_t
-		s.must(syscall.Statfs(disk, &fs))
-		return syscall.Mount("", disk, "", syscall.MS_REMOUNT, fmt.Sprint("nr_blocks=", fs.Blocks-fs.Bfree))
+// untilLogsCopied waits as the manual says to before a node is replaced.
+func (w *world) untilLogsCopied() {
+	w.until(func() error {
+		for _, n := range w.Nodes {
+			if warning := w.status(n).Warning; strings.Contains(warning, "logs") {
+				return fmt.Errorf("%s warns: %s", n.Name, warning)
+			}
+		}
+		return nil
 	})
-	s.last()
-	s.must(syscall.Mount("", disk, "", syscall.MS_REMOUNT, "size=4g"))
 }
 
 func (s strike) wipe() {

@@ -19,12 +19,14 @@ const (
 )
 
 // script is a build. It keeps an account outside of weir. The kernel holds the lock of a
-// concurrency key for as long as any process of the build lives.
+// concurrency key for as long as any process of the build lives. A build that finds the file gate
+// locks it, and waits to be stopped.
 const script = `cd "$1"
 note() { echo "$WEIR_JOB_ID $WEIR_ATTEMPT $1 $(date +%s%N)" >>runs; }
 note begins
 if [ -n "$4" ]; then exec 9>"$4"; flock -n 9 || note overlaps; fi
 seq -f "$WEIR_JOB_ID first %g" "$2"
+if [ -e gate ]; then exec 8<gate; flock -s 8; note waits; sleep 3000; fi
 sleep "$3"
 seq -f "$WEIR_JOB_ID second %g" "$2"
 note ends`
@@ -46,6 +48,9 @@ type load struct {
 	stop    context.CancelFunc
 	clients sync.WaitGroup
 
+	submitting sync.RWMutex // a restore locks it to hold the submitters
+	ended      int          // so many of the first jobs are known to have ended
+
 	mu       sync.Mutex
 	jobs     []uint64 // acknowledged
 	calls    map[uint64][]call
@@ -65,7 +70,7 @@ func (w *world) beginLoad() *load {
 	for i := range submitters {
 		cl, r := w.dial(testTimeout, w.Addresses()...), rand.New(rand.NewPCG(*seed, uint64(1+i)))
 		l.clients.Go(func() {
-			for running.Err() == nil && !w.t.Failed() {
+			for running.Err() == nil && !w.hopeless() {
 				l.build(cl, r, i < 2)
 			}
 		})
@@ -97,16 +102,20 @@ func (l *load) note(job uint64, c call) {
 	}
 }
 
-func (l *load) submit(cl *client.Client, seconds float64, key string) (job uint64, ok bool) {
+func (l *load) request(seconds float64, key string) *pb.SubmitRequest {
 	argv := []string{"sh", "-c", script, "build", l.Dir + "/account", fmt.Sprint(logLines), fmt.Sprintf("%.2f", seconds), key}
 	spec := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: argv}}}
 	if key != "" {
 		spec.Concurrency = &pb.Concurrency{Key: key, Most: 1}
 	}
+	return &pb.SubmitRequest{Pool: "p", Client: "ci", Spec: spec}
+}
+
+func (l *load) submit(cl *client.Client, seconds float64, key string) (job uint64, ok bool) {
 	called := time.Now()
-	r, err := cl.Submit(l.t.Context(), &pb.SubmitRequest{Pool: "p", Client: "ci", Spec: spec})
+	r, err := cl.Submit(l.t.Context(), l.request(seconds, key))
 	if err != nil {
-		l.t.Errorf("a submit failed: %v", err)
+		l.fail("a submit failed: %v", err)
 		return 0, false
 	}
 	l.note(r.Job, call{op: submitted, called: called})
@@ -122,6 +131,8 @@ func (l *load) untilServed() time.Duration {
 
 // build submits a job, cancels one in six, and follows it to its end.
 func (l *load) build(cl *client.Client, r *rand.Rand, keyed bool) {
+	l.submitting.RLock()
+	defer l.submitting.RUnlock()
 	key := ""
 	if keyed {
 		key = "deploy"
@@ -133,12 +144,16 @@ func (l *load) build(cl *client.Client, r *rand.Rand, keyed bool) {
 	if r.IntN(6) == 0 {
 		l.cancel(cl, id)
 	}
+	l.follow(cl, id)
+}
+
+func (l *load) follow(cl *client.Client, id uint64) {
 	ctx, cancel := context.WithTimeout(l.t.Context(), 2*testTimeout)
 	defer cancel()
 	logs, called := follower{}, time.Now()
 	j, err := cl.Follow(ctx, &pb.WatchRequest{Id: id}, logs)
 	if err != nil {
-		l.t.Errorf("follow job %d: %v", id, err)
+		l.fail("follow job %d: %v", id, err)
 		return
 	}
 	l.note(id, call{op: read, called: called, saw: stateOf(j)})
@@ -165,7 +180,7 @@ func (l *load) cancel(cl *client.Client, id uint64) {
 		l.note(id, call{op: perhapsCancelled, called: called}) // by a try whose answer was lost
 		l.note(id, call{op: tooLateToCancel, called: called})
 	default:
-		l.t.Errorf("cancel job %d: %v", id, err)
+		l.fail("cancel job %d: %v", id, err)
 	}
 }
 
@@ -178,7 +193,7 @@ func (l *load) read(ctx context.Context, cl *client.Client, age int) {
 		return
 	}
 	id, called := jobs[len(jobs)-1-age], time.Now()
-	if j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id}); err == nil || client.Reason(err) == reason.NotFound {
+	if j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id}); err == nil || unknown(err) {
 		l.note(id, call{op: read, called: called, saw: stateOf(j)})
 	}
 }
@@ -196,4 +211,9 @@ func (f follower) Log(d *pb.LogData) error {
 		f[d.Attempt] += warning
 	}
 	return nil
+}
+
+// unknown reports whether an error says that the cluster never had a job, or has it no more.
+func unknown(err error) bool {
+	return client.Reason(err) == reason.NotFound || client.Reason(err) == reason.Expired
 }

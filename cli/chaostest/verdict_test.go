@@ -9,9 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/proto/reason"
 )
 
 // What must never happen.
@@ -24,6 +22,7 @@ const (
 	restarted     = "builds restarted although their worker lived"
 	logIncomplete = "logs incomplete"
 	notLinear     = "histories not linearizable"
+	wrongTime     = "jobs with the time of a wrong clock"
 )
 
 // verdict compares what the clients were told, what the builds noted, and what the cluster has in the end.
@@ -31,6 +30,7 @@ type verdict struct {
 	w           *world
 	load        *load
 	faults      int
+	healed      int
 	outage      time.Duration
 	outageAfter string
 	counts      map[string]int
@@ -44,30 +44,34 @@ func (v *verdict) broken(promise, format string, args ...any) {
 func (v *verdict) judge() {
 	var jobs []*pb.Job
 	for _, id := range v.load.jobs {
-		if j := v.settled(id); j != nil {
+		if j := v.w.settled(id); j != nil {
 			jobs = append(jobs, j)
+		} else {
+			v.broken(lost, "the cluster does not know job %d", id)
 		}
 	}
 	account, leases := v.account(), map[uint64]bool{}
 	for _, j := range jobs {
 		v.judgeAttempts(j, leases)
+		v.judgeTime(j)
 		v.judgeEnd(j, account[entry{j.Id, lastAttempt(j).GetNumber(), "ends"}])
 	}
 	row := func(name string, value any) { fmt.Printf("%-46s %v\n", name, value) }
 	row("faults", v.faults)
+	row("faults not healed", v.faults-v.healed)
 	row("jobs acknowledged", len(v.load.jobs))
-	for _, promise := range []string{lost, madeTwice, settledTwice, heldTwice, overlapped, restarted, logIncomplete, notLinear} {
+	for _, promise := range []string{lost, madeTwice, settledTwice, heldTwice, overlapped, restarted, logIncomplete, notLinear, wrongTime} {
 		row(promise, v.counts[promise])
 	}
+	row("other failures", v.w.failures.Load())
 	row("longest time without service after a fault", fmt.Sprintf("%v (%s)", v.outage.Round(time.Millisecond), v.outageAfter))
 }
 
-func (v *verdict) settled(id uint64) (j *pb.Job) {
-	v.w.until(func() (err error) {
-		j, err = v.w.admin.Jobs().GetJob(v.w.t.Context(), &pb.GetJobRequest{Id: id})
-		if client.Reason(err) == reason.NotFound {
-			v.broken(lost, "%v", err)
-		} else if j.GetOutcome() == nil {
+// settled waits for a job's end. It returns nil if the cluster does not know the job.
+func (w *world) settled(id uint64) (j *pb.Job) {
+	w.until(func() (err error) {
+		j, err = w.admin.Jobs().GetJob(w.t.Context(), &pb.GetJobRequest{Id: id})
+		if !unknown(err) && j.GetOutcome() == nil {
 			return fmt.Errorf("job %d has not ended: %v", id, err)
 		}
 		return nil
@@ -97,7 +101,7 @@ func (v *verdict) account() map[entry]time.Time {
 			v.broken(overlapped, "%s", line)
 		case e.what == "begins" && again:
 			v.broken(heldTwice, "%s", line)
-		case e.what == "begins" && v.load.calls[e.job] == nil:
+		case e.what == "begins" && v.load.calls[e.job] == nil && !v.w.forgotten[e.job]:
 			v.broken(madeTwice, "nobody was told of job %d", e.job)
 		}
 		account[e] = time.Unix(0, at)
@@ -121,9 +125,17 @@ func (v *verdict) judgeAttempts(j *pb.Job, leases map[uint64]bool) {
 			v.broken(heldTwice, "job %d: %v", j.Id, a)
 		}
 		leases[a.Lease] = true
-		if a != lastAttempt(j) && !v.workerDied(a) {
+		byRestore := v.w.stopped[j.Id] && a.Number == 1 && strings.Contains(a.Outcome.GetMessage(), "restored from a snapshot")
+		if a != lastAttempt(j) && !byRestore && !v.workerDied(a) {
 			v.broken(restarted, "job %d, concurrency %v: %v", j.Id, j.Concurrency, a)
 		}
+	}
+}
+
+func (v *verdict) judgeTime(j *pb.Job) {
+	submit, stamp := v.load.calls[j.Id][0], time.UnixMilli(j.SubmittedMs)
+	if submit.called.Sub(stamp) > wrongBy || stamp.Sub(submit.returned) > wrongBy {
+		v.broken(wrongTime, "job %d was submitted at %v, not %v", j.Id, submit.called, stamp)
 	}
 }
 

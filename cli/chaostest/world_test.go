@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -18,7 +19,7 @@ import (
 )
 
 // testTimeout is how long anything that must happen may take on a slow machine.
-const testTimeout = 2 * time.Minute
+const testTimeout = 5 * time.Minute
 
 // The hosts. Clients run in the test's own process.
 var (
@@ -30,10 +31,21 @@ var (
 // world is a cluster and its workers.
 type world struct {
 	*local.Cluster
-	t       *testing.T
-	admin   *client.Client
-	workers map[string]*local.Process
-	deaths  []death
+	t        *testing.T
+	admin    *client.Client
+	workers  map[string]*local.Process
+	direct   map[string]*client.Client // to one node each
+	failures atomic.Int64
+
+	// Not in a short run.
+	disks     map[string]*os.File
+	clocks    map[string]*atomic.Int64
+	gossipKey string // its id
+
+	// What the verdict excuses.
+	deaths    []death
+	stopped   map[uint64]bool // jobs whose first attempt ran during a restore
+	forgotten map[uint64]bool // jobs submitted between a snapshot and its restore
 }
 
 // death is a time in which a worker was dead to the cluster.
@@ -44,7 +56,8 @@ type death struct {
 }
 
 func start(t *testing.T) *world {
-	w := &world{t: t, workers: map[string]*local.Process{}}
+	w := &world{t: t, workers: map[string]*local.Process{}, direct: map[string]*client.Client{},
+		disks: map[string]*os.File{}, clocks: map[string]*atomic.Int64{}, stopped: map[uint64]bool{}, forgotten: map[uint64]bool{}}
 	dir, err := os.MkdirTemp("", "weir-chaostest-")
 	w.must(errors.Join(err, os.Chmod(dir, 0o755), os.Mkdir(dir+"/account", 0o777), os.Chmod(dir+"/account", 0o777)))
 	t.Cleanup(func() {
@@ -59,21 +72,37 @@ func start(t *testing.T) *world {
 		Flags: []string{"--snapshot-entries", "500"}, NodeFlags: map[string][]string{"n3": {"--log-store", "wal"}}}
 	for _, n := range nodes {
 		c.Hosts, c.NodesBy[n] = append(c.Hosts, address[n]), on(n)
-		disk := filepath.Join(dir, n, "data")
-		w.must(errors.Join(os.MkdirAll(disk, 0o700), syscall.Mount("weir", disk, "tmpfs", 0, "size=4g,mode=0700")))
-		t.Cleanup(func() { w.must(syscall.Unmount(disk, syscall.MNT_DETACH)) })
+		w.mountMemory(filepath.Join(dir, n, "data"))
+	}
+	if !short() {
+		w.prepareMoreFaults(&c)
 	}
 	w.Cluster, err = local.Start(t.Context(), c)
 	w.must(err)
 	t.Cleanup(func() { w.must(w.Close()) })
 	w.admin = w.dial(testTimeout, w.Addresses()...)
+	for _, n := range w.Nodes {
+		w.direct[n.Name] = w.dial(testTimeout, n.Address)
+	}
 	w.weir("pool create p --attempts 10 --keep-jobs 1000000 --worker-cap worker.cap")
 	w.weir("client add ci --rate 10 --file ci.cap")
+	w.Binary = os.Getenv(programEnv)
 	for _, name := range workers {
 		w.startWorker(name)
 	}
 	w.untilWhole()
 	return w
+}
+
+func (w *world) prepareMoreFaults(c *local.Config) {
+	c.Binary = releasedProgram()
+	w.gossipKey = w.newGossipKey(c.Dir)
+	w.copyGossipKey(c.Dir)
+	for _, n := range nodes {
+		clock := filepath.Join(c.Dir, n, "clock")
+		w.disks[n], w.clocks[n] = w.mountExt4(filepath.Join(c.Dir, n, "data")), w.makeClock(clock)
+		c.NodesBy[n] = append(on(n), "env", clockEnv+"="+clock)
+	}
 }
 
 func (w *world) makeNetwork() {
@@ -96,6 +125,15 @@ func (w *world) must(err error) {
 	}
 }
 
+// fail fails the test, but the faults go on until that is hopeless.
+func (w *world) fail(format string, args ...any) {
+	w.t.Helper()
+	w.failures.Add(1)
+	w.t.Errorf(format, args...)
+}
+
+func (w *world) hopeless() bool { return w.failures.Load() >= 50 || short() && w.t.Failed() }
+
 func (w *world) shell(format string, args ...any) {
 	w.t.Helper()
 	script := fmt.Sprintf(format, args...)
@@ -107,15 +145,17 @@ func (w *world) shell(format string, args ...any) {
 // weir runs an operator's command until it succeeds, or says one of the texts in done.
 func (w *world) weir(line string, done ...string) {
 	w.t.Helper()
-	w.until(func() error {
-		c := exec.Command(w.Binary, append(strings.Fields(line), "--connect", "admin.cap")...)
-		c.Dir = w.Dir
-		said, err := c.CombinedOutput()
-		if err != nil && !slices.ContainsFunc(done, func(text string) bool { return strings.Contains(string(said), text) }) {
-			return fmt.Errorf("weir %s: %w: %s", line, err, said)
-		}
-		return nil
-	})
+	w.until(func() error { return w.tryWeir(line, done...) })
+}
+
+func (w *world) tryWeir(line string, done ...string) error {
+	c := exec.Command(w.Binary, append(strings.Fields(line), "--connect", "admin.cap")...)
+	c.Dir = w.Dir
+	said, err := c.CombinedOutput()
+	if err != nil && !slices.ContainsFunc(done, func(text string) bool { return strings.Contains(string(said), text) }) {
+		return fmt.Errorf("weir %s: %w: %s", line, err, said)
+	}
+	return nil
 }
 
 // until waits for a check to pass.
@@ -156,6 +196,29 @@ func (w *world) dial(retryFor time.Duration, addresses ...string) *client.Client
 	w.must(err)
 	w.t.Cleanup(func() { cl.Close() })
 	return cl
+}
+
+func (w *world) status(n *local.Node) (status *pb.NodeStatus) {
+	w.until(func() error {
+		r := w.direct[n.Name].Survey(w.t.Context())[0]
+		status = r.Status
+		return r.Err
+	})
+	return status
+}
+
+func (w *world) stopNode(n *local.Node) {
+	w.must(n.Process.Signal(syscall.SIGTERM))
+	w.exitCode(n.Process)
+}
+
+func (w *world) exitCode(p *local.Process) int {
+	select {
+	case <-p.Done():
+	case <-time.After(testTimeout):
+		w.t.Fatalf("%s has not ended after %v", p.Name, testTimeout)
+	}
+	return p.ExitCode()
 }
 
 func (w *world) startNode(n *local.Node) { w.must(w.StartNode(slices.Index(w.Nodes, n))) }

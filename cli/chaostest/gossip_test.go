@@ -1,0 +1,48 @@
+package chaostest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/weirbuild/weir/proto/gossipkey"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// newGossipKey replaces gossip.key in the cluster's directory, and returns the key's id.
+func (w *world) newGossipKey(dir string) string {
+	file := filepath.Join(dir, "gossip.key")
+	w.must(os.RemoveAll(file))
+	w.must(gossipkey.Create(file))
+	text, err := os.ReadFile(file)
+	w.must(err)
+	key, err := gossipkey.Parse(file, text)
+	w.must(err)
+	return gossipkey.ID(key)
+}
+
+func (w *world) copyGossipKey(dir string) {
+	for _, n := range nodes {
+		w.shell("cd '%s'; install -D -m 600 gossip.key %s/tls/gossip.key", dir, n)
+	}
+}
+
+func (s strike) rotateGossipKey() {
+	old := s.gossipKey
+	s.gossipKey = s.newGossipKey(s.Dir)
+	s.weir("gossip keys add gossip.key")
+	s.weir("gossip keys use " + s.gossipKey)
+	s.weir("gossip keys remove "+old, "no node has a gossip key with that id")
+	s.copyGossipKey(s.Dir)
+	for _, n := range nodes {
+		s.until(func() error {
+			keys, err := s.direct[n].Members().ListGossipKeys(s.t.Context(), &pb.ListGossipKeysRequest{})
+			unseen := func(other string) bool { return other != n && !slices.Contains(keys.GetSees(), other) }
+			if !slices.Equal(keys.GetIds(), []string{s.gossipKey}) || slices.ContainsFunc(nodes, unseen) {
+				return fmt.Errorf("%s does not gossip with all nodes by key %s alone: %v, %v", n, s.gossipKey, keys, err)
+			}
+			return nil
+		})
+	}
+}

@@ -1,0 +1,81 @@
+package chaostest
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"syscall"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// restore puts a snapshot over the running cluster. That loses all changes since the snapshot, so the
+// suite makes these itself, and knows exactly what to expect: three builds are stopped and run again,
+// a job that waited runs, and a later job is stopped and forgotten. Readers and followers go on.
+func (s strike) restore() {
+	l := s.load
+	l.submitting.Lock()
+	defer l.submitting.Unlock()
+	l.untilIdle()
+
+	gate, err := os.Create(s.Dir + "/account/gate")
+	s.must(err)
+	defer gate.Close()
+	s.must(gate.Chmod(0o644))
+	for _, key := range []string{"", "", "restore"} {
+		id := l.begin(key)
+		s.untilAtGate(id)
+		s.stopped[id] = true
+	}
+	l.begin("restore") // waits for the key
+	s.weir("snapshot save restore.snap")
+	later, err := s.admin.Submit(s.t.Context(), l.request(0, ""))
+	s.must(err)
+	s.untilAtGate(later.Job)
+	s.forgotten[later.Job] = true
+	s.must(os.Remove(gate.Name()))
+
+	s.until(func() error { // a restore whose answer was lost must not be repeated
+		_, err := s.admin.Jobs().GetJob(s.t.Context(), &pb.GetJobRequest{Id: later.Job})
+		if unknown(err) {
+			return nil
+		}
+		if err == nil {
+			err = s.tryWeir("snapshot restore --yes restore.snap")
+		}
+		return fmt.Errorf("job %d is not forgotten: %v", later.Job, err)
+	})
+	s.until(func() error {
+		if err := syscall.Flock(int(gate.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+			return fmt.Errorf("a build from before the restore still runs: %w", err)
+		}
+		return nil
+	})
+}
+
+func (w *world) untilAtGate(job uint64) {
+	w.until(func() error {
+		account, err := os.ReadFile(w.Dir + "/account/runs")
+		if !strings.Contains(string(account), fmt.Sprintf("\n%d 1 waits ", job)) {
+			return fmt.Errorf("job %d has not come to the gate: %v", job, err)
+		}
+		return nil
+	})
+}
+
+// begin submits a job, and follows it in the background.
+func (l *load) begin(key string) uint64 {
+	id, ok := l.submit(l.admin, 0, key)
+	if !ok {
+		l.t.FailNow()
+	}
+	l.clients.Go(func() { l.follow(l.admin, id) })
+	return id
+}
+
+// untilIdle waits until all jobs have ended. Nobody may submit meanwhile.
+func (l *load) untilIdle() {
+	for ; l.ended < len(l.jobs); l.ended++ {
+		l.settled(l.jobs[l.ended])
+	}
+}
