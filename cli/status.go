@@ -108,7 +108,7 @@ func (e *env) at(addresses []string, f func(*client.Client) error) error {
 	if c, err = capability.New(c.Token(), addresses, c.Pins()); err != nil {
 		return fmt.Errorf("ask the nodes at %s: %w", strings.Join(addresses, ", "), err)
 	}
-	cl, err := client.New(c, client.Options{Agent: "weir/" + Version})
+	cl, err := client.New(c, client.Options{Agent: "weir/" + Version, FixedAddresses: true})
 	if err != nil {
 		return fmt.Errorf("ask the nodes at %s: %w", strings.Join(addresses, ", "), err)
 	}

@@ -178,7 +178,7 @@ func (w *world) dial(with capability.Capability, at ...*local.Node) *client.Clie
 		with, err = capability.New(with.Token(), addresses, with.Pins())
 		w.must(err)
 	}
-	cl, err := w.cluster.Client(with, client.Options{RetryFor: 30 * time.Second})
+	cl, err := w.cluster.Client(with, client.Options{RetryFor: 30 * time.Second, FixedAddresses: len(at) > 0})
 	w.must(err)
 	w.t.Cleanup(func() { cl.Close() })
 	return cl

@@ -35,6 +35,12 @@ type Options struct {
 	ClusterID string            // the id of the cluster; other clusters are refused
 	Agent     string            // user agent, such as "weir/1.2"
 
+	// A client with a capability learns the cluster's members, and uses them when it reaches no
+	// address of the capability.
+	FixedAddresses bool                 // use only the capability's addresses, as for a question to one node
+	Remember       func(addrs []string) // called when the members that the capability lacks have changed; may be nil
+	Remembered     []string             // what Remember got last, in an earlier run of the program
+
 	// Patience is the old name of RetryFor. It counts only if RetryFor is 0.
 	//
 	// Deprecated: use RetryFor.
@@ -56,11 +62,15 @@ func New(c capability.Capability, o Options) (*Client, error) {
 		return nil, errors.New("new client: no capability")
 	}
 	md := metadata.Pairs(reason.MetaAuthorization, "Bearer "+c.Token().Reveal())
-	return open(c.Addrs(), mtls.DialingPinned(c.Pins()), md, o)
+	cl, err := open(c.Addrs(), mtls.DialingPinned(c.Pins()), md, o)
+	if err == nil && !o.FixedAddresses {
+		cl.pool.members = newMembers(cl.pool, cl.notices, o)
+	}
+	return cl, err
 }
 
 // NewWithCredentials returns a client that authenticates with a certificate instead of a
-// capability.
+// capability. It uses only these addresses.
 func NewWithCredentials(addrs []string, creds credentials.TransportCredentials, o Options) (*Client, error) {
 	return open(addrs, creds, metadata.MD{}, o)
 }

@@ -292,7 +292,8 @@ func (c *Client) worry(t *try) (stop func()) {
 	}
 }
 
-// Survey asks every node in the capability for its status, all at the same time.
+// Survey asks every node in the capability for its status, all at the same time. If it reaches
+// none, it adds the reports of the other members that answer.
 func (c *Client) Survey(ctx context.Context) []NodeReport {
 	ctx, cancel := context.WithTimeout(ctx, 2*explainFor)
 	defer cancel()
@@ -300,9 +301,17 @@ func (c *Client) Survey(ctx context.Context) []NodeReport {
 }
 
 func (p *pool) survey(ctx context.Context) []NodeReport {
-	reports := make([]NodeReport, len(p.nodes))
+	reports := p.reports(ctx, p.nodes)
+	if p.members != nil {
+		return p.members.survey(ctx, reports)
+	}
+	return reports
+}
+
+func (p *pool) reports(ctx context.Context, nodes []*node) []NodeReport {
+	reports := make([]NodeReport, len(nodes))
 	var wg sync.WaitGroup
-	for i, n := range p.nodes {
+	for i, n := range nodes {
 		wg.Go(func() {
 			reports[i] = n.report(ctx, p)
 		})

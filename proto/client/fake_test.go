@@ -31,6 +31,7 @@ type fakeNode struct {
 	readLog func(*pb.ReadLogRequest, pb.JobService_ReadLogServer) error
 	status  func() (*pb.NodeStatus, error)
 	create  func() error
+	members func() []*pb.Member
 	workers []*pb.Worker
 }
 
@@ -52,6 +53,13 @@ func (n *fakeNode) Status(context.Context, *pb.StatusRequest) (*pb.NodeStatus, e
 		return &pb.NodeStatus{State: "leader"}, nil
 	}
 	return n.status()
+}
+
+func (n *fakeNode) ListMembers(context.Context, *pb.ListMembersRequest) (*pb.ListMembersReply, error) {
+	if n.members == nil {
+		return &pb.ListMembersReply{}, nil
+	}
+	return &pb.ListMembersReply{Members: n.members()}, nil
 }
 
 // fakeAdmin counts the calls of a method that must not be repeated.

@@ -34,34 +34,23 @@ type node struct {
 
 // pool has a connection to each address, and remembers which node answered last.
 type pool struct {
-	nodes  []*node
-	header metadata.MD
+	nodes   []*node
+	header  metadata.MD
+	creds   credentials.TransportCredentials
+	agent   string
+	members *members // nil: the addresses are fixed
 
 	mu      sync.Mutex
 	current int
 }
 
 func newPool(addrs []string, creds credentials.TransportCredentials, header metadata.MD, agent string) (*pool, error) {
-	p := &pool{header: header}
+	p := &pool{header: header, creds: creds, agent: agent}
 	for _, addr := range addrs {
-		n := &node{addr: addr, err: new(lastError)}
-		options := []grpc.DialOption{
-			grpc.WithTransportCredentials(remember(creds, n.err)),
-			grpc.WithContextDialer(n.err.dial),
-			grpc.WithUserAgent(agent),
-			grpc.WithInitialWindowSize(StreamWindow), grpc.WithInitialConnWindowSize(ConnWindow),
-			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage)),
-			grpc.WithConnectParams(grpc.ConnectParams{
-				Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
-				MinConnectTimeout: 2 * time.Second,
-			}),
-			grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
-		}
-		conn, err := spread.New(func() (*grpc.ClientConn, error) { return grpc.NewClient("passthrough:///"+addr, options...) })
+		n, err := p.newNode(addr)
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("address %q: %w", addr, err), p.close())
 		}
-		n.conn = conn
 		p.nodes = append(p.nodes, n)
 	}
 	if len(p.nodes) > 0 {
@@ -70,8 +59,31 @@ func newPool(addrs []string, creds credentials.TransportCredentials, header meta
 	return p, nil
 }
 
+// newNode does not connect yet.
+func (p *pool) newNode(addr string) (*node, error) {
+	n := &node{addr: addr, err: new(lastError)}
+	options := []grpc.DialOption{
+		grpc.WithTransportCredentials(remember(p.creds, n.err)),
+		grpc.WithContextDialer(n.err.dial),
+		grpc.WithUserAgent(p.agent),
+		grpc.WithInitialWindowSize(StreamWindow), grpc.WithInitialConnWindowSize(ConnWindow),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage)),
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
+			MinConnectTimeout: 2 * time.Second,
+		}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
+	}
+	conn, err := spread.New(func() (*grpc.ClientConn, error) { return grpc.NewClient("passthrough:///"+addr, options...) })
+	n.conn = conn
+	return n, err
+}
+
 func (p *pool) close() error {
 	var all error
+	if p.members != nil {
+		all = p.members.close()
+	}
 	for _, n := range p.nodes {
 		all = errors.Join(all, n.conn.Close())
 	}
@@ -88,6 +100,9 @@ func (p *pool) outgoing(ctx context.Context) context.Context {
 
 // leave makes the next call start with another node.
 func (p *pool) leave(n *node) {
+	if p.members != nil {
+		p.members.leave(n)
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.nodes[p.current] == n {
@@ -95,8 +110,22 @@ func (p *pool) leave(n *node) {
 	}
 }
 
-// ready returns a connected node: the current one, or the first other node that connects.
+// ready returns a connected node.
 func (p *pool) ready(ctx context.Context) (*node, error) {
+	if p.members != nil {
+		return p.members.ready(ctx)
+	}
+	return p.named(ctx, false)
+}
+
+// named returns a connected node of the capability: the current one, or the first other node that
+// connects. In a hurry it dials the others at the same time, which leaves time for other members.
+func (p *pool) named(ctx context.Context, hurry bool) (*node, error) {
+	if hurry {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, 2*dialTimeout)
+		defer cancel()
+	}
 	p.mu.Lock()
 	start := p.current
 	p.mu.Unlock()
@@ -106,6 +135,9 @@ func (p *pool) ready(ctx context.Context) (*node, error) {
 		n := p.nodes[at]
 		if err := n.connect(ctx); err != nil {
 			failed.causes = append(failed.causes, fmt.Errorf("%s: %w", n.addr, err))
+			if hurry {
+				connected(p.nodes)
+			}
 			continue
 		}
 		p.mu.Lock()
@@ -115,6 +147,8 @@ func (p *pool) ready(ctx context.Context) (*node, error) {
 	}
 	return nil, &failed
 }
+
+func (n *node) up() bool { return n.conn.GetState() == connectivity.Ready }
 
 // connect waits until the connection is up, for up to dialTimeout.
 func (n *node) connect(ctx context.Context) error {

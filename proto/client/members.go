@@ -1,0 +1,245 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const (
+	// askEvery is how often a client asks for the members while it stays with one node.
+	askEvery = 30 * time.Second
+	// lastAnswerIn is how long Close waits for members that the caller wants to remember.
+	lastAnswerIn = 100 * time.Millisecond
+)
+
+// members are the nodes that the capability does not name. A client learns of them beside its
+// calls, and connects to them only when it reaches no address of the capability.
+type members struct {
+	pool     *pool
+	every    time.Duration
+	remember func([]string) // may be nil
+	notices  *notices
+	ctx      context.Context // ends with the client
+	stop     context.CancelFunc
+	asking   sync.WaitGroup
+	learning sync.Mutex // keeps the calls of remember in order
+
+	mu     sync.Mutex
+	addrs  []string // in the order in which to use them
+	dialed map[string]*node
+	inUse  bool        // the last call went to one of them
+	asked  *node       // the node that was asked last
+	busy   bool        // it has not answered yet
+	next   *time.Timer // for the next question
+	closed bool
+}
+
+func newMembers(p *pool, n *notices, o Options) *members {
+	m := &members{pool: p, every: askEvery, remember: o.Remember, notices: n, dialed: map[string]*node{}}
+	m.ctx, m.stop = context.WithCancel(context.Background())
+	m.addrs = m.unnamed(o.Remembered)
+	return m
+}
+
+// unnamed returns the addresses that are not in the capability, sorted.
+func (m *members) unnamed(addrs []string) []string {
+	addrs = slices.DeleteFunc(slices.Sorted(slices.Values(addrs)), func(addr string) bool {
+		return slices.ContainsFunc(m.pool.nodes, func(n *node) bool { return n.addr == addr })
+	})
+	return addrs[:min(len(addrs), capability.MaxAddresses)]
+}
+
+// ready returns a connected node, one of the capability if possible. An error names only those.
+func (m *members) ready(ctx context.Context) (*node, error) {
+	m.mu.Lock()
+	known, inUse := len(m.addrs) > 0, m.inUse
+	m.mu.Unlock()
+	if inUse && connected(m.pool.nodes) == nil { // do not wait for dead addresses in every call
+		if n := connected(m.nodes()); n != nil {
+			return m.use(n, true), nil
+		}
+	}
+	n, err := m.pool.named(ctx, known)
+	if err == nil {
+		return m.use(n, false), nil
+	}
+	if n = connectAny(ctx, m.nodes()); n == nil {
+		return nil, err
+	}
+	m.notices.note("no address in the capability answers; using another node of the cluster (`weir cap refresh` updates a capability)")
+	return m.use(n, true), nil
+}
+
+// use notes which node gets a call, and asks it for the members if it is another one than before.
+func (m *members) use(n *node, unnamed bool) *node {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.inUse = unnamed
+	if n != m.asked && !m.busy && !m.closed {
+		m.asked, m.busy = n, true
+		m.asking.Go(func() { m.ask(n) })
+	}
+	return n
+}
+
+// ask learns the members from a node's own state, which costs the leader nothing.
+func (m *members) ask(n *node) {
+	ctx, cancel := context.WithTimeout(m.ctx, answerIn)
+	defer cancel()
+	list, err := pb.NewMembershipClient(n.conn).ListMembers(m.pool.outgoing(ctx), &pb.ListMembersRequest{Stale: true})
+	m.learn(list.GetMembers())
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.busy = false
+	m.askLater(err == nil || retryable(true, err))
+}
+
+// askLater sets the timer for the next question. Unless idleToo, the question also waits for a
+// call: a revoked capability must not fill the nodes' logs. The caller holds mu.
+func (m *members) askLater(idleToo bool) {
+	if m.next != nil {
+		m.next.Stop()
+	}
+	if m.closed {
+		return
+	}
+	m.next = time.AfterFunc(m.every, func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.asked = nil
+		m.closeFormer()
+		if idleToo && !m.closed {
+			m.askLater(true) // in case no node is reached
+			m.asking.Go(func() { _, _ = m.ready(m.ctx) })
+		}
+	})
+}
+
+// closeFormer stops dialing addresses that members no longer have. The caller holds mu.
+func (m *members) closeFormer() {
+	for addr, n := range m.dialed {
+		if !slices.Contains(m.addrs, addr) && !n.up() {
+			_ = n.conn.Close() // it has no calls
+			delete(m.dialed, addr)
+		}
+	}
+}
+
+// learn replaces the members, unless the node knows none.
+func (m *members) learn(list []*pb.Member) {
+	var addrs []string
+	for _, member := range list {
+		addrs = append(addrs, member.Address)
+	}
+	addrs = m.unnamed(addrs)
+	m.learning.Lock()
+	defer m.learning.Unlock()
+	m.mu.Lock()
+	changed := len(list) > 0 && !slices.Equal(addrs, m.unnamed(m.addrs))
+	if changed {
+		m.addrs = slices.Clone(addrs)
+	}
+	m.mu.Unlock()
+	if changed && m.remember != nil {
+		m.remember(addrs)
+	}
+}
+
+// nodes returns a node for each valid address.
+func (m *members) nodes() (nodes []*node) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.closed {
+		return nil
+	}
+	for _, addr := range m.addrs {
+		if m.dialed[addr] == nil {
+			n, err := m.pool.newNode(addr)
+			if err != nil {
+				continue
+			}
+			m.dialed[addr] = n
+		}
+		nodes = append(nodes, m.dialed[addr])
+	}
+	return nodes
+}
+
+// leave makes a node the last choice.
+func (m *members) leave(n *node) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if i := slices.Index(m.addrs, n.addr); i >= 0 {
+		m.addrs = append(slices.Delete(m.addrs, i, i+1), n.addr)
+	}
+}
+
+// survey learns from the reports of the capability's nodes. If none of these was reached, it adds
+// the members that answer.
+func (m *members) survey(ctx context.Context, reports []NodeReport) []NodeReport {
+	if !slices.ContainsFunc(m.pool.nodes, (*node).up) {
+		more := m.pool.reports(ctx, m.nodes())
+		reports = append(reports, slices.DeleteFunc(more, func(r NodeReport) bool { return r.Status == nil })...)
+	}
+	var newest *pb.NodeStatus
+	for _, r := range reports {
+		if r.Status.GetCommitIndex() > newest.GetCommitIndex() {
+			newest = r.Status
+		}
+	}
+	m.learn(newest.GetMembers())
+	return reports
+}
+
+func (m *members) close() (err error) {
+	m.mu.Lock()
+	m.closed = true
+	m.askLater(false)
+	dialed := m.dialed
+	m.dialed = nil
+	m.mu.Unlock()
+	if m.remember == nil {
+		m.stop()
+	}
+	defer m.stop()
+	defer time.AfterFunc(lastAnswerIn, m.stop).Stop()
+	m.asking.Wait()
+	for _, n := range dialed {
+		err = errors.Join(err, n.conn.Close())
+	}
+	return err
+}
+
+// connected returns the first node that is connected, or nil. It lets the others start connecting.
+func connected(nodes []*node) (first *node) {
+	for _, n := range nodes {
+		if !n.up() {
+			n.conn.Connect()
+		} else if first == nil {
+			first = n
+		}
+	}
+	return first
+}
+
+// connectAny dials all nodes at the same time, and returns one that connects, or nil.
+func connectAny(ctx context.Context, nodes []*node) *node {
+	ctx, found := context.WithCancel(ctx)
+	defer found()
+	var wg sync.WaitGroup
+	for _, n := range nodes {
+		wg.Go(func() {
+			if n.connect(ctx) == nil {
+				found()
+			}
+		})
+	}
+	wg.Wait()
+	return connected(nodes)
+}

@@ -1,0 +1,115 @@
+package client
+
+import (
+	"net"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// numbered is a node that answers every submit with its number.
+func numbered(job uint64) *fakeNode {
+	return &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) { return &pb.SubmitReply{Job: job}, nil }}
+}
+
+// clientAt has a capability with these addresses.
+func (c *cluster) clientAt(t *testing.T, o Options, addrs ...string) *Client {
+	t.Helper()
+	with, err := capability.New(capability.NewToken(), addrs, []mtls.Pin{mtls.Fingerprint(c.ca.Cert)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	o.RetryFor = time.Minute
+	cl, err := New(with, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { cl.Close() })
+	return cl
+}
+
+func answeredBy(t *testing.T, cl *Client) uint64 {
+	t.Helper()
+	reply, err := cl.Jobs().Submit(t.Context(), &pb.SubmitRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return reply.Job
+}
+
+func TestAnIdleClientLearnsOfANewMember(t *testing.T) {
+	t.Parallel()
+	old, added := numbered(1), numbered(2)
+	c := newCluster(t, added)
+	var asked atomic.Int32
+	old.members = func() []*pb.Member {
+		if asked.Add(1) < 3 {
+			return nil
+		}
+		return []*pb.Member{{Address: old.addr}, {Address: added.addr}}
+	}
+	c.serve(t, old)
+	learned := make(chan []string, 1)
+	cl := c.clientAt(t, Options{Remember: func(addrs []string) { learned <- addrs }}, old.addr)
+	cl.pool.members.every = 10 * time.Millisecond
+	answeredBy(t, cl)
+	select {
+	case addrs := <-learned:
+		if !slices.Equal(addrs, []string{added.addr}) {
+			t.Errorf("the client remembers %v", addrs)
+		}
+	case <-time.After(time.Minute):
+		t.Fatal("the client learned nothing")
+	}
+	if answeredBy(t, cl) != 1 {
+		t.Error("the client left the capability's node")
+	}
+	old.server.Stop()
+	if answeredBy(t, cl) != 2 {
+		t.Error("the new member did not answer")
+	}
+}
+
+// Addresses that never answer, as of machines that are switched off, take a second each.
+func TestSilentAddressesLeaveTimeForMembers(t *testing.T) {
+	t.Parallel()
+	var silent []string
+	for range capability.MaxAddresses {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		silent = append(silent, l.Addr().String())
+	}
+	c := newCluster(t, numbered(1))
+	cl := c.clientAt(t, Options{Remembered: []string{c.nodes[0].addr}}, silent...)
+	if answeredBy(t, cl.RetryFor(15*time.Second)) != 1 {
+		t.Error("the member did not answer")
+	}
+}
+
+func TestRememberedMembers(t *testing.T) {
+	t.Parallel()
+	cutOff := &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) { return nil, noLeader }}
+	c, other := newCluster(t, cutOff, numbered(1)), newCluster(t, numbered(2), numbered(3))
+	named := other.nodes[0].addr // the address now belongs to another cluster
+	if answeredBy(t, c.clientAt(t, Options{Remembered: []string{cutOff.addr, c.nodes[1].addr}}, named)) != 1 {
+		t.Error("the member with a leader did not answer")
+	}
+	for name, o := range map[string]Options{
+		"fixed addresses": {Remembered: []string{c.nodes[1].addr}, FixedAddresses: true},
+		"another CA":      {Remembered: []string{other.nodes[1].addr}},
+	} {
+		_, err := c.clientAt(t, o, named).RetryFor(300*time.Millisecond).Jobs().Submit(t.Context(), &pb.SubmitRequest{})
+		if err == nil || !strings.Contains(err.Error(), named) || strings.Contains(err.Error(), o.Remembered[0]) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
