@@ -78,7 +78,7 @@ func (o refreshOptions) ask(ctx context.Context, c capability.Capability) (addre
 			return nil, nil, usageError("--node: %w", err)
 		}
 	}
-	cl, err := client.New(c, client.Options{Agent: "weir/" + Version})
+	cl, err := client.New(c, remembering(c, client.Options{Agent: "weir/" + Version, FixedAddresses: len(o.nodes) > 0}))
 	if err != nil {
 		return nil, nil, err
 	}

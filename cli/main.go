@@ -159,7 +159,7 @@ func (e *env) client(o client.Options) (*client.Client, error) {
 		return nil, err
 	}
 	o.Agent = "weir/" + Version
-	return client.New(c, o)
+	return client.New(c, remembering(c, o))
 }
 
 // with runs f with a client of the cluster.

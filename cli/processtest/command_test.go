@@ -3,8 +3,8 @@ package processtest
 import (
 	"bytes"
 	"io"
-	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -60,11 +60,19 @@ func (w *world) begin(capFile string, args ...string) *command {
 // beginTo is begin with the output elsewhere.
 func (w *world) beginTo(stdout io.Writer, capFile string, args ...string) *command {
 	w.t.Helper()
-	c := &command{w: w, cmd: exec.Command(w.program, args...), out: &text{}, err: &text{}, done: make(chan struct{}), begun: time.Now()}
-	c.cmd.Env = append(os.Environ(), "WEIR_CAPABILITY="+capFile)
-	c.cmd.Stdout, c.cmd.Stderr = c.out, c.err
-	if stdout != nil {
-		c.cmd.Stdout = stdout
+	cmd := exec.Command(w.program, args...)
+	cmd.Stdout = stdout
+	return w.launch(cmd, capFile)
+}
+
+// launch starts a command. Its user's cache goes with the test program's files.
+func (w *world) launch(cmd *exec.Cmd, capFile string) *command {
+	w.t.Helper()
+	c := &command{w: w, cmd: cmd, out: &text{}, err: &text{}, done: make(chan struct{}), begun: time.Now()}
+	c.cmd.Env = append(cmd.Environ(), "WEIR_CAPABILITY="+capFile, "XDG_CACHE_HOME="+filepath.Join(filepath.Dir(binary), "cache"))
+	c.cmd.Stderr = c.err
+	if c.cmd.Stdout == nil {
+		c.cmd.Stdout = c.out
 	}
 	w.must(c.cmd.Start())
 	go func() { // ends with the process

@@ -1,0 +1,77 @@
+package cli
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+)
+
+// mostMemberFiles is how many files of members the user's cache keeps.
+const mostMemberFiles = 64
+
+// remembering makes a client keep the addresses of nodes that its capability lacks in the user's
+// cache, so that a later command finds a cluster that has moved. Commands work without the cache.
+func remembering(c capability.Capability, o client.Options) client.Options {
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return o
+	}
+	// The addresses are part of the name because several clusters may have the same CA.
+	sum := sha256.Sum256(fmt.Append(nil, c.Pins(), slices.Sorted(slices.Values(c.Addrs()))))
+	file := filepath.Join(cache, "weir", "members", fmt.Sprintf("%x", sum[:16]))
+	if valid, err := c.At(readMembers(file), c.Pins()); err == nil {
+		o.Remembered = valid.Addrs()
+	}
+	o.Remember = func(addresses []string) { _ = writeMembers(file, addresses) }
+	return o
+}
+
+func readMembers(file string) []string {
+	f, err := os.Open(file)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	text, _ := io.ReadAll(io.LimitReader(f, capability.MaxLength))
+	return strings.Fields(string(text))
+}
+
+// writeMembers replaces the file at once. It does not sync it: no command should wait for that.
+func writeMembers(file string, addresses []string) error {
+	if len(addresses) == 0 {
+		return os.Remove(file)
+	}
+	dir := filepath.Dir(file)
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	keepNewest(dir, mostMemberFiles-1)
+	part := fmt.Sprintf("%s.%d", file, os.Getpid())
+	if err := os.WriteFile(part, []byte(strings.Join(addresses, "\n")+"\n"), 0o600); err != nil {
+		return err
+	}
+	return os.Rename(part, file)
+}
+
+// keepNewest removes all but the newest files of a directory, as far as it can.
+func keepNewest(dir string, keep int) {
+	entries, _ := os.ReadDir(dir)
+	var files []fs.FileInfo
+	for _, entry := range entries {
+		if info, err := entry.Info(); err == nil {
+			files = append(files, info)
+		}
+	}
+	slices.SortFunc(files, func(a, b fs.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
+	for _, old := range files[min(keep, len(files)):] {
+		_ = os.Remove(filepath.Join(dir, old.Name()))
+	}
+}
