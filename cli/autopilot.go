@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -57,7 +58,11 @@ func newAutopilotSet(e *env) *cobra.Command {
 			if proto.Size(&req) == 0 {
 				return nil, usageError("nothing to change: `weir raft autopilot set --help` lists the settings")
 			}
-			return m.SetAutopilot(ctx, &req)
+			settings, err := m.SetAutopilot(ctx, &req)
+			if err == nil && req.GetLeaderZone() != "" {
+				e.warnOfEmptyZone(ctx, m, req.GetLeaderZone())
+			}
+			return settings, err
 		})
 	c.Example = "  weir raft autopilot set --leader-zone fra --remove-dead-after 6h"
 	f := c.Flags()
@@ -80,6 +85,14 @@ func newAutopilotSet(e *env) *cobra.Command {
 		}
 	}
 	return c
+}
+
+// warnOfEmptyZone only warns, because the zone's nodes may be added later.
+func (e *env) warnOfEmptyZone(ctx context.Context, m pb.MembershipClient, zone string) {
+	status, err := m.GetAutopilot(ctx, &pb.GetAutopilotRequest{})
+	if err == nil && !slices.ContainsFunc(status.Members, func(n *pb.MemberHealth) bool { return n.Role.GetZone() == zone }) {
+		e.say("warning: no node is in zone %q, so this has no effect yet; `weir raft autopilot health` shows the zones", zone)
+	}
 }
 
 func listAutopilot(t *ui.Table, s *pb.AutopilotSettings) {

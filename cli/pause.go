@@ -129,6 +129,9 @@ func (e *env) awaitIdle(ctx context.Context, cl *client.Client, pool string, nam
 			}
 		}
 		line := "no jobs are running on them"
+		if len(names) == 1 {
+			line = "no jobs are running on " + names[0]
+		}
 		if len(busy) > 0 {
 			line = fmt.Sprintf("%s on %s: %s", ui.Count(jobs, "job is still running", "jobs are still running"), ui.Count(len(busy), "worker", "workers"), some(busy))
 		}

@@ -44,6 +44,11 @@ func TestAutopilot(t *testing.T) {
 	raft("autopilot set --stable-after 1s --leader-zone a")
 	w.untilMembers("n1 n2 n3 (n4) (n5)")
 	w.until("a leader in zone a", func() bool { return w.status(n1).GetState() == "leader" })
+	for zone, warns := range map[string]bool{"a": false, "nowhere": true} {
+		if a := w.weir(w.adminAt, "raft", "autopilot", "set", "--leader-zone", zone); a.code != 0 || strings.Contains(a.err, "no node is in zone") != warns {
+			t.Errorf("leader zone %s: exit code %d, %q", zone, a.code, a.err)
+		}
+	}
 	raft("autopilot set --leader-zone=")
 
 	w.kill(n1)

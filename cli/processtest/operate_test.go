@@ -50,7 +50,7 @@ func testDrainCommand(w *world) {
 		w.t.Error(why)
 	}
 	w.touch("runs-1")
-	if a := drain.wait(); a.code != 0 || !strings.Contains(a.err, "no jobs are running on them") {
+	if a := drain.wait(); a.code != 0 || !strings.Contains(a.err, "no jobs are running on w1") {
 		w.t.Errorf("drain: exit code %d, %s", a.code, a.err)
 	}
 	if j := w.settled(runs); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 1 {
