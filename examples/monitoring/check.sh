@@ -14,6 +14,11 @@ for d in dashboards/*.json; do
 		! command -v python3 >/dev/null || { echo "monitoring: $d is no dashboard" >&2; exit 1; }
 done
 
+# The manual has a row for each alert, with its severity.
+diff <(awk '$2 == "alert:" {name = $3} sub(/.*severity: /, "") {sub(/[,}].*/, ""); print name, $0}' alerts.yml | sort) \
+	<(awk '/^\| Weir/ {print $2, $4}' ../cluster3/ALERTS.md | sort) >&2 ||
+	{ echo "monitoring: alerts.yml (<) and ../cluster3/ALERTS.md (>) have different alerts" >&2; exit 1; }
+
 promtool=$(command -v promtool || true)
 if [ -z "$promtool" ]; then
 	cache=${XDG_CACHE_HOME:-$HOME/.cache}/weir/promtool
