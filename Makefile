@@ -48,8 +48,8 @@ race: deps ## the tests under the race detector, but for those of other processe
 
 FAULTS ?= 100
 SEED   ?= 1
-chaos: deps ## as root: FAULTS (100) faults on a cluster under load, in the order of SEED (1)
-	WEIR_NO_SKIP=1 $(GO) test -v -count=1 -timeout 0 ./cli/chaostest -run Chaos -faults $(FAULTS) -seed $(SEED)
+chaos: deps ## as root: FAULTS (100) faults, or FOR=2h, in the order of SEED (1)
+	WEIR_NO_SKIP=1 $(GO) test -v -count=1 -timeout 0 ./cli/chaostest -run Chaos -faults $(FAULTS) -seed $(SEED) $(if $(FOR),-for $(FOR))
 
 FUZZTIME ?= 30s
 fuzz: ## run every fuzzer, each for FUZZTIME (30s)

@@ -50,7 +50,7 @@ func (b *bench) sizingOf(ctx context.Context, n int) (err error) {
 	if err := b.leaderCost(ctx, r, name+", idle"); err != nil {
 		return err
 	}
-	jobs := b.size(100_000, 10_000)
+	jobs := b.size(100_000, 500)
 	_, err = r.admin.Admin().CreatePool(ctx, &pb.CreatePoolRequest{Name: queuePool, Config: &pb.PoolConfig{MaxQueued: 1_000_000}})
 	if err != nil {
 		return err

@@ -94,7 +94,7 @@ func (r *runbook) allReady() {
 	r.untilMembers(strings.Join(names, " "))
 }
 
-// looks runs the commands of STATUS.md and ALERTS.md that change nothing.
+// looks runs the commands of STATUS.md, FOLLOWERS.md and ALERTS.md that change nothing.
 func (r *runbook) looks() {
 	r.run("weir status", "CERT ENDS")
 	monitor := r.types("weir monitor -f")
@@ -108,6 +108,11 @@ func (r *runbook) looks() {
 	r.run("weir pool show linux", "w1")
 	r.run("weir job show 1", "succeeded")
 	r.run("weir job explain 1", "job 1")
+	r.run("weir jobs --stale --node n1.example.org:7000", "succeeded")
+	r.run("weir logs -f 1 --stale --node n1.example.org:7000", "built\n")
+	events := r.types("weir events -f --node n1.example.org:7000")
+	r.until("an event", func() bool { r.builds(); return events.out.has("job-ended") })
+	events.signal(syscall.SIGINT)
 	if a := r.types("weir worker check command").wait(); a.code > 1 || !strings.Contains(a.out, "command") { // 1: not on this machine
 		r.t.Errorf("weir worker check: %+v", a)
 	}
