@@ -21,7 +21,8 @@ func (n *Node) admit(ctx context.Context, p Peer) (voter bool, err error) {
 			err := n.promoteJoiner(ctx, p.ID)
 			return err == nil, err
 		case m.ID == p.ID:
-			return m.Voter, n.move(ctx, m, p)
+			err := n.move(ctx, m, p)
+			return m.Voter && err == nil, err
 		case m.Name == p.Name || m.Address == p.Address:
 			if err := n.replace(ctx, m, p); err != nil {
 				return false, err
@@ -46,6 +47,9 @@ func (n *Node) promoteJoiner(ctx context.Context, id NodeID) error {
 
 // move changes the name or address of a member.
 func (n *Node) move(ctx context.Context, m Member, p Peer) error {
+	if n.term.Load() == nil {
+		return ErrNotLeader
+	}
 	n.log.Info("member changed its name or address", "from", m.Peer, "to", p, "id", p.ID)
 	err := n.change(ctx, func(r *raft.Raft, now []raft.Server, index uint64) (raft.IndexFuture, error) {
 		for _, s := range now {

@@ -299,6 +299,22 @@ func TestAMovedNodeIsFoundAgain(t *testing.T) {
 	})
 }
 
+// A moved node asks no further once a node says that it is done.
+func TestAFollowerDoesNotConfirmAMove(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3, nil)
+	c.startAll()
+	c.propose("a")
+	c.converge("a")
+	followers := c.followers(c.leader())
+	moved := followers[1].node.self
+	moved.Address = c.add("spare").addr
+	c.nodes = c.nodes[:3]
+	if done, err := followers[0].node.admit(t.Context(), moved); done && err != nil {
+		t.Errorf("the move is confirmed, but failed: %v", err)
+	}
+}
+
 func TestRemoveKeepsALiveMajority(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)

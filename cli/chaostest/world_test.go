@@ -192,7 +192,7 @@ func (w *world) untilWhole() {
 func (w *world) dial(retryFor time.Duration, addresses ...string) *client.Client {
 	c, err := w.Admin.At(addresses, w.Admin.Pins())
 	w.must(err)
-	cl, err := client.New(c, client.Options{RetryFor: retryFor})
+	cl, err := client.New(c, client.Options{RetryFor: retryFor, FixedAddresses: len(addresses) == 1})
 	w.must(err)
 	w.t.Cleanup(func() { cl.Close() })
 	return cl

@@ -211,7 +211,7 @@ func (c *Cluster) Client(with capability.Capability, nodes ...*Node) *client.Cli
 	c.t.Helper()
 	narrowed, err := capability.New(with.Token(), c.addresses(nodes...), with.Pins())
 	c.must(err)
-	cl, err := client.New(narrowed, client.Options{RetryFor: Timeout / 2})
+	cl, err := client.New(narrowed, client.Options{RetryFor: Timeout / 2, FixedAddresses: len(nodes) > 0})
 	c.must(err)
 	c.t.Cleanup(func() { cl.Close() })
 	return cl
