@@ -1,6 +1,8 @@
 package processtest
 
 import (
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -38,7 +40,10 @@ func TestClusterMoves(t *testing.T) {
 		w.until("the Go client to see a node", func() bool {
 			return slices.ContainsFunc(w.admin.Survey(w.ctx), func(r client.NodeReport) bool { return r.Status != nil })
 		})
-		w.until("the command line to see "+n.Name, func() bool { return strings.Contains(w.weir(ci, "status", "-o", "json").out, n.Address) })
+		w.until("the command line to remember "+n.Name, func() bool {
+			w.weir(ci, "jobs")
+			return exec.Command("grep", "-rqFx", n.Address, filepath.Join(filepath.Dir(binary), "cache", "weir", "members")).Run() == nil
+		})
 		if n == followers[0] { // an election before the move must not leave the worker with the last old address
 			w.until(leader.Name+" to lead", func() bool {
 				if w.status(leader).GetState() == "leader" {
@@ -51,6 +56,7 @@ func TestClusterMoves(t *testing.T) {
 		w.ok(ci, "submit", "--pool", "p", "--", "true")
 	}
 	w.settled(3)
+	w.until("a status", func() bool { return w.weir(ci, "status").code == 0 })
 	w.refused(w.weir(ci, "submit", "--pool", "p", "--", "true"), 0, "no address in the capability answers")
 	w.until("the refresh", func() bool { return strings.Contains(w.weir("", "cap", "refresh", ci).err, w.cluster.Nodes[2].Address) })
 	w.refused(w.weir(unused, "status"), 3)
