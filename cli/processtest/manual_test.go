@@ -141,6 +141,12 @@ func (r *runbook) backsUp() {
 		bucket := own.startS3()
 		own.stores(toS3, filepath.Join(bucket, "weir"))
 	})
+	r.until("a snapshot on standard output", func() bool {
+		a := r.types("weir snapshot save -").wait()
+		r.must(os.WriteFile(r.path("piped.snap"), []byte(a.out), 0o600))
+		return a.code == 0
+	})
+	r.run("weir snapshot inspect piped.snap", "is whole")
 	r.run("weir snapshot save weir.snap", "saved")
 	r.run("weir snapshot inspect weir.snap", "is whole")
 }
@@ -229,6 +235,8 @@ func (r *runbook) repairs() {
 	r.must(os.RemoveAll(nodes[2].DataDir()))
 	r.on(nodes[0])
 	r.run("weir server recover --config /etc/weir/node.yaml", "Nothing was changed")
+	r.run("weir server recover --config /etc/weir/node.yaml --member n1 --dry-run", "Nothing was changed")
+	r.run("weir server recover --config /etc/weir/node.yaml", nodes[1].Address) // still a member
 	r.run("weir server recover --config /etc/weir/node.yaml --member n1", "n1 is now the only member")
 	r.must(r.cluster.StartNode(0))
 	r.untilMembers("n1")
