@@ -25,6 +25,7 @@ func (e *env) applyStale(c *capability.Capability, o *client.Options) (err error
 		o.Behind = func(line string) { once.Do(func() { e.notice(line) }) }
 	}
 	if len(e.near) > 0 {
+		o.FixedAddresses = true
 		if *c, err = c.At(e.near, c.Pins()); err != nil {
 			return usageError("--node: %v", err)
 		}
