@@ -1239,6 +1239,7 @@ type HeartbeatAck struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Seq               uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
 	ReconnectWindowMs int64                  `protobuf:"varint,2,opt,name=reconnect_window_ms,json=reconnectWindowMs,proto3" json:"reconnect_window_ms,omitempty"` // if the session ends, come again at a random moment within this time
+	Addresses         []string               `protobuf:"bytes,3,rep,name=addresses,proto3" json:"addresses,omitempty"`                                             // advertised addresses of all members, as they are now
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1285,6 +1286,13 @@ func (x *HeartbeatAck) GetReconnectWindowMs() int64 {
 		return x.ReconnectWindowMs
 	}
 	return 0
+}
+
+func (x *HeartbeatAck) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
 }
 
 // FinishAck acknowledges a FinishedAttempt. The worker need not send it again.
@@ -1961,10 +1969,11 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\x04Stop\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12+\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x13.weir.v1.StopReasonR\x06reason\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\"P\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"n\n" +
 	"\fHeartbeatAck\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12.\n" +
-	"\x13reconnect_window_ms\x18\x02 \x01(\x03R\x11reconnectWindowMs\"i\n" +
+	"\x13reconnect_window_ms\x18\x02 \x01(\x03R\x11reconnectWindowMs\x12\x1c\n" +
+	"\taddresses\x18\x03 \x03(\tR\taddresses\"i\n" +
 	"\tFinishAck\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x1a\n" +
 	"\brecorded\x18\x02 \x01(\bR\brecorded\x12*\n" +

@@ -128,8 +128,7 @@ func (s *session) handle(m *pb.WorkerMessage) error {
 		return &fsm.Refusal{Kind: fsm.Invalid, Message: "the worker said hello twice in one session"}
 	}
 	if h := m.Heartbeat; h != nil {
-		window := s.term.heartbeat(s, h)
-		if err := s.out.heartbeat(&pb.HeartbeatAck{Seq: h.Seq, ReconnectWindowMs: window.Milliseconds()}); err != nil {
+		if err := s.out.heartbeat(s.term.heartbeat(s, h)); err != nil {
 			return err
 		}
 	}
@@ -201,16 +200,15 @@ func (t *term) setStatus(s *session, status *pb.WorkerStatus) {
 	t.applyStatus(s)
 }
 
-// heartbeat compares the leases that a worker names with those that it was granted. It returns
-// the reconnect window.
-func (t *term) heartbeat(s *session, h *pb.Heartbeat) time.Duration {
+// heartbeat compares the leases that a worker names with those that it was granted, and returns the answer.
+func (t *term) heartbeat(s *session, h *pb.Heartbeat) *pb.HeartbeatAck {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s.disk = h.Disk
 	if s.member.session == s {
 		s.member.claim(h.Running, t.elapsed())
 	}
-	return t.crowd.window
+	return &pb.HeartbeatAck{Seq: h.Seq, ReconnectWindowMs: t.crowd.window.Milliseconds(), Addresses: t.nodes}
 }
 
 // started records which leases a worker has begun to run.

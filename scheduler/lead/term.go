@@ -32,6 +32,7 @@ type term struct {
 	pools       map[string]*pool
 	registering map[workerName]chan struct{} // names that a worker is registering under
 	crowd       crowd
+	nodes       []string      // their addresses at the last upkeep
 	lookAt      time.Duration // when silence is looked at next
 	due         int64         // when a back-off or a wait ends, cluster time; 0: none does
 	ticking     bool          // a Tick is on its way

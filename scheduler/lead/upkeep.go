@@ -49,6 +49,7 @@ func (t *term) upkeep() {
 	t.takeKept()
 	t.noteBegun()
 	t.freeKeys(now)
+	t.nodes = t.addresses()
 	t.crowd.update(t.pools, now)
 	for _, p := range t.pools {
 		p.plan.Advance(t.store.Now())

@@ -125,3 +125,16 @@ func TestAShortCutIsNotNoticed(t *testing.T) {
 		t.Error("the session was replaced")
 	}
 }
+
+func TestAWorkerLearnsOfNodesDuringItsSession(t *testing.T) {
+	c := sessiontest.Start(t, 2)
+	old, moved := sessiontest.NewLeader(), sessiontest.NewLeader()
+	c.Nodes[0].OnSession(old.Serve)
+	c.Nodes[1].OnSession(moved.Serve)
+	w := start(t, c, nil, c.Nodes[0])
+	until(t, "a session", func() bool { return w.Link() != nil })
+	if err := old.Send(&pb.NodeMessage{HeartbeatAck: &pb.HeartbeatAck{Addresses: c.Addresses()}, Redirect: &pb.Redirect{}}); err != nil {
+		t.Fatal(err)
+	}
+	next(t, moved.Hellos, "a session with the other node")
+}

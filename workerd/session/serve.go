@@ -266,6 +266,7 @@ func (s *Session) receive(up stream, first *pb.NodeMessage, pager *pager, alive 
 		if m.HeartbeatAck != nil {
 			s.renewed.acknowledged(m.HeartbeatAck.Seq)
 			s.crowd.window = time.Duration(m.HeartbeatAck.ReconnectWindowMs) * time.Millisecond
+			s.route.members(m.HeartbeatAck.Addresses)
 			alive()
 		}
 		if m.Probe != nil {

@@ -65,10 +65,10 @@ type Session struct {
 	timing   timing
 	renewed  renewals
 
-	// Only Run's goroutine uses these.
+	// Only Run's goroutine uses these, or a session's receiver while Run waits for it.
 	route    *route
 	pacing   pacing
-	crowd    crowd // and the receiver of a session
+	crowd    crowd
 	final    finalAnswers
 	refusals int // lasting refusals in a row
 	news     pacer
