@@ -131,8 +131,8 @@ func TestAWorkerLearnsOfNodesDuringItsSession(t *testing.T) {
 	old, moved := sessiontest.NewLeader(), sessiontest.NewLeader()
 	c.Nodes[0].OnSession(old.Serve)
 	c.Nodes[1].OnSession(moved.Serve)
-	w := start(t, c, nil, c.Nodes[0])
-	until(t, "a session", func() bool { return w.Link() != nil })
+	start(t, c, nil, c.Nodes[0])
+	next(t, old.Hellos, "a session")
 	if err := old.Send(&pb.NodeMessage{HeartbeatAck: &pb.HeartbeatAck{Addresses: c.Addresses()}, Redirect: &pb.Redirect{}}); err != nil {
 		t.Fatal(err)
 	}
