@@ -86,8 +86,8 @@ func TestGracefulStopHandsOver(t *testing.T) {
 	first := c.leader()
 	term, number := <-first.terms, first.node.Status().Term
 	must(t, first.shutdown())
-	if !errors.Is(context.Cause(term), errLeadershipLost) {
-		t.Fatalf("the term ended by %v", context.Cause(term))
+	if term.Err() == nil { // by the handover or by the stop, whichever is noticed first
+		t.Fatal("the term has not ended")
 	}
 	// The next leader stood for election at once, before anybody missed the first. That
 	// one may have heard of a later term without its number, so the others are asked.

@@ -166,6 +166,29 @@ func TestALeaderWhoseStoreFailsStepsDown(t *testing.T) {
 	c.converge(append(stop(), "after")...)
 }
 
+func TestALeaderThatGaveUpForItsDiskAsksForNoVotes(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3, steady)
+	c.startAll()
+	old := c.leader()
+	other := c.followers(old)[0].node.self
+	term := <-old.terms
+	old.faults.Fail(func() error { return syscall.ENOSPC })
+	old.node.ProposeAsync([]byte("lost"), func(any, error) {})
+	<-term.Done()
+	old.faults.Fail(nil) // as on a full disk, where a vote still fits
+	ask := func() error {
+		return old.node.wire.RequestPreVote(raft.ServerID(other.ID), other.raftAddress(), &raft.RequestPreVoteRequest{
+			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
+		}, &raft.RequestPreVoteResponse{})
+	}
+	if err := ask(); err == nil || !strings.Contains(err.Error(), "disk has just failed") {
+		t.Errorf("it asked for a vote: %v", err)
+	}
+	old.node.logs.gaveUp.Store(new(time.Now().Add(-time.Minute)))
+	eventually(t, "a request for a vote, later", ask)
+}
+
 // counter reads a counter.
 func counter(t *testing.T, c prometheus.Collector) float64 {
 	r := prometheus.NewRegistry()

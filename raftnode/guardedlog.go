@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -30,6 +31,8 @@ type guardedLog struct {
 	log        hclog.Logger
 	closing    chan struct{}
 	floor      *floor // nil until the node's stores are known to be sound
+
+	gaveUp atomic.Pointer[time.Time] // when this node last stepped down because of its disk
 
 	writing sync.Mutex // held by the one writer; guards the next three
 	failed  int        // times in a row
@@ -146,6 +149,7 @@ func (g *guardedLog) write(w *write) error {
 			g.late(w, waited)
 			if w.first > 0 && g.leadership.leading() && g.leadership.othersWrite() && w.giveUp() {
 				g.metrics.givenUp.Inc()
+				g.gaveUp.Store(new(time.Now()))
 				return fmt.Errorf("append to the log: %w", errStalled)
 			}
 		}

@@ -92,7 +92,7 @@ func (n *Node) startRaft(notify chan<- bool) (r *raft.Raft, err error) {
 	if err != nil {
 		return nil, err
 	}
-	n.wire = &transport{n.newTransport(), n.contacts, n.catchUp}
+	n.wire = &transport{n.newTransport(), n.contacts, n.catchUp, n.standsBack}
 	r, err = raft.NewRaft(n.raftConfig(notify), n.replica, cache, n.stable, n.snapshots, n.wire)
 	if err != nil {
 		if n.replica.refused == nil && strings.Contains(err.Error(), "existing snapshots") { // Raft's only sign that it can read none

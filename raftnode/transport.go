@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"errors"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -9,8 +10,9 @@ import (
 // transport is Raft's own transport over the stream. It records which members answer.
 type transport struct {
 	*raft.NetworkTransport
-	contacts *contacts
-	catchUp  *catchUp
+	contacts   *contacts
+	catchUp    *catchUp
+	standsBack func() bool
 }
 
 // AppendEntries implements raft.Transport.
@@ -26,4 +28,19 @@ func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *
 		t.contacts.heard(NodeID(id), req.Term, asked, match)
 	}
 	return err
+}
+
+// RequestPreVote implements raft.WithPreVote.
+func (t *transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if t.standsBack() {
+		return errors.New("not sent: this node's disk has just failed, so another one should lead")
+	}
+	return t.NetworkTransport.RequestPreVote(id, to, req, resp)
+}
+
+// standsBack reports whether this node has just stepped down because of its disk. It is the first to
+// miss a leader, so it would win again and again. The others need up to three timeouts to notice.
+func (n *Node) standsBack() bool {
+	at := n.logs.gaveUp.Load()
+	return at != nil && time.Since(*at) < 6*n.config.Profile.Election
 }
