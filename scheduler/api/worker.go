@@ -37,7 +37,7 @@ func (s *Server) Session(stream pb.WorkerService_SessionServer) error {
 	if err := workerOf(stream.Context(), hello.Pool, hello.Name); err != nil {
 		return err
 	}
-	if !s.hellos.Allow() {
+	if renews := len(hello.Running) > 0 && s.Forwarder.Leads(); !renews && !s.hellos.Allow() {
 		return &fsm.Refusal{Kind: reason.Busy, Message: fmt.Sprintf("too many workers connect to node %s at once: try again in some seconds", s.Name)}
 	}
 	s.awaitLeadership(stream.Context())

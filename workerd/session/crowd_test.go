@@ -12,24 +12,24 @@ import (
 )
 
 func TestWorkersWithLeasesComeFirst(t *testing.T) {
-	longest := func(c crowd, leases bool) (most time.Duration) {
-		for range 200 {
-			most = max(most, c.pause(leases))
-		}
-		return most
-	}
-	few, many := crowd{beat: 3 * time.Second}, crowd{window: 25 * time.Second, beat: 3 * time.Second}
-	refused := few
+	const s = time.Second
+	few, many := crowd{ttl: 15 * s}, crowd{ttl: 15 * s, window: 25 * s}
+	refused, fresh := few, crowd{}
 	for range 100 {
 		refused.busy()
+		few.slow()
+		fresh.slow()
 	}
 	for _, c := range []struct {
-		crowd  crowd
-		leases bool
-		want   time.Duration
-	}{{few, false, 0}, {many, false, many.window}, {many, true, many.beat}, {refused, false, maxBusyWindow}, {refused, true, few.beat}} {
-		if got := longest(c.crowd, c.leases); got < c.want/2 || got > c.want {
-			t.Errorf("%+v: pauses of up to %v", c, got)
+		crowd           crowd
+		leases          bool
+		unrenewed, want time.Duration
+	}{
+		{few, false, 0, 0}, {many, false, 0, 25 * s}, {many, true, 7 * s, s}, {many, true, 20 * s, 4 * s},
+		{refused, false, 0, 30 * s}, {refused, true, 0, s}, {fresh, false, 0, 4 * s},
+	} {
+		if got := c.crowd.spare(c.leases, c.unrenewed); got != c.want {
+			t.Errorf("%+v: it spares %v", c, got)
 		}
 	}
 }

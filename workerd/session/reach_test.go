@@ -133,6 +133,7 @@ func TestAWorkerLearnsOfNodesDuringItsSession(t *testing.T) {
 	c.Nodes[1].OnSession(moved.Serve)
 	start(t, c, nil, c.Nodes[0])
 	next(t, old.Hellos, "a session")
+	c.Nodes[0].OnSession(sessiontest.Redirect(""))
 	if err := old.Send(&pb.NodeMessage{HeartbeatAck: &pb.HeartbeatAck{Addresses: c.Addresses()}, Redirect: &pb.Redirect{}}); err != nil {
 		t.Fatal(err)
 	}

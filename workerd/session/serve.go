@@ -94,7 +94,7 @@ func (s *Session) visit(ctx context.Context, st step) error {
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	watchdog := time.AfterFunc(s.timing.answer+s.crowd.slack(), func() { cancel(errNoAnswer) })
+	watchdog := time.AfterFunc(s.timing.answer+s.slack(), func() { cancel(errNoAnswer) })
 	defer watchdog.Stop()
 
 	current, keys, renewed := s.identity.get()
@@ -136,7 +136,7 @@ func (s *Session) serve(ctx context.Context, cancel context.CancelCauseFunc, up 
 		return err
 	}
 	beat := max(time.Duration(w.HeartbeatMs)*time.Millisecond, minBeat)
-	s.crowd.beat = beat
+	s.crowd.ttl = time.Duration(w.LeaseTtlMs) * time.Millisecond
 	silence := 2*beat + min(beat, time.Second)
 	watchdog := time.AfterFunc(silence+beat, func() { cancel(errSilent) })
 	defer watchdog.Stop()

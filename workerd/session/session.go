@@ -142,11 +142,6 @@ func (s *Session) Run(ctx context.Context) error {
 
 func (s *Session) pause() time.Duration { return s.pacing.pause(time.Now()) }
 
-// giveWay waits for this worker's turn among the many that may be connecting.
-func (s *Session) giveWay(ctx context.Context) {
-	sleep(ctx, s.crowd.pause(len(s.host.Running()) > 0 || len(s.host.Results()) > 0))
-}
-
 // settle prepares the next step after a visit has ended. It returns an error if the
 // worker should give up.
 func (s *Session) settle(ctx context.Context, st step, err error) error {
@@ -291,7 +286,7 @@ func (s *Session) connect(ctx context.Context, st step) (*conn, error) {
 	if c, ok := s.conns[st.addr]; ok {
 		return c, nil
 	}
-	c, err := s.dial(ctx, st.addr, st.timeout+s.crowd.slack())
+	c, err := s.dial(ctx, st.addr, st.timeout+s.slack())
 	if err == nil {
 		s.conns[st.addr] = c
 	}
