@@ -108,12 +108,12 @@ func (ca *testCA) issue(t testing.TB, name string) *mtls.Node {
 }
 
 // patient is Local with a lease that a crowded machine does not lose by chance.
-var patient = Profile{"patient", 300 * time.Millisecond, 300 * time.Millisecond, 300 * time.Millisecond, time.Second, Local.Commit}
+var patient = Profile{"patient", 300 * time.Millisecond, 300 * time.Millisecond, 300 * time.Millisecond, time.Second}
 
 // steady is for tests whose leader must not lose the leadership by itself, however crowded
 // the machine is. Its elections take longer.
 func steady(c *Config) {
-	c.Profile = Profile{"steady", time.Second, time.Second, time.Second, 2 * time.Second, Local.Commit}
+	c.Profile = Profile{"steady", time.Second, time.Second, time.Second, 2 * time.Second}
 }
 
 // testCluster is several nodes in this process, with real ports, TLS and disks.

@@ -47,16 +47,15 @@ type Profile struct {
 	Election  time.Duration // how long a candidate waits for votes
 	Lease     time.Duration // a leader that reaches no majority for this long steps down
 	RPC       time.Duration // longest wait for one answer of another node
-	Commit    time.Duration // without further entries, followers learn of a commit after once to twice this time
 }
 
 // The profiles: for nodes in one site, the safe choice, and for nodes tens of
 // milliseconds apart. The lease is as long as a follower waits: with a shorter one,
 // leaders on busy machines step down although everybody still hears them.
 var (
-	Local   = Profile{"local", 200 * time.Millisecond, 200 * time.Millisecond, 200 * time.Millisecond, time.Second, 100 * time.Millisecond}
-	Default = Profile{"default", 500 * time.Millisecond, 500 * time.Millisecond, 500 * time.Millisecond, 3 * time.Second, 200 * time.Millisecond}
-	WAN     = Profile{"wan", 1500 * time.Millisecond, 1500 * time.Millisecond, 1500 * time.Millisecond, 10 * time.Second, 100 * time.Millisecond}
+	Local   = Profile{"local", 200 * time.Millisecond, 200 * time.Millisecond, 200 * time.Millisecond, time.Second}
+	Default = Profile{"default", 500 * time.Millisecond, 500 * time.Millisecond, 500 * time.Millisecond, 3 * time.Second}
+	WAN     = Profile{"wan", 1500 * time.Millisecond, 1500 * time.Millisecond, 1500 * time.Millisecond, 10 * time.Second}
 )
 
 // ProfileByName returns the profile called local, default or wan.

@@ -20,16 +20,16 @@ func NewAdmission() *rate.Limiter {
 
 var errTooManyHandshakes = errors.New("too many callers connect at once")
 
-// paceHandshakes refuses handshakes beyond a limit, before they cost anything; see mtls.Busy. Raft,
-// workers and all others have a limit each, so that a crowd of workers keeps nobody else out.
+// paceHandshakes refuses handshakes beyond a limit, before they cost anything; see mtls.Busy. Workers
+// have a limit of their own, so that a crowd of them keeps nobody else out. Raft has none that others could use up.
 func paceHandshakes(config *tls.Config, limit func() *rate.Limiter) *tls.Config {
-	raft, workers, others := limit(), limit(), limit()
+	workers, others := limit(), limit()
 	paced := config.Clone()
 	paced.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		admission := others
 		switch {
 		case slices.Contains(hello.SupportedProtos, mtls.ProtoRaft):
-			admission = raft
+			return config.GetConfigForClient(hello)
 		case slices.Contains(hello.SupportedProtos, mtls.ProtoWorker):
 			admission = workers
 		}

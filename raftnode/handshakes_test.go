@@ -33,7 +33,7 @@ func TestACrowdOfWorkersKeepsNobodyElseOut(t *testing.T) {
 			if err == nil {
 				conn.Close()
 			}
-			if i < 2 && err != nil || i == 2 && !mtls.Busy(err) {
+			if refused := i == 2 && offer[0] != mtls.ProtoRaft; !refused && err != nil || refused && !mtls.Busy(err) {
 				t.Errorf("handshake %d with %v: %v", i+1, offer, err)
 			}
 		}

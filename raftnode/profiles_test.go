@@ -11,7 +11,7 @@ import (
 )
 
 // slower is another profile than patient, that works with it.
-var slower = Profile{"slower", 400 * time.Millisecond, 400 * time.Millisecond, 400 * time.Millisecond, time.Second, Local.Commit}
+var slower = Profile{"slower", 400 * time.Millisecond, 400 * time.Millisecond, 400 * time.Millisecond, time.Second}
 
 // mixedCluster is a cluster of which each node runs the profile under its name.
 func mixedCluster(t *testing.T, nodes int, profile map[string]Profile) *testCluster {

@@ -133,7 +133,10 @@ func (n *Node) raftConfig(notify chan<- bool) *raft.Config {
 	c := raft.DefaultConfig()
 	p := n.config.Profile
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = p.Heartbeat, p.Election, p.Lease
-	c.CommitTimeout = p.Commit // this and heartbeats are what an idle leader spends its time on
+	c.CommitTimeout = 100 * time.Millisecond
+	if p == Default { // with its heartbeats, an idle leader would take over 2 % of a core
+		c.CommitTimeout *= 2
+	}
 	c.LocalID = raft.ServerID(n.self.ID)
 	c.NotifyCh = notify
 	c.Logger = newRaftLogger(n.log.Named("raft"))
