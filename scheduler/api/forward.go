@@ -57,7 +57,7 @@ func (f *Forwarder) Unary(ctx context.Context, req any, info *grpc.UnaryServerIn
 	m := methods[info.FullMethod]
 	if m.stays(req) {
 		reply, err := f.here(ctx, req, info, next)
-		if !m.local && auth.From(ctx).Kind != auth.Unverified {
+		if !m.local && (err == nil || auth.From(ctx).Kind != auth.Unverified) {
 			_ = grpc.SetHeader(ctx, staleness(f.Status())) // fails only if the caller has gone
 		}
 		return reply, err

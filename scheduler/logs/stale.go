@@ -2,7 +2,6 @@ package logs
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"sync"
 	"time"
@@ -30,11 +29,11 @@ func (r *reader) ownCopy(ctx context.Context) (done bool, err error) {
 	if err := r.stored(ctx, size); err != nil && !missing(err) {
 		return true, err
 	}
-	switch {
-	case !r.follow:
+	if _, led := r.Leader(); behind != nil && (led || r.follow) { // this node's disk may be full
+		return r.elsewhere(ctx)
+	}
+	if !r.follow {
 		return true, r.incomplete("attempt %d is still running; this is what node %s has of its log", r.attempt, r.nodeName(r.Self))
-	case behind != nil:
-		return false, r.retry(ctx, behind)
 	}
 	r.trouble = time.Time{}
 	select {
@@ -52,13 +51,13 @@ func (s *Service) refresh(ctx context.Context, k logstore.Key) error {
 	return s.refreshes.share(k, func() error {
 		leader, ok := s.Leader()
 		if !ok || leader.ID == s.Self {
-			return fmt.Errorf("%w, and it knows no leader to ask for the %s", raftnode.ErrNotLeader, logName(k))
+			return raftnode.ErrNotLeader
 		}
-		_, err := s.fetch(ctx, k, leader.ID)
-		if err == nil || ctx.Err() != nil || status.Code(err) == codes.NotFound { // the build may have written nothing yet
+		_, err := s.fetch(context.WithoutCancel(ctx), k, leader.ID) // other readers wait for it too
+		if status.Code(err) == codes.NotFound {                     // the build may have written nothing yet
 			return nil
 		}
-		return unavailable("%v", err)
+		return err
 	})
 }
 
