@@ -149,9 +149,13 @@ func (b *bench) listings(ctx context.Context, r *rig, lastQueued uint64) error {
 		args := slices.Concat(strings.Fields(command), []string{"--connect", filepath.Join(r.Dir, "admin.cap")})
 		var took sample
 		for range 3 {
-			began := time.Now()
-			if out, err := exec.CommandContext(ctx, b.Binary, args...).CombinedOutput(); err != nil {
-				return fmt.Errorf("weir %s: %w: %s", command, err, out)
+			var began time.Time
+			err := poll(ctx, "weir "+command+" to succeed", func() (bool, error) { // status fails while a node is not ready
+				began = time.Now()
+				return true, exec.CommandContext(ctx, b.Binary, args...).Run()
+			})
+			if err != nil {
+				return err
 			}
 			took = append(took, time.Since(began))
 		}
