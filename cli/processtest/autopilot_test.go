@@ -45,12 +45,15 @@ func TestAutopilot(t *testing.T) {
 	w.untilMembers("n1 n2 n3 (n4) (n5)")
 	w.until("a leader in zone a", func() bool { return w.status(n1).GetState() == "leader" })
 	for zone, warns := range map[string]bool{"a": false, "nowhere": true} {
-		if a := w.weir(w.adminAt, "raft", "autopilot", "set", "--leader-zone", zone); a.code != 0 || strings.Contains(a.err, "no node is in zone") != warns {
+		// The leader learns the zones a moment after its election.
+		wrong := func(a answer) bool { return a.code != 0 || strings.Contains(a.err, "no node is in zone") != warns }
+		if a := w.repeat(w.adminAt, []string{"raft", "autopilot", "set", "--leader-zone", zone}, wrong); wrong(a) {
 			t.Errorf("leader zone %s: exit code %d, %q", zone, a.code, a.err)
 		}
 	}
 	raft("autopilot set --leader-zone=")
 
+	w.shows("raft autopilot health", "n1 a ", "n2 b ", "n3 c ", "n4 a ", "n5 b ") // a dead node cannot tell its zone
 	w.kill(n1)
 	w.untilMembers("(n1) n2 n3 n4 (n5)")
 	w.until("a spare voter", func() bool { return strings.Contains(raft("autopilot health"), "survives the loss of 1 voter") })
@@ -63,9 +66,7 @@ func TestAutopilot(t *testing.T) {
 	w.untilMembers("n1 (n2) n3 (n4) n5")
 	w.kill(n2)
 	w.revive(n2)
-	if out := raft("autopilot health"); !strings.Contains(out, "demoted") {
-		t.Errorf("after a restart of n2:\n%s", out)
-	}
+	w.shows("raft autopilot health", "demoted")
 	raft("promote n2")
 	w.untilMembers("n1 n2 n3 (n4) (n5)")
 

@@ -123,9 +123,14 @@ func testRequestKey(w *world, ci string) {
 // atTerminal returns what a command prints on a terminal.
 func (w *world) atTerminal(capFile, line string) string {
 	w.t.Helper()
-	c := exec.CommandContext(w.ctx, "script", "-qec", binary+" "+line, "/dev/null") // of util-linux
-	c.Env = append(os.Environ(), "WEIR_CAPABILITY="+capFile)
-	out, err := c.Output()
+	var out []byte
+	var err error
+	w.until("the cluster to answer weir "+line, func() bool {
+		c := exec.CommandContext(w.ctx, "script", "-qec", binary+" "+line, "/dev/null") // of util-linux
+		c.Env = append(os.Environ(), "WEIR_CAPABILITY="+capFile)
+		out, err = c.Output()
+		return c.ProcessState.ExitCode() != 3
+	})
 	if err != nil || len(out) == 0 {
 		w.t.Fatalf("weir %s at a terminal: %v, %q", line, err, out)
 	}

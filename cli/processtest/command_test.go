@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -129,16 +130,56 @@ func (c *command) wait() answer {
 	return answer{c.out.String(), c.err.String(), c.cmd.ProcessState.ExitCode(), c.took}
 }
 
-// weir runs a command to its end.
+// weir runs a command to its end. An election on a busy machine can last longer than a command
+// waits: then it runs the command again. A submit must wait by itself.
 func (w *world) weir(capFile string, args ...string) answer {
 	w.t.Helper()
-	return w.begin(capFile, args...).wait()
+	return w.repeat(capFile, args, func(a answer) bool { return foundNoLeader(args, a) })
 }
 
-// ok runs a command that must succeed and returns its output.
+func foundNoLeader(args []string, a answer) bool {
+	return a.code == 3 && args[0] != "submit" && strings.Contains(a.err, "no leader") && strings.Contains(a.err, "nothing was changed")
+}
+
+// repeat runs a command while again says so, for at most testTimeout, and returns the last answer.
+func (w *world) repeat(capFile string, args []string, again func(answer) bool) answer {
+	w.t.Helper()
+	for begun, tick := time.Now(), time.Tick(50*time.Millisecond); ; <-tick {
+		if a := w.begin(capFile, args...).wait(); !again(a) || time.Since(begun) > testTimeout {
+			return a
+		}
+	}
+}
+
+// repeatable matches the commands that may run twice, even if the first run has had its effect.
+var repeatable = regexp.MustCompile(`^(status|jobs|logs|audit|monitor|\w+ (list|show|explain|pause|unpause)|` +
+	`cap refresh|client set-\S+|raft (autopilot|promote)|snapshot save)( |$)`)
+
+// shows waits until an administrator's command prints all the parts, however it spaces its words.
+func (w *world) shows(line string, parts ...string) {
+	w.t.Helper()
+	lacks := func(a answer) bool {
+		out := strings.Join(strings.Fields(a.out), " ")
+		return a.code != 0 || slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(out, part) })
+	}
+	if a := w.repeat(w.adminAt, strings.Fields(line), lacks); lacks(a) {
+		w.t.Fatalf("weir %s does not say %q: exit code %d\n%s%s", line, parts, a.code, a.out, a.err)
+	}
+}
+
+// explains waits for the reasons why a job waits. After an election they differ until the workers are back.
+func (w *world) explains(job uint64, parts ...string) {
+	w.t.Helper()
+	w.shows("job explain "+strconv.FormatUint(job, 10), parts...)
+}
+
+// ok runs a command that must succeed and returns its output. If the command is repeatable, ok also
+// waits for a cluster that is not ready or has lost its leader during the call.
 func (w *world) ok(capFile string, args ...string) string {
 	w.t.Helper()
-	a := w.weir(capFile, args...)
+	a := w.repeat(capFile, args, func(a answer) bool {
+		return foundNoLeader(args, a) || a.code == 3 && repeatable.MatchString(strings.Join(args, " "))
+	})
 	if a.code != 0 {
 		w.t.Fatalf("weir %s: exit code %d\n%s%s", strings.Join(args, " "), a.code, a.out, a.err)
 	}

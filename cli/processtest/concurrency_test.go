@@ -30,10 +30,7 @@ func TestConcurrencyKeys(t *testing.T) {
 	w.until("the first run", func() bool { return len(w.ticks("first-1")) > 3 })
 	w.worker("keys", "near", capFile, 2)
 	second := w.keyed("keys", "second")
-	shown := w.ok(w.adminAt, "job", "explain", fmt.Sprint(second))
-	if !strings.Contains(shown, `concurrency key "deploy" has reached its limit of 1 running job`) || !strings.Contains(shown, fmt.Sprintf("job %d holds the key", first)) {
-		t.Errorf("explain says of the second job: %s", shown)
-	}
+	w.explains(second, `concurrency key "deploy" has reached its limit of 1 running job`, fmt.Sprintf("job %d holds the key", first))
 	free := w.waiting("keys", "free")
 	w.until("a job without the key", func() bool { return w.alive("free") })
 

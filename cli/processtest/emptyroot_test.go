@@ -64,7 +64,10 @@ func TestInAnEmptyRoot(t *testing.T) {
 			t.Errorf("the node: %v\n%s", err, log.String())
 		}
 	}()
-	run(0, "admin.cap", "admin", "init", "--tls-dir", "/tls/n1", "--node", ports[0], "--file", "/admin.cap")
-	run(0, "leader", "status")
+	run(0, "admin.cap", "admin", "init", "--tls-dir", "/tls/n1", "--node", ports[0], "--file", "/admin.cap", "--wait", testTimeout.String())
+	(&world{t: t}).until("weir status to show a ready leader", func() bool {
+		out, err := weir("status").Output()
+		return err == nil && strings.Contains(string(out), "leader")
+	})
 	run(0, "", "pool", "create", "linux", "--worker-cap", "/worker.cap")
 }

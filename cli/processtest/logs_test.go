@@ -206,9 +206,9 @@ func testUnsealedLog(w *world) {
 	}
 	// The worker comes back, and with it the rest.
 	worker = w.worker("gone", "mortal", capFile, 1)
-	w.until("the log to be complete", func() bool { return w.weir(w.adminAt, "logs", id).code == 0 })
-	if text := w.ok(w.adminAt, "logs", id); text != came+"\nJob stopped by its worker: worker restarted\n" {
-		w.t.Errorf("the complete log: %q", text)
+	w.until("the log to be complete", func() bool { a = w.weir(w.adminAt, "logs", id); return a.code == 0 })
+	if a.out != came+"\nJob stopped by its worker: worker restarted\n" {
+		w.t.Errorf("the complete log: %q", a.out)
 	}
 	w.must(worker.Stop())
 }

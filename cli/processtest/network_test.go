@@ -95,7 +95,7 @@ func testLeaderOutOfReach(w *world, wire *wire) {
 		w.until("the build", func() bool { return w.alive(fmt.Sprintf("job-%d-", i)) })
 	}
 	leader, _ := w.leader()
-	term := w.status(leader).Term
+	term := w.term(leader)
 	_, port, err := net.SplitHostPort(leader.Address)
 	w.must(err)
 
@@ -122,15 +122,13 @@ func testLeaderOutOfReach(w *world, wire *wire) {
 		}
 	}
 	w.until("a time to live to pass", func() bool { return time.Since(begun) > 16*time.Second })
-	if now, _ := w.leader(); now != leader || w.status(leader).Term != term {
+	if now, _ := w.leader(); now != leader || w.term(leader) != term {
 		w.t.Errorf("%s led in term %d, and now %s in term %d", leader.Name, term, now.Name, w.status(now).GetTerm())
 	}
 	if said := nodeLog(leader); strings.Contains(said, "many workers fell silent") {
 		w.t.Error("the leader suspected itself, although its workers were relayed")
 	}
-	if shown := w.ok(w.adminAt, "worker", "list"); !strings.Contains(shown, "ready via ") {
-		w.t.Errorf("worker list does not tell of relays: %s", shown)
-	}
+	w.shows("worker list", "ready via ")
 	if wire.dropped() == 0 {
 		w.t.Error("no packet was dropped")
 	}

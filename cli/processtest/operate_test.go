@@ -26,12 +26,6 @@ func TestOperating(t *testing.T) {
 	t.Run("update", func(t *testing.T) { testUpdate(w.in(t)) })
 }
 
-// explained is what weir job explain says of a job, on one line.
-func (w *world) explained(id uint64) string {
-	w.t.Helper()
-	return strings.Join(strings.Fields(w.ok(w.adminAt, "job", "explain", fmt.Sprint(id))), " ")
-}
-
 // testDrainCommand: weir worker drain waits for what runs, over the leader's
 // death; the worker stays paused when it comes again, until it is unpaused.
 func testDrainCommand(w *world) {
@@ -46,9 +40,7 @@ func testDrainCommand(w *world) {
 	w.kill(leader)
 	w.until("the worker to be back", func() bool { return w.workerState("drain", "w1") == "paused" })
 	w.revive(leader)
-	if why := w.explained(waits); !strings.Contains(why, `the only suitable worker, "w1", is paused by an operator: new disk`) {
-		w.t.Error(why)
-	}
+	w.explains(waits, `the only suitable worker, "w1", is paused by an operator: new disk`)
 	w.touch("runs-1")
 	if a := drain.wait(); a.code != 0 || !strings.Contains(a.err, "no jobs are running on w1") {
 		w.t.Errorf("drain: exit code %d, %s", a.code, a.err)
@@ -62,9 +54,7 @@ func testDrainCommand(w *world) {
 	for line, part := range map[string]string{
 		"worker list drain": "paused", "worker show drain w1": "new disk", "pool show drain": "new disk",
 	} {
-		if out := w.ok(w.adminAt, strings.Fields(line)...); !strings.Contains(out, part) {
-			w.t.Errorf("weir %s:\n%s", line, out)
-		}
+		w.shows(line, part)
 	}
 	if j := w.job(waits); j.State != pb.JobState_JOB_STATE_QUEUED {
 		w.t.Errorf("the job that waits: %v", j)
@@ -105,9 +95,7 @@ func testPoolPause(w *world) {
 	w.ok(w.adminAt, "pool", "pause", "paused", "--reason", "moving house")
 	w.ok(w.adminAt, "pool", "pause", "paused")
 	id := w.waiting("paused", "job")
-	if why := w.explained(id); !strings.Contains(why, "its pool is paused by an operator: moving house") {
-		w.t.Error(why)
-	}
+	w.explains(id, "its pool is paused by an operator: moving house")
 	if out := w.ok(w.adminAt, "pool", "show", "paused"); !strings.Contains(out, "moving house") {
 		w.t.Error(out)
 	}

@@ -29,9 +29,7 @@ func testRules(w *world) {
 	high := begin("echo high >>"+order, "--priority", "9")
 	w.until("the first build", func() bool { return w.job(first).State == pb.JobState_JOB_STATE_RUNNING })
 	for _, id := range []uint64{low, high} {
-		if why := w.explained(id); !strings.Contains(why, "client few has reached its limit of 1 running job in this pool") {
-			w.t.Error(why)
-		}
+		w.explains(id, "client few has reached its limit of 1 running job in this pool")
 	}
 	w.touch("gate")
 	w.settled(low)

@@ -55,7 +55,8 @@ func TestSnapshots(t *testing.T) {
 	}
 	node := w.cluster.Nodes[0]
 	asNode := []string{"snapshot", "restore", file, "--yes", "--tls-dir", node.TLSDir(), "--node", node.Address}
-	w.refused(w.weir("", asNode...), 4, "the snapshot is of cluster", "--other-cluster")
+	starting := func(a answer) bool { return a.code == 3 }
+	w.refused(w.repeat("", asNode, starting), 4, "the snapshot is of cluster", "--other-cluster")
 	w.ok("", append(asNode, "--other-cluster")...)
 	w.again(known, 3)
 	build()

@@ -229,9 +229,7 @@ func testDrainedWorker(w *world) {
 	w.until("the worker to drain", func() bool { return w.workerState("drained", "first") == "draining" })
 	w.must(first.Signal(syscall.SIGUSR2))
 	later := w.waiting("drained", "later")
-	if why := w.ok(w.adminAt, "job", "explain", fmt.Sprint(later)); !strings.Contains(why, "drain") {
-		w.t.Errorf("explain of a job that only a draining worker could run: %s", why)
-	}
+	w.explains(later, "drain")
 	asked := time.Now()
 	w.until("another signal to be one more", func() bool { return time.Since(asked) > 600*time.Millisecond })
 	w.must(first.Signal(syscall.SIGTERM))
@@ -320,7 +318,8 @@ func testClonedWorker(w *world) {
 			return strings.Contains(string(text), what)
 		})
 	}
-	if w.workerState(pool, "twin") != "ready" || len(w.job(running).Attempts) != 1 || !w.alive("kept") {
+	w.until("the original to be ready", func() bool { return w.workerState(pool, "twin") == "ready" })
+	if len(w.job(running).Attempts) != 1 || !w.alive("kept") {
 		w.t.Errorf("the original worker was disturbed: it is %s", w.workerState(pool, "twin"))
 	}
 	impostors["clone"].Kill()
@@ -363,6 +362,7 @@ func testAllWorkersDead(w *world) {
 		w.until("all builds", func() bool { return w.alive(fmt.Sprintf("job-%d-", i)) })
 	}
 	before, _ := w.leader()
+	term := w.term(before)
 	killed := time.Now()
 	workers[0].Kill()
 	w.must(workers[1].Signal(syscall.SIGSTOP))
@@ -372,7 +372,10 @@ func testAllWorkersDead(w *world) {
 		return slices.ContainsFunc(w.cluster.Nodes, func(n *local.Node) bool { return strings.Contains(nodeLog(n), "many workers fell silent at once") })
 	})
 	w.t.Logf("the leader suspected itself %v after the workers' death", time.Since(killed).Round(time.Millisecond))
-	w.until("another leader", func() bool { n, _ := w.leader(); return n != before })
+	w.until("another leader", func() bool {
+		n, _ := w.leader()
+		return n != before || w.term(n) > term+1 // a further election may have brought it back
+	})
 	w.until("the leases to expire", func() bool { return w.job(jobs[0]).Attempts[0].Outcome != nil })
 	w.t.Logf("the leases were over %v after the workers' death (time to live 4.5s)", time.Since(killed).Round(time.Millisecond))
 	// Two times to live, but for a heartbeat that may have been due, and clocks.

@@ -335,6 +335,13 @@ func (w *world) status(n *local.Node) *pb.NodeStatus {
 	return nil
 }
 
+// term waits for a node to tell its term: a busy node can miss a survey.
+func (w *world) term(n *local.Node) (term uint64) {
+	w.t.Helper()
+	w.until("the term of "+n.Name, func() bool { term = w.status(n).GetTerm(); return term > 0 })
+	return term
+}
+
 func (w *world) job(id uint64) *pb.Job {
 	w.t.Helper()
 	j, err := w.admin.Jobs().GetJob(w.ctx, &pb.GetJobRequest{Id: id})
