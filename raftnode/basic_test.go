@@ -1,14 +1,12 @@
 package raftnode
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 )
 
 // stores runs a test over both log stores.
@@ -250,20 +248,13 @@ func TestTransfer(t *testing.T) {
 	c.startAll()
 	leader := c.leader()
 	to := c.followers(leader)[1]
-	eventually(t, "a transfer", func() error {
-		if c.leader() == to {
-			return nil
+	c.leads(to)
+	eventually(t, "a leader to refuse an unknown member", func() error {
+		if err := c.leader().node.Transfer(t.Context(), "nobody"); !errors.Is(err, ErrNoMember) || !strings.Contains(err.Error(), "weir raft list") {
+			return fmt.Errorf("it says %v", err)
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-		defer cancel()
-		return c.leader().node.Transfer(ctx, to.name)
+		return nil
 	})
-	if got := c.leader(); got != to {
-		t.Fatalf("%s leads", got.name)
-	}
-	if err := c.leader().node.Transfer(t.Context(), "nobody"); !errors.Is(err, ErrNoMember) || !strings.Contains(err.Error(), "weir raft list") {
-		t.Fatal(err)
-	}
 }
 
 // A follower learns of a commit a moment after the leader, unless it asks.

@@ -154,6 +154,7 @@ func TestTwoWipedNodesOfThreeMakeNoSecondCluster(t *testing.T) {
 	c.startAll()
 	c.leader()
 	c.propose("a")
+	c.converge("a")
 	cluster := c.nodes[2].node.ClusterID()
 	backup := t.TempDir() // so that the cluster can be saved in the end
 	c.nodes[0].kill()
@@ -217,11 +218,14 @@ func TestANodeOfAnotherClusterIsRefused(t *testing.T) {
 	if !errors.Is(err, ErrWrongCluster) || !strings.Contains(err.Error(), string(own)) || !strings.Contains(err.Error(), string(foreign)) {
 		t.Fatalf("the error does not name both clusters: %v", err)
 	}
-	c.nodes[0].mu.Lock()
-	defer c.nodes[0].mu.Unlock()
-	if len(c.nodes[0].audit) == 0 {
-		t.Fatal("nothing was audited")
-	}
+	eventually(t, "the audit", func() error {
+		c.nodes[0].mu.Lock()
+		defer c.nodes[0].mu.Unlock()
+		if len(c.nodes[0].audit) == 0 {
+			return errors.New("nothing was audited")
+		}
+		return nil
+	})
 }
 
 func TestADataDirectoryOfAnotherClusterIsRefused(t *testing.T) {

@@ -23,11 +23,7 @@ func afterASnapshot(t *testing.T, tune func(*Config)) (c *testCluster, late *tes
 	for i := range 60 {
 		c.propose(fmt.Sprint("away ", i, strings.Repeat("x", 4<<10)))
 	}
-	for _, n := range c.nodes {
-		if n != late {
-			must(t, n.node.SnapshotNow(t.Context()))
-		}
-	}
+	c.snapshotAll()
 	c.propose("after")
 	late.start()
 	c.converge("after")

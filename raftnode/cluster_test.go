@@ -282,7 +282,7 @@ func (n *testNode) wipe() {
 }
 
 // leader waits until one of the nodes that run leads and the others of
-// them follow it.
+// them follow it and have answered it.
 func (c *testCluster) leader(except ...*testNode) *testNode {
 	c.t.Helper()
 	var found *testNode
@@ -297,7 +297,10 @@ func (c *testCluster) leader(except ...*testNode) *testNode {
 			return errors.New("none leads")
 		}
 		for _, n := range c.nodes {
-			if l := n.stop; l != nil && !slices.Contains(except, n) && n.node.Status().Leader.ID != found.node.ID() {
+			if n.stop == nil || slices.Contains(except, n) {
+				continue
+			}
+			if n.node.Status().Leader.ID != found.node.ID() || !found.node.alive(n.node.ID()) {
 				return fmt.Errorf("%s does not follow: %+v", n.name, n.node.Status())
 			}
 		}
@@ -316,13 +319,22 @@ func (c *testCluster) followers(leader *testNode) []*testNode {
 	return others
 }
 
-// propose has a command committed by whoever leads, and returns its place.
+// propose has a command committed by whoever leads. If a leader is deposed before it answers,
+// the next one may have the command already: then it is not proposed again.
 func (c *testCluster) propose(command string) {
 	c.t.Helper()
+	before := -1 // how many commands there were at the first try
 	eventually(c.t, "committing "+command, func() error {
 		for _, n := range c.nodes {
 			if n.stop == nil || !n.node.Status().Leads {
 				continue
+			}
+			have := n.applied()
+			if before < 0 {
+				before = len(have)
+			}
+			if len(have) > before && slices.Contains(have[before:], command) {
+				return nil
 			}
 			ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 			defer cancel()
@@ -364,6 +376,18 @@ func (c *testCluster) converge(want ...string) {
 		}
 		return nil
 	})
+}
+
+// snapshotAll has every running node take a snapshot, once it has applied the last command.
+func (c *testCluster) snapshotAll() {
+	c.t.Helper()
+	all := c.leader().applied()
+	c.converge(all[len(all)-1])
+	for _, n := range c.nodes {
+		if n.stop != nil {
+			must(c.t, n.node.SnapshotNow(c.t.Context()))
+		}
+	}
 }
 
 // voters waits until the cluster has these voters, by name.

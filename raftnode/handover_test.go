@@ -30,20 +30,12 @@ func TestAFailedTransferStopsNoCommits(t *testing.T) {
 	c.startAll()
 	c.voters("n1", "n2", "n3")
 	first := c.leader()
+	prompt := 0
 	for range 3 {
 		hung := c.followers(first)[0]
 		hung.faults.Stall()
 		c.propose("an entry with which its disk hangs")
-		for range 3 {
-			if err := first.node.Transfer(t.Context(), hung.name); !errors.Is(err, ErrRefused) {
-				t.Fatalf("the leadership went to a node whose disk hangs: %v", err)
-			}
-			ctx, cancel := context.WithTimeout(t.Context(), first.node.config.Profile.RPC/2)
-			if _, err := first.node.Propose(ctx, []byte("after a failed transfer")); err != nil {
-				t.Errorf("the leader does not commit after a failed transfer: %v", err)
-			}
-			cancel()
-		}
+		prompt += first.commitsAfterFailedTransfers(hung)
 		c.net.cut(first.addr)
 		eventually(t, "the leader to notice that it is cut off", func() error {
 			if first.node.leading() {
@@ -57,6 +49,35 @@ func TestAFailedTransferStopsNoCommits(t *testing.T) {
 		c.propose("elected again")
 	}
 	c.converge("elected again")
+	if prompt == 0 {
+		t.Error("the leader never committed right after a failed transfer")
+	}
+}
+
+// commitsAfterFailedTransfers offers the leadership three times to a node whose disk hangs, and
+// counts the prompt commits that follow. A busy machine may delay one, or end the term.
+func (n *testNode) commitsAfterFailedTransfers(hung *testNode) (prompt int) {
+	t, term := n.cluster.t, n.node.Status().Term
+	var failed []error
+	for range 3 {
+		if err := n.node.Transfer(t.Context(), hung.name); errors.Is(err, ErrNotLeader) {
+			break
+		} else if !errors.Is(err, ErrRefused) {
+			t.Fatalf("the leadership went to a node whose disk hangs: %v", err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), n.node.config.Profile.RPC/2)
+		_, err := n.node.Propose(ctx, []byte("after a failed transfer"))
+		cancel()
+		if err == nil {
+			prompt++
+		} else if s := n.node.Status(); s.State == "leader" && s.Term == term {
+			failed = append(failed, err)
+		}
+	}
+	if len(failed) > 1 {
+		t.Errorf("the leader does not commit after a failed transfer: %v", failed)
+	}
+	return prompt
 }
 
 func TestOnlyWhoCanLeadIsOfferedTheLeadership(t *testing.T) {

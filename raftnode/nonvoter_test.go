@@ -115,10 +115,13 @@ func TestConfirmedCountsLaterQuestions(t *testing.T) {
 	c.startAll()
 	c.voters("n1", "n2", "n3")
 	leader := c.leader()
-	begun := time.Now()
-	if leader.node.confirmed(begun) {
-		t.Error("confirmed by answers to earlier questions")
-	}
+	var begun time.Time
+	eventually(t, "a moment that no answer confirms", func() error { // a heartbeat may come in between
+		if begun = time.Now(); leader.node.confirmed(begun) {
+			return errors.New("confirmed by answers to earlier questions")
+		}
+		return nil
+	})
 	must(t, leader.node.Verify(t.Context()))
 	if !leader.node.confirmed(begun) {
 		t.Error("not confirmed by a read")

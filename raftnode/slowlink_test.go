@@ -47,11 +47,7 @@ func TestCatchingUpOverASlowLink(t *testing.T) {
 		for range 10 {
 			c.propose(noise(50 << 10))
 		}
-		for _, n := range c.nodes {
-			if n != late {
-				must(t, n.node.SnapshotNow(t.Context()))
-			}
-		}
+		c.snapshotAll()
 		c.net.slow(200 << 10)
 		late.start()
 		late.catchesUp(10)

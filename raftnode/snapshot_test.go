@@ -90,11 +90,7 @@ func TestAFollowerFarBehindGetsASnapshot(t *testing.T) {
 		for i := range 20 {
 			c.propose(fmt.Sprint(i, big))
 		}
-		for _, n := range c.nodes {
-			if n != late {
-				must(t, n.node.SnapshotNow(t.Context()))
-			}
-		}
+		c.snapshotAll()
 		c.propose("b")
 		late.start()
 		c.converge("a", "b")
@@ -130,7 +126,8 @@ func TestSnapshotAfterAConfigurationEntry(t *testing.T) {
 	c.propose("a")
 	c.add("n2").start()
 	c.voters("n1", "n2")
-	must(t, c.leader().node.SnapshotNow(t.Context()))
+	// A node lists a member before it has applied the change.
+	eventually(t, "a snapshot", func() error { return c.leader().node.SnapshotNow(t.Context()) })
 }
 
 func TestDueTakesTurns(t *testing.T) {

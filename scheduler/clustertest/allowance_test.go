@@ -27,7 +27,11 @@ func TestWhatIsNewWaitsForEveryMember(t *testing.T) {
 	old.Level = 0
 	old.Start()
 	c.awaitLevel(fsm.FeatureLevel)
-	now, err := c.Client(c.Admin).Admin().SetAllowance(c.Context(), set)
+	admin := c.Client(c.Admin).Admin()
+	now, err := admin.SetAllowance(c.Context(), set)
+	for client.Reason(err) == reason.UnknownOutcome { // an election came in between
+		now, err = admin.SetAllowance(c.Context(), set)
+	}
 	c.must(err)
 	if len(now.Pools) != 1 || now.Pools[0].Pool != "arm" || now.Pools[0].Rate != half || now.Rate != 1 {
 		t.Errorf("the client has %v", now)

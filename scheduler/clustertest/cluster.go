@@ -150,13 +150,13 @@ func (c *Cluster) within(most time.Duration, what string, measure func() time.Du
 	}
 }
 
-// Leader returns the leader, once there is one.
+// Leader returns the leader, once there is one. Of two, the earlier one has yet to hear of the later.
 func (c *Cluster) Leader() *Node {
 	c.t.Helper()
 	var leader *Node
 	c.Wait("a leader", func() bool {
 		for _, n := range c.Nodes {
-			if n.Leads() {
+			if n.Leads() && (leader == nil || n.term() > leader.term()) {
 				leader = n
 			}
 		}
@@ -165,7 +165,7 @@ func (c *Cluster) Leader() *Node {
 	return leader
 }
 
-// Transfer makes a node the leader. One that is busy may not take it at once.
+// Transfer makes a node the leader. One that is busy may not take it at once, or lose the election.
 func (c *Cluster) Transfer(by *client.Client, to *Node) {
 	c.t.Helper()
 	c.Wait(to.Name+" to become the leader", func() bool {
@@ -174,24 +174,25 @@ func (c *Cluster) Transfer(by *client.Client, to *Node) {
 			return false
 		}
 		c.must(err)
-		if moved.Leader != to.Name {
-			c.t.Errorf("leadership went to %s, not to %s", moved.Leader, to.Name)
-		}
-		return true
+		return moved.Leader == to.Name && c.Leader() == to
 	})
-	c.Wait(to.Name+" to lead", to.Leads)
 }
 
 // Followers returns the running nodes that do not lead.
 func (c *Cluster) Followers() []*Node {
-	leader := c.Leader()
-	var all []*Node
+	_, followers := c.roles()
+	return followers
+}
+
+// roles returns the leader and the other running nodes, with no election in between.
+func (c *Cluster) roles() (leader *Node, followers []*Node) {
+	leader = c.Leader()
 	for _, n := range c.Nodes {
 		if n != leader && n.Runs() {
-			all = append(all, n)
+			followers = append(followers, n)
 		}
 	}
-	return all
+	return leader, followers
 }
 
 // addresses are those that clients and workers dial.

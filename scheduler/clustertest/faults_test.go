@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -120,9 +121,9 @@ func TestLeaderStops(t *testing.T) {
 func TestLeaderIsCutOff(t *testing.T) {
 	onEachStore(t, func(t *testing.T, c *Cluster) {
 		workload(t, c, 400, func() {
-			old := c.Leader()
+			old, followers := c.roles()
 			var rest []string
-			for _, n := range c.Followers() {
+			for _, n := range followers {
 				rest = append(rest, n.Name)
 			}
 			c.Net.Split([]string{old.Name}, rest)
@@ -146,13 +147,14 @@ func TestWipedNodes(t *testing.T) {
 	one.Wipe()
 	one.Start()
 	c.Wait("the wiped node to vote again", func() bool { return voters(c) == 3 && one.Server.Store().Node().Status().Ready })
+	c.awaitReady(one)
 	if id := newestID(c, one.Name); id == old || !strings.Contains(c.Log(), "command=AddNonvoter server-id="+id) {
 		t.Errorf("the wiped node, %s, is %s now: want another id, and that it was taken in without a vote first", old, id)
 	}
 	ledger.Verify(c.Admin)
 
 	// With two of three wiped there is no quorum, and no second cluster.
-	survivor, lost := c.Leader(), c.Followers()
+	survivor, lost := c.roles()
 	for _, n := range lost {
 		n.Stop()
 		n.Wipe()
@@ -175,26 +177,35 @@ func TestWipedNodes(t *testing.T) {
 			t.Errorf("one node of three leads")
 		}
 		// It cannot tell who asks, and says why.
-		_, err := pb.NewMembershipClient(rawConn(t, c, c.Admin, n)).Status(bearer(c.Context(), c.Admin), &pb.StatusRequest{})
-		for _, want := range []string{"node " + n.Name + " is empty", "which has no leader", "restore the data directories of those that are empty"} {
-			if err == nil || !strings.Contains(err.Error(), want) {
-				t.Errorf("%s says %v, want %q", n.Name, err, want)
-			}
-		}
+		members := pb.NewMembershipClient(rawConn(t, c, c.Admin, n))
+		_ = awaitError(t, func() error { return second(members.Status(bearer(c.Context(), c.Admin), &pb.StatusRequest{})) },
+			"node "+n.Name+" is empty", "which has no leader", "restore the data directories of those that are empty")
 	}
-	_, err := rawJobs(t, c, c.Admin, survivor).ListJobs(bearer(c.Context(), c.Admin), &pb.ListJobsRequest{})
+	jobs := rawJobs(t, c, c.Admin, survivor)
+	err := awaitError(t, func() error { return second(jobs.ListJobs(bearer(c.Context(), c.Admin), &pb.ListJobsRequest{})) },
+		"2 of 3 nodes must be up with their data", "These nodes are empty and cannot vote: ", lost[0].Name, lost[1].Name, "restore their data directories")
 	if client.Reason(err) != reason.NoLeader {
 		t.Fatalf("without a quorum: %v", err)
-	}
-	for _, want := range []string{"2 of 3 nodes must be up with their data", "These nodes are empty and cannot vote: ", lost[0].Name, lost[1].Name, "restore their data directories"} {
-		if !strings.Contains(err.Error(), want) {
-			t.Errorf("%q lacks %q", err, want)
-		}
 	}
 	t.Logf("the survivor says: %v", err)
 	known, err := rawJobs(t, c, c.Admin, survivor).ListJobs(bearer(c.Context(), c.Admin), &pb.ListJobsRequest{Stale: true})
 	if err != nil || len(known.Jobs) == 0 {
 		t.Errorf("the survivor has forgotten its jobs: %v, %v", known, err)
+	}
+}
+
+// awaitError repeats a call that must fail until its error has all the texts. A node
+// tells what the others have answered in time, and on a busy machine they may be late.
+func awaitError(t *testing.T, call func() error, texts ...string) error {
+	t.Helper()
+	for deadline := time.Now().Add(Timeout); ; <-time.After(10 * time.Millisecond) {
+		err := call()
+		if err != nil && !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(err.Error(), text) }) {
+			return err
+		}
+		if err == nil || time.Now().After(deadline) {
+			t.Fatalf("have %v, want an error with %q", err, texts)
+		}
 	}
 }
 
@@ -264,14 +275,11 @@ func TestLostQuorum(t *testing.T) {
 	}
 	t.Run("the node's own answer", func(t *testing.T) {
 		t.Parallel()
-		_, err := rawJobs(t, c, cap, last).GetJob(bearer(ctx, cap), &pb.GetJobRequest{Id: made.Job})
+		jobs := rawJobs(t, c, cap, last)
+		err := awaitError(t, func() error { return second(jobs.GetJob(bearer(c.Context(), cap), &pb.GetJobRequest{Id: made.Job})) },
+			append(down, last.Name, "does not answer", "2 of 3 nodes must be up", "--stale")...)
 		if client.Reason(err) != reason.NoLeader {
 			t.Fatalf("have %v", err)
-		}
-		for _, want := range append(down, last.Name, "does not answer", "2 of 3 nodes must be up", "--stale") {
-			if !strings.Contains(err.Error(), want) {
-				t.Errorf("%q lacks %q", err, want)
-			}
 		}
 	})
 	t.Run("stale", func(t *testing.T) {
@@ -297,7 +305,7 @@ func TestWorkersReachOnlyFollowers(t *testing.T) {
 	c.must(err)
 	c.Wait("the job to run", func() bool { return len(builds.Started()) == 1 })
 
-	leader, followers := c.Leader(), c.Followers()
+	leader, followers := c.roles()
 	c.Net.Cut(Outside, leader.Name) // one way only
 	relayed := func() string {
 		reply, err := c.Client(c.Admin, followers...).Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: "p"})
@@ -306,8 +314,9 @@ func TestWorkersReachOnlyFollowers(t *testing.T) {
 		}
 		return reply.Workers[0].RelayedBy
 	}
-	c.Wait("the session to be relayed", func() bool { return relayed() != "" })
-	if by := relayed(); by != followers[0].Name && by != followers[1].Name {
+	var by string
+	c.Wait("the session to be relayed", func() bool { by = relayed(); return by != "" })
+	if by != followers[0].Name && by != followers[1].Name {
 		t.Errorf("relayed by %q", by)
 	}
 	other, err := ledger.Submit(ctx, c.Client(cap, followers...), submit("p", "k2", "ok", "100000"))

@@ -94,12 +94,8 @@ func TestLogSurvivesASilentLeader(t *testing.T) {
 		read += <-pieces
 	}
 	leader := c.Leader()
-	others := []string{Outside}
-	for _, n := range c.Followers() {
-		others = append(others, n.Name)
-	}
 	cut := time.Now()
-	c.Net.Split([]string{leader.Name}, others)
+	c.Net.Split([]string{leader.Name}, leader.others())
 	c.Wait("another leader", func() bool {
 		return slices.ContainsFunc(c.Nodes, func(n *Node) bool { return n != leader && n.Leads() })
 	})

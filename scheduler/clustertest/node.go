@@ -135,6 +135,8 @@ func (n *Node) Runs() bool { return n.Server != nil }
 // Leads reports whether the node is the leader.
 func (n *Node) Leads() bool { return n.Server != nil && n.Server.Leads() }
 
+func (n *Node) term() uint64 { return n.Server.Store().Node().Status().Term }
+
 // Stop stops the node as SIGTERM does.
 func (n *Node) Stop() {
 	n.cluster.t.Helper()

@@ -47,8 +47,7 @@ func (c *Cluster) awaitUnready(n *Node, why string) {
 
 func TestANodeWithoutAQuorumIsNotReady(t *testing.T) {
 	c := Start(t, Options{})
-	left := c.Leader()
-	others := c.Followers()
+	left, others := c.roles()
 	c.awaitReady(left)
 	for _, n := range others {
 		n.Stop()
@@ -66,7 +65,8 @@ func TestANodeWithAStalledDiskIsNotReady(t *testing.T) {
 	stalled.Faults.Stall()
 	defer stalled.Faults.Resume()
 	c.NewPool("p", &pb.PoolConfig{}) // a disk is found out by what is written
-	c.awaitUnready(stalled, "log store: ")
+	// It names the log store, or the store of its vote if an election comes first.
+	c.awaitUnready(stalled, " store: ")
 	for _, n := range c.Nodes {
 		if n != stalled {
 			c.awaitReady(n)

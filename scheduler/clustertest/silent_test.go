@@ -19,7 +19,8 @@ func TestCallsOutliveASilentLeader(t *testing.T) {
 	c := Start(t, Options{})
 	c.NewPool("p", nil)
 	ci := c.NewClient("ci")
-	leader, follower := c.Leader(), c.Followers()[0]
+	leader, followers := c.roles()
+	follower := followers[0]
 	own := c.Client(ci, leader, follower).RetryFor(client.DefaultRetryFor)
 	passing := c.Client(ci, follower).RetryFor(client.DefaultRetryFor)
 	raw := rawJobs(t, c, ci, follower)
@@ -62,7 +63,8 @@ func TestAStreamOutlivesALeaderOutOfReach(t *testing.T) {
 	c := Start(t, Options{Change: func(cfg *scheduler.Config) { cfg.Profile = "default" }})
 	c.NewPool("p", nil)
 	ci := c.NewClient("ci")
-	leader, follower := c.Leader(), c.Followers()[0]
+	leader, followers := c.roles()
+	follower := followers[0]
 	ctx := c.Context()
 	job, err := c.Client(ci, leader).Submit(ctx, submit("p", "a", "ok", "1"))
 	c.must(err)

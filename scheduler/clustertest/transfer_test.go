@@ -30,7 +30,8 @@ func TestTransferToUnreachableNode(t *testing.T) {
 		c.must(err)
 	}
 
-	leader, away := c.Leader(), c.Followers()[0]
+	leader, followers := c.roles()
+	away := followers[0]
 	term, silences := leader.Server.Store().Node().Status().Term, c.silences(away)
 	workload(t, c, 400, func() { c.offerInVain(leader, away, func() { begin() }) }).onlyAttempts()
 	waiting.Verify(c.Admin)
