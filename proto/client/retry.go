@@ -117,6 +117,10 @@ var repeatable = map[string]bool{
 	pb.AdminService_ListCapabilities_FullMethodName: true,
 	pb.AdminService_ListWorkers_FullMethodName:      true,
 	pb.AdminService_UpdatePool_FullMethodName:       true,
+	pb.AdminService_PauseWorkers_FullMethodName:     true,
+	pb.AdminService_PausePool_FullMethodName:        true,
+	pb.AdminService_SetAllowance_FullMethodName:     true,
+	pb.AdminService_SetCacheGroup_FullMethodName:    true,
 	pb.AdminService_ShowPool_FullMethodName:         true,
 	pb.AdminService_ShowWorker_FullMethodName:       true,
 	pb.AdminService_UpdateWorker_FullMethodName:     true, // only the named process reacts to it
