@@ -61,12 +61,7 @@ func (r *rig) setUp(ctx context.Context, pool *pb.PoolConfig) (err error) {
 	if err != nil {
 		return err
 	}
-	submitToken := capability.NewToken()
-	added, err := r.admin.Admin().AddClient(ctx, &pb.AddClientRequest{Name: "load", Rate: proto.Float64(100), TokenSha256: client.TokenHash(submitToken)})
-	if err != nil {
-		return err
-	}
-	if r.submit, err = client.Assemble(added, submitToken); err != nil {
+	if r.submit, err = r.addClient(ctx, "load"); err != nil {
 		return err
 	}
 	worker, err := client.Assemble(made.Worker, workerToken)
@@ -74,6 +69,24 @@ func (r *rig) setUp(ctx context.Context, pool *pb.PoolConfig) (err error) {
 		return err
 	}
 	return errors.Join(worker.Save(r.workerCap), r.submit.Save(r.submitCap))
+}
+
+func (r *rig) addClient(ctx context.Context, name string) (capability.Capability, error) {
+	token := capability.NewToken()
+	added, err := r.admin.Admin().AddClient(ctx, &pb.AddClientRequest{Name: name, Rate: proto.Float64(100), TokenSha256: client.TokenHash(token)})
+	if err != nil {
+		return capability.Capability{}, err
+	}
+	return client.Assemble(added, token)
+}
+
+// newClient adds a client to the cluster, and connects as that one.
+func (r *rig) newClient(ctx context.Context, name string) (*client.Client, error) {
+	c, err := r.addClient(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return r.Client(c, client.Options{RetryFor: time.Minute})
 }
 
 // waitWorkers waits until n workers are connected.

@@ -122,20 +122,20 @@ func (b *bench) fullLoad(ctx context.Context, r *rig, name string) error {
 	if err := r.waitWorkers(ctx, simWorkers); err != nil {
 		return err
 	}
-	cl, err := r.Client(r.submit, client.Options{RetryFor: time.Minute})
-	if err != nil {
-		return err
-	}
-	defer cl.Close()
 	length := cmp.Or(b.LoadFor, time.Duration(b.size(10, 3))*time.Second)
 	load, stop := context.WithTimeout(ctx, length)
 	defer stop()
 	term, jobs := r.term(ctx), 0
-	for load.Err() == nil {
-		clients := newSimClient(ClientsConfig{Pool: poolName, Jobs: 100_000, InFlight: 1024})
+	for i := 0; load.Err() == nil; i++ {
+		cl, err := r.newClient(ctx, fmt.Sprint("load", i)) // a single one would reach its limit of request keys
+		if err != nil {
+			return err
+		}
+		clients := newSimClient(ClientsConfig{Pool: poolName, Jobs: 500_000, InFlight: 1024})
 		if err := clients.run(load, cl); err != nil && pause(load, time.Second) == nil {
 			b.note("the load starts again: %v", err)
 		}
+		cl.Close()
 		jobs += len(clients.took)
 	}
 	rate := float64(jobs) / length.Seconds()
