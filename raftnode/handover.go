@@ -185,6 +185,10 @@ func (n *Node) hearVoters(ctx context.Context) error {
 	}
 	heard, cancel := context.WithTimeout(ctx, 2*n.silentAfter())
 	defer cancel()
+	defer context.AfterFunc(t.ctx, cancel)() // nobody answers a former leader
 	_ = n.contacts.await(heard, func() bool { return !slices.ContainsFunc(n.otherVoters(), undecided) })
+	if t.ctx.Err() != nil {
+		return ErrNotLeader
+	}
 	return context.Cause(ctx)
 }
