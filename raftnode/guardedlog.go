@@ -319,6 +319,9 @@ func (g *guardedLog) noteFloor() func() {
 		return func() {}
 	}
 	defer g.writing.Unlock()
+	if g.store == nil {
+		return func() {}
+	}
 	last, err := g.store.LastIndex()
 	if err != nil || g.broken > 0 {
 		return func() {}

@@ -173,7 +173,7 @@ func (n *Node) identify() error {
 func (n *Node) closeStores() error {
 	var errs []error
 	last := func() {}
-	if n.logs != nil && n.logs.store != nil {
+	if n.logs != nil {
 		last = n.logs.noteFloor()
 		errs = append(errs, n.logs.close())
 	}
