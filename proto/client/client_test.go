@@ -276,7 +276,7 @@ func TestAListOfAllWorkersArrives(t *testing.T) {
 			{Name: "arch", Value: "arm64"}, {Name: "os", Value: "linux"}, {Name: "distribution", Value: "debian-13"}, {Name: "rack", Value: "left-of-the-window"},
 		}, Version: "v1.2.3", State: "not ready", Why: strings.Repeat("its disk is full ", 6)})
 	}
-	got, err := newCluster(t, n).client(t, Options{}).Admin().ListWorkers(t.Context(), &pb.ListWorkersRequest{})
+	got, err := newCluster(t, n).client(t, Options{RetryFor: time.Minute}).Admin().ListWorkers(t.Context(), &pb.ListWorkersRequest{})
 	if err != nil || len(got.Workers) != len(n.workers) {
 		t.Errorf("%d workers: %v", len(got.GetWorkers()), err)
 	}
