@@ -91,12 +91,19 @@ groups:
           action: "run 'weir status': it says whether the node is copying them, or which nodes you need to start"
 
       - alert: WeirBackupOld
-        expr: max(weir_last_backup_seconds) > 0 and time() - max(weir_last_backup_seconds) > 3 * 3600
+        expr: time() - max(weir_last_backup_seconds > 0) > 3 * 3600
         for: 5m
         labels: {severity: ticket}
         annotations:
           summary: "the last backup of the cluster's state was made {{ $value | humanizeDuration }} ago"
           action: "the log of 'weir snapshot agent' says why; 'weir snapshot save' makes one at once"
+      - alert: WeirNoBackup
+        expr: max(weir_last_backup_seconds) == 0
+        for: 1d
+        labels: {severity: ticket}
+        annotations:
+          summary: "'weir snapshot agent' has never backed up this cluster"
+          action: "start the agent, or read its log; if you make backups in another way, delete this rule"
 
   - name: weir-pools
     rules:

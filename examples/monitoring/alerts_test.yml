@@ -122,3 +122,25 @@ tests:
             exp_annotations:
               summary: "n2 still lacks 5 build logs: do not replace another node yet"
               action: "run 'weir status': it says whether the node is copying them, or which nodes you need to start"
+  - name: the first backup comes after 25 hours, and is the last
+    interval: 1m
+    input_series:
+      - {series: 'weir_last_backup_seconds{instance="n1"}', values: '0x1499 90000x300'}
+    alert_rule_test:
+      - {eval_time: 23h, alertname: WeirNoBackup, exp_alerts: []}
+      - eval_time: 24h30m
+        alertname: WeirNoBackup
+        exp_alerts:
+          - exp_labels: {severity: ticket}
+            exp_annotations:
+              summary: "'weir snapshot agent' has never backed up this cluster"
+              action: "start the agent, or read its log; if you make backups in another way, delete this rule"
+      - {eval_time: 26h, alertname: WeirNoBackup, exp_alerts: []}
+      - {eval_time: 26h, alertname: WeirBackupOld, exp_alerts: []}
+      - eval_time: 29h
+        alertname: WeirBackupOld
+        exp_alerts:
+          - exp_labels: {severity: ticket}
+            exp_annotations:
+              summary: "the last backup of the cluster's state was made 4h 0m 0s ago"
+              action: "the log of 'weir snapshot agent' says why; 'weir snapshot save' makes one at once"
