@@ -122,6 +122,7 @@ func (s *State) restoreSnapshot(c *pb.RestoreSnapshot) Result {
 		return Result{Refusal: r}
 	}
 	next.follow(s)
+	next.skipJobs(c.GetSkipJobs())
 	next.addFormerCluster(c.GetCluster())
 	next.batch, next.events, next.told, next.untold = s.batch, s.events, s.told, s.untold
 	*s = *next
@@ -159,7 +160,10 @@ func (s *State) overlapping(next *State) *Refusal {
 func (s *State) follow(old *State) {
 	s.now, s.timeEpoch = max(s.now, old.now), max(s.timeEpoch, old.timeEpoch)
 	s.epoch, s.lastLease = max(s.epoch, old.epoch)+1, 0
-	s.lastJob, s.lastCap = max(s.lastJob, old.lastJob), max(s.lastCap, old.lastCap)
+	s.lastCap = max(s.lastCap, old.lastCap)
+	if old.lastJob > s.lastJob {
+		s.lastJob, s.skipped = old.lastJob, old.skipped
+	}
 	s.setFeatureLevel(&pb.SetFeatureLevel{Level: old.level})
 	s.upload = nil
 	if old.webURL != "" {

@@ -47,7 +47,7 @@ seeds:
 		if seed%3 == 0 {
 			s = fsm.New()
 		}
-		s.Apply(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: 8}}})
+		s.Apply(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.FeatureLevel}}})
 		epoch, lastJob, now := s.Epoch(), s.LastJob(), s.Now()
 		for i, c := range staging(saved, 5) {
 			if i%2 == 0 {
@@ -221,5 +221,43 @@ func TestLastBackup(t *testing.T) {
 	fsmtest.Apply(t, s, fsmtest.SetTime(7000))
 	if s.LastBackup().GetSavedMs() != 7000 {
 		t.Errorf("after the time was set back the last backup is %v", s.LastBackup())
+	}
+}
+
+func restoreSkipping(data []byte, jobs uint32) []*pb.Command {
+	all := staging(data, 1)
+	all[len(all)-1].GetRestoreSnapshot().SkipJobs = jobs
+	return all
+}
+
+func recoverSkipping(jobs uint32) *pb.Command {
+	return &pb.Command{MinLevel: 9, Op: &pb.Command_BumpEpoch{BumpEpoch: &pb.BumpEpoch{SkipJobs: jobs}}}
+}
+
+func TestSkippedJobIDs(t *testing.T) {
+	_, _, saved := record(t, 1, 300)
+	last, s := saved.LastJob(), fsm.New()
+	if jobs, level := s.JobsToSkip(); jobs != 0 || level != 0 {
+		t.Errorf("a cluster with older members would skip %d ids, at level %d", jobs, level)
+	}
+	fsmtest.Apply(t, s, &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.FeatureLevel}}})
+	for _, step := range []struct {
+		what     string
+		commands []*pb.Command
+		skipped  fsm.JobID
+	}{
+		{"a restore into a new cluster", restoreSkipping(snapshot(t, saved), 100), 100},
+		{"a recovery", []*pb.Command{recoverSkipping(10)}, 110},
+		{"a restore of the same snapshot", staging(snapshot(t, saved), 1), 110},
+	} {
+		for _, c := range step.commands {
+			fsmtest.Apply(t, s, c)
+		}
+		if s = restore(t, snapshot(t, s)); s.LastJob() != last+step.skipped || s.Submitted() != uint64(last) {
+			t.Errorf("after %d jobs and %s, the last id is %d and %d jobs count", last, step.what, s.LastJob(), s.Submitted())
+		}
+		if _, err := s.Job(last + 1); err == nil || !strings.Contains(err.Error(), "lost in a restore") {
+			t.Errorf("a lost job after %s: %v", step.what, err)
+		}
 	}
 }

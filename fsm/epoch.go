@@ -6,6 +6,9 @@ import "github.com/weirbuild/weir/proto/pb"
 // than workers know, and records which leases workers have started.
 const epochLevel = 7
 
+// skipLevel is the feature level from which job ids can be left out.
+const skipLevel = 9
+
 // msPerEpoch limits how fast workers can use up epochs. There are at most as many as hours
 // since 1970, so even a lying worker needs decades to use them all.
 const msPerEpoch = 3600 * 1000
@@ -22,7 +25,23 @@ func (s *State) bumpEpoch(c *pb.BumpEpoch) Result {
 		next = above.epoch() + 1
 	}
 	s.epoch, s.lastLease = next, 0
+	s.skipJobs(c.GetSkipJobs())
 	return Result{}
+}
+
+// JobsToSkip returns how many job ids a command leaves out if the end of the log is lost, and the
+// feature level that the command then needs. If a new job got the id of a lost one, a client that
+// waits for the lost job would get the wrong result.
+func (s *State) JobsToSkip() (jobs, level uint32) {
+	if s.level < skipLevel {
+		return 0, 0
+	}
+	return 1_000_000, skipLevel
+}
+
+func (s *State) skipJobs(n uint32) {
+	s.lastJob += JobID(n)
+	s.skipped += uint64(n)
 }
 
 // Lost reports whether a lease that a worker knows comes from a lost part of the log. It

@@ -24,7 +24,7 @@ import (
 // different builds must agree. Never rewrite one. To add one for a new level, name
 // it in the list and run once with -update.
 func TestOldLogs(t *testing.T) {
-	for _, name := range []string{"level-1", "level-2", "level-3", "level-4", "level-5", "level-6", "level-7", "level-8", "level-8-restore"} {
+	for _, name := range []string{"level-1", "level-2", "level-3", "level-4", "level-5", "level-6", "level-7", "level-8", "level-8-restore", "level-9"} {
 		t.Run(name, func(t *testing.T) {
 			file := filepath.Join("testdata", name+".log.gz")
 			if _, err := os.Stat(file); errors.Is(err, os.ErrNotExist) && *update {
@@ -59,7 +59,7 @@ func sumOf(t *testing.T, log [][]byte) string {
 func keepLog(t *testing.T, file string) {
 	t.Helper()
 	log, _, end := record(t, 2026, 1500)
-	for _, c := range staging(snapshot(t, end), 1) {
+	for _, c := range append(restoreSkipping(snapshot(t, end), 100), recoverSkipping(10)) {
 		data, err := proto.Marshal(c)
 		if err != nil {
 			t.Fatal(err)

@@ -105,7 +105,7 @@ func (d *decoder) header() (records uint64, err error) {
 	s.level, s.now, s.lastJob, s.epoch = h.GetFeatureLevel(), h.GetNowMs(), JobID(h.GetLastJob()), h.GetEpoch()
 	s.lastLease, s.lastCap, s.adminMade = h.GetLastLease(), h.GetLastCapability(), h.GetAdminMade()
 	s.lastChange, s.timeEpoch, s.keysFrom = h.GetLastChange(), h.GetTimeEpoch(), h.GetKeysFromMs()
-	s.webURL, s.autopilot = h.GetWebUrl(), h.GetAutopilot()
+	s.webURL, s.autopilot, s.skipped = h.GetWebUrl(), h.GetAutopilot(), h.GetSkippedJobs()
 	s.formerClusters, s.lastBackup = h.GetFormerClusters(), h.GetLastBackup()
 	if h.GetUpload() != 0 {
 		s.upload = &upload{id: h.GetUpload(), at: h.GetStagedMs()}
@@ -118,7 +118,7 @@ func plausible(h *pb.SnapshotHeader) bool {
 		h.GetFeatureLevel() >= 1 && h.GetNowMs() >= 0 && h.GetNowMs() <= maxTime &&
 		h.GetKeysFromMs() >= 0 && h.GetKeysFromMs() <= h.GetNowMs() &&
 		h.GetEpoch()>>(64-leaseCounterBits) == 0 && h.GetLastLease()>>leaseCounterBits == 0 &&
-		h.GetLastJob() < maxTime && h.GetLastCapability() < maxTime && h.GetLastChange() < maxTime
+		h.GetSkippedJobs() <= h.GetLastJob() && h.GetLastJob() < maxTime && h.GetLastCapability() < maxTime && h.GetLastChange() < maxTime
 }
 
 // next reads one record. It returns io.EOF if the input ends, even within a record.

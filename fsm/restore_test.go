@@ -95,7 +95,7 @@ func TestRestoreRefuses(t *testing.T) {
 		}), "version 2"},
 		{"newer level", each(func(m *pb.SnapshotRecord) {
 			if h := m.GetHeader(); h != nil {
-				h.FeatureLevel = 9
+				h.FeatureLevel = fsm.FeatureLevel + 1
 			}
 		}), "upgrade this node"},
 		{"more records promised", each(func(m *pb.SnapshotRecord) {

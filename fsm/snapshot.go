@@ -46,7 +46,7 @@ func (s *State) header() *pb.SnapshotHeader {
 	records := s.pools.len() + s.clients.len() + s.shares.len() + s.caps.len() + s.workers.len() +
 		s.hints.len() + s.jobs.len() + s.keys.len() + s.costs.len() + s.changes.len() + len(s.staged().parts)
 	return &pb.SnapshotHeader{
-		Version: snapshotVersion, FeatureLevel: s.level, NowMs: s.now, LastJob: uint64(s.lastJob),
+		Version: snapshotVersion, FeatureLevel: s.level, NowMs: s.now, LastJob: uint64(s.lastJob), SkippedJobs: s.skipped,
 		Epoch: s.epoch, LastLease: s.lastLease, LastCapability: s.lastCap, AdminMade: s.adminMade,
 		Records: uint64(records), LastChange: s.lastChange, TimeEpoch: s.timeEpoch, KeysFromMs: s.keysFrom, WebUrl: s.webURL,
 		FormerClusters: s.formerClusters, Upload: s.staged().id, StagedMs: s.staged().at, LastBackup: s.lastBackup, Autopilot: s.autopilot,

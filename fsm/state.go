@@ -3,7 +3,7 @@ package fsm
 import "github.com/weirbuild/weir/proto/pb"
 
 // FeatureLevel is the newest feature level that this binary understands.
-const FeatureLevel = 8
+const FeatureLevel = 9
 
 // State is the whole replicated state. Make one with New.
 type State struct {
@@ -12,6 +12,7 @@ type State struct {
 	keysFrom   int64  // older request keys may be missing, because time was set back
 	level      uint32
 	lastJob    JobID
+	skipped    uint64 // job ids that were left out
 	epoch      uint64
 	lastLease  uint64 // the counter within the epoch
 	lastCap    uint64
@@ -179,7 +180,10 @@ func (s *State) FeatureLevel() uint32 { return s.level }
 // Epoch counts the restores from backup.
 func (s *State) Epoch() uint64 { return s.epoch }
 
-// LastJob is the id of the newest job; 0 before the first.
+// Submitted returns how many jobs the cluster has accepted.
+func (s *State) Submitted() uint64 { return uint64(s.lastJob) - s.skipped }
+
+// LastJob is the highest job id that was given or skipped; 0 before the first.
 func (s *State) LastJob() JobID { return s.lastJob }
 
 // AdminMade says whether the cluster has, or had, an admin capability.

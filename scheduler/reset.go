@@ -13,7 +13,7 @@ import (
 )
 
 // Reset empties a stopped node and returns where its old data is. Its build logs go too: after a
-// recovery they may belong to jobs whose numbers were given again.
+// recovery they may belong to attempts whose numbers were given again.
 func Reset(cfg Config, now time.Time) (kept string, err error) {
 	return raftnode.Reset(cfg.DataDir, now, logsDir)
 }

@@ -108,7 +108,7 @@ func survey(ctx context.Context, cfg Config, addresses []string) ([]client.NodeR
 	return cl.Survey(ctx), nil
 }
 
-// dropLogs drops the build logs of attempts that the node's state does not know: later jobs get
+// dropLogs drops the build logs of attempts that the node's state does not know: later attempts get
 // the numbers of the lost ones.
 func (s *Survivor) dropLogs(ctx context.Context) error {
 	store, err := disk.Open(disk.Options{Dir: filepath.Join(s.cfg.DataDir, logsDir), BudgetBytes: int64(s.cfg.LogBudget), Logger: s.log})

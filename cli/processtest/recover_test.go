@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/local"
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -34,7 +35,7 @@ func loseMajority(t *testing.T, nodes int) {
 	for _, n := range rest {
 		w.until(n.Name+" to know of it", func() bool {
 			j, err := w.only(n).Jobs().GetJob(w.ctx, &pb.GetJobRequest{Id: running, Stale: true})
-			return err == nil && j.State == pb.JobState_JOB_STATE_RUNNING
+			return err == nil && j.State == pb.JobState_JOB_STATE_RUNNING && w.status(n).GetAgreedLevel() == fsm.FeatureLevel
 		})
 	}
 	endLoad := w.submitUntilTold(ci)
@@ -83,6 +84,7 @@ func loseMajority(t *testing.T, nodes int) {
 	if a := later.Attempts[0]; a.Lease <= highest {
 		t.Errorf("lease %d of a build after the recovery is not above %d", a.Lease, highest)
 	}
+	w.refused(w.weir(w.adminAt, "job", "show", fmt.Sprint(jobs[0].Id+1)), 4, "lost in a restore or recovery") // the lost nodes may have given this id
 }
 
 // submitUntilTold submits one short build after the other.

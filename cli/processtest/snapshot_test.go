@@ -46,6 +46,8 @@ func TestSnapshots(t *testing.T) {
 	}
 
 	w.ok(w.adminAt, "snapshot", "save", file)
+	build()
+	lost = w.jobsOf("linux")[0].Id
 	for _, n := range w.cluster.Nodes {
 		w.must(n.Process.Stop())
 		w.must(os.RemoveAll(n.DataDir()))
@@ -61,6 +63,7 @@ func TestSnapshots(t *testing.T) {
 	w.again(known, 3)
 	build()
 	w.refused(w.weir(ci, "logs", "1"), 4, "log not restored")
+	w.refused(w.weir(ci, "job", "show", fmt.Sprint(lost)), 4, "lost in a restore") // no new job has its id
 }
 
 // again waits until a job's next attempt runs, and finds that the last one ended with the

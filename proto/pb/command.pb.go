@@ -2937,7 +2937,8 @@ func (x *SetFeatureLevel) GetLevel() uint32 {
 // that the lost part of the log may have used.
 type BumpEpoch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Above         uint64                 `protobuf:"varint,1,opt,name=above,proto3" json:"above,omitempty"` // a lease from the lost part that a worker reported; from level 7
+	Above         uint64                 `protobuf:"varint,1,opt,name=above,proto3" json:"above,omitempty"`                       // a lease from the lost part that a worker reported; from level 7
+	SkipJobs      uint32                 `protobuf:"varint,2,opt,name=skip_jobs,json=skipJobs,proto3" json:"skip_jobs,omitempty"` // ids to leave out, since lost jobs may have them; from level 9
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2975,6 +2976,13 @@ func (*BumpEpoch) Descriptor() ([]byte, []int) {
 func (x *BumpEpoch) GetAbove() uint64 {
 	if x != nil {
 		return x.Above
+	}
+	return 0
+}
+
+func (x *BumpEpoch) GetSkipJobs() uint32 {
+	if x != nil {
+		return x.SkipJobs
 	}
 	return 0
 }
@@ -3053,8 +3061,9 @@ type RestoreSnapshot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Upload        uint64                 `protobuf:"varint,1,opt,name=upload,proto3" json:"upload,omitempty"`
 	Parts         uint64                 `protobuf:"varint,2,opt,name=parts,proto3" json:"parts,omitempty"`
-	Cluster       string                 `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"` // the cluster that the snapshot is of, if it is another one
-	Origin        string                 `protobuf:"bytes,4,opt,name=origin,proto3" json:"origin,omitempty"`   // where the snapshot is from, for the audit
+	Cluster       string                 `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"`                    // the cluster that the snapshot is of, if it is another one
+	Origin        string                 `protobuf:"bytes,4,opt,name=origin,proto3" json:"origin,omitempty"`                      // where the snapshot is from, for the audit
+	SkipJobs      uint32                 `protobuf:"varint,5,opt,name=skip_jobs,json=skipJobs,proto3" json:"skip_jobs,omitempty"` // as in BumpEpoch
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3115,6 +3124,13 @@ func (x *RestoreSnapshot) GetOrigin() string {
 		return x.Origin
 	}
 	return ""
+}
+
+func (x *RestoreSnapshot) GetSkipJobs() uint32 {
+	if x != nil {
+		return x.SkipJobs
+	}
+	return 0
 }
 
 // NoteBegun records that workers have begun to run these leases, and so all their earlier
@@ -3397,19 +3413,21 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\x10RevokeCapability\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"'\n" +
 	"\x0fSetFeatureLevel\x12\x14\n" +
-	"\x05level\x18\x01 \x01(\rR\x05level\"!\n" +
+	"\x05level\x18\x01 \x01(\rR\x05level\">\n" +
 	"\tBumpEpoch\x12\x14\n" +
-	"\x05above\x18\x01 \x01(\x04R\x05above\"g\n" +
+	"\x05above\x18\x01 \x01(\x04R\x05above\x12\x1b\n" +
+	"\tskip_jobs\x18\x02 \x01(\rR\bskipJobs\"g\n" +
 	"\rStageSnapshot\x12\x16\n" +
 	"\x06upload\x18\x01 \x01(\x04R\x06upload\x12\x12\n" +
 	"\x04part\x18\x02 \x01(\x04R\x04part\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x16\n" +
-	"\x06packed\x18\x04 \x01(\fR\x06packed\"q\n" +
+	"\x06packed\x18\x04 \x01(\fR\x06packed\"\x8e\x01\n" +
 	"\x0fRestoreSnapshot\x12\x16\n" +
 	"\x06upload\x18\x01 \x01(\x04R\x06upload\x12\x14\n" +
 	"\x05parts\x18\x02 \x01(\x04R\x05parts\x12\x18\n" +
 	"\acluster\x18\x03 \x01(\tR\acluster\x12\x16\n" +
-	"\x06origin\x18\x04 \x01(\tR\x06origin\"#\n" +
+	"\x06origin\x18\x04 \x01(\tR\x06origin\x12\x1b\n" +
+	"\tskip_jobs\x18\x05 \x01(\rR\bskipJobs\"#\n" +
 	"\tNoteBegun\x12\x16\n" +
 	"\x06leases\x18\x01 \x03(\x04R\x06leases*\x8b\x01\n" +
 	"\rHappeningKind\x12\x19\n" +

@@ -283,6 +283,7 @@ type SnapshotHeader struct {
 	StagedMs       int64                  `protobuf:"varint,26,opt,name=staged_ms,json=stagedMs,proto3" json:"staged_ms,omitempty"`                  // when the last of them came
 	LastBackup     *Backup                `protobuf:"bytes,27,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"`             // from level 8
 	Autopilot      *Autopilot             `protobuf:"bytes,28,opt,name=autopilot,proto3" json:"autopilot,omitempty"`                                 // from level 8
+	SkippedJobs    uint64                 `protobuf:"varint,29,opt,name=skipped_jobs,json=skippedJobs,proto3" json:"skipped_jobs,omitempty"`         // ids up to last_job that were left out; from level 9
 	KeysFromMs     int64                  `protobuf:"varint,22,opt,name=keys_from_ms,json=keysFromMs,proto3" json:"keys_from_ms,omitempty"`          // request keys made before this may have been dropped
 	WebUrl         string                 `protobuf:"bytes,23,opt,name=web_url,json=webUrl,proto3" json:"web_url,omitempty"`                         // where people find the cluster's web pages
 	Records        uint64                 `protobuf:"varint,10,opt,name=records,proto3" json:"records,omitempty"`                                    // number of records that follow, to detect a truncated file
@@ -423,6 +424,13 @@ func (x *SnapshotHeader) GetAutopilot() *Autopilot {
 		return x.Autopilot
 	}
 	return nil
+}
+
+func (x *SnapshotHeader) GetSkippedJobs() uint64 {
+	if x != nil {
+		return x.SkippedJobs
+	}
+	return 0
 }
 
 func (x *SnapshotHeader) GetKeysFromMs() int64 {
@@ -1298,7 +1306,7 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\x06change\x18\x14 \x01(\v2\x0f.weir.v1.ChangeH\x00R\x06change\x12-\n" +
 	"\x06staged\x18\x15 \x01(\v2\x13.weir.v1.StagedPartH\x00R\x06stagedB\b\n" +
 	"\x06recordJ\x04\b\n" +
-	"\x10\v\"\xdb\x04\n" +
+	"\x10\v\"\xfe\x04\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12#\n" +
 	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\x12\x15\n" +
@@ -1319,7 +1327,8 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\tstaged_ms\x18\x1a \x01(\x03R\bstagedMs\x120\n" +
 	"\vlast_backup\x18\x1b \x01(\v2\x0f.weir.v1.BackupR\n" +
 	"lastBackup\x120\n" +
-	"\tautopilot\x18\x1c \x01(\v2\x12.weir.v1.AutopilotR\tautopilot\x12 \n" +
+	"\tautopilot\x18\x1c \x01(\v2\x12.weir.v1.AutopilotR\tautopilot\x12!\n" +
+	"\fskipped_jobs\x18\x1d \x01(\x04R\vskippedJobs\x12 \n" +
 	"\fkeys_from_ms\x18\x16 \x01(\x03R\n" +
 	"keysFromMs\x12\x17\n" +
 	"\aweb_url\x18\x17 \x01(\tR\x06webUrl\x12\x18\n" +

@@ -109,8 +109,12 @@ func (r *restore) stage(ctx context.Context, file *backup.Reader) error {
 
 // replace makes the staged state the cluster's state.
 func (r *restore) replace(ctx context.Context, h *pb.SnapshotFile) error {
-	_, err := r.propose(ctx, &pb.Command{MinLevel: backupLevel, Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{
-		Upload: r.id, Parts: r.parts, Cluster: r.from,
+	var skip, level uint32
+	if r.from != "" { // this cluster does not know which ids the other one gave after the snapshot
+		r.Store.View(func(st *fsm.State) { skip, level = st.JobsToSkip() })
+	}
+	_, err := r.propose(ctx, &pb.Command{MinLevel: max(backupLevel, level), Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{
+		Upload: r.id, Parts: r.parts, Cluster: r.from, SkipJobs: skip,
 		Origin: fmt.Sprintf("cluster=%s index=%d saved=%s", h.ClusterId, h.Index, time.UnixMilli(h.SavedMs).UTC().Format(time.RFC3339)),
 	}}})
 	if !errors.Is(err, raftnode.ErrUnknownOutcome) {

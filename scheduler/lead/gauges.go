@@ -90,9 +90,9 @@ func (g *gauges) Collect(out chan<- prometheus.Metric) {
 		return
 	}
 	var pools []*poolFigures
-	var submitted fsm.JobID
+	var submitted uint64
 	t.store.View(func(s *fsm.State) {
-		submitted = s.LastJob()
+		submitted = s.Submitted()
 		for p := range s.Pools() {
 			pools = append(pools, &poolFigures{Pool: p, urgent: s.UrgentQueued(p.Name), waiting: waitingOf(s, p.Name)})
 		}

@@ -34,12 +34,13 @@ func OpenSurvivor(cfg raftnode.Config) (*Survivor, error) {
 // State is the state after the last entry of the log.
 func (s *Survivor) State() *fsm.State { return s.machine.state }
 
-// Recover makes this node the only member of its cluster. New leases get higher numbers than any
-// that the lost members may have given, and the audit tells of the recovery.
+// Recover makes this node the only member of its cluster. New jobs and leases get higher numbers than
+// any that the lost members may have given, and the audit tells of the recovery.
 func (s *Survivor) Recover() (raftnode.ClusterID, error) {
 	var commands [][]byte
+	skip, level := s.State().JobsToSkip()
 	for _, c := range []*pb.Command{
-		{Op: &pb.Command_BumpEpoch{BumpEpoch: &pb.BumpEpoch{}}},
+		{MinLevel: level, Op: &pb.Command_BumpEpoch{BumpEpoch: &pb.BumpEpoch{SkipJobs: skip}}},
 		{
 			Actor: &pb.Actor{Capability: "node:" + s.Self.Name, From: "weir server recover"},
 			Op: &pb.Command_RecordChange{RecordChange: &pb.RecordChange{
