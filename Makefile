@@ -7,9 +7,9 @@ LDFLAGS := -X github.com/weirbuild/weir/cli.Version=$(VERSION) \
 PREFIX  ?= /usr/local
 # Programs need no C library. Tests are built the same way, so that both share what is compiled.
 export CGO_ENABLED := 0
-# Tests wait more than they compute: twice as many packages at once as there are processors.
+# Tests wait more than they compute: two packages at once for each processor, and one more.
 # They are vetted by make check.
-TESTFLAGS ?= -timeout 20m -vet=off -p $(shell echo $$((2 * $$(nproc))))
+TESTFLAGS ?= -timeout 20m -vet=off -p $(shell echo $$((2 * $$(nproc) + 1)))
 # Go starts packages as they are listed. The longest come first: none is then left over at the end.
 LONGEST := ./workerd/docker ./cli/processtest ./scheduler/clustertest ./workerd/gitsource ./raftnode ./workerd/obuilder
 
