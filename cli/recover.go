@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,10 +20,10 @@ import (
 )
 
 type recoverOptions struct {
-	member string
-	dryRun bool
-	yes    bool
-	force  bool
+	members []string
+	dryRun  bool
+	yes     bool
+	force   bool
 }
 
 func newServerRecover(e *env) *cobra.Command {
@@ -30,15 +31,15 @@ func newServerRecover(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "recover", Short: "Recover a cluster that has lost most of its nodes for good",
 		Long: "Recover a cluster that has lost the data of most of its nodes for good. Stop this node first.\n\n" +
-			"Without --member, weir shows what this node has on disk and changes nothing. Compare all surviving nodes and choose the one " +
-			"with the newest log. There, --member makes this node the only member of the cluster. Then start it, run `weir server reset` " +
-			"on each other node that still has data, and start those: they join and copy the data.\n\n" +
-			"Jobs, pools, clients and capabilities are as this node knows them, and running builds go on. What only the lost nodes had is " +
+			"Without --member, weir shows what this node has on disk and changes nothing. Compare all surviving nodes, and list " +
+			"them in --member, the one with the newest log first. In that order, run the same command on each node and start the node. " +
+			"The cluster goes on with the state of the first node and the build logs of all.\n\n" +
+			"Jobs, pools, clients and capabilities are as the first node knows them, and running builds go on. What only the lost nodes had is " +
 			"gone. If a lost node comes back with its old data, it stops and says so.",
-		Example: "  weir server recover --config /etc/weir/node.yaml\n  weir server recover --config /etc/weir/node.yaml --member n1",
+		Example: "  weir server recover --config /etc/weir/node.yaml\n  weir server recover --config /etc/weir/node.yaml --member n1,n2",
 		Args:    cobra.NoArgs,
 	}
-	cfg, load := addOffline(c, "log-store")
+	cfg, load := addOffline(c, "log-store", "join")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		out, err := e.printer()
 		if err != nil {
@@ -54,20 +55,28 @@ func newServerRecover(e *env) *cobra.Command {
 		}
 		return errors.Join(runRecover(c.Context(), e, out, s, o), s.Close())
 	}
-	c.Flags().StringVar(&o.member, "member", "", "make this node the only member of the cluster; give its `name`")
+	c.Flags().StringSliceVar(&o.members, "member", nil, "the `names` of the surviving nodes, the one with the newest log first")
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "only show what would happen")
 	c.Flags().BoolVar(&o.yes, "yes", false, "do not ask for confirmation")
-	c.Flags().BoolVar(&o.force, "force", false, "recover this node even if another way is better")
+	c.Flags().BoolVar(&o.force, "force", false, "recover the first node even if another way is better")
 	e.addOutputFlag(c, &pb.Survivor{})
 	return c
 }
 
 func runRecover(ctx context.Context, e *env, out ui.Printer, s *scheduler.Survivor, o recoverOptions) error {
-	if o.member != "" && o.member != s.Name {
-		return usageError("this is node %s, not %s: a cluster is recovered on one node, and the others join it", s.Name, o.member)
+	if len(o.members) > 0 && !slices.Contains(o.members, s.Name) {
+		return usageError("this is node %s, which --member does not list: add it, or run the command on %s", s.Name, o.members[0])
+	}
+	for _, name := range o.members {
+		if name != s.Name && s.Member(name) == nil {
+			return usageError("--member: %s knows no member %q: run the command without --member to see the members", s.Name, name)
+		}
+	}
+	if len(o.members) > 0 && o.members[0] != s.Name {
+		return followSurvivor(ctx, e, out, s, o)
 	}
 	better := s.Alternative()
-	if o.member == "" || o.dryRun {
+	if len(o.members) == 0 || o.dryRun {
 		return out.Print(s.Survivor, func(t *ui.Table) {
 			listSurvivor(t, s.Survivor)
 			paragraph(t, "Nothing was changed. "+recoverAdvice(s.Survivor, better))
@@ -82,16 +91,48 @@ func runRecover(ctx context.Context, e *env, out ui.Printer, s *scheduler.Surviv
 			return err
 		}
 	}
-	if err := e.confirm(o.yes, fmt.Sprintf("Go on with the data of %s alone?", s.Name)); err != nil {
+	if err := e.confirm(o.yes, fmt.Sprintf("Go on with the state of %s?", s.Name)); err != nil {
 		return err
 	}
-	if err := s.Recover(ctx); err != nil {
+	if err := s.Recover(ctx, o.members[1:]); err != nil {
 		return err
 	}
 	return out.Print(s.Survivor, func(t *ui.Table) {
-		t.Line("%s is now the only member of the cluster.", s.Name)
-		paragraph(t, fmt.Sprintf("Start %s. On each other node that still has data, run `weir server reset` before you start it. "+
-			"The other nodes then join %[1]s.", s.Name))
+		t.Line("%s is now the only voter of the cluster.", s.Name)
+		next := "Start " + s.Name + ". "
+		if others := o.members[1:]; len(others) > 0 {
+			next += "Then run the same command on " + strings.Join(others, ", ") + ". "
+		}
+		paragraph(t, next+"Empty nodes join by themselves. On any other node with old data, run `weir server reset` before you start it.")
+	})
+}
+
+// followSurvivor prepares a survivor to join the first one.
+func followSurvivor(ctx context.Context, e *env, out ui.Printer, s *scheduler.Survivor, o recoverOptions) error {
+	first := s.Member(o.members[0])
+	refusal := s.MayFollow(first)
+	plan := fmt.Sprintf("%s keeps its build logs and copies the state from %s.", s.Name, first.Name)
+	if o.dryRun {
+		return out.Print(s.Survivor, func(t *ui.Table) {
+			listSurvivor(t, s.Survivor)
+			paragraph(t, "Nothing was changed. Without --dry-run, "+plan)
+			if refusal != nil {
+				paragraph(t, "That is not possible now: "+refusal.Error()+".")
+			}
+		})
+	}
+	if refusal != nil {
+		return &codedError{exitRefused, refusal}
+	}
+	if err := e.confirm(o.yes, plan+" Go on?"); err != nil {
+		return err
+	}
+	if err := s.Follow(ctx, first, e.now()); err != nil {
+		return err
+	}
+	return out.Print(s.Survivor, func(t *ui.Table) {
+		t.Line("Start %s: it joins %s.", s.Name, first.Name)
+		t.Line("Once it is ready, delete its old data in %s", s.OldData)
 	})
 }
 
@@ -101,7 +142,7 @@ func recoverAdvice(s *pb.Survivor, better error) string {
 		return "A recovery is not the best way now: " + better.Error() + "."
 	}
 	return fmt.Sprintf("Run this command on all surviving nodes, and recover the one whose last entry has the highest term, then the highest number. "+
-		"To recover this node, add --member %s. %s", s.Name, lossOf(s))
+		"If that is this node, add --member %s, followed by the other survivors with commas between them. %s", s.Name, lossOf(s))
 }
 
 // lossOf says what a recovery from this node would lose.
@@ -133,6 +174,9 @@ func listSurvivor(t *ui.Table, s *pb.Survivor) {
 		}
 		if m.LastIndex > 0 {
 			last = fmt.Sprint(m.LastIndex)
+		}
+		if m.LastTerm > 0 {
+			last += fmt.Sprint(" in term ", m.LastTerm)
 		}
 		t.Row(m.Name, m.Address, vote, last, t.Clip(cmp.Or(m.State, m.Error), 40))
 	}

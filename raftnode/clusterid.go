@@ -9,9 +9,9 @@ import (
 )
 
 // ClusterID is a UUID made with the cluster. Each recovery from a lost majority adds a mark to
-// it, ".N-RANDOM" with the number of recoveries. Members from before a recovery thus belong to
-// another cluster and cannot outvote the recovered one when they come back. The random part
-// keeps two members apart that were both recovered.
+// it, ".N-RANDOM-TERM-INDEX", with the number of recoveries and the last entry that was kept.
+// Members from before a recovery thus belong to another cluster and cannot outvote the recovered
+// one when they come back. The random part keeps two members apart that were both recovered.
 type ClusterID string
 
 // Origin is the id without the mark of a recovery. Workers and clients know the cluster by it,
@@ -34,8 +34,16 @@ func (c ClusterID) valid() bool {
 }
 
 // recovered returns the cluster's id after one more recovery.
-func (c ClusterID) recovered() ClusterID {
-	return ClusterID(fmt.Sprintf("%s.%d-%s", c.Origin(), c.recoveries()+1, uuid.NewString()[:8]))
+func (c ClusterID) recovered(kept LogEnd) ClusterID {
+	return ClusterID(fmt.Sprintf("%s.%d-%s-%d-%d", c.Origin(), c.recoveries()+1, uuid.NewString()[:8], kept.Term, kept.Index))
+}
+
+// RecoveredFrom reports whether one recovery has made c of old, and how much of the log it kept.
+func (c ClusterID) RecoveredFrom(old ClusterID) (kept LogEnd, ok bool) {
+	mark, ok := strings.CutPrefix(string(c), fmt.Sprintf("%s.%d-", old.Origin(), old.recoveries()+1))
+	_, end, _ := strings.Cut(mark, "-")
+	_, err := fmt.Sscanf(end, "%d-%d", &kept.Term, &kept.Index)
+	return kept, ok && err == nil
 }
 
 // replaces reports whether c is the same cluster after a recovery that old has missed.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -111,6 +112,9 @@ func (s *MembershipServer) Status(context.Context, *pb.StatusRequest) (*pb.NodeS
 		State: st.State, Term: st.Term, LeaderName: st.Leader.Name, LeaderAddress: st.Leader.Address,
 		LastIndex: st.LastIndex, AppliedIndex: st.Applied, CommitIndex: st.Commit, LastContactMs: milliseconds(st.LastContact),
 		Ready: st.Ready, Why: st.Why, Disk: st.Disk, Warning: st.Warning, Version: s.node.config.Version, Revision: s.node.config.Revision,
+	}
+	if r := s.node.raft.Load(); r != nil {
+		reply.LastTerm, _ = strconv.ParseUint(r.Stats()["last_log_term"], 10, 64) // 0: unknown
 	}
 	if st.Snapshot.Index > 0 {
 		reply.SnapshotIndex, reply.SnapshotMs = st.Snapshot.Index, st.Snapshot.At.UnixMilli()

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -22,8 +24,19 @@ type Survivor struct {
 	// have been acknowledged.
 	Committed uint64
 
-	node *Node
+	node  *Node
+	close func() error
 }
+
+// LogEnd is the last entry of a log.
+type LogEnd struct{ Term, Index uint64 }
+
+// After compares two logs as Raft does in an election.
+func (e LogEnd) After(other LogEnd) bool {
+	return e.Term > other.Term || e.Term == other.Term && e.Index > other.Index
+}
+
+func (e LogEnd) String() string { return fmt.Sprintf("entry %d in term %d", e.Index, e.Term) }
 
 // OpenSurvivor opens the data directory of a stopped node, and applies its snapshot and log to the
 // machine. The configuration must have DataDir and LogStore; Name and Advertise are used if the
@@ -34,6 +47,7 @@ func OpenSurvivor(c Config, m Machine) (*Survivor, error) {
 		return nil, configError("%s has no node's data: give the --data-dir of the node", c.DataDir)
 	}
 	s := &Survivor{node: &Node{config: c, log: c.Logger, stopping: make(chan struct{}), metrics: newMetrics(nil)}}
+	s.close = sync.OnceValue(s.node.Close)
 	err := s.node.openStores()
 	if err == nil {
 		err = s.read(&replica{machine: m, observe: func(uint64, []any) {}, log: c.Logger, metrics: s.node.metrics})
@@ -45,7 +59,7 @@ func OpenSurvivor(c Config, m Machine) (*Survivor, error) {
 }
 
 // Close releases the data directory.
-func (s *Survivor) Close() error { return s.node.Close() }
+func (s *Survivor) Close() error { return s.close() }
 
 func (s *Survivor) read(state *replica) (err error) {
 	n := s.node
@@ -127,13 +141,14 @@ func (s *Survivor) replay(state *replica, members *raft.Configuration) error {
 	return nil
 }
 
-// Recover makes this node the only member of its cluster, and gives the cluster a new id, so that no
+// Recover makes this node the only voter of its cluster, and gives the cluster a new id, so that no
 // other member can take part with its old data. From then on, the whole log counts as committed.
-// Recover adds the given commands to it. If Recover is interrupted, it can be repeated.
-func (s *Survivor) Recover(commands ...[]byte) (ClusterID, error) {
+// Recover adds the given commands to it. The members named in others stay, without a vote; see
+// Follow. If Recover is interrupted, it can be repeated.
+func (s *Survivor) Recover(others []string, commands ...[]byte) (ClusterID, error) {
 	n := s.node
 	// The id comes first: with the old one, this node could lead beside the old members.
-	next := s.Cluster.recovered()
+	next := s.Cluster.recovered(LogEnd{s.LastTerm, s.Last})
 	if err := n.dir.setClusterID(next); err != nil {
 		return "", err
 	}
@@ -146,8 +161,13 @@ func (s *Survivor) Recover(commands ...[]byte) (ClusterID, error) {
 	if err := n.stable.store.SetUint64(termKey, term); err != nil {
 		return "", explainStore("write", stable, err)
 	}
-	alone := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(s.Self.ID), Address: s.Self.raftAddress()}}}
-	entries := []*raft.Log{{Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(alone)}}
+	members := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(s.Self.ID), Address: s.Self.raftAddress()}}}
+	for _, m := range s.Members {
+		if m.ID != s.Self.ID && slices.Contains(others, m.Name) {
+			members.Servers = append(members.Servers, raft.Server{Suffrage: raft.Nonvoter, ID: raft.ServerID(m.ID), Address: m.raftAddress()})
+		}
+	}
+	entries := []*raft.Log{{Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(members)}}
 	if len(commands) > 0 {
 		entries = append(entries, &raft.Log{Type: raft.LogCommand, Data: encodeEntry(batchOf(commands))})
 	}
@@ -158,6 +178,26 @@ func (s *Survivor) Recover(commands ...[]byte) (ClusterID, error) {
 		return "", explainStore("write log store", n.config.logPath(), err)
 	}
 	return next, nil
+}
+
+// Follow closes the survivor and resets it for a cluster that was recovered on another node. It
+// returns where the old data is. The node keeps its id, under which that cluster waits for it:
+// that is safe, since it has neither voted nor acknowledged an entry there.
+func (s *Survivor) Follow(recovered ClusterID, now time.Time) (kept string, err error) {
+	if err := s.Close(); err != nil {
+		return "", err
+	}
+	if kept, err = Reset(s.node.config.DataDir, now); err != nil {
+		return "", err
+	}
+	d, err := lockDataDir(s.node.config.DataDir)
+	if err != nil {
+		return "", err
+	}
+	if err = d.setClusterID(recovered); err == nil {
+		err = d.writeID(nodeIDFile, string(s.Self.ID))
+	}
+	return kept, errors.Join(err, d.close())
 }
 
 func batchOf(commands [][]byte) (b batch) {

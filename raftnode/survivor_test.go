@@ -29,9 +29,10 @@ func TestRecoverALostMajority(t *testing.T) {
 		if !slices.Equal(machine.commands, []string{"a"}) || s.Cluster != before || len(s.Members) != 3 || s.Self.Name != survivor.name || s.Last < s.Committed || s.LastTerm == 0 {
 			t.Errorf("found %v, %+v", machine.commands, s)
 		}
-		after, err := s.Recover([]byte("recovered"))
+		after, err := s.Recover(nil, []byte("recovered"))
 		must(t, errors.Join(err, s.Close()))
-		if !after.replaces(before) || after.Origin() != string(before) {
+		kept, ok := after.RecoveredFrom(before)
+		if !ok || kept != (LogEnd{s.LastTerm, s.Last}) || !after.replaces(before) || after.Origin() != string(before) {
 			t.Errorf("cluster %s has become %s", before, after)
 		}
 
@@ -82,7 +83,7 @@ func TestAWaitingNodeJoinsTheRecoveredCluster(t *testing.T) {
 	survivor.kill()
 	s, err := OpenSurvivor(survivor.config(), &tally{})
 	must(t, err)
-	_, err = s.Recover()
+	_, err = s.Recover(nil)
 	must(t, errors.Join(err, s.Close()))
 	survivor.start()
 	c.voters(survivor.name, empty.name)

@@ -1,11 +1,13 @@
 package scheduler
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -71,7 +73,7 @@ func (s *Survivor) askOthers(ctx context.Context, cfg Config) {
 	var addresses []string
 	for _, m := range s.Members {
 		if m.NodeId == s.NodeId {
-			m.State, m.LastIndex = "this node", s.LastIndex
+			m.State, m.LastIndex, m.LastTerm, m.ClusterId = "this node", s.LastIndex, s.LastTerm, s.ClusterId
 			continue
 		}
 		others, addresses = append(others, m), append(addresses, m.Address)
@@ -90,7 +92,8 @@ func (s *Survivor) askOthers(ctx context.Context, cfg Config) {
 		case reports[i].Status.NodeId != m.NodeId:
 			m.Error = "lost its data"
 		default:
-			m.State, m.LastIndex = reports[i].Status.State, reports[i].Status.LastIndex
+			st := reports[i].Status
+			m.State, m.LastIndex, m.LastTerm, m.ClusterId = st.State, st.LastIndex, st.LastTerm, st.ClusterId
 		}
 	}
 }
@@ -133,7 +136,7 @@ func (s *Survivor) dropLogs(ctx context.Context) error {
 // the node knows.
 func (s *Survivor) Alternative() error {
 	voters, alive := 0, 0
-	var newer *pb.SurvivorMember
+	newer, newest := "", s.end()
 	for _, m := range s.Members {
 		if m.Suffrage == "voter" {
 			voters++
@@ -141,31 +144,79 @@ func (s *Survivor) Alternative() error {
 				alive++
 			}
 		}
+		if _, ok := s.recoveredOn(m); ok {
+			return fmt.Errorf("the cluster is already recovered on %s: add this node with --member %[1]s,%s", m.Name, s.Name)
+		}
 		if m.State == "leader" {
 			return fmt.Errorf("the cluster has a leader, %s: start this node, or if its data is damaged, run 'weir server reset' first", m.Name)
 		}
-		if m.LastIndex > max(s.LastIndex, newer.GetLastIndex()) {
-			newer = m
+		// Release 0.1.0 does not tell the term.
+		if end := (raftnode.LogEnd{Term: cmp.Or(m.LastTerm, s.LastTerm), Index: m.LastIndex}); end.After(newest) {
+			newer, newest = m.Name, end
 		}
 	}
 	switch {
 	case alive > voters/2:
 		return fmt.Errorf("with this node, %d of the %d voters are alive, which is a majority: start this node", alive, voters)
-	case newer != nil:
-		return fmt.Errorf("the log of %s is newer, with %d more entries: stop that node and recover it instead", newer.Name, newer.LastIndex-s.LastIndex)
+	case newer != "":
+		return fmt.Errorf("the log of %s is newer, up to %v: stop that node and recover it instead", newer, newest)
 	}
 	return nil
 }
 
-// Recover makes this node the only member of the cluster.
-func (s *Survivor) Recover(ctx context.Context) error {
+// Recover makes this node the only voter of the cluster. The other survivors stay members, so that
+// the cluster waits for their build logs.
+func (s *Survivor) Recover(ctx context.Context, others []string) error {
 	if err := s.dropLogs(ctx); err != nil {
 		return err
 	}
-	id, err := s.data.Recover()
+	id, err := s.data.Recover(others)
 	if err != nil {
 		return errors.Join(err, errors.New("the node is not recovered yet: repeat the command"))
 	}
 	s.RecoveredClusterId = string(id)
 	return nil
+}
+
+// Member returns the member with this name, or nil.
+func (s *Survivor) Member(name string) *pb.SurvivorMember {
+	if i := slices.IndexFunc(s.Members, func(m *pb.SurvivorMember) bool { return m.Name == name }); i >= 0 {
+		return s.Members[i]
+	}
+	return nil
+}
+
+func (s *Survivor) end() raftnode.LogEnd {
+	return raftnode.LogEnd{Term: s.LastTerm, Index: s.LastIndex}
+}
+
+func (s *Survivor) recoveredOn(m *pb.SurvivorMember) (kept raftnode.LogEnd, ok bool) {
+	return raftnode.ClusterID(m.ClusterId).RecoveredFrom(raftnode.ClusterID(s.ClusterId))
+}
+
+// MayFollow checks that the cluster was recovered on another survivor, and with all that this node
+// knows. Otherwise this node's build logs could be taken for those of later attempts.
+func (s *Survivor) MayFollow(first *pb.SurvivorMember) error {
+	switch kept, ok := s.recoveredOn(first); {
+	case first.State == "":
+		return fmt.Errorf("%s does not answer (%s): run this command there first, and start that node", first.Name, first.Error)
+	case !ok:
+		return fmt.Errorf("%s was not recovered from this node's cluster: run this command there first; if you did, run 'weir server reset' here", first.Name)
+	case s.end().After(kept):
+		return fmt.Errorf("%s was recovered up to %v, but this node has %v: to give up the rest and this node's build logs, run 'weir server reset'", first.Name, kept, s.end())
+	case len(s.cfg.Join) == 0:
+		return fmt.Errorf("this node would not find the cluster again: add %s to its join addresses", first.Address)
+	}
+	return nil
+}
+
+// Follow empties this node but for its build logs, so that it joins the recovered cluster. The
+// caller has asked MayFollow.
+func (s *Survivor) Follow(ctx context.Context, first *pb.SurvivorMember, now time.Time) (err error) {
+	if err := s.dropLogs(ctx); err != nil {
+		return err
+	}
+	s.RecoveredClusterId = first.ClusterId
+	s.OldData, err = s.data.Follow(raftnode.ClusterID(first.ClusterId), now)
+	return err
 }

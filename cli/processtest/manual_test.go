@@ -225,22 +225,24 @@ func (r *runbook) on(n *local.Node) {
 	r.here["/etc/weir/node.yaml"] = file
 }
 
-// repairs recovers n1 alone. Of the others, one comes back with its data and one without.
+// repairs recovers n1 and n2, and resets n3.
 func (r *runbook) repairs() {
 	nodes := r.cluster.Nodes
 	r.run("weir job show 1 --stale --connect "+filepath.Base(r.through(r.adminAt, nodes[0])), "succeeded") // n1 has the restored state
-	for _, n := range nodes {
-		r.kill(n)
-	}
-	r.must(os.RemoveAll(nodes[2].DataDir()))
+	r.kill(nodes[1])
+	r.client("later") // needs n1, whose log is then newer than that of n2
+	r.kill(nodes[0])
+	r.kill(nodes[2])
 	r.on(nodes[0])
 	r.run("weir server recover --config /etc/weir/node.yaml", "Nothing was changed")
 	r.run("weir server recover --config /etc/weir/node.yaml --member n1 --dry-run", "Nothing was changed")
 	r.run("weir server recover --config /etc/weir/node.yaml", nodes[1].Address) // still a member
-	r.run("weir server recover --config /etc/weir/node.yaml --member n1", "n1 is now the only member")
+	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2", "n1 is now the only voter")
 	r.must(r.cluster.StartNode(0))
-	r.untilMembers("n1")
+	r.until("n1 to lead", func() bool { return r.status(nodes[0]).GetState() == "leader" })
 	r.on(nodes[1])
+	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2", "it joins n1")
+	r.on(nodes[2])
 	r.run("weir server reset --config /etc/weir/node.yaml", "the node is reset")
 	r.must(errors.Join(r.cluster.StartNode(1), r.cluster.StartNode(2)))
 	r.allReady()

@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -29,6 +31,8 @@ func loseMajority(t *testing.T, nodes int) {
 	capFile, ci := w.pool("p", nil), w.client("ci")
 	w.client("tests")
 	w.worker("p", "w1", capFile, 2)
+	first, kept := w.submitted(ci, "echo", "before"), filepath.Join(w.cluster.Dir, "kept")
+	w.must(os.CopyFS(kept, os.DirFS(logsOf(w.holder(first)))))
 	running := w.waiting("p", "job")
 	w.until("the build", func() bool { return w.alive("job") })
 	lost, rest := w.cluster.Nodes[:nodes/2+1], w.cluster.Nodes[nodes/2+1:]
@@ -54,9 +58,18 @@ func loseMajority(t *testing.T, nodes int) {
 	for _, n := range rest {
 		found[n] = w.survivor(n)
 	}
-	best := slices.MaxFunc(rest, func(a, b *local.Node) int { return found[a].compare(found[b]) })
+	rest = slices.SortedFunc(slices.Values(rest), func(a, b *local.Node) int { return found[b].compare(found[a]) })
+	best, names := rest[0], rest[0].Name
+	for _, n := range rest[1:] {
+		names += "," + n.Name
+		w.refused(w.onNode(n, "recover", "--member", names, "--yes"), 4, "run this command there first")
+	}
+	// Only the last survivor has the first build's log.
+	w.must(os.RemoveAll(logsOf(best)))
+	w.must(os.RemoveAll(logsOf(rest[len(rest)-1])))
+	w.must(os.Rename(kept, logsOf(rest[len(rest)-1])))
 	w.refused(w.onNode(best, "recover", "--member", "other", "--yes"), 2, "this is node "+best.Name)
-	w.succeeds(w.onNode(best, "recover", "--member", best.Name, "--yes"))
+	w.succeeds(w.onNode(best, "recover", "--member", names, "--yes"))
 	w.revive(best)
 	jobs, highest := w.jobsOf("p"), uint64(0)
 	if int(jobs[0].Id) != found[best].jobs() { // ids have no gaps
@@ -69,13 +82,16 @@ func loseMajority(t *testing.T, nodes int) {
 	}
 	for _, n := range w.cluster.Nodes {
 		if _, survived := found[n]; survived && n != best {
-			w.succeeds(w.onNode(n, "reset", "--yes"))
+			w.succeeds(w.onNode(n, "recover", "--member", names, "--yes"))
 		}
 		if n != best {
 			w.revive(n)
 		}
 	}
 
+	if log := w.ok(ci, "logs", fmt.Sprint(first)); !strings.Contains(log, "before\n") {
+		t.Errorf("the log of a build before the recovery is %q", log)
+	}
 	w.touch("job-1")
 	if j := w.settled(running); len(j.Attempts) != 1 || j.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		t.Errorf("the build that ran meanwhile: %v", j)
@@ -85,6 +101,20 @@ func loseMajority(t *testing.T, nodes int) {
 		t.Errorf("lease %d of a build after the recovery is not above %d", a.Lease, highest)
 	}
 	w.refused(w.weir(w.adminAt, "job", "show", fmt.Sprint(jobs[0].Id+1)), 4, "lost in a restore or recovery") // the lost nodes may have given this id
+}
+
+func logsOf(n *local.Node) string { return filepath.Join(n.DataDir(), "logs") }
+
+// holder returns a node that has a job's whole log.
+func (w *world) holder(job uint64) *local.Node {
+	w.t.Helper()
+	i := -1
+	w.until("a node with the whole log", func() bool {
+		holders := w.job(job).Attempts[0].GetLog().GetHolders()
+		i = slices.IndexFunc(w.cluster.Nodes, func(n *local.Node) bool { return slices.Contains(holders, w.status(n).GetNodeId()) })
+		return i >= 0
+	})
+	return w.cluster.Nodes[i]
 }
 
 // submitUntilTold submits one short build after the other.

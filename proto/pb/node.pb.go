@@ -610,6 +610,7 @@ type NodeStatus struct {
 	LastBackupMs         int64                  `protobuf:"varint,30,opt,name=last_backup_ms,json=lastBackupMs,proto3" json:"last_backup_ms,omitempty"` // when weir snapshot agent last stored a snapshot; 0: it never did
 	Zone                 string                 `protobuf:"bytes,31,opt,name=zone,proto3" json:"zone,omitempty"`
 	Standby              bool                   `protobuf:"varint,32,opt,name=standby,proto3" json:"standby,omitempty"`
+	LastTerm             uint64                 `protobuf:"varint,33,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"` // of the entry at last_index
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -866,6 +867,13 @@ func (x *NodeStatus) GetStandby() bool {
 		return x.Standby
 	}
 	return false
+}
+
+func (x *NodeStatus) GetLastTerm() uint64 {
+	if x != nil {
+		return x.LastTerm
+	}
+	return 0
 }
 
 // StateHash sums up a node's state after a log entry. Only nodes that run the same program can
@@ -2548,7 +2556,7 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x05added\x18\x03 \x01(\bR\x05added\x12\x10\n" +
 	"\x03why\x18\x04 \x01(\tR\x03why\x12\x17\n" +
 	"\ano_vote\x18\x05 \x01(\bR\x06noVote\"\x0f\n" +
-	"\rStatusRequest\"\x90\b\n" +
+	"\rStatusRequest\"\xad\b\n" +
 	"\n" +
 	"NodeStatus\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
@@ -2588,7 +2596,8 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\fstate_hashes\x18\x1d \x03(\v2\x12.weir.v1.StateHashR\vstateHashes\x12$\n" +
 	"\x0elast_backup_ms\x18\x1e \x01(\x03R\flastBackupMs\x12\x12\n" +
 	"\x04zone\x18\x1f \x01(\tR\x04zone\x12\x18\n" +
-	"\astandby\x18  \x01(\bR\astandby\"\\\n" +
+	"\astandby\x18  \x01(\bR\astandby\x12\x1b\n" +
+	"\tlast_term\x18! \x01(\x04R\blastTerm\"\\\n" +
 	"\tStateHash\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12!\n" +

@@ -38,6 +38,7 @@ type Survivor struct {
 	Jobs               []*SurvivorJobs        `protobuf:"bytes,9,rep,name=jobs,proto3" json:"jobs,omitempty"`
 	Members            []*SurvivorMember      `protobuf:"bytes,10,rep,name=members,proto3" json:"members,omitempty"`
 	RecoveredClusterId string                 `protobuf:"bytes,11,opt,name=recovered_cluster_id,json=recoveredClusterId,proto3" json:"recovered_cluster_id,omitempty"` // set once the node has been recovered
+	OldData            string                 `protobuf:"bytes,12,opt,name=old_data,json=oldData,proto3" json:"old_data,omitempty"`                                    // where its data was moved, if it follows another survivor
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -149,6 +150,13 @@ func (x *Survivor) GetRecoveredClusterId() string {
 	return ""
 }
 
+func (x *Survivor) GetOldData() string {
+	if x != nil {
+		return x.OldData
+	}
+	return ""
+}
+
 type SurvivorJobs struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	State         JobState               `protobuf:"varint,1,opt,name=state,proto3,enum=weir.v1.JobState" json:"state,omitempty"`
@@ -211,6 +219,8 @@ type SurvivorMember struct {
 	State         string                 `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`                           // leader, follower, candidate; this node; empty: no answer
 	LastIndex     uint64                 `protobuf:"varint,6,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"` // of its log; 0: unknown
 	Error         string                 `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`                           // why there is no answer
+	LastTerm      uint64                 `protobuf:"varint,8,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"`    // of the last entry; 0: unknown
+	ClusterId     string                 `protobuf:"bytes,9,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`  // differs from the survivor's once the member is recovered
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -294,11 +304,25 @@ func (x *SurvivorMember) GetError() string {
 	return ""
 }
 
+func (x *SurvivorMember) GetLastTerm() uint64 {
+	if x != nil {
+		return x.LastTerm
+	}
+	return 0
+}
+
+func (x *SurvivorMember) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
 var File_weir_v1_recovery_proto protoreflect.FileDescriptor
 
 const file_weir_v1_recovery_proto_rawDesc = "" +
 	"\n" +
-	"\x16weir/v1/recovery.proto\x12\aweir.v1\x1a\x11weir/v1/job.proto\"\x89\x03\n" +
+	"\x16weir/v1/recovery.proto\x12\aweir.v1\x1a\x11weir/v1/job.proto\"\xa4\x03\n" +
 	"\bSurvivor\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x1d\n" +
@@ -313,10 +337,11 @@ const file_weir_v1_recovery_proto_rawDesc = "" +
 	"\x04jobs\x18\t \x03(\v2\x15.weir.v1.SurvivorJobsR\x04jobs\x121\n" +
 	"\amembers\x18\n" +
 	" \x03(\v2\x17.weir.v1.SurvivorMemberR\amembers\x120\n" +
-	"\x14recovered_cluster_id\x18\v \x01(\tR\x12recoveredClusterId\"K\n" +
+	"\x14recovered_cluster_id\x18\v \x01(\tR\x12recoveredClusterId\x12\x19\n" +
+	"\bold_data\x18\f \x01(\tR\aoldData\"K\n" +
 	"\fSurvivorJobs\x12'\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x11.weir.v1.JobStateR\x05state\x12\x12\n" +
-	"\x04jobs\x18\x02 \x01(\x04R\x04jobs\"\xbe\x01\n" +
+	"\x04jobs\x18\x02 \x01(\x04R\x04jobs\"\xfa\x01\n" +
 	"\x0eSurvivorMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -325,7 +350,10 @@ const file_weir_v1_recovery_proto_rawDesc = "" +
 	"\x05state\x18\x05 \x01(\tR\x05state\x12\x1d\n" +
 	"\n" +
 	"last_index\x18\x06 \x01(\x04R\tlastIndex\x12\x14\n" +
-	"\x05error\x18\a \x01(\tR\x05errorB'Z%github.com/weirbuild/weir/proto/pb;pbb\x06proto3"
+	"\x05error\x18\a \x01(\tR\x05error\x12\x1b\n" +
+	"\tlast_term\x18\b \x01(\x04R\blastTerm\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\t \x01(\tR\tclusterIdB'Z%github.com/weirbuild/weir/proto/pb;pbb\x06proto3"
 
 var (
 	file_weir_v1_recovery_proto_rawDescOnce sync.Once

@@ -126,7 +126,7 @@ func (r *reader) catchUp(ctx context.Context) {
 func (r *reader) gone() error {
 	why := "the %s has expired: it was removed to stay within --log-budget, or lost with the nodes that had it"
 	if r.restored() {
-		why = "log not restored: the %s is from before the cluster was restored from a snapshot, and no node has it"
+		why = "log not restored: the %s is from before the cluster was restored from a snapshot or recovered, and no node has it"
 	}
 	return &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf(why, logName(r.key()))}
 }

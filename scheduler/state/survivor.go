@@ -34,9 +34,9 @@ func OpenSurvivor(cfg raftnode.Config) (*Survivor, error) {
 // State is the state after the last entry of the log.
 func (s *Survivor) State() *fsm.State { return s.machine.state }
 
-// Recover makes this node the only member of its cluster. New jobs and leases get higher numbers than
+// Recover makes this node the only voter of its cluster. New jobs and leases get higher numbers than
 // any that the lost members may have given, and the audit tells of the recovery.
-func (s *Survivor) Recover() (raftnode.ClusterID, error) {
+func (s *Survivor) Recover(others []string) (raftnode.ClusterID, error) {
 	var commands [][]byte
 	skip, level := s.State().JobsToSkip()
 	for _, c := range []*pb.Command{
@@ -54,5 +54,5 @@ func (s *Survivor) Recover() (raftnode.ClusterID, error) {
 		}
 		commands = append(commands, data)
 	}
-	return s.Survivor.Recover(commands...)
+	return s.Survivor.Recover(others, commands...)
 }
