@@ -32,7 +32,6 @@ services:
     volumes: ["n3:/var/lib/weir"]
 
   worker:
-    image: weir-worker
     build: &tools # weir and the tools for builds
       context: .
       args:
@@ -62,12 +61,10 @@ services:
 
   # These two services create missing certificates and capabilities, then exit.
   certificates:
-    image: weir-worker
     build: *tools
     entrypoint: [/setup, certificates]
     volumes: ["./setup:/setup:ro", "ca:/ca", "n1:/n1", "n2:/n2", "n3:/n3"]
   capabilities:
-    image: weir-worker
     build: *tools
     entrypoint: [/setup, capabilities]
     depends_on: [n1, n2, n3]
