@@ -79,7 +79,7 @@ func runRecover(ctx context.Context, e *env, out ui.Printer, s *scheduler.Surviv
 	if len(o.members) == 0 || o.dryRun {
 		return out.Print(s.Survivor, func(t *ui.Table) {
 			listSurvivor(t, s.Survivor)
-			paragraph(t, "Nothing was changed. "+recoverAdvice(s.Survivor, better))
+			paragraph(t, "Nothing was changed. "+recoverAdvice(s.Survivor, o.members, better))
 		})
 	}
 	if better != nil && !o.force {
@@ -87,7 +87,7 @@ func runRecover(ctx context.Context, e *env, out ui.Printer, s *scheduler.Surviv
 	}
 	if !o.yes {
 		report := ui.Text{W: e.stderr, Now: e.now()}
-		if err := report.Print(nil, func(t *ui.Table) { listSurvivor(t, s.Survivor); paragraph(t, lossOf(s.Survivor)) }); err != nil {
+		if err := report.Print(nil, func(t *ui.Table) { listSurvivor(t, s.Survivor); paragraph(t, lossOf(s.Survivor, o.members)) }); err != nil {
 			return err
 		}
 	}
@@ -111,7 +111,7 @@ func runRecover(ctx context.Context, e *env, out ui.Printer, s *scheduler.Surviv
 func followSurvivor(ctx context.Context, e *env, out ui.Printer, s *scheduler.Survivor, o recoverOptions) error {
 	first := s.Member(o.members[0])
 	refusal := s.MayFollow(first)
-	plan := fmt.Sprintf("%s keeps its build logs and copies the state from %s.", s.Name, first.Name)
+	plan := fmt.Sprintf("%s copies the state from %s. Its build logs are kept if --member listed it there.", s.Name, first.Name)
 	if o.dryRun {
 		return out.Print(s.Survivor, func(t *ui.Table) {
 			listSurvivor(t, s.Survivor)
@@ -137,19 +137,31 @@ func followSurvivor(ctx context.Context, e *env, out ui.Printer, s *scheduler.Su
 }
 
 // recoverAdvice says what to do after a look at a survivor.
-func recoverAdvice(s *pb.Survivor, better error) string {
+func recoverAdvice(s *pb.Survivor, members []string, better error) string {
 	if better != nil {
 		return "A recovery is not the best way now: " + better.Error() + "."
 	}
+	if len(members) > 0 {
+		return lossOf(s, members)
+	}
 	return fmt.Sprintf("Run this command on all surviving nodes, and recover the one whose last entry has the highest term, then the highest number. "+
-		"If that is this node, add --member %s, followed by the other survivors with commas between them. %s", s.Name, lossOf(s))
+		"If that is this node, add --member %s, followed by the other survivors with commas between them. %s", s.Name, lossOf(s, nil))
 }
 
 // lossOf says what a recovery from this node would lose.
-func lossOf(s *pb.Survivor) string {
-	loss := "Whatever only the other nodes have will be lost, even if it was acknowledged."
+func lossOf(s *pb.Survivor, members []string) string {
+	loss := "Changes that only other nodes have will be lost, even if they were acknowledged."
 	if n := s.LastIndex - s.CommittedIndex; n > 0 {
 		loss += fmt.Sprintf(" The last %s here may never have been acknowledged; the recovery keeps them.", ui.Count(int(n), "entry", "entries"))
+	}
+	var dropped []string
+	for _, m := range s.Members {
+		if !slices.Contains(members, m.Name) {
+			dropped = append(dropped, m.Name)
+		}
+	}
+	if len(members) > 0 && len(dropped) > 0 {
+		loss += " Build logs that are only on " + strings.Join(dropped, ", ") + " will be lost for good: add every node that still has its data to --member now."
 	}
 	return loss
 }

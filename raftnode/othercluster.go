@@ -61,8 +61,8 @@ func (n *Node) compareOnce(ctx context.Context, starting bool, said *repeats) er
 			n.log.Info("the cluster was recovered; joining it", "cluster", a.cluster)
 			return n.adopt(a.cluster)
 		case a.cluster.replaces(own):
-			return configError("data directory %s: %w: the cluster lost its majority and was recovered without this node, whose data is from before: "+
-				"run 'weir server reset' here, then start the node, and it joins the recovered cluster (%s has cluster id %s, this node %s)",
+			return configError("data directory %s: %w: the cluster lost its majority and was recovered, and this node's data is from before: "+
+				"if 'weir server recover --member' listed this node, run the same command here, otherwise 'weir server reset'; then start the node (%s has cluster id %s, this node %s)",
 				n.config.DataDir, ErrWrongCluster, a.peer, a.cluster, own)
 		case own.replaces(a.cluster) && !said.news(a.peer.Name):
 		case own.replaces(a.cluster):

@@ -46,3 +46,9 @@ func StoredClusterID(dir string) ClusterID {
 	id, _ := (&dataDir{path: dir}).clusterID() // it may be damaged
 	return id
 }
+
+// StoredNodeID is the same for the node's own id.
+func StoredNodeID(dir string) NodeID {
+	id, _ := (&dataDir{path: dir}).readID(nodeIDFile) // it may be damaged
+	return NodeID(id)
+}

@@ -64,7 +64,7 @@ func (s *Survivor) Close() error { return s.close() }
 func (s *Survivor) read(state *replica) (err error) {
 	n := s.node
 	if !n.hasState {
-		return configError("%s has no data of a cluster yet: there is nothing to recover", n.config.DataDir)
+		return configError("%s has no data of a cluster yet: there is nothing to recover; start the node, and it joins the others", n.config.DataDir)
 	}
 	defer func() {
 		p := recover()

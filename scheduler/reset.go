@@ -43,12 +43,12 @@ func MayReset(ctx context.Context, cfg Config) error {
 		}
 		reports = append(reports, more...)
 	}
-	return mayReset(raftnode.StoredClusterID(cfg.DataDir), reports)
+	return mayReset(raftnode.StoredNodeID(cfg.DataDir), raftnode.StoredClusterID(cfg.DataDir), reports)
 }
 
 // mayReset demands a leader of the node's cluster. While this node is stopped, a leader needs a
 // majority of the others, and that has everything that was ever acknowledged.
-func mayReset(own raftnode.ClusterID, reports []client.NodeReport) error {
+func mayReset(self raftnode.NodeID, own raftnode.ClusterID, reports []client.NodeReport) error {
 	answered := 0
 	var foreign *pb.NodeStatus
 	for _, r := range reports {
@@ -57,9 +57,12 @@ func mayReset(own raftnode.ClusterID, reports []client.NodeReport) error {
 			continue
 		}
 		answered++
+		_, recovered := raftnode.ClusterID(s.ClusterId).RecoveredFrom(own)
 		switch {
 		case own != "" && own.Origin() != raftnode.ClusterID(s.ClusterId).Origin():
 			foreign = s
+		case recovered && slices.ContainsFunc(s.Members, func(m *pb.Member) bool { return m.NodeId == string(self) }):
+			return errors.New("the recovered cluster waits for this node's build logs: run the same 'weir server recover --member' command here as on the first survivor")
 		case s.State == "leader":
 			return nil
 		}

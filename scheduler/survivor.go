@@ -145,7 +145,7 @@ func (s *Survivor) Alternative() error {
 			}
 		}
 		if _, ok := s.recoveredOn(m); ok {
-			return fmt.Errorf("the cluster is already recovered on %s: add this node with --member %[1]s,%s", m.Name, s.Name)
+			return cmp.Or(s.MayFollow(m), fmt.Errorf("the cluster is already recovered on %s: add this node with --member %[1]s,%s", m.Name, s.Name))
 		}
 		if m.State == "leader" {
 			return fmt.Errorf("the cluster has a leader, %s: start this node, or if its data is damaged, run 'weir server reset' first", m.Name)
@@ -203,7 +203,7 @@ func (s *Survivor) MayFollow(first *pb.SurvivorMember) error {
 	case !ok:
 		return fmt.Errorf("%s was not recovered from this node's cluster: run this command there first; if you did, run 'weir server reset' here", first.Name)
 	case s.end().After(kept):
-		return fmt.Errorf("%s was recovered up to %v, but this node has %v: to give up the rest and this node's build logs, run 'weir server reset'", first.Name, kept, s.end())
+		return fmt.Errorf("%s was recovered up to %v, but this node has %v: to give up the rest and this node's build logs, run 'weir server reset --force'", first.Name, kept, s.end())
 	case len(s.cfg.Join) == 0:
 		return fmt.Errorf("this node would not find the cluster again: add %s to its join addresses", first.Address)
 	}

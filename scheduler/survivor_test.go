@@ -28,7 +28,7 @@ func TestAdviceForASurvivor(t *testing.T) {
 		"a longer log of release 0.1.0": {candidate(0, 101), "n2 is newer", "was not recovered"},
 		"the old leader":                {leader("c"), "has a leader", "was not recovered"},
 		"recovered":                     {leader("c.1-ab-4-100"), "--member n2,n1", fine},
-		"recovered from an older log":   {leader("c.1-ab-4-99"), "already recovered", "this node has entry 100 in term 4"},
+		"recovered from an older log":   {leader("c.1-ab-4-99"), "weir server reset --force", "this node has entry 100 in term 4"},
 		"recovered twice":               {leader("c.2-ab-6-200"), "has a leader", "weir server reset"},
 	} {
 		c.n2.Name = "n2"

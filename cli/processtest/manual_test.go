@@ -235,7 +235,7 @@ func (r *runbook) repairs() {
 	r.kill(nodes[2])
 	r.on(nodes[0])
 	r.run("weir server recover --config /etc/weir/node.yaml", "Nothing was changed")
-	r.run("weir server recover --config /etc/weir/node.yaml --member n1 --dry-run", "Nothing was changed")
+	r.run("weir server recover --config /etc/weir/node.yaml --member n1 --dry-run", "good:")
 	r.run("weir server recover --config /etc/weir/node.yaml", nodes[1].Address) // still a member
 	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2", "n1 is now the only voter")
 	r.must(r.cluster.StartNode(0))

@@ -82,6 +82,7 @@ func loseMajority(t *testing.T, nodes int) {
 	}
 	for _, n := range w.cluster.Nodes {
 		if _, survived := found[n]; survived && n != best {
+			w.refused(w.onNode(n, "reset", "--yes"), 4, "waits for this node's build logs")
 			w.succeeds(w.onNode(n, "recover", "--member", names, "--yes"))
 		}
 		if n != best {

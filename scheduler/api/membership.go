@@ -103,7 +103,7 @@ func (m *membership) RemoveMember(ctx context.Context, req *pb.RemoveMemberReque
 	if !req.Force {
 		if lost := m.logs.OnlyOn(ctx, req.Member); lost > 0 {
 			return nil, &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf("node %s has the only copies of some build logs (%d): "+
-				"other nodes copy them while it runs, so try again in a moment; --force removes the node and loses these logs", req.Member, lost)}
+				"other nodes copy them while it runs, so start it if it is down, and try again in a moment; --force removes the node and loses these logs", req.Member, lost)}
 		}
 	}
 	return m.MembershipServer.RemoveMember(ctx, req)
