@@ -9,6 +9,7 @@ import (
 	"github.com/weirbuild/weir/cli/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 // cancelReason is kept in the job's history.
@@ -39,6 +40,9 @@ func (e *env) follow(ctx context.Context, cl *client.Client, id uint64, disconne
 	if _, down := errors.AsType[*client.UnavailableError](err); down {
 		e.say("job %d %s", id, afterwards(id, disconnect))
 		return err
+	}
+	if why := client.Reason(err); why == reason.Expired || why == reason.NotFound {
+		return fmt.Errorf("follow job %d: %w", id, err)
 	}
 	if err != nil {
 		return fmt.Errorf("follow job %d (it %s): %w", id, afterwards(id, disconnect), err)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -74,5 +75,34 @@ func (w *world) again(job uint64, attempt int) {
 	before := w.job(job).Attempts[attempt-2].Outcome
 	if before.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_LOST || !strings.Contains(before.GetMessage(), "restored from a snapshot") {
 		w.t.Errorf("attempt %d of job %d ended with %v", attempt-1, job, before)
+	}
+}
+
+// A job that waits in the snapshot has a first attempt before the restore, and another after it.
+func TestARestoreDoesNotJoinTwoLogs(t *testing.T) {
+	t.Parallel()
+	w := start(t, local.Config{Nodes: 1})
+	capFile, ci, file := w.pool("p", nil), w.load(w.client("ci")), filepath.Join(w.cluster.Dir, "weir.snap")
+	job, err := ci.Submit(w.ctx, submit("p", "sh", "-c", "while echo pid $$; do sleep 0.05; done"))
+	w.must(err)
+	w.ok(w.adminAt, "snapshot", "save", file)
+	w.worker("p", "w", capFile, 2)
+
+	var log, first, why string
+	w.must(ci.Tail(w.ctx, &pb.ReadLogRequest{Job: job.Job, Attempt: 1, Follow: true}, func(d *pb.LogData) error {
+		log, why = log+string(d.Data), d.IncompleteWhy
+		for _, line := range regexp.MustCompile(`pid \d+\n`).FindAllString(log, -1) {
+			if first == "" {
+				first = line
+				w.ok(w.adminAt, "snapshot", "restore", file, "--yes")
+			}
+			if line != first {
+				return fmt.Errorf("one log has the output of two builds: %q", log)
+			}
+		}
+		return nil
+	}))
+	if !strings.Contains(why, "started the attempt again") {
+		t.Errorf("the log ended because %q", why)
 	}
 }

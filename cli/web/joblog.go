@@ -73,7 +73,7 @@ func (s *Server) openLog(r *http.Request, v *viewer) (*logview.Log, error) {
 	if a == nil {
 		return nil, fmt.Errorf("%w: no worker has had job %d yet, so it has no log", errBadRequest, id)
 	}
-	return s.logs.Open(v.client, id, a.Number, isStep(j)), nil
+	return s.logs.Open(v.client, id, a, isStep(j)), nil
 }
 
 // firstLines are the last lines of a log, or those that the address asks for.
@@ -81,7 +81,7 @@ func (s *Server) firstLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attempt
 	if r.Header.Get(liveHeader) != "" { // the lines are there already
 		return &logData{}, nil
 	}
-	log := s.logs.Open(v.client, j.Id, a.Number, isStep(j))
+	log := s.logs.Open(v.client, j.Id, a, isStep(j))
 	defer log.Leave()
 	ctx, cancel := context.WithTimeout(r.Context(), firstWait)
 	defer cancel()

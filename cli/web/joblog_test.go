@@ -19,7 +19,7 @@ func (l oneLog) Tail(_ context.Context, _ *pb.ReadLogRequest, each func(*pb.LogD
 func TestLineThatBeginsMeanwhile(t *testing.T) {
 	all := logview.New(1 << 20)
 	defer all.Close()
-	log := all.Open(oneLog("one\ntw"), 1, 1, nil)
+	log := all.Open(oneLog("one\ntw"), 1, &pb.Attempt{Number: 1}, nil)
 	defer log.Leave()
 	log.Current(t.Context())
 	before := logview.State{Lines: 1, Bytes: 4, Current: true}

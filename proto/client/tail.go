@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,6 +34,9 @@ func (c *Client) tail(ctx context.Context, req *pb.ReadLogRequest, at cursor, ea
 			}
 			return at.drain(s.Recv, alive, &c.notices.outage, each)
 		})
+		if errors.Is(err, errReplaced) {
+			return each(&pb.LogData{Attempt: at.attempt, Offset: at.offset, IncompleteWhy: errReplaced.Error()})
+		}
 		if Reason(err) == reason.Invalid && at.offset != req.Offset { // the log is now shorter than what was read of it
 			return each(&pb.LogData{Attempt: at.attempt, Offset: at.offset, IncompleteWhy: shrunk})
 		}
@@ -48,9 +52,12 @@ func (c *Client) tail(ctx context.Context, req *pb.ReadLogRequest, at cursor, ea
 
 const shrunk = "its worker restarted and had lost the end of it"
 
+var errReplaced = errors.New("the cluster was restored or recovered, and has started the attempt again; `weir logs` shows the new log")
+
 // cursor is the next byte to read, and its attempt.
 type cursor struct {
 	attempt uint32
+	lease   uint64
 	offset  int64
 	done    bool
 	room    []byte // for unpacked data; nil: each piece gets its own memory, and the caller may keep it
@@ -65,6 +72,9 @@ func (c *cursor) drain(recv func() (*pb.LogData, error), alive func(), o *outage
 		}
 		if err != nil {
 			return err
+		}
+		if c.lease = cmp.Or(c.lease, d.Lease); d.Lease != 0 && d.Lease != c.lease {
+			return &callerError{errReplaced}
 		}
 		if d.Note != "" { // the node only reports a pause
 			o.doubt(doubtFor)

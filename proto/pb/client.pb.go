@@ -867,6 +867,7 @@ type LogData struct {
 	IncompleteWhy string                 `protobuf:"bytes,5,opt,name=incomplete_why,json=incompleteWhy,proto3" json:"incomplete_why,omitempty"` // the log ends here but is not sealed: why, and who has the rest
 	Note          string                 `protobuf:"bytes,6,opt,name=note,proto3" json:"note,omitempty"`                                        // for people: why the log pauses
 	Packed        []byte                 `protobuf:"bytes,7,opt,name=packed,proto3" json:"packed,omitempty"`                                    // instead of data: the data as an S2 block
+	Lease         uint64                 `protobuf:"varint,8,opt,name=lease,proto3" json:"lease,omitempty"`                                     // the attempt's; it changes if a restore or recovery makes the attempt run again; 0: unknown
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -948,6 +949,13 @@ func (x *LogData) GetPacked() []byte {
 		return x.Packed
 	}
 	return nil
+}
+
+func (x *LogData) GetLease() uint64 {
+	if x != nil {
+		return x.Lease
+	}
+	return 0
 }
 
 type WatchSettledRequest struct {
@@ -1110,7 +1118,7 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\x05local\x18\x05 \x01(\bR\x05local\x12\x1b\n" +
 	"\tpassed_on\x18\x06 \x01(\bR\bpassedOn\x12\x16\n" +
 	"\x06packed\x18\a \x01(\bR\x06packed\x12\x14\n" +
-	"\x05stale\x18\b \x01(\bR\x05stale\"\xbe\x01\n" +
+	"\x05stale\x18\b \x01(\bR\x05stale\"\xd4\x01\n" +
 	"\aLogData\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x12\n" +
@@ -1118,7 +1126,8 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\bcomplete\x18\x04 \x01(\bR\bcomplete\x12%\n" +
 	"\x0eincomplete_why\x18\x05 \x01(\tR\rincompleteWhy\x12\x12\n" +
 	"\x04note\x18\x06 \x01(\tR\x04note\x12\x16\n" +
-	"\x06packed\x18\a \x01(\fR\x06packed\"\x15\n" +
+	"\x06packed\x18\a \x01(\fR\x06packed\x12\x14\n" +
+	"\x05lease\x18\b \x01(\x04R\x05lease\"\x15\n" +
 	"\x13WatchSettledRequest\"S\n" +
 	"\vSettledJobs\x12\x12\n" +
 	"\x04jobs\x18\x01 \x03(\x04R\x04jobs\x120\n" +

@@ -91,6 +91,7 @@ func (r *reader) proxy(ctx context.Context, from raftnode.NodeID, whole bool) (d
 
 // pass passes one message on.
 func (r *reader) pass(d *pb.LogData) (done bool, err error) {
+	r.lease = d.Lease
 	if r.offset < 0 {
 		r.offset = d.Offset
 	}

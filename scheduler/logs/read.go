@@ -39,7 +39,7 @@ func (s *Service) Read(ctx context.Context, req *pb.ReadLogRequest, send func(*p
 	defer leave()
 	r := &reader{
 		Service: s, job: fsm.JobID(req.Job), attempt: fsm.AttemptNo(req.Attempt), offset: req.Offset,
-		follow: req.Follow, stale: req.Stale, passedOn: req.PassedOn, packs: req.Packed, out: send, wake: wake,
+		follow: req.Follow, stale: req.Stale, passedOn: req.PassedOn, packs: req.Packed, to: send, wake: wake,
 	}
 	for {
 		if done, err := r.step(ctx); done || err != nil {
@@ -50,7 +50,7 @@ func (s *Service) Read(ctx context.Context, req *pb.ReadLogRequest, send func(*p
 
 // readStored sends what this node stores, for another node to copy.
 func (s *Service) readStored(ctx context.Context, req *pb.ReadLogRequest, send func(*pb.LogData) error) error {
-	r := &reader{Service: s, job: fsm.JobID(req.Job), attempt: fsm.AttemptNo(req.Attempt), offset: max(req.Offset, 0), packs: req.Packed, out: send}
+	r := &reader{Service: s, job: fsm.JobID(req.Job), attempt: fsm.AttemptNo(req.Attempt), offset: max(req.Offset, 0), packs: req.Packed, to: send}
 	info, ok := s.Disk.Stat(r.key())
 	if !ok || info.Expired {
 		return &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("node %s has nothing of the %s", s.nodeName(s.Self), logName(r.key()))}
@@ -63,13 +63,14 @@ type reader struct {
 	*Service
 	job      fsm.JobID
 	attempt  fsm.AttemptNo // 0: not chosen yet
+	lease    uint64        // the attempt's
 	offset   int64         // of the next byte; negative: from the end
 	follow   bool
 	stale    bool
 	passedOn bool
 	packs    bool // it takes packed data
 	recent   func(offset int64) (packed []byte, n int64)
-	out      func(*pb.LogData) error
+	to       func(*pb.LogData) error
 	wake     chan struct{} // the state says something new of the job
 	moved    time.Time     // when the last byte was sent
 	trouble  time.Time     // since when nobody serves the log; zero: somebody does
@@ -78,6 +79,11 @@ type reader struct {
 }
 
 func (r *reader) key() logstore.Key { return keyOf(r.job, r.attempt) }
+
+func (r *reader) out(d *pb.LogData) error {
+	d.Lease = r.lease
+	return r.to(d)
+}
 
 // step reads as far as the current source goes. done means that the reader has had the last
 // message.
@@ -94,7 +100,7 @@ func (r *reader) step(ctx context.Context) (done bool, err error) {
 	if !ok {
 		return r.noAttempt(ctx, j)
 	}
-	r.attempt = a.No
+	r.attempt, r.lease = a.No, uint64(a.Lease)
 	switch {
 	case a.Log.GetExpired():
 		return true, r.gone()

@@ -285,7 +285,7 @@ func TestTheEndOfATermIsNoSilence(t *testing.T) {
 	term.since = time.Now().Add(-time.Hour)
 	c.hear(Liveness{}) // as the leader's part says when it is over
 	var said *pb.LogData
-	r := &reader{Service: n.Service, job: fsm.JobID(id.Job), attempt: 1, out: func(d *pb.LogData) error { said = d; return nil }}
+	r := &reader{Service: n.Service, job: fsm.JobID(id.Job), attempt: 1, to: func(d *pb.LogData) error { said = d; return nil }}
 	a, ok := r.unsealed()
 	if !ok {
 		t.Fatal("the log is sealed")

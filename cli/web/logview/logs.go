@@ -27,6 +27,7 @@ type key struct {
 	source  Source
 	job     uint64
 	attempt uint32
+	lease   uint64 // after a restore, another attempt may have the same number
 }
 
 // Logs are the logs that people look at, or did a moment ago.
@@ -59,10 +60,10 @@ func (l *Logs) Close() {
 
 // Open returns the log of an attempt. isStep recognizes lines with which the engine announces a
 // step; nil: it announces none. The caller must call the log's Leave when it is done.
-func (l *Logs) Open(source Source, job uint64, attempt uint32, isStep func([]byte) bool) *Log {
+func (l *Logs) Open(source Source, job uint64, attempt *pb.Attempt, isStep func([]byte) bool) *Log {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	k := key{source, job, attempt}
+	k := key{source, job, attempt.Number, attempt.Lease}
 	log := l.logs[k]
 	if log != nil && log.State().Err != nil { // another try
 		l.drop(log)

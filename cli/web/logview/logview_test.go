@@ -59,14 +59,14 @@ func TestManyViewers(t *testing.T) {
 	c := &cluster{text: "one\ntwo\nthr", more: make(chan string)}
 	all := New(1 << 20)
 	defer all.Close()
-	first := all.Open(c, 1, 1, nil)
+	first := all.Open(c, 1, &pb.Attempt{Number: 1}, nil)
 	defer first.Leave()
 	if s := first.Current(t.Context()); s.Lines != 3 || !s.Open || s.Complete {
 		t.Errorf("at first there are %+v", s)
 	}
 	var viewers sync.WaitGroup
 	for range 500 {
-		log := all.Open(c, 1, 1, nil)
+		log := all.Open(c, 1, &pb.Attempt{Number: 1}, nil)
 		viewers.Go(func() {
 			defer log.Leave()
 			s := log.State()
@@ -101,7 +101,7 @@ func TestLargeLog(t *testing.T) {
 	}
 	all := New(256 << 10)
 	defer all.Close()
-	log := all.Open(&cluster{text: text.String()}, 1, 1, nil)
+	log := all.Open(&cluster{text: text.String()}, 1, &pb.Attempt{Number: 1}, nil)
 	defer log.Leave()
 	end, err := log.End(t.Context(), lines)
 	if err != nil || len(end) == 0 || !strings.HasPrefix(end[0].Spans[0].Text, "line 199") || !strings.HasPrefix(end[len(end)-1].Spans[0].Text, "line 200000") {
