@@ -11,7 +11,8 @@ export CGO_ENABLED := 0
 # They are vetted by make check.
 TESTFLAGS ?= -timeout 20m -vet=off -p $(shell echo $$((2 * $$(nproc) + 1)))
 # Go starts packages as they are listed. The longest come first: none is then left over at the end.
-LONGEST := ./workerd/docker ./cli/processtest ./scheduler/clustertest ./workerd/gitsource ./raftnode ./workerd/obuilder
+LONGEST := ./workerd/docker ./cli/processtest ./scheduler/clustertest ./raftnode ./scheduler/lead ./proto/client ./scheduler/logs \
+  ./workerd/gitsource ./workerd/session ./cli/release ./cli/packages ./cli/web ./workerd/obuilder ./workerd/obuilder/fetch ./workerd/supervise
 
 .PHONY: help build install tag release platforms demo test race chaos fuzz check lint fmt proto proto-check examples bench selftest vm-test engines browser base-image deps clean
 
