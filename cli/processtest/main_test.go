@@ -44,7 +44,7 @@ func run(m *testing.M) int {
 	}
 	if err == nil {
 		binary = filepath.Join(dir, "weir")
-		build := exec.Command("go", "build", "-o", binary, "github.com/weirbuild/weir/cli/weir")
+		build := exec.Command("go", "build", "-ldflags=-s -w", "-o", binary, "github.com/weirbuild/weir/cli/weir")
 		build.Stderr = os.Stderr
 		err = build.Run()
 	}

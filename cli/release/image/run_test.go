@@ -24,7 +24,7 @@ func TestTheImageRunsANode(t *testing.T) {
 	enginetest.NeedRoot(t)
 	b := &bench{T: t, runc: enginetest.Need(t, "runc", "runc"), dir: t.TempDir()}
 	b.program = filepath.Join(b.dir, "weir")
-	build := exec.Command("go", "build", "-o", b.program, "github.com/weirbuild/weir/cli/weir")
+	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", b.program, "github.com/weirbuild/weir/cli/weir")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	b.run(build)
 	b.unpack()
