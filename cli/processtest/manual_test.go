@@ -235,12 +235,14 @@ func (r *runbook) repairs() {
 	r.kill(nodes[2])
 	r.on(nodes[0])
 	r.run("weir server recover --config /etc/weir/node.yaml", "Nothing was changed")
-	r.run("weir server recover --config /etc/weir/node.yaml --member n1 --dry-run", "good:")
+	r.run("weir server recover --config /etc/weir/node.yaml --member n1 --dry-run", "Nothing was changed")
+	r.run("weir server recover --config /etc/weir/node.yaml --member n1 --dry-run", "good:") // the other nodes' logs "will be lost for good:", wrapped anywhere
 	r.run("weir server recover --config /etc/weir/node.yaml", nodes[1].Address) // still a member
 	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2", "n1 is now the only voter")
 	r.must(r.cluster.StartNode(0))
 	r.until("n1 to lead", func() bool { return r.status(nodes[0]).GetState() == "leader" })
 	r.on(nodes[1])
+	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2 --dry-run", "Nothing was changed")
 	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2", "it joins n1")
 	r.on(nodes[2])
 	r.run("weir server reset --config /etc/weir/node.yaml", "the node is reset")
