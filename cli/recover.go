@@ -35,7 +35,7 @@ func newServerRecover(e *env) *cobra.Command {
 			"them in --member, the one with the newest log first. In that order, run the same command on each node and start the node. " +
 			"The cluster goes on with the state of the first node and the build logs of all.\n\n" +
 			"Jobs, pools, clients and capabilities are as the first node knows them, and running builds go on. What only the lost nodes had is " +
-			"gone. If a lost node comes back with its old data, it stops and says so.",
+			"gone. A lost node that comes back with its old data stops once it reaches a recovered node: keep it off until one runs.",
 		Example: "  weir server recover --config /etc/weir/node.yaml\n  weir server recover --config /etc/weir/node.yaml --member n1,n2",
 		Args:    cobra.NoArgs,
 	}
