@@ -159,14 +159,14 @@ func (l *Ledger) checkLogs(n *Node, cl *client.Client, jobs []*fsm.Job) {
 // ReadLog reads a complete log.
 func ReadLog(ctx context.Context, cl *client.Client, job fsm.JobID, attempt fsm.AttemptNo) (string, error) {
 	var text strings.Builder
-	complete := false
+	complete, why := false, ""
 	err := cl.Tail(ctx, &pb.ReadLogRequest{Job: uint64(job), Attempt: uint32(attempt)}, func(d *pb.LogData) error {
 		text.Write(d.Data)
-		complete = d.Complete
+		complete, why = d.Complete, d.IncompleteWhy
 		return nil
 	})
 	if err == nil && !complete {
-		err = fmt.Errorf("the log ended after %d bytes without being complete", text.Len())
+		err = fmt.Errorf("the log ended after %d bytes without being complete: %s", text.Len(), why)
 	}
 	return text.String(), err
 }

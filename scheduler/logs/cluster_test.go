@@ -1,6 +1,7 @@
 package logs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,10 +60,11 @@ type node struct {
 	server  *grpc.Server
 	hang    chan struct{} // not nil: copies that are sent to it get no answer until it is closed
 	reg     *prometheus.Registry
-	full    atomic.Bool            // its store takes nothing
-	put     atomic.Pointer[func()] // called once, after its store has taken something
-	mute    atomic.Bool            // it takes questions for logs and never answers
-	yielded atomic.Int32           // how often it wanted to transfer its leadership
+	full    atomic.Bool             // its store takes nothing
+	put     atomic.Pointer[func()]  // called once, after its store has taken something
+	mute    atomic.Bool             // it takes questions for logs and never answers
+	behind  atomic.Pointer[Service] // answers questions for logs in its place, from an older state
+	yielded atomic.Int32            // how often it wanted to transfer its leadership
 
 	stop   func() // of the whole node
 	resign func() // of its term; nil: it does not lead
@@ -285,7 +287,7 @@ func (f *face) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreamingServer
 		<-stream.Context().Done()
 		return stream.Context().Err()
 	}
-	return f.n.Read(stream.Context(), req, stream.Send)
+	return cmp.Or(f.n.behind.Load(), f.n.Service).Read(stream.Context(), req, stream.Send)
 }
 
 func (f *face) LogStatus(ctx context.Context, req *pb.LogStatusRequest) (*pb.LogStatusReply, error) {

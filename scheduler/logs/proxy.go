@@ -27,6 +27,9 @@ func unavailable(format string, args ...any) error {
 // errSplit means that an answer does not continue where the last one ended.
 var errSplit = errors.New("the answer does not continue where the reader is")
 
+// errBehind means that a node answers for a sealed log as if it were incomplete.
+var errBehind = errors.New("it does not know yet that the log is sealed")
+
 // readStall is how long a node that has all of a log may send nothing. A reader that does not
 // follow gives up soon after.
 const readStall = 2 * time.Second
@@ -79,6 +82,9 @@ func (r *reader) proxy(ctx context.Context, from raftnode.NodeID, whole bool) (d
 		}
 		if err != nil {
 			return definite(err), err
+		}
+		if whole && (d.IncompleteWhy != "" || d.Note != "") {
+			return false, errBehind
 		}
 		if done, err := r.pass(d); done || err != nil {
 			return !errors.Is(err, errSplit), err

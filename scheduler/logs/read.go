@@ -154,6 +154,8 @@ func (r *reader) noAttempt(ctx context.Context, j *fsm.Job) (done bool, err erro
 	switch {
 	case last != nil && r.attempt < last.No:
 		return true, &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf("attempt %d of job %d was removed: only the newest %d are kept", r.attempt, j.ID, fsm.MaxAttempts)}
+	case r.passedOn: // the node that asks knows the attempt
+		return true, unavailable("node %s does not know attempt %d of job %d yet", r.nodeName(r.Self), r.attempt, j.ID)
 	case last != nil && (!r.follow || !j.Waiting()):
 		return true, &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("job %d has no attempt %d; the newest is %d", j.ID, r.attempt, last.No)}
 	case j.State == pb.JobState_JOB_STATE_SETTLED:
