@@ -24,6 +24,7 @@ var roles = map[string]func(){
 	"storm":    roleStorm,
 	"hop":      roleHop,
 	"give-out": roleGiveOut,
+	"no-cores": roleNoCores,
 }
 
 func TestMain(m *testing.M) {

@@ -51,8 +51,7 @@ func (s *supervisor) prepare() error {
 		}
 	}
 	syscall.Umask(0o022)
-	// With a limit of 0, the kernel would still pipe core dumps to a collector.
-	if err := unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{Cur: 1, Max: 1}); err != nil {
+	if err := forbidCoreDumps(); err != nil {
 		return fmt.Errorf("forbid core dumps: %w", err)
 	}
 	if s.mode != Runtime {
@@ -65,6 +64,16 @@ func (s *supervisor) prepare() error {
 		return fmt.Errorf("forbid tracing: %w", err)
 	}
 	return nil
+}
+
+// forbidCoreDumps prevents core dumps, which would contain secrets. With a limit of 0, the kernel
+// would still pipe them to a collector; 1 prevents that too.
+func forbidCoreDumps() error {
+	err := unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{Cur: 1, Max: 1})
+	if errors.Is(err, unix.EPERM) { // the hard limit is 0, and this process may not raise it
+		return unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{})
+	}
+	return err
 }
 
 // keepCapabilities keeps this thread's capabilities for mounts, but not for commands:

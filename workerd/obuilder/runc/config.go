@@ -56,9 +56,9 @@ func (k *container) config() ([]byte, error) {
 			"env":  k.Env,
 			"cwd":  k.Dir,
 			"capabilities": object{
-				"bounding": capabilities, "effective": capabilities, "inheritable": capabilities, "permitted": capabilities,
+				"bounding": capabilities, "effective": capabilities, "permitted": capabilities,
 			},
-			"rlimits": array{openFiles(), noCores},
+			"rlimits": array{openFiles()}, // core dumps: see package supervise
 		},
 		"mounts": k.mounts(),
 		"linux":  linux,
@@ -72,10 +72,6 @@ func openFiles() object {
 	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &ours) // on failure, keep the default
 	return object{"type": "RLIMIT_NOFILE", "hard": min(ours.Max, 65536), "soft": min(ours.Max, 1024)}
 }
-
-// noCores prevents core dumps, which would contain secrets. With 0, the kernel would still pipe
-// dumps to a collector; 1 prevents that too.
-var noCores = object{"type": "RLIMIT_CORE", "hard": 1, "soft": 1}
 
 func (k *container) namespaces() array {
 	all := array{}
