@@ -208,7 +208,7 @@ func (a *attempt) run(ctx context.Context, out io.Writer) (*pb.Outcome, error) {
 func (a *attempt) fill(ctx context.Context, out io.Writer) error {
 	git := a.task.Spec.GetGit()
 	if git == nil {
-		if err := os.Mkdir(a.checkout, 0o755); err != nil {
+		if err := errors.Join(os.Mkdir(a.checkout, 0o700), os.Chmod(a.checkout, 0o755)); err != nil { // whatever the umask
 			return fmt.Errorf("make work directory: %w", err)
 		}
 		return a.handOver()

@@ -150,7 +150,7 @@ type result struct {
 }
 
 func listen() (*result, error) {
-	read, write, err := os.Pipe()
+	read, write, err := supervise.OutputPipe()
 	if err != nil {
 		return nil, err
 	}

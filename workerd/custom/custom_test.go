@@ -56,6 +56,7 @@ func TestKind(t *testing.T) {
 		"payload":     {"cat; pwd | grep -c /checkout$; echo $# $WEIR_KIND $WEIR_POOL", "a\x00b\n", "a\x00b\n1\n0 deploy p\n", "", 0},
 		"not read":    {"echo x", strings.Repeat("x", 200_000), "x\n", "", 0},
 		"output":      {"echo first >&3; echo log; echo err >&2; echo last >&3", "", "log\nerr\n", "last", 0},
+		"by name":     {"cat /dev/stdin >/dev/stdout; echo err >/dev/stderr; echo last >/dev/fd/3", "in\n", "in\nerr\n", "last", 0},
 		"no newline":  {"printf 'a\\nb' >&3", "", "", "b", 0},
 		"empty lines": {"printf 'a\\n\\n \\n' >&3", "", "", "a", 0},
 		"failure":     {"echo why >&3; exit 7", "", "", "why", 7},

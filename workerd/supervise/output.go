@@ -14,6 +14,19 @@ const stragglerWait = 500 * time.Millisecond
 // pipeSize is the most that a pipe can hold.
 const pipeSize = 64 << 10
 
+// OutputPipe returns a pipe that a command of any user can open again, as /dev/stderr or
+// /dev/fd/N. The kernel checks the pipe's mode then. Other processes gain nothing, because only
+// those that may trace the command can reach its descriptors.
+func OutputPipe() (read, write *os.File, err error) {
+	if read, write, err = os.Pipe(); err != nil {
+		return nil, nil, err
+	}
+	if err := write.Chmod(0o666); err != nil {
+		return nil, nil, errors.Join(err, read.Close(), write.Close())
+	}
+	return read, write, nil
+}
+
 // copyOutput copies output until every process has closed the pipe, or until the command
 // is dead (then the read deadline passes) and the pipe is empty. If writing fails, it
 // kills the command and keeps reading, so that no process blocks.

@@ -105,7 +105,7 @@ func (p *process) end() { p.conn.Close() }
 
 // run runs one command from start to end.
 func (p *process) run(ctx context.Context, c Command, out io.Writer) (Exit, error) {
-	read, write, err := os.Pipe()
+	read, write, err := OutputPipe()
 	if err != nil {
 		return Exit{}, fmt.Errorf("make output pipe: %w", err)
 	}

@@ -35,7 +35,7 @@ type Command struct {
 	// Stdin is read by the command; nil means /dev/null. The caller closes it.
 	Stdin *os.File
 	// Result becomes the command's file descriptor 3, for writing; nil: it has none. The
-	// caller closes it.
+	// caller makes it with OutputPipe, and closes it.
 	Result *os.File
 
 	// Grace returns the time between SIGTERM and SIGKILL, depending on the cause of the
