@@ -93,7 +93,7 @@ const (
 	OutcomeKind_OUTCOME_WORKER_ERROR     OutcomeKind = 7  // the worker could not run it (disk, git server, ...)
 	OutcomeKind_OUTCOME_WORKER_REVOKED   OutcomeKind = 8  // the worker's capability was revoked; not a failed attempt
 	OutcomeKind_OUTCOME_LOST             OutcomeKind = 9  // of a job: no attempt produced a result
-	OutcomeKind_OUTCOME_EVICTED          OutcomeKind = 10 // an operator took the job off the worker; not a failed attempt
+	OutcomeKind_OUTCOME_EVICTED          OutcomeKind = 10 // an operator took the job off the worker, or the worker gave it back unstarted; not a failed attempt
 )
 
 // Enum value maps for OutcomeKind.
@@ -260,7 +260,9 @@ func (CapabilityKind) EnumDescriptor() ([]byte, []int) {
 	return file_weir_v1_job_proto_rawDescGZIP(), []int{3}
 }
 
-// JobSpec describes what to build. It never changes after the submit.
+// JobSpec describes what to build. It never changes after the submit. Nodes and workers
+// refuse a spec with fields that they do not know. A new field needs an entry in the table of
+// features in proto/jobkind, which keeps it away from those of earlier releases.
 type JobSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -285,6 +287,8 @@ type JobSpec struct {
 	RetryExitCodes     []int32        `protobuf:"varint,21,rep,packed,name=retry_exit_codes,json=retryExitCodes,proto3" json:"retry_exit_codes,omitempty"`      // retry builds that fail with one of these; sorted
 	Limits             *Limits        `protobuf:"bytes,22,opt,name=limits,proto3" json:"limits,omitempty"`                                                      // absent: only the worker's own limits apply
 	CancelOnDisconnect bool           `protobuf:"varint,23,opt,name=cancel_on_disconnect,json=cancelOnDisconnect,proto3" json:"cancel_on_disconnect,omitempty"` // cancel it when no stream with WatchRequest.cancel_on_disconnect has followed it for ten seconds (thirty after a change of leader)
+	Pull               bool           `protobuf:"varint,24,opt,name=pull,proto3" json:"pull,omitempty"`                                                         // resolve the tags of base images again
+	ShmBytes           int64          `protobuf:"varint,25,opt,name=shm_bytes,json=shmBytes,proto3" json:"shm_bytes,omitempty"`                                 // size of /dev/shm in the job's containers; 0: the default
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -467,6 +471,20 @@ func (x *JobSpec) GetCancelOnDisconnect() bool {
 		return x.CancelOnDisconnect
 	}
 	return false
+}
+
+func (x *JobSpec) GetPull() bool {
+	if x != nil {
+		return x.Pull
+	}
+	return false
+}
+
+func (x *JobSpec) GetShmBytes() int64 {
+	if x != nil {
+		return x.ShmBytes
+	}
+	return 0
 }
 
 type isJobSpec_Kind interface {
@@ -859,13 +877,18 @@ type DockerJob struct {
 	//	*DockerJob_Path
 	Dockerfile    isDockerJob_Dockerfile `protobuf_oneof:"dockerfile"`
 	BuildArgs     []*EnvVar              `protobuf:"bytes,3,rep,name=build_args,json=buildArgs,proto3" json:"build_args,omitempty"`
-	Target        string                 `protobuf:"bytes,4,opt,name=target,proto3" json:"target,omitempty"`                            // the stage to build; empty: the last one
-	Platform      string                 `protobuf:"bytes,5,opt,name=platform,proto3" json:"platform,omitempty"`                        // such as linux/arm64; empty: the worker's platform
-	Squash        bool                   `protobuf:"varint,6,opt,name=squash,proto3" json:"squash,omitempty"`                           // squash the image into one layer; not all engines support it
-	IncludeGit    bool                   `protobuf:"varint,7,opt,name=include_git,json=includeGit,proto3" json:"include_git,omitempty"` // include .git in the context
-	Push          string                 `protobuf:"bytes,8,opt,name=push,proto3" json:"push,omitempty"`                                // push the image as REPOSITORY:TAG; empty: do not push it
-	CacheFrom     []string               `protobuf:"bytes,9,rep,name=cache_from,json=cacheFrom,proto3" json:"cache_from,omitempty"`     // image references to import caches from
-	CacheTo       string                 `protobuf:"bytes,10,opt,name=cache_to,json=cacheTo,proto3" json:"cache_to,omitempty"`          // image reference to export the cache to
+	Target        string                 `protobuf:"bytes,4,opt,name=target,proto3" json:"target,omitempty"`                                     // the stage to build; empty: the last one
+	Platform      string                 `protobuf:"bytes,5,opt,name=platform,proto3" json:"platform,omitempty"`                                 // such as linux/arm64; empty: the worker's platform
+	Squash        bool                   `protobuf:"varint,6,opt,name=squash,proto3" json:"squash,omitempty"`                                    // squash the image into one layer; not all engines support it
+	IncludeGit    bool                   `protobuf:"varint,7,opt,name=include_git,json=includeGit,proto3" json:"include_git,omitempty"`          // include .git in the context
+	Push          string                 `protobuf:"bytes,8,opt,name=push,proto3" json:"push,omitempty"`                                         // push the image as REPOSITORY:TAG; empty: do not push it
+	CacheFrom     []string               `protobuf:"bytes,9,rep,name=cache_from,json=cacheFrom,proto3" json:"cache_from,omitempty"`              // image references to import caches from
+	CacheTo       string                 `protobuf:"bytes,10,opt,name=cache_to,json=cacheTo,proto3" json:"cache_to,omitempty"`                   // image reference to export the cache to
+	MorePushes    []string               `protobuf:"bytes,11,rep,name=more_pushes,json=morePushes,proto3" json:"more_pushes,omitempty"`          // further names to push the image as, after push
+	MorePlatforms []string               `protobuf:"bytes,12,rep,name=more_platforms,json=morePlatforms,proto3" json:"more_platforms,omitempty"` // further platforms of the image, after platform
+	Dir           string                 `protobuf:"bytes,13,opt,name=dir,proto3" json:"dir,omitempty"`                                          // the context's directory in the checkout; path stays relative to the checkout
+	NoCache       bool                   `protobuf:"varint,14,opt,name=no_cache,json=noCache,proto3" json:"no_cache,omitempty"`                  // run every step again
+	Buildkit      bool                   `protobuf:"varint,15,opt,name=buildkit,proto3" json:"buildkit,omitempty"`                               // never use Docker's classic builder
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -979,6 +1002,41 @@ func (x *DockerJob) GetCacheTo() string {
 		return x.CacheTo
 	}
 	return ""
+}
+
+func (x *DockerJob) GetMorePushes() []string {
+	if x != nil {
+		return x.MorePushes
+	}
+	return nil
+}
+
+func (x *DockerJob) GetMorePlatforms() []string {
+	if x != nil {
+		return x.MorePlatforms
+	}
+	return nil
+}
+
+func (x *DockerJob) GetDir() string {
+	if x != nil {
+		return x.Dir
+	}
+	return ""
+}
+
+func (x *DockerJob) GetNoCache() bool {
+	if x != nil {
+		return x.NoCache
+	}
+	return false
+}
+
+func (x *DockerJob) GetBuildkit() bool {
+	if x != nil {
+		return x.Buildkit
+	}
+	return false
 }
 
 type isDockerJob_Dockerfile interface {
@@ -1158,7 +1216,7 @@ func (x *Label) GetValue() string {
 // others into it and updates submodules recursively.
 type GitContext struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
-	Url     string                 `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"` // http, https, git or ssh
+	Url     string                 `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"` // http, https, git or ssh, also as USER@HOST:PATH
 	Commits []string               `protobuf:"bytes,2,rep,name=commits,proto3" json:"commits,omitempty"`
 	// Fetch the only commit without its history if the git server supports that. Builds that
 	// do not see .git always do.
@@ -2679,7 +2737,7 @@ var File_weir_v1_job_proto protoreflect.FileDescriptor
 
 const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/job.proto\x12\aweir.v1\"\x98\x06\n" +
+	"\x11weir/v1/job.proto\x12\aweir.v1\"\xc9\x06\n" +
 	"\aJobSpec\x12/\n" +
 	"\acommand\x18\x01 \x01(\v2\x13.weir.v1.CommandJobH\x00R\acommand\x122\n" +
 	"\bobuilder\x18\x02 \x01(\v2\x14.weir.v1.ObuilderJobH\x00R\bobuilder\x12/\n" +
@@ -2701,7 +2759,9 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\bpriority\x18\x14 \x01(\rR\bpriority\x12(\n" +
 	"\x10retry_exit_codes\x18\x15 \x03(\x05R\x0eretryExitCodes\x12'\n" +
 	"\x06limits\x18\x16 \x01(\v2\x0f.weir.v1.LimitsR\x06limits\x120\n" +
-	"\x14cancel_on_disconnect\x18\x17 \x01(\bR\x12cancelOnDisconnectB\x06\n" +
+	"\x14cancel_on_disconnect\x18\x17 \x01(\bR\x12cancelOnDisconnect\x12\x12\n" +
+	"\x04pull\x18\x18 \x01(\bR\x04pull\x12\x1b\n" +
+	"\tshm_bytes\x18\x19 \x01(\x03R\bshmBytesB\x06\n" +
 	"\x04kind\"^\n" +
 	"\x06Limits\x12\x1d\n" +
 	"\n" +
@@ -2726,7 +2786,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"SandboxJob\x12-\n" +
 	"\acommand\x18\x01 \x01(\v2\x13.weir.v1.CommandJobR\acommand\x12\x14\n" +
 	"\x05image\x18\x02 \x01(\tR\x05image\x12\x18\n" +
-	"\anetwork\x18\x03 \x01(\tR\anetworkJ\x04\b\x04\x10\x05J\x04\b\x05\x10\x06\"\xb8\x02\n" +
+	"\anetwork\x18\x03 \x01(\tR\anetworkJ\x04\b\x04\x10\x05J\x04\b\x05\x10\x06\"\xc9\x03\n" +
 	"\tDockerJob\x12\x1c\n" +
 	"\bcontents\x18\x01 \x01(\tH\x00R\bcontents\x12\x14\n" +
 	"\x04path\x18\x02 \x01(\tH\x00R\x04path\x12.\n" +
@@ -2741,7 +2801,13 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"cache_from\x18\t \x03(\tR\tcacheFrom\x12\x19\n" +
 	"\bcache_to\x18\n" +
-	" \x01(\tR\acacheToB\f\n" +
+	" \x01(\tR\acacheTo\x12\x1f\n" +
+	"\vmore_pushes\x18\v \x03(\tR\n" +
+	"morePushes\x12%\n" +
+	"\x0emore_platforms\x18\f \x03(\tR\rmorePlatforms\x12\x10\n" +
+	"\x03dir\x18\r \x01(\tR\x03dir\x12\x19\n" +
+	"\bno_cache\x18\x0e \x01(\bR\anoCache\x12\x1a\n" +
+	"\bbuildkit\x18\x0f \x01(\bR\bbuildkitB\f\n" +
 	"\n" +
 	"dockerfile\"9\n" +
 	"\tCustomJob\x12\x12\n" +

@@ -195,6 +195,7 @@ type WorkerHello struct {
 	Updates       bool      `protobuf:"varint,15,opt,name=updates,proto3" json:"updates,omitempty"`                           // its operator has configured an update command
 	UpdateError   string    `protobuf:"bytes,16,opt,name=update_error,json=updateError,proto3" json:"update_error,omitempty"` // why its latest update failed; empty: it did not
 	Revision      *Revision `protobuf:"bytes,17,opt,name=revision,proto3" json:"revision,omitempty"`                          // the commit that its program was built from
+	Features      []string  `protobuf:"bytes,18,rep,name=features,proto3" json:"features,omitempty"`                          // the features of jobs that it supports, see proto/jobkind
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -348,6 +349,13 @@ func (x *WorkerHello) GetRevision() *Revision {
 	return nil
 }
 
+func (x *WorkerHello) GetFeatures() []string {
+	if x != nil {
+		return x.Features
+	}
+	return nil
+}
+
 type RunningAttempt struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
@@ -404,7 +412,8 @@ type WorkerStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ready         bool                   `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"` // it takes new jobs
 	Draining      bool                   `protobuf:"varint,2,opt,name=draining,proto3" json:"draining,omitempty"`
-	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"` // why it is not ready
+	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"`                               // why it is not ready
+	MaxJobs       *uint32                `protobuf:"varint,4,opt,name=max_jobs,json=maxJobs,proto3,oneof" json:"max_jobs,omitempty"` // it takes no job beyond this many at a time, even with free slots
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -458,6 +467,13 @@ func (x *WorkerStatus) GetWhy() string {
 		return x.Why
 	}
 	return ""
+}
+
+func (x *WorkerStatus) GetMaxJobs() uint32 {
+	if x != nil && x.MaxJobs != nil {
+		return *x.MaxJobs
+	}
+	return 0
 }
 
 type Heartbeat struct {
@@ -1877,7 +1893,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\vprobe_reply\x18\x06 \x01(\v2\x13.weir.v1.ProbeReplyR\n" +
 	"probeReply\x12#\n" +
 	"\x05pages\x18\a \x03(\v2\r.weir.v1.PageR\x05pages\x12+\n" +
-	"\x06pruned\x18\b \x03(\v2\x13.weir.v1.PrunedHintR\x06pruned\"\xa1\x04\n" +
+	"\x06pruned\x18\b \x03(\v2\x13.weir.v1.PrunedHintR\x06pruned\"\xbd\x04\n" +
 	"\vWorkerHello\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
@@ -1896,14 +1912,17 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\x04keys\x18\x0e \x03(\tR\x04keys\x12\x18\n" +
 	"\aupdates\x18\x0f \x01(\bR\aupdates\x12!\n" +
 	"\fupdate_error\x18\x10 \x01(\tR\vupdateError\x12-\n" +
-	"\brevision\x18\x11 \x01(\v2\x11.weir.v1.RevisionR\brevision\"C\n" +
+	"\brevision\x18\x11 \x01(\v2\x11.weir.v1.RevisionR\brevision\x12\x1a\n" +
+	"\bfeatures\x18\x12 \x03(\tR\bfeatures\"C\n" +
 	"\x0eRunningAttempt\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x1b\n" +
-	"\tlog_bytes\x18\x02 \x01(\x03R\blogBytes\"R\n" +
+	"\tlog_bytes\x18\x02 \x01(\x03R\blogBytes\"\x7f\n" +
 	"\fWorkerStatus\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\bR\x05ready\x12\x1a\n" +
 	"\bdraining\x18\x02 \x01(\bR\bdraining\x12\x10\n" +
-	"\x03why\x18\x03 \x01(\tR\x03why\"Z\n" +
+	"\x03why\x18\x03 \x01(\tR\x03why\x12\x1e\n" +
+	"\bmax_jobs\x18\x04 \x01(\rH\x00R\amaxJobs\x88\x01\x01B\v\n" +
+	"\t_max_jobs\"Z\n" +
 	"\tHeartbeat\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x18\n" +
 	"\arunning\x18\x02 \x03(\x04R\arunning\x12!\n" +
@@ -2118,6 +2137,7 @@ func file_weir_v1_worker_proto_init() {
 		return
 	}
 	file_weir_v1_job_proto_init()
+	file_weir_v1_worker_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

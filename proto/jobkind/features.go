@@ -1,0 +1,143 @@
+package jobkind
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// Features is a set of job options that not every release understands. A job requires the
+// features that it uses, a worker announces those that it supports, and the cluster grants a
+// job only to a worker that has them all. Only the names of features travel or are stored,
+// never these numbers.
+type Features uint64
+
+// The features of jobs.
+const (
+	ConcurrencyKey Features = 1 << iota
+	Pull
+	ShmSize
+	SCPAddress
+	SeveralPushes
+	SeveralPlatforms
+	ContextDir
+	NoCache
+	BuildKit
+	AnyBuildArgName
+
+	// AllFeatures are those that this program knows.
+	AllFeatures Features = 1<<iota - 1
+)
+
+// announcingLevel is the feature level from which workers announce features by name. An earlier
+// feature is implied by the worker's own level.
+const announcingLevel = 10
+
+var features = []struct {
+	feature Features
+	name    string // in WorkerHello.features; never change one
+	level   uint32 // the feature level of the first release that has it
+	words   string // in messages
+	usedBy  func(*pb.JobSpec) bool
+}{
+	{ConcurrencyKey, "concurrency", 4, "concurrency keys", func(s *pb.JobSpec) bool { return s.GetConcurrency() != nil }},
+	{Pull, "pull", 10, "--pull", (*pb.JobSpec).GetPull},
+	{ShmSize, "shm-size", 10, "--shm-size", func(s *pb.JobSpec) bool { return s.GetShmBytes() != 0 }},
+	{SCPAddress, "scp-address", 10, "HOST:PATH repository addresses", usesSCPAddress},
+	{SeveralPushes, "several-pushes", 10, "more than one --push", func(s *pb.JobSpec) bool { return len(s.GetDocker().GetMorePushes()) > 0 }},
+	{SeveralPlatforms, "several-platforms", 10, "more than one --platform", func(s *pb.JobSpec) bool { return len(s.GetDocker().GetMorePlatforms()) > 0 }},
+	{ContextDir, "context-dir", 10, "--dir for Dockerfiles", func(s *pb.JobSpec) bool { return s.GetDocker().GetDir() != "" }},
+	{NoCache, "no-cache", 10, "--no-cache", func(s *pb.JobSpec) bool { return s.GetDocker().GetNoCache() }},
+	{BuildKit, "buildkit", 10, "jobs that ask for BuildKit", func(s *pb.JobSpec) bool { return s.GetDocker().GetBuildkit() }},
+	{AnyBuildArgName, "any-build-arg-name", 10, "build argument names with characters other than letters, digits and '_'", usesUnusualBuildArgName},
+}
+
+func usesSCPAddress(s *pb.JobSpec) bool {
+	url := s.GetGit().GetUrl()
+	return strings.Contains(url, ":") && !strings.Contains(url, "://")
+}
+
+// usualBuildArgName matches the names that every release accepts.
+var usualBuildArgName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,127}$`)
+
+func usesUnusualBuildArgName(s *pb.JobSpec) bool {
+	return slices.ContainsFunc(s.GetDocker().GetBuildArgs(), func(a *pb.EnvVar) bool { return !usualBuildArgName.MatchString(a.GetName()) })
+}
+
+// Required returns the features that a job uses.
+func Required(spec *pb.JobSpec) (set Features) {
+	for _, f := range features {
+		if f.usedBy(spec) {
+			set |= f.feature
+		}
+	}
+	return set
+}
+
+// RequiredByBytes is Required for a marshalled specification. One that cannot be read requires
+// nothing: its worker refuses it.
+func RequiredByBytes(spec []byte) Features {
+	var s pb.JobSpec
+	if proto.Unmarshal(spec, &s) != nil {
+		return 0
+	}
+	return Required(&s)
+}
+
+// Supported returns the features of a worker. It leaves out those that this program does not know.
+func Supported(hello *pb.WorkerHello) (set Features) {
+	for _, f := range features {
+		if f.level < announcingLevel && hello.GetFeatureLevel() >= f.level || f.level >= announcingLevel && slices.Contains(hello.GetFeatures(), f.name) {
+			set |= f.feature
+		}
+	}
+	return set
+}
+
+// Has reports whether the set contains all of the wanted features.
+func (set Features) Has(wanted Features) bool { return wanted&^set == 0 }
+
+// Names returns the names by which a worker announces the features.
+func (set Features) Names() (names []string) {
+	for _, f := range features {
+		if set.Has(f.feature) {
+			names = append(names, f.name)
+		}
+	}
+	return names
+}
+
+// Level returns the feature level from which a cluster understands all of the features.
+func (set Features) Level() (level uint32) {
+	for _, f := range features {
+		if set.Has(f.feature) {
+			level = max(level, f.level)
+		}
+	}
+	return level
+}
+
+// Above returns the features of the set that a cluster at this feature level does not understand.
+func (set Features) Above(level uint32) Features {
+	for _, f := range features {
+		if f.level <= level {
+			set &^= f.feature
+		}
+	}
+	return set
+}
+
+// String lists the features as users know them.
+func (set Features) String() string {
+	var words []string
+	for _, f := range features {
+		if set.Has(f.feature) {
+			words = append(words, f.words)
+		}
+	}
+	return strings.Join(words, " and ")
+}

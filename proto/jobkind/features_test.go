@@ -1,0 +1,121 @@
+package jobkind
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// firstFields lists, by message, the fields that every release knows.
+var firstFields = map[protoreflect.Name]string{
+	"JobSpec": "command obuilder sandbox docker custom git cache_hint urgent slots time_limit_ms labels log_limit_bytes sealed " +
+		"wait_limit_ms concurrency priority retry_exit_codes limits cancel_on_disconnect",
+	"CommandJob": "argv env dir", "ObuilderJob": "spec", "SandboxJob": "command image network", "CustomJob": "kind payload",
+	"DockerJob":  "contents path build_args target platform squash include_git push cache_from cache_to",
+	"GitContext": "url commits no_history", "EnvVar": "name value", "Label": "name value", "SealedSecrets": "key ids box",
+	"Concurrency": "key most", "Limits": "cpu_millis memory_bytes pids",
+}
+
+// eachMessage calls visit for each message that a spec can contain, with a spec that contains it.
+func eachMessage(visit func(spec *pb.JobSpec, m protoreflect.Message)) {
+	var descend func(path []protoreflect.FieldDescriptor)
+	descend = func(path []protoreflect.FieldDescriptor) {
+		spec := &pb.JobSpec{}
+		m := spec.ProtoReflect()
+		for _, f := range path {
+			if f.IsList() {
+				m = m.Mutable(f).List().AppendMutable().Message()
+			} else {
+				m = m.Mutable(f).Message()
+			}
+		}
+		visit(spec, m)
+		for i, fields := 0, m.Descriptor().Fields(); i < fields.Len(); i++ {
+			if f := fields.Get(i); f.Message() != nil {
+				descend(append(slices.Clone(path), f))
+			}
+		}
+	}
+	descend(nil)
+}
+
+// A field without a feature would reach nodes and workers that ignore it.
+func TestEveryNewFieldRequiresAFeature(t *testing.T) {
+	samples := map[protoreflect.Kind]protoreflect.Value{
+		protoreflect.BoolKind: protoreflect.ValueOfBool(true), protoreflect.StringKind: protoreflect.ValueOfString("x"),
+		protoreflect.Int64Kind: protoreflect.ValueOfInt64(1), protoreflect.Uint32Kind: protoreflect.ValueOfUint32(1),
+	}
+	eachMessage(func(spec *pb.JobSpec, m protoreflect.Message) {
+		for i, fields := 0, m.Descriptor().Fields(); i < fields.Len(); i++ {
+			f := fields.Get(i)
+			if slices.Contains(strings.Fields(firstFields[m.Descriptor().Name()]), string(f.Name())) {
+				continue
+			}
+			before := Required(spec)
+			switch {
+			case f.IsList() && f.Message() != nil:
+				m.Mutable(f).List().AppendMutable()
+			case f.IsList():
+				m.Mutable(f).List().Append(samples[f.Kind()])
+			case f.Message() != nil:
+				m.Mutable(f)
+			default:
+				m.Set(f, samples[f.Kind()])
+			}
+			if (Required(spec) &^ before).Level() < announcingLevel {
+				t.Errorf("%s requires no feature: add one to the table in features.go", f.FullName())
+			}
+			m.Clear(f)
+		}
+	})
+}
+
+func TestUnknownFieldsAreRefusedAtAnyDepth(t *testing.T) {
+	eachMessage(func(spec *pb.JobSpec, m protoreflect.Message) {
+		if err := CheckKnown(spec); err != nil {
+			t.Errorf("%v: %v", spec, err)
+		}
+		m.SetUnknown(protowire.AppendVarint(protowire.AppendTag(nil, 99, protowire.VarintType), 1))
+		want := "field 99 of " + string(m.Descriptor().Name())
+		if err := CheckKnown(spec); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("error %v, want one about %s", err, want)
+		}
+	})
+}
+
+func TestValuesThatRequireAFeature(t *testing.T) {
+	buildArg := func(name string) *pb.JobSpec {
+		return &pb.JobSpec{Kind: &pb.JobSpec_Docker{Docker: &pb.DockerJob{BuildArgs: []*pb.EnvVar{{Name: name}}}}}
+	}
+	for spec, want := range map[*pb.JobSpec]Features{
+		{Git: &pb.GitContext{Url: "ssh://git@example.org/app"}}: 0,
+		{Git: &pb.GitContext{Url: "git@example.org:app"}}:       SCPAddress,
+		{Concurrency: &pb.Concurrency{Key: "k"}, Pull: true}:    ConcurrencyKey | Pull,
+		buildArg("MY_ARG"): 0,
+		buildArg("my-arg"): AnyBuildArgName,
+	} {
+		data, err := proto.Marshal(spec)
+		if got := RequiredByBytes(data); err != nil || got != want {
+			t.Errorf("%v requires %q (%v), want %q", spec, got, err, want)
+		}
+	}
+}
+
+func TestSupportedFeatures(t *testing.T) {
+	for hello, want := range map[*pb.WorkerHello]Features{
+		{}:                0,
+		{FeatureLevel: 4}: ConcurrencyKey,
+		{FeatureLevel: 4, Features: []string{"pull", "of-a-later-release"}}: ConcurrencyKey | Pull,
+		{FeatureLevel: 4, Features: AllFeatures.Names()}:                    AllFeatures,
+	} {
+		if got := Supported(hello); got != want {
+			t.Errorf("%v supports %q, want %q", hello, got, want)
+		}
+	}
+}
