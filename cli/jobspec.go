@@ -56,6 +56,12 @@ func showSpec(t *ui.Table, s *pb.JobSpec) {
 	if l := limitsOf(s.Limits); l != "" {
 		t.Row("limits", l)
 	}
+	if s.Pull {
+		t.Row("base images", "resolved again")
+	}
+	if s.ShmBytes != 0 {
+		t.Row("/dev/shm", ui.Size(s.ShmBytes))
+	}
 	if s.CancelOnDisconnect {
 		t.Row("cancelled", "when its submitter disconnects")
 	}

@@ -92,7 +92,7 @@ func newSubmit(e *env) *cobra.Command {
 func (o *submitOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&o.pool, "pool", "", "`pool` whose workers may run the build (required)")
-	f.StringVar(&o.repo, "repo", "", "`URL` of the git repository to check out (http, https, git or ssh)")
+	f.StringVar(&o.repo, "repo", "", "`URL` of the git repository to check out (http, https, git, ssh or USER@HOST:PATH)")
 	f.StringArrayVar(&o.commits, "commit", nil, "full `hash` of the commit to check out; repeat it to merge more commits into the first")
 	f.BoolVar(&o.noHistory, "no-history", false, "fetch only the commit, not its history: faster, but git describe, log and merge-base do not work")
 	o.what = kinds.AddFlags(f)
@@ -155,6 +155,9 @@ func (o *submitOptions) request(e *env, argv []string) (*pb.SubmitRequest, error
 	case o.repo == "" && o.noHistory:
 		return nil, usageError("--no-history needs --repo")
 	case o.repo != "":
+		for i, hash := range o.commits {
+			o.commits[i] = strings.ToLower(hash) // older clusters accept only these
+		}
 		spec.Git = &pb.GitContext{Url: o.repo, Commits: o.commits, NoHistory: o.noHistory}
 	}
 	key := client.NewRequestKey(e.now())

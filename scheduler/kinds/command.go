@@ -68,6 +68,9 @@ const reservedEnv = "WEIR_"
 
 func checkEnv(env []*pb.EnvVar) error {
 	for _, e := range env {
+		if !envName.MatchString(e.GetName()) {
+			return fmt.Errorf("environment variable %s: a name is 1 to 128 letters, digits and '_', and does not begin with a digit", Quote(e.GetName()))
+		}
 		if strings.HasPrefix(e.GetName(), reservedEnv) {
 			return fmt.Errorf("environment variable %s: names that begin with %s are reserved for the worker", Quote(e.Name), reservedEnv)
 		}
@@ -75,7 +78,7 @@ func checkEnv(env []*pb.EnvVar) error {
 	return checkVariables("environment variable", env)
 }
 
-// checkVariables checks a list of names and values; what says which in errors.
+// checkVariables checks a list of valid names and their values; what says which in errors.
 func checkVariables(what string, list []*pb.EnvVar) error {
 	if len(list) > MaxEnv {
 		return fmt.Errorf("the job has %d %ss, at most %d are allowed", len(list), what, MaxEnv)
@@ -84,12 +87,10 @@ func checkVariables(what string, list []*pb.EnvVar) error {
 	seen := make(map[string]bool, len(list))
 	for _, e := range list {
 		switch {
-		case !envName.MatchString(e.GetName()):
-			return fmt.Errorf("%s %s: a name is 1 to 128 letters, digits and '_', and does not begin with a digit", what, Quote(e.GetName()))
 		case seen[e.Name]:
-			return fmt.Errorf("%s %s is set twice", what, e.Name)
+			return fmt.Errorf("%s %s is set twice", what, nameOf(e))
 		case strings.ContainsRune(e.Value, 0):
-			return fmt.Errorf("the value of %s %s contains a zero byte", what, e.Name)
+			return fmt.Errorf("the value of %s %s contains a zero byte", what, nameOf(e))
 		}
 		seen[e.Name] = true
 		size += len(e.Name) + len(e.Value) + 2
@@ -98,6 +99,14 @@ func checkVariables(what string, list []*pb.EnvVar) error {
 		return fmt.Errorf("the job's %ss are %d bytes, at most %d are allowed", what, size, MaxEnvBytes)
 	}
 	return nil
+}
+
+// nameOf returns a variable's name for a message, quoted if it is unusual.
+func nameOf(e *pb.EnvVar) string {
+	if envName.MatchString(e.Name) {
+		return e.Name
+	}
+	return Quote(e.Name)
 }
 
 func checkDir(dir string) error {

@@ -4,32 +4,39 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
+	"path"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 // docker jobs build a Dockerfile.
 var docker = Kind{
-	Name:     "docker",
-	ChosenBy: []string{"dockerfile", "dockerfile-from"},
-	Section:  "Dockerfiles",
+	Name:      "docker",
+	ChosenBy:  []string{"dockerfile", "dockerfile-from"},
+	Section:   "Dockerfiles",
+	HasImages: true,
+	TakesDir:  true,
 	Flags: func(f *pflag.FlagSet) func(*Submission) error {
 		d := &pb.DockerJob{}
-		inRepo := f.String("dockerfile", "", "build the Dockerfile at this `path` in the checkout of --repo, which is the build context")
+		inRepo := f.String("dockerfile", "", "build the Dockerfile at this `path` in the checkout of --repo; the build context is the checkout, or its --dir")
 		local := f.String("dockerfile-from", "", "build the Dockerfile in this local `file` (-: standard input) instead of one in the checkout")
-		args := f.StringArray("build-arg", nil, "build argument, as `NAME=VALUE`; not for secrets")
+		args := f.StringArray("build-arg", nil, "build argument, as `NAME=VALUE`, or NAME for its value in your environment; not for secrets")
 		f.StringVar(&d.Target, "target", "", "`stage` to build (default: the last one)")
-		f.StringVar(&d.Platform, "platform", "", "`platform` to build for, e.g. linux/arm64 (default: the worker's)")
+		platforms := f.StringSlice("platform", nil, "`platform` to build for, e.g. linux/arm64; may be repeated (default: the worker's)")
+		f.BoolVar(&d.NoCache, "no-cache", false, "run every step again, instead of using cached results")
 		f.BoolVar(&d.Squash, "squash", false, "squash the image into one layer, if the worker's engine can")
 		f.BoolVar(&d.IncludeGit, "include-git", false, "include .git in the build context")
-		f.StringVar(&d.Push, "push", "", "push the image to this `REPOSITORY:TAG`; the worker must allow it")
+		pushes := f.StringArray("push", nil, "push the image to this `REPOSITORY:TAG`, which the worker must allow; may be repeated")
 		f.StringArrayVar(&d.CacheFrom, "cache-from", nil, "import the build cache from this registry `reference`; may be repeated")
 		f.StringVar(&d.CacheTo, "cache-to", "", "export the build cache to this registry `reference`; the worker must allow it")
-		return func(s *Submission) (err error) {
+		return func(s *Submission) error {
 			if f.Changed("dockerfile") {
 				d.Dockerfile = &pb.DockerJob_Path{Path: *inRepo}
 			} else {
@@ -39,13 +46,48 @@ var docker = Kind{
 				}
 				d.Dockerfile = &pb.DockerJob_Contents{Contents: string(text)}
 			}
-			d.BuildArgs, err = variables("--build-arg", *args)
+			d.BuildArgs = BuildArgs(*args, os.LookupEnv)
+			d.Push, d.MorePushes = splitFirst(*pushes)
+			d.Platform, d.MorePlatforms = splitFirst(*platforms)
+			if path.Clean(s.Dir) != "." {
+				d.Dir = s.Dir
+			}
 			s.Spec.Kind = &pb.JobSpec_Docker{Docker: d}
-			return err
+			return nil
 		}
 	},
 	Check: checkDocker,
 	Show:  func(s *pb.JobSpec) []Row { return showDocker(s.GetDocker()) },
+}
+
+// BuildArgs reads build arguments as Docker does: the last value of a name counts, and a name
+// without a value has the one that lookup finds, or stays unset.
+func BuildArgs(texts []string, lookup func(name string) (string, bool)) (args []*pb.EnvVar) {
+	for _, text := range texts {
+		name, value, isSet := strings.Cut(text, "=")
+		if !isSet {
+			value, isSet = lookup(name)
+		}
+		args = slices.DeleteFunc(args, func(a *pb.EnvVar) bool { return a.Name == name })
+		if isSet {
+			args = append(args, &pb.EnvVar{Name: name, Value: value})
+		}
+	}
+	return args
+}
+
+// splitFirst returns the first of a flag's different values, and the others. An empty value, as
+// from an unset variable in a script, is none.
+func splitFirst(values []string) (first string, more []string) {
+	for _, v := range values {
+		switch v = strings.TrimSpace(v); {
+		case first == "":
+			first = v
+		case v != "" && v != first && !slices.Contains(more, v):
+			more = append(more, v)
+		}
+	}
+	return first, more
 }
 
 func showDocker(d *pb.DockerJob) []Row {
@@ -57,7 +99,8 @@ func showDocker(d *pb.DockerJob) []Row {
 		holds bool
 		says  string
 	}{
-		{d.Target != "", "target " + d.Target}, {d.Platform != "", "platform " + d.Platform}, {d.Squash, "squashed"}, {d.IncludeGit, "with .git"},
+		{d.Target != "", "target " + d.Target}, {d.Platform != "", "platform " + strings.Join(jobkind.Platforms(d), " ")},
+		{d.Squash, "squashed"}, {d.IncludeGit, "with .git"}, {d.NoCache, "without the cache"}, {d.Buildkit, "by BuildKit"},
 		{len(d.CacheFrom) > 0, "cache from " + strings.Join(d.CacheFrom, " ")}, {d.CacheTo != "", "cache to " + d.CacheTo},
 	} {
 		if o.holds {
@@ -69,15 +112,20 @@ func showDocker(d *pb.DockerJob) []Row {
 		{Title: "build args", Text: strings.Join(args, " "), Whole: true},
 		{Title: "built", Text: strings.Join(how, ", "), Whole: true},
 	}
-	if d.Push != "" {
-		rows = append(rows, Row{Title: "push", Text: d.Push})
+	if d.Dir != "" {
+		rows = append(rows, Row{Title: "context", Text: d.Dir})
+	}
+	for _, name := range jobkind.Pushes(d) {
+		rows = append(rows, Row{Title: "push", Text: name})
 	}
 	return rows
 }
 
 const (
-	maxCaches   = 16 // references to import a build cache from
-	maxPlatform = 64
+	maxCaches    = 16 // references to import a build cache from
+	maxPushes    = 32
+	maxPlatforms = 16
+	maxPlatform  = 64 // bytes of its name
 )
 
 var platform = regexp.MustCompile(`^[a-z0-9]+/[a-z0-9_]+(/[a-z0-9]+)?$`)
@@ -90,14 +138,16 @@ func checkDocker(s *pb.JobSpec) error {
 	if err := checkDockerfile(d, s.Git != nil); err != nil {
 		return err
 	}
-	if err := checkVariables("build argument", d.BuildArgs); err != nil {
+	if err := cmp.Or(checkBuildArgs(d.BuildArgs), checkPlatforms(d)); err != nil {
 		return err
 	}
-	switch t, p := d.Target, d.Platform; {
+	switch t := d.Target; {
 	case t != "" && !reference.MatchString(t) || len(t) > maxReference:
 		return fmt.Errorf("target %s: want the name of a stage of the Dockerfile", Quote(t))
-	case p != "" && (!platform.MatchString(p) || len(p) > maxPlatform):
-		return fmt.Errorf("platform %s: want OS/ARCH, such as linux/arm64", Quote(p))
+	case len(d.Dir) > MaxDir || leaves(d.Dir):
+		return fmt.Errorf("build context %s: give its path relative to the checkout, without '..', at most %d bytes", Quote(d.Dir), MaxDir)
+	case d.Dir != "" && s.Git == nil:
+		return fmt.Errorf("the build context %s is a directory of the checkout, but the job has no repository: name one", Quote(d.Dir))
 	case len(d.CacheFrom) > maxCaches:
 		return fmt.Errorf("the job names %d caches to import, at most %d are allowed", len(d.CacheFrom), maxCaches)
 	}
@@ -120,15 +170,54 @@ func checkDockerfile(d *pb.DockerJob, hasGit bool) error {
 	return errors.New("the job has no Dockerfile: send one, or name a file of the repository")
 }
 
-func checkDockerReferences(d *pb.DockerJob) error {
-	for _, to := range []struct{ what, name string }{{"image to push", d.Push}, {"cache to export", d.CacheTo}} {
-		switch {
-		case to.name == "":
-			continue
-		case strings.Contains(to.name, "@"):
-			return fmt.Errorf("%s %s: name a tag, not a digest: the digest is only known after the build", to.what, Quote(to.name))
+func checkBuildArgs(args []*pb.EnvVar) error {
+	for _, a := range args {
+		if a.GetName() == "" || strings.ContainsAny(a.Name, "=\x00") {
+			return fmt.Errorf("build argument %s: a name is not empty, and has no '=' and no zero byte", Quote(a.GetName()))
 		}
-		if err := checkReference(to.what, to.name); err != nil {
+	}
+	return checkVariables("build argument", args)
+}
+
+func checkPlatforms(d *pb.DockerJob) error {
+	all := jobkind.Platforms(d)
+	switch {
+	case d.Platform == "" && len(all) > 0:
+		return errors.New("the job has more_platforms without platform: put the first one there")
+	case len(all) > maxPlatforms:
+		return fmt.Errorf("the job names %d platforms, at most %d are allowed", len(all), maxPlatforms)
+	}
+	for _, p := range all {
+		if !platform.MatchString(p) || len(p) > maxPlatform {
+			return fmt.Errorf("platform %s: want OS/ARCH, such as linux/arm64", Quote(p))
+		}
+	}
+	return nil
+}
+
+// checkDestination checks a reference that the build writes to.
+func checkDestination(what, name string) error {
+	if strings.Contains(name, "@") {
+		return fmt.Errorf("%s %s: name a tag, not a digest: the digest is only known after the build", what, Quote(name))
+	}
+	return checkReference(what, name)
+}
+
+func checkDockerReferences(d *pb.DockerJob) error {
+	pushes := jobkind.Pushes(d)
+	switch {
+	case d.Push == "" && len(pushes) > 0:
+		return errors.New("the job has more_pushes without push: put the first one there")
+	case len(pushes) > maxPushes:
+		return fmt.Errorf("the job pushes to %d names, at most %d are allowed", len(pushes), maxPushes)
+	}
+	for _, name := range pushes {
+		if err := checkDestination("image to push", name); err != nil {
+			return err
+		}
+	}
+	if d.CacheTo != "" {
+		if err := checkDestination("cache to export", d.CacheTo); err != nil {
 			return err
 		}
 	}

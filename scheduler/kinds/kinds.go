@@ -32,6 +32,8 @@ type Kind struct {
 	Flags     func(*pflag.FlagSet) func(*Submission) error
 	NoCommand string // why the kind takes no command, --env and --dir, if users may expect that it does
 	Limited   bool   // it takes --cpu, --memory and --pids
+	HasImages bool   // it runs containers from base images, and takes --pull and --shm-size
+	TakesDir  bool   // it takes --dir, although it runs no command
 
 	// Its description.
 
@@ -70,7 +72,23 @@ func Check(s *pb.JobSpec) error {
 	if k == nil {
 		return errors.New("the job is of a kind that this cluster does not know: upgrade the nodes, or use a command or an OBuilder job")
 	}
+	if err := jobkind.CheckKnown(s); err != nil {
+		return fmt.Errorf("%w: upgrade the nodes, or leave the option out", err)
+	}
+	if err := checkContainerOptions(k, s); err != nil {
+		return err
+	}
 	return k.Check(s)
+}
+
+func checkContainerOptions(k *Kind, s *pb.JobSpec) error {
+	switch n := s.ShmBytes; {
+	case !k.HasImages && (s.Pull || n != 0):
+		return fmt.Errorf("a %s job has no container: leave out --pull and --shm-size", k.Name)
+	case n != 0 && (n < minShm || n > maxMemory):
+		return fmt.Errorf("the size of /dev/shm is %v, want %v to %v, with a unit, such as 1GiB", bytesize.Size(n), bytesize.Size(minShm), bytesize.Size(maxMemory))
+	}
+	return nil
 }
 
 // Limits of a job's limits.
@@ -79,6 +97,7 @@ const (
 	maxCPUMillis = 10 << 20 // some ten thousand processors
 	minMemory    = 6 << 20  // no container starts with less
 	maxMemory    = 1 << 50
+	minShm       = 4 << 10 // one page
 	minPIDs      = 20      // likewise
 	maxPIDs      = 4 << 20 // the kernel's maximum
 )

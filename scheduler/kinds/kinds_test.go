@@ -61,7 +61,7 @@ func TestCheck(t *testing.T) {
 		"path with ..":      {inContext("a/../../Dockerfile"), "relative to the checkout"},
 		"empty path":        {inContext(""), "relative to the checkout"},
 		"path without git":  {docker(func(d *pb.DockerJob) { d.Dockerfile = &pb.DockerJob_Path{Path: "Dockerfile"} }), "has no repository"},
-		"bad argument":      {docker(func(d *pb.DockerJob) { d.BuildArgs[0].Name = "a b" }), "build argument"},
+		"bad argument":      {docker(func(d *pb.DockerJob) { d.BuildArgs[0].Name = "a=b" }), "build argument"},
 		"argument twice":    {docker(func(d *pb.DockerJob) { d.BuildArgs = append(d.BuildArgs, d.BuildArgs[0]) }), "set twice"},
 		"bad target":        {docker(func(d *pb.DockerJob) { d.Target = "a,b=c" }), "name of a stage"},
 		"bad platform":      {docker(func(d *pb.DockerJob) { d.Platform = "linux/arm64,linux/amd64" }), "want OS/ARCH"},

@@ -19,6 +19,7 @@ var obuilder = Kind{
 	ChosenBy:  []string{"obuilder"},
 	NoCommand: "the spec itself sets the commands, environment and directory",
 	Limited:   true,
+	HasImages: true,
 	Flags: func(f *pflag.FlagSet) func(*Submission) error {
 		file := f.String("obuilder", "", "build the OBuilder spec in this `file`; its copy steps read the checkout of --repo")
 		return func(s *Submission) error {

@@ -11,9 +11,10 @@ import (
 
 // sandbox jobs run a command in a container from a base image.
 var sandbox = Kind{
-	Name:     "sandbox",
-	ChosenBy: []string{"image"},
-	Limited:  true,
+	Name:      "sandbox",
+	ChosenBy:  []string{"image"},
+	Limited:   true,
+	HasImages: true,
 	Flags: func(f *pflag.FlagSet) func(*Submission) error {
 		image := f.String("image", "", "run the command in a container from this base `image`, with the checkout mounted")
 		network := f.String("network", noNetwork, "with --image: the container's `network`, none or host")

@@ -17,6 +17,7 @@ import (
 type Submission struct {
 	Spec    *pb.JobSpec    // to fill in
 	Command *pb.CommandJob // for kinds that run one
+	Dir     string         // for kinds that take --dir without a command
 	Stdin   io.Reader
 	Secrets []string // ids of the secrets that the job uses; nil: any
 }
@@ -34,17 +35,24 @@ type Options struct {
 	cpus   *float64
 	memory bytesize.Size
 	pids   *int64
+
+	images *pflag.FlagSet // for kinds that run containers from base images
+	pull   *bool
+	shm    bytesize.Size
 }
 
 // AddFlags adds the flags of all kinds.
 func AddFlags(f *pflag.FlagSet) *Options {
-	o := &Options{own: map[*Kind]*pflag.FlagSet{}, describe: map[*Kind]func(*Submission) error{}, command: newFlags(), limits: newFlags()}
+	o := &Options{own: map[*Kind]*pflag.FlagSet{}, describe: map[*Kind]func(*Submission) error{}, command: newFlags(), limits: newFlags(), images: newFlags()}
 	o.env = o.command.StringArray("env", nil, "variable for the command, as `NAME=VALUE`; not for secrets: everyone who sees the job can read it")
-	o.dir = o.command.String("dir", "", "`directory` of the checkout to run the command in")
+	o.dir = o.command.String("dir", "", "`directory` of the checkout to run the command in, or to use as a Dockerfile's build context")
 	o.cpus = o.limits.Float64("cpu", 0, "`processors` that the command, or each step of an OBuilder spec, may use (default: the worker's limit)")
 	o.limits.Var(&o.memory, "memory", "memory `size` that the command or step may use, e.g. 2GiB (default: the worker's limit)")
 	o.pids = o.limits.Int64("pids", 0, "`number` of processes and threads that the command or step may have at a time (default: the worker's limit)")
+	o.pull = o.images.Bool("pull", false, "resolve the tags of base images again, instead of using what the worker has")
+	o.images.Var(&o.shm, "shm-size", "`size` of /dev/shm in the job's containers, e.g. 1GiB (default: 64MiB)")
 	f.AddFlagSet(o.command)
+	f.AddFlagSet(o.images)
 	f.AddFlagSet(o.limits)
 	for _, k := range All {
 		o.own[k] = newFlags()
@@ -72,7 +80,7 @@ func (o *Options) Sections() (common string, titlesAndFlags []string) {
 			common += " " + names
 		}
 	}
-	return common, titlesAndFlags
+	return common + " pull shm-size", titlesAndFlags
 }
 
 // Describe fills in the description of the job that the flags and the command ask for. Every
@@ -85,6 +93,7 @@ func (o *Options) Describe(s *Submission, argv []string) error {
 	if slices.ContainsFunc(namesIn(o.limits), o.limits.Changed) {
 		s.Spec.Limits = &pb.Limits{CpuMillis: int64(*o.cpus * 1000), MemoryBytes: int64(o.memory), Pids: *o.pids}
 	}
+	s.Spec.Pull, s.Spec.ShmBytes, s.Dir = *o.pull, int64(o.shm), *o.dir
 	if k.Command != nil {
 		env, err := variables("--env", *o.env)
 		if err != nil {
@@ -162,7 +171,13 @@ func (o *Options) takes(k *Kind) (flags []*pflag.Flag) {
 	if k.Command != nil {
 		o.command.VisitAll(add)
 	}
+	if k.TakesDir {
+		add(o.command.Lookup("dir"))
+	}
 	o.own[k].VisitAll(add)
+	if k.HasImages {
+		o.images.VisitAll(add)
+	}
 	if k.Limited {
 		o.limits.VisitAll(add)
 	}
