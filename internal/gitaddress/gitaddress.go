@@ -109,8 +109,8 @@ var shortForms = []*regexp.Regexp{
 	regexp.MustCompile(`^` + userPattern + `\[([[:xdigit:]:.]+(?:%\w+)?)()\]:(.*)$`),
 }
 
-// misplacedLogin matches what git takes for the path of USER:PASSWORD@HOST:PATH.
-var misplacedLogin = regexp.MustCompile(`^[^/]*@|@.*:`)
+// misplacedLogin matches USER:PASSWORD@HOST, where git would take the user for the host.
+var misplacedLogin = regexp.MustCompile(`^[^@:]*:[^/]*@|:.*@.*:`)
 
 func parseShort(text string) (Address, error) {
 	for _, form := range shortForms {
@@ -124,7 +124,7 @@ func parseShort(text string) (Address, error) {
 		switch {
 		case strings.HasPrefix(a.Path, ":"), a.User == "" && (isDrive || isScheme): // HELPER::ADDRESS, C:/DIR, https:/HOST
 			return a, errForm
-		case misplacedLogin.MatchString(a.Path):
+		case misplacedLogin.MatchString(text):
 			return a, errCredentials
 		case strings.TrimSpace(a.Path) == "":
 			return a, errors.New("the repository's address names no repository on its host: write USER@HOST:PATH")

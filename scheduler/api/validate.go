@@ -2,12 +2,11 @@ package api
 
 import (
 	"fmt"
-	"net/url"
-	"regexp"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/gitaddress"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/scheduler/kinds"
@@ -16,8 +15,8 @@ import (
 // Limits of a job's description. The replicated state sets those of names, labels,
 // hints and the total size, and package kinds those of what the job does.
 const (
-	MaxURL       = 2048
-	MaxCommits   = 16
+	MaxURL       = gitaddress.MaxLength
+	MaxCommits   = gitaddress.MaxCommits
 	MaxTimeLimit = 30 * 24 * time.Hour
 	MaxLogLimit  = 16 << 30
 )
@@ -43,65 +42,24 @@ func checkKind(s *pb.JobSpec) error {
 	return nil
 }
 
+// checkGit also writes the commits in lower case, the only form that all workers accept.
 func checkGit(s *pb.JobSpec) error {
-	git := s.Git
-	if git == nil {
+	if s.Git == nil {
 		return nil
 	}
-	if err := checkURL(git.Url); err != nil {
-		return err
+	if _, err := gitaddress.Parse(s.Git.Url); err != nil {
+		return invalid("%v", err)
 	}
-	if n := len(git.Commits); n == 0 || n > MaxCommits {
-		return invalid("the git context names %d commits, want 1 to %d", n, MaxCommits)
+	commits, err := gitaddress.ParseCommits(s.Git.Commits)
+	if err != nil {
+		return invalid("%v", err)
 	}
-	for _, c := range git.Commits {
-		if !commitHash.MatchString(c) {
-			return invalid("commit %s: give its full hash, 40 or 64 hex digits (git rev-parse REF prints it): a name could mean another commit in the next attempt", quote(c))
-		}
-		if len(c) != len(git.Commits[0]) {
-			return invalid("the git context mixes commit hashes of 40 and of 64 digits: a repository has only one kind")
-		}
+	if s.Sealed != nil && !slices.Equal(commits, s.Git.Commits) {
+		return invalid("a job with secrets needs its commit hashes in lower case: the secrets are sealed to the job's description, so the node cannot change it")
 	}
+	s.Git.Commits = commits
 	return nil
 }
-
-// checkURL never repeats the URL: it may hold the password that it refuses.
-func checkURL(text string) error {
-	if text == "" || len(text) > MaxURL {
-		return invalid("the repository's URL is %d bytes, want 1 to %d", len(text), MaxURL)
-	}
-	if strings.HasPrefix(text, "-") || strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r == 0x7f || r == '"' || r == '\\' }) {
-		return invalid("the repository's URL begins with '-' or contains a space, a quote, a backslash or a control character")
-	}
-	u, err := url.Parse(text)
-	if err != nil || u.Hostname() == "" {
-		return invalid("the repository's URL is not of the form SCHEME://HOST/PATH (write ssh://git@HOST/PATH for git@HOST:PATH)")
-	}
-	switch scheme, _, _ := strings.Cut(text, "://"); scheme { // git accepts only lower case
-	case "http", "https", "git", "ssh":
-	default:
-		return invalid("the repository's URL has scheme %s: use https, ssh, http or git", quote(scheme))
-	}
-	if strings.HasPrefix(u.Hostname(), "-") || strings.HasPrefix(u.User.Username(), "-") {
-		return invalid("the repository's URL has a host or user that begins with '-'")
-	}
-	if _, has := u.User.Password(); has || u.User != nil && (u.Scheme != "ssh" || strings.Contains(u.User.Username(), ":")) {
-		return invalid("the repository's URL carries credentials, which everyone who sees the job could read: leave them out, and give the worker access instead")
-	}
-	if strings.Trim(u.Path, "/") == "" || strings.HasPrefix(u.Path, "/-") {
-		return invalid("the repository's URL names no repository on its host: write SCHEME://HOST/PATH")
-	}
-	if u.RawQuery != "" || u.ForceQuery {
-		return invalid("the repository's URL has a query (what follows '?'), which everyone who sees the job could read: leave it out, and give the worker access instead")
-	}
-	if u.Fragment != "" {
-		return invalid("the repository's URL has a fragment (what follows '#'): leave it out, and name the commit instead")
-	}
-	return nil
-}
-
-// commitHash matches a full hash: a name could mean another commit in the next attempt.
-var commitHash = regexp.MustCompile(`^([0-9a-f]{40}|[0-9a-f]{64})$`)
 
 func checkBounds(s *pb.JobSpec) error {
 	if s.TimeLimitMs < 0 || s.TimeLimitMs > MaxTimeLimit.Milliseconds() {

@@ -60,71 +60,17 @@ func TestSpecRefusals(t *testing.T) {
 	check(t, validateSpec(nil), "no description")
 }
 
-func TestURLs(t *testing.T) {
-	for url, want := range map[string]string{
-		"https://example.org/r.git":              "",
-		"http://example.org:8080/r":              "",
-		"git://example.org/r":                    "",
-		"ssh://git@example.org/r.git":            "",
-		"ssh://example.org:22/~me/r.git":         "",
-		"https://[2001:db8::1]/r":                "",
-		"":                                       "0 bytes",
-		"https://" + strings.Repeat("x", MaxURL): "bytes",
-		"https://h/x.git?access_token=s3cret":    "query",
-		"https://h/x.git?":                       "query",
-		"HTTPS://h/x.git":                        "scheme",
-		"https://example.org/x?y=z":              "query",
-		"https://example.org/a-b/-c":             "",
-		"https://example.org":                    "names no repository",
-		"https://example.org/":                   "names no repository",
-		"https://example.org//":                  "names no repository",
-		"ssh://example.org/-x":                   "names no repository",
-		"https://example.org/x#main":             "fragment",
-		"https://example.org/\"x":                "quote",
-		`https://example.org/x\y`:                "backslash",
-		"ftp://example.org/x":                    "scheme",
-		"https:example.org/x":                    "SCHEME://HOST",
-		"HTTPS//x":                               "SCHEME://HOST",
-		"ssh://git%3Ahunter2@example.org/x":      "carries credentials",
-		"https://user%3Ahunter2@example.org/x":   "carries credentials",
-		"-oProxyCommand=x":                       "begins with '-'",
-		"--upload-pack=touch /tmp/x":             "begins with '-'",
-		"https://example.org/a b":                "space",
-		"https://example.org/a\nb":               "control",
-		"git@example.org:r.git":                  "ssh://git@HOST/PATH",
-		"/srv/r.git":                             "SCHEME://HOST",
-		"https:///r":                             "SCHEME://HOST",
-		"file:///srv/r.git":                      "SCHEME://HOST",
-		"file://host/srv/r.git":                  "scheme \"file\"",
-		"ext::sh -c x":                           "space",
-		"ext://host/x":                           "scheme \"ext\"",
-		"ssh://-oProxyCommand=x/r":               "begins with '-'",
-		"ssh://-x@example.org/r":                 "begins with '-'",
-		"https://user:hunter2@example.org/":      "carries credentials",
-		"https://hunter2@example.org/":           "carries credentials",
-		"https://:hunter2@example.org/":          "carries credentials",
-		"ssh://git:hunter2@example.org/r":        "carries credentials",
-		"https://user:hunter2%zz@example.o":      "SCHEME://HOST",
-	} {
-		err := checkURL(url)
-		check(t, err, want)
-		if err != nil && strings.Contains(err.Error(), "hunter2") {
-			t.Errorf("the refusal repeats the password: %v", err)
-		}
+func TestGitAddressesAndCommits(t *testing.T) {
+	s := good()
+	s.Git.Url, s.Git.Commits[0] = "git@example.org:r.git", strings.Repeat("A1", 20)
+	check(t, validateSpec(s), "")
+	if want := strings.Repeat("a1", 20); s.Git.Commits[0] != want {
+		t.Errorf("the node would store %s, want %s", s.Git.Commits[0], want)
 	}
-}
-
-func TestCommits(t *testing.T) {
-	for _, c := range []string{strings.Repeat("0", 40), strings.Repeat("f", 64)} {
-		if !commitHash.MatchString(c) {
-			t.Errorf("%q is refused", c)
-		}
-	}
-	for _, c := range []string{"", "main", "v1.2.3", "refs/pull/7/merge", "-main", "--upload-pack=x", strings.Repeat("0", 39), strings.Repeat("F", 40), strings.Repeat("0", 40) + "\n"} {
-		if commitHash.MatchString(c) {
-			t.Errorf("%q is accepted", c)
-		}
-	}
+	s.Sealed, s.Git.Commits[0] = &pb.SealedSecrets{}, strings.Repeat("A1", 20)
+	check(t, checkGit(s), "lower case")
+	s.Git.Url = "/srv/r.git"
+	check(t, checkGit(s), "local paths")
 }
 
 func check(t *testing.T, err error, want string) {

@@ -56,7 +56,7 @@ func (c *clone) repository(ctx context.Context, url, gitDir string) error {
 }
 
 // nameOrigin sets the origin, which relative addresses of submodules and a job's own git fetch
-// need. Validate allows no characters that would have to be escaped.
+// need. An address has no characters that would have to be escaped.
 func nameOrigin(config, url string) error {
 	f, err := os.OpenFile(config, os.O_WRONLY|os.O_APPEND, 0)
 	if err != nil {

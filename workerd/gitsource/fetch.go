@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"path/filepath"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/gitaddress"
 	"github.com/weirbuild/weir/workerd/outage"
 )
 
@@ -20,7 +20,7 @@ func (c *clone) fetch(ctx context.Context, r Request, refs []string) error {
 		if c.shallow {
 			return errWhole
 		}
-		said, ok, err = c.fetchRefs(ctx, allRefs(c.url))
+		said, ok, err = c.fetchRefs(ctx, allRefs)
 	}
 	if err != nil {
 		return err
@@ -62,25 +62,15 @@ func (c *clone) listRemote(ctx context.Context, list io.Writer, which string) (s
 		args: []string{"ls-remote", "--quiet", which, "--end-of-options", c.url}})
 }
 
-// bySSH reports whether git uses ssh for an address. An address without a scheme is in ssh's
-// own form.
+// bySSH reports whether git uses ssh for an address.
 func bySSH(url string) bool {
-	return strings.HasPrefix(url, "ssh://") || !strings.Contains(url, "://")
+	a, err := gitaddress.Parse(url)
+	return err == nil && a.Transport == "ssh"
 }
 
-// allRefs returns the refs that may contain a commit. Proposed changes have different refs on
-// GitHub than on GitLab and similar servers.
-func allRefs(repo string) []string {
-	proposed := "merge-requests"
-	if u, err := url.Parse(repo); err == nil && strings.EqualFold(u.Hostname(), "github.com") {
-		proposed = "pull"
-	}
-	refs := []string{allTags}
-	for _, name := range []string{"heads", proposed} {
-		refs = append(refs, fmt.Sprintf("+refs/%s/*:refs/all/%s/*", name, name))
-	}
-	return refs
-}
+// allRefs are the refs that may contain a commit. Proposed changes are below refs/pull on GitHub
+// and Gitea, and below refs/merge-requests on GitLab.
+var allRefs = []string{allTags, "+refs/heads/*:refs/all/heads/*", "+refs/pull/*:refs/all/pull/*", "+refs/merge-requests/*:refs/all/merge-requests/*"}
 
 // explain returns the error for a failed fetch. If git's messages do not tell the cause, it
 // asks the server whether it answers and offers the repository. If it does, the clone may be

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weirbuild/weir/internal/gitaddress"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -31,7 +32,7 @@ type command struct {
 }
 
 // settings apply to every run. Git starts nothing that a repository contains: no hook, monitor,
-// pager or helper. Submodules too may only use the transports that Validate allows.
+// pager or helper. Submodules too may only use the transports that package gitaddress allows.
 var settings = []string{
 	"core.hooksPath=/dev/null",
 	"core.fsmonitor=false",
@@ -81,7 +82,7 @@ func (s *Source) git(ctx context.Context, c command) (said string, ok bool, err 
 }
 
 func (s *Source) environment(local bool) []string {
-	settings, allowed, servers := settings, strings.Join(schemes, ":"), s.env
+	settings, allowed, servers := settings, gitaddress.Transports, s.env
 	if local {
 		allowed, servers = "none", nil
 	} else if s.credentials != "" {

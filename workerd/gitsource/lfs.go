@@ -124,7 +124,7 @@ func (c *clone) lfsSettings(ctx context.Context) ([]string, error) {
 			continue
 		}
 		if key == "lfs.url" {
-			if err := validateURL(value); err != nil {
+			if value, err = checkNamedAddress(value); err != nil {
 				return nil, failure("lfs.url in .lfsconfig: %s", err)
 			}
 		}

@@ -9,8 +9,8 @@
 // in clones that no job can access and without hooks, filters or configuration from a
 // repository. Everything else runs with the job's rights.
 //
-// The package refuses sources that Validate refuses. It stores no credentials: git reads them
-// where the operator has put them.
+// The package refuses sources that package gitaddress refuses. It stores no credentials: git
+// reads them where the operator has put them.
 package gitsource
 
 import (
@@ -26,6 +26,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weirbuild/weir/internal/gitaddress"
 	"github.com/weirbuild/weir/workerd/outage"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -139,11 +140,15 @@ func (s *Source) checkVersion(ctx context.Context) error {
 // A *Failure means that the source is at fault, and an *outage.Error that a server stayed
 // unavailable. Any other error is this machine's.
 func (s *Source) Prepare(ctx context.Context, r Request, dir string, log io.Writer) error {
-	if err := Validate(r.URL, r.Commits); err != nil {
+	_, err := gitaddress.Parse(r.URL)
+	if err == nil {
+		r.Commits, err = gitaddress.ParseCommits(r.Commits)
+	}
+	if err != nil {
 		return failure("%s", err)
 	}
 	d := &delivery{Source: s, log: log, merges: len(r.Commits) > 1}
-	err := d.repository(ctx, r, filepath.Join(dir, ".git"), 0)
+	err = d.repository(ctx, r, filepath.Join(dir, ".git"), 0)
 	if !d.fetched {
 		return err
 	}

@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/weirbuild/weir/internal/gitaddress"
 )
 
 // submodule is an entry of .gitmodules. All its values are untrusted.
@@ -152,20 +154,19 @@ func (m submodule) gitDir(all string) (string, error) {
 	return dir, nil
 }
 
-// shortSSH matches ssh's own form of an address: USER@HOST:PATH.
-var shortSSH = regexp.MustCompile(`^(?:[A-Za-z0-9_][A-Za-z0-9_.-]*@)?[A-Za-z0-9][A-Za-z0-9.-]*:[^:/\s"\\-][^:\s"\\]*$`)
-
 // webUser matches a user in the address of a web server. The worker uses its own credentials
 // instead.
 var webUser = regexp.MustCompile(`^(https?://)[^/:@]*@`)
 
 // address returns the address of a submodule.
 func (m submodule) address(parent string) (string, error) {
-	url := webUser.ReplaceAllString(relativeTo(parent, m.url), "$1")
-	if len(url) <= MaxURL && shortSSH.MatchString(url) {
-		return url, nil
-	}
-	if err := validateURL(url); err != nil {
+	return checkNamedAddress(relativeTo(parent, m.url))
+}
+
+// checkNamedAddress checks an address that a repository names, and returns it without a web user.
+func checkNamedAddress(url string) (string, error) {
+	url = webUser.ReplaceAllString(url, "$1")
+	if _, err := gitaddress.Parse(url); err != nil {
 		return "", failure("%s", err)
 	}
 	return url, nil

@@ -69,15 +69,15 @@ func TestHostileSubmodules(t *testing.T) {
 	}
 	touched := filepath.Join(open, "touched")
 	cases := map[string]struct{ url, says string }{
-		"ext":         {"ext::touch% " + touched, "blank"},
-		"ext, plain":  {"ext::touch", "use a URL"},
-		"file":        {"file://" + filepath.Join(s.root, "project.git"), "use a URL that begins with http://, https://, git://, ssh://"},
-		"path":        {filepath.Join(s.root, "project.git"), "use a URL"},
-		"upload pack": {"--upload-pack=touch", "use a URL"},
-		"ssh option":  {"ssh://-oProxyCommand=touch%20" + touched + "/x", "not a valid URL"},
-		"ssh, short":  {"-oProxyCommand=touch:x", "not a valid URL"},
-		"fd":          {"fd::17/foo", "use a URL"},
-		"password":    {strings.Replace(r.url, "http://", "http://u:hunter2@", 1), "contains a password"},
+		"ext":         {"ext::touch% " + touched, "not of the form"},
+		"ext, plain":  {"ext::touch", "not of the form"},
+		"file":        {"file://" + filepath.Join(s.root, "project.git"), "not of the form"},
+		"path":        {filepath.Join(s.root, "project.git"), "not of the form"},
+		"upload pack": {"--upload-pack=touch", "not of the form"},
+		"ssh option":  {"ssh://-oProxyCommand=touch%20" + touched + "/x", "not of the form"},
+		"ssh, short":  {"-oProxyCommand=touch:x", "not of the form"},
+		"fd":          {"fd::17/foo", "not of the form"},
+		"password":    {strings.Replace(r.url, "http://", "http://u:hunter2@", 1), "carries credentials"},
 	}
 	commits := map[string]string{}
 	for name, c := range cases {
@@ -274,6 +274,9 @@ func TestAddressesOfSubmodules(t *testing.T) {
 		{"https://h/org/repo.git/", "./.././../team/other", "https://h/team/other"},
 		{"git@h:org/repo.git", "../other.git", "git@h:org/other.git"},
 		{"git@h:repo.git", "../other.git", "git@h:other.git"},
+		{"git@h:repo.git", "./inner", "git@h:repo.git/inner"},
+		{"git@h:org/repo.git", "../../team/other", "git@h:team/other"},
+		{"https://h/org/repo", "git@h:/srv/other.git", "git@h:/srv/other.git"},
 		{"https://h/org/repo", "git@github.com:org/other.git", "git@github.com:org/other.git"},
 		{"https://h/org/repo", "https://ann@h/other", "https://h/other"},
 		{"https://h/org/repo", "https://ann:pw@h/other", ""},

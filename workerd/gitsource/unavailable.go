@@ -1,13 +1,14 @@
 package gitsource
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
-	"net/url"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/gitaddress"
 	"github.com/weirbuild/weir/workerd/outage"
 )
 
@@ -48,26 +49,21 @@ func (c *clone) waiter() outage.Waiter {
 
 // answers checks that the server answers. It does not ask about the repository.
 func (c *clone) answers(ctx context.Context) error {
-	u, err := url.Parse(c.url)
-	if err != nil || bySSH(c.url) {
+	switch a := c.address(); a.Transport {
+	case "ssh":
 		return c.askSSH(ctx)
-	}
-	if u.Scheme == "git" {
-		port := u.Port()
-		if port == "" {
-			port = "9418"
-		}
-		return outage.Ask(ctx, c.server(), net.JoinHostPort(u.Hostname(), port), "")
+	case "git":
+		return outage.Ask(ctx, c.server(), net.JoinHostPort(a.Host, cmp.Or(a.Port, "9418")), "")
 	}
 	return outage.AskHTTP(ctx, c.server(), strings.TrimSuffix(c.url, "/")+"/info/refs?service=git-upload-pack")
 }
 
 // askSSH connects to the address that the ssh program would use, unless it uses a jump host.
 func (c *clone) askSSH(ctx context.Context) error {
-	host, port := c.sshHost()
-	args := []string{"-G", "--", host}
-	if port != "" {
-		args = append([]string{"-p", port}, args...)
+	a := c.address()
+	args := []string{"-G", "--", strings.TrimPrefix(a.User+"@"+a.Host, "@")}
+	if a.Port != "" {
+		args = append([]string{"-p", a.Port}, args...)
 	}
 	said, ok, err := c.git(ctx, command{program: "ssh", dir: c.dir, args: args, ssh: true})
 	if err != nil || !ok {
@@ -86,22 +82,16 @@ func (c *clone) askSSH(ctx context.Context) error {
 	return outage.Ask(ctx, c.server(), net.JoinHostPort(settings["hostname"], settings["port"]), "SSH-")
 }
 
-// sshHost returns the host and port that the ssh program gets.
-func (c *clone) sshHost() (host, port string) {
-	if u, err := url.Parse(c.url); err == nil && u.Scheme == "ssh" {
-		return strings.TrimPrefix(u.User.Username()+"@"+u.Hostname(), "@"), u.Port()
-	}
-	host, _, _ = strings.Cut(c.url, ":")
-	return host, ""
+// address returns the parts of the clone's address.
+func (c *clone) address() gitaddress.Address {
+	a, _ := gitaddress.Parse(c.url) // Prepare has checked it
+	return a
 }
 
 // server returns the server's name for people.
 func (c *clone) server() string {
-	host, _ := c.sshHost()
-	if u, err := url.Parse(c.url); err == nil && u.Host != "" {
-		host = u.Host
-	}
-	return "git server " + host[strings.LastIndex(host, "@")+1:]
+	a := c.address()
+	return "git server " + strings.TrimSuffix(net.JoinHostPort(a.Host, a.Port), ":")
 }
 
 // maxStumbles is how often a server that answers may break off a fetch.
