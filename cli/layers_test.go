@@ -10,8 +10,9 @@ import (
 const module = "github.com/weirbuild/weir/"
 
 // layers says what each folder may import of the others: data crosses them from
-// left to right, imports point left only.
+// left to right, imports point left only. All may import the helpers in internal.
 var layers = map[string][]string{
+	"internal":  {},
 	"proto":     {"proto"},
 	"fsm":       {"proto", "fsm"},
 	"raftnode":  {"proto", "raftnode"},
@@ -36,7 +37,7 @@ func TestImportsPointDown(t *testing.T) {
 		seen++
 		for _, imported := range strings.Fields(imports) {
 			other, ours := folderOf(imported)
-			if ours && !slices.Contains(layers[folder], other) {
+			if ours && other != "internal" && !slices.Contains(layers[folder], other) {
 				t.Errorf("%s imports %s: %s may import %v only", path, imported, folder, layers[folder])
 			}
 		}
