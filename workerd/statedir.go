@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/workerd/format"
 	"github.com/weirbuild/weir/workerd/misconfig"
@@ -68,12 +69,15 @@ func openState(path string) (*stateDir, error) {
 }
 
 func checkDir(path string) error {
-	if err := os.MkdirAll(path, 0o700); err != nil {
+	if err := owndir.Make(path, 0o700); err != nil { // jobs may have to pass its parents
 		return misconfig.Path(fmt.Errorf("make state directory: %w", err))
 	}
 	info, err := os.Stat(path)
 	if err != nil {
 		return fmt.Errorf("open state directory: %w", err)
+	}
+	if !info.IsDir() {
+		return misconfig.Errorf("open state directory: %s is not a directory: check --state-dir", path)
 	}
 	if mode := info.Mode().Perm(); mode&0o077 != 0 {
 		return misconfig.Errorf("open state directory: other users can reach %s (mode %04o), which holds the worker's secrets: run chmod 700 %s", path, mode, path)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/gitsource"
 	"github.com/weirbuild/weir/workerd/misconfig"
@@ -24,7 +25,7 @@ import (
 
 // Config says where checkouts are, and who makes them.
 type Config struct {
-	WorkDir string // for checkouts; only its user can enter it; emptied at start
+	WorkDir string // for checkouts; only its user can list it
 	Source  *gitsource.Source
 	JobUser *supervise.User // who checks out; nil: the worker's own user
 	Log     hclog.Logger    // nil: nothing is logged
@@ -33,20 +34,17 @@ type Config struct {
 // Area is a directory of checkouts.
 type Area struct{ cfg Config }
 
-// Open makes the work directory and removes what an earlier worker left in it.
+// Open makes the work directory and removes the attempts that an earlier worker left in it. It
+// refuses a directory that is somebody else's.
 func Open(c Config) (*Area, error) {
 	if c.Log == nil {
 		c.Log = hclog.NewNullLogger()
 	}
-	if err := os.RemoveAll(c.WorkDir); err != nil {
-		return nil, fmt.Errorf("empty work directory: %w", err)
+	if err := prepareArea(c.WorkDir); err != nil {
+		return nil, err
 	}
-	// The job user passes through it to its checkout, and sees nothing else.
-	if err := os.MkdirAll(c.WorkDir, 0o711); err != nil {
-		return nil, misconfig.Path(fmt.Errorf("make work directory: %w", err))
-	}
-	if err := os.Chmod(c.WorkDir, 0o711); err != nil {
-		return nil, fmt.Errorf("make work directory: %w", err)
+	if err := RemoveAttempts(c.WorkDir); err != nil {
+		return nil, err
 	}
 	if err := c.JobUser.Reaches(c.WorkDir); err != nil {
 		return nil, misconfig.Errorf("work directory %s (--work-dir): %w", c.WorkDir, err)
@@ -57,10 +55,11 @@ func Open(c Config) (*Area, error) {
 // Begin gives an attempt its private directory. Close ends it.
 func (a *Area) Begin(lease uint64) (*Attempt, error) {
 	t := &Attempt{Area: a, dir: filepath.Join(a.cfg.WorkDir, fmt.Sprintf("attempt-%d", lease))}
-	for _, d := range []string{t.dir, t.home()} {
-		if err := os.Mkdir(d, 0o700); err != nil {
-			return nil, errors.Join(fmt.Errorf("make work directory: %w", err), os.RemoveAll(t.dir))
-		}
+	if err := os.Mkdir(t.dir, 0o700); err != nil {
+		return nil, fmt.Errorf("make work directory: %w", err)
+	}
+	if err := os.Mkdir(t.home(), 0o700); err != nil {
+		return nil, errors.Join(fmt.Errorf("make work directory: %w", err), os.Remove(t.dir))
 	}
 	return t, nil
 }
@@ -88,7 +87,7 @@ func (a *Attempt) Scratch(name string) (string, error) {
 
 // Close removes everything.
 func (a *Attempt) Close() {
-	if err := os.RemoveAll(a.dir); err != nil {
+	if err := owndir.RemoveAll(a.dir); err != nil {
 		a.cfg.Log.Warn("could not remove a job's work directory", "dir", a.dir, "error", err)
 	}
 }

@@ -6,8 +6,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 
+	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/workerd/checkout"
 	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -20,8 +21,8 @@ func makeWorkDir(dir string, user *supervise.User, hidden []string) (string, err
 	if !filepath.IsAbs(dir) {
 		return "", misconfig.Errorf("work directory %q is not absolute", dir)
 	}
-	if err := os.MkdirAll(dir, 0o711); err != nil {
-		return "", misconfig.Path(fmt.Errorf("make work directory: %w", err))
+	if err := checkout.PrepareWorkDir(dir); err != nil {
+		return "", err
 	}
 	dir, err := filepath.EvalSymlinks(dir)
 	if err != nil {
@@ -32,9 +33,6 @@ func makeWorkDir(dir string, user *supervise.User, hidden []string) (string, err
 			return "", misconfig.Errorf("work directory %s is in %s, which jobs must not reach: choose another with --work-dir", dir, h)
 		}
 	}
-	if err := os.Chmod(dir, 0o711); err != nil {
-		return "", misconfig.Path(fmt.Errorf("open work directory to jobs: %w", err))
-	}
 	if err := user.Reaches(dir); err != nil {
 		return "", misconfig.Errorf("work directory %s (--work-dir): %w", dir, err)
 	}
@@ -43,22 +41,7 @@ func makeWorkDir(dir string, user *supervise.User, hidden []string) (string, err
 
 // removeLeftovers removes the attempts of a worker that crashed. None of their processes have
 // survived it.
-func (e *Executor) removeLeftovers() error {
-	entries, err := os.ReadDir(e.work)
-	if err != nil {
-		return fmt.Errorf("list work directory: %w", err)
-	}
-	for _, entry := range entries {
-		if !strings.HasPrefix(entry.Name(), attemptPrefix) {
-			continue
-		}
-		if err := removeAll(filepath.Join(e.work, entry.Name())); err != nil {
-			return fmt.Errorf("remove what an earlier attempt left: %w", err)
-		}
-		e.log.Debug("removed an earlier attempt", "dir", entry.Name())
-	}
-	return nil
-}
+func (e *Executor) removeLeftovers() error { return checkout.RemoveAttempts(e.work) }
 
 // handOver makes the job's user the owner of everything. The parent directory comes last, so
 // that nobody can change files during the walk.
@@ -107,25 +90,5 @@ func inside(checkout, dir string) (string, error) {
 	return filepath.Join(checkout, dir), nil
 }
 
-// removeAll removes a directory, even if parts are read-only. It follows no symbolic links.
-func removeAll(dir string) error {
-	err := os.RemoveAll(dir)
-	if err == nil || !errors.Is(err, fs.ErrPermission) {
-		return err
-	}
-	if err := os.Chmod(dir, 0o700); err != nil {
-		return err
-	}
-	root, err := os.OpenRoot(dir)
-	if err != nil {
-		return err
-	}
-	defer root.Close()
-	_ = fs.WalkDir(root.FS(), ".", func(path string, d fs.DirEntry, err error) error {
-		if err == nil && d.IsDir() {
-			_ = root.Chmod(path, 0o700) // if this fails, the removal fails with a better error
-		}
-		return nil
-	})
-	return os.RemoveAll(dir)
-}
+// removeAll removes an attempt's directory.
+func removeAll(dir string) error { return owndir.RemoveAll(dir) }

@@ -134,6 +134,9 @@ func (x *Engines) Check(cfg workerd.Config) error {
 func (x *Engines) Build(env workerd.Env) (Executors, error) {
 	ctx := context.Background()
 	x.log = env.Logger
+	if err := x.claimDirectories(env); err != nil {
+		return nil, err
+	}
 	if x.cfg.JobUser != "" {
 		var err error
 		if x.jobUser, err = supervise.LookupUser(x.cfg.JobUser); err != nil {

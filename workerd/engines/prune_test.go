@@ -88,7 +88,7 @@ func TestPruneClones(t *testing.T) {
 		pruner.Least = 1 << 20
 		x := withFlags(t)
 		defer x.Close()
-		env := workerd.Env{StateDir: dir, Logger: hclog.NewNullLogger(), AddCache: addCache}
+		env := workerd.Env{WorkDir: t.TempDir(), StateDir: dir, Logger: hclog.NewNullLogger(), AddCache: addCache}
 		if _, err := x.Build(env); err != nil {
 			t.Fatal(err)
 		}
