@@ -144,7 +144,7 @@ func (a *Attempt) handOver() error {
 	return nil
 }
 
-// Own makes the worker's user the owner of the checkout's files.
+// Own makes the worker's user the owner of the checkout's files. The checkout stays clean for git.
 func (a *Attempt) Own() error {
 	err := os.Lchown(a.Dir(), os.Getuid(), os.Getgid())
 	if err == nil {
@@ -152,6 +152,13 @@ func (a *Attempt) Own() error {
 	}
 	if err != nil {
 		return fmt.Errorf("take checkout over: %w", err)
+	}
+	root, err := os.OpenRoot(a.Dir())
+	if err == nil {
+		err = errors.Join(refreshIndex(root, ".", 0), root.Close())
+	}
+	if err != nil {
+		return fmt.Errorf("update git's index of the checkout: %w", err)
 	}
 	return nil
 }
