@@ -5,10 +5,10 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/scheduler"
 )
 
@@ -29,6 +29,9 @@ func newServerReset(e *env) *cobra.Command {
 		if err := load(); err != nil {
 			return err
 		}
+		if err := scheduler.CheckReset(*cfg); err != nil {
+			return offlineError(err)
+		}
 		if err := scheduler.MayReset(c.Context(), *cfg); err != nil && !force {
 			return &codedError{exitRefused, fmt.Errorf("%w (--force resets the node anyway: data that no other node has is then lost)", err)}
 		}
@@ -40,7 +43,7 @@ func newServerReset(e *env) *cobra.Command {
 			return offlineError(err)
 		}
 		if remove {
-			if err := os.RemoveAll(kept); err != nil {
+			if err := owndir.RemoveAll(kept); err != nil {
 				return errors.Join(errors.New("the node is reset, but its old data is still there"), err)
 			}
 			e.say("the node is reset: start it, and it copies its data from the other nodes")

@@ -15,6 +15,8 @@ import (
 	"github.com/hashicorp/raft-wal/metadb"
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
+
+	"github.com/weirbuild/weir/internal/owndir"
 )
 
 // Names in the data directory.
@@ -149,17 +151,19 @@ func checkBolt(path string) (err error) {
 }
 
 func openSnapshots(dir string, log hclog.Logger) (*raft.FileSnapshotStore, error) {
+	path := filepath.Join(dir, snapshotDir)
+	if err := snapshotLayout.Prepare(path); err != nil {
+		return nil, explainClaim("open snapshots in", dir, err)
+	}
 	store, err := raft.NewFileSnapshotStoreWithLogger(dir, retained, log)
 	if err != nil {
 		return nil, explainDisk("open snapshots in", dir, err)
 	}
-	path := filepath.Join(dir, snapshotDir)
-	if err := os.Chmod(path, 0o700); err != nil {
-		return nil, explainDisk("open snapshots in", dir, err)
-	}
-	leftovers, err := filepath.Glob(filepath.Join(path, "*.tmp"))
-	for _, l := range leftovers { // of a process that was killed while writing one
-		err = errors.Join(err, os.RemoveAll(l))
+	entries, err := os.ReadDir(path)
+	for _, e := range entries {
+		if isUnfinishedSnapshot(e.Name()) { // of a process that was killed while writing one
+			err = errors.Join(err, owndir.RemoveAll(filepath.Join(path, e.Name())))
+		}
 	}
 	if err != nil {
 		return nil, explainDisk("clean snapshots in", path, err)
