@@ -25,6 +25,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/weirbuild/weir/internal/owndir"
 )
 
 // release is a version that is being made.
@@ -85,39 +87,47 @@ func (r *release) make(ctx context.Context) (err error) {
 	if err := replaceable(final); err != nil {
 		return err
 	}
-	r.out = final + ".new"
-	if err := errors.Join(os.RemoveAll(r.out), os.MkdirAll(r.out, 0o755)); err != nil {
+	if err := os.MkdirAll(filepath.Dir(final), 0o755); err != nil {
 		return err
 	}
-	if r.bin, err = os.MkdirTemp("", "weir-release-"); err != nil {
+	stage, err := os.MkdirTemp(filepath.Dir(final), filepath.Base(final)+".new-")
+	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(r.bin), os.RemoveAll(r.out)) }()
+	defer func() { err = errors.Join(err, os.RemoveAll(stage)) }()
+	r.out, r.bin = filepath.Join(stage, "out"), filepath.Join(stage, "bin")
+	if err := errors.Join(os.Mkdir(r.out, 0o755), os.Mkdir(r.bin, 0o700)); err != nil {
+		return err
+	}
 	for _, step := range append(append([]func(context.Context, *release) error{programs}, artifacts...), checksums) {
 		if err := step(ctx, r); err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(os.RemoveAll(final), os.Rename(r.out, final)); err != nil {
+	if err := replaceable(final); err != nil { // again: the steps take minutes
+		return err
+	}
+	if err := errors.Join(owndir.RemoveAll(final), os.Rename(r.out, final)); err != nil {
 		return err
 	}
 	fmt.Printf("wrote weir %s (commit %.12s) to %s\n", r.version, r.commit, final)
 	return nil
 }
 
-// replaceable refuses a directory that holds anything but an earlier release.
+// replaceable refuses a directory that holds anything but an earlier release: its checksums, and
+// the files of weir that they list.
 func replaceable(dir string) error {
-	entries, err := os.ReadDir(dir)
-	if errors.Is(err, os.ErrNotExist) || err == nil && len(entries) == 0 {
+	sums, _ := os.ReadFile(filepath.Join(dir, sumsFile)) // without it, every file is foreign
+	isRelease := strings.Contains(string(sums), "  weir")
+	foreign, err := owndir.Layout{Holds: func(path string) bool {
+		name := filepath.Base(path)
+		return isRelease && (name == sumsFile || strings.Contains(string(sums), "  "+name+"\n"))
+	}}.Foreign(dir)
+	switch {
+	case errors.Is(err, os.ErrNotExist):
 		return nil
+	case len(foreign) > 0:
+		return fmt.Errorf("%s contains files that are not a release (%s): choose another -out", dir, owndir.List(foreign))
 	}
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
-		if e.Name() == sumsFile {
-			return nil
-		}
-	}
-	return fmt.Errorf("%s contains files that are not a release: choose another -out", strings.TrimSuffix(dir, "/"))
+	return err
 }
