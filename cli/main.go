@@ -114,11 +114,11 @@ func newRoot(e *env) *cobra.Command {
 		&cobra.Group{ID: "set up", Title: "Set up a cluster:"},
 		&cobra.Group{ID: "other", Title: "Other commands:"},
 	)
-	add(root, "try", newDev(e), newSim(e), newBench(e))
+	add(root, "try", withUsualUmask(newDev(e)), newSim(e), withUsualUmask(newBench(e)))
 	add(root, "build", newSubmit(e), newJobs(e), newJob(e), newLogs(e), newOBuilder(e))
 	add(root, "watch", newStatus(e), newTop(e), newWeb(e), newEvents(e), newMonitor(e), newAudit(e), newHealth(e), newDebug(e))
 	add(root, "manage", newPool(e), newClient(e), newCap(e), newRaft(e), newGossip(e), newSnapshot(e), newOCluster(e))
-	add(root, "set up", newTLS(e), newServer(e), newAdmin(e), newWorker(e))
+	add(root, "set up", newTLS(e), newServer(e), newAdmin(e), withUsualUmask(newWorker(e)))
 	add(root, "other", newSchema(e))
 	root.SetCompletionCommandGroupID("other")
 	root.SetHelpCommandGroupID("other")

@@ -49,3 +49,6 @@ func newWorker(e *env) *cobra.Command {
 	c.AddCommand(workerCommands(e)...)
 	return c
 }
+
+// withUsualUmask changes nothing: builds run on Linux only.
+func withUsualUmask(c *cobra.Command) *cobra.Command { return c }

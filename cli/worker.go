@@ -76,7 +76,7 @@ func newWorker(e *env) *cobra.Command {
 		"Updates and stopping", "update-command drain-wait",
 		"Health, metrics and logs", "health-check metrics-listen metrics-page log-level log-json",
 	})...)
-	c.AddCommand(newWorkerCheck(e))
+	c.AddCommand(withUsualUmask(newWorkerCheck(e)))
 	c.AddCommand(workerCommands(e)...)
 	return c
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/local"
+	"github.com/weirbuild/weir/internal/owndir"
 )
 
 // Options are the flags of weir bench.
@@ -136,7 +137,7 @@ func (b *bench) withRetries(ctx context.Context, measure func() error) (err erro
 
 // dir makes a directory for one part.
 func (b *bench) dir(name string) (string, error) {
-	if err := os.MkdirAll(b.Dir, 0o755); err != nil {
+	if err := owndir.Make(b.Dir, 0o755); err != nil {
 		return "", fmt.Errorf("make a directory: %w", err)
 	}
 	dir, err := os.MkdirTemp(b.Dir, name+"-")

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/freeport"
@@ -212,11 +213,7 @@ func (c *Cluster) StartWorker(name string, capFile string, flags ...string) (*Pr
 // That program must replace itself with the worker.
 func (c *Cluster) StartWorkerBy(by []string, name string, capFile string, flags ...string) (*Process, error) {
 	dir := c.WorkerDir(name)
-	err := os.MkdirAll(dir, 0o755)
-	if err == nil {
-		err = os.Chmod(dir, 0o755) // for builds as another user, whatever the umask
-	}
-	if err != nil {
+	if err := owndir.Make(dir, 0o755); err != nil { // for builds as another user, whatever the umask
 		return nil, fmt.Errorf("start worker %s: %w", name, err)
 	}
 	argv := append(slices.Clone(by), c.Binary, "worker", "--connect", capFile, "--name", name, "--state-dir", filepath.Join(dir, "state"),

@@ -9,6 +9,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/internal/owndir"
 )
 
 // MakeDir makes a temporary directory for a cluster, on a disk if possible: many systems keep
@@ -33,7 +35,7 @@ func MakeDir(prefix string) (dir string, remove func() error, err error) {
 	}
 	return dir, func() error {
 		defer lock.Close()
-		return removeAll(dir)
+		return owndir.RemoveAll(dir)
 	}, nil
 }
 
@@ -61,7 +63,7 @@ func removeAbandoned(parent, prefix string) {
 			continue
 		}
 		if lock, err := hold(dir); err == nil {
-			_ = removeAll(dir) // the next one tries again
+			_ = owndir.RemoveAll(dir) // the next one tries again
 			lock.Close()
 		}
 	}
@@ -70,17 +72,6 @@ func removeAbandoned(parent, prefix string) {
 func own(info fs.FileInfo) bool {
 	s, ok := info.Sys().(*syscall.Stat_t)
 	return ok && int(s.Uid) == os.Geteuid()
-}
-
-// removeAll also removes read-only directories.
-func removeAll(dir string) error {
-	_ = filepath.WalkDir(dir, func(path string, e os.DirEntry, err error) error {
-		if err == nil && e.IsDir() {
-			_ = os.Chmod(path, 0o700)
-		}
-		return nil
-	})
-	return os.RemoveAll(dir)
 }
 
 // InMemory returns whether a file system is only in memory.
