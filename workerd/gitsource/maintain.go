@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/weirbuild/weir/workerd/filelock"
@@ -14,9 +13,9 @@ import (
 // Maintain repacks clones after many fetches, and prunes those above the limit. It skips clones
 // that jobs are using. Call it about once an hour.
 func (s *Source) Maintain(ctx context.Context) error {
-	clones, err := filepath.Glob(filepath.Join(s.dir, "*.git"))
+	clones, err := s.listClones("")
 	if err != nil {
-		return fmt.Errorf("list clones: %w", err)
+		return err
 	}
 	for _, dir := range clones {
 		if err := s.maintain(ctx, &clone{Source: s, bare: dir}); err != nil {

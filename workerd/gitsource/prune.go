@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -99,9 +100,9 @@ type cached struct {
 
 // measure returns the clones, the least recently used first, and their total size.
 func (s *Source) measure(ctx context.Context) (clones []cached, total int64, err error) {
-	dirs, err := filepath.Glob(filepath.Join(s.dir, "*.git"))
+	dirs, err := s.listClones("")
 	if err != nil {
-		return nil, 0, fmt.Errorf("list clones: %w", err)
+		return nil, 0, err
 	}
 	for _, bare := range dirs {
 		bytes, err := diskUsage(ctx, bare)
@@ -169,9 +170,9 @@ func (s *Source) evict(ctx context.Context, bare string) (removed bool, err erro
 // clear removes clones that an earlier process left incomplete.
 func (s *Source) clear() error {
 	for _, suffix := range []string{half, gone} {
-		left, err := filepath.Glob(filepath.Join(s.dir, "*.git"+suffix))
+		left, err := s.listClones(suffix)
 		if err != nil {
-			return fmt.Errorf("list clones: %w", err)
+			return err
 		}
 		for _, dir := range left {
 			if err := os.RemoveAll(dir); err != nil {
@@ -180,6 +181,24 @@ func (s *Source) clear() error {
 		}
 	}
 	return nil
+}
+
+// cloneName matches the names that cloneOf and withoutHistory give.
+var cloneName = regexp.MustCompile(`^[A-Za-z0-9_.-]{0,40}-[0-9a-f]{24}(-shallow)?\.git$`)
+
+// listClones returns the clones whose names have a suffix. The worker repacks and removes only
+// these: any other repository in the directory is somebody else's.
+func (s *Source) listClones(suffix string) (dirs []string, err error) {
+	entries, err := os.ReadDir(s.dir)
+	if err != nil {
+		return nil, fmt.Errorf("list clones: %w", err)
+	}
+	for _, entry := range entries {
+		if name, ok := strings.CutSuffix(entry.Name(), suffix); ok && cloneName.MatchString(name) {
+			dirs = append(dirs, filepath.Join(s.dir, entry.Name()))
+		}
+	}
+	return dirs, nil
 }
 
 func lockFileOf(bare string) string { return strings.TrimSuffix(bare, ".git") + ".lock" }

@@ -175,15 +175,14 @@ func TestStartRemovesHalfClones(t *testing.T) {
 	url, commit := s.noisy(t, "a")
 	b.mustCheckout(t, url, commit)
 	bare := b.cloneOf(Request{URL: url, Commits: []string{commit}}, nil).bare
-	for _, dir := range []string{bare + half, bare + gone, filepath.Join(b.dir, "other.git"+gone)} {
-		if err := os.Mkdir(dir, 0o700); err != nil {
-			t.Fatal(err)
-		}
+	foreign := []string{filepath.Join(b.dir, "other.git"), filepath.Join(b.dir, "other.git"+gone)}
+	for _, dir := range append(foreign, bare+half, bare+gone) {
+		write(t, filepath.Join(dir, "HEAD"), "x")
 	}
-	if _, err := New(t.Context(), Config{Dir: b.dir, Runner: b.run}); err != nil {
+	if _, err := New(t.Context(), Config{Dir: b.dir, Runner: b.run, Limit: 1}); err != nil {
 		t.Fatal(err)
 	}
-	if left, _ := filepath.Glob(filepath.Join(b.dir, "*.git*")); len(left) != 1 || left[0] != bare {
-		t.Errorf("after a start the cache has %q, want only %s", left, bare)
+	if left, _ := filepath.Glob(filepath.Join(b.dir, "*.git*")); !slices.Equal(left, append([]string{bare}, foreign...)) {
+		t.Errorf("after a start the cache has %q, want %s and what is not the worker's", left, bare)
 	}
 }
