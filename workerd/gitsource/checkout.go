@@ -31,7 +31,7 @@ func (s *Source) Checkout(ctx context.Context, r Request, p Place, log io.Writer
 	for _, commit := range commits[1:] {
 		steps = append(steps, func(ctx context.Context) error { return w.merge(ctx, commits[0], commit) })
 	}
-	for _, step := range append(steps, w.submodules, w.placeLFS) {
+	for _, step := range append(steps, w.submodules) {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -49,7 +49,7 @@ type worktree struct {
 // commits resolves tags for a merge, because git merges a tag differently than its commit.
 func (w *worktree) commits(ctx context.Context, hashes []string) ([]string, error) {
 	if len(hashes) == 1 {
-		return hashes, nil
+		return []string{strings.ToLower(hashes[0])}, nil
 	}
 	args := []string{"rev-parse"}
 	for _, hash := range hashes {
@@ -74,27 +74,6 @@ func (w *worktree) checkout(ctx context.Context, commit string) error {
 	return w.failed(said, fmt.Sprintf("check out %s", commit))
 }
 
-func (w *worktree) merge(ctx context.Context, onto, commit string) error {
-	if _, err := fmt.Fprintf(w.log, "Merging %s\n", commit); err != nil {
-		return err
-	}
-	said, ok, err := w.in(ctx, w.log, "merge", "--quiet", "--no-edit", "--no-verify", "--no-gpg-sign", "--end-of-options", commit)
-	if err != nil || ok {
-		return err
-	}
-	conflicts, listed, err := w.in(ctx, nil, "diff", "--name-only", "--diff-filter=U")
-	if err != nil {
-		return err
-	}
-	if files := strings.Split(strings.TrimSpace(conflicts), "\n"); listed && files[0] != "" {
-		return failure("commit %s does not merge onto %s: conflict in %s; rebase one onto the other", commit, onto, strings.Join(files, ", "))
-	}
-	if _, err := os.Lstat(filepath.Join(w.Dir, ".git", "shallow")); err == nil && strings.Contains(said, "unrelated histories") {
-		return failure("cannot merge %s onto %s: the server's repository is a shallow clone without their common history: run git fetch --unshallow there", commit, onto)
-	}
-	return w.failed(said, fmt.Sprintf("merge %s onto %s", commit, onto))
-}
-
 func (w *worktree) submodules(ctx context.Context) error {
 	if _, err := os.Lstat(filepath.Join(w.Dir, ".gitmodules")); errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -117,13 +96,23 @@ func (w *worktree) failed(said, what string) error {
 	if faultOf(said) == faultMachine {
 		return fmt.Errorf("%s: %s", what, lastWords(said))
 	}
+	if file := unsmudgedFile.FindStringSubmatch(said); file != nil {
+		return failure("cannot %s: %s is in Git LFS and could not be fetched: see above in the log why", what, file[1])
+	}
 	return failure("cannot %s: %s", what, lastWords(said))
 }
 
 // in runs git in the checkout as the job's user.
 func (w *worktree) in(ctx context.Context, log io.Writer, args ...string) (said string, ok bool, err error) {
-	return w.git(ctx, command{dir: w.Dir, args: args, user: w.jobUser, local: true, log: log, hide: w.Hide, keep: w.Keep, env: []string{
-		"HOME=" + w.Home,
+	return w.runProgram(ctx, log, "git", args...)
+}
+
+func (w *worktree) runProgram(ctx context.Context, log io.Writer, program string, args ...string) (said string, ok bool, err error) {
+	var filters []string
+	if w.lfs {
+		filters = lfsFilters
+	}
+	return w.git(ctx, command{program: program, dir: w.Dir, args: args, user: w.jobUser, local: true, log: log, hide: w.Hide, keep: w.Keep, home: w.Home, settings: filters, env: []string{
 		"GIT_CEILING_DIRECTORIES=" + filepath.Dir(w.Dir),
 		"GIT_AUTHOR_NAME=weir", "GIT_AUTHOR_EMAIL=weir@localhost", "GIT_AUTHOR_DATE=" + mergeDate,
 		"GIT_COMMITTER_NAME=weir", "GIT_COMMITTER_EMAIL=weir@localhost", "GIT_COMMITTER_DATE=" + mergeDate,

@@ -27,12 +27,14 @@ type clone struct {
 	bare   string    // its directory
 	out    io.Writer // log of the current job
 
-	shallow  bool // its commits have no history
-	fetched  bool // it may have grown
-	stumbles int  // fetches that the server broke off
+	shallow     bool // its commits have no history
+	fetched     bool // it may have grown
+	silentTries int  // requests to which the server sent nothing for too long
+	stumbles    int  // fetches that the server broke off
 
 	commits []string        // requested commits, with tags resolved
-	theirs  []tag           // the server's tags; nil: unknown
+	theirs  []ref           // the server's branches and tags, as far as the job needs them
+	head    string          // the server's default branch, as refs/heads/NAME; may be empty
 	files   map[string]bool // hashes of the commits' files in Git LFS
 }
 
@@ -59,10 +61,9 @@ func (c *clone) exists() bool {
 	return err == nil
 }
 
-// hold locks the clone, with all commits and tags that the checkout needs in it.
+// hold locks the clone, with all commits and refs that the checkout needs in it.
 func (c *clone) hold(ctx context.Context, r Request, rebuild bool) (unlock func(), err error) {
-	silent := ""
-	if c.theirs, silent, err = c.serverTags(ctx, r); err != nil {
+	if err := c.listServerRefs(ctx, r); err != nil {
 		return nil, err
 	}
 	if !rebuild {
@@ -73,9 +74,7 @@ func (c *clone) hold(ctx context.Context, r Request, rebuild bool) (unlock func(
 		lacking, err := c.lacking(ctx, r)
 		if err == nil && len(lacking) == 0 {
 			c.metrics.hits.Inc()
-			if err = c.sayOldTags(silent); err == nil {
-				return unlock, nil
-			}
+			return unlock, nil
 		}
 		unlock()
 		if err != nil {
@@ -138,7 +137,7 @@ func (c *clone) update(ctx context.Context, r Request, rebuild bool) error {
 	if err != nil || !slices.Contains(lacking, allTags) {
 		return err
 	}
-	return c.tidyTags(ctx)
+	return c.packRefs(ctx)
 }
 
 // half is the suffix of a clone that is being made.
@@ -193,24 +192,21 @@ func (c *clone) sweep() error {
 	})
 }
 
-// lacking returns the refs to fetch: missing commits, tags, and all commits of a merge if the
-// history is incomplete, since a merge needs the common ancestor.
+// lacking returns the refs to fetch: missing commits, branches and tags. If the job needs the
+// history and the clone's is incomplete, all commits are fetched again: the server may have more now.
 func (c *clone) lacking(ctx context.Context, r Request) (refs []string, err error) {
 	commits, err := c.missing(ctx, r.Commits)
 	if err != nil {
 		return nil, err
 	}
-	if len(r.Commits) > 1 && c.cut() {
+	if r.needsHistory() && c.cut() {
 		commits = r.Commits
 	}
 	for _, commit := range commits {
 		refs = append(refs, fmt.Sprintf("+%s:refs/weir/%s", commit, commit)) // git prunes commits without a ref
 	}
-	if r.Tags && len(commits) > 0 && !c.shallow {
-		return append(refs, allTags), nil
-	}
-	tags, err := c.lackingTags(ctx, r)
-	return append(refs, tags...), err
+	named, err := c.lackingRefs(ctx, r)
+	return append(refs, named...), err
 }
 
 // missing returns the commits that the clone does not have. If it has all, it stores them in

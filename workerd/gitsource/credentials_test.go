@@ -3,9 +3,12 @@ package gitsource
 import (
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/hashicorp/go-hclog"
 )
 
 // A private repository is fetched with the credentials of its host; they are in no
@@ -62,25 +65,32 @@ func TestCredentialsPerHost(t *testing.T) {
 	wantNowhere(t, password, b.dir, b.work)
 }
 
-func TestACredentialsFileIsChecked(t *testing.T) {
-	dir := t.TempDir()
-	for name, c := range map[string]struct {
-		text string
-		mode os.FileMode
-		want string
-	}{
-		"good":     {"https://u:p@example.org\n", 0o600, ""},
-		"readable": {"https://u:p@example.org\n", 0o644, "mode"},
-		"no user":  {"https://u:p@example.org\nhttps://example.org\n", 0o600, "line 2"},
-		"no url":   {"example.org u sesame\n", 0o600, "line 1"},
+// The worker accepts a file if and only if git finds the login in it.
+func TestCredentialsAreReadAsGitReadsThem(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "ann's credentials")
+	const good = "https://u:sesame@example.org"
+	for _, text := range []string{
+		good, good + "/\r\n", good + "/team/repo.git\n", "\n# a comment\n\n" + good + "\n\n", "smtp://u:p@mail.example.org:587\n" + good,
+		"https://token@other.example.org\nhttps://example.org\n" + good, "https://:sesame@example.org", "https://u:@example.org",
+		"https://u%40corp:sesame 100% ^{|}ä:@example.org", `https://CORP\u:sesame@example.org`,
+		good + "\r\n", good + " \n", " " + good, "\ufeff" + good, "https://u@corp:sesame@example.org", "https://u:ses@me@example.org",
+		"https://u:sesame/1@example.org", "https://u:sesame#1@example.org", "https://sesame@example.org", "example.org u sesame",
 	} {
-		file := filepath.Join(dir, name)
-		if err := os.WriteFile(file, []byte(c.text), c.mode); err != nil {
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		err := checkCredentials(file)
-		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "sesame")) {
-			t.Errorf("%s: %v", name, err)
+		git := exec.Command("git", "-c", helper(file), "credential", "fill")
+		git.Env, git.Stdin = []string{"PATH=" + os.Getenv("PATH"), "GIT_CONFIG_NOSYSTEM=1", "GIT_TERMINAL_PROMPT=0"}, strings.NewReader("url=https://example.org\n")
+		found := git.Run() == nil
+		err := checkCredentials(file, hclog.NewNullLogger())
+		if found != (err == nil) || err != nil && (!strings.Contains(err.Error(), "line 1") || strings.Contains(err.Error(), "sesame")) {
+			t.Errorf("%q: git finds the login: %v; the worker says: %v", text, found, err)
 		}
+	}
+	if err := os.Chmod(file, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if err := checkCredentials(file, hclog.NewNullLogger()); err == nil || !strings.Contains(err.Error(), "mode") {
+		t.Errorf("a file that all can read: %v", err)
 	}
 }

@@ -52,7 +52,7 @@ func (d *delivery) repository(ctx context.Context, r Request, gitDir string, dep
 // deliver fetches what is missing, copies it to gitDir, and returns the commits' submodules.
 func (d *delivery) deliver(ctx context.Context, r Request, gitDir string, rebuild bool) ([]submodule, error) {
 	c := d.cloneOf(r, d.log)
-	if r.Bare && len(r.Commits) == 1 && !c.exists() {
+	if !r.needsHistory() && !c.exists() {
 		c = c.withoutHistory()
 	}
 	unlock, err := c.await(ctx, r, rebuild)
@@ -80,6 +80,14 @@ func (d *delivery) submodule(ctx context.Context, parent Request, m submodule, d
 		return nil
 	case !errors.As(err, &fault):
 		return fmt.Errorf("submodule %s: %w", m.path, err)
+	case len(m.commits) > 1: // the merge may not need the commit that is at fault
+		for _, commit := range m.commits {
+			m.commits = []string{commit}
+			if err := d.submodule(ctx, parent, m, dir, depth); err != nil {
+				return err
+			}
+		}
+		return nil
 	case d.merges:
 		_, err := fmt.Fprintf(d.log, "Leaving out submodule %s, which the merge may not need: %s\n", m.path, fault.Reason)
 		return err
@@ -100,5 +108,5 @@ func (d *delivery) nested(ctx context.Context, parent Request, m submodule, dir 
 		return err
 	}
 	bare := parent.Bare || m.shallow
-	return d.repository(ctx, Request{URL: url, Commits: m.commits, Bare: bare, Tags: parent.Tags && !bare, submodule: true}, gitDir, depth)
+	return d.repository(ctx, Request{URL: url, Commits: m.commits, Bare: bare, Tags: parent.Tags && !bare}, gitDir, depth)
 }

@@ -6,36 +6,39 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 )
 
 // export copies the commits and their history to a repository at gitDir, as one pack. It
 // creates the repository if necessary. The copy shares no files with the clone.
 func (c *clone) export(ctx context.Context, r Request, gitDir string) error {
-	objects := slices.Clone(r.Commits)
+	var wanted []string
+	if !r.needsHistory() { // the clone may have it from other jobs
+		wanted = append(wanted, "--shallow "+c.commits[0])
+	}
+	wanted = append(wanted, r.Commits...)
 	if _, err := os.Lstat(gitDir); err != nil {
-		tags, err := c.exported(ctx, r)
+		refs, err := c.exportedRefs(ctx, r)
 		if err != nil {
 			return err
 		}
-		for _, t := range tags {
-			objects = append(objects, t.hash)
+		for _, ref := range refs {
+			wanted = append(wanted, ref.hash)
 		}
 		if err = c.repository(ctx, r.URL, gitDir); err == nil {
-			err = writeTags(gitDir, tags)
+			err = c.writeRefs(gitDir, refs)
 		}
 		if err != nil {
 			return fmt.Errorf("make checkout: %w", err)
 		}
 	}
-	if err := c.markEnds(ctx, r.Tags, gitDir); err != nil {
+	if err := c.markEnds(ctx, r, gitDir); err != nil {
 		return err
 	}
 	if err := c.exportLFS(gitDir); err != nil {
 		return err
 	}
-	return c.pack(ctx, objects, gitDir)
+	return c.pack(ctx, wanted, gitDir)
 }
 
 // repository makes an empty repository.
@@ -52,22 +55,20 @@ func (c *clone) repository(ctx context.Context, url, gitDir string) error {
 	if !ok {
 		return errors.New(lastWords(said))
 	}
-	return nameOrigin(filepath.Join(gitDir, "config"), url)
+	// Relative addresses of submodules need the origin, and so does a job's own git fetch.
+	return appendToFile(filepath.Join(gitDir, "config"), "[remote \"origin\"]\n\turl = "+quoted(url)+"\n\tfetch = +refs/heads/*:refs/remotes/origin/*\n")
 }
 
-// nameOrigin sets the origin, which relative addresses of submodules and a job's own git fetch
-// need. An address has no characters that would have to be escaped.
-func nameOrigin(config, url string) error {
-	f, err := os.OpenFile(config, os.O_WRONLY|os.O_APPEND, 0)
+func appendToFile(path, text string) error {
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
 	}
-	defer f.Close()
-	_, err = fmt.Fprintf(f, "[remote \"origin\"]\n\turl = \"%s\"\n\tfetch = +refs/heads/*:refs/remotes/origin/*\n", url)
-	return err
+	_, err = f.WriteString(text)
+	return errors.Join(err, f.Close())
 }
 
-// pack copies commits and tags, with their history, to another repository. Git writes the files
+// pack copies commits and refs, with their history, to another repository. Git writes the files
 // itself, since the two may be on different disks.
 func (c *clone) pack(ctx context.Context, hashes []string, gitDir string) error {
 	input, err := c.input(strings.Join(hashes, "\n") + "\n")
@@ -90,7 +91,7 @@ func (c *clone) pack(ctx context.Context, hashes []string, gitDir string) error 
 	return fmt.Errorf("%w: %s", errDamaged, lastWords(said))
 }
 
-// quoted quotes a path for a list that git reads.
+// quoted quotes a value for git's configuration or its lists of paths.
 func quoted(path string) string {
 	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(path) + `"`
 }

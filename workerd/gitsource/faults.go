@@ -36,7 +36,7 @@ var faultWords = []struct {
 	fault fault
 	words []string
 }{
-	{faultMissing, []string{"not our ref", "unadvertised object", "couldn't find remote ref", "no such remote ref"}},
+	{faultMissing, []string{"not our ref", "unadvertised object", "couldn't find remote ref", "no such remote ref", "cannot obtain needed object"}},
 	{faultRefused, []string{
 		"' not found", "repository not found", "does not appear to be a git repository", "repository not exported",
 		"authentication failed", "could not read username", "could not read password", "permission denied (",

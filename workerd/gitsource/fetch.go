@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/weirbuild/weir/internal/gitaddress"
@@ -16,6 +17,9 @@ import (
 // branches, tags and proposed changes, and looks for the commits there.
 func (c *clone) fetch(ctx context.Context, r Request, refs []string) error {
 	said, ok, err := c.fetchRefs(ctx, refs)
+	if err == nil && !ok && strings.Contains(said, "does not support shallow") && c.shallow {
+		return errWhole
+	}
 	if err == nil && !ok && faultOf(said) == faultMissing {
 		if c.shallow {
 			return errWhole
@@ -53,13 +57,13 @@ func (c *clone) fetchRefs(ctx context.Context, refs []string) (said string, ok b
 	args := []string{"fetch", "--quiet", "--force", "--no-tags", "--prune", "--no-write-fetch-head",
 		"--no-recurse-submodules", "--refmap="}
 	args = append(append(args, c.depth()...), "--end-of-options", c.url)
-	return c.git(ctx, command{dir: c.dir, args: append(args, refs...), env: []string{"GIT_DIR=" + c.bare}, ssh: bySSH(c.url)})
+	return c.contactServer(ctx, command{dir: c.dir, args: append(args, refs...), env: []string{"GIT_DIR=" + c.bare}})
 }
 
-// listRemote lists refs on the server.
-func (c *clone) listRemote(ctx context.Context, list io.Writer, which string) (said string, ok bool, err error) {
-	return c.git(ctx, command{dir: c.dir, log: list, ssh: bySSH(c.url), env: []string{"GIT_CEILING_DIRECTORIES=" + filepath.Dir(c.dir)},
-		args: []string{"ls-remote", "--quiet", which, "--end-of-options", c.url}})
+// listCommand returns the command that lists refs on the server.
+func (c *clone) listCommand(list io.Writer, options []string, patterns ...string) command {
+	return command{dir: c.dir, log: list, ssh: bySSH(c.url), env: []string{"GIT_CEILING_DIRECTORIES=" + filepath.Dir(c.dir)},
+		args: slices.Concat([]string{"ls-remote", "--quiet"}, options, []string{"--end-of-options", c.url}, patterns)}
 }
 
 // bySSH reports whether git uses ssh for an address.
@@ -70,12 +74,27 @@ func bySSH(url string) bool {
 
 // allRefs are the refs that may contain a commit. Proposed changes are below refs/pull on GitHub
 // and Gitea, and below refs/merge-requests on GitLab.
-var allRefs = []string{allTags, "+refs/heads/*:refs/all/heads/*", "+refs/pull/*:refs/all/pull/*", "+refs/merge-requests/*:refs/all/merge-requests/*"}
+var allRefs = []string{allTags, allBranches, "+refs/pull/*:refs/all/pull/*", "+refs/merge-requests/*:refs/all/merge-requests/*"}
 
-// explain returns the error for a failed fetch. If git's messages do not tell the cause, it
-// asks the server whether it answers and offers the repository. If it does, the clone may be
-// damaged, for example after a crash, and is checked.
+// explain returns the error for a failed fetch. If the server offers the repository, the clone
+// may be damaged, for example after a crash, and is checked.
 func (c *clone) explain(ctx context.Context, said string) error {
+	if err := c.blameServer(ctx, said); err != nil {
+		return err
+	}
+	checked, healthy, err := c.in(ctx, "fsck", "--connectivity-only", "--no-dangling", "--no-progress")
+	switch {
+	case err != nil:
+		return err
+	case !healthy:
+		return fmt.Errorf("%w: %s", errDamaged, lastWords(checked))
+	}
+	return c.stumbled(lastWords(said))
+}
+
+// blameServer returns the error for a failed request. If git's messages do not tell the cause, it
+// asks the server. It returns nil if the server answers and offers the repository.
+func (c *clone) blameServer(ctx context.Context, said string) error {
 	if _, err := io.WriteString(c.out, said); err != nil {
 		return err
 	}
@@ -88,7 +107,7 @@ func (c *clone) explain(ctx context.Context, said string) error {
 	if err := c.answers(ctx); err != nil {
 		return err
 	}
-	given, ok, err := c.listRemote(ctx, io.Discard, "--heads")
+	given, ok, err := c.contactServer(ctx, c.listCommand(io.Discard, []string{"--heads"}))
 	if err != nil {
 		return err
 	}
@@ -98,21 +117,19 @@ func (c *clone) explain(ctx context.Context, said string) error {
 	if !ok {
 		return c.refused(given)
 	}
-	checked, healthy, err := c.in(ctx, "fsck", "--connectivity-only", "--no-dangling", "--no-progress")
-	switch {
-	case err != nil:
-		return err
-	case !healthy:
-		return fmt.Errorf("%w: %s", errDamaged, lastWords(checked))
-	}
-	return c.stumbled(lastWords(said))
+	return nil
 }
+
+const authorityHint = " (if the server has a private certificate authority, name it in the worker's SSL_CERT_FILE)"
 
 // refused returns the failure for a repository that the server does not offer.
 func (c *clone) refused(said string) error {
 	why := lastWords(said)
 	if strings.Contains(said, "could not read Username") {
 		why = "the server requires a login, and the worker has no credentials for it (weir worker --git-credentials)"
+	}
+	if strings.Contains(why, "certificate") {
+		why += authorityHint
 	}
 	return failure("this worker cannot read %s: %s", c.url, why)
 }

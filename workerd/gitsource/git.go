@@ -18,17 +18,20 @@ import (
 
 // command is one run of git.
 type command struct {
-	program string // a program to run instead of git, in the same environment
-	dir     string
-	args    []string
-	user    *supervise.User // nil: the worker
-	local   bool            // contacts no server, and gets no credentials
-	ssh     bool            // it starts ssh
-	env     []string        // additions to the environment of every run
-	stdin   *os.File
-	log     io.Writer // gets git's output as it comes; may be nil
-	hide    []string  // see supervise.Command
-	keep    string
+	program  string // a program to run instead of git, in the same environment
+	dir      string
+	args     []string
+	user     *supervise.User // nil: the worker
+	local    bool            // contacts no server, and gets no credentials
+	ssh      bool            // it starts ssh
+	home     string          // "": none
+	settings []string        // additions to the settings of every run
+	env      []string        // additions to the environment of every run
+	stdin    *os.File
+	trace    *os.File  // file descriptor 3, for git's traces
+	log      io.Writer // gets git's output as it comes; may be nil
+	hide     []string  // see supervise.Command
+	keep     string
 }
 
 // settings apply to every run. Git starts nothing that a repository contains: no hook, monitor,
@@ -42,8 +45,6 @@ var settings = []string{
 	"core.fsync=-reference", // there may be thousands of tags; one that a crash loses is fetched again
 	"gc.auto=0",             // Maintain does this
 	"maintenance.auto=false",
-	"http.lowSpeedLimit=1000", // give up on a server that sends fewer bytes a second
-	"http.lowSpeedTime=60",    // for this many seconds
 }
 
 // git runs git. said is the end of its output, which explains a failure. ok reports exit code
@@ -59,14 +60,15 @@ func (s *Source) git(ctx context.Context, c command) (said string, ok bool, err 
 		run = run.Unmapped()
 	}
 	exit, err := run.Run(ctx, supervise.Command{
-		Argv:  append([]string{cmp.Or(c.program, "git")}, c.args...),
-		Env:   slices.Concat(s.environment(c.local), c.env),
-		Dir:   c.dir,
-		User:  c.user,
-		Stdin: c.stdin,
-		Hide:  c.hide,
-		Keep:  []string{c.keep},
-		Grace: func(error) time.Duration { return 0 }, // the next run repairs what was interrupted
+		Argv:   append([]string{cmp.Or(c.program, "git")}, c.args...),
+		Env:    slices.Concat(s.environment(c), c.env),
+		Dir:    c.dir,
+		User:   c.user,
+		Stdin:  c.stdin,
+		Result: c.trace,
+		Hide:   c.hide,
+		Keep:   []string{c.keep},
+		Grace:  func(error) time.Duration { return 0 }, // the next run repairs what was interrupted
 	}, out)
 	switch {
 	case ctx.Err() != nil:
@@ -81,23 +83,28 @@ func (s *Source) git(ctx context.Context, c command) (said string, ok bool, err 
 	return string(kept), exit.Ok(), nil
 }
 
-func (s *Source) environment(local bool) []string {
-	settings, allowed, servers := settings, gitaddress.Transports, s.env
-	if local {
-		allowed, servers = "none", nil
-	} else if s.credentials != "" {
-		settings = append(slices.Clone(settings), helper(s.credentials))
+func (s *Source) environment(c command) []string {
+	settings, path, home := slices.Concat(settings, c.settings), s.path, cmp.Or(c.home, "/nonexistent")
+	allowed, servers := "none", []string(nil)
+	if !c.local {
+		allowed, settings = gitaddress.Transports, append(settings, s.access.settings...)
+		servers = append(slices.Clone(s.access.env), "GIT_SSH_COMMAND="+s.access.ssh)
+		if s.credentials != "" {
+			settings = append(settings, helper(s.credentials))
+		}
+	}
+	if c.ssh {
+		path, home = s.access.path+path, cmp.Or(s.access.home, home)
 	}
 	env := []string{
-		"PATH=" + s.path,
-		"HOME=/nonexistent",
+		"PATH=" + path,
+		"HOME=" + home,
 		"LC_ALL=C",
 		"GIT_CONFIG_NOSYSTEM=1",
 		"GIT_CONFIG_GLOBAL=/dev/null",
 		"GIT_ATTR_NOSYSTEM=1",
 		"GIT_TEMPLATE_DIR=",
 		"GIT_TERMINAL_PROMPT=0",
-		"GIT_SSH_COMMAND=ssh -o BatchMode=yes",
 		"GIT_PAGER=cat",
 		"GIT_EDITOR=false",
 		"GIT_ALLOW_PROTOCOL=" + allowed,

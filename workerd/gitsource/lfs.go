@@ -1,19 +1,28 @@
 package gitsource
 
 import (
+	"bufio"
 	"bytes"
+	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
+
+	"github.com/weirbuild/weir/workerd/outage"
 )
 
 // Git LFS stores large files outside a repository, which only has a pointer to each. The worker
 // fetches the files of a job's commits into its clone and copies them to the checkout. There,
-// the job's user replaces the pointers.
+// git's filters replace the pointers, as in any clone.
 
 // lfsObjects is the directory of these files in a repository. Their names are their hashes.
 const lfsObjects = "lfs/objects"
@@ -43,7 +52,8 @@ func (l *lfsList) Write(p []byte) (int, error) {
 }
 
 // fetchLFS fetches the commits' files from Git LFS. The clone is locked. If the server is
-// unavailable, it returns an *outage.Error. Files that the server does not have stay pointers.
+// unavailable, it returns an *outage.Error. If the server refuses a file, it only logs why: the
+// checkout fails if git needs that file, and only git knows whether it does.
 func (c *clone) fetchLFS(ctx context.Context) error {
 	uses, err := c.usesLFS(ctx)
 	if err != nil || !uses {
@@ -53,30 +63,103 @@ func (c *clone) fetchLFS(ctx context.Context) error {
 		_, err := fmt.Fprintf(c.out, "Warning: %s keeps files in Git LFS, but git-lfs is not installed on this worker: the checkout has pointer files instead\n", c.url)
 		return err
 	}
-	if c.files, err = c.lfsFiles(ctx); err != nil || len(c.lacksLFS()) == 0 {
-		return err
+	c.files = map[string]bool{}
+	for _, commit := range c.commits { // each has its own .lfsconfig
+		err := c.fetchLFSOf(ctx, commit)
+		if refused, ok := errors.AsType[*Failure](err); ok {
+			_, err = fmt.Fprintf(c.out, "Could not fetch all Git LFS files of %s: %s\n", c.url, refused)
+		}
+		if err != nil {
+			return err
+		}
 	}
-	if _, err := fmt.Fprintf(c.out, "Fetching Git LFS files of %s: %d\n", c.url, len(c.lacksLFS())); err != nil {
-		return err
-	}
-	args, err := c.lfsSettings(ctx)
-	if refused, ok := errors.AsType[*Failure](err); ok { // the job may not need the files
-		_, err := fmt.Fprintf(c.out, "Warning: Git LFS files are not fetched, and the checkout has pointer files instead: %s\n", refused)
-		return err
-	}
+	return nil
+}
+
+func (c *clone) fetchLFSOf(ctx context.Context, commit string) error {
+	config, err := c.readLFSConfig(ctx, commit)
 	if err != nil {
 		return err
 	}
+	selection := []string{"--include=" + config["lfs.fetchinclude"], "--exclude=" + config["lfs.fetchexclude"]}
+	lacking, err := c.listLFSFiles(ctx, commit, selection)
+	if err != nil || lacking == 0 {
+		return err
+	}
+	cmd := command{dir: c.bare, ssh: bySSH(c.url), env: []string{"GIT_TRACE=3"},
+		args:     slices.Concat([]string{"lfs", "fetch"}, selection, []string{"origin", commit}),
+		settings: []string{"remote.origin.url=" + c.url, "lfs.transfer.maxretries=2"}} // the worker tries again, too
+	if server := cmp.Or(config["lfs.url"], config["remote.origin.lfsurl"]); server != "" {
+		if server, err = checkNamedAddress(server); err != nil {
+			return failure("the server in .lfsconfig: %s", err)
+		}
+		cmd.ssh, cmd.settings = cmd.ssh || bySSH(server), append(cmd.settings, "lfs.url="+server)
+	}
+	if _, err := fmt.Fprintf(c.out, "Fetching Git LFS files of %s: %d\n", c.url, lacking); err != nil {
+		return err
+	}
+	if err := c.forgetLFSLogins(ctx); err != nil {
+		return err
+	}
+	if cmd.trace, err = c.input(""); err != nil {
+		return err
+	}
+	defer cmd.trace.Close()
 	c.fetched = true
-	said, ok, err := c.git(ctx, command{dir: c.bare, ssh: bySSH(c.url), args: append(append(args, "lfs", "fetch", "origin"), c.commits...)})
+	said, ok, err := c.git(ctx, cmd)
 	if err != nil || ok {
 		return err
 	}
-	if err := c.answers(ctx); err != nil {
-		return err
+	return c.explainLFS(said, cmd.trace)
+}
+
+// forgetLFSLogins removes the notes of git-lfs that a server wants a login. After a single 401, it
+// would never again try without one.
+func (c *clone) forgetLFSLogins(ctx context.Context) error {
+	keys, found, err := c.read(ctx, "config", "--local", "--name-only", "--get-regexp", `^lfs\..*\.access$`)
+	for key := range strings.FieldsSeq(keys) {
+		if found && err == nil {
+			_, _, err = c.in(ctx, "config", "--local", "--unset-all", key) // another job may have done it
+		}
 	}
-	_, err = fmt.Fprintf(c.out, "%s\nWarning: %d Git LFS files could not be fetched: the checkout has pointer files instead\n", strings.TrimSpace(said), len(c.lacksLFS()))
 	return err
+}
+
+var (
+	// lfsServerAway matches the messages of git-lfs for a server that does not answer, or that has
+	// a passing problem with a file.
+	lfsServerAway = regexp.MustCompile(`(Get|Post) "|dial tcp|proxyconnect|connection re(set|fused)|broken pipe|[Tt]imeout|timed out|\bEOF\b|stream error|ssh: connect to host|` +
+		`Could not resolve hostname|Connection (closed|reset)|\[` + passingStatus + `\]`)
+	// lfsStatusAway matches its trace of such an answer. Its messages have no status if the server
+	// sends a text.
+	lfsStatusAway = regexp.MustCompile(`trace git-lfs: HTTP: ` + passingStatus + `\n`)
+	// signedQuery matches the query of a download address, which may contain a token.
+	signedQuery = regexp.MustCompile(`(https?://[^\s?"]*)\?[^\s"]*`)
+)
+
+const passingStatus = `(408|429|50[0234]|52\d)`
+
+// explainLFS returns the error for a failed git lfs fetch. Its files may come from any number of
+// servers that only git-lfs knows, so the worker cannot ask them itself.
+func (c *clone) explainLFS(said string, trace *os.File) error {
+	var reasons []string
+	for line := range strings.Lines(signedQuery.ReplaceAllString(said, "$1")) {
+		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "fetch: ") && !slices.Contains(reasons, line) {
+			reasons = append(reasons, line)
+		}
+	}
+	why := strings.Join(reasons[:min(len(reasons), 5)], "; ")
+	switch {
+	case faultOf(said) == faultMachine:
+		return fmt.Errorf("fetch Git LFS files of %s: %s", c.url, why)
+	case strings.Contains(said, "x509: "):
+		why += authorityHint
+	case lfsServerAway.MatchString(said), lfsStatusAway.MatchReader(bufio.NewReader(io.NewSectionReader(trace, 0, math.MaxInt64))):
+		return &outage.Error{Service: "Git LFS server of " + c.url, Err: errors.New(why)}
+	case strings.Contains(said, "credentials"):
+		why += " (see weir worker --git-credentials)"
+	}
+	return failure("%s", why)
 }
 
 // usesLFS reports whether the commits have the attribute that git lfs track writes.
@@ -86,113 +169,79 @@ func (c *clone) usesLFS(ctx context.Context) (uses bool, err error) {
 	return uses, err
 }
 
-// lfsFiles returns the hashes of the commits' files.
-func (c *clone) lfsFiles(ctx context.Context) (map[string]bool, error) {
+// listLFSFiles adds a commit's files to c.files, and returns how many the clone does not have.
+func (c *clone) listLFSFiles(ctx context.Context, commit string, selection []string) (lacking int, err error) {
 	list := lfsList{hashes: map[string]bool{}}
-	for _, commit := range c.commits {
-		said, ok, err := c.git(ctx, command{dir: c.bare, log: &list, args: []string{"lfs", "ls-files", "--long", commit}})
-		if err == nil && !ok {
-			err = fmt.Errorf("list what %s keeps in Git LFS: %s", c.url, lastWords(said))
-		}
-		if err != nil {
-			return nil, err
-		}
+	said, ok, err := c.git(ctx, command{dir: c.bare, log: &list, args: slices.Concat([]string{"lfs", "ls-files", "--long"}, selection, []string{commit})})
+	if err == nil && !ok {
+		err = fmt.Errorf("list what %s keeps in Git LFS: %s", c.url, lastWords(said))
 	}
-	return list.hashes, nil
-}
-
-// lacksLFS returns the hashes of files that the clone does not have.
-func (c *clone) lacksLFS() (hashes []string) {
-	for hash := range c.files {
+	for hash := range list.hashes {
+		c.files[hash] = true
 		if _, err := os.Stat(lfsFile(c.bare, hash)); err != nil {
-			hashes = append(hashes, hash)
+			lacking++
 		}
 	}
-	return hashes
+	return lacking, err
 }
 
-// lfsSettings returns the settings for the LFS server. A repository may name another server in
-// its .lfsconfig, and exclude files. A *Failure means that this address is not allowed.
-func (c *clone) lfsSettings(ctx context.Context) ([]string, error) {
-	args := []string{"-c", "remote.origin.url=" + c.url}
-	for _, key := range []string{"lfs.url", "lfs.fetchinclude", "lfs.fetchexclude"} {
-		value, ok, err := c.read(ctx, "config", "--blob", c.commits[0]+":.lfsconfig", "--get", key)
-		if err != nil {
-			return nil, err
-		}
-		if value = strings.TrimSpace(value); !ok || value == "" {
-			continue
-		}
-		if key == "lfs.url" {
-			if value, err = checkNamedAddress(value); err != nil {
-				return nil, failure("lfs.url in .lfsconfig: %s", err)
-			}
-		}
-		args = append(args, "-c", key+"="+value)
+// readLFSConfig reads a commit's .lfsconfig, which may name another server and exclude files.
+func (c *clone) readLFSConfig(ctx context.Context, commit string) (map[string]string, error) {
+	text, ok, err := c.read(ctx, "config", "--blob", commit+":.lfsconfig", "--null", "--list")
+	if err != nil || !ok {
+		return nil, err
 	}
-	return args, nil
+	config := map[string]string{}
+	for entry := range strings.SplitSeq(text, "\x00") {
+		key, value, _ := strings.Cut(entry, "\n")
+		config[key] = value
+	}
+	return config, nil
 }
 
 // exportLFS copies the files to a new repository. It makes no links, because the job's user
 // will own the files.
 func (c *clone) exportLFS(gitDir string) error {
 	for hash := range c.files {
-		if err := copyFile(lfsFile(c.bare, hash), lfsFile(gitDir, hash)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := copyLFSFile(c.bare, gitDir, hash); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("copy files of Git LFS to the checkout: %w", err)
 		}
 	}
 	return nil
 }
 
-func copyFile(from, to string) error {
-	in, err := os.Open(from)
+// copyLFSFile also checks the content, which a crash may have damaged: git-lfs would not notice.
+func copyLFSFile(from, to, hash string) error {
+	in, err := os.Open(lfsFile(from, hash))
 	if err != nil {
 		return err
 	}
 	defer in.Close()
-	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
+	if err := os.MkdirAll(filepath.Dir(lfsFile(to, hash)), 0o755); err != nil {
 		return err
 	}
-	out, err := os.OpenFile(to, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o644)
+	out, err := os.OpenFile(lfsFile(to, hash), os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o644)
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(out, in)
+	sum := sha256.New()
+	if _, err = io.Copy(io.MultiWriter(out, sum), in); err == nil && hex.EncodeToString(sum.Sum(nil)) != hash {
+		err = fmt.Errorf("%w: file %s has other content", errDamaged, hash)
+	}
 	return errors.Join(err, out.Close())
 }
 
-// lfsFilters make git replace pointers by their files. Programs of the job use the filters of
-// their own machine or image.
+// lfsFilters make git replace pointers by their files, and fail if one is missing. Programs of
+// the job use the filters of their own machine or image.
 var lfsFilters = []string{
 	"filter.lfs.clean=git-lfs clean -- %f",
 	"filter.lfs.smudge=git-lfs smudge -- %f",
 	"filter.lfs.process=git-lfs filter-process",
+	"filter.lfs.required=true",
+	"lfs.skipdownloaderrors=false",
+	"lfs.url=file:///files-that-the-worker-has-fetched", // no server
+	"lfs.transfer.maxretries=1",
 }
 
-// placeLFS replaces pointers by their files, in submodules too. It fetches nothing.
-func (w *worktree) placeLFS(ctx context.Context) error {
-	if !w.lfs {
-		return nil
-	}
-	args := []string{}
-	for _, setting := range lfsFilters {
-		args = append(args, "-c", setting)
-	}
-	for _, what := range [][]string{{"lfs", "checkout"}, {"submodule", "--quiet", "foreach", "--recursive", "if [ -d \"$(git rev-parse --git-dir)/lfs\" ]; then git lfs checkout; fi"}} {
-		dir := filepath.Join(w.Dir, ".git", "lfs")
-		if what[0] == "submodule" {
-			dir = filepath.Join(w.Dir, ".git", "modules")
-		}
-		if _, err := os.Lstat(dir); err != nil {
-			continue
-		}
-		said, ok, err := w.in(ctx, nil, append(args, what...)...)
-		if err != nil {
-			return err
-		}
-		if !ok {
-			return w.failed(said, "check out files of Git LFS")
-		}
-	}
-	return nil
-}
+// unsmudgedFile matches git's message for a missing file.
+var unsmudgedFile = regexp.MustCompile(`fatal: (.*): smudge filter lfs failed`)

@@ -4,14 +4,17 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os/exec"
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
+
+	"github.com/weirbuild/weir/workerd/outage"
 )
 
 // largeFiles is a Git LFS server beside a git server.
@@ -19,7 +22,7 @@ type largeFiles struct {
 	server *server
 	files  map[string]string // by hash
 	asked  atomic.Int64
-	away   atomic.Int64 // so many requests fail first
+	status atomic.Int64 // if not 0, the answer to all requests for files
 }
 
 func (s *server) largeFiles() *largeFiles {
@@ -35,16 +38,14 @@ func (l *largeFiles) serve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if !strings.HasSuffix(r.URL.Path, "/info/lfs/objects/batch") {
-		if strings.HasSuffix(r.URL.Path, "/info/refs") && l.asked.Load() > 0 && l.away.Add(-1) >= 0 {
-			w.WriteHeader(http.StatusServiceUnavailable)
-			return
-		}
 		l.server.answer(w, r)
 		return
 	}
 	l.asked.Add(1)
-	if l.away.Add(-1) >= 0 {
-		w.WriteHeader(http.StatusServiceUnavailable)
+	if status := l.status.Load(); status != 0 {
+		w.Header().Set("Content-Type", "application/vnd.git-lfs+json")
+		w.WriteHeader(int(status))
+		_, _ = io.WriteString(w, `{"message":"not now"}`)
 		return
 	}
 	var asked struct {
@@ -125,47 +126,77 @@ func TestFilesOfGitLFS(t *testing.T) {
 	}
 }
 
-// A pointer that stays one is told in the log.
-func TestPointersThatStay(t *testing.T) {
+// No build runs on a pointer in place of its file, unless the worker has no git-lfs.
+func TestMissingLFSFilesFailTheCheckout(t *testing.T) {
+	needLFS(t)
 	s, b := newServer(t), newFixture(t)
 	l := s.largeFiles()
-	r := s.repo(t, "project")
+	r, outer := s.repo(t, "project"), s.repo(t, "outer")
 	pointer := l.pointer("lost", false)
-	commit := r.pushed(".gitattributes", tracked, "lost.bin", pointer, "here.bin", l.pointer("here", true))
-	if b.lfs {
-		dir, log := b.mustCheckout(t, r.url, commit)
-		wantFile(t, dir, "lost.bin", pointer)
-		wantFile(t, dir, "here.bin", "here")
-		if !strings.Contains(log, "1 Git LFS files could not be fetched") {
-			t.Errorf("log %q", log)
-		}
-	}
-	if b.lfs {
-		elsewhere := r.pushed(".lfsconfig", "[lfs]\n\turl = https://someone@lfs.example.org/project\n", "more.bin", l.pointer("more", true))
-		if _, log := b.mustCheckout(t, r.url, elsewhere); !strings.Contains(log, "the checkout has pointer files instead: lfs.url in .lfsconfig: ") {
-			t.Errorf("an address that no job may use: log %q", log)
+	lost := r.pushed(".gitattributes", tracked, "lost.bin", pointer, ".lfsconfig", "[lfs]\n\tskipdownloaderrors = true\n")
+	addSubmodule(outer, "lib", r.url, lost)
+	elsewhere := r.pushed(".lfsconfig", "[lfs]\n\turl = file:///srv/lfs\n")
+	for _, c := range []struct {
+		url, commit string
+		status      int64
+		why         string
+	}{
+		{r.url, lost, 0, "no such file"},
+		{r.url, lost, http.StatusUnauthorized, "--git-credentials"},
+		{r.url, lost, http.StatusForbidden, "not now"},
+		{outer.url, outer.pushed(), 0, "no such file"},
+		{r.url, elsewhere, 0, "the server in .lfsconfig"},
+	} {
+		l.status.Store(c.status)
+		_, log, err := b.checkout(t.Context(), c.url, c.commit)
+		wantFailure(t, err, "lost.bin is in Git LFS and could not be fetched")
+		if !strings.Contains(log, c.why) {
+			t.Errorf("log %q does not say %q", log, c.why)
 		}
 	}
 	b.lfs = false
-	dir, log := b.mustCheckout(t, r.url, commit)
+	dir, log := b.mustCheckout(t, r.url, lost)
 	wantFile(t, dir, "lost.bin", pointer)
 	if !strings.Contains(log, "git-lfs is not installed on this worker") {
 		t.Errorf("without git-lfs: log %q", log)
 	}
 }
 
-// A server that is away while files are fetched is waited for.
+// As in a clone, pointers stay if they are excluded or have no LFS attribute. A file that is
+// damaged in the cache is fetched again.
+func TestLFSFilesAreThoseOfAClone(t *testing.T) {
+	needLFS(t)
+	s, b := newServer(t), newFixture(t)
+	l := s.largeFiles()
+	r := s.repo(t, "project")
+	excluded, example := l.pointer("huge", true), l.pointer("an example", false)
+	commit := r.pushed(".gitattributes", tracked, ".lfsconfig", "[lfs]\n\tfetchexclude = .data\n", ".data/huge.bin", excluded,
+		"example.txt", example, "a.bin", l.pointer("a file", true), "plain.bin", "never converted", "empty.bin", "")
+	for range 2 {
+		dir, _ := b.mustCheckout(t, r.url, commit)
+		for name, want := range map[string]string{".data/huge.bin": excluded, "example.txt": example, "a.bin": "a file", "plain.bin": "never converted", "empty.bin": ""} {
+			wantFile(t, dir, name, want)
+		}
+		write(t, lfsFile(b.cloneDir(t), fmt.Sprintf("%x", sha256.Sum256([]byte("a file")))), "broken")
+	}
+}
+
+// An LFS server that is away is waited for, even if its git server answers.
 func TestWaitsForGitLFS(t *testing.T) {
 	needLFS(t)
 	s, b := newServer(t), newFixture(t)
-	b.outage.Limit = time.Minute
 	l := s.largeFiles()
 	r := s.repo(t, "project")
 	commit := r.pushed(".gitattributes", tracked, "a.bin", l.pointer("a file", true))
-	l.away.Store(2) // the files, and the question whether it is there
-	dir, log := b.mustCheckout(t, r.url, commit)
-	wantFile(t, dir, "a.bin", "a file")
-	if !strings.Contains(log, "is unavailable") {
-		t.Errorf("log %q", log)
+	closed := r.pushed(".lfsconfig", "[lfs]\n\turl = http://"+listen(t, func(conn *net.TCPConn) { conn.Close() })+"/lfs\n")
+	l.status.Store(http.StatusServiceUnavailable)
+	for _, commit := range []string{commit, closed} {
+		_, log, err := b.checkout(t.Context(), r.url, commit)
+		if away, ok := errors.AsType[*outage.Error](err); !ok || !strings.Contains(away.Service, "Git LFS") {
+			t.Errorf("%v; log %q", err, log)
+		}
 	}
+	l.status.Store(0)
+	dir, _ := b.mustCheckout(t, r.url, commit)
+	wantFile(t, dir, "a.bin", "a file")
 }

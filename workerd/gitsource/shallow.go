@@ -40,29 +40,23 @@ func (c *clone) cut() bool {
 	return err == nil
 }
 
-// markEnds tells the repository at gitDir where its history is cut off: that of the request's
-// commits and, with tags, that of all tags.
-func (c *clone) markEnds(ctx context.Context, tags bool, gitDir string) error {
-	ends := c.commits // their parents are never in this clone
-	if !c.shallow {
+// markEnds tells the repository at gitDir where its history is cut off.
+func (c *clone) markEnds(ctx context.Context, r Request, gitDir string) error {
+	ends := c.commits
+	if r.needsHistory() {
 		var err error
-		if ends, err = c.ends(ctx, tags); err != nil || len(ends) == 0 {
+		if ends, err = c.ends(ctx, r); err != nil || len(ends) == 0 {
 			return err
 		}
 	}
-	f, err := os.OpenFile(filepath.Join(gitDir, "shallow"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err == nil {
-		_, err = f.WriteString(strings.Join(ends, "\n") + "\n")
-		err = errors.Join(err, f.Close())
-	}
-	if err != nil {
+	if err := appendToFile(filepath.Join(gitDir, "shallow"), strings.Join(ends, "\n")+"\n"); err != nil {
 		return fmt.Errorf("make checkout: %w", err)
 	}
 	return nil
 }
 
 // ends returns the commits in this history whose parents are missing.
-func (c *clone) ends(ctx context.Context, tags bool) ([]string, error) {
+func (c *clone) ends(ctx context.Context, r Request) ([]string, error) {
 	text, err := os.ReadFile(filepath.Join(c.bare, "shallow"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -72,8 +66,11 @@ func (c *clone) ends(ctx context.Context, tags bool) ([]string, error) {
 	}
 	lacking := strings.Fields(string(text))
 	args := []string{"rev-list", "--max-parents=0"}
-	if tags {
+	if r.Tags {
 		args = append(args, "--tags")
+	}
+	if r.needsBranches() {
+		args = append(args, "--branches")
 	}
 	first, ok, err := c.read(ctx, slices.Concat(args, []string{"--end-of-options"}, c.commits)...)
 	if err != nil {

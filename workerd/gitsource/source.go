@@ -22,6 +22,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
@@ -36,7 +37,7 @@ type Config struct {
 	Dir     string // directory of the clones; created with mode 0700, used only by this worker
 	Runner  *supervise.Runner
 	JobUser *supervise.User // nil: jobs run as the worker's own user
-	Env     []string        // variables "NAME=value" for fetches, such as proxies and SSH_AUTH_SOCK
+	Env     []string        // the worker's environment; git gets only what it needs to reach servers
 	// Credentials is a file with credentials for the worker's fetches, or "". See
 	// checkCredentials.
 	Credentials string
@@ -52,12 +53,16 @@ type Request struct {
 	Commits []string // the first is checked out, the others are merged into it
 	// Bare says that the job does not need the history. It is fetched only if a merge needs it.
 	Bare bool
-	// Tags says that the job may look at tags. The checkout gets the tags that the server has
-	// now or, with Bare, those of its commits.
+	// Tags says that the job may look at refs. The checkout gets the branches and tags that the
+	// server has now or, with Bare, only the tags of its commits.
 	Tags bool
-
-	submodule bool // it is a submodule
 }
+
+// needsHistory reports whether the job needs the history, or its merge does.
+func (r Request) needsHistory() bool { return !r.Bare || len(r.Commits) > 1 }
+
+// needsBranches reports whether the checkout gets the server's branches.
+func (r Request) needsBranches() bool { return r.Tags && !r.Bare }
 
 // Source makes checkouts, several at the same time.
 type Source struct {
@@ -65,11 +70,12 @@ type Source struct {
 	run     *supervise.Runner
 	jobUser *supervise.User
 	path    string
-	env     []string
+	access  access
 	limit   int64
 
 	credentials string
 	outage      outage.Waiter
+	maxSilence  time.Duration
 	lfs         bool // git-lfs is installed
 
 	log     hclog.Logger
@@ -82,12 +88,12 @@ type Source struct {
 // New creates the directory of the clones, checks that git is installed, and prunes clones
 // above the limit.
 func New(ctx context.Context, c Config) (*Source, error) {
-	s := &Source{dir: c.Dir, run: c.Runner, jobUser: c.JobUser, env: c.Env, limit: c.Limit, credentials: c.Credentials, outage: c.Outage, log: c.Log, metrics: newMetrics(c.Metrics)}
+	s := &Source{dir: c.Dir, run: c.Runner, jobUser: c.JobUser, maxSilence: defaultMaxSilence, limit: c.Limit, credentials: c.Credentials, outage: c.Outage, log: c.Log, metrics: newMetrics(c.Metrics)}
 	if s.log == nil {
 		s.log = hclog.NewNullLogger()
 	}
 	if s.credentials != "" {
-		if err := checkCredentials(s.credentials); err != nil {
+		if err := checkCredentials(s.credentials, s.log); err != nil {
 			return nil, err
 		}
 	}
@@ -110,6 +116,9 @@ func New(ctx context.Context, c Config) (*Source, error) {
 		return nil, fmt.Errorf("close clone cache to others: %w", err)
 	}
 	if err := s.clear(); err != nil {
+		return nil, err
+	}
+	if err := s.readAccess(ctx, c.Env); err != nil {
 		return nil, err
 	}
 	return s, s.prune(ctx)

@@ -40,13 +40,18 @@ func newFixture(t *testing.T) *fixture {
 
 func newLimitedFixture(t *testing.T, limit int64) *fixture {
 	t.Helper()
+	return newConfiguredFixture(t, Config{Limit: limit})
+}
+
+func newConfiguredFixture(t *testing.T, c Config) *fixture {
+	t.Helper()
 	base := t.TempDir()
 	for _, dir := range []string{base, filepath.Dir(base)} {
 		if err := os.Chmod(dir, 0o711); err != nil {
 			t.Fatal(err)
 		}
 	}
-	c := Config{Dir: filepath.Join(base, "clones"), Runner: runner, Limit: limit, Outage: outage.Waiter{Limit: time.Millisecond}}
+	c.Dir, c.Runner, c.Outage = filepath.Join(base, "clones"), runner, outage.Waiter{Limit: time.Millisecond}
 	if os.Geteuid() == 0 {
 		c.JobUser = &supervise.User{Name: "nobody", UID: nobody, GID: nobody}
 	}
@@ -195,7 +200,7 @@ func TestMergesOntoTheFirst(t *testing.T) {
 	if !strings.Contains(log, "Merging "+topic) {
 		t.Errorf("log %q", log)
 	}
-	again, _ := b.mustCheckout(t, r.url, main, topic, base)
+	again, _ := b.mustCheckout(t, r.url, strings.ToUpper(main), strings.ToUpper(topic), base)
 	if head(t, dir) != head(t, again) {
 		t.Error("the same merge has two hashes")
 	}
@@ -295,10 +300,12 @@ func TestWhoIsToBlame(t *testing.T) {
 	if _, away := errors.AsType[*outage.Error](err); !away {
 		t.Errorf("a server that is down: %v; log %q", err, log)
 	}
-	_, log = b.mustCheckout(t, r.url, commit) // what is there needs no server
-	if !strings.Contains(log, "may be out of date, as the server could not be asked") {
-		t.Errorf("log %q", log)
+	_, _, err = b.checkout(t.Context(), r.url, commit)
+	if _, away := errors.AsType[*outage.Error](err); !away {
+		t.Errorf("a job that would see old branches and tags: %v", err)
 	}
+	b.tags = false
+	b.mustCheckout(t, r.url, commit) // what is there needs no server
 }
 
 func TestManyAtOnceFetchOnce(t *testing.T) {

@@ -32,7 +32,7 @@ func serveSSH(t *testing.T, etc string, uid int) (address string) {
 	config.AddHostKey(host)
 	address = listen(t, func(conn *net.TCPConn) {
 		defer conn.Close()
-		if err := answerSSH(conn, config); err != nil {
+		if err := answerSSH(conn, config); err != nil && !errors.Is(err, io.EOF) { // EOF: only the greeting was wanted
 			t.Errorf("serve ssh: %v", err)
 		}
 	})

@@ -60,28 +60,27 @@ func (c *clone) declared(ctx context.Context, commit string) (all []submodule, e
 	if err != nil || !ok {
 		return nil, err
 	}
-	at, seen := map[string]int{}, map[string]bool{}
+	at := map[string]int{}
 	for entry := range strings.SplitSeq(text, "\x00") {
-		key, value, _ := strings.Cut(entry, "\n")
+		key, value, hasValue := strings.Cut(entry, "\n")
 		key, ours := strings.CutPrefix(key, "submodule.")
 		dot := strings.LastIndex(key, ".")
-		if !ours || dot < 0 || seen[key] { // git uses the first of two values
+		if !ours || dot < 0 {
 			continue
 		}
-		seen[key] = true
 		name := key[:dot]
 		if _, known := at[name]; !known {
 			at[name] = len(all)
 			all = append(all, submodule{name: name})
 		}
 		m := &all[at[name]]
-		switch key[dot+1:] {
+		switch key[dot+1:] { // of two values, git submodule uses the last
 		case "path":
 			m.path = value
 		case "url":
 			m.url = value
 		case "shallow":
-			m.shallow = value == "true"
+			m.shallow = !hasValue || slices.Contains([]string{"true", "yes", "on", "1"}, strings.ToLower(value))
 		case "update":
 			m.left = value == "none"
 		}
@@ -128,7 +127,7 @@ type bounded []byte
 
 func (b *bounded) Write(p []byte) (int, error) {
 	if len(*b)+len(p) > maxText {
-		return 0, failure("the repository's list of submodules is larger than %d bytes", maxText)
+		return 0, failure("the repository's .gitmodules or .lfsconfig is larger than %d bytes", maxText)
 	}
 	*b = append(*b, p...)
 	return len(p), nil

@@ -3,10 +3,13 @@ package gitsource
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strings"
+	"time"
 
 	"github.com/weirbuild/weir/internal/gitaddress"
 	"github.com/weirbuild/weir/workerd/outage"
@@ -47,8 +50,28 @@ func (c *clone) waiter() outage.Waiter {
 	return w
 }
 
-// answers checks that the server answers. It does not ask about the repository.
+// askTimeout is how long git may take to find out whether a server answers.
+const askTimeout = 20 * time.Second
+
+// answers checks that the server answers, even if it refuses the repository.
 func (c *clone) answers(ctx context.Context) error {
+	err := c.askDirectly(ctx)
+	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
+		return nil // git has its own authorities, and says so if they do not trust it either
+	}
+	if err == nil || !c.access.indirect {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	if said, ok, _ := c.git(ctx, c.listCommand(io.Discard, []string{"--heads"})); ok || faultOf(said) == faultRefused {
+		return nil
+	}
+	return err
+}
+
+// askDirectly asks the server without git.
+func (c *clone) askDirectly(ctx context.Context) error {
 	switch a := c.address(); a.Transport {
 	case "ssh":
 		return c.askSSH(ctx)
@@ -58,14 +81,19 @@ func (c *clone) answers(ctx context.Context) error {
 	return outage.AskHTTP(ctx, c.server(), strings.TrimSuffix(c.url, "/")+"/info/refs?service=git-upload-pack")
 }
 
-// askSSH connects to the address that the ssh program would use, unless it uses a jump host.
+// askSSH connects to the address that the ssh program would use, unless it uses a jump host or
+// is an unknown program.
 func (c *clone) askSSH(ctx context.Context) error {
+	if !c.access.openSSH {
+		return nil
+	}
 	a := c.address()
 	args := []string{"-G", "--", strings.TrimPrefix(a.User+"@"+a.Host, "@")}
 	if a.Port != "" {
 		args = append([]string{"-p", a.Port}, args...)
 	}
-	said, ok, err := c.git(ctx, command{program: "ssh", dir: c.dir, args: args, ssh: true})
+	args = append([]string{"-c", c.access.ssh + ` "$@"`, "ssh"}, args...)
+	said, ok, err := c.git(ctx, command{program: "sh", dir: c.dir, args: args, ssh: true})
 	if err != nil || !ok {
 		return err
 	}

@@ -67,6 +67,48 @@ func TestTagsAreThoseOfAClone(t *testing.T) {
 	}
 }
 
+// A checkout has the branches that git clone gets at this moment. One without history has none,
+// whatever the cache has.
+func TestBranchesAreThoseOfAClone(t *testing.T) {
+	s, b := newServer(t), newFixture(t)
+	r := s.repo(t, "project")
+	base := r.pushed("a", "1")
+	r.git("--git-dir="+r.bare, "tag", "v1", base)
+	r.git("checkout", "--quiet", "-b", "topic")
+	topic := r.commit("b", "1")
+	r.push("refs/heads/topic")
+	r.git("checkout", "--quiet", "main")
+	b.mustCheckout(t, r.url, topic) // leaves a clone without branches, as older workers did
+	b.tags = true
+	compare := func() (dir string) {
+		t.Helper()
+		dir, _ = b.mustCheckout(t, r.url, topic)
+		byHand := t.TempDir()
+		in(t, byHand, "clone", "--quiet", r.url, ".")
+		list := []string{"for-each-ref", "--format=%(refname) %(objectname) %(symref) %(upstream)"}
+		if got, want := in(t, dir, list...), in(t, byHand, list...); got != want {
+			t.Errorf("refs\n%s\nwant\n%s", got, want)
+		}
+		in(t, dir, "fsck", "--strict")
+		return dir
+	}
+	r.pushed("a", "2")
+	if changed := in(t, compare(), "diff", "--name-only", "origin/main...HEAD"); changed != "b" {
+		t.Errorf("git diff origin/main...HEAD lists %q", changed)
+	}
+	r.pushed("a", "3")
+	r.git("--git-dir="+r.bare, "branch", "--move", "topic", `topic/"new"`)
+	r.git("--git-dir="+r.bare, "symbolic-ref", "HEAD", `refs/heads/topic/"new"`)
+	compare()
+
+	b.bare = true
+	dir, _ := b.mustCheckout(t, r.url, topic)
+	if refs, n := in(t, dir, "for-each-ref"), in(t, dir, "rev-list", "--count", "HEAD"); refs != "" || n != "1" {
+		t.Errorf("without history: %s commits and the refs %q", n, refs)
+	}
+	in(t, dir, "fsck", "--strict")
+}
+
 // Thousands of tags cost a job no more than one file.
 func TestThousandsOfTags(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
@@ -74,11 +116,11 @@ func TestThousandsOfTags(t *testing.T) {
 	r := s.repo(t, "project")
 	commit := r.pushed("file", "one")
 	const many = 5000
-	tags := make([]tag, many)
+	tags := make([]ref, many)
 	for i := range tags {
-		tags[i] = tag{ref: fmt.Sprintf("refs/tags/build/%04d", i), hash: commit}
+		tags[i] = ref{name: fmt.Sprintf("refs/tags/build/%04d", i), hash: commit}
 	}
-	if err := writeTags(r.bare, tags); err != nil {
+	if err := writePackedRefs(r.bare, tags); err != nil {
 		t.Fatal(err)
 	}
 	dir, _ := b.mustCheckout(t, r.url, commit)
@@ -172,18 +214,22 @@ func TestTagsOfSubmodules(t *testing.T) {
 			t.Error("fetched again")
 		}
 	}
+	inner.git("--git-dir="+inner.bare, "tag", "new", commit)
+	if dir, _ := b.mustCheckout(t, outer.url, head); in(t, dir+"/lib", "tag", "--list", "new") == "" {
+		t.Error("the submodule lacks a new tag")
+	}
 }
 
 func TestReadsTags(t *testing.T) {
 	a, b := strings.Repeat("a", 40), strings.Repeat("b", 64)
-	var list tagList
-	for piece := range slices.Chunk([]byte("warning: of no use\n"+a+"\trefs/tags/v1\n"+b+"\trefs/tags/v1^{}\n"+b+" refs/tags/v2\n"+a+" refs/heads/main\n"+a+"\trefs/ta"), 7) {
+	var list refList
+	for piece := range slices.Chunk([]byte("warning: of no use\n"+a+"\trefs/tags/v1\n"+b+"\trefs/tags/v1^{}\n"+b+" refs/tags/v2\n"+a+" refs/pull/1/head\n"+a+"\trefs/ta"), 7) {
 		if _, err := list.Write(piece); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if want := []tag{{"refs/tags/v1", a, b}, {"refs/tags/v2", b, ""}}; !slices.Equal(list.tags, want) {
-		t.Errorf("got %v, want %v", list.tags, want)
+	if want := []ref{{"refs/tags/v1", a, b}, {"refs/tags/v2", b, ""}}; !slices.Equal(list.refs, want) {
+		t.Errorf("got %v, want %v", list.refs, want)
 	}
 }
 

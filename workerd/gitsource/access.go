@@ -1,0 +1,126 @@
+package gitsource
+
+import (
+	"cmp"
+	"context"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// access is the part of the worker's environment and git configuration that says how to reach
+// servers. Nothing else is taken over: other settings could change what is built, or open the
+// personal logins of the worker's user to jobs.
+type access struct {
+	env      []string // NAME=value
+	settings []string // KEY=value
+	path     string   // the worker's PATH, for ssh and the programs that its configuration names
+	home     string   // for an ssh command that refers to it
+	ssh      string   // a shell command
+	openSSH  bool     // it is the ssh program, whose options are known
+	indirect bool     // git has a proxy or a client certificate, so only git can ask servers
+}
+
+// Variables that git gets as they are. The worker's own questions to servers use the first group
+// too.
+var (
+	sharedVariables  = []string{"http_proxy", "https_proxy", "HTTPS_PROXY", "no_proxy", "NO_PROXY", "SSH_AUTH_SOCK", "GIT_SSH_VARIANT"}
+	gitOnlyVariables = []string{
+		"all_proxy", "ALL_PROXY", "GIT_PROXY_COMMAND", "GIT_PROXY_SSL_CAINFO", "GIT_PROXY_SSL_CERT", "GIT_PROXY_SSL_KEY",
+		"GIT_SSL_CERT", "GIT_SSL_KEY", "GIT_SSL_VERSION", "GIT_SSL_CIPHER_LIST",
+	}
+)
+
+// Keys that git gets from the configuration, in lower case as git lists them. Those of http and
+// credential may be limited to a URL.
+var (
+	sharedKeys = regexp.MustCompile(`^(http\.([^=]+\.)?(sslcainfo|sslcapath|pinnedpubkey|version|postbuffer|followredirects)|` +
+		`credential\.([^=]+\.)?usehttppath|ssh\.variant|protocol\.version)$`)
+	gitOnlyKeys = regexp.MustCompile(`^(http\.([^=]+\.)?(proxy|proxyauthmethod|proxyssl(cainfo|cert|key)|ssl(cert|key|version|cipherlist))|core\.gitproxy)$`)
+)
+
+// sshOptions make ssh ask no questions, and notice within about a minute that a server has died.
+const sshOptions = " -o BatchMode=yes -o ConnectTimeout=60 -o ServerAliveInterval=15 -o ServerAliveCountMax=4"
+
+// readAccess selects from the worker's environment and its git configuration.
+func (s *Source) readAccess(ctx context.Context, environ []string) error {
+	a := access{home: lookUpVariable(environ, "HOME")}
+	for _, dir := range filepath.SplitList(lookUpVariable(environ, "PATH")) {
+		if filepath.IsAbs(dir) {
+			a.path += dir + ":"
+		}
+	}
+	for _, name := range slices.Concat(sharedVariables, gitOnlyVariables) {
+		if value := lookUpVariable(environ, name); value != "" {
+			a.env = append(a.env, name+"="+value)
+			a.indirect = a.indirect || slices.Contains(gitOnlyVariables, name)
+		}
+	}
+	authorities := []string{lookUpVariable(environ, "GIT_SSL_CAINFO"), lookUpVariable(environ, "GIT_SSL_CAPATH"), lookUpVariable(environ, "SSL_CERT_FILE")}
+	authorities = append(authorities, filepath.SplitList(lookUpVariable(environ, "SSL_CERT_DIR"))...)
+	configuredSSH := ""
+	for entry := range strings.SplitSeq(s.listConfiguration(ctx, environ), "\x00") {
+		key, value, hasValue := strings.Cut(entry, "\n")
+		if rest, ok := strings.CutPrefix(value, "~/"); ok && key != "core.sshcommand" {
+			value = filepath.Join(a.home, rest)
+		} else if !hasValue {
+			value = "true"
+		}
+		switch {
+		case key == "core.sshcommand":
+			configuredSSH = value
+		case key == "http.sslcainfo", key == "http.sslcapath":
+			authorities = append(authorities, value)
+		case sharedKeys.MatchString(key), gitOnlyKeys.MatchString(key):
+			a.settings = append(a.settings, key+"="+value)
+			a.indirect = a.indirect || gitOnlyKeys.MatchString(key)
+		}
+	}
+	a.chooseSSH(cmp.Or(lookUpVariable(environ, "GIT_SSH_COMMAND"), configuredSSH), lookUpVariable(environ, "GIT_SSH"))
+	bundle, err := s.bundleAuthorities(authorities)
+	if bundle != "" {
+		a.settings = slices.Insert(a.settings, 0, "http.sslcainfo="+bundle)
+	}
+	s.access = a
+	return err
+}
+
+// chooseSSH takes the operator's command or program, or else ssh. Options that the operator has
+// given win, because ssh uses the first value of each.
+func (a *access) chooseSSH(command, program string) {
+	if command = strings.TrimSpace(command); command == "" && program != "" {
+		command = quoteForShell(program)
+	}
+	a.ssh = cmp.Or(command, "ssh")
+	if a.openSSH = filepath.Base(strings.Trim(strings.Fields(a.ssh)[0], `'"`)) == "ssh"; a.openSSH {
+		a.ssh += sshOptions
+	}
+	if command == "" {
+		a.home = "" // ssh itself finds the home in the user database
+	}
+}
+
+// listConfiguration returns the git configuration of the machine and of the worker's user.
+func (s *Source) listConfiguration(ctx context.Context, environ []string) string {
+	var complaint strings.Builder
+	cmd := exec.CommandContext(ctx, "git", "config", "--null", "--list")
+	cmd.Dir, cmd.Env, cmd.Stderr = "/", append(slices.Clone(environ), "LC_ALL=C"), &complaint
+	list, err := cmd.Output()
+	if err != nil {
+		s.log.Warn("could not read git's configuration: fetches go without its proxies and certificates", "error", err, "git", lastWords(complaint.String()))
+	}
+	return string(list)
+}
+
+func lookUpVariable(environ []string, name string) string {
+	for _, variable := range slices.Backward(environ) {
+		if value, ok := strings.CutPrefix(variable, name+"="); ok {
+			return value
+		}
+	}
+	return ""
+}
+
+func quoteForShell(word string) string { return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'" }
