@@ -3,6 +3,8 @@ package bytesize
 
 import (
 	"fmt"
+	"math/big"
+	"regexp"
 	"strconv"
 	"strings"
 )
@@ -13,7 +15,7 @@ type Size int64
 var units = []struct {
 	suffix string
 	bytes  int64
-}{{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}, {"B", 1}, {"", 1}}
+}{{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}, {"B", 1}}
 
 // String uses the largest unit that gives a whole number.
 func (s Size) String() string {
@@ -25,21 +27,35 @@ func (s Size) String() string {
 	return "0" // so that help does not show it as a default
 }
 
-// Set reads what String writes; a number alone is bytes.
+// sizeForm is a number, and a unit: its prefix, "i" and "B", each optional.
+var sizeForm = regexp.MustCompile(`^(\+?\d{1,30}(?:\.\d{1,30})?|\.\d{1,30})\s*(?:([kmgtp])(i?))?(b?)$`)
+
+// Set reads a size in upper or lower case. KiB, Ki and K are 1024 bytes, KB is 1000, and likewise
+// for M, G, T and P. A number alone is bytes. A fraction, as in 1.5GiB, is rounded down to bytes.
 func (s *Size) Set(text string) error {
-	for _, u := range units {
-		digits, ok := strings.CutSuffix(text, u.suffix)
-		if !ok {
-			continue
-		}
-		n, err := strconv.ParseInt(strings.TrimSpace(digits), 10, 64)
-		if err != nil || n < 0 || n > (1<<62)/u.bytes {
-			break
-		}
-		*s = Size(n * u.bytes)
-		return nil
+	m := sizeForm.FindStringSubmatch(strings.ToLower(strings.TrimSpace(text)))
+	if m == nil || m[2] == "" && strings.Contains(m[1], ".") {
+		return fmt.Errorf("%q is not a size such as 500MiB, 1.5GiB or 20GB", text)
 	}
-	return fmt.Errorf("%q is not a size such as 500MiB or 20GiB", text)
+	base := big.NewRat(1024, 1)
+	if m[3] == "" && m[4] != "" {
+		base = big.NewRat(1000, 1)
+	}
+	size, _ := new(big.Rat).SetString(m[1]) // sizeForm admits only numbers
+	if m[2] != "" {
+		for range strings.Index("kmgtp", m[2]) + 1 {
+			size.Mul(size, base)
+		}
+	}
+	n := new(big.Int).Quo(size.Num(), size.Denom())
+	switch {
+	case n.Cmp(big.NewInt(1<<62)) > 0:
+		return fmt.Errorf("%q is too large for a size", text)
+	case n.Sign() == 0 && size.Sign() != 0: // 0 often means "no limit"
+		return fmt.Errorf("%q is less than a byte", text)
+	}
+	*s = Size(n.Int64())
+	return nil
 }
 
 // Type names the value in help.
