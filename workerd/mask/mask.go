@@ -5,6 +5,7 @@
 // value that the end of the text cuts off. Text that may be the beginning of a value is held
 // back until more is written or Flush is called.
 //
+// A value that begins with a byte order mark is also masked as plain UTF-8 without the mark.
 // A value that a program encodes, reverses or takes apart is not recognised.
 package mask
 
@@ -12,6 +13,8 @@ import (
 	"bytes"
 	"io"
 	"slices"
+
+	"github.com/weirbuild/weir/proto/savedtext"
 )
 
 // Mark replaces a masked value.
@@ -34,15 +37,21 @@ type Writer struct {
 func New(to io.Writer, values ...[]byte) *Writer {
 	w := &Writer{to: to}
 	for _, v := range values {
-		// A file's final newline is seldom part of what is printed.
-		w.add(bytes.TrimRight(v, "\r\n"))
-		for line := range bytes.Lines(v) {
-			if line = bytes.TrimSpace(line); len(line) >= MinLine {
-				w.add(line)
-			}
-		}
+		w.addWithLines(v)
+		// Programs that read a file as text drop its byte order mark, and decode UTF-16.
+		w.addWithLines([]byte(savedtext.String(v)))
 	}
 	return w
+}
+
+func (w *Writer) addWithLines(v []byte) {
+	// A file's final newline is seldom part of what is printed.
+	w.add(bytes.TrimRight(v, "\r\n"))
+	for line := range bytes.Lines(v) {
+		if line = bytes.TrimSpace(line); len(line) >= MinLine {
+			w.add(line)
+		}
+	}
 }
 
 func (w *Writer) add(v []byte) {

@@ -152,3 +152,11 @@ func BenchmarkMask(b *testing.B) {
 type discard struct{}
 
 func (discard) Write(p []byte) (int, error) { return len(p), nil }
+
+func TestMaskWithoutByteOrderMark(t *testing.T) {
+	for _, saved := range []string{"\xef\xbb\xbftok_1\r\n", "\xff\xfet\x00o\x00k\x00_\x001\x00\r\x00\n\x00", "\xfe\xff\x00t\x00o\x00k\x00_\x001"} {
+		if have := mask.String("it is tok_1.", []byte(saved)); have != "it is ***." {
+			t.Errorf("with the secret %q, the log says %q", saved, have)
+		}
+	}
+}
