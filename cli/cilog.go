@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/cli/web/term"
 )
 
 // ciLog formats weir's messages and the build's log for a CI system. It folds the messages
@@ -116,8 +117,13 @@ func (c *ciLog) log(data []byte) {
 		c.begin(c.job + ": log")
 	}
 	const keep = 4 << 10
-	c.last = append(c.last, data[max(0, len(data)-keep):]...)
-	c.last = c.last[max(0, len(c.last)-keep):]
+	c.last = append(c.last, data[max(0, len(data)-keep-1):]...)
+	if len(c.last) > keep {
+		c.last = c.last[len(c.last)-keep:]
+		if _, rest, _ := bytes.Cut(c.last, []byte("\n")); len(bytes.TrimSpace(rest)) > 0 {
+			c.last = rest // the first line may begin in the middle of a colour code
+		}
+	}
 }
 
 // finish ends the log. err is the command's error.
@@ -139,7 +145,7 @@ func (c *ciLog) finish(err error) {
 func (c *ciLog) lastLines() (lines []string) {
 	const most, width = 10, 200
 	for line := range bytes.Lines(c.last) {
-		if text := strings.TrimSpace(ui.Clip(string(bytes.ToValidUTF8(line, nil)), width)); text != "" {
+		if text := strings.TrimSpace(ui.Clip(string(term.Text(bytes.ToValidUTF8(line, nil))), width)); text != "" {
 			lines = append(lines, text)
 		}
 	}

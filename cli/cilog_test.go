@@ -103,3 +103,10 @@ func TestNoCISystem(t *testing.T) {
 		t.Error("an unknown system is accepted")
 	}
 }
+
+func TestCILastLinesShowWhatATerminalShows(t *testing.T) {
+	c := &ciLog{last: []byte("10%\r100%\n\x1b[1;31merror\x1b[0m: \x1b]8;;http://x\x07two\x1b]8;;\x07 failed\r\n\x1b[0m\n")}
+	if have := strings.Join(c.lastLines(), "|"); have != "100%|error: two failed" {
+		t.Errorf("have %q", have)
+	}
+}
