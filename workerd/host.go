@@ -3,6 +3,7 @@ package workerd
 import (
 	"cmp"
 	"errors"
+	"fmt"
 
 	"google.golang.org/protobuf/proto"
 
@@ -105,6 +106,9 @@ func (h host) prepare(a *attempt) (executor.Task, executor.Executor, error) {
 		return task, nil, errors.New("the worker cannot read the job's specification: upgrade the worker")
 	}
 	a.slots = max(1, int(task.Spec.Slots))
+	if err := jobkind.CheckKnown(task.Spec); err != nil {
+		return task, nil, fmt.Errorf("%w: upgrade the worker", err)
+	}
 	kind := cmp.Or(jobkind.Of(task.Spec), "unknown")
 	exec, ok := h.executors[kind]
 	if !ok {
