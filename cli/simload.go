@@ -1,7 +1,10 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -55,7 +58,7 @@ func runWorkload(e *env, o loadOptions) error {
 	}
 	var w *sim.Workload
 	err = e.withInput(o.file, func(r io.Reader) (err error) {
-		w, err = sim.ReadWorkload(r)
+		w, err = readWholeWorkload(r)
 		return err
 	})
 	if err != nil {
@@ -78,6 +81,23 @@ func runWorkload(e *env, o loadOptions) error {
 		}
 	}
 	return ui.Text{W: e.stdout, Now: e.now()}.Print(nil, func(t *ui.Table) { showRuns(t, w, policies, runs) })
+}
+
+// readWholeWorkload reads a file of limited size that has one workload and nothing after it.
+func readWholeWorkload(r io.Reader) (*sim.Workload, error) {
+	const maxBytes = 64 << 20
+	text, err := io.ReadAll(io.LimitReader(r, maxBytes+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(text) > maxBytes {
+		return nil, fmt.Errorf("the workload is too large: the limit is %d MiB", maxBytes>>20)
+	}
+	w, err := sim.ReadWorkload(bytes.NewReader(text))
+	if err == nil && !json.Valid(text) {
+		return nil, errors.New("there is more text after the workload's closing brace: put each workload in a file of its own")
+	}
+	return w, err
 }
 
 // measure simulates every seed under every policy, on all cores. The result is [policy][seed].
