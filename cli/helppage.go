@@ -35,6 +35,8 @@ func FlagSections(c *cobra.Command) (sections []FlagSection) {
 	c.InitDefaultHelpFlag()
 	c.InitDefaultVersionFlag()
 	own, inherited := c.LocalFlags(), c.InheritedFlags()
+	uncheckValues(own)
+	uncheckValues(inherited)
 	own.SortFlags, inherited.SortFlags = false, false
 	placed := map[string]bool{"help": true}
 	if text := c.Annotations[sectionsKey]; text != "" {

@@ -36,15 +36,11 @@ func (s *onOff) String() string {
 }
 func (s *onOff) Type() string { return "on|off" }
 func (s *onOff) Set(text string) error {
-	switch text {
-	case "on":
+	on, err := parseSwitch(text)
+	if *s = onOff(pb.Switch_SWITCH_OFF); on {
 		*s = onOff(pb.Switch_SWITCH_ON)
-	case "off":
-		*s = onOff(pb.Switch_SWITCH_OFF)
-	default:
-		return fmt.Errorf("%q is neither on nor off", text)
 	}
-	return nil
+	return err
 }
 
 // millis is a flag in Go's duration syntax, kept in milliseconds.

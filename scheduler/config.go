@@ -278,7 +278,7 @@ func (c *Config) advertised() string {
 
 func dialable(address string) bool {
 	host, port, err := net.SplitHostPort(address)
-	return err == nil && host != "" && port != "" && port != "0" && !unspecified(host) && zoneHint(address) == ""
+	return err == nil && host != "" && port != "" && port != "0" && !unspecified(host) && !strings.ContainsAny(address, " \t\n") && zoneHint(address) == ""
 }
 
 // zoneHint says what is wrong with an address that has a zone, such as [fe80::1%eth0]:7000.

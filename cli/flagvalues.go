@@ -1,0 +1,140 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/internal/duration"
+	"github.com/weirbuild/weir/proto/bytesize"
+)
+
+// checkedValue is in front of every flag's own value. It translates the ways in which people write
+// values to the one that the flag knows, and warns when a value replaces a different one.
+type checkedValue struct {
+	pflag.Value
+	name     string
+	warnings io.Writer
+	isSet    bool
+	warned   bool
+}
+
+// checkValues puts a checkedValue in front of the flags that have none.
+func checkValues(fs *pflag.FlagSet, warnings io.Writer) {
+	fs.VisitAll(func(f *pflag.Flag) {
+		if _, done := f.Value.(*checkedValue); !done {
+			f.Value = &checkedValue{Value: f.Value, name: f.Name, warnings: warnings}
+		}
+	})
+}
+
+// checkAllValues does so for a command and those below it.
+func checkAllValues(c *cobra.Command, warnings io.Writer) {
+	checkValues(c.Flags(), warnings)
+	checkValues(c.PersistentFlags(), warnings)
+	for _, sub := range c.Commands() {
+		checkAllValues(sub, warnings)
+	}
+}
+
+// uncheckValues gives flags their own values back. The help needs them to tell which defaults
+// are worth showing.
+func uncheckValues(fs *pflag.FlagSet) {
+	fs.VisitAll(func(f *pflag.Flag) {
+		if v, ok := f.Value.(*checkedValue); ok {
+			f.Value = v.Value
+		}
+	})
+}
+
+// Set implements pflag.Value. The warning names no value, because one may be a secret.
+func (v *checkedValue) Set(text string) error {
+	before := v.String()
+	if err := v.setRespelled(text); err != nil {
+		return err
+	}
+	if v.isSet && !v.warned && !isRepeatable(v.Value) && v.String() != before {
+		v.warned = true
+		fmt.Fprintf(v.warnings, "weir: warning: --%s takes one value, but was given more than once with different values: only the last is used\n", v.name)
+	}
+	v.isSet = true
+	return nil
+}
+
+func (v *checkedValue) setRespelled(text string) error {
+	itemType, hasCommas := strings.CutSuffix(v.Type(), "Slice")
+	items := []string{text}
+	if hasCommas && !strings.Contains(text, `"`) { // quoted items are taken as they are
+		items = strings.Split(text, ",")
+		for i := range items {
+			items[i] = strings.TrimSpace(items[i])
+		}
+		items = slices.DeleteFunc(items, func(item string) bool { return item == "" })
+	}
+	for i := range items {
+		var err error
+		if items[i], err = respell(v.name, itemType, items[i]); err != nil {
+			return err
+		}
+	}
+	return v.Value.Set(strings.Join(items, ","))
+}
+
+// isRepeatable reports whether a flag collects all the values that it is given.
+func isRepeatable(v pflag.Value) bool {
+	if checked, ok := v.(*checkedValue); ok {
+		v = checked.Value
+	}
+	_, isSlice := v.(pflag.SliceValue)
+	return isSlice || strings.HasSuffix(v.Type(), "Array") || strings.HasPrefix(v.Type(), "stringTo")
+}
+
+// respell returns a value as flags of its type read it.
+func respell(name, flagType, text string) (string, error) {
+	switch flagType {
+	case "bool":
+		on, err := parseSwitch(text)
+		return strconv.FormatBool(on), err
+	case "duration":
+		d, err := duration.Parse(text)
+		return d.String(), err
+	case "size":
+		if strings.HasSuffix(name, "memory") {
+			return text, checkMemory(text)
+		}
+	case "int", "int32", "int64", "uint", "uint32", "uint64", "float64":
+		return strings.TrimSpace(text), nil
+	}
+	return text, nil
+}
+
+func parseSwitch(text string) (bool, error) {
+	switch strings.ToLower(strings.TrimSpace(text)) {
+	case "true", "t", "1", "yes", "y", "on":
+		return true, nil
+	case "false", "f", "0", "no", "n", "off":
+		return false, nil
+	}
+	return false, fmt.Errorf("%q is neither on nor off: write true, yes or on, or else false, no or off", text)
+}
+
+// checkMemory refuses a limit with which no build can start.
+func checkMemory(text string) error {
+	const minProcess, minContainer = 1 << 20, 6 << 20
+	var size bytesize.Size
+	if err := size.Set(text); err != nil || size == 0 {
+		return err
+	}
+	if _, err := strconv.Atoi(strings.TrimSpace(text)); err == nil && size < minContainer {
+		return fmt.Errorf("a size without a unit is in bytes, and no build can run in %d bytes of memory: add a unit, as in %[1]dMiB", int64(size))
+	}
+	if size < minProcess {
+		return fmt.Errorf("no build can run in %v of memory: give at least %v", size, bytesize.Size(minContainer))
+	}
+	return nil
+}
