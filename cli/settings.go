@@ -1,14 +1,19 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
 	"gopkg.in/yaml.v3"
+
+	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/proto/savedtext"
 )
 
 // addConfigFlag gives a daemon the flag of its configuration file.
@@ -22,6 +27,7 @@ const configFlag = "config"
 // environment, where --data-dir is WEIR_DATA_DIR, and then the --config file, whose keys
 // are the flags' names. An unknown key is an error. Call it after the flags are parsed.
 func loadSettings(fs *pflag.FlagSet, environ []string) error {
+	checkValues(fs, os.Stderr) // for flags that did not come through Main
 	if err := loadEnvironment(fs, environ); err != nil {
 		return err
 	}
@@ -44,13 +50,26 @@ func loadEnvironment(fs *pflag.FlagSet, environ []string) (err error) {
 	var errs []error
 	fs.VisitAll(func(f *pflag.Flag) {
 		name := envPrefix + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
-		if value, ok := values[name]; ok && !f.Changed {
-			if err := fs.Set(f.Name, value); err != nil {
+		if value, ok := values[name]; ok && !f.Changed && value != "null" {
+			if value == "[]" && isRepeatable(f.Value) {
+				value = ""
+			}
+			if err := setFlag(fs, f, value); err != nil {
 				errs = append(errs, fmt.Errorf("environment variable %s: %w", name, err))
 			}
 		}
 	})
 	return errors.Join(errs...)
+}
+
+// setFlag sets a flag from a variable or a file. The empty string is a value for text, an empty
+// list for lists, and "not set" for the other types.
+func setFlag(fs *pflag.FlagSet, f *pflag.Flag, text string) error {
+	if text != "" || f.Value.Type() == "string" {
+		return fs.Set(f.Name, text)
+	}
+	f.Changed = f.Changed || isRepeatable(f.Value)
+	return nil
 }
 
 // flagNames lists the flags, for messages.
@@ -64,30 +83,27 @@ func flagNames(fs *pflag.FlagSet) string {
 // loadFile sets the flags that are not set yet from a YAML file. It reports all errors at
 // once.
 func loadFile(fs *pflag.FlagSet, file string) error {
-	data, err := os.ReadFile(file)
+	data, err := smallfile.Read(file)
 	if err != nil {
 		return fmt.Errorf("read configuration: %w", err)
 	}
-	var root yaml.Node
-	if err := yaml.Unmarshal(data, &root); err != nil {
+	pairs, err := readPairs(savedtext.String(data))
+	if err != nil {
 		return fmt.Errorf("read configuration %s: %w", file, err)
 	}
-	if len(root.Content) == 0 {
-		return nil
-	}
-	top := root.Content[0]
-	if top.Kind != yaml.MappingNode {
-		return fmt.Errorf("read configuration %s: want lines like \"flag: value\"", file)
-	}
+	const maxErrors = 20
 	var errs []error
-	seen := map[string]bool{}
-	for i := 0; i+1 < len(top.Content); i += 2 {
-		key, value := top.Content[i], top.Content[i+1]
-		if seen[key.Value] {
-			errs = append(errs, fmt.Errorf("%s:%d: %q is set twice", file, key.Line, key.Value))
+	seen := map[string]int{} // lines, by key
+	for pair := range slices.Chunk(pairs, 2) {
+		key, value := pair[0], pair[1]
+		if len(errs) == maxErrors {
+			return errors.Join(append(errs, fmt.Errorf("%s:%d: stopped reading after %d errors", file, key.Line, maxErrors))...)
+		}
+		if first, twice := seen[key.Value]; twice {
+			errs = append(errs, fmt.Errorf("%s:%d: %q is set twice, first in line %d", file, key.Line, key.Value, first))
 			continue
 		}
-		seen[key.Value] = true
+		seen[key.Value] = key.Line
 		if err := setFromFile(fs, key.Value, value); err != nil {
 			errs = append(errs, fmt.Errorf("%s:%d: %w", file, key.Line, err))
 		}
@@ -95,27 +111,54 @@ func loadFile(fs *pflag.FlagSet, file string) error {
 	return errors.Join(errs...)
 }
 
+// readPairs returns keys and values in turn, from all documents of a YAML text.
+func readPairs(text string) (pairs []*yaml.Node, err error) {
+	documents := yaml.NewDecoder(strings.NewReader(text))
+	for {
+		var document yaml.Node
+		if err := documents.Decode(&document); errors.Is(err, io.EOF) {
+			return pairs, nil
+		} else if err != nil {
+			return nil, err
+		}
+		for _, top := range document.Content {
+			if top.Kind != yaml.MappingNode && !isNull(top) {
+				return nil, fmt.Errorf("line %d: want lines like \"flag: value\"", top.Line)
+			}
+			pairs = append(pairs, top.Content...)
+		}
+	}
+}
+
+func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
+
+// offWhenEmpty are the flags whose default an empty string switches off. YAML takes a key with
+// nothing after it for null, but for these it has always meant the empty string.
+var offWhenEmpty = []string{"http-listen", "metrics-listen", "buildkit-root"}
+
 func setFromFile(fs *pflag.FlagSet, name string, value *yaml.Node) error {
 	f := fs.Lookup(name)
-	if f == nil {
+	switch {
+	case f == nil:
 		return fmt.Errorf("unknown key %q: use the name of a flag (%s)", name, flagNames(fs))
-	}
-	if f.Changed {
+	case name == configFlag && !isNull(value) && value.Value != "" && value.Value != f.Value.String():
+		return fmt.Errorf("key %q: a configuration file cannot include another: join the two files", name)
+	case f.Changed:
 		return nil
 	}
-	var values []string
-	switch value.Kind {
-	case yaml.ScalarNode:
-		values = []string{value.Value}
-	case yaml.SequenceNode:
-		for _, item := range value.Content {
-			values = append(values, item.Value)
-		}
-	default:
-		return fmt.Errorf("key %q needs a value or a list of values", name)
+	items := []*yaml.Node{cmp.Or(value.Alias, value)}
+	if items[0].Kind == yaml.SequenceNode {
+		items = items[0].Content
 	}
-	for _, text := range values { // list flags append after the first value
-		if err := fs.Set(name, text); err != nil {
+	for _, item := range items { // list flags append after the first value
+		item = cmp.Or(item.Alias, item)
+		if item.Kind != yaml.ScalarNode {
+			return fmt.Errorf("key %q needs a value or a list of values; put a value in quotes if it contains \": \"", name)
+		}
+		if isNull(item) && (item.Value != "" || !slices.Contains(offWhenEmpty, name)) {
+			continue
+		}
+		if err := setFlag(fs, f, item.Value); err != nil {
 			return fmt.Errorf("key %q: %w", name, err)
 		}
 	}

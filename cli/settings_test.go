@@ -3,6 +3,7 @@ package cli
 import (
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -48,12 +49,16 @@ func TestFileErrorsAreAllNamed(t *testing.T) {
 		file string
 		want []string
 	}{
-		"unknown keys": {"data_dir: /x\nnme: y\n", []string{":1: unknown key \"data_dir\"", ":2: unknown key \"nme\"", "data-dir"}},
-		"bad values":   {"bootstrap-expect: three\nlog-budget: 5 pounds\n", []string{":1:", ":2:", "500MiB"}},
-		"twice":        {"name: a\nname: b\n", []string{"twice"}},
-		"not a map":    {"- a\n", []string{"flag: value"}},
-		"nested":       {"name: {a: b}\n", []string{"needs a value"}},
-		"not YAML":     {"name: [\n", []string{"weir.yaml"}},
+		"unknown keys":       {"data_dir: /x\nnme: y\n", []string{":1: unknown key \"data_dir\"", ":2: unknown key \"nme\"", "data-dir"}},
+		"bad values":         {"bootstrap-expect: three\nlog-budget: 5 pounds\n", []string{":1:", ":2:", "500MiB"}},
+		"twice":              {"name: a\nname: b\n", []string{"twice"}},
+		"not a map":          {"- a\n", []string{"flag: value"}},
+		"nested":             {"name: {a: b}\n", []string{"needs a value"}},
+		"twice in documents": {"name: a\n---\nname: b\n", []string{":3:", "twice"}},
+		"map in a list":      {"join:\n  - a: 1\n", []string{"needs a value"}},
+		"include":            {"config: other.yaml\n", []string{"cannot include"}},
+		"huge":               {strings.Repeat("#\n", 1<<20), []string{"weir.yaml is too large"}},
+		"not YAML":           {"name: [\n", []string{"weir.yaml"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := settings(t, c.file, nil)
@@ -91,5 +96,36 @@ func TestListsOfAFile(t *testing.T) {
 	}
 	if len(c.Labels) != 2 || c.Labels[1] != "arch=amd64" || len(c.PassEnv) != 2 {
 		t.Errorf("labels %q, variables %q", c.Labels, c.PassEnv)
+	}
+}
+
+func TestSettingsAsPeopleWriteThem(t *testing.T) {
+	for name, c := range map[string]struct {
+		file    string
+		environ []string
+		args    []string
+		want    func(*scheduler.Config)
+	}{
+		"null":          {file: "data-dir: null\nlisten: ~\nhttp-listen: null\ngossip:\nprofile:\njoin: [null]\n", environ: []string{"WEIR_ZONE=null", "WEIR_STANDBY="}},
+		"quoted null":   {file: `name: "null"`, want: func(c *scheduler.Config) { c.Name = "null" }},
+		"empty string":  {file: `http-listen: ""`, want: func(c *scheduler.Config) { c.HTTPListen = "" }},
+		"bare listener": {file: "http-listen:\n", want: func(c *scheduler.Config) { c.HTTPListen = "" }},
+		"empty list":    {file: "join: []\n"},
+		"emptied list":  {file: "join: [a:1]\n", environ: []string{"WEIR_JOIN=[]"}},
+		"switches": {file: "gossip: Off\nname: no\n", environ: []string{"WEIR_STANDBY=yes"}, args: []string{"--log-json"},
+			want: func(c *scheduler.Config) { c.Gossip, c.Name, c.Standby, c.LogJSON = false, "no", true, true }},
+		"commas":    {file: "join: a:1 , b:2,\n", want: func(c *scheduler.Config) { c.Join = []string{"a:1", "b:2"} }},
+		"aliases":   {file: "advertise: &me a:1\njoin: [*me]\n", want: func(c *scheduler.Config) { c.Advertise, c.Join = "a:1", []string{"a:1"} }},
+		"documents": {file: "---\nname: a\n---\n---\nlog-budget: 20GB\n---\n", want: func(c *scheduler.Config) { c.Name, c.LogBudget = "a", 20e9 }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			want := scheduler.Default()
+			if c.want != nil {
+				c.want(&want)
+			}
+			if have, err := settings(t, c.file, c.environ, c.args...); err != nil || !reflect.DeepEqual(have, want) {
+				t.Errorf("have %+v, %v\nwant %+v", have, err, want)
+			}
+		})
 	}
 }

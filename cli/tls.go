@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/internal/smallfile"
 	"github.com/weirbuild/weir/proto/gossipkey"
 	"github.com/weirbuild/weir/proto/mtls"
 )
@@ -124,7 +125,7 @@ func createCert(caDir, out string, r mtls.Request) error {
 	if err := mtls.CopyTrust(filepath.Join(caDir, caFile), filepath.Join(out, caFile)); err != nil {
 		return err
 	}
-	key, err := os.ReadFile(filepath.Join(caDir, gossipFile))
+	key, err := smallfile.Read(filepath.Join(caDir, gossipFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {

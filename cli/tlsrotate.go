@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/internal/smallfile"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
@@ -155,7 +156,7 @@ const issuedDir = ".issued"
 
 // keepIssued copies the certificate in a file, if there is one and the CA's directory can be written.
 func keepIssued(caDir, file string) {
-	text, _ := os.ReadFile(file)
+	text, _ := smallfile.Read(file)
 	block, _ := pem.Decode(text)
 	if block == nil {
 		return
