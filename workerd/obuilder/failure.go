@@ -7,6 +7,8 @@ import "fmt"
 type Failure struct {
 	Text     string
 	ExitCode int // of a command, when it ended with one
+	// NotStarted says that the command's program could not be started.
+	NotStarted bool
 }
 
 func (f *Failure) Error() string { return f.Text }

@@ -70,6 +70,8 @@ type Command struct {
 	Binds   []Bind
 	Secrets []Secret
 	Limits  Limits
+	// ShmBytes is the size of /dev/shm; 0: the sandbox's default.
+	ShmBytes int64
 
 	// Grace returns how long processes have between SIGTERM and SIGKILL, given the cause of the
 	// context's end. Processes that ignore SIGTERM are killed at once. If Grace is nil, all
@@ -80,7 +82,10 @@ type Command struct {
 }
 
 // Bind is a directory of the host that the command can write to.
-type Bind struct{ Source, Target string }
+type Bind struct {
+	Source, Target string
+	Setuid         bool // set-user-ID bits and file capabilities take effect in it
+}
 
 // Secret is a file that only the command's user can read.
 type Secret struct {

@@ -80,7 +80,7 @@ func (b *build) runIn(ctx context.Context, dir string, c Command, owner *spec.Us
 			return fault
 		}
 		defer func() { err = errors.Join(err, draft.Commit()) }()
-		c.Binds = append(c.Binds, Bind{draft.Dir(), m.Target})
+		c.Binds = append(c.Binds, Bind{Source: draft.Dir(), Target: m.Target})
 	}
 	if owner == nil {
 		owner = &spec.User{}

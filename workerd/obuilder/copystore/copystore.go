@@ -41,7 +41,7 @@ func (s *Store) Create(id, base string) (obuilder.Draft, error) {
 		return nil, fmt.Errorf("create tree: %w", err)
 	}
 	d := &draft{store: s, id: id, work: dir, fs: filepath.Join(dir, "fs"), copied: map[string]stamp{}}
-	if err := os.Mkdir(d.fs, 0o755); err != nil {
+	if err := makeRoot(d.fs); err != nil {
 		return nil, errors.Join(fmt.Errorf("create tree: %w", err), d.Discard())
 	}
 	if base == "" {
@@ -53,6 +53,9 @@ func (s *Store) Create(id, base string) (obuilder.Draft, error) {
 	}
 	return d, nil
 }
+
+// makeRoot makes the root of a tree or cache. Builds see its mode, so the umask must not count.
+func makeRoot(dir string) error { return errors.Join(os.Mkdir(dir, 0o700), os.Chmod(dir, 0o755)) }
 
 // draft is a tree that is being made.
 type draft struct {
@@ -123,7 +126,7 @@ func (d *draft) Commit() error {
 func (d *draft) share(path string, before stamp) error {
 	file := filepath.Join(d.fs, path)
 	now, err := stampOf(file)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || err == nil && now != before {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ELOOP) || err == nil && now != before {
 		return nil
 	}
 	if err != nil {
@@ -179,7 +182,7 @@ func (s *Store) Cache(scope, name string, owner spec.User) (obuilder.Draft, erro
 		return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), c.End())
 	}
 	d := &cacheDraft{cache: c, name: name, version: version, work: dir, fs: filepath.Join(dir, "fs")}
-	err = os.Mkdir(d.fs, 0o755)
+	err = makeRoot(d.fs)
 	switch {
 	case err != nil:
 	case len(layers) > 0:

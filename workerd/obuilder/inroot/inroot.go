@@ -224,6 +224,26 @@ func (r *Root) List(name string) ([]fs.DirEntry, error) {
 	return os.ReadDir(fmt.Sprintf("/proc/self/fd/%d", dir.Fd()))
 }
 
+// ReadHead returns the first n bytes of a regular file. It follows links, but opens no device or
+// pipe.
+func (r *Root) ReadHead(name string, n int64) ([]byte, error) {
+	fd, err := Openat2(r.fd, clean(name), &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_MAGICLINKS})
+	if err != nil {
+		return nil, &fs.PathError{Op: "open", Path: name, Err: err}
+	}
+	defer unix.Close(fd)
+	found := fmt.Sprintf("/proc/self/fd/%d", fd)
+	if info, err := os.Stat(found); err != nil || !info.Mode().IsRegular() {
+		return nil, &fs.PathError{Op: "read", Path: name, Err: fs.ErrInvalid}
+	}
+	f, err := os.Open(found)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, n))
+}
+
 // IsDir reports whether name is a directory. It follows links.
 func (r *Root) IsDir(name string) bool {
 	dir, err := r.directory(name)
@@ -261,11 +281,18 @@ func settle(host string, a Attributes) error {
 		return err
 	}
 	for name, value := range a.Xattrs {
-		if err := unix.Lsetxattr(host, name, []byte(value), 0); err != nil && err != unix.ENOTSUP {
+		if err := unix.Lsetxattr(host, name, []byte(value), 0); err != nil && !IsDispensable(name, err) {
 			return &fs.PathError{Op: "set attribute " + name, Path: host, Err: err}
 		}
 	}
 	return setTime(host, a.ModTime)
+}
+
+// IsDispensable reports whether a tree may do without an extended attribute that could not be
+// set. As in Docker, it may if the file system has no such attributes. But a program without its
+// file capabilities would behave differently.
+func IsDispensable(attribute string, err error) bool {
+	return err == unix.ENOTSUP && attribute != "security.capability"
 }
 
 func setTime(host string, t time.Time) error {

@@ -35,6 +35,9 @@ func (s *Store) begin() (*mount, error) {
 			return nil, errors.Join(err, m.end())
 		}
 	}
+	if err := os.Chmod(m.upper, 0o755); err != nil { // builds see it, whatever the umask
+		return nil, errors.Join(err, m.end())
+	}
 	return m, nil
 }
 

@@ -1,11 +1,13 @@
 package runc
 
 import (
+	"cmp"
 	"encoding/json"
 	"os"
 	"path/filepath"
 	"runtime"
 	"strconv"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -20,12 +22,36 @@ type (
 	array  []any
 )
 
-// capabilities are those of root in a container: Docker's, except those that could affect the
-// machine's network.
-var capabilities = []string{
-	"CAP_CHOWN", "CAP_DAC_OVERRIDE", "CAP_FSETID", "CAP_FOWNER", "CAP_MKNOD", "CAP_SETGID", "CAP_SETUID",
-	"CAP_SETFCAP", "CAP_SETPCAP", "CAP_SYS_CHROOT", "CAP_KILL", "CAP_AUDIT_WRITE",
+// capabilities returns those of root in the container. They are Docker's, but on the machine's
+// network without the two that would let a job read its traffic or pose as its services.
+func (k *container) capabilities() []string {
+	all := []string{
+		"CAP_CHOWN", "CAP_DAC_OVERRIDE", "CAP_FSETID", "CAP_FOWNER", "CAP_MKNOD", "CAP_SETGID", "CAP_SETUID",
+		"CAP_SETFCAP", "CAP_SETPCAP", "CAP_SYS_CHROOT", "CAP_KILL", "CAP_AUDIT_WRITE",
+	}
+	if k.Network != spec.HostNetwork {
+		all = append(all, "CAP_NET_BIND_SERVICE", "CAP_NET_RAW")
+	}
+	return all
 }
+
+// openNetwork returns the settings with which every user may bind any port and ping, as in Docker.
+// They are for a container's own network.
+func openNetwork() object {
+	settings := object{"net.ipv4.ip_unprivileged_port_start": "0"}
+	if groups, err := os.ReadFile("/proc/self/gid_map"); err != nil || strings.Contains(string(groups), "4294967295") {
+		settings["net.ipv4.ping_group_range"] = "0 2147483647" // invalid in a user namespace
+	}
+	for name := range settings {
+		if _, err := os.Stat("/proc/sys/" + strings.ReplaceAll(name, ".", "/")); err != nil {
+			delete(settings, name)
+		}
+	}
+	return settings
+}
+
+// defaultShm is the size of /dev/shm unless the command sets it, as in Docker.
+const defaultShm = 64 << 20
 
 var maskedPaths = []string{
 	"/proc/acpi", "/proc/asound", "/proc/kcore", "/proc/keys", "/proc/latency_stats", "/proc/timer_list",
@@ -46,13 +72,17 @@ func (k *container) config() ([]byte, error) {
 	if k.cfg.FastSync {
 		linux["seccomp"] = noSync()
 	}
+	if k.Network != spec.HostNetwork {
+		linux["sysctl"] = openNetwork()
+	}
+	capabilities := k.capabilities()
 	return json.Marshal(object{
 		"ociVersion": "1.0.2",
 		"hostname":   hostname,
 		"root":       object{"path": k.root},
 		"process": object{
 			"user": object{"uid": k.User.UID, "gid": k.User.GID},
-			"args": k.Argv,
+			"args": k.processArgs(),
 			"env":  k.Env,
 			"cwd":  k.Dir,
 			"capabilities": object{
@@ -94,17 +124,16 @@ func (k *container) mounts() array {
 		mount("devpts", "devpts", "/dev/pts", "nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"),
 		mount("sysfs", "sysfs", "/sys", "nosuid", "noexec", "nodev", "ro"),
 		mount("cgroup", "cgroup", "/sys/fs/cgroup", "ro", "nosuid", "noexec", "nodev"),
-		mount("tmpfs", "shm", "/dev/shm", "nosuid", "noexec", "nodev", "mode=1777", "size=65536k"),
+		mount("tmpfs", "shm", "/dev/shm", "nosuid", "noexec", "nodev", "mode=1777", "size="+strconv.FormatInt(cmp.Or(k.ShmBytes, defaultShm), 10)),
 		mount("mqueue", "mqueue", "/dev/mqueue", "nosuid", "noexec", "nodev"),
-		mount("bind", k.path("hosts"), "/etc/hosts", "ro", "rbind", "rprivate"),
 	}
-	if k.Network == spec.HostNetwork {
-		if _, err := os.Stat("/etc/resolv.conf"); err == nil {
-			all = append(all, mount("bind", "/etc/resolv.conf", "/etc/resolv.conf", "ro", "rbind", "rprivate"))
-		}
-	}
+	all = append(all, k.files...)
 	for _, b := range k.Binds {
-		all = append(all, mount("bind", b.Source, b.Target, "bind", "rw", "nosuid", "nodev"))
+		options := []string{"bind", "rw", "nodev"}
+		if !b.Setuid {
+			options = append(options, "nosuid")
+		}
+		all = append(all, mount("bind", b.Source, b.Target, options...))
 	}
 	for i, s := range k.Secrets {
 		all = append(all, mount("bind", filepath.Join(k.secrets, strconv.Itoa(i)), s.Target, "bind", "ro", "rprivate", "nosuid", "nodev", "noexec"))
@@ -114,6 +143,9 @@ func (k *container) mounts() array {
 
 func (k *container) resources() object {
 	r := object{"pids": object{"limit": k.Limits.PIDs}}
+	if k.Limits.PIDs == 1 {
+		r["pids"] = object{"limit": 2} // process 1 and the command
+	}
 	if k.Limits.Memory > 0 {
 		m := object{"limit": k.Limits.Memory}
 		if k.swap {

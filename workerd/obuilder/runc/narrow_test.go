@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -35,7 +36,7 @@ func narrow() []byte {
 }
 
 // Programs of 32 bits run where the machine runs them, also with calls that sync
-// files filtered; where it does not, the log says why.
+// files filtered; where it does not, the error says why.
 func TestNarrowPrograms(t *testing.T) {
 	if runtime.GOARCH != "amd64" {
 		t.Skip("the program is one for amd64")
@@ -46,16 +47,13 @@ func TestNarrowPrograms(t *testing.T) {
 	if err := os.WriteFile(file, narrow(), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	code, says := 7, ""
-	outside := exec.Command(file)
-	if err := outside.Run(); errors.Is(err, syscall.ENOEXEC) {
-		code, says = 1, "exec /narrow: exec format error\n"
-	} else if outside.ProcessState.ExitCode() != code {
-		t.Fatal(err)
-	}
 	var out bytes.Buffer
 	exit, err := s.Run(t.Context(), root, obuilder.Command{Argv: []string{"/narrow"}, Dir: "/"}, &out)
-	if err != nil || exit.Code != code || out.String() != says {
-		t.Errorf("%+v, %v, %q; want code %d, %q", exit, err, out.String(), code, says)
+	if errors.Is(exec.Command(file).Run(), syscall.ENOEXEC) {
+		if err == nil || !strings.Contains(err.Error(), "for the processor 386") {
+			t.Errorf("%+v, %v", exit, err)
+		}
+	} else if err != nil || exit.Code != 7 || out.Len() > 0 {
+		t.Errorf("%+v, %v, %q; want code 7", exit, err, out.String())
 	}
 }

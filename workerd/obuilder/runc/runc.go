@@ -21,6 +21,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/weirbuild/weir/workerd/cgroup"
 	"github.com/weirbuild/weir/workerd/obuilder"
@@ -82,9 +83,6 @@ func Open(ctx context.Context, c Config) (*Sandbox, error) {
 	if err := s.clean(ctx); err != nil {
 		return nil, fmt.Errorf("clean sandbox: %w", err)
 	}
-	if err := os.WriteFile(s.path("hosts"), []byte("127.0.0.1 localhost "+hostname+"\n::1 localhost\n"), 0o644); err != nil {
-		return nil, fmt.Errorf("open sandbox: %w", err)
-	}
 	if s.secrets, err = openMemory(s.path("secrets")); err != nil {
 		return nil, fmt.Errorf("open sandbox: %w", err)
 	}
@@ -139,11 +137,26 @@ func (s *Sandbox) call(ctx context.Context, args ...string) error {
 }
 
 // Run implements obuilder.Sandbox.
-func (s *Sandbox) Run(ctx context.Context, root string, c obuilder.Command, out io.Writer) (_ obuilder.Exit, err error) {
+func (s *Sandbox) Run(ctx context.Context, root string, c obuilder.Command, out io.Writer) (obuilder.Exit, error) {
+	k := s.container(root, c)
+	exit, err := k.runAndRemove(ctx, out)
+	refused, ok := errors.AsType[*execError](err)
+	if ok && refused.errno == syscall.ENOEXEC && isPlainScript(k.readHead(refused.file)) {
+		c.Argv = append([]string{"/bin/sh", refused.file}, c.Argv[1:]...)
+		k = s.container(root, c)
+		exit, err = k.runAndRemove(ctx, out)
+		refused, ok = errors.AsType[*execError](err)
+	}
+	if ok {
+		return exit, k.explainExec(refused)
+	}
+	return exit, err
+}
+
+func (k *container) runAndRemove(ctx context.Context, out io.Writer) (_ obuilder.Exit, err error) {
 	if ctx.Err() != nil {
 		return obuilder.Exit{}, context.Cause(ctx)
 	}
-	k := s.container(root, c)
 	defer func() { err = errors.Join(err, k.remove()) }()
 	if err := k.prepare(); err != nil {
 		return obuilder.Exit{}, fmt.Errorf("prepare container: %w", err)
@@ -160,6 +173,7 @@ type container struct {
 	group   string // its cgroup
 	bundle  string
 	secrets string // a directory in memory
+	files   array  // mounts of files in the bundle
 }
 
 func (s *Sandbox) container(root string, c obuilder.Command) *container {
@@ -178,6 +192,9 @@ func (k *container) prepare() error {
 			return err
 		}
 	}
+	if err := k.writeFiles(); err != nil {
+		return err
+	}
 	config, err := k.config()
 	if err != nil {
 		return err
@@ -186,16 +203,14 @@ func (k *container) prepare() error {
 }
 
 func (k *container) run(ctx context.Context, out io.Writer) (obuilder.Exit, error) {
-	log := filepath.Join(k.bundle, "runc.log")
-	// With --detach, runc gives the command its own output, instead of copying from two pipes.
-	status, err := k.runc(ctx, out, "--log", log, "--log-format", "json", "run", "--bundle", k.bundle, "--detach", "--pid-file", k.pidFile(), k.id)
+	status, err := k.startAndWait(ctx, out)
 	if ctx.Err() != nil {
 		return obuilder.Exit{}, context.Cause(ctx)
 	}
 	if err != nil {
 		return obuilder.Exit{}, fmt.Errorf("run container: %w", err)
 	}
-	if err := startError(log); err != nil {
+	if err := startError(k.logFile()); err != nil {
 		return obuilder.Exit{}, err
 	}
 	exit := obuilder.Exit{Code: status.Code}
@@ -213,7 +228,7 @@ func (k *container) run(ctx context.Context, out io.Writer) (obuilder.Exit, erro
 }
 
 // runc runs the container until it ends, and stops it when ctx is done.
-func (k *container) runc(ctx context.Context, out io.Writer, args ...string) (supervise.Exit, error) {
+func (k *container) runc(ctx context.Context, out io.Writer, report *os.File, args ...string) (supervise.Exit, error) {
 	program, err := exec.LookPath(k.cfg.Program)
 	if err != nil {
 		return supervise.Exit{}, err
@@ -233,7 +248,7 @@ func (k *container) runc(ctx context.Context, out io.Writer, args ...string) (su
 	}()
 	// The command ends with the container. Only stop ends it, unless this process dies.
 	exit, err := k.runner.Run(context.WithoutCancel(ctx),
-		supervise.Command{Argv: append([]string{program}, k.arguments(args...)...), Env: runcEnv, Dir: "/", Begun: k.pidFile()}, log)
+		supervise.Command{Argv: append([]string{program}, k.arguments(args...)...), Env: runcEnv, Dir: "/", Result: report, Begun: k.pidFile()}, log)
 	close(ended)
 	<-killed
 	if err == nil && exit.Ok() {

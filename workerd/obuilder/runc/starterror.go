@@ -27,7 +27,7 @@ func startError(log string) error {
 			continue
 		}
 		if _, reason, ok := strings.Cut(entry.Msg, "exec: "); ok {
-			return obuilder.Failed("the program cannot be started: %s: check (shell ...), and whether the image has the program", reason)
+			return &obuilder.Failure{Text: "the program cannot be started: " + reason, NotStarted: true}
 		}
 		if _, reason, ok := strings.Cut(entry.Msg, "error mounting "); ok {
 			return obuilder.Failed("a cache or secret cannot be mounted: %s", reason)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -27,15 +28,17 @@ const lookEvery = 50 * time.Millisecond
 // terminate sends SIGTERM to all processes, and waits until none is left or the grace period is
 // over. It does not wait for processes that ignore the signal.
 //
-// The kernel does not deliver the signal to a container's first process if that has no handler,
-// such as the shell of "deploy; next". Such a process gets SIGSTOP, so that it starts nothing
-// while the others clean up.
+// Process 1 gets SIGSTOP instead, before all others. Otherwise it would end with the shell of
+// "deploy; next", and the kernel would kill deploy while that cleans up.
 func (k *container) terminate(grace time.Duration, ended <-chan struct{}) {
 	over := time.After(grace)
 	for told := false; ; told = true {
 		pids, err := k.groups.Processes(k.group)
 		if err != nil {
 			return // not started yet, or over
+		}
+		if i := slices.Index(pids, k.firstProcess()); i > 0 {
+			pids[0], pids[i] = pids[i], pids[0]
 		}
 		left := false
 		for _, pid := range pids {
@@ -61,6 +64,13 @@ func (k *container) terminate(grace time.Duration, ended <-chan struct{}) {
 		case <-time.After(lookEvery):
 		}
 	}
+}
+
+// firstProcess returns the pid of the container's process 1; 0: it has not started yet.
+func (k *container) firstProcess() int {
+	text, _ := os.ReadFile(k.pidFile())
+	pid, _ := strconv.Atoi(string(text))
+	return pid
 }
 
 // answerTo returns the signal with which a process is told to end; 0: none.

@@ -83,18 +83,21 @@ func outputs(s *suite) {
 // confined checks that a command sees only its own processes and tree, and cannot change the
 // machine.
 func confined(s *suite) {
-	s.want(shell("echo $$; set -- /proc/[0-9]*; [ $# -lt 5 ] && echo few"), "1\nfew\n")
+	s.want(shell("echo $PPID; set -- /proc/[0-9]*; [ $# -lt 5 ] && echo few"), "1\nfew\n")
 	s.want(shell("cut -d: -f3 /proc/self/cgroup | sort -u"), "/\n") // it sees only its own cgroup
 	s.want(shell("ls / | grep -e lost+found -e boot -e usr; cat /etc/hosts | head -n 1"), "127.0.0.1 localhost builder\n")
 	for _, forbidden := range []string{
-		"mount -t tmpfs none /tmp", "echo 1 > /proc/sys/kernel/panic", "echo x > /etc/hosts", "echo x > /sys/kernel/profiling",
+		"mount -t tmpfs none /tmp", "echo 1 > /proc/sys/kernel/panic", "echo x > /dev/init", "echo x > /sys/kernel/profiling",
 		"dd if=/proc/kcore bs=1 count=1 | grep -q .", "hostname other", "mkdir /sys/fs/cgroup/pids/x /sys/fs/cgroup/x/y",
 	} {
 		if out, exit := s.run(shell(forbidden)); exit.Code == 0 {
 			s.Errorf("%s worked: %s", forbidden, out)
 		}
 	}
-	s.want(shell("grep CapBnd /proc/self/status | tr -d '\t'"), "CapBnd:00000000a80401fb\n")
+	c := shell("grep -e CapInh -e CapBnd /proc/self/status | tr -d '\t'")
+	s.want(c, "CapInh:0000000000000000\nCapBnd:00000000a80425fb\n")
+	c.Network = spec.HostNetwork // no raw sockets and low ports there
+	s.want(c, "CapInh:0000000000000000\nCapBnd:00000000a80401fb\n")
 	s.want(shell("grep core /proc/self/limits | tr -s ' '"), "Max core file size 1 1 bytes \n")
 }
 
@@ -122,6 +125,13 @@ func network(s *suite) {
 	c.Network = spec.HostNetwork
 	if text, err := os.ReadFile("/etc/resolv.conf"); err == nil {
 		s.want(c, string(text))
+	}
+	c.Argv[2] = "cat /etc/hosts; echo 192.0.2.1 added >> /etc/hosts"
+	before, _ := os.ReadFile("/etc/hosts")
+	for range 2 {
+		if out, exit := s.run(c); exit.Code != 0 || !strings.HasPrefix(out, string(before)) || !strings.Contains(out, " builder\n") || strings.Contains(out, "1 added") {
+			s.Errorf("/etc/hosts on the machine's network: %+v\n%s", exit, out)
+		}
 	}
 }
 
@@ -152,20 +162,36 @@ func binds(s *suite) {
 
 // failures checks that mistakes in the spec give a Failure.
 func failures(s *suite) {
-	for name, c := range map[string]obuilder.Command{
-		"no program":     {Argv: []string{"/bin/nosuch"}, Dir: "/"},
-		"not in PATH":    {Argv: []string{"nosuch"}, Dir: "/", Env: []string{"PATH=/bin"}},
-		"not executable": {Argv: []string{"/etc/passwd"}, Dir: "/"},
-	} {
-		var out bytes.Buffer
-		_, err := s.sandbox.Run(s.Context(), s.root, c, &out)
-		var failure *obuilder.Failure
-		if !errors.As(err, &failure) || !strings.Contains(failure.Text, "the program cannot be started") {
-			s.Errorf("%s: %v, output %q", name, err, out.String())
+	foreign := "\x7fELF\x02\x02\x01" + strings.Repeat("\x00", 9) + "\x00\x02\xff\xfe" + strings.Repeat("\x00", 100)
+	for name, content := range map[string]string{"perl": "#!/usr/bin/perl -w\n", "dos": "#!/bin/sh\r\n", "foreign": foreign, "plain": "echo $0 $1\n"} {
+		if err := os.WriteFile(filepath.Join(s.root, "bin", name), []byte(content), 0o755); err != nil {
+			s.Fatal(err)
 		}
 	}
-	if _, exit := s.run(shell("sh -c 'kill -SEGV $$'; exit $?")); exit.Code != 128+11 {
+	for program, want := range map[string]struct {
+		says string
+		code int
+	}{
+		"/bin/nosuch": {"/bin/nosuch does not exist in the image", 127},
+		"./nosuch":    {"./nosuch does not exist in /tmp", 127},
+		"nosuch":      {`the image has no "nosuch" in its PATH (/sbin:/bin)`, 127},
+		"perl":        {`/bin/perl needs the interpreter "/usr/bin/perl"`, 127},
+		"dos":         {`needs the interpreter "/bin/sh\r"`, 127},
+		"/etc/passwd": {"/etc/passwd is not executable", 126},
+		"foreign":     {"/bin/foreign is not a program for this machine (exec format error), but for the processor", 126},
+	} {
+		var out bytes.Buffer
+		_, err := s.sandbox.Run(s.Context(), s.root, obuilder.Command{Argv: []string{program}, Dir: "/tmp", Env: []string{"PATH=/sbin:/bin"}}, &out)
+		if f, ok := errors.AsType[*obuilder.Failure](err); !ok || !strings.Contains(f.Text, want.says) || f.ExitCode != want.code || !f.NotStarted {
+			s.Errorf("%s: %v, output %q", program, err, out.String())
+		}
+	}
+	s.want(obuilder.Command{Argv: []string{"plain", "a", "b"}, Dir: "/", Env: []string{"PATH=/bin"}}, "/bin/plain a\n")
+	if _, exit := s.run(shell("kill -SEGV $$; echo survived")); exit.Code != 128+11 {
 		s.Errorf("killed by SIGSEGV: %+v", exit)
+	}
+	if _, exit := s.run(shell("exit 127")); exit.Code != 127 {
+		s.Errorf("a command's own code 127: %+v", exit)
 	}
 }
 

@@ -15,6 +15,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/workerd/obuilder/inroot"
 )
 
 // Copy copies the contents and attributes of the directory from to the directory to. After each
@@ -165,7 +167,7 @@ func xattrs(from, to string) error {
 		if err == nil {
 			err = unix.Lsetxattr(to, name, value[:n], 0)
 		}
-		if err != nil && err != unix.ENOTSUP {
+		if err != nil && !inroot.IsDispensable(name, err) {
 			return &fs.PathError{Op: "copy attribute " + name, Path: from, Err: err}
 		}
 	}

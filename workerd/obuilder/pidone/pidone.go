@@ -1,0 +1,76 @@
+// Package pidone makes the program that is process 1 of a container, like that of
+// `docker run --init`. It starts the command, passes signals on to it, reaps orphans, and exits
+// with the command's code, or with 128 and the number of the signal that ended it.
+//
+// The program is some dozen instructions in run_GOARCH.s, which never run in this process: Program
+// copies them into an executable. It thus needs nothing from the image or the machine, and takes
+// no threads and hardly any memory from the job's limits, as a Go program would.
+//
+// Its arguments are the command's. Its file descriptor 3 is for ReadFailure.
+package pidone
+
+import (
+	"bytes"
+	"debug/elf"
+	"encoding/binary"
+	"syscall"
+)
+
+// Addresses in the program. The headers come first, then the code, then a list of pointers that
+// ends with 0, and then the paths that they point to.
+const (
+	baseAddress  = 0x400000
+	codeAddress  = baseAddress + 128
+	codeSize     = 896 // at most
+	pathsAddress = codeAddress + codeSize
+)
+
+// machine is set where there is code for this architecture.
+var (
+	machine elf.Machine
+	code    *[codeSize]byte
+)
+
+// Available reports whether Program works on this architecture.
+func Available() bool { return code != nil }
+
+// Program returns an executable that runs the first of these files that can be run, as execvp does
+// with the directories of PATH. It stops at a file that is not a program.
+func Program(paths []string) []byte {
+	pointers, names := make([]uint64, len(paths)+1), []byte(nil)
+	for i, path := range paths {
+		pointers[i] = uint64(pathsAddress + 8*len(pointers) + len(names))
+		names = append(append(names, path...), 0)
+	}
+	size := uint64(pathsAddress - baseAddress + 8*len(pointers) + len(names))
+	header := elf.Header64{Type: uint16(elf.ET_EXEC), Machine: uint16(machine), Version: 1, Entry: codeAddress, Phoff: 64, Ehsize: 64, Phentsize: 56, Phnum: 1}
+	copy(header.Ident[:], elf.ELFMAG+"\x02\x01\x01") // 64 bits, little-endian, version 1
+	segment := elf.Prog64{Type: uint32(elf.PT_LOAD), Flags: uint32(elf.PF_R | elf.PF_X), Vaddr: baseAddress, Filesz: size, Memsz: size, Align: 0x10000}
+	var b bytes.Buffer
+	for _, part := range []any{header, segment, uint64(0), code[:], pointers, names} {
+		_ = binary.Write(&b, binary.LittleEndian, part) // a buffer takes everything
+	}
+	return b.Bytes()
+}
+
+// ReadFailure interprets what the program wrote to its file descriptor 3: one byte with the error
+// number for each path that it could not run. It returns 0 if the command was started, and
+// otherwise the error that says most, with its path.
+func ReadFailure(paths []string, report []byte) (path string, errno syscall.Errno) {
+	if len(report) == 0 || len(report) > len(paths) {
+		return "", 0
+	}
+	last := len(report) - 1
+	if errno := syscall.Errno(report[last]); errno == syscall.ENOEXEC {
+		return paths[last], errno
+	}
+	if len(report) < len(paths) {
+		return "", 0
+	}
+	for i, number := range report {
+		if errno := syscall.Errno(number); errno != syscall.ENOENT && errno != syscall.ENOTDIR {
+			return paths[i], errno
+		}
+	}
+	return "", syscall.ENOENT
+}
