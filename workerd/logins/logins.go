@@ -8,6 +8,7 @@ package logins
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -32,9 +33,16 @@ type Set struct {
 	config []byte
 	store  credentials.Store
 	values [][]byte
+	stores stores
 }
 
 var _ authn.Keychain = (*Set)(nil)
+
+// stores names the programs that keep credentials on the machine where the file was written.
+type stores struct {
+	Default    string            `json:"credsStore"`
+	ByRegistry map[string]string `json:"credHelpers"`
+}
 
 // login has the credentials for one registry.
 type login struct {
@@ -56,6 +64,12 @@ func Of(secrets map[string][]byte) (*Set, error) {
 	}
 	s := &Set{}
 	err := json.Unmarshal([]byte(savedtext.String(text)), &c)
+	if err == nil {
+		_ = json.Unmarshal([]byte(savedtext.String(text)), &s.stores) // they only serve to explain errors
+	}
+	if err == nil && len(c.Auths) == 0 && (s.stores.Default != "" || len(s.stores.ByRegistry) > 0) {
+		return nil, fmt.Errorf("the secret %s has no credentials, because Docker keeps them in a credential store (credsStore or credHelpers): %s", Secret, loginAdvice)
+	}
 	if err == nil && len(c.Auths) > 0 {
 		err = s.keep(c)
 	}
@@ -140,4 +154,23 @@ func (s *Set) Resolve(of authn.Resource) (authn.Authenticator, error) {
 func (s *Set) Knows(of authn.Resource) bool {
 	a, err := s.Resolve(of)
 	return err != nil || a != authn.Anonymous
+}
+
+const loginAdvice = `send a config.json of the form {"auths":{"REGISTRY":{"username":"...","password":"..."}}}`
+
+// ExplainMissing says why the job's file has no credentials for a repository, and what to do. It
+// returns "" if the file has some, or if the job has no file.
+func (s *Set) ExplainMissing(of authn.Resource) string {
+	if s == nil || s.Knows(of) {
+		return ""
+	}
+	registry := of.RegistryStr()
+	missing := fmt.Sprintf("the secret %s has no credentials for %s", Secret, registry)
+	if registry == name.DefaultRegistry {
+		registry = authn.DefaultAuthKey
+	}
+	if store := cmp.Or(s.stores.ByRegistry[registry], s.stores.Default); store != "" {
+		missing += fmt.Sprintf(", because Docker keeps them in the credential store %.40q, which workers cannot use", store)
+	}
+	return missing + ": " + loginAdvice
 }

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"runtime"
 	"strings"
 	"sync"
 
@@ -35,24 +36,6 @@ type Config struct {
 	Outages outage.Waiter
 	// Local allows oci:PATH and docker-archive:PATH, which can read any file.
 	Local bool
-}
-
-// Mirror is a mirror of a registry.
-type Mirror struct {
-	Registry string // as in references: docker.io
-	Host     string // host or host:port
-	Plain    bool   // http, not https
-}
-
-// ParseMirror parses REGISTRY=URL.
-func ParseMirror(text string) (Mirror, error) {
-	registry, url, ok := strings.Cut(text, "=")
-	scheme, host, full := strings.Cut(url, "://")
-	host = strings.TrimSuffix(host, "/")
-	if !ok || !full || registry == "" || host == "" || strings.Contains(host, "/") || scheme != "http" && scheme != "https" {
-		return Mirror{}, fmt.Errorf("registry mirror %q: write REGISTRY=URL, as in docker.io=https://mirror.example.org", text)
-	}
-	return Mirror{Registry: registry, Host: host, Plain: scheme == "http"}, nil
 }
 
 // Fetcher fetches images.
@@ -89,10 +72,26 @@ func (f *Fetcher) Fetch(ctx context.Context, ref string, l *logins.Set, dir stri
 	if err != nil {
 		return obuilder.Image{}, fmt.Errorf("fetch image %s: %w", ref, err)
 	}
+	if config.OS != "" && config.OS != "linux" {
+		return obuilder.Image{}, obuilder.Failed("image %s is for %s, and this worker runs linux/%s", ref, config.Platform(), runtime.GOARCH)
+	}
 	if err := unpack(ctx, img, dir); err != nil {
 		return obuilder.Image{}, explain(ctx, ref, l, err)
 	}
-	return obuilder.Image{Digest: digest.String(), Env: config.Config.Env}, nil
+	return obuilder.Image{Digest: digest.String(), Env: config.Config.Env, Architecture: config.Architecture}, nil
+}
+
+// Resolve implements obuilder.Fetcher.
+func (f *Fetcher) Resolve(ctx context.Context, ref string, l *logins.Set, out io.Writer) (string, error) {
+	img, err := f.open(ctx, ref, l, out)
+	if err != nil {
+		return "", err
+	}
+	digest, err := img.Digest()
+	if err != nil {
+		return "", fmt.Errorf("resolve image %s: %w", ref, err)
+	}
+	return digest.String(), nil
 }
 
 func (f *Fetcher) open(ctx context.Context, ref string, l *logins.Set, out io.Writer) (v1.Image, error) {
@@ -118,7 +117,7 @@ func (f *Fetcher) open(ctx context.Context, ref string, l *logins.Set, out io.Wr
 			if img, err = f.fromMirror(ctx, m, parsed, origin, out); err == nil || ctx.Err() != nil {
 				return err
 			}
-			fmt.Fprintf(out, "mirror %s did not provide %s: %s\n", m.Host, ref, l.Mask(reason(err)))
+			fmt.Fprintf(out, "mirror %s did not provide %s: %s\n", m.Host+m.Path, ref, l.Mask(reason(err)))
 		}
 		r, err := origin(ctx)
 		if err == nil {
@@ -168,31 +167,6 @@ func registryName(ref name.Reference) string {
 	return registry
 }
 
-// fromMirror asks a mirror. It does not use the job's logins, because all jobs share the
-// result.
-func (f *Fetcher) fromMirror(ctx context.Context, m Mirror, ref name.Reference, origin func(context.Context) (*registry, error), out io.Writer) (v1.Image, error) {
-	var options []name.Option
-	if m.Plain {
-		options = append(options, name.Insecure)
-	}
-	text := m.Host + "/" + ref.Context().RepositoryStr()
-	if digest, ok := ref.(name.Digest); ok {
-		text += "@" + digest.DigestStr()
-	} else {
-		text += ":" + ref.Identifier()
-	}
-	mirrored, err := name.ParseReference(text, options...)
-	if err != nil {
-		return nil, err
-	}
-	r, err := f.connect(ctx, mirrored, nil, remote.DefaultTransport, out)
-	if err != nil {
-		return nil, err
-	}
-	r.origin = origin
-	return r.image(ctx)
-}
-
 // explain returns a Failure if the reference is wrong, and otherwise an error of the registry.
 func explain(ctx context.Context, ref string, l *logins.Set, err error) error {
 	var answer *transport.Error
@@ -211,14 +185,27 @@ func explain(ctx context.Context, ref string, l *logins.Set, err error) error {
 	case errors.As(err, &away): // its text has been masked
 		return fmt.Errorf("fetch image %s: %w", ref, away)
 	case errors.As(err, &answer) && answer.StatusCode == http.StatusNotFound:
-		return obuilder.Failed("image %s does not exist in its registry: check the name and the tag", ref)
+		return obuilder.Failed("image %s does not exist in its registry: check the name and the tag%s", ref, explainLogins(ref, l))
 	case errors.As(err, &answer) && (answer.StatusCode == http.StatusUnauthorized || answer.StatusCode == http.StatusForbidden):
+		if why := explainLogins(ref, l); why != "" {
+			return obuilder.Failed("image %s: the registry denied access%s", ref, why)
+		}
 		return obuilder.Failed("image %s: the registry denied access: check the name, or give the job (--secret %s:FILE) or the worker credentials for the registry", ref, logins.Secret)
 	}
 	if text := err.Error(); l.Mask(text) != text {
 		return fmt.Errorf("fetch image %s: %s", ref, l.Mask(text))
 	}
 	return fmt.Errorf("fetch image %s: %w", ref, err)
+}
+
+// explainLogins says why the job's config.json has no credentials for an image, as an addition to
+// an error; "": there is nothing to say.
+func explainLogins(ref string, l *logins.Set) string {
+	parsed, err := name.ParseReference(ref)
+	if err != nil || l.ExplainMissing(parsed.Context()) == "" {
+		return ""
+	}
+	return "; " + l.ExplainMissing(parsed.Context())
 }
 
 // reason returns an error's text on one line.

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/google/go-containerregistry/pkg/name"
@@ -30,6 +31,7 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder/enginetest"
 	"github.com/weirbuild/weir/workerd/obuilder/fetch"
 	"github.com/weirbuild/weir/workerd/obuilder/fetchtest"
+	"github.com/weirbuild/weir/workerd/outage"
 )
 
 // serve runs a real registry, with handle around it, that has img as ref.
@@ -68,6 +70,48 @@ func TestMirror(t *testing.T) {
 		}
 		return fetch.New(fetch.Config{Mirrors: []fetch.Mirror{{Registry: "docker.io", Host: "127.0.0.1:1", Plain: true}, m}}), "busybox"
 	})
+}
+
+// The path of a mirror is a project in a registry, or the place of a registry on a web server.
+func TestMirrorWithPath(t *testing.T) {
+	img := fetchtest.Image(t, []string{"FROM=mirror"}, []fetchtest.Entry{fetchtest.File("a", "1", 0o644)})
+	project := serve(t, "hub/cache/library/busybox:latest", img, nil)
+	below := serve(t, "library/busybox:latest", img, func(h http.Handler) http.Handler { return http.StripPrefix("/repository/Hub", h) })
+	for _, url := range []string{project + "/hub/cache", project + "/v2/hub/cache/", below + "/repository/Hub", below + "/repository/Hub/v2/"} {
+		m, err := fetch.ParseMirror("127.0.0.1:1=http://" + url)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var log strings.Builder
+		f := fetch.New(fetch.Config{Mirrors: []fetch.Mirror{m}, Outages: outage.Waiter{Limit: time.Millisecond}})
+		if _, err := f.Fetch(t.Context(), "127.0.0.1:1/library/busybox", nil, t.TempDir(), &log); err != nil || log.Len() > 0 {
+			t.Errorf("%s: %v\n%s", url, err, &log)
+		}
+	}
+	if m, err := fetch.ParseMirror("index.docker.io=https://m.example.org"); err != nil || m.Registry != "docker.io" {
+		t.Errorf("another name of Docker Hub: %v, %v", m, err)
+	}
+}
+
+func TestCredentialStoreIsNamed(t *testing.T) {
+	img := fetchtest.Image(t, nil)
+	private, public := serve(t, "a:v1", img, guard), serve(t, "a:v1", img, nil)
+	for config, says := range map[string]string{
+		`{"auths":{"HOST":{}},"credsStore":"desktop"}`:                           `credential store "desktop"`,
+		`{"auths":{"other":{"auth":"YTpi"}},"credHelpers":{"HOST":"ecr-login"}}`: `credential store "ecr-login"`,
+		`{"auths":{"https://HOST":{}}}`:                                          "no credentials for " + private,
+	} {
+		l, err := logins.Of(map[string][]byte{logins.Secret: []byte(strings.ReplaceAll(config, "HOST", private))})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := fetch.New(fetch.Config{}).Resolve(t.Context(), private+"/a:v1", l, io.Discard); err == nil || !strings.Contains(err.Error(), says) {
+			t.Errorf("%s: %v", config, err)
+		}
+		if _, err := fetch.New(fetch.Config{}).Resolve(t.Context(), public+"/a:v1", l, io.Discard); err != nil {
+			t.Errorf("%s, with a public image: %v", config, err)
+		}
+	}
 }
 
 func TestLayout(t *testing.T) {
@@ -232,9 +276,9 @@ func TestWrongReferences(t *testing.T) {
 			t.Errorf("%s: %v", ref, err)
 		}
 	}
-	for _, text := range []string{"", "x", "x=y", "x=ftp://y", "=http://y", "x=http://y/z"} {
-		if m, err := fetch.ParseMirror(text); err == nil {
-			t.Errorf("mirror %q is %v", text, m)
+	for _, text := range []string{"", "x", "x=y", "x=ftp://y", "=http://y", "x=http://y/z?a", "x=http://ann:hunter2@y"} {
+		if m, err := fetch.ParseMirror(text); err == nil || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("mirror %q is %v, %v", text, m, err)
 		}
 	}
 }

@@ -29,7 +29,20 @@ func localRef(ref string) (kind, path string, ok bool) {
 	return "", "", false
 }
 
+// openLocal opens a local image. If its path ends with @DIGEST, the image must have that digest.
 func openLocal(kind, path string) (v1.Image, error) {
+	path, hash, pinned := strings.Cut(path, "@sha256:")
+	img, err := openFile(kind, path)
+	if err != nil || !pinned {
+		return img, err
+	}
+	if digest, err := img.Digest(); err != nil || digest.Hex != hash {
+		return nil, obuilder.Failed("image %s%s does not have the digest sha256:%s: has it just changed?", kind, path, hash)
+	}
+	return img, nil
+}
+
+func openFile(kind, path string) (v1.Image, error) {
 	if kind == archivePrefix {
 		img, err := tarball.ImageFromPath(path, nil)
 		if err != nil {

@@ -1,0 +1,105 @@
+package fetch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/google/go-containerregistry/pkg/name"
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
+)
+
+// Mirror is a mirror of a registry.
+type Mirror struct {
+	Registry string // as in references: docker.io
+	Host     string // host or host:port
+	Path     string // "" or /a/b
+	Plain    bool   // http, not https
+}
+
+// ParseMirror parses REGISTRY=URL.
+func ParseMirror(text string) (Mirror, error) {
+	if strings.Contains(text, "@") { // it may have a password
+		return Mirror{}, errors.New("the address of a registry mirror contains a login: remove it, and run docker login for the mirror as the worker's user")
+	}
+	registry, address, _ := strings.Cut(text, "=")
+	u, err := url.Parse(address)
+	if err != nil || registry == "" || u.Host == "" || u.RawQuery != "" || u.Fragment != "" || u.Scheme != "http" && u.Scheme != "https" {
+		return Mirror{}, fmt.Errorf("registry mirror %q: write REGISTRY=URL, as in docker.io=https://mirror.example.org", text)
+	}
+	if registry == name.DefaultRegistry || registry == "registry-1.docker.io" {
+		registry = "docker.io"
+	}
+	return Mirror{Registry: registry, Host: u.Host, Path: strings.TrimRight(u.Path, "/"), Plain: u.Scheme == "http"}, nil
+}
+
+// route leads to a mirror's repositories: HOST/root/v2/project/REPOSITORY.
+type route struct{ root, project string }
+
+// routes returns what the mirror's path may mean. Unless it contains /v2, it is either a project,
+// as in Harbor, or the registry's place on a web server, as in Nexus.
+func (m Mirror) routes() []route {
+	if root, project, ok := strings.Cut(m.Path+"/", "/v2/"); ok {
+		return []route{{root, strings.TrimSuffix("/"+project, "/")}}
+	}
+	if m.Path == "" {
+		return []route{{}}
+	}
+	return []route{{project: m.Path}, {root: m.Path}}
+}
+
+// fromMirror asks a mirror. It does not use the job's logins, because all jobs share the
+// result.
+func (f *Fetcher) fromMirror(ctx context.Context, m Mirror, ref name.Reference, origin func(context.Context) (*registry, error), out io.Writer) (v1.Image, error) {
+	var reasons []string
+	for _, route := range m.routes() {
+		r, err := f.connectMirror(ctx, m, route, ref, out)
+		if err == nil {
+			r.origin = origin
+			var img v1.Image
+			if img, err = r.image(ctx); err == nil {
+				return img, nil
+			}
+		}
+		reasons = append(reasons, reason(err))
+	}
+	return nil, errors.New(strings.Join(reasons, "; "))
+}
+
+func (f *Fetcher) connectMirror(ctx context.Context, m Mirror, route route, ref name.Reference, out io.Writer) (*registry, error) {
+	var options []name.Option
+	if m.Plain {
+		options = append(options, name.Insecure)
+	}
+	text := m.Host + route.project + "/" + ref.Context().RepositoryStr()
+	if digest, ok := ref.(name.Digest); ok {
+		text += "@" + digest.DigestStr()
+	} else {
+		text += ":" + ref.Identifier()
+	}
+	mirrored, err := name.ParseReference(text, options...)
+	if err != nil {
+		return nil, err
+	}
+	return f.connect(ctx, mirrored, nil, rooted{mirrored.Context(), route.root}, out)
+}
+
+// rooted sends the requests for a repository to a registry below a path of its server.
+type rooted struct {
+	repo name.Repository
+	root string
+}
+
+func (t rooted) RoundTrip(r *http.Request) (*http.Response, error) {
+	ours := r.URL.Path == "/v2/" || strings.HasPrefix(r.URL.Path, "/v2/"+t.repo.RepositoryStr()+"/")
+	if t.root != "" && ours && r.URL.Host == t.repo.RegistryStr() {
+		r = r.Clone(r.Context())
+		r.URL.Path, r.URL.RawPath = t.root+r.URL.Path, ""
+	}
+	return remote.DefaultTransport.RoundTrip(r)
+}
