@@ -28,6 +28,8 @@ type obuilderBuildOptions struct {
 	secrets  []string
 	passEnv  []string
 	limits   obuilder.Limits
+	shmBytes int64
+	pull     bool
 	fastSync bool
 }
 
@@ -51,6 +53,8 @@ func newOBuilderBuild(e *env) *cobra.Command {
 	f.Float64Var(&o.limits.CPUs, "cpu", 0, "`processors` that a step may use (default: all)")
 	f.Var((*bytesize.Size)(&o.limits.Memory), "memory", "memory `size` that a step may use, e.g. 2GiB (default: all)")
 	f.Int64Var(&o.limits.PIDs, "pids", 0, "`number` of processes and threads that a step may have at a time (default 16384)")
+	f.Var((*bytesize.Size)(&o.shmBytes), "shm-size", "`size` of /dev/shm in each step, e.g. 1GiB (default 64MiB)")
+	f.BoolVar(&o.pull, "pull", false, "resolve the tags of base images again, instead of using the images that were kept")
 	f.BoolVar(&o.fastSync, "fast-sync", false, "ignore fsync in builds; this is safe, because a crash of the machine discards unfinished builds")
 	return c
 }
@@ -89,7 +93,7 @@ func runOBuilderBuild(ctx context.Context, e *env, o obuilderBuildOptions, args 
 }
 
 func (o *obuilderBuildOptions) request(s *spec.Spec, context []string) (obuilder.Request, error) {
-	r := obuilder.Request{Spec: s, Secrets: map[string][]byte{}, Limits: o.limits}
+	r := obuilder.Request{Spec: s, Secrets: map[string][]byte{}, Limits: o.limits, ShmBytes: o.shmBytes, Pull: o.pull}
 	for _, dir := range context {
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 			return r, usageError("the context %s is not a directory", dir)

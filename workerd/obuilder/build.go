@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"path"
 	"strings"
@@ -28,6 +27,7 @@ type build struct {
 // scene is the state that steps change and later steps see. Each spec has its own.
 type scene struct {
 	base    string // the result so far
+	image   Image  // that it began with
 	env     []string
 	user    spec.User
 	workdir string
@@ -74,6 +74,34 @@ func at(place sexp.Pos, err error) error {
 	return &located
 }
 
+// nameCommand adds the beginning of a run step to its failure. Those of copies name their files.
+func nameCommand(op spec.Op, err error) error {
+	f, ok := errors.AsType[*Failure](err)
+	run, isRun := op.(spec.Run)
+	if !ok || !isRun {
+		return err
+	}
+	const longest = 80
+	text := []rune(strings.Join(strings.Fields(spec.Run{Command: run.Command}.String()), " "))
+	if len(text) > longest {
+		text = append(text[:longest-3], []rune("...")...)
+	}
+	named := *f
+	named.Text = string(text) + ": " + f.Text
+	return &named
+}
+
+// explain adds to the failure of a command that its image is for another processor.
+func (c *scene) explain(err error) error {
+	f, ok := errors.AsType[*Failure](err)
+	if !ok || !f.NotStarted || c.image.describeMismatch() == "" {
+		return err
+	}
+	explained := *f
+	explained.Text += "; " + c.image.describeMismatch()
+	return &explained
+}
+
 // spec builds a spec, its nested builds first. builds are the results that it may copy from. If
 // a step fails, spec also returns the result of the step before.
 func (b *build) spec(ctx context.Context, s *spec.Spec, builds map[string]string) (string, error) {
@@ -102,7 +130,7 @@ func (b *build) spec(ctx context.Context, s *spec.Spec, builds map[string]string
 			return "", err
 		}
 		if err := b.step(ctx, c, step.Op); err != nil {
-			return c.base, at(step.Place(), err)
+			return c.base, at(step.Place(), nameCommand(step.Op, c.explain(err)))
 		}
 	}
 	return c.base, nil
@@ -115,44 +143,6 @@ func (b *build) ensure(ctx context.Context, c *scene, s step) error {
 	}
 	b.pinned = append(b.pinned, s.id)
 	c.base = s.id
-	return nil
-}
-
-// from starts with an image and its environment.
-func (b *build) from(ctx context.Context, c *scene, image string) error {
-	if err := b.out.note("(from %s)", image); err != nil {
-		return err
-	}
-	kind := "base"
-	private, err := b.fetcher.Private(ctx, image, b.Logins, b.out)
-	if err != nil {
-		return err
-	}
-	if private { // jobs without a login for it must not find it
-		kind = "private base"
-	}
-	err = b.ensure(ctx, c, step{id: identify(kind, image), make: func(ctx context.Context, dir string, log io.Writer) (result, error) {
-		img, err := b.fetcher.Fetch(ctx, image, b.Logins, dir, log)
-		if err != nil {
-			return result{}, err
-		}
-		known := fmt.Sprintf("%s is %s\n", image, img.Digest)
-		_, err = io.WriteString(log, known)
-		return result{Image: img, log: known}, err // which registry was away is of no use to later builds
-	}})
-	if err != nil {
-		return err
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	used := b.index.entries[c.base].Image
-	for _, v := range used.Env {
-		c.set(v)
-	}
-	if b.Based != nil {
-		name, _, _ := strings.Cut(image, "@")
-		b.Based(name + "@" + used.Digest)
-	}
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weirbuild/weir/workerd/diskspace"
 	"github.com/weirbuild/weir/workerd/logins"
+	"github.com/weirbuild/weir/workerd/obuilder/inroot"
 )
 
 // CommandRequest is one command on a base image. Its changes are not kept.
@@ -18,6 +19,7 @@ type CommandRequest struct {
 	Logins  *logins.Set        // for the image, beside the machine's own
 	Command Command            // its Env is added to the image's
 	Passed  []string           // variables for the command, unless the image or the command sets them
+	Pull    bool               // see Request
 	Based   func(image string) // see Request
 }
 
@@ -25,7 +27,7 @@ type CommandRequest struct {
 // The image is cached, as for a spec. The log goes to out. A *Failure is the job's fault, such
 // as an image that does not exist or a program that cannot be started.
 func (e *Engine) Run(ctx context.Context, r CommandRequest, out io.Writer) (exit Exit, err error) {
-	b := &build{Engine: e, Request: Request{Logins: r.Logins, Passed: r.Passed, Based: r.Based}, out: &lines{to: out, atStart: true}}
+	b := &build{Engine: e, Request: Request{Logins: r.Logins, Passed: r.Passed, Pull: r.Pull, Based: r.Based}, out: &lines{to: out, atStart: true}}
 	defer b.unpin()
 	c := &scene{}
 	if err := b.from(ctx, c, r.Image); err != nil {
@@ -44,8 +46,11 @@ func (e *Engine) Run(ctx context.Context, r CommandRequest, out io.Writer) (exit
 		return Exit{}, err
 	}
 	defer func() { err = errors.Join(err, draft.Discard()) }()
+	if err := addDockerFiles(draft.Dir()); err != nil {
+		return Exit{}, fmt.Errorf("prepare /etc of the container: %w", err)
+	}
 	if exit, err = e.sandbox.Run(ctx, draft.Dir(), r.Command, b.out); err != nil {
-		return exit, err
+		return exit, c.explain(err)
 	}
 	if b.out.fault != nil { // the command was killed for it
 		return exit, fmt.Errorf("write log: %w", b.out.fault)
@@ -53,7 +58,22 @@ func (e *Engine) Run(ctx context.Context, r CommandRequest, out io.Writer) (exit
 	if exit.Code != 0 {
 		exit.DiskFull = diskspace.Full(draft.Dir())
 	}
-	return exit, b.out.tellKilled(exit)
+	return exit, errors.Join(b.out.tellKilled(exit), b.out.hintAtNetwork(r.Command, exit, "submit the job with --network host"))
+}
+
+// addDockerFiles adds the files that images lack because Docker adds them to each container.
+func addDockerFiles(tree string) error {
+	root, err := inroot.Open(tree)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	if err := root.MkdirAll("/etc", inroot.Attributes{Mode: 0o755}); err != nil {
+		return err
+	}
+	return errors.Join(
+		root.RemoveAll("/etc/hostname"), root.File("/etc/hostname", strings.NewReader(Hostname+"\n"), inroot.Attributes{Mode: 0o644}),
+		root.RemoveAll("/etc/mtab"), root.Symlink("/etc/mtab", "/proc/mounts", inroot.Attributes{}))
 }
 
 // enter registers a command that Close waits for.

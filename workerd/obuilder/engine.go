@@ -57,6 +57,10 @@ type Request struct {
 	// not part of a result's id.
 	Passed []string
 	Limits Limits
+	// ShmBytes is the size of /dev/shm; 0: the sandbox's default.
+	ShmBytes int64
+	// Pull asks the registry again which images the tags stand for.
+	Pull bool
 	// Based is called with each base image, as NAME@DIGEST. It may be nil.
 	Based func(image string)
 }

@@ -24,7 +24,7 @@ func TestCachedStepsReplayTheirLogs(t *testing.T) {
 here") (run (shell "echo one; cat /proc/sys/kernel/random/uuid")) (workdir /x) (run (shell "pwd; printf end"))`)
 		id, log := b.build(r)
 		want := regexp.MustCompile(`^\(from busybox\)
-busybox is sha256:ID
+busybox is sha256:ID \(resolved just now\)
 ---> saved as "ID"
 \(shell /bin/sh -c\)
 \(comment "two lines\\nhere"\)
@@ -46,6 +46,7 @@ $`)
 		}
 		again, replayed := b.build(r)
 		cached := regexp.MustCompile(`---> using ("[0-9a-f]{64}") from cache`).ReplaceAllString(replayed, "---> saved as $1")
+		cached = regexp.MustCompile(`\S+ ago; --pull resolves it again`).ReplaceAllString(cached, "just now")
 		if again != id || cached != log || strings.Contains(replayed, "saved") {
 			b.Errorf("result %s, then %s; the log\n%s\nthen\n%s", id, again, log, replayed)
 		}
@@ -134,7 +135,7 @@ func TestFailuresAreNotKept(t *testing.T) {
 			out := newOutput()
 			_, err := b.Build(b.Context(), r, out)
 			f, ok := err.(*obuilder.Failure)
-			if !ok || f.Text != "line 1, column 36: the command exited with code 3" || f.ExitCode != 3 || !strings.Contains(out.String(), "\nbefore\n") {
+			if !ok || f.Text != `line 1, column 36: (run (shell "echo before; exit 3")): the command exited with code 3` || f.ExitCode != 3 || !strings.Contains(out.String(), "\nbefore\n") {
 				b.Errorf("%v; log:\n%s", err, out)
 			}
 		}

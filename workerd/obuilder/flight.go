@@ -29,7 +29,9 @@ type step struct {
 	id, base string
 	// lent says that make reads files of the build that began it. That build must wait.
 	lent bool
-	make func(ctx context.Context, dir string, log io.Writer) (result, error)
+	// reuse is printed instead of the log if the result exists; "": the log is.
+	reuse string
+	make  func(ctx context.Context, dir string, log io.Writer) (result, error)
 }
 
 // ensure makes or finds a step's result, and pins it for the caller.
@@ -39,7 +41,7 @@ func (e *Engine) ensure(ctx context.Context, s step, out *lines) error {
 		if e.index.entries[s.id] != nil {
 			err := e.use(s.id)
 			e.mu.Unlock()
-			if err = errors.Join(err, e.replay(s.id, out)); err != nil {
+			if err = errors.Join(err, e.replay(s, out)); err != nil {
 				e.unpin(s.id)
 			}
 			return err
@@ -98,8 +100,11 @@ func (e *Engine) use(id string) error {
 	return nil
 }
 
-func (e *Engine) replay(id string, out *lines) error {
-	log, err := os.Open(e.index.log(id))
+func (e *Engine) replay(s step, out *lines) error {
+	if s.reuse != "" {
+		return out.note("%s---> using %q from cache", s.reuse, s.id)
+	}
+	log, err := os.Open(e.index.log(s.id))
 	if err != nil {
 		return fmt.Errorf("replay log: %w", err)
 	}
@@ -107,7 +112,7 @@ func (e *Engine) replay(id string, out *lines) error {
 	if _, err := io.Copy(out, log); err != nil {
 		return fmt.Errorf("replay log: %w", err)
 	}
-	return out.note("---> using %q from cache", id)
+	return out.note("---> using %q from cache", s.id)
 }
 
 // launch starts a step. The caller holds the lock.
@@ -155,7 +160,7 @@ func withFault(err, fault error, dir string) error {
 	var failure *Failure
 	switch {
 	case errors.As(err, &failure) && full != "":
-		return &Failure{Text: failure.Text + "; " + full, ExitCode: failure.ExitCode}
+		return &Failure{Text: failure.Text + "; " + full, ExitCode: failure.ExitCode, NotStarted: failure.NotStarted}
 	case fault != nil && failure != nil: // the command may have been killed for that
 		return fmt.Errorf("keep the step's log: %w; %v", fault, err)
 	case fault != nil:

@@ -32,7 +32,7 @@ func (e *Engine) Healthcheck(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("make a tree: %w", err)
 	}
-	if err := os.WriteFile(filepath.Join(base.Dir(), "true"), program, 0o755); err != nil {
+	if err := os.WriteFile(filepath.Join(base.Dir(), "true"), program, 0o700); err != nil {
 		return errors.Join(err, base.Discard())
 	}
 	if err := base.Commit(); err != nil {

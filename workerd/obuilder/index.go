@@ -17,6 +17,11 @@ type result struct {
 	Created time.Time `json:"created"`
 	Image   Image     `json:"image,omitzero"` // of a base image
 
+	// See chooseBase. Releases up to 0.2.0 wrote none of these.
+	Tag      string    `json:"tag,omitempty"`
+	Resolved time.Time `json:"resolved,omitzero"`  // when the registry last named this image for the tag; zero: Created
+	Outdated bool      `json:"outdated,omitempty"` // it has named another since
+
 	log string // what is kept of the step's log; "": all
 }
 
@@ -133,6 +138,16 @@ func (x *index) add(id string, r result) error {
 		}
 	}
 	return x.replace(x.file(id), text)
+}
+
+// rewrite stores the changes to a result.
+func (x *index) rewrite(id string) error {
+	e := x.entries[id]
+	e.log = ""
+	if err := x.add(id, e.result); err != nil {
+		return err
+	}
+	return x.touch(id, e.used)
 }
 
 func (x *index) replace(file string, text []byte) error {

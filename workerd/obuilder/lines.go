@@ -42,3 +42,11 @@ func (l *lines) tellKilled(exit Exit) error {
 	}
 	return l.note("[the command succeeded, but one of its processes was killed at the memory limit of %v]", bytesize.Size(exit.OutOfMemory))
 }
+
+// hintAtNetwork says how to give a network to a command that has failed without one.
+func (l *lines) hintAtNetwork(c Command, exit Exit, how string) error {
+	if exit.Code == 0 || exit.OutOfMemory > 0 || exit.DiskFull != "" || c.Network != "" {
+		return nil
+	}
+	return l.note("[the command ran without a network; if it needs one, %s]", how)
+}

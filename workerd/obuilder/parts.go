@@ -60,6 +60,9 @@ type Sandbox interface {
 	Close() error
 }
 
+// Hostname is the name of every container.
+const Hostname = "builder"
+
 // Command is a command and its environment.
 type Command struct {
 	Argv    []string
@@ -113,6 +116,9 @@ type Fetcher interface {
 	// to out. A *Failure means that the reference is wrong, or that access is denied with both
 	// the logins and the machine's own credentials.
 	Fetch(ctx context.Context, ref string, l *logins.Set, dir string, out io.Writer) (Image, error)
+	// Resolve returns the digest of the image that Fetch would fetch now. Fetch accepts
+	// REF@DIGEST.
+	Resolve(ctx context.Context, ref string, l *logins.Set, out io.Writer) (string, error)
 	// Private reports whether access to an image needs these logins, so that other jobs may not
 	// have it. It asks the registry, and writes messages for people to out. A *Failure means
 	// that the logins give no access.
@@ -123,4 +129,6 @@ type Fetcher interface {
 type Image struct {
 	Digest string   // digest of its manifest: sha256:...
 	Env    []string // variables NAME=VALUE from its configuration
+	// Architecture is Go's name of the processor that it is for; "": not known.
+	Architecture string `json:",omitempty"`
 }

@@ -24,6 +24,7 @@ type runInput struct {
 	Scope         string     `json:",omitempty"` // see scopeOf
 	Owner         *spec.User `json:",omitempty"` // see workdirOwner
 	Limits        Limits     `json:",omitzero"`  // a command may succeed with less than it would have done
+	ShmBytes      int64      `json:",omitzero"`
 }
 
 type sealedSecret struct{ Target, Value string }
@@ -33,10 +34,10 @@ func (b *build) run(ctx context.Context, c *scene, op spec.Run) error {
 	if err != nil {
 		return err
 	}
-	input := runInput{Base: c.base, Workdir: c.workdir, User: c.user, Env: c.env, Shell: c.shell, Command: op.Command, Network: op.Network, Scope: b.scopeOf(op), Owner: owner, Limits: b.Limits}
+	input := runInput{Base: c.base, Workdir: c.workdir, User: c.user, Env: c.env, Shell: c.shell, Command: op.Command, Network: op.Network, Scope: b.scopeOf(op), Owner: owner, Limits: b.Limits, ShmBytes: b.ShmBytes}
 	command := Command{
 		Argv: append(slices.Clone(c.shell), op.Command), Env: b.withPassed(c.env), Dir: c.workdir,
-		User: c.user, Network: op.Network, Limits: b.Limits,
+		User: c.user, Network: op.Network, Limits: b.Limits, ShmBytes: b.ShmBytes,
 	}
 	for _, m := range op.Secrets {
 		value := b.Secrets[m.ID]
@@ -60,10 +61,11 @@ func (b *build) scopeOf(op spec.Run) string {
 // defaultPath is used if the image sets no PATH.
 const defaultPath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-// withPassed adds the variables that are not part of the id, unless they are set.
+// withPassed adds the variables that are not part of the id, unless they are set. Of
+// those with the same name, the first counts.
 func (b *build) withPassed(env []string) []string {
 	all := &scene{env: slices.Clone(env)}
-	for _, v := range append([]string{defaultPath}, b.Passed...) {
+	for _, v := range slices.Concat(b.Passed, []string{defaultPath}) {
 		name, _, _ := strings.Cut(v, "=")
 		if !slices.ContainsFunc(all.env, func(set string) bool { return strings.HasPrefix(set, name+"=") }) {
 			all.set(v)
@@ -93,6 +95,10 @@ func (b *build) runIn(ctx context.Context, dir string, c Command, owner *spec.Us
 	exit, err := b.sandbox.Run(ctx, dir, c, out)
 	if err == nil {
 		err = out.tellKilled(exit)
+		_ = out.hintAtNetwork(c, exit, "add (network host) to it") // the step's log keeps its own errors
+	}
+	if f, ok := errors.AsType[*Failure](err); ok && f.NotStarted && f.ExitCode == 127 {
+		f.Text += ": check (shell ...)"
 	}
 	if err = errors.Join(err, masked.Flush()); err != nil {
 		return err

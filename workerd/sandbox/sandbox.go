@@ -69,12 +69,13 @@ func New(c Config) (*Executor, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &Executor{cfg: c, area: area, passed: []string{"HOME=/root", "LANG=C.UTF-8", "CI=true"}}
+	e := &Executor{cfg: c, area: area}
 	for _, name := range c.PassEnv {
 		if value, ok := os.LookupEnv(name); ok {
 			e.passed = append(e.passed, name+"="+value)
 		}
 	}
+	e.passed = append(e.passed, "HOME=/root", "LANG=C.UTF-8", "CI=true", "HOSTNAME="+obuilder.Hostname) // the first of a name counts
 	return e, nil
 }
 
@@ -109,7 +110,9 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	case errors.As(err, &fault):
 		return executor.Failed("%s", fault.Reason), nil
 	case errors.As(err, &failure):
-		return executor.Failed("%s", failure), nil
+		failed := executor.Failed("%s", failure)
+		failed.ExitCode = int32(failure.ExitCode)
+		return failed, nil
 	case err != nil:
 		return nil, err
 	}
@@ -125,6 +128,10 @@ func (e *Executor) run(ctx context.Context, a *checkout.Attempt, t executor.Task
 	if err != nil {
 		return nil, err
 	}
+	network, err := parseNetwork(job.GetNetwork())
+	if err != nil {
+		return nil, err
+	}
 	var bases []string
 	exit, err := e.cfg.Engine.Run(ctx, obuilder.CommandRequest{
 		Based:  func(image string) { bases = append(bases, image) },
@@ -135,8 +142,8 @@ func (e *Executor) run(ctx context.Context, a *checkout.Attempt, t executor.Task
 			Argv:    job.GetCommand().GetArgv(),
 			Env:     environment(t),
 			Dir:     dir,
-			Network: network(job.GetNetwork()),
-			Binds:   []obuilder.Bind{{Source: a.Dir(), Target: Mount}},
+			Network: network,
+			Binds:   []obuilder.Bind{{Source: a.Dir(), Target: Mount, Setuid: true}},
 			Secrets: secrets(t),
 			Limits:  executor.Limits(t.Spec),
 			Grace:   func(cause error) time.Duration { return executor.Grace(cause, e.cfg.Grace) },
@@ -182,12 +189,15 @@ func workdir(checkout, dir string) (string, error) {
 	return path.Join(Mount, dir), nil
 }
 
-// network returns the engine's name for a network. An unknown name means no network.
-func network(name string) string {
-	if name == spec.HostNetwork {
-		return spec.HostNetwork
+// parseNetwork returns the engine's name for a network.
+func parseNetwork(name string) (string, error) {
+	switch name {
+	case "", "none":
+		return "", nil
+	case spec.HostNetwork:
+		return name, nil
 	}
-	return ""
+	return "", obuilder.Failed("this worker does not know the network %q: use none or host", name)
 }
 
 // environment returns the job's variables and those that describe the attempt.

@@ -158,7 +158,7 @@ func TestFailures(t *testing.T) {
 		"exit code":       {shell("exit 3"), "exited with code 3", 3},
 		"memory":          {hog, "exceeded its memory limit", 137},
 		"fork bomb":       {shell("i=0; while [ $i -lt 100 ]; do sleep 100 & i=$((i+1)); done"), "exited with code 2", 2},
-		"no program":      {&pb.SandboxJob{Image: "busybox", Command: &pb.CommandJob{Argv: []string{"make"}}}, "cannot be started", 0},
+		"no program":      {&pb.SandboxJob{Image: "busybox", Command: &pb.CommandJob{Argv: []string{"make"}}}, `the image has no "make" in its PATH`, 127},
 		"no image":        {&pb.SandboxJob{Image: b.registry + "/nosuch", Command: shell("").Command}, "does not exist in its registry", 0},
 		"image of a file": {&pb.SandboxJob{Image: "oci:/etc", Command: shell("").Command}, "is a local file", 0},
 		"no directory":    {in("a/b"), `working directory "a/b" does not exist in the checkout`, 0},

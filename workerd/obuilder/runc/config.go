@@ -13,9 +13,8 @@ import (
 
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/cgroup"
+	"github.com/weirbuild/weir/workerd/obuilder"
 )
-
-const hostname = "builder"
 
 type (
 	object map[string]any
@@ -78,7 +77,7 @@ func (k *container) config() ([]byte, error) {
 	capabilities := k.capabilities()
 	return json.Marshal(object{
 		"ociVersion": "1.0.2",
-		"hostname":   hostname,
+		"hostname":   obuilder.Hostname,
 		"root":       object{"path": k.root},
 		"process": object{
 			"user": object{"uid": k.User.UID, "gid": k.User.GID},

@@ -9,11 +9,12 @@ import (
 	"syscall"
 
 	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/workerd/obuilder"
 	"github.com/weirbuild/weir/workerd/obuilder/pidone"
 )
 
 // ownHosts is the /etc/hosts of a container with its own network.
-const ownHosts = "127.0.0.1 localhost " + hostname + "\n::1 localhost ip6-localhost ip6-loopback\n"
+const ownHosts = "127.0.0.1 localhost " + obuilder.Hostname + "\n::1 localhost ip6-localhost ip6-loopback\n"
 
 // writeFiles writes the files that the container has instead of the image's. They are its own
 // copies: it may change those in /etc, and no result keeps the changes.
@@ -33,7 +34,7 @@ func (k *container) writeFiles() error {
 	if pidone.Available() {
 		errs = append(errs, k.writeFile(initPath, pidone.Program(k.programPaths()), 0o755, "ro"))
 	}
-	return errors.Join(append(errs, k.writeFile("/etc/hosts", hosts, 0o644), k.writeFile("/etc/hostname", []byte(hostname+"\n"), 0o644))...)
+	return errors.Join(append(errs, k.writeFile("/etc/hosts", hosts, 0o644))...)
 }
 
 // writeFile writes a file to the bundle, with this mode whatever the umask, and mounts it.
