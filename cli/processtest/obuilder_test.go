@@ -46,8 +46,10 @@ func TestOBuilderJobs(t *testing.T) {
 		}
 	}
 
-	a := build(`(run (shell "exit 9"))`).wait()
-	w.refused(a, 1, "failed (exit code 9)", "line 2, column 1")
+	a := build(`(run (shell "df -k /dev/shm; exit 9"))`, "--shm-size", "256MiB", "--pull").wait()
+	w.refused(a, 1, "failed (exit code 9)", `line 2, column 1: (run (shell "df -k /dev/shm; exit 9"))`)
+	w.says(a, " (resolved just now)\n---> using")
+	w.says(a, " 262144 ")
 	w.refused(build(`(rnu x)`).wait(), 2, "job.spec:2:1: unknown operation rnu")
 	w.refused(build(`(run (secrets (pw (target /pw))) (shell true))`).wait(), 2, "the spec needs secret pw")
 	w.refused(build(`(copy (src f) (dst /f))`).wait(), 1, "the build has no context to copy from")

@@ -93,6 +93,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	defer a.Close()
 	outcome, err := e.build(ctx, a, t, obuilder.Request{
 		Spec: s, Passed: e.passed, Secrets: t.Secrets, Logins: own, Scope: t.CacheScope, Limits: executor.Limits(t.Spec),
+		ShmBytes: t.Spec.GetShmBytes(), Pull: t.Spec.GetPull(),
 	}, out)
 	if err != nil && ctx.Err() != nil {
 		return executor.Ended(ctx)

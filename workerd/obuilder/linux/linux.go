@@ -56,7 +56,7 @@ func Open(ctx context.Context, c Config) (e *Engine, err error) {
 	if os.Geteuid() != 0 {
 		return nil, errors.New("OBuilder specs can only be built as root, which mounts, containers and file owners require")
 	}
-	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
+	if err := claimDir(c.Dir); err != nil {
 		return nil, fmt.Errorf("open build engine: %w", err)
 	}
 	e = &Engine{}

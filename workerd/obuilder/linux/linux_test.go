@@ -68,6 +68,9 @@ func TestLeftContainerWrites(t *testing.T) {
 	if err := os.Rename(enginetest.BusyboxTree(t), root); err != nil {
 		t.Fatal(err)
 	}
+	if err := os.WriteFile(filepath.Join(dir, "lock"), nil, 0o600); err != nil { // as an engine leaves it
+		t.Fatal(err)
+	}
 	left, err := runc.Open(t.Context(), runc.Config{Dir: filepath.Join(dir, "sandbox")})
 	if err != nil {
 		t.Fatal(err)
@@ -91,6 +94,7 @@ func TestLeftContainerWrites(t *testing.T) {
 	}
 	e, err := linux.Open(t.Context(), linux.Config{Dir: dir, Store: linux.Copy})
 	if err != nil {
+		cancel()
 		_ = left.Close()
 		t.Fatal(err)
 	}
