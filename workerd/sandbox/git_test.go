@@ -18,7 +18,7 @@ import (
 )
 
 // project is a repository on a git server, as a job's context.
-func project(t *testing.T) *pb.GitContext {
+func project(t *testing.T, files map[string]string) *pb.GitContext {
 	t.Helper()
 	root := t.TempDir()
 	git := func(args ...string) string {
@@ -33,7 +33,15 @@ func project(t *testing.T) *pb.GitContext {
 		return strings.TrimSpace(string(out))
 	}
 	git("init", "--quiet", ".")
+	for name, content := range files {
+		check(t, os.WriteFile(filepath.Join(root, name), []byte(content), 0o644))
+		if strings.HasPrefix(content, "#!") {
+			check(t, os.Chmod(filepath.Join(root, name), 0o755))
+		}
+	}
+	git("add", "--all")
 	git("commit", "--quiet", "--allow-empty", "--message", "one")
+	git("tag", "v1")
 	server := httptest.NewServer(&cgi.Handler{Path: filepath.Join(git("--exec-path"), "git-http-backend"),
 		Env: []string{"GIT_PROJECT_ROOT=" + root, "GIT_HTTP_EXPORT_ALL=1"}, Stderr: io.Discard})
 	t.Cleanup(server.Close)
@@ -54,7 +62,7 @@ func TestLeavesItsClone(t *testing.T) {
 	}
 	b.open()
 	task, left := b.task(shell("ls -A")), ""
-	task.Spec.Git = project(t)
+	task.Spec.Git = project(t, nil)
 	task.CacheLeft = func(name string) { left = name }
 	if o, err := b.executor.Run(t.Context(), task, io.Discard); err != nil || o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		t.Fatalf("%v, %v", o, err)

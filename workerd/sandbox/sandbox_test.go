@@ -33,6 +33,7 @@ func TestMain(m *testing.M) {
 type fixture struct {
 	*testing.T
 	executor *sandbox.Executor
+	engine   *linux.Engine
 	registry string
 	dir      string
 	lease    uint64
@@ -65,6 +66,7 @@ func newBenchIn(t *testing.T, dir string, limits obuilder.Limits) *fixture {
 			}
 		}
 	})
+	b.engine = engine
 	b.config = sandbox.Config{WorkDir: filepath.Join(b.dir, "work"), Engine: engine,
 		PassEnv: []string{"SANDBOX_TEST_PASSED", "SANDBOX_TEST_UNSET"}, Grace: time.Minute}
 	b.open()
@@ -124,6 +126,32 @@ func TestCommand(t *testing.T) {
 	}
 	if _, said := b.run(j); said != ours+"\n" {
 		t.Errorf("it is on the network %q, want the host's, %s", said, ours)
+	}
+}
+
+// The job's variables win over the image's, these over the worker's, and these over the defaults.
+func TestOrderOfVariables(t *testing.T) {
+	b := newFixture(t, obuilder.Limits{})
+	b.config.PassEnv = []string{"LANG", "ORIGIN", "CI"}
+	for _, name := range b.config.PassEnv {
+		t.Setenv(name, "worker")
+	}
+	b.open()
+	j := shell("echo $CI $ORIGIN $LANG $HOME")
+	j.Command.Env = []*pb.EnvVar{{Name: "CI", Value: "job"}}
+	if _, said := b.run(j); said != "job busybox worker /root\n" {
+		t.Errorf("the variables are %s", said)
+	}
+}
+
+func TestNetworkHint(t *testing.T) {
+	b := newFixture(t, obuilder.Limits{})
+	for network, hinted := range map[string]bool{"": true, "none": true, "host": false} {
+		j := shell("false")
+		j.Network = network
+		if _, said := b.run(j); strings.Contains(said, "--network host") != hinted {
+			t.Errorf("network %q: %s", network, said)
+		}
 	}
 }
 
