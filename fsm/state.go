@@ -3,7 +3,7 @@ package fsm
 import "github.com/weirbuild/weir/proto/pb"
 
 // FeatureLevel is the newest feature level that this binary understands.
-const FeatureLevel = 9
+const FeatureLevel = 10
 
 // State is the whole replicated state. Make one with New.
 type State struct {

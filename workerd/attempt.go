@@ -35,7 +35,7 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	left := ""
 	task.CacheLeft = func(name string) { left = name }
 	if e := ticket.Wait(); e != nil {
-		w.statusChanged()
+		w.StatusChanged()
 		err = errors.Join(err, e)
 	}
 	if err == nil {
@@ -137,7 +137,7 @@ func (w *Worker) end(a *attempt, outcome *pb.Outcome, label string, took time.Du
 		w.session.Finished(&pb.FinishedAttempt{Lease: a.lease, Outcome: outcome})
 	}
 	if w.journal.Err() != nil {
-		w.statusChanged()
+		w.StatusChanged()
 	}
 }
 

@@ -41,7 +41,7 @@ func (w *Worker) work(ctx, background context.Context) {
 	if !w.stop.set() && !isClosed(refused) {
 		running, _ := w.table.load()
 		w.log.Info("draining: waiting for running jobs to end", "running", running, "update", w.update.set())
-		w.statusChanged()
+		w.StatusChanged()
 		w.waitIdle(refused)
 	}
 	if w.stop.set() || isClosed(refused) {
@@ -78,7 +78,7 @@ func (w *Worker) killAll() {
 	w.table.close("worker was shut down")
 	running, _ := w.table.load()
 	w.log.Info("stopping: killing running jobs", "running", running)
-	w.statusChanged()
+	w.StatusChanged()
 	for _, a := range w.table.attempts() {
 		a.stop(executor.ErrKilled)
 	}

@@ -4,17 +4,21 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/health"
 )
 
 // checker returns the health checker for executors that have a test build. It also notes
-// the executors that depend on other services.
+// the executors that depend on other services, or set their own pace.
 func (w *Worker) checker(executors map[string]executor.Executor) *health.Checker {
-	c := health.Config{Every: w.cfg.HealthCheck, Changed: w.statusChanged, Log: w.log.Named("health"), Registerer: w.reg}
+	c := health.Config{Every: w.cfg.HealthCheck, Changed: w.StatusChanged, Log: w.log.Named("health"), Registerer: w.reg}
 	for _, kind := range slices.Sorted(maps.Keys(executors)) {
 		if e, ok := executors[kind].(executor.Dependent); ok {
 			w.outside = append(w.outside, e)
+		}
+		if e, ok := executors[kind].(executor.Paced); ok {
+			w.paced = e
 		}
 		if e, ok := executors[kind].(executor.Checked); ok {
 			c.Kinds = append(c.Kinds, health.Kind{Name: kind, Build: e.Healthcheck})
@@ -31,4 +35,23 @@ func (w *Worker) missingService() string {
 		}
 	}
 	return ""
+}
+
+// maxJobs is the limit of an executor that sets its own pace; nil: there is none.
+func (w *Worker) maxJobs() *uint32 {
+	if w.paced == nil {
+		return nil
+	}
+	return new(uint32(w.paced.MaxJobs()))
+}
+
+// featuresOf returns the features of jobs that all of the executors support.
+func featuresOf(executors map[string]executor.Executor) jobkind.Features {
+	features := jobkind.AllFeatures
+	for _, e := range executors {
+		if partial, ok := e.(executor.Partial); ok {
+			features &= partial.Features()
+		}
+	}
+	return features
 }

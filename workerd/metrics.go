@@ -67,6 +67,7 @@ var outcomeLabels = map[pb.OutcomeKind]string{
 	pb.OutcomeKind_OUTCOME_TIMED_OUT:        "timed_out",
 	pb.OutcomeKind_OUTCOME_WORKER_RESTARTED: "worker_restarted",
 	pb.OutcomeKind_OUTCOME_WORKER_ERROR:     "worker_error",
+	pb.OutcomeKind_OUTCOME_EVICTED:          "returned",
 }
 
 const (

@@ -67,6 +67,7 @@ type Worker struct {
 	session    *session.Session
 	health     *health.Checker
 	outside    []executor.Dependent
+	paced      executor.Paced // may be nil
 	pruner     *diskspace.Pruner
 	disk       atomic.Pointer[pb.Disk] // see measureDisk
 	keys       keyring
@@ -178,6 +179,7 @@ func (w *Worker) open(build Build) error {
 		Page: pages.page, Disk: w.disk.Load,
 		Capability: w.cfg.capability, Keys: keyIDs(w.cfg.keys), Pool: w.cfg.Pool, Name: w.cfg.Name, InstanceKey: w.state.key,
 		Slots: uint32(w.cfg.Slots), Labels: withFound(given, found), Kinds: slices.Sorted(maps.Keys(executors)), Version: w.cfg.Version, Revision: w.cfg.Revision, Level: w.cfg.FeatureLevel,
+		Features:  featuresOf(executors).Names(),
 		Addresses: w.state.cluster.Addresses, ClusterID: w.state.cluster.ID,
 	}, host{w}, w.log.Named("session"), w.reg)
 	w.failInterrupted()
@@ -219,7 +221,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	group.Go(func() error { w.keepHealthy(background); return nil })
 	group.Go(func() error { w.health.Run(background); return nil })
 	group.Go(func() error { w.watchCacheHints(background); return nil })
-	group.Go(func() error { w.pruner.Run(background, w.statusChanged); return nil })
+	group.Go(func() error { w.pruner.Run(background, w.StatusChanged); return nil })
 	if w.http != nil {
 		group.Go(func() error { return w.http.run(background) })
 	}
@@ -303,7 +305,7 @@ func (w *Worker) keepHealthy(ctx context.Context) {
 		}
 		w.logReady(told, why)
 		told = why
-		w.statusChanged()
+		w.StatusChanged()
 	}
 }
 
@@ -377,4 +379,5 @@ func (w *Worker) measureDisk() {
 
 func (w *Worker) leaving() bool { return w.drain.set() || w.stop.set() }
 
-func (w *Worker) statusChanged() { w.session.StatusChanged() }
+// StatusChanged makes the worker report its status now, as when the MaxJobs of an executor has changed.
+func (w *Worker) StatusChanged() { w.session.StatusChanged() }

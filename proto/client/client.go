@@ -113,6 +113,11 @@ var errLate = errors.New("the node has not answered in time")
 
 // Invoke makes a unary call on any node that answers.
 func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+	if req, ok := args.(*pb.SubmitRequest); ok {
+		if err := c.checkFeatures(ctx, req.GetSpec()); err != nil {
+			return err
+		}
+	}
 	t := c.newTry(ctx)
 	defer t.stop()
 	defer c.worry(t)()

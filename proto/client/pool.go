@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -38,7 +39,8 @@ type pool struct {
 	header  metadata.MD
 	creds   credentials.TransportCredentials
 	agent   string
-	members *members // nil: the addresses are fixed
+	members *members      // nil: the addresses are fixed
+	level   atomic.Uint32 // a feature level that the cluster has reached; it never goes down
 
 	mu      sync.Mutex
 	current int

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/seal"
 	"github.com/weirbuild/weir/scheduler/auth"
@@ -85,8 +86,10 @@ func (s *Server) prepare(id auth.Identity, req *pb.SubmitRequest) (submission, e
 const sealedLevel = 3
 
 func submitLevel(spec *pb.JobSpec) uint32 {
-	switch {
-	case spec.Concurrency != nil, spec.Priority != 0, len(spec.RetryExitCodes) > 0, spec.Urgent:
+	switch required := jobkind.Required(spec); {
+	case required != 0:
+		return max(required.Level(), concurrencyLevel)
+	case spec.Priority != 0, len(spec.RetryExitCodes) > 0, spec.Urgent:
 		return concurrencyLevel
 	case spec.WaitLimitMs != 0:
 		return waitLimitLevel

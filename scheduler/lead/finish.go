@@ -12,6 +12,10 @@ import (
 // state has recorded. If nothing could be recorded, it ends the session, and the worker repeats
 // the report in the next one.
 func (s *session) finish(f *pb.FinishedAttempt) {
+	if f.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_EVICTED && s.holdsLease(fsm.LeaseID(f.Lease)) {
+		s.returnJob(f)
+		return
+	}
 	c := &pb.Command{Op: &pb.Command_FinishAttempt{FinishAttempt: &pb.FinishAttempt{
 		Lease:   f.Lease,
 		Holder:  &pb.Holder{Pool: s.pool.name, Worker: s.name, KeySha256: s.key[:]},
@@ -19,6 +23,24 @@ func (s *session) finish(f *pb.FinishedAttempt) {
 	}}}
 	lease := f.Lease
 	s.term.store.ProposeAsync(c, func(r fsm.Result, err error) { s.finished(lease, r, err) })
+}
+
+func (s *session) holdsLease(id fsm.LeaseID) (holds bool) {
+	s.term.store.View(func(st *fsm.State) {
+		j, a, ok := st.Attempt(id)
+		holds = ok && a.Outcome == nil && j.Pool == s.pool.name && a.Worker == s.name
+	})
+	return holds
+}
+
+// returnJob ends the lease of a job that the worker gives back without having started it. Like an
+// eviction, that is no failed attempt.
+func (s *session) returnJob(f *pb.FinishedAttempt) {
+	expire := &pb.ExpireLease{Lease: f.Lease, Why: pb.OutcomeKind_OUTCOME_EVICTED, Message: f.Outcome.Message}
+	s.term.store.ProposeAsync(&pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: expire}}, func(r fsm.Result, err error) {
+		r.Recorded = err == nil
+		s.finished(expire.Lease, r, err)
+	})
 }
 
 func (s *session) finished(lease uint64, r fsm.Result, err error) {

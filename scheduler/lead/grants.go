@@ -89,7 +89,7 @@ func (t *term) suggest(name, client string, spec *pb.JobSpec) (worker string, re
 	default: // the plan is being made
 		return "", 0, func(bool) {}
 	}
-	need := plan.Need{Kind: jobkind.Of(spec), Slots: max(spec.Slots, 1), Labels: labelsOf(spec.Labels), Key: spec.Sealed.GetKey(), RenewalTimeout: spec.Concurrency != nil}
+	need := plan.Need{Kind: jobkind.Of(spec), Slots: max(spec.Slots, 1), Labels: labelsOf(spec.Labels), Key: spec.Sealed.GetKey(), Features: jobkind.Required(spec)}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p, ok := t.pools[name]
@@ -99,7 +99,7 @@ func (t *term) suggest(name, client string, spec *pb.JobSpec) (worker string, re
 	s := p.plan.Suggest(plan.Job{
 		Client: client, Hint: spec.CacheHint, Need: need, Concurrency: spec.Concurrency.GetKey(), AtMost: spec.Concurrency.GetMost(),
 	})
-	if need.RenewalTimeout {
+	if spec.Concurrency != nil {
 		renewalTimeoutMs = p.renewalTimeout()
 	}
 	return s.Worker(), renewalTimeoutMs, func(bool) { t.notes.add(note{pool: p, suggestion: s}) }
@@ -115,6 +115,12 @@ func labelsOf(labels []*pb.Label) []fsm.Label {
 	}
 	slices.SortFunc(out, func(a, b fsm.Label) int { return strings.Compare(a.Name, b.Name) })
 	return out
+}
+
+// supports reports whether the session's worker has the features that a job requires. The planner
+// knows that too, but a worker may return as an older release while a grant is on its way.
+func (s *session) supports(j *fsm.Job) bool {
+	return s.features == jobkind.AllFeatures || s.features.Has(jobkind.RequiredByBytes(j.Spec))
 }
 
 // grantOf returns what a worker needs to run an attempt. It shares the spec with the state.

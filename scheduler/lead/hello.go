@@ -97,7 +97,7 @@ func (t *term) attach(stream SessionStream, g registration) (*session, error) {
 	t.sessionNo++
 	s := &session{
 		term: t, pool: p, member: m, name: g.hello.Name, key: g.key, boot: g.hello.BootId, by: g.by, status: g.hello.Status,
-		update: updates{g.hello.Updates, g.hello.UpdateError}, kinds: g.hello.Kinds, revision: g.hello.Revision,
+		update: updates{g.hello.Updates, g.hello.UpdateError}, kinds: g.hello.Kinds, features: jobkind.Supported(g.hello), revision: g.hello.Revision,
 		id: fmt.Sprintf("%d-%d", t.number, t.sessionNo), out: newOutbox(), flushed: make(chan struct{}),
 	}
 	s.ctx, s.end = context.WithCancelCause(stream.Context())
@@ -115,7 +115,10 @@ func (t *term) attach(stream SessionStream, g registration) (*session, error) {
 		return nil, err
 	}
 	m.pause, s.slots = w.Pause, w.Slots
-	p.plan.Join(plan.Worker{Name: s.name, Slots: w.Slots, Labels: w.Labels, Kinds: g.hello.Kinds, Keys: g.hello.Keys, RenewalTimeouts: g.hello.FeatureLevel >= concurrencyLevel, Inactive: s.inactive()})
+	p.plan.Join(plan.Worker{
+		Name: s.name, Slots: w.Slots, Labels: w.Labels, Kinds: g.hello.Kinds, Keys: g.hello.Keys, Features: s.features,
+		Inactive: s.inactive(), MaxJobs: s.maxJobs(),
+	})
 	t.notes.poke()
 	s.start(stream)
 	t.reports.worker(pb.HappeningKind_HAPPENING_WORKER_CONNECTED, s)
@@ -157,7 +160,7 @@ func (t *term) reconcile(s *session, hello *pb.WorkerHello) (w *fsm.Worker, err 
 			switch forgotten := !runs && uint64(j.Lease) > hello.HighestLease; {
 			case runs && j.Cancel != nil:
 				s.sendStop(&pb.Stop{Lease: uint64(j.Lease), Reason: pb.StopReason_STOP_CANCELLED, Message: j.Cancel.Reason})
-			case forgotten && (s.member.leases[j.Lease] || j.Lease <= w.Begun):
+			case forgotten && (s.member.leases[j.Lease] || j.Lease <= w.Begun || !s.supports(j)):
 				s.member.disown(j.Lease)
 			case forgotten:
 				s.sendGrant(grantOf(j, j.Last(), s.pool, st.CacheScope(j)))

@@ -177,6 +177,8 @@ func (t *term) granted(p *pool, e fsm.Event, f fact) {
 	switch {
 	case m.revoked: // while the grant was on its way
 		t.takeBack(e.Lease)
+	case m.session != nil && e.Lease > m.session.through && !m.session.supports(f.Job):
+		m.disown(e.Lease)
 	case m.session != nil:
 		m.session.sendGrant(grantOf(f.Job, f.Attempt, p, f.cacheScope))
 	}

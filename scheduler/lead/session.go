@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -29,8 +30,9 @@ type session struct {
 	key      fsm.Digest
 	boot     string
 	update   updates
-	kinds    []string     // of the jobs that it takes
-	revision *pb.Revision // of its program
+	kinds    []string         // of the jobs that it takes
+	features jobkind.Features // of jobs, that the worker supports
+	revision *pb.Revision     // of its program
 	slots    uint32
 	told     atomic.Bool // to update
 	by       Caller
@@ -192,6 +194,15 @@ func (s *session) inactive() string {
 	return ""
 }
 
+// maxJobs is how many jobs the worker takes at a time; nil: as many as its slots allow. The term's
+// lock is held.
+func (s *session) maxJobs() *uint32 {
+	if s.status == nil {
+		return nil
+	}
+	return s.status.MaxJobs
+}
+
 // setStatus records whether a worker is ready; its slots count at once.
 func (t *term) setStatus(s *session, status *pb.WorkerStatus) {
 	t.mu.Lock()
@@ -232,6 +243,11 @@ func (t *term) applyStatus(s *session) {
 	if s.member.session != s {
 		return
 	}
-	s.pool.plan.SetInactive(s.name, s.inactive())
+	inactive := s.inactive()
+	if inactive != "" { // before a higher limit could get it a job
+		s.pool.plan.SetInactive(s.name, inactive)
+	}
+	s.pool.plan.SetMaxJobs(s.name, s.maxJobs())
+	s.pool.plan.SetInactive(s.name, inactive)
 	t.notes.poke() // the loop proposes what was planned
 }

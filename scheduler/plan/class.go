@@ -6,6 +6,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
 )
 
 // sweepFrom is the number of classes from which on those without jobs are removed.
@@ -14,15 +15,15 @@ const sweepFrom = 256
 // class is a set of jobs with the same needs, and the idle workers that can run them. Workers
 // only look at classes that they fit.
 type class struct {
-	key            string
-	kind           string
-	slots          int
-	labels         []fsm.Label
-	renewalTimeout bool
-	avoid          []string // workers that its jobs avoid while others take jobs
-	sealed         string   // id of the key that a worker needs for its secrets; empty: none
-	jobs           int      // in any place
-	chances        chances  // when Why last looked at the workers
+	key      string
+	kind     string
+	slots    int
+	labels   []fsm.Label
+	features jobkind.Features
+	avoid    []string // workers that its jobs avoid while others take jobs
+	sealed   string   // id of the key that a worker needs for its secrets; empty: none
+	jobs     int      // in any place
+	chances  chances  // when Why last looked at the workers
 
 	counted map[string]bool // workers that can replace those in avoid
 	others  int
@@ -54,7 +55,7 @@ func (p *Pool) classOf(n Need) *class {
 		p.sweep()
 	}
 	c := &class{
-		key: key, kind: n.Kind, slots: n.slots(), labels: n.Labels, sealed: n.Key, renewalTimeout: n.RenewalTimeout, avoid: n.Avoid,
+		key: key, kind: n.Kind, slots: n.slots(), labels: n.Labels, sealed: n.Key, features: n.Features, avoid: n.Avoid,
 		waiting: newTree(before), reserved: newTree(before), raised: newTree(raisedLess), claiming: newTree(before),
 		able: newTree(waitedLonger), partial: newTree(waitedLonger),
 	}
@@ -94,7 +95,7 @@ func (c *class) fits(w *worker) bool {
 
 // couldRun is fits for workers that the class avoids, too.
 func (c *class) couldRun(w *worker) bool {
-	return c.slots <= w.slots && c.isTaken(w) && c.canOpen(w) && c.hasLabels(w) && c.enforcesTimeout(w)
+	return c.slots <= w.slots && c.isTaken(w) && c.canOpen(w) && c.hasLabels(w) && c.hasFeatures(w)
 }
 
 // isTaken reports whether the worker takes jobs of the class's kind.
@@ -107,8 +108,8 @@ func (c *class) canOpen(w *worker) bool {
 	return c.sealed == "" || slices.Contains(w.keys, c.sealed)
 }
 
-// enforcesTimeout reports whether the worker kills jobs with a concurrency key in time.
-func (c *class) enforcesTimeout(w *worker) bool { return !c.renewalTimeout || w.renewalTimeouts }
+// hasFeatures reports whether the worker supports all features that the class's jobs use.
+func (c *class) hasFeatures(w *worker) bool { return w.features.Has(c.features) }
 
 // hasLabels reports whether the worker has all labels of the class.
 func (c *class) hasLabels(w *worker) bool {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
 )
 
 // Reason says why a queued job waits.
@@ -167,9 +168,6 @@ func (p *Pool) fitting(c *class) (fit []*worker, why string) {
 			continue
 		}
 		willing = append(willing, w)
-		if !c.enforcesTimeout(w) {
-			continue
-		}
 		if c.hasLabels(w) {
 			able = append(able, w)
 		}
@@ -179,13 +177,14 @@ func (p *Pool) fitting(c *class) (fit []*worker, why string) {
 		return nil, "no worker of the pool is connected"
 	case takers == 0:
 		return nil, fmt.Sprintf("no connected worker of the pool takes %s jobs", c.kind)
-	case c.renewalTimeout && len(able) == 0 && !slices.ContainsFunc(willing, c.enforcesTimeout):
-		return nil, "no connected worker of the pool supports concurrency keys: upgrade the workers"
 	case len(willing) == 0:
 		return nil, fmt.Sprintf("no connected worker of the pool has key %s, which the job's secrets are encrypted to", c.sealed)
 	case len(able) == 0:
 		return nil, p.explainLabels(c, willing)
+	case !slices.ContainsFunc(able, c.hasFeatures):
+		return nil, explainFeatures(c, able, len(able) == connected)
 	}
+	able = slices.DeleteFunc(able, func(w *worker) bool { return !c.hasFeatures(w) })
 	largest := slices.MaxFunc(able, func(a, b *worker) int { return a.slots - b.slots })
 	if largest.slots < c.slots {
 		return nil, fmt.Sprintf("the job needs %s on one worker, but the largest suitable worker has %d", slotCount(c.slots), largest.slots)
@@ -204,6 +203,19 @@ func (p *Pool) fitting(c *class) (fit []*worker, why string) {
 	}
 	one := slices.MinFunc(able, func(a, b *worker) int { return strings.Compare(a.name, b.name) })
 	return nil, fmt.Sprintf("none of the %d suitable workers is taking jobs: %q %s", len(able), one.name, one.inactive)
+}
+
+// explainFeatures says which features the workers lack that could otherwise run the class's jobs.
+func explainFeatures(c *class, able []*worker, areAll bool) string {
+	var lacking jobkind.Features
+	for _, w := range able {
+		lacking |= c.features &^ w.features
+	}
+	which := "suitable"
+	if areAll {
+		which = "connected"
+	}
+	return fmt.Sprintf("no %s worker of the pool supports %v: upgrade the workers", which, lacking)
 }
 
 // explainLabels says which labels the workers lack.

@@ -113,7 +113,7 @@ func JobOf(j *fsm.Job) Job {
 	return Job{
 		ID: j.ID, Urgent: j.Urgent, FairStart: j.FairStart, Client: j.Client, Hint: j.Hint,
 		Priority: j.Priority, Concurrency: j.Concurrency, AtMost: j.AtMost, Lost: lostWith(j),
-		Need: Need{Kind: jobkind.OfBytes(j.Spec), Slots: j.Slots, Labels: j.Labels, Key: keyOf(j), RenewalTimeout: j.Concurrency != "", Avoid: avoided(j)},
+		Need: Need{Kind: jobkind.OfBytes(j.Spec), Slots: j.Slots, Labels: j.Labels, Key: keyOf(j), Features: featuresOf(j), Avoid: avoided(j)},
 	}
 }
 
@@ -123,6 +123,16 @@ func keyOf(j *fsm.Job) string {
 		return ""
 	}
 	return jobkind.SealedTo(j.Spec)
+}
+
+// featuresOf returns the features that a job requires. Whether it has a concurrency key is the
+// state's decision, which does not read descriptions.
+func featuresOf(j *fsm.Job) jobkind.Features {
+	required := jobkind.RequiredByBytes(j.Spec)
+	if j.Concurrency != "" {
+		required |= jobkind.ConcurrencyKey
+	}
+	return required
 }
 
 func leaseOf(j *fsm.Job, a *fsm.Attempt) Lease {

@@ -24,7 +24,7 @@ func (p *Pool) grant(w *worker, j *job) {
 	j.place, j.worker = granted, w
 	p.queued--
 	p.occupy(w, j.hint, j.slots())
-	g := Grant{Job: j.id, Worker: w.name, RenewalTimeout: j.class.renewalTimeout}
+	g := Grant{Job: j.id, Worker: w.name, RenewalTimeout: j.key != ""}
 	if other := j.inPlaceOf(); other != nil {
 		g.InPlaceOf = other.id
 	}

@@ -4,16 +4,17 @@ import (
 	"strconv"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
 )
 
 // Need says what a job requires of its worker.
 type Need struct {
-	Kind           string      // kind of job, such as "command"; empty: any worker takes it
-	Slots          uint32      // at least 1
-	Labels         []fsm.Label // a worker must have all of them; sorted by name
-	Key            string      // id of the key that its secrets are encrypted to; empty: it has none
-	Avoid          []string    // workers that should not run it while others can; sorted
-	RenewalTimeout bool        // the job has a concurrency key, so its worker must kill it when contact is lost
+	Kind     string           // kind of job, such as "command"; empty: any worker takes it
+	Slots    uint32           // at least 1
+	Labels   []fsm.Label      // a worker must have all of them; sorted by name
+	Key      string           // id of the key that its secrets are encrypted to; empty: it has none
+	Avoid    []string         // workers that should not run it while others can; sorted
+	Features jobkind.Features // a worker must support all of them
 }
 
 // Job is a queued job, as far as decisions depend on it.
@@ -69,7 +70,7 @@ func (p *Pool) asTold(j *job) *Job {
 	c := j.class
 	return &Job{
 		ID: j.id, Urgent: j.urgent, FairStart: j.told, Client: j.client, Hint: j.hint, Priority: j.priority, Concurrency: j.key, AtMost: uint32(j.most), Lost: p.lost[j.id],
-		Need: Need{Kind: c.kind, Slots: uint32(c.slots), Labels: c.labels, Key: c.sealed, Avoid: c.avoid, RenewalTimeout: c.renewalTimeout},
+		Need: Need{Kind: c.kind, Slots: uint32(c.slots), Labels: c.labels, Key: c.sealed, Avoid: c.avoid, Features: c.features},
 	}
 }
 
@@ -97,7 +98,7 @@ func (j *job) slots() int { return j.class.slots }
 
 // key returns the name of the class for these needs.
 func (n Need) key() string {
-	if len(n.Labels) == 0 && n.Key == "" && !n.RenewalTimeout && len(n.Avoid) == 0 {
+	if len(n.Labels) == 0 && n.Key == "" && n.Features == 0 && len(n.Avoid) == 0 {
 		return n.Kind + "\x00" + strconv.Itoa(n.slots())
 	}
 	key := append([]byte(n.Kind), 0)
@@ -112,8 +113,9 @@ func (n Need) key() string {
 		key = append(key, "\x00\x00"...)
 		key = append(key, n.Key...)
 	}
-	if n.RenewalTimeout {
+	if n.Features != 0 {
 		key = append(key, "\x00\x00\x00"...)
+		key = strconv.AppendUint(key, uint64(n.Features), 16)
 	}
 	for _, name := range n.Avoid {
 		key = append(key, "\x00!"...)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
 )
 
 // TestGatesHold runs random histories of jobs with concurrency keys, priorities and
@@ -35,7 +36,7 @@ func newCrowd(t *testing.T, seed uint64) *crowd {
 	g.pool = New(Policy{}, fixed{hints, Costs{Cached: 10, Uncached: 30}})
 	g.pool.Resume()
 	for i := range 3 {
-		g.pool.Join(Worker{Name: fmt.Sprint("w", i), Slots: uint32(1 + g.random.IntN(4)), RenewalTimeouts: i > 0})
+		g.pool.Join(Worker{Name: fmt.Sprint("w", i), Slots: uint32(1 + g.random.IntN(4)), Features: jobkind.ConcurrencyKey * jobkind.Features(min(i, 1))})
 	}
 	return g
 }
@@ -87,7 +88,7 @@ func (g *crowd) queue() {
 		Priority: uint32(max(g.random.IntN(6)-3, 0)), Need: Need{Slots: uint32(1 + g.random.IntN(2))},
 	}
 	if n := g.random.IntN(5); n < 2 {
-		j.Concurrency, j.AtMost, j.Need.RenewalTimeout = fmt.Sprint("k", n), uint32(1+n), true
+		j.Concurrency, j.AtMost, j.Need.Features = fmt.Sprint("k", n), uint32(1+n), jobkind.ConcurrencyKey
 	}
 	if g.random.IntN(6) == 0 {
 		j.Need.Avoid = []string{fmt.Sprint("w", g.random.IntN(3))}
@@ -247,9 +248,9 @@ func BenchmarkFullKey(b *testing.B) {
 			p := New(Policy{}, fixed{fakeHints{}, Costs{Cached: 10, Uncached: 600}})
 			p.Resume()
 			for id := range fsm.JobID(shut) {
-				p.Queue(Job{ID: 1_000_000 + id, Client: "c", Need: Need{Slots: 1, RenewalTimeout: true}, Concurrency: "k", AtMost: 1})
+				p.Queue(Job{ID: 1_000_000 + id, Client: "c", Need: Need{Slots: 1, Features: jobkind.ConcurrencyKey}, Concurrency: "k", AtMost: 1})
 			}
-			p.Join(Worker{Name: "w", Slots: 2, RenewalTimeouts: true})
+			p.Join(Worker{Name: "w", Slots: 2, Features: jobkind.AllFeatures})
 			p.Take()
 			b.ResetTimer()
 			for i := range b.N {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
 )
 
 // model is the algorithm without any index: it looks at every job and every
@@ -102,7 +103,7 @@ func newModelJob(j Job) *modelJob { return &modelJob{Job: j, told: j.FairStart} 
 func (m *model) fits(w *modelWorker, n Need) bool { return m.couldRun(w, n) && !m.avoids(w, n) }
 
 func (m *model) couldRun(w *modelWorker, n Need) bool {
-	if n.Kind != "" && len(w.Kinds) > 0 && !slices.Contains(w.Kinds, n.Kind) || n.RenewalTimeout && !w.RenewalTimeouts {
+	if n.Kind != "" && len(w.Kinds) > 0 && !slices.Contains(w.Kinds, n.Kind) || !w.Features.Has(n.Features) {
 		return false
 	}
 	for _, l := range n.Labels {
@@ -359,7 +360,7 @@ func (m *model) grant(w *modelWorker, j *modelJob) {
 	w.pending += j.Need.slots()
 	w.since = 0
 	m.warming = append(m.warming, warmth{j.Hint, w.Name})
-	m.grants = append(m.grants, Grant{Job: j.ID, Worker: w.Name, InPlaceOf: j.tookFrom, RenewalTimeout: j.Need.RenewalTimeout})
+	m.grants = append(m.grants, Grant{Job: j.ID, Worker: w.Name, InPlaceOf: j.tookFrom, RenewalTimeout: j.Need.Features.Has(jobkind.ConcurrencyKey)})
 }
 
 func (m *model) remove(id fsm.JobID) *modelJob {

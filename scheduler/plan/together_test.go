@@ -157,7 +157,7 @@ func (o *simLeader) activate(worker string) {
 
 func (o *simLeader) join(worker string) {
 	w, _ := o.state.Worker(simPool, worker)
-	o.pool.Join(Worker{Name: worker, Slots: w.Slots, Labels: w.Labels, RenewalTimeouts: true})
+	o.pool.Join(Worker{Name: worker, Slots: w.Slots, Labels: w.Labels, Features: jobkind.AllFeatures})
 	o.activate(worker)
 }
 
@@ -236,7 +236,7 @@ func (o *simLeader) submit() {
 	c := submit.GetSubmitJob()
 	suggestion := o.pool.Suggest(Job{
 		Client: c.Client, Hint: c.CacheHint, Concurrency: c.Concurrency.GetKey(), AtMost: c.Concurrency.GetMost(),
-		Need: Need{Kind: jobkind.OfBytes(c.Spec), Slots: c.Slots, Labels: labelsOf(c.Labels), RenewalTimeout: c.Concurrency != nil},
+		Need: Need{Kind: jobkind.OfBytes(c.Spec), Slots: c.Slots, Labels: labelsOf(c.Labels), Features: jobkind.Required(&pb.JobSpec{Concurrency: c.Concurrency})},
 	})
 	c.GrantTo, c.LeashMs = suggestion.Worker(), 15_000
 	o.do(submit)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
 )
 
 // TestAgainstModel runs random histories through the pool and the model: every
@@ -181,7 +182,7 @@ func (w *twins) slots(most int) uint32 {
 }
 
 func (w *twins) join(name string) {
-	offer := Worker{Name: name, Slots: w.slots(5), Labels: w.labels(3), Kinds: w.kinds(), RenewalTimeouts: true}
+	offer := Worker{Name: name, Slots: w.slots(5), Labels: w.labels(3), Kinds: w.kinds(), Features: jobkind.AllFeatures}
 	w.pool.Join(offer)
 	m := &modelWorker{Worker: offer}
 	w.model.workers = append(w.model.workers, m)
@@ -265,7 +266,7 @@ func (w *twins) job() Job {
 	}
 	if n := w.random.IntN(8); w.limits && n < 2 {
 		j.Concurrency = []string{"k", "kk"}[n]
-		j.AtMost, j.Need.RenewalTimeout = uint32(atMost(j.Concurrency)), true
+		j.AtMost, j.Need.Features = uint32(atMost(j.Concurrency)), jobkind.ConcurrencyKey
 	}
 	if w.tried {
 		j.Priority = uint32(max(w.random.IntN(6)-2, 0))

@@ -6,28 +6,32 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
 )
 
 // Worker is a connected worker, as far as decisions depend on it.
 type Worker struct {
-	Name            string
-	Slots           uint32
-	Labels          []fsm.Label
-	Kinds           []string // kinds of jobs that it takes; empty: all
-	Keys            []string // ids of the keys with which it can decrypt secrets
-	RenewalTimeouts bool     // it kills jobs with a concurrency key when contact is lost
-	Inactive        string   // why it takes no jobs, such as "is draining"; empty: it takes jobs
+	Name     string
+	Slots    uint32
+	Labels   []fsm.Label
+	Kinds    []string         // kinds of jobs that it takes; empty: all
+	Keys     []string         // ids of the keys with which it can decrypt secrets
+	Features jobkind.Features // features of jobs that it supports
+	Inactive string           // why it takes no jobs, such as "is draining"; empty: it takes jobs
+	MaxJobs  *uint32          // it takes no job beyond this many at a time, even with free slots; nil: only slots count
 }
 
 type worker struct {
-	name            string
-	slots           int
-	labels          []fsm.Label
-	kinds           []string
-	keys            []string
-	renewalTimeouts bool
-	connected       bool
-	inactive        string
+	name       string
+	slots      int
+	labels     []fsm.Label
+	kinds      []string
+	keys       []string
+	features   jobkind.Features
+	connected  bool
+	inactive   string
+	maxJobs    int // at a time, even with free slots
+	hasMaxJobs bool
 
 	leased  int // slots of its leases
 	held    []*lease
@@ -50,7 +54,15 @@ type worker struct {
 
 func waitedLonger(a, b *worker) bool { return a.since < b.since }
 
-func (w *worker) free() int    { return w.slots - w.leased - w.pending }
+// free is the number of slots that new jobs may take.
+func (w *worker) free() int {
+	free := w.slots - w.leased - w.pending
+	if w.hasMaxJobs && len(w.held)+w.pending >= w.maxJobs { // a grant in flight has at least one slot
+		return min(free, 0)
+	}
+	return free
+}
+
 func (w *worker) active() bool { return w.connected && w.inactive == "" }
 
 // Join adds a worker that has connected, or changes what it offers.
@@ -58,7 +70,8 @@ func (p *Pool) Join(offer Worker) {
 	w := p.worker(offer.Name)
 	p.retire(w)
 	w.slots, w.labels, w.kinds, w.keys = int(offer.Slots), offer.Labels, offer.Kinds, offer.Keys
-	w.renewalTimeouts, w.connected, w.inactive = offer.RenewalTimeouts, true, offer.Inactive
+	w.features, w.connected, w.inactive = offer.Features, true, offer.Inactive
+	w.setMaxJobs(offer.MaxJobs)
 	p.review(w)
 	for _, c := range p.classes {
 		if c.fits(w) {
@@ -86,6 +99,21 @@ func (p *Pool) SetInactive(name, why string) {
 		p.stir(w)
 	}
 	p.run()
+}
+
+// SetMaxJobs changes a worker's MaxJobs.
+func (p *Pool) SetMaxJobs(name string, maxJobs *uint32) {
+	if w, ok := p.workers[name]; ok && (w.hasMaxJobs || maxJobs != nil) {
+		w.setMaxJobs(maxJobs)
+		p.stir(w)
+		p.run()
+	}
+}
+
+func (w *worker) setMaxJobs(maxJobs *uint32) {
+	if w.hasMaxJobs = maxJobs != nil; w.hasMaxJobs {
+		w.maxJobs = int(*maxJobs)
+	}
 }
 
 // Leave removes a worker that has disconnected. Its leases stay.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/plan"
 )
@@ -142,7 +143,7 @@ func (c *Cluster) Submit(s Submission) (fsm.JobID, error) {
 	}
 	suggestion := c.plan.Suggest(plan.Job{
 		Client: s.Client, Hint: s.Hint, Concurrency: s.Concurrency.GetKey(), AtMost: s.Concurrency.GetMost(),
-		Need: plan.Need{Slots: max(s.Slots, 1), Labels: labelsOf(s.Labels), RenewalTimeout: s.Concurrency != nil},
+		Need: plan.Need{Slots: max(s.Slots, 1), Labels: labelsOf(s.Labels), Features: jobkind.Required(&pb.JobSpec{Concurrency: s.Concurrency})},
 	})
 	id := c.state.LastJob() + 1
 	if s.Takes != (Takes{}) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/plan"
 )
@@ -78,7 +79,7 @@ func (c *Cluster) Connect(name string, slots uint32, labels []*pb.Label) error {
 // join tells the planner about a connected worker.
 func (c *Cluster) join(w *worker) {
 	registered, _ := c.state.Worker(Pool, w.name)
-	c.plan.Join(plan.Worker{Name: w.name, Slots: registered.Slots, Labels: registered.Labels, RenewalTimeouts: true, Inactive: inactive(registered)})
+	c.plan.Join(plan.Worker{Name: w.name, Slots: registered.Slots, Labels: registered.Labels, Features: jobkind.AllFeatures, Inactive: inactive(registered)})
 }
 
 func inactive(w *fsm.Worker) string {

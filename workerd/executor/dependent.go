@@ -1,8 +1,23 @@
 package executor
 
+import "github.com/weirbuild/weir/proto/jobkind"
+
 // Dependent is an executor that needs something outside the worker, such as a daemon.
 type Dependent interface {
 	Executor
 	// Unready returns why no job can run now, or "" if jobs can run. It is called often.
 	Unready() string
+}
+
+// Paced is an executor that decides itself how many jobs it takes, within the worker's slots.
+type Paced interface {
+	Executor
+	// MaxJobs returns how many jobs it takes at a time now, including those that it runs.
+	MaxJobs() int
+}
+
+// Partial is an executor that supports only some features of jobs.
+type Partial interface {
+	Executor
+	Features() jobkind.Features
 }

@@ -57,6 +57,12 @@ func Ended(ctx context.Context) (*pb.Outcome, error) {
 	}
 }
 
+// Returned is the outcome of a job that the executor gives back without having started it. The
+// cluster queues the job again, and counts no failed attempt.
+func Returned(why string) *pb.Outcome {
+	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_EVICTED, Message: why}
+}
+
 // Grace returns how long an attempt's processes have between SIGTERM and SIGKILL. They have no time
 // if the attempt must end at once.
 func Grace(cause error, polite time.Duration) time.Duration {

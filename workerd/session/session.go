@@ -29,6 +29,7 @@ type Config struct {
 	Slots       uint32
 	Labels      []*pb.Label
 	Kinds       []string // of jobs that the worker runs; see package jobkind
+	Features    []string // of jobs, that it supports; likewise
 	Keys        []string // ids of the pool's keys that the worker has
 	Version     string
 	Revision    *pb.Revision
@@ -339,6 +340,7 @@ func (s *Session) hello(st step, keys []string) *pb.WorkerMessage {
 		Slots:        s.cfg.Slots,
 		Labels:       s.cfg.Labels,
 		Kinds:        s.cfg.Kinds,
+		Features:     s.cfg.Features,
 		Keys:         keys,
 		Version:      s.cfg.Version,
 		Revision:     s.cfg.Revision,

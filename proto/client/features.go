@@ -1,0 +1,90 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+)
+
+const (
+	// oldestLevel is the feature level of the first release.
+	oldestLevel = 6
+	// The leader raises the feature level a moment after the last member has started.
+	levelWait         = 3 * time.Second
+	levelPollInterval = 100 * time.Millisecond
+)
+
+// Unsupported returns those of the features that the cluster does not understand, because one of
+// its nodes runs an older release. Submit refuses a job that uses one. Call Unsupported to leave
+// out an option that a job can do without.
+func (c *Client) Unsupported(ctx context.Context, wanted jobkind.Features) (jobkind.Features, error) {
+	return c.awaitFeatures(ctx, wanted, 0)
+}
+
+// checkFeatures refuses a job with an option that the cluster does not understand. A node of an
+// older release would accept the job and ignore the option.
+func (c *Client) checkFeatures(ctx context.Context, spec *pb.JobSpec) error {
+	lacking, err := c.awaitFeatures(ctx, jobkind.Required(spec), levelWait)
+	if err != nil || lacking == 0 {
+		return err
+	}
+	refusal, err := status.New(codes.FailedPrecondition, fmt.Sprintf(
+		"the cluster does not support %v: upgrade all of its nodes to a release with feature level %d (weir status shows theirs), or submit the job without that",
+		lacking, lacking.Level())).WithDetails(&errdetails.ErrorInfo{Reason: reason.Refused, Domain: reason.Domain})
+	if err != nil {
+		return err
+	}
+	return refusal.Err()
+}
+
+// awaitFeatures returns the wanted features that the cluster lacks. If the node that answers has
+// them, it gives the cluster up to wait to agree on them. A node without a leader may not know the
+// cluster's level, so that counts as an outage.
+func (c *Client) awaitFeatures(ctx context.Context, wanted jobkind.Features, wait time.Duration) (jobkind.Features, error) {
+	if wanted.Above(max(c.pool.level.Load(), oldestLevel)) == 0 {
+		return 0, nil
+	}
+	t := c.newTry(ctx)
+	defer t.stop()
+	var deadline time.Time
+	for {
+		node, err := c.Members().Status(ctx, &pb.StatusRequest{})
+		if err != nil {
+			return 0, err
+		}
+		lacking := wanted.Above(max(node.AgreedLevel, oldestLevel))
+		switch {
+		case lacking == 0:
+			c.pool.level.Store(node.AgreedLevel)
+			return 0, nil
+		case lacking.Above(node.FeatureLevel) != 0:
+			return lacking, nil
+		case !led(node):
+			if n, err := c.pool.ready(t.ctx); err == nil {
+				c.pool.leave(n) // another node may have a leader
+			}
+			if err := status.Errorf(codes.Unavailable, "node %s knows no leader", node.Name); !t.again(err) {
+				return 0, c.explain(ctx, err)
+			}
+			continue
+		case deadline.IsZero():
+			deadline = time.Now().Add(wait)
+		}
+		if !time.Now().Before(deadline) {
+			return lacking, nil
+		}
+		select {
+		case <-time.After(levelPollInterval):
+		case <-ctx.Done():
+			return 0, status.FromContextError(ctx.Err()).Err()
+		}
+	}
+}
