@@ -35,6 +35,7 @@ type oclusterOptions struct {
 	stateDir  string
 	kinds     []string
 	timeLimit time.Duration
+	failLost  bool
 	logLevel  string
 	logJSON   bool
 }
@@ -67,6 +68,7 @@ func newOClusterServe(e *env) *cobra.Command {
 	f.StringVar(&o.stateDir, "state-dir", "", "`directory` for the state of OCluster's workers, created if missing (default: no such worker may connect)")
 	f.StringSliceVar(&o.kinds, "worker-kinds", []string{"docker", "obuilder", "custom:solve"}, "`kinds` of job that OCluster's workers build; custom:KIND is a custom one")
 	f.DurationVar(&o.timeLimit, "time-limit", 24*time.Hour, "longest `time` that a build may run; a pool's own limit may be lower")
+	f.BoolVar(&o.failLost, "fail-lost-builds", false, "fail a build that loses its worker after it has sent output, as OCluster does; otherwise it runs again, and its log has both attempts")
 	f.StringVar(&o.logLevel, "log-level", "info", "lowest `level` to log: trace, debug, info, warn or error")
 	f.BoolVar(&o.logJSON, "log-json", false, "write the log as JSON, one object a line")
 	addConfigFlag(f)
@@ -96,6 +98,11 @@ func (o *oclusterOptions) config(e *env) (c gateway.Config, err error) {
 		return c, usageError("--advertise is missing: clients need a host to dial, not %q", c.Advertise)
 	}
 	c.TimeLimit, c.Agent = o.timeLimit, "weir-ocluster/"+Version
+	host, err := os.Hostname()
+	if err != nil {
+		return c, fmt.Errorf("read the machine's name: %w", err)
+	}
+	c.Instance, c.FailLostBuilds = host+" "+o.listen, o.failLost
 	c.Show = func(w io.Writer, v *pb.PoolView) error {
 		return ui.Text{W: w, Now: e.now(), Whole: true}.Print(v, func(t *ui.Table) { showPoolView(t, v, jobID) })
 	}

@@ -154,6 +154,7 @@ func (q *queue) open(ctx context.Context, card capability.Capability) error {
 func (q *queue) run(ctx context.Context, w *workerd.Worker, start func() (*workerd.Worker, error)) {
 	defer q.leave()
 	for {
+		q.daemon.Store(w)
 		err := w.Run(ctx)
 		if err == nil && w.Restart() && ctx.Err() == nil {
 			if w, err = start(); err == nil {

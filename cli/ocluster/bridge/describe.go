@@ -12,13 +12,23 @@ import (
 
 	"github.com/weirbuild/weir/cli/ocluster/capnp"
 	"github.com/weirbuild/weir/cli/ocluster/schema"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/logins"
 )
 
+// supportedFeatures are the features of jobs that OCluster's workers have.
+const supportedFeatures = jobkind.ConcurrencyKey | jobkind.SCPAddress | jobkind.BuildKit | jobkind.AnyBuildArgName
+
 // description returns what fills in OCluster's description of a job.
 func description(t executor.Task) (func(capnp.Builder), error) {
+	if lacking := jobkind.Required(t.Spec) &^ supportedFeatures; lacking != 0 {
+		return nil, fmt.Errorf("OCluster's workers do not support %v", lacking)
+	}
+	if l := t.Spec.Limits; l.GetCpuMillis() != 0 || l.GetMemoryBytes() != 0 || l.GetPids() != 0 {
+		return nil, errors.New("OCluster's workers cannot enforce --cpu, --memory and --pids: leave them out, or ask for a weir worker with --label os=linux")
+	}
 	var action func(capnp.Builder)
 	var err error
 	switch kind := t.Spec.Kind.(type) {
@@ -69,6 +79,7 @@ func docker(d *pb.DockerJob, login []byte) (func(capnp.Builder), error) {
 		}
 		s.SetTexts(4, args)
 		s.SetBit(16, d.Squash)
+		s.SetBit(17, d.Buildkit)
 		s.SetBit(18, d.IncludeGit)
 	}, err
 }

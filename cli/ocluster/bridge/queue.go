@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weirbuild/weir/cli/ocluster/capnp"
 	"github.com/weirbuild/weir/cli/ocluster/schema"
 	"github.com/weirbuild/weir/cli/ocluster/vat"
+	"github.com/weirbuild/weir/workerd"
 )
 
 // queue is where one worker takes its jobs.
@@ -22,6 +24,7 @@ type queue struct {
 	ended  chan struct{}      // closed when that has ended
 	popped chan *popped
 	slots  int
+	daemon atomic.Pointer[workerd.Worker] // its weir worker
 
 	mu      sync.Mutex
 	active  bool
@@ -50,10 +53,25 @@ func (q *queue) unready() string {
 // count notes how many more requests wait, and how many more jobs run.
 func (q *queue) count(asking, running int) {
 	q.mu.Lock()
-	defer q.mu.Unlock()
 	q.asking += asking
 	q.running += running
 	q.since = time.Now()
+	q.mu.Unlock()
+	q.reportStatus()
+}
+
+func (q *queue) reportStatus() {
+	if w := q.daemon.Load(); w != nil {
+		w.StatusChanged()
+	}
+}
+
+// maxJobs is the number of jobs that the worker has or asks for. It may ask for fewer than its
+// slots, since it counts some jobs as two or three.
+func (q *queue) maxJobs() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.asking + q.running
 }
 
 // popped is a worker's request for a job: it has brought the object that will stand for it.
@@ -80,8 +98,9 @@ func (q *queue) Call(c *vat.Call) vat.Work {
 		return func(ctx context.Context) (vat.Payload, error) { return q.pop(ctx, job) }
 	case c.Method == schema.QueueSetActive:
 		q.mu.Lock()
-		defer q.mu.Unlock()
 		q.active = c.Params.Bit(0)
+		q.mu.Unlock()
+		q.reportStatus()
 		return vat.Done(vat.Payload{}, nil)
 	}
 	return vat.NoMethod(c)
@@ -91,12 +110,12 @@ func (q *queue) Call(c *vat.Call) vat.Work {
 func (q *queue) pop(ctx context.Context, job *vat.Ref) (vat.Payload, error) {
 	p := &popped{job: job, task: make(chan func(capnp.Builder), 1)}
 	q.count(1, 0)
-	defer q.count(-1, 0)
 	select {
-	case q.popped <- p:
+	case q.popped <- p: // the runner counts it as running now
 		describe := <-p.task // it is sent at once
 		return vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { describe(b.Struct(0, 1, 5)) }}, nil
 	case <-ctx.Done():
+		q.count(-1, 0)
 		job.Release()
 		return vat.Payload{}, context.Cause(ctx)
 	}

@@ -10,12 +10,14 @@ import (
 	"github.com/weirbuild/weir/cli/ocluster/capnp"
 	"github.com/weirbuild/weir/cli/ocluster/schema"
 	"github.com/weirbuild/weir/cli/ocluster/vat"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
 const (
-	// popWithin is how long a job waits for its worker to ask for one.
+	// popWithin is how long a job waits for its worker to ask for one, before it goes back to the
+	// cluster. That happens if the worker has withdrawn its request, or the leader ignores MaxJobs.
 	popWithin = 30 * time.Second
 	// endWithin is how long a job that was cancelled may take to end.
 	endWithin = 30 * time.Second
@@ -27,6 +29,8 @@ type runner struct{ queue *queue }
 var (
 	_ executor.Dependent = runner{}
 	_ executor.Framed    = runner{}
+	_ executor.Partial   = runner{}
+	_ executor.Paced     = runner{}
 )
 
 // Framed implements executor.Framed: the worker writes the log's first and last line.
@@ -34,6 +38,12 @@ func (r runner) Framed() {}
 
 // Unready implements executor.Dependent.
 func (r runner) Unready() string { return r.queue.unready() }
+
+// MaxJobs implements executor.Paced.
+func (r runner) MaxJobs() int { return r.queue.maxJobs() }
+
+// Features implements executor.Partial.
+func (r runner) Features() jobkind.Features { return supportedFeatures }
 
 // Run implements executor.Executor.
 func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
@@ -45,15 +55,18 @@ func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Ou
 	defer late.Stop()
 	select {
 	case p := <-r.queue.popped:
-		r.queue.count(0, 1)
+		r.queue.count(-1, 1)
 		defer r.queue.count(0, -1)
 		p.task <- describe
 		defer p.job.Release()
 		return follow(ctx, p.job, out)
 	case <-late.C:
-		return nil, fmt.Errorf("the OCluster worker has asked for no job within %v", popWithin)
+		return executor.Returned(fmt.Sprintf("the OCluster worker has asked for no job within %v", popWithin)), nil
 	case <-ctx.Done():
-		return executor.Ended(ctx)
+		if outcome, err := executor.Ended(ctx); err == nil {
+			return outcome, nil
+		}
+		return executor.Returned("the OCluster worker left before it took the job"), nil
 	}
 }
 

@@ -73,6 +73,9 @@ func TestAdmin(t *testing.T) {
 		w.must(pool.Call(t.Context(), schema.PoolAdmin, method, p, nil))
 	}
 	call(schema.PoolSetRate, named("new", 1, func(b capnp.Builder) { b.SetUint64(0, math.Float64bits(2.5)) }))
+	if err := pool.Call(t.Context(), schema.PoolAdmin, schema.PoolSetRate, named("new", 1, nil), nil); err == nil || !strings.Contains(err.Error(), "above 0") {
+		t.Errorf("a rate of 0: %v", err)
+	}
 	var shown string
 	w.must(pool.Call(t.Context(), schema.PoolAdmin, schema.PoolShow, vat.Payload{}, func(r *vat.Results) { shown = r.Content.Struct().Pointer(0).Text() }))
 	if !strings.Contains(shown, "pool p") {

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -23,7 +24,8 @@ type build struct {
 	err     error         // why it is not known any more
 	news    chan struct{} // closed at the next change
 	holders int
-	adopted chan struct{} // of an orphan; closed when its client has come again
+	adopted chan struct{}          // of an orphan; closed when its client has come again
+	output  map[uint32]outputState // by attempt; see lost.go
 }
 
 // orphanFor is how long a job waits for a client that was lost in the network, or with the
@@ -35,15 +37,14 @@ func (a *account) follow(id uint64, d *described, key digest) *build {
 	g := a.gateway
 	ctx, unwatch := context.WithCancel(g.ctx)
 	push := d.spec.GetDocker()
-	b := &build{account: a.use(), digest: key, id: id, silent: push != nil && push.Push == "", unwatch: unwatch, news: make(chan struct{}), holders: 1}
+	b := &build{account: a.use(), digest: key, id: id, silent: push != nil && push.Push == "", unwatch: unwatch, news: make(chan struct{}), holders: 1, output: map[uint32]outputState{}}
 	g.work.Go(func() {
 		defer a.release()
 		defer unwatch()
 		err := a.client.Watch(ctx, &pb.WatchRequest{Id: id, CancelOnDisconnect: true, AwayMs: uint32(orphanFor.Milliseconds())}, func(e *pb.JobEvent) error {
-			b.change(e.Job, nil)
-			return nil
+			return b.update(ctx, e.Job)
 		})
-		if err != nil {
+		if err != nil && !errors.Is(err, errBuildLost) {
 			b.change(nil, err)
 		}
 		<-ctx.Done() // until nobody has it

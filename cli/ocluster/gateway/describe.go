@@ -17,6 +17,7 @@ import (
 	"github.com/weirbuild/weir/cli/ocluster/capnp"
 	"github.com/weirbuild/weir/cli/ocluster/schema"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/kinds"
 	"github.com/weirbuild/weir/workerd/logins"
 )
 
@@ -34,6 +35,9 @@ func describe(params capnp.Struct) (*described, error) {
 		Urgent: params.Bit(0), CacheHint: hintOf(job.Pointer(1).Text()), CancelOnDisconnect: true,
 	}}
 	repository, commits := job.Pointer(2).Text(), job.Pointer(3).Texts()
+	for i, hash := range commits {
+		commits[i] = strings.ToLower(hash) // older clusters accept only these
+	}
 	if len(commits) > 0 {
 		d.spec.Git = &pb.GitContext{Url: repository, Commits: commits}
 	}
@@ -56,7 +60,7 @@ func describe(params capnp.Struct) (*described, error) {
 }
 
 func (d *described) docker(s capnp.Struct) error {
-	job := &pb.DockerJob{Squash: s.Bit(16), IncludeGit: s.Bit(18), Push: s.Pointer(1).Text()}
+	job := &pb.DockerJob{Squash: s.Bit(16), Buildkit: s.Bit(17), IncludeGit: s.Bit(18), Push: s.Pointer(1).Text()}
 	switch text := s.Pointer(0).Text(); s.Uint16(0) {
 	case 0:
 		job.Dockerfile = &pb.DockerJob_Contents{Contents: text}
@@ -65,13 +69,8 @@ func (d *described) docker(s capnp.Struct) error {
 	default:
 		return errors.New("the job's Dockerfile is neither a text nor a path")
 	}
-	for _, arg := range s.Pointer(4).Texts() {
-		variable, value, ok := strings.Cut(arg, "=")
-		if !ok {
-			return fmt.Errorf("build argument %q has no value: write NAME=VALUE", variable)
-		}
-		job.BuildArgs = append(job.BuildArgs, &pb.EnvVar{Name: variable, Value: value})
-	}
+	// OCluster takes an argument without a value from its worker's environment, where secrets may be.
+	job.BuildArgs = kinds.BuildArgs(s.Pointer(4).Texts(), func(string) (string, bool) { return "", false })
 	d.spec.Kind = &pb.JobSpec_Docker{Docker: job}
 	if user := s.Pointer(2).Text(); job.Push != "" && user != "" {
 		login, err := loginFor(job.Push, user, s.Pointer(3).Text())

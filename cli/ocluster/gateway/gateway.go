@@ -29,7 +29,12 @@ type Config struct {
 	TimeLimit time.Duration                // of each job; 0: the pool's
 	Old       map[[sha256.Size]byte]string // object ids, by the SHA-256 of OCluster's ids
 	Agent     string
-	Show      func(io.Writer, *pb.PoolView) error // prints a pool for people
+	// Instance tells this gateway from others of the cluster, and stays the same when it restarts.
+	// Equal jobs of a client are one job only within an instance.
+	Instance string
+	// FailLostBuilds fails a job whose lost attempt has sent output, instead of running it again.
+	FailLostBuilds bool
+	Show           func(io.Writer, *pb.PoolView) error // prints a pool for people
 	// Workers serves the capabilities of workers; nil: workers are refused.
 	Workers func(capability.Capability, *vat.Conn) (vat.Object, error)
 	Logger  hclog.Logger
@@ -66,14 +71,18 @@ func (g *Gateway) Run(ctx context.Context, l net.Listener) error {
 	return vat.Serve(ctx, l, g.Key.Serving(), func(socket net.Conn) { g.handle(ctx, socket) })
 }
 
+// errStopping is what clients print when the gateway ends their connection.
+var errStopping = errors.New("the weir gateway is stopping")
+
 func (g *Gateway) handle(ctx context.Context, socket net.Conn) {
-	ctx, stop := context.WithCancelCause(ctx)
+	serving, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
+	defer context.AfterFunc(ctx, func() { stop(errStopping) })()
 	from := socket.RemoteAddr().String()
 	s := &session{gateway: g, log: g.log.With("client", from)}
 	s.conn = vat.New(socket, s.restore)
 	s.log.Debug("connected")
-	err := s.conn.Run(ctx)
+	err := s.conn.Run(serving)
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
@@ -123,7 +132,7 @@ func (s *session) fail(err error) error {
 	switch {
 	case err == nil:
 	case s.gateway.ctx.Err() != nil:
-		s.conn.Break(errors.New("the gateway is stopping"))
+		s.conn.Break(errStopping)
 	case unreachable(err):
 		s.conn.Break(&unreachableError{err})
 	}

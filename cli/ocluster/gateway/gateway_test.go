@@ -44,6 +44,11 @@ type world struct {
 	gates   sync.Map           // of builds that wait, by their name
 	state   string             // the gateway's directory for workers
 	stop    func()             // ends the gateway
+
+	// These count for gateways and OCluster's workers that start later.
+	instance string
+	failLost bool
+	oldSlots uint32
 }
 
 func start(t *testing.T, slots int) *world { return startOn(t, 1, slots) }
@@ -52,7 +57,7 @@ func start(t *testing.T, slots int) *world { return startOn(t, 1, slots) }
 const leaseMs = 120_000
 
 func startOn(t *testing.T, nodes, slots int) *world {
-	w := &world{t: t, cluster: clustertest.Start(t, clustertest.Options{Nodes: nodes}), tasks: make(chan executor.Task, 10_000), state: t.TempDir()}
+	w := &world{t: t, cluster: clustertest.Start(t, clustertest.Options{Nodes: nodes}), tasks: make(chan executor.Task, 10_000), state: t.TempDir(), oldSlots: 1}
 	secret, err := seal.NewKey()
 	w.must(err)
 	worker := w.cluster.NewPool("p", &pb.PoolConfig{Recipient: secret.Recipient(), BackoffMs: 1, LeaseTtlMs: leaseMs})
@@ -89,6 +94,7 @@ func (w *world) serve(l net.Listener) {
 	log := hclog.New(&hclog.LoggerOptions{Output: w.t.Output(), Level: hclog.Debug})
 	workers := bridge.New(bridge.Config{StateDir: w.state, Kinds: []string{"docker", "obuilder", "custom:solve"}, Logger: log.Named("workers")})
 	g := gateway.New(gateway.Config{Workers: workers.Serve, Home: w.cluster.Admin, Key: w.key, Advertise: w.address, TimeLimit: time.Hour, Logger: log,
+		Instance: w.instance, FailLostBuilds: w.failLost,
 		Show: func(out io.Writer, v *pb.PoolView) error {
 			_, err := fmt.Fprintln(out, "pool", v.Pool.Name)
 			return err
@@ -491,7 +497,6 @@ func TestDescriptions(t *testing.T) {
 	}
 	for text, d := range map[string]description{
 		"at most 262144 are allowed": obuilder(strings.Repeat("x", 300_000)),
-		"write NAME=VALUE":           func(b capnp.Builder) { b.Struct(0, 1, 5).SetTexts(4, []string{"A"}) },
 		"action 9":                   func(b capnp.Builder) { b.SetUint16(0, 9) },
 		"invalid UTF-8":              obuilder("\xff"),
 	} {

@@ -112,7 +112,7 @@ func (l *buildLog) extend(j *pb.Job, last uint32) {
 		if a.Number <= last {
 			continue
 		}
-		if i > 0 {
+		if i > 0 && at > 0 {
 			was := j.Attempts[i-1]
 			text := fmt.Sprintf("\n[attempt %d on %s ended: %s%s; attempt %d runs on %s]\n", was.Number, was.Worker, ui.Outcome(was.Outcome), ui.Why(was.Outcome), a.Number, a.Worker)
 			l.pieces = append(l.pieces, piece{from: at, end: at + int64(len(text)), text: text})
@@ -163,8 +163,17 @@ func (l *buildLog) fromEnd(ctx context.Context, back int64) (int64, error) {
 }
 
 // size is how long an attempt's log is now.
-func (l *buildLog) size(ctx context.Context, attempt uint32) (size int64, err error) {
-	err = l.build.account.client.Tail(ctx, &pb.ReadLogRequest{Job: l.build.id, Attempt: attempt, Offset: -1}, func(d *pb.LogData) error {
+func (l *buildLog) size(ctx context.Context, attempt uint32) (int64, error) {
+	size, err := l.build.logSize(ctx, attempt)
+	if !l.build.maySend(attempt, size > 0) {
+		return 0, nil
+	}
+	return size, err
+}
+
+// logSize is how much of an attempt's log the cluster has now.
+func (b *build) logSize(ctx context.Context, attempt uint32) (size int64, err error) {
+	err = b.account.client.Tail(ctx, &pb.ReadLogRequest{Job: b.id, Attempt: attempt, Offset: -1}, func(d *pb.LogData) error {
 		size = d.Offset + int64(len(d.Data))
 		return nil
 	})
@@ -176,6 +185,11 @@ func (l *buildLog) size(ctx context.Context, attempt uint32) (size int64, err er
 func (l *buildLog) readAttempt(ctx context.Context, p *piece, offset int64) ([]byte, error) {
 	r := l.take(p.attempt, offset-p.from)
 	data, over, err := r.next(ctx)
+	if !l.build.maySend(p.attempt, len(data) > 0) {
+		r.close()
+		l.end(p.attempt, p.from)
+		return nil, err
+	}
 	if p.end >= 0 {
 		data = data[:min(int64(len(data)), p.end-offset)]
 	}
@@ -273,6 +287,9 @@ func (r *reader) close() {
 func (r *reader) next(ctx context.Context) (data []byte, over bool, err error) {
 	for len(r.rest) == 0 {
 		j, news, _ := r.build.now()
+		if !r.build.maySend(r.attempt, false) {
+			return nil, true, nil
+		}
 		select {
 		case more, ok := <-r.data:
 			if !ok && client.Refused(r.failed) {

@@ -46,6 +46,9 @@ func (o *poolAdmin) Call(c *vat.Call) vat.Work {
 		return work(func(ctx context.Context) error { return o.setActive(ctx, name, active, create) })
 	case schema.PoolSetRate:
 		rate := math.Float64frombits(c.Params.Uint64(0))
+		if !(rate > 0) { // to the cluster, 0 means no rate of its own
+			return vat.Done(vat.Payload{}, fmt.Errorf("rate %v: want a number above 0", rate))
+		}
 		return work(func(ctx context.Context) error {
 			_, err := api.SetAllowance(ctx, &pb.SetAllowanceRequest{Client: name, Pool: o.pool, Rate: &rate})
 			return err

@@ -103,7 +103,14 @@ func cancelling(s *session, b *build) vat.Work {
 
 // ended says how a job ended without a result. OCluster's programs put "Failed: " before it.
 func ended(j *pb.Job) error {
-	return errors.New(strings.TrimPrefix(ui.Outcome(j.Outcome)+ui.Why(j.Outcome), "failed: "))
+	text := ui.Outcome(j.Outcome) + ui.Why(j.Outcome)
+	if why, ok := strings.CutPrefix(text, "failed: "); ok {
+		return errors.New(why)
+	}
+	if strings.HasPrefix(text, "failed") {
+		text = "Build " + text
+	}
+	return errors.New(text)
 }
 
 // job stands for a job that a worker has, or has had.

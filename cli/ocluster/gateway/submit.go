@@ -15,6 +15,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/proto/seal"
@@ -29,6 +30,9 @@ const maxDescription = 256 << 10
 // submit submits a job, or finds the one that the same client has submitted before it was
 // lost. The caller holds it.
 func (a *account) submit(ctx context.Context, d *described) (*build, error) {
+	if err := a.omitUnsupportedBuildKit(ctx, d.spec.GetDocker()); err != nil {
+		return nil, err
+	}
 	if err := a.complete(ctx, d); err != nil {
 		return nil, err
 	}
@@ -37,7 +41,11 @@ func (a *account) submit(ctx context.Context, d *described) (*build, error) {
 		return nil, err
 	}
 	if size > maxDescription {
-		return nil, fmt.Errorf("the job's description is %d bytes, at most %d are allowed: keep large files in the repository", size, maxDescription)
+		advice := "keep large files in the repository"
+		if d.spec.GetCustom() != nil {
+			advice = "split the request, or have the job read its input from the repository"
+		}
+		return nil, fmt.Errorf("the job's description is %d bytes, at most %d are allowed: %s", size, maxDescription, advice)
 	}
 	if b := a.gateway.adopt(of); b != nil {
 		return b, nil
@@ -52,6 +60,20 @@ func (a *account) submit(ctx context.Context, d *described) (*build, error) {
 	return a.follow(id, d, of), nil
 }
 
+// omitUnsupportedBuildKit leaves the choice of the engine to the worker if the cluster is too old to
+// carry the job's choice. OCluster's services ask for BuildKit in most jobs, which must go on working.
+func (a *account) omitUnsupportedBuildKit(ctx context.Context, job *pb.DockerJob) error {
+	if !job.GetBuildkit() {
+		return nil
+	}
+	lacking, err := a.client.Unsupported(ctx, jobkind.BuildKit)
+	if lacking != 0 {
+		job.Buildkit = false
+		a.gateway.log.Warn("a job asks for BuildKit, but the cluster is too old to tell its worker: upgrade the nodes")
+	}
+	return err
+}
+
 // digest also returns the size of the description.
 func (a *account) digest(pool string, spec *pb.JobSpec) (of digest, size int, err error) {
 	text, err := proto.MarshalOptions{Deterministic: true}.Marshal(seal.WithoutBox(spec))
@@ -61,7 +83,7 @@ func (a *account) digest(pool string, spec *pb.JobSpec) (of digest, size int, er
 	return sha256.Sum256(fmt.Appendf(nil, "%s\n%s\n%s", a.card.Token().Hash(), pool, text)), len(text), nil
 }
 
-// newJob submits a job under a request key made of its description and a number. A gateway
+// newJob submits a job under a request key made of its description, this gateway and a number. A gateway
 // that has just started does not know how many such jobs there were in the last hour: it
 // counts on until it finds one that is not over, or makes a new one.
 func (a *account) newJob(ctx context.Context, d *described, of digest) (uint64, error) {
@@ -70,7 +92,7 @@ func (a *account) newJob(ctx context.Context, d *described, of digest) (uint64, 
 	own := max(time.Now().Add(-time.Second).UnixMilli(), a.gateway.began.UnixMilli())
 	for {
 		n := a.gateway.numbers.next(of)
-		key := sha256.Sum256(fmt.Appendf(nil, "%x %d", of, n))
+		key := sha256.Sum256(fmt.Appendf(nil, "%x %q %d", of, a.gateway.Instance, n))
 		reply, err := a.client.Submit(ctx, &pb.SubmitRequest{Pool: d.pool, Spec: d.spec, Key: &pb.RequestKey{
 			Id: "ocluster-" + hex.EncodeToString(key[:]), CreatedMs: time.Now().UnixMilli(),
 		}})

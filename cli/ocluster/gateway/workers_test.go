@@ -75,7 +75,7 @@ func (w *world) register(id, name string) (*oldWorker, error) {
 	registered := o.boot.Ref().Ask(schema.Registration, schema.Register, vat.Payload{Data: 1, Pointers: 2, Objects: []vat.Object{o}, Fill: func(b capnp.Builder) {
 		b.SetText(0, name)
 		b.SetCapability(1, 0)
-		b.SetUint32(0, 1)
+		b.SetUint32(0, w.oldSlots)
 	}})
 	_, err := registered.Wait(w.t.Context())
 	o.queue = registered.Ref(0)
@@ -114,11 +114,7 @@ func (o *oldWorker) pop(j vat.Object) capnp.Struct {
 
 func TestOldWorkers(t *testing.T) {
 	w := start(t, 1)
-	card, err := w.cluster.NewPool("old", &pb.PoolConfig{BackoffMs: 1, LeaseTtlMs: leaseMs}).With(capability.ParamKind, "worker")
-	w.must(err)
-	card, err = card.With(capability.ParamPool, "old")
-	w.must(err)
-	id := gateway.ObjectID(card)
+	id := w.oldPool()
 	o1 := w.oldWorker(id, "o1")
 
 	c := w.submitter()
@@ -198,20 +194,17 @@ func TestOldWorkers(t *testing.T) {
 // job runs again.
 func TestOldWorkersOutliveTheGateway(t *testing.T) {
 	w := start(t, 1)
-	card, err := w.cluster.NewPool("old", &pb.PoolConfig{BackoffMs: 1, LeaseTtlMs: leaseMs}).With(capability.ParamKind, "worker")
-	w.must(err)
-	card, err = card.With(capability.ParamPool, "old")
-	w.must(err)
+	id := w.oldPool()
 	s := w.submitter().submit("old", obuilder("x"))
-	w.oldWorker(gateway.ObjectID(card), "o1").pop(&hanging{})
+	w.oldWorker(id, "o1").pop(&hanging{})
 	if text, _ := s.log(0); text != "started\n" {
 		t.Errorf("log %q", text)
 	}
 	w.restart()
 	s = w.submitter().submit("old", obuilder("x"))
-	_, err = s.ticket.Wait(t.Context()) // only a job that has not ended is found again
+	_, err := s.ticket.Wait(t.Context()) // only a job that has not ended is found again
 	w.must(err)
-	w.oldWorker(gateway.ObjectID(card), "o1").pop(&oldJob{log: "again\n", output: "built"})
+	w.oldWorker(id, "o1").pop(&oldJob{log: "again\n", output: "built"})
 	if log := s.wholeLog(); !strings.HasPrefix(log, "started\n") || !strings.Contains(log, "attempt 1 on o1 ended") || !strings.HasSuffix(log, "again\n") {
 		t.Errorf("log %q", log)
 	}
