@@ -17,7 +17,7 @@ const released = "weir-released"
 func buildPrograms(dir string) error {
 	build := []string{"build", "-o", filepath.Join(dir, "weir")}
 	if !short() {
-		path, err := output("../../.ci/released")
+		path, err := output("../../.ci/released", "0.1.0")
 		if err != nil {
 			return err
 		}

@@ -17,19 +17,31 @@ import (
 	"github.com/weirbuild/weir/cli/local"
 )
 
-// TestReleasedData starts a node and its worker on what weir 42e8b8d had stored, with either
+// TestReleasedData starts a node and its worker on what each release had stored, with either
 // log store: all of it is there, and the jobs that waited run.
 func TestReleasedData(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{Nodes: 1})
-	dir := filepath.Join(w.cluster.Dir, "released")
-	unpack(t, "testdata/released-42e8b8d.tar.zst", dir)
-	for store, address := range map[string]string{"bolt": "127.0.0.1:17310", "wal": "127.0.0.1:17320"} { // which its capabilities name
-		t.Run(store, func(t *testing.T) { startReleased(w.in(t), store, address, filepath.Join(dir, store)) })
+	for _, r := range []releasedData{
+		{"42e8b8d", "af54defae25c4a738ca827f87b7da5df", []string{"6 linux ci queued", "5 linux nightly queued", "4 linux nightly"}},
+		{"4460b48", "8e9edfb3df7ed1d2b2a951eec9693113", []string{"5 linux ci queued", "4 linux ci cancelled"}},
+	} {
+		dir := filepath.Join(w.cluster.Dir, "released-"+r.commit)
+		unpack(t, "testdata/released-"+r.commit+".tar.zst", dir)
+		for store, address := range map[string]string{"bolt": "127.0.0.1:17310", "wal": "127.0.0.1:17320"} { // which its capabilities name
+			t.Run(r.commit+"-"+store, func(t *testing.T) { r.start(w.in(t), store, address, filepath.Join(dir, store)) })
+		}
 	}
 }
 
-func startReleased(w *world, store, address, dir string) {
+// releasedData is what differs between the archives of the releases.
+type releasedData struct {
+	commit    string
+	logMD5    string   // of job 1
+	laterJobs []string // lines of weir jobs, after the first three
+}
+
+func (r releasedData) start(w *world, store, address, dir string) {
 	at := func(name string) string { return filepath.Join(dir, name) }
 	w.must(os.RemoveAll(at("tls/n1"))) // its certificate may have expired
 	w.ok("", "tls", "cert", "create", "--dir", at("tls"), "--name", "n1", "--host", "127.0.0.1")
@@ -43,7 +55,7 @@ func startReleased(w *world, store, address, dir string) {
 		args  string
 		lines []string // each with parts that must be in one line
 	}{
-		{"jobs", []string{"6 linux ci queued", "5 linux nightly queued", "4 linux nightly", "3 linux ci succeeded", "2 linux ci failed", "1 linux ci succeeded"}},
+		{"jobs", append([]string{"3 linux ci succeeded", "2 linux ci failed", "1 linux ci succeeded"}, r.laterJobs...)},
 		{"client list", []string{"ci 20", "nightly 1"}},
 		{"pool show linux", []string{"settings attempts=5 keep-jobs=500", "secrets encrypted to key"}},
 		{"worker list", []string{"linux w1 paused"}},
@@ -57,7 +69,7 @@ func startReleased(w *world, store, address, dir string) {
 			}
 		}
 	}
-	if log := w.ok(admin, "logs", "1"); fmt.Sprintf("%x", md5.Sum([]byte(log))) != "af54defae25c4a738ca827f87b7da5df" {
+	if log := w.ok(admin, "logs", "1"); fmt.Sprintf("%x", md5.Sum([]byte(log))) != r.logMD5 {
 		w.t.Errorf("the log of job 1 is another one:\n%s", log)
 	}
 
@@ -70,7 +82,7 @@ func startReleased(w *world, store, address, dir string) {
 	defer func() { worker.signal(syscall.SIGKILL); worker.wait() }()
 	w.until("the worker", func() bool { return hasLine(w.ok(admin, "worker", "list"), []string{"w1", "paused", "0/2"}) })
 	w.ok(admin, "worker", "unpause", "linux", "w1")
-	w.until("a job that waited", func() bool { return hasLine(w.ok(admin, "jobs"), []string{"5", "nightly", "succeeded"}) })
+	w.until("a job that waited", func() bool { return hasLine(w.ok(admin, "jobs"), []string{"5 ", "linux", "succeeded"}) })
 }
 
 // hasLine says whether a line has all the parts.

@@ -21,16 +21,18 @@ import (
 // fails, no build runs twice, and no log lacks a byte.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
-	released := releasedProgram(t)
 	for name, c := range map[string]struct {
-		store string
-		roll  func(*upgrade)
+		version, store string
+		roll           func(*upgrade)
 	}{
-		"nodes-first":   {"bolt", func(u *upgrade) { u.nodes(); u.workers(); u.goBack() }},
-		"workers-first": {"wal", func(u *upgrade) { u.workers(); u.nodes() }},
+		"0.1.0-nodes-first":   {"0.1.0", "bolt", (*upgrade).nodesFirst},
+		"0.1.0-workers-first": {"0.1.0", "wal", (*upgrade).workersFirst},
+		"0.2.0-nodes-first":   {"0.2.0", "wal", (*upgrade).nodesFirst},
+		"0.2.0-workers-first": {"0.2.0", "bolt", (*upgrade).workersFirst},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			released := releasedProgram(t, c.version)
 			w := start(t, local.Config{Binary: released, LogStore: c.store, Profile: "default", Flags: []string{"--snapshot-entries", "16"}})
 			u := &upgrade{world: w, old: w.by(released), released: released, capFile: w.pool("p", nil), stop: make(chan struct{})}
 			u.ci = w.client("ci")
@@ -52,9 +54,9 @@ func TestUpgrade(t *testing.T) {
 }
 
 // releasedProgram returns a copy of the released program that every user may run.
-func releasedProgram(t *testing.T) string {
+func releasedProgram(t *testing.T, version string) string {
 	t.Helper()
-	made := exec.Command("../../.ci/released")
+	made := exec.Command("../../.ci/released", version)
 	made.Stderr = os.Stderr
 	path, err := made.Output()
 	if err != nil && os.Getenv("WEIR_NO_SKIP") == "" {
@@ -133,6 +135,44 @@ func (u *upgrade) long(name string, flags ...string) (b build, c *command) {
 	c = u.submit(b, flags...)
 	u.until("build "+name, func() bool { return c.out.has(name + " line 1000\n") })
 	return b, c
+}
+
+func (u *upgrade) nodesFirst() {
+	u.nodes()
+	u.checkNewOptionWaitsForWorkers()
+	u.workers()
+	u.goBack()
+}
+
+func (u *upgrade) workersFirst() {
+	u.workers()
+	u.checkOldNodesGetNoNewOption()
+	u.nodes()
+}
+
+// checkOldNodesGetNoNewOption uses this release's command line on released nodes.
+func (u *upgrade) checkOldNodesGetNoNewOption() {
+	u.t.Helper()
+	u.ok(u.ci, "submit", "--pool", "p", "--concurrency", "k=1", "--", "true")
+	a := u.weir(u.ci, "submit", "--pool", "p", "--image", "busybox", "--pull", "--", "true")
+	if a.code != 4 || !strings.Contains(a.err, "the cluster does not support --pull") {
+		u.t.Errorf("--pull on released nodes: exit code %d, %s", a.code, a.err)
+	}
+}
+
+// checkNewOptionWaitsForWorkers submits a job that released workers would take, but cannot run.
+func (u *upgrade) checkNewOptionWaitsForWorkers() {
+	u.t.Helper()
+	var a answer
+	u.until("the nodes to agree on their feature level", func() bool {
+		a = u.weir(u.ci, "submit", "--pool", "p", "--detach", "--repo", "git@localhost:app", "--commit", strings.Repeat("a", 40), "--", "true")
+		return a.code == 0
+	})
+	id := strings.TrimSpace(a.out)
+	u.until("the job to wait for newer workers", func() bool {
+		return strings.Contains(strings.Join(strings.Fields(u.ok(u.ci, "job", "explain", id)), " "), "HOST:PATH repository addresses: upgrade the workers")
+	})
+	u.ok(u.ci, "job", "cancel", id)
 }
 
 // nodes replaces the nodes; the leader is the last. A build goes on all the while.
