@@ -272,6 +272,12 @@ func TestWhatCannotRunIsRefusedAndItsLogSaysWhy(t *testing.T) {
 	if o := b.result(4); o.Kind != pb.OutcomeKind_OUTCOME_WORKER_ERROR || !strings.Contains(o.Message, "no free slot") {
 		t.Errorf("outcome %v", o)
 	}
+	later := &pb.CommandJob{Argv: []string{"ok"}}
+	later.ProtoReflect().SetUnknown([]byte{0x78, 1}) // field 15
+	b.grantSpec(5, &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: later}})
+	if o := b.result(5); o.Kind != pb.OutcomeKind_OUTCOME_WORKER_ERROR || !strings.Contains(o.Message, "field 15 of CommandJob") {
+		t.Errorf("outcome %v", o)
+	}
 }
 
 func (b *fixture) runsBoth(x, y uint64) {

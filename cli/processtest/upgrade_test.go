@@ -170,7 +170,7 @@ func (u *upgrade) checkNewOptionWaitsForWorkers() {
 	})
 	id := strings.TrimSpace(a.out)
 	u.until("the job to wait for newer workers", func() bool {
-		return strings.Contains(strings.Join(strings.Fields(u.ok(u.ci, "job", "explain", id)), " "), "HOST:PATH repository addresses: upgrade the workers")
+		return strings.Contains(strings.Join(strings.Fields(u.ok(u.ci, "job", "explain", id)), " "), "supports this form of repository address")
 	})
 	u.ok(u.ci, "job", "cancel", id)
 }

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/internal/gitaddress"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -21,7 +22,7 @@ const (
 	ConcurrencyKey Features = 1 << iota
 	Pull
 	ShmSize
-	SCPAddress
+	AnyGitAddress
 	SeveralPushes
 	SeveralPlatforms
 	ContextDir
@@ -47,7 +48,7 @@ var features = []struct {
 	{ConcurrencyKey, "concurrency", 4, "concurrency keys", func(s *pb.JobSpec) bool { return s.GetConcurrency() != nil }},
 	{Pull, "pull", 10, "--pull", (*pb.JobSpec).GetPull},
 	{ShmSize, "shm-size", 10, "--shm-size", func(s *pb.JobSpec) bool { return s.GetShmBytes() != 0 }},
-	{SCPAddress, "scp-address", 10, "HOST:PATH repository addresses", usesSCPAddress},
+	{AnyGitAddress, "any-git-address", 10, "this form of repository address (write SCHEME://HOST/PATH)", usesExtendedAddress},
 	{SeveralPushes, "several-pushes", 10, "more than one --push", func(s *pb.JobSpec) bool { return len(s.GetDocker().GetMorePushes()) > 0 }},
 	{SeveralPlatforms, "several-platforms", 10, "more than one --platform", func(s *pb.JobSpec) bool { return len(s.GetDocker().GetMorePlatforms()) > 0 }},
 	{ContextDir, "context-dir", 10, "--dir for Dockerfiles", func(s *pb.JobSpec) bool { return s.GetDocker().GetDir() != "" }},
@@ -56,9 +57,12 @@ var features = []struct {
 	{AnyBuildArgName, "any-build-arg-name", 10, "build argument names with characters other than letters, digits and '_'", usesUnusualBuildArgName},
 }
 
-func usesSCPAddress(s *pb.JobSpec) bool {
-	url := s.GetGit().GetUrl()
-	return strings.Contains(url, ":") && !strings.Contains(url, "://")
+func usesExtendedAddress(s *pb.JobSpec) bool {
+	if s.GetGit() == nil {
+		return false
+	}
+	address, err := gitaddress.Parse(s.Git.Url)
+	return err == nil && address.Extended
 }
 
 // usualBuildArgName matches the names that every release accepts.

@@ -95,7 +95,7 @@ func TestValuesThatRequireAFeature(t *testing.T) {
 	}
 	for spec, want := range map[*pb.JobSpec]Features{
 		{Git: &pb.GitContext{Url: "ssh://git@example.org/app"}}: 0,
-		{Git: &pb.GitContext{Url: "git@example.org:app"}}:       SCPAddress,
+		{Git: &pb.GitContext{Url: "git@example.org:app"}}:       AnyGitAddress,
 		{Concurrency: &pb.Concurrency{Key: "k"}, Pull: true}:    ConcurrencyKey | Pull,
 		buildArg("MY_ARG"): 0,
 		buildArg("my-arg"): AnyBuildArgName,

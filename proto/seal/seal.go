@@ -19,6 +19,7 @@ import (
 	"io"
 	"regexp"
 	"slices"
+	"strings"
 
 	"filippo.io/age"
 	"google.golang.org/protobuf/proto"
@@ -90,6 +91,9 @@ func Seal(recipient, pool string, spec *pb.JobSpec, secrets map[string][]byte) e
 	slices.Sort(sealed.Ids)
 	slices.SortFunc(set.Secrets, func(a, b *pb.Secret) int { return cmp.Compare(a.Id, b.Id) })
 	spec.Sealed = sealed
+	for i, hash := range spec.GetGit().GetCommits() {
+		spec.Git.Commits[i] = strings.ToLower(hash) // as the cluster stores them; it cannot change them later
+	}
 	if set.JobSha256, err = digest(pool, spec); err != nil {
 		return fmt.Errorf("encrypt secrets: %w", err)
 	}

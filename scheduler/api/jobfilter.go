@@ -28,7 +28,7 @@ func fromSource(git *pb.GitContext, req *pb.ListJobsRequest) bool {
 	if git == nil || req.Repository != "" && git.Url != req.Repository {
 		return false
 	}
-	return req.Commit == "" || slices.ContainsFunc(git.Commits, func(c string) bool { return strings.HasPrefix(c, req.Commit) })
+	return req.Commit == "" || slices.ContainsFunc(git.Commits, func(c string) bool { return strings.HasPrefix(c, strings.ToLower(req.Commit)) })
 }
 
 // specGit is the number of JobSpec's field git.

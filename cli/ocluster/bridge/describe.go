@@ -19,7 +19,7 @@ import (
 )
 
 // supportedFeatures are the features of jobs that OCluster's workers have.
-const supportedFeatures = jobkind.ConcurrencyKey | jobkind.SCPAddress | jobkind.BuildKit | jobkind.AnyBuildArgName
+const supportedFeatures = jobkind.ConcurrencyKey | jobkind.AnyGitAddress | jobkind.BuildKit | jobkind.AnyBuildArgName
 
 // description returns what fills in OCluster's description of a job.
 func description(t executor.Task) (func(capnp.Builder), error) {
