@@ -35,7 +35,7 @@ func (h host) HighestLease() uint64 { return h.journal.Highest() }
 // Status implements session.Host.
 func (h host) Status() *pb.WorkerStatus {
 	why := h.why()
-	return &pb.WorkerStatus{Ready: why == "", Draining: h.leaving(), Why: why}
+	return &pb.WorkerStatus{Ready: why == "", Draining: h.leaving(), Why: why, MaxJobs: h.maxJobs()}
 }
 
 // Results implements session.Host. While a result is being stored, its attempt still
