@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -117,6 +118,10 @@ func TestOutputParserMasksAndKeepsEachStep(t *testing.T) {
 // The logs used longest ago go first, and a limit is kept also over a restart.
 func TestStepLogsArePruned(t *testing.T) {
 	dir := t.TempDir()
+	foreign := filepath.Join(dir, "notes")
+	if err := os.WriteFile(foreign, make([]byte, 20_000), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	l, err := openStepLogs(dir, 10_000)
 	if err != nil {
 		t.Fatal(err)
@@ -148,6 +153,9 @@ func TestStepLogsArePruned(t *testing.T) {
 		if got, _ := l.load(key, "s"); (got != nil) != want {
 			t.Errorf("log %s: kept is %v", key, got != nil)
 		}
+	}
+	if _, err := os.Stat(foreign); err != nil {
+		t.Errorf("a file that is no log: %v", err)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"sync"
 	"time"
@@ -77,6 +78,9 @@ func digestOf(text string) string {
 	return hex.EncodeToString(sum[:])
 }
 
+// stepLogName matches the files that save makes. Others are not the worker's to remove.
+var stepLogName = regexp.MustCompile(`^[0-9a-f]{64}(\.new)?$`)
+
 // prune removes the least recently used logs until nine tenths of the limit are left, and
 // updates the total size.
 func (l *stepLogs) prune() error {
@@ -87,7 +91,7 @@ func (l *stepLogs) prune() error {
 	var files []fs.FileInfo
 	l.size = 0
 	for _, e := range entries {
-		if info, err := e.Info(); err == nil {
+		if info, err := e.Info(); err == nil && info.Mode().IsRegular() && stepLogName.MatchString(e.Name()) {
 			files = append(files, info)
 			l.size += info.Size()
 		}
