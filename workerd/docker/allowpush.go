@@ -1,16 +1,11 @@
 package docker
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"regexp"
 	"strings"
 
 	"github.com/google/go-containerregistry/pkg/name"
-	"golang.org/x/sys/unix"
-
-	"github.com/weirbuild/weir/workerd/obuilder/inroot"
 )
 
 // CheckPush refuses values that --allow-push cannot have.
@@ -105,34 +100,4 @@ func (e *Executor) allowance() string {
 		return "its operator can allow repositories with --allow-push"
 	}
 	return "it allows only " + strings.Join(e.allowed, ", ") + " and repositories below"
-}
-
-// inContext checks that a path names a regular file in a directory, without following links.
-func inContext(dir, path string) error {
-	root, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return &fs.PathError{Op: "open context", Path: dir, Err: err}
-	}
-	defer unix.Close(root)
-	fd, err := inroot.Openat2(root, path, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC,
-		Resolve: unix.RESOLVE_BENEATH | unix.RESOLVE_NO_SYMLINKS | unix.RESOLVE_NO_MAGICLINKS})
-	switch {
-	case errors.Is(err, unix.ENOENT), errors.Is(err, unix.ENOTDIR):
-		return failed("Dockerfile %s does not exist in the repository", path)
-	case errors.Is(err, unix.ELOOP):
-		return failed("Dockerfile %s is a symbolic link, or is reached through one: name the file itself", path)
-	case errors.Is(err, unix.EXDEV), errors.Is(err, unix.EINVAL):
-		return failed("Dockerfile %s is outside the repository", path)
-	case err != nil:
-		return &fs.PathError{Op: "open Dockerfile", Path: path, Err: err}
-	}
-	defer unix.Close(fd)
-	var s unix.Stat_t
-	if err := unix.Fstat(fd, &s); err != nil {
-		return &fs.PathError{Op: "look at Dockerfile", Path: path, Err: err}
-	}
-	if s.Mode&unix.S_IFMT != unix.S_IFREG {
-		return failed("Dockerfile %s is not a regular file", path)
-	}
-	return nil
 }

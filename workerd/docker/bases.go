@@ -31,7 +31,7 @@ type localImage struct {
 var (
 	stepLine     = regexp.MustCompile(`^#[0-9]+ (\[.*)`)
 	pinnedBase   = regexp.MustCompile(`^\[[^\]]*\] FROM (\S+@sha256:[0-9a-f]{64})$`)
-	askedBase    = regexp.MustCompile(`^\[internal\] load metadata for (\S+)$`)
+	askedBase    = regexp.MustCompile(`^\[(?:\S+ )?internal\] load metadata for (\S+)$`)
 	classicBase  = regexp.MustCompile(`^Step [0-9]+/[0-9]+ : FROM (?:--platform=\S+ )?(\S+)`)
 	classicImage = regexp.MustCompile(`^ ---> ([0-9a-f]{12})$`)
 )

@@ -11,8 +11,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -85,8 +87,8 @@ func (b *BuildKit) Build(ctx context.Context, r Request, out io.Writer) error {
 	if r.Job.GetCacheTo() != "" {
 		args = append(args, "--export-cache", "type=registry,mode=max,ref="+r.Job.CacheTo)
 	}
-	if r.Job.GetPush() != "" {
-		args = append(args, "--output", "type=image,push=true,name="+r.Job.Push, "--metadata-file", reportFile(r))
+	if names := jobkind.Pushes(r.Job); len(names) > 0 {
+		args = append(args, "--output", `type=image,push=true,"name=`+strings.Join(names, ",")+`"`, "--metadata-file", reportFile(r))
 	}
 	return b.run(ctx, r, args, n)
 }
@@ -95,7 +97,7 @@ func (b *BuildKit) Build(ctx context.Context, r Request, out io.Writer) error {
 func reportFile(r Request) string { return filepath.Join(r.Scratch, "pushed.json") }
 
 // Push implements Engine. Build has already pushed the image.
-func (b *BuildKit) Push(_ context.Context, r Request, _ io.Writer) (string, error) {
+func (b *BuildKit) Push(_ context.Context, r Request, _ string, _ io.Writer) (string, error) {
 	text, err := os.ReadFile(reportFile(r))
 	var pushed struct {
 		Digest string `json:"containerimage.digest"`
@@ -118,8 +120,17 @@ func (b *BuildKit) arguments(r Request) []string {
 	if t := r.Job.GetTarget(); t != "" {
 		args = append(args, "--opt", "target="+t)
 	}
-	if p := r.Job.GetPlatform(); p != "" {
-		args = append(args, "--opt", "platform="+p)
+	if p := jobkind.Platforms(r.Job); len(p) > 0 {
+		args = append(args, "--opt", "platform="+strings.Join(p, ","))
+	}
+	if r.Job.GetNoCache() {
+		args = append(args, "--no-cache")
+	}
+	if r.Pull {
+		args = append(args, "--opt", "image-resolve-mode=pull")
+	}
+	if r.ShmBytes > 0 {
+		args = append(args, "--opt", "shm-size="+strconv.FormatInt(r.ShmBytes, 10))
 	}
 	for _, a := range r.buildArgs() {
 		args = append(args, "--opt", "build-arg:"+a)

@@ -53,6 +53,7 @@ func TestBuildKit(t *testing.T) {
 		"context": fromContext, "choices": choices, "push": push, "caches": caches, "failures": failures, "retries": retries, "pulls": pulls,
 		"cancel": cancel, "killed": killed, "secrets": secrets, "background": background, "big line": bigLine, "passed": passed, "size": size,
 		"cut off": cutOff, "moved": moved, "sent as text": sentAsText, "squashed": squashed, "scopes": scopes,
+		"subdirectory": subdirectory, "arguments": buildArguments, "fresh": freshBuilds, "pushes": severalPushes, "shm": sharedMemory, "platforms": severalPlatforms,
 	} {
 		t.Run(name, func(t *testing.T) { test(b.in(t)) })
 	}

@@ -14,15 +14,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
-	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/checkout"
 	"github.com/weirbuild/weir/workerd/executor"
@@ -94,7 +94,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	if job == nil {
 		return nil, errors.New("run a Docker job: this job is of another kind")
 	}
-	if err := e.mayPush(job.GetPush(), job.GetCacheTo()); err != nil {
+	if err := e.mayPush(append(jobkind.Pushes(job), job.GetCacheTo())...); err != nil {
 		return executor.Failed("%s", err), nil
 	}
 	a, err := e.area.Begin(t.Lease)
@@ -118,24 +118,27 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	case err != nil:
 		return nil, err
 	}
-	e.available.used(append(bases, job.GetPush()))
+	e.available.used(slices.Concat(bases, jobkind.Pushes(job)))
 	return executor.Succeeded(output, bases), nil
 }
 
-// build builds the job's image, pushes it if the job asks for that, and returns the name and
-// digest of the pushed image.
+// build builds the job's image, pushes it if the job asks for that, and returns the names and
+// digests of the pushed image.
 func (e *Executor) build(ctx context.Context, a *checkout.Attempt, t executor.Task, based func(string), out io.Writer) (string, error) {
 	job := t.Spec.GetDocker()
 	if err := fill(ctx, a, t.Spec, out); err != nil {
 		return "", err
 	}
-	r := Request{Context: a.Dir(), Job: job, Sources: sources(t.Spec), Passed: e.passed, Based: based, CacheScope: e.scopeOf(t), Kill: t.Kill,
-		Grace: func(cause error) time.Duration { return executor.Grace(cause, e.cfg.Grace) }}
+	r := Request{Job: job, Pull: t.Spec.GetPull(), ShmBytes: t.Spec.GetShmBytes(), Sources: sources(t.Spec), Passed: e.passed, Based: based,
+		CacheScope: e.scopeOf(t), Kill: t.Kill, Grace: func(cause error) time.Duration { return executor.Grace(cause, e.cfg.Grace) }}
 	var err error
+	if r.Context, err = findContext(a.Dir(), job.GetDir()); err != nil {
+		return "", err
+	}
 	if r.Scratch, err = a.Scratch("engine"); err != nil {
 		return "", err
 	}
-	if r.Dockerfile, err = dockerfile(a, job); err != nil {
+	if r.Dockerfile, err = dockerfile(a, r.Context, job); err != nil {
 		return "", err
 	}
 	remove, hide, err := e.secretFiles(t, &r)
@@ -181,79 +184,30 @@ func (e *Executor) make(ctx context.Context, r Request, out io.Writer) (output s
 	for _, image := range bases {
 		based(image)
 	}
-	if r.Job.Push == "" {
-		return "", nil
-	}
-	return e.push(ctx, r, out)
+	return e.pushImage(ctx, r, out)
 }
 
-func (e *Executor) push(ctx context.Context, r Request, out io.Writer) (string, error) {
-	digest := ""
-	err := e.persist(ctx, out, func() (err error) {
-		digest, err = e.cfg.Engine.Push(ctx, r, out)
-		return err
-	})
-	if err != nil {
-		return "", err
-	}
-	pushed := repository(r.Job.Push) + "@" + digest
-	_, err = fmt.Fprintf(out, "Pushed %s\n", pushed)
-	return pushed, err
-}
-
-// fill makes the context: the checkout, with .git only if the job wants it.
-func fill(ctx context.Context, a *checkout.Attempt, spec *pb.JobSpec, out io.Writer) error {
-	if spec.GetGit() == nil {
-		return a.Empty()
-	}
-	err := a.Fill(ctx, spec.GetGit(), spec.GetDocker().GetIncludeGit(), out)
-	if err == nil && !spec.GetDocker().GetIncludeGit() {
-		err = a.DropGit()
-	}
-	return err
-}
-
-// dockerfile returns the path of the job's Dockerfile. It also writes a Dockerfile that came as
-// text to the context, for steps that copy it.
-func dockerfile(a *checkout.Attempt, job *pb.DockerJob) (string, error) {
-	if name := job.GetPath(); name != "" {
-		return filepath.Join(a.Dir(), name), inContext(a.Dir(), name)
-	}
-	dir, err := a.Scratch("dockerfile")
-	if err != nil {
-		return "", err
-	}
-	file := filepath.Join(dir, "Dockerfile")
-	for _, f := range []string{file, filepath.Join(a.Dir(), "Dockerfile")} {
-		if err := replace(f, job.GetContents()); err != nil {
-			return "", fmt.Errorf("write Dockerfile: %w", err)
+// pushImage pushes the image under each of its names, and returns a line for each: REPOSITORY@DIGEST
+// for a single name, otherwise REPOSITORY:TAG@DIGEST, because the names may differ only in their tags.
+func (e *Executor) pushImage(ctx context.Context, r Request, out io.Writer) (string, error) {
+	names := jobkind.Pushes(r.Job)
+	var pushed []string
+	for _, name := range names {
+		digest := ""
+		err := e.persist(ctx, out, func() (err error) {
+			digest, err = e.cfg.Engine.Push(ctx, r, name, out)
+			return err
+		})
+		if err != nil {
+			return "", err
+		}
+		if len(names) == 1 {
+			name = repository(name)
+		}
+		pushed = append(pushed, name+"@"+digest)
+		if _, err := fmt.Fprintf(out, "Pushed %s@%s\n", name, digest); err != nil {
+			return "", err
 		}
 	}
-	return file, nil
-}
-
-// replace writes a file, replacing an existing file or link. It leaves a directory alone.
-func replace(file, text string) error {
-	if info, err := os.Lstat(file); err == nil && info.IsDir() {
-		return nil
-	}
-	if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	f, err := os.OpenFile(file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteString(text)
-	return errors.Join(err, f.Chmod(0o644), f.Close())
-}
-
-// sources names what a step that uses the context depends on, beside the steps before it.
-func sources(spec *pb.JobSpec) string {
-	parts := []string{spec.GetGit().GetUrl()}
-	parts = append(parts, spec.GetGit().GetCommits()...)
-	for _, a := range spec.GetDocker().GetBuildArgs() {
-		parts = append(parts, a.GetName()+"="+a.GetValue())
-	}
-	return strings.Join(parts, "\n")
+	return strings.Join(pushed, "\n"), nil
 }

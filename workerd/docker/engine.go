@@ -19,8 +19,9 @@ type Engine interface {
 	// run. A *Failure is the build's fault, a *Stumble may be temporary, and any other error
 	// is the machine's. When ctx is done, the build is stopped.
 	Build(ctx context.Context, r Request, out io.Writer) error
-	// Push pushes the image unless Build has done so, and returns its digest in the registry.
-	Push(ctx context.Context, r Request, out io.Writer) (digest string, err error)
+	// Push pushes the image under one of the job's names unless Build has done so, and returns its
+	// digest in the registry.
+	Push(ctx context.Context, r Request, to string, out io.Writer) (digest string, err error)
 	// Forget removes the image of Build, if there is one. Caches for later builds stay, unless
 	// the request is Passing.
 	Forget(ctx context.Context, r Request) error
@@ -38,6 +39,8 @@ type Request struct {
 	Context    string // a directory that only the worker can reach
 	Dockerfile string // a file, in the context or not
 	Job        *pb.DockerJob
+	Pull       bool               // resolve the tags of base images again
+	ShmBytes   int64              // size of /dev/shm in steps; 0: the engine's default
 	Hide       [][]byte           // values that must not show in anything kept of the build
 	Sources    string             // what the context and the arguments are made of
 	Based      func(image string) // called with each base image, NAME@DIGEST, if the engine knows it; may be nil

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/weirbuild/weir/proto/jobkind"
 )
 
 // Failure is a failure that the build itself is to blame for.
@@ -60,7 +62,7 @@ func exitCode(reason string) int {
 // Answers of a registry that fail a build for good: the image does not exist, or access is
 // denied. The protocol lists them, so they can be known.
 var (
-	refusal = regexp.MustCompile(`(?i)not found|does not exist|manifest unknown|name unknown|invalid reference|no match for platform|status.*: 4[0-9][0-9]\b|response status 4[0-9][0-9]\b`)
+	refusal = regexp.MustCompile(`(?i)not found|does not exist|manifest unknown|name unknown|invalid reference|no match for platform|does not match the specified platform|no matching manifest|status.*: 4[0-9][0-9]\b|response status 4[0-9][0-9]\b`)
 	denied  = regexp.MustCompile(`(?i): 40[13] (unauthorized|forbidden)|authentication required|no basic auth credentials|insufficient_scope|access denied|denied: requested access|unauthorized: `)
 	// later matches answers after which the build may succeed later, or on another worker.
 	later = regexp.MustCompile(`(?i)status.*: (5[0-9][0-9]|429|408)\b|response status (5[0-9][0-9]|429|408)\b|toomanyrequests`)
@@ -92,7 +94,7 @@ func wanted(step string) string {
 }
 
 var asks = []*regexp.Regexp{
-	regexp.MustCompile(`^\[(?:internal|context .*)\] load metadata for (\S+)$`),
+	regexp.MustCompile(`^\[(?:(?:\S+ )?internal|context .*)\] load metadata for (\S+)$`),
 	regexp.MustCompile(`^resolve image config for (?:docker-image://)?(\S+)$`),
 	regexp.MustCompile(`^docker-image://(\S+)`),
 	regexp.MustCompile(`^\[[^\]]*\] FROM (\S+)`),
@@ -131,6 +133,11 @@ func (n *outputParser) blame(reason string) error {
 func (n *outputParser) wants(s *stepState) string {
 	switch {
 	case s.push:
+		for _, name := range jobkind.Pushes(n.of.Job) {
+			if strings.Contains(s.fault, "failed to push "+name+": ") {
+				return name
+			}
+		}
 		return n.of.Job.GetPush()
 	case s.name == "exporting cache to registry":
 		return n.of.Job.GetCacheTo()

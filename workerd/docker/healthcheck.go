@@ -41,7 +41,7 @@ func (e *Executor) Healthcheck(ctx context.Context) error {
 	if r.Scratch, err = a.Scratch("engine"); err != nil {
 		return err
 	}
-	if r.Dockerfile, err = dockerfile(a, job); err != nil {
+	if r.Dockerfile, err = dockerfile(a, r.Context, job); err != nil {
 		return err
 	}
 	if err := privateConfig(r.ConfigDir(), []byte(`{"auths":{}}`)); err != nil {

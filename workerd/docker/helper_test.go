@@ -172,14 +172,15 @@ type stumbling struct {
 	host string // as the engine sees it
 	here string // as the test sees it
 
-	mu   sync.Mutex
-	left int
-	when func(*http.Request) bool
-	cuts bool                     // instead of an error there is no answer
-	hang func(*http.Request) bool // says for which requests there is no answer; nil: for none
-	user string                   // who alone may write to /private; empty: everybody
-	pass string
-	real http.Handler
+	mu      sync.Mutex
+	left    int
+	when    func(*http.Request) bool
+	cuts    bool                     // instead of an error there is no answer
+	hang    func(*http.Request) bool // says for which requests there is no answer; nil: for none
+	user    string                   // who alone may write to /private; empty: everybody
+	pass    string
+	refused string // it denies requests with this in their paths; empty: none
+	real    http.Handler
 }
 
 func (s *stumbling) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -220,7 +221,17 @@ func (s *stumbling) lets(r *http.Request) bool {
 	defer s.mu.Unlock()
 	user, pass, _ := r.BasicAuth()
 	asks := r.URL.Path == "/v2/" || strings.Contains(r.URL.Path, "/private/") // Docker asks at /v2/ only whether it must log in
+	if s.refused != "" && strings.Contains(r.URL.Path, s.refused) {
+		return false
+	}
 	return s.user == "" || !asks || user == s.user && pass == s.pass
+}
+
+// refuse denies all requests with a text in their paths.
+func (s *stumbling) refuse(text string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.refused = text
 }
 
 // private gives private repositories a user, and returns the docker configuration

@@ -68,12 +68,6 @@ func (e limited) Build(ctx context.Context, r Request, out io.Writer) error {
 	return err
 }
 
-// Push implements Engine. It finds the results of Build only with the same limits.
-func (e limited) Push(ctx context.Context, r Request, out io.Writer) (string, error) {
-	r.CgroupParent = e.group
-	return e.Engine.Push(ctx, r, out)
-}
-
 // noLimits refuses limits for Docker's daemon, because some of its versions ignore them.
 func noLimits(l cgroup.Limits) error {
 	if l == (cgroup.Limits{}) {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/mask"
 )
 
@@ -85,8 +86,9 @@ const (
 // cancelled ends the errors of steps that were stopped because another step had failed.
 const cancelled = "context canceled"
 
-// internal begins the names of steps that are not in the Dockerfile.
-const internal = "[internal] "
+// internalStep matches the names of steps that are not in the Dockerfile. In a build for several
+// platforms, they may begin with the platform.
+var internalStep = regexp.MustCompile(`^\[(?:\S+ )?internal\] `)
 
 // maxLine is far longer than any record.
 const maxLine = 64 << 20
@@ -194,7 +196,7 @@ func (n *outputParser) print(l stepOutput) error {
 func (n *outputParser) newStep(digest string, inputs []string, name string) *stepState {
 	s := &stepState{digest: digest, inputs: inputs, name: name}
 	if s.push = name == exporting && n.pushes; s.push {
-		s.name = "Pushing " + n.of.Job.Push
+		s.name = "Pushing " + strings.Join(jobkind.Pushes(n.of.Job), ", ")
 	}
 	if s.push || isImport(name) {
 		s.key = s.name // the digest is another one each time
@@ -255,7 +257,7 @@ func (n *outputParser) begin(s *stepState) error {
 	if s.push && n.of.Pushing != nil {
 		n.of.Pushing()
 	}
-	if s.told || strings.HasPrefix(s.name, internal) || n.toldBefore(s) {
+	if s.told || internalStep.MatchString(s.name) || n.toldBefore(s) {
 		return nil
 	}
 	return n.turnTo(s)
@@ -333,7 +335,7 @@ func (n *outputParser) sourcesOf(s *stepState) string {
 
 // replay logs that a step was cached, with its last log if that was kept.
 func (n *outputParser) replay(s *stepState) error {
-	if strings.HasPrefix(s.name, internal) || n.toldBefore(s) {
+	if internalStep.MatchString(s.name) || n.toldBefore(s) {
 		return nil
 	}
 	var log []byte

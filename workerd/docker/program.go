@@ -11,12 +11,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/workerd/mask"
 	"github.com/weirbuild/weir/workerd/supervise"
@@ -26,7 +23,9 @@ import (
 type Program struct {
 	program  string
 	version  string // version of the client
-	root     string // version of the daemon
+	server   string // version of the daemon
+	root     string // the daemon's directory
+	indexes  bool   // the daemon keeps images in containerd's store, where one can have several platforms
 	mark     string // prefix of the names of this worker's images
 	buildkit bool   // the client can build with BuildKit
 	buildx   string // with this plugin, from version 23 on
@@ -60,27 +59,29 @@ func OpenProgram(ctx context.Context, c EngineConfig) (*Program, error) {
 	if !ok {
 		return nil, fmt.Errorf("ask Docker's daemon: %s: start it, or give its address in DOCKER_HOST", versions)
 	}
-	var server string
-	p.version, server, _ = strings.Cut(versions, " ")
+	p.version, p.server, _ = strings.Cut(versions, " ")
 	if err := p.findBuildKit(ctx); err != nil {
 		return nil, err
 	}
-	if p.records, err = p.keepsRecords(ctx, server); err != nil {
+	if p.records, err = p.keepsRecords(ctx); err != nil {
 		return nil, err
 	}
 	if p.kept, err = openStepLogs(c.Dir, keepStepLogs); err != nil {
 		return nil, err
 	}
-	if p.root, _, err = p.ask(ctx, "info", "--format", "{{.DockerRootDir}}"); err != nil {
+	storage, _, err := p.ask(ctx, "info", "--format", "{{.DockerRootDir}}\t{{.DriverStatus}}")
+	if err != nil {
 		return nil, err
 	}
+	root, driver, _ := strings.Cut(storage, "\t")
+	p.root, p.indexes = root, strings.Contains(driver, "io.containerd.snapshotter")
 	return p, p.openImages(ctx, c.Dir)
 }
 
 func (p *Program) String() string {
 	switch {
 	case !p.buildkit:
-		return "Docker " + p.version + " without BuildKit: no secrets for steps, and no cache once two clients have built here: " + needsBuildx
+		return "Docker " + p.version + " without BuildKit: no secrets for steps, no Dockerfiles that need BuildKit, and no cache once two clients have built here: " + needsBuildx
 	case p.records == stay, p.mixes():
 		return "Docker " + p.version + " with BuildKit, but not for jobs with secrets: " + needsBuildx
 	}
@@ -95,7 +96,10 @@ func (p *Program) findBuildKit(ctx context.Context) error {
 		return nil
 	}
 	said, ok, err := p.ask(ctx, "info", "--format", `{{range .ClientInfo.Plugins}}{{if and (eq .Name "buildx") (not .Err)}}{{.Path}}{{end}}{{end}}`)
-	if err != nil || !ok || !filepath.IsAbs(said) {
+	if err == nil && !ok { // taking that for "no plugin" would leave all builds to the classic builder
+		err = fmt.Errorf("ask docker for its plugins: %s", said)
+	}
+	if err != nil || !filepath.IsAbs(said) {
 		return err
 	}
 	p.buildkit, p.buildx = true, said
@@ -169,153 +173,6 @@ func (p *Program) Ask(ctx context.Context) error {
 	})
 }
 
-// Build implements Engine.
-func (p *Program) Build(ctx context.Context, r Request, out io.Writer) error {
-	if r.Job.GetCacheTo() != "" {
-		return failed("this worker's engine is Docker, which cannot export a cache: use a worker with --docker=buildkit")
-	}
-	var err error
-	if len(r.Secrets) == 0 || p.modern(r) {
-		err = p.buildOnce(ctx, r, out)
-		if err == nil || !r.Job.GetSquash() || !p.buildkit || !cannotSquash(err) {
-			return err
-		}
-	} else if !p.buildkit {
-		return failed("Docker's classic builder cannot give secrets to steps: use a worker with BuildKit")
-	}
-	if _, err := fmt.Fprintln(out, "Docker cannot squash this image: the image keeps its layers"); err != nil {
-		return err
-	}
-	r.Job = proto.CloneOf(r.Job)
-	r.Job.Squash = false
-	return p.buildOnce(ctx, r, out)
-}
-
-// unsquashable matches Docker's messages about an image that it could build but not squash. Its
-// classic builder does not know newer instructions, and some daemons cannot squash.
-var unsquashable = regexp.MustCompile(`requires BuildKit|squash`)
-
-// cannotSquash reports whether a build has failed for that reason. Docker may say so before it
-// builds anything, and then the error is no *Failure.
-func cannotSquash(err error) bool {
-	failure, ok := errors.AsType[*Failure](err)
-	return unsquashable.MatchString(err.Error()) && (!ok || failure.ExitCode == 0)
-}
-
-// buildOnce builds with the builder that a job needs.
-func (p *Program) buildOnce(ctx context.Context, r Request, out io.Writer) error {
-	switch {
-	case len(r.Secrets) > 0 && p.mixes():
-		return failed("this worker's docker mixes the output of parallel steps, so that a secret could show in the log: %s on it, or use a worker with --docker=buildkit", needsBuildx)
-	case len(r.Secrets) > 0 && p.records == stay:
-		return failed("this worker's Docker daemon would keep the output of steps, with any secrets in it: %s on it, or use a worker with --docker=buildkit", needsBuildx)
-	}
-	found := &bases{}
-	var err error
-	if p.modern(r) {
-		err = p.build(ctx, r, found, out)
-	} else {
-		err = p.buildClassic(ctx, r, found, out)
-	}
-	if err == nil {
-		err = p.tellBases(ctx, r, found, out)
-	}
-	if len(r.Secrets) == 0 {
-		return err // Forget removes the records
-	}
-	return withLeft(err, p.forgetRecords(ctx, r))
-}
-
-// build runs docker for a build with BuildKit, and records the base images in found.
-func (p *Program) build(ctx context.Context, r Request, found *bases, out io.Writer) error {
-	n := &outputParser{out: out, of: r, named: found.see}
-	var progress io.Writer = &plain{to: n}
-	switch {
-	case p.rawjson:
-		n.kept, progress = p.kept, n
-	case p.mixes():
-		n.out, progress = io.Discard, io.MultiWriter(out, progress)
-	}
-	ok, err := p.start(ctx, r, true, progress, p.arguments(r)...)
-	n.remember()
-	if err != nil || ok {
-		return err
-	}
-	_, reason, solved := strings.Cut(n.said, "failed to solve: ")
-	switch {
-	case solved:
-		return n.blame(reason)
-	case len(n.failed) > 0, strings.Contains(n.said, "failed to solve"):
-		return n.blame(n.said)
-	}
-	return &Stumble{Text: "docker ended early: " + n.said}
-}
-
-// buildClassic does the same with the classic builder, which reports only that a pull has failed,
-// not why.
-func (p *Program) buildClassic(ctx context.Context, r Request, found *bases, out io.Writer) error {
-	args := p.arguments(r)
-	if alone, err := p.classic.alone(r.CacheScope); err != nil {
-		return err
-	} else if !alone {
-		args = slices.Insert(args, 1, "--no-cache")
-	}
-	said, err := p.run(ctx, r, false, io.MultiWriter(out, found), args...)
-	if _, ok := errors.AsType[*Failure](err); !ok {
-		return err
-	}
-	if reason := said.last(); found.from != "" || !brokenOff.MatchString(reason) {
-		return judge(reason, found.from)
-	}
-	return &Stumble{Text: "docker ended early: " + said.last()}
-}
-
-// brokenOff matches docker's message after its daemon has ended the connection without an answer
-// about the build. The daemon may already answer again.
-var brokenOff = regexp.MustCompile(`EOF$|did not provide an image ID$`)
-
-// arguments returns docker's arguments for a request.
-func (p *Program) arguments(r Request) []string {
-	job := r.Job
-	args := []string{"build", "--iidfile", p.imageFile(r), "--file", r.Dockerfile}
-	if p.modern(r) || job.GetPush() != "" || r.Passing { // otherwise the image is a cache for later builds, which works only without a name
-		args = append(args, "--tag", p.imageName(r))
-	}
-	if p.modern(r) {
-		progress := "plain"
-		if p.rawjson {
-			progress = "rawjson"
-		}
-		args = append(append(args, "--progress", progress), r.secretFlags()...)
-		if host := r.scopeHost(); host != "" {
-			args = append(args, "--build-arg", namespaceArg+"="+r.namespace(), "--add-host", host+":"+scopeAddress)
-		}
-	}
-	if job.GetSquash() {
-		args = append(args, "--squash")
-	}
-	if job.GetTarget() != "" {
-		args = append(args, "--target", job.Target)
-	}
-	if job.GetPlatform() != "" {
-		args = append(args, "--platform", job.Platform)
-	}
-	for _, a := range r.buildArgs() {
-		args = append(args, "--build-arg", a)
-	}
-	for _, c := range job.GetCacheFrom() {
-		args = append(args, "--cache-from", c)
-	}
-	return append(args, r.Context)
-}
-
-// modern reports whether BuildKit builds a request. It cannot squash with buildx.
-func (p *Program) modern(r Request) bool {
-	return p.buildkit && (!r.Job.GetSquash() || p.buildx == "")
-}
-
-func (p *Program) imageFile(r Request) string { return filepath.Join(r.Scratch, "image") }
-
 // run runs docker with the build's own configuration. It writes the output to out, and returns the
 // end of it.
 func (p *Program) run(ctx context.Context, r Request, modern bool, out io.Writer, args ...string) (said *tail, err error) {
@@ -335,8 +192,9 @@ func (p *Program) start(ctx context.Context, r Request, modern bool, out io.Writ
 	if modern {
 		engine = "DOCKER_BUILDKIT=1"
 	}
+	const noGit = "BUILDX_GIT_INFO=false" // buildx would run git in the context, which may look like a repository with its own configuration
 	exit, err := p.runner.Run(ctx, supervise.Command{Argv: p.command(modern, args),
-		Env: p.env(append(r.passedEnv(), engine, "HOME="+r.Scratch, "DOCKER_CONFIG="+r.ConfigDir())...), Dir: r.Scratch, Grace: r.Grace, Kill: r.Kill}, out)
+		Env: p.env(append(r.passedEnv(), engine, noGit, "HOME="+r.Scratch, "DOCKER_CONFIG="+r.ConfigDir())...), Dir: r.Scratch, Grace: r.Grace, Kill: r.Kill}, out)
 	if err == nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
@@ -346,8 +204,7 @@ func (p *Program) start(ctx context.Context, r Request, modern bool, out io.Writ
 var pushedDigest = regexp.MustCompile(`digest: (sha256:[0-9a-f]{64}) `)
 
 // Push implements Engine.
-func (p *Program) Push(ctx context.Context, r Request, out io.Writer) (string, error) {
-	to := r.Job.GetPush()
+func (p *Program) Push(ctx context.Context, r Request, to string, out io.Writer) (string, error) {
 	if r.Pushing != nil {
 		r.Pushing()
 	}

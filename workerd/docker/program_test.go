@@ -45,6 +45,8 @@ func TestDocker(t *testing.T) {
 	for name, test := range map[string]func(*fixture){
 		"context": dockerContext, "classic": classic, "push": push, "failures": dockerFailures, "cancel": dockerCancel, "killed": dockerKilled, "secrets": secrets, "background": background, "retries": dockerRetries, "images": dockerImages,
 		"bases": dockerBases, "moved": moved, "squashed": squashed, "scopes": scopes,
+		"subdirectory": subdirectory, "arguments": buildArguments, "fresh": freshBuilds, "pushes": severalPushes, "shm": sharedMemory, "platforms": onePlatformOnly,
+		"needs BuildKit": needsBuildKit, "classic options": classicOptions,
 	} {
 		t.Run(name, func(t *testing.T) { test(b.in(t)) })
 	}
@@ -65,7 +67,7 @@ func TestDockerWithContainerdsImages(t *testing.T) {
 		return
 	}
 	b, _ := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.", `, "features": {"containerd-snapshotter": true}`)
-	for name, test := range map[string]func(*fixture){"squashed": squashed, "moved": moved} {
+	for name, test := range map[string]func(*fixture){"squashed": squashed, "moved": moved, "platforms": severalPlatforms} {
 		t.Run(name, func(t *testing.T) { test(b.in(t)) })
 	}
 	job := contents("FROM busybox\nRUN echo with layers > /y\n")
@@ -80,7 +82,8 @@ func TestOlderDocker(t *testing.T) {
 	}
 	b, daemon := dockerFixture(t, dockertest.Docker20, "", "Docker 20.")
 	for name, test := range map[string]func(*fixture){"context": dockerContext, "failures": dockerFailures, "killed": dockerKilled, "secrets": secrets, "bases": dockerBases, "aside": aside, "size": size, "cut off": cutOff,
-		"squashed": squashed, "scopes": scopes, "no cache": noCache} {
+		"squashed": squashed, "scopes": scopes, "no cache": noCache,
+		"subdirectory": subdirectory, "arguments": buildArguments, "fresh": freshBuilds, "shm": noSharedMemory, "platforms": onePlatformOnly} {
 		t.Run(name, func(t *testing.T) { test(b.in(t)) })
 	}
 	t.Run("restarted", func(t *testing.T) { restarts(b.in(t), daemon, false) })

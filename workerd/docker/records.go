@@ -23,8 +23,8 @@ const (
 // needsBuildx is the advice for a worker whose docker cannot remove them.
 const needsBuildx = "install buildx 0.20 or later"
 
-func (p *Program) keepsRecords(ctx context.Context, server string) (records, error) {
-	if !p.buildkit || major(server) < 23 {
+func (p *Program) keepsRecords(ctx context.Context) (records, error) {
+	if !p.buildkit || major(p.server) < 23 {
 		return none, nil
 	}
 	var help strings.Builder

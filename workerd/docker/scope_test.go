@@ -2,7 +2,10 @@ package docker_test
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
+
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // scopes: builds of two clients share no cache mount, whatever its id is, and no result of a
@@ -21,6 +24,15 @@ func scopes(b *fixture) {
 		one.builds(nil, look, "planted\n")
 		two.builds(nil, look, "nothing\n", "the next step\n")
 		one.builds(nil, look, "---> cached")
+	}
+
+	// Arguments that name a namespace, or nearly do, stay within the client's scope.
+	for client, step := range []string{"echo planted | tee /c/x", "cat /c/x || echo nothing"} {
+		job := contents("FROM busybox\nRUN --mount=type=cache,id=named,target=/c " + step + "\n")
+		for _, form := range []string{"%s", " %s", "%s ", "a,%s", "build-arg:%s", "a,build-arg:%s"} {
+			job.BuildArgs = append(job.BuildArgs, &pb.EnvVar{Name: fmt.Sprintf(form, "BUILDKIT_CACHE_MOUNT_NS"), Value: "shared"})
+		}
+		[]*fixture{one, two}[client].builds(nil, job, []string{"\nplanted\n", "\nnothing\n"}[client])
 	}
 
 	ask := contents("FROM busybox\nRUN --mount=type=secret,id=source cat /run/secrets/source | tr a-z A-Z\n")

@@ -1,0 +1,228 @@
+package docker_test
+
+import (
+	"bytes"
+	"crypto/rand"
+	"maps"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"syscall"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/docker"
+	"github.com/weirbuild/weir/workerd/obuilder/enginetest"
+	"github.com/weirbuild/weir/workerd/obuilder/fetchtest"
+)
+
+// classicOnly is the same fixture with a docker that has no buildx.
+func (b *fixture) classicOnly() *fixture {
+	b.Helper()
+	b.Setenv("DOCKER_CONFIG", b.TempDir())
+	e, err := docker.OpenProgram(b.Context(), docker.EngineConfig{Dir: filepath.Join(b.TempDir(), "steps"), Runner: b.runner})
+	if err != nil || !strings.Contains(e.String(), "without BuildKit") {
+		b.Fatalf("%v, %v", e, err)
+	}
+	return b.with(e)
+}
+
+// runSpec runs a job with options that all kinds of job have.
+func (b *fixture) runSpec(job *pb.DockerJob, options *pb.JobSpec) (*pb.Outcome, string) {
+	b.Helper()
+	task := b.task(nil, job)
+	task.Spec.Pull, task.Spec.ShmBytes = options.Pull, options.ShmBytes
+	var out bytes.Buffer
+	o, err := b.executor.Run(b.Context(), task, &out)
+	if err != nil {
+		b.Fatalf("%v\n%s", err, out.String())
+	}
+	return o, out.String()
+}
+
+// needsBuildKit: what the classic builder would get wrong keeps its layers, or is refused where
+// there is no other builder.
+func needsBuildKit(b *fixture) {
+	heredoc := contents("FROM busybox\nRUN <<-EOF cat >> /file\n\tfrom a heredoc\nEOF\n")
+	heredoc.Squash, heredoc.Push = true, b.registry.host+"/app:heredoc"
+	b.builds(nil, heredoc, "line 2 of the Dockerfile has a heredoc\n", "the image keeps its layers\n")
+	if got := b.registry.file(b, "app:heredoc", "file"); got != "from a heredoc\n" {
+		b.Errorf("pushed is %q", got)
+	}
+	asks := contents("FROM scratch\nLABEL a=b\n")
+	asks.Squash, asks.Buildkit = true, true
+	b.builds(nil, asks, "the image keeps its layers\n")
+
+	b = b.classicOnly()
+	heredoc.Squash, asks.Squash = false, false
+	b.fails(nil, heredoc, "has a heredoc, but this worker has only Docker's classic builder: install buildx")
+	b.fails(nil, asks, "needs BuildKit, because the job asks for it")
+	git := b.project().commit(map[string]string{"a": "FROM scratch\nCOPY . /\n", "a.dockerignore": "key", "b": "FROM scratch\nCOPY . /\n", "sub/.dockerignore": "->../a.dockerignore"})
+	b.fails(git, inPath("a"), "a .dockerignore file of its own")
+	linked := inPath("b")
+	linked.Dir = "sub"
+	b.fails(git, linked, "leads out of the context")
+	foreign := contents("FROM " + b.registry.host + "/library/busybox\nLABEL for=s390x\n")
+	foreign.Platform = "linux/s390x"
+	b.fails(nil, foreign, "does not match the specified platform")
+	foreign.Dockerfile = &pb.DockerJob_Contents{Contents: "FROM --platform=linux/" + runtime.GOARCH + " busybox\nLABEL for=s390x\n"}
+	b.fails(nil, foreign, "instead of linux/s390x")
+}
+
+// classicOptions: the classic builder honours the options too.
+func classicOptions(b *fixture) {
+	b = b.classicOnly()
+	subdirectory(b)
+	buildArguments(b)
+	freshBuilds(b)
+	sharedMemory(b)
+	job := contents("FROM busybox\nLABEL for=here\n")
+	job.Platform = "linux/" + runtime.GOARCH
+	b.builds(nil, job)
+}
+
+// subdirectory: the context is a directory of the checkout, with its own .dockerignore, and
+// with the same modes under any umask.
+func subdirectory(b *fixture) {
+	const list = "FROM busybox\nCOPY . /src/\nRUN cd /src; echo has $(stat -c %n:%a $(find * | sort)).\n"
+	git := b.project().commit(map[string]string{"build/Dockerfile": list, ".dockerignore": "file\n", "app,1/.dockerignore": "ignored\n", "app,1/ignored": "",
+		"app,1/file": "", "app,1/sub/x": "", "link": "->app,1", "up": "->..", "absolute": "->" + b.TempDir()})
+	defer syscall.Umask(syscall.Umask(0o077))
+	job := inPath("build/Dockerfile")
+	job.Dir = "app,1"
+	b.builds(git, job, "has file:644 sub:755 sub/x:644.\n")
+	job = contents(list)
+	job.Dir = "link"
+	b.builds(git, job, "has Dockerfile:644 file:644 sub:755 sub/x:644.\n")
+	for dir, says := range map[string]string{"nosuch": "does not exist", "build/Dockerfile": "is not a directory", "up": "leads outside", "absolute": "leads outside"} {
+		job.Dir = dir
+		b.fails(git, job, dir+" (--dir) "+says)
+	}
+}
+
+// buildArguments: any name reaches the build, and none the engine's program.
+func buildArguments(b *fixture) {
+	job := contents("FROM busybox\nARG my-arg\nARG a.b\nARG größe\nARG a,b\nARG DOCKER_HOST\nARG PASSED=unset\nRUN [\"env\"]\n")
+	args := map[string]string{"my-arg": "1", "a.b": " 2, x=y ", "größe": `"3`, "a,b": "4", "DOCKER_HOST": "unix:///nosuch", "PASSED": ""}
+	var want []string
+	for name, value := range args {
+		want = append(want, "\n"+name+"="+value+"\n")
+	}
+	maps.Copy(args, map[string]string{"--ulimit stack": "1:1", "PATH": "/nosuch", "--help": "", " ": "blank", "two\nlines": "x"})
+	for name, value := range args {
+		job.BuildArgs = append(job.BuildArgs, &pb.EnvVar{Name: name, Value: value})
+	}
+	b.builds(nil, job, want...)
+}
+
+// freshBuilds: a job can have its steps run again, and its base image's tag resolved again.
+func freshBuilds(b *fixture) {
+	repository := "fresh/" + strings.ToLower(rand.Text())
+	publish := func(version string) {
+		layers, err := fetchtest.Image(b, nil, []fetchtest.Entry{fetchtest.File("version", version, 0o644)}).Layers()
+		if err != nil {
+			b.Fatal(err)
+		}
+		image, err := mutate.AppendLayers(enginetest.Busybox(b), layers...)
+		if err == nil {
+			err = remote.Write(b.registry.ref(b, repository), image)
+		}
+		if err != nil {
+			b.Fatal(err)
+		}
+	}
+	publish("one")
+	if _, keepsImages := b.config.Engine.(*docker.Program); keepsImages {
+		b.output("docker", "pull", b.registry.host+"/"+repository)
+	}
+	job := contents("FROM " + b.registry.host + "/" + repository + "\nRUN echo on $(cat /version) run $(cat /proc/sys/kernel/random/uuid)\n")
+	ran := regexp.MustCompile(`on one run \S+`)
+	_, first := b.run(nil, job)
+	job.NoCache = true
+	if _, again := b.run(nil, job); ran.FindString(again) == "" || ran.FindString(again) == ran.FindString(first) {
+		b.Errorf("first:\n%s\nwithout a cache:\n%s", first, again)
+	}
+	publish("two")
+	job.NoCache = false
+	if o, said := b.runSpec(job, &pb.JobSpec{Pull: true}); !strings.Contains(said, "on two run") || !strings.HasSuffix(o.Message, b.registry.digest(b, repository)) {
+		b.Errorf("%v\n%s", o, said)
+	}
+}
+
+func sharedMemory(b *fixture) {
+	if o, said := b.runSpec(contents("FROM busybox\nRUN df -k /dev/shm\n"), &pb.JobSpec{ShmBytes: 200 << 20}); !strings.Contains(said, " 204800 ") {
+		b.Errorf("%v\n%s", o, said)
+	}
+}
+
+func noSharedMemory(b *fixture) {
+	if o, _ := b.runSpec(contents("FROM busybox\n"), &pb.JobSpec{ShmBytes: 200 << 20}); o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "ignores --shm-size") {
+		b.Errorf("%v", o)
+	}
+}
+
+// severalPushes: all names are checked before the build, pushed, and reported.
+func severalPushes(b *fixture) {
+	job := contents("FROM scratch\nCOPY Dockerfile /twice\n")
+	host := b.registry.host + "/"
+	job.Push, job.MorePushes = host+"app/twice:1.4", []string{host + "app/twice:latest", host + "other:1"}
+	if o, said := b.run(nil, job); said != "" || !strings.Contains(o.Message, "does not allow pushes to "+host+"other") {
+		b.Errorf("%v\n%s", o, said)
+	}
+	job.MorePushes[1] = host + "app/thrice:1"
+	o, said := b.run(nil, job)
+	var want []string
+	for _, name := range []string{"app/twice:1.4", "app/twice:latest", "app/thrice:1"} {
+		want = append(want, host+name+"@"+b.registry.digest(b, name))
+		if !strings.Contains(said, "\nPushed "+want[len(want)-1]+"\n") {
+			b.Errorf("the log does not report %s:\n%s", name, said)
+		}
+	}
+	if o.Output != strings.Join(want, "\n") {
+		b.Errorf("%v, want %q", o, want)
+	}
+
+	job.MorePushes[1] = host + "app/refused:1"
+	b.registry.refuse("/app/refused/")
+	defer b.registry.refuse("")
+	b.fails(nil, job, "push "+job.MorePushes[1]+": ")
+}
+
+func twoPlatforms(b *fixture) *pb.DockerJob {
+	job := contents("FROM scratch\nARG TARGETARCH\nCOPY Dockerfile /$TARGETARCH\n")
+	job.Platform, job.MorePlatforms, job.Push = "linux/amd64", []string{"linux/arm64"}, b.registry.host+"/app:platforms"
+	return job
+}
+
+// severalPlatforms give one image.
+func severalPlatforms(b *fixture) {
+	job := twoPlatforms(b)
+	job.Squash = true
+	o := b.builds(nil, job, "keeps its layers\n")
+	if want := b.registry.host + "/app@" + b.registry.digest(b, "app:platforms"); o.Output != want {
+		b.Errorf("output %q, want %q", o.Output, want)
+	}
+	index, err := remote.Index(b.registry.ref(b, "app:platforms"))
+	if err != nil {
+		b.Fatal(err)
+	}
+	manifest, err := index.IndexManifest()
+	if err != nil {
+		b.Fatal(err)
+	}
+	for _, arch := range []string{"amd64", "arm64"} {
+		at := slices.IndexFunc(manifest.Manifests, func(d v1.Descriptor) bool { return d.Platform.Architecture == arch })
+		if at < 0 || b.registry.file(b, "app@"+manifest.Manifests[at].Digest.String(), arch) != job.GetContents() {
+			b.Errorf("no image for %s in %v", arch, manifest.Manifests)
+		}
+	}
+}
+
+func onePlatformOnly(b *fixture) {
+	b.fails(nil, twoPlatforms(b), "cannot build one image for several platforms")
+}

@@ -1,0 +1,226 @@
+package docker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/proto/jobkind"
+)
+
+// Build implements Engine. It uses the classic builder if there is no other, or to squash the image,
+// but never for a request that this builder would get wrong.
+func (p *Program) Build(ctx context.Context, r Request, out io.Writer) (err error) {
+	need := ""
+	if !p.modern(r) {
+		if need, err = findBuildKitNeed(r, p.buildkit); err != nil {
+			return err
+		}
+	}
+	switch {
+	case need == "":
+		err = p.buildOnce(ctx, r, out)
+		if err == nil || !r.Job.GetSquash() || !p.buildkit || !cannotSquash(err) {
+			return err
+		}
+	case !p.buildkit:
+		return failed("this job needs BuildKit, because %s, but this worker has only Docker's classic builder: %s on it, or use a worker with BuildKit", need, needsBuildx)
+	default:
+		if _, err := fmt.Fprintf(out, "This job needs BuildKit, because %s\n", need); err != nil {
+			return err
+		}
+	}
+	if _, err := fmt.Fprintln(out, "Docker cannot squash this image: the image keeps its layers"); err != nil {
+		return err
+	}
+	r.Job = proto.CloneOf(r.Job)
+	r.Job.Squash = false
+	return p.buildOnce(ctx, r, out)
+}
+
+// checkOptions refuses what this Docker would ignore, or cannot do safely.
+func (p *Program) checkOptions(r Request) error {
+	const otherWorker = "use a worker with --docker=buildkit"
+	switch {
+	case r.Job.GetCacheTo() != "":
+		return failed("this worker's engine is Docker, which cannot export a cache: %s", otherWorker)
+	case len(jobkind.Platforms(r.Job)) > 1 && (!p.indexes || p.buildx == ""):
+		return failed("this worker's Docker cannot build one image for several platforms: give it buildx and containerd's image store, or %s", otherWorker)
+	case r.ShmBytes > 0 && p.modern(r) && major(p.server) < 23:
+		return failed("BuildKit in this worker's Docker %s ignores --shm-size: upgrade to Docker 23 or later, or %s", p.server, otherWorker)
+	case len(r.Secrets) > 0 && p.mixes():
+		return failed("this worker's docker mixes the output of parallel steps, so that a secret could show in the log: %s on it, or %s", needsBuildx, otherWorker)
+	case len(r.Secrets) > 0 && p.records == stay:
+		return failed("this worker's Docker daemon would keep the output of steps, with any secrets in it: %s on it, or %s", needsBuildx, otherWorker)
+	}
+	return nil
+}
+
+// unsquashable matches Docker's messages about an image that it could build but not squash. Its
+// classic builder does not know newer instructions, and some daemons cannot squash.
+var unsquashable = regexp.MustCompile(`requires BuildKit|squash"? is only supported|error squashing image`)
+
+// cannotSquash reports whether a build has failed for that reason. Docker may say so before it
+// builds anything, and then the error is no *Failure.
+func cannotSquash(err error) bool {
+	failure, ok := errors.AsType[*Failure](err)
+	return unsquashable.MatchString(err.Error()) && (!ok || failure.ExitCode == 0)
+}
+
+// buildOnce builds with the builder that a job needs.
+func (p *Program) buildOnce(ctx context.Context, r Request, out io.Writer) error {
+	if err := p.checkOptions(r); err != nil {
+		return err
+	}
+	found := &bases{}
+	var err error
+	if p.modern(r) {
+		err = p.build(ctx, r, found, out)
+	} else {
+		err = p.buildClassic(ctx, r, found, out)
+	}
+	if err == nil {
+		err = p.tellBases(ctx, r, found, out)
+	}
+	if len(r.Secrets) == 0 {
+		return err // Forget removes the records
+	}
+	return withLeft(err, p.forgetRecords(ctx, r))
+}
+
+// build runs docker for a build with BuildKit, and records the base images in found.
+func (p *Program) build(ctx context.Context, r Request, found *bases, out io.Writer) error {
+	n := &outputParser{out: out, of: r, named: found.see}
+	var progress io.Writer = &plain{to: n}
+	switch {
+	case p.rawjson:
+		n.kept, progress = p.kept, n
+	case p.mixes():
+		n.out, progress = io.Discard, io.MultiWriter(out, progress)
+	}
+	ok, err := p.start(ctx, r, true, progress, p.arguments(r)...)
+	n.remember()
+	if err != nil || ok {
+		return err
+	}
+	_, reason, solved := strings.Cut(n.said, "failed to solve: ")
+	switch {
+	case solved:
+		return n.blame(reason)
+	case len(n.failed) > 0, strings.Contains(n.said, "failed to solve"):
+		return n.blame(n.said)
+	}
+	return &Stumble{Text: "docker ended early: " + n.said}
+}
+
+// buildClassic does the same with the classic builder, which reports only that a pull has failed,
+// not why.
+func (p *Program) buildClassic(ctx context.Context, r Request, found *bases, out io.Writer) error {
+	args := p.arguments(r)
+	if alone, err := p.classic.alone(r.CacheScope); err != nil {
+		return err
+	} else if !alone && !r.Job.GetNoCache() {
+		args = slices.Insert(args, 1, "--no-cache")
+	}
+	if len(r.Job.GetCacheFrom()) > 0 {
+		if _, err := fmt.Fprintln(out, "Docker's classic builder imports no cache from a registry: --cache-from finds only images that the daemon has"); err != nil {
+			return err
+		}
+	}
+	said, err := p.run(ctx, r, false, io.MultiWriter(out, found), args...)
+	if err == nil {
+		return p.checkPlatform(ctx, r)
+	}
+	if _, ok := errors.AsType[*Failure](err); !ok {
+		return err
+	}
+	if reason := said.last(); found.from != "" || !brokenOff.MatchString(reason) {
+		return judge(reason, found.from)
+	}
+	return &Stumble{Text: "docker ended early: " + said.last()}
+}
+
+// brokenOff matches docker's message after its daemon has ended the connection without an answer
+// about the build. The daemon may already answer again.
+var brokenOff = regexp.MustCompile(`EOF$|did not provide an image ID$`)
+
+// arguments returns docker's arguments for a request.
+func (p *Program) arguments(r Request) []string {
+	job := r.Job
+	args := []string{"build", "--iidfile", p.imageFile(r), "--file", r.Dockerfile}
+	if p.modern(r) || job.GetPush() != "" || job.GetPlatform() != "" || r.Passing { // otherwise the image is a cache for later builds, which works only without a name
+		args = append(args, "--tag", p.imageName(r))
+	}
+	for _, a := range r.buildArgs() {
+		args = append(args, "--build-arg="+a) // in one word, as a name may look like a flag
+	}
+	if p.modern(r) {
+		progress := "plain"
+		if p.rawjson {
+			progress = "rawjson"
+		}
+		args = append(append(args, "--progress", progress), r.secretFlags()...)
+		if host := r.scopeHost(); host != "" {
+			args = append(args, "--build-arg", namespaceArg+"="+r.namespace(), "--add-host", host+":"+scopeAddress)
+		}
+	}
+	if job.GetSquash() {
+		args = append(args, "--squash")
+	}
+	if job.GetTarget() != "" {
+		args = append(args, "--target", job.Target)
+	}
+	if platforms := jobkind.Platforms(job); len(platforms) > 0 {
+		args = append(args, "--platform", strings.Join(platforms, ","))
+	}
+	if job.GetNoCache() {
+		args = append(args, "--no-cache")
+	}
+	if r.Pull {
+		args = append(args, "--pull")
+	}
+	if r.ShmBytes > 0 {
+		args = append(args, "--shm-size", strconv.FormatInt(r.ShmBytes, 10))
+	}
+	for _, c := range job.GetCacheFrom() {
+		args = append(args, "--cache-from", c)
+	}
+	return append(args, r.Context)
+}
+
+// modern reports whether BuildKit builds a request. It cannot squash with buildx.
+func (p *Program) modern(r Request) bool {
+	return p.buildkit && (!r.Job.GetSquash() || p.buildx == "")
+}
+
+func (p *Program) imageFile(r Request) string { return filepath.Join(r.Scratch, "image") }
+
+// architectures maps other names of architectures to those in images.
+var architectures = map[string]string{"x86_64": "amd64", "aarch64": "arm64", "i386": "386", "armhf": "arm", "armel": "arm"}
+
+// checkPlatform fails a build for another platform than the job's. The classic builder gives an
+// image the platform of its base, whatever the job asks for.
+func (p *Program) checkPlatform(ctx context.Context, r Request) error {
+	system, rest, ok := strings.Cut(r.Job.GetPlatform(), "/")
+	if !ok {
+		return nil
+	}
+	said, err := p.run(ctx, r, false, io.Discard, "image", "inspect", "--format", "{{.Os}}/{{.Architecture}}", p.imageName(r))
+	if err != nil {
+		return err
+	}
+	arch, _, _ := strings.Cut(rest, "/")
+	if built := said.last(); built != system+"/"+cmp.Or(architectures[arch], arch) {
+		return failed("Docker's classic builder has built an image for %s instead of %s: base the last stage on an image for that platform, or build with BuildKit", built, r.Job.GetPlatform())
+	}
+	return nil
+}
