@@ -175,7 +175,7 @@ func (p *progress) finish(j *pb.Job) {
 		p.env.ci.cause = text
 	}
 	p.say("%s", text)
-	if out := outputOf(j); out != "" {
+	for _, out := range outputLines(j) {
 		p.say("output: %s", out)
 	}
 }

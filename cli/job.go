@@ -143,7 +143,7 @@ func showJob(t *ui.Table, j *pb.Job) {
 	if j.Outcome != nil {
 		t.Row("outcome", ui.Outcome(j.Outcome)+ui.Why(j.Outcome))
 	}
-	if out := outputOf(j); out != "" {
+	for _, out := range outputLines(j) {
 		t.Row("output", out)
 	}
 	showSpec(t, j.Spec)
@@ -180,4 +180,16 @@ func clock(ms int64) string  { return time.UnixMilli(ms).Format("15:04:05") }
 
 func span(a *pb.Attempt) time.Duration {
 	return time.Duration(max(a.EndedMs-a.StartedMs, 0)) * time.Millisecond
+}
+
+// outputLines returns a job's output for people. A Docker job has a line for each pushed image.
+func outputLines(j *pb.Job) (lines []string) {
+	if j.GetSpec().GetDocker() != nil {
+		for image := range strings.Lines(j.GetOutcome().GetOutput()) {
+			lines = append(lines, ui.Clean(strings.TrimSuffix(image, "\n")))
+		}
+	} else if out := outputOf(j); out != "" {
+		lines = append(lines, out)
+	}
+	return lines
 }
