@@ -243,3 +243,16 @@ func TestACrashOfGitIsNotTheWorkersFault(t *testing.T) {
 		}
 	}
 }
+
+// The server is asked for its refs outside any repository, where git assumes SHA-1.
+func TestRefsWithSHA256(t *testing.T) {
+	s, b := newServer(t), newFixture(t)
+	b.tags = true
+	r := &repo{t: t, url: s.URL + "/project.git", work: t.TempDir(), bare: s.root + "/project.git"}
+	r.git("init", "--quiet", "--bare", "--object-format=sha256", "--initial-branch=main", r.bare)
+	r.git("init", "--quiet", "--object-format=sha256", "--initial-branch=main", ".")
+	commit := r.pushed("file", "x")
+	if dir, _ := b.mustCheckout(t, r.url, commit); in(t, dir, "rev-parse", "origin/HEAD") != commit {
+		t.Errorf("refs: %s", in(t, dir, "for-each-ref"))
+	}
+}
