@@ -153,7 +153,7 @@ func (x *Engines) Build(env workerd.Env) (Executors, error) {
 	}
 	clones := filepath.Join(env.StateDir, "git")
 	x.source, err = gitsource.New(ctx, gitsource.Config{
-		Dir: clones, Runner: x.runner, JobUser: x.jobUser, Env: gitEnvironment(),
+		Dir: clones, Runner: x.runner, JobUser: x.jobUser, Env: os.Environ(),
 		Credentials: x.cfg.GitCredentials, Limit: x.cfg.GitCacheLimit, Log: env.Logger.Named("git"), Metrics: env.Registerer,
 	})
 	if err != nil {
@@ -170,18 +170,6 @@ func (x *Engines) Build(env workerd.Env) (Executors, error) {
 		maps.Copy(executors, some)
 	}
 	return executors, nil
-}
-
-// gitEnvironment returns the worker's variables that git needs to reach repositories: the
-// proxies and the ssh agent.
-func gitEnvironment() []string {
-	var env []string
-	for _, name := range []string{"http_proxy", "https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY", "no_proxy", "NO_PROXY", "SSH_AUTH_SOCK"} {
-		if value, ok := os.LookupEnv(name); ok {
-			env = append(env, name+"="+value)
-		}
-	}
-	return env
 }
 
 // maintainEvery is how often the clone cache is packed and pruned.

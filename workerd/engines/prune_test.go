@@ -92,7 +92,7 @@ func TestPruneClones(t *testing.T) {
 		if _, err := x.Build(env); err != nil {
 			t.Fatal(err)
 		}
-		clone := filepath.Join(dir, "git", "app.git")
+		clone := filepath.Join(dir, "git", "app-0123456789abcdef01234567.git")
 		if out, err := exec.Command("git", "init", "--quiet", "--bare", clone).CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
