@@ -1,9 +1,11 @@
 package cli
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/weirbuild/weir/workerd/session/sessiontest"
@@ -30,6 +32,19 @@ func TestExitCodesOfWorkersThatCannotStart(t *testing.T) {
 	if err := os.WriteFile(program, []byte("#!/bin/sh\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
+	theirs := []string{"disk/docker/volumes/db", "home/git/project.git/HEAD", "diary/journal"}
+	for _, file := range theirs {
+		file = filepath.Join(base, file)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte("mine"), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		defer func() {
+			if text, err := os.ReadFile(file); string(text) != "mine" {
+				t.Errorf("a worker changed %s: %q, %v", file, text, err)
+			}
+		}()
+	}
+	defer syscall.Umask(syscall.Umask(0o077))
 	connect := sessiontest.Start(t, 1).Save(t, base)
 	for name, c := range map[string]struct {
 		args string
@@ -40,6 +55,9 @@ func TestExitCodesOfWorkersThatCannotStart(t *testing.T) {
 		"a variable that cannot be passed":  {"--allow-command --work-dir " + open + "/work --pass-env A-B", exitUsage, []string{"A-B"}},
 		"a program out of reach":            {"--custom deploy=" + program + " --work-dir " + open + "/work", exitUsage, []string{closed, "nobody"}},
 		"a program that is not there (yet)": {"--custom deploy=/not/there/yet --work-dir " + open + "/work", exitInternal, []string{"no such file"}},
+		"somebody's disk":                   {"--allow-command --work-dir " + base + "/disk", exitUsage, []string{"--work-dir", "did not make", "docker"}},
+		"somebody's repositories":           {"--allow-command --state-dir " + base + "/home", exitUsage, []string{"--state-dir", "project.git"}},
+		"somebody's journal":                {"--allow-command --state-dir " + base + "/diary", exitUsage, []string{"--state-dir", "journal"}},
 		"a state directory for others":      {"--allow-command --state-dir " + open, exitUsage, []string{"chmod 700"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -54,5 +72,8 @@ func TestExitCodesOfWorkersThatCannotStart(t *testing.T) {
 				}
 			}
 		})
+	}
+	if mask := syscall.Umask(0o022); mask != 0o022 {
+		t.Errorf("a worker keeps the umask %03o", mask)
 	}
 }

@@ -5,9 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -49,10 +51,52 @@ type cluster struct {
 
 const clusterVersion = 1
 
+// stateLayout lets a state directory have other files, such as the capability, unless a new
+// worker would overwrite them.
+var stateLayout = owndir.Layout{
+	Mode:  0o700,
+	Holds: isStateFile,
+	Shared: func(dir string) bool {
+		if _, err := os.Lstat(filepath.Join(dir, keyFile)); err == nil {
+			return true
+		}
+		for name := range stateFileStarts {
+			if _, err := os.Lstat(filepath.Join(dir, name)); err == nil && !isStateFile(filepath.Join(dir, name)) {
+				return false
+			}
+		}
+		return true
+	},
+}
+
+// stateFileStarts says how the files that a worker overwrites begin.
+var stateFileStarts = map[string]*regexp.Regexp{
+	lockFile:    regexp.MustCompile(`^\d*\s*$`),
+	"journal":   regexp.MustCompile(`^weir worker journal `),
+	clusterFile: regexp.MustCompile(`"cluster_id"`),
+}
+
+func isStateFile(path string) bool {
+	start := stateFileStarts[filepath.Base(path)]
+	if info, err := os.Lstat(path); start == nil || err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, 64))
+	return err == nil && start.Match(text)
+}
+
 // openState opens the state directory, or creates it, and locks it.
 func openState(path string) (*stateDir, error) {
 	if err := checkDir(path); err != nil {
 		return nil, err
+	}
+	if err := stateLayout.Claim(path); err != nil {
+		return nil, misconfig.Path(fmt.Errorf("open state directory (--state-dir): %w", err))
 	}
 	lock, err := lockDir(path)
 	if err != nil {
