@@ -265,12 +265,13 @@ func TestCancel(t *testing.T) {
 		script, ends string
 		kill         bool
 	}{
-		"heeded":            {`trap 'echo bye; exit' TERM; echo begun; while :; do sleep 0.1; done`, "\nbye\n", false},
-		"a shell's command": {`sh -c 'trap "echo bye; sleep 0.3; echo clean; exit" TERM; echo begun; while :; do sleep 0.1; done'; echo next`, "\nbye\nclean\n", false},
-		"its command first": {`trap 'echo bye; exit' TERM; sh -c 'echo begun; sleep 1000'`, "\nbye\n", false},
-		"ignored":           {`trap '' TERM; echo begun; sleep 1000`, "begun\n", false},
-		"not known":         {`echo begun; sleep 1000`, "begun\n", false},
-		"no grace":          {`trap 'echo waits' TERM; echo begun; while :; do sleep 0.1; done`, "", true},
+		"heeded":             {`trap 'echo bye; exit' TERM; echo begun; while :; do sleep 0.1; done`, "\nbye\n", false},
+		"a shell's command":  {`sh -c 'trap "echo bye; sleep 0.3; echo clean; exit" TERM; echo begun; while :; do sleep 0.1; done'; echo next`, "\nbye\nclean\n", false},
+		"its command first":  {`trap 'echo bye; exit' TERM; sh -c 'echo begun; sleep 1000'`, "\nbye\n", false},
+		"waits for a daemon": {`(sleep 1000 & echo $! >/pid); trap 'while [ -e /proc/$(cat /pid) ]; do :; done; echo bye; exit' TERM; echo begun; sleep 1000`, "\nbye\n", false},
+		"ignored":            {`trap '' TERM; echo begun; sleep 1000`, "begun\n", false},
+		"not known":          {`echo begun; sleep 1000`, "begun\n", false},
+		"no grace":           {`trap 'echo waits' TERM; echo begun; while :; do sleep 0.1; done`, "", true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithCancelCause(t.Context())

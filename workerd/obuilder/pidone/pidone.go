@@ -25,6 +25,10 @@ const (
 	pathsAddress = codeAddress + codeSize
 )
 
+// Linger is the signal after which the program only reaps, and no longer exits with the command.
+// Nothing else uses SIGSTKFLT, and it is delivered before a SIGCHLD that is pending too.
+const Linger = 16
+
 // machine is set where there is code for this architecture.
 var (
 	machine elf.Machine

@@ -50,7 +50,13 @@ await:
 	JEQ  reap
 	CMPQ AX, $0
 	JLT  await
+	CMPQ AX, $const_Linger
+	JEQ  linger
 	CALL4(SYS_kill, R8, AX, $0, $0)
+	JMP  await
+
+linger:
+	MOVQ $0x7fffffff, R8   // no process has this number
 	JMP  await
 
 reap:

@@ -51,7 +51,13 @@ await:
 	BEQ  reap
 	CMP  $0, R0
 	BLT  await
+	CMP  $const_Linger, R0
+	BEQ  linger
 	CALL4(SYS_kill, R23, R0, $0, $0)
+	B    await
+
+linger:
+	MOVD $0x7fffffff, R23  // no process has this number
 	B    await
 
 reap:

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/workerd/obuilder/pidone"
 )
 
 // stop ends the container, after a grace period if the cause allows one.
@@ -28,8 +30,8 @@ const lookEvery = 50 * time.Millisecond
 // terminate sends SIGTERM to all processes, and waits until none is left or the grace period is
 // over. It does not wait for processes that ignore the signal.
 //
-// Process 1 gets SIGSTOP instead, before all others. Otherwise it would end with the shell of
-// "deploy; next", and the kernel would kill deploy while that cleans up.
+// Process 1 is first told to stay. Otherwise it would end with the shell of "deploy; next", and
+// the kernel would kill deploy while that cleans up.
 func (k *container) terminate(grace time.Duration, ended <-chan struct{}) {
 	over := time.After(grace)
 	for told := false; ; told = true {
@@ -82,7 +84,10 @@ func answerTo(pid int) unix.Signal {
 	case err != nil, strings.HasPrefix(field(status, "State:"), "Z"), !first && has(status, "SigIgn:", unix.SIGTERM):
 		return 0
 	case first && !has(status, "SigCgt:", unix.SIGTERM):
-		return unix.SIGSTOP
+		if pidone.Available() {
+			return pidone.Linger
+		}
+		return unix.SIGSTOP // it is the command, and must start nothing while the others clean up
 	}
 	return unix.SIGTERM
 }
