@@ -74,6 +74,7 @@ func TestMirror(t *testing.T) {
 
 // The path of a mirror is a project in a registry, or the place of a registry on a web server.
 func TestMirrorWithPath(t *testing.T) {
+	enginetest.NeedRoot(t)
 	img := fetchtest.Image(t, []string{"FROM=mirror"}, []fetchtest.Entry{fetchtest.File("a", "1", 0o644)})
 	project := serve(t, "hub/cache/library/busybox:latest", img, nil)
 	below := serve(t, "library/busybox:latest", img, func(h http.Handler) http.Handler { return http.StripPrefix("/repository/Hub", h) })

@@ -142,9 +142,6 @@ func (k *container) mounts() array {
 
 func (k *container) resources() object {
 	r := object{"pids": object{"limit": k.Limits.PIDs}}
-	if k.Limits.PIDs == 1 {
-		r["pids"] = object{"limit": 2} // process 1 and the command
-	}
 	if k.Limits.Memory > 0 {
 		m := object{"limit": k.Limits.Memory}
 		if k.swap {
