@@ -55,6 +55,14 @@ func TestDockerJobs(t *testing.T) {
 		t.Errorf("the history does not have %s:\n%s", pushed[1], shown)
 	}
 
+	a = build("FROM busybox\nARG my-arg\nRUN [\"env\"]\nRUN df -k /dev/shm\n", "--build-arg", "my-arg=1", "--no-cache", "--pull", "--shm-size", "200MiB",
+		"--push", registry+"/team/app:2", "--push", registry+"/team/app:latest").wait()
+	w.says(a, "\nmy-arg=1\n")
+	w.says(a, " 204800 ")
+	if !regexp.MustCompile(`output: \S+/app:2@sha256:\w+\n.*output: \S+/app:latest@sha256:\w+\n`).MatchString(a.err) {
+		t.Errorf("two pushes are not reported:\n%s", a.err)
+	}
+
 	w.refused(build("FROM busybox\n", "--push", registry+"/other:1").wait(), 1, "this worker does not allow pushes to "+registry+"/other")
 	w.refused(build("FROM busybox\nRUN exit 9\n").wait(), 1, "failed (exit code 9)")
 	w.refused(build(" ").wait(), 4, "Dockerfile is empty")
