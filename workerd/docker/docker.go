@@ -27,6 +27,7 @@ import (
 	"github.com/weirbuild/weir/workerd/checkout"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/gitsource"
+	"github.com/weirbuild/weir/workerd/logins"
 	"github.com/weirbuild/weir/workerd/mask"
 	"github.com/weirbuild/weir/workerd/secretdir"
 	"github.com/weirbuild/weir/workerd/supervise"
@@ -112,7 +113,8 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	case errors.As(err, &fault):
 		return executor.Failed("%s", fault.Reason), nil
 	case errors.As(err, &failure):
-		failed := executor.Failed("%s", advised(err, failure))
+		own, _ := logins.Of(t.Secrets) // if they are invalid, the failure says so
+		failed := executor.Failed("%s", advised(err, failure, own))
 		failed.ExitCode = int32(failure.ExitCode)
 		return failed, nil
 	case err != nil:

@@ -7,13 +7,17 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/google/go-containerregistry/pkg/name"
+
 	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/workerd/logins"
 )
 
 // Failure is a failure that the build itself is to blame for.
 type Failure struct {
 	Text     string
-	ExitCode int // of the step's program; 0 if no program failed
+	ExitCode int    // of the step's program; 0 if no program failed
+	Of       string // the image or URL that the engine was transferring; "": unknown
 }
 
 func (f *Failure) Error() string { return f.Text }
@@ -38,7 +42,7 @@ func judge(reason, of string) error {
 		return &Failure{Text: reason, ExitCode: code}
 	}
 	if of == "" || final(reason) {
-		return &Failure{Text: reason}
+		return &Failure{Text: reason, Of: of}
 	}
 	return &Stumble{Text: reason, Of: of}
 }
@@ -75,9 +79,14 @@ func final(reason string) bool {
 }
 
 // advised returns the text of a failure, with advice if a registry denied access.
-func advised(err error, f *Failure) string {
+func advised(err error, f *Failure, own *logins.Set) string {
 	if f.ExitCode != 0 || !denied.MatchString(f.Text) {
 		return err.Error()
+	}
+	if ref, bad := name.ParseReference(f.Of); bad == nil {
+		if missing := own.ExplainMissing(ref.Context()); missing != "" {
+			return err.Error() + ": " + missing
+		}
 	}
 	return err.Error() + ": check the name, or give the job credentials for the registry with --secret docker-config:FILE"
 }

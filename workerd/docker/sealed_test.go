@@ -43,6 +43,10 @@ func secrets(b *fixture) {
 	if o, said = run(map[string][]byte{"token": []byte(token)}); o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "--secret docker-config:FILE") {
 		b.Errorf("a push without credentials: %v\n%s", o, said)
 	}
+	stored := `{"credsStore":"desktop","auths":{"other.example.org":{"username":"robot","password":"hunter2-elsewhere"}}}`
+	if o, said = run(map[string][]byte{"token": []byte(token), logins.Secret: []byte(stored)}); !strings.Contains(o.Message, `credential store "desktop"`) {
+		b.Errorf("a push with credentials in a store: %v\n%s", o, said)
+	}
 	o, said = run(map[string][]byte{"token": []byte(token), logins.Secret: config})
 	if o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || !strings.Contains(o.Output, "/app/private/web@sha256:") {
 		b.Errorf("a push with credentials: %v\n%s", o, said)

@@ -109,7 +109,7 @@ func masked(err error, hide [][]byte) error {
 		return err
 	}
 	if own, ok := errors.AsType[*Failure](err); ok {
-		return &Failure{Text: mask.String(err.Error(), hide...), ExitCode: own.ExitCode}
+		return &Failure{Text: mask.String(err.Error(), hide...), ExitCode: own.ExitCode, Of: own.Of}
 	}
 	if away, ok := errors.AsType[*outage.Error](err); ok {
 		return &outage.Error{Service: away.Service, Err: errors.New(mask.String(away.Err.Error(), hide...)), After: away.After}
