@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/internal/smallfile"
 	"github.com/weirbuild/weir/proto/bytesize"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/obuilder"
@@ -49,7 +50,7 @@ func newOBuilderBuild(e *env) *cobra.Command {
 	f.StringVar(&o.store, "store", linux.Auto, "`method` of storing results: overlay, copy (slow), or auto (overlay if it works)")
 	f.StringArrayVar(&o.mirrors, "registry-mirror", nil, "mirror to try first, as `REGISTRY=URL`, e.g. docker.io=https://m.example.org; may be repeated")
 	f.StringArrayVar(&o.secrets, "secret", nil, "secret for the build, as `ID:FILE`; may be repeated")
-	f.StringArrayVar(&o.passEnv, "pass-env", nil, "pass this `variable` of your environment to the build; its value does not affect which results are reused; may be repeated")
+	f.StringSliceVar(&o.passEnv, "pass-env", nil, "pass this `variable` of your environment to the build; its value does not affect which results are reused; may be repeated")
 	f.Float64Var(&o.limits.CPUs, "cpu", 0, "`processors` that a step may use (default: all)")
 	f.Var((*bytesize.Size)(&o.limits.Memory), "memory", "memory `size` that a step may use, e.g. 2GiB (default: all)")
 	f.Int64Var(&o.limits.PIDs, "pids", 0, "`number` of processes and threads that a step may have at a time (default 16384)")
@@ -105,7 +106,7 @@ func (o *obuilderBuildOptions) request(s *spec.Spec, context []string) (obuilder
 		if !ok {
 			return r, usageError("--secret %q: want ID:FILE", text)
 		}
-		value, err := os.ReadFile(file)
+		value, err := smallfile.Read(file)
 		if err != nil {
 			return r, usageError("read the secret %s: %w", id, err)
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/weirbuild/weir/internal/smallfile"
 	"github.com/weirbuild/weir/proto/gossipkey"
 )
 
@@ -20,7 +21,7 @@ func ReadGossipKey(path string) ([]byte, error) {
 	if info.Mode().Perm()&0o007 != 0 {
 		return nil, fmt.Errorf("gossip key %s can be read by others (mode %04o): run chmod 600 %s, or mount it with mode 0440", path, info.Mode().Perm(), path)
 	}
-	text, err := os.ReadFile(path)
+	text, err := smallfile.Read(path)
 	if err != nil {
 		return nil, explainDisk("read gossip key", path, err)
 	}

@@ -7,11 +7,11 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/internal/duration"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -97,7 +97,7 @@ func (q jobsQuery) request() (*pb.ListJobsRequest, error) {
 		req.Outcomes = failures
 	}
 	if q.Since != "" {
-		d, err := time.ParseDuration(q.Since)
+		d, err := duration.Parse(q.Since)
 		if err != nil || d <= 0 {
 			return nil, fmt.Errorf("%w: time %q; use one like 2h or 30m", errBadRequest, q.Since)
 		}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/internal/smallfile"
 )
 
 // recheck is the shortest time between two checks whether the files have changed.
@@ -135,7 +137,7 @@ func (f Files) load(now time.Time) (*material, error) {
 }
 
 func (f Files) loadPair() (tls.Certificate, error) {
-	certs, err := os.ReadFile(f.Cert)
+	certs, err := smallfile.Read(f.Cert)
 	if err != nil {
 		return tls.Certificate{}, err
 	}

@@ -11,6 +11,8 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+
+	"github.com/weirbuild/weir/internal/smallfile"
 )
 
 const (
@@ -121,7 +123,7 @@ func parseKey(data []byte) (crypto.Signer, error) {
 
 // readCerts reads all certificates in a PEM file, which must have at least one.
 func readCerts(path string) ([]*x509.Certificate, error) {
-	data, err := os.ReadFile(path)
+	data, err := smallfile.Read(path)
 	if err != nil {
 		return nil, fmt.Errorf("read certificates: %w", err)
 	}

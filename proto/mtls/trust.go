@@ -12,6 +12,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"github.com/weirbuild/weir/internal/smallfile"
 )
 
 // A CA file says whom a node trusts: it has the certificates of authorities, and their revocation
@@ -57,7 +59,7 @@ func readRevoked(caFile string) (map[serial]bool, error) {
 }
 
 func readLists(caFile string) (lists []*x509.RevocationList, err error) {
-	data, err := os.ReadFile(caFile)
+	data, err := smallfile.Read(caFile)
 	if err != nil {
 		return nil, fmt.Errorf("read revocation lists: %w", err)
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/internal/duration"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -181,7 +182,7 @@ func (a *arguments) labels(name string) (labels []*pb.Label) {
 }
 
 func parseDuration(text string) (time.Duration, error) {
-	d, err := time.ParseDuration(text)
+	d, err := duration.Parse(text)
 	if err != nil || d < 0 || d != d.Truncate(time.Millisecond) {
 		return 0, fmt.Errorf("%q is not a time, as 2s, 1h30m or 250ms", text)
 	}
