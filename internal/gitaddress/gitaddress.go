@@ -26,12 +26,12 @@ const Transports = "http:https:git:ssh"
 // Address is the address of a repository.
 type Address struct {
 	Transport string // one of Transports
-	User      string // only with ssh; may be empty
+	User      string // may be empty
 	Host      string // without brackets
 	Port      string // may be empty
 	Path      string
 	// Extended says that workers up to 0.2.0 refuse this form: HOST:PATH, git+ssh://, ssh+git://,
-	// or a URL without a path.
+	// a URL without a path, or an HTTP URL with a user.
 	Extended bool
 }
 
@@ -79,11 +79,13 @@ func parseURL(text string) (Address, error) {
 		a.Transport, a.Extended = "ssh", true
 	}
 	_, hasPassword := u.User.Password()
+	// With ssh, a user names an account. Elsewhere it is often a token, but not if the path shows it too.
+	isPublicUser := strings.HasPrefix(a.Transport, "http") && a.User != "" && slices.Contains(strings.Split(a.Path, "/"), a.User)
 	switch {
 	case !isTransport(a.Transport):
 		return a, fmt.Errorf("the repository's address has scheme %.20q: use https, ssh, http or git", scheme)
-	case hasPassword || u.User != nil && (a.Transport != "ssh" || strings.Contains(a.User, ":")):
-		return a, errCredentials // with ssh, a user names an account; elsewhere it is often a token
+	case hasPassword || u.User != nil && (a.Transport != "ssh" && !isPublicUser || strings.Contains(a.User, ":")):
+		return a, errCredentials
 	case u.RawQuery != "" || u.ForceQuery:
 		return a, errors.New("the repository's address has a query (what follows '?'), which everyone who sees the job could read: leave it out, and give the worker access instead")
 	case u.Fragment != "":
@@ -91,7 +93,7 @@ func parseURL(text string) (Address, error) {
 	case a.Path == "" && !strings.HasPrefix(a.Transport, "http"): // a web server may have one at its root
 		return a, errors.New("the repository's address names no repository on its host: write SCHEME://HOST/PATH")
 	}
-	a.Extended = a.Extended || strings.Trim(a.Path, "/") == ""
+	a.Extended = a.Extended || isPublicUser || strings.Trim(a.Path, "/") == ""
 	return a, nil
 }
 
