@@ -23,8 +23,10 @@ func TestReleasedData(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{Nodes: 1})
 	for _, r := range []releasedData{
-		{"42e8b8d", "af54defae25c4a738ca827f87b7da5df", []string{"6 linux ci queued", "5 linux nightly queued", "4 linux nightly"}},
-		{"4460b48", "8e9edfb3df7ed1d2b2a951eec9693113", []string{"5 linux ci queued", "4 linux ci cancelled"}},
+		{"42e8b8d", "af54defae25c4a738ca827f87b7da5df", []string{"6 linux ci queued", "5 linux nightly queued", "4 linux nightly"},
+			[]string{"ci 20", "nightly 1"}, "attempts=5 keep-jobs=500"},
+		{"4460b48", "8e9edfb3df7ed1d2b2a951eec9693113", []string{"5 linux ci queued", "4 linux ci cancelled"},
+			[]string{"ci 20 web", "nightly 2"}, "attempts=5"},
 	} {
 		dir := filepath.Join(w.cluster.Dir, "released-"+r.commit)
 		unpack(t, "testdata/released-"+r.commit+".tar.zst", dir)
@@ -39,6 +41,8 @@ type releasedData struct {
 	commit    string
 	logMD5    string   // of job 1
 	laterJobs []string // lines of weir jobs, after the first three
+	clients   []string // lines of weir client list
+	settings  string   // of the pool
 }
 
 func (r releasedData) start(w *world, store, address, dir string) {
@@ -56,8 +60,8 @@ func (r releasedData) start(w *world, store, address, dir string) {
 		lines []string // each with parts that must be in one line
 	}{
 		{"jobs", append([]string{"3 linux ci succeeded", "2 linux ci failed", "1 linux ci succeeded"}, r.laterJobs...)},
-		{"client list", []string{"ci 20", "nightly 1"}},
-		{"pool show linux", []string{"settings attempts=5 keep-jobs=500", "secrets encrypted to key"}},
+		{"client list", r.clients},
+		{"pool show linux", []string{"settings " + r.settings, "secrets encrypted to key"}},
 		{"worker list", []string{"linux w1 paused"}},
 		{"audit", []string{"pool.create linux", "pool.set linux attempts=5", "client.add nightly", "worker.pause linux w1"}},
 		{"cap list", []string{"cap-1 admin", "cap-2 worker", "cap-3 submit ci", "cap-4 submit nightly"}},
@@ -68,6 +72,9 @@ func (r releasedData) start(w *world, store, address, dir string) {
 				w.t.Errorf("weir %s lacks a line with %q:\n%s", c.args, line, out)
 			}
 		}
+	}
+	if _, err := os.Stat(at("backup.snapshot")); err == nil { // 0.1.0 could not save one
+		w.ok("", "snapshot", "inspect", at("backup.snapshot"))
 	}
 	if log := w.ok(admin, "logs", "1"); fmt.Sprintf("%x", md5.Sum([]byte(log))) != r.logMD5 {
 		w.t.Errorf("the log of job 1 is another one:\n%s", log)
