@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"regexp"
 	"slices"
@@ -93,7 +94,8 @@ var classicFlags = map[string][]string{"RUN": nil, "COPY": {"--from", "--chown"}
 type dockerfileScan struct {
 	cautious    bool
 	lines       map[string]bool     // all lines, without blanks around them
-	values      map[string]bool     // the arguments that have a value
+	values      map[string]bool     // the arguments that have a value in this stage
+	outside     map[string]bool     // those that had one before the first stage; nil until then
 	gitVariable bool                // some variable holds the address of a git repository
 	stage       string              // the name of the current stage
 	volumes     map[string][]string // by stage
@@ -200,7 +202,10 @@ func (s *dockerfileScan) checkInstruction(words []string) string {
 
 func (s *dockerfileScan) beginStage(args []string) {
 	args = slices.DeleteFunc(args, func(word string) bool { return strings.HasPrefix(word, "--") })
-	s.stage = ""
+	if s.outside == nil {
+		s.outside = s.values
+	}
+	s.stage, s.values = "", maps.Clone(s.outside)
 	if len(args) == 3 {
 		s.stage = strings.ToLower(args[2])
 	}

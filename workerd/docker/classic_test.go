@@ -28,6 +28,7 @@ func TestClassicBuilderGetsOnlyWhatItUnderstands(t *testing.T) {
 		from + `ADD ["git@host:a", "/a"]`:                              "git repository",
 		from + "ARG R=https://host/a.git\nADD $R /a":                   "git repository",
 		from + "ARG A TARGETARCH":                                      "automatic argument TARGETARCH",
+		from + "ARG TARGETARCH=amd64\n" + from + "ARG TARGETARCH":      "line 4 of the Dockerfile has the automatic argument",
 		"FROM --platform=${BUILDPLATFORM} busybox":                     "automatic argument BUILDPLATFORM",
 		"ARG BASE=base-$TARGETOS\nFROM $BASE":                          "automatic argument TARGETOS",
 		"FROM x AS a\nVOLUME [\"/data\"]\nFROM a\nRUN touch /data/x":   "RUN after VOLUME",

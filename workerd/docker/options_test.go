@@ -57,6 +57,15 @@ func needsBuildKit(b *fixture) {
 	asks := contents("FROM scratch\nLABEL a=b\n")
 	asks.Squash, asks.Buildkit = true, true
 	b.builds(nil, asks, "the image keeps its layers\n")
+	base := contents("FROM busybox\nVOLUME /data\n")
+	base.Push = b.registry.host + "/app:volume"
+	b.builds(nil, base)
+	writes := contents("FROM " + base.Push + "\nRUN mkdir -p /data && echo kept > /data/file\n")
+	writes.Squash, writes.Push = true, b.registry.host+"/app:written"
+	b.builds(nil, writes, "a base image has a volume", "the image keeps its layers\n")
+	if got := b.registry.file(b, "app:written", "data/file"); got != "kept\n" {
+		b.Errorf("pushed is %q", got)
+	}
 
 	b = b.classicOnly()
 	heredoc.Squash, asks.Squash = false, false

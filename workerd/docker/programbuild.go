@@ -29,12 +29,15 @@ func (p *Program) Build(ctx context.Context, r Request, out io.Writer) (err erro
 	switch {
 	case need == "":
 		err = p.buildOnce(ctx, r, out)
-		if err == nil || !r.Job.GetSquash() || !p.buildkit || !cannotSquash(err) {
+		if errors.Is(err, errBaseNeedsBuildKit) {
+			need = err.Error()
+		} else if err == nil || !r.Job.GetSquash() || !p.buildkit || !cannotSquash(err) {
 			return err
 		}
 	case !p.buildkit:
 		return failed("this job needs BuildKit, because %s, but this worker has only Docker's classic builder: %s on it, or use a worker with BuildKit", need, needsBuildx)
-	default:
+	}
+	if need != "" {
 		if _, err := fmt.Fprintf(out, "This job needs BuildKit, because %s\n", need); err != nil {
 			return err
 		}
@@ -138,7 +141,7 @@ func (p *Program) buildClassic(ctx context.Context, r Request, found *bases, out
 	}
 	said, err := p.run(ctx, r, false, io.MultiWriter(out, found), args...)
 	if err == nil {
-		return p.checkPlatform(ctx, r)
+		return cmp.Or(p.checkClassicBases(ctx, found), p.checkPlatform(ctx, r))
 	}
 	if _, ok := errors.AsType[*Failure](err); !ok {
 		return err
@@ -147,6 +150,28 @@ func (p *Program) buildClassic(ctx context.Context, r Request, found *bases, out
 		return judge(reason, found.from)
 	}
 	return &Stumble{Text: "docker ended early: " + said.last()}
+}
+
+// errBaseNeedsBuildKit discards an image that the classic builder may have got wrong.
+var errBaseNeedsBuildKit = errors.New("a base image has a volume or ONBUILD instructions")
+
+// checkClassicBases looks for what the Dockerfile does not show: the classic builder discards what
+// a step writes to a volume of its base image, and may misread that image's ONBUILD instructions.
+// Without BuildKit, the image stays as docker build would make it.
+func (p *Program) checkClassicBases(ctx context.Context, found *bases) error {
+	if !p.buildkit {
+		return nil
+	}
+	for _, image := range found.local {
+		said, ok, err := p.ask(ctx, "image", "inspect", "--format", "{{len .Config.Volumes}} {{len .Config.OnBuild}}", "--", image.id)
+		if err != nil {
+			return err
+		}
+		if !ok || said != "0 0" {
+			return errBaseNeedsBuildKit
+		}
+	}
+	return nil
 }
 
 // brokenOff matches docker's message after its daemon has ended the connection without an answer
