@@ -17,7 +17,6 @@ type access struct {
 	env      []string // NAME=value
 	settings []string // KEY=value
 	path     string   // the worker's PATH, for ssh and the programs that its configuration names
-	home     string   // for an ssh command that refers to it
 	ssh      string   // a shell command
 	openSSH  bool     // it is the ssh program, whose options are known
 	indirect bool     // git has a proxy or a client certificate, so only git can ask servers
@@ -46,7 +45,8 @@ const sshOptions = " -o BatchMode=yes -o ConnectTimeout=60 -o ServerAliveInterva
 
 // readAccess selects from the worker's environment and its git configuration.
 func (s *Source) readAccess(ctx context.Context, environ []string) error {
-	a := access{home: lookUpVariable(environ, "HOME")}
+	var a access
+	home := lookUpVariable(environ, "HOME")
 	for _, dir := range filepath.SplitList(lookUpVariable(environ, "PATH")) {
 		if filepath.IsAbs(dir) {
 			a.path += dir + ":"
@@ -64,7 +64,7 @@ func (s *Source) readAccess(ctx context.Context, environ []string) error {
 	for entry := range strings.SplitSeq(s.listConfiguration(ctx, environ), "\x00") {
 		key, value, hasValue := strings.Cut(entry, "\n")
 		if rest, ok := strings.CutPrefix(value, "~/"); ok && key != "core.sshcommand" {
-			value = filepath.Join(a.home, rest)
+			value = filepath.Join(home, rest)
 		} else if !hasValue {
 			value = "true"
 		}
@@ -78,7 +78,7 @@ func (s *Source) readAccess(ctx context.Context, environ []string) error {
 			a.indirect = a.indirect || gitOnlyKeys.MatchString(key)
 		}
 	}
-	a.chooseSSH(cmp.Or(lookUpVariable(environ, "GIT_SSH_COMMAND"), configuredSSH), lookUpVariable(environ, "GIT_SSH"))
+	a.chooseSSH(cmp.Or(lookUpVariable(environ, "GIT_SSH_COMMAND"), configuredSSH), lookUpVariable(environ, "GIT_SSH"), home)
 	bundle, err := s.bundleAuthorities(authorities)
 	if bundle != "" {
 		a.settings = slices.Insert(a.settings, 0, "http.sslcainfo="+bundle)
@@ -89,7 +89,7 @@ func (s *Source) readAccess(ctx context.Context, environ []string) error {
 
 // chooseSSH takes the operator's command or program, or else ssh. Options that the operator has
 // given win, because ssh uses the first value of each.
-func (a *access) chooseSSH(command, program string) {
+func (a *access) chooseSSH(command, program, home string) {
 	if command = strings.TrimSpace(command); command == "" && program != "" {
 		command = quoteForShell(program)
 	}
@@ -97,8 +97,9 @@ func (a *access) chooseSSH(command, program string) {
 	if a.openSSH = filepath.Base(strings.Trim(strings.Fields(a.ssh)[0], `'"`)) == "ssh"; a.openSSH {
 		a.ssh += sshOptions
 	}
-	if command == "" {
-		a.home = "" // ssh itself finds the home in the user database
+	// The operator's command may refer to the home. Git and git-lfs must not get it: they would read .netrc.
+	if command != "" && home != "" {
+		a.ssh = "export HOME=" + quoteForShell(home) + "; " + a.ssh
 	}
 }
 

@@ -94,7 +94,7 @@ func (s *Source) environment(c command) []string {
 		}
 	}
 	if c.ssh {
-		path, home = s.access.path+path, cmp.Or(s.access.home, home)
+		path = s.access.path + path
 	}
 	env := []string{
 		"PATH=" + path,

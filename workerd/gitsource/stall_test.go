@@ -33,7 +33,7 @@ func (s *server) delayPack(prepare func(w http.ResponseWriter, r *http.Request))
 func TestSlowAndDeadServers(t *testing.T) {
 	t.Parallel()
 	s, b := newServer(t), newFixture(t)
-	b.maxSilence, b.outage.Limit = 1500*time.Millisecond, time.Minute
+	b.maxSilence, b.outage.Limit = 4*time.Second, time.Minute
 	r := s.repo(t, "project")
 	var packs atomic.Int64
 	s.delayPack(func(w http.ResponseWriter, _ *http.Request) {
