@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/reflect/protorange"
 
 	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/internal/gitaddress"
 	"github.com/weirbuild/weir/proto/bytesize"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -158,7 +159,10 @@ func (o *submitOptions) request(e *env, argv []string) (*pb.SubmitRequest, error
 		for i, hash := range o.commits {
 			o.commits[i] = strings.ToLower(hash) // older clusters accept only these
 		}
-		spec.Git = &pb.GitContext{Url: o.repo, Commits: o.commits, NoHistory: o.noHistory}
+		spec.Git = &pb.GitContext{Url: gitaddress.WithoutWebUser(o.repo), Commits: o.commits, NoHistory: o.noHistory}
+		if spec.Git.Url != o.repo { // the user may be a token
+			e.say("warning: the user in --repo is left out: the worker fetches with its own credentials")
+		}
 	}
 	key := client.NewRequestKey(e.now())
 	if o.requestKey != "" {

@@ -26,12 +26,12 @@ const Transports = "http:https:git:ssh"
 // Address is the address of a repository.
 type Address struct {
 	Transport string // one of Transports
-	User      string // may be empty
+	User      string // only with ssh; may be empty
 	Host      string // without brackets
 	Port      string // may be empty
 	Path      string
 	// Extended says that workers up to 0.2.0 refuse this form: HOST:PATH, git+ssh://, ssh+git://,
-	// a URL without a path, or an HTTP URL with a user.
+	// or a URL without a path.
 	Extended bool
 }
 
@@ -65,6 +65,13 @@ func Parse(text string) (Address, error) {
 	return a, nil
 }
 
+// webUser matches the user of an HTTP address that has no password.
+var webUser = regexp.MustCompile(`^(https?://)[^/:@]*@`)
+
+// WithoutWebUser removes the user from an HTTP address, where forges often put one and Parse refuses
+// it. The worker uses its own credentials instead.
+func WithoutWebUser(text string) string { return webUser.ReplaceAllString(text, "$1") }
+
 func parseURL(text string) (Address, error) {
 	if strings.Contains(text, " ") {
 		return Address{}, errors.New("the repository's address contains a space: write %20 for it")
@@ -79,13 +86,11 @@ func parseURL(text string) (Address, error) {
 		a.Transport, a.Extended = "ssh", true
 	}
 	_, hasPassword := u.User.Password()
-	// With ssh, a user names an account. Elsewhere it is often a token, but not if the path shows it too.
-	isPublicUser := strings.HasPrefix(a.Transport, "http") && a.User != "" && slices.Contains(strings.Split(a.Path, "/"), a.User)
 	switch {
 	case !isTransport(a.Transport):
 		return a, fmt.Errorf("the repository's address has scheme %.20q: use https, ssh, http or git", scheme)
-	case hasPassword || u.User != nil && (a.Transport != "ssh" && !isPublicUser || strings.Contains(a.User, ":")):
-		return a, errCredentials
+	case hasPassword || u.User != nil && (a.Transport != "ssh" || strings.Contains(a.User, ":")):
+		return a, errCredentials // with ssh, a user names an account; elsewhere it is often a token
 	case u.RawQuery != "" || u.ForceQuery:
 		return a, errors.New("the repository's address has a query (what follows '?'), which everyone who sees the job could read: leave it out, and give the worker access instead")
 	case u.Fragment != "":
@@ -93,7 +98,7 @@ func parseURL(text string) (Address, error) {
 	case a.Path == "" && !strings.HasPrefix(a.Transport, "http"): // a web server may have one at its root
 		return a, errors.New("the repository's address names no repository on its host: write SCHEME://HOST/PATH")
 	}
-	a.Extended = a.Extended || isPublicUser || strings.Trim(a.Path, "/") == ""
+	a.Extended = a.Extended || strings.Trim(a.Path, "/") == ""
 	return a, nil
 }
 

@@ -8,21 +8,20 @@ import (
 )
 
 var accepted = map[string]Address{
-	"https://example.org/a-b/-c":           {"https", "", "example.org", "", "/a-b/-c", false},
-	"http://[::1]:8080/r":                  {"http", "", "::1", "8080", "/r", false},
-	"https://example.org":                  {"https", "", "example.org", "", "", true},
-	"https://acme@example.org/acme/_git/r": {"https", "acme", "example.org", "", "/acme/_git/r", true},
-	"git://example.org/r":                  {"git", "", "example.org", "", "/r", false},
-	"ssh://git@example.org:22/r.git":       {"ssh", "git", "example.org", "22", "/r.git", false},
-	"git+ssh://git@example.org/r":          {"ssh", "git", "example.org", "", "/r", true},
-	"git@example.org:team/r.git":           {"ssh", "git", "example.org", "", "team/r.git", true},
-	"my_alias:r":                           {"ssh", "", "my_alias", "", "r", true},
-	"git@example.org:/srv/my r.git":        {"ssh", "git", "example.org", "", "/srv/my r.git", true},
-	"git@example.org:~ann/a:b":             {"ssh", "git", "example.org", "", "~ann/a:b", true},
-	"ann@corp.org@example.org:r":           {"ssh", "ann@corp.org", "example.org", "", "r", true},
-	"git@[2001:db8::1]:r":                  {"ssh", "git", "2001:db8::1", "", "r", true},
-	"[git@example.org:2222]:r":             {"ssh", "git", "example.org", "2222", "r", true},
-	"git@[example.org:2222]:r":             {"ssh", "git", "example.org", "2222", "r", true},
+	"https://example.org/a-b/-c":     {"https", "", "example.org", "", "/a-b/-c", false},
+	"http://[::1]:8080/r":            {"http", "", "::1", "8080", "/r", false},
+	"https://example.org":            {"https", "", "example.org", "", "", true},
+	"git://example.org/r":            {"git", "", "example.org", "", "/r", false},
+	"ssh://git@example.org:22/r.git": {"ssh", "git", "example.org", "22", "/r.git", false},
+	"git+ssh://git@example.org/r":    {"ssh", "git", "example.org", "", "/r", true},
+	"git@example.org:team/r.git":     {"ssh", "git", "example.org", "", "team/r.git", true},
+	"my_alias:r":                     {"ssh", "", "my_alias", "", "r", true},
+	"git@example.org:/srv/my r.git":  {"ssh", "git", "example.org", "", "/srv/my r.git", true},
+	"git@example.org:~ann/a:b":       {"ssh", "git", "example.org", "", "~ann/a:b", true},
+	"ann@corp.org@example.org:r":     {"ssh", "ann@corp.org", "example.org", "", "r", true},
+	"git@[2001:db8::1]:r":            {"ssh", "git", "2001:db8::1", "", "r", true},
+	"[git@example.org:2222]:r":       {"ssh", "git", "example.org", "2222", "r", true},
+	"git@[example.org:2222]:r":       {"ssh", "git", "example.org", "2222", "r", true},
 }
 
 func TestParseAccepts(t *testing.T) {
@@ -110,4 +109,15 @@ func FuzzParse(f *testing.F) {
 			t.Errorf("%q was accepted as %+v", text, a)
 		}
 	})
+}
+
+func TestWithoutWebUser(t *testing.T) {
+	for text, want := range map[string]string{
+		"https://ann@h/team/r": "https://h/team/r", "https://h/a@b": "https://h/a@b", "https://ann:secret@h/r": "https://ann:secret@h/r",
+		"ssh://git@h/r": "ssh://git@h/r", "git@h:r": "git@h:r",
+	} {
+		if got := WithoutWebUser(text); got != want {
+			t.Errorf("%s becomes %s, want %s", text, got, want)
+		}
+	}
 }

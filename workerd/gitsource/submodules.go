@@ -5,7 +5,6 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -153,10 +152,6 @@ func (m submodule) gitDir(all string) (string, error) {
 	return dir, nil
 }
 
-// webUser matches a user in the address of a web server. The worker uses its own credentials
-// instead.
-var webUser = regexp.MustCompile(`^(https?://)[^/:@]*@`)
-
 // address returns the address of a submodule.
 func (m submodule) address(parent string) (string, error) {
 	return checkNamedAddress(relativeTo(parent, m.url))
@@ -164,7 +159,7 @@ func (m submodule) address(parent string) (string, error) {
 
 // checkNamedAddress checks an address that a repository names, and returns it without a web user.
 func checkNamedAddress(url string) (string, error) {
-	url = webUser.ReplaceAllString(url, "$1")
+	url = gitaddress.WithoutWebUser(url)
 	if _, err := gitaddress.Parse(url); err != nil {
 		return "", failure("%s", err)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/ocluster/capnp"
 	"github.com/weirbuild/weir/cli/ocluster/schema"
+	"github.com/weirbuild/weir/internal/gitaddress"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/kinds"
 	"github.com/weirbuild/weir/workerd/logins"
@@ -39,7 +40,7 @@ func describe(params capnp.Struct) (*described, error) {
 		commits[i] = strings.ToLower(hash) // older clusters accept only these
 	}
 	if len(commits) > 0 {
-		d.spec.Git = &pb.GitContext{Url: repository, Commits: commits}
+		d.spec.Git = &pb.GitContext{Url: gitaddress.WithoutWebUser(repository), Commits: commits}
 	}
 	for s := range job.Pointer(4).Structs() {
 		d.secrets[s.Pointer(0).Text()] = []byte(s.Pointer(1).Text())
