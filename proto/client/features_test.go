@@ -31,6 +31,13 @@ func TestSubmitChecksTheFeatureLevel(t *testing.T) {
 	if err := submit(cl, &pb.JobSpec{Pull: true}); !Refused(err) || !strings.Contains(Message(err), "does not support --pull") {
 		t.Errorf("a new option on an old node: %v", err)
 	}
+	stream, err := cl.Jobs().SubmitStream(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := stream.Send(&pb.SubmitRequest{Spec: &pb.JobSpec{Pull: true}}); !Refused(err) {
+		t.Errorf("the same on a stream: %v", err)
+	}
 
 	current.Store(&pb.NodeStatus{State: "leader", FeatureLevel: 10, AgreedLevel: 9})
 	if lacking, err := cl.Unsupported(t.Context(), jobkind.Pull|jobkind.ConcurrencyKey); err != nil || lacking != jobkind.Pull {

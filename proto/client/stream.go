@@ -26,6 +26,7 @@ const (
 // stream is a stream that leaves its node when the node can no longer serve it.
 type stream struct {
 	grpc.ClientStream
+	ctx    context.Context // the caller's
 	client *Client
 	node   *node
 	method string
@@ -47,10 +48,20 @@ func (c *Client) openOnce(ctx, tryCtx context.Context, desc *grpc.StreamDesc, me
 		c.pool.leave(n)
 		return nil, err
 	}
-	s := &stream{ClientStream: raw, client: c, node: n, method: method, end: end}
+	s := &stream{ClientStream: raw, ctx: ctx, client: c, node: n, method: method, end: end}
 	s.heard.Store(int64(time.Since(c.begun)))
 	go s.watch(ctx) // ends with the stream, like gRPC's own goroutines
 	return s, nil
+}
+
+// SendMsg implements grpc.ClientStream. A job that it refuses is not sent, and the stream goes on.
+func (s *stream) SendMsg(m any) error {
+	if req, ok := m.(*pb.SubmitRequest); ok {
+		if err := s.client.checkFeatures(s.ctx, req.GetSpec()); err != nil {
+			return err
+		}
+	}
+	return s.ClientStream.SendMsg(m)
 }
 
 // RecvMsg implements grpc.ClientStream.
