@@ -20,6 +20,7 @@ type Features uint64
 // The features of jobs.
 const (
 	ConcurrencyKey Features = 1 << iota
+	Limits
 	Pull
 	ShmSize
 	AnyGitAddress
@@ -34,8 +35,8 @@ const (
 	AllFeatures Features = 1<<iota - 1
 )
 
-// announcingLevel is the feature level from which workers announce features by name. An earlier
-// feature is implied by the worker's own level.
+// announcingLevel is the feature level from which workers announce features by name. One that
+// announces none has the earlier features of its own level.
 const announcingLevel = 10
 
 var features = []struct {
@@ -46,6 +47,7 @@ var features = []struct {
 	usedBy  func(*pb.JobSpec) bool
 }{
 	{ConcurrencyKey, "concurrency", 4, "concurrency keys", func(s *pb.JobSpec) bool { return s.GetConcurrency() != nil }},
+	{Limits, "limits", 4, "--cpu, --memory or --pids", usesLimits},
 	{Pull, "pull", 10, "--pull", (*pb.JobSpec).GetPull},
 	{ShmSize, "shm-size", 10, "--shm-size", func(s *pb.JobSpec) bool { return s.GetShmBytes() != 0 }},
 	{AnyGitAddress, "any-git-address", 10, "this form of repository address (write SCHEME://HOST/PATH)", usesExtendedAddress},
@@ -55,6 +57,11 @@ var features = []struct {
 	{NoCache, "no-cache", 10, "--no-cache", func(s *pb.JobSpec) bool { return s.GetDocker().GetNoCache() }},
 	{BuildKit, "buildkit", 10, "jobs that ask for BuildKit", func(s *pb.JobSpec) bool { return s.GetDocker().GetBuildkit() }},
 	{AnyBuildArgName, "any-build-arg-name", 10, "build argument names with characters other than letters, digits and '_'", usesUnusualBuildArgName},
+}
+
+func usesLimits(s *pb.JobSpec) bool {
+	l := s.GetLimits()
+	return l.GetCpuMillis() != 0 || l.GetMemoryBytes() != 0 || l.GetPids() != 0
 }
 
 func usesExtendedAddress(s *pb.JobSpec) bool {
@@ -95,7 +102,8 @@ func RequiredByBytes(spec []byte) Features {
 // Supported returns the features of a worker. It leaves out those that this program does not know.
 func Supported(hello *pb.WorkerHello) (set Features) {
 	for _, f := range features {
-		if f.level < announcingLevel && hello.GetFeatureLevel() >= f.level || f.level >= announcingLevel && slices.Contains(hello.GetFeatures(), f.name) {
+		isImplied := len(hello.GetFeatures()) == 0 && f.level < announcingLevel && f.level <= hello.GetFeatureLevel()
+		if isImplied || slices.Contains(hello.GetFeatures(), f.name) {
 			set |= f.feature
 		}
 	}

@@ -110,8 +110,8 @@ func TestValuesThatRequireAFeature(t *testing.T) {
 func TestSupportedFeatures(t *testing.T) {
 	for hello, want := range map[*pb.WorkerHello]Features{
 		{}:                0,
-		{FeatureLevel: 4}: ConcurrencyKey,
-		{FeatureLevel: 4, Features: []string{"pull", "of-a-later-release"}}: ConcurrencyKey | Pull,
+		{FeatureLevel: 4}: ConcurrencyKey | Limits,
+		{FeatureLevel: 4, Features: []string{"pull", "of-a-later-release"}}: Pull,
 		{FeatureLevel: 4, Features: AllFeatures.Names()}:                    AllFeatures,
 	} {
 		if got := Supported(hello); got != want {

@@ -23,12 +23,6 @@ const supportedFeatures = jobkind.ConcurrencyKey | jobkind.AnyGitAddress | jobki
 
 // description returns what fills in OCluster's description of a job.
 func description(t executor.Task) (func(capnp.Builder), error) {
-	if lacking := jobkind.Required(t.Spec) &^ supportedFeatures; lacking != 0 {
-		return nil, fmt.Errorf("OCluster's workers do not support %v", lacking)
-	}
-	if l := t.Spec.Limits; l.GetCpuMillis() != 0 || l.GetMemoryBytes() != 0 || l.GetPids() != 0 {
-		return nil, errors.New("OCluster's workers cannot enforce --cpu, --memory and --pids: leave them out, or ask for a weir worker with --label os=linux")
-	}
 	var action func(capnp.Builder)
 	var err error
 	switch kind := t.Spec.Kind.(type) {

@@ -68,7 +68,7 @@ func (a *account) omitUnsupportedBuildKit(ctx context.Context, job *pb.DockerJob
 	}
 	lacking, err := a.client.Unsupported(ctx, jobkind.BuildKit)
 	if lacking != 0 {
-		job.Buildkit = false
+		job.Buildkit, job.Squash = false, false // older workers squash with the classic builder
 		a.gateway.log.Warn("a job asks for BuildKit, but the cluster is too old to tell its worker: upgrade the nodes")
 	}
 	return err
