@@ -12,7 +12,7 @@ add_user() { # NAME HOME
 add_user weir /var/lib/weir      # the server
 add_user weir-build /nonexistent # commands of builds
 
-install -d /etc/weir
+[ -d /etc/weir ] || install -d /etc/weir # install would reset the mode of one that exists
 [ -d /etc/weir/tls ] || install -d -o weir -g weir -m 700 /etc/weir/tls
 [ -d /var/lib/weir ] || install -d -o weir -g weir -m 700 /var/lib/weir
 
@@ -21,7 +21,7 @@ if [ ! -e "$log" ]; then # first installation; later, missing files were deleted
 	for file in node.yaml worker.yaml; do
 		[ -e "/etc/weir/$file" ] || install -m 644 "/usr/share/weir/$file" /etc/weir/
 	done
-	install -d /var/log/weir
+	[ -d /var/log/weir ] || install -d /var/log/weir
 fi
 was=$(tail -n 1 "$log" 2>/dev/null | cut -d ' ' -f 5)
 if [ "$was" != "$VERSION" ]; then
