@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,11 +24,11 @@ import (
 )
 
 type agentOptions struct {
-	every    time.Duration
-	keep     int
-	to       string
-	endpoint string
-	listen   string
+	every  time.Duration
+	keep   int
+	to     string
+	s3     backups.S3Options
+	listen string
 }
 
 func newSnapshotAgent(e *env) *cobra.Command {
@@ -38,7 +37,8 @@ func newSnapshotAgent(e *env) *cobra.Command {
 		Use: "agent --to DIR|s3://BUCKET/PREFIX", Short: "Store a snapshot every hour, and remove old ones",
 		Long: "Store snapshots in a directory or an S3 bucket until stopped. Where two machines share that place, run it on both: " +
 			"one stores the snapshots, and the other steps in if there is none.\n\n" +
-			"Keys for S3 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from ~/.aws/credentials.\n\n" +
+			"Keys for S3 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, from ~/.aws/credentials, or with --s3-role from the " +
+			"machine's role. The endpoint and the region are found as by AWS's own tools: in the environment, or in ~/.aws/config.\n\n" +
 			"Each flag is also a key of the --config file and an environment variable: --keep is keep in the file and WEIR_KEEP in " +
 			"the environment.",
 		Example: "  weir snapshot agent --connect admin.cap --to /var/backups/weir\n" +
@@ -55,12 +55,18 @@ func newSnapshotAgent(e *env) *cobra.Command {
 	}
 	e.addClientFlags(c)
 	c.Flags().StringVar(&o.to, "to", "", "store snapshots in this `place`: a directory or s3://BUCKET/PREFIX (required)")
-	c.Flags().StringVar(&o.endpoint, "s3-endpoint", "", "https `URL` of the S3 server (default: $AWS_ENDPOINT_URL, or Amazon S3)")
+	addS3Flags(c, &o.s3)
 	c.Flags().DurationVar(&o.every, "every", time.Hour, "`time` between snapshots, at least 1m")
 	c.Flags().IntVar(&o.keep, "keep", 48, "`number` of snapshots to keep")
 	c.Flags().StringVar(&o.listen, "metrics-listen", "127.0.0.1:7003", "serve /metrics, /healthz and /readyz over HTTP on this loopback `host:port`; empty: do not")
 	addConfigFlag(c.Flags())
 	return c
+}
+
+func addS3Flags(c *cobra.Command, o *backups.S3Options) {
+	c.Flags().StringVar(&o.Endpoint, "s3-endpoint", "", "https `URL` of the S3 server (default: that in the AWS settings, or Amazon S3)")
+	c.Flags().StringVar(&o.Addressing, "s3-addressing", "", "`style` of a bucket's URL: auto, path or virtual (default: that in the AWS settings, or auto)")
+	c.Flags().BoolVar(&o.Role, "s3-role", false, "get the keys for S3 from the IAM role of the machine, container or service account")
 }
 
 func (o *agentOptions) run(ctx context.Context, e *env) error {
@@ -96,9 +102,9 @@ func (o *agentOptions) run(ctx context.Context, e *env) error {
 func (o *agentOptions) store() (backups.Store, error) {
 	switch {
 	case strings.HasPrefix(o.to, backups.S3Scheme):
-		return backups.OpenS3(o.to, cmp.Or(o.endpoint, os.Getenv("AWS_ENDPOINT_URL")))
-	case strings.Contains(o.to, "://") || o.endpoint != "":
-		return nil, errors.New("--to does not name a bucket: use s3://BUCKET/PREFIX, or a directory without --s3-endpoint")
+		return backups.OpenS3(o.to, o.s3)
+	case strings.Contains(o.to, "://") || o.s3 != backups.S3Options{}:
+		return nil, errors.New("--to does not name a bucket: use s3://BUCKET/PREFIX, or a directory without --s3-endpoint, --s3-addressing and --s3-role")
 	}
 	return backups.OpenDir(o.to)
 }

@@ -48,7 +48,8 @@ type Agent struct {
 	Log     hclog.Logger
 	Metrics *Metrics
 
-	working bool // this agent stored the last snapshot
+	working bool       // this agent stored the last snapshot
+	sent    *pb.Backup // the last snapshot that it tried to store, until it is known to have arrived
 
 	mu      sync.Mutex
 	trouble string
@@ -67,7 +68,9 @@ func (a *Agent) Run(ctx context.Context) error {
 		if first && status.Code(err) == codes.PermissionDenied {
 			return err
 		}
-		a.note(err)
+		if !errors.Is(err, errStalled) { // which is noted when it happens
+			a.note(err)
+		}
 		switch {
 		case err != nil:
 			a.Log.Error("no snapshot was stored; trying again", "error", err)
@@ -104,31 +107,61 @@ func (a *Agent) Trouble() string {
 	return a.trouble
 }
 
+// call makes a call to the cluster or the store, with a deadline.
+func (a *Agent) call(ctx context.Context, what string, f func(ctx context.Context, extend func()) error) error {
+	report := func(stall error) { a.note(fmt.Errorf("%s: %w", what, stall)) }
+	if err := callWithDeadline(ctx, min(a.Every/2, stallTimeout), report, f); err != nil {
+		return fmt.Errorf("%s: %w", what, err)
+	}
+	return nil
+}
+
 // serve makes sure that there is a snapshot for an interval.
 func (a *Agent) serve(ctx context.Context, slot time.Time) error {
-	cluster, err := a.Cluster.ID(ctx)
+	var cluster string
+	var files []string
+	err := a.call(ctx, "ask for the cluster's id", func(ctx context.Context, _ func()) (err error) {
+		cluster, err = a.Cluster.ID(ctx)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	err = a.call(ctx, "list snapshots in "+a.Store.Place(""), func(ctx context.Context, _ func()) (err error) {
+		files, err = a.Store.List(ctx)
+		return err
+	})
 	if err != nil {
 		return err
 	}
 	snapshots := seriesOf(cluster)
 	name := snapshots.name(slot)
-	files, err := a.Store.List(ctx)
-	if err != nil {
-		return err
+	if !slices.Contains(files, name) {
+		err = a.store(ctx, name)
+	} else if a.sent.GetTo() != a.Store.Place(name) { // otherwise only the answer was lost
+		err = ErrExists
 	}
-	if slices.Contains(files, name) {
-		a.stoodBy(slot, name)
-		return nil
-	}
-	if err := a.store(ctx, name); errors.Is(err, ErrExists) {
+	if errors.Is(err, ErrExists) {
+		a.sent = nil
 		a.stoodBy(slot, name)
 		return nil
 	} else if err != nil {
 		return err
 	}
-	a.working = true
+	a.announceStored(ctx, slot)
+	return a.prune(ctx, snapshots, files, name)
+}
+
+// announceStored tells the log, the metrics and the cluster that the snapshot that was sent has arrived.
+func (a *Agent) announceStored(ctx context.Context, slot time.Time) {
+	b := a.sent
+	a.working, a.sent = true, nil
 	a.Metrics.stored(slot)
-	return a.prune(ctx, snapshots, append(files, name))
+	a.Metrics.bytes.Set(float64(b.Bytes))
+	a.Log.Info("stored a snapshot", "snapshot", b.To, "index", b.Index, "bytes", b.Bytes)
+	if err := a.call(ctx, "tell the cluster", func(ctx context.Context, _ func()) error { return a.Cluster.Note(ctx, b) }); err != nil {
+		a.Log.Warn("the snapshot is stored, but weir status will not show it", "error", err)
+	}
 }
 
 func (a *Agent) stoodBy(slot time.Time, name string) {
@@ -141,16 +174,19 @@ func (a *Agent) stoodBy(slot time.Time, name string) {
 
 // store saves the cluster's state to a temporary file and then to its place.
 func (a *Agent) store(ctx context.Context, name string) error {
-	begun := time.Now()
 	f, err := os.CreateTemp("", name+".*")
 	if err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
 	}
 	defer func() { _ = os.Remove(f.Name()) }()
 	defer f.Close()
-	header, err := a.Cluster.Save(ctx, f)
+	var header *pb.SnapshotFile
+	err = a.call(ctx, "save snapshot", func(ctx context.Context, extend func()) (err error) {
+		header, err = a.Cluster.Save(ctx, watchedWriter{f, extend})
+		return err
+	})
 	if err != nil {
-		return fmt.Errorf("save snapshot: %w", err)
+		return err
 	}
 	size, err := f.Seek(0, io.SeekCurrent)
 	if err == nil {
@@ -159,25 +195,25 @@ func (a *Agent) store(ctx context.Context, name string) error {
 	if err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
 	}
-	place := a.Store.Place(name)
-	if err := a.Store.Put(ctx, name, f, size); err != nil {
-		return fmt.Errorf("store snapshot %s: %w", place, err)
-	}
-	a.Metrics.bytes.Set(float64(size))
-	a.Log.Info("stored a snapshot", "snapshot", place, "index", header.Index, "bytes", size, "took", time.Since(begun).Round(time.Millisecond))
-	if err := a.Cluster.Note(ctx, &pb.Backup{SavedMs: header.SavedMs, Index: header.Index, Bytes: size, To: place, EveryMs: a.Every.Milliseconds()}); err != nil {
-		a.Log.Warn("the snapshot is stored, but weir status will not show it", "error", err)
-	}
-	return nil
+	a.sent = &pb.Backup{SavedMs: header.SavedMs, Index: header.Index, Bytes: size, To: a.Store.Place(name), EveryMs: a.Every.Milliseconds()}
+	return a.call(ctx, "store snapshot "+a.sent.To, func(ctx context.Context, extend func()) error {
+		return a.Store.Put(ctx, name, watchedFile{f, extend}, size)
+	})
 }
 
-// prune removes the oldest snapshots of the cluster, but for those to be kept.
-func (a *Agent) prune(ctx context.Context, s series, files []string) error {
-	files = slices.DeleteFunc(files, func(name string) bool { return !s.has(name) })
+// prune removes the oldest snapshots of the cluster, but for those to be kept. Names after the one
+// just stored come from a wrong clock, this agent's or another's: they stay, and do not count.
+func (a *Agent) prune(ctx context.Context, s series, files []string, stored string) error {
+	files = slices.DeleteFunc(files, func(name string) bool { return !s.has(name) || name == stored })
 	slices.Sort(files) // by time
-	for _, name := range files[:max(0, len(files)-a.Keep)] {
-		if err := a.Store.Remove(ctx, name); err != nil {
-			return fmt.Errorf("remove old snapshot %s: %w", a.Store.Place(name), err)
+	older, _ := slices.BinarySearch(files, stored)
+	if older < len(files) {
+		a.Log.Warn("some snapshots are named after a time in the future, and are kept: check the agents' clocks", "snapshots", len(files)-older, "first", a.Store.Place(files[older]))
+	}
+	for _, name := range files[:max(0, older+1-a.Keep)] {
+		err := a.call(ctx, "remove old snapshot "+a.Store.Place(name), func(ctx context.Context, _ func()) error { return a.Store.Remove(ctx, name) })
+		if err != nil {
+			return err
 		}
 		a.Log.Info("removed an old snapshot", "snapshot", a.Store.Place(name))
 	}

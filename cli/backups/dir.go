@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
+	"syscall"
 )
 
 // Dir is a directory as a Store.
@@ -29,7 +31,7 @@ func OpenDir(path string) (Dir, error) {
 func (d Dir) List(context.Context) ([]string, error) {
 	entries, err := os.ReadDir(string(d))
 	if err != nil {
-		return nil, fmt.Errorf("list snapshots: %w", err)
+		return nil, err
 	}
 	var names []string
 	for _, e := range entries {
@@ -54,16 +56,46 @@ func (d Dir) Put(_ context.Context, name string, file io.ReadSeeker, _ int64) er
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	err = os.Link(f.Name(), filepath.Join(string(d), name)) // unlike a rename, it replaces nothing
-	if errors.Is(err, fs.ErrExist) {
+	if err := nameFile(f.Name(), d.Place(name), os.Link); err != nil {
+		return err
+	}
+	return SyncDir(string(d)) // before older snapshots are removed
+}
+
+// nameFile gives a file a name that is not taken. Unlike a rename, a link replaces nothing; but many
+// shared file systems have no links. There, two agents may both find the name free, and one whole
+// snapshot replaces another.
+func nameFile(file, name string, link func(file, name string) error) error {
+	if link(file, name) == nil {
+		return nil
+	}
+	switch _, err := os.Lstat(name); {
+	case err == nil:
 		return ErrExists
+	case !errors.Is(err, fs.ErrNotExist):
+		return err
+	}
+	return os.Rename(file, name)
+}
+
+// SyncDir makes the names in a directory survive a crash, where the file system can.
+func SyncDir(dir string) error {
+	f, err := os.Open(dir)
+	if err == nil {
+		err = errors.Join(f.Sync(), f.Close())
+	}
+	if runtime.GOOS == "windows" || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL) || errors.Is(err, fs.ErrPermission) {
+		return nil
 	}
 	return err
 }
 
 // Remove implements Store.
 func (d Dir) Remove(_ context.Context, name string) error {
-	return os.Remove(filepath.Join(string(d), name))
+	if err := os.Remove(d.Place(name)); !errors.Is(err, fs.ErrNotExist) { // another agent was faster
+		return err
+	}
+	return nil
 }
 
 // Place implements Store.

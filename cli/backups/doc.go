@@ -5,5 +5,5 @@
 // stored the last snapshot goes first, and another one steps in if it does not.
 //
 // Only complete files get a name. The package removes only old snapshots of the same cluster, and
-// only after it has stored a new one.
+// only after it has stored a new one. Every call to the cluster or the store has a deadline.
 package backups

@@ -7,54 +7,99 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
-	"os"
+	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
 // S3Scheme begins the name of a place in a bucket.
 const S3Scheme = "s3://"
 
-// S3 is a prefix in a bucket as a Store.
+// S3 is a prefix in a bucket as a Store. It serves one call at a time.
 type S3 struct {
 	client         *minio.Client
+	options        minio.Options
+	host           string
 	bucket, prefix string // the prefix is empty or ends with a slash
+	unconditional  bool   // the server has no conditional writes
 }
 
-// OpenS3 opens s3://BUCKET/PREFIX on a server; an empty endpoint means Amazon's. Keys come from the
-// environment or the credentials file, under the names that AWS's own tools use. It makes no connection.
-func OpenS3(place, endpoint string) (*S3, error) {
+// S3Options says how to reach a bucket. What is empty comes from the settings of AWS's own tools.
+type S3Options struct {
+	Endpoint   string
+	Addressing string // auto, path or virtual
+	Role       bool   // use the keys of the machine's or container's role
+}
+
+var addressingStyles = map[string]minio.BucketLookupType{"auto": minio.BucketLookupAuto, "path": minio.BucketLookupPath, "virtual": minio.BucketLookupDNS}
+
+// OpenS3 opens s3://BUCKET/PREFIX. It makes no connection to the server.
+func OpenS3(place string, o S3Options) (*S3, error) {
 	bucket, prefix, _ := strings.Cut(strings.TrimPrefix(place, S3Scheme), "/")
 	if err := s3utils.CheckValidBucketName(bucket); err != nil {
-		return nil, fmt.Errorf("--to: %w: use s3://BUCKET/PREFIX", err)
+		return nil, fmt.Errorf("%s: %w: use s3://BUCKET/PREFIX", place, err)
 	}
 	if prefix = strings.Trim(prefix, "/"); prefix != "" {
 		prefix += "/"
 	}
-	u, err := url.Parse(cmp.Or(endpoint, "https://s3.amazonaws.com"))
-	if err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" {
-		return nil, errors.New("--s3-endpoint: use https://HOST or https://HOST:PORT; SSL_CERT_FILE names a CA of your own")
-	}
-	keys := credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}})
-	if found, err := keys.GetWithContext(nil); err != nil || found.AccessKeyID == "" || found.SecretAccessKey == "" {
-		return nil, errors.New("there are no keys for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE")
-	}
-	client, err := minio.New(u.Host, &minio.Options{Creds: keys, Secure: true, Region: os.Getenv("AWS_REGION"), MaxRetries: 3})
+	config, err := loadAWSConfig()
 	if err != nil {
+		return nil, err
+	}
+	u, err := url.Parse(cmp.Or(o.Endpoint, config.endpoint("s3"), "https://s3.amazonaws.com"))
+	if err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" {
+		return nil, errors.New("--s3-endpoint, or the endpoint in the AWS settings: use https://HOST or https://HOST:PORT; SSL_CERT_FILE names a CA of your own")
+	}
+	style, ok := addressingStyles[cmp.Or(o.Addressing, config.get("s3/addressing_style"), "auto")]
+	if !ok {
+		return nil, errors.New("--s3-addressing, or addressing_style in the AWS settings: use auto, path or virtual")
+	}
+	findKeys := storedKeys
+	if o.Role {
+		findKeys = config.roleKeys
+	}
+	s := &S3{host: u.Host, bucket: bucket, prefix: prefix, options: minio.Options{Secure: true, Region: config.region(), BucketLookup: style, MaxRetries: 3}}
+	if s.options.Creds, err = findKeys(); err != nil {
+		return nil, err
+	}
+	if s.client, err = minio.New(s.host, &s.options); err != nil {
 		return nil, fmt.Errorf("--s3-endpoint: %w", err)
 	}
-	return &S3{client, bucket, prefix}, nil
+	return s, nil
+}
+
+// followRegion reports whether err named another region as the bucket's, which s then uses.
+func (s *S3) followRegion(err error) bool {
+	answer, _ := errors.AsType[minio.ErrorResponse](err)
+	if answer.Region == "" || answer.Region == s.options.Region {
+		return false
+	}
+	s.options.Region = answer.Region
+	client, err := minio.New(s.host, &s.options)
+	if err == nil {
+		s.client = client
+	}
+	return err == nil
 }
 
 // List implements Store.
-func (s *S3) List(ctx context.Context) (names []string, err error) {
+func (s *S3) List(ctx context.Context) ([]string, error) {
+	names, err := s.listObjects(ctx)
+	if s.followRegion(err) {
+		return s.listObjects(ctx)
+	}
+	return names, err
+}
+
+func (s *S3) listObjects(ctx context.Context) (names []string, err error) {
 	for object := range s.client.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix}) {
 		if object.Err != nil {
-			return nil, fmt.Errorf("list snapshots in %s: %w", s.Place(""), object.Err)
+			return nil, object.Err
 		}
 		if !strings.HasSuffix(object.Key, "/") {
 			names = append(names, strings.TrimPrefix(object.Key, s.prefix))
@@ -66,12 +111,63 @@ func (s *S3) List(ctx context.Context) (names []string, err error) {
 // Put implements Store. One request stores the whole file or nothing, and leaves no parts behind.
 func (s *S3) Put(ctx context.Context, name string, file io.ReadSeeker, size int64) error {
 	o := minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true}
-	o.SetMatchETagExcept("*")
-	_, err := s.client.PutObject(ctx, s.bucket, s.prefix+name, file, size, o)
-	if minio.ToErrorResponse(err).StatusCode == http.StatusPreconditionFailed {
+	if !s.unconditional {
+		err := s.putIfAbsent(ctx, name, file, size, o)
+		answer := minio.ToErrorResponse(err)
+		s.unconditional = answer.StatusCode == http.StatusNotImplemented || answer.Code == "NotImplemented"
+		if !s.unconditional && answer.StatusCode != http.StatusBadRequest { // which some servers answer instead
+			return err
+		}
+	}
+	// Two agents may now both find the name free. One whole snapshot then replaces another.
+	names, err := s.List(ctx)
+	if err != nil {
+		return err
+	}
+	if slices.Contains(names, name) {
 		return ErrExists
 	}
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	_, err = s.client.PutObject(ctx, s.bucket, s.prefix+name, file, size, o)
 	return err
+}
+
+// putIfAbsent makes a conditional write. The client repeats a request whose answer is lost: if the
+// name is taken then, the earlier request has arrived.
+func (s *S3) putIfAbsent(ctx context.Context, name string, file io.Reader, size int64, o minio.PutObjectOptions) error {
+	var sent atomic.Int32
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaderField: func(key string, _ []string) {
+		if strings.EqualFold(key, "If-None-Match") {
+			sent.Add(1)
+		}
+	}})
+	o.SetMatchETagExcept("*")
+	_, err := s.client.PutObject(ctx, s.bucket, s.prefix+name, file, size, o)
+	switch {
+	case minio.ToErrorResponse(err).StatusCode != http.StatusPreconditionFailed:
+		return err
+	case sent.Load() > 1:
+		return nil
+	}
+	return ErrExists
+}
+
+// Download copies an object to w. It gives up if the transfer stands still.
+func (s *S3) Download(ctx context.Context, name string, w io.Writer) error {
+	return callWithDeadline(ctx, stallTimeout, func(error) {}, func(ctx context.Context, extend func()) error {
+		body, _, _, err := minio.Core{Client: s.client}.GetObject(ctx, s.bucket, s.prefix+name, minio.GetObjectOptions{})
+		if s.followRegion(err) {
+			body, _, _, err = minio.Core{Client: s.client}.GetObject(ctx, s.bucket, s.prefix+name, minio.GetObjectOptions{})
+		}
+		if err != nil {
+			return err
+		}
+		defer body.Close()
+		_, err = io.Copy(watchedWriter{w, extend}, body)
+		return err
+	})
 }
 
 // Remove implements Store.

@@ -24,6 +24,11 @@ func must(t *testing.T, err error) {
 }
 
 func useKeys(t *testing.T, id, secret string) {
+	for _, v := range os.Environ() {
+		if name, _, _ := strings.Cut(v, "="); strings.HasPrefix(name, "AWS_") {
+			t.Setenv(name, "")
+		}
+	}
 	for name, value := range map[string]string{
 		"AWS_ACCESS_KEY_ID": id, "AWS_ACCESS_KEY": id, "AWS_SECRET_ACCESS_KEY": secret, "AWS_SECRET_KEY": secret, "AWS_SESSION_TOKEN": "",
 		"AWS_REGION": "", "AWS_SHARED_CREDENTIALS_FILE": os.DevNull, "AWS_CONFIG_FILE": os.DevNull,
@@ -69,7 +74,7 @@ func TestS3(t *testing.T) {
 	endpoint, dir := startS3(t)
 	open := func(place, secret string) *S3 {
 		useKeys(t, "weir", secret)
-		store, err := OpenS3(place, endpoint)
+		store, err := OpenS3(place, S3Options{Endpoint: endpoint})
 		must(t, err)
 		return store
 	}
@@ -81,6 +86,10 @@ func TestS3(t *testing.T) {
 	testStore(t, open("s3://backups/ci", "right"))
 	if text, err := os.ReadFile(filepath.Join(dir, "backups/ci/weir-01234567-20260301T050000Z.snap")); string(text) != "snapshot 6" {
 		t.Errorf("the object has %q, %v", text, err)
+	}
+	var object strings.Builder
+	if err := beside.Download(t.Context(), "ci/weir-01234567-20260301T050000Z.snap", &object); err != nil || object.String() != "snapshot 6" {
+		t.Errorf("downloaded %q, %v", &object, err)
 	}
 	for want, store := range map[string]*S3{"signature": open("s3://backups", "wrong"), "does not exist": open("s3://missing", "right")} {
 		if _, err := store.List(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
@@ -97,7 +106,7 @@ func TestS3Mistakes(t *testing.T) {
 		{"s3://backups", "https://id:hidden@127.0.0.1", "https://HOST"},
 		{"s3://backups", "https://127.0.0.1", "AWS_ACCESS_KEY_ID"},
 	} {
-		if _, err := OpenS3(c.place, c.endpoint); err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "hidden") {
+		if _, err := OpenS3(c.place, S3Options{Endpoint: c.endpoint}); err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "hidden") {
 			t.Errorf("%s at %s: %v", c.place, c.endpoint, err)
 		}
 	}

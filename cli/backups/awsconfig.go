@@ -1,0 +1,103 @@
+package backups
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7/pkg/credentials"
+)
+
+// roleTimeout limits each request for a role's keys.
+const roleTimeout = 10 * time.Second
+
+// awsConfig has the settings of AWS's own tools: the environment, and then a profile in ~/.aws/config.
+type awsConfig struct {
+	profile string            // the name of its section
+	values  map[string]string // by SECTION/KEY, or SECTION/KEY/NESTED-KEY
+}
+
+func loadAWSConfig() (awsConfig, error) {
+	c := awsConfig{profile: "profile " + cmp.Or(os.Getenv("AWS_PROFILE"), "default"), values: map[string]string{}}
+	file := os.Getenv("AWS_CONFIG_FILE")
+	if home, err := os.UserHomeDir(); file == "" && err == nil {
+		file = filepath.Join(home, ".aws", "config")
+	}
+	text, err := os.ReadFile(file)
+	hidden := errors.Is(err, fs.ErrPermission) && os.Getenv("AWS_CONFIG_FILE") == "" // as a service's home directory often is
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !hidden {
+		return c, fmt.Errorf("read the AWS settings: %w", err)
+	}
+	section, parent, parentIndent := "", "", 0
+	for line := range strings.Lines(string(text)) {
+		indent := len(line) - len(strings.TrimLeft(line, " \t"))
+		line = strings.TrimSpace(line)
+		key, value, assigns := strings.Cut(line, "=")
+		key, value = strings.ToLower(strings.TrimSpace(key)), strings.TrimSpace(value)
+		switch {
+		case strings.HasPrefix(line, "["):
+			name, _, _ := strings.Cut(line[1:], "]")
+			if section, parent = strings.Join(strings.Fields(name), " "), ""; section == "default" {
+				section = "profile default"
+			}
+		case !assigns || line[0] == '#' || line[0] == ';':
+		case parent != "" && indent > parentIndent:
+			c.values[section+"/"+parent+"/"+key] = value
+		case value == "":
+			parent, parentIndent = key, indent
+		default:
+			c.values[section+"/"+key], parent = value, ""
+		}
+	}
+	return c, nil
+}
+
+func (c awsConfig) get(key string) string { return c.values[c.profile+"/"+key] }
+
+func (c awsConfig) region() string {
+	return cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), c.get("region"))
+}
+
+// endpoint returns the URL of a service, such as s3, or "" for Amazon's.
+func (c awsConfig) endpoint(service string) string {
+	if strings.EqualFold(cmp.Or(os.Getenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"), c.get("ignore_configured_endpoint_urls")), "true") {
+		return ""
+	}
+	return cmp.Or(os.Getenv("AWS_ENDPOINT_URL_"+strings.ToUpper(service)), os.Getenv("AWS_ENDPOINT_URL"),
+		c.values["services "+c.get("services")+"/"+service+"/endpoint_url"], c.get("endpoint_url"))
+}
+
+// roleKeys returns the keys of the role of a Kubernetes service account, a container or a machine.
+// They are fetched at their first use, and again before they expire.
+func (c awsConfig) roleKeys() (*credentials.Credentials, error) {
+	transport := &http.Transport{DisableKeepAlives: true} // no proxy can reach a metadata service
+	role := &credentials.IAM{Region: c.region(), Client: &http.Client{Transport: transport, Timeout: roleTimeout}}
+	switch {
+	case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
+		transport.Proxy = http.ProxyFromEnvironment
+		if role.Endpoint = c.endpoint("sts"); role.Endpoint != "" && !strings.HasPrefix(role.Endpoint, "https://") {
+			return nil, errors.New("--s3-role: the STS endpoint in the AWS settings must begin with https://")
+		}
+	case os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") != "", os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI") != "":
+	case strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true"):
+		return nil, errors.New("--s3-role needs the machine's metadata service, but AWS_EC2_METADATA_DISABLED is true: unset it, or use keys")
+	default:
+		role.Endpoint = strings.TrimRight(cmp.Or(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), c.get("ec2_metadata_service_endpoint")), "/")
+	}
+	return credentials.New(role), nil
+}
+
+// storedKeys returns the keys in the environment or in AWS's files.
+func storedKeys() (*credentials.Credentials, error) {
+	keys := credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}})
+	if found, err := keys.GetWithContext(nil); err != nil || found.AccessKeyID == "" || found.SecretAccessKey == "" {
+		return nil, errors.New("there are no keys for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE, or use --s3-role")
+	}
+	return keys, nil
+}
