@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/backups"
 	"github.com/weirbuild/weir/cli/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -31,10 +32,12 @@ func newSnapshot(e *env) *cobra.Command {
 }
 
 func newSnapshotSave(e *env) *cobra.Command {
+	var force bool
 	c := &cobra.Command{
 		Use: "save FILE|-", Short: "Save the cluster's state to a file, or to standard output",
 		Long: "Save the cluster's state, as it is at one moment, to a file or to standard output (-). The cluster keeps working. " +
-			"FILE gets its name only when it is complete. It needs an admin capability.",
+			"FILE gets its name only when it is complete. It needs an admin capability.\n\n" +
+			"If FILE exists, it must be empty or an older snapshot of the same cluster. Any other file needs --force, and is kept as FILE.replaced-TIME.",
 		Example: "  weir snapshot save weir.snap\n  weir snapshot save - | ssh backup 'cat > weir.snap'",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -45,8 +48,10 @@ func newSnapshotSave(e *env) *cobra.Command {
 				}
 				var header *pb.SnapshotFile
 				size, err := writeWhole(args[0], func(w io.Writer) (err error) {
-					header, err = saveSnapshot(c.Context(), cl, e.stale, w)
-					return err
+					if header, err = saveSnapshot(c.Context(), cl, e.stale, w); err != nil {
+						return err
+					}
+					return e.protectFile(args[0], header, force)
 				})
 				return e.done(err, "saved the state of cluster %s at index %d to %s (%s)", header.GetClusterId(), header.GetIndex(), args[0], ui.Size(size))
 			})
@@ -54,6 +59,7 @@ func newSnapshotSave(e *env) *cobra.Command {
 	}
 	e.addClientFlags(c)
 	e.addStaleFlag(c)
+	c.Flags().BoolVar(&force, "force", false, "replace FILE even if it is not an older snapshot of this cluster")
 	return c
 }
 
@@ -114,7 +120,7 @@ func writeWhole(file string, write func(io.Writer) error) (size int64, err error
 	if err := os.Rename(f.Name(), file); err != nil {
 		return 0, usageError("write %s: %w", file, err)
 	}
-	return size, nil
+	return size, backups.SyncDir(filepath.Dir(file))
 }
 
 func newSnapshotInspect(e *env) *cobra.Command {

@@ -1,0 +1,65 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+
+	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/backup"
+)
+
+// fileTime is a time in a file's name.
+const fileTime = "20060102T150405.000Z"
+
+// protectFile refuses to replace a file by a snapshot if something would be lost. With force, it
+// gives the file another name instead.
+func (e *env) protectFile(file string, next *pb.SnapshotFile, force bool) error {
+	info, err := os.Stat(file)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return usageError("write %s: %w", file, err)
+	case !info.Mode().IsRegular():
+		return usageError("%s is not a regular file: name one, or - for standard output", file)
+	case info.Size() == 0:
+		return nil
+	}
+	why := whyIrreplaceable(file, next)
+	if why == "" {
+		return nil
+	}
+	if !force {
+		return usageError("nothing was saved: %s (%s) %s; name another file, or use --force to replace it", file, ui.Size(info.Size()), why)
+	}
+	kept := file + ".replaced-" + e.now().UTC().Format(fileTime)
+	if err := os.Rename(file, kept); err != nil {
+		return usageError("keep the old %s: %w", file, err)
+	}
+	return e.done(nil, "the old %s %s; it is kept as %s", file, why, kept)
+}
+
+// whyIrreplaceable describes a file, or returns "" if it is an older snapshot of the same cluster.
+// The index tells which is older: clocks can be wrong, and --stale saves an old state at a new time.
+func whyIrreplaceable(file string, next *pb.SnapshotFile) string {
+	f, err := os.Open(file)
+	if err != nil {
+		return fmt.Sprintf("cannot be read (%v)", err)
+	}
+	defer f.Close()
+	old, err := backup.Open(f)
+	if err != nil {
+		return "is not a snapshot that this weir can read"
+	}
+	defer old.Close()
+	switch h := old.Header; {
+	case h.ClusterId != next.ClusterId:
+		return fmt.Sprintf("is a snapshot of another cluster, %s, saved at %s", ui.Clean(h.ClusterId), moment(h.SavedMs))
+	case h.Index > next.Index:
+		return fmt.Sprintf("is a newer snapshot: it has index %d, and the state to be saved has %d", h.Index, next.Index)
+	}
+	return ""
+}

@@ -1,0 +1,45 @@
+package cli
+
+import (
+	"bytes"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/backup"
+)
+
+func TestSnapshotSaveProtectsOtherFiles(t *testing.T) {
+	snapshot := func(cluster string, index uint64) string {
+		var b bytes.Buffer
+		if err := backup.Write(&b, &pb.SnapshotFile{ClusterId: cluster, Index: index}, fsm.New()); err != nil {
+			t.Fatal(err)
+		}
+		return b.String()
+	}
+	e, next := &env{stderr: io.Discard, now: time.Now}, &pb.SnapshotFile{ClusterId: "own", Index: 10}
+	for content, refusal := range map[string]string{
+		"": "", snapshot("own", 9): "", snapshot("own", 10): "",
+		snapshot("own", 11): "newer snapshot", snapshot("other", 1): "another cluster", "my notes": "not a snapshot",
+	} {
+		file := filepath.Join(t.TempDir(), "weir.snap")
+		if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := e.protectFile(file, next, false); (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) {
+			t.Errorf("got %v, want %q", err, refusal)
+		}
+		err := e.protectFile(file, next, true)
+		if kept, _ := filepath.Glob(file + ".replaced-*"); err != nil || (len(kept) == 0) != (refusal == "") {
+			t.Errorf("%q with --force: kept %v, %v", refusal, kept, err)
+		}
+	}
+	if err := e.protectFile(t.TempDir(), next, true); err == nil {
+		t.Error("a directory would be replaced")
+	}
+}
