@@ -76,7 +76,11 @@ func needsBuildKit(b *fixture) {
 	linked := inPath("b")
 	linked.Dir = "sub"
 	b.fails(git, linked, "leads out of the context")
-	foreign := contents("FROM " + b.registry.host + "/library/busybox\nLABEL for=s390x\n")
+	// Another case needs the daemon to lack library/busybox.
+	if err := remote.Write(b.registry.ref(b, "foreign/busybox"), enginetest.Busybox(b.T)); err != nil {
+		b.Fatal(err)
+	}
+	foreign := contents("FROM " + b.registry.host + "/foreign/busybox\nLABEL for=s390x\n")
 	foreign.Platform = "linux/s390x"
 	b.fails(nil, foreign, "does not match the specified platform")
 	foreign.Dockerfile = &pb.DockerJob_Contents{Contents: "FROM --platform=linux/" + runtime.GOARCH + " busybox\nLABEL for=s390x\n"}
