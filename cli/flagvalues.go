@@ -18,17 +18,22 @@ import (
 // values to the one that the flag knows, and warns when a value replaces a different one.
 type checkedValue struct {
 	pflag.Value
-	name     string
-	warnings io.Writer
-	isSet    bool
-	warned   bool
+	name         string
+	warnings     io.Writer
+	limitsMemory bool
+	isSet        bool
+	warned       bool
 }
+
+// checkedByCluster annotates a memory limit that the cluster refuses, with its own exit code.
+const checkedByCluster = "checked-by-cluster"
 
 // checkValues puts a checkedValue in front of the flags that have none.
 func checkValues(fs *pflag.FlagSet, warnings io.Writer) {
 	fs.VisitAll(func(f *pflag.Flag) {
 		if _, done := f.Value.(*checkedValue); !done {
-			f.Value = &checkedValue{Value: f.Value, name: f.Name, warnings: warnings}
+			limitsMemory := f.Value.Type() == "size" && strings.HasSuffix(f.Name, "memory") && f.Annotations[checkedByCluster] == nil
+			f.Value = &checkedValue{Value: f.Value, name: f.Name, warnings: warnings, limitsMemory: limitsMemory}
 		}
 	})
 }
@@ -46,14 +51,25 @@ func checkAllValues(c *cobra.Command, warnings io.Writer) {
 // are worth showing.
 func uncheckValues(fs *pflag.FlagSet) {
 	fs.VisitAll(func(f *pflag.Flag) {
-		if v, ok := f.Value.(*checkedValue); ok {
-			f.Value = v.Value
-		}
+		f.Value = ownValue(f.Value)
 	})
+}
+
+// ownValue returns the value behind a checkedValue.
+func ownValue(v pflag.Value) pflag.Value {
+	if checked, ok := v.(*checkedValue); ok {
+		return checked.Value
+	}
+	return v
 }
 
 // Set implements pflag.Value. The warning names no value, because one may be a secret.
 func (v *checkedValue) Set(text string) error {
+	if v.limitsMemory {
+		if err := checkMemory(text); err != nil {
+			return err
+		}
+	}
 	before := v.String()
 	if err := v.setRespelled(text); err != nil {
 		return err
@@ -78,7 +94,7 @@ func (v *checkedValue) setRespelled(text string) error {
 	}
 	for i := range items {
 		var err error
-		if items[i], err = respell(v.name, itemType, items[i]); err != nil {
+		if items[i], err = respell(itemType, items[i]); err != nil {
 			return err
 		}
 	}
@@ -87,15 +103,12 @@ func (v *checkedValue) setRespelled(text string) error {
 
 // isRepeatable reports whether a flag collects all the values that it is given.
 func isRepeatable(v pflag.Value) bool {
-	if checked, ok := v.(*checkedValue); ok {
-		v = checked.Value
-	}
-	_, isSlice := v.(pflag.SliceValue)
+	_, isSlice := ownValue(v).(pflag.SliceValue)
 	return isSlice || strings.HasSuffix(v.Type(), "Array") || strings.HasPrefix(v.Type(), "stringTo")
 }
 
 // respell returns a value as flags of its type read it.
-func respell(name, flagType, text string) (string, error) {
+func respell(flagType, text string) (string, error) {
 	switch flagType {
 	case "bool":
 		on, err := parseSwitch(text)
@@ -103,10 +116,6 @@ func respell(name, flagType, text string) (string, error) {
 	case "duration":
 		d, err := duration.Parse(text)
 		return d.String(), err
-	case "size":
-		if strings.HasSuffix(name, "memory") {
-			return text, checkMemory(text)
-		}
 	case "int", "int32", "int64", "uint", "uint32", "uint64", "float64":
 		return strings.TrimSpace(text), nil
 	}

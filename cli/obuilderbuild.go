@@ -14,7 +14,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weirbuild/weir/internal/smallfile"
 	"github.com/weirbuild/weir/proto/bytesize"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/obuilder"
@@ -106,7 +105,7 @@ func (o *obuilderBuildOptions) request(s *spec.Spec, context []string) (obuilder
 		if !ok {
 			return r, usageError("--secret %q: want ID:FILE", text)
 		}
-		value, err := smallfile.Read(file)
+		value, err := os.ReadFile(file)
 		if err != nil {
 			return r, usageError("read the secret %s: %w", id, err)
 		}

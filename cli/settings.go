@@ -68,7 +68,15 @@ func setFlag(fs *pflag.FlagSet, f *pflag.Flag, text string) error {
 	if text != "" || f.Value.Type() == "string" {
 		return fs.Set(f.Name, text)
 	}
+	return clearList(f)
+}
+
+// clearList empties a list flag, even of its default. It leaves other flags alone.
+func clearList(f *pflag.Flag) error {
 	f.Changed = f.Changed || isRepeatable(f.Value)
+	if list, ok := ownValue(f.Value).(pflag.SliceValue); ok {
+		return list.Replace(nil)
+	}
 	return nil
 }
 
@@ -148,14 +156,16 @@ func setFromFile(fs *pflag.FlagSet, name string, value *yaml.Node) error {
 	}
 	items := []*yaml.Node{cmp.Or(value.Alias, value)}
 	if items[0].Kind == yaml.SequenceNode {
-		items = items[0].Content
+		if items = items[0].Content; len(items) == 0 {
+			return clearList(f)
+		}
 	}
 	for _, item := range items { // list flags append after the first value
 		item = cmp.Or(item.Alias, item)
 		if item.Kind != yaml.ScalarNode {
 			return fmt.Errorf("key %q needs a value or a list of values; put a value in quotes if it contains \": \"", name)
 		}
-		if isNull(item) && (item.Value != "" || !slices.Contains(offWhenEmpty, name)) {
+		if isNull(item) && (item.Value != "" || !slices.Contains(offWhenEmpty, name)) || item.Value == "" && len(items) > 1 && isRepeatable(f.Value) {
 			continue
 		}
 		if err := setFlag(fs, f, item.Value); err != nil {

@@ -99,6 +99,21 @@ func TestListsOfAFile(t *testing.T) {
 	}
 }
 
+func TestEmptyListClearsADefault(t *testing.T) {
+	for value, want := range map[string]int{`[]`: 0, `""`: 0, `null`: 2, `[x, ""]`: 1} {
+		fs := pflag.NewFlagSet("serve", pflag.ContinueOnError)
+		kinds := fs.StringSlice("kinds", []string{"a", "b"}, "")
+		addConfigFlag(fs)
+		path := filepath.Join(t.TempDir(), "weir.yaml")
+		if err := os.WriteFile(path, []byte("kinds: "+value), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := loadSettings(fs, []string{"WEIR_CONFIG=" + path}); err != nil || len(*kinds) != want {
+			t.Errorf("%s gives %q, %v", value, *kinds, err)
+		}
+	}
+}
+
 func TestSettingsAsPeopleWriteThem(t *testing.T) {
 	for name, c := range map[string]struct {
 		file    string

@@ -84,6 +84,7 @@ func newSubmit(e *env) *cobra.Command {
 		"The cluster", "connect client retry-for",
 	})...)
 	_ = c.MarkFlagRequired("pool")
+	_ = c.Flags().SetAnnotation("memory", checkedByCluster, []string{"yes"})
 	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
 	_ = c.RegisterFlagCompletionFunc("ci", cobra.FixedCompletions(ciNames, cobra.ShellCompDirectiveNoFileComp))
 	c.Flags().SetInterspersed(false)
