@@ -27,6 +27,8 @@ func TestLimitsAreDocumented(t *testing.T) {
 		{"a job's environment", fmt.Sprintf("%s variables, %s", number(kinds.MaxEnv), sizeOf(kinds.MaxEnvBytes)), ""},
 		{"a job's secrets, encrypted", fmt.Sprintf("%d, %s", seal.MaxSecrets, sizeOf(seal.MaxBytes)), ""},
 		{"a job's directory; its repository's URL", fmt.Sprintf("%s bytes, %s bytes", number(kinds.MaxDir), number(api.MaxURL)), ""},
+		{"a Dockerfile's build arguments; names to push; platforms; caches to import",
+			fmt.Sprintf("%d, %s; %d; %d; %d", kinds.MaxEnv, sizeOf(kinds.MaxEnvBytes), kinds.MaxPushes, kinds.MaxPlatforms, kinds.MaxCaches), ""},
 		{"commits of a job", number(api.MaxCommits), ""},
 		{"labels of a job or a worker", number(fsm.MaxLabels), ""},
 		{"slots of a job or a worker", number(fsm.MaxSlots), ""},
@@ -55,8 +57,8 @@ func TestLimitsAreDocumented(t *testing.T) {
 			t.Errorf("the table of limits lacks\n%s", row)
 		}
 	}
-	if n := strings.Count(section, "\n| ") - 2; n != len(rows)+5 { // without the heads
-		t.Errorf("there are %d rows; %d limits and 5 kinds of names are known here", n, len(rows))
+	if n := strings.Count(section, "\n| ") - 2; n != len(rows)+6 { // without the heads
+		t.Errorf("there are %d rows; %d limits and 6 kinds of names are known here", n, len(rows))
 	}
 	if table := settingsTable(); !strings.Contains(settings, "\n\n"+table) {
 		t.Errorf("the table of a pool's settings is not\n%s", table)

@@ -72,6 +72,12 @@ func newOClusterServe(e *env) *cobra.Command {
 	f.StringVar(&o.logLevel, "log-level", "info", "lowest `level` to log: trace, debug, info, warn or error")
 	f.BoolVar(&o.logJSON, "log-json", false, "write the log as JSON, one object a line")
 	addConfigFlag(f)
+	flagSections(c,
+		"The gateway", "connect key ids listen advertise config",
+		"Builds", "time-limit fail-lost-builds",
+		"OCluster's workers", "state-dir worker-kinds",
+		"Logging", "log-level log-json",
+	)
 	return c
 }
 

@@ -121,10 +121,11 @@ func showDocker(d *pb.DockerJob) []Row {
 	return rows
 }
 
+// Limits of a Dockerfile job.
 const (
-	maxCaches    = 16 // references to import a build cache from
-	maxPushes    = 32
-	maxPlatforms = 16
+	MaxCaches    = 16 // references to import a build cache from
+	MaxPushes    = 32
+	MaxPlatforms = 16
 	maxPlatform  = 64 // bytes of its name
 )
 
@@ -148,8 +149,8 @@ func checkDocker(s *pb.JobSpec) error {
 		return fmt.Errorf("build context %s: give its path relative to the checkout, without '..', at most %d bytes", Quote(d.Dir), MaxDir)
 	case d.Dir != "" && s.Git == nil:
 		return fmt.Errorf("the build context %s is a directory of the checkout, but the job has no repository: name one", Quote(d.Dir))
-	case len(d.CacheFrom) > maxCaches:
-		return fmt.Errorf("the job names %d caches to import, at most %d are allowed", len(d.CacheFrom), maxCaches)
+	case len(d.CacheFrom) > MaxCaches:
+		return fmt.Errorf("the job names %d caches to import, at most %d are allowed", len(d.CacheFrom), MaxCaches)
 	}
 	return checkDockerReferences(d)
 }
@@ -184,8 +185,8 @@ func checkPlatforms(d *pb.DockerJob) error {
 	switch {
 	case d.Platform == "" && len(all) > 0:
 		return errors.New("the job has more_platforms without platform: put the first one there")
-	case len(all) > maxPlatforms:
-		return fmt.Errorf("the job names %d platforms, at most %d are allowed", len(all), maxPlatforms)
+	case len(all) > MaxPlatforms:
+		return fmt.Errorf("the job names %d platforms, at most %d are allowed", len(all), MaxPlatforms)
 	}
 	for _, p := range all {
 		if !platform.MatchString(p) || len(p) > maxPlatform {
@@ -208,8 +209,8 @@ func checkDockerReferences(d *pb.DockerJob) error {
 	switch {
 	case d.Push == "" && len(pushes) > 0:
 		return errors.New("the job has more_pushes without push: put the first one there")
-	case len(pushes) > maxPushes:
-		return fmt.Errorf("the job pushes to %d names, at most %d are allowed", len(pushes), maxPushes)
+	case len(pushes) > MaxPushes:
+		return fmt.Errorf("the job pushes to %d names, at most %d are allowed", len(pushes), MaxPushes)
 	}
 	for _, name := range pushes {
 		if err := checkDestination("image to push", name); err != nil {
