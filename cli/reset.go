@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/ui"
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/scheduler"
 )
@@ -20,7 +21,7 @@ func newServerReset(e *env) *cobra.Command {
 			"the data from the other nodes.\n\n" +
 			"weir moves the old data into a new directory inside the data directory, or deletes it with --delete. Certificates, keys and " +
 			"the configuration stay in place. The command fails if the other nodes do not have a leader: " +
-			"this node's data may then be needed.",
+			"this node's data may then be needed. It counts the build logs that no other node has, and deletes these only with --force.",
 		Example: "  weir server reset --config /etc/weir/node.yaml",
 		Args:    cobra.NoArgs,
 	}
@@ -34,6 +35,13 @@ func newServerReset(e *env) *cobra.Command {
 		}
 		if err := scheduler.MayReset(c.Context(), *cfg); err != nil && !force {
 			return &codedError{exitRefused, fmt.Errorf("%w (--force resets the node anyway: data that no other node has is then lost)", err)}
+		}
+		risk := describeOnlyCopies(scheduler.CountOnlyCopies(c.Context(), *cfg))
+		if risk != "" && remove && !force {
+			return &codedError{exitRefused, fmt.Errorf("nothing was changed: %s. Start the nodes that are down, and this one if it runs, until 'weir status' "+
+				"no longer warns of build logs; or reset without --delete; or give them up with --force", risk)}
+		} else if risk != "" {
+			e.say("%s", risk)
 		}
 		if err := e.confirm(yes, fmt.Sprintf("Reset the node in %s?", cfg.DataDir)); err != nil {
 			return err
@@ -49,11 +57,26 @@ func newServerReset(e *env) *cobra.Command {
 			e.say("the node is reset: start it, and it copies its data from the other nodes")
 			return nil
 		}
-		e.say("the node is reset: start it, and it copies its data from the other nodes\nThe old data is in %s: delete it once the node is ready.", kept)
+		advice := ": delete it once the node is ready."
+		if risk != "" {
+			advice = ". Do not delete it while you need these build logs: RECOVER.md says how to bring them back before you start the node."
+		}
+		e.say("the node is reset: start it, and it copies its data from the other nodes\nThe old data is in %s%s", kept, advice)
 		return nil
 	}
 	c.Flags().BoolVar(&remove, "delete", false, "delete the old data instead of keeping it")
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
-	c.Flags().BoolVar(&force, "force", false, "reset the node even if no other node may have its data")
+	c.Flags().BoolVar(&force, "force", false, "reset the node even if no other node may have its data or its build logs")
 	return c
+}
+
+// describeOnlyCopies says which build logs would be lost with a node's data, or returns "".
+func describeOnlyCopies(only scheduler.OnlyCopies, err error) string {
+	switch {
+	case err != nil:
+		return fmt.Sprintf("this node may have the only copies of some build logs (%v)", err)
+	case only.Logs > 0:
+		return fmt.Sprintf("this node has the only copies of some build logs (%d, with %s), as far as the nodes that answer know", only.Logs, ui.Size(only.Bytes))
+	}
+	return ""
 }

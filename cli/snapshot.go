@@ -71,34 +71,13 @@ func saveSnapshot(ctx context.Context, cl *client.Client, stale bool, w io.Write
 	if err != nil {
 		return nil, err
 	}
-	f, err := backup.Open(io.TeeReader(&received{from: stream}, w))
+	f, err := backup.Open(io.TeeReader(backup.Receive(stream), w))
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
 	_, err = io.Copy(io.Discard, f)
 	return f.Header, err
-}
-
-// received reads a file from the pieces that a node sends.
-type received struct {
-	from interface {
-		Recv() (*pb.SnapshotPiece, error)
-	}
-	rest []byte
-}
-
-func (r *received) Read(p []byte) (int, error) {
-	for len(r.rest) == 0 {
-		piece, err := r.from.Recv()
-		if err != nil {
-			return 0, err
-		}
-		r.rest = piece.Data
-	}
-	n := copy(p, r.rest)
-	r.rest = r.rest[n:]
-	return n, nil
 }
 
 // writeWhole writes a file that gets its name only when it is complete and on disk.

@@ -102,7 +102,7 @@ func contentNow(ctx context.Context, cl *client.Client) (*pb.SnapshotFile, error
 	if err != nil {
 		return nil, err
 	}
-	return backup.Inspect(&received{from: stream})
+	return backup.Inspect(backup.Receive(stream))
 }
 
 // confirmRestore compares the snapshot with the cluster's state, and asks.

@@ -24,9 +24,21 @@ func MayReset(ctx context.Context, cfg Config) error {
 	if len(cfg.Join) == 0 {
 		return errors.New("this node's configuration names no other node (--join), so its data may be the only copy")
 	}
-	reports, err := survey(ctx, cfg, cfg.Join)
+	reports, err := surveyOthers(ctx, cfg)
 	if err != nil {
 		return fmt.Errorf("the other nodes cannot be asked whether they have this node's data: %w", err)
+	}
+	return mayReset(raftnode.StoredNodeID(cfg.DataDir), raftnode.StoredClusterID(cfg.DataDir), reports)
+}
+
+// surveyOthers asks the nodes in the configuration, and the members that these know.
+func surveyOthers(ctx context.Context, cfg Config) ([]client.NodeReport, error) {
+	if len(cfg.Join) == 0 {
+		return nil, nil
+	}
+	reports, err := survey(ctx, cfg, cfg.Join)
+	if err != nil {
+		return nil, err
 	}
 	var others []string
 	for _, r := range reports {
@@ -39,11 +51,11 @@ func MayReset(ctx context.Context, cfg Config) error {
 	if len(others) > 0 {
 		more, err := survey(ctx, cfg, others)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		reports = append(reports, more...)
 	}
-	return mayReset(raftnode.StoredNodeID(cfg.DataDir), raftnode.StoredClusterID(cfg.DataDir), reports)
+	return reports, nil
 }
 
 // mayReset demands a leader of the node's cluster. While this node is stopped, a leader needs a

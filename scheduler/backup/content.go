@@ -9,17 +9,23 @@ import (
 
 // Inspect reads a whole file, and returns its header and what is in it.
 func Inspect(r io.Reader) (*pb.SnapshotFile, error) {
+	header, _, err := Load(r)
+	return header, err
+}
+
+// Load is like Inspect, and also returns the state.
+func Load(r io.Reader) (*pb.SnapshotFile, *fsm.State, error) {
 	f, err := Open(r)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer f.Close()
 	s, err := f.State()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	f.Header.Content = Content(s)
-	return f.Header, nil
+	return f.Header, s, nil
 }
 
 // Content counts what is in a state.
