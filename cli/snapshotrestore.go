@@ -12,9 +12,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/backups"
 	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/scheduler/backup"
 )
 
@@ -23,21 +26,25 @@ type restoreOptions struct {
 	otherCluster bool
 	tlsDir       string
 	nodes        []string
+	undoDir      string
+	s3           backups.S3Options
 }
 
 func newSnapshotRestore(e *env) *cobra.Command {
 	var o restoreOptions
 	c := &cobra.Command{
-		Use: "restore FILE", Short: "Replace the cluster's state with a snapshot",
+		Use: "restore FILE|-|s3://BUCKET/NAME", Short: "Replace the cluster's state with a snapshot",
 		Long: "Replace the state of a running cluster with a snapshot, on all nodes at once. weir first shows what is in the snapshot " +
 			"and in the cluster, and asks. Everything that has changed since the snapshot is lost: jobs, pools, clients and capabilities.\n\n" +
+			"Before it changes anything, weir saves the present state, and afterwards prints the command that undoes the restore. " +
+			"The nodes keep the build logs that the snapshot lacks for a day. A snapshot on standard input (-) needs --yes.\n\n" +
 			"Builds that are running are stopped. Jobs that were waiting or running at the time of the snapshot run again, by the rules of " +
-			"their pool for lost workers. Logs of builds stay where the nodes still have them.\n\n" +
+			"their pool for lost workers.\n\n" +
 			"To replace a lost cluster, start a new one whose nodes have certificates of the same CA, and restore the snapshot with " +
 			"--tls-dir and --node: that needs no capability. If the nodes also have their old addresses, workers and clients " +
 			"continue with the capabilities they have. Stop the nodes of the old cluster first.\n\n" +
-			"The cluster's own admin capabilities keep working. Capabilities that were revoked since the snapshot stay revoked, " +
-			"unless their client or pool was removed.",
+			"The cluster's own admin capabilities keep working; those of another cluster go when its snapshot is undone. " +
+			"Capabilities that were revoked since the snapshot stay revoked, unless their client or pool was removed.",
 		Example: "  weir snapshot restore weir.snap\n" +
 			"  weir snapshot restore weir.snap --yes --other-cluster \\\n    --tls-dir /etc/weir/tls --node n1.example.org:7000",
 		Args: cobra.ExactArgs(1),
@@ -48,15 +55,28 @@ func newSnapshotRestore(e *env) *cobra.Command {
 	c.Flags().BoolVar(&o.otherCluster, "other-cluster", false, "with --yes: restore even if the snapshot is of another cluster")
 	c.Flags().StringVar(&o.tlsDir, "tls-dir", "", "`directory` with a node's "+nodeFile+", "+nodeKeyFile+" and "+caFile+", to use instead of a capability")
 	c.Flags().StringArrayVar(&o.nodes, "node", nil, "with --tls-dir: `address` of a node; may be repeated")
+	c.Flags().StringVar(&o.undoDir, "undo-dir", "", "save the present state in this `directory` (default: weir in your cache directory)")
+	addS3Flags(c, &o.s3)
 	c.MarkFlagsRequiredTogether("tls-dir", "node")
 	c.MarkFlagsMutuallyExclusive("tls-dir", "connect")
 	return c
 }
 
-func (o *restoreOptions) run(ctx context.Context, e *env, file string) error {
-	snapshot, err := e.inspectSnapshot(file)
+func (o *restoreOptions) run(ctx context.Context, e *env, source string) error {
+	if source == "-" && !o.yes {
+		return usageError("the snapshot is on standard input, so weir cannot ask: use --yes")
+	}
+	f, release, err := e.openSnapshot(ctx, source, o.s3)
 	if err != nil {
 		return err
+	}
+	defer release()
+	snapshot, next, err := backup.Load(f)
+	if err == nil {
+		_, err = f.Seek(0, io.SeekStart)
+	}
+	if err != nil {
+		return usageError("read snapshot %s: %w", source, err)
 	}
 	cl, err := o.client(e)
 	if err != nil {
@@ -64,27 +84,38 @@ func (o *restoreOptions) run(ctx context.Context, e *env, file string) error {
 	}
 	defer cl.Close()
 	if !o.yes {
-		now, err := contentNow(ctx, cl)
+		header, now, err := loadClusterState(ctx, cl, io.Discard)
 		if err != nil {
 			return err
 		}
-		if err := e.confirmRestore(snapshot, now); err != nil {
+		if err := e.confirmRestore(snapshot, header, describeLoss(now, next)); err != nil {
 			return err
 		}
 		o.otherCluster = true // the question names both
 	}
-	f, err := os.Open(file)
-	if err != nil {
-		return usageError("read snapshot: %w", err)
-	}
-	defer f.Close()
-	reply, err := restoreSnapshot(ctx, cl, f, o.otherCluster)
+	return o.replaceState(ctx, e, cl, f, next)
+}
+
+// replaceState saves the cluster's state, and then restores a snapshot file whose state is next.
+func (o *restoreOptions) replaceState(ctx context.Context, e *env, cl *client.Client, file io.Reader, next *fsm.State) error {
+	undoFile, now, err := o.saveUndoFile(ctx, e, cl) // after the question, which may have been open for long
 	if err != nil {
 		return err
 	}
+	e.say("saved the present state to %s", undoFile)
+	reply, err := restoreSnapshot(ctx, cl, file, o.otherCluster)
+	if err != nil {
+		if why := client.Reason(err); why != reason.Refused && why != reason.Invalid {
+			e.say("if the state was replaced in spite of the error below, this undoes it:\n  %s", o.undoCommand(e, undoFile))
+		} else if os.Remove(undoFile) == nil {
+			e.say("nothing was restored, so that file was removed")
+		}
+		return err
+	}
 	c := reply.Snapshot.Content
-	return e.done(nil, "restored the state of %s: %d pools, %d clients, %d jobs to run", time.UnixMilli(snapshot.SavedMs).UTC().Format(time.RFC3339),
-		c.Pools, c.Clients, c.JobsQueued+c.JobsInBackOff+c.JobsRunning)
+	return e.done(nil, "restored the state of %s: %d pools, %d clients, %d jobs to run\n%s\nTo undo the restore:\n  %s",
+		time.UnixMilli(reply.Snapshot.SavedMs).UTC().Format(time.RFC3339), c.Pools, c.Clients, c.JobsQueued+c.JobsInBackOff+c.JobsRunning,
+		describeLoss(now, next), o.undoCommand(e, undoFile))
 }
 
 func (o *restoreOptions) client(e *env) (*client.Client, error) {
@@ -94,19 +125,8 @@ func (o *restoreOptions) client(e *env) (*client.Client, error) {
 	return e.clientAsNode(o.tlsDir, o.nodes, client.DefaultRetryFor)
 }
 
-// contentNow returns what is in the cluster's state now.
-func contentNow(ctx context.Context, cl *client.Client) (*pb.SnapshotFile, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stream, err := cl.Backups().Save(ctx, &pb.SaveSnapshotRequest{})
-	if err != nil {
-		return nil, err
-	}
-	return backup.Inspect(backup.Receive(stream))
-}
-
 // confirmRestore compares the snapshot with the cluster's state, and asks.
-func (e *env) confirmRestore(snapshot, now *pb.SnapshotFile) error {
+func (e *env) confirmRestore(snapshot, now *pb.SnapshotFile, loss string) error {
 	err := ui.Text{W: e.stderr, Now: e.now()}.Print(nil, func(t *ui.Table) {
 		t.Row("", "SNAPSHOT", "CLUSTER NOW")
 		row := func(what string, of func(*pb.SnapshotContent) int64) {
@@ -119,11 +139,12 @@ func (e *env) confirmRestore(snapshot, now *pb.SnapshotFile) error {
 		row("waiting jobs", func(c *pb.SnapshotContent) int64 { return c.JobsQueued + c.JobsInBackOff })
 		row("running jobs", (*pb.SnapshotContent).GetJobsRunning)
 		row("finished jobs", (*pb.SnapshotContent).GetJobsFinished)
+		row("build logs", (*pb.SnapshotContent).GetLogs)
 	})
 	if err != nil {
 		return err
 	}
-	question := "Everything that has changed since the snapshot is lost, and running builds are stopped."
+	question := "Everything that has changed since the snapshot is lost, and running builds are stopped. " + loss
 	if snapshot.ClusterId != now.ClusterId {
 		question += fmt.Sprintf(" The snapshot is of another cluster, %s.", ui.Clean(snapshot.ClusterId))
 	}

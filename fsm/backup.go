@@ -121,6 +121,10 @@ func (s *State) restoreSnapshot(c *pb.RestoreSnapshot) Result {
 	if r := s.overlapping(next); r != nil {
 		return Result{Refusal: r}
 	}
+	if c.GetUndoable() {
+		next.markForeignAdmins(s, clip(c.GetCluster(), MaxValueLen))
+		next.keepLogsUntil = max(s.now, next.now) + undoTime
+	}
 	next.follow(s)
 	next.skipJobs(c.GetSkipJobs())
 	next.addFormerCluster(c.GetCluster())
@@ -194,14 +198,21 @@ func (s *State) keepChanges(old *State) {
 }
 
 // keepCapabilities keeps what must not change with a restore: admins can go on, and what was
-// revoked stays revoked, unless that was because its client or pool was removed.
+// revoked stays revoked, unless that was because its client or pool was removed. Admins that came
+// from another cluster go on only if the restored state has capabilities from there too.
 func (s *State) keepCapabilities(old *State) {
+	related := []string{""}
+	for c := range s.caps.values() {
+		if !slices.Contains(related, c.fromCluster) {
+			related = append(related, c.fromCluster)
+		}
+	}
 	for c := range old.caps.values() {
 		own, known := s.CapabilityByHash(c.Token[:])
 		switch {
 		case known && own.Revoked == 0 && c.Revoked != 0 && old.grounded(c) == nil:
 			s.revoke(own)
-		case !known && c.adminGood():
+		case !known && c.adminGood() && slices.Contains(related, c.fromCluster):
 			kept := *c
 			if _, taken := s.caps.get(kept.number); taken {
 				s.lastCap++
@@ -240,6 +251,7 @@ func (s *State) noteBackup(c *pb.Backup) Result {
 
 // turnBackups changes the times of the last backup and of a restore that is on its way.
 func (s *State) turnBackups(t timeChange) {
+	s.keepLogsUntil = min(s.keepLogsUntil, t.to+undoTime)
 	if s.lastBackup.GetSavedMs() > t.to {
 		s.lastBackup = proto.CloneOf(s.lastBackup)
 		s.lastBackup.SavedMs = t.to

@@ -13,7 +13,7 @@ const capabilityPrefix = "cap-"
 
 // createCapability stores the hash of a secret and what it allows. The same command again is a
 // repeat.
-func (s *State) createCapability(c *pb.CreateCapability) Result {
+func (s *State) createCapability(c *pb.CreateCapability, by *pb.Actor) Result {
 	cp, err := newCapability(c)
 	if err != nil {
 		return refuse(Invalid, "create capability: %v", err)
@@ -32,6 +32,9 @@ func (s *State) createCapability(c *pb.CreateCapability) Result {
 	}
 	if r := s.makeRoom(); r != nil {
 		return Result{Refusal: r}
+	}
+	if maker, ok := s.Capability(by.GetCapability()); ok {
+		cp.fromCluster = maker.fromCluster
 	}
 	s.lastCap++
 	cp.number, cp.ID, cp.Created = s.lastCap, capabilityID(s.lastCap), s.now

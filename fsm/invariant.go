@@ -24,6 +24,7 @@ func (s *State) rebuild() (*State, error) {
 	b := builder{s: New()}
 	b.s.now, b.s.level, b.s.lastJob, b.s.epoch = s.now, s.level, s.lastJob, s.epoch
 	b.s.lastLease, b.s.lastCap, b.s.adminMade, b.s.lastChange = s.lastLease, s.lastCap, s.adminMade, s.lastChange
+	b.s.keepLogsUntil = s.keepLogsUntil
 	b.s.webURL, b.s.formerClusters, b.s.lastBackup, b.s.upload = s.webURL, s.formerClusters, s.lastBackup, s.upload
 	b.s.autopilot, b.s.skipped = s.autopilot, s.skipped
 	for _, feed := range []func() error{

@@ -236,7 +236,8 @@ type Capability struct {
 	Created int64
 	Revoked int64 // 0: it is valid
 
-	number uint64
+	number      uint64
+	fromCluster string // it came with a snapshot of this other cluster, or its maker did
 }
 
 // Hint says that a worker has built with a cache hint.

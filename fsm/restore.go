@@ -106,7 +106,7 @@ func (d *decoder) header() (records uint64, err error) {
 	s.lastLease, s.lastCap, s.adminMade = h.GetLastLease(), h.GetLastCapability(), h.GetAdminMade()
 	s.lastChange, s.timeEpoch, s.keysFrom = h.GetLastChange(), h.GetTimeEpoch(), h.GetKeysFromMs()
 	s.webURL, s.autopilot, s.skipped = h.GetWebUrl(), h.GetAutopilot(), h.GetSkippedJobs()
-	s.formerClusters, s.lastBackup = h.GetFormerClusters(), h.GetLastBackup()
+	s.formerClusters, s.lastBackup, s.keepLogsUntil = h.GetFormerClusters(), h.GetLastBackup(), h.GetKeepLogsUntilMs()
 	if h.GetUpload() != 0 {
 		s.upload = &upload{id: h.GetUpload(), at: h.GetStagedMs()}
 	}
@@ -204,7 +204,8 @@ func (d *decoder) capability(m *pb.CapabilityRecord) error {
 		return fmt.Errorf("%s is not a capability id", quote(c.GetId()))
 	}
 	return d.b.capability(&Capability{
-		ID: c.GetId(), Kind: c.GetKind(), Client: c.GetClient(), Pools: c.GetPools(), Note: c.GetNote(),
+		fromCluster: m.GetFromCluster(),
+		ID:          c.GetId(), Kind: c.GetKind(), Client: c.GetClient(), Pools: c.GetPools(), Note: c.GetNote(),
 		Token: token, Created: c.GetCreatedMs(), Revoked: c.GetRevokedMs(), number: number,
 	})
 }

@@ -50,6 +50,7 @@ func (s *State) header() *pb.SnapshotHeader {
 		Epoch: s.epoch, LastLease: s.lastLease, LastCapability: s.lastCap, AdminMade: s.adminMade,
 		Records: uint64(records), LastChange: s.lastChange, TimeEpoch: s.timeEpoch, KeysFromMs: s.keysFrom, WebUrl: s.webURL,
 		FormerClusters: s.formerClusters, Upload: s.staged().id, StagedMs: s.staged().at, LastBackup: s.lastBackup, Autopilot: s.autopilot,
+		KeepLogsUntilMs: s.keepLogsUntil,
 	}
 }
 
@@ -72,7 +73,7 @@ func (s *State) writeOperators(e *encoder) {
 	}
 	for c := range s.caps.values() {
 		e.put(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Capability{Capability: &pb.CapabilityRecord{
-			Capability: CapabilityPB(c), TokenSha256: c.Token[:],
+			Capability: CapabilityPB(c), TokenSha256: c.Token[:], FromCluster: c.fromCluster,
 		}}})
 	}
 }

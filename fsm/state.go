@@ -23,6 +23,7 @@ type State struct {
 
 	formerClusters []string // ids of clusters whose state was restored here
 	lastBackup     *pb.Backup
+	keepLogsUntil  int64 // see KeepsDisplacedLogs
 	autopilot      *pb.Autopilot
 	upload         *upload // the snapshot that is being restored, or nil
 

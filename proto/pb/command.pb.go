@@ -3064,6 +3064,7 @@ type RestoreSnapshot struct {
 	Cluster       string                 `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"`                    // the cluster that the snapshot is of, if it is another one
 	Origin        string                 `protobuf:"bytes,4,opt,name=origin,proto3" json:"origin,omitempty"`                      // where the snapshot is from, for the audit
 	SkipJobs      uint32                 `protobuf:"varint,5,opt,name=skip_jobs,json=skipJobs,proto3" json:"skip_jobs,omitempty"` // as in BumpEpoch
+	Undoable      bool                   `protobuf:"varint,6,opt,name=undoable,proto3" json:"undoable,omitempty"`                 // note the time, and which admins are of another cluster; from level 10
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3131,6 +3132,13 @@ func (x *RestoreSnapshot) GetSkipJobs() uint32 {
 		return x.SkipJobs
 	}
 	return 0
+}
+
+func (x *RestoreSnapshot) GetUndoable() bool {
+	if x != nil {
+		return x.Undoable
+	}
+	return false
 }
 
 // NoteBegun records that workers have begun to run these leases, and so all their earlier
@@ -3421,13 +3429,14 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\x06upload\x18\x01 \x01(\x04R\x06upload\x12\x12\n" +
 	"\x04part\x18\x02 \x01(\x04R\x04part\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x16\n" +
-	"\x06packed\x18\x04 \x01(\fR\x06packed\"\x8e\x01\n" +
+	"\x06packed\x18\x04 \x01(\fR\x06packed\"\xaa\x01\n" +
 	"\x0fRestoreSnapshot\x12\x16\n" +
 	"\x06upload\x18\x01 \x01(\x04R\x06upload\x12\x14\n" +
 	"\x05parts\x18\x02 \x01(\x04R\x05parts\x12\x18\n" +
 	"\acluster\x18\x03 \x01(\tR\acluster\x12\x16\n" +
 	"\x06origin\x18\x04 \x01(\tR\x06origin\x12\x1b\n" +
-	"\tskip_jobs\x18\x05 \x01(\rR\bskipJobs\"#\n" +
+	"\tskip_jobs\x18\x05 \x01(\rR\bskipJobs\x12\x1a\n" +
+	"\bundoable\x18\x06 \x01(\bR\bundoable\"#\n" +
 	"\tNoteBegun\x12\x16\n" +
 	"\x06leases\x18\x01 \x03(\x04R\x06leases*\x8b\x01\n" +
 	"\rHappeningKind\x12\x19\n" +

@@ -267,28 +267,29 @@ func (*SnapshotRecord_Change) isSnapshotRecord_Record() {}
 func (*SnapshotRecord_Staged) isSnapshotRecord_Record() {}
 
 type SnapshotHeader struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Version        uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
-	FeatureLevel   uint32                 `protobuf:"varint,2,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
-	NowMs          int64                  `protobuf:"varint,3,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
-	LastJob        uint64                 `protobuf:"varint,4,opt,name=last_job,json=lastJob,proto3" json:"last_job,omitempty"`
-	Epoch          uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	LastLease      uint64                 `protobuf:"varint,6,opt,name=last_lease,json=lastLease,proto3" json:"last_lease,omitempty"` // the counter within the epoch
-	LastCapability uint64                 `protobuf:"varint,7,opt,name=last_capability,json=lastCapability,proto3" json:"last_capability,omitempty"`
-	AdminMade      bool                   `protobuf:"varint,8,opt,name=admin_made,json=adminMade,proto3" json:"admin_made,omitempty"`
-	LastChange     uint64                 `protobuf:"varint,20,opt,name=last_change,json=lastChange,proto3" json:"last_change,omitempty"`            // number of the newest audit entry
-	TimeEpoch      uint64                 `protobuf:"varint,21,opt,name=time_epoch,json=timeEpoch,proto3" json:"time_epoch,omitempty"`               // how often time was set back
-	FormerClusters []string               `protobuf:"bytes,24,rep,name=former_clusters,json=formerClusters,proto3" json:"former_clusters,omitempty"` // ids of other clusters whose state was restored here; from level 8
-	Upload         uint64                 `protobuf:"varint,25,opt,name=upload,proto3" json:"upload,omitempty"`                                      // of the staged parts; from level 8
-	StagedMs       int64                  `protobuf:"varint,26,opt,name=staged_ms,json=stagedMs,proto3" json:"staged_ms,omitempty"`                  // when the last of them came
-	LastBackup     *Backup                `protobuf:"bytes,27,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"`             // from level 8
-	Autopilot      *Autopilot             `protobuf:"bytes,28,opt,name=autopilot,proto3" json:"autopilot,omitempty"`                                 // from level 8
-	SkippedJobs    uint64                 `protobuf:"varint,29,opt,name=skipped_jobs,json=skippedJobs,proto3" json:"skipped_jobs,omitempty"`         // ids up to last_job that were left out; from level 9
-	KeysFromMs     int64                  `protobuf:"varint,22,opt,name=keys_from_ms,json=keysFromMs,proto3" json:"keys_from_ms,omitempty"`          // request keys made before this may have been dropped
-	WebUrl         string                 `protobuf:"bytes,23,opt,name=web_url,json=webUrl,proto3" json:"web_url,omitempty"`                         // where people find the cluster's web pages
-	Records        uint64                 `protobuf:"varint,10,opt,name=records,proto3" json:"records,omitempty"`                                    // number of records that follow, to detect a truncated file
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Version         uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	FeatureLevel    uint32                 `protobuf:"varint,2,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
+	NowMs           int64                  `protobuf:"varint,3,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
+	LastJob         uint64                 `protobuf:"varint,4,opt,name=last_job,json=lastJob,proto3" json:"last_job,omitempty"`
+	Epoch           uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	LastLease       uint64                 `protobuf:"varint,6,opt,name=last_lease,json=lastLease,proto3" json:"last_lease,omitempty"` // the counter within the epoch
+	LastCapability  uint64                 `protobuf:"varint,7,opt,name=last_capability,json=lastCapability,proto3" json:"last_capability,omitempty"`
+	AdminMade       bool                   `protobuf:"varint,8,opt,name=admin_made,json=adminMade,proto3" json:"admin_made,omitempty"`
+	LastChange      uint64                 `protobuf:"varint,20,opt,name=last_change,json=lastChange,proto3" json:"last_change,omitempty"`                    // number of the newest audit entry
+	TimeEpoch       uint64                 `protobuf:"varint,21,opt,name=time_epoch,json=timeEpoch,proto3" json:"time_epoch,omitempty"`                       // how often time was set back
+	FormerClusters  []string               `protobuf:"bytes,24,rep,name=former_clusters,json=formerClusters,proto3" json:"former_clusters,omitempty"`         // ids of other clusters whose state was restored here; from level 8
+	Upload          uint64                 `protobuf:"varint,25,opt,name=upload,proto3" json:"upload,omitempty"`                                              // of the staged parts; from level 8
+	StagedMs        int64                  `protobuf:"varint,26,opt,name=staged_ms,json=stagedMs,proto3" json:"staged_ms,omitempty"`                          // when the last of them came
+	LastBackup      *Backup                `protobuf:"bytes,27,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"`                     // from level 8
+	Autopilot       *Autopilot             `protobuf:"bytes,28,opt,name=autopilot,proto3" json:"autopilot,omitempty"`                                         // from level 8
+	SkippedJobs     uint64                 `protobuf:"varint,29,opt,name=skipped_jobs,json=skippedJobs,proto3" json:"skipped_jobs,omitempty"`                 // ids up to last_job that were left out; from level 9
+	KeepLogsUntilMs int64                  `protobuf:"varint,30,opt,name=keep_logs_until_ms,json=keepLogsUntilMs,proto3" json:"keep_logs_until_ms,omitempty"` // until then, nodes keep the logs that the last restore displaced; from level 10
+	KeysFromMs      int64                  `protobuf:"varint,22,opt,name=keys_from_ms,json=keysFromMs,proto3" json:"keys_from_ms,omitempty"`                  // request keys made before this may have been dropped
+	WebUrl          string                 `protobuf:"bytes,23,opt,name=web_url,json=webUrl,proto3" json:"web_url,omitempty"`                                 // where people find the cluster's web pages
+	Records         uint64                 `protobuf:"varint,10,opt,name=records,proto3" json:"records,omitempty"`                                            // number of records that follow, to detect a truncated file
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *SnapshotHeader) Reset() {
@@ -429,6 +430,13 @@ func (x *SnapshotHeader) GetAutopilot() *Autopilot {
 func (x *SnapshotHeader) GetSkippedJobs() uint64 {
 	if x != nil {
 		return x.SkippedJobs
+	}
+	return 0
+}
+
+func (x *SnapshotHeader) GetKeepLogsUntilMs() int64 {
+	if x != nil {
+		return x.KeepLogsUntilMs
 	}
 	return 0
 }
@@ -768,6 +776,7 @@ type CapabilityRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Capability    *Capability            `protobuf:"bytes,1,opt,name=capability,proto3" json:"capability,omitempty"`
 	TokenSha256   []byte                 `protobuf:"bytes,2,opt,name=token_sha256,json=tokenSha256,proto3" json:"token_sha256,omitempty"`
+	FromCluster   string                 `protobuf:"bytes,3,opt,name=from_cluster,json=fromCluster,proto3" json:"from_cluster,omitempty"` // it came with a snapshot of this other cluster, or its maker did; from level 10
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -814,6 +823,13 @@ func (x *CapabilityRecord) GetTokenSha256() []byte {
 		return x.TokenSha256
 	}
 	return nil
+}
+
+func (x *CapabilityRecord) GetFromCluster() string {
+	if x != nil {
+		return x.FromCluster
+	}
+	return ""
 }
 
 type WorkerRecord struct {
@@ -1306,7 +1322,7 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\x06change\x18\x14 \x01(\v2\x0f.weir.v1.ChangeH\x00R\x06change\x12-\n" +
 	"\x06staged\x18\x15 \x01(\v2\x13.weir.v1.StagedPartH\x00R\x06stagedB\b\n" +
 	"\x06recordJ\x04\b\n" +
-	"\x10\v\"\xfe\x04\n" +
+	"\x10\v\"\xab\x05\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12#\n" +
 	"\rfeature_level\x18\x02 \x01(\rR\ffeatureLevel\x12\x15\n" +
@@ -1328,7 +1344,8 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\vlast_backup\x18\x1b \x01(\v2\x0f.weir.v1.BackupR\n" +
 	"lastBackup\x120\n" +
 	"\tautopilot\x18\x1c \x01(\v2\x12.weir.v1.AutopilotR\tautopilot\x12!\n" +
-	"\fskipped_jobs\x18\x1d \x01(\x04R\vskippedJobs\x12 \n" +
+	"\fskipped_jobs\x18\x1d \x01(\x04R\vskippedJobs\x12+\n" +
+	"\x12keep_logs_until_ms\x18\x1e \x01(\x03R\x0fkeepLogsUntilMs\x12 \n" +
 	"\fkeys_from_ms\x18\x16 \x01(\x03R\n" +
 	"keysFromMs\x12\x17\n" +
 	"\aweb_url\x18\x17 \x01(\tR\x06webUrl\x12\x18\n" +
@@ -1358,12 +1375,13 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\aused_ms\x18\b \x01(\x03R\x06usedMs\":\n" +
 	"\fUrgentMinute\x12\x16\n" +
 	"\x06minute\x18\x01 \x01(\x03R\x06minute\x12\x12\n" +
-	"\x04jobs\x18\x02 \x01(\x03R\x04jobs\"j\n" +
+	"\x04jobs\x18\x02 \x01(\x03R\x04jobs\"\x8d\x01\n" +
 	"\x10CapabilityRecord\x123\n" +
 	"\n" +
 	"capability\x18\x01 \x01(\v2\x13.weir.v1.CapabilityR\n" +
 	"capability\x12!\n" +
-	"\ftoken_sha256\x18\x02 \x01(\fR\vtokenSha256\"\x8c\x01\n" +
+	"\ftoken_sha256\x18\x02 \x01(\fR\vtokenSha256\x12!\n" +
+	"\ffrom_cluster\x18\x03 \x01(\tR\vfromCluster\"\x8c\x01\n" +
 	"\fWorkerRecord\x12'\n" +
 	"\x06worker\x18\x01 \x01(\v2\x0f.weir.v1.WorkerR\x06worker\x12\x1d\n" +
 	"\n" +

@@ -113,8 +113,12 @@ func (r *restore) replace(ctx context.Context, h *pb.SnapshotFile) error {
 	if r.from != "" { // this cluster does not know which ids the other one gave after the snapshot
 		r.Store.View(func(st *fsm.State) { skip, level = st.JobsToSkip() })
 	}
+	undoable := false
+	if r.Store.View(func(st *fsm.State) { undoable = st.FeatureLevel() >= fsm.UndoLevel }); undoable {
+		level = fsm.UndoLevel
+	}
 	_, err := r.propose(ctx, &pb.Command{MinLevel: max(backupLevel, level), Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{
-		Upload: r.id, Parts: r.parts, Cluster: r.from, SkipJobs: skip,
+		Upload: r.id, Parts: r.parts, Cluster: r.from, SkipJobs: skip, Undoable: undoable,
 		Origin: fmt.Sprintf("cluster=%s index=%d saved=%s", h.ClusterId, h.Index, time.UnixMilli(h.SavedMs).UTC().Format(time.RFC3339)),
 	}}})
 	if !errors.Is(err, raftnode.ErrUnknownOutcome) {

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
+
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // Unary is the interceptor of unary calls.
@@ -23,6 +25,7 @@ func (g *Guard) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInf
 		return err
 	}
 	s := newStream(ss, id)
+	s.restores = info.FullMethod == pb.BackupService_Restore_FullMethodName
 	defer s.end(context.Canceled)
 	defer g.streams.add(id.Capability, s)()
 	if g.isRevoked(id.Capability) { // since it was looked up

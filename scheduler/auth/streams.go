@@ -3,6 +3,8 @@ package auth
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -24,6 +26,7 @@ type stream struct {
 	ctx context.Context
 	end context.CancelCauseFunc
 
+	restores   bool   // it replaces the state, and must answer even if its capability goes with that
 	capability string // its key in streams.open; guarded by streams.mu
 }
 
@@ -140,19 +143,39 @@ func (t *streams) holders() []string {
 }
 
 // Revoked ends the open streams of a capability.
-func (g *Guard) Revoked(capability string) {
-	if n := g.streams.revoke(capability); n > 0 {
+func (g *Guard) Revoked(capability string) { g.auditEnded(capability, g.streams.revoke(capability)) }
+
+func (g *Guard) auditEnded(capability string, n int) {
+	if n > 0 {
 		g.audit.Info("streams ended", "capability", capability, "streams", n, "reason", "the capability was revoked")
 	}
 }
 
+// of returns the open streams of a capability.
+func (t *streams) of(capability string) []*stream {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Collect(maps.Keys(t.open[capability]))
+}
+
 // Sweep ends the streams of all revoked capabilities. It is called after events were lost or a
-// snapshot has replaced the state.
+// snapshot has replaced the state. It goes by the tokens, since a restore changes what an id means.
 func (g *Guard) Sweep() {
 	for _, id := range g.streams.holders() {
-		if g.isRevoked(id) {
-			g.Revoked(id)
+		n := 0
+		for _, s := range g.streams.of(id) {
+			if id == "" || s.restores {
+				continue
+			}
+			token, _ := bearer(s.ctx) // it was checked when the stream began
+			if c, _, known, _ := g.find(token); known && c.Revoked == 0 {
+				g.streams.move(s, c.ID)
+				continue
+			}
+			s.end(&ended{revoked(id)})
+			n++
 		}
+		g.auditEnded(id, n)
 	}
 }
 

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"io"
 
 	"github.com/weirbuild/weir/fsm"
@@ -26,6 +27,34 @@ func Load(r io.Reader) (*pb.SnapshotFile, *fsm.State, error) {
 	}
 	f.Header.Content = Content(s)
 	return f.Header, s, nil
+}
+
+// Loss counts what one state has and another lacks.
+type Loss struct{ Jobs, Logs, LogBytes int64 }
+
+// Compare counts what is lost if next replaces now.
+func Compare(now, next *fsm.State) (lost Loss) {
+	for j := range now.AllJobs() {
+		kept, err := next.Job(j.ID)
+		same := err == nil && kept.Submitted == j.Submitted // another cluster has the same ids
+		if !same {
+			lost.Jobs++
+		}
+		for i := range j.Attempts {
+			log := j.Attempts[i].Log
+			if log == nil || log.Expired {
+				continue
+			}
+			if same {
+				if a, ok := kept.Attempt(j.Attempts[i].No); ok && (a.Log == nil || bytes.Equal(a.Log.Sha256, log.Sha256)) {
+					continue
+				}
+			}
+			lost.Logs++
+			lost.LogBytes += log.Bytes
+		}
+	}
+	return lost
 }
 
 // Content counts what is in a state.

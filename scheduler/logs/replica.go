@@ -220,6 +220,9 @@ func (s *Service) LogStatus(_ context.Context, req *pb.LogStatusRequest) (*pb.Lo
 	if len(req.Logs) > maxStatus {
 		return nil, &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("the request names %d logs, at most %d are allowed", len(req.Logs), maxStatus)}
 	}
+	if s.Store.Node().Status().Ready {
+		s.dropStrangers(true) // or a log that is being brought back would count as lost
+	}
 	reply := &pb.LogStatusReply{Logs: make([]*pb.LogReplicaAck, len(req.Logs))}
 	for i, k := range req.Logs {
 		reply.Logs[i] = s.status(logstore.Key{Job: k.Job, Attempt: k.Attempt})

@@ -59,7 +59,13 @@ func (s *Service) heed(events []fsm.Event) {
 			trimmed = s.keysOf(trimmed, events[i].Job)
 		}
 	}
-	s.drop(trimmed)
+	if len(trimmed) == 0 {
+		return
+	}
+	keep := false // the state before a restore may still have these jobs; a later sweep drops the logs
+	if s.Store.View(func(st *fsm.State) { keep = st.KeepsDisplacedLogs() }); !keep {
+		s.drop(trimmed)
+	}
 }
 
 // keysOf adds the logs that this node has of a removed job. The state no longer knows its
@@ -96,6 +102,9 @@ func (s *Service) sweep(last pieces) (left pieces) {
 		key  logstore.Key
 		info logstore.Info
 	}
+	s.restores.Lock()
+	s.bringBackLogs()
+	s.restores.Unlock()
 	var all []stored
 	for k, info := range s.Disk.Keys() {
 		all = append(all, stored{k, info})
@@ -119,44 +128,15 @@ func (s *Service) sweep(last pieces) (left pieces) {
 	return left
 }
 
-// dropStrangers drops, once for each restore from a backup, the logs of attempts that the
-// restored state does not know. Otherwise new attempts with their numbers would seem to have
-// logs already. A node that starts only notes that there was a restore: it may still have to
-// apply the attempts that it has logs of.
-func (s *Service) dropStrangers(complete bool) {
-	s.restores.Lock()
-	defer s.restores.Unlock()
-	epoch := uint64(0)
-	s.Store.View(func(st *fsm.State) { epoch = st.Epoch() })
-	known := s.epoch
-	if s.epoch = epoch; epoch == known || !complete {
-		return
-	}
-	var all []logstore.Key
-	for k := range s.Disk.Keys() {
-		all = append(all, k)
-	}
-	for some := range slices.Chunk(all, scanPage) {
-		var strange []logstore.Key
-		s.Store.View(func(st *fsm.State) {
-			for _, k := range some {
-				if j, err := st.Job(fsm.JobID(k.Job)); err == nil {
-					if _, known := j.Attempt(fsm.AttemptNo(k.Attempt)); !known {
-						strange = append(strange, k)
-					}
-				}
-			}
-		})
-		s.drop(strange)
-	}
-}
-
 // judge decides whether a log is unwanted or an incomplete copy. A log of an unknown job stays:
-// the job may just be new.
+// the job may just be new. So does one that a restore has displaced, for a day.
 func (s *Service) judge(st *fsm.State, k logstore.Key, info logstore.Info) (unwanted, piece bool) {
+	if isAside(k) {
+		return !st.KeepsDisplacedLogs(), false
+	}
 	j, err := st.Job(fsm.JobID(k.Job))
 	if refusal, ok := errors.AsType[*fsm.Refusal](err); ok {
-		return refusal.Kind == fsm.Expired, false
+		return refusal.Kind == fsm.Expired && !st.KeepsDisplacedLogs(), false
 	}
 	a, ok := j.Attempt(fsm.AttemptNo(k.Attempt))
 	if !ok {

@@ -1,0 +1,64 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/weirbuild/weir/cli/backups"
+)
+
+// readSnapshot copies a snapshot to w from a file, from standard input (-) or from S3.
+func (e *env) readSnapshot(ctx context.Context, source string, s3 backups.S3Options, w io.Writer) error {
+	if strings.HasPrefix(source, backups.S3Scheme) {
+		slash := strings.LastIndex(source, "/")
+		if slash < len(backups.S3Scheme) || slash == len(source)-1 {
+			return errors.New("name an object: s3://BUCKET/PREFIX/NAME")
+		}
+		store, err := backups.OpenS3(source[:slash], s3)
+		if err != nil {
+			return err
+		}
+		return store.Download(ctx, source[slash+1:], w)
+	}
+	if s3 != (backups.S3Options{}) {
+		return errors.New("--s3-endpoint, --s3-addressing and --s3-role need a snapshot in a bucket: s3://BUCKET/PREFIX/NAME")
+	}
+	in := e.stdin
+	if source != "-" {
+		f, err := os.Open(source)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		in = f
+	}
+	_, err := io.Copy(w, in)
+	return err
+}
+
+// openSnapshot opens a snapshot so that it can be read twice. Anything but a regular file is copied
+// to a temporary one first.
+func (e *env) openSnapshot(ctx context.Context, source string, s3 backups.S3Options) (f *os.File, release func(), err error) {
+	if info, err := os.Stat(source); err == nil && info.Mode().IsRegular() && source != "-" && s3 == (backups.S3Options{}) {
+		if f, err = os.Open(source); err != nil {
+			return nil, nil, usageError("read snapshot: %w", err)
+		}
+		return f, func() { _ = f.Close() }, nil
+	}
+	if f, err = os.CreateTemp("", "weir-*.snap"); err != nil {
+		return nil, nil, usageError("read snapshot %s: %w", source, err)
+	}
+	_ = os.Remove(f.Name()) // at once where an open file can be removed, so that a signal leaves nothing
+	release = func() { _, _ = f.Close(), os.Remove(f.Name()) }
+	if err = e.readSnapshot(ctx, source, s3, f); err == nil {
+		_, err = f.Seek(0, io.SeekStart)
+	}
+	if err != nil {
+		release()
+		return nil, nil, usageError("read snapshot %s: %w", source, err)
+	}
+	return f, release, nil
+}

@@ -1,0 +1,101 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/backup"
+)
+
+// loadClusterState returns the cluster's state as it is now, and writes its snapshot file to w.
+func loadClusterState(ctx context.Context, cl *client.Client, w io.Writer) (*pb.SnapshotFile, *fsm.State, error) {
+	if _, err := cl.Members().ListMembers(ctx, &pb.ListMembersRequest{}); err != nil { // waits for a leader, which a stream does not
+		return nil, nil, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := cl.Backups().Save(ctx, &pb.SaveSnapshotRequest{})
+	if err != nil {
+		return nil, nil, err
+	}
+	return backup.Load(io.TeeReader(backup.Receive(stream), w))
+}
+
+// saveUndoFile saves the cluster's state to a new file, and returns the file's name and the state.
+func (o *restoreOptions) saveUndoFile(ctx context.Context, e *env, cl *client.Client) (file string, now *fsm.State, err error) {
+	file, err = filepath.Abs(filepath.Join(o.undoDirectory(), fmt.Sprintf("weir-before-restore-%s-%d.snap", e.now().UTC().Format(fileTime), os.Getpid())))
+	if err == nil {
+		_, err = writeWhole(file, func(w io.Writer) (err error) {
+			_, now, err = loadClusterState(ctx, cl, w)
+			return err
+		})
+	}
+	if _, local := errors.AsType[*fs.PathError](err); local {
+		err = fmt.Errorf("nothing was restored, since the present state cannot be saved (--undo-dir names another directory): %w", err)
+	}
+	return file, now, err
+}
+
+// undoDirectory returns --undo-dir, weir's cache directory, or the one for temporary files.
+func (o *restoreOptions) undoDirectory() string {
+	if o.undoDir != "" {
+		return o.undoDir
+	}
+	if cache, err := os.UserCacheDir(); err == nil {
+		dir := filepath.Join(cache, "weir")
+		_ = os.MkdirAll(dir, 0o700) // the next call tells
+		if probe, err := os.CreateTemp(dir, ".weir-*"); err == nil {
+			_, _ = probe.Close(), os.Remove(probe.Name())
+			return dir
+		}
+	}
+	return os.TempDir()
+}
+
+// undoCommand returns the command that restores a file in the way of this restore.
+func (o *restoreOptions) undoCommand(e *env, file string) string {
+	args := []string{"weir", "snapshot", "restore", file}
+	if o.yes {
+		args = append(args, "--yes")
+	}
+	if info, err := os.Stat(e.connect); err == nil && info.Mode().IsRegular() { // not a capability itself, which is a secret
+		args = append(args, "--connect", e.connect)
+	}
+	if o.tlsDir != "" {
+		args = append(args, "--tls-dir", o.tlsDir)
+	}
+	for _, node := range o.nodes {
+		args = append(args, "--node", node)
+	}
+	plain := regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+	for i, arg := range args {
+		if !plain.MatchString(arg) {
+			args[i] = "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
+		}
+	}
+	return strings.Join(args, " ")
+}
+
+// describeLoss says what a state has and a snapshot lacks.
+func describeLoss(now, snapshot *fsm.State) string {
+	lost := backup.Compare(now, snapshot)
+	text := fmt.Sprintf("The snapshot lacks %d of the cluster's jobs and %d of its build logs (%s).", lost.Jobs, lost.Logs, ui.Size(lost.LogBytes))
+	switch {
+	case lost.Logs == 0:
+		return text
+	case now.FeatureLevel() < fsm.UndoLevel:
+		return text + " These logs are deleted at once, since not all nodes run this release of weir."
+	}
+	return text + " The nodes keep these logs for a day, in case you undo the restore."
+}

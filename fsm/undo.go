@@ -1,0 +1,32 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+)
+
+// UndoLevel is the feature level from which restoring the previous state undoes all of a restore.
+const UndoLevel = 10
+
+// undoTime is how many ms the nodes keep the logs that a restore has displaced.
+const undoTime = 24 * 3600 * 1000
+
+// KeepsDisplacedLogs reports whether the state was restored so recently that nodes must keep the
+// logs that it does not know.
+func (s *State) KeepsDisplacedLogs() bool { return s.now < s.keepLogsUntil }
+
+// markForeignAdmins notes which admin capabilities of a restored state come from another cluster.
+// Those that the replaced state has as its own do not.
+func (s *State) markForeignAdmins(old *State, cluster string) {
+	for _, c := range slices.Collect(s.caps.values()) {
+		if !c.adminGood() {
+			continue
+		}
+		marked := *c
+		marked.fromCluster = cmp.Or(c.fromCluster, cluster)
+		if own, known := old.CapabilityByHash(c.Token[:]); known && own.fromCluster == "" {
+			marked.fromCluster = ""
+		}
+		s.caps.set(c.number, &marked)
+	}
+}
