@@ -1,8 +1,12 @@
 package engines
 
 import (
+	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/workerd"
@@ -26,5 +30,22 @@ func (x *Engines) claimDirectories(env workerd.Env) error {
 	if err != nil {
 		return misconfig.Path(fmt.Errorf("prepare state directory (--state-dir): %w", err))
 	}
-	return checkout.ClaimWorkDir(env.WorkDir)
+	if err := checkout.ClaimWorkDir(env.WorkDir); err != nil {
+		return err
+	}
+	return x.lockWorkDir(env.WorkDir)
+}
+
+// lockWorkDir keeps a second worker away, which would take running attempts for those of a crash
+// and delete them. On a file system that cannot lock a directory, the worker goes without.
+func (x *Engines) lockWorkDir(path string) error {
+	dir, err := os.Open(path)
+	if err != nil {
+		return fmt.Errorf("lock work directory: %w", err)
+	}
+	x.closers = append(x.closers, func() { _ = dir.Close() }) // it was only read
+	if errors.Is(unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK) {
+		return fmt.Errorf("another worker is using the work directory %s: give each worker its own --work-dir", path)
+	}
+	return nil
 }

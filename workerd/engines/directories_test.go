@@ -1,0 +1,25 @@
+package engines
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/workerd"
+)
+
+func TestTwoWorkersCannotShareAWorkDirectory(t *testing.T) {
+	work := t.TempDir()
+	var first, second Engines
+	defer second.Close()
+	claim := func(x *Engines) error { return x.claimDirectories(workerd.Env{StateDir: t.TempDir(), WorkDir: work}) }
+	if err := claim(&first); err != nil {
+		t.Fatal(err)
+	}
+	if err := claim(&second); err == nil || !strings.Contains(err.Error(), "another worker is using") {
+		t.Errorf("the second worker: %v", err)
+	}
+	first.Close()
+	if err := claim(&second); err != nil {
+		t.Errorf("after the first has ended: %v", err)
+	}
+}
