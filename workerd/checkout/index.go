@@ -11,6 +11,7 @@ import (
 	"os"
 	"path"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -55,7 +56,7 @@ func refreshIndex(root *os.Root, dir string, depth int) error {
 		if binary.BigEndian.Uint32(entry[atMode:]) == submoduleMode {
 			return refreshIndex(root, path.Join(dir, name), depth+1)
 		}
-		refreshEntry(entry, path.Join(root.Name(), dir, name))
+		refreshEntry(entry, root, path.Join(dir, name))
 		return nil
 	})
 	if err != nil {
@@ -65,11 +66,20 @@ func refreshIndex(root *os.Root, dir string, depth int) error {
 }
 
 // refreshEntry updates the entry of a file whose content is what git saw.
-func refreshEntry(entry []byte, file string) {
-	order := binary.BigEndian
+//
+// It also makes the file a second older. Git distrusts an entry from the same second as its index
+// and reads the file again; without git-lfs in the job's image, a file from LFS then looks modified.
+func refreshEntry(entry []byte, root *os.Root, name string) {
+	order, file := binary.BigEndian, path.Join(root.Name(), name)
 	var stat unix.Stat_t
 	if unix.Lstat(file, &stat) != nil || order.Uint32(entry[atMtime:]) != uint32(stat.Mtim.Sec) || order.Uint32(entry[atSize:]) != uint32(stat.Size) {
 		return
+	}
+	if stat.Mode&unix.S_IFMT == unix.S_IFREG {
+		if root.Chtimes(name, time.Time{}, time.Unix(stat.Mtim.Unix()).Add(-time.Second)) != nil || unix.Lstat(file, &stat) != nil {
+			return
+		}
+		order.PutUint32(entry[atMtime:], uint32(stat.Mtim.Sec))
 	}
 	order.PutUint32(entry[atCtime:], uint32(stat.Ctim.Sec))
 	order.PutUint32(entry[atCtime+4:], uint32(stat.Ctim.Nsec))

@@ -34,6 +34,7 @@ func TestOwnLeavesCheckoutClean(t *testing.T) {
 			git add .; git commit -qm one; chown -h 65534:65534 d/file caf* changed link d/lib/f
 			git update-index --refresh; git -C d/lib update-index --refresh; echo 22 >changed`)
 		must(t, a.Own())
+		shell(`[ "$(stat -c %Y d/file)" -lt "$(stat -c %Y .git/index)" ]`) // or git would compare its content
 		if dirty := shell(`git diff-index --name-only HEAD --; git -C d/lib diff-index --name-only HEAD --`); dirty != "changed\n" {
 			t.Errorf("%s: git reports these files as modified:\n%s", format, dirty)
 		}
