@@ -19,6 +19,7 @@ import (
 type progress struct {
 	Vertexes []stepProgress
 	Logs     []stepOutput
+	Warnings []struct{ Short []byte }
 }
 
 // stepProgress is the state of a step.
@@ -151,6 +152,11 @@ func (n *outputParser) follow(r progress) error {
 	}
 	for _, l := range r.Logs {
 		if err := n.print(l); err != nil {
+			return err
+		}
+	}
+	for _, w := range r.Warnings { // such as that a base image is for another platform
+		if err := n.say(nil, []byte("WARN: "+oneLine(string(w.Short))+"\n")); err != nil {
 			return err
 		}
 	}

@@ -186,3 +186,11 @@ func TestRepositories(t *testing.T) {
 		}
 	}
 }
+
+func TestOutputParserLogsWarnings(t *testing.T) {
+	var out bytes.Buffer
+	text, _ := json.Marshal(map[string]any{"warnings": []map[string]any{{"short": []byte("InvalidBaseImagePlatform: x (line 1)")}}})
+	if _, err := (&outputParser{out: &out}).Write(append(text, '\n')); err != nil || out.String() != "WARN: InvalidBaseImagePlatform: x (line 1)\n" {
+		t.Errorf("log %q, %v", &out, err)
+	}
+}
