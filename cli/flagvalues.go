@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -98,7 +99,11 @@ func (v *checkedValue) setRespelled(text string) error {
 			return err
 		}
 	}
-	return v.Value.Set(strings.Join(items, ","))
+	err := v.Value.Set(strings.Join(items, ","))
+	if bad, ok := errors.AsType[*strconv.NumError](err); ok {
+		return fmt.Errorf("%q is not a number that fits here: write digits without a unit", bad.Num)
+	}
+	return err
 }
 
 // isRepeatable reports whether a flag collects all the values that it is given.

@@ -48,11 +48,13 @@ func TestEveryFlagReadsUsualSpellingsAndWarns(t *testing.T) {
 
 func TestCommandLineValues(t *testing.T) {
 	for line, want := range map[string]string{
-		"status --connect a --connect b":  "warning: --connect",
-		"worker --step-memory 4096":       "as in 4096MiB",
-		"worker --dockerfile-memory 4KiB": "at least 6MiB",
-		"obuilder build x --memory 512":   "as in 512MiB",
-		"server --gossip=maybe":           "write true",
+		"status --connect a --connect b":                  "warning: --connect",
+		"worker --step-memory 4096":                       "as in 4096MiB",
+		"worker --dockerfile-memory 4KiB":                 "at least 6MiB",
+		"obuilder build x --memory 512":                   "as in 512MiB",
+		"worker --slots x":                                "is not a number",
+		"submit --pool p --image i --pull always -- make": "would become the command",
+		"server --gossip=maybe":                           "write true",
 	} {
 		if code, _, said := run(t, strings.Fields(line)...); code != exitUsage || !strings.Contains(said, want) {
 			t.Errorf("weir %s ends with %d and says %q, want %q", line, code, said, want)

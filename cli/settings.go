@@ -147,6 +147,8 @@ var offWhenEmpty = []string{"http-listen", "metrics-listen", "buildkit-root"}
 func setFromFile(fs *pflag.FlagSet, name string, value *yaml.Node) error {
 	f := fs.Lookup(name)
 	switch {
+	case f == nil && fs.Lookup(strings.ReplaceAll(name, "_", "-")) != nil:
+		return fmt.Errorf("unknown key %q: write %s", name, strings.ReplaceAll(name, "_", "-"))
 	case f == nil:
 		return fmt.Errorf("unknown key %q: use the name of a flag (%s)", name, flagNames(fs))
 	case name == configFlag && !isNull(value) && value.Value != "" && value.Value != f.Value.String():

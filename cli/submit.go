@@ -204,12 +204,18 @@ func (o *submitOptions) rules(spec *pb.JobSpec) error {
 	return nil
 }
 
+// switchValues are what people write after a flag that takes no value, as for docker's --pull.
+var switchValues = []string{"always", "missing", "never", "true", "false", "no", "on", "off"}
+
 func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) error {
 	if _, err := e.printer(); err != nil {
 		return err
 	}
 	if e.output != "text" && !o.detach {
 		return usageError("-o %s: want --detach; without it, the output is the build's log", e.output)
+	}
+	if dash := slices.Index(argv, "--"); c.ArgsLenAtDash() < 0 && dash > 0 && slices.Contains(switchValues, argv[0]) {
+		return usageError("%q stands before --, and would become the command: a switch such as --pull takes no value, or one after =", argv[0])
 	}
 	req, err := o.request(e, argv)
 	if err != nil {

@@ -101,6 +101,9 @@ func (x *Engines) Labels() (labels []string) {
 // Check lists all that is wrong with the flags, before anything is opened.
 func (x *Engines) Check(cfg workerd.Config) error {
 	x.cfg = cfg
+	if slices.Contains([]string{"no", "off", "false"}, strings.ToLower(x.docker.kind)) {
+		x.docker.kind = ""
+	}
 	var errs []error
 	if len(x.allowed()) == 0 {
 		var flags []string
