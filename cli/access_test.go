@@ -46,9 +46,8 @@ var accessRows = map[string][]string{
 		pb.AdminService_CreateCapability_FullMethodName, pb.AdminService_ListCapabilities_FullMethodName,
 		pb.AdminService_RevokeCapability_FullMethodName, pb.AdminService_RemoveClient_FullMethodName,
 	},
-	"snapshots: save, restore": {
-		pb.BackupService_Save_FullMethodName, pb.BackupService_Restore_FullMethodName, pb.BackupService_Note_FullMethodName,
-	},
+	"save snapshots":              {pb.BackupService_Save_FullMethodName, pb.BackupService_Note_FullMethodName},
+	"restore snapshots":           {pb.BackupService_Restore_FullMethodName},
 	"run builds, send their logs": {pb.WorkerService_Session_FullMethodName, pb.WorkerService_ShipLogs_FullMethodName},
 	"status of nodes":             {pb.Membership_Status_FullMethodName, pb.Membership_ListMembers_FullMethodName, pb.Membership_GetAutopilot_FullMethodName, pb.AdminService_GetSettings_FullMethodName},
 }
@@ -57,7 +56,7 @@ var accessRows = map[string][]string{
 // empty where, and only where, every RPC of its row is refused to its column, and
 // every RPC that any capability may call is in a row.
 func TestReadmeHasWhoMayDoWhat(t *testing.T) {
-	columns := []auth.Kind{auth.Admin, auth.Operator, auth.Worker, auth.Submit, auth.Read}
+	columns := []auth.Kind{auth.Admin, auth.Operator, auth.Worker, auth.Submit, auth.Read, auth.Backup}
 	told := map[string]auth.Kind{}
 	rows := 0
 	for line := range strings.Lines(readmeSection(t, "Who may do what")) {

@@ -25,6 +25,7 @@ var capKinds = map[string]pb.CapabilityKind{
 	"worker":   pb.CapabilityKind_CAPABILITY_WORKER,
 	"submit":   pb.CapabilityKind_CAPABILITY_SUBMIT,
 	"read":     pb.CapabilityKind_CAPABILITY_READ,
+	"backup":   pb.CapabilityKind_CAPABILITY_BACKUP,
 }
 
 func newCapCreate(e *env) *cobra.Command {
@@ -32,17 +33,17 @@ func newCapCreate(e *env) *cobra.Command {
 	var file, keysFrom string
 	var poolKeys []string
 	c := &cobra.Command{
-		Use:   "create admin|operator|worker|submit|read",
+		Use:   "create admin|operator|worker|submit|read|backup",
 		Short: "Create a capability",
 		Long: "Create a capability and print it, or write it to --file. The cluster does not keep its secret, so it cannot " +
-			"show the capability again.",
+			"show the capability again. A backup capability can only save snapshots.",
 		Example: "  weir cap create worker --pool linux --file linux-worker.cap\n" +
 			"  weir cap create submit --client alice --pool linux --pool arm",
-		Args: cobra.ExactArgs(1), ValidArgs: []string{"admin", "operator", "worker", "submit", "read"},
+		Args: cobra.ExactArgs(1), ValidArgs: []string{"admin", "operator", "worker", "submit", "read", "backup"},
 		RunE: func(c *cobra.Command, args []string) error {
 			kind, ok := capKinds[args[0]]
 			if !ok {
-				return usageError("unknown kind %q: use admin, operator, worker, submit or read", args[0])
+				return usageError("unknown kind %q: use admin, operator, worker, submit, read or backup", args[0])
 			}
 			req.Kind = kind
 			return e.with(func(cl *client.Client) error {

@@ -51,7 +51,7 @@ func TestWrongCommandLines(t *testing.T) {
 		{"submit --pool p -- cat caf\xe9.txt", `"caf\xe9.txt" is not UTF-8`},
 		{"logs -f 1 --retry-for -1s", "--retry-for -1s is negative"},
 		{"raft add x n2:7070 --connect x", `required flag(s) "name" not set`},
-		{"cap create king", "use admin, operator, worker, submit or read"},
+		{"cap create king", "use admin, operator, worker, submit, read or backup"},
 		{"server --data-dir " + t.TempDir(), "--tls-dir is missing"},
 		{"worker --state-dir " + t.TempDir(), "--connect"},
 	} {

@@ -36,7 +36,7 @@ func newSnapshotSave(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "save FILE|-", Short: "Save the cluster's state to a file, or to standard output",
 		Long: "Save the cluster's state, as it is at one moment, to a file or to standard output (-). The cluster keeps working. " +
-			"FILE gets its name only when it is complete. It needs an admin capability.\n\n" +
+			"FILE gets its name only when it is complete. It needs an admin or backup capability.\n\n" +
 			"If FILE exists, it must be empty or an older snapshot of the same cluster. Any other file needs --force, and is kept as FILE.replaced-TIME.",
 		Example: "  weir snapshot save weir.snap\n  weir snapshot save - | ssh backup 'cat > weir.snap'",
 		Args:    cobra.ExactArgs(1),

@@ -41,8 +41,8 @@ func newSnapshotAgent(e *env) *cobra.Command {
 			"machine's role. The endpoint and the region are found as by AWS's own tools: in the environment, or in ~/.aws/config.\n\n" +
 			"Each flag is also a key of the --config file and an environment variable: --keep is keep in the file and WEIR_KEEP in " +
 			"the environment.",
-		Example: "  weir snapshot agent --connect admin.cap --to /var/backups/weir\n" +
-			"  weir snapshot agent --connect admin.cap --every 15m --keep 200 \\\n    --to s3://backups/weir",
+		Example: "  weir snapshot agent --connect backup.cap --to /var/backups/weir\n" +
+			"  weir snapshot agent --connect backup.cap --every 15m --keep 200 \\\n    --to s3://backups/weir",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := loadSettings(c.Flags(), os.Environ()); err != nil {

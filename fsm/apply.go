@@ -111,7 +111,7 @@ func (s *State) apply(c *pb.Command) Result {
 	case *pb.Command_SetClientRate:
 		return s.setClientRate(op.SetClientRate)
 	case *pb.Command_CreateCapability:
-		return s.createCapability(op.CreateCapability, c.GetActor())
+		return s.createCapability(op.CreateCapability, c.GetActor(), c.GetMinLevel())
 	case *pb.Command_RevokeCapability:
 		return s.revokeCapability(op.RevokeCapability)
 	case *pb.Command_SetFeatureLevel:

@@ -197,8 +197,8 @@ func (s *State) keepChanges(old *State) {
 	}
 }
 
-// keepCapabilities keeps what must not change with a restore: admins can go on, and what was
-// revoked stays revoked, unless that was because its client or pool was removed. Admins that came
+// keepCapabilities keeps what must not change with a restore: admins and backups can go on, and what
+// was revoked stays revoked, unless that was because its client or pool was removed. Admins that came
 // from another cluster go on only if the restored state has capabilities from there too.
 func (s *State) keepCapabilities(old *State) {
 	related := []string{""}
@@ -212,7 +212,7 @@ func (s *State) keepCapabilities(old *State) {
 		switch {
 		case known && own.Revoked == 0 && c.Revoked != 0 && old.grounded(c) == nil:
 			s.revoke(own)
-		case !known && c.adminGood() && slices.Contains(related, c.fromCluster):
+		case !known && c.survivesRestore() && slices.Contains(related, c.fromCluster):
 			kept := *c
 			if _, taken := s.caps.get(kept.number); taken {
 				s.lastCap++

@@ -11,12 +11,18 @@ import (
 
 const capabilityPrefix = "cap-"
 
+// BackupCapabilityLevel is the feature level from which there are backup capabilities.
+const BackupCapabilityLevel = 10
+
 // createCapability stores the hash of a secret and what it allows. The same command again is a
 // repeat.
-func (s *State) createCapability(c *pb.CreateCapability, by *pb.Actor) Result {
+func (s *State) createCapability(c *pb.CreateCapability, by *pb.Actor, level uint32) Result {
 	cp, err := newCapability(c)
 	if err != nil {
 		return refuse(Invalid, "create capability: %v", err)
+	}
+	if cp.Kind == pb.CapabilityKind_CAPABILITY_BACKUP && level < BackupCapabilityLevel {
+		return refuse(Invalid, "create capability: a backup capability needs feature level %d", BackupCapabilityLevel)
 	}
 	if old, ok := s.CapabilityByHash(cp.Token[:]); ok {
 		if old.Revoked == 0 && old.sameAs(cp) {
@@ -66,8 +72,8 @@ func newCapability(c *pb.CreateCapability) (*Capability, error) {
 func (c *Capability) validate() error {
 	forClient := c.Kind == pb.CapabilityKind_CAPABILITY_SUBMIT
 	switch {
-	case c.Kind < pb.CapabilityKind_CAPABILITY_ADMIN || c.Kind > pb.CapabilityKind_CAPABILITY_READ:
-		return fmt.Errorf("the kind must be admin, operator, worker, submit or read")
+	case c.Kind < pb.CapabilityKind_CAPABILITY_ADMIN || c.Kind > pb.CapabilityKind_CAPABILITY_BACKUP:
+		return fmt.Errorf("the kind must be admin, operator, worker, submit, read or backup")
 	case forClient && c.Client == "":
 		return fmt.Errorf("a submit capability must name its client")
 	case !forClient && c.Client != "":
@@ -76,6 +82,8 @@ func (c *Capability) validate() error {
 		return fmt.Errorf("a worker capability must name one pool, not %d", len(c.Pools))
 	case c.Kind == pb.CapabilityKind_CAPABILITY_ADMIN && len(c.Pools) != 0:
 		return fmt.Errorf("an admin capability covers every pool and cannot name any")
+	case c.Kind == pb.CapabilityKind_CAPABILITY_BACKUP && len(c.Pools) != 0:
+		return fmt.Errorf("a backup capability saves every pool and cannot name any")
 	}
 	return nil
 }
@@ -144,6 +152,11 @@ func capabilityID(number uint64) string {
 // adminGood reports whether the holder can create capabilities.
 func (c *Capability) adminGood() bool {
 	return c.Kind == pb.CapabilityKind_CAPABILITY_ADMIN && c.Revoked == 0
+}
+
+// survivesRestore reports whether the capability stays although a restored snapshot lacks it.
+func (c *Capability) survivesRestore() bool {
+	return c.adminGood() || c.Kind == pb.CapabilityKind_CAPABILITY_BACKUP && c.Revoked == 0
 }
 
 func (s *State) linkCapability(cp *Capability) {

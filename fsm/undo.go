@@ -15,11 +15,11 @@ const undoTime = 24 * 3600 * 1000
 // logs that it does not know.
 func (s *State) KeepsDisplacedLogs() bool { return s.now < s.keepLogsUntil }
 
-// markForeignAdmins notes which admin capabilities of a restored state come from another cluster.
+// markForeignAdmins notes which admin and backup capabilities of a restored state come from another cluster.
 // Those that the replaced state has as its own do not.
 func (s *State) markForeignAdmins(old *State, cluster string) {
 	for _, c := range slices.Collect(s.caps.values()) {
-		if !c.adminGood() {
+		if !c.survivesRestore() {
 			continue
 		}
 		marked := *c

@@ -66,3 +66,24 @@ func TestUndoDropsForeignAdmins(t *testing.T) {
 		}
 	}
 }
+
+func TestBackupCapabilitySurvivesARestore(t *testing.T) {
+	s := fsm.New()
+	s.Apply(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.BackupCapabilityLevel}}})
+	saved := snapshot(t, s)
+	create := &pb.Command{Op: &pb.Command_CreateCapability{CreateCapability: &pb.CreateCapability{
+		Capability: &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_BACKUP}, TokenSha256: fsmtest.Sum("backup"),
+	}}}
+	if s.Apply(create).Refusal == nil {
+		t.Error("a command that older nodes refuse made a capability")
+	}
+	create.MinLevel = fsm.BackupCapabilityLevel
+	for _, c := range append([]*pb.Command{create}, staging(saved, 1)...) {
+		if r := s.Apply(c); r.Refusal != nil {
+			t.Fatal(r.Refusal)
+		}
+	}
+	if _, ok := restore(t, snapshot(t, s)).CapabilityByHash(fsmtest.Sum("backup")); !ok {
+		t.Error("the capability is gone")
+	}
+}

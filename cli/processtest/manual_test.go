@@ -132,8 +132,10 @@ func (r *runbook) rotatesGossipKey() {
 
 func (r *runbook) backsUp() {
 	r.here["/mnt/backups/weir"] = r.t.TempDir()
-	r.stores("weir snapshot agent --connect admin.cap --to /mnt/backups/weir", r.here["/mnt/backups/weir"])
-	const toS3 = "weir snapshot agent --connect admin.cap --to s3://backups/weir --s3-endpoint https://s3.example.org"
+	r.run("weir cap create backup --file backup.cap", "backup.cap")
+	r.refused(r.weir(r.path("backup.cap"), "jobs"), 4, "not allowed with a backup capability")
+	r.stores("weir snapshot agent --connect backup.cap --to /mnt/backups/weir", r.here["/mnt/backups/weir"])
+	const toS3 = "weir snapshot agent --connect backup.cap --to s3://backups/weir --s3-endpoint https://s3.example.org"
 	r.typed[toS3] = true // or reported as skipped
 	r.t.Run("s3", func(t *testing.T) {
 		own := *r

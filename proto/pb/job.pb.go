@@ -211,6 +211,7 @@ const (
 	CapabilityKind_CAPABILITY_WORKER      CapabilityKind = 3 // for one pool
 	CapabilityKind_CAPABILITY_SUBMIT      CapabilityKind = 4 // for one client, in some or all pools
 	CapabilityKind_CAPABILITY_READ        CapabilityKind = 5
+	CapabilityKind_CAPABILITY_BACKUP      CapabilityKind = 6 // only saves snapshots; from feature level 10
 )
 
 // Enum value maps for CapabilityKind.
@@ -222,6 +223,7 @@ var (
 		3: "CAPABILITY_WORKER",
 		4: "CAPABILITY_SUBMIT",
 		5: "CAPABILITY_READ",
+		6: "CAPABILITY_BACKUP",
 	}
 	CapabilityKind_value = map[string]int32{
 		"CAPABILITY_UNSPECIFIED": 0,
@@ -230,6 +232,7 @@ var (
 		"CAPABILITY_WORKER":      3,
 		"CAPABILITY_SUBMIT":      4,
 		"CAPABILITY_READ":        5,
+		"CAPABILITY_BACKUP":      6,
 	}
 )
 
@@ -3007,14 +3010,15 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x12SWITCH_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tSWITCH_ON\x10\x01\x12\x0e\n" +
 	"\n" +
-	"SWITCH_OFF\x10\x02*\x9e\x01\n" +
+	"SWITCH_OFF\x10\x02*\xb5\x01\n" +
 	"\x0eCapabilityKind\x12\x1a\n" +
 	"\x16CAPABILITY_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10CAPABILITY_ADMIN\x10\x01\x12\x17\n" +
 	"\x13CAPABILITY_OPERATOR\x10\x02\x12\x15\n" +
 	"\x11CAPABILITY_WORKER\x10\x03\x12\x15\n" +
 	"\x11CAPABILITY_SUBMIT\x10\x04\x12\x13\n" +
-	"\x0fCAPABILITY_READ\x10\x05B'Z%github.com/weirbuild/weir/proto/pb;pbb\x06proto3"
+	"\x0fCAPABILITY_READ\x10\x05\x12\x15\n" +
+	"\x11CAPABILITY_BACKUP\x10\x06B'Z%github.com/weirbuild/weir/proto/pb;pbb\x06proto3"
 
 var (
 	file_weir_v1_job_proto_rawDescOnce sync.Once

@@ -152,7 +152,11 @@ func (s *Server) newCapability(ctx context.Context, token []byte, c *pb.Capabili
 	create := &pb.Command_CreateCapability{CreateCapability: &pb.CreateCapability{
 		Capability: c, TokenSha256: token, FirstAdmin: firstAdmin,
 	}}
-	result, err := s.propose(ctx, &pb.Command{Op: create})
+	command := &pb.Command{Op: create}
+	if c.Kind == pb.CapabilityKind_CAPABILITY_BACKUP {
+		command.MinLevel = fsm.BackupCapabilityLevel
+	}
+	result, err := s.propose(ctx, command)
 	if err != nil {
 		return nil, err
 	}

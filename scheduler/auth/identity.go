@@ -21,6 +21,7 @@ const (
 	Worker
 	Submit
 	Read
+	Backup
 	Node
 	Unverified
 )
@@ -30,11 +31,11 @@ var kindNames = []struct {
 	name string
 }{
 	{Admin, "admin"}, {Operator, "operator"}, {Worker, "worker"}, {Submit, "submit"},
-	{Read, "read-only"}, {Node, "node certificate"}, {Unverified, "unverified"},
+	{Read, "read-only"}, {Backup, "backup"}, {Node, "node certificate"}, {Unverified, "unverified"},
 }
 
 // Kinds returns every kind that a rule may name, in the order of the table.
-func Kinds() []Kind { return []Kind{Admin, Operator, Worker, Submit, Read, Node} }
+func Kinds() []Kind { return []Kind{Admin, Operator, Worker, Submit, Read, Backup, Node} }
 
 // String names a kind, or lists a set.
 func (k Kind) String() string {
@@ -62,6 +63,8 @@ func kindOf(c pb.CapabilityKind) Kind {
 		return Submit
 	case pb.CapabilityKind_CAPABILITY_READ:
 		return Read
+	case pb.CapabilityKind_CAPABILITY_BACKUP:
+		return Backup
 	default:
 		return 0
 	}

@@ -18,7 +18,7 @@ type rule struct {
 const (
 	operators = Admin | Operator
 	readers   = operators | Submit | Read
-	anyone    = readers | Worker | Node
+	anyone    = readers | Worker | Backup | Node
 )
 
 // table lists every method of every service. Handlers check with the methods of Identity what a
@@ -83,8 +83,8 @@ var table = map[string]rule{
 	pb.Membership_RemoveMember_FullMethodName:       {may: operators, change: true},
 	pb.Membership_TransferLeadership_FullMethodName: {may: operators, change: true},
 
-	pb.BackupService_Note_FullMethodName:    {may: Admin},
-	pb.BackupService_Save_FullMethodName:    {may: Admin | Node},
+	pb.BackupService_Note_FullMethodName:    {may: Admin | Backup},
+	pb.BackupService_Save_FullMethodName:    {may: Admin | Backup | Node},
 	pb.BackupService_Restore_FullMethodName: {may: Admin | Node, change: true}, // the new state may lack the caller's capability
 
 	pb.NodeService_ReplicateLogs_FullMethodName: {may: Node},

@@ -88,6 +88,7 @@ func TestEveryMethodWithEveryKind(t *testing.T) {
 		Worker:   {Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{"p"}},
 		Submit:   {Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: "ci"},
 		Read:     {Kind: pb.CapabilityKind_CAPABILITY_READ},
+		Backup:   {Kind: pb.CapabilityKind_CAPABILITY_BACKUP},
 	} {
 		tokens[kind], _ = f.state.grant(t, c)
 	}
