@@ -1,0 +1,232 @@
+package dial
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// lookupTimeout ends a look-up, which outlives the call that began it.
+	lookupTimeout = time.Minute
+	// freshWait is how long a look-up may take before the last good addresses are used.
+	freshWait = 50 * time.Millisecond
+	// firstWait is how long AwaitNames waits. A resolver gives a silent server 5 s.
+	firstWait = 12 * time.Second
+	// serverDelay is how long a name server may take before the next is asked as well.
+	serverDelay = 400 * time.Millisecond
+	// maxServers is how many name servers resolv.conf can have.
+	maxServers = 3
+	// maxNames limits how many names a process remembers.
+	maxNames = 1024
+)
+
+// name is what the process knows about a host name.
+type name struct {
+	ips           []string // of the last look-up that succeeded
+	err           error    // of the last look-up
+	first, latest *lookup
+}
+
+type lookup struct {
+	begun time.Time
+	done  chan struct{}
+}
+
+var (
+	mu    sync.Mutex // guards names and their fields
+	names = map[string]*name{}
+)
+
+func isName(host string) bool {
+	_, err := netip.ParseAddr(host)
+	return err != nil && host != ""
+}
+
+// LookUp returns the IP addresses of a host: the present ones if a name server answers at once,
+// otherwise the last good ones. It waits only for a name that has never had any.
+func LookUp(ctx context.Context, host string) ([]string, error) {
+	if !isName(host) {
+		return []string{host}, nil
+	}
+	mu.Lock()
+	n := startLookup(host)
+	latest := n.latest
+	var stale <-chan time.Time
+	if n.ips != nil {
+		stale = time.After(freshWait - time.Since(latest.begun))
+	}
+	mu.Unlock()
+	select {
+	case <-latest.done:
+	case <-stale:
+	case <-ctx.Done():
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	switch {
+	case n.ips != nil:
+		return slices.Clone(n.ips), nil
+	case n.err != nil:
+		return nil, n.err
+	}
+	return nil, &net.DNSError{Name: host, Err: "no name server has answered yet", IsTimeout: true, UnwrapErr: ctx.Err()}
+}
+
+// LearnNames starts to look up those hosts that have no known IP address, so that they can be
+// dialed after the name servers have failed. With a proxy it does nothing: the proxy looks them up.
+func (d Dialer) LearnNames(addresses ...string) {
+	if d.Proxy != nil {
+		return
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	for _, address := range addresses {
+		if host, _, _ := net.SplitHostPort(address); isName(host) && (names[host] == nil || names[host].ips == nil) {
+			startLookup(host)
+		}
+	}
+}
+
+// AwaitNames waits until one of the addresses can be dialed, or the first look-up of each has
+// failed. Callers start their deadlines after it.
+func (d Dialer) AwaitNames(ctx context.Context, addresses ...string) {
+	if d.Proxy != nil {
+		addresses = []string{d.Proxy.Host}
+	}
+	for {
+		pending := pendingLookup(addresses)
+		if pending == nil {
+			return
+		}
+		select {
+		case <-pending.done:
+		case <-time.After(freshWait): // another name may be quicker
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// pendingLookup returns a first look-up that is worth waiting for, or nil.
+func pendingLookup(addresses []string) (pending *lookup) {
+	mu.Lock()
+	defer mu.Unlock()
+	for _, address := range addresses {
+		host, _, _ := net.SplitHostPort(address)
+		if !isName(host) {
+			return nil
+		}
+		n := names[host]
+		if n == nil {
+			n = startLookup(host)
+		}
+		if n.ips != nil {
+			return nil
+		}
+		if n.first.isRunning() && time.Since(n.first.begun) < firstWait {
+			pending = n.first
+		}
+	}
+	return pending
+}
+
+func (l *lookup) isRunning() bool {
+	select {
+	case <-l.done:
+		return false
+	default:
+		return true
+	}
+}
+
+// startLookup looks a name up, unless that is under way. The caller holds mu.
+func startLookup(host string) *name {
+	n := names[host]
+	if n != nil && n.latest.isRunning() {
+		return n
+	}
+	l := &lookup{time.Now(), make(chan struct{})}
+	if n == nil {
+		if len(names) >= maxNames {
+			clear(names) // no cluster has that many
+		}
+		n = &name{first: l}
+		names[host] = n
+	}
+	n.latest = l
+	resolver := net.DefaultResolver
+	go func() { // belongs to the process, and ends within lookupTimeout
+		ips, err := askServers(resolver, host)
+		mu.Lock()
+		defer mu.Unlock()
+		if n.err = err; len(ips) > 0 {
+			n.ips = ips
+		}
+		close(l.done)
+	}()
+	return n
+}
+
+// askServers asks the system's resolver. While that does not answer, it also asks the second name
+// server, and then the third. Only their addresses count, not their errors: they may know less.
+func askServers(system *net.Resolver, host string) ([]string, error) {
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
+	defer cancel()
+	found := make(chan []string, maxServers)
+	for skip := 1; skip < maxServers; skip++ {
+		asking.Go(func() {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(time.Duration(skip) * serverDelay):
+			}
+			if ips, err := lookUpHost(ctx, skipServers(system, skip), host); err == nil {
+				found <- ips
+				cancel()
+			}
+		})
+	}
+	ips, err := lookUpHost(ctx, system, host)
+	if err != nil && len(found) > 0 {
+		return <-found, nil
+	}
+	return ips, err
+}
+
+// lookUpHost is like LookupHost, which does not return when ctx is cancelled.
+func lookUpHost(ctx context.Context, r *net.Resolver, host string) (ips []string, err error) {
+	found, err := r.LookupIPAddr(ctx, host)
+	for _, ip := range found {
+		ips = append(ips, ip.String())
+	}
+	return ips, err
+}
+
+// skipServers returns a resolver that leaves out the first name servers of the system.
+func skipServers(system *net.Resolver, count int) *net.Resolver {
+	dial := system.Dial
+	if dial == nil {
+		dial = new(net.Dialer).DialContext
+	}
+	var mu sync.Mutex
+	var skipped []string
+	return &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, server string) (net.Conn, error) {
+		mu.Lock()
+		if len(skipped) < count && !slices.Contains(skipped, server) {
+			skipped = append(skipped, server)
+		}
+		skip := slices.Contains(skipped, server)
+		mu.Unlock()
+		if skip {
+			return nil, errors.New("this name server is being asked already")
+		}
+		return dial(ctx, network, server)
+	}}
+}
