@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -72,10 +73,14 @@ func FuzzDecodeEntry(f *testing.F) {
 }
 
 func TestAnEntryOfAnotherVersionStopsTheNode(t *testing.T) {
-	f := &replica{machine: &tally{}, observe: func(uint64, []any) {}, metrics: newMetrics(nil)}
+	var told error
+	f := &replica{machine: &tally{}, observe: func(uint64, []any) {}, metrics: newMetrics(nil), unreadable: func(err error) { told = err }}
 	defer func() {
 		if recover() == nil {
 			t.Fatal("it was applied")
+		}
+		if told == nil || !strings.Contains(told.Error(), "upgrade this node") {
+			t.Fatalf("the node was told %v", told)
 		}
 	}()
 	f.Apply(&raft.Log{Index: 1, Data: []byte{99}})

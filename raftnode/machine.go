@@ -20,6 +20,8 @@ type replica struct {
 	log     hclog.Logger
 	metrics *metrics
 
+	unreadable func(error) // see Config; may be nil
+
 	applied  atomic.Uint64 // index of the last entry that the machine has seen
 	bytes    atomic.Uint64 // of all entries since the cluster began: the same on every node
 	commands [][]byte      // reused between entries; only Raft's own goroutine applies
@@ -50,6 +52,9 @@ func (n *Node) Applied() uint64 { return n.replica.applied.Load() }
 func (f *replica) Apply(l *raft.Log) any {
 	commands, err := decodeEntry(l.Data, f.commands[:0])
 	if err != nil {
+		if f.unreadable != nil {
+			f.unreadable(fmt.Errorf("entry %d of the log: %w", l.Index, err))
+		}
 		panic(fmt.Sprintf("raftnode: entry %d: %v", l.Index, err))
 	}
 	var results []any

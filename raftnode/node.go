@@ -87,7 +87,7 @@ func Open(config Config, machine Machine) (*Node, error) {
 	}
 	n.stream.life, n.stream.end = context.WithCancel(context.Background())
 	n.replica = &replica{
-		machine: machine, observe: config.ApplyObserver, log: n.log, metrics: n.metrics,
+		machine: machine, observe: config.ApplyObserver, log: n.log, metrics: n.metrics, unreadable: config.Unreadable,
 		persist: persistOptions{filepath.Join(config.DataDir, snapshotDir), config.SnapshotRate, n.stopping},
 		newest:  &newestSnapshot{store: n.snapshots},
 	}

@@ -11,4 +11,5 @@ import (
 func init() {
 	supervise.Main()
 	watchdog.Main()
+	abortOnCrash()
 }

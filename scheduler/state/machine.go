@@ -3,7 +3,7 @@ package state
 import (
 	"fmt"
 	"io"
-	"runtime"
+	"strings"
 	"sync"
 	"time"
 
@@ -68,14 +68,18 @@ func (m *machine) Apply(index uint64, commands [][]byte) []any {
 // stopOn reports why this node cannot apply a command, and stops it. If the node skipped the command,
 // its state would differ from the others' for ever.
 func (m *machine) stopOn(index uint64) {
-	if r := recover(); r != nil {
-		if _, bug := r.(runtime.Error); !bug && m.unreadable != nil {
+	r := recover()
+	if r == nil {
+		return
+	}
+	if why, _ := r.(string); strings.HasSuffix(why, "upgrade this node") { // any other panic is a bug
+		if m.unreadable != nil {
 			m.unreadable(fmt.Errorf("entry %d of the log: %v", index, r))
 		}
 		m.log.Error("this node cannot apply an entry of the log and stops, so as not to differ from the others; upgrade this node and start it again",
 			"index", index, "reason", r)
-		panic(fmt.Sprintf("entry %d of the log: %v", index, r))
 	}
+	panic(fmt.Sprintf("entry %d of the log: %v", index, r))
 }
 
 func (m *machine) apply(data []byte) fsm.Result {
