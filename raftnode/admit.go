@@ -51,16 +51,16 @@ func (n *Node) move(ctx context.Context, m Member, p Peer) error {
 		return ErrNotLeader
 	}
 	n.log.Info("member changed its name or address", "from", m.Peer, "to", p, "id", p.ID)
-	err := n.change(ctx, func(r *raft.Raft, now []raft.Server, index uint64) (raft.IndexFuture, error) {
+	err := n.change(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
 		for _, s := range now {
 			if other := peerOf(s); other.ID != p.ID && (other.Name == p.Name || other.Address == p.Address) {
 				return nil, fmt.Errorf("%w: %s has that name or address", ErrRefused, other)
 			}
 		}
 		if m.Voter {
-			return r.AddVoter(raft.ServerID(p.ID), p.raftAddress(), index, changeTimeout), nil
+			return r.AddVoter(raft.ServerID(p.ID), p.raftAddress(), 0, changeTimeout), nil
 		}
-		return r.AddNonvoter(raft.ServerID(p.ID), p.raftAddress(), index, changeTimeout), nil
+		return r.AddNonvoter(raft.ServerID(p.ID), p.raftAddress(), 0, changeTimeout), nil
 	})
 	if err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -91,7 +92,7 @@ type Config struct {
 
 	Raft    net.Listener                      // connections of the raft/1 protocol: Mux.Raft
 	DialTLS func(protocol string) *tls.Config // presents this node's certificate and demands a node's
-	Dial    DialFunc                          // opens TCP connections; nil: net.Dialer
+	Dial    DialFunc                          // opens TCP connections; nil: package dial does
 
 	// SnapshotEntries and SnapshotBytes are how much log makes a snapshot due:
 	// 100,000 entries (SnapshotEntries) or 128 MiB, whichever is first. Nodes take turns.
@@ -181,7 +182,9 @@ func (c *Config) setDefaults() {
 	c.StoreDeadline = cmp.Or(c.StoreDeadline, 2*time.Second)
 	c.ProposeTimeout = cmp.Or(c.ProposeTimeout, 10*time.Second)
 	if c.Dial == nil {
-		c.Dial = (&net.Dialer{}).DialContext
+		c.Dial = func(ctx context.Context, _, address string) (net.Conn, error) {
+			return dial.Dialer{}.Dial(ctx, address)
+		}
 	}
 	if c.ApplyObserver == nil {
 		c.ApplyObserver = func(uint64, []any) {}

@@ -14,6 +14,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/memberlist"
+
+	"github.com/weirbuild/weir/internal/dial"
 )
 
 // gossip finds nodes that are not on the static list, and knows which nodes are alive when
@@ -70,7 +72,13 @@ func (g *gossip) configure(config *Config) (*memberlist.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	advertise, err := resolve(config.Advertise)
+	if host, err = resolveHost(host); err != nil {
+		return nil, err
+	}
+	advertise, _, err := net.SplitHostPort(config.Advertise)
+	if err == nil {
+		advertise, err = resolveHost(advertise)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -110,17 +118,14 @@ func gossipAddress(config *Config) (host string, port int, err error) {
 	return host, port, nil
 }
 
-// resolve returns the IP address of a host:port, because gossip uses no names.
-func resolve(address string) (string, error) {
-	host, _, err := net.SplitHostPort(address)
-	if err != nil {
-		return "", err
-	}
-	ip, err := net.ResolveIPAddr("ip", host)
+// resolveHost returns one IP address of a host, of version 4 if it has one. Gossip uses no names,
+// and would listen on all interfaces if it were given one.
+func resolveHost(host string) (string, error) {
+	ips, err := dial.LookUp(context.Background(), host)
 	if err != nil {
 		return "", fmt.Errorf("find the address of %s: %w", host, err)
 	}
-	return ip.String(), nil
+	return ips[max(0, slices.IndexFunc(ips, func(ip string) bool { return !strings.Contains(ip, ":") }))], nil
 }
 
 // beside returns the gossip address of the node at an address.
@@ -148,7 +153,7 @@ func (g *gossip) missing(ctx context.Context) (addresses []string) {
 	}
 	for _, a := range g.known() {
 		host, port, _ := net.SplitHostPort(a)
-		ips, err := net.DefaultResolver.LookupHost(ctx, host)
+		ips, err := dial.LookUp(ctx, host)
 		if was := g.unresolved[host]; err != nil && !was && ctx.Err() == nil {
 			g.log.Warn("cannot resolve the name of a node; trying again", "name", host, "error", err)
 		}
@@ -222,13 +227,9 @@ func (g *gossip) peers() []Peer {
 // health returns what gossip knows about a node's health, or "" if nothing.
 func (g *gossip) health(id NodeID) Health {
 	for _, m := range g.list.Members() { // the dead are not among them
-		if NodeID(m.Name) != id {
-			continue
+		if NodeID(m.Name) == id { // memberlist does not tell whom it suspects
+			return Healthy
 		}
-		if m.State == memberlist.StateSuspect {
-			return Suspect
-		}
-		return Healthy
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()

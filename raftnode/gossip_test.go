@@ -14,8 +14,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/memberlist"
 
+	"github.com/weirbuild/weir/internal/dial/dialtest"
 	"github.com/weirbuild/weir/proto/freeport"
 )
 
@@ -38,6 +40,18 @@ func TestGossipKey(t *testing.T) {
 	must(t, os.Chmod(path, 0o600))
 	if _, err := ReadGossipKey(path); err == nil || !strings.Contains(err.Error(), "32 bytes") {
 		t.Fatal(err)
+	}
+}
+
+func TestGossipListensOnlyAtItsHostName(t *testing.T) {
+	dialtest.UseNameServer(t)
+	key := filepath.Join(t.TempDir(), "gossip.key")
+	must(t, WriteGossipKey(key))
+	config := &Config{Advertise: dialtest.NewName() + ":7000", DataDir: t.TempDir(), GossipKeyFile: key}
+	c, err := newGossip(Peer{}, "", hclog.NewNullLogger(), nil).configure(config)
+	must(t, err)
+	if c.BindAddr != "127.0.0.1" || c.AdvertiseAddr != "127.0.0.1" {
+		t.Errorf("it listens at %q and advertises %q", c.BindAddr, c.AdvertiseAddr)
 	}
 }
 

@@ -26,7 +26,6 @@ type Health string
 const (
 	Healthy    Health = "ok"
 	CatchingUp Health = "catching up"
-	Suspect    Health = "suspect" // by gossip: it may be dead
 	Silent     Health = "silent"
 )
 
@@ -115,9 +114,9 @@ func (n *Node) find(idOrName string) (Member, error) {
 	return Member{}, fmt.Errorf("%w: %q: 'weir raft list' shows the members", ErrNoMember, idOrName)
 }
 
-// change makes one membership change. what gets the current configuration and its index; Raft
-// refuses the change if the configuration has changed since.
-func (n *Node) change(ctx context.Context, what func(r *raft.Raft, now []raft.Server, index uint64) (raft.IndexFuture, error)) error {
+// change makes one membership change. what gets the current configuration, which only holdMembers
+// keeps from changing: Raft does not tell the index that it would check.
+func (n *Node) change(ctx context.Context, what func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error)) error {
 	if n.term.Load() == nil {
 		return ErrNotLeader
 	}
@@ -127,8 +126,7 @@ func (n *Node) change(ctx context.Context, what func(r *raft.Raft, now []raft.Se
 	}
 	defer done()
 	r := n.raft.Load()
-	c := r.GetConfiguration()
-	future, err := what(r, c.Configuration().Servers, c.Index())
+	future, err := what(r, servers(r))
 	if err != nil || future == nil {
 		return err
 	}
@@ -167,7 +165,7 @@ func (n *Node) changed(ctx context.Context, action string, p Peer, detail string
 // address.
 func (n *Node) AddNonvoter(ctx context.Context, p Peer) error {
 	action, detail := "add", "address="+p.Address
-	err := n.change(ctx, func(r *raft.Raft, now []raft.Server, index uint64) (raft.IndexFuture, error) {
+	err := n.change(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
 		for _, s := range now {
 			switch other := peerOf(s); {
 			case other.ID == p.ID:
@@ -176,7 +174,7 @@ func (n *Node) AddNonvoter(ctx context.Context, p Peer) error {
 				return nil, fmt.Errorf("%w: %s has that name or address: remove it first", ErrRefused, other)
 			}
 		}
-		return r.AddNonvoter(raft.ServerID(p.ID), p.raftAddress(), index, changeTimeout), nil
+		return r.AddNonvoter(raft.ServerID(p.ID), p.raftAddress(), 0, changeTimeout), nil
 	})
 	if err != nil {
 		return err
@@ -189,7 +187,7 @@ func movedFrom(old, now Peer) string { return fmt.Sprintf("address=%s, before %s
 // Promote makes a member a voter. It refuses a member that has not caught up.
 func (n *Node) Promote(ctx context.Context, id NodeID) error {
 	var promoted Peer
-	err := n.change(ctx, func(r *raft.Raft, now []raft.Server, index uint64) (raft.IndexFuture, error) {
+	err := n.change(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
 		for _, s := range now {
 			if s.ID != raft.ServerID(id) {
 				continue
@@ -204,7 +202,7 @@ func (n *Node) Promote(ctx context.Context, id NodeID) error {
 				return nil, fmt.Errorf("%w: %s is %d entries behind", ErrRefused, peerOf(s), behind)
 			}
 			promoted = peerOf(s)
-			return r.AddVoter(s.ID, s.Address, index, changeTimeout), nil
+			return r.AddVoter(s.ID, s.Address, 0, changeTimeout), nil
 		}
 		return nil, fmt.Errorf("%w: %s", ErrNoMember, id)
 	})
@@ -227,11 +225,11 @@ func (n *Node) Demote(ctx context.Context, id NodeID, force bool) error {
 	if m.ID == n.self.ID {
 		return n.makeWay(ctx, m, force)
 	}
-	err = n.change(ctx, func(r *raft.Raft, now []raft.Server, index uint64) (raft.IndexFuture, error) {
+	err = n.change(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
 		if err := n.mayRemove(now, m, force); err != nil {
 			return nil, err
 		}
-		return r.DemoteVoter(raft.ServerID(m.ID), index, changeTimeout), nil
+		return r.DemoteVoter(raft.ServerID(m.ID), 0, changeTimeout), nil
 	})
 	if err != nil {
 		return err
@@ -262,12 +260,12 @@ func (n *Node) remove(ctx context.Context, idOrName string, force bool, detail s
 	if m.ID == n.self.ID {
 		return n.makeWay(ctx, m, force)
 	}
-	err = n.change(ctx, func(r *raft.Raft, now []raft.Server, index uint64) (raft.IndexFuture, error) {
+	err = n.change(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
 		if err := n.mayRemove(now, m, force); err != nil {
 			return nil, err
 		}
 		n.log.Info("removing a member", "member", m.Peer, "id", m.ID, "force", force)
-		return r.RemoveServer(raft.ServerID(m.ID), index, changeTimeout), nil
+		return r.RemoveServer(raft.ServerID(m.ID), 0, changeTimeout), nil
 	})
 	if err != nil {
 		return err

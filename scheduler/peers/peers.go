@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/proto/spread"
@@ -28,7 +29,7 @@ type Config struct {
 	Credentials credentials.TransportCredentials                            // this node's, for dialing nodes
 	Cluster     func() string                                               // the cluster's id; empty while there is none
 	Members     func() []raftnode.Member                                    // as this node knows them
-	Dial        func(ctx context.Context, address string) (net.Conn, error) // nil: TCP
+	Dial        func(ctx context.Context, address string) (net.Conn, error) // nil: package dial
 }
 
 // Set holds the connections to the other members.
@@ -42,6 +43,9 @@ type Set struct {
 
 // New returns a set without connections; they are made on demand.
 func New(c Config) *Set {
+	if c.Dial == nil {
+		c.Dial = dial.Dialer{}.Dial
+	}
 	return &Set{Config: c, conns: map[string]*spread.Conn{}}
 }
 
@@ -83,15 +87,24 @@ func (s *Set) address(member string) (string, error) {
 	return member, nil
 }
 
-// pruneEvery is how long a connection to a former member may stay.
-const pruneEvery = time.Minute
+const (
+	// pruneEvery is how long a connection to a former member may stay.
+	pruneEvery = time.Minute
+	// learnInterval is how long a new member's IP address may be unknown.
+	learnInterval = 2 * time.Second
+)
 
-// Run closes connections to addresses that no longer belong to a member, until ctx ends.
+// Run closes connections to addresses that no longer belong to a member, until ctx ends. It also
+// learns the members' IP addresses: a follower needs them for an election, whatever name servers do then.
 func (s *Set) Run(ctx context.Context) error {
 	ticker := time.NewTicker(pruneEvery)
 	defer ticker.Stop()
-	for {
+	for learn := time.Tick(learnInterval); ; {
 		select {
+		case <-learn:
+			for _, m := range s.Members() {
+				dial.Dialer{}.LearnNames(m.Address)
+			}
 		case <-ticker.C:
 			s.prune()
 		case <-ctx.Done():
@@ -129,7 +142,8 @@ func (s *Set) Close() error {
 }
 
 func (s *Set) options() []grpc.DialOption {
-	options := []grpc.DialOption{
+	return []grpc.DialOption{
+		grpc.WithContextDialer(s.Dial), // gRPC's own would use HTTPS_PROXY
 		grpc.WithTransportCredentials(s.Credentials),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
@@ -142,10 +156,6 @@ func (s *Set) options() []grpc.DialOption {
 		grpc.WithStreamInterceptor(s.stream),
 		grpc.WithDisableServiceConfig(),
 	}
-	if s.Dial != nil {
-		options = append(options, grpc.WithContextDialer(s.Dial))
-	}
-	return options
 }
 
 func (s *Set) unary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {

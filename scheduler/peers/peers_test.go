@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -15,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/weirbuild/weir/internal/dial/dialtest"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -24,9 +27,9 @@ import (
 
 const testTimeout = 20 * time.Second
 
-func newNode(t *testing.T, ca *mtls.Authority, name string) *mtls.Node {
+func newNode(t *testing.T, ca *mtls.Authority, name string, hosts ...string) *mtls.Node {
 	t.Helper()
-	pair, err := ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: name, Hosts: []string{"127.0.0.1"}, Valid: time.Hour})
+	pair, err := ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: name, Hosts: append(hosts, "127.0.0.1"), Valid: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -146,4 +149,46 @@ func TestRunPrunes(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// callByName calls a peer that has a host name.
+func callByName(t *testing.T) {
+	ca, err := mtls.NewAuthority("test", time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	host := dialtest.NewName()
+	address, stop := serve(t, newNode(t, ca, "n2", host), "127.0.0.1:0")
+	defer stop()
+	set := New(Config{Credentials: newNode(t, ca, "n1").Dialing(), Cluster: func() string { return "" }, Members: func() []raftnode.Member { return nil }})
+	defer set.Close()
+	conn, err := set.Conn(strings.Replace(address, "127.0.0.1", host, 1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	defer cancel()
+	if _, err := pb.NewMembershipClient(conn).Status(ctx, &pb.StatusRequest{}, grpc.WaitForReady(true)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestNameServerMayBeSlowerThanADial(t *testing.T) {
+	dialtest.UseNameServer(t).Set(dialtest.Answer{IPs: dialtest.Loopback.IPs, Delay: 2200 * time.Millisecond})
+	callByName(t)
+}
+
+// Go reads HTTPS_PROXY once, so the call is made in a new process.
+func TestProxyIsNeverUsed(t *testing.T) {
+	if os.Getenv("TEST_WITH_PROXY") != "" {
+		dialtest.UseNameServer(t)
+		callByName(t)
+		return
+	}
+	proxy := dialtest.StartProxy(t, "")
+	child := exec.Command(os.Args[0], "-test.run=^TestProxyIsNeverUsed$")
+	child.Env = append(os.Environ(), "TEST_WITH_PROXY=1", "HTTPS_PROXY=http://"+proxy.Address, "NO_PROXY=", "no_proxy=")
+	if out, err := child.CombinedOutput(); err != nil || proxy.Tunnels.Load() > 0 {
+		t.Errorf("%d tunnels, %v: %s", proxy.Tunnels.Load(), err, out)
+	}
 }
