@@ -46,11 +46,35 @@ type step struct {
 	action action
 	member raftnode.Peer
 	why    string
+	swap   bool // a demotion that makes room for the promotion that follows
 }
 
-// next adds votes before it takes any.
+// next takes a vote before it gives it to another member. In the other order the quorum would grow
+// for a moment, and two of its votes could fail with one zone.
 func (c cluster) next() step {
-	return cmp.Or(c.promotion(), c.demotion(), c.removal(), c.handover())
+	promotion := c.promotion()
+	return cmp.Or(c.demotionBefore(promotion), promotion, c.demotion(), c.removal(), c.handover())
+}
+
+// demotionBefore returns the demotion that would follow a promotion, if the voters that remain
+// until the promotion have a stable majority.
+func (c cluster) demotionBefore(promotion step) step {
+	if promotion.action == "" {
+		return step{}
+	}
+	after := c
+	after.members = slices.Clone(c.members)
+	for i, m := range after.members {
+		after.members[i].Voter = m.Voter || m.ID == promotion.member.ID
+	}
+	s := after.demotion()
+	remains := func(m member) bool { return m.Voter && m.ID != s.member.ID }
+	stable := c.count(func(m member) bool { return remains(m) && c.stable(m) })
+	if s.action == "" || s.member == promotion.member || 2*stable <= c.count(remains) {
+		return step{}
+	}
+	s.why, s.swap = s.why+"; "+promotion.member.Name+" gets its vote", true
+	return s
 }
 
 func (c cluster) stable(m member) bool {
@@ -104,12 +128,13 @@ func (c cluster) promotion() step {
 	candidates := c.candidates()
 	spare := slices.DeleteFunc(slices.Clone(candidates), func(m member) bool { return m.Voter || !c.works(m) })
 	for _, m := range spare {
-		if bestOf(candidates, m.zone).ID == m.ID {
-			return step{promote, m.Peer, "it is the most suitable node of zone " + m.zone}
+		served := c.count(func(o member) bool { return o.zone == m.zone && o.Voter && c.works(o) }) > 0
+		if bestOf(candidates, m.zone).ID == m.ID && (m.ready || !served) { // until it is ready, its zone would have two votes
+			return step{action: promote, member: m.Peer, why: "it is the most suitable node of zone " + m.zone}
 		}
 	}
 	if working := c.count(func(m member) bool { return m.Voter && c.works(m) }); working < c.minVoters && len(spare) > 0 {
-		return step{promote, spare[0].Peer, fmt.Sprintf("fewer than %d voters work", c.minVoters)}
+		return step{action: promote, member: spare[0].Peer, why: fmt.Sprintf("fewer than %d voters work", c.minVoters)}
 	}
 	return step{}
 }
@@ -122,9 +147,9 @@ func (c cluster) demotion() step {
 		switch {
 		case !m.Voter || others < c.minVoters:
 		case !c.works(m):
-			return step{demote, m.Peer, fmt.Sprintf("it has been %s for %v", m.Health, m.lasted.Round(time.Second))}
+			return step{action: demote, member: m.Peer, why: fmt.Sprintf("it has been %s for %v", m.Health, m.lasted.Round(time.Second))}
 		case best.ID != m.ID && best.Voter && c.stable(best) && best.ready:
-			return step{demote, m.Peer, best.Name + " votes for zone " + m.zone}
+			return step{action: demote, member: m.Peer, why: "zone " + m.zone + " has a more suitable node"}
 		}
 	}
 	return step{}
@@ -140,7 +165,7 @@ func (c cluster) removal() step {
 	if m.lasted < c.removeDeadAfter || c.count(func(o member) bool { return o.Voter && c.stable(o) }) < c.minVoters {
 		return step{}
 	}
-	return step{remove, m.Peer, fmt.Sprintf("it has been silent for %v", m.lasted.Round(time.Second))}
+	return step{action: remove, member: m.Peer, why: fmt.Sprintf("it has been silent for %v", m.lasted.Round(time.Second))}
 }
 
 // tenure is how many times stableAfter a leader outside the preferred zone leads at least. The last
@@ -154,7 +179,7 @@ func (c cluster) handover() step {
 	}
 	for _, m := range c.candidates() {
 		if preferred(m) && m.Voter && m.ready && c.stable(m) {
-			return step{transfer, m.Peer, "it is in the preferred zone, " + m.zone}
+			return step{action: transfer, member: m.Peer, why: "it is in the preferred zone, " + m.zone}
 		}
 	}
 	return step{}

@@ -58,7 +58,10 @@ func settle(t *testing.T, c *cluster) string {
 				c.members[j].Leader = i == j
 			}
 		}
-		if (s.action == demote || s.action == remove) && working() < c.minVoters {
+		if s.swap && (c.promotion().action == "" || 2*working() <= c.count(func(m member) bool { return m.Voter })) {
+			t.Fatalf("%q leave no majority, or nobody to promote: %+v", steps, c)
+		}
+		if (s.action == demote && !s.swap || s.action == remove) && working() < c.minVoters {
 			t.Fatalf("%q leave too few voters: %+v", steps, c)
 		}
 	}
@@ -73,14 +76,17 @@ func TestSteps(t *testing.T) {
 		{"two are silent", "n1:leader n2:voter n3:voter n4:voter:dead n5:voter:silent:just", ""},
 		{"a standby waits", "a1:leader a2:standby b1:voter c1:voter", ""},
 		{"also through a restart", "a1:voter:silent:just a2:standby b1:leader c1:voter", ""},
-		{"it takes over", "a1:voter:silent a2:standby b1:leader b2:standby c1:voter", "promote a2, demote a1"},
+		{"it takes over", "a1:voter:silent a2:standby b1:leader b2:standby c1:voter", "demote a1, promote a2"},
 		{"unless it was demoted", "a1:voter:silent a2:demoted b1:leader c1:voter", ""},
 		{"the node is back", "a1:just a2:standby:voter b1:leader c1:voter", ""},
-		{"and stable", "a1 a2:standby:voter b1:leader c1:voter", "promote a1, demote a2"},
-		{"but lacks build logs", "a1:unready a2:standby:voter b1:leader c1:voter", "promote a1"},
+		{"and stable", "a1 a2:standby:voter b1:leader c1:voter", "demote a2, promote a1"},
+		{"but is not ready", "a1:unready a2:standby:voter b1:leader c1:voter", ""},
+		{"and its standby fails", "a1:unready a2:standby:voter:silent b1:leader c1:voter", "demote a2, promote a1"},
+		{"two zones fail over", "a1:voter:silent a2 b1:voter:silent b2 c1:leader d1:voter e1:voter", "demote b1, demote a1, promote a2, promote b2"},
+		{"a restart elsewhere keeps all votes", "a1:voter:silent a2:standby b1:leader c1:voter:just", "promote a2"},
 		{"among equals the vote stays", "a1 a2:voter b1:leader c1:voter", ""},
-		{"a zone is lost", "a1:voter:silent b1:leader b2:standby c1:voter", "promote b2, demote a1"},
-		{"and is back", "a1 b1:leader b2:standby:voter c1:voter", "promote a1, demote b2"},
+		{"a zone is lost", "a1:voter:silent b1:leader b2:standby c1:voter", "demote a1, promote b2"},
+		{"and is back", "a1 b1:leader b2:standby:voter c1:voter", "demote b2, promote a1"},
 		{"all in one zone", "a1:voter a2:voter a3:voter a4:leader", "demote a3"},
 		{"a preferred zone", "a1:leader b1:voter:preferred c1:voter", "transfer leadership b1"},
 		{"whose node does not serve", "a1:leader b1:voter:preferred:unready c1:voter", ""},

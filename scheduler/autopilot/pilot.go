@@ -139,22 +139,30 @@ func (p *Pilot) steer(ctx context.Context, seen map[raftnode.NodeID]sighting, fa
 	if !p.understood() || p.noteZones(ctx, seen) != nil { // the next look tries again
 		return
 	}
+	for p.takeNext(ctx, failed).swap { // the promotion must follow at once
+	}
+}
+
+// takeNext returns the step that it has taken, if any.
+func (p *Pilot) takeNext(ctx context.Context, failed *failure) step {
 	s := p.cluster().next()
 	again := s.action == failed.action && s.member == failed.member
 	if s.action == "" || again && time.Since(failed.at) < retryAfter {
-		return
+		return step{}
 	}
 	log := p.Logger.With("action", s.action, "member", s.member.Name, "why", s.why)
 	switch err := p.take(ctx, s); {
 	case err == nil:
 		*failed = failure{}
 		log.Info("changed the members")
+		return s
 	case ctx.Err() == nil && !errors.Is(err, raftnode.ErrNotLeader):
 		*failed = failure{s, time.Now()}
 		if !again {
 			log.Warn("cannot change the members; trying again", "error", err)
 		}
 	}
+	return step{}
 }
 
 func (p *Pilot) take(ctx context.Context, s step) error {
@@ -163,7 +171,7 @@ func (p *Pilot) take(ctx context.Context, s step) error {
 	case promote:
 		return p.node.Promote(ctx, s.member.ID)
 	case demote:
-		return p.node.Demote(ctx, s.member.ID, false)
+		return p.node.Demote(ctx, s.member.ID, s.swap)
 	case transfer:
 		return p.node.Transfer(ctx, id)
 	}
