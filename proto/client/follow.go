@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -14,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// sealTimeout is how long Follow waits for the rest of the log after an attempt has ended. The
-// cluster usually reports sooner what happened to it.
+// sealTimeout is how long Follow waits for the rest of the log after an attempt has ended, while
+// the cluster works. The cluster usually reports sooner what happened to it.
 const sealTimeout = 15 * time.Second
 
 // errSilent means that the rest of a log does not come.
@@ -31,7 +32,8 @@ type Follower interface {
 }
 
 // Follow follows a job and its log to the end, and returns the finished job. If an attempt's worker
-// is lost, the follower gets as much of its log as the cluster has.
+// is lost, the follower gets as much of its log as the cluster has. It waits through an outage for
+// as long as the client retries, also after the job has ended.
 func (c *Client) Follow(ctx context.Context, req *pb.WatchRequest, to Follower) (*pb.Job, error) {
 	return c.follow(ctx, req, to, grace)
 }
@@ -95,16 +97,16 @@ func (f *follow) run(ctx context.Context) error {
 		case d := <-f.data:
 			news := d.Note == "" // a note about a pause does not end the silence
 			if news {
-				reader.hold()
+				reader.silence.hold()
 			}
 			if err := f.to.Log(d); err != nil {
 				return err
 			}
 			if news {
-				reader.resume()
+				reader.silence.restart()
 			}
 		case err := <-reader.done:
-			if why := f.unread(err, reader.grace); why != "" {
+			if why := f.unread(err, reader); why != "" {
 				err = f.to.Log(&pb.LogData{Attempt: f.attempt, IncompleteWhy: why})
 			}
 			if err != nil {
@@ -122,10 +124,11 @@ func (f *follow) run(ctx context.Context) error {
 
 // unread tells the follower why the rest of a log is missing. Following continues, because the
 // job's outcome matters more.
-func (f *follow) unread(err error, grace time.Duration) string {
-	switch {
-	case errors.Is(err, errSilent):
-		return fmt.Sprintf("nothing more came of it for %v; `weir logs %d` may have the rest later", grace, f.id)
+func (f *follow) unread(err error, r *reader) string {
+	_, down := errors.AsType[*UnavailableError](err)
+	switch quiet := r.silence.length(); {
+	case errors.Is(err, errSilent), down && r.grace > 0 && quiet >= r.grace:
+		return fmt.Sprintf("nothing more came of it for %v; `weir logs %d` may have the rest later", quiet.Round(time.Second), f.id)
 	case err != nil && (Reason(err) == reason.Expired || status.Code(err) == codes.NotFound):
 		return Brief(err)
 	}
@@ -134,11 +137,13 @@ func (f *follow) unread(err error, grace time.Duration) string {
 
 // reader reads one attempt's log in its own goroutine.
 type reader struct {
-	f      *follow
-	done   chan error // nil if it reads nothing
-	cancel context.CancelCauseFunc
-	grace  time.Duration // longest silence, once the attempt has ended
-	silent *time.Timer   // stops reading after that
+	f        *follow
+	done     chan error // nil if it reads nothing
+	cancel   context.CancelCauseFunc
+	ctx      context.Context // ends with cancel
+	grace    time.Duration   // longest silence, once the attempt has ended; 0: it runs
+	silence  silence
+	limiting sync.WaitGroup // limitSilence
 }
 
 func newReader(f *follow) *reader { return &reader{f: f, cancel: func(error) {}} }
@@ -156,32 +161,52 @@ func (r *reader) advance(ctx context.Context) {
 		}
 		return
 	}
-	if a := attemptOf(r.f.job, r.f.attempt); a.GetOutcome() != nil && r.silent == nil {
+	if a := attemptOf(r.f.job, r.f.attempt); a.GetOutcome() != nil && r.grace == 0 {
 		r.grace = r.f.grace(a)
-		r.silent = time.AfterFunc(r.grace, func() { r.cancel(errSilent) })
+		r.silence.restart()
+		r.limiting.Go(r.limitSilence)
 	}
 }
 
-// hold stops counting silence while the follower processes data.
-func (r *reader) hold() {
-	if r.silent != nil {
-		r.silent.Stop()
+// limitSilence stops the reading when a working cluster has sent nothing for the grace. An outage
+// prolongs that by as long as the client retries.
+func (r *reader) limitSilence() {
+	for wait := r.grace; ; wait = max(r.grace-r.silence.length(), lookEvery) {
+		select {
+		case <-r.ctx.Done():
+			return
+		case <-time.After(wait):
+		}
+		if r.silence.length() < r.grace {
+			continue
+		}
+		if !r.clusterAnswers() {
+			r.silence.noteOutage()
+		}
+		if r.silence.served() >= r.grace || r.silence.length()-r.grace >= r.f.client.retryFor {
+			r.cancel(errSilent)
+			return
+		}
 	}
 }
 
-func (r *reader) resume() {
-	if r.silent != nil {
-		r.silent.Reset(r.grace)
-	}
+// clusterAnswers reports whether there is a leader. A stream stays open for a while without one.
+func (r *reader) clusterAnswers() bool {
+	ctx, cancel := context.WithTimeout(r.ctx, answerFor)
+	defer cancel()
+	_, err := r.f.client.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: r.f.id})
+	_, down := errors.AsType[*UnavailableError](err)
+	return ctx.Err() == nil && !down
 }
 
 func (r *reader) start(ctx context.Context, attempt uint32) {
 	r.f.attempt = attempt
 	ctx, r.cancel = context.WithCancelCause(ctx)
+	r.ctx = ctx
 	done := make(chan error, 1)
 	r.done = done
 	go func() { // ends when it is cancelled; stop waits for it
-		err := r.f.client.tail(ctx, &pb.ReadLogRequest{Job: r.f.id, Attempt: attempt, Follow: true}, cursor{attempt: attempt},
+		err := r.f.client.tail(ctx, &pb.ReadLogRequest{Job: r.f.id, Attempt: attempt, Follow: true}, cursor{attempt: attempt, silence: &r.silence},
 			func(d *pb.LogData) error { return send(ctx, r.f.data, d) })
 		switch {
 		case err != nil && errors.Is(context.Cause(ctx), errSilent):
@@ -195,8 +220,8 @@ func (r *reader) start(ctx context.Context, attempt uint32) {
 }
 
 func (r *reader) stop() {
-	r.hold()
 	r.cancel(nil)
+	r.limiting.Wait()
 	if r.done != nil {
 		for range r.done {
 		}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -184,6 +185,33 @@ func TestFollowTellsOfALogWithoutEnd(t *testing.T) {
 	job, err := newCluster(t, node).client(t, Options{}).follow(t.Context(), &pb.WatchRequest{Id: 1}, got, func(*pb.Attempt) time.Duration { return 2 * time.Second })
 	if err != nil || job.GetState() != settled || got.log.String() != "begin" || got.why == "" {
 		t.Errorf("got %q, %q, %v, %v", got.log.String(), got.why, job, err)
+	}
+}
+
+// An outage after the job's end is no silence of the log. It may last as long as the client retries.
+func TestFollowWaitsOutAnOutage(t *testing.T) {
+	t.Parallel()
+	const grace = 500 * time.Millisecond
+	for _, c := range []struct {
+		outage, retryFor time.Duration
+		want             string
+	}{{4 * grace, time.Minute, "begin, end"}, {time.Hour, 4 * grace, "begin"}} {
+		var broke atomic.Pointer[time.Time]
+		node := &fakeNode{watch: over, readLog: func(r *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
+			switch {
+			case r.Offset == 0:
+				broke.Store(new(time.Now()))
+				return cmp.Or(s.Send(&pb.LogData{Attempt: 1, Data: []byte("begin")}), noLeader)
+			case time.Since(*broke.Load()) < c.outage:
+				return noLeader
+			}
+			return s.Send(&pb.LogData{Attempt: 1, Offset: r.Offset, Data: []byte(", end"), Complete: true})
+		}}
+		got := &slowStory{}
+		job, err := newCluster(t, node).client(t, Options{RetryFor: c.retryFor}).follow(t.Context(), &pb.WatchRequest{Id: 1}, got, func(*pb.Attempt) time.Duration { return grace })
+		if err != nil || job.GetState() != settled || got.log.String() != c.want || (got.why == "") != (c.outage < c.retryFor) {
+			t.Errorf("%+v: got %q, %q, %v", c, got.log.String(), got.why, err)
+		}
 	}
 }
 

@@ -32,6 +32,8 @@ func (c *Client) tail(ctx context.Context, req *pb.ReadLogRequest, at cursor, ea
 			if err != nil {
 				return err
 			}
+			at.silence.noteStream(true)
+			defer at.silence.noteStream(false)
 			return at.drain(s.Recv, alive, &c.notices.outage, each)
 		})
 		if errors.Is(err, errReplaced) {
@@ -60,8 +62,9 @@ type cursor struct {
 	lease   uint64
 	offset  int64
 	done    bool
-	room    []byte // for unpacked data; nil: each piece gets its own memory, and the caller may keep it
-	note    string // the last note, unless data came after it
+	room    []byte   // for unpacked data; nil: each piece gets its own memory, and the caller may keep it
+	note    string   // the last note, unless data came after it
+	silence *silence // may be nil
 }
 
 func (c *cursor) drain(recv func() (*pb.LogData, error), alive func(), o *outage, each func(*pb.LogData) error) error {
