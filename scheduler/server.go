@@ -191,6 +191,7 @@ func (s *Server) connect() error {
 	s.guard = auth.New(auth.Config{State: s.store, Leads: s.Leads, Cluster: cluster, Name: s.cfg.Name,
 		Empty: func() bool { return node.Status().LastIndex == 0 }, Why: func() string { return node.Status().Why }, Unfit: node.Unfit, Logger: s.log})
 	timings := lead.Timings(s.profile())
+	timings.Arrived = func(w lead.Arrival) { s.logs.NoteArrival(w) }
 	s.leader = lead.New(timings, s.store, s.log.Named("lead"), s.registry)
 	s.logs = logs.New(logs.Config{
 		Self: node.ID(), Store: s.store, Disk: s.disk, Peers: s.peers, Leader: s.leaderAsMember, WhileLed: node.WhileLed, Heard: s.heard,

@@ -144,7 +144,9 @@ func (t *term) welcome(s *session) {
 // given up. A recorded lease that no longer runs is reported by the worker itself. Builds
 // without a lease must be killed.
 func (t *term) reconcile(s *session, hello *pb.WorkerHello) (w *fsm.Worker, err error) {
+	arrival := Arrival{Holder: &pb.Holder{Pool: s.pool.name, Worker: s.name, KeySha256: s.key[:]}, HighestLease: fsm.LeaseID(hello.HighestLease)}
 	t.store.View(func(st *fsm.State) {
+		arrival.At = st.Now()
 		var ok bool
 		if w, ok = st.Worker(s.pool.name, s.name); !ok || w.Key != s.key {
 			err = &fsm.Refusal{Kind: fsm.Refused, Message: "the worker was forgotten while it connected; it may try again"}
@@ -162,6 +164,7 @@ func (t *term) reconcile(s *session, hello *pb.WorkerHello) (w *fsm.Worker, err 
 				s.sendStop(&pb.Stop{Lease: uint64(j.Lease), Reason: pb.StopReason_STOP_CANCELLED, Message: j.Cancel.Reason})
 			case forgotten && (s.member.leases[j.Lease] || j.Lease <= w.Begun || !s.supports(j)):
 				s.member.disown(j.Lease)
+				arrival.Disowned = append(arrival.Disowned, j.Lease)
 			case forgotten:
 				s.sendGrant(grantOf(j, j.Last(), s.pool, st.CacheScope(j)))
 			}
@@ -173,6 +176,9 @@ func (t *term) reconcile(s *session, hello *pb.WorkerHello) (w *fsm.Worker, err 
 			}
 		}
 	})
+	if err == nil && t.config.Arrived != nil {
+		t.config.Arrived(arrival)
+	}
 	return w, err
 }
 

@@ -22,6 +22,15 @@ type Config struct {
 	LeaseTTL     time.Duration // of pools that set none: 15 s
 	Election     time.Duration // the election timeout, on top of the TTL after an election: 500 ms
 	ReconnectMax time.Duration // longest pause of a worker that dials again: 1 s
+	Arrived      func(Arrival) // called when a worker begins a session; must not block; may be nil
+}
+
+// Arrival says which leases a worker knew when its session began.
+type Arrival struct {
+	Holder       *pb.Holder
+	At           int64         // the state's time
+	HighestLease fsm.LeaseID   // that the worker has recorded
+	Disowned     []fsm.LeaseID // higher ones that have not ended yet, but are not granted again
 }
 
 // Timings returns the configuration for a raftnode profile.

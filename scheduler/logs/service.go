@@ -66,6 +66,7 @@ type Service struct {
 	failed  chan struct{} // poked by each failure of the store
 
 	refreshes refreshes
+	absences  absences
 
 	restores sync.Mutex // guards epoch
 	epoch    uint64     // of the state, when the logs were last compared with it
@@ -94,6 +95,7 @@ func New(c Config) *Service {
 		c.HandOver = func(ctx context.Context) error { return c.Store.Node().Transfer(ctx, "") }
 	}
 	s := &Service{Config: c, metrics: newMetrics(c.Meter), failed: make(chan struct{}, 1), every: rhythm{repair: 5 * time.Second, audit: time.Minute, sweep: 10 * time.Minute, yield: 2 * time.Second, offer: 10 * time.Second}}
+	s.absences.wake = make(chan struct{}, 1)
 	s.refreshes.latest = map[logstore.Key]*refresh{}
 	s.metrics.watch(c.Meter, s)
 	return s

@@ -35,6 +35,7 @@ type shipment struct {
 	flows  map[uint64]*flow // by lease; guarded by t.mu
 	// voucher identifies this stream in the log store.
 	voucher uint64
+	began   int64 // the state's time
 
 	wake chan struct{}
 	mu   sync.Mutex
@@ -50,14 +51,7 @@ func (s *Service) Ship(stream pb.WorkerService_ShipLogsServer, hello *pb.LogHell
 		return raftnode.ErrNotLeader
 	}
 	key := sha256.Sum256(hello.InstanceKey)
-	h := &shipment{
-		t:       t,
-		holder:  &pb.Holder{Pool: hello.Pool, Worker: hello.Name, KeySha256: key[:]},
-		flows:   make(map[uint64]*flow),
-		voucher: s.vouchers.Add(1),
-		wake:    make(chan struct{}, 1),
-		last:    make(map[uint64]*pb.LogAck),
-	}
+	h := t.newShipment(&pb.Holder{Pool: hello.Pool, Worker: hello.Name, KeySha256: key[:]})
 	ended := make(chan error, 1)
 	if !t.run(func() { ended <- h.receive(stream) }) {
 		return errTermOver
@@ -67,6 +61,19 @@ func (s *Service) Ship(stream pb.WorkerService_ShipLogsServer, hello *pb.LogHell
 	s.Logger.Debug("worker ships logs", "pool", hello.Pool, "worker", hello.Name, "from", by.Remote)
 	defer t.leave(h)
 	return h.answer(stream, ended)
+}
+
+func (t *term) newShipment(holder *pb.Holder) *shipment {
+	h := &shipment{
+		t:       t,
+		holder:  holder,
+		flows:   make(map[uint64]*flow),
+		voucher: t.vouchers.Add(1),
+		wake:    make(chan struct{}, 1),
+		last:    make(map[uint64]*pb.LogAck),
+	}
+	t.Store.View(func(st *fsm.State) { h.began = st.Now() })
+	return h
 }
 
 // leave removes a stream that ended. Its logs wait for the worker's next one.
@@ -136,13 +143,16 @@ func (h *shipment) refuse(lease uint64, format string, args ...any) {
 // receive handles the worker's messages until the stream ends, shortly after the handler has
 // returned.
 func (h *shipment) receive(stream WorkerStream) error {
-	for {
+	for first := true; ; first = false {
 		up, err := stream.Recv()
 		if err != nil {
 			return err
 		}
 		if len(up.Offers) > 0 {
 			h.offers(up.Offers)
+			if first {
+				h.noteFirstOffers(up.Offers)
+			}
 		}
 		if len(up.Chunks) > 0 {
 			if err := h.chunks(up.Chunks); err != nil {

@@ -54,6 +54,7 @@ func (s *Service) Lead(ctx context.Context) error {
 	g.Go(func() error { return t.placeLoop(ctx) })
 	g.Go(func() error { return t.repairLoop(ctx) })
 	g.Go(func() error { return t.yieldLoop(ctx) })
+	g.Go(func() error { return t.sealUnseenLoop(ctx) })
 	s.setTerm(t)
 	err := g.Wait()
 	s.setTerm(nil)
