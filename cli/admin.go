@@ -46,6 +46,7 @@ func newAdminInit(e *env) *cobra.Command {
 	c.Flags().StringVar(&o.file, "file", "admin.cap", "write the capability to this new `file`, mode 0600; empty: print it")
 	c.Flags().DurationVar(&o.wait, "wait", client.DefaultRetryFor, "longest `time` to wait for a cluster that is still starting")
 	c.Flags().BoolVar(&o.again, "again", false, "make another admin capability after the first one was lost")
+	e.addProxyFlag(c.Flags())
 	_ = c.MarkFlagRequired("tls-dir")
 	_ = c.MarkFlagRequired("node")
 	return c
@@ -59,7 +60,11 @@ func (e *env) clientAsNode(tlsDir string, nodes []string, retryFor time.Duration
 	if err != nil {
 		return nil, usageError("load the node certificate: %w", err)
 	}
-	return client.NewWithCredentials(nodes, node.Dialing(), client.Options{Agent: "weir/" + Version, RetryFor: retryFor, Notice: e.notice})
+	o, err := e.completeOptions(client.Options{RetryFor: retryFor, Notice: e.notice})
+	if err != nil {
+		return nil, err
+	}
+	return client.NewWithCredentials(nodes, node.Dialing(), o)
 }
 
 func runAdminInit(c *cobra.Command, e *env, o adminInitOptions) error {

@@ -49,7 +49,7 @@ func (o refreshOptions) refresh(ctx context.Context, e *env, file string) error 
 	if err != nil {
 		return usageError("%w", err)
 	}
-	addresses, pins, err := o.ask(ctx, old)
+	addresses, pins, err := o.ask(ctx, e, old)
 	if err != nil {
 		return fmt.Errorf("refresh %s: %w", file, err)
 	}
@@ -72,13 +72,17 @@ func (o refreshOptions) refresh(ctx context.Context, e *env, file string) error 
 }
 
 // ask returns the leader's view. The answer comes from a node that the capability trusts already.
-func (o refreshOptions) ask(ctx context.Context, c capability.Capability) (addresses []string, pins []mtls.Pin, err error) {
+func (o refreshOptions) ask(ctx context.Context, e *env, c capability.Capability) (addresses []string, pins []mtls.Pin, err error) {
 	if len(o.nodes) > 0 {
 		if c, err = c.At(o.nodes, c.Pins()); err != nil {
 			return nil, nil, usageError("--node: %w", err)
 		}
 	}
-	cl, err := client.New(c, remembering(c, client.Options{Agent: "weir/" + Version, FixedAddresses: len(o.nodes) > 0}))
+	options, err := e.completeOptions(client.Options{FixedAddresses: len(o.nodes) > 0})
+	if err != nil {
+		return nil, nil, err
+	}
+	cl, err := client.New(c, remembering(c, options))
 	if err != nil {
 		return nil, nil, err
 	}

@@ -54,6 +54,7 @@ func TestWrongCommandLines(t *testing.T) {
 		{"cap create king", "use admin, operator, worker, submit, read or backup"},
 		{"server --data-dir " + t.TempDir(), "--tls-dir is missing"},
 		{"worker --state-dir " + t.TempDir(), "--connect"},
+		{"jobs --http-proxy socks5://p:1080 --connect x", "--http-proxy: a proxy with socks5:// is not supported"},
 	} {
 		code, _, said := run(t, strings.Fields(c.args)...)
 		if code != exitUsage || !strings.Contains(said, c.says) {

@@ -25,19 +25,20 @@ const capabilityEnv = "WEIR_CAPABILITY"
 
 // env is a command's surroundings; tests replace them.
 type env struct {
-	stdin    io.Reader
-	stdout   io.Writer
-	stderr   io.Writer
-	now      func() time.Time
-	connect  string
-	output   string
-	stale    bool
-	near     []string // --node
-	began    bool     // the command line was valid
-	answers  []answer
-	read     capability.Capability
-	readFrom string
-	ci       *ciLog // nil: the output is not formatted for a CI system
+	stdin     io.Reader
+	stdout    io.Writer
+	stderr    io.Writer
+	now       func() time.Time
+	connect   string
+	httpProxy string
+	output    string
+	stale     bool
+	near      []string // --node
+	began     bool     // the command line was valid
+	answers   []answer
+	read      capability.Capability
+	readFrom  string
+	ci        *ciLog // nil: the output is not formatted for a CI system
 }
 
 // Main runs one command and returns its exit code.
@@ -138,6 +139,7 @@ func add(root *cobra.Command, group string, commands ...*cobra.Command) {
 func (e *env) addClientFlags(c *cobra.Command) {
 	c.PersistentFlags().StringVar(&e.connect, "connect", "",
 		"`capability`: a file, or its text (default: $"+capabilityEnv+")")
+	e.addProxyFlag(c.PersistentFlags())
 }
 
 // addOutputFlag gives a command -o; answers are the messages that it prints as JSON.
@@ -152,6 +154,10 @@ func (e *env) client(o client.Options) (*client.Client, error) {
 	if o.RetryFor < 0 {
 		return nil, usageError("--retry-for %v is negative", o.RetryFor)
 	}
+	o, err := e.completeOptions(o)
+	if err != nil {
+		return nil, err
+	}
 	c, err := e.capability()
 	if err != nil {
 		return nil, err
@@ -159,7 +165,6 @@ func (e *env) client(o client.Options) (*client.Client, error) {
 	if err := e.applyStale(&c, &o); err != nil {
 		return nil, err
 	}
-	o.Agent = "weir/" + Version
 	return client.New(c, remembering(c, o))
 }
 

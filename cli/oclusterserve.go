@@ -73,7 +73,7 @@ func newOClusterServe(e *env) *cobra.Command {
 	f.BoolVar(&o.logJSON, "log-json", false, "write the log as JSON, one object a line")
 	addConfigFlag(f)
 	flagSections(c,
-		"The gateway", "connect key ids listen advertise config",
+		"The gateway", "connect http-proxy key ids listen advertise config",
 		"Builds", "time-limit fail-lost-builds",
 		"OCluster's workers", "state-dir worker-kinds",
 		"Logging", "log-level log-json",
@@ -95,6 +95,9 @@ func (o *oclusterOptions) config(e *env) (c gateway.Config, err error) {
 		return c, usageError("%w", err)
 	}
 	if c.Home, err = e.capability(); err != nil {
+		return c, err
+	}
+	if c.HTTPProxy, err = e.proxy(); err != nil {
 		return c, err
 	}
 	if c.Advertise = o.advertise; c.Advertise == "" {
@@ -153,7 +156,7 @@ func (o *oclusterOptions) serve(c *cobra.Command, e *env) error {
 		if err := jobkind.Check(o.kinds); err != nil {
 			return usageError("--worker-kinds: %w", err)
 		}
-		workers := bridge.New(bridge.Config{StateDir: o.stateDir, Kinds: o.kinds, Version: Version, Logger: config.Logger.Named("workers")})
+		workers := bridge.New(bridge.Config{StateDir: o.stateDir, Kinds: o.kinds, Version: Version, HTTPProxy: config.HTTPProxy, Logger: config.Logger.Named("workers")})
 		defer workers.Wait()
 		config.Workers = workers.Serve
 	}

@@ -108,7 +108,11 @@ func (e *env) at(addresses []string, f func(*client.Client) error) error {
 	if c, err = capability.New(c.Token(), addresses, c.Pins()); err != nil {
 		return fmt.Errorf("ask the nodes at %s: %w", strings.Join(addresses, ", "), err)
 	}
-	cl, err := client.New(c, client.Options{Agent: "weir/" + Version, FixedAddresses: true})
+	o, err := e.completeOptions(client.Options{FixedAddresses: true})
+	if err != nil {
+		return err
+	}
+	cl, err := client.New(c, o)
 	if err != nil {
 		return fmt.Errorf("ask the nodes at %s: %w", strings.Join(addresses, ", "), err)
 	}

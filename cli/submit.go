@@ -81,7 +81,7 @@ func newSubmit(e *env) *cobra.Command {
 		"Limits and retries", "timeout wait-limit log-limit cpu memory pids retry-exit-codes",
 		"Secrets", "secret pool-key",
 		"Following the build", "detach cancel-on-disconnect request-key ci output",
-		"The cluster", "connect client retry-for",
+		"The cluster", "connect http-proxy client retry-for",
 	})...)
 	_ = c.MarkFlagRequired("pool")
 	_ = c.Flags().SetAnnotation("memory", checkedByCluster, []string{"yes"})

@@ -54,7 +54,7 @@ func newWeb(e *env) *cobra.Command {
 	f.StringVar(&o.cert, "tls-cert", "", "certificate `file`, to serve TLS; required unless --listen is on this machine only")
 	f.StringVar(&o.key, "tls-key", "", "key `file` of --tls-cert")
 	flagSections(c,
-		"For yourself", "connect listen no-browser",
+		"For yourself", "connect http-proxy listen no-browser",
 		"For others", "base-url public user-header proxy tls-cert tls-key",
 	)
 	return c
@@ -82,6 +82,9 @@ func (o *webOptions) run(c *cobra.Command, e *env) error {
 		o.Proxies = append(o.Proxies, n)
 	}
 	if o.Capability, err = e.capability(); err != nil {
+		return err
+	}
+	if o.HTTPProxy, err = e.proxy(); err != nil {
 		return err
 	}
 	o.Agent = "weir/" + Version

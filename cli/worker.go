@@ -68,7 +68,7 @@ func newWorker(e *env) *cobra.Command {
 	addConfigFlag(c.Flags())
 	allow, ofEngines := x.Sections()
 	flagSections(c, slices.Concat([]string{
-		"The worker", "connect state-dir work-dir name pool label slots",
+		"The worker", "connect http-proxy state-dir work-dir name pool label slots",
 		"Which jobs it runs, and how", allow + " job-user pass-env git-credentials",
 		"Limits of a job", "step-cpus step-memory step-pids log-limit grace",
 		"Disk space", "min-free spool-limit git-cache-limit",

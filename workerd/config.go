@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/proto/bytesize"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/pb"
@@ -26,6 +27,8 @@ type Config struct {
 	// Required.
 	Connect  string // a capability, or a file that holds one; empty: EnvCapability
 	StateDir string
+
+	HTTPProxy string // for the connections to the cluster; empty: none
 
 	// Who it is.
 	Name   string   // empty: the host's name
@@ -94,6 +97,7 @@ func Default() Config {
 // AddFlags adds a flag for each field.
 func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&c.Connect, "connect", c.Connect, "worker `capability`: a file, or its text, which other users can then see in ps (default: $"+EnvCapability+")")
+	fs.StringVar(&c.HTTPProxy, "http-proxy", c.HTTPProxy, "reach the cluster through the HTTP proxy at this `URL`; one with a password belongs in the configuration file")
 	fs.StringVar(&c.StateDir, "state-dir", c.StateDir, "`directory` for the worker's state and caches, mode 0700, created if missing (required)")
 
 	fs.StringVar(&c.Name, "name", c.Name, "the worker's `name` in its pool (default: the host's name)")
@@ -183,6 +187,9 @@ func (c *Config) Validate() error {
 	bad(c.MetricsListen != "" && !loopback(c.MetricsListen),
 		"--metrics-listen %q is plain HTTP: give a loopback host:port, such as 127.0.0.1:7002", c.MetricsListen)
 	bad(hclog.LevelFromString(c.LogLevel) == hclog.NoLevel, "--log-level %q is unknown: use trace, debug, info, warn or error", c.LogLevel)
+	if _, err := dial.ParseProxy(c.HTTPProxy); err != nil {
+		errs = append(errs, fmt.Errorf("--http-proxy: %w", err))
+	}
 	if _, err := c.labels(); err != nil {
 		errs = append(errs, err)
 	}

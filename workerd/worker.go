@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/proto/lastrelease"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/cachehints"
@@ -174,13 +175,17 @@ func (w *Worker) open(build Build) error {
 	if w.cfg.UpdateCommand != "" || w.cfg.Update != nil {
 		update = w.beginUpdate
 	}
+	proxy, err := dial.ParseProxy(w.cfg.HTTPProxy)
+	if err != nil {
+		return err
+	}
 	w.session = session.New(session.Config{
 		Update: update, UpdateError: updateError,
 		Page: pages.page, Disk: w.disk.Load,
 		Capability: w.cfg.capability, Keys: keyIDs(w.cfg.keys), Pool: w.cfg.Pool, Name: w.cfg.Name, InstanceKey: w.state.key,
 		Slots: uint32(w.cfg.Slots), Labels: withFound(given, found), Kinds: slices.Sorted(maps.Keys(executors)), Version: w.cfg.Version, Revision: w.cfg.Revision, Level: w.cfg.FeatureLevel,
 		Features:  featuresOf(executors).Names(),
-		Addresses: w.state.cluster.Addresses, ClusterID: w.state.cluster.ID,
+		Addresses: w.state.cluster.Addresses, ClusterID: w.state.cluster.ID, Proxy: proxy,
 	}, host{w}, w.log.Named("session"), w.reg)
 	w.failInterrupted()
 	return nil

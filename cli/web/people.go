@@ -89,7 +89,7 @@ func (p *people) close() {
 }
 
 func (p *people) open(c capability.Capability) (*access, error) {
-	cl, err := client.New(c, client.Options{Agent: p.options.Agent})
+	cl, err := client.New(c, client.Options{Agent: p.options.Agent, Proxy: p.options.HTTPProxy})
 	if err != nil {
 		return nil, err
 	}

@@ -36,6 +36,7 @@ const logMemory = 32 << 20
 type Options struct {
 	Capability capability.Capability
 	Agent      string // user agent towards the cluster
+	HTTPProxy  string // towards the cluster; see client.Options
 
 	// BaseURL is where others find the page. Empty: it is for one person on this machine, who
 	// comes with the link from StartURL and may do what the capability may.

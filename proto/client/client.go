@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
@@ -34,6 +35,7 @@ type Options struct {
 	Behind    func(line string) // called when a stale read or events come from a node that is not up to date; may be nil
 	ClusterID string            // the id of the cluster; other clusters are refused
 	Agent     string            // user agent, such as "weir/1.2"
+	Proxy     string            // an HTTP proxy for all connections, as http://[USER:PASSWORD@]HOST:PORT; "": none, whatever HTTPS_PROXY says
 
 	// A client with a capability learns the cluster's members, and uses them when it reaches no
 	// address of the capability.
@@ -79,7 +81,11 @@ func open(addrs []string, creds credentials.TransportCredentials, md metadata.MD
 	if o.ClusterID != "" {
 		md.Set(reason.MetaClusterID, o.ClusterID)
 	}
-	p, err := newPool(addrs, creds, md, o.Agent)
+	proxy, err := dial.ParseProxy(o.Proxy)
+	if err != nil {
+		return nil, err
+	}
+	p, err := newPool(addrs, creds, md, o.Agent, dial.Dialer{Proxy: proxy})
 	if err != nil {
 		return nil, err
 	}

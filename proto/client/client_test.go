@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -45,7 +46,7 @@ func TestSubmitTriesEveryNodeUnderOneKey(t *testing.T) {
 func TestClientsSpreadOverTheNodes(t *testing.T) {
 	begin := map[int]int{}
 	for range 100 {
-		p, err := newPool([]string{"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"}, mtls.DialingPinned(nil), nil, "")
+		p, err := newPool([]string{"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"}, mtls.DialingPinned(nil), nil, "", dial.Dialer{})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,6 +7,8 @@ import (
 	"sync"
 
 	"google.golang.org/grpc/credentials"
+
+	"github.com/weirbuild/weir/internal/dial"
 )
 
 // Flow-control windows of all connections in the cluster, in bytes: how much one stream, or all
@@ -38,12 +40,11 @@ func (l *lastError) get() error {
 }
 
 // dial makes the TCP connection.
-func (l *lastError) dial(ctx context.Context, addr string) (net.Conn, error) {
-	var d net.Dialer
-	conn, err := d.DialContext(ctx, "tcp", addr)
+func (l *lastError) dial(ctx context.Context, d dial.Dialer, addr string) (net.Conn, error) {
+	conn, err := d.Dial(ctx, addr)
 	if err != nil {
 		cause := err
-		if op, ok := errors.AsType[*net.OpError](err); ok {
+		if op, ok := errors.AsType[*net.OpError](err); ok && d.Proxy == nil {
 			cause = op.Err // the caller names the address too
 		}
 		l.set(cause)

@@ -295,6 +295,7 @@ func (c *Client) worry(t *try) (stop func()) {
 // Survey asks every node in the capability for its status, all at the same time. If it reaches
 // none, it adds the reports of the other members that answer.
 func (c *Client) Survey(ctx context.Context) []NodeReport {
+	c.pool.awaitNames(ctx)
 	ctx, cancel := context.WithTimeout(ctx, 2*explainFor)
 	defer cancel()
 	return c.pool.survey(ctx)

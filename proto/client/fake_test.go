@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/dial/dialtest"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -79,6 +80,7 @@ func (a fakeAdmin) ListWorkers(context.Context, *pb.ListWorkersRequest) (*pb.Lis
 // cluster is fake nodes behind one CA.
 type cluster struct {
 	ca    *mtls.Authority
+	host  string // a name that all nodes have
 	nodes []*fakeNode
 	creds credentials.TransportCredentials
 }
@@ -89,7 +91,7 @@ func newCluster(t *testing.T, nodes ...*fakeNode) *cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &cluster{ca: ca, nodes: nodes, creds: mtls.DialingPinned([]mtls.Pin{mtls.Fingerprint(ca.Cert)})}
+	c := &cluster{ca: ca, host: dialtest.NewName(), nodes: nodes, creds: mtls.DialingPinned([]mtls.Pin{mtls.Fingerprint(ca.Cert)})}
 	for _, n := range nodes {
 		c.serve(t, n)
 	}
@@ -114,7 +116,7 @@ func (c *cluster) serve(t *testing.T, n *fakeNode) {
 
 func (c *cluster) serverConfig(t *testing.T) *tls.Config {
 	t.Helper()
-	pair, err := c.ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: "n", Hosts: []string{"127.0.0.1"}, Valid: time.Hour})
+	pair, err := c.ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: "n", Hosts: []string{"127.0.0.1", c.host}, Valid: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -138,6 +138,7 @@ func (m *members) learn(list []*pb.Member) {
 		addrs = append(addrs, member.Address)
 	}
 	addrs = m.unnamed(addrs)
+	m.pool.dialer.LearnNames(addrs...)
 	m.learning.Lock()
 	defer m.learning.Unlock()
 	m.mu.Lock()

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,6 +19,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/proto/spread"
 )
 
@@ -39,6 +42,8 @@ type pool struct {
 	header  metadata.MD
 	creds   credentials.TransportCredentials
 	agent   string
+	dialer  dial.Dialer
+	addrs   []string      // of nodes
 	members *members      // nil: the addresses are fixed
 	level   atomic.Uint32 // a feature level that the cluster has reached; it never goes down
 
@@ -46,8 +51,8 @@ type pool struct {
 	current int
 }
 
-func newPool(addrs []string, creds credentials.TransportCredentials, header metadata.MD, agent string) (*pool, error) {
-	p := &pool{header: header, creds: creds, agent: agent}
+func newPool(addrs []string, creds credentials.TransportCredentials, header metadata.MD, agent string, dialer dial.Dialer) (*pool, error) {
+	p := &pool{header: header, creds: creds, agent: agent, dialer: dialer, addrs: slices.Clone(addrs)}
 	for _, addr := range addrs {
 		n, err := p.newNode(addr)
 		if err != nil {
@@ -55,6 +60,7 @@ func newPool(addrs []string, creds credentials.TransportCredentials, header meta
 		}
 		p.nodes = append(p.nodes, n)
 	}
+	dialer.LearnNames(addrs...)
 	if len(p.nodes) > 0 {
 		p.current = rand.IntN(len(p.nodes)) // clients with the same addresses use different nodes
 	}
@@ -66,19 +72,25 @@ func (p *pool) newNode(addr string) (*node, error) {
 	n := &node{addr: addr, err: new(lastError)}
 	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(remember(p.creds, n.err)),
-		grpc.WithContextDialer(n.err.dial),
+		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) { return n.err.dial(ctx, p.dialer, addr) }),
 		grpc.WithUserAgent(p.agent),
 		grpc.WithInitialWindowSize(StreamWindow), grpc.WithInitialConnWindowSize(ConnWindow),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage)),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
-			MinConnectTimeout: 2 * time.Second,
+			MinConnectTimeout: 2*time.Second + p.dialer.ExtraTime(),
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
 	}
 	conn, err := spread.New(func() (*grpc.ClientConn, error) { return grpc.NewClient("passthrough:///"+addr, options...) })
 	n.conn = conn
 	return n, err
+}
+
+// awaitNames waits until a node can be dialed, or no name can be looked up. Only a process's first
+// calls wait, and that time does not count towards their retries.
+func (p *pool) awaitNames(ctx context.Context) {
+	p.dialer.AwaitNames(ctx, p.addrs...)
 }
 
 func (p *pool) close() error {

@@ -70,7 +70,10 @@ func (n *notices) say(line string, still func() bool) {
 	}
 }
 
-func (c *Client) newTry(ctx context.Context) *try { return c.tryFor(ctx, c.retryFor) }
+func (c *Client) newTry(ctx context.Context) *try {
+	c.pool.awaitNames(ctx)
+	return c.tryFor(ctx, c.retryFor)
+}
 
 func (c *Client) tryFor(ctx context.Context, retryFor time.Duration) *try {
 	t := &try{pause: firstPause, notices: c.notices}

@@ -6,13 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
 )
@@ -43,10 +46,18 @@ type dialError struct {
 func (e *dialError) Error() string { return fmt.Sprintf("connect to %s: %v", e.addr, e.err) }
 func (e *dialError) Unwrap() error { return e.err }
 
-// dial connects to addr and checks that it is a node of the pinned cluster.
-func dial(ctx context.Context, addr string, pins []mtls.Pin, agent string, timeout time.Duration) (*conn, error) {
-	raw, err := dialTLS(ctx, addr, pins, timeout)
-	if isTimeout(err) {
+func newDialer(proxy *url.URL) dial.Dialer {
+	return dial.Dialer{Proxy: proxy, Socket: net.Dialer{
+		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: ackTimeout / 2, Interval: ackTimeout / 4, Count: 2},
+		Control:         setUserTimeout,
+	}}
+}
+
+// dialNode connects to addr and checks that it is a node of the pinned cluster.
+func dialNode(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, agent string, timeout time.Duration) (*conn, error) {
+	timeout += d.ExtraTime()
+	raw, err := dialTLS(ctx, d, addr, pins, timeout)
+	if _, lookup := errors.AsType[*net.DNSError](err); isTimeout(err) && !lookup {
 		return nil, &dialError{addr: addr, timedOut: true, err: fmt.Errorf("no connection within %v", timeout)}
 	}
 	if err != nil {
@@ -72,16 +83,11 @@ func dial(ctx context.Context, addr string, pins []mtls.Pin, agent string, timeo
 	return &conn{channel, raw}, nil
 }
 
-func dialTLS(ctx context.Context, addr string, pins []mtls.Pin, timeout time.Duration) (*tls.Conn, error) {
+func dialTLS(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, timeout time.Duration) (*tls.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	d := net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: ackTimeout / 2, Interval: ackTimeout / 4, Count: 2}}
-	tcp, err := d.DialContext(ctx, "tcp", addr)
+	tcp, err := d.Dial(ctx, addr)
 	if err != nil {
-		return nil, err
-	}
-	if err := setUserTimeout(tcp); err != nil {
-		_ = tcp.Close() // err says what matters
 		return nil, err
 	}
 	config := mtls.PinnedConfig(pins, addr, mtls.ProtoGRPC)
@@ -95,13 +101,9 @@ func dialTLS(ctx context.Context, addr string, pins []mtls.Pin, timeout time.Dur
 }
 
 // setUserTimeout makes the kernel close a connection whose other end is gone.
-func setUserTimeout(c net.Conn) error {
-	raw, err := c.(*net.TCPConn).SyscallConn()
-	if err != nil {
-		return err
-	}
+func setUserTimeout(_, _ string, raw syscall.RawConn) error {
 	var option error
-	err = raw.Control(func(fd uintptr) {
+	err := raw.Control(func(fd uintptr) {
 		option = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(ackTimeout.Milliseconds()))
 	})
 	return errors.Join(err, option)

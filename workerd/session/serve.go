@@ -183,7 +183,7 @@ func (s *Session) welcome(w *pb.Welcome, st step) error {
 	s.refusals = 0
 	s.news = pacer{}
 	s.pacing.cap = time.Duration(w.ReconnectMaxMs) * time.Millisecond
-	s.route.members(w.Addresses)
+	s.learnMembers(w.Addresses)
 	s.route.arrived(st)
 	s.keepOnly(st.addr)
 	s.metrics.sessions.Inc()
@@ -266,7 +266,7 @@ func (s *Session) receive(up stream, first *pb.NodeMessage, pager *pager, alive 
 		if m.HeartbeatAck != nil {
 			s.renewed.acknowledged(m.HeartbeatAck.Seq)
 			s.crowd.window = time.Duration(m.HeartbeatAck.ReconnectWindowMs) * time.Millisecond
-			s.route.members(m.HeartbeatAck.Addresses)
+			s.learnMembers(m.HeartbeatAck.Addresses)
 			alive()
 		}
 		if m.Probe != nil {

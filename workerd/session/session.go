@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net/url"
 	"syscall"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -36,6 +38,7 @@ type Config struct {
 	Level       uint32   // the feature level of this binary
 	Addresses   []string // from earlier sessions, in addition to the capability's
 	ClusterID   string   // "" until the first welcome
+	Proxy       *url.URL // an HTTP proxy for all connections; nil: none
 
 	// Dials limits how many sessions of one process connect at a time, so that they do not starve each
 	// other until all time out; nil: no limit.
@@ -56,6 +59,7 @@ type Config struct {
 // Session keeps one worker in touch with the cluster.
 type Session struct {
 	cfg      Config
+	dialer   dial.Dialer
 	host     Host
 	log      hclog.Logger
 	metrics  *metrics
@@ -81,6 +85,7 @@ type Session struct {
 func New(cfg Config, host Host, log hclog.Logger, reg prometheus.Registerer) *Session {
 	return &Session{
 		cfg:      cfg,
+		dialer:   newDialer(cfg.Proxy),
 		host:     host,
 		log:      log,
 		metrics:  newMetrics(reg),
@@ -124,6 +129,7 @@ func (s *Session) Run(ctx context.Context) error {
 	s.pacing = pacing{started: time.Now()}
 	first := true
 	for {
+		s.dialer.LearnNames(s.route.addrs...)
 		st := s.route.next(time.Now())
 		if !first && !st.now {
 			if !sleep(ctx, s.pause()) {
@@ -301,7 +307,13 @@ func (s *Session) dial(ctx context.Context, addr string, timeout time.Duration) 
 		}
 		defer s.cfg.Dials.Release(1)
 	}
-	return dial(ctx, addr, s.identity.currentCapability().Pins(), "weir-worker/"+s.cfg.Version, timeout)
+	return dialNode(ctx, s.dialer, addr, s.identity.currentCapability().Pins(), "weir-worker/"+s.cfg.Version, timeout)
+}
+
+// learnMembers notes the members' addresses, and looks them up while the name servers work.
+func (s *Session) learnMembers(addrs []string) {
+	s.route.members(addrs)
+	s.dialer.LearnNames(s.route.addrs...)
 }
 
 // forget closes the connection to addr.

@@ -31,10 +31,11 @@ import (
 
 // Config says how workers are served.
 type Config struct {
-	StateDir string   // each worker has a directory below it
-	Kinds    []string // of jobs, as package jobkind names them
-	Version  string
-	Logger   hclog.Logger
+	StateDir  string   // each worker has a directory below it
+	Kinds     []string // of jobs, as package jobkind names them
+	Version   string
+	HTTPProxy string // towards the cluster; see client.Options
+	Logger    hclog.Logger
 }
 
 // Bridge runs a weir worker for each of OCluster's.
@@ -98,7 +99,7 @@ func (q *queue) admit(ctx context.Context, card capability.Capability) error {
 	if err := cmp.Or(fsm.ValidateName("pool", q.pool), fsm.ValidateName("worker", q.name)); err != nil {
 		return err
 	}
-	cl, err := client.New(card, client.Options{RetryFor: time.Minute})
+	cl, err := client.New(card, client.Options{RetryFor: time.Minute, Proxy: q.bridge.HTTPProxy})
 	if err != nil {
 		return err
 	}
@@ -112,7 +113,7 @@ func (q *queue) admit(ctx context.Context, card capability.Capability) error {
 // open starts the weir worker.
 func (q *queue) open(ctx context.Context, card capability.Capability) error {
 	cfg := workerd.Default()
-	cfg.Connect, cfg.Name, cfg.Slots = card.Reveal(), q.name, q.slots
+	cfg.Connect, cfg.HTTPProxy, cfg.Name, cfg.Slots = card.Reveal(), q.bridge.HTTPProxy, q.name, q.slots
 	cfg.JobUser = "nobody" // no job runs on this machine
 	cfg.HealthCheck, cfg.MetricsListen, cfg.Version = 0, "", q.bridge.Version
 	cfg.Labels = []string{"ocluster=yes", "os=unknown", "arch=unknown"} // instead of this machine's

@@ -29,6 +29,7 @@ type Config struct {
 	TimeLimit time.Duration                // of each job; 0: the pool's
 	Old       map[[sha256.Size]byte]string // object ids, by the SHA-256 of OCluster's ids
 	Agent     string
+	HTTPProxy string // towards the cluster; see client.Options
 	// Instance tells this gateway from others of the cluster, and stays the same when it restarts.
 	// Equal jobs of a client are one job only within an instance.
 	Instance string
@@ -189,7 +190,7 @@ func (g *Gateway) account(card capability.Capability) (*account, error) {
 	defer g.mu.Unlock()
 	a := g.accounts[id]
 	if a == nil {
-		cl, err := client.New(card, client.Options{RetryFor: retryFor, Agent: g.Agent})
+		cl, err := client.New(card, client.Options{RetryFor: retryFor, Agent: g.Agent, Proxy: g.HTTPProxy})
 		if err != nil {
 			return nil, err
 		}

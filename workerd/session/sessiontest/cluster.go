@@ -28,19 +28,20 @@ type LogStream = grpc.BidiStreamingServer[pb.LogUp, pb.LogDown]
 
 // Cluster is an authority and the nodes that it certifies.
 type Cluster struct {
+	hosts []string
 	Nodes []*Node
 	ca    *mtls.Authority
 	token capability.Token
 }
 
-// Start runs n nodes until the test ends.
-func Start(t testing.TB, n int) *Cluster {
+// Start runs n nodes until the test ends. Their certificate also has these host names.
+func Start(t testing.TB, n int, hosts ...string) *Cluster {
 	t.Helper()
 	ca, err := mtls.NewAuthority("test cluster", time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &Cluster{ca: ca, token: capability.NewToken()}
+	c := &Cluster{hosts: hosts, ca: ca, token: capability.NewToken()}
 	for range n {
 		node := &Node{tls: c.config(t)}
 		node.Start(t)
@@ -52,7 +53,7 @@ func Start(t testing.TB, n int) *Cluster {
 
 func (c *Cluster) config(t testing.TB) *tls.Config {
 	t.Helper()
-	pair, err := c.ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: "node", Hosts: []string{"127.0.0.1"}, Valid: time.Hour})
+	pair, err := c.ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: "node", Hosts: append([]string{"127.0.0.1"}, c.hosts...), Valid: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}

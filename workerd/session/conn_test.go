@@ -1,0 +1,52 @@
+package session
+
+import (
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/internal/dial"
+	"github.com/weirbuild/weir/internal/dial/dialtest"
+	"github.com/weirbuild/weir/workerd/session/sessiontest"
+)
+
+func named(n *sessiontest.Node, host string) string {
+	return strings.Replace(n.Addr, "127.0.0.1", host, 1)
+}
+
+// The worker knows one node by its name, and hears of the other. It has never dialed that one when
+// the first node dies together with the name server.
+func TestWorkerSurvivesItsNameServer(t *testing.T) {
+	server := dialtest.UseNameServer(t)
+	server.Set(dialtest.Answer{IPs: dialtest.Loopback.IPs, Delay: dialTimeout + 200*time.Millisecond})
+	hosts := []string{dialtest.NewName(), dialtest.NewName()}
+	c := sessiontest.Start(t, 2, hosts...)
+	first, second := named(c.Nodes[0], hosts[0]), named(c.Nodes[1], hosts[1])
+	l := sessiontest.NewLeader(first, second)
+	c.Nodes[0].OnSession(l.Serve)
+	c.Nodes[1].OnSession(l.Serve)
+	w := start(t, c, func(s *Session) { s.route = newRoute([]string{first}, nil) })
+	until(t, "a session", func() bool { return w.Link() != nil })
+	until(t, "a question about the other node", func() bool { return server.WasAsked(hosts[1]) })
+	dial.Dialer{}.AwaitNames(t.Context(), second)
+	server.Set(dialtest.Answer{Silent: true})
+	c.Nodes[0].Kill()
+	until(t, "a session with the other node", func() bool {
+		link := w.Link()
+		return link != nil && link.Addr == second
+	})
+}
+
+func TestWorkerConnectsThroughAProxy(t *testing.T) {
+	dialtest.UseNameServer(t).Set(dialtest.Answer{Silent: true}) // only the proxy knows the name
+	host, proxy := dialtest.NewName(), dialtest.StartProxy(t, "")
+	c := sessiontest.Start(t, 1, host)
+	address := named(c.Nodes[0], host)
+	l := sessiontest.NewLeader(address)
+	c.Nodes[0].OnSession(l.Serve)
+	start(t, c, func(s *Session) {
+		s.route, s.dialer = newRoute([]string{address}, nil), newDialer(&url.URL{Host: proxy.Address})
+	})
+	next(t, l.Hellos, "a session")
+}
