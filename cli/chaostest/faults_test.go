@@ -34,6 +34,10 @@ var faults = []fault{
 	{"put a worker's directory back", strike.rollBackWorker},
 	{"cut a worker off", func(s strike) { s.cut(s.worker, both, s.last, nodes...) }},
 	{"cut a worker off until its leases expire", strike.loseWorker},
+	{"a worker dies before it has read its grants", strike.loseGrants},
+	{"kill all nodes for long while a client reads a log", strike.interruptFollower},
+	{"the first name server is silent", strike.silenceFirstNameServer},
+	{"all name servers fail", strike.failNameServers},
 	{"cut a node off", func(s strike) { s.cut(s.node.Name, both, s.last, everybody...) }},
 	{"a node hears no peer", func(s strike) { s.cut(s.node.Name, inbound, s.last, nodes...) }},
 	{"no peer hears a node", func(s strike) { s.cut(s.node.Name, outbound, s.last, nodes...) }},
@@ -167,7 +171,7 @@ func (s strike) wipe() {
 }
 
 func (s strike) replaceCertificate() {
-	pair, err := s.CA.Issue(mtls.Request{Role: mtls.RoleNode, Name: s.node.Name, Hosts: []string{address[s.node.Name]}, Valid: 7 * 24 * time.Hour})
+	pair, err := s.CA.Issue(mtls.Request{Role: mtls.RoleNode, Name: s.node.Name, Hosts: []string{hostName(s.node.Name)}, Valid: 7 * 24 * time.Hour})
 	s.must(err)
 	s.must(pair.Save(filepath.Join(s.node.TLSDir(), "node.pem"), filepath.Join(s.node.TLSDir(), "node-key.pem")))
 }
@@ -196,13 +200,15 @@ func (s strike) rollBackWorker() {
 
 func (s strike) loseWorker() {
 	defer s.died(time.Now(), false)
-	s.cut(s.worker, both, func() {
-		s.until(func() error {
-			list, err := s.admin.Admin().ListWorkers(s.t.Context(), &pb.ListWorkersRequest{Pool: "p"})
-			if slices.ContainsFunc(list.GetWorkers(), func(k *pb.Worker) bool { return k.Name == s.worker && (k.Connected || k.Running > 0) }) {
-				return errors.New("the worker still has leases")
-			}
-			return err
-		})
-	}, nodes...)
+	s.cut(s.worker, both, s.untilLeasesExpired, nodes...)
+}
+
+func (s strike) untilLeasesExpired() {
+	s.until(func() error {
+		list, err := s.admin.Admin().ListWorkers(s.t.Context(), &pb.ListWorkersRequest{Pool: "p"})
+		if slices.ContainsFunc(list.GetWorkers(), func(k *pb.Worker) bool { return k.Name == s.worker && (k.Connected || k.Running > 0) }) {
+			return errors.New("the worker still has leases")
+		}
+		return err
+	})
 }

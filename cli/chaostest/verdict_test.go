@@ -21,6 +21,8 @@ const (
 	overlapped    = "concurrency keys overlapped"
 	restarted     = "builds restarted although their worker lived"
 	logIncomplete = "logs incomplete"
+	logOpen       = "logs that never end"
+	logGivenUp    = "logs given up during an outage"
 	notLinear     = "histories not linearizable"
 	wrongTime     = "jobs with the time of a wrong clock"
 )
@@ -51,7 +53,12 @@ func (v *verdict) judge() {
 		}
 	}
 	account, leases := v.account(), map[uint64]bool{}
+	for _, log := range v.w.givenUp {
+		v.broken(logGivenUp, "%s", log)
+	}
+	deadline := time.Now().Add(testTimeout)
 	for _, j := range jobs {
+		v.judgeLogEnds(j, deadline)
 		v.judgeAttempts(j, leases)
 		v.judgeTime(j)
 		v.judgeEnd(j, account[entry{j.Id, lastAttempt(j).GetNumber(), "ends"}])
@@ -60,7 +67,7 @@ func (v *verdict) judge() {
 	row("faults", v.faults)
 	row("faults not healed", v.faults-v.healed)
 	row("jobs acknowledged", len(v.load.jobs))
-	for _, promise := range []string{lost, madeTwice, settledTwice, heldTwice, overlapped, restarted, logIncomplete, notLinear, wrongTime} {
+	for _, promise := range []string{lost, madeTwice, settledTwice, heldTwice, overlapped, restarted, logIncomplete, logOpen, logGivenUp, notLinear, wrongTime} {
 		row(promise, v.counts[promise])
 	}
 	row("other failures", v.w.failures.Load())

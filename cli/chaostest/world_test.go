@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/local"
+	"github.com/weirbuild/weir/internal/dial/dialtest"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -36,6 +37,9 @@ type world struct {
 	workers  map[string]*local.Process
 	direct   map[string]*client.Client // to one node each
 	failures atomic.Int64
+
+	nameServers []*dialtest.NameServer
+	givenUp     []string // logs that a follower gave up during an outage
 
 	// Not in a short run.
 	disks     map[string]*os.File
@@ -68,10 +72,11 @@ func start(t *testing.T) *world {
 		}
 	})
 	w.makeNetwork()
-	c := local.Config{Dir: dir, Binary: os.Getenv(programEnv), Profile: "default", NodesBy: map[string][]string{},
+	w.startNameServers(dir)
+	c := local.Config{Dir: dir, Binary: os.Getenv(programEnv), Profile: "default", Proxy: advertiseByName, NodesBy: map[string][]string{},
 		Flags: []string{"--snapshot-entries", "500"}, NodeFlags: map[string][]string{"n3": {"--log-store", "wal"}}}
 	for _, n := range nodes {
-		c.Hosts, c.NodesBy[n] = append(c.Hosts, address[n]), on(n)
+		c.Hosts, c.NodesBy[n] = append(c.Hosts, hostName(n)), on(n)
 		w.mountMemory(filepath.Join(dir, n, "data"))
 	}
 	if !short() {
@@ -181,12 +186,16 @@ func (w *world) untilWhole() {
 				return fmt.Errorf("the node at %s is not ready: %s, %v", r.Address, r.Status.GetWhy(), r.Err)
 			}
 		}
-		list, err := w.admin.Admin().ListWorkers(w.t.Context(), &pb.ListWorkersRequest{Pool: "p"})
-		if all := list.GetWorkers(); len(all) != len(workers) || slices.ContainsFunc(all, func(k *pb.Worker) bool { return !k.Connected }) {
-			return fmt.Errorf("not all workers are connected: %v, %v", all, err)
-		}
-		return nil
+		return w.checkWorkers()
 	})
+}
+
+func (w *world) checkWorkers() error {
+	list, err := w.admin.Admin().ListWorkers(w.t.Context(), &pb.ListWorkersRequest{Pool: "p"})
+	if all := list.GetWorkers(); len(all) != len(workers) || slices.ContainsFunc(all, func(k *pb.Worker) bool { return !k.Connected }) {
+		return fmt.Errorf("not all workers are connected: %v, %v", all, err)
+	}
+	return nil
 }
 
 func (w *world) dial(retryFor time.Duration, addresses ...string) *client.Client {

@@ -1,0 +1,95 @@
+package chaostest
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// loseGrants kills a worker that stood still while it was granted jobs, after their leases have expired.
+func (s strike) loseGrants() {
+	defer s.died(time.Now(), false)
+	s.must(s.workers[s.worker].Signal(syscall.SIGSTOP))
+	for range 4 {
+		s.load.submit(s.admin, 1, "")
+	}
+	s.untilLeasesExpired()
+	s.workers[s.worker].Kill()
+	s.startWorker(s.worker)
+}
+
+const (
+	longLog = 16 << 20 // more than can be on its way to a client
+	// longOutage is longer than a client waits for the rest of a log while the cluster works.
+	longOutage = 17 * time.Second
+)
+
+// stalledFollower reads nothing until it is told to.
+type stalledFollower struct {
+	follower
+	stalled func()
+	resume  <-chan struct{}
+}
+
+func (f stalledFollower) Log(d *pb.LogData) error {
+	f.stalled()
+	<-f.resume
+	return f.follower.Log(d)
+}
+
+// interruptFollower kills all nodes while a client has read only the beginning of a finished job's log.
+func (s strike) interruptFollower() {
+	s.load.submitting.Lock() // no lease has to outlast the outage
+	defer s.load.submitting.Unlock()
+	argv := []string{"head", "-c", fmt.Sprint(longLog), "/dev/urandom"}
+	r, err := s.admin.Submit(s.t.Context(), &pb.SubmitRequest{Pool: "p", Client: "ci", Spec: &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: argv}}}})
+	s.must(err)
+	s.until(func() error {
+		if lastAttempt(s.settled(r.Job)).GetLog() == nil {
+			return fmt.Errorf("the log of job %d has not ended", r.Job)
+		}
+		return nil
+	})
+	reading, stalled := context.WithCancel(s.t.Context())
+	outage, resume := context.WithCancel(s.t.Context())
+	defer resume()
+	logs, cl := follower{}, s.dial(testTimeout, s.Addresses()...)
+	var following sync.WaitGroup
+	following.Go(func() {
+		defer stalled()
+		_, err = cl.Follow(s.t.Context(), &pb.WatchRequest{Id: r.Job}, stalledFollower{logs, stalled, outage.Done()})
+	})
+	<-reading.Done()
+	for _, n := range s.Nodes {
+		n.Process.Kill()
+	}
+	resume()
+	s.length = longOutage
+	s.last()
+	for _, n := range s.Nodes {
+		s.startNode(n)
+	}
+	following.Wait()
+	if got := len(logs[lastAttempt(s.settled(r.Job)).Number]); err != nil || got < longLog {
+		s.givenUp = append(s.givenUp, fmt.Sprintf("job %d after %d bytes: %v", r.Job, got, err))
+	}
+}
+
+// judgeLogEnds checks that the log of every attempt has ended. It waits for that until a deadline.
+func (v *verdict) judgeLogEnds(j *pb.Job, deadline time.Time) {
+	isOpen := func(a *pb.Attempt) bool {
+		diskLost := slices.ContainsFunc(v.w.deaths, func(d death) bool { return d.diskLost && d.during(a) })
+		return a.Log == nil && !diskLost && !(v.w.stopped[j.Id] && a.Number == 1)
+	}
+	for tick := time.Tick(100 * time.Millisecond); slices.ContainsFunc(j.GetAttempts(), isOpen); j = v.w.settled(j.Id) {
+		if (<-tick).After(deadline) {
+			v.broken(logOpen, "job %d: %v", j.Id, j.Attempts)
+			return
+		}
+	}
+}

@@ -1,0 +1,67 @@
+package chaostest
+
+import (
+	"net"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"github.com/weirbuild/weir/internal/dial/dialtest"
+)
+
+// The nodes are known by names, which two name servers in the test's own process resolve.
+var nameServers = []string{"192.0.2.2", "192.0.2.3"}
+
+func hostName(node string) string { return node + ".weir.test" }
+
+func goodAnswer() dialtest.Answer { return dialtest.Answer{Hosts: address} }
+
+// startNameServers covers resolv.conf, in the test's own mount namespace.
+func (w *world) startNameServers(dir string) {
+	config := ""
+	for _, ip := range nameServers {
+		w.shell("ip address add %s/24 dev lan", ip)
+		server := dialtest.StartNameServer(w.t, ip+":53")
+		server.Set(goodAnswer())
+		w.nameServers, config = append(w.nameServers, server), config+"nameserver "+ip+"\n"
+	}
+	file := filepath.Join(dir, "resolv.conf")
+	w.must(os.WriteFile(file, []byte(config), 0o644))
+	w.must(syscall.Mount(file, "/etc/resolv.conf", "", syscall.MS_BIND, ""))
+	w.t.Cleanup(func() { w.must(syscall.Unmount("/etc/resolv.conf", syscall.MNT_DETACH)) })
+}
+
+// advertiseByName returns the address under which others know the node that listens at another.
+func advertiseByName(listen string) (string, error) {
+	host, port, err := net.SplitHostPort(listen)
+	for _, n := range nodes {
+		if address[n] == host {
+			host = hostName(n)
+		}
+	}
+	return net.JoinHostPort(host, port), err
+}
+
+// silenceFirstNameServer also starts processes, which know no addresses yet.
+func (s strike) silenceFirstNameServer() {
+	s.nameServers[0].Set(dialtest.Answer{Silent: true})
+	defer s.nameServers[0].Set(goodAnswer())
+	s.kill(s.leader)
+	s.untilWhole()
+	s.weir("pool list")
+}
+
+// failNameServers needs a new leader, and the workers to find it, with the addresses that they have.
+func (s strike) failNameServers() {
+	answers := []dialtest.Answer{{Silent: true}, {Code: dialtest.ServerFailure}, {Code: dialtest.NoSuchName}}
+	for _, server := range s.nameServers {
+		server.Set(answers[s.length.Milliseconds()%int64(len(answers))])
+	}
+	s.leader.Process.Kill()
+	s.load.untilServed()
+	s.until(s.checkWorkers)
+	for _, server := range s.nameServers {
+		server.Set(goodAnswer())
+	}
+	s.startNode(s.leader)
+}
