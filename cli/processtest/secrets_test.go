@@ -19,7 +19,9 @@ import (
 // every process, the worker's state and whatever the cluster keeps in files.
 const look = `exec 2>&1
 id -u; env; set
-for p in /proc/[0-9]*; do echo $p; cat $p/environ $p/cmdline $p/maps; ls -l $p/fd $p/cwd; cat $p/fd/*; done </dev/null
+for p in /proc/[0-9]*; do echo $p; cat $p/environ $p/cmdline $p/maps; ls -l $p/fd $p/cwd
+	for f in $p/fd/*; do [ $f -ef /dev/stdout ] || cat $f; done # reading its own output would never end
+done </dev/null
 ls -laR %[1]s; cat %[1]s/* %[1]s/.* %[1]s/spool/*
 cat %[2]s/*.cap %[2]s/*/log %[2]s/*/tls/*.pem %[2]s/*/data/* %[2]s/*/data/*/*
 ls -la .. ../.. "$HOME" "$TMPDIR"
