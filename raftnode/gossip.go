@@ -72,8 +72,12 @@ func (g *gossip) configure(config *Config) (*memberlist.Config, error) {
 	if err != nil {
 		return nil, err
 	}
+	isAdvertisedName := config.GossipListen == "" && net.ParseIP(host) == nil
 	if host, err = resolveHost(host); err != nil {
 		return nil, err
+	}
+	if isAdvertisedName && !isLocalAddress(host) { // as behind NAT
+		host = "0.0.0.0"
 	}
 	advertise, _, err := net.SplitHostPort(config.Advertise)
 	if err == nil {
@@ -126,6 +130,12 @@ func resolveHost(host string) (string, error) {
 		return "", fmt.Errorf("find the address of %s: %w", host, err)
 	}
 	return ips[max(0, slices.IndexFunc(ips, func(ip string) bool { return !strings.Contains(ip, ":") }))], nil
+}
+
+// isLocalAddress reports whether this machine can listen at an IP address.
+func isLocalAddress(ip string) bool {
+	socket, err := net.ListenPacket("udp", net.JoinHostPort(ip, "0"))
+	return err == nil && socket.Close() == nil
 }
 
 // beside returns the gossip address of the node at an address.
