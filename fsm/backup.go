@@ -125,7 +125,7 @@ func (s *State) restoreSnapshot(c *pb.RestoreSnapshot) Result {
 		next.markForeignAdmins(s, clip(c.GetCluster(), MaxValueLen))
 		next.keepLogsUntil = max(s.now, next.now) + undoTime
 	}
-	next.follow(s)
+	next.follow(s, c.GetCluster() == "")
 	next.skipJobs(c.GetSkipJobs())
 	next.addFormerCluster(c.GetCluster())
 	next.batch, next.events, next.told, next.untold = s.batch, s.events, s.told, s.untold
@@ -161,7 +161,7 @@ func (s *State) overlapping(next *State) *Refusal {
 
 // follow makes a restored state the successor of the one that it replaces. Time, numbers and
 // the feature level only go forward, and no attempt runs any more.
-func (s *State) follow(old *State) {
+func (s *State) follow(old *State, isOwnSnapshot bool) {
 	s.now, s.timeEpoch = max(s.now, old.now), max(s.timeEpoch, old.timeEpoch)
 	s.epoch, s.lastLease = max(s.epoch, old.epoch)+1, 0
 	s.lastCap = max(s.lastCap, old.lastCap)
@@ -181,7 +181,7 @@ func (s *State) follow(old *State) {
 	}
 	s.keepAutopilot(old)
 	s.keepChanges(old)
-	s.keepCapabilities(old)
+	s.keepCapabilities(old, isOwnSnapshot)
 	for _, r := range slices.Collect(s.running.all()) {
 		j, _ := s.jobs.get(r.id)
 		s.endAttempt(j, &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_LOST, Message: restored})
@@ -198,9 +198,9 @@ func (s *State) keepChanges(old *State) {
 }
 
 // keepCapabilities keeps what must not change with a restore: admins and backups can go on, and what
-// was revoked stays revoked, unless that was because its client or pool was removed. Admins that came
-// from another cluster go on only if the restored state has capabilities from there too.
-func (s *State) keepCapabilities(old *State) {
+// was revoked stays revoked, unless that was because its client or pool was removed. A snapshot of this
+// cluster undoes that of another one: admins from there go on only if it has capabilities from there too.
+func (s *State) keepCapabilities(old *State, isOwnSnapshot bool) {
 	related := []string{""}
 	for c := range s.caps.values() {
 		if !slices.Contains(related, c.fromCluster) {
@@ -212,7 +212,7 @@ func (s *State) keepCapabilities(old *State) {
 		switch {
 		case known && own.Revoked == 0 && c.Revoked != 0 && old.grounded(c) == nil:
 			s.revoke(own)
-		case !known && c.survivesRestore() && slices.Contains(related, c.fromCluster):
+		case !known && c.survivesRestore() && (!isOwnSnapshot || slices.Contains(related, c.fromCluster)):
 			kept := *c
 			if _, taken := s.caps.get(kept.number); taken {
 				s.lastCap++

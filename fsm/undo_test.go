@@ -65,6 +65,14 @@ func TestUndoDropsForeignAdmins(t *testing.T) {
 			t.Errorf("%d hours after a restore, displaced logs are kept: %v", hours, s.KeepsDisplacedLogs())
 		}
 	}
+
+	// A cluster that was rebuilt from a snapshot keeps those admins when a third one's is restored.
+	third := fsm.New()
+	addAdmin(third, "third", "")
+	restoreFrom(snapshot(t, other), "other", map[string]bool{"foreign": true})
+	undo := snapshot(t, s)
+	restoreFrom(snapshot(t, third), "third", map[string]bool{"foreign": true, "third": true})
+	restoreFrom(undo, "", map[string]bool{"foreign": true, "third": false})
 }
 
 func TestBackupCapabilitySurvivesARestore(t *testing.T) {
