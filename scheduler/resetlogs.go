@@ -121,9 +121,10 @@ func fetchState(ctx context.Context, cl *client.Client) (*fsm.State, error) {
 
 func wantsLog(s *fsm.State, k logstore.Key) bool {
 	j, err := s.Job(fsm.JobID(k.Job))
-	if err != nil {
-		return false
+	if err == nil {
+		if a, ok := j.Attempt(fsm.AttemptNo(k.Attempt)); ok {
+			return !a.Log.GetExpired()
+		}
 	}
-	a, ok := j.Attempt(fsm.AttemptNo(k.Attempt))
-	return ok && !a.Log.GetExpired()
+	return s.KeepsDisplacedLogs() // undoing a restore may need it
 }

@@ -55,6 +55,8 @@ func TestUndoARestore(t *testing.T) {
 	w.refused(a, 0, "lacks 1 of the cluster's jobs and 2 of its build logs", "for a day")
 	w.settled(waiting.Job) // once more, with another log
 	w.holder(waiting.Job)
+	w.must(w.cluster.Nodes[0].Process.Stop()) // the displaced logs outlast a restart
+	w.revive(w.cluster.Nodes[0])
 	undo(a)
 
 	undo(w.weir(w.adminAt, "snapshot", "restore", foreign, "--yes", "--other-cluster"))

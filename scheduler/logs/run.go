@@ -102,12 +102,18 @@ func (s *Service) sweep(last pieces) (left pieces) {
 		key  logstore.Key
 		info logstore.Info
 	}
-	s.restores.Lock()
-	s.bringBackLogs()
-	s.restores.Unlock()
+	// A node that is still loading its state may not know of the restore that set logs aside.
+	isCurrent := s.Store.Node().Status().Ready
+	if isCurrent {
+		s.restores.Lock()
+		s.bringBackLogs()
+		s.restores.Unlock()
+	}
 	var all []stored
 	for k, info := range s.Disk.Keys() {
-		all = append(all, stored{k, info})
+		if isCurrent || !isAside(k) {
+			all = append(all, stored{k, info})
+		}
 	}
 	left = make(pieces)
 	for some := range slices.Chunk(all, scanPage) {
