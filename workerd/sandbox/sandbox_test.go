@@ -120,7 +120,7 @@ func TestCommand(t *testing.T) {
 
 	j = shell("readlink /proc/self/ns/net")
 	j.Network = "host"
-	ours, err := os.Readlink("/proc/self/ns/net")
+	ours, err := os.Readlink("/proc/thread-self/ns/net") // the main thread may have stayed in the namespace of a test's Docker
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -268,7 +268,7 @@ func TestCancel(t *testing.T) {
 		"heeded":             {`trap 'echo bye; exit' TERM; echo begun; while :; do sleep 0.1; done`, "\nbye\n", false},
 		"a shell's command":  {`sh -c 'trap "echo bye; sleep 0.3; echo clean; exit" TERM; echo begun; while :; do sleep 0.1; done'; echo next`, "\nbye\nclean\n", false},
 		"its command first":  {`trap 'echo bye; exit' TERM; sh -c 'echo begun; sleep 1000'`, "\nbye\n", false},
-		"waits for a daemon": {`(sleep 1000 & echo $! >/pid); trap 'while [ -e /proc/$(cat /pid) ]; do :; done; echo bye; exit' TERM; echo begun; sleep 1000`, "\nbye\n", false},
+		"waits for a daemon": {`(sleep 1000 & echo $! >/pid); trap 'while [ -e /proc/$(cat /pid) ]; do :; done; echo bye; exit' TERM; echo begun; while :; do sleep 0.1; done`, "\nbye\n", false},
 		"ignored":            {`trap '' TERM; echo begun; sleep 1000`, "begun\n", false},
 		"not known":          {`echo begun; sleep 1000`, "begun\n", false},
 		"no grace":           {`trap 'echo waits' TERM; echo begun; while :; do sleep 0.1; done`, "", true},
