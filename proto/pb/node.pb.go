@@ -611,6 +611,7 @@ type NodeStatus struct {
 	Zone                 string                 `protobuf:"bytes,31,opt,name=zone,proto3" json:"zone,omitempty"`
 	Standby              bool                   `protobuf:"varint,32,opt,name=standby,proto3" json:"standby,omitempty"`
 	LastTerm             uint64                 `protobuf:"varint,33,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"` // of the entry at last_index
+	Keys                 *NodeKeys              `protobuf:"bytes,34,opt,name=keys,proto3" json:"keys,omitempty"`                          // missing: the node's release does not report them
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -876,6 +877,98 @@ func (x *NodeStatus) GetLastTerm() uint64 {
 	return 0
 }
 
+func (x *NodeStatus) GetKeys() *NodeKeys {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+// NodeKeys says whom a node trusts. It has fingerprints only.
+type NodeKeys struct {
+	state               protoimpl.MessageState `protogen:"open.v1"`
+	CaPins              []string               `protobuf:"bytes,1,rep,name=ca_pins,json=caPins,proto3" json:"ca_pins,omitempty"` // sha256:HEX of each CA
+	RevokedCertificates uint32                 `protobuf:"varint,2,opt,name=revoked_certificates,json=revokedCertificates,proto3" json:"revoked_certificates,omitempty"`
+	RevokedFingerprint  string                 `protobuf:"bytes,3,opt,name=revoked_fingerprint,json=revokedFingerprint,proto3" json:"revoked_fingerprint,omitempty"` // equal on nodes that know the same certificates as revoked
+	TlsRefusal          string                 `protobuf:"bytes,4,opt,name=tls_refusal,json=tlsRefusal,proto3" json:"tls_refusal,omitempty"`                         // why the node does not use the TLS files that it has now; empty: it does
+	GossipKeyIds        []string               `protobuf:"bytes,5,rep,name=gossip_key_ids,json=gossipKeyIds,proto3" json:"gossip_key_ids,omitempty"`                 // it encrypts with the first and accepts all; none: it does not gossip
+	GossipRefusal       string                 `protobuf:"bytes,6,opt,name=gossip_refusal,json=gossipRefusal,proto3" json:"gossip_refusal,omitempty"`                // what is wrong with its gossip key; empty: nothing
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
+}
+
+func (x *NodeKeys) Reset() {
+	*x = NodeKeys{}
+	mi := &file_weir_v1_node_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeKeys) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeKeys) ProtoMessage() {}
+
+func (x *NodeKeys) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_node_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeKeys.ProtoReflect.Descriptor instead.
+func (*NodeKeys) Descriptor() ([]byte, []int) {
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *NodeKeys) GetCaPins() []string {
+	if x != nil {
+		return x.CaPins
+	}
+	return nil
+}
+
+func (x *NodeKeys) GetRevokedCertificates() uint32 {
+	if x != nil {
+		return x.RevokedCertificates
+	}
+	return 0
+}
+
+func (x *NodeKeys) GetRevokedFingerprint() string {
+	if x != nil {
+		return x.RevokedFingerprint
+	}
+	return ""
+}
+
+func (x *NodeKeys) GetTlsRefusal() string {
+	if x != nil {
+		return x.TlsRefusal
+	}
+	return ""
+}
+
+func (x *NodeKeys) GetGossipKeyIds() []string {
+	if x != nil {
+		return x.GossipKeyIds
+	}
+	return nil
+}
+
+func (x *NodeKeys) GetGossipRefusal() string {
+	if x != nil {
+		return x.GossipRefusal
+	}
+	return ""
+}
+
 // StateHash sums up a node's state after a log entry. Only nodes that run the same program can
 // compare theirs.
 type StateHash struct {
@@ -889,7 +982,7 @@ type StateHash struct {
 
 func (x *StateHash) Reset() {
 	*x = StateHash{}
-	mi := &file_weir_v1_node_proto_msgTypes[9]
+	mi := &file_weir_v1_node_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -901,7 +994,7 @@ func (x *StateHash) String() string {
 func (*StateHash) ProtoMessage() {}
 
 func (x *StateHash) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[9]
+	mi := &file_weir_v1_node_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -914,7 +1007,7 @@ func (x *StateHash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateHash.ProtoReflect.Descriptor instead.
 func (*StateHash) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StateHash) GetIndex() uint64 {
@@ -954,7 +1047,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_weir_v1_node_proto_msgTypes[10]
+	mi := &file_weir_v1_node_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -966,7 +1059,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[10]
+	mi := &file_weir_v1_node_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -979,7 +1072,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Member) GetNodeId() string {
@@ -1048,7 +1141,7 @@ type ReadNodeLogRequest struct {
 
 func (x *ReadNodeLogRequest) Reset() {
 	*x = ReadNodeLogRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[11]
+	mi := &file_weir_v1_node_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1060,7 +1153,7 @@ func (x *ReadNodeLogRequest) String() string {
 func (*ReadNodeLogRequest) ProtoMessage() {}
 
 func (x *ReadNodeLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[11]
+	mi := &file_weir_v1_node_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1073,7 +1166,7 @@ func (x *ReadNodeLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadNodeLogRequest.ProtoReflect.Descriptor instead.
 func (*ReadNodeLogRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReadNodeLogRequest) GetLevel() string {
@@ -1101,7 +1194,7 @@ type NodeLog struct {
 
 func (x *NodeLog) Reset() {
 	*x = NodeLog{}
-	mi := &file_weir_v1_node_proto_msgTypes[12]
+	mi := &file_weir_v1_node_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1113,7 +1206,7 @@ func (x *NodeLog) String() string {
 func (*NodeLog) ProtoMessage() {}
 
 func (x *NodeLog) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[12]
+	mi := &file_weir_v1_node_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1126,7 +1219,7 @@ func (x *NodeLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLog.ProtoReflect.Descriptor instead.
 func (*NodeLog) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *NodeLog) GetLines() []*NodeLogLine {
@@ -1162,7 +1255,7 @@ type NodeLogLine struct {
 
 func (x *NodeLogLine) Reset() {
 	*x = NodeLogLine{}
-	mi := &file_weir_v1_node_proto_msgTypes[13]
+	mi := &file_weir_v1_node_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1174,7 +1267,7 @@ func (x *NodeLogLine) String() string {
 func (*NodeLogLine) ProtoMessage() {}
 
 func (x *NodeLogLine) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[13]
+	mi := &file_weir_v1_node_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1187,7 +1280,7 @@ func (x *NodeLogLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLogLine.ProtoReflect.Descriptor instead.
 func (*NodeLogLine) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *NodeLogLine) GetAtMs() int64 {
@@ -1226,7 +1319,7 @@ type DiagnoseRequest struct {
 
 func (x *DiagnoseRequest) Reset() {
 	*x = DiagnoseRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[14]
+	mi := &file_weir_v1_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1238,7 +1331,7 @@ func (x *DiagnoseRequest) String() string {
 func (*DiagnoseRequest) ProtoMessage() {}
 
 func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[14]
+	mi := &file_weir_v1_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1251,7 +1344,7 @@ func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
 func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{15}
 }
 
 type DiagnosticData struct {
@@ -1264,7 +1357,7 @@ type DiagnosticData struct {
 
 func (x *DiagnosticData) Reset() {
 	*x = DiagnosticData{}
-	mi := &file_weir_v1_node_proto_msgTypes[15]
+	mi := &file_weir_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1276,7 +1369,7 @@ func (x *DiagnosticData) String() string {
 func (*DiagnosticData) ProtoMessage() {}
 
 func (x *DiagnosticData) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[15]
+	mi := &file_weir_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1289,7 +1382,7 @@ func (x *DiagnosticData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnosticData.ProtoReflect.Descriptor instead.
 func (*DiagnosticData) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DiagnosticData) GetFile() string {
@@ -1309,13 +1402,15 @@ func (x *DiagnosticData) GetData() []byte {
 type ListMembersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stale         bool                   `protobuf:"varint,1,opt,name=stale,proto3" json:"stale,omitempty"`
+	CheckStop     bool                   `protobuf:"varint,2,opt,name=check_stop,json=checkStop,proto3" json:"check_stop,omitempty"` // ask for stop_checks; not with stale
+	VotesOnly     bool                   `protobuf:"varint,3,opt,name=votes_only,json=votesOnly,proto3" json:"votes_only,omitempty"` // with check_stop: leave build logs out of the answers
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[16]
+	mi := &file_weir_v1_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1327,7 +1422,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[16]
+	mi := &file_weir_v1_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1340,7 +1435,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListMembersRequest) GetStale() bool {
@@ -1350,19 +1445,34 @@ func (x *ListMembersRequest) GetStale() bool {
 	return false
 }
 
+func (x *ListMembersRequest) GetCheckStop() bool {
+	if x != nil {
+		return x.CheckStop
+	}
+	return false
+}
+
+func (x *ListMembersRequest) GetVotesOnly() bool {
+	if x != nil {
+		return x.VotesOnly
+	}
+	return false
+}
+
 type ListMembersReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
 	Members       []*Member              `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
-	CaPins        []string               `protobuf:"bytes,4,rep,name=ca_pins,json=caPins,proto3" json:"ca_pins,omitempty"` // sha256:HEX of each CA that the answering node trusts
+	CaPins        []string               `protobuf:"bytes,4,rep,name=ca_pins,json=caPins,proto3" json:"ca_pins,omitempty"`             // sha256:HEX of each CA that the answering node trusts
+	StopChecks    []*StopCheck           `protobuf:"bytes,5,rep,name=stop_checks,json=stopChecks,proto3" json:"stop_checks,omitempty"` // one for each member, if asked for; leaders up to 0.2.0 send none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListMembersReply) Reset() {
 	*x = ListMembersReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[17]
+	mi := &file_weir_v1_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1374,7 +1484,7 @@ func (x *ListMembersReply) String() string {
 func (*ListMembersReply) ProtoMessage() {}
 
 func (x *ListMembersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[17]
+	mi := &file_weir_v1_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1387,7 +1497,7 @@ func (x *ListMembersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersReply.ProtoReflect.Descriptor instead.
 func (*ListMembersReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListMembersReply) GetClusterId() string {
@@ -1418,6 +1528,167 @@ func (x *ListMembersReply) GetCaPins() []string {
 	return nil
 }
 
+func (x *ListMembersReply) GetStopChecks() []*StopCheck {
+	if x != nil {
+		return x.StopChecks
+	}
+	return nil
+}
+
+// StopCheck says whether one node may be stopped or replaced now, while all others stay as they are.
+type StopCheck struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Answer        string                 `protobuf:"bytes,3,opt,name=answer,proto3" json:"answer,omitempty"`                         // yes, no or unknown
+	Reasons       []string               `protobuf:"bytes,4,rep,name=reasons,proto3" json:"reasons,omitempty"`                       // unless the answer is yes
+	VotesLeft     uint32                 `protobuf:"varint,5,opt,name=votes_left,json=votesLeft,proto3" json:"votes_left,omitempty"` // the other voters that are ready
+	VotesNeeded   uint32                 `protobuf:"varint,6,opt,name=votes_needed,json=votesNeeded,proto3" json:"votes_needed,omitempty"`
+	Logs          *LogCounts             `protobuf:"bytes,7,opt,name=logs,proto3" json:"logs,omitempty"` // missing: they were not counted
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StopCheck) Reset() {
+	*x = StopCheck{}
+	mi := &file_weir_v1_node_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StopCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StopCheck) ProtoMessage() {}
+
+func (x *StopCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_node_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StopCheck.ProtoReflect.Descriptor instead.
+func (*StopCheck) Descriptor() ([]byte, []int) {
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *StopCheck) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *StopCheck) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *StopCheck) GetAnswer() string {
+	if x != nil {
+		return x.Answer
+	}
+	return ""
+}
+
+func (x *StopCheck) GetReasons() []string {
+	if x != nil {
+		return x.Reasons
+	}
+	return nil
+}
+
+func (x *StopCheck) GetVotesLeft() uint32 {
+	if x != nil {
+		return x.VotesLeft
+	}
+	return 0
+}
+
+func (x *StopCheck) GetVotesNeeded() uint32 {
+	if x != nil {
+		return x.VotesNeeded
+	}
+	return 0
+}
+
+func (x *StopCheck) GetLogs() *LogCounts {
+	if x != nil {
+		return x.Logs
+	}
+	return nil
+}
+
+// LogCounts counts the build logs that depend on one node.
+type LogCounts struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	OnlyCopies     uint32                 `protobuf:"varint,1,opt,name=only_copies,json=onlyCopies,proto3" json:"only_copies,omitempty"`             // complete logs that no other running node has
+	OnlyUnfinished uint32                 `protobuf:"varint,2,opt,name=only_unfinished,json=onlyUnfinished,proto3" json:"only_unfinished,omitempty"` // logs without a worker, of which no other running node has as much
+	BeingWritten   uint32                 `protobuf:"varint,3,opt,name=being_written,json=beingWritten,proto3" json:"being_written,omitempty"`       // logs that arrive at this node, and that their workers still keep
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *LogCounts) Reset() {
+	*x = LogCounts{}
+	mi := &file_weir_v1_node_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogCounts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogCounts) ProtoMessage() {}
+
+func (x *LogCounts) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_node_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogCounts.ProtoReflect.Descriptor instead.
+func (*LogCounts) Descriptor() ([]byte, []int) {
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *LogCounts) GetOnlyCopies() uint32 {
+	if x != nil {
+		return x.OnlyCopies
+	}
+	return 0
+}
+
+func (x *LogCounts) GetOnlyUnfinished() uint32 {
+	if x != nil {
+		return x.OnlyUnfinished
+	}
+	return 0
+}
+
+func (x *LogCounts) GetBeingWritten() uint32 {
+	if x != nil {
+		return x.BeingWritten
+	}
+	return 0
+}
+
 type ListGossipKeysRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1426,7 +1697,7 @@ type ListGossipKeysRequest struct {
 
 func (x *ListGossipKeysRequest) Reset() {
 	*x = ListGossipKeysRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[18]
+	mi := &file_weir_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1438,7 +1709,7 @@ func (x *ListGossipKeysRequest) String() string {
 func (*ListGossipKeysRequest) ProtoMessage() {}
 
 func (x *ListGossipKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[18]
+	mi := &file_weir_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1451,7 +1722,7 @@ func (x *ListGossipKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGossipKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListGossipKeysRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 type ChangeGossipKeysRequest struct {
@@ -1468,7 +1739,7 @@ type ChangeGossipKeysRequest struct {
 
 func (x *ChangeGossipKeysRequest) Reset() {
 	*x = ChangeGossipKeysRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[19]
+	mi := &file_weir_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1480,7 +1751,7 @@ func (x *ChangeGossipKeysRequest) String() string {
 func (*ChangeGossipKeysRequest) ProtoMessage() {}
 
 func (x *ChangeGossipKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[19]
+	mi := &file_weir_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1493,7 +1764,7 @@ func (x *ChangeGossipKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeGossipKeysRequest.ProtoReflect.Descriptor instead.
 func (*ChangeGossipKeysRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ChangeGossipKeysRequest) GetChange() isChangeGossipKeysRequest_Change {
@@ -1564,7 +1835,7 @@ type GossipKeys struct {
 
 func (x *GossipKeys) Reset() {
 	*x = GossipKeys{}
-	mi := &file_weir_v1_node_proto_msgTypes[20]
+	mi := &file_weir_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1576,7 +1847,7 @@ func (x *GossipKeys) String() string {
 func (*GossipKeys) ProtoMessage() {}
 
 func (x *GossipKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[20]
+	mi := &file_weir_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1589,7 +1860,7 @@ func (x *GossipKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKeys.ProtoReflect.Descriptor instead.
 func (*GossipKeys) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GossipKeys) GetNode() string {
@@ -1622,7 +1893,7 @@ type GossipKeysOfNodes struct {
 
 func (x *GossipKeysOfNodes) Reset() {
 	*x = GossipKeysOfNodes{}
-	mi := &file_weir_v1_node_proto_msgTypes[21]
+	mi := &file_weir_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1634,7 +1905,7 @@ func (x *GossipKeysOfNodes) String() string {
 func (*GossipKeysOfNodes) ProtoMessage() {}
 
 func (x *GossipKeysOfNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[21]
+	mi := &file_weir_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1647,7 +1918,7 @@ func (x *GossipKeysOfNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKeysOfNodes.ProtoReflect.Descriptor instead.
 func (*GossipKeysOfNodes) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GossipKeysOfNodes) GetNodes() []*GossipKeys {
@@ -1669,7 +1940,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[22]
+	mi := &file_weir_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1681,7 +1952,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[22]
+	mi := &file_weir_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1694,7 +1965,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AddMemberRequest) GetNodeId() string {
@@ -1734,7 +2005,7 @@ type AddMemberReply struct {
 
 func (x *AddMemberReply) Reset() {
 	*x = AddMemberReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[23]
+	mi := &file_weir_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1746,7 +2017,7 @@ func (x *AddMemberReply) String() string {
 func (*AddMemberReply) ProtoMessage() {}
 
 func (x *AddMemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[23]
+	mi := &file_weir_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1759,7 +2030,7 @@ func (x *AddMemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberReply.ProtoReflect.Descriptor instead.
 func (*AddMemberReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AddMemberReply) GetMember() *Member {
@@ -1779,7 +2050,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[24]
+	mi := &file_weir_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1791,7 +2062,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[24]
+	mi := &file_weir_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1804,7 +2075,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RemoveMemberRequest) GetMember() string {
@@ -1829,7 +2100,7 @@ type RemoveMemberReply struct {
 
 func (x *RemoveMemberReply) Reset() {
 	*x = RemoveMemberReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[25]
+	mi := &file_weir_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1841,7 +2112,7 @@ func (x *RemoveMemberReply) String() string {
 func (*RemoveMemberReply) ProtoMessage() {}
 
 func (x *RemoveMemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[25]
+	mi := &file_weir_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1854,7 +2125,7 @@ func (x *RemoveMemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberReply.ProtoReflect.Descriptor instead.
 func (*RemoveMemberReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 type TransferLeadershipRequest struct {
@@ -1866,7 +2137,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[26]
+	mi := &file_weir_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1878,7 +2149,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[26]
+	mi := &file_weir_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1891,7 +2162,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -1910,7 +2181,7 @@ type TransferLeadershipReply struct {
 
 func (x *TransferLeadershipReply) Reset() {
 	*x = TransferLeadershipReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[27]
+	mi := &file_weir_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1922,7 +2193,7 @@ func (x *TransferLeadershipReply) String() string {
 func (*TransferLeadershipReply) ProtoMessage() {}
 
 func (x *TransferLeadershipReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[27]
+	mi := &file_weir_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1935,7 +2206,7 @@ func (x *TransferLeadershipReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipReply.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TransferLeadershipReply) GetLeader() string {
@@ -1956,7 +2227,7 @@ type LogReplicas struct {
 
 func (x *LogReplicas) Reset() {
 	*x = LogReplicas{}
-	mi := &file_weir_v1_node_proto_msgTypes[28]
+	mi := &file_weir_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1968,7 +2239,7 @@ func (x *LogReplicas) String() string {
 func (*LogReplicas) ProtoMessage() {}
 
 func (x *LogReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[28]
+	mi := &file_weir_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1981,7 +2252,7 @@ func (x *LogReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReplicas.ProtoReflect.Descriptor instead.
 func (*LogReplicas) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LogReplicas) GetLogs() []*LogReplica {
@@ -2000,7 +2271,7 @@ type LogReplicaAcks struct {
 
 func (x *LogReplicaAcks) Reset() {
 	*x = LogReplicaAcks{}
-	mi := &file_weir_v1_node_proto_msgTypes[29]
+	mi := &file_weir_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2012,7 +2283,7 @@ func (x *LogReplicaAcks) String() string {
 func (*LogReplicaAcks) ProtoMessage() {}
 
 func (x *LogReplicaAcks) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[29]
+	mi := &file_weir_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2025,7 +2296,7 @@ func (x *LogReplicaAcks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReplicaAcks.ProtoReflect.Descriptor instead.
 func (*LogReplicaAcks) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LogReplicaAcks) GetLogs() []*LogReplicaAck {
@@ -2052,7 +2323,7 @@ type LogReplica struct {
 
 func (x *LogReplica) Reset() {
 	*x = LogReplica{}
-	mi := &file_weir_v1_node_proto_msgTypes[30]
+	mi := &file_weir_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2064,7 +2335,7 @@ func (x *LogReplica) String() string {
 func (*LogReplica) ProtoMessage() {}
 
 func (x *LogReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[30]
+	mi := &file_weir_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2077,7 +2348,7 @@ func (x *LogReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReplica.ProtoReflect.Descriptor instead.
 func (*LogReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LogReplica) GetJob() uint64 {
@@ -2159,7 +2430,7 @@ type LogReplicaAck struct {
 
 func (x *LogReplicaAck) Reset() {
 	*x = LogReplicaAck{}
-	mi := &file_weir_v1_node_proto_msgTypes[31]
+	mi := &file_weir_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2171,7 +2442,7 @@ func (x *LogReplicaAck) String() string {
 func (*LogReplicaAck) ProtoMessage() {}
 
 func (x *LogReplicaAck) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[31]
+	mi := &file_weir_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2184,7 +2455,7 @@ func (x *LogReplicaAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReplicaAck.ProtoReflect.Descriptor instead.
 func (*LogReplicaAck) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LogReplicaAck) GetJob() uint64 {
@@ -2252,7 +2523,7 @@ type LogStatusRequest struct {
 
 func (x *LogStatusRequest) Reset() {
 	*x = LogStatusRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[32]
+	mi := &file_weir_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2264,7 +2535,7 @@ func (x *LogStatusRequest) String() string {
 func (*LogStatusRequest) ProtoMessage() {}
 
 func (x *LogStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[32]
+	mi := &file_weir_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2277,7 +2548,7 @@ func (x *LogStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogStatusRequest.ProtoReflect.Descriptor instead.
 func (*LogStatusRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *LogStatusRequest) GetLogs() []*LogKey {
@@ -2297,7 +2568,7 @@ type LogKey struct {
 
 func (x *LogKey) Reset() {
 	*x = LogKey{}
-	mi := &file_weir_v1_node_proto_msgTypes[33]
+	mi := &file_weir_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2309,7 +2580,7 @@ func (x *LogKey) String() string {
 func (*LogKey) ProtoMessage() {}
 
 func (x *LogKey) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[33]
+	mi := &file_weir_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2322,7 +2593,7 @@ func (x *LogKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogKey.ProtoReflect.Descriptor instead.
 func (*LogKey) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *LogKey) GetJob() uint64 {
@@ -2348,7 +2619,7 @@ type LogStatusReply struct {
 
 func (x *LogStatusReply) Reset() {
 	*x = LogStatusReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[34]
+	mi := &file_weir_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2360,7 +2631,7 @@ func (x *LogStatusReply) String() string {
 func (*LogStatusReply) ProtoMessage() {}
 
 func (x *LogStatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[34]
+	mi := &file_weir_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2373,7 +2644,7 @@ func (x *LogStatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogStatusReply.ProtoReflect.Descriptor instead.
 func (*LogStatusReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *LogStatusReply) GetLogs() []*LogReplicaAck {
@@ -2388,13 +2659,15 @@ type StatusOfNodes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Nodes         []*StatusOfNode        `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	Workers       []*Worker              `protobuf:"bytes,2,rep,name=workers,proto3" json:"workers,omitempty"` // those that the capability may see
+	StopChecks    []*StopCheck           `protobuf:"bytes,3,rep,name=stop_checks,json=stopChecks,proto3" json:"stop_checks,omitempty"`
+	Quorum        bool                   `protobuf:"varint,4,opt,name=quorum,proto3" json:"quorum,omitempty"` // a leader has just reached a majority of the voters
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusOfNodes) Reset() {
 	*x = StatusOfNodes{}
-	mi := &file_weir_v1_node_proto_msgTypes[35]
+	mi := &file_weir_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2406,7 +2679,7 @@ func (x *StatusOfNodes) String() string {
 func (*StatusOfNodes) ProtoMessage() {}
 
 func (x *StatusOfNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[35]
+	mi := &file_weir_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2419,7 +2692,7 @@ func (x *StatusOfNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusOfNodes.ProtoReflect.Descriptor instead.
 func (*StatusOfNodes) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *StatusOfNodes) GetNodes() []*StatusOfNode {
@@ -2436,6 +2709,20 @@ func (x *StatusOfNodes) GetWorkers() []*Worker {
 	return nil
 }
 
+func (x *StatusOfNodes) GetStopChecks() []*StopCheck {
+	if x != nil {
+		return x.StopChecks
+	}
+	return nil
+}
+
+func (x *StatusOfNodes) GetQuorum() bool {
+	if x != nil {
+		return x.Quorum
+	}
+	return false
+}
+
 type StatusOfNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
@@ -2448,7 +2735,7 @@ type StatusOfNode struct {
 
 func (x *StatusOfNode) Reset() {
 	*x = StatusOfNode{}
-	mi := &file_weir_v1_node_proto_msgTypes[36]
+	mi := &file_weir_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2460,7 +2747,7 @@ func (x *StatusOfNode) String() string {
 func (*StatusOfNode) ProtoMessage() {}
 
 func (x *StatusOfNode) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[36]
+	mi := &file_weir_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2473,7 +2760,7 @@ func (x *StatusOfNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusOfNode.ProtoReflect.Descriptor instead.
 func (*StatusOfNode) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *StatusOfNode) GetAddress() string {
@@ -2556,7 +2843,7 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x05added\x18\x03 \x01(\bR\x05added\x12\x10\n" +
 	"\x03why\x18\x04 \x01(\tR\x03why\x12\x17\n" +
 	"\ano_vote\x18\x05 \x01(\bR\x06noVote\"\x0f\n" +
-	"\rStatusRequest\"\xad\b\n" +
+	"\rStatusRequest\"\xd4\b\n" +
 	"\n" +
 	"NodeStatus\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
@@ -2597,7 +2884,16 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x0elast_backup_ms\x18\x1e \x01(\x03R\flastBackupMs\x12\x12\n" +
 	"\x04zone\x18\x1f \x01(\tR\x04zone\x12\x18\n" +
 	"\astandby\x18  \x01(\bR\astandby\x12\x1b\n" +
-	"\tlast_term\x18! \x01(\x04R\blastTerm\"\\\n" +
+	"\tlast_term\x18! \x01(\x04R\blastTerm\x12%\n" +
+	"\x04keys\x18\" \x01(\v2\x11.weir.v1.NodeKeysR\x04keys\"\xf5\x01\n" +
+	"\bNodeKeys\x12\x17\n" +
+	"\aca_pins\x18\x01 \x03(\tR\x06caPins\x121\n" +
+	"\x14revoked_certificates\x18\x02 \x01(\rR\x13revokedCertificates\x12/\n" +
+	"\x13revoked_fingerprint\x18\x03 \x01(\tR\x12revokedFingerprint\x12\x1f\n" +
+	"\vtls_refusal\x18\x04 \x01(\tR\n" +
+	"tlsRefusal\x12$\n" +
+	"\x0egossip_key_ids\x18\x05 \x03(\tR\fgossipKeyIds\x12%\n" +
+	"\x0egossip_refusal\x18\x06 \x01(\tR\rgossipRefusal\"\\\n" +
 	"\tStateHash\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12!\n" +
@@ -2627,15 +2923,35 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x0fDiagnoseRequest\"8\n" +
 	"\x0eDiagnosticData\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\tR\x04file\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data\"*\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"h\n" +
 	"\x12ListMembersRequest\x12\x14\n" +
-	"\x05stale\x18\x01 \x01(\bR\x05stale\"\x89\x01\n" +
+	"\x05stale\x18\x01 \x01(\bR\x05stale\x12\x1d\n" +
+	"\n" +
+	"check_stop\x18\x02 \x01(\bR\tcheckStop\x12\x1d\n" +
+	"\n" +
+	"votes_only\x18\x03 \x01(\bR\tvotesOnly\"\xbe\x01\n" +
 	"\x10ListMembersReply\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12)\n" +
 	"\amembers\x18\x03 \x03(\v2\x0f.weir.v1.MemberR\amembers\x12\x17\n" +
-	"\aca_pins\x18\x04 \x03(\tR\x06caPins\"\x17\n" +
+	"\aca_pins\x18\x04 \x03(\tR\x06caPins\x123\n" +
+	"\vstop_checks\x18\x05 \x03(\v2\x12.weir.v1.StopCheckR\n" +
+	"stopChecks\"\xd4\x01\n" +
+	"\tStopCheck\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x16\n" +
+	"\x06answer\x18\x03 \x01(\tR\x06answer\x12\x18\n" +
+	"\areasons\x18\x04 \x03(\tR\areasons\x12\x1d\n" +
+	"\n" +
+	"votes_left\x18\x05 \x01(\rR\tvotesLeft\x12!\n" +
+	"\fvotes_needed\x18\x06 \x01(\rR\vvotesNeeded\x12&\n" +
+	"\x04logs\x18\a \x01(\v2\x12.weir.v1.LogCountsR\x04logs\"z\n" +
+	"\tLogCounts\x12\x1f\n" +
+	"\vonly_copies\x18\x01 \x01(\rR\n" +
+	"onlyCopies\x12'\n" +
+	"\x0fonly_unfinished\x18\x02 \x01(\rR\x0eonlyUnfinished\x12#\n" +
+	"\rbeing_written\x18\x03 \x01(\rR\fbeingWritten\"\x17\n" +
 	"\x15ListGossipKeysRequest\"e\n" +
 	"\x17ChangeGossipKeysRequest\x12\x12\n" +
 	"\x03add\x18\x01 \x01(\fH\x00R\x03add\x12\x12\n" +
@@ -2696,10 +3012,13 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\"<\n" +
 	"\x0eLogStatusReply\x12*\n" +
-	"\x04logs\x18\x01 \x03(\v2\x16.weir.v1.LogReplicaAckR\x04logs\"g\n" +
+	"\x04logs\x18\x01 \x03(\v2\x16.weir.v1.LogReplicaAckR\x04logs\"\xb4\x01\n" +
 	"\rStatusOfNodes\x12+\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x15.weir.v1.StatusOfNodeR\x05nodes\x12)\n" +
-	"\aworkers\x18\x02 \x03(\v2\x0f.weir.v1.WorkerR\aworkers\"\x7f\n" +
+	"\aworkers\x18\x02 \x03(\v2\x0f.weir.v1.WorkerR\aworkers\x123\n" +
+	"\vstop_checks\x18\x03 \x03(\v2\x12.weir.v1.StopCheckR\n" +
+	"stopChecks\x12\x16\n" +
+	"\x06quorum\x18\x04 \x01(\bR\x06quorum\"\x7f\n" +
 	"\fStatusOfNode\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12+\n" +
 	"\x06status\x18\x02 \x01(\v2\x13.weir.v1.NodeStatusR\x06status\x12\x14\n" +
@@ -2739,7 +3058,7 @@ func file_weir_v1_node_proto_rawDescGZIP() []byte {
 	return file_weir_v1_node_proto_rawDescData
 }
 
-var file_weir_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_weir_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_weir_v1_node_proto_goTypes = []any{
 	(*WorkerPageRequest)(nil),         // 0: weir.v1.WorkerPageRequest
 	(*WorkerPageReply)(nil),           // 1: weir.v1.WorkerPageReply
@@ -2750,98 +3069,105 @@ var file_weir_v1_node_proto_goTypes = []any{
 	(*JoinReply)(nil),                 // 6: weir.v1.JoinReply
 	(*StatusRequest)(nil),             // 7: weir.v1.StatusRequest
 	(*NodeStatus)(nil),                // 8: weir.v1.NodeStatus
-	(*StateHash)(nil),                 // 9: weir.v1.StateHash
-	(*Member)(nil),                    // 10: weir.v1.Member
-	(*ReadNodeLogRequest)(nil),        // 11: weir.v1.ReadNodeLogRequest
-	(*NodeLog)(nil),                   // 12: weir.v1.NodeLog
-	(*NodeLogLine)(nil),               // 13: weir.v1.NodeLogLine
-	(*DiagnoseRequest)(nil),           // 14: weir.v1.DiagnoseRequest
-	(*DiagnosticData)(nil),            // 15: weir.v1.DiagnosticData
-	(*ListMembersRequest)(nil),        // 16: weir.v1.ListMembersRequest
-	(*ListMembersReply)(nil),          // 17: weir.v1.ListMembersReply
-	(*ListGossipKeysRequest)(nil),     // 18: weir.v1.ListGossipKeysRequest
-	(*ChangeGossipKeysRequest)(nil),   // 19: weir.v1.ChangeGossipKeysRequest
-	(*GossipKeys)(nil),                // 20: weir.v1.GossipKeys
-	(*GossipKeysOfNodes)(nil),         // 21: weir.v1.GossipKeysOfNodes
-	(*AddMemberRequest)(nil),          // 22: weir.v1.AddMemberRequest
-	(*AddMemberReply)(nil),            // 23: weir.v1.AddMemberReply
-	(*RemoveMemberRequest)(nil),       // 24: weir.v1.RemoveMemberRequest
-	(*RemoveMemberReply)(nil),         // 25: weir.v1.RemoveMemberReply
-	(*TransferLeadershipRequest)(nil), // 26: weir.v1.TransferLeadershipRequest
-	(*TransferLeadershipReply)(nil),   // 27: weir.v1.TransferLeadershipReply
-	(*LogReplicas)(nil),               // 28: weir.v1.LogReplicas
-	(*LogReplicaAcks)(nil),            // 29: weir.v1.LogReplicaAcks
-	(*LogReplica)(nil),                // 30: weir.v1.LogReplica
-	(*LogReplicaAck)(nil),             // 31: weir.v1.LogReplicaAck
-	(*LogStatusRequest)(nil),          // 32: weir.v1.LogStatusRequest
-	(*LogKey)(nil),                    // 33: weir.v1.LogKey
-	(*LogStatusReply)(nil),            // 34: weir.v1.LogStatusReply
-	(*StatusOfNodes)(nil),             // 35: weir.v1.StatusOfNodes
-	(*StatusOfNode)(nil),              // 36: weir.v1.StatusOfNode
-	(*Revision)(nil),                  // 37: weir.v1.Revision
-	(*Worker)(nil),                    // 38: weir.v1.Worker
-	(*SetVoteRequest)(nil),            // 39: weir.v1.SetVoteRequest
-	(*GetAutopilotRequest)(nil),       // 40: weir.v1.GetAutopilotRequest
-	(*AutopilotSettings)(nil),         // 41: weir.v1.AutopilotSettings
-	(*MemberHealth)(nil),              // 42: weir.v1.MemberHealth
-	(*AutopilotStatus)(nil),           // 43: weir.v1.AutopilotStatus
+	(*NodeKeys)(nil),                  // 9: weir.v1.NodeKeys
+	(*StateHash)(nil),                 // 10: weir.v1.StateHash
+	(*Member)(nil),                    // 11: weir.v1.Member
+	(*ReadNodeLogRequest)(nil),        // 12: weir.v1.ReadNodeLogRequest
+	(*NodeLog)(nil),                   // 13: weir.v1.NodeLog
+	(*NodeLogLine)(nil),               // 14: weir.v1.NodeLogLine
+	(*DiagnoseRequest)(nil),           // 15: weir.v1.DiagnoseRequest
+	(*DiagnosticData)(nil),            // 16: weir.v1.DiagnosticData
+	(*ListMembersRequest)(nil),        // 17: weir.v1.ListMembersRequest
+	(*ListMembersReply)(nil),          // 18: weir.v1.ListMembersReply
+	(*StopCheck)(nil),                 // 19: weir.v1.StopCheck
+	(*LogCounts)(nil),                 // 20: weir.v1.LogCounts
+	(*ListGossipKeysRequest)(nil),     // 21: weir.v1.ListGossipKeysRequest
+	(*ChangeGossipKeysRequest)(nil),   // 22: weir.v1.ChangeGossipKeysRequest
+	(*GossipKeys)(nil),                // 23: weir.v1.GossipKeys
+	(*GossipKeysOfNodes)(nil),         // 24: weir.v1.GossipKeysOfNodes
+	(*AddMemberRequest)(nil),          // 25: weir.v1.AddMemberRequest
+	(*AddMemberReply)(nil),            // 26: weir.v1.AddMemberReply
+	(*RemoveMemberRequest)(nil),       // 27: weir.v1.RemoveMemberRequest
+	(*RemoveMemberReply)(nil),         // 28: weir.v1.RemoveMemberReply
+	(*TransferLeadershipRequest)(nil), // 29: weir.v1.TransferLeadershipRequest
+	(*TransferLeadershipReply)(nil),   // 30: weir.v1.TransferLeadershipReply
+	(*LogReplicas)(nil),               // 31: weir.v1.LogReplicas
+	(*LogReplicaAcks)(nil),            // 32: weir.v1.LogReplicaAcks
+	(*LogReplica)(nil),                // 33: weir.v1.LogReplica
+	(*LogReplicaAck)(nil),             // 34: weir.v1.LogReplicaAck
+	(*LogStatusRequest)(nil),          // 35: weir.v1.LogStatusRequest
+	(*LogKey)(nil),                    // 36: weir.v1.LogKey
+	(*LogStatusReply)(nil),            // 37: weir.v1.LogStatusReply
+	(*StatusOfNodes)(nil),             // 38: weir.v1.StatusOfNodes
+	(*StatusOfNode)(nil),              // 39: weir.v1.StatusOfNode
+	(*Revision)(nil),                  // 40: weir.v1.Revision
+	(*Worker)(nil),                    // 41: weir.v1.Worker
+	(*SetVoteRequest)(nil),            // 42: weir.v1.SetVoteRequest
+	(*GetAutopilotRequest)(nil),       // 43: weir.v1.GetAutopilotRequest
+	(*AutopilotSettings)(nil),         // 44: weir.v1.AutopilotSettings
+	(*MemberHealth)(nil),              // 45: weir.v1.MemberHealth
+	(*AutopilotStatus)(nil),           // 46: weir.v1.AutopilotStatus
 }
 var file_weir_v1_node_proto_depIdxs = []int32{
 	4,  // 0: weir.v1.HelloReply.timings:type_name -> weir.v1.Timings
 	4,  // 1: weir.v1.JoinRequest.timings:type_name -> weir.v1.Timings
-	10, // 2: weir.v1.NodeStatus.members:type_name -> weir.v1.Member
-	37, // 3: weir.v1.NodeStatus.revision:type_name -> weir.v1.Revision
-	9,  // 4: weir.v1.NodeStatus.state_hashes:type_name -> weir.v1.StateHash
-	13, // 5: weir.v1.NodeLog.lines:type_name -> weir.v1.NodeLogLine
-	10, // 6: weir.v1.ListMembersReply.members:type_name -> weir.v1.Member
-	20, // 7: weir.v1.GossipKeysOfNodes.nodes:type_name -> weir.v1.GossipKeys
-	10, // 8: weir.v1.AddMemberReply.member:type_name -> weir.v1.Member
-	30, // 9: weir.v1.LogReplicas.logs:type_name -> weir.v1.LogReplica
-	31, // 10: weir.v1.LogReplicaAcks.logs:type_name -> weir.v1.LogReplicaAck
-	33, // 11: weir.v1.LogStatusRequest.logs:type_name -> weir.v1.LogKey
-	31, // 12: weir.v1.LogStatusReply.logs:type_name -> weir.v1.LogReplicaAck
-	36, // 13: weir.v1.StatusOfNodes.nodes:type_name -> weir.v1.StatusOfNode
-	38, // 14: weir.v1.StatusOfNodes.workers:type_name -> weir.v1.Worker
-	8,  // 15: weir.v1.StatusOfNode.status:type_name -> weir.v1.NodeStatus
-	2,  // 16: weir.v1.Membership.Hello:input_type -> weir.v1.HelloRequest
-	5,  // 17: weir.v1.Membership.Join:input_type -> weir.v1.JoinRequest
-	7,  // 18: weir.v1.Membership.Status:input_type -> weir.v1.StatusRequest
-	16, // 19: weir.v1.Membership.ListMembers:input_type -> weir.v1.ListMembersRequest
-	22, // 20: weir.v1.Membership.AddMember:input_type -> weir.v1.AddMemberRequest
-	24, // 21: weir.v1.Membership.RemoveMember:input_type -> weir.v1.RemoveMemberRequest
-	26, // 22: weir.v1.Membership.TransferLeadership:input_type -> weir.v1.TransferLeadershipRequest
-	39, // 23: weir.v1.Membership.SetVote:input_type -> weir.v1.SetVoteRequest
-	40, // 24: weir.v1.Membership.GetAutopilot:input_type -> weir.v1.GetAutopilotRequest
-	41, // 25: weir.v1.Membership.SetAutopilot:input_type -> weir.v1.AutopilotSettings
-	18, // 26: weir.v1.Membership.ListGossipKeys:input_type -> weir.v1.ListGossipKeysRequest
-	19, // 27: weir.v1.Membership.ChangeGossipKeys:input_type -> weir.v1.ChangeGossipKeysRequest
-	11, // 28: weir.v1.Membership.ReadNodeLog:input_type -> weir.v1.ReadNodeLogRequest
-	14, // 29: weir.v1.Membership.Diagnose:input_type -> weir.v1.DiagnoseRequest
-	28, // 30: weir.v1.NodeService.ReplicateLogs:input_type -> weir.v1.LogReplicas
-	32, // 31: weir.v1.NodeService.LogStatus:input_type -> weir.v1.LogStatusRequest
-	0,  // 32: weir.v1.NodeService.WorkerPage:input_type -> weir.v1.WorkerPageRequest
-	3,  // 33: weir.v1.Membership.Hello:output_type -> weir.v1.HelloReply
-	6,  // 34: weir.v1.Membership.Join:output_type -> weir.v1.JoinReply
-	8,  // 35: weir.v1.Membership.Status:output_type -> weir.v1.NodeStatus
-	17, // 36: weir.v1.Membership.ListMembers:output_type -> weir.v1.ListMembersReply
-	23, // 37: weir.v1.Membership.AddMember:output_type -> weir.v1.AddMemberReply
-	25, // 38: weir.v1.Membership.RemoveMember:output_type -> weir.v1.RemoveMemberReply
-	27, // 39: weir.v1.Membership.TransferLeadership:output_type -> weir.v1.TransferLeadershipReply
-	42, // 40: weir.v1.Membership.SetVote:output_type -> weir.v1.MemberHealth
-	43, // 41: weir.v1.Membership.GetAutopilot:output_type -> weir.v1.AutopilotStatus
-	41, // 42: weir.v1.Membership.SetAutopilot:output_type -> weir.v1.AutopilotSettings
-	20, // 43: weir.v1.Membership.ListGossipKeys:output_type -> weir.v1.GossipKeys
-	20, // 44: weir.v1.Membership.ChangeGossipKeys:output_type -> weir.v1.GossipKeys
-	12, // 45: weir.v1.Membership.ReadNodeLog:output_type -> weir.v1.NodeLog
-	15, // 46: weir.v1.Membership.Diagnose:output_type -> weir.v1.DiagnosticData
-	29, // 47: weir.v1.NodeService.ReplicateLogs:output_type -> weir.v1.LogReplicaAcks
-	34, // 48: weir.v1.NodeService.LogStatus:output_type -> weir.v1.LogStatusReply
-	1,  // 49: weir.v1.NodeService.WorkerPage:output_type -> weir.v1.WorkerPageReply
-	33, // [33:50] is the sub-list for method output_type
-	16, // [16:33] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	11, // 2: weir.v1.NodeStatus.members:type_name -> weir.v1.Member
+	40, // 3: weir.v1.NodeStatus.revision:type_name -> weir.v1.Revision
+	10, // 4: weir.v1.NodeStatus.state_hashes:type_name -> weir.v1.StateHash
+	9,  // 5: weir.v1.NodeStatus.keys:type_name -> weir.v1.NodeKeys
+	14, // 6: weir.v1.NodeLog.lines:type_name -> weir.v1.NodeLogLine
+	11, // 7: weir.v1.ListMembersReply.members:type_name -> weir.v1.Member
+	19, // 8: weir.v1.ListMembersReply.stop_checks:type_name -> weir.v1.StopCheck
+	20, // 9: weir.v1.StopCheck.logs:type_name -> weir.v1.LogCounts
+	23, // 10: weir.v1.GossipKeysOfNodes.nodes:type_name -> weir.v1.GossipKeys
+	11, // 11: weir.v1.AddMemberReply.member:type_name -> weir.v1.Member
+	33, // 12: weir.v1.LogReplicas.logs:type_name -> weir.v1.LogReplica
+	34, // 13: weir.v1.LogReplicaAcks.logs:type_name -> weir.v1.LogReplicaAck
+	36, // 14: weir.v1.LogStatusRequest.logs:type_name -> weir.v1.LogKey
+	34, // 15: weir.v1.LogStatusReply.logs:type_name -> weir.v1.LogReplicaAck
+	39, // 16: weir.v1.StatusOfNodes.nodes:type_name -> weir.v1.StatusOfNode
+	41, // 17: weir.v1.StatusOfNodes.workers:type_name -> weir.v1.Worker
+	19, // 18: weir.v1.StatusOfNodes.stop_checks:type_name -> weir.v1.StopCheck
+	8,  // 19: weir.v1.StatusOfNode.status:type_name -> weir.v1.NodeStatus
+	2,  // 20: weir.v1.Membership.Hello:input_type -> weir.v1.HelloRequest
+	5,  // 21: weir.v1.Membership.Join:input_type -> weir.v1.JoinRequest
+	7,  // 22: weir.v1.Membership.Status:input_type -> weir.v1.StatusRequest
+	17, // 23: weir.v1.Membership.ListMembers:input_type -> weir.v1.ListMembersRequest
+	25, // 24: weir.v1.Membership.AddMember:input_type -> weir.v1.AddMemberRequest
+	27, // 25: weir.v1.Membership.RemoveMember:input_type -> weir.v1.RemoveMemberRequest
+	29, // 26: weir.v1.Membership.TransferLeadership:input_type -> weir.v1.TransferLeadershipRequest
+	42, // 27: weir.v1.Membership.SetVote:input_type -> weir.v1.SetVoteRequest
+	43, // 28: weir.v1.Membership.GetAutopilot:input_type -> weir.v1.GetAutopilotRequest
+	44, // 29: weir.v1.Membership.SetAutopilot:input_type -> weir.v1.AutopilotSettings
+	21, // 30: weir.v1.Membership.ListGossipKeys:input_type -> weir.v1.ListGossipKeysRequest
+	22, // 31: weir.v1.Membership.ChangeGossipKeys:input_type -> weir.v1.ChangeGossipKeysRequest
+	12, // 32: weir.v1.Membership.ReadNodeLog:input_type -> weir.v1.ReadNodeLogRequest
+	15, // 33: weir.v1.Membership.Diagnose:input_type -> weir.v1.DiagnoseRequest
+	31, // 34: weir.v1.NodeService.ReplicateLogs:input_type -> weir.v1.LogReplicas
+	35, // 35: weir.v1.NodeService.LogStatus:input_type -> weir.v1.LogStatusRequest
+	0,  // 36: weir.v1.NodeService.WorkerPage:input_type -> weir.v1.WorkerPageRequest
+	3,  // 37: weir.v1.Membership.Hello:output_type -> weir.v1.HelloReply
+	6,  // 38: weir.v1.Membership.Join:output_type -> weir.v1.JoinReply
+	8,  // 39: weir.v1.Membership.Status:output_type -> weir.v1.NodeStatus
+	18, // 40: weir.v1.Membership.ListMembers:output_type -> weir.v1.ListMembersReply
+	26, // 41: weir.v1.Membership.AddMember:output_type -> weir.v1.AddMemberReply
+	28, // 42: weir.v1.Membership.RemoveMember:output_type -> weir.v1.RemoveMemberReply
+	30, // 43: weir.v1.Membership.TransferLeadership:output_type -> weir.v1.TransferLeadershipReply
+	45, // 44: weir.v1.Membership.SetVote:output_type -> weir.v1.MemberHealth
+	46, // 45: weir.v1.Membership.GetAutopilot:output_type -> weir.v1.AutopilotStatus
+	44, // 46: weir.v1.Membership.SetAutopilot:output_type -> weir.v1.AutopilotSettings
+	23, // 47: weir.v1.Membership.ListGossipKeys:output_type -> weir.v1.GossipKeys
+	23, // 48: weir.v1.Membership.ChangeGossipKeys:output_type -> weir.v1.GossipKeys
+	13, // 49: weir.v1.Membership.ReadNodeLog:output_type -> weir.v1.NodeLog
+	16, // 50: weir.v1.Membership.Diagnose:output_type -> weir.v1.DiagnosticData
+	32, // 51: weir.v1.NodeService.ReplicateLogs:output_type -> weir.v1.LogReplicaAcks
+	37, // 52: weir.v1.NodeService.LogStatus:output_type -> weir.v1.LogStatusReply
+	1,  // 53: weir.v1.NodeService.WorkerPage:output_type -> weir.v1.WorkerPageReply
+	37, // [37:54] is the sub-list for method output_type
+	20, // [20:37] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_node_proto_init() }
@@ -2851,7 +3177,7 @@ func file_weir_v1_node_proto_init() {
 	}
 	file_weir_v1_autopilot_proto_init()
 	file_weir_v1_job_proto_init()
-	file_weir_v1_node_proto_msgTypes[19].OneofWrappers = []any{
+	file_weir_v1_node_proto_msgTypes[22].OneofWrappers = []any{
 		(*ChangeGossipKeysRequest_Add)(nil),
 		(*ChangeGossipKeysRequest_Use)(nil),
 		(*ChangeGossipKeysRequest_Remove)(nil),
@@ -2862,7 +3188,7 @@ func file_weir_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_node_proto_rawDesc), len(file_weir_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   37,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
