@@ -101,13 +101,47 @@ func (k *keyring) save(keys [][]byte, then func(key []byte) error, key []byte) e
 	return then(key)
 }
 
+func (k *keyring) ids() (ids []string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, key := range k.ring.GetKeys() {
+		ids = append(ids, gossipkey.ID(key))
+	}
+	return ids
+}
+
+// GossipKeyState describes a node's gossip keys by their ids.
+type GossipKeyState struct {
+	InUse   []string // the first one encrypts; empty: the node does not gossip
+	InFile  string   // the key in the key file now, with which an empty data directory would start; "": none
+	Refused string   // why the key file or the keyring cannot be used, or ""
+}
+
+// GossipKeyState reads the key file, and reports it with the keys in use.
+func (n *Node) GossipKeyState() (state GossipKeyState) {
+	if n.config.GossipKeyFile == "" {
+		return state
+	}
+	key, err := ReadGossipKey(n.config.GossipKeyFile)
+	if err == nil {
+		state.InFile = gossipkey.ID(key)
+	}
+	if g := n.gossip.Load(); g != nil {
+		state.InUse = g.keys.ids()
+	} else {
+		_, err = openKeyring(&n.config, hclog.NewNullLogger())
+	}
+	if err != nil {
+		state.Refused = err.Error()
+	}
+	return state
+}
+
 // ListGossipKeys names this node's gossip keys.
 func (s *MembershipServer) ListGossipKeys(context.Context, *pb.ListGossipKeysRequest) (*pb.GossipKeys, error) {
 	reply := &pb.GossipKeys{Node: s.node.self.Name}
 	if g := s.node.gossip.Load(); g != nil {
-		for _, key := range g.keys.ring.GetKeys() {
-			reply.Ids = append(reply.Ids, gossipkey.ID(key))
-		}
+		reply.Ids = g.keys.ids()
 		for _, p := range g.peers() {
 			reply.Sees = append(reply.Sees, p.Name)
 		}
