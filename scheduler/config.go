@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -177,36 +178,50 @@ func (c *Config) checkTLS(bad problem) {
 		}
 	}
 	if node, err := c.loadNode(hclog.NewNullLogger()); err == nil {
-		if err := c.checkName(node); err != nil {
-			bad("%w", err)
-		}
-		// A node on its own can be reached under another name, which its certificate has.
-		if err := c.checkCertifiedHost(node); err != nil && (len(c.Join) > 0 || c.BootstrapExpect > 1) {
+		if err := c.checkCertificate(node.Certificate(), nil); err != nil {
 			bad("%w", err)
 		}
 	}
+}
+
+// checkCertificate refuses a certificate for another node or host, at the start and when it is to
+// replace the one in use.
+func (c *Config) checkCertificate(cert, inUse *x509.Certificate) error {
+	if name := mtls.NodeName(cert); inUse != nil && name != mtls.NodeName(inUse) {
+		return fmt.Errorf("the certificate in --tls-dir is for node %q, but this is node %q: copy this node's own files there", name, mtls.NodeName(inUse))
+	}
+	// A node on its own can be reached under another name, which its certificate has.
+	needsHost := len(c.Join) > 0 || c.BootstrapExpect > 1 || inUse != nil && c.checkCertifiedHost(inUse) == nil
+	if !needsHost {
+		return c.checkName(cert)
+	}
+	return errors.Join(c.checkName(cert), c.checkCertifiedHost(cert))
 }
 
 // checkCertifiedHost refuses a certificate that others would refuse when they dial the
 // advertised address.
-func (c *Config) checkCertifiedHost(node *mtls.Node) error {
+func (c *Config) checkCertifiedHost(cert *x509.Certificate) error {
 	host, _, err := net.SplitHostPort(c.advertised())
 	if err != nil || host == "" || unspecified(host) {
 		return nil // told elsewhere
 	}
-	if err := node.Certificate().VerifyHostname(host); err != nil {
-		return fmt.Errorf("--advertise %s: the certificate in --tls-dir does not name host %s: advertise a host that it names, or make a new one with 'weir tls cert create --name %s --host %[2]s'", c.advertised(), host, mtls.NodeName(node.Certificate()))
+	if err := cert.VerifyHostname(host); err != nil {
+		return fmt.Errorf("--advertise %s: the certificate in --tls-dir does not name host %s: advertise a host that it names, or make a new one with 'weir tls cert create --name %s --host %[2]s'", c.advertised(), host, mtls.NodeName(cert))
 	}
 	return nil
 }
 
-func (c *Config) loadNode(log hclog.Logger) (*mtls.Node, error) {
+func (c *Config) tlsFiles() mtls.Files {
 	file := func(name string) string { return filepath.Join(c.TLSDir, name) }
-	return mtls.LoadNode(mtls.Files{Cert: file(certFile), Key: file(keyFile), CA: file(caFile)}, log)
+	return mtls.Files{Cert: file(certFile), Key: file(keyFile), CA: file(caFile)}
 }
 
-func (c *Config) checkName(node *mtls.Node) error {
-	certified := mtls.NodeName(node.Certificate())
+func (c *Config) loadNode(log hclog.Logger) (*mtls.Node, error) {
+	return mtls.LoadNode(c.tlsFiles(), log)
+}
+
+func (c *Config) checkName(cert *x509.Certificate) error {
+	certified := mtls.NodeName(cert)
 	if c.Name == "" || c.Name == certified {
 		return nil
 	}
@@ -225,7 +240,7 @@ func (c *Config) Check() error {
 	if err := raftnode.CheckStore(c.DataDir, c.LogStore); err != nil {
 		return err
 	}
-	return c.checkCertifiedHost(node)
+	return c.checkCertifiedHost(node.Certificate())
 }
 
 func (c *Config) checkAddresses(bad problem) {

@@ -106,7 +106,7 @@ func Open(cfg Config, logger hclog.Logger, hooks Hooks) (*Server, error) {
 }
 
 func (s *Server) openIdentity() (err error) {
-	if s.tls, err = s.cfg.loadNode(s.log.Named("tls")); err != nil {
+	if s.tls, err = mtls.LoadCheckedNode(s.cfg.tlsFiles(), s.log.Named("tls"), s.cfg.checkCertificate); err != nil {
 		if e, ok := errors.AsType[*mtls.Error](err); ok && (e.Problem == mtls.Expired || e.Problem == mtls.NotYetValid) {
 			return err // the clock may be corrected or the certificate renewed, without a change of the configuration
 		}

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"slices"
 	"sync"
@@ -27,9 +28,11 @@ type Files struct {
 
 // Node is a node's identity: its certificate, its key, and the authorities that it trusts.
 // Handshakes use the current files. If changed files cannot be used, for example because the key
-// does not match, the previous ones stay in use, and the reason is logged once.
+// does not match, the previous ones stay in use, and the reason is logged once. New revocations
+// count even then.
 type Node struct {
 	files Files
+	check Check // may be nil
 	log   hclog.Logger
 
 	mu      sync.Mutex
@@ -50,15 +53,36 @@ type material struct {
 // LoadNode reads the files. It refuses a certificate that is not signed by an
 // authority in the CA file, is not valid now, was revoked, or lacks the node role.
 func LoadNode(files Files, log hclog.Logger) (*Node, error) {
-	n := &Node{files: files, log: log, checked: time.Now(), stamps: files.stat()}
+	return LoadCheckedNode(files, log, nil)
+}
+
+// Check returns an error if a valid certificate does not suit a node. inUse is the certificate that
+// it would replace, or nil at the start.
+type Check func(cert, inUse *x509.Certificate) error
+
+// LoadCheckedNode is like LoadNode, but also refuses what check refuses, now and whenever the files
+// change.
+func LoadCheckedNode(files Files, log hclog.Logger, check Check) (*Node, error) {
+	n := &Node{files: files, check: check, log: log, checked: time.Now(), stamps: files.stat()}
 	var err error
-	if n.current, err = files.load(n.checked); err != nil {
+	if n.current, err = n.loadChecked(n.checked, nil); err != nil {
 		return nil, fmt.Errorf("load node certificate: %w", err)
 	}
-	if own := n.current.cert.Leaf; n.current.revoked[serialOf(own)] {
-		return nil, fmt.Errorf("load node certificate: check %s: %w", files.Cert, refuse(Revoked, own, nil))
-	}
 	return n, nil
+}
+
+// loadChecked reads the files and makes all checks, for a start as for a reload.
+func (n *Node) loadChecked(now time.Time, inUse *x509.Certificate) (*material, error) {
+	m, err := n.files.load(now)
+	switch {
+	case err != nil:
+		return nil, err
+	case m.revoked[serialOf(m.cert.Leaf)]:
+		return nil, fmt.Errorf("check %s: %w", n.files.Cert, refuse(Revoked, m.cert.Leaf, nil))
+	case n.check != nil:
+		return m, n.check(m.cert.Leaf, inUse)
+	}
+	return m, nil
 }
 
 // Certificate returns the certificate in use.
@@ -92,18 +116,31 @@ func (n *Node) refresh(now time.Time) *material {
 		n.refused = ""
 		return n.current
 	}
-	m, err := n.files.load(now)
+	m, err := n.loadChecked(now, n.current.cert.Leaf)
 	if err != nil { // tried again, because the reason may not be in a file
 		if err.Error() != n.refused {
 			n.log.Warn("keep using the previous certificate", "error", err)
 		}
-		n.refused = err.Error()
+		n.refused, n.current = err.Error(), n.current.withRevocations(n.files.CA)
 		return n.current
 	}
 	n.stamps, n.refused = stamps, ""
 	n.log.Info("certificate files reloaded", "name", NodeName(m.cert.Leaf), "valid_until", m.cert.Leaf.NotAfter)
 	n.current = m
 	return m
+}
+
+// withRevocations adds the revocations in a CA file, so that a stolen key is shut out even while
+// the node's other files are refused.
+func (m *material) withRevocations(caFile string) *material {
+	revoked, _ := readRevoked(caFile) // the refusal has reported a damaged file
+	maps.Copy(revoked, m.revoked)
+	if len(revoked) == len(m.revoked) {
+		return m
+	}
+	more := *m
+	more.revoked = revoked
+	return &more
 }
 
 func (f Files) load(now time.Time) (*material, error) {
