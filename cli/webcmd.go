@@ -49,7 +49,7 @@ func newWeb(e *env) *cobra.Command {
 	f.BoolVar(&o.noBrowser, "no-browser", false, "print the link, but do not open it")
 	f.StringVar(&o.BaseURL, "base-url", "", "`URL` at which others find the pages, e.g. https://ci.example.org")
 	f.BoolVar(&o.Public, "public", false, "let everyone who can open the pages read them")
-	f.StringVar(&o.UserHeader, "user-header", "", "let people read whom a proxy names in this `header`, e.g. X-Forwarded-User")
+	f.StringVar(&o.UserHeader, "user-header", "", "trust this `header` of a proxy for the user's name, and give read access, e.g. X-Forwarded-User")
 	f.StringSliceVar(&o.proxies, "proxy", []string{"127.0.0.0/8", "::1/128"}, "`networks` of the proxies that may send --user-header and X-Forwarded-For")
 	f.StringVar(&o.cert, "tls-cert", "", "certificate `file`, to serve TLS; required unless --listen is on this machine only")
 	f.StringVar(&o.key, "tls-key", "", "key `file` of --tls-cert")

@@ -54,6 +54,19 @@ func (s *Server) summary(w http.ResponseWriter, r *http.Request, v *viewer) erro
 	return s.writeSummary(w, r, j)
 }
 
+// serveHint serves everything below /hint. A hint may have slashes, which some proxies unescape.
+func (s *Server) serveHint(w http.ResponseWriter, r *http.Request, v *viewer) error {
+	const badge = "/badge.svg"
+	if strings.HasSuffix(r.URL.EscapedPath(), badge) {
+		r.SetPathValue("hint", strings.TrimSuffix(r.PathValue("hint"), badge))
+		return s.hintBadge(w, r, v)
+	}
+	if r.PathValue("hint") == "" {
+		return errNoPage
+	}
+	return s.hintSummary(w, r, v)
+}
+
 // hintSummary serves /hint/NAME.json, the summary of the job that the hint's badge shows.
 // /hint/NAME leads to the hint's jobs.
 func (s *Server) hintSummary(w http.ResponseWriter, r *http.Request, v *viewer) error {

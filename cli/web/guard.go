@@ -24,7 +24,7 @@ const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src
 func (s *Server) guard(next http.Handler) http.Handler {
 	cross := http.NewCrossOriginProtection()
 	if s.origin != nil { // a proxy may change the Host
-		_ = cross.AddTrustedOrigin(s.origin.Scheme + "://" + s.origin.Host) // New has checked it
+		_ = cross.AddTrustedOrigin(originOf(s.origin)) // New has checked it
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
@@ -39,7 +39,7 @@ func (s *Server) guard(next http.Handler) http.Handler {
 			http.Error(w, "weir: this page is not served under the name "+printable(r.Host)+"; use "+s.name(), http.StatusMisdirectedRequest)
 		case cross.Check(r) != nil || !s.sameOrigin(r):
 			http.Error(w, "weir: another site has sent this request, so it was refused", http.StatusForbidden)
-		case !strings.HasPrefix(r.URL.Path, s.root+"/"):
+		case s.root != "" && r.URL.Path == s.root:
 			http.Redirect(w, r, s.root+"/", http.StatusFound)
 		default:
 			if r.Method == http.MethodPost { // a form, of which the body must come in time
@@ -51,13 +51,38 @@ func (s *Server) guard(next http.Handler) http.Handler {
 	})
 }
 
-// meant says that a request names this site: a name that another site lets point here would
-// make the browser treat both as one.
+// meant reports whether a request names this site. That stops DNS rebinding, where another site
+// points its own name here. The port does not matter for this, and proxies often drop it. A proxy
+// may also send the address that it dialled, as nginx does by default: no site can own that.
 func (s *Server) meant(r *http.Request) bool {
 	if s.origin == nil {
 		return isLoopback(r.Host)
 	}
-	return strings.EqualFold(r.Host, s.origin.Host) || strings.HasSuffix(r.URL.Path, "/healthz")
+	host := hostName(r.Host)
+	byAddress := isLoopback(r.Host) || net.ParseIP(host) != nil
+	return strings.EqualFold(host, s.origin.Hostname()) || byAddress && s.people.isProxy(address(r)) ||
+		strings.HasSuffix(r.URL.Path, "/healthz")
+}
+
+// stripRoot removes the path of the base URL from requests, unless the proxy has done so already.
+func (s *Server) stripRoot(next http.Handler) http.Handler {
+	strip := http.StripPrefix(s.root, next)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case strings.HasPrefix(r.URL.Path, s.root+"/"):
+			strip.ServeHTTP(w, r)
+		case strings.HasPrefix(r.URL.Path, "//"): // the proxy has replaced "/root" with "/"
+			http.StripPrefix("/", next).ServeHTTP(w, r)
+		default:
+			next.ServeHTTP(w, r)
+		}
+	})
+}
+
+// originOf returns the origin of a URL as browsers write it: in lower case, without a default port.
+func originOf(u *url.URL) string {
+	defaultPort := map[string]string{"http": ":80", "https": ":443"}[u.Scheme]
+	return u.Scheme + "://" + strings.TrimSuffix(strings.ToLower(u.Host), defaultPort)
 }
 
 // sameOrigin refuses every request that says that it comes from elsewhere, reads included.
@@ -71,7 +96,7 @@ func (s *Server) sameOrigin(r *http.Request) bool {
 		return false
 	}
 	if s.origin != nil {
-		return u.Scheme == s.origin.Scheme && strings.EqualFold(u.Host, s.origin.Host)
+		return originOf(u) == originOf(s.origin)
 	}
 	return u.Host == r.Host
 }
@@ -80,15 +105,13 @@ func (s *Server) name() string {
 	if s.origin == nil {
 		return "127.0.0.1 or localhost"
 	}
-	return s.origin.String()
+	return s.origin.String() + ". A proxy must pass on the Host header"
 }
 
+func hostName(hostport string) string { return (&url.URL{Host: hostport}).Hostname() }
+
 func isLoopback(hostport string) bool {
-	host := hostport
-	if h, _, err := net.SplitHostPort(hostport); err == nil {
-		host = h
-	}
-	host = strings.Trim(host, "[]")
+	host := hostName(hostport)
 	ip := net.ParseIP(host)
 	return strings.EqualFold(host, "localhost") || ip != nil && ip.IsLoopback()
 }

@@ -159,6 +159,7 @@ func (s *Server) rawLog(w http.ResponseWriter, r *http.Request, v *viewer) error
 	defer leave()
 	h := w.Header()
 	h.Set("Content-Type", "text/plain; charset=utf-8")
+	h.Set("X-Accel-Buffering", "no") // proxies must pass each piece on at once
 	if r.FormValue("download") != "" {
 		h.Set("Content-Disposition", fmt.Sprintf("attachment; filename=job-%d-attempt-%d.log", id, a.Number))
 	}

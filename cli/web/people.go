@@ -31,6 +31,8 @@ type people struct {
 	options Options
 	logs    *logview.Logs
 	base    *access // of the process itself
+	// cookiePath keeps the session from other applications on the same host.
+	cookiePath string
 
 	mu       sync.Mutex
 	once     string // of the link from StartURL, until it is used
@@ -69,8 +71,8 @@ func (v *viewer) Operates() bool {
 // Submits says that the viewer may be able to cancel and rerun jobs.
 func (v *viewer) Submits() bool { return v != nil && v.Changes && (v.Operates() || v.kind == "submit") }
 
-func newPeople(o Options, logs *logview.Logs) (*people, error) {
-	p := &people{options: o, logs: logs, sessions: map[string]*session{}, accesses: map[string]*access{}}
+func newPeople(o Options, cookiePath string, logs *logview.Logs) (*people, error) {
+	p := &people{options: o, cookiePath: cookiePath, logs: logs, sessions: map[string]*session{}, accesses: map[string]*access{}}
 	var err error
 	p.base, err = p.open(o.Capability)
 	if o.BaseURL == "" {
@@ -98,7 +100,10 @@ func (p *people) open(c capability.Capability) (*access, error) {
 
 // find returns who sent a request; nil: somebody who must sign in.
 func (p *people) find(r *http.Request) (*viewer, error) {
-	if text, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok {
+	text, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+	// A sign-in proxy may pass on a token of its own, which is not meant for weir.
+	foreign := p.options.BaseURL != "" && p.isProxy(address(r)) && !strings.Contains(text, "weir:")
+	if ok && !foreign {
 		a, err := p.enter(text)
 		if err != nil {
 			return nil, err
@@ -260,7 +265,7 @@ func (p *people) admit(w http.ResponseWriter, a *access) {
 
 func (p *people) cookie(value string, age int) *http.Cookie {
 	return &http.Cookie{
-		Name: cookieName, Value: value, Path: "/", MaxAge: age, HttpOnly: true, SameSite: http.SameSiteLaxMode,
+		Name: cookieName, Value: value, Path: p.cookiePath, MaxAge: age, HttpOnly: true, SameSite: http.SameSiteLaxMode,
 		Secure: strings.HasPrefix(p.options.BaseURL, "https:"),
 	}
 }

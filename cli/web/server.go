@@ -79,7 +79,7 @@ func New(o Options) (*Server, error) {
 	if s.assets, err = digest(files); err != nil {
 		return nil, err
 	}
-	s.people, err = newPeople(o, s.logs)
+	s.people, err = newPeople(o, s.root+"/", s.logs)
 	return s, err
 }
 
@@ -120,7 +120,7 @@ func (s *Server) Handler() http.Handler {
 	}
 	for pattern, serve := range map[string]server{
 		"GET /job/{id}/log": s.rawLog, "GET /job/{id}/lines": s.logLines, "GET /job/{id}/follow": s.followLog, "GET /job/{id}/find": s.findInLog,
-		"GET /job/{id}/badge.svg": s.jobBadge, "GET /hint/{hint}/badge.svg": s.hintBadge, "GET /hint/{hint}": s.hintSummary,
+		"GET /job/{id}/badge.svg": s.jobBadge, "GET /hint/{hint...}": s.serveHint,
 		"GET /job/{id}/output": s.rawOutput,
 	} {
 		mux.Handle(pattern, s.direct(serve))
@@ -132,7 +132,7 @@ func (s *Server) Handler() http.Handler {
 		mux.Handle(pattern, s.change(change))
 	}
 	mux.Handle("/", s.page(func(*http.Request, *viewer) (*page, error) { return nil, errNoPage }))
-	return s.guard(http.StripPrefix(s.root, mux))
+	return s.guard(s.stripRoot(mux))
 }
 
 func (s *Server) static() http.Handler {

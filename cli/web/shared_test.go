@@ -68,6 +68,7 @@ func TestVisitors(t *testing.T) {
 	testShared(w, ci, read, job)
 	testPublic(w, read, job)
 	testProxy(w, read, job)
+	testRewritingProxies(w, ci, read, job)
 	testSeveral(w, ci)
 	testHint(w, ci)
 }
@@ -133,6 +134,44 @@ func testProxy(w *world, read capability.Capability, job uint64) {
 	at, _ = w.serve(o)
 	if code, _, _ := w.visitor(at).ask(page, nil, named); code != http.StatusSeeOther {
 		w.t.Errorf("whom somebody else names gets %d", code)
+	}
+}
+
+// testRewritingProxies checks the changes that proxies usually make to a request.
+func testRewritingProxies(w *world, ci, read capability.Capability, job uint64) {
+	at, _ := w.serve(web.Options{
+		Capability: read, BaseURL: "https://CI.example.org:443/ci", UserHeader: "X-Forwarded-User",
+		Proxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")},
+	})
+	v, page := w.visitor(at), fmt.Sprint("/job/", job)
+	for _, c := range []struct {
+		name, host, path, token string
+		want                    int
+	}{
+		{"no default port", "ci.example.org", "/ci" + page, "", http.StatusOK},
+		{"the dialled address as host", "127.0.0.1:7080", "/ci" + page, "", http.StatusOK},
+		{"another host", "evil.example", "/ci" + page, "", http.StatusMisdirectedRequest},
+		{"stripped prefix", "ci.example.org", page, "", http.StatusOK},
+		{"prefix replaced by a slash", "ci.example.org", "/" + page, "", http.StatusOK},
+		{"unescaped slash in a hint", "ci.example.org", "/hint/team/app/badge.svg", "", http.StatusOK},
+		{"the proxy's own token", "ci.example.org", page, "eyJhbGciOiJub25lIn0.e30.c2ln", http.StatusOK},
+		{"a damaged capability", "ci.example.org", page, "weir://cut", http.StatusBadRequest},
+	} {
+		code, _, text := v.ask(c.path, nil, func(r *http.Request) {
+			r.Host = c.host
+			r.Header.Set("X-Forwarded-User", "anna")
+			if c.token != "" {
+				r.Header.Set("Authorization", "Bearer "+c.token)
+			}
+		})
+		if code != c.want {
+			w.t.Errorf("%s: status %d, want %d: %.200s", c.name, code, c.want, text)
+		}
+	}
+	browser := func(r *http.Request) { r.Header.Set("Origin", "https://ci.example.org") }
+	entry := url.Values{"capability": {ci.Reveal()}, "next": {page}}
+	if code, to, _ := v.ask("/sign-in", entry, browser); code != http.StatusSeeOther || to != "/ci"+page {
+		w.t.Errorf("signing in: status %d, to %s", code, to)
 	}
 }
 
