@@ -103,7 +103,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	if job == nil {
 		return nil, errors.New("run a command job: this job is of another kind")
 	}
-	if err := check(job); err != nil {
+	if err := validateCommand(job); err != nil {
 		return executor.Failed("%s", err), nil
 	}
 	return e.RunProgram(ctx, t, Program{Argv: job.GetArgv(), Env: job.GetEnv(), Dir: job.GetDir()}, out)
@@ -166,16 +166,16 @@ type attempt struct {
 }
 
 func (a *attempt) run(ctx context.Context, out io.Writer) (*pb.Outcome, error) {
-	if err := a.fill(ctx, out); err != nil {
+	if err := a.prepareCheckout(ctx, out); err != nil {
 		return nil, err
 	}
-	dir, err := inside(a.checkout, a.program.Dir)
+	dir, err := resolveWorkingDir(a.checkout, a.program.Dir)
 	if err != nil {
 		return executor.Failed("%s", err), nil
 	}
-	exit, outOfMemory, err := a.supervise(ctx, supervise.Command{
+	exit, outOfMemory, err := a.runWithLimits(ctx, supervise.Command{
 		Argv:   a.program.Argv,
-		Env:    a.environment(),
+		Env:    a.buildEnvironment(),
 		Dir:    dir,
 		User:   a.user,
 		Stdin:  a.program.Stdin,
@@ -183,7 +183,7 @@ func (a *attempt) run(ctx context.Context, out io.Writer) (*pb.Outcome, error) {
 		Grace:  func(cause error) time.Duration { return executor.Grace(cause, a.grace) },
 		Kill:   a.task.Kill,
 		Hide:   a.hide,
-		Keep:   a.kept(),
+		Keep:   a.visibleDirs(),
 	}, out)
 	var fault *supervise.StartError
 	switch {
@@ -203,15 +203,15 @@ func (a *attempt) run(ctx context.Context, out io.Writer) (*pb.Outcome, error) {
 	return executor.OnDisk(outcomeOf(exit), diskspace.Full(a.dir)), nil
 }
 
-// fill makes the checkout, or an empty directory for a job without a repository. Only the
-// worker has access until handOver, and it does not write afterwards.
-func (a *attempt) fill(ctx context.Context, out io.Writer) error {
+// prepareCheckout makes the checkout, or an empty directory for a job without a repository. Only the
+// worker has access until chownToJobUser, and it does not write afterwards.
+func (a *attempt) prepareCheckout(ctx context.Context, out io.Writer) error {
 	git := a.task.Spec.GetGit()
 	if git == nil {
 		if err := errors.Join(os.Mkdir(a.checkout, 0o700), os.Chmod(a.checkout, 0o755)); err != nil { // whatever the umask
 			return fmt.Errorf("make work directory: %w", err)
 		}
-		return a.handOver()
+		return a.chownToJobUser()
 	}
 	if a.source == nil {
 		return errors.New("this worker cannot check out repositories")
@@ -221,7 +221,7 @@ func (a *attempt) fill(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	a.task.LeaveCache(a.source.Clone(r))
-	if err := a.handOver(); err != nil {
+	if err := a.chownToJobUser(); err != nil {
 		return err
 	}
 	place := gitsource.Place{Dir: a.checkout, Home: a.home, Hide: a.hide, Keep: a.dir}

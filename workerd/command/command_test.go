@@ -17,7 +17,7 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-func TestEnvironmentIsWhatTheDocumentSays(t *testing.T) {
+func TestEnvironmentMatchesDocumentation(t *testing.T) {
 	t.Setenv("PASSED", "from the worker")
 	t.Setenv("NOT_PASSED", "x")
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
@@ -82,7 +82,7 @@ func TestOutcomes(t *testing.T) {
 	})
 }
 
-func TestRefusesBadJobs(t *testing.T) {
+func TestRunRefusesBadJobs(t *testing.T) {
 	e := newExecutor(t, &supervise.Runner{Mode: supervise.Subreaper})
 	t.Cleanup(e.runner.Close)
 	command := func(c *pb.CommandJob) *pb.JobSpec { return &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: c}} }
@@ -112,7 +112,7 @@ func TestRefusesBadJobs(t *testing.T) {
 	wantNothingLeft(t, e)
 }
 
-func TestRefusesBadPlaces(t *testing.T) {
+func TestBadDirectoriesAreRefused(t *testing.T) {
 	closed, open := t.TempDir(), openDir(t)
 	if err := os.Chmod(closed, 0o700); err != nil {
 		t.Fatal(err)
@@ -136,7 +136,7 @@ func TestRefusesBadPlaces(t *testing.T) {
 	}
 }
 
-func TestEveryTraceIsRemoved(t *testing.T) {
+func TestAttemptLeavesNothingBehind(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
 		e := newExecutor(t, r)
 		o, log := run(t, e, script(`mkdir -p a/b/c "$HOME/x" && echo 1 > a/b/c/file && ln -s /etc a/link && mkfifo a/fifo && chmod 000 a/b/c/file a/b/c a/b a "$HOME" "$TMPDIR" ..`))
@@ -147,7 +147,7 @@ func TestEveryTraceIsRemoved(t *testing.T) {
 	})
 }
 
-func TestLeftoversGoAtStart(t *testing.T) {
+func TestLeftoversAreRemovedAtStart(t *testing.T) {
 	work := openDir(t)
 	for _, dir := range []string{attemptPrefix + "3/checkout/x", attemptPrefix + "4", "somebody-elses"} {
 		if err := os.MkdirAll(filepath.Join(work, dir), 0o700); err != nil {
@@ -166,7 +166,7 @@ func TestLeftoversGoAtStart(t *testing.T) {
 	}
 }
 
-func TestStops(t *testing.T) {
+func TestStopCauses(t *testing.T) {
 	const deaf = `trap '' TERM; (setsid sleep 1000 &); echo ready; while :; do sleep 1000; done`
 	const polite = `trap 'echo bye; exit 0' TERM; echo ready; while :; do sleep 0.01; done`
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
@@ -187,7 +187,7 @@ func TestStops(t *testing.T) {
 				e := newExecutor(t, r, func(c *Config) { c.Grace = time.Hour })
 				ctx, cancel := context.WithCancelCause(t.Context())
 				kill := make(chan struct{})
-				log := &whenReady{do: func() {
+				log := &firstWriteHook{do: func() {
 					cancel(c.cause)
 					if c.kill {
 						close(kill)
@@ -212,10 +212,10 @@ func TestTimeLimit(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
 		e := newExecutor(t, r, func(c *Config) { c.Grace = time.Millisecond })
 		limit := time.Second
-		o, log := overTime(t, e, limit)
+		o, log := runUntilTimeLimit(t, e, limit)
 		for !strings.Contains(log, "begun") && limit < time.Minute { // a busy machine may not start it by then
 			limit *= 4
-			o, log = overTime(t, e, limit)
+			o, log = runUntilTimeLimit(t, e, limit)
 		}
 		if o.GetKind() != pb.OutcomeKind_OUTCOME_TIMED_OUT {
 			t.Errorf("got %v", o)
@@ -227,8 +227,8 @@ func TestTimeLimit(t *testing.T) {
 	})
 }
 
-// overTime runs a job that ends at its time limit only.
-func overTime(t *testing.T, e *Executor, limit time.Duration) (*pb.Outcome, string) {
+// runUntilTimeLimit runs a job that ends at its time limit only.
+func runUntilTimeLimit(t *testing.T, e *Executor, limit time.Duration) (*pb.Outcome, string) {
 	t.Helper()
 	job := task(script("trap '' TERM; echo begun; while :; do sleep 1000; done"))
 	job.TimeLimit = limit

@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// The environment of a job, whole. A later line wins over an earlier one:
+// The buildEnvironment of a job, whole. A later line wins over an earlier one:
 //
 //	PATH          /usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 //	HOME TMPDIR   private directories of the attempt, removed with it
@@ -31,7 +31,7 @@ import (
 //	                                     any: a file for each, named by its id
 //	WEIR_REPO WEIR_COMMIT WEIR_COMMITS   its source, where it has one: the address,
 //	                                     the first commit, all of them with blanks between
-func (a *attempt) environment() []string {
+func (a *attempt) buildEnvironment() []string {
 	var env variables
 	env.set("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
 	env.set("HOME", a.home)
@@ -83,8 +83,8 @@ func (v *variables) set(name, value string) {
 	v.list[i] = name + "=" + value
 }
 
-// reserved begins the names that only the worker sets.
-const reserved = "WEIR_"
+// reservedPrefix begins the names that only the worker sets.
+const reservedPrefix = "WEIR_"
 
 var plainName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
@@ -92,8 +92,8 @@ var plainName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 // that several machines can share the list.
 func passedEnv(names []string) (env []string, err error) {
 	for _, name := range names {
-		if !plainName.MatchString(name) || strings.HasPrefix(name, reserved) {
-			return nil, misconfig.Errorf("pass variable %q to jobs: use a name of letters, digits and underscores that does not begin with %s", name, reserved)
+		if !plainName.MatchString(name) || strings.HasPrefix(name, reservedPrefix) {
+			return nil, misconfig.Errorf("pass variable %q to jobs: use a name of letters, digits and underscores that does not begin with %s", name, reservedPrefix)
 		}
 		if value, set := os.LookupEnv(name); set {
 			env = append(env, name+"="+value)
@@ -102,8 +102,8 @@ func passedEnv(names []string) (env []string, err error) {
 	return env, nil
 }
 
-// check refuses a command that can never run.
-func check(c *pb.CommandJob) error {
+// validateCommand refuses a command that can never run.
+func validateCommand(c *pb.CommandJob) error {
 	if len(c.GetArgv()) == 0 || c.GetArgv()[0] == "" {
 		return errors.New("the job names no program")
 	}
@@ -116,8 +116,8 @@ func check(c *pb.CommandJob) error {
 		switch {
 		case !plainName.MatchString(v.GetName()):
 			return fmt.Errorf("variable %q of the job: use a name of letters, digits and underscores", v.GetName())
-		case strings.HasPrefix(v.GetName(), reserved):
-			return fmt.Errorf("variable %q of the job: names that begin with %s are reserved for the worker", v.GetName(), reserved)
+		case strings.HasPrefix(v.GetName(), reservedPrefix):
+			return fmt.Errorf("variable %q of the job: names that begin with %s are reserved for the worker", v.GetName(), reservedPrefix)
 		case strings.ContainsRune(v.GetValue(), 0):
 			return fmt.Errorf("variable %q of the job contains a zero byte", v.GetName())
 		}

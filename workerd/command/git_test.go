@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// project is a repository on a git server on loopback, with directories and links.
-func project(t *testing.T) (server *httptest.Server, url, commit string) {
+// serveProject is a repository on a git server on loopback, with directories and links.
+func serveProject(t *testing.T) (server *httptest.Server, url, commit string) {
 	t.Helper()
 	root, work := t.TempDir(), t.TempDir()
 	git := func(args ...string) string {
@@ -52,8 +52,8 @@ func project(t *testing.T) (server *httptest.Server, url, commit string) {
 	return server, server.URL + "/project.git", git("rev-parse", "HEAD")
 }
 
-func TestRunsInACheckout(t *testing.T) {
-	server, url, commit := project(t)
+func TestCommandRunsInCheckout(t *testing.T) {
+	server, url, commit := serveProject(t)
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
 		e := newExecutor(t, r)
 		spec := func(dir string, argv ...string) *pb.JobSpec {
@@ -92,7 +92,7 @@ func TestRunsInACheckout(t *testing.T) {
 	t.Cleanup(e.runner.Close)
 	job := script("true")
 	job.Git = &pb.GitContext{Url: url, Commits: []string{commit}}
-	if o, err := e.Run(t.Context(), task(job), &whenReady{}); err == nil || !strings.Contains(err.Error(), url) {
+	if o, err := e.Run(t.Context(), task(job), &firstWriteHook{}); err == nil || !strings.Contains(err.Error(), url) {
 		t.Errorf("a git server that is down: %v, %v", o, err)
 	}
 	wantNothingLeft(t, e)

@@ -131,14 +131,14 @@ func wantNothingLeft(t *testing.T, e *Executor) {
 	}
 }
 
-// whenReady is a log that does something at its first write.
-type whenReady struct {
+// firstWriteHook is a log that does something at its first write.
+type firstWriteHook struct {
 	once sync.Once
 	do   func()
 	bytes.Buffer
 }
 
-func (w *whenReady) Write(p []byte) (int, error) {
+func (w *firstWriteHook) Write(p []byte) (int, error) {
 	n, err := w.Buffer.Write(p)
 	if strings.Contains(w.String(), "ready") {
 		w.once.Do(w.do)

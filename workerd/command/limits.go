@@ -21,29 +21,29 @@ import (
 
 // limiter limits the resources of each attempt's program with a cgroup.
 type limiter struct {
-	groups cgroup.Groups
-	prefix string        // of the cgroups' names, since workers of one machine share a parent
-	limits cgroup.Limits // for each attempt
-	cannot error         // why cgroups cannot be used
+	groups      cgroup.Groups
+	prefix      string        // of the cgroups' names, since workers of one machine share a parent
+	limits      cgroup.Limits // for each attempt
+	unavailable error         // why cgroups cannot be used
 }
 
 // openLimiter removes what an earlier worker left, and tries whether cgroups work.
 func openLimiter(workDir string, l cgroup.Limits, log hclog.Logger) (*limiter, error) {
-	f := &limiter{groups: cgroup.Here(), limits: l, cannot: errors.New("this worker is not root")}
+	f := &limiter{groups: cgroup.Here(), limits: l, unavailable: errors.New("this worker is not root")}
 	root := os.Geteuid() == 0
 	if root {
-		f.cannot = f.try(workDir)
+		f.unavailable = f.probeCgroups(workDir)
 	}
-	if f.cannot != nil && (l.CPUs > 0 || l.Memory > 0) {
-		return nil, misconfig.Errorf("limit the processors and memory of jobs (--step-cpus, --step-memory): %w", f.cannot)
+	if f.unavailable != nil && (l.CPUs > 0 || l.Memory > 0) {
+		return nil, misconfig.Errorf("limit the processors and memory of jobs (--step-cpus, --step-memory): %w", f.unavailable)
 	}
-	if f.cannot != nil && root {
-		log.Warn("the number of processes of a job is not limited", "why", f.cannot)
+	if f.unavailable != nil && root {
+		log.Warn("the number of processes of a job is not limited", "why", f.unavailable)
 	}
 	return f, nil
 }
 
-func (f *limiter) try(workDir string) error {
+func (f *limiter) probeCgroups(workDir string) error {
 	home, err := f.groups.Home()
 	if err != nil {
 		return err
@@ -54,18 +54,18 @@ func (f *limiter) try(workDir string) error {
 	return errors.Join(f.groups.Sweep(f.prefix), f.groups.Limit(group, f.limits), f.groups.Remove(group))
 }
 
-// supervise runs a command within the attempt's limits. outOfMemory reports that the command
+// runWithLimits runs a command within the attempt's limits. outOfMemory reports that the command
 // failed after the kernel had killed one of its processes at the memory limit.
-func (a *attempt) supervise(ctx context.Context, c supervise.Command, out io.Writer) (exit supervise.Exit, outOfMemory bool, err error) {
+func (a *attempt) runWithLimits(ctx context.Context, c supervise.Command, out io.Writer) (exit supervise.Exit, outOfMemory bool, err error) {
 	f := a.limiter
 	asked := executor.Limits(a.task.Spec)
 	limits := asked.Within(f.limits)
-	if limits == (cgroup.Limits{}) || f.cannot != nil && asked == (cgroup.Limits{}) {
+	if limits == (cgroup.Limits{}) || f.unavailable != nil && asked == (cgroup.Limits{}) {
 		exit, err = a.runner.Run(ctx, c, out)
 		return exit, false, err
 	}
-	if f.cannot != nil {
-		return exit, false, fmt.Errorf("apply the job's resource limits: %w", f.cannot)
+	if f.unavailable != nil {
+		return exit, false, fmt.Errorf("apply the job's resource limits: %w", f.unavailable)
 	}
 	c.Group = f.prefix + strconv.FormatUint(a.task.Lease, 10)
 	if err := f.groups.Limit(c.Group, limits); err != nil {

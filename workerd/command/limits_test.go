@@ -52,11 +52,11 @@ func TestLimits(t *testing.T) {
 }
 
 // A worker that can hold no job to limits says so to those that ask.
-func TestNoLimits(t *testing.T) {
+func TestLimitsUnavailable(t *testing.T) {
 	r := &supervise.Runner{Mode: supervise.Subreaper}
 	t.Cleanup(r.Close)
 	e := newExecutor(t, r)
-	e.limiter = &limiter{cannot: os.ErrPermission}
+	e.limiter = &limiter{unavailable: os.ErrPermission}
 	if o, log := run(t, e, script("echo fine")); log != "fine\n" {
 		t.Errorf("%v, %q", o, log)
 	}

@@ -59,7 +59,7 @@ func TestSecretsAreFilesInMemory(t *testing.T) {
 	})
 }
 
-func TestSecretsWithoutAPlaceForThem(t *testing.T) {
+func TestSecretsFailWithoutSecretArea(t *testing.T) {
 	e := newExecutor(t, &supervise.Runner{Mode: modes()[0]})
 	job := task(script("true"))
 	job.Secrets = map[string][]byte{"token": []byte("x")}

@@ -26,8 +26,8 @@ func (a *attempt) removeSecrets() {
 	}
 }
 
-// kept returns the directories that the program sees although their parents are hidden.
-func (a *attempt) kept() []string {
+// visibleDirs returns the directories that the program sees although their parents are hidden.
+func (a *attempt) visibleDirs() []string {
 	if a.secretDir == "" {
 		return []string{a.dir}
 	}

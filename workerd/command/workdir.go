@@ -43,9 +43,9 @@ func makeWorkDir(dir string, user *supervise.User, hidden []string) (string, err
 // survived it.
 func (e *Executor) removeLeftovers() error { return checkout.RemoveAttempts(e.work) }
 
-// handOver makes the job's user the owner of everything. The parent directory comes last, so
+// chownToJobUser makes the job's user the owner of everything. The parent directory comes last, so
 // that nobody can change files during the walk.
-func (a *attempt) handOver() error {
+func (a *attempt) chownToJobUser() error {
 	if a.user == nil {
 		return nil
 	}
@@ -64,9 +64,9 @@ func (a *attempt) handOver() error {
 	return nil
 }
 
-// inside returns the job's working directory. Neither ".." nor a symbolic link may lead out of
+// resolveWorkingDir returns the job's working directory. Neither ".." nor a symbolic link may lead out of
 // the checkout.
-func inside(checkout, dir string) (string, error) {
+func resolveWorkingDir(checkout, dir string) (string, error) {
 	if dir == "" {
 		return checkout, nil
 	}

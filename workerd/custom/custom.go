@@ -101,12 +101,12 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	if job.GetKind() != e.kind.Name {
 		return nil, fmt.Errorf("run a job of the custom kind %s: this job is of another kind", e.kind.Name)
 	}
-	payload, err := inMemory(job.GetPayload())
+	payload, err := newMemoryFile(job.GetPayload())
 	if err != nil {
 		return nil, fmt.Errorf("give the job its payload: %w", err)
 	}
 	defer payload.Close()
-	result, err := listen()
+	result, err := startOutputReader()
 	if err != nil {
 		return nil, fmt.Errorf("listen for the job's output: %w", err)
 	}
@@ -120,8 +120,8 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	return executor.WithOutput(outcome, line), nil
 }
 
-// inMemory returns a file with this content that exists only in memory.
-func inMemory(content []byte) (*os.File, error) {
+// newMemoryFile returns a file with this content that exists only in memory.
+func newMemoryFile(content []byte) (*os.File, error) {
 	fd, err := unix.MemfdCreate("payload", unix.MFD_CLOEXEC)
 	if err != nil {
 		return nil, err
@@ -137,24 +137,24 @@ func inMemory(content []byte) (*os.File, error) {
 	return f, nil
 }
 
-// stragglerWait is how long to wait for a process outside the job that still has the output
+// outputCloseTimeout is how long to wait for a process outside the job that still has the output
 // file open.
-const stragglerWait = time.Second
+const outputCloseTimeout = time.Second
 
-// result reads the job's output.
-type result struct {
+// outputReader reads the job's output.
+type outputReader struct {
 	read, write *os.File
 	last        string
 	err         error
 	done        chan struct{}
 }
 
-func listen() (*result, error) {
+func startOutputReader() (*outputReader, error) {
 	read, write, err := supervise.OutputPipe()
 	if err != nil {
 		return nil, err
 	}
-	r := &result{read: read, write: write, done: make(chan struct{})}
+	r := &outputReader{read: read, write: write, done: make(chan struct{})}
 	go func() { // ends when nobody can write any more, or with close
 		defer close(r.done)
 		r.last, r.err = lastLine(read)
@@ -163,9 +163,9 @@ func listen() (*result, error) {
 }
 
 // close returns the last line, once the program has ended.
-func (r *result) close() (string, error) {
+func (r *outputReader) close() (string, error) {
 	err := r.write.Close()
-	_ = r.read.SetReadDeadline(time.Now().Add(stragglerWait)) // pipes support deadlines
+	_ = r.read.SetReadDeadline(time.Now().Add(outputCloseTimeout)) // pipes support deadlines
 	<-r.done
 	if errors.Is(r.err, os.ErrDeadlineExceeded) {
 		r.err = nil

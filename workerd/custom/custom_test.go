@@ -19,8 +19,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// runner runs programs as a worker does, as another user where this is root.
-func runner(t *testing.T) (run *command.Executor, dir string) {
+// newRunner runs programs as a worker does, as another user where this is root.
+func newRunner(t *testing.T) (run *command.Executor, dir string) {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "weir-custom-")
 	if err != nil {
@@ -47,7 +47,7 @@ func runner(t *testing.T) (run *command.Executor, dir string) {
 }
 
 func TestKind(t *testing.T) {
-	run, dir := runner(t)
+	run, dir := newRunner(t)
 	for name, c := range map[string]struct {
 		script, payload string
 		log, output     string

@@ -10,15 +10,15 @@ import (
 
 // CheckPush refuses values that --allow-push cannot have.
 func CheckPush(names []string) error {
-	_, err := repositories(names)
+	_, err := parseAllowedRepositories(names)
 	return err
 }
 
-// repositories parses the repositories and registries in --allow-push.
-func repositories(names []string) ([]string, error) {
+// parseAllowedRepositories parses the repositories and registries in --allow-push.
+func parseAllowedRepositories(names []string) ([]string, error) {
 	var all []string
 	for _, n := range names {
-		full, err := prefix(strings.TrimSuffix(n, "/"))
+		full, err := parsePushPrefix(strings.TrimSuffix(n, "/"))
 		if err != nil {
 			return nil, fmt.Errorf("allow pushes to %q: %w", n, err)
 		}
@@ -27,8 +27,8 @@ func repositories(names []string) ([]string, error) {
 	return all, nil
 }
 
-// prefix returns the full name of a registry, of a user of Docker Hub, or of a repository.
-func prefix(text string) (string, error) {
+// parsePushPrefix returns the full name of a registry, of a user of Docker Hub, or of a repository.
+func parsePushPrefix(text string) (string, error) {
 	if !strings.Contains(text, "/") && strings.ContainsAny(text, ".:") {
 		registry, err := name.NewRegistry(text)
 		if err != nil {
@@ -36,29 +36,29 @@ func prefix(text string) (string, error) {
 		}
 		return registry.RegistryStr(), nil
 	}
-	full, err := canonical(text)
+	full, err := canonicalRepository(text)
 	return strings.Replace(full, name.DefaultRegistry+"/library/", name.DefaultRegistry+"/", 1), err
 }
 
-// component matches a part of a repository's path, as registries define it. It does not match "..".
-var component = regexp.MustCompile(`^[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*$`)
+// pathComponent matches a part of a repository's path, as registries define it. It does not match "..".
+var pathComponent = regexp.MustCompile(`^[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*$`)
 
-// canonical returns the full name of a repository.
-func canonical(text string) (string, error) {
+// canonicalRepository returns the full name of a repository.
+func canonicalRepository(text string) (string, error) {
 	repository, err := name.NewRepository(text)
 	if err != nil {
 		return "", err
 	}
 	for part := range strings.SplitSeq(repository.RepositoryStr(), "/") {
-		if !component.MatchString(part) {
+		if !pathComponent.MatchString(part) {
 			return "", fmt.Errorf("%q is not valid in a repository name", part)
 		}
 	}
 	return repository.Name(), nil
 }
 
-// repository returns a reference without its tag.
-func repository(reference string) string {
+// trimTag returns a reference without its tag.
+func trimTag(reference string) string {
 	slash := strings.LastIndex(reference, "/")
 	if colon := strings.LastIndex(reference, ":"); colon > slash {
 		return reference[:colon]
@@ -66,8 +66,8 @@ func repository(reference string) string {
 	return reference
 }
 
-// mayPush refuses references that are outside the repositories that the worker allows.
-func (e *Executor) mayPush(references ...string) error {
+// checkPushAllowed refuses references that are outside the repositories that the worker allows.
+func (e *Executor) checkPushAllowed(references ...string) error {
 	for _, r := range references {
 		if r == "" {
 			continue
@@ -75,18 +75,18 @@ func (e *Executor) mayPush(references ...string) error {
 		if _, err := name.NewTag(r); err != nil {
 			return fmt.Errorf("push to %s: %w", r, err)
 		}
-		full, err := canonical(repository(r))
+		full, err := canonicalRepository(trimTag(r))
 		if err != nil {
 			return fmt.Errorf("push to %s: %w", r, err)
 		}
-		if !allows(e.allowed, full) {
-			return fmt.Errorf("this worker does not allow pushes to %s: %s", repository(r), e.allowance())
+		if !isAllowedRepository(e.allowed, full) {
+			return fmt.Errorf("this worker does not allow pushes to %s: %s", trimTag(r), e.describeAllowedPushes())
 		}
 	}
 	return nil
 }
 
-func allows(allowed []string, full string) bool {
+func isAllowedRepository(allowed []string, full string) bool {
 	for _, a := range allowed {
 		if full == a || strings.HasPrefix(full, a+"/") {
 			return true
@@ -95,7 +95,7 @@ func allows(allowed []string, full string) bool {
 	return false
 }
 
-func (e *Executor) allowance() string {
+func (e *Executor) describeAllowedPushes() string {
 	if len(e.allowed) == 0 {
 		return "its operator can allow repositories with --allow-push"
 	}

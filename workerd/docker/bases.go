@@ -13,9 +13,9 @@ import (
 	"github.com/google/go-containerregistry/pkg/name"
 )
 
-// bases finds the base images of a build in the output of docker. It is an io.Writer for that
+// baseImageScanner finds the base images of a build in the output of docker. It is an io.Writer for that
 // output. It can be misled by the output of steps that the classic builder runs.
-type bases struct {
+type baseImageScanner struct {
 	line   []byte // an unfinished line
 	from   string // the base image in a step of the classic builder, until its digest is printed
 	pinned []string
@@ -31,7 +31,7 @@ type localImage struct {
 var (
 	stepLine     = regexp.MustCompile(`^#[0-9]+ (\[.*)`)
 	pinnedBase   = regexp.MustCompile(`^\[[^\]]*\] FROM (\S+@sha256:[0-9a-f]{64})$`)
-	askedBase    = regexp.MustCompile(`^\[(?:\S+ )?internal\] load metadata for (\S+)$`)
+	metadataBase = regexp.MustCompile(`^\[(?:\S+ )?internal\] load metadata for (\S+)$`)
 	classicBase  = regexp.MustCompile(`^Step [0-9]+/[0-9]+ : FROM (?:--platform=\S+ )?(\S+)`)
 	classicImage = regexp.MustCompile(`^ ---> ([0-9a-f]{12})$`)
 )
@@ -40,7 +40,7 @@ var (
 const maxBaseLine = 4096
 
 // Write implements io.Writer.
-func (b *bases) Write(p []byte) (int, error) {
+func (b *baseImageScanner) Write(p []byte) (int, error) {
 	written := len(p)
 	for {
 		line, rest, ended := bytes.Cut(p, []byte("\n"))
@@ -48,24 +48,24 @@ func (b *bases) Write(p []byte) (int, error) {
 		if !ended {
 			return written, nil
 		}
-		b.read(string(b.line))
+		b.parseLine(string(b.line))
 		b.line, p = b.line[:0], rest
 	}
 }
 
-// see reads the name of a BuildKit step.
-func (b *bases) see(step string) {
+// parseStepName reads the name of a BuildKit step.
+func (b *baseImageScanner) parseStepName(step string) {
 	if m := pinnedBase.FindStringSubmatch(step); m != nil {
 		b.pinned = append(b.pinned, m[1])
 	}
-	if m := askedBase.FindStringSubmatch(step); m != nil {
+	if m := metadataBase.FindStringSubmatch(step); m != nil {
 		b.local = append(b.local, localImage{m[1], m[1]})
 	}
 }
 
-func (b *bases) read(line string) {
+func (b *baseImageScanner) parseLine(line string) {
 	if m := stepLine.FindStringSubmatch(line); m != nil {
-		b.see(m[1])
+		b.parseStepName(m[1])
 	}
 	if strings.HasPrefix(line, "Step ") {
 		b.from = ""
@@ -80,26 +80,26 @@ func (b *bases) read(line string) {
 }
 
 // isPinned reports whether BuildKit has printed the digest of an image. It may leave out the tag.
-func (b *bases) isPinned(image string) bool {
+func (b *baseImageScanner) isPinned(image string) bool {
 	return slices.ContainsFunc(b.pinned, func(p string) bool {
 		return p == image || strings.HasPrefix(p, strings.TrimSuffix(image, ":latest")+"@") || strings.HasPrefix(p, image+"@")
 	})
 }
 
-// tellBases reports the base images of a build, and logs those whose digest the engine has not
+// reportBaseImages reports the base images of a build, and logs those whose digest the engine has not
 // logged. An image that is in no registry has no digest.
-func (p *Program) tellBases(ctx context.Context, r Request, b *bases, out io.Writer) error {
-	if r.Based == nil {
+func (p *Program) reportBaseImages(ctx context.Context, r Request, b *baseImageScanner, out io.Writer) error {
+	if r.OnBaseImage == nil {
 		return nil
 	}
 	for _, image := range b.pinned {
-		r.Based(image)
+		r.OnBaseImage(image)
 	}
 	for _, image := range b.local {
 		if b.isPinned(image.name) {
 			continue
 		}
-		said, ok, err := p.ask(ctx, "image", "inspect", "--format", "{{json .RepoDigests}}", "--", image.id)
+		said, ok, err := p.queryDocker(ctx, "image", "inspect", "--format", "{{json .RepoDigests}}", "--", image.id)
 		if err != nil {
 			return err
 		}
@@ -107,8 +107,8 @@ func (p *Program) tellBases(ctx context.Context, r Request, b *bases, out io.Wri
 		if !ok || json.Unmarshal([]byte(said), &digests) != nil || len(digests) == 0 {
 			continue
 		}
-		pinned := pin(image.name, digests)
-		r.Based(pinned)
+		pinned := pinToDigest(image.name, digests)
+		r.OnBaseImage(pinned)
 		if _, err := fmt.Fprintf(out, "Based on %s\n", pinned); err != nil {
 			return err
 		}
@@ -116,23 +116,23 @@ func (p *Program) tellBases(ctx context.Context, r Request, b *bases, out io.Wri
 	return nil
 }
 
-// pin returns an image's name with its digest in the same repository. If the name came from a
+// pinToDigest returns an image's name with its digest in the same repository. If the name came from a
 // variable, it uses another repository.
-func pin(image string, digests []string) string {
+func pinToDigest(image string, digests []string) string {
 	tag, err := name.NewTag(image)
 	for _, d := range digests {
 		if known, bad := name.NewDigest(d); err == nil && bad == nil && known.Context().Name() == tag.Context().Name() {
-			return hub(tag.Name()) + "@" + known.DigestStr()
+			return dockerHubName(tag.Name()) + "@" + known.DigestStr()
 		}
 	}
 	if known, err := name.NewDigest(digests[0]); err == nil {
-		return hub(known.Name())
+		return dockerHubName(known.Name())
 	}
 	return digests[0]
 }
 
-// hub returns the name that the engines use for an image of Docker Hub.
-func hub(image string) string {
+// dockerHubName returns the name that the engines use for an image of Docker Hub.
+func dockerHubName(image string) string {
 	if rest, ok := strings.CutPrefix(image, name.DefaultRegistry+"/"); ok {
 		return "docker.io/" + rest
 	}

@@ -23,12 +23,12 @@ const DefaultBuildkitAddr = "unix:///run/buildkit/buildkitd.sock"
 
 // BuildKit is an engine that uses buildkitd through the program buildctl.
 type BuildKit struct {
-	addr    string
-	root    string // buildkitd's directory, if it is on this machine
-	program string
-	runner  *supervise.Runner
-	kept    *stepLogs
-	history *history
+	addr     string
+	root     string // buildkitd's directory, if it is on this machine
+	program  string
+	runner   *supervise.Runner
+	stepLogs *stepLogs
+	history  *history
 }
 
 var _ Engine = (*BuildKit)(nil)
@@ -43,29 +43,29 @@ func OpenBuildKit(ctx context.Context, c EngineConfig) (*BuildKit, error) {
 		return nil, fmt.Errorf("find buildctl: %w", err)
 	}
 	b := &BuildKit{addr: cmp.Or(c.BuildkitAddr, DefaultBuildkitAddr), root: cmp.Or(c.BuildkitRoot, DefaultBuildkitRoot), program: program, runner: c.Runner}
-	if help, err := b.ask(ctx, "build", "--help"); err != nil {
+	if help, err := b.runBuildctl(ctx, "build", "--help"); err != nil {
 		return nil, err
 	} else if !strings.Contains(help, "rawjson") {
 		return nil, fmt.Errorf("%s is too old, as it does not know --progress=rawjson: install BuildKit 0.13 or later", program)
 	}
-	if b.kept, err = openStepLogs(c.Dir, keepStepLogs); err != nil {
+	if b.stepLogs, err = openStepLogs(c.Dir, maxStepLogsSize); err != nil {
 		return nil, err
 	}
-	if _, err := b.ask(ctx, "debug", "workers"); err != nil {
+	if _, err := b.runBuildctl(ctx, "debug", "workers"); err != nil {
 		return nil, fmt.Errorf("ask buildkitd at %s: %w: start it, or give its address with --buildkit-addr", b.addr, err)
 	}
-	mark, err := markOf(c.Dir)
+	mark, err := workerMarkPrefix(c.Dir)
 	if err != nil {
 		return nil, err
 	}
 	b.history = &history{b, mark}
-	return b, b.history.forget(ctx, b.history.worker) // of builds that were running when the worker crashed
+	return b, b.history.removeRecords(ctx, b.history.workerPrefix) // of builds that were running when the worker crashed
 }
 
-// Ask implements Engine.
-func (b *BuildKit) Ask(ctx context.Context) error {
-	return answers(ctx, "BuildKit at "+b.addr, func(ctx context.Context) error {
-		_, err := b.ask(ctx, "debug", "workers")
+// Ping implements Engine.
+func (b *BuildKit) Ping(ctx context.Context) error {
+	return pingWithTimeout(ctx, "BuildKit at "+b.addr, func(ctx context.Context) error {
+		_, err := b.runBuildctl(ctx, "debug", "workers")
 		return err
 	})
 }
@@ -73,24 +73,24 @@ func (b *BuildKit) Ask(ctx context.Context) error {
 // Build implements Engine. It also pushes the image: a separate push could resolve base tags again,
 // and push an image that was never logged.
 func (b *BuildKit) Build(ctx context.Context, r Request, out io.Writer) error {
-	n := &outputParser{out: out, of: r, kept: b.kept, pushes: r.Job.GetPush() != "", named: func(step string) {
-		if m := pinnedBase.FindStringSubmatch(step); m != nil && r.Based != nil {
-			r.Based(m[1])
+	n := &outputParser{out: out, request: r, stepLogs: b.stepLogs, pushes: r.Job.GetPush() != "", onStep: func(step string) {
+		if m := pinnedBase.FindStringSubmatch(step); m != nil && r.OnBaseImage != nil {
+			r.OnBaseImage(m[1])
 		}
 	}}
 	if r.Job.GetSquash() {
-		if err := n.quote([]byte("BuildKit cannot squash images: this one keeps its layers")); err != nil {
+		if err := n.logMessage([]byte("BuildKit cannot squash images: this one keeps its layers")); err != nil {
 			return err
 		}
 	}
-	args := b.arguments(r)
+	args := b.buildCommandLine(r)
 	if r.Job.GetCacheTo() != "" {
 		args = append(args, "--export-cache", "type=registry,mode=max,ref="+r.Job.CacheTo)
 	}
 	if names := jobkind.Pushes(r.Job); len(names) > 0 {
 		args = append(args, "--output", `type=image,push=true,"name=`+strings.Join(names, ",")+`"`, "--metadata-file", reportFile(r))
 	}
-	return b.run(ctx, r, args, n)
+	return b.runBuild(ctx, r, args, n)
 }
 
 // reportFile is the file in which buildctl reports what it has pushed.
@@ -114,7 +114,7 @@ func (b *BuildKit) Push(_ context.Context, r Request, _ string, _ io.Writer) (st
 	return pushed.Digest, nil
 }
 
-func (b *BuildKit) arguments(r Request) []string {
+func (b *BuildKit) buildCommandLine(r Request) []string {
 	args := []string{b.program, "--addr", b.addr, "build", "--progress=rawjson", "--frontend", "dockerfile.v0",
 		"--local", "context=" + r.Context, "--local", "dockerfile=" + filepath.Dir(r.Dockerfile), "--opt", "filename=" + filepath.Base(r.Dockerfile)}
 	if t := r.Job.GetTarget(); t != "" {
@@ -136,7 +136,7 @@ func (b *BuildKit) arguments(r Request) []string {
 		args = append(args, "--opt", "build-arg:"+a)
 	}
 	if host := r.scopeHost(); host != "" {
-		args = append(args, "--opt", "build-arg:"+namespaceArg+"="+r.namespace(), "--opt", "add-hosts="+host+"="+scopeAddress)
+		args = append(args, "--opt", "build-arg:"+namespaceArg+"="+r.cacheNamespace(), "--opt", "add-hosts="+host+"="+scopeAddress)
 	}
 	if r.CgroupParent != "" {
 		args = append(args, "--opt", "cgroup-parent=/"+r.CgroupParent)
@@ -148,12 +148,12 @@ func (b *BuildKit) arguments(r Request) []string {
 	return args
 }
 
-func (b *BuildKit) run(ctx context.Context, r Request, args []string, n *outputParser) (err error) {
-	mark := b.history.mark()
-	defer func() { err = withLeft(err, b.history.forget(ctx, mark)) }()
+func (b *BuildKit) runBuild(ctx context.Context, r Request, args []string, n *outputParser) (err error) {
+	mark := b.history.newBuildMark()
+	defer func() { err = withCleanupError(err, b.history.removeRecords(ctx, mark)) }()
 	exit, err := b.runner.Run(ctx, supervise.Command{Argv: append(args, "--opt", markOption+"="+mark), Env: slices.Concat(basicEnv(), r.passedEnv(), []string{"DOCKER_CONFIG=" + r.ConfigDir(), "HOME=" + r.Scratch}),
 		Dir: r.Scratch, Grace: r.Grace, Kill: r.Kill}, n)
-	n.remember()
+	n.recordLoggedSteps()
 	switch {
 	case err != nil:
 		return err
@@ -162,11 +162,11 @@ func (b *BuildKit) run(ctx context.Context, r Request, args []string, n *outputP
 	case exit.Ok():
 		return nil
 	}
-	return n.fault()
+	return n.buildError()
 }
 
-// ask runs buildctl and returns its output.
-func (b *BuildKit) ask(ctx context.Context, args ...string) (string, error) {
+// runBuildctl runs buildctl and returns its output.
+func (b *BuildKit) runBuildctl(ctx context.Context, args ...string) (string, error) {
 	var said strings.Builder
 	exit, err := b.runner.Run(ctx, supervise.Command{Argv: append([]string{b.program, "--addr", b.addr}, args...), Env: basicEnv(), Dir: "/"}, &said)
 	switch {
@@ -191,26 +191,26 @@ const (
 	solveError   = programError + "failed to solve: "
 )
 
-// fault returns why a build has failed, and whether the build is to blame.
-func (n *outputParser) fault() error {
-	reason, ok := strings.CutPrefix(n.said, solveError)
+// buildError returns why a build has failed, and whether the build is to blame.
+func (n *outputParser) buildError() error {
+	reason, ok := strings.CutPrefix(n.errorLine, solveError)
 	if !ok || strings.HasPrefix(reason, "Unavailable: ") {
-		return &Stumble{Text: "buildctl ended early: " + n.said}
+		return &TransientError{Text: "buildctl ended early: " + n.errorLine}
 	}
-	return n.blame(reason)
+	return n.classifyBuildError(reason)
 }
 
-// tail keeps the end of a program's output.
-type tail []byte
+// tailBuffer keeps the end of a program's output.
+type tailBuffer []byte
 
-func (t *tail) Write(p []byte) (int, error) {
+func (t *tailBuffer) Write(p []byte) (int, error) {
 	*t = append(*t, p...)
 	*t = (*t)[max(0, len(*t)-4096):]
 	return len(p), nil
 }
 
-// last returns the last line.
-func (t *tail) last() string {
+// lastLine returns the last line.
+func (t *tailBuffer) lastLine() string {
 	lines := strings.Split(strings.TrimSpace(string(*t)), "\n")
 	return lines[len(lines)-1]
 }

@@ -30,7 +30,7 @@ func buildkitFixture(t *testing.T) (*fixture, *dockertest.BuildKit) {
 	b := newFixture(t, func(b *fixture) docker.Engine {
 		d = dockertest.StartBuildKit(t, b.registry.host)
 		t.Setenv("PATH", d.Bin+":"+os.Getenv("PATH"))
-		e, err := docker.OpenBuildKit(t.Context(), b.engine(d))
+		e, err := docker.OpenBuildKit(t.Context(), b.engineConfig(d))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -40,89 +40,89 @@ func buildkitFixture(t *testing.T) (*fixture, *dockertest.BuildKit) {
 	return b, d
 }
 
-func (b *fixture) engine(d *dockertest.BuildKit) docker.EngineConfig {
+func (b *fixture) engineConfig(d *dockertest.BuildKit) docker.EngineConfig {
 	return docker.EngineConfig{BuildkitAddr: d.Addr, BuildkitRoot: d.Root(), Dir: filepath.Join(b.dir, "steps"), Runner: b.runner}
 }
 
 func TestBuildKit(t *testing.T) {
-	if !apart(t) {
+	if !runInSubprocess(t) {
 		return
 	}
 	b, daemon := buildkitFixture(t)
 	for name, test := range map[string]func(*fixture){
-		"context": fromContext, "choices": choices, "push": push, "caches": caches, "failures": failures, "retries": retries, "pulls": pulls,
-		"cancel": cancel, "killed": killed, "secrets": secrets, "background": background, "big line": bigLine, "passed": passed, "size": size,
-		"cut off": cutOff, "moved": moved, "sent as text": sentAsText, "squashed": squashed, "scopes": scopes,
-		"subdirectory": subdirectory, "arguments": buildArguments, "fresh": freshBuilds, "pushes": severalPushes, "shm": sharedMemory, "platforms": severalPlatforms,
+		"context": testBuildContext, "choices": testBuildOptions, "push": testPush, "caches": testRegistryCache, "failures": testFailures, "retries": testRetries, "pulls": testPulls,
+		"cancel": testCancel, "killed": testKilledClient, "secrets": testSecrets, "background": testBackgroundProcesses, "big line": testLongLine, "passed": testPassedEnv, "size": testCacheSizeLimit,
+		"cut off": testRegistryDisconnects, "moved": testMovedBaseTag, "sent as text": testInlineDockerfile, "squashed": testSquash, "scopes": testCacheScopes,
+		"subdirectory": testContextSubdirectory, "arguments": testBuildArguments, "fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "platforms": testSeveralPlatforms,
 	} {
-		t.Run(name, func(t *testing.T) { test(b.in(t)) })
+		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
 	}
-	t.Run("history", func(t *testing.T) { noHistory(b.in(t), daemon) })
-	t.Run("daemon gone", func(t *testing.T) { daemonGone(b.in(t), daemon) })
+	t.Run("history", func(t *testing.T) { testBuildKitHistory(b.forSubtest(t), daemon) })
+	t.Run("daemon gone", func(t *testing.T) { testDaemonDown(b.forSubtest(t), daemon) })
 }
 
 // A build reads its Dockerfile and files from the checkout, without .git; what is
 // cached comes with its log, and it is said where that may be another's.
-func fromContext(b *fixture) {
-	p := b.project()
+func testBuildContext(b *fixture) {
+	p := b.newProject()
 	one := p.commit(map[string]string{"app/Dockerfile": "FROM busybox\nARG V=none\nRUN echo first $V\nCOPY . /src/\nRUN ls -A /src; cat /src/file\n", "file": "one\n"})
-	job := inPath("app/Dockerfile")
+	job := pathJob("app/Dockerfile")
 	job.BuildArgs = []*pb.EnvVar{{Name: "V", Value: "v 1"}}
-	b.builds(one, job, "] RUN echo first v 1\nfirst v 1\n[", "] RUN ls -A /src; cat /src/file\napp\nfile\none\n")
-	b.builds(one, job, "] RUN echo first v 1\n---> cached; its log:\nfirst v 1\n", "---> cached; its log:\napp\nfile\none\n")
+	b.mustBuild(one, job, "] RUN echo first v 1\nfirst v 1\n[", "] RUN ls -A /src; cat /src/file\napp\nfile\none\n")
+	b.mustBuild(one, job, "] RUN echo first v 1\n---> cached; its log:\nfirst v 1\n", "---> cached; its log:\napp\nfile\none\n")
 
 	two := p.commit(map[string]string{"file": "two\n"})
-	b.builds(two, job, "---> cached; its log:\nfirst v 1\n", "\napp\nfile\ntwo\n")
-	b.builds(one, job, "---> cached; log of its last run here, with other sources or build arguments:\napp\nfile\ntwo\n")
+	b.mustBuild(two, job, "---> cached; its log:\nfirst v 1\n", "\napp\nfile\ntwo\n")
+	b.mustBuild(one, job, "---> cached; log of its last run here, with other sources or build arguments:\napp\nfile\ntwo\n")
 
 	job.IncludeGit = true
-	b.builds(two, job, "\n.git\napp\nfile\ntwo\n")
+	b.mustBuild(two, job, "\n.git\napp\nfile\ntwo\n")
 }
 
-// sentAsText: a Dockerfile that is sent as text is in the context, in the place of whatever the
+// testInlineDockerfile: a Dockerfile that is sent as text is in the context, in the place of whatever the
 // repository has there.
-func sentAsText(b *fixture) {
+func testInlineDockerfile(b *fixture) {
 	const text = "FROM busybox\nCOPY Dockerfile /x\nRUN tail -n 1 /x # and not: cat\n"
-	b.builds(nil, contents(text), "RUN tail -n 1 /x # and not: cat\n")
-	p := b.project()
-	b.builds(p.commit(map[string]string{"Dockerfile": "FROM nosuch\n"}), contents(text+"# over a file"), "\n# over a file")
-	b.builds(p.commit(map[string]string{"file": "kept\n"}), contents("FROM busybox\nCOPY . /src/\nRUN ls -A /src; cat /src/file\n"), "Dockerfile\nfile\nkept\n")
+	b.mustBuild(nil, inlineJob(text), "RUN tail -n 1 /x # and not: cat\n")
+	p := b.newProject()
+	b.mustBuild(p.commit(map[string]string{"Dockerfile": "FROM nosuch\n"}), inlineJob(text+"# over a file"), "\n# over a file")
+	b.mustBuild(p.commit(map[string]string{"file": "kept\n"}), inlineJob("FROM busybox\nCOPY . /src/\nRUN ls -A /src; cat /src/file\n"), "Dockerfile\nfile\nkept\n")
 	target := filepath.Join(b.TempDir(), "target")
 	if err := os.WriteFile(target, []byte("safe"), 0o600); err != nil {
 		b.Fatal(err)
 	}
-	b.builds(b.project().commit(map[string]string{"Dockerfile": "->" + target}), contents(text+"# over a link"), "\n# over a link")
+	b.mustBuild(b.newProject().commit(map[string]string{"Dockerfile": "->" + target}), inlineJob(text+"# over a link"), "\n# over a link")
 	if now, err := os.ReadFile(target); err != nil || string(now) != "safe" {
 		b.Errorf("behind a link now is %q, %v", now, err)
 	}
-	b.builds(b.project().commit(map[string]string{"Dockerfile/file": "in a directory\n"}), contents("FROM busybox\nCOPY Dockerfile /x\nRUN cat /x/file\n"), "in a directory\n")
+	b.mustBuild(b.newProject().commit(map[string]string{"Dockerfile/file": "in a directory\n"}), inlineJob("FROM busybox\nCOPY Dockerfile /x\nRUN cat /x/file\n"), "in a directory\n")
 }
 
-func choices(b *fixture) {
+func testBuildOptions(b *fixture) {
 	text := "FROM busybox AS one\nRUN echo made one\nFROM busybox AS two\nARG TARGETARCH\nRUN echo made two for $TARGETARCH\n"
-	job := contents(text)
+	job := inlineJob(text)
 	job.Target = "one"
-	b.builds(nil, job, "\nmade one\n")
+	b.mustBuild(nil, job, "\nmade one\n")
 	job.Target, job.Platform = "two", "linux/amd64"
-	b.builds(nil, job, "\nmade two for amd64\n")
+	b.mustBuild(nil, job, "\nmade two for amd64\n")
 	job.Target = "three"
-	b.fails(nil, job, "three")
+	b.mustFail(nil, job, "three")
 }
 
-// squashed: a job that wants one layer, and what only BuildKit can do, is built.
-func squashed(b *fixture) {
-	job := contents("FROM busybox\nRUN --mount=type=cache,target=/c echo mounted | tee /c/x /y\n")
+// testSquash: a job that wants one layer, and what only BuildKit can do, is built.
+func testSquash(b *fixture) {
+	job := inlineJob("FROM busybox\nRUN --mount=type=cache,target=/c echo mounted | tee /c/x /y\n")
 	job.Squash, job.Push = true, b.registry.host+"/app/both:1"
-	b.builds(nil, job, "mounted\n", "\nPushed ")
-	if got := b.registry.file(b, "app/both:1", "y"); got != "mounted\n" {
+	b.mustBuild(nil, job, "mounted\n", "\nPushed ")
+	if got := b.registry.readImageFile(b, "app/both:1", "y"); got != "mounted\n" {
 		b.Errorf("pushed is %q", got)
 	}
 }
 
-func push(b *fixture) {
-	job := contents("FROM busybox\nRUN echo pushed > /what\n")
+func testPush(b *fixture) {
+	job := inlineJob("FROM busybox\nRUN echo pushed > /what\n")
 	job.Push = b.registry.host + "/app/web:v1"
-	o := b.builds(nil, job, "\nPushing "+job.Push+"\n", "\nPushed ")
+	o := b.mustBuild(nil, job, "\nPushing "+job.Push+"\n", "\nPushed ")
 	if want := "based on docker.io/library/busybox:latest@" + b.registry.digest(b, "library/busybox"); o.Message != want {
 		b.Errorf("message %q, want %q", o.Message, want)
 	}
@@ -134,91 +134,91 @@ func push(b *fixture) {
 	}
 	for _, not := range []string{b.registry.host + "/other:v1", b.registry.host + "/application:v1", "app:v1", "someone/../x:1"} {
 		job.Push = not
-		b.fails(nil, job, "push")
+		b.mustFail(nil, job, "push")
 	}
 	job.Push, job.CacheTo = "", b.registry.host+"/elsewhere:cache"
-	b.fails(nil, job, "this worker does not allow pushes to "+b.registry.host+"/elsewhere: it allows only ")
+	b.mustFail(nil, job, "this worker does not allow pushes to "+b.registry.host+"/elsewhere: it allows only ")
 }
 
 // A cache goes through the registry to a build that has none of its own.
-func caches(b *fixture) {
-	job := contents("FROM busybox\nRUN echo cached > /what; echo ran\n")
+func testRegistryCache(b *fixture) {
+	job := inlineJob("FROM busybox\nRUN echo cached > /what; echo ran\n")
 	job.CacheTo = b.registry.host + "/app:cache"
-	b.builds(nil, job, "\nran\n")
+	b.mustBuild(nil, job, "\nran\n")
 	_ = b.registry.digest(b, "app:cache")
 	job.CacheTo, job.CacheFrom = "", []string{b.registry.host + "/app:cache"}
-	b.builds(nil, job, "---> cached")
-	noCache(b)
+	b.mustBuild(nil, job, "---> cached")
+	testMissingRegistryCache(b)
 }
 
-// noCache: a cache that is not there, or nowhere to be found, is no reason to fail, and hides
+// testMissingRegistryCache: a cache that is not there, or nowhere to be found, is no reason to fail, and hides
 // none.
-func noCache(b *fixture) {
-	for _, cache := range []string{b.registry.host + "/app:nosuch", nowhere + "/app:cache"} {
-		job := contents("FROM busybox\nRUN echo without " + cache + "\n")
+func testMissingRegistryCache(b *fixture) {
+	for _, cache := range []string{b.registry.host + "/app:nosuch", unreachableAddr + "/app:cache"} {
+		job := inlineJob("FROM busybox\nRUN echo without " + cache + "\n")
 		job.CacheFrom = []string{cache}
 		if b.engineRetries { // BuildKit itself says so
-			b.builds(nil, job, "\n---> continuing without this cache: ")
+			b.mustBuild(nil, job, "\n---> continuing without this cache: ")
 		}
-		b.builds(nil, job, "without "+cache)
-		job = contents("FROM busybox\nRUN exit 6\n")
+		b.mustBuild(nil, job, "without "+cache)
+		job = inlineJob("FROM busybox\nRUN exit 6\n")
 		job.CacheFrom = []string{cache}
-		if o := b.fails(nil, job, "exit code: 6"); o.ExitCode != 6 {
+		if o := b.mustFail(nil, job, "exit code: 6"); o.ExitCode != 6 {
 			b.Errorf("%v", o)
 		}
 	}
 }
 
-func failures(b *fixture) {
-	p := b.project()
+func testFailures(b *fixture) {
+	p := b.newProject()
 	git := p.commit(map[string]string{
 		"real": "FROM busybox\n", "link": "->real", "dir/x": "", "dirlink": "->dir", "evil": "->/etc/hostname", "up": "->../../../../etc/hostname",
 	})
-	if o := b.fails(nil, contents("FROM busybox\nRUN echo no: exit code: 75 >&2; exit 9\n"), "exit code: 9"); o.ExitCode != 9 {
+	if o := b.mustFail(nil, inlineJob("FROM busybox\nRUN echo no: exit code: 75 >&2; exit 9\n"), "exit code: 9"); o.ExitCode != 9 {
 		b.Errorf("%v", o)
 	}
-	b.fails(nil, contents("FROM busybox\nRNU x\n"), "unknown instruction: RNU")
-	b.fails(nil, contents("FROM "+b.registry.host+"/nosuch\n"), "not found")
-	b.fails(nil, contents("FROM busybox\nCOPY nosuch /x\n"), `"/nosuch": not found`)
+	b.mustFail(nil, inlineJob("FROM busybox\nRNU x\n"), "unknown instruction: RNU")
+	b.mustFail(nil, inlineJob("FROM "+b.registry.host+"/nosuch\n"), "not found")
+	b.mustFail(nil, inlineJob("FROM busybox\nCOPY nosuch /x\n"), `"/nosuch": not found`)
 	for path, says := range map[string]string{
 		"link": "symbolic link", "dirlink/x": "symbolic link", "evil": "symbolic link", "nosuch": "does not exist in the repository", "real/x": "does not exist in the repository",
 		"dir": "not a regular file", "../real": "outside the repository", "/etc/hostname": "outside the repository",
 	} {
-		b.fails(git, inPath(path), says)
+		b.mustFail(git, pathJob(path), says)
 	}
 	for _, link := range []string{"evil", "up"} { // a copy never leaves the context
-		b.fails(git, contents("FROM busybox\nCOPY "+link+" /x\n"), "not found")
+		b.mustFail(git, inlineJob("FROM busybox\nCOPY "+link+" /x\n"), "not found")
 	}
 }
 
 // A registry that stumbles is asked again, also after BuildKit has given up, and
 // the build goes on.
-func retries(b *fixture) {
+func testRetries(b *fixture) {
 	puts := func(r *http.Request) bool {
 		return r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/manifests/")
 	}
-	job := contents("FROM busybox\nRUN echo retried > /what\n")
+	job := inlineJob("FROM busybox\nRUN echo retried > /what\n")
 	job.Push = b.registry.host + "/app:retried"
-	b.registry.stumble(8, puts)
-	b.builds(nil, job, " is unavailable: push "+job.Push+": ", "500 Internal Server Error: stumbled", "\nPushed ")
-	b.pushesNowhere()
+	b.registry.failNext(8, puts)
+	b.mustBuild(nil, job, " is unavailable: push "+job.Push+": ", "500 Internal Server Error: stumbled", "\nPushed ")
+	b.checkPushToUnreachableRegistry()
 }
 
-// pushesNowhere: a job waits for a registry that is away, and then its worker is to blame.
-func (b *fixture) pushesNowhere() {
+// checkPushToUnreachableRegistry: a job waits for a registry that is away, and then its worker is to blame.
+func (b *fixture) checkPushToUnreachableRegistry() {
 	b.Helper()
-	job := contents("FROM busybox\nRUN echo retried > /what\n")
-	job.Push = nowhere + "/app:1"
+	job := inlineJob("FROM busybox\nRUN echo retried > /what\n")
+	job.Push = unreachableAddr + "/app:1"
 	var out bytes.Buffer
-	o, err := b.waiting(3*time.Second).executor.Run(b.Context(), b.task(nil, job), &out)
-	if err == nil || !strings.Contains(err.Error(), "push "+job.Push) || !strings.Contains(out.String(), "registry "+nowhere+" is unavailable") {
+	o, err := b.withOutageLimit(3*time.Second).executor.Run(b.Context(), b.task(nil, job), &out)
+	if err == nil || !strings.Contains(err.Error(), "push "+job.Push) || !strings.Contains(out.String(), "registry "+unreachableAddr+" is unavailable") {
 		b.Errorf("%v, %v\n%s", o, err, out.String())
 	}
 }
 
-// pulls: a base image comes also from a registry that stumbles for a while, and a
+// testPulls: a base image comes also from a registry that stumbles for a while, and a
 // cancelled build does not wait for one that gives no answer.
-func pulls(b *fixture) {
+func testPulls(b *fixture) {
 	manifests := func(r *http.Request) bool { return strings.Contains(r.URL.Path, "/pulled/manifests/") }
 	blobs := func(r *http.Request) bool { return strings.Contains(r.URL.Path, "/pulled/blobs/") }
 	if err := remote.Write(b.registry.ref(b, "pulled:v1"), fetchtest.Image(b, nil, []fetchtest.Entry{fetchtest.File("pulled", "x", 0o644)})); err != nil {
@@ -228,7 +228,7 @@ func pulls(b *fixture) {
 	ctx, cancel := context.WithCancelCause(b.Context())
 	asked := make(chan struct{})
 	once := sync.Once{}
-	b.registry.stall(func(r *http.Request) bool {
+	b.registry.stallRequests(func(r *http.Request) bool {
 		if blobs(r) {
 			once.Do(func() { close(asked) })
 			return true
@@ -239,34 +239,34 @@ func pulls(b *fixture) {
 		<-asked
 		cancel(executor.ErrCancelled)
 	}()
-	if o, err := b.executor.Run(ctx, b.task(nil, contents(dockerfile)), io.Discard); err != nil || o.Kind != pb.OutcomeKind_OUTCOME_CANCELLED {
+	if o, err := b.executor.Run(ctx, b.task(nil, inlineJob(dockerfile)), io.Discard); err != nil || o.Kind != pb.OutcomeKind_OUTCOME_CANCELLED {
 		b.Errorf("%v, %v", o, err)
 	}
-	b.registry.stall(nil)
-	b.registry.stumble(8, manifests)
-	b.builds(nil, contents(dockerfile), "; trying again in ", "] RUN cat /pulled\nx")
+	b.registry.stallRequests(nil)
+	b.registry.failNext(8, manifests)
+	b.mustBuild(nil, inlineJob(dockerfile), "; trying again in ", "] RUN cat /pulled\nx")
 }
 
 // A cancelled build ends within its grace, and nothing of it runs on.
-func cancel(b *fixture) {
+func testCancel(b *fixture) {
 	marker := fmt.Sprintf("sleep 1%09d", os.Getpid())
-	b.cancelled(contents("FROM busybox\nRUN trap '' TERM INT; echo begun; "+marker+"\n"), "\nbegun\n")
-	b.until("the step's process to end", func() bool { return !runs(marker) })
+	b.runAndCancel(inlineJob("FROM busybox\nRUN trap '' TERM INT; echo begun; "+marker+"\n"), "\nbegun\n")
+	b.waitUntil("the step's process to end", func() bool { return !isProcessRunning(marker) })
 }
 
-// background: what a step leaves behind ends with it.
-func background(b *fixture) {
+// testBackgroundProcesses: what a step leaves behind ends with it.
+func testBackgroundProcesses(b *fixture) {
 	marker := fmt.Sprintf("sleep 3%09d", os.Getpid())
-	b.builds(nil, contents("FROM busybox\nRUN (setsid "+marker+" &); echo left\n"), "left\n")
-	b.until("the step's process to end", func() bool { return !runs(marker) })
+	b.mustBuild(nil, inlineJob("FROM busybox\nRUN (setsid "+marker+" &); echo left\n"), "left\n")
+	b.waitUntil("the step's process to end", func() bool { return !isProcessRunning(marker) })
 }
 
-// bigLine: a line of any size is nowhere held in memory, and the build goes on to its end
+// testLongLine: a line of any size is nowhere held in memory, and the build goes on to its end
 // beyond the limit of its log. BuildKit takes a minute of processor time for a gigabyte.
-func bigLine(b *fixture) {
+func testLongLine(b *fixture) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	task := b.task(nil, contents("FROM busybox\nRUN head -c 100000000 /dev/zero | tr '\\0' x\nRUN exit 4\n"))
+	task := b.task(nil, inlineJob("FROM busybox\nRUN head -c 100000000 /dev/zero | tr '\\0' x\nRUN exit 4\n"))
 	task.LogLimit = 1 << 20
 	var out bytes.Buffer
 	o, err := executor.Standard(b.executor, "w").Run(b.Context(), task, &out)
@@ -279,28 +279,28 @@ func bigLine(b *fixture) {
 	}
 }
 
-// passed: a variable of the worker reaches steps that ask for it, and one for proxies all
+// testPassedEnv: a variable of the worker reaches steps that ask for it, and one for proxies all
 // steps; neither counts for the cache.
-func passed(b *fixture) {
+func testPassedEnv(b *fixture) {
 	const ask = "RUN --mount=type=secret,id=PASSED --mount=type=secret,id=NOT_SET echo $(cat /run/secrets/PASSED) $(cat /run/secrets/NOT_SET || echo none) by $ftp_proxy"
-	job := contents("FROM busybox\n" + ask + "\n")
-	b.passing("ftp_proxy", "one").builds(nil, job, "\n"+os.Getenv("PASSED")+" none by one\n")
-	b = b.passing("PASSED", "another").passing("ftp_proxy", "two")
-	b.builds(nil, job, "---> cached")
-	b.builds(nil, contents(job.GetContents()+ask+" now\n"), "\nanother none by two now\n")
-	job = contents(job.GetContents() + ask + " for the job\n")
+	job := inlineJob("FROM busybox\n" + ask + "\n")
+	b.withPassedEnv("ftp_proxy", "one").mustBuild(nil, job, "\n"+os.Getenv("PASSED")+" none by one\n")
+	b = b.withPassedEnv("PASSED", "another").withPassedEnv("ftp_proxy", "two")
+	b.mustBuild(nil, job, "---> cached")
+	b.mustBuild(nil, inlineJob(job.GetContents()+ask+" now\n"), "\nanother none by two now\n")
+	job = inlineJob(job.GetContents() + ask + " for the job\n")
 	job.BuildArgs = []*pb.EnvVar{{Name: "ftp_proxy", Value: "three"}}
-	b.builds(nil, job, "\nanother none by three for the job\n")
+	b.mustBuild(nil, job, "\nanother none by three for the job\n")
 }
 
 // Without its daemon a worker is to blame, not the build.
-func daemonGone(b *fixture, d *dockertest.BuildKit) {
+func testDaemonDown(b *fixture, d *dockertest.BuildKit) {
 	d.Stop()
-	o, err := b.waiting(2*time.Second).executor.Run(b.Context(), b.task(nil, contents("FROM busybox\n")), io.Discard)
+	o, err := b.withOutageLimit(2*time.Second).executor.Run(b.Context(), b.task(nil, inlineJob("FROM busybox\n")), io.Discard)
 	if err == nil || !strings.Contains(err.Error(), "connect") {
 		b.Errorf("%v, %v", o, err)
 	}
-	if _, err := docker.OpenBuildKit(b.Context(), b.engine(d)); err == nil || !strings.Contains(err.Error(), "--buildkit-addr") {
+	if _, err := docker.OpenBuildKit(b.Context(), b.engineConfig(d)); err == nil || !strings.Contains(err.Error(), "--buildkit-addr") {
 		b.Errorf("opened without a daemon: %v", err)
 	}
 }

@@ -9,9 +9,9 @@ import (
 
 var _ executor.Cacher = (*Executor)(nil)
 
-// leave reports the cache that a job leaves. It has no name in the engine, so the time of the
+// reportCache reports the cache that a job leaves. It has no name in the engine, so the time of the
 // job's end stands for it.
-func leave(t executor.Task) { t.LeaveCache(time.Now().UTC().Format(time.RFC3339Nano)) }
+func reportCache(t executor.Task) { t.LeaveCache(time.Now().UTC().Format(time.RFC3339Nano)) }
 
 // Prune makes the engine remove all caches that were unused for the given time, see Engine and
 // diskspace.Cache, and notes which jobs' caches are gone.
@@ -22,8 +22,8 @@ func (e *Executor) Prune(ctx context.Context, unused time.Duration, _ func() boo
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if before.After(e.pruned) {
-		e.pruned = before
+	if before.After(e.prunedBefore) {
+		e.prunedBefore = before
 	}
 	return nil
 }
@@ -34,5 +34,5 @@ func (e *Executor) HasCache(ended string) bool {
 	at, err := time.Parse(time.RFC3339Nano, ended)
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return err != nil || !at.Before(e.pruned)
+	return err != nil || !at.Before(e.prunedBefore)
 }

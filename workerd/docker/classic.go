@@ -34,7 +34,7 @@ func findBuildKitNeed(r Request, cautious bool) (string, error) {
 		return "", fmt.Errorf("read Dockerfile: %w", err)
 	}
 	if len(text) > maxDockerfile {
-		return "", failed("the Dockerfile is larger than %d bytes: move its scripts to files of their own", maxDockerfile)
+		return "", newFailure("the Dockerfile is larger than %d bytes: move its scripts to files of their own", maxDockerfile)
 	}
 	return findDockerfileNeed(string(text), r.Job.GetBuildArgs(), cautious), nil
 }
@@ -92,13 +92,13 @@ var classicFlags = map[string][]string{"RUN": nil, "COPY": {"--from", "--chown"}
 
 // dockerfileScan is what the instructions so far have declared.
 type dockerfileScan struct {
-	cautious    bool
-	lines       map[string]bool     // all lines, without blanks around them
-	values      map[string]bool     // the arguments that have a value in this stage
-	outside     map[string]bool     // those that had one before the first stage; nil until then
-	gitVariable bool                // some variable holds the address of a git repository
-	stage       string              // the name of the current stage
-	volumes     map[string][]string // by stage
+	cautious     bool
+	lines        map[string]bool     // all lines, without blanks around them
+	values       map[string]bool     // the arguments that have a value in this stage
+	globalValues map[string]bool     // those that had one before the first stage; nil until then
+	gitVariable  bool                // some variable holds the address of a git repository
+	stage        string              // the name of the current stage
+	volumes      map[string][]string // by stage
 }
 
 // findDockerfileNeed looks at a Dockerfile's text.
@@ -202,10 +202,10 @@ func (s *dockerfileScan) checkInstruction(words []string) string {
 
 func (s *dockerfileScan) beginStage(args []string) {
 	args = slices.DeleteFunc(args, func(word string) bool { return strings.HasPrefix(word, "--") })
-	if s.outside == nil {
-		s.outside = s.values
+	if s.globalValues == nil {
+		s.globalValues = s.values
 	}
-	s.stage, s.values = "", maps.Clone(s.outside)
+	s.stage, s.values = "", maps.Clone(s.globalValues)
 	if len(args) == 3 {
 		s.stage = strings.ToLower(args[2])
 	}

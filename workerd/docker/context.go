@@ -17,8 +17,8 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder/inroot"
 )
 
-// fill makes the checkout, with .git only if the job wants it.
-func fill(ctx context.Context, a *checkout.Attempt, spec *pb.JobSpec, out io.Writer) error {
+// prepareCheckout makes the checkout, with .git only if the job wants it.
+func prepareCheckout(ctx context.Context, a *checkout.Attempt, spec *pb.JobSpec, out io.Writer) error {
 	if spec.GetGit() == nil {
 		return a.Empty()
 	}
@@ -29,9 +29,9 @@ func fill(ctx context.Context, a *checkout.Attempt, spec *pb.JobSpec, out io.Wri
 	return err
 }
 
-// dockerfile returns the path of the job's Dockerfile. It also writes a Dockerfile that came as
+// prepareDockerfile returns the path of the job's Dockerfile. It also writes a Dockerfile that came as
 // text to the context, for steps that copy it.
-func dockerfile(a *checkout.Attempt, context string, job *pb.DockerJob) (string, error) {
+func prepareDockerfile(a *checkout.Attempt, context string, job *pb.DockerJob) (string, error) {
 	if name := job.GetPath(); name != "" {
 		return filepath.Join(a.Dir(), name), checkDockerfilePath(a.Dir(), name)
 	}
@@ -41,15 +41,15 @@ func dockerfile(a *checkout.Attempt, context string, job *pb.DockerJob) (string,
 	}
 	file := filepath.Join(dir, "Dockerfile")
 	for _, f := range []string{file, filepath.Join(context, "Dockerfile")} {
-		if err := replace(f, job.GetContents()); err != nil {
+		if err := replaceFile(f, job.GetContents()); err != nil {
 			return "", fmt.Errorf("write Dockerfile: %w", err)
 		}
 	}
 	return file, nil
 }
 
-// replace writes a file, replacing an existing file or link. It leaves a directory alone.
-func replace(file, text string) error {
+// replaceFile writes a file, replacing an existing file or link. It leaves a directory alone.
+func replaceFile(file, text string) error {
 	if info, err := os.Lstat(file); err == nil && info.IsDir() {
 		return nil
 	}
@@ -64,8 +64,8 @@ func replace(file, text string) error {
 	return errors.Join(err, f.Chmod(0o644), f.Close())
 }
 
-// sources names what a step that uses the context depends on, beside the steps before it.
-func sources(spec *pb.JobSpec) string {
+// describeSources names what a step that uses the context depends on, beside the steps before it.
+func describeSources(spec *pb.JobSpec) string {
 	parts := []string{spec.GetGit().GetUrl()}
 	parts = append(parts, spec.GetGit().GetCommits()...)
 	if dir := spec.GetDocker().GetDir(); dir != "" {
@@ -86,15 +86,15 @@ func findContext(checkout, dir string) (string, error) {
 	kind, err := statBeneath(checkout, dir, 0)
 	switch {
 	case errors.Is(err, unix.ENOENT), errors.Is(err, unix.ENOTDIR), errors.Is(err, unix.ENAMETOOLONG):
-		return "", failed("the build context %s (--dir) does not exist in the repository", dir)
+		return "", newFailure("the build context %s (--dir) does not exist in the repository", dir)
 	case errors.Is(err, unix.EXDEV), errors.Is(err, unix.EINVAL):
-		return "", failed("the build context %s (--dir) leads outside the repository", dir)
+		return "", newFailure("the build context %s (--dir) leads outside the repository", dir)
 	case errors.Is(err, unix.ELOOP):
-		return "", failed("the build context %s (--dir) is a loop of symbolic links", dir)
+		return "", newFailure("the build context %s (--dir) is a loop of symbolic links", dir)
 	case err != nil:
 		return "", err
 	case kind != unix.S_IFDIR:
-		return "", failed("the build context %s (--dir) is not a directory", dir)
+		return "", newFailure("the build context %s (--dir) is not a directory", dir)
 	}
 	return filepath.EvalSymlinks(checkout + "/" + dir) // Join would remove .. without looking at links
 }
@@ -104,13 +104,13 @@ func checkDockerfilePath(checkout, path string) error {
 	kind, err := statBeneath(checkout, path, unix.RESOLVE_NO_SYMLINKS)
 	switch {
 	case errors.Is(err, unix.ENOENT), errors.Is(err, unix.ENOTDIR), errors.Is(err, unix.ENAMETOOLONG):
-		return failed("Dockerfile %s does not exist in the repository", path)
+		return newFailure("Dockerfile %s does not exist in the repository", path)
 	case errors.Is(err, unix.ELOOP):
-		return failed("Dockerfile %s is a symbolic link, or is reached through one: name the file itself", path)
+		return newFailure("Dockerfile %s is a symbolic link, or is reached through one: name the file itself", path)
 	case errors.Is(err, unix.EXDEV), errors.Is(err, unix.EINVAL):
-		return failed("Dockerfile %s is outside the repository", path)
+		return newFailure("Dockerfile %s is outside the repository", path)
 	case err == nil && kind != unix.S_IFREG:
-		return failed("Dockerfile %s is not a regular file", path)
+		return newFailure("Dockerfile %s is not a regular file", path)
 	}
 	return err
 }

@@ -54,11 +54,11 @@ type Executor struct {
 	cfg       Config
 	area      *checkout.Area
 	allowed   []string
-	passed    []string
+	passedEnv []string
 	available availability
 
-	mu     sync.Mutex
-	pruned time.Time // the caches of jobs that ended before this are gone
+	mu           sync.Mutex
+	prunedBefore time.Time // the caches of jobs that ended before this are gone
 }
 
 var _ executor.Checked = (*Executor)(nil)
@@ -71,8 +71,8 @@ func New(c Config) (*Executor, error) {
 	if c.Metrics == nil {
 		c.Metrics = NewMetrics(nil)
 	}
-	c.Engine = tellsFull{c.Engine}
-	allowed, err := repositories(c.AllowPush)
+	c.Engine = fullDiskReporter{c.Engine}
+	allowed, err := parseAllowedRepositories(c.AllowPush)
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +83,7 @@ func New(c Config) (*Executor, error) {
 	e := &Executor{cfg: c, area: area, allowed: allowed, available: availability{engine: c.Engine}}
 	for _, name := range c.PassEnv {
 		if value, ok := os.LookupEnv(name); ok {
-			e.passed = append(e.passed, name+"="+value)
+			e.passedEnv = append(e.passedEnv, name+"="+value)
 		}
 	}
 	return e, nil
@@ -95,7 +95,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	if job == nil {
 		return nil, errors.New("run a Docker job: this job is of another kind")
 	}
-	if err := e.mayPush(append(jobkind.Pushes(job), job.GetCacheTo())...); err != nil {
+	if err := e.checkPushAllowed(append(jobkind.Pushes(job), job.GetCacheTo())...); err != nil {
 		return executor.Failed("%s", err), nil
 	}
 	a, err := e.area.Begin(t.Lease)
@@ -104,7 +104,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	}
 	defer a.Close()
 	var bases []string
-	output, err := e.build(ctx, a, t, func(image string) { bases = append(bases, image) }, out)
+	output, err := e.runJob(ctx, a, t, func(image string) { bases = append(bases, image) }, out)
 	var fault *gitsource.Failure
 	var failure *Failure
 	switch {
@@ -114,24 +114,24 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 		return executor.Failed("%s", fault.Reason), nil
 	case errors.As(err, &failure):
 		own, _ := logins.Of(t.Secrets) // if they are invalid, the failure says so
-		failed := executor.Failed("%s", advised(err, failure, own))
+		failed := executor.Failed("%s", addLoginAdvice(err, failure, own))
 		failed.ExitCode = int32(failure.ExitCode)
 		return failed, nil
 	case err != nil:
 		return nil, err
 	}
-	e.available.used(slices.Concat(bases, jobkind.Pushes(job)))
+	e.available.recordUsedImages(slices.Concat(bases, jobkind.Pushes(job)))
 	return executor.Succeeded(output, bases), nil
 }
 
-// build builds the job's image, pushes it if the job asks for that, and returns the names and
+// runJob builds the job's image, pushes it if the job asks for that, and returns the names and
 // digests of the pushed image.
-func (e *Executor) build(ctx context.Context, a *checkout.Attempt, t executor.Task, based func(string), out io.Writer) (string, error) {
+func (e *Executor) runJob(ctx context.Context, a *checkout.Attempt, t executor.Task, based func(string), out io.Writer) (string, error) {
 	job := t.Spec.GetDocker()
-	if err := fill(ctx, a, t.Spec, out); err != nil {
+	if err := prepareCheckout(ctx, a, t.Spec, out); err != nil {
 		return "", err
 	}
-	r := Request{Job: job, Pull: t.Spec.GetPull(), ShmBytes: t.Spec.GetShmBytes(), Sources: sources(t.Spec), Passed: e.passed, Based: based,
+	r := Request{Job: job, Pull: t.Spec.GetPull(), ShmBytes: t.Spec.GetShmBytes(), Sources: describeSources(t.Spec), WorkerEnv: e.passedEnv, OnBaseImage: based,
 		CacheScope: e.scopeOf(t), Kill: t.Kill, Grace: func(cause error) time.Duration { return executor.Grace(cause, e.cfg.Grace) }}
 	var err error
 	if r.Context, err = findContext(a.Dir(), job.GetDir()); err != nil {
@@ -140,43 +140,43 @@ func (e *Executor) build(ctx context.Context, a *checkout.Attempt, t executor.Ta
 	if r.Scratch, err = a.Scratch("engine"); err != nil {
 		return "", err
 	}
-	if r.Dockerfile, err = dockerfile(a, r.Context, job); err != nil {
+	if r.Dockerfile, err = prepareDockerfile(a, r.Context, job); err != nil {
 		return "", err
 	}
-	remove, hide, err := e.secretFiles(t, &r)
+	remove, hide, err := e.writeSecretFiles(t, &r)
 	defer remove()
 	if err != nil {
 		return "", err
 	}
 	log := mask.New(out, hide...)
-	output, err := e.make(ctx, r, log)
-	leave(t)
-	if err := e.cfg.Engine.Forget(ctx, r); err != nil {
+	output, err := e.buildAndPush(ctx, r, log)
+	reportCache(t)
+	if err := e.cfg.Engine.RemoveImage(ctx, r); err != nil {
 		e.cfg.Log.Warn("could not remove all that a job left in its engine", "job", t.Job, "error", err)
 	}
 	if err := log.Flush(); err != nil {
 		return "", err
 	}
-	return output, masked(err, hide)
+	return output, maskError(err, hide)
 }
 
-// make builds a request, and pushes the image if the job asks for that.
-func (e *Executor) make(ctx context.Context, r Request, out io.Writer) (output string, err error) {
+// buildAndPush builds a request, and pushes the image if the job asks for that.
+func (e *Executor) buildAndPush(ctx context.Context, r Request, out io.Writer) (output string, err error) {
 	var begun time.Time // the push
-	r.Pushing = func() {
+	r.OnPush = func() {
 		if begun.IsZero() {
 			begun = time.Now()
 		}
 	}
 	defer func() {
 		if !begun.IsZero() {
-			e.cfg.Metrics.pushed(begun, err)
+			e.cfg.Metrics.observePush(begun, err)
 		}
 	}()
 	var bases []string
-	based := r.Based
-	r.Told, r.Based = map[string]bool{}, func(image string) { bases = append(bases, image) }
-	err = e.persist(ctx, out, func() error {
+	based := r.OnBaseImage
+	r.Logged, r.OnBaseImage = map[string]bool{}, func(image string) { bases = append(bases, image) }
+	err = e.retryTransient(ctx, out, func() error {
 		bases = nil // a tag may have moved since the last try
 		return e.cfg.Engine.Build(ctx, r, out)
 	})
@@ -196,7 +196,7 @@ func (e *Executor) pushImage(ctx context.Context, r Request, out io.Writer) (str
 	var pushed []string
 	for _, name := range names {
 		digest := ""
-		err := e.persist(ctx, out, func() (err error) {
+		err := e.retryTransient(ctx, out, func() (err error) {
 			digest, err = e.cfg.Engine.Push(ctx, r, name, out)
 			return err
 		})
@@ -204,7 +204,7 @@ func (e *Executor) pushImage(ctx context.Context, r Request, out io.Writer) (str
 			return "", err
 		}
 		if len(names) == 1 {
-			name = repository(name)
+			name = trimTag(name)
 		}
 		pushed = append(pushed, name+"@"+digest)
 		if _, err := fmt.Fprintf(out, "Pushed %s@%s\n", name, digest); err != nil {

@@ -13,8 +13,8 @@ import (
 
 // Engine builds images.
 type Engine interface {
-	// Ask returns an *outage.Error if the engine does not answer.
-	Ask(ctx context.Context) error
+	// Ping returns an *outage.Error if the engine does not answer.
+	Ping(ctx context.Context) error
 	// Build builds the image of a request and writes the output of its steps to out as they
 	// run. A *Failure is the build's fault, a *Stumble may be temporary, and any other error
 	// is the machine's. When ctx is done, the build is stopped.
@@ -22,9 +22,9 @@ type Engine interface {
 	// Push pushes the image under one of the job's names unless Build has done so, and returns its
 	// digest in the registry.
 	Push(ctx context.Context, r Request, to string, out io.Writer) (digest string, err error)
-	// Forget removes the image of Build, if there is one. Caches for later builds stay, unless
+	// RemoveImage removes the image of Build, if there is one. Caches for later builds stay, unless
 	// the request is Passing.
-	Forget(ctx context.Context, r Request) error
+	RemoveImage(ctx context.Context, r Request) error
 	// Prune removes caches that no build uses now and that were unused for the given time.
 	Prune(ctx context.Context, unused time.Duration) error
 	// Size returns the approximate size of the caches in bytes.
@@ -36,25 +36,25 @@ type Engine interface {
 
 // Request is one build.
 type Request struct {
-	Context    string // a directory that only the worker can reach
-	Dockerfile string // a file, in the context or not
-	Job        *pb.DockerJob
-	Pull       bool               // resolve the tags of base images again
-	ShmBytes   int64              // size of /dev/shm in steps; 0: the engine's default
-	Hide       [][]byte           // values that must not show in anything kept of the build
-	Sources    string             // what the context and the arguments are made of
-	Based      func(image string) // called with each base image, NAME@DIGEST, if the engine knows it; may be nil
-	Pushing    func()             // called when a push begins; may be nil
-	Scratch    string             // a private directory of the build
-	Secrets    []string           // ids of the secrets that steps may use
-	SecretDir  string             // a private directory in memory with a file for each secret; "": no secrets
-	Passed     []string           // variables of the worker, NAME=VALUE, that steps may use like secrets
+	Context      string // a directory that only the worker can reach
+	Dockerfile   string // a file, in the context or not
+	Job          *pb.DockerJob
+	Pull         bool               // resolve the tags of base images again
+	ShmBytes     int64              // size of /dev/shm in steps; 0: the engine's default
+	MaskedValues [][]byte           // values that must not show in anything kept of the build
+	Sources      string             // what the context and the arguments are made of
+	OnBaseImage  func(image string) // called with each base image, NAME@DIGEST, if the engine knows it; may be nil
+	OnPush       func()             // called when a push begins; may be nil
+	Scratch      string             // a private directory of the build
+	Secrets      []string           // ids of the secrets that steps may use
+	SecretDir    string             // a private directory in memory with a file for each secret; "": no secrets
+	WorkerEnv    []string           // variables of the worker, NAME=VALUE, that steps may use like secrets
 
 	CacheScope string          // step results and cache mounts are shared only with builds of this scope
-	Told       map[string]bool // what earlier tries of this build have logged; nil: there is only one try
+	Logged     map[string]bool // what earlier tries of this build have logged; nil: there is only one try
 
 	CgroupParent string // of the steps; "": the engine's own
-	Passing      bool   // no later build can use its cache
+	DiscardCache bool   // no later build can use its cache
 
 	Grace func(cause error) time.Duration // see supervise.Command
 	Kill  <-chan struct{}
@@ -68,10 +68,10 @@ func (r Request) ConfigDir() string {
 	return filepath.Join(r.Scratch, "config")
 }
 
-// answers asks an engine a question that it can answer at once, and returns an *outage.Error if
+// pingWithTimeout asks an engine a question that it can answer at once, and returns an *outage.Error if
 // it does not.
-func answers(ctx context.Context, engine string, ask func(context.Context) error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, askLimit, errSilent)
+func pingWithTimeout(ctx context.Context, engine string, ask func(context.Context) error) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, pingTimeout, errPingTimeout)
 	defer cancel()
 	if err := ask(ctx); err != nil {
 		return &outage.Error{Service: engine, Err: err}
@@ -79,7 +79,7 @@ func answers(ctx context.Context, engine string, ask func(context.Context) error
 	return nil
 }
 
-// askLimit is how long an engine may take to answer. Without work it takes no second.
-const askLimit = 20 * time.Second
+// pingTimeout is how long an engine may take to answer. Without work it takes no second.
+const pingTimeout = 20 * time.Second
 
-var errSilent = errors.New("no answer within " + askLimit.String())
+var errPingTimeout = errors.New("no answer within " + pingTimeout.String())

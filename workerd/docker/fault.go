@@ -17,42 +17,44 @@ import (
 type Failure struct {
 	Text     string
 	ExitCode int    // of the step's program; 0 if no program failed
-	Of       string // the image or URL that the engine was transferring; "": unknown
+	Remote   string // the image or URL that the engine was transferring; "": unknown
 }
 
 func (f *Failure) Error() string { return f.Text }
 
-func failed(format string, args ...any) *Failure { return &Failure{Text: fmt.Sprintf(format, args...)} }
-
-// Stumble is a failure that may be temporary and is not the build's fault: the engine broke
-// off, or a registry gave no answer or a useless one.
-type Stumble struct {
-	Text string
-	Of   string // the image or URL that the engine was transferring; "": unknown
+func newFailure(format string, args ...any) *Failure {
+	return &Failure{Text: fmt.Sprintf(format, args...)}
 }
 
-func (s *Stumble) Error() string { return s.Text }
+// TransientError is a failure that may be temporary and is not the build's fault: the engine broke
+// off, or a registry gave no answer or a useless one.
+type TransientError struct {
+	Text   string
+	Remote string // the image or URL that the engine was transferring; "": unknown
+}
 
-// judge decides whether the build is to blame for a failed build or push. of is the image or
+func (s *TransientError) Error() string { return s.Text }
+
+// classifyError decides whether the build is to blame for a failed build or push. of is the image or
 // URL that the engine was transferring; "" if there was none. Only known faults of the build
 // are a Failure, because network errors have no complete list.
-func judge(reason, of string) error {
+func classifyError(reason, of string) error {
 	reason = oneLine(reason)
 	if code := exitCode(reason); code != 0 {
 		return &Failure{Text: reason, ExitCode: code}
 	}
-	if of == "" || final(reason) {
-		return &Failure{Text: reason, Of: of}
+	if of == "" || isPermanentFailure(reason) {
+		return &Failure{Text: reason, Remote: of}
 	}
-	return &Stumble{Text: reason, Of: of}
+	return &TransientError{Text: reason, Remote: of}
 }
 
-// exits matches the ways in which engines report a step's exit code, after its command.
-var exits = regexp.MustCompile(`^(?:.*: )?(?:process ".*" did not complete successfully: exit code: |executor failed running \[.*\]: exit code: |The command '.*' returned a non-zero code: )([0-9]+)$`)
+// exitCodePattern matches the ways in which engines report a step's exit code, after its command.
+var exitCodePattern = regexp.MustCompile(`^(?:.*: )?(?:process ".*" did not complete successfully: exit code: |executor failed running \[.*\]: exit code: |The command '.*' returned a non-zero code: )([0-9]+)$`)
 
 // exitCode returns the exit code of a step's program. Text in the step's command never counts.
 func exitCode(reason string) int {
-	m := exits.FindStringSubmatch(reason)
+	m := exitCodePattern.FindStringSubmatch(reason)
 	if m == nil {
 		return 0
 	}
@@ -66,24 +68,24 @@ func exitCode(reason string) int {
 // Answers of a registry that fail a build for good: the image does not exist, or access is
 // denied. The protocol lists them, so they can be known.
 var (
-	refusal = regexp.MustCompile(`(?i)not found|does not exist|manifest unknown|name unknown|invalid reference|no match for platform|does not match the specified platform|no matching manifest|status.*: 4[0-9][0-9]\b|response status 4[0-9][0-9]\b`)
-	denied  = regexp.MustCompile(`(?i): 40[13] (unauthorized|forbidden)|authentication required|no basic auth credentials|insufficient_scope|access denied|denied: requested access|unauthorized: `)
-	// later matches answers after which the build may succeed later, or on another worker.
-	later = regexp.MustCompile(`(?i)status.*: (5[0-9][0-9]|429|408)\b|response status (5[0-9][0-9]|429|408)\b|toomanyrequests`)
-	// unnamed matches a failed name lookup: the host does not exist, or the network is away.
-	unnamed = regexp.MustCompile(`no such host`)
+	rejectedPattern = regexp.MustCompile(`(?i)not found|does not exist|manifest unknown|name unknown|invalid reference|no match for platform|does not match the specified platform|no matching manifest|status.*: 4[0-9][0-9]\b|response status 4[0-9][0-9]\b`)
+	deniedPattern   = regexp.MustCompile(`(?i): 40[13] (unauthorized|forbidden)|authentication required|no basic auth credentials|insufficient_scope|access denied|denied: requested access|unauthorized: `)
+	// retryablePattern matches answers after which the build may succeed later, or on another worker.
+	retryablePattern = regexp.MustCompile(`(?i)status.*: (5[0-9][0-9]|429|408)\b|response status (5[0-9][0-9]|429|408)\b|toomanyrequests`)
+	// noSuchHostPattern matches a failed name lookup: the host does not exist, or the network is away.
+	noSuchHostPattern = regexp.MustCompile(`no such host`)
 )
 
-func final(reason string) bool {
-	return !later.MatchString(reason) && (refusal.MatchString(reason) || denied.MatchString(reason))
+func isPermanentFailure(reason string) bool {
+	return !retryablePattern.MatchString(reason) && (rejectedPattern.MatchString(reason) || deniedPattern.MatchString(reason))
 }
 
-// advised returns the text of a failure, with advice if a registry denied access.
-func advised(err error, f *Failure, own *logins.Set) string {
-	if f.ExitCode != 0 || !denied.MatchString(f.Text) {
+// addLoginAdvice returns the text of a failure, with advice if a registry denied access.
+func addLoginAdvice(err error, f *Failure, own *logins.Set) string {
+	if f.ExitCode != 0 || !deniedPattern.MatchString(f.Text) {
 		return err.Error()
 	}
-	if ref, bad := name.ParseReference(f.Of); bad == nil {
+	if ref, bad := name.ParseReference(f.Remote); bad == nil {
 		if missing := own.ExplainMissing(ref.Context()); missing != "" {
 			return err.Error() + ": " + missing
 		}
@@ -91,10 +93,10 @@ func advised(err error, f *Failure, own *logins.Set) string {
 	return err.Error() + ": check the name, or give the job credentials for the registry with --secret docker-config:FILE"
 }
 
-// wanted returns the image or URL that a BuildKit step downloads, found in the step's name; ""
+// downloadSource returns the image or URL that a BuildKit step downloads, found in the step's name; ""
 // if it downloads nothing.
-func wanted(step string) string {
-	for _, r := range asks {
+func downloadSource(step string) string {
+	for _, r := range downloadStepPatterns {
 		if m := r.FindStringSubmatch(step); m != nil {
 			return m[1]
 		}
@@ -102,7 +104,7 @@ func wanted(step string) string {
 	return ""
 }
 
-var asks = []*regexp.Regexp{
+var downloadStepPatterns = []*regexp.Regexp{
 	regexp.MustCompile(`^\[(?:(?:\S+ )?internal|context .*)\] load metadata for (\S+)$`),
 	regexp.MustCompile(`^resolve image config for (?:docker-image://)?(\S+)$`),
 	regexp.MustCompile(`^docker-image://(\S+)`),
@@ -110,19 +112,19 @@ var asks = []*regexp.Regexp{
 	regexp.MustCompile(`^((?:https?|git|ssh)://\S+)`), // of ADD
 }
 
-// importing begins the name of the step that reads a cache. If that step fails, the build is
+// cacheImportPrefix begins the name of the step that reads a cache. If that step fails, the build is
 // only slower.
-const importing = "importing cache manifest from "
+const cacheImportPrefix = "importing cache manifest from "
 
-// isImport reports whether a step only reads a cache.
-func isImport(step string) bool { return strings.HasPrefix(step, importing) }
+// isCacheImport reports whether a step only reads a cache.
+func isCacheImport(step string) bool { return strings.HasPrefix(step, cacheImportPrefix) }
 
-// blame finds the failed step that explains why a build has failed, and judges it.
-func (n *outputParser) blame(reason string) error {
+// classifyBuildError finds the failed step that explains why a build has failed, and judges it.
+func (n *outputParser) classifyBuildError(reason string) error {
 	reason = oneLine(reason)
 	of := ""
 	for _, s := range n.failed {
-		fault, wants := oneLine(s.fault), n.wants(s)
+		fault, wants := oneLine(s.errorText), n.remoteOfStep(s)
 		if !strings.Contains(reason, fault) {
 			of = cmp.Or(of, wants)
 			continue
@@ -133,23 +135,23 @@ func (n *outputParser) blame(reason string) error {
 		if s.push {
 			reason = "push " + wants + ": " + reason
 		}
-		return judge(reason, wants)
+		return classifyError(reason, wants)
 	}
-	return judge(reason, of)
+	return classifyError(reason, of)
 }
 
-// wants returns the image or URL that a step transfers.
-func (n *outputParser) wants(s *stepState) string {
+// remoteOfStep returns the image or URL that a step transfers.
+func (n *outputParser) remoteOfStep(s *stepState) string {
 	switch {
 	case s.push:
-		for _, name := range jobkind.Pushes(n.of.Job) {
-			if strings.Contains(s.fault, "failed to push "+name+": ") {
+		for _, name := range jobkind.Pushes(n.request.Job) {
+			if strings.Contains(s.errorText, "failed to push "+name+": ") {
 				return name
 			}
 		}
-		return n.of.Job.GetPush()
+		return n.request.Job.GetPush()
 	case s.name == "exporting cache to registry":
-		return n.of.Job.GetCacheTo()
+		return n.request.Job.GetCacheTo()
 	}
-	return wanted(s.name)
+	return downloadSource(s.name)
 }

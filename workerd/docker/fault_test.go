@@ -11,7 +11,7 @@ import (
 
 // Whose fault it is that BuildKit fails, by the step that has failed: what may be over in a
 // moment is known by no list of texts.
-func TestFaults(t *testing.T) {
+func TestClassifyBuildError(t *testing.T) {
 	const (
 		metadata = "[internal] load metadata for r/app:1"
 		from     = "[1/2] FROM r/app:1@sha256:00"
@@ -33,26 +33,26 @@ func TestFaults(t *testing.T) {
 		{from, "failed to copy: local error: tls: bad record MAC", "", "stumble r/app:1@sha256:00"},
 		{"resolve image config for docker-image://docker.io/docker/dockerfile:1", "net/http: request canceled", "", "stumble docker.io/docker/dockerfile:1"},
 		{"https://example.org/x", `Get "https://example.org/x": read: connection reset by peer`, "", "stumble https://example.org/x"},
-		{exporting, "failed to push r/pushed:1: unexpected status from PUT request to http://r:5/v2/x/blobs: 503 Service Unavailable", "", "stumble r/pushed:1"},
+		{exportStep, "failed to push r/pushed:1: unexpected status from PUT request to http://r:5/v2/x/blobs: 503 Service Unavailable", "", "stumble r/pushed:1"},
 		{"exporting cache to registry", "error writing layer blob: EOF", "", "stumble r/cache:1"},
 		{"", "", "Unavailable: error reading from server: EOF", "stumble "},
 	} {
-		n := &outputParser{out: &strings.Builder{}, pushes: true, of: Request{Job: contentsWith("r/pushed:1", "r/cache:1")}}
+		n := &outputParser{out: &strings.Builder{}, pushes: true, request: Request{Job: contentsWith("r/pushed:1", "r/cache:1")}}
 		if c.step != "" {
 			s := n.newStep("a", nil, c.step)
-			s.over, s.fault = true, c.fault
-			if err := n.end(s); err != nil {
+			s.completed, s.errorText = true, c.fault
+			if err := n.finishStep(s); err != nil {
 				t.Fatal(err)
 			}
 			c.said = "failed to load: " + c.fault
 		}
-		n.said = solveError + c.said
-		if got := kindOf(n.fault()); got != c.want {
+		n.errorLine = solveError + c.said
+		if got := kindOf(n.buildError()); got != c.want {
 			t.Errorf("%s: %s\nis %s, want %s", c.step, c.said, got, c.want)
 		}
 	}
 	for _, said := range []string{"", "error: listing workers for Build: failed to list workers: Unavailable: connection error"} {
-		if got := kindOf((&outputParser{said: said}).fault()); got != "stumble " {
+		if got := kindOf((&outputParser{errorLine: said}).buildError()); got != "stumble " {
 			t.Errorf("%q is %s", said, got)
 		}
 	}
@@ -64,30 +64,30 @@ func kindOf(err error) string {
 	if f, ok := errors.AsType[*Failure](err); ok {
 		return fmt.Sprint("failure ", f.ExitCode)
 	}
-	if s, ok := errors.AsType[*Stumble](err); ok {
-		return "stumble " + s.Of
+	if s, ok := errors.AsType[*TransientError](err); ok {
+		return "stumble " + s.Remote
 	}
 	return fmt.Sprint("another error: ", err)
 }
 
 // A cache that cannot be read does not hide why a build has failed, and is no reason itself.
-func TestACacheIsNoReason(t *testing.T) {
+func TestClassifyIgnoresCacheImportErrors(t *testing.T) {
 	n := &outputParser{out: &strings.Builder{}}
-	for name, fault := range map[string]string{importing + "r/cache:1": "r/cache:1: not found", "[2/2] RUN x": `process "x" did not complete successfully: exit code: 3`} {
+	for name, fault := range map[string]string{cacheImportPrefix + "r/cache:1": "r/cache:1: not found", "[2/2] RUN x": `process "x" did not complete successfully: exit code: 3`} {
 		s := n.newStep(name, nil, name)
-		s.over, s.fault = true, fault
-		if err := n.end(s); err != nil {
+		s.completed, s.errorText = true, fault
+		if err := n.finishStep(s); err != nil {
 			t.Fatal(err)
 		}
 	}
-	n.said = solveError + `process "x" did not complete successfully: exit code: 3`
-	if got := kindOf(n.fault()); got != "failure 3" {
+	n.errorLine = solveError + `process "x" did not complete successfully: exit code: 3`
+	if got := kindOf(n.buildError()); got != "failure 3" {
 		t.Error(got)
 	}
 }
 
 // Whatever a registry says for no, it is told what helps.
-func TestAdviceOnCredentials(t *testing.T) {
+func TestLoginAdvice(t *testing.T) {
 	for said, advice := range map[string]bool{
 		"denied: requested access to the resource is denied":                                                true,
 		"pull access denied for x, repository does not exist or may require 'docker login'":                 true,
@@ -97,19 +97,19 @@ func TestAdviceOnCredentials(t *testing.T) {
 		`failed to compute cache key: failed to calculate checksum of ref: "/nosuch": not found`:            false,
 	} {
 		f := &Failure{Text: said}
-		if got := strings.Contains(advised(f, f, nil), "--secret docker-config:FILE"); got != advice {
+		if got := strings.Contains(addLoginAdvice(f, f, nil), "--secret docker-config:FILE"); got != advice {
 			t.Errorf("%s: advice is %v", said, got)
 		}
 	}
 }
 
 // What a worker tells of its engine says what that cannot do, and what helps.
-func TestProgramTellsWhatItLacks(t *testing.T) {
+func TestProgramDescribesMissingFeatures(t *testing.T) {
 	for want, p := range map[string]*Program{
 		"Docker 28.2 without BuildKit":  {version: "28.2"},
 		"but not for jobs with secrets": {version: "28.2", buildkit: true, buildx: "/buildx"},
 	} {
-		if said := p.String(); !strings.Contains(said, want) || !strings.HasSuffix(said, ": "+needsBuildx) {
+		if said := p.String(); !strings.Contains(said, want) || !strings.HasSuffix(said, ": "+installBuildxAdvice) {
 			t.Errorf("%q does not say %q", said, want)
 		}
 	}

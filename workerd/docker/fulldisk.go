@@ -8,12 +8,12 @@ import (
 	"github.com/weirbuild/weir/workerd/diskspace"
 )
 
-// tellsFull is an engine whose errors mention a full disk. The engines themselves report only that
+// fullDiskReporter is an engine whose errors mention a full disk. The engines themselves report only that
 // a step's program has failed, and remove what it has written at once.
-type tellsFull struct{ Engine }
+type fullDiskReporter struct{ Engine }
 
 // Build implements Engine.
-func (e tellsFull) Build(ctx context.Context, r Request, out io.Writer) (err error) {
+func (e fullDiskReporter) Build(ctx context.Context, r Request, out io.Writer) (err error) {
 	dir := e.Dir()
 	if dir == "" {
 		return e.Engine.Build(ctx, r, out)

@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-const hidden = "hunter2-in-pieces"
+const fuzzSecret = "hunter2-in-pieces"
 
-// inPieces writes a text in pieces of a size; 0: at once.
-func inPieces(t *testing.T, w io.Writer, text []byte, size int) {
+// writeInPieces writes a text in pieces of a size; 0: at once.
+func writeInPieces(t *testing.T, w io.Writer, text []byte, size int) {
 	t.Helper()
 	for len(text) > 0 {
 		n := len(text)
@@ -30,17 +30,17 @@ func inPieces(t *testing.T, w io.Writer, text []byte, size int) {
 // pieces in which they come.
 func FuzzRecords(f *testing.F) {
 	type m = map[string]any
-	f.Add([]byte(record(f, []m{vertex("a", nil), vertex("b", m{"inputs": []string{"a"}})}, []m{says("a", "one\n"), says("b", "hunter2-in")})+
-		record(f, []m{vertex("a", m{"completed": time.Unix(2, 0)}), vertex("b", m{"completed": time.Unix(2, 0), "error": "exit code: 2"})}, []m{says("b", "-pieces\n")})+
+	f.Add([]byte(record(f, []m{vertex("a", nil), vertex("b", m{"inputs": []string{"a"}})}, []m{logEntry("a", "one\n"), logEntry("b", "hunter2-in")})+
+		record(f, []m{vertex("a", m{"completed": time.Unix(2, 0)}), vertex("b", m{"completed": time.Unix(2, 0), "error": "exit code: 2"})}, []m{logEntry("b", "-pieces\n")})+
 		"error: failed to solve: broke\n"), uint8(3))
 	f.Add([]byte(record(f, []m{vertex("a", m{"cached": true, "completed": time.Unix(2, 0), "inputs": []string{"a"}})}, nil)), uint8(1))
 	f.Fuzz(func(t *testing.T, text []byte, size uint8) {
 		tell := func(size int) string {
 			var out bytes.Buffer
-			n := &outputParser{out: &out, of: Request{Hide: [][]byte{[]byte(hidden)}, Told: map[string]bool{}}}
-			inPieces(t, n, text, size)
-			_ = n.fault()
-			n.remember()
+			n := &outputParser{out: &out, request: Request{MaskedValues: [][]byte{[]byte(fuzzSecret)}, Logged: map[string]bool{}}}
+			writeInPieces(t, n, text, size)
+			_ = n.buildError()
+			n.recordLoggedSteps()
 			return out.String()
 		}
 		if whole, parts := tell(0), tell(int(size)); whole != parts {
@@ -61,20 +61,20 @@ func FuzzSteps(f *testing.F) {
 	f.Fuzz(func(t *testing.T, choices []byte) {
 		type m = map[string]any
 		var out bytes.Buffer
-		n := &outputParser{out: &out, of: Request{Hide: [][]byte{[]byte(hidden)}}}
+		n := &outputParser{out: &out, request: Request{MaskedValues: [][]byte{[]byte(fuzzSecret)}}}
 		ids := []string{"a", "b", "c"}
 		printed := 0
 		for _, c := range choices[:min(len(choices), 300)] {
-			text := []string{"hunter2", "-in-pieces", "-in", "-pieces", "h", "\n", "plain ", hidden}[c>>2&7]
+			text := []string{"hunter2", "-in-pieces", "-in", "-pieces", "h", "\n", "plain ", fuzzSecret}[c>>2&7]
 			if text == "plain " {
 				printed++
 			}
-			inPieces(t, n, []byte(record(t, nil, []m{says(ids[int(c)%len(ids)], text)})), int(c>>5))
+			writeInPieces(t, n, []byte(record(t, nil, []m{logEntry(ids[int(c)%len(ids)], text)})), int(c>>5))
 		}
 		for _, id := range ids {
-			inPieces(t, n, []byte(record(t, []m{vertex(id, m{"completed": time.Unix(2, 0)})}, nil)), 0)
+			writeInPieces(t, n, []byte(record(t, []m{vertex(id, m{"completed": time.Unix(2, 0)})}, nil)), 0)
 		}
-		if log := out.String(); strings.Contains(log, hidden) || strings.Count(log, "plain ") != printed {
+		if log := out.String(); strings.Contains(log, fuzzSecret) || strings.Count(log, "plain ") != printed {
 			t.Errorf("%d times plain text was printed, and the log is\n%s", printed, log)
 		}
 	})
@@ -89,7 +89,7 @@ func FuzzPlain(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text []byte, size uint8) {
 		var whole, parts bytes.Buffer
 		for size, out := range map[int]*bytes.Buffer{0: &whole, int(size) + 1: &parts} {
-			inPieces(t, &plain{to: &outputParser{out: out, of: Request{Hide: [][]byte{[]byte(hidden)}}}}, text, size)
+			writeInPieces(t, &plainParser{to: &outputParser{out: out, request: Request{MaskedValues: [][]byte{[]byte(fuzzSecret)}}}}, text, size)
 		}
 		if !bytes.Equal(whole.Bytes(), parts.Bytes()) {
 			t.Errorf("at once:\n%q\nin pieces of %d:\n%q", whole.String(), int(size)+1, parts.String())

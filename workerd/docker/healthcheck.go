@@ -12,11 +12,11 @@ import (
 	"github.com/weirbuild/weir/workerd/health"
 )
 
-// smallest is a Dockerfile that needs no registry. It has a step that runs, if a program for this
+// emptyDockerfile is a Dockerfile that needs no registry. It has a step that runs, if a program for this
 // machine is known.
 const (
-	smallest = "FROM scratch\nLABEL weir=healthcheck\n"
-	withStep = "FROM scratch\nCOPY true /true\nRUN [\"/true\"]\n"
+	emptyDockerfile   = "FROM scratch\nLABEL weir=healthcheck\n"
+	oneStepDockerfile = "FROM scratch\nCOPY true /true\nRUN [\"/true\"]\n"
 )
 
 // Healthcheck implements executor.Checked. It builds an empty image.
@@ -29,25 +29,25 @@ func (e *Executor) Healthcheck(ctx context.Context) error {
 	if err := a.Empty(); err != nil {
 		return err
 	}
-	job := &pb.DockerJob{Dockerfile: &pb.DockerJob_Contents{Contents: smallest}}
+	job := &pb.DockerJob{Dockerfile: &pb.DockerJob_Contents{Contents: emptyDockerfile}}
 	if program, ok := health.Program(); ok {
 		program = append(program, rand.Text()...) // after the program's end, so that no cache has the step
 		if err := os.WriteFile(filepath.Join(a.Dir(), "true"), program, 0o755); err != nil {
 			return err
 		}
-		job.Dockerfile = &pb.DockerJob_Contents{Contents: withStep}
+		job.Dockerfile = &pb.DockerJob_Contents{Contents: oneStepDockerfile}
 	}
-	r := Request{Context: a.Dir(), Job: job, Passing: true}
+	r := Request{Context: a.Dir(), Job: job, DiscardCache: true}
 	if r.Scratch, err = a.Scratch("engine"); err != nil {
 		return err
 	}
-	if r.Dockerfile, err = dockerfile(a, r.Context, job); err != nil {
+	if r.Dockerfile, err = prepareDockerfile(a, r.Context, job); err != nil {
 		return err
 	}
-	if err := privateConfig(r.ConfigDir(), []byte(`{"auths":{}}`)); err != nil {
+	if err := writeDockerConfig(r.ConfigDir(), []byte(`{"auths":{}}`)); err != nil {
 		return err
 	}
-	var log tail
+	var log tailBuffer
 	err = e.cfg.Engine.Build(ctx, r, &log)
-	return errors.Join(err, e.cfg.Engine.Forget(ctx, r), ctx.Err())
+	return errors.Join(err, e.cfg.Engine.RemoveImage(ctx, r), ctx.Err())
 }

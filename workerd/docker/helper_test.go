@@ -37,13 +37,13 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-const apartEnv = "WEIR_DOCKERTEST_APART"
+const subprocessEnv = "WEIR_DOCKERTEST_APART"
 
-// apart runs a test in a process of its own, beside those of other engines: it changes the
+// runInSubprocess runs a test in a process of its own, beside those of other engines: it changes the
 // environment, which programs of engines read. It says whether this is that process.
-func apart(t *testing.T) bool {
+func runInSubprocess(t *testing.T) bool {
 	t.Helper()
-	if os.Getenv(apartEnv) == t.Name() {
+	if os.Getenv(subprocessEnv) == t.Name() {
 		return true
 	}
 	enginetest.NeedRoot(t)
@@ -56,7 +56,7 @@ func apart(t *testing.T) bool {
 	if end, ok := t.Deadline(); ok {
 		cmd.Args = append(cmd.Args, "-test.timeout="+(time.Until(end)*9/10).String())
 	}
-	cmd.Env = append(os.Environ(), apartEnv+"="+t.Name())
+	cmd.Env = append(os.Environ(), subprocessEnv+"="+t.Name())
 	out, err := cmd.CombinedOutput()
 	switch {
 	case strings.Contains(string(out), "--- SKIP: "+t.Name()+" "):
@@ -75,7 +75,7 @@ type fixture struct {
 	executor      *docker.Executor
 	config        docker.Config // of the executor
 	runner        *supervise.Runner
-	registry      *stumbling
+	registry      *flakyRegistry
 	measured      *prometheus.Registry
 	dir           string
 	lease         *uint64
@@ -83,14 +83,14 @@ type fixture struct {
 	scope         string
 }
 
-// nowhere is an address at which nobody listens.
-const nowhere = "127.0.0.1:1"
+// unreachableAddr is an address at which nobody listens.
+const unreachableAddr = "127.0.0.1:1"
 
 // newFixture makes one that may push to REGISTRY/app and below.
 func newFixture(t *testing.T, open func(*fixture) docker.Engine) *fixture {
 	t.Helper()
 	enginetest.NeedRoot(t)
-	b := &fixture{T: t, dir: t.TempDir(), registry: newStumbling(t), measured: prometheus.NewRegistry(), lease: new(uint64)}
+	b := &fixture{T: t, dir: t.TempDir(), registry: newFlakyRegistry(t), measured: prometheus.NewRegistry(), lease: new(uint64)}
 	var err error
 	if b.runner, err = supervise.New(t.Context()); err != nil {
 		t.Fatal(err)
@@ -113,7 +113,7 @@ func newFixture(t *testing.T, open func(*fixture) docker.Engine) *fixture {
 	})
 	t.Setenv("PASSED", b.registry.host) // another one each time
 	b.config = docker.Config{PassEnv: []string{"PASSED", "NOT_SET", "ftp_proxy"}, Secrets: secrets, WorkDir: work, Engine: engine, Source: source,
-		AllowPush: []string{b.registry.host + "/app", nowhere, "docker.io/someone"}, Grace: time.Minute, Outage: time.Minute, Metrics: docker.NewMetrics(b.measured)}
+		AllowPush: []string{b.registry.host + "/app", unreachableAddr, "docker.io/someone"}, Grace: time.Minute, Outage: time.Minute, Metrics: docker.NewMetrics(b.measured)}
 	b.executor, err = docker.New(b.config)
 	if err != nil {
 		t.Fatal(err)
@@ -126,15 +126,15 @@ func newFixture(t *testing.T, open func(*fixture) docker.Engine) *fixture {
 	return b
 }
 
-// in is the same fixture for one test of several.
-func (b *fixture) in(t *testing.T) *fixture {
+// forSubtest is the same fixture for one test of several.
+func (b *fixture) forSubtest(t *testing.T) *fixture {
 	own := *b
 	own.T = t
 	return &own
 }
 
-// with is the same fixture with another engine.
-func (b *fixture) with(e docker.Engine) *fixture {
+// withEngine is the same fixture with another engine.
+func (b *fixture) withEngine(e docker.Engine) *fixture {
 	b.Helper()
 	own := *b
 	own.config.Engine = e
@@ -145,32 +145,32 @@ func (b *fixture) with(e docker.Engine) *fixture {
 	return &own
 }
 
-// passing is the same fixture with a worker that has another value of a variable.
-func (b *fixture) passing(name, value string) *fixture {
+// withPassedEnv is the same fixture with a worker that has another value of a variable.
+func (b *fixture) withPassedEnv(name, value string) *fixture {
 	b.Helper()
 	b.Setenv(name, value)
-	return b.with(b.config.Engine)
+	return b.withEngine(b.config.Engine)
 }
 
-// scoped is the same fixture with jobs of another client.
-func (b *fixture) scoped(scope string) *fixture {
+// withScope is the same fixture with jobs of another client.
+func (b *fixture) withScope(scope string) *fixture {
 	own := *b
 	own.scope = scope
 	return &own
 }
 
-// waiting is the same fixture with a worker that waits only so long for what is away.
-func (b *fixture) waiting(d time.Duration) *fixture {
+// withOutageLimit is the same fixture with a worker that waits only so long for what is away.
+func (b *fixture) withOutageLimit(d time.Duration) *fixture {
 	b.Helper()
 	own := *b
 	own.config.Outage = d
-	return own.with(b.config.Engine)
+	return own.withEngine(b.config.Engine)
 }
 
-// stumbling is a registry that answers with an error where it is told to.
-type stumbling struct {
-	host string // as the engine sees it
-	here string // as the test sees it
+// flakyRegistry is a registry that answers with an error where it is told to.
+type flakyRegistry struct {
+	host      string // as the engine sees it
+	localHost string // as the test sees it
 
 	mu      sync.Mutex
 	left    int
@@ -183,17 +183,17 @@ type stumbling struct {
 	real    http.Handler
 }
 
-func (s *stumbling) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if !s.lets(r) {
+func (s *flakyRegistry) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if !s.isAuthorized(r) {
 		w.Header().Set("WWW-Authenticate", `Basic realm="registry"`)
 		http.Error(w, `{"errors":[{"code":"UNAUTHORIZED"}]}`, http.StatusUnauthorized)
 		return
 	}
-	if s.stalls(r) {
+	if s.shouldStall(r) {
 		<-r.Context().Done()
 		return
 	}
-	if fails, cuts := s.stumbles(r); cuts {
+	if fails, cuts := s.nextFault(r); cuts {
 		panic(http.ErrAbortHandler) // closes the connection without an answer
 	} else if fails {
 		http.Error(w, "stumbled", http.StatusInternalServerError)
@@ -202,21 +202,21 @@ func (s *stumbling) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.real.ServeHTTP(w, r)
 }
 
-func newStumbling(t *testing.T) *stumbling {
+func newFlakyRegistry(t *testing.T) *flakyRegistry {
 	t.Helper()
-	s := &stumbling{real: registry.New(registry.Logger(log.New(io.Discard, "", 0)))}
+	s := &flakyRegistry{real: registry.New(registry.Logger(log.New(io.Discard, "", 0)))}
 	server := httptest.NewServer(s)
 	t.Cleanup(server.Close)
-	s.here = strings.TrimPrefix(server.URL, "http://")
-	s.host = s.here
+	s.localHost = strings.TrimPrefix(server.URL, "http://")
+	s.host = s.localHost
 	if err := remote.Write(s.ref(t, "library/busybox"), enginetest.Busybox(t)); err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
-// lets says whether a request may be served: a private repository has one user.
-func (s *stumbling) lets(r *http.Request) bool {
+// isAuthorized says whether a request may be served: a private repository has one user.
+func (s *flakyRegistry) isAuthorized(r *http.Request) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	user, pass, _ := r.BasicAuth()
@@ -227,16 +227,16 @@ func (s *stumbling) lets(r *http.Request) bool {
 	return s.user == "" || !asks || user == s.user && pass == s.pass
 }
 
-// refuse denies all requests with a text in their paths.
-func (s *stumbling) refuse(text string) {
+// denyPaths denies all requests with a text in their paths.
+func (s *flakyRegistry) denyPaths(text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.refused = text
 }
 
-// private gives private repositories a user, and returns the docker configuration
+// requireLogin gives private repositories a user, and returns the docker configuration
 // with the credentials.
-func (s *stumbling) private(user, pass string) []byte {
+func (s *flakyRegistry) requireLogin(user, pass string) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.user, s.pass = user, pass
@@ -244,34 +244,34 @@ func (s *stumbling) private(user, pass string) []byte {
 	return []byte(`{"auths":{"` + s.host + `":{"auth":"` + auth + `"}}}`)
 }
 
-// stumble makes the next n requests that when chooses fail.
-func (s *stumbling) stumble(n int, when func(*http.Request) bool) {
+// failNext makes the next n requests that when chooses fail.
+func (s *flakyRegistry) failNext(n int, when func(*http.Request) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.left, s.when, s.cuts = n, when, false
 }
 
-// cut closes the connections of the next n requests that when chooses.
-func (s *stumbling) cut(n int, when func(*http.Request) bool) {
+// disconnectNext closes the connections of the next n requests that when chooses.
+func (s *flakyRegistry) disconnectNext(n int, when func(*http.Request) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.left, s.when, s.cuts = n, when, true
 }
 
-// stall gives no answer to requests that when chooses.
-func (s *stumbling) stall(when func(*http.Request) bool) {
+// stallRequests gives no answer to requests that when chooses.
+func (s *flakyRegistry) stallRequests(when func(*http.Request) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.hang = when
 }
 
-func (s *stumbling) stalls(r *http.Request) bool {
+func (s *flakyRegistry) shouldStall(r *http.Request) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.hang != nil && s.hang(r)
 }
 
-func (s *stumbling) stumbles(r *http.Request) (fails, cuts bool) {
+func (s *flakyRegistry) nextFault(r *http.Request) (fails, cuts bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.left == 0 || !s.when(r) {
@@ -281,9 +281,9 @@ func (s *stumbling) stumbles(r *http.Request) (fails, cuts bool) {
 	return true, s.cuts
 }
 
-func (s *stumbling) ref(t testing.TB, text string) name.Reference {
+func (s *flakyRegistry) ref(t testing.TB, text string) name.Reference {
 	t.Helper()
-	ref, err := name.ParseReference(s.here+"/"+text, name.Insecure)
+	ref, err := name.ParseReference(s.localHost+"/"+text, name.Insecure)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -291,7 +291,7 @@ func (s *stumbling) ref(t testing.TB, text string) name.Reference {
 }
 
 // digest is what the registry has under a name.
-func (s *stumbling) digest(t testing.TB, text string) string {
+func (s *flakyRegistry) digest(t testing.TB, text string) string {
 	t.Helper()
 	d, err := remote.Head(s.ref(t, text))
 	if err != nil {
@@ -306,7 +306,7 @@ type project struct {
 	work, bare, url string
 }
 
-func (b *fixture) project() *project {
+func (b *fixture) newProject() *project {
 	b.Helper()
 	root := b.TempDir()
 	p := &project{fixture: b, work: b.TempDir(), bare: filepath.Join(root, "project.git")}
@@ -353,11 +353,11 @@ func (p *project) commit(files map[string]string) *pb.GitContext {
 	return &pb.GitContext{Url: p.url, Commits: []string{p.git("rev-parse", "HEAD")}}
 }
 
-func contents(text string) *pb.DockerJob {
+func inlineJob(text string) *pb.DockerJob {
 	return &pb.DockerJob{Dockerfile: &pb.DockerJob_Contents{Contents: text}}
 }
 
-func inPath(path string) *pb.DockerJob {
+func pathJob(path string) *pb.DockerJob {
 	return &pb.DockerJob{Dockerfile: &pb.DockerJob_Path{Path: path}}
 }
 
@@ -378,8 +378,8 @@ func (b *fixture) run(git *pb.GitContext, job *pb.DockerJob) (*pb.Outcome, strin
 	return o, out.String()
 }
 
-// builds runs a job that must succeed, with all of some texts in its log.
-func (b *fixture) builds(git *pb.GitContext, job *pb.DockerJob, says ...string) *pb.Outcome {
+// mustBuild runs a job that must succeed, with all of some texts in its log.
+func (b *fixture) mustBuild(git *pb.GitContext, job *pb.DockerJob, says ...string) *pb.Outcome {
 	b.Helper()
 	o, said := b.run(git, job)
 	if o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
@@ -393,8 +393,8 @@ func (b *fixture) builds(git *pb.GitContext, job *pb.DockerJob, says ...string) 
 	return o
 }
 
-// fails runs a job that must fail for a reason of its own.
-func (b *fixture) fails(git *pb.GitContext, job *pb.DockerJob, says string) *pb.Outcome {
+// mustFail runs a job that must fail for a reason of its own.
+func (b *fixture) mustFail(git *pb.GitContext, job *pb.DockerJob, says string) *pb.Outcome {
 	b.Helper()
 	o, said := b.run(git, job)
 	if o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, says) {
@@ -403,8 +403,8 @@ func (b *fixture) fails(git *pb.GitContext, job *pb.DockerJob, says string) *pb.
 	return o
 }
 
-// watched is a log that somebody waits in.
-type watched struct {
+// watchedLog is a log that somebody waits in.
+type watchedLog struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 	want string
@@ -412,7 +412,7 @@ type watched struct {
 	then func()
 }
 
-func (w *watched) Write(p []byte) (int, error) {
+func (w *watchedLog) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.text.Write(p)
@@ -422,19 +422,19 @@ func (w *watched) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// cancelled runs a job and cancels it once its log has a text.
-func (b *fixture) cancelled(job *pb.DockerJob, at string) {
+// runAndCancel runs a job and cancels it once its log has a text.
+func (b *fixture) runAndCancel(job *pb.DockerJob, at string) {
 	b.Helper()
 	ctx, cancel := context.WithCancelCause(b.Context())
-	out := &watched{want: at, then: func() { cancel(executor.ErrCancelled) }}
+	out := &watchedLog{want: at, then: func() { cancel(executor.ErrCancelled) }}
 	o, err := b.executor.Run(ctx, b.task(nil, job), out)
 	if err != nil || o.Kind != pb.OutcomeKind_OUTCOME_CANCELLED {
 		b.Errorf("%v, %v\n%s", o, err, out.text.String())
 	}
 }
 
-// until waits for a condition.
-func (b *fixture) until(what string, holds func() bool) {
+// waitUntil waits for a condition.
+func (b *fixture) waitUntil(what string, holds func() bool) {
 	b.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -445,8 +445,8 @@ func (b *fixture) until(what string, holds func() bool) {
 	}
 }
 
-// runs says whether the machine runs a command line with a text in it.
-func runs(text string) bool {
+// isProcessRunning says whether the machine runs a command line with a text in it.
+func isProcessRunning(text string) bool {
 	lines, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, file := range lines {
 		if line, err := os.ReadFile(file); err == nil && strings.Contains(strings.ReplaceAll(string(line), "\x00", " "), text) {
@@ -456,8 +456,8 @@ func runs(text string) bool {
 	return false
 }
 
-// layers is how many layers an image has.
-func (s *stumbling) layers(t testing.TB, text string) int {
+// countLayers is how many layers an image has.
+func (s *flakyRegistry) countLayers(t testing.TB, text string) int {
 	t.Helper()
 	img, err := remote.Image(s.ref(t, text))
 	if err != nil {

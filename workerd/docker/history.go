@@ -13,7 +13,7 @@ import (
 // the unmasked output of steps. It finds them by markOption.
 type history struct {
 	*BuildKit
-	worker string // the beginning of the marks of this worker's builds
+	workerPrefix string // the beginning of the marks of this worker's builds
 }
 
 // markOption is a build option that BuildKit ignores. It is not part of a step's cache key.
@@ -22,8 +22,8 @@ const markOption = "weir-build"
 // historyTimeout is how long an engine may take to list or remove records.
 const historyTimeout = 30 * time.Second
 
-// markOf returns the prefix of the names that engines keep for the worker with this directory.
-func markOf(dir string) (string, error) {
+// workerMarkPrefix returns the prefix of the names that engines keep for the worker with this directory.
+func workerMarkPrefix(dir string) (string, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return "", fmt.Errorf("mark this worker's builds: %w", err)
@@ -31,20 +31,20 @@ func markOf(dir string) (string, error) {
 	return digestOf(dir)[:16] + "-", nil
 }
 
-// mark returns the mark of a new build.
-func (h *history) mark() string { return h.worker + strings.ToLower(rand.Text()) }
+// newBuildMark returns the mark of a new build.
+func (h *history) newBuildMark() string { return h.workerPrefix + strings.ToLower(rand.Text()) }
 
-// forget removes the records of builds whose marks have this prefix. If buildctl was killed,
+// removeRecords removes the records of builds whose marks have this prefix. If buildctl was killed,
 // BuildKit may write the record later; forget waits for that.
-func (h *history) forget(ctx context.Context, mark string) error {
+func (h *history) removeRecords(ctx context.Context, mark string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), historyTimeout)
 	defer cancel()
-	return outlast(ctx, func() (ending bool, err error) { return h.remove(ctx, mark) })
+	return retryWhileBuildEnds(ctx, func() (ending bool, err error) { return h.tryRemoveRecords(ctx, mark) })
 }
 
-// remove removes the records that exist now. BuildKit refuses that for a build that still runs.
-func (h *history) remove(ctx context.Context, mark string) (refused bool, err error) {
-	records, err := h.ask(ctx, "debug", "histories", "--format", `{{with .Record}}{{.Ref}} {{index .FrontendAttrs "`+markOption+`"}}{{end}}`)
+// tryRemoveRecords removes the records that exist now. BuildKit refuses that for a build that still runs.
+func (h *history) tryRemoveRecords(ctx context.Context, mark string) (refused bool, err error) {
+	records, err := h.runBuildctl(ctx, "debug", "histories", "--format", `{{with .Record}}{{.Ref}} {{index .FrontendAttrs "`+markOption+`"}}{{end}}`)
 	if err != nil {
 		return false, fmt.Errorf("list BuildKit's records of builds: %w", err)
 	}
@@ -53,15 +53,15 @@ func (h *history) remove(ctx context.Context, mark string) (refused bool, err er
 		if !ok || !strings.HasPrefix(of, mark) {
 			continue
 		}
-		if _, refusal := h.ask(ctx, "debug", "ctl", "--delete", ref); refusal != nil {
+		if _, refusal := h.runBuildctl(ctx, "debug", "ctl", "--delete", ref); refusal != nil {
 			err = fmt.Errorf("remove BuildKit's record of a build: %w", refusal)
 		}
 	}
 	return err != nil, err
 }
 
-// withLeft adds to a build's error why something that it left could not be removed.
-func withLeft(err, left error) error {
+// withCleanupError adds to a build's error why something that it left could not be removed.
+func withCleanupError(err, left error) error {
 	switch {
 	case left == nil:
 		return err
@@ -71,8 +71,8 @@ func withLeft(err, left error) error {
 	return fmt.Errorf("%w; %v", err, left)
 }
 
-// outlast repeats do, until ctx ends, while the engine is still ending the build.
-func outlast(ctx context.Context, do func() (ending bool, err error)) error {
+// retryWhileBuildEnds repeats do, until ctx ends, while the engine is still ending the build.
+func retryWhileBuildEnds(ctx context.Context, do func() (ending bool, err error)) error {
 	for wait := 50 * time.Millisecond; ; wait = min(2*wait, time.Second) {
 		ending, err := do()
 		if !ending {

@@ -16,24 +16,24 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
-// noHistory: what a step prints is on no disk of the engine's once the build is over,
+// testBuildKitHistory: what a step prints is on no disk of the engine's once the build is over,
 // however it ended. Builds of others keep their records.
-func noHistory(b *fixture, daemon *dockertest.BuildKit) {
+func testBuildKitHistory(b *fixture, daemon *dockertest.BuildKit) {
 	dir := b.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "Dockerfile"), []byte("FROM busybox\nRUN echo another\n"), 0o600); err != nil {
 		b.Fatal(err)
 	}
 	buildctl := func(args ...string) string {
 		b.Helper()
-		return b.output(filepath.Join(daemon.Bin, "buildctl"), append([]string{"--addr", daemon.Addr}, args...)...)
+		return b.commandOutput(filepath.Join(daemon.Bin, "buildctl"), append([]string{"--addr", daemon.Addr}, args...)...)
 	}
 	buildctl("build", "--frontend", "dockerfile.v0", "--local", "context="+dir, "--local", "dockerfile="+dir)
-	keepsNothing(b, daemon.Root(), func() int { return strings.Count(buildctl("debug", "histories", "--format", "{{.Record.Ref}}"), "\n") })
+	checkNoRecordsLeft(b, daemon.Root(), func() int { return strings.Count(buildctl("debug", "histories", "--format", "{{.Record.Ref}}"), "\n") })
 
 	// What a worker that was killed has left is removed by the next one.
-	mark := docker.MarkOf(filepath.Join(b.dir, "steps"))
+	mark := docker.WorkerMarkPrefix(filepath.Join(b.dir, "steps"))
 	buildctl("build", "--frontend", "dockerfile.v0", "--local", "context="+dir, "--local", "dockerfile="+dir, "--opt", "weir-build="+mark+"left")
-	if _, err := docker.OpenBuildKit(b.Context(), b.engine(daemon)); err != nil {
+	if _, err := docker.OpenBuildKit(b.Context(), b.engineConfig(daemon)); err != nil {
 		b.Fatal(err)
 	}
 	if left := strings.Count(buildctl("debug", "histories", "--format", "{{.Record.Ref}}"), "\n"); left != 1 {
@@ -41,19 +41,19 @@ func noHistory(b *fixture, daemon *dockertest.BuildKit) {
 	}
 }
 
-// dockerHistory is the same with Docker's daemon and a buildx that can remove records;
+// testDockerHistory is the same with Docker's daemon and a buildx that can remove records;
 // where it cannot, jobs with secrets are refused.
-func dockerHistory(b *fixture, daemon *dockertest.Docker) {
+func testDockerHistory(b *fixture, daemon *dockertest.Docker) {
 	dir := b.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "Dockerfile"), []byte("FROM busybox\nRUN echo another\n"), 0o600); err != nil {
 		b.Fatal(err)
 	}
-	b.output("docker", "build", "--quiet", dir)
+	b.commandOutput("docker", "build", "--quiet", dir)
 	records := func() int {
-		return strings.Count(b.output("docker", "buildx", "history", "ls", "--format", "{{.Ref}}"), "\n")
+		return strings.Count(b.commandOutput("docker", "buildx", "history", "ls", "--format", "{{.Ref}}"), "\n")
 	}
-	keepsNothing(b, daemon.Root(), records)
-	keepsFiles(b, records)
+	checkNoRecordsLeft(b, daemon.Root(), records)
+	checkRecordFileErrors(b, records)
 
 	b.Setenv("DOCKER_CONFIG", dockertest.OldBuildx(b))
 	e, err := docker.OpenProgram(b.Context(), docker.EngineConfig{Dir: filepath.Join(b.dir, "steps"), Runner: b.runner})
@@ -69,9 +69,9 @@ func dockerHistory(b *fixture, daemon *dockertest.Docker) {
 	}
 }
 
-// keepsFiles: when Docker does not remove the files of records, jobs with secrets say so,
+// checkRecordFileErrors: when Docker does not remove the files of records, jobs with secrets say so,
 // and others do not suffer.
-func keepsFiles(b *fixture, records func() int) {
+func checkRecordFileErrors(b *fixture, records func() int) {
 	real, err := exec.LookPath("docker")
 	if err != nil {
 		b.Fatal(err)
@@ -86,12 +86,12 @@ func keepsFiles(b *fixture, records func() int) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	lame := b.with(e)
-	lame.builds(nil, contents("FROM busybox\nRUN echo no secret\n"), "\nno secret\n")
+	lame := b.withEngine(e)
+	lame.mustBuild(nil, inlineJob("FROM busybox\nRUN echo no secret\n"), "\nno secret\n")
 	if left := records(); left != 1 {
 		b.Errorf("%d records are left, want that of another's build", left)
 	}
-	task := b.task(nil, contents("FROM busybox\nRUN exit 5\n"))
+	task := b.task(nil, inlineJob("FROM busybox\nRUN exit 5\n"))
 	task.Secrets = map[string][]byte{"token": []byte("x")}
 	o, err := lame.executor.Run(b.Context(), task, io.Discard)
 	if err != nil || o.ExitCode != 5 || !strings.Contains(o.Message, "; remove the files of Docker's records of a build: not today") {
@@ -99,17 +99,17 @@ func keepsFiles(b *fixture, records func() int) {
 	}
 }
 
-// keepsNothing runs builds that print a secret and end in all ways. One record, of
+// checkNoRecordsLeft runs builds that print a secret and end in all ways. One record, of
 // another's build, is there before and after.
-func keepsNothing(b *fixture, root string, records func() int) {
+func checkNoRecordsLeft(b *fixture, root string, records func() int) {
 	const token = "hunter2-in-history"
 	run := func(script, want string, cause error) {
 		b.Helper()
 		ctx, cancel := context.WithCancelCause(b.Context())
 		defer cancel(nil)
-		task := b.task(nil, contents("FROM busybox\nRUN --mount=type=secret,id=token cat /run/secrets/token; "+script+"\n"))
+		task := b.task(nil, inlineJob("FROM busybox\nRUN --mount=type=secret,id=token cat /run/secrets/token; "+script+"\n"))
 		task.Secrets = map[string][]byte{"token": []byte(token)}
-		out := &watched{want: "hanging\n", then: func() { cancel(cause) }}
+		out := &watchedLog{want: "hanging\n", then: func() { cancel(cause) }}
 		o, err := executor.Standard(b.executor, "w").Run(ctx, task, out)
 		if (err != nil) != (cause == executor.ErrFenced) || !strings.HasSuffix(o.GetKind().String(), want) || !strings.Contains(out.text.String(), "***") {
 			b.Errorf("%v, %v\n%s", o, err, out.text.String())
@@ -127,8 +127,8 @@ func keepsNothing(b *fixture, root string, records func() int) {
 	}
 }
 
-// output is what a program prints.
-func (b *fixture) output(program string, args ...string) string {
+// commandOutput is what a program prints.
+func (b *fixture) commandOutput(program string, args ...string) string {
 	b.Helper()
 	out, err := exec.Command(program, args...).CombinedOutput()
 	if err != nil {

@@ -13,23 +13,23 @@ import (
 // between its build and its push.
 const imageRepository = "weir-built"
 
-// forgetTimeout is how long Docker may take to remove an image.
-const forgetTimeout = time.Minute
+// removeTimeout is how long Docker may take to remove an image.
+const removeTimeout = time.Minute
 
-// openImages removes the images of jobs that were running when the worker crashed.
-func (p *Program) openImages(ctx context.Context, dir string) (err error) {
-	if p.mark, err = markOf(dir); err != nil {
+// removeLeftoverImages removes the images of jobs that were running when the worker crashed.
+func (p *Program) removeLeftoverImages(ctx context.Context, dir string) (err error) {
+	if p.mark, err = workerMarkPrefix(dir); err != nil {
 		return err
 	}
 	var said strings.Builder
-	if _, err := p.tell(ctx, &said, "image", "ls", "--format", "{{.Tag}}", imageRepository); err != nil {
+	if _, err := p.runDocker(ctx, &said, "image", "ls", "--format", "{{.Tag}}", imageRepository); err != nil {
 		return err
 	}
 	for tag := range strings.FieldsSeq(said.String()) {
 		if !strings.HasPrefix(tag, p.mark) {
 			continue
 		}
-		if said, ok, err := p.ask(ctx, "rmi", "--force", imageRepository+":"+tag); err != nil || !ok {
+		if said, ok, err := p.queryDocker(ctx, "rmi", "--force", imageRepository+":"+tag); err != nil || !ok {
 			return fmt.Errorf("remove the image of an interrupted job: %s: %w", said, err)
 		}
 	}
@@ -42,16 +42,16 @@ func (p *Program) imageName(r Request) string {
 	return imageRepository + ":" + p.mark + digestOf(r.Scratch)[:16]
 }
 
-// Forget implements Engine. BuildKit's cache does not need the image. The classic builder's cache
+// RemoveImage implements Engine. BuildKit's cache does not need the image. The classic builder's cache
 // is in the image's lower layers, which stay.
-func (p *Program) Forget(ctx context.Context, r Request) error {
-	left := p.forgetRecords(ctx, r)
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), forgetTimeout)
+func (p *Program) RemoveImage(ctx context.Context, r Request) error {
+	left := p.removeRecords(ctx, r)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), removeTimeout)
 	defer cancel()
 	args := []string{"rmi", "--force"} // it may not exist
-	if !r.Passing {
+	if !r.DiscardCache {
 		args = append(args, "--no-prune")
 	}
-	_, err := p.run(ctx, r, false, io.Discard, append(args, p.imageName(r))...)
+	_, err := p.runOrFail(ctx, r, false, io.Discard, append(args, p.imageName(r))...)
 	return errors.Join(err, left)
 }

@@ -9,41 +9,41 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
-// killed: the engine ends the build of a client that was killed, as clients are when
+// testKilledClient: the engine ends the build of a client that was killed, as clients are when
 // their worker dies, before another job can have the concurrency key of this one.
-func killed(b *fixture) { b.killed(false) }
+func testKilledClient(b *fixture) { b.checkKilledClient(false) }
 
 // killGrace is when the cluster gives the key away. An engine that first waits for the build
 // to stop by itself, as Docker does for 10 s, is later.
 const killGrace = 5 * time.Second
 
-// dockerKilled is the same with both of Docker's builders.
-func dockerKilled(b *fixture) {
-	b.killed(false)
-	b.killed(true)
+// testDockerKilledClient is the same with both of Docker's builders.
+func testDockerKilledClient(b *fixture) {
+	b.checkKilledClient(false)
+	b.checkKilledClient(true)
 }
 
-func (b *fixture) killed(squash bool) {
+func (b *fixture) checkKilledClient(squash bool) {
 	b.Helper()
-	took := b.outlives(squash)
+	took := b.measureStepSurvival(squash)
 	b.Logf("the step's process ended %v after its client (squash: %v)", took, squash)
 	if took > killGrace {
 		b.Errorf("the step's process ended %v after its client, want %v at most", took, killGrace)
 	}
 }
 
-// outlives says how long a step's process lives on when the client of its build is killed.
-func (b *fixture) outlives(squash bool) time.Duration {
+// measureStepSurvival says how long a step's process lives on when the client of its build is killed.
+func (b *fixture) measureStepSurvival(squash bool) time.Duration {
 	b.Helper()
 	marker := fmt.Sprintf("sleep 4%09d", os.Getpid())
-	job := contents("FROM busybox\nRUN trap '' TERM INT; echo begun; " + marker + "\n")
+	job := inlineJob("FROM busybox\nRUN trap '' TERM INT; echo begun; " + marker + "\n")
 	job.Squash = squash
 	ctx, kill := context.WithCancelCause(b.Context())
 	defer kill(nil)
 	ended := make(chan struct{})
 	go func() { // ends with the build
 		defer close(ended)
-		out := &watched{want: "begun\n", then: func() { kill(executor.ErrKilled) }}
+		out := &watchedLog{want: "begun\n", then: func() { kill(executor.ErrKilled) }}
 		if o, err := b.executor.Run(ctx, b.task(nil, job), out); err == nil {
 			b.Errorf("%v\n%s", o, out.text.String())
 		}
@@ -56,7 +56,7 @@ func (b *fixture) outlives(squash bool) time.Duration {
 		}
 	}
 	began := time.Now()
-	b.until("the step's process to end", func() bool { return !runs(marker) })
+	b.waitUntil("the step's process to end", func() bool { return !isProcessRunning(marker) })
 	took := time.Since(began)
 	<-ended
 	return took

@@ -15,16 +15,16 @@ import (
 // machines, because it is part of the cache key of a step.
 const stepsGroup = "weir-dockerfiles"
 
-// limited is an engine that limits all steps together.
-type limited struct {
+// limitedEngine is an engine that limits all steps together.
+type limitedEngine struct {
 	Engine
 	group  string
 	groups cgroup.Groups
 	limits cgroup.Limits
 }
 
-// limit limits an engine that runs its steps on this machine.
-func limit(e Engine, group string, l cgroup.Limits) (Engine, error) {
+// applyLimits limits an engine that runs its steps on this machine.
+func applyLimits(e Engine, group string, l cgroup.Limits) (Engine, error) {
 	if l == (cgroup.Limits{}) {
 		return e, nil
 	}
@@ -32,11 +32,11 @@ func limit(e Engine, group string, l cgroup.Limits) (Engine, error) {
 	if err := groups.Limit(group, l); err != nil {
 		return nil, err
 	}
-	return limited{e, group, groups, l}, nil
+	return limitedEngine{e, group, groups, l}, nil
 }
 
-// limitable refuses limits if BuildKit may be on another machine.
-func limitable(addr string, l cgroup.Limits) error {
+// checkLimitsSupported refuses limits if BuildKit may be on another machine.
+func checkLimitsSupported(addr string, l cgroup.Limits) error {
 	if l == (cgroup.Limits{}) || strings.HasPrefix(addr, "unix://") {
 		return nil
 	}
@@ -44,7 +44,7 @@ func limitable(addr string, l cgroup.Limits) error {
 }
 
 // Build implements Engine. If the kernel has killed a step at the memory limit, the error says so.
-func (e limited) Build(ctx context.Context, r Request, out io.Writer) error {
+func (e limitedEngine) Build(ctx context.Context, r Request, out io.Writer) error {
 	r.CgroupParent = e.group
 	if e.limits.Memory == 0 {
 		return e.Engine.Build(ctx, r, out)
@@ -68,8 +68,8 @@ func (e limited) Build(ctx context.Context, r Request, out io.Writer) error {
 	return err
 }
 
-// noLimits refuses limits for Docker's daemon, because some of its versions ignore them.
-func noLimits(l cgroup.Limits) error {
+// refuseLimits refuses limits for Docker's daemon, because some of its versions ignore them.
+func refuseLimits(l cgroup.Limits) error {
 	if l == (cgroup.Limits{}) {
 		return nil
 	}

@@ -13,56 +13,56 @@ import (
 	"github.com/weirbuild/weir/workerd/docker/dockertest"
 )
 
-// small are limits that a bomb and a hog meet at once.
-var small = cgroup.Limits{CPUs: 2, Memory: 96 << 20, PIDs: 60}
+// smallLimits are limits that a bomb and a hog meet at once.
+var smallLimits = cgroup.Limits{CPUs: 2, Memory: 96 << 20, PIDs: 60}
 
 const (
 	forkBomb  = "FROM busybox\nRUN i=0; while [ $i -lt 200 ]; do sleep 5 & i=$((i+1)); done; echo all\n"
 	memoryHog = "FROM busybox\nRUN x=xxxxxxxxxxxxxxxx; while :; do x=$x$x; done\n"
 )
 
-// limits: a fork bomb and a memory hog end at their limits, and it is said so; a step
+// checkLimits: a fork bomb and a memory hog end at their limits, and it is said so; a step
 // that stays within is built, pushed and cached as ever.
-func limits(b *fixture, group string) {
-	b.fails(nil, contents(forkBomb), "exit code: ")
-	o := b.fails(nil, contents(memoryHog), "reached their memory limit of 96MiB")
+func checkLimits(b *fixture, group string) {
+	b.mustFail(nil, inlineJob(forkBomb), "exit code: ")
+	o := b.mustFail(nil, inlineJob(memoryHog), "reached their memory limit of 96MiB")
 	if o.ExitCode != 137 {
 		b.Errorf("%v", o)
 	}
-	job := modest(group)
+	job := jobWithinLimits(group)
 	job.Push = b.registry.host + "/app/modest:1"
-	b.builds(nil, job, "modest\n", "Pushed ")
+	b.mustBuild(nil, job, "modest\n", "Pushed ")
 }
 
-func modest(group string) *pb.DockerJob {
-	return contents("FROM busybox\nRUN echo modest; grep -h -o " + group + " /proc/self/cgroup | head -n 1\n")
+func jobWithinLimits(group string) *pb.DockerJob {
+	return inlineJob("FROM busybox\nRUN echo modest; grep -h -o " + group + " /proc/self/cgroup | head -n 1\n")
 }
 
 func TestBuildKitWithLimits(t *testing.T) {
-	if !apart(t) {
+	if !runInSubprocess(t) {
 		return
 	}
 	group := fmt.Sprintf("weir-test-%d", os.Getpid())
 	t.Cleanup(func() { removeGroup(t, group) }) // when buildkitd has ended
-	c := docker.EngineConfig{Kind: docker.UseBuildKit, Limits: cgroup.Limits{PIDs: 60}}.In(group)
+	c := docker.EngineConfig{Kind: docker.UseBuildKit, Limits: cgroup.Limits{PIDs: 60}}.WithCgroup(group)
 	b := newFixture(t, func(b *fixture) docker.Engine {
 		d := dockertest.StartBuildKit(t, b.registry.host)
 		t.Setenv("PATH", d.Bin+":"+os.Getenv("PATH"))
 		c.BuildkitAddr, c.Dir, c.Runner = d.Addr, filepath.Join(b.dir, "steps"), b.runner
 		return openEngine(t, c)
 	})
-	b.builds(nil, contents("FROM busybox\nRUN echo with any memory\n"), "\nwith any memory\n") // there is no group for it
+	b.mustBuild(nil, inlineJob("FROM busybox\nRUN echo with any memory\n"), "\nwith any memory\n") // there is no group for it
 
-	c.Limits = small
+	c.Limits = smallLimits
 	b.config.Engine = openEngine(t, c)
 	var err error
 	if b.executor, err = docker.New(b.config); err != nil {
 		t.Fatal(err)
 	}
-	limits(b, group)
-	b.builds(nil, modest(group), "---> cached; its log:\nmodest\n")
+	checkLimits(b, group)
+	b.mustBuild(nil, jobWithinLimits(group), "---> cached; its log:\nmodest\n")
 
-	_, _, err = docker.Open(t.Context(), docker.EngineConfig{Kind: docker.UseBuildKit, BuildkitAddr: "tcp://127.0.0.1:1", Dir: b.dir, Runner: b.runner, Limits: small})
+	_, _, err = docker.Open(t.Context(), docker.EngineConfig{Kind: docker.UseBuildKit, BuildkitAddr: "tcp://127.0.0.1:1", Dir: b.dir, Runner: b.runner, Limits: smallLimits})
 	if err == nil || !strings.Contains(err.Error(), "may be on another machine") {
 		t.Errorf("an engine on another machine: %v", err)
 	}
@@ -81,7 +81,7 @@ func openEngine(t *testing.T, c docker.EngineConfig) docker.Engine {
 // hierarchy or from each of them.
 func removeGroup(t *testing.T, group string) {
 	t.Helper()
-	(&fixture{T: t}).until("nobody to be in the cgroup", func() bool {
+	(&fixture{T: t}).waitUntil("nobody to be in the cgroup", func() bool {
 		var dirs []string
 		for _, pattern := range []string{group + "/buildkit", group, "*/" + group + "/buildkit", "*/" + group} {
 			found, _ := filepath.Glob(filepath.Join("/sys/fs/cgroup", pattern)) // the pattern is good

@@ -20,7 +20,7 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 	return m
 }
 
-func (m *Metrics) pushed(begun time.Time, err error) {
+func (m *Metrics) observePush(begun time.Time, err error) {
 	result := "ok"
 	if err != nil {
 		result = "error"

@@ -45,12 +45,12 @@ func Open(ctx context.Context, c EngineConfig) (e Engine, what string, err error
 	c.BuildkitAddr = cmp.Or(c.BuildkitAddr, DefaultBuildkitAddr)
 	var buildkitErr error
 	if c.Kind != UseDocker {
-		if err := limitable(c.BuildkitAddr, c.Limits); err != nil {
+		if err := checkLimitsSupported(c.BuildkitAddr, c.Limits); err != nil {
 			return nil, "", err
 		}
 		b, err := OpenBuildKit(ctx, c)
 		if err == nil {
-			e, err = limit(b, cmp.Or(c.group, stepsGroup), c.Limits)
+			e, err = applyLimits(b, cmp.Or(c.group, stepsGroup), c.Limits)
 			return e, "BuildKit at " + c.BuildkitAddr, err
 		}
 		if c.Kind == UseBuildKit {
@@ -60,7 +60,7 @@ func Open(ctx context.Context, c EngineConfig) (e Engine, what string, err error
 	}
 	d, err := OpenProgram(ctx, c)
 	if err == nil {
-		err = noLimits(c.Limits)
+		err = refuseLimits(c.Limits)
 	}
 	if err != nil {
 		return nil, "", errors.Join(buildkitErr, err)

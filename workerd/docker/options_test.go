@@ -29,7 +29,7 @@ func (b *fixture) classicOnly() *fixture {
 	if err != nil || !strings.Contains(e.String(), "without BuildKit") {
 		b.Fatalf("%v, %v", e, err)
 	}
-	return b.with(e)
+	return b.withEngine(e)
 }
 
 // runSpec runs a job with options that all kinds of job have.
@@ -45,82 +45,82 @@ func (b *fixture) runSpec(job *pb.DockerJob, options *pb.JobSpec) (*pb.Outcome, 
 	return o, out.String()
 }
 
-// needsBuildKit: what the classic builder would get wrong keeps its layers, or is refused where
+// testNeedsBuildKit: what the classic builder would get wrong keeps its layers, or is refused where
 // there is no other builder.
-func needsBuildKit(b *fixture) {
-	heredoc := contents("FROM busybox\nRUN <<-EOF cat >> /file\n\tfrom a heredoc\nEOF\n")
+func testNeedsBuildKit(b *fixture) {
+	heredoc := inlineJob("FROM busybox\nRUN <<-EOF cat >> /file\n\tfrom a heredoc\nEOF\n")
 	heredoc.Squash, heredoc.Push = true, b.registry.host+"/app:heredoc"
-	b.builds(nil, heredoc, "line 2 of the Dockerfile has a heredoc\n", "the image keeps its layers\n")
-	if got := b.registry.file(b, "app:heredoc", "file"); got != "from a heredoc\n" {
+	b.mustBuild(nil, heredoc, "line 2 of the Dockerfile has a heredoc\n", "the image keeps its layers\n")
+	if got := b.registry.readImageFile(b, "app:heredoc", "file"); got != "from a heredoc\n" {
 		b.Errorf("pushed is %q", got)
 	}
-	asks := contents("FROM scratch\nLABEL a=b\n")
+	asks := inlineJob("FROM scratch\nLABEL a=b\n")
 	asks.Squash, asks.Buildkit = true, true
-	b.builds(nil, asks, "the image keeps its layers\n")
-	base := contents("FROM busybox\nVOLUME /data\n")
+	b.mustBuild(nil, asks, "the image keeps its layers\n")
+	base := inlineJob("FROM busybox\nVOLUME /data\n")
 	base.Push = b.registry.host + "/app:volume"
-	b.builds(nil, base)
-	writes := contents("FROM " + base.Push + "\nRUN mkdir -p /data && echo kept > /data/file\n")
+	b.mustBuild(nil, base)
+	writes := inlineJob("FROM " + base.Push + "\nRUN mkdir -p /data && echo kept > /data/file\n")
 	writes.Squash, writes.Push = true, b.registry.host+"/app:written"
-	b.builds(nil, writes, "a base image has a volume", "the image keeps its layers\n")
-	if got := b.registry.file(b, "app:written", "data/file"); got != "kept\n" {
+	b.mustBuild(nil, writes, "a base image has a volume", "the image keeps its layers\n")
+	if got := b.registry.readImageFile(b, "app:written", "data/file"); got != "kept\n" {
 		b.Errorf("pushed is %q", got)
 	}
 
 	b = b.classicOnly()
 	heredoc.Squash, asks.Squash = false, false
-	b.fails(nil, heredoc, "has a heredoc, but this worker has only Docker's classic builder: install buildx")
-	b.fails(nil, asks, "needs BuildKit, because the job asks for it")
-	git := b.project().commit(map[string]string{"a": "FROM scratch\nCOPY . /\n", "a.dockerignore": "key", "b": "FROM scratch\nCOPY . /\n", "sub/.dockerignore": "->../a.dockerignore"})
-	b.fails(git, inPath("a"), "a .dockerignore file of its own")
-	linked := inPath("b")
+	b.mustFail(nil, heredoc, "has a heredoc, but this worker has only Docker's classic builder: install buildx")
+	b.mustFail(nil, asks, "needs BuildKit, because the job asks for it")
+	git := b.newProject().commit(map[string]string{"a": "FROM scratch\nCOPY . /\n", "a.dockerignore": "key", "b": "FROM scratch\nCOPY . /\n", "sub/.dockerignore": "->../a.dockerignore"})
+	b.mustFail(git, pathJob("a"), "a .dockerignore file of its own")
+	linked := pathJob("b")
 	linked.Dir = "sub"
-	b.fails(git, linked, "leads out of the context")
+	b.mustFail(git, linked, "leads out of the context")
 	// Another case needs the daemon to lack library/busybox.
 	if err := remote.Write(b.registry.ref(b, "foreign/busybox"), enginetest.Busybox(b.T)); err != nil {
 		b.Fatal(err)
 	}
-	foreign := contents("FROM " + b.registry.host + "/foreign/busybox\nLABEL for=s390x\n")
+	foreign := inlineJob("FROM " + b.registry.host + "/foreign/busybox\nLABEL for=s390x\n")
 	foreign.Platform = "linux/s390x"
-	b.fails(nil, foreign, "does not match the specified platform")
+	b.mustFail(nil, foreign, "does not match the specified platform")
 	foreign.Dockerfile = &pb.DockerJob_Contents{Contents: "FROM --platform=linux/" + runtime.GOARCH + " busybox\nLABEL for=s390x\n"}
-	b.fails(nil, foreign, "instead of linux/s390x")
+	b.mustFail(nil, foreign, "instead of linux/s390x")
 }
 
-// classicOptions: the classic builder honours the options too.
-func classicOptions(b *fixture) {
+// testClassicOptions: the classic builder honours the options too.
+func testClassicOptions(b *fixture) {
 	b = b.classicOnly()
-	subdirectory(b)
-	buildArguments(b)
-	freshBuilds(b)
-	sharedMemory(b)
-	job := contents("FROM busybox\nLABEL for=here\n")
+	testContextSubdirectory(b)
+	testBuildArguments(b)
+	testNoCacheAndPull(b)
+	testSharedMemory(b)
+	job := inlineJob("FROM busybox\nLABEL for=here\n")
 	job.Platform = "linux/" + runtime.GOARCH
-	b.builds(nil, job)
+	b.mustBuild(nil, job)
 }
 
-// subdirectory: the context is a directory of the checkout, with its own .dockerignore, and
+// testContextSubdirectory: the context is a directory of the checkout, with its own .dockerignore, and
 // with the same modes under any umask.
-func subdirectory(b *fixture) {
+func testContextSubdirectory(b *fixture) {
 	const list = "FROM busybox\nCOPY . /src/\nRUN cd /src; echo has $(stat -c %n:%a $(find * | sort)).\n"
-	git := b.project().commit(map[string]string{"build/Dockerfile": list, ".dockerignore": "file\n", "app,1/.dockerignore": "ignored\n", "app,1/ignored": "",
+	git := b.newProject().commit(map[string]string{"build/Dockerfile": list, ".dockerignore": "file\n", "app,1/.dockerignore": "ignored\n", "app,1/ignored": "",
 		"app,1/file": "", "app,1/sub/x": "", "link": "->app,1", "up": "->..", "absolute": "->" + b.TempDir()})
 	defer syscall.Umask(syscall.Umask(0o077))
-	job := inPath("build/Dockerfile")
+	job := pathJob("build/Dockerfile")
 	job.Dir = "app,1"
-	b.builds(git, job, "has file:644 sub:755 sub/x:644.\n")
-	job = contents(list)
+	b.mustBuild(git, job, "has file:644 sub:755 sub/x:644.\n")
+	job = inlineJob(list)
 	job.Dir = "link"
-	b.builds(git, job, "has Dockerfile:644 file:644 sub:755 sub/x:644.\n")
+	b.mustBuild(git, job, "has Dockerfile:644 file:644 sub:755 sub/x:644.\n")
 	for dir, says := range map[string]string{"nosuch": "does not exist", "build/Dockerfile": "is not a directory", "up": "leads outside", "absolute": "leads outside"} {
 		job.Dir = dir
-		b.fails(git, job, dir+" (--dir) "+says)
+		b.mustFail(git, job, dir+" (--dir) "+says)
 	}
 }
 
-// buildArguments: any name reaches the build, and none the engine's program.
-func buildArguments(b *fixture) {
-	job := contents("FROM busybox\nARG my-arg\nARG a.b\nARG größe\nARG a,b\nARG DOCKER_HOST\nARG PASSED=unset\nRUN [\"env\"]\n")
+// testBuildArguments: any name reaches the build, and none the engine's program.
+func testBuildArguments(b *fixture) {
+	job := inlineJob("FROM busybox\nARG my-arg\nARG a.b\nARG größe\nARG a,b\nARG DOCKER_HOST\nARG PASSED=unset\nRUN [\"env\"]\n")
 	args := map[string]string{"my-arg": "1", "a.b": " 2, x=y ", "größe": `"3`, "a,b": "4", "DOCKER_HOST": "unix:///nosuch", "PASSED": ""}
 	var want []string
 	for name, value := range args {
@@ -130,11 +130,11 @@ func buildArguments(b *fixture) {
 	for name, value := range args {
 		job.BuildArgs = append(job.BuildArgs, &pb.EnvVar{Name: name, Value: value})
 	}
-	b.builds(nil, job, want...)
+	b.mustBuild(nil, job, want...)
 }
 
-// freshBuilds: a job can have its steps run again, and its base image's tag resolved again.
-func freshBuilds(b *fixture) {
+// testNoCacheAndPull: a job can have its steps run again, and its base image's tag resolved again.
+func testNoCacheAndPull(b *fixture) {
 	repository := "fresh/" + strings.ToLower(rand.Text())
 	publish := func(version string) {
 		layers, err := fetchtest.Image(b, nil, []fetchtest.Entry{fetchtest.File("version", version, 0o644)}).Layers()
@@ -151,9 +151,9 @@ func freshBuilds(b *fixture) {
 	}
 	publish("one")
 	if _, keepsImages := b.config.Engine.(*docker.Program); keepsImages {
-		b.output("docker", "pull", b.registry.host+"/"+repository)
+		b.commandOutput("docker", "pull", b.registry.host+"/"+repository)
 	}
-	job := contents("FROM " + b.registry.host + "/" + repository + "\nRUN echo on $(cat /version) run $(cat /proc/sys/kernel/random/uuid)\n")
+	job := inlineJob("FROM " + b.registry.host + "/" + repository + "\nRUN echo on $(cat /version) run $(cat /proc/sys/kernel/random/uuid)\n")
 	ran := regexp.MustCompile(`on one run \S+`)
 	_, first := b.run(nil, job)
 	job.NoCache = true
@@ -167,21 +167,21 @@ func freshBuilds(b *fixture) {
 	}
 }
 
-func sharedMemory(b *fixture) {
-	if o, said := b.runSpec(contents("FROM busybox\nRUN df -k /dev/shm\n"), &pb.JobSpec{ShmBytes: 200 << 20}); !strings.Contains(said, " 204800 ") {
+func testSharedMemory(b *fixture) {
+	if o, said := b.runSpec(inlineJob("FROM busybox\nRUN df -k /dev/shm\n"), &pb.JobSpec{ShmBytes: 200 << 20}); !strings.Contains(said, " 204800 ") {
 		b.Errorf("%v\n%s", o, said)
 	}
 }
 
-func noSharedMemory(b *fixture) {
-	if o, _ := b.runSpec(contents("FROM busybox\n"), &pb.JobSpec{ShmBytes: 200 << 20}); o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "ignores --shm-size") {
+func testSharedMemoryRefused(b *fixture) {
+	if o, _ := b.runSpec(inlineJob("FROM busybox\n"), &pb.JobSpec{ShmBytes: 200 << 20}); o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "ignores --shm-size") {
 		b.Errorf("%v", o)
 	}
 }
 
-// severalPushes: all names are checked before the build, pushed, and reported.
-func severalPushes(b *fixture) {
-	job := contents("FROM scratch\nCOPY Dockerfile /twice\n")
+// testSeveralPushes: all names are checked before the build, pushed, and reported.
+func testSeveralPushes(b *fixture) {
+	job := inlineJob("FROM scratch\nCOPY Dockerfile /twice\n")
 	host := b.registry.host + "/"
 	job.Push, job.MorePushes = host+"app/twice:1.4", []string{host + "app/twice:latest", host + "other:1"}
 	if o, said := b.run(nil, job); said != "" || !strings.Contains(o.Message, "does not allow pushes to "+host+"other") {
@@ -201,22 +201,22 @@ func severalPushes(b *fixture) {
 	}
 
 	job.MorePushes[1] = host + "app/refused:1"
-	b.registry.refuse("/app/refused/")
-	defer b.registry.refuse("")
-	b.fails(nil, job, "push "+job.MorePushes[1]+": ")
+	b.registry.denyPaths("/app/refused/")
+	defer b.registry.denyPaths("")
+	b.mustFail(nil, job, "push "+job.MorePushes[1]+": ")
 }
 
 func twoPlatforms(b *fixture) *pb.DockerJob {
-	job := contents("FROM scratch\nARG TARGETARCH\nCOPY Dockerfile /$TARGETARCH\n")
+	job := inlineJob("FROM scratch\nARG TARGETARCH\nCOPY Dockerfile /$TARGETARCH\n")
 	job.Platform, job.MorePlatforms, job.Push = "linux/amd64", []string{"linux/arm64"}, b.registry.host+"/app:platforms"
 	return job
 }
 
-// severalPlatforms give one image.
-func severalPlatforms(b *fixture) {
+// testSeveralPlatforms give one image.
+func testSeveralPlatforms(b *fixture) {
 	job := twoPlatforms(b)
 	job.Squash = true
-	o := b.builds(nil, job, "keeps its layers\n")
+	o := b.mustBuild(nil, job, "keeps its layers\n")
 	if want := b.registry.host + "/app@" + b.registry.digest(b, "app:platforms"); o.Output != want {
 		b.Errorf("output %q, want %q", o.Output, want)
 	}
@@ -230,12 +230,12 @@ func severalPlatforms(b *fixture) {
 	}
 	for _, arch := range []string{"amd64", "arm64"} {
 		at := slices.IndexFunc(manifest.Manifests, func(d v1.Descriptor) bool { return d.Platform.Architecture == arch })
-		if at < 0 || b.registry.file(b, "app@"+manifest.Manifests[at].Digest.String(), arch) != job.GetContents() {
+		if at < 0 || b.registry.readImageFile(b, "app@"+manifest.Manifests[at].Digest.String(), arch) != job.GetContents() {
 			b.Errorf("no image for %s in %v", arch, manifest.Manifests)
 		}
 	}
 }
 
-func onePlatformOnly(b *fixture) {
-	b.fails(nil, twoPlatforms(b), "cannot build one image for several platforms")
+func testSeveralPlatformsRefused(b *fixture) {
+	b.mustFail(nil, twoPlatforms(b), "cannot build one image for several platforms")
 }

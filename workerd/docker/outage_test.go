@@ -26,23 +26,23 @@ type daemon interface {
 	Start()
 }
 
-// restarts: jobs outlive their engine's restart, and meanwhile the worker takes no others. One
+// testEngineRestart: jobs outlive their engine's restart, and meanwhile the worker takes no others. One
 // that wants its image squashed is built by Docker's classic builder.
-func restarts(b *fixture, d daemon, squash ...bool) {
+func testEngineRestart(b *fixture, d daemon, squash ...bool) {
 	b.Helper()
 	var up unix.Sysinfo_t
 	if err := unix.Sysinfo(&up); err != nil {
 		b.Fatal(err)
 	}
 	end := up.Uptime + 20 // the builds do not end before: the restart comes when all have begun
-	var logs []*watched
+	var logs []*watchedLog
 	var begun, ended sync.WaitGroup
 	for _, squash := range squash {
-		job := contents(fmt.Sprintf("FROM busybox\nRUN echo begun; while [ $(cut -d. -f1 /proc/uptime) -lt %d ]; do sleep 1; done; echo ended # squash: %v\n", end, squash))
+		job := inlineJob(fmt.Sprintf("FROM busybox\nRUN echo begun; while [ $(cut -d. -f1 /proc/uptime) -lt %d ]; do sleep 1; done; echo ended # squash: %v\n", end, squash))
 		job.Squash = squash
 		task := b.task(nil, job)
 		begun.Add(1)
-		out := &watched{want: "begun\n", then: begun.Done}
+		out := &watchedLog{want: "begun\n", then: begun.Done}
 		logs = append(logs, out)
 		ended.Go(func() {
 			defer out.once.Do(out.then) // it may fail before
@@ -56,7 +56,7 @@ func restarts(b *fixture, d daemon, squash ...bool) {
 		return
 	}
 	d.Stop()
-	b.until("the worker to be not ready", func() bool { return strings.Contains(b.executor.Unready(), " is unavailable: ") })
+	b.waitUntil("the worker to be not ready", func() bool { return strings.Contains(b.executor.Unready(), " is unavailable: ") })
 	d.Start()
 	ended.Wait()
 	if why := b.executor.Unready(); why != "" {
@@ -69,9 +69,9 @@ func restarts(b *fixture, d daemon, squash ...bool) {
 	}
 }
 
-// cutOff: a registry that ends connections for a while, when an image is pulled and when it is
+// testRegistryDisconnects: a registry that ends connections for a while, when an image is pulled and when it is
 // pushed, costs no job.
-func cutOff(b *fixture) {
+func testRegistryDisconnects(b *fixture) {
 	cuts := 2
 	if b.engineRetries {
 		cuts = 8
@@ -79,20 +79,20 @@ func cutOff(b *fixture) {
 	if err := remote.Write(b.registry.ref(b, "cut:v1"), fetchtest.Image(b, nil, []fetchtest.Entry{fetchtest.File("cut", "x", 0o644)})); err != nil {
 		b.Fatal(err)
 	}
-	job := contents("FROM " + b.registry.host + "/cut:v1 AS cut\nFROM busybox\nCOPY --from=cut /cut /\nRUN echo with $(cat /cut) # " + b.Name() + "\n")
+	job := inlineJob("FROM " + b.registry.host + "/cut:v1 AS cut\nFROM busybox\nCOPY --from=cut /cut /\nRUN echo with $(cat /cut) # " + b.Name() + "\n")
 	job.Push = b.registry.host + "/app/cut:1"
-	b.registry.cut(cuts, func(r *http.Request) bool { return strings.Contains(r.URL.Path, "/cut/manifests/") })
-	b.builds(nil, job, "EOF; trying again in ", "with x\n", "\nPushed ")
-	b.registry.cut(cuts, func(r *http.Request) bool {
+	b.registry.disconnectNext(cuts, func(r *http.Request) bool { return strings.Contains(r.URL.Path, "/cut/manifests/") })
+	b.mustBuild(nil, job, "EOF; trying again in ", "with x\n", "\nPushed ")
+	b.registry.disconnectNext(cuts, func(r *http.Request) bool {
 		return r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/manifests/")
 	})
 	job.Push = b.registry.host + "/app/cut/again:1"
-	b.builds(nil, job, "\nPushed ")
-	b.registry.cut(0, nil)
+	b.mustBuild(nil, job, "\nPushed ")
+	b.registry.disconnectNext(0, nil)
 }
 
-// moved: what is pushed is what was built and logged, also when the base's tag moves between.
-func moved(b *fixture) {
+// testMovedBaseTag: what is pushed is what was built and logged, also when the base's tag moves between.
+func testMovedBaseTag(b *fixture) {
 	put := func(text string) {
 		b.Helper()
 		layers, err := fetchtest.Image(b, nil, []fetchtest.Entry{fetchtest.File("version", text, 0o644)}).Layers()
@@ -108,36 +108,36 @@ func moved(b *fixture) {
 		}
 	}
 	put("one")
-	job := contents("FROM " + b.registry.host + "/moving:v1\nRUN echo built on $(cat /version) | tee /what\n")
+	job := inlineJob("FROM " + b.registry.host + "/moving:v1\nRUN echo built on $(cat /version) | tee /what\n")
 	job.Push = b.registry.host + "/app/moving:1"
 	var once sync.Once
-	out := &watched{want: "built on one\n", then: func() { once.Do(func() { put("two") }) }}
+	out := &watchedLog{want: "built on one\n", then: func() { once.Do(func() { put("two") }) }}
 	o, err := b.executor.Run(b.Context(), b.task(nil, job), out)
 	if err != nil || o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		b.Fatalf("%v, %v\n%s", o, err, out.text.String())
 	}
 	repository, digest, _ := strings.Cut(o.Output, "@")
-	if pushed := b.registry.file(b, strings.TrimPrefix(repository, b.registry.host+"/")+"@"+digest, "what"); pushed != "built on one\n" {
+	if pushed := b.registry.readImageFile(b, strings.TrimPrefix(repository, b.registry.host+"/")+"@"+digest, "what"); pushed != "built on one\n" {
 		b.Errorf("pushed is %q, the log says\n%s", pushed, out.text.String())
 	}
 }
 
 func TestBuildKitIsRestarted(t *testing.T) {
-	if !apart(t) {
+	if !runInSubprocess(t) {
 		return
 	}
 	b, d := buildkitFixture(t)
-	healthy(b)
-	restarts(b, d, false)
-	healthy(b)
+	checkHealthy(b)
+	testEngineRestart(b, d, false)
+	checkHealthy(b)
 
 	// Without any job the worker finds out by itself that the daemon is back.
 	d.Stop()
 	if err := b.executor.Healthcheck(t.Context()); err == nil || !strings.Contains(err.Error(), "connect") {
 		t.Errorf("a health check without the daemon: %v", err)
 	}
-	b = b.waiting(time.Second)
-	if o, err := b.executor.Run(t.Context(), b.task(nil, contents("FROM busybox\n")), io.Discard); err == nil || !strings.Contains(err.Error(), "BuildKit at "+d.Addr+" was unavailable for ") {
+	b = b.withOutageLimit(time.Second)
+	if o, err := b.executor.Run(t.Context(), b.task(nil, inlineJob("FROM busybox\n")), io.Discard); err == nil || !strings.Contains(err.Error(), "BuildKit at "+d.Addr+" was unavailable for ") {
 		t.Errorf("%v, %v", o, err)
 	}
 	if b.executor.Unready() == "" {
@@ -149,11 +149,11 @@ func TestBuildKitIsRestarted(t *testing.T) {
 	defer cancel()
 	watching.Go(func() { b.executor.Watch(ctx) })
 	d.Start()
-	b.until("the worker to be ready", func() bool { return b.executor.Unready() == "" })
+	b.waitUntil("the worker to be ready", func() bool { return b.executor.Unready() == "" })
 }
 
-// file is what a file of an image has in it.
-func (s *stumbling) file(t testing.TB, image, path string) string {
+// readImageFile is what a file of an image has in it.
+func (s *flakyRegistry) readImageFile(t testing.TB, image, path string) string {
 	t.Helper()
 	img, err := remote.Image(s.ref(t, image))
 	if err != nil {

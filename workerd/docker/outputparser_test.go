@@ -30,14 +30,16 @@ func vertex(id string, more map[string]any) map[string]any {
 	return v
 }
 
-func says(id, text string) map[string]any { return map[string]any{"vertex": id, "data": []byte(text)} }
+func logEntry(id, text string) map[string]any {
+	return map[string]any{"vertex": id, "data": []byte(text)}
+}
 
 // Steps that run side by side: every change of the step is seen, and no line is
 // made of two steps' text. The records come in pieces of any size.
 func TestOutputParserTellsStepsApart(t *testing.T) {
 	type m = map[string]any
 	input := record(t, []m{vertex("a", nil), vertex("b", nil)}, nil) +
-		record(t, nil, []m{says("a", "one "), says("a", "line\n"), says("b", "half"), says("a", "two\n"), says("b", "done\n")}) +
+		record(t, nil, []m{logEntry("a", "one "), logEntry("a", "line\n"), logEntry("b", "half"), logEntry("a", "two\n"), logEntry("b", "done\n")}) +
 		record(t, []m{vertex("a", m{"completed": time.Unix(2, 0), "error": "context canceled"}), vertex("b", m{"completed": time.Unix(2, 0), "error": "broke"})}, nil) +
 		"Dockerfile:2\nerror: failed to solve: broke\nand more\n"
 	want := "[1/2] RUN a\n[1/2] RUN b\n[1/2] RUN a\none line\n[1/2] RUN b\nhalf\n[1/2] RUN a\ntwo\n[1/2] RUN b\ndone\nDockerfile:2\nerror: failed to solve: broke\nand more\n"
@@ -55,7 +57,7 @@ func TestOutputParserTellsStepsApart(t *testing.T) {
 			t.Errorf("in pieces of %d:\n%s\nwant\n%s", size, out.String(), want)
 		}
 		var failure *Failure
-		if err := n.fault(); !errors.As(err, &failure) || failure.Text != "broke" {
+		if err := n.buildError(); !errors.As(err, &failure) || failure.Text != "broke" {
 			t.Errorf("%v", err)
 		}
 	}
@@ -64,13 +66,13 @@ func TestOutputParserTellsStepsApart(t *testing.T) {
 // A build that is tried again and fails alike says so once. Lines that come twice in one try stay.
 func TestOutputParserDoesNotRepeatEarlierTries(t *testing.T) {
 	var out bytes.Buffer
-	r := Request{Told: map[string]bool{}}
+	r := Request{Logged: map[string]bool{}}
 	for _, says := range []string{"---\n1 | FROM x\n---\nerror: failed to solve: away\n", "---\n1 | FROM x\n---\nerror: failed to solve: gone\n"} {
-		n := &outputParser{out: &out, of: r}
+		n := &outputParser{out: &out, request: r}
 		if _, err := n.Write([]byte(says)); err != nil {
 			t.Fatal(err)
 		}
-		n.remember()
+		n.recordLoggedSteps()
 	}
 	if want := "---\n1 | FROM x\n---\nerror: failed to solve: away\nerror: failed to solve: gone\n"; out.String() != want {
 		t.Errorf("%s\nwant\n%s", out.String(), want)
@@ -86,11 +88,11 @@ func TestOutputParserMasksAndKeepsEachStep(t *testing.T) {
 		t.Fatal(err)
 	}
 	ended := m{"completed": time.Unix(2, 0)}
-	input := record(t, []m{vertex("a", ended), vertex("a", nil), vertex("b", nil)}, []m{says("a", "it is hun")}) +
-		record(t, nil, []m{says("b", "hello\n")}) +
-		record(t, []m{vertex("a", ended), vertex("b", ended)}, []m{says("a", "ter2\n"), says("b", "hunt")})
+	input := record(t, []m{vertex("a", ended), vertex("a", nil), vertex("b", nil)}, []m{logEntry("a", "it is hun")}) +
+		record(t, nil, []m{logEntry("b", "hello\n")}) +
+		record(t, []m{vertex("a", ended), vertex("b", ended)}, []m{logEntry("a", "ter2\n"), logEntry("b", "hunt")})
 	var out bytes.Buffer
-	n := &outputParser{out: &out, kept: kept, of: Request{Hide: [][]byte{[]byte("hunter2")}}}
+	n := &outputParser{out: &out, stepLogs: kept, request: Request{MaskedValues: [][]byte{[]byte("hunter2")}}}
 	if _, err := n.Write([]byte(input)); err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +101,7 @@ func TestOutputParserMasksAndKeepsEachStep(t *testing.T) {
 		t.Errorf("%s\nwant\n%s", out.String(), want)
 	}
 	out.Reset()
-	n = &outputParser{out: &out, kept: kept}
+	n = &outputParser{out: &out, stepLogs: kept}
 	cached := m{"completed": time.Unix(2, 0), "cached": true}
 	if _, err := n.Write([]byte(record(t, []m{vertex("a", cached), vertex("b", cached), vertex("c", cached)}, nil))); err != nil {
 		t.Fatal(err)
@@ -109,7 +111,7 @@ func TestOutputParserMasksAndKeepsEachStep(t *testing.T) {
 		t.Errorf("%s\nwant\n%s", out.String(), want)
 	}
 	for step, want := range map[string]string{"a": "it is ***\n", "b": "hello\n***"} {
-		if log, _ := kept.load(step, ""); string(log) != want {
+		if log, _ := kept.loadLog(step, ""); string(log) != want {
 			t.Errorf("of step %s %q is kept, want %q", step, log, want)
 		}
 	}
@@ -129,28 +131,28 @@ func TestStepLogsArePruned(t *testing.T) {
 	log := []byte(strings.Repeat("x", 2000))
 	for i := range 4 {
 		key := fmt.Sprint(i)
-		if err := l.save(key, "s", log); err != nil {
+		if err := l.saveLog(key, "s", log); err != nil {
 			t.Fatal(err)
 		}
 		old := time.Now().Add(time.Duration(i-100) * time.Hour)
-		if err := os.Chtimes(l.file(key), old, old); err != nil {
+		if err := os.Chtimes(l.logPath(key), old, old); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if got, same := l.load("0", "s"); !bytes.Equal(got, log) || !same {
+	if got, same := l.loadLog("0", "s"); !bytes.Equal(got, log) || !same {
 		t.Errorf("%d bytes, %v", len(got), same)
 	}
-	if _, same := l.load("0", "other"); same {
+	if _, same := l.loadLog("0", "other"); same {
 		t.Error("other sources are said to be the same")
 	}
-	if err := l.save("4", "s", log); err != nil {
+	if err := l.saveLog("4", "s", log); err != nil {
 		t.Fatal(err)
 	}
 	if l, err = openStepLogs(dir, 10_000); err != nil {
 		t.Fatal(err)
 	}
 	for key, want := range map[string]bool{"0": true, "1": false, "3": true, "4": true} {
-		if got, _ := l.load(key, "s"); (got != nil) != want {
+		if got, _ := l.loadLog(key, "s"); (got != nil) != want {
 			t.Errorf("log %s: kept is %v", key, got != nil)
 		}
 	}
@@ -159,13 +161,13 @@ func TestStepLogsArePruned(t *testing.T) {
 	}
 }
 
-func TestRepositories(t *testing.T) {
+func TestAllowedRepositories(t *testing.T) {
 	for reference, want := range map[string]string{"r:5000/a/b:1": "r:5000/a/b", "r:5000/a": "r:5000/a", "a:1": "a", "a": "a"} {
-		if got := repository(reference); got != want {
+		if got := trimTag(reference); got != want {
 			t.Errorf("%s is of %s, want %s", reference, got, want)
 		}
 	}
-	allowed, err := repositories([]string{"docker.io/me", "r.example.org/team/", "localhost:5000"})
+	allowed, err := parseAllowedRepositories([]string{"docker.io/me", "r.example.org/team/", "localhost:5000"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -176,12 +178,12 @@ func TestRepositories(t *testing.T) {
 		"localhost:5000/any:1": true, "localhost:50000/any:1": false, "r.example.org:443/team:1": false, "": true,
 		"r.example.org/team/../other:1": false, "r.example.org/team@sha256:00": false,
 	} {
-		if got := e.mayPush(reference) == nil; got != want {
+		if got := e.checkPushAllowed(reference) == nil; got != want {
 			t.Errorf("%s: allowed is %v", reference, got)
 		}
 	}
 	for _, bad := range []string{"", "A/b", "x y"} {
-		if _, err := repositories([]string{bad}); err == nil {
+		if _, err := parseAllowedRepositories([]string{bad}); err == nil {
 			t.Errorf("%q is accepted", bad)
 		}
 	}

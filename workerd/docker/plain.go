@@ -8,19 +8,19 @@ import (
 	"time"
 )
 
-// plain parses the progress that docker 19 and 20 print for people, and passes it to an
+// plainParser parses the progress that docker 19 and 20 print for people, and passes it to an
 // outputParser step by step. A secret is then masked even if output of other steps splits it. These
 // versions break off a step's line when they turn to another step, and later print the whole line
 // again. plain is an io.Writer for the program's whole output.
-type plain struct {
+type plainParser struct {
 	to    *outputParser
 	steps map[string]*plainStep // by number
 
-	line    []byte     // the part of a line that is not printed yet
-	speaker *plainStep // the step of that line; nil: docker's own line, or not known yet
-	begun   bool       // it is known whether docker prints that line again
-	skip    int        // bytes of it that are already printed
-	ended   bool       // its end is printed too, and nothing after it
+	line     []byte     // the part of a line that is not printed yet
+	lineStep *plainStep // the step of that line; nil: docker's own line, or not known yet
+	begun    bool       // it is known whether docker prints that line again
+	skip     int        // bytes of it that are already printed
+	ended    bool       // its end is printed too, and nothing after it
 }
 
 // plainStep is a step and the last line that it has printed.
@@ -28,10 +28,10 @@ type plainStep struct {
 	id   string // #NUMBER
 	name string
 
-	begin []byte // of the line, as docker prints it before the line
-	size  int    // of all that docker has printed of it
-	due   bool   // its end is not printed yet, because docker may only have broken it off
-	left  bool   // docker has turned to another step since, and may print the line again
+	linePrefix     []byte // of the line, as docker prints it before the line
+	size           int    // of all that docker has printed of it
+	newlinePending bool   // its end is not printed yet, because docker may only have broken it off
+	interrupted    bool   // docker has turned to another step since, and may print the line again
 }
 
 var (
@@ -42,12 +42,12 @@ var (
 )
 
 const (
-	joinedSize = 40       // longer than plainJoined
-	knownBy    = 64 << 10 // bytes that show whether a line is printed again
+	maxStatusSuffix = 40       // longer than plainJoined
+	maxLinePrefix   = 64 << 10 // bytes that show whether a line is printed again
 )
 
 // Write implements io.Writer.
-func (p *plain) Write(b []byte) (int, error) {
+func (p *plainParser) Write(b []byte) (int, error) {
 	written := len(b)
 	for {
 		piece, rest, ended := bytes.Cut(b, []byte("\n"))
@@ -55,36 +55,36 @@ func (p *plain) Write(b []byte) (int, error) {
 			return 0, fmt.Errorf("read docker's progress: a line is over %d bytes", maxLine)
 		}
 		p.line = append(p.line, piece...)
-		if err := p.read(ended); err != nil {
+		if err := p.parseLine(ended); err != nil {
 			return 0, err
 		}
 		if !ended {
 			return written, nil
 		}
-		p.line, p.speaker, p.begun, b = p.line[:0], nil, false, rest
+		p.line, p.lineStep, p.begun, b = p.line[:0], nil, false, rest
 	}
 }
 
-// read parses the current part of a line.
-func (p *plain) read(ended bool) error {
-	if p.speaker == nil {
+// parseLine parses the current part of a line.
+func (p *plainParser) parseLine(ended bool) error {
+	if p.lineStep == nil {
 		m := plainOutput.FindSubmatch(p.line)
 		if m == nil && ended {
-			return p.heading(p.line)
+			return p.parseHeading(p.line)
 		} else if m == nil {
 			return nil
 		}
-		p.speaker, p.line = p.step(string(m[1])), p.line[len(m[1])+1:]
+		p.lineStep, p.line = p.getOrAddStep(string(m[1])), p.line[len(m[1])+1:]
 	}
 	if !p.begun {
-		if err := p.begin(p.speaker, ended); err != nil || !p.begun {
+		if err := p.startLine(p.lineStep, ended); err != nil || !p.begun {
 			return err
 		}
 	}
-	return p.speak(p.speaker, ended)
+	return p.forwardOutput(p.lineStep, ended)
 }
 
-func (p *plain) step(id string) *plainStep {
+func (p *plainParser) getOrAddStep(id string) *plainStep {
 	if p.steps == nil {
 		p.steps = map[string]*plainStep{}
 	}
@@ -94,30 +94,30 @@ func (p *plain) step(id string) *plainStep {
 	return p.steps[id]
 }
 
-// heading parses a line that is not a step's output: the name or state of a step, or a message of
+// parseHeading parses a line that is not a step's output: the name or state of a step, or a message of
 // docker.
-func (p *plain) heading(line []byte) error {
+func (p *plainParser) parseHeading(line []byte) error {
 	m := plainHeading.FindSubmatch(line)
 	switch {
 	case len(line) == 0:
 		return nil
 	case m == nil:
-		return p.to.quote(line)
+		return p.to.logMessage(line)
 	}
-	s := p.step(string(m[1]))
+	s := p.getOrAddStep(string(m[1]))
 	if s.name == "" {
 		s.name = string(m[2])
-		return p.follow(s, stepProgress{})
+		return p.reportProgress(s, stepProgress{})
 	}
-	return p.turn(s, string(m[2]))
+	return p.parseStepStatus(s, string(m[2]))
 }
 
-// turn parses how docker turns away from a step, which may have ended.
-func (p *plain) turn(s *plainStep, text string) error {
+// parseStepStatus parses how docker turns away from a step, which may have ended.
+func (p *plainParser) parseStepStatus(s *plainStep, text string) error {
 	now := stepProgress{Completed: &time.Time{}}
 	switch {
 	case text == "...":
-		s.left = true
+		s.interrupted = true
 		return nil
 	case strings.HasPrefix(text, "DONE"):
 	case text == "CACHED":
@@ -129,52 +129,52 @@ func (p *plain) turn(s *plainStep, text string) error {
 	default:
 		return nil // it says more about the step
 	}
-	s.due, s.left = false, true // docker may print the last line of a failed step again
-	return p.follow(s, now)
+	s.newlinePending, s.interrupted = false, true // docker may print the last line of a failed step again
+	return p.reportProgress(s, now)
 }
 
-// begin finds out whether a step's line is its previous line, printed again.
-func (p *plain) begin(s *plainStep, ended bool) error {
-	if s.left && !ended && len(p.line) < len(s.begin) && bytes.HasPrefix(s.begin, p.line) {
+// startLine finds out whether a step's line is its previous line, printed again.
+func (p *plainParser) startLine(s *plainStep, ended bool) error {
+	if s.interrupted && !ended && len(p.line) < len(s.linePrefix) && bytes.HasPrefix(s.linePrefix, p.line) {
 		return nil // not known yet
 	}
-	same := s.left && s.size > 0 && bytes.HasPrefix(p.line, s.begin)
+	same := s.interrupted && s.size > 0 && bytes.HasPrefix(p.line, s.linePrefix)
 	if !same {
-		if s.due {
-			if err := p.print(s, []byte("\n")); err != nil {
+		if s.newlinePending {
+			if err := p.writeStepOutput(s, []byte("\n")); err != nil {
 				return err
 			}
 		}
-		s.begin, s.size = s.begin[:0], 0
-		s.take(p.line[:bytes.IndexByte(p.line, ' ')+1]) // the time
+		s.linePrefix, s.size = s.linePrefix[:0], 0
+		s.recordLinePart(p.line[:bytes.IndexByte(p.line, ' ')+1]) // the time
 	}
-	p.begun, p.skip, p.ended = true, s.size, same && !s.due
-	s.due, s.left = false, false
+	p.begun, p.skip, p.ended = true, s.size, same && !s.newlinePending
+	s.newlinePending, s.interrupted = false, false
 	return nil
 }
 
-// take records the current part of a line.
-func (s *plainStep) take(text []byte) {
+// recordLinePart records the current part of a line.
+func (s *plainStep) recordLinePart(text []byte) {
 	s.size += len(text)
-	s.begin = append(s.begin, text[:min(len(text), knownBy-len(s.begin))]...)
+	s.linePrefix = append(s.linePrefix, text[:min(len(text), maxLinePrefix-len(s.linePrefix))]...)
 }
 
-// speak passes on the output of a step.
-func (p *plain) speak(s *plainStep, ended bool) error {
+// forwardOutput passes on the output of a step.
+func (p *plainParser) forwardOutput(s *plainStep, ended bool) error {
 	known := min(p.skip, len(p.line))
 	p.skip -= known
 	text := p.line[known:]
 	joined := ""
 	if !ended {
-		if at := bytes.LastIndexByte(text, '#'); at >= 0 && len(text)-at < joinedSize {
+		if at := bytes.LastIndexByte(text, '#'); at >= 0 && len(text)-at < maxStatusSuffix {
 			text = text[:at] // the rest may report the end of the step
 		}
 	} else if m := plainJoined.FindSubmatch(text); m != nil && string(m[1]) == s.id {
 		text, joined = text[:len(text)-len(m[0])], string(m[2])
 	}
 	p.ended = p.ended && len(text) == 0
-	s.take(text)
-	if err := p.print(s, text); err != nil {
+	s.recordLinePart(text)
+	if err := p.writeStepOutput(s, text); err != nil {
 		return err
 	}
 	p.line = append(p.line[:0], p.line[known+len(text):]...)
@@ -182,22 +182,22 @@ func (p *plain) speak(s *plainStep, ended bool) error {
 	case !ended:
 		return nil
 	case joined != "":
-		s.due = true
-		return p.turn(s, joined)
+		s.newlinePending = true
+		return p.parseStepStatus(s, joined)
 	case p.ended:
 		return nil
-	case p.to.steps[s.id].voice.Holds():
-		s.due = true
+	case p.to.steps[s.id].masker.Holds():
+		s.newlinePending = true
 		return nil
 	}
-	return p.print(s, []byte("\n"))
+	return p.writeStepOutput(s, []byte("\n"))
 }
 
-func (p *plain) print(s *plainStep, text []byte) error {
-	return p.to.print(stepOutput{Vertex: s.id, Data: text})
+func (p *plainParser) writeStepOutput(s *plainStep, text []byte) error {
+	return p.to.writeStepOutput(stepOutput{Vertex: s.id, Data: text})
 }
 
-func (p *plain) follow(s *plainStep, now stepProgress) error {
+func (p *plainParser) reportProgress(s *plainStep, now stepProgress) error {
 	now.Digest, now.Name, now.Started = s.id, s.name, &time.Time{}
-	return p.to.follow(progress{Vertexes: []stepProgress{now}})
+	return p.to.handleProgress(progress{Vertexes: []stepProgress{now}})
 }

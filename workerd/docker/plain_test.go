@@ -79,7 +79,7 @@ executor failed running [/bin/sh -c one]: exit code: 9
 		t.Run(name, func(t *testing.T) {
 			for size := 1; size <= len(c.printed); size++ {
 				var out bytes.Buffer
-				p := &plain{to: &outputParser{out: &out, of: Request{Hide: [][]byte{[]byte("hunter2-in-two-pieces")}}}}
+				p := &plainParser{to: &outputParser{out: &out, request: Request{MaskedValues: [][]byte{[]byte("hunter2-in-two-pieces")}}}}
 				for rest := c.printed; rest != ""; {
 					k := min(size, len(rest))
 					if _, err := io.WriteString(p, rest[:k]); err != nil {
@@ -97,24 +97,24 @@ executor failed running [/bin/sh -c one]: exit code: 9
 
 // A line of any length passes through, and is not held in memory.
 func TestPlainLongLine(t *testing.T) {
-	var out counted
-	p := &plain{to: &outputParser{out: &out}}
+	var out byteCounter
+	p := &plainParser{to: &outputParser{out: &out}}
 	piece := strings.Repeat("x", 1<<20)
 	_, err := io.WriteString(p, "#5 [1/2] RUN one\n#5 0.1 ")
 	for range 80 {
 		_, more := io.WriteString(p, piece)
 		err = errors.Join(err, more)
 	}
-	if held := cap(p.line) + cap(p.steps["#5"].begin); err != nil || out < 80<<20 || held > 4<<20 {
+	if held := cap(p.line) + cap(p.steps["#5"].linePrefix); err != nil || out < 80<<20 || held > 4<<20 {
 		t.Errorf("%v, %d bytes are passed on, and %d held", err, out, held)
 	}
 }
 
-// counted is how many bytes were written to it.
-type counted int
+// byteCounter is how many bytes were written to it.
+type byteCounter int
 
-func (c *counted) Write(p []byte) (int, error) {
-	*c += counted(len(p))
+func (c *byteCounter) Write(p []byte) (int, error) {
+	*c += byteCounter(len(p))
 	return len(p), nil
 }
 

@@ -21,23 +21,23 @@ import (
 
 // Program is an engine that uses Docker's daemon through the program docker.
 type Program struct {
-	program  string
-	version  string // version of the client
-	server   string // version of the daemon
-	root     string // the daemon's directory
-	indexes  bool   // the daemon keeps images in containerd's store, where one can have several platforms
-	mark     string // prefix of the names of this worker's images
-	buildkit bool   // the client can build with BuildKit
-	buildx   string // with this plugin, from version 23 on
-	rawjson  bool   // the plugin prints records, as buildctl does
-	kept     *stepLogs
-	records  records
-	runner   *supervise.Runner
-	classic  classicScope
+	program       string
+	version       string // version of the client
+	server        string // version of the daemon
+	root          string // the daemon's directory
+	multiPlatform bool   // the daemon keeps images in containerd's store, where one can have several platforms
+	mark          string // prefix of the names of this worker's images
+	buildkit      bool   // the client can build with BuildKit
+	buildx        string // with this plugin, from version 23 on
+	rawjson       bool   // the plugin prints records, as buildctl does
+	stepLogs      *stepLogs
+	recordPolicy  recordPolicy
+	runner        *supervise.Runner
+	classic       classicScope
 
-	// pushing are locks for the names under which images are pushed, because the daemon knows only
+	// pushLocks are locks for the names under which images are pushed, because the daemon knows only
 	// one image of each name.
-	pushing [64]sync.Mutex
+	pushLocks [64]sync.Mutex
 }
 
 var _ Engine = (*Program)(nil)
@@ -52,7 +52,7 @@ func OpenProgram(ctx context.Context, c EngineConfig) (*Program, error) {
 		return nil, fmt.Errorf("find docker: %w", err)
 	}
 	p := &Program{program: program, runner: c.Runner, classic: classicScope{file: scopeFile(c.Dir)}}
-	versions, ok, err := p.ask(ctx, "version", "--format", "{{.Client.Version}} {{.Server.Version}}")
+	versions, ok, err := p.queryDocker(ctx, "version", "--format", "{{.Client.Version}} {{.Server.Version}}")
 	if err != nil {
 		return nil, err
 	}
@@ -63,27 +63,27 @@ func OpenProgram(ctx context.Context, c EngineConfig) (*Program, error) {
 	if err := p.findBuildKit(ctx); err != nil {
 		return nil, err
 	}
-	if p.records, err = p.keepsRecords(ctx); err != nil {
+	if p.recordPolicy, err = p.detectRecordPolicy(ctx); err != nil {
 		return nil, err
 	}
-	if p.kept, err = openStepLogs(c.Dir, keepStepLogs); err != nil {
+	if p.stepLogs, err = openStepLogs(c.Dir, maxStepLogsSize); err != nil {
 		return nil, err
 	}
-	storage, _, err := p.ask(ctx, "info", "--format", "{{.DockerRootDir}}\t{{.DriverStatus}}")
+	storage, _, err := p.queryDocker(ctx, "info", "--format", "{{.DockerRootDir}}\t{{.DriverStatus}}")
 	if err != nil {
 		return nil, err
 	}
 	root, driver, _ := strings.Cut(storage, "\t")
-	p.root, p.indexes = root, strings.Contains(driver, "io.containerd.snapshotter")
-	return p, p.openImages(ctx, c.Dir)
+	p.root, p.multiPlatform = root, strings.Contains(driver, "io.containerd.snapshotter")
+	return p, p.removeLeftoverImages(ctx, c.Dir)
 }
 
 func (p *Program) String() string {
 	switch {
 	case !p.buildkit:
-		return "Docker " + p.version + " without BuildKit: no secrets for steps, no Dockerfiles that need BuildKit, and no cache once two clients have built here: " + needsBuildx
-	case p.records == stay, p.mixes():
-		return "Docker " + p.version + " with BuildKit, but not for jobs with secrets: " + needsBuildx
+		return "Docker " + p.version + " without BuildKit: no secrets for steps, no Dockerfiles that need BuildKit, and no cache once two clients have built here: " + installBuildxAdvice
+	case p.recordPolicy == recordsPermanent, p.mixesStepOutput():
+		return "Docker " + p.version + " with BuildKit, but not for jobs with secrets: " + installBuildxAdvice
 	}
 	return "Docker " + p.version + " with BuildKit"
 }
@@ -91,11 +91,11 @@ func (p *Program) String() string {
 // findBuildKit finds out whether this client can build with BuildKit. Versions 19 and 20 can do it
 // themselves; later ones need a plugin.
 func (p *Program) findBuildKit(ctx context.Context) error {
-	if m := major(p.version); m < 23 {
+	if m := majorVersion(p.version); m < 23 {
 		p.buildkit = m >= 19 // the first versions do not say which step they turn away from
 		return nil
 	}
-	said, ok, err := p.ask(ctx, "info", "--format", `{{range .ClientInfo.Plugins}}{{if and (eq .Name "buildx") (not .Err)}}{{.Path}}{{end}}{{end}}`)
+	said, ok, err := p.queryDocker(ctx, "info", "--format", `{{range .ClientInfo.Plugins}}{{if and (eq .Name "buildx") (not .Err)}}{{.Path}}{{end}}{{end}}`)
 	if err == nil && !ok { // taking that for "no plugin" would leave all builds to the classic builder
 		err = fmt.Errorf("ask docker for its plugins: %s", said)
 	}
@@ -104,18 +104,18 @@ func (p *Program) findBuildKit(ctx context.Context) error {
 	}
 	p.buildkit, p.buildx = true, said
 	var help strings.Builder
-	_, err = p.tell(ctx, &help, "buildx", "build", "--help")
+	_, err = p.runDocker(ctx, &help, "buildx", "build", "--help")
 	p.rawjson = strings.Contains(help.String(), "rawjson")
 	return err
 }
 
-// mixes reports whether this docker's output does not always show which step has printed a line. An
+// mixesStepOutput reports whether this docker's output does not always show which step has printed a line. An
 // older buildx has the same problem.
-func (p *Program) mixes() bool { return p.buildx != "" && !p.rawjson }
+func (p *Program) mixesStepOutput() bool { return p.buildx != "" && !p.rawjson }
 
-// command returns the command line for docker. It runs buildx directly, because docker would start
+// commandLine returns the command line for docker. It runs buildx directly, because docker would start
 // buildx twice for each build, which takes three times as much processor time.
-func (p *Program) command(modern bool, args []string) []string {
+func (p *Program) commandLine(modern bool, args []string) []string {
 	switch {
 	case p.buildx != "" && args[0] == "buildx":
 		return append([]string{p.buildx}, args[1:]...)
@@ -125,8 +125,8 @@ func (p *Program) command(modern bool, args []string) []string {
 	return append([]string{p.program}, args...)
 }
 
-// major returns the first number of a version. A version without one counts as the newest.
-func major(version string) int {
+// majorVersion returns the first number of a version. A version without one counts as the newest.
+func majorVersion(version string) int {
 	first, _, _ := strings.Cut(version, ".")
 	n, err := strconv.Atoi(first)
 	if err != nil {
@@ -135,24 +135,24 @@ func major(version string) int {
 	return n
 }
 
-// ask runs docker and returns the last line of its output.
-func (p *Program) ask(ctx context.Context, args ...string) (said string, ok bool, err error) {
-	var out tail
-	ok, err = p.tell(ctx, &out, args...)
-	return out.last(), ok, err
+// queryDocker runs docker and returns the last line of its output.
+func (p *Program) queryDocker(ctx context.Context, args ...string) (said string, ok bool, err error) {
+	var out tailBuffer
+	ok, err = p.runDocker(ctx, &out, args...)
+	return out.lastLine(), ok, err
 }
 
-// tell runs docker with its output going to out.
-func (p *Program) tell(ctx context.Context, out io.Writer, args ...string) (ok bool, err error) {
-	env := p.env("DOCKER_CONFIG="+os.Getenv("DOCKER_CONFIG"), "DOCKER_CONTEXT=default") // builds know only this context
+// runDocker runs docker with its output going to out.
+func (p *Program) runDocker(ctx context.Context, out io.Writer, args ...string) (ok bool, err error) {
+	env := p.dockerEnv("DOCKER_CONFIG="+os.Getenv("DOCKER_CONFIG"), "DOCKER_CONTEXT=default") // builds know only this context
 	if p.buildx != "" {
 		env = append(env, "DOCKER_BUILDKIT=0") // otherwise docker starts buildx to prune
 	}
-	exit, err := p.runner.Run(ctx, supervise.Command{Argv: p.command(false, args), Env: env, Dir: "/"}, out)
+	exit, err := p.runner.Run(ctx, supervise.Command{Argv: p.commandLine(false, args), Env: env, Dir: "/"}, out)
 	return exit.Ok(), err
 }
 
-func (p *Program) env(more ...string) []string {
+func (p *Program) dockerEnv(more ...string) []string {
 	env := append(basicEnv(), more...)
 	for _, name := range []string{"DOCKER_HOST", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH"} {
 		if value, ok := os.LookupEnv(name); ok {
@@ -162,10 +162,10 @@ func (p *Program) env(more ...string) []string {
 	return env
 }
 
-// Ask implements Engine.
-func (p *Program) Ask(ctx context.Context) error {
-	return answers(ctx, "Docker's daemon", func(ctx context.Context) error {
-		said, ok, err := p.ask(ctx, "version", "--format", "{{.Server.Version}}")
+// Ping implements Engine.
+func (p *Program) Ping(ctx context.Context) error {
+	return pingWithTimeout(ctx, "Docker's daemon", func(ctx context.Context) error {
+		said, ok, err := p.queryDocker(ctx, "version", "--format", "{{.Server.Version}}")
 		if err == nil && !ok {
 			err = errors.New(said)
 		}
@@ -173,28 +173,28 @@ func (p *Program) Ask(ctx context.Context) error {
 	})
 }
 
-// run runs docker with the build's own configuration. It writes the output to out, and returns the
+// runOrFail runs docker with the build's own configuration. It writes the output to out, and returns the
 // end of it.
-func (p *Program) run(ctx context.Context, r Request, modern bool, out io.Writer, args ...string) (said *tail, err error) {
-	said = &tail{}
-	heard := mask.New(said, r.Hide...) // a value that is cut here would not be recognised later
-	ok, err := p.start(ctx, r, modern, io.MultiWriter(out, heard), args...)
+func (p *Program) runOrFail(ctx context.Context, r Request, modern bool, out io.Writer, args ...string) (said *tailBuffer, err error) {
+	said = &tailBuffer{}
+	heard := mask.New(said, r.MaskedValues...) // a value that is cut here would not be recognised later
+	ok, err := p.runWithBuildConfig(ctx, r, modern, io.MultiWriter(out, heard), args...)
 	_ = heard.Flush() // said accepts everything
 	if err != nil || ok {
 		return said, err
 	}
-	return said, &Failure{Text: oneLine(said.last())}
+	return said, &Failure{Text: oneLine(said.lastLine())}
 }
 
-// start runs docker with the build's own configuration, and reports whether it has succeeded.
-func (p *Program) start(ctx context.Context, r Request, modern bool, out io.Writer, args ...string) (ok bool, err error) {
+// runWithBuildConfig runs docker with the build's own configuration, and reports whether it has succeeded.
+func (p *Program) runWithBuildConfig(ctx context.Context, r Request, modern bool, out io.Writer, args ...string) (ok bool, err error) {
 	engine := "DOCKER_BUILDKIT=0"
 	if modern {
 		engine = "DOCKER_BUILDKIT=1"
 	}
 	const noGit = "BUILDX_GIT_INFO=false" // buildx would run git in the context, which may look like a repository with its own configuration
-	exit, err := p.runner.Run(ctx, supervise.Command{Argv: p.command(modern, args),
-		Env: p.env(append(r.passedEnv(), engine, noGit, "HOME="+r.Scratch, "DOCKER_CONFIG="+r.ConfigDir())...), Dir: r.Scratch, Grace: r.Grace, Kill: r.Kill}, out)
+	exit, err := p.runner.Run(ctx, supervise.Command{Argv: p.commandLine(modern, args),
+		Env: p.dockerEnv(append(r.passedEnv(), engine, noGit, "HOME="+r.Scratch, "DOCKER_CONFIG="+r.ConfigDir())...), Dir: r.Scratch, Grace: r.Grace, Kill: r.Kill}, out)
 	if err == nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
@@ -205,33 +205,33 @@ var pushedDigest = regexp.MustCompile(`digest: (sha256:[0-9a-f]{64}) `)
 
 // Push implements Engine.
 func (p *Program) Push(ctx context.Context, r Request, to string, out io.Writer) (string, error) {
-	if r.Pushing != nil {
-		r.Pushing()
+	if r.OnPush != nil {
+		r.OnPush()
 	}
-	if !r.Told[to] { // otherwise this is not the first try
+	if !r.Logged[to] { // otherwise this is not the first try
 		if _, err := fmt.Fprintf(out, "Pushing %s\n", to); err != nil {
 			return "", err
 		}
-		r.Told[to] = true
+		r.Logged[to] = true
 	}
 	lock := p.lockFor(to)
 	lock.Lock()
 	defer lock.Unlock()
-	if _, err := p.run(ctx, r, false, out, "tag", p.imageName(r), to); err != nil {
+	if _, err := p.runOrFail(ctx, r, false, out, "tag", p.imageName(r), to); err != nil {
 		return "", err
 	}
-	said, err := p.run(ctx, r, false, out, "push", to)
+	said, err := p.runOrFail(ctx, r, false, out, "push", to)
 	// The image still has its own name, so this one can go.
-	_, _ = p.run(context.WithoutCancel(ctx), r, false, io.Discard, "rmi", "--no-prune", to)
+	_, _ = p.runOrFail(context.WithoutCancel(ctx), r, false, io.Discard, "rmi", "--no-prune", to)
 	if _, ok := errors.AsType[*Failure](err); ok {
-		return "", judge("push "+to+": "+said.last(), to)
+		return "", classifyError("push "+to+": "+said.lastLine(), to)
 	}
 	if err != nil {
 		return "", err
 	}
 	m := pushedDigest.FindSubmatch(*said)
 	if m == nil {
-		return "", fmt.Errorf("read docker's output of the push: it has no digest: %s", said.last())
+		return "", fmt.Errorf("read docker's output of the push: it has no digest: %s", said.lastLine())
 	}
 	return string(m[1]), nil
 }
@@ -240,5 +240,5 @@ func (p *Program) Push(ctx context.Context, r Request, to string, out io.Writer)
 func (p *Program) lockFor(name string) *sync.Mutex {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(name)) // never fails
-	return &p.pushing[h.Sum32()%uint32(len(p.pushing))]
+	return &p.pushLocks[h.Sum32()%uint32(len(p.pushLocks))]
 }

@@ -38,23 +38,23 @@ func dockerFixture(t *testing.T, r dockertest.Release, config, is string, more .
 // The same jobs on Docker's daemon, with its two builders: those for which it, or what it prints,
 // is not as with BuildKit. A build takes seven times the processor time.
 func TestDocker(t *testing.T) {
-	if !apart(t) {
+	if !runInSubprocess(t) {
 		return
 	}
 	b, daemon := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.")
 	for name, test := range map[string]func(*fixture){
-		"context": dockerContext, "classic": classic, "push": push, "failures": dockerFailures, "cancel": dockerCancel, "killed": dockerKilled, "secrets": secrets, "background": background, "retries": dockerRetries, "images": dockerImages,
-		"bases": dockerBases, "moved": moved, "squashed": squashed, "scopes": scopes,
-		"subdirectory": subdirectory, "arguments": buildArguments, "fresh": freshBuilds, "pushes": severalPushes, "shm": sharedMemory, "platforms": onePlatformOnly,
-		"needs BuildKit": needsBuildKit, "classic options": classicOptions,
+		"context": testDockerContext, "classic": testClassicBuilder, "push": testPush, "failures": testDockerFailures, "cancel": testDockerCancel, "killed": testDockerKilledClient, "secrets": testSecrets, "background": testBackgroundProcesses, "retries": testDockerRetries, "images": testDockerImages,
+		"bases": testDockerBaseImages, "moved": testMovedBaseTag, "squashed": testSquash, "scopes": testCacheScopes,
+		"subdirectory": testContextSubdirectory, "arguments": testBuildArguments, "fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "platforms": testSeveralPlatformsRefused,
+		"needs BuildKit": testNeedsBuildKit, "classic options": testClassicOptions,
 	} {
-		t.Run(name, func(t *testing.T) { test(b.in(t)) })
+		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
 	}
-	t.Run("history", func(t *testing.T) { dockerHistory(b.in(t), daemon) })
-	t.Run("classic scopes", func(t *testing.T) { classicScopes(b.in(t)) })
-	t.Run("old buildx", func(t *testing.T) { oldBuildx(b.in(t)) })
-	t.Run("restarted", func(t *testing.T) { restarts(b.in(t), daemon, false, true) })
-	_, _, err := docker.Open(t.Context(), docker.EngineConfig{Kind: docker.UseDocker, Dir: b.dir + "/steps", Runner: b.runner, Limits: small})
+	t.Run("history", func(t *testing.T) { testDockerHistory(b.forSubtest(t), daemon) })
+	t.Run("classic scopes", func(t *testing.T) { testClassicScopes(b.forSubtest(t)) })
+	t.Run("old buildx", func(t *testing.T) { testOldBuildx(b.forSubtest(t)) })
+	t.Run("restarted", func(t *testing.T) { testEngineRestart(b.forSubtest(t), daemon, false, true) })
+	_, _, err := docker.Open(t.Context(), docker.EngineConfig{Kind: docker.UseDocker, Dir: b.dir + "/steps", Runner: b.runner, Limits: smallLimits})
 	if err == nil || !strings.Contains(err.Error(), "use --docker=buildkit") {
 		t.Errorf("with limits: %v", err)
 	}
@@ -63,140 +63,140 @@ func TestDocker(t *testing.T) {
 // A daemon that keeps images in containerd's store, as new ones do by themselves, may not find
 // them by the ids that docker writes down, and cannot squash.
 func TestDockerWithContainerdsImages(t *testing.T) {
-	if !apart(t) {
+	if !runInSubprocess(t) {
 		return
 	}
 	b, _ := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.", `, "features": {"containerd-snapshotter": true}`)
-	for name, test := range map[string]func(*fixture){"squashed": squashed, "moved": moved, "platforms": severalPlatforms} {
-		t.Run(name, func(t *testing.T) { test(b.in(t)) })
+	for name, test := range map[string]func(*fixture){"squashed": testSquash, "moved": testMovedBaseTag, "platforms": testSeveralPlatforms} {
+		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
 	}
-	job := contents("FROM busybox\nRUN echo with layers > /y\n")
+	job := inlineJob("FROM busybox\nRUN echo with layers > /y\n")
 	job.Squash, job.Push = true, b.registry.host+"/app/layers:1"
-	b.builds(nil, job, "the image keeps its layers\n", "\nPushed ")
+	b.mustBuild(nil, job, "the image keeps its layers\n", "\nPushed ")
 }
 
 // A docker that has BuildKit without a plugin, and prints for people: the jobs for which that counts.
 func TestOlderDocker(t *testing.T) {
-	if !apart(t) {
+	if !runInSubprocess(t) {
 		return
 	}
 	b, daemon := dockerFixture(t, dockertest.Docker20, "", "Docker 20.")
-	for name, test := range map[string]func(*fixture){"context": dockerContext, "failures": dockerFailures, "killed": dockerKilled, "secrets": secrets, "bases": dockerBases, "aside": aside, "size": size, "cut off": cutOff,
-		"squashed": squashed, "scopes": scopes, "no cache": noCache,
-		"subdirectory": subdirectory, "arguments": buildArguments, "fresh": freshBuilds, "shm": noSharedMemory, "platforms": onePlatformOnly} {
-		t.Run(name, func(t *testing.T) { test(b.in(t)) })
+	for name, test := range map[string]func(*fixture){"context": testDockerContext, "failures": testDockerFailures, "killed": testDockerKilledClient, "secrets": testSecrets, "bases": testDockerBaseImages, "aside": testInterleavedSecret, "size": testCacheSizeLimit, "cut off": testRegistryDisconnects,
+		"squashed": testSquash, "scopes": testCacheScopes, "no cache": testMissingRegistryCache,
+		"subdirectory": testContextSubdirectory, "arguments": testBuildArguments, "fresh": testNoCacheAndPull, "shm": testSharedMemoryRefused, "platforms": testSeveralPlatformsRefused} {
+		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })
 	}
-	t.Run("restarted", func(t *testing.T) { restarts(b.in(t), daemon, false) })
+	t.Run("restarted", func(t *testing.T) { testEngineRestart(b.forSubtest(t), daemon, false) })
 }
 
 // A daemon without experimental features, as most are, refuses to squash before it builds.
 func TestDockerWithoutExperiments(t *testing.T) {
-	if !apart(t) {
+	if !runInSubprocess(t) {
 		return
 	}
 	b, _ := dockerFixture(t, dockertest.Docker20, "", "Docker 20.", `, "experimental": false`)
-	job := contents("FROM busybox\nRUN echo with layers > /y\n")
+	job := inlineJob("FROM busybox\nRUN echo with layers > /y\n")
 	job.Squash = true
-	b.builds(nil, job, "the image keeps its layers\n")
+	b.mustBuild(nil, job, "the image keeps its layers\n")
 }
 
-// oldBuildx: also where docker prints progress for people only, it is known what has failed.
-func oldBuildx(b *fixture) {
+// testOldBuildx: also where docker prints progress for people only, it is known what has failed.
+func testOldBuildx(b *fixture) {
 	b.Setenv("DOCKER_CONFIG", dockertest.OldBuildx(b))
 	e, err := docker.OpenProgram(b.Context(), docker.EngineConfig{Dir: filepath.Join(b.dir, "steps"), Runner: b.runner})
 	if err != nil {
 		b.Fatal(err)
 	}
-	old := b.with(e)
-	dockerFailures(old)
-	cutOff(old)
+	old := b.withEngine(e)
+	testDockerFailures(old)
+	testRegistryDisconnects(old)
 }
 
-func dockerContext(b *fixture) {
-	p := b.project()
+func testDockerContext(b *fixture) {
+	p := b.newProject()
 	git := p.commit(map[string]string{"app/Dockerfile": "FROM busybox\nARG V=none\nRUN echo first $V\nCOPY . /src/\nRUN ls -A /src; cat /src/file\n", "file": "one\n"})
-	job := inPath("app/Dockerfile")
+	job := pathJob("app/Dockerfile")
 	job.BuildArgs = []*pb.EnvVar{{Name: "V", Value: "v 1"}}
-	b.builds(git, job, "first v 1\n", "one\n")
+	b.mustBuild(git, job, "first v 1\n", "one\n")
 	job.IncludeGit = true
-	b.builds(git, job, ".git\n")
-	job = contents("FROM busybox AS one\nCOPY Dockerfile /x\nRUN echo made one; tail -n 1 /x\nFROM busybox\nRUN echo made two # and sent as text\n")
+	b.mustBuild(git, job, ".git\n")
+	job = inlineJob("FROM busybox AS one\nCOPY Dockerfile /x\nRUN echo made one; tail -n 1 /x\nFROM busybox\nRUN echo made two # and sent as text\n")
 	job.Target = "one"
-	b.builds(nil, job, "made one\nRUN echo made two # and sent as text\n")
+	b.mustBuild(nil, job, "made one\nRUN echo made two # and sent as text\n")
 	job.CacheTo = b.registry.host + "/app:cache"
-	b.fails(nil, job, "cannot export a cache")
+	b.mustFail(nil, job, "cannot export a cache")
 }
 
-// classic is the builder that can squash.
-func classic(b *fixture) {
-	job := contents("FROM busybox\nRUN echo a > /a\nRUN echo b > /b\n")
+// testClassicBuilder is the builder that can squash.
+func testClassicBuilder(b *fixture) {
+	job := inlineJob("FROM busybox\nRUN echo a > /a\nRUN echo b > /b\n")
 	job.Squash, job.Push = true, b.registry.host+"/app:squashed"
-	b.builds(nil, job, "Step 3/3 : RUN echo b")
-	if n := b.registry.layers(b, "app:squashed"); n != 2 {
+	b.mustBuild(nil, job, "Step 3/3 : RUN echo b")
+	if n := b.registry.countLayers(b, "app:squashed"); n != 2 {
 		b.Errorf("%d layers, want the base's and one", n)
 	}
-	job = contents("FROM busybox\nRUN echo by $ftp_proxy | tee /by\n")
+	job = inlineJob("FROM busybox\nRUN echo by $ftp_proxy | tee /by\n")
 	job.Squash = true
-	b.passing("ftp_proxy", "one").builds(nil, job, "\nby one\n")
-	b.passing("ftp_proxy", "two").builds(nil, job, "\n ---> Using cache\n")
-	b.registry.cut(2, func(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, "/v2/library/") })
-	job = contents("FROM " + b.registry.host + "/library/busybox\nRUN echo pulled\n")
+	b.withPassedEnv("ftp_proxy", "one").mustBuild(nil, job, "\nby one\n")
+	b.withPassedEnv("ftp_proxy", "two").mustBuild(nil, job, "\n ---> Using cache\n")
+	b.registry.disconnectNext(2, func(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, "/v2/library/") })
+	job = inlineJob("FROM " + b.registry.host + "/library/busybox\nRUN echo pulled\n")
 	job.Squash = true
-	b.builds(nil, job, "EOF; trying again in ", "\npulled\n")
-	job = contents("FROM busybox\nRUN echo exit code: 75; exit 9\n")
+	b.mustBuild(nil, job, "EOF; trying again in ", "\npulled\n")
+	job = inlineJob("FROM busybox\nRUN echo exit code: 75; exit 9\n")
 	job.Squash = true
-	if o := b.fails(nil, job, "non-zero code: 9"); o.ExitCode != 9 {
+	if o := b.mustFail(nil, job, "non-zero code: 9"); o.ExitCode != 9 {
 		b.Errorf("%v", o)
 	}
 }
 
-// dockerBases: base images that the daemon has already are told with their digests too.
-func dockerBases(b *fixture) {
-	b.output("docker", "pull", "busybox")
+// testDockerBaseImages: base images that the daemon has already are told with their digests too.
+func testDockerBaseImages(b *fixture) {
+	b.commandOutput("docker", "pull", "busybox")
 	pinned := "@" + b.registry.digest(b, "library/busybox")
 	want := "based on docker.io/library/busybox:latest" + pinned
 	for _, squash := range []bool{false, true} {
-		job := contents("FROM busybox AS one\nRUN echo made > /what\nFROM one\nRUN echo more > /what\n")
+		job := inlineJob("FROM busybox AS one\nRUN echo made > /what\nFROM one\nRUN echo more > /what\n")
 		job.Squash = squash
-		if o := b.builds(nil, job); o.Message != want {
+		if o := b.mustBuild(nil, job); o.Message != want {
 			b.Errorf("squash %v: message %q, want %q", squash, o.Message, want)
 		}
 	}
-	if o := b.builds(nil, contents("FROM scratch\nLABEL no=base\n")); o.Message != "" {
+	if o := b.mustBuild(nil, inlineJob("FROM scratch\nLABEL no=base\n")); o.Message != "" {
 		b.Errorf("without a base: message %q", o.Message)
 	}
-	job := contents("ARG BASE=busybox\nFROM $BASE\nRUN echo made > /what\n")
+	job := inlineJob("ARG BASE=busybox\nFROM $BASE\nRUN echo made > /what\n")
 	job.Squash = true
 	// The log does not name the variable's image, and the daemon has it under the names of
 	// all registries that it was pulled from.
-	if o := b.builds(nil, job, "\nBased on ", pinned+"\n"); !strings.HasPrefix(o.Message, "based on ") || !strings.HasSuffix(o.Message, pinned) {
+	if o := b.mustBuild(nil, job, "\nBased on ", pinned+"\n"); !strings.HasPrefix(o.Message, "based on ") || !strings.HasSuffix(o.Message, pinned) {
 		b.Errorf("a variable: message %q", o.Message)
 	}
 }
 
-func dockerFailures(b *fixture) {
-	git := b.project().commit(map[string]string{"real": "FROM busybox\n", "link": "->real", "evil": "->/etc/hostname"})
-	if o := b.fails(nil, contents("FROM busybox\nRUN echo no: exit code: 75 >&2; exit 9\n"), "exit code: 9"); o.ExitCode != 9 {
+func testDockerFailures(b *fixture) {
+	git := b.newProject().commit(map[string]string{"real": "FROM busybox\n", "link": "->real", "evil": "->/etc/hostname"})
+	if o := b.mustFail(nil, inlineJob("FROM busybox\nRUN echo no: exit code: 75 >&2; exit 9\n"), "exit code: 9"); o.ExitCode != 9 {
 		b.Errorf("%v", o)
 	}
-	b.fails(nil, contents("FROM busybox\nRNU x\n"), "nknown instruction: RNU")
-	b.fails(nil, contents("FROM "+b.registry.host+"/nosuch\n"), "not found")
-	b.fails(git, inPath("link"), "symbolic link")
-	b.fails(git, contents("FROM busybox\nCOPY evil /x\n"), "not found")
+	b.mustFail(nil, inlineJob("FROM busybox\nRNU x\n"), "nknown instruction: RNU")
+	b.mustFail(nil, inlineJob("FROM "+b.registry.host+"/nosuch\n"), "not found")
+	b.mustFail(git, pathJob("link"), "symbolic link")
+	b.mustFail(git, inlineJob("FROM busybox\nCOPY evil /x\n"), "not found")
 }
 
-func dockerCancel(b *fixture) {
+func testDockerCancel(b *fixture) {
 	marker := fmt.Sprintf("sleep 2%09d", os.Getpid())
-	b.cancelled(contents("FROM busybox\nRUN trap '' TERM INT; echo begun; "+marker+"\n"), "begun\n")
-	b.until("the step's process to end", func() bool { return !runs(marker) })
+	b.runAndCancel(inlineJob("FROM busybox\nRUN trap '' TERM INT; echo begun; "+marker+"\n"), "begun\n")
+	b.waitUntil("the step's process to end", func() bool { return !isProcessRunning(marker) })
 }
 
-func dockerRetries(b *fixture) {
-	job := contents("FROM busybox\nRUN echo retried > /what\n")
+func testDockerRetries(b *fixture) {
+	job := inlineJob("FROM busybox\nRUN echo retried > /what\n")
 	job.Push = b.registry.host + "/app:retried"
-	b.registry.stumble(2, func(r *http.Request) bool {
+	b.registry.failNext(2, func(r *http.Request) bool {
 		return r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/manifests/")
 	})
-	b.builds(nil, job, "; trying again in ", "\nPushed ")
-	b.pushesNowhere()
+	b.mustBuild(nil, job, "; trying again in ", "\nPushed ")
+	b.checkPushToUnreachableRegistry()
 }

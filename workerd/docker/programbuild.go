@@ -21,7 +21,7 @@ import (
 // but never for a request that this builder would get wrong.
 func (p *Program) Build(ctx context.Context, r Request, out io.Writer) (err error) {
 	need := ""
-	if !p.modern(r) {
+	if !p.usesBuildKit(r) {
 		if need, err = findBuildKitNeed(r, p.buildkit); err != nil {
 			return err
 		}
@@ -35,7 +35,7 @@ func (p *Program) Build(ctx context.Context, r Request, out io.Writer) (err erro
 			return err
 		}
 	case !p.buildkit:
-		return failed("this job needs BuildKit, because %s, but this worker has only Docker's classic builder: %s on it, or use a worker with BuildKit", need, needsBuildx)
+		return newFailure("this job needs BuildKit, because %s, but this worker has only Docker's classic builder: %s on it, or use a worker with BuildKit", need, installBuildxAdvice)
 	}
 	if need != "" {
 		if _, err := fmt.Fprintf(out, "This job needs BuildKit, because %s\n", need); err != nil {
@@ -55,28 +55,28 @@ func (p *Program) checkOptions(r Request) error {
 	const otherWorker = "use a worker with --docker=buildkit"
 	switch {
 	case r.Job.GetCacheTo() != "":
-		return failed("this worker's engine is Docker, which cannot export a cache: %s", otherWorker)
-	case len(jobkind.Platforms(r.Job)) > 1 && (!p.indexes || p.buildx == ""):
-		return failed("this worker's Docker cannot build one image for several platforms: give it buildx and containerd's image store, or %s", otherWorker)
-	case r.ShmBytes > 0 && p.modern(r) && major(p.server) < 23:
-		return failed("BuildKit in this worker's Docker %s ignores --shm-size: upgrade to Docker 23 or later, or %s", p.server, otherWorker)
-	case len(r.Secrets) > 0 && p.mixes():
-		return failed("this worker's docker mixes the output of parallel steps, so that a secret could show in the log: %s on it, or %s", needsBuildx, otherWorker)
-	case len(r.Secrets) > 0 && p.records == stay:
-		return failed("this worker's Docker daemon would keep the output of steps, with any secrets in it: %s on it, or %s", needsBuildx, otherWorker)
+		return newFailure("this worker's engine is Docker, which cannot export a cache: %s", otherWorker)
+	case len(jobkind.Platforms(r.Job)) > 1 && (!p.multiPlatform || p.buildx == ""):
+		return newFailure("this worker's Docker cannot build one image for several platforms: give it buildx and containerd's image store, or %s", otherWorker)
+	case r.ShmBytes > 0 && p.usesBuildKit(r) && majorVersion(p.server) < 23:
+		return newFailure("BuildKit in this worker's Docker %s ignores --shm-size: upgrade to Docker 23 or later, or %s", p.server, otherWorker)
+	case len(r.Secrets) > 0 && p.mixesStepOutput():
+		return newFailure("this worker's docker mixes the output of parallel steps, so that a secret could show in the log: %s on it, or %s", installBuildxAdvice, otherWorker)
+	case len(r.Secrets) > 0 && p.recordPolicy == recordsPermanent:
+		return newFailure("this worker's Docker daemon would keep the output of steps, with any secrets in it: %s on it, or %s", installBuildxAdvice, otherWorker)
 	}
 	return nil
 }
 
-// unsquashable matches Docker's messages about an image that it could build but not squash. Its
+// squashErrorPattern matches Docker's messages about an image that it could build but not squash. Its
 // classic builder does not know newer instructions, and some daemons cannot squash.
-var unsquashable = regexp.MustCompile(`requires BuildKit|squash"? is only supported|error squashing image`)
+var squashErrorPattern = regexp.MustCompile(`requires BuildKit|squash"? is only supported|error squashing image`)
 
 // cannotSquash reports whether a build has failed for that reason. Docker may say so before it
 // builds anything, and then the error is no *Failure.
 func cannotSquash(err error) bool {
 	failure, ok := errors.AsType[*Failure](err)
-	return unsquashable.MatchString(err.Error()) && (!ok || failure.ExitCode == 0)
+	return squashErrorPattern.MatchString(err.Error()) && (!ok || failure.ExitCode == 0)
 }
 
 // buildOnce builds with the builder that a job needs.
@@ -84,52 +84,52 @@ func (p *Program) buildOnce(ctx context.Context, r Request, out io.Writer) error
 	if err := p.checkOptions(r); err != nil {
 		return err
 	}
-	found := &bases{}
+	found := &baseImageScanner{}
 	var err error
-	if p.modern(r) {
-		err = p.build(ctx, r, found, out)
+	if p.usesBuildKit(r) {
+		err = p.buildWithBuildKit(ctx, r, found, out)
 	} else {
 		err = p.buildClassic(ctx, r, found, out)
 	}
 	if err == nil {
-		err = p.tellBases(ctx, r, found, out)
+		err = p.reportBaseImages(ctx, r, found, out)
 	}
 	if len(r.Secrets) == 0 {
 		return err // Forget removes the records
 	}
-	return withLeft(err, p.forgetRecords(ctx, r))
+	return withCleanupError(err, p.removeRecords(ctx, r))
 }
 
-// build runs docker for a build with BuildKit, and records the base images in found.
-func (p *Program) build(ctx context.Context, r Request, found *bases, out io.Writer) error {
-	n := &outputParser{out: out, of: r, named: found.see}
-	var progress io.Writer = &plain{to: n}
+// buildWithBuildKit runs docker for a build with BuildKit, and records the base images in found.
+func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseImageScanner, out io.Writer) error {
+	n := &outputParser{out: out, request: r, onStep: found.parseStepName}
+	var progress io.Writer = &plainParser{to: n}
 	switch {
 	case p.rawjson:
-		n.kept, progress = p.kept, n
-	case p.mixes():
+		n.stepLogs, progress = p.stepLogs, n
+	case p.mixesStepOutput():
 		n.out, progress = io.Discard, io.MultiWriter(out, progress)
 	}
-	ok, err := p.start(ctx, r, true, progress, p.arguments(r)...)
-	n.remember()
+	ok, err := p.runWithBuildConfig(ctx, r, true, progress, p.buildArguments(r)...)
+	n.recordLoggedSteps()
 	if err != nil || ok {
 		return err
 	}
-	_, reason, solved := strings.Cut(n.said, "failed to solve: ")
+	_, reason, solved := strings.Cut(n.errorLine, "failed to solve: ")
 	switch {
 	case solved:
-		return n.blame(reason)
-	case len(n.failed) > 0, strings.Contains(n.said, "failed to solve"):
-		return n.blame(n.said)
+		return n.classifyBuildError(reason)
+	case len(n.failed) > 0, strings.Contains(n.errorLine, "failed to solve"):
+		return n.classifyBuildError(n.errorLine)
 	}
-	return &Stumble{Text: "docker ended early: " + n.said}
+	return &TransientError{Text: "docker ended early: " + n.errorLine}
 }
 
 // buildClassic does the same with the classic builder, which reports only that a pull has failed,
 // not why.
-func (p *Program) buildClassic(ctx context.Context, r Request, found *bases, out io.Writer) error {
-	args := p.arguments(r)
-	if alone, err := p.classic.alone(r.CacheScope); err != nil {
+func (p *Program) buildClassic(ctx context.Context, r Request, found *baseImageScanner, out io.Writer) error {
+	args := p.buildArguments(r)
+	if alone, err := p.classic.claimCache(r.CacheScope); err != nil {
 		return err
 	} else if !alone && !r.Job.GetNoCache() {
 		args = slices.Insert(args, 1, "--no-cache")
@@ -139,17 +139,17 @@ func (p *Program) buildClassic(ctx context.Context, r Request, found *bases, out
 			return err
 		}
 	}
-	said, err := p.run(ctx, r, false, io.MultiWriter(out, found), args...)
+	said, err := p.runOrFail(ctx, r, false, io.MultiWriter(out, found), args...)
 	if err == nil {
 		return cmp.Or(p.checkClassicBases(ctx, found), p.checkPlatform(ctx, r))
 	}
 	if _, ok := errors.AsType[*Failure](err); !ok {
 		return err
 	}
-	if reason := said.last(); found.from != "" || !brokenOff.MatchString(reason) {
-		return judge(reason, found.from)
+	if reason := said.lastLine(); found.from != "" || !disconnectPattern.MatchString(reason) {
+		return classifyError(reason, found.from)
 	}
-	return &Stumble{Text: "docker ended early: " + said.last()}
+	return &TransientError{Text: "docker ended early: " + said.lastLine()}
 }
 
 // errBaseNeedsBuildKit discards an image that the classic builder may have got wrong.
@@ -158,12 +158,12 @@ var errBaseNeedsBuildKit = errors.New("a base image has a volume or ONBUILD inst
 // checkClassicBases looks for what the Dockerfile does not show: the classic builder discards what
 // a step writes to a volume of its base image, and may misread that image's ONBUILD instructions.
 // Without BuildKit, the image stays as docker build would make it.
-func (p *Program) checkClassicBases(ctx context.Context, found *bases) error {
+func (p *Program) checkClassicBases(ctx context.Context, found *baseImageScanner) error {
 	if !p.buildkit {
 		return nil
 	}
 	for _, image := range found.local {
-		said, ok, err := p.ask(ctx, "image", "inspect", "--format", "{{len .Config.Volumes}} {{len .Config.OnBuild}}", "--", image.id)
+		said, ok, err := p.queryDocker(ctx, "image", "inspect", "--format", "{{len .Config.Volumes}} {{len .Config.OnBuild}}", "--", image.id)
 		if err != nil {
 			return err
 		}
@@ -174,28 +174,28 @@ func (p *Program) checkClassicBases(ctx context.Context, found *bases) error {
 	return nil
 }
 
-// brokenOff matches docker's message after its daemon has ended the connection without an answer
+// disconnectPattern matches docker's message after its daemon has ended the connection without an answer
 // about the build. The daemon may already answer again.
-var brokenOff = regexp.MustCompile(`EOF$|did not provide an image ID$`)
+var disconnectPattern = regexp.MustCompile(`EOF$|did not provide an image ID$`)
 
-// arguments returns docker's arguments for a request.
-func (p *Program) arguments(r Request) []string {
+// buildArguments returns docker's arguments for a request.
+func (p *Program) buildArguments(r Request) []string {
 	job := r.Job
 	args := []string{"build", "--iidfile", p.imageFile(r), "--file", r.Dockerfile}
-	if p.modern(r) || job.GetPush() != "" || job.GetPlatform() != "" || r.Passing { // otherwise the image is a cache for later builds, which works only without a name
+	if p.usesBuildKit(r) || job.GetPush() != "" || job.GetPlatform() != "" || r.DiscardCache { // otherwise the image is a cache for later builds, which works only without a name
 		args = append(args, "--tag", p.imageName(r))
 	}
 	for _, a := range r.buildArgs() {
 		args = append(args, "--build-arg="+a) // in one word, as a name may look like a flag
 	}
-	if p.modern(r) {
+	if p.usesBuildKit(r) {
 		progress := "plain"
 		if p.rawjson {
 			progress = "rawjson"
 		}
 		args = append(append(args, "--progress", progress), r.secretFlags()...)
 		if host := r.scopeHost(); host != "" {
-			args = append(args, "--build-arg", namespaceArg+"="+r.namespace(), "--add-host", host+":"+scopeAddress)
+			args = append(args, "--build-arg", namespaceArg+"="+r.cacheNamespace(), "--add-host", host+":"+scopeAddress)
 		}
 	}
 	if job.GetSquash() {
@@ -222,8 +222,8 @@ func (p *Program) arguments(r Request) []string {
 	return append(args, r.Context)
 }
 
-// modern reports whether BuildKit builds a request. It cannot squash with buildx.
-func (p *Program) modern(r Request) bool {
+// usesBuildKit reports whether BuildKit builds a request. It cannot squash with buildx.
+func (p *Program) usesBuildKit(r Request) bool {
 	return p.buildkit && (!r.Job.GetSquash() || p.buildx == "")
 }
 
@@ -239,13 +239,13 @@ func (p *Program) checkPlatform(ctx context.Context, r Request) error {
 	if !ok {
 		return nil
 	}
-	said, err := p.run(ctx, r, false, io.Discard, "image", "inspect", "--format", "{{.Os}}/{{.Architecture}}", p.imageName(r))
+	said, err := p.runOrFail(ctx, r, false, io.Discard, "image", "inspect", "--format", "{{.Os}}/{{.Architecture}}", p.imageName(r))
 	if err != nil {
 		return err
 	}
 	arch, _, _ := strings.Cut(rest, "/")
-	if built := said.last(); built != system+"/"+cmp.Or(architectures[arch], arch) {
-		return failed("Docker's classic builder has built an image for %s instead of %s: base the last stage on an image for that platform, or build with BuildKit", built, r.Job.GetPlatform())
+	if built := said.lastLine(); built != system+"/"+cmp.Or(architectures[arch], arch) {
+		return newFailure("Docker's classic builder has built an image for %s instead of %s: base the last stage on an image for that platform, or build with BuildKit", built, r.Job.GetPlatform())
 	}
 	return nil
 }

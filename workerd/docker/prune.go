@@ -11,8 +11,8 @@ import (
 // DefaultBuildkitRoot is buildkitd's default directory.
 const DefaultBuildkitRoot = "/var/lib/buildkit"
 
-// here returns a daemon's directory if the daemon listens on this machine and the directory exists.
-func here(addr, dir string) string {
+// localDaemonDir returns a daemon's directory if the daemon listens on this machine and the directory exists.
+func localDaemonDir(addr, dir string) string {
 	if !strings.HasPrefix(addr, "unix://") {
 		return ""
 	}
@@ -23,14 +23,14 @@ func here(addr, dir string) string {
 }
 
 // Dir implements Engine.
-func (b *BuildKit) Dir() string { return here(b.addr, b.root) }
+func (b *BuildKit) Dir() string { return localDaemonDir(b.addr, b.root) }
 
-// Forget implements Engine. The result of a build that was not exported belongs to the cache.
-func (b *BuildKit) Forget(context.Context, Request) error { return nil }
+// RemoveImage implements Engine. The result of a build that was not exported belongs to the cache.
+func (b *BuildKit) RemoveImage(context.Context, Request) error { return nil }
 
 // Prune implements Engine.
 func (b *BuildKit) Prune(ctx context.Context, unused time.Duration) error {
-	if _, err := b.ask(ctx, "prune", "--keep-duration", unused.String()); err != nil {
+	if _, err := b.runBuildctl(ctx, "prune", "--keep-duration", unused.String()); err != nil {
 		return fmt.Errorf("prune BuildKit's cache: %w", err)
 	}
 	return nil
@@ -42,7 +42,7 @@ func (p *Program) Dir() string {
 	if addr == "" {
 		addr = "unix://" // the daemon's usual place
 	}
-	return here(addr, p.root)
+	return localDaemonDir(addr, p.root)
 }
 
 // Prune implements Engine.
@@ -51,7 +51,7 @@ func (p *Program) Prune(ctx context.Context, unused time.Duration) error {
 		if unused > 0 {
 			args = append(args, "--filter", "until="+unused.String())
 		}
-		said, ok, err := p.ask(ctx, args...)
+		said, ok, err := p.queryDocker(ctx, args...)
 		if err == nil && !ok {
 			err = fmt.Errorf("docker %s prune: %s", args[0], said)
 		}

@@ -19,48 +19,48 @@ import (
 )
 
 // A disk that builds have filled is reported and pruned.
-func TestADiskFullOfBuilds(t *testing.T) {
-	if !apart(t) {
+func TestPruneFreesFullDisk(t *testing.T) {
+	if !runInSubprocess(t) {
 		return
 	}
 	disktest.Disk(t, 260<<20, func(t *testing.T, dir string) {
 		t.Setenv("TMPDIR", dir)
-		t.Run("there", func(t *testing.T) { fullOfBuilds(t, dir) }) // a test keeps the TMPDIR that it has used
+		t.Run("there", func(t *testing.T) { testPruneFullDisk(t, dir) }) // a test keeps the TMPDIR that it has used
 	})
 }
 
 // A build that fails when it has filled the engine's disk says so, and the next one is none
 // the worse for it.
-func TestABuildThatFillsTheDisk(t *testing.T) {
-	if !apart(t) {
+func TestFullDiskIsReported(t *testing.T) {
+	if !runInSubprocess(t) {
 		return
 	}
 	disktest.Disk(t, 260<<20, func(t *testing.T, dir string) {
 		t.Setenv("TMPDIR", dir)
 		t.Run("there", func(t *testing.T) {
 			b, daemon := buildkitFixture(t)
-			o := b.fails(nil, contents("FROM busybox\nRUN head -c 400000000 /dev/zero >/big || { sleep 2; rm /big; exit 3; }\n"), "exit code: 3; the disk of "+daemon.Root()+" was nearly full during the build")
+			o := b.mustFail(nil, inlineJob("FROM busybox\nRUN head -c 400000000 /dev/zero >/big || { sleep 2; rm /big; exit 3; }\n"), "exit code: 3; the disk of "+daemon.Root()+" was nearly full during the build")
 			if o.ExitCode != 3 {
 				t.Errorf("%v", o)
 			}
-			if o := b.fails(nil, contents("FROM busybox\nRUN exit 4\n"), "exit code: 4"); strings.Contains(o.Message, "disk") {
+			if o := b.mustFail(nil, inlineJob("FROM busybox\nRUN exit 4\n"), "exit code: 4"); strings.Contains(o.Message, "disk") {
 				t.Errorf("with room: %v", o)
 			}
 		})
 	})
 }
 
-func fullOfBuilds(t *testing.T, dir string) {
+func testPruneFullDisk(t *testing.T, dir string) {
 	b, daemon := buildkitFixture(t)
-	engine, err := docker.OpenBuildKit(t.Context(), b.engine(daemon))
+	engine, err := docker.OpenBuildKit(t.Context(), b.engineConfig(daemon))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !strings.HasPrefix(engine.Dir(), dir) {
 		t.Fatalf("BuildKit is in %s, not on the small disk", engine.Dir())
 	}
-	job := contents("FROM busybox\nRUN head -c 180000000 /dev/zero >/big; echo written\n")
-	b.builds(nil, job, "\nwritten\n")
+	job := inlineJob("FROM busybox\nRUN head -c 180000000 /dev/zero >/big; echo written\n")
+	b.mustBuild(nil, job, "\nwritten\n")
 	left, task := "", b.task(nil, job)
 	task.CacheLeft = func(name string) { left = name }
 	if _, err := b.executor.Run(t.Context(), task, io.Discard); err != nil || left == "" {
@@ -69,7 +69,7 @@ func fullOfBuilds(t *testing.T, dir string) {
 	if err := b.executor.Prune(t.Context(), time.Hour, nil); err != nil || !b.executor.HasCache(left) {
 		t.Errorf("what was used just now is said to be pruned: %v", err)
 	}
-	b.builds(nil, job, "---> cached")
+	b.mustBuild(nil, job, "---> cached")
 	k := &diskspace.Pruner{Log: hclog.NewNullLogger(), Running: func() int { return 0 }, Caches: []diskspace.Cache{{Name: "BuildKit's cache", Dir: engine.Dir(), FreePercent: 70, Prune: b.executor.Prune}}}
 	ctx, cancel := context.WithCancel(t.Context())
 	told, ended := make(chan string, 2), make(chan struct{})
@@ -88,12 +88,12 @@ func fullOfBuilds(t *testing.T, dir string) {
 	if b.executor.HasCache(left) {
 		t.Error("what the job has left is said to be there still")
 	}
-	b.builds(nil, job, "\nwritten\n")
+	b.mustBuild(nil, job, "\nwritten\n")
 }
 
-// dockerImages: the daemon keeps no image of a job that is over, and what it keeps for
+// testDockerImages: the daemon keeps no image of a job that is over, and what it keeps for
 // later builds can be pruned.
-func dockerImages(b *fixture) {
+func testDockerImages(b *fixture) {
 	if out, err := exec.Command("docker", "pull", "busybox").CombinedOutput(); err != nil {
 		b.Fatalf("%v: %s", err, out)
 	}
@@ -112,19 +112,19 @@ func dockerImages(b *fixture) {
 			b.Errorf("images before: %q, after %s: %q", before, after, now)
 		}
 	}
-	healthy(b)
+	checkHealthy(b)
 	same("a health check")
-	job := contents("FROM busybox\nRUN echo kept | tee /what\n")
-	b.builds(nil, job, " kept | tee /what\nkept\n")
+	job := inlineJob("FROM busybox\nRUN echo kept | tee /what\n")
+	b.mustBuild(nil, job, " kept | tee /what\nkept\n")
 	same("a build")
 	job.Push = b.registry.host + "/app:kept"
-	b.builds(nil, job, "---> cached; its log:\nkept\n", "\nPushed ")
+	b.mustBuild(nil, job, "---> cached; its log:\nkept\n", "\nPushed ")
 	same("a push")
-	b.fails(nil, contents("FROM busybox\nRUN exit 3\n"), "exit code: 3")
+	b.mustFail(nil, inlineJob("FROM busybox\nRUN exit 3\n"), "exit code: 3")
 	same("a failure")
 
 	c := docker.EngineConfig{Dir: filepath.Join(b.dir, "steps"), Runner: b.runner}
-	left := "weir-built:" + docker.MarkOf(c.Dir) + "left"
+	left := "weir-built:" + docker.WorkerMarkPrefix(c.Dir) + "left"
 	if out, err := exec.Command("docker", "tag", "busybox", left).CombinedOutput(); err != nil {
 		b.Fatalf("%v: %s", err, out)
 	}
@@ -139,9 +139,9 @@ func dockerImages(b *fixture) {
 	if err := engine.Prune(b.Context(), 24*time.Hour); err != nil {
 		b.Error(err)
 	}
-	b.builds(nil, job, "---> cached")
+	b.mustBuild(nil, job, "---> cached")
 	if err := engine.Prune(b.Context(), 0); err != nil {
 		b.Error(err)
 	}
-	b.builds(nil, job, " kept | tee /what\nkept\n")
+	b.mustBuild(nil, job, " kept | tee /what\nkept\n")
 }

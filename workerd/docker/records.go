@@ -10,39 +10,39 @@ import (
 	"strings"
 )
 
-// records says whether Docker's daemon keeps records of builds, which contain the unmasked output
+// recordPolicy says whether Docker's daemon keeps records of builds, which contain the unmasked output
 // of steps, and whether the worker can remove them.
-type records int
+type recordPolicy int
 
 const (
-	none      records = iota // daemons before version 23 keep none
-	removable                // this docker can remove them
-	stay
+	recordsNone      recordPolicy = iota // daemons before version 23 keep none
+	recordsRemovable                     // this docker can remove them
+	recordsPermanent
 )
 
-// needsBuildx is the advice for a worker whose docker cannot remove them.
-const needsBuildx = "install buildx 0.20 or later"
+// installBuildxAdvice is the advice for a worker whose docker cannot remove them.
+const installBuildxAdvice = "install buildx 0.20 or later"
 
-func (p *Program) keepsRecords(ctx context.Context) (records, error) {
-	if !p.buildkit || major(p.server) < 23 {
-		return none, nil
+func (p *Program) detectRecordPolicy(ctx context.Context) (recordPolicy, error) {
+	if !p.buildkit || majorVersion(p.server) < 23 {
+		return recordsNone, nil
 	}
 	var help strings.Builder
-	_, err := p.tell(ctx, &help, "buildx", "history", "rm", "--help")
+	_, err := p.runDocker(ctx, &help, "buildx", "history", "rm", "--help")
 	if strings.Contains(help.String(), "buildx history rm") { // earlier ones explain what they have instead
-		return removable, err
+		return recordsRemovable, err
 	}
-	return stay, err
+	return recordsPermanent, err
 }
 
-// forgetRecords removes the records of a build. Buildx writes their names to the build's
+// removeRecords removes the records of a build. Buildx writes their names to the build's
 // private configuration before the build begins.
-func (p *Program) forgetRecords(ctx context.Context, r Request) error {
-	if p.records != removable {
+func (p *Program) removeRecords(ctx context.Context, r Request) error {
+	if p.recordPolicy != recordsRemovable {
 		return nil
 	}
 	stopped := ctx.Err() != nil
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), forgetTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), removeTimeout)
 	defer cancel()
 	noted, err := filepath.Glob(filepath.Join(r.ConfigDir(), "buildx", "refs", "*", "*", "*"))
 	if err != nil {
@@ -50,7 +50,7 @@ func (p *Program) forgetRecords(ctx context.Context, r Request) error {
 	}
 	var left []error
 	for _, file := range noted {
-		left = append(left, p.forgetRecord(ctx, r, filepath.Base(file), stopped), os.Remove(file))
+		left = append(left, p.removeRecord(ctx, r, filepath.Base(file), stopped), os.Remove(file))
 	}
 	if len(noted) > 0 {
 		left = append(left, p.sweepRecords(ctx))
@@ -61,7 +61,7 @@ func (p *Program) forgetRecords(ctx context.Context, r Request) error {
 // sweepRecords makes Docker 26 delete the files of removed records. It does so only when it
 // prunes, so this prunes what was unused for ten years.
 func (p *Program) sweepRecords(ctx context.Context) error {
-	said, ok, err := p.ask(ctx, "builder", "prune", "--force", "--filter", "until=87600h")
+	said, ok, err := p.queryDocker(ctx, "builder", "prune", "--force", "--filter", "until=87600h")
 	if err == nil && !ok {
 		err = errors.New(said)
 	}
@@ -71,17 +71,17 @@ func (p *Program) sweepRecords(ctx context.Context) error {
 	return nil
 }
 
-// forgetRecord removes one record. A build that never began has none. The record of a stopped
+// removeRecord removes one record. A build that never began has none. The record of a stopped
 // build may appear only when the daemon has ended the build.
-func (p *Program) forgetRecord(ctx context.Context, r Request, ref string, stopped bool) error {
+func (p *Program) removeRecord(ctx context.Context, r Request, ref string, stopped bool) error {
 	ending, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
-	return outlast(ending, func() (bool, error) {
-		said, err := p.run(ctx, r, false, io.Discard, "buildx", "history", "rm", ref)
+	return retryWhileBuildEnds(ending, func() (bool, error) {
+		said, err := p.runOrFail(ctx, r, false, io.Discard, "buildx", "history", "rm", ref)
 		switch {
 		case err == nil:
 			return false, nil
-		case strings.Contains(said.last(), "not found"):
+		case strings.Contains(said.lastLine(), "not found"):
 			return stopped, nil
 		}
 		return false, fmt.Errorf("remove Docker's record of a build: %w", err)

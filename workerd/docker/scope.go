@@ -41,9 +41,9 @@ func (r Request) scopeHost() string {
 	return "weir-cache-" + r.CacheScope
 }
 
-// namespace returns the namespace of the build's cache mounts. A job may choose one of its
+// cacheNamespace returns the namespace of the build's cache mounts. A job may choose one of its
 // own within its scope.
-func (r Request) namespace() string {
+func (r Request) cacheNamespace() string {
 	for _, a := range r.Job.GetBuildArgs() {
 		if a.GetName() == namespaceArg {
 			return digestOf(r.CacheScope + "\n" + a.GetValue())[:32]
@@ -59,12 +59,12 @@ type classicScope struct {
 	mu   sync.Mutex
 }
 
-// several is the file's content after builds of more than one scope.
-const several = "several"
+// severalScopes is the file's content after builds of more than one scope.
+const severalScopes = "several"
 
-// alone reports whether all results here are of this scope, so that the cache may be used. A
+// claimCache reports whether all results here are of this scope, so that the cache may be used. A
 // build without a scope leaves no results.
-func (c *classicScope) alone(scope string) (bool, error) {
+func (c *classicScope) claimCache(scope string) (bool, error) {
 	if scope == "" {
 		return true, nil
 	}
@@ -79,7 +79,7 @@ func (c *classicScope) alone(scope string) (bool, error) {
 		return true, nil
 	}
 	if !first {
-		scope = several
+		scope = severalScopes
 	}
 	if err := os.WriteFile(c.file+".new", []byte(scope+"\n"), 0o600); err != nil {
 		return false, fmt.Errorf("note whose results Docker's classic builder has: %w", err)

@@ -8,34 +8,34 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// scopes: builds of two clients share no cache mount, whatever its id is, and no result of a
+// testCacheScopes: builds of two clients share no cache mount, whatever its id is, and no result of a
 // step. Those of one scope share both. Engines are told the scope in the same words, so one
 // has all kinds of mounts.
-func scopes(b *fixture) {
-	one, two := b.scoped("client/one"), b.scoped("client/two")
+func testCacheScopes(b *fixture) {
+	one, two := b.withScope("client/one"), b.withScope("client/two")
 	mounts := []string{"type=cache,id=more,sharing=locked,target=/c"}
 	if b.engineRetries {
 		mounts = append(mounts, "type=cache,target=/c", "type=cache,id=deps,target=/c")
 	}
 	for _, mount := range mounts {
-		plant := contents("FROM busybox\nRUN --mount=" + mount + " : " + mount + "; echo planted | tee /c/x\n")
-		look := contents("FROM busybox\nRUN --mount=" + mount + " : " + mount + "; cat /c/x || echo nothing\nRUN echo the next step\n")
-		one.builds(nil, plant, "planted\n")
-		one.builds(nil, look, "planted\n")
-		two.builds(nil, look, "nothing\n", "the next step\n")
-		one.builds(nil, look, "---> cached")
+		plant := inlineJob("FROM busybox\nRUN --mount=" + mount + " : " + mount + "; echo planted | tee /c/x\n")
+		look := inlineJob("FROM busybox\nRUN --mount=" + mount + " : " + mount + "; cat /c/x || echo nothing\nRUN echo the next step\n")
+		one.mustBuild(nil, plant, "planted\n")
+		one.mustBuild(nil, look, "planted\n")
+		two.mustBuild(nil, look, "nothing\n", "the next step\n")
+		one.mustBuild(nil, look, "---> cached")
 	}
 
 	// Arguments that name a namespace, or nearly do, stay within the client's scope.
 	for client, step := range []string{"echo planted | tee /c/x", "cat /c/x || echo nothing"} {
-		job := contents("FROM busybox\nRUN --mount=type=cache,id=named,target=/c " + step + "\n")
+		job := inlineJob("FROM busybox\nRUN --mount=type=cache,id=named,target=/c " + step + "\n")
 		for _, form := range []string{"%s", " %s", "%s ", "a,%s", "build-arg:%s", "a,build-arg:%s"} {
 			job.BuildArgs = append(job.BuildArgs, &pb.EnvVar{Name: fmt.Sprintf(form, "BUILDKIT_CACHE_MOUNT_NS"), Value: "shared"})
 		}
-		[]*fixture{one, two}[client].builds(nil, job, []string{"\nplanted\n", "\nnothing\n"}[client])
+		[]*fixture{one, two}[client].mustBuild(nil, job, []string{"\nplanted\n", "\nnothing\n"}[client])
 	}
 
-	ask := contents("FROM busybox\nRUN --mount=type=secret,id=source cat /run/secrets/source | tr a-z A-Z\n")
+	ask := inlineJob("FROM busybox\nRUN --mount=type=secret,id=source cat /run/secrets/source | tr a-z A-Z\n")
 	for client, source := range map[*fixture]string{one: "evil", two: "good"} {
 		task := client.task(nil, ask)
 		task.Secrets = map[string][]byte{"source": []byte(source)}
@@ -46,15 +46,15 @@ func scopes(b *fixture) {
 	}
 }
 
-// classicScopes: the classic builder finds the results of all clients. So it looks for none
+// testClassicScopes: the classic builder finds the results of all clients. So it looks for none
 // once there were two.
-func classicScopes(b *fixture) {
-	job := contents("FROM busybox\nRUN echo by $ftp_proxy\nRUN echo classic scopes\n")
+func testClassicScopes(b *fixture) {
+	job := inlineJob("FROM busybox\nRUN echo by $ftp_proxy\nRUN echo classic scopes\n")
 	job.Squash = true
 	const cached = "\n ---> Using cache\n"
-	b.builds(nil, job, "\nclassic scopes\n")
-	b.builds(nil, job, cached)
-	for _, client := range []*fixture{b.scoped("client/two"), b} {
+	b.mustBuild(nil, job, "\nclassic scopes\n")
+	b.mustBuild(nil, job, cached)
+	for _, client := range []*fixture{b.withScope("client/two"), b} {
 		if _, said := client.run(nil, job); strings.Contains(said, cached) {
 			b.Errorf("with results of two clients:\n%s", said)
 		}

@@ -16,11 +16,11 @@ import (
 
 // A step gets its secret, the push its credentials; neither is in the log, nor in
 // what the worker keeps of the build.
-func secrets(b *fixture) {
+func testSecrets(b *fixture) {
 	const token, password = "hunter2-token", "hunter2-password"
-	config := b.registry.private("robot", password)
-	defer b.registry.private("", "")
-	job := contents("FROM busybox\nRUN --mount=type=secret,id=token wc -c < /run/secrets/token; cat /run/secrets/token\n")
+	config := b.registry.requireLogin("robot", password)
+	defer b.registry.requireLogin("", "")
+	job := inlineJob("FROM busybox\nRUN --mount=type=secret,id=token wc -c < /run/secrets/token; cat /run/secrets/token\n")
 	run := func(secrets map[string][]byte) (*pb.Outcome, string) {
 		b.Helper()
 		task := b.task(nil, job)
@@ -52,8 +52,8 @@ func secrets(b *fixture) {
 		b.Errorf("a push with credentials: %v\n%s", o, said)
 	}
 	// What the worker passes on needs no job that names it.
-	job = contents("FROM busybox\nRUN --mount=type=secret,id=PASSED cat /run/secrets/PASSED\n")
-	b.builds(nil, job, b.registry.host)
+	job = inlineJob("FROM busybox\nRUN --mount=type=secret,id=PASSED cat /run/secrets/PASSED\n")
+	b.mustBuild(nil, job, b.registry.host)
 	err := filepath.WalkDir(b.dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return err
@@ -72,11 +72,11 @@ func secrets(b *fixture) {
 	}
 }
 
-// aside: a value is masked also where another step speaks in the middle of it. A docker that prints
+// testInterleavedSecret: a value is masked also where another step speaks in the middle of it. A docker that prints
 // progress for people turns to a busier step after some seconds: that one begins later.
-func aside(b *fixture) {
+func testInterleavedSecret(b *fixture) {
 	const token = "hunter2-in-two-pieces"
-	task := b.task(nil, contents(`FROM busybox AS one
+	task := b.task(nil, inlineJob(`FROM busybox AS one
 RUN --mount=type=secret,id=token echo first; printf 'it is '; head -c 9 /run/secrets/token; sleep 10; tail -c +10 /run/secrets/token; echo " or so"; echo last >/one
 FROM busybox AS later
 RUN sleep 2

@@ -31,7 +31,7 @@ var totalSize = regexp.MustCompile(`Total:\s+(\S+)\s*$`)
 
 // Size implements Engine.
 func (b *BuildKit) Size(ctx context.Context) (int64, error) {
-	said, err := b.ask(ctx, "du")
+	said, err := b.runBuildctl(ctx, "du")
 	if err != nil {
 		return 0, fmt.Errorf("ask for the size of BuildKit's cache: %w", err)
 	}
@@ -39,23 +39,23 @@ func (b *BuildKit) Size(ctx context.Context) (int64, error) {
 	if m == nil {
 		return 0, fmt.Errorf("ask for the size of BuildKit's cache: buildctl du printed no total: %s", oneLine(said))
 	}
-	return humanSize(m[1])
+	return parseHumanSize(m[1])
 }
 
 // Size implements Engine. It does not count images, because others may use them.
 func (p *Program) Size(ctx context.Context) (int64, error) {
-	said, ok, err := p.ask(ctx, "system", "df", "--format", `{{if eq .Type "Build Cache"}}{{.Size}}{{end}}`)
+	said, ok, err := p.queryDocker(ctx, "system", "df", "--format", `{{if eq .Type "Build Cache"}}{{.Size}}{{end}}`)
 	if err == nil && !ok {
 		err = fmt.Errorf("docker system df: %s", said)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("ask for the size of Docker's cache: %w", err)
 	}
-	return humanSize(said)
+	return parseHumanSize(said)
 }
 
-// humanSize parses a size as engines print it, such as 1.2GB.
-func humanSize(text string) (int64, error) {
+// parseHumanSize parses a size as engines print it, such as 1.2GB.
+func parseHumanSize(text string) (int64, error) {
 	digits := strings.TrimRight(text, "kMGTPB")
 	n, err := strconv.ParseFloat(digits, 64)
 	unit, known := map[string]float64{"B": 1, "kB": 1e3, "MB": 1e6, "GB": 1e9, "TB": 1e12, "PB": 1e15}[text[len(digits):]]

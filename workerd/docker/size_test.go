@@ -1,9 +1,9 @@
 package docker_test
 
-// size: the engine's cache is pruned when it takes more than it may, and not before.
-func size(b *fixture) {
-	job := contents("FROM busybox\nRUN head -c 30000000 /dev/zero >/big; echo written\n")
-	b.builds(nil, job, "\nwritten\n")
+// testCacheSizeLimit: the engine's cache is pruned when it takes more than it may, and not before.
+func testCacheSizeLimit(b *fixture) {
+	job := inlineJob("FROM busybox\nRUN head -c 30000000 /dev/zero >/big; echo written\n")
+	b.mustBuild(nil, job, "\nwritten\n")
 	takes := func() int64 {
 		b.Helper()
 		n, err := b.config.Engine.Size(b.Context())
@@ -19,9 +19,9 @@ func size(b *fixture) {
 	if err := b.executor.Shrink(b.Context(), before); err != nil || takes() != before {
 		b.Errorf("with room for %d bytes it takes %d, %v", before, takes(), err)
 	}
-	b.builds(nil, job, "---> cached")
+	b.mustBuild(nil, job, "---> cached")
 	if err := b.executor.Shrink(b.Context(), 20e6); err != nil || takes() > 20e6 {
 		b.Errorf("with room for 20 MB it takes %d bytes, %v", takes(), err)
 	}
-	b.builds(nil, job, "\nwritten\n")
+	b.mustBuild(nil, job, "\nwritten\n")
 }

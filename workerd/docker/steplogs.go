@@ -26,22 +26,22 @@ type stepLogs struct {
 	size int64
 }
 
-// keepStepLogs is the limit for all step logs together, in bytes.
-const keepStepLogs = 256 << 20
+// maxStepLogsSize is the limit for all step logs together, in bytes.
+const maxStepLogsSize = 256 << 20
 
 func openStepLogs(dir string, limit int64) (*stepLogs, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("open step logs: %w", err)
 	}
 	l := &stepLogs{dir: dir, limit: limit}
-	return l, l.prune()
+	return l, l.pruneOldest()
 }
 
-// save keeps a log. The file's first line is a hash of the sources that the log depends on.
-func (l *stepLogs) save(key, sources string, log []byte) error {
+// saveLog keeps a log. The file's first line is a hash of the sources that the log depends on.
+func (l *stepLogs) saveLog(key, sources string, log []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	file := l.file(key)
+	file := l.logPath(key)
 	content := append([]byte(digestOf(sources)+"\n"), log...)
 	err := os.WriteFile(file+".new", content, 0o600)
 	if err == nil {
@@ -51,16 +51,16 @@ func (l *stepLogs) save(key, sources string, log []byte) error {
 		return fmt.Errorf("keep a step's log: %w", err)
 	}
 	if l.size += int64(len(content)); l.size > l.limit {
-		return l.prune()
+		return l.pruneOldest()
 	}
 	return nil
 }
 
-// load returns a step's last log, if there is one, and whether its sources were the same.
-func (l *stepLogs) load(key, sources string) (log []byte, same bool) {
+// loadLog returns a step's last log, if there is one, and whether its sources were the same.
+func (l *stepLogs) loadLog(key, sources string) (log []byte, same bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	file := l.file(key)
+	file := l.logPath(key)
 	content, err := os.ReadFile(file)
 	if err != nil {
 		return nil, false
@@ -71,7 +71,7 @@ func (l *stepLogs) load(key, sources string) (log []byte, same bool) {
 	return log, string(first) == digestOf(sources)
 }
 
-func (l *stepLogs) file(key string) string { return filepath.Join(l.dir, digestOf(key)) }
+func (l *stepLogs) logPath(key string) string { return filepath.Join(l.dir, digestOf(key)) }
 
 func digestOf(text string) string {
 	sum := sha256.Sum256([]byte(text))
@@ -81,9 +81,9 @@ func digestOf(text string) string {
 // stepLogName matches the files that save makes. Others are not the worker's to remove.
 var stepLogName = regexp.MustCompile(`^[0-9a-f]{64}(\.new)?$`)
 
-// prune removes the least recently used logs until nine tenths of the limit are left, and
+// pruneOldest removes the least recently used logs until nine tenths of the limit are left, and
 // updates the total size.
-func (l *stepLogs) prune() error {
+func (l *stepLogs) pruneOldest() error {
 	entries, err := os.ReadDir(l.dir)
 	if err != nil {
 		return fmt.Errorf("prune step logs: %w", err)

@@ -7,7 +7,7 @@ import (
 	"github.com/weirbuild/weir/workerd"
 )
 
-func TestTwoWorkersCannotShareAWorkDirectory(t *testing.T) {
+func TestWorkDirectoryCannotBeShared(t *testing.T) {
 	work := t.TempDir()
 	var first, second Engines
 	defer second.Close()

@@ -19,21 +19,21 @@ import (
 
 // dockerEngine holds the flags and the state of the engine that builds Dockerfiles.
 type dockerEngine struct {
-	kind      string // empty: Dockerfiles are not allowed
-	addr      string
-	root      string
-	minFree   float64
-	most      bytesize.Size
-	allowPush []string
-	limits    cgroup.Limits
+	kind         string // empty: Dockerfiles are not allowed
+	addr         string
+	root         string
+	minFree      float64
+	maxCacheSize bytesize.Size
+	allowPush    []string
+	limits       cgroup.Limits
 
 	executor *docker.Executor
 	log      hclog.Logger
 }
 
-// dockerSizeEvery is how often the size of the engine's cache is checked, which can take
+// cacheSizeCheckInterval is how often the size of the engine's cache is checked, which can take
 // seconds.
-const dockerSizeEvery = 10 * time.Minute
+const cacheSizeCheckInterval = 10 * time.Minute
 
 func (d *dockerEngine) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&d.kind, "docker", "", "build Dockerfiles with this `engine`: buildkit (needs buildctl), docker (needs the docker command), or auto (the first that answers)")
@@ -43,11 +43,11 @@ func (d *dockerEngine) addFlags(f *pflag.FlagSet) {
 	f.Float64Var(&d.limits.CPUs, "dockerfile-cpus", 0, "`processors` that all Dockerfile builds may use together; 0: all")
 	f.Var((*bytesize.Size)(&d.limits.Memory), "dockerfile-memory", "memory `size` that all Dockerfile builds may use together; 0: all")
 	f.Int64Var(&d.limits.PIDs, "dockerfile-pids", 0, "`number` of processes that all Dockerfile builds may have together; 0: no limit")
-	f.Var(&d.most, "dockerfile-cache-size", "largest `size` of the build cache; beyond it, the least recently used parts are removed; 0: no limit")
+	f.Var(&d.maxCacheSize, "dockerfile-cache-size", "largest `size` of the build cache; beyond it, the least recently used parts are removed; 0: no limit")
 	f.Float64Var(&d.minFree, "dockerfile-min-free", 10, "remove old build cache, and start no new jobs, while the engine's disk has less than this `percentage` of free space or inodes; 0: never")
 }
 
-func (d *dockerEngine) check() error {
+func (d *dockerEngine) checkFlags() error {
 	err := docker.CheckPush(d.allowPush)
 	if d.kind != "" {
 		err = errors.Join(err, docker.EngineConfig{Kind: d.kind}.Validate())
@@ -78,26 +78,26 @@ func (x *Engines) openDocker(env workerd.Env) (Executors, error) {
 	default:
 		env.AddCache(diskspace.Cache{Name: "the cache of " + what, Dir: dir, FreePercent: x.docker.minFree, Prune: e.Prune})
 	}
-	x.upkeep = append(x.upkeep, x.docker.maintain)
+	x.maintenanceLoops = append(x.maintenanceLoops, x.docker.runMaintenance)
 	return Executors{"docker": e}, nil
 }
 
-// maintain keeps the engine's cache within its size and watches the engine until ctx ends.
-func (d *dockerEngine) maintain(ctx context.Context) {
+// runMaintenance keeps the engine's cache within its size and watches the engine until ctx ends.
+func (d *dockerEngine) runMaintenance(ctx context.Context) {
 	var background sync.WaitGroup
 	defer background.Wait()
 	background.Go(func() { d.executor.Watch(ctx) })
-	if d.most > 0 {
-		d.shrink(ctx)
+	if d.maxCacheSize > 0 {
+		d.enforceCacheSize(ctx)
 	}
 }
 
-// shrink keeps the engine's cache within its size until ctx ends.
-func (d *dockerEngine) shrink(ctx context.Context) {
-	tick := time.NewTicker(dockerSizeEvery)
+// enforceCacheSize keeps the engine's cache within its size until ctx ends.
+func (d *dockerEngine) enforceCacheSize(ctx context.Context) {
+	tick := time.NewTicker(cacheSizeCheckInterval)
 	defer tick.Stop()
 	for {
-		if err := d.executor.Shrink(ctx, int64(d.most)); err != nil && ctx.Err() == nil {
+		if err := d.executor.Shrink(ctx, int64(d.maxCacheSize)); err != nil && ctx.Err() == nil {
 			d.log.Warn("could not shrink the engine's cache", "error", err)
 		}
 		select {

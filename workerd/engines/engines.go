@@ -42,8 +42,8 @@ type Engines struct {
 	docker   dockerEngine
 	log      hclog.Logger
 
-	upkeep  []func(context.Context) // until the context ends
-	closers []func()                // in the order in which things were opened
+	maintenanceLoops []func(context.Context) // until the context ends
+	closers          []func()                // in the order in which things were opened
 }
 
 // New adds the flags of all kinds of job.
@@ -78,8 +78,8 @@ func (x *Engines) Sections() (allow string, titlesAndFlags []string) {
 	return allow, titlesAndFlags
 }
 
-// allowed lists the kinds of job that the flags allow.
-func (x *Engines) allowed() (kinds []*Kind) {
+// allowedKinds lists the kinds of job that the flags allow.
+func (x *Engines) allowedKinds() (kinds []*Kind) {
 	for _, k := range Kinds {
 		if f := x.flags[k][0]; f.Value.String() != f.DefValue {
 			kinds = append(kinds, k)
@@ -90,7 +90,7 @@ func (x *Engines) allowed() (kinds []*Kind) {
 
 // Labels lists the labels, as NAME=VALUE, that the worker has for the kinds that it runs.
 func (x *Engines) Labels() (labels []string) {
-	for _, k := range x.allowed() {
+	for _, k := range x.allowedKinds() {
 		if k.Label != "" {
 			labels = append(labels, k.Label+"=yes")
 		}
@@ -105,7 +105,7 @@ func (x *Engines) Check(cfg workerd.Config) error {
 		x.docker.kind = ""
 	}
 	var errs []error
-	if len(x.allowed()) == 0 {
+	if len(x.allowedKinds()) == 0 {
 		var flags []string
 		for _, k := range Kinds {
 			flags = append(flags, "--"+x.flags[k][0].Name)
@@ -113,7 +113,7 @@ func (x *Engines) Check(cfg workerd.Config) error {
 		last := len(flags) - 1
 		errs = append(errs, fmt.Errorf("this worker may not run any jobs: give %s or %s", strings.Join(flags[:last], ", "), flags[last]))
 	}
-	for _, k := range x.allowed() {
+	for _, k := range x.allowedKinds() {
 		if slices.Contains(k.Needs, "root") && os.Geteuid() != 0 {
 			errs = append(errs, fmt.Errorf("--%s needs mounts and containers: run the worker as root", x.flags[k][0].Name))
 		}
@@ -163,9 +163,9 @@ func (x *Engines) Build(env workerd.Env) (Executors, error) {
 		return nil, err
 	}
 	env.AddCache(diskspace.Cache{Name: "git clones", Dir: clones, Prune: x.source.PruneUntil})
-	x.upkeep = append(x.upkeep, x.maintainClones)
+	x.maintenanceLoops = append(x.maintenanceLoops, x.maintainClones)
 	executors := Executors{}
-	for _, k := range x.allowed() {
+	for _, k := range x.allowedKinds() {
 		some, err := k.open(x, env)
 		if err != nil {
 			return nil, err
@@ -175,12 +175,12 @@ func (x *Engines) Build(env workerd.Env) (Executors, error) {
 	return executors, nil
 }
 
-// maintainEvery is how often the clone cache is packed and pruned.
-const maintainEvery = time.Hour
+// cloneMaintenanceInterval is how often the clone cache is packed and pruned.
+const cloneMaintenanceInterval = time.Hour
 
 // maintainClones packs and prunes the git clones until ctx ends.
 func (x *Engines) maintainClones(ctx context.Context) {
-	tick := time.NewTicker(maintainEvery)
+	tick := time.NewTicker(cloneMaintenanceInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -197,7 +197,7 @@ func (x *Engines) maintainClones(ctx context.Context) {
 // Maintain keeps caches in order and watches engines until ctx ends.
 func (x *Engines) Maintain(ctx context.Context) {
 	var background sync.WaitGroup
-	for _, run := range x.upkeep {
+	for _, run := range x.maintenanceLoops {
 		background.Go(func() { run(ctx) })
 	}
 	background.Wait()

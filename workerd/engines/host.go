@@ -61,7 +61,7 @@ func (x *Engines) openHost(env workerd.Env) (err error) {
 	if x.cfg.JobUser == "" {
 		env.Logger.Warn("jobs run as the worker's own user and can read its files, including its capability: set --job-user before you use secrets")
 	}
-	if x.makesUserNamespaces() {
+	if x.canCreateUserNamespaces() {
 		env.Feature("userns")
 	}
 	x.commands, err = command.New(command.Config{
@@ -72,9 +72,9 @@ func (x *Engines) openHost(env workerd.Env) (err error) {
 	return err
 }
 
-// makesUserNamespaces tries, as a command job would, to make a user namespace and become
+// canCreateUserNamespaces tries, as a command job would, to make a user namespace and become
 // root in it. Rootless builds need that.
-func (x *Engines) makesUserNamespaces() bool {
+func (x *Engines) canCreateUserNamespaces() bool {
 	exit, err := x.runner.Run(context.Background(), supervise.Command{
 		Argv: []string{"unshare", "--user", "--map-root-user", "true"}, Dir: "/", User: x.jobUser,
 		Env: []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"},

@@ -28,44 +28,44 @@ type Kind struct {
 type Executors = map[string]executor.Executor
 
 var (
-	onHost      = []string{"git", "processes", "disk"}
-	inContainer = []string{"git", "processes", "disk", "root", "runc", "cgroups"}
+	hostNeeds      = []string{"git", "processes", "disk"}
+	containerNeeds = []string{"git", "processes", "disk", "root", "runc", "cgroups"}
 )
 
 // Kinds are the kinds of job that a worker can run, in the order in which help and errors name
 // their flags.
 var Kinds = []*Kind{
 	{
-		Name: "command", Needs: onHost,
+		Name: "command", Needs: hostNeeds,
 		flags: func(_ *Engines, f *pflag.FlagSet) {
 			f.Bool("allow-command", false, "run commands on this host, as --job-user")
 		},
 		open: (*Engines).openCommand,
 	},
 	{
-		Name: "sandbox", Needs: inContainer,
+		Name: "sandbox", Needs: containerNeeds,
 		flags: func(_ *Engines, f *pflag.FlagSet) {
 			f.Bool("allow-sandbox", false, "run commands in containers from base images, for weir submit --image (root only)")
 		},
 		open: (*Engines).openSandbox,
 	},
 	{
-		Name: "obuilder", Needs: inContainer, Label: jobkind.OBuilderLabel, Section: "Base images and OBuilder jobs",
+		Name: "obuilder", Needs: containerNeeds, Label: jobkind.OBuilderLabel, Section: "Base images and OBuilder jobs",
 		flags: func(x *Engines, f *pflag.FlagSet) {
 			f.Bool("allow-obuilder", false, "run OBuilder jobs in containers (root only)")
 			x.obuilder.addFlags(f)
 		},
-		check: func(x *Engines) error { return x.obuilder.check() },
+		check: func(x *Engines) error { return x.obuilder.checkFlags() },
 		open:  (*Engines).openOBuilder,
 	},
 	{
 		Name: "docker", Needs: []string{"git", "processes", "disk", "buildkit or docker"}, Section: "Dockerfiles",
 		flags: func(x *Engines, f *pflag.FlagSet) { x.docker.addFlags(f) },
-		check: func(x *Engines) error { return x.docker.check() },
+		check: func(x *Engines) error { return x.docker.checkFlags() },
 		open:  (*Engines).openDocker,
 	},
 	{
-		Name: "custom", Needs: onHost,
+		Name: "custom", Needs: hostNeeds,
 		flags: func(x *Engines, f *pflag.FlagSet) {
 			f.StringArrayVar(&x.custom, "custom", nil, "run your own kind of job with the program at a path, as --job-user: `KIND=PATH`; may be repeated")
 		},

@@ -17,15 +17,15 @@ import (
 	"github.com/weirbuild/weir/workerd/sandbox"
 )
 
-// obuilderEvery is how often a worker counts the results of OBuilder jobs and syncs them.
-const obuilderEvery = time.Minute
+// resultSyncInterval is how often a worker counts the results of OBuilder jobs and syncs them.
+const resultSyncInterval = time.Minute
 
 // obuilderEngine holds the flags and the state of the engine for OBuilder and sandbox jobs.
 type obuilderEngine struct {
-	store   string
-	mirrors []string
-	minFree float64
-	results int
+	store      string
+	mirrors    []string
+	minFree    float64
+	maxResults int
 
 	engine *linux.Engine
 	log    hclog.Logger
@@ -35,10 +35,10 @@ func (o *obuilderEngine) addFlags(f *pflag.FlagSet) {
 	f.StringArrayVar(&o.mirrors, "registry-mirror", nil, "mirror to try first for base images, as `REGISTRY=URL`, e.g. docker.io=https://m.example.org; may be repeated")
 	f.StringVar(&o.store, "obuilder-store", linux.Auto, "`method` of storing base images and build results: overlay, copy (slow), or auto (overlay if it works)")
 	f.Float64Var(&o.minFree, "obuilder-min-free", 10, "remove old build results and caches, and start no new jobs, while the disk has less than this `percentage` of free space or inodes; 0: never")
-	f.IntVar(&o.results, "obuilder-results", 0, "largest `number` of build results to keep; 0: no limit")
+	f.IntVar(&o.maxResults, "obuilder-results", 0, "largest `number` of build results to keep; 0: no limit")
 }
 
-func (o *obuilderEngine) check() error {
+func (o *obuilderEngine) checkFlags() error {
 	var errs []error
 	for _, text := range o.mirrors {
 		_, err := fetch.ParseMirror(text)
@@ -67,12 +67,12 @@ func (x *Engines) openContainers(env workerd.Env) error {
 	if o.engine, err = linux.Open(context.Background(), c); err != nil {
 		return err
 	}
-	x.closers, x.upkeep = append(x.closers, o.close), append(x.upkeep, o.maintain)
+	x.closers, x.maintenanceLoops = append(x.closers, o.close), append(x.maintenanceLoops, o.runMaintenance)
 	if o.engine.Overlay() {
 		env.Feature("overlayfs")
 	}
 	if o.minFree > 0 {
-		env.AddCache(diskspace.Cache{Name: "results of OBuilder jobs", Dir: o.engine.Dir(), FreePercent: o.minFree, Prune: o.prune})
+		env.AddCache(diskspace.Cache{Name: "results of OBuilder jobs", Dir: o.engine.Dir(), FreePercent: o.minFree, Prune: o.pruneResults})
 	}
 	if o.engine.Lesser != nil {
 		o.log.Warn("each step of an OBuilder job copies its base", "why", o.engine.Lesser)
@@ -100,19 +100,19 @@ func (x *Engines) openSandbox(env workerd.Env) (Executors, error) {
 	return Executors{"sandbox": e}, err
 }
 
-// prune removes results that were not used for the given time, until there is enough space.
-func (o *obuilderEngine) prune(ctx context.Context, unused time.Duration, enough func() bool) error {
+// pruneResults removes results that were not used for the given time, until there is enough space.
+func (o *obuilderEngine) pruneResults(ctx context.Context, unused time.Duration, enough func() bool) error {
 	_, err := o.engine.PruneUntil(ctx, enough, time.Now().Add(-unused))
 	return err
 }
 
-// maintain removes excess results and syncs the others until ctx ends.
-func (o *obuilderEngine) maintain(ctx context.Context) {
-	tick := time.NewTicker(obuilderEvery)
+// runMaintenance removes excess results and syncs the others until ctx ends.
+func (o *obuilderEngine) runMaintenance(ctx context.Context) {
+	tick := time.NewTicker(resultSyncInterval)
 	defer tick.Stop()
 	for {
 		var err error
-		if excess := o.engine.Count() - o.results; o.results > 0 && excess > 0 {
+		if excess := o.engine.Count() - o.maxResults; o.maxResults > 0 && excess > 0 {
 			_, err = o.engine.Prune(ctx, time.Now(), excess)
 		}
 		if err = errors.Join(err, o.engine.Sync()); err != nil && ctx.Err() == nil {

@@ -53,7 +53,7 @@ func TestPruneOBuilderResults(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		during(t, x.Maintain, func() bool { return o.engine.Count() == 3 })
+		runUntil(t, x.Maintain, func() bool { return o.engine.Count() == 3 })
 
 		ctx, end := context.WithCancel(t.Context())
 		defer end()
@@ -64,7 +64,7 @@ func TestPruneOBuilderResults(t *testing.T) {
 			ended <- build(ctx, `(run (shell "dd if=/dev/zero of=/f bs=1M count=40")) (run (shell "sleep 1000"))`)
 		}()
 		var told []string
-		during(t, func(ctx context.Context) {
+		runUntil(t, func(ctx context.Context) {
 			pruner.Run(ctx, func() {
 				told = append(told, pruner.Why())
 				if strings.Contains(pruner.Why(), "waiting for running jobs to end") {
@@ -98,7 +98,7 @@ func TestPruneClones(t *testing.T) {
 		}
 		disktest.Fill(t, clone)
 		why := make(chan string, 10)
-		during(t, func(ctx context.Context) { pruner.Run(ctx, func() { why <- pruner.Why() }) }, func() bool { return len(why) == 2 })
+		runUntil(t, func(ctx context.Context) { pruner.Run(ctx, func() { why <- pruner.Why() }) }, func() bool { return len(why) == 2 })
 		if first, then := <-why, <-why; !strings.HasSuffix(first, ": pruning git clones") || then != "" {
 			t.Errorf("told %q, then %q", first, then)
 		}
@@ -108,8 +108,8 @@ func TestPruneClones(t *testing.T) {
 	})
 }
 
-// during runs something until a condition holds.
-func during(t *testing.T, run func(context.Context), until func() bool) {
+// runUntil runs something until a condition holds.
+func runUntil(t *testing.T, run func(context.Context), until func() bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -33,13 +33,13 @@ type Set struct {
 	config []byte
 	store  credentials.Store
 	values [][]byte
-	stores stores
+	stores credentialStores
 }
 
 var _ authn.Keychain = (*Set)(nil)
 
-// stores names the programs that keep credentials on the machine where the file was written.
-type stores struct {
+// credentialStores names the programs that keep credentials on the machine where the file was written.
+type credentialStores struct {
 	Default    string            `json:"credsStore"`
 	ByRegistry map[string]string `json:"credHelpers"`
 }
@@ -71,19 +71,19 @@ func Of(secrets map[string][]byte) (*Set, error) {
 		return nil, fmt.Errorf("the secret %s has no credentials, because Docker keeps them in a credential store (credsStore or credHelpers): %s", Secret, loginAdvice)
 	}
 	if err == nil && len(c.Auths) > 0 {
-		err = s.keep(c)
+		err = s.loadConfig(c)
 	}
 	if err != nil || len(c.Auths) == 0 { // the error could quote a value
 		return nil, fmt.Errorf("the secret %s must be a config.json with credentials under auths, as docker login writes it when no credential helper is configured", Secret)
 	}
 	for _, l := range c.Auths {
-		s.hide(l)
+		s.addMaskedValues(l)
 	}
 	return s, nil
 }
 
-// keep stores a configuration that has only credentials.
-func (s *Set) keep(of any) (err error) {
+// loadConfig stores a configuration that has only credentials.
+func (s *Set) loadConfig(of any) (err error) {
 	if s.config, err = json.Marshal(of); err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func (s *Set) keep(of any) (err error) {
 	return nil
 }
 
-func (s *Set) hide(l login) {
+func (s *Set) addMaskedValues(l login) {
 	values := []string{l.Auth, l.Password, l.IdentityToken, l.RegistryToken}
 	if pair, err := base64.StdEncoding.DecodeString(l.Auth); err == nil {
 		_, password, _ := strings.Cut(string(pair), ":")

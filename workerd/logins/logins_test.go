@@ -8,7 +8,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/name"
 )
 
-func set(t *testing.T, text string) *Set {
+func mustParse(t *testing.T, text string) *Set {
 	t.Helper()
 	s, err := Of(map[string][]byte{Secret: []byte(text), "other": []byte("x")})
 	if err != nil {
@@ -19,8 +19,8 @@ func set(t *testing.T, text string) *Set {
 
 // Of a configuration that a job brings only its credentials are used, and none of
 // their forms may show in the log.
-func TestOnlyCredentialsCount(t *testing.T) {
-	s := set(t, `{"auths":{"reg.example.org":{"auth":"dXNlcjpwYXNzd29yZDE="},"b":{"username":"u","password":"password2"}},
+func TestConfigKeepsOnlyCredentials(t *testing.T) {
+	s := mustParse(t, `{"auths":{"reg.example.org":{"auth":"dXNlcjpwYXNzd29yZDE="},"b":{"username":"u","password":"password2"}},
 		"credsStore":"evil","credHelpers":{"reg.example.org":"evil"},"proxies":{"default":{"httpProxy":"http://evil"}}}`)
 	if text := string(s.Config()); strings.Contains(text, "evil") || !strings.Contains(text, `"reg.example.org":{"auth":"dXNlcjpwYXNzd29yZDE="}`) {
 		t.Errorf("the configuration is %s", text)
@@ -37,12 +37,12 @@ func TestOnlyCredentialsCount(t *testing.T) {
 
 // PowerShell saves files so.
 func TestByteOrderMark(t *testing.T) {
-	if s := set(t, "\ufeff{\"auths\":{\"b\":{\"username\":\"u\",\"password\":\"password2\"}}}"); s.Mask("password2") != "***" {
+	if s := mustParse(t, "\ufeff{\"auths\":{\"b\":{\"username\":\"u\",\"password\":\"password2\"}}}"); s.Mask("password2") != "***" {
 		t.Errorf("the configuration is %s", s.Config())
 	}
 }
 
-func TestNone(t *testing.T) {
+func TestNilSetHasNoCredentials(t *testing.T) {
 	s, err := Of(map[string][]byte{"other": []byte("x")})
 	if s != nil || err != nil || string(s.Config()) != `{"auths":{}}` || s.Values() != nil || s.Mask("x") != "x" || s.Knows(repository(t, "a")) {
 		t.Errorf("%v, %v", s, err)
@@ -70,7 +70,7 @@ func TestResolve(t *testing.T) {
 		"http://127.0.0.1:5000/v2/":      {"127.0.0.1:5000/x", "127.0.0.1:5001/x"},
 		"https://reg.example.org:5000/x": {"reg.example.org:5000/x", "reg.example.org:5001/x"},
 	} {
-		s := set(t, `{"auths":{"`+key+`":{"auth":"YW5uOmh1bnRlcjI="}}}`)
+		s := mustParse(t, `{"auths":{"`+key+`":{"auth":"YW5uOmh1bnRlcjI="}}}`)
 		a, err := s.Resolve(repository(t, c.of))
 		if err != nil {
 			t.Fatal(err)

@@ -41,7 +41,7 @@ func TestCompareWithDocker(t *testing.T) {
 	publishProbeImage(t, image)
 	script, err := os.ReadFile("testdata/probe.sh")
 	check(t, err)
-	source := project(t, map[string]string{"probe.sh": string(script), "run.sh": "#!/bin/sh\necho ran\n", "README": "text\n"})
+	source := serveProject(t, map[string]string{"probe.sh": string(script), "run.sh": "#!/bin/sh\necho ran\n", "README": "text\n"})
 	argv := []string{"busybox", "sh", "probe.sh"}
 
 	clone := t.TempDir()

@@ -17,8 +17,8 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// project is a repository on a git server, as a job's context.
-func project(t *testing.T, files map[string]string) *pb.GitContext {
+// serveProject is a repository on a git server, as a job's context.
+func serveProject(t *testing.T, files map[string]string) *pb.GitContext {
 	t.Helper()
 	root := t.TempDir()
 	git := func(args ...string) string {
@@ -50,7 +50,7 @@ func project(t *testing.T, files map[string]string) *pb.GitContext {
 
 // A job leaves its repository in the clone cache, says so, and it is noticed when that
 // is pruned.
-func TestLeavesItsClone(t *testing.T) {
+func TestCloneIsReportedAsCache(t *testing.T) {
 	b := newFixture(t, obuilder.Limits{})
 	runner, err := supervise.New(t.Context())
 	if err != nil {
@@ -62,7 +62,7 @@ func TestLeavesItsClone(t *testing.T) {
 	}
 	b.open()
 	task, left := b.task(shell("ls -A")), ""
-	task.Spec.Git = project(t, nil)
+	task.Spec.Git = serveProject(t, nil)
 	task.CacheLeft = func(name string) { left = name }
 	if o, err := b.executor.Run(t.Context(), task, io.Discard); err != nil || o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		t.Fatalf("%v, %v", o, err)

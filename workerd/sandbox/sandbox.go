@@ -101,7 +101,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 		return nil, err
 	}
 	defer a.Close()
-	outcome, err := e.run(ctx, a, t, own, out)
+	outcome, err := e.runInContainer(ctx, a, t, own, out)
 	var fault *gitsource.Failure
 	var failure *obuilder.Failure
 	switch {
@@ -119,12 +119,12 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	return outcome, nil
 }
 
-func (e *Executor) run(ctx context.Context, a *checkout.Attempt, t executor.Task, own *logins.Set, out io.Writer) (*pb.Outcome, error) {
-	if err := e.fill(ctx, a, t, out); err != nil {
+func (e *Executor) runInContainer(ctx context.Context, a *checkout.Attempt, t executor.Task, own *logins.Set, out io.Writer) (*pb.Outcome, error) {
+	if err := e.prepareCheckout(ctx, a, t, out); err != nil {
 		return nil, err
 	}
 	job := t.Spec.GetSandbox()
-	dir, err := workdir(a.Dir(), job.GetCommand().GetDir())
+	dir, err := resolveWorkingDir(a.Dir(), job.GetCommand().GetDir())
 	if err != nil {
 		return nil, err
 	}
@@ -141,11 +141,11 @@ func (e *Executor) run(ctx context.Context, a *checkout.Attempt, t executor.Task
 		Pull:   t.Spec.GetPull(),
 		Command: obuilder.Command{
 			Argv:     job.GetCommand().GetArgv(),
-			Env:      environment(t),
+			Env:      buildEnvironment(t),
 			Dir:      dir,
 			Network:  network,
 			Binds:    []obuilder.Bind{{Source: a.Dir(), Target: Mount, Setuid: true}},
-			Secrets:  secrets(t),
+			Secrets:  secretMounts(t),
 			Limits:   executor.Limits(t.Spec),
 			ShmBytes: t.Spec.GetShmBytes(),
 			Grace:    func(cause error) time.Duration { return executor.Grace(cause, e.cfg.Grace) },
@@ -158,8 +158,8 @@ func (e *Executor) run(ctx context.Context, a *checkout.Attempt, t executor.Task
 	return executor.OnDisk(outcomeOf(exit, bases), cmp.Or(exit.DiskFull, diskspace.Full(a.Dir()))), nil
 }
 
-// fill makes the checkout, as the container's root owns it.
-func (e *Executor) fill(ctx context.Context, a *checkout.Attempt, t executor.Task, out io.Writer) error {
+// prepareCheckout makes the checkout, as the container's root owns it.
+func (e *Executor) prepareCheckout(ctx context.Context, a *checkout.Attempt, t executor.Task, out io.Writer) error {
 	git := t.Spec.GetGit()
 	if git == nil {
 		return a.Empty()
@@ -173,9 +173,9 @@ func (e *Executor) fill(ctx context.Context, a *checkout.Attempt, t executor.Tas
 	return a.Own()
 }
 
-// workdir returns the command's working directory. It must exist in the checkout, because the
+// resolveWorkingDir returns the command's working directory. It must exist in the checkout, because the
 // sandbox would make a missing one.
-func workdir(checkout, dir string) (string, error) {
+func resolveWorkingDir(checkout, dir string) (string, error) {
 	root, err := os.OpenRoot(checkout)
 	if err != nil {
 		return "", fmt.Errorf("open checkout: %w", err)
@@ -202,14 +202,14 @@ func parseNetwork(name string) (string, error) {
 	return "", obuilder.Failed("this worker does not know the network %q: use none or host", name)
 }
 
-// environment returns the job's variables and those that describe the attempt.
-func environment(t executor.Task) []string {
+// buildEnvironment returns the job's variables and those that describe the attempt.
+func buildEnvironment(t executor.Task) []string {
 	var env []string
 	for _, v := range t.Spec.GetSandbox().GetCommand().GetEnv() {
 		env = append(env, v.GetName()+"="+v.GetValue())
 	}
 	env = append(env, "WEIR_JOB_ID="+t.Job, "WEIR_ATTEMPT="+strconv.Itoa(t.Attempt), "WEIR_POOL="+t.Pool, "WEIR_CHECKOUT="+Mount)
-	if len(secrets(t)) > 0 {
+	if len(secretMounts(t)) > 0 {
 		env = append(env, "WEIR_SECRETS="+SecretMount)
 	}
 	if git := t.Spec.GetGit(); git != nil {
@@ -218,9 +218,9 @@ func environment(t executor.Task) []string {
 	return env
 }
 
-// secrets lists the files to mount from memory. It leaves out the registry logins, which only
+// secretMounts lists the files to mount from memory. It leaves out the registry logins, which only
 // the engine needs.
-func secrets(t executor.Task) (list []obuilder.Secret) {
+func secretMounts(t executor.Task) (list []obuilder.Secret) {
 	for id, value := range t.Secrets {
 		if id == logins.Secret {
 			continue

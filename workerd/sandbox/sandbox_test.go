@@ -42,10 +42,10 @@ type fixture struct {
 
 func newFixture(t *testing.T, limits obuilder.Limits) *fixture {
 	t.Helper()
-	return newBenchIn(t, t.TempDir(), limits)
+	return newFixtureIn(t, t.TempDir(), limits)
 }
 
-func newBenchIn(t *testing.T, dir string, limits obuilder.Limits) *fixture {
+func newFixtureIn(t *testing.T, dir string, limits obuilder.Limits) *fixture {
 	t.Helper()
 	enginetest.NeedRoot(t)
 	enginetest.Need(t, "runc", "runc")
@@ -130,7 +130,7 @@ func TestCommand(t *testing.T) {
 }
 
 // The job's variables win over the image's, these over the worker's, and these over the defaults.
-func TestOrderOfVariables(t *testing.T) {
+func TestVariablePrecedence(t *testing.T) {
 	b := newFixture(t, obuilder.Limits{})
 	b.config.PassEnv = []string{"LANG", "ORIGIN", "CI"}
 	for _, name := range b.config.PassEnv {
@@ -158,7 +158,7 @@ func TestNetworkHint(t *testing.T) {
 // A command that fails on a full disk says so, wherever it has written.
 func TestFullDisk(t *testing.T) {
 	disktest.Disk(t, 32<<20, func(t *testing.T, dir string) {
-		b := newBenchIn(t, dir, obuilder.Limits{})
+		b := newFixtureIn(t, dir, obuilder.Limits{})
 		for _, file := range []string{"/big", "/workspace/big"} {
 			if o, said := b.run(shell("head -c 64000000 /dev/zero > " + file)); !strings.Contains(o.Message, "exited with code 1; the disk of "+dir) {
 				t.Errorf("%s: %v\n%s", file, o, said)
@@ -203,7 +203,7 @@ func TestFailures(t *testing.T) {
 
 // A job that goes on without a process that was killed succeeds, and its log says why that one
 // is missing.
-func TestAKilledProcessIsTold(t *testing.T) {
+func TestKilledProcessIsReported(t *testing.T) {
 	b := newFixture(t, obuilder.Limits{Memory: 64 << 20})
 	o, said := b.run(shell("sh -c 'x=xxxxxxxxxxxxxxxx; while :; do x=$x$x; done'; printf on"))
 	if o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || !strings.HasSuffix(said, "on\n[the command succeeded, but one of its processes was killed at the memory limit of 64MiB]\n") {
@@ -211,13 +211,13 @@ func TestAKilledProcessIsTold(t *testing.T) {
 	}
 }
 
-// broken is a log that fails at a text, once.
-type broken struct {
+// failingLog is a log that fails at a text, once.
+type failingLog struct {
 	at  string
 	err error
 }
 
-func (b *broken) Write(p []byte) (int, error) {
+func (b *failingLog) Write(p []byte) (int, error) {
 	err := b.err
 	if err == nil || !strings.Contains(string(p), b.at) {
 		return len(p), nil
@@ -228,17 +228,17 @@ func (b *broken) Write(p []byte) (int, error) {
 
 // A log that cannot be written is the worker's fault, and not that of the command, which is
 // killed for it.
-func TestALogThatFails(t *testing.T) {
+func TestLogFailureIsWorkersFault(t *testing.T) {
 	b := newFixture(t, obuilder.Limits{})
 	fault := errors.New("the disk is broken")
-	o, err := b.executor.Run(t.Context(), b.task(shell("echo begun; sleep 1000")), &broken{"begun\n", fault})
+	o, err := b.executor.Run(t.Context(), b.task(shell("echo begun; sleep 1000")), &failingLog{"begun\n", fault})
 	if !errors.Is(err, fault) {
 		t.Errorf("%v, %v", o, err)
 	}
 }
 
-// seen is a log that somebody waits in.
-type seen struct {
+// watchedLog is a log that somebody waits in.
+type watchedLog struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 	want string
@@ -246,7 +246,7 @@ type seen struct {
 	then func()
 }
 
-func (s *seen) Write(p []byte) (int, error) {
+func (s *watchedLog) Write(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.text.Write(p)
@@ -276,7 +276,7 @@ func TestCancel(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithCancelCause(t.Context())
 			kill := make(chan struct{})
-			out := &seen{want: "\nbegun\n", then: func() { cancel(executor.ErrCancelled) }}
+			out := &watchedLog{want: "\nbegun\n", then: func() { cancel(executor.ErrCancelled) }}
 			task := b.task(shell(c.script))
 			task.Kill = kill
 			if c.kill {

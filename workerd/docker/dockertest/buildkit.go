@@ -23,9 +23,9 @@ type BuildKit struct {
 	cmd  *exec.Cmd
 }
 
-// configuration keeps the daemon from collecting what tests have just made, and
+// buildkitdConfig keeps the daemon from collecting what tests have just made, and
 // lets it find images of Docker Hub in the test's registry.
-const configuration = `
+const buildkitdConfig = `
 [worker.oci]
   reservedSpace = "64MB"
   maxUsedSpace = "4GB"
@@ -42,9 +42,9 @@ func StartBuildKit(t testing.TB, mirror string) *BuildKit {
 	t.Helper()
 	enginetest.NeedRoot(t)
 	enginetest.Need(t, "runc", "runc")
-	b := &BuildKit{t: t, Bin: programs(t, "github.com/moby/buildkit"), root: t.TempDir()}
+	b := &BuildKit{t: t, Bin: builtProgramsDir(t, "github.com/moby/buildkit"), root: t.TempDir()}
 	b.Addr = "unix://" + filepath.Join(b.root, "bk.sock")
-	if err := os.WriteFile(filepath.Join(b.root, "buildkitd.toml"), fmt.Appendf(nil, configuration, mirror), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(b.root, "buildkitd.toml"), fmt.Appendf(nil, buildkitdConfig, mirror), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	b.Start()
@@ -52,8 +52,8 @@ func StartBuildKit(t testing.TB, mirror string) *BuildKit {
 	return b
 }
 
-// programs finds what .ci/buildkit has built of a module.
-func programs(t testing.TB, module string) string {
+// builtProgramsDir finds what .ci/buildkit has built of a module.
+func builtProgramsDir(t testing.TB, module string) string {
 	t.Helper()
 	project, err := os.Getwd() // a test begins in its package's directory
 	for err == nil && project != "/" {
@@ -70,11 +70,11 @@ func programs(t testing.TB, module string) string {
 	if version == nil {
 		t.Fatalf(".ci/buildkit/go.mod names no version of %s", module)
 	}
-	return fetched(t, path.Base(module)+"-"+string(version[1]))
+	return cachedEngineDir(t, path.Base(module)+"-"+string(version[1]))
 }
 
-// fetched is a directory of what .ci/engines has got.
-func fetched(t testing.TB, name string) string {
+// cachedEngineDir is a directory of what .ci/engines has got.
+func cachedEngineDir(t testing.TB, name string) string {
 	t.Helper()
 	cache, err := os.UserCacheDir()
 	if err != nil {
@@ -104,7 +104,7 @@ func (b *BuildKit) Start() {
 	if err := b.cmd.Start(); err != nil {
 		b.t.Fatal(err)
 	}
-	b.until("buildkitd to answer", func() bool {
+	b.waitUntil("buildkitd to answer", func() bool {
 		return exec.Command(filepath.Join(b.Bin, "buildctl"), "--addr", b.Addr, "debug", "workers").Run() == nil
 	})
 }
@@ -115,16 +115,16 @@ func (b *BuildKit) Stop() {
 	if b.cmd == nil {
 		return
 	}
-	end(b.t, b.cmd, b.log)
+	stopDaemon(b.t, b.cmd, b.logTail)
 	b.cmd = nil
 }
 
 // Root is the directory of all that the daemon keeps.
 func (b *BuildKit) Root() string { return filepath.Join(b.root, "root") }
 
-func (b *BuildKit) log() string { return lastLines(filepath.Join(b.root, "log")) }
+func (b *BuildKit) logTail() string { return lastLines(filepath.Join(b.root, "log")) }
 
-func (b *BuildKit) until(what string, holds func() bool) {
+func (b *BuildKit) waitUntil(what string, holds func() bool) {
 	b.t.Helper()
-	until(b.t, what, holds, b.log)
+	waitUntil(b.t, what, holds, b.logTail)
 }

@@ -14,8 +14,8 @@ import (
 // engineTimeout is how long an engine may take to begin or to end.
 const engineTimeout = time.Minute
 
-// end tells a daemon to end, and waits for that.
-func end(t testing.TB, cmd *exec.Cmd, log func() string) {
+// stopDaemon tells a daemon to end, and waits for that.
+func stopDaemon(t testing.TB, cmd *exec.Cmd, log func() string) {
 	t.Helper()
 	_ = cmd.Process.Signal(syscall.SIGTERM) // it may have ended
 	ended := make(chan struct{})
@@ -39,8 +39,8 @@ func lastLines(file string) string {
 	return strings.Join(lines[max(0, len(lines)-40):], "\n")
 }
 
-// until waits for a condition.
-func until(t testing.TB, what string, holds func() bool, log func() string) {
+// waitUntil waits for a condition.
+func waitUntil(t testing.TB, what string, holds func() bool, log func() string) {
 	t.Helper()
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()

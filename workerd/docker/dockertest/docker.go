@@ -24,12 +24,12 @@ type Docker struct {
 	Bin      string // the directory of a docker program that fits
 	Registry string // host:port of the registry, as the daemon sees it
 
-	t       testing.TB
-	dockerd string
-	root    string
-	network int // a file descriptor of its namespace
-	more    string
-	cmd     *exec.Cmd
+	t           testing.TB
+	dockerd     string
+	root        string
+	network     int // a file descriptor of its namespace
+	extraConfig string
+	cmd         *exec.Cmd
 }
 
 // Release is a release of Docker.
@@ -41,7 +41,7 @@ const (
 	Docker26 Release = "docker-trixie" // Debian 13's, which needs buildx for that, and keeps records of builds
 )
 
-func (r Release) dir(t testing.TB) string {
+func (r Release) installDir(t testing.TB) string {
 	t.Helper()
 	if r == Docker20 {
 		for _, program := range []string{"/usr/sbin/dockerd", "/usr/bin/docker"} {
@@ -51,22 +51,22 @@ func (r Release) dir(t testing.TB) string {
 		}
 		return "/"
 	}
-	return fetched(t, string(r))
+	return cachedEngineDir(t, string(r))
 }
 
 // Buildx gives a DOCKER_CONFIG in which docker finds buildx.
 func Buildx(t testing.TB) (config string) {
 	t.Helper()
-	return plugin(t, filepath.Join(programs(t, "github.com/docker/buildx"), "buildx"))
+	return configWithPlugin(t, filepath.Join(builtProgramsDir(t, "github.com/docker/buildx"), "buildx"))
 }
 
 // OldBuildx is the same with buildx 0.13, which cannot remove records of builds.
 func OldBuildx(t testing.TB) (config string) {
 	t.Helper()
-	return plugin(t, filepath.Join(Docker26.dir(t), "usr/libexec/docker/cli-plugins/docker-buildx"))
+	return configWithPlugin(t, filepath.Join(Docker26.installDir(t), "usr/libexec/docker/cli-plugins/docker-buildx"))
 }
 
-func plugin(t testing.TB, program string) (config string) {
+func configWithPlugin(t testing.TB, program string) (config string) {
 	t.Helper()
 	config = t.TempDir()
 	dir := filepath.Join(config, "cli-plugins")
@@ -82,15 +82,15 @@ func plugin(t testing.TB, program string) (config string) {
 func StartDocker(t testing.TB, r Release, registry http.Handler, more string) *Docker {
 	t.Helper()
 	enginetest.NeedRoot(t)
-	dir := r.dir(t)
-	d := &Docker{t: t, Bin: filepath.Join(dir, "usr/bin"), dockerd: filepath.Join(dir, "usr/sbin/dockerd"), root: t.TempDir(), more: more}
+	dir := r.installDir(t)
+	d := &Docker{t: t, Bin: filepath.Join(dir, "usr/bin"), dockerd: filepath.Join(dir, "usr/sbin/dockerd"), root: t.TempDir(), extraConfig: more}
 	d.Host = "unix://" + filepath.Join(d.root, "docker.sock")
 	outside, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	d.Registry = outside.Addr().String()
-	inside, err := d.enclose()
+	inside, err := d.listenInNewNamespace()
 	if err != nil {
 		t.Fatal(errors.Join(err, outside.Close()))
 	}
@@ -109,9 +109,9 @@ func StartDocker(t testing.TB, r Release, registry http.Handler, more string) *D
 	return d
 }
 
-// enclose makes the daemon's network namespace, and listens there.
-func (d *Docker) enclose() (listener net.Listener, err error) {
-	err = apart(func() error {
+// listenInNewNamespace makes the daemon's network namespace, and listens there.
+func (d *Docker) listenInNewNamespace() (listener net.Listener, err error) {
+	err = runOnOwnThread(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 			return fmt.Errorf("make network namespace: %w", err)
 		}
@@ -128,8 +128,8 @@ func (d *Docker) enclose() (listener net.Listener, err error) {
 	return listener, err
 }
 
-// apart does something on a thread of its own, which ends with it.
-func apart(do func() error) error {
+// runOnOwnThread does something on a thread of its own, which ends with it.
+func runOnOwnThread(do func() error) error {
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread() // it is in another namespace for good
@@ -141,30 +141,30 @@ func apart(do func() error) error {
 // Start starts the daemon, again after Stop.
 func (d *Docker) Start() {
 	d.t.Helper()
-	err := apart(func() error {
+	err := runOnOwnThread(func() error {
 		if err := unix.Setns(d.network, unix.CLONE_NEWNET); err != nil {
 			return fmt.Errorf("enter network namespace: %w", err)
 		}
-		return d.launch()
+		return d.startDaemon()
 	})
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	d.until("dockerd to answer", func() bool {
+	d.waitUntil("dockerd to answer", func() bool {
 		c := exec.Command(filepath.Join(d.Bin, "docker"), "version")
 		c.Env = []string{"DOCKER_HOST=" + d.Host}
 		return c.Run() == nil
 	})
 }
 
-func (d *Docker) launch() error {
+func (d *Docker) startDaemon() error {
 	log, err := os.OpenFile(filepath.Join(d.root, "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
 	defer log.Close()
 	config := filepath.Join(d.root, "daemon.json")
-	text := fmt.Sprintf(`{"registry-mirrors": ["http://%s"], "experimental": true%s}`, d.Registry, d.more)
+	text := fmt.Sprintf(`{"registry-mirrors": ["http://%s"], "experimental": true%s}`, d.Registry, d.extraConfig)
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		return err
 	}
@@ -181,16 +181,16 @@ func (d *Docker) Stop() {
 	if d.cmd == nil {
 		return
 	}
-	end(d.t, d.cmd, d.log)
+	stopDaemon(d.t, d.cmd, d.logTail)
 	d.cmd = nil
 }
 
 // Root is the directory of all that the daemon keeps.
 func (d *Docker) Root() string { return filepath.Join(d.root, "data") }
 
-func (d *Docker) log() string { return lastLines(filepath.Join(d.root, "log")) }
+func (d *Docker) logTail() string { return lastLines(filepath.Join(d.root, "log")) }
 
-func (d *Docker) until(what string, holds func() bool) {
+func (d *Docker) waitUntil(what string, holds func() bool) {
 	d.t.Helper()
-	until(d.t, what, holds, d.log)
+	waitUntil(d.t, what, holds, d.logTail)
 }
