@@ -75,8 +75,8 @@ func runOBuilderBuild(ctx context.Context, e *env, o obuilderBuildOptions, args 
 		return err
 	}
 	defer func() { err = errors.Join(err, engine.Close()) }()
-	if engine.Lesser != nil {
-		e.say("builds are slow, because each step copies its base: %s", engine.Lesser)
+	if engine.FallbackReason != nil {
+		e.say("builds are slow, because each step copies its base: %s", engine.FallbackReason)
 	}
 	id, err := engine.Build(ctx, r, e.stdout)
 	var failure *obuilder.Failure

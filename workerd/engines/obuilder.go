@@ -74,8 +74,8 @@ func (x *Engines) openContainers(env workerd.Env) error {
 	if o.minFree > 0 {
 		env.AddCache(diskspace.Cache{Name: "results of OBuilder jobs", Dir: o.engine.Dir(), FreePercent: o.minFree, Prune: o.pruneResults})
 	}
-	if o.engine.Lesser != nil {
-		o.log.Warn("each step of an OBuilder job copies its base", "why", o.engine.Lesser)
+	if o.engine.FallbackReason != nil {
+		o.log.Warn("each step of an OBuilder job copies its base", "why", o.engine.FallbackReason)
 	}
 	return nil
 }

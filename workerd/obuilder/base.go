@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// from starts with an image and its environment.
-func (b *build) from(ctx context.Context, c *scene, image string) error {
-	if err := b.out.note("(from %s)", image); err != nil {
+// useBaseImage starts with an image and its environment.
+func (b *build) useBaseImage(ctx context.Context, c *buildState, image string) error {
+	if err := b.out.writeNote("(from %s)", image); err != nil {
 		return err
 	}
 	kind := "base"
@@ -23,12 +23,12 @@ func (b *build) from(ctx context.Context, c *scene, image string) error {
 	if private { // jobs without a login for it must not find it
 		kind = "private base"
 	}
-	tag := identify(kind, image)
+	tag := computeID(kind, image)
 	s, err := b.chooseBase(ctx, tag, image)
 	if err != nil {
 		return err
 	}
-	if err := b.ensure(ctx, c, s.step); err != nil {
+	if err := b.applyStep(ctx, c, s.step); err != nil {
 		return err
 	}
 	if !s.resolved.IsZero() {
@@ -40,14 +40,14 @@ func (b *build) from(ctx context.Context, c *scene, image string) error {
 	c.image = b.index.entries[c.base].Image
 	b.mu.Unlock()
 	for _, v := range c.image.Env {
-		c.set(v)
+		c.setEnv(v)
 	}
-	if b.Based != nil {
+	if b.OnBaseImage != nil {
 		name, _, _ := strings.Cut(image, "@")
-		b.Based(name + "@" + c.image.Digest)
+		b.OnBaseImage(name + "@" + c.image.Digest)
 	}
 	if other := c.image.describeMismatch(); other != "" {
-		return b.out.note("[%s]", other)
+		return b.out.writeNote("[%s]", other)
 	}
 	return nil
 }
@@ -72,17 +72,17 @@ func (b *build) chooseBase(ctx context.Context, tag, image string) (baseStep, er
 		if digest, err = b.fetcher.Resolve(ctx, image, b.Logins, b.out); err != nil {
 			return s, err
 		}
-		s.id = cmp.Or(b.findDigest(tag, digest), identify("resolved base", []string{tag, digest}))
-		s.reuse = fmt.Sprintf("%s is %s (resolved just now)\n", image, digest)
+		s.id = cmp.Or(b.findDigest(tag, digest), computeID("resolved base", []string{tag, digest}))
+		s.cacheHitNote = fmt.Sprintf("%s is %s (resolved just now)\n", image, digest)
 	case id != "":
 		s.id = id
-		s.reuse = fmt.Sprintf("%s is %s (resolved %s ago; --pull resolves it again)\n", image, digest, formatAge(time.Since(last.resolvedAt())))
+		s.cacheHitNote = fmt.Sprintf("%s is %s (resolved %s ago; --pull resolves it again)\n", image, digest, formatAge(time.Since(last.resolvedAt())))
 	}
 	ref := image
 	if digest != "" {
 		ref += "@" + digest
 	}
-	s.make = func(ctx context.Context, dir string, log io.Writer) (result, error) {
+	s.produce = func(ctx context.Context, dir string, log io.Writer) (result, error) {
 		img, err := b.fetcher.Fetch(ctx, ref, b.Logins, dir, log)
 		if err != nil {
 			return result{}, err
@@ -142,7 +142,7 @@ func (e *Engine) moveTag(tag, current string, at time.Time) error {
 		if x.Outdated = id != current; !x.Outdated {
 			x.Resolved = at
 		}
-		if err := e.index.rewrite(id); err != nil {
+		if err := e.index.rewriteResult(id); err != nil {
 			return err
 		}
 	}

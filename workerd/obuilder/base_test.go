@@ -89,7 +89,7 @@ func TestImageForAnotherPlatform(t *testing.T) {
 	foreign := "\x7fELF\x02\x02\x01" + strings.Repeat("\x00", 9) + "\x00\x02\xff\xfe" + strings.Repeat("\x00", 100)
 	b.publish(func(c *v1.ConfigFile) { c.Architecture = "mips" }, fetchtest.File("foreign", foreign, 0o755))
 	const says = "the image is for linux/mips, and this worker runs linux/"
-	b.fails(b.request(`(shell /foreign) (run (shell x))`), says)
+	b.mustFail(b.request(`(shell /foreign) (run (shell x))`), says)
 	_, err := b.Engine.Run(t.Context(), obuilder.CommandRequest{Image: "busybox", Command: obuilder.Command{Argv: []string{"/foreign"}, Dir: "/"}}, io.Discard)
 	if err == nil || !strings.Contains(err.Error(), says) {
 		t.Errorf("a command: %v", err)
@@ -100,7 +100,7 @@ func TestImageForAnotherPlatform(t *testing.T) {
 	b.publish(func(c *v1.ConfigFile) { c.OS = "windows" })
 	r := b.request("")
 	r.Pull = true
-	b.fails(r, "is for windows/")
+	b.mustFail(r, "is for windows/")
 }
 
 // A step's options count for its result, and its failure names it.
@@ -113,7 +113,7 @@ func TestStepOptionsAndFailure(t *testing.T) {
 			t.Errorf("want %q; log:\n%s", want, log)
 		}
 	}
-	b.fails(b.request(`(run (shell "exit 4"))`), `(run (shell "exit 4")): the command exited with code 4`)
+	b.mustFail(b.request(`(run (shell "exit 4"))`), `(run (shell "exit 4")): the command exited with code 4`)
 	for network, hinted := range map[string]bool{"": true, "(network host)": false} {
 		var log strings.Builder
 		_, err := b.Build(t.Context(), b.request(`(run `+network+` (shell false))`), &log)
@@ -123,9 +123,9 @@ func TestStepOptionsAndFailure(t *testing.T) {
 	}
 }
 
-func TestWorkerUmaskIsNotSeen(t *testing.T) {
+func TestWorkerUmaskDoesNotAffectBuilds(t *testing.T) {
 	defer syscall.Umask(syscall.Umask(0o077))
-	onEach(t, func(b *fixture) {
+	forEachStore(t, func(b *fixture) {
 		r := b.request(`(user (uid 1000) (gid 1000)) (workdir /a/b) (copy (src d) (dst /d))
 			(run (network host) (cache (c (target /var/c))) (secrets (s (target /run/secrets/s)))
 				(shell "echo $(umask; stat -c %a / /a /d /d/f /var /var/c /run/secrets /etc/hosts; cat /run/secrets/s)"))`)

@@ -52,7 +52,7 @@ func build(b *testing.B, e *linux.Engine, steps string) {
 // the limit is 1.5 times.
 func BenchmarkRun(b *testing.B) {
 	e := benchEngine(b)
-	plain := newPlain(b)
+	plain := newPlainRunc(b)
 	var ours, theirs time.Duration
 	for i := 0; b.Loop(); i++ {
 		begun := time.Now()
@@ -67,12 +67,12 @@ func BenchmarkRun(b *testing.B) {
 	b.ReportMetric(ours.Seconds()/theirs.Seconds(), "times-runc")
 }
 
-// plain runs commands with runc's own configuration.
-type plain struct{ bundle, state string }
+// plainRunc runs commands with runc's own configuration.
+type plainRunc struct{ bundle, state string }
 
-func newPlain(b *testing.B) *plain {
+func newPlainRunc(b *testing.B) *plainRunc {
 	b.Helper()
-	p := &plain{bundle: b.TempDir(), state: b.TempDir()}
+	p := &plainRunc{bundle: b.TempDir(), state: b.TempDir()}
 	if err := os.Rename(enginetest.BusyboxTree(b), filepath.Join(p.bundle, "rootfs")); err != nil {
 		b.Fatal(err)
 	}
@@ -93,7 +93,7 @@ func newPlain(b *testing.B) *plain {
 	return p
 }
 
-func (p *plain) run(b *testing.B, i int) {
+func (p *plainRunc) run(b *testing.B, i int) {
 	b.Helper()
 	out, err := exec.Command("runc", "--root", p.state, "run", "--bundle", p.bundle, fmt.Sprintf("weir-plain-%d", i)).CombinedOutput()
 	if err != nil || string(out) != "hello\n" {

@@ -20,12 +20,12 @@ import (
 type build struct {
 	*Engine
 	Request
-	out    *lines
+	out    *buildLog
 	pinned []string
 }
 
-// scene is the state that steps change and later steps see. Each spec has its own.
-type scene struct {
+// buildState is the state that steps change and later steps see. Each spec has its own.
+type buildState struct {
 	base    string // the result so far
 	image   Image  // that it began with
 	env     []string
@@ -36,9 +36,9 @@ type scene struct {
 	builds  map[string]string // results of nested builds, by name
 }
 
-func (b *build) unpin() {
+func (b *build) unpinAll() {
 	for _, id := range b.pinned {
-		b.Engine.unpin(id)
+		b.Engine.unpinResult(id)
 	}
 }
 
@@ -56,15 +56,15 @@ func (b *build) checkSecrets(s *spec.Spec) error {
 		}
 		for _, m := range run.Secrets {
 			if _, ok := b.Secrets[m.ID]; !ok {
-				return at(step.Place(), Failed("the secret %q has no value: give one with --secret %s:FILE", m.ID, m.ID))
+				return withPosition(step.Place(), Failed("the secret %q has no value: give one with --secret %s:FILE", m.ID, m.ID))
 			}
 		}
 	}
 	return nil
 }
 
-// at adds the place in the spec to a failure.
-func at(place sexp.Pos, err error) error {
+// withPosition adds the place in the spec to a failure.
+func withPosition(place sexp.Pos, err error) error {
 	var f *Failure
 	if !errors.As(err, &f) {
 		return err
@@ -91,8 +91,8 @@ func nameCommand(op spec.Op, err error) error {
 	return &named
 }
 
-// explain adds to the failure of a command that its image is for another processor.
-func (c *scene) explain(err error) error {
+// explainPlatformMismatch adds to the failure of a command that its image is for another processor.
+func (c *buildState) explainPlatformMismatch(err error) error {
 	f, ok := errors.AsType[*Failure](err)
 	if !ok || !f.NotStarted || c.image.describeMismatch() == "" {
 		return err
@@ -102,43 +102,43 @@ func (c *scene) explain(err error) error {
 	return &explained
 }
 
-// spec builds a spec, its nested builds first. builds are the results that it may copy from. If
+// buildSpec builds a spec, its nested builds first. builds are the results that it may copy from. If
 // a step fails, spec also returns the result of the step before.
-func (b *build) spec(ctx context.Context, s *spec.Spec, builds map[string]string) (string, error) {
-	c := &scene{workdir: "/", shell: []string{"/usr/bin/env", "bash", "-c"}, builds: maps.Clone(builds)}
+func (b *build) buildSpec(ctx context.Context, s *spec.Spec, builds map[string]string) (string, error) {
+	c := &buildState{workdir: "/", shell: []string{"/usr/bin/env", "bash", "-c"}, builds: maps.Clone(builds)}
 	if c.builds == nil {
 		c.builds = map[string]string{}
 	}
 	for _, nested := range s.Builds {
-		if err := b.out.note("(build %q ...)", nested.Name); err != nil {
+		if err := b.out.writeNote("(build %q ...)", nested.Name); err != nil {
 			return "", err
 		}
-		id, err := b.spec(ctx, nested.Spec, c.builds)
+		id, err := b.buildSpec(ctx, nested.Spec, c.builds)
 		if err != nil {
 			return "", err
 		}
 		c.builds[nested.Name] = id
-		if err := b.out.note("---> finished %q", nested.Name); err != nil {
+		if err := b.out.writeNote("---> finished %q", nested.Name); err != nil {
 			return "", err
 		}
 	}
-	if err := b.from(ctx, c, s.From); err != nil {
-		return "", at(s.Base(), err)
+	if err := b.useBaseImage(ctx, c, s.From); err != nil {
+		return "", withPosition(s.Base(), err)
 	}
 	for _, step := range s.Steps {
-		if err := b.out.note("%s", step); err != nil {
+		if err := b.out.writeNote("%s", step); err != nil {
 			return "", err
 		}
-		if err := b.step(ctx, c, step.Op); err != nil {
-			return c.base, at(step.Place(), nameCommand(step.Op, c.explain(err)))
+		if err := b.applyOperation(ctx, c, step.Op); err != nil {
+			return c.base, withPosition(step.Place(), nameCommand(step.Op, c.explainPlatformMismatch(err)))
 		}
 	}
 	return c.base, nil
 }
 
-// ensure makes or finds a result, and pins it until the build ends.
-func (b *build) ensure(ctx context.Context, c *scene, s step) error {
-	if err := b.Engine.ensure(ctx, s, b.out); err != nil {
+// applyStep makes or finds a result, and pins it until the build ends.
+func (b *build) applyStep(ctx context.Context, c *buildState, s step) error {
+	if err := b.Engine.ensureResult(ctx, s, b.out); err != nil {
 		return err
 	}
 	b.pinned = append(b.pinned, s.id)
@@ -146,8 +146,8 @@ func (b *build) ensure(ctx context.Context, c *scene, s step) error {
 	return nil
 }
 
-// set sets a variable, NAME=VALUE.
-func (c *scene) set(variable string) {
+// setEnv sets a variable, NAME=VALUE.
+func (c *buildState) setEnv(variable string) {
 	name, _, _ := strings.Cut(variable, "=")
 	for i, v := range c.env {
 		if strings.HasPrefix(v, name+"=") {
@@ -158,26 +158,26 @@ func (c *scene) set(variable string) {
 	c.env = append(c.env, variable)
 }
 
-func (b *build) step(ctx context.Context, c *scene, op spec.Op) error {
+func (b *build) applyOperation(ctx context.Context, c *buildState, op spec.Op) error {
 	switch op := op.(type) {
 	case spec.Workdir:
-		c.workdir, c.owner = join(c.workdir, op.Dir), c.user
+		c.workdir, c.owner = resolvePath(c.workdir, op.Dir), c.user
 	case spec.Shell:
 		c.shell = op.Args
 	case spec.Env:
-		c.set(op.Name + "=" + op.Value)
+		c.setEnv(op.Name + "=" + op.Value)
 	case spec.User:
 		c.user = op
 	case spec.Run:
-		return b.run(ctx, c, op)
+		return b.applyRun(ctx, c, op)
 	case spec.Copy:
-		return b.copy(ctx, c, op)
+		return b.applyCopy(ctx, c, op)
 	}
 	return nil
 }
 
-// join resolves a path from a directory. It keeps a final slash.
-func join(dir, name string) string {
+// resolvePath resolves a path from a directory. It keeps a final slash.
+func resolvePath(dir, name string) string {
 	joined := path.Clean(name)
 	if !path.IsAbs(name) {
 		joined = path.Join(dir, name)
@@ -188,8 +188,8 @@ func join(dir, name string) string {
 	return joined
 }
 
-// identify makes an id from everything that a result depends on.
-func identify(kind string, of any) string {
+// computeID makes an id from everything that a result depends on.
+func computeID(kind string, of any) string {
 	text, err := json.Marshal([]any{kind, 1, of}) // 1: the version of what is hashed
 	if err != nil {
 		panic(fmt.Sprintf("obuilder: hash %T: %v", of, err)) // strings and numbers only
@@ -198,9 +198,9 @@ func identify(kind string, of any) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// seal returns an HMAC of a secret for use in an id. Ids are printed, and the plain hash of a
+// signSecret returns an HMAC of a secret for use in an id. Ids are printed, and the plain hash of a
 // short secret could be guessed.
-func (e *Engine) seal(value []byte) string {
+func (e *Engine) signSecret(value []byte) string {
 	h := hmac.New(sha256.New, e.key)
 	h.Write(value)
 	return hex.EncodeToString(h.Sum(nil))

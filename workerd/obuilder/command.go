@@ -15,29 +15,29 @@ import (
 
 // CommandRequest is one command on a base image. Its changes are not kept.
 type CommandRequest struct {
-	Image   string
-	Logins  *logins.Set        // for the image, beside the machine's own
-	Command Command            // its Env is added to the image's
-	Passed  []string           // variables for the command, unless the image or the command sets them
-	Pull    bool               // see Request
-	Based   func(image string) // see Request
+	Image       string
+	Logins      *logins.Set        // for the image, beside the machine's own
+	Command     Command            // its Env is added to the image's
+	Passed      []string           // variables for the command, unless the image or the command sets them
+	Pull        bool               // see Request
+	OnBaseImage func(image string) // see Request
 }
 
 // Run runs a command in a private copy of a base image and throws the copy away.
 // The image is cached, as for a spec. The log goes to out. A *Failure is the job's fault, such
 // as an image that does not exist or a program that cannot be started.
 func (e *Engine) Run(ctx context.Context, r CommandRequest, out io.Writer) (exit Exit, err error) {
-	b := &build{Engine: e, Request: Request{Logins: r.Logins, Passed: r.Passed, Pull: r.Pull, Based: r.Based}, out: &lines{to: out, atStart: true}}
-	defer b.unpin()
-	c := &scene{}
-	if err := b.from(ctx, c, r.Image); err != nil {
+	b := &build{Engine: e, Request: Request{Logins: r.Logins, Passed: r.Passed, Pull: r.Pull, OnBaseImage: r.OnBaseImage}, out: &buildLog{to: out, atStart: true}}
+	defer b.unpinAll()
+	c := &buildState{}
+	if err := b.useBaseImage(ctx, c, r.Image); err != nil {
 		return Exit{}, err
 	}
 	for _, v := range r.Command.Env {
-		c.set(v)
+		c.setEnv(v)
 	}
-	r.Command.Env = b.withPassed(c.env)
-	if err := e.enter(); err != nil {
+	r.Command.Env = b.withPassedEnv(c.env)
+	if err := e.registerCommand(); err != nil {
 		return Exit{}, err
 	}
 	defer e.running.Done()
@@ -50,15 +50,15 @@ func (e *Engine) Run(ctx context.Context, r CommandRequest, out io.Writer) (exit
 		return Exit{}, fmt.Errorf("prepare /etc of the container: %w", err)
 	}
 	if exit, err = e.sandbox.Run(ctx, draft.Dir(), r.Command, b.out); err != nil {
-		return exit, c.explain(err)
+		return exit, c.explainPlatformMismatch(err)
 	}
-	if b.out.fault != nil { // the command was killed for it
-		return exit, fmt.Errorf("write log: %w", b.out.fault)
+	if b.out.writeErr != nil { // the command was killed for it
+		return exit, fmt.Errorf("write log: %w", b.out.writeErr)
 	}
 	if exit.Code != 0 {
 		exit.DiskFull = diskspace.Full(draft.Dir())
 	}
-	return exit, errors.Join(b.out.tellKilled(exit), b.out.hintAtNetwork(r.Command, exit, "submit the job with --network host"))
+	return exit, errors.Join(b.out.reportKilledProcess(exit), b.out.suggestNetwork(r.Command, exit, "submit the job with --network host"))
 }
 
 // addDockerFiles adds the files that images lack because Docker adds them to each container.
@@ -76,8 +76,8 @@ func addDockerFiles(tree string) error {
 		root.RemoveAll("/etc/mtab"), root.Symlink("/etc/mtab", "/proc/mounts", inroot.Attributes{}))
 }
 
-// enter registers a command that Close waits for.
-func (e *Engine) enter() error {
+// registerCommand registers a command that Close waits for.
+func (e *Engine) registerCommand() error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.closed {

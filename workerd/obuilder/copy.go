@@ -23,8 +23,8 @@ type copyInput struct {
 	Items      []item
 }
 
-func (b *build) copy(ctx context.Context, c *scene, op spec.Copy) error {
-	dir, done, err := b.source(c, op)
+func (b *build) applyCopy(ctx context.Context, c *buildState, op spec.Copy) error {
+	dir, done, err := b.openCopySource(c, op)
 	if err != nil {
 		return err
 	}
@@ -34,21 +34,21 @@ func (b *build) copy(ctx context.Context, c *scene, op spec.Copy) error {
 		return fmt.Errorf("open the source of a copy: %w", err)
 	}
 	defer root.Close()
-	input := copyInput{Base: c.base, Dest: join(c.workdir, op.Dest), User: c.user}
+	input := copyInput{Base: c.base, Dest: resolvePath(c.workdir, op.Dest), User: c.user}
 	for _, src := range op.Sources {
-		it, err := scan(root, src, op.Exclude)
+		it, err := scanSource(root, src, op.Exclude)
 		if err != nil {
 			return err
 		}
 		input.Items = append(input.Items, it)
 	}
-	return b.ensure(ctx, c, step{id: identify("copy", input), base: c.base, lent: true, make: func(ctx context.Context, dir string, _ io.Writer) (result, error) {
+	return b.applyStep(ctx, c, step{id: computeID("copy", input), base: c.base, borrowsContext: true, produce: func(ctx context.Context, dir string, _ io.Writer) (result, error) {
 		return result{}, copyInto(ctx, dir, root, input)
 	}})
 }
 
-// source opens the directory that a copy reads.
-func (b *build) source(c *scene, op spec.Copy) (dir string, done func(), err error) {
+// openCopySource opens the directory that a copy reads.
+func (b *build) openCopySource(c *buildState, op spec.Copy) (dir string, done func(), err error) {
 	if op.From == "" {
 		if b.Context == "" {
 			return "", nil, Failed("the build has no context to copy from: give it a directory or a repository")
@@ -73,16 +73,16 @@ func copyInto(ctx context.Context, dir string, source *os.Root, input copyInput)
 	if !strings.HasSuffix(parent, "/") {
 		parent = path.Dir(parent)
 	}
-	if err := to.MkdirAll(parent, c.attributes(0o755)); err != nil {
-		return c.explain(parent, err)
+	if err := to.MkdirAll(parent, c.attributesWithMode(0o755)); err != nil {
+		return c.classifyError(parent, err)
 	}
 	for _, it := range input.Items {
 		dest := input.Dest
 		if strings.HasSuffix(dest, "/") {
 			dest = path.Join(dest, string(it.Name))
 		}
-		if err := c.item(it, dest); err != nil {
-			return c.explain(dest, err)
+		if err := c.copyItem(it, dest); err != nil {
+			return c.classifyError(dest, err)
 		}
 	}
 	return nil
@@ -96,12 +96,12 @@ type copier struct {
 	user spec.User
 }
 
-func (c *copier) attributes(mode os.FileMode) inroot.Attributes {
+func (c *copier) attributesWithMode(mode os.FileMode) inroot.Attributes {
 	return inroot.Attributes{Mode: mode, UID: int(c.user.UID), GID: int(c.user.GID)}
 }
 
-// explain makes an error a Failure if the spec's destination is to blame.
-func (c *copier) explain(dest string, err error) error {
+// classifyError makes an error a Failure if the spec's destination is to blame.
+func (c *copier) classifyError(dest string, err error) error {
 	for _, theirs := range []error{inroot.ErrDirectory, inroot.ErrNoDirectory, syscall.ENOTDIR, syscall.ELOOP} {
 		if errors.Is(err, theirs) {
 			return Failed("copy to %s: %s: to copy into a directory, end the destination with /", dest, err)
@@ -110,7 +110,7 @@ func (c *copier) explain(dest string, err error) error {
 	return fmt.Errorf("copy to %s: %w", dest, err)
 }
 
-func (c *copier) item(it item, dest string) error {
+func (c *copier) copyItem(it item, dest string) error {
 	if c.ctx.Err() != nil {
 		return context.Cause(c.ctx)
 	}
@@ -118,7 +118,7 @@ func (c *copier) item(it item, dest string) error {
 	if err != nil {
 		return err
 	}
-	a := c.attributes(0o644)
+	a := c.attributesWithMode(0o644)
 	a.ModTime = info.ModTime()
 	switch it.Kind {
 	case "link":
@@ -127,13 +127,13 @@ func (c *copier) item(it item, dest string) error {
 		if it.Exec {
 			a.Mode = 0o755
 		}
-		return c.file(it, dest, a)
+		return c.copyFile(it, dest, a)
 	}
 	a.Mode = 0o755
-	return c.dir(it, dest, a)
+	return c.copyDir(it, dest, a)
 }
 
-func (c *copier) file(it item, dest string, a inroot.Attributes) error {
+func (c *copier) copyFile(it item, dest string, a inroot.Attributes) error {
 	f, err := c.from.Open(it.Path)
 	if err != nil {
 		return err
@@ -149,19 +149,19 @@ func (c *copier) file(it item, dest string, a inroot.Attributes) error {
 	return nil
 }
 
-func (c *copier) dir(it item, dest string, a inroot.Attributes) error {
+func (c *copier) copyDir(it item, dest string, a inroot.Attributes) error {
 	if !c.to.IsDir(dest) {
 		if err := c.to.Directory(dest, a); err != nil {
 			return err
 		}
 	}
 	for _, entry := range it.Entries {
-		if err := c.item(entry, path.Join(dest, string(entry.Name))); err != nil {
+		if err := c.copyItem(entry, path.Join(dest, string(entry.Name))); err != nil {
 			return err
 		}
 	}
 	if path.Clean(dest) == "/" {
 		return nil // the root stays the image's
 	}
-	return c.to.Adorn(dest, a)
+	return c.to.SetDirAttributes(dest, a)
 }

@@ -53,7 +53,7 @@ func (b *fixture) listing(id string, below ...string) string {
 }
 
 func TestCopy(t *testing.T) {
-	onEach(t, func(b *fixture) {
+	forEachStore(t, func(b *fixture) {
 		dir := b.writeFiles(map[string]string{
 			"top": "t", "dir/file": "f", "dir/prog": "p", "dir/skip/x": "x", "dir/sub/skip": "y", "dir/sub/keep": "k", "dir/empty/": "",
 			"dir/link": "->../nowhere", "linked": "->dir",
@@ -139,19 +139,19 @@ func TestCopyRefuses(t *testing.T) {
 	} {
 		r := b.request(steps)
 		r.Context = dir
-		b.fails(r, says)
+		b.mustFail(r, says)
 	}
-	b.fails(b.request(`(copy (src f) (dst /x))`), "the build has no context to copy from")
-	b.nothingLeft()
+	b.mustFail(b.request(`(copy (src f) (dst /x))`), "the build has no context to copy from")
+	b.checkNothingLeft()
 }
 
-// editing is a store during whose work somebody edits the context.
-type editing struct {
+// editingStore is a store during whose work somebody edits the context.
+type editingStore struct {
 	obuilder.Store
 	edit func() error
 }
 
-func (s editing) Create(id, base string) (obuilder.Draft, error) {
+func (s editingStore) Create(id, base string) (obuilder.Draft, error) {
 	if err := s.edit(); err != nil {
 		return nil, err
 	}
@@ -159,7 +159,7 @@ func (s editing) Create(id, base string) (obuilder.Draft, error) {
 }
 
 // New content is not kept as the result of the old.
-func TestEditedWhileCopied(t *testing.T) {
+func TestCopyDetectsConcurrentEdit(t *testing.T) {
 	b := newFixture(t, "overlay")
 	r := b.request(`(copy (src f) (dst /f))`)
 	r.Context = b.writeFiles(map[string]string{"f": ""})
@@ -175,19 +175,19 @@ func TestEditedWhileCopied(t *testing.T) {
 		return errors.Join(err, f.Close())
 	}
 	var err error
-	b.Engine, err = obuilder.Open(obuilder.Config{Dir: b.root, Store: editing{b.store, edit}, Sandbox: b.sandbox,
+	b.Engine, err = obuilder.Open(obuilder.Config{Dir: b.root, Store: editingStore{b.store, edit}, Sandbox: b.sandbox,
 		Fetcher: fetch.New(fetch.Config{Mirrors: []fetch.Mirror{b.mirror}})})
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.fails(r, `source "f" changed while it was being copied`)
+	b.mustFail(r, `source "f" changed while it was being copied`)
 	if b.Count() != 1 {
 		t.Errorf("%d results, want the base alone", b.Count())
 	}
 }
 
 // Content, names and the execute bit count; times, owners and other modes do not.
-func TestWhatCopiesDependOn(t *testing.T) {
+func TestCopyCacheKey(t *testing.T) {
 	b := newFixture(t, "overlay")
 	dir := b.writeFiles(map[string]string{"a/f": "1", "l": "->x"})
 	file := filepath.Join(dir, "a/f")
@@ -234,7 +234,7 @@ func TestWhatCopiesDependOn(t *testing.T) {
 }
 
 // Names and link targets are bytes: two that no UTF-8 text can tell apart are two.
-func TestNamesThatAreNoText(t *testing.T) {
+func TestCopyDistinguishesNonUTF8Names(t *testing.T) {
 	b := newFixture(t, "overlay")
 	seen := map[string]string{}
 	for _, files := range []map[string]string{{"d/caf\xe9": ""}, {"d/caf\xe8": ""}, {"d/caf\ufffd": ""}, {"d/l": "->\xe9"}, {"d/l": "->\xe8"}} {

@@ -43,13 +43,13 @@ func TestCrashingEngine(t *testing.T) {
 // next engine removes them, keeps the steps that were complete, and builds the rest.
 func TestCrash(t *testing.T) {
 	for kind := range stores {
-		for death, die := range map[string]func(*exec.Cmd, net.Conn) error{"alone": dieAlone, "with supervisors": dieWithAll} {
-			t.Run(kind+" "+death, func(t *testing.T) { crash(newFixture(t, kind), kind, die) })
+		for death, die := range map[string]func(*exec.Cmd, net.Conn) error{"alone": killEngineOnly, "with supervisors": killEngineAndChildren} {
+			t.Run(kind+" "+death, func(t *testing.T) { testCrash(newFixture(t, kind), kind, die) })
 		}
 	}
 }
 
-func crash(b *fixture, kind string, die func(engine *exec.Cmd, container net.Conn) error) {
+func testCrash(b *fixture, kind string, die func(engine *exec.Cmd, container net.Conn) error) {
 	b.close() // only the directory is wanted
 	g := newGate(b.T)
 	steps := `(run (cache (c (target /c))) (shell "echo kept > /c/f; echo complete"))` +
@@ -66,12 +66,12 @@ func crash(b *fixture, kind string, die func(engine *exec.Cmd, container net.Con
 	}
 	for lines := bufio.NewScanner(out); lines.Scan() && lines.Text() != "engine opened"; {
 	}
-	at := g.arrival()
+	at := g.awaitArrival()
 	if err := die(engine, at); err != nil {
 		b.Error(err)
 	}
 	b.open(kind)
-	b.nothingLeft()
+	b.checkNothingLeft()
 	_ = at.Close()
 	if b.Count() != 2 {
 		b.Errorf("%d results, want the base and the first step", b.Count())
@@ -87,8 +87,8 @@ func crash(b *fixture, kind string, die func(engine *exec.Cmd, container net.Con
 	}
 }
 
-// dieAlone kills an engine, and waits for the end of its container.
-func dieAlone(engine *exec.Cmd, container net.Conn) error {
+// killEngineOnly kills an engine, and waits for the end of its container.
+func killEngineOnly(engine *exec.Cmd, container net.Conn) error {
 	err := engine.Process.Kill()
 	_ = engine.Wait()
 	_ = container.SetReadDeadline(time.Now().Add(time.Minute))
@@ -98,8 +98,8 @@ func dieAlone(engine *exec.Cmd, container net.Conn) error {
 	return err
 }
 
-// dieWithAll kills an engine and whatever it has started by itself.
-func dieWithAll(engine *exec.Cmd, container net.Conn) error {
+// killEngineAndChildren kills an engine and whatever it has started by itself.
+func killEngineAndChildren(engine *exec.Cmd, container net.Conn) error {
 	err := engine.Process.Signal(syscall.SIGSTOP) // it must not see them die
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", engine.Process.Pid))
 	for _, file := range threads {

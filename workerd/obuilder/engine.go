@@ -36,7 +36,7 @@ type Engine struct {
 	metrics *metrics
 	running sync.WaitGroup
 
-	checking sync.Mutex // held during a health check
+	healthcheckMu sync.Mutex // held during a health check
 
 	mu      sync.Mutex
 	index   *index
@@ -61,8 +61,8 @@ type Request struct {
 	ShmBytes int64
 	// Pull asks the registry again which images the tags stand for.
 	Pull bool
-	// Based is called with each base image, as NAME@DIGEST. It may be nil.
-	Based func(image string)
+	// OnBaseImage is called with each base image, as NAME@DIGEST. It may be nil.
+	OnBaseImage func(image string)
 }
 
 // Open makes an engine, and removes unfinished results that a crash has left.
@@ -102,12 +102,12 @@ func readKey(file string) ([]byte, error) {
 // result that was kept, if any. The log goes to out. A *Failure is the build's fault. If ctx is
 // done, the error is its cause.
 func (e *Engine) Build(ctx context.Context, r Request, out io.Writer) (string, error) {
-	b := &build{Engine: e, Request: r, out: &lines{to: out, atStart: true}}
-	defer b.unpin()
+	b := &build{Engine: e, Request: r, out: &buildLog{to: out, atStart: true}}
+	defer b.unpinAll()
 	if err := b.checkSecrets(r.Spec); err != nil {
 		return "", err
 	}
-	return b.spec(ctx, r.Spec, nil)
+	return b.buildSpec(ctx, r.Spec, nil)
 }
 
 // Sync writes all results to the disk, so that they survive a crash of the machine. It may take

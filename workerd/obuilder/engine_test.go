@@ -15,11 +15,11 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder/fetch"
 )
 
-var anID = regexp.MustCompile(`[0-9a-f]{64}`)
+var idPattern = regexp.MustCompile(`[0-9a-f]{64}`)
 
 // The same log again, with another note for each step.
 func TestCachedStepsReplayTheirLogs(t *testing.T) {
-	onEach(t, func(b *fixture) {
+	forEachStore(t, func(b *fixture) {
 		r := b.request(`(comment "two lines
 here") (run (shell "echo one; cat /proc/sys/kernel/random/uuid")) (workdir /x) (run (shell "pwd; printf end"))`)
 		id, log := b.build(r)
@@ -38,10 +38,10 @@ one
 end
 ---> saved as "ID"
 $`)
-		if got := anID.ReplaceAllString(log, "ID"); !want.MatchString(got) {
+		if got := idPattern.ReplaceAllString(log, "ID"); !want.MatchString(got) {
 			b.Errorf("the log is\n%s", got)
 		}
-		if hits, misses := b.count("cache_hits_total"), b.count("cache_misses_total"); hits != 0 || misses != 3 || b.Count() != 3 {
+		if hits, misses := b.metricValue("cache_hits_total"), b.metricValue("cache_misses_total"); hits != 0 || misses != 3 || b.Count() != 3 {
 			b.Errorf("%d hits, %d misses, %d results", hits, misses, b.Count())
 		}
 		again, replayed := b.build(r)
@@ -50,7 +50,7 @@ $`)
 		if again != id || cached != log || strings.Contains(replayed, "saved") {
 			b.Errorf("result %s, then %s; the log\n%s\nthen\n%s", id, again, log, replayed)
 		}
-		if hits, misses := b.count("cache_hits_total"), b.count("cache_misses_total"); hits != 3 || misses != 3 {
+		if hits, misses := b.metricValue("cache_hits_total"), b.metricValue("cache_misses_total"); hits != 3 || misses != 3 {
 			b.Errorf("%d hits, %d misses", hits, misses)
 		}
 	})
@@ -72,7 +72,7 @@ func TestContext(t *testing.T) {
 }
 
 // What may change without a new result, and what may not.
-func TestWhatResultsDependOn(t *testing.T) {
+func TestRunCacheKey(t *testing.T) {
 	b := newFixture(t, "overlay")
 	const run = `(run (network host) (shell "echo a"))`
 	id, _ := b.build(b.request(run))
@@ -110,7 +110,7 @@ func TestPassedVariables(t *testing.T) {
 }
 
 func TestNestedBuilds(t *testing.T) {
-	onEach(t, func(b *fixture) {
+	forEachStore(t, func(b *fixture) {
 		// From the base, from an earlier step and from the last one: a copy sees them all.
 		_, log := b.build(obuilder.Request{Spec: b.parse(`
 			((build one ((from busybox) (shell /bin/sh -c) (env LEAK x) (workdir /leak)
@@ -129,7 +129,7 @@ func TestNestedBuilds(t *testing.T) {
 }
 
 func TestFailuresAreNotKept(t *testing.T) {
-	onEach(t, func(b *fixture) {
+	forEachStore(t, func(b *fixture) {
 		r := b.request(`(run (shell "echo before; exit 3"))`)
 		for range 2 {
 			out := newOutput()
@@ -139,26 +139,26 @@ func TestFailuresAreNotKept(t *testing.T) {
 				b.Errorf("%v; log:\n%s", err, out)
 			}
 		}
-		if b.Count() != 1 || b.count("cache_misses_total") != 3 {
-			b.Errorf("%d results, %d misses", b.Count(), b.count("cache_misses_total"))
+		if b.Count() != 1 || b.metricValue("cache_misses_total") != 3 {
+			b.Errorf("%d results, %d misses", b.Count(), b.metricValue("cache_misses_total"))
 		}
-		b.nothingLeft()
-		f := b.fails(obuilder.Request{Spec: b.parse("((build a ((from busybox)))\n (from " + b.mirror.Host + "/nosuch))")}, "/nosuch does not exist in its registry")
+		b.checkNothingLeft()
+		f := b.mustFail(obuilder.Request{Spec: b.parse("((build a ((from busybox)))\n (from " + b.mirror.Host + "/nosuch))")}, "/nosuch does not exist in its registry")
 		if !strings.HasPrefix(f.Text, "line 2, column 2: ") {
 			b.Errorf("a missing base fails with %q", f.Text)
 		}
-		b.fails(obuilder.Request{Spec: b.parse("((from busybox) (run (shell true)))")}, "the program cannot be started") // it has no bash
+		b.mustFail(obuilder.Request{Spec: b.parse("((from busybox) (run (shell true)))")}, "the program cannot be started") // it has no bash
 		r = b.request(`(run (shell "x=xxxxxxxx; while :; do x=$x$x; done"))`)
 		r.Limits.Memory = 32 << 20
-		b.fails(r, "exceeded its memory limit of 32MiB")
+		b.mustFail(r, "exceeded its memory limit of 32MiB")
 	})
 }
 
 func TestCaches(t *testing.T) {
-	onEach(t, func(b *fixture) {
+	forEachStore(t, func(b *fixture) {
 		const use = `(user (uid 5) (gid 6)) (run (cache (a (target /var/cache/a)) (b/../c (target /b))) (shell "`
 		b.build(b.request(use + `ls -lnd /b | tr -s ' ' | cut -d ' ' -f 3,4; echo 1 >> /var/cache/a/f; echo 1 > /b/f"))`))
-		b.fails(b.request(use+`echo 2 >> /var/cache/a/f; rm /b/f; exit 1"))`), "exited with code 1")
+		b.mustFail(b.request(use+`echo 2 >> /var/cache/a/f; rm /b/f; exit 1"))`), "exited with code 1")
 		_, log := b.build(b.request(use + `cat /var/cache/a/f; ls /b; touch /b/g"))`))
 		if !strings.Contains(log, ")\n1\n2\n---> saved") {
 			b.Errorf("a failed step's changes to caches are lost:\n%s", log)
@@ -178,7 +178,7 @@ func TestCaches(t *testing.T) {
 func TestSecrets(t *testing.T) {
 	b := newFixture(t, "overlay")
 	r := b.request(`(run (shell "echo ran")) (run (secrets (pw (target /run/pw))) (shell "cat /run/pw; printf hun; printf ter2; echo"))`)
-	b.fails(r, `the secret "pw" has no value`)
+	b.mustFail(r, `the secret "pw" has no value`)
 	if b.Count() != 0 {
 		b.Errorf("it built %d steps first", b.Count())
 	}
@@ -202,7 +202,7 @@ func TestSecrets(t *testing.T) {
 }
 
 func TestPrune(t *testing.T) {
-	onEach(t, func(b *fixture) {
+	forEachStore(t, func(b *fixture) {
 		two, _ := b.build(b.request(`(run (shell "echo 1")) (run (shell "echo 2"))`))
 		b.build(b.request(`(run (shell "echo 3"))`))
 		b.build(b.request(`(run (shell "echo 1"))`))
@@ -236,7 +236,7 @@ func TestHealthcheckAndDelete(t *testing.T) {
 			t.Errorf("%v, %d results", err, b.Count())
 		}
 	}
-	if misses := b.count("cache_misses_total"); misses != 0 {
+	if misses := b.metricValue("cache_misses_total"); misses != 0 {
 		t.Errorf("%d misses: a check asks for no base", misses)
 	}
 	ended, end := context.WithCancelCause(t.Context())

@@ -27,22 +27,22 @@ var errAbandoned = errors.New("the last build that waited for this step has left
 // step is a result to be made unless it exists.
 type step struct {
 	id, base string
-	// lent says that make reads files of the build that began it. That build must wait.
-	lent bool
-	// reuse is printed instead of the log if the result exists; "": the log is.
-	reuse string
-	make  func(ctx context.Context, dir string, log io.Writer) (result, error)
+	// borrowsContext says that make reads files of the build that began it. That build must wait.
+	borrowsContext bool
+	// cacheHitNote is printed instead of the log if the result exists; "": the log is.
+	cacheHitNote string
+	produce      func(ctx context.Context, dir string, log io.Writer) (result, error)
 }
 
-// ensure makes or finds a step's result, and pins it for the caller.
-func (e *Engine) ensure(ctx context.Context, s step, out *lines) error {
+// ensureResult makes or finds a step's result, and pins it for the caller.
+func (e *Engine) ensureResult(ctx context.Context, s step, out *buildLog) error {
 	for {
 		e.mu.Lock()
 		if e.index.entries[s.id] != nil {
-			err := e.use(s.id)
+			err := e.recordCacheHit(s.id)
 			e.mu.Unlock()
-			if err = errors.Join(err, e.replay(s, out)); err != nil {
-				e.unpin(s.id)
+			if err = errors.Join(err, e.replayLog(s, out)); err != nil {
+				e.unpinResult(s.id)
 			}
 			return err
 		}
@@ -51,37 +51,37 @@ func (e *Engine) ensure(ctx context.Context, s step, out *lines) error {
 		switch {
 		case began:
 			var err error
-			if f, err = e.launch(s); err != nil {
+			if f, err = e.startFlight(s); err != nil {
 				e.mu.Unlock()
 				return err
 			}
 		case f.users > 0:
 			f.users++
-			f.log.attach()
+			f.log.addReader()
 		default:
 			e.mu.Unlock()
-			if err := wait(ctx, f); err != nil {
+			if err := waitForFlight(ctx, f); err != nil {
 				return err
 			}
 			continue
 		}
 		e.mu.Unlock()
-		err := e.attend(ctx, f, s.id, out)
-		if began && s.lent {
+		err := e.followFlight(ctx, f, s.id, out)
+		if began && s.borrowsContext {
 			<-f.done
 		}
 		return err
 	}
 }
 
-func (e *Engine) unpin(id string) {
+func (e *Engine) unpinResult(id string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.index.entries[id].pins--
 }
 
-// wait waits for the end of a flight that the caller cannot join.
-func wait(ctx context.Context, f *flight) error {
+// waitForFlight waits for the end of a flight that the caller cannot join.
+func waitForFlight(ctx context.Context, f *flight) error {
 	select {
 	case <-f.done:
 		return nil
@@ -90,21 +90,21 @@ func wait(ctx context.Context, f *flight) error {
 	}
 }
 
-// use counts a cache hit, and pins the result.
-func (e *Engine) use(id string) error {
+// recordCacheHit counts a cache hit, and pins the result.
+func (e *Engine) recordCacheHit(id string) error {
 	e.metrics.hits.Inc()
 	e.index.entries[id].pins++
-	if err := e.index.touch(id, time.Now()); err != nil {
+	if err := e.index.markUsed(id, time.Now()); err != nil {
 		return fmt.Errorf("note the use of result %s: %w", id, err)
 	}
 	return nil
 }
 
-func (e *Engine) replay(s step, out *lines) error {
-	if s.reuse != "" {
-		return out.note("%s---> using %q from cache", s.reuse, s.id)
+func (e *Engine) replayLog(s step, out *buildLog) error {
+	if s.cacheHitNote != "" {
+		return out.writeNote("%s---> using %q from cache", s.cacheHitNote, s.id)
 	}
-	log, err := os.Open(e.index.log(s.id))
+	log, err := os.Open(e.index.logPath(s.id))
 	if err != nil {
 		return fmt.Errorf("replay log: %w", err)
 	}
@@ -112,15 +112,15 @@ func (e *Engine) replay(s step, out *lines) error {
 	if _, err := io.Copy(out, log); err != nil {
 		return fmt.Errorf("replay log: %w", err)
 	}
-	return out.note("---> using %q from cache", s.id)
+	return out.writeNote("---> using %q from cache", s.id)
 }
 
-// launch starts a step. The caller holds the lock.
-func (e *Engine) launch(s step) (*flight, error) {
+// startFlight starts a step. The caller holds the lock.
+func (e *Engine) startFlight(s step) (*flight, error) {
 	if e.closed {
 		return nil, errClosed
 	}
-	log, err := createLog(e.index.log(s.id))
+	log, err := createLog(e.index.logPath(s.id))
 	if err != nil {
 		return nil, fmt.Errorf("begin a step's log: %w", err)
 	}
@@ -130,32 +130,32 @@ func (e *Engine) launch(s step) (*flight, error) {
 	e.metrics.misses.Inc()
 	e.running.Go(func() {
 		defer cancel(nil)
-		r, err := e.make(ctx, s, log)
-		e.land(s.id, f, r, err)
+		r, err := e.produceResult(ctx, s, log)
+		e.finishFlight(s.id, f, r, err)
 	})
 	return f, nil
 }
 
-// make makes a step's tree, and keeps it.
-func (e *Engine) make(ctx context.Context, s step, log *stepLog) (result, error) {
+// produceResult makes a step's tree, and keeps it.
+func (e *Engine) produceResult(ctx context.Context, s step, log *stepLog) (result, error) {
 	draft, err := e.store.Create(s.id, s.base)
 	if err != nil {
 		return result{}, err
 	}
 	began := time.Now()
-	r, err := s.make(ctx, draft.Dir(), log)
+	r, err := s.produce(ctx, draft.Dir(), log)
 	r.Base, r.Created = s.base, began
-	if err = withFault(err, log.failed(), draft.Dir()); err != nil {
+	if err = withDiskError(err, log.fileError(), draft.Dir()); err != nil {
 		return r, errors.Join(err, draft.Discard())
 	}
 	if err := draft.Commit(); err != nil {
 		return r, err
 	}
-	return r, e.index.add(s.id, r)
+	return r, e.index.writeResult(s.id, r)
 }
 
-// withFault adds to a step's error that the disk was full or took no more of the log.
-func withFault(err, fault error, dir string) error {
+// withDiskError adds to a step's error that the disk was full or took no more of the log.
+func withDiskError(err, fault error, dir string) error {
 	full := diskspace.Full(dir)
 	var failure *Failure
 	switch {
@@ -169,33 +169,33 @@ func withFault(err, fault error, dir string) error {
 	return err
 }
 
-// land ends a flight. The result becomes visible, pinned for all builds that wait.
-func (e *Engine) land(id string, f *flight, r result, err error) {
+// finishFlight ends a flight. The result becomes visible, pinned for all builds that wait.
+func (e *Engine) finishFlight(id string, f *flight, r result, err error) {
 	e.mu.Lock()
 	if err == nil {
 		e.index.entries[id] = &entry{result: r, used: time.Now(), pins: f.users}
 	} else {
-		err = errors.Join(err, os.Remove(e.index.log(id)))
+		err = errors.Join(err, os.Remove(e.index.logPath(id)))
 	}
 	delete(e.flights, id)
 	f.err, f.pending = err, false
 	e.mu.Unlock()
-	f.log.end()
+	f.log.markComplete()
 	close(f.done)
 }
 
-// attend copies a flight's log to out until the flight ends. If ctx ends first, the flight goes
+// followFlight copies a flight's log to out until the flight ends. If ctx ends first, the flight goes
 // on for other builds; the last build to leave stops it, and waits for its end.
-func (e *Engine) attend(ctx context.Context, f *flight, id string, out *lines) error {
-	defer f.log.leave()
-	err := f.log.follow(ctx, out)
+func (e *Engine) followFlight(ctx context.Context, f *flight, id string, out *buildLog) error {
+	defer f.log.removeReader()
+	err := f.log.streamTo(ctx, out)
 	if err == nil {
 		<-f.done
 		if f.err != nil {
 			return f.err
 		}
-		if err = out.note("---> saved as %q", id); err != nil {
-			e.unpin(id)
+		if err = out.writeNote("---> saved as %q", id); err != nil {
+			e.unpinResult(id)
 		}
 		return err
 	}

@@ -17,7 +17,7 @@ func TestFullDisk(t *testing.T) {
 	for kind := range stores {
 		t.Run(kind, func(t *testing.T) {
 			disktest.Disk(t, 32<<20, func(t *testing.T, dir string) {
-				b := newBenchIn(t, kind, dir)
+				b := newFixtureIn(t, kind, dir)
 				for _, test := range []struct{ steps, log string }{
 					{`(run (shell "dd if=/dev/zero of=/big bs=1M count=64"))`, "No space left on device"},
 					{`(run (shell "yes 'a line that fills the disk' | head -c 67108864"))`, "a line that fills the disk"},
@@ -47,7 +47,7 @@ func TestPruneUntil(t *testing.T) {
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			test := func(t *testing.T, dir string) {
-				b := newBenchIn(t, "overlay", dir)
+				b := newFixtureIn(t, "overlay", dir)
 				fill := strings.ReplaceAll(c.fill, "$0", "/c")
 				cached := `(run (cache (c (target /c))) (shell "ls /c | wc -l; ` + fill + `"))`
 				b.build(b.request(cached))

@@ -19,8 +19,8 @@ const (
 // Healthcheck runs a small program in a new tree, like a step of a build. It contacts no
 // registry and leaves nothing. Only one may run at a time.
 func (e *Engine) Healthcheck(ctx context.Context) (err error) {
-	e.checking.Lock()
-	defer e.checking.Unlock()
+	e.healthcheckMu.Lock()
+	defer e.healthcheckMu.Unlock()
 	program, ok := health.Program()
 	if !ok {
 		return nil // for this architecture only an image has one
@@ -44,7 +44,7 @@ func (e *Engine) Healthcheck(ctx context.Context) (err error) {
 		return fmt.Errorf("copy a tree: %w", err)
 	}
 	defer func() { err = errors.Join(err, tree.Discard()) }()
-	var said tail
+	var said tailBuffer
 	exit, err := e.sandbox.Run(ctx, tree.Dir(), Command{Argv: []string{"/true"}, Env: []string{defaultPath}, Dir: "/"}, &said)
 	if err != nil {
 		return fmt.Errorf("run a program in a container: %w", err)
@@ -55,10 +55,10 @@ func (e *Engine) Healthcheck(ctx context.Context) (err error) {
 	return nil
 }
 
-// tail keeps the last bytes written.
-type tail []byte
+// tailBuffer keeps the last bytes written.
+type tailBuffer []byte
 
-func (t *tail) Write(p []byte) (int, error) {
+func (t *tailBuffer) Write(p []byte) (int, error) {
 	*t = append(*t, p...)
 	*t = (*t)[max(0, len(*t)-1000):]
 	return len(p), nil

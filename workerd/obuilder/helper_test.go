@@ -44,8 +44,8 @@ var stores = map[string]func(root string) (obuilder.Store, error){
 	"copy":    func(root string) (obuilder.Store, error) { return copystore.Open(root) },
 }
 
-// onEach runs a test on an engine with each store.
-func onEach(t *testing.T, test func(*fixture)) {
+// forEachStore runs a test on an engine with each store.
+func forEachStore(t *testing.T, test func(*fixture)) {
 	for kind := range stores {
 		t.Run(kind, func(t *testing.T) { test(newFixture(t, kind)) })
 	}
@@ -53,10 +53,10 @@ func onEach(t *testing.T, test func(*fixture)) {
 
 func newFixture(t *testing.T, kind string) *fixture {
 	t.Helper()
-	return newBenchIn(t, kind, t.TempDir())
+	return newFixtureIn(t, kind, t.TempDir())
 }
 
-func newBenchIn(t *testing.T, kind, root string) *fixture {
+func newFixtureIn(t *testing.T, kind, root string) *fixture {
 	t.Helper()
 	enginetest.NeedRoot(t)
 	enginetest.Need(t, "runc", "runc")
@@ -88,11 +88,11 @@ func (b *fixture) close() {
 	if err := errors.Join(b.Close(), b.sandbox.Close(), b.store.Close()); err != nil {
 		b.Error(err)
 	}
-	b.nothingLeft()
+	b.checkNothingLeft()
 }
 
-// nothingLeft checks that no draft, mount or container is left.
-func (b *fixture) nothingLeft() {
+// checkNothingLeft checks that no draft, mount or container is left.
+func (b *fixture) checkNothingLeft() {
 	b.Helper()
 	for _, dir := range []string{"store/work", "sandbox/state", "sandbox/bundles"} {
 		left, err := os.ReadDir(filepath.Join(b.root, dir))
@@ -106,8 +106,8 @@ func (b *fixture) nothingLeft() {
 	}
 }
 
-// count reads a metric.
-func (b *fixture) count(name string) int {
+// metricValue reads a metric.
+func (b *fixture) metricValue(name string) int {
 	b.Helper()
 	families, err := b.metrics.Gather()
 	if err != nil {
@@ -188,8 +188,8 @@ func (b *fixture) build(r obuilder.Request) (id, log string) {
 	return id, out.String()
 }
 
-// fails builds what must fail for a reason of its own.
-func (b *fixture) fails(r obuilder.Request, says string) *obuilder.Failure {
+// mustFail builds what must fail for a reason of its own.
+func (b *fixture) mustFail(r obuilder.Request, says string) *obuilder.Failure {
 	b.Helper()
 	out := newOutput()
 	_, err := b.Build(b.Context(), r, out)

@@ -38,12 +38,12 @@ type index struct {
 	entries map[string]*entry
 }
 
-const suffix = ".json"
+const resultSuffix = ".json"
 
 // openIndex reads the index, and removes trees without a result and results without a tree.
 func openIndex(dir string, store Store) (*index, error) {
 	x := &index{dir: dir, entries: map[string]*entry{}}
-	for _, d := range []string{x.dir, x.logs()} {
+	for _, d := range []string{x.dir, x.logDir()} {
 		if err := os.MkdirAll(d, 0o700); err != nil {
 			return nil, err
 		}
@@ -53,30 +53,30 @@ func openIndex(dir string, store Store) (*index, error) {
 		return nil, err
 	}
 	for _, id := range ids {
-		if err := x.load(id); err != nil {
+		if err := x.loadResult(id); err != nil {
 			return nil, err
 		}
 	}
 	if err := x.dropOrphans(ids, store); err != nil {
 		return nil, err
 	}
-	return x, x.dropFiles()
+	return x, x.dropStrayFiles()
 }
 
-func (x *index) file(id string) string { return filepath.Join(x.dir, id+suffix) }
-func (x *index) logs() string          { return filepath.Join(x.dir, "logs") }
-func (x *index) log(id string) string  { return filepath.Join(x.logs(), id) }
+func (x *index) resultPath(id string) string { return filepath.Join(x.dir, id+resultSuffix) }
+func (x *index) logDir() string              { return filepath.Join(x.dir, "logs") }
+func (x *index) logPath(id string) string    { return filepath.Join(x.logDir(), id) }
 
-// load reads a result. It ignores one that is damaged.
-func (x *index) load(id string) error {
-	text, err := os.ReadFile(x.file(id))
+// loadResult reads a result. It ignores one that is damaged.
+func (x *index) loadResult(id string) error {
+	text, err := os.ReadFile(x.resultPath(id))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	info, err := os.Stat(x.file(id))
+	info, err := os.Stat(x.resultPath(id))
 	if err != nil {
 		return err
 	}
@@ -108,15 +108,15 @@ func (x *index) dropOrphans(trees []string, store Store) error {
 	return nil
 }
 
-// dropFiles removes the files of what is not a result.
-func (x *index) dropFiles() error {
-	for _, dir := range []string{x.dir, x.logs()} {
+// dropStrayFiles removes the files of what is not a result.
+func (x *index) dropStrayFiles() error {
+	for _, dir := range []string{x.dir, x.logDir()} {
 		files, err := os.ReadDir(dir)
 		if err != nil {
 			return err
 		}
 		for _, f := range files {
-			if !f.IsDir() && x.entries[strings.TrimSuffix(f.Name(), suffix)] == nil {
+			if !f.IsDir() && x.entries[strings.TrimSuffix(f.Name(), resultSuffix)] == nil {
 				if err := os.Remove(filepath.Join(dir, f.Name())); err != nil {
 					return err
 				}
@@ -126,55 +126,55 @@ func (x *index) dropFiles() error {
 	return nil
 }
 
-// add records a result. Its tree and log must have been kept before.
-func (x *index) add(id string, r result) error {
+// writeResult records a result. Its tree and log must have been kept before.
+func (x *index) writeResult(id string, r result) error {
 	text, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
 	if r.log != "" { // who reads the log now has its old file open
-		if err := x.replace(x.log(id), []byte(r.log)); err != nil {
+		if err := x.replaceFile(x.logPath(id), []byte(r.log)); err != nil {
 			return err
 		}
 	}
-	return x.replace(x.file(id), text)
+	return x.replaceFile(x.resultPath(id), text)
 }
 
-// rewrite stores the changes to a result.
-func (x *index) rewrite(id string) error {
+// rewriteResult stores the changes to a result.
+func (x *index) rewriteResult(id string) error {
 	e := x.entries[id]
 	e.log = ""
-	if err := x.add(id, e.result); err != nil {
+	if err := x.writeResult(id, e.result); err != nil {
 		return err
 	}
-	return x.touch(id, e.used)
+	return x.markUsed(id, e.used)
 }
 
-func (x *index) replace(file string, text []byte) error {
-	temporary := filepath.Join(x.logs(), "replace-"+filepath.Base(file))
+func (x *index) replaceFile(file string, text []byte) error {
+	temporary := filepath.Join(x.logDir(), "replace-"+filepath.Base(file))
 	if err := os.WriteFile(temporary, text, 0o600); err != nil {
 		return err
 	}
 	return os.Rename(temporary, file)
 }
 
-// touch notes that a result is used now.
-func (x *index) touch(id string, now time.Time) error {
+// markUsed notes that a result is used now.
+func (x *index) markUsed(id string, now time.Time) error {
 	x.entries[id].used = now
-	return os.Chtimes(x.file(id), now, now)
+	return os.Chtimes(x.resultPath(id), now, now)
 }
 
-// remove forgets a result, before its tree is deleted.
-func (x *index) remove(id string) error {
-	if err := os.Remove(x.file(id)); err != nil {
+// removeResult forgets a result, before its tree is deleted.
+func (x *index) removeResult(id string) error {
+	if err := os.Remove(x.resultPath(id)); err != nil {
 		return fmt.Errorf("forget result %s: %w", id, err)
 	}
 	delete(x.entries, id)
 	return nil
 }
 
-// parents counts the results that are based on each result.
-func (x *index) parents() map[string]int {
+// countChildren counts the results that are based on each result.
+func (x *index) countChildren() map[string]int {
 	n := map[string]int{}
 	for _, e := range x.entries {
 		n[e.Base]++

@@ -8,23 +8,23 @@ import (
 	"github.com/weirbuild/weir/proto/bytesize"
 )
 
-// lines is a build's log. Notes always begin on a new line, whatever a command has printed.
-type lines struct {
-	to      io.Writer
-	atStart bool
-	fault   error // first error of to
+// buildLog is a build's log. Notes always begin on a new line, whatever a command has printed.
+type buildLog struct {
+	to       io.Writer
+	atStart  bool
+	writeErr error // first error of to
 }
 
-func (l *lines) Write(p []byte) (int, error) {
+func (l *buildLog) Write(p []byte) (int, error) {
 	n, err := l.to.Write(p)
 	if n > 0 {
 		l.atStart = p[n-1] == '\n'
 	}
-	l.fault = cmp.Or(l.fault, err)
+	l.writeErr = cmp.Or(l.writeErr, err)
 	return n, err
 }
 
-func (l *lines) note(format string, args ...any) error {
+func (l *buildLog) writeNote(format string, args ...any) error {
 	text := fmt.Sprintf(format, args...) + "\n"
 	if !l.atStart {
 		text = "\n" + text
@@ -35,18 +35,18 @@ func (l *lines) note(format string, args ...any) error {
 	return nil
 }
 
-// tellKilled reports that a process was killed although its command succeeded.
-func (l *lines) tellKilled(exit Exit) error {
+// reportKilledProcess reports that a process was killed although its command succeeded.
+func (l *buildLog) reportKilledProcess(exit Exit) error {
 	if exit.Code != 0 || exit.OutOfMemory == 0 {
 		return nil
 	}
-	return l.note("[the command succeeded, but one of its processes was killed at the memory limit of %v]", bytesize.Size(exit.OutOfMemory))
+	return l.writeNote("[the command succeeded, but one of its processes was killed at the memory limit of %v]", bytesize.Size(exit.OutOfMemory))
 }
 
-// hintAtNetwork says how to give a network to a command that has failed without one.
-func (l *lines) hintAtNetwork(c Command, exit Exit, how string) error {
+// suggestNetwork says how to give a network to a command that has failed without one.
+func (l *buildLog) suggestNetwork(c Command, exit Exit, how string) error {
 	if exit.Code == 0 || exit.OutOfMemory > 0 || exit.DiskFull != "" || c.Network != "" {
 		return nil
 	}
-	return l.note("[the command ran without a network; if it needs one, %s]", how)
+	return l.writeNote("[the command ran without a network; if it needs one, %s]", how)
 }

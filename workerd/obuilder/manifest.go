@@ -16,36 +16,36 @@ import (
 
 // item is a file, link or directory to copy.
 type item struct {
-	Path    string `json:"-"` // in the source
-	Name    exact  // of itself; empty: the source's root
-	Hash    string // of a file's content
-	Exec    bool   // of a file
-	Target  exact  // of a link
-	Entries []item // of a directory, in order of their names
-	Kind    string // "file", "link" or "dir"
+	Path    string    `json:"-"` // in the source
+	Name    rawString // of itself; empty: the source's root
+	Hash    string    // of a file's content
+	Exec    bool      // of a file
+	Target  rawString // of a link
+	Entries []item    // of a directory, in order of their names
+	Kind    string    // "file", "link" or "dir"
 }
 
-// exact is text that may not be valid UTF-8. JSON replaces invalid bytes in strings, so that
+// rawString is text that may not be valid UTF-8. JSON replaces invalid bytes in strings, so that
 // different names could become equal. An exact is written as bytes instead.
-type exact string
+type rawString string
 
-func (e exact) MarshalJSON() ([]byte, error) { return json.Marshal([]byte(e)) }
+func (e rawString) MarshalJSON() ([]byte, error) { return json.Marshal([]byte(e)) }
 
-// scan describes what a source names, except excluded files.
-func scan(root *os.Root, source string, exclude []string) (item, error) {
+// scanSource describes what a source names, except excluded files.
+func scanSource(root *os.Root, source string, exclude []string) (item, error) {
 	clean := strings.TrimPrefix(path.Clean("/"+source), "/")
 	if clean == "" {
 		clean = "."
 	}
-	if err := checkWay(root, clean, source); err != nil {
+	if err := checkSourcePath(root, clean, source); err != nil {
 		return item{}, err
 	}
 	s := &scanner{root, exclude}
-	return s.item(clean)
+	return s.scanItem(clean)
 }
 
-// checkWay refuses a path that leads through a link, because the link may change.
-func checkWay(root *os.Root, clean, source string) error {
+// checkSourcePath refuses a path that leads through a link, because the link may change.
+func checkSourcePath(root *os.Root, clean, source string) error {
 	parts := strings.Split(clean, "/")
 	for i := range parts {
 		way := strings.Join(parts[:i+1], "/")
@@ -70,8 +70,8 @@ type scanner struct {
 	exclude []string
 }
 
-func (s *scanner) item(name string) (item, error) {
-	it := item{Path: name, Name: exact(path.Base(name))}
+func (s *scanner) scanItem(name string) (item, error) {
+	it := item{Path: name, Name: rawString(path.Base(name))}
 	if name == "." {
 		it.Name = ""
 	}
@@ -82,15 +82,15 @@ func (s *scanner) item(name string) (item, error) {
 	switch {
 	case info.IsDir():
 		it.Kind = "dir"
-		it.Entries, err = s.entries(name)
+		it.Entries, err = s.scanDir(name)
 	case info.Mode().IsRegular():
 		it.Kind, it.Exec = "file", info.Mode()&0o111 != 0
-		it.Hash, err = s.hash(name)
+		it.Hash, err = s.hashFile(name)
 	case info.Mode()&fs.ModeSymlink != 0:
 		it.Kind = "link"
 		var target string
 		target, err = s.root.Readlink(name)
-		it.Target = exact(target)
+		it.Target = rawString(target)
 	default:
 		err = Failed("source %q is a %s: only files, directories and symbolic links can be copied", name, kindOf(info.Mode()))
 	}
@@ -107,7 +107,7 @@ func kindOf(m fs.FileMode) string {
 	return "device"
 }
 
-func (s *scanner) entries(dir string) ([]item, error) {
+func (s *scanner) scanDir(dir string) ([]item, error) {
 	d, err := s.root.Open(dir)
 	if err != nil {
 		return nil, err
@@ -122,7 +122,7 @@ func (s *scanner) entries(dir string) ([]item, error) {
 		if slices.Contains(s.exclude, name) {
 			continue
 		}
-		it, err := s.item(path.Join(dir, name))
+		it, err := s.scanItem(path.Join(dir, name))
 		if err != nil {
 			return nil, err
 		}
@@ -131,7 +131,7 @@ func (s *scanner) entries(dir string) ([]item, error) {
 	return all, nil
 }
 
-func (s *scanner) hash(name string) (string, error) {
+func (s *scanner) hashFile(name string) (string, error) {
 	f, err := s.root.Open(name)
 	if err != nil {
 		return "", err

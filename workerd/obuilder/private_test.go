@@ -30,21 +30,21 @@ func TestPrivateImages(t *testing.T) {
 		return r
 	}
 	const refused = "the registry denied access"
-	b.fails(as("", ""), refused)
+	b.mustFail(as("", ""), refused)
 	if _, log := b.build(as(enginetest.Ann, enginetest.AnnPassword)); !strings.Contains(log, "\nran\n---> saved as ") {
 		t.Errorf("the log is\n%s", log)
 	}
 	if _, log := b.build(as(enginetest.Ann, enginetest.AnnPassword)); strings.Contains(log, "saved as") || !strings.Contains(log, "\nran\n---> using ") {
 		t.Errorf("the second log is\n%s", log)
 	}
-	b.fails(as("", ""), refused)
-	b.fails(as(enginetest.Bob, enginetest.BobPassword), refused)
-	b.fails(as(enginetest.Ann, "hunter2-guessed"), refused)
-	nowhereIn(t, b.root, "hunter2")
+	b.mustFail(as("", ""), refused)
+	b.mustFail(as(enginetest.Bob, enginetest.BobPassword), refused)
+	b.mustFail(as(enginetest.Ann, "hunter2-guessed"), refused)
+	checkNoFileContains(t, b.root, "hunter2")
 }
 
-// nowhereIn checks that no file has a text in it.
-func nowhereIn(t *testing.T, dir, text string) {
+// checkNoFileContains checks that no file has a text in it.
+func checkNoFileContains(t *testing.T, dir, text string) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {

@@ -23,7 +23,7 @@ func (e *Engine) Prune(ctx context.Context, before time.Time, n int) (int, error
 			e.mu.Unlock()
 			return removed, nil
 		}
-		finish, err := e.forget(id)
+		finish, err := e.beginRemoval(id)
 		e.mu.Unlock()
 		if err == nil {
 			err = finish()
@@ -36,14 +36,14 @@ func (e *Engine) Prune(ctx context.Context, before time.Time, n int) (int, error
 	return n, nil
 }
 
-// pruneAtOnce is how many results are removed between two checks of the disk.
-const pruneAtOnce = 10
+// pruneBatchSize is how many results are removed between two checks of the disk.
+const pruneBatchSize = 10
 
 // PruneUntil removes results, then caches, until enough returns true. It keeps those that a
 // build uses or has used since a time. It returns how many results it removed.
 func (e *Engine) PruneUntil(ctx context.Context, enough func() bool, before time.Time) (removed int, err error) {
 	for !enough() {
-		n, err := e.Prune(ctx, before, pruneAtOnce)
+		n, err := e.Prune(ctx, before, pruneBatchSize)
 		removed += n
 		if err != nil {
 			return removed, err
@@ -62,7 +62,7 @@ func (e *Engine) PruneUntil(ctx context.Context, enough func() bool, before time
 }
 
 func (e *Engine) oldestLeaf(before time.Time) string {
-	parents := e.index.parents()
+	parents := e.index.countChildren()
 	oldest := ""
 	for id, x := range e.index.entries {
 		if x.pins == 0 && parents[id] == 0 && x.used.Before(before) &&
@@ -77,7 +77,7 @@ func (e *Engine) oldestLeaf(before time.Time) string {
 func (e *Engine) Delete(id string) error {
 	e.mu.Lock()
 	var doomed []string
-	e.descend(id, &doomed)
+	e.collectDescendants(id, &doomed)
 	for _, d := range doomed {
 		if e.index.entries[d].pins > 0 {
 			e.mu.Unlock()
@@ -87,7 +87,7 @@ func (e *Engine) Delete(id string) error {
 	var finish []func() error
 	var all error
 	for _, d := range doomed {
-		f, err := e.forget(d)
+		f, err := e.beginRemoval(d)
 		if err != nil {
 			all = err
 			break
@@ -101,30 +101,30 @@ func (e *Engine) Delete(id string) error {
 	return all
 }
 
-// descend lists a result after all results that are based on it.
-func (e *Engine) descend(id string, into *[]string) {
+// collectDescendants lists a result after all results that are based on it.
+func (e *Engine) collectDescendants(id string, into *[]string) {
 	if e.index.entries[id] == nil {
 		return
 	}
 	for child, x := range e.index.entries {
 		if x.Base == id {
-			e.descend(child, into)
+			e.collectDescendants(child, into)
 		}
 	}
 	*into = append(*into, id)
 }
 
-// forget takes a result out of the index. The caller must call finish without the lock to remove
+// beginRemoval takes a result out of the index. The caller must call finish without the lock to remove
 // its tree and log; until then nobody can make the result again.
-func (e *Engine) forget(id string) (finish func() error, err error) {
-	if err := e.index.remove(id); err != nil {
+func (e *Engine) beginRemoval(id string) (finish func() error, err error) {
+	if err := e.index.removeResult(id); err != nil {
 		return nil, err
 	}
 	f := &flight{done: make(chan struct{})}
 	e.flights[id] = f
 	return func() error {
 		err := e.store.Delete(id)
-		if logErr := os.Remove(e.index.log(id)); !errors.Is(logErr, fs.ErrNotExist) {
+		if logErr := os.Remove(e.index.logPath(id)); !errors.Is(logErr, fs.ErrNotExist) {
 			err = errors.Join(err, logErr)
 		}
 		e.mu.Lock()

@@ -20,32 +20,32 @@ type runInput struct {
 	Env, Shell    []string
 	Command       string
 	Network       string
-	Secrets       []sealedSecret
+	Secrets       []signedSecret
 	Scope         string     `json:",omitempty"` // see scopeOf
 	Owner         *spec.User `json:",omitempty"` // see workdirOwner
 	Limits        Limits     `json:",omitzero"`  // a command may succeed with less than it would have done
 	ShmBytes      int64      `json:",omitzero"`
 }
 
-type sealedSecret struct{ Target, Value string }
+type signedSecret struct{ Target, Value string }
 
-func (b *build) run(ctx context.Context, c *scene, op spec.Run) error {
+func (b *build) applyRun(ctx context.Context, c *buildState, op spec.Run) error {
 	owner, err := b.workdirOwner(c)
 	if err != nil {
 		return err
 	}
 	input := runInput{Base: c.base, Workdir: c.workdir, User: c.user, Env: c.env, Shell: c.shell, Command: op.Command, Network: op.Network, Scope: b.scopeOf(op), Owner: owner, Limits: b.Limits, ShmBytes: b.ShmBytes}
 	command := Command{
-		Argv: append(slices.Clone(c.shell), op.Command), Env: b.withPassed(c.env), Dir: c.workdir,
+		Argv: append(slices.Clone(c.shell), op.Command), Env: b.withPassedEnv(c.env), Dir: c.workdir,
 		User: c.user, Network: op.Network, Limits: b.Limits, ShmBytes: b.ShmBytes,
 	}
 	for _, m := range op.Secrets {
 		value := b.Secrets[m.ID]
-		input.Secrets = append(input.Secrets, sealedSecret{m.Target, b.seal(value)})
+		input.Secrets = append(input.Secrets, signedSecret{m.Target, b.signSecret(value)})
 		command.Secrets = append(command.Secrets, Secret{m.Target, value})
 	}
-	return b.ensure(ctx, c, step{id: identify("run", input), base: c.base, make: func(ctx context.Context, dir string, log io.Writer) (result, error) {
-		return result{}, b.runIn(ctx, dir, command, owner, op.Caches, log)
+	return b.applyStep(ctx, c, step{id: computeID("run", input), base: c.base, produce: func(ctx context.Context, dir string, log io.Writer) (result, error) {
+		return result{}, b.runInDraft(ctx, dir, command, owner, op.Caches, log)
 	}})
 }
 
@@ -61,21 +61,21 @@ func (b *build) scopeOf(op spec.Run) string {
 // defaultPath is used if the image sets no PATH.
 const defaultPath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-// withPassed adds the variables that are not part of the id, unless they are set. Of
+// withPassedEnv adds the variables that are not part of the id, unless they are set. Of
 // those with the same name, the first counts.
-func (b *build) withPassed(env []string) []string {
-	all := &scene{env: slices.Clone(env)}
+func (b *build) withPassedEnv(env []string) []string {
+	all := &buildState{env: slices.Clone(env)}
 	for _, v := range slices.Concat(b.Passed, []string{defaultPath}) {
 		name, _, _ := strings.Cut(v, "=")
 		if !slices.ContainsFunc(all.env, func(set string) bool { return strings.HasPrefix(set, name+"=") }) {
-			all.set(v)
+			all.setEnv(v)
 		}
 	}
 	return all.env
 }
 
-// runIn runs a command in a draft. It keeps the caches even if the command fails.
-func (b *build) runIn(ctx context.Context, dir string, c Command, owner *spec.User, caches []spec.Mount, log io.Writer) (err error) {
+// runInDraft runs a command in a draft. It keeps the caches even if the command fails.
+func (b *build) runInDraft(ctx context.Context, dir string, c Command, owner *spec.User, caches []spec.Mount, log io.Writer) (err error) {
 	for _, m := range caches {
 		draft, fault := b.store.Cache(b.Scope, m.ID, c.User)
 		if fault != nil {
@@ -91,11 +91,11 @@ func (b *build) runIn(ctx context.Context, dir string, c Command, owner *spec.Us
 		return err
 	}
 	masked := mask.New(log, valuesOf(c.Secrets)...)
-	out := &lines{to: masked, atStart: true}
+	out := &buildLog{to: masked, atStart: true}
 	exit, err := b.sandbox.Run(ctx, dir, c, out)
 	if err == nil {
-		err = out.tellKilled(exit)
-		_ = out.hintAtNetwork(c, exit, "add (network host) to it") // the step's log keeps its own errors
+		err = out.reportKilledProcess(exit)
+		_ = out.suggestNetwork(c, exit, "add (network host) to it") // the step's log keeps its own errors
 	}
 	if f, ok := errors.AsType[*Failure](err); ok && f.NotStarted && f.ExitCode == 127 {
 		f.Text += ": check (shell ...)"

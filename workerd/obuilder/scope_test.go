@@ -14,8 +14,8 @@ import (
 
 const uuid = `cat /proc/sys/kernel/random/uuid`
 
-// in builds steps on busybox as a client of a scope does.
-func (b *fixture) in(scope, steps string) (id, log string) {
+// buildInScope builds steps on busybox as a client of a scope does.
+func (b *fixture) buildInScope(scope, steps string) (id, log string) {
 	b.Helper()
 	r := b.request(steps)
 	r.Scope = scope
@@ -25,15 +25,15 @@ func (b *fixture) in(scope, steps string) (id, log string) {
 
 // What one client's step leaves in a cache is for its scope alone.
 func TestCachesOfScopes(t *testing.T) {
-	onEach(t, func(b *fixture) {
+	forEachStore(t, func(b *fixture) {
 		const mount = `(run (cache (c (target /c))) (shell "`
 		const look = mount + `cat /c/f || echo nothing"))`
-		b.in("alice", mount+`echo planted > /c/f"))`)
+		b.buildInScope("alice", mount+`echo planted > /c/f"))`)
 		for _, c := range []struct{ scope, want string }{
 			{"alice", "planted\n---> saved"}, {"bob", "nothing\n---> saved"}, {"", "nothing\n---> saved"},
 			{"alice", "planted\n---> using"}, {"bob", "nothing\n---> using"},
 		} {
-			if _, log := b.in(c.scope, look); !strings.Contains(log, c.want) {
+			if _, log := b.buildInScope(c.scope, look); !strings.Contains(log, c.want) {
 				b.Errorf("%q wants %q; log:\n%s", c.scope, c.want, log)
 			}
 		}
@@ -46,12 +46,12 @@ func TestResultsOfScopes(t *testing.T) {
 	b := newFixture(t, "overlay")
 	for _, fields := range []string{`(cache (c (target /c)))`, `(network host)`, `(secrets (s (target /s)))`} {
 		steps := `(run ` + fields + ` (shell "` + uuid + `")) (run (shell "` + uuid + `"))`
-		alice, _ := b.in("alice", steps)
-		bob, log := b.in("bob", steps)
+		alice, _ := b.buildInScope("alice", steps)
+		bob, log := b.buildInScope("bob", steps)
 		if alice == bob || strings.Count(log, "---> saved") != 2 {
 			t.Errorf("%s: bob gets alice's result; log:\n%s", fields, log)
 		}
-		if again, log := b.in("alice", steps); again != alice || strings.Contains(log, "---> saved") {
+		if again, log := b.buildInScope("alice", steps); again != alice || strings.Contains(log, "---> saved") {
 			t.Errorf("%s: alice does not get her own result; log:\n%s", fields, log)
 		}
 	}
@@ -61,8 +61,8 @@ func TestResultsOfScopes(t *testing.T) {
 // also where what it copies was made apart.
 func TestSharedResults(t *testing.T) {
 	b := newFixture(t, "overlay")
-	b.in("alice", `(run (shell "`+uuid+`")) (run (network host) (shell "`+uuid+`"))`)
-	if _, log := b.in("bob", `(run (shell "`+uuid+`"))`); strings.Contains(log, "---> saved") {
+	b.buildInScope("alice", `(run (shell "`+uuid+`")) (run (network host) (shell "`+uuid+`"))`)
+	if _, log := b.buildInScope("bob", `(run (shell "`+uuid+`"))`); strings.Contains(log, "---> saved") {
 		t.Errorf("bob does not get what is below alice's own result; log:\n%s", log)
 	}
 	build := func(scope string) (id, log string) {
@@ -89,7 +89,7 @@ func openReleased(t *testing.T) *fixture {
 	if err := errors.Join(os.Remove(bin), os.Rename(filepath.Join(enginetest.BusyboxTree(t), "bin"), bin)); err != nil {
 		t.Fatal(err)
 	}
-	return newBenchIn(t, "overlay", root)
+	return newFixtureIn(t, "overlay", root)
 }
 
 // Of what weir 42e8b8d has kept, a client finds what everybody may have, and nothing that
@@ -99,17 +99,17 @@ func TestReleasedStore(t *testing.T) {
 	const look = `(run (cache (c (target /c))) (shell "ls /c"))`
 	b := openReleased(t)
 	for _, steps := range []string{shared + cached + ` (run (shell "echo above"))`, shared + `(run (network host) (shell "echo host"))`} {
-		if _, log := b.in("", steps); strings.Contains(log, "---> saved") {
+		if _, log := b.buildInScope("", steps); strings.Contains(log, "---> saved") {
 			t.Errorf("without a scope a result is not found; log:\n%s", log)
 		}
-		if _, log := b.in("alice", steps); strings.Count(log, "---> using") != 2 {
+		if _, log := b.buildInScope("alice", steps); strings.Count(log, "---> using") != 2 {
 			t.Errorf("alice does not find the two shared results alone; log:\n%s", log)
 		}
 	}
-	if _, log := b.in("bob", look); strings.Contains(log, "\nf\n") {
+	if _, log := b.buildInScope("bob", look); strings.Contains(log, "\nf\n") {
 		t.Errorf("bob sees the old cache; log:\n%s", log)
 	}
-	if _, log := b.in("", look); !strings.Contains(log, "\nf\n") {
+	if _, log := b.buildInScope("", look); !strings.Contains(log, "\nf\n") {
 		t.Errorf("without a scope the old cache is not found; log:\n%s", log)
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder"
 )
 
-// started is a build that runs.
-type started struct {
+// runningBuild is a build that runs.
+type runningBuild struct {
 	*output
 	leave context.CancelCauseFunc
 	ended chan struct{}
@@ -24,9 +24,9 @@ type started struct {
 
 var errLeft = errors.New("left")
 
-func (b *fixture) start(r obuilder.Request) *started {
+func (b *fixture) start(r obuilder.Request) *runningBuild {
 	ctx, leave := context.WithCancelCause(b.Context())
-	s := &started{output: newOutput(), leave: leave, ended: make(chan struct{})}
+	s := &runningBuild{output: newOutput(), leave: leave, ended: make(chan struct{})}
 	go func() {
 		defer close(s.ended)
 		s.id, s.err = b.Build(ctx, r, s)
@@ -34,7 +34,7 @@ func (b *fixture) start(r obuilder.Request) *started {
 	return s
 }
 
-func (b *fixture) says(s *started, text string) {
+func (b *fixture) awaitOutput(s *runningBuild, text string) {
 	b.Helper()
 	ctx, cancel := context.WithTimeout(b.Context(), time.Minute)
 	defer cancel()
@@ -45,9 +45,9 @@ func (b *fixture) says(s *started, text string) {
 
 var identifier = regexp.MustCompile(`\n[0-9a-f]{8}-[0-9a-f-]{27}\n`)
 
-// printed waits for the identifier that the step at a gate prints: a build that has it
+// awaitIdentifier waits for the identifier that the step at a gate prints: a build that has it
 // in its log is attached to the step.
-func (b *fixture) printed(s *started) string {
+func (b *fixture) awaitIdentifier(s *runningBuild) string {
 	b.Helper()
 	ctx, cancel := context.WithTimeout(b.Context(), time.Minute)
 	defer cancel()
@@ -85,8 +85,8 @@ func (g *gate) step(end string) string {
 	return fmt.Sprintf(`(run (network host) (shell "cat /proc/sys/kernel/random/uuid; nc 127.0.0.1 %d; %s"))`, port, end)
 }
 
-// arrival waits for a step to come to the gate, and gives what lets it pass.
-func (g *gate) arrival() net.Conn {
+// awaitArrival waits for a step to come to the gate, and gives what lets it pass.
+func (g *gate) awaitArrival() net.Conn {
 	g.Helper()
 	if err := g.listener.(*net.TCPListener).SetDeadline(time.Now().Add(time.Minute)); err != nil {
 		g.Fatal(err)
@@ -110,23 +110,23 @@ func (g *gate) openAll() {
 }
 
 func TestEqualStepsRunOnce(t *testing.T) {
-	onEach(t, func(b *fixture) {
+	forEachStore(t, func(b *fixture) {
 		g := newGate(b.T)
 		r := b.request(g.step("echo ended") + `(run (shell "echo after"))`)
 		one := b.start(r)
-		at := g.arrival()
+		at := g.awaitArrival()
 		two, three := b.start(r), b.start(r)
-		for _, s := range []*started{two, three} { // they have the log so far
-			b.says(s, b.printed(one))
+		for _, s := range []*runningBuild{two, three} { // they have the log so far
+			b.awaitOutput(s, b.awaitIdentifier(one))
 		}
 		_ = at.Close()
-		for _, s := range []*started{one, two, three} {
+		for _, s := range []*runningBuild{one, two, three} {
 			<-s.ended
 			if s.err != nil || s.id != one.id || !strings.Contains(s.String(), "ended\n---> saved as") {
 				b.Errorf("%v; log:\n%s", s.err, s)
 			}
 		}
-		if misses := b.count("cache_misses_total"); misses != 3 {
+		if misses := b.metricValue("cache_misses_total"); misses != 3 {
 			b.Errorf("%d steps ran, want 3", misses)
 		}
 	})
@@ -137,11 +137,11 @@ func TestEqualStepsFailTogether(t *testing.T) {
 	g := newGate(t)
 	r := b.request(g.step("exit 7"))
 	one := b.start(r)
-	at := g.arrival()
+	at := g.awaitArrival()
 	two := b.start(r)
-	b.printed(two)
+	b.awaitIdentifier(two)
 	_ = at.Close()
-	for _, s := range []*started{one, two} {
+	for _, s := range []*runningBuild{one, two} {
 		<-s.ended
 		var f *obuilder.Failure
 		if !errors.As(s.err, &f) || f.ExitCode != 7 {
@@ -154,16 +154,16 @@ func TestEqualStepsFailTogether(t *testing.T) {
 }
 
 // A build does not fail for the limits of another one that runs the same step.
-func TestLimitsAreABuildsOwn(t *testing.T) {
+func TestSharedStepsKeepLimitsSeparate(t *testing.T) {
 	b := newFixture(t, "overlay")
 	g := newGate(t)
 	r := b.request(g.step("x=$(yes | head -c 64000000); echo ended"))
 	narrow := r
 	narrow.Limits.Memory = 32 << 20
 	one := b.start(narrow)
-	at := g.arrival()
+	at := g.awaitArrival()
 	two := b.start(r)
-	own := g.arrival()
+	own := g.awaitArrival()
 	_ = at.Close()
 	<-one.ended
 	if one.err == nil || !strings.Contains(one.err.Error(), "exceeded its memory limit") {
@@ -177,15 +177,15 @@ func TestLimitsAreABuildsOwn(t *testing.T) {
 }
 
 // Who leaves does not end a step that another waits for, also not who began it.
-func TestLeavingASharedStep(t *testing.T) {
+func TestSharedStepSurvivesCancelledBuild(t *testing.T) {
 	b := newFixture(t, "overlay")
 	g := newGate(b.T)
 	r := b.request(g.step("echo ended"))
 	one := b.start(r)
-	at := g.arrival()
+	at := g.awaitArrival()
 	two := b.start(r)
-	uuid := b.printed(one)
-	b.says(two, uuid)
+	uuid := b.awaitIdentifier(one)
+	b.awaitOutput(two, uuid)
 	one.leave(errLeft)
 	<-one.ended
 	if !errors.Is(one.err, errLeft) {
@@ -200,14 +200,14 @@ func TestLeavingASharedStep(t *testing.T) {
 
 // When the last one leaves the step is killed, leaves nothing, and the next build
 // begins it again.
-func TestTheLastOneLeaves(t *testing.T) {
+func TestSharedStepStopsWithLastBuild(t *testing.T) {
 	b := newFixture(t, "overlay")
 	g := newGate(b.T)
 	r := b.request(`(run (shell "echo base"))` + g.step("echo ended"))
 	one := b.start(r)
-	at := g.arrival()
+	at := g.awaitArrival()
 	two := b.start(r)
-	b.says(two, "nc 127.0.0.1")
+	b.awaitOutput(two, "nc 127.0.0.1")
 	one.leave(errLeft)
 	two.leave(errLeft)
 	three := b.start(r) // before the step has ended, or after
@@ -222,7 +222,7 @@ func TestTheLastOneLeaves(t *testing.T) {
 	if three.err != nil || strings.Count(three.String(), "ended\n") != 1 {
 		b.Errorf("%v; log:\n%s", three.err, three)
 	}
-	b.nothingLeft()
+	b.checkNothingLeft()
 }
 
 // A pruning in the middle of a build spares what the build stands on.
@@ -231,7 +231,7 @@ func TestPruneSparesRunningBuilds(t *testing.T) {
 	g := newGate(t)
 	b.build(b.request(`(run (shell "echo other"))`))
 	one := b.start(b.request(`(run (shell "echo base"))` + g.step("echo ended")))
-	at := g.arrival()
+	at := g.awaitArrival()
 	if n, err := b.Prune(t.Context(), time.Now().Add(time.Hour), 10); n != 1 || err != nil {
 		t.Errorf("pruned %d, %v", n, err)
 	}

@@ -9,21 +9,21 @@ import (
 )
 
 const (
-	maxStepLog = 256 << 20 // output kept of a step
-	maxRest    = 64 << 10  // output kept in memory after the disk failed
+	maxStepLog  = 256 << 20 // output kept of a step
+	maxOverflow = 64 << 10  // output kept in memory after the disk failed
 )
 
 // stepLog is the log of a running step. One writer appends; many readers read from the start.
 type stepLog struct {
 	file *os.File
 
-	mu      sync.Mutex
-	size    int64
-	fault   error  // error of the file, which takes no more
-	rest    []byte // output since then, which may say why the command fails
-	ended   bool
-	changed chan struct{} // closed at the next change
-	readers int
+	mu       sync.Mutex
+	size     int64
+	fileErr  error  // error of the file, which takes no more
+	overflow []byte // output since then, which may say why the command fails
+	complete bool
+	changed  chan struct{} // closed at the next change
+	readers  int
 }
 
 // createLog creates a log that has one reader.
@@ -48,34 +48,34 @@ func (l *stepLog) Write(p []byte) (int, error) {
 		kept = fmt.Appendf(p[:left:left], "\n[the rest of this step's output was dropped: the limit is %d bytes]\n", maxStepLog)
 	}
 	n := 0
-	if l.fault == nil {
-		n, l.fault = l.file.Write(kept)
+	if l.fileErr == nil {
+		n, l.fileErr = l.file.Write(kept)
 	}
-	if l.fault != nil {
-		more := kept[n:min(len(kept), n+maxRest-len(l.rest))]
-		l.rest = append(l.rest, more...)
+	if l.fileErr != nil {
+		more := kept[n:min(len(kept), n+maxOverflow-len(l.overflow))]
+		l.overflow = append(l.overflow, more...)
 		n += len(more)
 	}
 	l.size += int64(n)
 	close(l.changed)
 	l.changed = make(chan struct{})
 	if n < len(kept) {
-		return min(n, len(p)), l.fault
+		return min(n, len(p)), l.fileErr
 	}
 	return len(p), nil
 }
 
-// failed returns why the log cannot be kept, or nil.
-func (l *stepLog) failed() error {
+// fileError returns why the log cannot be kept, or nil.
+func (l *stepLog) fileError() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.fault
+	return l.fileErr
 }
 
 // ReadAt reads what has been written.
 func (l *stepLog) ReadAt(p []byte, off int64) (int, error) {
 	l.mu.Lock()
-	stored, rest := l.size-int64(len(l.rest)), l.rest
+	stored, rest := l.size-int64(len(l.overflow)), l.overflow
 	l.mu.Unlock()
 	if off < stored {
 		return l.file.ReadAt(p[:min(int64(len(p)), stored-off)], off)
@@ -83,48 +83,48 @@ func (l *stepLog) ReadAt(p []byte, off int64) (int, error) {
 	return copy(p, rest[min(off-stored, int64(len(rest))):]), nil
 }
 
-// end tells the readers that the log is complete.
-func (l *stepLog) end() {
+// markComplete tells the readers that the log is complete.
+func (l *stepLog) markComplete() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.ended = true
+	l.complete = true
 	close(l.changed)
 	l.changed = make(chan struct{})
-	l.close()
+	l.closeIfUnused()
 }
 
-func (l *stepLog) state() (size int64, ended bool, changed <-chan struct{}) {
+func (l *stepLog) currentState() (size int64, ended bool, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.size, l.ended, l.changed
+	return l.size, l.complete, l.changed
 }
 
-// attach adds a reader, which must call leave. The log must not have ended.
-func (l *stepLog) attach() {
+// addReader adds a reader, which must call leave. The log must not have ended.
+func (l *stepLog) addReader() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.readers++
 }
 
-func (l *stepLog) leave() {
+func (l *stepLog) removeReader() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.readers--
-	l.close()
+	l.closeIfUnused()
 }
 
-// close closes the file once nobody needs it.
-func (l *stepLog) close() {
-	if l.ended && l.readers == 0 {
+// closeIfUnused closes the file once nobody needs it.
+func (l *stepLog) closeIfUnused() {
+	if l.complete && l.readers == 0 {
 		_ = l.file.Close() // all writes were checked
 	}
 }
 
-// follow copies the log to out until the log or ctx ends.
-func (l *stepLog) follow(ctx context.Context, out io.Writer) error {
+// streamTo copies the log to out until the log or ctx ends.
+func (l *stepLog) streamTo(ctx context.Context, out io.Writer) error {
 	var at int64
 	for {
-		size, ended, changed := l.state()
+		size, ended, changed := l.currentState()
 		if size > at {
 			if _, err := io.Copy(out, io.NewSectionReader(l, at, size-at)); err != nil {
 				return fmt.Errorf("copy log: %w", err)

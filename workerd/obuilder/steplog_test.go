@@ -23,8 +23,8 @@ func TestStepLogIsLimited(t *testing.T) {
 			t.Errorf("write %q: %d, %v", text, n, err)
 		}
 	}
-	l.end()
-	l.leave()
+	l.markComplete()
+	l.removeReader()
 	text, err := os.ReadFile(file)
 	if err != nil || !strings.HasPrefix(string(text), "12345\n[the rest of this step's output was dropped") || strings.Contains(string(text), "789") {
 		t.Errorf("the log is %q, %v", text, err)
@@ -32,8 +32,8 @@ func TestStepLogIsLimited(t *testing.T) {
 }
 
 // A disk that is broken, and not full, is no fault of the step's, however that has ended.
-func TestABrokenDiskIsTheWorkersFault(t *testing.T) {
-	err := withFault(Failed("the command exited with code 137"), syscall.EIO, t.TempDir())
+func TestDiskErrorIsWorkersFault(t *testing.T) {
+	err := withDiskError(Failed("the command exited with code 137"), syscall.EIO, t.TempDir())
 	var failure *Failure
 	if errors.As(err, &failure) || !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), "code 137") {
 		t.Errorf("%v", err)
@@ -49,8 +49,8 @@ func TestStepLogIsFollowed(t *testing.T) {
 	logs := make(chan string)
 	read := func() {
 		var out bytes.Buffer
-		err := l.follow(t.Context(), &out)
-		l.leave()
+		err := l.streamTo(t.Context(), &out)
+		l.removeReader()
 		if err != nil {
 			out.WriteString(err.Error())
 		}
@@ -65,11 +65,11 @@ func TestStepLogIsFollowed(t *testing.T) {
 			t.Fatal(err)
 		}
 		if i == 50 {
-			l.attach()
+			l.addReader()
 			go read()
 		}
 	}
-	l.end()
+	l.markComplete()
 	for range 2 {
 		if got := <-logs; got != want {
 			t.Errorf("read %d bytes, want %d", len(got), len(want))

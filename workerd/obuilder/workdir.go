@@ -13,7 +13,7 @@ import (
 // workdirOwner returns the owner of a working directory that must be made: the user at the time
 // of its (workdir ...). It returns nil if the directory exists or will be root's, because the
 // result then does not depend on the owner.
-func (b *build) workdirOwner(c *scene) (*spec.User, error) {
+func (b *build) workdirOwner(c *buildState) (*spec.User, error) {
 	owner := c.owner
 	c.owner = spec.User{} // the next run finds the directory
 	if owner == (spec.User{}) {
@@ -40,12 +40,12 @@ func (b *build) workdirOwner(c *scene) (*spec.User, error) {
 func makeWorkdir(tree string, c Command, owner spec.User) error {
 	dir := c.Dir
 	for _, b := range c.Binds {
-		if below, ok := within(c.Dir, b.Target); ok {
+		if below, ok := pathWithin(c.Dir, b.Target); ok {
 			tree, dir = b.Source, below
 		}
 	}
 	for _, mounted := range []string{"/dev", "/proc", "/sys"} {
-		if _, ok := within(dir, mounted); ok {
+		if _, ok := pathWithin(dir, mounted); ok {
 			return nil // what the tree has there is hidden
 		}
 	}
@@ -66,8 +66,8 @@ func makeWorkdir(tree string, c Command, owner spec.User) error {
 	return nil
 }
 
-// within gives a path as seen from a directory, if it is there or below.
-func within(name, dir string) (string, bool) {
+// pathWithin gives a path as seen from a directory, if it is there or below.
+func pathWithin(name, dir string) (string, bool) {
 	below, ok := strings.CutPrefix(name+"/", strings.TrimSuffix(dir, "/")+"/")
 	return "/" + below, ok
 }

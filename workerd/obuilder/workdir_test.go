@@ -25,7 +25,7 @@ func TestWorkdirOwner(t *testing.T) {
 }
 
 // What a directory is not, the job has wrong.
-func TestWrongWorkdirs(t *testing.T) {
+func TestWorkdirMustBeDirectory(t *testing.T) {
 	b := newFixture(t, "overlay")
 	for _, c := range []struct{ steps, says string }{
 		{`(workdir /etc/passwd)`, "part of its path is not a directory"},
@@ -37,6 +37,6 @@ func TestWrongWorkdirs(t *testing.T) {
 		{`(workdir /dev/null)`, "working directory"},
 		{`(workdir /` + strings.Repeat("x", 300) + `)`, "working directory"},
 	} {
-		b.fails(b.request(c.steps+` (run (shell "echo hello"))`), c.says)
+		b.mustFail(b.request(c.steps+` (run (shell "echo hello"))`), c.says)
 	}
 }

@@ -134,11 +134,11 @@ func (e *Executor) runInContainer(ctx context.Context, a *checkout.Attempt, t ex
 	}
 	var bases []string
 	exit, err := e.cfg.Engine.Run(ctx, obuilder.CommandRequest{
-		Based:  func(image string) { bases = append(bases, image) },
-		Image:  job.GetImage(),
-		Logins: own,
-		Passed: e.passed,
-		Pull:   t.Spec.GetPull(),
+		OnBaseImage: func(image string) { bases = append(bases, image) },
+		Image:       job.GetImage(),
+		Logins:      own,
+		Passed:      e.passed,
+		Pull:        t.Spec.GetPull(),
 		Command: obuilder.Command{
 			Argv:     job.GetCommand().GetArgv(),
 			Env:      buildEnvironment(t),

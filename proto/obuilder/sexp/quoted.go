@@ -9,17 +9,17 @@ import (
 
 var escapes = map[byte]byte{'n': '\n', 't': '\t', 'b': '\b', 'r': '\r', '\\': '\\', '"': '"', '\'': '\''}
 
-// quoted reads an atom in double quotes.
-func (r *reader) quoted() (string, error) {
+// readQuotedAtom reads an atom in double quotes.
+func (r *reader) readQuotedAtom() (string, error) {
 	start := r.pos
 	var b strings.Builder
-	for r.step(); r.more(); {
+	for r.readByte(); r.hasMore(); {
 		at := r.pos
-		switch c := r.step(); c {
+		switch c := r.readByte(); c {
 		case '"':
 			return b.String(), nil
 		case '\\':
-			if err := r.escape(at, &b); err != nil {
+			if err := r.readEscape(at, &b); err != nil {
 				return "", err
 			}
 		default:
@@ -29,69 +29,69 @@ func (r *reader) quoted() (string, error) {
 	return "", Errorf(start, `this string is never closed: add the missing "`)
 }
 
-// escape reads the characters after a backslash. As in sexplib, a backslash before an unknown
+// readEscape reads the characters after a backslash. As in sexplib, a backslash before an unknown
 // character stands for itself. This is also true before too few digits, which sexplib refuses.
-func (r *reader) escape(at Pos, b *strings.Builder) error {
+func (r *reader) readEscape(at Pos, b *strings.Builder) error {
 	c := r.peek(0)
 	known, simple := escapes[c]
 	switch {
-	case !r.more():
+	case !r.hasMore():
 		return nil // report the missing end of the string instead
 	case simple:
-		r.step()
+		r.readByte()
 		b.WriteByte(known)
 	case c == '\n':
-		r.step()
-		r.margin(b)
+		r.readByte()
+		r.skipIndentation(b)
 	case c == '\r': // it stays, without the backslash
-	case digits(r.ahead(0, 3), 3, "0123456789"):
-		return r.code(at, b, r.ahead(0, 3), 10)
-	case c == 'x' && digits(r.ahead(1, 2), 2, "0123456789abcdefABCDEF"):
-		r.step()
-		return r.code(at, b, r.ahead(0, 2), 16)
+	case isDigits(r.peekString(0, 3), 3, "0123456789"):
+		return r.readByteCode(at, b, r.peekString(0, 3), 10)
+	case c == 'x' && isDigits(r.peekString(1, 2), 2, "0123456789abcdefABCDEF"):
+		r.readByte()
+		return r.readByteCode(at, b, r.peekString(0, 2), 16)
 	default:
 		b.WriteByte('\\')
 	}
 	return nil
 }
 
-// margin skips the indentation after an escaped line break. A backslash there keeps a blank at
+// skipIndentation skips the indentation after an escaped line break. A backslash there keeps a blank at
 // the beginning of a line: earlier versions of weir wrote specs so.
-func (r *reader) margin(b *strings.Builder) {
+func (r *reader) skipIndentation(b *strings.Builder) {
 	for r.peek(0) == ' ' || r.peek(0) == '\t' {
-		r.step()
+		r.readByte()
 	}
-	if r.ahead(0, 2) == `\ ` && strings.HasSuffix(b.String(), "\n") {
-		r.step()
+	if r.peekString(0, 2) == `\ ` && strings.HasSuffix(b.String(), "\n") {
+		r.readByte()
 	}
 }
 
-// code writes the byte with the number in text.
-func (r *reader) code(at Pos, b *strings.Builder, text string, base int) error {
+// readByteCode writes the byte with the number in text.
+func (r *reader) readByteCode(at Pos, b *strings.Builder, text string, base int) error {
 	n, err := strconv.ParseUint(text, base, 8)
 	if err != nil {
 		return Errorf(at, `\%s is no byte: the largest is \255`, text)
 	}
 	for range text {
-		r.step()
+		r.readByte()
 	}
 	b.WriteByte(byte(n))
 	return nil
 }
 
-// ahead returns the next n bytes after skip bytes, or fewer at the end of the text.
-func (r *reader) ahead(skip, n int) string {
+// peekString returns the next n bytes after skip bytes, or fewer at the end of the text.
+func (r *reader) peekString(skip, n int) string {
 	from := min(r.off+skip, len(r.text))
 	return r.text[from:min(from+n, len(r.text))]
 }
 
-func digits(s string, n int, of string) bool {
+func isDigits(s string, n int, of string) bool {
 	return len(s) == n && strings.Trim(s, of) == ""
 }
 
 // Quote writes an atom, with double quotes only if it needs them.
 func Quote(atom string) string {
-	if plain(atom) {
+	if isBareAtom(atom) {
 		return atom
 	}
 	var b strings.Builder
@@ -133,10 +133,10 @@ func quoteRune(b *strings.Builder, c rune, text string) {
 	}
 }
 
-// plain reports whether an atom needs no quotes.
-func plain(atom string) bool {
+// isBareAtom reports whether an atom needs no quotes.
+func isBareAtom(atom string) bool {
 	for i := range len(atom) {
-		if c := atom[i]; c <= ' ' || c >= 0x7f || delimiter(c) || c == '\\' {
+		if c := atom[i]; c <= ' ' || c >= 0x7f || isDelimiter(c) || c == '\\' {
 			return false
 		}
 	}

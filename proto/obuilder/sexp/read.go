@@ -10,32 +10,32 @@ func Read(text string) (Node, []Comment, error) {
 	if len(text) > MaxBytes {
 		return Node{}, nil, Errorf(Pos{1, 1}, "the text has %d bytes: the limit is %d", len(text), MaxBytes)
 	}
-	text, err := decode(text)
+	text, err := normalizeText(text)
 	if err != nil {
 		return Node{}, nil, err
 	}
 	r := &reader{text: text, pos: Pos{1, 1}}
-	node, ok, err := r.next(0)
+	node, ok, err := r.readExpression(0)
 	switch {
 	case err != nil:
 		return Node{}, nil, err
-	case !ok && r.more():
+	case !ok && r.hasMore():
 		return Node{}, nil, Errorf(r.pos, "this ) has no matching (")
 	case !ok:
 		return Node{}, nil, Errorf(r.pos, "the text is empty: a spec looks like ((from IMAGE) (run (shell COMMAND)))")
 	}
-	if err := r.skip(0); err != nil {
+	if err := r.skipBlanksAndComments(0); err != nil {
 		return Node{}, nil, err
 	}
-	if r.more() {
+	if r.hasMore() {
 		return Node{}, nil, Errorf(r.pos, "the expression that began at line %d ended before this: put everything in one list, or check the parentheses", node.Start.Line)
 	}
 	return node, r.comments, nil
 }
 
-// decode removes a byte order mark, and carriage returns at the ends of lines. They would
+// normalizeText removes a byte order mark, and carriage returns at the ends of lines. They would
 // become part of commands with several lines.
-func decode(text string) (string, error) {
+func normalizeText(text string) (string, error) {
 	for _, begin := range []string{"\xff\xfe", "\xfe\xff", "(\x00", "\x00("} {
 		if strings.HasPrefix(text, begin) {
 			return "", Errorf(Pos{1, 1}, "the text is in UTF-16: save it as UTF-8")
@@ -46,15 +46,15 @@ func decode(text string) (string, error) {
 
 // reader reads a text from start to end.
 type reader struct {
-	text     string
-	off      int
-	pos      Pos // position of text[off]
-	last     Pos // position of the character before
-	comments []Comment
-	dropped  int // nesting depth of commented-out expressions
+	text         string
+	off          int
+	pos          Pos // position of text[off]
+	last         Pos // position of the character before
+	comments     []Comment
+	commentDepth int // nesting depth of commented-out expressions
 }
 
-func (r *reader) more() bool { return r.off < len(r.text) }
+func (r *reader) hasMore() bool { return r.off < len(r.text) }
 
 // peek returns the n-th byte after the current one, or 0 at the end of the text.
 func (r *reader) peek(n int) byte {
@@ -64,8 +64,8 @@ func (r *reader) peek(n int) byte {
 	return 0
 }
 
-// step skips one byte. Only the first byte of a character changes the column.
-func (r *reader) step() byte {
+// readByte skips one byte. Only the first byte of a character changes the column.
+func (r *reader) readByte() byte {
 	c := r.text[r.off]
 	r.off++
 	if utf8.RuneStart(c) {
@@ -80,67 +80,67 @@ func (r *reader) step() byte {
 	return c
 }
 
-// next reads one expression. It returns false at the end of the text and before a closing
+// readExpression reads one expression. It returns false at the end of the text and before a closing
 // parenthesis.
-func (r *reader) next(depth int) (Node, bool, error) {
-	if err := r.skip(depth); err != nil || !r.more() {
+func (r *reader) readExpression(depth int) (Node, bool, error) {
+	if err := r.skipBlanksAndComments(depth); err != nil || !r.hasMore() {
 		return Node{}, false, err
 	}
 	switch r.peek(0) {
 	case ')':
 		return Node{}, false, nil
 	case '(':
-		return r.list(depth)
+		return r.readList(depth)
 	case '"':
 		start := r.pos
-		atom, err := r.quoted()
+		atom, err := r.readQuotedAtom()
 		return Node{Atom: atom, Start: start, End: r.last}, err == nil, err
 	}
-	return r.bare()
+	return r.readBareAtom()
 }
 
-func (r *reader) list(depth int) (Node, bool, error) {
+func (r *reader) readList(depth int) (Node, bool, error) {
 	node := Node{List: true, Start: r.pos}
 	if depth >= MaxDepth {
 		return Node{}, false, Errorf(r.pos, "lists are nested more than %d deep", MaxDepth)
 	}
-	r.step()
+	r.readByte()
 	for {
-		item, ok, err := r.next(depth + 1)
+		item, ok, err := r.readExpression(depth + 1)
 		switch {
 		case err != nil:
 			return Node{}, false, err
 		case ok:
 			node.Items = append(node.Items, item)
 			continue
-		case !r.more():
+		case !r.hasMore():
 			return Node{}, false, Errorf(node.Start, "this ( is never closed: add the missing )")
 		}
-		r.step()
+		r.readByte()
 		node.End = r.last
 		return node, true, nil
 	}
 }
 
-// skip skips blanks and comments.
-func (r *reader) skip(depth int) error {
-	for r.more() {
+// skipBlanksAndComments skips blanks and comments.
+func (r *reader) skipBlanksAndComments(depth int) error {
+	for r.hasMore() {
 		start, from := r.pos, r.off
 		c := r.peek(0)
 		switch {
-		case blank(c):
-			r.step()
+		case isBlank(c):
+			r.readByte()
 			continue
 		case c == ';':
-			for r.more() && r.peek(0) != '\n' && r.peek(0) != '\r' {
-				r.step()
+			for r.hasMore() && r.peek(0) != '\n' && r.peek(0) != '\r' {
+				r.readByte()
 			}
 		case c == '#' && r.peek(1) == '|':
-			if err := r.block(); err != nil {
+			if err := r.skipBlockComment(); err != nil {
 				return err
 			}
 		case c == '#' && r.peek(1) == ';':
-			if err := r.datum(depth); err != nil {
+			if err := r.skipDatumComment(depth); err != nil {
 				return err
 			}
 		case c == '|' && r.peek(1) == '#':
@@ -148,71 +148,71 @@ func (r *reader) skip(depth int) error {
 		default:
 			return nil
 		}
-		if r.dropped == 0 {
+		if r.commentDepth == 0 {
 			r.comments = append(r.comments, Comment{Text: r.text[from:r.off], Start: start, Line: c == ';'})
 		}
 	}
 	return nil
 }
 
-// block skips a block comment. Such comments nest, and may contain strings.
-func (r *reader) block() error {
+// skipBlockComment skips a block comment. Such comments nest, and may contain strings.
+func (r *reader) skipBlockComment() error {
 	start, level := r.pos, 0
-	for r.more() {
+	for r.hasMore() {
 		switch {
 		case r.peek(0) == '#' && r.peek(1) == '|':
 			level++
-			r.step()
+			r.readByte()
 		case r.peek(0) == '|' && r.peek(1) == '#':
 			level--
-			r.step()
+			r.readByte()
 			if level == 0 {
-				r.step()
+				r.readByte()
 				return nil
 			}
 		case r.peek(0) == '"':
-			if _, err := r.quoted(); err != nil {
+			if _, err := r.readQuotedAtom(); err != nil {
 				return err
 			}
 			continue
 		}
-		r.step()
+		r.readByte()
 	}
 	return Errorf(start, "this comment is never closed: add the missing |#")
 }
 
-// datum skips a commented-out expression.
-func (r *reader) datum(depth int) error {
+// skipDatumComment skips a commented-out expression.
+func (r *reader) skipDatumComment(depth int) error {
 	start := r.pos
-	if depth+r.dropped >= MaxDepth {
+	if depth+r.commentDepth >= MaxDepth {
 		return Errorf(start, "comments are nested more than %d deep", MaxDepth)
 	}
-	r.step()
-	r.step()
-	r.dropped++
-	_, ok, err := r.next(depth)
-	r.dropped--
+	r.readByte()
+	r.readByte()
+	r.commentDepth++
+	_, ok, err := r.readExpression(depth)
+	r.commentDepth--
 	if err == nil && !ok {
 		err = Errorf(start, "this #; has no expression after it to comment out")
 	}
 	return err
 }
 
-// bare reads an atom without quotes.
-func (r *reader) bare() (Node, bool, error) {
+// readBareAtom reads an atom without quotes.
+func (r *reader) readBareAtom() (Node, bool, error) {
 	start, from := r.pos, r.off
-	for r.more() && !blank(r.peek(0)) && !delimiter(r.peek(0)) {
+	for r.hasMore() && !isBlank(r.peek(0)) && !isDelimiter(r.peek(0)) {
 		pair := string([]byte{r.peek(0), r.peek(1)})
 		if pair == "#|" || pair == "|#" {
 			return Node{}, false, Errorf(r.pos, "%s within an atom: put the atom in double quotes", pair)
 		}
-		r.step()
+		r.readByte()
 	}
 	return Node{Atom: r.text[from:r.off], Start: start, End: r.last}, true, nil
 }
 
-func blank(c byte) bool {
+func isBlank(c byte) bool {
 	return c == ' ' || c == '\t' || c == '\n' || c == '\r' || c == '\f'
 }
 
-func delimiter(c byte) bool { return c == '(' || c == ')' || c == '"' || c == ';' }
+func isDelimiter(c byte) bool { return c == '(' || c == ')' || c == '"' || c == ';' }

@@ -93,7 +93,7 @@ func TestReadErrors(t *testing.T) {
 	}
 }
 
-func TestPlaces(t *testing.T) {
+func TestPositions(t *testing.T) {
 	node, comments, err := Read("; one\n(é \"x\ny\" ; two\n #|three|# (b) #;(c d))#| four |#")
 	if err != nil {
 		t.Fatal(err)

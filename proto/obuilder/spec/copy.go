@@ -18,14 +18,14 @@ func decodeCopy(n sexp.Node, scope []string) (Op, error) {
 	if c.From, err = decodeOrigin(f["from"], scope); err != nil {
 		return nil, err
 	}
-	if c.Dest, err = f.required(n, "dst", copyForm); err != nil {
+	if c.Dest, err = f.requiredField(n, "dst", copyForm); err != nil {
 		return nil, err
 	}
 	if c.Sources, err = decodeSources(n, f["src"]); err != nil {
 		return nil, err
 	}
 	if exclude := f["exclude"]; len(exclude.Items) > 1 {
-		if c.Exclude, err = atoms(exclude.Items[1:], "a name to exclude"); err != nil {
+		if c.Exclude, err = decodeAtoms(exclude.Items[1:], "a name to exclude"); err != nil {
 			return nil, err
 		}
 	}
@@ -45,10 +45,10 @@ func decodeOrigin(n sexp.Node, scope []string) (string, error) {
 	if len(n.Items) == 0 || len(n.Items) == 2 && !n.Items[1].List && n.Items[1].Atom == "context" {
 		return "", nil
 	}
-	if len(n.Items) != 2 || name(n.Items[1]) != "build" {
+	if len(n.Items) != 2 || headAtom(n.Items[1]) != "build" {
 		return "", sexp.Errorf(n.Start, "write (from (build NAME)), or leave the field out to copy from the context")
 	}
-	build, err := only(n.Items[1], "(from (build NAME))")
+	build, err := decodeSingleArgument(n.Items[1], "(from (build NAME))")
 	switch {
 	case err != nil:
 		return "", err
@@ -57,14 +57,14 @@ func decodeOrigin(n sexp.Node, scope []string) (string, error) {
 	case len(scope) == 0:
 		return "", sexp.Errorf(n.Items[1].Start, "unknown build %s: no build comes before this; add (build %s SPEC) in front of (from IMAGE)", sexp.Quote(build), sexp.Quote(build))
 	}
-	return "", sexp.Errorf(n.Items[1].Start, "unknown build %s%s", sexp.Quote(build), suggest(build, scope))
+	return "", sexp.Errorf(n.Items[1].Start, "unknown build %s%s", sexp.Quote(build), suggestWord(build, scope))
 }
 
 func decodeSources(n, field sexp.Node) ([]string, error) {
 	if len(field.Items) < 2 {
 		return nil, sexp.Errorf(n.Start, "nothing to copy: write %s", copyForm)
 	}
-	sources, err := atoms(field.Items[1:], "a source")
+	sources, err := decodeAtoms(field.Items[1:], "a source")
 	if err != nil {
 		return nil, err
 	}

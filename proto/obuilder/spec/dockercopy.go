@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// copy writes a line for each source. With several sources on a line, Docker requires a
+// writeCopy writes a line for each source. With several sources on a line, Docker requires a
 // directory as the destination, and copies the contents of a directory instead of the
 // directory.
-func (c *stage) copy(op Copy) {
+func (c *stage) writeCopy(op Copy) {
 	var flags string
 	if c.user != (User{}) {
 		flags += fmt.Sprintf("--chown=%d:%d ", c.user.UID, c.user.GID)
@@ -18,17 +18,17 @@ func (c *stage) copy(op Copy) {
 		flags += "--from=" + c.stages[op.From] + " "
 	}
 	for _, src := range op.Sources {
-		from, to := word(plainPattern.Replace(src)), word(destination(src, op.Dest))
-		if bare(from) && bare(to) {
-			c.line("COPY %s%s %s", flags, from, to)
+		from, to := escapeWord(globEscaper.Replace(src)), escapeWord(copyDestination(src, op.Dest))
+		if isBareWord(from) && isBareWord(to) {
+			c.writeLine("COPY %s%s %s", flags, from, to)
 		} else {
-			c.line("COPY %s%s", flags, array([]string{from, to}))
+			c.writeLine("COPY %s%s", flags, jsonArray([]string{from, to}))
 		}
 	}
 }
 
-// destination returns the full path of a copied source.
-func destination(src, dst string) string {
+// copyDestination returns the full path of a copied source.
+func copyDestination(src, dst string) string {
 	name := path.Base(path.Clean("/" + src))
 	if name == "/" || !strings.HasSuffix(dst, "/") {
 		return dst
@@ -36,10 +36,10 @@ func destination(src, dst string) string {
 	return path.Join(dst, name)
 }
 
-// plainPattern escapes a name, so that it matches only itself as a pattern.
-var plainPattern = strings.NewReplacer("*", "[*]", "?", "[?]", "[", "[[]", `\`, `[\\]`)
+// globEscaper escapes a name, so that it matches only itself as a pattern.
+var globEscaper = strings.NewReplacer("*", "[*]", "?", "[?]", "[", "[[]", `\`, `[\\]`)
 
-// bare reports whether a word can be written without an array.
-func bare(word string) bool {
+// isBareWord reports whether a word can be written without an array.
+func isBareWord(word string) bool {
 	return !strings.ContainsAny(word, " \t\n\r\"'\\$[<") && !strings.HasPrefix(word, "--")
 }

@@ -16,7 +16,7 @@ import (
 // spec names no shell, OBuilder uses bash, but Docker uses the image's shell.
 func (s *Spec) Dockerfile(buildKit bool) (string, error) {
 	d := &dockerfile{buildKit: buildKit, used: map[string]bool{}}
-	if err := d.stage(s, "", nil); err != nil {
+	if err := d.writeStage(s, "", nil); err != nil {
 		return "", err
 	}
 	return d.out.String(), nil
@@ -29,40 +29,40 @@ type dockerfile struct {
 	used     map[string]bool // names of all stages
 }
 
-func (d *dockerfile) line(format string, args ...any) {
+func (d *dockerfile) writeLine(format string, args ...any) {
 	fmt.Fprintf(&d.out, format+"\n", args...)
 }
 
-// stage writes a spec's nested builds, then the spec. stages maps the names of builds to those
+// writeStage writes a spec's nested builds, then the spec. stages maps the names of builds to those
 // of stages, which must be unique in a Dockerfile.
-func (d *dockerfile) stage(s *Spec, name string, stages map[string]string) error {
+func (d *dockerfile) writeStage(s *Spec, name string, stages map[string]string) error {
 	inner := map[string]string{}
 	for build, stage := range stages {
 		inner[build] = stage
 	}
 	for _, b := range s.Builds {
-		stage := d.name(b.Name)
-		if err := d.stage(b.Spec, stage, inner); err != nil {
+		stage := d.uniqueStageName(b.Name)
+		if err := d.writeStage(b.Spec, stage, inner); err != nil {
 			return err
 		}
 		inner[b.Name] = stage
-		d.line("")
+		d.writeLine("")
 	}
 	if name != "" {
 		name = " as " + name
 	}
-	d.line("FROM %s%s", s.From, name)
+	d.writeLine("FROM %s%s", s.From, name)
 	c := &stage{dockerfile: d, stages: inner, shell: []string{"/usr/bin/env", "bash", "-c"}}
 	for _, step := range s.Steps {
-		if err := c.step(step); err != nil {
+		if err := c.writeStep(step); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// name returns a unique stage name for a build.
-func (d *dockerfile) name(build string) string {
+// uniqueStageName returns a unique stage name for a build.
+func (d *dockerfile) uniqueStageName(build string) string {
 	base := strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' || r == '-' || r == '_' || r == '.' {
 			return r
@@ -88,50 +88,50 @@ type stage struct {
 	shell  []string
 }
 
-func (c *stage) step(s Step) error {
+func (c *stage) writeStep(s Step) error {
 	switch op := s.Op.(type) {
 	case Comment:
 		for text := range strings.SplitSeq(op.Text, "\n") {
-			c.line("%s", strings.TrimRight("# "+text, " \r"))
+			c.writeLine("%s", strings.TrimRight("# "+text, " \r"))
 		}
 	case Workdir:
 		if strings.ContainsAny(op.Dir, "\n\r") {
-			return inexpressible(s, "a directory with a line break")
+			return inexpressibleError(s, "a directory with a line break")
 		}
-		c.line("WORKDIR %s", word(op.Dir))
+		c.writeLine("WORKDIR %s", escapeWord(op.Dir))
 	case Shell:
 		c.shell = op.Args
-		c.line("SHELL %s", array(op.Args))
+		c.writeLine("SHELL %s", jsonArray(op.Args))
 	case Env:
 		if strings.ContainsAny(op.Value, "\n\r") || strings.ContainsAny(op.Name, " \t\n\r\"'\\$") {
-			return inexpressible(s, "this variable")
+			return inexpressibleError(s, "this variable")
 		}
-		c.line(`ENV %s="%s"`, op.Name, literal(op.Value))
+		c.writeLine(`ENV %s="%s"`, op.Name, escapeQuoted(op.Value))
 	case User:
 		c.user = op
-		c.line("USER %d:%d", op.UID, op.GID)
+		c.writeLine("USER %d:%d", op.UID, op.GID)
 	case Run:
-		return c.run(s, op)
+		return c.writeRun(s, op)
 	case Copy:
-		c.copy(op)
+		c.writeCopy(op)
 	}
 	return nil
 }
 
-func inexpressible(s Step, what string) error {
+func inexpressibleError(s Step, what string) error {
 	return sexp.Errorf(s.at.start, "a Dockerfile cannot express %s: change it, or build this spec as it is", what)
 }
 
-// literal escapes text in double quotes, so that Docker does not expand it.
-func literal(text string) string {
+// escapeQuoted escapes text in double quotes, so that Docker does not expand it.
+func escapeQuoted(text string) string {
 	return strings.NewReplacer(`\`, `\\`, `"`, `\"`, "$", `\$`).Replace(text)
 }
 
-// word escapes text without quotes.
-func word(text string) string { return strings.ReplaceAll(literal(text), "'", `\'`) }
+// escapeWord escapes text without quotes.
+func escapeWord(text string) string { return strings.ReplaceAll(escapeQuoted(text), "'", `\'`) }
 
-// array returns words in JSON form.
-func array(words []string) string {
+// jsonArray returns words in JSON form.
+func jsonArray(words []string) string {
 	var quoted []string
 	for _, w := range words {
 		var b strings.Builder

@@ -100,7 +100,7 @@ func TestDockerfileRuns(t *testing.T) {
 	}
 }
 
-func TestDockerfileCannot(t *testing.T) {
+func TestDockerfileRefusesInexpressibleSteps(t *testing.T) {
 	for _, text := range []string{
 		`((from a) (comment x) (env b "c\nd"))`,
 		`((from a) (comment x) (env "b c" d))`,

@@ -6,34 +6,34 @@ import (
 	"strings"
 )
 
-func (c *stage) run(s Step, op Run) error {
+func (c *stage) writeRun(s Step, op Run) error {
 	var flags string
 	if c.buildKit {
 		for _, m := range op.Secrets {
-			if !flaggable(m) {
-				return inexpressible(s, "the secret "+m.ID)
+			if !fitsInFlag(m) {
+				return inexpressibleError(s, "the secret "+m.ID)
 			}
-			flags += c.mount("secret", m)
+			flags += c.mountFlag("secret", m)
 		}
 		for _, m := range op.Caches {
-			if !flaggable(m) {
-				return inexpressible(s, "the cache "+m.ID)
+			if !fitsInFlag(m) {
+				return inexpressibleError(s, "the cache "+m.ID)
 			}
-			flags += c.mount("cache", m)
+			flags += c.mountFlag("cache", m)
 		}
 	}
-	if lines := strings.Split(op.Command, "\n"); joinable(lines) {
+	if lines := strings.Split(op.Command, "\n"); canJoinLines(lines) {
 		for i := range lines {
 			lines[i] = strings.TrimSpace(lines[i])
 		}
-		c.line("RUN %s%s", flags, strings.Join(lines, " \\\n    "))
+		c.writeLine("RUN %s%s", flags, strings.Join(lines, " \\\n    "))
 		return nil
 	}
-	c.line("RUN %s%s", flags, array(append(c.shell[:len(c.shell):len(c.shell)], op.Command)))
+	c.writeLine("RUN %s%s", flags, jsonArray(append(c.shell[:len(c.shell):len(c.shell)], op.Command)))
 	return nil
 }
 
-func (c *stage) mount(kind string, m Mount) string {
+func (c *stage) mountFlag(kind string, m Mount) string {
 	text := fmt.Sprintf("--mount=type=%s,id=%s,target=%s,uid=%d", kind, m.ID, m.Target, c.user.UID)
 	for _, o := range m.Options {
 		text += "," + o.Name + "=" + o.Value
@@ -41,8 +41,8 @@ func (c *stage) mount(kind string, m Mount) string {
 	return text + " "
 }
 
-// flaggable reports whether a mount can be written as a flag.
-func flaggable(m Mount) bool {
+// fitsInFlag reports whether a mount can be written as a flag.
+func fitsInFlag(m Mount) bool {
 	words := []string{m.ID, m.Target}
 	for _, o := range m.Options {
 		words = append(words, o.Name, o.Value)
@@ -50,9 +50,9 @@ func flaggable(m Mount) bool {
 	return !slices.ContainsFunc(words, func(w string) bool { return strings.ContainsAny(w, " \t\n\r,\"'\\$=") })
 }
 
-// joinable reports whether Docker can join a command's lines without changing its meaning.
+// canJoinLines reports whether Docker can join a command's lines without changing its meaning.
 // Otherwise, the command is written in JSON form.
-func joinable(lines []string) bool {
+func canJoinLines(lines []string) bool {
 	for i, line := range lines {
 		line = strings.TrimSpace(line)
 		last := i == len(lines)-1
@@ -63,15 +63,15 @@ func joinable(lines []string) bool {
 			return false // Docker would read a flag or an array
 		case strings.Contains(line, "<<"):
 			return false // BuildKit would read a here document
-		case !last && (!continues(line) || strings.Count(line, `"`)%2 != 0 || strings.Count(line, "'")%2 != 0):
+		case !last && (!continuesOnNextLine(line) || strings.Count(line, `"`)%2 != 0 || strings.Count(line, "'")%2 != 0):
 			return false
 		}
 	}
 	return true
 }
 
-// continues reports whether a shell continues on the next line anyway.
-func continues(line string) bool {
+// continuesOnNextLine reports whether a shell continues on the next line anyway.
+func continuesOnNextLine(line string) bool {
 	if strings.Contains(line, "#") {
 		return false // a comment would include the next line
 	}

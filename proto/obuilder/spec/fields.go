@@ -13,12 +13,12 @@ type fields map[string]sexp.Node
 func fieldsOf(items []sexp.Node, of string, known ...string) (fields, error) {
 	f := fields{}
 	for _, item := range items {
-		word := name(item)
+		word := headAtom(item)
 		switch {
 		case word == "":
-			return nil, sexp.Errorf(item.Start, "found %s instead of a field of %s: fields are lists that begin with %s", describe(item), of, orList(known))
+			return nil, sexp.Errorf(item.Start, "found %s instead of a field of %s: fields are lists that begin with %s", describeNode(item), of, orList(known))
 		case !slices.Contains(known, word):
-			return nil, sexp.Errorf(item.Start, "%s has no field %s%s", of, sexp.Quote(word), suggest(word, known))
+			return nil, sexp.Errorf(item.Start, "%s has no field %s%s", of, sexp.Quote(word), suggestWord(word, known))
 		}
 		if _, twice := f[word]; twice {
 			return nil, sexp.Errorf(item.Start, "%s has the field %s twice: keep one", of, word)
@@ -28,13 +28,13 @@ func fieldsOf(items []sexp.Node, of string, known ...string) (fields, error) {
 	return f, nil
 }
 
-// required returns the argument of a field that must exist.
-func (f fields) required(n sexp.Node, name, form string) (string, error) {
+// requiredField returns the argument of a field that must exist.
+func (f fields) requiredField(n sexp.Node, name, form string) (string, error) {
 	field, ok := f[name]
 	if !ok {
 		return "", sexp.Errorf(n.Start, "the field (%s ...) is missing: write %s", name, form)
 	}
-	return only(field, form)
+	return decodeSingleArgument(field, form)
 }
 
 func orList(words []string) string {

@@ -8,23 +8,23 @@ import (
 // maxDistance is how many letters a typing mistake may change.
 const maxDistance = 3
 
-// nearest returns the known word that is most similar to word, if any is similar.
-func nearest(word string, known []string) (string, bool) {
+// nearestWord returns the known word that is most similar to word, if any is similar.
+func nearestWord(word string, known []string) (string, bool) {
 	best, found := maxDistance+1, ""
 	for _, k := range known {
 		longest := max(utf8.RuneCountInString(word), utf8.RuneCountInString(k))
 		if longest > 100 {
 			continue // nobody mistypes such a long word
 		}
-		if d := distance([]rune(strings.ToLower(word)), []rune(strings.ToLower(k))); d < best && d < longest {
+		if d := editDistance([]rune(strings.ToLower(word)), []rune(strings.ToLower(k))); d < best && d < longest {
 			best, found = d, k
 		}
 	}
 	return found, found != ""
 }
 
-// distance counts the letters to insert, remove, replace or swap to turn a into b.
-func distance(a, b []rune) int {
+// editDistance counts the letters to insert, remove, replace or swap to turn a into b.
+func editDistance(a, b []rune) int {
 	before, last := make([]int, len(b)+1), make([]int, len(b)+1)
 	for j := range last {
 		last[j] = j

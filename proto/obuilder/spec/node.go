@@ -9,77 +9,77 @@ import (
 
 // The canonical form of each operation.
 
-func (c Comment) node() sexp.Node { return list("comment", c.Text) }
-func (w Workdir) node() sexp.Node { return list("workdir", w.Dir) }
-func (s Shell) node() sexp.Node   { return list("shell", s.Args...) }
-func (e Env) node() sexp.Node     { return list("env", e.Name, e.Value) }
+func (c Comment) toNode() sexp.Node { return atomList("comment", c.Text) }
+func (w Workdir) toNode() sexp.Node { return atomList("workdir", w.Dir) }
+func (s Shell) toNode() sexp.Node   { return atomList("shell", s.Args...) }
+func (e Env) toNode() sexp.Node     { return atomList("env", e.Name, e.Value) }
 
-func (u User) node() sexp.Node {
-	number := func(name string, n uint32) sexp.Node { return list(name, strconv.FormatUint(uint64(n), 10)) }
-	return join("user", number("uid", u.UID), number("gid", u.GID))
+func (u User) toNode() sexp.Node {
+	number := func(name string, n uint32) sexp.Node { return atomList(name, strconv.FormatUint(uint64(n), 10)) }
+	return nodeList("user", number("uid", u.UID), number("gid", u.GID))
 }
 
-func (r Run) node() sexp.Node {
+func (r Run) toNode() sexp.Node {
 	var fields []sexp.Node
 	if len(r.Caches) > 0 {
-		fields = append(fields, join("cache", mounts(r.Caches)...))
+		fields = append(fields, nodeList("cache", mountNodes(r.Caches)...))
 	}
 	if r.Network != "" {
-		fields = append(fields, list("network", r.Network))
+		fields = append(fields, atomList("network", r.Network))
 	}
 	if len(r.Secrets) > 0 {
-		fields = append(fields, join("secrets", mounts(r.Secrets)...))
+		fields = append(fields, nodeList("secrets", mountNodes(r.Secrets)...))
 	}
-	return join("run", append(fields, list("shell", r.Command))...)
+	return nodeList("run", append(fields, atomList("shell", r.Command))...)
 }
 
-func (c Copy) node() sexp.Node {
+func (c Copy) toNode() sexp.Node {
 	var fields []sexp.Node
 	if c.From != "" {
-		fields = append(fields, join("from", list("build", c.From)))
+		fields = append(fields, nodeList("from", atomList("build", c.From)))
 	}
-	fields = append(fields, list("src", c.Sources...), list("dst", c.Dest))
+	fields = append(fields, atomList("src", c.Sources...), atomList("dst", c.Dest))
 	if len(c.Exclude) > 0 {
-		fields = append(fields, list("exclude", c.Exclude...))
+		fields = append(fields, atomList("exclude", c.Exclude...))
 	}
-	return join("copy", fields...)
+	return nodeList("copy", fields...)
 }
 
-func (c Comment) String() string { return oneLine(c.node()) }
-func (w Workdir) String() string { return oneLine(w.node()) }
-func (s Shell) String() string   { return oneLine(s.node()) }
-func (e Env) String() string     { return oneLine(e.node()) }
-func (u User) String() string    { return oneLine(u.node()) }
-func (r Run) String() string     { return oneLine(r.node()) }
-func (c Copy) String() string    { return oneLine(c.node()) }
+func (c Comment) String() string { return oneLine(c.toNode()) }
+func (w Workdir) String() string { return oneLine(w.toNode()) }
+func (s Shell) String() string   { return oneLine(s.toNode()) }
+func (e Env) String() string     { return oneLine(e.toNode()) }
+func (u User) String() string    { return oneLine(u.toNode()) }
+func (r Run) String() string     { return oneLine(r.toNode()) }
+func (c Copy) String() string    { return oneLine(c.toNode()) }
 
-func mounts(all []Mount) []sexp.Node {
+func mountNodes(all []Mount) []sexp.Node {
 	var nodes []sexp.Node
 	for _, m := range all {
-		fields := []sexp.Node{list("target", m.Target)}
+		fields := []sexp.Node{atomList("target", m.Target)}
 		if len(m.Options) > 0 {
 			var pairs []sexp.Node
 			for _, o := range m.Options {
-				pairs = append(pairs, list(o.Name, o.Value))
+				pairs = append(pairs, atomList(o.Name, o.Value))
 			}
-			fields = append(fields, join("buildkit_options", sexp.Node{List: true, Items: pairs}))
+			fields = append(fields, nodeList("buildkit_options", sexp.Node{List: true, Items: pairs}))
 		}
-		nodes = append(nodes, join(m.ID, fields...))
+		nodes = append(nodes, nodeList(m.ID, fields...))
 	}
 	return nodes
 }
 
-// list returns (name word...).
-func list(name string, words ...string) sexp.Node {
+// atomList returns (name word...).
+func atomList(name string, words ...string) sexp.Node {
 	var nodes []sexp.Node
 	for _, w := range words {
 		nodes = append(nodes, sexp.Node{Atom: w})
 	}
-	return join(name, nodes...)
+	return nodeList(name, nodes...)
 }
 
-// join returns (name item...).
-func join(name string, items ...sexp.Node) sexp.Node {
+// nodeList returns (name item...).
+func nodeList(name string, items ...sexp.Node) sexp.Node {
 	return sexp.Node{List: true, Items: append([]sexp.Node{{Atom: name}}, items...)}
 }
 

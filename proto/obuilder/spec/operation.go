@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/proto/obuilder/sexp"
 )
 
-// atom reads text. It refuses text that the kernel or a log cannot hold.
-func atom(n sexp.Node, what string) (string, error) {
+// decodeAtom reads text. It refuses text that the kernel or a log cannot hold.
+func decodeAtom(n sexp.Node, what string) (string, error) {
 	switch {
 	case n.List:
 		return "", sexp.Errorf(n.Start, "%s is a list: write a single word, or a text in double quotes", what)
@@ -23,18 +23,18 @@ func atom(n sexp.Node, what string) (string, error) {
 	return n.Atom, nil
 }
 
-// only reads the argument of an operation that has exactly one.
-func only(n sexp.Node, form string) (string, error) {
+// decodeSingleArgument reads the argument of an operation that has exactly one.
+func decodeSingleArgument(n sexp.Node, form string) (string, error) {
 	if !n.List || len(n.Items) != 2 {
 		return "", sexp.Errorf(n.Start, "write %s: one argument, in double quotes if it has blanks", form)
 	}
-	return atom(n.Items[1], "the argument of "+form)
+	return decodeAtom(n.Items[1], "the argument of "+form)
 }
 
-func atoms(nodes []sexp.Node, what string) ([]string, error) {
+func decodeAtoms(nodes []sexp.Node, what string) ([]string, error) {
 	var all []string
 	for _, n := range nodes {
-		text, err := atom(n, what)
+		text, err := decodeAtom(n, what)
 		if err != nil {
 			return nil, err
 		}
@@ -44,7 +44,7 @@ func atoms(nodes []sexp.Node, what string) ([]string, error) {
 }
 
 func decodeWorkdir(n sexp.Node) (Op, error) {
-	dir, err := only(n, "(workdir DIR)")
+	dir, err := decodeSingleArgument(n, "(workdir DIR)")
 	if err == nil && dir == "" {
 		err = sexp.Errorf(n.Items[1].Start, "the directory is empty: write (workdir /src), or a path below the directory before")
 	}
@@ -52,7 +52,7 @@ func decodeWorkdir(n sexp.Node) (Op, error) {
 }
 
 func decodeShell(n sexp.Node) (Op, error) {
-	args, err := atoms(n.Items[1:], "a word of the shell")
+	args, err := decodeAtoms(n.Items[1:], "a word of the shell")
 	if err == nil && (len(args) == 0 || args[0] == "") {
 		err = sexp.Errorf(n.Start, "the shell is empty: write its program and arguments, as in (shell /bin/sh -c)")
 	}
@@ -63,7 +63,7 @@ func decodeEnv(n sexp.Node) (Op, error) {
 	if len(n.Items) != 3 {
 		return nil, sexp.Errorf(n.Start, "write (env NAME VALUE): two arguments, the value in double quotes if it has blanks")
 	}
-	words, err := atoms(n.Items[1:], "an argument of (env NAME VALUE)")
+	words, err := decodeAtoms(n.Items[1:], "an argument of (env NAME VALUE)")
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func decodeEnv(n sexp.Node) (Op, error) {
 
 func decodeUser(n sexp.Node) (Op, error) {
 	const form = "(user (uid N) (gid N))"
-	if len(n.Items) == 2 && name(n.Items[1]) == "name" {
+	if len(n.Items) == 2 && headAtom(n.Items[1]) == "name" {
 		return nil, sexp.Errorf(n.Start, "users by name work only on Windows, and this builds on Linux: write %s", form)
 	}
 	f, err := fieldsOf(n.Items[1:], "user", "uid", "gid")
@@ -84,7 +84,7 @@ func decodeUser(n sexp.Node) (Op, error) {
 	}
 	var ids [2]uint32
 	for i, name := range []string{"uid", "gid"} {
-		text, err := f.required(n, name, form)
+		text, err := f.requiredField(n, name, form)
 		if err != nil {
 			return nil, err
 		}
@@ -106,7 +106,7 @@ func decodeRun(n sexp.Node) (Op, error) {
 		return nil, err
 	}
 	var r Run
-	if r.Command, err = f.required(n, "shell", "(run (shell COMMAND))"); err != nil {
+	if r.Command, err = f.requiredField(n, "shell", "(run (shell COMMAND))"); err != nil {
 		return nil, err
 	}
 	if r.Network, err = decodeNetwork(f["network"]); err != nil {
@@ -125,7 +125,7 @@ func decodeNetwork(n sexp.Node) (string, error) {
 	if len(n.Items) == 0 {
 		return "", nil
 	}
-	names, err := atoms(n.Items[1:], "a network")
+	names, err := decodeAtoms(n.Items[1:], "a network")
 	switch {
 	case err != nil:
 		return "", err
@@ -144,11 +144,11 @@ func decodeMounts(n sexp.Node, kind string) ([]Mount, error) {
 	}
 	var mounts []Mount
 	for _, item := range n.Items[1:] {
-		id := name(item)
+		id := headAtom(item)
 		if id == "" {
 			return nil, sexp.Errorf(item.Start, "a %s is (NAME (target PATH))", kind)
 		}
-		if _, err := atom(item.Items[0], "the name of a "+kind); err != nil {
+		if _, err := decodeAtom(item.Items[0], "the name of a "+kind); err != nil {
 			return nil, err
 		}
 		f, err := fieldsOf(item.Items[1:], kind+" "+sexp.Quote(id), "target", "buildkit_options")
@@ -156,7 +156,7 @@ func decodeMounts(n sexp.Node, kind string) ([]Mount, error) {
 			return nil, err
 		}
 		m := Mount{ID: id}
-		if m.Target, err = f.required(item, "target", "("+sexp.Quote(id)+" (target PATH))"); err != nil {
+		if m.Target, err = f.requiredField(item, "target", "("+sexp.Quote(id)+" (target PATH))"); err != nil {
 			return nil, err
 		}
 		if !path.IsAbs(m.Target) || path.Clean(m.Target) == "/" {
@@ -180,7 +180,7 @@ func decodeOptions(n sexp.Node) ([]Option, error) {
 	}
 	var options []Option
 	for _, item := range n.Items[1].Items {
-		words, err := atoms(item.Items, "an option")
+		words, err := decodeAtoms(item.Items, "an option")
 		switch {
 		case err != nil:
 			return nil, err

@@ -8,29 +8,29 @@ import (
 
 // Parse parses a spec. Its errors are of type *sexp.Error.
 func Parse(text string) (*Spec, error) {
-	s, _, err := parse(text)
+	s, _, err := parseWithComments(text)
 	return s, err
 }
 
-func parse(text string) (*Spec, []sexp.Comment, error) {
+func parseWithComments(text string) (*Spec, []sexp.Comment, error) {
 	node, comments, err := sexp.Read(text)
 	if err != nil {
 		return nil, nil, err
 	}
-	s, err := decode(node, nil)
+	s, err := decodeSpec(node, nil)
 	return s, comments, err
 }
 
-const shape = "a spec is ((build NAME SPEC)... (from IMAGE) OPERATION...)"
+const specForm = "a spec is ((build NAME SPEC)... (from IMAGE) OPERATION...)"
 
-// decode reads a spec that may copy from the builds in scope.
-func decode(n sexp.Node, scope []string) (*Spec, error) {
+// decodeSpec reads a spec that may copy from the builds in scope.
+func decodeSpec(n sexp.Node, scope []string) (*Spec, error) {
 	if !n.List {
-		return nil, sexp.Errorf(n.Start, "found %s instead of a spec: %s", sexp.Quote(n.Atom), shape)
+		return nil, sexp.Errorf(n.Start, "found %s instead of a spec: %s", sexp.Quote(n.Atom), specForm)
 	}
 	s := &Spec{end: n.End}
 	rest := n.Items
-	for ; len(rest) > 0 && name(rest[0]) == "build"; rest = rest[1:] {
+	for ; len(rest) > 0 && headAtom(rest[0]) == "build"; rest = rest[1:] {
 		b, err := decodeBuild(rest[0], scope)
 		if err != nil {
 			return nil, err
@@ -38,7 +38,7 @@ func decode(n sexp.Node, scope []string) (*Spec, error) {
 		s.Builds = append(s.Builds, b)
 		scope = append(scope[:len(scope):len(scope)], b.Name)
 	}
-	if len(rest) == 0 || name(rest[0]) != "from" {
+	if len(rest) == 0 || headAtom(rest[0]) != "from" {
 		return nil, missingBase(n, rest)
 	}
 	var err error
@@ -56,8 +56,8 @@ func decode(n sexp.Node, scope []string) (*Spec, error) {
 	return s, nil
 }
 
-// name returns the first atom of a list, or "".
-func name(n sexp.Node) string {
+// headAtom returns the first atom of a list, or "".
+func headAtom(n sexp.Node) string {
 	if n.List && len(n.Items) > 0 && !n.Items[0].List {
 		return n.Items[0].Atom
 	}
@@ -73,16 +73,16 @@ func missingBase(n sexp.Node, rest []sexp.Node) error {
 		return sexp.Errorf(n.End, "the base is missing: add (from IMAGE) as the first item, after nested builds")
 	}
 	for _, item := range rest {
-		if name(item) == "from" {
-			return sexp.Errorf(rest[0].Start, "%s comes before the base: move (from IMAGE) in front of it", describe(rest[0]))
+		if headAtom(item) == "from" {
+			return sexp.Errorf(rest[0].Start, "%s comes before the base: move (from IMAGE) in front of it", describeNode(rest[0]))
 		}
 	}
-	return sexp.Errorf(rest[0].Start, "the base is missing: add (from IMAGE) before %s", describe(rest[0]))
+	return sexp.Errorf(rest[0].Start, "the base is missing: add (from IMAGE) before %s", describeNode(rest[0]))
 }
 
-// describe names an item in a message.
-func describe(n sexp.Node) string {
-	if word := name(n); word != "" {
+// describeNode names an item in a message.
+func describeNode(n sexp.Node) string {
+	if word := headAtom(n); word != "" {
 		return "(" + sexp.Quote(word) + " ...)"
 	}
 	if n.List {
@@ -95,19 +95,19 @@ func decodeBuild(n sexp.Node, scope []string) (Build, error) {
 	if len(n.Items) != 3 {
 		return Build{}, sexp.Errorf(n.Start, "a nested build is (build NAME SPEC)")
 	}
-	name, err := atom(n.Items[1], "the name of a build")
+	name, err := decodeAtom(n.Items[1], "the name of a build")
 	if err == nil && name == "" {
 		err = sexp.Errorf(n.Items[1].Start, "the name of a build is empty")
 	}
 	if err != nil {
 		return Build{}, err
 	}
-	s, err := decode(n.Items[2], scope)
+	s, err := decodeSpec(n.Items[2], scope)
 	return Build{Name: name, Spec: s, at: spanOf(n)}, err
 }
 
 func decodeFrom(n sexp.Node) (string, error) {
-	image, err := only(n, "(from IMAGE)")
+	image, err := decodeSingleArgument(n, "(from IMAGE)")
 	if err == nil && (image == "" || strings.ContainsAny(image, " \t\n\r")) {
 		err = sexp.Errorf(n.Items[1].Start, "%s is not an image reference: write (from IMAGE), as in (from debian:bookworm)", sexp.Quote(image))
 	}
@@ -117,9 +117,9 @@ func decodeFrom(n sexp.Node) (string, error) {
 var operations = []string{"comment", "workdir", "shell", "env", "user", "run", "copy"}
 
 func decodeOp(n sexp.Node, scope []string) (Op, error) {
-	switch name(n) {
+	switch headAtom(n) {
 	case "comment":
-		text, err := only(n, "(comment TEXT)")
+		text, err := decodeSingleArgument(n, "(comment TEXT)")
 		return Comment{text}, err
 	case "workdir":
 		return decodeWorkdir(n)
@@ -138,14 +138,14 @@ func decodeOp(n sexp.Node, scope []string) (Op, error) {
 	case "from":
 		return nil, sexp.Errorf(n.Start, "a spec has one base: this (from ...) is its second; for another image use a nested build, (build NAME SPEC)")
 	case "":
-		return nil, sexp.Errorf(n.Start, "found %s instead of an operation: write one like (run (shell COMMAND))", describe(n))
+		return nil, sexp.Errorf(n.Start, "found %s instead of an operation: write one like (run (shell COMMAND))", describeNode(n))
 	}
-	return nil, sexp.Errorf(n.Start, "unknown operation %s%s", sexp.Quote(name(n)), suggest(name(n), operations))
+	return nil, sexp.Errorf(n.Start, "unknown operation %s%s", sexp.Quote(headAtom(n)), suggestWord(headAtom(n), operations))
 }
 
-// suggest returns the end of a message about an unknown word.
-func suggest(word string, known []string) string {
-	if near, ok := nearest(word, known); ok {
+// suggestWord returns the end of a message about an unknown word.
+func suggestWord(word string, known []string) string {
+	if near, ok := nearestWord(word, known); ok {
 		return ": did you mean " + sexp.Quote(near) + "?"
 	}
 	return ": use one of " + strings.Join(known, ", ")

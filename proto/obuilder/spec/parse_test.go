@@ -38,7 +38,7 @@ func oneLineSpec(s *Spec) string {
 	for _, b := range s.Builds {
 		parts = append(parts, "(build "+sexp.Quote(b.Name)+" "+oneLineSpec(b.Spec)+")")
 	}
-	parts = append(parts, oneLine(list("from", s.From)))
+	parts = append(parts, oneLine(atomList("from", s.From)))
 	for _, step := range s.Steps {
 		parts = append(parts, step.String())
 	}
@@ -127,11 +127,11 @@ func TestBadInput(t *testing.T) {
 	}
 }
 
-func TestNearest(t *testing.T) {
+func TestNearestWord(t *testing.T) {
 	for _, c := range []struct {
 		word, want string
 	}{{"rnu", "run"}, {"coppy", "copy"}, {"RUN", "run"}, {"wrokdir", "workdir"}, {"x", ""}, {strings.Repeat("run", 100), ""}} {
-		if got, ok := nearest(c.word, operations); got != c.want && ok || ok != (c.want != "") {
+		if got, ok := nearestWord(c.word, operations); got != c.want && ok || ok != (c.want != "") {
 			t.Errorf("%s: %q, %v, want %q", c.word, got, ok, c.want)
 		}
 	}

@@ -11,26 +11,26 @@ import (
 const maxWidth = 80
 
 // String returns the spec in canonical form. It has no comments but those that are operations.
-func (s *Spec) String() string { return print(s, nil) }
+func (s *Spec) String() string { return printSpec(s, nil) }
 
 // Format returns a spec in canonical form. Each comment stays near the same item.
 func Format(text string) (string, error) {
-	s, comments, err := parse(text)
+	s, comments, err := parseWithComments(text)
 	if err != nil {
 		return "", err
 	}
-	return print(s, comments), nil
+	return printSpec(s, comments), nil
 }
 
-func print(s *Spec, comments []sexp.Comment) string {
-	p := &printer{comments: comments, fresh: true}
-	p.before(s.firstEnd())
-	p.line()
-	p.spec(s, s.end)
-	p.newline()
+func printSpec(s *Spec, comments []sexp.Comment) string {
+	p := &printer{comments: comments, lineEmpty: true}
+	p.writeCommentsBefore(s.firstEnd())
+	p.startLine()
+	p.writeSpec(s, s.end)
+	p.endLine()
 	p.write(")")
-	p.rest()
-	p.newline()
+	p.writeRemainingComments()
+	p.endLine()
 	return p.out.String()
 }
 
@@ -44,13 +44,13 @@ func (s *Spec) firstEnd() sexp.Pos {
 
 // printer writes items, and the comments around them.
 type printer struct {
-	out      strings.Builder
-	column   int            // characters on this line
-	fresh    bool           // this line has no item yet
-	open     bool           // this line ends with a line comment
-	indent   int            // of the current list
-	limit    sexp.Pos       // end of the current list in the original text
-	comments []sexp.Comment // not yet written
+	out           strings.Builder
+	column        int            // characters on this line
+	lineEmpty     bool           // this line has no item yet
+	inLineComment bool           // this line ends with a line comment
+	indent        int            // of the current list
+	limit         sexp.Pos       // end of the current list in the original text
+	comments      []sexp.Comment // not yet written
 }
 
 func (p *printer) write(text string) {
@@ -59,72 +59,72 @@ func (p *printer) write(text string) {
 		text, p.column = text[i+1:], 0
 	}
 	p.column += utf8.RuneCountInString(text)
-	p.fresh, p.open = false, false
+	p.lineEmpty, p.inLineComment = false, false
 }
 
-func (p *printer) newline() {
+func (p *printer) endLine() {
 	p.out.WriteByte('\n')
-	p.column, p.fresh, p.open = 0, true, false
+	p.column, p.lineEmpty, p.inLineComment = 0, true, false
 }
 
-// line begins a new line, unless the current one is empty.
-func (p *printer) line() {
-	if !p.fresh {
-		p.newline()
+// startLine begins a new line, unless the current one is empty.
+func (p *printer) startLine() {
+	if !p.lineEmpty {
+		p.endLine()
 	}
 	p.write(strings.Repeat(" ", max(0, p.indent-p.column)))
 }
 
-// spec writes a list with its closing parenthesis, and the comments up to limit.
-func (p *printer) spec(s *Spec, limit sexp.Pos) {
+// writeSpec writes a list with its closing parenthesis, and the comments up to limit.
+func (p *printer) writeSpec(s *Spec, limit sexp.Pos) {
 	indent, outer := p.indent, p.limit
 	p.write("(")
-	p.indent, p.limit, p.fresh = p.column, limit, true
+	p.indent, p.limit, p.lineEmpty = p.column, limit, true
 	for _, b := range s.Builds {
-		p.before(b.Spec.firstEnd())
-		p.line()
-		p.build(b)
-		p.behind(b.at.end)
+		p.writeCommentsBefore(b.Spec.firstEnd())
+		p.startLine()
+		p.writeBuild(b)
+		p.writeTrailingComments(b.at.end)
 	}
-	p.item(list("from", s.From), s.from)
+	p.writeItem(atomList("from", s.From), s.from)
 	for _, step := range s.Steps {
-		p.item(step.node(), step.at)
+		p.writeItem(step.toNode(), step.at)
 	}
-	p.before(limit)
+	p.writeCommentsBefore(limit)
 	p.indent, p.limit = indent, outer
 }
 
-func (p *printer) build(b Build) {
+func (p *printer) writeBuild(b Build) {
 	outer := p.indent
 	p.write("(build ")
 	p.indent = p.column
-	p.atom(b.Name)
-	p.newline()
-	p.line()
-	p.spec(b.Spec, b.at.end)
-	if p.open {
-		p.newline()
+	p.writeAtom(b.Name)
+	p.endLine()
+	p.startLine()
+	p.writeSpec(b.Spec, b.at.end)
+	if p.inLineComment {
+		p.endLine()
 		p.write(strings.Repeat(" ", p.indent))
 	}
 	p.write("))")
 	p.indent = outer
 }
 
-func (p *printer) item(n sexp.Node, at span) {
-	p.before(at.end)
-	p.line()
-	p.node(n, 1)
-	p.behind(at.end)
+func (p *printer) writeItem(n sexp.Node, at span) {
+	p.writeCommentsBefore(at.end)
+	p.startLine()
+	p.writeNode(n, 1)
+	p.writeTrailingComments(at.end)
 }
 
-// node writes a list. Each field of a run has its own line, and so do those of a copy that is
+// writeNode writes a list. Each field of a run has its own line, and so do those of a copy that is
 // too long.
-func (p *printer) node(n sexp.Node, level int) {
+func (p *printer) writeNode(n sexp.Node, level int) {
 	if !n.List {
-		p.atom(n.Atom)
+		p.writeAtom(n.Atom)
 		return
 	}
-	word := name(n)
+	word := headAtom(n)
 	apart := level == 1 && (word == "run" || word == "copy" && p.column+utf8.RuneCountInString(oneLine(n)) > maxWidth)
 	p.write("(")
 	start := p.column
@@ -134,19 +134,19 @@ func (p *printer) node(n sexp.Node, level int) {
 			p.write(" ")
 			start = p.column
 		case i > 1 && apart:
-			p.newline()
+			p.endLine()
 			p.write(strings.Repeat(" ", start))
 		case i > 0:
 			p.write(" ")
 		}
-		p.node(item, level+1)
+		p.writeNode(item, level+1)
 	}
 	p.write(")")
 }
 
-// atom writes text like OBuilder: each line of a long command has its own line, which begins
+// writeAtom writes text like OBuilder: each line of a long command has its own line, which begins
 // with the line break before it. This keeps the blanks after a line break.
-func (p *printer) atom(text string) {
+func (p *printer) writeAtom(text string) {
 	if i := strings.IndexByte(text, '\n'); i < 0 || i == len(text)-1 {
 		p.write(sexp.Quote(text))
 		return
@@ -157,46 +157,46 @@ func (p *printer) atom(text string) {
 		if i > 0 {
 			p.write(margin)
 		}
-		p.write(inner(line))
+		p.write(escapeLine(line))
 	}
 	p.write(`"`)
 }
 
-// inner returns a line as it is written between double quotes.
-func inner(line string) string {
+// escapeLine returns a line as it is written between double quotes.
+func escapeLine(line string) string {
 	quoted := sexp.Quote(line + " ") // the blank forces quotes
 	return quoted[1 : len(quoted)-2]
 }
 
-// before writes the comments before a position, each on its own line.
-func (p *printer) before(at sexp.Pos) {
+// writeCommentsBefore writes the comments before a position, each on its own line.
+func (p *printer) writeCommentsBefore(at sexp.Pos) {
 	for len(p.comments) > 0 && p.comments[0].Start.Before(at) {
-		p.line()
-		p.comment()
+		p.startLine()
+		p.writeNextComment()
 	}
 }
 
-// behind writes comments that follow the last item on its line.
-func (p *printer) behind(end sexp.Pos) {
+// writeTrailingComments writes comments that follow the last item on its line.
+func (p *printer) writeTrailingComments(end sexp.Pos) {
 	for len(p.comments) > 0 {
 		c := p.comments[0]
 		if c.Start.Line != end.Line || !c.Start.Before(p.limit) || strings.Contains(c.Text, "\n") {
 			return
 		}
 		p.write(" ")
-		p.comment()
+		p.writeNextComment()
 	}
 }
 
-// rest writes the comments after the spec.
-func (p *printer) rest() {
+// writeRemainingComments writes the comments after the spec.
+func (p *printer) writeRemainingComments() {
 	for len(p.comments) > 0 {
-		p.newline()
-		p.comment()
+		p.endLine()
+		p.writeNextComment()
 	}
 }
 
-func (p *printer) comment() {
+func (p *printer) writeNextComment() {
 	c := p.comments[0]
 	p.comments = p.comments[1:]
 	if !c.Line {
@@ -204,5 +204,5 @@ func (p *printer) comment() {
 		return
 	}
 	p.write(strings.TrimRight(c.Text, " \t\f"))
-	p.open = true
+	p.inLineComment = true
 }

@@ -70,7 +70,7 @@ func FuzzFormat(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		s, comments, err := parse(text)
+		s, comments, err := parseWithComments(text)
 		if err != nil {
 			return
 		}

@@ -58,7 +58,7 @@ func spanOf(n sexp.Node) span { return span{n.Start, n.End} }
 
 // Op is one of the operations below. String returns it in canonical form, on one line.
 type Op interface {
-	node() sexp.Node
+	toNode() sexp.Node
 	String() string
 }
 

@@ -48,7 +48,7 @@ func (s *Store) Create(id, base string) (obuilder.Draft, error) {
 		return d, nil
 	}
 	d.base = s.Tree(base)
-	if err := errors.Join(tree.Copy(d.base, d.fs, d.note), d.tick()); err != nil {
+	if err := errors.Join(tree.Copy(d.base, d.fs, d.recordCopy), d.waitForClockTick()); err != nil {
 		return nil, errors.Join(err, d.Discard())
 	}
 	return d, nil
@@ -82,15 +82,15 @@ func stampOf(path string) (stamp, error) {
 	return stamp{stat.Ino, stat.Ctim}, nil
 }
 
-func (d *draft) note(path, copied string) error {
+func (d *draft) recordCopy(path, copied string) error {
 	s, err := stampOf(copied)
 	d.copied[path], d.last = s, s
 	return err
 }
 
-// tick waits until changes get a later time than the copies. That takes milliseconds, or a
+// waitForClockTick waits until changes get a later time than the copies. That takes milliseconds, or a
 // second on some file systems.
-func (d *draft) tick() error {
+func (d *draft) waitForClockTick() error {
 	clock := filepath.Join(d.work, "clock")
 	if err := os.WriteFile(clock, nil, 0o600); err != nil {
 		return err
@@ -112,7 +112,7 @@ func (d *draft) Dir() string { return d.fs }
 // Commit links unchanged files to those of the base, and keeps the tree.
 func (d *draft) Commit() error {
 	for path, before := range d.copied {
-		if err := d.share(path, before); err != nil {
+		if err := d.linkIfUnchanged(path, before); err != nil {
 			return errors.Join(fmt.Errorf("share files: %w", err), d.Discard())
 		}
 	}
@@ -122,8 +122,8 @@ func (d *draft) Commit() error {
 	return os.RemoveAll(d.work)
 }
 
-// share replaces an unchanged copy by a link to the base's file.
-func (d *draft) share(path string, before stamp) error {
+// linkIfUnchanged replaces an unchanged copy by a link to the base's file.
+func (d *draft) linkIfUnchanged(path string, before stamp) error {
 	file := filepath.Join(d.fs, path)
 	now, err := stampOf(file)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ELOOP) || err == nil && now != before {
@@ -140,11 +140,11 @@ func (d *draft) share(path string, before stamp) error {
 	if err != nil {
 		return err
 	}
-	return d.swap(shared, file)
+	return d.replaceKeepingDirTime(shared, file)
 }
 
-// swap renames a file over another, and restores the directory's time.
-func (d *draft) swap(shared, file string) error {
+// replaceKeepingDirTime renames a file over another, and restores the directory's time.
+func (d *draft) replaceKeepingDirTime(shared, file string) error {
 	var parent unix.Stat_t
 	dir := filepath.Dir(file)
 	if err := unix.Lstat(dir, &parent); err != nil {
@@ -179,7 +179,7 @@ func (s *Store) Cache(scope, name string, owner spec.User) (obuilder.Draft, erro
 	}
 	dir, err := s.Work()
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), c.End())
+		return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), c.Release())
 	}
 	d := &cacheDraft{cache: c, name: name, version: version, work: dir, fs: filepath.Join(dir, "fs")}
 	err = makeRoot(d.fs)
@@ -211,4 +211,4 @@ func (d *cacheDraft) Commit() error {
 	return errors.Join(err, d.Discard())
 }
 
-func (d *cacheDraft) Discard() error { return errors.Join(os.RemoveAll(d.work), d.cache.End()) }
+func (d *cacheDraft) Discard() error { return errors.Join(os.RemoveAll(d.work), d.cache.Release()) }

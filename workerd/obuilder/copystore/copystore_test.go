@@ -55,7 +55,7 @@ func TestUntouchedFilesAreShared(t *testing.T) {
 
 // A file that is replaced at once is new, also where the new one gets the number of the
 // old one, as on ext4 and xfs, and the clock has not moved on.
-func TestReplacedAtOnce(t *testing.T) {
+func TestImmediateReplacementIsDetected(t *testing.T) {
 	enginetest.NeedRoot(t)
 	s, err := copystore.Open(t.TempDir())
 	if err != nil {

@@ -49,8 +49,8 @@ func Missing(t testing.TB, what string) {
 	t.Skip(what)
 }
 
-// busybox returns the entries of an image that contains busybox.
-func busybox(t testing.TB) []fetchtest.Entry {
+// busyboxEntries returns the entries of an image that contains busybox.
+func busyboxEntries(t testing.TB) []fetchtest.Entry {
 	t.Helper()
 	program := Need(t, "busybox", "busybox-static")
 	content, err := os.ReadFile(program)
@@ -74,7 +74,7 @@ func busybox(t testing.TB) []fetchtest.Entry {
 	return entries
 }
 
-var packed struct {
+var busyboxCache struct {
 	sync.Mutex
 	image v1.Image
 }
@@ -82,12 +82,12 @@ var packed struct {
 // Busybox returns a base image with a shell and its commands in /bin. All tests share it.
 func Busybox(t testing.TB) v1.Image {
 	t.Helper()
-	packed.Lock()
-	defer packed.Unlock()
-	if packed.image == nil {
-		packed.image = fetchtest.Image(t, []string{"PATH=/bin", "ORIGIN=busybox"}, busybox(t))
+	busyboxCache.Lock()
+	defer busyboxCache.Unlock()
+	if busyboxCache.image == nil {
+		busyboxCache.image = fetchtest.Image(t, []string{"PATH=/bin", "ORIGIN=busybox"}, busyboxEntries(t))
 	}
-	return packed.image
+	return busyboxCache.image
 }
 
 // ServeBusybox runs a registry with the image library/busybox, and returns its address.
@@ -110,7 +110,7 @@ func ServeBusybox(t testing.TB) (host string) {
 func BusyboxTree(t testing.TB) string {
 	t.Helper()
 	dir := t.TempDir()
-	for _, e := range busybox(t) {
+	for _, e := range busyboxEntries(t) {
 		path := filepath.Join(dir, e.Name)
 		var err error
 		switch e.Typeflag {

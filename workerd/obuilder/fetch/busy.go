@@ -12,19 +12,19 @@ import (
 // If a busy registry does not say when to try again, the pauses double from the first to the
 // longest.
 const (
-	firstPause   = time.Second
-	longestPause = 5 * time.Minute
+	initialBackoff = time.Second
+	maxBackoff     = 5 * time.Minute
 )
 
-// heedful repeats a request that a registry answers with "too many requests". It waits as long
+// rateLimitTransport repeats a request that a registry answers with "too many requests". It waits as long
 // as the registry asks, until the request's context ends.
-type heedful struct {
+type rateLimitTransport struct {
 	next http.RoundTripper
 	log  io.Writer
 }
 
-func (h heedful) RoundTrip(r *http.Request) (*http.Response, error) {
-	for pause := firstPause; ; pause = min(2*pause, longestPause) {
+func (h rateLimitTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	for pause := initialBackoff; ; pause = min(2*pause, maxBackoff) {
 		answer, err := h.next.RoundTrip(r)
 		if err != nil || answer.StatusCode != http.StatusTooManyRequests {
 			return answer, err
@@ -42,14 +42,14 @@ func (h heedful) RoundTrip(r *http.Request) (*http.Response, error) {
 			return nil, context.Cause(r.Context())
 		case <-time.After(wait):
 		}
-		if r, err = again(r); err != nil {
+		if r, err = cloneForRetry(r); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// again returns a copy of a request that can be sent again.
-func again(r *http.Request) (*http.Request, error) {
+// cloneForRetry returns a copy of a request that can be sent again.
+func cloneForRetry(r *http.Request) (*http.Request, error) {
 	next := r.Clone(r.Context())
 	if r.GetBody == nil {
 		return next, nil

@@ -60,7 +60,7 @@ func (anonymous) Resolve(authn.Resource) (authn.Authenticator, error) { return a
 
 // Fetch implements obuilder.Fetcher.
 func (f *Fetcher) Fetch(ctx context.Context, ref string, l *logins.Set, dir string, out io.Writer) (obuilder.Image, error) {
-	img, err := f.open(ctx, ref, l, out)
+	img, err := f.openImage(ctx, ref, l, out)
 	if err != nil {
 		return obuilder.Image{}, err
 	}
@@ -75,15 +75,15 @@ func (f *Fetcher) Fetch(ctx context.Context, ref string, l *logins.Set, dir stri
 	if config.OS != "" && config.OS != "linux" {
 		return obuilder.Image{}, obuilder.Failed("image %s is for %s, and this worker runs linux/%s", ref, config.Platform(), runtime.GOARCH)
 	}
-	if err := unpack(ctx, img, dir); err != nil {
-		return obuilder.Image{}, explain(ctx, ref, l, err)
+	if err := unpackImage(ctx, img, dir); err != nil {
+		return obuilder.Image{}, explainFetchError(ctx, ref, l, err)
 	}
 	return obuilder.Image{Digest: digest.String(), Env: config.Config.Env, Architecture: config.Architecture}, nil
 }
 
 // Resolve implements obuilder.Fetcher.
 func (f *Fetcher) Resolve(ctx context.Context, ref string, l *logins.Set, out io.Writer) (string, error) {
-	img, err := f.open(ctx, ref, l, out)
+	img, err := f.openImage(ctx, ref, l, out)
 	if err != nil {
 		return "", err
 	}
@@ -94,7 +94,7 @@ func (f *Fetcher) Resolve(ctx context.Context, ref string, l *logins.Set, out io
 	return digest.String(), nil
 }
 
-func (f *Fetcher) open(ctx context.Context, ref string, l *logins.Set, out io.Writer) (v1.Image, error) {
+func (f *Fetcher) openImage(ctx context.Context, ref string, l *logins.Set, out io.Writer) (v1.Image, error) {
 	if kind, path, ok := localRef(ref); ok {
 		if !f.cfg.Local {
 			return nil, obuilder.Failed("image %s is a local file, which only `weir obuilder build` can read: push the image to a registry", ref)
@@ -106,10 +106,10 @@ func (f *Fetcher) open(ctx context.Context, ref string, l *logins.Set, out io.Wr
 		return nil, obuilder.Failed("image reference %s: %s", ref, err)
 	}
 	origin := func(ctx context.Context) (*registry, error) {
-		return f.connect(ctx, parsed, l, heedful{remote.DefaultTransport, out}, out)
+		return f.connectRegistry(ctx, parsed, l, rateLimitTransport{remote.DefaultTransport, out}, out)
 	}
 	var img v1.Image
-	err = f.waiter(parsed).Do(ctx, out, func(ctx context.Context) (err error) {
+	err = f.outageWaiter(parsed).Do(ctx, out, func(ctx context.Context) (err error) {
 		for _, m := range f.cfg.Mirrors {
 			if m.Registry != registryName(parsed) {
 				continue
@@ -117,16 +117,16 @@ func (f *Fetcher) open(ctx context.Context, ref string, l *logins.Set, out io.Wr
 			if img, err = f.fromMirror(ctx, m, parsed, origin, out); err == nil || ctx.Err() != nil {
 				return err
 			}
-			fmt.Fprintf(out, "mirror %s did not provide %s: %s\n", m.Host+m.Path, ref, l.Mask(reason(err)))
+			fmt.Fprintf(out, "mirror %s did not provide %s: %s\n", m.Host+m.Path, ref, l.Mask(firstErrorLine(err)))
 		}
 		r, err := origin(ctx)
 		if err == nil {
-			img, err = r.image(ctx)
+			img, err = r.fetchImage(ctx)
 		}
 		return err
 	})
 	if err != nil {
-		return nil, explain(ctx, ref, l, err)
+		return nil, explainFetchError(ctx, ref, l, err)
 	}
 	return img, nil
 }
@@ -144,16 +144,16 @@ func (f *Fetcher) Private(ctx context.Context, ref string, l *logins.Set, out io
 	if !l.Knows(parsed.Context()) {
 		return false, nil
 	}
-	err = f.waiter(parsed).Do(ctx, out, func(ctx context.Context) error {
-		r, err := f.connect(ctx, parsed, l, heedful{remote.DefaultTransport, out}, out)
+	err = f.outageWaiter(parsed).Do(ctx, out, func(ctx context.Context) error {
+		r, err := f.connectRegistry(ctx, parsed, l, rateLimitTransport{remote.DefaultTransport, out}, out)
 		if err == nil {
 			_, err = remote.Head(parsed, remote.WithContext(ctx), remote.WithTransport(r.transport))
-			err = r.judge(err)
+			err = r.classifyError(err)
 		}
 		return err
 	})
 	if err != nil {
-		return false, explain(ctx, ref, l, err)
+		return false, explainFetchError(ctx, ref, l, err)
 	}
 	return true, nil
 }
@@ -167,8 +167,8 @@ func registryName(ref name.Reference) string {
 	return registry
 }
 
-// explain returns a Failure if the reference is wrong, and otherwise an error of the registry.
-func explain(ctx context.Context, ref string, l *logins.Set, err error) error {
+// explainFetchError returns a Failure if the reference is wrong, and otherwise an error of the registry.
+func explainFetchError(ctx context.Context, ref string, l *logins.Set, err error) error {
 	var answer *transport.Error
 	var failure *obuilder.Failure
 	var away *outage.Error
@@ -208,8 +208,8 @@ func explainLogins(ref string, l *logins.Set) string {
 	return "; " + l.ExplainMissing(parsed.Context())
 }
 
-// reason returns an error's text on one line.
-func reason(err error) string {
+// firstErrorLine returns an error's text on one line.
+func firstErrorLine(err error) string {
 	first, _, _ := strings.Cut(err.Error(), "\n")
 	return first
 }

@@ -96,7 +96,7 @@ func TestMirrorWithPath(t *testing.T) {
 
 func TestCredentialStoreIsNamed(t *testing.T) {
 	img := fetchtest.Image(t, nil)
-	private, public := serve(t, "a:v1", img, guard), serve(t, "a:v1", img, nil)
+	private, public := serve(t, "a:v1", img, requireLogin), serve(t, "a:v1", img, nil)
 	for config, says := range map[string]string{
 		`{"auths":{"HOST":{}},"credsStore":"desktop"}`:                           `credential store "desktop"`,
 		`{"auths":{"other":{"auth":"YTpi"}},"credHelpers":{"HOST":"ecr-login"}}`: `credential store "ecr-login"`,
@@ -153,8 +153,8 @@ func (keychain) Resolve(authn.Resource) (authn.Authenticator, error) {
 	return &authn.Basic{Username: "ann", Password: "hunter2"}, nil
 }
 
-// guard lets only Ann pass.
-func guard(next http.Handler) http.Handler {
+// requireLogin lets only Ann pass.
+func requireLogin(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if user, password, _ := r.BasicAuth(); user != "ann" || password != "hunter2" {
 			w.Header().Set("WWW-Authenticate", `Basic realm="x"`)
@@ -167,7 +167,7 @@ func guard(next http.Handler) http.Handler {
 
 // What a mirror gives is kept for all jobs: one job's login must not open it.
 func TestMirrorGetsNoLogins(t *testing.T) {
-	mirror := serve(t, "a:v1", fetchtest.Image(t, []string{"FROM=mirror"}), guard)
+	mirror := serve(t, "a:v1", fetchtest.Image(t, []string{"FROM=mirror"}), requireLogin)
 	origin := serve(t, "a:v1", fetchtest.Image(t, []string{"FROM=registry"}), nil)
 	l, err := logins.Of(map[string][]byte{logins.Secret: enginetest.DockerConfig(mirror, "ann", "hunter2")})
 	if err != nil {
@@ -184,7 +184,7 @@ func TestMirrorGetsNoLogins(t *testing.T) {
 }
 
 func TestCredentials(t *testing.T) {
-	ref := serve(t, "a:v1", fetchtest.Image(t, []string{"A=1"}), guard) + "/a:v1"
+	ref := serve(t, "a:v1", fetchtest.Image(t, []string{"A=1"}), requireLogin) + "/a:v1"
 	var failure *obuilder.Failure
 	_, err := fetch.New(fetch.Config{}).Fetch(t.Context(), ref, nil, t.TempDir(), io.Discard)
 	if !errors.As(err, &failure) || !strings.Contains(err.Error(), "--secret docker-config:FILE") {

@@ -118,7 +118,7 @@ func FuzzLayers(f *testing.F) {
 		if err := os.Mkdir(root, 0o755); err != nil {
 			t.Fatal(err)
 		}
-		err := unpack(t.Context(), fetchtest.Image(t, nil, layers...), root)
+		err := unpackImage(t.Context(), fetchtest.Image(t, nil, layers...), root)
 		if text, err := os.ReadFile(outside); err != nil || string(text) != "as it was" {
 			t.Errorf("a file outside of the tree is %q, %v", text, err)
 		}
@@ -146,14 +146,14 @@ func TestWhiteouts(t *testing.T) {
 		return layer
 	}
 	dir := t.TempDir()
-	if err := unpack(t.Context(), fetchtest.Image(t, nil, below, mark("a/b/new", "a/"+opaque)), dir); err != nil {
+	if err := unpackImage(t.Context(), fetchtest.Image(t, nil, below, mark("a/b/new", "a/"+opaque)), dir); err != nil {
 		t.Fatal(err)
 	}
 	if got, want := treeIn(t, dir), (tree{"a": directory, "a/b": directory, "a/b/new": ""}); !maps.Equal(got, want) {
 		t.Errorf("the tree is %q, want %q", got, want)
 	}
 	for _, name := range []string{"a/b/.wh.", "a/b/.wh..", "a/b/.wh..."} {
-		if err := unpack(t.Context(), fetchtest.Image(t, nil, below, mark(name)), t.TempDir()); err == nil || !strings.Contains(err.Error(), "removes no entry") {
+		if err := unpackImage(t.Context(), fetchtest.Image(t, nil, below, mark(name)), t.TempDir()); err == nil || !strings.Contains(err.Error(), "removes no entry") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -17,29 +17,29 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 )
 
-// resumable is an image whose downloads continue after a connection breaks.
-type resumable struct {
+// resumableImage is an image whose downloads continue after a connection breaks.
+type resumableImage struct {
 	v1.Image
 	ctx  context.Context
 	from *registry
 }
 
-func (r resumable) Layers() ([]v1.Layer, error) {
+func (r resumableImage) Layers() ([]v1.Layer, error) {
 	layers, err := r.Image.Layers()
 	for i, l := range layers {
 		if err == nil {
-			layers[i], err = partial.CompressedToLayer(layer{l, r})
+			layers[i], err = partial.CompressedToLayer(resumableLayer{l, r})
 		}
 	}
 	return layers, err
 }
 
-type layer struct {
+type resumableLayer struct {
 	v1.Layer
-	of resumable
+	of resumableImage
 }
 
-func (l layer) Compressed() (io.ReadCloser, error) {
+func (l resumableLayer) Compressed() (io.ReadCloser, error) {
 	digest, err := l.Digest()
 	if err != nil {
 		return nil, err
@@ -60,29 +60,29 @@ type download struct {
 	from   *registry
 	digest v1.Hash
 	size   int64
-	at     int64         // bytes read so far
+	offset int64         // bytes read so far
 	sum    hash.Hash     // their hash
 	body   io.ReadCloser // of the current request; nil: none
 }
 
 func (d *download) Read(p []byte) (n int, err error) {
-	if d.at == d.size {
-		return 0, d.check()
+	if d.offset == d.size {
+		return 0, d.verifyDigest()
 	}
-	p = p[:min(int64(len(p)), d.size-d.at)]
+	p = p[:min(int64(len(p)), d.size-d.offset)]
 	err = d.from.wait.Do(d.ctx, d.from.log, func(context.Context) (err error) {
-		n, err = d.read(p)
+		n, err = d.readChunk(p)
 		return err
 	})
-	d.at += int64(n)
+	d.offset += int64(n)
 	d.sum.Write(p[:n])
 	return n, err
 }
 
-// read reads more of the layer. The next call handles errors.
-func (d *download) read(p []byte) (int, error) {
+// readChunk reads more of the layer. The next call handles errors.
+func (d *download) readChunk(p []byte) (int, error) {
 	if d.body == nil {
-		if err := d.open(); err != nil {
+		if err := d.requestRemainder(); err != nil {
 			return 0, err
 		}
 	}
@@ -94,17 +94,17 @@ func (d *download) read(p []byte) (int, error) {
 		err = io.ErrUnexpectedEOF
 	}
 	_ = d.Close() // it never fails
-	return 0, d.from.away(fmt.Errorf("the connection ended after %d of the %d bytes of a layer: %w", d.at, d.size, err))
+	return 0, d.from.outageError(fmt.Errorf("the connection ended after %d of the %d bytes of a layer: %w", d.offset, d.size, err))
 }
 
-// open requests the missing bytes, first from a mirror, then from the registry.
-func (d *download) open() (err error) {
-	if d.body, err = d.from.blob(d.ctx, d.digest, d.at, d.size); err == nil || d.from.origin == nil {
+// requestRemainder requests the missing bytes, first from a mirror, then from the registry.
+func (d *download) requestRemainder() (err error) {
+	if d.body, err = d.from.openBlob(d.ctx, d.digest, d.offset, d.size); err == nil || d.from.origin == nil {
 		return err
 	}
 	origin, fault := d.from.origin(d.ctx)
 	if fault == nil {
-		d.body, fault = origin.blob(d.ctx, d.digest, d.at, d.size)
+		d.body, fault = origin.openBlob(d.ctx, d.digest, d.offset, d.size)
 	}
 	if fault != nil {
 		return err
@@ -113,9 +113,9 @@ func (d *download) open() (err error) {
 	return nil
 }
 
-func (d *download) check() error {
+func (d *download) verifyDigest() error {
 	if hex.EncodeToString(d.sum.Sum(nil)) != d.digest.Hex {
-		return fmt.Errorf("layer %s: %s sent other content", d.digest, d.from.service())
+		return fmt.Errorf("layer %s: %s sent other content", d.digest, d.from.serviceName())
 	}
 	return io.EOF
 }
@@ -128,8 +128,8 @@ func (d *download) Close() error {
 	return nil
 }
 
-// blob requests a blob from an offset on.
-func (r *registry) blob(ctx context.Context, digest v1.Hash, from, size int64) (io.ReadCloser, error) {
+// openBlob requests a blob from an offset on.
+func (r *registry) openBlob(ctx context.Context, digest v1.Hash, from, size int64) (io.ReadCloser, error) {
 	repo := r.ref.Context()
 	page := url.URL{Scheme: repo.Scheme(), Host: repo.RegistryStr(), Path: "/v2/" + repo.RepositoryStr() + "/blobs/" + digest.String()}
 	ask, err := http.NewRequestWithContext(ctx, http.MethodGet, page.String(), nil)
@@ -142,7 +142,7 @@ func (r *registry) blob(ctx context.Context, digest v1.Hash, from, size int64) (
 	}
 	answer, err := (&http.Client{Transport: r.transport, CheckRedirect: checkRedirect}).Do(ask)
 	if err != nil {
-		return nil, r.judge(withoutURL(err))
+		return nil, r.classifyError(withoutURL(err))
 	}
 	err = transport.CheckError(answer, http.StatusOK, http.StatusPartialContent)
 	if err == nil && answer.StatusCode == http.StatusOK { // the registry ignores the range and sends everything
@@ -150,7 +150,7 @@ func (r *registry) blob(ctx context.Context, digest v1.Hash, from, size int64) (
 	}
 	if err != nil {
 		_ = answer.Body.Close() // err has the cause
-		return nil, r.judge(err)
+		return nil, r.classifyError(err)
 	}
 	return answer.Body, nil
 }

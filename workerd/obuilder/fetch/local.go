@@ -73,7 +73,7 @@ func openLayout(path string) (v1.Image, error) {
 		return nil, err
 	}
 	all := slices.DeleteFunc(manifest.Manifests, func(d v1.Descriptor) bool { return tag != "" && !match.Name(tag)(d) })
-	if best := fitting(all); len(best) > 0 {
+	if best := bestForPlatform(all); len(best) > 0 {
 		all = best
 	}
 	switch {
@@ -82,5 +82,5 @@ func openLayout(path string) (v1.Image, error) {
 	case len(all) == 0:
 		return nil, fmt.Errorf("the layout has no image with the tag %s", tag)
 	}
-	return member(index, all[0])
+	return imageFromIndex(index, all[0])
 }

@@ -41,9 +41,9 @@ func ParseMirror(text string) (Mirror, error) {
 // route leads to a mirror's repositories: HOST/root/v2/project/REPOSITORY.
 type route struct{ root, project string }
 
-// routes returns what the mirror's path may mean. Unless it contains /v2, it is either a project,
+// candidateRoutes returns what the mirror's path may mean. Unless it contains /v2, it is either a project,
 // as in Harbor, or the registry's place on a web server, as in Nexus.
-func (m Mirror) routes() []route {
+func (m Mirror) candidateRoutes() []route {
 	if root, project, ok := strings.Cut(m.Path+"/", "/v2/"); ok {
 		return []route{{root, strings.TrimSuffix("/"+project, "/")}}
 	}
@@ -57,16 +57,16 @@ func (m Mirror) routes() []route {
 // result.
 func (f *Fetcher) fromMirror(ctx context.Context, m Mirror, ref name.Reference, origin func(context.Context) (*registry, error), out io.Writer) (v1.Image, error) {
 	var reasons []string
-	for _, route := range m.routes() {
+	for _, route := range m.candidateRoutes() {
 		r, err := f.connectMirror(ctx, m, route, ref, out)
 		if err == nil {
 			r.origin = origin
 			var img v1.Image
-			if img, err = r.image(ctx); err == nil {
+			if img, err = r.fetchImage(ctx); err == nil {
 				return img, nil
 			}
 		}
-		reasons = append(reasons, reason(err))
+		reasons = append(reasons, firstErrorLine(err))
 	}
 	return nil, errors.New(strings.Join(reasons, "; "))
 }
@@ -86,16 +86,16 @@ func (f *Fetcher) connectMirror(ctx context.Context, m Mirror, route route, ref 
 	if err != nil {
 		return nil, err
 	}
-	return f.connect(ctx, mirrored, nil, rooted{mirrored.Context(), route.root}, out)
+	return f.connectRegistry(ctx, mirrored, nil, pathPrefixTransport{mirrored.Context(), route.root}, out)
 }
 
-// rooted sends the requests for a repository to a registry below a path of its server.
-type rooted struct {
+// pathPrefixTransport sends the requests for a repository to a registry below a path of its server.
+type pathPrefixTransport struct {
 	repo name.Repository
 	root string
 }
 
-func (t rooted) RoundTrip(r *http.Request) (*http.Response, error) {
+func (t pathPrefixTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	ours := r.URL.Path == "/v2/" || strings.HasPrefix(r.URL.Path, "/v2/"+t.repo.RepositoryStr()+"/")
 	if t.root != "" && ours && r.URL.Host == t.repo.RegistryStr() {
 		r = r.Clone(r.Context())

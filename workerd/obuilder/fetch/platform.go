@@ -11,9 +11,9 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder"
 )
 
-// level says how well this processor runs programs of a platform. 0 means not at all;
+// platformRank says how well this processor runs programs of a platform. 0 means not at all;
 // otherwise, a lower number is better.
-func level(p *v1.Platform) int {
+func platformRank(p *v1.Platform) int {
 	if p == nil { // old registries do not name it
 		p = &v1.Platform{OS: "linux", Architecture: "amd64"}
 	}
@@ -47,11 +47,11 @@ func amd64Levels() []string {
 	return all
 }
 
-// fitting returns the images that suit this processor best.
-func fitting(all []v1.Descriptor) (best []v1.Descriptor) {
+// bestForPlatform returns the images that suit this processor best.
+func bestForPlatform(all []v1.Descriptor) (best []v1.Descriptor) {
 	least := 0
 	for _, d := range all {
-		switch l := level(d.Platform); {
+		switch l := platformRank(d.Platform); {
 		case l == 0 || least > 0 && l > least:
 		case l == least:
 			best = append(best, d)
@@ -62,21 +62,21 @@ func fitting(all []v1.Descriptor) (best []v1.Descriptor) {
 	return best
 }
 
-// pick returns the image of an index for this machine.
-func pick(index v1.ImageIndex) (v1.Image, error) {
+// pickPlatformImage returns the image of an index for this machine.
+func pickPlatformImage(index v1.ImageIndex) (v1.Image, error) {
 	manifest, err := index.IndexManifest()
 	if err != nil {
 		return nil, err
 	}
-	best := fitting(manifest.Manifests)
+	best := bestForPlatform(manifest.Manifests)
 	if len(best) == 0 {
-		return nil, obuilder.Failed("it is not available for linux/%s, which this worker runs, only for %s", runtime.GOARCH, platforms(manifest.Manifests))
+		return nil, obuilder.Failed("it is not available for linux/%s, which this worker runs, only for %s", runtime.GOARCH, describePlatforms(manifest.Manifests))
 	}
-	return member(index, best[0])
+	return imageFromIndex(index, best[0])
 }
 
-// member returns an image of an index. The entry may itself be an index for several platforms.
-func member(index v1.ImageIndex, d v1.Descriptor) (v1.Image, error) {
+// imageFromIndex returns an image of an index. The entry may itself be an index for several platforms.
+func imageFromIndex(index v1.ImageIndex, d v1.Descriptor) (v1.Image, error) {
 	if !d.MediaType.IsIndex() {
 		return index.Image(d.Digest)
 	}
@@ -84,12 +84,12 @@ func member(index v1.ImageIndex, d v1.Descriptor) (v1.Image, error) {
 	if err != nil {
 		return nil, err
 	}
-	return pick(inner)
+	return pickPlatformImage(inner)
 }
 
-// platforms lists the images' platforms. It skips entries with an unknown platform, which only
+// describePlatforms lists the images' platforms. It skips entries with an unknown platform, which only
 // describe other images.
-func platforms(all []v1.Descriptor) string {
+func describePlatforms(all []v1.Descriptor) string {
 	var names []string
 	for _, d := range all {
 		if d.Platform != nil && d.Platform.OS != "unknown" {

@@ -28,8 +28,8 @@ type registry struct {
 	origin func(context.Context) (*registry, error)
 }
 
-// connect logs in to a registry. It tries the job's own logins first.
-func (f *Fetcher) connect(ctx context.Context, ref name.Reference, l *logins.Set, way http.RoundTripper, log io.Writer) (*registry, error) {
+// connectRegistry logs in to a registry. It tries the job's own logins first.
+func (f *Fetcher) connectRegistry(ctx context.Context, ref name.Reference, l *logins.Set, way http.RoundTripper, log io.Writer) (*registry, error) {
 	r := &registry{ref: ref, logins: l, log: log}
 	keys, err := authn.Resolve(ctx, authn.NewMultiKeychain(l, f.cfg.Keychain), ref.Context())
 	if err != nil {
@@ -39,30 +39,30 @@ func (f *Fetcher) connect(ctx context.Context, ref name.Reference, l *logins.Set
 	if err == nil {
 		f.known.Store(ref.Context().RegistryStr(), true)
 	}
-	r.wait = f.waiter(ref)
-	return r, r.judge(err)
+	r.wait = f.outageWaiter(ref)
+	return r, r.classifyError(err)
 }
 
-// waiter returns the waiter for an image's registry.
-func (f *Fetcher) waiter(ref name.Reference) outage.Waiter {
+// outageWaiter returns the waiter for an image's registry.
+func (f *Fetcher) outageWaiter(ref name.Reference) outage.Waiter {
 	w := f.cfg.Outages
 	_, w.Known = f.known.Load(ref.Context().RegistryStr())
 	return w
 }
 
-func (r *registry) service() string { return "registry " + r.ref.Context().RegistryStr() }
+func (r *registry) serviceName() string { return "registry " + r.ref.Context().RegistryStr() }
 
-// image returns an image without its layers.
-func (r *registry) image(ctx context.Context) (v1.Image, error) {
+// fetchImage returns an image without its layers.
+func (r *registry) fetchImage(ctx context.Context) (v1.Image, error) {
 	found, err := remote.Get(r.ref, remote.WithContext(ctx), remote.WithTransport(r.transport))
 	if err != nil {
-		return nil, r.judge(err)
+		return nil, r.classifyError(err)
 	}
 	var img v1.Image
 	if found.MediaType.IsIndex() {
 		var index v1.ImageIndex
 		if index, err = found.ImageIndex(); err == nil {
-			img, err = pick(index)
+			img, err = pickPlatformImage(index)
 		}
 	} else {
 		img, err = found.Image()
@@ -70,11 +70,11 @@ func (r *registry) image(ctx context.Context) (v1.Image, error) {
 	if err == nil {
 		_, err = img.ConfigFile() // caches it
 	}
-	return resumable{img, ctx, r}, r.judge(err)
+	return resumableImage{img, ctx, r}, r.classifyError(err)
 }
 
-// judge returns an *outage.Error if trying again may help.
-func (r *registry) judge(err error) error {
+// classifyError returns an *outage.Error if trying again may help.
+func (r *registry) classifyError(err error) error {
 	var answer *transport.Error
 	var unreachable *net.OpError
 	var unknown *net.DNSError
@@ -87,12 +87,12 @@ func (r *registry) judge(err error) error {
 	default:
 		return err
 	}
-	return r.away(err)
+	return r.outageError(err)
 }
 
-func (r *registry) away(err error) error {
+func (r *registry) outageError(err error) error {
 	if dns, ok := errors.AsType[*net.DNSError](err); ok {
-		return &outage.Error{Service: r.service(), Err: dns}
+		return &outage.Error{Service: r.serviceName(), Err: dns}
 	}
-	return &outage.Error{Service: r.service(), Err: errors.New(r.logins.Mask(reason(err)))}
+	return &outage.Error{Service: r.serviceName(), Err: errors.New(r.logins.Mask(firstErrorLine(err)))}
 }

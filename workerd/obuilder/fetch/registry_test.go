@@ -33,9 +33,9 @@ import (
 	"github.com/weirbuild/weir/workerd/outage"
 )
 
-// cutting is a registry that cuts each connection after some bytes. It knows ranges, or
+// disconnectAfter is a registry that cuts each connection after some bytes. It knows ranges, or
 // sends all again.
-func cutting(after int, ranges bool, asked *atomic.Int32) func(http.Handler) http.Handler {
+func disconnectAfter(after int, ranges bool, asked *atomic.Int32) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			var from int
@@ -77,7 +77,7 @@ func TestCutConnections(t *testing.T) {
 	img := fetchtest.Image(t, nil, []fetchtest.Entry{fetchtest.File("noise", string(noise), 0o644)})
 	for _, ranges := range []bool{true, false} {
 		var asked atomic.Int32
-		ref := serve(t, "a:v1", img, cutting(5<<18, ranges, &asked)) + "/a:v1"
+		ref := serve(t, "a:v1", img, disconnectAfter(5<<18, ranges, &asked)) + "/a:v1"
 		dir := t.TempDir()
 		var log bytes.Buffer
 		if _, err := fetch.New(fetch.Config{}).Fetch(t.Context(), ref, nil, dir, &log); err != nil {
@@ -94,7 +94,7 @@ func TestCutConnections(t *testing.T) {
 }
 
 // A mirror that goes away in the middle of a layer is replaced by the registry itself.
-func TestMirrorEnds(t *testing.T) {
+func TestMirrorFailureFallsBackToRegistry(t *testing.T) {
 	noise := make([]byte, 3<<20)
 	if _, err := rand.Read(noise); err != nil {
 		t.Fatal(err)
@@ -103,7 +103,7 @@ func TestMirrorEnds(t *testing.T) {
 	origin := serve(t, "a:v1", img, nil)
 	var asked atomic.Int32
 	ending := func(next http.Handler) http.Handler {
-		cut := cutting(1<<20, true, &asked)(next)
+		cut := disconnectAfter(1<<20, true, &asked)(next)
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if asked.Load() > 0 {
 				http.Error(w, "closed for ever", http.StatusServiceUnavailable)
@@ -123,7 +123,7 @@ func TestMirrorEnds(t *testing.T) {
 }
 
 // A registry that is away fails the worker, not the job, and only after a while.
-func TestRegistryAway(t *testing.T) {
+func TestRegistryOutage(t *testing.T) {
 	s := httptest.NewServer(http.NotFoundHandler())
 	s.Close()
 	var away *outage.Error
@@ -145,8 +145,8 @@ func TestRegistryWithoutAHost(t *testing.T) {
 	}
 }
 
-// busy answers "too many requests" some times.
-func busy(times int32, header string) func(http.Handler) http.Handler {
+// rateLimit answers "too many requests" some times.
+func rateLimit(times int32, header string) func(http.Handler) http.Handler {
 	var asked atomic.Int32
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -163,14 +163,14 @@ func busy(times int32, header string) func(http.Handler) http.Handler {
 // A busy registry is asked again when it says, and the log tells why nothing happens.
 func TestTooManyRequests(t *testing.T) {
 	img := fetchtest.Image(t, []string{"A=1"})
-	ref := serve(t, "a:v1", img, busy(2, "1")) + "/a:v1"
+	ref := serve(t, "a:v1", img, rateLimit(2, "1")) + "/a:v1"
 	var log bytes.Buffer
 	got, err := fetch.New(fetch.Config{}).Fetch(t.Context(), ref, nil, t.TempDir(), &log)
 	if err != nil || len(got.Env) != 1 || strings.Count(log.String(), "gets too many requests (429); trying again in 1s\n") != 2 {
 		t.Errorf("%v, %v; log:\n%s", got, err, log.String())
 	}
 
-	ref = serve(t, "a:v1", img, busy(1, time.Now().Add(time.Hour).UTC().Format(http.TimeFormat))) + "/a:v1"
+	ref = serve(t, "a:v1", img, rateLimit(1, time.Now().Add(time.Hour).UTC().Format(http.TimeFormat))) + "/a:v1"
 	ctx, cancel := context.WithCancelCause(t.Context())
 	limit := errors.New("the job's time limit")
 	said := writerFunc(func(p []byte) (int, error) {
@@ -186,7 +186,7 @@ func TestTooManyRequests(t *testing.T) {
 
 // A busy mirror is waited for where the registry itself is out of reach.
 func TestBusyMirror(t *testing.T) {
-	mirror := serve(t, "a:v1", fetchtest.Image(t, []string{"A=1"}), busy(1, ""))
+	mirror := serve(t, "a:v1", fetchtest.Image(t, []string{"A=1"}), rateLimit(1, ""))
 	c := fetch.Config{Mirrors: []fetch.Mirror{{Registry: "127.0.0.1:1", Host: mirror, Plain: true}}}
 	if img, err := fetch.New(c).Fetch(t.Context(), "127.0.0.1:1/a:v1", nil, t.TempDir(), io.Discard); err != nil || len(img.Env) != 1 {
 		t.Errorf("%v, %v", img, err)
@@ -288,7 +288,7 @@ func (n *lostNetwork) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // A registry that has answered before is waited for when it loses its name, or stands still.
-func TestAKnownRegistryIsWaitedFor(t *testing.T) {
+func TestKnownRegistryIsWaitedFor(t *testing.T) {
 	defer func(was http.RoundTripper) { remote.DefaultTransport = was }(remote.DefaultTransport)
 	for _, lost := range []error{&net.DNSError{Name: "registry.example", IsNotFound: true}, os.ErrDeadlineExceeded} {
 		synctest.Test(t, func(t *testing.T) {

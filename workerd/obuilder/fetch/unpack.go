@@ -21,8 +21,8 @@ const (
 	opaque   = ".wh..wh..opq"
 )
 
-// unpack unpacks an image's layers, the lowest first.
-func unpack(ctx context.Context, img v1.Image, dir string) error {
+// unpackImage unpacks an image's layers, the lowest first.
+func unpackImage(ctx context.Context, img v1.Image, dir string) error {
 	layers, err := img.Layers()
 	if err != nil {
 		return err
@@ -51,7 +51,7 @@ func unpackLayer(ctx context.Context, layer v1.Layer, root *inroot.Root) (err er
 	// Close checks the digest, which needs the whole layer.
 	defer func() { err = errors.Join(err, content.Close()) }()
 	u := &unpacker{root: root, made: map[string]bool{}, dirs: map[string]inroot.Attributes{}}
-	archive := tar.NewReader(&interruptible{ctx, content})
+	archive := tar.NewReader(&contextReader{ctx, content})
 	for {
 		h, err := archive.Next()
 		if errors.Is(err, io.EOF) {
@@ -60,23 +60,23 @@ func unpackLayer(ctx context.Context, layer v1.Layer, root *inroot.Root) (err er
 		if err != nil {
 			return err
 		}
-		if err := u.entry(h, archive); err != nil {
+		if err := u.unpackEntry(h, archive); err != nil {
 			return fmt.Errorf("entry %q: %w", h.Name, err)
 		}
 	}
 	if _, err := io.Copy(io.Discard, content); err != nil {
 		return err
 	}
-	return u.finish()
+	return u.restoreDirTimes()
 }
 
-// interruptible stops reading a layer when its context ends.
-type interruptible struct {
+// contextReader stops reading a layer when its context ends.
+type contextReader struct {
 	ctx  context.Context
 	from io.Reader
 }
 
-func (r *interruptible) Read(p []byte) (int, error) {
+func (r *contextReader) Read(p []byte) (int, error) {
 	if r.ctx.Err() != nil {
 		return 0, context.Cause(r.ctx)
 	}
@@ -90,12 +90,12 @@ type unpacker struct {
 	dirs map[string]inroot.Attributes // they get their times at the end
 }
 
-func (u *unpacker) entry(h *tar.Header, content io.Reader) error {
+func (u *unpacker) unpackEntry(h *tar.Header, content io.Reader) error {
 	name := path.Clean("/" + h.Name)
 	dir, base := path.Split(name)
 	if name == "/" {
 		if h.Typeflag == tar.TypeDir {
-			u.dirs[name] = attributes(h)
+			u.dirs[name] = headerAttributes(h)
 		}
 		return nil
 	}
@@ -103,7 +103,7 @@ func (u *unpacker) entry(h *tar.Header, content io.Reader) error {
 		return err
 	}
 	if base == opaque {
-		return u.clear(dir)
+		return u.removeLowerEntries(dir)
 	}
 	if hidden, ok := strings.CutPrefix(base, whiteout); ok {
 		if hidden == "" || hidden == "." || hidden == ".." {
@@ -114,10 +114,10 @@ func (u *unpacker) entry(h *tar.Header, content io.Reader) error {
 	for at := name; at != "/" && !u.made[at]; at = path.Dir(at) {
 		u.made[at] = true
 	}
-	return u.create(name, h, content)
+	return u.createEntry(name, h, content)
 }
 
-func (u *unpacker) create(name string, h *tar.Header, content io.Reader) error {
+func (u *unpacker) createEntry(name string, h *tar.Header, content io.Reader) error {
 	if h.Typeflag != tar.TypeDir {
 		delete(u.dirs, name)
 		if err := u.root.RemoveAll(name); err != nil { // it may be a directory of a lower layer
@@ -126,24 +126,24 @@ func (u *unpacker) create(name string, h *tar.Header, content io.Reader) error {
 	}
 	switch h.Typeflag {
 	case tar.TypeDir:
-		u.dirs[name] = attributes(h)
-		return u.root.Directory(name, attributes(h))
+		u.dirs[name] = headerAttributes(h)
+		return u.root.Directory(name, headerAttributes(h))
 	case tar.TypeReg:
-		return u.root.File(name, content, attributes(h))
+		return u.root.File(name, content, headerAttributes(h))
 	case tar.TypeSymlink:
-		return u.root.Symlink(name, h.Linkname, attributes(h))
+		return u.root.Symlink(name, h.Linkname, headerAttributes(h))
 	case tar.TypeLink:
 		return u.root.Link(name, h.Linkname)
 	case tar.TypeBlock, tar.TypeChar, tar.TypeFifo:
-		return u.root.Node(name, h.Typeflag, h.Devmajor, h.Devminor, attributes(h))
+		return u.root.Node(name, h.Typeflag, h.Devmajor, h.Devminor, headerAttributes(h))
 	case tar.TypeXGlobalHeader:
 		return nil
 	}
 	return fmt.Errorf("unknown kind %q of entry", h.Typeflag)
 }
 
-// clear removes what lower layers have in a directory.
-func (u *unpacker) clear(dir string) error {
+// removeLowerEntries removes what lower layers have in a directory.
+func (u *unpacker) removeLowerEntries(dir string) error {
 	entries, err := u.root.List(dir)
 	for _, e := range entries {
 		full := path.Join(dir, e.Name())
@@ -153,17 +153,17 @@ func (u *unpacker) clear(dir string) error {
 		case !u.made[full]:
 			err = u.root.RemoveAll(full)
 		case e.IsDir():
-			err = u.clear(full)
+			err = u.removeLowerEntries(full)
 		}
 	}
 	return err
 }
 
-// finish sets the times of directories, which their new entries have changed.
-func (u *unpacker) finish() error {
+// restoreDirTimes sets the times of directories, which their new entries have changed.
+func (u *unpacker) restoreDirTimes() error {
 	for name, a := range u.dirs {
 		if u.root.IsDir(name) {
-			if err := u.root.Adorn(name, a); err != nil {
+			if err := u.root.SetDirAttributes(name, a); err != nil {
 				return err
 			}
 		}
@@ -171,8 +171,8 @@ func (u *unpacker) finish() error {
 	return nil
 }
 
-// attributes returns the attributes in a header.
-func attributes(h *tar.Header) inroot.Attributes {
+// headerAttributes returns the attributes in a header.
+func headerAttributes(h *tar.Header) inroot.Attributes {
 	const modes = os.ModePerm | os.ModeSetuid | os.ModeSetgid | os.ModeSticky
 	a := inroot.Attributes{Mode: h.FileInfo().Mode() & modes, UID: h.Uid, GID: h.Gid, ModTime: h.ModTime}
 	for key, value := range h.PAXRecords {

@@ -35,7 +35,7 @@ func Run(t *testing.T, publish Publish) {
 	t.Run("cancel", func(t *testing.T) { testCancel(t, publish) })
 }
 
-func fetch(t *testing.T, publish Publish, img v1.Image) (string, obuilder.Image) {
+func mustFetch(t *testing.T, publish Publish, img v1.Image) (string, obuilder.Image) {
 	t.Helper()
 	f, ref := publish(t, img)
 	dir := t.TempDir()
@@ -46,8 +46,8 @@ func fetch(t *testing.T, publish Publish, img v1.Image) (string, obuilder.Image)
 	return dir, got
 }
 
-// files returns the paths in a tree, with the contents of regular files.
-func files(t *testing.T, dir string) map[string]string {
+// readTree returns the paths in a tree, with the contents of regular files.
+func readTree(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
@@ -71,21 +71,21 @@ func files(t *testing.T, dir string) map[string]string {
 
 func testLayers(t *testing.T, publish Publish) {
 	// The upper layer replaces a file by a directory.
-	dir, got := fetch(t, publish, Image(t, nil, []Entry{File("x", "1", 0o644)}, []Entry{File(".wh.x", "", 0), File("x/y", "2", 0o644)}))
-	if all := files(t, dir); all["x/y"] != "2" {
+	dir, got := mustFetch(t, publish, Image(t, nil, []Entry{File("x", "1", 0o644)}, []Entry{File(".wh.x", "", 0), File("x/y", "2", 0o644)}))
+	if all := readTree(t, dir); all["x/y"] != "2" {
 		t.Errorf("a directory in a file's place: %v", all)
 	}
 	if got.Env != nil {
 		t.Errorf("environment %v", got.Env)
 	}
-	dir, got = fetch(t, publish, Image(t, []string{"PATH=/bin", "A=b c"},
+	dir, got = mustFetch(t, publish, Image(t, []string{"PATH=/bin", "A=b c"},
 		[]Entry{Dir("a/", 0o755), File("a/gone", "1", 0o644), File("a/stays", "1", 0o644), File("a/new", "1", 0o644),
 			File("o/below", "1", 0o644), File("f/file", "1", 0o644)},
 		[]Entry{File("a/.wh.gone", "", 0), File("a/new", "2", 0o600), File("o/beside", "2", 0o644), File("o/.wh..wh..opq", "", 0),
 			File("f", "2", 0o644)},
 	))
 	want := map[string]string{"a": "d---------", "a/stays": "1", "a/new": "2", "o": "d---------", "o/beside": "2", "f": "2"}
-	all := files(t, dir)
+	all := readTree(t, dir)
 	for name, content := range want {
 		if all[name] != content {
 			t.Errorf("%s is %q, want %q", name, all[name], content)
@@ -101,12 +101,12 @@ func testLayers(t *testing.T, publish Publish) {
 
 // testLinks checks that layers cannot write outside the tree, even through their own links.
 func testLinks(t *testing.T, publish Publish) {
-	dir, _ := fetch(t, publish, Image(t, nil,
+	dir, _ := mustFetch(t, publish, Image(t, nil,
 		[]Entry{Link(tar.TypeSymlink, "abs", "/real"), Link(tar.TypeSymlink, "up", "../../../../real"), Dir("real", 0o755)},
 		[]Entry{File("abs/a", "1", 0o644), File("up/b", "2", 0o644), File("../../../real/c", "3", 0o644),
 			Link(tar.TypeLink, "hard", "abs/a"), File("real/.wh..wh..other", "", 0)},
 	))
-	all := files(t, dir)
+	all := readTree(t, dir)
 	for name, content := range map[string]string{"real/a": "1", "real/b": "2", "real/c": "3", "hard": "1", "abs": "L---------", "up": "L---------"} {
 		if all[name] != content {
 			t.Errorf("%s is %q, want %q; the tree is %v", name, all[name], content, all)
@@ -134,7 +134,7 @@ func testKinds(t *testing.T, publish Publish) {
 		{tar.Header{Name: "capable", Typeflag: tar.TypeReg, Mode: 0o755, Format: tar.FormatPAX, PAXRecords: map[string]string{
 			"SCHILY.xattr.security.capability": capability, "SCHILY.xattr.trusted.overlay.opaque": "y"}}, "x"},
 	}
-	dir, _ := fetch(t, publish, Image(t, nil, kinds))
+	dir, _ := mustFetch(t, publish, Image(t, nil, kinds))
 	for name, want := range map[string]struct {
 		mode     fs.FileMode
 		uid, gid uint32

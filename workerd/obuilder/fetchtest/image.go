@@ -40,7 +40,7 @@ func Image(t testing.TB, env []string, layers ...[]Entry) v1.Image {
 	img, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{OS: "linux", Architecture: runtime.GOARCH, Config: v1.Config{Env: env}})
 	for _, entries := range layers {
 		var layer v1.Layer
-		content := archive(t, entries)
+		content := buildTar(t, entries)
 		layer, err = tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content)), nil },
 			tarball.WithCompressedCaching)
 		if err == nil {
@@ -56,7 +56,7 @@ func Image(t testing.TB, env []string, layers ...[]Entry) v1.Image {
 	return img
 }
 
-func archive(t testing.TB, entries []Entry) []byte {
+func buildTar(t testing.TB, entries []Entry) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)

@@ -47,9 +47,9 @@ type Attributes struct {
 	Xattrs   map[string]string
 }
 
-// directory opens an existing directory. It follows symbolic links.
-func (r *Root) directory(name string) (*os.File, error) {
-	fd, err := Openat2(r.fd, clean(name), &unix.OpenHow{
+// openDir opens an existing directory. It follows symbolic links.
+func (r *Root) openDir(name string) (*os.File, error) {
+	fd, err := Openat2(r.fd, relativePath(name), &unix.OpenHow{
 		Flags: unix.O_PATH | unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_MAGICLINKS,
 	})
 	if err != nil {
@@ -58,14 +58,14 @@ func (r *Root) directory(name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// lookups limits how often one path is tried. A try takes microseconds, so all fail only if
+// maxLookups limits how often one path is tried. A try takes microseconds, so all fail only if
 // something renames files without a pause.
-const lookups = 10_000
+const maxLookups = 10_000
 
 // Openat2 calls openat2(2). The kernel returns EAGAIN if any file on the machine is renamed or
 // mounted while it resolves "..", which is frequent during builds. Openat2 then tries again.
 func Openat2(dir int, name string, how *unix.OpenHow) (fd int, err error) {
-	for range lookups {
+	for range maxLookups {
 		fd, err = unix.Openat2(dir, name, how)
 		if err != unix.EAGAIN && err != unix.EINTR {
 			break
@@ -75,43 +75,43 @@ func Openat2(dir int, name string, how *unix.OpenHow) (fd int, err error) {
 	return fd, err
 }
 
-// clean makes a path relative to the tree's root.
-func clean(name string) string {
+// relativePath makes a path relative to the tree's root.
+func relativePath(name string) string {
 	if name = path.Clean("/" + name)[1:]; name != "" {
 		return name
 	}
 	return "."
 }
 
-// within calls do with a host path for name, whose directory must exist. It does not resolve
+// withHostPath calls do with a host path for name, whose directory must exist. It does not resolve
 // the last part of name.
-func (r *Root) within(name string, do func(hostPath string) error) error {
-	dir, err := r.directory(path.Dir("/" + clean(name)))
+func (r *Root) withHostPath(name string, do func(hostPath string) error) error {
+	dir, err := r.openDir(path.Dir("/" + relativePath(name)))
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
-	return do(fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), path.Base(clean(name))))
+	return do(fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), path.Base(relativePath(name))))
 }
 
 // MkdirAll creates a directory and its missing parents with attributes a. It does not change
 // existing ones.
 func (r *Root) MkdirAll(name string, a Attributes) error {
-	dir, err := r.directory(name)
+	dir, err := r.openDir(name)
 	if err == nil {
 		return dir.Close()
 	}
-	if !errors.Is(err, fs.ErrNotExist) || clean(name) == "." {
+	if !errors.Is(err, fs.ErrNotExist) || relativePath(name) == "." {
 		return err
 	}
-	if err := r.MkdirAll(path.Dir(clean(name)), a); err != nil {
+	if err := r.MkdirAll(path.Dir(relativePath(name)), a); err != nil {
 		return err
 	}
-	err = r.within(name, func(host string) error {
+	err = r.withHostPath(name, func(host string) error {
 		if err := os.Mkdir(host, 0o700); err != nil {
 			return err
 		}
-		return settle(host, a)
+		return setAttributes(host, a)
 	})
 	if errors.Is(err, fs.ErrExist) {
 		return &fs.PathError{Op: "mkdir", Path: name, Err: ErrNoDirectory}
@@ -122,7 +122,7 @@ func (r *Root) MkdirAll(name string, a Attributes) error {
 // Directory creates a directory with these attributes. It changes the attributes of an existing
 // directory, and replaces any other entry.
 func (r *Root) Directory(name string, a Attributes) error {
-	return r.within(name, func(host string) error {
+	return r.withHostPath(name, func(host string) error {
 		info, err := os.Lstat(host)
 		if err == nil && !info.IsDir() {
 			err = os.Remove(host)
@@ -136,24 +136,24 @@ func (r *Root) Directory(name string, a Attributes) error {
 				return err
 			}
 		}
-		return settle(host, a)
+		return setAttributes(host, a)
 	})
 }
 
-// Adorn sets a directory's attributes. It follows symbolic links.
-func (r *Root) Adorn(name string, a Attributes) error {
-	dir, err := r.directory(name)
+// SetDirAttributes sets a directory's attributes. It follows symbolic links.
+func (r *Root) SetDirAttributes(name string, a Attributes) error {
+	dir, err := r.openDir(name)
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
-	return settle(fmt.Sprintf("/proc/self/fd/%d/.", dir.Fd()), a)
+	return setAttributes(fmt.Sprintf("/proc/self/fd/%d/.", dir.Fd()), a)
 }
 
 // File creates a regular file with the content of from. It replaces another file or link, but
 // not a directory.
 func (r *Root) File(name string, from io.Reader, a Attributes) error {
-	return r.replace(name, func(host string) error {
+	return r.replaceEntry(name, func(host string) error {
 		f, err := os.OpenFile(host, os.O_WRONLY|os.O_CREATE|os.O_EXCL|unix.O_NOFOLLOW, 0o600)
 		if err != nil {
 			return err
@@ -162,13 +162,13 @@ func (r *Root) File(name string, from io.Reader, a Attributes) error {
 		if err = errors.Join(err, f.Close()); err != nil {
 			return err
 		}
-		return settle(host, a)
+		return setAttributes(host, a)
 	})
 }
 
 // Symlink creates a symbolic link.
 func (r *Root) Symlink(name, target string, a Attributes) error {
-	return r.replace(name, func(host string) error {
+	return r.replaceEntry(name, func(host string) error {
 		if err := os.Symlink(target, host); err != nil {
 			return err
 		}
@@ -181,8 +181,8 @@ func (r *Root) Symlink(name, target string, a Attributes) error {
 
 // Link creates a hard link to an existing file.
 func (r *Root) Link(name, old string) error {
-	return r.within(old, func(oldHost string) error {
-		return r.replace(name, func(host string) error { return os.Link(oldHost, host) })
+	return r.withHostPath(old, func(oldHost string) error {
+		return r.replaceEntry(name, func(host string) error { return os.Link(oldHost, host) })
 	})
 }
 
@@ -197,17 +197,17 @@ func (r *Root) Node(name string, kind byte, major, minor int64, a Attributes) er
 	default:
 		format = unix.S_IFIFO
 	}
-	return r.replace(name, func(host string) error {
+	return r.replaceEntry(name, func(host string) error {
 		if err := unix.Mknod(host, format|0o600, int(unix.Mkdev(uint32(major), uint32(minor)))); err != nil {
 			return &fs.PathError{Op: "mknod", Path: name, Err: err}
 		}
-		return settle(host, a)
+		return setAttributes(host, a)
 	})
 }
 
 // RemoveAll removes an entry with everything below it.
 func (r *Root) RemoveAll(name string) error {
-	err := r.within(name, os.RemoveAll)
+	err := r.withHostPath(name, os.RemoveAll)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -216,7 +216,7 @@ func (r *Root) RemoveAll(name string) error {
 
 // List returns the entries of a directory, sorted by name.
 func (r *Root) List(name string) ([]fs.DirEntry, error) {
-	dir, err := r.directory(name)
+	dir, err := r.openDir(name)
 	if err != nil {
 		return nil, err
 	}
@@ -227,7 +227,7 @@ func (r *Root) List(name string) ([]fs.DirEntry, error) {
 // ReadHead returns the first n bytes of a regular file. It follows links, but opens no device or
 // pipe.
 func (r *Root) ReadHead(name string, n int64) ([]byte, error) {
-	fd, err := Openat2(r.fd, clean(name), &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_MAGICLINKS})
+	fd, err := Openat2(r.fd, relativePath(name), &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_MAGICLINKS})
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: err}
 	}
@@ -246,15 +246,15 @@ func (r *Root) ReadHead(name string, n int64) ([]byte, error) {
 
 // IsDir reports whether name is a directory. It follows links.
 func (r *Root) IsDir(name string) bool {
-	dir, err := r.directory(name)
+	dir, err := r.openDir(name)
 	if err != nil {
 		return false
 	}
 	return dir.Close() == nil
 }
 
-func (r *Root) replace(name string, create func(host string) error) error {
-	return r.within(name, func(host string) error {
+func (r *Root) replaceEntry(name string, create func(host string) error) error {
+	return r.withHostPath(name, func(host string) error {
 		info, err := os.Lstat(host)
 		switch {
 		case err == nil && info.IsDir():
@@ -271,9 +271,9 @@ func (r *Root) replace(name string, create func(host string) error) error {
 	})
 }
 
-// settle sets the attributes of a new entry that is not a symbolic link. The owner comes first,
+// setAttributes sets the attributes of a new entry that is not a symbolic link. The owner comes first,
 // because changing it clears the setuid bit and capabilities.
-func settle(host string, a Attributes) error {
+func setAttributes(host string, a Attributes) error {
 	if err := os.Lchown(host, a.UID, a.GID); err != nil {
 		return err
 	}

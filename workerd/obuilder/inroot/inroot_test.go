@@ -28,7 +28,7 @@ func open(t *testing.T) (*inroot.Root, string) {
 	return r, dir
 }
 
-func mine(mode os.FileMode) inroot.Attributes {
+func ownAttributes(mode os.FileMode) inroot.Attributes {
 	return inroot.Attributes{Mode: mode, UID: os.Getuid(), GID: os.Getgid(), ModTime: time.Unix(1e9, 5)}
 }
 
@@ -44,11 +44,11 @@ func TestLinksStayInside(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := r.MkdirAll("/real/deep", mine(0o755)); err != nil {
+	if err := r.MkdirAll("/real/deep", ownAttributes(0o755)); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"abs/a", "/up/b", "../../abs/c", "file"} {
-		if err := r.File(name, strings.NewReader(name), mine(0o644)); err != nil {
+		if err := r.File(name, strings.NewReader(name), ownAttributes(0o644)); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -57,7 +57,7 @@ func TestLinksStayInside(t *testing.T) {
 			t.Errorf("%s: %q, %v", path, got, err)
 		}
 	}
-	if err := r.File("out/d", strings.NewReader(""), mine(0o644)); err == nil {
+	if err := r.File("out/d", strings.NewReader(""), ownAttributes(0o644)); err == nil {
 		t.Error("a file was written through a link that leads out")
 	}
 	if err := r.RemoveAll("out"); err != nil {
@@ -66,7 +66,7 @@ func TestLinksStayInside(t *testing.T) {
 	if _, err := os.Stat(outside); err != nil {
 		t.Errorf("removing a link removed its target: %v", err)
 	}
-	if err := r.MkdirAll("up/x/y", mine(0o750)); err != nil || !r.IsDir("/real/x/y") {
+	if err := r.MkdirAll("up/x/y", ownAttributes(0o750)); err != nil || !r.IsDir("/real/x/y") {
 		t.Errorf("%v", err)
 	}
 	if left, err := os.ReadDir(outside); err != nil || len(left) != 0 {
@@ -76,19 +76,19 @@ func TestLinksStayInside(t *testing.T) {
 
 func TestEntries(t *testing.T) {
 	r, dir := open(t)
-	if err := r.Directory("d", mine(0o750|os.ModeSetgid)); err != nil {
+	if err := r.Directory("d", ownAttributes(0o750|os.ModeSetgid)); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.File("d/f", strings.NewReader("x"), mine(0o755|os.ModeSetuid)); err != nil {
+	if err := r.File("d/f", strings.NewReader("x"), ownAttributes(0o755|os.ModeSetuid)); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.Link("l", "d/f"); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.Symlink("s", "d/f", mine(0)); err != nil {
+	if err := r.Symlink("s", "d/f", ownAttributes(0)); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.Node("p", tar.TypeFifo, 0, 0, mine(0o600)); err != nil {
+	if err := r.Node("p", tar.TypeFifo, 0, 0, ownAttributes(0o600)); err != nil {
 		t.Fatal(err)
 	}
 	for name, mode := range map[string]os.FileMode{
@@ -110,10 +110,10 @@ func TestEntries(t *testing.T) {
 	if err := unix.Stat(filepath.Join(dir, "l"), &b); err != nil || a.Ino != b.Ino {
 		t.Errorf("the link is another file: %v", err)
 	}
-	if err := r.File("d", strings.NewReader(""), mine(0o644)); err == nil || !strings.Contains(err.Error(), "it is a directory") {
+	if err := r.File("d", strings.NewReader(""), ownAttributes(0o644)); err == nil || !strings.Contains(err.Error(), "it is a directory") {
 		t.Errorf("a file replaced a directory: %v", err)
 	}
-	if err := r.MkdirAll("d/f/g", mine(0o755)); err == nil {
+	if err := r.MkdirAll("d/f/g", ownAttributes(0o755)); err == nil {
 		t.Error("a directory was made below a file")
 	}
 	if all, err := r.List("/"); err != nil || fmt.Sprint(all) != "[d d/ - l p p L s]" {
@@ -158,7 +158,7 @@ func TestLinksWhileOthersRename(t *testing.T) {
 		}
 	}()
 	for range 20_000 {
-		if err := root.MkdirAll("up", mine(0o755)); err != nil {
+		if err := root.MkdirAll("up", ownAttributes(0o755)); err != nil {
 			t.Error(err)
 			break
 		}

@@ -91,7 +91,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 		return nil, err
 	}
 	defer a.Close()
-	outcome, err := e.build(ctx, a, t, obuilder.Request{
+	outcome, err := e.checkoutAndBuild(ctx, a, t, obuilder.Request{
 		Spec: s, Passed: e.passed, Secrets: t.Secrets, Logins: own, Scope: t.CacheScope, Limits: executor.Limits(t.Spec),
 		ShmBytes: t.Spec.GetShmBytes(), Pull: t.Spec.GetPull(),
 	}, out)
@@ -101,7 +101,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	return outcome, err
 }
 
-func (e *Executor) build(ctx context.Context, a *checkout.Attempt, t executor.Task, r obuilder.Request, out io.Writer) (*pb.Outcome, error) {
+func (e *Executor) checkoutAndBuild(ctx context.Context, a *checkout.Attempt, t executor.Task, r obuilder.Request, out io.Writer) (*pb.Outcome, error) {
 	if git := t.Spec.GetGit(); git != nil {
 		err := a.Fill(ctx, git, false, out)
 		var fault *gitsource.Failure
@@ -117,7 +117,7 @@ func (e *Executor) build(ctx context.Context, a *checkout.Attempt, t executor.Ta
 		r.Context = a.Dir()
 	}
 	var bases []string
-	r.Based = func(image string) { bases = append(bases, image) }
+	r.OnBaseImage = func(image string) { bases = append(bases, image) }
 	id, err := e.builder.Build(ctx, r, out)
 	if id != "" {
 		t.LeaveCache(id)

@@ -70,7 +70,7 @@ func TestOutcomes(t *testing.T) {
 			left := ""
 			task := executor.Task{Lease: 7, CacheLeft: func(id string) { left = id }, Spec: &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{
 				Obuilder: &pb.ObuilderJob{Spec: "((from busybox) (shell /bin/sh -c)\n (run (shell \"" + c.script + "\")))"}}}}
-			o, err := e.Run(ctx, task, stopper(func() {
+			o, err := e.Run(ctx, task, firstWriteHook(func() {
 				if c.cause != nil {
 					cancel(c.cause)
 				}
@@ -88,30 +88,30 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
-// stopper is a log that does something once a step has printed into it.
-type stopper func()
+// firstWriteHook is a log that does something once a step has printed into it.
+type firstWriteHook func()
 
-func (s stopper) Write(p []byte) (int, error) {
+func (s firstWriteHook) Write(p []byte) (int, error) {
 	if strings.Contains("\n"+string(p), "\nbegun\n") {
 		s()
 	}
 	return len(p), nil
 }
 
-// scopes notes in which scopes jobs are built.
-type scopes struct {
+// scopeRecorder notes in which scopes jobs are built.
+type scopeRecorder struct {
 	job.Builder
 	seen []string
 }
 
-func (s *scopes) Build(_ context.Context, r obuilder.Request, _ io.Writer) (string, error) {
+func (s *scopeRecorder) Build(_ context.Context, r obuilder.Request, _ io.Writer) (string, error) {
 	s.seen = append(s.seen, r.Scope)
 	return "", nil
 }
 
 // A job has the caches that the cluster says, and no others.
 func TestCacheScope(t *testing.T) {
-	s := &scopes{}
+	s := &scopeRecorder{}
 	e, err := job.New(job.Config{WorkDir: filepath.Join(t.TempDir(), "work"), Builder: s, Log: hclog.NewNullLogger()})
 	if err != nil {
 		t.Fatal(err)
@@ -128,7 +128,7 @@ func TestCacheScope(t *testing.T) {
 }
 
 // What a killed worker left of checkouts goes at the next start.
-func TestLeftCheckouts(t *testing.T) {
+func TestLeftoverCheckoutsAreRemoved(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "work")
 	if err := os.MkdirAll(filepath.Join(dir, "attempt-3", "checkout"), 0o700); err != nil {
 		t.Fatal(err)

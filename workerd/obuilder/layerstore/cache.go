@@ -19,8 +19,8 @@ import (
 // Cache is a cache with its scope and name. Each version is a list of directories, the
 // uppermost first. Their meaning is up to the store.
 type Cache struct {
-	store *Store
-	place string // name of its directory
+	store   *Store
+	dirName string // name of its directory
 
 	mu      sync.Mutex
 	version int
@@ -28,25 +28,25 @@ type Cache struct {
 	users   int
 }
 
-// current is the content of the file "current" in a cache's directory.
-type current struct {
+// currentVersion is the content of the file "current" in a cache's directory.
+type currentVersion struct {
 	Name    string   `json:"name"`
 	Version int      `json:"version"`
 	Layers  []string `json:"layers"`
 }
 
-// placeOf returns the name of a cache's directory. Only caches with a scope have scopeMark in
+// cacheDirName returns the name of a cache's directory. Only caches with a scope have scopeSeparator in
 // it.
-func placeOf(scope, name string) string {
+func cacheDirName(scope, name string) string {
 	if scope == "" {
-		return hash(name)
+		return hashName(name)
 	}
-	return hash(scope) + scopeMark + hash(name)
+	return hashName(scope) + scopeSeparator + hashName(name)
 }
 
-const scopeMark = "-"
+const scopeSeparator = "-"
 
-func hash(text string) string {
+func hashName(text string) string {
 	sum := sha256.Sum256([]byte(text))
 	return hex.EncodeToString(sum[:])
 }
@@ -54,7 +54,7 @@ func hash(text string) string {
 // Cache returns a scope's cache, its newest version and the version's layers. All of them stay
 // until End. A new cache has no layers.
 func (s *Store) Cache(scope, name string) (c *Cache, version int, layers []string, err error) {
-	place := placeOf(scope, name)
+	place := cacheDirName(scope, name)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c = s.caches[place]; c == nil {
@@ -64,20 +64,20 @@ func (s *Store) Cache(scope, name string) (c *Cache, version int, layers []strin
 		s.caches[place] = c
 	}
 	now := time.Now()
-	if err := os.Chtimes(c.used(), now, now); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Chtimes(c.currentFile(), now, now); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, 0, nil, fmt.Errorf("open cache %s: %w", name, err)
 	}
-	version, layers = c.begin()
+	version, layers = c.acquireVersion()
 	return c, version, layers, nil
 }
 
 func (s *Store) openCache(place string) (*Cache, error) {
-	c := &Cache{store: s, place: place}
+	c := &Cache{store: s, dirName: place}
 	if err := os.MkdirAll(c.dir(), 0o700); err != nil {
 		return nil, err
 	}
-	text, err := os.ReadFile(c.used())
-	var last current
+	text, err := os.ReadFile(c.currentFile())
+	var last currentVersion
 	if err == nil {
 		err = json.Unmarshal(text, &last)
 	}
@@ -88,13 +88,13 @@ func (s *Store) openCache(place string) (*Cache, error) {
 	return c, c.removeOld()
 }
 
-func (c *Cache) dir() string { return filepath.Join(c.store.root, caches, c.place) }
+func (c *Cache) dir() string { return filepath.Join(c.store.root, cachesDir, c.dirName) }
 
-// used returns the file that names the newest version. Its modification time says when the
+// currentFile returns the file that names the newest version. Its modification time says when the
 // cache was last used.
-func (c *Cache) used() string { return filepath.Join(c.dir(), "current") }
+func (c *Cache) currentFile() string { return filepath.Join(c.dir(), "current") }
 
-func (c *Cache) begin() (version int, layers []string) {
+func (c *Cache) acquireVersion() (version int, layers []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.users++
@@ -112,13 +112,13 @@ func (c *Cache) Publish(name string, began int, work string, below []string) (bo
 	if c.version != began {
 		return false, nil
 	}
-	next := current{Name: name, Version: began + 1, Layers: []string{strconv.Itoa(began + 1)}}
+	next := currentVersion{Name: name, Version: began + 1, Layers: []string{strconv.Itoa(began + 1)}}
 	for _, l := range below {
 		next.Layers = append(next.Layers, filepath.Base(l))
 	}
-	c.store.keeping.RLock()
-	defer c.store.keeping.RUnlock()
-	if err := c.store.mark("cache-" + c.place); err != nil {
+	c.store.publishMu.RLock()
+	defer c.store.publishMu.RUnlock()
+	if err := c.store.markUnsynced("cache-" + c.dirName); err != nil {
 		return false, err
 	}
 	if err := os.Rename(work, filepath.Join(c.dir(), next.Layers[0])); err != nil {
@@ -128,7 +128,7 @@ func (c *Cache) Publish(name string, began int, work string, below []string) (bo
 	if err != nil {
 		return false, err
 	}
-	file := c.used()
+	file := c.currentFile()
 	if err := os.WriteFile(file+".new", text, 0o600); err != nil {
 		return false, err
 	}
@@ -147,7 +147,7 @@ func (s *Store) DropCache(before time.Time) (bool, error) {
 		s.mu.Unlock()
 		return false, err
 	}
-	trash, err := s.discard(place)
+	trash, err := s.moveToTrash(place)
 	s.mu.Unlock()
 	if err = errors.Join(err, os.RemoveAll(trash)); err != nil {
 		return false, fmt.Errorf("remove cache: %w", err)
@@ -159,12 +159,12 @@ func (s *Store) DropCache(before time.Time) (bool, error) {
 func (s *Store) DropUnscoped() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all, err := names(filepath.Join(s.root, caches))
+	all, err := listNames(filepath.Join(s.root, cachesDir))
 	for _, place := range all {
-		if strings.Contains(place, scopeMark) {
+		if strings.Contains(place, scopeSeparator) {
 			continue
 		}
-		trash, fault := s.discard(place)
+		trash, fault := s.moveToTrash(place)
 		err = errors.Join(err, fault, os.RemoveAll(trash))
 	}
 	if err != nil {
@@ -173,23 +173,23 @@ func (s *Store) DropUnscoped() error {
 	return nil
 }
 
-// discard moves a cache to a directory that will be removed.
-func (s *Store) discard(place string) (trash string, err error) {
+// moveToTrash moves a cache to a directory that will be removed.
+func (s *Store) moveToTrash(place string) (trash string, err error) {
 	delete(s.caches, place)
-	if trash, err = s.work(); err == nil {
-		err = os.Rename(filepath.Join(s.root, caches, place), filepath.Join(trash, "cache"))
+	if trash, err = s.makeWorkDir(); err == nil {
+		err = os.Rename(filepath.Join(s.root, cachesDir, place), filepath.Join(trash, "cache"))
 	}
 	return trash, err
 }
 
 // oldestCache returns the least recently used cache that is not in use.
 func (s *Store) oldestCache(before time.Time) (oldest string, err error) {
-	all, err := names(filepath.Join(s.root, caches))
+	all, err := listNames(filepath.Join(s.root, cachesDir))
 	for _, place := range all {
-		if c := s.caches[place]; c != nil && c.busy() {
+		if c := s.caches[place]; c != nil && c.isBusy() {
 			continue
 		}
-		info, err := os.Stat(filepath.Join(s.root, caches, place, "current"))
+		info, err := os.Stat(filepath.Join(s.root, cachesDir, place, "current"))
 		if err != nil { // it never had a version, so it is empty
 			continue
 		}
@@ -200,7 +200,7 @@ func (s *Store) oldestCache(before time.Time) (oldest string, err error) {
 	return oldest, err
 }
 
-func (c *Cache) busy() bool {
+func (c *Cache) isBusy() bool {
 	if !c.mu.TryLock() { // its last user removes old versions
 		return true
 	}
@@ -208,8 +208,8 @@ func (c *Cache) busy() bool {
 	return c.users > 0
 }
 
-// End releases a cache.
-func (c *Cache) End() error {
+// Release releases a cache.
+func (c *Cache) Release() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.users--
@@ -221,7 +221,7 @@ func (c *Cache) End() error {
 
 // removeOld removes the layers of old versions that nobody uses.
 func (c *Cache) removeOld() error {
-	all, err := names(c.dir())
+	all, err := listNames(c.dir())
 	for _, name := range all {
 		if name != "current" && !slices.Contains(c.layers, name) {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(c.dir(), name)))

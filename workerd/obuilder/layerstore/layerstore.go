@@ -23,8 +23,8 @@ import (
 type Store struct {
 	root string
 	lock *os.File
-	// keeping is held, shared, from marking a directory until it is in its place.
-	keeping sync.RWMutex
+	// publishMu is held, shared, from marking a directory until it is in its place.
+	publishMu sync.RWMutex
 
 	mu     sync.Mutex
 	next   int
@@ -33,11 +33,11 @@ type Store struct {
 
 // Parts of the directory.
 const (
-	trees    = "trees"    // by id
-	caches   = "caches"   // by the hashes of their scopes and names
-	work     = "work"     // private to drafts; emptied at the start
-	unsynced = "unsynced" // marks for what may not be on the disk yet
-	bootFile = "boot"     // the boot of the machine in which the marks were made
+	treesDir    = "trees"    // by id
+	cachesDir   = "caches"   // by the hashes of their scopes and names
+	workDir     = "work"     // private to drafts; emptied at the start
+	unsyncedDir = "unsynced" // marks for what may not be on the disk yet
+	bootFile    = "boot"     // the boot of the machine in which the marks were made
 )
 
 // Open creates and locks a directory, and removes what a crash may have damaged. Earlier
@@ -47,7 +47,7 @@ func Open(root string) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open store: %w", err)
 	}
-	for _, dir := range []string{trees, caches, work, unsynced} {
+	for _, dir := range []string{treesDir, cachesDir, workDir, unsyncedDir} {
 		if err := os.MkdirAll(filepath.Join(root, dir), 0o700); err != nil {
 			return nil, fmt.Errorf("open store: %w", err)
 		}
@@ -60,7 +60,7 @@ func Open(root string) (*Store, error) {
 	if s.lock, err = Lock(filepath.Join(root, "lock")); err != nil {
 		return nil, fmt.Errorf("open store %s: %w", root, err)
 	}
-	if err := errors.Join(s.dropUnsynced(), s.empty(work)); err != nil {
+	if err := errors.Join(s.dropUnsynced(), s.emptyDir(workDir)); err != nil {
 		return nil, errors.Join(fmt.Errorf("clean store %s: %w", root, err), s.Close())
 	}
 	return s, nil
@@ -87,7 +87,7 @@ func (s *Store) Close() error { return s.lock.Close() }
 func (s *Store) Root() string { return s.root }
 
 // Tree returns the place of a tree, which need not exist.
-func (s *Store) Tree(id string) string { return filepath.Join(s.root, trees, id) }
+func (s *Store) Tree(id string) string { return filepath.Join(s.root, treesDir, id) }
 
 // Has reports whether a tree is kept.
 func (s *Store) Has(id string) bool {
@@ -99,20 +99,20 @@ func (s *Store) Has(id string) bool {
 func (s *Store) Work() (string, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.work()
+	return s.makeWorkDir()
 }
 
-func (s *Store) work() (string, error) {
+func (s *Store) makeWorkDir() (string, error) {
 	s.next++
-	dir := filepath.Join(s.root, work, strconv.Itoa(s.next))
+	dir := filepath.Join(s.root, workDir, strconv.Itoa(s.next))
 	return dir, os.Mkdir(dir, 0o700)
 }
 
 // Keep makes a directory the tree id.
 func (s *Store) Keep(id, from string) error {
-	s.keeping.RLock()
-	defer s.keeping.RUnlock()
-	if err := s.mark("tree-" + id); err != nil {
+	s.publishMu.RLock()
+	defer s.publishMu.RUnlock()
+	if err := s.markUnsynced("tree-" + id); err != nil {
 		return err
 	}
 	return os.Rename(from, s.Tree(id))
@@ -132,13 +132,13 @@ func (s *Store) Delete(id string) error {
 }
 
 // List returns the ids of all trees.
-func (s *Store) List() ([]string, error) { return names(filepath.Join(s.root, trees)) }
+func (s *Store) List() ([]string, error) { return listNames(filepath.Join(s.root, treesDir)) }
 
 // Sync writes everything kept so far to the disk.
 func (s *Store) Sync() error {
-	s.keeping.Lock()
-	marks, err := names(filepath.Join(s.root, unsynced))
-	s.keeping.Unlock()
+	s.publishMu.Lock()
+	marks, err := listNames(filepath.Join(s.root, unsyncedDir))
+	s.publishMu.Unlock()
 	if err != nil || len(marks) == 0 {
 		return err
 	}
@@ -146,16 +146,16 @@ func (s *Store) Sync() error {
 		return fmt.Errorf("sync store: %w", err)
 	}
 	for _, m := range marks {
-		err = errors.Join(err, os.Remove(filepath.Join(s.root, unsynced, m)))
+		err = errors.Join(err, os.Remove(filepath.Join(s.root, unsyncedDir, m)))
 	}
 	return err
 }
 
-// mark notes that something may not be on the disk yet. If a file system keeps the order of
+// markUnsynced notes that something may not be on the disk yet. If a file system keeps the order of
 // changes to directories, it has the mark whenever it has what is kept later. Marks have unique
 // names, so that Sync only removes those that existed when it began.
-func (s *Store) mark(name string) error {
-	f, err := os.CreateTemp(filepath.Join(s.root, unsynced), name+".*")
+func (s *Store) markUnsynced(name string) error {
+	f, err := os.CreateTemp(filepath.Join(s.root, unsyncedDir), name+".*")
 	if err != nil {
 		return err
 	}
@@ -172,35 +172,35 @@ func (s *Store) dropUnsynced() error {
 	if then, err := os.ReadFile(file); err == nil && string(then) == string(now) {
 		return nil
 	}
-	marks, err := names(filepath.Join(s.root, unsynced))
+	marks, err := listNames(filepath.Join(s.root, unsyncedDir))
 	if err != nil {
 		return err
 	}
 	for _, m := range marks {
 		name := strings.TrimSuffix(m, filepath.Ext(m))
-		dir := filepath.Join(s.root, trees, strings.TrimPrefix(name, "tree-"))
+		dir := filepath.Join(s.root, treesDir, strings.TrimPrefix(name, "tree-"))
 		if hash, ok := strings.CutPrefix(name, "cache-"); ok {
-			dir = filepath.Join(s.root, caches, hash)
+			dir = filepath.Join(s.root, cachesDir, hash)
 		}
 		if err := os.RemoveAll(dir); err != nil {
 			return err
 		}
-		if err := os.Remove(filepath.Join(s.root, unsynced, m)); err != nil {
+		if err := os.Remove(filepath.Join(s.root, unsyncedDir, m)); err != nil {
 			return err
 		}
 	}
 	return os.WriteFile(file, now, 0o600)
 }
 
-func (s *Store) empty(part string) error {
-	all, err := names(filepath.Join(s.root, part))
+func (s *Store) emptyDir(part string) error {
+	all, err := listNames(filepath.Join(s.root, part))
 	for _, name := range all {
 		err = errors.Join(err, os.RemoveAll(filepath.Join(s.root, part, name)))
 	}
 	return err
 }
 
-func names(dir string) ([]string, error) {
+func listNames(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	var all []string
 	for _, e := range entries {

@@ -6,7 +6,7 @@ import (
 )
 
 // A version of a cache that is made while Sync runs has a mark that Sync does not know.
-func TestMarksOfTheirOwn(t *testing.T) {
+func TestUnsyncedMarksAreUnique(t *testing.T) {
 	s, err := Open(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -24,17 +24,17 @@ func TestMarksOfTheirOwn(t *testing.T) {
 		if ok, err := c.Publish("c", version, work, below); !ok || err != nil {
 			t.Fatal(ok, err)
 		}
-		if err := c.End(); err != nil {
+		if err := c.Release(); err != nil {
 			t.Error(err)
 		}
-		if marks, err := names(filepath.Join(s.root, unsynced)); len(marks) != made || err != nil {
+		if marks, err := listNames(filepath.Join(s.root, unsyncedDir)); len(marks) != made || err != nil {
 			t.Errorf("after version %d the marks are %v, %v", made, marks, err)
 		}
 	}
 	if err := s.Sync(); err != nil {
 		t.Error(err)
 	}
-	if marks, err := names(filepath.Join(s.root, unsynced)); len(marks) != 0 || err != nil {
+	if marks, err := listNames(filepath.Join(s.root, unsyncedDir)); len(marks) != 0 || err != nil {
 		t.Errorf("after Sync the marks are %v, %v", marks, err)
 	}
 }

@@ -42,8 +42,8 @@ type Config struct {
 // Engine is an engine with its parts.
 type Engine struct {
 	*obuilder.Engine
-	// Lesser says why the store uses copies although Config allowed overlayfs; otherwise nil.
-	Lesser error
+	// FallbackReason says why the store uses copies although Config allowed overlayfs; otherwise nil.
+	FallbackReason error
 
 	lock    *os.File
 	store   obuilder.Store
@@ -67,7 +67,7 @@ func Open(ctx context.Context, c Config) (e *Engine, err error) {
 	if e.sandbox, err = runc.Open(ctx, runc.Config{Dir: filepath.Join(c.Dir, "sandbox"), FastSync: c.FastSync, Limits: c.Limits}); err != nil {
 		return nil, errors.Join(err, e.lock.Close())
 	}
-	if e.store, e.Lesser, err = openStore(c.Store, filepath.Join(c.Dir, "store")); err != nil {
+	if e.store, e.FallbackReason, err = openStore(c.Store, filepath.Join(c.Dir, "store")); err != nil {
 		return nil, errors.Join(err, e.sandbox.Close(), e.lock.Close())
 	}
 	if c.Scoped {
@@ -92,14 +92,14 @@ func (e *Engine) Overlay() bool {
 }
 
 func openStore(kind, dir string) (s obuilder.Store, lesser, err error) {
-	kind, err = settledKind(kind, dir)
+	kind, err = resolveStoreKind(kind, dir)
 	if err != nil {
 		return nil, nil, err
 	}
 	if kind != Copy {
 		s, lesser = overlay.Open(dir)
 		if lesser == nil {
-			return s, nil, settle(dir, Overlay)
+			return s, nil, recordStoreKind(dir, Overlay)
 		}
 		if kind == Overlay {
 			return nil, nil, lesser
@@ -108,12 +108,12 @@ func openStore(kind, dir string) (s obuilder.Store, lesser, err error) {
 	if s, err = copystore.Open(dir); err != nil {
 		return nil, nil, errors.Join(lesser, err)
 	}
-	return s, lesser, settle(dir, Copy)
+	return s, lesser, recordStoreKind(dir, Copy)
 }
 
-// settledKind returns the kind of a directory's store. It never changes, because the two kinds
+// resolveStoreKind returns the kind of a directory's store. It never changes, because the two kinds
 // keep trees differently.
-func settledKind(kind, dir string) (string, error) {
+func resolveStoreKind(kind, dir string) (string, error) {
 	switch kind {
 	case "":
 		kind = Auto
@@ -134,7 +134,7 @@ func settledKind(kind, dir string) (string, error) {
 	return string(text), nil
 }
 
-func settle(dir, kind string) error {
+func recordStoreKind(dir, kind string) error {
 	return os.WriteFile(filepath.Join(dir, "kind"), []byte(kind), 0o600)
 }
 

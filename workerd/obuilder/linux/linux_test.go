@@ -57,7 +57,7 @@ func TestOpen(t *testing.T) {
 }
 
 // A container that a crash has left goes on writing: it ends before its files go.
-func TestLeftContainerWrites(t *testing.T) {
+func TestLeftoverContainerIsStoppedBeforeCleanup(t *testing.T) {
 	enginetest.NeedRoot(t)
 	enginetest.Need(t, "runc", "runc")
 	dir := t.TempDir()

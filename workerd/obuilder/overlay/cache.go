@@ -30,7 +30,7 @@ func (d *cacheDraft) Dir() string {
 }
 
 func (d *cacheDraft) Commit() error {
-	layer, below, err := d.settle()
+	layer, below, err := d.finalizeLayers()
 	if err == nil {
 		_, err = d.cache.Publish(d.name, d.version, layer, below)
 	}
@@ -40,9 +40,9 @@ func (d *cacheDraft) Commit() error {
 	return errors.Join(err, d.Discard())
 }
 
-// settle returns the layers of the new version: the new one and those below or, if there are
+// finalizeLayers returns the layers of the new version: the new one and those below or, if there are
 // many, a merged copy.
-func (d *cacheDraft) settle() (layer string, below []string, err error) {
+func (d *cacheDraft) finalizeLayers() (layer string, below []string, err error) {
 	if len(d.below) < maxCacheLayers {
 		return d.upper, d.below, d.unmount()
 	}
@@ -56,4 +56,4 @@ func (d *cacheDraft) settle() (layer string, below []string, err error) {
 	return flat, nil, d.unmount()
 }
 
-func (d *cacheDraft) Discard() error { return errors.Join(d.end(), d.cache.End()) }
+func (d *cacheDraft) Discard() error { return errors.Join(d.cleanUp(), d.cache.Release()) }

@@ -1,4 +1,4 @@
 package overlay
 
-// OpenOlder opens a store as Open does on kernels before 6.8.
-func OpenOlder(root string) (*Store, error) { return open(root, olderCall) }
+// OpenLegacy opens a store as Open does on kernels before 6.8.
+func OpenLegacy(root string) (*Store, error) { return openWithMountFuncs(root, mountLegacy) }

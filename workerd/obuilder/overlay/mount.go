@@ -11,52 +11,52 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// call is a way to mount the layers lowers, the uppermost first. If writable, they are below a
+// mountFunc is a way to mount the layers lowers, the uppermost first. If writable, they are below a
 // new upper layer; otherwise the mount is read-only.
-type call func(m *mount, lowers []string, writable bool) error
+type mountFunc func(m *mount, lowers []string, writable bool) error
 
 // mount is a private directory with a new upper layer and a mount point.
 type mount struct {
-	call    call
-	dir     string
-	upper   string
-	merged  string
-	mounted bool
+	mountFunc mountFunc
+	dir       string
+	upper     string
+	merged    string
+	mounted   bool
 }
 
-func (s *Store) begin() (*mount, error) {
+func (s *Store) prepareMount() (*mount, error) {
 	dir, err := s.Work()
 	if err != nil {
 		return nil, err
 	}
-	m := &mount{call: s.call, dir: dir, upper: filepath.Join(dir, "layer", "fs"), merged: filepath.Join(dir, "merged")}
-	for _, d := range []string{filepath.Dir(m.upper), m.upper, m.merged, m.scratch()} {
+	m := &mount{mountFunc: s.mountFunc, dir: dir, upper: filepath.Join(dir, "layer", "fs"), merged: filepath.Join(dir, "merged")}
+	for _, d := range []string{filepath.Dir(m.upper), m.upper, m.merged, m.scratchDir()} {
 		if err := os.Mkdir(d, 0o755); err != nil {
-			return nil, errors.Join(err, m.end())
+			return nil, errors.Join(err, m.cleanUp())
 		}
 	}
 	if err := os.Chmod(m.upper, 0o755); err != nil { // builds see it, whatever the umask
-		return nil, errors.Join(err, m.end())
+		return nil, errors.Join(err, m.cleanUp())
 	}
 	return m, nil
 }
 
-func (m *mount) scratch() string { return filepath.Join(m.dir, "scratch") }
+func (m *mount) scratchDir() string { return filepath.Join(m.dir, "scratch") }
 
-// mount mounts lowers: see call.
-func (m *mount) mount(lowers []string, writable bool) error {
+// mountLayers mounts lowers: see call.
+func (m *mount) mountLayers(lowers []string, writable bool) error {
 	if writable {
-		if err := likeLower(lowers[0], m.upper); err != nil {
+		if err := copyRootAttributes(lowers[0], m.upper); err != nil {
 			return err
 		}
 	}
-	err := m.call(m, lowers, writable)
+	err := m.mountFunc(m, lowers, writable)
 	m.mounted = err == nil
 	return err
 }
 
-// newerCall mounts with fsopen and fsconfig, which take layers one by one.
-func newerCall(m *mount, lowers []string, writable bool) error {
+// mountWithFsopen mounts with fsopen and fsconfig, which take layers one by one.
+func mountWithFsopen(m *mount, lowers []string, writable bool) error {
 	fsfd, err := unix.Fsopen("overlay", unix.FSOPEN_CLOEXEC)
 	if err != nil {
 		return fmt.Errorf("this kernel has no overlayfs, or no fsopen: %w", err)
@@ -65,7 +65,7 @@ func newerCall(m *mount, lowers []string, writable bool) error {
 	set := func(key, value string) {
 		if err == nil {
 			if err = unix.FsconfigSetString(fsfd, key, value); err != nil {
-				err = fmt.Errorf("overlayfs option %s=%s: %w%s", key, value, err, said(fsfd))
+				err = fmt.Errorf("overlayfs option %s=%s: %w%s", key, value, err, kernelMessage(fsfd))
 			}
 		}
 	}
@@ -78,7 +78,7 @@ func newerCall(m *mount, lowers []string, writable bool) error {
 		set("redirect_dir", "follow")
 	} else {
 		set("upperdir", m.upper)
-		set("workdir", m.scratch())
+		set("workdir", m.scratchDir())
 		set("redirect_dir", "on") // without it, directories of the base cannot be renamed
 		if err == nil {
 			// Builds need no fsync, because a crash discards them. Without this, unmounting
@@ -89,12 +89,12 @@ func newerCall(m *mount, lowers []string, writable bool) error {
 	if err != nil {
 		return err
 	}
-	return m.attach(fsfd, writable)
+	return m.attachFilesystem(fsfd, writable)
 }
 
-// likeLower gives a new layer's root the attributes of the one below, since those of the
+// copyRootAttributes gives a new layer's root the attributes of the one below, since those of the
 // uppermost layer are visible.
-func likeLower(lower, upper string) error {
+func copyRootAttributes(lower, upper string) error {
 	var stat unix.Stat_t
 	if err := unix.Stat(lower, &stat); err != nil {
 		return &fs.PathError{Op: "stat", Path: lower, Err: err}
@@ -102,9 +102,9 @@ func likeLower(lower, upper string) error {
 	return errors.Join(os.Chown(upper, int(stat.Uid), int(stat.Gid)), unix.Chmod(upper, stat.Mode&0o7777))
 }
 
-func (m *mount) attach(fsfd int, writable bool) error {
+func (m *mount) attachFilesystem(fsfd int, writable bool) error {
 	if err := unix.FsconfigCreate(fsfd); err != nil {
-		return fmt.Errorf("mount overlayfs: %w%s", err, said(fsfd))
+		return fmt.Errorf("mount overlayfs: %w%s", err, kernelMessage(fsfd))
 	}
 	flags := 0
 	if !writable {
@@ -112,7 +112,7 @@ func (m *mount) attach(fsfd int, writable bool) error {
 	}
 	fd, err := unix.Fsmount(fsfd, unix.FSMOUNT_CLOEXEC, flags)
 	if err != nil {
-		return fmt.Errorf("mount overlayfs: %w%s", err, said(fsfd))
+		return fmt.Errorf("mount overlayfs: %w%s", err, kernelMessage(fsfd))
 	}
 	defer unix.Close(fd)
 	if err := unix.MoveMount(fd, "", unix.AT_FDCWD, m.merged, unix.MOVE_MOUNT_F_EMPTY_PATH); err != nil {
@@ -121,8 +121,8 @@ func (m *mount) attach(fsfd int, writable bool) error {
 	return nil
 }
 
-// said returns the kernel's explanation of the last failure.
-func said(fsfd int) string {
+// kernelMessage returns the kernel's explanation of the last failure.
+func kernelMessage(fsfd int) string {
 	text := make([]byte, 4096)
 	n, err := unix.Read(fsfd, text)
 	if err != nil || n <= 2 {
@@ -142,8 +142,8 @@ func (m *mount) unmount() error {
 	return nil
 }
 
-// end unmounts and removes the directory, even if it is busy.
-func (m *mount) end() error {
+// cleanUp unmounts and removes the directory, even if it is busy.
+func (m *mount) cleanUp() error {
 	if m.mounted {
 		if err := unix.Unmount(m.merged, unix.MNT_DETACH); err != nil {
 			return &fs.PathError{Op: "unmount", Path: m.merged, Err: err}

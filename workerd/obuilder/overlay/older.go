@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// olderCall mounts with mount(2), for kernels before 6.8. Its options must fit into 4 KB, so
+// mountLegacy mounts with mount(2), for kernels before 6.8. Its options must fit into 4 KB, so
 // the layers get short names: links in the working directory of this thread.
-func olderCall(m *mount, lowers []string, writable bool) error {
+func mountLegacy(m *mount, lowers []string, writable bool) error {
 	links := filepath.Join(m.dir, "layers")
 	if err := os.Mkdir(links, 0o700); err != nil {
 		return err
@@ -28,20 +28,20 @@ func olderCall(m *mount, lowers []string, writable bool) error {
 	options := "metacopy=off,index=off,lowerdir=" + strings.Join(names, ":")
 	flags := uintptr(unix.MS_RDONLY | unix.MS_NOSUID | unix.MS_NODEV)
 	if writable {
-		options += ",redirect_dir=on,volatile,upperdir=../layer/fs,workdir=../" + filepath.Base(m.scratch())
+		options += ",redirect_dir=on,volatile,upperdir=../layer/fs,workdir=../" + filepath.Base(m.scratchDir())
 		flags = 0
 	} else {
 		options += ",redirect_dir=follow"
 	}
-	err := in(links, func() error { return unix.Mount("overlay", m.merged, "overlay", flags, options) })
+	err := runInDir(links, func() error { return unix.Mount("overlay", m.merged, "overlay", flags, options) })
 	if err != nil {
 		return fmt.Errorf("mount overlayfs with %s: %w (dmesg tells why)", options, err)
 	}
 	return os.RemoveAll(links)
 }
 
-// in calls do in a thread that has dir as its working directory.
-func in(dir string, do func() error) error {
+// runInDir calls do in a thread that has dir as its working directory.
+func runInDir(dir string, do func() error) error {
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread() // never unlocked, so the thread ends with this function

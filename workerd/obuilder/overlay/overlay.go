@@ -28,17 +28,17 @@ const MaxLayers = 500
 // base.
 type Store struct {
 	*layerstore.Store
-	call call // the way to mount that works here
+	mountFunc mountFunc // the way to mount that works here
 }
 
 var _ obuilder.Store = (*Store)(nil)
 
 // Open opens the store in the directory root, and creates it if it is missing. It fails if
 // overlayfs does not work there.
-func Open(root string) (*Store, error) { return open(root, newerCall, olderCall) }
+func Open(root string) (*Store, error) { return openWithMountFuncs(root, mountWithFsopen, mountLegacy) }
 
-// open opens the store with the first way to mount that works.
-func open(root string, calls ...call) (*Store, error) {
+// openWithMountFuncs opens the store with the first way to mount that works.
+func openWithMountFuncs(root string, calls ...mountFunc) (*Store, error) {
 	if err := unmountBelow(root); err != nil {
 		return nil, fmt.Errorf("open store %s: %w", root, err)
 	}
@@ -49,7 +49,7 @@ func open(root string, calls ...call) (*Store, error) {
 	var why error // the first way has the best error message
 	for _, c := range calls {
 		s := &Store{d, c}
-		if err := s.try(); err == nil {
+		if err := s.probeMount(); err == nil {
 			return s, nil
 		} else if why == nil {
 			why = err
@@ -58,22 +58,22 @@ func open(root string, calls ...call) (*Store, error) {
 	return nil, errors.Join(fmt.Errorf("use overlayfs in %s: %w: choose the copy store, or a directory on ext4, xfs or btrfs", root, why), d.Close())
 }
 
-// try makes a test mount.
-func (s *Store) try() error {
-	m, err := s.begin()
+// probeMount makes a test mount.
+func (s *Store) probeMount() error {
+	m, err := s.prepareMount()
 	if err != nil {
 		return err
 	}
 	lower := filepath.Join(m.dir, "lower")
-	if err := errors.Join(os.Mkdir(lower, 0o700), m.mount([]string{lower}, true)); err != nil {
-		return errors.Join(err, m.end())
+	if err := errors.Join(os.Mkdir(lower, 0o700), m.mountLayers([]string{lower}, true)); err != nil {
+		return errors.Join(err, m.cleanUp())
 	}
-	return m.end()
+	return m.cleanUp()
 }
 
 // Create implements obuilder.Store.
 func (s *Store) Create(id, base string) (obuilder.Draft, error) {
-	m, err := s.begin()
+	m, err := s.prepareMount()
 	if err != nil {
 		return nil, fmt.Errorf("create tree: %w", err)
 	}
@@ -81,9 +81,9 @@ func (s *Store) Create(id, base string) (obuilder.Draft, error) {
 	if base == "" {
 		return d, nil
 	}
-	layers, err := s.layers(base)
+	layers, err := s.layerDirs(base)
 	if err == nil {
-		err = m.mount(layers, true)
+		err = m.mountLayers(layers, true)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("create tree: %w", err), d.Discard())
@@ -91,8 +91,8 @@ func (s *Store) Create(id, base string) (obuilder.Draft, error) {
 	return d, nil
 }
 
-// layers returns the directories that make up a tree, the uppermost first.
-func (s *Store) layers(id string) ([]string, error) {
+// layerDirs returns the directories that make up a tree, the uppermost first.
+func (s *Store) layerDirs(id string) ([]string, error) {
 	var all []string
 	for id != "" {
 		base, err := os.ReadFile(filepath.Join(s.Tree(id), "base"))
@@ -135,39 +135,39 @@ func (d *draft) Commit() error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("keep tree: %w", err), d.Discard())
 	}
-	return d.end()
+	return d.cleanUp()
 }
 
-func (d *draft) Discard() error { return d.end() }
+func (d *draft) Discard() error { return d.cleanUp() }
 
 // Open implements obuilder.Store.
 func (s *Store) Open(id string) (obuilder.View, error) {
-	layers, err := s.layers(id)
+	layers, err := s.layerDirs(id)
 	if err != nil {
 		return nil, fmt.Errorf("open tree %s: %w", id, err)
 	}
 	if len(layers) == 1 {
-		return plain(layers[0]), nil
+		return singleLayerView(layers[0]), nil
 	}
-	m, err := s.begin()
+	m, err := s.prepareMount()
 	if err != nil {
 		return nil, fmt.Errorf("open tree %s: %w", id, err)
 	}
-	if err := m.mount(layers, false); err != nil {
-		return nil, errors.Join(fmt.Errorf("open tree %s: %w", id, err), m.end())
+	if err := m.mountLayers(layers, false); err != nil {
+		return nil, errors.Join(fmt.Errorf("open tree %s: %w", id, err), m.cleanUp())
 	}
 	return view{m}, nil
 }
 
-type plain string
+type singleLayerView string
 
-func (v plain) Dir() string  { return string(v) }
-func (v plain) Close() error { return nil }
+func (v singleLayerView) Dir() string  { return string(v) }
+func (v singleLayerView) Close() error { return nil }
 
 type view struct{ m *mount }
 
 func (v view) Dir() string  { return v.m.merged }
-func (v view) Close() error { return v.m.end() }
+func (v view) Close() error { return v.m.cleanUp() }
 
 // Cache implements obuilder.Store.
 func (s *Store) Cache(scope, name string, owner spec.User) (obuilder.Draft, error) {
@@ -175,13 +175,13 @@ func (s *Store) Cache(scope, name string, owner spec.User) (obuilder.Draft, erro
 	if err != nil {
 		return nil, err
 	}
-	m, err := s.begin()
+	m, err := s.prepareMount()
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), c.End())
+		return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), c.Release())
 	}
 	d := &cacheDraft{cache: c, name: name, version: version, below: below, mount: m}
 	if len(d.below) > 0 {
-		err = m.mount(d.below, true)
+		err = m.mountLayers(d.below, true)
 	} else {
 		err = os.Chown(m.upper, int(owner.UID), int(owner.GID))
 	}
@@ -206,17 +206,17 @@ func unmountBelow(root string) error {
 	}
 	for line := range strings.Lines(string(text)) {
 		fields := strings.Fields(line)
-		if len(fields) < 5 || !strings.HasPrefix(unescape(fields[4]), root+"/work/") {
+		if len(fields) < 5 || !strings.HasPrefix(unescapeMountPath(fields[4]), root+"/work/") {
 			continue
 		}
-		if err := unix.Unmount(unescape(fields[4]), unix.MNT_DETACH); err != nil {
+		if err := unix.Unmount(unescapeMountPath(fields[4]), unix.MNT_DETACH); err != nil {
 			return &fs.PathError{Op: "unmount", Path: fields[4], Err: err}
 		}
 	}
 	return nil
 }
 
-// unescape decodes a path from mountinfo.
-func unescape(path string) string {
+// unescapeMountPath decodes a path from mountinfo.
+func unescapeMountPath(path string) string {
 	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(path)
 }

@@ -17,7 +17,7 @@ func TestStore(t *testing.T) {
 
 // Older kernels get their layers in another way.
 func TestStoreOfOlderKernels(t *testing.T) {
-	storetest.Run(t, func(root string) (obuilder.Store, error) { return overlay.OpenOlder(root) })
+	storetest.Run(t, func(root string) (obuilder.Store, error) { return overlay.OpenLegacy(root) })
 	noMounts(t)
 }
 

@@ -21,9 +21,9 @@ type (
 	array  []any
 )
 
-// capabilities returns those of root in the container. They are Docker's, but on the machine's
+// allowedCapabilities returns those of root in the container. They are Docker's, but on the machine's
 // network without the two that would let a job read its traffic or pose as its services.
-func (k *container) capabilities() []string {
+func (k *container) allowedCapabilities() []string {
 	all := []string{
 		"CAP_CHOWN", "CAP_DAC_OVERRIDE", "CAP_FSETID", "CAP_FOWNER", "CAP_MKNOD", "CAP_SETGID", "CAP_SETUID",
 		"CAP_SETFCAP", "CAP_SETPCAP", "CAP_SYS_CHROOT", "CAP_KILL", "CAP_AUDIT_WRITE",
@@ -34,9 +34,9 @@ func (k *container) capabilities() []string {
 	return all
 }
 
-// openNetwork returns the settings with which every user may bind any port and ping, as in Docker.
+// networkSysctls returns the settings with which every user may bind any port and ping, as in Docker.
 // They are for a container's own network.
-func openNetwork() object {
+func networkSysctls() object {
 	settings := object{"net.ipv4.ip_unprivileged_port_start": "0"}
 	if groups, err := os.ReadFile("/proc/self/gid_map"); err != nil || strings.Contains(string(groups), "4294967295") {
 		settings["net.ipv4.ping_group_range"] = "0 2147483647" // invalid in a user namespace
@@ -59,22 +59,22 @@ var maskedPaths = []string{
 
 var readonlyPaths = []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"}
 
-// config returns runc's configuration of the container.
-func (k *container) config() ([]byte, error) {
+// marshalConfig returns runc's configuration of the container.
+func (k *container) marshalConfig() ([]byte, error) {
 	linux := object{
-		"namespaces":    k.namespaces(),
+		"namespaces":    k.namespaceConfig(),
 		"cgroupsPath":   k.group,
-		"resources":     k.resources(),
+		"resources":     k.resourceConfig(),
 		"maskedPaths":   maskedPaths,
 		"readonlyPaths": readonlyPaths,
 	}
 	if k.cfg.FastSync {
-		linux["seccomp"] = noSync()
+		linux["seccomp"] = noSyncFilter()
 	}
 	if k.Network != spec.HostNetwork {
-		linux["sysctl"] = openNetwork()
+		linux["sysctl"] = networkSysctls()
 	}
-	capabilities := k.capabilities()
+	capabilities := k.allowedCapabilities()
 	return json.Marshal(object{
 		"ociVersion": "1.0.2",
 		"hostname":   obuilder.Hostname,
@@ -87,22 +87,22 @@ func (k *container) config() ([]byte, error) {
 			"capabilities": object{
 				"bounding": capabilities, "effective": capabilities, "permitted": capabilities,
 			},
-			"rlimits": array{openFiles()}, // core dumps: see package supervise
+			"rlimits": array{openFilesLimit()}, // core dumps: see package supervise
 		},
-		"mounts": k.mounts(),
+		"mounts": k.mountConfig(),
 		"linux":  linux,
 	})
 }
 
-// openFiles limits open files to what programs expect, or to this process's own limit if that
+// openFilesLimit limits open files to what programs expect, or to this process's own limit if that
 // is lower.
-func openFiles() object {
+func openFilesLimit() object {
 	ours := unix.Rlimit{Max: 1024}
 	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &ours) // on failure, keep the default
 	return object{"type": "RLIMIT_NOFILE", "hard": min(ours.Max, 65536), "soft": min(ours.Max, 1024)}
 }
 
-func (k *container) namespaces() array {
+func (k *container) namespaceConfig() array {
 	all := array{}
 	for _, kind := range []string{"pid", "ipc", "uts", "mount", "cgroup", "network"} {
 		if kind != "network" || k.Network != spec.HostNetwork {
@@ -112,19 +112,19 @@ func (k *container) namespaces() array {
 	return all
 }
 
-func mount(kind, source, target string, options ...string) object {
+func mountEntry(kind, source, target string, options ...string) object {
 	return object{"type": kind, "source": source, "destination": target, "options": options}
 }
 
-func (k *container) mounts() array {
+func (k *container) mountConfig() array {
 	all := array{
-		mount("proc", "proc", "/proc", "nosuid", "noexec", "nodev"),
-		mount("tmpfs", "tmpfs", "/dev", "nosuid", "strictatime", "mode=755", "size=65536k"),
-		mount("devpts", "devpts", "/dev/pts", "nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"),
-		mount("sysfs", "sysfs", "/sys", "nosuid", "noexec", "nodev", "ro"),
-		mount("cgroup", "cgroup", "/sys/fs/cgroup", "ro", "nosuid", "noexec", "nodev"),
-		mount("tmpfs", "shm", "/dev/shm", "nosuid", "noexec", "nodev", "mode=1777", "size="+strconv.FormatInt(cmp.Or(k.ShmBytes, defaultShm), 10)),
-		mount("mqueue", "mqueue", "/dev/mqueue", "nosuid", "noexec", "nodev"),
+		mountEntry("proc", "proc", "/proc", "nosuid", "noexec", "nodev"),
+		mountEntry("tmpfs", "tmpfs", "/dev", "nosuid", "strictatime", "mode=755", "size=65536k"),
+		mountEntry("devpts", "devpts", "/dev/pts", "nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"),
+		mountEntry("sysfs", "sysfs", "/sys", "nosuid", "noexec", "nodev", "ro"),
+		mountEntry("cgroup", "cgroup", "/sys/fs/cgroup", "ro", "nosuid", "noexec", "nodev"),
+		mountEntry("tmpfs", "shm", "/dev/shm", "nosuid", "noexec", "nodev", "mode=1777", "size="+strconv.FormatInt(cmp.Or(k.ShmBytes, defaultShm), 10)),
+		mountEntry("mqueue", "mqueue", "/dev/mqueue", "nosuid", "noexec", "nodev"),
 	}
 	all = append(all, k.files...)
 	for _, b := range k.Binds {
@@ -132,19 +132,19 @@ func (k *container) mounts() array {
 		if !b.Setuid {
 			options = append(options, "nosuid")
 		}
-		all = append(all, mount("bind", b.Source, b.Target, options...))
+		all = append(all, mountEntry("bind", b.Source, b.Target, options...))
 	}
 	for i, s := range k.Secrets {
-		all = append(all, mount("bind", filepath.Join(k.secrets, strconv.Itoa(i)), s.Target, "bind", "ro", "rprivate", "nosuid", "nodev", "noexec"))
+		all = append(all, mountEntry("bind", filepath.Join(k.secrets, strconv.Itoa(i)), s.Target, "bind", "ro", "rprivate", "nosuid", "nodev", "noexec"))
 	}
 	return all
 }
 
-func (k *container) resources() object {
+func (k *container) resourceConfig() object {
 	r := object{"pids": object{"limit": k.Limits.PIDs}}
 	if k.Limits.Memory > 0 {
 		m := object{"limit": k.Limits.Memory}
-		if k.swap {
+		if k.limitSwap {
 			m["swap"] = k.Limits.Memory // of memory and swap together
 		}
 		r["memory"] = m
@@ -156,9 +156,9 @@ func (k *container) resources() object {
 	return r
 }
 
-// countsSwap reports whether the kernel can limit memory and swap together. If it cannot, runc
+// canLimitSwap reports whether the kernel can limit memory and swap together. If it cannot, runc
 // before 1.2 fails. With cgroup version 2, only a group shows it.
-func countsSwap(f cgroup.Files, group string) bool {
+func canLimitSwap(f cgroup.Files, group string) bool {
 	const root = "/sys/fs/cgroup"
 	file := filepath.Join(root, "memory/memory.memsw.limit_in_bytes")
 	if _, err := f.ReadFile(root + "/cgroup.controllers"); err == nil {
@@ -181,9 +181,9 @@ var architectures = map[string][]string{
 	"s390x": {"SCMP_ARCH_S390"},
 }
 
-// noSync makes calls such as fsync succeed at once. A crash of the machine discards the build
+// noSyncFilter makes calls such as fsync succeed at once. A crash of the machine discards the build
 // anyway.
-func noSync() object {
+func noSyncFilter() object {
 	return object{
 		"defaultAction": "SCMP_ACT_ALLOW",
 		"architectures": architectures[runtime.GOARCH],

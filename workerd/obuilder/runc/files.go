@@ -40,7 +40,7 @@ func (k *container) writeFiles() error {
 // writeFile writes a file to the bundle, with this mode whatever the umask, and mounts it.
 func (k *container) writeFile(target string, content []byte, mode fs.FileMode, options ...string) error {
 	file := filepath.Join(k.bundle, filepath.Base(target))
-	k.files = append(k.files, mount("bind", file, target, append(options, "bind", "rprivate")...))
+	k.files = append(k.files, mountEntry("bind", file, target, append(options, "bind", "rprivate")...))
 	syscall.ForkLock.RLock() // a process that is forked meanwhile would keep a program open, and so from running
 	defer syscall.ForkLock.RUnlock()
 	return errors.Join(os.WriteFile(file, content, 0o600), os.Chmod(file, mode))

@@ -11,11 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// memory is a directory in memory.
-type memory struct{ dir string }
+// tmpfsDir is a directory in memory.
+type tmpfsDir struct{ dir string }
 
-// openMemory mounts the directory, and replaces one that an earlier process left.
-func openMemory(dir string) (*memory, error) {
+// mountTmpfs mounts the directory, and replaces one that an earlier process left.
+func mountTmpfs(dir string) (*tmpfsDir, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
@@ -29,10 +29,10 @@ func openMemory(dir string) (*memory, error) {
 	if err != nil {
 		return nil, &fs.PathError{Op: "mount tmpfs", Path: dir, Err: err}
 	}
-	return &memory{dir}, nil
+	return &tmpfsDir{dir}, nil
 }
 
-func (m *memory) close() error {
+func (m *tmpfsDir) close() error {
 	if err := unix.Unmount(m.dir, unix.MNT_DETACH); err != nil {
 		return &fs.PathError{Op: "unmount", Path: m.dir, Err: err}
 	}

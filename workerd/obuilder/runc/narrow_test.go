@@ -16,8 +16,8 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder/enginetest"
 )
 
-// narrow is a program for i386 that ends at once, with code 7.
-func narrow() []byte {
+// i386Program is a program for i386 that ends at once, with code 7.
+func i386Program() []byte {
 	code := []byte{0xb8, 252, 0, 0, 0, 0xbb, 7, 0, 0, 0, 0xcd, 0x80} // mov eax, 252; mov ebx, 7; int 0x80
 	const base, header, segment = 0x400000, 52, 32
 	size := uint32(header + segment + len(code))
@@ -37,14 +37,14 @@ func narrow() []byte {
 
 // Programs of 32 bits run where the machine runs them, also with calls that sync
 // files filtered; where it does not, the error says why.
-func TestNarrowPrograms(t *testing.T) {
+func Test32BitPrograms(t *testing.T) {
 	if runtime.GOARCH != "amd64" {
 		t.Skip("the program is one for amd64")
 	}
 	s := open(t, Config{Dir: t.TempDir(), FastSync: true})
 	root := enginetest.BusyboxTree(t)
 	file := filepath.Join(root, "narrow")
-	if err := os.WriteFile(file, narrow(), 0o755); err != nil {
+	if err := os.WriteFile(file, i386Program(), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	var out bytes.Buffer

@@ -41,14 +41,14 @@ const DefaultPIDs = 16384
 
 // Sandbox runs commands.
 type Sandbox struct {
-	cfg     Config
-	prefix  string // of container names, because all containers of the machine share the cgroups
-	secrets *memory
-	runner  *supervise.Runner
-	groups  cgroup.Groups
-	home    string // the parent of the containers' cgroups
-	swap    bool   // see countsSwap
-	next    atomic.Int64
+	cfg       Config
+	prefix    string // of container names, because all containers of the machine share the cgroups
+	secrets   *tmpfsDir
+	runner    *supervise.Runner
+	groups    cgroup.Groups
+	home      string // the parent of the containers' cgroups
+	limitSwap bool   // see canLimitSwap
+	next      atomic.Int64
 }
 
 var _ obuilder.Sandbox = (*Sandbox)(nil)
@@ -76,58 +76,58 @@ func Open(ctx context.Context, c Config) (*Sandbox, error) {
 	c.Dir = dir
 	sum := sha256.Sum256([]byte(dir))
 	s := &Sandbox{cfg: c, runner: &supervise.Runner{Mode: supervise.Runtime}, groups: groups, home: home, prefix: "weir-" + hex.EncodeToString(sum[:4]) + "-"}
-	s.swap = countsSwap(cgroup.Machine, filepath.Join("/", home, s.prefix+"swap"))
-	if err := os.MkdirAll(s.path("state"), 0o700); err != nil {
+	s.limitSwap = canLimitSwap(cgroup.Machine, filepath.Join("/", home, s.prefix+"swap"))
+	if err := os.MkdirAll(s.pathTo("state"), 0o700); err != nil {
 		return nil, fmt.Errorf("open sandbox: %w", err)
 	}
-	if err := s.clean(ctx); err != nil {
+	if err := s.removeLeftovers(ctx); err != nil {
 		return nil, fmt.Errorf("clean sandbox: %w", err)
 	}
-	if s.secrets, err = openMemory(s.path("secrets")); err != nil {
+	if s.secrets, err = mountTmpfs(s.pathTo("secrets")); err != nil {
 		return nil, fmt.Errorf("open sandbox: %w", err)
 	}
 	return s, nil
 }
 
-func (s *Sandbox) path(name string) string { return filepath.Join(s.cfg.Dir, name) }
+func (s *Sandbox) pathTo(name string) string { return filepath.Join(s.cfg.Dir, name) }
 
 // Close removes the sandbox's files. No command may be running.
 func (s *Sandbox) Close() error {
 	s.runner.Close()
-	return errors.Join(s.secrets.close(), os.RemoveAll(s.path("bundles")))
+	return errors.Join(s.secrets.close(), os.RemoveAll(s.pathTo("bundles")))
 }
 
-// clean ends the containers of an earlier process, and removes their files.
-func (s *Sandbox) clean(ctx context.Context) error {
-	left, err := os.ReadDir(s.path("state"))
+// removeLeftovers ends the containers of an earlier process, and removes their files.
+func (s *Sandbox) removeLeftovers(ctx context.Context) error {
+	left, err := os.ReadDir(s.pathTo("state"))
 	if err != nil {
 		return err
 	}
 	for _, e := range left {
-		if err := s.call(ctx, "delete", "--force", e.Name()); err != nil {
+		if err := s.callRunc(ctx, "delete", "--force", e.Name()); err != nil {
 			return err
 		}
 		// runc does not know containers that were only half made.
-		if err := os.RemoveAll(filepath.Join(s.path("state"), e.Name())); err != nil {
+		if err := os.RemoveAll(filepath.Join(s.pathTo("state"), e.Name())); err != nil {
 			return err
 		}
 	}
-	if err := os.RemoveAll(s.path("bundles")); err != nil {
+	if err := os.RemoveAll(s.pathTo("bundles")); err != nil {
 		return err
 	}
-	return os.Mkdir(s.path("bundles"), 0o700)
+	return os.Mkdir(s.pathTo("bundles"), 0o700)
 }
 
 // runcEnv is the whole environment of runc.
 var runcEnv = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
 
-// arguments returns the arguments for a call of runc.
-func (s *Sandbox) arguments(args ...string) []string {
-	return append([]string{"--root", s.path("state")}, args...)
+// runcArguments returns the arguments for a call of runc.
+func (s *Sandbox) runcArguments(args ...string) []string {
+	return append([]string{"--root", s.pathTo("state")}, args...)
 }
 
-func (s *Sandbox) call(ctx context.Context, args ...string) error {
-	c := exec.CommandContext(ctx, s.cfg.Program, s.arguments(args...)...)
+func (s *Sandbox) callRunc(ctx context.Context, args ...string) error {
+	c := exec.CommandContext(ctx, s.cfg.Program, s.runcArguments(args...)...)
 	c.Env = runcEnv
 	out, err := c.CombinedOutput()
 	if err != nil {
@@ -138,12 +138,12 @@ func (s *Sandbox) call(ctx context.Context, args ...string) error {
 
 // Run implements obuilder.Sandbox.
 func (s *Sandbox) Run(ctx context.Context, root string, c obuilder.Command, out io.Writer) (obuilder.Exit, error) {
-	k := s.container(root, c)
+	k := s.newContainer(root, c)
 	exit, err := k.runAndRemove(ctx, out)
 	refused, ok := errors.AsType[*execError](err)
 	if ok && refused.errno == syscall.ENOEXEC && isPlainScript(k.readHead(refused.file)) {
 		c.Argv = append([]string{"/bin/sh", refused.file}, c.Argv[1:]...)
-		k = s.container(root, c)
+		k = s.newContainer(root, c)
 		exit, err = k.runAndRemove(ctx, out)
 		refused, ok = errors.AsType[*execError](err)
 	}
@@ -157,8 +157,8 @@ func (k *container) runAndRemove(ctx context.Context, out io.Writer) (_ obuilder
 	if ctx.Err() != nil {
 		return obuilder.Exit{}, context.Cause(ctx)
 	}
-	defer func() { err = errors.Join(err, k.remove()) }()
-	if err := k.prepare(); err != nil {
+	defer func() { err = errors.Join(err, k.removeContainer()) }()
+	if err := k.writeBundle(); err != nil {
 		return obuilder.Exit{}, fmt.Errorf("prepare container: %w", err)
 	}
 	return k.run(ctx, out)
@@ -176,14 +176,14 @@ type container struct {
 	files   array  // mounts of files in the bundle
 }
 
-func (s *Sandbox) container(root string, c obuilder.Command) *container {
+func (s *Sandbox) newContainer(root string, c obuilder.Command) *container {
 	c.Limits = c.Limits.Within(s.cfg.Limits)
 	id := s.prefix + strconv.FormatInt(s.next.Add(1), 10)
-	return &container{Sandbox: s, Command: c, root: root, id: id, group: filepath.Join("/", s.home, id), bundle: filepath.Join(s.path("bundles"), id),
+	return &container{Sandbox: s, Command: c, root: root, id: id, group: filepath.Join("/", s.home, id), bundle: filepath.Join(s.pathTo("bundles"), id),
 		secrets: filepath.Join(s.secrets.dir, id)}
 }
 
-func (k *container) prepare() error {
+func (k *container) writeBundle() error {
 	if err := os.Mkdir(k.bundle, 0o700); err != nil {
 		return err
 	}
@@ -195,7 +195,7 @@ func (k *container) prepare() error {
 	if err := k.writeFiles(); err != nil {
 		return err
 	}
-	config, err := k.config()
+	config, err := k.marshalConfig()
 	if err != nil {
 		return err
 	}
@@ -227,51 +227,51 @@ func (k *container) run(ctx context.Context, out io.Writer) (obuilder.Exit, erro
 	return exit, err
 }
 
-// runc runs the container until it ends, and stops it when ctx is done.
-func (k *container) runc(ctx context.Context, out io.Writer, report *os.File, args ...string) (supervise.Exit, error) {
+// superviseRunc runs the container until it ends, and stops it when ctx is done.
+func (k *container) superviseRunc(ctx context.Context, out io.Writer, report *os.File, args ...string) (supervise.Exit, error) {
 	program, err := exec.LookPath(k.cfg.Program)
 	if err != nil {
 		return supervise.Exit{}, err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	log := &output{to: out, end: cancel}
+	log := &output{to: out, cancel: cancel}
 	ended := make(chan struct{})
 	killed := make(chan struct{})
 	go func() { // ends with the command
 		defer close(killed)
 		select {
 		case <-ctx.Done():
-			k.stop(context.Cause(ctx), ended)
+			k.stopContainer(context.Cause(ctx), ended)
 		case <-ended:
 		}
 	}()
 	// The command ends with the container. Only stop ends it, unless this process dies.
 	exit, err := k.runner.Run(context.WithoutCancel(ctx),
-		supervise.Command{Argv: append([]string{program}, k.arguments(args...)...), Env: runcEnv, Dir: "/", Result: report, Begun: k.pidFile()}, log)
+		supervise.Command{Argv: append([]string{program}, k.runcArguments(args...)...), Env: runcEnv, Dir: "/", Result: report, Begun: k.pidFile()}, log)
 	close(ended)
 	<-killed
 	if err == nil && exit.Ok() {
-		err = log.fault
+		err = log.writeErr
 	}
 	return exit, err
 }
 
 func (k *container) pidFile() string { return filepath.Join(k.bundle, "pid") }
 
-// remove removes the container and its files.
-func (k *container) remove() error {
+// removeContainer removes the container and its files.
+func (k *container) removeContainer() error {
 	var err error
-	if !k.forget() {
-		err = k.call(context.Background(), "delete", "--force", k.id)
+	if !k.tryFastDelete() {
+		err = k.callRunc(context.Background(), "delete", "--force", k.id)
 	}
 	return errors.Join(err, os.RemoveAll(k.bundle), os.RemoveAll(k.secrets))
 }
 
-// forget does the same as runc delete for a container that has ended, but much faster. It
+// tryFastDelete does the same as runc delete for a container that has ended, but much faster. It
 // reports whether nothing of the container is left.
-func (k *container) forget() bool {
-	dir := filepath.Join(k.path("state"), k.id)
+func (k *container) tryFastDelete() bool {
+	dir := filepath.Join(k.pathTo("state"), k.id)
 	text, err := os.ReadFile(filepath.Join(dir, "state.json"))
 	if errors.Is(err, fs.ErrNotExist) {
 		_, err := os.Stat(dir)

@@ -48,29 +48,29 @@ func TestSandbox(t *testing.T) {
 }
 
 // What a killed worker left running is ended by the next one.
-func TestLeftContainers(t *testing.T) {
+func TestLeftoverContainersAreStopped(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, Config{Dir: dir})
-	k := s.container(enginetest.BusyboxTree(t), obuilder.Command{Argv: []string{"/bin/sleep", "1000"}, Dir: "/",
+	k := s.newContainer(enginetest.BusyboxTree(t), obuilder.Command{Argv: []string{"/bin/sleep", "1000"}, Dir: "/",
 		Secrets: []obuilder.Secret{{Target: "/s", Value: []byte("x")}}})
-	if err := k.prepare(); err != nil {
+	if err := k.writeBundle(); err != nil {
 		t.Fatal(err)
 	}
-	if err := exec.Command("runc", s.arguments("run", "--detach", "--bundle", k.bundle, k.id)...).Run(); err != nil {
+	if err := exec.Command("runc", s.runcArguments("run", "--detach", "--bundle", k.bundle, k.id)...).Run(); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.MkdirAll(s.path("state/half-made"), 0o700); err != nil {
+	if err := os.MkdirAll(s.pathTo("state/half-made"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	next, err := Open(t.Context(), Config{Dir: dir})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := next.call(t.Context(), "state", k.id); err == nil || !strings.Contains(err.Error(), "does not exist") {
+	if err := next.callRunc(t.Context(), "state", k.id); err == nil || !strings.Contains(err.Error(), "does not exist") {
 		t.Errorf("the container is left: %v", err)
 	}
 	for _, part := range []string{"state", "bundles", "secrets"} {
-		if entries, err := os.ReadDir(next.path(part)); err != nil || len(entries) != 0 {
+		if entries, err := os.ReadDir(next.pathTo(part)); err != nil || len(entries) != 0 {
 			t.Errorf("left in %s: %v, %v", part, entries, err)
 		}
 	}
@@ -110,8 +110,8 @@ func (groupFiles) Delegated(string) bool { return false }
 func TestSwapIsNotCounted(t *testing.T) {
 	for _, counts := range []bool{true, false} {
 		f := groupFiles{"cgroup.controllers": true, "cgroup.subtree_control": true, "memory.max": true, "memory.swap.max": counts}
-		k := &container{Sandbox: &Sandbox{swap: countsSwap(f, "/weir-x")}, Command: obuilder.Command{Limits: obuilder.Limits{Memory: 1 << 20}}}
-		if _, limited := k.resources()["memory"].(object)["swap"]; limited != counts {
+		k := &container{Sandbox: &Sandbox{limitSwap: canLimitSwap(f, "/weir-x")}, Command: obuilder.Command{Limits: obuilder.Limits{Memory: 1 << 20}}}
+		if _, limited := k.resourceConfig()["memory"].(object)["swap"]; limited != counts {
 			t.Errorf("the kernel counts swap: %v; runc is to limit it: %v", counts, limited)
 		}
 	}

@@ -14,25 +14,25 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder/pidone"
 )
 
-// stop ends the container, after a grace period if the cause allows one.
-func (k *container) stop(cause error, ended <-chan struct{}) {
+// stopContainer ends the container, after a grace period if the cause allows one.
+func (k *container) stopContainer(cause error, ended <-chan struct{}) {
 	if k.Grace != nil {
 		if grace := k.Grace(cause); grace > 0 {
-			k.terminate(grace, ended)
+			k.terminateProcesses(grace, ended)
 		}
 	}
-	k.kill(ended)
+	k.killUntilEnded(ended)
 }
 
-// lookEvery is how often a container that got SIGTERM is checked.
-const lookEvery = 50 * time.Millisecond
+// exitPollInterval is how often a container that got SIGTERM is checked.
+const exitPollInterval = 50 * time.Millisecond
 
-// terminate sends SIGTERM to all processes, and waits until none is left or the grace period is
+// terminateProcesses sends SIGTERM to all processes, and waits until none is left or the grace period is
 // over. It does not wait for processes that ignore the signal.
 //
 // Process 1 is first told to stay. Otherwise it would end with the shell of "deploy; next", and
 // the kernel would kill deploy while that cleans up.
-func (k *container) terminate(grace time.Duration, ended <-chan struct{}) {
+func (k *container) terminateProcesses(grace time.Duration, ended <-chan struct{}) {
 	over := time.After(grace)
 	for told := false; ; told = true {
 		pids, err := k.groups.Processes(k.group)
@@ -44,7 +44,7 @@ func (k *container) terminate(grace time.Duration, ended <-chan struct{}) {
 		}
 		left := false
 		for _, pid := range pids {
-			signal := answerTo(pid)
+			signal := stopSignalFor(pid)
 			if signal == 0 {
 				continue
 			}
@@ -63,7 +63,7 @@ func (k *container) terminate(grace time.Duration, ended <-chan struct{}) {
 			return
 		case <-over:
 			return
-		case <-time.After(lookEvery):
+		case <-time.After(exitPollInterval):
 		}
 	}
 }
@@ -75,15 +75,15 @@ func (k *container) firstProcess() int {
 	return pid
 }
 
-// answerTo returns the signal with which a process is told to end; 0: none.
-func answerTo(pid int) unix.Signal {
+// stopSignalFor returns the signal with which a process is told to end; 0: none.
+func stopSignalFor(pid int) unix.Signal {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	status := string(text)
-	first := strings.HasSuffix(field(status, "NSpid:"), "\t1")
+	first := strings.HasSuffix(statusField(status, "NSpid:"), "\t1")
 	switch {
-	case err != nil, strings.HasPrefix(field(status, "State:"), "Z"), !first && has(status, "SigIgn:", unix.SIGTERM):
+	case err != nil, strings.HasPrefix(statusField(status, "State:"), "Z"), !first && hasSignal(status, "SigIgn:", unix.SIGTERM):
 		return 0
-	case first && !has(status, "SigCgt:", unix.SIGTERM):
+	case first && !hasSignal(status, "SigCgt:", unix.SIGTERM):
 		if pidone.Available() {
 			return pidone.Linger
 		}
@@ -92,14 +92,14 @@ func answerTo(pid int) unix.Signal {
 	return unix.SIGTERM
 }
 
-// has reports whether a signal is in a set of a process's status.
-func has(status, set string, s unix.Signal) bool {
-	mask, err := strconv.ParseUint(field(status, set), 16, 64)
+// hasSignal reports whether a signal is in a set of a process's status.
+func hasSignal(status, set string, s unix.Signal) bool {
+	mask, err := strconv.ParseUint(statusField(status, set), 16, 64)
 	return err == nil && mask&(1<<(uint(s)-1)) != 0
 }
 
-// field returns the value of a line of a process's status.
-func field(status, name string) string {
+// statusField returns the value of a line of a process's status.
+func statusField(status, name string) string {
 	for line := range strings.Lines(status) {
 		if value, ok := strings.CutPrefix(line, name); ok {
 			return strings.TrimSpace(value)
@@ -108,11 +108,11 @@ func field(status, name string) string {
 	return ""
 }
 
-// kill kills the container repeatedly until it has ended, because it may not have started yet.
-func (k *container) kill(ended <-chan struct{}) {
+// killUntilEnded kills the container repeatedly until it has ended, because it may not have started yet.
+func (k *container) killUntilEnded(ended <-chan struct{}) {
 	pause := 10 * time.Millisecond
 	for {
-		_ = k.call(context.Background(), "kill", k.id, "KILL") // it is tried again
+		_ = k.callRunc(context.Background(), "kill", k.id, "KILL") // it is tried again
 		select {
 		case <-ended:
 			return

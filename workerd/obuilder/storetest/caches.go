@@ -12,7 +12,7 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder"
 )
 
-func (s *suite) cache(do func(dir string)) {
+func (s *suite) updateCache(do func(dir string)) {
 	s.Helper()
 	d, err := s.store.Cache("s", "some/odd: name", spec.User{UID: 7, GID: 8})
 	s.must(err)
@@ -22,70 +22,70 @@ func (s *suite) cache(do func(dir string)) {
 
 func (s *suite) wantCache(want map[string]string) {
 	s.Helper()
-	s.cache(func(dir string) {
-		if got := s.files(dir); !maps.Equal(got, want) {
+	s.updateCache(func(dir string) {
+		if got := s.readFiles(dir); !maps.Equal(got, want) {
 			s.Errorf("the cache has %v, want %v", got, want)
 		}
 	})
 }
 
-func caches(s *suite) {
-	s.cache(func(dir string) {
+func testCaches(s *suite) {
+	s.updateCache(func(dir string) {
 		info, err := os.Stat(dir)
 		s.must(err)
 		stat := info.Sys().(*syscall.Stat_t)
-		if len(s.files(dir)) != 0 || stat.Uid != 7 || stat.Gid != 8 || info.Mode().Perm() != 0o755 {
-			s.Errorf("a new cache: %v, %d:%d, %v", info.Mode(), stat.Uid, stat.Gid, s.files(dir))
+		if len(s.readFiles(dir)) != 0 || stat.Uid != 7 || stat.Gid != 8 || info.Mode().Perm() != 0o755 {
+			s.Errorf("a new cache: %v, %d:%d, %v", info.Mode(), stat.Uid, stat.Gid, s.readFiles(dir))
 		}
-		s.write(filepath.Join(dir, "a"), "1")
-		s.write(filepath.Join(dir, "b"), "1")
+		s.writeFile(filepath.Join(dir, "a"), "1")
+		s.writeFile(filepath.Join(dir, "b"), "1")
 	})
-	s.cache(func(dir string) {
+	s.updateCache(func(dir string) {
 		s.must(os.Remove(filepath.Join(dir, "a"))) // must not come back
-		s.write(filepath.Join(dir, "b"), "2")
+		s.writeFile(filepath.Join(dir, "b"), "2")
 		s.must(os.Chmod(dir, 0o700))
 	})
 	s.wantCache(map[string]string{"b": "2"})
-	s.cache(func(dir string) {
+	s.updateCache(func(dir string) {
 		if info, err := os.Stat(dir); err != nil || info.Mode().Perm() != 0o700 {
 			s.Errorf("the cache's mode is %v, %v", info.Mode(), err)
 		}
 	})
 	d, err := s.store.Cache("s", "some/odd: name", spec.User{})
 	s.must(err)
-	s.write(filepath.Join(d.Dir(), "c"), "3")
+	s.writeFile(filepath.Join(d.Dir(), "c"), "3")
 	s.must(d.Discard())
 	s.wantCache(map[string]string{"b": "2"})
 }
 
-// cacheConflict checks that the first of two drafts of the same version wins.
-func cacheConflict(s *suite) {
-	s.cache(func(dir string) { s.write(filepath.Join(dir, "f"), "0") })
+// testCacheConflict checks that the first of two drafts of the same version wins.
+func testCacheConflict(s *suite) {
+	s.updateCache(func(dir string) { s.writeFile(filepath.Join(dir, "f"), "0") })
 	var drafts []obuilder.Draft
 	for i := range 3 {
 		d, err := s.store.Cache("s", "some/odd: name", spec.User{})
 		s.must(err)
-		if got := s.files(d.Dir()); got["f"] != "0" {
+		if got := s.readFiles(d.Dir()); got["f"] != "0" {
 			s.Errorf("copy %d: %v", i, got)
 		}
 		drafts = append(drafts, d)
-		s.write(filepath.Join(d.Dir(), strconv.Itoa(i)), "")
+		s.writeFile(filepath.Join(d.Dir(), strconv.Itoa(i)), "")
 	}
 	s.must(drafts[1].Commit())
 	s.must(drafts[0].Commit())
-	if got := s.files(drafts[2].Dir()); got["f"] != "0" || len(got) != 2 {
+	if got := s.readFiles(drafts[2].Dir()); got["f"] != "0" || len(got) != 2 {
 		s.Errorf("a copy changed under its owner: %v", got)
 	}
 	s.must(drafts[2].Commit())
 	s.wantCache(map[string]string{"f": "0", "1": ""})
 }
 
-// cacheLayers checks a cache with many versions.
-func cacheLayers(s *suite) {
+// testCacheLayers checks a cache with many versions.
+func testCacheLayers(s *suite) {
 	want := map[string]string{}
 	for i := range 40 {
-		s.cache(func(dir string) {
-			s.write(filepath.Join(dir, strconv.Itoa(i)), "")
+		s.updateCache(func(dir string) {
+			s.writeFile(filepath.Join(dir, strconv.Itoa(i)), "")
 			want[strconv.Itoa(i)] = ""
 			if i > 0 {
 				s.must(os.Remove(filepath.Join(dir, strconv.Itoa(i-1))))
@@ -96,13 +96,13 @@ func cacheLayers(s *suite) {
 	s.wantCache(want)
 }
 
-// dropCaches checks that the least recently used cache is removed first, and none that is in
+// testDropCaches checks that the least recently used cache is removed first, and none that is in
 // use.
-func dropCaches(s *suite) {
+func testDropCaches(s *suite) {
 	open := func(name string) (obuilder.Draft, int) {
 		d, err := s.store.Cache("s", name, spec.User{})
 		s.must(err)
-		return d, len(s.files(d.Dir()))
+		return d, len(s.readFiles(d.Dir()))
 	}
 	drop := func(before time.Time, want bool) {
 		s.Helper()
@@ -114,7 +114,7 @@ func dropCaches(s *suite) {
 	drop(later, false)
 	for _, name := range []string{"a", "b", "c"} {
 		d, _ := open(name)
-		s.write(filepath.Join(d.Dir(), "f"), name)
+		s.writeFile(filepath.Join(d.Dir(), "f"), name)
 		s.must(d.Commit())
 	}
 	used, _ := open("a")
@@ -130,21 +130,21 @@ func dropCaches(s *suite) {
 	drop(later, true)
 	drop(later, false)
 	s.must(used.Commit())
-	s.stop()
-	s.start()
+	s.closeStore()
+	s.openStore()
 	drop(later, true)
 }
 
-// cacheScopes checks that scopes have separate caches, and that caches without a scope can be
+// testCacheScopes checks that scopes have separate caches, and that caches without a scope can be
 // removed alone.
-func cacheScopes(s *suite) {
+func testCacheScopes(s *suite) {
 	scopes := []string{"", "a", "b"}
 	want := func(there map[string]bool) {
 		s.Helper()
 		for _, scope := range scopes {
 			d, err := s.store.Cache(scope, "c", spec.User{})
 			s.must(err)
-			if got := s.files(d.Dir()); (got["f"] == scope+"'s") != there[scope] || len(got) > 1 {
+			if got := s.readFiles(d.Dir()); (got["f"] == scope+"'s") != there[scope] || len(got) > 1 {
 				s.Errorf("the cache of %q has %v", scope, got)
 			}
 			s.must(d.Discard())
@@ -153,12 +153,12 @@ func cacheScopes(s *suite) {
 	for _, scope := range scopes {
 		d, err := s.store.Cache(scope, "c", spec.User{})
 		s.must(err)
-		s.write(filepath.Join(d.Dir(), "f"), scope+"'s")
+		s.writeFile(filepath.Join(d.Dir(), "f"), scope+"'s")
 		s.must(d.Commit())
 	}
 	want(map[string]bool{"": true, "a": true, "b": true})
-	s.stop()
-	s.start()
+	s.closeStore()
+	s.openStore()
 	s.must(s.store.DropUnscoped())
 	want(map[string]bool{"a": true, "b": true})
 }

@@ -25,14 +25,14 @@ type Open func(root string) (obuilder.Store, error)
 func Run(t *testing.T, open Open) {
 	enginetest.NeedRoot(t)
 	for name, test := range map[string]func(*suite){
-		"keeps": keeps, "private": private, "changes": changes, "renames": renames, "discards": discards, "deep": deep,
-		"caches": caches, "cache conflict": cacheConflict, "cache layers": cacheLayers, "drop caches": dropCaches, "cache scopes": cacheScopes,
-		"restart": restart, "locked": locked,
+		"keeps": testAttributesAreKept, "private": testDraftIsolation, "changes": testChanges, "renames": testRenames, "discards": testDiscard, "deep": testDeepStack,
+		"caches": testCaches, "cache conflict": testCacheConflict, "cache layers": testCacheLayers, "drop caches": testDropCaches, "cache scopes": testCacheScopes,
+		"restart": testRestart, "locked": testLock,
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &suite{T: t, root: t.TempDir(), open: open}
-			s.start()
-			t.Cleanup(s.stop)
+			s.openStore()
+			t.Cleanup(s.closeStore)
 			test(s)
 		})
 	}
@@ -52,22 +52,22 @@ func (s *suite) must(err error) {
 	}
 }
 
-func (s *suite) start() {
+func (s *suite) openStore() {
 	s.Helper()
 	var err error
 	s.store, err = s.open(s.root)
 	s.must(err)
 }
 
-func (s *suite) stop() {
+func (s *suite) closeStore() {
 	if s.store != nil {
 		s.must(s.store.Close())
 		s.store = nil
 	}
 }
 
-// make commits a tree after do has changed it.
-func (s *suite) make(id, base string, do func(dir string)) {
+// commitTree commits a tree after do has changed it.
+func (s *suite) commitTree(id, base string, do func(dir string)) {
 	s.Helper()
 	d, err := s.store.Create(id, base)
 	s.must(err)
@@ -75,21 +75,21 @@ func (s *suite) make(id, base string, do func(dir string)) {
 	s.must(d.Commit())
 }
 
-func (s *suite) write(path, content string) {
+func (s *suite) writeFile(path, content string) {
 	s.Helper()
 	s.must(os.WriteFile(path, []byte(content), 0o644))
 }
 
-// tree returns the paths in a kept tree, with the contents of files.
-func (s *suite) tree(id string) map[string]string {
+// readTree returns the paths in a kept tree, with the contents of files.
+func (s *suite) readTree(id string) map[string]string {
 	s.Helper()
 	v, err := s.store.Open(id)
 	s.must(err)
 	defer func() { s.must(v.Close()) }()
-	return s.files(v.Dir())
+	return s.readFiles(v.Dir())
 }
 
-func (s *suite) files(dir string) map[string]string {
+func (s *suite) readFiles(dir string) map[string]string {
 	s.Helper()
 	all := map[string]string{}
 	s.must(filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
@@ -107,20 +107,20 @@ func (s *suite) files(dir string) map[string]string {
 	return all
 }
 
-func (s *suite) want(id string, want map[string]string) {
+func (s *suite) wantTree(id string, want map[string]string) {
 	s.Helper()
-	if got := s.tree(id); !maps.Equal(got, want) {
+	if got := s.readTree(id); !maps.Equal(got, want) {
 		s.Errorf("tree %s has %v, want %v", id, got, want)
 	}
 }
 
-// keeps checks that a tree keeps everything, through two layers.
-func keeps(s *suite) {
+// testAttributesAreKept checks that a tree keeps everything, through two layers.
+func testAttributesAreKept(s *suite) {
 	when := time.Unix(1_000_000_000, 123)
-	s.make("base", "", func(dir string) {
+	s.commitTree("base", "", func(dir string) {
 		s.must(os.Chmod(dir, 0o711))
 		s.must(os.Mkdir(filepath.Join(dir, "d"), 0o755))
-		s.write(filepath.Join(dir, "d/f"), "x")
+		s.writeFile(filepath.Join(dir, "d/f"), "x")
 		s.must(os.Link(filepath.Join(dir, "d/f"), filepath.Join(dir, "hard")))
 		s.must(os.Symlink("/etc/passwd", filepath.Join(dir, "soft")))
 		s.must(syscall.Mknod(filepath.Join(dir, "null"), syscall.S_IFCHR|0o666, 1<<8|3))
@@ -129,7 +129,7 @@ func keeps(s *suite) {
 		s.must(os.Chtimes(filepath.Join(dir, "d/f"), when, when))
 		s.must(syscall.Setxattr(filepath.Join(dir, "d"), "user.x", []byte("y"), 0))
 	})
-	s.make("next", "base", func(dir string) { s.write(filepath.Join(dir, "new"), "y") })
+	s.commitTree("next", "base", func(dir string) { s.writeFile(filepath.Join(dir, "new"), "y") })
 	v, err := s.store.Open("next")
 	s.must(err)
 	defer func() { s.must(v.Close()) }()
@@ -154,9 +154,9 @@ func keeps(s *suite) {
 	}
 }
 
-// private checks that two drafts and their base do not see each other's changes.
-func private(s *suite) {
-	s.make("base", "", func(dir string) { s.write(filepath.Join(dir, "f"), "base") })
+// testDraftIsolation checks that two drafts and their base do not see each other's changes.
+func testDraftIsolation(s *suite) {
+	s.commitTree("base", "", func(dir string) { s.writeFile(filepath.Join(dir, "f"), "base") })
 	a, err := s.store.Create("a", "base")
 	s.must(err)
 	b, err := s.store.Create("b", "base")
@@ -169,32 +169,32 @@ func private(s *suite) {
 	}
 	s.must(a.Commit())
 	s.must(b.Commit())
-	s.want("a", map[string]string{"f": "basea"})
-	s.want("b", map[string]string{"f": "baseb"})
-	s.want("base", map[string]string{"f": "base"})
+	s.wantTree("a", map[string]string{"f": "basea"})
+	s.wantTree("b", map[string]string{"f": "baseb"})
+	s.wantTree("base", map[string]string{"f": "base"})
 }
 
-// changes checks that removed and replaced files stay so in later trees.
-func changes(s *suite) {
-	s.make("base", "", func(dir string) {
+// testChanges checks that removed and replaced files stay so in later trees.
+func testChanges(s *suite) {
+	s.commitTree("base", "", func(dir string) {
 		for _, d := range []string{"gone", "emptied", "kept"} {
 			s.must(os.Mkdir(filepath.Join(dir, d), 0o755))
-			s.write(filepath.Join(dir, d, "f"), d)
+			s.writeFile(filepath.Join(dir, d, "f"), d)
 		}
-		s.write(filepath.Join(dir, "file"), "1")
+		s.writeFile(filepath.Join(dir, "file"), "1")
 	})
-	s.make("next", "base", func(dir string) {
+	s.commitTree("next", "base", func(dir string) {
 		s.must(os.RemoveAll(filepath.Join(dir, "gone")))
 		s.must(os.RemoveAll(filepath.Join(dir, "emptied")))
 		s.must(os.Mkdir(filepath.Join(dir, "emptied"), 0o755))
 		s.must(os.Remove(filepath.Join(dir, "file")))
 		s.must(os.Mkdir(filepath.Join(dir, "file"), 0o755))
-		s.write(filepath.Join(dir, "file/f"), "2")
+		s.writeFile(filepath.Join(dir, "file/f"), "2")
 	})
-	s.make("last", "next", func(dir string) { s.must(os.Chmod(filepath.Join(dir, "kept/f"), 0o600)) })
+	s.commitTree("last", "next", func(dir string) { s.must(os.Chmod(filepath.Join(dir, "kept/f"), 0o600)) })
 	want := map[string]string{"emptied": "/", "kept": "/", "kept/f": "kept", "file": "/", "file/f": "2"}
-	s.want("next", want)
-	s.want("last", want)
+	s.wantTree("next", want)
+	s.wantTree("last", want)
 	v, err := s.store.Open("next")
 	s.must(err)
 	if info, err := os.Stat(filepath.Join(v.Dir(), "kept/f")); err != nil || info.Mode() != 0o644 {
@@ -203,22 +203,22 @@ func changes(s *suite) {
 	s.must(v.Close())
 }
 
-// renames checks that a directory of the base can be renamed with its contents.
-func renames(s *suite) {
-	s.make("base", "", func(dir string) {
+// testRenames checks that a directory of the base can be renamed with its contents.
+func testRenames(s *suite) {
+	s.commitTree("base", "", func(dir string) {
 		s.must(os.MkdirAll(filepath.Join(dir, "a/b"), 0o755))
-		s.write(filepath.Join(dir, "a/b/f"), "1")
+		s.writeFile(filepath.Join(dir, "a/b/f"), "1")
 	})
-	s.make("next", "base", func(dir string) { s.must(os.Rename(filepath.Join(dir, "a"), filepath.Join(dir, "c"))) })
-	s.make("last", "next", func(dir string) { s.write(filepath.Join(dir, "c/b/g"), "2") })
-	s.want("last", map[string]string{"c": "/", "c/b": "/", "c/b/f": "1", "c/b/g": "2"})
+	s.commitTree("next", "base", func(dir string) { s.must(os.Rename(filepath.Join(dir, "a"), filepath.Join(dir, "c"))) })
+	s.commitTree("last", "next", func(dir string) { s.writeFile(filepath.Join(dir, "c/b/g"), "2") })
+	s.wantTree("last", map[string]string{"c": "/", "c/b": "/", "c/b/f": "1", "c/b/g": "2"})
 }
 
-func discards(s *suite) {
-	s.make("base", "", func(string) {})
+func testDiscard(s *suite) {
+	s.commitTree("base", "", func(string) {})
 	d, err := s.store.Create("x", "base")
 	s.must(err)
-	s.write(filepath.Join(d.Dir(), "f"), "1")
+	s.writeFile(filepath.Join(d.Dir(), "f"), "1")
 	busy, err := os.Open(filepath.Join(d.Dir(), "f"))
 	s.must(err)
 	s.must(d.Discard()) // even with an open file
@@ -229,7 +229,7 @@ func discards(s *suite) {
 	if _, err := s.store.Create("y", "x"); !errors.Is(err, fs.ErrNotExist) {
 		s.Errorf("a tree began with one that is not there: %v", err)
 	}
-	s.make("x", "base", func(dir string) { s.write(filepath.Join(dir, "g"), "2") })
+	s.commitTree("x", "base", func(dir string) { s.writeFile(filepath.Join(dir, "g"), "2") })
 	s.must(s.store.Delete("x"))
 	s.must(s.store.Delete("x"))
 	if ids, err := s.store.List(); err != nil || !slices.Equal(ids, []string{"base"}) {
@@ -237,42 +237,42 @@ func discards(s *suite) {
 	}
 }
 
-// deep builds 120 steps on top of each other.
-func deep(s *suite) {
+// testDeepStack builds 120 steps on top of each other.
+func testDeepStack(s *suite) {
 	last := ""
 	want := map[string]string{}
 	for i := range 120 {
 		id := "step-" + strconv.Itoa(i)
-		s.make(id, last, func(dir string) {
-			s.write(filepath.Join(dir, strconv.Itoa(i)), id)
-			s.write(filepath.Join(dir, "all"), id)
+		s.commitTree(id, last, func(dir string) {
+			s.writeFile(filepath.Join(dir, strconv.Itoa(i)), id)
+			s.writeFile(filepath.Join(dir, "all"), id)
 		})
 		want[strconv.Itoa(i)], want["all"] = id, id
 		last = id
 	}
-	s.want(last, want)
+	s.wantTree(last, want)
 }
 
-// restart checks that after a restart everything kept is there, and everything else is gone,
+// testRestart checks that after a restart everything kept is there, and everything else is gone,
 // mounts included.
-func restart(s *suite) {
-	s.make("base", "", func(dir string) { s.write(filepath.Join(dir, "f"), "1") })
-	s.make("next", "base", func(dir string) { s.write(filepath.Join(dir, "g"), "2") })
-	s.cache(func(dir string) { s.write(filepath.Join(dir, "c"), "3") })
+func testRestart(s *suite) {
+	s.commitTree("base", "", func(dir string) { s.writeFile(filepath.Join(dir, "f"), "1") })
+	s.commitTree("next", "base", func(dir string) { s.writeFile(filepath.Join(dir, "g"), "2") })
+	s.updateCache(func(dir string) { s.writeFile(filepath.Join(dir, "c"), "3") })
 	d, err := s.store.Create("half", "next")
 	s.must(err)
-	s.write(filepath.Join(d.Dir(), "h"), "4")
+	s.writeFile(filepath.Join(d.Dir(), "h"), "4")
 	left, err := s.store.Cache("s", "some/odd: name", spec.User{})
 	s.must(err)
-	s.write(filepath.Join(left.Dir(), "lost"), "5")
+	s.writeFile(filepath.Join(left.Dir(), "lost"), "5")
 	_, err = s.store.Open("next")
 	s.must(err)
-	s.stop() // drafts and views are not closed, as in a crash
-	s.start()
+	s.closeStore() // drafts and views are not closed, as in a crash
+	s.openStore()
 	if ids, err := s.store.List(); err != nil || !slices.Equal(ids, []string{"base", "next"}) {
 		s.Errorf("kept: %v, %v", ids, err)
 	}
-	s.want("next", map[string]string{"f": "1", "g": "2"})
+	s.wantTree("next", map[string]string{"f": "1", "g": "2"})
 	s.wantCache(map[string]string{"c": "3"})
 	if _, err := os.Stat(d.Dir()); !errors.Is(err, fs.ErrNotExist) {
 		s.Errorf("half a tree was left: %v", err)
@@ -280,18 +280,18 @@ func restart(s *suite) {
 
 	// After a crash of the machine, only synced trees can be trusted.
 	s.must(s.store.Sync())
-	s.make("late", "next", func(string) {})
-	s.cache(func(dir string) { s.write(filepath.Join(dir, "late"), "") })
-	s.stop()
+	s.commitTree("late", "next", func(string) {})
+	s.updateCache(func(dir string) { s.writeFile(filepath.Join(dir, "late"), "") })
+	s.closeStore()
 	s.must(os.WriteFile(filepath.Join(s.root, "boot"), []byte("another"), 0o600))
-	s.start()
+	s.openStore()
 	if ids, err := s.store.List(); err != nil || !slices.Equal(ids, []string{"base", "next"}) {
 		s.Errorf("after a crash of the machine: %v, %v", ids, err)
 	}
 	s.wantCache(map[string]string{})
 }
 
-func locked(s *suite) {
+func testLock(s *suite) {
 	if other, err := s.open(s.root); err == nil {
 		s.must(other.Close())
 		s.Error("a second store opened the same directory")

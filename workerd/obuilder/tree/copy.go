@@ -23,8 +23,8 @@ import (
 // regular file, it calls note, which may be nil, with the file's path in the tree and the path
 // of the copy.
 func Copy(from, to string, note func(path, copied string) error) error {
-	c := &copier{from: from, to: to, links: map[inode]string{}, note: note}
-	if err := c.dir("."); err != nil {
+	c := &copier{from: from, to: to, links: map[inode]string{}, onFile: note}
+	if err := c.copyDir("."); err != nil {
 		return fmt.Errorf("copy tree: %w", err)
 	}
 	return nil
@@ -35,32 +35,32 @@ type inode struct{ dev, ino uint64 }
 type copier struct {
 	from, to string
 	links    map[inode]string // copies of files with several names
-	note     func(path, copied string) error
+	onFile   func(path, copied string) error
 }
 
-func (c *copier) dir(path string) error {
+func (c *copier) copyDir(path string) error {
 	entries, err := os.ReadDir(filepath.Join(c.from, path))
 	if err != nil {
 		return err
 	}
 	for _, e := range entries {
-		if err := c.entry(filepath.Join(path, e.Name()), e.Type()); err != nil {
+		if err := c.copyEntry(filepath.Join(path, e.Name()), e.Type()); err != nil {
 			return err
 		}
 	}
-	return attributes(filepath.Join(c.from, path), filepath.Join(c.to, path), fs.ModeDir)
+	return copyAttributes(filepath.Join(c.from, path), filepath.Join(c.to, path), fs.ModeDir)
 }
 
-func (c *copier) entry(path string, kind fs.FileMode) error {
+func (c *copier) copyEntry(path string, kind fs.FileMode) error {
 	from, to := filepath.Join(c.from, path), filepath.Join(c.to, path)
 	switch {
 	case kind.IsDir():
 		if err := os.Mkdir(to, 0o700); err != nil {
 			return err
 		}
-		return c.dir(path)
+		return c.copyDir(path)
 	case kind.IsRegular():
-		return c.file(path, from, to)
+		return c.copyFile(path, from, to)
 	case kind&fs.ModeSymlink != 0:
 		target, err := os.Readlink(from)
 		if err == nil {
@@ -80,10 +80,10 @@ func (c *copier) entry(path string, kind fs.FileMode) error {
 			return &fs.PathError{Op: "mknod", Path: to, Err: err}
 		}
 	}
-	return attributes(from, to, kind)
+	return copyAttributes(from, to, kind)
 }
 
-func (c *copier) file(path, from, to string) error {
+func (c *copier) copyFile(path, from, to string) error {
 	var stat unix.Stat_t
 	if err := unix.Lstat(from, &stat); err != nil {
 		return &fs.PathError{Op: "stat", Path: from, Err: err}
@@ -95,17 +95,17 @@ func (c *copier) file(path, from, to string) error {
 		}
 		c.links[key] = to
 	}
-	if err := content(from, to); err != nil {
+	if err := copyContent(from, to); err != nil {
 		return err
 	}
-	if err := attributes(from, to, 0); err != nil || c.note == nil {
+	if err := copyAttributes(from, to, 0); err != nil || c.onFile == nil {
 		return err
 	}
-	return c.note(path, to)
+	return c.onFile(path, to)
 }
 
-// content copies a file's bytes, or shares them if the file system can.
-func content(from, to string) (err error) {
+// copyContent copies a file's bytes, or shares them if the file system can.
+func copyContent(from, to string) (err error) {
 	in, err := os.OpenFile(from, os.O_RDONLY|unix.O_NOFOLLOW, 0)
 	if err != nil {
 		return err
@@ -123,9 +123,9 @@ func content(from, to string) (err error) {
 	return err
 }
 
-// attributes copies everything except the content. The owner comes first, because changing it
+// copyAttributes copies everything except the content. The owner comes first, because changing it
 // clears the setuid bit and capabilities.
-func attributes(from, to string, kind fs.FileMode) error {
+func copyAttributes(from, to string, kind fs.FileMode) error {
 	var stat unix.Stat_t
 	if err := unix.Lstat(from, &stat); err != nil {
 		return &fs.PathError{Op: "stat", Path: from, Err: err}
@@ -138,7 +138,7 @@ func attributes(from, to string, kind fs.FileMode) error {
 			return &fs.PathError{Op: "chmod", Path: to, Err: err}
 		}
 	}
-	if err := xattrs(from, to); err != nil {
+	if err := copyXattrs(from, to); err != nil {
 		return err
 	}
 	times := []unix.Timespec{stat.Mtim, stat.Mtim}
@@ -148,8 +148,8 @@ func attributes(from, to string, kind fs.FileMode) error {
 	return nil
 }
 
-// xattrs copies attributes that do not belong to a particular mount.
-func xattrs(from, to string) error {
+// copyXattrs copies attributes that do not belong to a particular mount.
+func copyXattrs(from, to string) error {
 	size, err := unix.Llistxattr(from, nil)
 	if err != nil || size == 0 {
 		return nil // the file system has no attributes
