@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// BenchmarkTrue is a whole job that does nothing, without a checkout: without limits,
-// and with that of processes, which every worker has that is root.
+// BenchmarkTrue measures a whole job that does nothing and has no checkout: without limits, and with the
+// process limit that every root worker has.
 func BenchmarkTrue(b *testing.B) {
 	for _, pids := range []int64{0, 1000} {
 		benchmarkTrue(b, cgroup.Limits{PIDs: pids})

@@ -120,7 +120,7 @@ func (e *Executor) HasCache(clone string) bool { return e.source != nil && e.sou
 // Program is what an attempt runs in its checkout.
 type Program struct {
 	Argv   []string
-	Env    []*pb.EnvVar // added to what every program gets
+	Env    []*pb.EnvVar // added to the environment that every program gets
 	Dir    string       // relative to the checkout
 	Stdin  *os.File     // see supervise.Command; the caller closes both files
 	Result *os.File
@@ -203,8 +203,8 @@ func (a *attempt) run(ctx context.Context, out io.Writer) (*pb.Outcome, error) {
 	return executor.OnDisk(outcomeOf(exit), diskspace.Full(a.dir)), nil
 }
 
-// prepareCheckout makes the checkout, or an empty directory for a job without a repository. Only the
-// worker has access until chownToJobUser, and it does not write afterwards.
+// prepareCheckout makes the checkout, or an empty directory for a job without a repository. Only the worker
+// has access until chownToJobUser, and it does not write afterwards.
 func (a *attempt) prepareCheckout(ctx context.Context, out io.Writer) error {
 	git := a.task.Spec.GetGit()
 	if git == nil {

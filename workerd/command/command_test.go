@@ -227,7 +227,7 @@ func TestTimeLimit(t *testing.T) {
 	})
 }
 
-// runUntilTimeLimit runs a job that ends at its time limit only.
+// runUntilTimeLimit runs a job that only its time limit can end.
 func runUntilTimeLimit(t *testing.T, e *Executor, limit time.Duration) (*pb.Outcome, string) {
 	t.Helper()
 	job := task(script("trap '' TERM; echo begun; while :; do sleep 1000; done"))

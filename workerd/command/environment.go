@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// The buildEnvironment of a job, whole. A later line wins over an earlier one:
+// buildEnvironment returns the job's whole environment. A later line overrides an earlier one:
 //
 //	PATH          /usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 //	HOME TMPDIR   private directories of the attempt, removed with it
@@ -23,14 +23,14 @@ import (
 //	LANG          C.UTF-8
 //	TERM          dumb
 //	CI            true
-//	...           the worker's own variables that it was told to pass (--pass-env)
+//	...           the worker's variables named by --pass-env
 //	...           the variables of the job itself
 //	WEIR_JOB_ID WEIR_ATTEMPT WEIR_POOL   which attempt this is
 //	WEIR_CHECKOUT                        the checkout's directory
-//	WEIR_SECRETS                         the directory of its secrets, where it has
+//	WEIR_SECRETS                         the directory of its secrets, if it has
 //	                                     any: a file for each, named by its id
-//	WEIR_REPO WEIR_COMMIT WEIR_COMMITS   its source, where it has one: the address,
-//	                                     the first commit, all of them with blanks between
+//	WEIR_REPO WEIR_COMMIT WEIR_COMMITS   its source, if it has one: the address,
+//	                                     the first commit, and all commits separated by spaces
 func (a *attempt) buildEnvironment() []string {
 	var env variables
 	env.set("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")

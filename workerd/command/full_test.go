@@ -12,7 +12,7 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// A job that fails on a full disk says so, and its room is there for the next one.
+// A job that fails on a full disk reports that, and its space is freed for the next job.
 func TestFullDisk(t *testing.T) {
 	enginetest.NeedRoot(t)
 	disktest.Disk(t, 4<<20, func(t *testing.T, dir string) {

@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// jobUser is who runs jobs in these tests.
+// jobUser returns the user that runs jobs in these tests.
 func jobUser() *supervise.User {
 	if os.Geteuid() != 0 {
 		return nil
@@ -40,7 +40,7 @@ func jobUser() *supervise.User {
 	return &supervise.User{Name: "nobody", UID: nobody, GID: nobody}
 }
 
-// openDir is a temporary directory that every user may pass.
+// openDir returns a temporary directory that every user may traverse.
 func openDir(t testing.TB) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -70,7 +70,7 @@ func eachMode(t *testing.T, test func(t *testing.T, r *supervise.Runner)) {
 	}
 }
 
-// newExecutor makes one whose state directory is beside its work directory.
+// newExecutor returns an executor whose state directory is beside its work directory.
 func newExecutor(t testing.TB, r *supervise.Runner, change ...func(*Config)) *Executor {
 	t.Helper()
 	base := openDir(t)
@@ -131,7 +131,7 @@ func wantNothingLeft(t *testing.T, e *Executor) {
 	}
 }
 
-// firstWriteHook is a log that does something at its first write.
+// firstWriteHook is a log that calls a function at its first write.
 type firstWriteHook struct {
 	once sync.Once
 	do   func()
@@ -151,8 +151,8 @@ const (
 	secret  = "weir-secret-7f3a"
 )
 
-// roleWorker is a worker whose environment and state directory hold a secret. It
-// runs one job and prints what that printed.
+// roleWorker is a worker whose environment and state directory hold a secret. It runs one job and prints
+// the job's output.
 func roleWorker() {
 	base, mode := os.Getenv("BASE"), supervise.Namespace
 	if os.Getenv(roleVar) == supervise.Subreaper.String() {

@@ -27,7 +27,7 @@ type limiter struct {
 	unavailable error         // why cgroups cannot be used
 }
 
-// openLimiter removes what an earlier worker left, and tries whether cgroups work.
+// openLimiter removes the cgroups that an earlier worker left, and checks whether cgroups work.
 func openLimiter(workDir string, l cgroup.Limits, log hclog.Logger) (*limiter, error) {
 	f := &limiter{groups: cgroup.Here(), limits: l, unavailable: errors.New("this worker is not root")}
 	root := os.Geteuid() == 0

@@ -18,8 +18,8 @@ const (
 	memoryHog = "x=xxxxxxxxxxxxxxxx; while :; do x=$x$x; done"
 )
 
-// A fork bomb and a memory hog end at the worker's limits, and at the job's own. The
-// next job, by the same supervisor, has all it may have.
+// A fork bomb and a memory hog are stopped at the worker's limits, and at the job's own. The next job on
+// the same supervisor gets its full resources.
 func TestLimits(t *testing.T) {
 	enginetest.NeedRoot(t)
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
@@ -51,7 +51,7 @@ func TestLimits(t *testing.T) {
 	})
 }
 
-// A worker that can hold no job to limits says so to those that ask.
+// A worker that cannot enforce limits reports that to jobs that ask for them.
 func TestLimitsUnavailable(t *testing.T) {
 	r := &supervise.Runner{Mode: supervise.Subreaper}
 	t.Cleanup(r.Close)

@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// A job finds its secrets in files that are in memory and gone afterwards, and sees
-// nothing of another job's; its log shows no value, however it is written.
+// A job finds its secrets in in-memory files that are gone afterwards, and cannot see another job's. Its
+// log shows no value, however the value is written.
 func TestSecretsAreFilesInMemory(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
 		area, err := secretdir.Open(t.TempDir())

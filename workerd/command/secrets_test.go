@@ -47,7 +47,7 @@ func TestJobFindsNoSecret(t *testing.T) {
 				t.Errorf("the job found %q:\n%s", word, out.String())
 			}
 		}
-		// The same worker's secret is there for who may see it.
+		// A user with permission can see the same worker's secret.
 		out.Reset()
 		if err := startWorker(t, r.Mode, base, "cat "+state+"/key || echo denied", &out); err != nil || !strings.Contains(out.String(), "denied") {
 			t.Errorf("%v: %s", err, out.String())
@@ -55,7 +55,7 @@ func TestJobFindsNoSecret(t *testing.T) {
 	})
 }
 
-// TestJobsDoNotSeeEachOther: two at a time, the same user.
+// Two jobs run at the same time, as the same user.
 func TestJobsDoNotSeeEachOther(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
 		if !r.Mode.Hides() {
@@ -83,7 +83,7 @@ func TestJobsDoNotSeeEachOther(t *testing.T) {
 	})
 }
 
-// TestStateDirectoryLooksEmpty also where jobs are the worker's own user.
+// The state directory looks empty even if jobs run as the worker's own user.
 func TestStateDirectoryLooksEmpty(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
 		if !r.Mode.Hides() {

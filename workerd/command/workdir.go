@@ -43,8 +43,8 @@ func makeWorkDir(dir string, user *supervise.User, hidden []string) (string, err
 // survived it.
 func (e *Executor) removeLeftovers() error { return checkout.RemoveAttempts(e.work) }
 
-// chownToJobUser makes the job's user the owner of everything. The parent directory comes last, so
-// that nobody can change files during the walk.
+// chownToJobUser makes the job's user the owner of the attempt's directory and all its files. The directory
+// itself comes last, so that nobody can change files during the walk.
 func (a *attempt) chownToJobUser() error {
 	if a.user == nil {
 		return nil

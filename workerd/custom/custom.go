@@ -155,7 +155,7 @@ func startOutputReader() (*outputReader, error) {
 		return nil, err
 	}
 	r := &outputReader{read: read, write: write, done: make(chan struct{})}
-	go func() { // ends when nobody can write any more, or with close
+	go func() { // ends when all writers are closed, or with close
 		defer close(r.done)
 		r.last, r.err = lastLine(read)
 	}()
@@ -173,8 +173,8 @@ func (r *outputReader) close() (string, error) {
 	return r.last, errors.Join(err, r.err, r.read.Close())
 }
 
-// lastLine reads everything and returns the last line that is not empty. It shortens a line
-// above executor.MaxOutput, but not below that limit.
+// lastLine reads everything and returns the last line that is not empty. It truncates a line longer than
+// executor.MaxOutput, but leaves it over that limit.
 func lastLine(from io.Reader) (string, error) {
 	in := bufio.NewReader(from)
 	last, line := "", []byte(nil)

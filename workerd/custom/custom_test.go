@@ -19,7 +19,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// newRunner runs programs as a worker does, as another user where this is root.
+// newRunner returns an executor that runs programs like a worker: as another user if the test runs as root.
 func newRunner(t *testing.T) (run *command.Executor, dir string) {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "weir-custom-")

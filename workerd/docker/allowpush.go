@@ -8,7 +8,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/name"
 )
 
-// CheckPush refuses values that --allow-push cannot have.
+// CheckPush validates the values of --allow-push.
 func CheckPush(names []string) error {
 	_, err := parseAllowedRepositories(names)
 	return err
@@ -27,7 +27,7 @@ func parseAllowedRepositories(names []string) ([]string, error) {
 	return all, nil
 }
 
-// parsePushPrefix returns the full name of a registry, of a user of Docker Hub, or of a repository.
+// parsePushPrefix returns the full name of a registry, a Docker Hub user or a repository.
 func parsePushPrefix(text string) (string, error) {
 	if !strings.Contains(text, "/") && strings.ContainsAny(text, ".:") {
 		registry, err := name.NewRegistry(text)
@@ -66,7 +66,7 @@ func trimTag(reference string) string {
 	return reference
 }
 
-// checkPushAllowed refuses references that are outside the repositories that the worker allows.
+// checkPushAllowed refuses references outside the repositories that the worker allows.
 func (e *Executor) checkPushAllowed(references ...string) error {
 	for _, r := range references {
 		if r == "" {

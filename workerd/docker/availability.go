@@ -18,27 +18,27 @@ import (
 
 var _ executor.Dependent = (*Executor)(nil)
 
-// availability remembers whether the engine and the registries answer this worker. While the engine
-// or all registries are silent, the worker should take no jobs.
+// availability tracks whether this worker can reach the engine and the registries. While the engine or all
+// registries are down, the worker should take no jobs.
 type availability struct {
 	engine Engine
 
 	mu               sync.Mutex
-	engineErr        error                // why the engine does not answer; nil: it does
-	registries       map[string]time.Time // registries that a job has used successfully, with their last answer
+	engineErr        error                // why the engine does not answer; nil if it does
+	registries       map[string]time.Time // registries that a job has used successfully, and when each last answered
 	engineOnly       map[string]bool      // registries that only the engine can reach, e.g. through a mirror
-	unreachable      string               // a registry that does not answer; "": none is known
-	unreachableSince time.Time            // when that registry fell silent
-	pausedUntil      time.Time            // until then, all registries count as silent
+	unreachable      string               // a registry that does not answer; "" if none is known
+	unreachableSince time.Time            // when that registry stopped answering
+	pausedUntil      time.Time            // until then, all registries are presumed unreachable
 }
 
 const (
-	// probeInterval is how often Watch asks a silent engine or registry again.
+	// probeInterval is how often Watch probes an unreachable engine or registry.
 	probeInterval = 5 * time.Second
-	// engineOnlyProbeInterval is how often it asks the registries that only the engine seems to reach.
+	// engineOnlyProbeInterval is how often it probes the registries that only the engine seems to reach.
 	engineOnlyProbeInterval = time.Minute
-	// registryPauseDuration is how long a worker takes no jobs because of a silent registry. After
-	// that, a job that uses another registry may show that only this one is away.
+	// registryPauseDuration is how long a worker takes no jobs because of an unreachable registry. After
+	// that, a job that uses another registry may show that only this one is down.
 	registryPauseDuration = 5 * time.Minute
 	// maxRegistries is how many registries are remembered.
 	maxRegistries = 100
@@ -62,8 +62,8 @@ func (r *availability) pingEngine(ctx context.Context) error {
 	return err
 }
 
-// checkRegistryDown asks the registry of an image that the engine has just failed to get or push, and
-// reports whether the registry is silent.
+// checkRegistryDown pings the registry of an image that the engine has just failed to pull or push, and
+// reports whether the registry is down.
 func (r *availability) checkRegistryDown(ctx context.Context, image string) bool {
 	registry, ok := registryOf(image)
 	if !ok {
@@ -105,11 +105,11 @@ func registryOf(image string) (name.Registry, bool) {
 	return ref.Context().Registry, true
 }
 
-// pingRegistry returns an error if a registry does not answer. It sends no credentials, because a
-// refusal is an answer too.
+// pingRegistry returns an error if a registry does not answer. It sends no credentials, because a refusal
+// is an answer too.
 func pingRegistry(ctx context.Context, registry name.Registry) (err error) {
 	host := registry.RegistryStr()
-	for _, scheme := range []string{registry.Scheme(), "http"} { // the engine may be told to speak HTTP there
+	for _, scheme := range []string{registry.Scheme(), "http"} { // the engine may be configured to use plain HTTP for it
 		err = outage.AskHTTP(ctx, "registry "+host, scheme+"://"+host+"/v2/")
 		if _, away := errors.AsType[*outage.Error](err); !away {
 			return nil
@@ -118,7 +118,7 @@ func pingRegistry(ctx context.Context, registry name.Registry) (err error) {
 	return err
 }
 
-// markReachable notes that a registry has answered, so the network works.
+// markReachable records that a registry has answered, so the network works.
 func (r *availability) markReachable(host string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -132,8 +132,8 @@ func (r *availability) markReachable(host string) {
 	}
 }
 
-// markUnreachable notes that a registry is silent. It ignores registries that no job has used
-// successfully: a job may name any host, so their silence says nothing about the network.
+// markUnreachable records that a registry did not answer. It ignores registries that no job has used
+// successfully: a job may name any host, so such a failure says nothing about the network.
 func (r *availability) markUnreachable(host string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -151,8 +151,8 @@ func (r *availability) markUnreachable(host string) {
 	r.pausedUntil = time.Now().Add(registryPauseDuration)
 }
 
-// recordUsedImages notes that the engine has got or pushed images. If the worker found one of their
-// registries silent, only the engine can reach it.
+// recordUsedImages records that the engine has pulled or pushed images. If the worker could not reach one
+// of their registries, it concludes that only the engine can.
 func (r *availability) recordUsedImages(images []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -172,7 +172,7 @@ func (r *availability) recordUsedImages(images []string) {
 	}
 }
 
-// unreadyReason says why no job can be built now; "" if jobs can be built.
+// unreadyReason returns why no job can be built now, or "" if jobs can be built.
 func (r *availability) unreadyReason() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -188,8 +188,8 @@ func (r *availability) unreadyReason() string {
 // Unready implements executor.Dependent.
 func (e *Executor) Unready() string { return e.available.unreadyReason() }
 
-// Watch asks a silent engine or registry again until ctx ends, because a worker that is not
-// ready gets no jobs that would ask.
+// Watch probes an unreachable engine or registry until ctx ends. An unready worker gets no jobs, so nothing
+// else would notice the recovery.
 func (e *Executor) Watch(ctx context.Context) {
 	tick := time.NewTicker(probeInterval)
 	defer tick.Stop()
@@ -210,7 +210,7 @@ func (e *Executor) Watch(ctx context.Context) {
 }
 
 func (r *availability) probeOutage(ctx context.Context) {
-	if r.pingEngine(ctx) != nil { // why tells its error
+	if r.pingEngine(ctx) != nil { // unreadyReason reports the error
 		return
 	}
 	r.mu.Lock()
@@ -219,8 +219,8 @@ func (r *availability) probeOutage(ctx context.Context) {
 	r.probeRegistry(ctx, host)
 }
 
-// probeEngineOnlyRegistries asks the registries that only the engine seems to reach. One that was away seems so
-// too, if a job succeeded before the worker had asked it again.
+// probeEngineOnlyRegistries pings the registries that only the engine seems to reach. A registry is wrongly
+// counted among them if it recovered and a job succeeded before the next probe.
 func (r *availability) probeEngineOnlyRegistries(ctx context.Context) {
 	r.mu.Lock()
 	hosts := slices.Collect(maps.Keys(r.engineOnly))

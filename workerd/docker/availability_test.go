@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 )
 
-// stubEngine answers or does not.
+// stubEngine answers pings with a configurable error.
 type stubEngine struct {
 	Engine
 	err error
@@ -20,8 +20,8 @@ type stubEngine struct {
 
 func (e *stubEngine) Ping(context.Context) error { return e.err }
 
-// When a registry with which jobs have succeeded is silent, and no other one answers, the
-// worker has no network. A registry that jobs only name tells nothing.
+// If a registry that jobs have used successfully is unreachable, and no other one answers, the worker has
+// no network. A registry that jobs have only named proves nothing.
 func TestAvailabilityTracksUnreachableRegistries(t *testing.T) {
 	one, two := httptest.NewServer(http.NotFoundHandler()), httptest.NewServer(http.NotFoundHandler())
 	defer two.Close()
@@ -51,10 +51,10 @@ func TestAvailabilityTracksUnreachableRegistries(t *testing.T) {
 	ready(false)
 	silent(image(two), false)
 	ready(true)
-	silent(image(one), true) // alone, as is known now
+	silent(image(one), true) // now known to be the only one that is down
 	ready(true)
 
-	r.recordUsedImages([]string{image(one)}) // the engine has another way to it
+	r.recordUsedImages([]string{image(one)}) // the engine reaches it by another route
 	silent(image(one), false)
 	ready(true)
 
@@ -68,8 +68,8 @@ func TestAvailabilityTracksUnreachableRegistries(t *testing.T) {
 	ready(true)
 }
 
-// A network that is away for a moment may look as if a registry's host did not exist. One that
-// does not is the job's mistake, and told soon.
+// A brief network outage can look as if a registry's host did not exist. A host that really does not exist
+// is the job's mistake, and is reported soon.
 func TestRetryOfUnresolvableHost(t *testing.T) {
 	for _, comesBack := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) { testUnresolvableHost(t, comesBack) })
@@ -83,19 +83,19 @@ func testUnresolvableHost(t *testing.T, comesBack bool) {
 		if tries++; comesBack && tries == 3 {
 			return nil
 		}
-		return classifyError("dial tcp: lookup nowhere.example: no such host", "https://nowhere.example/added") // the worker asks only registries itself
+		return classifyError("dial tcp: lookup nowhere.example: no such host", "https://nowhere.example/added") // the worker only pings registries
 	})
 	if _, failed := errors.AsType[*Failure](err); failed == comesBack || !failed && err != nil {
 		t.Errorf("after %d tries: %v", tries, err)
 	}
 }
 
-// A registry that jobs have used exists, whatever name servers say while it is away.
+// A registry that jobs have used exists, whatever name servers answer during an outage.
 func TestRetryWaitsForUnresolvableKnownRegistry(t *testing.T) {
 	const image = "registry.example/app:1"
 	e := &Executor{available: availability{engine: &stubEngine{}}}
 	e.available.recordUsedImages([]string{image})
-	e.available.engineOnly["registry.example"] = true // so the worker does not ask it
+	e.available.engineOnly["registry.example"] = true // so the worker does not ping it
 	synctest.Test(t, func(t *testing.T) {
 		tries := 0
 		err := e.retryTransient(t.Context(), io.Discard, func() error {

@@ -13,8 +13,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/name"
 )
 
-// baseImageScanner finds the base images of a build in the output of docker. It is an io.Writer for that
-// output. It can be misled by the output of steps that the classic builder runs.
+// baseImageScanner finds the base images of a build in docker's output, which is written to it. With the
+// classic builder, the output of steps can mislead it.
 type baseImageScanner struct {
 	line   []byte // an unfinished line
 	from   string // the base image in a step of the classic builder, until its digest is printed
@@ -79,7 +79,7 @@ func (b *baseImageScanner) parseLine(line string) {
 	}
 }
 
-// isPinned reports whether BuildKit has printed the digest of an image. It may leave out the tag.
+// isPinned reports whether BuildKit has printed the digest of an image. BuildKit may omit the tag.
 func (b *baseImageScanner) isPinned(image string) bool {
 	return slices.ContainsFunc(b.pinned, func(p string) bool {
 		return p == image || strings.HasPrefix(p, strings.TrimSuffix(image, ":latest")+"@") || strings.HasPrefix(p, image+"@")
@@ -116,8 +116,8 @@ func (p *Program) reportBaseImages(ctx context.Context, r Request, b *baseImageS
 	return nil
 }
 
-// pinToDigest returns an image's name with its digest in the same repository. If the name came from a
-// variable, it uses another repository.
+// pinToDigest returns an image's name with its digest in the same repository. If there is none, as when the
+// name came from a variable, it uses the first digest.
 func pinToDigest(image string, digests []string) string {
 	tag, err := name.NewTag(image)
 	for _, d := range digests {

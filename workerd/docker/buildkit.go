@@ -46,7 +46,7 @@ func OpenBuildKit(ctx context.Context, c EngineConfig) (*BuildKit, error) {
 	if help, err := b.runBuildctl(ctx, "build", "--help"); err != nil {
 		return nil, err
 	} else if !strings.Contains(help, "rawjson") {
-		return nil, fmt.Errorf("%s is too old, as it does not know --progress=rawjson: install BuildKit 0.13 or later", program)
+		return nil, fmt.Errorf("%s is too old to support --progress=rawjson: install BuildKit 0.13 or later", program)
 	}
 	if b.stepLogs, err = openStepLogs(c.Dir, maxStepLogsSize); err != nil {
 		return nil, err
@@ -59,7 +59,7 @@ func OpenBuildKit(ctx context.Context, c EngineConfig) (*BuildKit, error) {
 		return nil, err
 	}
 	b.history = &history{b, mark}
-	return b, b.history.removeRecords(ctx, b.history.workerPrefix) // of builds that were running when the worker crashed
+	return b, b.history.removeRecords(ctx, b.history.workerPrefix) // left by builds that were running when the worker crashed
 }
 
 // Ping implements Engine.
@@ -184,14 +184,14 @@ func basicEnv() []string {
 	return []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8"}
 }
 
-// The beginnings of buildctl's own errors and of a failed build's error. If the latter is missing,
-// buildctl could not build at all.
+// Prefixes of buildctl's own errors and of a failed build's error. Without the latter, buildctl could not
+// run the build at all.
 const (
 	programError = "error: "
 	solveError   = programError + "failed to solve: "
 )
 
-// buildError returns why a build has failed, and whether the build is to blame.
+// buildError returns why a build has failed. The error's type shows whether the build is to blame.
 func (n *outputParser) buildError() error {
 	reason, ok := strings.CutPrefix(n.errorLine, solveError)
 	if !ok || strings.HasPrefix(reason, "Unavailable: ") {

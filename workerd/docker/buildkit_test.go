@@ -61,8 +61,8 @@ func TestBuildKit(t *testing.T) {
 	t.Run("daemon gone", func(t *testing.T) { testDaemonDown(b.forSubtest(t), daemon) })
 }
 
-// A build reads its Dockerfile and files from the checkout, without .git; what is
-// cached comes with its log, and it is said where that may be another's.
+// A build reads its Dockerfile and files from the checkout, without .git. A cached step replays its log,
+// with a note if that log may come from other sources.
 func testBuildContext(b *fixture) {
 	p := b.newProject()
 	one := p.commit(map[string]string{"app/Dockerfile": "FROM busybox\nARG V=none\nRUN echo first $V\nCOPY . /src/\nRUN ls -A /src; cat /src/file\n", "file": "one\n"})
@@ -79,8 +79,7 @@ func testBuildContext(b *fixture) {
 	b.mustBuild(two, job, "\n.git\napp\nfile\ntwo\n")
 }
 
-// testInlineDockerfile: a Dockerfile that is sent as text is in the context, in the place of whatever the
-// repository has there.
+// An inline Dockerfile is written to the context, replacing whatever the repository has there.
 func testInlineDockerfile(b *fixture) {
 	const text = "FROM busybox\nCOPY Dockerfile /x\nRUN tail -n 1 /x # and not: cat\n"
 	b.mustBuild(nil, inlineJob(text), "RUN tail -n 1 /x # and not: cat\n")
@@ -109,7 +108,7 @@ func testBuildOptions(b *fixture) {
 	b.mustFail(nil, job, "three")
 }
 
-// testSquash: a job that wants one layer, and what only BuildKit can do, is built.
+// A job that asks for squashing and also uses BuildKit-only features is built.
 func testSquash(b *fixture) {
 	job := inlineJob("FROM busybox\nRUN --mount=type=cache,target=/c echo mounted | tee /c/x /y\n")
 	job.Squash, job.Push = true, b.registry.host+"/app/both:1"
@@ -140,7 +139,7 @@ func testPush(b *fixture) {
 	b.mustFail(nil, job, "this worker does not allow pushes to "+b.registry.host+"/elsewhere: it allows only ")
 }
 
-// A cache goes through the registry to a build that has none of its own.
+// A cache exported to the registry serves a build that has no local cache.
 func testRegistryCache(b *fixture) {
 	job := inlineJob("FROM busybox\nRUN echo cached > /what; echo ran\n")
 	job.CacheTo = b.registry.host + "/app:cache"
@@ -151,13 +150,12 @@ func testRegistryCache(b *fixture) {
 	testMissingRegistryCache(b)
 }
 
-// testMissingRegistryCache: a cache that is not there, or nowhere to be found, is no reason to fail, and hides
-// none.
+// A missing or unreachable cache neither fails a build nor hides the real cause of a failure.
 func testMissingRegistryCache(b *fixture) {
 	for _, cache := range []string{b.registry.host + "/app:nosuch", unreachableAddr + "/app:cache"} {
 		job := inlineJob("FROM busybox\nRUN echo without " + cache + "\n")
 		job.CacheFrom = []string{cache}
-		if b.engineRetries { // BuildKit itself says so
+		if b.engineRetries { // BuildKit reports it itself
 			b.mustBuild(nil, job, "\n---> continuing without this cache: ")
 		}
 		b.mustBuild(nil, job, "without "+cache)
@@ -191,8 +189,7 @@ func testFailures(b *fixture) {
 	}
 }
 
-// A registry that stumbles is asked again, also after BuildKit has given up, and
-// the build goes on.
+// A flaky registry is retried, even after BuildKit has given up, and the build continues.
 func testRetries(b *fixture) {
 	puts := func(r *http.Request) bool {
 		return r.Method == http.MethodPut && strings.Contains(r.URL.Path, "/manifests/")
@@ -204,7 +201,7 @@ func testRetries(b *fixture) {
 	b.checkPushToUnreachableRegistry()
 }
 
-// checkPushToUnreachableRegistry: a job waits for a registry that is away, and then its worker is to blame.
+// A job waits for an unreachable registry, and then fails as the worker's fault.
 func (b *fixture) checkPushToUnreachableRegistry() {
 	b.Helper()
 	job := inlineJob("FROM busybox\nRUN echo retried > /what\n")
@@ -216,8 +213,8 @@ func (b *fixture) checkPushToUnreachableRegistry() {
 	}
 }
 
-// testPulls: a base image comes also from a registry that stumbles for a while, and a
-// cancelled build does not wait for one that gives no answer.
+// A base image is pulled even from a registry that fails for a while, and a cancelled build does not wait
+// for a registry that hangs.
 func testPulls(b *fixture) {
 	manifests := func(r *http.Request) bool { return strings.Contains(r.URL.Path, "/pulled/manifests/") }
 	blobs := func(r *http.Request) bool { return strings.Contains(r.URL.Path, "/pulled/blobs/") }
@@ -247,22 +244,22 @@ func testPulls(b *fixture) {
 	b.mustBuild(nil, inlineJob(dockerfile), "; trying again in ", "] RUN cat /pulled\nx")
 }
 
-// A cancelled build ends within its grace, and nothing of it runs on.
+// A cancelled build ends within its grace period, and leaves no process running.
 func testCancel(b *fixture) {
 	marker := fmt.Sprintf("sleep 1%09d", os.Getpid())
 	b.runAndCancel(inlineJob("FROM busybox\nRUN trap '' TERM INT; echo begun; "+marker+"\n"), "\nbegun\n")
 	b.waitUntil("the step's process to end", func() bool { return !isProcessRunning(marker) })
 }
 
-// testBackgroundProcesses: what a step leaves behind ends with it.
+// Background processes end with their step.
 func testBackgroundProcesses(b *fixture) {
 	marker := fmt.Sprintf("sleep 3%09d", os.Getpid())
 	b.mustBuild(nil, inlineJob("FROM busybox\nRUN (setsid "+marker+" &); echo left\n"), "left\n")
 	b.waitUntil("the step's process to end", func() bool { return !isProcessRunning(marker) })
 }
 
-// testLongLine: a line of any size is nowhere held in memory, and the build goes on to its end
-// beyond the limit of its log. BuildKit takes a minute of processor time for a gigabyte.
+// A line of any length is never held in memory, and the build runs to its end beyond its log limit.
+// BuildKit takes a minute of processor time for a gigabyte.
 func testLongLine(b *fixture) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -279,8 +276,8 @@ func testLongLine(b *fixture) {
 	}
 }
 
-// testPassedEnv: a variable of the worker reaches steps that ask for it, and one for proxies all
-// steps; neither counts for the cache.
+// A worker's variable reaches the steps that ask for it, and a proxy variable reaches all steps. Neither is
+// part of the cache key.
 func testPassedEnv(b *fixture) {
 	const ask = "RUN --mount=type=secret,id=PASSED --mount=type=secret,id=NOT_SET echo $(cat /run/secrets/PASSED) $(cat /run/secrets/NOT_SET || echo none) by $ftp_proxy"
 	job := inlineJob("FROM busybox\n" + ask + "\n")
@@ -293,7 +290,7 @@ func testPassedEnv(b *fixture) {
 	b.mustBuild(nil, job, "\nanother none by three for the job\n")
 }
 
-// Without its daemon a worker is to blame, not the build.
+// If the daemon is down, the worker is to blame, not the build.
 func testDaemonDown(b *fixture, d *dockertest.BuildKit) {
 	d.Stop()
 	o, err := b.withOutageLimit(2*time.Second).executor.Run(b.Context(), b.task(nil, inlineJob("FROM busybox\n")), io.Discard)

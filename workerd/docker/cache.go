@@ -9,12 +9,12 @@ import (
 
 var _ executor.Cacher = (*Executor)(nil)
 
-// reportCache reports the cache that a job leaves. It has no name in the engine, so the time of the
-// job's end stands for it.
+// reportCache reports the cache that a job leaves. The engine has no name for it, so the job's finish time
+// identifies it.
 func reportCache(t executor.Task) { t.LeaveCache(time.Now().UTC().Format(time.RFC3339Nano)) }
 
-// Prune makes the engine remove all caches that were unused for the given time, see Engine and
-// diskspace.Cache, and notes which jobs' caches are gone.
+// Prune makes the engine remove all caches that were unused for the given time, and records the cutoff for
+// HasCache. See Engine and diskspace.Cache.
 func (e *Executor) Prune(ctx context.Context, unused time.Duration, _ func() bool) error {
 	before := time.Now().Add(-unused)
 	if err := e.cfg.Engine.Prune(ctx, unused); err != nil {
@@ -28,8 +28,7 @@ func (e *Executor) Prune(ctx context.Context, unused time.Duration, _ func() boo
 	return nil
 }
 
-// HasCache implements executor.Cacher. It knows only what Prune has removed since this process
-// began.
+// HasCache implements executor.Cacher. It only knows what Prune has removed since this process started.
 func (e *Executor) HasCache(ended string) bool {
 	at, err := time.Parse(time.RFC3339Nano, ended)
 	e.mu.Lock()

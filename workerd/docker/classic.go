@@ -18,8 +18,8 @@ import (
 // maxDockerfile is the size in bytes of the largest Dockerfile that BuildKit reads.
 const maxDockerfile = 16 << 20
 
-// findBuildKitNeed returns the first thing in a request that Docker's classic builder would skip,
-// misread or refuse; "" if there is none. With cautious, it also returns what only may go wrong.
+// findBuildKitNeed returns the first thing in a request that Docker's classic builder would skip, misread
+// or refuse; "" if there is none. If cautious is set, things that might go wrong count too.
 func findBuildKitNeed(r Request, cautious bool) (string, error) {
 	if need := findOptionNeed(r); need != "" {
 		return need, nil
@@ -39,7 +39,7 @@ func findBuildKitNeed(r Request, cautious bool) (string, error) {
 	return findDockerfileNeed(string(text), r.Job.GetBuildArgs(), cautious), nil
 }
 
-// findOptionNeed looks at everything but the Dockerfile's text.
+// findOptionNeed checks everything but the Dockerfile's text.
 func findOptionNeed(r Request) string {
 	switch {
 	case r.Job.GetBuildkit():
@@ -82,7 +82,7 @@ var (
 	shellWord   = regexp.MustCompile(`(?:[^\s\\"']|\\.?|"(?:[^"\\]|\\.)*"|'[^']*'|["'])+`)
 	heredocWord = regexp.MustCompile(`^[0-9]*<<-?([^<]*)$`)
 	gitAddress  = regexp.MustCompile(`(?:^|[\s="'])(?:git://|ssh://|[\w-]+@[\w.-]+:|(?:https?://|\$)[^\s"']*\.git(?:$|[\s"'#?]))`)
-	// automaticArg matches the use of an argument that BuildKit sets by itself.
+	// automaticArg matches the use of an argument that BuildKit predefines.
 	automaticArg = regexp.MustCompile(`\$\{?((?:BUILD|TARGET)(?:PLATFORM|OS|OSVERSION|ARCH|VARIANT)|TARGETSTAGE)\b`)
 )
 
@@ -90,18 +90,18 @@ var (
 // ADD --checksum, and ignores them.
 var classicFlags = map[string][]string{"RUN": nil, "COPY": {"--from", "--chown"}, "ADD": {"--chown"}}
 
-// dockerfileScan is what the instructions so far have declared.
+// dockerfileScan holds the declarations of the instructions scanned so far.
 type dockerfileScan struct {
 	cautious     bool
-	lines        map[string]bool     // all lines, without blanks around them
+	lines        map[string]bool     // all lines, trimmed
 	values       map[string]bool     // the arguments that have a value in this stage
-	globalValues map[string]bool     // those that had one before the first stage; nil until then
+	globalValues map[string]bool     // the arguments that had a value before the first stage; nil until then
 	gitVariable  bool                // some variable holds the address of a git repository
 	stage        string              // the name of the current stage
 	volumes      map[string][]string // by stage
 }
 
-// findDockerfileNeed looks at a Dockerfile's text.
+// findDockerfileNeed checks a Dockerfile's text.
 func findDockerfileNeed(text string, args []*pb.EnvVar, cautious bool) string {
 	text = strings.TrimPrefix(text, "\ufeff")
 	lines := strings.Split(text, "\n")
@@ -263,7 +263,7 @@ func (s *dockerfileScan) checkStep(name string, args []string, rest string) stri
 func (s *dockerfileScan) hasHeredoc(args []string) bool {
 	for i, arg := range args {
 		m := heredocWord.FindStringSubmatch(arg)
-		// With a blank after it, << may also be a shift: a heredoc has a line that ends it.
+		// Followed by a space, << may also be a shift. It is a heredoc only if the terminating line exists.
 		if m != nil && (m[1] != "" || i+1 < len(args) && s.lines[strings.Trim(args[i+1], `"'\`)]) {
 			return true
 		}
@@ -271,10 +271,10 @@ func (s *dockerfileScan) hasHeredoc(args []string) bool {
 	return false
 }
 
-// maxVolumes is how many volumes a command is compared with.
+// maxVolumes limits how many volumes a command is checked against.
 const maxVolumes = 100
 
-// mayWriteVolume reports whether a command may write to a volume. The classic builder discards that.
+// mayWriteVolume reports whether a command may write to a volume. The classic builder discards such writes.
 func (s *dockerfileScan) mayWriteVolume(command string) bool {
 	volumes := s.volumes[s.stage]
 	return len(volumes) > maxVolumes || slices.ContainsFunc(volumes, func(volume string) bool {

@@ -17,7 +17,7 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder/inroot"
 )
 
-// prepareCheckout makes the checkout, with .git only if the job wants it.
+// prepareCheckout checks out the job's repository, and keeps .git only if the job asks for it.
 func prepareCheckout(ctx context.Context, a *checkout.Attempt, spec *pb.JobSpec, out io.Writer) error {
 	if spec.GetGit() == nil {
 		return a.Empty()
@@ -64,7 +64,7 @@ func replaceFile(file, text string) error {
 	return errors.Join(err, f.Chmod(0o644), f.Close())
 }
 
-// describeSources names what a step that uses the context depends on, beside the steps before it.
+// describeSources lists the inputs of a step that uses the context, apart from the preceding steps.
 func describeSources(spec *pb.JobSpec) string {
 	parts := []string{spec.GetGit().GetUrl()}
 	parts = append(parts, spec.GetGit().GetCommits()...)
@@ -130,7 +130,7 @@ func statBeneath(dir, path string, resolve uint64) (kind uint32, err error) {
 	defer unix.Close(fd)
 	var s unix.Stat_t
 	if err := unix.Fstat(fd, &s); err != nil {
-		return 0, &fs.PathError{Op: "look at", Path: path, Err: err}
+		return 0, &fs.PathError{Op: "stat", Path: path, Err: err}
 	}
 	return s.Mode & unix.S_IFMT, nil
 }

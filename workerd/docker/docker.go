@@ -1,12 +1,12 @@
 // Package docker builds the Dockerfiles of jobs, with BuildKit's daemon or with the
 // docker program, and pushes the images.
 //
-// A job can read no file of the machine but its checkout, can push only to repositories that
-// the worker allows, and leaves no process, file or credential behind. The log shows steps as
-// they run. A job waits for an engine or a registry that is away before it gives up.
+// A job can read no file of the machine but its checkout, can push only to repositories that the worker
+// allows, and leaves no process, file or credential behind. The log shows steps as they run. If the engine
+// or a registry is down, a job waits for it before giving up.
 //
-// The package does not run the engine: the operator does, and the engine's own configuration
-// says what builds may reach.
+// The package does not run the engine: the operator does, and the engine's own configuration determines
+// what builds may access.
 package docker
 
 import (
@@ -33,20 +33,20 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// Config is what the executor needs.
+// Config configures an Executor.
 type Config struct {
 	WorkDir   string // for checkouts; used by this executor only, emptied at start
 	Engine    Engine
 	Source    *gitsource.Source
-	JobUser   *supervise.User // who checks out; nil: the worker's own user
+	JobUser   *supervise.User // user that checks out; nil: the worker's own
 	PassEnv   []string        // names of the worker's variables that steps may ask for
-	AllowPush []string        // repositories, with all below them, that jobs may push to
+	AllowPush []string        // jobs may push to these repositories and those below them
 	Grace     time.Duration   // between SIGTERM and SIGKILL for the engine's program
 	Secrets   *secretdir.Area // holds the secrets of jobs; nil: jobs with secrets fail
 	Outage    time.Duration   // how long a job waits for the engine or a registry; 0: outage.DefaultLimit
 	Log       hclog.Logger    // nil: nothing is logged
 	Metrics   *Metrics        // nil: none
-	CacheKey  []byte          // a secret of the pool's workers that makes cache names unguessable; nil: clients can guess them
+	CacheKey  []byte          // a secret shared by the pool's workers that makes cache names unguessable; nil: clients can guess them
 }
 
 // Executor runs Docker jobs.
@@ -58,7 +58,7 @@ type Executor struct {
 	available availability
 
 	mu           sync.Mutex
-	prunedBefore time.Time // the caches of jobs that ended before this are gone
+	prunedBefore time.Time // the caches of jobs that finished before this are gone
 }
 
 var _ executor.Checked = (*Executor)(nil)
@@ -152,7 +152,7 @@ func (e *Executor) runJob(ctx context.Context, a *checkout.Attempt, t executor.T
 	output, err := e.buildAndPush(ctx, r, log)
 	reportCache(t)
 	if err := e.cfg.Engine.RemoveImage(ctx, r); err != nil {
-		e.cfg.Log.Warn("could not remove all that a job left in its engine", "job", t.Job, "error", err)
+		e.cfg.Log.Warn("could not clean up after a job in the engine", "job", t.Job, "error", err)
 	}
 	if err := log.Flush(); err != nil {
 		return "", err
@@ -162,7 +162,7 @@ func (e *Executor) runJob(ctx context.Context, a *checkout.Attempt, t executor.T
 
 // buildAndPush builds a request, and pushes the image if the job asks for that.
 func (e *Executor) buildAndPush(ctx context.Context, r Request, out io.Writer) (output string, err error) {
-	var begun time.Time // the push
+	var begun time.Time // when the push started
 	r.OnPush = func() {
 		if begun.IsZero() {
 			begun = time.Now()

@@ -15,15 +15,15 @@ import (
 type Engine interface {
 	// Ping returns an *outage.Error if the engine does not answer.
 	Ping(ctx context.Context) error
-	// Build builds the image of a request and writes the output of its steps to out as they
-	// run. A *Failure is the build's fault, a *Stumble may be temporary, and any other error
-	// is the machine's. When ctx is done, the build is stopped.
+	// Build builds the image of a request and writes the output of its steps to out as they run. A *Failure
+	// is the build's fault, a *TransientError may go away on a retry, and any other error is the machine's
+	// fault. When ctx is done, the build is stopped.
 	Build(ctx context.Context, r Request, out io.Writer) error
 	// Push pushes the image under one of the job's names unless Build has done so, and returns its
 	// digest in the registry.
 	Push(ctx context.Context, r Request, to string, out io.Writer) (digest string, err error)
-	// RemoveImage removes the image of Build, if there is one. Caches for later builds stay, unless
-	// the request is Passing.
+	// RemoveImage removes the image that Build made, if there is one. Caches for later builds stay, unless
+	// the request has DiscardCache.
 	RemoveImage(ctx context.Context, r Request) error
 	// Prune removes caches that no build uses now and that were unused for the given time.
 	Prune(ctx context.Context, unused time.Duration) error
@@ -41,8 +41,8 @@ type Request struct {
 	Job          *pb.DockerJob
 	Pull         bool               // resolve the tags of base images again
 	ShmBytes     int64              // size of /dev/shm in steps; 0: the engine's default
-	MaskedValues [][]byte           // values that must not show in anything kept of the build
-	Sources      string             // what the context and the arguments are made of
+	MaskedValues [][]byte           // values that must not appear in anything kept of the build
+	Sources      string             // identifies the context and the build arguments; see describeSources
 	OnBaseImage  func(image string) // called with each base image, NAME@DIGEST, if the engine knows it; may be nil
 	OnPush       func()             // called when a push begins; may be nil
 	Scratch      string             // a private directory of the build
@@ -54,7 +54,7 @@ type Request struct {
 	Logged     map[string]bool // what earlier tries of this build have logged; nil: there is only one try
 
 	CgroupParent string // of the steps; "": the engine's own
-	DiscardCache bool   // no later build can use its cache
+	DiscardCache bool   // no later build can use this build's cache
 
 	Grace func(cause error) time.Duration // see supervise.Command
 	Kill  <-chan struct{}
@@ -63,13 +63,13 @@ type Request struct {
 // ConfigDir is the private configuration directory of docker programs.
 func (r Request) ConfigDir() string {
 	if r.SecretDir != "" {
-		return filepath.Join(r.SecretDir, ".config") // no secret's id begins so
+		return filepath.Join(r.SecretDir, ".config") // no secret's id begins with a dot
 	}
 	return filepath.Join(r.Scratch, "config")
 }
 
-// pingWithTimeout asks an engine a question that it can answer at once, and returns an *outage.Error if
-// it does not.
+// pingWithTimeout runs a query that an engine can answer at once, and returns an *outage.Error if it fails
+// or times out.
 func pingWithTimeout(ctx context.Context, engine string, ask func(context.Context) error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, pingTimeout, errPingTimeout)
 	defer cancel()
@@ -79,7 +79,7 @@ func pingWithTimeout(ctx context.Context, engine string, ask func(context.Contex
 	return nil
 }
 
-// pingTimeout is how long an engine may take to answer. Without work it takes no second.
+// pingTimeout is how long an engine may take to answer. An idle engine takes less than a second.
 const pingTimeout = 20 * time.Second
 
 var errPingTimeout = errors.New("no answer within " + pingTimeout.String())

@@ -1,7 +1,7 @@
 package docker
 
-// WorkerMarkPrefix is how the marks of builds begin that a worker with this directory has begun.
+// WorkerMarkPrefix returns the prefix that marks the builds of the worker with this directory.
 func WorkerMarkPrefix(dir string) string { m, _ := workerMarkPrefix(dir); return m }
 
-// WithCgroup is the same engine with its limits on a cgroup of a test's own.
+// WithCgroup returns the same configuration with its limits on a test's own cgroup.
 func (c EngineConfig) WithCgroup(group string) EngineConfig { c.group = group; return c }

@@ -26,8 +26,8 @@ func newFailure(format string, args ...any) *Failure {
 	return &Failure{Text: fmt.Sprintf(format, args...)}
 }
 
-// TransientError is a failure that may be temporary and is not the build's fault: the engine broke
-// off, or a registry gave no answer or a useless one.
+// TransientError is a failure that may be temporary and is not the build's fault: the engine disconnected,
+// or a registry gave no answer or an unusable one.
 type TransientError struct {
 	Text   string
 	Remote string // the image or URL that the engine was transferring; "": unknown
@@ -35,9 +35,9 @@ type TransientError struct {
 
 func (s *TransientError) Error() string { return s.Text }
 
-// classifyError decides whether the build is to blame for a failed build or push. of is the image or
-// URL that the engine was transferring; "" if there was none. Only known faults of the build
-// are a Failure, because network errors have no complete list.
+// classifyError decides whether the build is to blame for a failed build or push. of is the image or URL
+// that the engine was transferring; "" if there was none. Only known build errors become a Failure, because
+// network errors cannot all be listed.
 func classifyError(reason, of string) error {
 	reason = oneLine(reason)
 	if code := exitCode(reason); code != 0 {
@@ -65,14 +65,14 @@ func exitCode(reason string) int {
 	return code
 }
 
-// Answers of a registry that fail a build for good: the image does not exist, or access is
-// denied. The protocol lists them, so they can be known.
+// Registry answers that fail a build permanently: the image does not exist, or access is denied. The
+// registry protocol defines them, so the list can be complete.
 var (
 	rejectedPattern = regexp.MustCompile(`(?i)not found|does not exist|manifest unknown|name unknown|invalid reference|no match for platform|does not match the specified platform|no matching manifest|status.*: 4[0-9][0-9]\b|response status 4[0-9][0-9]\b`)
 	deniedPattern   = regexp.MustCompile(`(?i): 40[13] (unauthorized|forbidden)|authentication required|no basic auth credentials|insufficient_scope|access denied|denied: requested access|unauthorized: `)
 	// retryablePattern matches answers after which the build may succeed later, or on another worker.
 	retryablePattern = regexp.MustCompile(`(?i)status.*: (5[0-9][0-9]|429|408)\b|response status (5[0-9][0-9]|429|408)\b|toomanyrequests`)
-	// noSuchHostPattern matches a failed name lookup: the host does not exist, or the network is away.
+	// noSuchHostPattern matches a failed name lookup: the host does not exist, or the network is down.
 	noSuchHostPattern = regexp.MustCompile(`no such host`)
 )
 
@@ -112,14 +112,14 @@ var downloadStepPatterns = []*regexp.Regexp{
 	regexp.MustCompile(`^((?:https?|git|ssh)://\S+)`), // of ADD
 }
 
-// cacheImportPrefix begins the name of the step that reads a cache. If that step fails, the build is
-// only slower.
+// cacheImportPrefix begins the name of the step that imports a cache. If that step fails, the build is only
+// slower.
 const cacheImportPrefix = "importing cache manifest from "
 
 // isCacheImport reports whether a step only reads a cache.
 func isCacheImport(step string) bool { return strings.HasPrefix(step, cacheImportPrefix) }
 
-// classifyBuildError finds the failed step that explains why a build has failed, and judges it.
+// classifyBuildError finds the failed step that explains why a build has failed, and classifies its error.
 func (n *outputParser) classifyBuildError(reason string) error {
 	reason = oneLine(reason)
 	of := ""
@@ -130,7 +130,7 @@ func (n *outputParser) classifyBuildError(reason string) error {
 			continue
 		}
 		if exitCode(reason) == 0 {
-			reason = fault // without what BuildKit's own layers add
+			reason = fault // without the prefixes that BuildKit wraps it in
 		}
 		if s.push {
 			reason = "push " + wants + ": " + reason

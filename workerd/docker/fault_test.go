@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Whose fault it is that BuildKit fails, by the step that has failed: what may be over in a
-// moment is known by no list of texts.
+// The failed step decides who is to blame for a BuildKit error, because no list of messages can cover all
+// transient errors.
 func TestClassifyBuildError(t *testing.T) {
 	const (
 		metadata = "[internal] load metadata for r/app:1"
@@ -70,7 +70,7 @@ func kindOf(err error) string {
 	return fmt.Sprint("another error: ", err)
 }
 
-// A cache that cannot be read does not hide why a build has failed, and is no reason itself.
+// A failed cache import does not hide why a build has failed, and is never reported as the cause.
 func TestClassifyIgnoresCacheImportErrors(t *testing.T) {
 	n := &outputParser{out: &strings.Builder{}}
 	for name, fault := range map[string]string{cacheImportPrefix + "r/cache:1": "r/cache:1: not found", "[2/2] RUN x": `process "x" did not complete successfully: exit code: 3`} {
@@ -86,7 +86,7 @@ func TestClassifyIgnoresCacheImportErrors(t *testing.T) {
 	}
 }
 
-// Whatever a registry says for no, it is told what helps.
+// However a registry words its refusal, the error advises on credentials.
 func TestLoginAdvice(t *testing.T) {
 	for said, advice := range map[string]bool{
 		"denied: requested access to the resource is denied":                                                true,
@@ -103,7 +103,7 @@ func TestLoginAdvice(t *testing.T) {
 	}
 }
 
-// What a worker tells of its engine says what that cannot do, and what helps.
+// The engine's description names its missing features, and how to get them.
 func TestProgramDescribesMissingFeatures(t *testing.T) {
 	for want, p := range map[string]*Program{
 		"Docker 28.2 without BuildKit":  {version: "28.2"},

@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/workerd/diskspace"
 )
 
-// fullDiskReporter is an engine whose errors mention a full disk. The engines themselves report only that
-// a step's program has failed, and remove what it has written at once.
+// fullDiskReporter is an engine whose errors mention a full disk. The engines themselves report only that a
+// step's program has failed, and immediately remove the files that it wrote.
 type fullDiskReporter struct{ Engine }
 
 // Build implements Engine.

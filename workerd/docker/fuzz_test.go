@@ -11,7 +11,7 @@ import (
 
 const fuzzSecret = "hunter2-in-pieces"
 
-// writeInPieces writes a text in pieces of a size; 0: at once.
+// writeInPieces writes a text in pieces of the given size; 0: all at once.
 func writeInPieces(t *testing.T, w io.Writer, text []byte, size int) {
 	t.Helper()
 	for len(text) > 0 {
@@ -49,8 +49,8 @@ func FuzzRecords(f *testing.F) {
 	})
 }
 
-// FuzzSteps lets steps print side by side, in pieces, what often is a secret or a part of it:
-// it is never in the log, and what is no part of one is.
+// FuzzSteps interleaves the output of steps, in pieces that often are a secret or part of one. The secret
+// never reaches the log, and all other text does.
 func FuzzSteps(f *testing.F) {
 	f.Add([]byte("\x00\x11\x22\x33\x44\x55\x66\x77\x88\x99"))
 	for seed := range byte(50) {
@@ -80,8 +80,7 @@ func FuzzSteps(f *testing.F) {
 	})
 }
 
-// FuzzPlain reads any text as the progress that older dockers print for people, in pieces of
-// any size.
+// FuzzPlain reads any text as the human-readable progress of older dockers, in pieces of any size.
 func FuzzPlain(f *testing.F) {
 	f.Add([]byte("#4 [1/2] FROM busybox\n#4 CACHED\n\n#5 [2/2] RUN one\n#5 0.3 it is hunter2-i\n#5 ...\n\n#6 [1/2] RUN two\n#6 0.4 aside\n#6 DONE 0.4s\n\n"+
 		"#5 [2/2] RUN one\n#5 0.3 it is hunter2-in-pieces\n#5 DONE 1.4s\n"), uint8(1))

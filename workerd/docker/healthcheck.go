@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/workerd/health"
 )
 
-// emptyDockerfile is a Dockerfile that needs no registry. It has a step that runs, if a program for this
-// machine is known.
+// Dockerfiles that need no registry. oneStepDockerfile also runs a step, and is used if a test program
+// exists for this architecture.
 const (
 	emptyDockerfile   = "FROM scratch\nLABEL weir=healthcheck\n"
 	oneStepDockerfile = "FROM scratch\nCOPY true /true\nRUN [\"/true\"]\n"
@@ -31,7 +31,7 @@ func (e *Executor) Healthcheck(ctx context.Context) error {
 	}
 	job := &pb.DockerJob{Dockerfile: &pb.DockerJob_Contents{Contents: emptyDockerfile}}
 	if program, ok := health.Program(); ok {
-		program = append(program, rand.Text()...) // after the program's end, so that no cache has the step
+		program = append(program, rand.Text()...) // random trailing bytes keep the step from being cached
 		if err := os.WriteFile(filepath.Join(a.Dir(), "true"), program, 0o755); err != nil {
 			return err
 		}

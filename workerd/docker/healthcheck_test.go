@@ -1,6 +1,6 @@
 package docker_test
 
-// checkHealthy: a trivial build succeeds, and needs no registry.
+// checkHealthy checks that a trivial build succeeds without a registry.
 func checkHealthy(b *fixture) {
 	for range 2 {
 		if err := b.executor.Healthcheck(b.Context()); err != nil {

@@ -39,8 +39,8 @@ func TestMain(m *testing.M) {
 
 const subprocessEnv = "WEIR_DOCKERTEST_APART"
 
-// runInSubprocess runs a test in a process of its own, beside those of other engines: it changes the
-// environment, which programs of engines read. It says whether this is that process.
+// runInSubprocess runs a test in its own process, in parallel with the tests of other engines, because it
+// changes environment variables that the engines' programs read. It reports whether this is that process.
 func runInSubprocess(t *testing.T) bool {
 	t.Helper()
 	if os.Getenv(subprocessEnv) == t.Name() {
@@ -79,14 +79,14 @@ type fixture struct {
 	measured      *prometheus.Registry
 	dir           string
 	lease         *uint64
-	engineRetries bool // its engine asks a registry again itself
+	engineRetries bool // its engine retries registry requests itself
 	scope         string
 }
 
 // unreachableAddr is an address at which nobody listens.
 const unreachableAddr = "127.0.0.1:1"
 
-// newFixture makes one that may push to REGISTRY/app and below.
+// newFixture returns a fixture that may push to REGISTRY/app and below.
 func newFixture(t *testing.T, open func(*fixture) docker.Engine) *fixture {
 	t.Helper()
 	enginetest.NeedRoot(t)
@@ -111,7 +111,7 @@ func newFixture(t *testing.T, open func(*fixture) docker.Engine) *fixture {
 		}
 		secrets.Close()
 	})
-	t.Setenv("PASSED", b.registry.host) // another one each time
+	t.Setenv("PASSED", b.registry.host) // differs in each run
 	b.config = docker.Config{PassEnv: []string{"PASSED", "NOT_SET", "ftp_proxy"}, Secrets: secrets, WorkDir: work, Engine: engine, Source: source,
 		AllowPush: []string{b.registry.host + "/app", unreachableAddr, "docker.io/someone"}, Grace: time.Minute, Outage: time.Minute, Metrics: docker.NewMetrics(b.measured)}
 	b.executor, err = docker.New(b.config)
@@ -126,7 +126,7 @@ func newFixture(t *testing.T, open func(*fixture) docker.Engine) *fixture {
 	return b
 }
 
-// forSubtest is the same fixture for one test of several.
+// forSubtest returns the same fixture for a subtest.
 func (b *fixture) forSubtest(t *testing.T) *fixture {
 	own := *b
 	own.T = t
@@ -145,7 +145,7 @@ func (b *fixture) withEngine(e docker.Engine) *fixture {
 	return &own
 }
 
-// withPassedEnv is the same fixture with a worker that has another value of a variable.
+// withPassedEnv returns the same fixture with a different value of a passed variable.
 func (b *fixture) withPassedEnv(name, value string) *fixture {
 	b.Helper()
 	b.Setenv(name, value)
@@ -159,7 +159,7 @@ func (b *fixture) withScope(scope string) *fixture {
 	return &own
 }
 
-// withOutageLimit is the same fixture with a worker that waits only so long for what is away.
+// withOutageLimit returns the same fixture with a worker that waits only this long during an outage.
 func (b *fixture) withOutageLimit(d time.Duration) *fixture {
 	b.Helper()
 	own := *b
@@ -167,7 +167,7 @@ func (b *fixture) withOutageLimit(d time.Duration) *fixture {
 	return own.withEngine(b.config.Engine)
 }
 
-// flakyRegistry is a registry that answers with an error where it is told to.
+// flakyRegistry is a registry that fails the requests that a test selects.
 type flakyRegistry struct {
 	host      string // as the engine sees it
 	localHost string // as the test sees it
@@ -176,8 +176,8 @@ type flakyRegistry struct {
 	left    int
 	when    func(*http.Request) bool
 	cuts    bool                     // instead of an error there is no answer
-	hang    func(*http.Request) bool // says for which requests there is no answer; nil: for none
-	user    string                   // who alone may write to /private; empty: everybody
+	hang    func(*http.Request) bool // selects the requests that get no answer; nil: none
+	user    string                   // the only user who may write to /private; empty: everybody
 	pass    string
 	refused string // it denies requests with this in their paths; empty: none
 	real    http.Handler
@@ -215,7 +215,7 @@ func newFlakyRegistry(t *testing.T) *flakyRegistry {
 	return s
 }
 
-// isAuthorized says whether a request may be served: a private repository has one user.
+// isAuthorized reports whether a request may be served: a private repository has one user.
 func (s *flakyRegistry) isAuthorized(r *http.Request) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -244,21 +244,21 @@ func (s *flakyRegistry) requireLogin(user, pass string) []byte {
 	return []byte(`{"auths":{"` + s.host + `":{"auth":"` + auth + `"}}}`)
 }
 
-// failNext makes the next n requests that when chooses fail.
+// failNext fails the next n requests for which when returns true.
 func (s *flakyRegistry) failNext(n int, when func(*http.Request) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.left, s.when, s.cuts = n, when, false
 }
 
-// disconnectNext closes the connections of the next n requests that when chooses.
+// disconnectNext closes the connections of the next n requests for which when returns true.
 func (s *flakyRegistry) disconnectNext(n int, when func(*http.Request) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.left, s.when, s.cuts = n, when, true
 }
 
-// stallRequests gives no answer to requests that when chooses.
+// stallRequests never answers the requests for which when returns true.
 func (s *flakyRegistry) stallRequests(when func(*http.Request) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -290,7 +290,7 @@ func (s *flakyRegistry) ref(t testing.TB, text string) name.Reference {
 	return ref
 }
 
-// digest is what the registry has under a name.
+// digest returns the digest of an image in the registry.
 func (s *flakyRegistry) digest(t testing.TB, text string) string {
 	t.Helper()
 	d, err := remote.Head(s.ref(t, text))
@@ -332,7 +332,7 @@ func (p *project) git(args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// commit adds files and gives the new commit as a job's context.
+// commit adds files and returns the new commit as a job's context.
 func (p *project) commit(files map[string]string) *pb.GitContext {
 	p.Helper()
 	for file, content := range files {
@@ -378,7 +378,7 @@ func (b *fixture) run(git *pb.GitContext, job *pb.DockerJob) (*pb.Outcome, strin
 	return o, out.String()
 }
 
-// mustBuild runs a job that must succeed, with all of some texts in its log.
+// mustBuild runs a job that must succeed, and whose log must contain all the given texts.
 func (b *fixture) mustBuild(git *pb.GitContext, job *pb.DockerJob, says ...string) *pb.Outcome {
 	b.Helper()
 	o, said := b.run(git, job)
@@ -393,7 +393,7 @@ func (b *fixture) mustBuild(git *pb.GitContext, job *pb.DockerJob, says ...strin
 	return o
 }
 
-// mustFail runs a job that must fail for a reason of its own.
+// mustFail runs a job that must fail through its own fault.
 func (b *fixture) mustFail(git *pb.GitContext, job *pb.DockerJob, says string) *pb.Outcome {
 	b.Helper()
 	o, said := b.run(git, job)
@@ -403,7 +403,7 @@ func (b *fixture) mustFail(git *pb.GitContext, job *pb.DockerJob, says string) *
 	return o
 }
 
-// watchedLog is a log that somebody waits in.
+// watchedLog is a log that calls a function once it contains a text.
 type watchedLog struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -422,7 +422,7 @@ func (w *watchedLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// runAndCancel runs a job and cancels it once its log has a text.
+// runAndCancel runs a job and cancels it once its log contains a text.
 func (b *fixture) runAndCancel(job *pb.DockerJob, at string) {
 	b.Helper()
 	ctx, cancel := context.WithCancelCause(b.Context())
@@ -445,7 +445,7 @@ func (b *fixture) waitUntil(what string, holds func() bool) {
 	}
 }
 
-// isProcessRunning says whether the machine runs a command line with a text in it.
+// isProcessRunning reports whether any process has a text in its command line.
 func isProcessRunning(text string) bool {
 	lines, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, file := range lines {
@@ -456,7 +456,7 @@ func isProcessRunning(text string) bool {
 	return false
 }
 
-// countLayers is how many layers an image has.
+// countLayers returns the number of layers of an image.
 func (s *flakyRegistry) countLayers(t testing.TB, text string) int {
 	t.Helper()
 	img, err := remote.Image(s.ref(t, text))

@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// history removes the records that buildkitd keeps of this worker's builds, because they have
-// the unmasked output of steps. It finds them by markOption.
+// history removes the records that buildkitd keeps of this worker's builds, because they contain the
+// unmasked output of steps. It finds them by markOption.
 type history struct {
 	*BuildKit
-	workerPrefix string // the beginning of the marks of this worker's builds
+	workerPrefix string // prefix of the marks of this worker's builds
 }
 
 // markOption is a build option that BuildKit ignores. It is not part of a step's cache key.
@@ -22,7 +22,7 @@ const markOption = "weir-build"
 // historyTimeout is how long an engine may take to list or remove records.
 const historyTimeout = 30 * time.Second
 
-// workerMarkPrefix returns the prefix of the names that engines keep for the worker with this directory.
+// workerMarkPrefix returns the prefix that marks the builds and images of the worker with this directory.
 func workerMarkPrefix(dir string) (string, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -60,7 +60,7 @@ func (h *history) tryRemoveRecords(ctx context.Context, mark string) (refused bo
 	return err != nil, err
 }
 
-// withCleanupError adds to a build's error why something that it left could not be removed.
+// withCleanupError adds the error of the cleanup after a build to the build's own error.
 func withCleanupError(err, left error) error {
 	switch {
 	case left == nil:
@@ -71,7 +71,8 @@ func withCleanupError(err, left error) error {
 	return fmt.Errorf("%w; %v", err, left)
 }
 
-// retryWhileBuildEnds repeats do, until ctx ends, while the engine is still ending the build.
+// retryWhileBuildEnds repeats do as long as it reports that the engine is still ending the build, or until
+// ctx ends.
 func retryWhileBuildEnds(ctx context.Context, do func() (ending bool, err error)) error {
 	for wait := 50 * time.Millisecond; ; wait = min(2*wait, time.Second) {
 		ending, err := do()

@@ -16,8 +16,8 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
-// testBuildKitHistory: what a step prints is on no disk of the engine's once the build is over,
-// however it ended. Builds of others keep their records.
+// A step's output is nowhere on the engine's disk after the build, however it ended. Other users' builds
+// keep their records.
 func testBuildKitHistory(b *fixture, daemon *dockertest.BuildKit) {
 	dir := b.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "Dockerfile"), []byte("FROM busybox\nRUN echo another\n"), 0o600); err != nil {
@@ -30,7 +30,7 @@ func testBuildKitHistory(b *fixture, daemon *dockertest.BuildKit) {
 	buildctl("build", "--frontend", "dockerfile.v0", "--local", "context="+dir, "--local", "dockerfile="+dir)
 	checkNoRecordsLeft(b, daemon.Root(), func() int { return strings.Count(buildctl("debug", "histories", "--format", "{{.Record.Ref}}"), "\n") })
 
-	// What a worker that was killed has left is removed by the next one.
+	// The next worker removes the records that a killed worker has left.
 	mark := docker.WorkerMarkPrefix(filepath.Join(b.dir, "steps"))
 	buildctl("build", "--frontend", "dockerfile.v0", "--local", "context="+dir, "--local", "dockerfile="+dir, "--opt", "weir-build="+mark+"left")
 	if _, err := docker.OpenBuildKit(b.Context(), b.engineConfig(daemon)); err != nil {
@@ -69,8 +69,8 @@ func testDockerHistory(b *fixture, daemon *dockertest.Docker) {
 	}
 }
 
-// checkRecordFileErrors: when Docker does not remove the files of records, jobs with secrets say so,
-// and others do not suffer.
+// checkRecordFileErrors checks that if Docker does not remove the files of records, jobs with secrets
+// report it, and other jobs are not affected.
 func checkRecordFileErrors(b *fixture, records func() int) {
 	real, err := exec.LookPath("docker")
 	if err != nil {
@@ -99,8 +99,8 @@ func checkRecordFileErrors(b *fixture, records func() int) {
 	}
 }
 
-// checkNoRecordsLeft runs builds that print a secret and end in all ways. One record, of
-// another's build, is there before and after.
+// checkNoRecordsLeft runs builds that print a secret and end in every possible way. The record of another
+// user's build must exist before and after.
 func checkNoRecordsLeft(b *fixture, root string, records func() int) {
 	const token = "hunter2-in-history"
 	run := func(script, want string, cause error) {
@@ -121,13 +121,13 @@ func checkNoRecordsLeft(b *fixture, root string, records func() int) {
 	run("echo done", "SUCCEEDED", nil)
 	run("exit 3", "FAILED", nil)
 	run("echo; echo hanging; sleep 1000", "CANCELLED", executor.ErrCancelled)
-	run("echo; echo hanging; sleep 1001", "UNSPECIFIED", executor.ErrFenced) // the client is killed, and the daemon ends the build by itself
+	run("echo; echo hanging; sleep 1001", "UNSPECIFIED", executor.ErrFenced) // the client is killed, and the daemon ends the build on its own
 	if found := filesWith(b, root, token); len(found) > 0 {
 		b.Errorf("a secret that a step has printed is in %q", found)
 	}
 }
 
-// commandOutput is what a program prints.
+// commandOutput runs a program and returns its output.
 func (b *fixture) commandOutput(program string, args ...string) string {
 	b.Helper()
 	out, err := exec.Command(program, args...).CombinedOutput()
@@ -137,13 +137,13 @@ func (b *fixture) commandOutput(program string, args ...string) string {
 	return string(out)
 }
 
-// filesWith are the files below a directory that have a text in them.
+// filesWith returns the files below a directory that contain a text.
 func filesWith(b *fixture, dir, text string) (found []string) {
 	b.Helper()
 	seen := 0
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
-			return nil // it is gone, or no file
+			return nil // it is gone, or not a file
 		}
 		content, err := os.ReadFile(path)
 		if err == nil {

@@ -42,8 +42,8 @@ func (p *Program) imageName(r Request) string {
 	return imageRepository + ":" + p.mark + digestOf(r.Scratch)[:16]
 }
 
-// RemoveImage implements Engine. BuildKit's cache does not need the image. The classic builder's cache
-// is in the image's lower layers, which stay.
+// RemoveImage implements Engine. BuildKit's cache does not need the image. The classic builder's cache is
+// in the image's lower layers, which stay.
 func (p *Program) RemoveImage(ctx context.Context, r Request) error {
 	left := p.removeRecords(ctx, r)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), removeTimeout)

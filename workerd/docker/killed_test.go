@@ -9,12 +9,12 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
-// testKilledClient: the engine ends the build of a client that was killed, as clients are when
-// their worker dies, before another job can have the concurrency key of this one.
+// The engine ends the build of a killed client, as when its worker dies, before another job can take over
+// its concurrency key.
 func testKilledClient(b *fixture) { b.checkKilledClient(false) }
 
-// killGrace is when the cluster gives the key away. An engine that first waits for the build
-// to stop by itself, as Docker does for 10 s, is later.
+// killGrace is the time after which the cluster gives the key to another job. An engine that first waits
+// for the build to stop, as Docker does for 10 s, takes longer.
 const killGrace = 5 * time.Second
 
 // testDockerKilledClient is the same with both of Docker's builders.
@@ -32,7 +32,7 @@ func (b *fixture) checkKilledClient(squash bool) {
 	}
 }
 
-// measureStepSurvival says how long a step's process lives on when the client of its build is killed.
+// measureStepSurvival returns how long a step's process survives after its build's client is killed.
 func (b *fixture) measureStepSurvival(squash bool) time.Duration {
 	b.Helper()
 	marker := fmt.Sprintf("sleep 4%09d", os.Getpid())

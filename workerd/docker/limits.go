@@ -15,7 +15,7 @@ import (
 // machines, because it is part of the cache key of a step.
 const stepsGroup = "weir-dockerfiles"
 
-// limitedEngine is an engine that limits all steps together.
+// limitedEngine is an engine whose steps share one set of resource limits.
 type limitedEngine struct {
 	Engine
 	group  string
@@ -23,7 +23,7 @@ type limitedEngine struct {
 	limits cgroup.Limits
 }
 
-// applyLimits limits an engine that runs its steps on this machine.
+// applyLimits wraps an engine that runs its steps on this machine in a limitedEngine.
 func applyLimits(e Engine, group string, l cgroup.Limits) (Engine, error) {
 	if l == (cgroup.Limits{}) {
 		return e, nil

@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/workerd/docker/dockertest"
 )
 
-// smallLimits are limits that a bomb and a hog meet at once.
+// smallLimits are limits that a fork bomb and a memory hog reach at once.
 var smallLimits = cgroup.Limits{CPUs: 2, Memory: 96 << 20, PIDs: 60}
 
 const (
@@ -21,8 +21,8 @@ const (
 	memoryHog = "FROM busybox\nRUN x=xxxxxxxxxxxxxxxx; while :; do x=$x$x; done\n"
 )
 
-// checkLimits: a fork bomb and a memory hog end at their limits, and it is said so; a step
-// that stays within is built, pushed and cached as ever.
+// checkLimits checks that a fork bomb and a memory hog are stopped at their limits, with a message. A step
+// within the limits is built, pushed and cached as usual.
 func checkLimits(b *fixture, group string) {
 	b.mustFail(nil, inlineJob(forkBomb), "exit code: ")
 	o := b.mustFail(nil, inlineJob(memoryHog), "reached their memory limit of 96MiB")
@@ -77,18 +77,18 @@ func openEngine(t *testing.T, c docker.EngineConfig) docker.Engine {
 	return e
 }
 
-// removeGroup removes a cgroup that BuildKit has put groups into, from the machine's one
-// hierarchy or from each of them.
+// removeGroup removes a cgroup and the subgroups that BuildKit made, from the unified hierarchy or from
+// each separate one.
 func removeGroup(t *testing.T, group string) {
 	t.Helper()
 	(&fixture{T: t}).waitUntil("nobody to be in the cgroup", func() bool {
 		var dirs []string
 		for _, pattern := range []string{group + "/buildkit", group, "*/" + group + "/buildkit", "*/" + group} {
-			found, _ := filepath.Glob(filepath.Join("/sys/fs/cgroup", pattern)) // the pattern is good
+			found, _ := filepath.Glob(filepath.Join("/sys/fs/cgroup", pattern)) // the pattern is valid
 			dirs = append(dirs, found...)
 		}
 		for _, dir := range dirs {
-			_ = os.Remove(dir) // it may be busy still
+			_ = os.Remove(dir) // it may still be busy
 		}
 		return len(dirs) == 0
 	})

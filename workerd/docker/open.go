@@ -17,7 +17,7 @@ const (
 	UseDocker   = "docker"
 )
 
-// EngineConfig says which engine to use, and where it is.
+// EngineConfig selects and locates the engine.
 type EngineConfig struct {
 	Kind         string
 	BuildkitAddr string // "": DefaultBuildkitAddr
@@ -37,7 +37,7 @@ func (c EngineConfig) Validate() error {
 	return fmt.Errorf("unknown engine %q for Dockerfiles: use %s, %s or %s", c.Kind, Auto, UseBuildKit, UseDocker)
 }
 
-// Open finds the engine, which must answer now. It also returns which engine it has found.
+// Open finds the engine, which must be running. It also returns a description of the engine.
 func Open(ctx context.Context, c EngineConfig) (e Engine, what string, err error) {
 	if err := c.Validate(); err != nil {
 		return nil, "", err

@@ -45,8 +45,8 @@ func (b *fixture) runSpec(job *pb.DockerJob, options *pb.JobSpec) (*pb.Outcome, 
 	return o, out.String()
 }
 
-// testNeedsBuildKit: what the classic builder would get wrong keeps its layers, or is refused where
-// there is no other builder.
+// A job that the classic builder would get wrong is built unsquashed, or refused if there is no other
+// builder.
 func testNeedsBuildKit(b *fixture) {
 	heredoc := inlineJob("FROM busybox\nRUN <<-EOF cat >> /file\n\tfrom a heredoc\nEOF\n")
 	heredoc.Squash, heredoc.Push = true, b.registry.host+"/app:heredoc"
@@ -87,7 +87,7 @@ func testNeedsBuildKit(b *fixture) {
 	b.mustFail(nil, foreign, "instead of linux/s390x")
 }
 
-// testClassicOptions: the classic builder honours the options too.
+// The classic builder honours the options too.
 func testClassicOptions(b *fixture) {
 	b = b.classicOnly()
 	testContextSubdirectory(b)
@@ -99,8 +99,8 @@ func testClassicOptions(b *fixture) {
 	b.mustBuild(nil, job)
 }
 
-// testContextSubdirectory: the context is a directory of the checkout, with its own .dockerignore, and
-// with the same modes under any umask.
+// The context can be a subdirectory of the checkout, with its own .dockerignore, and has the same modes
+// under any umask.
 func testContextSubdirectory(b *fixture) {
 	const list = "FROM busybox\nCOPY . /src/\nRUN cd /src; echo has $(stat -c %n:%a $(find * | sort)).\n"
 	git := b.newProject().commit(map[string]string{"build/Dockerfile": list, ".dockerignore": "file\n", "app,1/.dockerignore": "ignored\n", "app,1/ignored": "",
@@ -118,7 +118,7 @@ func testContextSubdirectory(b *fixture) {
 	}
 }
 
-// testBuildArguments: any name reaches the build, and none the engine's program.
+// A build argument of any name reaches the build, and never affects the engine's program.
 func testBuildArguments(b *fixture) {
 	job := inlineJob("FROM busybox\nARG my-arg\nARG a.b\nARG größe\nARG a,b\nARG DOCKER_HOST\nARG PASSED=unset\nRUN [\"env\"]\n")
 	args := map[string]string{"my-arg": "1", "a.b": " 2, x=y ", "größe": `"3`, "a,b": "4", "DOCKER_HOST": "unix:///nosuch", "PASSED": ""}
@@ -133,7 +133,7 @@ func testBuildArguments(b *fixture) {
 	b.mustBuild(nil, job, want...)
 }
 
-// testNoCacheAndPull: a job can have its steps run again, and its base image's tag resolved again.
+// A job can have its steps run again, and its base image's tag resolved again.
 func testNoCacheAndPull(b *fixture) {
 	repository := "fresh/" + strings.ToLower(rand.Text())
 	publish := func(version string) {
@@ -179,7 +179,7 @@ func testSharedMemoryRefused(b *fixture) {
 	}
 }
 
-// testSeveralPushes: all names are checked before the build, pushed, and reported.
+// All names are checked before the build, pushed, and reported.
 func testSeveralPushes(b *fixture) {
 	job := inlineJob("FROM scratch\nCOPY Dockerfile /twice\n")
 	host := b.registry.host + "/"
@@ -212,7 +212,7 @@ func twoPlatforms(b *fixture) *pb.DockerJob {
 	return job
 }
 
-// testSeveralPlatforms give one image.
+// A build for several platforms gives one image.
 func testSeveralPlatforms(b *fixture) {
 	job := twoPlatforms(b)
 	job.Squash = true

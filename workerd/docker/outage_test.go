@@ -20,21 +20,21 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder/fetchtest"
 )
 
-// daemon is an engine's.
+// daemon is an engine's daemon.
 type daemon interface {
 	Stop()
 	Start()
 }
 
-// testEngineRestart: jobs outlive their engine's restart, and meanwhile the worker takes no others. One
-// that wants its image squashed is built by Docker's classic builder.
+// Jobs survive a restart of their engine, and meanwhile the worker takes no others. A job that asks for
+// squashing is built by Docker's classic builder.
 func testEngineRestart(b *fixture, d daemon, squash ...bool) {
 	b.Helper()
 	var up unix.Sysinfo_t
 	if err := unix.Sysinfo(&up); err != nil {
 		b.Fatal(err)
 	}
-	end := up.Uptime + 20 // the builds do not end before: the restart comes when all have begun
+	end := up.Uptime + 20 // the builds run until then, so the restart comes after all have started
 	var logs []*watchedLog
 	var begun, ended sync.WaitGroup
 	for _, squash := range squash {
@@ -45,7 +45,7 @@ func testEngineRestart(b *fixture, d daemon, squash ...bool) {
 		out := &watchedLog{want: "begun\n", then: begun.Done}
 		logs = append(logs, out)
 		ended.Go(func() {
-			defer out.once.Do(out.then) // it may fail before
+			defer out.once.Do(out.then) // the job may fail earlier
 			if o, err := b.executor.Run(b.Context(), task, out); err != nil || o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 				b.Errorf("%v, %v\n%s", o, err, out.text.String())
 			}
@@ -69,8 +69,7 @@ func testEngineRestart(b *fixture, d daemon, squash ...bool) {
 	}
 }
 
-// testRegistryDisconnects: a registry that ends connections for a while, when an image is pulled and when it is
-// pushed, costs no job.
+// A registry that drops connections for a while, during a pull and during a push, fails no job.
 func testRegistryDisconnects(b *fixture) {
 	cuts := 2
 	if b.engineRetries {
@@ -91,7 +90,7 @@ func testRegistryDisconnects(b *fixture) {
 	b.registry.disconnectNext(0, nil)
 }
 
-// testMovedBaseTag: what is pushed is what was built and logged, also when the base's tag moves between.
+// The pushed image is the one that was built and logged, even if the base's tag moves in between.
 func testMovedBaseTag(b *fixture) {
 	put := func(text string) {
 		b.Helper()
@@ -131,7 +130,7 @@ func TestBuildKitIsRestarted(t *testing.T) {
 	testEngineRestart(b, d, false)
 	checkHealthy(b)
 
-	// Without any job the worker finds out by itself that the daemon is back.
+	// The worker notices that the daemon is back even without a job.
 	d.Stop()
 	if err := b.executor.Healthcheck(t.Context()); err == nil || !strings.Contains(err.Error(), "connect") {
 		t.Errorf("a health check without the daemon: %v", err)
@@ -152,7 +151,7 @@ func TestBuildKitIsRestarted(t *testing.T) {
 	b.waitUntil("the worker to be ready", func() bool { return b.executor.Unready() == "" })
 }
 
-// readImageFile is what a file of an image has in it.
+// readImageFile returns the content of a file in an image.
 func (s *flakyRegistry) readImageFile(t testing.TB, image, path string) string {
 	t.Helper()
 	img, err := remote.Image(s.ref(t, image))

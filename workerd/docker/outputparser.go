@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/workerd/mask"
 )
 
-// progress has the fields that are used here of BuildKit's progress records.
+// progress is one of BuildKit's progress records, with only the fields that are used here.
 type progress struct {
 	Vertexes []stepProgress
 	Logs     []stepOutput
@@ -39,9 +39,9 @@ type stepOutput struct {
 	Data   []byte
 }
 
-// outputParser makes the build log from BuildKit's progress records: each step's name when it
-// starts, then its output. When parallel steps take turns, the name is repeated above the
-// lines that follow. outputParser is an io.Writer for the program's whole output.
+// outputParser makes the build log from BuildKit's progress records: each step's name when it starts, then
+// its output. When the output of parallel steps interleaves, the name is repeated at each switch.
+// outputParser is an io.Writer for the program's whole output.
 type outputParser struct {
 	out      io.Writer
 	request  Request
@@ -55,7 +55,7 @@ type outputParser struct {
 	midLine   bool
 	failed    []*stepState // in the order of their failures
 	messages  []string     // lines of the program that are not records
-	errorLine string       // the program's own error, or its last line that is no record
+	errorLine string       // the program's own error, or its last line that is not a record
 }
 
 // stepState is a step of the build.
@@ -73,7 +73,7 @@ type stepState struct {
 	errorText string
 	replayed  bool
 
-	masker *mask.Writer // masks its output before that meets the output of other steps
+	masker *mask.Writer // masks its output before it is interleaved with that of other steps
 	log    bytes.Buffer // the beginning of its masked output
 	saved  int          // how many bytes of log are kept for later builds
 }
@@ -134,7 +134,7 @@ func (n *outputParser) logMessage(line []byte) error {
 	return n.writeUnderHeading(nil, append(slices.Clone(line), '\n'))
 }
 
-// handleProgress takes a record.
+// handleProgress logs the changes and the output in a progress record.
 func (n *outputParser) handleProgress(r progress) error {
 	n.updateSteps(r)
 	for _, v := range r.Vertexes {
@@ -163,7 +163,7 @@ func (n *outputParser) handleProgress(r progress) error {
 	return nil
 }
 
-// updateSteps notes new steps and the current state of all steps.
+// updateSteps records new steps and the current state of all steps.
 func (n *outputParser) updateSteps(r progress) {
 	for _, v := range r.Vertexes {
 		if n.steps[v.Digest] == nil {
@@ -172,7 +172,7 @@ func (n *outputParser) updateSteps(r progress) {
 				n.onStep(s.name)
 			}
 		}
-		s := n.steps[v.Digest] // its last entry says how it is now
+		s := n.steps[v.Digest] // a step's last entry has its current state
 		s.completed, s.cached, s.errorText = v.Completed != nil, v.Cached, v.Error
 	}
 }
@@ -205,7 +205,7 @@ func (n *outputParser) newStep(digest string, inputs []string, name string) *ste
 		s.name = "Pushing " + strings.Join(jobkind.Pushes(n.request.Job), ", ")
 	}
 	if s.push || isCacheImport(name) {
-		s.key = s.name // the digest is another one each time
+		s.key = s.name // the digest differs in each build
 	}
 	s.masker = mask.New(stepWriter{n, s}, n.request.MaskedValues...)
 	if n.steps == nil {
@@ -226,7 +226,7 @@ func (p stepWriter) Write(text []byte) (int, error) {
 	return len(text), p.n.writeUnderHeading(p.s, text)
 }
 
-// recordErrorLine keeps the message that explains a failure best: the program's error, even if other lines
+// recordErrorLine keeps the message that best explains a failure: the program's error, even if other lines
 // follow, such as a registry's answer.
 func (n *outputParser) recordErrorLine(line string) {
 	if line != "" && !strings.HasPrefix(strings.ToLower(n.errorLine), programError) { // buildx writes ERROR in capitals
@@ -275,7 +275,7 @@ func (n *outputParser) wasLoggedEarlier(s *stepState) bool {
 	return n.request.Logged[s.key]
 }
 
-// recordLoggedSteps notes what the next try need not log again.
+// recordLoggedSteps records the steps and messages that the next try need not log again.
 func (n *outputParser) recordLoggedSteps() {
 	if n.request.Logged == nil {
 		return
@@ -291,8 +291,8 @@ func (n *outputParser) recordLoggedSteps() {
 	}
 }
 
-// finishStep finishes a step that is over. BuildKit often ends a step twice: first after it has
-// looked for the result in its cache.
+// finishStep handles a completed step. BuildKit often completes a step twice, the first time after its
+// cache lookup.
 func (n *outputParser) finishStep(s *stepState) error {
 	if !s.completed {
 		return nil
@@ -331,7 +331,7 @@ func (n *outputParser) saveStepLog(s *stepState) error {
 	return n.stepLogs.saveLog(s.key, n.sourcesOf(s), s.log.Bytes())
 }
 
-// sourcesOf returns what a step's log depends on beside its key.
+// sourcesOf returns what a step's log depends on besides its key.
 func (n *outputParser) sourcesOf(s *stepState) string {
 	if s.usesContext {
 		return n.request.Sources
@@ -374,7 +374,7 @@ func (n *outputParser) writeUnderHeading(s *stepState, text []byte) error {
 	return n.writeLog(text)
 }
 
-// switchToStep logs the name of the step whose lines follow. Nil is the program itself.
+// switchToStep logs the name of the step whose lines follow. A nil step stands for the program itself.
 func (n *outputParser) switchToStep(s *stepState) error {
 	n.current = s
 	text := ""

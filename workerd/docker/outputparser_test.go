@@ -34,8 +34,8 @@ func logEntry(id, text string) map[string]any {
 	return map[string]any{"vertex": id, "data": []byte(text)}
 }
 
-// Steps that run side by side: every change of the step is seen, and no line is
-// made of two steps' text. The records come in pieces of any size.
+// With parallel steps, every switch between steps shows in the log, and no line mixes the text of two
+// steps. The records arrive in pieces of any size.
 func TestOutputParserTellsStepsApart(t *testing.T) {
 	type m = map[string]any
 	input := record(t, []m{vertex("a", nil), vertex("b", nil)}, nil) +
@@ -63,7 +63,7 @@ func TestOutputParserTellsStepsApart(t *testing.T) {
 	}
 }
 
-// A build that is tried again and fails alike says so once. Lines that come twice in one try stay.
+// A retried build that fails in the same way logs that once. Lines repeated within one try are kept.
 func TestOutputParserDoesNotRepeatEarlierTries(t *testing.T) {
 	var out bytes.Buffer
 	r := Request{Logged: map[string]bool{}}
@@ -79,8 +79,8 @@ func TestOutputParserDoesNotRepeatEarlierTries(t *testing.T) {
 	}
 }
 
-// A value is masked also where another step speaks in the middle of it, and a step's log is
-// kept also where its end and its last lines come in one record.
+// A value is masked even if another step's output splits it, and a step's log is kept even if its
+// completion and its last lines arrive in one record.
 func TestOutputParserMasksAndKeepsEachStep(t *testing.T) {
 	type m = map[string]any
 	kept, err := openStepLogs(t.TempDir(), 10_000)
@@ -117,7 +117,7 @@ func TestOutputParserMasksAndKeepsEachStep(t *testing.T) {
 	}
 }
 
-// The logs used longest ago go first, and a limit is kept also over a restart.
+// The least recently used logs are removed first, and the limit holds across a restart.
 func TestStepLogsArePruned(t *testing.T) {
 	dir := t.TempDir()
 	foreign := filepath.Join(dir, "notes")

@@ -8,19 +8,19 @@ import (
 	"time"
 )
 
-// plainParser parses the progress that docker 19 and 20 print for people, and passes it to an
-// outputParser step by step. A secret is then masked even if output of other steps splits it. These
-// versions break off a step's line when they turn to another step, and later print the whole line
-// again. plain is an io.Writer for the program's whole output.
+// plainParser parses the human-readable progress of docker 19 and 20, and passes it to an outputParser step
+// by step. A secret is then masked even if output of other steps splits it. These versions cut a step's
+// line short when they switch to another step, and later print the whole line again. plainParser is an
+// io.Writer for the program's whole output.
 type plainParser struct {
 	to    *outputParser
 	steps map[string]*plainStep // by number
 
 	line     []byte     // the part of a line that is not printed yet
 	lineStep *plainStep // the step of that line; nil: docker's own line, or not known yet
-	begun    bool       // it is known whether docker prints that line again
-	skip     int        // bytes of it that are already printed
-	ended    bool       // its end is printed too, and nothing after it
+	begun    bool       // it has been decided whether that line is a repetition
+	skip     int        // bytes of that line that were already printed
+	ended    bool       // its newline was printed too, and nothing after it
 }
 
 // plainStep is a step and the last line that it has printed.
@@ -28,22 +28,22 @@ type plainStep struct {
 	id   string // #NUMBER
 	name string
 
-	linePrefix     []byte // of the line, as docker prints it before the line
-	size           int    // of all that docker has printed of it
-	newlinePending bool   // its end is not printed yet, because docker may only have broken it off
-	interrupted    bool   // docker has turned to another step since, and may print the line again
+	linePrefix     []byte // the start of the line, including docker's timestamp
+	size           int    // bytes of the line that docker has printed so far
+	newlinePending bool   // its newline is held back, because docker may only have cut the line short
+	interrupted    bool   // docker has switched to another step since, and may print the line again
 }
 
 var (
 	plainOutput  = regexp.MustCompile(`^(#[0-9]+) -?[0-9]+\.[0-9]* `)
 	plainHeading = regexp.MustCompile(`^(#[0-9]+) (.+)$`)
-	// plainJoined is what docker prints right after a step's last line if that line has no end.
+	// plainJoined matches the status that docker appends to a step's last line if that has no newline.
 	plainJoined = regexp.MustCompile(`(#[0-9]+) (DONE( [0-9.]+s)?|CACHED|\.\.\.)$`)
 )
 
 const (
 	maxStatusSuffix = 40       // longer than plainJoined
-	maxLinePrefix   = 64 << 10 // bytes that show whether a line is printed again
+	maxLinePrefix   = 64 << 10 // bytes compared to decide whether a line is a repetition
 )
 
 // Write implements io.Writer.
@@ -112,7 +112,7 @@ func (p *plainParser) parseHeading(line []byte) error {
 	return p.parseStepStatus(s, string(m[2]))
 }
 
-// parseStepStatus parses how docker turns away from a step, which may have ended.
+// parseStepStatus parses the status with which docker leaves a step, completed or not.
 func (p *plainParser) parseStepStatus(s *plainStep, text string) error {
 	now := stepProgress{Completed: &time.Time{}}
 	switch {
@@ -127,13 +127,13 @@ func (p *plainParser) parseStepStatus(s *plainStep, text string) error {
 	case strings.HasPrefix(text, "ERROR: "):
 		now.Error = strings.TrimPrefix(text, "ERROR: ")
 	default:
-		return nil // it says more about the step
+		return nil // other details about the step
 	}
 	s.newlinePending, s.interrupted = false, true // docker may print the last line of a failed step again
 	return p.reportProgress(s, now)
 }
 
-// startLine finds out whether a step's line is its previous line, printed again.
+// startLine decides whether a step's line repeats its previous line.
 func (p *plainParser) startLine(s *plainStep, ended bool) error {
 	if s.interrupted && !ended && len(p.line) < len(s.linePrefix) && bytes.HasPrefix(s.linePrefix, p.line) {
 		return nil // not known yet
@@ -146,7 +146,7 @@ func (p *plainParser) startLine(s *plainStep, ended bool) error {
 			}
 		}
 		s.linePrefix, s.size = s.linePrefix[:0], 0
-		s.recordLinePart(p.line[:bytes.IndexByte(p.line, ' ')+1]) // the time
+		s.recordLinePart(p.line[:bytes.IndexByte(p.line, ' ')+1]) // the timestamp
 	}
 	p.begun, p.skip, p.ended = true, s.size, same && !s.newlinePending
 	s.newlinePending, s.interrupted = false, false

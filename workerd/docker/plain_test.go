@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// What Docker 20.10 prints for people, however it comes in: no piece of a value is shown
-// that it has broken off, and nothing else is lost or comes twice.
+// However Docker 20.10's human-readable progress arrives, no part of a secret shows when docker cuts a line
+// short, and nothing else is lost or repeated.
 func TestPlainProgress(t *testing.T) {
 	for name, c := range map[string]struct{ printed, want string }{
 		"a value in two pieces": {`#4 [one 1/2] FROM docker.io/library/busybox
@@ -110,7 +110,7 @@ func TestPlainLongLine(t *testing.T) {
 	}
 }
 
-// byteCounter is how many bytes were written to it.
+// byteCounter counts the bytes written to it.
 type byteCounter int
 
 func (c *byteCounter) Write(p []byte) (int, error) {
@@ -118,7 +118,7 @@ func (c *byteCounter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Where a docker does not say whose lines it prints, no step gets a secret.
+// If a docker does not show which step printed a line, no step gets a secret.
 func TestDockerThatMixesSteps(t *testing.T) {
 	p := &Program{version: "24.0.1", buildkit: true, buildx: "/usr/libexec/docker/cli-plugins/docker-buildx"}
 	err := p.Build(t.Context(), Request{Secrets: []string{"token"}}, io.Discard)

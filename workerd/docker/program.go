@@ -28,15 +28,15 @@ type Program struct {
 	multiPlatform bool   // the daemon keeps images in containerd's store, where one can have several platforms
 	mark          string // prefix of the names of this worker's images
 	buildkit      bool   // the client can build with BuildKit
-	buildx        string // with this plugin, from version 23 on
+	buildx        string // path of the plugin that it needs for that, from version 23 on
 	rawjson       bool   // the plugin prints records, as buildctl does
 	stepLogs      *stepLogs
 	recordPolicy  recordPolicy
 	runner        *supervise.Runner
 	classic       classicScope
 
-	// pushLocks are locks for the names under which images are pushed, because the daemon knows only
-	// one image of each name.
+	// pushLocks guard the names under which images are pushed, because the daemon has only one image for
+	// each name.
 	pushLocks [64]sync.Mutex
 }
 
@@ -88,15 +88,15 @@ func (p *Program) String() string {
 	return "Docker " + p.version + " with BuildKit"
 }
 
-// findBuildKit finds out whether this client can build with BuildKit. Versions 19 and 20 can do it
-// themselves; later ones need a plugin.
+// findBuildKit detects whether this client can build with BuildKit. Versions 19 and 20 have it built in;
+// later ones need a plugin.
 func (p *Program) findBuildKit(ctx context.Context) error {
 	if m := majorVersion(p.version); m < 23 {
-		p.buildkit = m >= 19 // the first versions do not say which step they turn away from
+		p.buildkit = m >= 19 // earlier versions do not print which step they switch away from
 		return nil
 	}
 	said, ok, err := p.queryDocker(ctx, "info", "--format", `{{range .ClientInfo.Plugins}}{{if and (eq .Name "buildx") (not .Err)}}{{.Path}}{{end}}{{end}}`)
-	if err == nil && !ok { // taking that for "no plugin" would leave all builds to the classic builder
+	if err == nil && !ok { // treating this as "no plugin" would send all builds to the classic builder
 		err = fmt.Errorf("ask docker for its plugins: %s", said)
 	}
 	if err != nil || !filepath.IsAbs(said) {
@@ -173,13 +173,13 @@ func (p *Program) Ping(ctx context.Context) error {
 	})
 }
 
-// runOrFail runs docker with the build's own configuration. It writes the output to out, and returns the
-// end of it.
+// runOrFail runs docker with the build's own configuration, and returns a *Failure if docker fails. It
+// writes the output to out, and returns its tail.
 func (p *Program) runOrFail(ctx context.Context, r Request, modern bool, out io.Writer, args ...string) (said *tailBuffer, err error) {
 	said = &tailBuffer{}
-	heard := mask.New(said, r.MaskedValues...) // a value that is cut here would not be recognised later
+	heard := mask.New(said, r.MaskedValues...) // masked first, because a truncated value would not be recognised later
 	ok, err := p.runWithBuildConfig(ctx, r, modern, io.MultiWriter(out, heard), args...)
-	_ = heard.Flush() // said accepts everything
+	_ = heard.Flush() // writes to a tailBuffer never fail
 	if err != nil || ok {
 		return said, err
 	}
@@ -221,7 +221,7 @@ func (p *Program) Push(ctx context.Context, r Request, to string, out io.Writer)
 		return "", err
 	}
 	said, err := p.runOrFail(ctx, r, false, out, "push", to)
-	// The image still has its own name, so this one can go.
+	// The image keeps its own name, so this tag can be removed.
 	_, _ = p.runOrFail(context.WithoutCancel(ctx), r, false, io.Discard, "rmi", "--no-prune", to)
 	if _, ok := errors.AsType[*Failure](err); ok {
 		return "", classifyError("push "+to+": "+said.lastLine(), to)

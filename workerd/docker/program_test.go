@@ -35,8 +35,8 @@ func dockerFixture(t *testing.T, r dockertest.Release, config, is string, more .
 	return b, d
 }
 
-// The same jobs on Docker's daemon, with its two builders: those for which it, or what it prints,
-// is not as with BuildKit. A build takes seven times the processor time.
+// The same jobs on Docker's daemon, with its two builders, but only where its behaviour or output differs
+// from BuildKit's: a build takes seven times the processor time.
 func TestDocker(t *testing.T) {
 	if !runInSubprocess(t) {
 		return
@@ -60,8 +60,8 @@ func TestDocker(t *testing.T) {
 	}
 }
 
-// A daemon that keeps images in containerd's store, as new ones do by themselves, may not find
-// them by the ids that docker writes down, and cannot squash.
+// A daemon that keeps images in containerd's store, as new ones do by default, may not find them by the ids
+// that docker writes, and cannot squash.
 func TestDockerWithContainerdsImages(t *testing.T) {
 	if !runInSubprocess(t) {
 		return
@@ -75,7 +75,7 @@ func TestDockerWithContainerdsImages(t *testing.T) {
 	b.mustBuild(nil, job, "the image keeps its layers\n", "\nPushed ")
 }
 
-// A docker that has BuildKit without a plugin, and prints for people: the jobs for which that counts.
+// The jobs that matter for a docker with built-in BuildKit and only human-readable progress.
 func TestOlderDocker(t *testing.T) {
 	if !runInSubprocess(t) {
 		return
@@ -100,7 +100,7 @@ func TestDockerWithoutExperiments(t *testing.T) {
 	b.mustBuild(nil, job, "the image keeps its layers\n")
 }
 
-// testOldBuildx: also where docker prints progress for people only, it is known what has failed.
+// The failed step is identified even if docker prints only human-readable progress.
 func testOldBuildx(b *fixture) {
 	b.Setenv("DOCKER_CONFIG", dockertest.OldBuildx(b))
 	e, err := docker.OpenProgram(b.Context(), docker.EngineConfig{Dir: filepath.Join(b.dir, "steps"), Runner: b.runner})
@@ -127,7 +127,7 @@ func testDockerContext(b *fixture) {
 	b.mustFail(nil, job, "cannot export a cache")
 }
 
-// testClassicBuilder is the builder that can squash.
+// The classic builder is the one that can squash.
 func testClassicBuilder(b *fixture) {
 	job := inlineJob("FROM busybox\nRUN echo a > /a\nRUN echo b > /b\n")
 	job.Squash, job.Push = true, b.registry.host+"/app:squashed"
@@ -150,7 +150,7 @@ func testClassicBuilder(b *fixture) {
 	}
 }
 
-// testDockerBaseImages: base images that the daemon has already are told with their digests too.
+// Base images that the daemon already has are reported with their digests too.
 func testDockerBaseImages(b *fixture) {
 	b.commandOutput("docker", "pull", "busybox")
 	pinned := "@" + b.registry.digest(b, "library/busybox")

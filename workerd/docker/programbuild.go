@@ -50,7 +50,7 @@ func (p *Program) Build(ctx context.Context, r Request, out io.Writer) (err erro
 	return p.buildOnce(ctx, r, out)
 }
 
-// checkOptions refuses what this Docker would ignore, or cannot do safely.
+// checkOptions refuses options that this Docker would ignore, or cannot handle safely.
 func (p *Program) checkOptions(r Request) error {
 	const otherWorker = "use a worker with --docker=buildkit"
 	switch {
@@ -69,11 +69,11 @@ func (p *Program) checkOptions(r Request) error {
 }
 
 // squashErrorPattern matches Docker's messages about an image that it could build but not squash. Its
-// classic builder does not know newer instructions, and some daemons cannot squash.
+// classic builder does not support newer instructions, and some daemons cannot squash.
 var squashErrorPattern = regexp.MustCompile(`requires BuildKit|squash"? is only supported|error squashing image`)
 
-// cannotSquash reports whether a build has failed for that reason. Docker may say so before it
-// builds anything, and then the error is no *Failure.
+// cannotSquash reports whether a build has failed for that reason. Docker may report it before it builds
+// anything, and then the error is not a *Failure.
 func cannotSquash(err error) bool {
 	failure, ok := errors.AsType[*Failure](err)
 	return squashErrorPattern.MatchString(err.Error()) && (!ok || failure.ExitCode == 0)
@@ -95,7 +95,7 @@ func (p *Program) buildOnce(ctx context.Context, r Request, out io.Writer) error
 		err = p.reportBaseImages(ctx, r, found, out)
 	}
 	if len(r.Secrets) == 0 {
-		return err // Forget removes the records
+		return err // RemoveImage removes the records
 	}
 	return withCleanupError(err, p.removeRecords(ctx, r))
 }
@@ -155,9 +155,9 @@ func (p *Program) buildClassic(ctx context.Context, r Request, found *baseImageS
 // errBaseNeedsBuildKit discards an image that the classic builder may have got wrong.
 var errBaseNeedsBuildKit = errors.New("a base image has a volume or ONBUILD instructions")
 
-// checkClassicBases looks for what the Dockerfile does not show: the classic builder discards what
-// a step writes to a volume of its base image, and may misread that image's ONBUILD instructions.
-// Without BuildKit, the image stays as docker build would make it.
+// checkClassicBases checks for problems that the Dockerfile does not show: the classic builder discards a
+// step's writes to a volume of its base image, and may misread that image's ONBUILD instructions. Without
+// BuildKit, the image stays as docker build would make it.
 func (p *Program) checkClassicBases(ctx context.Context, found *baseImageScanner) error {
 	if !p.buildkit {
 		return nil
@@ -174,19 +174,19 @@ func (p *Program) checkClassicBases(ctx context.Context, found *baseImageScanner
 	return nil
 }
 
-// disconnectPattern matches docker's message after its daemon has ended the connection without an answer
-// about the build. The daemon may already answer again.
+// disconnectPattern matches docker's message after its daemon has closed the connection without a result
+// for the build. The daemon may already be up again.
 var disconnectPattern = regexp.MustCompile(`EOF$|did not provide an image ID$`)
 
 // buildArguments returns docker's arguments for a request.
 func (p *Program) buildArguments(r Request) []string {
 	job := r.Job
 	args := []string{"build", "--iidfile", p.imageFile(r), "--file", r.Dockerfile}
-	if p.usesBuildKit(r) || job.GetPush() != "" || job.GetPlatform() != "" || r.DiscardCache { // otherwise the image is a cache for later builds, which works only without a name
+	if p.usesBuildKit(r) || job.GetPush() != "" || job.GetPlatform() != "" || r.DiscardCache { // otherwise the image serves as a cache for later builds, which works only if it is untagged
 		args = append(args, "--tag", p.imageName(r))
 	}
 	for _, a := range r.buildArgs() {
-		args = append(args, "--build-arg="+a) // in one word, as a name may look like a flag
+		args = append(args, "--build-arg="+a) // as one argument, because a name may look like a flag
 	}
 	if p.usesBuildKit(r) {
 		progress := "plain"
@@ -222,7 +222,7 @@ func (p *Program) buildArguments(r Request) []string {
 	return append(args, r.Context)
 }
 
-// usesBuildKit reports whether BuildKit builds a request. It cannot squash with buildx.
+// usesBuildKit reports whether BuildKit builds a request. With buildx, BuildKit cannot squash.
 func (p *Program) usesBuildKit(r Request) bool {
 	return p.buildkit && (!r.Job.GetSquash() || p.buildx == "")
 }
@@ -232,8 +232,8 @@ func (p *Program) imageFile(r Request) string { return filepath.Join(r.Scratch, 
 // architectures maps other names of architectures to those in images.
 var architectures = map[string]string{"x86_64": "amd64", "aarch64": "arm64", "i386": "386", "armhf": "arm", "armel": "arm"}
 
-// checkPlatform fails a build for another platform than the job's. The classic builder gives an
-// image the platform of its base, whatever the job asks for.
+// checkPlatform fails a build whose image is not for the job's platform. The classic builder gives an image
+// the platform of its base, whatever the job asks for.
 func (p *Program) checkPlatform(ctx context.Context, r Request) error {
 	system, rest, ok := strings.Cut(r.Job.GetPlatform(), "/")
 	if !ok {

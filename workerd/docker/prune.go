@@ -40,7 +40,7 @@ func (b *BuildKit) Prune(ctx context.Context, unused time.Duration) error {
 func (p *Program) Dir() string {
 	addr := os.Getenv("DOCKER_HOST")
 	if addr == "" {
-		addr = "unix://" // the daemon's usual place
+		addr = "unix://" // the daemon's default socket
 	}
 	return localDaemonDir(addr, p.root)
 }

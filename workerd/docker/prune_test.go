@@ -29,8 +29,7 @@ func TestPruneFreesFullDisk(t *testing.T) {
 	})
 }
 
-// A build that fails when it has filled the engine's disk says so, and the next one is none
-// the worse for it.
+// A build that fails after filling the engine's disk reports that, and the next build is not affected.
 func TestFullDiskIsReported(t *testing.T) {
 	if !runInSubprocess(t) {
 		return
@@ -91,8 +90,7 @@ func testPruneFullDisk(t *testing.T, dir string) {
 	b.mustBuild(nil, job, "\nwritten\n")
 }
 
-// testDockerImages: the daemon keeps no image of a job that is over, and what it keeps for
-// later builds can be pruned.
+// The daemon keeps no image of a finished job, and its cache for later builds can be pruned.
 func testDockerImages(b *fixture) {
 	if out, err := exec.Command("docker", "pull", "busybox").CombinedOutput(); err != nil {
 		b.Fatalf("%v: %s", err, out)
@@ -103,7 +101,7 @@ func testDockerImages(b *fixture) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		return slices.Sorted(strings.Lines(string(out))) // docker sorts by a second of making
+		return slices.Sorted(strings.Lines(string(out))) // docker sorts by creation time, to the second
 	}
 	before := images()
 	same := func(after string) {

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// recordPolicy says whether Docker's daemon keeps records of builds, which contain the unmasked output
+// recordPolicy describes whether Docker's daemon keeps records of builds, which contain the unmasked output
 // of steps, and whether the worker can remove them.
 type recordPolicy int
 
@@ -29,7 +29,7 @@ func (p *Program) detectRecordPolicy(ctx context.Context) (recordPolicy, error) 
 	}
 	var help strings.Builder
 	_, err := p.runDocker(ctx, &help, "buildx", "history", "rm", "--help")
-	if strings.Contains(help.String(), "buildx history rm") { // earlier ones explain what they have instead
+	if strings.Contains(help.String(), "buildx history rm") { // older versions print their general help instead
 		return recordsRemovable, err
 	}
 	return recordsPermanent, err
@@ -58,8 +58,8 @@ func (p *Program) removeRecords(ctx context.Context, r Request) error {
 	return errors.Join(left...)
 }
 
-// sweepRecords makes Docker 26 delete the files of removed records. It does so only when it
-// prunes, so this prunes what was unused for ten years.
+// sweepRecords makes Docker 26 delete the files of removed records. Docker does that only when it prunes,
+// so this prunes cache entries that were unused for ten years.
 func (p *Program) sweepRecords(ctx context.Context) error {
 	said, ok, err := p.queryDocker(ctx, "builder", "prune", "--force", "--filter", "until=87600h")
 	if err == nil && !ok {

@@ -8,18 +8,18 @@ import (
 	"github.com/weirbuild/weir/workerd/outage"
 )
 
-// How often a build or push is tried if it fails although the engine and the registry answer.
-// Eight tries take about a minute.
+// How many times a build or push is tried if it fails although the engine and the registry answer. Eight
+// tries take about a minute.
 const (
 	registryTries = 8
 	engineTries   = 3
-	hostTries     = 4 // after these tries, some seconds, an unknown host without an address does not exist
+	hostTries     = 4 // after these tries (a few seconds), an unknown host that does not resolve is taken not to exist
 )
 
-// retryTransient builds or pushes, and tries again while the engine or a registry is away. It decides
-// that by asking them, not by the text of the error.
+// retryTransient runs a build or push, and retries while the engine or a registry is down. It decides that
+// by pinging them, not by the text of the error.
 func (e *Executor) retryTransient(ctx context.Context, out io.Writer, do func() error) error {
-	failures, nameless := 0, 0
+	failures, lookupFailures := 0, 0
 	return outage.Waiter{Limit: e.cfg.Outage}.Do(ctx, out, func(ctx context.Context) error {
 		if e.available.isEngineDown() {
 			if err := e.available.pingEngine(ctx); err != nil {
@@ -33,25 +33,25 @@ func (e *Executor) retryTransient(ctx context.Context, out io.Writer, do func() 
 		if away := e.available.pingEngine(ctx); away != nil {
 			return away // whatever the build's error was: an engine that stops kills its steps
 		}
-		stumble, ok := errors.AsType[*TransientError](err)
+		transient, ok := errors.AsType[*TransientError](err)
 		if !ok {
 			return err
 		}
-		if !e.available.checkRegistryDown(ctx, stumble.Remote) {
+		if !e.available.checkRegistryDown(ctx, transient.Remote) {
 			failures++
 		}
-		if noSuchHostPattern.MatchString(stumble.Text) && !e.available.isKnownRegistry(stumble.Remote) {
-			nameless++
+		if noSuchHostPattern.MatchString(transient.Text) && !e.available.isKnownRegistry(transient.Remote) {
+			lookupFailures++
 		}
 		switch {
-		case nameless == hostTries:
-			return &Failure{Text: stumble.Text}
-		case stumble.Remote == "" && failures == engineTries:
-			return &Failure{Text: stumble.Text} // the engine breaks off because of this build
-		case failures == registryTries && !retryablePattern.MatchString(stumble.Text):
+		case lookupFailures == hostTries:
+			return &Failure{Text: transient.Text}
+		case transient.Remote == "" && failures == engineTries:
+			return &Failure{Text: transient.Text} // this build makes the engine disconnect
+		case failures == registryTries && !retryablePattern.MatchString(transient.Text):
 			return err
 		}
-		return &outage.Error{Service: stumble.serviceName(), Err: err}
+		return &outage.Error{Service: transient.serviceName(), Err: err}
 	})
 }
 

@@ -33,7 +33,7 @@ const (
 	scopeAddress = "192.0.2.1"
 )
 
-// scopeHost returns the name of that host; "" for a build that shares its cache with all.
+// scopeHost returns the name of that host; "" for a build that shares its cache with all others.
 func (r Request) scopeHost() string {
 	if r.CacheScope == "" {
 		return ""
@@ -52,8 +52,8 @@ func (r Request) cacheNamespace() string {
 	return r.CacheScope
 }
 
-// classicScope remembers for which scope the classic builder has built here, because that
-// builder finds the results of all clients, whatever its options.
+// classicScope records which scope the classic builder has built for here, because that builder reuses the
+// results of all clients, whatever its options.
 type classicScope struct {
 	file string
 	mu   sync.Mutex
@@ -62,8 +62,8 @@ type classicScope struct {
 // severalScopes is the file's content after builds of more than one scope.
 const severalScopes = "several"
 
-// claimCache reports whether all results here are of this scope, so that the cache may be used. A
-// build without a scope leaves no results.
+// claimCache records a build for a scope, and reports whether all results here belong to that scope, so
+// that the cache may be used. A build without a scope leaves no results.
 func (c *classicScope) claimCache(scope string) (bool, error) {
 	if scope == "" {
 		return true, nil
@@ -73,7 +73,7 @@ func (c *classicScope) claimCache(scope string) (bool, error) {
 	known, err := os.ReadFile(c.file)
 	first := errors.Is(err, fs.ErrNotExist)
 	if err != nil && !first {
-		return false, fmt.Errorf("read for whom Docker's classic builder has built: %w", err)
+		return false, fmt.Errorf("read the cache scope of Docker's classic builder: %w", err)
 	}
 	if !first && strings.TrimSpace(string(known)) == scope {
 		return true, nil
@@ -82,10 +82,10 @@ func (c *classicScope) claimCache(scope string) (bool, error) {
 		scope = severalScopes
 	}
 	if err := os.WriteFile(c.file+".new", []byte(scope+"\n"), 0o600); err != nil {
-		return false, fmt.Errorf("note whose results Docker's classic builder has: %w", err)
+		return false, fmt.Errorf("record the cache scope of Docker's classic builder: %w", err)
 	}
 	if err := os.Rename(c.file+".new", c.file); err != nil {
-		return false, fmt.Errorf("note whose results Docker's classic builder has: %w", err)
+		return false, fmt.Errorf("record the cache scope of Docker's classic builder: %w", err)
 	}
 	return first, nil
 }

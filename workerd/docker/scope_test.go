@@ -8,9 +8,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// testCacheScopes: builds of two clients share no cache mount, whatever its id is, and no result of a
-// step. Those of one scope share both. Engines are told the scope in the same words, so one
-// has all kinds of mounts.
+// Builds of two clients share no cache mount, whatever its id, and no step result. Builds of one scope
+// share both. All engines get the scope through the same options, so only one is tested with all kinds of
+// mounts.
 func testCacheScopes(b *fixture) {
 	one, two := b.withScope("client/one"), b.withScope("client/two")
 	mounts := []string{"type=cache,id=more,sharing=locked,target=/c"}
@@ -46,8 +46,8 @@ func testCacheScopes(b *fixture) {
 	}
 }
 
-// testClassicScopes: the classic builder finds the results of all clients. So it looks for none
-// once there were two.
+// The classic builder reuses the results of all clients, so its cache is turned off once two clients have
+// built.
 func testClassicScopes(b *fixture) {
 	job := inlineJob("FROM busybox\nRUN echo by $ftp_proxy\nRUN echo classic scopes\n")
 	job.Squash = true

@@ -14,8 +14,8 @@ import (
 	"github.com/weirbuild/weir/workerd/logins"
 )
 
-// A step gets its secret, the push its credentials; neither is in the log, nor in
-// what the worker keeps of the build.
+// A step gets its secret, and the push its credentials. Neither appears in the log, or in anything that the
+// worker keeps of the build.
 func testSecrets(b *fixture) {
 	const token, password = "hunter2-token", "hunter2-password"
 	config := b.registry.requireLogin("robot", password)
@@ -51,7 +51,7 @@ func testSecrets(b *fixture) {
 	if o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || !strings.Contains(o.Output, "/app/private/web@sha256:") {
 		b.Errorf("a push with credentials: %v\n%s", o, said)
 	}
-	// What the worker passes on needs no job that names it.
+	// The worker's passed variables are available without the job naming them.
 	job = inlineJob("FROM busybox\nRUN --mount=type=secret,id=PASSED cat /run/secrets/PASSED\n")
 	b.mustBuild(nil, job, b.registry.host)
 	err := filepath.WalkDir(b.dir, func(path string, d fs.DirEntry, err error) error {
@@ -72,8 +72,8 @@ func testSecrets(b *fixture) {
 	}
 }
 
-// testInterleavedSecret: a value is masked also where another step speaks in the middle of it. A docker that prints
-// progress for people turns to a busier step after some seconds: that one begins later.
+// A value is masked even if another step's output splits it. A docker with human-readable progress switches
+// to a busier step after a few seconds, so that step starts later.
 func testInterleavedSecret(b *fixture) {
 	const token = "hunter2-in-two-pieces"
 	task := b.task(nil, inlineJob(`FROM busybox AS one

@@ -103,7 +103,7 @@ func writeDockerConfig(dir string, config []byte) error {
 	return nil
 }
 
-// maskError returns an error whose text shows none of the values.
+// maskError returns an error with the values masked in its text.
 func maskError(err error, hide [][]byte) error {
 	if err == nil || len(hide) == 0 {
 		return err

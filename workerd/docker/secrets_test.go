@@ -7,8 +7,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Proxies of the worker reach all steps, but for those of which the arguments would show a
-// password, and those that the job names itself.
+// The worker's proxies reach all steps, unless the argument would show a password or the job sets it
+// itself.
 func TestProxiesAreBuildArguments(t *testing.T) {
 	r := Request{
 		Job: &pb.DockerJob{BuildArgs: []*pb.EnvVar{{Name: "no_proxy", Value: "mine"}}},

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Shrink prunes the engine's cache while it is larger than a limit, beginning with what was unused
-// for the longest time. It keeps what running builds use.
+// Shrink prunes the engine's cache while it is larger than a limit, least recently used entries first. It
+// keeps the entries that running builds use.
 func (e *Executor) Shrink(ctx context.Context, most int64) error {
 	for unused := 7 * 24 * time.Hour; ; unused /= 4 {
 		size, err := e.cfg.Engine.Size(ctx)

@@ -1,6 +1,6 @@
 package docker_test
 
-// testCacheSizeLimit: the engine's cache is pruned when it takes more than it may, and not before.
+// The engine's cache is pruned when it exceeds its limit, and not before.
 func testCacheSizeLimit(b *fixture) {
 	job := inlineJob("FROM busybox\nRUN head -c 30000000 /dev/zero >/big; echo written\n")
 	b.mustBuild(nil, job, "\nwritten\n")

@@ -20,7 +20,7 @@ import (
 // The least recently used files are removed first. Losing one does no harm.
 type stepLogs struct {
 	dir   string
-	limit int64 // bytes of all
+	limit int64 // in bytes, for all logs together
 
 	mu   sync.Mutex
 	size int64
@@ -78,7 +78,7 @@ func digestOf(text string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// stepLogName matches the files that save makes. Others are not the worker's to remove.
+// stepLogName matches the files that saveLog makes. The worker must not remove any others.
 var stepLogName = regexp.MustCompile(`^[0-9a-f]{64}(\.new)?$`)
 
 // pruneOldest removes the least recently used logs until nine tenths of the limit are left, and

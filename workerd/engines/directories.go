@@ -14,14 +14,15 @@ import (
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
 
-// The caches in the state directory. Their names are those that releases without marks wrote.
+// The caches in the state directory. The patterns match the files of releases that wrote no ownership
+// marks.
 var (
 	cloneLayout   = owndir.Layout{Mode: 0o700, Holds: owndir.Named(`.*-[0-9a-f]{24}(-shallow)?\.(git|git\.new|git\.gone|lock)|input-\d+|weir-authorities\.pem`)}
 	stepLogLayout = owndir.Layout{Mode: 0o700, Holds: owndir.Named(`[0-9a-f]{64}(\.new)?`)}
 )
 
-// claimDirectories takes the directories in which the worker deletes files. The engine for
-// containers claims its own.
+// claimDirectories claims the directories in which the worker deletes files. The container engine claims
+// its own.
 func (x *Engines) claimDirectories(env workerd.Env) error {
 	err := cloneLayout.Claim(filepath.Join(env.StateDir, "git"))
 	if err == nil && x.docker.kind != "" {
@@ -36,8 +37,8 @@ func (x *Engines) claimDirectories(env workerd.Env) error {
 	return x.lockWorkDir(env.WorkDir)
 }
 
-// lockWorkDir keeps a second worker away, which would take running attempts for those of a crash
-// and delete them. On a file system that cannot lock a directory, the worker goes without.
+// lockWorkDir keeps out a second worker, which would mistake running attempts for leftovers of a crash and
+// delete them. If the file system cannot lock a directory, the worker runs without the lock.
 func (x *Engines) lockWorkDir(path string) error {
 	dir, err := os.Open(path)
 	if err != nil {

@@ -63,7 +63,7 @@ func (x *Engines) openDocker(env workerd.Env) (Executors, error) {
 	if err != nil {
 		return nil, err
 	}
-	log.Info("builds Dockerfiles", "engine", what)
+	log.Info("Dockerfile builds are enabled", "engine", what)
 	work := filepath.Join(env.WorkDir, "docker")
 	e, err := docker.New(docker.Config{Secrets: x.openSecrets(work, log), WorkDir: work, Engine: engine, Source: x.source, JobUser: x.jobUser,
 		PassEnv: x.cfg.PassEnv, AllowPush: x.docker.allowPush, Grace: x.cfg.Grace, Log: log, Metrics: docker.NewMetrics(env.Registerer), CacheKey: x.cfg.CacheKey()})

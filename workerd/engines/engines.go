@@ -27,7 +27,7 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// Engines is everything that a worker runs jobs with.
+// Engines holds the runners, caches and engines that a worker needs to run jobs.
 type Engines struct {
 	cfg    workerd.Config
 	flags  map[*Kind][]*pflag.Flag
@@ -42,7 +42,7 @@ type Engines struct {
 	docker   dockerEngine
 	log      hclog.Logger
 
-	maintenanceLoops []func(context.Context) // until the context ends
+	maintenanceLoops []func(context.Context) // each runs until its context ends
 	closers          []func()                // in the order in which things were opened
 }
 
@@ -62,8 +62,8 @@ func New(f *pflag.FlagSet) *Engines {
 	return x
 }
 
-// Sections groups the flags for the help: those that allow a kind of job, and pairs of a
-// heading and the other flags below it.
+// Sections groups the flags for the help text. It returns the flags that allow a kind of job, and pairs of
+// a heading and the other flags below it.
 func (x *Engines) Sections() (allow string, titlesAndFlags []string) {
 	for _, k := range Kinds {
 		allow += " " + x.flags[k][0].Name
@@ -98,7 +98,7 @@ func (x *Engines) Labels() (labels []string) {
 	return labels
 }
 
-// Check lists all that is wrong with the flags, before anything is opened.
+// Check reports all problems with the flags, before anything is opened.
 func (x *Engines) Check(cfg workerd.Config) error {
 	x.cfg = cfg
 	if slices.Contains([]string{"no", "off", "false"}, strings.ToLower(x.docker.kind)) {
@@ -194,7 +194,7 @@ func (x *Engines) maintainClones(ctx context.Context) {
 	}
 }
 
-// Maintain keeps caches in order and watches engines until ctx ends.
+// Maintain prunes caches and watches engines until ctx ends.
 func (x *Engines) Maintain(ctx context.Context) {
 	var background sync.WaitGroup
 	for _, run := range x.maintenanceLoops {
@@ -214,7 +214,7 @@ func (x *Engines) openSecrets(dir string, log hclog.Logger) *secretdir.Area {
 	return area
 }
 
-// Close ends the engines and the supervisors.
+// Close closes the engines and the supervisors.
 func (x *Engines) Close() {
 	for _, end := range slices.Backward(x.closers) {
 		end()

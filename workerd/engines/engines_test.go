@@ -17,7 +17,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// withFlags is the engines of a worker that is started with some flags.
+// withFlags returns the engines of a worker that is started with the given flags.
 func withFlags(t *testing.T, args ...string) *Engines {
 	t.Helper()
 	f := pflag.NewFlagSet("worker", pflag.ContinueOnError)
@@ -28,7 +28,7 @@ func withFlags(t *testing.T, args ...string) *Engines {
 	return x
 }
 
-// All that is wrong with a worker's flags for engines is told before it starts anything.
+// All problems with a worker's engine flags are reported before it starts anything.
 func TestCheck(t *testing.T) {
 	err := withFlags(t, "--docker=podman", "--custom=deploy", "--registry-mirror=docker.io", "--allow-push=A b").Check(workerd.Config{})
 	for _, want := range []string{`unknown engine "podman"`, "write KIND=/path/to/program", "write REGISTRY=URL", `allow pushes to "A b"`} {
@@ -40,7 +40,7 @@ func TestCheck(t *testing.T) {
 	if err := withFlags(t).Check(workerd.Config{}); err == nil || !strings.HasPrefix(err.Error(), nothing) {
 		t.Errorf("without flags: %v", err)
 	}
-	// A program may come back with its disk: whoever starts the worker should try again.
+	// The program may reappear when its disk is mounted, so the worker's service manager should retry.
 	if err := withFlags(t, "--custom=deploy=/not/there/yet").Check(workerd.Config{}); err != nil {
 		t.Errorf("with a program that is away: %v", err)
 	}

@@ -72,8 +72,8 @@ func (x *Engines) openHost(env workerd.Env) (err error) {
 	return err
 }
 
-// canCreateUserNamespaces tries, as a command job would, to make a user namespace and become
-// root in it. Rootless builds need that.
+// canCreateUserNamespaces reports whether a command job can create a user namespace and become root in it.
+// Rootless builds need that.
 func (x *Engines) canCreateUserNamespaces() bool {
 	exit, err := x.runner.Run(context.Background(), supervise.Command{
 		Argv: []string{"unshare", "--user", "--map-root-user", "true"}, Dir: "/", User: x.jobUser,

@@ -1,7 +1,7 @@
-// Package engines is what a worker runs jobs with, and the table of the kinds of job that it
-// can run. It opens only what the worker's flags allow.
+// Package engines opens the engines that a worker runs jobs with, and has the table of the kinds of job
+// that it can run. It opens only the engines that the worker's flags allow.
 //
-// What clients and the cluster know of each kind is in scheduler/kinds.
+// Package scheduler/kinds describes each kind for clients and the cluster.
 package engines
 
 import (
@@ -17,14 +17,14 @@ type Kind struct {
 	Name    string   // see package jobkind
 	Needs   []string // parts of the machine, see package machine; "a or b": one of the two is enough
 	Label   string   // workers that run the kind have the label NAME=yes; empty: none
-	Section string   // heading of the flags in the help, but for the one that allows the kind
+	Section string   // help heading for the kind's flags, except the one that allows the kind
 
 	flags func(*Engines, *pflag.FlagSet) // adds the flags; the first one allows the kind, when it is set
 	check func(*Engines) error           // checks them before anything is opened; nil: nothing to check
 	open  func(*Engines, workerd.Env) (Executors, error)
 }
 
-// Executors run jobs, by the kinds that the worker announces; see package jobkind.
+// Executors maps the kinds that the worker announces to their executors; see package jobkind.
 type Executors = map[string]executor.Executor
 
 var (

@@ -21,14 +21,14 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder/enginetest"
 )
 
-// prunerOf is a disk pruner as a worker has it, whose jobs are counted by running.
+// prunerOf returns a disk pruner like a worker's, which reads its number of jobs from running.
 func prunerOf(running *atomic.Int32) (*diskspace.Pruner, func(diskspace.Cache)) {
 	k := &diskspace.Pruner{Log: hclog.NewNullLogger(), Running: func() int { return int(running.Load()) }}
 	return k, func(c diskspace.Cache) { k.Caches = append(k.Caches, c) }
 }
 
-// A worker keeps as many results as it is told, and takes no jobs on a disk that they have
-// filled until enough is free: also what a running job has used, once that has ended.
+// A worker keeps the configured number of results. If they fill the disk, it takes no jobs until enough is
+// free. The results that a running job uses are pruned once that job has finished.
 func TestPruneOBuilderResults(t *testing.T) {
 	enginetest.NeedRoot(t)
 	enginetest.Need(t, "runc", "runc")
@@ -108,7 +108,7 @@ func TestPruneClones(t *testing.T) {
 	})
 }
 
-// runUntil runs something until a condition holds.
+// runUntil runs a function until a condition holds.
 func runUntil(t *testing.T, run func(context.Context), until func() bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -1,5 +1,4 @@
-// Package logins reads the registry credentials that a job brings along, in the format of
-// `docker login`.
+// Package logins reads the registry credentials that a job supplies, in the format of `docker login`.
 //
 // It uses only the credentials in such a file, and no error quotes them. It ignores credential
 // helpers and proxies: otherwise a job could make the worker run programs, or send its requests
@@ -28,7 +27,7 @@ import (
 // are used to pull base images, to push, and for caches.
 const Secret = "docker-config"
 
-// Set has the credentials of one job. Nil has none.
+// Set holds the credentials of one job. A nil Set has none.
 type Set struct {
 	config []byte
 	store  credentials.Store
@@ -82,7 +81,7 @@ func Of(secrets map[string][]byte) (*Set, error) {
 	return s, nil
 }
 
-// loadConfig stores a configuration that has only credentials.
+// loadConfig stores a configuration that contains only credentials.
 func (s *Set) loadConfig(of any) (err error) {
 	if s.config, err = json.Marshal(of); err != nil {
 		return err
@@ -158,7 +157,7 @@ func (s *Set) Knows(of authn.Resource) bool {
 
 const loginAdvice = `send a config.json of the form {"auths":{"REGISTRY":{"username":"...","password":"..."}}}`
 
-// ExplainMissing says why the job's file has no credentials for a repository, and what to do. It
+// ExplainMissing explains why the job's file has no credentials for a repository, and what to do. It
 // returns "" if the file has some, or if the job has no file.
 func (s *Set) ExplainMissing(of authn.Resource) string {
 	if s == nil || s.Knows(of) {

@@ -17,8 +17,7 @@ func mustParse(t *testing.T, text string) *Set {
 	return s
 }
 
-// Of a configuration that a job brings only its credentials are used, and none of
-// their forms may show in the log.
+// Only the credentials in a job's configuration are used, and none of their encodings may show in the log.
 func TestConfigKeepsOnlyCredentials(t *testing.T) {
 	s := mustParse(t, `{"auths":{"reg.example.org":{"auth":"dXNlcjpwYXNzd29yZDE="},"b":{"username":"u","password":"password2"}},
 		"credsStore":"evil","credHelpers":{"reg.example.org":"evil"},"proxies":{"default":{"httpProxy":"http://evil"}}}`)
@@ -35,7 +34,7 @@ func TestConfigKeepsOnlyCredentials(t *testing.T) {
 	}
 }
 
-// PowerShell saves files so.
+// PowerShell saves files with a byte order mark.
 func TestByteOrderMark(t *testing.T) {
 	if s := mustParse(t, "\ufeff{\"auths\":{\"b\":{\"username\":\"u\",\"password\":\"password2\"}}}"); s.Mask("password2") != "***" {
 		t.Errorf("the configuration is %s", s.Config())

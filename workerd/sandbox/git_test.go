@@ -48,8 +48,8 @@ func serveProject(t *testing.T, files map[string]string) *pb.GitContext {
 	return &pb.GitContext{Url: server.URL + "/.git", Commits: []string{git("rev-parse", "HEAD")}}
 }
 
-// A job leaves its repository in the clone cache, says so, and it is noticed when that
-// is pruned.
+// A job leaves its repository in the clone cache and reports it. The executor notices when the clone is
+// pruned.
 func TestCloneIsReportedAsCache(t *testing.T) {
 	b := newFixture(t, obuilder.Limits{})
 	runner, err := supervise.New(t.Context())

@@ -43,12 +43,12 @@ type Engine interface {
 	Healthcheck(ctx context.Context) error
 }
 
-// Config is what the executor needs.
+// Config configures an Executor.
 type Config struct {
-	WorkDir string // for checkouts; this executor's alone, emptied at start
+	WorkDir string // for checkouts; used by this executor only, emptied at start
 	Engine  Engine
 	Source  *gitsource.Source
-	JobUser *supervise.User // who checks out; nil: the worker's own user
+	JobUser *supervise.User // user that checks out; nil: the worker's own
 	PassEnv []string        // names of the worker's variables that jobs see
 	Grace   time.Duration   // between SIGTERM and SIGKILL
 	Log     hclog.Logger
@@ -75,7 +75,7 @@ func New(c Config) (*Executor, error) {
 			e.passed = append(e.passed, name+"="+value)
 		}
 	}
-	e.passed = append(e.passed, "HOME=/root", "LANG=C.UTF-8", "CI=true", "HOSTNAME="+obuilder.Hostname) // the first of a name counts
+	e.passed = append(e.passed, "HOME=/root", "LANG=C.UTF-8", "CI=true", "HOSTNAME="+obuilder.Hostname) // the first value of a name wins
 	return e, nil
 }
 
@@ -158,7 +158,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *checkout.Attempt, t ex
 	return executor.OnDisk(outcomeOf(exit, bases), cmp.Or(exit.DiskFull, diskspace.Full(a.Dir()))), nil
 }
 
-// prepareCheckout makes the checkout, as the container's root owns it.
+// prepareCheckout makes the checkout, owned by the container's root user.
 func (e *Executor) prepareCheckout(ctx context.Context, a *checkout.Attempt, t executor.Task, out io.Writer) error {
 	git := t.Spec.GetGit()
 	if git == nil {

@@ -90,7 +90,7 @@ func (b *fixture) task(j *pb.SandboxJob) executor.Task {
 	return executor.Task{Lease: b.lease, Job: "7", Attempt: 2, Pool: "p", Spec: &pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: j}}}
 }
 
-// run runs a job to its end, and gives its log without what tells of the image.
+// run runs a job to its end, and returns its log without the lines about the image.
 func (b *fixture) run(j *pb.SandboxJob) (*pb.Outcome, string) {
 	b.Helper()
 	var out bytes.Buffer
@@ -129,7 +129,7 @@ func TestCommand(t *testing.T) {
 	}
 }
 
-// The job's variables win over the image's, these over the worker's, and these over the defaults.
+// The precedence is: the job's variables, the image's, the worker's, the defaults.
 func TestVariablePrecedence(t *testing.T) {
 	b := newFixture(t, obuilder.Limits{})
 	b.config.PassEnv = []string{"LANG", "ORIGIN", "CI"}
@@ -155,7 +155,7 @@ func TestNetworkHint(t *testing.T) {
 	}
 }
 
-// A command that fails on a full disk says so, wherever it has written.
+// A command that fails on a full disk reports that, wherever it was writing.
 func TestFullDisk(t *testing.T) {
 	disktest.Disk(t, 32<<20, func(t *testing.T, dir string) {
 		b := newFixtureIn(t, dir, obuilder.Limits{})
@@ -201,8 +201,7 @@ func TestFailures(t *testing.T) {
 	}
 }
 
-// A job that goes on without a process that was killed succeeds, and its log says why that one
-// is missing.
+// A job that survives the killing of one of its processes succeeds, and its log explains the kill.
 func TestKilledProcessIsReported(t *testing.T) {
 	b := newFixture(t, obuilder.Limits{Memory: 64 << 20})
 	o, said := b.run(shell("sh -c 'x=xxxxxxxxxxxxxxxx; while :; do x=$x$x; done'; printf on"))
@@ -211,7 +210,7 @@ func TestKilledProcessIsReported(t *testing.T) {
 	}
 }
 
-// failingLog is a log that fails at a text, once.
+// failingLog is a log that fails once, when it sees a text.
 type failingLog struct {
 	at  string
 	err error
@@ -226,8 +225,7 @@ func (b *failingLog) Write(p []byte) (int, error) {
 	return 0, err
 }
 
-// A log that cannot be written is the worker's fault, and not that of the command, which is
-// killed for it.
+// A log that cannot be written is the worker's fault, not that of the command that is killed as a result.
 func TestLogFailureIsWorkersFault(t *testing.T) {
 	b := newFixture(t, obuilder.Limits{})
 	fault := errors.New("the disk is broken")
@@ -237,7 +235,7 @@ func TestLogFailureIsWorkersFault(t *testing.T) {
 	}
 }
 
-// watchedLog is a log that somebody waits in.
+// watchedLog is a log in which a test waits for output.
 type watchedLog struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -256,9 +254,9 @@ func (s *watchedLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// A program that heeds SIGTERM ends in its own order; one that does not is killed
-// without waiting for the grace of a minute; a closed Kill ends the grace. A shell may say
-// that its command was terminated.
+// A program that handles SIGTERM shuts down cleanly; one that ignores it is killed without waiting for the
+// one-minute grace period; closing Kill ends the grace period. A shell may report that its command was
+// terminated.
 func TestCancel(t *testing.T) {
 	b := newFixture(t, obuilder.Limits{})
 	for name, c := range map[string]struct {
@@ -294,7 +292,7 @@ func TestCancel(t *testing.T) {
 	}
 }
 
-// A login that a job brings gets it its image, and is not in the container.
+// A job's login gives it access to its image, and is not visible in the container.
 func TestPrivateImage(t *testing.T) {
 	b := newFixture(t, obuilder.Limits{})
 	j := shell(`echo "in:$WEIR_SECRETS"; [ ! -e /run/secrets ]`)

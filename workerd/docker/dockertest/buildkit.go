@@ -23,8 +23,8 @@ type BuildKit struct {
 	cmd  *exec.Cmd
 }
 
-// buildkitdConfig keeps the daemon from collecting what tests have just made, and
-// lets it find images of Docker Hub in the test's registry.
+// buildkitdConfig keeps the daemon from garbage-collecting fresh test results, and makes it pull Docker Hub
+// images from the test's registry.
 const buildkitdConfig = `
 [worker.oci]
   reservedSpace = "64MB"
@@ -36,8 +36,8 @@ const buildkitdConfig = `
   http = true
 `
 
-// StartBuildKit runs buildkitd until the test's end. It finds images of Docker Hub
-// in the registry at mirror, a host:port.
+// StartBuildKit runs buildkitd until the test ends. It pulls Docker Hub images from the registry at mirror,
+// a host:port.
 func StartBuildKit(t testing.TB, mirror string) *BuildKit {
 	t.Helper()
 	enginetest.NeedRoot(t)
@@ -52,7 +52,7 @@ func StartBuildKit(t testing.TB, mirror string) *BuildKit {
 	return b
 }
 
-// builtProgramsDir finds what .ci/buildkit has built of a module.
+// builtProgramsDir returns the directory of the programs that .ci/buildkit has built from a module.
 func builtProgramsDir(t testing.TB, module string) string {
 	t.Helper()
 	project, err := os.Getwd() // a test begins in its package's directory
@@ -73,7 +73,7 @@ func builtProgramsDir(t testing.TB, module string) string {
 	return cachedEngineDir(t, path.Base(module)+"-"+string(version[1]))
 }
 
-// cachedEngineDir is a directory of what .ci/engines has got.
+// cachedEngineDir returns the directory of an engine that .ci/engines has installed.
 func cachedEngineDir(t testing.TB, name string) string {
 	t.Helper()
 	cache, err := os.UserCacheDir()
@@ -82,12 +82,12 @@ func cachedEngineDir(t testing.TB, name string) string {
 	}
 	dir := filepath.Join(cache, "weir", name)
 	if _, err := os.Stat(dir); err != nil {
-		enginetest.Missing(t, "this test needs "+name+", which `make engines` gets in some minutes")
+		enginetest.Missing(t, "this test needs "+name+", which `make engines` installs in a few minutes")
 	}
 	return dir
 }
 
-// Start starts the daemon, again after Stop or Kill.
+// Start starts the daemon, or restarts it after Stop.
 func (b *BuildKit) Start() {
 	b.t.Helper()
 	log, err := os.OpenFile(filepath.Join(b.root, "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
@@ -119,7 +119,7 @@ func (b *BuildKit) Stop() {
 	b.cmd = nil
 }
 
-// Root is the directory of all that the daemon keeps.
+// Root returns the daemon's data directory.
 func (b *BuildKit) Root() string { return filepath.Join(b.root, "root") }
 
 func (b *BuildKit) logTail() string { return lastLines(filepath.Join(b.root, "log")) }

@@ -11,30 +11,30 @@ import (
 	"time"
 )
 
-// engineTimeout is how long an engine may take to begin or to end.
+// engineTimeout is how long an engine may take to start or stop.
 const engineTimeout = time.Minute
 
-// stopDaemon tells a daemon to end, and waits for that.
+// stopDaemon terminates a daemon, and waits for it to exit.
 func stopDaemon(t testing.TB, cmd *exec.Cmd, log func() string) {
 	t.Helper()
 	_ = cmd.Process.Signal(syscall.SIGTERM) // it may have ended
 	ended := make(chan struct{})
 	go func() { // ends with the process
 		defer close(ended)
-		_ = cmd.Wait() // it was told to end: how does not matter
+		_ = cmd.Wait() // its exit status does not matter
 	}()
 	select {
 	case <-ended:
 	case <-time.After(engineTimeout):
-		t.Errorf("%s does not end\n%s", cmd.Path, log())
+		t.Errorf("%s does not exit\n%s", cmd.Path, log())
 		_ = cmd.Process.Kill() // it may have ended now
 		<-ended
 	}
 }
 
-// lastLines is the end of what a daemon has said.
+// lastLines returns the end of a daemon's log.
 func lastLines(file string) string {
-	text, _ := os.ReadFile(file) // else there is none
+	text, _ := os.ReadFile(file) // a missing log counts as empty
 	lines := strings.Split(string(text), "\n")
 	return strings.Join(lines[max(0, len(lines)-40):], "\n")
 }

@@ -21,7 +21,7 @@ import (
 // Docker is a running Docker daemon, in a network namespace of its own.
 type Docker struct {
 	Host     string // DOCKER_HOST for its clients
-	Bin      string // the directory of a docker program that fits
+	Bin      string // the directory of a matching docker program
 	Registry string // host:port of the registry, as the daemon sees it
 
 	t           testing.TB
@@ -35,9 +35,9 @@ type Docker struct {
 // Release is a release of Docker.
 type Release string
 
-// What tests run. Another docker that PATH may find first has no builder of its own.
+// The releases that tests run. A different docker that comes first in PATH may have no built-in builder.
 const (
-	Docker20 Release = "/"             // Debian 12's, which builds with BuildKit by itself
+	Docker20 Release = "/"             // Debian 12's, with built-in BuildKit
 	Docker26 Release = "docker-trixie" // Debian 13's, which needs buildx for that, and keeps records of builds
 )
 
@@ -54,7 +54,7 @@ func (r Release) installDir(t testing.TB) string {
 	return cachedEngineDir(t, string(r))
 }
 
-// Buildx gives a DOCKER_CONFIG in which docker finds buildx.
+// Buildx returns a DOCKER_CONFIG in which docker finds buildx.
 func Buildx(t testing.TB) (config string) {
 	t.Helper()
 	return configWithPlugin(t, filepath.Join(builtProgramsDir(t, "github.com/docker/buildx"), "buildx"))
@@ -76,9 +76,9 @@ func configWithPlugin(t testing.TB, program string) (config string) {
 	return config
 }
 
-// StartDocker runs Docker's daemon until the test's end. The registry is served to it,
-// also in the place of Docker Hub, and to the test under the same address. more are further
-// fields of the daemon's configuration, each after a comma.
+// StartDocker runs Docker's daemon until the test ends. The daemon and the test reach the registry at the
+// same address, and the daemon also uses it as its Docker Hub mirror. more has further fields for the
+// daemon's configuration, each preceded by a comma.
 func StartDocker(t testing.TB, r Release, registry http.Handler, more string) *Docker {
 	t.Helper()
 	enginetest.NeedRoot(t)
@@ -128,17 +128,17 @@ func (d *Docker) listenInNewNamespace() (listener net.Listener, err error) {
 	return listener, err
 }
 
-// runOnOwnThread does something on a thread of its own, which ends with it.
+// runOnOwnThread calls do on a new thread, which ends when do returns.
 func runOnOwnThread(do func() error) error {
 	done := make(chan error)
 	go func() {
-		runtime.LockOSThread() // it is in another namespace for good
+		runtime.LockOSThread() // never unlocked, because the thread stays in another namespace
 		done <- do()
 	}()
 	return <-done
 }
 
-// Start starts the daemon, again after Stop.
+// Start starts the daemon, or restarts it after Stop.
 func (d *Docker) Start() {
 	d.t.Helper()
 	err := runOnOwnThread(func() error {
@@ -185,7 +185,7 @@ func (d *Docker) Stop() {
 	d.cmd = nil
 }
 
-// Root is the directory of all that the daemon keeps.
+// Root returns the daemon's data directory.
 func (d *Docker) Root() string { return filepath.Join(d.root, "data") }
 
 func (d *Docker) logTail() string { return lastLines(filepath.Join(d.root, "log")) }
