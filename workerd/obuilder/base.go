@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// useBaseImage starts with an image and its environment.
+// useBaseImage starts a spec from an image and its environment.
 func (b *build) useBaseImage(ctx context.Context, c *buildState, image string) error {
 	if err := b.out.writeNote("(from %s)", image); err != nil {
 		return err
@@ -33,7 +33,7 @@ func (b *build) useBaseImage(ctx context.Context, c *buildState, image string) e
 	}
 	if !s.resolved.IsZero() {
 		if err := b.moveTag(tag, s.id, s.resolved); err != nil {
-			return fmt.Errorf("note the digest of image %s: %w", image, err)
+			return fmt.Errorf("record the digest of image %s: %w", image, err)
 		}
 	}
 	b.mu.Lock()
@@ -58,8 +58,8 @@ type baseStep struct {
 	resolved time.Time // when this build asked the registry for the tag; zero: it did not have to
 }
 
-// chooseBase decides which image a reference stands for. tag is the id of the first image that
-// was fetched for it. Later images have their digest in their id, so that they share no results.
+// chooseBase decides which image a reference resolves to. tag is the id of the first image that was fetched
+// for it. Later images have their digest in their id, so that they share no results.
 func (b *build) chooseBase(ctx context.Context, tag, image string) (baseStep, error) {
 	id, last := b.lastResolved(tag)
 	s, digest := baseStep{step: step{id: tag}}, last.Image.Digest
@@ -89,17 +89,17 @@ func (b *build) chooseBase(ctx context.Context, tag, image string) (baseStep, er
 		}
 		known := fmt.Sprintf("%s is %s", image, img.Digest)
 		_, err = fmt.Fprintf(log, "%s (resolved just now)\n", known)
-		return result{Image: img, Tag: tag, log: known + "\n"}, err // which registry was away is of no use to later builds
+		return result{Image: img, Tag: tag, log: known + "\n"}, err // later builds do not need the messages about registry outages
 	}
 	return s, nil
 }
 
 func (r result) resolvedAt() time.Time { return cmp.Or(r.Resolved, r.Created) }
 
-// hasTag reports whether a result is an image that a tag stands or stood for.
+// hasTag reports whether a result is an image that a tag points or once pointed to.
 func (r result) hasTag(id, tag string) bool { return id == tag || r.Tag == tag }
 
-// lastResolved returns the kept image that a tag stood for most recently; "": none is kept.
+// lastResolved returns the kept image that a tag most recently resolved to; "": none is kept.
 func (e *Engine) lastResolved(tag string) (id string, last result) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -123,8 +123,8 @@ func (e *Engine) findDigest(tag, digest string) string {
 	return ""
 }
 
-// moveTag records that a tag stood for the image current at a time, unless a later answer of the
-// registry is known. The tag's other images stay until they are pruned.
+// moveTag records that a tag resolved to the image current at the given time, unless the registry has
+// answered more recently. The tag's other images stay until they are pruned.
 func (e *Engine) moveTag(tag, current string, at time.Time) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -163,8 +163,8 @@ func formatAge(d time.Duration) string {
 	return max(0, d).Round(time.Second).String()
 }
 
-// describeMismatch says that an image is for another processor; "": it is not. Its programs may
-// still run, as those for 386 do on amd64, or in an emulator.
+// describeMismatch returns a note if an image is for another architecture, and otherwise "". Its programs
+// may still run, as those for 386 do on amd64, or in an emulator.
 func (img Image) describeMismatch() string {
 	if img.Architecture == "" || img.Architecture == runtime.GOARCH {
 		return ""

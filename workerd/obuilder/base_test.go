@@ -94,7 +94,7 @@ func TestImageForAnotherPlatform(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), says) {
 		t.Errorf("a command: %v", err)
 	}
-	if _, log := b.build(b.request(`(run (shell true))`)); !strings.Contains(log, says) { // what can run does
+	if _, log := b.build(b.request(`(run (shell true))`)); !strings.Contains(log, says) { // programs that can run still do
 		t.Errorf("log:\n%s", log)
 	}
 	b.publish(func(c *v1.ConfigFile) { c.OS = "windows" })
@@ -103,7 +103,7 @@ func TestImageForAnotherPlatform(t *testing.T) {
 	b.mustFail(r, "is for windows/")
 }
 
-// A step's options count for its result, and its failure names it.
+// A step's options are part of its cache key, and a failure names the step.
 func TestStepOptionsAndFailure(t *testing.T) {
 	b := newFixture(t, "overlay")
 	r := b.request(`(run (shell "grep /dev/shm /proc/mounts | grep -o 'size=[0-9]*k'"))`)

@@ -18,7 +18,7 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder/linux"
 )
 
-// benchEngine is an engine as a worker has it, with busybox fetched.
+// benchEngine returns an engine like a worker's, with busybox fetched.
 func benchEngine(b *testing.B) *linux.Engine {
 	b.Helper()
 	enginetest.NeedRoot(b)
@@ -48,8 +48,8 @@ func build(b *testing.B, e *linux.Engine, steps string) {
 	}
 }
 
-// BenchmarkRun measures a step beside plain runc with the same command, in turn:
-// the limit is 1.5 times.
+// BenchmarkRun alternates a step with plain runc running the same command. The step may take at most 1.5
+// times as long.
 func BenchmarkRun(b *testing.B) {
 	e := benchEngine(b)
 	plain := newPlainRunc(b)
@@ -101,8 +101,7 @@ func (p *plainRunc) run(b *testing.B, i int) {
 	}
 }
 
-// BenchmarkCached measures a build of 20 steps that are all kept: the limit is
-// 0.1 s.
+// BenchmarkCached measures a build of 20 cached steps. It may take at most 0.1 s.
 func BenchmarkCached(b *testing.B) {
 	e := benchEngine(b)
 	var steps strings.Builder

@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 )
 
-// build is one request's.
+// build runs one request.
 type build struct {
 	*Engine
 	Request
@@ -27,7 +27,7 @@ type build struct {
 // buildState is the state that steps change and later steps see. Each spec has its own.
 type buildState struct {
 	base    string // the result so far
-	image   Image  // that it began with
+	image   Image  // the base image
 	env     []string
 	user    spec.User
 	workdir string
@@ -63,7 +63,7 @@ func (b *build) checkSecrets(s *spec.Spec) error {
 	return nil
 }
 
-// withPosition adds the place in the spec to a failure.
+// withPosition adds the position in the spec to a failure.
 func withPosition(place sexp.Pos, err error) error {
 	var f *Failure
 	if !errors.As(err, &f) {
@@ -74,7 +74,7 @@ func withPosition(place sexp.Pos, err error) error {
 	return &located
 }
 
-// nameCommand adds the beginning of a run step to its failure. Those of copies name their files.
+// nameCommand adds the beginning of a run step to its failure. Failures of copies already name their files.
 func nameCommand(op spec.Op, err error) error {
 	f, ok := errors.AsType[*Failure](err)
 	run, isRun := op.(spec.Run)
@@ -91,7 +91,8 @@ func nameCommand(op spec.Op, err error) error {
 	return &named
 }
 
-// explainPlatformMismatch adds to the failure of a command that its image is for another processor.
+// explainPlatformMismatch adds a note to a command's start failure if its image is for another
+// architecture.
 func (c *buildState) explainPlatformMismatch(err error) error {
 	f, ok := errors.AsType[*Failure](err)
 	if !ok || !f.NotStarted || c.image.describeMismatch() == "" {
@@ -102,8 +103,8 @@ func (c *buildState) explainPlatformMismatch(err error) error {
 	return &explained
 }
 
-// buildSpec builds a spec, its nested builds first. builds are the results that it may copy from. If
-// a step fails, spec also returns the result of the step before.
+// buildSpec builds a spec, its nested builds first. builds are the results that it may copy from. If a step
+// fails, buildSpec also returns the result of the step before.
 func (b *build) buildSpec(ctx context.Context, s *spec.Spec, builds map[string]string) (string, error) {
 	c := &buildState{workdir: "/", shell: []string{"/usr/bin/env", "bash", "-c"}, builds: maps.Clone(builds)}
 	if c.builds == nil {
@@ -188,11 +189,11 @@ func resolvePath(dir, name string) string {
 	return joined
 }
 
-// computeID makes an id from everything that a result depends on.
+// computeID hashes everything that a result depends on into its id.
 func computeID(kind string, of any) string {
 	text, err := json.Marshal([]any{kind, 1, of}) // 1: the version of what is hashed
 	if err != nil {
-		panic(fmt.Sprintf("obuilder: hash %T: %v", of, err)) // strings and numbers only
+		panic(fmt.Sprintf("obuilder: hash %T: %v", of, err)) // cannot happen: inputs are only strings and numbers
 	}
 	sum := sha256.Sum256(text)
 	return hex.EncodeToString(sum[:])

@@ -16,7 +16,7 @@ import (
 // CommandRequest is one command on a base image. Its changes are not kept.
 type CommandRequest struct {
 	Image       string
-	Logins      *logins.Set        // for the image, beside the machine's own
+	Logins      *logins.Set        // for the image, in addition to the machine's own
 	Command     Command            // its Env is added to the image's
 	Passed      []string           // variables for the command, unless the image or the command sets them
 	Pull        bool               // see Request
@@ -52,7 +52,7 @@ func (e *Engine) Run(ctx context.Context, r CommandRequest, out io.Writer) (exit
 	if exit, err = e.sandbox.Run(ctx, draft.Dir(), r.Command, b.out); err != nil {
 		return exit, c.explainPlatformMismatch(err)
 	}
-	if b.out.writeErr != nil { // the command was killed for it
+	if b.out.writeErr != nil { // the command was killed because of it
 		return exit, fmt.Errorf("write log: %w", b.out.writeErr)
 	}
 	if exit.Code != 0 {

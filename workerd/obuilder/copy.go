@@ -59,7 +59,7 @@ func (b *build) openCopySource(c *buildState, op spec.Copy) (dir string, done fu
 	if err != nil {
 		return "", nil, fmt.Errorf("open the result of build %q: %w", op.From, err)
 	}
-	return v.Dir(), func() { _ = v.Close() }, nil // a view has nothing to lose
+	return v.Dir(), func() { _ = v.Close() }, nil // a view is read-only, so errors do not matter
 }
 
 func copyInto(ctx context.Context, dir string, source *os.Root, input copyInput) error {
@@ -161,7 +161,7 @@ func (c *copier) copyDir(it item, dest string, a inroot.Attributes) error {
 		}
 	}
 	if path.Clean(dest) == "/" {
-		return nil // the root stays the image's
+		return nil // the root keeps the image's attributes
 	}
 	return c.to.SetDirAttributes(dest, a)
 }

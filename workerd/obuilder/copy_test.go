@@ -106,7 +106,7 @@ drwxr-xr-x 5:6 /w/renamed
 	})
 }
 
-// A copy goes where a process in the tree would go, through its links.
+// A copy follows the tree's links as a process in the tree would.
 func TestCopyIntoLinks(t *testing.T) {
 	b := newFixture(t, "overlay")
 	r := b.request(`(run (shell "mkdir -p /real/dir && ln -s /real /abs && ln -s ../../../real/dir /up && ln -s /real/dir /real/f && echo old > /real/g"))
@@ -145,7 +145,7 @@ func TestCopyRefuses(t *testing.T) {
 	b.checkNothingLeft()
 }
 
-// editingStore is a store during whose work somebody edits the context.
+// editingStore is a store that edits the context in the middle of a step.
 type editingStore struct {
 	obuilder.Store
 	edit func() error
@@ -158,7 +158,7 @@ func (s editingStore) Create(id, base string) (obuilder.Draft, error) {
 	return s.Store.Create(id, base)
 }
 
-// New content is not kept as the result of the old.
+// New content is not cached under the id of the old content.
 func TestCopyDetectsConcurrentEdit(t *testing.T) {
 	b := newFixture(t, "overlay")
 	r := b.request(`(copy (src f) (dst /f))`)
@@ -233,7 +233,7 @@ func TestCopyCacheKey(t *testing.T) {
 	}
 }
 
-// Names and link targets are bytes: two that no UTF-8 text can tell apart are two.
+// Names and link targets are bytes: two that differ only in invalid UTF-8 are still different.
 func TestCopyDistinguishesNonUTF8Names(t *testing.T) {
 	b := newFixture(t, "overlay")
 	seen := map[string]string{}

@@ -21,7 +21,7 @@ import (
 // kind of store, the root and the step.
 const crashEnv = "WEIR_TEST_CRASHING_ENGINE"
 
-// TestCrashingEngine is no test: it builds until it is killed.
+// TestCrashingEngine is a helper process, not a test: it builds until it is killed.
 func TestCrashingEngine(t *testing.T) {
 	args := strings.SplitN(os.Getenv(crashEnv), "|", 4)
 	if len(args) != 4 {
@@ -50,7 +50,7 @@ func TestCrash(t *testing.T) {
 }
 
 func testCrash(b *fixture, kind string, die func(engine *exec.Cmd, container net.Conn) error) {
-	b.close() // only the directory is wanted
+	b.close() // only the directory is needed
 	g := newGate(b.T)
 	steps := `(run (cache (c (target /c))) (shell "echo kept > /c/f; echo complete"))` +
 		strings.Replace(g.step("echo ended"), "(run ", "(run (cache (c (target /c))) ", 1)
@@ -98,7 +98,7 @@ func killEngineOnly(engine *exec.Cmd, container net.Conn) error {
 	return err
 }
 
-// killEngineAndChildren kills an engine and whatever it has started by itself.
+// killEngineAndChildren kills an engine and the processes that it has started.
 func killEngineAndChildren(engine *exec.Cmd, container net.Conn) error {
 	err := engine.Process.Signal(syscall.SIGSTOP) // it must not see them die
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", engine.Process.Pid))

@@ -5,6 +5,6 @@
 // step at the same time, it runs once, and is stopped when the last of them leaves. A failed or
 // interrupted step leaves nothing. Ids are printed, but never reveal a secret.
 //
-// Where trees are stored, how commands are contained and where images come from is up to the
-// implementations of Store, Sandbox and Fetcher.
+// The implementations of Store, Sandbox and Fetcher decide where trees are stored, how commands are
+// isolated and where images come from.
 package obuilder

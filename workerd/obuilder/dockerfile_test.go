@@ -17,7 +17,7 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder"
 )
 
-// A spec's Dockerfile copies what the spec copies, to the same places.
+// A spec's Dockerfile copies the same files as the spec, to the same places.
 func TestDockerfileCopiesTheSame(t *testing.T) {
 	b := newFixture(t, "overlay")
 	r := obuilder.Request{Spec: b.parse(`((build one ((from busybox) (shell /bin/sh -c) (run (shell "mkdir /o; printf 1 >/o/f; printf 2 >/g"))))` + busybox(`(workdir "/t/it's $w") (copy (src lib file) (dst /t/into/)) (copy (src lib) (dst /t/as)) (copy (src file) (dst /t/name))

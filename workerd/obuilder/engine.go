@@ -17,7 +17,7 @@ import (
 	"github.com/weirbuild/weir/workerd/logins"
 )
 
-// Config has the parts of an engine.
+// Config holds the parts of an engine.
 type Config struct {
 	Dir     string // for results and their logs; used by this engine only
 	Store   Store
@@ -32,7 +32,7 @@ type Engine struct {
 	store   Store
 	sandbox Sandbox
 	fetcher Fetcher
-	key     []byte // for seal
+	key     []byte // for signSecret
 	metrics *metrics
 	running sync.WaitGroup
 
@@ -49,9 +49,9 @@ type Request struct {
 	Spec    *spec.Spec
 	Context string // the directory that copies read; "": none
 	Secrets map[string][]byte
-	Logins  *logins.Set // for base images, beside the machine's own
-	// Scope says whose caches the build uses. Results that depend on caches, secrets or the
-	// network are shared only with builds of the same scope.
+	Logins  *logins.Set // for base images, in addition to the machine's own
+	// Scope selects the caches that the build uses. Results that depend on caches, secrets or the network
+	// are shared only with builds of the same scope.
 	Scope string
 	// Passed are variables, NAME=VALUE, that commands see unless the spec sets them. They are
 	// not part of a result's id.
@@ -59,7 +59,7 @@ type Request struct {
 	Limits Limits
 	// ShmBytes is the size of /dev/shm; 0: the sandbox's default.
 	ShmBytes int64
-	// Pull asks the registry again which images the tags stand for.
+	// Pull resolves the tags of base images again.
 	Pull bool
 	// OnBaseImage is called with each base image, as NAME@DIGEST. It may be nil.
 	OnBaseImage func(image string)
@@ -114,8 +114,8 @@ func (e *Engine) Build(ctx context.Context, r Request, out io.Writer) (string, e
 // seconds.
 func (e *Engine) Sync() error { return e.store.Sync() }
 
-// Close ends the engine: it starts no new step, waits for the running ones, and syncs. It does
-// not close the store and the sandbox.
+// Close shuts the engine down: it starts no new step, waits for the running ones, and syncs. It does not
+// close the store or the sandbox.
 func (e *Engine) Close() error {
 	e.mu.Lock()
 	e.closed = true
@@ -124,17 +124,17 @@ func (e *Engine) Close() error {
 	return e.Sync()
 }
 
-// Dir is where results are kept.
+// Dir returns the directory in which results are kept.
 func (e *Engine) Dir() string { return e.dir }
 
-// Has says whether a result is kept.
+// Has reports whether a result is kept.
 func (e *Engine) Has(id string) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.index.entries[id] != nil
 }
 
-// Count is how many results are kept.
+// Count returns the number of kept results.
 func (e *Engine) Count() int {
 	e.mu.Lock()
 	defer e.mu.Unlock()

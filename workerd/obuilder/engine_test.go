@@ -17,7 +17,7 @@ import (
 
 var idPattern = regexp.MustCompile(`[0-9a-f]{64}`)
 
-// The same log again, with another note for each step.
+// A cached build prints the same log, with a different note for each step.
 func TestCachedStepsReplayTheirLogs(t *testing.T) {
 	forEachStore(t, func(b *fixture) {
 		r := b.request(`(comment "two lines
@@ -71,7 +71,7 @@ func TestContext(t *testing.T) {
 	}
 }
 
-// What may change without a new result, and what may not.
+// Some changes to a build give a new result, and others do not.
 func TestRunCacheKey(t *testing.T) {
 	b := newFixture(t, "overlay")
 	const run = `(run (network host) (shell "echo a"))`
@@ -94,7 +94,7 @@ func TestRunCacheKey(t *testing.T) {
 	}
 }
 
-// Passed variables are seen, count for nothing, and never win.
+// Passed variables are visible, are not part of the cache key, and never override the spec's.
 func TestPassedVariables(t *testing.T) {
 	b := newFixture(t, "overlay")
 	r := b.request(`(env SET spec) (run (shell "echo $PASSED, $SET, $PATH"))`)
@@ -251,7 +251,8 @@ func TestHealthcheckAndDelete(t *testing.T) {
 	}
 }
 
-// Who fetches an image is told what is wrong with its registries, who finds it is not.
+// Messages about registry problems go to the build that fetches an image, not to builds that find it
+// cached.
 func TestFetchingIsNotReplayed(t *testing.T) {
 	b := newFixture(t, "overlay")
 	away := fetch.Mirror{Registry: "docker.io", Host: "127.0.0.1:1", Plain: true}

@@ -7,7 +7,7 @@ import "fmt"
 type Failure struct {
 	Text     string
 	ExitCode int // of a command, when it ended with one
-	// NotStarted says that the command's program could not be started.
+	// NotStarted is set if the command's program could not be started.
 	NotStarted bool
 }
 

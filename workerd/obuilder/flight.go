@@ -11,7 +11,8 @@ import (
 	"github.com/weirbuild/weir/workerd/diskspace"
 )
 
-// flight is a running step, or the removal of a result. Each id has at most one.
+// flight is an operation in flight, which builds can wait for: a running step, or the removal of a result.
+// Each id has at most one.
 type flight struct {
 	users   int // builds that wait for it; 0: it is being stopped
 	cancel  context.CancelCauseFunc
@@ -24,12 +25,13 @@ type flight struct {
 // errAbandoned stops a step that no build waits for any more.
 var errAbandoned = errors.New("the last build that waited for this step has left")
 
-// step is a result to be made unless it exists.
+// step describes how to produce a result that may not exist yet.
 type step struct {
 	id, base string
-	// borrowsContext says that make reads files of the build that began it. That build must wait.
+	// borrowsContext is set if produce reads files of the build that started the step. That build must wait
+	// for the step to end, even if it is cancelled.
 	borrowsContext bool
-	// cacheHitNote is printed instead of the log if the result exists; "": the log is.
+	// cacheHitNote is printed instead of the log if the result exists; "": the log is replayed.
 	cacheHitNote string
 	produce      func(ctx context.Context, dir string, log io.Writer) (result, error)
 }
@@ -95,7 +97,7 @@ func (e *Engine) recordCacheHit(id string) error {
 	e.metrics.hits.Inc()
 	e.index.entries[id].pins++
 	if err := e.index.markUsed(id, time.Now()); err != nil {
-		return fmt.Errorf("note the use of result %s: %w", id, err)
+		return fmt.Errorf("record the use of result %s: %w", id, err)
 	}
 	return nil
 }
@@ -122,7 +124,7 @@ func (e *Engine) startFlight(s step) (*flight, error) {
 	}
 	log, err := createLog(e.index.logPath(s.id))
 	if err != nil {
-		return nil, fmt.Errorf("begin a step's log: %w", err)
+		return nil, fmt.Errorf("create a step's log: %w", err)
 	}
 	ctx, cancel := context.WithCancelCause(context.Background())
 	f := &flight{users: 1, cancel: cancel, log: log, done: make(chan struct{}), pending: true}
@@ -154,14 +156,14 @@ func (e *Engine) produceResult(ctx context.Context, s step, log *stepLog) (resul
 	return r, e.index.writeResult(s.id, r)
 }
 
-// withDiskError adds to a step's error that the disk was full or took no more of the log.
+// withDiskError adds to a step's error that the disk was full, or that the log could not be written.
 func withDiskError(err, fault error, dir string) error {
 	full := diskspace.Full(dir)
 	var failure *Failure
 	switch {
 	case errors.As(err, &failure) && full != "":
 		return &Failure{Text: failure.Text + "; " + full, ExitCode: failure.ExitCode, NotStarted: failure.NotStarted}
-	case fault != nil && failure != nil: // the command may have been killed for that
+	case fault != nil && failure != nil: // the command may have been killed because of that
 		return fmt.Errorf("keep the step's log: %w; %v", fault, err)
 	case fault != nil:
 		return errors.Join(err, fmt.Errorf("keep the step's log: %w", fault))
@@ -184,8 +186,8 @@ func (e *Engine) finishFlight(id string, f *flight, r result, err error) {
 	close(f.done)
 }
 
-// followFlight copies a flight's log to out until the flight ends. If ctx ends first, the flight goes
-// on for other builds; the last build to leave stops it, and waits for its end.
+// followFlight copies a flight's log to out until the flight ends. If ctx ends first, the flight continues
+// for other builds; the last build to leave stops it, and waits for it to end.
 func (e *Engine) followFlight(ctx context.Context, f *flight, id string, out *buildLog) error {
 	defer f.log.removeReader()
 	err := f.log.streamTo(ctx, out)

@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder/enginetest"
 )
 
-// A disk that fills in the middle of a build fails that build, which says so, and
-// the room that the build took is there for the next one.
+// A disk that fills during a build fails that build with a message, and its space is freed for the next
+// one.
 func TestFullDisk(t *testing.T) {
 	enginetest.NeedRoot(t)
 	for kind := range stores {
@@ -37,8 +37,8 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// A disk that results and caches have filled, or used up the inodes of, recovers:
-// results go first, then caches, and not more than must.
+// A disk whose space or inodes are used up by results and caches recovers: results are removed first, then
+// caches, and no more than necessary.
 func TestPruneUntil(t *testing.T) {
 	enginetest.NeedRoot(t)
 	for _, c := range []struct{ what, fill string }{
@@ -79,7 +79,7 @@ func TestPruneUntil(t *testing.T) {
 	}
 }
 
-// isFree says whether so many percent of a disk are free.
+// isFree returns a function that reports whether a percentage of a disk is free.
 func isFree(dir string, percent float64) func() bool {
 	return func() bool {
 		bytes, inodes, err := diskspace.FreePercent(dir)

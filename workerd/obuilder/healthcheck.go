@@ -23,7 +23,7 @@ func (e *Engine) Healthcheck(ctx context.Context) (err error) {
 	defer e.healthcheckMu.Unlock()
 	program, ok := health.Program()
 	if !ok {
-		return nil // for this architecture only an image has one
+		return nil // there is no built-in test program for this architecture
 	}
 	if err := e.store.Delete(checkBase); err != nil { // a crash may have left it
 		return fmt.Errorf("remove the tree of an earlier check: %w", err)

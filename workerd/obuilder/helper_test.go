@@ -140,7 +140,7 @@ func (b *fixture) request(steps string) obuilder.Request {
 	return obuilder.Request{Spec: b.parse(busybox(steps))}
 }
 
-// output is what may be read while it is written.
+// output is a log that can be read while it is written.
 type output struct {
 	mu      sync.Mutex
 	text    bytes.Buffer
@@ -165,7 +165,7 @@ func (o *output) String() string {
 	return o.text.String()
 }
 
-// await waits until the output has a text.
+// await waits until the output contains a text.
 func (o *output) await(ctx context.Context, text string) error {
 	for !strings.Contains(o.String(), text) {
 		select {
@@ -177,7 +177,7 @@ func (o *output) await(ctx context.Context, text string) error {
 	return nil
 }
 
-// build builds what must succeed.
+// build runs a build that must succeed.
 func (b *fixture) build(r obuilder.Request) (id, log string) {
 	b.Helper()
 	out := newOutput()
@@ -188,7 +188,7 @@ func (b *fixture) build(r obuilder.Request) (id, log string) {
 	return id, out.String()
 }
 
-// mustFail builds what must fail for a reason of its own.
+// mustFail runs a build that must fail through its own fault.
 func (b *fixture) mustFail(r obuilder.Request, says string) *obuilder.Failure {
 	b.Helper()
 	out := newOutput()

@@ -19,20 +19,20 @@ type result struct {
 
 	// See chooseBase. Releases up to 0.2.0 wrote none of these.
 	Tag      string    `json:"tag,omitempty"`
-	Resolved time.Time `json:"resolved,omitzero"`  // when the registry last named this image for the tag; zero: Created
-	Outdated bool      `json:"outdated,omitempty"` // it has named another since
+	Resolved time.Time `json:"resolved,omitzero"`  // when the tag last resolved to this image; zero: Created
+	Outdated bool      `json:"outdated,omitempty"` // the tag has since resolved to another image
 
-	log string // what is kept of the step's log; "": all
+	log string // replaces the step's log in the cache; "": the whole log is kept
 }
 
-// entry is a result in memory. Its file's time is when it was last used.
+// entry is a result in memory. Its file's modification time is the time of its last use.
 type entry struct {
 	result
 	used time.Time
 	pins int // builds that use it now
 }
 
-// index knows all results. It has no lock of its own.
+// index lists all results. The engine's lock guards it.
 type index struct {
 	dir     string
 	entries map[string]*entry
@@ -108,7 +108,7 @@ func (x *index) dropOrphans(trees []string, store Store) error {
 	return nil
 }
 
-// dropStrayFiles removes the files of what is not a result.
+// dropStrayFiles removes files that belong to no result.
 func (x *index) dropStrayFiles() error {
 	for _, dir := range []string{x.dir, x.logDir()} {
 		files, err := os.ReadDir(dir)
@@ -132,7 +132,7 @@ func (x *index) writeResult(id string, r result) error {
 	if err != nil {
 		return err
 	}
-	if r.log != "" { // who reads the log now has its old file open
+	if r.log != "" { // current readers keep the old file open
 		if err := x.replaceFile(x.logPath(id), []byte(r.log)); err != nil {
 			return err
 		}
@@ -158,13 +158,13 @@ func (x *index) replaceFile(file string, text []byte) error {
 	return os.Rename(temporary, file)
 }
 
-// markUsed notes that a result is used now.
+// markUsed records that a result is used now.
 func (x *index) markUsed(id string, now time.Time) error {
 	x.entries[id].used = now
 	return os.Chtimes(x.resultPath(id), now, now)
 }
 
-// removeResult forgets a result, before its tree is deleted.
+// removeResult removes a result from the index, before its tree is deleted.
 func (x *index) removeResult(id string) error {
 	if err := os.Remove(x.resultPath(id)); err != nil {
 		return fmt.Errorf("forget result %s: %w", id, err)

@@ -12,7 +12,7 @@ import (
 type buildLog struct {
 	to       io.Writer
 	atStart  bool
-	writeErr error // first error of to
+	writeErr error // first error of the underlying writer
 }
 
 func (l *buildLog) Write(p []byte) (int, error) {
@@ -43,7 +43,7 @@ func (l *buildLog) reportKilledProcess(exit Exit) error {
 	return l.writeNote("[the command succeeded, but one of its processes was killed at the memory limit of %v]", bytesize.Size(exit.OutOfMemory))
 }
 
-// suggestNetwork says how to give a network to a command that has failed without one.
+// suggestNetwork explains how to give a network to a command that has failed without one.
 func (l *buildLog) suggestNetwork(c Command, exit Exit, how string) error {
 	if exit.Code == 0 || exit.OutOfMemory > 0 || exit.DiskFull != "" || c.Network != "" {
 		return nil

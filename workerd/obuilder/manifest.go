@@ -17,7 +17,7 @@ import (
 // item is a file, link or directory to copy.
 type item struct {
 	Path    string    `json:"-"` // in the source
-	Name    rawString // of itself; empty: the source's root
+	Name    rawString // its base name; empty: the source's root
 	Hash    string    // of a file's content
 	Exec    bool      // of a file
 	Target  rawString // of a link
@@ -25,13 +25,13 @@ type item struct {
 	Kind    string    // "file", "link" or "dir"
 }
 
-// rawString is text that may not be valid UTF-8. JSON replaces invalid bytes in strings, so that
-// different names could become equal. An exact is written as bytes instead.
+// rawString is text that may not be valid UTF-8. JSON replaces invalid bytes in strings, so that different
+// names could become equal. A rawString is marshalled as bytes instead.
 type rawString string
 
 func (e rawString) MarshalJSON() ([]byte, error) { return json.Marshal([]byte(e)) }
 
-// scanSource describes what a source names, except excluded files.
+// scanSource describes the file or tree at a source path, without excluded files.
 func scanSource(root *os.Root, source string, exclude []string) (item, error) {
 	clean := strings.TrimPrefix(path.Clean("/"+source), "/")
 	if clean == "" {
@@ -55,7 +55,7 @@ func checkSourcePath(root *os.Root, clean, source string) error {
 		case errors.Is(err, fs.ErrNotExist):
 			return Failed("source %q does not exist: check the path, which starts at the root of the context or of the nested build", source)
 		case err != nil:
-			return fmt.Errorf("look at source %q: %w", source, err)
+			return fmt.Errorf("stat source %q: %w", source, err)
 		case !last && info.Mode()&fs.ModeSymlink != 0:
 			return Failed("source %q: %s is a symbolic link, which copies do not follow: name the directory that it points to", source, way)
 		case !last && !info.IsDir():
@@ -77,7 +77,7 @@ func (s *scanner) scanItem(name string) (item, error) {
 	}
 	info, err := s.root.Lstat(name)
 	if err != nil {
-		return it, fmt.Errorf("look at source: %w", err)
+		return it, fmt.Errorf("stat source: %w", err)
 	}
 	switch {
 	case info.IsDir():

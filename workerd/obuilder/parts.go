@@ -100,13 +100,13 @@ type Secret struct {
 // may exceed.
 type Limits = cgroup.Limits
 
-// Exit says how a command ended.
+// Exit describes how a command ended.
 type Exit struct {
 	Code        int
 	OutOfMemory int64 // the memory limit in bytes if a process was killed at it; otherwise 0
 
-	// DiskFull says that the disk was full when the command failed; otherwise "". Engine.Run
-	// sets it, sandboxes do not.
+	// DiskFull is a message if the disk was full when the command failed; otherwise "". Engine.Run sets it,
+	// sandboxes do not.
 	DiskFull string
 }
 
@@ -129,6 +129,6 @@ type Fetcher interface {
 type Image struct {
 	Digest string   // digest of its manifest: sha256:...
 	Env    []string // variables NAME=VALUE from its configuration
-	// Architecture is Go's name of the processor that it is for; "": not known.
+	// Architecture is the image's architecture, by its Go name; "": unknown.
 	Architecture string `json:",omitempty"`
 }

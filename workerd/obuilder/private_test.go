@@ -13,8 +13,8 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder/enginetest"
 )
 
-// Who brings a login for an image gets it, also from the cache. Nobody else does: what
-// is kept of a private image, and of steps on it, is no way around its registry.
+// Only a build with a login for a private image gets it, even from the cache. The cached image, and the
+// steps on it, cannot be used to bypass the registry.
 func TestPrivateImages(t *testing.T) {
 	b := newFixture(t, "overlay")
 	image := enginetest.ServePrivate(t)
@@ -43,7 +43,7 @@ func TestPrivateImages(t *testing.T) {
 	checkNoFileContains(t, b.root, "hunter2")
 }
 
-// checkNoFileContains checks that no file has a text in it.
+// checkNoFileContains checks that no file contains a text.
 func checkNoFileContains(t *testing.T, dir, text string) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {

@@ -101,7 +101,7 @@ func (e *Engine) Delete(id string) error {
 	return all
 }
 
-// collectDescendants lists a result after all results that are based on it.
+// collectDescendants appends all results that are based on a result, and then that result.
 func (e *Engine) collectDescendants(id string, into *[]string) {
 	if e.index.entries[id] == nil {
 		return

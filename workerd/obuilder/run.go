@@ -23,7 +23,7 @@ type runInput struct {
 	Secrets       []signedSecret
 	Scope         string     `json:",omitempty"` // see scopeOf
 	Owner         *spec.User `json:",omitempty"` // see workdirOwner
-	Limits        Limits     `json:",omitzero"`  // a command may succeed with less than it would have done
+	Limits        Limits     `json:",omitzero"`  // a command may succeed under limits and yet produce less
 	ShmBytes      int64      `json:",omitzero"`
 }
 
@@ -49,8 +49,8 @@ func (b *build) applyRun(ctx context.Context, c *buildState, op spec.Run) error 
 	}})
 }
 
-// scopeOf returns the scope that may use the result of a run; "": every build. Caches, the
-// network and secrets may give another client's build something else.
+// scopeOf returns the scope that may use the result of a run; "": every build. With caches, the network or
+// secrets, another client's build might get a different result.
 func (b *build) scopeOf(op spec.Run) string {
 	if len(op.Caches) > 0 || op.Network != "" || len(op.Secrets) > 0 {
 		return b.Scope
@@ -61,8 +61,8 @@ func (b *build) scopeOf(op spec.Run) string {
 // defaultPath is used if the image sets no PATH.
 const defaultPath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-// withPassedEnv adds the variables that are not part of the id, unless they are set. Of
-// those with the same name, the first counts.
+// withPassedEnv adds the variables that are not part of the id, unless they are already set. The first
+// value of a name wins.
 func (b *build) withPassedEnv(env []string) []string {
 	all := &buildState{env: slices.Clone(env)}
 	for _, v := range slices.Concat(b.Passed, []string{defaultPath}) {

@@ -23,7 +23,7 @@ func (b *fixture) buildInScope(scope, steps string) (id, log string) {
 	return b.build(r)
 }
 
-// What one client's step leaves in a cache is for its scope alone.
+// Files that one client's step leaves in a cache are visible only in its scope.
 func TestCachesOfScopes(t *testing.T) {
 	forEachStore(t, func(b *fixture) {
 		const mount = `(run (cache (c (target /c))) (shell "`
@@ -40,8 +40,8 @@ func TestCachesOfScopes(t *testing.T) {
 	})
 }
 
-// A result that caches, the network or secrets may have had a part in is found in its
-// scope alone, and so is what is based on it.
+// A result that may depend on caches, the network or secrets is found only in its scope, and so are the
+// results based on it.
 func TestResultsOfScopes(t *testing.T) {
 	b := newFixture(t, "overlay")
 	for _, fields := range []string{`(cache (c (target /c)))`, `(network host)`, `(secrets (s (target /s)))`} {
@@ -57,8 +57,8 @@ func TestResultsOfScopes(t *testing.T) {
 	}
 }
 
-// Everybody shares the results that depend on nothing but the spec and what it copies,
-// also where what it copies was made apart.
+// All scopes share results that depend only on the spec and the files it copies, even if those files were
+// built separately.
 func TestSharedResults(t *testing.T) {
 	b := newFixture(t, "overlay")
 	b.buildInScope("alice", `(run (shell "`+uuid+`")) (run (network host) (shell "`+uuid+`"))`)
@@ -76,7 +76,7 @@ func TestSharedResults(t *testing.T) {
 	}
 }
 
-// openReleased opens a store that weir 42e8b8d has filled. In the archive busybox is missing.
+// openReleased opens a store that weir 42e8b8d has filled. The archive omits busybox.
 func openReleased(t *testing.T) *fixture {
 	t.Helper()
 	enginetest.NeedRoot(t)
@@ -92,8 +92,8 @@ func openReleased(t *testing.T) *fixture {
 	return newFixtureIn(t, "overlay", root)
 }
 
-// Of what weir 42e8b8d has kept, a client finds what everybody may have, and nothing that
-// other clients may have had a part in. A build without a scope finds it all.
+// In a store from weir 42e8b8d, a client finds the shareable results, and none that other clients may have
+// influenced. A build without a scope finds them all.
 func TestReleasedStore(t *testing.T) {
 	const shared, cached = `(run (shell "echo pure > /pure")) `, `(run (cache (c (target /c))) (shell "echo planted > /c/f; echo found $(cat /c/f)"))`
 	const look = `(run (cache (c (target /c))) (shell "ls /c"))`
@@ -114,8 +114,7 @@ func TestReleasedStore(t *testing.T) {
 	}
 }
 
-// A command may succeed with less than it would have done without the job's limits: jobs
-// with others do not get its result.
+// A command may succeed under limits and yet produce less, so jobs with other limits do not get its result.
 func TestResultsOfLimits(t *testing.T) {
 	b := newFixture(t, "overlay")
 	r := b.request(`(run (shell "x=$(sh -c 'for i in $(seq 40); do sleep 1 >&- & done; y=$(yes | head -c 64000000); echo all'); echo found $x"))`)

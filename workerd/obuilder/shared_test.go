@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder"
 )
 
-// runningBuild is a build that runs.
+// runningBuild is a build in progress.
 type runningBuild struct {
 	*output
 	leave context.CancelCauseFunc
@@ -45,8 +45,8 @@ func (b *fixture) awaitOutput(s *runningBuild, text string) {
 
 var identifier = regexp.MustCompile(`\n[0-9a-f]{8}-[0-9a-f-]{27}\n`)
 
-// awaitIdentifier waits for the identifier that the step at a gate prints: a build that has it
-// in its log is attached to the step.
+// awaitIdentifier waits for the identifier that the step at a gate prints. A build that has it in its log
+// is attached to the step.
 func (b *fixture) awaitIdentifier(s *runningBuild) string {
 	b.Helper()
 	ctx, cancel := context.WithTimeout(b.Context(), time.Minute)
@@ -63,7 +63,7 @@ func (b *fixture) awaitIdentifier(s *runningBuild) string {
 	}
 }
 
-// gate is what a step waits at until the test opens it.
+// gate blocks a step until the test opens it.
 type gate struct {
 	*testing.T
 	listener net.Listener
@@ -79,13 +79,13 @@ func newGate(t *testing.T) *gate {
 	return &gate{t, l}
 }
 
-// step is one that waits at the gate in the middle.
+// step returns a step that waits at the gate halfway through.
 func (g *gate) step(end string) string {
 	port := g.listener.Addr().(*net.TCPAddr).Port
 	return fmt.Sprintf(`(run (network host) (shell "cat /proc/sys/kernel/random/uuid; nc 127.0.0.1 %d; %s"))`, port, end)
 }
 
-// awaitArrival waits for a step to come to the gate, and gives what lets it pass.
+// awaitArrival waits for a step to reach the gate, and returns the connection that holds it there.
 func (g *gate) awaitArrival() net.Conn {
 	g.Helper()
 	if err := g.listener.(*net.TCPListener).SetDeadline(time.Now().Add(time.Minute)); err != nil {
@@ -98,7 +98,7 @@ func (g *gate) awaitArrival() net.Conn {
 	return c
 }
 
-// openAll lets pass whatever comes until the test's end.
+// openAll lets every step pass until the test ends.
 func (g *gate) openAll() {
 	for {
 		c, err := g.listener.Accept()
@@ -153,7 +153,7 @@ func TestEqualStepsFailTogether(t *testing.T) {
 	}
 }
 
-// A build does not fail for the limits of another one that runs the same step.
+// A build does not fail because of the limits of another build that runs the same step.
 func TestSharedStepsKeepLimitsSeparate(t *testing.T) {
 	b := newFixture(t, "overlay")
 	g := newGate(t)
@@ -176,7 +176,7 @@ func TestSharedStepsKeepLimitsSeparate(t *testing.T) {
 	}
 }
 
-// Who leaves does not end a step that another waits for, also not who began it.
+// A cancelled build does not stop a step that another build waits for, even if it started the step.
 func TestSharedStepSurvivesCancelledBuild(t *testing.T) {
 	b := newFixture(t, "overlay")
 	g := newGate(b.T)
@@ -198,8 +198,7 @@ func TestSharedStepSurvivesCancelledBuild(t *testing.T) {
 	}
 }
 
-// When the last one leaves the step is killed, leaves nothing, and the next build
-// begins it again.
+// When the last build leaves, the step is killed and leaves nothing, and the next build starts it again.
 func TestSharedStepStopsWithLastBuild(t *testing.T) {
 	b := newFixture(t, "overlay")
 	g := newGate(b.T)
@@ -216,7 +215,7 @@ func TestSharedStepStopsWithLastBuild(t *testing.T) {
 	if !errors.Is(one.err, errLeft) || !errors.Is(two.err, errLeft) {
 		b.Errorf("%v, %v", one.err, two.err)
 	}
-	_ = at.Close() // should three have come before they left
+	_ = at.Close() // in case three joined before they left
 	go g.openAll()
 	<-three.ended
 	if three.err != nil || strings.Count(three.String(), "ended\n") != 1 {
@@ -225,7 +224,7 @@ func TestSharedStepStopsWithLastBuild(t *testing.T) {
 	b.checkNothingLeft()
 }
 
-// A pruning in the middle of a build spares what the build stands on.
+// Pruning during a build spares the results that the build is based on.
 func TestPruneSparesRunningBuilds(t *testing.T) {
 	b := newFixture(t, "overlay")
 	g := newGate(t)

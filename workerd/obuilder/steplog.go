@@ -19,8 +19,8 @@ type stepLog struct {
 
 	mu       sync.Mutex
 	size     int64
-	fileErr  error  // error of the file, which takes no more
-	overflow []byte // output since then, which may say why the command fails
+	fileErr  error  // write error, after which nothing more goes to the file
+	overflow []byte // output since then, which may explain why the command fails
 	complete bool
 	changed  chan struct{} // closed at the next change
 	readers  int
@@ -99,7 +99,7 @@ func (l *stepLog) currentState() (size int64, ended bool, changed <-chan struct{
 	return l.size, l.complete, l.changed
 }
 
-// addReader adds a reader, which must call leave. The log must not have ended.
+// addReader adds a reader, which must call removeReader. The log must not be complete yet.
 func (l *stepLog) addReader() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

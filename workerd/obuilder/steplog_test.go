@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// A step's log keeps its beginning, says where it was cut, and lets the step go on.
+// A step's log keeps its beginning and marks where it was truncated, and the step continues.
 func TestStepLogIsLimited(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "log")
 	l, err := createLog(file)
@@ -31,7 +31,7 @@ func TestStepLogIsLimited(t *testing.T) {
 	}
 }
 
-// A disk that is broken, and not full, is no fault of the step's, however that has ended.
+// An error of a disk that is not full is never the step's fault, however the step ended.
 func TestDiskErrorIsWorkersFault(t *testing.T) {
 	err := withDiskError(Failed("the command exited with code 137"), syscall.EIO, t.TempDir())
 	var failure *Failure
@@ -40,7 +40,7 @@ func TestDiskErrorIsWorkersFault(t *testing.T) {
 	}
 }
 
-// Readers get all of it, whenever they come.
+// Readers get the whole log, whenever they join.
 func TestStepLogIsFollowed(t *testing.T) {
 	l, err := createLog(filepath.Join(t.TempDir(), "log"))
 	if err != nil {

@@ -23,7 +23,7 @@ func (b *build) workdirOwner(c *buildState) (*spec.User, error) {
 	if err != nil {
 		return nil, fmt.Errorf("look for the working directory: %w", err)
 	}
-	defer func() { _ = v.Close() }() // a view has nothing to lose
+	defer func() { _ = v.Close() }() // a view is read-only, so errors do not matter
 	tree, err := inroot.Open(v.Dir())
 	if err != nil {
 		return nil, fmt.Errorf("look for the working directory: %w", err)
@@ -35,8 +35,8 @@ func (b *build) workdirOwner(c *buildState) (*spec.User, error) {
 	return &owner, nil
 }
 
-// makeWorkdir makes a command's working directory if it is missing, possibly within a cache.
-// The sandbox would make all its missing parents root's.
+// makeWorkdir makes a command's working directory if it is missing, possibly within a cache. The sandbox
+// would create it and its missing parents as root.
 func makeWorkdir(tree string, c Command, owner spec.User) error {
 	dir := c.Dir
 	for _, b := range c.Binds {
@@ -46,7 +46,7 @@ func makeWorkdir(tree string, c Command, owner spec.User) error {
 	}
 	for _, mounted := range []string{"/dev", "/proc", "/sys"} {
 		if _, ok := pathWithin(dir, mounted); ok {
-			return nil // what the tree has there is hidden
+			return nil // a mount hides that part of the tree
 		}
 	}
 	root, err := inroot.Open(tree)
@@ -66,7 +66,7 @@ func makeWorkdir(tree string, c Command, owner spec.User) error {
 	return nil
 }
 
-// pathWithin gives a path as seen from a directory, if it is there or below.
+// pathWithin returns a path as seen from a directory, and reports whether it is in that directory.
 func pathWithin(name, dir string) (string, bool) {
 	below, ok := strings.CutPrefix(name+"/", strings.TrimSuffix(dir, "/")+"/")
 	return "/" + below, ok

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// A directory that is missing is made for the user at the time of its (workdir ...), also
-// within a cache. One that is there stays as it is.
+// A missing directory is created for the user at the time of its (workdir ...), even within a cache. An
+// existing one is not changed.
 func TestWorkdirOwner(t *testing.T) {
 	b := newFixture(t, "overlay")
 	const show = `(shell "stat -c %u:%g . && touch here"))`
@@ -24,7 +24,7 @@ func TestWorkdirOwner(t *testing.T) {
 	}
 }
 
-// What a directory is not, the job has wrong.
+// A working directory that is not a directory is the job's fault.
 func TestWorkdirMustBeDirectory(t *testing.T) {
 	b := newFixture(t, "overlay")
 	for _, c := range []struct{ steps, says string }{

@@ -43,7 +43,7 @@ func (r *reader) readEscape(at Pos, b *strings.Builder) error {
 	case c == '\n':
 		r.readByte()
 		r.skipIndentation(b)
-	case c == '\r': // it stays, without the backslash
+	case c == '\r': // kept, without the backslash
 	case isDigits(r.peekString(0, 3), 3, "0123456789"):
 		return r.readByteCode(at, b, r.peekString(0, 3), 10)
 	case c == 'x' && isDigits(r.peekString(1, 2), 2, "0123456789abcdefABCDEF"):
@@ -55,8 +55,8 @@ func (r *reader) readEscape(at Pos, b *strings.Builder) error {
 	return nil
 }
 
-// skipIndentation skips the indentation after an escaped line break. A backslash there keeps a blank at
-// the beginning of a line: earlier versions of weir wrote specs so.
+// skipIndentation skips the indentation after an escaped line break. A backslash there keeps a space at the
+// beginning of a line: earlier versions of weir wrote specs that way.
 func (r *reader) skipIndentation(b *strings.Builder) {
 	for r.peek(0) == ' ' || r.peek(0) == '\t' {
 		r.readByte()
@@ -66,11 +66,11 @@ func (r *reader) skipIndentation(b *strings.Builder) {
 	}
 }
 
-// readByteCode writes the byte with the number in text.
+// readByteCode consumes text, a number in the given base, and writes the byte with that value.
 func (r *reader) readByteCode(at Pos, b *strings.Builder, text string, base int) error {
 	n, err := strconv.ParseUint(text, base, 8)
 	if err != nil {
-		return Errorf(at, `\%s is no byte: the largest is \255`, text)
+		return Errorf(at, `\%s is not a byte: the largest is \255`, text)
 	}
 	for range text {
 		r.readByte()

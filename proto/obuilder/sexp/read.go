@@ -64,7 +64,7 @@ func (r *reader) peek(n int) byte {
 	return 0
 }
 
-// readByte skips one byte. Only the first byte of a character changes the column.
+// readByte consumes and returns one byte. Only the first byte of a character changes the column.
 func (r *reader) readByte() byte {
 	c := r.text[r.off]
 	r.off++

@@ -75,7 +75,7 @@ func TestReadErrors(t *testing.T) {
 		{"(a #| b", Pos{1, 4}, "add the missing |#"},
 		{"(a |#)", Pos{1, 4}, "has no matching #|"},
 		{"(a b#|c|#)", Pos{1, 5}, "double quotes"},
-		{"(é \"\\300\")", Pos{1, 5}, "no byte"},
+		{"(é \"\\300\")", Pos{1, 5}, "not a byte"},
 		{"(a #;)", Pos{1, 4}, "no expression"},
 		{"\xff\xfe(\x00a\x00)\x00", Pos{1, 1}, "in UTF-16: save it as UTF-8"},
 		{"\xfe\xff\x00(\x00a\x00)", Pos{1, 1}, "in UTF-16"},

@@ -40,7 +40,7 @@ func decodeCopy(n sexp.Node, scope []string) (Op, error) {
 	return c, nil
 }
 
-// decodeOrigin reads where a copy gets its files.
+// decodeOrigin reads the from field of a copy: the name of a nested build, or "" for the context.
 func decodeOrigin(n sexp.Node, scope []string) (string, error) {
 	if len(n.Items) == 0 || len(n.Items) == 2 && !n.Items[1].List && n.Items[1].Atom == "context" {
 		return "", nil

@@ -45,7 +45,7 @@ func oneLineSpec(s *Spec) string {
 	return "(" + strings.Join(parts, " ") + ")"
 }
 
-// badInput is what is refused: the text, where, and what the message must say.
+// badInput lists invalid specs: the text, the error's position, and its expected message.
 var badInput = []struct {
 	text         string
 	line, column int

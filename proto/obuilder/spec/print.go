@@ -7,10 +7,10 @@ import (
 	"github.com/weirbuild/weir/proto/obuilder/sexp"
 )
 
-// maxWidth is the longest line for a copy. Longer ones are broken.
+// maxWidth is the longest line for a copy. Longer ones are wrapped.
 const maxWidth = 80
 
-// String returns the spec in canonical form. It has no comments but those that are operations.
+// String returns the spec in canonical form, without comments other than (comment ...) operations.
 func (s *Spec) String() string { return printSpec(s, nil) }
 
 // Format returns a spec in canonical form. Each comment stays near the same item.
@@ -117,8 +117,8 @@ func (p *printer) writeItem(n sexp.Node, at span) {
 	p.writeTrailingComments(at.end)
 }
 
-// writeNode writes a list. Each field of a run has its own line, and so do those of a copy that is
-// too long.
+// writeNode writes an atom or a list. Each field of a run gets its own line, and so does each field of a
+// copy that is too long.
 func (p *printer) writeNode(n sexp.Node, level int) {
 	if !n.List {
 		p.writeAtom(n.Atom)

@@ -28,7 +28,7 @@ func TestFormat(t *testing.T) {
 	}
 }
 
-// Commands are printed as OBuilder's own library prints them, and so it reads them back.
+// Commands are printed the way OBuilder's own library prints them, so that it can read them back.
 func TestFormatCommands(t *testing.T) {
 	for command, want := range map[string]string{
 		`"if true; then\n  echo hi\nfi"`: ` "if true; then\
@@ -52,8 +52,8 @@ func TestFormatRefuses(t *testing.T) {
 	}
 }
 
-// A text that can be read means the same once printed or formatted, formatting
-// twice changes nothing, and no comment is lost.
+// A valid spec means the same once printed or formatted, formatting twice changes nothing, and no comment
+// is lost.
 func FuzzFormat(f *testing.F) {
 	in, err := os.ReadFile("testdata/messy.in")
 	if err != nil {

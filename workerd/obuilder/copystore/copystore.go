@@ -54,7 +54,7 @@ func (s *Store) Create(id, base string) (obuilder.Draft, error) {
 	return d, nil
 }
 
-// makeRoot makes the root of a tree or cache. Builds see its mode, so the umask must not count.
+// makeRoot makes the root of a tree or cache. Builds see its mode, so the umask must not affect it.
 func makeRoot(dir string) error { return errors.Join(os.Mkdir(dir, 0o700), os.Chmod(dir, 0o755)) }
 
 // draft is a tree that is being made.
@@ -67,8 +67,8 @@ type draft struct {
 	last     stamp // of the last copies
 }
 
-// stamp tells whether a file was changed. Every change gives a file a new ctime, once the clock
-// has moved on. The inode alone is not enough, because a new file may reuse one.
+// stamp detects whether a file was changed. Every change gives a file a new ctime, once the clock has
+// advanced. The inode alone is not enough, because a new file may reuse one.
 type stamp struct {
 	ino   uint64
 	ctime unix.Timespec

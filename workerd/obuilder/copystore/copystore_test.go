@@ -17,7 +17,7 @@ func TestStore(t *testing.T) {
 	storetest.Run(t, func(root string) (obuilder.Store, error) { return copystore.Open(root) })
 }
 
-// What a step does not touch is kept once.
+// Files that a step does not touch are stored once.
 func TestUntouchedFilesAreShared(t *testing.T) {
 	enginetest.NeedRoot(t)
 	s, err := copystore.Open(t.TempDir())
@@ -53,8 +53,8 @@ func TestUntouchedFilesAreShared(t *testing.T) {
 	}
 }
 
-// A file that is replaced at once is new, also where the new one gets the number of the
-// old one, as on ext4 and xfs, and the clock has not moved on.
+// A file that is replaced immediately counts as new, even if it reuses the old inode number, as on ext4 and
+// xfs, and the clock has not advanced.
 func TestImmediateReplacementIsDetected(t *testing.T) {
 	enginetest.NeedRoot(t)
 	s, err := copystore.Open(t.TempDir())

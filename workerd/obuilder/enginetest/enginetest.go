@@ -40,7 +40,7 @@ func Need(t testing.TB, program, pkg string) string {
 	return path
 }
 
-// Missing skips a test and says what is missing.
+// Missing skips a test and reports what is missing.
 func Missing(t testing.TB, what string) {
 	t.Helper()
 	if os.Getenv("WEIR_NO_SKIP") != "" {

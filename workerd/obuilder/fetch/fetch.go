@@ -26,7 +26,7 @@ import (
 	"github.com/weirbuild/weir/workerd/outage"
 )
 
-// Config says where images come from.
+// Config configures where images come from.
 type Config struct {
 	// Mirrors are asked in order, before the registry that they mirror.
 	Mirrors []Mirror
@@ -167,7 +167,8 @@ func registryName(ref name.Reference) string {
 	return registry
 }
 
-// explainFetchError returns a Failure if the reference is wrong, and otherwise an error of the registry.
+// explainFetchError returns a Failure if the reference is wrong or access is denied, and otherwise a masked
+// registry error.
 func explainFetchError(ctx context.Context, ref string, l *logins.Set, err error) error {
 	var answer *transport.Error
 	var failure *obuilder.Failure
@@ -198,8 +199,8 @@ func explainFetchError(ctx context.Context, ref string, l *logins.Set, err error
 	return fmt.Errorf("fetch image %s: %w", ref, err)
 }
 
-// explainLogins says why the job's config.json has no credentials for an image, as an addition to
-// an error; "": there is nothing to say.
+// explainLogins explains why the job's config.json has no credentials for an image, as a suffix for an
+// error; "" if there is nothing to add.
 func explainLogins(ref string, l *logins.Set) string {
 	parsed, err := name.ParseReference(ref)
 	if err != nil || l.ExplainMissing(parsed.Context()) == "" {
@@ -208,7 +209,7 @@ func explainLogins(ref string, l *logins.Set) string {
 	return "; " + l.ExplainMissing(parsed.Context())
 }
 
-// firstErrorLine returns an error's text on one line.
+// firstErrorLine returns the first line of an error's text.
 func firstErrorLine(err error) string {
 	first, _, _ := strings.Cut(err.Error(), "\n")
 	return first

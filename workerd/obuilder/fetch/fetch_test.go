@@ -34,7 +34,7 @@ import (
 	"github.com/weirbuild/weir/workerd/outage"
 )
 
-// serve runs a real registry, with handle around it, that has img as ref.
+// serve runs a real registry, wrapped in handle, that serves img in repo.
 func serve(t *testing.T, repo string, img v1.Image, handle func(http.Handler) http.Handler) (host string) {
 	t.Helper()
 	r := registry.New(registry.Logger(log.New(io.Discard, "", 0)))
@@ -72,7 +72,7 @@ func TestMirror(t *testing.T) {
 	})
 }
 
-// The path of a mirror is a project in a registry, or the place of a registry on a web server.
+// The path of a mirror is a project in a registry, or the location of a registry on a web server.
 func TestMirrorWithPath(t *testing.T) {
 	enginetest.NeedRoot(t)
 	img := fetchtest.Image(t, []string{"FROM=mirror"}, []fetchtest.Entry{fetchtest.File("a", "1", 0o644)})
@@ -153,7 +153,7 @@ func (keychain) Resolve(authn.Resource) (authn.Authenticator, error) {
 	return &authn.Basic{Username: "ann", Password: "hunter2"}, nil
 }
 
-// requireLogin lets only Ann pass.
+// requireLogin admits only Ann.
 func requireLogin(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if user, password, _ := r.BasicAuth(); user != "ann" || password != "hunter2" {
@@ -165,7 +165,7 @@ func requireLogin(next http.Handler) http.Handler {
 	})
 }
 
-// What a mirror gives is kept for all jobs: one job's login must not open it.
+// Images from a mirror are cached for all jobs, so one job's login must not be used for it.
 func TestMirrorGetsNoLogins(t *testing.T) {
 	mirror := serve(t, "a:v1", fetchtest.Image(t, []string{"FROM=mirror"}), requireLogin)
 	origin := serve(t, "a:v1", fetchtest.Image(t, []string{"FROM=registry"}), nil)
@@ -174,7 +174,7 @@ func TestMirrorGetsNoLogins(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := fetch.Config{Mirrors: []fetch.Mirror{{Registry: origin, Host: mirror, Plain: true}}}
-	for from, keys := range map[string]authn.Keychain{"registry": nil, "mirror": keychain{}} { // the machine's own may
+	for from, keys := range map[string]authn.Keychain{"registry": nil, "mirror": keychain{}} { // the machine's own credentials may be used
 		c.Keychain = keys
 		img, err := fetch.New(c).Fetch(t.Context(), origin+"/a:v1", l, t.TempDir(), io.Discard)
 		if err != nil || !slices.Equal(img.Env, []string{"FROM=" + from}) {
@@ -227,7 +227,7 @@ func TestCancelledPull(t *testing.T) {
 					w.Header()[key] = values
 				}
 				w.WriteHeader(answer.Code)
-				_, _ = w.Write(answer.Body.Bytes()) // the client sees what is missing
+				_, _ = w.Write(answer.Body.Bytes()) // the client notices the missing bytes
 				return
 			}
 			w.Header().Set("Content-Length", strconv.Itoa(answer.Body.Len()))

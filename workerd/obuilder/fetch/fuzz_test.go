@@ -14,12 +14,12 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder/fetchtest"
 )
 
-// tree is what layers add up to: files with their content, and directories.
+// tree is the combined result of layers: files with their content, and directories.
 type tree map[string]string
 
 const directory = "/"
 
-// apply is a layer without links, entry by entry; false where a file is in the way.
+// apply applies a layer without links, entry by entry. It returns false if a file is in the way.
 func (t tree) apply(layer []fetchtest.Entry) bool {
 	made := map[string]bool{}
 	for _, e := range layer {
@@ -56,7 +56,7 @@ func (t tree) apply(layer []fetchtest.Entry) bool {
 	return true
 }
 
-// treeIn is what is below a directory.
+// treeIn reads the tree below a directory.
 func treeIn(t *testing.T, dir string) tree {
 	all := tree{}
 	err := filepath.WalkDir(dir, func(file string, e fs.DirEntry, err error) error {
@@ -78,8 +78,8 @@ func treeIn(t *testing.T, dir string) tree {
 	return all
 }
 
-// FuzzLayers unpacks layers of a few names, each chosen by two bytes, and compares the tree with
-// what they add up to. Where there are links as well, nothing outside of the tree changes.
+// FuzzLayers unpacks layers of a few names, each chosen by two bytes, and compares the tree with a model.
+// If there are links as well, nothing outside the tree may change.
 func FuzzLayers(f *testing.F) {
 	f.Add([]byte("\x01\x11\x12\x22\x83\x01\x31\x14\x05"), false)
 	for seed := range byte(40) {
@@ -135,8 +135,8 @@ func FuzzLayers(f *testing.F) {
 	})
 }
 
-// An opaque mark may come after what its layer has in the directory: also further down only that
-// stays. A mark that names no entry is refused.
+// An opaque mark may follow its layer's own entries in the directory; only those stay, at any depth. A
+// whiteout that names no entry is refused.
 func TestWhiteouts(t *testing.T) {
 	below := []fetchtest.Entry{fetchtest.File("a/b/old", "1", 0o644), fetchtest.File("a/c/old", "1", 0o644)}
 	mark := func(names ...string) (layer []fetchtest.Entry) {
@@ -153,7 +153,7 @@ func TestWhiteouts(t *testing.T) {
 		t.Errorf("the tree is %q, want %q", got, want)
 	}
 	for _, name := range []string{"a/b/.wh.", "a/b/.wh..", "a/b/.wh..."} {
-		if err := unpackImage(t.Context(), fetchtest.Image(t, nil, below, mark(name)), t.TempDir()); err == nil || !strings.Contains(err.Error(), "removes no entry") {
+		if err := unpackImage(t.Context(), fetchtest.Image(t, nil, below, mark(name)), t.TempDir()); err == nil || !strings.Contains(err.Error(), "does not name an entry") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -49,7 +49,7 @@ func (l resumableLayer) Compressed() (io.ReadCloser, error) {
 		return nil, err
 	}
 	if digest.Algorithm != "sha256" {
-		return nil, fmt.Errorf("layer %s: unknown kind of digest", digest)
+		return nil, fmt.Errorf("layer %s: unsupported digest algorithm", digest)
 	}
 	return &download{ctx: l.of.ctx, from: l.of.from, digest: digest, size: size, sum: sha256.New()}, nil
 }
@@ -115,7 +115,7 @@ func (d *download) requestRemainder() (err error) {
 
 func (d *download) verifyDigest() error {
 	if hex.EncodeToString(d.sum.Sum(nil)) != d.digest.Hex {
-		return fmt.Errorf("layer %s: %s sent other content", d.digest, d.from.serviceName())
+		return fmt.Errorf("layer %s: %s sent content that does not match the digest", d.digest, d.from.serviceName())
 	}
 	return io.EOF
 }
@@ -169,7 +169,7 @@ func withoutURL(err error) error {
 func checkRedirect(next *http.Request, before []*http.Request) error {
 	host := next.URL.Hostname()
 	if len(before) >= 10 {
-		return errors.New("the registry redirects without end")
+		return errors.New("the registry redirects too many times")
 	}
 	ip, err := netip.ParseAddr(host)
 	if err != nil || host == before[0].URL.Hostname() {

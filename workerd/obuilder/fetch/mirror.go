@@ -41,8 +41,8 @@ func ParseMirror(text string) (Mirror, error) {
 // route leads to a mirror's repositories: HOST/root/v2/project/REPOSITORY.
 type route struct{ root, project string }
 
-// candidateRoutes returns what the mirror's path may mean. Unless it contains /v2, it is either a project,
-// as in Harbor, or the registry's place on a web server, as in Nexus.
+// candidateRoutes returns the possible meanings of the mirror's path. Unless it contains /v2, it is either
+// a project, as in Harbor, or the registry's location on a web server, as in Nexus.
 func (m Mirror) candidateRoutes() []route {
 	if root, project, ok := strings.Cut(m.Path+"/", "/v2/"); ok {
 		return []route{{root, strings.TrimSuffix("/"+project, "/")}}

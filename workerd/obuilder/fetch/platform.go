@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder"
 )
 
-// platformRank says how well this processor runs programs of a platform. 0 means not at all;
-// otherwise, a lower number is better.
+// platformRank ranks how well this processor runs programs of a platform. 0 means not at all; otherwise, a
+// lower number is better.
 func platformRank(p *v1.Platform) int {
 	if p == nil { // old registries do not name it
 		p = &v1.Platform{OS: "linux", Architecture: "amd64"}

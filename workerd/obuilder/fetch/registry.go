@@ -81,7 +81,7 @@ func (r *registry) classifyError(err error) error {
 	var slow net.Error
 	switch {
 	case errors.As(err, &answer) && (answer.StatusCode >= 500 || answer.StatusCode == http.StatusRequestTimeout):
-	case errors.As(err, &answer) && answer.StatusCode == http.StatusTooManyRequests: // only a mirror's: see heedful
+	case errors.As(err, &answer) && answer.StatusCode == http.StatusTooManyRequests: // only from a mirror: see rateLimitTransport
 	case errors.As(err, &unreachable), errors.As(err, &unknown), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 	case errors.As(err, &slow) && slow.Timeout(): // as in a TLS handshake
 	default:

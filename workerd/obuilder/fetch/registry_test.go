@@ -33,8 +33,8 @@ import (
 	"github.com/weirbuild/weir/workerd/outage"
 )
 
-// disconnectAfter is a registry that cuts each connection after some bytes. It knows ranges, or
-// sends all again.
+// disconnectAfter makes a registry drop each connection after some bytes. It either supports ranges or
+// sends everything again.
 func disconnectAfter(after int, ranges bool, asked *atomic.Int32) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -49,10 +49,10 @@ func disconnectAfter(after int, ranges bool, asked *atomic.Int32) func(http.Hand
 			}
 			if len(body) < 1<<20 {
 				w.WriteHeader(answer.Code)
-				_, _ = w.Write(body) // the client sees what is missing
+				_, _ = w.Write(body) // the client notices the missing bytes
 				return
 			}
-			limit := int(asked.Add(1)) * after // or nothing would ever come to its end without ranges
+			limit := int(asked.Add(1)) * after // otherwise a download without ranges would never complete
 			if ranges {
 				body, limit = body[from:], after
 			}
@@ -68,7 +68,7 @@ func disconnectAfter(after int, ranges bool, asked *atomic.Int32) func(http.Hand
 	}
 }
 
-// A layer comes whole, however often its connection is cut.
+// A layer arrives whole, however often its connection is dropped.
 func TestCutConnections(t *testing.T) {
 	noise := make([]byte, 3<<20)
 	if _, err := rand.Read(noise); err != nil {
@@ -93,7 +93,7 @@ func TestCutConnections(t *testing.T) {
 	}
 }
 
-// A mirror that goes away in the middle of a layer is replaced by the registry itself.
+// If a mirror fails in the middle of a layer, the download continues from the registry itself.
 func TestMirrorFailureFallsBackToRegistry(t *testing.T) {
 	noise := make([]byte, 3<<20)
 	if _, err := rand.Read(noise); err != nil {
@@ -122,7 +122,7 @@ func TestMirrorFailureFallsBackToRegistry(t *testing.T) {
 	}
 }
 
-// A registry that is away fails the worker, not the job, and only after a while.
+// A registry outage is the worker's failure, not the job's, and only after a wait.
 func TestRegistryOutage(t *testing.T) {
 	s := httptest.NewServer(http.NotFoundHandler())
 	s.Close()
@@ -135,7 +135,7 @@ func TestRegistryOutage(t *testing.T) {
 	}
 }
 
-// A registry whose name is wrong is the job's mistake, and told soon.
+// A wrong registry name is the job's mistake, and is reported soon.
 func TestRegistryWithoutAHost(t *testing.T) {
 	c := fetch.Config{Outages: outage.Waiter{Limit: time.Minute}}
 	_, err := fetch.New(c).Fetch(t.Context(), "registry..nowhere/a:v1", nil, t.TempDir(), io.Discard) // no name server is asked for such a name
@@ -145,7 +145,7 @@ func TestRegistryWithoutAHost(t *testing.T) {
 	}
 }
 
-// rateLimit answers "too many requests" some times.
+// rateLimit answers "too many requests" a number of times.
 func rateLimit(times int32, header string) func(http.Handler) http.Handler {
 	var asked atomic.Int32
 	return func(next http.Handler) http.Handler {
@@ -160,7 +160,7 @@ func rateLimit(times int32, header string) func(http.Handler) http.Handler {
 	}
 }
 
-// A busy registry is asked again when it says, and the log tells why nothing happens.
+// A busy registry is retried when it asks to be, and the log explains the wait.
 func TestTooManyRequests(t *testing.T) {
 	img := fetchtest.Image(t, []string{"A=1"})
 	ref := serve(t, "a:v1", img, rateLimit(2, "1")) + "/a:v1"
@@ -184,7 +184,7 @@ func TestTooManyRequests(t *testing.T) {
 	}
 }
 
-// A busy mirror is waited for where the registry itself is out of reach.
+// A busy mirror is waited for if the registry itself is unreachable.
 func TestBusyMirror(t *testing.T) {
 	mirror := serve(t, "a:v1", fetchtest.Image(t, []string{"A=1"}), rateLimit(1, ""))
 	c := fetch.Config{Mirrors: []fetch.Mirror{{Registry: "127.0.0.1:1", Host: mirror, Plain: true}}}
@@ -193,7 +193,7 @@ func TestBusyMirror(t *testing.T) {
 	}
 }
 
-// An image of before 2017 is the job's mistake.
+// An image from before 2017 is the job's mistake.
 func TestOldManifest(t *testing.T) {
 	host := serve(t, "a:v1", fetchtest.Image(t, nil), nil)
 	put, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+host+"/v2/a/manifests/old", strings.NewReader(`{"schemaVersion":1}`))
@@ -227,8 +227,8 @@ func indexOf(t *testing.T, platforms ...v1.Platform) v1.ImageIndex {
 	return index
 }
 
-// Of an index a machine takes what its processor runs, and a job that names an image
-// without that is wrong.
+// A machine picks the image of an index that its processor can run. If there is none, that is the job's
+// mistake.
 func TestPlatforms(t *testing.T) {
 	here := v1.Platform{OS: "linux", Architecture: runtime.GOARCH}
 	later, never := here, here
@@ -250,7 +250,7 @@ func TestPlatforms(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// A layout may have an index in its own.
+		// A layout's index may contain another index.
 		dir := t.TempDir()
 		if path, err := layout.Write(dir, empty.Index); err != nil {
 			t.Fatal(err)
@@ -287,7 +287,7 @@ func (n *lostNetwork) RoundTrip(r *http.Request) (*http.Response, error) {
 	return answer, nil
 }
 
-// A registry that has answered before is waited for when it loses its name, or stands still.
+// A registry that has answered before is waited for if its name stops resolving, or if it hangs.
 func TestKnownRegistryIsWaitedFor(t *testing.T) {
 	defer func(was http.RoundTripper) { remote.DefaultTransport = was }(remote.DefaultTransport)
 	for _, lost := range []error{&net.DNSError{Name: "registry.example", IsNotFound: true}, os.ErrDeadlineExceeded} {

@@ -107,7 +107,7 @@ func (u *unpacker) unpackEntry(h *tar.Header, content io.Reader) error {
 	}
 	if hidden, ok := strings.CutPrefix(base, whiteout); ok {
 		if hidden == "" || hidden == "." || hidden == ".." {
-			return errors.New("it removes no entry of its directory")
+			return errors.New("the whiteout does not name an entry of its directory")
 		}
 		return u.root.RemoveAll(path.Join(dir, hidden))
 	}
@@ -139,10 +139,10 @@ func (u *unpacker) createEntry(name string, h *tar.Header, content io.Reader) er
 	case tar.TypeXGlobalHeader:
 		return nil
 	}
-	return fmt.Errorf("unknown kind %q of entry", h.Typeflag)
+	return fmt.Errorf("unknown entry type %q", h.Typeflag)
 }
 
-// removeLowerEntries removes what lower layers have in a directory.
+// removeLowerEntries removes the entries that lower layers have in a directory.
 func (u *unpacker) removeLowerEntries(dir string) error {
 	entries, err := u.root.List(dir)
 	for _, e := range entries {

@@ -121,7 +121,7 @@ func testLinks(t *testing.T, publish Publish) {
 	}
 }
 
-// capability is cap_net_raw=ep in the form of the file system.
+// capability is cap_net_raw=ep as the file system stores it.
 const capability = "\x01\x00\x00\x02\x00\x20\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00"
 
 func testKinds(t *testing.T, publish Publish) {

@@ -186,7 +186,7 @@ func (r *Root) Link(name, old string) error {
 	})
 }
 
-// Node creates a device or a named pipe. kind is a type of package tar.
+// Node creates a device or a named pipe. kind is a type flag of package tar.
 func (r *Root) Node(name string, kind byte, major, minor int64, a Attributes) error {
 	var format uint32
 	switch kind {

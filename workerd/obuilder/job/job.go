@@ -65,8 +65,8 @@ func New(c Config) (*Executor, error) {
 	return e, nil
 }
 
-// HasCache implements executor.Cacher: jobs leave the results of their steps. The last result is
-// removed first, so it stands for all.
+// HasCache implements executor.Cacher: jobs leave the results of their steps. The last result is pruned
+// first, so if it exists, all do.
 func (e *Executor) HasCache(id string) bool { return e.builder.Has(id) }
 
 // Healthcheck implements executor.Checked.

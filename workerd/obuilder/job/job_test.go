@@ -81,14 +81,14 @@ func TestOutcomes(t *testing.T) {
 			if o.GetKind() != c.kind || !strings.Contains(o.GetMessage(), c.says) || (o.GetOutput() != "") != (c.kind == pb.OutcomeKind_OUTCOME_SUCCEEDED) {
 				t.Errorf("%v", o)
 			}
-			if (left == "") != (name == "bad spec") || o.GetOutput() != "" && o.GetOutput() != left { // others have the base at least
+			if (left == "") != (name == "bad spec") || o.GetOutput() != "" && o.GetOutput() != left { // the other jobs leave at least the base
 				t.Errorf("%q is left of %v", left, o)
 			}
 		})
 	}
 }
 
-// firstWriteHook is a log that does something once a step has printed into it.
+// firstWriteHook is a log that calls a function once a step has printed to it.
 type firstWriteHook func()
 
 func (s firstWriteHook) Write(p []byte) (int, error) {
@@ -98,7 +98,7 @@ func (s firstWriteHook) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// scopeRecorder notes in which scopes jobs are built.
+// scopeRecorder records the scopes in which jobs are built.
 type scopeRecorder struct {
 	job.Builder
 	seen []string
@@ -109,7 +109,7 @@ func (s *scopeRecorder) Build(_ context.Context, r obuilder.Request, _ io.Writer
 	return "", nil
 }
 
-// A job has the caches that the cluster says, and no others.
+// A job uses the cache scope that the cluster assigns, and no other.
 func TestCacheScope(t *testing.T) {
 	s := &scopeRecorder{}
 	e, err := job.New(job.Config{WorkDir: filepath.Join(t.TempDir(), "work"), Builder: s, Log: hclog.NewNullLogger()})
@@ -127,7 +127,7 @@ func TestCacheScope(t *testing.T) {
 	}
 }
 
-// What a killed worker left of checkouts goes at the next start.
+// Checkouts that a killed worker left are removed at the next start.
 func TestLeftoverCheckoutsAreRemoved(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "work")
 	if err := os.MkdirAll(filepath.Join(dir, "attempt-3", "checkout"), 0o700); err != nil {

@@ -52,7 +52,7 @@ func hashName(text string) string {
 }
 
 // Cache returns a scope's cache, its newest version and the version's layers. All of them stay
-// until End. A new cache has no layers.
+// until Release. A new cache has no layers.
 func (s *Store) Cache(scope, name string) (c *Cache, version int, layers []string, err error) {
 	place := cacheDirName(scope, name)
 	s.mu.Lock()
@@ -90,8 +90,8 @@ func (s *Store) openCache(place string) (*Cache, error) {
 
 func (c *Cache) dir() string { return filepath.Join(c.store.root, cachesDir, c.dirName) }
 
-// currentFile returns the file that names the newest version. Its modification time says when the
-// cache was last used.
+// currentFile returns the file that names the newest version. Its modification time is the time of the
+// cache's last use.
 func (c *Cache) currentFile() string { return filepath.Join(c.dir(), "current") }
 
 func (c *Cache) acquireVersion() (version int, layers []string) {
@@ -201,7 +201,7 @@ func (s *Store) oldestCache(before time.Time) (oldest string, err error) {
 }
 
 func (c *Cache) isBusy() bool {
-	if !c.mu.TryLock() { // its last user removes old versions
+	if !c.mu.TryLock() { // its last user is removing old versions
 		return true
 	}
 	defer c.mu.Unlock()

@@ -1,9 +1,9 @@
 // Package layerstore implements the layer store, the directory in which every obuilder.Store
 // keeps trees and caches.
 //
-// Only one process can use a directory at a time. Kept trees are always complete. After a
-// crash, nothing incomplete is left, and after a crash of the machine, nothing that the disk
-// may have lost. The package does not look into trees.
+// Only one process can use a directory at a time. Kept trees are always complete. After a crash, nothing
+// incomplete is left; after a crash of the machine, everything that the disk may have lost is removed. The
+// package does not inspect trees.
 package layerstore
 
 import (
@@ -23,7 +23,7 @@ import (
 type Store struct {
 	root string
 	lock *os.File
-	// publishMu is held, shared, from marking a directory until it is in its place.
+	// publishMu is read-locked from marking a directory as unsynced until it is in place.
 	publishMu sync.RWMutex
 
 	mu     sync.Mutex
@@ -36,8 +36,8 @@ const (
 	treesDir    = "trees"    // by id
 	cachesDir   = "caches"   // by the hashes of their scopes and names
 	workDir     = "work"     // private to drafts; emptied at the start
-	unsyncedDir = "unsynced" // marks for what may not be on the disk yet
-	bootFile    = "boot"     // the boot of the machine in which the marks were made
+	unsyncedDir = "unsynced" // marks for trees and caches that may not be on the disk yet
+	bootFile    = "boot"     // the id of the boot during which the marks were made
 )
 
 // Open creates and locks a directory, and removes what a crash may have damaged. Earlier
@@ -86,7 +86,7 @@ func (s *Store) Close() error { return s.lock.Close() }
 // Root returns the directory.
 func (s *Store) Root() string { return s.root }
 
-// Tree returns the place of a tree, which need not exist.
+// Tree returns the path of a tree, which need not exist.
 func (s *Store) Tree(id string) string { return filepath.Join(s.root, treesDir, id) }
 
 // Has reports whether a tree is kept.
@@ -151,9 +151,9 @@ func (s *Store) Sync() error {
 	return err
 }
 
-// markUnsynced notes that something may not be on the disk yet. If a file system keeps the order of
-// changes to directories, it has the mark whenever it has what is kept later. Marks have unique
-// names, so that Sync only removes those that existed when it began.
+// markUnsynced records that something may not be on the disk yet. On a file system that keeps the order of
+// directory changes, the mark is durable whenever the rename that follows it is. Marks have unique names,
+// so that Sync only removes those that existed when it began.
 func (s *Store) markUnsynced(name string) error {
 	f, err := os.CreateTemp(filepath.Join(s.root, unsyncedDir), name+".*")
 	if err != nil {
@@ -162,7 +162,7 @@ func (s *Store) markUnsynced(name string) error {
 	return f.Close()
 }
 
-// dropUnsynced removes what is marked, if the machine has been restarted since.
+// dropUnsynced removes the marked trees and caches if the machine has been restarted since.
 func (s *Store) dropUnsynced() error {
 	now, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A version of a cache that is made while Sync runs has a mark that Sync does not know.
+// A cache version that is published while Sync runs gets a new mark, which Sync does not remove.
 func TestUnsyncedMarksAreUnique(t *testing.T) {
 	s, err := Open(t.TempDir())
 	if err != nil {

@@ -8,9 +8,9 @@ import (
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
 
-// claimDir takes the engine's directory, in which the engine deletes whatever it does not need.
-// Names such as "results" and "store" prove nothing, but every release has begun by making the
-// lock and the sandbox's state.
+// claimDir claims the engine's directory, in which the engine deletes whatever it does not need. Names such
+// as "results" and "store" prove nothing, but every release starts by creating the lock and the sandbox's
+// state.
 func claimDir(dir string) error {
 	return misconfig.Path(owndir.Layout{
 		Mode:  0o700,

@@ -42,7 +42,7 @@ type Config struct {
 // Engine is an engine with its parts.
 type Engine struct {
 	*obuilder.Engine
-	// FallbackReason says why the store uses copies although Config allowed overlayfs; otherwise nil.
+	// FallbackReason is why the store uses copies although Config allowed overlayfs; otherwise nil.
 	FallbackReason error
 
 	lock    *os.File
@@ -63,7 +63,7 @@ func Open(ctx context.Context, c Config) (e *Engine, err error) {
 	if e.lock, err = layerstore.Lock(filepath.Join(c.Dir, "lock")); err != nil {
 		return nil, fmt.Errorf("open build engine in %s: %w", c.Dir, err)
 	}
-	// The sandbox comes first: it ends containers that still write to what the store removes.
+	// The sandbox comes first: it stops containers that still write to trees that the store will remove.
 	if e.sandbox, err = runc.Open(ctx, runc.Config{Dir: filepath.Join(c.Dir, "sandbox"), FastSync: c.FastSync, Limits: c.Limits}); err != nil {
 		return nil, errors.Join(err, e.lock.Close())
 	}

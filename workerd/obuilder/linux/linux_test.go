@@ -56,7 +56,7 @@ func TestOpen(t *testing.T) {
 	}
 }
 
-// A container that a crash has left goes on writing: it ends before its files go.
+// A container left by a crash keeps writing, so it is stopped before its files are removed.
 func TestLeftoverContainerIsStoppedBeforeCleanup(t *testing.T) {
 	enginetest.NeedRoot(t)
 	enginetest.Need(t, "runc", "runc")

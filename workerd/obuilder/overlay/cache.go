@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder/tree"
 )
 
-// maxCacheLayers is the number of layers from which on a cache is merged into one.
+// maxCacheLayers is the number of layers at which a cache is merged into one.
 const maxCacheLayers = 16
 
 // cacheDraft is a private copy of a cache: a new layer above the newest version.

@@ -43,7 +43,7 @@ func (s *Store) prepareMount() (*mount, error) {
 
 func (m *mount) scratchDir() string { return filepath.Join(m.dir, "scratch") }
 
-// mountLayers mounts lowers: see call.
+// mountLayers mounts lowers: see mountFunc.
 func (m *mount) mountLayers(lowers []string, writable bool) error {
 	if writable {
 		if err := copyRootAttributes(lowers[0], m.upper); err != nil {

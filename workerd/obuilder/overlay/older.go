@@ -35,7 +35,7 @@ func mountLegacy(m *mount, lowers []string, writable bool) error {
 	}
 	err := runInDir(links, func() error { return unix.Mount("overlay", m.merged, "overlay", flags, options) })
 	if err != nil {
-		return fmt.Errorf("mount overlayfs with %s: %w (dmesg tells why)", options, err)
+		return fmt.Errorf("mount overlayfs with %s: %w (see dmesg for the reason)", options, err)
 	}
 	return os.RemoveAll(links)
 }

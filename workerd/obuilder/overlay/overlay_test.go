@@ -15,7 +15,7 @@ func TestStore(t *testing.T) {
 	noMounts(t)
 }
 
-// Older kernels get their layers in another way.
+// Older kernels mount layers with a different system call.
 func TestStoreOfOlderKernels(t *testing.T) {
 	storetest.Run(t, func(root string) (obuilder.Store, error) { return overlay.OpenLegacy(root) })
 	noMounts(t)

@@ -29,7 +29,7 @@ const (
 // Nothing else uses SIGSTKFLT, and it is delivered before a SIGCHLD that is pending too.
 const Linger = 16
 
-// machine is set where there is code for this architecture.
+// machine and code are set if there is code for this architecture.
 var (
 	machine elf.Machine
 	code    *[codeSize]byte
@@ -52,14 +52,14 @@ func Program(paths []string) []byte {
 	segment := elf.Prog64{Type: uint32(elf.PT_LOAD), Flags: uint32(elf.PF_R | elf.PF_X), Vaddr: baseAddress, Filesz: size, Memsz: size, Align: 0x10000}
 	var b bytes.Buffer
 	for _, part := range []any{header, segment, uint64(0), code[:], pointers, names} {
-		_ = binary.Write(&b, binary.LittleEndian, part) // a buffer takes everything
+		_ = binary.Write(&b, binary.LittleEndian, part) // writes to a buffer never fail
 	}
 	return b.Bytes()
 }
 
 // ReadFailure interprets what the program wrote to its file descriptor 3: one byte with the error
 // number for each path that it could not run. It returns 0 if the command was started, and
-// otherwise the error that says most, with its path.
+// otherwise the most informative error, with its path.
 func ReadFailure(paths []string, report []byte) (path string, errno syscall.Errno) {
 	if len(report) == 0 || len(report) > len(paths) {
 		return "", 0

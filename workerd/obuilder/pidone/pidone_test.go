@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// The tests of package runc cover what only process 1 does.
+// The tests of package runc cover the behaviour that is specific to process 1.
 func TestProgram(t *testing.T) {
 	if !Available() {
 		t.Skip("there is no program for this architecture")

@@ -21,7 +21,7 @@ type (
 	array  []any
 )
 
-// allowedCapabilities returns those of root in the container. They are Docker's, but on the machine's
+// allowedCapabilities returns root's capabilities in the container. They are Docker's, but on the machine's
 // network without the two that would let a job read its traffic or pose as its services.
 func (k *container) allowedCapabilities() []string {
 	all := []string{
@@ -94,8 +94,8 @@ func (k *container) marshalConfig() ([]byte, error) {
 	})
 }
 
-// openFilesLimit limits open files to what programs expect, or to this process's own limit if that
-// is lower.
+// openFilesLimit limits open files to the number that programs expect, or to this process's own limit if
+// that is lower.
 func openFilesLimit() object {
 	ours := unix.Rlimit{Max: 1024}
 	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &ours) // on failure, keep the default
@@ -156,8 +156,8 @@ func (k *container) resourceConfig() object {
 	return r
 }
 
-// canLimitSwap reports whether the kernel can limit memory and swap together. If it cannot, runc
-// before 1.2 fails. With cgroup version 2, only a group shows it.
+// canLimitSwap reports whether the kernel can limit memory and swap together. If it cannot, runc before 1.2
+// fails. With cgroup version 2, this can only be seen in an existing group.
 func canLimitSwap(f cgroup.Files, group string) bool {
 	const root = "/sys/fs/cgroup"
 	file := filepath.Join(root, "memory/memory.memsw.limit_in_bytes")

@@ -16,8 +16,8 @@ import (
 // ownHosts is the /etc/hosts of a container with its own network.
 const ownHosts = "127.0.0.1 localhost " + obuilder.Hostname + "\n::1 localhost ip6-localhost ip6-loopback\n"
 
-// writeFiles writes the files that the container has instead of the image's. They are its own
-// copies: it may change those in /etc, and no result keeps the changes.
+// writeFiles writes the files that replace the image's in the container. They are private copies: the
+// container may change those in /etc, and no result keeps the changes.
 func (k *container) writeFiles() error {
 	hosts := []byte(ownHosts)
 	var errs []error
@@ -41,7 +41,7 @@ func (k *container) writeFiles() error {
 func (k *container) writeFile(target string, content []byte, mode fs.FileMode, options ...string) error {
 	file := filepath.Join(k.bundle, filepath.Base(target))
 	k.files = append(k.files, mountEntry("bind", file, target, append(options, "bind", "rprivate")...))
-	syscall.ForkLock.RLock() // a process that is forked meanwhile would keep a program open, and so from running
+	syscall.ForkLock.RLock() // a concurrent fork would keep the program open for writing, so it could not be run
 	defer syscall.ForkLock.RUnlock()
 	return errors.Join(os.WriteFile(file, content, 0o600), os.Chmod(file, mode))
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// initPath is the place of process 1's program. /dev is not part of the tree, so no result has
-// a trace of it.
+// initPath is the path of process 1's program. /dev is not part of the tree, so no result has a trace of
+// it.
 const initPath = "/dev/init"
 
 // processArgs returns the arguments of process 1.
@@ -38,7 +38,7 @@ func (k *container) searchPath() string {
 	return "/bin:/usr/bin"
 }
 
-// programPaths returns the files that the command's name may stand for.
+// programPaths returns the files that the command's name may resolve to.
 func (k *container) programPaths() (paths []string) {
 	if strings.Contains(k.Argv[0], "/") {
 		return k.Argv[:1]
@@ -77,7 +77,7 @@ func (k *container) startAndWait(ctx context.Context, out io.Writer) (supervise.
 
 func (k *container) logFile() string { return filepath.Join(k.bundle, "runc.log") }
 
-// execError says why the kernel did not run a file.
+// execError is the kernel's reason for not running a file.
 type execError struct {
 	file  string // "": none of the files exists, or their interpreters do not
 	errno syscall.Errno
@@ -106,7 +106,7 @@ func (k *container) explainExec(e *execError) *obuilder.Failure {
 	return f
 }
 
-// explainMissing tells a missing program from a missing interpreter, which give the same error.
+// explainMissing distinguishes a missing program from a missing interpreter, which give the same error.
 func (k *container) explainMissing() string {
 	for _, file := range k.programPaths() {
 		head := k.readHead(file)

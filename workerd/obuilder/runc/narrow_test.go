@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/workerd/obuilder/enginetest"
 )
 
-// i386Program is a program for i386 that ends at once, with code 7.
+// i386Program returns a program for i386 that exits at once, with code 7.
 func i386Program() []byte {
 	code := []byte{0xb8, 252, 0, 0, 0, 0xbb, 7, 0, 0, 0, 0xcd, 0x80} // mov eax, 252; mov ebx, 7; int 0x80
 	const base, header, segment = 0x400000, 52, 32
@@ -29,14 +29,14 @@ func i386Program() []byte {
 		uint32(0), uint16(header), uint16(segment), uint16(1), uint16(0), uint16(0), uint16(0),
 		uint32(1), uint32(0), uint32(base), uint32(base), size, size, uint32(5), uint32(0x1000),
 	} {
-		_ = binary.Write(&b, binary.LittleEndian, field) // a buffer takes everything
+		_ = binary.Write(&b, binary.LittleEndian, field) // writes to a buffer never fail
 	}
 	b.Write(code)
 	return b.Bytes()
 }
 
-// Programs of 32 bits run where the machine runs them, also with calls that sync
-// files filtered; where it does not, the error says why.
+// 32-bit programs run if the machine supports them, even with the filter for sync calls. Otherwise the
+// error explains why.
 func Test32BitPrograms(t *testing.T) {
 	if runtime.GOARCH != "amd64" {
 		t.Skip("the program is one for amd64")

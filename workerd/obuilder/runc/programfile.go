@@ -30,8 +30,8 @@ func (k *container) readHead(file string) []byte {
 	return head
 }
 
-// interpreterOf returns the program that a script names in its first line; "": none. Like the
-// kernel, it takes a carriage return for a part of the name.
+// interpreterOf returns the program that a script names in its first line; "": none. Like the kernel, it
+// treats a carriage return as part of the name.
 func interpreterOf(head []byte) string {
 	line, ok := strings.CutPrefix(string(head), "#!")
 	if !ok {

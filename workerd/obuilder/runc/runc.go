@@ -246,7 +246,7 @@ func (k *container) superviseRunc(ctx context.Context, out io.Writer, report *os
 		case <-ended:
 		}
 	}()
-	// The command ends with the container. Only stop ends it, unless this process dies.
+	// The command ends with the container. Only stopContainer ends it, unless this process dies.
 	exit, err := k.runner.Run(context.WithoutCancel(ctx),
 		supervise.Command{Argv: append([]string{program}, k.runcArguments(args...)...), Env: runcEnv, Dir: "/", Result: report, Begun: k.pidFile()}, log)
 	close(ended)

@@ -47,7 +47,7 @@ func TestSandbox(t *testing.T) {
 	}
 }
 
-// What a killed worker left running is ended by the next one.
+// The next worker stops the containers that a killed worker left running.
 func TestLeftoverContainersAreStopped(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, Config{Dir: dir})
@@ -76,7 +76,7 @@ func TestLeftoverContainersAreStopped(t *testing.T) {
 	}
 }
 
-// What is over a limit on memory does not go to the swap, where the kernel can see to it.
+// Memory over the limit does not go to swap, if the kernel can enforce that.
 func TestNoSwap(t *testing.T) {
 	s := open(t, Config{Dir: t.TempDir()})
 	var out strings.Builder
@@ -88,7 +88,7 @@ func TestNoSwap(t *testing.T) {
 	}
 }
 
-// groupFiles are those of a machine with cgroups of version 2.
+// groupFiles fakes the files of a machine with cgroup version 2.
 type groupFiles map[string]bool
 
 func (f groupFiles) ReadFile(path string) ([]byte, error) {
@@ -106,7 +106,7 @@ func (f groupFiles) WriteFile(path string, _ []byte) error {
 func (groupFiles) MkdirAll(string) error { return nil }
 func (groupFiles) Delegated(string) bool { return false }
 
-// Where the kernel does not count swap, runc is not told to limit it: before 1.2 it fails then.
+// If the kernel does not account for swap, runc is not told to limit it: before 1.2, runc would fail.
 func TestSwapIsNotCounted(t *testing.T) {
 	for _, counts := range []bool{true, false} {
 		f := groupFiles{"cgroup.controllers": true, "cgroup.subtree_control": true, "memory.max": true, "memory.swap.max": counts}

@@ -30,14 +30,14 @@ const exitPollInterval = 50 * time.Millisecond
 // terminateProcesses sends SIGTERM to all processes, and waits until none is left or the grace period is
 // over. It does not wait for processes that ignore the signal.
 //
-// Process 1 is first told to stay. Otherwise it would end with the shell of "deploy; next", and
-// the kernel would kill deploy while that cleans up.
+// Process 1 is first told to stay. Otherwise it would exit with the shell of "deploy; next", and the kernel
+// would kill deploy during its cleanup.
 func (k *container) terminateProcesses(grace time.Duration, ended <-chan struct{}) {
 	over := time.After(grace)
 	for told := false; ; told = true {
 		pids, err := k.groups.Processes(k.group)
 		if err != nil {
-			return // not started yet, or over
+			return // not started yet, or already ended
 		}
 		if i := slices.Index(pids, k.firstProcess()); i > 0 {
 			pids[0], pids[i] = pids[i], pids[0]
@@ -92,13 +92,13 @@ func stopSignalFor(pid int) unix.Signal {
 	return unix.SIGTERM
 }
 
-// hasSignal reports whether a signal is in a set of a process's status.
+// hasSignal reports whether a signal is in a signal set of /proc/PID/status.
 func hasSignal(status, set string, s unix.Signal) bool {
 	mask, err := strconv.ParseUint(statusField(status, set), 16, 64)
 	return err == nil && mask&(1<<(uint(s)-1)) != 0
 }
 
-// statusField returns the value of a line of a process's status.
+// statusField returns the value of a line of /proc/PID/status.
 func statusField(status, name string) string {
 	for line := range strings.Lines(status) {
 		if value, ok := strings.CutPrefix(line, name); ok {

@@ -37,7 +37,7 @@ func shellCommand(text string) obuilder.Command {
 	return obuilder.Command{Argv: []string{"/bin/sh", "-c", text}, Env: []string{"PATH=/bin", "A=b c"}, Dir: "/src/dir"}
 }
 
-// run runs a command that must end by itself.
+// run runs a command that must end without being stopped.
 func (s *suite) run(c obuilder.Command) (string, obuilder.Exit) {
 	s.Helper()
 	var out bytes.Buffer
@@ -202,7 +202,7 @@ func testBackgroundProcesses(s *suite) {
 	s.checkNotRunning(marker)
 }
 
-// uniqueSleepTime returns a time that no other process on the machine sleeps for.
+// uniqueSleepTime returns a duration that no other process on the machine sleeps for.
 func (s *suite) uniqueSleepTime() string { return time.Now().Format("150405000000000")[:11] }
 
 func (s *suite) checkNotRunning(what string) {

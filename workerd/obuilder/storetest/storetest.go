@@ -114,7 +114,7 @@ func (s *suite) wantTree(id string, want map[string]string) {
 	}
 }
 
-// testAttributesAreKept checks that a tree keeps everything, through two layers.
+// testAttributesAreKept checks that a tree keeps all file types and attributes, through two layers.
 func testAttributesAreKept(s *suite) {
 	when := time.Unix(1_000_000_000, 123)
 	s.commitTree("base", "", func(dir string) {
