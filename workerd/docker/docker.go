@@ -131,7 +131,7 @@ func (e *Executor) runJob(ctx context.Context, a *checkout.Attempt, t executor.T
 	if err := prepareCheckout(ctx, a, t.Spec, out); err != nil {
 		return "", err
 	}
-	r := Request{Job: job, Pull: t.Spec.GetPull(), ShmBytes: t.Spec.GetShmBytes(), Sources: describeSources(t.Spec), WorkerEnv: e.passedEnv, OnBaseImage: based,
+	r := Request{Job: job, Pull: t.Spec.GetPull(), ShmBytes: t.Spec.GetShmBytes(), Sources: describeSources(t.Spec), Passed: e.passedEnv, OnBaseImage: based,
 		CacheScope: e.scopeOf(t), Kill: t.Kill, Grace: func(cause error) time.Duration { return executor.Grace(cause, e.cfg.Grace) }}
 	var err error
 	if r.Context, err = findContext(a.Dir(), job.GetDir()); err != nil {

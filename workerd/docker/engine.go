@@ -48,7 +48,7 @@ type Request struct {
 	Scratch      string             // a private directory of the build
 	Secrets      []string           // ids of the secrets that steps may use
 	SecretDir    string             // a private directory in memory with a file for each secret; "": no secrets
-	WorkerEnv    []string           // variables of the worker, NAME=VALUE, that steps may use like secrets
+	Passed       []string           // variables of the worker, NAME=VALUE, that steps may use like secrets
 
 	CacheScope string          // step results and cache mounts are shared only with builds of this scope
 	Logged     map[string]bool // what earlier tries of this build have logged; nil: there is only one try

@@ -51,7 +51,7 @@ func (r Request) secretFlags() (flags []string) {
 	for _, id := range r.Secrets {
 		flags = append(flags, "--secret", "id="+id+",src="+filepath.Join(r.SecretDir, id))
 	}
-	for _, v := range r.WorkerEnv {
+	for _, v := range r.Passed {
 		if name, _, _ := strings.Cut(v, "="); !slices.Contains(r.Secrets, name) {
 			flags = append(flags, "--secret", "id="+name+",env="+passedPrefix+name)
 		}
@@ -72,7 +72,7 @@ func (r Request) buildArgs() (args []string) {
 			args = append(args, a.GetName()+"="+a.GetValue())
 		}
 	}
-	for _, v := range r.WorkerEnv {
+	for _, v := range r.Passed {
 		if name, value, _ := strings.Cut(v, "="); !named[name] && slices.Contains(proxyArgs, strings.ToLower(name)) && !strings.Contains(value, "@") {
 			args = append(args, v)
 		}
@@ -85,7 +85,7 @@ const passedPrefix = "WEIR_PASSED_"
 
 // passedEnv returns the variables for steps as part of that program's environment.
 func (r Request) passedEnv() (env []string) {
-	for _, v := range r.WorkerEnv {
+	for _, v := range r.Passed {
 		env = append(env, passedPrefix+v)
 	}
 	return env

@@ -12,7 +12,7 @@ import (
 func TestProxiesAreBuildArguments(t *testing.T) {
 	r := Request{
 		Job: &pb.DockerJob{BuildArgs: []*pb.EnvVar{{Name: "no_proxy", Value: "mine"}}},
-		WorkerEnv: []string{
+		Passed: []string{
 			"http_proxy=http://proxy:3128", "HTTPS_PROXY=http://proxy:3128", "all_proxy=http://me:hunter2@proxy:3128", "no_proxy=localhost", "GOPROXY=direct",
 		},
 	}
