@@ -58,14 +58,14 @@ func (b *Bridge) Serve(card capability.Capability, conn *vat.Conn) (vat.Object, 
 	if card.Param(capability.ParamPool) == "" {
 		return nil, errors.New("the capability names no pool")
 	}
-	return &registration{bridge: b, card: card, conn: conn}, nil
+	return &registration{bridge: b, workerCap: card, conn: conn}, nil
 }
 
 // registration lets workers of one pool in.
 type registration struct {
-	bridge *Bridge
-	card   capability.Capability
-	conn   *vat.Conn
+	bridge    *Bridge
+	workerCap capability.Capability
+	conn      *vat.Conn
 }
 
 // Released implements vat.Object.
@@ -78,14 +78,14 @@ func (o *registration) Call(c *vat.Call) vat.Work {
 	}
 	q := &queue{
 		bridge: o.bridge, conn: o.conn, worker: c.Capability(c.Params.Pointer(1)), name: c.Params.Pointer(0).Text(),
-		pool: o.card.Param(capability.ParamPool), active: true, popped: make(chan *popped), ended: make(chan struct{}),
-		slots: int(int32(c.Params.Uint32(0))), since: time.Now(),
+		pool: o.workerCap.Param(capability.ParamPool), active: true, requests: make(chan *jobRequest), ended: make(chan struct{}),
+		slots: int(int32(c.Params.Uint32(0))), countsChangedAt: time.Now(),
 	}
 	if q.worker == nil {
 		return vat.Done(vat.Payload{}, errors.New("a worker that registers must bring an object for itself"))
 	}
 	return func(ctx context.Context) (vat.Payload, error) {
-		if err := q.open(ctx, o.card); err != nil {
+		if err := q.startWorker(ctx, o.workerCap); err != nil {
 			q.worker.Release()
 			o.bridge.Logger.Warn("worker refused", "pool", q.pool, "name", q.name, "why", err)
 			return vat.Payload{}, fmt.Errorf("register worker %s: %w", q.name, err)
@@ -94,8 +94,8 @@ func (o *registration) Call(c *vat.Call) vat.Work {
 	}
 }
 
-// admit refuses invalid names and unknown capabilities, before the worker gets a directory.
-func (q *queue) admit(ctx context.Context, card capability.Capability) error {
+// checkAdmission refuses invalid names and unknown capabilities, before the worker gets a directory.
+func (q *queue) checkAdmission(ctx context.Context, card capability.Capability) error {
 	if err := cmp.Or(fsm.ValidateName("pool", q.pool), fsm.ValidateName("worker", q.name)); err != nil {
 		return err
 	}
@@ -110,8 +110,8 @@ func (q *queue) admit(ctx context.Context, card capability.Capability) error {
 	return nil
 }
 
-// open starts the weir worker.
-func (q *queue) open(ctx context.Context, card capability.Capability) error {
+// startWorker starts the weir worker.
+func (q *queue) startWorker(ctx context.Context, card capability.Capability) error {
 	cfg := workerd.Default()
 	cfg.Connect, cfg.HTTPProxy, cfg.Name, cfg.Slots = card.Reveal(), q.bridge.HTTPProxy, q.name, q.slots
 	cfg.JobUser = "nobody" // no job runs on this machine
@@ -120,15 +120,15 @@ func (q *queue) open(ctx context.Context, card capability.Capability) error {
 	if slices.Contains(q.bridge.Kinds, "obuilder") {
 		cfg.Labels = append(cfg.Labels, jobkind.OBuilderLabel+"=yes")
 	}
-	cfg.Update, cfg.Page = q.selfUpdate, q.page
-	if err := q.admit(ctx, card); err != nil {
+	cfg.Update, cfg.Page = q.selfUpdate, q.fetchMetricsPage
+	if err := q.checkAdmission(ctx, card); err != nil {
 		return err
 	}
 	cfg.StateDir = filepath.Join(q.bridge.StateDir, q.pool, q.name)
 	if err := cfg.Complete(); err != nil {
 		return err
 	}
-	if err := q.take(ctx); err != nil {
+	if err := q.claimName(ctx); err != nil {
 		return err
 	}
 	start := func() (*workerd.Worker, error) {
@@ -142,18 +142,18 @@ func (q *queue) open(ctx context.Context, card capability.Capability) error {
 	}
 	w, err := start()
 	if err != nil {
-		q.leave()
+		q.releaseName()
 		return err
 	}
 	var life context.Context
 	life, q.stop = context.WithCancel(context.Background())
-	q.bridge.running.Go(func() { q.run(life, w, start) })
+	q.bridge.running.Go(func() { q.runWorker(life, w, start) })
 	return nil
 }
 
-// run runs the weir worker, again after each update, until the connection ends.
-func (q *queue) run(ctx context.Context, w *workerd.Worker, start func() (*workerd.Worker, error)) {
-	defer q.leave()
+// runWorker runs the weir worker, again after each update, until the connection ends.
+func (q *queue) runWorker(ctx context.Context, w *workerd.Worker, start func() (*workerd.Worker, error)) {
+	defer q.releaseName()
 	for {
 		q.daemon.Store(w)
 		err := w.Run(ctx)
@@ -169,20 +169,20 @@ func (q *queue) run(ctx context.Context, w *workerd.Worker, start func() (*worke
 	}
 }
 
-func (q *queue) key() string { return q.pool + "/" + q.name }
+func (q *queue) workerKey() string { return q.pool + "/" + q.name }
 
-// noticeWithin is how long it may take to notice that a worker has hung up. Its next connection
+// disconnectTimeout is how long it may take to notice that a worker has hung up. Its next connection
 // can come first.
-const noticeWithin = 5 * time.Second
+const disconnectTimeout = 5 * time.Second
 
-// take takes the worker's name, or waits for a connection with it that has just ended.
-func (q *queue) take(ctx context.Context) error {
+// claimName takes the worker's name, or waits for a connection with it that has just ended.
+func (q *queue) claimName(ctx context.Context) error {
 	for {
 		b := q.bridge
 		b.mu.Lock()
-		old := b.workers[q.key()]
+		old := b.workers[q.workerKey()]
 		if old == nil {
-			b.workers[q.key()] = q
+			b.workers[q.workerKey()] = q
 		}
 		b.mu.Unlock()
 		if old == nil {
@@ -190,7 +190,7 @@ func (q *queue) take(ctx context.Context) error {
 		}
 		select {
 		case <-old.ended:
-		case <-time.After(noticeWithin):
+		case <-time.After(disconnectTimeout):
 			if old.conn.Context().Err() == nil {
 				return errors.New("a worker with this name is connected")
 			}
@@ -200,9 +200,9 @@ func (q *queue) take(ctx context.Context) error {
 	}
 }
 
-func (q *queue) leave() {
+func (q *queue) releaseName() {
 	q.bridge.mu.Lock()
 	defer q.bridge.mu.Unlock()
-	delete(q.bridge.workers, q.key())
+	delete(q.bridge.workers, q.workerKey())
 	close(q.ended)
 }

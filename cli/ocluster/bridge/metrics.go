@@ -10,9 +10,9 @@ import (
 	"github.com/weirbuild/weir/workerd"
 )
 
-// page returns a metrics page of the worker: its own, its machine's, or one that only it
+// fetchMetricsPage returns a metrics page of the worker: its own, its machine's, or one that only it
 // knows.
-func (q *queue) page(ctx context.Context, name string) (text string, err error) {
+func (q *queue) fetchMetricsPage(ctx context.Context, name string) (text string, err error) {
 	sources := map[string]uint16{workerd.MetricsPage: 0, workerd.HostPage: 1}
 	if source, ok := sources[name]; ok {
 		ask := vat.Payload{Data: 1, Fill: func(b capnp.Builder) { b.SetUint16(0, source) }}

@@ -15,47 +15,47 @@ import (
 
 // queue is where one worker takes its jobs.
 type queue struct {
-	bridge *Bridge
-	conn   *vat.Conn
-	worker *vat.Ref // its own object
-	pool   string
-	name   string
-	stop   context.CancelFunc // of its weir worker
-	ended  chan struct{}      // closed when that has ended
-	popped chan *popped
-	slots  int
-	daemon atomic.Pointer[workerd.Worker] // its weir worker
+	bridge   *Bridge
+	conn     *vat.Conn
+	worker   *vat.Ref // its own object
+	pool     string
+	name     string
+	stop     context.CancelFunc // of its weir worker
+	ended    chan struct{}      // closed when that has ended
+	requests chan *jobRequest
+	slots    int
+	daemon   atomic.Pointer[workerd.Worker] // its weir worker
 
-	mu      sync.Mutex
-	active  bool
-	asking  int       // requests for a job that wait
-	running int       // jobs that it was given
-	since   time.Time // of the last change to these two
+	mu              sync.Mutex
+	active          bool
+	pendingRequests int       // requests for a job that wait
+	running         int       // jobs that it was given
+	countsChangedAt time.Time // of the last change to these two
 }
 
-// quietFor is how long a worker with free slots may ask for no job and still count as ready.
+// idleTimeout is how long a worker with free slots may ask for no job and still count as ready.
 // It does not ask while it checks its health, nor beside a job that it takes for several.
-const quietFor = 5 * time.Second
+const idleTimeout = 5 * time.Second
 
-// unready says why the worker takes no jobs now; "" if it does.
-func (q *queue) unready() string {
+// unreadyReason says why the worker takes no jobs now; "" if it does.
+func (q *queue) unreadyReason() string {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {
 	case !q.active:
 		return "the OCluster worker has paused itself"
-	case q.asking == 0 && q.running < q.slots && time.Since(q.since) > quietFor:
+	case q.pendingRequests == 0 && q.running < q.slots && time.Since(q.countsChangedAt) > idleTimeout:
 		return "the OCluster worker asks for no more jobs now"
 	}
 	return ""
 }
 
-// count notes how many more requests wait, and how many more jobs run.
-func (q *queue) count(asking, running int) {
+// adjustCounts notes how many more requests wait, and how many more jobs run.
+func (q *queue) adjustCounts(asking, running int) {
 	q.mu.Lock()
-	q.asking += asking
+	q.pendingRequests += asking
 	q.running += running
-	q.since = time.Now()
+	q.countsChangedAt = time.Now()
 	q.mu.Unlock()
 	q.reportStatus()
 }
@@ -71,11 +71,11 @@ func (q *queue) reportStatus() {
 func (q *queue) maxJobs() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.asking + q.running
+	return q.pendingRequests + q.running
 }
 
-// popped is a worker's request for a job: it has brought the object that will stand for it.
-type popped struct {
+// jobRequest is a worker's request for a job: it has brought the object that will stand for it.
+type jobRequest struct {
 	job  *vat.Ref
 	task chan func(capnp.Builder) // gets the job's description
 }
@@ -95,7 +95,7 @@ func (q *queue) Call(c *vat.Call) vat.Work {
 		if job == nil {
 			return vat.Done(vat.Payload{}, errors.New("a worker that asks for a job must bring an object for it"))
 		}
-		return func(ctx context.Context) (vat.Payload, error) { return q.pop(ctx, job) }
+		return func(ctx context.Context) (vat.Payload, error) { return q.waitForJob(ctx, job) }
 	case c.Method == schema.QueueSetActive:
 		q.mu.Lock()
 		q.active = c.Params.Bit(0)
@@ -106,16 +106,16 @@ func (q *queue) Call(c *vat.Call) vat.Work {
 	return vat.NoMethod(c)
 }
 
-// pop waits for a job. It has no error of its own: that would end OCluster's worker.
-func (q *queue) pop(ctx context.Context, job *vat.Ref) (vat.Payload, error) {
-	p := &popped{job: job, task: make(chan func(capnp.Builder), 1)}
-	q.count(1, 0)
+// waitForJob waits for a job. It has no error of its own: that would end OCluster's worker.
+func (q *queue) waitForJob(ctx context.Context, job *vat.Ref) (vat.Payload, error) {
+	p := &jobRequest{job: job, task: make(chan func(capnp.Builder), 1)}
+	q.adjustCounts(1, 0)
 	select {
-	case q.popped <- p: // the runner counts it as running now
+	case q.requests <- p: // the runner counts it as running now
 		describe := <-p.task // it is sent at once
 		return vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { describe(b.Struct(0, 1, 5)) }}, nil
 	case <-ctx.Done():
-		q.count(-1, 0)
+		q.adjustCounts(-1, 0)
 		job.Release()
 		return vat.Payload{}, context.Cause(ctx)
 	}

@@ -7,27 +7,27 @@ import (
 )
 
 // A worker with free slots that asks for no job gets none.
-func TestQuietWorkers(t *testing.T) {
+func TestWorkerWithoutRequestsIsUnready(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := &queue{active: true, slots: 2, since: time.Now()}
+		q := &queue{active: true, slots: 2, countsChangedAt: time.Now()}
 		check := func(what string, ready bool) {
 			t.Helper()
-			if why := q.unready(); (why == "") != ready {
+			if why := q.unreadyReason(); (why == "") != ready {
 				t.Errorf("%s: not ready because %q", what, why)
 			}
 		}
 		check("it has just registered", true)
-		<-time.After(quietFor + time.Second)
+		<-time.After(idleTimeout + time.Second)
 		check("it asks for nothing", false)
-		q.count(1, 0)
+		q.adjustCounts(1, 0)
 		<-time.After(time.Hour)
 		check("it waits for a job", true)
-		q.count(-1, 0)
-		q.count(0, 1)
+		q.adjustCounts(-1, 0)
+		q.adjustCounts(0, 1)
 		check("it has just got a job", true)
-		<-time.After(quietFor + time.Second)
+		<-time.After(idleTimeout + time.Second)
 		check("its job takes both of its slots", false)
-		q.count(0, 1)
+		q.adjustCounts(0, 1)
 		<-time.After(time.Hour)
 		check("all slots are taken", true)
 		q.active = false

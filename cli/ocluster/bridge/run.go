@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	// popWithin is how long a job waits for its worker to ask for one, before it goes back to the
+	// popTimeout is how long a job waits for its worker to ask for one, before it goes back to the
 	// cluster. That happens if the worker has withdrawn its request, or the leader ignores MaxJobs.
-	popWithin = 30 * time.Second
-	// endWithin is how long a job that was cancelled may take to end.
-	endWithin = 30 * time.Second
+	popTimeout = 30 * time.Second
+	// cancelTimeout is how long a job that was cancelled may take to end.
+	cancelTimeout = 30 * time.Second
 )
 
 // runner hands jobs on to a worker of OCluster.
@@ -37,7 +37,7 @@ var (
 func (r runner) Framed() {}
 
 // Unready implements executor.Dependent.
-func (r runner) Unready() string { return r.queue.unready() }
+func (r runner) Unready() string { return r.queue.unreadyReason() }
 
 // MaxJobs implements executor.Paced.
 func (r runner) MaxJobs() int { return r.queue.maxJobs() }
@@ -47,21 +47,21 @@ func (r runner) Features() jobkind.Features { return supportedFeatures }
 
 // Run implements executor.Executor.
 func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
-	describe, err := description(t)
+	describe, err := encodeJob(t)
 	if err != nil {
 		return executor.Failed("%v", err), nil
 	}
-	late := time.NewTimer(popWithin)
+	late := time.NewTimer(popTimeout)
 	defer late.Stop()
 	select {
-	case p := <-r.queue.popped:
-		r.queue.count(-1, 1)
-		defer r.queue.count(0, -1)
+	case p := <-r.queue.requests:
+		r.queue.adjustCounts(-1, 1)
+		defer r.queue.adjustCounts(0, -1)
 		p.task <- describe
 		defer p.job.Release()
-		return follow(ctx, p.job, out)
+		return followJob(ctx, p.job, out)
 	case <-late.C:
-		return executor.Returned(fmt.Sprintf("the OCluster worker has asked for no job within %v", popWithin)), nil
+		return executor.Returned(fmt.Sprintf("the OCluster worker has asked for no job within %v", popTimeout)), nil
 	case <-ctx.Done():
 		if outcome, err := executor.Ended(ctx); err == nil {
 			return outcome, nil
@@ -70,14 +70,14 @@ func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Ou
 	}
 }
 
-// follow copies a job's log and returns its result.
-func follow(ctx context.Context, job *vat.Ref, out io.Writer) (*pb.Outcome, error) {
+// followJob copies a job's log and returns its result.
+func followJob(ctx context.Context, job *vat.Ref, out io.Writer) (*pb.Outcome, error) {
 	reading, stop := context.WithCancel(context.WithoutCancel(ctx))
 	cancelled := make(chan struct{})
 	unwatch := context.AfterFunc(ctx, func() {
 		defer close(cancelled)
 		defer stop()
-		ending, done := context.WithTimeout(reading, max(executor.Grace(context.Cause(ctx), endWithin), time.Second))
+		ending, done := context.WithTimeout(reading, max(executor.Grace(context.Cause(ctx), cancelTimeout), time.Second))
 		defer done()
 		// Whatever it answers: its log ends, or time is up.
 		_ = job.Call(ending, schema.Job, schema.JobCancel, vat.Payload{}, nil)

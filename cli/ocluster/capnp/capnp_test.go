@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// sample has every kind of field that OCluster's messages have.
-func sample() *Writer {
+// sampleMessage has every kind of field that OCluster's messages have.
+func sampleMessage() *Writer {
 	w, root := NewWriter(2, 6)
 	root.SetUint16(0, 7)
 	root.SetUint32(4, 1<<31)
@@ -29,8 +29,8 @@ func sample() *Writer {
 	return w
 }
 
-// digest reads everything that a message like sample holds.
-func digest(t *testing.T, m *Message) (all []any) {
+// readAllFields reads everything that a message like sample holds.
+func readAllFields(t *testing.T, m *Message) (all []any) {
 	t.Helper()
 	s := m.Root().Struct()
 	i, ok := s.Pointer(5).Capability()
@@ -45,15 +45,15 @@ func digest(t *testing.T, m *Message) (all []any) {
 	return all
 }
 
-func TestWhatWasWrittenIsRead(t *testing.T) {
-	text := sample().Bytes()
+func TestMessageRoundTrip(t *testing.T) {
+	text := sampleMessage().Bytes()
 	m, err := Read(bytes.NewReader(text))
 	if err != nil {
 		t.Fatal(err)
 	}
 	want := []any{uint16(7), uint32(1 << 31), uint64(1 << 63), true, false, "grüße", "\x00\x01\x02", "a||a longer text", false, 9, true, uint32(0), true,
 		uint32(0), "", uint32(1), "x", uint32(2), "xx"}
-	if have := digest(t, m); !slices.Equal(have, want) {
+	if have := readAllFields(t, m); !slices.Equal(have, want) {
 		t.Errorf("read %v\nwant %v", have, want)
 	}
 	copied, err := Read(bytes.NewReader(CopyRoot(m.Root())))
@@ -61,7 +61,7 @@ func TestWhatWasWrittenIsRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	want[9], want[10] = 0, false // capabilities are not copied
-	if have := digest(t, copied); !slices.Equal(have, want) {
+	if have := readAllFields(t, copied); !slices.Equal(have, want) {
 		t.Errorf("the copy reads %v\nwant %v", have, want)
 	}
 	if _, err := Read(bytes.NewReader(text[:len(text)-1])); err == nil || err == io.EOF {
@@ -69,9 +69,9 @@ func TestWhatWasWrittenIsRead(t *testing.T) {
 	}
 }
 
-// split moves what the root points to into segments of its own, with far pointers, as OCaml
+// splitIntoSegments moves what the root points to into segments of its own, with far pointers, as OCaml
 // sends large messages.
-func split(t *testing.T, m []byte) []byte {
+func splitIntoSegments(t *testing.T, m []byte) []byte {
 	t.Helper()
 	body := m[8:]
 	root := binary.LittleEndian.Uint64(body)
@@ -88,21 +88,21 @@ func split(t *testing.T, m []byte) []byte {
 }
 
 func TestFarPointers(t *testing.T) {
-	near, err := Read(bytes.NewReader(sample().Bytes()))
+	near, err := Read(bytes.NewReader(sampleMessage().Bytes()))
 	if err != nil {
 		t.Fatal(err)
 	}
-	far, err := Read(bytes.NewReader(split(t, sample().Bytes())))
+	far, err := Read(bytes.NewReader(splitIntoSegments(t, sampleMessage().Bytes())))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a, b := digest(t, near), digest(t, far); !slices.Equal(a, b) {
+	if a, b := readAllFields(t, near), readAllFields(t, far); !slices.Equal(a, b) {
 		t.Errorf("read %v\nwant %v", b, a)
 	}
 }
 
-// walk follows every pointer, as a copy does, and reads what it can be read as.
-func walk(m *Message) {
+// walkPointers follows every pointer, as a copy does, and reads what it can be read as.
+func walkPointers(m *Message) {
 	_ = CopyRoot(m.Root())
 	s := m.Root().Struct()
 	for i := range 8 {
@@ -113,24 +113,24 @@ func walk(m *Message) {
 // A damaged message is refused or reads as something else, within bounds.
 func TestDamagedMessages(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	for _, good := range [][]byte{sample().Bytes(), split(t, sample().Bytes())} {
+	for _, good := range [][]byte{sampleMessage().Bytes(), splitIntoSegments(t, sampleMessage().Bytes())} {
 		for range 20_000 {
 			bad := slices.Clone(good)
 			for range 1 + r.IntN(4) {
 				bad[r.IntN(len(bad))] = byte(r.Uint32()) >> r.IntN(8)
 			}
 			if m, err := Read(bytes.NewReader(bad)); err == nil {
-				walk(m)
+				walkPointers(m)
 			}
 		}
 	}
 }
 
 func FuzzRead(f *testing.F) {
-	f.Add(sample().Bytes())
+	f.Add(sampleMessage().Bytes())
 	f.Fuzz(func(_ *testing.T, b []byte) {
 		if m, err := Read(bytes.NewReader(b)); err == nil {
-			walk(m)
+			walkPointers(m)
 		}
 	})
 }
@@ -142,7 +142,7 @@ func TestAmplification(t *testing.T) {
 		"a list of nothing":          {1 | 0<<32 | (1<<29-1)<<35},
 		"a list of empty structs":    {1 | 7<<32, 1 << 31},
 	} {
-		m := &Message{segments: [][]byte{make([]byte, 8*len(words))}, left: 100}
+		m := &Message{segments: [][]byte{make([]byte, 8*len(words))}, readBudget: 100}
 		for i, w := range words {
 			binary.LittleEndian.PutUint64(m.segments[0][8*i:], w)
 		}

@@ -14,29 +14,29 @@ const (
 	maxSegments = 64
 	maxDepth    = 40
 
-	// readAgain is how often its own size a reader may read of a message: pointers may overlap.
-	readAgain = 4
+	// maxAmplification is how often its own size a reader may read of a message: pointers may overlap.
+	maxAmplification = 4
 )
 
-const word = 8
+const wordSize = 8
 
 var (
-	errBounds = errors.New("a pointer leads out of the message")
-	errDepth  = fmt.Errorf("pointers are nested more than %d deep", maxDepth)
-	errAgain  = fmt.Errorf("reading its pointers would take more than %d times the size of the message", readAgain)
+	errBounds        = errors.New("a pointer leads out of the message")
+	errDepth         = fmt.Errorf("pointers are nested more than %d deep", maxDepth)
+	errAmplification = fmt.Errorf("reading its pointers would take more than %d times the size of the message", maxAmplification)
 )
 
 // Message is a message that came. One goroutine at a time may read it. What is malformed
 // reads as if it were absent; Err tells.
 type Message struct {
-	segments [][]byte
-	left     int // words that may still be read
-	err      error
+	segments   [][]byte
+	readBudget int // words that may still be read
+	err        error
 }
 
 // Read reads one message from a stream. It returns io.EOF where the stream ends before one.
 func Read(r io.Reader) (*Message, error) {
-	var first [word]byte
+	var first [wordSize]byte
 	if _, err := io.ReadFull(r, first[:]); err != nil {
 		return nil, err
 	}
@@ -46,30 +46,30 @@ func Read(r io.Reader) (*Message, error) {
 	}
 	table := make([]byte, 4*(count/2*2)) // with its padding
 	if _, err := io.ReadFull(r, table); err != nil {
-		return nil, noEnd(err)
+		return nil, truncatedError(err)
 	}
 	table = append(first[4:], table...)
 	total := int64(0)
 	for i := range count {
-		total += word * int64(binary.LittleEndian.Uint32(table[4*i:]))
+		total += wordSize * int64(binary.LittleEndian.Uint32(table[4*i:]))
 	}
 	if total > MaxBytes {
 		return nil, fmt.Errorf("read message: %d bytes; the limit is %d", total, MaxBytes)
 	}
 	all := make([]byte, total)
 	if _, err := io.ReadFull(r, all); err != nil {
-		return nil, noEnd(err)
+		return nil, truncatedError(err)
 	}
-	m := &Message{left: readAgain*len(all)/word + word}
+	m := &Message{readBudget: maxAmplification*len(all)/wordSize + wordSize}
 	for i := range count {
-		size := word * int(binary.LittleEndian.Uint32(table[4*i:]))
+		size := wordSize * int(binary.LittleEndian.Uint32(table[4*i:]))
 		m.segments = append(m.segments, all[:size:size])
 		all = all[size:]
 	}
 	return m, nil
 }
 
-func noEnd(err error) error {
+func truncatedError(err error) error {
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
 	}
@@ -90,34 +90,34 @@ func (m *Message) Size() int {
 
 // Root is the message's first pointer.
 func (m *Message) Root() Pointer {
-	if len(m.segments[0]) < word {
-		m.fail(errBounds)
+	if len(m.segments[0]) < wordSize {
+		m.setError(errBounds)
 		return Pointer{}
 	}
-	return m.pointer(0, 0, 0)
+	return m.followPointer(0, 0, 0)
 }
 
-func (m *Message) fail(err error) {
+func (m *Message) setError(err error) {
 	if m.err == nil {
 		m.err = fmt.Errorf("malformed message: %w", err)
 	}
 }
 
-// take notes that so many words are read, if they may be.
-func (m *Message) take(words int) bool {
-	if m.left -= max(words, 1); m.left < 0 {
-		m.fail(errAgain)
+// chargeBudget notes that so many words are read, if they may be.
+func (m *Message) chargeBudget(words int) bool {
+	if m.readBudget -= max(words, 1); m.readBudget < 0 {
+		m.setError(errAmplification)
 	}
-	return m.left >= 0
+	return m.readBudget >= 0
 }
 
 type kind uint8
 
 const (
-	none kind = iota
-	structure
-	list
-	capability
+	kindNull kind = iota
+	kindStruct
+	kindList
+	kindCapability
 )
 
 // Pointer is what a pointer field points to. The zero Pointer is a null pointer.
@@ -134,92 +134,92 @@ type Pointer struct {
 }
 
 // IsNull reports whether it points to nothing.
-func (p Pointer) IsNull() bool { return p.kind == none }
+func (p Pointer) IsNull() bool { return p.kind == kindNull }
 
-// pointer follows the pointer at a byte of a segment.
-func (m *Message) pointer(segment, at, depth int) Pointer {
+// followPointer follows the pointer at a byte of a segment.
+func (m *Message) followPointer(segment, at, depth int) Pointer {
 	if depth > maxDepth {
-		m.fail(errDepth)
+		m.setError(errDepth)
 		return Pointer{}
 	}
-	value, ok := m.word(segment, at)
+	value, ok := m.readWord(segment, at)
 	if !ok || value == 0 {
 		return Pointer{}
 	}
 	if value&3 == 2 {
-		return m.far(value, depth)
+		return m.followFarPointer(value, depth)
 	}
-	return m.near(value, segment, at+word, depth)
+	return m.followNearPointer(value, segment, at+wordSize, depth)
 }
 
-func (m *Message) word(segment, at int) (uint64, bool) {
-	if segment < 0 || segment >= len(m.segments) || at < 0 || at+word > len(m.segments[segment]) {
-		m.fail(errBounds)
+func (m *Message) readWord(segment, at int) (uint64, bool) {
+	if segment < 0 || segment >= len(m.segments) || at < 0 || at+wordSize > len(m.segments[segment]) {
+		m.setError(errBounds)
 		return 0, false
 	}
 	return binary.LittleEndian.Uint64(m.segments[segment][at:]), true
 }
 
-// far follows a pointer into another segment, by way of a landing pad there.
-func (m *Message) far(value uint64, depth int) Pointer {
-	segment, pad := int(value>>32), int(uint32(value)>>3)*word
-	target, ok := m.word(segment, pad)
-	if !ok || !m.take(1) {
+// followFarPointer follows a pointer into another segment, by way of a landing pad there.
+func (m *Message) followFarPointer(value uint64, depth int) Pointer {
+	segment, pad := int(value>>32), int(uint32(value)>>3)*wordSize
+	target, ok := m.readWord(segment, pad)
+	if !ok || !m.chargeBudget(1) {
 		return Pointer{}
 	}
 	if value&4 == 0 {
 		if target&3 == 2 {
-			m.fail(errors.New("a far pointer leads to another one"))
+			m.setError(errors.New("a far pointer leads to another one"))
 			return Pointer{}
 		}
-		return m.near(target, segment, pad+word, depth)
+		return m.followNearPointer(target, segment, pad+wordSize, depth)
 	}
-	tag, ok := m.word(segment, pad+word)
+	tag, ok := m.readWord(segment, pad+wordSize)
 	if !ok {
 		return Pointer{}
 	}
 	if target&7 != 2 || tag&3 > 1 || uint32(tag)>>2 != 0 {
-		m.fail(errors.New("a double far pointer is wrong"))
+		m.setError(errors.New("a double far pointer is wrong"))
 		return Pointer{}
 	}
-	return m.near(tag, int(target>>32), int(uint32(target)>>3)*word, depth)
+	return m.followNearPointer(tag, int(target>>32), int(uint32(target)>>3)*wordSize, depth)
 }
 
-// near reads a pointer whose offset counts from base.
-func (m *Message) near(value uint64, segment, base, depth int) Pointer {
-	p := Pointer{m: m, depth: depth, segment: segment, at: base + int(int32(uint32(value))>>2)*word}
+// followNearPointer reads a pointer whose offset counts from base.
+func (m *Message) followNearPointer(value uint64, segment, base, depth int) Pointer {
+	p := Pointer{m: m, depth: depth, segment: segment, at: base + int(int32(uint32(value))>>2)*wordSize}
 	words := 0
 	switch value & 3 {
 	case 0:
-		p.kind, p.data, p.pointers = structure, int(uint16(value>>32))*word, int(uint16(value>>48))
-		words = p.data/word + p.pointers
+		p.kind, p.data, p.pointers = kindStruct, int(uint16(value>>32))*wordSize, int(uint16(value>>48))
+		words = p.data/wordSize + p.pointers
 	case 1:
-		if words = m.list(&p, int(value>>32)&7, int(value>>35)); words < 0 {
+		if words = m.readListShape(&p, int(value>>32)&7, int(value>>35)); words < 0 {
 			return Pointer{}
 		}
 	default:
 		if uint32(value) != 3 {
-			m.fail(errors.New("a pointer of an unknown kind"))
+			m.setError(errors.New("a pointer of an unknown kind"))
 			return Pointer{}
 		}
-		return Pointer{m: m, kind: capability, count: int(value >> 32)}
+		return Pointer{m: m, kind: kindCapability, count: int(value >> 32)}
 	}
-	if segment >= len(m.segments) || p.at < 0 || p.at+words*word > len(m.segments[segment]) {
-		m.fail(errBounds)
+	if segment >= len(m.segments) || p.at < 0 || p.at+words*wordSize > len(m.segments[segment]) {
+		m.setError(errBounds)
 		return Pointer{}
 	}
-	if !m.take(words) {
+	if !m.chargeBudget(words) {
 		return Pointer{}
 	}
 	return p
 }
 
-// list reads a list's shape and returns its size in words, or -1.
-func (m *Message) list(p *Pointer, size, count int) int {
-	p.kind, p.count, p.size = list, count, size
+// readListShape reads a list's shape and returns its size in words, or -1.
+func (m *Message) readListShape(p *Pointer, size, count int) int {
+	p.kind, p.count, p.size = kindList, count, size
 	switch size {
 	case 0: // no bits: they cost nothing to send, but something to read
-		if !m.take(count * word) {
+		if !m.chargeBudget(count * wordSize) {
 			return -1
 		}
 		return 0
@@ -230,41 +230,41 @@ func (m *Message) list(p *Pointer, size, count int) int {
 	case 6:
 		p.pointers = 1
 	case 7:
-		tag, ok := m.word(p.segment, p.at)
+		tag, ok := m.readWord(p.segment, p.at)
 		if !ok {
 			return -1
 		}
-		p.at += word
-		p.count, p.data, p.pointers = int(uint32(tag)>>2), int(uint16(tag>>32))*word, int(uint16(tag>>48))
-		each := p.data/word + p.pointers
-		if tag&3 != 0 || p.count*each > count || each == 0 && !m.take(p.count*word) {
-			m.fail(errors.New("a list of structs is wrong"))
+		p.at += wordSize
+		p.count, p.data, p.pointers = int(uint32(tag)>>2), int(uint16(tag>>32))*wordSize, int(uint16(tag>>48))
+		each := p.data/wordSize + p.pointers
+		if tag&3 != 0 || p.count*each > count || each == 0 && !m.chargeBudget(p.count*wordSize) {
+			m.setError(errors.New("a list of structs is wrong"))
 			return -1
 		}
 		return count
 	}
-	return (p.count*p.data + word - 1 + p.pointers*p.count*word) / word
+	return (p.count*p.data + wordSize - 1 + p.pointers*p.count*wordSize) / wordSize
 }
 
 // Struct returns the struct that it points to; an empty one if it points to none.
 func (p Pointer) Struct() Struct {
-	if p.kind != structure {
-		p.unexpected("struct")
+	if p.kind != kindStruct {
+		p.failWrongKind("struct")
 		return Struct{}
 	}
 	return Struct(p)
 }
 
-func (p Pointer) unexpected(want string) {
-	if p.kind != none {
-		p.m.fail(fmt.Errorf("a pointer does not lead to a %s", want))
+func (p Pointer) failWrongKind(want string) {
+	if p.kind != kindNull {
+		p.m.setError(fmt.Errorf("a pointer does not lead to a %s", want))
 	}
 }
 
 // Capability returns the index of a capability in the message's table.
 func (p Pointer) Capability() (index int, ok bool) {
-	if p.kind != capability {
-		p.unexpected("capability")
+	if p.kind != kindCapability {
+		p.failWrongKind("capability")
 		return 0, false
 	}
 	return p.count, true
@@ -272,8 +272,8 @@ func (p Pointer) Capability() (index int, ok bool) {
 
 // Bytes returns a list of bytes. It shares the message's memory.
 func (p Pointer) Bytes() []byte {
-	if p.kind != list || p.data != 1 || p.pointers != 0 {
-		p.unexpected("list of bytes")
+	if p.kind != kindList || p.data != 1 || p.pointers != 0 {
+		p.failWrongKind("list of bytes")
 		return nil
 	}
 	return p.m.segments[p.segment][p.at : p.at+p.count : p.at+p.count]
@@ -286,7 +286,7 @@ func (p Pointer) Text() string {
 		return ""
 	}
 	if b[len(b)-1] != 0 {
-		p.m.fail(errors.New("a text does not end with a NUL"))
+		p.m.setError(errors.New("a text does not end with a NUL"))
 		return ""
 	}
 	return string(b[:len(b)-1])
@@ -295,24 +295,24 @@ func (p Pointer) Text() string {
 // Structs are the elements of a list of structs.
 func (p Pointer) Structs() iter.Seq[Struct] {
 	return func(yield func(Struct) bool) {
-		if p.kind != list || p.size == 1 {
-			p.unexpected("list of structs")
+		if p.kind != kindList || p.size == 1 {
+			p.failWrongKind("list of structs")
 			return
 		}
-		s := Struct{m: p.m, kind: structure, depth: p.depth, segment: p.segment, at: p.at, data: p.data, pointers: p.pointers}
+		s := Struct{m: p.m, kind: kindStruct, depth: p.depth, segment: p.segment, at: p.at, data: p.data, pointers: p.pointers}
 		for range p.count {
 			if !yield(s) {
 				return
 			}
-			s.at += s.data + s.pointers*word
+			s.at += s.data + s.pointers*wordSize
 		}
 	}
 }
 
 // Texts returns a list of texts.
 func (p Pointer) Texts() []string {
-	if p.kind == list && p.pointers == 0 && p.count > 0 {
-		p.unexpected("list of texts")
+	if p.kind == kindList && p.pointers == 0 && p.count > 0 {
+		p.failWrongKind("list of texts")
 		return nil
 	}
 	var all []string
@@ -326,7 +326,7 @@ func (p Pointer) Texts() []string {
 // older schema.
 type Struct Pointer
 
-func (s Struct) bytes(at, size int) []byte {
+func (s Struct) dataBytes(at, size int) []byte {
 	if at < 0 || at+size > s.data {
 		return make([]byte, 8)
 	}
@@ -334,21 +334,21 @@ func (s Struct) bytes(at, size int) []byte {
 }
 
 // Uint16 reads a field by its byte in the data section.
-func (s Struct) Uint16(at int) uint16 { return binary.LittleEndian.Uint16(s.bytes(at, 2)) }
+func (s Struct) Uint16(at int) uint16 { return binary.LittleEndian.Uint16(s.dataBytes(at, 2)) }
 
 // Uint32 reads a field by its byte in the data section.
-func (s Struct) Uint32(at int) uint32 { return binary.LittleEndian.Uint32(s.bytes(at, 4)) }
+func (s Struct) Uint32(at int) uint32 { return binary.LittleEndian.Uint32(s.dataBytes(at, 4)) }
 
 // Uint64 reads a field by its byte in the data section.
-func (s Struct) Uint64(at int) uint64 { return binary.LittleEndian.Uint64(s.bytes(at, 8)) }
+func (s Struct) Uint64(at int) uint64 { return binary.LittleEndian.Uint64(s.dataBytes(at, 8)) }
 
 // Bit reads a field by its bit in the data section.
-func (s Struct) Bit(n int) bool { return s.bytes(n/8, 1)[0]>>(n%8)&1 != 0 }
+func (s Struct) Bit(n int) bool { return s.dataBytes(n/8, 1)[0]>>(n%8)&1 != 0 }
 
 // Pointer reads a pointer field.
 func (s Struct) Pointer(i int) Pointer {
 	if i < 0 || i >= s.pointers {
 		return Pointer{}
 	}
-	return s.m.pointer(s.segment, s.at+s.data+i*word, s.depth+1)
+	return s.m.followPointer(s.segment, s.at+s.data+i*wordSize, s.depth+1)
 }

@@ -31,41 +31,41 @@ func (o *admin) Call(c *vat.Call) vat.Work {
 	api := o.account.client.Admin()
 	switch c.Method {
 	case schema.AdminPools:
-		return o.session.working(func(ctx context.Context) (vat.Payload, error) {
+		return o.session.withClusterErrors(func(ctx context.Context) (vat.Payload, error) {
 			list, err := api.ListPools(ctx, &pb.ListPoolsRequest{})
-			return texts(list.GetPools(), (*pb.Pool).GetName), err
+			return namesPayload(list.GetPools(), (*pb.Pool).GetName), err
 		})
 	case schema.AdminPool:
-		return o.session.working(func(ctx context.Context) (vat.Payload, error) {
+		return o.session.withClusterErrors(func(ctx context.Context) (vat.Payload, error) {
 			_, err := api.GetPool(ctx, &pb.GetPoolRequest{Name: name})
-			return object(&poolAdmin{session: o.session, account: o.account.use(), pool: name}), err
+			return objectPayload(&poolAdmin{session: o.session, account: o.account.retain(), pool: name}), err
 		})
 	case schema.AdminAddClient:
-		return o.session.working(func(ctx context.Context) (vat.Payload, error) { return o.addClient(ctx, name) })
+		return o.session.withClusterErrors(func(ctx context.Context) (vat.Payload, error) { return o.addClient(ctx, name) })
 	case schema.AdminRemoveClient:
-		return o.session.working(func(ctx context.Context) (vat.Payload, error) {
+		return o.session.withClusterErrors(func(ctx context.Context) (vat.Payload, error) {
 			_, err := api.RemoveClient(ctx, &pb.RemoveClientRequest{Name: name})
 			return vat.Payload{}, err
 		})
 	case schema.AdminListClients:
-		return o.session.working(func(ctx context.Context) (vat.Payload, error) {
+		return o.session.withClusterErrors(func(ctx context.Context) (vat.Payload, error) {
 			list, err := api.ListClients(ctx, &pb.ListClientsRequest{})
-			return texts(list.GetClients(), (*pb.Client).GetName), err
+			return namesPayload(list.GetClients(), (*pb.Client).GetName), err
 		})
 	}
 	return vat.NoMethod(c)
 }
 
-// working is work whose errors come from the cluster.
-func (s *session) working(work vat.Work) vat.Work {
+// withClusterErrors is work whose errors come from the cluster.
+func (s *session) withClusterErrors(work vat.Work) vat.Work {
 	return func(ctx context.Context) (vat.Payload, error) {
 		p, err := work(ctx)
-		return p, s.fail(err)
+		return p, s.handleClusterError(err)
 	}
 }
 
-// texts is an answer that holds the names of a list.
-func texts[T any](list []T, name func(T) string) vat.Payload {
+// namesPayload is an answer that holds the names of a list.
+func namesPayload[T any](list []T, name func(T) string) vat.Payload {
 	names := make([]string, len(list))
 	for i, one := range list {
 		names[i] = name(one)
@@ -101,9 +101,9 @@ func (o *admin) addClient(ctx context.Context, name string) (vat.Payload, error)
 			return vat.Payload{}, err
 		}
 	}
-	a, err := o.session.gateway.account(card)
+	a, err := o.session.gateway.acquireAccount(card)
 	if err != nil {
 		return vat.Payload{}, err
 	}
-	return object(&submission{session: o.session, account: a}), nil
+	return objectPayload(&submission{session: o.session, account: a}), nil
 }

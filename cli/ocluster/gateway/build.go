@@ -12,71 +12,71 @@ import (
 
 // build is a job that a client of OCluster has submitted. It is cancelled once nobody holds it.
 type build struct {
-	account *account
-	digest  digest
-	id      uint64
-	silent  bool // its output is not for the client
+	account    *account
+	digest     digest
+	id         uint64
+	hideOutput bool // its output is not for the client
 
 	unwatch context.CancelFunc
 
 	mu      sync.Mutex
 	job     *pb.Job
 	err     error         // why it is not known any more
-	news    chan struct{} // closed at the next change
+	changed chan struct{} // closed at the next change
 	holders int
 	adopted chan struct{}          // of an orphan; closed when its client has come again
 	output  map[uint32]outputState // by attempt; see lost.go
 }
 
-// orphanFor is how long a job waits for a client that was lost in the network, or with the
+// orphanTimeout is how long a job waits for a client that was lost in the network, or with the
 // gateway. OCluster's clients connect again every ten seconds.
-const orphanFor = 45 * time.Second
+const orphanTimeout = 45 * time.Second
 
-// follow watches a job that was submitted. The caller holds it.
-func (a *account) follow(id uint64, d *described, key digest) *build {
+// watchJob watches a job that was submitted. The caller holds it.
+func (a *account) watchJob(id uint64, d *jobRequest, key digest) *build {
 	g := a.gateway
 	ctx, unwatch := context.WithCancel(g.ctx)
 	push := d.spec.GetDocker()
-	b := &build{account: a.use(), digest: key, id: id, silent: push != nil && push.Push == "", unwatch: unwatch, news: make(chan struct{}), holders: 1, output: map[uint32]outputState{}}
+	b := &build{account: a.retain(), digest: key, id: id, hideOutput: push != nil && push.Push == "", unwatch: unwatch, changed: make(chan struct{}), holders: 1, output: map[uint32]outputState{}}
 	g.work.Go(func() {
 		defer a.release()
 		defer unwatch()
-		err := a.client.Watch(ctx, &pb.WatchRequest{Id: id, CancelOnDisconnect: true, AwayMs: uint32(orphanFor.Milliseconds())}, func(e *pb.JobEvent) error {
-			return b.update(ctx, e.Job)
+		err := a.client.Watch(ctx, &pb.WatchRequest{Id: id, CancelOnDisconnect: true, AwayMs: uint32(orphanTimeout.Milliseconds())}, func(e *pb.JobEvent) error {
+			return b.applyJobEvent(ctx, e.Job)
 		})
 		if err != nil && !errors.Is(err, errBuildLost) {
-			b.change(nil, err)
+			b.setState(nil, err)
 		}
 		<-ctx.Done() // until nobody has it
 	})
 	return b
 }
 
-func (b *build) change(j *pb.Job, err error) {
+func (b *build) setState(j *pb.Job, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if j != nil {
 		b.job = j
 	}
 	b.err = err
-	close(b.news)
-	b.news = make(chan struct{})
+	close(b.changed)
+	b.changed = make(chan struct{})
 }
 
-// now returns the job as it is, nil if nothing is known yet, and what tells of the next change.
-func (b *build) now() (*pb.Job, <-chan struct{}, error) {
+// currentState returns the job as it is, nil if nothing is known yet, and what tells of the next change.
+func (b *build) currentState() (*pb.Job, <-chan struct{}, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.job, b.news, b.err
+	return b.job, b.changed, b.err
 }
 
-func settled(j *pb.Job) bool { return j.GetState() == pb.JobState_JOB_STATE_SETTLED }
+func isFinished(j *pb.Job) bool { return j.GetState() == pb.JobState_JOB_STATE_SETTLED }
 
-// await waits until the job is as wanted, or over.
-func (b *build) await(ctx context.Context, wanted func(*pb.Job) bool) (*pb.Job, error) {
+// waitUntil waits until the job is as wanted, or over.
+func (b *build) waitUntil(ctx context.Context, wanted func(*pb.Job) bool) (*pb.Job, error) {
 	for {
-		j, news, err := b.now()
-		if j != nil && (settled(j) || wanted(j)) {
+		j, news, err := b.currentState()
+		if j != nil && (isFinished(j) || wanted(j)) {
 			return j, nil
 		}
 		if err != nil {
@@ -90,12 +90,12 @@ func (b *build) await(ctx context.Context, wanted func(*pb.Job) bool) (*pb.Job, 
 	}
 }
 
-func (b *build) cancel(ctx context.Context, why string) error {
+func (b *build) cancelJob(ctx context.Context, why string) error {
 	_, err := b.account.client.Jobs().Cancel(ctx, &pb.CancelRequest{Id: b.id, Reason: why})
 	return err
 }
 
-func (b *build) use() {
+func (b *build) retain() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.holders++
@@ -112,36 +112,36 @@ func (b *build) release(lost error) {
 	}
 	g := b.account.gateway
 	switch {
-	case settled(b.job) || g.ctx.Err() != nil: // without the gateway, the cluster waits for the client
+	case isFinished(b.job) || g.ctx.Err() != nil: // without the gateway, the cluster waits for the client
 		b.unwatch()
-	case lostInNetwork(lost):
+	case mayReconnect(lost):
 		adopted := make(chan struct{})
 		b.adopted = adopted
 		g.addOrphan(b)
-		g.work.Go(func() { g.await(b, adopted) })
+		g.work.Go(func() { g.awaitAdoption(b, adopted) })
 	default:
-		g.work.Go(func() { g.abandon(b) })
+		g.work.Go(func() { g.cancelAbandoned(b) })
 	}
 }
 
-// await waits for the client of an orphan to come again.
-func (g *Gateway) await(b *build, adopted <-chan struct{}) {
+// awaitAdoption waits for the client of an orphan to come again.
+func (g *Gateway) awaitAdoption(b *build, adopted <-chan struct{}) {
 	select {
-	case <-time.After(orphanFor):
+	case <-time.After(orphanTimeout):
 		if g.takeOrphan(b) {
-			g.abandon(b)
+			g.cancelAbandoned(b)
 		}
 	case <-adopted:
 	case <-g.ctx.Done():
 	}
 }
 
-// abandon cancels a job that nobody has.
-func (g *Gateway) abandon(b *build) {
+// cancelAbandoned cancels a job that nobody has.
+func (g *Gateway) cancelAbandoned(b *build) {
 	defer b.unwatch()
-	ctx, cancel := context.WithTimeout(g.ctx, retryFor)
+	ctx, cancel := context.WithTimeout(g.ctx, retryTimeout)
 	defer cancel()
-	if err := b.cancel(ctx, "the client no longer wants it, or has disconnected"); err != nil && g.ctx.Err() == nil {
+	if err := b.cancelJob(ctx, "the client no longer wants it, or has disconnected"); err != nil && g.ctx.Err() == nil {
 		g.log.Warn("could not cancel a job that its client has given up", "job", b.id, "error", err)
 	}
 }
@@ -167,8 +167,8 @@ func (g *Gateway) takeOrphan(b *build) bool {
 	return true
 }
 
-// adopt gives a client that has come again the job that it had before; nil if there is none.
-func (g *Gateway) adopt(of digest) *build {
+// adoptOrphan gives a client that has come again the job that it had before; nil if there is none.
+func (g *Gateway) adoptOrphan(of digest) *build {
 	for {
 		g.mu.Lock()
 		var b *build

@@ -10,38 +10,38 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// keysKept is how long the cluster surely remembers a request key. A job that is older cannot
+// requestKeyRetention is how long the cluster surely remembers a request key. A job that is older cannot
 // be found again by its key.
-var keysKept = 59 * time.Minute
+var requestKeyRetention = 59 * time.Minute
 
 // earlierJobs are jobs of a client that an earlier gateway has submitted too long ago for
 // their request keys. The cluster keeps them only for a while without a client.
 type earlierJobs struct {
-	reading *semaphore.Weighted // whoever has it may use the map
-	pools   map[string]map[digest][]uint64
+	lock  *semaphore.Weighted // whoever has it may use the map
+	pools map[string]map[digest][]uint64
 }
 
 func newEarlierJobs() earlierJobs {
 	return earlierJobs{semaphore.NewWeighted(1), map[string]map[digest][]uint64{}}
 }
 
-// earlier returns the job of an earlier gateway that has this description, once; 0: there is
+// takeEarlierJob returns the job of an earlier gateway that has this description, once; 0: there is
 // none.
-func (a *account) earlier(ctx context.Context, pool string, of digest) (uint64, error) {
-	if time.Since(a.gateway.began) > 2*orphanFor {
+func (a *account) takeEarlierJob(ctx context.Context, pool string, of digest) (uint64, error) {
+	if time.Since(a.gateway.startedAt) > 2*orphanTimeout {
 		return 0, nil
 	}
-	if err := a.old.reading.Acquire(ctx, 1); err != nil {
+	if err := a.earlier.lock.Acquire(ctx, 1); err != nil {
 		return 0, context.Cause(ctx)
 	}
-	defer a.old.reading.Release(1)
-	jobs, ok := a.old.pools[pool]
+	defer a.earlier.lock.Release(1)
+	jobs, ok := a.earlier.pools[pool]
 	if !ok {
 		var err error
-		if jobs, err = a.listEarlier(ctx, pool); err != nil {
+		if jobs, err = a.listEarlierJobs(ctx, pool); err != nil {
 			return 0, err
 		}
-		a.old.pools[pool] = jobs
+		a.earlier.pools[pool] = jobs
 	}
 	ids := jobs[of]
 	if len(ids) == 0 {
@@ -51,7 +51,7 @@ func (a *account) earlier(ctx context.Context, pool string, of digest) (uint64, 
 	return ids[0], nil
 }
 
-func (a *account) listEarlier(ctx context.Context, pool string) (map[digest][]uint64, error) {
+func (a *account) listEarlierJobs(ctx context.Context, pool string) (map[digest][]uint64, error) {
 	found := map[digest][]uint64{}
 	req := &pb.ListJobsRequest{Pool: pool, Limit: 1000, States: []pb.JobState{
 		pb.JobState_JOB_STATE_QUEUED, pb.JobState_JOB_STATE_BACKOFF, pb.JobState_JOB_STATE_RUNNING,
@@ -62,7 +62,7 @@ func (a *account) listEarlier(ctx context.Context, pool string) (map[digest][]ui
 			return nil, err
 		}
 		for _, j := range page.Jobs {
-			if j.CancelRequested || time.Since(time.UnixMilli(j.SubmittedMs)) < keysKept {
+			if j.CancelRequested || time.Since(time.UnixMilli(j.SubmittedMs)) < requestKeyRetention {
 				continue
 			}
 			whole, err := a.client.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: j.Id}) // lists have no descriptions
@@ -72,11 +72,11 @@ func (a *account) listEarlier(ctx context.Context, pool string) (map[digest][]ui
 			if err != nil {
 				return nil, err
 			}
-			of, _, err := a.digest(pool, whole.Spec)
+			of, _, err := a.digestJob(pool, whole.Spec)
 			if err != nil {
 				return nil, err
 			}
-			if whole.Spec.GetCancelOnDisconnect() && !settled(whole) {
+			if whole.Spec.GetCancelOnDisconnect() && !isFinished(whole) {
 				found[of] = append(found[of], j.Id)
 			}
 		}

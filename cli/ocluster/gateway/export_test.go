@@ -3,9 +3,9 @@ package gateway
 // ForgetKeys lets gateways find all jobs without their request keys. The returned function
 // ends that.
 func ForgetKeys() (end func()) {
-	was := keysKept
-	keysKept = 0
-	return func() { keysKept = was }
+	was := requestKeyRetention
+	requestKeyRetention = 0
+	return func() { requestKeyRetention = was }
 }
 
 // HasOrphans reports whether a job waits for its client to come again.

@@ -44,20 +44,20 @@ type Config struct {
 // Gateway serves OCluster's API.
 type Gateway struct {
 	Config
-	log   hclog.Logger
-	ctx   context.Context // ends with Run
-	began time.Time
-	work  sync.WaitGroup // follows jobs
+	log       hclog.Logger
+	ctx       context.Context // ends with Run
+	startedAt time.Time
+	work      sync.WaitGroup // follows jobs
 
-	mu       sync.Mutex
-	accounts map[string]*account // by object id
-	orphans  map[digest][]*build
-	numbers  numbers
+	mu         sync.Mutex
+	accounts   map[string]*account // by object id
+	orphans    map[digest][]*build
+	duplicates duplicateCounter
 }
 
-// retryFor is how long a call waits for a cluster that does not answer. Then the connection
+// retryTimeout is how long a call waits for a cluster that does not answer. Then the connection
 // ends, and the client begins anew.
-const retryFor = 5 * time.Minute
+const retryTimeout = 5 * time.Minute
 
 // New returns a gateway.
 func New(c Config) *Gateway {
@@ -67,21 +67,21 @@ func New(c Config) *Gateway {
 // Run serves the listener until ctx ends. Jobs go on then, for as long as the cluster waits
 // for a client that was lost.
 func (g *Gateway) Run(ctx context.Context, l net.Listener) error {
-	g.ctx, g.began = ctx, time.Now()
+	g.ctx, g.startedAt = ctx, time.Now()
 	defer g.work.Wait()
-	return vat.Serve(ctx, l, g.Key.Serving(), func(socket net.Conn) { g.handle(ctx, socket) })
+	return vat.Serve(ctx, l, g.Key.Serving(), func(socket net.Conn) { g.serveConn(ctx, socket) })
 }
 
 // errStopping is what clients print when the gateway ends their connection.
 var errStopping = errors.New("the weir gateway is stopping")
 
-func (g *Gateway) handle(ctx context.Context, socket net.Conn) {
+func (g *Gateway) serveConn(ctx context.Context, socket net.Conn) {
 	serving, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
 	defer context.AfterFunc(ctx, func() { stop(errStopping) })()
 	from := socket.RemoteAddr().String()
 	s := &session{gateway: g, log: g.log.With("client", from)}
-	s.conn = vat.New(socket, s.restore)
+	s.conn = vat.New(socket, s.restoreObject)
 	s.log.Debug("connected")
 	err := s.conn.Run(serving)
 	switch {
@@ -100,8 +100,8 @@ type session struct {
 	log     hclog.Logger
 }
 
-// restore finds the object that an id stands for.
-func (s *session) restore(id string) (vat.Object, error) {
+// restoreObject finds the object that an id stands for.
+func (s *session) restoreObject(id string) (vat.Object, error) {
 	g := s.gateway
 	if known, ok := g.Old[sha256.Sum256([]byte(id))]; ok {
 		id = known
@@ -112,10 +112,10 @@ func (s *session) restore(id string) (vat.Object, error) {
 	}
 	switch kind := card.Param(capability.ParamKind); kind {
 	case "submit":
-		a, err := g.account(card)
+		a, err := g.acquireAccount(card)
 		return &submission{session: s, account: a}, err
 	case "admin", "operator":
-		a, err := g.account(card)
+		a, err := g.acquireAccount(card)
 		return &admin{session: s, account: a}, err
 	case "worker":
 		if g.Workers == nil {
@@ -127,20 +127,20 @@ func (s *session) restore(id string) (vat.Object, error) {
 	}
 }
 
-// fail returns what to tell the caller of an error. If the gateway stops or the cluster does not
+// handleClusterError returns what to tell the caller of an error. If the gateway stops or the cluster does not
 // answer, it ends the connection instead: OCluster's clients take an error for the end of the build.
-func (s *session) fail(err error) error {
+func (s *session) handleClusterError(err error) error {
 	switch {
 	case err == nil:
 	case s.gateway.ctx.Err() != nil:
 		s.conn.Break(errStopping)
-	case unreachable(err):
+	case isUnreachable(err):
 		s.conn.Break(&unreachableError{err})
 	}
-	return told(err)
+	return toException(err)
 }
 
-func unreachable(err error) bool {
+func isUnreachable(err error) bool {
 	if _, down := errors.AsType[*client.UnavailableError](err); down {
 		return true
 	}
@@ -148,8 +148,8 @@ func unreachable(err error) bool {
 	return code == codes.Unavailable || code == codes.DeadlineExceeded
 }
 
-// told is an error as people read it.
-func told(err error) error {
+// toException is an error as people read it.
+func toException(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -163,9 +163,9 @@ func (e *unreachableError) Error() string {
 	return "the cluster does not answer: " + client.Message(e.err)
 }
 
-// lostInNetwork reports whether a connection ended though its client may still be there, and
+// mayReconnect reports whether a connection ended though its client may still be there, and
 // come again for its jobs.
-func lostInNetwork(cause error) bool {
+func mayReconnect(cause error) bool {
 	if _, ok := errors.AsType[*unreachableError](cause); ok {
 		return true
 	}
@@ -175,33 +175,33 @@ func lostInNetwork(cause error) bool {
 
 // account is a weir client for one capability, which all connections share.
 type account struct {
-	gateway *Gateway
-	id      string
-	card    capability.Capability
-	client  *client.Client
-	users   int
-	pools   poolCache
-	old     earlierJobs
+	gateway    *Gateway
+	id         string
+	credential capability.Capability
+	client     *client.Client
+	users      int
+	pools      poolCache
+	earlier    earlierJobs
 }
 
-func (g *Gateway) account(card capability.Capability) (*account, error) {
+func (g *Gateway) acquireAccount(card capability.Capability) (*account, error) {
 	id := ObjectID(card)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	a := g.accounts[id]
 	if a == nil {
-		cl, err := client.New(card, client.Options{RetryFor: retryFor, Agent: g.Agent, Proxy: g.HTTPProxy})
+		cl, err := client.New(card, client.Options{RetryFor: retryTimeout, Agent: g.Agent, Proxy: g.HTTPProxy})
 		if err != nil {
 			return nil, err
 		}
-		a = &account{gateway: g, id: id, card: card, client: cl, old: newEarlierJobs()}
+		a = &account{gateway: g, id: id, credential: card, client: cl, earlier: newEarlierJobs()}
 		g.accounts[id] = a
 	}
 	a.users++
 	return a, nil
 }
 
-func (a *account) use() *account {
+func (a *account) retain() *account {
 	a.gateway.mu.Lock()
 	defer a.gateway.mu.Unlock()
 	a.users++

@@ -32,8 +32,8 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
-// world is a cluster with a pool p, a worker, and a gateway.
-type world struct {
+// fixture is a cluster with a pool p, a worker, and a gateway.
+type fixture struct {
 	t       *testing.T
 	cluster *clustertest.Cluster
 	card    capability.Capability // of the client ci
@@ -51,46 +51,46 @@ type world struct {
 	oldSlots uint32
 }
 
-func start(t *testing.T, slots int) *world { return startOn(t, 1, slots) }
+func startFixture(t *testing.T, slots int) *fixture { return startFixtureWithNodes(t, 1, slots) }
 
 // leaseMs is so long that no lease expires on a busy machine.
 const leaseMs = 120_000
 
-func startOn(t *testing.T, nodes, slots int) *world {
-	w := &world{t: t, cluster: clustertest.Start(t, clustertest.Options{Nodes: nodes}), tasks: make(chan executor.Task, 10_000), state: t.TempDir(), oldSlots: 1}
+func startFixtureWithNodes(t *testing.T, nodes, slots int) *fixture {
+	w := &fixture{t: t, cluster: clustertest.Start(t, clustertest.Options{Nodes: nodes}), tasks: make(chan executor.Task, 10_000), state: t.TempDir(), oldSlots: 1}
 	secret, err := seal.NewKey()
 	w.must(err)
 	worker := w.cluster.NewPool("p", &pb.PoolConfig{Recipient: secret.Recipient(), BackoffMs: 1, LeaseTtlMs: leaseMs})
 	worker, err = worker.WithValues(capability.ParamKey, secret.Reveal())
 	w.must(err)
-	w.worker(worker, slots)
+	w.startWorker(worker, slots)
 	w.card, err = w.cluster.NewClient("ci").WithValues(capability.ParamSeal, "p:"+secret.ID())
 	w.must(err)
 	w.card, err = w.card.With(capability.ParamKind, "submit")
 	w.must(err)
 	w.key, err = identity.Load(filepath.Join(t.TempDir(), "key.pem"))
 	w.must(err)
-	w.serve(w.listen())
+	w.startGateway(w.listen())
 	return w
 }
 
 // listen takes a new port each time: another process may have taken the last one.
-func (w *world) listen() net.Listener {
+func (w *fixture) listen() net.Listener {
 	l, err := vat.Listen("127.0.0.1:0")
 	w.must(err)
 	w.address = l.Addr().String()
 	return l
 }
 
-func (w *world) must(err error) {
+func (w *fixture) must(err error) {
 	w.t.Helper()
 	if err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-// serve starts a gateway, which ends with the test.
-func (w *world) serve(l net.Listener) {
+// startGateway starts a gateway, which ends with the test.
+func (w *fixture) startGateway(l net.Listener) {
 	log := hclog.New(&hclog.LoggerOptions{Output: w.t.Output(), Level: hclog.Debug})
 	workers := bridge.New(bridge.Config{StateDir: w.state, Kinds: []string{"docker", "obuilder", "custom:solve"}, Logger: log.Named("workers")})
 	g := gateway.New(gateway.Config{Workers: workers.Serve, Home: w.cluster.Admin, Key: w.key, Advertise: w.address, TimeLimit: time.Hour, Logger: log,
@@ -113,15 +113,15 @@ func (w *world) serve(l net.Listener) {
 	w.t.Cleanup(w.stop)
 }
 
-// restart ends the gateway and starts another one in its place.
-func (w *world) restart() {
+// restartGateway ends the gateway and starts another one in its place.
+func (w *fixture) restartGateway() {
 	w.t.Helper()
 	w.stop()
-	w.serve(w.listen())
+	w.startGateway(w.listen())
 }
 
-// worker starts a worker that does what a job's text says; see run.
-func (w *world) worker(with capability.Capability, slots int) {
+// startWorker starts a worker that does what a job's text says; see run.
+func (w *fixture) startWorker(with capability.Capability, slots int) {
 	cfg := workerd.Default()
 	cfg.Connect, cfg.Name, cfg.Pool, cfg.Slots, cfg.StateDir = with.Reveal(), "w1", "p", slots, filepath.Join(w.t.TempDir(), "w1")
 	cfg.JobUser, cfg.MetricsListen = "nobody", ""
@@ -135,7 +135,7 @@ func (w *world) worker(with capability.Capability, slots int) {
 	w.t.Cleanup(func() { daemon.Stop(); <-ended })
 }
 
-type runner struct{ w *world }
+type runner struct{ w *fixture }
 
 // Run does what the job's text says: ok OUTPUT, fail, lines N, or wait NAME.
 func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
@@ -171,54 +171,54 @@ func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Ou
 	return executor.Succeeded(rest, nil), nil
 }
 
-func (w *world) gate(name string) chan struct{} {
+func (w *fixture) gate(name string) chan struct{} {
 	g, _ := w.gates.LoadOrStore(name, make(chan struct{}))
 	return g.(chan struct{})
 }
 
-// ocluster is a client as OCluster's programs are.
-type ocluster struct {
-	t    *testing.T
-	conn *vat.Conn
-	tcp  net.Conn
-	boot *vat.Question
-	hang func() // up
+// oclusterClient is a client as OCluster's programs are.
+type oclusterClient struct {
+	t      *testing.T
+	conn   *vat.Conn
+	tcp    net.Conn
+	boot   *vat.Question
+	hangUp func() // up
 }
 
-func (w *world) client(id string) *ocluster {
+func (w *fixture) dialClient(id string) *oclusterClient {
 	w.t.Helper()
 	socket, err := vat.Dial(w.t.Context(), w.address, identity.Dialing(w.key.Digest()))
 	w.must(err)
-	c := &ocluster{t: w.t, conn: vat.New(socket, nil), tcp: socket.(*tls.Conn).NetConn()}
+	c := &oclusterClient{t: w.t, conn: vat.New(socket, nil), tcp: socket.(*tls.Conn).NetConn()}
 	ctx, cancel := context.WithTimeout(context.Background(), 3*clustertest.Timeout) // no call waits for ever
 	ended := make(chan struct{})
 	go func() { defer close(ended); _ = c.conn.Run(ctx) }()
-	c.hang = func() { socket.Close(); cancel(); <-ended }
-	w.t.Cleanup(c.hang)
+	c.hangUp = func() { socket.Close(); cancel(); <-ended }
+	w.t.Cleanup(c.hangUp)
 	c.boot = c.conn.Bootstrap(id)
 	return c
 }
 
-func (w *world) submitter() *ocluster { return w.client(gateway.ObjectID(w.card)) }
+func (w *fixture) dialSubmitter() *oclusterClient { return w.dialClient(gateway.ObjectID(w.card)) }
 
-// description fills in a JobDescr.
-type description func(capnp.Builder)
+// jobEncoder fills in a JobDescr.
+type jobEncoder func(capnp.Builder)
 
-func obuilder(spec string) description {
+func obuilderJob(spec string) jobEncoder {
 	return func(b capnp.Builder) {
 		b.SetUint16(0, schema.ActionObuilder)
 		b.Struct(0, 0, 1).SetText(0, spec)
 	}
 }
 
-// submitted is a job, with all questions open that a client asks at once.
-type submitted struct {
-	c                   *ocluster
+// submittedJob is a job, with all questions open that a client asks at once.
+type submittedJob struct {
+	c                   *oclusterClient
 	ticket, job, result *vat.Question
 }
 
-func (c *ocluster) submit(pool string, d description) *submitted {
-	s := &submitted{c: c}
+func (c *oclusterClient) submit(pool string, d jobEncoder) *submittedJob {
+	s := &submittedJob{c: c}
 	s.ticket = c.boot.Ref().Ask(schema.Submission, schema.Submit, vat.Payload{Data: 1, Pointers: 2, Fill: func(b capnp.Builder) {
 		b.SetText(0, pool)
 		d(b.Struct(1, 1, 5))
@@ -228,7 +228,7 @@ func (c *ocluster) submit(pool string, d description) *submitted {
 	return s
 }
 
-func (s *submitted) log(start int64) (text string, next int64) {
+func (s *submittedJob) log(start int64) (text string, next int64) {
 	s.c.t.Helper()
 	err := s.job.Ref(0).Call(s.c.t.Context(), schema.Job, schema.JobLog, vat.Payload{Data: 1, Fill: func(b capnp.Builder) { b.SetUint64(0, uint64(start)) }},
 		func(r *vat.Results) {
@@ -240,7 +240,7 @@ func (s *submitted) log(start int64) (text string, next int64) {
 	return text, next
 }
 
-func (s *submitted) wholeLog() string {
+func (s *submittedJob) wholeLog() string {
 	s.c.t.Helper()
 	var all bytes.Buffer
 	for at := int64(0); ; {
@@ -256,7 +256,7 @@ func (s *submitted) wholeLog() string {
 	}
 }
 
-func (s *submitted) output() string {
+func (s *submittedJob) output() string {
 	r, err := s.result.Wait(s.c.t.Context())
 	if err != nil {
 		return "error: " + err.Error()
@@ -265,10 +265,10 @@ func (s *submitted) output() string {
 }
 
 func TestJobs(t *testing.T) {
-	w := start(t, 4)
-	c := w.submitter()
+	w := startFixture(t, 4)
+	c := w.dialSubmitter()
 	t.Run("a build", func(t *testing.T) {
-		s := c.submit("p", obuilder("ok result"))
+		s := c.submit("p", obuilderJob("ok result"))
 		if log := s.wholeLog(); log != "Building on w1\ndone\nJob succeeded\n" {
 			t.Errorf("log %q", log)
 		}
@@ -283,7 +283,7 @@ func TestJobs(t *testing.T) {
 		}
 	})
 	t.Run("two attempts", func(t *testing.T) {
-		s := c.submit("p", obuilder("lost x"))
+		s := c.submit("p", obuilderJob("lost x"))
 		log := s.wholeLog()
 		if !strings.Contains(log, "first try\n") || !strings.Contains(log, "\n[attempt 1 on w1 ended: worker error: ") || !strings.HasSuffix(log, "done\nJob succeeded\n") {
 			t.Errorf("log %q", log)
@@ -294,7 +294,7 @@ func TestJobs(t *testing.T) {
 		}
 	})
 	t.Run("a first read beyond the end", func(t *testing.T) {
-		s := c.submit("p", obuilder("lost y"))
+		s := c.submit("p", obuilderJob("lost y"))
 		if text, _ := s.log(10_000); text != "" {
 			t.Errorf("beyond the end is %q", text)
 		}
@@ -306,22 +306,22 @@ func TestJobs(t *testing.T) {
 		}
 	})
 	t.Run("a long output", func(t *testing.T) {
-		if out := c.submit("p", obuilder("long")).output(); out != strings.Repeat("long ", 100_000) {
+		if out := c.submit("p", obuilderJob("long")).output(); out != strings.Repeat("long ", 100_000) {
 			t.Errorf("%d bytes: %.100q", len(out), out)
 		}
 	})
 	t.Run("failures", func(t *testing.T) {
-		if out := c.submit("p", obuilder("fail")).output(); out != "error: no such file" {
+		if out := c.submit("p", obuilderJob("fail")).output(); out != "error: no such file" {
 			t.Error(out)
 		}
-		if out := c.submit("nowhere", obuilder("ok")).output(); !strings.Contains(out, `"nowhere"`) {
+		if out := c.submit("nowhere", obuilderJob("ok")).output(); !strings.Contains(out, `"nowhere"`) {
 			t.Error(out)
 		}
 	})
 }
 
-// find waits until a job of the client is as wanted.
-func (w *world) find(what string, wanted func(*pb.Job) bool) (found *pb.Job) {
+// waitForJob waits until a job of the client is as wanted.
+func (w *fixture) waitForJob(what string, wanted func(*pb.Job) bool) (found *pb.Job) {
 	w.t.Helper()
 	cl := w.cluster.Client(w.cluster.Admin)
 	w.cluster.Wait(what, func() bool {
@@ -338,10 +338,10 @@ func (w *world) find(what string, wanted func(*pb.Job) bool) (found *pb.Job) {
 	return found
 }
 
-func TestWhoEndsABuild(t *testing.T) {
-	w := start(t, 1)
-	c := w.submitter()
-	runs := c.submit("p", obuilder("wait 1"))
+func TestJobCancellationAndResume(t *testing.T) {
+	w := startFixture(t, 1)
+	c := w.dialSubmitter()
+	runs := c.submit("p", obuilderJob("wait 1"))
 	if text, _ := runs.log(15); text != "waiting\n" {
 		t.Fatalf("log %q", text)
 	}
@@ -349,7 +349,7 @@ func TestWhoEndsABuild(t *testing.T) {
 		return func(j *pb.Job) bool { return j.Id == id && j.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED }
 	}
 	// One waits, and its ticket is cancelled.
-	waits := c.submit("p", obuilder("ok 2"))
+	waits := c.submit("p", obuilderJob("ok 2"))
 	if _, err := waits.ticket.Wait(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -358,25 +358,25 @@ func TestWhoEndsABuild(t *testing.T) {
 		t.Error(out)
 	}
 	// One waits, and its client no longer wants it.
-	waits = c.submit("p", obuilder("ok 3"))
+	waits = c.submit("p", obuilderJob("ok 3"))
 	if _, err := waits.ticket.Wait(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	for _, q := range []*vat.Question{waits.result, waits.job, waits.ticket} {
 		q.Close()
 	}
-	w.find("the unwanted job's end", cancelled(3))
+	w.waitForJob("the unwanted job's end", cancelled(3))
 	// One runs, and the client dies with it.
-	c.hang()
-	w.find("the end of the dead client's job", cancelled(1))
+	c.hangUp()
+	w.waitForJob("the end of the dead client's job", cancelled(1))
 
 	// One runs while the gateway starts again: the client submits it anew, and has it again.
-	c = w.submitter()
-	if text, _ := c.submit("p", obuilder("wait 4")).log(15); text != "waiting\n" {
+	c = w.dialSubmitter()
+	if text, _ := c.submit("p", obuilderJob("wait 4")).log(15); text != "waiting\n" {
 		t.Fatalf("log %q", text)
 	}
-	w.restart()
-	again := w.submitter().submit("p", obuilder("wait 4"))
+	w.restartGateway()
+	again := w.dialSubmitter().submit("p", obuilderJob("wait 4"))
 	if text, _ := again.log(15); text != "waiting\n" {
 		t.Fatalf("log %q", text)
 	}
@@ -384,20 +384,20 @@ func TestWhoEndsABuild(t *testing.T) {
 	if out := again.output(); out != "4" {
 		t.Error(out)
 	}
-	if j := w.find("jobs", func(*pb.Job) bool { return true }); j.Id != 4 {
+	if j := w.waitForJob("jobs", func(*pb.Job) bool { return true }); j.Id != 4 {
 		t.Errorf("the gateway's restart made job %d", j.Id)
 	}
 	// Now that it is over, the same description is a new build.
-	if out := w.submitter().submit("p", obuilder("wait 4")).output(); out != "4" {
+	if out := w.dialSubmitter().submit("p", obuilderJob("wait 4")).output(); out != "4" {
 		t.Error(out)
 	}
-	w.find("a new job", func(j *pb.Job) bool { return j.Id == 5 })
+	w.waitForJob("a new job", func(j *pb.Job) bool { return j.Id == 5 })
 }
 
 // A job that is too old for its request key is found too.
-func TestJobsOfAnEarlierGateway(t *testing.T) {
+func TestResubmitFindsJobOfEarlierGateway(t *testing.T) {
 	t.Cleanup(gateway.ForgetKeys())
-	w := start(t, 1)
+	w := startFixture(t, 1)
 	cl := w.cluster.Client(w.card)
 	job, err := cl.Submit(t.Context(), &pb.SubmitRequest{Pool: "p", Key: client.NewRequestKey(time.Now()), Spec: &pb.JobSpec{
 		CancelOnDisconnect: true, TimeLimitMs: time.Hour.Milliseconds(), Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: "wait 1"}},
@@ -407,9 +407,9 @@ func TestJobsOfAnEarlierGateway(t *testing.T) {
 	go func() { // until it has ended
 		ended <- cl.Watch(w.cluster.Context(), &pb.WatchRequest{Id: job.Job, CancelOnDisconnect: true}, func(*pb.JobEvent) error { return nil })
 	}()
-	c := w.submitter()
-	found, other := c.submit("p", obuilder("wait 1")), c.submit("p", obuilder("wait 1"))
-	for _, s := range []*submitted{found, other} {
+	c := w.dialSubmitter()
+	found, other := c.submit("p", obuilderJob("wait 1")), c.submit("p", obuilderJob("wait 1"))
+	for _, s := range []*submittedJob{found, other} {
 		if _, err := s.ticket.Wait(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -421,20 +421,20 @@ func TestJobsOfAnEarlierGateway(t *testing.T) {
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
-	if j := w.find("jobs", func(*pb.Job) bool { return true }); j.Id != job.Job+1 { // the second one is a build of its own
+	if j := w.waitForJob("jobs", func(*pb.Job) bool { return true }); j.Id != job.Job+1 { // the second one is a build of its own
 		t.Errorf("the newest job is %d, want %d", j.Id, job.Job+1)
 	}
 }
 
 // The leader dies in the middle of a build: its client notices nothing.
-func TestLeaderDies(t *testing.T) {
-	w := startOn(t, 3, 1)
-	c := w.submitter()
-	runs := c.submit("p", obuilder("wait 1"))
+func TestBuildSurvivesLeaderDeath(t *testing.T) {
+	w := startFixtureWithNodes(t, 3, 1)
+	c := w.dialSubmitter()
+	runs := c.submit("p", obuilderJob("wait 1"))
 	if text, _ := runs.log(15); text != "waiting\n" {
 		t.Fatalf("log %q", text)
 	}
-	waits := c.submit("p", obuilder("ok 2"))
+	waits := c.submit("p", obuilderJob("ok 2"))
 	if _, err := waits.ticket.Wait(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -448,9 +448,9 @@ func TestLeaderDies(t *testing.T) {
 	}
 }
 
-func TestDescriptions(t *testing.T) {
-	w := start(t, 4)
-	c := w.submitter()
+func TestJobSpecDecoding(t *testing.T) {
+	w := startFixture(t, 4)
+	c := w.dialSubmitter()
 	commit := strings.Repeat("a1", 20)
 	s := c.submit("p", func(b capnp.Builder) {
 		docker := b.Struct(0, 1, 5)
@@ -495,23 +495,23 @@ func TestDescriptions(t *testing.T) {
 	if err != nil || m.Root().Struct().Pointer(0).Text() != "what to solve" {
 		t.Errorf("payload: %v", err)
 	}
-	for text, d := range map[string]description{
-		"at most 262144 are allowed": obuilder(strings.Repeat("x", 300_000)),
+	for text, d := range map[string]jobEncoder{
+		"at most 262144 are allowed": obuilderJob(strings.Repeat("x", 300_000)),
 		"action 9":                   func(b capnp.Builder) { b.SetUint16(0, 9) },
-		"invalid UTF-8":              obuilder("\xff"),
+		"invalid UTF-8":              obuilderJob("\xff"),
 	} {
 		if out := c.submit("p", d).output(); !strings.Contains(out, text) {
 			t.Errorf("%q, want %q", out, text)
 		}
 	}
-	if out := w.client("wt1_stranger").submit("p", obuilder("ok")).output(); !strings.Contains(out, "not known here") {
+	if out := w.dialClient("wt1_stranger").submit("p", obuilderJob("ok")).output(); !strings.Contains(out, "not known here") {
 		t.Error(out)
 	}
 	stranger, err := capability.New(capability.NewToken(), w.card.Addrs(), w.card.Pins())
 	w.must(err)
 	stranger, err = stranger.With(capability.ParamKind, "submit")
 	w.must(err)
-	if out := w.client(gateway.ObjectID(stranger)).submit("p", obuilder("ok")).output(); !strings.HasPrefix(out, "error: ") {
+	if out := w.dialClient(gateway.ObjectID(stranger)).submit("p", obuilderJob("ok")).output(); !strings.HasPrefix(out, "error: ") {
 		t.Error(out)
 	}
 }

@@ -12,21 +12,21 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// chunk is how much of a log one answer holds at most, in bytes.
-const chunk = 64 << 10
+// maxChunkBytes is how much of a log one answer holds at most, in bytes.
+const maxChunkBytes = 64 << 10
 
 // buildLog is a job's log as one text: that of each attempt, with a line between them. It
 // keeps where they begin, and no log.
 type buildLog struct {
 	build *build
 
-	mu     sync.Mutex
-	pieces []piece
-	reader *reader // at the place where the client will probably go on; nil: none
+	mu       sync.Mutex
+	segments []logSegment
+	reader   *reader // at the place where the client will probably go on; nil: none
 }
 
-// piece is a part of the whole: an attempt's log, or a line of ours.
-type piece struct {
+// logSegment is a part of the whole: an attempt's log, or a line of ours.
+type logSegment struct {
 	from    int64
 	end     int64 // -1: not known yet
 	text    string
@@ -39,12 +39,12 @@ func newLog(b *build) *buildLog { return &buildLog{build: b} }
 // there. A negative start counts from the end.
 func (l *buildLog) read(ctx context.Context, start int64) (data []byte, next int64, err error) {
 	if start < 0 {
-		if start, err = l.fromEnd(ctx, start); err != nil {
+		if start, err = l.resolveNegativeOffset(ctx, start); err != nil {
 			return nil, 0, err
 		}
 	}
 	for {
-		p, err := l.pieceAt(ctx, start)
+		p, err := l.segmentAt(ctx, start)
 		if err != nil || p == nil {
 			return nil, start, err
 		}
@@ -61,52 +61,52 @@ func (l *buildLog) read(ctx context.Context, start int64) (data []byte, next int
 	}
 }
 
-// pieceAt finds the piece that holds an offset. It waits for the next attempt where the last
+// segmentAt finds the piece that holds an offset. It waits for the next attempt where the last
 // one has ended. nil: the job is over, and so is its log.
-func (l *buildLog) pieceAt(ctx context.Context, offset int64) (*piece, error) {
+func (l *buildLog) segmentAt(ctx context.Context, offset int64) (*logSegment, error) {
 	for {
 		l.mu.Lock()
-		i := slices.IndexFunc(l.pieces, func(p piece) bool { return offset >= p.from && (p.end < 0 || offset < p.end) })
-		var found *piece
+		i := slices.IndexFunc(l.segments, func(p logSegment) bool { return offset >= p.from && (p.end < 0 || offset < p.end) })
+		var found *logSegment
 		last := uint32(0)
 		if i >= 0 {
-			found = new(l.pieces[i])
+			found = new(l.segments[i])
 		}
-		if n := len(l.pieces); n > 0 {
-			last = l.pieces[n-1].attempt
+		if n := len(l.segments); n > 0 {
+			last = l.segments[n-1].attempt
 		}
 		l.mu.Unlock()
 		if found != nil {
 			return found, nil
 		}
-		j, err := l.build.await(ctx, func(j *pb.Job) bool { return latest(j) > last })
+		j, err := l.build.waitUntil(ctx, func(j *pb.Job) bool { return latestAttempt(j) > last })
 		if err != nil {
 			return nil, err
 		}
-		if latest(j) <= last {
+		if latestAttempt(j) <= last {
 			return nil, nil
 		}
-		l.extend(j, last)
+		l.appendNextAttempt(j, last)
 	}
 }
 
-func latest(j *pb.Job) uint32 {
+func latestAttempt(j *pb.Job) uint32 {
 	if len(j.Attempts) == 0 {
 		return 0
 	}
 	return j.Attempts[len(j.Attempts)-1].Number
 }
 
-// extend adds the attempt after last.
-func (l *buildLog) extend(j *pb.Job, last uint32) {
+// appendNextAttempt adds the attempt after last.
+func (l *buildLog) appendNextAttempt(j *pb.Job, last uint32) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	at := int64(0)
-	if n := len(l.pieces); n > 0 {
-		if l.pieces[n-1].attempt != last { // another reader was faster
+	if n := len(l.segments); n > 0 {
+		if l.segments[n-1].attempt != last { // another reader was faster
 			return
 		}
-		at = l.pieces[n-1].end
+		at = l.segments[n-1].end
 	}
 	for i, a := range j.Attempts {
 		if a.Number <= last {
@@ -115,36 +115,36 @@ func (l *buildLog) extend(j *pb.Job, last uint32) {
 		if i > 0 && at > 0 {
 			was := j.Attempts[i-1]
 			text := fmt.Sprintf("\n[attempt %d on %s ended: %s%s; attempt %d runs on %s]\n", was.Number, was.Worker, ui.Outcome(was.Outcome), ui.Why(was.Outcome), a.Number, a.Worker)
-			l.pieces = append(l.pieces, piece{from: at, end: at + int64(len(text)), text: text})
+			l.segments = append(l.segments, logSegment{from: at, end: at + int64(len(text)), text: text})
 			at += int64(len(text))
 		}
-		l.pieces = append(l.pieces, piece{from: at, end: -1, attempt: a.Number})
+		l.segments = append(l.segments, logSegment{from: at, end: -1, attempt: a.Number})
 		return
 	}
 }
 
-// end notes where an attempt's log ends. What comes later, from a worker that was lost, is
+// setAttemptEnd notes where an attempt's log ends. What comes later, from a worker that was lost, is
 // left out.
-func (l *buildLog) end(attempt uint32, at int64) {
+func (l *buildLog) setAttemptEnd(attempt uint32, at int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	i := slices.IndexFunc(l.pieces, func(p piece) bool { return p.attempt == attempt })
-	if l.pieces[i].end < 0 {
-		l.pieces[i].end = at
+	i := slices.IndexFunc(l.segments, func(p logSegment) bool { return p.attempt == attempt })
+	if l.segments[i].end < 0 {
+		l.segments[i].end = at
 	}
 }
 
-// fromEnd turns an offset from the end, as it is now, into one from the beginning.
-func (l *buildLog) fromEnd(ctx context.Context, back int64) (int64, error) {
+// resolveNegativeOffset turns an offset from the end, as it is now, into one from the beginning.
+func (l *buildLog) resolveNegativeOffset(ctx context.Context, back int64) (int64, error) {
 	for at := int64(0); ; {
-		j, _, err := l.build.now()
+		j, _, err := l.build.currentState()
 		if err != nil {
 			return 0, err
 		}
-		if j == nil || latest(j) == 0 {
+		if j == nil || latestAttempt(j) == 0 {
 			return 0, nil
 		}
-		p, err := l.pieceAt(ctx, at)
+		p, err := l.segmentAt(ctx, at)
 		switch {
 		case err != nil:
 			return 0, err
@@ -154,16 +154,16 @@ func (l *buildLog) fromEnd(ctx context.Context, back int64) (int64, error) {
 			at = p.end
 			continue
 		}
-		size, err := l.size(ctx, p.attempt)
-		if err != nil || p.attempt == latest(j) {
+		size, err := l.attemptSize(ctx, p.attempt)
+		if err != nil || p.attempt == latestAttempt(j) {
 			return max(0, p.from+size+back), err
 		}
-		l.end(p.attempt, p.from+size)
+		l.setAttemptEnd(p.attempt, p.from+size)
 	}
 }
 
-// size is how long an attempt's log is now.
-func (l *buildLog) size(ctx context.Context, attempt uint32) (int64, error) {
+// attemptSize is how long an attempt's log is now.
+func (l *buildLog) attemptSize(ctx context.Context, attempt uint32) (int64, error) {
 	size, err := l.build.logSize(ctx, attempt)
 	if !l.build.maySend(attempt, size > 0) {
 		return 0, nil
@@ -182,12 +182,12 @@ func (b *build) logSize(ctx context.Context, attempt uint32) (size int64, err er
 
 // readAttempt reads on in an attempt's log. Nothing means that the caller must look for the
 // piece again.
-func (l *buildLog) readAttempt(ctx context.Context, p *piece, offset int64) ([]byte, error) {
-	r := l.take(p.attempt, offset-p.from)
-	data, over, err := r.next(ctx)
+func (l *buildLog) readAttempt(ctx context.Context, p *logSegment, offset int64) ([]byte, error) {
+	r := l.takeReader(p.attempt, offset-p.from)
+	data, over, err := r.nextChunk(ctx)
 	if !l.build.maySend(p.attempt, len(data) > 0) {
 		r.close()
-		l.end(p.attempt, p.from)
+		l.setAttemptEnd(p.attempt, p.from)
 		return nil, err
 	}
 	if p.end >= 0 {
@@ -196,7 +196,7 @@ func (l *buildLog) readAttempt(ctx context.Context, p *piece, offset int64) ([]b
 	if err != nil || over {
 		r.close()
 	} else {
-		l.putBack(r)
+		l.cacheReader(r)
 	}
 	if over && err == nil {
 		err = l.findEnd(ctx, p, r)
@@ -206,8 +206,8 @@ func (l *buildLog) readAttempt(ctx context.Context, p *piece, offset int64) ([]b
 
 // findEnd asks where a log ends once a reader gets no more of it. The reader may have begun
 // beyond the end, or have given up on a cluster that was slow.
-func (l *buildLog) findEnd(ctx context.Context, p *piece, r *reader) error {
-	size, err := l.size(ctx, p.attempt)
+func (l *buildLog) findEnd(ctx context.Context, p *logSegment, r *reader) error {
+	size, err := l.attemptSize(ctx, p.attempt)
 	switch {
 	case err != nil && !client.Refused(err):
 		return err
@@ -215,14 +215,14 @@ func (l *buildLog) findEnd(ctx context.Context, p *piece, r *reader) error {
 	case p.end >= 0:
 		return fmt.Errorf("the cluster no longer has the log of attempt %d of job %d", p.attempt, l.build.id)
 	case err != nil || r.offset > r.first:
-		l.end(p.attempt, p.from+r.offset)
+		l.setAttemptEnd(p.attempt, p.from+r.offset)
 	default:
-		l.end(p.attempt, p.from+size)
+		l.setAttemptEnd(p.attempt, p.from+size)
 	}
 	return nil
 }
 
-func (l *buildLog) take(attempt uint32, offset int64) *reader {
+func (l *buildLog) takeReader(attempt uint32, offset int64) *reader {
 	l.mu.Lock()
 	r := l.reader
 	l.reader = nil
@@ -234,7 +234,7 @@ func (l *buildLog) take(attempt uint32, offset int64) *reader {
 	return newReader(l.build, attempt, offset)
 }
 
-func (l *buildLog) putBack(r *reader) {
+func (l *buildLog) cacheReader(r *reader) {
 	l.mu.Lock()
 	r, l.reader = l.reader, r
 	l.mu.Unlock()
@@ -242,7 +242,7 @@ func (l *buildLog) putBack(r *reader) {
 }
 
 // close ends the reading.
-func (l *buildLog) close() { l.putBack(nil) }
+func (l *buildLog) close() { l.cacheReader(nil) }
 
 // reader reads an attempt's log from an offset on.
 type reader struct {
@@ -282,11 +282,11 @@ func (r *reader) close() {
 	}
 }
 
-// next returns what comes next. The log is over at its end, and where a lost worker has
+// nextChunk returns what comes next. The log is over at its end, and where a lost worker has
 // the rest.
-func (r *reader) next(ctx context.Context) (data []byte, over bool, err error) {
+func (r *reader) nextChunk(ctx context.Context) (data []byte, over bool, err error) {
 	for len(r.rest) == 0 {
-		j, news, _ := r.build.now()
+		j, news, _ := r.build.currentState()
 		if !r.build.maySend(r.attempt, false) {
 			return nil, true, nil
 		}
@@ -300,20 +300,20 @@ func (r *reader) next(ctx context.Context) (data []byte, over bool, err error) {
 			}
 			r.rest = more
 		case <-news:
-		case <-after(silence(j, r.attempt)):
+		case <-optionalTimer(logIdleTimeout(j, r.attempt)):
 			return nil, true, nil
 		case <-ctx.Done():
 			return nil, false, context.Cause(ctx)
 		}
 	}
-	n := min(len(r.rest), chunk)
+	n := min(len(r.rest), maxChunkBytes)
 	data, r.rest = r.rest[:n], r.rest[n:]
 	r.offset += int64(n)
 	return data, false, nil
 }
 
-// silence is how long nothing may come of an attempt's log. 0: as long as it likes.
-func silence(j *pb.Job, attempt uint32) time.Duration {
+// logIdleTimeout is how long nothing may come of an attempt's log. 0: as long as it likes.
+func logIdleTimeout(j *pb.Job, attempt uint32) time.Duration {
 	for _, a := range j.GetAttempts() {
 		if a.Number != attempt || a.Outcome == nil {
 			continue
@@ -327,7 +327,7 @@ func silence(j *pb.Job, attempt uint32) time.Duration {
 	return 0
 }
 
-func after(d time.Duration) <-chan time.Time {
+func optionalTimer(d time.Duration) <-chan time.Time {
 	if d == 0 {
 		return nil
 	}

@@ -25,12 +25,12 @@ const (
 // errBuildLost ends the watch of a job that the gateway has failed.
 var errBuildLost = errors.New("the build lost its worker")
 
-// update takes in a change of the job. With FailLostBuilds, it fails the job when an attempt with
+// applyJobEvent takes in a change of the job. With FailLostBuilds, it fails the job when an attempt with
 // output is lost, and cancels it in the cluster.
-func (b *build) update(ctx context.Context, j *pb.Job) error {
+func (b *build) applyJobEvent(ctx context.Context, j *pb.Job) error {
 	if b.account.gateway.FailLostBuilds {
 		for i, a := range j.GetAttempts() {
-			if a.Outcome == nil || settled(j) && i == len(j.Attempts)-1 {
+			if a.Outcome == nil || isFinished(j) && i == len(j.Attempts)-1 {
 				break
 			}
 			switch withheld, err := b.withholdOutput(ctx, a.Number); {
@@ -41,7 +41,7 @@ func (b *build) update(ctx context.Context, j *pb.Job) error {
 			}
 		}
 	}
-	b.change(j, nil)
+	b.setState(j, nil)
 	return nil
 }
 
@@ -49,7 +49,7 @@ func (b *build) update(ctx context.Context, j *pb.Job) error {
 // attempt has sent no output, or ended before this client came.
 func (b *build) withholdOutput(ctx context.Context, attempt uint32) (bool, error) {
 	size := int64(0)
-	if known, _, _ := b.now(); known != nil && b.maySend(attempt, false) {
+	if known, _, _ := b.currentState(); known != nil && b.maySend(attempt, false) {
 		var err error
 		if size, err = b.logSize(ctx, attempt); err != nil && !client.Refused(err) {
 			return false, err
@@ -82,12 +82,12 @@ func (b *build) maySend(attempt uint32, hasOutput bool) bool {
 func (b *build) failAfter(ctx context.Context, j *pb.Job, index int) error {
 	lost := j.Attempts[index]
 	why := fmt.Sprintf("the build on worker %s was interrupted: %s%s", lost.Worker, ui.Outcome(lost.Outcome), ui.Why(lost.Outcome))
-	if err := b.cancel(ctx, "attempt lost after it had sent output (the gateway has --fail-lost-builds)"); err != nil && !client.Refused(err) {
+	if err := b.cancelJob(ctx, "attempt lost after it had sent output (the gateway has --fail-lost-builds)"); err != nil && !client.Refused(err) {
 		return err
 	}
 	j = proto.CloneOf(j)
 	j.Attempts, j.State = j.Attempts[:index+1], pb.JobState_JOB_STATE_SETTLED
 	j.Outcome = &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED, Message: why}
-	b.change(j, nil)
+	b.setState(j, nil)
 	return errBuildLost
 }

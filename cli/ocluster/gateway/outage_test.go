@@ -12,12 +12,12 @@ import (
 
 // OCluster's plugin submits a waiting job again only if its call ended with the connection.
 func TestStoppingFailsNoWaitingJob(t *testing.T) {
-	w := start(t, 1)
+	w := startFixture(t, 1)
 	w.cluster.NewPool("idle", nil)
-	c := w.submitter()
-	var jobs []*submitted
+	c := w.dialSubmitter()
+	var jobs []*submittedJob
 	for i := range 200 {
-		jobs = append(jobs, c.submit("idle", obuilder(fmt.Sprint("ok ", i))))
+		jobs = append(jobs, c.submit("idle", obuilderJob(fmt.Sprint("ok ", i))))
 	}
 	for _, s := range jobs {
 		_, err := s.ticket.Wait(w.cluster.Context())
@@ -32,26 +32,26 @@ func TestStoppingFailsNoWaitingJob(t *testing.T) {
 }
 
 func TestFinishedJobsAreBuiltAgainAfterARestart(t *testing.T) {
-	w := start(t, 1)
+	w := startFixture(t, 1)
 	for builds := 1; builds <= 2; builds++ {
-		if out := w.submitter().submit("p", obuilder("ok x")).output(); out != "x" || len(w.tasks) != builds {
+		if out := w.dialSubmitter().submit("p", obuilderJob("ok x")).output(); out != "x" || len(w.tasks) != builds {
 			t.Fatalf("result %q after %d builds, want %d", out, len(w.tasks), builds)
 		}
-		w.restart()
+		w.restartGateway()
 	}
 }
 
-// timingOut is a listener whose connections end as they do when the network fails.
-type timingOut struct{ net.Listener }
+// timeoutListener is a listener whose connections end as they do when the network fails.
+type timeoutListener struct{ net.Listener }
 
-func (l timingOut) Accept() (net.Conn, error) {
+func (l timeoutListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
-	return timedOut{c}, err
+	return timeoutConn{c}, err
 }
 
-type timedOut struct{ net.Conn }
+type timeoutConn struct{ net.Conn }
 
-func (c timedOut) Read(b []byte) (int, error) {
+func (c timeoutConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if err != nil {
 		err = os.ErrDeadlineExceeded
@@ -59,17 +59,17 @@ func (c timedOut) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func TestAClientFindsItsJobAfterANetworkFailure(t *testing.T) {
-	w := start(t, 1)
+func TestClientResumesJobAfterNetworkFailure(t *testing.T) {
+	w := startFixture(t, 1)
 	w.stop()
-	w.serve(timingOut{w.listen()})
-	c := w.submitter()
-	if text, _ := c.submit("p", obuilder("wait 1")).log(15); text != "waiting\n" {
+	w.startGateway(timeoutListener{w.listen()})
+	c := w.dialSubmitter()
+	if text, _ := c.submit("p", obuilderJob("wait 1")).log(15); text != "waiting\n" {
 		t.Fatalf("log %q", text)
 	}
 	w.must(c.tcp.Close())
 	w.cluster.Wait("the job's wait for its client", w.gateway.HasOrphans)
-	again := w.submitter().submit("p", obuilder("wait 1"))
+	again := w.dialSubmitter().submit("p", obuilderJob("wait 1"))
 	_, err := again.ticket.Wait(w.cluster.Context())
 	w.must(err)
 	close(w.gate("1"))

@@ -34,13 +34,13 @@ func (o *poolAdmin) Call(c *vat.Call) vat.Work {
 	name := c.Params.Pointer(0).Text() // of a worker, or of a client
 	api := o.account.client.Admin()
 	work := func(do func(ctx context.Context) error) vat.Work {
-		return o.session.working(func(ctx context.Context) (vat.Payload, error) { return vat.Payload{}, do(ctx) })
+		return o.session.withClusterErrors(func(ctx context.Context) (vat.Payload, error) { return vat.Payload{}, do(ctx) })
 	}
 	switch c.Method {
 	case schema.PoolShow:
-		return o.session.working(o.show)
+		return o.session.withClusterErrors(o.showPool)
 	case schema.PoolWorkers:
-		return o.session.working(o.workers)
+		return o.session.withClusterErrors(o.listWorkers)
 	case schema.PoolSetActive:
 		active, create := c.Params.Bit(0), c.Params.Bit(1)
 		return work(func(ctx context.Context) error { return o.setActive(ctx, name, active, create) })
@@ -59,9 +59,9 @@ func (o *poolAdmin) Call(c *vat.Call) vat.Work {
 			return err
 		})
 	case schema.PoolUpdate, schema.PoolDrain:
-		do, p := o.drain, &progress{to: c.Capability(c.Params.Pointer(1))}
+		do, p := o.drainWorker, &progress{to: c.Capability(c.Params.Pointer(1))}
 		if c.Method == schema.PoolUpdate {
-			do = o.update
+			do = o.updateWorker
 		}
 		return work(func(ctx context.Context) error {
 			defer p.to.Release()
@@ -71,7 +71,7 @@ func (o *poolAdmin) Call(c *vat.Call) vat.Work {
 	return vat.NoMethod(c)
 }
 
-func (o *poolAdmin) show(ctx context.Context) (vat.Payload, error) {
+func (o *poolAdmin) showPool(ctx context.Context) (vat.Payload, error) {
 	view, err := o.account.client.Admin().ShowPool(ctx, &pb.ShowPoolRequest{Name: o.pool})
 	if err != nil {
 		return vat.Payload{}, err
@@ -81,7 +81,7 @@ func (o *poolAdmin) show(ctx context.Context) (vat.Payload, error) {
 	return vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.SetText(0, text.String()) }}, err
 }
 
-func (o *poolAdmin) workers(ctx context.Context) (vat.Payload, error) {
+func (o *poolAdmin) listWorkers(ctx context.Context) (vat.Payload, error) {
 	list, err := o.account.client.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: o.pool})
 	return vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) {
 		for i, w := range b.Structs(0, len(list.Workers), 1, 1) {
@@ -97,7 +97,7 @@ func (o *poolAdmin) setActive(ctx context.Context, name string, active, create b
 	return err
 }
 
-func (o *poolAdmin) find(ctx context.Context, name string) (*pb.Worker, error) {
+func (o *poolAdmin) findWorker(ctx context.Context, name string) (*pb.Worker, error) {
 	list, err := o.account.client.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: o.pool})
 	for _, w := range list.GetWorkers() {
 		if w.Name == name {
@@ -110,23 +110,23 @@ func (o *poolAdmin) find(ctx context.Context, name string) (*pb.Worker, error) {
 	return nil, err
 }
 
-// drain pauses a worker and waits until it runs nothing.
-func (o *poolAdmin) drain(ctx context.Context, name string, p *progress) error {
+// drainWorker pauses a worker and waits until it runs nothing.
+func (o *poolAdmin) drainWorker(ctx context.Context, name string, p *progress) error {
 	if err := o.setActive(ctx, name, false, false); err != nil {
 		return err
 	}
-	return o.poll(ctx, name, func(w *pb.Worker) (bool, error) {
-		p.report(ctx, fmt.Sprintf("Running jobs: %d", w.Running))
+	return o.pollWorker(ctx, name, func(w *pb.Worker) (bool, error) {
+		p.reportLine(ctx, fmt.Sprintf("Running jobs: %d", w.Running))
 		return w.Running == 0, nil
 	})
 }
 
-// updateWithin is how long a worker may take to come back once it runs nothing.
-const updateWithin = 10 * time.Minute
+// restartTimeout is how long a worker may take to come back once it runs nothing.
+const restartTimeout = 10 * time.Minute
 
-// update has a worker end its jobs, install its next release and start again.
-func (o *poolAdmin) update(ctx context.Context, name string, p *progress) error {
-	old, err := o.find(ctx, name)
+// updateWorker has a worker end its jobs, install its next release and start again.
+func (o *poolAdmin) updateWorker(ctx context.Context, name string, p *progress) error {
+	old, err := o.findWorker(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func (o *poolAdmin) update(ctx context.Context, name string, p *progress) error 
 		return fmt.Errorf("worker %s is not connected", name)
 	}
 	api, told, restarting := o.account.client.Admin(), time.Time{}, time.Time{}
-	return o.poll(ctx, name, func(w *pb.Worker) (bool, error) {
+	return o.pollWorker(ctx, name, func(w *pb.Worker) (bool, error) {
 		same := w.Connected && w.BootId == old.BootId
 		if same && w.State != "draining" && time.Since(told) > 2*time.Second { // a new leader does not know of it
 			told = time.Now()
@@ -145,7 +145,7 @@ func (o *poolAdmin) update(ctx context.Context, name string, p *progress) error 
 		}
 		switch {
 		case same && w.Running > 0:
-			p.report(ctx, fmt.Sprintf("Running jobs: %d", w.Running))
+			p.reportLine(ctx, fmt.Sprintf("Running jobs: %d", w.Running))
 			return false, nil
 		case w.Connected && !same && w.UpdateError != "":
 			return false, errors.New(w.UpdateError)
@@ -153,20 +153,20 @@ func (o *poolAdmin) update(ctx context.Context, name string, p *progress) error 
 			return true, nil
 		case restarting.IsZero():
 			restarting = time.Now()
-		case time.Since(restarting) > updateWithin:
-			return false, fmt.Errorf("worker %s has not come back within %v", name, updateWithin)
+		case time.Since(restarting) > restartTimeout:
+			return false, fmt.Errorf("worker %s has not come back within %v", name, restartTimeout)
 		}
-		p.report(ctx, "Restarting")
+		p.reportLine(ctx, "Restarting")
 		return false, nil
 	})
 }
 
-// poll looks at a worker until over says that it is enough.
-func (o *poolAdmin) poll(ctx context.Context, name string, over func(*pb.Worker) (bool, error)) error {
+// pollWorker looks at a worker until over says that it is enough.
+func (o *poolAdmin) pollWorker(ctx context.Context, name string, over func(*pb.Worker) (bool, error)) error {
 	ticker := time.NewTicker(500 * time.Millisecond)
 	defer ticker.Stop()
 	for {
-		w, err := o.find(ctx, name)
+		w, err := o.findWorker(ctx, name)
 		if err != nil {
 			return err
 		}
@@ -187,7 +187,7 @@ type progress struct {
 	last string
 }
 
-func (p *progress) report(ctx context.Context, line string) {
+func (p *progress) reportLine(ctx context.Context, line string) {
 	if p.to == nil || p.last == line {
 		return
 	}

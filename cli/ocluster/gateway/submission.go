@@ -26,38 +26,38 @@ func (o *submission) Released() { o.account.release() }
 func (o *submission) Call(c *vat.Call) vat.Work {
 	switch {
 	case c.Interface == schema.Submission && c.Method == schema.Submit:
-		d, err := describe(c.Params)
+		d, err := decodeJobRequest(c.Params)
 		if err != nil {
 			return vat.Done(vat.Payload{}, err)
 		}
-		return func(ctx context.Context) (vat.Payload, error) { return o.submit(ctx, d) }
+		return func(ctx context.Context) (vat.Payload, error) { return o.submitForTicket(ctx, d) }
 	case c.Interface == schema.Persistent && c.Method == schema.Save:
-		return vat.Done(savedAs(o.session.gateway.uri(o.account)), nil)
+		return vat.Done(uriPayload(o.session.gateway.accountURI(o.account)), nil)
 	}
 	return vat.NoMethod(c)
 }
 
-func (o *submission) submit(ctx context.Context, d *described) (vat.Payload, error) {
-	b, err := o.account.submit(ctx, d)
+func (o *submission) submitForTicket(ctx context.Context, d *jobRequest) (vat.Payload, error) {
+	b, err := o.account.submitOrResume(ctx, d)
 	if err != nil {
-		return vat.Payload{}, o.session.fail(err)
+		return vat.Payload{}, o.session.handleClusterError(err)
 	}
 	o.session.log.Debug("job submitted", "job", b.id, "pool", d.pool)
-	return object(&ticket{o.session, b}), nil
+	return objectPayload(&ticket{o.session, b}), nil
 }
 
-// uri is the capability for an account.
-func (g *Gateway) uri(a *account) identity.URI {
+// accountURI is the capability for an account.
+func (g *Gateway) accountURI(a *account) identity.URI {
 	return identity.URI{Digest: g.Key.Digest(), Address: g.Advertise, ID: a.id}
 }
 
-// savedAs is the answer to a save.
-func savedAs(u identity.URI) vat.Payload {
+// uriPayload is the answer to a save.
+func uriPayload(u identity.URI) vat.Payload {
 	return vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.SetText(0, u.Reveal()) }}
 }
 
-// object is an answer that holds one object.
-func object(o vat.Object) vat.Payload {
+// objectPayload is an answer that holds one object.
+func objectPayload(o vat.Object) vat.Payload {
 	return vat.Payload{Pointers: 1, Objects: []vat.Object{o}, Fill: func(b capnp.Builder) { b.SetCapability(0, 0) }}
 }
 
@@ -75,34 +75,34 @@ func (o *ticket) Call(c *vat.Call) vat.Work {
 	switch {
 	case c.Interface != schema.Ticket:
 	case c.Method == schema.TicketJob:
-		return o.job
+		return o.waitForAssignment
 	case c.Method == schema.TicketCancel:
-		return cancelling(o.session, o.build)
+		return cancelWork(o.session, o.build)
 	}
 	return vat.NoMethod(c)
 }
 
-// job waits until a worker has the job.
-func (o *ticket) job(ctx context.Context) (vat.Payload, error) {
-	j, err := o.build.await(ctx, func(j *pb.Job) bool { return len(j.Attempts) > 0 })
+// waitForAssignment waits until a worker has the job.
+func (o *ticket) waitForAssignment(ctx context.Context) (vat.Payload, error) {
+	j, err := o.build.waitUntil(ctx, func(j *pb.Job) bool { return len(j.Attempts) > 0 })
 	if err != nil {
-		return vat.Payload{}, o.session.fail(err)
+		return vat.Payload{}, o.session.handleClusterError(err)
 	}
 	if len(j.Attempts) == 0 {
-		return vat.Payload{}, ended(j)
+		return vat.Payload{}, failureError(j)
 	}
-	o.build.use()
-	return object(&job{session: o.session, build: o.build, log: newLog(o.build)}), nil
+	o.build.retain()
+	return objectPayload(&job{session: o.session, build: o.build, log: newLog(o.build)}), nil
 }
 
-func cancelling(s *session, b *build) vat.Work {
+func cancelWork(s *session, b *build) vat.Work {
 	return func(ctx context.Context) (vat.Payload, error) {
-		return vat.Payload{}, s.fail(b.cancel(ctx, "cancelled by the client"))
+		return vat.Payload{}, s.handleClusterError(b.cancelJob(ctx, "cancelled by the client"))
 	}
 }
 
-// ended says how a job ended without a result. OCluster's programs put "Failed: " before it.
-func ended(j *pb.Job) error {
+// failureError says how a job ended without a result. OCluster's programs put "Failed: " before it.
+func failureError(j *pb.Job) error {
 	text := ui.Outcome(j.Outcome) + ui.Why(j.Outcome)
 	if why, ok := strings.CutPrefix(text, "failed: "); ok {
 		return errors.New(why)
@@ -132,19 +132,19 @@ func (o *job) Call(c *vat.Call) vat.Work {
 	case c.Interface != schema.Job:
 	case c.Method == schema.JobLog:
 		start := int64(c.Params.Uint64(0))
-		return func(ctx context.Context) (vat.Payload, error) { return o.read(ctx, start) }
+		return func(ctx context.Context) (vat.Payload, error) { return o.readLog(ctx, start) }
 	case c.Method == schema.JobResult:
-		return o.result
+		return o.waitForResult
 	case c.Method == schema.JobCancel:
-		return cancelling(o.session, o.build)
+		return cancelWork(o.session, o.build)
 	}
 	return vat.NoMethod(c)
 }
 
-func (o *job) read(ctx context.Context, start int64) (vat.Payload, error) {
+func (o *job) readLog(ctx context.Context, start int64) (vat.Payload, error) {
 	data, next, err := o.log.read(ctx, start)
 	if err != nil {
-		return vat.Payload{}, o.session.fail(err)
+		return vat.Payload{}, o.session.handleClusterError(err)
 	}
 	return vat.Payload{Data: 1, Pointers: 1, Fill: func(b capnp.Builder) {
 		b.SetUint64(0, uint64(next))
@@ -152,18 +152,18 @@ func (o *job) read(ctx context.Context, start int64) (vat.Payload, error) {
 	}}, nil
 }
 
-func (o *job) result(ctx context.Context) (vat.Payload, error) {
-	j, err := o.build.await(ctx, func(*pb.Job) bool { return false })
+func (o *job) waitForResult(ctx context.Context) (vat.Payload, error) {
+	j, err := o.build.waitUntil(ctx, func(*pb.Job) bool { return false })
 	if err != nil {
-		return vat.Payload{}, o.session.fail(err)
+		return vat.Payload{}, o.session.handleClusterError(err)
 	}
 	if j.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
-		return vat.Payload{}, ended(j)
+		return vat.Payload{}, failureError(j)
 	}
 	output := ""
-	if !o.build.silent {
+	if !o.build.hideOutput {
 		if output, err = o.build.account.client.Output(ctx, j); err != nil {
-			return vat.Payload{}, o.session.fail(err)
+			return vat.Payload{}, o.session.handleClusterError(err)
 		}
 	}
 	return vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.SetText(0, output) }}, nil

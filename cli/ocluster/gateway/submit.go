@@ -24,40 +24,40 @@ import (
 // digest tells a client's job from every other description.
 type digest [sha256.Size]byte
 
-// maxDescription is the longest description that the cluster takes, in bytes.
-const maxDescription = 256 << 10
+// maxSpecBytes is the longest description that the cluster takes, in bytes.
+const maxSpecBytes = 256 << 10
 
-// submit submits a job, or finds the one that the same client has submitted before it was
+// submitOrResume submits a job, or finds the one that the same client has submitted before it was
 // lost. The caller holds it.
-func (a *account) submit(ctx context.Context, d *described) (*build, error) {
+func (a *account) submitOrResume(ctx context.Context, d *jobRequest) (*build, error) {
 	if err := a.omitUnsupportedBuildKit(ctx, d.spec.GetDocker()); err != nil {
 		return nil, err
 	}
-	if err := a.complete(ctx, d); err != nil {
+	if err := a.applyPoolSettings(ctx, d); err != nil {
 		return nil, err
 	}
-	of, size, err := a.digest(d.pool, d.spec)
+	of, size, err := a.digestJob(d.pool, d.spec)
 	if err != nil {
 		return nil, err
 	}
-	if size > maxDescription {
+	if size > maxSpecBytes {
 		advice := "keep large files in the repository"
 		if d.spec.GetCustom() != nil {
 			advice = "split the request, or have the job read its input from the repository"
 		}
-		return nil, fmt.Errorf("the job's description is %d bytes, at most %d are allowed: %s", size, maxDescription, advice)
+		return nil, fmt.Errorf("the job's description is %d bytes, at most %d are allowed: %s", size, maxSpecBytes, advice)
 	}
-	if b := a.gateway.adopt(of); b != nil {
+	if b := a.gateway.adoptOrphan(of); b != nil {
 		return b, nil
 	}
-	id, err := a.earlier(ctx, d.pool, of)
+	id, err := a.takeEarlierJob(ctx, d.pool, of)
 	if id == 0 && err == nil {
-		id, err = a.newJob(ctx, d, of)
+		id, err = a.submitWithRequestKey(ctx, d, of)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return a.follow(id, d, of), nil
+	return a.watchJob(id, d, of), nil
 }
 
 // omitUnsupportedBuildKit leaves the choice of the engine to the worker if the cluster is too old to
@@ -74,24 +74,24 @@ func (a *account) omitUnsupportedBuildKit(ctx context.Context, job *pb.DockerJob
 	return err
 }
 
-// digest also returns the size of the description.
-func (a *account) digest(pool string, spec *pb.JobSpec) (of digest, size int, err error) {
+// digestJob also returns the size of the description.
+func (a *account) digestJob(pool string, spec *pb.JobSpec) (of digest, size int, err error) {
 	text, err := proto.MarshalOptions{Deterministic: true}.Marshal(seal.WithoutBox(spec))
 	if err != nil {
 		return of, 0, fmt.Errorf("describe the job: %w", err)
 	}
-	return sha256.Sum256(fmt.Appendf(nil, "%s\n%s\n%s", a.card.Token().Hash(), pool, text)), len(text), nil
+	return sha256.Sum256(fmt.Appendf(nil, "%s\n%s\n%s", a.credential.Token().Hash(), pool, text)), len(text), nil
 }
 
-// newJob submits a job under a request key made of its description, this gateway and a number. A gateway
+// submitWithRequestKey submits a job under a request key made of its description, this gateway and a number. A gateway
 // that has just started does not know how many such jobs there were in the last hour: it
 // counts on until it finds one that is not over, or makes a new one.
-func (a *account) newJob(ctx context.Context, d *described, of digest) (uint64, error) {
+func (a *account) submitWithRequestKey(ctx context.Context, d *jobRequest, of digest) (uint64, error) {
 	// A job from this time on is this submit's own, whose first answer was lost. The cluster's
 	// clock may be a little behind.
-	own := max(time.Now().Add(-time.Second).UnixMilli(), a.gateway.began.UnixMilli())
+	own := max(time.Now().Add(-time.Second).UnixMilli(), a.gateway.startedAt.UnixMilli())
 	for {
-		n := a.gateway.numbers.next(of)
+		n := a.gateway.duplicates.next(of)
 		key := sha256.Sum256(fmt.Appendf(nil, "%x %q %d", of, a.gateway.Instance, n))
 		reply, err := a.client.Submit(ctx, &pb.SubmitRequest{Pool: d.pool, Spec: d.spec, Key: &pb.RequestKey{
 			Id: "ocluster-" + hex.EncodeToString(key[:]), CreatedMs: time.Now().UnixMilli(),
@@ -106,32 +106,32 @@ func (a *account) newJob(ctx context.Context, d *described, of digest) (uint64, 
 		if err != nil {
 			return 0, err
 		}
-		if !settled(j) && !j.CancelRequested || j.SubmittedMs >= own {
+		if !isFinished(j) && !j.CancelRequested || j.SubmittedMs >= own {
 			return j.Id, nil
 		}
 	}
 }
 
-// numbers counts equal jobs for as long as the cluster remembers their request keys.
-type numbers struct {
-	mu       sync.Mutex
-	since    time.Time
-	now, old map[digest]int
+// duplicateCounter counts equal jobs for as long as the cluster remembers their request keys.
+type duplicateCounter struct {
+	mu                sync.Mutex
+	since             time.Time
+	current, previous map[digest]int
 }
 
-func (c *numbers) next(of digest) int {
+func (c *duplicateCounter) next(of digest) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.now == nil || time.Since(c.since) > time.Hour {
-		c.since, c.now, c.old = time.Now(), map[digest]int{}, c.now
+	if c.current == nil || time.Since(c.since) > time.Hour {
+		c.since, c.current, c.previous = time.Now(), map[digest]int{}, c.current
 	}
-	n := max(c.now[of], c.old[of])
-	c.now[of] = n + 1
+	n := max(c.current[of], c.previous[of])
+	c.current[of] = n + 1
 	return n
 }
 
-// complete fills in what the pool says: the limit on time, and the key for secrets.
-func (a *account) complete(ctx context.Context, d *described) error {
+// applyPoolSettings fills in what the pool says: the limit on time, and the key for secrets.
+func (a *account) applyPoolSettings(ctx context.Context, d *jobRequest) error {
 	limit := a.gateway.TimeLimit.Milliseconds()
 	if limit == 0 && len(d.secrets) == 0 {
 		return nil
@@ -150,23 +150,23 @@ func (a *account) complete(ctx context.Context, d *described) error {
 	if err := seal.Check(d.secrets); err != nil {
 		return err
 	}
-	if err := a.trusts(d.pool, config.GetRecipient()); err != nil {
+	if err := a.checkSealKey(d.pool, config.GetRecipient()); err != nil {
 		return err
 	}
 	return seal.Seal(config.GetRecipient(), d.pool, d.spec, d.secrets)
 }
 
-// trusts compares the key that the cluster names with those in the capability: a compromised
+// checkSealKey compares the key that the cluster names with those in the capability: a compromised
 // node could name its own.
-func (a *account) trusts(pool, recipient string) error {
+func (a *account) checkSealKey(pool, recipient string) error {
 	if recipient == "" {
 		return fmt.Errorf("pool %s has no key to encrypt secrets to: ask its operator to make one with `weir pool rotate-key`", pool)
 	}
 	key := seal.KeyID(recipient)
-	if slices.Contains(a.card.Values(capability.ParamSeal), pool+":"+key) {
+	if slices.Contains(a.credential.Values(capability.ParamSeal), pool+":"+key) {
 		return nil
 	}
-	known := slices.ContainsFunc(a.card.Values(capability.ParamSeal), func(s string) bool { return strings.HasPrefix(s, pool+":") })
+	known := slices.ContainsFunc(a.credential.Values(capability.ParamSeal), func(s string) bool { return strings.HasPrefix(s, pool+":") })
 	if known {
 		return fmt.Errorf("the cluster names key %s for the secrets of pool %s, but the capability trusts another one: make a new capability with `weir cap ocluster` if the key was changed", key, pool)
 	}
@@ -181,16 +181,16 @@ type poolCache struct {
 
 type poolSettings struct {
 	*pb.PoolConfig
-	read time.Time
+	readAt time.Time
 }
 
-const poolsKeep = 30 * time.Second
+const poolCacheTTL = 30 * time.Second
 
 func (c *poolCache) get(ctx context.Context, a *account, pool string) (*pb.PoolConfig, error) {
 	c.mu.Lock()
 	s, ok := c.known[pool]
 	c.mu.Unlock()
-	if ok && time.Since(s.read) < poolsKeep {
+	if ok && time.Since(s.readAt) < poolCacheTTL {
 		return s.PoolConfig, nil
 	}
 	p, err := a.client.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: pool})

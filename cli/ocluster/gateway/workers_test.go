@@ -18,17 +18,17 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// oldWorker is a worker of OCluster, as its own program is. It starts again when it is told to
+// oclusterWorker is a worker of OCluster, as its own program is. It starts again when it is told to
 // update itself.
-type oldWorker struct {
-	*ocluster
+type oclusterWorker struct {
+	*oclusterClient
 	queue   *vat.Ref
 	updated chan struct{}
 }
 
-func (o *oldWorker) Released() {}
+func (o *oclusterWorker) Released() {}
 
-func (o *oldWorker) Call(c *vat.Call) vat.Work {
+func (o *oclusterWorker) Call(c *vat.Call) vat.Work {
 	if c.Interface == schema.Worker && c.Method == schema.WorkerSelfUpdate {
 		close(o.updated)
 		return vat.Done(vat.Payload{}, &vat.Exception{Kind: vat.Disconnected, Reason: "restarting"})
@@ -48,8 +48,8 @@ func (o *oldWorker) Call(c *vat.Call) vat.Work {
 	return vat.NoMethod(c)
 }
 
-// page is what a node serves at a path.
-func (w *world) page(path string) string {
+// getPage is what a node serves at a path.
+func (w *fixture) getPage(path string) string {
 	w.t.Helper()
 	address := w.cluster.Leader().Server.HTTPAddress()
 	web := &http.Client{Transport: &http.Transport{TLSClientConfig: mtls.PinnedConfig(w.cluster.Admin.Pins(), address, "http/1.1")}}
@@ -62,16 +62,16 @@ func (w *world) page(path string) string {
 	return string(body)
 }
 
-func (w *world) oldWorker(id, name string) *oldWorker {
+func (w *fixture) startOClusterWorker(id, name string) *oclusterWorker {
 	w.t.Helper()
 	o, err := w.register(id, name)
 	w.must(err)
 	return o
 }
 
-func (w *world) register(id, name string) (*oldWorker, error) {
+func (w *fixture) register(id, name string) (*oclusterWorker, error) {
 	w.t.Helper()
-	o := &oldWorker{ocluster: w.client(id), updated: make(chan struct{})}
+	o := &oclusterWorker{oclusterClient: w.dialClient(id), updated: make(chan struct{})}
 	registered := o.boot.Ref().Ask(schema.Registration, schema.Register, vat.Payload{Data: 1, Pointers: 2, Objects: []vat.Object{o}, Fill: func(b capnp.Builder) {
 		b.SetText(0, name)
 		b.SetCapability(1, 0)
@@ -82,12 +82,12 @@ func (w *world) register(id, name string) (*oldWorker, error) {
 	return o, err
 }
 
-// oldJob is a job as its worker serves it.
-type oldJob struct{ log, output string }
+// oclusterJob is a job as its worker serves it.
+type oclusterJob struct{ log, output string }
 
-func (j *oldJob) Released() {}
+func (j *oclusterJob) Released() {}
 
-func (j *oldJob) Call(c *vat.Call) vat.Work {
+func (j *oclusterJob) Call(c *vat.Call) vat.Work {
 	switch c.Method {
 	case schema.JobLog:
 		at := c.Params.Uint64(0)
@@ -103,7 +103,7 @@ func (j *oldJob) Call(c *vat.Call) vat.Work {
 }
 
 // pop waits for a job, which goes as j says, and returns its description.
-func (o *oldWorker) pop(j vat.Object) capnp.Struct {
+func (o *oclusterWorker) pop(j vat.Object) capnp.Struct {
 	o.t.Helper()
 	r, err := o.queue.Ask(schema.Queue, schema.QueuePop, vat.Payload{Pointers: 1, Objects: []vat.Object{j}, Fill: func(b capnp.Builder) { b.SetCapability(0, 0) }}).Wait(o.t.Context())
 	if err != nil {
@@ -112,12 +112,12 @@ func (o *oldWorker) pop(j vat.Object) capnp.Struct {
 	return r.Content.Struct().Pointer(0).Struct()
 }
 
-func TestOldWorkers(t *testing.T) {
-	w := start(t, 1)
-	id := w.oldPool()
-	o1 := w.oldWorker(id, "o1")
+func TestOClusterWorkers(t *testing.T) {
+	w := startFixture(t, 1)
+	id := w.createOClusterPool()
+	o1 := w.startOClusterWorker(id, "o1")
 
-	c := w.submitter()
+	c := w.dialSubmitter()
 	s := c.submit("old", func(b capnp.Builder) {
 		b.SetUint16(0, schema.ActionCustom)
 		a := b.Struct(0, 0, 2)
@@ -125,7 +125,7 @@ func TestOldWorkers(t *testing.T) {
 		a.Struct(1, 0, 1).SetText(0, "what to solve")
 		b.SetText(1, "hint")
 	})
-	d := o1.pop(&oldJob{log: "Building on o1\nsolved\nJob succeeded\n", output: "an answer"})
+	d := o1.pop(&oclusterJob{log: "Building on o1\nsolved\nJob succeeded\n", output: "an answer"})
 	if a := d.Pointer(0).Struct(); d.Uint16(0) != schema.ActionCustom || a.Pointer(0).Text() != "solve" || a.Pointer(1).Struct().Pointer(0).Text() != "what to solve" || d.Pointer(1).Text() != "hint" {
 		t.Errorf("the worker was given %v", d)
 	}
@@ -137,23 +137,23 @@ func TestOldWorkers(t *testing.T) {
 	}
 
 	for name, want := range map[string]string{"metrics": "agent 1\n", "host-metrics": "host 1\n", "room": "room 21.5\n", "cellar": `the OCluster worker has no page "cellar"`} {
-		if page := w.page("/pool/old/worker/o1/" + name); !strings.Contains(page, want) {
+		if page := w.getPage("/pool/old/worker/o1/" + name); !strings.Contains(page, want) {
 			t.Errorf("page %s: %q", name, page)
 		}
 	}
 
 	// A worker that is lost in the middle of a job: another one runs it.
 	s = c.submit("old", func(b capnp.Builder) { b.Struct(0, 1, 5).SetText(0, "FROM x") })
-	d = o1.pop(&hanging{})
+	d = o1.pop(&hangingJob{})
 	if d.Uint16(0) != schema.ActionDocker || d.Pointer(0).Struct().Pointer(0).Text() != "FROM x" {
 		t.Errorf("the worker was given %v", d)
 	}
 	if text, _ := s.log(0); text != "started\n" {
 		t.Errorf("log %q", text)
 	}
-	o1.hang()
-	o2 := w.oldWorker(id, "o2")
-	o2.pop(&oldJob{log: "again\n"})
+	o1.hangUp()
+	o2 := w.startOClusterWorker(id, "o2")
+	o2.pop(&oclusterJob{log: "again\n"})
 	if log := s.wholeLog(); !strings.Contains(log, "attempt 1 on o1 ended") || !strings.HasSuffix(log, "again\n") {
 		t.Errorf("log %q", log)
 	}
@@ -180,11 +180,11 @@ func TestOldWorkers(t *testing.T) {
 	w.must(o2.queue.Call(t.Context(), schema.Queue, schema.QueueSetActive, vat.Payload{Data: 1, Fill: func(b capnp.Builder) { b.SetBit(0, true) }}, nil))
 	admin, err := w.cluster.Admin.With(capability.ParamKind, "admin")
 	w.must(err)
-	pool := w.client(gateway.ObjectID(admin)).boot.Ref().Ask(schema.Admin, schema.AdminPool, named("old", 0, nil)).Ref(0)
-	update := pool.Ask(schema.PoolAdmin, schema.PoolUpdate, named("o2", 0, nil))
+	pool := w.dialClient(gateway.ObjectID(admin)).boot.Ref().Ask(schema.Admin, schema.AdminPool, nameParams("old", 0, nil)).Ref(0)
+	update := pool.Ask(schema.PoolAdmin, schema.PoolUpdate, nameParams("o2", 0, nil))
 	<-o2.updated
-	o2.hang()
-	w.oldWorker(id, "o2")
+	o2.hangUp()
+	w.startOClusterWorker(id, "o2")
 	if _, err := update.Wait(t.Context()); err != nil {
 		t.Error(err)
 	}
@@ -192,19 +192,19 @@ func TestOldWorkers(t *testing.T) {
 
 // The gateway starts again in the middle of a job: its worker and its client come back, and the
 // job runs again.
-func TestOldWorkersOutliveTheGateway(t *testing.T) {
-	w := start(t, 1)
-	id := w.oldPool()
-	s := w.submitter().submit("old", obuilder("x"))
-	w.oldWorker(id, "o1").pop(&hanging{})
+func TestOClusterWorkersSurviveGatewayRestart(t *testing.T) {
+	w := startFixture(t, 1)
+	id := w.createOClusterPool()
+	s := w.dialSubmitter().submit("old", obuilderJob("x"))
+	w.startOClusterWorker(id, "o1").pop(&hangingJob{})
 	if text, _ := s.log(0); text != "started\n" {
 		t.Errorf("log %q", text)
 	}
-	w.restart()
-	s = w.submitter().submit("old", obuilder("x"))
+	w.restartGateway()
+	s = w.dialSubmitter().submit("old", obuilderJob("x"))
 	_, err := s.ticket.Wait(t.Context()) // only a job that has not ended is found again
 	w.must(err)
-	w.oldWorker(id, "o1").pop(&oldJob{log: "again\n", output: "built"})
+	w.startOClusterWorker(id, "o1").pop(&oclusterJob{log: "again\n", output: "built"})
 	if log := s.wholeLog(); !strings.HasPrefix(log, "started\n") || !strings.Contains(log, "attempt 1 on o1 ended") || !strings.HasSuffix(log, "again\n") {
 		t.Errorf("log %q", log)
 	}
@@ -213,12 +213,12 @@ func TestOldWorkersOutliveTheGateway(t *testing.T) {
 	}
 }
 
-// hanging is a job that has begun and does not end.
-type hanging struct{ oldJob }
+// hangingJob is a job that has begun and does not end.
+type hangingJob struct{ oclusterJob }
 
-func (j *hanging) Call(c *vat.Call) vat.Work {
+func (j *hangingJob) Call(c *vat.Call) vat.Work {
 	if c.Method == schema.JobLog && c.Params.Uint64(0) == 0 {
-		return (&oldJob{log: "started\n"}).Call(c)
+		return (&oclusterJob{log: "started\n"}).Call(c)
 	}
 	return func(ctx context.Context) (vat.Payload, error) {
 		<-ctx.Done()
@@ -227,7 +227,7 @@ func (j *hanging) Call(c *vat.Call) vat.Work {
 }
 
 func TestRefusedWorkersLeaveNothingOnDisk(t *testing.T) {
-	w := start(t, 1)
+	w := startFixture(t, 1)
 	for want, id := range map[string]string{
 		"capability": capability.NewToken().Reveal() + "?kind=worker&pool=p",
 		"pool name":  w.card.Token().Reveal() + "?kind=worker&pool=a/b",

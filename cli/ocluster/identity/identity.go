@@ -31,14 +31,14 @@ import (
 type Key struct {
 	certificate tls.Certificate
 	digest      string
-	file        [sha256.Size]byte // of the file's bytes: OCluster's secret for fixed services
+	fileHash    [sha256.Size]byte // of the file's bytes: OCluster's secret for fixed services
 }
 
 // Load reads a key, or makes one if there is no such file.
 func Load(file string) (Key, error) {
 	k, err := Read(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return create(file)
+		return createKey(file)
 	}
 	return k, err
 }
@@ -49,14 +49,14 @@ func Read(file string) (Key, error) {
 	if err != nil {
 		return Key{}, fmt.Errorf("read the server's key: %w", err)
 	}
-	k, err := parse(text)
+	k, err := parseKey(text)
 	if err != nil {
 		return Key{}, fmt.Errorf("read the server's key %s: %w", file, err)
 	}
 	return k, nil
 }
 
-func create(file string) (Key, error) {
+func createKey(file string) (Key, error) {
 	own, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return Key{}, err
@@ -69,15 +69,15 @@ func create(file string) (Key, error) {
 	if err := mtls.CreateSecret(file, text); err != nil {
 		return Key{}, fmt.Errorf("make the gateway's key: %w", err)
 	}
-	return parse(text)
+	return parseKey(text)
 }
 
-func parse(text []byte) (Key, error) {
+func parseKey(text []byte) (Key, error) {
 	block, _ := pem.Decode(text)
 	if block == nil {
 		return Key{}, errors.New("this is no PEM file with a private key")
 	}
-	private, err := privateKey(block)
+	private, err := parsePrivateKey(block)
 	if err != nil {
 		return Key{}, err
 	}
@@ -85,22 +85,22 @@ func parse(text []byte) (Key, error) {
 	if !ok {
 		return Key{}, errors.New("a key of this kind cannot sign")
 	}
-	k := Key{file: sha256.Sum256(text)}
-	if k.certificate, err = selfSigned(signer); err != nil {
+	k := Key{fileHash: sha256.Sum256(text)}
+	if k.certificate, err = selfSignedCertificate(signer); err != nil {
 		return Key{}, err
 	}
-	k.digest = digestOf(k.certificate.Leaf)
+	k.digest = publicKeyDigest(k.certificate.Leaf)
 	return k, nil
 }
 
-func privateKey(block *pem.Block) (any, error) {
+func parsePrivateKey(block *pem.Block) (any, error) {
 	if block.Type == "RSA PRIVATE KEY" {
 		return x509.ParsePKCS1PrivateKey(block.Bytes)
 	}
 	return x509.ParsePKCS8PrivateKey(block.Bytes)
 }
 
-func selfSigned(key crypto.Signer) (tls.Certificate, error) {
+func selfSignedCertificate(key crypto.Signer) (tls.Certificate, error) {
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "capnp"},
 		NotBefore: time.Unix(0, 0), NotAfter: time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC),
@@ -113,7 +113,7 @@ func selfSigned(key crypto.Signer) (tls.Certificate, error) {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}, err
 }
 
-func digestOf(c *x509.Certificate) string {
+func publicKeyDigest(c *x509.Certificate) string {
 	sum := sha256.Sum256(c.RawSubjectPublicKeyInfo)
 	return encoding.EncodeToString(sum[:])
 }
@@ -124,7 +124,7 @@ func (k Key) Digest() string { return k.digest }
 // Fixed is the id of a service that OCluster's scheduler has without storing it: admin, or
 // pool- and a pool's name.
 func (k Key) Fixed(name string) string {
-	mac := hmac.New(sha256.New, k.file[:])
+	mac := hmac.New(sha256.New, k.fileHash[:])
 	mac.Write([]byte(name))
 	return string(mac.Sum(nil))
 }
@@ -141,7 +141,7 @@ func Dialing(digest string) *tls.Config {
 		MinVersion:         tls.VersionTLS12,
 		InsecureSkipVerify: true, // of names, dates and authorities; VerifyConnection compares the key
 		VerifyConnection: func(s tls.ConnectionState) error {
-			if subtle.ConstantTimeCompare([]byte(digestOf(s.PeerCertificates[0])), []byte(digest)) != 1 {
+			if subtle.ConstantTimeCompare([]byte(publicKeyDigest(s.PeerCertificates[0])), []byte(digest)) != 1 {
 				return errors.New("the server has another key than the capability names")
 			}
 			return nil
@@ -160,5 +160,5 @@ func Ask(ctx context.Context, address string) (string, error) {
 		return "", fmt.Errorf("ask the gateway for its key: %w", err)
 	}
 	defer conn.Close()
-	return digestOf(conn.(*tls.Conn).ConnectionState().PeerCertificates[0]), nil
+	return publicKeyDigest(conn.(*tls.Conn).ConnectionState().PeerCertificates[0]), nil
 }

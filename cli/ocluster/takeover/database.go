@@ -41,7 +41,7 @@ type Client struct {
 // Read reads a scheduler's database. More names pools that may have had neither a worker nor
 // a rate, nor a job with a cache hint.
 func Read(file string, more []string) (*Setup, error) {
-	db, err := open(file)
+	db, err := openReadOnly(file)
 	if err != nil {
 		return nil, fmt.Errorf("read OCluster's database: %w", err)
 	}
@@ -52,10 +52,10 @@ func Read(file string, more []string) (*Setup, error) {
 		pools[p] = true
 	}
 	r := reader{db: db}
-	r.clients(s)
-	r.rates(s, pools)
-	r.workers(s, pools)
-	r.cached(pools)
+	r.readClients(s)
+	r.readRates(s, pools)
+	r.readWorkers(s, pools)
+	r.readCachedPools(pools)
 	if r.err != nil {
 		return nil, fmt.Errorf("read OCluster's database %s: %w", file, r.err)
 	}
@@ -63,9 +63,9 @@ func Read(file string, more []string) (*Setup, error) {
 	return s, nil
 }
 
-// open opens a database to read it. OCluster keeps a write-ahead log beside it, which is there
+// openReadOnly opens a database to read it. OCluster keeps a write-ahead log beside it, which is there
 // if the scheduler runs or was killed.
-func open(file string) (*sql.DB, error) {
+func openReadOnly(file string) (*sql.DB, error) {
 	if _, err := os.Stat(file); err != nil {
 		return nil, err
 	}
@@ -86,7 +86,7 @@ type reader struct {
 	err error
 }
 
-func (r *reader) each(query string, row func(scan func(...any) error) error) {
+func (r *reader) forEachRow(query string, row func(scan func(...any) error) error) {
 	if r.err != nil {
 		return
 	}
@@ -104,8 +104,8 @@ func (r *reader) each(query string, row func(scan func(...any) error) error) {
 	r.err = rows.Err()
 }
 
-func (r *reader) clients(s *Setup) {
-	r.each("SELECT hash, args FROM sturdy_refs WHERE type = 'ocluster-client' ORDER BY args", func(scan func(...any) error) error {
+func (r *reader) readClients(s *Setup) {
+	r.forEachRow("SELECT hash, args FROM sturdy_refs WHERE type = 'ocluster-client' ORDER BY args", func(scan func(...any) error) error {
 		var hash, name []byte
 		if err := scan(&hash, &name); err != nil {
 			return err
@@ -118,9 +118,9 @@ func (r *reader) clients(s *Setup) {
 	})
 }
 
-// rates reads rates of clients that are still there.
-func (r *reader) rates(s *Setup, pools map[string]bool) {
-	r.each("SELECT pool, user, rate FROM pool_user_rate", func(scan func(...any) error) error {
+// readRates reads rates of clients that are still there.
+func (r *reader) readRates(s *Setup, pools map[string]bool) {
+	r.forEachRow("SELECT pool, user, rate FROM pool_user_rate", func(scan func(...any) error) error {
 		var pool, name string
 		var rate float64
 		if err := scan(&pool, &name, &rate); err != nil {
@@ -134,8 +134,8 @@ func (r *reader) rates(s *Setup, pools map[string]bool) {
 	})
 }
 
-func (r *reader) workers(s *Setup, pools map[string]bool) {
-	r.each("SELECT pool, id, paused FROM workers ORDER BY id", func(scan func(...any) error) error {
+func (r *reader) readWorkers(s *Setup, pools map[string]bool) {
+	r.forEachRow("SELECT pool, id, paused FROM workers ORDER BY id", func(scan func(...any) error) error {
 		var pool, name string
 		var paused sql.NullBool
 		if err := scan(&pool, &name, &paused); err != nil {
@@ -150,8 +150,8 @@ func (r *reader) workers(s *Setup, pools map[string]bool) {
 	})
 }
 
-func (r *reader) cached(pools map[string]bool) {
-	r.each("SELECT DISTINCT pool FROM cached", func(scan func(...any) error) error {
+func (r *reader) readCachedPools(pools map[string]bool) {
+	r.forEachRow("SELECT DISTINCT pool FROM cached", func(scan func(...any) error) error {
 		var pool string
 		err := scan(&pool)
 		pools[pool] = true

@@ -68,7 +68,7 @@ func (ids *IDs) Table() (map[[sha256.Size]byte]string, error) {
 	return table, nil
 }
 
-func (ids *IDs) find(what string) *Entry {
+func (ids *IDs) findEntry(what string) *Entry {
 	for i := range ids.Entries {
 		if ids.Entries[i].For == what {
 			return &ids.Entries[i]

@@ -34,7 +34,7 @@ type Import struct {
 func (m *Import) Run(ctx context.Context) error {
 	m.keys = map[string]string{}
 	for _, pool := range m.Setup.Pools {
-		if err := m.pool(ctx, pool); err != nil {
+		if err := m.importPool(ctx, pool); err != nil {
 			return fmt.Errorf("import pool %s: %w", pool, err)
 		}
 	}
@@ -44,13 +44,13 @@ func (m *Import) Run(ctx context.Context) error {
 	}
 	for _, c := range m.Setup.Clients {
 		there := slices.ContainsFunc(list.Clients, func(old *pb.Client) bool { return old.Name == c.Name })
-		if err := m.client(ctx, c, there); err != nil {
+		if err := m.importClient(ctx, c, there); err != nil {
 			return fmt.Errorf("import client %s: %w", c.Name, err)
 		}
 	}
-	card, err := m.card("the admin", sha256.Sum256([]byte(m.Key.Fixed("admin"))), "admin", nil)
+	card, err := m.ensureCapability("the admin", sha256.Sum256([]byte(m.Key.Fixed("admin"))), "admin", nil)
 	if err == nil {
-		err = m.create(ctx, card, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_ADMIN})
+		err = m.registerCapability(ctx, card, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_ADMIN})
 	}
 	if err != nil {
 		return fmt.Errorf("import the admin's capability: %w", err)
@@ -58,8 +58,8 @@ func (m *Import) Run(ctx context.Context) error {
 	return nil
 }
 
-// pool makes a pool with a key for secrets, and a capability for its workers.
-func (m *Import) pool(ctx context.Context, name string) error {
+// importPool makes a pool with a key for secrets, and a capability for its workers.
+func (m *Import) importPool(ctx context.Context, name string) error {
 	list, err := m.Cluster.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
 	if err != nil {
 		return err
@@ -69,7 +69,7 @@ func (m *Import) pool(ctx context.Context, name string) error {
 	if i >= 0 {
 		recipient = list.Pools[i].Config.GetRecipient()
 	}
-	card, err := m.workerCard(name, i >= 0, recipient)
+	card, err := m.workerCapability(name, i >= 0, recipient)
 	if err != nil {
 		return err
 	}
@@ -88,22 +88,22 @@ func (m *Import) pool(ctx context.Context, name string) error {
 	} else {
 		m.Say("pool %s exists and has no key for secrets: jobs with secrets or a registry password will be refused", name)
 	}
-	if err := m.create(ctx, card, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{name}}); err != nil {
+	if err := m.registerCapability(ctx, card, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{name}}); err != nil {
 		return err
 	}
-	if err := m.saveForWorkers(name, card); err != nil {
+	if err := m.saveWorkerCapability(name, card); err != nil {
 		return err
 	}
-	return m.pause(ctx, name)
+	return m.pauseWorkers(ctx, name)
 }
 
-// workerCard makes the capability of a pool's workers. It has a new key for secrets, or the
+// workerCapability makes the capability of a pool's workers. It has a new key for secrets, or the
 // key of a pool that exists.
-func (m *Import) workerCard(pool string, exists bool, recipient string) (card capability.Capability, err error) {
+func (m *Import) workerCapability(pool string, exists bool, recipient string) (card capability.Capability, err error) {
 	what, file := "workers of pool "+pool, m.IDs.WorkerFile(pool)
 	params := map[string][]string{capability.ParamPool: {pool}}
 	switch {
-	case m.IDs.find(what) != nil: // from an earlier run
+	case m.IDs.findEntry(what) != nil: // from an earlier run
 	case !exists:
 		if _, err := os.Stat(file); err == nil {
 			return card, fmt.Errorf("%s exists, but the pool does not: move the file away", file)
@@ -114,15 +114,15 @@ func (m *Import) workerCard(pool string, exists bool, recipient string) (card ca
 		}
 		params[capability.ParamKey] = []string{key.Reveal()}
 	case recipient != "":
-		if params[capability.ParamKey], err = keysIn(file, recipient); err != nil {
+		if params[capability.ParamKey], err = loadSealKeys(file, recipient); err != nil {
 			return card, fmt.Errorf("the pool exists, and OCluster's workers need its key for secrets: copy its worker capability to %s (%w)", file, err)
 		}
 	}
-	return m.card(what, sha256.Sum256([]byte(m.Key.Fixed("pool-"+pool))), "worker", params)
+	return m.ensureCapability(what, sha256.Sum256([]byte(m.Key.Fixed("pool-"+pool))), "worker", params)
 }
 
-// keysIn reads the keys of a worker capability, which must have the recipient's.
-func keysIn(file, recipient string) ([]string, error) {
+// loadSealKeys reads the keys of a worker capability, which must have the recipient's.
+func loadSealKeys(file, recipient string) ([]string, error) {
 	card, err := capability.Load(file)
 	if err != nil {
 		return nil, err
@@ -136,8 +136,8 @@ func keysIn(file, recipient string) ([]string, error) {
 	return nil, fmt.Errorf("the file lacks key %s", seal.KeyID(recipient))
 }
 
-// saveForWorkers writes the capability for weir's own workers, unless there is one.
-func (m *Import) saveForWorkers(pool string, card capability.Capability) error {
+// saveWorkerCapability writes the capability for weir's own workers, unless there is one.
+func (m *Import) saveWorkerCapability(pool string, card capability.Capability) error {
 	file := m.IDs.WorkerFile(pool)
 	if _, err := os.Stat(file); !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -149,7 +149,7 @@ func (m *Import) saveForWorkers(pool string, card capability.Capability) error {
 	return nil
 }
 
-func (m *Import) pause(ctx context.Context, pool string) error {
+func (m *Import) pauseWorkers(ctx context.Context, pool string) error {
 	names := m.Setup.Paused[pool]
 	if len(names) == 0 {
 		return nil
@@ -158,12 +158,12 @@ func (m *Import) pause(ctx context.Context, pool string) error {
 	return err
 }
 
-func (m *Import) client(ctx context.Context, c Client, there bool) error {
+func (m *Import) importClient(ctx context.Context, c Client, there bool) error {
 	var pins []string
 	for _, pool := range slices.Sorted(maps.Keys(m.keys)) {
 		pins = append(pins, pool+":"+m.keys[pool])
 	}
-	card, err := m.card("client "+c.Name, c.Hash, "submit", map[string][]string{capability.ParamSeal: pins})
+	card, err := m.ensureCapability("client "+c.Name, c.Hash, "submit", map[string][]string{capability.ParamSeal: pins})
 	if err != nil {
 		return err
 	}
@@ -172,7 +172,7 @@ func (m *Import) client(ctx context.Context, c Client, there bool) error {
 			return err
 		}
 	}
-	if err := m.create(ctx, card, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: c.Name}); err != nil {
+	if err := m.registerCapability(ctx, card, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: c.Name}); err != nil {
 		return err
 	}
 	for _, pool := range slices.Sorted(maps.Keys(c.Rates)) {
@@ -183,17 +183,17 @@ func (m *Import) client(ctx context.Context, c Client, there bool) error {
 	return nil
 }
 
-// create has the cluster accept a capability. It knows one again that it has already.
-func (m *Import) create(ctx context.Context, card capability.Capability, req *pb.CreateCapabilityRequest) error {
+// registerCapability has the cluster accept a capability. It knows one again that it has already.
+func (m *Import) registerCapability(ctx context.Context, card capability.Capability, req *pb.CreateCapabilityRequest) error {
 	req.Note, req.TokenSha256 = "imported from OCluster", client.TokenHash(card.Token())
 	_, err := m.Cluster.Admin().CreateCapability(ctx, req)
 	return err
 }
 
-// card makes a weir capability for one of OCluster's, and writes it to disk. It returns the one
+// ensureCapability makes a weir capability for one of OCluster's, and writes it to disk. It returns the one
 // that an earlier run has made.
-func (m *Import) card(what string, hash [sha256.Size]byte, kind string, params map[string][]string) (card capability.Capability, err error) {
-	if e := m.IDs.find(what); e != nil {
+func (m *Import) ensureCapability(what string, hash [sha256.Size]byte, kind string, params map[string][]string) (card capability.Capability, err error) {
+	if e := m.IDs.findEntry(what); e != nil {
 		if e.Hash != hex.EncodeToString(hash[:]) {
 			return card, errors.New("the --ids file belongs to another scheduler: name a new file")
 		}

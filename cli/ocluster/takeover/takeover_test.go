@@ -18,9 +18,9 @@ import (
 	"github.com/weirbuild/weir/scheduler/clustertest"
 )
 
-// database writes a scheduler's database and leaves its write-ahead log, as a scheduler that
+// writeDatabase writes a scheduler's database and leaves its write-ahead log, as a scheduler that
 // was killed does.
-func database(t *testing.T, statements ...string) string {
+func writeDatabase(t *testing.T, statements ...string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "scheduler of 2024.db")
 	db, err := sql.Open("sqlite", file)
@@ -46,7 +46,7 @@ func database(t *testing.T, statements ...string) string {
 func TestImport(t *testing.T) {
 	const clientID = "twenty bytes of noise"
 	hash := sha256.Sum256([]byte(clientID))
-	file := database(t, "INSERT INTO workers VALUES ('linux', 'w1', 0), ('linux', 'w2', 1)", "INSERT INTO cached VALUES ('arm', 'h', 'a1', '')",
+	file := writeDatabase(t, "INSERT INTO workers VALUES ('linux', 'w1', 0), ('linux', 'w2', 1)", "INSERT INTO cached VALUES ('arm', 'h', 'a1', '')",
 		"INSERT INTO pool_user_rate VALUES ('linux', 'ci', 12.5), ('linux', 'gone', 3)",
 		"INSERT INTO sturdy_refs VALUES (x'"+hexOf(hash[:])+"', 'ocluster-client', x'"+hexOf([]byte("ci"))+"', '')")
 	setup, err := Read(file, []string{"windows"})
@@ -86,7 +86,7 @@ func TestImport(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := keysIn(ids.WorkerFile("linux"), pool.Config.Recipient); err != nil {
+	if _, err := loadSealKeys(ids.WorkerFile("linux"), pool.Config.Recipient); err != nil {
 		t.Errorf("weir's workers cannot open secrets: %v", err)
 	}
 	// OCluster's ids now stand for weir's capabilities.
@@ -134,7 +134,7 @@ func TestImportIntoAPoolThatExists(t *testing.T) {
 	}
 	must(worker.Save(ids.WorkerFile("linux")))
 	must(m.Run(t.Context()))
-	card, err := gateway.Card(ids.find("workers of pool linux").ID, c.Admin)
+	card, err := gateway.Card(ids.findEntry("workers of pool linux").ID, c.Admin)
 	must(err)
 	if card.Param(capability.ParamKey) != secret.Reveal() {
 		t.Error("OCluster's workers lack the pool's key")
@@ -143,8 +143,8 @@ func TestImportIntoAPoolThatExists(t *testing.T) {
 
 func hexOf(b []byte) string { return hex.EncodeToString(b) }
 
-func TestWhatDoesNotFit(t *testing.T) {
-	setup, err := Read(database(t, "INSERT INTO workers VALUES ('linux x86', 'w_', 0)",
+func TestProblemsListsInvalidSetup(t *testing.T) {
+	setup, err := Read(writeDatabase(t, "INSERT INTO workers VALUES ('linux x86', 'w_', 0)",
 		"INSERT INTO sturdy_refs VALUES (x'"+strings.Repeat("00", 32)+"', 'ocluster-client', x'"+hexOf([]byte("ann@example.org"))+"', '')",
 		"INSERT INTO pool_user_rate VALUES ('linux x86', 'ann@example.org', 0)"), nil)
 	if err != nil {

@@ -10,20 +10,20 @@ import (
 
 // answer is the answer to a question of the peer, until the peer has finished it.
 type answer struct {
-	id       uint32
-	on       *answer            // the one that it waits for
-	cancel   context.CancelFunc // of its work; nil: none runs
-	finished bool               // the peer no longer wants the results
-	returned bool
+	id        uint32
+	dependsOn *answer            // the one that it waits for
+	cancel    context.CancelFunc // of its work; nil: none runs
+	finished  bool               // the peer no longer wants the results
+	returned  bool
 
 	err     error
-	content capnp.Pointer // the results, if there are objects in them
-	objects []*holder     // in them
-	waiting []*pending    // calls on them, in order
+	content capnp.Pointer    // the results, if there are objects in them
+	objects []*exportEntry   // in them
+	waiting []*pipelinedCall // calls on them, in order
 }
 
-// pending is a call on what another answer will hold.
-type pending struct {
+// pipelinedCall is a call on what another answer will hold.
+type pipelinedCall struct {
 	answer *answer
 	path   []uint16
 	call   *Call
@@ -37,13 +37,13 @@ func (c *Conn) newAnswer(id uint32) (*answer, error) {
 	if len(c.answers) >= maxAnswers {
 		return nil, fmt.Errorf("%d calls are open, which is the limit", len(c.answers))
 	}
-	c.greeted = true
+	c.used = true
 	a := &answer{id: id}
 	c.answers[id] = a
 	return a, nil
 }
 
-func (c *Conn) bootstrap(s capnp.Struct) error {
+func (c *Conn) handleBootstrap(s capnp.Struct) error {
 	id := s.Pointer(0).Text()
 	a, err := c.newAnswer(s.Uint32(0))
 	if err != nil {
@@ -51,24 +51,24 @@ func (c *Conn) bootstrap(s capnp.Struct) error {
 	}
 	o, err := c.restore(id)
 	if err != nil {
-		c.answer(a, Payload{}, err)
+		c.sendReturn(a, Payload{}, err)
 		return nil
 	}
-	h := c.pin(o)
-	a.objects, a.returned = []*holder{h}, true
-	w, r := returning(a)
+	h := c.pinObject(o)
+	a.objects, a.returned = []*exportEntry{h}, true
+	w, r := newReturnMessage(a)
 	payload := r.Struct(0, 0, 2)
 	payload.SetCapability(0, 0)
-	setTable(payload, []uint32{c.export(h)})
+	setCapTable(payload, []uint32{c.exportObject(h)})
 	a.content = sentContent(w)
 	c.send(w)
 	return nil
 }
 
-func returning(a *answer) (*capnp.Writer, capnp.Builder) {
-	w, r := message(tagReturn, 2, 1)
+func newReturnMessage(a *answer) (*capnp.Writer, capnp.Builder) {
+	w, r := newMessage(tagReturn, 2, 1)
 	r.SetUint32(0, a.id)
-	r.SetBit(keep, true)
+	r.SetBit(keepCapsBit, true)
 	return w, r
 }
 
@@ -77,7 +77,7 @@ func sentContent(w *capnp.Writer) capnp.Pointer {
 	return w.Message().Root().Struct().Pointer(0).Struct().Pointer(0).Struct().Pointer(0)
 }
 
-func (c *Conn) call(m *capnp.Message, s capnp.Struct) error {
+func (c *Conn) handleCall(m *capnp.Message, s capnp.Struct) error {
 	a, err := c.newAnswer(s.Uint32(0))
 	if err != nil {
 		return err
@@ -87,42 +87,42 @@ func (c *Conn) call(m *capnp.Message, s capnp.Struct) error {
 		return err
 	}
 	params := s.Pointer(1).Struct()
-	call := &Call{Interface: s.Uint64(8), Method: s.Uint16(4), Params: params.Pointer(0).Struct(), message: m, refs: c.accept(params.Pointer(1))}
+	call := &Call{Interface: s.Uint64(8), Method: s.Uint16(4), Params: params.Pointer(0).Struct(), message: m, refs: c.importCapTable(params.Pointer(1))}
 	switch {
 	case m.Err() != nil:
 		return m.Err()
 	case s.Uint16(6) != 0:
-		c.refuse(a, call, &Exception{Unimplemented, "results go to the caller only"})
+		c.rejectCall(a, call, &Exception{Unimplemented, "results go to the caller only"})
 		return nil
 	case to.answer == nil:
 		h := c.exports[to.export]
 		if h == nil {
 			return fmt.Errorf("a call on object %d, which the peer does not have", to.export)
 		}
-		c.deliver(h, a, call)
+		c.deliverCall(h, a, call)
 		return nil
 	}
 	on := c.answers[*to.answer]
 	if on == nil || on == a {
 		return fmt.Errorf("a call on the answer to question %d, which is not open", *to.answer)
 	}
-	p := &pending{a, to.path, call, m.Size()}
+	p := &pipelinedCall{a, to.path, call, m.Size()}
 	if on.returned {
-		c.deliverOn(on, p)
+		c.deliverPipelined(on, p)
 		return nil
 	}
-	if c.waiting += p.size; c.waiting > maxWaiting {
-		return fmt.Errorf("calls of %d bytes wait for the answers to others; the limit is %d", c.waiting, maxWaiting)
+	if c.pipelinedBytes += p.size; c.pipelinedBytes > maxPipelinedBytes {
+		return fmt.Errorf("calls of %d bytes wait for the answers to others; the limit is %d", c.pipelinedBytes, maxPipelinedBytes)
 	}
-	a.on = on
+	a.dependsOn = on
 	on.waiting = append(on.waiting, p)
 	return nil
 }
 
-// deliverOn delivers a call on an answer that is there.
-func (c *Conn) deliverOn(on *answer, p *pending) {
+// deliverPipelined delivers a call on an answer that is there.
+func (c *Conn) deliverPipelined(on *answer, p *pipelinedCall) {
 	if on.err != nil {
-		c.refuse(p.answer, p.call, on.err)
+		c.rejectCall(p.answer, p.call, on.err)
 		return
 	}
 	at := on.content
@@ -131,57 +131,57 @@ func (c *Conn) deliverOn(on *answer, p *pending) {
 	}
 	i, ok := at.Capability()
 	if !ok || i >= len(on.objects) {
-		c.refuse(p.answer, p.call, errors.New("the results hold no object there"))
+		c.rejectCall(p.answer, p.call, errors.New("the results hold no object there"))
 		return
 	}
-	c.deliver(on.objects[i], p.answer, p.call)
+	c.deliverCall(on.objects[i], p.answer, p.call)
 }
 
-func (c *Conn) refuse(a *answer, call *Call, err error) {
-	c.forgetRefs(call.refs)
-	c.answer(a, Payload{}, err)
+func (c *Conn) rejectCall(a *answer, call *Call, err error) {
+	c.releaseRefs(call.refs)
+	c.sendReturn(a, Payload{}, err)
 }
 
-// deliver begins a call on an object.
-func (c *Conn) deliver(h *holder, a *answer, call *Call) {
+// deliverCall begins a call on an object.
+func (c *Conn) deliverCall(h *exportEntry, a *answer, call *Call) {
 	h.pins++
 	work := h.object.Call(call)
-	c.forgetRefs(call.refs)
+	c.releaseRefs(call.refs)
 	if err := call.message.Err(); err != nil && c.broken == nil {
 		c.broken = err
 	}
 	call.message, call.Params = nil, capnp.Struct{}
 	ctx, cancel := context.WithCancel(c.ctx)
 	a.cancel = cancel
-	c.busy++
+	c.activeCalls++
 	go func() { // end waits for it
 		p, err := work(ctx)
 		cancelled := ctx.Err() != nil
 		cancel()
 		c.mail.put(func() {
-			c.busy--
+			c.activeCalls--
 			a.cancel = nil
 			if cancelled && err != nil {
 				err = errCancelled
 			}
-			c.answer(a, p, err)
-			c.unpin(h)
+			c.sendReturn(a, p, err)
+			c.unpinObject(h)
 		})
 	}()
 }
 
-// answer answers a question, and delivers the calls that wait for that.
-func (c *Conn) answer(a *answer, p Payload, err error) {
+// sendReturn answers a question, and delivers the calls that wait for that.
+func (c *Conn) sendReturn(a *answer, p Payload, err error) {
 	ids := make([]uint32, len(p.Objects))
 	for i, o := range p.Objects {
-		h := c.pin(o)
+		h := c.pinObject(o)
 		a.objects = append(a.objects, h)
-		if err == nil && !a.finished && !c.over {
-			ids[i] = c.export(h)
+		if err == nil && !a.finished && !c.closed {
+			ids[i] = c.exportObject(h)
 		}
 	}
 	a.returned, a.err = true, err
-	w, r := returning(a)
+	w, r := newReturnMessage(a)
 	switch {
 	case a.finished:
 		r.SetUint16(6, 2)
@@ -192,7 +192,7 @@ func (c *Conn) answer(a *answer, p Payload, err error) {
 		setPayload(r, 0, p, ids)
 	}
 	if a.finished && err == nil && len(p.Objects) > 0 { // for the calls that wait
-		own, b := returning(a)
+		own, b := newReturnMessage(a)
 		setPayload(b, 0, p, ids)
 		a.content = sentContent(own)
 	} else if err == nil && len(p.Objects) > 0 {
@@ -202,48 +202,48 @@ func (c *Conn) answer(a *answer, p Payload, err error) {
 	waiting := a.waiting
 	a.waiting = nil
 	for _, p := range waiting {
-		c.waiting -= p.size
-		if !p.answer.returned && !c.over {
-			p.answer.on = nil
-			c.deliverOn(a, p)
+		c.pipelinedBytes -= p.size
+		if !p.answer.returned && !c.closed {
+			p.answer.dependsOn = nil
+			c.deliverPipelined(a, p)
 		}
 	}
 	if a.finished {
-		c.forget(a)
+		c.removeAnswer(a)
 	}
 }
 
-// forget ends an answer that is both returned and finished.
-func (c *Conn) forget(a *answer) {
+// removeAnswer ends an answer that is both returned and finished.
+func (c *Conn) removeAnswer(a *answer) {
 	delete(c.answers, a.id)
 	for _, h := range a.objects {
-		c.unpin(h)
+		c.unpinObject(h)
 	}
 }
 
-func (c *Conn) finish(s capnp.Struct) error {
+func (c *Conn) handleFinish(s capnp.Struct) error {
 	a := c.answers[s.Uint32(0)]
 	if a == nil || a.finished {
 		return fmt.Errorf("question %d is finished, but it is not open", s.Uint32(0))
 	}
 	a.finished = true
 	if !a.returned {
-		c.abandon(a)
+		c.cancelUnwanted(a)
 		return nil
 	}
-	if !s.Bit(keep) && a.err == nil {
+	if !s.Bit(keepCapsBit) && a.err == nil {
 		for _, h := range a.objects {
-			if err := c.drop(h.id, 1); err != nil {
+			if err := c.releaseExport(h.id, 1); err != nil {
 				return err
 			}
 		}
 	}
-	c.forget(a)
+	c.removeAnswer(a)
 	return nil
 }
 
-// abandon cancels an answer that nobody waits for any more, nor any call on it.
-func (c *Conn) abandon(a *answer) {
+// cancelUnwanted cancels an answer that nobody waits for any more, nor any call on it.
+func (c *Conn) cancelUnwanted(a *answer) {
 	for a != nil && a.finished && !a.returned {
 		for _, p := range a.waiting {
 			if !p.answer.returned {
@@ -254,8 +254,8 @@ func (c *Conn) abandon(a *answer) {
 			a.cancel()
 			return
 		}
-		on := a.on
-		c.answer(a, Payload{}, errCancelled)
+		on := a.dependsOn
+		c.sendReturn(a, Payload{}, errCancelled)
 		a = on
 	}
 }

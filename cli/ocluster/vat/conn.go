@@ -16,13 +16,13 @@ import (
 
 // Limits of what a peer can make a connection hold.
 const (
-	maxAnswers = 100_000   // open calls
-	maxExports = 100_000   // objects
-	maxWaiting = 64 << 20  // bytes of calls that wait for the answer to another
-	maxUnsent  = 128 << 20 // bytes that the peer has not taken
+	maxAnswers        = 100_000   // open calls
+	maxExports        = 100_000   // objects
+	maxPipelinedBytes = 64 << 20  // bytes of calls that wait for the answer to another
+	maxUnsent         = 128 << 20 // bytes that the peer has not taken
 
-	bootstrapWithin = time.Minute     // of the connection's begin
-	sendWithin      = 2 * time.Minute // one write
+	bootstrapTimeout = time.Minute     // of the connection's begin
+	writeTimeout     = 2 * time.Minute // one write
 )
 
 // Conn is a connection. Its tables belong to the goroutine in Run.
@@ -37,18 +37,18 @@ type Conn struct {
 	ctx  context.Context // of all work
 	stop context.CancelCauseFunc
 
-	broken  error // why the connection must end
-	over    bool  // it has ended
-	greeted bool  // something was asked for
-	busy    int   // pieces of work that run
-	waiting int   // bytes of calls that wait
+	broken         error // why the connection must end
+	closed         bool  // it has ended
+	used           bool  // something was asked for
+	activeCalls    int   // pieces of work that run
+	pipelinedBytes int   // bytes of calls that wait
 
 	answers   map[uint32]*answer
-	objects   map[Object]*holder
-	exports   map[uint32]*holder
+	objects   map[Object]*exportEntry
+	exports   map[uint32]*exportEntry
 	lastID    uint32
 	questions map[uint32]*Question
-	imports   map[uint32]*imported
+	imports   map[uint32]*importEntry
 }
 
 // New returns a connection over a socket, which it will close. Restore finds the object that
@@ -60,8 +60,8 @@ func New(socket net.Conn, restore func(id string) (Object, error)) *Conn {
 	}
 	return &Conn{
 		socket: socket, restore: restore, sender: newSender(), messages: make(chan *capnp.Message), mail: newMailbox(), ctx: ctx, stop: stop,
-		answers: map[uint32]*answer{}, objects: map[Object]*holder{}, exports: map[uint32]*holder{},
-		questions: map[uint32]*Question{}, imports: map[uint32]*imported{},
+		answers: map[uint32]*answer{}, objects: map[Object]*exportEntry{}, exports: map[uint32]*exportEntry{},
+		questions: map[uint32]*Question{}, imports: map[uint32]*importEntry{},
 	}
 }
 
@@ -78,23 +78,23 @@ func (c *Conn) Break(why error) {
 func (c *Conn) Run(ctx context.Context) error {
 	var threads sync.WaitGroup
 	ended := make(chan error, 2)
-	threads.Go(func() { ended <- c.receive() })
+	threads.Go(func() { ended <- c.receiveMessages() })
 	threads.Go(func() { ended <- c.sender.run(c.socket) })
-	err := c.loop(ctx, ended)
+	err := c.runEventLoop(ctx, ended)
 	if err != nil {
-		w, abort := message(tagAbort, 1, 1)
+		w, abort := newMessage(tagAbort, 1, 1)
 		abort.SetText(0, err.Error())
 		_ = c.sender.send(w.Bytes()) // a peer that does not read is not told
 	}
 	c.stop(cmp.Or(err, ErrLost))
 	c.sender.close(c.socket)
-	c.end()
+	c.shutDown()
 	threads.Wait()
 	return err
 }
 
-// receive reads messages until the socket is closed.
-func (c *Conn) receive() error {
+// receiveMessages reads messages until the socket is closed.
+func (c *Conn) receiveMessages() error {
 	r := bufio.NewReaderSize(c.socket, 64<<10)
 	for {
 		m, err := capnp.Read(r)
@@ -109,25 +109,25 @@ func (c *Conn) receive() error {
 	}
 }
 
-func (c *Conn) loop(ctx context.Context, ended <-chan error) error {
-	greeting := time.NewTimer(bootstrapWithin)
+func (c *Conn) runEventLoop(ctx context.Context, ended <-chan error) error {
+	greeting := time.NewTimer(bootstrapTimeout)
 	defer greeting.Stop()
 	for c.broken == nil {
 		select {
 		case m := <-c.messages:
-			if err := c.handle(m); err != nil {
+			if err := c.handleMessage(m); err != nil {
 				return err
 			}
 		case <-c.mail.wake:
-			c.mail.empty()
+			c.mail.runPending()
 		case err := <-ended:
 			if err == io.EOF {
 				return nil
 			}
 			return err
 		case <-greeting.C:
-			if !c.greeted {
-				return fmt.Errorf("the peer asked for nothing within %v", bootstrapWithin)
+			if !c.used {
+				return fmt.Errorf("the peer asked for nothing within %v", bootstrapTimeout)
 			}
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -136,15 +136,15 @@ func (c *Conn) loop(ctx context.Context, ended <-chan error) error {
 	return c.broken
 }
 
-// end lets the work end, and releases everything.
-func (c *Conn) end() {
-	c.over = true
+// shutDown lets the work end, and releases everything.
+func (c *Conn) shutDown() {
+	c.closed = true
 	for _, q := range c.questions {
-		q.answer(nil, ErrLost)
+		q.setResult(nil, ErrLost)
 	}
-	for c.busy > 0 {
+	for c.activeCalls > 0 {
 		<-c.mail.wake
-		c.mail.empty()
+		c.mail.runPending()
 	}
 	c.mail.close()
 	for o := range c.objects {
@@ -155,34 +155,34 @@ func (c *Conn) end() {
 // send sends a message, or breaks the connection. Once the connection must end, it sends
 // nothing: the peer would take the error of an interrupted call for its answer.
 func (c *Conn) send(w *capnp.Writer) {
-	if c.broken == nil && !c.over {
+	if c.broken == nil && !c.closed {
 		c.broken = c.sender.send(w.Bytes())
 	}
 }
 
-func (c *Conn) handle(m *capnp.Message) error {
+func (c *Conn) handleMessage(m *capnp.Message) error {
 	root := m.Root().Struct()
 	body := root.Pointer(0).Struct()
 	var err error
 	switch tag := root.Uint16(0); tag {
 	case tagBootstrap:
-		err = c.bootstrap(body)
+		err = c.handleBootstrap(body)
 	case tagCall:
-		err = c.call(m, body)
+		err = c.handleCall(m, body)
 	case tagFinish:
-		err = c.finish(body)
+		err = c.handleFinish(body)
 	case tagRelease:
-		err = c.drop(body.Uint32(0), body.Uint32(4))
+		err = c.releaseExport(body.Uint32(0), body.Uint32(4))
 	case tagReturn:
-		err = c.returned(body)
+		err = c.handleReturn(body)
 	case tagResolve:
-		c.resolved(body)
+		c.handleResolve(body)
 	case tagAbort:
 		err = fmt.Errorf("the peer ended the connection: %w", readException(body))
 	case tagDisembargo:
 		err = errors.New("no promise was sent, so there is nothing to disembargo")
 	case tagUnimplemented:
-		err = c.unimplemented(body)
+		err = c.handleUnimplemented(body)
 	default:
 		w, b := capnp.NewWriter(1, 1)
 		b.SetUint16(0, tagUnimplemented)

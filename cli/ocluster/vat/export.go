@@ -2,39 +2,39 @@ package vat
 
 import "fmt"
 
-// holder counts who has an object.
-type holder struct {
+// exportEntry counts who has an object.
+type exportEntry struct {
 	object Object
 	id     uint32 // while the peer has it
 	count  uint32 // references that the peer has
 	pins   int    // answers and calls that use it
 }
 
-func (c *Conn) pin(o Object) *holder {
+func (c *Conn) pinObject(o Object) *exportEntry {
 	h := c.objects[o]
 	if h == nil {
-		h = &holder{object: o}
+		h = &exportEntry{object: o}
 		c.objects[o] = h
 	}
 	h.pins++
 	return h
 }
 
-func (c *Conn) unpin(h *holder) {
+func (c *Conn) unpinObject(h *exportEntry) {
 	h.pins--
-	c.settle(h)
+	c.releaseIfUnused(h)
 }
 
-// settle releases an object that nobody has any more.
-func (c *Conn) settle(h *holder) {
+// releaseIfUnused releases an object that nobody has any more.
+func (c *Conn) releaseIfUnused(h *exportEntry) {
 	if h.pins == 0 && h.count == 0 && c.objects[h.object] == h {
 		delete(c.objects, h.object)
 		h.object.Released()
 	}
 }
 
-// export gives the peer one more reference.
-func (c *Conn) export(h *holder) uint32 {
+// exportObject gives the peer one more reference.
+func (c *Conn) exportObject(h *exportEntry) uint32 {
 	if h.count == 0 {
 		if len(c.exports) >= maxExports && c.broken == nil {
 			c.broken = fmt.Errorf("the peer holds %d objects, which is the limit", len(c.exports))
@@ -47,8 +47,8 @@ func (c *Conn) export(h *holder) uint32 {
 	return h.id
 }
 
-// drop takes references from the peer.
-func (c *Conn) drop(id, count uint32) error {
+// releaseExport takes references from the peer.
+func (c *Conn) releaseExport(id, count uint32) error {
 	h := c.exports[id]
 	if h == nil || count > h.count {
 		return fmt.Errorf("the peer releases object %d more often than it had it", id)
@@ -56,6 +56,6 @@ func (c *Conn) drop(id, count uint32) error {
 	if h.count -= count; h.count == 0 {
 		delete(c.exports, id)
 	}
-	c.settle(h)
+	c.releaseIfUnused(h)
 	return nil
 }

@@ -28,8 +28,8 @@ func (b *mailbox) put(f func()) bool {
 	return true
 }
 
-// empty does everything that is there, and returns whether there was something.
-func (b *mailbox) empty() bool {
+// runPending does everything that is there, and returns whether there was something.
+func (b *mailbox) runPending() bool {
 	b.mu.Lock()
 	todo := b.todo
 	b.todo = nil
@@ -42,12 +42,12 @@ func (b *mailbox) empty() bool {
 
 // close does what is left, and takes no more.
 func (b *mailbox) close() {
-	for !b.closeEmpty() {
-		b.empty()
+	for !b.closeIfEmpty() {
+		b.runPending()
 	}
 }
 
-func (b *mailbox) closeEmpty() bool {
+func (b *mailbox) closeIfEmpty() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.closed = len(b.todo) == 0

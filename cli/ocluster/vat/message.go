@@ -20,12 +20,12 @@ const (
 	tagDisembargo    = 13
 )
 
-// keep is the bit of Return and Finish that says that the capabilities in the parameters, or
+// keepCapsBit is the bit of Return and Finish that says that the capabilities in the parameters, or
 // in the results, are not released by it.
-const keep = 32
+const keepCapsBit = 32
 
-// message begins a message with a body of that size.
-func message(tag uint16, data, pointers int) (*capnp.Writer, capnp.Builder) {
+// newMessage begins a message with a body of that size.
+func newMessage(tag uint16, data, pointers int) (*capnp.Writer, capnp.Builder) {
 	w, root := capnp.NewWriter(1, 1)
 	root.SetUint16(0, tag)
 	return w, root.Struct(0, data, pointers)
@@ -49,10 +49,10 @@ func setPayload(b capnp.Builder, pointer int, p Payload, ids []uint32) {
 	if p.Fill != nil {
 		p.Fill(content)
 	}
-	setTable(payload, ids)
+	setCapTable(payload, ids)
 }
 
-func setTable(payload capnp.Builder, ids []uint32) {
+func setCapTable(payload capnp.Builder, ids []uint32) {
 	for i, d := range payload.Structs(1, len(ids), 1, 1) {
 		d.SetUint16(0, hostedBySender)
 		d.SetUint32(4, ids[i])

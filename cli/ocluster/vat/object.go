@@ -43,9 +43,9 @@ type Call struct {
 }
 
 // Capability returns a capability from the parameters, or nil. The object must release it.
-func (c *Call) Capability(p capnp.Pointer) *Ref { return take(c.refs, p) }
+func (c *Call) Capability(p capnp.Pointer) *Ref { return takeRef(c.refs, p) }
 
-func take(refs []*Ref, p capnp.Pointer) *Ref {
+func takeRef(refs []*Ref, p capnp.Pointer) *Ref {
 	i, ok := p.Capability()
 	if !ok || i >= len(refs) {
 		return nil

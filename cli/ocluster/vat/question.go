@@ -7,10 +7,10 @@ import (
 	"github.com/weirbuild/weir/cli/ocluster/capnp"
 )
 
-// imported is an object of the peer.
-type imported struct {
-	got  uint32 // how often the peer has sent it
-	refs int    // that are still in use
+// importEntry is an object of the peer.
+type importEntry struct {
+	received uint32 // how often the peer has sent it
+	refs     int    // that are still in use
 }
 
 // Ref is an object of the peer, or one that an answer will hold.
@@ -22,41 +22,41 @@ type Ref struct {
 	released bool
 }
 
-// accept takes the capabilities that came with a message. Those that are no objects of the
+// importCapTable takes the capabilities that came with a message. Those that are no objects of the
 // peer are nil.
-func (c *Conn) accept(table capnp.Pointer) []*Ref {
+func (c *Conn) importCapTable(table capnp.Pointer) []*Ref {
 	var refs []*Ref
 	for d := range table.Structs() {
-		refs = append(refs, c.acceptOne(d))
+		refs = append(refs, c.importCapability(d))
 	}
 	return refs
 }
 
-func (c *Conn) acceptOne(d capnp.Struct) *Ref {
+func (c *Conn) importCapability(d capnp.Struct) *Ref {
 	if tag := d.Uint16(0); tag != hostedBySender && tag != promisedBySender {
 		return nil
 	}
 	id := d.Uint32(4)
 	if c.imports[id] == nil {
-		c.imports[id] = &imported{}
+		c.imports[id] = &importEntry{}
 	}
-	c.imports[id].got++
+	c.imports[id].received++
 	c.imports[id].refs++
 	return &Ref{conn: c, id: id}
 }
 
-// forgetRefs releases those that nobody took.
-func (c *Conn) forgetRefs(refs []*Ref) {
+// releaseRefs releases those that nobody took.
+func (c *Conn) releaseRefs(refs []*Ref) {
 	for i, r := range refs {
 		if r != nil {
-			c.forgetRef(r)
+			c.releaseRef(r)
 			refs[i] = nil
 		}
 	}
 }
 
-func (c *Conn) forgetRef(r *Ref) {
-	if r.released || c.over {
+func (c *Conn) releaseRef(r *Ref) {
+	if r.released || c.closed {
 		return
 	}
 	r.released = true
@@ -65,9 +65,9 @@ func (c *Conn) forgetRef(r *Ref) {
 		return
 	}
 	delete(c.imports, r.id)
-	w, b := message(tagRelease, 1, 0)
+	w, b := newMessage(tagRelease, 1, 0)
 	b.SetUint32(0, r.id)
-	b.SetUint32(4, i.got)
+	b.SetUint32(4, i.received)
 	c.send(w)
 }
 
@@ -75,17 +75,17 @@ func (c *Conn) forgetRef(r *Ref) {
 // closing the question does.
 func (r *Ref) Release() {
 	if r != nil && r.question == nil {
-		r.conn.mail.put(func() { r.conn.forgetRef(r) })
+		r.conn.mail.put(func() { r.conn.releaseRef(r) })
 	}
 }
 
-// resolved handles the news that a promise has become an object. The promise goes on to work.
-func (c *Conn) resolved(s capnp.Struct) {
+// handleResolve handles the news that a promise has become an object. The promise goes on to work.
+func (c *Conn) handleResolve(s capnp.Struct) {
 	if s.Uint16(4) != 0 {
 		return
 	}
-	if r := c.acceptOne(s.Pointer(0).Struct()); r != nil {
-		c.forgetRef(r)
+	if r := c.importCapability(s.Pointer(0).Struct()); r != nil {
+		c.releaseRef(r)
 	}
 }
 
@@ -93,7 +93,7 @@ func (c *Conn) resolved(s capnp.Struct) {
 type Question struct {
 	conn   *Conn
 	id     uint32
-	params []*holder // objects in the parameters
+	params []*exportEntry // objects in the parameters
 	closed bool
 
 	done    chan struct{}
@@ -108,12 +108,12 @@ type Results struct {
 }
 
 // Capability returns an object from the results, or nil. The caller must release it.
-func (r *Results) Capability(p capnp.Pointer) *Ref { return take(r.refs, p) }
+func (r *Results) Capability(p capnp.Pointer) *Ref { return takeRef(r.refs, p) }
 
 // Bootstrap asks for the object that an id stands for. Close the question in the end.
 func (c *Conn) Bootstrap(id string) *Question {
-	return c.ask(func(q *Question) *capnp.Writer {
-		w, b := message(tagBootstrap, 1, 1)
+	return c.sendQuestion(func(q *Question) *capnp.Writer {
+		w, b := newMessage(tagBootstrap, 1, 1)
 		b.SetUint32(0, q.id)
 		b.SetText(0, id)
 		return w
@@ -122,14 +122,14 @@ func (c *Conn) Bootstrap(id string) *Question {
 
 // Ask calls a method without waiting for the answer. Close the question in the end.
 func (r *Ref) Ask(of uint64, method uint16, p Payload) *Question {
-	return r.conn.ask(func(q *Question) *capnp.Writer {
+	return r.conn.sendQuestion(func(q *Question) *capnp.Writer {
 		ids := make([]uint32, len(p.Objects))
 		for i, o := range p.Objects {
-			h := r.conn.pin(o)
-			ids[i] = r.conn.export(h)
+			h := r.conn.pinObject(o)
+			ids[i] = r.conn.exportObject(h)
 			q.params = append(q.params, h)
 		}
-		w, b := message(tagCall, 3, 3)
+		w, b := newMessage(tagCall, 3, 3)
 		b.SetUint32(0, q.id)
 		b.SetUint16(4, method)
 		b.SetUint64(8, of)
@@ -139,21 +139,21 @@ func (r *Ref) Ask(of uint64, method uint16, p Payload) *Question {
 	})
 }
 
-func (c *Conn) ask(write func(*Question) *capnp.Writer) *Question {
+func (c *Conn) sendQuestion(write func(*Question) *capnp.Writer) *Question {
 	q := &Question{conn: c, done: make(chan struct{})}
 	sent := c.mail.put(func() {
-		if c.over {
-			q.answer(nil, ErrLost)
+		if c.closed {
+			q.setResult(nil, ErrLost)
 			return
 		}
-		c.greeted = true
+		c.used = true
 		for q.id = 0; c.questions[q.id] != nil; q.id++ {
 		}
 		c.questions[q.id] = q
 		c.send(write(q))
 	})
 	if !sent {
-		q.answer(nil, ErrLost)
+		q.setResult(nil, ErrLost)
 	}
 	return q
 }
@@ -162,7 +162,7 @@ func (c *Conn) ask(write func(*Question) *capnp.Writer) *Question {
 // results are there, until the question is closed.
 func (q *Question) Ref(path ...uint16) *Ref { return &Ref{conn: q.conn, question: q, path: path} }
 
-func (q *Question) answer(r *Results, err error) {
+func (q *Question) setResult(r *Results, err error) {
 	select {
 	case <-q.done:
 	default:
@@ -186,20 +186,20 @@ func (q *Question) Wait(ctx context.Context) (*Results, error) {
 func (q *Question) Close() {
 	c := q.conn
 	c.mail.put(func() {
-		if q.closed || c.over || c.questions[q.id] != q {
+		if q.closed || c.closed || c.questions[q.id] != q {
 			return
 		}
 		q.closed = true
-		w, b := message(tagFinish, 1, 0)
+		w, b := newMessage(tagFinish, 1, 0)
 		b.SetUint32(0, q.id)
-		b.SetBit(keep, true)
+		b.SetBit(keepCapsBit, true)
 		c.send(w)
-		c.closeAnswered(q)
+		c.removeQuestionIfDone(q)
 	})
 }
 
-// closeAnswered forgets a question that is both closed and answered.
-func (c *Conn) closeAnswered(q *Question) {
+// removeQuestionIfDone forgets a question that is both closed and answered.
+func (c *Conn) removeQuestionIfDone(q *Question) {
 	select {
 	case <-q.done:
 	default:
@@ -210,7 +210,7 @@ func (c *Conn) closeAnswered(q *Question) {
 	}
 	delete(c.questions, q.id)
 	if q.results != nil {
-		c.forgetRefs(q.results.refs)
+		c.releaseRefs(q.results.refs)
 	}
 }
 
@@ -225,43 +225,43 @@ func (r *Ref) Call(ctx context.Context, of uint64, method uint16, p Payload, rea
 	return err
 }
 
-func (c *Conn) returned(s capnp.Struct) error {
+func (c *Conn) handleReturn(s capnp.Struct) error {
 	q := c.questions[s.Uint32(0)]
 	if q == nil {
 		return errors.New("an answer came to a question that was not asked")
 	}
 	for _, h := range q.params {
-		if !s.Bit(keep) {
-			if err := c.drop(h.id, 1); err != nil {
+		if !s.Bit(keepCapsBit) {
+			if err := c.releaseExport(h.id, 1); err != nil {
 				return err
 			}
 		}
-		c.unpin(h)
+		c.unpinObject(h)
 	}
 	q.params = nil
 	switch s.Uint16(6) {
 	case 0:
 		payload := s.Pointer(0).Struct()
-		q.answer(&Results{payload.Pointer(0), c.accept(payload.Pointer(1))}, nil)
+		q.setResult(&Results{payload.Pointer(0), c.importCapTable(payload.Pointer(1))}, nil)
 	case 1:
-		q.answer(nil, readException(s.Pointer(0).Struct()))
+		q.setResult(nil, readException(s.Pointer(0).Struct()))
 	case 2:
-		q.answer(nil, errors.New("the call was cancelled"))
+		q.setResult(nil, errors.New("the call was cancelled"))
 	default:
-		q.answer(nil, errors.New("the peer sent its results elsewhere"))
+		q.setResult(nil, errors.New("the peer sent its results elsewhere"))
 	}
-	c.closeAnswered(q)
+	c.removeQuestionIfDone(q)
 	return nil
 }
 
-// unimplemented handles a message of ours that the peer does not know.
-func (c *Conn) unimplemented(s capnp.Struct) error {
+// handleUnimplemented handles a message of ours that the peer does not know.
+func (c *Conn) handleUnimplemented(s capnp.Struct) error {
 	if tag := s.Uint16(0); tag != tagCall && tag != tagBootstrap {
 		return nil
 	}
 	if q := c.questions[s.Pointer(0).Struct().Uint32(0)]; q != nil {
-		q.answer(nil, &Exception{Unimplemented, "the peer does not know this kind of call"})
-		c.closeAnswered(q)
+		q.setResult(nil, &Exception{Unimplemented, "the peer does not know this kind of call"})
+		c.removeQuestionIfDone(q)
 	}
 	return nil
 }

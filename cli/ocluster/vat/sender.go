@@ -28,11 +28,11 @@ func (s *sender) send(message []byte) error {
 	}
 	s.queue = append(s.queue, message)
 	s.unsent += len(message)
-	s.signal()
+	s.wakeUp()
 	return nil
 }
 
-func (s *sender) signal() {
+func (s *sender) wakeUp() {
 	select {
 	case s.wake <- struct{}{}:
 	default:
@@ -45,10 +45,10 @@ func (s *sender) close(socket net.Conn) {
 	defer s.mu.Unlock()
 	s.closing = true
 	_ = socket.SetWriteDeadline(time.Now().Add(time.Second)) // a socket without one is closed already
-	s.signal()
+	s.wakeUp()
 }
 
-func (s *sender) take() (batch [][]byte, closing bool) {
+func (s *sender) takeBatch() (batch [][]byte, closing bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	batch, s.queue = s.queue, nil
@@ -60,9 +60,9 @@ func (s *sender) run(socket net.Conn) error {
 	defer socket.Close()
 	w := bufio.NewWriterSize(socket, 64<<10)
 	for {
-		batch, closing := s.take()
+		batch, closing := s.takeBatch()
 		for _, m := range batch {
-			if err := s.write(w, socket, m); err != nil {
+			if err := s.writeMessage(w, socket, m); err != nil {
 				return fmt.Errorf("send: %w", err)
 			}
 		}
@@ -79,11 +79,11 @@ func (s *sender) run(socket net.Conn) error {
 	}
 }
 
-func (s *sender) write(w *bufio.Writer, socket net.Conn, m []byte) error {
+func (s *sender) writeMessage(w *bufio.Writer, socket net.Conn, m []byte) error {
 	s.mu.Lock()
 	s.unsent -= len(m)
 	if !s.closing {
-		_ = socket.SetWriteDeadline(time.Now().Add(sendWithin)) // a socket that fails here fails below
+		_ = socket.SetWriteDeadline(time.Now().Add(writeTimeout)) // a socket that fails here fails below
 	}
 	s.mu.Unlock()
 	_, err := w.Write(m)

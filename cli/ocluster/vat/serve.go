@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	handshakeWithin = 10 * time.Second
-	maxConns        = 4096
+	handshakeTimeout = 10 * time.Second
+	maxConns         = 4096
 )
 
 // keepAlive finds a dead peer within half a minute, which is sooner than the peer finds a
@@ -54,15 +54,15 @@ func Serve(ctx context.Context, l net.Listener, config *tls.Config, handle func(
 		}
 		serving.Go(func() {
 			defer func() { <-room }()
-			if conn, err := secured(ctx, tls.Server(prompt(raw), config)); err == nil {
+			if conn, err := handshakeTLS(ctx, tls.Server(withQuickAck(raw), config)); err == nil {
 				handle(conn)
 			}
 		})
 	}
 }
 
-func secured(ctx context.Context, conn *tls.Conn) (*tls.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, handshakeWithin)
+func handshakeTLS(ctx context.Context, conn *tls.Conn) (*tls.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, errors.Join(err, conn.Close())
@@ -72,12 +72,12 @@ func secured(ctx context.Context, conn *tls.Conn) (*tls.Conn, error) {
 
 // Dial connects to a server.
 func Dial(ctx context.Context, address string, config *tls.Config) (net.Conn, error) {
-	d := net.Dialer{KeepAliveConfig: keepAlive, Timeout: handshakeWithin}
+	d := net.Dialer{KeepAliveConfig: keepAlive, Timeout: handshakeTimeout}
 	raw, err := d.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, fmt.Errorf("connect: %w", err)
 	}
-	conn, err := secured(ctx, tls.Client(prompt(raw), config))
+	conn, err := handshakeTLS(ctx, tls.Client(withQuickAck(raw), config))
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", address, err)
 	}

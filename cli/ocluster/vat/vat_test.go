@@ -21,27 +21,27 @@ import (
 // node is an object with children: method 0 returns one, 1 tells its name, 2 waits until it
 // is cancelled, 3 fails, 4 calls what it was given. It notes what happens.
 type node struct {
-	notes *notes
+	notes *eventLog
 	name  string
 	gate  chan struct{} // nil: method 0 answers at once
 }
 
-type notes struct {
+type eventLog struct {
 	mu   sync.Mutex
 	all  []string
 	news chan struct{}
 }
 
-func newNotes() *notes { return &notes{news: make(chan struct{}, 1000)} }
+func newEventLog() *eventLog { return &eventLog{news: make(chan struct{}, 1000)} }
 
-func (n *notes) add(text string) {
+func (n *eventLog) add(text string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.all = append(n.all, text)
 	n.news <- struct{}{}
 }
 
-func (n *notes) wait(t *testing.T, want string) {
+func (n *eventLog) wait(t *testing.T, want string) {
 	t.Helper()
 	late := time.After(20 * time.Second)
 	for {
@@ -104,8 +104,8 @@ func textOf(s string) Payload {
 	return Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.SetText(0, s) }}
 }
 
-// pair connects two sides; the second serves the object under its name.
-func pair(t *testing.T, o *node) (client, server *Conn) {
+// connectPair connects two sides; the second serves the object under its name.
+func connectPair(t *testing.T, o *node) (client, server *Conn) {
 	t.Helper()
 	a, b := net.Pipe()
 	client = New(a, nil)
@@ -127,7 +127,7 @@ func pair(t *testing.T, o *node) (client, server *Conn) {
 	return client, server
 }
 
-func ask(t *testing.T, r *Ref, method uint16, p Payload) string {
+func callForText(t *testing.T, r *Ref, method uint16, p Payload) string {
 	t.Helper()
 	text := ""
 	err := r.Call(t.Context(), 1, method, p, func(r *Results) { text = r.Content.Struct().Pointer(0).Text() })
@@ -137,10 +137,10 @@ func ask(t *testing.T, r *Ref, method uint16, p Payload) string {
 	return text
 }
 
-func TestCallsOnWhatIsStillToCome(t *testing.T) {
-	n := newNotes()
+func TestPipelinedCalls(t *testing.T) {
+	n := newEventLog()
 	root := &node{notes: n, name: "root", gate: make(chan struct{})}
-	client, _ := pair(t, root)
+	client, _ := connectPair(t, root)
 	boot := client.Bootstrap("root")
 	child := boot.Ref().Ask(1, 0, textOf("a"))
 	first := child.Ref(1).Ask(1, 1, textOf("first"))
@@ -172,32 +172,32 @@ func TestCallsOnWhatIsStillToCome(t *testing.T) {
 	}
 }
 
-func TestErrorsReachAllThatWait(t *testing.T) {
-	n := newNotes()
-	client, _ := pair(t, &node{notes: n, name: "root"})
+func TestErrorsReachPipelinedCalls(t *testing.T) {
+	n := newEventLog()
+	client, _ := connectPair(t, &node{notes: n, name: "root"})
 	wrong := client.Bootstrap("other").Ref()
-	if text := ask(t, wrong, 1, Payload{}); text != "error: no such object" {
+	if text := callForText(t, wrong, 1, Payload{}); text != "error: no such object" {
 		t.Error(text)
 	}
 	root := client.Bootstrap("root").Ref()
 	failing := root.Ask(1, 3, Payload{})
-	if text := ask(t, failing.Ref(0), 1, Payload{}); text != "error: it failed" {
+	if text := callForText(t, failing.Ref(0), 1, Payload{}); text != "error: it failed" {
 		t.Error(text)
 	}
-	if text := ask(t, root, 99, Payload{}); text != "error: this object has no such method" {
+	if text := callForText(t, root, 99, Payload{}); text != "error: this object has no such method" {
 		t.Error(text)
 	}
 }
 
 func TestCancelling(t *testing.T) {
-	n := newNotes()
-	client, _ := pair(t, &node{notes: n, name: "root", gate: make(chan struct{})})
+	n := newEventLog()
+	client, _ := connectPair(t, &node{notes: n, name: "root", gate: make(chan struct{})})
 	root := client.Bootstrap("root").Ref()
 	// A call whose results others still want goes on.
 	child := root.Ask(1, 0, textOf("a"))
 	on := child.Ref(1).Ask(1, 1, Payload{})
 	child.Close()
-	if text := ask(t, root, 1, Payload{}); text != "root" {
+	if text := callForText(t, root, 1, Payload{}); text != "root" {
 		t.Error(text)
 	}
 	n.mu.Lock()
@@ -209,23 +209,23 @@ func TestCancelling(t *testing.T) {
 	n.wait(t, "cancelled root")
 }
 
-func TestObjectsOfTheCaller(t *testing.T) {
-	n, own := newNotes(), newNotes()
-	client, _ := pair(t, &node{notes: n, name: "root"})
+func TestObjectsInParameters(t *testing.T) {
+	n, own := newEventLog(), newEventLog()
+	client, _ := connectPair(t, &node{notes: n, name: "root"})
 	root := client.Bootstrap("root").Ref()
 	mine := Payload{Pointers: 2, Objects: []Object{&node{notes: own, name: "mine"}}, Fill: func(b capnp.Builder) { b.SetCapability(1, 0) }}
-	if text := ask(t, root, 4, mine); text != "given mine" {
+	if text := callForText(t, root, 4, mine); text != "given mine" {
 		t.Error(text)
 	}
 	own.wait(t, "released mine")
-	if text := ask(t, root, 1, mine); text != "root" { // it does not take it
+	if text := callForText(t, root, 1, mine); text != "root" { // it does not take it
 		t.Error(text)
 	}
 }
 
-func TestALostPeerReleasesEverything(t *testing.T) {
-	n := newNotes()
-	client, server := pair(t, &node{notes: n, name: "root"})
+func TestLostPeerReleasesAllObjects(t *testing.T) {
+	n := newEventLog()
+	client, server := connectPair(t, &node{notes: n, name: "root"})
 	root := client.Bootstrap("root").Ref()
 	waiting := root.Ask(1, 2, Payload{})
 	kept := root.Ask(1, 0, textOf("a"))
@@ -239,28 +239,28 @@ func TestALostPeerReleasesEverything(t *testing.T) {
 	if _, err := waiting.Wait(t.Context()); !errors.Is(err, ErrLost) {
 		t.Errorf("a call on a lost peer: %v", err)
 	}
-	if text := ask(t, root, 1, Payload{}); text != "error: "+ErrLost.Error() {
+	if text := callForText(t, root, 1, Payload{}); text != "error: "+ErrLost.Error() {
 		t.Error(text)
 	}
 	<-server.Context().Done()
 }
 
-// breaking is an object whose calls end the connection, and then fail.
-type breaking struct{ conn *Conn }
+// breakingObject is an object whose calls end the connection, and then fail.
+type breakingObject struct{ conn *Conn }
 
-func (o *breaking) Released() {}
+func (o *breakingObject) Released() {}
 
-func (o *breaking) Call(*Call) Work {
+func (o *breakingObject) Call(*Call) Work {
 	return func(context.Context) (Payload, error) {
 		o.conn.Break(errors.New("come again later"))
 		return Payload{}, errors.New("it failed")
 	}
 }
 
-func TestABrokenConnectionSaysWhyAndAnswersNothing(t *testing.T) {
+func TestBreakSendsAbortAndNoAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := net.Pipe()
-		client, o := New(a, nil), &breaking{}
+		client, o := New(a, nil), &breakingObject{}
 		o.conn = New(b, func(string) (Object, error) { return o, nil })
 		go func() { _ = o.conn.Run(t.Context()) }()
 		call := client.Bootstrap("").Ref().Ask(1, 0, Payload{})
@@ -273,9 +273,9 @@ func TestABrokenConnectionSaysWhyAndAnswersNothing(t *testing.T) {
 	})
 }
 
-// recorded is how an OCluster client begins: it asks for an object, submits a job to it, and
+// recordedMessages is how an OCluster client begins: it asks for an object, submits a job to it, and
 // asks for the job of the ticket that is still to come.
-var recorded = []string{
+var recordedMessages = []string{
 	`0000000008000000000000000100010008000000000000000000000001000100000000000000000001000000aa0000003132333435363738
 	39303132333435363738393000000000`,
 	`00000000240000000000000001000100020000000000000000000000030003000100000000000000427c2ab368a7e8f40000000000000000
@@ -289,15 +289,15 @@ var recorded = []string{
 	04000000010000000100000000000000000000000000000001000000070000000000000001000100`,
 }
 
-func flight(t testing.TB) (all []byte) {
-	for i := range recorded {
+func recordedBytes(t testing.TB) (all []byte) {
+	for i := range recordedMessages {
 		all = append(all, sentBytes(t, i)...)
 	}
 	return all
 }
 
 func sentBytes(t testing.TB, i int) []byte {
-	b, err := hex.DecodeString(strings.Join(strings.Fields(recorded[i]), ""))
+	b, err := hex.DecodeString(strings.Join(strings.Fields(recordedMessages[i]), ""))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -319,19 +319,19 @@ func TestBootstrapIsAsRecorded(t *testing.T) {
 	<-ended
 }
 
-// seen is an object that notes the calls of a recorded client.
-type seen struct{ calls chan *Call }
+// callRecorder is an object that notes the calls of a recorded client.
+type callRecorder struct{ calls chan *Call }
 
-func (o *seen) Released() {}
+func (o *callRecorder) Released() {}
 
-func (o *seen) Call(c *Call) Work {
+func (o *callRecorder) Call(c *Call) Work {
 	o.calls <- &Call{Interface: c.Interface, Method: c.Method, Params: c.Params}
 	return Done(Payload{Pointers: 1, Objects: []Object{o}, Fill: func(b capnp.Builder) { b.SetCapability(0, 0) }}, nil)
 }
 
 func TestRecordedClient(t *testing.T) {
 	a, b := net.Pipe()
-	o := &seen{make(chan *Call, 2)}
+	o := &callRecorder{make(chan *Call, 2)}
 	server := New(b, func(id string) (Object, error) {
 		if id != "12345678901234567890" {
 			t.Errorf("object id %q", id)
@@ -340,7 +340,7 @@ func TestRecordedClient(t *testing.T) {
 	})
 	ended := make(chan error)
 	go func() { ended <- server.Run(t.Context()) }()
-	go func() { _, _ = a.Write(flight(t)) }()
+	go func() { _, _ = a.Write(recordedBytes(t)) }()
 	submit, job := <-o.calls, <-o.calls
 	d := submit.Params.Pointer(1).Struct()
 	docker := d.Pointer(0).Struct()
@@ -363,10 +363,10 @@ func TestRecordedClient(t *testing.T) {
 	}
 }
 
-// drive lets a connection read bytes, and returns when it has ended.
-func drive(b []byte) {
+// feedConn lets a connection read bytes, and returns when it has ended.
+func feedConn(b []byte) {
 	a, s := net.Pipe()
-	n := newNotes()
+	n := newEventLog()
 	n.news = make(chan struct{}, 1<<20)
 	server := New(s, func(string) (Object, error) { return &node{notes: n, name: "root"}, nil })
 	var sides sync.WaitGroup
@@ -381,25 +381,25 @@ func drive(b []byte) {
 
 // Whatever a peer sends, the connection ends well.
 func TestDamagedPeer(t *testing.T) {
-	good := flight(t)
+	good := recordedBytes(t)
 	r := rand.New(rand.NewPCG(3, 4))
 	for range 1000 {
 		bad := slices.Clone(good)
 		for range 1 + r.IntN(3) {
 			bad[8*r.IntN(len(bad)/8)+r.IntN(8)] = byte(r.Uint32()) >> r.IntN(8)
 		}
-		drive(bad)
+		feedConn(bad)
 	}
 }
 
 func FuzzPeer(f *testing.F) {
-	f.Add(flight(f))
+	f.Add(recordedBytes(f))
 	for tag := range uint64(15) {
 		m := binary.LittleEndian.AppendUint64(nil, 4<<32)
 		for _, w := range []uint64{1<<32 | 1<<48, tag, 2<<32 | 0<<2, 0, 0} {
 			m = binary.LittleEndian.AppendUint64(m, w)
 		}
-		f.Add(append(flight(f), m...))
+		f.Add(append(recordedBytes(f), m...))
 	}
-	f.Fuzz(func(_ *testing.T, b []byte) { drive(b) })
+	f.Fuzz(func(_ *testing.T, b []byte) { feedConn(b) })
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/weirbuild/weir/proto/capability"
 )
 
-// carried are the parameters of a weir capability that an object's id has too.
-var carried = []string{capability.ParamKind, capability.ParamPool, capability.ParamSeal, capability.ParamKey}
+// objectIDParams are the parameters of a weir capability that an object's id has too.
+var objectIDParams = []string{capability.ParamKind, capability.ParamPool, capability.ParamSeal, capability.ParamKey}
 
 // ObjectID is the id of the object that stands for a weir capability: all of it but the
 // cluster's addresses and authorities, which the gateway knows.
 func ObjectID(c capability.Capability) string {
 	params := url.Values{}
-	for _, key := range carried {
+	for _, key := range objectIDParams {
 		if values := c.Values(key); len(values) > 0 {
 			params[key] = values
 		}
@@ -39,7 +39,7 @@ func Card(id string, home capability.Capability) (capability.Capability, error) 
 	}
 	c, err := capability.New(token, home.Addrs(), home.Pins())
 	for key, values := range params {
-		if err == nil && slices.Contains(carried, key) {
+		if err == nil && slices.Contains(objectIDParams, key) {
 			c, err = c.WithValues(key, values...)
 		}
 	}

@@ -21,20 +21,20 @@ import (
 // supportedFeatures are the features of jobs that OCluster's workers have.
 const supportedFeatures = jobkind.ConcurrencyKey | jobkind.AnyGitAddress | jobkind.BuildKit | jobkind.AnyBuildArgName
 
-// description returns what fills in OCluster's description of a job.
-func description(t executor.Task) (func(capnp.Builder), error) {
+// encodeJob returns what fills in OCluster's description of a job.
+func encodeJob(t executor.Task) (func(capnp.Builder), error) {
 	var action func(capnp.Builder)
 	var err error
 	switch kind := t.Spec.Kind.(type) {
 	case *pb.JobSpec_Docker:
-		action, err = docker(kind.Docker, t.Secrets[logins.Secret])
+		action, err = encodeDockerAction(kind.Docker, t.Secrets[logins.Secret])
 	case *pb.JobSpec_Obuilder:
 		action = func(b capnp.Builder) {
 			b.SetUint16(0, schema.ActionObuilder)
 			b.Struct(0, 0, 1).SetText(0, kind.Obuilder.Spec)
 		}
 	case *pb.JobSpec_Custom:
-		action, err = custom(kind.Custom)
+		action, err = encodeCustomAction(kind.Custom)
 	default:
 		err = errors.New("OCluster's workers do not know this kind of job")
 	}
@@ -52,11 +52,11 @@ func description(t executor.Task) (func(capnp.Builder), error) {
 	}, err
 }
 
-func docker(d *pb.DockerJob, login []byte) (func(capnp.Builder), error) {
+func encodeDockerAction(d *pb.DockerJob, login []byte) (func(capnp.Builder), error) {
 	if d.Target != "" || d.Platform != "" || len(d.CacheFrom) > 0 || d.CacheTo != "" {
 		return nil, errors.New("OCluster's workers know neither target nor platform, and import and export no caches")
 	}
-	user, password, err := loginOf(d.Push, login)
+	user, password, err := registryLogin(d.Push, login)
 	return func(b capnp.Builder) {
 		b.SetUint16(0, schema.ActionDocker)
 		s := b.Struct(0, 1, 5)
@@ -78,9 +78,9 @@ func docker(d *pb.DockerJob, login []byte) (func(capnp.Builder), error) {
 	}, err
 }
 
-// loginOf finds the user and password for an image in a config.json. There is one pair in what
+// registryLogin finds the user and password for an image in a config.json. There is one pair in what
 // the gateway makes.
-func loginOf(image string, config []byte) (user, password string, err error) {
+func registryLogin(image string, config []byte) (user, password string, err error) {
 	if image == "" || len(config) == 0 {
 		return "", "", nil
 	}
@@ -102,8 +102,8 @@ func loginOf(image string, config []byte) (user, password string, err error) {
 	return "", "", fmt.Errorf("the secret %s has no user and password", logins.Secret)
 }
 
-// custom unpacks what the gateway has made of a custom job's payload.
-func custom(c *pb.CustomJob) (func(capnp.Builder), error) {
+// encodeCustomAction unpacks what the gateway has made of a custom job's payload.
+func encodeCustomAction(c *pb.CustomJob) (func(capnp.Builder), error) {
 	m, err := capnp.Read(bytes.NewReader(c.Payload))
 	if err != nil {
 		return nil, errors.New("the job's payload is no Cap'n Proto message, which OCluster's workers want")

@@ -22,18 +22,18 @@ import (
 	"github.com/weirbuild/weir/workerd/logins"
 )
 
-// described is a job as OCluster's client describes it.
-type described struct {
+// jobRequest is a job as OCluster's client describes it.
+type jobRequest struct {
 	pool    string
 	spec    *pb.JobSpec
 	secrets map[string][]byte
 }
 
-// describe reads the parameters of a submit.
-func describe(params capnp.Struct) (*described, error) {
+// decodeJobRequest reads the parameters of a submit.
+func decodeJobRequest(params capnp.Struct) (*jobRequest, error) {
 	job := params.Pointer(1).Struct()
-	d := &described{pool: params.Pointer(0).Text(), secrets: map[string][]byte{}, spec: &pb.JobSpec{
-		Urgent: params.Bit(0), CacheHint: hintOf(job.Pointer(1).Text()), CancelOnDisconnect: true,
+	d := &jobRequest{pool: params.Pointer(0).Text(), secrets: map[string][]byte{}, spec: &pb.JobSpec{
+		Urgent: params.Bit(0), CacheHint: validCacheHint(job.Pointer(1).Text()), CancelOnDisconnect: true,
 	}}
 	repository, commits := job.Pointer(2).Text(), job.Pointer(3).Texts()
 	for i, hash := range commits {
@@ -48,7 +48,7 @@ func describe(params capnp.Struct) (*described, error) {
 	action := job.Pointer(0)
 	switch tag := job.Uint16(0); tag {
 	case schema.ActionDocker:
-		return d, d.docker(action.Struct())
+		return d, d.decodeDockerAction(action.Struct())
 	case schema.ActionObuilder:
 		d.spec.Kind = &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: action.Struct().Pointer(0).Text()}}
 	case schema.ActionCustom:
@@ -60,7 +60,7 @@ func describe(params capnp.Struct) (*described, error) {
 	return d, nil
 }
 
-func (d *described) docker(s capnp.Struct) error {
+func (d *jobRequest) decodeDockerAction(s capnp.Struct) error {
 	job := &pb.DockerJob{Squash: s.Bit(16), Buildkit: s.Bit(17), IncludeGit: s.Bit(18), Push: s.Pointer(1).Text()}
 	switch text := s.Pointer(0).Text(); s.Uint16(0) {
 	case 0:
@@ -74,15 +74,15 @@ func (d *described) docker(s capnp.Struct) error {
 	job.BuildArgs = kinds.BuildArgs(s.Pointer(4).Texts(), func(string) (string, bool) { return "", false })
 	d.spec.Kind = &pb.JobSpec_Docker{Docker: job}
 	if user := s.Pointer(2).Text(); job.Push != "" && user != "" {
-		login, err := loginFor(job.Push, user, s.Pointer(3).Text())
+		login, err := dockerConfigFor(job.Push, user, s.Pointer(3).Text())
 		d.secrets[logins.Secret] = login
 		return err
 	}
 	return nil
 }
 
-// loginFor is a config.json with the credentials for the registry of an image.
-func loginFor(image, user, password string) ([]byte, error) {
+// dockerConfigFor is a config.json with the credentials for the registry of an image.
+func dockerConfigFor(image, user, password string) ([]byte, error) {
 	ref, err := name.ParseReference(image)
 	if err != nil {
 		return nil, fmt.Errorf("push target: %w", err)
@@ -102,9 +102,9 @@ func loginFor(image, user, password string) ([]byte, error) {
 // maxHint is the longest cache hint that the cluster takes, in bytes.
 const maxHint = 256
 
-// hintOf replaces a hint that the cluster would refuse by its hash. OCluster's plugin makes
+// validCacheHint replaces a hint that the cluster would refuse by its hash. OCluster's plugin makes
 // hints from a Dockerfile's first line.
-func hintOf(hint string) string {
+func validCacheHint(hint string) string {
 	if len(hint) <= maxHint && utf8.ValidString(hint) && !strings.ContainsFunc(hint, unicode.IsControl) {
 		return hint
 	}

@@ -6,19 +6,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// prompt makes a connection acknowledge at once what it reads. OCaml's programs write each
+// withQuickAck makes a connection acknowledge at once what it reads. OCaml's programs write each
 // message alone and leave Nagle's algorithm on: each would wait 40 ms for its predecessor.
-func prompt(c net.Conn) net.Conn {
+func withQuickAck(c net.Conn) net.Conn {
 	if tcp, ok := c.(*net.TCPConn); ok {
-		return promptConn{tcp}
+		return quickAckConn{tcp}
 	}
 	return c
 }
 
-type promptConn struct{ *net.TCPConn }
+type quickAckConn struct{ *net.TCPConn }
 
 // Read implements net.Conn.
-func (c promptConn) Read(b []byte) (int, error) {
+func (c quickAckConn) Read(b []byte) (int, error) {
 	n, err := c.TCPConn.Read(b)
 	if raw, e := c.SyscallConn(); e == nil {
 		_ = raw.Control(func(fd uintptr) { // without it all works, but slowly
