@@ -30,8 +30,8 @@ const maxHints = 10_000
 // Record holds a worker's cache hints. It is safe for concurrent use; only Look and Store
 // may take long.
 type Record struct {
-	path string
-	kept func(kind, name string) bool
+	path     string
+	isCached func(kind, name string) bool
 
 	mu      sync.Mutex
 	hints   map[string]entry
@@ -50,7 +50,7 @@ type entry struct {
 // version is the file's format version. Version 1 was a bare list of hints.
 const version = 2
 
-type stored struct {
+type storedFile struct {
 	Version int     `json:"version"`
 	Hints   []entry `json:"hints"`
 }
@@ -59,14 +59,14 @@ type stored struct {
 // name still exists. After an error, the record is empty but usable, unless the error is
 // a *format.NewerError: then the file must not be overwritten.
 func Open(path string, kept func(kind, name string) bool) (*Record, error) {
-	b := &Record{path: path, kept: kept, hints: map[string]entry{}}
+	b := &Record{path: path, isCached: kept, hints: map[string]entry{}}
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return b, nil
 	}
 	var all []entry
 	if err == nil {
-		all, err = decode(path, text)
+		all, err = decodeFile(path, text)
 	}
 	if err != nil {
 		return b, fmt.Errorf("read cache hints: %w", err)
@@ -77,7 +77,7 @@ func Open(path string, kept func(kind, name string) bool) (*Record, error) {
 	return b, nil
 }
 
-func decode(path string, text []byte) (all []entry, err error) {
+func decodeFile(path string, text []byte) (all []entry, err error) {
 	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("[")) { // version 1
 		err = json.Unmarshal(text, &all)
 		return all, err
@@ -91,7 +91,7 @@ func decode(path string, text []byte) (all []entry, err error) {
 	if err := format.Check(path, head.Version, version); err != nil {
 		return nil, err
 	}
-	var s stored
+	var s storedFile
 	err = json.Unmarshal(text, &s)
 	return s.Hints, err
 }
@@ -141,7 +141,7 @@ func (b *Record) Look() (news bool) {
 		if of := (left{r.Kind, r.Name}); !r.Gone {
 			kept, asked := there[of]
 			if !asked {
-				kept = b.kept(r.Kind, r.Name)
+				kept = b.isCached(r.Kind, r.Name)
 				there[of] = kept
 			}
 			if !kept && b.markGone(r) {
@@ -202,7 +202,7 @@ func (b *Record) Store() error {
 		return nil
 	}
 	slices.SortFunc(all, func(a, b entry) int { return cmp.Compare(a.Lease, b.Lease) })
-	text, err := json.Marshal(stored{version, all})
+	text, err := json.Marshal(storedFile{version, all})
 	if err == nil {
 		err = mtls.WriteSecret(b.path, text)
 	}

@@ -23,7 +23,7 @@ func open(t *testing.T, path string, c cache) *Record {
 	return b
 }
 
-func told(b *Record) (all []string) {
+func prunedHints(b *Record) (all []string) {
 	for _, p := range b.Pruned(100) {
 		all = append(all, fmt.Sprintf("%s %d", p.Hint, p.Lease))
 	}
@@ -33,7 +33,7 @@ func told(b *Record) (all []string) {
 
 // What was pruned is told with the latest lease, until that is noted, also after a
 // restart; a build that came after it is not forgotten with it.
-func TestPrunedHintsAreTold(t *testing.T) {
+func TestPrunedHintsAreReported(t *testing.T) {
 	path, c := filepath.Join(t.TempDir(), "remains.json"), cache{"obuilder r1": true, "command clone": true}
 	b := open(t, path, c)
 	b.Ended("x", 1, "obuilder", "r1")
@@ -41,42 +41,42 @@ func TestPrunedHintsAreTold(t *testing.T) {
 	b.Ended("y", 2, "command", "clone")
 	b.Ended("z", 2, "command", "gone")
 	b.Ended("z", 3, "docker", "") // what that left nobody knows, so the other's says nothing
-	if b.Look() || len(told(b)) > 0 {
-		t.Fatalf("told of %v while all is there", told(b))
+	if b.Look() || len(prunedHints(b)) > 0 {
+		t.Fatalf("told of %v while all is there", prunedHints(b))
 	}
 	delete(c, "obuilder r1")
 	if !b.Look() || b.Look() {
 		t.Error("it is no news, or twice")
 	}
-	if got := told(b); !slices.Equal(got, []string{"x 4"}) {
+	if got := prunedHints(b); !slices.Equal(got, []string{"x 4"}) {
 		t.Fatalf("told of %v", got)
 	}
 	if err := b.Store(); err != nil {
 		t.Fatal(err)
 	}
 	b = open(t, path, c)
-	if got := told(b); !slices.Equal(got, []string{"x 4"}) {
+	if got := prunedHints(b); !slices.Equal(got, []string{"x 4"}) {
 		t.Errorf("after a restart told of %v", got)
 	}
 	b.Ended("x", 7, "obuilder", "") // before the cluster has answered
 	b.Acknowledged([]*pb.PrunedHint{{Hint: "x", Lease: 4}, {Hint: "y", Lease: 9}})
-	if got := told(b); !slices.Equal(got, []string{"x 7"}) {
+	if got := prunedHints(b); !slices.Equal(got, []string{"x 7"}) {
 		t.Errorf("what a later lease had is not told: %v", got)
 	}
 	b.Acknowledged([]*pb.PrunedHint{{Hint: "x", Lease: 7}})
 	delete(c, "command clone")
 	b.Look()
-	if got := told(b); !slices.Equal(got, []string{"y 2"}) {
+	if got := prunedHints(b); !slices.Equal(got, []string{"y 2"}) {
 		t.Errorf("then told of %v", got)
 	}
 	c["command clone"] = true
 	b.Ended("y", 8, "command", "clone")
-	if got := told(b); len(got) > 0 {
+	if got := prunedHints(b); len(got) > 0 {
 		t.Errorf("it is there again, and told of: %v", got)
 	}
 }
 
-func TestTheLatestHintsAreKept(t *testing.T) {
+func TestRecordKeepsLatestHints(t *testing.T) {
 	b := open(t, filepath.Join(t.TempDir(), "remains.json"), cache{})
 	for n := range uint64(3 * maxHints) {
 		b.Ended(fmt.Sprint("hint ", n), n+1, "obuilder", "r")

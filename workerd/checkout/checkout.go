@@ -58,7 +58,7 @@ func (a *Area) Begin(lease uint64) (*Attempt, error) {
 	if err := os.Mkdir(t.dir, 0o700); err != nil {
 		return nil, fmt.Errorf("make work directory: %w", err)
 	}
-	if err := os.Mkdir(t.home(), 0o700); err != nil {
+	if err := os.Mkdir(t.homeDir(), 0o700); err != nil {
 		return nil, errors.Join(fmt.Errorf("make work directory: %w", err), os.Remove(t.dir))
 	}
 	return t, nil
@@ -74,7 +74,7 @@ type Attempt struct {
 // Dir is the directory of the checkout. It exists after Fill or Empty.
 func (a *Attempt) Dir() string { return filepath.Join(a.dir, "checkout") }
 
-func (a *Attempt) home() string { return filepath.Join(a.dir, "home") }
+func (a *Attempt) homeDir() string { return filepath.Join(a.dir, "home") }
 
 // Scratch makes another private directory for the attempt.
 func (a *Attempt) Scratch(name string) (string, error) {
@@ -111,10 +111,10 @@ func (a *Attempt) Fill(ctx context.Context, git *pb.GitContext, seesGit bool, ou
 	if err := a.cfg.Source.Prepare(ctx, r, a.Dir(), out); err != nil {
 		return err
 	}
-	if err := a.handOver(); err != nil {
+	if err := a.chownToJobUser(); err != nil {
 		return err
 	}
-	place := gitsource.Place{Dir: a.Dir(), Home: a.home(), Hide: []string{a.cfg.WorkDir}, Keep: a.dir}
+	place := gitsource.Place{Dir: a.Dir(), Home: a.homeDir(), Hide: []string{a.cfg.WorkDir}, Keep: a.dir}
 	if err := a.cfg.Source.Checkout(ctx, r, place, out); err != nil {
 		return err
 	}
@@ -127,14 +127,14 @@ func (a *Attempt) Fill(ctx context.Context, git *pb.GitContext, seesGit bool, ou
 	return nil
 }
 
-// handOver gives the directory to the job user. It changes the top directory last, so that nobody
+// chownToJobUser gives the directory to the job user. It changes the top directory last, so that nobody
 // else can reach the files below before.
-func (a *Attempt) handOver() error {
+func (a *Attempt) chownToJobUser() error {
 	user := a.cfg.JobUser
 	if user == nil {
 		return nil
 	}
-	err := chown(a.dir, int(user.UID), int(user.GID))
+	err := chownContents(a.dir, int(user.UID), int(user.GID))
 	if err == nil {
 		err = os.Lchown(a.dir, int(user.UID), int(user.GID))
 	}
@@ -148,7 +148,7 @@ func (a *Attempt) handOver() error {
 func (a *Attempt) Own() error {
 	err := os.Lchown(a.Dir(), os.Getuid(), os.Getgid())
 	if err == nil {
-		err = chown(a.Dir(), os.Getuid(), os.Getgid())
+		err = chownContents(a.Dir(), os.Getuid(), os.Getgid())
 	}
 	if err != nil {
 		return fmt.Errorf("take checkout over: %w", err)
@@ -163,8 +163,8 @@ func (a *Attempt) Own() error {
 	return nil
 }
 
-// chown changes the owner of everything below dir.
-func chown(dir string, uid, gid int) error {
+// chownContents changes the owner of everything below dir.
+func chownContents(dir string, uid, gid int) error {
 	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || path == dir {
 			return err

@@ -18,13 +18,13 @@ import (
 
 // Offsets in an entry of git's index, see gitformat-index(5). Each field has 32 bits.
 const (
-	atCtime = 0 // seconds, then nanoseconds
-	atMtime = 8
-	atMode  = 24
-	atUID   = 28
-	atGID   = 32
-	atSize  = 36
-	atHash  = 40 // then come 16 bits of flags, and the name
+	ctimeOffset = 0 // seconds, then nanoseconds
+	mtimeOffset = 8
+	modeOffset  = 24
+	uidOffset   = 28
+	gidOffset   = 32
+	sizeOffset  = 36
+	hashOffset  = 40 // then come 16 bits of flags, and the name
 
 	indexHeader   = 12
 	extendedFlags = 0x4000 // 16 more bits of flags follow
@@ -53,7 +53,7 @@ func refreshIndex(root *os.Root, dir string, depth int) error {
 		return err
 	}
 	err = editIndex(index, func(entry []byte, name string) error {
-		if binary.BigEndian.Uint32(entry[atMode:]) == submoduleMode {
+		if binary.BigEndian.Uint32(entry[modeOffset:]) == submoduleMode {
 			return refreshIndex(root, path.Join(dir, name), depth+1)
 		}
 		refreshEntry(entry, root, path.Join(dir, name))
@@ -72,19 +72,19 @@ func refreshIndex(root *os.Root, dir string, depth int) error {
 func refreshEntry(entry []byte, root *os.Root, name string) {
 	order, file := binary.BigEndian, path.Join(root.Name(), name)
 	var stat unix.Stat_t
-	if unix.Lstat(file, &stat) != nil || order.Uint32(entry[atMtime:]) != uint32(stat.Mtim.Sec) || order.Uint32(entry[atSize:]) != uint32(stat.Size) {
+	if unix.Lstat(file, &stat) != nil || order.Uint32(entry[mtimeOffset:]) != uint32(stat.Mtim.Sec) || order.Uint32(entry[sizeOffset:]) != uint32(stat.Size) {
 		return
 	}
 	if stat.Mode&unix.S_IFMT == unix.S_IFREG {
 		if root.Chtimes(name, time.Time{}, time.Unix(stat.Mtim.Unix()).Add(-time.Second)) != nil || unix.Lstat(file, &stat) != nil {
 			return
 		}
-		order.PutUint32(entry[atMtime:], uint32(stat.Mtim.Sec))
+		order.PutUint32(entry[mtimeOffset:], uint32(stat.Mtim.Sec))
 	}
-	order.PutUint32(entry[atCtime:], uint32(stat.Ctim.Sec))
-	order.PutUint32(entry[atCtime+4:], uint32(stat.Ctim.Nsec))
-	order.PutUint32(entry[atUID:], stat.Uid)
-	order.PutUint32(entry[atGID:], stat.Gid)
+	order.PutUint32(entry[ctimeOffset:], uint32(stat.Ctim.Sec))
+	order.PutUint32(entry[ctimeOffset+4:], uint32(stat.Ctim.Nsec))
+	order.PutUint32(entry[uidOffset:], stat.Uid)
+	order.PutUint32(entry[gidOffset:], stat.Gid)
 }
 
 // editIndex lets edit change each entry of an index of version 2 or 3, and corrects the checksum.
@@ -99,7 +99,7 @@ func editIndex(index []byte, edit func(entry []byte, name string) error) error {
 	body := index[:len(index)-size]
 	rest := body[indexHeader:]
 	for range binary.BigEndian.Uint32(index[8:]) {
-		start := atHash + size + 2
+		start := hashOffset + size + 2
 		if len(rest) < start+2 {
 			return errIndexFormat
 		}
@@ -116,16 +116,16 @@ func editIndex(index []byte, edit func(entry []byte, name string) error) error {
 		}
 		rest = rest[length:]
 	}
-	copy(index[len(body):], checksum(body, size))
+	copy(index[len(body):], indexChecksum(body, size))
 	return nil
 }
 
 func hasChecksum(index []byte, size int) bool {
 	end := len(index) - size
-	return end >= indexHeader && bytes.Equal(index[end:], checksum(index[:end], size))
+	return end >= indexHeader && bytes.Equal(index[end:], indexChecksum(index[:end], size))
 }
 
-func checksum(body []byte, size int) []byte {
+func indexChecksum(body []byte, size int) []byte {
 	if size == sha1.Size {
 		sum := sha1.Sum(body)
 		return sum[:]

@@ -21,7 +21,7 @@ func TestOwnLeavesCheckoutClean(t *testing.T) {
 			t.Helper()
 			cmd := exec.Command("sh", "-ec", `git() { command git -c safe.directory='*' -c protocol.file.allow=always -c user.name=a -c user.email=a@b "$@"; }; `+script)
 			cmd.Dir = a.Dir()
-			cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "GIT_CONFIG_NOSYSTEM=1", "GIT_DEFAULT_HASH=" + format, "LIB=" + filepath.Join(a.home(), "lib")}
+			cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "GIT_CONFIG_NOSYSTEM=1", "GIT_DEFAULT_HASH=" + format, "LIB=" + filepath.Join(a.homeDir(), "lib")}
 			out, err := cmd.CombinedOutput()
 			if err != nil {
 				t.Fatalf("%v: %s", err, out)

@@ -11,21 +11,21 @@ import (
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
 
-// passMode lets the job user pass through a directory to its checkout, and see nothing else.
+// traverseOnlyMode lets the job user pass through a directory to its checkout, and see nothing else.
 // Every release has given it to its work directories.
-const passMode = 0o711
+const traverseOnlyMode = 0o711
 
 var (
 	// workLayout is the worker's --work-dir: attempts on the host, and an Area for each other kind.
 	workLayout = owndir.Layout{
-		Mode:  passMode,
+		Mode:  traverseOnlyMode,
 		Holds: func(path string) bool { return isAttempt(path) || isArea(path) },
 		Shared: func(dir string) bool {
 			return wasUsed(dir, func(path string) bool { return isAttempt(path) || isUsedArea(path) })
 		},
 	}
 	areaLayout = owndir.Layout{
-		Mode:   passMode,
+		Mode:   traverseOnlyMode,
 		Holds:  isAttempt,
 		Shared: func(dir string) bool { return wasUsed(dir, isAttempt) },
 	}
@@ -91,7 +91,7 @@ func isArea(path string) bool {
 // isUsedArea reports whether path is an Area that a worker has certainly made. The mode alone does
 // not prove that: Docker gives it to its own directory.
 func isUsedArea(path string) bool {
-	return isArea(path) && hasPassMode(path) || hasAreaName(path) && isDir(path) && slices.ContainsFunc(listPaths(path), isAttempt)
+	return isArea(path) && hasTraverseOnlyMode(path) || hasAreaName(path) && isDir(path) && slices.ContainsFunc(listPaths(path), isAttempt)
 }
 
 // wasUsed reports whether a worker has used dir, as its mode or one of its entries proves, and
@@ -101,7 +101,7 @@ func wasUsed(dir string, proves func(path string) bool) bool {
 	if slices.ContainsFunc(paths, func(path string) bool { return hasAttemptName(path) && !isAttempt(path) }) {
 		return false
 	}
-	return hasPassMode(dir) || slices.ContainsFunc(paths, proves)
+	return hasTraverseOnlyMode(dir) || slices.ContainsFunc(paths, proves)
 }
 
 func listPaths(dir string) (paths []string) {
@@ -117,7 +117,7 @@ func isDir(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-func hasPassMode(dir string) bool {
+func hasTraverseOnlyMode(dir string) bool {
 	info, err := os.Stat(dir)
-	return err == nil && info.Mode().Perm() == passMode
+	return err == nil && info.Mode().Perm() == traverseOnlyMode
 }

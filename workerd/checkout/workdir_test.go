@@ -16,8 +16,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// start does to a work directory what a worker for commands and Dockerfiles does.
-func start(dir string) error {
+// openWorkDir does to a work directory what a worker for commands and Dockerfiles does.
+func openWorkDir(dir string) error {
 	if err := ClaimWorkDir(dir); err != nil {
 		return err
 	}
@@ -50,10 +50,10 @@ func TestWorkDirLosesOnlyAttempts(t *testing.T) {
 				must(t, os.WriteFile(filepath.Join(dir, file), nil, 0o600))
 			}
 			if strings.Contains(c.gone, "docker/") {
-				must(t, os.Chmod(filepath.Join(dir, "docker"), passMode))
+				must(t, os.Chmod(filepath.Join(dir, "docker"), traverseOnlyMode))
 			}
 			for range 2 {
-				if err := start(dir); (err != nil) != c.refused || err != nil && !misconfig.Is(err) {
+				if err := openWorkDir(dir); (err != nil) != c.refused || err != nil && !misconfig.Is(err) {
 					t.Errorf("have %v, want refused: %t", err, c.refused)
 				}
 			}

@@ -3,10 +3,10 @@ package diskspace
 import "time"
 
 const (
-	// fullEvery is how often FullDuring checks the disk. nearlyFull is more than can be
+	// fullCheckInterval is how often FullDuring checks the disk. nearlyFull is more than can be
 	// written in that time: files that fill a disk are often deleted a moment later.
-	fullEvery  = 50 * time.Millisecond
-	nearlyFull = 64 << 20
+	fullCheckInterval = 50 * time.Millisecond
+	nearlyFull        = 64 << 20
 )
 
 // FullDuring calls do and reports whether a directory's disk was nearly full at some time
@@ -15,7 +15,7 @@ func FullDuring(dir string, do func()) (full bool) {
 	done, ended := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)
-		tick := time.NewTicker(fullEvery)
+		tick := time.NewTicker(fullCheckInterval)
 		defer tick.Stop()
 		for !full {
 			full = Short(dir, nearlyFull) != ""

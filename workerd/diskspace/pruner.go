@@ -35,28 +35,28 @@ type Pruner struct {
 	Log     hclog.Logger
 	Took    func(time.Duration) // called with the time for which no job could start; may be nil
 
-	futile time.Time // when pruning everything last freed too little; zero: not since enough was free
+	futileAt time.Time // when pruning everything last freed too little; zero: not since enough was free
 
 	mu  sync.Mutex
 	why string
 }
 
 const (
-	// checkEvery is how often the disks are checked.
-	checkEvery = 10 * time.Second
-	// recheckEvery is how often they are checked while one is short of space.
-	recheckEvery = time.Second
-	// pruneAgain is how soon caches are pruned again even if no job has ended: other
+	// checkInterval is how often the disks are checked.
+	checkInterval = 10 * time.Second
+	// recheckInterval is how often they are checked while one is short of space.
+	recheckInterval = time.Second
+	// repruneInterval is how soon caches are pruned again even if no job has ended: other
 	// programs may use them, too.
-	pruneAgain = 5 * time.Minute
-	// futileRetry is how soon caches are pruned again after pruning everything freed too little.
-	futileRetry = time.Hour
-	// pruneLimit is how long jobs may wait for a cache to be pruned.
-	pruneLimit = 10 * time.Minute
+	repruneInterval = 5 * time.Minute
+	// futileRetryInterval is how soon caches are pruned again after pruning everything freed too little.
+	futileRetryInterval = time.Hour
+	// pruneTimeout is how long jobs may wait for a cache to be pruned.
+	pruneTimeout = 10 * time.Minute
 )
 
-// ages are the times without use after which data is pruned, one after another.
-var ages = []time.Duration{7 * 24 * time.Hour, 24 * time.Hour, time.Hour, 0}
+// pruneAges are the times without use after which data is pruned, one after another.
+var pruneAges = []time.Duration{7 * 24 * time.Hour, 24 * time.Hour, time.Hour, 0}
 
 // Why says why no new job should start; "" if one may. It never waits.
 func (p *Pruner) Why() string {
@@ -69,19 +69,19 @@ func (p *Pruner) Why() string {
 // new.
 func (p *Pruner) Run(ctx context.Context, changed func()) {
 	for ctx.Err() == nil {
-		short, caches := p.short()
+		short, caches := p.findShortage()
 		if short == "" {
-			p.futile = time.Time{}
-		} else if time.Since(p.futile) > futileRetry || !p.hasLeast() {
+			p.futileAt = time.Time{}
+		} else if time.Since(p.futileAt) > futileRetryInterval || !p.hasMinFree() {
 			begun := time.Now()
-			p.tell(short+": pruning "+caches, changed)
+			p.setReason(short+": pruning "+caches, changed)
 			p.pruneUntilFree(ctx, changed)
-			p.tell("", changed)
+			p.setReason("", changed)
 			if p.Took != nil {
 				p.Took(time.Since(begun))
 			}
 		}
-		pause(ctx, checkEvery)
+		sleep(ctx, checkInterval)
 	}
 }
 
@@ -89,60 +89,60 @@ func (p *Pruner) Run(ctx context.Context, changed func()) {
 func (p *Pruner) pruneUntilFree(ctx context.Context, changed func()) {
 	for {
 		running := p.Running()
-		p.prune(ctx)
-		short, caches := p.short()
+		p.pruneByAge(ctx)
+		short, caches := p.findShortage()
 		switch {
 		case ctx.Err() != nil:
 			return
 		case short == "":
 			p.Log.Info("pruned caches to free disk space")
 			return
-		case p.hasLeast() && (running == 0 || !p.futile.IsZero()):
+		case p.hasMinFree() && (running == 0 || !p.futileAt.IsZero()):
 			p.Log.Warn("pruning all caches did not free enough disk space: remove other files, or lower the share that must be free; jobs continue", "why", short, "pruned", caches)
-			p.futile = time.Now()
+			p.futileAt = time.Now()
 			return
 		case running > 0:
-			p.tell(short+": waiting for running jobs to end, to prune "+caches+" again", changed)
+			p.setReason(short+": waiting for running jobs to end, to prune "+caches+" again", changed)
 		default:
-			p.tell(short+": pruning "+caches+" was not enough: remove other files", changed)
+			p.setReason(short+": pruning "+caches+" was not enough: remove other files", changed)
 		}
-		p.await(ctx, running)
+		p.waitForChange(ctx, running)
 	}
 }
 
-// hasLeast reports whether at least Least is free on each disk.
-func (p *Pruner) hasLeast() bool {
+// hasMinFree reports whether at least Least is free on each disk.
+func (p *Pruner) hasMinFree() bool {
 	return !slices.ContainsFunc(p.Caches, func(c Cache) bool { return Short(c.Dir, p.Least) != "" })
 }
 
-// await waits until enough is free, or at least Least, or a job has ended and may have
+// waitForChange waits until enough is free, or at least Least, or a job has ended and may have
 // left something to prune.
-func (p *Pruner) await(ctx context.Context, running int) {
-	hasLeast := p.hasLeast()
-	for again := time.Now().Add(pruneAgain); ctx.Err() == nil && time.Now().Before(again); {
-		pause(ctx, recheckEvery)
-		if short, _ := p.short(); short == "" || p.Running() < running || !hasLeast && p.hasLeast() {
+func (p *Pruner) waitForChange(ctx context.Context, running int) {
+	hasLeast := p.hasMinFree()
+	for again := time.Now().Add(repruneInterval); ctx.Err() == nil && time.Now().Before(again); {
+		sleep(ctx, recheckInterval)
+		if short, _ := p.findShortage(); short == "" || p.Running() < running || !hasLeast && p.hasMinFree() {
 			return
 		}
 	}
 }
 
-func pause(ctx context.Context, d time.Duration) {
+func sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
 	case <-time.After(d):
 	}
 }
 
-// prune removes cached data until enough is free, or only data in use is left.
-func (p *Pruner) prune(ctx context.Context) {
+// pruneByAge removes cached data until enough is free, or only data in use is left.
+func (p *Pruner) pruneByAge(ctx context.Context) {
 	failed := map[string]bool{}
-	for _, unused := range ages {
+	for _, unused := range pruneAges {
 		for _, c := range p.Caches {
-			if failed[c.Name] || p.shortOf(c) == "" {
+			if failed[c.Name] || p.cacheShortage(c) == "" {
 				continue
 			}
-			if err := p.pruneOne(ctx, c, unused); err != nil && ctx.Err() == nil {
+			if err := p.pruneCache(ctx, c, unused); err != nil && ctx.Err() == nil {
 				p.Log.Warn("could not prune cache", "cache", c.Name, "error", err)
 				failed[c.Name] = true
 			}
@@ -150,13 +150,13 @@ func (p *Pruner) prune(ctx context.Context) {
 	}
 }
 
-func (p *Pruner) pruneOne(ctx context.Context, c Cache, unused time.Duration) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, pruneLimit, errors.New("it took longer than "+pruneLimit.String()))
+func (p *Pruner) pruneCache(ctx context.Context, c Cache, unused time.Duration) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, pruneTimeout, errors.New("it took longer than "+pruneTimeout.String()))
 	defer cancel()
-	return c.Prune(ctx, unused, func() bool { return p.shortOf(c) == "" })
+	return c.Prune(ctx, unused, func() bool { return p.cacheShortage(c) == "" })
 }
 
-func (p *Pruner) tell(why string, changed func()) {
+func (p *Pruner) setReason(why string, changed func()) {
 	p.mu.Lock()
 	same := why == p.why
 	p.why = why
@@ -166,21 +166,21 @@ func (p *Pruner) tell(why string, changed func()) {
 	}
 }
 
-// short says what the first full disk lacks, and names the caches on all full disks.
-func (p *Pruner) short() (why, caches string) {
+// findShortage says what the first full disk lacks, and names the caches on all full disks.
+func (p *Pruner) findShortage() (why, caches string) {
 	var names []string
 	for _, c := range p.Caches {
-		if short := p.shortOf(c); short != "" {
+		if short := p.cacheShortage(c); short != "" {
 			why, names = cmp.Or(why, short), append(names, c.Name)
 		}
 	}
 	return why, strings.Join(names, ", ")
 }
 
-// shortOf says what a cache's disk lacks; "" if it has enough.
-func (p *Pruner) shortOf(c Cache) string {
+// cacheShortage says what a cache's disk lacks; "" if it has enough.
+func (p *Pruner) cacheShortage(c Cache) string {
 	bytes, inodes, err := FreePercent(c.Dir)
-	wanted := p.wanted(c)
+	wanted := p.requiredFreePercent(c)
 	switch {
 	case err != nil:
 		return "" // the disk's users report the error
@@ -192,9 +192,9 @@ func (p *Pruner) shortOf(c Cache) string {
 	return Short(c.Dir, p.Least)
 }
 
-// wanted is the largest share that any cache on the same disk needs free. Otherwise one
+// requiredFreePercent is the largest share that any cache on the same disk needs free. Otherwise one
 // cache would be emptied while another keeps growing.
-func (p *Pruner) wanted(c Cache) float64 {
+func (p *Pruner) requiredFreePercent(c Cache) float64 {
 	most := c.FreePercent
 	for _, other := range p.Caches {
 		if other.FreePercent > most && sameDisk(c.Dir, other.Dir) {

@@ -19,8 +19,8 @@ import (
 	"github.com/weirbuild/weir/workerd/diskspace/disktest"
 )
 
-// slot is a cache on a small disk, which a file fills, and the job that uses it.
-type slot struct {
+// fakeCache is a cache on a small disk, which a file fills, and the job that uses it.
+type fakeCache struct {
 	*diskspace.Pruner
 	dir string
 
@@ -31,7 +31,7 @@ type slot struct {
 	told    []string
 }
 
-func (s *slot) prune(_ context.Context, unused time.Duration, _ func() bool) error {
+func (s *fakeCache) prune(_ context.Context, unused time.Duration, _ func() bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pruned++
@@ -41,28 +41,28 @@ func (s *slot) prune(_ context.Context, unused time.Duration, _ func() bool) err
 	return os.Remove(filepath.Join(s.dir, "filler"))
 }
 
-func (s *slot) jobs() int {
+func (s *fakeCache) jobs() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.running
 }
 
-func (s *slot) changed() {
+func (s *fakeCache) changed() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.told = append(s.told, s.Why())
 }
 
-// becomes changes the job and what pruning says.
-func (s *slot) becomes(running int, fault error) {
+// setState changes the job and what pruning says.
+func (s *fakeCache) setState(running int, fault error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.running, s.fault = running, fault
 }
 
-// after checks how often the cache was pruned some time later, and what was told since
+// expectAfter checks how often the cache was pruned some time later, and what was told since
 // the last call.
-func (s *slot) after(t *testing.T, d time.Duration, pruned int, told ...string) {
+func (s *fakeCache) expectAfter(t *testing.T, d time.Duration, pruned int, told ...string) {
 	t.Helper()
 	<-time.After(d)
 	synctest.Wait()
@@ -79,28 +79,28 @@ func (s *slot) after(t *testing.T, d time.Duration, pruned int, told ...string) 
 func TestPruner(t *testing.T) {
 	disktest.Disk(t, 1<<20, func(t *testing.T, dir string) {
 		synctest.Test(t, func(t *testing.T) {
-			s, took := &slot{dir: dir, running: 1}, 0
+			s, took := &fakeCache{dir: dir, running: 1}, 0
 			s.Pruner = &diskspace.Pruner{Log: hclog.NewNullLogger(), Running: s.jobs, Took: func(time.Duration) { took++ }, Least: 1 << 10,
 				Caches: []diskspace.Cache{{Name: "a cache", Dir: dir, FreePercent: 50, Prune: s.prune}}}
 			ctx, cancel := context.WithCancel(t.Context())
 			ended := make(chan struct{})
 			go func() { defer close(ended); s.Run(ctx, s.changed) }()
-			s.after(t, time.Minute, 0)
+			s.expectAfter(t, time.Minute, 0)
 
 			disktest.Fill(t, dir)
-			s.after(t, time.Minute, 4, "is 0.0% free, at least 50% required: pruning a cache", ": waiting for running jobs to end, to prune a cache again")
-			s.after(t, 3*time.Minute, 0)
-			s.becomes(0, nil)
-			s.after(t, 5*time.Second, 3, "")
+			s.expectAfter(t, time.Minute, 4, "is 0.0% free, at least 50% required: pruning a cache", ": waiting for running jobs to end, to prune a cache again")
+			s.expectAfter(t, 3*time.Minute, 0)
+			s.setState(0, nil)
+			s.expectAfter(t, 5*time.Second, 3, "")
 
-			s.becomes(0, errors.New("not now"))
+			s.setState(0, errors.New("not now"))
 			file := disktest.Fill(t, dir)
-			s.after(t, time.Minute, 1, ": pruning a cache", ": pruning a cache was not enough: remove other files")
-			s.after(t, time.Hour, 12)
+			s.expectAfter(t, time.Minute, 1, ": pruning a cache", ": pruning a cache was not enough: remove other files")
+			s.expectAfter(t, time.Hour, 12)
 			if err := os.Remove(file); err != nil {
 				t.Fatal(err)
 			}
-			s.after(t, 5*time.Second, 0, "")
+			s.expectAfter(t, 5*time.Second, 0, "")
 			cancel()
 			<-ended
 			if took != 2 {
@@ -112,10 +112,10 @@ func TestPruner(t *testing.T) {
 
 // Where other files take the space that a cache wants, and enough is left to build, jobs go on
 // with the empty cache. It is not emptied again and again.
-func TestOtherFilesInTheWay(t *testing.T) {
+func TestPrunerGivesUpWhenOtherFilesFillDisk(t *testing.T) {
 	disktest.Disk(t, 1<<20, func(t *testing.T, dir string) {
 		synctest.Test(t, func(t *testing.T) {
-			s := &slot{dir: dir, fault: errors.New("nothing to prune")}
+			s := &fakeCache{dir: dir, fault: errors.New("nothing to prune")}
 			s.Pruner = &diskspace.Pruner{Log: hclog.NewNullLogger(), Running: s.jobs, Least: 1 << 10,
 				Caches: []diskspace.Cache{{Name: "a cache", Dir: dir, FreePercent: 100, Prune: s.prune}}}
 			if err := os.WriteFile(filepath.Join(dir, "other"), make([]byte, 1<<19), 0o600); err != nil {
@@ -124,15 +124,15 @@ func TestOtherFilesInTheWay(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			ended := make(chan struct{})
 			go func() { defer close(ended); s.Run(ctx, s.changed) }()
-			s.after(t, 30*time.Minute, 1, ": pruning a cache", "")
-			s.becomes(1, errors.New("nothing to prune"))
-			s.after(t, time.Hour, 1, ": pruning a cache", "") // no running job is waited for
+			s.expectAfter(t, 30*time.Minute, 1, ": pruning a cache", "")
+			s.setState(1, errors.New("nothing to prune"))
+			s.expectAfter(t, time.Hour, 1, ": pruning a cache", "") // no running job is waited for
 			file := disktest.Fill(t, dir)
-			s.after(t, time.Minute, 1, ": pruning a cache", ": waiting for running jobs to end, to prune a cache again")
+			s.expectAfter(t, time.Minute, 1, ": pruning a cache", ": waiting for running jobs to end, to prune a cache again")
 			if err := os.Remove(file); err != nil {
 				t.Fatal(err)
 			}
-			s.after(t, time.Minute, 1, "")
+			s.expectAfter(t, time.Minute, 1, "")
 			cancel()
 			<-ended
 		})
@@ -141,7 +141,7 @@ func TestOtherFilesInTheWay(t *testing.T) {
 
 // A disk that is short for one cache, or has fewer bytes than must be, has all its caches
 // pruned, those of other disks not, and by age: a cache of old things goes first.
-func TestCachesOfOneDisk(t *testing.T) {
+func TestPrunerPrunesAllCachesOfOneDisk(t *testing.T) {
 	disktest.Disk(t, 1<<20, func(t *testing.T, dir string) {
 		for what, c := range map[string]struct {
 			free  float64

@@ -26,36 +26,36 @@ func Try(ctx context.Context, path string) (unlock func(), err error) {
 	return Lock(ctx, path, Alone, func() error { return ErrBusy })
 }
 
-// poll is how often a taken lock is tried again.
-const poll = 20 * time.Millisecond
+// pollInterval is how often a taken lock is tried again.
+const pollInterval = 20 * time.Millisecond
 
 // Lock waits for a lock until ctx ends. If it is taken, Lock first calls waits once, and
 // gives up if that returns an error.
 func Lock(ctx context.Context, path string, how int, waits func() error) (unlock func(), err error) {
 	for {
-		f, err := once(ctx, path, how, waits)
+		f, err := openAndLock(ctx, path, how, waits)
 		if err != nil {
 			return nil, err
 		}
-		if isAt(f, path) {
+		if isFileAtPath(f, path) {
 			return func() { f.Close() }, nil
 		}
 		f.Close() // the file was deleted meanwhile: lock the new one
 	}
 }
 
-func isAt(f *os.File, path string) bool {
+func isFileAtPath(f *os.File, path string) bool {
 	held, err1 := f.Stat()
 	named, err2 := os.Stat(path)
 	return err1 == nil && err2 == nil && os.SameFile(held, named)
 }
 
-func once(ctx context.Context, path string, how int, waits func() error) (*os.File, error) {
+func openAndLock(ctx context.Context, path string, how int, waits func() error) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("open lock: %w", err)
 	}
-	tick := time.NewTicker(poll)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		err := unix.Flock(int(f.Fd()), how|unix.LOCK_NB)

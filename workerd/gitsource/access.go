@@ -110,7 +110,7 @@ func (s *Source) listConfiguration(ctx context.Context, environ []string) string
 	cmd.Dir, cmd.Env, cmd.Stderr = "/", append(slices.Clone(environ), "LC_ALL=C"), &complaint
 	list, err := cmd.Output()
 	if err != nil {
-		s.log.Warn("could not read git's configuration: fetches go without its proxies and certificates", "error", err, "git", lastWords(complaint.String()))
+		s.log.Warn("could not read git's configuration: fetches go without its proxies and certificates", "error", err, "git", errorLine(complaint.String()))
 	}
 	return string(list)
 }

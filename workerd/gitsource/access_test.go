@@ -19,10 +19,10 @@ func TestPrivateAuthority(t *testing.T) {
 	s.URL = secure.URL
 	files, want := []string{"a.bin", "a file"}, "a file"
 	if _, err := exec.LookPath("git-lfs"); err == nil {
-		files = []string{".gitattributes", tracked, "a.bin", s.largeFiles().pointer(want, true)}
+		files = []string{".gitattributes", tracked, "a.bin", s.startLFS().pointer(want, true)}
 	}
 	r := s.repo(t, "project")
-	commit := r.pushed(files...)
+	commit := r.commitAndPush(files...)
 	home := t.TempDir()
 	file := filepath.Join(home, "certs", "ca.pem")
 	write(t, file, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw})))
@@ -50,8 +50,8 @@ func TestShortAddressesWithAnSSHCommand(t *testing.T) {
 	}
 	s, home := newServer(t), t.TempDir()
 	sub, r := s.repo(t, "sub"), s.repo(t, "project")
-	addSubmodule(r, "lib", "../sub.git", sub.pushed(".gitattributes", tracked, "a.bin", s.largeFiles().pointer("a file", true)))
-	commit := r.pushed("file", "x")
+	addSubmodule(r, "lib", "../sub.git", sub.commitAndPush(".gitattributes", tracked, "a.bin", s.startLFS().pointer("a file", true)))
+	commit := r.commitAndPush("file", "x")
 
 	// The server runs this program for git-lfs, which learns from it where the files are.
 	write(t, home+"/bin/git-lfs-authenticate", fmt.Sprintf("#!/bin/sh\necho '{\"href\": \"%s/info/lfs\"}'\n", sub.url))
@@ -67,10 +67,10 @@ func TestShortAddressesWithAnSSHCommand(t *testing.T) {
 		b.tags = true
 		dir, _ := b.mustCheckout(t, "git@forge:"+r.bare, commit)
 		wantFile(t, dir, "lib/a.bin", "a file")
-		if origin := in(t, dir+"/lib", "config", "remote.origin.url"); origin != "git@forge:"+sub.bare {
+		if origin := gitOutput(t, dir+"/lib", "config", "remote.origin.url"); origin != "git@forge:"+sub.bare {
 			t.Errorf("the submodule's origin is %s", origin)
 		}
-		if err := b.cloneOf(Request{URL: "git@forge:x", Commits: []string{commit}}, nil).answers(t.Context()); err != nil {
+		if err := b.cloneOf(Request{URL: "git@forge:x", Commits: []string{commit}}, nil).probeServer(t.Context()); err != nil {
 			t.Errorf("the server is not asked where the command finds it: %v", err)
 		}
 	}
@@ -79,8 +79,8 @@ func TestShortAddressesWithAnSSHCommand(t *testing.T) {
 // A web server without git serves a repository as files, here at its root.
 func TestPlainWebServer(t *testing.T) {
 	r := newServer(t).repo(t, "project")
-	first := r.pushed("file", "one")
-	r.pushed("file", "two")
+	first := r.commitAndPush("file", "one")
+	r.commitAndPush("file", "two")
 	r.git("--git-dir="+r.bare, "update-server-info")
 	plain := httptest.NewServer(http.FileServer(http.Dir(r.bare)))
 	t.Cleanup(plain.Close)

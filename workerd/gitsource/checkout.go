@@ -23,15 +23,15 @@ type Place struct {
 // no server. Its errors are like those of Prepare.
 func (s *Source) Checkout(ctx context.Context, r Request, p Place, log io.Writer) error {
 	w := &worktree{Source: s, Place: p, log: log}
-	commits, err := w.commits(ctx, r.Commits)
+	commits, err := w.resolveCommits(ctx, r.Commits)
 	if err != nil {
 		return err
 	}
-	steps := []func(context.Context) error{func(ctx context.Context) error { return w.checkout(ctx, commits[0]) }}
+	steps := []func(context.Context) error{func(ctx context.Context) error { return w.checkOutCommit(ctx, commits[0]) }}
 	for _, commit := range commits[1:] {
-		steps = append(steps, func(ctx context.Context) error { return w.merge(ctx, commits[0], commit) })
+		steps = append(steps, func(ctx context.Context) error { return w.mergeCommit(ctx, commits[0], commit) })
 	}
-	for _, step := range append(steps, w.submodules) {
+	for _, step := range append(steps, w.updateSubmodules) {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -46,8 +46,8 @@ type worktree struct {
 	log io.Writer
 }
 
-// commits resolves tags for a merge, because git merges a tag differently than its commit.
-func (w *worktree) commits(ctx context.Context, hashes []string) ([]string, error) {
+// resolveCommits resolves tags for a merge, because git merges a tag differently than its commit.
+func (w *worktree) resolveCommits(ctx context.Context, hashes []string) ([]string, error) {
 	if len(hashes) == 1 {
 		return []string{strings.ToLower(hashes[0])}, nil
 	}
@@ -55,55 +55,55 @@ func (w *worktree) commits(ctx context.Context, hashes []string) ([]string, erro
 	for _, hash := range hashes {
 		args = append(args, hash+"^{commit}")
 	}
-	said, ok, err := w.in(ctx, nil, args...)
+	said, ok, err := w.runInCheckout(ctx, nil, args...)
 	commits := strings.Fields(said)
 	if err == nil && (!ok || len(commits) != len(hashes)) {
-		err = w.failed(said, "find the commits to merge")
+		err = w.failureError(said, "find the commits to merge")
 	}
 	return commits, err
 }
 
-func (w *worktree) checkout(ctx context.Context, commit string) error {
+func (w *worktree) checkOutCommit(ctx context.Context, commit string) error {
 	if _, err := fmt.Fprintf(w.log, "Checking out %s\n", commit); err != nil {
 		return err
 	}
-	said, ok, err := w.in(ctx, w.log, "checkout", "--quiet", "--force", "--detach", commit, "--")
+	said, ok, err := w.runInCheckout(ctx, w.log, "checkout", "--quiet", "--force", "--detach", commit, "--")
 	if err != nil || ok {
 		return err
 	}
-	return w.failed(said, fmt.Sprintf("check out %s", commit))
+	return w.failureError(said, fmt.Sprintf("check out %s", commit))
 }
 
-func (w *worktree) submodules(ctx context.Context) error {
+func (w *worktree) updateSubmodules(ctx context.Context) error {
 	if _, err := os.Lstat(filepath.Join(w.Dir, ".gitmodules")); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
 	if _, err := fmt.Fprintln(w.log, "Updating submodules"); err != nil {
 		return err
 	}
-	said, ok, err := w.in(ctx, w.log, "submodule", "--quiet", "update", "--init", "--recursive", "--force", "--no-fetch")
+	said, ok, err := w.runInCheckout(ctx, w.log, "submodule", "--quiet", "update", "--init", "--recursive", "--force", "--no-fetch")
 	if err != nil || ok {
 		return err
 	}
-	if strings.HasSuffix(lastWords(said), " not allowed") { // git would fetch a submodule now
-		return failure("cannot update submodules: see above in the log which one could not be fetched")
+	if strings.HasSuffix(errorLine(said), " not allowed") { // git would fetch a submodule now
+		return newFailure("cannot update submodules: see above in the log which one could not be fetched")
 	}
-	return w.failed(said, "update submodules")
+	return w.failureError(said, "update submodules")
 }
 
-// failed returns a *Failure if the source is at fault, and otherwise an ordinary error.
-func (w *worktree) failed(said, what string) error {
-	if faultOf(said) == faultMachine {
-		return fmt.Errorf("%s: %s", what, lastWords(said))
+// failureError returns a *Failure if the source is at fault, and otherwise an ordinary error.
+func (w *worktree) failureError(said, what string) error {
+	if classifyFault(said) == faultMachine {
+		return fmt.Errorf("%s: %s", what, errorLine(said))
 	}
 	if file := unsmudgedFile.FindStringSubmatch(said); file != nil {
-		return failure("cannot %s: %s is in Git LFS and could not be fetched: see above in the log why", what, file[1])
+		return newFailure("cannot %s: %s is in Git LFS and could not be fetched: see above in the log why", what, file[1])
 	}
-	return failure("cannot %s: %s", what, lastWords(said))
+	return newFailure("cannot %s: %s", what, errorLine(said))
 }
 
-// in runs git in the checkout as the job's user.
-func (w *worktree) in(ctx context.Context, log io.Writer, args ...string) (said string, ok bool, err error) {
+// runInCheckout runs git in the checkout as the job's user.
+func (w *worktree) runInCheckout(ctx context.Context, log io.Writer, args ...string) (said string, ok bool, err error) {
 	return w.runProgram(ctx, log, "git", args...)
 }
 
@@ -112,7 +112,7 @@ func (w *worktree) runProgram(ctx context.Context, log io.Writer, program string
 	if w.lfs {
 		filters = lfsFilters
 	}
-	return w.git(ctx, command{program: program, dir: w.Dir, args: args, user: w.jobUser, local: true, log: log, hide: w.Hide, keep: w.Keep, home: w.Home, settings: filters, env: []string{
+	return w.runGit(ctx, command{program: program, dir: w.Dir, args: args, user: w.jobUser, local: true, log: log, hide: w.Hide, keep: w.Keep, home: w.Home, settings: filters, env: []string{
 		"GIT_CEILING_DIRECTORIES=" + filepath.Dir(w.Dir),
 		"GIT_AUTHOR_NAME=weir", "GIT_AUTHOR_EMAIL=weir@localhost", "GIT_AUTHOR_DATE=" + mergeDate,
 		"GIT_COMMITTER_NAME=weir", "GIT_COMMITTER_EMAIL=weir@localhost", "GIT_COMMITTER_DATE=" + mergeDate,

@@ -27,18 +27,18 @@ type clone struct {
 	bare   string    // its directory
 	out    io.Writer // log of the current job
 
-	shallow     bool // its commits have no history
-	fetched     bool // it may have grown
-	silentTries int  // requests to which the server sent nothing for too long
-	stumbles    int  // fetches that the server broke off
+	shallow       bool // its commits have no history
+	fetched       bool // it may have grown
+	stalls        int  // requests to which the server sent nothing for too long
+	brokenFetches int  // fetches that the server broke off
 
-	commits []string        // requested commits, with tags resolved
-	theirs  []ref           // the server's branches and tags, as far as the job needs them
-	head    string          // the server's default branch, as refs/heads/NAME; may be empty
-	files   map[string]bool // hashes of the commits' files in Git LFS
+	commits    []string        // requested commits, with tags resolved
+	serverRefs []ref           // the server's branches and tags, as far as the job needs them
+	head       string          // the server's default branch, as refs/heads/NAME; may be empty
+	lfsFiles   map[string]bool // hashes of the commits' files in Git LFS
 }
 
-var notPlain = regexp.MustCompile(`[^A-Za-z0-9_.]+`)
+var unsafeNameChars = regexp.MustCompile(`[^A-Za-z0-9_.]+`)
 
 // cloneOf names a clone after its repository, for people, and after the hash of the whole
 // address, which is unique.
@@ -49,20 +49,20 @@ func (s *Source) cloneOf(r Request, log io.Writer) *clone {
 	}
 	name := "repository"
 	if u, err := url.Parse(r.URL); err == nil {
-		name = strings.Trim(notPlain.ReplaceAllString(strings.TrimSuffix(filepath.Base(u.Path), ".git"), "-"), "-.")
+		name = strings.Trim(unsafeNameChars.ReplaceAllString(strings.TrimSuffix(filepath.Base(u.Path), ".git"), "-"), "-.")
 	}
 	sum := sha256.Sum256([]byte(format + " " + r.URL))
 	return &clone{Source: s, url: r.URL, format: format, out: log,
 		bare: filepath.Join(s.dir, fmt.Sprintf("%.40s-%x.git", name, sum[:12]))}
 }
 
-func (c *clone) exists() bool {
+func (c *clone) existsOnDisk() bool {
 	_, err := os.Stat(c.bare)
 	return err == nil
 }
 
-// hold locks the clone, with all commits and refs that the checkout needs in it.
-func (c *clone) hold(ctx context.Context, r Request, rebuild bool) (unlock func(), err error) {
+// lockUpToDate locks the clone, with all commits and refs that the checkout needs in it.
+func (c *clone) lockUpToDate(ctx context.Context, r Request, rebuild bool) (unlock func(), err error) {
 	if err := c.listServerRefs(ctx, r); err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func (c *clone) hold(ctx context.Context, r Request, rebuild bool) (unlock func(
 		if err != nil {
 			return nil, err
 		}
-		lacking, err := c.lacking(ctx, r)
+		lacking, err := c.refspecsToFetch(ctx, r)
 		if err == nil && len(lacking) == 0 {
 			c.metrics.hits.Inc()
 			return unlock, nil
@@ -85,7 +85,7 @@ func (c *clone) hold(ctx context.Context, r Request, rebuild bool) (unlock func(
 	if err != nil {
 		return nil, err
 	}
-	if err := c.update(ctx, r, rebuild); err != nil {
+	if err := c.repairAndFetch(ctx, r, rebuild); err != nil {
 		unlock()
 		return nil, err
 	}
@@ -96,7 +96,7 @@ func (c *clone) hold(ctx context.Context, r Request, rebuild bool) (unlock func(
 // last used.
 func (c *clone) lock(ctx context.Context, how int) (unlock func(), err error) {
 	path := lockFileOf(c.bare)
-	unlock, err = filelock.Lock(ctx, path, how, c.waits)
+	unlock, err = filelock.Lock(ctx, path, how, c.logLockWait)
 	if err != nil {
 		return nil, err
 	}
@@ -108,22 +108,22 @@ func (c *clone) lock(ctx context.Context, how int) (unlock func(), err error) {
 	return unlock, nil
 }
 
-func (c *clone) waits() error {
+func (c *clone) logLockWait() error {
 	_, err := fmt.Fprintf(c.out, "Waiting for another job to finish fetching %s\n", c.url)
 	return err
 }
 
-// update repairs the clone and fetches what is missing. The lock is exclusive.
-func (c *clone) update(ctx context.Context, r Request, rebuild bool) error {
+// repairAndFetch repairs the clone and fetches what is missing. The lock is exclusive.
+func (c *clone) repairAndFetch(ctx context.Context, r Request, rebuild bool) error {
 	if rebuild {
 		if err := os.RemoveAll(c.bare); err != nil {
 			return fmt.Errorf("remove damaged clone: %w", err)
 		}
 	}
-	if err := c.ensure(ctx); err != nil {
+	if err := c.ensureCreated(ctx); err != nil {
 		return err
 	}
-	lacking, err := c.lacking(ctx, r)
+	lacking, err := c.refspecsToFetch(ctx, r)
 	if err != nil || len(lacking) == 0 {
 		return err
 	}
@@ -132,33 +132,33 @@ func (c *clone) update(ctx context.Context, r Request, rebuild bool) error {
 	}
 	c.fetched = true
 	began := time.Now()
-	err = c.fetch(ctx, r, lacking)
-	c.metrics.fetched(time.Since(began), err)
+	err = c.fetchCommits(ctx, r, lacking)
+	c.metrics.observeFetch(time.Since(began), err)
 	if err != nil || !slices.Contains(lacking, allTags) {
 		return err
 	}
 	return c.packRefs(ctx)
 }
 
-// half is the suffix of a clone that is being made.
-const half = ".new"
+// partialSuffix is the suffix of a clone that is being made.
+const partialSuffix = ".new"
 
-// ensure makes a missing clone, and removes git's lock files that a crash has left. The lock is
+// ensureCreated makes a missing clone, and removes git's lock files that a crash has left. The lock is
 // exclusive, so no git process can own them.
-func (c *clone) ensure(ctx context.Context) error {
+func (c *clone) ensureCreated(ctx context.Context) error {
 	if _, err := os.Stat(c.bare); err == nil {
-		return c.sweep()
+		return c.removeStaleFiles()
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("open clone: %w", err)
 	}
-	made := c.bare + half
+	made := c.bare + partialSuffix
 	if err := os.RemoveAll(made); err != nil {
 		return fmt.Errorf("remove half a clone: %w", err)
 	}
-	said, ok, err := c.git(ctx, command{dir: c.dir,
+	said, ok, err := c.runGit(ctx, command{dir: c.dir,
 		args: []string{"init", "--quiet", "--bare", "--template=", "--initial-branch=none", "--object-format=" + c.format, "--", made}})
 	if err == nil && !ok {
-		err = errors.New(lastWords(said))
+		err = errors.New(errorLine(said))
 	}
 	if err == nil {
 		err = os.Rename(made, c.bare)
@@ -171,7 +171,7 @@ func (c *clone) ensure(ctx context.Context) error {
 
 var looseObjects = regexp.MustCompile(`^objects/[0-9a-f]{2}$`)
 
-func (c *clone) sweep() error {
+func (c *clone) removeStaleFiles() error {
 	return filepath.WalkDir(c.bare, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return fmt.Errorf("repair clone: %w", err)
@@ -192,39 +192,39 @@ func (c *clone) sweep() error {
 	})
 }
 
-// lacking returns the refs to fetch: missing commits, branches and tags. If the job needs the
+// refspecsToFetch returns the refs to fetch: missing commits, branches and tags. If the job needs the
 // history and the clone's is incomplete, all commits are fetched again: the server may have more now.
-func (c *clone) lacking(ctx context.Context, r Request) (refs []string, err error) {
-	commits, err := c.missing(ctx, r.Commits)
+func (c *clone) refspecsToFetch(ctx context.Context, r Request) (refs []string, err error) {
+	commits, err := c.missingCommits(ctx, r.Commits)
 	if err != nil {
 		return nil, err
 	}
-	if r.needsHistory() && c.cut() {
+	if r.needsHistory() && c.hasShallowHistory() {
 		commits = r.Commits
 	}
 	for _, commit := range commits {
 		refs = append(refs, fmt.Sprintf("+%s:refs/weir/%s", commit, commit)) // git prunes commits without a ref
 	}
-	named, err := c.lackingRefs(ctx, r)
+	named, err := c.outdatedRefspecs(ctx, r)
 	return append(refs, named...), err
 }
 
-// missing returns the commits that the clone does not have. If it has all, it stores them in
+// missingCommits returns the commits that the clone does not have. If it has all, it stores them in
 // c.commits, with tags resolved.
-func (c *clone) missing(ctx context.Context, hashes []string) (missing []string, err error) {
-	if !c.exists() {
+func (c *clone) missingCommits(ctx context.Context, hashes []string) (missing []string, err error) {
+	if !c.existsOnDisk() {
 		return hashes, nil
 	}
 	var asked strings.Builder
 	for _, hash := range hashes {
 		fmt.Fprintf(&asked, "%s^{commit}\n", hash)
 	}
-	input, err := c.input(asked.String())
+	input, err := c.tempInputFile(asked.String())
 	if err != nil {
 		return nil, err
 	}
 	defer input.Close()
-	said, ok, err := c.git(ctx, command{dir: c.dir, stdin: input, env: []string{"GIT_DIR=" + c.bare}, args: []string{"cat-file", "--batch-check"}})
+	said, ok, err := c.runGit(ctx, command{dir: c.dir, stdin: input, env: []string{"GIT_DIR=" + c.bare}, args: []string{"cat-file", "--batch-check"}})
 	if err != nil {
 		return nil, err
 	}
@@ -237,13 +237,13 @@ func (c *clone) missing(ctx context.Context, hashes []string) (missing []string,
 		}
 	}
 	if !ok || len(missing)+len(c.commits) != len(hashes) {
-		return nil, fmt.Errorf("%w: %s", errDamaged, lastWords(said))
+		return nil, fmt.Errorf("%w: %s", errDamaged, errorLine(said))
 	}
 	return missing, nil
 }
 
-// input returns a file from which git can read text.
-func (c *clone) input(text string) (*os.File, error) {
+// tempInputFile returns a file from which git can read text.
+func (c *clone) tempInputFile(text string) (*os.File, error) {
 	f, err := os.CreateTemp(c.dir, "input-")
 	if err != nil {
 		return nil, fmt.Errorf("make input for git: %w", err)
@@ -263,7 +263,7 @@ func isHash(s string) bool {
 	return (len(s) == 40 || len(s) == 64) && strings.Trim(s, "0123456789abcdef") == ""
 }
 
-// in runs git in the clone.
-func (c *clone) in(ctx context.Context, args ...string) (said string, ok bool, err error) {
-	return c.git(ctx, command{dir: c.dir, args: args, env: []string{"GIT_DIR=" + c.bare}})
+// runInClone runs git in the clone.
+func (c *clone) runInClone(ctx context.Context, args ...string) (said string, ok bool, err error) {
+	return c.runGit(ctx, command{dir: c.dir, args: args, env: []string{"GIT_DIR=" + c.bare}})
 }

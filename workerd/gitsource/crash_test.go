@@ -36,9 +36,9 @@ func write(t *testing.T, file, content string) {
 func TestCrashLeftovers(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
-	one := r.pushed("file", "one", "big", strings.Repeat("some text to pack ", 500))
+	one := r.commitAndPush("file", "one", "big", strings.Repeat("some text to pack ", 500))
 	b.mustCheckout(t, r.url, one)
-	two := r.pushed("file", "two")
+	two := r.commitAndPush("file", "two")
 	clone, sound := b.cloneDir(t), t.TempDir()
 	if err := os.CopyFS(sound, os.DirFS(clone)); err != nil {
 		t.Fatal(err)
@@ -85,7 +85,7 @@ func TestCrashLeftovers(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for _, dir := range []string{clone, clone + half} {
+			for _, dir := range []string{clone, clone + partialSuffix} {
 				if err := os.RemoveAll(dir); err != nil {
 					t.Fatal(err)
 				}
@@ -106,7 +106,7 @@ func TestCrashLeftovers(t *testing.T) {
 func TestCancelledFetch(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
-	commit := r.pushed("file", "x")
+	commit := r.commitAndPush("file", "x")
 	ctx, cancel := context.WithCancelCause(t.Context())
 	gone := errors.New("gone")
 	hang := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -124,13 +124,13 @@ func TestCancelledFetch(t *testing.T) {
 func TestMaintain(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
-	first := r.pushed("file", "0")
+	first := r.commitAndPush("file", "0")
 	b.mustCheckout(t, r.url, first)
 	clone := b.cloneDir(t)
 	last, ref := first, "refs/weir/last"
 	for i := range 21 { // packs, as so many fetches leave them
 		next := fmt.Sprintf("commit %s\ncommitter a <a@b> 1 +0000\ndata 0\nfrom %s\nM 100644 inline file\ndata 2\n%02d\n", ref, last, i+1)
-		r.feed(strings.NewReader(next), "--git-dir="+clone, "-c", "fastimport.unpackLimit=0", "fast-import", "--quiet")
+		r.gitWithInput(strings.NewReader(next), "--git-dir="+clone, "-c", "fastimport.unpackLimit=0", "fast-import", "--quiet")
 		last = r.git("--git-dir="+clone, "rev-parse", ref)
 	}
 	packs := func() int {

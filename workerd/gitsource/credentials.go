@@ -18,8 +18,8 @@ import (
 // the login ends at the first @, and the user at the first colon.
 var (
 	usableLogin = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+.-]*://[^:@/?#]*:[^@/?#]*@[^@/?#\s]*([/?#].*)?$`)
-	// meantLogin matches any line with a password.
-	meantLogin = regexp.MustCompile(`://.*:.*@`)
+	// lineWithPassword matches any line with a password.
+	lineWithPassword = regexp.MustCompile(`://.*:.*@`)
 )
 
 const loginForm = "https://USER:PASSWORD@HOST, with %40 for @, %2F for /, %3F for ? and %23 for # in the user and the password, in UTF-8 with Unix line ends"
@@ -47,7 +47,7 @@ func checkCredentials(file string, log hclog.Logger) error {
 		case content == "", strings.HasPrefix(content, "#"):
 		case usableLogin.MatchString(line):
 			usable = true
-		case meantLogin.MatchString(line):
+		case lineWithPassword.MatchString(line):
 			return refuse(i + 1)
 		default:
 			skipped = append(skipped, i+1)
@@ -62,8 +62,8 @@ func checkCredentials(file string, log hclog.Logger) error {
 	return nil
 }
 
-// helper makes git ask its own program for credentials. The program reads the file, so no
+// credentialHelper makes git ask its own program for credentials. The program reads the file, so no
 // argument or variable contains a secret. It may not store or erase any.
-func helper(file string) string {
+func credentialHelper(file string) string {
 	return `credential.helper=!f() { test "$1" = get && git credential-store --file=` + quoteForShell(file) + ` get; }; f`
 }

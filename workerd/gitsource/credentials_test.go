@@ -17,7 +17,7 @@ func TestCredentialsPerHost(t *testing.T) {
 	const password = "hunter2-of-git"
 	b, s := newFixture(t), newServer(t)
 	r := s.repo(t, "private")
-	commit := r.pushed("README", "private\n")
+	commit := r.commitAndPush("README", "private\n")
 	given := ""
 	ask := http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		user, pass, ok := req.BasicAuth()
@@ -79,7 +79,7 @@ func TestCredentialsAreReadAsGitReadsThem(t *testing.T) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		git := exec.Command("git", "-c", helper(file), "credential", "fill")
+		git := exec.Command("git", "-c", credentialHelper(file), "credential", "fill")
 		git.Env, git.Stdin = []string{"PATH=" + os.Getenv("PATH"), "GIT_CONFIG_NOSYSTEM=1", "GIT_TERMINAL_PROMPT=0"}, strings.NewReader("url=https://example.org\n")
 		found := git.Run() == nil
 		err := checkCredentials(file, hclog.NewNullLogger())

@@ -13,7 +13,7 @@ type Failure struct{ Reason string }
 
 func (f *Failure) Error() string { return f.Reason }
 
-func failure(format string, args ...any) error { return &Failure{fmt.Sprintf(format, args...)} }
+func newFailure(format string, args ...any) error { return &Failure{fmt.Sprintf(format, args...)} }
 
 // errDamaged says that a cached clone is damaged.
 var errDamaged = errors.New("the clone cache is damaged")
@@ -22,17 +22,17 @@ var errDamaged = errors.New("the clone cache is damaged")
 type fault int
 
 const (
-	faultUnknown fault = iota
-	faultMissing       // the server does not have the commit, or does not allow fetching it
-	faultRefused       // the server denies access to the repository
-	faultMachine       // this machine lacks something, such as disk space
-	faultAway          // the server is away, perhaps behind a proxy or a jump host that answers
+	faultUnknown     fault = iota
+	faultMissing           // the server does not have the commit, or does not allow fetching it
+	faultRefused           // the server denies access to the repository
+	faultMachine           // this machine lacks something, such as disk space
+	faultUnavailable       // the server is away, perhaps behind a proxy or a jump host that answers
 )
 
 // Git has no exit codes for these causes. Its messages are in English because of LC_ALL=C, and
 // are matched in this order. The list can stay incomplete: for other messages, the worker asks
 // the server.
-var faultWords = []struct {
+var faultPatterns = []struct {
 	fault fault
 	words []string
 }{
@@ -43,15 +43,15 @@ var faultWords = []struct {
 		"returned error: 401", "returned error: 403", "returned error: 404", "returned error: 410", "access denied",
 	}},
 	{faultMachine, []string{"no space left on device", "disk quota exceeded", "cannot allocate memory", "out of memory", "read-only file system"}},
-	{faultAway, []string{
+	{faultUnavailable, []string{
 		"returned error: 5", "returned error: 408", "returned error: 429", "failed to connect to", "empty reply from server",
 		"connection reset by peer", "ssh: connect to host", "open failed: connect failed",
 	}},
 }
 
-func faultOf(said string) fault {
+func classifyFault(said string) fault {
 	said = strings.ToLower(said)
-	for _, f := range faultWords {
+	for _, f := range faultPatterns {
 		if slices.ContainsFunc(f.words, func(w string) bool { return strings.Contains(said, w) }) {
 			return f.fault
 		}
@@ -59,9 +59,9 @@ func faultOf(said string) fault {
 	return faultUnknown
 }
 
-// lastWords returns the line of git's output that best explains a failure. It skips lines that
+// errorLine returns the line of git's output that best explains a failure. It skips lines that
 // only report the consequence.
-func lastWords(said string) string {
+func errorLine(said string) string {
 	if before, _, ssh := strings.Cut(said, "fatal: Could not read from remote repository"); ssh && strings.TrimSpace(before) != "" {
 		said = before
 	}

@@ -3,7 +3,7 @@ package gitsource
 import "testing"
 
 // What is told of a failed command is why it failed, wherever git says that.
-func TestLastWords(t *testing.T) {
+func TestErrorLine(t *testing.T) {
 	for said, want := range map[string]string{
 		"fatal: unable to connect to h:\nh[0: 10.0.0.1]: errno=Connection refused\n\n":                                     "unable to connect to h: h[0: 10.0.0.1]: errno=Connection refused",
 		"fatal: no such ref\nfatal: clone of 'u' into 's' failed\n":                                                        "no such ref",
@@ -13,7 +13,7 @@ func TestLastWords(t *testing.T) {
 		"nothing that is known": "nothing that is known",
 		"":                      "git printed no error",
 	} {
-		if got := lastWords(said); got != want {
+		if got := errorLine(said); got != want {
 			t.Errorf("%q: %q, want %q", said, got, want)
 		}
 	}

@@ -47,21 +47,21 @@ var settings = []string{
 	"maintenance.auto=false",
 }
 
-// git runs git. said is the end of its output, which explains a failure. ok reports exit code
+// runGit runs git. said is the end of its output, which explains a failure. ok reports exit code
 // 0. An error means that this machine failed, ctx ended, or git crashed (a *Failure).
-func (s *Source) git(ctx context.Context, c command) (said string, ok bool, err error) {
+func (s *Source) runGit(ctx context.Context, c command) (said string, ok bool, err error) {
 	var kept tail
 	out := io.Writer(&kept)
 	if c.log != nil {
 		out = io.MultiWriter(&kept, c.log)
 	}
-	run := s.run
+	run := s.runner
 	if c.ssh {
 		run = run.Unmapped()
 	}
 	exit, err := run.Run(ctx, supervise.Command{
 		Argv:   append([]string{cmp.Or(c.program, "git")}, c.args...),
-		Env:    slices.Concat(s.environment(c), c.env),
+		Env:    slices.Concat(s.gitEnvironment(c), c.env),
 		Dir:    c.dir,
 		User:   c.user,
 		Stdin:  c.stdin,
@@ -76,21 +76,21 @@ func (s *Source) git(ctx context.Context, c command) (said string, ok bool, err 
 	case err != nil:
 		return "", false, err
 	case exit.Signal == syscall.SIGSEGV || exit.Signal == syscall.SIGABRT: // its own doing, unlike a kill
-		return "", false, failure("git %s crashed on this repository (%s): check the commits with git fsck, or ask for a newer git on the workers", c.args[0], exit)
+		return "", false, newFailure("git %s crashed on this repository (%s): check the commits with git fsck, or ask for a newer git on the workers", c.args[0], exit)
 	case exit.Signal != 0:
 		return "", false, fmt.Errorf("git %s: %s", c.args[0], exit)
 	}
 	return string(kept), exit.Ok(), nil
 }
 
-func (s *Source) environment(c command) []string {
+func (s *Source) gitEnvironment(c command) []string {
 	settings, path, home := slices.Concat(settings, c.settings), s.path, cmp.Or(c.home, "/nonexistent")
 	allowed, servers := "none", []string(nil)
 	if !c.local {
 		allowed, settings = gitaddress.Transports, append(settings, s.access.settings...)
 		servers = append(slices.Clone(s.access.env), "GIT_SSH_COMMAND="+s.access.ssh)
 		if s.credentials != "" {
-			settings = append(settings, helper(s.credentials))
+			settings = append(settings, credentialHelper(s.credentials))
 		}
 	}
 	if c.ssh {

@@ -63,7 +63,7 @@ func (c *clone) fetchLFS(ctx context.Context) error {
 		_, err := fmt.Fprintf(c.out, "Warning: %s keeps files in Git LFS, but git-lfs is not installed on this worker: the checkout has pointer files instead\n", c.url)
 		return err
 	}
-	c.files = map[string]bool{}
+	c.lfsFiles = map[string]bool{}
 	for _, commit := range c.commits { // each has its own .lfsconfig
 		err := c.fetchLFSOf(ctx, commit)
 		if refused, ok := errors.AsType[*Failure](err); ok {
@@ -86,14 +86,14 @@ func (c *clone) fetchLFSOf(ctx context.Context, commit string) error {
 	if err != nil || lacking == 0 {
 		return err
 	}
-	cmd := command{dir: c.bare, ssh: bySSH(c.url), env: []string{"GIT_TRACE=3"},
+	cmd := command{dir: c.bare, ssh: usesSSH(c.url), env: []string{"GIT_TRACE=3"},
 		args:     slices.Concat([]string{"lfs", "fetch"}, selection, []string{"origin", commit}),
 		settings: []string{"remote.origin.url=" + c.url, "lfs.transfer.maxretries=2"}} // the worker tries again, too
 	if server := cmp.Or(config["lfs.url"], config["remote.origin.lfsurl"]); server != "" {
 		if server, err = checkNamedAddress(server); err != nil {
-			return failure("the server in .lfsconfig: %s", err)
+			return newFailure("the server in .lfsconfig: %s", err)
 		}
-		cmd.ssh, cmd.settings = cmd.ssh || bySSH(server), append(cmd.settings, "lfs.url="+server)
+		cmd.ssh, cmd.settings = cmd.ssh || usesSSH(server), append(cmd.settings, "lfs.url="+server)
 	}
 	if _, err := fmt.Fprintf(c.out, "Fetching Git LFS files of %s: %d\n", c.url, lacking); err != nil {
 		return err
@@ -101,47 +101,47 @@ func (c *clone) fetchLFSOf(ctx context.Context, commit string) error {
 	if err := c.forgetLFSLogins(ctx); err != nil {
 		return err
 	}
-	if cmd.trace, err = c.input(""); err != nil {
+	if cmd.trace, err = c.tempInputFile(""); err != nil {
 		return err
 	}
 	defer cmd.trace.Close()
 	c.fetched = true
-	said, ok, err := c.git(ctx, cmd)
+	said, ok, err := c.runGit(ctx, cmd)
 	if err != nil || ok {
 		return err
 	}
-	return c.explainLFS(said, cmd.trace)
+	return c.diagnoseLFS(said, cmd.trace)
 }
 
 // forgetLFSLogins removes the notes of git-lfs that a server wants a login. After a single 401, it
 // would never again try without one.
 func (c *clone) forgetLFSLogins(ctx context.Context) error {
-	keys, found, err := c.read(ctx, "config", "--local", "--name-only", "--get-regexp", `^lfs\..*\.access$`)
+	keys, found, err := c.readGitOutput(ctx, "config", "--local", "--name-only", "--get-regexp", `^lfs\..*\.access$`)
 	for key := range strings.FieldsSeq(keys) {
 		if found && err == nil {
-			_, _, err = c.in(ctx, "config", "--local", "--unset-all", key) // another job may have done it
+			_, _, err = c.runInClone(ctx, "config", "--local", "--unset-all", key) // another job may have done it
 		}
 	}
 	return err
 }
 
 var (
-	// lfsServerAway matches the messages of git-lfs for a server that does not answer, or that has
+	// lfsUnavailableMessage matches the messages of git-lfs for a server that does not answer, or that has
 	// a passing problem with a file.
-	lfsServerAway = regexp.MustCompile(`(Get|Post) "|dial tcp|proxyconnect|connection re(set|fused)|broken pipe|[Tt]imeout|timed out|\bEOF\b|stream error|ssh: connect to host|` +
-		`Could not resolve hostname|Connection (closed|reset)|\[` + passingStatus + `\]`)
-	// lfsStatusAway matches its trace of such an answer. Its messages have no status if the server
+	lfsUnavailableMessage = regexp.MustCompile(`(Get|Post) "|dial tcp|proxyconnect|connection re(set|fused)|broken pipe|[Tt]imeout|timed out|\bEOF\b|stream error|ssh: connect to host|` +
+		`Could not resolve hostname|Connection (closed|reset)|\[` + transientStatus + `\]`)
+	// lfsUnavailableTrace matches its trace of such an answer. Its messages have no status if the server
 	// sends a text.
-	lfsStatusAway = regexp.MustCompile(`trace git-lfs: HTTP: ` + passingStatus + `\n`)
+	lfsUnavailableTrace = regexp.MustCompile(`trace git-lfs: HTTP: ` + transientStatus + `\n`)
 	// signedQuery matches the query of a download address, which may contain a token.
 	signedQuery = regexp.MustCompile(`(https?://[^\s?"]*)\?[^\s"]*`)
 )
 
-const passingStatus = `(408|429|50[0234]|52\d)`
+const transientStatus = `(408|429|50[0234]|52\d)`
 
-// explainLFS returns the error for a failed git lfs fetch. Its files may come from any number of
+// diagnoseLFS returns the error for a failed git lfs fetch. Its files may come from any number of
 // servers that only git-lfs knows, so the worker cannot ask them itself.
-func (c *clone) explainLFS(said string, trace *os.File) error {
+func (c *clone) diagnoseLFS(said string, trace *os.File) error {
 	var reasons []string
 	for line := range strings.Lines(signedQuery.ReplaceAllString(said, "$1")) {
 		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "fetch: ") && !slices.Contains(reasons, line) {
@@ -150,34 +150,34 @@ func (c *clone) explainLFS(said string, trace *os.File) error {
 	}
 	why := strings.Join(reasons[:min(len(reasons), 5)], "; ")
 	switch {
-	case faultOf(said) == faultMachine:
+	case classifyFault(said) == faultMachine:
 		return fmt.Errorf("fetch Git LFS files of %s: %s", c.url, why)
 	case strings.Contains(said, "x509: "):
 		why += authorityHint
-	case lfsServerAway.MatchString(said), lfsStatusAway.MatchReader(bufio.NewReader(io.NewSectionReader(trace, 0, math.MaxInt64))):
+	case lfsUnavailableMessage.MatchString(said), lfsUnavailableTrace.MatchReader(bufio.NewReader(io.NewSectionReader(trace, 0, math.MaxInt64))):
 		return &outage.Error{Service: "Git LFS server of " + c.url, Err: errors.New(why)}
 	case strings.Contains(said, "credentials"):
 		why += " (see weir worker --git-credentials)"
 	}
-	return failure("%s", why)
+	return newFailure("%s", why)
 }
 
 // usesLFS reports whether the commits have the attribute that git lfs track writes.
 func (c *clone) usesLFS(ctx context.Context) (uses bool, err error) {
 	args := append([]string{"grep", "--quiet", "--fixed-strings", "-e", "filter=lfs"}, c.commits...)
-	_, uses, err = c.in(ctx, append(args, "--", ":(glob)**/.gitattributes")...)
+	_, uses, err = c.runInClone(ctx, append(args, "--", ":(glob)**/.gitattributes")...)
 	return uses, err
 }
 
 // listLFSFiles adds a commit's files to c.files, and returns how many the clone does not have.
 func (c *clone) listLFSFiles(ctx context.Context, commit string, selection []string) (lacking int, err error) {
 	list := lfsList{hashes: map[string]bool{}}
-	said, ok, err := c.git(ctx, command{dir: c.bare, log: &list, args: slices.Concat([]string{"lfs", "ls-files", "--long"}, selection, []string{commit})})
+	said, ok, err := c.runGit(ctx, command{dir: c.bare, log: &list, args: slices.Concat([]string{"lfs", "ls-files", "--long"}, selection, []string{commit})})
 	if err == nil && !ok {
-		err = fmt.Errorf("list what %s keeps in Git LFS: %s", c.url, lastWords(said))
+		err = fmt.Errorf("list what %s keeps in Git LFS: %s", c.url, errorLine(said))
 	}
 	for hash := range list.hashes {
-		c.files[hash] = true
+		c.lfsFiles[hash] = true
 		if _, err := os.Stat(lfsFile(c.bare, hash)); err != nil {
 			lacking++
 		}
@@ -187,7 +187,7 @@ func (c *clone) listLFSFiles(ctx context.Context, commit string, selection []str
 
 // readLFSConfig reads a commit's .lfsconfig, which may name another server and exclude files.
 func (c *clone) readLFSConfig(ctx context.Context, commit string) (map[string]string, error) {
-	text, ok, err := c.read(ctx, "config", "--blob", commit+":.lfsconfig", "--null", "--list")
+	text, ok, err := c.readGitOutput(ctx, "config", "--blob", commit+":.lfsconfig", "--null", "--list")
 	if err != nil || !ok {
 		return nil, err
 	}
@@ -202,7 +202,7 @@ func (c *clone) readLFSConfig(ctx context.Context, commit string) (map[string]st
 // exportLFS copies the files to a new repository. It makes no links, because the job's user
 // will own the files.
 func (c *clone) exportLFS(gitDir string) error {
-	for hash := range c.files {
+	for hash := range c.lfsFiles {
 		if err := copyLFSFile(c.bare, gitDir, hash); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("copy files of Git LFS to the checkout: %w", err)
 		}

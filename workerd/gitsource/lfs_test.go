@@ -17,22 +17,22 @@ import (
 	"github.com/weirbuild/weir/workerd/outage"
 )
 
-// largeFiles is a Git LFS server beside a git server.
-type largeFiles struct {
+// lfsServer is a Git LFS server beside a git server.
+type lfsServer struct {
 	server *server
 	files  map[string]string // by hash
 	asked  atomic.Int64
 	status atomic.Int64 // if not 0, the answer to all requests for files
 }
 
-func (s *server) largeFiles() *largeFiles {
-	l := &largeFiles{server: s, files: map[string]string{}}
+func (s *server) startLFS() *lfsServer {
+	l := &lfsServer{server: s, files: map[string]string{}}
 	handler := http.HandlerFunc(l.serve)
 	s.before.Store(&handler)
 	return l
 }
 
-func (l *largeFiles) serve(w http.ResponseWriter, r *http.Request) {
+func (l *lfsServer) serve(w http.ResponseWriter, r *http.Request) {
 	if hash, ok := strings.CutPrefix(r.URL.Path, "/large/"); ok {
 		_, _ = io.WriteString(w, l.files[hash])
 		return
@@ -68,7 +68,7 @@ func (l *largeFiles) serve(w http.ResponseWriter, r *http.Request) {
 }
 
 // pointer is what a repository has in the place of a file.
-func (l *largeFiles) pointer(content string, kept bool) string {
+func (l *lfsServer) pointer(content string, kept bool) string {
 	sum := sha256.Sum256([]byte(content))
 	hash := hex.EncodeToString(sum[:])
 	if kept {
@@ -87,15 +87,15 @@ func needLFS(t *testing.T) {
 }
 
 // A checkout has the files themselves, in submodules too, and they are fetched once.
-func TestFilesOfGitLFS(t *testing.T) {
+func TestLFSFilesAreCheckedOut(t *testing.T) {
 	needLFS(t)
 	s := newServer(t)
-	l := s.largeFiles()
+	l := s.startLFS()
 	inner, outer := s.repo(t, "inner"), s.repo(t, "outer")
-	commit := inner.pushed(".gitattributes", tracked, "lib.bin", l.pointer("a library", true))
+	commit := inner.commitAndPush(".gitattributes", tracked, "lib.bin", l.pointer("a library", true))
 	write(t, outer.work+"/.gitmodules", "[submodule \"lib\"]\n\tpath = lib\n\turl = ../inner.git\n")
 	outer.git("update-index", "--add", "--cacheinfo", "160000,"+commit+",lib")
-	outer.pushed("dir/.gitattributes", tracked, "dir/a b.bin", l.pointer("an image", true), "plain", "x")
+	outer.commitAndPush("dir/.gitattributes", tracked, "dir/a b.bin", l.pointer("an image", true), "plain", "x")
 	outer.git("update-index", "--add", "--cacheinfo", "160000,"+commit+",lib")
 	outer.git("commit", "--quiet", "--message", "with a submodule")
 	outer.push("refs/heads/main")
@@ -116,7 +116,7 @@ func TestFilesOfGitLFS(t *testing.T) {
 			for _, setting := range lfsFilters {
 				args = append([]string{"-c", setting}, args...)
 			}
-			if changed := in(t, dir, args...); changed != "" {
+			if changed := gitOutput(t, dir, args...); changed != "" {
 				t.Errorf("git status says %q", changed)
 			}
 		}
@@ -130,12 +130,12 @@ func TestFilesOfGitLFS(t *testing.T) {
 func TestMissingLFSFilesFailTheCheckout(t *testing.T) {
 	needLFS(t)
 	s, b := newServer(t), newFixture(t)
-	l := s.largeFiles()
+	l := s.startLFS()
 	r, outer := s.repo(t, "project"), s.repo(t, "outer")
 	pointer := l.pointer("lost", false)
-	lost := r.pushed(".gitattributes", tracked, "lost.bin", pointer, ".lfsconfig", "[lfs]\n\tskipdownloaderrors = true\n")
+	lost := r.commitAndPush(".gitattributes", tracked, "lost.bin", pointer, ".lfsconfig", "[lfs]\n\tskipdownloaderrors = true\n")
 	addSubmodule(outer, "lib", r.url, lost)
-	elsewhere := r.pushed(".lfsconfig", "[lfs]\n\turl = file:///srv/lfs\n")
+	elsewhere := r.commitAndPush(".lfsconfig", "[lfs]\n\turl = file:///srv/lfs\n")
 	for _, c := range []struct {
 		url, commit string
 		status      int64
@@ -144,7 +144,7 @@ func TestMissingLFSFilesFailTheCheckout(t *testing.T) {
 		{r.url, lost, 0, "no such file"},
 		{r.url, lost, http.StatusUnauthorized, "--git-credentials"},
 		{r.url, lost, http.StatusForbidden, "not now"},
-		{outer.url, outer.pushed(), 0, "no such file"},
+		{outer.url, outer.commitAndPush(), 0, "no such file"},
 		{r.url, elsewhere, 0, "the server in .lfsconfig"},
 	} {
 		l.status.Store(c.status)
@@ -167,10 +167,10 @@ func TestMissingLFSFilesFailTheCheckout(t *testing.T) {
 func TestLFSFilesAreThoseOfAClone(t *testing.T) {
 	needLFS(t)
 	s, b := newServer(t), newFixture(t)
-	l := s.largeFiles()
+	l := s.startLFS()
 	r := s.repo(t, "project")
 	excluded, example := l.pointer("huge", true), l.pointer("an example", false)
-	commit := r.pushed(".gitattributes", tracked, ".lfsconfig", "[lfs]\n\tfetchexclude = .data\n", ".data/huge.bin", excluded,
+	commit := r.commitAndPush(".gitattributes", tracked, ".lfsconfig", "[lfs]\n\tfetchexclude = .data\n", ".data/huge.bin", excluded,
 		"example.txt", example, "a.bin", l.pointer("a file", true), "plain.bin", "never converted", "empty.bin", "")
 	for range 2 {
 		dir, _ := b.mustCheckout(t, r.url, commit)
@@ -182,13 +182,13 @@ func TestLFSFilesAreThoseOfAClone(t *testing.T) {
 }
 
 // An LFS server that is away is waited for, even if its git server answers.
-func TestWaitsForGitLFS(t *testing.T) {
+func TestLFSOutageIsRetried(t *testing.T) {
 	needLFS(t)
 	s, b := newServer(t), newFixture(t)
-	l := s.largeFiles()
+	l := s.startLFS()
 	r := s.repo(t, "project")
-	commit := r.pushed(".gitattributes", tracked, "a.bin", l.pointer("a file", true))
-	closed := r.pushed(".lfsconfig", "[lfs]\n\turl = http://"+listen(t, func(conn *net.TCPConn) { conn.Close() })+"/lfs\n")
+	commit := r.commitAndPush(".gitattributes", tracked, "a.bin", l.pointer("a file", true))
+	closed := r.commitAndPush(".lfsconfig", "[lfs]\n\turl = http://"+listen(t, func(conn *net.TCPConn) { conn.Close() })+"/lfs\n")
 	l.status.Store(http.StatusServiceUnavailable)
 	for _, commit := range []string{commit, closed} {
 		_, log, err := b.checkout(t.Context(), r.url, commit)

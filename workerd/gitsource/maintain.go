@@ -18,14 +18,14 @@ func (s *Source) Maintain(ctx context.Context) error {
 		return err
 	}
 	for _, dir := range clones {
-		if err := s.maintain(ctx, &clone{Source: s, bare: dir}); err != nil {
+		if err := s.repackClone(ctx, &clone{Source: s, bare: dir}); err != nil {
 			return err
 		}
 	}
-	return s.prune(ctx)
+	return s.pruneToLimit(ctx)
 }
 
-func (s *Source) maintain(ctx context.Context, c *clone) error {
+func (s *Source) repackClone(ctx context.Context, c *clone) error {
 	unlock, err := filelock.Try(ctx, lockFileOf(c.bare))
 	if errors.Is(err, filelock.ErrBusy) {
 		return nil
@@ -37,12 +37,12 @@ func (s *Source) maintain(ctx context.Context, c *clone) error {
 	if _, err := os.Stat(c.bare); err != nil {
 		return nil // the clone was just removed
 	}
-	if err := c.sweep(); err != nil {
+	if err := c.removeStaleFiles(); err != nil {
 		return err
 	}
-	said, ok, err := c.in(ctx, "-c", "gc.auto=2000", "-c", "gc.autoPackLimit=20", "-c", "gc.autoDetach=false", "gc", "--auto", "--quiet")
+	said, ok, err := c.runInClone(ctx, "-c", "gc.auto=2000", "-c", "gc.autoPackLimit=20", "-c", "gc.autoDetach=false", "gc", "--auto", "--quiet")
 	if err == nil && !ok {
-		err = fmt.Errorf("pack clone %s: %s", strings.TrimPrefix(c.bare, s.dir+"/"), lastWords(said))
+		err = fmt.Errorf("pack clone %s: %s", strings.TrimPrefix(c.bare, s.dir+"/"), errorLine(said))
 	}
 	return err
 }

@@ -10,7 +10,7 @@ import (
 func (r *repo) commitVerbatim(files ...string) string {
 	r.t.Helper()
 	for i := 0; i < len(files); i += 2 {
-		blob := r.feed(strings.NewReader(files[i+1]), "hash-object", "-w", "--no-filters", "--stdin")
+		blob := r.gitWithInput(strings.NewReader(files[i+1]), "hash-object", "-w", "--no-filters", "--stdin")
 		r.git("update-index", "--add", "--cacheinfo", "100644,"+blob+","+files[i])
 	}
 	r.git("commit", "--quiet", "--message", "verbatim")
@@ -58,7 +58,7 @@ func TestMergeWithUnnormalizedFiles(t *testing.T) {
 func TestMergeOfMovedSubmodules(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	sub, r := s.repo(t, "sub"), s.repo(t, "project")
-	versions := []string{sub.pushed("file", "1"), sub.pushed("file", "2"), sub.pushed("file", "3")}
+	versions := []string{sub.commitAndPush("file", "1"), sub.commitAndPush("file", "2"), sub.commitAndPush("file", "3")}
 	move := func(branch, commit string) string {
 		addSubmodule(r, "lib", sub.url, commit)
 		r.push("refs/heads/" + branch)

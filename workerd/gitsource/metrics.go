@@ -38,7 +38,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	return m
 }
 
-func (m *metrics) fetched(took time.Duration, err error) {
+func (m *metrics) observeFetch(took time.Duration, err error) {
 	result := "ok"
 	if err != nil {
 		result = "error"

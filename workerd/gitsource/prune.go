@@ -17,17 +17,17 @@ import (
 	"github.com/weirbuild/weir/workerd/filelock"
 )
 
-// gone is the suffix of a clone that is being removed. After a crash, nobody takes the rest for
+// removingSuffix is the suffix of a clone that is being removed. After a crash, nobody takes the rest for
 // a clone.
-const gone = ".gone"
+const removingSuffix = ".gone"
 
-// prune removes the least recently used clones until the others fit the limit. It keeps clones
+// pruneToLimit removes the least recently used clones until the others fit the limit. It keeps clones
 // in use, and the last one used: otherwise, a repository above the limit would be fetched for
 // each of its jobs.
-func (s *Source) prune(ctx context.Context) error {
+func (s *Source) pruneToLimit(ctx context.Context) error {
 	s.pruning.Lock()
 	defer s.pruning.Unlock()
-	clones, total, err := s.measure(ctx)
+	clones, total, err := s.measureClones(ctx)
 	if err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func (s *Source) prune(ctx context.Context) error {
 		if s.limit == 0 || total <= s.limit {
 			break
 		}
-		removed, err := s.remove(ctx, c)
+		removed, err := s.pruneClone(ctx, c)
 		if err != nil {
 			return err
 		}
@@ -60,7 +60,7 @@ func (s *Source) prune(ctx context.Context) error {
 func (s *Source) PruneUntil(ctx context.Context, unused time.Duration, enough func() bool) error {
 	s.pruning.Lock()
 	defer s.pruning.Unlock()
-	clones, total, err := s.measure(ctx)
+	clones, total, err := s.measureClones(ctx)
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func (s *Source) PruneUntil(ctx context.Context, unused time.Duration, enough fu
 		if enough() || c.used.After(before) {
 			break
 		}
-		removed, err := s.remove(ctx, c)
+		removed, err := s.pruneClone(ctx, c)
 		if err != nil {
 			return err
 		}
@@ -81,9 +81,9 @@ func (s *Source) PruneUntil(ctx context.Context, unused time.Duration, enough fu
 	return nil
 }
 
-// remove removes a clone and logs it, unless the clone is in use.
-func (s *Source) remove(ctx context.Context, c cached) (removed bool, err error) {
-	removed, err = s.evict(ctx, c.bare)
+// pruneClone removes a clone and logs it, unless the clone is in use.
+func (s *Source) pruneClone(ctx context.Context, c cloneUsage) (removed bool, err error) {
+	removed, err = s.removeIfUnused(ctx, c.bare)
 	if removed {
 		s.metrics.pruned.Inc()
 		s.log.Info("pruned a git clone", "clone", filepath.Base(c.bare), "bytes", c.bytes, "last_used", c.used.UTC())
@@ -91,15 +91,15 @@ func (s *Source) remove(ctx context.Context, c cached) (removed bool, err error)
 	return removed, err
 }
 
-// cached is a clone, as prune needs it.
-type cached struct {
+// cloneUsage is a clone, as prune needs it.
+type cloneUsage struct {
 	bare  string
 	bytes int64
 	used  time.Time
 }
 
-// measure returns the clones, the least recently used first, and their total size.
-func (s *Source) measure(ctx context.Context) (clones []cached, total int64, err error) {
+// measureClones returns the clones, the least recently used first, and their total size.
+func (s *Source) measureClones(ctx context.Context) (clones []cloneUsage, total int64, err error) {
 	dirs, err := s.listClones("")
 	if err != nil {
 		return nil, 0, err
@@ -109,14 +109,14 @@ func (s *Source) measure(ctx context.Context) (clones []cached, total int64, err
 		if err != nil {
 			return nil, 0, fmt.Errorf("measure clone: %w", err)
 		}
-		c := cached{bare: bare, bytes: bytes}
+		c := cloneUsage{bare: bare, bytes: bytes}
 		if info, err := os.Stat(lockFileOf(bare)); err == nil { // without a lock file, nobody has used it
 			c.used = info.ModTime()
 		}
 		clones = append(clones, c)
 		total += bytes
 	}
-	slices.SortFunc(clones, func(a, b cached) int {
+	slices.SortFunc(clones, func(a, b cloneUsage) int {
 		return cmp.Or(a.used.Compare(b.used), cmp.Compare(a.bare, b.bare))
 	})
 	return clones, total, nil
@@ -141,8 +141,8 @@ func diskUsage(ctx context.Context, dir string) (bytes int64, err error) {
 	return bytes, err
 }
 
-// evict removes a clone that nobody uses, with its lock file.
-func (s *Source) evict(ctx context.Context, bare string) (removed bool, err error) {
+// removeIfUnused removes a clone that nobody uses, with its lock file.
+func (s *Source) removeIfUnused(ctx context.Context, bare string) (removed bool, err error) {
 	unlock, err := filelock.Try(ctx, lockFileOf(bare))
 	if errors.Is(err, filelock.ErrBusy) {
 		return false, nil
@@ -151,12 +151,12 @@ func (s *Source) evict(ctx context.Context, bare string) (removed bool, err erro
 		return false, err
 	}
 	defer unlock()
-	err = os.Rename(bare, bare+gone)
+	err = os.Rename(bare, bare+removingSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
 	if err == nil {
-		err = os.RemoveAll(bare + gone)
+		err = os.RemoveAll(bare + removingSuffix)
 	}
 	if err == nil {
 		err = os.Remove(lockFileOf(bare))
@@ -167,9 +167,9 @@ func (s *Source) evict(ctx context.Context, bare string) (removed bool, err erro
 	return true, nil
 }
 
-// clear removes clones that an earlier process left incomplete.
-func (s *Source) clear() error {
-	for _, suffix := range []string{half, gone} {
+// removeIncompleteClones removes clones that an earlier process left incomplete.
+func (s *Source) removeIncompleteClones() error {
+	for _, suffix := range []string{partialSuffix, removingSuffix} {
 		left, err := s.listClones(suffix)
 		if err != nil {
 			return err

@@ -13,35 +13,35 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// A clone of noisy's takes more than noisySize and less than half again as much.
-const noisySize = 400 << 10
+// A clone of noisy's takes more than incompressibleSize and less than half again as much.
+const incompressibleSize = 400 << 10
 
-// noisy is a repository that git cannot make small.
-func (s *server) noisy(t *testing.T, name string) (url, commit string) {
+// incompressibleRepo is a repository that git cannot make small.
+func (s *server) incompressibleRepo(t *testing.T, name string) (url, commit string) {
 	t.Helper()
 	r := s.repo(t, name)
-	noise := make([]byte, noisySize)
+	noise := make([]byte, incompressibleSize)
 	rand.Read(noise)
 	if err := os.WriteFile(filepath.Join(r.work, "noise"), noise, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return r.url, r.pushed()
+	return r.url, r.commitAndPush()
 }
 
-// fetches says whether a checkout had to fetch.
-func (b *fixture) fetches(t *testing.T, s *server, url, commit string) bool {
+// needsFetch says whether a checkout had to fetch.
+func (b *fixture) needsFetch(t *testing.T, s *server, url, commit string) bool {
 	t.Helper()
 	before := s.fetches.Load()
 	b.mustCheckout(t, url, commit)
 	return s.fetches.Load() > before
 }
 
-func TestPrunesWhatWasUsedLongestAgo(t *testing.T) {
-	s, b := newServer(t), newLimitedFixture(t, 3*noisySize)
+func TestPruneRemovesLeastRecentlyUsed(t *testing.T) {
+	s, b := newServer(t), newLimitedFixture(t, 3*incompressibleSize)
 	url := map[string]string{}
 	commit := map[string]string{}
 	for _, name := range []string{"a", "b", "c"} {
-		url[name], commit[name] = s.noisy(t, name)
+		url[name], commit[name] = s.incompressibleRepo(t, name)
 	}
 	for _, step := range []struct {
 		name    string
@@ -53,7 +53,7 @@ func TestPrunesWhatWasUsedLongestAgo(t *testing.T) {
 		{"b", true}, // and now a
 		{"c", false}, {"a", true},
 	} {
-		if got := b.fetches(t, s, url[step.name], commit[step.name]); got != step.fetches {
+		if got := b.needsFetch(t, s, url[step.name], commit[step.name]); got != step.fetches {
 			t.Fatalf("a checkout of %s fetches: %v, want %v", step.name, got, step.fetches)
 		}
 	}
@@ -69,9 +69,9 @@ func TestPrunesWhatWasUsedLongestAgo(t *testing.T) {
 
 // The clone of a job that is still being packed from, and the newest, stay however
 // small the limit is.
-func TestPrunesNothingThatIsUsed(t *testing.T) {
+func TestPruneKeepsClonesInUse(t *testing.T) {
 	s, b := newServer(t), newLimitedFixture(t, 1)
-	usedURL, usedCommit := s.noisy(t, "used")
+	usedURL, usedCommit := s.incompressibleRepo(t, "used")
 	b.mustCheckout(t, usedURL, usedCommit)
 	used := b.cloneOf(Request{URL: usedURL, Commits: []string{usedCommit}}, nil)
 	unlock, err := used.lock(t.Context(), filelock.Shared)
@@ -79,22 +79,22 @@ func TestPrunesNothingThatIsUsed(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer unlock()
-	lastURL, lastCommit := s.noisy(t, "last")
+	lastURL, lastCommit := s.incompressibleRepo(t, "last")
 	b.mustCheckout(t, lastURL, lastCommit)
 	if err := b.Maintain(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if b.fetches(t, s, usedURL, usedCommit) {
+	if b.needsFetch(t, s, usedURL, usedCommit) {
 		t.Error("a clone was pruned while it was in use")
 	}
-	if b.fetches(t, s, lastURL, lastCommit) {
+	if b.needsFetch(t, s, lastURL, lastCommit) {
 		t.Error("the clone that was used last was pruned")
 	}
 	unlock()
 	if err := b.Maintain(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if !b.fetches(t, s, usedURL, usedCommit) {
+	if !b.needsFetch(t, s, usedURL, usedCommit) {
 		t.Error("a clone over the limit was not pruned once nobody used it")
 	}
 }
@@ -105,7 +105,7 @@ func TestPruneUntil(t *testing.T) {
 	s, b := newServer(t), newLimitedFixture(t, 0)
 	url, commit := map[string]string{}, map[string]string{}
 	for _, name := range []string{"used", "old", "new"} {
-		url[name], commit[name] = s.noisy(t, name)
+		url[name], commit[name] = s.incompressibleRepo(t, name)
 		b.mustCheckout(t, url[name], commit[name])
 	}
 	unlock, err := b.cloneOf(Request{URL: url["used"], Commits: []string{commit["used"]}}, nil).lock(t.Context(), filelock.Shared)
@@ -142,11 +142,11 @@ func TestPruneUntil(t *testing.T) {
 
 // Clones that are pruned under jobs that wait for them, fetch and pack: every
 // checkout is whole all the same.
-func TestPrunesAmongManyJobs(t *testing.T) {
+func TestPruneDuringConcurrentCheckouts(t *testing.T) {
 	s, b := newServer(t), newLimitedFixture(t, 1)
 	var urls, commits []string
 	for _, name := range []string{"a", "b", "c"} {
-		url, commit := s.noisy(t, name)
+		url, commit := s.incompressibleRepo(t, name)
 		urls, commits = append(urls, url), append(commits, commit)
 	}
 	var jobs errgroup.Group
@@ -164,22 +164,22 @@ func TestPrunesAmongManyJobs(t *testing.T) {
 	if err := jobs.Wait(); err != nil {
 		t.Error(err)
 	}
-	b.fetches(t, s, urls[0], commits[0])
-	if b.fetches(t, s, urls[0], commits[0]) {
+	b.needsFetch(t, s, urls[0], commits[0])
+	if b.needsFetch(t, s, urls[0], commits[0]) {
 		t.Error("the clone that was just made is not used")
 	}
 }
 
 func TestStartRemovesHalfClones(t *testing.T) {
 	s, b := newServer(t), newLimitedFixture(t, 0)
-	url, commit := s.noisy(t, "a")
+	url, commit := s.incompressibleRepo(t, "a")
 	b.mustCheckout(t, url, commit)
 	bare := b.cloneOf(Request{URL: url, Commits: []string{commit}}, nil).bare
-	foreign := []string{filepath.Join(b.dir, "other.git"), filepath.Join(b.dir, "other.git"+gone)}
-	for _, dir := range append(foreign, bare+half, bare+gone) {
+	foreign := []string{filepath.Join(b.dir, "other.git"), filepath.Join(b.dir, "other.git"+removingSuffix)}
+	for _, dir := range append(foreign, bare+partialSuffix, bare+removingSuffix) {
 		write(t, filepath.Join(dir, "HEAD"), "x")
 	}
-	if _, err := New(t.Context(), Config{Dir: b.dir, Runner: b.run, Limit: 1}); err != nil {
+	if _, err := New(t.Context(), Config{Dir: b.dir, Runner: b.runner, Limit: 1}); err != nil {
 		t.Fatal(err)
 	}
 	if left, _ := filepath.Glob(filepath.Join(b.dir, "*.git*")); !slices.Equal(left, append([]string{bare}, foreign...)) {

@@ -33,8 +33,8 @@ type ref struct {
 	target string // the object that an annotated tag names; "" for others
 }
 
-// marks reports whether the ref names one of some commits.
-func (r ref) marks(commits []string) bool {
+// pointsToAny reports whether the ref names one of some commits.
+func (r ref) pointsToAny(commits []string) bool {
 	return slices.Contains(commits, r.hash) || slices.Contains(commits, r.target)
 }
 
@@ -61,7 +61,7 @@ func (l *refList) Write(p []byte) (int, error) {
 		l.addLine(string(line))
 		l.rest = rest
 		if len(l.refs) > maxRefs {
-			return 0, failure("the repository has more than %d branches and tags", maxRefs)
+			return 0, newFailure("the repository has more than %d branches and tags", maxRefs)
 		}
 	}
 }
@@ -95,11 +95,11 @@ func (c *clone) listServerRefs(ctx context.Context, r Request) error {
 	}
 	said, ok, err := c.contactServer(ctx, cmd)
 	if err == nil && !ok {
-		if err = c.blameServer(ctx, said); err == nil {
-			err = c.stumbled(lastWords(said))
+		if err = c.diagnoseServer(ctx, said); err == nil {
+			err = c.recordBrokenFetch(errorLine(said))
 		}
 	}
-	c.theirs, c.head = sortRefs(list.refs), list.head
+	c.serverRefs, c.head = sortRefs(list.refs), list.head
 	return err
 }
 
@@ -113,19 +113,19 @@ func (c *clone) listOwnRefs(ctx context.Context, r Request) ([]ref, error) {
 		args = append(args, "--heads")
 	}
 	var list refList
-	said, ok, err := c.git(ctx, command{dir: c.dir, log: &list, env: []string{"GIT_DIR=" + c.bare}, args: args})
-	if err == nil && !ok && said != "" && c.exists() { // it also fails, silently, if there are none
-		err = fmt.Errorf("%w: %s", errDamaged, lastWords(said))
+	said, ok, err := c.runGit(ctx, command{dir: c.dir, log: &list, env: []string{"GIT_DIR=" + c.bare}, args: args})
+	if err == nil && !ok && said != "" && c.existsOnDisk() { // it also fails, silently, if there are none
+		err = fmt.Errorf("%w: %s", errDamaged, errorLine(said))
 	}
 	return sortRefs(list.refs), err
 }
 
-// lackingRefs returns what to fetch for the clone's refs to be the server's. A clone without
+// outdatedRefspecs returns what to fetch for the clone's refs to be the server's. A clone without
 // history gets only the tags of the requested commits.
-func (c *clone) lackingRefs(ctx context.Context, r Request) (refs []string, err error) {
+func (c *clone) outdatedRefspecs(ctx context.Context, r Request) (refs []string, err error) {
 	own, err := c.listOwnRefs(ctx, r)
 	switch {
-	case err != nil, slices.Equal(own, c.theirs):
+	case err != nil, slices.Equal(own, c.serverRefs):
 		return nil, err
 	case r.needsBranches():
 		return []string{allTags, allBranches}, nil
@@ -133,13 +133,13 @@ func (c *clone) lackingRefs(ctx context.Context, r Request) (refs []string, err 
 		return []string{allTags}, nil
 	}
 	commits := slices.Concat(r.Commits, c.commits)
-	for _, tag := range c.theirs {
+	for _, tag := range c.serverRefs {
 		if slices.Contains(r.Commits, tag.hash) && tag.target != "" {
 			commits = append(commits, tag.target)
 		}
 	}
-	for _, tag := range c.theirs {
-		if tag.marks(commits) && !slices.Contains(own, tag) {
+	for _, tag := range c.serverRefs {
+		if tag.pointsToAny(commits) && !slices.Contains(own, tag) {
 			refs = append(refs, "+"+tag.name+":"+tag.name)
 		}
 	}
@@ -150,7 +150,7 @@ func (c *clone) lackingRefs(ctx context.Context, r Request) (refs []string, err 
 func (c *clone) exportedRefs(ctx context.Context, r Request) ([]ref, error) {
 	refs, err := c.listOwnRefs(ctx, r)
 	if !r.needsHistory() {
-		refs = slices.DeleteFunc(refs, func(tag ref) bool { return !tag.marks(c.commits) || !slices.Contains(c.theirs, tag) })
+		refs = slices.DeleteFunc(refs, func(tag ref) bool { return !tag.pointsToAny(c.commits) || !slices.Contains(c.serverRefs, tag) })
 	}
 	return refs, err
 }
@@ -179,7 +179,7 @@ func trackDefaultBranch(gitDir, branch string) error {
 	return errors.Join(
 		os.MkdirAll(dir, 0o755),
 		os.WriteFile(filepath.Join(dir, "HEAD"), []byte("ref: "+originPrefix+branch+"\n"), 0o644),
-		appendToFile(filepath.Join(gitDir, "config"), fmt.Sprintf("[branch %s]\n\tremote = origin\n\tmerge = %s\n", quoted(branch), quoted(branchPrefix+branch))),
+		appendToFile(filepath.Join(gitDir, "config"), fmt.Sprintf("[branch %s]\n\tremote = origin\n\tmerge = %s\n", quoteForGit(branch), quoteForGit(branchPrefix+branch))),
 	)
 }
 
@@ -200,9 +200,9 @@ func writePackedRefs(gitDir string, refs []ref) error {
 
 // packRefs packs the refs of a fetch into one file.
 func (c *clone) packRefs(ctx context.Context) error {
-	said, ok, err := c.in(ctx, "pack-refs", "--all")
+	said, ok, err := c.runInClone(ctx, "pack-refs", "--all")
 	if err == nil && !ok {
-		err = fmt.Errorf("pack refs of clone: %s", lastWords(said))
+		err = fmt.Errorf("pack refs of clone: %s", errorLine(said))
 	}
 	return err
 }

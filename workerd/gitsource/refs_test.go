@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func describe(t *testing.T, dir string) string {
+func gitDescribe(t *testing.T, dir string) string {
 	t.Helper()
 	out, err := exec.Command("git", "-c", "safe.directory=*", "-C", dir, "describe").CombinedOutput()
 	if err != nil {
@@ -26,33 +26,33 @@ func TestTagsAreThoseOfAClone(t *testing.T) {
 			b.tags = true
 			s.newest.Store(newest)
 			r := s.repo(t, "project")
-			first := r.pushed("file", "one")
+			first := r.commitAndPush("file", "one")
 			r.git("checkout", "--quiet", "-b", "release")
 			release := r.commit("file", "release")
 			r.push("refs/heads/release")
 			r.git("checkout", "--quiet", "main")
-			second := r.pushed("file", "two")
+			second := r.commitAndPush("file", "two")
 			tag := func(args ...string) { r.git(append([]string{"--git-dir=" + r.bare, "tag", "--force"}, args...)...) }
 			same := func(when string) {
 				t.Helper()
 				dir, log := b.mustCheckout(t, r.url, second)
-				want := in(t, r.bare, "show-ref", "--tags", "--dereference")
-				if got := in(t, dir, "show-ref", "--tags", "--dereference"); got != want {
+				want := gitOutput(t, r.bare, "show-ref", "--tags", "--dereference")
+				if got := gitOutput(t, dir, "show-ref", "--tags", "--dereference"); got != want {
 					t.Errorf("%s: tags\n%s\nwant\n%s\nlog %s", when, got, want, log)
 				}
-				in(t, dir, "fsck", "--strict")
+				gitOutput(t, dir, "fsck", "--strict")
 			}
 			tag("-a", "-m", "v1.0", "v1.0", first)
 			tag("light", release)
 			tag("tree", first+"^{tree}")
 			same("at first")
-			if dir, _ := b.mustCheckout(t, r.url, second); describe(t, dir) != "v1.0-1-g"+second[:7] {
-				t.Errorf("git describe says %q", describe(t, dir))
+			if dir, _ := b.mustCheckout(t, r.url, second); gitDescribe(t, dir) != "v1.0-1-g"+second[:7] {
+				t.Errorf("git describe says %q", gitDescribe(t, dir))
 			}
 			tag("-a", "-m", "v1.1", "v1.1", second)
 			same("for a commit that was built before")
-			if dir, _ := b.mustCheckout(t, r.url, second); describe(t, dir) != "v1.1" {
-				t.Errorf("git describe says %q", describe(t, dir))
+			if dir, _ := b.mustCheckout(t, r.url, second); gitDescribe(t, dir) != "v1.1" {
+				t.Errorf("git describe says %q", gitDescribe(t, dir))
 			}
 			tag("-a", "-m", "moved", "v1.0", second)
 			r.git("--git-dir="+r.bare, "tag", "-d", "light")
@@ -72,7 +72,7 @@ func TestTagsAreThoseOfAClone(t *testing.T) {
 func TestBranchesAreThoseOfAClone(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
-	base := r.pushed("a", "1")
+	base := r.commitAndPush("a", "1")
 	r.git("--git-dir="+r.bare, "tag", "v1", base)
 	r.git("checkout", "--quiet", "-b", "topic")
 	topic := r.commit("b", "1")
@@ -84,29 +84,29 @@ func TestBranchesAreThoseOfAClone(t *testing.T) {
 		t.Helper()
 		dir, _ = b.mustCheckout(t, r.url, topic)
 		byHand := t.TempDir()
-		in(t, byHand, "clone", "--quiet", r.url, ".")
+		gitOutput(t, byHand, "clone", "--quiet", r.url, ".")
 		list := []string{"for-each-ref", "--format=%(refname) %(objectname) %(symref) %(upstream)"}
-		if got, want := in(t, dir, list...), in(t, byHand, list...); got != want {
+		if got, want := gitOutput(t, dir, list...), gitOutput(t, byHand, list...); got != want {
 			t.Errorf("refs\n%s\nwant\n%s", got, want)
 		}
-		in(t, dir, "fsck", "--strict")
+		gitOutput(t, dir, "fsck", "--strict")
 		return dir
 	}
-	r.pushed("a", "2")
-	if changed := in(t, compare(), "diff", "--name-only", "origin/main...HEAD"); changed != "b" {
+	r.commitAndPush("a", "2")
+	if changed := gitOutput(t, compare(), "diff", "--name-only", "origin/main...HEAD"); changed != "b" {
 		t.Errorf("git diff origin/main...HEAD lists %q", changed)
 	}
-	r.pushed("a", "3")
+	r.commitAndPush("a", "3")
 	r.git("--git-dir="+r.bare, "branch", "--move", "topic", `topic/"new"`)
 	r.git("--git-dir="+r.bare, "symbolic-ref", "HEAD", `refs/heads/topic/"new"`)
 	compare()
 
 	b.bare = true
 	dir, _ := b.mustCheckout(t, r.url, topic)
-	if refs, n := in(t, dir, "for-each-ref"), in(t, dir, "rev-list", "--count", "HEAD"); refs != "" || n != "1" {
+	if refs, n := gitOutput(t, dir, "for-each-ref"), gitOutput(t, dir, "rev-list", "--count", "HEAD"); refs != "" || n != "1" {
 		t.Errorf("without history: %s commits and the refs %q", n, refs)
 	}
-	in(t, dir, "fsck", "--strict")
+	gitOutput(t, dir, "fsck", "--strict")
 }
 
 // Thousands of tags cost a job no more than one file.
@@ -114,7 +114,7 @@ func TestThousandsOfTags(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	b.tags = true
 	r := s.repo(t, "project")
-	commit := r.pushed("file", "one")
+	commit := r.commitAndPush("file", "one")
 	const many = 5000
 	tags := make([]ref, many)
 	for i := range tags {
@@ -124,7 +124,7 @@ func TestThousandsOfTags(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir, _ := b.mustCheckout(t, r.url, commit)
-	if got := strings.Count(in(t, dir, "tag", "--list"), "\n") + 1; got != many {
+	if got := strings.Count(gitOutput(t, dir, "tag", "--list"), "\n") + 1; got != many {
 		t.Errorf("%d tags, want %d", got, many)
 	}
 }
@@ -134,26 +134,26 @@ func TestTagsWithoutHistory(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	b.bare, b.tags = true, true
 	r := s.repo(t, "project")
-	first := r.pushed("file", "one")
-	second := r.pushed("file", "two")
+	first := r.commitAndPush("file", "one")
+	second := r.commitAndPush("file", "two")
 	r.git("--git-dir="+r.bare, "tag", "-a", "-m", "x", "v1", first)
 	r.git("--git-dir="+r.bare, "tag", "-a", "-m", "x", "v2", second)
-	if dir, _ := b.mustCheckout(t, r.url, second); in(t, dir, "tag", "--list") != "v2" || describe(t, dir) != "v2" {
-		t.Errorf("tags %q", in(t, dir, "tag", "--list"))
+	if dir, _ := b.mustCheckout(t, r.url, second); gitOutput(t, dir, "tag", "--list") != "v2" || gitDescribe(t, dir) != "v2" {
+		t.Errorf("tags %q", gitOutput(t, dir, "tag", "--list"))
 	}
 	r.git("--git-dir="+r.bare, "tag", "-d", "v2")
 	r.git("--git-dir="+r.bare, "tag", "light", second)
-	if dir, _ := b.mustCheckout(t, r.url, second); in(t, dir, "tag", "--list") != "light" {
-		t.Errorf("tags %q", in(t, dir, "tag", "--list"))
+	if dir, _ := b.mustCheckout(t, r.url, second); gitOutput(t, dir, "tag", "--list") != "light" {
+		t.Errorf("tags %q", gitOutput(t, dir, "tag", "--list"))
 	}
 }
 
 // Who has the hash of a tag, as git rev-parse prints it, means its commit.
-func TestAHashOfATag(t *testing.T) {
+func TestTagHashResolvesToCommit(t *testing.T) {
 	s := newServer(t)
 	r := s.repo(t, "project")
-	base := r.pushed("a", "1\n", "b", "1\n")
-	main := r.pushed("a", "2\n")
+	base := r.commitAndPush("a", "1\n", "b", "1\n")
+	main := r.commitAndPush("a", "2\n")
 	r.git("checkout", "--quiet", "-b", "topic", base)
 	topic := r.commit("b", "2\n")
 	r.push("refs/heads/topic")
@@ -175,7 +175,7 @@ func TestAHashOfATag(t *testing.T) {
 					if head(t, dir) != main {
 						t.Errorf("%s: HEAD is %s, want %s", name, head(t, dir), main)
 					}
-					in(t, dir, "log", "--oneline")
+					gitOutput(t, dir, "log", "--oneline")
 				}
 			}
 			for name, hash := range nothing {
@@ -196,7 +196,7 @@ func TestTagsOfSubmodules(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	b.tags = true
 	inner, outer := s.repo(t, "inner"), s.repo(t, "outer")
-	commit := inner.pushed("file", "x")
+	commit := inner.commitAndPush("file", "x")
 	inner.git("--git-dir="+inner.bare, "tag", "-a", "-m", "x", "v7", commit)
 	outer.git("update-index", "--add", "--cacheinfo", "160000,"+commit+",lib")
 	write(t, outer.work+"/.gitmodules", "[submodule \"lib\"]\n\tpath = lib\n\turl = ../inner.git\n")
@@ -207,7 +207,7 @@ func TestTagsOfSubmodules(t *testing.T) {
 	for i := range 2 {
 		before := s.fetches.Load()
 		dir, _ := b.mustCheckout(t, outer.url, head)
-		if got := describe(t, dir+"/lib"); got != "v7" {
+		if got := gitDescribe(t, dir+"/lib"); got != "v7" {
 			t.Errorf("git describe says %q", got)
 		}
 		if i > 0 && s.fetches.Load() != before {
@@ -215,12 +215,12 @@ func TestTagsOfSubmodules(t *testing.T) {
 		}
 	}
 	inner.git("--git-dir="+inner.bare, "tag", "new", commit)
-	if dir, _ := b.mustCheckout(t, outer.url, head); in(t, dir+"/lib", "tag", "--list", "new") == "" {
+	if dir, _ := b.mustCheckout(t, outer.url, head); gitOutput(t, dir+"/lib", "tag", "--list", "new") == "" {
 		t.Error("the submodule lacks a new tag")
 	}
 }
 
-func TestReadsTags(t *testing.T) {
+func TestRefListParsesTags(t *testing.T) {
 	a, b := strings.Repeat("a", 40), strings.Repeat("b", 64)
 	var list refList
 	for piece := range slices.Chunk([]byte("warning: of no use\n"+a+"\trefs/tags/v1\n"+b+"\trefs/tags/v1^{}\n"+b+" refs/tags/v2\n"+a+" refs/pull/1/head\n"+a+"\trefs/ta"), 7) {
@@ -234,10 +234,10 @@ func TestReadsTags(t *testing.T) {
 }
 
 // A crash of git would repeat on another worker. A kill, as for lack of memory, need not.
-func TestACrashOfGitIsNotTheWorkersFault(t *testing.T) {
+func TestGitCrashIsSourceFailure(t *testing.T) {
 	b := newFixture(t)
 	for signal, want := range map[string]bool{"SEGV": true, "ABRT": true, "KILL": false} {
-		_, _, err := b.Source.git(t.Context(), command{program: "sh", dir: t.TempDir(), args: []string{"-c", "kill -" + signal + " $$"}})
+		_, _, err := b.Source.runGit(t.Context(), command{program: "sh", dir: t.TempDir(), args: []string{"-c", "kill -" + signal + " $$"}})
 		if _, ofSource := errors.AsType[*Failure](err); err == nil || ofSource != want {
 			t.Errorf("SIG%s: %T: %[2]v", signal, err)
 		}
@@ -251,8 +251,8 @@ func TestRefsWithSHA256(t *testing.T) {
 	r := &repo{t: t, url: s.URL + "/project.git", work: t.TempDir(), bare: s.root + "/project.git"}
 	r.git("init", "--quiet", "--bare", "--object-format=sha256", "--initial-branch=main", r.bare)
 	r.git("init", "--quiet", "--object-format=sha256", "--initial-branch=main", ".")
-	commit := r.pushed("file", "x")
-	if dir, _ := b.mustCheckout(t, r.url, commit); in(t, dir, "rev-parse", "origin/HEAD") != commit {
-		t.Errorf("refs: %s", in(t, dir, "for-each-ref"))
+	commit := r.commitAndPush("file", "x")
+	if dir, _ := b.mustCheckout(t, r.url, commit); gitOutput(t, dir, "rev-parse", "origin/HEAD") != commit {
+		t.Errorf("refs: %s", gitOutput(t, dir, "for-each-ref"))
 	}
 }

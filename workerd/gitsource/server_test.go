@@ -111,11 +111,11 @@ func (s *server) repo(t *testing.T, name string) *repo {
 
 func (r *repo) git(args ...string) string {
 	r.t.Helper()
-	return r.feed(nil, args...)
+	return r.gitWithInput(nil, args...)
 }
 
-// feed runs git with an input.
-func (r *repo) feed(input io.Reader, args ...string) string {
+// gitWithInput runs git with an input.
+func (r *repo) gitWithInput(input io.Reader, args ...string) string {
 	r.t.Helper()
 	cmd := exec.Command("git", args...)
 	cmd.Stdin = input
@@ -171,8 +171,8 @@ func (r *repo) push(ref string) {
 	}
 }
 
-// pushed commits files on the main branch and publishes them.
-func (r *repo) pushed(files ...string) string {
+// commitAndPush commits files on the main branch and publishes them.
+func (r *repo) commitAndPush(files ...string) string {
 	r.t.Helper()
 	hash := r.commit(files...)
 	r.push("refs/heads/main")

@@ -19,33 +19,33 @@ func (c *clone) withoutHistory() *clone {
 	return &own
 }
 
-// errWhole says that the server does not send commits without their history.
-var errWhole = errors.New("the server gives whole histories only")
+// errNoShallowFetch says that the server does not send commits without their history.
+var errNoShallowFetch = errors.New("the server gives whole histories only")
 
-// depth returns how much history to fetch. The server's repository may be a shallow clone, as
+// depthArgs returns how much history to fetch. The server's repository may be a shallow clone, as
 // CI systems make them. It then sends what it has.
-func (c *clone) depth() []string {
+func (c *clone) depthArgs() []string {
 	switch {
 	case c.shallow:
 		return []string{"--depth=1"}
-	case c.cut():
+	case c.hasShallowHistory():
 		return []string{"--update-shallow", "--depth=2147483647"} // for git, this means everything
 	}
 	return []string{"--update-shallow"}
 }
 
-// cut reports whether any history in the clone is incomplete.
-func (c *clone) cut() bool {
+// hasShallowHistory reports whether any history in the clone is incomplete.
+func (c *clone) hasShallowHistory() bool {
 	_, err := os.Stat(filepath.Join(c.bare, "shallow"))
 	return err == nil
 }
 
-// markEnds tells the repository at gitDir where its history is cut off.
-func (c *clone) markEnds(ctx context.Context, r Request, gitDir string) error {
+// writeShallowFile tells the repository at gitDir where its history is cut off.
+func (c *clone) writeShallowFile(ctx context.Context, r Request, gitDir string) error {
 	ends := c.commits
 	if r.needsHistory() {
 		var err error
-		if ends, err = c.ends(ctx, r); err != nil || len(ends) == 0 {
+		if ends, err = c.shallowBoundary(ctx, r); err != nil || len(ends) == 0 {
 			return err
 		}
 	}
@@ -55,8 +55,8 @@ func (c *clone) markEnds(ctx context.Context, r Request, gitDir string) error {
 	return nil
 }
 
-// ends returns the commits in this history whose parents are missing.
-func (c *clone) ends(ctx context.Context, r Request) ([]string, error) {
+// shallowBoundary returns the commits in this history whose parents are missing.
+func (c *clone) shallowBoundary(ctx context.Context, r Request) ([]string, error) {
 	text, err := os.ReadFile(filepath.Join(c.bare, "shallow"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -72,12 +72,12 @@ func (c *clone) ends(ctx context.Context, r Request) ([]string, error) {
 	if r.needsBranches() {
 		args = append(args, "--branches")
 	}
-	first, ok, err := c.read(ctx, slices.Concat(args, []string{"--end-of-options"}, c.commits)...)
+	first, ok, err := c.readGitOutput(ctx, slices.Concat(args, []string{"--end-of-options"}, c.commits)...)
 	if err != nil {
 		return nil, err
 	}
 	if !ok {
-		return nil, fmt.Errorf("%w: %s", errDamaged, lastWords(first))
+		return nil, fmt.Errorf("%w: %s", errDamaged, errorLine(first))
 	}
 	return slices.DeleteFunc(strings.Fields(first), func(hash string) bool { return !slices.Contains(lacking, hash) }), nil
 }

@@ -13,8 +13,8 @@ import (
 	"testing"
 )
 
-// counted makes a server count what it sends.
-func (s *server) counted() *atomic.Int64 {
+// countBytesSent makes a server count what it sends.
+func (s *server) countBytesSent() *atomic.Int64 {
 	var sent atomic.Int64
 	count := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.answer(counter{w, &sent}, r) })
 	s.before.Store(&count)
@@ -43,13 +43,13 @@ func longHistory(t *testing.T, s *server) (r *repo, before, last string) {
 		fmt.Fprintf(&commits, "commit refs/heads/main\ncommitter a <a@b> %d +0000\ndata 4\nnext\n", 1e9+i)
 		fmt.Fprintf(&commits, "M 100644 inline file\ndata %d\n%x\nM 100644 inline number\ndata 2\n%02d\n", 2*len(b), b, i)
 	}
-	r.feed(&commits, "--git-dir="+r.bare, "-c", "fastimport.unpackLimit=0", "fast-import", "--quiet")
+	r.gitWithInput(&commits, "--git-dir="+r.bare, "-c", "fastimport.unpackLimit=0", "fast-import", "--quiet")
 	last = r.git("--git-dir="+r.bare, "rev-parse", "main")
 	r.git("reset", "--quiet", "--hard", last)
 	return r, r.git("rev-parse", "HEAD~"), last
 }
 
-func in(t *testing.T, dir string, args ...string) string {
+func gitOutput(t *testing.T, dir string, args ...string) string {
 	t.Helper()
 	cmd := exec.Command("git", append([]string{"-c", "safe.directory=*", "-C", dir}, args...)...)
 	out, err := cmd.CombinedOutput()
@@ -61,20 +61,20 @@ func in(t *testing.T, dir string, args ...string) string {
 
 // A job that nobody will ask for its history costs a small part of that; one that
 // needs it gets all of it afterwards.
-func TestACommitWithoutItsHistory(t *testing.T) {
+func TestShallowFetchSkipsHistory(t *testing.T) {
 	const names = 500 // bytes: the server is asked for its tags each time
 	s := newServer(t)
 	r, before, last := longHistory(t, s)
-	sent := s.counted()
+	sent := s.countBytesSent()
 	b := newFixture(t)
 	b.bare, b.tags = true, true
 	dir, _ := b.mustCheckout(t, r.url, before)
 	wantFile(t, dir, "number", "28")
 	alone := sent.Swap(0)
-	if n := in(t, dir, "rev-list", "--count", "HEAD"); n != "1" {
+	if n := gitOutput(t, dir, "rev-list", "--count", "HEAD"); n != "1" {
 		t.Errorf("the checkout has %s commits", n)
 	}
-	in(t, dir, "fsck", "--strict")
+	gitOutput(t, dir, "fsck", "--strict")
 	dir, _ = b.mustCheckout(t, r.url, last)
 	wantFile(t, dir, "number", "29")
 	next := sent.Swap(0)
@@ -84,7 +84,7 @@ func TestACommitWithoutItsHistory(t *testing.T) {
 
 	b.bare = false
 	dir, _ = b.mustCheckout(t, r.url, last)
-	if n := in(t, dir, "rev-list", "--count", "HEAD"); n != "30" {
+	if n := gitOutput(t, dir, "rev-list", "--count", "HEAD"); n != "30" {
 		t.Errorf("the checkout of a job that sees its history has %s commits", n)
 	}
 	whole := sent.Swap(0)
@@ -99,7 +99,7 @@ func TestACommitWithoutItsHistory(t *testing.T) {
 }
 
 // A server that gives only what its branches point to gives whole histories.
-func TestAServerThatGivesNoCommitAlone(t *testing.T) {
+func TestShallowFetchFallsBackToFullHistory(t *testing.T) {
 	s := newServer(t)
 	r, before, _ := longHistory(t, s)
 	s.newest.Store(false)
@@ -112,7 +112,7 @@ func TestAServerThatGivesNoCommitAlone(t *testing.T) {
 }
 
 // A merge needs the history that its commits have in common.
-func TestAMergeNeedsTheHistory(t *testing.T) {
+func TestMergeFetchesHistory(t *testing.T) {
 	s := newServer(t)
 	r, _, last := longHistory(t, s)
 	r.git("checkout", "--quiet", "-b", "side", last+"~3")
@@ -140,7 +140,7 @@ func (r *repo) serveShallow(depth string) {
 }
 
 // What a shallow clone serves is built, with the history that it has.
-func TestAServerThatIsAShallowClone(t *testing.T) {
+func TestFetchFromShallowServer(t *testing.T) {
 	for _, newest := range []bool{true, false} {
 		for _, bare := range []bool{false, true} {
 			if bare && !newest {
@@ -154,19 +154,19 @@ func TestAServerThatIsAShallowClone(t *testing.T) {
 				history := func(commit, want string) {
 					t.Helper()
 					dir, _ := b.mustCheckout(t, r.url, commit)
-					if n := in(t, dir, "rev-list", "--count", "HEAD"); n != want && !bare {
+					if n := gitOutput(t, dir, "rev-list", "--count", "HEAD"); n != want && !bare {
 						t.Errorf("the checkout has %s commits, want %s", n, want)
 					}
-					in(t, dir, "fsck", "--strict")
+					gitOutput(t, dir, "fsck", "--strict")
 				}
 				r.serveShallow("1")
 				history(last, "1")
 				history(last, "1") // from the cache
-				next := r.pushed("file", "next")
+				next := r.commitAndPush("file", "next")
 				r.serveShallow("3")
 				history(next, "3")
 				history(last, "2")
-				latest := r.pushed("file", "latest")
+				latest := r.commitAndPush("file", "latest")
 				r.serveShallow("1000")
 				history(latest, "32")
 				history(last, "30")
@@ -180,7 +180,7 @@ func TestAServerThatIsAShallowClone(t *testing.T) {
 }
 
 // A merge needs more than the ends of two histories, and finds it once it is there.
-func TestAMergeFromAShallowClone(t *testing.T) {
+func TestMergeFromShallowServer(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	r, _, last := longHistory(t, s)
 	r.git("checkout", "--quiet", "-b", "side", last+"~3")

@@ -67,28 +67,28 @@ func (r Request) needsBranches() bool { return r.Tags && !r.Bare }
 // Source makes checkouts, several at the same time.
 type Source struct {
 	dir     string
-	run     *supervise.Runner
+	runner  *supervise.Runner
 	jobUser *supervise.User
 	path    string
 	access  access
 	limit   int64
 
-	credentials string
-	outage      outage.Waiter
-	maxSilence  time.Duration
-	lfs         bool // git-lfs is installed
+	credentials  string
+	outage       outage.Waiter
+	stallTimeout time.Duration
+	lfs          bool // git-lfs is installed
 
 	log     hclog.Logger
 	metrics *metrics
 
-	pruning sync.Mutex // held to measure and remove clones
-	known   sync.Map   // names of the servers whose commits jobs have got
+	pruning      sync.Mutex // held to measure and remove clones
+	knownServers sync.Map   // names of the servers whose commits jobs have got
 }
 
 // New creates the directory of the clones, checks that git is installed, and prunes clones
 // above the limit.
 func New(ctx context.Context, c Config) (*Source, error) {
-	s := &Source{dir: c.Dir, run: c.Runner, jobUser: c.JobUser, maxSilence: defaultMaxSilence, limit: c.Limit, credentials: c.Credentials, outage: c.Outage, log: c.Log, metrics: newMetrics(c.Metrics)}
+	s := &Source{dir: c.Dir, runner: c.Runner, jobUser: c.JobUser, stallTimeout: defaultStallTimeout, limit: c.Limit, credentials: c.Credentials, outage: c.Outage, log: c.Log, metrics: newMetrics(c.Metrics)}
 	if s.log == nil {
 		s.log = hclog.NewNullLogger()
 	}
@@ -99,7 +99,7 @@ func New(ctx context.Context, c Config) (*Source, error) {
 	}
 	git, err := exec.LookPath("git")
 	if err != nil {
-		return nil, fmt.Errorf("find git: %w; install git %s or later", err, oldest)
+		return nil, fmt.Errorf("find git: %w; install git %s or later", err, minGitVersion)
 	}
 	s.path = filepath.Dir(git)
 	if program, err := exec.LookPath("git-lfs"); err == nil {
@@ -115,20 +115,20 @@ func New(ctx context.Context, c Config) (*Source, error) {
 	if err := os.Chmod(s.dir, 0o700); err != nil {
 		return nil, fmt.Errorf("close clone cache to others: %w", err)
 	}
-	if err := s.clear(); err != nil {
+	if err := s.removeIncompleteClones(); err != nil {
 		return nil, err
 	}
 	if err := s.readAccess(ctx, c.Env); err != nil {
 		return nil, err
 	}
-	return s, s.prune(ctx)
+	return s, s.pruneToLimit(ctx)
 }
 
-// oldest is the first version of git that reads its whole configuration from the environment.
-const oldest = "2.32"
+// minGitVersion is the first version of git that reads its whole configuration from the environment.
+const minGitVersion = "2.32"
 
 func (s *Source) checkVersion(ctx context.Context) error {
-	said, ok, err := s.git(ctx, command{dir: "/", args: []string{"version"}})
+	said, ok, err := s.runGit(ctx, command{dir: "/", args: []string{"version"}})
 	if err != nil {
 		return fmt.Errorf("ask git for its version: %w", err)
 	}
@@ -137,7 +137,7 @@ func (s *Source) checkVersion(ctx context.Context) error {
 		return fmt.Errorf("ask git for its version: it says %q", strings.TrimSpace(said))
 	}
 	if major < 2 || major == 2 && minor < 32 {
-		return fmt.Errorf("git %d.%d is too old; install %s or later", major, minor, oldest)
+		return fmt.Errorf("git %d.%d is too old; install %s or later", major, minor, minGitVersion)
 	}
 	return nil
 }
@@ -154,15 +154,15 @@ func (s *Source) Prepare(ctx context.Context, r Request, dir string, log io.Writ
 		r.Commits, err = gitaddress.ParseCommits(r.Commits)
 	}
 	if err != nil {
-		return failure("%s", err)
+		return newFailure("%s", err)
 	}
-	d := &delivery{Source: s, log: log, merges: len(r.Commits) > 1}
-	err = d.repository(ctx, r, filepath.Join(dir, ".git"), 0)
+	d := &checkoutBuilder{Source: s, log: log, merges: len(r.Commits) > 1}
+	err = d.buildRepository(ctx, r, filepath.Join(dir, ".git"), 0)
 	if !d.fetched {
 		return err
 	}
 	// The job has what it needs, so a failure to prune must not fail it.
-	if e := s.prune(ctx); e != nil && ctx.Err() == nil {
+	if e := s.pruneToLimit(ctx); e != nil && ctx.Err() == nil {
 		s.log.Warn("could not prune git clones", "error", e)
 	}
 	return err

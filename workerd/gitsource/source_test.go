@@ -130,11 +130,11 @@ func head(t *testing.T, dir string) string {
 	return strings.TrimSpace(string(out))
 }
 
-func TestFetchesOnlyWhatIsMissing(t *testing.T) {
+func TestFetchSkipsCachedCommits(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
-	first := r.pushed("file", "one")
-	second := r.pushed("file", "two", "dir/other", "x")
+	first := r.commitAndPush("file", "one")
+	second := r.commitAndPush("file", "two", "dir/other", "x")
 	for i := range 3 {
 		dir, log := b.mustCheckout(t, r.url, second)
 		wantFile(t, dir, "file", "two")
@@ -152,19 +152,19 @@ func TestFetchesOnlyWhatIsMissing(t *testing.T) {
 	if s.fetches.Load() != before {
 		t.Error("fetched what was there")
 	}
-	third := r.pushed("file", "three")
+	third := r.commitAndPush("file", "three")
 	dir, _ = b.mustCheckout(t, r.url, third)
 	wantFile(t, dir, "file", "three")
 }
 
-func TestFetchesByHashOrLooksEverywhere(t *testing.T) {
+func TestFetchByHashFallsBackToAllRefs(t *testing.T) {
 	for _, newest := range []bool{true, false} {
 		t.Run(fmt.Sprintf("protocol 2 is %v", newest), func(t *testing.T) {
 			s, b := newServer(t), newFixture(t)
 			s.newest.Store(newest)
 			r := s.repo(t, "project")
-			hidden := r.pushed("file", "below a branch")
-			r.pushed("file", "tip")
+			hidden := r.commitAndPush("file", "below a branch")
+			r.commitAndPush("file", "tip")
 			r.git("checkout", "--quiet", "--detach")
 			proposed := r.commit("file", "proposed")
 			r.push("refs/merge-requests/7/head")
@@ -179,11 +179,11 @@ func TestFetchesByHashOrLooksEverywhere(t *testing.T) {
 	}
 }
 
-func TestMergesOntoTheFirst(t *testing.T) {
+func TestMergeOntoFirstCommit(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
-	base := r.pushed("a", "1\n", "b", "1\n")
-	main := r.pushed("a", "2\n")
+	base := r.commitAndPush("a", "1\n", "b", "1\n")
+	main := r.commitAndPush("a", "2\n")
 	r.git("checkout", "--quiet", "-b", "topic", base)
 	topic := r.commit("b", "2\n")
 	r.push("refs/heads/topic")
@@ -213,7 +213,7 @@ func TestMergesOntoTheFirst(t *testing.T) {
 func TestCheckoutIsPrivate(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
-	commit := r.pushed("file", "one")
+	commit := r.commitAndPush("file", "one")
 	dir, _ := b.mustCheckout(t, r.url, commit)
 	info, err := os.Stat(b.dir)
 	if err != nil || info.Mode().Perm() != 0o700 {
@@ -248,7 +248,7 @@ func TestCheckoutIsPrivate(t *testing.T) {
 }
 
 // Checkouts may be on another disk than the clones.
-func TestACheckoutOnAnotherDisk(t *testing.T) {
+func TestCheckoutOnAnotherDisk(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	work, err := os.MkdirTemp("/dev/shm", "weir-test-")
@@ -260,15 +260,15 @@ func TestACheckoutOnAnotherDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.work = work
-	dir, _ := b.mustCheckout(t, r.url, r.pushed("file", "one"))
+	dir, _ := b.mustCheckout(t, r.url, r.commitAndPush("file", "one"))
 	wantFile(t, dir, "file", "one")
 }
 
-func TestWhoIsToBlame(t *testing.T) {
+func TestFailureClassification(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	b.tags = true
 	r := s.repo(t, "project")
-	commit := r.pushed("file", "x")
+	commit := r.commitAndPush("file", "x")
 	_, _, err := b.checkout(t.Context(), s.URL+"/no-such.git", commit)
 	wantFailure(t, err, "no-such.git", "not found")
 	_, _, err = b.checkout(t.Context(), "http://user:hunter2@"+strings.TrimPrefix(s.URL, "http://")+"/project.git", commit)
@@ -294,7 +294,7 @@ func TestWhoIsToBlame(t *testing.T) {
 	}
 	s.before.Store(nil)
 	b.mustCheckout(t, r.url, commit)
-	later := r.pushed("file", "y")
+	later := r.commitAndPush("file", "y")
 	s.Close()
 	_, log, err := b.checkout(t.Context(), r.url, later)
 	if _, away := errors.AsType[*outage.Error](err); !away {
@@ -308,10 +308,10 @@ func TestWhoIsToBlame(t *testing.T) {
 	b.mustCheckout(t, r.url, commit) // what is there needs no server
 }
 
-func TestManyAtOnceFetchOnce(t *testing.T) {
+func TestConcurrentCheckoutsFetchOnce(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
-	commit := r.pushed("file", "x")
+	commit := r.commitAndPush("file", "x")
 	var group errgroup.Group
 	for range 6 {
 		group.Go(func() error {

@@ -16,23 +16,23 @@ import (
 // even those back. Git's own limit on slow transfers cannot tell that from a dead server, and
 // exists only for HTTP. So the worker watches for signs of life itself.
 const (
-	// defaultMaxSilence is how long a server may send nothing at all. It doubles with each try.
-	defaultMaxSilence = 3 * time.Minute
-	maxSilentTries    = 3
+	// defaultStallTimeout is how long a server may send nothing at all. It doubles with each try.
+	defaultStallTimeout = 3 * time.Minute
+	maxStalls           = 3
 )
 
 // contactServer runs a git command that talks to the clone's server. It ends the command with an
 // *outage.Error if the server has died.
 func (c *clone) contactServer(ctx context.Context, cmd command) (said string, ok bool, err error) {
-	if cmd.trace, err = c.input(""); err != nil {
+	if cmd.trace, err = c.tempInputFile(""); err != nil {
 		return "", false, err
 	}
 	defer cmd.trace.Close()
-	cmd.ssh, cmd.env = bySSH(c.url), append(cmd.env, "GIT_TRACE_PACKET=3")
+	cmd.ssh, cmd.env = usesSSH(c.url), append(cmd.env, "GIT_TRACE_PACKET=3")
 	watched, stop := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup
 	watcher.Go(func() { stop(c.watchServer(watched, cmd.trace)) })
-	said, ok, err = c.git(watched, cmd)
+	said, ok, err = c.runGit(watched, cmd)
 	stop(nil)
 	watcher.Wait()
 	return said, ok, err
@@ -41,7 +41,7 @@ func (c *clone) contactServer(ctx context.Context, cmd command) (said string, ok
 // watchServer returns when ctx ends, or with the reason to give up on the server. Git traces all
 // packets before the pack, and writes the pack to the clone.
 func (c *clone) watchServer(ctx context.Context, trace *os.File) error {
-	tick := time.NewTicker(c.maxSilence / 20)
+	tick := time.NewTicker(c.stallTimeout / 20)
 	defer tick.Stop()
 	received, lastSign := int64(0), time.Now()
 	for {
@@ -55,16 +55,16 @@ func (c *clone) watchServer(ctx context.Context, trace *os.File) error {
 		if stored+traced != received || bytes.Contains(end, []byte("sideband< 0000")) { // git may work on a complete pack for long
 			received, lastSign = stored+traced, time.Now()
 		}
-		limit := c.maxSilence << c.silentTries
+		limit := c.stallTimeout << c.stalls
 		if traced == int64(len(end)) && !bytes.Contains(end, []byte("< ")) {
 			limit /= 3 // the server has not even greeted
 		}
 		if silence := time.Since(lastSign); silence >= limit {
 			err := fmt.Errorf("it sent nothing for %v", silence.Round(time.Second))
-			if c.silentTries++; c.silentTries == maxSilentTries {
-				return fmt.Errorf("%s accepts requests, but %w", c.server(), err)
+			if c.stalls++; c.stalls == maxStalls {
+				return fmt.Errorf("%s accepts requests, but %w", c.serverName(), err)
 			}
-			return &outage.Error{Service: c.server(), Err: err}
+			return &outage.Error{Service: c.serverName(), Err: err}
 		}
 	}
 }

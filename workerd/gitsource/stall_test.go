@@ -33,17 +33,17 @@ func (s *server) delayPack(prepare func(w http.ResponseWriter, r *http.Request))
 func TestSlowAndDeadServers(t *testing.T) {
 	t.Parallel()
 	s, b := newServer(t), newFixture(t)
-	b.maxSilence, b.outage.Limit = 4*time.Second, time.Minute
+	b.stallTimeout, b.outage.Limit = 4*time.Second, time.Minute
 	r := s.repo(t, "project")
 	var packs atomic.Int64
 	s.delayPack(func(w http.ResponseWriter, _ *http.Request) {
 		packs.Add(1)
-		for end := time.Now().Add(2 * b.maxSilence); time.Now().Before(end); time.Sleep(b.maxSilence / 20) {
+		for end := time.Now().Add(2 * b.stallTimeout); time.Now().Before(end); time.Sleep(b.stallTimeout / 20) {
 			_, _ = io.WriteString(w, "0005\x01")
 			_ = http.NewResponseController(w).Flush()
 		}
 	})
-	if _, log := b.mustCheckout(t, r.url, r.pushed("file", "slow")); packs.Load() != 1 {
+	if _, log := b.mustCheckout(t, r.url, r.commitAndPush("file", "slow")); packs.Load() != 1 {
 		t.Errorf("a slow server was asked for %d packs; log %q", packs.Load(), log)
 	}
 	s.delayPack(func(w http.ResponseWriter, r *http.Request) {
@@ -52,7 +52,7 @@ func TestSlowAndDeadServers(t *testing.T) {
 			<-r.Context().Done()
 		}
 	})
-	if _, log := b.mustCheckout(t, r.url, r.pushed("file", "dead")); !strings.Contains(log, "it sent nothing for") {
+	if _, log := b.mustCheckout(t, r.url, r.commitAndPush("file", "dead")); !strings.Contains(log, "it sent nothing for") {
 		t.Errorf("log %q", log)
 	}
 }
@@ -61,10 +61,10 @@ func TestSlowAndDeadServers(t *testing.T) {
 func TestTraceShowsTheEndOfAPack(t *testing.T) {
 	s := newServer(t)
 	r := s.repo(t, "project")
-	r.pushed("file", "x")
+	r.commitAndPush("file", "x")
 	for _, version := range []string{"0", "2"} {
 		t.Setenv("GIT_TRACE_PACKET", "1")
-		trace := in(t, t.TempDir(), "-c", "protocol.version="+version, "clone", "--quiet", "--bare", r.url, ".")
+		trace := gitOutput(t, t.TempDir(), "-c", "protocol.version="+version, "clone", "--quiet", "--bare", r.url, ".")
 		if !strings.Contains(trace[max(0, len(trace)-1024):], "sideband< 0000") {
 			t.Errorf("protocol %s: %s", version, trace)
 		}

@@ -16,28 +16,28 @@ type submodule struct {
 	name, path, url string
 	commits         []string // one, or more if commits are merged
 	shallow         bool     // the job needs no history
-	left            bool     // git skips it
+	skipped         bool     // git skips it
 }
 
-// submodules returns the submodules of some commits. It skips entries that it does not
+// listSubmodules returns the submodules of some commits. It skips entries that it does not
 // understand; git reports them during the checkout.
-func (c *clone) submodules(ctx context.Context, commits []string) ([]submodule, error) {
+func (c *clone) listSubmodules(ctx context.Context, commits []string) ([]submodule, error) {
 	var all []submodule
 	for _, commit := range commits {
-		declared, err := c.declared(ctx, commit)
+		declared, err := c.readGitmodules(ctx, commit)
 		if err != nil || len(declared) == 0 {
 			if err != nil {
 				return nil, err
 			}
 			continue
 		}
-		links, err := c.links(ctx, commit, declared)
+		links, err := c.readGitlinks(ctx, commit, declared)
 		if err != nil {
 			return nil, err
 		}
 		for _, m := range declared {
 			link := links[m.path]
-			if link == "" || m.url == "" || m.left {
+			if link == "" || m.url == "" || m.skipped {
 				continue
 			}
 			i := slices.IndexFunc(all, func(o submodule) bool { return o.name == m.name && o.url == m.url })
@@ -53,9 +53,9 @@ func (c *clone) submodules(ctx context.Context, commits []string) ([]submodule, 
 	return all, nil
 }
 
-// declared reads the .gitmodules file of a commit.
-func (c *clone) declared(ctx context.Context, commit string) (all []submodule, err error) {
-	text, ok, err := c.read(ctx, "config", "--blob", commit+":.gitmodules", "--null", "--list")
+// readGitmodules reads the .gitmodules file of a commit.
+func (c *clone) readGitmodules(ctx context.Context, commit string) (all []submodule, err error) {
+	text, ok, err := c.readGitOutput(ctx, "config", "--blob", commit+":.gitmodules", "--null", "--list")
 	if err != nil || !ok {
 		return nil, err
 	}
@@ -81,24 +81,24 @@ func (c *clone) declared(ctx context.Context, commit string) (all []submodule, e
 		case "shallow":
 			m.shallow = !hasValue || slices.Contains([]string{"true", "yes", "on", "1"}, strings.ToLower(value))
 		case "update":
-			m.left = value == "none"
+			m.skipped = value == "none"
 		}
 	}
 	if len(all) > maxModules {
-		return nil, failure("commit %s names %d submodules: at most %d can be checked out", commit, len(all), maxModules)
+		return nil, newFailure("commit %s names %d submodules: at most %d can be checked out", commit, len(all), maxModules)
 	}
 	return all, nil
 }
 
-// links returns the commits of submodules by path.
-func (c *clone) links(ctx context.Context, commit string, modules []submodule) (map[string]string, error) {
+// readGitlinks returns the commits of submodules by path.
+func (c *clone) readGitlinks(ctx context.Context, commit string, modules []submodule) (map[string]string, error) {
 	args := []string{"--literal-pathspecs", "ls-tree", "-z", commit, "--"}
 	for _, m := range modules {
 		if m.path != "" {
 			args = append(args, m.path)
 		}
 	}
-	text, ok, err := c.read(ctx, args...)
+	text, ok, err := c.readGitOutput(ctx, args...)
 	if err != nil || !ok {
 		return nil, err
 	}
@@ -115,18 +115,18 @@ func (c *clone) links(ctx context.Context, commit string, modules []submodule) (
 // maxText limits the size of .gitmodules in bytes.
 const maxText = 1 << 20
 
-// read runs git in the clone and returns its output.
-func (c *clone) read(ctx context.Context, args ...string) (text string, ok bool, err error) {
-	var b bounded
-	_, ok, err = c.git(ctx, command{dir: c.dir, args: args, env: []string{"GIT_DIR=" + c.bare}, log: &b})
+// readGitOutput runs git in the clone and returns its output.
+func (c *clone) readGitOutput(ctx context.Context, args ...string) (text string, ok bool, err error) {
+	var b boundedBuffer
+	_, ok, err = c.runGit(ctx, command{dir: c.dir, args: args, env: []string{"GIT_DIR=" + c.bare}, log: &b})
 	return string(b), ok, err
 }
 
-type bounded []byte
+type boundedBuffer []byte
 
-func (b *bounded) Write(p []byte) (int, error) {
+func (b *boundedBuffer) Write(p []byte) (int, error) {
 	if len(*b)+len(p) > maxText {
-		return 0, failure("the repository's .gitmodules or .lfsconfig is larger than %d bytes", maxText)
+		return 0, newFailure("the repository's .gitmodules or .lfsconfig is larger than %d bytes", maxText)
 	}
 	*b = append(*b, p...)
 	return len(p), nil
@@ -136,24 +136,24 @@ func (b *bounded) Write(p []byte) (int, error) {
 // has written there so far.
 func (m submodule) gitDir(all string) (string, error) {
 	if !filepath.IsLocal(m.name) || filepath.Clean(m.name) == "." || strings.Contains(m.name, `\`) {
-		return "", failure("%q is not a valid name for a submodule", m.name)
+		return "", newFailure("%q is not a valid name for a submodule", m.name)
 	}
 	for part := range strings.SplitSeq(m.name, "/") {
 		if len(part) > 200 || len(m.name) > 1000 {
-			return "", failure("its name is too long: %d bytes", len(m.name))
+			return "", newFailure("its name is too long: %d bytes", len(m.name))
 		}
 	}
 	dir := filepath.Join(all, m.name)
 	for d := filepath.Dir(dir); d != all; d = filepath.Dir(d) {
 		if _, err := os.Lstat(filepath.Join(d, "HEAD")); err == nil {
-			return "", failure("its repository would be inside that of another submodule: rename it from %q", m.name)
+			return "", newFailure("its repository would be inside that of another submodule: rename it from %q", m.name)
 		}
 	}
 	return dir, nil
 }
 
-// address returns the address of a submodule.
-func (m submodule) address(parent string) (string, error) {
+// resolveURL returns the address of a submodule.
+func (m submodule) resolveURL(parent string) (string, error) {
 	return checkNamedAddress(relativeTo(parent, m.url))
 }
 
@@ -161,7 +161,7 @@ func (m submodule) address(parent string) (string, error) {
 func checkNamedAddress(url string) (string, error) {
 	url = gitaddress.WithoutWebUser(url)
 	if _, err := gitaddress.Parse(url); err != nil {
-		return "", failure("%s", err)
+		return "", newFailure("%s", err)
 	}
 	return url, nil
 }

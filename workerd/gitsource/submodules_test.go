@@ -13,11 +13,11 @@ import (
 func TestSubmodulesRecursively(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	inner, outer, r := s.repo(t, "inner"), s.repo(t, "outer"), s.repo(t, "project")
-	innerHash := inner.pushed("file", "inner")
+	innerHash := inner.commitAndPush("file", "inner")
 	addSubmodule(outer, "deep", inner.url, innerHash)
-	outerHash := outer.pushed("file", "outer")
+	outerHash := outer.commitAndPush("file", "outer")
 	addSubmodule(r, "lib", "../outer.git", outerHash) // relative to the repository's own address
-	commit := r.pushed("file", "project")
+	commit := r.commitAndPush("file", "project")
 	dir, _ := b.mustCheckout(t, r.url, commit)
 	wantFile(t, dir, "file", "project")
 	wantFile(t, dir, "lib/file", "outer")
@@ -39,10 +39,10 @@ func addSubmodule(r *repo, path, url, hash string) {
 	r.git("commit", "--quiet", "--message", "add submodule")
 }
 
-func TestSubmodulesThatAreNotThere(t *testing.T) {
+func TestSubmodulesMissing(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	sub, r := s.repo(t, "sub"), s.repo(t, "project")
-	sub.pushed("file", "x")
+	sub.commitAndPush("file", "x")
 	addSubmodule(r, "lib", sub.url, strings.Repeat("e", 40))
 	r.push("refs/heads/main")
 	_, _, err := b.checkout(t.Context(), r.url, r.head())
@@ -60,7 +60,7 @@ func TestSubmodulesThatAreNotThere(t *testing.T) {
 func TestHostileSubmodules(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
-	victim := r.pushed("file", "x")
+	victim := r.commitAndPush("file", "x")
 	open := t.TempDir() // anybody may write here, so only git's own rules protect it
 	for _, dir := range []string{open, filepath.Dir(open)} {
 		if err := os.Chmod(dir, 0o777); err != nil {
@@ -106,7 +106,7 @@ func TestHostileSubmodules(t *testing.T) {
 func TestHostileNamesOfSubmodules(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	sub, r := s.repo(t, "sub"), s.repo(t, "project")
-	hash := sub.pushed("file", "x")
+	hash := sub.commitAndPush("file", "x")
 	entry := func(name, path string) string {
 		return fmt.Sprintf("[submodule %q]\n\tpath = %s\n\turl = %s\n", name, path, sub.url)
 	}
@@ -155,10 +155,10 @@ func manyModules(url string) string {
 }
 
 // A few commits that name each other several times ask for more than anybody can have.
-func TestSubmodulesThatMultiply(t *testing.T) {
+func TestSubmoduleCountIsLimited(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
-	commit := r.pushed("file", "x")
+	commit := r.commitAndPush("file", "x")
 	for range maxDepth + 1 {
 		addSubmodule(r, "lib", r.url, commit)
 		commit = r.head()
@@ -174,11 +174,11 @@ func TestPrivateSubmodules(t *testing.T) {
 	const password = "hunter2-of-git"
 	s, b := newServer(t), newFixture(t)
 	inner, outer, r := s.repo(t, "inner"), s.repo(t, "outer"), s.repo(t, "project")
-	innerOld := inner.pushed("file", "old")
-	innerHash := inner.pushed("file", "inner")
+	innerOld := inner.commitAndPush("file", "old")
+	innerHash := inner.commitAndPush("file", "inner")
 	addSubmodule(outer, "deep", "./../inner.git", innerHash)
-	addSubmodule(r, "lib", strings.Replace(outer.url, "http://", "http://ann@", 1), outer.pushed("file", "outer"))
-	commit := r.pushed("file", "project")
+	addSubmodule(r, "lib", strings.Replace(outer.url, "http://", "http://ann@", 1), outer.commitAndPush("file", "outer"))
+	commit := r.commitAndPush("file", "project")
 	ask := http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if user, pass, _ := req.BasicAuth(); user+":"+pass != "robot:"+password {
 			w.Header().Set("WWW-Authenticate", "Basic")
@@ -196,13 +196,13 @@ func TestPrivateSubmodules(t *testing.T) {
 	wantFile(t, dir, "lib/file", "outer")
 	wantFile(t, dir, "lib/deep/file", "inner")
 	wantNowhere(t, password, b.dir, b.work)
-	if got := in(t, filepath.Join(dir, "lib", "deep"), "log", "--format=%H"); got != innerHash+"\n"+innerOld {
+	if got := gitOutput(t, filepath.Join(dir, "lib", "deep"), "log", "--format=%H"); got != innerHash+"\n"+innerOld {
 		t.Errorf("the history of a submodule: %s", got)
 	}
-	if url := in(t, filepath.Join(dir, "lib", "deep"), "config", "remote.origin.url"); url != inner.url {
+	if url := gitOutput(t, filepath.Join(dir, "lib", "deep"), "config", "remote.origin.url"); url != inner.url {
 		t.Errorf("the submodule's origin is %s", url)
 	}
-	if said := in(t, dir, "submodule", "status", "--recursive") + in(t, dir, "status", "--porcelain"); strings.ContainsAny(said, "+-U?") {
+	if said := gitOutput(t, dir, "submodule", "status", "--recursive") + gitOutput(t, dir, "status", "--porcelain"); strings.ContainsAny(said, "+-U?") {
 		t.Errorf("git finds the checkout changed: %s", said)
 	}
 	before := s.fetches.Load()
@@ -240,16 +240,16 @@ func wantNowhere(t *testing.T, secret string, roots ...string) {
 func TestSubmodulesOfAMerge(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	sub, r := s.repo(t, "sub"), s.repo(t, "project")
-	sub.pushed("file", "old")
-	hash := sub.pushed("file", "new")
+	sub.commitAndPush("file", "old")
+	hash := sub.commitAndPush("file", "new")
 	addSubmodule(r, "lib", s.URL+"/nosuch.git", hash)
-	broken := r.pushed("file", "x")
+	broken := r.commitAndPush("file", "x")
 	r.git("checkout", "--quiet", "-b", "mend")
 	addSubmodule(r, "lib", sub.url+"\n\tshallow = true", hash)
 	mended := r.commit()
 	r.push("refs/heads/mend")
 	r.git("checkout", "--quiet", "main")
-	later := r.pushed("other", "y")
+	later := r.commitAndPush("other", "y")
 
 	_, _, err := b.checkout(t.Context(), r.url, broken)
 	wantFailure(t, err, "submodule lib: ", "nosuch.git")
@@ -258,7 +258,7 @@ func TestSubmodulesOfAMerge(t *testing.T) {
 	if !strings.Contains(log, "Leaving out submodule lib, which the merge may not need: ") {
 		t.Errorf("log %q", log)
 	}
-	if n := in(t, filepath.Join(dir, "lib"), "rev-list", "--count", "HEAD"); n != "1" {
+	if n := gitOutput(t, filepath.Join(dir, "lib"), "rev-list", "--count", "HEAD"); n != "1" {
 		t.Errorf("%s commits of a submodule without history", n)
 	}
 	_, log, err = b.checkout(t.Context(), r.url, later, broken)
@@ -284,7 +284,7 @@ func TestAddressesOfSubmodules(t *testing.T) {
 		{"https://h/org/repo", "h:-x", ""},
 		{"https://h/org/repo", "../../../../x", ""},
 	} {
-		got, err := submodule{url: c.url}.address(c.parent)
+		got, err := submodule{url: c.url}.resolveURL(c.parent)
 		if got != c.want || (err == nil) != (c.want != "") {
 			t.Errorf("%s of %s: %q, %v; want %q", c.url, c.parent, got, err, c.want)
 		}

@@ -37,11 +37,11 @@ func listen(t *testing.T, answer func(*net.TCPConn)) (address string) {
 }
 
 // A git daemon serves git:// addresses.
-func TestOverGitsOwnProtocol(t *testing.T) {
+func TestFetchOverGitProtocol(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
-	hidden := r.pushed("file", "one")
-	tip := r.pushed("file", "two")
+	hidden := r.commitAndPush("file", "one")
+	tip := r.commitAndPush("file", "two")
 	url := "git://" + listen(t, func(conn *net.TCPConn) {
 		defer conn.Close()
 		socket, err := conn.File()
@@ -75,7 +75,7 @@ func TestOverSSH(t *testing.T) {
 		t.Skip("only root can show another /etc/ssh")
 	}
 	s := newServer(t)
-	commit := s.repo(t, "project").pushed("file", "over ssh")
+	commit := s.repo(t, "project").commitAndPush("file", "over ssh")
 	for _, uid := range []int{0, daemon} {
 		t.Run(fmt.Sprintf("user %d", uid), func(t *testing.T) {
 			etc := t.TempDir()
@@ -105,7 +105,7 @@ func TestAsSomebodyOverSSH(t *testing.T) {
 		t.Skip("TestOverSSH runs it")
 	}
 	b := newFixture(t)
-	t.Logf("commands run in a %s", b.run.Mode)
+	t.Logf("commands run in a %s", b.runner.Mode)
 	dir, _ := b.mustCheckout(t, url, os.Getenv(sshCommit))
 	wantFile(t, dir, "file", "over ssh")
 	_, _, err := b.checkout(t.Context(), url+"-not", os.Getenv(sshCommit))

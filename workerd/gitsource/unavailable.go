@@ -15,17 +15,17 @@ import (
 	"github.com/weirbuild/weir/workerd/outage"
 )
 
-// await is hold for a server that may be unavailable. It does not lock the clone between two
+// lockWithRetry is hold for a server that may be unavailable. It does not lock the clone between two
 // tries, so other jobs can use what the clone has.
-func (c *clone) await(ctx context.Context, r Request, rebuild bool) (unlock func(), err error) {
+func (c *clone) lockWithRetry(ctx context.Context, r Request, rebuild bool) (unlock func(), err error) {
 	away := false
-	err = c.waiter().Do(ctx, c.out, func(ctx context.Context) (err error) {
+	err = c.outageWaiter().Do(ctx, c.out, func(ctx context.Context) (err error) {
 		if away { // the fetch would hold the lock for minutes if the server does not answer
-			if err := c.answers(ctx); err != nil {
+			if err := c.probeServer(ctx); err != nil {
 				return err
 			}
 		}
-		if unlock, err = c.hold(ctx, r, rebuild); err == nil {
+		if unlock, err = c.lockUpToDate(ctx, r, rebuild); err == nil {
 			rebuild = false
 			if err = c.fetchLFS(ctx); err != nil {
 				unlock()
@@ -35,65 +35,65 @@ func (c *clone) await(ctx context.Context, r Request, rebuild bool) (unlock func
 		return err
 	})
 	if none, ok := errors.AsType[*outage.NoHostError](err); ok {
-		err = failure("%s cannot be read: %s", c.url, none)
+		err = newFailure("%s cannot be read: %s", c.url, none)
 	}
 	if err == nil {
-		c.known.Store(c.server(), true)
+		c.knownServers.Store(c.serverName(), true)
 	}
 	return unlock, err
 }
 
-// waiter returns the waiter for the clone's server.
-func (c *clone) waiter() outage.Waiter {
+// outageWaiter returns the waiter for the clone's server.
+func (c *clone) outageWaiter() outage.Waiter {
 	w := c.outage
-	_, w.Known = c.known.Load(c.server())
+	_, w.Known = c.knownServers.Load(c.serverName())
 	return w
 }
 
-// askTimeout is how long git may take to find out whether a server answers.
-const askTimeout = 20 * time.Second
+// probeTimeout is how long git may take to find out whether a server answers.
+const probeTimeout = 20 * time.Second
 
-// answers checks that the server answers, even if it refuses the repository.
-func (c *clone) answers(ctx context.Context) error {
-	err := c.askDirectly(ctx)
+// probeServer checks that the server answers, even if it refuses the repository.
+func (c *clone) probeServer(ctx context.Context) error {
+	err := c.probeDirectly(ctx)
 	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
 		return nil // git has its own authorities, and says so if they do not trust it either
 	}
 	if err == nil || !c.access.indirect {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	if said, ok, _ := c.git(ctx, c.listCommand(io.Discard, []string{"--heads"})); ok || faultOf(said) == faultRefused {
+	if said, ok, _ := c.runGit(ctx, c.listCommand(io.Discard, []string{"--heads"})); ok || classifyFault(said) == faultRefused {
 		return nil
 	}
 	return err
 }
 
-// askDirectly asks the server without git.
-func (c *clone) askDirectly(ctx context.Context) error {
-	switch a := c.address(); a.Transport {
+// probeDirectly asks the server without git.
+func (c *clone) probeDirectly(ctx context.Context) error {
+	switch a := c.parsedAddress(); a.Transport {
 	case "ssh":
-		return c.askSSH(ctx)
+		return c.probeSSH(ctx)
 	case "git":
-		return outage.Ask(ctx, c.server(), net.JoinHostPort(a.Host, cmp.Or(a.Port, "9418")), "")
+		return outage.Ask(ctx, c.serverName(), net.JoinHostPort(a.Host, cmp.Or(a.Port, "9418")), "")
 	}
-	return outage.AskHTTP(ctx, c.server(), strings.TrimSuffix(c.url, "/")+"/info/refs?service=git-upload-pack")
+	return outage.AskHTTP(ctx, c.serverName(), strings.TrimSuffix(c.url, "/")+"/info/refs?service=git-upload-pack")
 }
 
-// askSSH connects to the address that the ssh program would use, unless it uses a jump host or
+// probeSSH connects to the address that the ssh program would use, unless it uses a jump host or
 // is an unknown program.
-func (c *clone) askSSH(ctx context.Context) error {
+func (c *clone) probeSSH(ctx context.Context) error {
 	if !c.access.openSSH {
 		return nil
 	}
-	a := c.address()
+	a := c.parsedAddress()
 	args := []string{"-G", "--", strings.TrimPrefix(a.User+"@"+a.Host, "@")}
 	if a.Port != "" {
 		args = append([]string{"-p", a.Port}, args...)
 	}
 	args = append([]string{"-c", c.access.ssh + ` "$@"`, "ssh"}, args...)
-	said, ok, err := c.git(ctx, command{program: "sh", dir: c.dir, args: args, ssh: true})
+	said, ok, err := c.runGit(ctx, command{program: "sh", dir: c.dir, args: args, ssh: true})
 	if err != nil || !ok {
 		return err
 	}
@@ -107,32 +107,32 @@ func (c *clone) askSSH(ctx context.Context) error {
 			return nil
 		}
 	}
-	return outage.Ask(ctx, c.server(), net.JoinHostPort(settings["hostname"], settings["port"]), "SSH-")
+	return outage.Ask(ctx, c.serverName(), net.JoinHostPort(settings["hostname"], settings["port"]), "SSH-")
 }
 
-// address returns the parts of the clone's address.
-func (c *clone) address() gitaddress.Address {
+// parsedAddress returns the parts of the clone's address.
+func (c *clone) parsedAddress() gitaddress.Address {
 	a, _ := gitaddress.Parse(c.url) // Prepare has checked it
 	return a
 }
 
-// server returns the server's name for people.
-func (c *clone) server() string {
-	a := c.address()
+// serverName returns the server's name for people.
+func (c *clone) serverName() string {
+	a := c.parsedAddress()
 	return "git server " + strings.TrimSuffix(net.JoinHostPort(a.Host, a.Port), ":")
 }
 
-// maxStumbles is how often a server that answers may break off a fetch.
-const maxStumbles = 6
+// maxBrokenFetches is how often a server that answers may break off a fetch.
+const maxBrokenFetches = 6
 
-// stumbled returns the error for a failed fetch of a repository that the server offers.
-func (c *clone) stumbled(why string) error {
-	c.stumbles++
+// recordBrokenFetch returns the error for a failed fetch of a repository that the server offers.
+func (c *clone) recordBrokenFetch(why string) error {
+	c.brokenFetches++
 	switch {
-	case c.shallow && c.stumbles > 1:
-		return errWhole
-	case c.stumbles >= maxStumbles:
+	case c.shallow && c.brokenFetches > 1:
+		return errNoShallowFetch
+	case c.brokenFetches >= maxBrokenFetches:
 		return fmt.Errorf("fetch %s: %s", c.url, why)
 	}
-	return &outage.Error{Service: c.server(), Err: errors.New(why)}
+	return &outage.Error{Service: c.serverName(), Err: errors.New(why)}
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/weirbuild/weir/workerd/outage"
 )
 
-// troubled makes the server fail some requests before it answers again.
-func (s *server) troubled(requests int64, fail http.HandlerFunc) {
+// failRequests makes the server fail some requests before it answers again.
+func (s *server) failRequests(requests int64, fail http.HandlerFunc) {
 	var left atomic.Int64
 	left.Store(requests)
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -40,7 +40,7 @@ func hangUp(w http.ResponseWriter, _ *http.Request) {
 }
 
 // A server that is away for a moment costs a build some time, and nothing else.
-func TestWaitsForAServer(t *testing.T) {
+func TestServerOutageIsRetried(t *testing.T) {
 	s := newServer(t)
 	r := s.repo(t, "project")
 	for bare, fail := range map[bool]http.HandlerFunc{
@@ -50,8 +50,8 @@ func TestWaitsForAServer(t *testing.T) {
 		b := newFixture(t)
 		b.outage.Limit, b.bare, b.tags = time.Minute, bare, true
 		content := fmt.Sprint(bare)
-		commit := r.pushed("file", content)
-		s.troubled(4, fail) // tags, the fetch, and two questions
+		commit := r.commitAndPush("file", content)
+		s.failRequests(4, fail) // tags, the fetch, and two questions
 		dir, log := b.mustCheckout(t, r.url, commit)
 		wantFile(t, dir, "file", content)
 		if !strings.Contains(log, "git server 127.0.0.1:") || !strings.Contains(log, "is unavailable") {
@@ -61,11 +61,11 @@ func TestWaitsForAServer(t *testing.T) {
 }
 
 // One that breaks off what it sends, and answers otherwise, is tried again too.
-func TestAFetchThatBreaksOff(t *testing.T) {
+func TestBrokenFetchIsRetried(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	b.outage.Limit = time.Minute
 	r := s.repo(t, "project")
-	commit := r.pushed("file", "x")
+	commit := r.commitAndPush("file", "x")
 	broken := false
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
@@ -87,14 +87,14 @@ func TestAFetchThatBreaksOff(t *testing.T) {
 }
 
 // Jobs whose commits are here go on while another waits for the server.
-func TestAWaitHoldsUpNobody(t *testing.T) {
+func TestOutageDoesNotBlockCachedCheckouts(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	b.outage.Limit = 5 * time.Minute
 	r := s.repo(t, "project")
-	here := r.pushed("file", "here")
+	here := r.commitAndPush("file", "here")
 	b.mustCheckout(t, r.url, here)
-	next := r.pushed("file", "next")
-	s.troubled(1<<40, hangUp)
+	next := r.commitAndPush("file", "next")
+	s.failRequests(1<<40, hangUp)
 
 	ctx, cancel := context.WithCancelCause(t.Context())
 	waits, cancelled := make(chan struct{}), errors.New("cancelled")
@@ -127,7 +127,7 @@ func (w *firstWrite) Write(p []byte) (int, error) {
 }
 
 // Over ssh the server is asked where the ssh program would find it.
-func TestAsksAnSSHServer(t *testing.T) {
+func TestProbeSSH(t *testing.T) {
 	if _, err := exec.LookPath("ssh"); err != nil {
 		t.Skip(err)
 	}
@@ -139,7 +139,7 @@ func TestAsksAnSSHServer(t *testing.T) {
 	silent := listen(t, func(conn *net.TCPConn) { conn.Close() })
 	for address, answers := range map[string]bool{greets: true, silent: false} {
 		c := b.cloneOf(Request{URL: "ssh://git@" + address + "/project.git", Commits: []string{strings.Repeat("a", 40)}}, io.Discard)
-		err := c.answers(t.Context())
+		err := c.probeServer(t.Context())
 		if away, ok := errors.AsType[*outage.Error](err); ok == answers || ok && away.Service != "git server "+address || !ok && err != nil {
 			t.Errorf("%s: %v", address, err)
 		}
@@ -147,7 +147,7 @@ func TestAsksAnSSHServer(t *testing.T) {
 }
 
 // A wrong address is the job's mistake, and told soon.
-func TestAnAddressWithoutAHost(t *testing.T) {
+func TestUnknownHostFailsQuickly(t *testing.T) {
 	b := newFixture(t)
 	b.outage.Limit = time.Minute
 	r := Request{URL: "http://git..nowhere/project.git", Commits: []string{strings.Repeat("a", 40)}} // no name server is asked for such a name
@@ -155,11 +155,11 @@ func TestAnAddressWithoutAHost(t *testing.T) {
 }
 
 // A proxy that asks for the login or redirects still answers while the server behind it is away.
-func TestWaitsForAServerBehindAProxy(t *testing.T) {
+func TestServerOutageBehindProxyIsRetried(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	b.outage.Limit = 5 * time.Minute
 	r := s.repo(t, "project")
-	commit := r.pushed("file", "x")
+	commit := r.commitAndPush("file", "x")
 	log := &firstWrite{of: "trying again", done: make(chan struct{})}
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
@@ -180,14 +180,14 @@ func TestWaitsForAServerBehindAProxy(t *testing.T) {
 }
 
 // A server that has served a job exists, whatever name servers say while it is away.
-func TestAServerIsKnownAfterACheckout(t *testing.T) {
+func TestServerIsKnownAfterCheckout(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
-	commit := r.pushed("file", "x")
+	commit := r.commitAndPush("file", "x")
 	other := b.cloneOf(Request{URL: s.repo(t, "other").url, Commits: []string{commit}}, io.Discard)
-	before := other.waiter().Known
+	before := other.outageWaiter().Known
 	b.mustCheckout(t, r.url, commit)
-	if after := other.waiter().Known; before || !after {
+	if after := other.outageWaiter().Known; before || !after {
 		t.Errorf("known before the checkout: %v, after it: %v", before, after)
 	}
 }

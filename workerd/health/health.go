@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	// limit is how long a trivial build may take. Even a busy machine needs only seconds.
-	limit = 2 * time.Minute
-	// retry is how soon a failed check is repeated.
-	retry = 15 * time.Second
+	// buildTimeout is how long a trivial build may take. Even a busy machine needs only seconds.
+	buildTimeout = 2 * time.Minute
+	// retryInterval is how soon a failed check is repeated.
+	retryInterval = 15 * time.Second
 )
 
 // Kind is a kind of job, with its trivial build.
@@ -58,13 +58,13 @@ func New(c Config) *Checker {
 	if c.Registerer != nil {
 		c.Registerer.MustRegister(h.passed, h.took)
 	}
-	if h.checks() {
+	if h.isEnabled() {
 		h.why = "the first health check is still running"
 	}
 	return h
 }
 
-func (h *Checker) checks() bool { return h.cfg.Every > 0 && len(h.cfg.Kinds) > 0 }
+func (h *Checker) isEnabled() bool { return h.cfg.Every > 0 && len(h.cfg.Kinds) > 0 }
 
 // Why says what the latest check found broken; "" if it found nothing.
 func (h *Checker) Why() string {
@@ -75,18 +75,18 @@ func (h *Checker) Why() string {
 
 // Run checks until ctx ends.
 func (h *Checker) Run(ctx context.Context) {
-	if !h.checks() {
+	if !h.isEnabled() {
 		return
 	}
 	for {
-		why, ended := h.check(ctx)
+		why, ended := h.checkAllKinds(ctx)
 		if ended {
 			return
 		}
-		h.tell(why)
+		h.setReason(why)
 		wait := h.cfg.Every
 		if why != "" {
-			wait = min(wait, retry)
+			wait = min(wait, retryInterval)
 		}
 		select {
 		case <-ctx.Done():
@@ -96,12 +96,12 @@ func (h *Checker) Run(ctx context.Context) {
 	}
 }
 
-// check tries every kind and returns the first failure. ended is true if ctx ended, which
+// checkAllKinds tries every kind and returns the first failure. ended is true if ctx ended, which
 // is not a failure.
-func (h *Checker) check(ctx context.Context) (why string, ended bool) {
+func (h *Checker) checkAllKinds(ctx context.Context) (why string, ended bool) {
 	for _, k := range h.cfg.Kinds {
 		begun := time.Now()
-		err := try(ctx, k)
+		err := runTestBuild(ctx, k)
 		if ctx.Err() != nil {
 			return "", true
 		}
@@ -120,10 +120,10 @@ func (h *Checker) check(ctx context.Context) (why string, ended bool) {
 }
 
 // errSlow is the reason when a trivial build exceeds its time limit.
-var errSlow = errors.New("the test build took longer than " + limit.String())
+var errSlow = errors.New("the test build took longer than " + buildTimeout.String())
 
-func try(ctx context.Context, k Kind) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, errSlow)
+func runTestBuild(ctx context.Context, k Kind) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, buildTimeout, errSlow)
 	defer cancel()
 	err := k.Build(ctx)
 	if err != nil && context.Cause(ctx) == errSlow {
@@ -132,7 +132,7 @@ func try(ctx context.Context, k Kind) error {
 	return err
 }
 
-func (h *Checker) tell(why string) {
+func (h *Checker) setReason(why string) {
 	h.mu.Lock()
 	changed := why != h.why
 	h.why = why

@@ -33,7 +33,7 @@ func TestProgram(t *testing.T) {
 
 // What fails is told until it is mended, and looked at more often; nobody who asks
 // waits for a build.
-func TestAFailureIsToldUntilItIsMended(t *testing.T) {
+func TestFailureIsReportedUntilFixed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var broken atomic.Bool
 		var builds, changes atomic.Int32
@@ -71,7 +71,7 @@ func TestAFailureIsToldUntilItIsMended(t *testing.T) {
 			t.Errorf("the metric: %v", got)
 		}
 		broken.Store(false)
-		<-time.After(retry)
+		<-time.After(retryInterval)
 		synctest.Wait()
 		if h.Why() != "" || changes.Load() != 3 || builds.Load() != 3 {
 			t.Errorf("when it is mended: %q, %d changes, %d builds", h.Why(), changes.Load(), builds.Load())
@@ -99,7 +99,7 @@ func gauges(t *testing.T, reg *prometheus.Registry) map[string]float64 {
 }
 
 // A build that hangs is a failure; the worker's end is none.
-func TestABuildThatHangs(t *testing.T) {
+func TestHangingBuildFailsCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := New(Config{Every: time.Hour, Log: hclog.NewNullLogger(), Kinds: []Kind{{"stuck", func(ctx context.Context) error {
 			<-ctx.Done()
@@ -108,13 +108,13 @@ func TestABuildThatHangs(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan struct{})
 		go func() { defer close(ended); h.Run(ctx) }()
-		<-time.After(limit)
+		<-time.After(buildTimeout)
 		synctest.Wait()
 		want := "the health check for stuck jobs fails: the test build took longer than 2m0s"
 		if h.Why() != want {
 			t.Errorf("it says %q", h.Why())
 		}
-		<-time.After(retry)
+		<-time.After(retryInterval)
 		cancel()
 		<-ended
 		if h.Why() != want {

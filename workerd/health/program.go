@@ -6,8 +6,8 @@ import (
 	"runtime"
 )
 
-// code ends a process with success: exit_group(0), by architecture.
-var code = map[string]struct {
+// exitCode ends a process with success: exit_group(0), by architecture.
+var exitCode = map[string]struct {
 	machine uint16
 	text    []byte
 }{
@@ -19,7 +19,7 @@ var code = map[string]struct {
 // file: what a container without an image can run. ok is false where none is known
 // for this machine.
 func Program() (text []byte, ok bool) {
-	c, ok := code[runtime.GOARCH]
+	c, ok := exitCode[runtime.GOARCH]
 	if !ok {
 		return nil, false
 	}

@@ -9,26 +9,26 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// step is a moment in a journal's life: what had been promised when the file had
+// checkpoint is a moment in a journal's life: what had been promised when the file had
 // this size.
-type step struct {
+type checkpoint struct {
 	size    int
 	begun   []uint64
 	results []uint64 // stored and not settled
 }
 
-// history writes a journal and returns its bytes and what was promised when.
-func history(t *testing.T) ([]byte, []step) {
+// writeHistory writes a journal and returns its bytes and what was promised when.
+func writeHistory(t *testing.T) ([]byte, []checkpoint) {
 	t.Helper()
 	dir := t.TempDir()
 	j := open(t, dir)
-	var steps []step
+	var steps []checkpoint
 	var begun, results []uint64
 	promise := func() {
 		if err := j.Sync(); err != nil {
 			t.Fatal(err)
 		}
-		steps = append(steps, step{int(j.size), slices.Clone(begun), slices.Clone(results)})
+		steps = append(steps, checkpoint{int(j.size), slices.Clone(begun), slices.Clone(results)})
 	}
 	for lease := uint64(100); lease < 110; lease++ {
 		begin(t, j, lease)
@@ -66,18 +66,18 @@ func reopen(t *testing.T, dir string, b []byte) *Journal {
 }
 
 func TestTruncatedAtEveryByte(t *testing.T) {
-	b, steps := history(t)
+	b, steps := writeHistory(t)
 	dir := t.TempDir()
 	for size := len(magic); size <= len(b); size++ {
 		j := reopen(t, dir, b[:size])
-		var last step
+		var last checkpoint
 		for _, s := range steps {
 			if s.size <= size {
 				last = s
 			}
 		}
-		keepsPromises(t, j, last)
-		if _, fresh := j.Begin(numbered(1000)); !fresh {
+		checkGuarantees(t, j, last)
+		if _, fresh := j.Begin(numberedLease(1000)); !fresh {
 			t.Fatalf("cut at %d: a new lease is refused", size)
 		}
 		if err := j.Close(); err != nil {
@@ -87,34 +87,34 @@ func TestTruncatedAtEveryByte(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, fresh := again.Begin(numbered(1000)); fresh {
+		if _, fresh := again.Begin(numberedLease(1000)); fresh {
 			t.Fatalf("cut at %d: what was written after the repair is lost", size)
 		}
-		keepsPromises(t, again, last)
+		checkGuarantees(t, again, last)
 		if err := again.Close(); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-// keepsPromises checks everything that was promised at a step. Results may still
+// checkGuarantees checks everything that was promised at a step. Results may still
 // be there after they were settled, never the other way round.
-func keepsPromises(t *testing.T, j *Journal, s step) {
+func checkGuarantees(t *testing.T, j *Journal, s checkpoint) {
 	t.Helper()
 	for _, lease := range s.begun {
-		if !j.state.seen(lease) {
+		if !j.state.hasSeen(lease) {
 			t.Fatalf("after %d bytes: lease %d was forgotten", s.size, lease)
 		}
 	}
 	for _, lease := range s.results {
-		if j.Result(lease) == nil && !has(j.state.settled, lease) {
+		if j.Result(lease) == nil && !hasLease(j.state.settled, lease) {
 			t.Fatalf("after %d bytes: the result of %d was forgotten", s.size, lease)
 		}
 	}
 }
 
 func TestDamagedAtEveryByte(t *testing.T) {
-	b, steps := history(t)
+	b, steps := writeHistory(t)
 	final := steps[len(steps)-1]
 	dir := t.TempDir()
 	for at := range b {
@@ -122,7 +122,7 @@ func TestDamagedAtEveryByte(t *testing.T) {
 		damaged[at] ^= 0x55
 		j := reopen(t, dir, damaged)
 		for _, lease := range final.begun[:len(final.begun)-1] { // the last one may be the torn tail
-			if _, fresh := j.Begin(numbered(lease)); fresh {
+			if _, fresh := j.Begin(numberedLease(lease)); fresh {
 				t.Fatalf("byte %d damaged: lease %d would start a second time", at, lease)
 			}
 		}
@@ -132,7 +132,7 @@ func TestDamagedAtEveryByte(t *testing.T) {
 	}
 }
 
-func TestATornReplacementIsIgnored(t *testing.T) {
+func TestTornReplacementIsIgnored(t *testing.T) {
 	dir := t.TempDir()
 	j := open(t, dir)
 	begin(t, j, 3)
@@ -143,7 +143,7 @@ func TestATornReplacementIsIgnored(t *testing.T) {
 		t.Fatal(err)
 	}
 	j = open(t, dir)
-	if got := j.Unfinished(); !slices.Equal(got, []Lease{numbered(3)}) {
+	if got := j.Unfinished(); !slices.Equal(got, []Lease{numberedLease(3)}) {
 		t.Errorf("unfinished: %v, want [3]", got)
 	}
 }

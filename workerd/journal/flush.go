@@ -12,30 +12,30 @@ import (
 	"github.com/weirbuild/weir/workerd/format"
 )
 
-// compactAbove is the smallest size at which the file is rewritten without the leases
+// minCompactSize is the smallest size at which the file is rewritten without the leases
 // that are over.
-const compactAbove = 1 << 20
+const minCompactSize = 1 << 20
 
 // headroom is how much disk space is reserved beyond the file's end, so that results can
 // be stored when the disk is full: about 200 of the largest. When half of it is used,
 // more is reserved.
 const headroom = 1 << 20
 
-// append applies a record and adds it to the next flush; mu is held. It fails only if the
+// appendRecord applies a record and adds it to the next flush; mu is held. It fails only if the
 // outcome cannot be encoded, and then changes nothing.
-func (j *Journal) append(r record) (*round, error) {
+func (j *Journal) appendRecord(r record) (*flushBatch, error) {
 	b, err := r.appendTo(j.pending)
 	if err != nil {
 		return nil, err
 	}
-	j.state.apply(r)
+	j.state.applyRecord(r)
 	j.pending = b
-	return j.round, nil
+	return j.batch, nil
 }
 
-// wait returns when a round is over. If nobody is flushing, the caller flushes for
+// waitForFlush returns when a round is over. If nobody is flushing, the caller flushes for
 // everyone.
-func (j *Journal) wait(r *round) error {
+func (j *Journal) waitForFlush(r *flushBatch) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for !r.done {
@@ -52,20 +52,20 @@ func (j *Journal) wait(r *round) error {
 // during the write. After an error the file's content is unknown, so the next flush
 // writes the whole state to a new file.
 func (j *Journal) flush() {
-	r, data := j.round, j.pending
-	j.round, j.pending = new(round), nil
+	r, data := j.batch, j.pending
+	j.batch, j.pending = new(flushBatch), nil
 	if j.closed {
 		r.done, r.err = true, ErrClosed
 		return
 	}
-	write := func() error { return j.extend(data) }
+	write := func() error { return j.appendToFile(data) }
 	switch {
 	case j.err != nil:
-		image, err := j.image()
-		write = func() error { return errors.Join(err, j.replace(image)) }
-	case j.size+int64(len(data)) > j.compact:
-		image, err := j.image()
-		write = func() error { return errors.Join(err, j.shorten(image, data)) }
+		image, err := j.encodeState()
+		write = func() error { return errors.Join(err, j.replaceFile(image)) }
+	case j.size+int64(len(data)) > j.compactSize:
+		image, err := j.encodeState()
+		write = func() error { return errors.Join(err, j.compactFile(image, data)) }
 	}
 	j.flushing = true
 	j.mu.Unlock()
@@ -84,8 +84,8 @@ func (j *Journal) flush() {
 	j.flushed.Broadcast()
 }
 
-// extend adds records to the file. Only the flusher calls it.
-func (j *Journal) extend(data []byte) error {
+// appendToFile adds records to the file. Only the flusher calls it.
+func (j *Journal) appendToFile(data []byte) error {
 	j.reserveAhead(j.size + int64(len(data)))
 	if _, err := j.file.WriteAt(data, j.size); err != nil {
 		return err
@@ -105,11 +105,11 @@ func (j *Journal) reserveAhead(end int64) {
 	}
 }
 
-// image encodes the whole state.
-func (j *Journal) image() ([]byte, error) {
+// encodeState encodes the whole state.
+func (j *Journal) encodeState() ([]byte, error) {
 	b := []byte(magic)
 	var err error
-	for _, r := range j.state.records() {
+	for _, r := range j.state.minimalRecords() {
 		var e error
 		b, e = r.appendTo(b)
 		err = errors.Join(err, e)
@@ -117,33 +117,33 @@ func (j *Journal) image() ([]byte, error) {
 	return b, err
 }
 
-// replace atomically replaces the file. Only the flusher calls it.
-func (j *Journal) replace(image []byte) error {
-	f, reservedTo, err := j.stage(image)
+// replaceFile atomically replaces the file. Only the flusher calls it.
+func (j *Journal) replaceFile(image []byte) error {
+	f, reservedTo, err := j.stageFile(image)
 	if err != nil {
 		return err
 	}
-	return j.install(f, reservedTo, image)
+	return j.installFile(f, reservedTo, image)
 }
 
-// shorten replaces an intact file with a shorter one. If there is no space for a new
+// compactFile replaces an intact file with a shorter one. If there is no space for a new
 // file, it appends data to the old one.
-func (j *Journal) shorten(image, data []byte) error {
-	f, reservedTo, err := j.stage(image)
+func (j *Journal) compactFile(image, data []byte) error {
+	f, reservedTo, err := j.stageFile(image)
 	if diskspace.IsFull(err) {
-		return j.extend(data)
+		return j.appendToFile(data)
 	}
 	if err != nil {
 		return err
 	}
-	return j.install(f, reservedTo, image)
+	return j.installFile(f, reservedTo, image)
 }
 
-func (j *Journal) next() string { return j.path() + ".new" }
+func (j *Journal) stagingPath() string { return j.path() + ".new" }
 
-// stage writes the new file beside the old one and reserves its space.
-func (j *Journal) stage(image []byte) (f *os.File, reservedTo int64, err error) {
-	f, err = os.OpenFile(j.next(), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+// stageFile writes the new file beside the old one and reserves its space.
+func (j *Journal) stageFile(image []byte) (f *os.File, reservedTo int64, err error) {
+	f, err = os.OpenFile(j.stagingPath(), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -155,13 +155,13 @@ func (j *Journal) stage(image []byte) (f *os.File, reservedTo int64, err error) 
 		err = j.sync(f)
 	}
 	if err != nil {
-		return nil, 0, errors.Join(err, f.Close(), os.Remove(j.next()))
+		return nil, 0, errors.Join(err, f.Close(), os.Remove(j.stagingPath()))
 	}
 	return f, reservedTo, nil
 }
 
-func (j *Journal) install(f *os.File, reservedTo int64, image []byte) error {
-	err := os.Rename(j.next(), j.path())
+func (j *Journal) installFile(f *os.File, reservedTo int64, image []byte) error {
+	err := os.Rename(j.stagingPath(), j.path())
 	if err == nil {
 		err = syncDir(j.dir)
 	}
@@ -173,13 +173,13 @@ func (j *Journal) install(f *os.File, reservedTo int64, image []byte) error {
 		_ = j.file.Close()
 	}
 	j.file, j.size, j.reservedTo = f, int64(len(image)), reservedTo
-	j.compact = max(compactAbove, 4*j.size)
+	j.compactSize = max(minCompactSize, 4*j.size)
 	return nil
 }
 
-// load reads the file. It writes a new one if there is none, or if the old one has damage
+// loadFile reads the file. It writes a new one if there is none, or if the old one has damage
 // or a torn end.
-func (j *Journal) load() error {
+func (j *Journal) loadFile() error {
 	j.state = newState()
 	b, err := os.ReadFile(j.path())
 	if errors.Is(err, os.ErrNotExist) {
@@ -193,7 +193,7 @@ func (j *Journal) load() error {
 	rest, sound := trimMagic(b)
 	found, damage, end := readAll(rest)
 	for _, r := range found {
-		j.state.apply(r)
+		j.state.applyRecord(r)
 	}
 	if damage >= 0 || (!sound && len(b) > len(magic)) {
 		// Some lost records may be leases, so none of these numbers may start again.
@@ -202,21 +202,21 @@ func (j *Journal) load() error {
 			"file", j.path(), "offset", len(b)-len(rest)+max(damage, 0), "highest_lease", j.state.highest)
 	}
 	if sound && damage < 0 && end == len(rest) {
-		return j.adopt(int64(len(b)))
+		return j.openForAppend(int64(len(b)))
 	}
-	image, err := j.image()
+	image, err := j.encodeState()
 	if err != nil {
 		return err
 	}
-	return j.replace(image)
+	return j.replaceFile(image)
 }
 
-func (j *Journal) adopt(size int64) error {
+func (j *Journal) openForAppend(size int64) error {
 	f, err := os.OpenFile(j.path(), os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
-	j.file, j.size, j.compact = f, size, max(compactAbove, 4*size)
+	j.file, j.size, j.compactSize = f, size, max(minCompactSize, 4*size)
 	j.reserveAhead(size)
 	return nil
 }

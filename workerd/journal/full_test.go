@@ -11,7 +11,7 @@ import (
 
 // The results of what ran when the disk became full are stored on it, also when
 // the file is due to be written anew, and after a restart.
-func TestAFullDiskTakesResults(t *testing.T) {
+func TestResultsAreStoredOnFullDisk(t *testing.T) {
 	disktest.Disk(t, 8<<20, func(t *testing.T, dir string) {
 		j := open(t, dir)
 		long := strings.Repeat("x", 4000)
@@ -25,7 +25,7 @@ func TestAFullDiskTakesResults(t *testing.T) {
 				j.Settle(lease)
 			}
 		}
-		for j.size < compactAbove-2*int64(len(long)) {
+		for j.size < minCompactSize-2*int64(len(long)) {
 			add(true)
 		}
 		before := lease
@@ -36,7 +36,7 @@ func TestAFullDiskTakesResults(t *testing.T) {
 		if err := j.Err(); err != nil {
 			t.Fatal(err)
 		}
-		if j.size < compactAbove {
+		if j.size < minCompactSize {
 			t.Fatalf("the file was written anew on a full disk, or is too small for this test: %d bytes", j.size)
 		}
 		if err := j.Close(); err != nil {
@@ -52,9 +52,9 @@ func TestAFullDiskTakesResults(t *testing.T) {
 		if err := os.Remove(filler); err != nil {
 			t.Fatal(err)
 		}
-		for j.size > compactAbove/2 { // it is written anew at four times its size when it was opened
+		for j.size > minCompactSize/2 { // it is written anew at four times its size when it was opened
 			add(true)
-			if j.size > 8*compactAbove {
+			if j.size > 8*minCompactSize {
 				t.Fatal("with room again the file is not written anew")
 			}
 		}

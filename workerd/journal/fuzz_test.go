@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// written is what a journal's file holds after so many leases, with the end of each record.
-func written(t testing.TB, leases int) (file []byte, ends []int) {
+// journalBytes is what a journal's file holds after so many leases, with the end of each record.
+func journalBytes(t testing.TB, leases int) (file []byte, ends []int) {
 	t.Helper()
 	file = []byte(magic)
 	for n := range uint64(leases) {
@@ -38,7 +38,7 @@ func written(t testing.TB, leases int) (file []byte, ends []int) {
 // FuzzOpen opens whatever is in the file, and again: the second time it says the same, and a
 // lease that was known stays known. What a journal of this version holds is never refused.
 func FuzzOpen(f *testing.F) {
-	whole, _ := written(f, 5)
+	whole, _ := journalBytes(f, 5)
 	f.Add(whole)
 	f.Add(whole[:len(whole)-3])
 	f.Add(append(bytes.Clone(whole[:60]), whole[70:]...))
@@ -91,7 +91,7 @@ func FuzzDamage(f *testing.F) {
 	f.Add(uint8(5), uint16(40), uint16(3), uint32(0), false)
 	f.Add(uint8(9), uint16(200), uint16(1), uint32(1), true)
 	f.Fuzz(func(t *testing.T, leases uint8, at, size uint16, with uint32, cut bool) {
-		file, ends := written(t, int(leases%30))
+		file, ends := journalBytes(t, int(leases%30))
 		from := len(magic) + int(at)%(len(file)-len(magic)+1)
 		to := min(from+int(size), len(file))
 		if cut {

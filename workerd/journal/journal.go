@@ -33,22 +33,22 @@ type Journal struct {
 	synced func(time.Duration) // told how long each flush took
 	sync   func(*os.File) error
 
-	mu         sync.Mutex
-	flushed    sync.Cond // a flush has ended
-	state      *state
-	pending    []byte // encoded records of the next flush
-	round      *round // that flush
-	flushing   bool
-	closed     bool
-	err        error // of the last flush; the next one writes the file anew
-	file       *os.File
-	size       int64
-	reservedTo int64 // space is reserved up to this offset
-	compact    int64 // rewrite the file above this size
+	mu          sync.Mutex
+	flushed     sync.Cond // a flush has ended
+	state       *state
+	pending     []byte      // encoded records of the next flush
+	batch       *flushBatch // that flush
+	flushing    bool
+	closed      bool
+	err         error // of the last flush; the next one writes the file anew
+	file        *os.File
+	size        int64
+	reservedTo  int64 // space is reserved up to this offset
+	compactSize int64 // rewrite the file above this size
 }
 
-// round is one write and fsync, shared by everyone whose records are in it.
-type round struct {
+// flushBatch is one write and fsync, shared by everyone whose records are in it.
+type flushBatch struct {
 	done bool
 	err  error
 }
@@ -76,7 +76,7 @@ type Options struct {
 // Open reads the journal in a locked state directory, or creates it. It repairs what a
 // crash left, and logs any damage.
 func Open(dir string, o Options) (*Journal, error) {
-	j := &Journal{dir: dir, log: o.Logger, synced: o.Synced, sync: o.Sync, round: new(round)}
+	j := &Journal{dir: dir, log: o.Logger, synced: o.Synced, sync: o.Sync, batch: new(flushBatch)}
 	if j.synced == nil {
 		j.synced = func(time.Duration) {}
 	}
@@ -84,7 +84,7 @@ func Open(dir string, o Options) (*Journal, error) {
 		j.sync = Fdatasync
 	}
 	j.flushed.L = &j.mu
-	if err := j.load(); err != nil {
+	if err := j.loadFile(); err != nil {
 		return nil, fmt.Errorf("open journal %q: %w", j.path(), err)
 	}
 	return j, nil
@@ -98,41 +98,41 @@ func (j *Journal) path() string { return filepath.Join(j.dir, fileName) }
 func (j *Journal) Begin(l Lease) (t Ticket, fresh bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.state.seen(l.Number) {
+	if j.state.hasSeen(l.Number) {
 		return Ticket{}, false
 	}
-	r, _ := j.append(record{kind: kindSeen, lease: l.Number, job: l.Job, attempt: l.Attempt}) // only outcomes can fail to encode
+	r, _ := j.appendRecord(record{kind: kindSeen, lease: l.Number, job: l.Job, attempt: l.Attempt}) // only outcomes can fail to encode
 	return Ticket{j, r}, true
 }
 
 // Ticket stands for a record on its way to the disk.
 type Ticket struct {
 	j     *Journal
-	round *round
+	batch *flushBatch
 }
 
 // Wait blocks until the record is on the disk.
-func (t Ticket) Wait() error { return t.j.wait(t.round) }
+func (t Ticket) Wait() error { return t.j.waitForFlush(t.batch) }
 
 // Finish stores the outcome of a lease until Settle, and returns once it is on disk. Only
 // the first outcome counts. If the disk fails, the result is still in [Journal.Results],
 // and every later flush tries to store it again.
 func (j *Journal) Finish(lease uint64, outcome *pb.Outcome) error {
 	j.mu.Lock()
-	if !has(j.state.open, lease) {
-		stored := has(j.state.results, lease)
+	if !hasLease(j.state.open, lease) {
+		stored := hasLease(j.state.results, lease)
 		j.mu.Unlock()
 		if stored {
 			return nil
 		}
 		return ErrOver
 	}
-	r, err := j.append(record{kind: kindResult, lease: lease, outcome: outcome})
+	r, err := j.appendRecord(record{kind: kindResult, lease: lease, outcome: outcome})
 	j.mu.Unlock()
 	if err != nil {
 		return err
 	}
-	return j.wait(r)
+	return j.waitForFlush(r)
 }
 
 // Settle forgets a lease's result after the cluster has acknowledged or fenced it. It
@@ -142,8 +142,8 @@ func (j *Journal) Settle(leases ...uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, lease := range leases {
-		if has(j.state.open, lease) || has(j.state.results, lease) {
-			_, _ = j.append(record{kind: kindSettled, lease: lease}) // only outcomes can fail to encode
+		if hasLease(j.state.open, lease) || hasLease(j.state.results, lease) {
+			_, _ = j.appendRecord(record{kind: kindSettled, lease: lease}) // only outcomes can fail to encode
 		}
 	}
 }
@@ -201,12 +201,12 @@ func (j *Journal) Err() error {
 func (j *Journal) Sync() error {
 	j.mu.Lock()
 	idle := len(j.pending) == 0 && !j.flushing && j.err == nil
-	r := j.round
+	r := j.batch
 	j.mu.Unlock()
 	if idle {
 		return nil
 	}
-	return j.wait(r)
+	return j.waitForFlush(r)
 }
 
 // Close writes what is still in memory and closes the file.

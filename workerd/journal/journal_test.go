@@ -27,12 +27,12 @@ func open(t *testing.T, dir string) *Journal {
 	return j
 }
 
-// numbered is a lease with a job and an attempt that can be told from the number.
-func numbered(n uint64) Lease { return Lease{Number: n, Job: 10 * n, Attempt: uint32(n % 3)} }
+// numberedLease is a lease with a job and an attempt that can be told from the number.
+func numberedLease(n uint64) Lease { return Lease{Number: n, Job: 10 * n, Attempt: uint32(n % 3)} }
 
 func begin(t *testing.T, j *Journal, lease uint64) {
 	t.Helper()
-	ticket, fresh := j.Begin(numbered(lease))
+	ticket, fresh := j.Begin(numberedLease(lease))
 	if !fresh {
 		t.Fatalf("lease %d counts as seen", lease)
 	}
@@ -43,23 +43,23 @@ func begin(t *testing.T, j *Journal, lease uint64) {
 
 func finish(t *testing.T, j *Journal, lease uint64, message string) {
 	t.Helper()
-	if err := j.Finish(lease, failed(message)); err != nil {
+	if err := j.Finish(lease, failedOutcome(message)); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func failed(message string) *pb.Outcome {
+func failedOutcome(message string) *pb.Outcome {
 	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED, ExitCode: 2, Message: message}
 }
 
-func leases(results []Result) (all []uint64) {
+func leaseNumbers(results []Result) (all []uint64) {
 	for _, r := range results {
 		all = append(all, r.Lease)
 	}
 	return all
 }
 
-func TestALeaseLivesThroughRestarts(t *testing.T) {
+func TestLeaseSurvivesRestarts(t *testing.T) {
 	dir := t.TempDir()
 	j := open(t, dir)
 	begin(t, j, 5)
@@ -73,27 +73,27 @@ func TestALeaseLivesThroughRestarts(t *testing.T) {
 	}
 
 	j = open(t, dir)
-	if got := j.Unfinished(); !slices.Equal(got, []Lease{numbered(9)}) {
+	if got := j.Unfinished(); !slices.Equal(got, []Lease{numberedLease(9)}) {
 		t.Errorf("unfinished after restart: %v, want [9]", got)
 	}
-	if got := leases(j.Results()); !slices.Equal(got, []uint64{7}) {
+	if got := leaseNumbers(j.Results()); !slices.Equal(got, []uint64{7}) {
 		t.Errorf("results after restart: %v, want [7]", got)
 	}
-	if !proto.Equal(j.Result(7), failed("seven")) {
+	if !proto.Equal(j.Result(7), failedOutcome("seven")) {
 		t.Errorf("result of 7: %v", j.Result(7))
 	}
 	if j.Highest() != 9 {
 		t.Errorf("highest: %d, want 9", j.Highest())
 	}
 	for _, lease := range []uint64{5, 7, 9} {
-		if _, fresh := j.Begin(numbered(lease)); fresh {
+		if _, fresh := j.Begin(numberedLease(lease)); fresh {
 			t.Errorf("lease %d would start a second time", lease)
 		}
 	}
 	begin(t, j, 6) // a lower number that never arrived before
 }
 
-func TestTheFirstResultStays(t *testing.T) {
+func TestFinishKeepsFirstResult(t *testing.T) {
 	j := open(t, t.TempDir())
 	begin(t, j, 1)
 	finish(t, j, 1, "first")
@@ -102,15 +102,15 @@ func TestTheFirstResultStays(t *testing.T) {
 		t.Errorf("stored %q, want the first result", got)
 	}
 	j.Settle(1)
-	if err := j.Finish(1, failed("late")); !errors.Is(err, ErrOver) {
+	if err := j.Finish(1, failedOutcome("late")); !errors.Is(err, ErrOver) {
 		t.Errorf("finish of a settled lease: %v, want ErrOver", err)
 	}
-	if err := j.Finish(2, failed("unknown")); !errors.Is(err, ErrOver) {
+	if err := j.Finish(2, failedOutcome("unknown")); !errors.Is(err, ErrOver) {
 		t.Errorf("finish of a lease that was not begun: %v, want ErrOver", err)
 	}
 }
 
-func TestAnOutcomeThatCannotBeStoredChangesNothing(t *testing.T) {
+func TestUnencodableOutcomeChangesNothing(t *testing.T) {
 	j := open(t, t.TempDir())
 	begin(t, j, 1)
 	for _, bad := range []*pb.Outcome{{Message: "\xff"}, {Output: string(make([]byte, maxRecord))}} {
@@ -118,7 +118,7 @@ func TestAnOutcomeThatCannotBeStoredChangesNothing(t *testing.T) {
 			t.Fatal("stored")
 		}
 	}
-	if got := j.Unfinished(); !slices.Equal(got, []Lease{numbered(1)}) {
+	if got := j.Unfinished(); !slices.Equal(got, []Lease{numberedLease(1)}) {
 		t.Errorf("unfinished: %v, want [1]", got)
 	}
 	finish(t, j, 1, "good")
@@ -136,11 +136,11 @@ func TestConcurrentCallersShareFlushes(t *testing.T) {
 	var all sync.WaitGroup
 	for lease := range uint64(n) {
 		all.Go(func() {
-			ticket, _ := j.Begin(numbered(lease + 1))
+			ticket, _ := j.Begin(numberedLease(lease + 1))
 			if err := ticket.Wait(); err != nil {
 				t.Error(err)
 			}
-			if err := j.Finish(lease+1, failed("x")); err != nil {
+			if err := j.Finish(lease+1, failedOutcome("x")); err != nil {
 				t.Error(err)
 			}
 		})
@@ -154,16 +154,16 @@ func TestConcurrentCallersShareFlushes(t *testing.T) {
 	}
 }
 
-func TestADiskThatFailsAndRecovers(t *testing.T) {
+func TestFlushRecoversFromDiskFailure(t *testing.T) {
 	dir := t.TempDir()
 	j := open(t, dir)
 	begin(t, j, 1)
 	j.sync = func(*os.File) error { return unix.ENOSPC }
-	ticket, _ := j.Begin(numbered(2))
+	ticket, _ := j.Begin(numberedLease(2))
 	if err := ticket.Wait(); !errors.Is(err, unix.ENOSPC) {
 		t.Fatalf("begin on a full disk: %v", err)
 	}
-	if err := j.Finish(1, failed("one")); !errors.Is(err, unix.ENOSPC) {
+	if err := j.Finish(1, failedOutcome("one")); !errors.Is(err, unix.ENOSPC) {
 		t.Fatalf("finish on a full disk: %v", err)
 	}
 	if j.Err() == nil || j.Result(1) == nil {
@@ -177,15 +177,15 @@ func TestADiskThatFailsAndRecovers(t *testing.T) {
 		t.Errorf("still failing: %v", err)
 	}
 	again := open(t, dir)
-	if got := leases(again.Results()); !slices.Equal(got, []uint64{1}) {
+	if got := leaseNumbers(again.Results()); !slices.Equal(got, []uint64{1}) {
 		t.Errorf("results on disk: %v, want [1]", got)
 	}
-	if _, fresh := again.Begin(numbered(2)); fresh {
+	if _, fresh := again.Begin(numberedLease(2)); fresh {
 		t.Error("lease 2 was forgotten")
 	}
 }
 
-func TestTheFileStaysSmall(t *testing.T) {
+func TestCompactionKeepsFileSmall(t *testing.T) {
 	dir := t.TempDir()
 	j := open(t, dir)
 	j.sync = func(*os.File) error { return nil }
@@ -202,7 +202,7 @@ func TestTheFileStaysSmall(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if info.Size() > 2*compactAbove {
+	if info.Size() > 2*minCompactSize {
 		t.Errorf("%d bytes after %d leases", info.Size(), n)
 	}
 	if err := j.Close(); err != nil {
@@ -210,11 +210,11 @@ func TestTheFileStaysSmall(t *testing.T) {
 	}
 	j = open(t, dir)
 	for _, lease := range []uint64{1, 17, 2000, n - 1, n} {
-		if _, fresh := j.Begin(numbered(lease)); fresh {
+		if _, fresh := j.Begin(numberedLease(lease)); fresh {
 			t.Errorf("lease %d was forgotten", lease)
 		}
 	}
-	if got := j.Unfinished(); !slices.Equal(got, []Lease{numbered(17)}) {
+	if got := j.Unfinished(); !slices.Equal(got, []Lease{numberedLease(17)}) {
 		t.Errorf("unfinished: %v, want [17]", got)
 	}
 }
@@ -224,7 +224,7 @@ func TestAfterClose(t *testing.T) {
 	if err := j.Close(); err != nil {
 		t.Fatal(err)
 	}
-	ticket, _ := j.Begin(numbered(1))
+	ticket, _ := j.Begin(numberedLease(1))
 	if err := ticket.Wait(); !errors.Is(err, ErrClosed) {
 		t.Errorf("begin after close: %v, want ErrClosed", err)
 	}

@@ -95,14 +95,14 @@ func readRecord(b []byte) (r record, size int, ok bool) {
 	if crc32.Checksum(body, castagnoli) != binary.LittleEndian.Uint32(b[4:]) {
 		return r, 0, false
 	}
-	if !r.read(body) {
+	if !r.decodeBody(body) {
 		return record{}, 0, false
 	}
 	return r, headSize + int(n), true
 }
 
-// read decodes a body whose checksum is right.
-func (r *record) read(body []byte) bool {
+// decodeBody decodes a body whose checksum is right.
+func (r *record) decodeBody(body []byte) bool {
 	rest := body[1:]
 	number := func() uint64 {
 		v, n := binary.Uvarint(rest)

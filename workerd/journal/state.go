@@ -8,9 +8,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// keepSettled is how many settled leases are remembered individually. Every number up to
+// maxSettled is how many settled leases are remembered individually. Every number up to
 // the floor counts as seen.
-const keepSettled = 4096
+const maxSettled = 4096
 
 // state is the sum of all records.
 type state struct {
@@ -29,11 +29,11 @@ func newState() *state {
 	}
 }
 
-// apply applies a record. Damage may have changed the order of records, so one that
+// applyRecord applies a record. Damage may have changed the order of records, so one that
 // belongs earlier in a lease's life is ignored.
-func (s *state) apply(r record) {
+func (s *state) applyRecord(r record) {
 	s.highest = max(s.highest, r.lease)
-	if has(s.settled, r.lease) && r.kind != kindFloor || has(s.results, r.lease) && r.kind == kindSeen {
+	if hasLease(s.settled, r.lease) && r.kind != kindFloor || hasLease(s.results, r.lease) && r.kind == kindSeen {
 		return
 	}
 	switch r.kind {
@@ -55,7 +55,7 @@ func (s *state) apply(r record) {
 // raiseFloor replaces the lower half of the settled leases with a higher floor once there
 // are too many.
 func (s *state) raiseFloor() {
-	if len(s.settled) <= keepSettled {
+	if len(s.settled) <= maxSettled {
 		return
 	}
 	leases := slices.Sorted(maps.Keys(s.settled))
@@ -65,17 +65,17 @@ func (s *state) raiseFloor() {
 	}
 }
 
-func (s *state) seen(lease uint64) bool {
-	return lease <= s.floor || has(s.open, lease) || has(s.results, lease) || has(s.settled, lease)
+func (s *state) hasSeen(lease uint64) bool {
+	return lease <= s.floor || hasLease(s.open, lease) || hasLease(s.results, lease) || hasLease(s.settled, lease)
 }
 
-func has[V any](m map[uint64]V, lease uint64) bool {
+func hasLease[V any](m map[uint64]V, lease uint64) bool {
 	_, ok := m[lease]
 	return ok
 }
 
-// records returns the shortest list of records with the same state.
-func (s *state) records() []record {
+// minimalRecords returns the shortest list of records with the same state.
+func (s *state) minimalRecords() []record {
 	all := []record{{kind: kindFloor, lease: s.floor}}
 	for _, l := range s.open {
 		all = append(all, record{kind: kindSeen, lease: l.Number, job: l.Job, attempt: l.Attempt})

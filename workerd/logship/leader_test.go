@@ -39,13 +39,13 @@ type leader struct {
 
 	mu      sync.Mutex
 	changed *sync.Cond
-	logs    map[uint64]*stored
+	logs    map[uint64]*storedLog
 	hellos  []*pb.LogHello
 	streams int
 	order   []uint64 // the lease of each chunk
 }
 
-type stored struct {
+type storedLog struct {
 	data   []byte
 	sealed bool
 	lost   bool // we asked for it again from its beginning
@@ -55,7 +55,7 @@ type stored struct {
 }
 
 func newLeader(t *testing.T) *leader {
-	l := &leader{t: t, logs: make(map[uint64]*stored)}
+	l := &leader{t: t, logs: make(map[uint64]*storedLog)}
 	l.changed = sync.NewCond(&l.mu)
 	return l
 }
@@ -92,7 +92,7 @@ func (l *leader) ShipLogs(stream grpc.BidiStreamingServer[pb.LogUp, pb.LogDown])
 				return err
 			}
 		}
-		down, err := l.take(up, first)
+		down, err := l.applyMessage(up, first)
 		if err != nil {
 			l.t.Error(err)
 			return err
@@ -106,7 +106,7 @@ func (l *leader) ShipLogs(stream grpc.BidiStreamingServer[pb.LogUp, pb.LogDown])
 	}
 }
 
-func (l *leader) take(up *pb.LogUp, first bool) (*pb.LogDown, error) {
+func (l *leader) applyMessage(up *pb.LogUp, first bool) (*pb.LogDown, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	defer l.changed.Broadcast()
@@ -144,7 +144,7 @@ func (l *leader) offer(o *pb.LogOffer) *pb.LogAck {
 	}
 	s := l.logs[o.Lease]
 	if s == nil {
-		s = new(stored)
+		s = new(storedLog)
 		l.logs[o.Lease] = s
 	}
 	s.agreed = true
@@ -175,7 +175,7 @@ func (l *leader) chunk(c *pb.LogChunk) (*pb.LogAck, error) {
 	}
 	if l.forget && c.Lease == 1 && len(s.data) >= 1<<20 {
 		l.forget = false
-		*s = stored{lost: true}
+		*s = storedLog{lost: true}
 		return &pb.LogAck{Lease: c.Lease, Resend: true}, nil
 	}
 	if c.Offset != int64(len(s.data)) {
@@ -214,8 +214,8 @@ func dialer(t *testing.T, at func() string) func(context.Context) (Stream, *pb.L
 	}
 }
 
-// run ships until the test ends.
-func run(t *testing.T, cfg Config) {
+// startShipping ships until the test ends.
+func startShipping(t *testing.T, cfg Config) {
 	cfg.Logger = hclog.NewNullLogger()
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup

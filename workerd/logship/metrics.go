@@ -4,7 +4,7 @@ import "github.com/prometheus/client_golang/prometheus"
 
 type metrics struct {
 	sent       prometheus.Counter
-	sealed     prometheus.Counter
+	completed  prometheus.Counter
 	refused    prometheus.Counter
 	reconnects prometheus.Counter
 }
@@ -22,7 +22,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	}
 	return &metrics{
 		sent:       counter("sent_bytes_total", "Log bytes sent to the leader, including repeats."),
-		sealed:     counter("sealed_total", "Logs sealed by the cluster and removed from the spool."),
+		completed:  counter("sealed_total", "Logs sealed by the cluster and removed from the spool."),
 		refused:    counter("refused_total", "Logs refused by the leader and removed from the spool."),
 		reconnects: counter("reconnects_total", "Log streams that ended and were reopened."),
 	}

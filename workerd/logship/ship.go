@@ -17,18 +17,18 @@ import (
 
 // The sizes of what is sent.
 const (
-	ChunkBytes   = logpack.MaxBytes // of one log, in one turn
-	messageBytes = 1 << 20          // of all chunks in one message, about
-	messageParts = 2048             // offers and chunks in one message
-	WindowBytes  = 8 << 20          // sent and not yet stored by the leader, per stream
-	logWindow    = WindowBytes / 2
+	ChunkBytes      = logpack.MaxBytes // of one log, in one turn
+	messageBytes    = 1 << 20          // of all chunks in one message, about
+	maxMessageParts = 2048             // offers and chunks in one message
+	WindowBytes     = 8 << 20          // sent and not yet stored by the leader, per stream
+	logWindow       = WindowBytes / 2
 )
 
 const (
-	redialMin  = 50 * time.Millisecond
-	redialMax  = time.Second      // while no leader responds
-	fullMax    = 5 * time.Second  // while the leader responds but stores nothing
-	gatherTime = time.Millisecond // between two messages that are not full
+	minBackoff        = 50 * time.Millisecond
+	maxBackoff        = time.Second      // while no leader responds
+	maxStalledBackoff = 5 * time.Second  // while the leader responds but stores nothing
+	batchDelay        = time.Millisecond // between two messages that are not full
 )
 
 // Stream is the worker's end of a ShipLogs call. It ends with the context that Dial
@@ -62,25 +62,25 @@ var errNotLeader = errors.New("redirected to the leader")
 // Nothing else may read the spool's changes.
 func Run(ctx context.Context, cfg Config) error {
 	m := newMetrics(cfg.Registerer)
-	pause := redialMin
+	pause := minBackoff
 	for awaitLog(ctx, cfg.Spool) {
-		moved := cfg.moved()
-		how, err := once(ctx, cfg, m)
+		moved := cfg.movedSignal()
+		how, err := runStream(ctx, cfg, m)
 		if ctx.Err() != nil {
 			break
 		}
-		most := redialMax
+		most := maxBackoff
 		switch how {
 		case madeProgress:
-			pause = redialMin
+			pause = minBackoff
 		case nothingStored:
-			most = fullMax
+			most = maxStalledBackoff
 		}
 		pause = min(pause, most)
 		m.reconnects.Inc()
 		logs, bytes, _ := cfg.Spool.Usage()
 		cfg.Logger.Debug("log stream ended", "error", err, "logs", logs, "bytes", bytes, "retry_in", pause)
-		rest(ctx, pause/2+rand.N(pause/2), moved)
+		sleepUnlessMoved(ctx, pause/2+rand.N(pause/2), moved)
 		pause = min(2*pause, most)
 	}
 	return context.Cause(ctx)
@@ -101,17 +101,17 @@ func awaitLog(ctx context.Context, s *spool.Spool) bool {
 	return false
 }
 
-func (c *Config) moved() <-chan struct{} {
+func (c *Config) movedSignal() <-chan struct{} {
 	if c.Moved == nil {
 		return nil
 	}
 	return c.Moved()
 }
 
-// rest pauses for d, or until the way to the leader changes.
-func rest(ctx context.Context, d time.Duration, moved <-chan struct{}) {
-	wait(ctx, min(d, redialMin/2))
-	t := time.NewTimer(d - redialMin/2)
+// sleepUnlessMoved pauses for d, or until the way to the leader changes.
+func sleepUnlessMoved(ctx context.Context, d time.Duration, moved <-chan struct{}) {
+	sleep(ctx, min(d, minBackoff/2))
+	t := time.NewTimer(d - minBackoff/2)
 	defer t.Stop()
 	select {
 	case <-t.C:
@@ -120,7 +120,7 @@ func rest(ctx context.Context, d time.Duration, moved <-chan struct{}) {
 	}
 }
 
-func wait(ctx context.Context, d time.Duration) {
+func sleep(ctx context.Context, d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
@@ -138,8 +138,8 @@ const (
 	madeProgress               // a log made progress, or the stream lasted long
 )
 
-// once runs one stream from start to end.
-func once(ctx context.Context, cfg Config, m *metrics) (how streamResult, err error) {
+// runStream runs one stream from start to end.
+func runStream(ctx context.Context, cfg Config, m *metrics) (how streamResult, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stream, hello, err := cfg.Dial(ctx)
@@ -151,48 +151,48 @@ func once(ctx context.Context, cfg Config, m *metrics) (how streamResult, err er
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		cancel(s.receive(stream))
+		cancel(s.receiveLoop(stream))
 	}()
-	err = s.send(ctx, stream, hello)
+	err = s.sendLoop(ctx, stream, hello)
 	cancel(err)
 	<-done
-	if s.how != noAnswer && time.Since(began) > fullMax {
-		s.how = madeProgress
+	if s.result != noAnswer && time.Since(began) > maxStalledBackoff {
+		s.result = madeProgress
 	}
-	return s.how, err
+	return s.result, err
 }
 
-// send is the only writer of the stream.
-func (s *shipment) send(ctx context.Context, stream Stream, hello *pb.LogHello) error {
+// sendLoop is the only writer of the stream.
+func (s *shipment) sendLoop(ctx context.Context, stream Stream, hello *pb.LogHello) error {
 	if err := stream.Send(&pb.LogUp{Hello: hello}); err != nil { // alone: it decides who reads the rest
-		return s.why(ctx, fmt.Errorf("send log hello: %w", err))
+		return s.streamError(ctx, fmt.Errorf("send log hello: %w", err))
 	}
-	s.begin()
+	s.offerAllLogs()
 	for {
-		up, full := s.fill()
+		up, full := s.nextMessage()
 		if up != nil {
 			if err := stream.Send(up); err != nil {
-				return s.why(ctx, fmt.Errorf("send logs: %w", err))
+				return s.streamError(ctx, fmt.Errorf("send logs: %w", err))
 			}
 			if !full {
-				wait(ctx, gatherTime) // let the next message gather more than one log
+				sleep(ctx, batchDelay) // let the next message gather more than one log
 			}
-		} else if err := s.idle(ctx); err != nil {
+		} else if err := s.waitForWork(ctx); err != nil {
 			return errors.Join(err, stream.CloseSend())
 		}
 	}
 }
 
-// why prefers the receiver's error, because Send on a broken stream only returns io.EOF.
-func (s *shipment) why(ctx context.Context, err error) error {
+// streamError prefers the receiver's error, because Send on a broken stream only returns io.EOF.
+func (s *shipment) streamError(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		return cause
 	}
 	return err
 }
 
-// idle waits for something to send.
-func (s *shipment) idle(ctx context.Context) error {
+// waitForWork waits for something to send.
+func (s *shipment) waitForWork(ctx context.Context) error {
 	select {
 	case <-s.spool.Changed():
 		return nil
@@ -203,8 +203,8 @@ func (s *shipment) idle(ctx context.Context) error {
 	}
 }
 
-// receive handles the leader's answers until the stream ends.
-func (s *shipment) receive(stream Stream) error {
+// receiveLoop handles the leader's answers until the stream ends.
+func (s *shipment) receiveLoop(stream Stream) error {
 	for {
 		down, err := stream.Recv()
 		if err != nil {
@@ -216,7 +216,7 @@ func (s *shipment) receive(stream Stream) error {
 			}
 			return fmt.Errorf("%w: %s %s", errNotLeader, down.Redirect.Leader, down.Redirect.Why)
 		}
-		for _, lease := range s.take(down.Acks) {
+		for _, lease := range s.applyAcks(down.Acks) {
 			if err := s.spool.Drop(lease); err != nil {
 				s.logger.Warn("could not remove spooled log", "error", err)
 			}

@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-func noise(n int, seed byte) []byte {
+func randomBytes(n int, seed byte) []byte {
 	b := make([]byte, n)
 	for i := range b {
 		b[i] = byte(i*7+i>>8) ^ seed
@@ -26,8 +26,8 @@ func noise(n int, seed byte) []byte {
 
 func TestLogsArriveWholeAndLeaveTheSpool(t *testing.T) {
 	l, s := newLeader(t), newSpool(t)
-	run(t, Config{Dial: dialer(t, fixed(l.serve())), Spool: s})
-	want := map[uint64][]byte{1: noise(1000, 1), 2: {}, 3: noise(3<<20+5, 3)}
+	startShipping(t, Config{Dial: dialer(t, fixedAddress(l.serve())), Spool: s})
+	want := map[uint64][]byte{1: randomBytes(1000, 1), 2: {}, 3: randomBytes(3<<20+5, 3)}
 	for lease, data := range want {
 		finish(t, write(t, s, lease, data))
 	}
@@ -44,11 +44,11 @@ func TestLogsArriveWholeAndLeaveTheSpool(t *testing.T) {
 	}
 }
 
-func fixed(address string) func() string { return func() string { return address } }
+func fixedAddress(address string) func() string { return func() string { return address } }
 
 func TestBytesFlowWhileTheLogGrows(t *testing.T) {
 	l, s := newLeader(t), newSpool(t)
-	run(t, Config{Dial: dialer(t, fixed(l.serve())), Spool: s})
+	startShipping(t, Config{Dial: dialer(t, fixedAddress(l.serve())), Spool: s})
 	log := write(t, s, 1, []byte("one "))
 	l.wait(func() bool { return l.logs[1] != nil && string(l.logs[1].data) == "one " })
 	if _, err := log.Write([]byte("two")); err != nil {
@@ -72,11 +72,11 @@ func TestBrokenStreams(t *testing.T) {
 		}
 		return nil
 	}
-	run(t, Config{Dial: dialer(t, fixed(l.serve())), Spool: s})
-	big := noise(20<<20, 9)
+	startShipping(t, Config{Dial: dialer(t, fixedAddress(l.serve())), Spool: s})
+	big := randomBytes(20<<20, 9)
 	finish(t, write(t, s, 1, big))
 	for lease := uint64(2); lease < 200; lease++ {
-		finish(t, write(t, s, lease, noise(100, byte(lease))))
+		finish(t, write(t, s, lease, randomBytes(100, byte(lease))))
 	}
 	if err := s.WaitEmpty(t.Context()); err != nil {
 		t.Fatal(err)
@@ -85,7 +85,7 @@ func TestBrokenStreams(t *testing.T) {
 		t.Error("the big log arrived with other bytes")
 	}
 	for lease := uint64(2); lease < 200; lease++ {
-		if !bytes.Equal(l.logs[lease].data, noise(100, byte(lease))) {
+		if !bytes.Equal(l.logs[lease].data, randomBytes(100, byte(lease))) {
 			t.Errorf("lease %d arrived with other bytes", lease)
 		}
 	}
@@ -96,7 +96,7 @@ func TestBrokenStreams(t *testing.T) {
 
 // A leader that takes part and stores nothing, because its disk is full, is asked
 // less and less often; when it stores again all arrives.
-func TestBacksOffFromALeaderThatStoresNothing(t *testing.T) {
+func TestBackoffWhenLeaderStoresNothing(t *testing.T) {
 	l, s := newLeader(t), newSpool(t)
 	const tries = 7
 	var full atomic.Bool
@@ -109,10 +109,10 @@ func TestBacksOffFromALeaderThatStoresNothing(t *testing.T) {
 	}
 	finish(t, write(t, s, 1, []byte("kept")))
 	begun := time.Now()
-	run(t, Config{Dial: dialer(t, fixed(l.serve())), Spool: s})
+	startShipping(t, Config{Dial: dialer(t, fixedAddress(l.serve())), Spool: s})
 	l.wait(func() bool { return l.streams >= tries })
 	// Pauses of at least 25, 50, 100 ms and so on were between them.
-	if took, least := time.Since(begun), redialMin/2*(1<<(tries-1)-1); took < least {
+	if took, least := time.Since(begun), minBackoff/2*(1<<(tries-1)-1); took < least {
 		t.Errorf("%d streams within %v, want at least %v", tries, took, least)
 	}
 	full.Store(false)
@@ -122,13 +122,13 @@ func TestBacksOffFromALeaderThatStoresNothing(t *testing.T) {
 }
 
 // The news of another leader ends a pause.
-func TestRestEndsWhenTheLeaderMoves(t *testing.T) {
+func TestBackoffEndsWhenLeaderMoves(t *testing.T) {
 	moved := make(chan struct{})
 	close(moved)
-	rest(t.Context(), time.Hour, moved) // or this test never ends
+	sleepUnlessMoved(t.Context(), time.Hour, moved) // or this test never ends
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
-	rest(over, time.Hour, nil)
+	sleepUnlessMoved(over, time.Hour, nil)
 }
 
 // A new leader has another prefix of the log: longer than what was acknowledged,
@@ -137,8 +137,8 @@ func TestNewLeaderWantsItsOwnOffset(t *testing.T) {
 	for _, has := range []int{0, 10, 1 << 20, 3 << 20} {
 		t.Run(fmt.Sprint(has), func(t *testing.T) {
 			first, second, s := newLeader(t), newLeader(t), newSpool(t)
-			data := noise(3<<20, 4)
-			second.logs[1] = &stored{data: slices.Clone(data[:has])}
+			data := randomBytes(3<<20, 4)
+			second.logs[1] = &storedLog{data: slices.Clone(data[:has])}
 			first.before = func(up *pb.LogUp) error {
 				if first.logs[1] != nil && len(first.logs[1].data) > 1<<20 {
 					return errors.New("the node died")
@@ -147,7 +147,7 @@ func TestNewLeaderWantsItsOwnOffset(t *testing.T) {
 			}
 			a, b := first.serve(), second.serve()
 			var dials atomic.Int64
-			run(t, Config{Spool: s, Dial: dialer(t, func() string {
+			startShipping(t, Config{Spool: s, Dial: dialer(t, func() string {
 				if dials.Add(1) == 1 {
 					return a
 				}
@@ -174,7 +174,7 @@ func TestDamagedSpoolIsNotVouchedFor(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	finish(t, write(t, s, 1, noise(1<<20, 1)))
+	finish(t, write(t, s, 1, randomBytes(1<<20, 1)))
 	files, err := filepath.Glob(filepath.Join(dir, "*.log"))
 	if err != nil || len(files) != 1 {
 		t.Fatalf("the spool has the files %v, %v", files, err)
@@ -200,7 +200,7 @@ func TestDamagedSpoolIsNotVouchedFor(t *testing.T) {
 		}
 		return nil
 	}
-	run(t, Config{Dial: dialer(t, fixed(l.serve())), Spool: s})
+	startShipping(t, Config{Dial: dialer(t, fixedAddress(l.serve())), Spool: s})
 	if <-vouched {
 		t.Error("the worker vouches for a log that its disk has changed")
 	}
@@ -209,7 +209,7 @@ func TestDamagedSpoolIsNotVouchedFor(t *testing.T) {
 func TestLogsOfAnEarlierProcessAreOffered(t *testing.T) {
 	l, s := newLeader(t), newSpool(t)
 	finish(t, write(t, s, 1, []byte("from before")))
-	run(t, Config{Dial: dialer(t, fixed(l.serve())), Spool: s})
+	startShipping(t, Config{Dial: dialer(t, fixedAddress(l.serve())), Spool: s})
 	if err := s.WaitEmpty(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -218,16 +218,16 @@ func TestLogsOfAnEarlierProcessAreOffered(t *testing.T) {
 	}
 }
 
-func TestRefusedLogIsDroppedAndItsWriterGoesOn(t *testing.T) {
+func TestRefusedLogIsDroppedWithoutFailingWrites(t *testing.T) {
 	l, s := newLeader(t), newSpool(t)
 	l.offered = func(o *pb.LogOffer) *pb.LogAck {
 		if o.Lease != 1 {
 			return nil
 		}
-		l.logs[1] = &stored{sealed: true}
+		l.logs[1] = &storedLog{sealed: true}
 		return &pb.LogAck{Lease: 1, Refused: true, Why: "not yours"}
 	}
-	run(t, Config{Dial: dialer(t, fixed(l.serve())), Spool: s})
+	startShipping(t, Config{Dial: dialer(t, fixedAddress(l.serve())), Spool: s})
 	log := write(t, s, 1, []byte("x"))
 	if err := s.WaitEmpty(t.Context()); err != nil {
 		t.Fatal(err)
@@ -248,7 +248,7 @@ func TestRedirect(t *testing.T) {
 	follower.redirect = &pb.Redirect{Leader: target}
 	var at atomic.Value
 	at.Store(follower.serve())
-	run(t, Config{
+	startShipping(t, Config{
 		Spool:      s,
 		Dial:       dialer(t, func() string { return at.Load().(string) }),
 		Redirected: func(r *pb.Redirect) { at.Store(r.Leader) },
@@ -264,8 +264,8 @@ func TestRedirect(t *testing.T) {
 func TestSmallLogPassesAHugeOne(t *testing.T) {
 	l, s := newLeader(t), newSpool(t)
 	l.hold = func(lease uint64) bool { return lease == 1 }
-	run(t, Config{Dial: dialer(t, fixed(l.serve())), Spool: s})
-	write(t, s, 1, noise(40<<20, 1))
+	startShipping(t, Config{Dial: dialer(t, fixedAddress(l.serve())), Spool: s})
+	write(t, s, 1, randomBytes(40<<20, 1))
 	l.wait(func() bool { return l.logs[1] != nil && len(l.logs[1].data) >= logWindow })
 	finish(t, write(t, s, 2, []byte("small")))
 	l.wait(func() bool { return l.logs[2] != nil && l.logs[2].sealed })
@@ -274,12 +274,12 @@ func TestSmallLogPassesAHugeOne(t *testing.T) {
 	}
 }
 
-func TestTurns(t *testing.T) {
+func TestLogsAreSentRoundRobin(t *testing.T) {
 	l, s := newLeader(t), newSpool(t)
 	for lease := uint64(1); lease <= 4; lease++ {
-		finish(t, write(t, s, lease, noise(1<<20, byte(lease))))
+		finish(t, write(t, s, lease, randomBytes(1<<20, byte(lease))))
 	}
-	run(t, Config{Dial: dialer(t, fixed(l.serve())), Spool: s})
+	startShipping(t, Config{Dial: dialer(t, fixedAddress(l.serve())), Spool: s})
 	if err := s.WaitEmpty(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -291,8 +291,8 @@ func TestTurns(t *testing.T) {
 func TestResend(t *testing.T) {
 	l, s := newLeader(t), newSpool(t)
 	l.forget = true
-	run(t, Config{Dial: dialer(t, fixed(l.serve())), Spool: s})
-	data := noise(6<<20, 5)
+	startShipping(t, Config{Dial: dialer(t, fixedAddress(l.serve())), Spool: s})
+	data := randomBytes(6<<20, 5)
 	finish(t, write(t, s, 1, data))
 	if err := s.WaitEmpty(t.Context()); err != nil {
 		t.Fatal(err)

@@ -21,129 +21,129 @@ type shipment struct {
 	metrics    *metrics
 	redirected func(*pb.Redirect)
 	wake       chan struct{} // acks made room or gave a position
-	how        streamResult  // written by receive, read after it has ended
+	result     streamResult  // written by receive, read after it has ended
 
 	mu       sync.Mutex
-	parcels  map[uint64]*parcel
-	offers   []*parcel // not offered yet
-	ready    []*parcel // with something to send, in turn
-	inFlight int64     // bytes sent and not acknowledged
+	logs     map[uint64]*logState
+	offers   []*logState // not offered yet
+	ready    []*logState // with something to send, in turn
+	inFlight int64       // bytes sent and not acknowledged
 	page     [ChunkBytes]byte
 }
 
-// parcel is the state of one log on this stream.
-type parcel struct {
-	log     *spool.Log
-	offered bool
-	placed  bool  // the offset to send from is known
-	acked   int64 // stored by the leader
-	next    int64 // sent
-	endSent bool
-	queued  bool // in ready
+// logState is the state of one log on this stream.
+type logState struct {
+	log         *spool.Log
+	offered     bool
+	offsetKnown bool  // the offset to send from is known
+	acked       int64 // stored by the leader
+	next        int64 // sent
+	endSent     bool
+	queued      bool // in ready
 
-	crc    uint32 // CRC-32C of the first summed bytes, as sent
-	summed int64
+	crc      uint32 // CRC-32C of the first summed bytes, as sent
+	crcBytes int64
 }
 
 func newShipment(cfg Config, m *metrics) *shipment {
 	return &shipment{
 		spool: cfg.Spool, logger: cfg.Logger, metrics: m, redirected: cfg.Redirected,
-		wake:    make(chan struct{}, 1),
-		parcels: make(map[uint64]*parcel),
+		wake: make(chan struct{}, 1),
+		logs: make(map[uint64]*logState),
 	}
 }
 
-// begin offers every log in the spool. A log is sent once the leader has said how much of
+// offerAllLogs offers every log in the spool. A log is sent once the leader has said how much of
 // it is already there.
-func (s *shipment) begin() {
+func (s *shipment) offerAllLogs() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.spool.TakeChanged() // they are all pending
 	for _, l := range s.spool.Pending() {
-		s.add(l, false)
+		s.trackLog(l, false)
 	}
 }
 
-func (s *shipment) add(l *spool.Log, placed bool) *parcel {
-	p := &parcel{log: l, placed: placed}
-	s.parcels[l.ID().Lease] = p
+func (s *shipment) trackLog(l *spool.Log, placed bool) *logState {
+	p := &logState{log: l, offsetKnown: placed}
+	s.logs[l.ID().Lease] = p
 	s.offers = append(s.offers, p)
 	return p
 }
 
-// fill returns the next message, or nil if there is nothing to send. full means that more
+// nextMessage returns the next message, or nil if there is nothing to send. full means that more
 // is waiting.
-func (s *shipment) fill() (up *pb.LogUp, full bool) {
+func (s *shipment) nextMessage() (up *pb.LogUp, full bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range s.spool.TakeChanged() {
-		s.changed(l)
+		s.handleChangedLog(l)
 	}
 	up = new(pb.LogUp)
-	s.offer(up)
-	total := s.chunks(up)
+	s.appendOffers(up)
+	total := s.appendChunks(up)
 	if len(up.Offers) == 0 && len(up.Chunks) == 0 {
 		return nil, false
 	}
 	s.metrics.sent.Add(float64(total))
-	return up, total >= messageBytes || len(up.Offers)+len(up.Chunks) >= messageParts
+	return up, total >= messageBytes || len(up.Offers)+len(up.Chunks) >= maxMessageParts
 }
 
-// changed queues a log that grew or ended. No node can know a log that began during this
+// handleChangedLog queues a log that grew or ended. No node can know a log that began during this
 // stream, so it is sent from the start, without waiting.
-func (s *shipment) changed(l *spool.Log) {
-	p := s.parcels[l.ID().Lease]
+func (s *shipment) handleChangedLog(l *spool.Log) {
+	p := s.logs[l.ID().Lease]
 	if p == nil || p.log != l {
 		if current, ok := s.spool.Get(l.ID().Lease); !ok || current != l {
 			return // dropped meanwhile
 		}
-		p = s.add(l, true)
+		p = s.trackLog(l, true)
 	}
-	s.enqueue(p)
+	s.enqueueIfReady(p)
 }
 
-func (s *shipment) offer(up *pb.LogUp) {
-	n := min(len(s.offers), messageParts)
+func (s *shipment) appendOffers(up *pb.LogUp) {
+	n := min(len(s.offers), maxMessageParts)
 	for _, p := range s.offers[:n] {
 		id := p.log.ID()
 		up.Offers = append(up.Offers, &pb.LogOffer{Lease: id.Lease, Job: id.Job, Attempt: id.Attempt})
 		p.offered = true
-		s.enqueue(p)
+		s.enqueueIfReady(p)
 	}
 	s.offers = s.offers[n:]
 	if len(s.offers) == 0 {
 		s.offers = nil
 	} else {
-		s.poke()
+		s.wakeSender()
 	}
 }
 
-// chunks adds a chunk of each ready log in turn, until the message or the window is full.
-func (s *shipment) chunks(up *pb.LogUp) (total int64) {
-	for len(s.ready) > 0 && total < messageBytes && len(up.Chunks) < messageParts && s.inFlight < WindowBytes {
+// appendChunks adds a chunk of each ready log in turn, until the message or the window is full.
+func (s *shipment) appendChunks(up *pb.LogUp) (total int64) {
+	for len(s.ready) > 0 && total < messageBytes && len(up.Chunks) < maxMessageParts && s.inFlight < WindowBytes {
 		p := s.ready[0]
 		s.ready[0] = nil
 		s.ready = s.ready[1:]
 		p.queued = false
-		if !p.placed {
+		if !p.offsetKnown {
 			continue // refused meanwhile
 		}
-		c, n := s.chunk(p)
+		c, n := s.nextChunk(p)
 		if c == nil {
 			continue
 		}
 		up.Chunks = append(up.Chunks, c)
 		total += n
-		s.enqueue(p)
+		s.enqueueIfReady(p)
 	}
 	return total
 }
 
-// chunk returns the next piece of a log and counts its n bytes as sent.
-func (s *shipment) chunk(p *parcel) (_ *pb.LogChunk, n int64) {
+// nextChunk returns the next piece of a log and counts its n bytes as sent.
+func (s *shipment) nextChunk(p *logState) (_ *pb.LogChunk, n int64) {
 	end, ended := p.log.End() // before the size: a finished log does not grow
 	c := &pb.LogChunk{Lease: p.log.ID().Lease, Offset: p.next}
-	n, err := s.read(p, c)
+	n, err := s.readChunk(p, c)
 	if err != nil {
 		s.logger.Error("could not read spooled log: it is not sent", "error", err)
 		return nil, 0
@@ -151,7 +151,7 @@ func (s *shipment) chunk(p *parcel) (_ *pb.LogChunk, n int64) {
 	p.next += n
 	s.inFlight += n
 	if ended && p.next >= end.Bytes && !p.endSent {
-		c.End = &pb.LogEnd{Bytes: end.Bytes, Sha256: end.SHA256[:], Vouched: p.vouched(end)}
+		c.End = &pb.LogEnd{Bytes: end.Bytes, Sha256: end.SHA256[:], Vouched: p.canVouch(end)}
 		p.endSent = true
 	}
 	if n == 0 && c.End == nil {
@@ -160,15 +160,15 @@ func (s *shipment) chunk(p *parcel) (_ *pb.LogChunk, n int64) {
 	return c, n
 }
 
-// vouched reports whether this stream sent the whole log, and read from disk exactly what
+// canVouch reports whether this stream sent the whole log, and read from disk exactly what
 // was written.
-func (p *parcel) vouched(end spool.End) bool {
+func (p *logState) canVouch(end spool.End) bool {
 	crc, ok := p.log.Checksum()
-	return ok && p.summed == end.Bytes && p.crc == crc
+	return ok && p.crcBytes == end.Bytes && p.crc == crc
 }
 
-// read fills the chunk with the log's bytes at its offset.
-func (s *shipment) read(p *parcel, c *pb.LogChunk) (n int64, err error) {
+// readChunk fills the chunk with the log's bytes at its offset.
+func (s *shipment) readChunk(p *logState, c *pb.LogChunk) (n int64, err error) {
 	if n = min(p.log.Size()-c.Offset, ChunkBytes); n <= 0 {
 		return 0, nil
 	}
@@ -181,8 +181,8 @@ func (s *shipment) read(p *parcel, c *pb.LogChunk) (n int64, err error) {
 		return 0, err
 	}
 	data = data[:got]
-	if c.Offset == p.summed {
-		p.crc, p.summed = crc32.Update(p.crc, castagnoli, data), p.summed+int64(got)
+	if c.Offset == p.crcBytes {
+		p.crc, p.crcBytes = crc32.Update(p.crc, castagnoli, data), p.crcBytes+int64(got)
 	}
 	if c.Packed = logpack.Pack(data); c.Packed == nil {
 		c.Data = data
@@ -195,9 +195,9 @@ func (s *shipment) read(p *parcel, c *pb.LogChunk) (n int64, err error) {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// enqueue gives the log a turn if it has something to send and its window is open.
-func (s *shipment) enqueue(p *parcel) {
-	if p.queued || !p.offered || !p.placed || p.next-p.acked >= logWindow {
+// enqueueIfReady gives the log a turn if it has something to send and its window is open.
+func (s *shipment) enqueueIfReady(p *logState) {
+	if p.queued || !p.offered || !p.offsetKnown || p.next-p.acked >= logWindow {
 		return
 	}
 	if _, ended := p.log.End(); p.log.Size() > p.next || (ended && !p.endSent) {
@@ -206,43 +206,43 @@ func (s *shipment) enqueue(p *parcel) {
 	}
 }
 
-func (s *shipment) poke() {
+func (s *shipment) wakeSender() {
 	select {
 	case s.wake <- struct{}{}:
 	default:
 	}
 }
 
-// take applies acknowledgements and returns the leases whose logs can be deleted.
-func (s *shipment) take(acks []*pb.LogAck) (drop []uint64) {
+// applyAcks applies acknowledgements and returns the leases whose logs can be deleted.
+func (s *shipment) applyAcks(acks []*pb.LogAck) (drop []uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.how = max(s.how, nothingStored)
+	s.result = max(s.result, nothingStored)
 	for _, a := range acks {
-		p := s.parcels[a.Lease]
+		p := s.logs[a.Lease]
 		if p == nil {
 			continue
 		}
 		if a.Sealed || a.Refused {
-			s.how = madeProgress
-			s.close(p, a)
+			s.result = madeProgress
+			s.removeLog(p, a)
 			drop = append(drop, a.Lease)
 			continue
 		}
-		s.move(p, a)
-		s.enqueue(p)
+		s.updateOffset(p, a)
+		s.enqueueIfReady(p)
 	}
-	s.poke()
+	s.wakeSender()
 	return drop
 }
 
-func (s *shipment) close(p *parcel, a *pb.LogAck) {
+func (s *shipment) removeLog(p *logState, a *pb.LogAck) {
 	s.inFlight -= p.next - p.acked
 	p.acked = p.next
-	p.placed = false
-	delete(s.parcels, a.Lease)
+	p.offsetKnown = false
+	delete(s.logs, a.Lease)
 	if a.Sealed {
-		s.metrics.sealed.Inc()
+		s.metrics.completed.Inc()
 		return
 	}
 	s.metrics.refused.Inc()
@@ -250,23 +250,23 @@ func (s *shipment) close(p *parcel, a *pb.LogAck) {
 		"attempt", p.log.ID().Attempt, "lease", a.Lease, "why", a.Why)
 }
 
-// move sets the offset that the leader asks for, or records progress.
-func (s *shipment) move(p *parcel, a *pb.LogAck) {
+// updateOffset sets the offset that the leader asks for, or records progress.
+func (s *shipment) updateOffset(p *logState, a *pb.LogAck) {
 	want := min(a.Want, p.log.Size())
-	if !p.placed || a.Resend {
+	if !p.offsetKnown || a.Resend {
 		s.inFlight -= p.next - p.acked
-		p.placed, p.endSent = true, false
+		p.offsetKnown, p.endSent = true, false
 		p.acked, p.next = want, want
-		p.crc, p.summed = 0, 0
+		p.crc, p.crcBytes = 0, 0
 		return
 	}
 	if want <= p.acked {
 		return
 	}
-	s.how = madeProgress
+	s.result = madeProgress
 	s.inFlight -= min(want, p.next) - p.acked
 	if want > p.next { // the leader has it from elsewhere
-		p.crc, p.summed = 0, 0
+		p.crc, p.crcBytes = 0, 0
 	}
 	p.acked, p.next = want, max(want, p.next)
 }

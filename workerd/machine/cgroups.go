@@ -6,8 +6,8 @@ import (
 	"github.com/weirbuild/weir/workerd/cgroup"
 )
 
-// cgroups checks for the controllers that limit resources.
-func cgroups(f cgroup.Files) Part {
+// checkControllers checks for the controllers that limit resources.
+func checkControllers(f cgroup.Files) Part {
 	version, needed, missing, err := cgroup.Find(f)
 	switch {
 	case err != nil:
@@ -18,5 +18,5 @@ func cgroups(f cgroup.Files) Part {
 		return Part{Name: "cgroups", Says: "version " + version + " without " + strings.Join(missing, ", "),
 			Fix: "enable these controllers in cgroup.subtree_control of the container or slice, or on the kernel's command line (cgroup_enable=memory)"}
 	}
-	return fine("cgroups", "version %s with %s", version, strings.Join(needed, ", "))
+	return okPart("cgroups", "version %s with %s", version, strings.Join(needed, ", "))
 }

@@ -68,8 +68,8 @@ type Report struct {
 
 // Check checks the machine.
 func Check(ctx context.Context, c Config) (_ *Report, err error) {
-	k := &check{Config: c}
-	if k.scratch, k.closed = scratchIn(c.Dir); k.closed != nil {
+	k := &checker{Config: c}
+	if k.scratch, k.stateDirErr = makeScratchDir(c.Dir); k.stateDirErr != nil {
 		if k.scratch, err = os.MkdirTemp("", ".weir-check-"); err != nil {
 			return nil, fmt.Errorf("create a directory for the checks: %w", err)
 		}
@@ -77,7 +77,7 @@ func Check(ctx context.Context, c Config) (_ *Report, err error) {
 	defer func() { err = errors.Join(err, os.RemoveAll(k.scratch)) }()
 	defer k.close()
 	r := &Report{}
-	for _, look := range []func(context.Context) Part{k.root, k.disk, k.processes, k.git, k.runc, k.cgroups, k.overlayfs, k.buildkit, k.docker} {
+	for _, look := range []func(context.Context) Part{k.checkRoot, k.checkDisk, k.checkProcesses, k.checkGit, k.checkRunc, k.checkCgroups, k.checkOverlayfs, k.checkBuildKit, k.checkDocker} {
 		r.Parts = append(r.Parts, look(ctx))
 	}
 	r.Kinds = kindsOf(r.Parts)
@@ -103,8 +103,8 @@ func kindsOf(parts []Part) []Kind {
 	return kinds
 }
 
-// scratchIn creates a temporary directory on the disk where the state directory would be.
-func scratchIn(dir string) (string, error) {
+// makeScratchDir creates a temporary directory on the disk where the state directory would be.
+func makeScratchDir(dir string) (string, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return "", err
@@ -125,86 +125,86 @@ func scratchIn(dir string) (string, error) {
 	return scratch, nil
 }
 
-// check is one run of Check.
-type check struct {
+// checker is one run of Check.
+type checker struct {
 	Config
-	scratch string
-	closed  error             // why no directory could be created near Dir
-	runner  *supervise.Runner // nil: supervisors do not work here
+	scratch     string
+	stateDirErr error             // why no directory could be created near Dir
+	runner      *supervise.Runner // nil: supervisors do not work here
 }
 
-func (k *check) close() {
+func (k *checker) close() {
 	if k.runner != nil {
 		k.runner.Close()
 	}
 }
 
-func fine(name, format string, args ...any) Part {
+func okPart(name, format string, args ...any) Part {
 	return Part{Name: name, OK: true, Says: fmt.Sprintf(format, args...)}
 }
 
-func (k *check) root(context.Context) Part {
+func (k *checker) checkRoot(context.Context) Part {
 	if os.Geteuid() == 0 {
-		return fine("root", "yes")
+		return okPart("root", "yes")
 	}
 	return Part{Name: "root", Says: "this user is not root", Fix: "run the worker as root, with --job-user for its jobs: containers and mounts need root"}
 }
 
-func (k *check) disk(context.Context) Part {
-	if k.closed != nil {
-		return Part{Name: "disk", Says: k.closed.Error(), Fix: "choose a --state-dir that this user can create, or run the worker as root"}
+func (k *checker) checkDisk(context.Context) Part {
+	if k.stateDirErr != nil {
+		return Part{Name: "disk", Says: k.stateDirErr.Error(), Fix: "choose a --state-dir that this user can create, or run the worker as root"}
 	}
 	if why := diskspace.Short(k.scratch, k.MinFree); why != "" {
 		return Part{Name: "disk", Says: why, Fix: "free disk space, choose another --state-dir, or lower --min-free"}
 	}
-	return fine("disk", "at least %v free", bytesize.Size(k.MinFree))
+	return okPart("disk", "at least %v free", bytesize.Size(k.MinFree))
 }
 
-// processes checks supervisors. A job's processes always end with it; the best mode also
+// checkProcesses checks supervisors. A job's processes always end with it; the best mode also
 // hides other processes from jobs.
-func (k *check) processes(ctx context.Context) Part {
+func (k *checker) checkProcesses(ctx context.Context) Part {
 	r, err := supervise.New(ctx)
 	if err != nil {
 		return Part{Name: "processes", Says: err.Error(), Fix: "allow this user to start processes"}
 	}
 	k.runner = r
 	if r.Lesser != nil {
-		return fine("processes", "each job runs in a %s, since nothing better works here: %v", r.Mode, r.Lesser)
+		return okPart("processes", "each job runs in a %s, since nothing better works here: %v", r.Mode, r.Lesser)
 	}
-	return fine("processes", "each job runs in a %s", r.Mode)
+	return okPart("processes", "each job runs in a %s", r.Mode)
 }
 
-func (k *check) git(ctx context.Context) Part {
+func (k *checker) checkGit(ctx context.Context) Part {
 	if k.runner == nil {
 		return Part{Name: "git", Says: "not checked, as job processes do not work", Fix: "see processes"}
 	}
 	if _, err := gitsource.New(ctx, gitsource.Config{Dir: filepath.Join(k.scratch, "git"), Runner: k.runner}); err != nil {
 		return Part{Name: "git", Says: err.Error(), Fix: "apt-get install git (or your system's package)"}
 	}
-	return k.version(ctx, "git", "--version")
+	return k.checkVersion(ctx, "git", "--version")
 }
 
-func (k *check) runc(ctx context.Context) Part {
+func (k *checker) checkRunc(ctx context.Context) Part {
 	if _, err := exec.LookPath("runc"); err != nil {
 		return Part{Name: "runc", Says: err.Error(), Fix: "apt-get install runc (or your system's package)"}
 	}
-	return k.version(ctx, "runc", "--version")
+	return k.checkVersion(ctx, "runc", "--version")
 }
 
-// version returns the first line that a program prints about its version.
-func (k *check) version(ctx context.Context, program, flag string) Part {
+// checkVersion returns the first line that a program prints about its version.
+func (k *checker) checkVersion(ctx context.Context, program, flag string) Part {
 	out, err := exec.CommandContext(ctx, program, flag).Output()
 	if err != nil {
 		return Part{Name: program, Says: fmt.Sprintf("%s %s: %v", program, flag, err), Fix: "reinstall it"}
 	}
 	first, _, _ := strings.Cut(string(out), "\n")
-	return fine(program, "%s", first)
+	return okPart(program, "%s", first)
 }
 
-func (k *check) cgroups(context.Context) Part { return cgroups(cgroup.Machine) }
+func (k *checker) checkCgroups(context.Context) Part { return checkControllers(cgroup.Machine) }
 
-// overlayfs is optional: without it, directories are copied.
-func (k *check) overlayfs(context.Context) Part {
+// checkOverlayfs is optional: without it, directories are copied.
+func (k *checker) checkOverlayfs(context.Context) Part {
 	s, err := overlay.Open(filepath.Join(k.scratch, "overlay"))
 	if err == nil {
 		err = s.Close()
@@ -212,20 +212,20 @@ func (k *check) overlayfs(context.Context) Part {
 	if err != nil {
 		return Part{Name: "overlayfs", Says: err.Error(), Fix: "optional: without it, OBuilder steps copy their base, which takes time and disk space. It needs Linux 5.11 or later, root, and a local file system such as ext4 or xfs"}
 	}
-	return fine("overlayfs", "works in %s", filepath.Dir(k.scratch))
+	return okPart("overlayfs", "works in %s", filepath.Dir(k.scratch))
 }
 
-func (k *check) buildkit(ctx context.Context) Part {
+func (k *checker) checkBuildKit(ctx context.Context) Part {
 	if k.runner == nil {
 		return Part{Name: "buildkit", Says: "not checked, as job processes do not work", Fix: "see processes"}
 	}
 	if _, err := docker.OpenBuildKit(ctx, docker.EngineConfig{BuildkitAddr: k.BuildkitAddr, Dir: filepath.Join(k.scratch, "steps"), Runner: k.runner}); err != nil {
 		return Part{Name: "buildkit", Says: err.Error(), Fix: "install buildctl and buildkitd, 0.13 or later, and start buildkitd, or give its address with --buildkit-addr"}
 	}
-	return fine("buildkit", "answers at %s", k.BuildkitAddr)
+	return okPart("buildkit", "answers at %s", k.BuildkitAddr)
 }
 
-func (k *check) docker(ctx context.Context) Part {
+func (k *checker) checkDocker(ctx context.Context) Part {
 	if k.runner == nil {
 		return Part{Name: "docker", Says: "not checked, as job processes do not work", Fix: "see processes"}
 	}
@@ -233,5 +233,5 @@ func (k *check) docker(ctx context.Context) Part {
 	if err != nil {
 		return Part{Name: "docker", Says: err.Error(), Fix: "install docker.io and start its daemon, or set its address in DOCKER_HOST"}
 	}
-	return fine("docker", "%s", d)
+	return okPart("docker", "%s", d)
 }

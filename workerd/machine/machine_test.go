@@ -19,7 +19,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func look(t *testing.T, c Config) (parts map[string]Part, cannot map[string][]string) {
+func runCheck(t *testing.T, c Config) (parts map[string]Part, cannot map[string][]string) {
 	t.Helper()
 	c.Dir = filepath.Join(t.TempDir(), "not", "there")
 	r, err := Check(t.Context(), c)
@@ -43,12 +43,12 @@ func look(t *testing.T, c Config) (parts map[string]Part, cannot map[string][]st
 }
 
 // A machine with all parts can run all jobs.
-func TestEverythingIsThere(t *testing.T) {
+func TestCheckWithAllParts(t *testing.T) {
 	enginetest.NeedRoot(t)
 	enginetest.Need(t, "runc", "runc")
 	d := dockertest.StartBuildKit(t, "127.0.0.1:1")
 	t.Setenv("PATH", d.Bin+":"+os.Getenv("PATH"))
-	parts, cannot := look(t, Config{BuildkitAddr: d.Addr})
+	parts, cannot := runCheck(t, Config{BuildkitAddr: d.Addr})
 	for kind, missing := range cannot {
 		if len(missing) > 0 {
 			t.Errorf("%s: %v are missing\n%+v", kind, missing, parts)
@@ -69,16 +69,16 @@ func TestOldBuildKit(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
-	parts, _ := look(t, Config{BuildkitAddr: d.Addr})
+	parts, _ := runCheck(t, Config{BuildkitAddr: d.Addr})
 	if p := parts["buildkit"]; p.OK || !strings.Contains(p.Says, "install BuildKit 0.13 or later") {
 		t.Errorf("%+v", p)
 	}
 }
 
 // A machine without programs says what to install, and what cannot be run.
-func TestNothingIsThere(t *testing.T) {
+func TestCheckWithoutPrograms(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
-	parts, cannot := look(t, Config{BuildkitAddr: "unix:///nosuch", MinFree: 1 << 60})
+	parts, cannot := runCheck(t, Config{BuildkitAddr: "unix:///nosuch", MinFree: 1 << 60})
 	for part, fix := range map[string]string{
 		"git": "install git", "runc": "install runc", "buildkit": "install buildctl", "docker": "install docker.io", "disk": "free disk space",
 	} {
@@ -94,13 +94,13 @@ func TestNothingIsThere(t *testing.T) {
 	}
 }
 
-// recorded are files of another machine.
-type recorded struct {
+// recordedFiles are files of another machine.
+type recordedFiles struct {
 	cgroup.Files // nil: nothing but reading is asked for
 	files        map[string]string
 }
 
-func (r recorded) ReadFile(file string) ([]byte, error) {
+func (r recordedFiles) ReadFile(file string) ([]byte, error) {
 	if text, ok := r.files[file]; ok {
 		return []byte(text), nil
 	}
@@ -128,7 +128,7 @@ func TestCgroups(t *testing.T) {
 		"v1 elsewhere":   {map[string]string{"/proc/self/mountinfo": strings.ReplaceAll(v1, "/sys/fs/cgroup", "/cg")}, "no controllers", "mount"},
 		"nothing at all": {nil, "not exist", "mount /proc"},
 	} {
-		p := cgroups(recorded{files: c.files})
+		p := checkControllers(recordedFiles{files: c.files})
 		if !strings.Contains(p.Says, c.says) || !strings.Contains(p.Fix, c.fix) || p.OK != (c.fix == "") {
 			t.Errorf("%s: %+v", name, p)
 		}
@@ -136,7 +136,7 @@ func TestCgroups(t *testing.T) {
 }
 
 // Where the state directory cannot be made, the report says so and has all the rest.
-func TestNoPlaceForTheState(t *testing.T) {
+func TestCheckWithUnwritableStateDir(t *testing.T) {
 	r, err := Check(t.Context(), Config{Dir: "/proc/weir/state"})
 	if err != nil {
 		t.Fatal(err)

@@ -26,11 +26,11 @@ const MinLine = 4
 
 // Writer masks what goes through it. It is not safe for use by several goroutines.
 type Writer struct {
-	to      io.Writer
-	values  [][]byte
-	begins  [256][][]byte // values by their first byte
-	held    []byte        // may be the beginning of a value
-	covered int           // bytes of held that belong to a value already begun
+	to          io.Writer
+	values      [][]byte
+	byFirstByte [256][][]byte // values by their first byte
+	held        []byte        // may be the beginning of a value
+	covered     int           // bytes of held that belong to a value already begun
 }
 
 // New returns a writer that masks the values in its text and passes the text on to to.
@@ -46,21 +46,21 @@ func New(to io.Writer, values ...[]byte) *Writer {
 
 func (w *Writer) addWithLines(v []byte) {
 	// A file's final newline is seldom part of what is printed.
-	w.add(bytes.TrimRight(v, "\r\n"))
+	w.addValue(bytes.TrimRight(v, "\r\n"))
 	for line := range bytes.Lines(v) {
 		if line = bytes.TrimSpace(line); len(line) >= MinLine {
-			w.add(line)
+			w.addValue(line)
 		}
 	}
 }
 
-func (w *Writer) add(v []byte) {
+func (w *Writer) addValue(v []byte) {
 	if len(v) == 0 || slices.ContainsFunc(w.values, func(o []byte) bool { return bytes.Equal(o, v) }) {
 		return
 	}
 	v = bytes.Clone(v)
 	w.values = append(w.values, v)
-	w.begins[v[0]] = append(w.begins[v[0]], v)
+	w.byFirstByte[v[0]] = append(w.byFirstByte[v[0]], v)
 }
 
 // Write masks p and passes it on, except for an end that may begin a value.
@@ -69,7 +69,7 @@ func (w *Writer) Write(p []byte) (int, error) {
 		return w.to.Write(p)
 	}
 	w.held = append(w.held, p...)
-	if err := w.pass(false); err != nil {
+	if err := w.writeSafeText(false); err != nil {
 		return 0, err
 	}
 	return len(p), nil
@@ -79,7 +79,7 @@ func (w *Writer) Write(p []byte) (int, error) {
 func (w *Writer) Holds() bool { return len(w.held) > 0 }
 
 // Flush passes on the text that was held back.
-func (w *Writer) Flush() error { return w.pass(true) }
+func (w *Writer) Flush() error { return w.writeSafeText(true) }
 
 // String masks the values in a complete text.
 func String(text string, values ...[]byte) string {
@@ -90,9 +90,9 @@ func String(text string, values ...[]byte) string {
 	return b.String()
 }
 
-// pass writes all text that cannot belong to an unfinished value. Overlapping values become one
+// writeSafeText writes all text that cannot belong to an unfinished value. Overlapping values become one
 // mark.
-func (w *Writer) pass(all bool) error {
+func (w *Writer) writeSafeText(all bool) error {
 	safe := make([]byte, 0, len(w.held))
 	at := 0
 	for ; at < len(w.held); at++ {
@@ -126,7 +126,7 @@ func (w *Writer) pass(all bool) error {
 // valueAt returns the length of the longest value that text begins with, and
 // whether a longer one may begin here.
 func (w *Writer) valueAt(text []byte) (found int, open bool) {
-	for _, v := range w.begins[text[0]] {
+	for _, v := range w.byFirstByte[text[0]] {
 		switch {
 		case bytes.HasPrefix(text, v):
 			found = max(found, len(v))

@@ -69,7 +69,7 @@ func write(t *testing.T, values [][]byte, pieces ...string) string {
 }
 
 // What is no beginning of a value is passed on at once: a log is followed live.
-func TestNothingElseIsKeptBack(t *testing.T) {
+func TestWriterHoldsBackOnlyValuePrefixes(t *testing.T) {
 	var out bytes.Buffer
 	w := mask.New(&out, []byte("secret"))
 	for _, c := range []struct{ write, want string }{
@@ -104,15 +104,15 @@ func TestRandomTexts(t *testing.T) {
 			n := 1 + r.IntN(len(rest))
 			pieces, rest = append(pieces, rest[:n]), rest[n:]
 		}
-		if got, want := write(t, values, pieces...), naive(text, values); got != want {
+		if got, want := write(t, values, pieces...), naiveMask(text, values); got != want {
 			t.Fatalf("values %q, pieces %q: %q, want %q", values, pieces, got, want)
 		}
 	}
 }
 
-// naive marks every byte that a value covers, also one that the end cuts off; values
+// naiveMask marks every byte that a value covers, also one that the end cuts off; values
 // that touch are two runs.
-func naive(text string, values [][]byte) string {
+func naiveMask(text string, values [][]byte) string {
 	out := ""
 	covered := 0
 	for i := range len(text) {

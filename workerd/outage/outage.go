@@ -20,10 +20,10 @@ import (
 // upgrade.
 const DefaultLimit = 5 * time.Minute
 
-// The pause between tries doubles from firstPause to longestPause.
+// The pause between tries doubles from minBackoff to maxBackoff.
 const (
-	firstPause   = time.Second
-	longestPause = 15 * time.Second
+	minBackoff = time.Second
+	maxBackoff = 15 * time.Second
 )
 
 // Error says that a service is away: it does not answer, or says that it cannot work now.
@@ -50,8 +50,8 @@ func (e *NoHostError) Error() string {
 	return fmt.Sprintf("host %s does not exist; is the address correct?", e.Host)
 }
 
-// maxUnnamed is how many failed name lookups make a NoHostError.
-const maxUnnamed = 4
+// maxFailedLookups is how many failed name lookups make a NoHostError.
+const maxFailedLookups = 4
 
 // Waiter waits for services that are away. Its zero value is ready.
 type Waiter struct {
@@ -72,7 +72,7 @@ func (w Waiter) Do(ctx context.Context, log io.Writer, try func(context.Context)
 	}
 	began := time.Time{} // of the outage
 	unnamed := 0
-	for pause := firstPause; ; pause = min(2*pause, longestPause) {
+	for pause := minBackoff; ; pause = min(2*pause, maxBackoff) {
 		tried := time.Now()
 		err := try(ctx)
 		away, ok := errors.AsType[*Error](err)
@@ -80,12 +80,12 @@ func (w Waiter) Do(ctx context.Context, log io.Writer, try func(context.Context)
 			return err
 		}
 		if dns, ok := errors.AsType[*net.DNSError](away); ok && dns.IsNotFound && !w.Known {
-			if unnamed++; unnamed == maxUnnamed {
+			if unnamed++; unnamed == maxFailedLookups {
 				return &NoHostError{dns.Name}
 			}
 		}
 		if began.IsZero() || time.Since(tried) >= DefaultLimit { // a long try had got somewhere
-			began, pause = time.Now(), firstPause
+			began, pause = time.Now(), minBackoff
 		}
 		left := limit - time.Since(began)
 		if left <= 0 {

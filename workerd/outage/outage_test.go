@@ -16,15 +16,15 @@ import (
 
 var errDown = errors.New("connection refused")
 
-func down() error { return &Error{Service: "git server git.example.org", Err: errDown} }
+func unavailableError() error { return &Error{Service: "git server git.example.org", Err: errDown} }
 
-func TestWaitsUntilTheServiceIsBack(t *testing.T) {
+func TestDoRetriesUntilServiceIsBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		began := time.Now()
 		err := Waiter{}.Do(t.Context(), &log, func(context.Context) error {
 			if time.Since(began) < 2*time.Minute {
-				return down()
+				return unavailableError()
 			}
 			return nil
 		})
@@ -37,10 +37,10 @@ func TestWaitsUntilTheServiceIsBack(t *testing.T) {
 	})
 }
 
-func TestGivesUpAfterTheLimit(t *testing.T) {
+func TestDoGivesUpAfterLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		err := Waiter{Limit: time.Minute}.Do(t.Context(), io.Discard, func(context.Context) error { return down() })
+		err := Waiter{Limit: time.Minute}.Do(t.Context(), io.Discard, func(context.Context) error { return unavailableError() })
 		if away, ok := errors.AsType[*Error](err); !ok || !errors.Is(err, errDown) || away.After != time.Minute || time.Since(began) != time.Minute {
 			t.Errorf("after %v: %v", time.Since(began), err)
 		}
@@ -48,7 +48,7 @@ func TestGivesUpAfterTheLimit(t *testing.T) {
 }
 
 // A wrong address is told soon, and not after the time that a service may be away.
-func TestAHostThatDoesNotExist(t *testing.T) {
+func TestDoGivesUpOnUnknownHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		err := Waiter{}.Do(t.Context(), io.Discard, func(context.Context) error {
@@ -61,7 +61,7 @@ func TestAHostThatDoesNotExist(t *testing.T) {
 }
 
 // Work that takes long may meet two outages, each of which is waited for.
-func TestALongTryBeginsAnotherOutage(t *testing.T) {
+func TestDoResetsLimitAfterLongTry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tries := 0
 		err := Waiter{}.Do(t.Context(), io.Discard, func(context.Context) error {
@@ -71,7 +71,7 @@ func TestALongTryBeginsAnotherOutage(t *testing.T) {
 			if tries > 1 {
 				<-time.After(time.Hour) // a build that runs
 			}
-			return down()
+			return unavailableError()
 		})
 		if err != nil || tries != 4 {
 			t.Errorf("after %d tries: %v", tries, err)
@@ -79,7 +79,7 @@ func TestALongTryBeginsAnotherOutage(t *testing.T) {
 	})
 }
 
-func TestAnAnswerIsFinal(t *testing.T) {
+func TestDoReturnsOtherErrorsAtOnce(t *testing.T) {
 	tries, refused := 0, errors.New("no such repository")
 	err := Waiter{}.Do(t.Context(), io.Discard, func(context.Context) error { tries++; return refused })
 	if err != refused || tries != 1 {
@@ -87,20 +87,20 @@ func TestAnAnswerIsFinal(t *testing.T) {
 	}
 }
 
-func TestTheEndOfAnAttemptEndsTheWait(t *testing.T) {
+func TestDoStopsOnCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cancelled := errors.New("job cancelled")
 		ctx, cancel := context.WithCancelCause(t.Context())
 		time.AfterFunc(10*time.Second, func() { cancel(cancelled) })
 		began := time.Now()
-		err := Waiter{}.Do(ctx, io.Discard, func(context.Context) error { return down() })
+		err := Waiter{}.Do(ctx, io.Discard, func(context.Context) error { return unavailableError() })
 		if !errors.Is(err, cancelled) || time.Since(began) != 10*time.Second {
 			t.Errorf("after %v: %v", time.Since(began), err)
 		}
 	})
 }
 
-func TestWhichAnswersSayThatAServiceIsAway(t *testing.T) {
+func TestProbeHTTPClassifiesResponses(t *testing.T) {
 	code := 200
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Location", "/elsewhere")
@@ -128,7 +128,7 @@ func TestWhichAnswersSayThatAServiceIsAway(t *testing.T) {
 	}
 }
 
-func TestAskWantsTheGreeting(t *testing.T) {
+func TestProbeWaitsForGreeting(t *testing.T) {
 	for said, answers := range map[string]bool{"SSH-2.0-test\r\n": true, "Welcome\r\nSSH-2.0-test\r\n": true, "": false, "too many connections\r\n": false} {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {

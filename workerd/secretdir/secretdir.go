@@ -26,8 +26,8 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// memory is the in-memory file system that every user of a Linux machine can write to.
-const memory = "/dev/shm"
+// sharedMemoryDir is the in-memory file system that every user of a Linux machine can write to.
+const sharedMemoryDir = "/dev/shm"
 
 // Area is one worker's directory there. The lock on a file beside it ends with the worker.
 type Area struct {
@@ -38,14 +38,14 @@ type Area struct {
 // Open makes or empties the area of the worker with this work directory, and removes the areas
 // of dead workers.
 func Open(workDir string) (*Area, error) {
-	a, err := open(memory, workDir)
+	a, err := openArea(sharedMemoryDir, workDir)
 	if err != nil {
 		return nil, fmt.Errorf("make an in-memory directory for secrets: %w", err)
 	}
 	return a, nil
 }
 
-func open(base, workDir string) (*Area, error) {
+func openArea(base, workDir string) (*Area, error) {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(base, &fs); err != nil {
 		return nil, &os.PathError{Op: "look at", Path: base, Err: err}
@@ -57,28 +57,28 @@ func open(base, workDir string) (*Area, error) {
 	h.Write([]byte(workDir))
 	prefix := filepath.Join(base, fmt.Sprintf("weir-secrets-%d-", os.Geteuid()))
 	a := &Area{dir: prefix + fmt.Sprintf("%016x", h.Sum64())}
-	ctx, cancel := context.WithTimeout(context.Background(), lockLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), lockTimeout)
 	defer cancel()
 	var err error
 	if a.unlock, err = filelock.Lock(ctx, a.dir+lockSuffix, filelock.Alone, nil); err != nil {
 		return nil, fmt.Errorf("%w; is another worker using %s?", err, workDir)
 	}
-	if err := a.make(); err != nil {
+	if err := a.makeEmptyDir(); err != nil {
 		a.unlock()
 		return nil, err
 	}
-	clearDead(ctx, prefix)
+	removeDeadAreas(ctx, prefix)
 	return a, nil
 }
 
 const (
-	lockSuffix = ".lock"
-	lockLimit  = 5 * time.Second // whoever clears areas holds a lock for a moment
+	lockSuffix  = ".lock"
+	lockTimeout = 5 * time.Second // whoever clears areas holds a lock for a moment
 )
 
-// clearDead removes areas whose locks nobody holds, because their workers are dead. An area
+// removeDeadAreas removes areas whose locks nobody holds, because their workers are dead. An area
 // without a lock file belongs to an older release and may be in use. Areas of other users stay.
-func clearDead(ctx context.Context, prefix string) {
+func removeDeadAreas(ctx context.Context, prefix string) {
 	locks, _ := filepath.Glob(prefix + "*" + lockSuffix) // the pattern is a good one
 	for _, file := range locks {
 		unlock, err := filelock.Try(ctx, file)
@@ -94,8 +94,8 @@ func clearDead(ctx context.Context, prefix string) {
 	}
 }
 
-// make makes the directory, or empties the one that is there.
-func (a *Area) make() error {
+// makeEmptyDir makes the directory, or empties the one that is there.
+func (a *Area) makeEmptyDir() error {
 	if err := os.Mkdir(a.dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 		return err
 	}
@@ -143,7 +143,7 @@ func (a *Area) Make(lease uint64, secrets map[string][]byte, user *supervise.Use
 	dir := filepath.Join(a.dir, strconv.FormatUint(lease, 10))
 	err := os.Mkdir(dir, 0o700)
 	if err == nil {
-		err = fill(dir, secrets, user)
+		err = writeSecrets(dir, secrets, user)
 	}
 	if err != nil {
 		return "", errors.Join(fmt.Errorf("write the job's secrets: %w", err), os.RemoveAll(dir))
@@ -151,7 +151,7 @@ func (a *Area) Make(lease uint64, secrets map[string][]byte, user *supervise.Use
 	return dir, nil
 }
 
-func fill(dir string, secrets map[string][]byte, user *supervise.User) error {
+func writeSecrets(dir string, secrets map[string][]byte, user *supervise.User) error {
 	for id, value := range secrets {
 		if !filepath.IsLocal(id) || filepath.Base(id) != id {
 			return &fs.PathError{Op: "write", Path: id, Err: fs.ErrInvalid}
@@ -160,14 +160,14 @@ func fill(dir string, secrets map[string][]byte, user *supervise.User) error {
 		if err := os.WriteFile(file, value, 0o400); err != nil {
 			return err
 		}
-		if err := own(file, user); err != nil {
+		if err := chownToUser(file, user); err != nil {
 			return err
 		}
 	}
-	return own(dir, user)
+	return chownToUser(dir, user)
 }
 
-func own(path string, user *supervise.User) error {
+func chownToUser(path string, user *supervise.User) error {
 	if user == nil {
 		return nil
 	}

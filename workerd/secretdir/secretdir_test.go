@@ -29,7 +29,7 @@ func remove(t *testing.T, a *Area) {
 	_ = os.Remove(a.dir + lockSuffix) // another test may have cleared it
 }
 
-func TestFilesAreTheJobUsersAlone(t *testing.T) {
+func TestFilesArePrivateToJobUser(t *testing.T) {
 	a := openHere(t)
 	var user *supervise.User
 	uid := uint32(os.Geteuid())
@@ -63,7 +63,7 @@ func TestFilesAreTheJobUsersAlone(t *testing.T) {
 	}
 }
 
-func TestOpenEmptiesItAndRefusesWhatIsNotOurs(t *testing.T) {
+func TestOpenEmptiesAreaAndRefusesForeignOne(t *testing.T) {
 	work := t.TempDir()
 	a, err := Open(work)
 	if err != nil {
@@ -90,13 +90,13 @@ func TestOpenEmptiesItAndRefusesWhatIsNotOurs(t *testing.T) {
 	if _, err := Open(work); err == nil || !strings.Contains(err.Error(), "only this user can write to") {
 		t.Errorf("a link in its place: %v", err)
 	}
-	if _, err := open("/proc", work); err == nil || !strings.Contains(err.Error(), "in-memory") {
+	if _, err := openArea("/proc", work); err == nil || !strings.Contains(err.Error(), "in-memory") {
 		t.Errorf("a place that is not in memory: %v", err)
 	}
 }
 
 // Whichever worker starts removes what dead ones have left, and nothing of those that live.
-func TestOpenClearsWhatTheDeadHaveLeft(t *testing.T) {
+func TestOpenRemovesAreasOfDeadWorkers(t *testing.T) {
 	dead, lives := openHere(t), openHere(t)
 	for _, a := range []*Area{dead, lives} {
 		if _, err := a.Make(7, map[string][]byte{"token": []byte("x")}, nil); err != nil {

@@ -65,7 +65,7 @@ func dialNode(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, 
 	}
 	var used atomic.Bool
 	channel, err := grpc.NewClient("passthrough:///"+addr,
-		grpc.WithTransportCredentials(established{}),
+		grpc.WithTransportCredentials(establishedTLS{}),
 		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) {
 			if used.Swap(true) {
 				return nil, errors.New("the connection was lost")
@@ -121,10 +121,10 @@ func (c *conn) Close() {
 	_ = c.ClientConn.Close()
 }
 
-// established are gRPC credentials for a connection that has completed its TLS handshake.
-type established struct{}
+// establishedTLS are gRPC credentials for a connection that has completed its TLS handshake.
+type establishedTLS struct{}
 
-func (established) ClientHandshake(_ context.Context, _ string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (establishedTLS) ClientHandshake(_ context.Context, _ string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	conn, ok := raw.(*tls.Conn)
 	if !ok || !conn.ConnectionState().HandshakeComplete {
 		return nil, nil, errors.New("use connection: it is not an established TLS connection")
@@ -135,14 +135,14 @@ func (established) ClientHandshake(_ context.Context, _ string, raw net.Conn) (n
 	}, nil
 }
 
-func (established) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (establishedTLS) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return nil, nil, errors.New("accept connection: these credentials only dial")
 }
 
-func (established) Info() credentials.ProtocolInfo {
+func (establishedTLS) Info() credentials.ProtocolInfo {
 	return credentials.ProtocolInfo{SecurityProtocol: "tls"}
 }
 
-func (e established) Clone() credentials.TransportCredentials { return e }
+func (e establishedTLS) Clone() credentials.TransportCredentials { return e }
 
-func (established) OverrideServerName(string) error { return nil }
+func (establishedTLS) OverrideServerName(string) error { return nil }

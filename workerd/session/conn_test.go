@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/workerd/session/sessiontest"
 )
 
-func named(n *sessiontest.Node, host string) string {
+func addressWithHost(n *sessiontest.Node, host string) string {
 	return strings.Replace(n.Addr, "127.0.0.1", host, 1)
 }
 
@@ -22,17 +22,17 @@ func TestWorkerSurvivesItsNameServer(t *testing.T) {
 	server.Set(dialtest.Answer{IPs: dialtest.Loopback.IPs, Delay: dialTimeout + 200*time.Millisecond})
 	hosts := []string{dialtest.NewName(), dialtest.NewName()}
 	c := sessiontest.Start(t, 2, hosts...)
-	first, second := named(c.Nodes[0], hosts[0]), named(c.Nodes[1], hosts[1])
+	first, second := addressWithHost(c.Nodes[0], hosts[0]), addressWithHost(c.Nodes[1], hosts[1])
 	l := sessiontest.NewLeader(first, second)
 	c.Nodes[0].OnSession(l.Serve)
 	c.Nodes[1].OnSession(l.Serve)
-	w := start(t, c, func(s *Session) { s.route = newRoute([]string{first}, nil) })
-	until(t, "a session", func() bool { return w.Link() != nil })
-	until(t, "a question about the other node", func() bool { return server.WasAsked(hosts[1]) })
+	w := startSession(t, c, func(s *Session) { s.route = newRoute([]string{first}, nil) })
+	waitUntil(t, "a session", func() bool { return w.Link() != nil })
+	waitUntil(t, "a question about the other node", func() bool { return server.WasAsked(hosts[1]) })
 	dial.Dialer{}.AwaitNames(t.Context(), second)
 	server.Set(dialtest.Answer{Silent: true})
 	c.Nodes[0].Kill()
-	until(t, "a session with the other node", func() bool {
+	waitUntil(t, "a session with the other node", func() bool {
 		link := w.Link()
 		return link != nil && link.Addr == second
 	})
@@ -42,11 +42,11 @@ func TestWorkerConnectsThroughAProxy(t *testing.T) {
 	dialtest.UseNameServer(t).Set(dialtest.Answer{Silent: true}) // only the proxy knows the name
 	host, proxy := dialtest.NewName(), dialtest.StartProxy(t, "")
 	c := sessiontest.Start(t, 1, host)
-	address := named(c.Nodes[0], host)
+	address := addressWithHost(c.Nodes[0], host)
 	l := sessiontest.NewLeader(address)
 	c.Nodes[0].OnSession(l.Serve)
-	start(t, c, func(s *Session) {
+	startSession(t, c, func(s *Session) {
 		s.route, s.dialer = newRoute([]string{address}, nil), newDialer(&url.URL{Host: proxy.Address})
 	})
-	next(t, l.Hellos, "a session")
+	receiveWithin(t, l.Hellos, "a session")
 }

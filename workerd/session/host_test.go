@@ -110,8 +110,8 @@ type worker struct {
 	err  error
 }
 
-// start runs a session until the test ends. change, if any, may alter it first.
-func start(t *testing.T, c *sessiontest.Cluster, change func(*Session), nodes ...*sessiontest.Node) *worker {
+// startSession runs a session until the test ends. change, if any, may alter it first.
+func startSession(t *testing.T, c *sessiontest.Cluster, change func(*Session), nodes ...*sessiontest.Node) *worker {
 	t.Helper()
 	host := &fakeHost{}
 	log := hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: testWriter{t}})
@@ -141,8 +141,8 @@ func (w testWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// next receives from a channel within the deadline.
-func next[T any](t *testing.T, from <-chan T, what string) T {
+// receiveWithin receives from a channel within the deadline.
+func receiveWithin[T any](t *testing.T, from <-chan T, what string) T {
 	t.Helper()
 	select {
 	case v := <-from:
@@ -153,8 +153,8 @@ func next[T any](t *testing.T, from <-chan T, what string) T {
 	}
 }
 
-// until waits for a condition.
-func until(t *testing.T, what string, ok func() bool) {
+// waitUntil waits for a condition.
+func waitUntil(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -168,8 +168,8 @@ func until(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-// nextUp receives messages until one satisfies want.
-func nextUp(t *testing.T, l *sessiontest.Leader, what string, want func(*pb.WorkerMessage) bool) *pb.WorkerMessage {
+// nextWorkerMessage receives messages until one satisfies want.
+func nextWorkerMessage(t *testing.T, l *sessiontest.Leader, what string, want func(*pb.WorkerMessage) bool) *pb.WorkerMessage {
 	t.Helper()
 	over := time.After(deadline)
 	for {
@@ -184,7 +184,7 @@ func nextUp(t *testing.T, l *sessiontest.Leader, what string, want func(*pb.Work
 	}
 }
 
-func finishes(lease uint64) func(*pb.WorkerMessage) bool {
+func hasResultFor(lease uint64) func(*pb.WorkerMessage) bool {
 	return func(m *pb.WorkerMessage) bool {
 		return slices.ContainsFunc(m.Finished, func(f *pb.FinishedAttempt) bool { return f.Lease == lease })
 	}

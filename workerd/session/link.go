@@ -35,7 +35,7 @@ func (l *links) set(to *Link) {
 	l.changed = make(chan struct{})
 }
 
-func (l *links) begin(ctx context.Context, s *Session, st step, w *pb.Welcome) (end func()) {
+func (l *links) publishLink(ctx context.Context, s *Session, st dialTarget, w *pb.Welcome) (end func()) {
 	l.set(&Link{Addr: st.addr, Relay: st.relay, Leader: w.Leader, ctx: ctx, session: s, cluster: w.ClusterId})
 	s.metrics.connected.Set(1)
 	if st.relay {
@@ -83,10 +83,10 @@ func (s *Session) WaitLink(ctx context.Context) (*Link, error) {
 // heartbeats. Use the returned context for calls on it. The connection closes when ctx or
 // the session ends.
 func (l *Link) Dial(ctx context.Context) (context.Context, *grpc.ClientConn, error) {
-	ctx, cancel := context.WithCancelCause(outgoing(ctx, l.session.identity.currentCapability(), l.cluster))
+	ctx, cancel := context.WithCancelCause(withCallMetadata(ctx, l.session.identity.currentCapability(), l.cluster))
 	stop := context.AfterFunc(l.ctx, func() { cancel(errEnded) })
 	context.AfterFunc(ctx, func() { stop() })
-	c, err := l.session.dial(ctx, l.Addr, dialTimeout+maxSlack) // the session shows that the node is there
+	c, err := l.session.dial(ctx, l.Addr, dialTimeout+maxExtraTimeout) // the session shows that the node is there
 	if err != nil {
 		cancel(err)
 		return nil, nil, err

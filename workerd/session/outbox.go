@@ -31,15 +31,15 @@ type outbox struct {
 
 func newOutbox() *outbox { return &outbox{wake: make(chan struct{}, 1)} }
 
-// begin opens the outbox. The status may have changed since the hello, so it is sent
+// resetAndOpen opens the outbox. The status may have changed since the hello, so it is sent
 // again.
-func (o *outbox) begin() {
+func (o *outbox) resetAndOpen() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.finished, o.started, o.probes, o.pages, o.status, o.pruned, o.open = nil, nil, nil, nil, true, true, true
 }
 
-func (o *outbox) end() {
+func (o *outbox) close() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.open = false
@@ -59,8 +59,8 @@ func (o *outbox) put(add func()) {
 	}
 }
 
-// take returns the next message, or nil if there is nothing to send.
-func (o *outbox) take(host Host) *pb.WorkerMessage {
+// nextMessage returns the next message, or nil if there is nothing to send.
+func (o *outbox) nextMessage(host Host) *pb.WorkerMessage {
 	o.mu.Lock()
 	m := &pb.WorkerMessage{Started: o.started}
 	n := min(len(o.finished), maxFinished)

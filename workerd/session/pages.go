@@ -9,36 +9,36 @@ import (
 // maxPages is how many requests for pages may wait; more are refused at once.
 const maxPages = 16
 
-// pager answers requests for metrics pages, one at a time, so that they delay nothing
+// pageServer answers requests for metrics pages, one at a time, so that they delay nothing
 // else.
-type pager struct {
-	session *Session
-	asked   chan *pb.PageRequest
+type pageServer struct {
+	session  *Session
+	requests chan *pb.PageRequest
 }
 
-func newPager(s *Session) *pager {
-	return &pager{session: s, asked: make(chan *pb.PageRequest, maxPages)}
+func newPageServer(s *Session) *pageServer {
+	return &pageServer{session: s, requests: make(chan *pb.PageRequest, maxPages)}
 }
 
-// ask queues a request. It never waits.
-func (p *pager) ask(r *pb.PageRequest) {
+// enqueueRequest queues a request. It never waits.
+func (p *pageServer) enqueueRequest(r *pb.PageRequest) {
 	select {
-	case p.asked <- r:
+	case p.requests <- r:
 	default:
-		p.answer(&pb.Page{Nonce: r.Nonce, Error: "too many requests for metrics at the same time"})
+		p.sendPage(&pb.Page{Nonce: r.Nonce, Error: "too many requests for metrics at the same time"})
 	}
 }
 
-func (p *pager) answer(page *pb.Page) {
+func (p *pageServer) sendPage(page *pb.Page) {
 	out := p.session.out
 	out.put(func() { out.pages = append(out.pages, page) })
 }
 
 // run answers until ctx ends.
-func (p *pager) run(ctx context.Context) {
+func (p *pageServer) run(ctx context.Context) {
 	for {
 		select {
-		case r := <-p.asked:
+		case r := <-p.requests:
 			page := &pb.Page{Nonce: r.Nonce}
 			if p.session.cfg.Page == nil {
 				page.Error = "this worker serves no metrics"
@@ -47,7 +47,7 @@ func (p *pager) run(ctx context.Context) {
 			} else {
 				page.Gzip = text
 			}
-			p.answer(page)
+			p.sendPage(page)
 		case <-ctx.Done():
 			return
 		}

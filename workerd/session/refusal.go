@@ -28,35 +28,35 @@ func (e *RefusedError) Error() string {
 
 func (e *RefusedError) Unwrap() error { return e.Err }
 
-// verdict says what an error means for the next attempt to connect.
-type verdict int
+// errorClass says what an error means for the next attempt to connect.
+type errorClass int
 
 const (
-	passing verdict = iota // retry soon, on any node
-	lasting                // retry slowly: only time or an operator can help
-	final                  // give up if this repeats
+	classTransient  errorClass = iota // retry soon, on any node
+	classPersistent                   // retry slowly: only time or an operator can help
+	classFatal                        // give up if this repeats
 )
 
-func judge(err error) verdict {
+func classifyError(err error) errorClass {
 	switch client.Reason(err) {
 	case reason.Unauthenticated, reason.Denied, reason.Invalid, reason.WrongCluster, reason.Upgrade:
-		return final
+		return classFatal
 	case reason.Conflict, reason.Refused, reason.NotFound, reason.Expired, reason.TooOld, reason.Fenced:
-		return lasting
+		return classPersistent
 	case reason.NoLeader, reason.Empty, reason.UnknownOutcome, reason.Busy, reason.Full, reason.Interrupted:
-		return passing
+		return classTransient
 	}
 	switch status.Code(err) {
 	case codes.Unauthenticated, codes.PermissionDenied:
-		return final
+		return classFatal
 	case codes.InvalidArgument, codes.Unimplemented, codes.FailedPrecondition, codes.AlreadyExists, codes.NotFound:
-		return lasting
+		return classPersistent
 	}
-	return passing
+	return classTransient
 }
 
-// text returns an error as one line for the operator.
-func text(err error) string {
+// errorText returns an error as one line for the operator.
+func errorText(err error) string {
 	said := err.Error()
 	var d *dialError
 	if s := mtls.Explain(err); s != "" && errors.As(err, &d) {
@@ -67,56 +67,56 @@ func text(err error) string {
 	return strings.ReplaceAll(strings.TrimSpace(said), "\n", "; ")
 }
 
-// finalAnswers counts refusals in a row. A single one may come from a node that is still
+// fatalRefusals counts refusals in a row. A single one may come from a node that is still
 // catching up.
-type finalAnswers struct {
+type fatalRefusals struct {
 	first   time.Time
 	answers int
 }
 
 const (
-	minFinalAnswers = 3
-	finalAnswersFor = 5 * time.Second
-	finalPause      = 2 * time.Second
+	minFatalRefusals = 3
+	minFatalDuration = 5 * time.Second
+	fatalBackoff     = 2 * time.Second
 )
 
-func (h *finalAnswers) reset() { *h = finalAnswers{} }
+func (h *fatalRefusals) reset() { *h = fatalRefusals{} }
 
-// enough counts one more such answer, and reports whether it is time to give up.
-func (h *finalAnswers) enough(now time.Time) bool {
+// recordAndCheckLimit counts one more such answer, and reports whether it is time to give up.
+func (h *fatalRefusals) recordAndCheckLimit(now time.Time) bool {
 	if h.answers == 0 {
 		h.first = now
 	}
 	h.answers++
-	return h.answers >= minFinalAnswers && now.Sub(h.first) >= finalAnswersFor
+	return h.answers >= minFatalRefusals && now.Sub(h.first) >= minFatalDuration
 }
 
-// pauseRefused returns the pause after the nth refusal in a row. The first ones are
+// refusalBackoff returns the pause after the nth refusal in a row. The first ones are
 // short, because the leases of running jobs need renewal.
-func pauseRefused(n int) time.Duration {
-	if n <= soonRetries {
-		return jitter(slowest)
+func refusalBackoff(n int) time.Duration {
+	if n <= fastRetries {
+		return jitter(maxBackoff)
 	}
-	return jitter(slowPause)
+	return jitter(refusedBackoff)
 }
 
-const soonRetries = 5
+const fastRetries = 5
 
-// pacer limits how often the same message is logged.
-type pacer struct {
+// logLimiter limits how often the same message is logged.
+type logLimiter struct {
 	last map[string]time.Time
 }
 
 const (
-	repeatNews = 30 * time.Second
-	maxNews    = 256
+	logRepeatInterval  = 30 * time.Second
+	maxLimitedMessages = 256
 )
 
-func (p *pacer) fresh(news string, now time.Time) bool {
-	if last, ok := p.last[news]; ok && now.Sub(last) < repeatNews {
+func (p *logLimiter) allowMessage(news string, now time.Time) bool {
+	if last, ok := p.last[news]; ok && now.Sub(last) < logRepeatInterval {
 		return false
 	}
-	if p.last == nil || len(p.last) >= maxNews {
+	if p.last == nil || len(p.last) >= maxLimitedMessages {
 		p.last = map[string]time.Time{}
 	}
 	p.last[news] = now

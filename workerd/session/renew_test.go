@@ -14,7 +14,7 @@ import (
 
 // A worker whose capability is read again connects anew at the same leader, says
 // which keys it holds now, and still what it runs.
-func TestARenewedCapabilityIsToldToTheLeader(t *testing.T) {
+func TestRenewSendsNewKeysToLeader(t *testing.T) {
 	c := sessiontest.Start(t, 1)
 	l := sessiontest.NewLeader(c.Addresses()...)
 	auth := make(chan []string, 2)
@@ -23,11 +23,11 @@ func TestARenewedCapabilityIsToldToTheLeader(t *testing.T) {
 		auth <- md.Get(reason.MetaAuthorization)
 		return l.Serve(s)
 	})
-	w := start(t, c, nil)
-	if hello := next(t, l.Hellos, "the hello"); len(hello.Keys) != 0 {
+	w := startSession(t, c, nil)
+	if hello := receiveWithin(t, l.Hellos, "the hello"); len(hello.Keys) != 0 {
 		t.Errorf("it holds %q", hello.Keys)
 	}
-	next(t, auth, "the token")
+	receiveWithin(t, auth, "the token")
 	w.host.mu.Lock()
 	w.host.running = []uint64{7}
 	w.host.mu.Unlock()
@@ -37,12 +37,12 @@ func TestARenewedCapabilityIsToldToTheLeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.Renew(fresh, []string{"k1", "k2"})
-	hello := next(t, l.Hellos, "the second hello")
+	hello := receiveWithin(t, l.Hellos, "the second hello")
 	if !slices.Equal(hello.Keys, []string{"k1", "k2"}) || !slices.EqualFunc(hello.Running, []uint64{7}, func(r *pb.RunningAttempt, lease uint64) bool { return r.Lease == lease }) {
 		t.Errorf("the second hello: keys %q, running %v", hello.Keys, hello.Running)
 	}
-	if got := next(t, auth, "the new token"); len(got) != 1 || got[0] != "Bearer "+fresh.Token().Reveal() {
+	if got := receiveWithin(t, auth, "the new token"); len(got) != 1 || got[0] != "Bearer "+fresh.Token().Reveal() {
 		t.Error("it did not come with the new token")
 	}
-	until(t, "the new link", func() bool { return w.Link() != nil })
+	waitUntil(t, "the new link", func() bool { return w.Link() != nil })
 }

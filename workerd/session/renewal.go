@@ -24,21 +24,21 @@ type renewals struct {
 	pending map[uint64]time.Duration // heartbeats of this session, by number
 }
 
-// begin starts a new session, whose hello was sent at asked.
-func (r *renewals) begin(asked time.Duration) {
+// startSession starts a new session, whose hello was sent at asked.
+func (r *renewals) startSession(asked time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.last = max(r.last, asked)
 	r.pending = map[uint64]time.Duration{}
 }
 
-func (r *renewals) sent(seq uint64) {
+func (r *renewals) recordSent(seq uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.pending[seq] = Boottime()
 }
 
-func (r *renewals) acknowledged(seq uint64) {
+func (r *renewals) recordAck(seq uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	at, ok := r.pending[seq]

@@ -17,17 +17,17 @@ import (
 
 // timing holds a session's timeouts; tests use shorter ones.
 type timing struct {
-	// answer is how long a node may take to accept the worker. It may have to commit the
+	// welcomeTimeout is how long a node may take to accept the worker. It may have to commit the
 	// registration, check an older session, or reach the leader as a relay.
-	answer time.Duration
-	// direct is how often a relayed worker tries the leader's own address.
-	direct time.Duration
-	// repeat is how long a working session waits for an acknowledgement before it sends a
+	welcomeTimeout time.Duration
+	// directProbeInterval is how often a relayed worker tries the leader's own address.
+	directProbeInterval time.Duration
+	// resendInterval is how long a working session waits for an acknowledgement before it sends a
 	// result, or a pruned cache hint, again.
-	repeat time.Duration
+	resendInterval time.Duration
 }
 
-var defaultTiming = timing{answer: 3 * time.Second, direct: 30 * time.Second, repeat: 10 * time.Second}
+var defaultTiming = timing{welcomeTimeout: 3 * time.Second, directProbeInterval: 30 * time.Second, resendInterval: 10 * time.Second}
 
 var (
 	errNoAnswer = errors.New("connected, but the node did not answer")
@@ -36,22 +36,22 @@ var (
 	errEnded    = errors.New("the session ended")
 )
 
-// redirected is the answer of a node that is not the leader.
-type redirected struct {
+// redirectError is the answer of a node that is not the leader.
+type redirectError struct {
 	leader    string
 	addresses []string
 	why       string
 }
 
-func (e *redirected) Error() string {
+func (e *redirectError) Error() string {
 	if e.leader == "" {
 		return "no leader: " + e.why
 	}
 	return "the leader is at " + e.leader
 }
 
-func redirect(r *pb.Redirect) *redirected {
-	return &redirected{leader: r.Leader, addresses: r.Addresses, why: r.Why}
+func newRedirectError(r *pb.Redirect) *redirectError {
+	return &redirectError{leader: r.Leader, addresses: r.Addresses, why: r.Why}
 }
 
 // endedError is the error that ended a running session.
@@ -60,9 +60,9 @@ type endedError struct{ err error }
 func (e *endedError) Error() string { return e.err.Error() }
 func (e *endedError) Unwrap() error { return e.err }
 
-// why returns the metrics label for the end.
-func (e *endedError) why() string {
-	var to *redirected
+// metricLabel returns the metrics label for the end.
+func (e *endedError) metricLabel() string {
+	var to *redirectError
 	switch {
 	case errors.As(e, &to):
 		return "redirect"
@@ -86,73 +86,73 @@ func reasonOf(err error) string {
 
 type stream = grpc.BidiStreamingClient[pb.WorkerMessage, pb.NodeMessage]
 
-// visit connects to one node and holds a session with it until that ends.
-func (s *Session) visit(ctx context.Context, st step) error {
-	c, err := s.connect(ctx, st)
+// connectAndServe connects to one node and holds a session with it until that ends.
+func (s *Session) connectAndServe(ctx context.Context, st dialTarget) error {
+	c, err := s.getOrDial(ctx, st)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	watchdog := time.AfterFunc(s.timing.answer+s.slack(), func() { cancel(errNoAnswer) })
+	watchdog := time.AfterFunc(s.timing.welcomeTimeout+s.extraTimeout(), func() { cancel(errNoAnswer) })
 	defer watchdog.Stop()
 
 	current, keys, renewed := s.identity.get()
 	asked := Boottime()
-	up, err := pb.NewWorkerServiceClient(c).Session(outgoing(ctx, current, s.cluster))
+	up, err := pb.NewWorkerServiceClient(c).Session(withCallMetadata(ctx, current, s.cluster))
 	if err != nil {
-		return cause(ctx, err)
+		return streamError(ctx, err)
 	}
-	if err := up.Send(s.hello(st, keys)); err != nil && !errors.Is(err, io.EOF) { // after io.EOF, Recv says why
-		return cause(ctx, err)
+	if err := up.Send(s.helloMessage(st, keys)); err != nil && !errors.Is(err, io.EOF) { // after io.EOF, Recv says why
+		return streamError(ctx, err)
 	}
 	first, err := up.Recv()
 	switch {
 	case err != nil:
-		return cause(ctx, err)
+		return streamError(ctx, err)
 	case first.Redirect != nil:
-		return redirect(first.Redirect)
+		return newRedirectError(first.Redirect)
 	case first.Welcome == nil:
 		return fmt.Errorf("the node's first message is neither a welcome nor a redirect")
 	case !watchdog.Stop():
 		return errNoAnswer
 	}
-	s.renewed.begin(asked)
-	return s.serve(ctx, cancel, up, first, st, renewed)
+	s.renewed.startSession(asked)
+	return s.serveSession(ctx, cancel, up, first, st, renewed)
 }
 
-// cause returns why a stream broke: our own reason if we ended it, otherwise err.
-func cause(ctx context.Context, err error) error {
+// streamError returns why a stream broke: our own reason if we ended it, otherwise err.
+func streamError(ctx context.Context, err error) error {
 	if own := context.Cause(ctx); own != nil {
 		return own
 	}
 	return err
 }
 
-// serve runs a session from its welcome to its end.
-func (s *Session) serve(ctx context.Context, cancel context.CancelCauseFunc, up stream, first *pb.NodeMessage, st step, renewed <-chan struct{}) error {
+// serveSession runs a session from its welcome to its end.
+func (s *Session) serveSession(ctx context.Context, cancel context.CancelCauseFunc, up stream, first *pb.NodeMessage, st dialTarget, renewed <-chan struct{}) error {
 	w := first.Welcome
-	if err := s.welcome(w, st); err != nil {
+	if err := s.handleWelcome(w, st); err != nil {
 		return err
 	}
-	beat := max(time.Duration(w.HeartbeatMs)*time.Millisecond, minBeat)
-	s.crowd.ttl = time.Duration(w.LeaseTtlMs) * time.Millisecond
+	beat := max(time.Duration(w.HeartbeatMs)*time.Millisecond, minHeartbeatInterval)
+	s.spread.ttl = time.Duration(w.LeaseTtlMs) * time.Millisecond
 	silence := 2*beat + min(beat, time.Second)
 	watchdog := time.AfterFunc(silence+beat, func() { cancel(errSilent) })
 	defer watchdog.Stop()
 
-	s.out.begin()
+	s.out.resetAndOpen()
 	s.Finished(s.host.Results()...)
-	end := s.links.begin(ctx, s, st, w)
+	end := s.links.publishLink(ctx, s, st, w)
 	defer end()
-	defer s.out.end()
+	defer s.out.close()
 
 	var others sync.WaitGroup
 	received := make(chan error, 1)
-	pager := newPager(s)
+	pager := newPageServer(s)
 	others.Go(func() { pager.run(ctx) })
-	others.Go(func() { received <- s.receive(up, first, pager, func() { watchdog.Reset(silence) }) })
-	others.Go(func() { s.seekDirect(ctx, cancel, st) })
+	others.Go(func() { received <- s.receiveLoop(up, first, pager, func() { watchdog.Reset(silence) }) })
+	others.Go(func() { s.probeDirectRoute(ctx, cancel, st) })
 	others.Go(func() {
 		select {
 		case <-renewed:
@@ -160,16 +160,16 @@ func (s *Session) serve(ctx context.Context, cancel context.CancelCauseFunc, up 
 		case <-ctx.Done():
 		}
 	})
-	err := s.transmit(ctx, up, beat, received)
+	err := s.sendLoop(ctx, up, beat, received)
 	cancel(err)
 	others.Wait()
-	return &endedError{cause(ctx, err)}
+	return &endedError{streamError(ctx, err)}
 }
 
-const minBeat = 50 * time.Millisecond
+const minHeartbeatInterval = 50 * time.Millisecond
 
-// welcome checks the cluster and stores what the leader says about it.
-func (s *Session) welcome(w *pb.Welcome, st step) error {
+// handleWelcome checks the cluster and stores what the leader says about it.
+func (s *Session) handleWelcome(w *pb.Welcome, st dialTarget) error {
 	if s.cluster != "" && w.ClusterId != s.cluster {
 		return &RefusedError{Reason: reason.WrongCluster, Err: fmt.Errorf(
 			"it is cluster %s, but this worker's state directory belongs to cluster %s: use a new --state-dir, or a capability of the old cluster",
@@ -179,27 +179,27 @@ func (s *Session) welcome(w *pb.Welcome, st step) error {
 		return &RefusedError{Reason: reason.Refused, Err: err}
 	}
 	s.cluster = w.ClusterId
-	s.final.reset()
+	s.fatal.reset()
 	s.refusals = 0
-	s.news = pacer{}
-	s.pacing.cap = time.Duration(w.ReconnectMaxMs) * time.Millisecond
+	s.logLimiter = logLimiter{}
+	s.backoff.limit = time.Duration(w.ReconnectMaxMs) * time.Millisecond
 	s.learnMembers(w.Addresses)
-	s.route.arrived(st)
-	s.keepOnly(st.addr)
+	s.route.recordConnected(st)
+	s.closeConnsExcept(st.addr)
 	s.metrics.sessions.Inc()
 	s.log.Info("connected", "leader", w.Leader, "node", st.addr, "relayed", st.relay, "term", w.Term,
 		"session", w.Session, "cluster", w.ClusterId)
 	return nil
 }
 
-// transmit sends heartbeats and the outbox until the receiver or ctx ends.
-func (s *Session) transmit(ctx context.Context, up stream, beat time.Duration, received <-chan error) error {
+// sendLoop sends heartbeats and the outbox until the receiver or ctx ends.
+func (s *Session) sendLoop(ctx context.Context, up stream, beat time.Duration, received <-chan error) error {
 	timer := time.NewTimer(jitter(beat))
 	defer timer.Stop()
 	var seq uint64
-	repeat := repeater{after: s.timing.repeat}
+	repeat := resender{interval: s.timing.resendInterval}
 	for {
-		for m := s.out.take(s.host); m != nil; m = s.out.take(s.host) {
+		for m := s.out.nextMessage(s.host); m != nil; m = s.out.nextMessage(s.host) {
 			if err := up.Send(m); err != nil {
 				return <-received // the receiver knows the reason
 			}
@@ -213,11 +213,11 @@ func (s *Session) transmit(ctx context.Context, up stream, beat time.Duration, r
 		case now := <-timer.C:
 			timer.Reset(beat)
 			seq++
-			s.renewed.sent(seq)
-			if err := up.Send(s.heartbeat(seq)); err != nil {
+			s.renewed.recordSent(seq)
+			if err := up.Send(s.heartbeatMessage(seq)); err != nil {
 				return <-received
 			}
-			if results, again := repeat.due(s.host, now); again {
+			if results, again := repeat.dueResults(s.host, now); again {
 				s.Finished(results...)
 				s.Pruned()
 			}
@@ -225,7 +225,7 @@ func (s *Session) transmit(ctx context.Context, up stream, beat time.Duration, r
 	}
 }
 
-func (s *Session) heartbeat(seq uint64) *pb.WorkerMessage {
+func (s *Session) heartbeatMessage(seq uint64) *pb.WorkerMessage {
 	running := s.host.Running()
 	h := &pb.Heartbeat{Seq: seq, Running: make([]uint64, len(running))}
 	for i, r := range running {
@@ -237,15 +237,15 @@ func (s *Session) heartbeat(seq uint64) *pb.WorkerMessage {
 	return &pb.WorkerMessage{Heartbeat: h}
 }
 
-// repeater finds results that have waited too long for an acknowledgement.
-type repeater struct {
-	after   time.Duration
-	last    time.Time
-	waiting map[uint64]bool
+// resender finds results that have waited too long for an acknowledgement.
+type resender struct {
+	interval time.Duration
+	last     time.Time
+	waiting  map[uint64]bool
 }
 
-func (r *repeater) due(host Host, now time.Time) (due []*pb.FinishedAttempt, again bool) {
-	if now.Sub(r.last) < r.after {
+func (r *resender) dueResults(host Host, now time.Time) (due []*pb.FinishedAttempt, again bool) {
+	if now.Sub(r.last) < r.interval {
 		return nil, false
 	}
 	r.last = now
@@ -260,12 +260,12 @@ func (r *repeater) due(host Host, now time.Time) (due []*pb.FinishedAttempt, aga
 	return due, true
 }
 
-// receive passes messages to the host until the stream ends.
-func (s *Session) receive(up stream, first *pb.NodeMessage, pager *pager, alive func()) error {
+// receiveLoop passes messages to the host until the stream ends.
+func (s *Session) receiveLoop(up stream, first *pb.NodeMessage, pager *pageServer, alive func()) error {
 	for m := first; ; {
 		if m.HeartbeatAck != nil {
-			s.renewed.acknowledged(m.HeartbeatAck.Seq)
-			s.crowd.window = time.Duration(m.HeartbeatAck.ReconnectWindowMs) * time.Millisecond
+			s.renewed.recordAck(m.HeartbeatAck.Seq)
+			s.spread.window = time.Duration(m.HeartbeatAck.ReconnectWindowMs) * time.Millisecond
 			s.learnMembers(m.HeartbeatAck.Addresses)
 			alive()
 		}
@@ -273,7 +273,7 @@ func (s *Session) receive(up stream, first *pb.NodeMessage, pager *pager, alive 
 			s.out.put(func() { s.out.probes = append(s.out.probes, m.Probe.Nonce) })
 		}
 		for _, p := range m.Pages {
-			pager.ask(p)
+			pager.enqueueRequest(p)
 		}
 		if len(m.FinishAcks) > 0 {
 			s.host.FinishAcks(m.FinishAcks)
@@ -292,7 +292,7 @@ func (s *Session) receive(up stream, first *pb.NodeMessage, pager *pager, alive 
 			s.cfg.Update()
 		}
 		if m.Redirect != nil {
-			return redirect(m.Redirect)
+			return newRedirectError(m.Redirect)
 		}
 		var err error
 		if m, err = up.Recv(); errors.Is(err, io.EOF) {
@@ -303,12 +303,12 @@ func (s *Session) receive(up stream, first *pb.NodeMessage, pager *pager, alive 
 	}
 }
 
-// seekDirect ends a relayed session once the worker can reach the leader itself.
-func (s *Session) seekDirect(ctx context.Context, cancel context.CancelCauseFunc, st step) {
+// probeDirectRoute ends a relayed session once the worker can reach the leader itself.
+func (s *Session) probeDirectRoute(ctx context.Context, cancel context.CancelCauseFunc, st dialTarget) {
 	if !st.relay || st.leader == "" {
 		return
 	}
-	for sleep(ctx, s.timing.direct+jitter(s.timing.direct/2)) {
+	for sleep(ctx, s.timing.directProbeInterval+jitter(s.timing.directProbeInterval/2)) {
 		if c, err := s.dial(ctx, st.leader, dialTimeout); err == nil {
 			c.Close()
 			cancel(errDirect)

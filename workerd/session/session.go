@@ -71,14 +71,14 @@ type Session struct {
 	renewed  renewals
 
 	// Only Run's goroutine uses these, or a session's receiver while Run waits for it.
-	route    *route
-	pacing   pacing
-	crowd    crowd
-	final    finalAnswers
-	refusals int // lasting refusals in a row
-	news     pacer
-	conns    map[string]*conn
-	cluster  string
+	route      *route
+	backoff    backoff
+	spread     reconnectSpread
+	fatal      fatalRefusals
+	refusals   int // lasting refusals in a row
+	logLimiter logLimiter
+	conns      map[string]*conn
+	cluster    string
 }
 
 // New creates a session, which Run starts.
@@ -126,34 +126,34 @@ func (s *Session) Pruned() {
 // *RefusedError if the cluster will never accept this worker.
 func (s *Session) Run(ctx context.Context) error {
 	defer s.closeAll()
-	s.pacing = pacing{started: time.Now()}
+	s.backoff = backoff{started: time.Now()}
 	first := true
 	for {
 		s.dialer.LearnNames(s.route.addrs...)
-		st := s.route.next(time.Now())
-		if !first && !st.now {
-			if !sleep(ctx, s.pause()) {
+		st := s.route.nextTarget(time.Now())
+		if !first && !st.immediate {
+			if !sleep(ctx, s.nextBackoff()) {
 				return nil
 			}
 		}
 		first = false
-		err := s.visit(ctx, st)
+		err := s.connectAndServe(ctx, st)
 		if ctx.Err() != nil {
 			return nil
 		}
-		if err := s.settle(ctx, st, err); err != nil {
+		if err := s.handleDisconnect(ctx, st, err); err != nil {
 			return err
 		}
 	}
 }
 
-func (s *Session) pause() time.Duration { return s.pacing.pause(time.Now()) }
+func (s *Session) nextBackoff() time.Duration { return s.backoff.nextDelay(time.Now()) }
 
-// settle prepares the next step after a visit has ended. It returns an error if the
+// handleDisconnect prepares the next step after a visit has ended. It returns an error if the
 // worker should give up.
-func (s *Session) settle(ctx context.Context, st step, err error) error {
+func (s *Session) handleDisconnect(ctx context.Context, st dialTarget, err error) error {
 	now := time.Now()
-	var elsewhere *redirected
+	var elsewhere *redirectError
 	var unreached *dialError
 	var ended *endedError
 	var refused *RefusedError
@@ -163,109 +163,109 @@ func (s *Session) settle(ctx context.Context, st step, err error) error {
 	case errors.As(err, &ended) && client.Reason(ended.err) == reason.Unauthenticated:
 		// The node had accepted the worker, so it knows that the capability was revoked
 		// since. The leases are over, too, and no other answer can change that.
-		return &RefusedError{Reason: reason.Unauthenticated, Err: errors.New(text(ended.err))}
+		return &RefusedError{Reason: reason.Unauthenticated, Err: errors.New(errorText(ended.err))}
 	case errors.As(err, &ended):
-		s.ended(st, ended, now)
+		s.handleSessionEnd(st, ended, now)
 		if !errors.Is(ended, errRenewed) && !errors.Is(ended, errDirect) { // all workers may have lost theirs
-			s.giveWay(ctx)
+			s.delayReconnect(ctx)
 		}
 	case mtls.Busy(err) || client.Reason(err) == reason.Busy:
-		s.tell(now, "node is busy with other workers: retrying", "node", st.addr)
-		s.crowd.busy()
-		s.route.busy(st)
-		s.giveWay(ctx)
+		s.warnLimited(now, "node is busy with other workers: retrying", "node", st.addr)
+		s.spread.recordBusy()
+		s.route.recordBusy(st)
+		s.delayReconnect(ctx)
 	case errors.As(err, &elsewhere):
 		if elsewhere.leader == "" { // without a leader, no refusal is final
-			s.final.reset()
-			s.giveWay(ctx)
+			s.fatal.reset()
+			s.delayReconnect(ctx)
 		}
-		s.follow(st, elsewhere, now)
+		s.followRedirect(st, elsewhere, now)
 	case errors.As(err, &unreached):
-		s.tell(now, "could not reach node", "node", st.addr, "error", text(err))
-		s.forget(st.addr)
-		s.route.failed(st, unreached.timedOut, now)
+		s.warnLimited(now, "could not reach node", "node", st.addr, "error", errorText(err))
+		s.closeConn(st.addr)
+		s.route.recordFailure(st, unreached.timedOut, now)
 		if unreached.timedOut {
-			s.crowd.slow()
+			s.spread.recordTimeout()
 		}
 		if !errors.Is(err, syscall.ECONNREFUSED) { // which costs nobody anything
-			s.giveWay(ctx)
+			s.delayReconnect(ctx)
 		}
 	default:
-		return s.refusal(ctx, st, err, now)
+		return s.handleRefusal(ctx, st, err, now)
 	}
 	return nil
 }
 
-// ended records the end of a session and chooses the next step.
-func (s *Session) ended(st step, e *endedError, now time.Time) {
-	s.final.reset()
-	s.pacing = pacing{started: now, cap: s.pacing.cap}
-	s.news = pacer{}
-	s.metrics.lost.WithLabelValues(e.why()).Inc()
-	var elsewhere *redirected
+// handleSessionEnd records the end of a session and chooses the next step.
+func (s *Session) handleSessionEnd(st dialTarget, e *endedError, now time.Time) {
+	s.fatal.reset()
+	s.backoff = backoff{started: now, limit: s.backoff.limit}
+	s.logLimiter = logLimiter{}
+	s.metrics.lost.WithLabelValues(e.metricLabel()).Inc()
+	var elsewhere *redirectError
 	switch {
 	case errors.As(e, &elsewhere):
-		s.route.lost(st, false, now)
-		s.follow(st, elsewhere, now)
+		s.route.recordLost(st, false, now)
+		s.followRedirect(st, elsewhere, now)
 	case errors.Is(e, errRenewed):
 		s.log.Info("reconnecting with the reloaded capability")
-		s.route.learn(s.identity.currentCapability().Addrs())
-		s.forget(st.addr) // other authorities may be trusted now
+		s.route.addAddresses(s.identity.currentCapability().Addrs())
+		s.closeConn(st.addr) // other authorities may be trusted now
 		if !st.relay {
-			s.route.direct(st.addr)
+			s.route.preferDirect(st.addr)
 		}
 	case errors.Is(e, errDirect):
 		s.log.Info("leader is reachable directly again: reconnecting", "leader", st.leader)
-		s.route.direct(st.leader)
+		s.route.preferDirect(st.leader)
 	default:
-		s.log.Warn("lost session: looking for the leader while running jobs continue", "node", st.addr, "error", text(e.err))
-		s.forget(st.addr)
-		s.route.lost(st, errors.Is(e, errSilent), now)
+		s.log.Warn("lost session: looking for the leader while running jobs continue", "node", st.addr, "error", errorText(e.err))
+		s.closeConn(st.addr)
+		s.route.recordLost(st, errors.Is(e, errSilent), now)
 	}
 }
 
-// follow goes where a node redirected the worker.
-func (s *Session) follow(st step, to *redirected, now time.Time) {
+// followRedirect goes where a node redirected the worker.
+func (s *Session) followRedirect(st dialTarget, to *redirectError, now time.Time) {
 	s.metrics.redirects.Inc()
-	s.crowd.timeouts = 0
-	if s.news.fresh("redirect "+st.addr+to.leader+to.why, now) {
+	s.spread.timeouts = 0
+	if s.logLimiter.allowMessage("redirect "+st.addr+to.leader+to.why, now) {
 		s.log.Info("redirected", "by", st.addr, "leader", to.leader, "why", to.why)
 	}
-	s.route.learn(to.addresses)
-	s.route.redirected(st, to.leader, now)
+	s.route.addAddresses(to.addresses)
+	s.route.recordRedirect(st, to.leader, now)
 }
 
-// refusal handles an answer that is neither a welcome nor a redirect.
-func (s *Session) refusal(ctx context.Context, st step, err error, now time.Time) error {
-	v := judge(err)
-	if v != final {
-		s.final.reset()
+// handleRefusal handles an answer that is neither a welcome nor a redirect.
+func (s *Session) handleRefusal(ctx context.Context, st dialTarget, err error, now time.Time) error {
+	v := classifyError(err)
+	if v != classFatal {
+		s.fatal.reset()
 	}
 	switch v {
-	case final:
-		s.tell(now, "node refused this worker", "node", st.addr, "error", text(err))
-		if s.final.enough(now) {
-			return &RefusedError{Reason: reasonOf(err), Err: errors.New(text(err))}
+	case classFatal:
+		s.warnLimited(now, "node refused this worker", "node", st.addr, "error", errorText(err))
+		if s.fatal.recordAndCheckLimit(now) {
+			return &RefusedError{Reason: reasonOf(err), Err: errors.New(errorText(err))}
 		}
-		s.route.advance()
-		sleep(ctx, jitter(finalPause))
-	case lasting:
+		s.route.advanceAddress()
+		sleep(ctx, jitter(fatalBackoff))
+	case classPersistent:
 		s.refusals++
-		s.tell(now, "cluster does not admit this worker: retrying", "node", st.addr, "error", text(err))
+		s.warnLimited(now, "cluster does not admit this worker: retrying", "node", st.addr, "error", errorText(err))
 		if client.Reason(err) == reason.Fenced {
-			s.stopAll(text(err))
+			s.stopAll(errorText(err))
 		}
-		s.route.advance()
-		sleep(ctx, pauseRefused(s.refusals))
+		s.route.advanceAddress()
+		sleep(ctx, refusalBackoff(s.refusals))
 	default:
-		s.tell(now, "could not start a session", "node", st.addr, "relay", st.relay, "error", text(err))
-		s.giveWay(ctx)
+		s.warnLimited(now, "could not start a session", "node", st.addr, "relay", st.relay, "error", errorText(err))
+		s.delayReconnect(ctx)
 		if client.Reason(err) != "" { // the node responds, but knows no leader
-			s.route.advance()
+			s.route.advanceAddress()
 			break
 		}
-		s.forget(st.addr)
-		s.route.failed(st, errors.Is(err, errNoAnswer), now)
+		s.closeConn(st.addr)
+		s.route.recordFailure(st, errors.Is(err, errNoAnswer), now)
 	}
 	return nil
 }
@@ -281,19 +281,19 @@ func (s *Session) stopAll(why string) {
 	}
 }
 
-// tell logs a warning, but does not repeat it too often.
-func (s *Session) tell(now time.Time, what string, args ...any) {
-	if s.news.fresh(fmt.Sprintln(what, args), now) {
+// warnLimited logs a warning, but does not repeat it too often.
+func (s *Session) warnLimited(now time.Time, what string, args ...any) {
+	if s.logLimiter.allowMessage(fmt.Sprintln(what, args), now) {
 		s.log.Warn(what, args...)
 	}
 }
 
-// connect returns a connection to the step's node, and reuses an open one.
-func (s *Session) connect(ctx context.Context, st step) (*conn, error) {
+// getOrDial returns a connection to the step's node, and reuses an open one.
+func (s *Session) getOrDial(ctx context.Context, st dialTarget) (*conn, error) {
 	if c, ok := s.conns[st.addr]; ok {
 		return c, nil
 	}
-	c, err := s.dial(ctx, st.addr, st.timeout+s.slack())
+	c, err := s.dial(ctx, st.addr, st.timeout+s.extraTimeout())
 	if err == nil {
 		s.conns[st.addr] = c
 	}
@@ -312,31 +312,31 @@ func (s *Session) dial(ctx context.Context, addr string, timeout time.Duration) 
 
 // learnMembers notes the members' addresses, and looks them up while the name servers work.
 func (s *Session) learnMembers(addrs []string) {
-	s.route.members(addrs)
+	s.route.setMembers(addrs)
 	s.dialer.LearnNames(s.route.addrs...)
 }
 
-// forget closes the connection to addr.
-func (s *Session) forget(addr string) {
+// closeConn closes the connection to addr.
+func (s *Session) closeConn(addr string) {
 	if c, ok := s.conns[addr]; ok {
 		delete(s.conns, addr)
 		c.Close()
 	}
 }
 
-// keepOnly closes all connections but one, which the search for the leader has left open.
-func (s *Session) keepOnly(addr string) {
+// closeConnsExcept closes all connections but one, which the search for the leader has left open.
+func (s *Session) closeConnsExcept(addr string) {
 	for other := range s.conns {
 		if other != addr {
-			s.forget(other)
+			s.closeConn(other)
 		}
 	}
 }
 
-func (s *Session) closeAll() { s.keepOnly("") }
+func (s *Session) closeAll() { s.closeConnsExcept("") }
 
-// outgoing adds the metadata that every call to a node needs.
-func outgoing(ctx context.Context, c capability.Capability, cluster string) context.Context {
+// withCallMetadata adds the metadata that every call to a node needs.
+func withCallMetadata(ctx context.Context, c capability.Capability, cluster string) context.Context {
 	md := metadata.Pairs(reason.MetaAuthorization, "Bearer "+c.Token().Reveal())
 	if cluster != "" {
 		md.Set(reason.MetaClusterID, cluster)
@@ -344,7 +344,7 @@ func outgoing(ctx context.Context, c capability.Capability, cluster string) cont
 	return metadata.NewOutgoingContext(ctx, md)
 }
 
-func (s *Session) hello(st step, keys []string) *pb.WorkerMessage {
+func (s *Session) helloMessage(st dialTarget, keys []string) *pb.WorkerMessage {
 	return &pb.WorkerMessage{Hello: &pb.WorkerHello{
 		Pool:         s.cfg.Pool,
 		Name:         s.cfg.Name,

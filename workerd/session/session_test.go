@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/workerd/session/sessiontest"
 )
 
-func TestASessionCarriesStateBothWays(t *testing.T) {
+func TestSessionCarriesStateBothWays(t *testing.T) {
 	c := sessiontest.Start(t, 1)
 	l := sessiontest.NewLeader(c.Addresses()...)
 	auth := make(chan []string, 1)
@@ -24,21 +24,21 @@ func TestASessionCarriesStateBothWays(t *testing.T) {
 		auth <- md.Get(reason.MetaAuthorization)
 		return l.Serve(s)
 	})
-	w := start(t, c, nil)
-	hello := next(t, l.Hellos, "the hello")
+	w := startSession(t, c, nil)
+	hello := receiveWithin(t, l.Hellos, "the hello")
 	if hello.Pool != "p" || hello.Name != "w" || string(hello.InstanceKey) != "key" || hello.Slots != 2 ||
 		hello.HighestLease != 99 || hello.BootId == "" || !hello.Status.GetReady() || hello.Relay {
 		t.Errorf("hello: %v", hello)
 	}
-	if got := next(t, auth, "the token"); len(got) != 1 || got[0] != "Bearer "+c.Capability(t).Token().Reveal() {
+	if got := receiveWithin(t, auth, "the token"); len(got) != 1 || got[0] != "Bearer "+c.Capability(t).Token().Reveal() {
 		t.Errorf("authorization: %d values", len(got))
 	}
 
 	if err := l.Send(&pb.NodeMessage{Grants: []*pb.Grant{{Lease: 7}}, Probe: &pb.Probe{Nonce: 42}}); err != nil {
 		t.Fatal(err)
 	}
-	nextUp(t, l, "the probe's reply", func(m *pb.WorkerMessage) bool { return m.ProbeReply.GetNonce() == 42 })
-	until(t, "the grant", func() bool {
+	nextWorkerMessage(t, l, "the probe's reply", func(m *pb.WorkerMessage) bool { return m.ProbeReply.GetNonce() == 42 })
+	waitUntil(t, "the grant", func() bool {
 		w.host.mu.Lock()
 		defer w.host.mu.Unlock()
 		return slices.Equal(w.host.grants, []uint64{7})
@@ -47,31 +47,31 @@ func TestASessionCarriesStateBothWays(t *testing.T) {
 	w.host.running = []uint64{7}
 	w.host.mu.Unlock()
 	w.Started(7)
-	nextUp(t, l, "started", func(m *pb.WorkerMessage) bool { return slices.Contains(m.Started, 7) })
-	until(t, "a heartbeat that names the lease", func() bool {
+	nextWorkerMessage(t, l, "started", func(m *pb.WorkerMessage) bool { return slices.Contains(m.Started, 7) })
+	waitUntil(t, "a heartbeat that names the lease", func() bool {
 		_, running := l.Beats()
 		return slices.Equal(running, []uint64{7})
 	})
 	w.host.finish(w.Session, 7)
-	nextUp(t, l, "the result", finishes(7))
+	nextWorkerMessage(t, l, "the result", hasResultFor(7))
 	w.StatusChanged()
-	nextUp(t, l, "the status", func(m *pb.WorkerMessage) bool { return m.Status.GetReady() })
+	nextWorkerMessage(t, l, "the status", func(m *pb.WorkerMessage) bool { return m.Status.GetReady() })
 }
 
-func TestItFollowsARedirectToTheLeader(t *testing.T) {
+func TestSessionFollowsRedirect(t *testing.T) {
 	c := sessiontest.Start(t, 3)
 	l := sessiontest.NewLeader(c.Addresses()...)
 	c.Nodes[0].OnSession(sessiontest.Redirect(c.Nodes[2].Addr))
 	c.Nodes[2].OnSession(l.Serve)
-	w := start(t, c, nil, c.Nodes[0])
-	next(t, l.Hellos, "a hello at the leader")
+	w := startSession(t, c, nil, c.Nodes[0])
+	receiveWithin(t, l.Hellos, "a hello at the leader")
 	link, err := w.WaitLink(t.Context())
 	if err != nil || link.Addr != c.Nodes[2].Addr || link.Relay {
 		t.Errorf("link: %+v, %v", link, err)
 	}
 }
 
-func TestItSurvivesTheLeadersDeath(t *testing.T) {
+func TestSessionSurvivesLeaderDeath(t *testing.T) {
 	c := sessiontest.Start(t, 3)
 	leaders := make([]*sessiontest.Leader, 3)
 	for i := range leaders {
@@ -81,9 +81,9 @@ func TestItSurvivesTheLeadersDeath(t *testing.T) {
 	for _, follower := range c.Nodes[1:] {
 		follower.OnSession(sessiontest.Redirect(c.Nodes[0].Addr))
 	}
-	w := start(t, c, nil, c.Nodes[0]) // it learns of the others from the welcome
-	next(t, leaders[0].Hellos, "the first session")
-	until(t, "the welcome", func() bool { return w.Link() != nil })
+	w := startSession(t, c, nil, c.Nodes[0]) // it learns of the others from the welcome
+	receiveWithin(t, leaders[0].Hellos, "the first session")
+	waitUntil(t, "the welcome", func() bool { return w.Link() != nil })
 	w.host.mu.Lock()
 	w.host.running = []uint64{5}
 	w.host.mu.Unlock()
@@ -93,7 +93,7 @@ func TestItSurvivesTheLeadersDeath(t *testing.T) {
 		other := (round + 2) % 3
 		c.Nodes[now].OnSession(leaders[now].Serve)
 		c.Nodes[other].OnSession(sessiontest.Redirect(c.Nodes[now].Addr))
-		hello := next(t, leaders[now].Hellos, "a session with the new leader")
+		hello := receiveWithin(t, leaders[now].Hellos, "a session with the new leader")
 		if len(hello.Running) != 1 || hello.Running[0].Lease != 5 {
 			t.Fatalf("round %d: hello says it runs %v", round, hello.Running)
 		}
@@ -107,17 +107,17 @@ func TestItSurvivesTheLeadersDeath(t *testing.T) {
 	}
 }
 
-func TestItFollowsALeaderThatHandsOver(t *testing.T) {
+func TestSessionFollowsLeadershipTransfer(t *testing.T) {
 	c := sessiontest.Start(t, 2)
 	a, b := sessiontest.NewLeader(c.Addresses()...), sessiontest.NewLeader(c.Addresses()...)
 	c.Nodes[0].OnSession(a.Serve)
 	c.Nodes[1].OnSession(b.Serve)
-	start(t, c, nil, c.Nodes[0])
-	next(t, a.Hellos, "the first session")
+	startSession(t, c, nil, c.Nodes[0])
+	receiveWithin(t, a.Hellos, "the first session")
 	if err := a.Send(&pb.NodeMessage{Redirect: &pb.Redirect{Leader: c.Nodes[1].Addr, Why: "transferred"}}); err != nil {
 		t.Fatal(err)
 	}
-	next(t, b.Hellos, "a session with the new leader")
+	receiveWithin(t, b.Hellos, "a session with the new leader")
 }
 
 // What was pruned is told at once, in a new session, and again until it is
@@ -126,8 +126,8 @@ func TestPrunedHintsAreSentUntilAcknowledged(t *testing.T) {
 	c := sessiontest.Start(t, 1)
 	l := sessiontest.NewLeader(c.Addresses()...)
 	c.Nodes[0].OnSession(l.Serve)
-	w := start(t, c, func(s *Session) { s.timing.repeat = 100 * time.Millisecond })
-	next(t, l.Hellos, "the hello")
+	w := startSession(t, c, func(s *Session) { s.timing.resendInterval = 100 * time.Millisecond })
+	receiveWithin(t, l.Hellos, "the hello")
 	w.host.mu.Lock()
 	for lease := range uint64(maxPruned + 1) {
 		w.host.pruned = append(w.host.pruned, &pb.PrunedHint{Hint: "h", Lease: lease})
@@ -137,45 +137,45 @@ func TestPrunedHintsAreSentUntilAcknowledged(t *testing.T) {
 	from := func(lease uint64) func(*pb.WorkerMessage) bool {
 		return func(m *pb.WorkerMessage) bool { return len(m.Pruned) > 0 && m.Pruned[0].Lease == lease }
 	}
-	nextUp(t, l, "what was pruned", from(0))
-	nextUp(t, l, "that again", from(0))
+	nextWorkerMessage(t, l, "what was pruned", from(0))
+	nextWorkerMessage(t, l, "that again", from(0))
 	c.Nodes[0].Kill()
 	c.Nodes[0].Start(t)
-	next(t, l.Hellos, "another hello")
-	m := nextUp(t, l, "that in another session", from(0))
+	receiveWithin(t, l.Hellos, "another hello")
+	m := nextWorkerMessage(t, l, "that in another session", from(0))
 	if err := l.Send(&pb.NodeMessage{PrunedAcks: m.Pruned}); err != nil {
 		t.Fatal(err)
 	}
-	nextUp(t, l, "the rest", from(maxPruned))
+	nextWorkerMessage(t, l, "the rest", from(maxPruned))
 }
 
 func TestResultsAreSentUntilAcknowledged(t *testing.T) {
 	c := sessiontest.Start(t, 1)
 	l := sessiontest.NewLeader(c.Addresses()...)
 	c.Nodes[0].OnSession(l.Serve)
-	w := start(t, c, func(s *Session) { s.timing.repeat = 100 * time.Millisecond })
-	next(t, l.Hellos, "the hello")
+	w := startSession(t, c, func(s *Session) { s.timing.resendInterval = 100 * time.Millisecond })
+	receiveWithin(t, l.Hellos, "the hello")
 	w.host.finish(w.Session, 3)
-	nextUp(t, l, "the result", finishes(3))
-	nextUp(t, l, "the result again, in the same session", finishes(3))
+	nextWorkerMessage(t, l, "the result", hasResultFor(3))
+	nextWorkerMessage(t, l, "the result again, in the same session", hasResultFor(3))
 	c.Nodes[0].Kill()
 	c.Nodes[0].Start(t)
-	next(t, l.Hellos, "the second session")
-	nextUp(t, l, "the result, in the next session", finishes(3))
+	receiveWithin(t, l.Hellos, "the second session")
+	nextWorkerMessage(t, l, "the result, in the next session", hasResultFor(3))
 	if err := l.Send(&pb.NodeMessage{FinishAcks: []*pb.FinishAck{{Lease: 3, Recorded: true}}}); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the acknowledgement", func() bool {
+	waitUntil(t, "the acknowledgement", func() bool {
 		w.host.mu.Lock()
 		defer w.host.mu.Unlock()
 		return len(w.host.results) == 0
 	})
 }
 
-func TestManyResultsTravelTogether(t *testing.T) {
+func TestResultsAreBatched(t *testing.T) {
 	c := sessiontest.Start(t, 1)
 	l := sessiontest.NewLeader(c.Addresses()...)
-	w := start(t, c, nil)
+	w := startSession(t, c, nil)
 	const n = 2000
 	for lease := range uint64(n) {
 		w.host.finish(w.Session, lease+1)
@@ -183,7 +183,7 @@ func TestManyResultsTravelTogether(t *testing.T) {
 	c.Nodes[0].OnSession(l.Serve)
 	got, messages := 0, 0
 	for got < n {
-		m := nextUp(t, l, "results", func(m *pb.WorkerMessage) bool { return len(m.Finished) > 0 })
+		m := nextWorkerMessage(t, l, "results", func(m *pb.WorkerMessage) bool { return len(m.Finished) > 0 })
 		got += len(m.Finished)
 		messages++
 	}
@@ -192,36 +192,36 @@ func TestManyResultsTravelTogether(t *testing.T) {
 	}
 }
 
-func TestAWorkerOfAnotherClusterIsRefused(t *testing.T) {
+func TestWrongClusterIsFatal(t *testing.T) {
 	c := sessiontest.Start(t, 1)
 	l := sessiontest.NewLeader(c.Addresses()...)
 	c.Nodes[0].OnSession(l.Serve)
-	w := start(t, c, func(s *Session) { s.cluster = "another" })
-	next(t, w.done, "the end")
+	w := startSession(t, c, func(s *Session) { s.cluster = "another" })
+	receiveWithin(t, w.done, "the end")
 	var refused *RefusedError
 	if !errors.As(w.err, &refused) || refused.Reason != reason.WrongCluster || !strings.Contains(refused.Error(), "--state-dir") {
 		t.Errorf("ended with %v", w.err)
 	}
 }
 
-func TestARevokedWorkerGivesUpAndSaysWhy(t *testing.T) {
+func TestRevokedWorkerGivesUpWithReason(t *testing.T) {
 	c := sessiontest.Start(t, 2)
 	c.Nodes[0].OnSession(sessiontest.Refuse(codes.Unauthenticated, reason.Unauthenticated, "the capability was revoked: ask for a new one"))
 	c.Nodes[1].OnSession(sessiontest.Redirect(c.Nodes[0].Addr)) // it only shows the way
-	w := start(t, c, nil)
-	next(t, w.done, "the end")
+	w := startSession(t, c, nil)
+	receiveWithin(t, w.done, "the end")
 	var refused *RefusedError
 	if !errors.As(w.err, &refused) || refused.Reason != reason.Unauthenticated || !strings.Contains(refused.Error(), "ask for a new one") {
 		t.Errorf("ended with %v", w.err)
 	}
 }
 
-func TestARevocationEndsARunningSessionForGood(t *testing.T) {
+func TestRevocationEndsRunningSession(t *testing.T) {
 	c := sessiontest.Start(t, 1)
 	l := sessiontest.NewLeader(c.Addresses()...)
 	revoke := make(chan struct{})
 	c.Nodes[0].OnSession(func(s sessiontest.Stream) error {
-		p := &peeked{Stream: s}
+		p := &peekedStream{Stream: s}
 		if _, err := p.peek(); err != nil {
 			return err
 		}
@@ -231,30 +231,30 @@ func TestARevocationEndsARunningSessionForGood(t *testing.T) {
 		<-revoke
 		return sessiontest.Refuse(codes.Unauthenticated, reason.Unauthenticated, "the capability was revoked")(p)
 	})
-	w := start(t, c, nil)
-	until(t, "the welcome", func() bool { return w.Link() != nil })
+	w := startSession(t, c, nil)
+	waitUntil(t, "the welcome", func() bool { return w.Link() != nil })
 	began := time.Now()
 	close(revoke)
-	next(t, w.done, "the end")
+	receiveWithin(t, w.done, "the end")
 	var refused *RefusedError
 	if !errors.As(w.err, &refused) || refused.Reason != reason.Unauthenticated {
 		t.Errorf("ended with %v", w.err)
 	}
-	if took := time.Since(began); took > finalAnswersFor {
+	if took := time.Since(began); took > minFatalDuration {
 		t.Errorf("it took %v, as if another node might know better", took)
 	}
 }
 
-func TestOneNodeThatLagsBehindDoesNotTurnAWorkerAway(t *testing.T) {
+func TestRefusalByLaggingNodeIsNotFatal(t *testing.T) {
 	c := sessiontest.Start(t, 2)
 	l := sessiontest.NewLeader(c.Addresses()...)
 	c.Nodes[0].OnSession(sessiontest.Refuse(codes.Unauthenticated, reason.Unauthenticated, "unknown capability"))
 	c.Nodes[1].OnSession(l.Serve)
-	start(t, c, func(s *Session) { s.route.at = slices.Index(s.route.addrs, c.Nodes[0].Addr) })
-	next(t, l.Hellos, "a session with the other node")
+	startSession(t, c, func(s *Session) { s.route.at = slices.Index(s.route.addrs, c.Nodes[0].Addr) })
+	receiveWithin(t, l.Hellos, "a session with the other node")
 }
 
-func TestATakenNameIsTriedAgain(t *testing.T) {
+func TestNameConflictIsRetried(t *testing.T) {
 	c := sessiontest.Start(t, 1)
 	l := sessiontest.NewLeader(c.Addresses()...)
 	refusals := make(chan struct{}, 10)
@@ -262,19 +262,19 @@ func TestATakenNameIsTriedAgain(t *testing.T) {
 		refusals <- struct{}{}
 		return sessiontest.Refuse(codes.AlreadyExists, reason.Conflict, "the name is bound to another instance key")(s)
 	})
-	start(t, c, nil)
-	next(t, refusals, "a refusal")
-	next(t, refusals, "another")
+	startSession(t, c, nil)
+	receiveWithin(t, refusals, "a refusal")
+	receiveWithin(t, refusals, "another")
 	c.Nodes[0].OnSession(l.Serve)
-	next(t, l.Hellos, "a session")
+	receiveWithin(t, l.Hellos, "a session")
 }
 
 // A worker that is not let in, and hears that its leases are over, ends its builds.
-func TestWhatRunsWithoutALeaseEndsOutsideToo(t *testing.T) {
+func TestFencedRefusalStopsRunningAttempts(t *testing.T) {
 	c := sessiontest.Start(t, 1)
 	c.Nodes[0].OnSession(sessiontest.Refuse(codes.Aborted, reason.Fenced, "the name is another's"))
-	w := start(t, c, func(s *Session) { s.host.(*fakeHost).running = []uint64{7, 9} })
-	until(t, "both are stopped", func() bool {
+	w := startSession(t, c, func(s *Session) { s.host.(*fakeHost).running = []uint64{7, 9} })
+	waitUntil(t, "both are stopped", func() bool {
 		w.host.mu.Lock()
 		defer w.host.mu.Unlock()
 		return len(w.host.stops) >= 2 && w.host.stops[0].Lease == 7 && w.host.stops[1].Reason == pb.StopReason_STOP_FENCED

@@ -35,7 +35,7 @@ func (d directory) create(id ID) (backing, error) {
 	return created, nil
 }
 
-func (d directory) settle() error { return syncPath(d.path) }
+func (d directory) syncNames() error { return syncPath(d.path) }
 
 func openName(id ID) string { return fmt.Sprintf("%d-%d-%d.open", id.Lease, id.Job, id.Attempt) }
 
@@ -125,7 +125,7 @@ func (f *file) open() error {
 // reserveAhead reserves disk space for n bytes and the log's tail, in steps that grow with the
 // log.
 func (f *file) reserveAhead(n int64) error {
-	need := f.size + n + tailRoom
+	need := f.size + n + tailReserve
 	if need <= f.reservedTo {
 		return nil
 	}
@@ -156,7 +156,7 @@ func (f *file) readAt(p []byte, off int64) (int, error) {
 }
 
 func (f *file) finish(end End) error {
-	if err := f.trim(end); err != nil {
+	if err := f.releaseReserved(end); err != nil {
 		return err
 	}
 	from, name := f.path(), finishedName(f.id, end)
@@ -169,8 +169,8 @@ func (f *file) finish(end End) error {
 	return f.close()
 }
 
-// trim releases reserved space that the log did not need.
-func (f *file) trim(end End) error {
+// releaseReserved releases reserved space that the log did not need.
+func (f *file) releaseReserved(end End) error {
 	if f.f == nil || f.reservedTo == 0 {
 		return nil
 	}

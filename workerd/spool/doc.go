@@ -2,7 +2,7 @@
 //
 // A log outlives the worker process: after a kill, every byte that Write accepted is
 // still there. A crash of the whole machine may lose what was written in the last
-// SyncEvery. Open finds a log that was damaged this way and ends it with a line that says
+// SyncInterval. Open finds a log that was damaged this way and ends it with a line that says
 // so.
 //
 // The total size is limited. When the spool or the disk is full, no new log can begin,

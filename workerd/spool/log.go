@@ -17,24 +17,24 @@ type Log struct {
 
 	queued bool // guarded by spool.mu
 
-	mu      sync.RWMutex
-	file    backing
-	size    int64
-	hash    hash.Hash // of the first size bytes; nil after a restart, until needed
-	crc     uint32    // of the same
-	summed  bool      // crc is that of the finished log
-	end     End
-	ended   bool
-	dropped bool
-	owesEnd bool // Finish failed for lack of disk space
-	dirty   bool // changed since the last sync
-	cut     *cut // nil: the log was not cut off
+	mu            sync.RWMutex
+	file          backing
+	size          int64
+	hash          hash.Hash // of the first size bytes; nil after a restart, until needed
+	crc           uint32    // of the same
+	hasChecksum   bool      // crc is that of the finished log
+	end           End
+	finished      bool
+	dropped       bool
+	finishPending bool        // Finish failed for lack of disk space
+	dirty         bool        // changed since the last sync
+	truncation    *truncation // nil: the log was not cut off
 }
 
 // ID names the log.
 func (l *Log) ID() ID { return l.id }
 
-func (l *Log) attach(file backing) {
+func (l *Log) attachFile(file backing) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.file = file
@@ -49,7 +49,7 @@ func (l *Log) Write(p []byte) (int, error) {
 	}
 	n, err := l.write(p)
 	if n > 0 {
-		l.spool.touch(l)
+		l.spool.markChanged(l)
 	}
 	return n, err
 }
@@ -60,39 +60,39 @@ func (l *Log) write(p []byte) (int, error) {
 	switch {
 	case l.dropped:
 		return len(p), nil
-	case l.ended:
+	case l.finished:
 		return 0, fmt.Errorf("write log of lease %d: %w", l.id.Lease, ErrFinished)
 	}
-	if err := l.rehash(); err != nil {
+	if err := l.restoreHash(); err != nil {
 		return 0, err
 	}
 	n, err := 0, error(nil)
-	if l.cut == nil {
-		if n, err = l.fit(p); isFull(err) {
-			err = l.cutOff(err)
+	if l.truncation == nil {
+		if n, err = l.appendWithinBudget(p); isFull(err) {
+			err = l.truncate(err)
 		}
 	}
 	if err != nil {
 		return n, fmt.Errorf("write log of lease %d: %w", l.id.Lease, err)
 	}
-	if l.cut != nil {
-		l.cut.keep(p[n:])
+	if l.truncation != nil {
+		l.truncation.saveLastWrite(p[n:])
 	}
 	return len(p), nil
 }
 
-// fit appends p if the spool's limit allows all of it; mu is held.
-func (l *Log) fit(p []byte) (int, error) {
-	if err := l.spool.reserve(int64(len(p))); err != nil {
+// appendWithinBudget appends p if the spool's limit allows all of it; mu is held.
+func (l *Log) appendWithinBudget(p []byte) (int, error) {
+	if err := l.spool.reserveBytes(int64(len(p))); err != nil {
 		return 0, err
 	}
-	n, err := l.add(p, false)
-	l.spool.release(int64(len(p) - n))
+	n, err := l.appendBytes(p, false)
+	l.spool.releaseBytes(int64(len(p) - n))
 	return n, err
 }
 
-// add appends to the file; mu is held.
-func (l *Log) add(p []byte, last bool) (int, error) {
+// appendBytes appends to the file; mu is held.
+func (l *Log) appendBytes(p []byte, last bool) (int, error) {
 	n, err := l.file.append(p, last)
 	l.hash.Write(p[:n])
 	l.crc = crc32.Update(l.crc, castagnoli, p[:n])
@@ -101,8 +101,8 @@ func (l *Log) add(p []byte, last bool) (int, error) {
 	return n, err
 }
 
-// rehash reads a log from before a restart, to continue its digest.
-func (l *Log) rehash() error {
+// restoreHash reads a log from before a restart, to continue its digest.
+func (l *Log) restoreHash() error {
 	if l.hash != nil {
 		return nil
 	}
@@ -125,21 +125,21 @@ func (f readerAt) ReadAt(p []byte, off int64) (int, error) { return f(p, off) }
 // all the same and can be sent. Finishing twice is harmless.
 func (l *Log) Finish() (End, error) {
 	end, err := l.finish()
-	l.spool.touch(l)
+	l.spool.markChanged(l)
 	return end, err
 }
 
 func (l *Log) finish() (End, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.ended || l.dropped {
+	if l.finished || l.dropped {
 		return l.end, nil
 	}
-	if err := l.rehash(); err != nil {
+	if err := l.restoreHash(); err != nil {
 		return End{}, err
 	}
-	if err := l.lastWords(); err != nil {
-		l.owesEnd = true
+	if err := l.writeLastLine(); err != nil {
+		l.finishPending = true
 		return End{}, fmt.Errorf("finish log of lease %d: %w", l.id.Lease, err)
 	}
 	end := End{Bytes: l.size}
@@ -148,8 +148,8 @@ func (l *Log) finish() (End, error) {
 	if err != nil { // a restart finishes it again
 		err = fmt.Errorf("finish log of lease %d: %w", l.id.Lease, err)
 	}
-	l.end, l.ended, l.dirty, l.hash, l.summed = end, true, true, nil, true
-	l.owesEnd = false
+	l.end, l.finished, l.dirty, l.hash, l.hasChecksum = end, true, true, nil, true
+	l.finishPending = false
 	return end, err
 }
 
@@ -170,7 +170,7 @@ func (l *Log) Size() int64 {
 func (l *Log) End() (end End, ok bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return l.end, l.ended
+	return l.end, l.finished
 }
 
 // Checksum returns the CRC-32C of a finished log's bytes as they were written, so that
@@ -179,7 +179,7 @@ func (l *Log) End() (end End, ok bool) {
 func (l *Log) Checksum() (sum uint32, ok bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return l.crc, l.summed
+	return l.crc, l.hasChecksum
 }
 
 // ReadAt reads from offset off. It returns io.EOF at the log's current end, and for a
@@ -204,8 +204,8 @@ func (l *Log) ReadAt(p []byte, off int64) (int, error) {
 	return n, nil
 }
 
-// drop deletes the log and returns how many bytes that frees.
-func (l *Log) drop() (int64, error) {
+// deleteFile deletes the log and returns how many bytes that frees.
+func (l *Log) deleteFile() (int64, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.dropped {
@@ -219,10 +219,10 @@ func (l *Log) drop() (int64, error) {
 	return size, l.file.remove()
 }
 
-// endLate finishes a log that could not be finished before.
-func (l *Log) endLate() error {
+// retryFinish finishes a log that could not be finished before.
+func (l *Log) retryFinish() error {
 	l.mu.RLock()
-	owes := l.owesEnd && !l.dropped
+	owes := l.finishPending && !l.dropped
 	l.mu.RUnlock()
 	if !owes {
 		return nil

@@ -6,7 +6,7 @@ import "io"
 type memory struct{}
 
 func (memory) create(ID) (backing, error) { return new(buffer), nil }
-func (memory) settle() error              { return nil }
+func (memory) syncNames() error           { return nil }
 func (memory) String() string             { return "memory" }
 
 const pageBytes = 64 << 10

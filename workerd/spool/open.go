@@ -20,8 +20,8 @@ const (
 	kernelBootID = "/proc/sys/kernel/random/boot_id"
 )
 
-// Damage is the last line of a log that lost its end when the machine crashed.
-const Damage = "\n[weir: the rest of this log was lost when the worker's machine crashed]\n"
+// DamageNotice is the last line of a log that lost its end when the machine crashed.
+const DamageNotice = "\n[weir: the rest of this log was lost when the worker's machine crashed]\n"
 
 // Open opens the spool in dir, or creates it with mode 0700, and loads the logs of
 // earlier processes. It ignores files that are not logs. budget limits the total size of
@@ -39,15 +39,15 @@ func Open(dir string, budget int64) (*Spool, error) {
 	}
 	s := newSpool(directory{dir}, budget)
 	for _, e := range entries {
-		if err := s.adopt(dir, e.Name()); err != nil {
+		if err := s.loadLog(dir, e.Name()); err != nil {
 			return nil, fmt.Errorf("open spool: %w", err)
 		}
 	}
-	if err := s.checkBoot(dir); err != nil {
+	if err := s.verifyAfterReboot(dir); err != nil {
 		return nil, fmt.Errorf("open spool: %w", err)
 	}
 	for _, l := range s.Pending() {
-		s.touch(l)
+		s.markChanged(l)
 	}
 	return s, nil
 }
@@ -68,8 +68,8 @@ func checkVersion(path string) error {
 	return format.Check(path, found, version)
 }
 
-// adopt loads a log of an earlier process.
-func (s *Spool) adopt(dir, name string) error {
+// loadLog loads a log of an earlier process.
+func (s *Spool) loadLog(dir, name string) error {
 	id, end, finished, ok := parseName(name)
 	if !ok {
 		return nil
@@ -82,14 +82,14 @@ func (s *Spool) adopt(dir, name string) error {
 		return fmt.Errorf("two logs of lease %d: %q and %q; remove the wrong one", id.Lease, openName(other.id), name)
 	}
 	f := &file{dir: dir, id: id, name: name}
-	s.logs[id.Lease] = &Log{id: id, spool: s, file: f, size: info.Size(), end: end, ended: finished, dirty: true}
+	s.logs[id.Lease] = &Log{id: id, spool: s, file: f, size: info.Size(), end: end, finished: finished, dirty: true}
 	s.used += info.Size()
 	return nil
 }
 
-// checkBoot verifies finished logs if the machine has restarted since the spool was last
+// verifyAfterReboot verifies finished logs if the machine has restarted since the spool was last
 // opened. Otherwise they cannot have changed.
-func (s *Spool) checkBoot(dir string) error {
+func (s *Spool) verifyAfterReboot(dir string) error {
 	path := filepath.Join(dir, bootIDFile)
 	now, err := os.ReadFile(kernelBootID)
 	if err != nil {
@@ -103,28 +103,28 @@ func (s *Spool) checkBoot(dir string) error {
 		return nil
 	}
 	for _, l := range s.logs {
-		if err := l.verify(); err != nil {
+		if err := l.verifyDigest(); err != nil {
 			return err
 		}
 	}
 	return os.WriteFile(path, now, 0o600)
 }
 
-// verify compares a finished log with the digest in its name. A damaged log gets a last
+// verifyDigest compares a finished log with the digest in its name. A damaged log gets a last
 // line that says so.
-func (l *Log) verify() error {
-	if !l.ended {
+func (l *Log) verifyDigest() error {
+	if !l.finished {
 		return nil
 	}
-	if err := l.rehash(); err != nil {
+	if err := l.restoreHash(); err != nil {
 		return err
 	}
 	if l.size == l.end.Bytes && bytes.Equal(l.hash.Sum(nil), l.end.SHA256[:]) {
-		l.hash, l.summed = nil, true
+		l.hash, l.hasChecksum = nil, true
 		return nil
 	}
-	l.ended = false
-	n, err := l.add([]byte(Damage), true)
+	l.finished = false
+	n, err := l.appendBytes([]byte(DamageNotice), true)
 	l.spool.used += int64(n)
 	if err != nil {
 		return fmt.Errorf("mark damaged log of lease %d: %w", l.id.Lease, err)

@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// SyncEvery is how often Run syncs changed logs to disk. Most logs are sealed and deleted
+// SyncInterval is how often Run syncs changed logs to disk. Most logs are sealed and deleted
 // before that, and never need an fsync.
-const SyncEvery = 5 * time.Second
+const SyncInterval = 5 * time.Second
 
 // Errors that callers tell apart.
 var (
@@ -53,14 +53,14 @@ type Spool struct {
 type medium interface {
 	// create makes an empty log.
 	create(id ID) (backing, error)
-	// settle makes the names of logs durable.
-	settle() error
+	// syncNames makes the names of logs durable.
+	syncNames() error
 	String() string
 }
 
 // backing stores the bytes of one log. Log calls one method at a time, except for sync.
 type backing interface {
-	// append writes p only if tailRoom bytes remain after it, unless it is the last
+	// append writes p only if tailReserve bytes remain after it, unless it is the last
 	// write.
 	append(p []byte, last bool) (int, error)
 	readAt(p []byte, off int64) (int, error)
@@ -82,16 +82,16 @@ func Memory(budget int64) *Spool {
 // Create begins the log of an attempt.
 func (s *Spool) Create(id ID) (*Log, error) {
 	l := &Log{id: id, spool: s, hash: sha256.New()}
-	if err := s.enter(l, true); err != nil {
+	if err := s.registerLog(l, true); err != nil {
 		return nil, err
 	}
 	file, err := s.medium.create(id)
 	if err != nil {
-		s.leave(l, 0)
+		s.unregisterLog(l, 0)
 		return nil, fmt.Errorf("create log of lease %d: %w", id.Lease, err)
 	}
-	l.attach(file)
-	s.touch(l)
+	l.attachFile(file)
+	s.markChanged(l)
 	return l, nil
 }
 
@@ -99,28 +99,28 @@ func (s *Spool) Create(id ID) (*Log, error) {
 // explains why an attempt could not have a normal log.
 func (s *Spool) CreateInMemory(id ID) (*Log, error) {
 	l := &Log{id: id, spool: s, hash: sha256.New()}
-	if err := s.enter(l, false); err != nil {
+	if err := s.registerLog(l, false); err != nil {
 		return nil, err
 	}
-	l.attach(new(buffer))
-	s.touch(l)
+	l.attachFile(new(buffer))
+	s.markChanged(l)
 	return l, nil
 }
 
-func (s *Spool) enter(l *Log, bounded bool) error {
+func (s *Spool) registerLog(l *Log, bounded bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, ok := s.logs[l.id.Lease]; ok {
 		return fmt.Errorf("create log of lease %d: %w", l.id.Lease, ErrExists)
 	}
 	if bounded && s.used >= s.budget {
-		return s.full()
+		return s.fullError()
 	}
 	s.logs[l.id.Lease] = l
 	return nil
 }
 
-func (s *Spool) leave(l *Log, bytes int64) {
+func (s *Spool) unregisterLog(l *Log, bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.logs[l.id.Lease] == l {
@@ -154,28 +154,28 @@ func (s *Spool) WaitEmpty(ctx context.Context) error {
 	}
 }
 
-// full is called with mu held.
-func (s *Spool) full() error {
+// fullError is called with mu held.
+func (s *Spool) fullError() error {
 	return fmt.Errorf("%w: %d logs that the cluster has not sealed yet fill %d of %d bytes in %s; "+
 		"check the worker's connection to the cluster, or raise the spool's limit",
 		ErrFull, len(s.logs), s.used, s.budget, s.medium)
 }
 
-// reserve takes n bytes of the spool's limit; release returns them.
-func (s *Spool) reserve(n int64) error {
+// reserveBytes takes n bytes of the spool's limit; release returns them.
+func (s *Spool) reserveBytes(n int64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.used+n > s.budget {
-		return s.full()
+		return s.fullError()
 	}
 	s.used += n
 	return nil
 }
 
 // reserveTail counts a log's last lines, which may exceed the limit.
-func (s *Spool) reserveTail(n int64) { s.release(-n) }
+func (s *Spool) reserveTail(n int64) { s.releaseBytes(-n) }
 
-func (s *Spool) release(n int64) {
+func (s *Spool) releaseBytes(n int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.used -= n
@@ -209,8 +209,8 @@ func (s *Spool) Drop(lease uint64) error {
 	if !ok {
 		return nil
 	}
-	size, err := l.drop()
-	s.leave(l, size)
+	size, err := l.deleteFile()
+	s.unregisterLog(l, size)
 	if err != nil {
 		return fmt.Errorf("drop log of lease %d: %w", lease, err)
 	}
@@ -240,7 +240,7 @@ func (s *Spool) TakeChanged() []*Log {
 	return taken
 }
 
-func (s *Spool) touch(l *Log) {
+func (s *Spool) markChanged(l *Log) {
 	s.mu.Lock()
 	fresh := !l.queued
 	if fresh {
@@ -249,21 +249,21 @@ func (s *Spool) touch(l *Log) {
 	}
 	s.mu.Unlock()
 	if fresh {
-		s.poke()
+		s.wakeReader()
 	}
 }
 
-func (s *Spool) poke() {
+func (s *Spool) wakeReader() {
 	select {
 	case s.wake <- struct{}{}:
 	default:
 	}
 }
 
-// Run syncs changed logs every SyncEvery, and once more when ctx ends. It passes errors
+// Run syncs changed logs every SyncInterval, and once more when ctx ends. It passes errors
 // to failed and continues, since the logs are still in the page cache.
 func (s *Spool) Run(ctx context.Context, failed func(error)) {
-	tick := time.NewTicker(SyncEvery)
+	tick := time.NewTicker(SyncInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -285,7 +285,7 @@ func (s *Spool) Sync() error {
 	var errs []error
 	synced := 0
 	for _, l := range s.Pending() {
-		if err := l.endLate(); err != nil {
+		if err := l.retryFinish(); err != nil {
 			errs = append(errs, err)
 		}
 		done, err := l.sync()
@@ -297,7 +297,7 @@ func (s *Spool) Sync() error {
 		}
 	}
 	if synced > 0 {
-		errs = append(errs, s.medium.settle())
+		errs = append(errs, s.medium.syncNames())
 	}
 	return errors.Join(errs...)
 }

@@ -15,12 +15,12 @@ import (
 	"testing"
 )
 
-const plenty = 1 << 20
+const largeBudget = 1 << 20
 
-// both runs a test over the two media.
-func both(t *testing.T, test func(t *testing.T, s *Spool)) {
-	t.Run("disk", func(t *testing.T) { test(t, open(t, t.TempDir(), plenty)) })
-	t.Run("memory", func(t *testing.T) { test(t, Memory(plenty)) })
+// forEachMedium runs a test over the two media.
+func forEachMedium(t *testing.T, test func(t *testing.T, s *Spool)) {
+	t.Run("disk", func(t *testing.T) { test(t, open(t, t.TempDir(), largeBudget)) })
+	t.Run("memory", func(t *testing.T) { test(t, Memory(largeBudget)) })
 }
 
 func open(t *testing.T, dir string, budget int64) *Spool {
@@ -59,7 +59,7 @@ func content(t *testing.T, l *Log) string {
 }
 
 func TestWriteReadFinish(t *testing.T) {
-	both(t, func(t *testing.T, s *Spool) {
+	forEachMedium(t, func(t *testing.T, s *Spool) {
 		l := create(t, s, 7)
 		write(t, l, "one\n")
 		if got := content(t, l); got != "one\n" {
@@ -87,7 +87,7 @@ func TestWriteReadFinish(t *testing.T) {
 }
 
 func TestDropFreesRoomAndSwallowsWrites(t *testing.T) {
-	both(t, func(t *testing.T, s *Spool) {
+	forEachMedium(t, func(t *testing.T, s *Spool) {
 		l := create(t, s, 7)
 		write(t, l, "one\n")
 		for range 2 {
@@ -110,7 +110,7 @@ func TestDropFreesRoomAndSwallowsWrites(t *testing.T) {
 }
 
 func TestWaitEmpty(t *testing.T) {
-	both(t, func(t *testing.T, s *Spool) {
+	forEachMedium(t, func(t *testing.T, s *Spool) {
 		create(t, s, 1)
 		over, cancel := context.WithCancel(t.Context())
 		cancel()
@@ -131,7 +131,7 @@ func TestWaitEmpty(t *testing.T) {
 }
 
 func TestCreateTwice(t *testing.T) {
-	both(t, func(t *testing.T, s *Spool) {
+	forEachMedium(t, func(t *testing.T, s *Spool) {
 		create(t, s, 1)
 		if _, err := s.Create(ID{Lease: 1, Job: 10, Attempt: 1}); !errors.Is(err, ErrExists) {
 			t.Fatalf("create twice: %v", err)
@@ -140,7 +140,7 @@ func TestCreateTwice(t *testing.T) {
 }
 
 func TestChangedNamesEachLogOnce(t *testing.T) {
-	both(t, func(t *testing.T, s *Spool) {
+	forEachMedium(t, func(t *testing.T, s *Spool) {
 		a, b := create(t, s, 1), create(t, s, 2)
 		write(t, a, "x")
 		write(t, a, "y")
@@ -161,14 +161,14 @@ func TestChangedNamesEachLogOnce(t *testing.T) {
 
 func TestReopen(t *testing.T) {
 	dir := t.TempDir()
-	s := open(t, dir, plenty)
+	s := open(t, dir, largeBudget)
 	done, growing := create(t, s, 1), create(t, s, 2)
 	write(t, done, "done")
 	want, _ := done.Finish()
 	write(t, growing, "grow")
 
 	// The process is gone without a word; another opens the directory.
-	s = open(t, dir, plenty)
+	s = open(t, dir, largeBudget)
 	logs := s.Pending()
 	if len(logs) != 2 || logs[0].ID() != (ID{1, 10, 1}) || logs[1].ID() != (ID{2, 20, 1}) {
 		t.Fatalf("after a restart: %v", logs)
@@ -206,12 +206,12 @@ func TestCrashAtEveryPoint(t *testing.T) {
 	text := "line one\nline two\n"
 	for cut := range len(text) + 1 {
 		dir := t.TempDir()
-		l := create(t, open(t, dir, plenty), 5)
+		l := create(t, open(t, dir, largeBudget), 5)
 		write(t, l, text)
 		if err := os.Truncate(filepath.Join(dir, openName(l.ID())), int64(cut)); err != nil {
 			t.Fatal(err)
 		}
-		got, ok := open(t, dir, plenty).Get(5)
+		got, ok := open(t, dir, largeBudget).Get(5)
 		if !ok || content(t, got) != text[:cut] {
 			t.Fatalf("cut at %d: %q", cut, content(t, got))
 		}
@@ -231,7 +231,7 @@ func TestMachineCrash(t *testing.T) {
 	for name, damage := range damages {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			s := open(t, dir, plenty)
+			s := open(t, dir, largeBudget)
 			l, whole := create(t, s, 5), create(t, s, 6)
 			write(t, l, "123456789")
 			write(t, whole, "whole")
@@ -243,10 +243,10 @@ func TestMachineCrash(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(dir, bootIDFile), []byte("another boot\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			s = open(t, dir, plenty)
+			s = open(t, dir, largeBudget)
 			got, _ := s.Get(5)
 			text := content(t, got)
-			if !strings.HasSuffix(text, Damage) {
+			if !strings.HasSuffix(text, DamageNotice) {
 				t.Fatalf("damaged log ends %q", text)
 			}
 			if end, ok := got.End(); !ok || end.SHA256 != sha256.Sum256([]byte(text)) || end.Bytes != int64(len(text)) {
@@ -271,7 +271,7 @@ func TestForeignFilesAreLeftAlone(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if logs := open(t, dir, plenty).Pending(); len(logs) != 0 {
+	if logs := open(t, dir, largeBudget).Pending(); len(logs) != 0 {
 		t.Fatalf("taken for logs: %v", logs)
 	}
 	for _, name := range names {
@@ -281,8 +281,8 @@ func TestForeignFilesAreLeftAlone(t *testing.T) {
 	}
 }
 
-func TestReadersBesideTheWriter(t *testing.T) {
-	both(t, func(t *testing.T, s *Spool) {
+func TestConcurrentReadersAndWriter(t *testing.T) {
+	forEachMedium(t, func(t *testing.T, s *Spool) {
 		l := create(t, s, 1)
 		want := bytes.Repeat([]byte("0123456789abcdef"), 16384) // some pages
 		var wg sync.WaitGroup
@@ -317,7 +317,7 @@ func TestReadersBesideTheWriter(t *testing.T) {
 }
 
 func TestSyncSurvivesDrop(t *testing.T) {
-	s := open(t, t.TempDir(), plenty)
+	s := open(t, t.TempDir(), largeBudget)
 	for lease := range uint64(50) {
 		l := create(t, s, lease)
 		write(t, l, "x")
@@ -337,7 +337,7 @@ func TestSyncSurvivesDrop(t *testing.T) {
 
 func TestModes(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "spool")
-	l := create(t, open(t, dir, plenty), 1)
+	l := create(t, open(t, dir, largeBudget), 1)
 	for path, want := range map[string]os.FileMode{dir: 0o700, filepath.Join(dir, openName(l.ID())): 0o600} {
 		info, err := os.Stat(path)
 		if err != nil || info.Mode().Perm() != want {
@@ -346,16 +346,16 @@ func TestModes(t *testing.T) {
 	}
 }
 
-// brokenEnd is a disk that takes a log and not its end.
-type brokenEnd struct{ buffer }
+// failingFinish is a disk that takes a log and not its end.
+type failingFinish struct{ buffer }
 
-func (*brokenEnd) finish(End) error { return errors.New("input/output error") }
+func (*failingFinish) finish(End) error { return errors.New("input/output error") }
 
 // A log whose end cannot be stored is over all the same, and is sent.
-func TestALogEndsWhateverItsDiskSays(t *testing.T) {
-	s := Memory(plenty)
+func TestFinishDespiteDiskError(t *testing.T) {
+	s := Memory(largeBudget)
 	l := create(t, s, 1)
-	l.attach(new(brokenEnd))
+	l.attachFile(new(failingFinish))
 	write(t, l, "text")
 	s.TakeChanged()
 	if _, err := l.Finish(); err == nil {
@@ -368,7 +368,7 @@ func TestALogEndsWhateverItsDiskSays(t *testing.T) {
 }
 
 // The words about an attempt that could have no log fit into a full spool.
-func TestALogInMemoryNeedsNoRoom(t *testing.T) {
+func TestInMemoryLogFitsInFullSpool(t *testing.T) {
 	s := open(t, t.TempDir(), 10)
 	write(t, create(t, s, 1), "0123456789")
 	if _, err := s.Create(ID{Lease: 2}); !errors.Is(err, ErrFull) {

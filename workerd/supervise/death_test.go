@@ -14,20 +14,20 @@ import (
 	"time"
 )
 
-func TestWhatIsLeftIsKilled(t *testing.T) {
+func TestLeftoverProcessesAreKilled(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		mark := newMark(t)
-		exit, out := run(t, r, shell(mark, `setsid sleep 1000 & (setsid sh -c 'sleep 1000 & sleep 1000' &) ; echo bye; exit 3`))
+		exit, out := run(t, r, shellCommand(mark, `setsid sleep 1000 & (setsid sh -c 'sleep 1000 & sleep 1000' &) ; echo bye; exit 3`))
 		if exit != (Exit{Code: 3}) || out != "bye\n" {
 			t.Errorf("got %v, %q", exit, out)
 		}
-		if left := alive(mark); len(left) > 0 {
+		if left := markedProcesses(mark); len(left) > 0 {
 			t.Errorf("still alive: %v", left)
 		}
 	})
 }
 
-func TestStopIsPoliteThenNot(t *testing.T) {
+func TestStopSendsTermThenKill(t *testing.T) {
 	forever := errors.New("polite")
 	eachMode(t, func(t *testing.T, r *Runner) {
 		for name, c := range map[string]struct {
@@ -45,7 +45,7 @@ func TestStopIsPoliteThenNot(t *testing.T) {
 		} {
 			t.Run(name, func(t *testing.T) {
 				mark := newMark(t)
-				cmd := shell(mark, c.script)
+				cmd := shellCommand(mark, c.script)
 				kill := make(chan struct{})
 				cmd.Kill = kill
 				cmd.Grace = func(cause error) time.Duration {
@@ -62,7 +62,7 @@ func TestStopIsPoliteThenNot(t *testing.T) {
 				if err != nil || got != c.want {
 					t.Errorf("got %v, %v; want %v", got, err, c.want)
 				}
-				if left := alive(mark); len(left) > 0 {
+				if left := markedProcesses(mark); len(left) > 0 {
 					t.Errorf("still alive: %v", left)
 				}
 			})
@@ -82,25 +82,25 @@ func (w *onFirstWrite) Write(p []byte) (int, error) {
 }
 
 // A caller that is killed is outlived by nothing for more than a second: the median of three.
-func TestNothingOutlivesTheCaller(t *testing.T) {
+func TestCallerDeathKillsCommand(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		var took []time.Duration
 		for range 3 {
-			took = append(took, outlives(t, r.Mode))
+			took = append(took, survivalTime(t, r.Mode))
 		}
 		slices.Sort(took)
-		t.Logf("all %d were dead after %v", broodSize, took)
+		t.Logf("all %d were dead after %v", evasiveProcesses, took)
 		if took[1] > time.Second {
-			t.Errorf("all %d were dead only after %v, want a second at most in the middle", broodSize, took)
+			t.Errorf("all %d were dead only after %v, want a second at most in the middle", evasiveProcesses, took)
 		}
 	})
 }
 
-// outlives says how long a brood lives on when its caller is killed.
-func outlives(t *testing.T, mode Mode) time.Duration {
+// survivalTime says how long a brood lives on when its caller is killed.
+func survivalTime(t *testing.T, mode Mode) time.Duration {
 	t.Helper()
 	mark := newMark(t)
-	worker := self("worker", fmt.Sprintf("MODE=%d", mode), "MARK="+mark)
+	worker := roleCommand("worker", fmt.Sprintf("MODE=%d", mode), "MARK="+mark)
 	out, err := worker.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -113,14 +113,14 @@ func outlives(t *testing.T, mode Mode) time.Duration {
 	if line, err := bufio.NewReader(out).ReadString('\n'); line != "ready\n" {
 		t.Fatalf("the worker says %q, %v", line, err)
 	}
-	eventually(t, time.Minute, "the whole brood runs", func() bool { return len(alive(mark)) >= broodSize })
-	supervisors := children(worker.Process.Pid)
+	eventually(t, time.Minute, "the whole brood runs", func() bool { return len(markedProcesses(mark)) >= evasiveProcesses })
+	supervisors := listChildren(worker.Process.Pid)
 	if len(supervisors) != 1 {
 		t.Fatalf("children of the worker: %v", supervisors)
 	}
 	_ = worker.Process.Kill()
-	took := eventually(t, time.Minute, "all are dead", func() bool { return len(alive(mark)) == 0 })
-	eventually(t, time.Minute, "the supervisor has ended too", func() bool { return !lives(supervisors[0]) })
+	took := eventually(t, time.Minute, "all are dead", func() bool { return len(markedProcesses(mark)) == 0 })
+	eventually(t, time.Minute, "the supervisor has ended too", func() bool { return !isRunning(supervisors[0]) })
 	return took
 }
 
@@ -129,7 +129,7 @@ func TestForkStormIsKilled(t *testing.T) {
 		for _, role := range []string{"storm", "hop"} {
 			t.Run(role, func(t *testing.T) {
 				mark := newMark(t)
-				c := Command{Argv: []string{"/proc/self/exe"}, Dir: "/", Env: self(role, markVar+"="+mark).Env,
+				c := Command{Argv: []string{"/proc/self/exe"}, Dir: "/", Env: roleCommand(role, markVar+"="+mark).Env,
 					Grace: func(error) time.Duration { return 0 }}
 				exe, err := os.Executable()
 				if err != nil {
@@ -149,12 +149,12 @@ func TestForkStormIsKilled(t *testing.T) {
 					_, err := r.Run(ctx, c, io.Discard)
 					ended <- err
 				}()
-				eventually(t, time.Minute, "it is under way", func() bool { return len(alive(mark)) >= 2 })
+				eventually(t, time.Minute, "it is under way", func() bool { return len(markedProcesses(mark)) >= 2 })
 				cancel()
 				if err := <-ended; err != nil {
 					t.Error(err)
 				}
-				if left := alive(mark); len(left) > 0 {
+				if left := markedProcesses(mark); len(left) > 0 {
 					t.Errorf("still alive: %v", left)
 				}
 			})

@@ -13,13 +13,13 @@ import (
 // deploy takes a moment to clean up when it is told to end.
 const deploy = `trap "echo unlocking; sleep 0.3; echo unlocked; exit 1" TERM; echo ready; while :; do sleep 0.01; done`
 
-// whenSaid does something once the command has said something.
-type whenSaid struct {
+// onOutput does something once the command has said something.
+type onOutput struct {
 	bytes.Buffer
 	do map[string]func()
 }
 
-func (w *whenSaid) Write(p []byte) (int, error) {
+func (w *onOutput) Write(p []byte) (int, error) {
 	n, err := w.Buffer.Write(p)
 	for said, do := range w.do {
 		if strings.Contains(w.String(), said) {
@@ -31,7 +31,7 @@ func (w *whenSaid) Write(p []byte) (int, error) {
 }
 
 // Whoever cleans up has the grace, and not only the command's first process.
-func TestTheGraceIsForAll(t *testing.T) {
+func TestGraceCoversAllProcesses(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		for name, script := range map[string]string{
 			"in a shell":           `sh -c '` + deploy + `'; echo next`,
@@ -41,10 +41,10 @@ func TestTheGraceIsForAll(t *testing.T) {
 		} {
 			t.Run(name, func(t *testing.T) {
 				mark := newMark(t)
-				c := shell(mark, script)
+				c := shellCommand(mark, script)
 				c.Grace = func(error) time.Duration { return time.Hour }
 				ctx, cancel := context.WithCancel(t.Context())
-				out := &whenSaid{do: map[string]func(){"ready": cancel}}
+				out := &onOutput{do: map[string]func(){"ready": cancel}}
 				got, err := r.Run(ctx, c, out)
 				if want := (Exit{Code: -1, Signal: syscall.SIGTERM, Stopped: true}); err != nil || got != want {
 					t.Errorf("got %v, %v; want %v", got, err, want)
@@ -52,7 +52,7 @@ func TestTheGraceIsForAll(t *testing.T) {
 				if said := out.String(); !strings.HasSuffix(said, "unlocked\n") || strings.Contains(said, "next") {
 					t.Errorf("output %q", said)
 				}
-				if left := alive(mark); len(left) > 0 {
+				if left := markedProcesses(mark); len(left) > 0 {
 					t.Errorf("still alive: %v", left)
 				}
 			})
@@ -61,12 +61,12 @@ func TestTheGraceIsForAll(t *testing.T) {
 }
 
 // A grace ends for all, also when the first process has gone.
-func TestTheGraceEndsForAll(t *testing.T) {
+func TestGraceEndsForAllProcesses(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		for name, short := range map[string]bool{"over": true, "cut short": false} {
 			t.Run(name, func(t *testing.T) {
 				mark := newMark(t)
-				c := shell(mark, `sh -c 'trap "echo deaf" TERM; echo ready; while :; do sleep 0.01; done'`+"; echo next")
+				c := shellCommand(mark, `sh -c 'trap "echo deaf" TERM; echo ready; while :; do sleep 0.01; done'`+"; echo next")
 				kill := make(chan struct{})
 				c.Kill = kill
 				c.Grace = func(error) time.Duration {
@@ -76,7 +76,7 @@ func TestTheGraceEndsForAll(t *testing.T) {
 					return time.Hour
 				}
 				ctx, cancel := context.WithCancelCause(t.Context())
-				out := &whenSaid{do: map[string]func(){"ready": func() { cancel(errors.New("polite")) }, "deaf": func() {
+				out := &onOutput{do: map[string]func(){"ready": func() { cancel(errors.New("polite")) }, "deaf": func() {
 					if !short {
 						close(kill)
 					}
@@ -84,7 +84,7 @@ func TestTheGraceEndsForAll(t *testing.T) {
 				if exit, err := r.Run(ctx, c, out); err != nil || !exit.Stopped || strings.Contains(out.String(), "next") {
 					t.Errorf("got %v, %v, output %q", exit, err, out)
 				}
-				if left := alive(mark); len(left) > 0 {
+				if left := markedProcesses(mark); len(left) > 0 {
 					t.Errorf("still alive: %v", left)
 				}
 			})

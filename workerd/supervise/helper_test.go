@@ -36,8 +36,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// modes are those that can work for this user.
-func modes() []Mode {
+// usableModes are those that can work for this user.
+func usableModes() []Mode {
 	if os.Geteuid() == 0 {
 		return []Mode{Namespace, Subreaper}
 	}
@@ -46,11 +46,11 @@ func modes() []Mode {
 
 func eachMode(t *testing.T, test func(t *testing.T, r *Runner)) {
 	t.Helper()
-	for _, m := range modes() {
+	for _, m := range usableModes() {
 		t.Run(m.String(), func(t *testing.T) {
 			r := &Runner{Mode: m}
 			t.Cleanup(r.Close)
-			if err := r.probe(t.Context()); err != nil {
+			if err := r.probeMode(t.Context()); err != nil {
 				t.Skipf("does not work on this machine: %v", err)
 			}
 			test(t, r)
@@ -58,8 +58,8 @@ func eachMode(t *testing.T, test func(t *testing.T, r *Runner)) {
 	}
 }
 
-// shell is a command in /bin/sh whose processes carry a mark in their environment.
-func shell(mark, script string) Command {
+// shellCommand is a command in /bin/sh whose processes carry a mark in their environment.
+func shellCommand(mark, script string) Command {
 	return Command{Argv: []string{"/bin/sh", "-c", script}, Dir: "/", Env: []string{"PATH=/usr/bin:/bin", markVar + "=" + mark}}
 }
 
@@ -67,8 +67,8 @@ func newMark(t *testing.T) string {
 	return fmt.Sprintf("%s-%d-%d", strings.ReplaceAll(t.Name(), " ", "_"), os.Getpid(), time.Now().UnixNano())
 }
 
-// alive lists the processes that carry the mark, zombies aside.
-func alive(mark string) (pids []int) {
+// markedProcesses lists the processes that carry the mark, zombies aside.
+func markedProcesses(mark string) (pids []int) {
 	files, _ := filepath.Glob("/proc/[0-9]*/environ")
 	for _, file := range files {
 		env, err := os.ReadFile(file)
@@ -80,8 +80,8 @@ func alive(mark string) (pids []int) {
 	return pids
 }
 
-// lives reports whether a process is more than a zombie that waits for its parent.
-func lives(pid int) bool {
+// isRunning reports whether a process is more than a zombie that waits for its parent.
+func isRunning(pid int) bool {
 	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	return err == nil && len(line) > 0
 }
@@ -112,8 +112,8 @@ func run(t *testing.T, r *Runner, c Command) (Exit, string) {
 	return exit, out.String()
 }
 
-// self starts this test binary again in one of its roles.
-func self(role string, env ...string) *exec.Cmd {
+// roleCommand starts this test binary again in one of its roles.
+func roleCommand(role string, env ...string) *exec.Cmd {
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Env = append(env, roleVar+"="+role, "PATH=/usr/bin:/bin")
 	return cmd
@@ -151,19 +151,19 @@ func tempDirFor(t *testing.T, uid int) string {
 // roleWorker runs the brood until somebody kills it.
 func roleWorker() {
 	mode, _ := strconv.Atoi(os.Getenv("MODE"))
-	c := shell(os.Getenv("MARK"), brood)
+	c := shellCommand(os.Getenv("MARK"), evasiveScript)
 	_, err := (&Runner{Mode: Mode(mode)}).Run(context.Background(), c, os.Stdout)
 	fmt.Println("run ended:", err)
 }
 
-// brood is a command whose processes try to get away: in other sessions,
+// evasiveScript is a command whose processes try to get away: in other sessions,
 // without their parents, deaf to polite signals.
-const brood = `trap "" TERM HUP INT
+const evasiveScript = `trap "" TERM HUP INT
 setsid sleep 1000 &
 (sleep 1000 &)
 (setsid sh -c 'trap "" TERM; (setsid sleep 1000 &) ; sleep 1000 & exec sleep 1000' &)
 echo ready
 sleep 1000`
 
-// broodSize is how many sleeps and shells there are.
-const broodSize = 7
+// evasiveProcesses is how many sleeps and shells there are.
+const evasiveProcesses = 7

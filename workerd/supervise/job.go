@@ -14,14 +14,14 @@ import (
 // job is one command, as its supervisor sees it.
 type job struct {
 	*supervisor
-	pid   int                     // of its first process
-	begun string                  // see Command
-	exits chan syscall.WaitStatus // gets the first process's status
-	none  chan struct{}           // closed when no process is left
+	pid       int                     // of its first process
+	pidFile   string                  // see Command
+	exits     chan syscall.WaitStatus // gets the first process's status
+	allExited chan struct{}           // closed when no process is left
 }
 
-// run starts a command, waits for its end, kills what is left, and returns the report.
-func (s *supervisor) run(c start, files []int) (rep report) {
+// runCommand starts a command, waits for its end, kills what is left, and returns the report.
+func (s *supervisor) runCommand(c startOrder, files []int) (rep report) {
 	if s.mode.Hides() {
 		show, err := hideAll(c.Hide, c.Keep)
 		defer func() { rep.Unfit = show() != nil }()
@@ -29,7 +29,7 @@ func (s *supervisor) run(c start, files []int) (rep report) {
 			return report{Broken: err.Error()}
 		}
 	}
-	pid, err := launch(c, files)
+	pid, err := launchCommand(c, files)
 	closeAll(files) // the output ends with the command
 	var fault *StartError
 	switch {
@@ -38,9 +38,9 @@ func (s *supervisor) run(c start, files []int) (rep report) {
 	case err != nil:
 		return report{Broken: err.Error()}
 	}
-	j := &job{supervisor: s, pid: pid, begun: c.Begun, exits: make(chan syscall.WaitStatus, 1), none: make(chan struct{})}
-	go j.reap() // ends when no process is left
-	status, stopped := j.await()
+	j := &job{supervisor: s, pid: pid, pidFile: c.PIDFile, exits: make(chan syscall.WaitStatus, 1), allExited: make(chan struct{})}
+	go j.reapChildren() // ends when no process is left
+	status, stopped := j.waitForExit()
 	j.killAll()
 	exit := Exit{Code: status.ExitStatus(), Stopped: stopped}
 	if status.Signaled() {
@@ -58,10 +58,10 @@ func closeAll(files []int) {
 	}
 }
 
-// await returns when the first process has ended. If the command was stopped with a grace
+// waitForExit returns when the first process has ended. If the command was stopped with a grace
 // period, it also waits until all other processes have ended or the period is over, since
 // they may still be cleaning up. If the caller dies, there is no grace period.
-func (j *job) await() (status syscall.WaitStatus, stopped bool) {
+func (j *job) waitForExit() (status syscall.WaitStatus, stopped bool) {
 	var graceOver <-chan time.Time
 	var none <-chan struct{} // once the first process has ended
 	orders, exits := j.orders, j.exits
@@ -72,13 +72,13 @@ func (j *job) await() (status syscall.WaitStatus, stopped bool) {
 				return status, stopped
 			}
 			j.terminateOrphans()
-			exits, none = nil, j.none
+			exits, none = nil, j.allExited
 		case <-none:
 			return status, stopped
 		case o, alive := <-orders:
 			stopped = true
 			if alive && o.Stop != nil && o.Stop.Grace > 0 {
-				j.terminate(j.pid)
+				j.terminateGroup(j.pid)
 				graceOver = time.After(o.Stop.Grace)
 				continue
 			}
@@ -100,8 +100,8 @@ func (j *job) await() (status syscall.WaitStatus, stopped bool) {
 	}
 }
 
-// terminate asks a process group to end, even if it is suspended.
-func (j *job) terminate(group int) {
+// terminateGroup asks a process group to end, even if it is suspended.
+func (j *job) terminateGroup(group int) {
 	_ = unix.Kill(-group, unix.SIGTERM) // ESRCH: it has just ended by itself
 	_ = unix.Kill(-group, unix.SIGCONT)
 }
@@ -109,29 +109,29 @@ func (j *job) terminate(group int) {
 // terminateOrphans asks the process groups to end that the first process has left behind.
 func (j *job) terminateOrphans() {
 	told := map[int]bool{j.pid: true, unix.Getpgrp(): true}
-	for _, pid := range children(os.Getpid()) {
+	for _, pid := range listChildren(os.Getpid()) {
 		if group, err := unix.Getpgid(pid); err == nil && group > 1 && !told[group] {
 			told[group] = true
-			j.terminate(group)
+			j.terminateGroup(group)
 		}
 	}
 }
 
-// unknown is the status if Command.Begun names no process of this command: exit code 127.
-const unknown syscall.WaitStatus = 127 << 8
+// unknownStatus is the status if Command.Begun names no process of this command: exit code 127.
+const unknownStatus syscall.WaitStatus = 127 << 8
 
-// begunBy reads the pid from Command.Begun; 0 if there is none.
-func begunBy(file string) int {
+// readPIDFile reads the pid from Command.Begun; 0 if there is none.
+func readPIDFile(file string) int {
 	text, _ := os.ReadFile(file)
 	pid, _ := strconv.Atoi(strings.TrimSpace(string(text)))
 	return pid
 }
 
-// reap collects every child that ends: the first process and adopted orphans. A process
+// reapChildren collects every child that ends: the first process and adopted orphans. A process
 // without a parent becomes our child before its parent can be reaped, so when we have no
 // children, no process is left.
-func (j *job) reap() {
-	defer close(j.none)
+func (j *job) reapChildren() {
+	defer close(j.allExited)
 	first, ended := j.pid, map[int]syscall.WaitStatus{}
 	for {
 		var status syscall.WaitStatus
@@ -141,16 +141,16 @@ func (j *job) reap() {
 			continue
 		case err != nil: // ECHILD
 			select {
-			case j.exits <- unknown:
+			case j.exits <- unknownStatus:
 			default: // it is told, or was
 			}
 			return
 		}
-		if j.begun != "" {
+		if j.pidFile != "" {
 			ended[pid] = status // the real process may end before the one that started it
 		}
-		if pid == first && j.begun != "" && status == 0 {
-			first, j.begun = begunBy(j.begun), ""
+		if pid == first && j.pidFile != "" && status == 0 {
+			first, j.pidFile = readPIDFile(j.pidFile), ""
 			if _, over := ended[first]; !over {
 				continue
 			}

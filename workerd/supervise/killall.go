@@ -15,13 +15,13 @@ import (
 func (j *job) killAll() {
 	for pause := time.Millisecond; ; pause = min(2*pause, 20*time.Millisecond) {
 		select {
-		case <-j.none:
+		case <-j.allExited:
 			return
 		default:
 			j.signalAll()
 		}
 		select {
-		case <-j.none:
+		case <-j.allExited:
 			return
 		case <-time.After(pause):
 		}
@@ -34,10 +34,10 @@ func (j *job) signalAll() {
 		_ = unix.Kill(-1, unix.SIGKILL) // everything in the namespace but us
 		return
 	}
-	found := children(os.Getpid())
+	found := listChildren(os.Getpid())
 	for i := 0; i < len(found); i++ {
 		pid := found[i]
-		found = append(found, children(pid)...)
+		found = append(found, listChildren(pid)...)
 		// Killing a whole group at once stops chains of short-lived processes. Every
 		// group below us belongs to the command.
 		if group, err := unix.Getpgid(pid); err == nil && group > 1 && group != unix.Getpgrp() {
@@ -47,11 +47,11 @@ func (j *job) signalAll() {
 	}
 }
 
-// children lists the children of all threads of a process.
-func children(pid int) []int {
+// listChildren lists the children of all threads of a process.
+func listChildren(pid int) []int {
 	files, _ := filepath.Glob("/proc/" + strconv.Itoa(pid) + "/task/*/children")
 	if len(files) == 0 {
-		return childrenByScan(pid)
+		return scanChildren(pid)
 	}
 	var found []int
 	for _, file := range files {
@@ -65,8 +65,8 @@ func children(pid int) []int {
 	return found
 }
 
-// childrenByScan is for kernels without CONFIG_PROC_CHILDREN.
-func childrenByScan(pid int) []int {
+// scanChildren is for kernels without CONFIG_PROC_CHILDREN.
+func scanChildren(pid int) []int {
 	dirs, _ := filepath.Glob("/proc/[0-9]*")
 	var found []int
 	for _, dir := range dirs {

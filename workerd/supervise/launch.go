@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/workerd/cgroup"
 )
 
-// launch starts the command in its own session, with its input, output and result files.
-func launch(c start, files []int) (pid int, err error) {
+// launchCommand starts the command in its own session, with its input, output and result files.
+func launchCommand(c startOrder, files []int) (pid int, err error) {
 	if info, err := os.Stat(c.Dir); err != nil || !info.IsDir() {
 		return 0, fmt.Errorf("working directory %s: %w", c.Dir, cmp.Or(err, error(syscall.ENOTDIR)))
 	}
@@ -26,8 +26,8 @@ func launch(c start, files []int) (pid int, err error) {
 	if c.Result {
 		all = append(all, uintptr(more[0]))
 	}
-	return c.first(func(path string) (int, error) {
-		return c.fork(path, &syscall.ProcAttr{
+	return c.startFirstRunnable(func(path string) (int, error) {
+		return c.forkInCgroup(path, &syscall.ProcAttr{
 			Dir:   c.Dir,
 			Env:   c.Env,
 			Files: all,
@@ -36,16 +36,16 @@ func launch(c start, files []int) (pid int, err error) {
 	})
 }
 
-// first starts the first program in PATH that the command's user can run. One that only
+// startFirstRunnable starts the first program in PATH that the command's user can run. One that only
 // the caller can reach must not hide a later one.
-func (c start) first(fork func(path string) (pid int, err error)) (pid int, err error) {
+func (c startOrder) startFirstRunnable(fork func(path string) (pid int, err error)) (pid int, err error) {
 	paths, fault := c.lookPath()
 	for _, path := range paths {
 		pid, err := fork(path)
 		if err == nil {
 			return pid, nil
 		}
-		fault = c.explain(err)
+		fault = c.classifyStartError(err)
 		if !errors.Is(err, syscall.EACCES) && !errors.Is(err, syscall.ENOENT) {
 			break
 		}
@@ -53,23 +53,23 @@ func (c start) first(fork func(path string) (pid int, err error)) (pid int, err 
 	return 0, fault
 }
 
-func (c start) explain(err error) error {
+func (c startOrder) classifyStartError(err error) error {
 	var errno syscall.Errno
 	switch {
 	case errors.Is(err, syscall.EAGAIN), errors.Is(err, syscall.ENOMEM):
 		return fmt.Errorf("start %q: %w; this machine is short of processes or memory", c.Argv[0], err)
 	case errors.Is(err, syscall.ENOENT):
-		return c.fault(syscall.ENOENT, "its interpreter is not installed")
+		return c.startError(syscall.ENOENT, "its interpreter is not installed")
 	case errors.Is(err, syscall.E2BIG):
-		return c.fault(syscall.E2BIG, "its arguments and environment are too long")
+		return c.startError(syscall.E2BIG, "its arguments and environment are too long")
 	case errors.As(err, &errno):
-		return c.fault(errno, errno.Error())
+		return c.startError(errno, errno.Error())
 	}
 	return err
 }
 
-// fork starts the command, in its cgroup.
-func (c start) fork(path string, attr *syscall.ProcAttr) (pid int, err error) {
+// forkInCgroup starts the command, in its cgroup.
+func (c startOrder) forkInCgroup(path string, attr *syscall.ProcAttr) (pid int, err error) {
 	fork := func() (int, error) { return syscall.ForkExec(path, c.Argv, attr) }
 	if c.Group == "" {
 		return fork()
@@ -77,24 +77,24 @@ func (c start) fork(path string, attr *syscall.ProcAttr) (pid int, err error) {
 	return cgroup.Here().Start(c.Group, attr.Sys, fork)
 }
 
-func (c start) fault(errno syscall.Errno, why string) error {
+func (c startOrder) startError(errno syscall.Errno, why string) error {
 	return &StartError{Argv0: c.Argv[0], Errno: errno, Why: why}
 }
 
 // lookPath finds programs as a shell would, but with the command's own PATH and
 // directory. If there is none, fault says why.
-func (c start) lookPath() (paths []string, fault error) {
+func (c startOrder) lookPath() (paths []string, fault error) {
 	name := c.Argv[0]
 	if strings.Contains(name, "/") {
-		path, err := c.executable(name)
+		path, err := c.checkExecutable(name)
 		if err != nil {
 			return nil, err
 		}
 		return []string{path}, nil
 	}
-	fault = c.fault(syscall.ENOENT, "command not found")
-	for _, dir := range filepath.SplitList(variable(c.Env, "PATH")) {
-		path, err := c.executable(filepath.Join(dir, name))
+	fault = c.startError(syscall.ENOENT, "command not found")
+	for _, dir := range filepath.SplitList(lookUpEnv(c.Env, "PATH")) {
+		path, err := c.checkExecutable(filepath.Join(dir, name))
 		switch {
 		case err == nil:
 			paths = append(paths, path)
@@ -105,26 +105,26 @@ func (c start) lookPath() (paths []string, fault error) {
 	return paths, fault
 }
 
-func (c start) executable(path string) (string, error) {
+func (c startOrder) checkExecutable(path string) (string, error) {
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(c.Dir, path)
 	}
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		return "", c.fault(syscall.ENOENT, "no such file")
+		return "", c.startError(syscall.ENOENT, "no such file")
 	case err != nil:
-		return "", c.fault(syscall.EACCES, err.Error())
+		return "", c.startError(syscall.EACCES, err.Error())
 	case info.IsDir():
-		return "", c.fault(syscall.EACCES, "is a directory")
+		return "", c.startError(syscall.EACCES, "is a directory")
 	case info.Mode()&0o111 == 0:
-		return "", c.fault(syscall.EACCES, "permission denied: it is not executable")
+		return "", c.startError(syscall.EACCES, "permission denied: it is not executable")
 	}
 	return path, nil
 }
 
-// variable returns the last value of a variable in env.
-func variable(env []string, name string) (value string) {
+// lookUpEnv returns the last value of a variable in env.
+func lookUpEnv(env []string, name string) (value string) {
 	for _, kv := range env {
 		if v, ok := strings.CutPrefix(kv, name+"="); ok {
 			value = v

@@ -11,14 +11,14 @@ import (
 	"syscall"
 )
 
-// hooked is true if this program calls Main, and can thus start supervisors.
-var hooked atomic.Bool
+// mainCalled is true if this program calls Main, and can thus start supervisors.
+var mainCalled atomic.Bool
 
 // Main must be the first call in main and in a test's TestMain. If this process was
 // started as a supervisor, Main does that work and exits. Otherwise it returns at once.
 func Main() {
-	if len(os.Args) != 2 || os.Args[0] != title {
-		hooked.Store(true)
+	if len(os.Args) != 2 || os.Args[0] != processTitle {
+		mainCalled.Store(true)
 		return
 	}
 	if err := supervisorMain(os.Args[1]); err != nil {
@@ -37,14 +37,14 @@ type supervisor struct {
 
 func supervisorMain(mode string) error {
 	runtime.LockOSThread() // no_new_privs and capabilities belong to a thread
-	heedSignals()
+	resetIgnoredSignals()
 	number, err := strconv.Atoi(mode)
 	if err != nil {
 		return fmt.Errorf("read mode: %w", err)
 	}
 	s := &supervisor{mode: Mode(number), orders: make(chan order), term: make(chan os.Signal, 1)}
 	signal.Notify(s.term, syscall.SIGTERM) // Pdeathsig of the subreaper mode
-	unfit := s.prepare()
+	unfit := s.prepareProcess()
 	go s.readOrders() // ends with this process
 	reports := gob.NewEncoder(os.NewFile(fdControl, "control"))
 	for o := range s.orders {
@@ -55,7 +55,7 @@ func supervisorMain(mode string) error {
 		if unfit != nil {
 			rep.Broken = unfit.Error()
 		} else if !o.Start.Probe {
-			rep = s.run(*o.Start, o.files)
+			rep = s.runCommand(*o.Start, o.files)
 		}
 		closeAll(o.files)
 		if err := reports.Encode(rep); err != nil {
@@ -69,7 +69,7 @@ func (s *supervisor) readOrders() {
 	defer close(s.orders)
 	receiver := newOrderReceiver()
 	for {
-		o, err := receiver.next()
+		o, err := receiver.receiveOrder()
 		if err != nil {
 			return
 		}

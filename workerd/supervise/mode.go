@@ -46,9 +46,9 @@ func (m Mode) String() string {
 // Hides reports whether commands have their own /proc, and whether Command.Hide works.
 func (m Mode) Hides() bool { return m == Namespace || m == UserNamespace }
 
-// attributes returns the attributes of the supervisor process. Pdeathsig tells it of our
+// processAttributes returns the attributes of the supervisor process. Pdeathsig tells it of our
 // death in addition to the closed control socket.
-func (m Mode) attributes() *syscall.SysProcAttr {
+func (m Mode) processAttributes() *syscall.SysProcAttr {
 	attr := &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 	switch m {
 	case Subreaper, Runtime:

@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ownMounts gives this namespace a /proc that shows only its own processes. New mounts on
+// isolateMounts gives this namespace a /proc that shows only its own processes. New mounts on
 // the host still appear here, but not the reverse.
-func ownMounts() error {
+func isolateMounts() error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
 		return fmt.Errorf("separate mounts: %w", err)
 	}
@@ -35,7 +35,7 @@ func hideAll(dirs, keep []string) (show func() error, err error) {
 		return errors.Join(errs...)
 	}
 	for _, dir := range dirs {
-		if err := hide(dir, keep, &covers); err != nil {
+		if err := hideDir(dir, keep, &covers); err != nil {
 			return show, fmt.Errorf("hide %s: %w", dir, err)
 		}
 	}
@@ -44,9 +44,9 @@ func hideAll(dirs, keep []string) (show func() error, err error) {
 
 func fdPath(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
 
-// hide mounts an empty read-only file system over dir, in which only direct
+// hideDir mounts an empty read-only file system over dir, in which only direct
 // subdirectories from keep are visible. It adds the new file system's root to covers.
-func hide(dir string, keep []string, covers *[]int) error {
+func hideDir(dir string, keep []string, covers *[]int) error {
 	kept := map[string]int{}
 	for _, k := range keep {
 		if filepath.Dir(k) != filepath.Clean(dir) {

@@ -22,7 +22,7 @@ func TestHiddenDirectories(t *testing.T) {
 		if !r.Mode.Hides() {
 			t.Skip("not in this mode")
 		}
-		c := shell("m", "ls $ROOT; cat mine/file; echo changed > mine/new; touch $ROOT/new 2>/dev/null && echo writable; umount $ROOT 2>/dev/null && echo unmounted; true")
+		c := shellCommand("m", "ls $ROOT; cat mine/file; echo changed > mine/new; touch $ROOT/new 2>/dev/null && echo writable; umount $ROOT 2>/dev/null && echo unmounted; true")
 		c.Env = append(c.Env, "ROOT="+root)
 		c.Dir, c.Hide, c.Keep = root, []string{root}, []string{filepath.Join(root, "mine")}
 		want := "mine\nmine"
@@ -43,7 +43,7 @@ func TestHiddenDirectories(t *testing.T) {
 }
 
 // A directory that was renamed while it was hidden is not hidden from the next command.
-func TestAHiddenDirectoryThatMoves(t *testing.T) {
+func TestHiddenDirectoryRenamed(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		if !r.Mode.Hides() {
 			t.Skip("not in this mode")
@@ -55,7 +55,7 @@ func TestAHiddenDirectoryThatMoves(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		c := shell("m", "echo ready; while ! [ -e "+root+".moved/mine/end ]; do sleep 0.01; done; ls "+root)
+		c := shellCommand("m", "echo ready; while ! [ -e "+root+".moved/mine/end ]; do sleep 0.01; done; ls "+root)
 		c.Dir, c.Hide, c.Keep = mine, []string{root}, []string{mine}
 		move := func(from, to string) {
 			if err := os.Rename(from, to); err != nil {
@@ -72,7 +72,7 @@ func TestAHiddenDirectoryThatMoves(t *testing.T) {
 			t.Errorf("%v, %v: %s", exit, err, out)
 		}
 		move(root+".moved", root)
-		next := shell("m", "ls "+root)
+		next := shellCommand("m", "ls "+root)
 		if _, said := run(t, r, next); said != "mine\nnext\n" {
 			t.Errorf("the next command finds %q", said)
 		}

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// stragglerWait is how long to wait for output if a process outside the dead command
+// drainTimeout is how long to wait for output if a process outside the dead command
 // keeps the pipe open.
-const stragglerWait = 500 * time.Millisecond
+const drainTimeout = 500 * time.Millisecond
 
 // pipeSize is the most that a pipe can hold.
 const pipeSize = 64 << 10
@@ -36,7 +36,7 @@ func (p *process) copyOutput(from *os.File, out io.Writer) (failed error) {
 		n, err := from.Read(buf)
 		if n > 0 && failed == nil {
 			if _, failed = out.Write(buf[:n]); failed != nil {
-				p.stop(0)
+				p.stopCommand(0)
 			}
 		}
 		switch {
@@ -48,7 +48,7 @@ func (p *process) copyOutput(from *os.File, out io.Writer) (failed error) {
 			left = max(0, left-n)
 		}
 		if left > 0 {
-			_ = from.SetReadDeadline(time.Now().Add(stragglerWait))
+			_ = from.SetReadDeadline(time.Now().Add(drainTimeout))
 		}
 	}
 	return failed

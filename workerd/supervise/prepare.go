@@ -30,20 +30,20 @@ func closeOnExec() error {
 	return nil
 }
 
-// prepare sets up what commands inherit from this process.
-func (s *supervisor) prepare() error {
+// prepareProcess sets up what commands inherit from this process.
+func (s *supervisor) prepareProcess() error {
 	if err := closeOnExec(); err != nil {
 		return fmt.Errorf("close inherited files: %w", err)
 	}
 	if s.mode.Hides() {
-		if err := ownMounts(); err != nil {
+		if err := isolateMounts(); err != nil {
 			return err
 		}
 	} else {
 		if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 			return fmt.Errorf("become subreaper: %w", err)
 		}
-		warmUp()
+		preallocateThreads()
 	}
 	if s.mode == UserNamespace {
 		if err := keepCapabilities(); err != nil {
@@ -91,9 +91,9 @@ func keepCapabilities() error {
 	)
 }
 
-// warmUp makes the Go runtime create its threads now. A command that fills the process
+// preallocateThreads makes the Go runtime create its threads now. A command that fills the process
 // table must not keep a subreaper from killing it.
-func warmUp() {
+func preallocateThreads() {
 	const threads = 6
 	done := make(chan struct{}, threads)
 	for range threads {

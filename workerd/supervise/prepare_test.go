@@ -25,7 +25,7 @@ func roleNoCores() {
 	}
 	r := &Runner{Mode: Subreaper}
 	defer r.Close()
-	if _, err := r.Run(context.Background(), shell("", "ulimit -H -c"), os.Stdout); err != nil {
+	if _, err := r.Run(context.Background(), shellCommand("", "ulimit -H -c"), os.Stdout); err != nil {
 		fmt.Println(err)
 	}
 }

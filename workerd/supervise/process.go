@@ -19,15 +19,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// title is argv[0] of a supervisor, which Main checks. The mode follows.
-const title = "weir-job-supervisor"
+// processTitle is argv[0] of a supervisor, which Main checks. The mode follows.
+const processTitle = "weir-job-supervisor"
 
 // process is the caller's side of a supervisor.
 type process struct {
 	conn    *net.UnixConn
 	orders  *orderSender
 	reports *gob.Decoder
-	spoiled atomic.Bool // not fit for another command
+	tainted atomic.Bool // not fit for another command
 	expiry  *time.Timer // while idle
 
 	dead   chan struct{} // closed when the supervisor has ended; then these are set
@@ -35,8 +35,8 @@ type process struct {
 	stderr tail
 }
 
-// spawn starts a supervisor, and calls gone once when it has ended or did not start.
-func spawn(m Mode, gone func()) (*process, error) {
+// spawnSupervisor starts a supervisor, and calls gone once when it has ended or did not start.
+func spawnSupervisor(m Mode, gone func()) (*process, error) {
 	conn, theirs, err := controlSocket()
 	if err != nil {
 		gone()
@@ -46,13 +46,13 @@ func spawn(m Mode, gone func()) (*process, error) {
 	p := &process{conn: conn, orders: newOrderSender(conn), reports: gob.NewDecoder(conn), dead: make(chan struct{})}
 	cmd := &exec.Cmd{
 		Path:        "/proc/self/exe", // also after an upgrade has replaced the file
-		Args:        []string{title, strconv.Itoa(int(m))},
+		Args:        []string{processTitle, strconv.Itoa(int(m))},
 		Env:         []string{},
 		Dir:         "/",
 		Stderr:      &p.stderr,
 		ExtraFiles:  []*os.File{theirs},
-		SysProcAttr: m.attributes(),
-		WaitDelay:   stragglerWait,
+		SysProcAttr: m.processAttributes(),
+		WaitDelay:   drainTimeout,
 	}
 	started := make(chan error)
 	go func() {
@@ -90,8 +90,8 @@ func controlSocket() (ours *net.UnixConn, theirs *os.File, err error) {
 	return conn.(*net.UnixConn), theirs, nil
 }
 
-// alive reports whether the supervisor still runs.
-func (p *process) alive() bool {
+// isAlive reports whether the supervisor still runs.
+func (p *process) isAlive() bool {
 	select {
 	case <-p.dead:
 		return false
@@ -100,11 +100,11 @@ func (p *process) alive() bool {
 	}
 }
 
-// end makes the supervisor kill what it runs, and exit.
-func (p *process) end() { p.conn.Close() }
+// shutDown makes the supervisor kill what it runs, and exit.
+func (p *process) shutDown() { p.conn.Close() }
 
-// run runs one command from start to end.
-func (p *process) run(ctx context.Context, c Command, out io.Writer) (Exit, error) {
+// runCommand runs one command from start to end.
+func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exit, error) {
 	read, write, err := OutputPipe()
 	if err != nil {
 		return Exit{}, fmt.Errorf("make output pipe: %w", err)
@@ -116,22 +116,22 @@ func (p *process) run(ctx context.Context, c Command, out io.Writer) (Exit, erro
 			files = append(files, f)
 		}
 	}
-	err = p.orders.send(order{Start: &start{Argv: c.Argv, Env: c.Env, Dir: c.Dir, User: c.User.credential(),
-		Stdin: c.Stdin != nil, Result: c.Result != nil, Hide: c.Hide, Keep: c.Keep, Group: c.Group, Begun: c.Begun, Probe: c.probe}}, files...)
+	err = p.orders.send(order{Start: &startOrder{Argv: c.Argv, Env: c.Env, Dir: c.Dir, User: c.User.processCredential(),
+		Stdin: c.Stdin != nil, Result: c.Result != nil, Hide: c.Hide, Keep: c.Keep, Group: c.Group, PIDFile: c.Begun, Probe: c.probe}}, files...)
 	write.Close()
 	if err != nil {
-		return Exit{}, p.died(err)
+		return Exit{}, p.reapAfterFailure(err)
 	}
 	var work sync.WaitGroup
 	var outErr error
 	ended := make(chan struct{})
 	work.Go(func() { outErr = p.copyOutput(read, out) })
-	work.Go(func() { p.watch(ctx, c, ended) })
-	rep, err := p.await()
+	work.Go(func() { p.stopOnCancel(ctx, c, ended) })
+	rep, err := p.awaitReport()
 	close(ended)
 	// All processes are dead, so the pipe holds the rest of the output. A process outside
 	// the command may have received the pipe and keep it open, hence the deadline.
-	_ = read.SetReadDeadline(time.Now().Add(stragglerWait))
+	_ = read.SetReadDeadline(time.Now().Add(drainTimeout))
 	work.Wait()
 	if outErr != nil {
 		return Exit{}, fmt.Errorf("copy output: %w", outErr)
@@ -139,18 +139,18 @@ func (p *process) run(ctx context.Context, c Command, out io.Writer) (Exit, erro
 	return rep.Exit, err
 }
 
-// await returns when every process of the command is dead.
-func (p *process) await() (report, error) {
+// awaitReport returns when every process of the command is dead.
+func (p *process) awaitReport() (report, error) {
 	var rep report
 	if err := p.reports.Decode(&rep); err != nil {
-		return rep, p.died(err)
+		return rep, p.reapAfterFailure(err)
 	}
 	if rep.Unfit {
-		p.spoiled.Store(true)
+		p.tainted.Store(true)
 	}
 	switch {
 	case rep.Broken != "":
-		p.spoiled.Store(true)
+		p.tainted.Store(true)
 		return rep, errors.New(rep.Broken)
 	case rep.Start != nil:
 		return rep, rep.Start
@@ -158,32 +158,32 @@ func (p *process) await() (report, error) {
 	return rep, nil
 }
 
-// watch stops the command when ctx ends.
-func (p *process) watch(ctx context.Context, c Command, ended <-chan struct{}) {
+// stopOnCancel stops the command when ctx ends.
+func (p *process) stopOnCancel(ctx context.Context, c Command, ended <-chan struct{}) {
 	select {
 	case <-ended:
 		return
 	case <-ctx.Done():
 	}
-	p.stop(c.grace(context.Cause(ctx)))
+	p.stopCommand(c.gracePeriod(context.Cause(ctx)))
 	select {
 	case <-ended:
 	case <-c.Kill:
-		p.stop(0)
+		p.stopCommand(0)
 	}
 }
 
-// stop tells the supervisor to end its command. If sending fails, the supervisor is
+// stopCommand tells the supervisor to end its command. If sending fails, the supervisor is
 // already gone, and its command, too.
-func (p *process) stop(grace time.Duration) {
-	p.spoiled.Store(true)
-	_ = p.orders.send(order{Stop: &stop{Grace: grace}})
+func (p *process) stopCommand(grace time.Duration) {
+	p.tainted.Store(true)
+	_ = p.orders.send(order{Stop: &stopOrder{Grace: grace}})
 }
 
-// died ends a supervisor that failed, and returns the reason.
-func (p *process) died(err error) error {
-	p.spoiled.Store(true)
-	p.end()
+// reapAfterFailure ends a supervisor that failed, and returns the reason.
+func (p *process) reapAfterFailure(err error) error {
+	p.tainted.Store(true)
+	p.shutDown()
 	<-p.dead
 	if p.err != nil {
 		err = p.err

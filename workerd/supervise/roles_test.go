@@ -12,7 +12,7 @@ import (
 // of their own, until the process table or a limit is reached.
 func roleStorm() {
 	for range 2 {
-		cmd := self("storm", markVar+"="+os.Getenv(markVar), "DEPTH="+os.Getenv("DEPTH")+"x")
+		cmd := roleCommand("storm", markVar+"="+os.Getenv(markVar), "DEPTH="+os.Getenv("DEPTH")+"x")
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 		if len(os.Getenv("DEPTH")) < 6 {
 			_ = cmd.Start()
@@ -23,7 +23,7 @@ func roleStorm() {
 
 // roleHop is a chain: each process starts the next one and ends, for ever.
 func roleHop() {
-	cmd := self("hop", markVar+"="+os.Getenv(markVar))
+	cmd := roleCommand("hop", markVar+"="+os.Getenv(markVar))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Stdout = os.Stdout
 	_ = cmd.Start()

@@ -27,8 +27,8 @@ type Runner struct {
 
 // The idle supervisors that a runner keeps, and for how long.
 const (
-	maxIdle = 16
-	idleFor = 20 * time.Second
+	maxIdle     = 16
+	idleTimeout = 20 * time.Second
 )
 
 var errClosed = errors.New("this runner is closed")
@@ -42,13 +42,13 @@ func New(ctx context.Context) (*Runner, error) {
 		best = UserNamespace
 	}
 	r := &Runner{Mode: best}
-	lesser := r.probe(ctx)
+	lesser := r.probeMode(ctx)
 	if lesser == nil {
 		return r, nil
 	}
 	r.Close()
 	r = &Runner{Mode: Subreaper, Lesser: lesser}
-	if err := r.probe(ctx); err != nil {
+	if err := r.probeMode(ctx); err != nil {
 		r.Close()
 		return nil, fmt.Errorf("supervise commands: %w", err)
 	}
@@ -70,8 +70,8 @@ func (r *Runner) Unmapped() *Runner {
 	return r.unmapped
 }
 
-// probe starts a supervisor to test its namespaces and mounts.
-func (r *Runner) probe(ctx context.Context) error {
+// probeMode starts a supervisor to test its namespaces and mounts.
+func (r *Runner) probeMode(ctx context.Context) error {
 	c := Command{Argv: []string{"probe"}, Dir: "/", probe: true}
 	if _, err := r.Run(ctx, c, io.Discard); err != nil {
 		return fmt.Errorf("try a %s: %w", r.Mode, err)
@@ -92,12 +92,12 @@ func (r *Runner) Run(ctx context.Context, c Command, out io.Writer) (Exit, error
 	if ctx.Err() != nil {
 		return Exit{}, fmt.Errorf("run %q: %w", c.Argv[0], context.Cause(ctx))
 	}
-	p, err := r.take()
+	p, err := r.acquireSupervisor()
 	if err != nil {
 		return Exit{}, fmt.Errorf("run %q: %w", c.Argv[0], err)
 	}
-	exit, err := p.run(ctx, c, out)
-	r.put(p)
+	exit, err := p.runCommand(ctx, c, out)
+	r.releaseSupervisor(p)
 	var start *StartError
 	if err != nil && !errors.As(err, &start) {
 		err = fmt.Errorf("run %q: %w", c.Argv[0], err)
@@ -114,7 +114,7 @@ func (r *Runner) Close() {
 	r.idle = nil
 	r.mu.Unlock()
 	for _, p := range idle {
-		p.end()
+		p.shutDown()
 	}
 	if unmapped != nil {
 		unmapped.Close()
@@ -122,8 +122,8 @@ func (r *Runner) Close() {
 	r.live.Wait()
 }
 
-// take returns an idle supervisor, or a new one.
-func (r *Runner) take() (*process, error) {
+// acquireSupervisor returns an idle supervisor, or a new one.
+func (r *Runner) acquireSupervisor() (*process, error) {
 	if p := r.takeIdle(); p != nil {
 		return p, nil
 	}
@@ -134,7 +134,7 @@ func (r *Runner) take() (*process, error) {
 	}
 	r.live.Add(1)
 	r.mu.Unlock()
-	return spawn(r.Mode, r.live.Done)
+	return spawnSupervisor(r.Mode, r.live.Done)
 }
 
 func (r *Runner) takeIdle() *process {
@@ -144,32 +144,32 @@ func (r *Runner) takeIdle() *process {
 		p := r.idle[len(r.idle)-1]
 		r.idle = r.idle[:len(r.idle)-1]
 		p.expiry.Stop()
-		if p.alive() {
+		if p.isAlive() {
 			return p
 		}
-		p.end()
+		p.shutDown()
 	}
 	return nil
 }
 
-// put keeps a supervisor for the next command, unless it was told to stop one: a late
+// releaseSupervisor keeps a supervisor for the next command, unless it was told to stop one: a late
 // order could stop the next command, too.
-func (r *Runner) put(p *process) {
+func (r *Runner) releaseSupervisor(p *process) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if p.spoiled.Load() || r.closed || len(r.idle) >= maxIdle {
-		p.end()
+	if p.tainted.Load() || r.closed || len(r.idle) >= maxIdle {
+		p.shutDown()
 		return
 	}
-	p.expiry = time.AfterFunc(idleFor, func() { r.expire(p) })
+	p.expiry = time.AfterFunc(idleTimeout, func() { r.expireIdle(p) })
 	r.idle = append(r.idle, p)
 }
 
-func (r *Runner) expire(p *process) {
+func (r *Runner) expireIdle(p *process) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if i := slices.Index(r.idle, p); i >= 0 {
 		r.idle = slices.Delete(r.idle, i, i+1)
-		p.end()
+		p.shutDown()
 	}
 }

@@ -21,9 +21,9 @@ type kernelAction struct {
 	mask                     uint64
 }
 
-// heedSignals stops ignoring signals that the caller ignored, because commands would
+// resetIgnoredSignals stops ignoring signals that the caller ignored, because commands would
 // inherit that.
-func heedSignals() {
+func resetIgnoredSignals() {
 	signal.Notify(make(chan os.Signal, 1))
 	for s := firstReserved; s <= lastReserved; s++ {
 		var now kernelAction

@@ -113,7 +113,7 @@ func (e *StartError) Code() int {
 }
 
 func (c Command) validate() error {
-	if !hooked.Load() {
+	if !mainCalled.Load() {
 		return errors.New("run a command: this program's main does not call supervise.Main first")
 	}
 	if len(c.Argv) == 0 || c.Argv[0] == "" {
@@ -130,7 +130,7 @@ func (c Command) validate() error {
 	return nil
 }
 
-func (c Command) grace(cause error) time.Duration {
+func (c Command) gracePeriod(cause error) time.Duration {
 	if c.Grace == nil {
 		return DefaultGrace
 	}

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-func TestReportsHowItEnded(t *testing.T) {
+func TestExitStatus(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		for script, want := range map[string]Exit{
 			"exit 0":                      {},
@@ -27,7 +27,7 @@ func TestReportsHowItEnded(t *testing.T) {
 			"kill -SEGV $$":               {Code: -1, Signal: syscall.SIGSEGV},
 			"sh -c 'kill -TERM $$'; true": {},
 		} {
-			if got, _ := run(t, r, shell("m", script)); got != want {
+			if got, _ := run(t, r, shellCommand("m", script)); got != want {
 				t.Errorf("%q: got %v, want %v", script, got, want)
 			}
 		}
@@ -40,21 +40,21 @@ func TestOutputIsOneStreamInOrder(t *testing.T) {
 		for i := range 200 {
 			fmt.Fprintf(&want, "out %d\nerr %d\n", i, i)
 		}
-		_, got := run(t, r, shell("m", `i=0; while [ $i -lt 200 ]; do echo out $i; echo err $i >&2; i=$((i+1)); done`))
+		_, got := run(t, r, shellCommand("m", `i=0; while [ $i -lt 200 ]; do echo out $i; echo err $i >&2; i=$((i+1)); done`))
 		if got != want.String() {
 			t.Errorf("got %q", got)
 		}
 	})
 }
 
-func TestStartsCleanly(t *testing.T) {
+func TestCommandInheritsNothing(t *testing.T) {
 	// Some callers ignore a signal that only the C library uses.
 	if errno := setAction(firstReserved, &kernelAction{handler: sigIgn}, nil); errno != 0 {
 		t.Fatal(errno)
 	}
 	defer setAction(firstReserved, &kernelAction{}, nil)
 	eachMode(t, func(t *testing.T, r *Runner) {
-		_, out := run(t, r, shell("m", `env | sort
+		_, out := run(t, r, shellCommand("m", `env | sort
 			echo fds $(ls /proc/self/fd)
 			echo stdin $(readlink /proc/self/fd/0)
 			echo umask $(umask) $(grep core /proc/self/limits | tr -s " ")
@@ -75,7 +75,7 @@ func TestStartsCleanly(t *testing.T) {
 
 func TestOwnProcAndNoCapabilities(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
-		_, out := run(t, r, shell("m", `set -- /proc/[0-9]*; echo $#; grep CapEff /proc/self/status`))
+		_, out := run(t, r, shellCommand("m", `set -- /proc/[0-9]*; echo $#; grep CapEff /proc/self/status`))
 		fields := strings.Fields(out)
 		if r.Mode.Hides() && len(fields[0]) > 1 {
 			t.Errorf("%s processes show in a private /proc", fields[0])
@@ -98,13 +98,13 @@ func TestInheritedFilesAreClosed(t *testing.T) {
 	}
 	defer syscall.Close(leak)
 	eachMode(t, func(t *testing.T, r *Runner) {
-		if _, out := run(t, r, shell("m", "echo $(ls /proc/self/fd)")); out != "0 1 2 3\n" {
+		if _, out := run(t, r, shellCommand("m", "echo $(ls /proc/self/fd)")); out != "0 1 2 3\n" {
 			t.Errorf("open files: %q", out)
 		}
 	})
 }
 
-func TestCannotBeStarted(t *testing.T) {
+func TestStartErrors(t *testing.T) {
 	dir := t.TempDir()
 	for name, mode := range map[string]os.FileMode{"plain": 0o644, "no-interpreter": 0o755} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/no/such/interpreter\n"), mode); err != nil {
@@ -123,7 +123,7 @@ func TestCannotBeStarted(t *testing.T) {
 				t.Errorf("%s: %v, want a StartError of code %d", argv0, err, want)
 			}
 		}
-		huge := shell("m", "true")
+		huge := shellCommand("m", "true")
 		huge.Env = append(huge.Env, "HUGE="+strings.Repeat("x", 1<<20))
 		var fault *StartError
 		if _, err := r.Run(t.Context(), huge, io.Discard); !errors.As(err, &fault) || fault.Errno != syscall.E2BIG {
@@ -134,7 +134,7 @@ func TestCannotBeStarted(t *testing.T) {
 
 // A program is found as the command's user finds it: those that only root can reach, or run,
 // hide none that comes later in PATH.
-func TestFindsWhatItsUserCanRun(t *testing.T) {
+func TestPathLookupUsesCommandUser(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("every directory is this user's own")
 	}
@@ -177,7 +177,7 @@ func TestFindsWhatItsUserCanRun(t *testing.T) {
 	})
 }
 
-func TestRefusesNonsense(t *testing.T) {
+func TestRunRejectsInvalidCommands(t *testing.T) {
 	r := &Runner{Mode: Subreaper}
 	t.Cleanup(r.Close)
 	for _, c := range []Command{
@@ -192,12 +192,12 @@ func TestRefusesNonsense(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	gone := errors.New("gone")
 	cancel(gone)
-	if _, err := r.Run(ctx, shell("m", "true"), io.Discard); !errors.Is(err, gone) {
+	if _, err := r.Run(ctx, shellCommand("m", "true"), io.Discard); !errors.Is(err, gone) {
 		t.Errorf("a context that is over: %v", err)
 	}
-	hooked.Store(false)
-	defer hooked.Store(true)
-	if _, err := r.Run(t.Context(), shell("m", "true"), io.Discard); err == nil {
+	mainCalled.Store(false)
+	defer mainCalled.Store(true)
+	if _, err := r.Run(t.Context(), shellCommand("m", "true"), io.Discard); err == nil {
 		t.Error("ran without the hook in main")
 	}
 }
@@ -206,11 +206,11 @@ func TestFailedOutputKillsTheCommand(t *testing.T) {
 	full := errors.New("disk full")
 	eachMode(t, func(t *testing.T, r *Runner) {
 		mark := newMark(t)
-		_, err := r.Run(t.Context(), shell(mark, "trap '' TERM; while :; do echo more; done"), writeFunc(func([]byte) (int, error) { return 0, full }))
+		_, err := r.Run(t.Context(), shellCommand(mark, "trap '' TERM; while :; do echo more; done"), writeFunc(func([]byte) (int, error) { return 0, full }))
 		if !errors.Is(err, full) {
 			t.Errorf("got %v", err)
 		}
-		if left := alive(mark); len(left) > 0 {
+		if left := markedProcesses(mark); len(left) > 0 {
 			t.Errorf("still alive: %v", left)
 		}
 	})
@@ -220,9 +220,9 @@ type writeFunc func([]byte) (int, error)
 
 func (f writeFunc) Write(p []byte) (int, error) { return f(p) }
 
-// TestAStrangerHoldsThePipe: the output ends with the command even if a process
+// TestOutputEndsWhileOutsiderHoldsPipe: the output ends with the command even if a process
 // that is not the command's keeps the pipe open, and nothing written is lost.
-func TestAStrangerHoldsThePipe(t *testing.T) {
+func TestOutputEndsWhileOutsiderHoldsPipe(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
 	l, err := net.Listen("unix", socket)
 	if err != nil {
@@ -239,7 +239,7 @@ func TestAStrangerHoldsThePipe(t *testing.T) {
 		if os.Geteuid() != 0 {
 			exe = copyOf(t, "/proc/self/exe")
 		}
-		c := Command{Argv: []string{exe}, Dir: "/", Env: append(self("give-out").Env, "SOCKET="+socket)}
+		c := Command{Argv: []string{exe}, Dir: "/", Env: append(roleCommand("give-out").Env, "SOCKET="+socket)}
 		_, out := run(t, r, c)
 		fds := <-held
 		if len(fds) != 1 {
@@ -290,7 +290,7 @@ func TestUsers(t *testing.T) {
 		return
 	}
 	eachMode(t, func(t *testing.T, r *Runner) {
-		c := shell("m", "id -u; id -g; id -G; grep -E 'Cap(Eff|Prm|Amb)' /proc/self/status; kill -KILL $PPID 2>/dev/null && echo killed; cat /proc/$PPID/environ 2>/dev/null; true")
+		c := shellCommand("m", "id -u; id -g; id -G; grep -E 'Cap(Eff|Prm|Amb)' /proc/self/status; kill -KILL $PPID 2>/dev/null && echo killed; cat /proc/$PPID/environ 2>/dev/null; true")
 		c.User = u
 		_, out := run(t, r, c)
 		none := "0000000000000000\n"
@@ -306,40 +306,40 @@ func TestNewTakesTheBestMode(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(r.Close)
-	if !slices.Contains(modes(), r.Mode) || (r.Lesser != nil) != (r.Mode == Subreaper) {
+	if !slices.Contains(usableModes(), r.Mode) || (r.Lesser != nil) != (r.Mode == Subreaper) {
 		t.Errorf("mode %s, because %v", r.Mode, r.Lesser)
 	}
 	t.Logf("%s", r.Mode)
 }
 
-// TestWithoutChildrenFiles compares the two ways to find a process's children.
-func TestWithoutChildrenFiles(t *testing.T) {
+// TestScanChildren compares the two ways to find a process's children.
+func TestScanChildren(t *testing.T) {
 	cmd := exec.Command("sleep", "1000")
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	defer cmd.Wait()
 	defer cmd.Process.Kill()
-	for _, list := range []func(int) []int{children, childrenByScan} {
+	for _, list := range []func(int) []int{listChildren, scanChildren} {
 		if found := list(os.Getpid()); !slices.Contains(found, cmd.Process.Pid) {
 			t.Errorf("%d is not in %v", cmd.Process.Pid, found)
 		}
 	}
 }
 
-// TestSupervisorsAreUsedAgain: one command after the other has one supervisor,
+// TestSupervisorsAreReused: one command after the other has one supervisor,
 // commands at the same time have one each, and Close ends them all.
-func TestSupervisorsAreUsedAgain(t *testing.T) {
+func TestSupervisorsAreReused(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		r.Close() // the probe's
 		r = &Runner{Mode: r.Mode}
-		supervisors := func() int { return len(children(os.Getpid())) }
+		supervisors := func() int { return len(listChildren(os.Getpid())) }
 		before := supervisors()
 		for i := range 20 {
 			mark := newMark(t)
-			exit, out := run(t, r, shell(mark, fmt.Sprintf("sleep 1000 & echo %d; exit %d", i, i)))
-			if exit != (Exit{Code: i}) || out != fmt.Sprintf("%d\n", i) || len(alive(mark)) > 0 {
-				t.Errorf("command %d: %v, %q, alive: %v", i, exit, out, alive(mark))
+			exit, out := run(t, r, shellCommand(mark, fmt.Sprintf("sleep 1000 & echo %d; exit %d", i, i)))
+			if exit != (Exit{Code: i}) || out != fmt.Sprintf("%d\n", i) || len(markedProcesses(mark)) > 0 {
+				t.Errorf("command %d: %v, %q, alive: %v", i, exit, out, markedProcesses(mark))
 			}
 		}
 		if n := supervisors() - before; n != 1 {
@@ -348,7 +348,7 @@ func TestSupervisorsAreUsedAgain(t *testing.T) {
 		var group errgroup.Group
 		for range 4 {
 			group.Go(func() error {
-				_, err := r.Run(t.Context(), shell("m", "sleep 0.5"), io.Discard)
+				_, err := r.Run(t.Context(), shellCommand("m", "sleep 0.5"), io.Discard)
 				return err
 			})
 		}
@@ -362,7 +362,7 @@ func TestSupervisorsAreUsedAgain(t *testing.T) {
 		if n := supervisors() - before; n != 0 {
 			t.Errorf("%d supervisors are left after Close", n)
 		}
-		if _, err := r.Run(t.Context(), shell("m", "true"), io.Discard); !errors.Is(err, errClosed) {
+		if _, err := r.Run(t.Context(), shellCommand("m", "true"), io.Discard); !errors.Is(err, errClosed) {
 			t.Errorf("run after Close: %v", err)
 		}
 	})
@@ -373,11 +373,11 @@ func TestSupervisorsAreUsedAgain(t *testing.T) {
 func TestUnmapped(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		u := r.Unmapped()
-		if exit, out := run(t, u, shell("m", "stat -c %u /etc/passwd")); !exit.Ok() || out != "0\n" {
+		if exit, out := run(t, u, shellCommand("m", "stat -c %u /etc/passwd")); !exit.Ok() || out != "0\n" {
 			t.Errorf("%v, %q", exit, out)
 		}
 		r.Close()
-		if _, err := u.Run(t.Context(), shell("m", "true"), io.Discard); !errors.Is(err, errClosed) {
+		if _, err := u.Run(t.Context(), shellCommand("m", "true"), io.Discard); !errors.Is(err, errClosed) {
 			t.Errorf("run after Close: %v", err)
 		}
 	})
@@ -386,8 +386,8 @@ func TestUnmapped(t *testing.T) {
 // TestDeadSupervisor: one that was killed fails its own command and no later one.
 func TestDeadSupervisor(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
-		mine := children(os.Getpid())
-		_, err := r.Run(t.Context(), shell("m", "echo ready; exec sleep 1000"), &onFirstWrite{do: func() {
+		mine := listChildren(os.Getpid())
+		_, err := r.Run(t.Context(), shellCommand("m", "echo ready; exec sleep 1000"), &onFirstWrite{do: func() {
 			for _, pid := range mine {
 				_ = syscall.Kill(pid, syscall.SIGKILL)
 			}
@@ -395,7 +395,7 @@ func TestDeadSupervisor(t *testing.T) {
 		if err == nil {
 			t.Error("no error from a command whose supervisor died")
 		}
-		if exit, out := run(t, r, shell("m", "echo fine")); !exit.Ok() || out != "fine\n" {
+		if exit, out := run(t, r, shellCommand("m", "echo fine")); !exit.Ok() || out != "fine\n" {
 			t.Errorf("the next command: %v, %q", exit, out)
 		}
 	})
@@ -405,7 +405,7 @@ func TestDeadSupervisor(t *testing.T) {
 func TestInputAndResult(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		for _, c := range []struct{ in, result bool }{{false, false}, {true, false}, {false, true}, {true, true}} {
-			command := shell("m", `cat; if [ -e /proc/self/fd/3 ]; then echo result >&3; fi`)
+			command := shellCommand("m", `cat; if [ -e /proc/self/fd/3 ]; then echo result >&3; fi`)
 			want, wantResult := "", ""
 			if c.in {
 				want = "input\n"

@@ -68,7 +68,7 @@ func (u *User) Reaches(path string) error {
 		if err != nil {
 			return err
 		}
-		if !u.executes(info) && !hasACL(d) {
+		if !u.canExecute(info) && !hasACL(d) {
 			return fmt.Errorf("job user %q may not pass %s (%s): choose a place that every user can reach, or run chmod o+x %s", u.Name, d, info.Mode(), d)
 		}
 		if d == filepath.Dir(d) {
@@ -77,7 +77,7 @@ func (u *User) Reaches(path string) error {
 	}
 }
 
-func (u *User) executes(info fs.FileInfo) bool {
+func (u *User) canExecute(info fs.FileInfo) bool {
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	switch {
 	case !ok, u.UID == 0:
@@ -98,8 +98,8 @@ func hasACL(path string) bool {
 	return err == nil && size > 0
 }
 
-// credential returns the user to switch to, or nil to keep the caller's.
-func (u *User) credential() *syscall.Credential {
+// processCredential returns the user to switch to, or nil to keep the caller's.
+func (u *User) processCredential() *syscall.Credential {
 	if u == nil || os.Geteuid() != 0 {
 		return nil
 	}

@@ -17,26 +17,26 @@ import (
 // The control socket carries, for each command, one start with its files, then stops, and
 // one report back. Gob also keeps strings that are not UTF-8.
 type order struct {
-	Start *start
-	Stop  *stop
+	Start *startOrder
+	Stop  *stopOrder
 	files []int // received with a start: output, then input and result if used
 }
 
-type start struct {
-	Argv   []string
-	Env    []string
-	Dir    string
-	User   *syscall.Credential
-	Stdin  bool
-	Result bool
-	Hide   []string
-	Keep   []string
-	Group  string
-	Begun  string
-	Probe  bool
+type startOrder struct {
+	Argv    []string
+	Env     []string
+	Dir     string
+	User    *syscall.Credential
+	Stdin   bool
+	Result  bool
+	Hide    []string
+	Keep    []string
+	Group   string
+	PIDFile string
+	Probe   bool
 }
 
-type stop struct {
+type stopOrder struct {
 	Grace time.Duration // 0: kill now
 }
 
@@ -97,8 +97,8 @@ func newOrderReceiver() *orderReceiver {
 	return r
 }
 
-// next waits for the next order. Any error means that the caller is gone.
-func (r *orderReceiver) next() (o order, err error) {
+// receiveOrder waits for the next order. Any error means that the caller is gone.
+func (r *orderReceiver) receiveOrder() (o order, err error) {
 	if err := r.dec.Decode(&o); err != nil {
 		return order{}, err
 	}
@@ -120,13 +120,13 @@ func (r *orderReceiver) Read(p []byte) (int, error) {
 		case n == 0:
 			return 0, io.EOF
 		case oobn > 0:
-			return n, r.keep(oob[:oobn])
+			return n, r.collectFiles(oob[:oobn])
 		}
 		return n, nil
 	}
 }
 
-func (r *orderReceiver) keep(oob []byte) error {
+func (r *orderReceiver) collectFiles(oob []byte) error {
 	messages, err := unix.ParseSocketControlMessage(oob)
 	if err != nil {
 		return err

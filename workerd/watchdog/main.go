@@ -15,13 +15,13 @@ import (
 // Main must be called at the start of main and of a test's TestMain. If this process was
 // started as a watchdog, Main does that work and exits. Otherwise it returns at once.
 func Main() {
-	if len(os.Args) != 2 || os.Args[0] != title {
-		hooked.Store(true)
+	if len(os.Args) != 2 || os.Args[0] != processTitle {
+		mainCalled.Store(true)
 		return
 	}
 	pid, err := strconv.Atoi(os.Args[1])
 	if err == nil {
-		err = watch(pid)
+		err = watchDeadlines(pid)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "watchdog:", err)
@@ -30,12 +30,12 @@ func Main() {
 	os.Exit(0)
 }
 
-// finalWait is how long a process may take to send a new deadline after one has passed.
+// wakeUpGrace is how long a process may take to send a new deadline after one has passed.
 // The whole machine may have slept and just woken up.
-const finalWait = time.Second
+const wakeUpGrace = time.Second
 
-// watch reads deadlines until the pipe closes, and kills the process when one has passed.
-func watch(pid int) error {
+// watchDeadlines reads deadlines until the pipe closes, and kills the process when one has passed.
+func watchDeadlines(pid int) error {
 	// These signals may go to all processes of a service. The watchdog ends when the
 	// worker does.
 	signal.Ignore(syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM)
@@ -44,15 +44,15 @@ func watch(pid int) error {
 		return fmt.Errorf("make timer: %w", err)
 	}
 	for {
-		told, over, err := wait(timer, forever)
+		told, over, err := pollPipeAndTimer(timer, noTimeout)
 		if err == nil && over && !told {
-			told, _, err = wait(none, int(finalWait.Milliseconds()))
+			told, _, err = pollPipeAndTimer(noTimer, int(wakeUpGrace.Milliseconds()))
 		}
 		switch {
 		case err != nil:
 			return err
 		case !told:
-			kill(pid)
+			killWorker(pid)
 			continue
 		}
 		until, ok := readDeadline()
@@ -66,12 +66,12 @@ func watch(pid int) error {
 	}
 }
 
-// none stands for no timer, forever for no time limit, as poll expects them.
-const none, forever = -1, -1
+// noTimer stands for no timer, forever for no time limit, as poll expects them.
+const noTimer, noTimeout = -1, -1
 
-// wait waits up to most milliseconds until the pipe is readable or closed (told), or the
+// pollPipeAndTimer waits up to most milliseconds until the pipe is readable or closed (told), or the
 // timer has expired (over).
-func wait(timer, most int) (told, over bool, err error) {
+func pollPipeAndTimer(timer, most int) (told, over bool, err error) {
 	files := []unix.PollFd{{Fd: 0, Events: unix.POLLIN}, {Fd: int32(timer), Events: unix.POLLIN}}
 	for {
 		_, err := unix.Poll(files, most)
@@ -98,9 +98,9 @@ func readDeadline() (until time.Duration, ok bool) {
 	return time.Duration(binary.LittleEndian.Uint64(times[n-8 : n])), true
 }
 
-// kill kills the worker. Nobody inside a namespace can kill its process 1, so then it
+// killWorker kills the worker. Nobody inside a namespace can kill its process 1, so then it
 // kills all other processes there.
-func kill(pid int) {
+func killWorker(pid int) {
 	if os.Getppid() != pid {
 		return // the worker has just died
 	}

@@ -12,11 +12,11 @@ import (
 	"time"
 )
 
-// title is argv[0] of a watchdog, which Main checks. The worker's pid follows.
-const title = "weir-worker-watchdog"
+// processTitle is argv[0] of a watchdog, which Main checks. The worker's pid follows.
+const processTitle = "weir-worker-watchdog"
 
-// hooked is true if this program calls Main, and can thus start a watchdog.
-var hooked atomic.Bool
+// mainCalled is true if this program calls Main, and can thus start a watchdog.
+var mainCalled atomic.Bool
 
 // process is the worker's side of a watchdog.
 type process struct {
@@ -25,8 +25,8 @@ type process struct {
 	dead chan struct{}
 }
 
-func start() (*process, error) {
-	if !hooked.Load() {
+func startProcess() (*process, error) {
+	if !mainCalled.Load() {
 		return nil, errors.New("this program's main does not call watchdog.Main")
 	}
 	read, write, err := os.Pipe()
@@ -36,7 +36,7 @@ func start() (*process, error) {
 	defer read.Close()
 	p := &process{pipe: write, dead: make(chan struct{}), cmd: &exec.Cmd{
 		Path:        "/proc/self/exe", // also after an upgrade has replaced the file
-		Args:        []string{title, strconv.Itoa(os.Getpid())},
+		Args:        []string{processTitle, strconv.Itoa(os.Getpid())},
 		Env:         []string{},
 		Dir:         "/",
 		Stdin:       read,
@@ -53,7 +53,7 @@ func start() (*process, error) {
 	return p, nil
 }
 
-func (p *process) alive() bool {
+func (p *process) isAlive() bool {
 	select {
 	case <-p.dead:
 		return false
@@ -66,14 +66,14 @@ func (p *process) alive() bool {
 // replaced.
 const writeTimeout = time.Second
 
-func (p *process) send(until time.Duration) error {
+func (p *process) sendDeadline(until time.Duration) error {
 	_ = p.pipe.SetWriteDeadline(time.Now().Add(writeTimeout)) // a pipe has deadlines
 	_, err := p.pipe.Write(binary.LittleEndian.AppendUint64(nil, uint64(until)))
 	return err
 }
 
-// end kills the watchdog and waits for its end.
-func (p *process) end() {
+// killAndWait kills the watchdog and waits for its end.
+func (p *process) killAndWait() {
 	_ = p.cmd.Process.Kill() // it may be dead
 	<-p.dead
 	_ = p.pipe.Close()

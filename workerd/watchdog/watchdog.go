@@ -17,10 +17,10 @@ import (
 
 // Watchdog watches over this process. The zero value is ready for use.
 type Watchdog struct {
-	mu    sync.Mutex
-	times map[uint64]time.Duration
-	told  time.Duration
-	dog   *process // nil: not running
+	mu        sync.Mutex
+	deadlines map[uint64]time.Duration
+	lastSent  time.Duration
+	process   *process // nil: not running
 }
 
 // Allow sets the deadline of a key, by the boot-time clock. The earliest deadline of all
@@ -28,10 +28,10 @@ type Watchdog struct {
 func (w *Watchdog) Allow(key uint64, until time.Duration) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.times == nil {
-		w.times = map[uint64]time.Duration{}
+	if w.deadlines == nil {
+		w.deadlines = map[uint64]time.Duration{}
 	}
-	w.times[key] = until
+	w.deadlines[key] = until
 	if err := w.sendEarliest(); err != nil {
 		return fmt.Errorf("watch over this process: %w", err)
 	}
@@ -42,10 +42,10 @@ func (w *Watchdog) Allow(key uint64, until time.Duration) error {
 func (w *Watchdog) Release(key uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	delete(w.times, key)
-	if len(w.times) == 0 && w.dog != nil {
-		w.dog.end()
-		w.dog = nil
+	delete(w.deadlines, key)
+	if len(w.deadlines) == 0 && w.process != nil {
+		w.process.killAndWait()
+		w.process = nil
 	}
 	// The remaining deadlines can only be later, so the next Allow may update the watchdog.
 }
@@ -53,18 +53,18 @@ func (w *Watchdog) Release(key uint64) {
 // sendEarliest sends the earliest deadline to the watchdog, and replaces a watchdog that has
 // died.
 func (w *Watchdog) sendEarliest() (err error) {
-	until := slices.Min(slices.Collect(maps.Values(w.times)))
-	if w.dog != nil && w.dog.alive() && (until == w.told || w.dog.send(until) == nil) {
-		w.told = until
+	until := slices.Min(slices.Collect(maps.Values(w.deadlines)))
+	if w.process != nil && w.process.isAlive() && (until == w.lastSent || w.process.sendDeadline(until) == nil) {
+		w.lastSent = until
 		return nil
 	}
-	if w.dog != nil {
-		w.dog.end()
+	if w.process != nil {
+		w.process.killAndWait()
 	}
-	if w.dog, err = start(); err != nil {
-		w.dog = nil
+	if w.process, err = startProcess(); err != nil {
+		w.process = nil
 		return err
 	}
-	w.told = until
-	return w.dog.send(until)
+	w.lastSent = until
+	return w.process.sendDeadline(until)
 }

@@ -100,7 +100,7 @@ func (w *watched) children() map[string]int {
 	for _, file := range files {
 		pids, _ := os.ReadFile(file) // gone: it has none any more
 		for field := range strings.FieldsSeq(string(pids)) {
-			if name, pid := program(field); name != "" {
+			if name, pid := programName(field); name != "" {
 				found[name] = pid
 			}
 		}
@@ -108,20 +108,20 @@ func (w *watched) children() map[string]int {
 	return found
 }
 
-// program is the name by which a process was started, "" when it is dead.
-func program(field string) (name string, pid int) {
+// programName is the name by which a process was started, "" when it is dead.
+func programName(field string) (name string, pid int) {
 	line, _ := os.ReadFile("/proc/" + field + "/cmdline")
 	name, _, _ = strings.Cut(string(line), "\x00")
 	pid, _ = strconv.Atoi(field)
 	return name, pid
 }
 
-func alive(pid int) bool {
-	name, _ := program(strconv.Itoa(pid))
+func isAlive(pid int) bool {
+	name, _ := programName(strconv.Itoa(pid))
 	return name != ""
 }
 
-func until(t *testing.T, what string, holds func() bool) {
+func waitUntil(t *testing.T, what string, holds func() bool) {
 	t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -134,24 +134,24 @@ func until(t *testing.T, what string, holds func() bool) {
 
 // A process that stands still is killed when its time is over, and not before; one that
 // goes on renewing it lives on. The watchdog ends with it.
-func TestFrozen(t *testing.T) {
+func TestFrozenProcessIsKilled(t *testing.T) {
 	const length = 2 * time.Second
 	w, other := startWatched(t, length, 0), startWatched(t, length, 0)
-	dog := w.children()[title]
-	if !alive(dog) {
+	dog := w.children()[processTitle]
+	if !isAlive(dog) {
 		t.Fatalf("no watchdog among %v", w.children())
 	}
 	begun := time.Now()
 	if err := w.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "its death", func() bool { return isClosed(w.ended) })
+	waitUntil(t, "its death", func() bool { return isClosed(w.ended) })
 	took := time.Since(begun)
 	t.Logf("killed after %v", took)
 	if took < length-100*time.Millisecond { // the last renewal may be as old as that
 		t.Errorf("killed after %v of %v", took, length)
 	}
-	until(t, "the watchdog's end", func() bool { return !alive(dog) })
+	waitUntil(t, "the watchdog's end", func() bool { return !isAlive(dog) })
 	if isClosed(other.ended) {
 		t.Error("the one that did not stand still is dead too")
 	}
@@ -176,21 +176,21 @@ func TestFrozenFirstProcess(t *testing.T) {
 	if err := w.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the death of what it has started", func() bool { return !alive(child) })
+	waitUntil(t, "the death of what it has started", func() bool { return !isAlive(child) })
 	if isClosed(w.ended) {
 		t.Error("process 1 could be killed: this test tests nothing")
 	}
 }
 
 // There is one watchdog while somebody holds a key, and another one when it has died.
-func TestKeys(t *testing.T) {
+func TestWatchdogRunsWhileKeysAreHeld(t *testing.T) {
 	self := &watched{t, &exec.Cmd{Process: &os.Process{Pid: os.Getpid()}}, nil}
 	allow := func(w *Watchdog, key uint64) int {
 		t.Helper()
 		if err := w.Allow(key, boottime()+time.Hour); err != nil {
 			t.Fatal(err)
 		}
-		return self.children()[title]
+		return self.children()[processTitle]
 	}
 	var w Watchdog
 	first := allow(&w, 1)
@@ -198,15 +198,15 @@ func TestKeys(t *testing.T) {
 		t.Errorf("process %d watches for the first key, and %d for both", first, next)
 	}
 	w.Release(1)
-	if !alive(first) {
+	if !isAlive(first) {
 		t.Error("the watchdog has ended before the last key")
 	}
 	if err := syscall.Kill(first, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "another one", func() bool { next := allow(&w, 2); return next != 0 && next != first })
+	waitUntil(t, "another one", func() bool { next := allow(&w, 2); return next != 0 && next != first })
 	w.Release(2)
-	if left, ok := self.children()[title]; ok {
+	if left, ok := self.children()[processTitle]; ok {
 		t.Errorf("process %d watches for nobody", left)
 	}
 }

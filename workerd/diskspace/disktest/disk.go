@@ -24,16 +24,16 @@ const envInside = "WEIR_TEST_SMALL_DISK"
 // the kernel allows no such disk, the test is skipped, or fails in CI.
 func Disk(t *testing.T, size int64, test func(t *testing.T, dir string)) {
 	t.Helper()
-	mounted(t, fmt.Sprintf("size=%d", size), test)
+	runOnTmpfs(t, fmt.Sprintf("size=%d", size), test)
 }
 
 // Inodes is the same with a disk that takes so many files.
 func Inodes(t *testing.T, n int, test func(t *testing.T, dir string)) {
 	t.Helper()
-	mounted(t, fmt.Sprintf("nr_inodes=%d", n), test)
+	runOnTmpfs(t, fmt.Sprintf("nr_inodes=%d", n), test)
 }
 
-func mounted(t *testing.T, options string, test func(t *testing.T, dir string)) {
+func runOnTmpfs(t *testing.T, options string, test func(t *testing.T, dir string)) {
 	t.Helper()
 	if os.Getenv(envInside) == t.Name() {
 		dir := t.TempDir()

@@ -43,7 +43,7 @@ func Start(t testing.TB, n int, hosts ...string) *Cluster {
 	}
 	c := &Cluster{hosts: hosts, ca: ca, token: capability.NewToken()}
 	for range n {
-		node := &Node{tls: c.config(t)}
+		node := &Node{tls: c.tlsConfig(t)}
 		node.Start(t)
 		t.Cleanup(node.Kill)
 		c.Nodes = append(c.Nodes, node)
@@ -51,7 +51,7 @@ func Start(t testing.TB, n int, hosts ...string) *Cluster {
 	return c
 }
 
-func (c *Cluster) config(t testing.TB) *tls.Config {
+func (c *Cluster) tlsConfig(t testing.TB) *tls.Config {
 	t.Helper()
 	pair, err := c.ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: "node", Hosts: append([]string{"127.0.0.1"}, c.hosts...), Valid: time.Hour})
 	if err != nil {
@@ -70,7 +70,7 @@ func (c *Cluster) Capability(t testing.TB, nodes ...*Node) capability.Capability
 	if len(nodes) == 0 {
 		nodes = c.Nodes
 	}
-	capa, err := capability.New(c.token, addrs(nodes), []mtls.Pin{mtls.Fingerprint(c.ca.Cert)})
+	capa, err := capability.New(c.token, nodeAddresses(nodes), []mtls.Pin{mtls.Fingerprint(c.ca.Cert)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,9 +88,9 @@ func (c *Cluster) Save(t testing.TB, dir string) string {
 }
 
 // Addresses of all nodes.
-func (c *Cluster) Addresses() []string { return addrs(c.Nodes) }
+func (c *Cluster) Addresses() []string { return nodeAddresses(c.Nodes) }
 
-func addrs(nodes []*Node) (all []string) {
+func nodeAddresses(nodes []*Node) (all []string) {
 	for _, n := range nodes {
 		all = append(all, n.Addr)
 	}
@@ -101,15 +101,15 @@ func addrs(nodes []*Node) (all []string) {
 // streams that begin later.
 type Node struct {
 	pb.UnimplementedWorkerServiceServer
-	Addr string
-	tls  *tls.Config
-	wall wall
+	Addr     string
+	tls      *tls.Config
+	firewall firewall
 
 	mu      sync.Mutex
 	session func(Stream) error
 	logs    func(LogStream) error
 	server  *grpc.Server
-	lis     *walled
+	lis     *firewallListener
 	done    chan struct{}
 }
 
@@ -163,7 +163,7 @@ func (n *Node) Start(t testing.TB) {
 	n.Addr = lis.Addr().String()
 	server := grpc.NewServer(grpc.Creds(credentials.NewTLS(n.tls)))
 	pb.RegisterWorkerServiceServer(server, n)
-	done, behind := make(chan struct{}), &walled{Listener: lis, wall: &n.wall}
+	done, behind := make(chan struct{}), &firewallListener{Listener: lis, firewall: &n.firewall}
 	go func() {
 		defer close(done)
 		_ = server.Serve(behind) // ends with Kill
@@ -182,16 +182,16 @@ func (n *Node) Kill() {
 	if server == nil {
 		return
 	}
-	n.wall.set(false)
+	n.firewall.setBlocked(false)
 	_ = lis.Close() // before the connections, so that no new one slips in
-	lis.kill()
+	lis.closeConns()
 	server.Stop()
 	<-done
 }
 
 // Cut lets nothing through in either direction, as a firewall that drops
 // packets would, until Heal.
-func (n *Node) Cut() { n.wall.set(true) }
+func (n *Node) Cut() { n.firewall.setBlocked(true) }
 
 // Heal delivers what was held back, and everything from now on.
-func (n *Node) Heal() { n.wall.set(false) }
+func (n *Node) Heal() { n.firewall.setBlocked(false) }

@@ -21,10 +21,10 @@ type Leader struct {
 	// Deaf leaves heartbeats unanswered.
 	Deaf bool
 
-	mu    sync.Mutex
-	beats int
-	last  []uint64 // running, in the last heartbeat
-	down  func(*pb.NodeMessage) error
+	mu           sync.Mutex
+	heartbeats   int
+	last         []uint64 // running, in the last heartbeat
+	sendToWorker func(*pb.NodeMessage) error
 }
 
 // NewLeader makes a leader whose cluster has these addresses. A worker leaves it after a
@@ -54,7 +54,7 @@ func (l *Leader) Serve(s Stream) error {
 		return err
 	}
 	l.mu.Lock()
-	l.down = send
+	l.sendToWorker = send
 	l.mu.Unlock()
 	l.Hellos <- first.Hello
 	l.Ups <- first
@@ -68,7 +68,7 @@ func (l *Leader) Serve(s Stream) error {
 			continue
 		}
 		l.mu.Lock()
-		l.beats++
+		l.heartbeats++
 		l.last = m.Heartbeat.Running
 		l.mu.Unlock()
 		if !l.Deaf {
@@ -82,7 +82,7 @@ func (l *Leader) Serve(s Stream) error {
 // Send sends down the latest session.
 func (l *Leader) Send(m *pb.NodeMessage) error {
 	l.mu.Lock()
-	send := l.down
+	send := l.sendToWorker
 	l.mu.Unlock()
 	return send(m)
 }
@@ -91,7 +91,7 @@ func (l *Leader) Send(m *pb.NodeMessage) error {
 func (l *Leader) Beats() (int, []uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.beats, l.last
+	return l.heartbeats, l.last
 }
 
 // Redirect is a Node's session that points elsewhere; leader may be empty.

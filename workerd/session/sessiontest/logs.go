@@ -9,9 +9,9 @@ import (
 
 // Logs takes every log that is offered and seals it when it is complete.
 type Logs struct {
-	mu     sync.Mutex
-	bytes  map[uint64][]byte
-	sealed map[uint64]bool
+	mu       sync.Mutex
+	bytes    map[uint64][]byte
+	complete map[uint64]bool
 }
 
 // Serve is a Node's log stream.
@@ -21,7 +21,7 @@ func (l *Logs) Serve(s LogStream) error {
 		if err != nil {
 			return err
 		}
-		if acks := l.take(up); len(acks) > 0 {
+		if acks := l.applyMessage(up); len(acks) > 0 {
 			if err := s.Send(&pb.LogDown{Acks: acks}); err != nil {
 				return err
 			}
@@ -29,22 +29,22 @@ func (l *Logs) Serve(s LogStream) error {
 	}
 }
 
-func (l *Logs) take(up *pb.LogUp) (acks []*pb.LogAck) {
+func (l *Logs) applyMessage(up *pb.LogUp) (acks []*pb.LogAck) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.bytes == nil {
-		l.bytes, l.sealed = map[uint64][]byte{}, map[uint64]bool{}
+		l.bytes, l.complete = map[uint64][]byte{}, map[uint64]bool{}
 	}
 	for _, o := range up.Offers {
-		acks = append(acks, &pb.LogAck{Lease: o.Lease, Want: int64(len(l.bytes[o.Lease])), Sealed: l.sealed[o.Lease]})
+		acks = append(acks, &pb.LogAck{Lease: o.Lease, Want: int64(len(l.bytes[o.Lease])), Sealed: l.complete[o.Lease]})
 	}
 	for _, c := range up.Chunks {
 		if c.Offset == int64(len(l.bytes[c.Lease])) {
-			l.bytes[c.Lease] = append(l.bytes[c.Lease], data(c)...)
+			l.bytes[c.Lease] = append(l.bytes[c.Lease], chunkData(c)...)
 		}
 		size := int64(len(l.bytes[c.Lease]))
-		l.sealed[c.Lease] = l.sealed[c.Lease] || c.End != nil && c.End.Bytes == size
-		acks = append(acks, &pb.LogAck{Lease: c.Lease, Want: size, Sealed: l.sealed[c.Lease]})
+		l.complete[c.Lease] = l.complete[c.Lease] || c.End != nil && c.End.Bytes == size
+		acks = append(acks, &pb.LogAck{Lease: c.Lease, Want: size, Sealed: l.complete[c.Lease]})
 	}
 	return acks
 }
@@ -53,11 +53,11 @@ func (l *Logs) take(up *pb.LogUp) (acks []*pb.LogAck) {
 func (l *Logs) Sealed(lease uint64) (text string, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return string(l.bytes[lease]), l.sealed[lease]
+	return string(l.bytes[lease]), l.complete[lease]
 }
 
-// data is what a chunk holds; a damaged one holds nothing.
-func data(c *pb.LogChunk) []byte {
+// chunkData is what a chunk holds; a damaged one holds nothing.
+func chunkData(c *pb.LogChunk) []byte {
 	if len(c.Packed) == 0 {
 		return c.Data
 	}

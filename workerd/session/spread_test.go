@@ -11,30 +11,30 @@ import (
 	"github.com/weirbuild/weir/workerd/session/sessiontest"
 )
 
-func TestWorkersWithLeasesComeFirst(t *testing.T) {
+func TestReconnectDelayIsShorterWithLeases(t *testing.T) {
 	const s = time.Second
-	few, many := crowd{ttl: 15 * s}, crowd{ttl: 15 * s, window: 25 * s}
-	refused, fresh := few, crowd{}
+	few, many := reconnectSpread{ttl: 15 * s}, reconnectSpread{ttl: 15 * s, window: 25 * s}
+	refused, fresh := few, reconnectSpread{}
 	for range 100 {
-		refused.busy()
-		few.slow()
-		fresh.slow()
+		refused.recordBusy()
+		few.recordTimeout()
+		fresh.recordTimeout()
 	}
 	for _, c := range []struct {
-		crowd           crowd
+		crowd           reconnectSpread
 		leases          bool
 		unrenewed, want time.Duration
 	}{
 		{few, false, 0, 0}, {many, false, 0, 25 * s}, {many, true, 7 * s, s}, {many, true, 20 * s, 4 * s},
 		{refused, false, 0, 30 * s}, {refused, true, 0, s}, {fresh, false, 0, 4 * s},
 	} {
-		if got := c.crowd.spare(c.leases, c.unrenewed); got != c.want {
+		if got := c.crowd.maxDelay(c.leases, c.unrenewed); got != c.want {
 			t.Errorf("%+v: it spares %v", c, got)
 		}
 	}
 }
 
-func TestAWorkerWaitsForABusyLeaderWithoutAskingOthers(t *testing.T) {
+func TestBusyLeaderIsRetriedDirectly(t *testing.T) {
 	c := sessiontest.Start(t, 2)
 	l := sessiontest.NewLeader()
 	var hellos, redirects atomic.Int64
@@ -49,8 +49,8 @@ func TestAWorkerWaitsForABusyLeaderWithoutAskingOthers(t *testing.T) {
 		redirects.Add(1)
 		return sessiontest.Redirect(c.Nodes[0].Addr)(s)
 	})
-	start(t, c, nil, c.Nodes[1])
-	next(t, l.Hellos, "a session")
+	startSession(t, c, nil, c.Nodes[1])
+	receiveWithin(t, l.Hellos, "a session")
 	if n := redirects.Load(); n > 0 {
 		t.Errorf("the follower was asked %d more times", n)
 	}

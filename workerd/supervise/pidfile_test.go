@@ -6,12 +6,12 @@ import (
 	"testing"
 )
 
-// begin is a shell function that begins a script and leaves it: it does nothing before its
+// detachScript is a shell function that begins a script and leaves it: it does nothing before its
 // parent has ended, since a shell collects what ends before itself.
-const begin = `begin() { (sh -c "while ! [ -e $F.go ]; do sleep 0.01; done; $1" & echo $! >$F); : >$F.go; }; `
+const detachScript = `begin() { (sh -c "while ! [ -e $F.go ]; do sleep 0.01; done; $1" & echo $! >$F); : >$F.go; }; `
 
 // What a program has begun and left counts in its place, also where it ended earlier.
-func TestFollowsWhatWasBegun(t *testing.T) {
+func TestPIDFileProcessGivesExitStatus(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		for script, want := range map[string]Exit{
 			"begin 'sleep 0.1; exit 7'":                                         {Code: 7},
@@ -20,7 +20,7 @@ func TestFollowsWhatWasBegun(t *testing.T) {
 			"begin 'sleep 0.1; exit 7'; exit 3":                                 {Code: 3},
 			"(sleep 0.1; exit 7) & exit 0":                                      {Code: 127},
 		} {
-			c := shell(newMark(t), begin+script)
+			c := shellCommand(newMark(t), detachScript+script)
 			c.Begun = filepath.Join(t.TempDir(), "pid")
 			c.Env = append(c.Env, "F="+c.Begun)
 			if exit, out := run(t, r, c); exit != want {

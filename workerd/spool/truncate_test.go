@@ -18,8 +18,8 @@ const (
 	diskCut  = "\n[weir: the rest of this job's output was dropped: the worker's disk is full]\n"
 )
 
-// finished finishes a log and returns its content, which its end must fit.
-func finished(t *testing.T, l *Log) string {
+// finishAndRead finishes a log and returns its content, which its end must fit.
+func finishAndRead(t *testing.T, l *Log) string {
 	t.Helper()
 	end, err := l.Finish()
 	if err != nil {
@@ -33,9 +33,9 @@ func finished(t *testing.T, l *Log) string {
 }
 
 func TestBudget(t *testing.T) {
-	both(t, func(t *testing.T, s *Spool) {
+	forEachMedium(t, func(t *testing.T, s *Spool) {
 		a, b := create(t, s, 1), create(t, s, 2)
-		if _, err := a.Write(make([]byte, plenty-10)); err != nil {
+		if _, err := a.Write(make([]byte, largeBudget-10)); err != nil {
 			t.Fatal(err)
 		}
 		write(t, b, "01234")
@@ -48,10 +48,10 @@ func TestBudget(t *testing.T) {
 			t.Fatalf("create in a full spool: %v", err)
 		}
 		write(t, b, "\nJob succeeded\n")
-		if got, want := finished(t, b), "01234"+spoolCut+"Job succeeded\n"; got != want {
+		if got, want := finishAndRead(t, b), "01234"+spoolCut+"Job succeeded\n"; got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
-		if a.Cut() != nil || len(finished(t, a)) != plenty-10 {
+		if a.Cut() != nil || len(finishAndRead(t, a)) != largeBudget-10 {
 			t.Error("the log within the budget is not whole")
 		}
 		for lease := range uint64(2) {
@@ -85,12 +85,12 @@ func TestFullDisk(t *testing.T) {
 				t.Errorf("%s is cut off because of %v", name, l.Cut())
 			}
 		}
-		got := finished(t, chatty)
+		got := finishAndRead(t, chatty)
 		kept, end, _ := strings.Cut(got, diskCut)
 		if end != "Job succeeded\n" || strings.Trim(strings.TrimPrefix(kept, "Building\n"), "x\n") != "" {
 			t.Errorf("the log ends with %q", got[max(0, len(got)-200):])
 		}
-		if got := finished(t, quiet); got != diskCut+"Job stopped by its worker\n" {
+		if got := finishAndRead(t, quiet); got != diskCut+"Job stopped by its worker\n" {
 			t.Errorf("quiet: %q", got)
 		}
 		disktest.Fill(t, dir) // what the finished logs gave back
@@ -101,8 +101,8 @@ func TestFullDisk(t *testing.T) {
 		again := open(t, dir, 1<<30)
 		l, _ := again.Get(3)
 		write(t, l, "\nworker restarted\n")
-		got = finished(t, l)
-		if end := got[max(0, len(got)-2*tailRoom):]; !strings.Contains(end, diskCut) || !strings.HasSuffix(end, "\nworker restarted\n") {
+		got = finishAndRead(t, l)
+		if end := got[max(0, len(got)-2*tailReserve):]; !strings.Contains(end, diskCut) || !strings.HasSuffix(end, "\nworker restarted\n") {
 			t.Errorf("interrupted: %q", end)
 		}
 		if err := os.Remove(filler); err != nil {
@@ -110,24 +110,24 @@ func TestFullDisk(t *testing.T) {
 		}
 		l = create(t, again, 4)
 		write(t, l, strings.Repeat(line, 1<<10))
-		if got := finished(t, l); l.Cut() != nil || len(got) != 1<<20 {
+		if got := finishAndRead(t, l); l.Cut() != nil || len(got) != 1<<20 {
 			t.Errorf("with room again a log has %d bytes and is cut off because of %v", len(got), l.Cut())
 		}
 	})
 }
 
-// small is a medium of a few bytes that keeps no room ahead.
-type small struct {
+// smallMedium is a medium of a few bytes that keeps no room ahead.
+type smallMedium struct {
 	memory
 	left int
 	err  error
 }
 
-func (m *small) create(ID) (backing, error) { return &smallLog{new(buffer), m}, nil }
+func (m *smallMedium) create(ID) (backing, error) { return &smallLog{new(buffer), m}, nil }
 
 type smallLog struct {
 	*buffer
-	on *small
+	on *smallMedium
 }
 
 func (l *smallLog) append(p []byte, last bool) (int, error) {
@@ -139,29 +139,29 @@ func (l *smallLog) append(p []byte, last bool) (int, error) {
 	return n, l.on.err
 }
 
-func TestFullDiskThatKeepsNoRoom(t *testing.T) {
-	m := &small{left: 8, err: syscall.ENOSPC}
-	l := create(t, newSpool(m, plenty), 1)
+func TestFullDiskWithoutReservations(t *testing.T) {
+	m := &smallMedium{left: 8, err: syscall.ENOSPC}
+	l := create(t, newSpool(m, largeBudget), 1)
 	write(t, l, "Building\n")
 	write(t, l, "Job succeeded\n")
 	if _, err := l.Finish(); !diskspace.IsFull(err) {
 		t.Fatalf("a log whose cut cannot be told was finished: %v", err)
 	}
-	m.left = plenty
+	m.left = largeBudget
 	if err := l.spool.Sync(); err != nil {
 		t.Error(err)
 	}
 	if _, ok := l.End(); !ok {
 		t.Error("with room again, the log has no end")
 	}
-	if got, want := finished(t, l), "Building"+diskCut+"Job succeeded\n"; got != want {
+	if got, want := finishAndRead(t, l), "Building"+diskCut+"Job succeeded\n"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
 
 func TestBrokenDiskIsNotAFullOne(t *testing.T) {
-	m := &small{left: 4, err: syscall.EIO}
-	l := create(t, newSpool(m, plenty), 1)
+	m := &smallMedium{left: 4, err: syscall.EIO}
+	l := create(t, newSpool(m, largeBudget), 1)
 	if n, err := l.Write([]byte("Building\n")); n != 4 || !errors.Is(err, syscall.EIO) {
 		t.Errorf("wrote %d, %v", n, err)
 	}
@@ -170,14 +170,14 @@ func TestBrokenDiskIsNotAFullOne(t *testing.T) {
 	}
 }
 
-func TestCutKeepsShortLastWordsOnly(t *testing.T) {
+func TestTruncationLimitsLastLine(t *testing.T) {
 	l := create(t, Memory(10), 1)
 	write(t, l, strings.Repeat("x", 11))
 	long := bytes.Repeat([]byte("y"), 1<<20)
 	if n, err := l.Write(long); n != len(long) || err != nil {
 		t.Fatal(n, err)
 	}
-	if got := finished(t, l); len(got) > tailRoom {
+	if got := finishAndRead(t, l); len(got) > tailReserve {
 		t.Errorf("a log that was cut off has %d bytes beyond the budget", len(got))
 	}
 }

@@ -12,15 +12,15 @@ import (
 	"time"
 )
 
-// askLimit is how long a service may take to answer.
-const askLimit = 10 * time.Second
+// probeTimeout is how long a service may take to answer.
+const probeTimeout = 10 * time.Second
 
 // AskHTTP asks a service for a page, without credentials, through the environment's proxy. It
 // returns nil if the service answers, even if the page is missing or forbidden, and an *Error if
 // the service is away or says so itself. An untrusted certificate is another error, because
 // waiting does not help.
 func AskHTTP(ctx context.Context, service, page string) error {
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, page, nil)
 	if err != nil {
@@ -49,7 +49,7 @@ func AskHTTP(ctx context.Context, service, page string) error {
 // greeting, Ask waits for it, because a load balancer accepts connections even if its servers are
 // away.
 func Ask(ctx context.Context, service, address, greeting string) error {
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
 	if err != nil {

@@ -1,0 +1,92 @@
+package sessiontest
+
+import (
+	"net"
+	"sync"
+)
+
+// firewall holds traffic back while it is up.
+type firewall struct {
+	mu        sync.Mutex
+	unblocked chan struct{} // closed when the wall goes down; nil when it is down
+}
+
+func (w *firewall) setBlocked(up bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch {
+	case up && w.unblocked == nil:
+		w.unblocked = make(chan struct{})
+	case !up && w.unblocked != nil:
+		close(w.unblocked)
+		w.unblocked = nil
+	}
+}
+
+// waitUnblocked waits while the wall is up, or until closed.
+func (w *firewall) waitUnblocked(closed <-chan struct{}) {
+	w.mu.Lock()
+	down := w.unblocked
+	w.mu.Unlock()
+	if down == nil {
+		return
+	}
+	select {
+	case <-down:
+	case <-closed:
+	}
+}
+
+// firewallListener is a listener behind the wall, which knows its connections: gRPC waits
+// minutes for one whose handshake never ends.
+type firewallListener struct {
+	net.Listener
+	firewall *firewall
+
+	mu    sync.Mutex
+	conns []net.Conn
+}
+
+// closeConns breaks every connection.
+func (l *firewallListener) closeConns() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, c := range l.conns {
+		_ = c.Close() // most are closed already
+	}
+	l.conns = nil
+}
+
+func (l *firewallListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.conns = append(l.conns, c)
+	return &firewallConn{Conn: c, firewall: l.firewall, closed: make(chan struct{})}, nil
+}
+
+type firewallConn struct {
+	net.Conn
+	firewall *firewall
+	once     sync.Once
+	closed   chan struct{}
+}
+
+func (c *firewallConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.firewall.waitUnblocked(c.closed)
+	return n, err
+}
+
+func (c *firewallConn) Write(p []byte) (int, error) {
+	c.firewall.waitUnblocked(c.closed)
+	return c.Conn.Write(p)
+}
+
+func (c *firewallConn) Close() error {
+	c.once.Do(func() { close(c.closed) })
+	return c.Conn.Close()
+}

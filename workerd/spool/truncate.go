@@ -1,0 +1,75 @@
+package spool
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/weirbuild/weir/workerd/diskspace"
+)
+
+const (
+	// tailReserve is how much every growing log may write beyond the spool's limit, for the
+	// line that says it was cut off and for its last line. The space is reserved on disk.
+	tailReserve = 4 << 10
+	// maxLastLine is how much of the last write is kept.
+	maxLastLine = 2 << 10
+)
+
+// truncation is the state of a log that was cut off. A line in the log says so, and later writes
+// are dropped, except for the last one: it says how the job ended.
+type truncation struct {
+	why       error
+	unwritten []byte // not written yet
+	last      []byte // the last write since
+}
+
+// isFull tells a lack of space from a broken disk.
+func isFull(err error) bool { return errors.Is(err, ErrFull) || diskspace.IsFull(err) }
+
+// truncate writes the line that says why the log ends; mu is held.
+func (l *Log) truncate(why error) error {
+	said := "the worker's disk is full"
+	if errors.Is(why, ErrFull) {
+		said = "the worker's log spool is full"
+	}
+	l.truncation = &truncation{why: why, unwritten: fmt.Appendf(nil, "\n[weir: the rest of this job's output was dropped: %s]\n", said)}
+	if err := l.writeTail(); !isFull(err) {
+		return err
+	}
+	return nil // finish tries again
+}
+
+// saveLastWrite remembers the latest write to a log that was cut off; mu is held.
+func (c *truncation) saveLastWrite(p []byte) {
+	if p = bytes.TrimLeft(p, "\n"); len(p) > 0 {
+		c.last = append(c.last[:0], p[:min(len(p), maxLastLine)]...)
+	}
+}
+
+// writeLastLine writes the last line of a log that was cut off; mu is held.
+func (l *Log) writeLastLine() error {
+	if l.truncation == nil {
+		return nil
+	}
+	l.truncation.unwritten, l.truncation.last = append(l.truncation.unwritten, l.truncation.last...), nil
+	return l.writeTail()
+}
+
+// writeTail writes what is still owed into the reserved space; mu is held.
+func (l *Log) writeTail() error {
+	n, err := l.appendBytes(l.truncation.unwritten, true)
+	l.spool.reserveTail(int64(n))
+	l.truncation.unwritten = l.truncation.unwritten[n:]
+	return err
+}
+
+// Cut returns why the log was cut off, or nil if it is complete.
+func (l *Log) Cut() error {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	if l.truncation == nil {
+		return nil
+	}
+	return l.truncation.why
+}
