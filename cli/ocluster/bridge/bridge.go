@@ -29,28 +29,28 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
-// Config says how workers are served.
+// Config holds a bridge's settings.
 type Config struct {
 	StateDir  string   // each worker has a directory below it
-	Kinds     []string // of jobs, as package jobkind names them
+	Kinds     []string // job kinds, as named by package jobkind
 	Version   string
-	HTTPProxy string // towards the cluster; see client.Options
+	HTTPProxy string // for connections to the cluster; see client.Options
 	Logger    hclog.Logger
 }
 
-// Bridge runs a weir worker for each of OCluster's.
+// Bridge runs a weir worker for each connected OCluster worker.
 type Bridge struct {
 	Config
 	running sync.WaitGroup
 
 	mu      sync.Mutex
-	workers map[string]*queue // by pool and name; until their weir worker has ended
+	workers map[string]*queue // by pool and name; an entry stays until its weir worker has stopped
 }
 
 // New returns a bridge.
 func New(c Config) *Bridge { return &Bridge{Config: c, workers: map[string]*queue{}} }
 
-// Wait returns when the weir workers of all connections that have ended have ended too.
+// Wait blocks until all weir workers have stopped. Each stops when its connection ends.
 func (b *Bridge) Wait() { b.running.Wait() }
 
 // Serve returns the object that workers of a pool register with.
@@ -61,7 +61,7 @@ func (b *Bridge) Serve(card capability.Capability, conn *vat.Conn) (vat.Object, 
 	return &registration{bridge: b, workerCap: card, conn: conn}, nil
 }
 
-// registration lets workers of one pool in.
+// registration implements OCluster's Registration interface for one pool.
 type registration struct {
 	bridge    *Bridge
 	workerCap capability.Capability
@@ -82,7 +82,7 @@ func (o *registration) Call(c *vat.Call) vat.Work {
 		slots: int(int32(c.Params.Uint32(0))), countsChangedAt: time.Now(),
 	}
 	if q.worker == nil {
-		return vat.Done(vat.Payload{}, errors.New("a worker that registers must bring an object for itself"))
+		return vat.Done(vat.Payload{}, errors.New("the registration has no worker object"))
 	}
 	return func(ctx context.Context) (vat.Payload, error) {
 		if err := q.startWorker(ctx, o.workerCap); err != nil {
@@ -94,7 +94,7 @@ func (o *registration) Call(c *vat.Call) vat.Work {
 	}
 }
 
-// checkAdmission refuses invalid names and unknown capabilities, before the worker gets a directory.
+// checkAdmission rejects invalid names and unknown capabilities before the worker gets a directory.
 func (q *queue) checkAdmission(ctx context.Context, card capability.Capability) error {
 	if err := cmp.Or(fsm.ValidateName("pool", q.pool), fsm.ValidateName("worker", q.name)); err != nil {
 		return err
@@ -151,7 +151,7 @@ func (q *queue) startWorker(ctx context.Context, card capability.Capability) err
 	return nil
 }
 
-// runWorker runs the weir worker, again after each update, until the connection ends.
+// runWorker runs the weir worker until the connection ends, and restarts it after each update.
 func (q *queue) runWorker(ctx context.Context, w *workerd.Worker, start func() (*workerd.Worker, error)) {
 	defer q.releaseName()
 	for {
@@ -163,7 +163,7 @@ func (q *queue) runWorker(ctx context.Context, w *workerd.Worker, start func() (
 			}
 		}
 		if ctx.Err() == nil {
-			q.conn.Break(errors.Join(errors.New("this worker's place in the cluster has ended"), err))
+			q.conn.Break(errors.Join(errors.New("this worker's session with the cluster has ended"), err))
 		}
 		return
 	}
@@ -171,11 +171,11 @@ func (q *queue) runWorker(ctx context.Context, w *workerd.Worker, start func() (
 
 func (q *queue) workerKey() string { return q.pool + "/" + q.name }
 
-// disconnectTimeout is how long it may take to notice that a worker has hung up. Its next connection
-// can come first.
+// disconnectTimeout is how long it may take to notice that a worker has disconnected. The worker may
+// reconnect before that.
 const disconnectTimeout = 5 * time.Second
 
-// claimName takes the worker's name, or waits for a connection with it that has just ended.
+// claimName reserves the worker's name. If a closing connection still holds it, claimName waits.
 func (q *queue) claimName(ctx context.Context) error {
 	for {
 		b := q.bridge
@@ -192,7 +192,7 @@ func (q *queue) claimName(ctx context.Context) error {
 		case <-old.ended:
 		case <-time.After(disconnectTimeout):
 			if old.conn.Context().Err() == nil {
-				return errors.New("a worker with this name is connected")
+				return errors.New("a worker with this name is already connected")
 			}
 		case <-ctx.Done():
 			return context.Cause(ctx)

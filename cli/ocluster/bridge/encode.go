@@ -18,10 +18,10 @@ import (
 	"github.com/weirbuild/weir/workerd/logins"
 )
 
-// supportedFeatures are the features of jobs that OCluster's workers have.
+// supportedFeatures are the job features that OCluster's workers support.
 const supportedFeatures = jobkind.ConcurrencyKey | jobkind.AnyGitAddress | jobkind.BuildKit | jobkind.AnyBuildArgName
 
-// encodeJob returns what fills in OCluster's description of a job.
+// encodeJob returns a function that writes the task as an OCluster JobDescr.
 func encodeJob(t executor.Task) (func(capnp.Builder), error) {
 	var action func(capnp.Builder)
 	var err error
@@ -36,7 +36,7 @@ func encodeJob(t executor.Task) (func(capnp.Builder), error) {
 	case *pb.JobSpec_Custom:
 		action, err = encodeCustomAction(kind.Custom)
 	default:
-		err = errors.New("OCluster's workers do not know this kind of job")
+		err = errors.New("OCluster's workers do not support this kind of job")
 	}
 	return func(b capnp.Builder) {
 		action(b)
@@ -54,7 +54,7 @@ func encodeJob(t executor.Task) (func(capnp.Builder), error) {
 
 func encodeDockerAction(d *pb.DockerJob, login []byte) (func(capnp.Builder), error) {
 	if d.Target != "" || d.Platform != "" || len(d.CacheFrom) > 0 || d.CacheTo != "" {
-		return nil, errors.New("OCluster's workers know neither target nor platform, and import and export no caches")
+		return nil, errors.New("OCluster's workers do not support target, platform, or cache import and export")
 	}
 	user, password, err := registryLogin(d.Push, login)
 	return func(b capnp.Builder) {
@@ -78,8 +78,8 @@ func encodeDockerAction(d *pb.DockerJob, login []byte) (func(capnp.Builder), err
 	}, err
 }
 
-// registryLogin finds the user and password for an image in a config.json. There is one pair in what
-// the gateway makes.
+// registryLogin returns the user and password for pushing an image. The config.json must have exactly
+// one login, like those that the gateway generates.
 func registryLogin(image string, config []byte) (user, password string, err error) {
 	if image == "" || len(config) == 0 {
 		return "", "", nil
@@ -90,7 +90,7 @@ func registryLogin(image string, config []byte) (user, password string, err erro
 		} `json:"auths"`
 	}
 	if json.Unmarshal(config, &c) != nil || len(c.Auths) != 1 { // the error could quote a secret
-		return "", "", fmt.Errorf("the secret %s must hold the credentials for one registry: OCluster's workers take no more", logins.Secret)
+		return "", "", fmt.Errorf("the secret %s must hold the credentials for one registry: OCluster's workers accept only one", logins.Secret)
 	}
 	for _, a := range c.Auths {
 		pair, err := base64.StdEncoding.DecodeString(a.Auth)
@@ -102,11 +102,12 @@ func registryLogin(image string, config []byte) (user, password string, err erro
 	return "", "", fmt.Errorf("the secret %s has no user and password", logins.Secret)
 }
 
-// encodeCustomAction unpacks what the gateway has made of a custom job's payload.
+// encodeCustomAction encodes a custom job. Its payload must be a Cap'n Proto message, as the gateway
+// stores it.
 func encodeCustomAction(c *pb.CustomJob) (func(capnp.Builder), error) {
 	m, err := capnp.Read(bytes.NewReader(c.Payload))
 	if err != nil {
-		return nil, errors.New("the job's payload is no Cap'n Proto message, which OCluster's workers want")
+		return nil, errors.New("the job's payload is not a Cap'n Proto message, which OCluster's workers require")
 	}
 	payload := m.Root()
 	return func(b capnp.Builder) {

@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/workerd"
 )
 
-// fetchMetricsPage returns a metrics page of the worker: its own, its machine's, or one that only it
-// knows.
+// fetchMetricsPage returns a metrics page from the OCluster worker: its own metrics, its host's, or
+// one of its additional pages.
 func (q *queue) fetchMetricsPage(ctx context.Context, name string) (text string, err error) {
 	sources := map[string]uint16{workerd.MetricsPage: 0, workerd.HostPage: 1}
 	if source, ok := sources[name]; ok {
@@ -25,7 +25,7 @@ func (q *queue) fetchMetricsPage(ctx context.Context, name string) (text string,
 	ask := vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.SetText(0, name) }}
 	err = q.worker.Call(ctx, schema.Worker, schema.WorkerAdditionalMetric, ask, func(r *vat.Results) {
 		found := r.Content.Struct().Pointer(0).Struct()
-		there = found.Uint16(0) == 0 // 1: it has none
+		there = found.Uint16(0) == 0 // 1 means that there is no such page
 		text = found.Pointer(0).Struct().Pointer(1).Text()
 	})
 	if err == nil && !there {

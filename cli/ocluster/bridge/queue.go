@@ -13,31 +13,32 @@ import (
 	"github.com/weirbuild/weir/workerd"
 )
 
-// queue is where one worker takes its jobs.
+// queue implements OCluster's Queue interface, from which one worker pops its jobs.
 type queue struct {
 	bridge   *Bridge
 	conn     *vat.Conn
-	worker   *vat.Ref // its own object
+	worker   *vat.Ref // the worker's Worker object
 	pool     string
 	name     string
-	stop     context.CancelFunc // of its weir worker
-	ended    chan struct{}      // closed when that has ended
+	stop     context.CancelFunc // stops the weir worker
+	ended    chan struct{}      // closed when the weir worker has stopped
 	requests chan *jobRequest
 	slots    int
 	daemon   atomic.Pointer[workerd.Worker] // its weir worker
 
 	mu              sync.Mutex
 	active          bool
-	pendingRequests int       // requests for a job that wait
-	running         int       // jobs that it was given
-	countsChangedAt time.Time // of the last change to these two
+	pendingRequests int       // pop calls that wait for a job
+	running         int       // jobs handed to the worker
+	countsChangedAt time.Time // when either count last changed
 }
 
-// idleTimeout is how long a worker with free slots may ask for no job and still count as ready.
-// It does not ask while it checks its health, nor beside a job that it takes for several.
+// idleTimeout is how long a worker with free slots may go without requesting a job and still count as
+// ready. It makes no requests during its health check, or while it runs a job that it counts as
+// several.
 const idleTimeout = 5 * time.Second
 
-// unreadyReason says why the worker takes no jobs now; "" if it does.
+// unreadyReason returns why the worker accepts no jobs now, or "" if it does.
 func (q *queue) unreadyReason() string {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -45,12 +46,12 @@ func (q *queue) unreadyReason() string {
 	case !q.active:
 		return "the OCluster worker has paused itself"
 	case q.pendingRequests == 0 && q.running < q.slots && time.Since(q.countsChangedAt) > idleTimeout:
-		return "the OCluster worker asks for no more jobs now"
+		return "the OCluster worker is not requesting more jobs"
 	}
 	return ""
 }
 
-// adjustCounts notes how many more requests wait, and how many more jobs run.
+// adjustCounts adds to the numbers of pending requests and running jobs.
 func (q *queue) adjustCounts(asking, running int) {
 	q.mu.Lock()
 	q.pendingRequests += asking
@@ -74,10 +75,10 @@ func (q *queue) maxJobs() int {
 	return q.pendingRequests + q.running
 }
 
-// jobRequest is a worker's request for a job: it has brought the object that will stand for it.
+// jobRequest is a worker's pop call. The worker supplies the object that will represent the job.
 type jobRequest struct {
 	job  *vat.Ref
-	task chan func(capnp.Builder) // gets the job's description
+	task chan func(capnp.Builder) // receives the encoder of the job
 }
 
 // Released implements vat.Object: the worker has left.
@@ -93,7 +94,7 @@ func (q *queue) Call(c *vat.Call) vat.Work {
 	case c.Method == schema.QueuePop:
 		job := c.Capability(c.Params.Pointer(0))
 		if job == nil {
-			return vat.Done(vat.Payload{}, errors.New("a worker that asks for a job must bring an object for it"))
+			return vat.Done(vat.Payload{}, errors.New("the request for a job has no job object"))
 		}
 		return func(ctx context.Context) (vat.Payload, error) { return q.waitForJob(ctx, job) }
 	case c.Method == schema.QueueSetActive:
@@ -106,7 +107,8 @@ func (q *queue) Call(c *vat.Call) vat.Work {
 	return vat.NoMethod(c)
 }
 
-// waitForJob waits for a job. It has no error of its own: that would end OCluster's worker.
+// waitForJob answers a pop call. It fails only if ctx ends, since an error makes the OCluster worker
+// exit.
 func (q *queue) waitForJob(ctx context.Context, job *vat.Ref) (vat.Payload, error) {
 	p := &jobRequest{job: job, task: make(chan func(capnp.Builder), 1)}
 	q.adjustCounts(1, 0)
@@ -121,8 +123,7 @@ func (q *queue) waitForJob(ctx context.Context, job *vat.Ref) (vat.Payload, erro
 	}
 }
 
-// selfUpdate has the worker install its next release and start again, which ends the
-// connection.
+// selfUpdate tells the worker to install its next release and restart, which ends the connection.
 func (q *queue) selfUpdate(ctx context.Context) error {
 	err := q.worker.Call(ctx, schema.Worker, schema.WorkerSelfUpdate, vat.Payload{}, nil)
 	if e, ok := errors.AsType[*vat.Exception](err); ok && e.Kind == vat.Disconnected {
@@ -132,12 +133,12 @@ func (q *queue) selfUpdate(ctx context.Context) error {
 		}
 	}
 	switch {
-	case q.conn.Context().Err() != nil: // it starts again; that ends ctx as well
+	case q.conn.Context().Err() != nil: // the worker is restarting, which also cancels ctx
 		return nil
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case err == nil:
-		return errors.New("the worker did not start again")
+		return errors.New("the worker did not restart")
 	}
 	return err
 }

@@ -16,14 +16,14 @@ import (
 )
 
 const (
-	// popTimeout is how long a job waits for its worker to ask for one, before it goes back to the
+	// popTimeout is how long a job waits for its worker to request one before it is returned to the
 	// cluster. That happens if the worker has withdrawn its request, or the leader ignores MaxJobs.
 	popTimeout = 30 * time.Second
-	// cancelTimeout is how long a job that was cancelled may take to end.
+	// cancelTimeout is how long a cancelled job may take to stop.
 	cancelTimeout = 30 * time.Second
 )
 
-// runner hands jobs on to a worker of OCluster.
+// runner is the executor that forwards jobs to an OCluster worker.
 type runner struct{ queue *queue }
 
 var (
@@ -61,7 +61,7 @@ func (r runner) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Ou
 		defer p.job.Release()
 		return followJob(ctx, p.job, out)
 	case <-late.C:
-		return executor.Returned(fmt.Sprintf("the OCluster worker has asked for no job within %v", popTimeout)), nil
+		return executor.Returned(fmt.Sprintf("the OCluster worker did not request a job within %v", popTimeout)), nil
 	case <-ctx.Done():
 		if outcome, err := executor.Ended(ctx); err == nil {
 			return outcome, nil
@@ -79,7 +79,7 @@ func followJob(ctx context.Context, job *vat.Ref, out io.Writer) (*pb.Outcome, e
 		defer stop()
 		ending, done := context.WithTimeout(reading, max(executor.Grace(context.Cause(ctx), cancelTimeout), time.Second))
 		defer done()
-		// Whatever it answers: its log ends, or time is up.
+		// The response does not matter: either the log ends or the timeout expires.
 		_ = job.Call(ending, schema.Job, schema.JobCancel, vat.Payload{}, nil)
 		<-ending.Done()
 	})

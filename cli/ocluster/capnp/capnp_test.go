@@ -69,8 +69,8 @@ func TestMessageRoundTrip(t *testing.T) {
 	}
 }
 
-// splitIntoSegments moves what the root points to into segments of its own, with far pointers, as OCaml
-// sends large messages.
+// splitIntoSegments moves the root's target into separate segments behind far pointers, as OCaml does
+// for large messages.
 func splitIntoSegments(t *testing.T, m []byte) []byte {
 	t.Helper()
 	body := m[8:]
@@ -101,7 +101,7 @@ func TestFarPointers(t *testing.T) {
 	}
 }
 
-// walkPointers follows every pointer, as a copy does, and reads what it can be read as.
+// walkPointers follows every pointer, as a copy does, and reads each target.
 func walkPointers(m *Message) {
 	_ = CopyRoot(m.Root())
 	s := m.Root().Struct()
@@ -110,7 +110,7 @@ func walkPointers(m *Message) {
 	}
 }
 
-// A damaged message is refused or reads as something else, within bounds.
+// A damaged message is rejected or reads as other data, but never out of bounds.
 func TestDamagedMessages(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for _, good := range [][]byte{sampleMessage().Bytes(), splitIntoSegments(t, sampleMessage().Bytes())} {
@@ -135,7 +135,7 @@ func FuzzRead(f *testing.F) {
 	})
 }
 
-// A pointer to itself, and lists that cost nothing to send, are found to be too much.
+// Cyclic pointers and huge lists of empty elements exceed the reader's limits.
 func TestAmplification(t *testing.T) {
 	for what, words := range map[string][]uint64{
 		"a struct that holds itself": {0x0001_0000_0000_0000 | uint64(uint32(0xffff_fffc))},

@@ -1,7 +1,6 @@
-// Package capnp reads and writes Cap'n Proto messages: as much as OCluster's programs
-// need, without a schema compiler. Fields are named by their place in their struct.
+// Package capnp reads and writes the subset of Cap'n Proto that OCluster's programs need, without a
+// schema compiler. Fields are addressed by their offset in a struct.
 //
-// It promises that no input makes a reader panic, recurse without end, or read more than
-// the message's limit, however its pointers overlap. It refuses to know what a message
-// means.
+// No input can make a reader panic, recurse without bound, or exceed the message's read budget, even
+// if pointers overlap. The package does not interpret messages.
 package capnp

@@ -8,33 +8,34 @@ import (
 	"iter"
 )
 
-// Limits of a message that is read.
+// Limits on incoming messages.
 const (
 	MaxBytes    = 8 << 20 // of all segments
 	maxSegments = 64
 	maxDepth    = 40
 
-	// maxAmplification is how often its own size a reader may read of a message: pointers may overlap.
+	// maxAmplification limits the data read, as a multiple of the message's size, since pointers may
+	// overlap.
 	maxAmplification = 4
 )
 
 const wordSize = 8
 
 var (
-	errBounds        = errors.New("a pointer leads out of the message")
+	errBounds        = errors.New("a pointer is out of bounds")
 	errDepth         = fmt.Errorf("pointers are nested more than %d deep", maxDepth)
 	errAmplification = fmt.Errorf("reading its pointers would take more than %d times the size of the message", maxAmplification)
 )
 
-// Message is a message that came. One goroutine at a time may read it. What is malformed
-// reads as if it were absent; Err tells.
+// Message is a received message. It is not safe for concurrent use. Malformed fields read as absent,
+// and Err reports the problem.
 type Message struct {
 	segments   [][]byte
 	readBudget int // words that may still be read
 	err        error
 }
 
-// Read reads one message from a stream. It returns io.EOF where the stream ends before one.
+// Read reads one message from a stream. It returns io.EOF if the stream ends before a message begins.
 func Read(r io.Reader) (*Message, error) {
 	var first [wordSize]byte
 	if _, err := io.ReadFull(r, first[:]); err != nil {
@@ -76,7 +77,7 @@ func truncatedError(err error) error {
 	return fmt.Errorf("read message: %w", err)
 }
 
-// Err returns what was malformed in what has been read.
+// Err returns the first problem found in the parts read so far.
 func (m *Message) Err() error { return m.err }
 
 // Size is the message's size in bytes.
@@ -103,7 +104,7 @@ func (m *Message) setError(err error) {
 	}
 }
 
-// chargeBudget notes that so many words are read, if they may be.
+// chargeBudget deducts words from the read budget and reports whether the budget covered them.
 func (m *Message) chargeBudget(words int) bool {
 	if m.readBudget -= max(words, 1); m.readBudget < 0 {
 		m.setError(errAmplification)
@@ -120,23 +121,23 @@ const (
 	kindCapability
 )
 
-// Pointer is what a pointer field points to. The zero Pointer is a null pointer.
+// Pointer is the target of a pointer field. The zero Pointer is a null pointer.
 type Pointer struct {
 	m        *Message
 	kind     kind
 	depth    int
 	segment  int
-	at       int // byte of its first element, or of the struct
-	data     int // bytes of data of the struct, or of each of the list's
-	pointers int // of the struct, or of each of the list's
+	at       int // byte offset of the struct, or of the list's first element
+	data     int // size in bytes of the data section of the struct or of each element
+	pointers int // number of pointers in the struct or in each element
 	count    int // elements of the list, or the capability's index
-	size     int // how the list's pointer names the size of its elements
+	size     int // the element size code in the list's pointer
 }
 
-// IsNull reports whether it points to nothing.
+// IsNull reports whether p is a null pointer.
 func (p Pointer) IsNull() bool { return p.kind == kindNull }
 
-// followPointer follows the pointer at a byte of a segment.
+// followPointer follows the pointer at a byte offset in a segment.
 func (m *Message) followPointer(segment, at, depth int) Pointer {
 	if depth > maxDepth {
 		m.setError(errDepth)
@@ -169,7 +170,7 @@ func (m *Message) followFarPointer(value uint64, depth int) Pointer {
 	}
 	if value&4 == 0 {
 		if target&3 == 2 {
-			m.setError(errors.New("a far pointer leads to another one"))
+			m.setError(errors.New("a far pointer points to another far pointer"))
 			return Pointer{}
 		}
 		return m.followNearPointer(target, segment, pad+wordSize, depth)
@@ -179,7 +180,7 @@ func (m *Message) followFarPointer(value uint64, depth int) Pointer {
 		return Pointer{}
 	}
 	if target&7 != 2 || tag&3 > 1 || uint32(tag)>>2 != 0 {
-		m.setError(errors.New("a double far pointer is wrong"))
+		m.setError(errors.New("invalid double far pointer"))
 		return Pointer{}
 	}
 	return m.followNearPointer(tag, int(target>>32), int(uint32(target)>>3)*wordSize, depth)
@@ -199,7 +200,7 @@ func (m *Message) followNearPointer(value uint64, segment, base, depth int) Poin
 		}
 	default:
 		if uint32(value) != 3 {
-			m.setError(errors.New("a pointer of an unknown kind"))
+			m.setError(errors.New("unknown kind of pointer"))
 			return Pointer{}
 		}
 		return Pointer{m: m, kind: kindCapability, count: int(value >> 32)}
@@ -218,7 +219,7 @@ func (m *Message) followNearPointer(value uint64, segment, base, depth int) Poin
 func (m *Message) readListShape(p *Pointer, size, count int) int {
 	p.kind, p.count, p.size = kindList, count, size
 	switch size {
-	case 0: // no bits: they cost nothing to send, but something to read
+	case 0: // void elements take no space in the message, but take time to read
 		if !m.chargeBudget(count * wordSize) {
 			return -1
 		}
@@ -238,7 +239,7 @@ func (m *Message) readListShape(p *Pointer, size, count int) int {
 		p.count, p.data, p.pointers = int(uint32(tag)>>2), int(uint16(tag>>32))*wordSize, int(uint16(tag>>48))
 		each := p.data/wordSize + p.pointers
 		if tag&3 != 0 || p.count*each > count || each == 0 && !m.chargeBudget(p.count*wordSize) {
-			m.setError(errors.New("a list of structs is wrong"))
+			m.setError(errors.New("invalid list of structs"))
 			return -1
 		}
 		return count
@@ -246,7 +247,7 @@ func (m *Message) readListShape(p *Pointer, size, count int) int {
 	return (p.count*p.data + wordSize - 1 + p.pointers*p.count*wordSize) / wordSize
 }
 
-// Struct returns the struct that it points to; an empty one if it points to none.
+// Struct returns the struct that p points to, or an empty struct if there is none.
 func (p Pointer) Struct() Struct {
 	if p.kind != kindStruct {
 		p.failWrongKind("struct")
@@ -257,7 +258,7 @@ func (p Pointer) Struct() Struct {
 
 func (p Pointer) failWrongKind(want string) {
 	if p.kind != kindNull {
-		p.m.setError(fmt.Errorf("a pointer does not lead to a %s", want))
+		p.m.setError(fmt.Errorf("expected a pointer to a %s", want))
 	}
 }
 
@@ -279,7 +280,7 @@ func (p Pointer) Bytes() []byte {
 	return p.m.segments[p.segment][p.at : p.at+p.count : p.at+p.count]
 }
 
-// Text returns a text. Its last byte is a NUL, which does not count.
+// Text returns a text without its terminating NUL.
 func (p Pointer) Text() string {
 	b := p.Bytes()
 	if len(b) == 0 {
@@ -292,7 +293,7 @@ func (p Pointer) Text() string {
 	return string(b[:len(b)-1])
 }
 
-// Structs are the elements of a list of structs.
+// Structs iterates over a list of structs.
 func (p Pointer) Structs() iter.Seq[Struct] {
 	return func(yield func(Struct) bool) {
 		if p.kind != kindList || p.size == 1 {
@@ -333,16 +334,16 @@ func (s Struct) dataBytes(at, size int) []byte {
 	return s.m.segments[s.segment][s.at+at : s.at+at+size]
 }
 
-// Uint16 reads a field by its byte in the data section.
+// Uint16 reads the field at a byte offset in the data section.
 func (s Struct) Uint16(at int) uint16 { return binary.LittleEndian.Uint16(s.dataBytes(at, 2)) }
 
-// Uint32 reads a field by its byte in the data section.
+// Uint32 reads the field at a byte offset in the data section.
 func (s Struct) Uint32(at int) uint32 { return binary.LittleEndian.Uint32(s.dataBytes(at, 4)) }
 
-// Uint64 reads a field by its byte in the data section.
+// Uint64 reads the field at a byte offset in the data section.
 func (s Struct) Uint64(at int) uint64 { return binary.LittleEndian.Uint64(s.dataBytes(at, 8)) }
 
-// Bit reads a field by its bit in the data section.
+// Bit reads the field at a bit offset in the data section.
 func (s Struct) Bit(n int) bool { return s.dataBytes(n/8, 1)[0]>>(n%8)&1 != 0 }
 
 // Pointer reads a pointer field.

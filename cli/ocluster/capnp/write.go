@@ -5,27 +5,27 @@ import (
 	"math"
 )
 
-// Writer makes a message of one segment.
+// Writer builds a message with a single segment.
 type Writer struct {
-	buf []byte // with the frame
+	buf []byte // includes the frame header
 }
 
-// frameSize is the size of a frame for one segment, in bytes.
+// frameSize is the size in bytes of the frame header for one segment.
 const frameSize = 8
 
-// NewWriter returns a message whose root is a struct of that size.
+// NewWriter starts a message whose root struct has the given numbers of data words and pointers.
 func NewWriter(data, pointers int) (*Writer, Builder) {
 	w := &Writer{buf: make([]byte, frameSize+wordSize, 256)}
 	return w, w.allocateStruct(frameSize, data, pointers)
 }
 
-// Bytes returns the message as it travels.
+// Bytes returns the message in its wire format.
 func (w *Writer) Bytes() []byte {
 	binary.LittleEndian.PutUint32(w.buf[4:], uint32((len(w.buf)-frameSize)/wordSize))
 	return w.buf
 }
 
-// Message returns the message to read, which must not be written any more.
+// Message returns the message for reading. The writer must not be used afterwards.
 func (w *Writer) Message() *Message {
 	return &Message{segments: [][]byte{w.buf[frameSize:]}, readBudget: math.MaxInt}
 }
@@ -38,14 +38,14 @@ func (w *Writer) allocateWords(words int) (at int) {
 
 func (w *Writer) putWord(at int, v uint64) { binary.LittleEndian.PutUint64(w.buf[at:], v) }
 
-// writePointer writes a pointer to what begins at a byte.
+// writePointer writes a pointer at byte offset from that points to byte offset to.
 func (w *Writer) writePointer(from, to int, kind, rest uint64) {
 	w.putWord(from, uint64(uint32((to-from-wordSize)/wordSize)<<2)|kind|rest<<32)
 }
 
 func (w *Writer) allocateStruct(pointer, data, pointers int) Builder {
 	at := w.allocateWords(data + pointers)
-	if data+pointers == 0 { // an offset of -1 tells it from a null pointer
+	if data+pointers == 0 { // an offset of -1 distinguishes it from a null pointer
 		at = pointer
 	}
 	w.writePointer(pointer, at, 0, uint64(data)|uint64(pointers)<<16)
@@ -59,23 +59,23 @@ func (w *Writer) writeByteList(pointer int, b []byte, nul int) {
 	w.writePointer(pointer, at, 1, 2|uint64(n)<<3)
 }
 
-// Builder fills in a struct. A field is named by its place, as in [Struct].
+// Builder fills in a struct. Fields are addressed by offset, as in [Struct].
 type Builder struct {
 	w    *Writer
 	at   int
 	data int
 }
 
-// SetUint16 sets a field by its byte in the data section.
+// SetUint16 sets the field at a byte offset in the data section.
 func (b Builder) SetUint16(at int, v uint16) { binary.LittleEndian.PutUint16(b.w.buf[b.at+at:], v) }
 
-// SetUint32 sets a field by its byte in the data section.
+// SetUint32 sets the field at a byte offset in the data section.
 func (b Builder) SetUint32(at int, v uint32) { binary.LittleEndian.PutUint32(b.w.buf[b.at+at:], v) }
 
-// SetUint64 sets a field by its byte in the data section.
+// SetUint64 sets the field at a byte offset in the data section.
 func (b Builder) SetUint64(at int, v uint64) { binary.LittleEndian.PutUint64(b.w.buf[b.at+at:], v) }
 
-// SetBit sets a field by its bit in the data section.
+// SetBit sets the field at a bit offset in the data section.
 func (b Builder) SetBit(n int, v bool) {
 	if v {
 		b.w.buf[b.at+n/8] |= 1 << (n % 8)

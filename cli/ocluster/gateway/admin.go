@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
-// admin manages the cluster with the rights of its capability.
+// admin implements OCluster's Admin interface, with the rights of its capability.
 type admin struct {
 	session *session
 	account *account
@@ -56,7 +56,7 @@ func (o *admin) Call(c *vat.Call) vat.Work {
 	return vat.NoMethod(c)
 }
 
-// withClusterErrors is work whose errors come from the cluster.
+// withClusterErrors wraps work so that its error passes through handleClusterError.
 func (s *session) withClusterErrors(work vat.Work) vat.Work {
 	return func(ctx context.Context) (vat.Payload, error) {
 		p, err := work(ctx)
@@ -64,7 +64,7 @@ func (s *session) withClusterErrors(work vat.Work) vat.Work {
 	}
 }
 
-// namesPayload is an answer that holds the names of a list.
+// namesPayload returns a result with the sorted names of a list's items.
 func namesPayload[T any](list []T, name func(T) string) vat.Payload {
 	names := make([]string, len(list))
 	for i, one := range list {
@@ -74,8 +74,7 @@ func namesPayload[T any](list []T, name func(T) string) vat.Payload {
 	return vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.SetTexts(0, names) }}
 }
 
-// addClient makes a client. Its capability trusts the keys for secrets that the cluster names
-// now.
+// addClient creates a client. Its capability pins the pools' current keys for secrets.
 func (o *admin) addClient(ctx context.Context, name string) (vat.Payload, error) {
 	token := capability.NewToken()
 	made, err := o.account.client.Admin().AddClient(ctx, &pb.AddClientRequest{Name: name, TokenSha256: client.TokenHash(token)})

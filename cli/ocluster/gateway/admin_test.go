@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// nameParams are parameters that begin with a name.
+// nameParams returns parameters whose first field is a name.
 func nameParams(name string, data int, more func(capnp.Builder)) vat.Payload {
 	return vat.Payload{Data: data, Pointers: 2, Fill: func(b capnp.Builder) {
 		b.SetText(0, name)
@@ -25,7 +25,7 @@ func nameParams(name string, data int, more func(capnp.Builder)) vat.Payload {
 	}}
 }
 
-// progressRecorder collects what a Progress is told.
+// progressRecorder collects the lines sent to a Progress object.
 type progressRecorder struct{ lines chan string }
 
 func (r progressRecorder) Released() { close(r.lines) }

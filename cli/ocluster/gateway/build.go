@@ -10,29 +10,30 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// build is a job that a client of OCluster has submitted. It is cancelled once nobody holds it.
+// build is a job that an OCluster client has submitted. It is cancelled when its last holder releases
+// it.
 type build struct {
 	account    *account
 	digest     digest
 	id         uint64
-	hideOutput bool // its output is not for the client
+	hideOutput bool // the client does not get the job's output value
 
 	unwatch context.CancelFunc
 
 	mu      sync.Mutex
 	job     *pb.Job
-	err     error         // why it is not known any more
+	err     error         // why the job can no longer be watched
 	changed chan struct{} // closed at the next change
 	holders int
-	adopted chan struct{}          // of an orphan; closed when its client has come again
+	adopted chan struct{}          // for an orphan: closed when its client has reconnected
 	output  map[uint32]outputState // by attempt; see lost.go
 }
 
-// orphanTimeout is how long a job waits for a client that was lost in the network, or with the
-// gateway. OCluster's clients connect again every ten seconds.
+// orphanTimeout is how long a job waits for its client after a network failure or a gateway restart.
+// OCluster's clients reconnect every ten seconds.
 const orphanTimeout = 45 * time.Second
 
-// watchJob watches a job that was submitted. The caller holds it.
+// watchJob starts watching a submitted job. The caller is the build's first holder.
 func (a *account) watchJob(id uint64, d *jobRequest, key digest) *build {
 	g := a.gateway
 	ctx, unwatch := context.WithCancel(g.ctx)
@@ -47,7 +48,7 @@ func (a *account) watchJob(id uint64, d *jobRequest, key digest) *build {
 		if err != nil && !errors.Is(err, errBuildLost) {
 			b.setState(nil, err)
 		}
-		<-ctx.Done() // until nobody has it
+		<-ctx.Done() // until the last holder releases the build
 	})
 	return b
 }
@@ -63,7 +64,8 @@ func (b *build) setState(j *pb.Job, err error) {
 	b.changed = make(chan struct{})
 }
 
-// currentState returns the job as it is, nil if nothing is known yet, and what tells of the next change.
+// currentState returns the job, or nil before its first event, and a channel that is closed at the
+// next change.
 func (b *build) currentState() (*pb.Job, <-chan struct{}, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -72,7 +74,7 @@ func (b *build) currentState() (*pb.Job, <-chan struct{}, error) {
 
 func isFinished(j *pb.Job) bool { return j.GetState() == pb.JobState_JOB_STATE_SETTLED }
 
-// waitUntil waits until the job is as wanted, or over.
+// waitUntil waits until the job satisfies wanted or has finished.
 func (b *build) waitUntil(ctx context.Context, wanted func(*pb.Job) bool) (*pb.Job, error) {
 	for {
 		j, news, err := b.currentState()
@@ -101,9 +103,9 @@ func (b *build) retain() {
 	b.holders++
 }
 
-// release is called when a client no longer has the job. Lost says how its connection ended;
-// nil if it has not. A job that nobody has is cancelled: at once if the client wanted that or
-// has died, later if it may come again.
+// release drops one holder. lost is the cause of the connection's end, or nil if it is still open. A
+// job without holders is cancelled: at once if the client released it or died, and after orphanTimeout
+// if the client may reconnect.
 func (b *build) release(lost error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -112,7 +114,7 @@ func (b *build) release(lost error) {
 	}
 	g := b.account.gateway
 	switch {
-	case isFinished(b.job) || g.ctx.Err() != nil: // without the gateway, the cluster waits for the client
+	case isFinished(b.job) || g.ctx.Err() != nil: // once the gateway stops, the cluster waits for the client
 		b.unwatch()
 	case mayReconnect(lost):
 		adopted := make(chan struct{})
@@ -124,7 +126,7 @@ func (b *build) release(lost error) {
 	}
 }
 
-// awaitAdoption waits for the client of an orphan to come again.
+// awaitAdoption cancels an orphan unless its client reconnects in time.
 func (g *Gateway) awaitAdoption(b *build, adopted <-chan struct{}) {
 	select {
 	case <-time.After(orphanTimeout):
@@ -136,24 +138,24 @@ func (g *Gateway) awaitAdoption(b *build, adopted <-chan struct{}) {
 	}
 }
 
-// cancelAbandoned cancels a job that nobody has.
+// cancelAbandoned cancels a job that has no holders.
 func (g *Gateway) cancelAbandoned(b *build) {
 	defer b.unwatch()
 	ctx, cancel := context.WithTimeout(g.ctx, retryTimeout)
 	defer cancel()
 	if err := b.cancelJob(ctx, "the client no longer wants it, or has disconnected"); err != nil && g.ctx.Err() == nil {
-		g.log.Warn("could not cancel a job that its client has given up", "job", b.id, "error", err)
+		g.log.Warn("could not cancel a job that its client has abandoned", "job", b.id, "error", err)
 	}
 }
 
-// addOrphan keeps a job for its client.
+// addOrphan keeps a job until its client reconnects.
 func (g *Gateway) addOrphan(b *build) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.orphans[b.digest] = append(g.orphans[b.digest], b)
 }
 
-// takeOrphan reports whether the job was still kept.
+// takeOrphan removes a job from the orphans and reports whether it was one.
 func (g *Gateway) takeOrphan(b *build) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -167,7 +169,7 @@ func (g *Gateway) takeOrphan(b *build) bool {
 	return true
 }
 
-// adoptOrphan gives a client that has come again the job that it had before; nil if there is none.
+// adoptOrphan returns the job that a reconnected client had submitted before, or nil.
 func (g *Gateway) adoptOrphan(of digest) *build {
 	for {
 		g.mu.Lock()

@@ -22,14 +22,14 @@ import (
 	"github.com/weirbuild/weir/workerd/logins"
 )
 
-// jobRequest is a job as OCluster's client describes it.
+// jobRequest is a job as an OCluster client submitted it.
 type jobRequest struct {
 	pool    string
 	spec    *pb.JobSpec
 	secrets map[string][]byte
 }
 
-// decodeJobRequest reads the parameters of a submit.
+// decodeJobRequest decodes the parameters of a submit call.
 func decodeJobRequest(params capnp.Struct) (*jobRequest, error) {
 	job := params.Pointer(1).Struct()
 	d := &jobRequest{pool: params.Pointer(0).Text(), secrets: map[string][]byte{}, spec: &pb.JobSpec{
@@ -37,7 +37,7 @@ func decodeJobRequest(params capnp.Struct) (*jobRequest, error) {
 	}}
 	repository, commits := job.Pointer(2).Text(), job.Pointer(3).Texts()
 	for i, hash := range commits {
-		commits[i] = strings.ToLower(hash) // older clusters accept only these
+		commits[i] = strings.ToLower(hash) // older clusters accept only lower case
 	}
 	if len(commits) > 0 {
 		d.spec.Git = &pb.GitContext{Url: gitaddress.WithoutWebUser(repository), Commits: commits}
@@ -81,7 +81,7 @@ func (d *jobRequest) decodeDockerAction(s capnp.Struct) error {
 	return nil
 }
 
-// dockerConfigFor is a config.json with the credentials for the registry of an image.
+// dockerConfigFor returns a config.json with the credentials for an image's registry.
 func dockerConfigFor(image, user, password string) ([]byte, error) {
 	ref, err := name.ParseReference(image)
 	if err != nil {
@@ -99,11 +99,11 @@ func dockerConfigFor(image, user, password string) ([]byte, error) {
 	}})
 }
 
-// maxHint is the longest cache hint that the cluster takes, in bytes.
+// maxHint is the longest cache hint that the cluster accepts, in bytes.
 const maxHint = 256
 
-// validCacheHint replaces a hint that the cluster would refuse by its hash. OCluster's plugin makes
-// hints from a Dockerfile's first line.
+// validCacheHint returns the hint, or its hash if the cluster would reject it. OCluster's plugin
+// derives hints from a Dockerfile's first line.
 func validCacheHint(hint string) string {
 	if len(hint) <= maxHint && utf8.ValidString(hint) && !strings.ContainsFunc(hint, unicode.IsControl) {
 		return hint

@@ -10,14 +10,14 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// requestKeyRetention is how long the cluster surely remembers a request key. A job that is older cannot
-// be found again by its key.
+// requestKeyRetention is how long the cluster is guaranteed to remember a request key. An older job
+// cannot be found by its key.
 var requestKeyRetention = 59 * time.Minute
 
-// earlierJobs are jobs of a client that an earlier gateway has submitted too long ago for
-// their request keys. The cluster keeps them only for a while without a client.
+// earlierJobs holds a client's jobs that a previous gateway process submitted so long ago that their
+// request keys have expired. Without a client, the cluster keeps them only briefly.
 type earlierJobs struct {
-	lock  *semaphore.Weighted // whoever has it may use the map
+	lock  *semaphore.Weighted // guards pools; waiting for it can be cancelled
 	pools map[string]map[digest][]uint64
 }
 
@@ -25,8 +25,8 @@ func newEarlierJobs() earlierJobs {
 	return earlierJobs{semaphore.NewWeighted(1), map[string]map[digest][]uint64{}}
 }
 
-// takeEarlierJob returns the job of an earlier gateway that has this description, once; 0: there is
-// none.
+// takeEarlierJob returns the id of a previous gateway's job with this digest, or 0. It returns each
+// job only once.
 func (a *account) takeEarlierJob(ctx context.Context, pool string, of digest) (uint64, error) {
 	if time.Since(a.gateway.startedAt) > 2*orphanTimeout {
 		return 0, nil
@@ -65,7 +65,7 @@ func (a *account) listEarlierJobs(ctx context.Context, pool string) (map[digest]
 			if j.CancelRequested || time.Since(time.UnixMilli(j.SubmittedMs)) < requestKeyRetention {
 				continue
 			}
-			whole, err := a.client.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: j.Id}) // lists have no descriptions
+			whole, err := a.client.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: j.Id}) // listings omit the spec
 			if client.Refused(err) {
 				continue
 			}

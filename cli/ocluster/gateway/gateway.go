@@ -21,21 +21,21 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Config says what a gateway serves.
+// Config holds a gateway's settings.
 type Config struct {
-	Home      capability.Capability // of the cluster; its token is not used
+	Home      capability.Capability // supplies the cluster's addresses and pins; its token is not used
 	Key       identity.Key
-	Advertise string                       // host:port in the capabilities that it makes
+	Advertise string                       // host:port in the capabilities that the gateway issues
 	TimeLimit time.Duration                // of each job; 0: the pool's
 	Old       map[[sha256.Size]byte]string // object ids, by the SHA-256 of OCluster's ids
 	Agent     string
-	HTTPProxy string // towards the cluster; see client.Options
-	// Instance tells this gateway from others of the cluster, and stays the same when it restarts.
-	// Equal jobs of a client are one job only within an instance.
+	HTTPProxy string // for connections to the cluster; see client.Options
+	// Instance distinguishes this gateway from the cluster's others, and is stable across restarts. A
+	// client's identical jobs are treated as one only within an instance.
 	Instance string
 	// FailLostBuilds fails a job whose lost attempt has sent output, instead of running it again.
 	FailLostBuilds bool
-	Show           func(io.Writer, *pb.PoolView) error // prints a pool for people
+	Show           func(io.Writer, *pb.PoolView) error // prints a pool as text
 	// Workers serves the capabilities of workers; nil: workers are refused.
 	Workers func(capability.Capability, *vat.Conn) (vat.Object, error)
 	Logger  hclog.Logger
@@ -47,7 +47,7 @@ type Gateway struct {
 	log       hclog.Logger
 	ctx       context.Context // ends with Run
 	startedAt time.Time
-	work      sync.WaitGroup // follows jobs
+	work      sync.WaitGroup // goroutines that watch jobs and read logs
 
 	mu         sync.Mutex
 	accounts   map[string]*account // by object id
@@ -55,8 +55,8 @@ type Gateway struct {
 	duplicates duplicateCounter
 }
 
-// retryTimeout is how long a call waits for a cluster that does not answer. Then the connection
-// ends, and the client begins anew.
+// retryTimeout is how long a call waits for an unreachable cluster. Then the gateway closes the
+// connection, and the client starts over.
 const retryTimeout = 5 * time.Minute
 
 // New returns a gateway.
@@ -64,8 +64,8 @@ func New(c Config) *Gateway {
 	return &Gateway{Config: c, log: c.Logger, accounts: map[string]*account{}, orphans: map[digest][]*build{}}
 }
 
-// Run serves the listener until ctx ends. Jobs go on then, for as long as the cluster waits
-// for a client that was lost.
+// Run serves the listener until ctx ends. Jobs then keep running for as long as the cluster waits for
+// a disconnected client.
 func (g *Gateway) Run(ctx context.Context, l net.Listener) error {
 	g.ctx, g.startedAt = ctx, time.Now()
 	defer g.work.Wait()
@@ -127,8 +127,9 @@ func (s *session) restoreObject(id string) (vat.Object, error) {
 	}
 }
 
-// handleClusterError returns what to tell the caller of an error. If the gateway stops or the cluster does not
-// answer, it ends the connection instead: OCluster's clients take an error for the end of the build.
+// handleClusterError converts an error for the caller. If the gateway is stopping or the cluster is
+// unreachable, it closes the connection instead, because OCluster's clients treat any error as a
+// failed build.
 func (s *session) handleClusterError(err error) error {
 	switch {
 	case err == nil:
@@ -148,7 +149,7 @@ func isUnreachable(err error) bool {
 	return code == codes.Unavailable || code == codes.DeadlineExceeded
 }
 
-// toException is an error as people read it.
+// toException converts an error to an exception with a readable message.
 func toException(err error) error {
 	if err == nil {
 		return nil
@@ -156,15 +157,15 @@ func toException(err error) error {
 	return &vat.Exception{Reason: client.Message(err)}
 }
 
-// unreachableError ends connections whose clients should come again.
+// unreachableError closes a connection whose client should reconnect.
 type unreachableError struct{ err error }
 
 func (e *unreachableError) Error() string {
 	return "the cluster does not answer: " + client.Message(e.err)
 }
 
-// mayReconnect reports whether a connection ended though its client may still be there, and
-// come again for its jobs.
+// mayReconnect reports whether the cause of a connection's end suggests that the client is still alive
+// and will come back for its jobs.
 func mayReconnect(cause error) bool {
 	if _, ok := errors.AsType[*unreachableError](cause); ok {
 		return true

@@ -45,7 +45,7 @@ type fixture struct {
 	state   string             // the gateway's directory for workers
 	stop    func()             // ends the gateway
 
-	// These count for gateways and OCluster's workers that start later.
+	// These apply to gateways and OCluster workers that start later.
 	instance string
 	failLost bool
 	oldSlots uint32
@@ -176,13 +176,13 @@ func (w *fixture) gate(name string) chan struct{} {
 	return g.(chan struct{})
 }
 
-// oclusterClient is a client as OCluster's programs are.
+// oclusterClient behaves like OCluster's client programs.
 type oclusterClient struct {
 	t      *testing.T
 	conn   *vat.Conn
 	tcp    net.Conn
 	boot   *vat.Question
-	hangUp func() // up
+	hangUp func() // closes the connection
 }
 
 func (w *fixture) dialClient(id string) *oclusterClient {
@@ -211,7 +211,7 @@ func obuilderJob(spec string) jobEncoder {
 	}
 }
 
-// submittedJob is a job, with all questions open that a client asks at once.
+// submittedJob is a job with all the calls that a client pipelines after a submit.
 type submittedJob struct {
 	c                   *oclusterClient
 	ticket, job, result *vat.Question
@@ -320,7 +320,7 @@ func TestJobs(t *testing.T) {
 	})
 }
 
-// waitForJob waits until a job of the client is as wanted.
+// waitForJob waits until one of the client's jobs satisfies wanted.
 func (w *fixture) waitForJob(what string, wanted func(*pb.Job) bool) (found *pb.Job) {
 	w.t.Helper()
 	cl := w.cluster.Client(w.cluster.Admin)
@@ -348,7 +348,7 @@ func TestJobCancellationAndResume(t *testing.T) {
 	cancelled := func(id uint64) func(*pb.Job) bool {
 		return func(j *pb.Job) bool { return j.Id == id && j.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED }
 	}
-	// One waits, and its ticket is cancelled.
+	// A queued job's ticket is cancelled.
 	waits := c.submit("p", obuilderJob("ok 2"))
 	if _, err := waits.ticket.Wait(t.Context()); err != nil {
 		t.Fatal(err)
@@ -357,7 +357,7 @@ func TestJobCancellationAndResume(t *testing.T) {
 	if out := waits.output(); out != "error: cancelled by the client" && !strings.HasPrefix(out, "error: cancelled") {
 		t.Error(out)
 	}
-	// One waits, and its client no longer wants it.
+	// A queued job is released by its client.
 	waits = c.submit("p", obuilderJob("ok 3"))
 	if _, err := waits.ticket.Wait(t.Context()); err != nil {
 		t.Fatal(err)
@@ -366,11 +366,11 @@ func TestJobCancellationAndResume(t *testing.T) {
 		q.Close()
 	}
 	w.waitForJob("the unwanted job's end", cancelled(3))
-	// One runs, and the client dies with it.
+	// A running job's client dies.
 	c.hangUp()
 	w.waitForJob("the end of the dead client's job", cancelled(1))
 
-	// One runs while the gateway starts again: the client submits it anew, and has it again.
+	// The gateway restarts during a job: the client resubmits it and gets the same job.
 	c = w.dialSubmitter()
 	if text, _ := c.submit("p", obuilderJob("wait 4")).log(15); text != "waiting\n" {
 		t.Fatalf("log %q", text)
@@ -387,7 +387,7 @@ func TestJobCancellationAndResume(t *testing.T) {
 	if j := w.waitForJob("jobs", func(*pb.Job) bool { return true }); j.Id != 4 {
 		t.Errorf("the gateway's restart made job %d", j.Id)
 	}
-	// Now that it is over, the same description is a new build.
+	// Now that the job has finished, the same spec starts a new build.
 	if out := w.dialSubmitter().submit("p", obuilderJob("wait 4")).output(); out != "4" {
 		t.Error(out)
 	}

@@ -12,20 +12,20 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// maxChunkBytes is how much of a log one answer holds at most, in bytes.
+// maxChunkBytes is the most log data in one response.
 const maxChunkBytes = 64 << 10
 
-// buildLog is a job's log as one text: that of each attempt, with a line between them. It
-// keeps where they begin, and no log.
+// buildLog presents a job's log as one text: the logs of its attempts, with a separator line between
+// them. It stores only their offsets, not their content.
 type buildLog struct {
 	build *build
 
 	mu       sync.Mutex
 	segments []logSegment
-	reader   *reader // at the place where the client will probably go on; nil: none
+	reader   *reader // positioned where the client will probably read next; may be nil
 }
 
-// logSegment is a part of the whole: an attempt's log, or a line of ours.
+// logSegment is a part of a buildLog: an attempt's log or a separator line.
 type logSegment struct {
 	from    int64
 	end     int64 // -1: not known yet
@@ -35,8 +35,8 @@ type logSegment struct {
 
 func newLog(b *build) *buildLog { return &buildLog{build: b} }
 
-// read returns what follows start, waiting for it if need be. Nothing means that the log ends
-// there. A negative start counts from the end.
+// read returns the data at offset start, waiting for it if necessary. Empty data means the end of the
+// log. A negative start counts from the end.
 func (l *buildLog) read(ctx context.Context, start int64) (data []byte, next int64, err error) {
 	if start < 0 {
 		if start, err = l.resolveNegativeOffset(ctx, start); err != nil {
@@ -61,8 +61,8 @@ func (l *buildLog) read(ctx context.Context, start int64) (data []byte, next int
 	}
 }
 
-// segmentAt finds the piece that holds an offset. It waits for the next attempt where the last
-// one has ended. nil: the job is over, and so is its log.
+// segmentAt returns the segment that contains an offset. Past the last attempt it waits for the next
+// one, and returns nil if the job has finished.
 func (l *buildLog) segmentAt(ctx context.Context, offset int64) (*logSegment, error) {
 	for {
 		l.mu.Lock()
@@ -123,8 +123,7 @@ func (l *buildLog) appendNextAttempt(j *pb.Job, last uint32) {
 	}
 }
 
-// setAttemptEnd notes where an attempt's log ends. What comes later, from a worker that was lost, is
-// left out.
+// setAttemptEnd records where an attempt's log ends. Data that a lost worker sends later is omitted.
 func (l *buildLog) setAttemptEnd(attempt uint32, at int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -134,7 +133,7 @@ func (l *buildLog) setAttemptEnd(attempt uint32, at int64) {
 	}
 }
 
-// resolveNegativeOffset turns an offset from the end, as it is now, into one from the beginning.
+// resolveNegativeOffset converts an offset from the log's current end to one from its start.
 func (l *buildLog) resolveNegativeOffset(ctx context.Context, back int64) (int64, error) {
 	for at := int64(0); ; {
 		j, _, err := l.build.currentState()
@@ -162,7 +161,7 @@ func (l *buildLog) resolveNegativeOffset(ctx context.Context, back int64) (int64
 	}
 }
 
-// attemptSize is how long an attempt's log is now.
+// attemptSize returns the current size of an attempt's log, or 0 if the log is withheld.
 func (l *buildLog) attemptSize(ctx context.Context, attempt uint32) (int64, error) {
 	size, err := l.build.logSize(ctx, attempt)
 	if !l.build.maySend(attempt, size > 0) {
@@ -171,7 +170,7 @@ func (l *buildLog) attemptSize(ctx context.Context, attempt uint32) (int64, erro
 	return size, err
 }
 
-// logSize is how much of an attempt's log the cluster has now.
+// logSize returns how many bytes of an attempt's log the cluster has.
 func (b *build) logSize(ctx context.Context, attempt uint32) (size int64, err error) {
 	err = b.account.client.Tail(ctx, &pb.ReadLogRequest{Job: b.id, Attempt: attempt, Offset: -1}, func(d *pb.LogData) error {
 		size = d.Offset + int64(len(d.Data))
@@ -180,8 +179,8 @@ func (b *build) logSize(ctx context.Context, attempt uint32) (size int64, err er
 	return size, err
 }
 
-// readAttempt reads on in an attempt's log. Nothing means that the caller must look for the
-// piece again.
+// readAttempt reads from an attempt's log. If it returns no data, the caller must look up the segment
+// again.
 func (l *buildLog) readAttempt(ctx context.Context, p *logSegment, offset int64) ([]byte, error) {
 	r := l.takeReader(p.attempt, offset-p.from)
 	data, over, err := r.nextChunk(ctx)
@@ -204,8 +203,8 @@ func (l *buildLog) readAttempt(ctx context.Context, p *logSegment, offset int64)
 	return data, err
 }
 
-// findEnd asks where a log ends once a reader gets no more of it. The reader may have begun
-// beyond the end, or have given up on a cluster that was slow.
+// findEnd asks the cluster for a log's size after a reader has run out of data. The reader may have
+// started past the end, or timed out on a slow cluster.
 func (l *buildLog) findEnd(ctx context.Context, p *logSegment, r *reader) error {
 	size, err := l.attemptSize(ctx, p.attempt)
 	switch {
@@ -241,10 +240,10 @@ func (l *buildLog) cacheReader(r *reader) {
 	r.close()
 }
 
-// close ends the reading.
+// close stops the cached reader.
 func (l *buildLog) close() { l.cacheReader(nil) }
 
-// reader reads an attempt's log from an offset on.
+// reader streams an attempt's log, starting at an offset.
 type reader struct {
 	build   *build
 	attempt uint32
@@ -252,7 +251,7 @@ type reader struct {
 	offset  int64
 	rest    []byte
 	data    chan []byte
-	failed  error // once data is closed
+	failed  error // valid once data is closed
 	stop    context.CancelFunc
 }
 
@@ -282,8 +281,8 @@ func (r *reader) close() {
 	}
 }
 
-// nextChunk returns what comes next. The log is over at its end, and where a lost worker has
-// the rest.
+// nextChunk returns the next chunk. over is true at the end of the log, and also if the rest is on a
+// lost worker.
 func (r *reader) nextChunk(ctx context.Context) (data []byte, over bool, err error) {
 	for len(r.rest) == 0 {
 		j, news, _ := r.build.currentState()
@@ -293,7 +292,7 @@ func (r *reader) nextChunk(ctx context.Context) (data []byte, over bool, err err
 		select {
 		case more, ok := <-r.data:
 			if !ok && client.Refused(r.failed) {
-				return nil, true, nil // it has expired, or was never there
+				return nil, true, nil // the log has expired or never existed
 			}
 			if !ok {
 				return nil, r.failed == nil, r.failed
@@ -312,7 +311,7 @@ func (r *reader) nextChunk(ctx context.Context) (data []byte, over bool, err err
 	return data, false, nil
 }
 
-// logIdleTimeout is how long nothing may come of an attempt's log. 0: as long as it likes.
+// logIdleTimeout returns how long to wait for more of an attempt's log; 0 means no limit.
 func logIdleTimeout(j *pb.Job, attempt uint32) time.Duration {
 	for _, a := range j.GetAttempts() {
 		if a.Number != attempt || a.Outcome == nil {

@@ -12,8 +12,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// outputState says what the client gets of an attempt's log. OCluster's services cut their results
-// out of a log at markers, so with FailLostBuilds the log has the output of one attempt only.
+// outputState tracks whether the client gets an attempt's log. OCluster's services extract their
+// results from a log by markers, so with FailLostBuilds the log contains the output of only one
+// attempt.
 type outputState uint8
 
 const (
@@ -25,8 +26,8 @@ const (
 // errBuildLost ends the watch of a job that the gateway has failed.
 var errBuildLost = errors.New("the build lost its worker")
 
-// applyJobEvent takes in a change of the job. With FailLostBuilds, it fails the job when an attempt with
-// output is lost, and cancels it in the cluster.
+// applyJobEvent records the job's new state. With FailLostBuilds, it fails the job when an attempt
+// with output is lost, and cancels it in the cluster.
 func (b *build) applyJobEvent(ctx context.Context, j *pb.Job) error {
 	if b.account.gateway.FailLostBuilds {
 		for i, a := range j.GetAttempts() {
@@ -45,8 +46,8 @@ func (b *build) applyJobEvent(ctx context.Context, j *pb.Job) error {
 	return nil
 }
 
-// withholdOutput leaves a lost attempt out of the client's log, and reports whether it could: the
-// attempt has sent no output, or ended before this client came.
+// withholdOutput omits a lost attempt from the client's log. It reports whether that was possible: the
+// attempt must have sent no output, or ended before this client connected.
 func (b *build) withholdOutput(ctx context.Context, attempt uint32) (bool, error) {
 	size := int64(0)
 	if known, _, _ := b.currentState(); known != nil && b.maySend(attempt, false) {
@@ -78,7 +79,7 @@ func (b *build) maySend(attempt uint32, hasOutput bool) bool {
 	return true
 }
 
-// failAfter shows the client a job that failed with the attempt at this index.
+// failAfter cancels the job and presents it to the client as having failed in the attempt at index.
 func (b *build) failAfter(ctx context.Context, j *pb.Job, index int) error {
 	lost := j.Attempts[index]
 	why := fmt.Sprintf("the build on worker %s was interrupted: %s%s", lost.Worker, ui.Outcome(lost.Outcome), ui.Why(lost.Outcome))

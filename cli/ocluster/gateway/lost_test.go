@@ -30,7 +30,7 @@ func (w *fixture) getJob(id uint64) *pb.Job {
 	return j
 }
 
-// silentJob is a job that has begun and says nothing. Its channel is closed when its log is asked for.
+// silentJob is a running job without output. Its channel is closed when its log is requested.
 type silentJob struct {
 	hangingJob
 	begun chan struct{}

@@ -9,11 +9,11 @@ import (
 	"github.com/weirbuild/weir/proto/capability"
 )
 
-// objectIDParams are the parameters of a weir capability that an object's id has too.
+// objectIDParams are the parameters of a weir capability that its object id includes.
 var objectIDParams = []string{capability.ParamKind, capability.ParamPool, capability.ParamSeal, capability.ParamKey}
 
-// ObjectID is the id of the object that stands for a weir capability: all of it but the
-// cluster's addresses and authorities, which the gateway knows.
+// ObjectID encodes a weir capability as an object id. It omits the cluster's addresses and pins, which
+// the gateway knows.
 func ObjectID(c capability.Capability) string {
 	params := url.Values{}
 	for _, key := range objectIDParams {
@@ -26,7 +26,7 @@ func ObjectID(c capability.Capability) string {
 
 var errUnknownID = errors.New("this capability is not known here: it was removed, or is for another server")
 
-// Card makes the weir capability that an object's id stands for, for the cluster of home.
+// Card converts an object id back to a weir capability, with the addresses and pins of home.
 func Card(id string, home capability.Capability) (capability.Capability, error) {
 	text, query, _ := strings.Cut(id, "?")
 	token, err := capability.ParseToken(text)

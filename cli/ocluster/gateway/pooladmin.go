@@ -46,7 +46,7 @@ func (o *poolAdmin) Call(c *vat.Call) vat.Work {
 		return work(func(ctx context.Context) error { return o.setActive(ctx, name, active, create) })
 	case schema.PoolSetRate:
 		rate := math.Float64frombits(c.Params.Uint64(0))
-		if !(rate > 0) { // to the cluster, 0 means no rate of its own
+		if !(rate > 0) { // the cluster would take 0 to mean the default rate
 			return vat.Done(vat.Payload{}, fmt.Errorf("rate %v: want a number above 0", rate))
 		}
 		return work(func(ctx context.Context) error {
@@ -110,7 +110,7 @@ func (o *poolAdmin) findWorker(ctx context.Context, name string) (*pb.Worker, er
 	return nil, err
 }
 
-// drainWorker pauses a worker and waits until it runs nothing.
+// drainWorker pauses a worker and waits for its jobs to finish.
 func (o *poolAdmin) drainWorker(ctx context.Context, name string, p *progress) error {
 	if err := o.setActive(ctx, name, false, false); err != nil {
 		return err
@@ -121,10 +121,10 @@ func (o *poolAdmin) drainWorker(ctx context.Context, name string, p *progress) e
 	})
 }
 
-// restartTimeout is how long a worker may take to come back once it runs nothing.
+// restartTimeout is how long a drained worker may take to reconnect.
 const restartTimeout = 10 * time.Minute
 
-// updateWorker has a worker end its jobs, install its next release and start again.
+// updateWorker tells a worker to drain, install its next release and restart.
 func (o *poolAdmin) updateWorker(ctx context.Context, name string, p *progress) error {
 	old, err := o.findWorker(ctx, name)
 	if err != nil {
@@ -136,7 +136,7 @@ func (o *poolAdmin) updateWorker(ctx context.Context, name string, p *progress) 
 	api, told, restarting := o.account.client.Admin(), time.Time{}, time.Time{}
 	return o.pollWorker(ctx, name, func(w *pb.Worker) (bool, error) {
 		same := w.Connected && w.BootId == old.BootId
-		if same && w.State != "draining" && time.Since(told) > 2*time.Second { // a new leader does not know of it
+		if same && w.State != "draining" && time.Since(told) > 2*time.Second { // repeat the request, which a new leader does not know
 			told = time.Now()
 			_, err := api.UpdateWorker(ctx, &pb.UpdateWorkerRequest{Pool: o.pool, Name: name, BootId: old.BootId})
 			if err != nil && client.Reason(err) != reason.NotFound { // it may just have left
@@ -161,7 +161,7 @@ func (o *poolAdmin) updateWorker(ctx context.Context, name string, p *progress) 
 	})
 }
 
-// pollWorker looks at a worker until over says that it is enough.
+// pollWorker fetches a worker's state until over returns true or an error.
 func (o *poolAdmin) pollWorker(ctx context.Context, name string, over func(*pb.Worker) (bool, error)) error {
 	ticker := time.NewTicker(500 * time.Millisecond)
 	defer ticker.Stop()
@@ -181,9 +181,9 @@ func (o *poolAdmin) pollWorker(ctx context.Context, name string, over func(*pb.W
 	}
 }
 
-// progress tells the caller how far a call is, each line once.
+// progress sends progress lines to the caller, skipping repeats.
 type progress struct {
-	to   *vat.Ref // nil: it does not want to know
+	to   *vat.Ref // nil: the caller wants no reports
 	last string
 }
 
@@ -192,6 +192,6 @@ func (p *progress) reportLine(ctx context.Context, line string) {
 		return
 	}
 	p.last = line
-	// A caller that cannot be told is no reason to stop.
+	// A failed report must not stop the operation.
 	_ = p.to.Call(ctx, schema.Progress, schema.ProgressReport, vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.SetText(0, line) }}, nil)
 }

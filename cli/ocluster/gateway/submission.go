@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// submission takes the jobs of one client.
+// submission implements OCluster's Submission interface for one client.
 type submission struct {
 	session *session
 	account *account
@@ -46,22 +46,22 @@ func (o *submission) submitForTicket(ctx context.Context, d *jobRequest) (vat.Pa
 	return objectPayload(&ticket{o.session, b}), nil
 }
 
-// accountURI is the capability for an account.
+// accountURI returns the capability for an account.
 func (g *Gateway) accountURI(a *account) identity.URI {
 	return identity.URI{Digest: g.Key.Digest(), Address: g.Advertise, ID: a.id}
 }
 
-// uriPayload is the answer to a save.
+// uriPayload returns the result of a save call.
 func uriPayload(u identity.URI) vat.Payload {
 	return vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.SetText(0, u.Reveal()) }}
 }
 
-// objectPayload is an answer that holds one object.
+// objectPayload returns a result that holds one object.
 func objectPayload(o vat.Object) vat.Payload {
 	return vat.Payload{Pointers: 1, Objects: []vat.Object{o}, Fill: func(b capnp.Builder) { b.SetCapability(0, 0) }}
 }
 
-// ticket stands for a job from its submit on.
+// ticket represents a job from the moment it is submitted.
 type ticket struct {
 	session *session
 	build   *build
@@ -101,7 +101,8 @@ func cancelWork(s *session, b *build) vat.Work {
 	}
 }
 
-// failureError says how a job ended without a result. OCluster's programs put "Failed: " before it.
+// failureError describes why a job finished without a result. OCluster's programs prefix it with
+// "Failed: ".
 func failureError(j *pb.Job) error {
 	text := ui.Outcome(j.Outcome) + ui.Why(j.Outcome)
 	if why, ok := strings.CutPrefix(text, "failed: "); ok {
@@ -113,7 +114,7 @@ func failureError(j *pb.Job) error {
 	return errors.New(text)
 }
 
-// job stands for a job that a worker has, or has had.
+// job represents a job that has been assigned to a worker.
 type job struct {
 	session *session
 	build   *build

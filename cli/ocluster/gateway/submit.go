@@ -21,14 +21,14 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
-// digest tells a client's job from every other description.
+// digest identifies a job by its client, pool and spec.
 type digest [sha256.Size]byte
 
-// maxSpecBytes is the longest description that the cluster takes, in bytes.
+// maxSpecBytes is the size of the largest spec that the cluster accepts.
 const maxSpecBytes = 256 << 10
 
-// submitOrResume submits a job, or finds the one that the same client has submitted before it was
-// lost. The caller holds it.
+// submitOrResume submits a job, or finds the one that the same client submitted before it was
+// disconnected. The caller becomes a holder of the build.
 func (a *account) submitOrResume(ctx context.Context, d *jobRequest) (*build, error) {
 	if err := a.omitUnsupportedBuildKit(ctx, d.spec.GetDocker()); err != nil {
 		return nil, err
@@ -45,7 +45,7 @@ func (a *account) submitOrResume(ctx context.Context, d *jobRequest) (*build, er
 		if d.spec.GetCustom() != nil {
 			advice = "split the request, or have the job read its input from the repository"
 		}
-		return nil, fmt.Errorf("the job's description is %d bytes, at most %d are allowed: %s", size, maxSpecBytes, advice)
+		return nil, fmt.Errorf("the job's spec is %d bytes, at most %d are allowed: %s", size, maxSpecBytes, advice)
 	}
 	if b := a.gateway.adoptOrphan(of); b != nil {
 		return b, nil
@@ -60,8 +60,8 @@ func (a *account) submitOrResume(ctx context.Context, d *jobRequest) (*build, er
 	return a.watchJob(id, d, of), nil
 }
 
-// omitUnsupportedBuildKit leaves the choice of the engine to the worker if the cluster is too old to
-// carry the job's choice. OCluster's services ask for BuildKit in most jobs, which must go on working.
+// omitUnsupportedBuildKit lets the worker choose the engine if the cluster is too old to pass on the
+// job's choice. OCluster's services ask for BuildKit in most jobs, and those must keep working.
 func (a *account) omitUnsupportedBuildKit(ctx context.Context, job *pb.DockerJob) error {
 	if !job.GetBuildkit() {
 		return nil
@@ -74,21 +74,22 @@ func (a *account) omitUnsupportedBuildKit(ctx context.Context, job *pb.DockerJob
 	return err
 }
 
-// digestJob also returns the size of the description.
+// digestJob returns the job's digest and the size of its spec.
 func (a *account) digestJob(pool string, spec *pb.JobSpec) (of digest, size int, err error) {
 	text, err := proto.MarshalOptions{Deterministic: true}.Marshal(seal.WithoutBox(spec))
 	if err != nil {
-		return of, 0, fmt.Errorf("describe the job: %w", err)
+		return of, 0, fmt.Errorf("encode the job's spec: %w", err)
 	}
 	return sha256.Sum256(fmt.Appendf(nil, "%s\n%s\n%s", a.credential.Token().Hash(), pool, text)), len(text), nil
 }
 
-// submitWithRequestKey submits a job under a request key made of its description, this gateway and a number. A gateway
-// that has just started does not know how many such jobs there were in the last hour: it
-// counts on until it finds one that is not over, or makes a new one.
+// submitWithRequestKey submits a job under a request key derived from its digest, this gateway's
+// instance and a sequence number. A gateway that has just started does not know how many identical
+// jobs there were in the last hour, so it tries successive numbers until it finds an unfinished job or
+// creates a new one.
 func (a *account) submitWithRequestKey(ctx context.Context, d *jobRequest, of digest) (uint64, error) {
-	// A job from this time on is this submit's own, whose first answer was lost. The cluster's
-	// clock may be a little behind.
+	// A job submitted after this time comes from this very call, whose first response was lost. The
+	// cluster's clock may be slightly behind.
 	own := max(time.Now().Add(-time.Second).UnixMilli(), a.gateway.startedAt.UnixMilli())
 	for {
 		n := a.gateway.duplicates.next(of)
@@ -100,7 +101,7 @@ func (a *account) submitWithRequestKey(ctx context.Context, d *jobRequest, of di
 			return reply.GetJob(), err
 		}
 		j, err := a.client.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: reply.Job})
-		if why := client.Reason(err); why == reason.NotFound || why == reason.Expired { // over, and no longer kept
+		if why := client.Reason(err); why == reason.NotFound || why == reason.Expired { // finished and no longer retained
 			continue
 		}
 		if err != nil {
@@ -112,7 +113,7 @@ func (a *account) submitWithRequestKey(ctx context.Context, d *jobRequest, of di
 	}
 }
 
-// duplicateCounter counts equal jobs for as long as the cluster remembers their request keys.
+// duplicateCounter counts identical jobs for as long as the cluster remembers their request keys.
 type duplicateCounter struct {
 	mu                sync.Mutex
 	since             time.Time
@@ -130,7 +131,8 @@ func (c *duplicateCounter) next(of digest) int {
 	return n
 }
 
-// applyPoolSettings fills in what the pool says: the limit on time, and the key for secrets.
+// applyPoolSettings sets the job's time limit, capped by the pool's, and seals its secrets with the
+// pool's key.
 func (a *account) applyPoolSettings(ctx context.Context, d *jobRequest) error {
 	limit := a.gateway.TimeLimit.Milliseconds()
 	if limit == 0 && len(d.secrets) == 0 {
@@ -156,8 +158,8 @@ func (a *account) applyPoolSettings(ctx context.Context, d *jobRequest) error {
 	return seal.Seal(config.GetRecipient(), d.pool, d.spec, d.secrets)
 }
 
-// checkSealKey compares the key that the cluster names with those in the capability: a compromised
-// node could name its own.
+// checkSealKey checks the key that the cluster reports against those pinned in the capability, since a
+// compromised node could substitute its own.
 func (a *account) checkSealKey(pool, recipient string) error {
 	if recipient == "" {
 		return fmt.Errorf("pool %s has no key to encrypt secrets to: ask its operator to make one with `weir pool rotate-key`", pool)
@@ -173,7 +175,7 @@ func (a *account) checkSealKey(pool, recipient string) error {
 	return errors.New("the capability names no key for the secrets of pool " + pool + ": make a new one with `weir cap ocluster`")
 }
 
-// poolCache remembers settings of pools for a while, so that a submit is one call.
+// poolCache caches pool settings briefly, so that a submit needs only one call.
 type poolCache struct {
 	mu    sync.Mutex
 	known map[string]poolSettings

@@ -18,8 +18,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// oclusterWorker is a worker of OCluster, as its own program is. It starts again when it is told to
-// update itself.
+// oclusterWorker imitates OCluster's worker program. It restarts when it is told to update itself.
 type oclusterWorker struct {
 	*oclusterClient
 	queue   *vat.Ref
@@ -48,7 +47,7 @@ func (o *oclusterWorker) Call(c *vat.Call) vat.Work {
 	return vat.NoMethod(c)
 }
 
-// getPage is what a node serves at a path.
+// getPage returns the page that a node serves at a path.
 func (w *fixture) getPage(path string) string {
 	w.t.Helper()
 	address := w.cluster.Leader().Server.HTTPAddress()
@@ -102,7 +101,7 @@ func (j *oclusterJob) Call(c *vat.Call) vat.Work {
 	return vat.NoMethod(c)
 }
 
-// pop waits for a job, which goes as j says, and returns its description.
+// pop waits for a job, serves it with j, and returns its JobDescr.
 func (o *oclusterWorker) pop(j vat.Object) capnp.Struct {
 	o.t.Helper()
 	r, err := o.queue.Ask(schema.Queue, schema.QueuePop, vat.Payload{Pointers: 1, Objects: []vat.Object{j}, Fill: func(b capnp.Builder) { b.SetCapability(0, 0) }}).Wait(o.t.Context())

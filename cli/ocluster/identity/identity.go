@@ -31,10 +31,10 @@ import (
 type Key struct {
 	certificate tls.Certificate
 	digest      string
-	fileHash    [sha256.Size]byte // of the file's bytes: OCluster's secret for fixed services
+	fileHash    [sha256.Size]byte // hash of the key file, from which OCluster derives its service ids
 }
 
-// Load reads a key, or makes one if there is no such file.
+// Load reads a key, or generates one if the file does not exist.
 func Load(file string) (Key, error) {
 	k, err := Read(file)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -43,7 +43,7 @@ func Load(file string) (Key, error) {
 	return k, err
 }
 
-// Read reads a key from a PEM file, as OCluster has it (--capnp-secret-key-file).
+// Read reads a key from a PEM file in OCluster's format (--capnp-secret-key-file).
 func Read(file string) (Key, error) {
 	text, err := mtls.ReadSecret(file)
 	if err != nil {
@@ -75,7 +75,7 @@ func createKey(file string) (Key, error) {
 func parseKey(text []byte) (Key, error) {
 	block, _ := pem.Decode(text)
 	if block == nil {
-		return Key{}, errors.New("this is no PEM file with a private key")
+		return Key{}, errors.New("not a PEM file with a private key")
 	}
 	private, err := parsePrivateKey(block)
 	if err != nil {
@@ -118,43 +118,43 @@ func publicKeyDigest(c *x509.Certificate) string {
 	return encoding.EncodeToString(sum[:])
 }
 
-// Digest names the key in capabilities.
+// Digest identifies the key in capabilities.
 func (k Key) Digest() string { return k.digest }
 
-// Fixed is the id of a service that OCluster's scheduler has without storing it: admin, or
-// pool- and a pool's name.
+// Fixed returns the object id that OCluster's scheduler derives from its key for a built-in service:
+// "admin", or "pool-" followed by a pool's name.
 func (k Key) Fixed(name string) string {
 	mac := hmac.New(sha256.New, k.fileHash[:])
 	mac.Write([]byte(name))
 	return string(mac.Sum(nil))
 }
 
-// Serving is the configuration of the key's server. It asks for no client certificate: ids
-// are what lets a client in.
+// Serving returns the TLS configuration for a server with this key. It requests no client certificate,
+// because object ids authorize clients.
 func (k Key) Serving() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{k.certificate}}
 }
 
-// Dialing is the configuration of a client that wants the server with a key.
+// Dialing returns the TLS configuration for a client that accepts only the key with this digest.
 func Dialing(digest string) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS12,
-		InsecureSkipVerify: true, // of names, dates and authorities; VerifyConnection compares the key
+		InsecureSkipVerify: true, // skips names, dates and authorities; VerifyConnection checks the key
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if subtle.ConstantTimeCompare([]byte(publicKeyDigest(s.PeerCertificates[0])), []byte(digest)) != 1 {
-				return errors.New("the server has another key than the capability names")
+				return errors.New("the server's key does not match the capability")
 			}
 			return nil
 		},
 	}
 }
 
-// Ask returns the digest of the key that the server at an address has. Whoever can answer in
-// the server's place can name another one.
+// Ask returns the digest of the key of the server at an address. The result is not authenticated:
+// anyone who can intercept the connection can substitute a key.
 func Ask(ctx context.Context, address string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	d := tls.Dialer{Config: &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true}} // the key is what is asked for
+	d := tls.Dialer{Config: &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true}} // the key is not known yet
 	conn, err := d.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return "", fmt.Errorf("ask the gateway for its key: %w", err)

@@ -14,7 +14,7 @@ import (
 
 var encoding = base64.RawURLEncoding
 
-// URI is what a capability file holds: where an object is, and how to know its server again.
+// URI is the content of a capability file: an object's id, and its server's address and key digest.
 type URI struct {
 	Digest  string
 	Address string // host:port
@@ -40,11 +40,11 @@ func (u URI) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, u.String()) 
 // Save writes a capability file, which must not exist.
 func (u URI) Save(file string) error { return mtls.CreateSecret(file, []byte(u.Reveal()+"\n")) }
 
-// ParseURI reads what Reveal returned. Its errors do not quote it.
+// ParseURI parses the output of Reveal. Its errors never quote the text.
 func ParseURI(text string) (URI, error) {
 	u, err := url.Parse(strings.TrimSpace(text))
 	if err != nil || u.Scheme != scheme || u.User == nil {
-		return URI{}, errors.New("this is no capability: want capnp://sha-256:DIGEST@HOST:PORT/ID")
+		return URI{}, errors.New("not a capability: want capnp://sha-256:DIGEST@HOST:PORT/ID")
 	}
 	digest, _ := u.User.Password()
 	if u.User.Username() != "sha-256" || digest == "" {

@@ -1,9 +1,8 @@
-// Package schema names the interfaces of OCluster's API and their methods, as its programs
-// send them. It promises that a number never changes: they are OCluster's, not ours.
+// Package schema lists the ids of the interfaces and methods in OCluster's API. OCluster defines these
+// numbers, so they must never change.
 package schema
 
-// Submission takes jobs from one client. Persistent is what a capability that can be saved
-// has as well.
+// Submission accepts jobs from one client. Capabilities that can be saved also implement Persistent.
 const (
 	Submission uint64 = 0xf4e8a768b32a7c42
 	Submit     uint16 = 0
@@ -12,14 +11,14 @@ const (
 	Save       uint16 = 0
 )
 
-// Ticket stands for a job from its submit on.
+// Ticket represents a job from the moment it is submitted.
 const (
 	Ticket       uint64 = 0x9497c03b7ca5b27b
 	TicketJob    uint16 = 0
 	TicketCancel uint16 = 1
 )
 
-// Job stands for a job that a worker has.
+// Job represents a job that has been assigned to a worker.
 const (
 	Job       uint64 = 0xca66fd1f972efccc
 	JobLog    uint16 = 0
@@ -50,13 +49,13 @@ const (
 	PoolDrain     uint16 = 7
 )
 
-// Progress is the caller's, and is told how far a call is.
+// Progress is implemented by the caller, to receive progress reports.
 const (
 	Progress       uint64 = 0xd7529e2702cd958a
 	ProgressReport uint16 = 0
 )
 
-// Registration lets workers of a pool in. Each gets a Queue, from which it takes its jobs.
+// Registration admits the workers of a pool. Each gets a Queue, from which it pops its jobs.
 const (
 	Registration uint64 = 0xe098a12b91e35740
 	Register     uint16 = 0
@@ -66,7 +65,7 @@ const (
 	QueueSetActive uint16 = 1
 )
 
-// Worker is the worker's own object.
+// Worker is implemented by each worker.
 const (
 	Worker                 uint64 = 0xe06eedcf95bf7905
 	WorkerMetrics          uint16 = 0
@@ -74,7 +73,7 @@ const (
 	WorkerAdditionalMetric uint16 = 2
 )
 
-// The actions of a job's description, by their tag.
+// The union tags of the actions in a JobDescr.
 const (
 	ActionDocker   = 0
 	ActionObuilder = 1

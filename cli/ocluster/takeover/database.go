@@ -1,9 +1,8 @@
 // Package takeover copies an OCluster scheduler's clients, rates and paused workers to a weir
 // cluster. The capability files of OCluster's programs stay valid.
 //
-// It changes nothing of OCluster's. It writes every secret to disk before the cluster accepts it, so
-// an interrupted import can continue. It reports everything that does not fit before it changes
-// anything.
+// It does not modify OCluster's files. It writes every secret to disk before the cluster accepts it,
+// so an interrupted import can resume. It reports all incompatibilities before it changes anything.
 package takeover
 
 import (
@@ -23,7 +22,7 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// Setup is what an OCluster scheduler has in its database.
+// Setup is the content of an OCluster scheduler's database.
 type Setup struct {
 	Pools   []string
 	Clients []Client
@@ -35,11 +34,11 @@ type Setup struct {
 type Client struct {
 	Name  string
 	Hash  [sha256.Size]byte  // of its capability's object id
-	Rates map[string]float64 // by pool, where it has one of its own
+	Rates map[string]float64 // by pool; only explicitly set rates
 }
 
-// Read reads a scheduler's database. More names pools that may have had neither a worker nor
-// a rate, nor a job with a cache hint.
+// Read reads a scheduler's database. more lists additional pools: the database mentions only pools
+// that have had a worker, a rate or a job with a cache hint.
 func Read(file string, more []string) (*Setup, error) {
 	db, err := openReadOnly(file)
 	if err != nil {
@@ -63,8 +62,8 @@ func Read(file string, more []string) (*Setup, error) {
 	return s, nil
 }
 
-// openReadOnly opens a database to read it. OCluster keeps a write-ahead log beside it, which is there
-// if the scheduler runs or was killed.
+// openReadOnly opens a database for reading. A write-ahead log exists beside it if the scheduler is
+// running or was killed.
 func openReadOnly(file string) (*sql.DB, error) {
 	if _, err := os.Stat(file); err != nil {
 		return nil, err
@@ -80,7 +79,7 @@ func openReadOnly(file string) (*sql.DB, error) {
 	return sql.Open("sqlite", (&url.URL{Scheme: "file", Path: path, RawQuery: how}).String())
 }
 
-// reader keeps the first error.
+// reader runs queries and keeps the first error.
 type reader struct {
 	db  *sql.DB
 	err error
@@ -118,7 +117,7 @@ func (r *reader) readClients(s *Setup) {
 	})
 }
 
-// readRates reads rates of clients that are still there.
+// readRates reads the rates of clients that still exist.
 func (r *reader) readRates(s *Setup, pools map[string]bool) {
 	r.forEachRow("SELECT pool, user, rate FROM pool_user_rate", func(scan func(...any) error) error {
 		var pool, name string
@@ -159,8 +158,8 @@ func (r *reader) readCachedPools(pools map[string]bool) {
 	})
 }
 
-// Problems lists what does not fit into a weir cluster. Nothing can be imported until it is
-// changed.
+// Problems lists the names and rates that a weir cluster would reject. Nothing can be imported until
+// they are fixed.
 func (s *Setup) Problems() (all []error) {
 	note := func(err error) {
 		if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-// IDs are the weir capabilities for OCluster's object ids.
+// IDs maps OCluster's object ids to weir capabilities.
 type IDs struct {
 	file    string
 	Entries []Entry `json:"ids"`
@@ -25,7 +25,7 @@ type Entry struct {
 	ID   string `json:"id"`   // the gateway's object id: a secret
 }
 
-// LoadIDs reads a file that Save wrote. One that does not exist is empty.
+// LoadIDs reads a file that Save wrote. A missing file counts as empty.
 func LoadIDs(file string) (*IDs, error) {
 	ids := &IDs{file: file}
 	text, err := mtls.ReadSecret(file)
@@ -33,7 +33,7 @@ func LoadIDs(file string) (*IDs, error) {
 		return ids, nil
 	}
 	if err == nil && json.Unmarshal(text, ids) != nil { // its error could quote a secret
-		err = errors.New("this is no file that weir ocluster import has written")
+		err = errors.New("not a file written by weir ocluster import")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", file, err)
@@ -50,12 +50,12 @@ func (ids *IDs) Save() error {
 	return mtls.WriteSecret(ids.file, append(text, '\n'))
 }
 
-// WorkerFile is where the capability for weir's workers of a pool is: beside the ids.
+// WorkerFile returns the path of the capability for a pool's weir workers, next to the ids file.
 func (ids *IDs) WorkerFile(pool string) string {
 	return filepath.Join(filepath.Dir(ids.file), "worker-"+pool+".cap")
 }
 
-// Table is what a gateway needs.
+// Table returns the gateway's object ids, keyed by the SHA-256 of OCluster's.
 func (ids *IDs) Table() (map[[sha256.Size]byte]string, error) {
 	table := map[[sha256.Size]byte]string{}
 	for _, e := range ids.Entries {

@@ -18,7 +18,7 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
-// Import moves a setup to a cluster. It can be repeated: what is there already stays.
+// Import copies a setup to a cluster. It is safe to repeat: existing pools and clients are kept.
 type Import struct {
 	Setup   *Setup
 	Key     identity.Key // of OCluster's scheduler
@@ -58,7 +58,7 @@ func (m *Import) Run(ctx context.Context) error {
 	return nil
 }
 
-// importPool makes a pool with a key for secrets, and a capability for its workers.
+// importPool creates a pool with a key for secrets, and a capability for its workers.
 func (m *Import) importPool(ctx context.Context, name string) error {
 	list, err := m.Cluster.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
 	if err != nil {
@@ -97,8 +97,8 @@ func (m *Import) importPool(ctx context.Context, name string) error {
 	return m.pauseWorkers(ctx, name)
 }
 
-// workerCapability makes the capability of a pool's workers. It has a new key for secrets, or the
-// key of a pool that exists.
+// workerCapability returns the capability for a pool's workers. It holds a new key for secrets or, if
+// the pool exists, the pool's key.
 func (m *Import) workerCapability(pool string, exists bool, recipient string) (card capability.Capability, err error) {
 	what, file := "workers of pool "+pool, m.IDs.WorkerFile(pool)
 	params := map[string][]string{capability.ParamPool: {pool}}
@@ -121,7 +121,7 @@ func (m *Import) workerCapability(pool string, exists bool, recipient string) (c
 	return m.ensureCapability(what, sha256.Sum256([]byte(m.Key.Fixed("pool-"+pool))), "worker", params)
 }
 
-// loadSealKeys reads the keys of a worker capability, which must have the recipient's.
+// loadSealKeys reads the keys in a worker capability file, which must include the recipient's key.
 func loadSealKeys(file, recipient string) ([]string, error) {
 	card, err := capability.Load(file)
 	if err != nil {
@@ -136,7 +136,7 @@ func loadSealKeys(file, recipient string) ([]string, error) {
 	return nil, fmt.Errorf("the file lacks key %s", seal.KeyID(recipient))
 }
 
-// saveWorkerCapability writes the capability for weir's own workers, unless there is one.
+// saveWorkerCapability writes the capability for weir's own workers, unless the file exists.
 func (m *Import) saveWorkerCapability(pool string, card capability.Capability) error {
 	file := m.IDs.WorkerFile(pool)
 	if _, err := os.Stat(file); !errors.Is(err, os.ErrNotExist) {
@@ -183,15 +183,15 @@ func (m *Import) importClient(ctx context.Context, c Client, there bool) error {
 	return nil
 }
 
-// registerCapability has the cluster accept a capability. It knows one again that it has already.
+// registerCapability registers a capability with the cluster. Registering it twice is harmless.
 func (m *Import) registerCapability(ctx context.Context, card capability.Capability, req *pb.CreateCapabilityRequest) error {
 	req.Note, req.TokenSha256 = "imported from OCluster", client.TokenHash(card.Token())
 	_, err := m.Cluster.Admin().CreateCapability(ctx, req)
 	return err
 }
 
-// ensureCapability makes a weir capability for one of OCluster's, and writes it to disk. It returns the one
-// that an earlier run has made.
+// ensureCapability creates and saves the weir capability that replaces one of OCluster's, or returns
+// the one from an earlier run.
 func (m *Import) ensureCapability(what string, hash [sha256.Size]byte, kind string, params map[string][]string) (card capability.Capability, err error) {
 	if e := m.IDs.findEntry(what); e != nil {
 		if e.Hash != hex.EncodeToString(hash[:]) {

@@ -18,8 +18,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/clustertest"
 )
 
-// writeDatabase writes a scheduler's database and leaves its write-ahead log, as a scheduler that
-// was killed does.
+// writeDatabase writes a scheduler's database and leaves its write-ahead log behind, like a killed
+// scheduler.
 func writeDatabase(t *testing.T, statements ...string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "scheduler of 2024.db")

@@ -8,21 +8,22 @@ import (
 	"github.com/weirbuild/weir/cli/ocluster/capnp"
 )
 
-// answer is the answer to a question of the peer, until the peer has finished it.
+// answer is the state of an incoming call. It is kept until the call has returned and the peer has
+// sent Finish.
 type answer struct {
 	id        uint32
-	dependsOn *answer            // the one that it waits for
-	cancel    context.CancelFunc // of its work; nil: none runs
+	dependsOn *answer            // the answer that this call is pipelined on
+	cancel    context.CancelFunc // cancels the call's work; nil if none is running
 	finished  bool               // the peer no longer wants the results
 	returned  bool
 
 	err     error
-	content capnp.Pointer    // the results, if there are objects in them
-	objects []*exportEntry   // in them
-	waiting []*pipelinedCall // calls on them, in order
+	content capnp.Pointer    // the results, if they contain objects
+	objects []*exportEntry   // the objects in the results
+	waiting []*pipelinedCall // calls pipelined on this answer, in order
 }
 
-// pipelinedCall is a call on what another answer will hold.
+// pipelinedCall is a call on an object in the future results of another call.
 type pipelinedCall struct {
 	answer *answer
 	path   []uint16
@@ -32,7 +33,7 @@ type pipelinedCall struct {
 
 func (c *Conn) newAnswer(id uint32) (*answer, error) {
 	if c.answers[id] != nil {
-		return nil, fmt.Errorf("question %d is asked while it is still open", id)
+		return nil, fmt.Errorf("question id %d is still in use", id)
 	}
 	if len(c.answers) >= maxAnswers {
 		return nil, fmt.Errorf("%d calls are open, which is the limit", len(c.answers))
@@ -72,7 +73,7 @@ func newReturnMessage(a *answer) (*capnp.Writer, capnp.Builder) {
 	return w, r
 }
 
-// sentContent is the content of a Return with results.
+// sentContent returns the content of a Return message with results.
 func sentContent(w *capnp.Writer) capnp.Pointer {
 	return w.Message().Root().Struct().Pointer(0).Struct().Pointer(0).Struct().Pointer(0)
 }
@@ -119,7 +120,7 @@ func (c *Conn) handleCall(m *capnp.Message, s capnp.Struct) error {
 	return nil
 }
 
-// deliverPipelined delivers a call on an answer that is there.
+// deliverPipelined delivers a pipelined call once the answer that it depends on has returned.
 func (c *Conn) deliverPipelined(on *answer, p *pipelinedCall) {
 	if on.err != nil {
 		c.rejectCall(p.answer, p.call, on.err)
@@ -131,7 +132,7 @@ func (c *Conn) deliverPipelined(on *answer, p *pipelinedCall) {
 	}
 	i, ok := at.Capability()
 	if !ok || i >= len(on.objects) {
-		c.rejectCall(p.answer, p.call, errors.New("the results hold no object there"))
+		c.rejectCall(p.answer, p.call, errors.New("the results have no object at that path"))
 		return
 	}
 	c.deliverCall(on.objects[i], p.answer, p.call)
@@ -142,7 +143,7 @@ func (c *Conn) rejectCall(a *answer, call *Call, err error) {
 	c.sendReturn(a, Payload{}, err)
 }
 
-// deliverCall begins a call on an object.
+// deliverCall starts a call on an object.
 func (c *Conn) deliverCall(h *exportEntry, a *answer, call *Call) {
 	h.pins++
 	work := h.object.Call(call)
@@ -154,7 +155,7 @@ func (c *Conn) deliverCall(h *exportEntry, a *answer, call *Call) {
 	ctx, cancel := context.WithCancel(c.ctx)
 	a.cancel = cancel
 	c.activeCalls++
-	go func() { // end waits for it
+	go func() { // shutDown waits for it
 		p, err := work(ctx)
 		cancelled := ctx.Err() != nil
 		cancel()
@@ -170,7 +171,7 @@ func (c *Conn) deliverCall(h *exportEntry, a *answer, call *Call) {
 	}()
 }
 
-// sendReturn answers a question, and delivers the calls that wait for that.
+// sendReturn answers a question and delivers the calls pipelined on it.
 func (c *Conn) sendReturn(a *answer, p Payload, err error) {
 	ids := make([]uint32, len(p.Objects))
 	for i, o := range p.Objects {
@@ -191,7 +192,7 @@ func (c *Conn) sendReturn(a *answer, p Payload, err error) {
 	default:
 		setPayload(r, 0, p, ids)
 	}
-	if a.finished && err == nil && len(p.Objects) > 0 { // for the calls that wait
+	if a.finished && err == nil && len(p.Objects) > 0 { // pipelined calls still need the results
 		own, b := newReturnMessage(a)
 		setPayload(b, 0, p, ids)
 		a.content = sentContent(own)
@@ -213,7 +214,7 @@ func (c *Conn) sendReturn(a *answer, p Payload, err error) {
 	}
 }
 
-// removeAnswer ends an answer that is both returned and finished.
+// removeAnswer removes an answer that is both returned and finished.
 func (c *Conn) removeAnswer(a *answer) {
 	delete(c.answers, a.id)
 	for _, h := range a.objects {
@@ -242,7 +243,8 @@ func (c *Conn) handleFinish(s capnp.Struct) error {
 	return nil
 }
 
-// cancelUnwanted cancels an answer that nobody waits for any more, nor any call on it.
+// cancelUnwanted cancels a finished answer once no pipelined call needs it, and then the answers that
+// it depends on.
 func (c *Conn) cancelUnwanted(a *answer) {
 	for a != nil && a.finished && !a.returned {
 		for _, p := range a.waiting {
@@ -250,7 +252,7 @@ func (c *Conn) cancelUnwanted(a *answer) {
 				return
 			}
 		}
-		if a.cancel != nil { // its work ends soon, and answers
+		if a.cancel != nil { // the work will stop soon and send the Return
 			a.cancel()
 			return
 		}

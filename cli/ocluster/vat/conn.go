@@ -14,15 +14,15 @@ import (
 	"github.com/weirbuild/weir/cli/ocluster/capnp"
 )
 
-// Limits of what a peer can make a connection hold.
+// Limits on the resources that a peer can hold.
 const (
 	maxAnswers        = 100_000   // open calls
 	maxExports        = 100_000   // objects
-	maxPipelinedBytes = 64 << 20  // bytes of calls that wait for the answer to another
-	maxUnsent         = 128 << 20 // bytes that the peer has not taken
+	maxPipelinedBytes = 64 << 20  // total size of waiting pipelined calls
+	maxUnsent         = 128 << 20 // bytes queued for the peer
 
-	bootstrapTimeout = time.Minute     // of the connection's begin
-	writeTimeout     = 2 * time.Minute // one write
+	bootstrapTimeout = time.Minute     // from connecting to the first question
+	writeTimeout     = 2 * time.Minute // for each write
 )
 
 // Conn is a connection. Its tables belong to the goroutine in Run.
@@ -34,14 +34,14 @@ type Conn struct {
 	messages chan *capnp.Message
 	mail     *mailbox
 
-	ctx  context.Context // of all work
+	ctx  context.Context // parent of every call's context
 	stop context.CancelCauseFunc
 
 	broken         error // why the connection must end
-	closed         bool  // it has ended
-	used           bool  // something was asked for
-	activeCalls    int   // pieces of work that run
-	pipelinedBytes int   // bytes of calls that wait
+	closed         bool  // the connection has ended
+	used           bool  // either side has asked a question
+	activeCalls    int   // calls whose work is running
+	pipelinedBytes int   // total size of waiting pipelined calls
 
 	answers   map[uint32]*answer
 	objects   map[Object]*exportEntry
@@ -51,8 +51,8 @@ type Conn struct {
 	imports   map[uint32]*importEntry
 }
 
-// New returns a connection over a socket, which it will close. Restore finds the object that
-// a capability's id stands for; it must not block. nil: nothing is served.
+// New returns a connection that takes ownership of socket. restore returns the object for a
+// capability's id, and must not block. If it is nil, no objects are served.
 func New(socket net.Conn, restore func(id string) (Object, error)) *Conn {
 	ctx, stop := context.WithCancelCause(context.Background())
 	if restore == nil {
@@ -65,7 +65,7 @@ func New(socket net.Conn, restore func(id string) (Object, error)) *Conn {
 	}
 }
 
-// Context ends with the connection. Its cause says how: ErrLost where the peer hung up.
+// Context is cancelled when the connection ends. Its cause is ErrLost if the peer hung up.
 func (c *Conn) Context() context.Context { return c.ctx }
 
 // Break ends the connection, and tells the peer why.
@@ -73,8 +73,8 @@ func (c *Conn) Break(why error) {
 	c.mail.put(func() { c.broken = cmp.Or(c.broken, why) })
 }
 
-// Run serves the connection until it is lost or ctx ends. When it returns, no work of the
-// connection runs, and all objects are released. It returns nil if the peer hung up.
+// Run serves the connection until it is lost or ctx ends. When it returns, all calls have ended and
+// all objects are released. It returns nil if the peer hung up.
 func (c *Conn) Run(ctx context.Context) error {
 	var threads sync.WaitGroup
 	ended := make(chan error, 2)
@@ -84,7 +84,7 @@ func (c *Conn) Run(ctx context.Context) error {
 	if err != nil {
 		w, abort := newMessage(tagAbort, 1, 1)
 		abort.SetText(0, err.Error())
-		_ = c.sender.send(w.Bytes()) // a peer that does not read is not told
+		_ = c.sender.send(w.Bytes()) // best effort: the peer may not be reading
 	}
 	c.stop(cmp.Or(err, ErrLost))
 	c.sender.close(c.socket)
@@ -136,7 +136,7 @@ func (c *Conn) runEventLoop(ctx context.Context, ended <-chan error) error {
 	return c.broken
 }
 
-// shutDown lets the work end, and releases everything.
+// shutDown fails open questions, waits for running calls and releases all objects.
 func (c *Conn) shutDown() {
 	c.closed = true
 	for _, q := range c.questions {
@@ -152,8 +152,8 @@ func (c *Conn) shutDown() {
 	}
 }
 
-// send sends a message, or breaks the connection. Once the connection must end, it sends
-// nothing: the peer would take the error of an interrupted call for its answer.
+// send queues a message, and breaks the connection if that fails. A broken connection sends nothing,
+// because the peer would mistake the error of an interrupted call for its result.
 func (c *Conn) send(w *capnp.Writer) {
 	if c.broken == nil && !c.closed {
 		c.broken = c.sender.send(w.Bytes())

@@ -1,9 +1,13 @@
 // Package vat is one side of a Cap'n Proto RPC connection: it serves objects to its peer and
 // calls the peer's.
 //
-// It promises that calls reach an object in the order in which the peer made them, those on
-// results that are still to come included; that each question gets exactly one answer; and
-// that an object learns once when its peer no longer has it, also when the connection is lost.
-// All that a peer can make it hold is limited: beyond the limits it ends the connection, and
-// says why. It sends no promises, and refuses to pass one peer's objects on to another.
+// Calls reach an object in the order in which the peer made them, including pipelined calls. Each
+// question gets exactly one answer. An object is released exactly once, when the peer drops it or the
+// connection is lost. The resources that a peer can hold are limited; if it exceeds a limit, the
+// connection is aborted with the reason. The package exports no promises, and does not pass one peer's
+// objects on to another.
+//
+// It does not use go-capnp, because that library (as of the v3.1 alpha) ignores the object id in a
+// Bootstrap message. OCluster's capabilities depend on that id: it selects the object and is the
+// client's secret. Only the library's codec, the equivalent of package capnp, would be usable.
 package vat

@@ -2,11 +2,11 @@ package vat
 
 import "fmt"
 
-// exportEntry counts who has an object.
+// exportEntry counts the references to a local object.
 type exportEntry struct {
 	object Object
-	id     uint32 // while the peer has it
-	count  uint32 // references that the peer has
+	id     uint32 // export id; valid while count > 0
+	count  uint32 // references held by the peer
 	pins   int    // answers and calls that use it
 }
 
@@ -25,7 +25,7 @@ func (c *Conn) unpinObject(h *exportEntry) {
 	c.releaseIfUnused(h)
 }
 
-// releaseIfUnused releases an object that nobody has any more.
+// releaseIfUnused releases an object that has no references left.
 func (c *Conn) releaseIfUnused(h *exportEntry) {
 	if h.pins == 0 && h.count == 0 && c.objects[h.object] == h {
 		delete(c.objects, h.object)
@@ -47,11 +47,11 @@ func (c *Conn) exportObject(h *exportEntry) uint32 {
 	return h.id
 }
 
-// releaseExport takes references from the peer.
+// releaseExport drops count of the peer's references to an object.
 func (c *Conn) releaseExport(id, count uint32) error {
 	h := c.exports[id]
 	if h == nil || count > h.count {
-		return fmt.Errorf("the peer releases object %d more often than it had it", id)
+		return fmt.Errorf("the peer released more references to object %d than it held", id)
 	}
 	if h.count -= count; h.count == 0 {
 		delete(c.exports, id)

@@ -2,7 +2,7 @@ package vat
 
 import "sync"
 
-// mailbox holds what Run is to do for others. Whoever puts something into it never waits.
+// mailbox queues functions for the goroutine in Run to call. Adding one never blocks.
 type mailbox struct {
 	wake chan struct{}
 
@@ -13,7 +13,7 @@ type mailbox struct {
 
 func newMailbox() *mailbox { return &mailbox{wake: make(chan struct{}, 1)} }
 
-// put returns false if nobody will do it any more.
+// put queues f. It returns false if the mailbox is closed.
 func (b *mailbox) put(f func()) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -28,7 +28,7 @@ func (b *mailbox) put(f func()) bool {
 	return true
 }
 
-// runPending does everything that is there, and returns whether there was something.
+// runPending calls all queued functions and reports whether there were any.
 func (b *mailbox) runPending() bool {
 	b.mu.Lock()
 	todo := b.todo
@@ -40,7 +40,7 @@ func (b *mailbox) runPending() bool {
 	return len(todo) > 0
 }
 
-// close does what is left, and takes no more.
+// close calls the remaining functions and rejects new ones.
 func (b *mailbox) close() {
 	for !b.closeIfEmpty() {
 		b.runPending()

@@ -20,11 +20,11 @@ const (
 	tagDisembargo    = 13
 )
 
-// keepCapsBit is the bit of Return and Finish that says that the capabilities in the parameters, or
-// in the results, are not released by it.
+// keepCapsBit is the bit in Return and Finish that is set if the message does not release the
+// capabilities in the parameters or results.
 const keepCapsBit = 32
 
-// newMessage begins a message with a body of that size.
+// newMessage starts a message with a body of the given size.
 func newMessage(tag uint16, data, pointers int) (*capnp.Writer, capnp.Builder) {
 	w, root := capnp.NewWriter(1, 1)
 	root.SetUint16(0, tag)
@@ -59,16 +59,16 @@ func setCapTable(payload capnp.Builder, ids []uint32) {
 	}
 }
 
-// Who hosts a capability, by the tag of its descriptor.
+// Tags of capability descriptors.
 const (
 	hostedBySender   = 1
 	promisedBySender = 2
 )
 
-// target is what a call is made on.
+// target is the receiver of a call.
 type target struct {
 	export uint32
-	answer *uint32 // nil: the export
+	answer *uint32 // nil: the target is an export
 	path   []uint16
 }
 

@@ -10,24 +10,24 @@ import (
 // Object is a capability that this side serves. Its methods are called one at a time for each
 // connection, and must not block.
 type Object interface {
-	// Call begins a call. What takes time it leaves to the work that it returns.
+	// Call starts a call. Anything slow belongs in the returned Work.
 	Call(*Call) Work
-	// Released is called once the peer has neither the object nor a call on it.
+	// Released is called once the peer has no references to the object and no open calls on it.
 	Released()
 }
 
-// Work does a call, in a goroutine of its own. It must end soon after ctx does: then the
-// caller has given up, or the connection is lost.
+// Work carries out a call in its own goroutine. It must return soon after ctx is cancelled, which
+// means that the caller has given up or the connection is lost.
 type Work func(ctx context.Context) (Payload, error)
 
-// Payload is a struct that travels as parameters or results, with capabilities.
+// Payload holds the parameters or results of a call: a struct and its capabilities.
 type Payload struct {
 	Data, Pointers int                 // the struct's size in words
 	Fill           func(capnp.Builder) // nil: it stays empty
-	Objects        []Object            // those that Fill sets by their index
+	Objects        []Object            // Fill refers to these by index
 }
 
-// Done is the work of a call that is already answered.
+// Done returns a Work that yields the given result at once.
 func Done(p Payload, err error) Work {
 	return func(context.Context) (Payload, error) { return p, err }
 }
@@ -55,7 +55,7 @@ func takeRef(refs []*Ref, p capnp.Pointer) *Ref {
 	return r
 }
 
-// Kind says what an exception means.
+// Kind classifies an exception.
 type Kind uint16
 
 // The kinds of exception.
@@ -66,7 +66,7 @@ const (
 	Unimplemented
 )
 
-// Exception is an error that travels.
+// Exception is an error that is sent to or received from the peer.
 type Exception struct {
 	Kind   Kind
 	Reason string
@@ -86,7 +86,7 @@ func exceptionOf(err error) *Exception {
 	return &Exception{Failed, err.Error()}
 }
 
-// NoMethod is the work of a call that an object does not know.
+// NoMethod returns a Work that rejects an unknown method.
 func NoMethod(c *Call) Work {
 	return Done(Payload{}, &Exception{Unimplemented, "this object has no such method"})
 }

@@ -7,23 +7,22 @@ import (
 	"github.com/weirbuild/weir/cli/ocluster/capnp"
 )
 
-// importEntry is an object of the peer.
+// importEntry counts the references to one of the peer's objects.
 type importEntry struct {
 	received uint32 // how often the peer has sent it
-	refs     int    // that are still in use
+	refs     int    // Refs not yet released
 }
 
-// Ref is an object of the peer, or one that an answer will hold.
+// Ref refers to one of the peer's objects, or to an object in the future results of a question.
 type Ref struct {
 	conn     *Conn
 	id       uint32
-	question *Question // nil: it is there
-	path     []uint16  // to it in the results
+	question *Question // nil: the object is already imported
+	path     []uint16  // where the object is in the results
 	released bool
 }
 
-// importCapTable takes the capabilities that came with a message. Those that are no objects of the
-// peer are nil.
+// importCapTable imports the capabilities of a message. Entries that the peer does not host are nil.
 func (c *Conn) importCapTable(table capnp.Pointer) []*Ref {
 	var refs []*Ref
 	for d := range table.Structs() {
@@ -45,7 +44,7 @@ func (c *Conn) importCapability(d capnp.Struct) *Ref {
 	return &Ref{conn: c, id: id}
 }
 
-// releaseRefs releases those that nobody took.
+// releaseRefs releases the references that were not taken out of refs.
 func (c *Conn) releaseRefs(refs []*Ref) {
 	for i, r := range refs {
 		if r != nil {
@@ -71,15 +70,15 @@ func (c *Conn) releaseRef(r *Ref) {
 	c.send(w)
 }
 
-// Release gives an object back to the peer. It does nothing to one that an answer will hold:
-// closing the question does.
+// Release drops the reference. It has no effect on a pipelined reference, which is released by closing
+// its question.
 func (r *Ref) Release() {
 	if r != nil && r.question == nil {
 		r.conn.mail.put(func() { r.conn.releaseRef(r) })
 	}
 }
 
-// handleResolve handles the news that a promise has become an object. The promise goes on to work.
+// handleResolve releases the object that a promise resolved to. Calls keep going through the promise.
 func (c *Conn) handleResolve(s capnp.Struct) {
 	if s.Uint16(4) != 0 {
 		return
@@ -110,7 +109,7 @@ type Results struct {
 // Capability returns an object from the results, or nil. The caller must release it.
 func (r *Results) Capability(p capnp.Pointer) *Ref { return takeRef(r.refs, p) }
 
-// Bootstrap asks for the object that an id stands for. Close the question in the end.
+// Bootstrap requests the object with an id. The caller must close the question.
 func (c *Conn) Bootstrap(id string) *Question {
 	return c.sendQuestion(func(q *Question) *capnp.Writer {
 		w, b := newMessage(tagBootstrap, 1, 1)
@@ -120,7 +119,7 @@ func (c *Conn) Bootstrap(id string) *Question {
 	})
 }
 
-// Ask calls a method without waiting for the answer. Close the question in the end.
+// Ask calls a method without waiting for the answer. The caller must close the question.
 func (r *Ref) Ask(of uint64, method uint16, p Payload) *Question {
 	return r.conn.sendQuestion(func(q *Question) *capnp.Writer {
 		ids := make([]uint32, len(p.Objects))
@@ -158,8 +157,8 @@ func (c *Conn) sendQuestion(write func(*Question) *capnp.Writer) *Question {
 	return q
 }
 
-// Ref is the object at a path of pointer fields in the results. It can be called before the
-// results are there, until the question is closed.
+// Ref returns the object at a path of pointer fields in the results. It can be called before the
+// results arrive, and until the question is closed.
 func (q *Question) Ref(path ...uint16) *Ref { return &Ref{conn: q.conn, question: q, path: path} }
 
 func (q *Question) setResult(r *Results, err error) {
@@ -181,8 +180,8 @@ func (q *Question) Wait(ctx context.Context) (*Results, error) {
 	}
 }
 
-// Close tells the peer that the results are not needed any more, which cancels a call that
-// runs. It releases the objects that nobody took out of them.
+// Close tells the peer that the results are no longer needed, which cancels a running call. It
+// releases the objects that were not taken from the results.
 func (q *Question) Close() {
 	c := q.conn
 	c.mail.put(func() {
@@ -228,7 +227,7 @@ func (r *Ref) Call(ctx context.Context, of uint64, method uint16, p Payload, rea
 func (c *Conn) handleReturn(s capnp.Struct) error {
 	q := c.questions[s.Uint32(0)]
 	if q == nil {
-		return errors.New("an answer came to a question that was not asked")
+		return errors.New("received an answer to an unknown question")
 	}
 	for _, h := range q.params {
 		if !s.Bit(keepCapsBit) {
@@ -254,7 +253,7 @@ func (c *Conn) handleReturn(s capnp.Struct) error {
 	return nil
 }
 
-// handleUnimplemented handles a message of ours that the peer does not know.
+// handleUnimplemented handles the peer's reply that it does not support one of our messages.
 func (c *Conn) handleUnimplemented(s capnp.Struct) error {
 	if tag := s.Uint16(0); tag != tagCall && tag != tagBootstrap {
 		return nil

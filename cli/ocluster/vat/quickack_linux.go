@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// withQuickAck makes a connection acknowledge at once what it reads. OCaml's programs write each
-// message alone and leave Nagle's algorithm on: each would wait 40 ms for its predecessor.
+// withQuickAck disables delayed ACKs on a connection. OCaml's programs write each message separately
+// and leave Nagle's algorithm on, so each message would wait 40 ms for the ACK of the previous one.
 func withQuickAck(c net.Conn) net.Conn {
 	if tcp, ok := c.(*net.TCPConn); ok {
 		return quickAckConn{tcp}
@@ -21,7 +21,7 @@ type quickAckConn struct{ *net.TCPConn }
 func (c quickAckConn) Read(b []byte) (int, error) {
 	n, err := c.TCPConn.Read(b)
 	if raw, e := c.SyscallConn(); e == nil {
-		_ = raw.Control(func(fd uintptr) { // without it all works, but slowly
+		_ = raw.Control(func(fd uintptr) { // a failure only costs speed
 			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_QUICKACK, 1)
 		})
 	}

@@ -4,5 +4,5 @@ package vat
 
 import "net"
 
-// withQuickAck returns the connection as it is: only Linux can be told to acknowledge at once.
+// withQuickAck returns c unchanged, since only Linux has TCP_QUICKACK.
 func withQuickAck(c net.Conn) net.Conn { return c }

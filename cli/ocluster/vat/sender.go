@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// sender writes messages, so that nobody else waits for the peer.
+// sender writes messages in its own goroutine, so that a slow peer blocks nothing else.
 type sender struct {
 	wake chan struct{}
 
@@ -24,7 +24,7 @@ func (s *sender) send(message []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.unsent > maxUnsent {
-		return fmt.Errorf("the peer does not read: %d bytes wait for it", s.unsent)
+		return fmt.Errorf("the peer is not reading: %d bytes are queued", s.unsent)
 	}
 	s.queue = append(s.queue, message)
 	s.unsent += len(message)
@@ -39,12 +39,12 @@ func (s *sender) wakeUp() {
 	}
 }
 
-// close lets the sender end once it has sent everything, or after a moment.
+// close makes the sender stop once it has sent everything, or after a second.
 func (s *sender) close(socket net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closing = true
-	_ = socket.SetWriteDeadline(time.Now().Add(time.Second)) // a socket without one is closed already
+	_ = socket.SetWriteDeadline(time.Now().Add(time.Second)) // fails only if the socket is already closed
 	s.wakeUp()
 }
 
@@ -83,7 +83,7 @@ func (s *sender) writeMessage(w *bufio.Writer, socket net.Conn, m []byte) error 
 	s.mu.Lock()
 	s.unsent -= len(m)
 	if !s.closing {
-		_ = socket.SetWriteDeadline(time.Now().Add(writeTimeout)) // a socket that fails here fails below
+		_ = socket.SetWriteDeadline(time.Now().Add(writeTimeout)) // if this fails, so does the write
 	}
 	s.mu.Unlock()
 	_, err := w.Write(m)

@@ -15,20 +15,19 @@ const (
 	maxConns         = 4096
 )
 
-// keepAlive finds a dead peer within half a minute, which is sooner than the peer finds a
-// dead server.
+// keepAlive detects a dead peer within half a minute, sooner than the peer detects a dead server.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 3}
 
-// Listen listens for connections that Serve will take.
+// Listen returns a listener for Serve.
 func Listen(address string) (net.Listener, error) {
 	config := net.ListenConfig{KeepAliveConfig: keepAlive}
 	return config.Listen(context.Background(), "tcp", address)
 }
 
-// Serve gives each connection that comes to handle, in a goroutine of its own, until ctx
-// ends. It waits for all of them, and closes the listener.
+// Serve calls handle in a new goroutine for each connection, until ctx ends. It closes the listener
+// and waits for all handlers.
 func Serve(ctx context.Context, l net.Listener, config *tls.Config, handle func(net.Conn)) error {
-	defer context.AfterFunc(ctx, func() { _ = l.Close() })() // Accept tells
+	defer context.AfterFunc(ctx, func() { _ = l.Close() })() // unblocks Accept
 	var serving sync.WaitGroup
 	defer serving.Wait()
 	room := make(chan struct{}, maxConns)
@@ -39,7 +38,7 @@ func Serve(ctx context.Context, l net.Listener, config *tls.Config, handle func(
 			return nil
 		case errors.Is(err, net.ErrClosed):
 			return err
-		case err != nil: // out of files, or the peer has left already
+		case err != nil: // out of file descriptors, or the peer has already left
 			select {
 			case <-ctx.Done():
 			case <-time.After(100 * time.Millisecond):

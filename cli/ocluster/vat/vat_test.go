@@ -18,8 +18,8 @@ import (
 	"github.com/weirbuild/weir/cli/ocluster/capnp"
 )
 
-// node is an object with children: method 0 returns one, 1 tells its name, 2 waits until it
-// is cancelled, 3 fails, 4 calls what it was given. It notes what happens.
+// node is a test object that logs its events. Method 0 returns a child, 1 returns its name, 2 blocks
+// until cancelled, 3 fails, and 4 calls the object that it is given.
 type node struct {
 	notes *eventLog
 	name  string
@@ -155,7 +155,7 @@ func TestPipelinedCalls(t *testing.T) {
 			t.Errorf("%v, %v; want %s", r, err, want)
 		}
 	}
-	if _, err := nothing.Wait(t.Context()); err == nil || !strings.Contains(err.Error(), "no object there") {
+	if _, err := nothing.Wait(t.Context()); err == nil || !strings.Contains(err.Error(), "no object at that path") {
 		t.Errorf("a call on a field without an object: %v", err)
 	}
 	want := []string{"call root a", "call root/a first", "call root/a b", "call root/a/b third"}
@@ -193,7 +193,7 @@ func TestCancelling(t *testing.T) {
 	n := newEventLog()
 	client, _ := connectPair(t, &node{notes: n, name: "root", gate: make(chan struct{})})
 	root := client.Bootstrap("root").Ref()
-	// A call whose results others still want goes on.
+	// A call keeps running while pipelined calls need its results.
 	child := root.Ask(1, 0, textOf("a"))
 	on := child.Ref(1).Ask(1, 1, Payload{})
 	child.Close()
@@ -273,8 +273,8 @@ func TestBreakSendsAbortAndNoAnswers(t *testing.T) {
 	})
 }
 
-// recordedMessages is how an OCluster client begins: it asks for an object, submits a job to it, and
-// asks for the job of the ticket that is still to come.
+// recordedMessages are the first messages of an OCluster client: a bootstrap, a submit, and a
+// pipelined request for the ticket's job.
 var recordedMessages = []string{
 	`0000000008000000000000000100010008000000000000000000000001000100000000000000000001000000aa0000003132333435363738
 	39303132333435363738393000000000`,
@@ -379,7 +379,7 @@ func feedConn(b []byte) {
 	sides.Wait()
 }
 
-// Whatever a peer sends, the connection ends well.
+// Whatever a peer sends, the connection ends cleanly.
 func TestDamagedPeer(t *testing.T) {
 	good := recordedBytes(t)
 	r := rand.New(rand.NewPCG(3, 4))
