@@ -1,9 +1,8 @@
-// Package cachehints remembers what builds with a cache hint have left in this worker's
-// caches.
+// Package cachehints tracks which of this worker's caches belong to each cache hint.
 //
-// When that is gone, it reports the hint until the cluster acknowledges it, also after a
-// restart. It remembers a limited number of hints. It knows no caches itself: executors
-// say whether something still exists.
+// When a cache is gone, it reports the hint until the cluster acknowledges it, even across restarts.
+// It remembers a limited number of hints. It does not inspect caches itself: executors report whether
+// a cache still exists.
 package cachehints
 
 import (
@@ -27,7 +26,7 @@ import (
 // worker for it until it forgets the hint, too.
 const maxHints = 10_000
 
-// Record holds a worker's cache hints. It is safe for concurrent use; only Look and Store
+// Record holds a worker's cache hints. It is safe for concurrent use; only CheckCaches and Store
 // may take long.
 type Record struct {
 	path     string
@@ -38,7 +37,7 @@ type Record struct {
 	changed bool // since it was stored
 }
 
-// entry is what the builds with one hint have left.
+// entry identifies the cache that builds with one hint have left.
 type entry struct {
 	Hint  string `json:"hint"`
 	Lease uint64 `json:"lease"`          // the latest
@@ -55,9 +54,9 @@ type storedFile struct {
 	Hints   []entry `json:"hints"`
 }
 
-// Open reads the record from a file. kept says whether what a kind of job left under a
-// name still exists. After an error, the record is empty but usable, unless the error is
-// a *format.NewerError: then the file must not be overwritten.
+// Open reads the record from a file. kept reports whether the named cache of a job kind still exists.
+// After an error, the record is empty but usable, unless the error is a *format.NewerError: then the
+// file must not be overwritten.
 func Open(path string, kept func(kind, name string) bool) (*Record, error) {
 	b := &Record{path: path, isCached: kept, hints: map[string]entry{}}
 	text, err := os.ReadFile(path)
@@ -96,9 +95,9 @@ func decodeFile(path string, text []byte) (all []entry, err error) {
 	return s.Hints, err
 }
 
-// Ended records that an attempt with a hint has ended, and what it left. An empty name
-// means that this is unknown: then what an earlier job of the same kind left still
-// counts, but that of another kind does not.
+// Ended records that an attempt with a hint has ended, and the name of the cache that it left. An
+// empty name means that the cache is unknown: an earlier entry is then kept only if its job was of the
+// same kind.
 func (b *Record) Ended(hint string, lease uint64, kind, name string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -130,7 +129,7 @@ func (b *Record) forgetOldest() {
 	maps.DeleteFunc(b.hints, func(_ string, r entry) bool { return r.Lease <= last })
 }
 
-// Look checks what still exists, and reports whether something new is gone.
+// Look checks which caches still exist, and reports whether any have disappeared since the last check.
 func (b *Record) Look() (news bool) {
 	b.mu.Lock()
 	all := slices.Collect(maps.Values(b.hints))

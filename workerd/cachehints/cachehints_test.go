@@ -9,7 +9,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// cache stands for all that executors keep.
+// cache stands in for the executors' caches.
 type cache map[string]bool
 
 func (c cache) kept(kind, name string) bool { return c[kind+" "+name] }
@@ -31,8 +31,8 @@ func prunedHints(b *Record) (all []string) {
 	return all
 }
 
-// What was pruned is told with the latest lease, until that is noted, also after a
-// restart; a build that came after it is not forgotten with it.
+// A pruned hint is reported with its latest lease until it is acknowledged, even across a restart. The
+// acknowledgement does not remove the entry of a later build.
 func TestPrunedHintsAreReported(t *testing.T) {
 	path, c := filepath.Join(t.TempDir(), "remains.json"), cache{"obuilder r1": true, "command clone": true}
 	b := open(t, path, c)

@@ -23,11 +23,11 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// Config says where checkouts are, and who makes them.
+// Config holds the settings of an Area.
 type Config struct {
 	WorkDir string // for checkouts; only its user can list it
 	Source  *gitsource.Source
-	JobUser *supervise.User // who checks out; nil: the worker's own user
+	JobUser *supervise.User // runs the checkout; nil: the worker's own user
 	Log     hclog.Logger    // nil: nothing is logged
 }
 
@@ -127,8 +127,8 @@ func (a *Attempt) Fill(ctx context.Context, git *pb.GitContext, seesGit bool, ou
 	return nil
 }
 
-// chownToJobUser gives the directory to the job user. It changes the top directory last, so that nobody
-// else can reach the files below before.
+// chownToJobUser gives the directory to the job user. It changes the top directory last, so that
+// nobody else can reach the files below until they are all changed.
 func (a *Attempt) chownToJobUser() error {
 	user := a.cfg.JobUser
 	if user == nil {

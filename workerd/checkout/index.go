@@ -134,7 +134,7 @@ func indexChecksum(body []byte, size int) []byte {
 	return sum[:]
 }
 
-// readRegular reads a file, but no link, and no pipe that would block.
+// readRegular reads a regular file. It refuses symbolic links, and pipes, which would block.
 func readRegular(root *os.Root, name string) ([]byte, error) {
 	info, err := root.Lstat(name)
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
 
-// traverseOnlyMode lets the job user pass through a directory to its checkout, and see nothing else.
-// Every release has given it to its work directories.
+// traverseOnlyMode lets the job user traverse a directory to its checkout without listing it. Every
+// release has used this mode for its work directories.
 const traverseOnlyMode = 0o711
 
 var (
@@ -105,7 +105,7 @@ func wasUsed(dir string, proves func(path string) bool) bool {
 }
 
 func listPaths(dir string) (paths []string) {
-	entries, _ := os.ReadDir(dir) // what cannot be listed proves nothing
+	entries, _ := os.ReadDir(dir) // an unreadable directory counts as empty
 	for _, e := range entries {
 		paths = append(paths, filepath.Join(dir, e.Name()))
 	}

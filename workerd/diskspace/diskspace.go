@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Reserve allocates a file's blocks up to an offset without changing its size. It
-// returns how far they are allocated now: the largest offset if the file system cannot
-// reserve space, so that nobody asks again.
+// Reserve allocates a file's blocks up to an offset without changing its size, and returns the offset
+// reached. If the file system cannot reserve space, it returns the largest offset, so that callers do
+// not try again.
 func Reserve(f *os.File, upTo int64) (kept int64, err error) {
 	for {
 		err := unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, upTo)
@@ -29,8 +29,7 @@ func Reserve(f *os.File, upTo int64) (kept int64, err error) {
 	}
 }
 
-// IsFull reports whether an error says that a disk, or the user's share of it, is
-// full.
+// IsFull reports whether an error means that a disk is full or a quota is exceeded.
 func IsFull(err error) bool {
 	return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT)
 }
@@ -45,16 +44,16 @@ func Usage(dir string) (free, size int64, err error) {
 	return int64(st.Bavail) * st.Bsize, int64(st.Blocks) * st.Bsize, nil
 }
 
-// Full says that a directory's disk is nearly full, which may explain an error; "" if it
-// is not.
+// Full returns a message if a directory's disk is nearly full, which may explain an error, and ""
+// otherwise.
 func Full(dir string) string { return Short(dir, 1<<20) }
 
-// Short says what is wrong if a directory's disk has fewer than least bytes free for
-// users other than root, or as small a share of its inodes; "" if nothing is.
+// Short returns a message if a directory's disk has fewer than least bytes free for users other than
+// root, or an equally small share of its inodes. Otherwise it returns "".
 func Short(dir string, least int64) string {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); errors.Is(err, unix.ENOENT) {
-		return "" // its user creates it, or reports the error
+		return "" // the code that uses the directory creates it or reports the error
 	} else if err != nil {
 		return fmt.Sprintf("cannot read the free space of %s: %v", dir, err)
 	}

@@ -69,7 +69,7 @@ func TestReserveOnAFullDisk(t *testing.T) {
 	})
 }
 
-// What was full only for a while is told too.
+// A disk that was full only briefly is reported too.
 func TestFullDuring(t *testing.T) {
 	disktest.Disk(t, 100<<20, func(t *testing.T, dir string) {
 		synctest.Test(t, func(t *testing.T) {

@@ -27,7 +27,7 @@ type Cache struct {
 // Pruner is the disk pruner: it keeps space free on the disks of caches. When a disk runs
 // short, it prunes all caches there, least recently used data first, and no new job should
 // start until enough is free. If running jobs use the rest, it prunes again as they end.
-// If other files fill the disk, jobs go on as long as Least is free.
+// If other files fill the disk, jobs keep running as long as MinFree bytes are free.
 type Pruner struct {
 	Caches  []Cache
 	Least   int64      // bytes that must always be free on each cache's disk
@@ -35,7 +35,7 @@ type Pruner struct {
 	Log     hclog.Logger
 	Took    func(time.Duration) // called with the time for which no job could start; may be nil
 
-	futileAt time.Time // when pruning everything last freed too little; zero: not since enough was free
+	futileAt time.Time // when pruning everything last freed too little; reset once enough is free
 
 	mu  sync.Mutex
 	why string
@@ -55,10 +55,10 @@ const (
 	pruneTimeout = 10 * time.Minute
 )
 
-// pruneAges are the times without use after which data is pruned, one after another.
+// pruneAges are the idle times above which data is pruned, in successive passes.
 var pruneAges = []time.Duration{7 * 24 * time.Hour, 24 * time.Hour, time.Hour, 0}
 
-// Why says why no new job should start; "" if one may. It never waits.
+// Why returns the reason why no new job should start, or "". It never blocks.
 func (p *Pruner) Why() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -110,12 +110,12 @@ func (p *Pruner) pruneUntilFree(ctx context.Context, changed func()) {
 	}
 }
 
-// hasMinFree reports whether at least Least is free on each disk.
+// hasMinFree reports whether each disk has MinFree bytes free.
 func (p *Pruner) hasMinFree() bool {
 	return !slices.ContainsFunc(p.Caches, func(c Cache) bool { return Short(c.Dir, p.Least) != "" })
 }
 
-// waitForChange waits until enough is free, or at least Least, or a job has ended and may have
+// waitForChange waits until enough is free, or MinFree is reached, or a job has finished and may have
 // left something to prune.
 func (p *Pruner) waitForChange(ctx context.Context, running int) {
 	hasLeast := p.hasMinFree()
@@ -166,7 +166,8 @@ func (p *Pruner) setReason(why string, changed func()) {
 	}
 }
 
-// findShortage says what the first full disk lacks, and names the caches on all full disks.
+// findShortage describes the first disk that is short of space, and names the caches on all such
+// disks.
 func (p *Pruner) findShortage() (why, caches string) {
 	var names []string
 	for _, c := range p.Caches {
@@ -177,7 +178,7 @@ func (p *Pruner) findShortage() (why, caches string) {
 	return why, strings.Join(names, ", ")
 }
 
-// cacheShortage says what a cache's disk lacks; "" if it has enough.
+// cacheShortage describes what a cache's disk lacks, or returns "" if it has enough.
 func (p *Pruner) cacheShortage(c Cache) string {
 	bytes, inodes, err := FreePercent(c.Dir)
 	wanted := p.requiredFreePercent(c)

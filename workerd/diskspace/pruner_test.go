@@ -53,15 +53,15 @@ func (s *fakeCache) changed() {
 	s.told = append(s.told, s.Why())
 }
 
-// setState changes the job and what pruning says.
+// setState sets the number of running jobs and the error that pruning returns.
 func (s *fakeCache) setState(running int, fault error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.running, s.fault = running, fault
 }
 
-// expectAfter checks how often the cache was pruned some time later, and what was told since
-// the last call.
+// expectAfter waits for d, then checks how often the cache was pruned and which reasons were reported
+// since the last call.
 func (s *fakeCache) expectAfter(t *testing.T, d time.Duration, pruned int, told ...string) {
 	t.Helper()
 	<-time.After(d)
@@ -110,8 +110,8 @@ func TestPruner(t *testing.T) {
 	})
 }
 
-// Where other files take the space that a cache wants, and enough is left to build, jobs go on
-// with the empty cache. It is not emptied again and again.
+// If other files take the space that should be free but enough is left to build, jobs continue with
+// the empty cache, which is not pruned over and over.
 func TestPrunerGivesUpWhenOtherFilesFillDisk(t *testing.T) {
 	disktest.Disk(t, 1<<20, func(t *testing.T, dir string) {
 		synctest.Test(t, func(t *testing.T) {
@@ -139,8 +139,8 @@ func TestPrunerGivesUpWhenOtherFilesFillDisk(t *testing.T) {
 	})
 }
 
-// A disk that is short for one cache, or has fewer bytes than must be, has all its caches
-// pruned, those of other disks not, and by age: a cache of old things goes first.
+// When a disk is short for one cache, or below the minimum, all caches on it are pruned, oldest data
+// first. Caches on other disks are left alone.
 func TestPrunerPrunesAllCachesOfOneDisk(t *testing.T) {
 	disktest.Disk(t, 1<<20, func(t *testing.T, dir string) {
 		for what, c := range map[string]struct {

@@ -1,5 +1,5 @@
-// Package filelock provides locks between processes, with one file for each lock. A lock
-// ends with its process. A process that holds a lock alone may delete the file.
+// Package filelock provides locks between processes, with one file for each lock. A lock is released
+// when its process exits. The holder of an exclusive lock may delete the file.
 package filelock
 
 import (
@@ -18,7 +18,7 @@ const (
 	Alone  = unix.LOCK_EX
 )
 
-// ErrBusy is what Try returns if the lock is taken.
+// ErrBusy is returned by Try if the lock is taken.
 var ErrBusy = errors.New("it is in use")
 
 // Try takes an exclusive lock if it is free.

@@ -10,20 +10,19 @@ import (
 	"strings"
 )
 
-// access is the part of the worker's environment and git configuration that says how to reach
-// servers. Nothing else is taken over: other settings could change what is built, or open the
+// access is the part of the worker's environment and git configuration that is needed to reach
+// servers. Nothing else is inherited: other settings could change what is built, or expose the
 // personal logins of the worker's user to jobs.
 type access struct {
 	env      []string // NAME=value
 	settings []string // KEY=value
 	path     string   // the worker's PATH, for ssh and the programs that its configuration names
 	ssh      string   // a shell command
-	openSSH  bool     // it is the ssh program, whose options are known
-	indirect bool     // git has a proxy or a client certificate, so only git can ask servers
+	openSSH  bool     // the command is OpenSSH, whose options are known
+	indirect bool     // git uses a proxy or a client certificate, so only git can probe servers
 }
 
-// Variables that git gets as they are. The worker's own questions to servers use the first group
-// too.
+// Variables that are passed to git unchanged. The worker's own probes also use the first group.
 var (
 	sharedVariables  = []string{"http_proxy", "https_proxy", "HTTPS_PROXY", "no_proxy", "NO_PROXY", "SSH_AUTH_SOCK", "GIT_SSH_VARIANT"}
 	gitOnlyVariables = []string{
@@ -40,7 +39,7 @@ var (
 	gitOnlyKeys = regexp.MustCompile(`^(http\.([^=]+\.)?(proxy|proxyauthmethod|proxyssl(cainfo|cert|key)|ssl(cert|key|version|cipherlist))|core\.gitproxy)$`)
 )
 
-// sshOptions make ssh ask no questions, and notice within about a minute that a server has died.
+// sshOptions disable prompts, and make ssh detect a dead server within about a minute.
 const sshOptions = " -o BatchMode=yes -o ConnectTimeout=60 -o ServerAliveInterval=15 -o ServerAliveCountMax=4"
 
 // readAccess selects from the worker's environment and its git configuration.
@@ -110,7 +109,7 @@ func (s *Source) listConfiguration(ctx context.Context, environ []string) string
 	cmd.Dir, cmd.Env, cmd.Stderr = "/", append(slices.Clone(environ), "LC_ALL=C"), &complaint
 	list, err := cmd.Output()
 	if err != nil {
-		s.log.Warn("could not read git's configuration: fetches go without its proxies and certificates", "error", err, "git", errorLine(complaint.String()))
+		s.log.Warn("could not read git's configuration: fetches will not use its proxies and certificates", "error", err, "git", errorLine(complaint.String()))
 	}
 	return string(list)
 }

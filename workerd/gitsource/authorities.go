@@ -16,8 +16,8 @@ var systemBundles = []string{
 // bundleAuthorities writes the certificates of some files and directories to one file, with those
 // of the system, and returns its path. It returns "" if no place is named.
 //
-// Git and git-lfs each honour other variables, depending on their TLS library, and would trust a
-// private authority instead of the public ones. Both read one file in the same way.
+// Git and git-lfs honour different variables, depending on their TLS library, and would trust a
+// private authority instead of the public ones. A single bundle works the same way for both.
 func (s *Source) bundleAuthorities(places []string) (string, error) {
 	var bundle bytes.Buffer
 	seen := map[string]bool{}
@@ -41,7 +41,7 @@ func (s *Source) bundleAuthorities(places []string) (string, error) {
 			found = add(filepath.Join(place, entry.Name())) || found
 		}
 		if !found {
-			s.log.Warn("git is told to trust certificate authorities in a place that has no readable PEM certificate", "path", place)
+			s.log.Warn("a certificate authority path configured for git has no readable PEM certificate", "path", place)
 		}
 	}
 	if bundle.Len() == 0 {

@@ -28,9 +28,9 @@ type clone struct {
 	out    io.Writer // log of the current job
 
 	shallow       bool // its commits have no history
-	fetched       bool // it may have grown
+	fetched       bool // a fetch ran, so the clone may have grown
 	stalls        int  // requests to which the server sent nothing for too long
-	brokenFetches int  // fetches that the server broke off
+	brokenFetches int  // fetches that the server interrupted
 
 	commits    []string        // requested commits, with tags resolved
 	serverRefs []ref           // the server's branches and tags, as far as the job needs them
@@ -40,8 +40,8 @@ type clone struct {
 
 var unsafeNameChars = regexp.MustCompile(`[^A-Za-z0-9_.]+`)
 
-// cloneOf names a clone after its repository, for people, and after the hash of the whole
-// address, which is unique.
+// cloneOf returns the clone for a request. Its name combines the repository's name, for readability,
+// with a hash of the whole address, for uniqueness.
 func (s *Source) cloneOf(r Request, log io.Writer) *clone {
 	format := "sha1"
 	if len(r.Commits[0]) == 64 {
@@ -61,7 +61,7 @@ func (c *clone) existsOnDisk() bool {
 	return err == nil
 }
 
-// lockUpToDate locks the clone, with all commits and refs that the checkout needs in it.
+// lockUpToDate locks the clone and ensures that it has all commits and refs that the checkout needs.
 func (c *clone) lockUpToDate(ctx context.Context, r Request, rebuild bool) (unlock func(), err error) {
 	if err := c.listServerRefs(ctx, r); err != nil {
 		return nil, err
@@ -140,11 +140,11 @@ func (c *clone) repairAndFetch(ctx context.Context, r Request, rebuild bool) err
 	return c.packRefs(ctx)
 }
 
-// partialSuffix is the suffix of a clone that is being made.
+// partialSuffix marks a clone that is being created.
 const partialSuffix = ".new"
 
-// ensureCreated makes a missing clone, and removes git's lock files that a crash has left. The lock is
-// exclusive, so no git process can own them.
+// ensureCreated creates a missing clone, or removes the git lock files that a crash has left. The lock
+// is exclusive, so no git process can own them.
 func (c *clone) ensureCreated(ctx context.Context) error {
 	if _, err := os.Stat(c.bare); err == nil {
 		return c.removeStaleFiles()
@@ -153,7 +153,7 @@ func (c *clone) ensureCreated(ctx context.Context) error {
 	}
 	made := c.bare + partialSuffix
 	if err := os.RemoveAll(made); err != nil {
-		return fmt.Errorf("remove half a clone: %w", err)
+		return fmt.Errorf("remove incomplete clone: %w", err)
 	}
 	said, ok, err := c.runGit(ctx, command{dir: c.dir,
 		args: []string{"init", "--quiet", "--bare", "--template=", "--initial-branch=none", "--object-format=" + c.format, "--", made}})

@@ -32,7 +32,7 @@ func write(t *testing.T, file, content string) {
 	}
 }
 
-// TestCrashLeftovers does to a clone what a crash can do.
+// TestCrashLeftovers damages a clone in the ways that a crash can.
 func TestCrashLeftovers(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
@@ -102,7 +102,7 @@ func TestCrashLeftovers(t *testing.T) {
 	}
 }
 
-// TestCancelledFetch stops a fetch that hangs; the next one is not hindered.
+// TestCancelledFetch cancels a hanging fetch; the next one must still work.
 func TestCancelledFetch(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")

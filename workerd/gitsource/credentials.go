@@ -14,8 +14,8 @@ import (
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
 
-// These patterns follow git's own reading of a line, which is far more lenient than a URL parser:
-// the login ends at the first @, and the user at the first colon.
+// These patterns follow git's own parsing of a line, which is far more lenient than a URL parser: the
+// login ends at the first @, and the user at the first colon.
 var (
 	usableLogin = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+.-]*://[^:@/?#]*:[^@/?#]*@[^@/?#\s]*([/?#].*)?$`)
 	// lineWithPassword matches any line with a password.
@@ -30,7 +30,7 @@ const loginForm = "https://USER:PASSWORD@HOST, with %40 for @, %2F for /, %3F fo
 func checkCredentials(file string, log hclog.Logger) error {
 	text, err := mtls.ReadSecret(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("read git credentials: %w", err) // not final: a disk may be mounted later
+		return fmt.Errorf("read git credentials: %w", err) // not a misconfiguration: a disk may be mounted later
 	}
 	if err != nil {
 		return misconfig.Errorf("read git credentials: %w", err)
@@ -62,8 +62,8 @@ func checkCredentials(file string, log hclog.Logger) error {
 	return nil
 }
 
-// credentialHelper makes git ask its own program for credentials. The program reads the file, so no
-// argument or variable contains a secret. It may not store or erase any.
+// credentialHelper returns the setting that makes git read credentials with git credential-store, so
+// no argument or variable contains a secret. The helper cannot store or erase credentials.
 func credentialHelper(file string) string {
 	return `credential.helper=!f() { test "$1" = get && git credential-store --file=` + quoteForShell(file) + ` get; }; f`
 }

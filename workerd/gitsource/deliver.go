@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 )
 
-// checkoutBuilder makes the repositories of one checkout from the cached clones: the job's own and
+// checkoutBuilder creates the repositories of one checkout from the cached clones: the job's own and
 // those of its submodules.
 type checkoutBuilder struct {
 	*Source
@@ -34,7 +34,7 @@ func (d *checkoutBuilder) buildRepository(ctx context.Context, r Request, gitDir
 			return err
 		}
 		if err := os.RemoveAll(gitDir); err != nil {
-			return fmt.Errorf("remove half a checkout: %w", err)
+			return fmt.Errorf("remove incomplete checkout: %w", err)
 		}
 		modules, err = d.fetchAndExport(ctx, r, gitDir, true)
 	}

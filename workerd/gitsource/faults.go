@@ -7,15 +7,15 @@ import (
 	"strings"
 )
 
-// Failure says that the source is at fault: for example, a commit does not exist, a merge has
-// conflicts, or access is denied. Another worker would find the same.
+// Failure means that the source is at fault: for example, a commit does not exist, a merge has
+// conflicts, or access is denied. Any other worker would fail the same way.
 type Failure struct{ Reason string }
 
 func (f *Failure) Error() string { return f.Reason }
 
 func newFailure(format string, args ...any) error { return &Failure{fmt.Sprintf(format, args...)} }
 
-// errDamaged says that a cached clone is damaged.
+// errDamaged means that a cached clone is damaged.
 var errDamaged = errors.New("the clone cache is damaged")
 
 // fault is the cause of a failed git command, as far as its messages tell.
@@ -26,12 +26,12 @@ const (
 	faultMissing           // the server does not have the commit, or does not allow fetching it
 	faultRefused           // the server denies access to the repository
 	faultMachine           // this machine lacks something, such as disk space
-	faultUnavailable       // the server is away, perhaps behind a proxy or a jump host that answers
+	faultUnavailable       // the server is unavailable, perhaps behind a proxy or a jump host that answers
 )
 
-// Git has no exit codes for these causes. Its messages are in English because of LC_ALL=C, and
-// are matched in this order. The list can stay incomplete: for other messages, the worker asks
-// the server.
+// Git has no exit codes for these causes. Its messages are in English because of LC_ALL=C, and are
+// matched in this order. The list need not be complete: for other messages, the worker probes the
+// server.
 var faultPatterns = []struct {
 	fault fault
 	words []string

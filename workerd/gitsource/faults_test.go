@@ -2,7 +2,7 @@ package gitsource
 
 import "testing"
 
-// What is told of a failed command is why it failed, wherever git says that.
+// The error of a failed command gives the cause, wherever git prints it.
 func TestErrorLine(t *testing.T) {
 	for said, want := range map[string]string{
 		"fatal: unable to connect to h:\nh[0: 10.0.0.1]: errno=Connection refused\n\n":                                     "unable to connect to h: h[0: 10.0.0.1]: errno=Connection refused",

@@ -92,8 +92,8 @@ func (c *clone) diagnoseFetch(ctx context.Context, said string) error {
 	return c.recordBrokenFetch(errorLine(said))
 }
 
-// diagnoseServer returns the error for a failed request. If git's messages do not tell the cause, it
-// asks the server. It returns nil if the server answers and offers the repository.
+// diagnoseServer returns the error for a failed request. If git's messages do not reveal the cause, it
+// probes the server. It returns nil if the server answers and offers the repository.
 func (c *clone) diagnoseServer(ctx context.Context, said string) error {
 	if _, err := io.WriteString(c.out, said); err != nil {
 		return err

@@ -47,8 +47,8 @@ var settings = []string{
 	"maintenance.auto=false",
 }
 
-// runGit runs git. said is the end of its output, which explains a failure. ok reports exit code
-// 0. An error means that this machine failed, ctx ended, or git crashed (a *Failure).
+// runGit runs git. said is the end of its output, which explains a failure. ok reports whether it
+// exited with 0. An error means that this machine failed, ctx ended, or git crashed (a *Failure).
 func (s *Source) runGit(ctx context.Context, c command) (said string, ok bool, err error) {
 	var kept tail
 	out := io.Writer(&kept)
@@ -75,7 +75,7 @@ func (s *Source) runGit(ctx context.Context, c command) (said string, ok bool, e
 		return "", false, fmt.Errorf("git %s: %w", c.args[0], context.Cause(ctx))
 	case err != nil:
 		return "", false, err
-	case exit.Signal == syscall.SIGSEGV || exit.Signal == syscall.SIGABRT: // its own doing, unlike a kill
+	case exit.Signal == syscall.SIGSEGV || exit.Signal == syscall.SIGABRT: // a crash, not a kill from outside
 		return "", false, newFailure("git %s crashed on this repository (%s): check the commits with git fsck, or ask for a newer git on the workers", c.args[0], exit)
 	case exit.Signal != 0:
 		return "", false, fmt.Errorf("git %s: %s", c.args[0], exit)

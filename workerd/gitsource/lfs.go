@@ -113,8 +113,8 @@ func (c *clone) fetchLFSOf(ctx context.Context, commit string) error {
 	return c.diagnoseLFS(said, cmd.trace)
 }
 
-// forgetLFSLogins removes the notes of git-lfs that a server wants a login. After a single 401, it
-// would never again try without one.
+// forgetLFSLogins removes the git-lfs settings that record that a server requires a login. After a
+// single 401, git-lfs would never again try without one.
 func (c *clone) forgetLFSLogins(ctx context.Context) error {
 	keys, found, err := c.readGitOutput(ctx, "config", "--local", "--name-only", "--get-regexp", `^lfs\..*\.access$`)
 	for key := range strings.FieldsSeq(keys) {
@@ -126,12 +126,12 @@ func (c *clone) forgetLFSLogins(ctx context.Context) error {
 }
 
 var (
-	// lfsUnavailableMessage matches the messages of git-lfs for a server that does not answer, or that has
-	// a passing problem with a file.
+	// lfsUnavailableMessage matches the messages of git-lfs for a server that does not answer, or that
+	// has a transient problem with a file.
 	lfsUnavailableMessage = regexp.MustCompile(`(Get|Post) "|dial tcp|proxyconnect|connection re(set|fused)|broken pipe|[Tt]imeout|timed out|\bEOF\b|stream error|ssh: connect to host|` +
 		`Could not resolve hostname|Connection (closed|reset)|\[` + transientStatus + `\]`)
-	// lfsUnavailableTrace matches its trace of such an answer. Its messages have no status if the server
-	// sends a text.
+	// lfsUnavailableTrace matches such a response in the trace. The messages omit the status if the
+	// server sends a text.
 	lfsUnavailableTrace = regexp.MustCompile(`trace git-lfs: HTTP: ` + transientStatus + `\n`)
 	// signedQuery matches the query of a download address, which may contain a token.
 	signedQuery = regexp.MustCompile(`(https?://[^\s?"]*)\?[^\s"]*`)
@@ -140,7 +140,7 @@ var (
 const transientStatus = `(408|429|50[0234]|52\d)`
 
 // diagnoseLFS returns the error for a failed git lfs fetch. Its files may come from any number of
-// servers that only git-lfs knows, so the worker cannot ask them itself.
+// servers that only git-lfs knows, so the worker cannot probe them.
 func (c *clone) diagnoseLFS(said string, trace *os.File) error {
 	var reasons []string
 	for line := range strings.Lines(signedQuery.ReplaceAllString(said, "$1")) {
@@ -174,7 +174,7 @@ func (c *clone) listLFSFiles(ctx context.Context, commit string, selection []str
 	list := lfsList{hashes: map[string]bool{}}
 	said, ok, err := c.runGit(ctx, command{dir: c.bare, log: &list, args: slices.Concat([]string{"lfs", "ls-files", "--long"}, selection, []string{commit})})
 	if err == nil && !ok {
-		err = fmt.Errorf("list what %s keeps in Git LFS: %s", c.url, errorLine(said))
+		err = fmt.Errorf("list the Git LFS files of %s: %s", c.url, errorLine(said))
 	}
 	for hash := range list.hashes {
 		c.lfsFiles[hash] = true
@@ -204,7 +204,7 @@ func (c *clone) readLFSConfig(ctx context.Context, commit string) (map[string]st
 func (c *clone) exportLFS(gitDir string) error {
 	for hash := range c.lfsFiles {
 		if err := copyLFSFile(c.bare, gitDir, hash); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return fmt.Errorf("copy files of Git LFS to the checkout: %w", err)
+			return fmt.Errorf("copy Git LFS files to the checkout: %w", err)
 		}
 	}
 	return nil
@@ -226,7 +226,7 @@ func copyLFSFile(from, to, hash string) error {
 	}
 	sum := sha256.New()
 	if _, err = io.Copy(io.MultiWriter(out, sum), in); err == nil && hex.EncodeToString(sum.Sum(nil)) != hash {
-		err = fmt.Errorf("%w: file %s has other content", errDamaged, hash)
+		err = fmt.Errorf("%w: file %s does not match its hash", errDamaged, hash)
 	}
 	return errors.Join(err, out.Close())
 }

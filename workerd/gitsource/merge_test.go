@@ -17,7 +17,7 @@ func (r *repo) commitVerbatim(files ...string) string {
 	return r.head()
 }
 
-// branchOff goes on from an earlier commit, without touching the files.
+// branchOff continues from an earlier commit, without touching the files.
 func (r *repo) branchOff(commit string) {
 	r.t.Helper()
 	r.git("reset", "--quiet", commit)

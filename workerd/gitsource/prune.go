@@ -17,8 +17,8 @@ import (
 	"github.com/weirbuild/weir/workerd/filelock"
 )
 
-// removingSuffix is the suffix of a clone that is being removed. After a crash, nobody takes the rest for
-// a clone.
+// removingSuffix marks a clone that is being removed, so that its remains are not mistaken for a clone
+// after a crash.
 const removingSuffix = ".gone"
 
 // pruneToLimit removes the least recently used clones until the others fit the limit. It keeps clones
@@ -91,7 +91,7 @@ func (s *Source) pruneClone(ctx context.Context, c cloneUsage) (removed bool, er
 	return removed, err
 }
 
-// cloneUsage is a clone, as prune needs it.
+// cloneUsage is a clone's size and time of last use.
 type cloneUsage struct {
 	bare  string
 	bytes int64
@@ -176,7 +176,7 @@ func (s *Source) removeIncompleteClones() error {
 		}
 		for _, dir := range left {
 			if err := os.RemoveAll(dir); err != nil {
-				return fmt.Errorf("remove half a clone: %w", err)
+				return fmt.Errorf("remove incomplete clone: %w", err)
 			}
 		}
 	}

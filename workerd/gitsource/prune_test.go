@@ -13,10 +13,10 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// A clone of noisy's takes more than incompressibleSize and less than half again as much.
+// A clone of an incompressibleRepo takes between 1 and 1.5 times this size.
 const incompressibleSize = 400 << 10
 
-// incompressibleRepo is a repository that git cannot make small.
+// incompressibleRepo creates a repository that git cannot compress.
 func (s *server) incompressibleRepo(t *testing.T, name string) (url, commit string) {
 	t.Helper()
 	r := s.repo(t, name)
@@ -28,7 +28,7 @@ func (s *server) incompressibleRepo(t *testing.T, name string) (url, commit stri
 	return r.url, r.commitAndPush()
 }
 
-// needsFetch says whether a checkout had to fetch.
+// needsFetch reports whether a checkout had to fetch.
 func (b *fixture) needsFetch(t *testing.T, s *server, url, commit string) bool {
 	t.Helper()
 	before := s.fetches.Load()
@@ -99,8 +99,8 @@ func TestPruneKeepsClonesInUse(t *testing.T) {
 	}
 }
 
-// A disk that clones have filled recovers: those used longest ago go until there is
-// room, and none that is in use.
+// A disk that clones have filled recovers: the least recently used ones are removed until there is
+// room, except those in use.
 func TestPruneUntil(t *testing.T) {
 	s, b := newServer(t), newLimitedFixture(t, 0)
 	url, commit := map[string]string{}, map[string]string{}
@@ -140,8 +140,7 @@ func TestPruneUntil(t *testing.T) {
 	}
 }
 
-// Clones that are pruned under jobs that wait for them, fetch and pack: every
-// checkout is whole all the same.
+// Checkouts stay complete even if clones are pruned while jobs wait, fetch and pack.
 func TestPruneDuringConcurrentCheckouts(t *testing.T) {
 	s, b := newServer(t), newLimitedFixture(t, 1)
 	var urls, commits []string

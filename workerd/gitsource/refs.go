@@ -120,8 +120,8 @@ func (c *clone) listOwnRefs(ctx context.Context, r Request) ([]ref, error) {
 	return sortRefs(list.refs), err
 }
 
-// outdatedRefspecs returns what to fetch for the clone's refs to be the server's. A clone without
-// history gets only the tags of the requested commits.
+// outdatedRefspecs returns the refspecs to fetch so that the clone's refs match the server's. A clone
+// without history gets only the tags of the requested commits.
 func (c *clone) outdatedRefspecs(ctx context.Context, r Request) (refs []string, err error) {
 	own, err := c.listOwnRefs(ctx, r)
 	switch {

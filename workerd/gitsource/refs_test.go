@@ -148,7 +148,7 @@ func TestTagsWithoutHistory(t *testing.T) {
 	}
 }
 
-// Who has the hash of a tag, as git rev-parse prints it, means its commit.
+// A tag's hash, as git rev-parse prints it, selects the tagged commit.
 func TestTagHashResolvesToCommit(t *testing.T) {
 	s := newServer(t)
 	r := s.repo(t, "project")

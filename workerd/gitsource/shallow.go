@@ -19,11 +19,11 @@ func (c *clone) withoutHistory() *clone {
 	return &own
 }
 
-// errNoShallowFetch says that the server does not send commits without their history.
-var errNoShallowFetch = errors.New("the server gives whole histories only")
+// errNoShallowFetch means that the server does not send commits without their history.
+var errNoShallowFetch = errors.New("the server does not support shallow fetches")
 
-// depthArgs returns how much history to fetch. The server's repository may be a shallow clone, as
-// CI systems make them. It then sends what it has.
+// depthArgs returns the fetch options for how much history to get. The server's repository may itself
+// be a shallow clone, as is common in CI. It then sends what it has.
 func (c *clone) depthArgs() []string {
 	switch {
 	case c.shallow:
@@ -40,7 +40,7 @@ func (c *clone) hasShallowHistory() bool {
 	return err == nil
 }
 
-// writeShallowFile tells the repository at gitDir where its history is cut off.
+// writeShallowFile records in the repository at gitDir where its history is cut off.
 func (c *clone) writeShallowFile(ctx context.Context, r Request, gitDir string) error {
 	ends := c.commits
 	if r.needsHistory() {
@@ -62,7 +62,7 @@ func (c *clone) shallowBoundary(ctx context.Context, r Request) ([]string, error
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read where the history ends: %w", err)
+		return nil, fmt.Errorf("read the clone's shallow file: %w", err)
 	}
 	lacking := strings.Fields(string(text))
 	args := []string{"rev-list", "--max-parents=0"}

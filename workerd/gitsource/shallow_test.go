@@ -59,8 +59,8 @@ func gitOutput(t *testing.T, dir string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// A job that nobody will ask for its history costs a small part of that; one that
-// needs it gets all of it afterwards.
+// A job that needs no history fetches only a fraction of it. A later job that needs the history gets
+// all of it.
 func TestShallowFetchSkipsHistory(t *testing.T) {
 	const names = 500 // bytes: the server is asked for its tags each time
 	s := newServer(t)
@@ -98,7 +98,7 @@ func TestShallowFetchSkipsHistory(t *testing.T) {
 	}
 }
 
-// A server that gives only what its branches point to gives whole histories.
+// If a server only serves branch tips, the full history is fetched.
 func TestShallowFetchFallsBackToFullHistory(t *testing.T) {
 	s := newServer(t)
 	r, before, _ := longHistory(t, s)
@@ -139,7 +139,7 @@ func (r *repo) serveShallow(depth string) {
 	r.work, r.url = work, strings.TrimSuffix(r.url, filepath.Base(r.url))+"shallow.git"
 }
 
-// What a shallow clone serves is built, with the history that it has.
+// A server that is a shallow clone can be built from, with the history that it has.
 func TestFetchFromShallowServer(t *testing.T) {
 	for _, newest := range []bool{true, false} {
 		for _, bare := range []bool{false, true} {
@@ -179,7 +179,7 @@ func TestFetchFromShallowServer(t *testing.T) {
 	}
 }
 
-// A merge needs more than the ends of two histories, and finds it once it is there.
+// A merge fails while the common history is missing, and succeeds once the server has it.
 func TestMergeFromShallowServer(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	r, _, last := longHistory(t, s)

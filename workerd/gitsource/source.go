@@ -51,10 +51,10 @@ type Config struct {
 type Request struct {
 	URL     string
 	Commits []string // the first is checked out, the others are merged into it
-	// Bare says that the job does not need the history. It is fetched only if a merge needs it.
+	// Bare is set if the job does not need the history. It is then fetched only for a merge.
 	Bare bool
-	// Tags says that the job may look at refs. The checkout gets the branches and tags that the
-	// server has now or, with Bare, only the tags of its commits.
+	// Tags is set if the job may read refs. The checkout gets the server's current branches and tags
+	// or, with Bare, only the tags of its commits.
 	Tags bool
 }
 
@@ -82,7 +82,7 @@ type Source struct {
 	metrics *metrics
 
 	pruning      sync.Mutex // held to measure and remove clones
-	knownServers sync.Map   // names of the servers whose commits jobs have got
+	knownServers sync.Map   // names of the servers from which a job has got its commits
 }
 
 // New creates the directory of the clones, checks that git is installed, and prunes clones
@@ -113,7 +113,7 @@ func New(ctx context.Context, c Config) (*Source, error) {
 		return nil, fmt.Errorf("make clone cache: %w", err)
 	}
 	if err := os.Chmod(s.dir, 0o700); err != nil {
-		return nil, fmt.Errorf("close clone cache to others: %w", err)
+		return nil, fmt.Errorf("make clone cache private: %w", err)
 	}
 	if err := s.removeIncompleteClones(); err != nil {
 		return nil, err

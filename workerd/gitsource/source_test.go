@@ -107,7 +107,7 @@ func wantFile(t *testing.T, dir, name, content string) {
 	}
 }
 
-// wantFailure checks that the source got the blame, in words that help.
+// wantFailure checks that err is a *Failure whose message contains the words.
 func wantFailure(t *testing.T, err error, words ...string) {
 	t.Helper()
 	var failure *Failure

@@ -50,14 +50,14 @@ func (c *clone) watchServer(ctx context.Context, trace *os.File) error {
 			return nil
 		case <-tick.C:
 		}
-		stored, _ := diskUsage(ctx, filepath.Join(c.bare, "objects")) // an error is no sign of life
+		stored, _ := diskUsage(ctx, filepath.Join(c.bare, "objects")) // an error counts as no progress
 		traced, end := readEnd(trace)
-		if stored+traced != received || bytes.Contains(end, []byte("sideband< 0000")) { // git may work on a complete pack for long
+		if stored+traced != received || bytes.Contains(end, []byte("sideband< 0000")) { // git may take long to index a complete pack
 			received, lastSign = stored+traced, time.Now()
 		}
 		limit := c.stallTimeout << c.stalls
 		if traced == int64(len(end)) && !bytes.Contains(end, []byte("< ")) {
-			limit /= 3 // the server has not even greeted
+			limit /= 3 // the server has sent nothing at all yet
 		}
 		if silence := time.Since(lastSign); silence >= limit {
 			err := fmt.Errorf("it sent nothing for %v", silence.Round(time.Second))

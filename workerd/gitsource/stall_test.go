@@ -29,7 +29,7 @@ func (s *server) delayPack(prepare func(w http.ResponseWriter, r *http.Request))
 	s.before.Store(&handler)
 }
 
-// Keep-alive packets are enough for a fetch to go on. Without any, it is tried again.
+// Keep-alive packets keep a fetch going. Without any, it is retried.
 func TestSlowAndDeadServers(t *testing.T) {
 	t.Parallel()
 	s, b := newServer(t), newFixture(t)

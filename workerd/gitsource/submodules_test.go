@@ -102,7 +102,7 @@ func TestHostileSubmodules(t *testing.T) {
 	}
 }
 
-// What a submodule is called, and where it says it is, leads git's own files nowhere.
+// A submodule's name and path cannot make git write outside the checkout.
 func TestHostileNamesOfSubmodules(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	sub, r := s.repo(t, "sub"), s.repo(t, "project")
@@ -154,7 +154,7 @@ func manyModules(url string) string {
 	return b.String()
 }
 
-// A few commits that name each other several times ask for more than anybody can have.
+// A few commits that refer to each other several times exceed the limit on submodules.
 func TestSubmoduleCountIsLimited(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
@@ -168,8 +168,8 @@ func TestSubmoduleCountIsLimited(t *testing.T) {
 	wantFailure(t, err, "submodule lib: submodule lib: ", "nested at most 16 deep")
 }
 
-// Submodules of a private repository are fetched as it is, and only once. Nothing of
-// what opens them is in the checkout.
+// Submodules of a private repository are fetched with the same credentials, and only once. The
+// checkout contains no credentials.
 func TestPrivateSubmodules(t *testing.T) {
 	const password = "hunter2-of-git"
 	s, b := newServer(t), newFixture(t)
@@ -235,8 +235,8 @@ func wantNowhere(t *testing.T, secret string, roots ...string) {
 	}
 }
 
-// A merge may mend, move or drop a submodule: what one of its sides needs alone does
-// not matter. A submodule that says so comes without its history.
+// A merge may fix, move or drop a submodule, so a submodule commit that only one side needs may be
+// missing. A submodule marked as shallow comes without its history.
 func TestSubmodulesOfAMerge(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	sub, r := s.repo(t, "sub"), s.repo(t, "project")

@@ -62,8 +62,8 @@ func TestFetchOverGitProtocol(t *testing.T) {
 	wantFailure(t, err, "no-such.git", "not exported")
 }
 
-// daemon is the user of that name. To nobody, what belongs to root would look like his own
-// in a user namespace.
+// daemon is the uid of the user daemon. The user nobody will not do: in a user namespace, root's files
+// would appear to be its own.
 const daemon = 1
 
 const sshURL, sshCommit = "GITSOURCE_TEST_URL", "GITSOURCE_TEST_COMMIT"

@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/workerd/outage"
 )
 
-// lockWithRetry is hold for a server that may be unavailable. It does not lock the clone between two
-// tries, so other jobs can use what the clone has.
+// lockWithRetry calls lockUpToDate, retrying while the server is unavailable. The clone is unlocked
+// between tries, so other jobs can use what it has.
 func (c *clone) lockWithRetry(ctx context.Context, r Request, rebuild bool) (unlock func(), err error) {
 	away := false
 	err = c.outageWaiter().Do(ctx, c.out, func(ctx context.Context) (err error) {
@@ -57,7 +57,7 @@ const probeTimeout = 20 * time.Second
 func (c *clone) probeServer(ctx context.Context) error {
 	err := c.probeDirectly(ctx)
 	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
-		return nil // git has its own authorities, and says so if they do not trust it either
+		return nil // git has its own trust store, and will report it if that fails too
 	}
 	if err == nil || !c.access.indirect {
 		return err
@@ -70,7 +70,7 @@ func (c *clone) probeServer(ctx context.Context) error {
 	return err
 }
 
-// probeDirectly asks the server without git.
+// probeDirectly probes the server without git.
 func (c *clone) probeDirectly(ctx context.Context) error {
 	switch a := c.parsedAddress(); a.Transport {
 	case "ssh":
@@ -116,16 +116,17 @@ func (c *clone) parsedAddress() gitaddress.Address {
 	return a
 }
 
-// serverName returns the server's name for people.
+// serverName returns the server's name for messages.
 func (c *clone) serverName() string {
 	a := c.parsedAddress()
 	return "git server " + strings.TrimSuffix(net.JoinHostPort(a.Host, a.Port), ":")
 }
 
-// maxBrokenFetches is how often a server that answers may break off a fetch.
+// maxBrokenFetches is how often a reachable server may interrupt a fetch.
 const maxBrokenFetches = 6
 
-// recordBrokenFetch returns the error for a failed fetch of a repository that the server offers.
+// recordBrokenFetch counts a failed fetch of a repository that the server offers, and returns its
+// error.
 func (c *clone) recordBrokenFetch(why string) error {
 	c.brokenFetches++
 	switch {

@@ -39,7 +39,7 @@ func hangUp(w http.ResponseWriter, _ *http.Request) {
 	}
 }
 
-// A server that is away for a moment costs a build some time, and nothing else.
+// A brief server outage only delays a build.
 func TestServerOutageIsRetried(t *testing.T) {
 	s := newServer(t)
 	r := s.repo(t, "project")
@@ -60,7 +60,7 @@ func TestServerOutageIsRetried(t *testing.T) {
 	}
 }
 
-// One that breaks off what it sends, and answers otherwise, is tried again too.
+// A fetch is also retried if the server interrupts it but answers other requests.
 func TestBrokenFetchIsRetried(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	b.outage.Limit = time.Minute
@@ -86,7 +86,7 @@ func TestBrokenFetchIsRetried(t *testing.T) {
 	}
 }
 
-// Jobs whose commits are here go on while another waits for the server.
+// Jobs whose commits are cached proceed while another waits for the server.
 func TestOutageDoesNotBlockCachedCheckouts(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	b.outage.Limit = 5 * time.Minute
@@ -126,7 +126,7 @@ func (w *firstWrite) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Over ssh the server is asked where the ssh program would find it.
+// An ssh server is probed at the address that the ssh program would use.
 func TestProbeSSH(t *testing.T) {
 	if _, err := exec.LookPath("ssh"); err != nil {
 		t.Skip(err)
@@ -146,7 +146,7 @@ func TestProbeSSH(t *testing.T) {
 	}
 }
 
-// A wrong address is the job's mistake, and told soon.
+// A wrong address is the job's fault, and is reported quickly.
 func TestUnknownHostFailsQuickly(t *testing.T) {
 	b := newFixture(t)
 	b.outage.Limit = time.Minute
@@ -179,7 +179,7 @@ func TestServerOutageBehindProxyIsRetried(t *testing.T) {
 	}
 }
 
-// A server that has served a job exists, whatever name servers say while it is away.
+// A server that has served a job is assumed to exist, even if DNS loses its name during an outage.
 func TestServerIsKnownAfterCheckout(t *testing.T) {
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")

@@ -66,7 +66,7 @@ func New(c Config) *Checker {
 
 func (h *Checker) isEnabled() bool { return h.cfg.Every > 0 && len(h.cfg.Kinds) > 0 }
 
-// Why says what the latest check found broken; "" if it found nothing.
+// Why returns the failure that the latest check found, or "".
 func (h *Checker) Why() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -31,8 +31,7 @@ func TestProgram(t *testing.T) {
 	}
 }
 
-// What fails is told until it is mended, and looked at more often; nobody who asks
-// waits for a build.
+// A failure is reported until it is fixed, and is rechecked sooner. Why never waits for a build.
 func TestFailureIsReportedUntilFixed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var broken atomic.Bool
@@ -98,7 +97,7 @@ func gauges(t *testing.T, reg *prometheus.Registry) map[string]float64 {
 	return got
 }
 
-// A build that hangs is a failure; the worker's end is none.
+// A hanging build is a failure; stopping the worker is not.
 func TestHangingBuildFailsCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := New(Config{Every: time.Hour, Log: hclog.NewNullLogger(), Kinds: []Kind{{"stuck", func(ctx context.Context) error {

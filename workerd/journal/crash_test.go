@@ -9,15 +9,14 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// checkpoint is a moment in a journal's life: what had been promised when the file had
-// this size.
+// checkpoint records what the journal had guaranteed when its file had this size.
 type checkpoint struct {
 	size    int
 	begun   []uint64
 	results []uint64 // stored and not settled
 }
 
-// writeHistory writes a journal and returns its bytes and what was promised when.
+// writeHistory writes a journal and returns its bytes and checkpoints.
 func writeHistory(t *testing.T) ([]byte, []checkpoint) {
 	t.Helper()
 	dir := t.TempDir()
@@ -97,8 +96,8 @@ func TestTruncatedAtEveryByte(t *testing.T) {
 	}
 }
 
-// checkGuarantees checks everything that was promised at a step. Results may still
-// be there after they were settled, never the other way round.
+// checkGuarantees checks the guarantees of a checkpoint. A settled result may reappear, but an
+// unsettled one must never be lost.
 func checkGuarantees(t *testing.T, j *Journal, s checkpoint) {
 	t.Helper()
 	for _, lease := range s.begun {

@@ -5,6 +5,6 @@
 // twice. Once Finish has returned nil, the result survives any crash and will be
 // delivered. Open repairs whatever a crash or a full disk has left.
 //
-// The journal has no goroutine of its own: the first caller that needs the disk writes
-// for all that wait.
+// The journal has no goroutine of its own: the first caller that needs a flush performs it for all
+// waiting callers.
 package journal

@@ -33,7 +33,7 @@ func (j *Journal) appendRecord(r record) (*flushBatch, error) {
 	return j.batch, nil
 }
 
-// waitForFlush returns when a round is over. If nobody is flushing, the caller flushes for
+// waitForFlush returns once a batch has been flushed. If no flush is running, the caller flushes for
 // everyone.
 func (j *Journal) waitForFlush(r *flushBatch) error {
 	j.mu.Lock()
@@ -169,7 +169,7 @@ func (j *Journal) installFile(f *os.File, reservedTo int64, image []byte) error 
 		return errors.Join(err, f.Close())
 	}
 	if j.file != nil {
-		// Its content is in the new file; nothing can be lost with it.
+		// The new file has all its content, so a close error loses nothing.
 		_ = j.file.Close()
 	}
 	j.file, j.size, j.reservedTo = f, int64(len(image)), reservedTo

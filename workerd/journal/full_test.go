@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/workerd/diskspace/disktest"
 )
 
-// The results of what ran when the disk became full are stored on it, also when
-// the file is due to be written anew, and after a restart.
+// Results of running attempts are stored on a full disk, even when the file is due for compaction, and
+// after a restart.
 func TestResultsAreStoredOnFullDisk(t *testing.T) {
 	disktest.Disk(t, 8<<20, func(t *testing.T, dir string) {
 		j := open(t, dir)

@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// journalBytes is what a journal's file holds after so many leases, with the end of each record.
+// journalBytes returns a journal file with the given number of leases, and the end of each record.
 func journalBytes(t testing.TB, leases int) (file []byte, ends []int) {
 	t.Helper()
 	file = []byte(magic)
@@ -35,8 +35,8 @@ func journalBytes(t testing.TB, leases int) (file []byte, ends []int) {
 	return file, ends
 }
 
-// FuzzOpen opens whatever is in the file, and again: the second time it says the same, and a
-// lease that was known stays known. What a journal of this version holds is never refused.
+// FuzzOpen opens an arbitrary file twice. Both times give the same state, and a known lease stays
+// known. A journal of the current version is never refused.
 func FuzzOpen(f *testing.F) {
 	whole, _ := journalBytes(f, 5)
 	f.Add(whole)
@@ -85,8 +85,8 @@ func openAgain(t *testing.T, dir string) opened {
 	return o
 }
 
-// FuzzDamage cuts a sound journal off, or changes a few of its bytes: of a cut one the whole
-// records before the cut are read, and of a damaged one all that the damage has not touched.
+// FuzzDamage truncates or corrupts a valid journal. Every record that the damage did not touch must be
+// read.
 func FuzzDamage(f *testing.F) {
 	f.Add(uint8(5), uint16(40), uint16(3), uint32(0), false)
 	f.Add(uint8(9), uint16(200), uint16(1), uint32(1), true)

@@ -19,8 +19,8 @@ import (
 // fileName is the journal's file in the state directory.
 const fileName = "journal"
 
-// ErrOver is what Finish returns if the lease is settled or was never begun. Its result
-// is not needed.
+// ErrOver is returned by Finish if the lease was already settled or never begun. Its result is not
+// needed.
 var ErrOver = errors.New("the lease is over")
 
 // ErrClosed is the error of every write after Close.
@@ -30,7 +30,7 @@ var ErrClosed = errors.New("the journal is closed")
 type Journal struct {
 	dir    string
 	log    hclog.Logger
-	synced func(time.Duration) // told how long each flush took
+	synced func(time.Duration) // called with the duration of each flush
 	sync   func(*os.File) error
 
 	mu          sync.Mutex
@@ -40,7 +40,7 @@ type Journal struct {
 	batch       *flushBatch // that flush
 	flushing    bool
 	closed      bool
-	err         error // of the last flush; the next one writes the file anew
+	err         error // of the last flush; if set, the next one rewrites the file
 	file        *os.File
 	size        int64
 	reservedTo  int64 // space is reserved up to this offset
@@ -70,7 +70,7 @@ type Result struct {
 type Options struct {
 	Logger hclog.Logger
 	Synced func(time.Duration)  // called with the duration of each flush; may be nil
-	Sync   func(*os.File) error // brings a file's data to the disk; nil: fdatasync
+	Sync   func(*os.File) error // syncs a file's data to disk; nil: fdatasync
 }
 
 // Open reads the journal in a locked state directory, or creates it. It repairs what a
@@ -105,7 +105,7 @@ func (j *Journal) Begin(l Lease) (t Ticket, fresh bool) {
 	return Ticket{j, r}, true
 }
 
-// Ticket stands for a record on its way to the disk.
+// Ticket represents a record that may not be on disk yet.
 type Ticket struct {
 	j     *Journal
 	batch *flushBatch

@@ -27,7 +27,7 @@ func open(t *testing.T, dir string) *Journal {
 	return j
 }
 
-// numberedLease is a lease with a job and an attempt that can be told from the number.
+// numberedLease returns a lease whose job and attempt are derived from its number.
 func numberedLease(n uint64) Lease { return Lease{Number: n, Job: 10 * n, Attempt: uint32(n % 3)} }
 
 func begin(t *testing.T, j *Journal, lease uint64) {

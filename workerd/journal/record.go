@@ -12,16 +12,16 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// The file is a magic line with the format's version and then records: the length of
-// the body and its CRC-32C, four bytes each, little-endian, and the body. A body is the
-// kind, one byte, the lease as a varint, and more by kind: of one that was seen its job
-// and attempt as varints, of a result the Outcome. A new kind of record is a new version.
+// The file is a magic line with the format version, followed by records. A record is the length of its
+// body and the body's CRC-32C (four bytes each, little-endian), then the body. A body is the kind (one
+// byte) and the lease (a varint). kindSeen adds the job and attempt as varints, and kindResult adds
+// the Outcome. A new kind of record requires a new version.
 const (
 	magicName = "weir worker journal "
 	version   = 1
 	magic     = magicName + "1\n"
 	headSize  = 8
-	maxRecord = 64 << 10 // an Outcome is at most 5 KiB and a little
+	maxRecord = 64 << 10 // an Outcome is at most slightly over 5 KiB
 )
 
 // versionOf reads the version from a file's first line; 0: it has none.
@@ -127,10 +127,9 @@ func (r *record) decodeBody(body []byte) bool {
 	return rest != nil
 }
 
-// readAll finds every intact record in b. After damage it searches byte by byte for the
-// next one: an intact record is true, whatever was lost before it. damage is the offset
-// of the first unreadable byte that has an intact record after it, or -1. end is where
-// the last intact record ends.
+// readAll finds every intact record in b. After damage it searches byte by byte for the next one,
+// since an intact record is valid whatever was lost before it. damage is the offset of the first
+// unreadable byte that has an intact record after it, or -1. end is where the last intact record ends.
 func readAll(b []byte) (found []record, damage, end int) {
 	damage = -1
 	bad := -1

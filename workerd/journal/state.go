@@ -12,13 +12,13 @@ import (
 // the floor counts as seen.
 const maxSettled = 4096
 
-// state is the sum of all records.
+// state is the result of applying all records.
 type state struct {
 	floor   uint64
 	highest uint64
 	open    map[uint64]Lease       // seen, no result yet
 	results map[uint64]*pb.Outcome // ended, not acknowledged
-	settled map[uint64]struct{}    // over, above the floor
+	settled map[uint64]struct{}    // acknowledged or fenced, and above the floor
 }
 
 func newState() *state {

@@ -19,17 +19,17 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// leader is a node that stores logs in memory and seals what is complete. It
-// fails the test on anything that the protocol does not allow.
+// leader is a node that stores logs in memory and acknowledges complete ones. It fails the test on any
+// protocol violation.
 type leader struct {
 	pb.UnimplementedWorkerServiceServer
 	t *testing.T
 
 	// before sees each message; an error ends the stream.
 	before func(up *pb.LogUp) error
-	// hold keeps the acks of progress back.
+	// hold suppresses progress acks.
 	hold func(lease uint64) bool
-	// offered may answer an offer otherwise.
+	// offered may override the response to an offer.
 	offered func(o *pb.LogOffer) *pb.LogAck
 	// redirect, when set, is the only answer.
 	redirect *pb.Redirect
@@ -201,7 +201,7 @@ func (l *leader) wait(ok func() bool) {
 	}
 }
 
-// dialer makes streams to whatever address at returns.
+// dialer opens streams to the address that at returns.
 func dialer(t *testing.T, at func() string) func(context.Context) (Stream, *pb.LogHello, error) {
 	return func(ctx context.Context) (Stream, *pb.LogHello, error) {
 		conn, err := grpc.NewClient(at(), grpc.WithTransportCredentials(insecure.NewCredentials()))

@@ -15,10 +15,10 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// The sizes of what is sent.
+// Size limits for messages and flow control.
 const (
-	ChunkBytes      = logpack.MaxBytes // of one log, in one turn
-	messageBytes    = 1 << 20          // of all chunks in one message, about
+	ChunkBytes      = logpack.MaxBytes // per log and turn
+	messageBytes    = 1 << 20          // approximate total of the chunks in one message
 	maxMessageParts = 2048             // offers and chunks in one message
 	WindowBytes     = 8 << 20          // sent and not yet stored by the leader, per stream
 	logWindow       = WindowBytes / 2
@@ -41,11 +41,11 @@ type Stream interface {
 
 // Config holds the settings of Run.
 type Config struct {
-	// Dial opens a stream to the leader. Its connection must detect a dead peer by itself
-	// (keepalive), as a stream may be silent for hours.
+	// Dial opens a stream to the leader. Its connection must use keepalives to detect a dead peer, as
+	// a stream may be silent for hours.
 	Dial func(ctx context.Context) (Stream, *pb.LogHello, error)
-	// Moved returns a channel that closes when the leader or the way to it changes, which
-	// ends a pause early. May be nil.
+	// Moved returns a channel that closes when the leader or the route to it changes, which ends a
+	// backoff early. May be nil.
 	Moved func() <-chan struct{}
 	// Redirected is called with the leader's address when another node answers, before
 	// the next Dial. May be nil.
@@ -86,8 +86,8 @@ func Run(ctx context.Context, cfg Config) error {
 	return context.Cause(ctx)
 }
 
-// awaitLog waits until there is a log to send, so that idle workers cost a new leader no second
-// connection. It returns false if ctx ends first.
+// awaitLog waits until there is a log to send, so that idle workers do not open a second connection to
+// a new leader. It returns false if ctx ends first.
 func awaitLog(ctx context.Context, s *spool.Spool) bool {
 	for ctx.Err() == nil {
 		if logs, _, _ := s.Usage(); logs > 0 {
@@ -108,7 +108,7 @@ func (c *Config) movedSignal() <-chan struct{} {
 	return c.Moved()
 }
 
-// sleepUnlessMoved pauses for d, or until the way to the leader changes.
+// sleepUnlessMoved sleeps for d, or until the route to the leader changes.
 func sleepUnlessMoved(ctx context.Context, d time.Duration, moved <-chan struct{}) {
 	sleep(ctx, min(d, minBackoff/2))
 	t := time.NewTimer(d - minBackoff/2)
@@ -164,7 +164,7 @@ func runStream(ctx context.Context, cfg Config, m *metrics) (how streamResult, e
 
 // sendLoop is the only writer of the stream.
 func (s *shipment) sendLoop(ctx context.Context, stream Stream, hello *pb.LogHello) error {
-	if err := stream.Send(&pb.LogUp{Hello: hello}); err != nil { // alone: it decides who reads the rest
+	if err := stream.Send(&pb.LogUp{Hello: hello}); err != nil { // sent on its own, since it decides which node reads the rest
 		return s.streamError(ctx, fmt.Errorf("send log hello: %w", err))
 	}
 	s.offerAllLogs()

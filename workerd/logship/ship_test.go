@@ -94,8 +94,8 @@ func TestBrokenStreams(t *testing.T) {
 	}
 }
 
-// A leader that takes part and stores nothing, because its disk is full, is asked
-// less and less often; when it stores again all arrives.
+// A leader that responds but stores nothing, because its disk is full, is retried with backoff. Once
+// it recovers, everything arrives.
 func TestBackoffWhenLeaderStoresNothing(t *testing.T) {
 	l, s := newLeader(t), newSpool(t)
 	const tries = 7
@@ -121,7 +121,7 @@ func TestBackoffWhenLeaderStoresNothing(t *testing.T) {
 	}
 }
 
-// The news of another leader ends a pause.
+// A leader change ends the backoff.
 func TestBackoffEndsWhenLeaderMoves(t *testing.T) {
 	moved := make(chan struct{})
 	close(moved)
@@ -167,7 +167,7 @@ func TestNewLeaderWantsItsOwnOffset(t *testing.T) {
 	}
 }
 
-// A worker does not vouch for what its disk has changed.
+// A worker does not vouch for a log that was corrupted on its disk.
 func TestDamagedSpoolIsNotVouchedFor(t *testing.T) {
 	dir := t.TempDir()
 	s, err := spool.Open(dir, 1<<30)
@@ -259,8 +259,8 @@ func TestRedirect(t *testing.T) {
 	}
 }
 
-// With the leader slow on a huge log, a small one still passes; and what is sent
-// without an answer stays bounded.
+// While the leader is slow on a huge log, a small one still gets through, and unacknowledged data
+// stays bounded.
 func TestSmallLogPassesAHugeOne(t *testing.T) {
 	l, s := newLeader(t), newSpool(t)
 	l.hold = func(lease uint64) bool { return lease == 1 }

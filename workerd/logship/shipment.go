@@ -20,13 +20,13 @@ type shipment struct {
 	logger     hclog.Logger
 	metrics    *metrics
 	redirected func(*pb.Redirect)
-	wake       chan struct{} // acks made room or gave a position
-	result     streamResult  // written by receive, read after it has ended
+	wake       chan struct{} // signalled when acks open the window or give an offset
+	result     streamResult  // written by receiveLoop, read after it has returned
 
 	mu       sync.Mutex
 	logs     map[uint64]*logState
 	offers   []*logState // not offered yet
-	ready    []*logState // with something to send, in turn
+	ready    []*logState // logs with data to send, in round-robin order
 	inFlight int64       // bytes sent and not acknowledged
 	page     [ChunkBytes]byte
 }
@@ -41,7 +41,7 @@ type logState struct {
 	endSent     bool
 	queued      bool // in ready
 
-	crc      uint32 // CRC-32C of the first summed bytes, as sent
+	crc      uint32 // CRC-32C of the first crcBytes bytes, as sent
 	crcBytes int64
 }
 

@@ -32,7 +32,7 @@ type Config struct {
 	MinFree      int64 // bytes
 }
 
-// Part is something that kinds of jobs need.
+// Part is a prerequisite of some job kinds.
 type Part struct {
 	Name string
 	OK   bool
@@ -46,7 +46,7 @@ type Kind struct {
 	Missing []string // names of missing parts
 }
 
-// Kinds lists the kinds of job. Those that need the same parts stand together.
+// Kinds lists the job kinds, grouped by the parts that they need.
 func Kinds() (kinds []*engines.Kind) {
 	for _, k := range engines.Kinds {
 		at := len(kinds)

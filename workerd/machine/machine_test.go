@@ -135,7 +135,7 @@ func TestCgroups(t *testing.T) {
 	}
 }
 
-// Where the state directory cannot be made, the report says so and has all the rest.
+// If the state directory cannot be created, the report says so and still covers the other parts.
 func TestCheckWithUnwritableStateDir(t *testing.T) {
 	r, err := Check(t.Context(), Config{Dir: "/proc/weir/state"})
 	if err != nil {

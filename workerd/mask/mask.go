@@ -1,9 +1,9 @@
 // Package mask keeps the values of secrets out of a log.
 //
-// No value passes, however writes split it, even if values overlap or one begins another. Each
-// line of at least MinLine bytes of a value is masked too, and so are MinLine or more bytes of a
-// value that the end of the text cuts off. Text that may be the beginning of a value is held
-// back until more is written or Flush is called.
+// No value gets through, however writes split it, even if values overlap or one is a prefix of
+// another. Each line of a value that has at least MinLine bytes is masked too, as are MinLine or more
+// bytes of a value that is cut off by the end of the text. Text that may be the beginning of a value
+// is held back until more is written or Flush is called.
 //
 // A value that begins with a byte order mark is also masked as plain UTF-8 without the mark.
 // A value that a program encodes, reverses or takes apart is not recognised.
@@ -20,8 +20,8 @@ import (
 // Mark replaces a masked value.
 const Mark = "***"
 
-// MinLine is the length from which a line of a value is masked by itself. Masking shorter lines,
-// such as a brace, would spoil the log and protect nothing.
+// MinLine is the minimum length for a single line of a value to be masked. Masking shorter lines, such
+// as a brace, would spoil the log and protect nothing.
 const MinLine = 4
 
 // Writer masks what goes through it. It is not safe for use by several goroutines.
@@ -63,7 +63,7 @@ func (w *Writer) addValue(v []byte) {
 	w.byFirstByte[v[0]] = append(w.byFirstByte[v[0]], v)
 }
 
-// Write masks p and passes it on, except for an end that may begin a value.
+// Write masks p and passes it on, except for a suffix that may begin a value.
 func (w *Writer) Write(p []byte) (int, error) {
 	if len(w.values) == 0 {
 		return w.to.Write(p)
@@ -86,7 +86,7 @@ func String(text string, values ...[]byte) string {
 	var b bytes.Buffer
 	w := New(&b, values...)
 	w.held = []byte(text)
-	_ = w.Flush() // a buffer takes everything
+	_ = w.Flush() // writes to a buffer cannot fail
 	return b.String()
 }
 

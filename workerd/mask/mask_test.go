@@ -68,7 +68,7 @@ func write(t *testing.T, values [][]byte, pieces ...string) string {
 	return out.String()
 }
 
-// What is no beginning of a value is passed on at once: a log is followed live.
+// Text that cannot begin a value is passed on at once, since logs are followed live.
 func TestWriterHoldsBackOnlyValuePrefixes(t *testing.T) {
 	var out bytes.Buffer
 	w := mask.New(&out, []byte("secret"))
@@ -85,8 +85,8 @@ func TestWriterHoldsBackOnlyValuePrefixes(t *testing.T) {
 	}
 }
 
-// However random texts of few letters are cut, no value is left, and what is not
-// covered by one is left as it was.
+// However random texts over a small alphabet are split, every value is masked and all other text is
+// unchanged.
 func TestRandomTexts(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	random := func(most int) string {

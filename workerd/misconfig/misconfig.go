@@ -20,9 +20,8 @@ func (e *Error) Unwrap() error { return e.err }
 // Errorf is like fmt.Errorf, but returns an *Error.
 func Errorf(format string, args ...any) error { return &Error{fmt.Errorf(format, args...)} }
 
-// Path marks the error of an operation on a configured path if this user is not allowed
-// to do it. It does not mark a missing file or a full disk: a disk may come back or have
-// space again.
+// Path marks the error of an operation on a configured path if the operation is not permitted. It does
+// not mark a missing file or a full disk, since a disk may be mounted or freed later.
 func Path(err error) error {
 	for _, why := range []error{fs.ErrPermission, syscall.ENOTDIR, syscall.EROFS} {
 		if errors.Is(err, why) {

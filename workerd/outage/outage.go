@@ -1,9 +1,8 @@
-// Package outage lets an attempt wait for a service that is away, such as a git server or a
-// registry.
+// Package outage lets an attempt wait for an unavailable service, such as a git server or a registry.
 //
-// It tries again with growing pauses, the log says what the attempt waits for, and the last
-// error names the service. Do not guess from a program's error text whether a service is away:
-// ask the service with AskHTTP or Ask. Any answer is final, even a refusal.
+// It retries with backoff and logs what the attempt is waiting for; the last error names the service.
+// Do not guess from a program's error text whether a service is unavailable: check with ProbeHTTP or
+// ProbeTCP. Any answer is final, even a refusal.
 package outage
 
 import (
@@ -26,7 +25,7 @@ const (
 	maxBackoff = 15 * time.Second
 )
 
-// Error says that a service is away: it does not answer, or says that it cannot work now.
+// Error means that a service is unavailable: it does not answer, or reports that it cannot work now.
 type Error struct {
 	Service string // such as "git server git.example.org"
 	Err     error
@@ -42,8 +41,8 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Err }
 
-// NoHostError says that the address of a service is probably wrong: name servers have not found
-// the host in several tries.
+// NoHostError means that a service's address is probably wrong: several DNS lookups have not found the
+// host.
 type NoHostError struct{ Host string }
 
 func (e *NoHostError) Error() string {
@@ -53,18 +52,18 @@ func (e *NoHostError) Error() string {
 // maxFailedLookups is how many failed name lookups make a NoHostError.
 const maxFailedLookups = 4
 
-// Waiter waits for services that are away. Its zero value is ready.
+// Waiter waits for unavailable services. The zero value is ready for use.
 type Waiter struct {
 	Limit time.Duration // for each call of Do; 0: DefaultLimit
-	// Known says that the service has answered before. If name servers do not find its host
-	// now, it is only away: a container loses its name while it restarts.
+	// Known is set if the service has answered before. A failed DNS lookup then counts as an outage,
+	// since a container loses its name while it restarts.
 	Known bool
 }
 
-// Do calls try until that returns nil or an error that is not an *Error, and logs what it waits
-// for. After the limit it returns the last *Error; if the host does not exist, a *NoHostError
-// after some seconds; if ctx is done, its cause. If a try has worked for a long time before it
-// fails, the limit starts again. Between tries, the caller must not hold a lock that others need.
+// Do calls try until it returns nil or an error that is not an *Error, and logs each wait. After the
+// limit, Do returns the last *Error. If the host does not exist, it returns a *NoHostError within
+// seconds. If ctx ends, it returns the cause. A try that ran for a long time before failing resets the
+// limit. Between tries, the caller must not hold a lock that others need.
 func (w Waiter) Do(ctx context.Context, log io.Writer, try func(context.Context) error) error {
 	limit := w.Limit
 	if limit == 0 {
@@ -84,14 +83,14 @@ func (w Waiter) Do(ctx context.Context, log io.Writer, try func(context.Context)
 				return &NoHostError{dns.Name}
 			}
 		}
-		if began.IsZero() || time.Since(tried) >= DefaultLimit { // a long try had got somewhere
+		if began.IsZero() || time.Since(tried) >= DefaultLimit { // a long try made progress, so this is a new outage
 			began, pause = time.Now(), minBackoff
 		}
 		left := limit - time.Since(began)
 		if left <= 0 {
 			return &Error{Service: away.Service, Err: away.Err, After: time.Since(began).Round(time.Second)}
 		}
-		// Many attempts may wait for one service: they come back one by one.
+		// Jitter spreads out the retries of attempts that wait for the same service.
 		wait := min(pause/2+rand.N(pause), left)
 		if _, err := fmt.Fprintf(log, "%s; trying again in %v, giving up in %v\n", away, wait.Round(100*time.Millisecond), left.Round(time.Second)); err != nil {
 			return err

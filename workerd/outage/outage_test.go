@@ -47,7 +47,7 @@ func TestDoGivesUpAfterLimit(t *testing.T) {
 	})
 }
 
-// A wrong address is told soon, and not after the time that a service may be away.
+// A wrong address is reported quickly, without waiting for the outage limit.
 func TestDoGivesUpOnUnknownHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
@@ -60,7 +60,7 @@ func TestDoGivesUpOnUnknownHost(t *testing.T) {
 	})
 }
 
-// Work that takes long may meet two outages, each of which is waited for.
+// Long work may run into two outages, and waits for each.
 func TestDoResetsLimitAfterLongTry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tries := 0

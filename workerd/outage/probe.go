@@ -15,10 +15,10 @@ import (
 // probeTimeout is how long a service may take to answer.
 const probeTimeout = 10 * time.Second
 
-// AskHTTP asks a service for a page, without credentials, through the environment's proxy. It
-// returns nil if the service answers, even if the page is missing or forbidden, and an *Error if
-// the service is away or says so itself. An untrusted certificate is another error, because
-// waiting does not help.
+// AskHTTP requests a page from a service, without credentials, through the environment's proxy. It
+// returns nil if the service answers, even if the page is missing or forbidden, and an *Error if the
+// service is unreachable or reports that it is unavailable. An untrusted certificate gives a plain
+// error, because waiting does not help.
 func AskHTTP(ctx context.Context, service, page string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -45,9 +45,8 @@ func AskHTTP(ctx context.Context, service, page string) error {
 	return nil
 }
 
-// Ask connects to a service that speaks another protocol. If that protocol begins with a
-// greeting, Ask waits for it, because a load balancer accepts connections even if its servers are
-// away.
+// Ask connects to a service that does not speak HTTP. If its protocol begins with a greeting, ProbeTCP
+// waits for it, because a load balancer accepts connections even if its servers are down.
 func Ask(ctx context.Context, service, address, greeting string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -62,7 +61,7 @@ func Ask(ctx context.Context, service, address, greeting string) error {
 	deadline, _ := ctx.Deadline()
 	err = conn.SetReadDeadline(deadline)
 	lines := bufio.NewScanner(conn)
-	for err == nil && lines.Scan() { // SSH lets a server say something before
+	for err == nil && lines.Scan() { // SSH allows other lines before the greeting
 		if strings.HasPrefix(lines.Text(), greeting) {
 			return nil
 		}

@@ -29,7 +29,8 @@ import (
 // sharedMemoryDir is the in-memory file system that every user of a Linux machine can write to.
 const sharedMemoryDir = "/dev/shm"
 
-// Area is one worker's directory there. The lock on a file beside it ends with the worker.
+// Area is one worker's directory for secrets. The worker holds a lock on a file next to it while it
+// runs.
 type Area struct {
 	dir    string
 	unlock func()
@@ -73,13 +74,13 @@ func openArea(base, workDir string) (*Area, error) {
 
 const (
 	lockSuffix  = ".lock"
-	lockTimeout = 5 * time.Second // whoever clears areas holds a lock for a moment
+	lockTimeout = 5 * time.Second // removeDeadAreas in another worker holds the lock only briefly
 )
 
 // removeDeadAreas removes areas whose locks nobody holds, because their workers are dead. An area
 // without a lock file belongs to an older release and may be in use. Areas of other users stay.
 func removeDeadAreas(ctx context.Context, prefix string) {
-	locks, _ := filepath.Glob(prefix + "*" + lockSuffix) // the pattern is a good one
+	locks, _ := filepath.Glob(prefix + "*" + lockSuffix) // the pattern is valid
 	for _, file := range locks {
 		unlock, err := filelock.Try(ctx, file)
 		if err != nil {
@@ -111,7 +112,7 @@ func (a *Area) makeEmptyDir() error {
 			return err
 		}
 	}
-	return os.Chmod(a.dir, 0o711) // jobs pass through it, and cannot list it
+	return os.Chmod(a.dir, 0o711) // jobs can traverse it but not list it
 }
 
 // checkOwner refuses a directory or link that another user may have put there.

@@ -95,7 +95,7 @@ func TestOpenEmptiesAreaAndRefusesForeignOne(t *testing.T) {
 	}
 }
 
-// Whichever worker starts removes what dead ones have left, and nothing of those that live.
+// A starting worker removes the areas of dead workers and leaves those of running ones.
 func TestOpenRemovesAreasOfDeadWorkers(t *testing.T) {
 	dead, lives := openHere(t), openHere(t)
 	for _, a := range []*Area{dead, lives} {

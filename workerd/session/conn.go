@@ -24,8 +24,8 @@ const (
 	// ackTimeout is how long the other side may leave sent data unacknowledged
 	// (TCP_USER_TIMEOUT) before the kernel closes the connection.
 	ackTimeout = 20 * time.Second
-	// maxMessage is the largest message from a node, in bytes: it may hold many grants
-	// with their specifications.
+	// maxMessage is the largest message from a node, in bytes: it may hold many grants with their
+	// specs.
 	maxMessage = 16 << 20
 )
 
@@ -36,7 +36,7 @@ type conn struct {
 	raw *tls.Conn
 }
 
-// dialError says that a node could not be reached.
+// dialError means that a node could not be reached.
 type dialError struct {
 	addr     string
 	timedOut bool
@@ -94,7 +94,7 @@ func dialTLS(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, t
 	config.NextProtos = append(config.NextProtos, mtls.ProtoWorker)
 	conn := tls.Client(tcp, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
-		_ = tcp.Close() // err says what matters
+		_ = tcp.Close() // the handshake error is the one to report
 		return nil, err
 	}
 	return conn, nil
@@ -114,14 +114,14 @@ func isTimeout(err error) bool {
 	return errors.Is(err, context.DeadlineExceeded) || errors.As(err, &timeout) && timeout.Timeout()
 }
 
-// Close closes the connection at once. It skips the TLS goodbye, which takes seconds if the
-// peer is dead, and ignores errors, since nothing can be done about them.
+// Close closes the connection at once. It skips TLS close_notify, which takes seconds if the peer is
+// dead, and ignores errors, since nothing can be done about them.
 func (c *conn) Close() {
 	_ = c.raw.NetConn().Close()
 	_ = c.ClientConn.Close()
 }
 
-// establishedTLS are gRPC credentials for a connection that has completed its TLS handshake.
+// establishedTLS provides gRPC credentials for a connection that has completed its TLS handshake.
 type establishedTLS struct{}
 
 func (establishedTLS) ClientHandshake(_ context.Context, _ string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {

@@ -15,8 +15,8 @@ func addressWithHost(n *sessiontest.Node, host string) string {
 	return strings.Replace(n.Addr, "127.0.0.1", host, 1)
 }
 
-// The worker knows one node by its name, and hears of the other. It has never dialed that one when
-// the first node dies together with the name server.
+// The worker knows one node by name and learns of the other. It has never dialed the second when the
+// first dies together with the name server.
 func TestWorkerSurvivesItsNameServer(t *testing.T) {
 	server := dialtest.UseNameServer(t)
 	server.Set(dialtest.Answer{IPs: dialtest.Loopback.IPs, Delay: dialTimeout + 200*time.Millisecond})

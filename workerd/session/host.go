@@ -9,17 +9,17 @@ type Host interface {
 	Running() []*pb.RunningAttempt
 	// HighestLease returns the highest lease number ever recorded.
 	HighestLease() uint64
-	// Status says whether the worker takes new jobs.
+	// Status reports whether the worker accepts new jobs.
 	Status() *pb.WorkerStatus
 	// Results returns every result that the cluster has not acknowledged. Until then, an
 	// attempt is always in Running or in Results.
 	Results() []*pb.FinishedAttempt
-	// Pruned returns up to most cache hints whose caches are gone, as far as the cluster
-	// has not acknowledged them.
+	// Pruned returns up to most cache hints whose caches are gone and that the cluster has not
+	// acknowledged yet.
 	Pruned(most int) []*pb.PrunedHint
 
 	// Welcome is called when the cluster accepts the worker. An error means that this is
-	// the wrong cluster, and ends the session for good.
+	// the wrong cluster, and ends the session permanently.
 	Welcome(*pb.Welcome) error
 	// Grants, Stops and the acknowledgements carry the cluster's decisions. A grant may
 	// repeat a known lease.

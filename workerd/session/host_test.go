@@ -16,7 +16,7 @@ import (
 
 const deadline = time.Minute
 
-// fakeHost is a worker that records what it hears.
+// fakeHost is a worker that records what it receives.
 type fakeHost struct {
 	mu      sync.Mutex
 	running []uint64

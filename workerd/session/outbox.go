@@ -13,9 +13,8 @@ const maxFinished = 256
 // maxPruned is how many cache hints go into one message.
 const maxPruned = 256
 
-// outbox collects what to send until the stream can take it, so that many events share
-// one message. While closed, it discards everything: the next session begins with the
-// host's full state.
+// outbox collects outgoing events until the stream is ready, so that many share one message. While
+// closed, it discards everything: the next session begins with the host's full state.
 type outbox struct {
 	wake chan struct{} // buffer 1
 
@@ -45,7 +44,7 @@ func (o *outbox) close() {
 	o.open = false
 }
 
-// put lets add change the outbox, and wakes the sender.
+// put calls add under the lock, unless the outbox is closed, and wakes the sender.
 func (o *outbox) put(add func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -72,7 +71,7 @@ func (o *outbox) nextMessage(host Host) *pb.WorkerMessage {
 		m.ProbeReply = &pb.ProbeReply{Nonce: o.probes[0]}
 		o.probes = o.probes[1:]
 	}
-	if len(o.pages) > 0 { // one in a message: they are large
+	if len(o.pages) > 0 { // pages are large, so send one per message
 		m.Pages, o.pages = o.pages[:1:1], o.pages[1:]
 	}
 	status, pruned := o.status, o.pruned

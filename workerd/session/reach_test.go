@@ -8,8 +8,7 @@ import (
 	"github.com/weirbuild/weir/workerd/session/sessiontest"
 )
 
-// relayHandler answers a plain session with a redirect and passes on one that asks
-// for it.
+// relayHandler redirects a plain session and relays one that asks to be relayed.
 func relayHandler(leader string, l *sessiontest.Leader) func(sessiontest.Stream) error {
 	return func(s sessiontest.Stream) error {
 		p := &peekedStream{Stream: s}
@@ -22,7 +21,7 @@ func relayHandler(leader string, l *sessiontest.Leader) func(sessiontest.Stream)
 	}
 }
 
-// peekedStream is a stream whose first message was looked at.
+// peekedStream is a stream whose first message has already been read.
 type peekedStream struct {
 	sessiontest.Stream
 	first *pb.WorkerMessage

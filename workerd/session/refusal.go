@@ -14,9 +14,9 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// RefusedError means that the cluster will never accept this worker as it is: its
-// capability is unknown, revoked, or for another pool or cluster, or its release is too
-// old. Reason is one of package reason's.
+// RefusedError means that the cluster will never accept this worker as it is: its capability is
+// unknown, revoked, or for another pool or cluster, or its release is too old. Reason is a constant
+// from package reason.
 type RefusedError struct {
 	Reason string
 	Err    error
@@ -28,7 +28,7 @@ func (e *RefusedError) Error() string {
 
 func (e *RefusedError) Unwrap() error { return e.Err }
 
-// errorClass says what an error means for the next attempt to connect.
+// errorClass determines how to retry after an error.
 type errorClass int
 
 const (
@@ -82,7 +82,7 @@ const (
 
 func (h *fatalRefusals) reset() { *h = fatalRefusals{} }
 
-// recordAndCheckLimit counts one more such answer, and reports whether it is time to give up.
+// recordAndCheckLimit counts a fatal refusal and reports whether it is time to give up.
 func (h *fatalRefusals) recordAndCheckLimit(now time.Time) bool {
 	if h.answers == 0 {
 		h.first = now

@@ -33,8 +33,8 @@ func (p *identity) currentCapability() capability.Capability {
 	return c
 }
 
-// Renew makes the session use another capability and tell the cluster which keys the
-// worker holds now. The session reconnects, as after a lost stream; running jobs go on.
+// Renew makes the session use another capability and tell the cluster which keys the worker now holds.
+// The session reconnects, as after a lost stream; running jobs continue.
 func (s *Session) Renew(c capability.Capability, keys []string) {
 	p := s.identity
 	p.mu.Lock()

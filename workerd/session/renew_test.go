@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/workerd/session/sessiontest"
 )
 
-// A worker whose capability is read again connects anew at the same leader, says
-// which keys it holds now, and still what it runs.
+// After its capability is reloaded, a worker reconnects to the same leader and reports its new keys
+// and its running attempts.
 func TestRenewSendsNewKeysToLeader(t *testing.T) {
 	c := sessiontest.Start(t, 1)
 	l := sessiontest.NewLeader(c.Addresses()...)

@@ -16,8 +16,8 @@ func Boottime() time.Duration {
 	return time.Duration(t.Nano())
 }
 
-// renewals knows when the worker's leases were last renewed. The time of *sending* an
-// acknowledged heartbeat counts, since the cluster may have received it right away.
+// renewals tracks when the worker's leases were last renewed. It uses the time at which an
+// acknowledged heartbeat was sent, since the cluster may have received it right away.
 type renewals struct {
 	mu      sync.Mutex
 	last    time.Duration            // by Boottime; 0: never

@@ -2,8 +2,8 @@ package session
 
 import "testing"
 
-// A renewal counts from its sending, and an acknowledgement from an earlier session,
-// or of nothing that was sent, counts for nothing.
+// A renewal counts from the time it was sent. Acknowledgements from an earlier session, or of
+// heartbeats never sent, are ignored.
 func TestRenewals(t *testing.T) {
 	var r renewals
 	r.startSession(5)

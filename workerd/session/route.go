@@ -13,8 +13,8 @@ const (
 	shortDialTimeout = 300 * time.Millisecond
 	// failureRetention is how long a failure to reach an address is remembered.
 	failureRetention = 30 * time.Second
-	// directRetryDelay is how long after such a failure the worker uses a relay without trying
-	// the leader's address again.
+	// directRetryDelay is how long after such a failure the worker uses a relay without retrying the
+	// leader's address.
 	directRetryDelay = 5 * time.Second
 	// maxHops is how many redirects are followed without a pause.
 	maxHops = 3
@@ -36,8 +36,8 @@ type route struct {
 	given    []string // from the capability; never removed
 	addrs    []string // all known addresses
 	at       int
-	leader   string // the leader's address, as a node said
-	via      string // the node that said so
+	leader   string // the leader's address, from a redirect
+	via      string // the node that sent the redirect
 	relay    bool   // ask via to relay the session
 	hops     int
 	failures map[string]dialFailures
@@ -104,13 +104,13 @@ func (r *route) chooseTarget() dialTarget {
 	}
 }
 
-// advanceAddress forgets what nodes said about the leader and moves on to the next address.
+// advanceAddress discards the last redirect and moves on to the next address.
 func (r *route) advanceAddress() {
 	r.leader, r.via, r.relay = "", "", false
 	r.at = (r.at + 1) % len(r.addrs)
 }
 
-// recordFailure records that a step's node could not be reached.
+// recordFailure records that the target could not be reached.
 func (r *route) recordFailure(s dialTarget, timedOut bool, now time.Time) {
 	if s.relay { // perhaps the node could not reach the leader
 		r.advanceAddress()
@@ -130,7 +130,7 @@ func (r *route) recordFailure(s dialTarget, timedOut bool, now time.Time) {
 	r.advanceAddress()
 }
 
-// recordBusy records that a step's node has no time now. Only the leader is worth waiting for.
+// recordBusy records that the target is busy. Only the leader is worth waiting for.
 func (r *route) recordBusy(s dialTarget) {
 	delete(r.failures, s.addr)
 	if s.addr != r.leader {
@@ -138,8 +138,8 @@ func (r *route) recordBusy(s dialTarget) {
 	}
 }
 
-// isUnreachable tells a leader that this worker cannot reach from one that has just died. A
-// dead one refuses connections, and other nodes soon stop naming it.
+// isUnreachable reports whether the leader seems alive but unreachable from this worker. A leader that
+// has just died refuses connections, and other nodes soon stop redirecting to it.
 func (m dialFailures) isUnreachable(now time.Time) bool {
 	return m.timedOut || m.count > 1 && now.Sub(m.first) > 4*shortDialTimeout
 }
@@ -164,7 +164,7 @@ func (r *route) recordConnected(s dialTarget) {
 	r.leader, r.via, r.relay, r.hops = "", "", false, 0
 }
 
-// recordLost records that a session ended. The next step tries another node.
+// recordLost records that a session ended. The next target is another node.
 func (r *route) recordLost(s dialTarget, silent bool, now time.Time) {
 	r.leader, r.via, r.relay = "", "", false
 	if silent {
@@ -175,7 +175,7 @@ func (r *route) recordLost(s dialTarget, silent bool, now time.Time) {
 	}
 }
 
-// preferDirect makes the leader's own address the next step.
+// preferDirect makes the leader's own address the next target.
 func (r *route) preferDirect(leader string) {
 	delete(r.failures, leader)
 	r.leader, r.via, r.relay = leader, leader, false
@@ -192,7 +192,7 @@ const (
 	minBackoff       = 100 * time.Millisecond
 	minBackoffPeriod = 5 * time.Second // an election takes less
 	maxBackoff       = time.Second
-	refusedBackoff   = 10 * time.Second // after a refusal that only time can lift
+	refusedBackoff   = 10 * time.Second // after repeated persistent refusals
 )
 
 // nextDelay returns the time to wait before the next attempt: up to 100 ms during a possible

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// the moment at which the tests of pure parts begin.
+// epoch is the start time in tests that use no clock.
 var epoch = time.Unix(1_000_000, 0)
 
 func routeOf(addrs ...string) *route {

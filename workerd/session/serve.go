@@ -22,8 +22,8 @@ type timing struct {
 	welcomeTimeout time.Duration
 	// directProbeInterval is how often a relayed worker tries the leader's own address.
 	directProbeInterval time.Duration
-	// resendInterval is how long a working session waits for an acknowledgement before it sends a
-	// result, or a pruned cache hint, again.
+	// resendInterval is how long a healthy session waits for an acknowledgement before it resends a
+	// result or a pruned cache hint.
 	resendInterval time.Duration
 }
 
@@ -60,7 +60,7 @@ type endedError struct{ err error }
 func (e *endedError) Error() string { return e.err.Error() }
 func (e *endedError) Unwrap() error { return e.err }
 
-// metricLabel returns the metrics label for the end.
+// metricLabel returns the reason for the session's end as a metric label.
 func (e *endedError) metricLabel() string {
 	var to *redirectError
 	switch {

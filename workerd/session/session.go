@@ -30,8 +30,8 @@ type Config struct {
 	InstanceKey []byte // secret that proves the worker's name
 	Slots       uint32
 	Labels      []*pb.Label
-	Kinds       []string // of jobs that the worker runs; see package jobkind
-	Features    []string // of jobs, that it supports; likewise
+	Kinds       []string // job kinds that the worker runs; see package jobkind
+	Features    []string // job features that it supports; see package jobkind
 	Keys        []string // ids of the pool's keys that the worker has
 	Version     string
 	Revision    *pb.Revision
@@ -56,7 +56,7 @@ type Config struct {
 	UpdateError string // of the latest update, before this process started
 }
 
-// Session keeps one worker in touch with the cluster.
+// Session keeps one worker connected to the cluster.
 type Session struct {
 	cfg      Config
 	dialer   dial.Dialer
@@ -75,7 +75,7 @@ type Session struct {
 	backoff    backoff
 	spread     reconnectSpread
 	fatal      fatalRefusals
-	refusals   int // lasting refusals in a row
+	refusals   int // consecutive persistent refusals
 	logLimiter logLimiter
 	conns      map[string]*conn
 	cluster    string
@@ -149,8 +149,8 @@ func (s *Session) Run(ctx context.Context) error {
 
 func (s *Session) nextBackoff() time.Duration { return s.backoff.nextDelay(time.Now()) }
 
-// handleDisconnect prepares the next step after a visit has ended. It returns an error if the
-// worker should give up.
+// handleDisconnect chooses the next target after a session or a connection attempt has ended. It
+// returns an error if the worker should give up.
 func (s *Session) handleDisconnect(ctx context.Context, st dialTarget, err error) error {
 	now := time.Now()
 	var elsewhere *redirectError
@@ -161,12 +161,12 @@ func (s *Session) handleDisconnect(ctx context.Context, st dialTarget, err error
 	case errors.As(err, &refused):
 		return refused
 	case errors.As(err, &ended) && client.Reason(ended.err) == reason.Unauthenticated:
-		// The node had accepted the worker, so it knows that the capability was revoked
-		// since. The leases are over, too, and no other answer can change that.
+		// The node had accepted the worker, so the capability must have been revoked since. That also
+		// ended the leases, and no other node's answer can change it.
 		return &RefusedError{Reason: reason.Unauthenticated, Err: errors.New(errorText(ended.err))}
 	case errors.As(err, &ended):
 		s.handleSessionEnd(st, ended, now)
-		if !errors.Is(ended, errRenewed) && !errors.Is(ended, errDirect) { // all workers may have lost theirs
+		if !errors.Is(ended, errRenewed) && !errors.Is(ended, errDirect) { // all workers may be reconnecting now
 			s.delayReconnect(ctx)
 		}
 	case mtls.Busy(err) || client.Reason(err) == reason.Busy:
@@ -187,7 +187,7 @@ func (s *Session) handleDisconnect(ctx context.Context, st dialTarget, err error
 		if unreached.timedOut {
 			s.spread.recordTimeout()
 		}
-		if !errors.Is(err, syscall.ECONNREFUSED) { // which costs nobody anything
+		if !errors.Is(err, syscall.ECONNREFUSED) { // refused connections put no load on a node
 			s.delayReconnect(ctx)
 		}
 	default:
@@ -196,7 +196,7 @@ func (s *Session) handleDisconnect(ctx context.Context, st dialTarget, err error
 	return nil
 }
 
-// handleSessionEnd records the end of a session and chooses the next step.
+// handleSessionEnd records the end of a session and chooses the next target.
 func (s *Session) handleSessionEnd(st dialTarget, e *endedError, now time.Time) {
 	s.fatal.reset()
 	s.backoff = backoff{started: now, limit: s.backoff.limit}
@@ -224,7 +224,7 @@ func (s *Session) handleSessionEnd(st dialTarget, e *endedError, now time.Time) 
 	}
 }
 
-// followRedirect goes where a node redirected the worker.
+// followRedirect makes the leader named in a redirect the next target.
 func (s *Session) followRedirect(st dialTarget, to *redirectError, now time.Time) {
 	s.metrics.redirects.Inc()
 	s.spread.timeouts = 0
@@ -288,7 +288,7 @@ func (s *Session) warnLimited(now time.Time, what string, args ...any) {
 	}
 }
 
-// getOrDial returns a connection to the step's node, and reuses an open one.
+// getOrDial returns a connection to the target, reusing an open one.
 func (s *Session) getOrDial(ctx context.Context, st dialTarget) (*conn, error) {
 	if c, ok := s.conns[st.addr]; ok {
 		return c, nil
@@ -310,7 +310,7 @@ func (s *Session) dial(ctx context.Context, addr string, timeout time.Duration) 
 	return dialNode(ctx, s.dialer, addr, s.identity.currentCapability().Pins(), "weir-worker/"+s.cfg.Version, timeout)
 }
 
-// learnMembers notes the members' addresses, and looks them up while the name servers work.
+// learnMembers records the members' addresses and resolves them now, in case DNS fails later.
 func (s *Session) learnMembers(addrs []string) {
 	s.route.setMembers(addrs)
 	s.dialer.LearnNames(s.route.addrs...)
@@ -324,7 +324,7 @@ func (s *Session) closeConn(addr string) {
 	}
 }
 
-// closeConnsExcept closes all connections but one, which the search for the leader has left open.
+// closeConnsExcept closes the other connections that the search for the leader has left open.
 func (s *Session) closeConnsExcept(addr string) {
 	for other := range s.conns {
 		if other != addr {

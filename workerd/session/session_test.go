@@ -120,8 +120,8 @@ func TestSessionFollowsLeadershipTransfer(t *testing.T) {
 	receiveWithin(t, b.Hellos, "a session with the new leader")
 }
 
-// What was pruned is told at once, in a new session, and again until it is
-// acknowledged; then the rest.
+// Pruned hints are sent at once, in each new session, and repeatedly until acknowledged. Then the next
+// batch follows.
 func TestPrunedHintsAreSentUntilAcknowledged(t *testing.T) {
 	c := sessiontest.Start(t, 1)
 	l := sessiontest.NewLeader(c.Addresses()...)
@@ -269,7 +269,7 @@ func TestNameConflictIsRetried(t *testing.T) {
 	receiveWithin(t, l.Hellos, "a session")
 }
 
-// A worker that is not let in, and hears that its leases are over, ends its builds.
+// A worker that is refused because its leases were fenced stops its builds.
 func TestFencedRefusalStopsRunningAttempts(t *testing.T) {
 	c := sessiontest.Start(t, 1)
 	c.Nodes[0].OnSession(sessiontest.Refuse(codes.Aborted, reason.Fenced, "the name is another's"))

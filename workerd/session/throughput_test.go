@@ -64,7 +64,7 @@ func keepBusy(n, total int, done chan<- struct{}) func(sessiontest.Stream) error
 	}
 }
 
-// BenchmarkAttempts is what the session protocol alone allows, over real TLS.
+// BenchmarkAttempts measures the throughput of the session protocol alone, over real TLS.
 func BenchmarkAttempts(b *testing.B) {
 	c := sessiontest.Start(b, 1)
 	done := make(chan struct{})

@@ -79,7 +79,7 @@ type file struct {
 	dir string
 	id  ID
 
-	mu   sync.Mutex // name only: sync runs beside the rest
+	mu   sync.Mutex // guards name, since sync runs concurrently with other methods
 	name string
 	f    *os.File
 

@@ -21,8 +21,8 @@ type Log struct {
 	file          backing
 	size          int64
 	hash          hash.Hash // of the first size bytes; nil after a restart, until needed
-	crc           uint32    // of the same
-	hasChecksum   bool      // crc is that of the finished log
+	crc           uint32    // CRC-32C of the same bytes
+	hasChecksum   bool      // crc covers the finished log
 	end           End
 	finished      bool
 	dropped       bool
@@ -41,8 +41,8 @@ func (l *Log) attachFile(file backing) {
 	l.dirty = true
 }
 
-// Write appends p, which then survives the process. A full spool or disk does not fail a
-// build: the log is cut off (see [Log.Cut]), and Write still succeeds.
+// Write appends p, which then survives a crash of the process. A full spool or disk does not fail a
+// build: the log is truncated (see [Log.Cut]), and Write still succeeds.
 func (l *Log) Write(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil

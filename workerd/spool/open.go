@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	versionFile  = "version" // of the directory's format; none: 1
+	versionFile  = "version" // holds the directory's format version; 1 if missing
 	version      = 1
 	bootIDFile   = "boot-id"
 	kernelBootID = "/proc/sys/kernel/random/boot_id"

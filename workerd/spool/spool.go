@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// SyncInterval is how often Run syncs changed logs to disk. Most logs are sealed and deleted
-// before that, and never need an fsync.
+// SyncInterval is how often Run syncs changed logs to disk. Most logs are shipped and deleted before
+// that, and never need an fsync.
 const SyncInterval = 5 * time.Second
 
 // Errors that callers tell apart.
@@ -35,8 +35,7 @@ type End struct {
 	SHA256 [sha256.Size]byte
 }
 
-// Spool is the set of logs that the cluster has not sealed yet. All methods may
-// be called concurrently.
+// Spool holds the logs that are not yet complete in the cluster. It is safe for concurrent use.
 type Spool struct {
 	medium medium
 	budget int64
@@ -133,7 +132,7 @@ func (s *Spool) unregisterLog(l *Log, bytes int64) {
 	}
 }
 
-// WaitEmpty returns nil once the cluster has sealed every log.
+// WaitEmpty returns nil once every log is complete in the cluster.
 func (s *Spool) WaitEmpty(ctx context.Context) error {
 	for {
 		s.mu.Lock()
@@ -149,14 +148,14 @@ func (s *Spool) WaitEmpty(ctx context.Context) error {
 		select {
 		case <-emptied:
 		case <-ctx.Done():
-			return fmt.Errorf("wait for %d logs to be sealed: %w", left, context.Cause(ctx))
+			return fmt.Errorf("wait for %d logs to reach the cluster: %w", left, context.Cause(ctx))
 		}
 	}
 }
 
-// fullError is called with mu held.
+// fullError describes a full spool; mu is held.
 func (s *Spool) fullError() error {
-	return fmt.Errorf("%w: %d logs that the cluster has not sealed yet fill %d of %d bytes in %s; "+
+	return fmt.Errorf("%w: %d logs that the cluster has not stored yet fill %d of %d bytes in %s; "+
 		"check the worker's connection to the cluster, or raise the spool's limit",
 		ErrFull, len(s.logs), s.used, s.budget, s.medium)
 }

@@ -167,7 +167,7 @@ func TestReopen(t *testing.T) {
 	want, _ := done.Finish()
 	write(t, growing, "grow")
 
-	// The process is gone without a word; another opens the directory.
+	// The process dies without closing the spool; another opens the directory.
 	s = open(t, dir, largeBudget)
 	logs := s.Pending()
 	if len(logs) != 2 || logs[0].ID() != (ID{1, 10, 1}) || logs[1].ID() != (ID{2, 20, 1}) {
@@ -346,12 +346,12 @@ func TestModes(t *testing.T) {
 	}
 }
 
-// failingFinish is a disk that takes a log and not its end.
+// failingFinish accepts writes but fails to finish a log.
 type failingFinish struct{ buffer }
 
 func (*failingFinish) finish(End) error { return errors.New("input/output error") }
 
-// A log whose end cannot be stored is over all the same, and is sent.
+// A log whose end cannot be stored is still finished and sent.
 func TestFinishDespiteDiskError(t *testing.T) {
 	s := Memory(largeBudget)
 	l := create(t, s, 1)
@@ -367,7 +367,7 @@ func TestFinishDespiteDiskError(t *testing.T) {
 	}
 }
 
-// The words about an attempt that could have no log fit into a full spool.
+// The explanation of why an attempt has no log fits into a full spool.
 func TestInMemoryLogFitsInFullSpool(t *testing.T) {
 	s := open(t, t.TempDir(), 10)
 	write(t, create(t, s, 1), "0123456789")

@@ -9,25 +9,25 @@ import (
 )
 
 const (
-	// tailReserve is how much every growing log may write beyond the spool's limit, for the
-	// line that says it was cut off and for its last line. The space is reserved on disk.
+	// tailReserve is how much every growing log may write beyond the spool's limit, for the truncation
+	// notice and its last line. The space is reserved on disk.
 	tailReserve = 4 << 10
 	// maxLastLine is how much of the last write is kept.
 	maxLastLine = 2 << 10
 )
 
-// truncation is the state of a log that was cut off. A line in the log says so, and later writes
-// are dropped, except for the last one: it says how the job ended.
+// truncation is the state of a truncated log. The log gets a notice, and later writes are dropped,
+// except for the last one, which says how the job finished.
 type truncation struct {
 	why       error
 	unwritten []byte // not written yet
-	last      []byte // the last write since
+	last      []byte // the latest write after the truncation
 }
 
-// isFull tells a lack of space from a broken disk.
+// isFull reports whether err means a lack of space rather than a broken disk.
 func isFull(err error) bool { return errors.Is(err, ErrFull) || diskspace.IsFull(err) }
 
-// truncate writes the line that says why the log ends; mu is held.
+// truncate writes the truncation notice; mu is held.
 func (l *Log) truncate(why error) error {
 	said := "the worker's disk is full"
 	if errors.Is(why, ErrFull) {
@@ -56,7 +56,7 @@ func (l *Log) writeLastLine() error {
 	return l.writeTail()
 }
 
-// writeTail writes what is still owed into the reserved space; mu is held.
+// writeTail writes the unwritten tail into the reserved space; mu is held.
 func (l *Log) writeTail() error {
 	n, err := l.appendBytes(l.truncation.unwritten, true)
 	l.spool.reserveTail(int64(n))

@@ -18,7 +18,7 @@ const (
 	diskCut  = "\n[weir: the rest of this job's output was dropped: the worker's disk is full]\n"
 )
 
-// finishAndRead finishes a log and returns its content, which its end must fit.
+// finishAndRead finishes a log, checks its size and digest, and returns its content.
 func finishAndRead(t *testing.T, l *Log) string {
 	t.Helper()
 	end, err := l.Finish()
@@ -116,7 +116,7 @@ func TestFullDisk(t *testing.T) {
 	})
 }
 
-// smallMedium is a medium of a few bytes that keeps no room ahead.
+// smallMedium is a medium of a few bytes that cannot reserve space.
 type smallMedium struct {
 	memory
 	left int

@@ -81,7 +81,7 @@ func (w *onFirstWrite) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// A caller that is killed is outlived by nothing for more than a second: the median of three.
+// A command outlives its killed caller by at most a second (median of three runs).
 func TestCallerDeathKillsCommand(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		var took []time.Duration
@@ -96,7 +96,7 @@ func TestCallerDeathKillsCommand(t *testing.T) {
 	})
 }
 
-// survivalTime says how long a brood lives on when its caller is killed.
+// survivalTime returns how long evasiveScript survives after its caller is killed.
 func survivalTime(t *testing.T, mode Mode) time.Duration {
 	t.Helper()
 	mark := newMark(t)

@@ -13,7 +13,7 @@ import (
 // deploy takes a moment to clean up when it is told to end.
 const deploy = `trap "echo unlocking; sleep 0.3; echo unlocked; exit 1" TERM; echo ready; while :; do sleep 0.01; done`
 
-// onOutput does something once the command has said something.
+// onOutput calls a function once the command has printed a given text.
 type onOutput struct {
 	bytes.Buffer
 	do map[string]func()
@@ -30,7 +30,7 @@ func (w *onOutput) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Whoever cleans up has the grace, and not only the command's first process.
+// The grace period applies to every process, not only the command's first.
 func TestGraceCoversAllProcesses(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		for name, script := range map[string]string{
@@ -60,7 +60,7 @@ func TestGraceCoversAllProcesses(t *testing.T) {
 	})
 }
 
-// A grace ends for all, also when the first process has gone.
+// The grace period ends for all processes, even if the first one has exited.
 func TestGraceEndsForAllProcesses(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		for name, short := range map[string]bool{"over": true, "cut short": false} {

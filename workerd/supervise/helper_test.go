@@ -148,7 +148,7 @@ func tempDirFor(t *testing.T, uid int) string {
 	return dir
 }
 
-// roleWorker runs the brood until somebody kills it.
+// roleWorker runs evasiveScript until it is killed.
 func roleWorker() {
 	mode, _ := strconv.Atoi(os.Getenv("MODE"))
 	c := shellCommand(os.Getenv("MARK"), evasiveScript)
@@ -156,8 +156,8 @@ func roleWorker() {
 	fmt.Println("run ended:", err)
 }
 
-// evasiveScript is a command whose processes try to get away: in other sessions,
-// without their parents, deaf to polite signals.
+// evasiveScript starts processes that try to escape: they change sessions, lose their parents and
+// ignore signals.
 const evasiveScript = `trap "" TERM HUP INT
 setsid sleep 1000 &
 (sleep 1000 &)

@@ -102,11 +102,11 @@ func (j *job) waitForExit() (status syscall.WaitStatus, stopped bool) {
 
 // terminateGroup asks a process group to end, even if it is suspended.
 func (j *job) terminateGroup(group int) {
-	_ = unix.Kill(-group, unix.SIGTERM) // ESRCH: it has just ended by itself
+	_ = unix.Kill(-group, unix.SIGTERM) // ESRCH: it has just exited
 	_ = unix.Kill(-group, unix.SIGCONT)
 }
 
-// terminateOrphans asks the process groups to end that the first process has left behind.
+// terminateOrphans sends SIGTERM to the process groups that the first process has left behind.
 func (j *job) terminateOrphans() {
 	told := map[int]bool{j.pid: true, unix.Getpgrp(): true}
 	for _, pid := range listChildren(os.Getpid()) {
@@ -117,10 +117,10 @@ func (j *job) terminateOrphans() {
 	}
 }
 
-// unknownStatus is the status if Command.Begun names no process of this command: exit code 127.
+// unknownStatus is the status if Command.PIDFile names no process of this command: exit code 127.
 const unknownStatus syscall.WaitStatus = 127 << 8
 
-// readPIDFile reads the pid from Command.Begun; 0 if there is none.
+// readPIDFile reads the pid from Command.PIDFile; 0 if there is none.
 func readPIDFile(file string) int {
 	text, _ := os.ReadFile(file)
 	pid, _ := strconv.Atoi(strings.TrimSpace(string(text)))
@@ -142,7 +142,7 @@ func (j *job) reapChildren() {
 		case err != nil: // ECHILD
 			select {
 			case j.exits <- unknownStatus:
-			default: // it is told, or was
+			default: // a status has already been sent
 			}
 			return
 		}

@@ -22,9 +22,9 @@ const (
 	// descendants until none is left. A hostile command of the same user can kill
 	// its supervisor; in the other modes it cannot.
 	Subreaper
-	// Runtime is a Subreaper for a program that makes containers, as runc does: their
-	// processes are then held like its own. Only here may what is run gain privileges,
-	// as the container's own rules allow. It is not for a job's commands themselves.
+	// Runtime is a Subreaper for a container runtime such as runc, whose containers' processes are
+	// supervised like its own. It is the only mode in which processes may gain privileges, as far as
+	// the container allows. It is not for a job's own commands.
 	Runtime
 )
 

@@ -29,7 +29,7 @@ func hideAll(dirs, keep []string) (show func() error, err error) {
 	show = func() error {
 		var errs []error
 		for _, fd := range covers {
-			// Not by its name: that may be another directory's by now.
+			// Unmount by descriptor: the path may name another directory by now.
 			errs = append(errs, unix.Unmount(fdPath(fd), unix.MNT_DETACH), unix.Close(fd))
 		}
 		return errors.Join(errs...)

@@ -41,7 +41,7 @@ func (p *process) copyOutput(from *os.File, out io.Writer) (failed error) {
 		}
 		switch {
 		case errors.Is(err, os.ErrDeadlineExceeded) && left < 0:
-			left = pipeSize // out may have been slow: take what the dead have left
+			left = pipeSize // out may have been slow: drain what is left in the pipe
 		case err != nil:
 			return failed
 		case left > 0:

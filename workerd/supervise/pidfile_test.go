@@ -6,11 +6,11 @@ import (
 	"testing"
 )
 
-// detachScript is a shell function that begins a script and leaves it: it does nothing before its
-// parent has ended, since a shell collects what ends before itself.
+// detachScript defines a shell function that starts a script in the background. The script waits for
+// its parent to exit first, since a shell reaps children that exit before it.
 const detachScript = `begin() { (sh -c "while ! [ -e $F.go ]; do sleep 0.01; done; $1" & echo $! >$F); : >$F.go; }; `
 
-// What a program has begun and left counts in its place, also where it ended earlier.
+// The process in the PID file supplies the exit status, even if it exits before its starter.
 func TestPIDFileProcessGivesExitStatus(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		for script, want := range map[string]Exit{

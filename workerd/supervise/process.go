@@ -27,7 +27,7 @@ type process struct {
 	conn    *net.UnixConn
 	orders  *orderSender
 	reports *gob.Decoder
-	tainted atomic.Bool // not fit for another command
+	tainted atomic.Bool // must not be reused for another command
 	expiry  *time.Timer // while idle
 
 	dead   chan struct{} // closed when the supervisor has ended; then these are set

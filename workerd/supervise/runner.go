@@ -15,7 +15,7 @@ import (
 // takes longer than most small commands. Close ends them.
 type Runner struct {
 	Mode Mode
-	// Lesser is why New had to settle for Subreaper; nil where it had not.
+	// Lesser is why New had to fall back to Subreaper, or nil.
 	Lesser error
 
 	mu       sync.Mutex
@@ -25,7 +25,7 @@ type Runner struct {
 	live     sync.WaitGroup // supervisors
 }
 
-// The idle supervisors that a runner keeps, and for how long.
+// Limits on the number and lifetime of idle supervisors.
 const (
 	maxIdle     = 16
 	idleTimeout = 20 * time.Second

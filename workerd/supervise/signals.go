@@ -7,8 +7,7 @@ import (
 	"unsafe"
 )
 
-// The signals that Go and the C library keep for themselves: signal.Notify does
-// not reach them.
+// Go and the C library reserve these signals, so signal.Notify does not affect them.
 const (
 	firstReserved = 32
 	lastReserved  = 34

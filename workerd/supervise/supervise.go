@@ -59,7 +59,7 @@ type Command struct {
 	// Empty: Argv is the real process.
 	Begun string
 
-	probe bool // only try whether the mode works
+	probe bool // only test whether the mode works
 }
 
 // Exit says how a command's first process ended.

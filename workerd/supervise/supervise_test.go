@@ -132,8 +132,8 @@ func TestStartErrors(t *testing.T) {
 	})
 }
 
-// A program is found as the command's user finds it: those that only root can reach, or run,
-// hide none that comes later in PATH.
+// PATH is searched with the rights of the command's user: a program that only root can reach or run
+// does not shadow a later one.
 func TestPathLookupUsesCommandUser(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("every directory is this user's own")
@@ -368,8 +368,8 @@ func TestSupervisorsAreReused(t *testing.T) {
 	})
 }
 
-// TestUnmapped: a file of root's is root's there, in every mode, and it closes with its
-// runner.
+// TestUnmapped: root's files appear as root's in every mode, and the unmapped runner closes with its
+// parent.
 func TestUnmapped(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		u := r.Unmapped()

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// User is the user that a command runs as. Only root can choose another than itself.
+// User is the user that a command runs as. Only root can choose a different user.
 type User struct {
 	Name   string
 	UID    uint32
@@ -57,8 +57,8 @@ func newUser(u *user.User, groups []string) (*User, error) {
 	return &User{Name: u.Username, UID: ids[0], GID: ids[1], Groups: ids[2:]}, nil
 }
 
-// Reaches checks that the user may enter a directory or run a program, and may enter all
-// directories above it. A nil user is the caller and may always.
+// Reaches checks that the user may enter a directory or run a program, and may enter all directories
+// above it. A nil user is the caller, who always may.
 func (u *User) Reaches(path string) error {
 	if u == nil {
 		return nil

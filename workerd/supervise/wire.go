@@ -14,8 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The control socket carries, for each command, one start with its files, then stops, and
-// one report back. Gob also keeps strings that are not UTF-8.
+// order is a message to a supervisor. For each command, the control socket carries one start order
+// with its files, any number of stop orders, and one report back. Gob is used because it preserves
+// strings that are not UTF-8.
 type order struct {
 	Start *startOrder
 	Stop  *stopOrder

@@ -21,7 +21,7 @@ var mainCalled atomic.Bool
 // process is the worker's side of a watchdog.
 type process struct {
 	cmd  *exec.Cmd
-	pipe *os.File // for deadlines; the watchdog ends when it closes, also by our death
+	pipe *os.File // carries deadlines; the watchdog exits when it closes, as it does when we die
 	dead chan struct{}
 }
 
@@ -40,8 +40,8 @@ func startProcess() (*process, error) {
 		Env:         []string{},
 		Dir:         "/",
 		Stdin:       read,
-		Stderr:      os.Stderr,                          // it tells why we died
-		SysProcAttr: &syscall.SysProcAttr{Setsid: true}, // a terminal's signals are not for it
+		Stderr:      os.Stderr,                          // the watchdog reports there why it killed us
+		SysProcAttr: &syscall.SysProcAttr{Setsid: true}, // keeps terminal signals from reaching it
 	}}
 	if err := p.cmd.Start(); err != nil {
 		return nil, errors.Join(fmt.Errorf("start watchdog: %w", err), write.Close())

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// roleVar makes the test binary a process that is watched over, with so much time.
+// roleVar makes the test binary a watched process, and gives its timeout.
 const roleVar = "WATCHDOG_TEST_TIME"
 
 func TestMain(m *testing.M) {
@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// beWatched renews its time again and again, beside a child that does nothing.
+// beWatched keeps renewing its deadline, next to an idle child.
 func beWatched(length time.Duration) {
 	child := exec.Command("sleep", "1000")
 	child.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -55,7 +55,7 @@ func boottime() time.Duration {
 	return time.Duration(t.Nano())
 }
 
-// watched is a process that is watched over, in a PID namespace of its own if it says so.
+// watched is a process under a watchdog, optionally in its own PID namespace.
 type watched struct {
 	*testing.T
 	*exec.Cmd
@@ -132,8 +132,8 @@ func waitUntil(t *testing.T, what string, holds func() bool) {
 	}
 }
 
-// A process that stands still is killed when its time is over, and not before; one that
-// goes on renewing it lives on. The watchdog ends with it.
+// A frozen process is killed at its deadline and not before; one that keeps renewing it survives. The
+// watchdog exits with it.
 func TestFrozenProcessIsKilled(t *testing.T) {
 	const length = 2 * time.Second
 	w, other := startWatched(t, length, 0), startWatched(t, length, 0)
@@ -182,7 +182,7 @@ func TestFrozenFirstProcess(t *testing.T) {
 	}
 }
 
-// There is one watchdog while somebody holds a key, and another one when it has died.
+// One watchdog runs while any key is held, and is replaced if it dies.
 func TestWatchdogRunsWhileKeysAreHeld(t *testing.T) {
 	self := &watched{t, &exec.Cmd{Process: &os.Process{Pid: os.Getpid()}}, nil}
 	allow := func(w *Watchdog, key uint64) int {

@@ -1,7 +1,7 @@
 // Package disktest gives a test a small disk of its own that it may fill.
 //
-// It promises that nothing of the disk is left, however the test ends: the test
-// runs in a process and a mount namespace of its own.
+// Nothing is left behind, however the test ends, because the test runs in its own process and mount
+// namespace.
 package disktest
 
 import (
@@ -19,15 +19,15 @@ import (
 
 const envInside = "WEIR_TEST_SMALL_DISK"
 
-// Disk runs test with the directory of an empty disk of so many bytes. It starts
-// this test again in another process, so it must be all that the test does. Where
-// the kernel allows no such disk, the test is skipped, or fails in CI.
+// Disk runs test with the directory of an empty disk of size bytes. It reruns the current test in
+// another process, so the test must do nothing else. If the kernel does not allow such a disk, the
+// test is skipped, or fails in CI.
 func Disk(t *testing.T, size int64, test func(t *testing.T, dir string)) {
 	t.Helper()
 	runOnTmpfs(t, fmt.Sprintf("size=%d", size), test)
 }
 
-// Inodes is the same with a disk that takes so many files.
+// Inodes is like Disk, with a disk that holds n files.
 func Inodes(t *testing.T, n int, test func(t *testing.T, dir string)) {
 	t.Helper()
 	runOnTmpfs(t, fmt.Sprintf("nr_inodes=%d", n), test)

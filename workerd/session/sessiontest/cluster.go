@@ -1,7 +1,6 @@
-// Package sessiontest is the cluster's side of a worker's session for tests:
-// nodes that speak real gRPC over real TLS on loopback and answer as the test
-// says. It promises to look to a worker like nodes that live, die, hang and come
-// back at the same address. It refuses to decide anything that a leader decides.
+// Package sessiontest provides fake nodes for testing a worker's session. They speak real gRPC over
+// TLS on loopback and respond as the test directs. They can die, hang and come back at the same
+// address. They make none of a leader's scheduling decisions.
 package sessiontest
 
 import (
@@ -26,7 +25,7 @@ type Stream = grpc.BidiStreamingServer[pb.WorkerMessage, pb.NodeMessage]
 // LogStream is the node's end of a log stream.
 type LogStream = grpc.BidiStreamingServer[pb.LogUp, pb.LogDown]
 
-// Cluster is an authority and the nodes that it certifies.
+// Cluster is a certificate authority and the nodes that it certifies.
 type Cluster struct {
 	hosts []string
 	Nodes []*Node
@@ -64,7 +63,7 @@ func (c *Cluster) tlsConfig(t testing.TB) *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{cert}, NextProtos: []string{mtls.ProtoGRPC}}
 }
 
-// Capability names the given nodes, all when there are none.
+// Capability returns a capability for the given nodes, or for all if none are given.
 func (c *Cluster) Capability(t testing.TB, nodes ...*Node) capability.Capability {
 	t.Helper()
 	if len(nodes) == 0 {
@@ -87,7 +86,7 @@ func (c *Cluster) Save(t testing.TB, dir string) string {
 	return path
 }
 
-// Addresses of all nodes.
+// Addresses returns the addresses of all nodes.
 func (c *Cluster) Addresses() []string { return nodeAddresses(c.Nodes) }
 
 func nodeAddresses(nodes []*Node) (all []string) {
@@ -97,8 +96,7 @@ func nodeAddresses(nodes []*Node) (all []string) {
 	return all
 }
 
-// Node is one node. Its behaviour may be changed at any time, and counts for
-// streams that begin later.
+// Node is a fake node. Its handlers may be changed at any time; a change applies to later streams.
 type Node struct {
 	pb.UnimplementedWorkerServiceServer
 	Addr     string
@@ -189,9 +187,8 @@ func (n *Node) Kill() {
 	<-done
 }
 
-// Cut lets nothing through in either direction, as a firewall that drops
-// packets would, until Heal.
+// Cut blocks traffic in both directions until Heal, like a firewall that drops packets.
 func (n *Node) Cut() { n.firewall.setBlocked(true) }
 
-// Heal delivers what was held back, and everything from now on.
+// Heal ends a Cut and delivers the traffic that was held back.
 func (n *Node) Heal() { n.firewall.setBlocked(false) }

@@ -5,10 +5,10 @@ import (
 	"sync"
 )
 
-// firewall holds traffic back while it is up.
+// firewall holds traffic back while it is blocked.
 type firewall struct {
 	mu        sync.Mutex
-	unblocked chan struct{} // closed when the wall goes down; nil when it is down
+	unblocked chan struct{} // closed when the block ends; nil while traffic flows
 }
 
 func (w *firewall) setBlocked(up bool) {
@@ -23,7 +23,7 @@ func (w *firewall) setBlocked(up bool) {
 	}
 }
 
-// waitUnblocked waits while the wall is up, or until closed.
+// waitUnblocked waits until traffic may flow or closed is closed.
 func (w *firewall) waitUnblocked(closed <-chan struct{}) {
 	w.mu.Lock()
 	down := w.unblocked
@@ -37,8 +37,8 @@ func (w *firewall) waitUnblocked(closed <-chan struct{}) {
 	}
 }
 
-// firewallListener is a listener behind the wall, which knows its connections: gRPC waits
-// minutes for one whose handshake never ends.
+// firewallListener is a listener behind a firewall. It tracks its connections in order to close them,
+// since gRPC waits minutes for one whose handshake never ends.
 type firewallListener struct {
 	net.Listener
 	firewall *firewall

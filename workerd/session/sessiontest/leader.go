@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// Leader accepts sessions, acknowledges heartbeats, and lets the test look at
-// what comes up and say what goes down.
+// Leader accepts sessions and acknowledges heartbeats. The test can inspect the worker's messages and
+// send its own.
 type Leader struct {
 	Welcome *pb.Welcome
 	Hellos  chan *pb.WorkerHello
@@ -23,12 +23,12 @@ type Leader struct {
 
 	mu           sync.Mutex
 	heartbeats   int
-	last         []uint64 // running, in the last heartbeat
+	last         []uint64 // the running leases in the last heartbeat
 	sendToWorker func(*pb.NodeMessage) error
 }
 
-// NewLeader makes a leader whose cluster has these addresses. A worker leaves it after a
-// silence of three seconds.
+// NewLeader returns a leader whose cluster has these addresses. A worker disconnects from it after
+// three seconds of silence.
 func NewLeader(addrs ...string) *Leader {
 	return &Leader{
 		Welcome: &pb.Welcome{Session: "s", Leader: "leader", ClusterId: "c1", Term: 1, Addresses: addrs,
@@ -38,7 +38,7 @@ func NewLeader(addrs ...string) *Leader {
 	}
 }
 
-// Serve is a Node's session.
+// Serve is a session handler for Node.OnSession.
 func (l *Leader) Serve(s Stream) error {
 	first, err := s.Recv()
 	if err != nil {
@@ -79,7 +79,7 @@ func (l *Leader) Serve(s Stream) error {
 	}
 }
 
-// Send sends down the latest session.
+// Send sends a message on the latest session.
 func (l *Leader) Send(m *pb.NodeMessage) error {
 	l.mu.Lock()
 	send := l.sendToWorker
@@ -87,14 +87,14 @@ func (l *Leader) Send(m *pb.NodeMessage) error {
 	return send(m)
 }
 
-// Beats counts the heartbeats so far, and returns what ran at the last.
+// Beats returns the number of heartbeats so far, and the running leases in the last one.
 func (l *Leader) Beats() (int, []uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.heartbeats, l.last
 }
 
-// Redirect is a Node's session that points elsewhere; leader may be empty.
+// Redirect returns a session handler that redirects to leader, which may be empty.
 func Redirect(leader string) func(Stream) error {
 	return func(s Stream) error {
 		if _, err := s.Recv(); err != nil {
@@ -104,7 +104,7 @@ func Redirect(leader string) func(Stream) error {
 	}
 }
 
-// Refuse is a Node's session that ends with a status as nodes make them.
+// Refuse returns a session handler that fails with a status like a real node's.
 func Refuse(code codes.Code, why, message string) func(Stream) error {
 	return func(s Stream) error {
 		if _, err := s.Recv(); err != nil {

@@ -7,14 +7,14 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Logs takes every log that is offered and seals it when it is complete.
+// Logs accepts every offered log and acknowledges it as complete once it has all its bytes.
 type Logs struct {
 	mu       sync.Mutex
 	bytes    map[uint64][]byte
 	complete map[uint64]bool
 }
 
-// Serve is a Node's log stream.
+// Serve is a log stream handler for Node.OnShipLogs.
 func (l *Logs) Serve(s LogStream) error {
 	for {
 		up, err := s.Recv()
@@ -49,14 +49,14 @@ func (l *Logs) applyMessage(up *pb.LogUp) (acks []*pb.LogAck) {
 	return acks
 }
 
-// Sealed returns a log that is complete.
+// Sealed returns a log's text and reports whether it is complete.
 func (l *Logs) Sealed(lease uint64) (text string, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return string(l.bytes[lease]), l.complete[lease]
 }
 
-// chunkData is what a chunk holds; a damaged one holds nothing.
+// chunkData returns a chunk's bytes, or nothing if the chunk is damaged.
 func chunkData(c *pb.LogChunk) []byte {
 	if len(c.Packed) == 0 {
 		return c.Data
