@@ -117,7 +117,7 @@ func (o *takeoverOptions) run(c *cobra.Command, e *env) error {
 		e.say("all of this fits; nothing was changed")
 		return nil
 	}
-	m := takeover.Import{Setup: s, Say: e.say}
+	m := takeover.Import{Setup: s, Logf: e.say}
 	if m.Key, err = identity.Read(o.key); err != nil {
 		return usageError("%w", err)
 	}

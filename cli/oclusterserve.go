@@ -130,18 +130,18 @@ func (o *oclusterOptions) identify(c *gateway.Config) (err error) {
 	}
 	ids, err := takeover.LoadIDs(o.ids)
 	if err == nil {
-		c.Old, err = ids.Table()
+		c.ImportedIDs, err = ids.Table()
 	}
 	if err != nil {
 		return fmt.Errorf("--ids: %w", err)
 	}
-	if len(c.Old) == 0 {
+	if len(c.ImportedIDs) == 0 {
 		return fmt.Errorf("--ids %s is missing or empty: name the file that weir ocluster import wrote", o.ids)
 	}
 	if c.Key, err = identity.Read(o.key); err != nil {
 		return err
 	}
-	if _, ok := c.Old[sha256.Sum256([]byte(c.Key.Fixed("admin")))]; !ok { // an import writes it last
+	if _, ok := c.ImportedIDs[sha256.Sum256([]byte(c.Key.ServiceID("admin")))]; !ok { // an import writes it last
 		return fmt.Errorf("--ids %s does not belong to --key %s: use the scheduler's key, and let weir ocluster import finish", o.ids, o.key)
 	}
 	return nil

@@ -48,7 +48,7 @@ func (w *Worker) watchCacheHints(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-look.C:
-			if w.cacheHints.Look() {
+			if w.cacheHints.CheckCaches() {
 				w.session.Pruned()
 			}
 		case <-store.C:

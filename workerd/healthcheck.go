@@ -12,7 +12,7 @@ import (
 // checker returns the health checker for executors that have a test build. It also notes
 // the executors that depend on other services, or set their own pace.
 func (w *Worker) checker(executors map[string]executor.Executor) *health.Checker {
-	c := health.Config{Every: w.cfg.HealthCheck, Changed: w.StatusChanged, Log: w.log.Named("health"), Registerer: w.reg}
+	c := health.Config{Interval: w.cfg.HealthCheck, Changed: w.StatusChanged, Log: w.log.Named("health"), Registerer: w.reg}
 	for _, kind := range slices.Sorted(maps.Keys(executors)) {
 		if e, ok := executors[kind].(executor.Dependent); ok {
 			w.outside = append(w.outside, e)

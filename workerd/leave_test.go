@@ -66,7 +66,7 @@ func TestADrainedWorkerEndsItsJobsFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, lease := range []uint64{1, 2} {
-		if text, ok := b.logs.Sealed(lease); !ok {
+		if text, ok := b.logs.CompleteLog(lease); !ok {
 			t.Errorf("ended with the log of lease %d unsealed: %q", lease, text)
 		}
 	}
@@ -97,7 +97,7 @@ func TestASecondSignalKillsTheJobs(t *testing.T) {
 	if err := b.stopped(); err != nil {
 		t.Fatal(err)
 	}
-	if text, ok := b.logs.Sealed(1); !ok || !strings.Contains(text, "Job stopped by its worker") {
+	if text, ok := b.logs.CompleteLog(1); !ok || !strings.Contains(text, "Job stopped by its worker") {
 		t.Errorf("log %q, sealed %v", text, ok)
 	}
 }

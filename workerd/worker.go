@@ -136,7 +136,7 @@ func (w *Worker) open(build Build) error {
 	if w.spool, err = spool.Open(filepath.Join(w.cfg.StateDir, spoolDir), w.cfg.SpoolLimit); err != nil {
 		return err
 	}
-	w.pruner = &diskspace.Pruner{Least: w.cfg.MinFree, Log: w.log.Named("disk-pruner"), Took: w.metrics.pruned,
+	w.pruner = &diskspace.Pruner{MinFree: w.cfg.MinFree, Log: w.log.Named("disk-pruner"), Took: w.metrics.pruned,
 		Running: func() int { n, _ := w.table.load(); return n }}
 	found := machineLabels(cgroup.Machine)
 	env := Env{StateDir: w.cfg.StateDir, WorkDir: w.cfg.WorkDir, Logger: w.log, Registerer: w.reg,
@@ -354,7 +354,7 @@ func (w *Worker) why() string {
 		return why
 	}
 	for _, dir := range w.dirs() {
-		if why := diskspace.Short(dir, w.cfg.MinFree); why != "" {
+		if why := diskspace.Shortage(dir, w.cfg.MinFree); why != "" {
 			return why
 		}
 	}

@@ -173,7 +173,7 @@ func (b *fixture) result(lease uint64) *pb.Outcome {
 func (b *fixture) sealed(lease uint64) (text string) {
 	b.t.Helper()
 	b.until("a sealed log", func() (ok bool) {
-		text, ok = b.logs.Sealed(lease)
+		text, ok = b.logs.CompleteLog(lease)
 		return ok
 	})
 	return text

@@ -129,8 +129,8 @@ func (b *Record) forgetOldest() {
 	maps.DeleteFunc(b.hints, func(_ string, r entry) bool { return r.Lease <= last })
 }
 
-// Look checks which caches still exist, and reports whether any have disappeared since the last check.
-func (b *Record) Look() (news bool) {
+// CheckCaches checks which caches still exist, and reports whether any have disappeared since the last check.
+func (b *Record) CheckCaches() (news bool) {
 	b.mu.Lock()
 	all := slices.Collect(maps.Values(b.hints))
 	b.mu.Unlock()

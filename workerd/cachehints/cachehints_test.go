@@ -41,11 +41,11 @@ func TestPrunedHintsAreReported(t *testing.T) {
 	b.Ended("y", 2, "command", "clone")
 	b.Ended("z", 2, "command", "gone")
 	b.Ended("z", 3, "docker", "") // what that left nobody knows, so the other's says nothing
-	if b.Look() || len(prunedHints(b)) > 0 {
+	if b.CheckCaches() || len(prunedHints(b)) > 0 {
 		t.Fatalf("told of %v while all is there", prunedHints(b))
 	}
 	delete(c, "obuilder r1")
-	if !b.Look() || b.Look() {
+	if !b.CheckCaches() || b.CheckCaches() {
 		t.Error("it is no news, or twice")
 	}
 	if got := prunedHints(b); !slices.Equal(got, []string{"x 4"}) {
@@ -65,7 +65,7 @@ func TestPrunedHintsAreReported(t *testing.T) {
 	}
 	b.Acknowledged([]*pb.PrunedHint{{Hint: "x", Lease: 7}})
 	delete(c, "command clone")
-	b.Look()
+	b.CheckCaches()
 	if got := prunedHints(b); !slices.Equal(got, []string{"y 2"}) {
 		t.Errorf("then told of %v", got)
 	}

@@ -46,7 +46,7 @@ func Open(c Config) (*Area, error) {
 	if err := RemoveAttempts(c.WorkDir); err != nil {
 		return nil, err
 	}
-	if err := c.JobUser.Reaches(c.WorkDir); err != nil {
+	if err := c.JobUser.CheckAccess(c.WorkDir); err != nil {
 		return nil, misconfig.Errorf("work directory %s (--work-dir): %w", c.WorkDir, err)
 	}
 	return &Area{c}, nil

@@ -46,7 +46,7 @@ func TestSecretsAreFilesInMemory(t *testing.T) {
 		if log = run(`echo "secrets=${WEIR_SECRETS-none}"`, nil); !strings.Contains(log, "secrets=none\n") {
 			t.Errorf("a job without secrets: %q", log)
 		}
-		if r.Mode.Hides() {
+		if r.Mode.HasNamespaces() {
 			text := "ls " + other + " 2>&1; ls " + area.Dir() + " 2>&1; ls $WEIR_SECRETS"
 			log = run(text, map[string][]byte{"own": []byte("some value")})
 			if strings.Contains(log, "\nother") || !strings.Contains(log, "No such file") || !strings.Contains(log, "\nown\n") {

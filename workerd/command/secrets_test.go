@@ -58,7 +58,7 @@ func TestJobFindsNoSecret(t *testing.T) {
 // Two jobs run at the same time, as the same user.
 func TestJobsDoNotSeeEachOther(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
-		if !r.Mode.Hides() {
+		if !r.Mode.HasNamespaces() {
 			t.Skip("jobs of one user share what that user may reach in this mode")
 		}
 		e := newExecutor(t, r)
@@ -86,7 +86,7 @@ func TestJobsDoNotSeeEachOther(t *testing.T) {
 // The state directory looks empty even if jobs run as the worker's own user.
 func TestStateDirectoryLooksEmpty(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
-		if !r.Mode.Hides() {
+		if !r.Mode.HasNamespaces() {
 			t.Skip("not in this mode")
 		}
 		e := newExecutor(t, r)

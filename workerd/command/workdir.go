@@ -33,7 +33,7 @@ func makeWorkDir(dir string, user *supervise.User, hidden []string) (string, err
 			return "", misconfig.Errorf("work directory %s is in %s, which jobs must not reach: choose another with --work-dir", dir, h)
 		}
 	}
-	if err := user.Reaches(dir); err != nil {
+	if err := user.CheckAccess(dir); err != nil {
 		return "", misconfig.Errorf("work directory %s (--work-dir): %w", dir, err)
 	}
 	return dir, nil

@@ -58,7 +58,7 @@ func (k Kind) Check() error {
 	case info.IsDir() || info.Mode()&0o111 == 0:
 		return misconfig.Errorf("custom kind %s: %s is not executable: run chmod +x on it", k.Name, k.Program)
 	}
-	if err := k.User.Reaches(k.Program); err != nil {
+	if err := k.User.CheckAccess(k.Program); err != nil {
 		return misconfig.Errorf("custom kind %s: %w", k.Name, err)
 	}
 	return nil

@@ -46,11 +46,11 @@ func Usage(dir string) (free, size int64, err error) {
 
 // Full returns a message if a directory's disk is nearly full, which may explain an error, and ""
 // otherwise.
-func Full(dir string) string { return Short(dir, 1<<20) }
+func Full(dir string) string { return Shortage(dir, 1<<20) }
 
-// Short returns a message if a directory's disk has fewer than least bytes free for users other than
+// Shortage returns a message if a directory's disk has fewer than least bytes free for users other than
 // root, or an equally small share of its inodes. Otherwise it returns "".
-func Short(dir string, least int64) string {
+func Shortage(dir string, least int64) string {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); errors.Is(err, unix.ENOENT) {
 		return "" // the code that uses the directory creates it or reports the error

@@ -24,14 +24,14 @@ func TestShortOfInodes(t *testing.T) {
 		}
 		least := int64(st.Blocks) * st.Bsize / 1000 * 95 // for which 9 of 100 inodes are wanted, on a machine of any size
 		for i := range 99 {                              // one is the root
-			if why := diskspace.Short(dir, least); (why != "") != (i > 90) || i > 90 && !strings.Contains(why, "inodes free, at least") {
+			if why := diskspace.Shortage(dir, least); (why != "") != (i > 90) || i > 90 && !strings.Contains(why, "inodes free, at least") {
 				t.Fatalf("with %d files: %q", i, why)
 			}
 			if err := os.WriteFile(filepath.Join(dir, strconv.Itoa(i)), nil, 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if diskspace.Short(dir, 1) == "" || diskspace.Short(dir, 0) != "" {
+		if diskspace.Shortage(dir, 1) == "" || diskspace.Shortage(dir, 0) != "" {
 			t.Error("without any inode")
 		}
 	})
@@ -50,7 +50,7 @@ func TestReserveOnAFullDisk(t *testing.T) {
 		if info, err := f.Stat(); err != nil || info.Size() != 0 {
 			t.Fatalf("the file has changed: %v, %v", info.Size(), err)
 		}
-		if why := diskspace.Short(dir, 512<<10); why != "" {
+		if why := diskspace.Shortage(dir, 512<<10); why != "" {
 			t.Error(why)
 		}
 		disktest.Fill(t, dir)
@@ -63,7 +63,7 @@ func TestReserveOnAFullDisk(t *testing.T) {
 		if _, err := diskspace.Reserve(f, 512<<10); !diskspace.IsFull(err) {
 			t.Errorf("reserve more on a full disk: %v", err)
 		}
-		if why := diskspace.Short(dir, 1); !strings.Contains(why, "nearly full") {
+		if why := diskspace.Shortage(dir, 1); !strings.Contains(why, "nearly full") {
 			t.Errorf("a full disk is said to be %q", why)
 		}
 	})

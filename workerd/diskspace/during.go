@@ -18,7 +18,7 @@ func FullDuring(dir string, do func()) (full bool) {
 		tick := time.NewTicker(fullCheckInterval)
 		defer tick.Stop()
 		for !full {
-			full = Short(dir, nearlyFull) != ""
+			full = Shortage(dir, nearlyFull) != ""
 			select {
 			case <-done:
 				return

@@ -30,7 +30,7 @@ type Cache struct {
 // If other files fill the disk, jobs keep running as long as MinFree bytes are free.
 type Pruner struct {
 	Caches  []Cache
-	Least   int64      // bytes that must always be free on each cache's disk
+	MinFree int64      // bytes that must always be free on each cache's disk
 	Running func() int // how many jobs run
 	Log     hclog.Logger
 	Took    func(time.Duration) // called with the time for which no job could start; may be nil
@@ -112,7 +112,7 @@ func (p *Pruner) pruneUntilFree(ctx context.Context, changed func()) {
 
 // hasMinFree reports whether each disk has MinFree bytes free.
 func (p *Pruner) hasMinFree() bool {
-	return !slices.ContainsFunc(p.Caches, func(c Cache) bool { return Short(c.Dir, p.Least) != "" })
+	return !slices.ContainsFunc(p.Caches, func(c Cache) bool { return Shortage(c.Dir, p.MinFree) != "" })
 }
 
 // waitForChange waits until enough is free, or MinFree is reached, or a job has finished and may have
@@ -190,7 +190,7 @@ func (p *Pruner) cacheShortage(c Cache) string {
 	case inodes < wanted:
 		return fmt.Sprintf("the disk of %s has %.1f%% of its inodes free, at least %g%% required", c.Dir, inodes, wanted)
 	}
-	return Short(c.Dir, p.Least)
+	return Shortage(c.Dir, p.MinFree)
 }
 
 // requiredFreePercent is the largest share that any cache on the same disk needs free. Otherwise one

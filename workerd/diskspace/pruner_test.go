@@ -80,7 +80,7 @@ func TestPruner(t *testing.T) {
 	disktest.Disk(t, 1<<20, func(t *testing.T, dir string) {
 		synctest.Test(t, func(t *testing.T) {
 			s, took := &fakeCache{dir: dir, running: 1}, 0
-			s.Pruner = &diskspace.Pruner{Log: hclog.NewNullLogger(), Running: s.jobs, Took: func(time.Duration) { took++ }, Least: 1 << 10,
+			s.Pruner = &diskspace.Pruner{Log: hclog.NewNullLogger(), Running: s.jobs, Took: func(time.Duration) { took++ }, MinFree: 1 << 10,
 				Caches: []diskspace.Cache{{Name: "a cache", Dir: dir, FreePercent: 50, Prune: s.prune}}}
 			ctx, cancel := context.WithCancel(t.Context())
 			ended := make(chan struct{})
@@ -116,7 +116,7 @@ func TestPrunerGivesUpWhenOtherFilesFillDisk(t *testing.T) {
 	disktest.Disk(t, 1<<20, func(t *testing.T, dir string) {
 		synctest.Test(t, func(t *testing.T) {
 			s := &fakeCache{dir: dir, fault: errors.New("nothing to prune")}
-			s.Pruner = &diskspace.Pruner{Log: hclog.NewNullLogger(), Running: s.jobs, Least: 1 << 10,
+			s.Pruner = &diskspace.Pruner{Log: hclog.NewNullLogger(), Running: s.jobs, MinFree: 1 << 10,
 				Caches: []diskspace.Cache{{Name: "a cache", Dir: dir, FreePercent: 100, Prune: s.prune}}}
 			if err := os.WriteFile(filepath.Join(dir, "other"), make([]byte, 1<<19), 0o600); err != nil {
 				t.Fatal(err)
@@ -160,7 +160,7 @@ func TestPrunerPrunesAllCachesOfOneDisk(t *testing.T) {
 					return nil
 				}
 			}
-			k := &diskspace.Pruner{Log: hclog.NewNullLogger(), Running: func() int { return 0 }, Least: c.least, Caches: []diskspace.Cache{
+			k := &diskspace.Pruner{Log: hclog.NewNullLogger(), Running: func() int { return 0 }, MinFree: c.least, Caches: []diskspace.Cache{
 				{Name: "new", Dir: dir, FreePercent: c.free, Prune: removes("new", 0)},
 				{Name: "old", Dir: dir, Prune: removes("old", 24*time.Hour)},
 				{Name: "elsewhere", Dir: filepath.Dir(dir), Prune: removes("elsewhere", 0)},

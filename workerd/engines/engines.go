@@ -151,8 +151,8 @@ func (x *Engines) Build(env workerd.Env) (Executors, error) {
 		return nil, err
 	}
 	x.closers = append(x.closers, x.runner.Close)
-	if x.runner.Lesser != nil {
-		env.Logger.Warn("jobs run without a PID namespace", "mode", x.runner.Mode, "why", x.runner.Lesser)
+	if x.runner.FallbackReason != nil {
+		env.Logger.Warn("jobs run without a PID namespace", "mode", x.runner.Mode, "why", x.runner.FallbackReason)
 	}
 	clones := filepath.Join(env.StateDir, "git")
 	x.source, err = gitsource.New(ctx, gitsource.Config{

@@ -85,7 +85,7 @@ func TestPruneOBuilderResults(t *testing.T) {
 func TestPruneClones(t *testing.T) {
 	disktest.Disk(t, 4<<20, func(t *testing.T, dir string) {
 		pruner, addCache := prunerOf(new(atomic.Int32))
-		pruner.Least = 1 << 20
+		pruner.MinFree = 1 << 20
 		x := withFlags(t)
 		defer x.Close()
 		env := workerd.Env{WorkDir: t.TempDir(), StateDir: dir, Logger: hclog.NewNullLogger(), AddCache: addCache}

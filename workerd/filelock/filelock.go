@@ -14,8 +14,8 @@ import (
 
 // The two ways to hold a lock.
 const (
-	Shared = unix.LOCK_SH
-	Alone  = unix.LOCK_EX
+	Shared    = unix.LOCK_SH
+	Exclusive = unix.LOCK_EX
 )
 
 // ErrBusy is returned by Try if the lock is taken.
@@ -23,7 +23,7 @@ var ErrBusy = errors.New("it is in use")
 
 // Try takes an exclusive lock if it is free.
 func Try(ctx context.Context, path string) (unlock func(), err error) {
-	return Lock(ctx, path, Alone, func() error { return ErrBusy })
+	return Lock(ctx, path, Exclusive, func() error { return ErrBusy })
 }
 
 // pollInterval is how often a taken lock is tried again.

@@ -9,7 +9,7 @@ import (
 
 func TestLock(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "lock")
-	unlock, err := Lock(t.Context(), file, Alone, nil)
+	unlock, err := Lock(t.Context(), file, Exclusive, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

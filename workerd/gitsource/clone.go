@@ -81,7 +81,7 @@ func (c *clone) lockUpToDate(ctx context.Context, r Request, rebuild bool) (unlo
 			return nil, err
 		}
 	}
-	unlock, err = c.lock(ctx, filelock.Alone)
+	unlock, err = c.lock(ctx, filelock.Exclusive)
 	if err != nil {
 		return nil, err
 	}

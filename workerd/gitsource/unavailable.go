@@ -76,9 +76,9 @@ func (c *clone) probeDirectly(ctx context.Context) error {
 	case "ssh":
 		return c.probeSSH(ctx)
 	case "git":
-		return outage.Ask(ctx, c.serverName(), net.JoinHostPort(a.Host, cmp.Or(a.Port, "9418")), "")
+		return outage.ProbeTCP(ctx, c.serverName(), net.JoinHostPort(a.Host, cmp.Or(a.Port, "9418")), "")
 	}
-	return outage.AskHTTP(ctx, c.serverName(), strings.TrimSuffix(c.url, "/")+"/info/refs?service=git-upload-pack")
+	return outage.ProbeHTTP(ctx, c.serverName(), strings.TrimSuffix(c.url, "/")+"/info/refs?service=git-upload-pack")
 }
 
 // probeSSH connects to the address that the ssh program would use, unless it uses a jump host or
@@ -107,7 +107,7 @@ func (c *clone) probeSSH(ctx context.Context) error {
 			return nil
 		}
 	}
-	return outage.Ask(ctx, c.serverName(), net.JoinHostPort(settings["hostname"], settings["port"]), "SSH-")
+	return outage.ProbeTCP(ctx, c.serverName(), net.JoinHostPort(settings["hostname"], settings["port"]), "SSH-")
 }
 
 // parsedAddress returns the parts of the clone's address.

@@ -32,7 +32,7 @@ type Kind struct {
 
 // Config holds a Checker's settings.
 type Config struct {
-	Every      time.Duration // between two checks; 0: there are none
+	Interval   time.Duration // between two checks; 0: there are none
 	Kinds      []Kind
 	Changed    func() // called when Why returns something new; must not block
 	Log        hclog.Logger
@@ -64,7 +64,7 @@ func New(c Config) *Checker {
 	return h
 }
 
-func (h *Checker) isEnabled() bool { return h.cfg.Every > 0 && len(h.cfg.Kinds) > 0 }
+func (h *Checker) isEnabled() bool { return h.cfg.Interval > 0 && len(h.cfg.Kinds) > 0 }
 
 // Why returns the failure that the latest check found, or "".
 func (h *Checker) Why() string {
@@ -84,7 +84,7 @@ func (h *Checker) Run(ctx context.Context) {
 			return
 		}
 		h.setReason(why)
-		wait := h.cfg.Every
+		wait := h.cfg.Interval
 		if why != "" {
 			wait = min(wait, retryInterval)
 		}

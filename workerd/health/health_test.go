@@ -38,7 +38,7 @@ func TestFailureIsReportedUntilFixed(t *testing.T) {
 		var builds, changes atomic.Int32
 		gate := make(chan struct{})
 		reg := prometheus.NewRegistry()
-		h := New(Config{Every: time.Hour, Log: hclog.NewNullLogger(), Registerer: reg, Changed: func() { changes.Add(1) }, Kinds: []Kind{
+		h := New(Config{Interval: time.Hour, Log: hclog.NewNullLogger(), Registerer: reg, Changed: func() { changes.Add(1) }, Kinds: []Kind{
 			{"fine", func(context.Context) error { return nil }},
 			{"other", func(ctx context.Context) error {
 				builds.Add(1)
@@ -100,7 +100,7 @@ func gauges(t *testing.T, reg *prometheus.Registry) map[string]float64 {
 // A hanging build is a failure; stopping the worker is not.
 func TestHangingBuildFailsCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := New(Config{Every: time.Hour, Log: hclog.NewNullLogger(), Kinds: []Kind{{"stuck", func(ctx context.Context) error {
+		h := New(Config{Interval: time.Hour, Log: hclog.NewNullLogger(), Kinds: []Kind{{"stuck", func(ctx context.Context) error {
 			<-ctx.Done()
 			return context.Cause(ctx)
 		}}}})

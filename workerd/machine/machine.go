@@ -154,7 +154,7 @@ func (k *checker) checkDisk(context.Context) Part {
 	if k.stateDirErr != nil {
 		return Part{Name: "disk", Says: k.stateDirErr.Error(), Fix: "choose a --state-dir that this user can create, or run the worker as root"}
 	}
-	if why := diskspace.Short(k.scratch, k.MinFree); why != "" {
+	if why := diskspace.Shortage(k.scratch, k.MinFree); why != "" {
 		return Part{Name: "disk", Says: why, Fix: "free disk space, choose another --state-dir, or lower --min-free"}
 	}
 	return okPart("disk", "at least %v free", bytesize.Size(k.MinFree))
@@ -168,8 +168,8 @@ func (k *checker) checkProcesses(ctx context.Context) Part {
 		return Part{Name: "processes", Says: err.Error(), Fix: "allow this user to start processes"}
 	}
 	k.runner = r
-	if r.Lesser != nil {
-		return okPart("processes", "each job runs in a %s, since nothing better works here: %v", r.Mode, r.Lesser)
+	if r.FallbackReason != nil {
+		return okPart("processes", "each job runs in a %s, since nothing better works here: %v", r.Mode, r.FallbackReason)
 	}
 	return okPart("processes", "each job runs in a %s", r.Mode)
 }

@@ -109,20 +109,20 @@ func TestProbeHTTPClassifiesResponses(t *testing.T) {
 	defer server.Close()
 	for want, codes := range map[bool][]int{false: {200, 302, 401, 403, 404}, true: {429, 500, 502, 503, 504}} {
 		for _, code = range codes {
-			err := AskHTTP(t.Context(), "registry", server.URL)
+			err := ProbeHTTP(t.Context(), "registry", server.URL)
 			if _, away := errors.AsType[*Error](err); away != want || err != nil != want {
 				t.Errorf("%d: %v", code, err)
 			}
 		}
 	}
 	server.Close()
-	if _, away := errors.AsType[*Error](AskHTTP(t.Context(), "registry", server.URL)); !away {
+	if _, away := errors.AsType[*Error](ProbeHTTP(t.Context(), "registry", server.URL)); !away {
 		t.Error("a server that is down answers")
 	}
 	untrusted := httptest.NewTLSServer(http.NotFoundHandler())
 	defer untrusted.Close()
 	untrusted.Config.ErrorLog = nil
-	err := AskHTTP(t.Context(), "registry", untrusted.URL)
+	err := ProbeHTTP(t.Context(), "registry", untrusted.URL)
 	if _, away := errors.AsType[*Error](err); away || err == nil {
 		t.Errorf("an unknown certificate: %v", err)
 	}
@@ -147,15 +147,15 @@ func TestProbeWaitsForGreeting(t *testing.T) {
 			}
 		}()
 		address := listener.Addr().String()
-		if err := Ask(t.Context(), "git server", address, "SSH-"); err == nil != answers {
+		if err := ProbeTCP(t.Context(), "git server", address, "SSH-"); err == nil != answers {
 			t.Errorf("a server that says %q: %v", said, err)
 		}
-		if err := Ask(t.Context(), "git server", address, ""); err != nil {
+		if err := ProbeTCP(t.Context(), "git server", address, ""); err != nil {
 			t.Errorf("a server that need not say anything: %v", err)
 		}
 		listener.Close()
 		<-served
-		if err := Ask(t.Context(), "git server", address, ""); err == nil {
+		if err := ProbeTCP(t.Context(), "git server", address, ""); err == nil {
 			t.Error("a server that is down answers")
 		}
 	}

@@ -15,11 +15,11 @@ import (
 // probeTimeout is how long a service may take to answer.
 const probeTimeout = 10 * time.Second
 
-// AskHTTP requests a page from a service, without credentials, through the environment's proxy. It
+// ProbeHTTP requests a page from a service, without credentials, through the environment's proxy. It
 // returns nil if the service answers, even if the page is missing or forbidden, and an *Error if the
 // service is unreachable or reports that it is unavailable. An untrusted certificate gives a plain
 // error, because waiting does not help.
-func AskHTTP(ctx context.Context, service, page string) error {
+func ProbeHTTP(ctx context.Context, service, page string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, page, nil)
@@ -45,9 +45,9 @@ func AskHTTP(ctx context.Context, service, page string) error {
 	return nil
 }
 
-// Ask connects to a service that does not speak HTTP. If its protocol begins with a greeting, ProbeTCP
+// ProbeTCP connects to a service that does not speak HTTP. If its protocol begins with a greeting, ProbeTCP
 // waits for it, because a load balancer accepts connections even if its servers are down.
-func Ask(ctx context.Context, service, address, greeting string) error {
+func ProbeTCP(ctx context.Context, service, address, greeting string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)

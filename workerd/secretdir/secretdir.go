@@ -61,7 +61,7 @@ func openArea(base, workDir string) (*Area, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), lockTimeout)
 	defer cancel()
 	var err error
-	if a.unlock, err = filelock.Lock(ctx, a.dir+lockSuffix, filelock.Alone, nil); err != nil {
+	if a.unlock, err = filelock.Lock(ctx, a.dir+lockSuffix, filelock.Exclusive, nil); err != nil {
 		return nil, fmt.Errorf("%w; is another worker using %s?", err, workDir)
 	}
 	if err := a.makeEmptyDir(); err != nil {

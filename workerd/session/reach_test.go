@@ -99,7 +99,7 @@ func TestSessionLeavesSilentLeader(t *testing.T) {
 func TestSessionLeavesLeaderThatIgnoresHeartbeats(t *testing.T) {
 	c := sessiontest.Start(t, 1)
 	l := sessiontest.NewLeader(c.Addresses()...)
-	l.Deaf = true
+	l.IgnoreHeartbeats = true
 	c.Nodes[0].OnSession(l.Serve)
 	startSession(t, c, nil)
 	receiveWithin(t, l.Hellos, "the first session")

@@ -22,7 +22,7 @@ type job struct {
 
 // runCommand starts a command, waits for its end, kills what is left, and returns the report.
 func (s *supervisor) runCommand(c startOrder, files []int) (rep report) {
-	if s.mode.Hides() {
+	if s.mode.HasNamespaces() {
 		show, err := hideAll(c.Hide, c.Keep)
 		defer func() { rep.Unfit = show() != nil }()
 		if err != nil {

@@ -43,8 +43,8 @@ func (m Mode) String() string {
 	}
 }
 
-// Hides reports whether commands have their own /proc, and whether Command.Hide works.
-func (m Mode) Hides() bool { return m == Namespace || m == UserNamespace }
+// HasNamespaces reports whether commands have their own /proc, and whether Command.Hide works.
+func (m Mode) HasNamespaces() bool { return m == Namespace || m == UserNamespace }
 
 // processAttributes returns the attributes of the supervisor process. Pdeathsig tells it of our
 // death in addition to the closed control socket.

@@ -19,7 +19,7 @@ func TestHiddenDirectories(t *testing.T) {
 		}
 	}
 	eachMode(t, func(t *testing.T, r *Runner) {
-		if !r.Mode.Hides() {
+		if !r.Mode.HasNamespaces() {
 			t.Skip("not in this mode")
 		}
 		c := shellCommand("m", "ls $ROOT; cat mine/file; echo changed > mine/new; touch $ROOT/new 2>/dev/null && echo writable; umount $ROOT 2>/dev/null && echo unmounted; true")
@@ -45,7 +45,7 @@ func TestHiddenDirectories(t *testing.T) {
 // A directory that was renamed while it was hidden is not hidden from the next command.
 func TestHiddenDirectoryRenamed(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
-		if !r.Mode.Hides() {
+		if !r.Mode.HasNamespaces() {
 			t.Skip("not in this mode")
 		}
 		root := filepath.Join(t.TempDir(), "root")

@@ -21,8 +21,8 @@ func TestPIDFileProcessGivesExitStatus(t *testing.T) {
 			"(sleep 0.1; exit 7) & exit 0":                                      {Code: 127},
 		} {
 			c := shellCommand(newMark(t), detachScript+script)
-			c.Begun = filepath.Join(t.TempDir(), "pid")
-			c.Env = append(c.Env, "F="+c.Begun)
+			c.PIDFile = filepath.Join(t.TempDir(), "pid")
+			c.Env = append(c.Env, "F="+c.PIDFile)
 			if exit, out := run(t, r, c); exit != want {
 				t.Errorf("%s: %+v, want %+v; output %q", script, exit, want, out)
 			}

@@ -35,7 +35,7 @@ func (s *supervisor) prepareProcess() error {
 	if err := closeOnExec(); err != nil {
 		return fmt.Errorf("close inherited files: %w", err)
 	}
-	if s.mode.Hides() {
+	if s.mode.HasNamespaces() {
 		if err := isolateMounts(); err != nil {
 			return err
 		}

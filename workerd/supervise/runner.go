@@ -15,8 +15,8 @@ import (
 // takes longer than most small commands. Close ends them.
 type Runner struct {
 	Mode Mode
-	// Lesser is why New had to fall back to Subreaper, or nil.
-	Lesser error
+	// FallbackReason is why New had to fall back to Subreaper, or nil.
+	FallbackReason error
 
 	mu       sync.Mutex
 	idle     []*process
@@ -47,7 +47,7 @@ func New(ctx context.Context) (*Runner, error) {
 		return r, nil
 	}
 	r.Close()
-	r = &Runner{Mode: Subreaper, Lesser: lesser}
+	r = &Runner{Mode: Subreaper, FallbackReason: lesser}
 	if err := r.probeMode(ctx); err != nil {
 		r.Close()
 		return nil, fmt.Errorf("supervise commands: %w", err)

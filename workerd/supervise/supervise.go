@@ -46,7 +46,7 @@ type Command struct {
 
 	// Hide lists directories that look empty to the command. Keep lists direct
 	// subdirectories that stay visible. Modes without their own mounts ignore both (see
-	// Mode.Hides).
+	// Mode.HasNamespaces).
 	Hide []string
 	Keep []string
 
@@ -54,10 +54,10 @@ type Command struct {
 	// caller's. It requires root.
 	Group string
 
-	// Begun is a file for commands that only start the real process and exit with 0, such
+	// PIDFile is a file for commands that only start the real process and exit with 0, such
 	// as runc. It contains that process's pid, and the exit status is that process's.
 	// Empty: Argv is the real process.
-	Begun string
+	PIDFile string
 
 	probe bool // only test whether the mode works
 }

@@ -77,7 +77,7 @@ func TestOwnProcAndNoCapabilities(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		_, out := run(t, r, shellCommand("m", `set -- /proc/[0-9]*; echo $#; grep CapEff /proc/self/status`))
 		fields := strings.Fields(out)
-		if r.Mode.Hides() && len(fields[0]) > 1 {
+		if r.Mode.HasNamespaces() && len(fields[0]) > 1 {
 			t.Errorf("%s processes show in a private /proc", fields[0])
 		}
 		if os.Geteuid() != 0 && fields[2] != "0000000000000000" {
@@ -306,8 +306,8 @@ func TestNewTakesTheBestMode(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(r.Close)
-	if !slices.Contains(usableModes(), r.Mode) || (r.Lesser != nil) != (r.Mode == Subreaper) {
-		t.Errorf("mode %s, because %v", r.Mode, r.Lesser)
+	if !slices.Contains(usableModes(), r.Mode) || (r.FallbackReason != nil) != (r.Mode == Subreaper) {
+		t.Errorf("mode %s, because %v", r.Mode, r.FallbackReason)
 	}
 	t.Logf("%s", r.Mode)
 }

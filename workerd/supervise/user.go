@@ -57,9 +57,9 @@ func newUser(u *user.User, groups []string) (*User, error) {
 	return &User{Name: u.Username, UID: ids[0], GID: ids[1], Groups: ids[2:]}, nil
 }
 
-// Reaches checks that the user may enter a directory or run a program, and may enter all directories
+// CheckAccess checks that the user may enter a directory or run a program, and may enter all directories
 // above it. A nil user is the caller, who always may.
-func (u *User) Reaches(path string) error {
+func (u *User) CheckAccess(path string) error {
 	if u == nil {
 		return nil
 	}

@@ -23,13 +23,13 @@ func TestReaches(t *testing.T) {
 		}
 	}
 	user := &User{Name: "build", UID: 54321, GID: 54321}
-	if err := user.Reaches(dir); err != nil {
+	if err := user.CheckAccess(dir); err != nil {
 		t.Errorf("a directory for everybody: %v", err)
 	}
 	if err := os.Chmod(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := user.Reaches(dir); err == nil || !strings.Contains(err.Error(), `job user "build" may not pass `+dir) {
+	if err := user.CheckAccess(dir); err == nil || !strings.Contains(err.Error(), `job user "build" may not pass `+dir) {
 		t.Errorf("a private directory: %v", err)
 	}
 	list := binary.LittleEndian.AppendUint32(nil, 2)                                                                                                 // the format's version
@@ -41,7 +41,7 @@ func TestReaches(t *testing.T) {
 	if err := unix.Setxattr(dir, "system.posix_acl_access", list, 0); err != nil {
 		t.Skipf("this file system has no access control lists: %v", err)
 	}
-	if err := user.Reaches(dir); err != nil {
+	if err := user.CheckAccess(dir); err != nil {
 		t.Errorf("with a list: %v", err)
 	}
 }

@@ -23,13 +23,13 @@ import (
 
 // Config holds a gateway's settings.
 type Config struct {
-	Home      capability.Capability // supplies the cluster's addresses and pins; its token is not used
-	Key       identity.Key
-	Advertise string                       // host:port in the capabilities that the gateway issues
-	TimeLimit time.Duration                // of each job; 0: the pool's
-	Old       map[[sha256.Size]byte]string // object ids, by the SHA-256 of OCluster's ids
-	Agent     string
-	HTTPProxy string // for connections to the cluster; see client.Options
+	Home        capability.Capability // supplies the cluster's addresses and pins; its token is not used
+	Key         identity.Key
+	Advertise   string                       // host:port in the capabilities that the gateway issues
+	TimeLimit   time.Duration                // of each job; 0: the pool's
+	ImportedIDs map[[sha256.Size]byte]string // object ids, by the SHA-256 of OCluster's ids
+	Agent       string
+	HTTPProxy   string // for connections to the cluster; see client.Options
 	// Instance distinguishes this gateway from the cluster's others, and is stable across restarts. A
 	// client's identical jobs are treated as one only within an instance.
 	Instance string
@@ -69,7 +69,7 @@ func New(c Config) *Gateway {
 func (g *Gateway) Run(ctx context.Context, l net.Listener) error {
 	g.ctx, g.startedAt = ctx, time.Now()
 	defer g.work.Wait()
-	return vat.Serve(ctx, l, g.Key.Serving(), func(socket net.Conn) { g.serveConn(ctx, socket) })
+	return vat.Serve(ctx, l, g.Key.ServerTLS(), func(socket net.Conn) { g.serveConn(ctx, socket) })
 }
 
 // errStopping is what clients print when the gateway ends their connection.
@@ -103,10 +103,10 @@ type session struct {
 // restoreObject finds the object that an id stands for.
 func (s *session) restoreObject(id string) (vat.Object, error) {
 	g := s.gateway
-	if known, ok := g.Old[sha256.Sum256([]byte(id))]; ok {
+	if known, ok := g.ImportedIDs[sha256.Sum256([]byte(id))]; ok {
 		id = known
 	}
-	card, err := Card(id, g.Home)
+	card, err := ParseObjectID(id, g.Home)
 	if err != nil {
 		return nil, err
 	}

@@ -26,8 +26,8 @@ func ObjectID(c capability.Capability) string {
 
 var errUnknownID = errors.New("this capability is not known here: it was removed, or is for another server")
 
-// Card converts an object id back to a weir capability, with the addresses and pins of home.
-func Card(id string, home capability.Capability) (capability.Capability, error) {
+// ParseObjectID converts an object id back to a weir capability, with the addresses and pins of home.
+func ParseObjectID(id string, home capability.Capability) (capability.Capability, error) {
 	text, query, _ := strings.Cut(id, "?")
 	token, err := capability.ParseToken(text)
 	if err != nil {

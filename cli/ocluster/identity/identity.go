@@ -121,22 +121,22 @@ func publicKeyDigest(c *x509.Certificate) string {
 // Digest identifies the key in capabilities.
 func (k Key) Digest() string { return k.digest }
 
-// Fixed returns the object id that OCluster's scheduler derives from its key for a built-in service:
+// ServiceID returns the object id that OCluster's scheduler derives from its key for a built-in service:
 // "admin", or "pool-" followed by a pool's name.
-func (k Key) Fixed(name string) string {
+func (k Key) ServiceID(name string) string {
 	mac := hmac.New(sha256.New, k.fileHash[:])
 	mac.Write([]byte(name))
 	return string(mac.Sum(nil))
 }
 
-// Serving returns the TLS configuration for a server with this key. It requests no client certificate,
+// ServerTLS returns the TLS configuration for a server with this key. It requests no client certificate,
 // because object ids authorize clients.
-func (k Key) Serving() *tls.Config {
+func (k Key) ServerTLS() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{k.certificate}}
 }
 
-// Dialing returns the TLS configuration for a client that accepts only the key with this digest.
-func Dialing(digest string) *tls.Config {
+// ClientTLS returns the TLS configuration for a client that accepts only the key with this digest.
+func ClientTLS(digest string) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS12,
 		InsecureSkipVerify: true, // skips names, dates and authorities; VerifyConnection checks the key
@@ -149,9 +149,9 @@ func Dialing(digest string) *tls.Config {
 	}
 }
 
-// Ask returns the digest of the key of the server at an address. The result is not authenticated:
+// FetchDigest returns the digest of the key of the server at an address. The result is not authenticated:
 // anyone who can intercept the connection can substitute a key.
-func Ask(ctx context.Context, address string) (string, error) {
+func FetchDigest(ctx context.Context, address string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	d := tls.Dialer{Config: &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true}} // the key is not known yet

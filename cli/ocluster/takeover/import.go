@@ -25,7 +25,7 @@ type Import struct {
 	Cluster *client.Client
 	Home    capability.Capability // an admin's
 	IDs     *IDs
-	Say     func(format string, args ...any)
+	Logf    func(format string, args ...any)
 
 	keys map[string]string // ids of the pools' keys for secrets
 }
@@ -48,7 +48,7 @@ func (m *Import) Run(ctx context.Context) error {
 			return fmt.Errorf("import client %s: %w", c.Name, err)
 		}
 	}
-	card, err := m.ensureCapability("the admin", sha256.Sum256([]byte(m.Key.Fixed("admin"))), "admin", nil)
+	card, err := m.ensureCapability("the admin", sha256.Sum256([]byte(m.Key.ServiceID("admin"))), "admin", nil)
 	if err == nil {
 		err = m.registerCapability(ctx, card, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_ADMIN})
 	}
@@ -86,7 +86,7 @@ func (m *Import) importPool(ctx context.Context, name string) error {
 	if recipient != "" {
 		m.keys[name] = seal.KeyID(recipient)
 	} else {
-		m.Say("pool %s exists and has no key for secrets: jobs with secrets or a registry password will be refused", name)
+		m.Logf("pool %s exists and has no key for secrets: jobs with secrets or a registry password will be refused", name)
 	}
 	if err := m.registerCapability(ctx, card, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{name}}); err != nil {
 		return err
@@ -118,7 +118,7 @@ func (m *Import) workerCapability(pool string, exists bool, recipient string) (c
 			return card, fmt.Errorf("the pool exists, and OCluster's workers need its key for secrets: copy its worker capability to %s (%w)", file, err)
 		}
 	}
-	return m.ensureCapability(what, sha256.Sum256([]byte(m.Key.Fixed("pool-"+pool))), "worker", params)
+	return m.ensureCapability(what, sha256.Sum256([]byte(m.Key.ServiceID("pool-"+pool))), "worker", params)
 }
 
 // loadSealKeys reads the keys in a worker capability file, which must include the recipient's key.
@@ -145,7 +145,7 @@ func (m *Import) saveWorkerCapability(pool string, card capability.Capability) e
 	if err := card.Save(file); err != nil {
 		return err
 	}
-	m.Say("wrote %s (mode 0600) for weir's workers of pool %s", file, pool)
+	m.Logf("wrote %s (mode 0600) for weir's workers of pool %s", file, pool)
 	return nil
 }
 
@@ -197,7 +197,7 @@ func (m *Import) ensureCapability(what string, hash [sha256.Size]byte, kind stri
 		if e.Hash != hex.EncodeToString(hash[:]) {
 			return card, errors.New("the --ids file belongs to another scheduler: name a new file")
 		}
-		return gateway.Card(e.ID, m.Home)
+		return gateway.ParseObjectID(e.ID, m.Home)
 	}
 	card, err = capability.New(capability.NewToken(), m.Home.Addrs(), m.Home.Pins())
 	if err != nil {

@@ -65,7 +65,7 @@ func TestImport(t *testing.T) {
 		if ids, err = LoadIDs(idsFile); err != nil {
 			t.Fatal(err)
 		}
-		m := Import{Setup: setup, Key: key, Cluster: admin, Home: c.Admin, IDs: ids, Say: t.Logf}
+		m := Import{Setup: setup, Key: key, Cluster: admin, Home: c.Admin, IDs: ids, Logf: t.Logf}
 		if err := m.Run(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -94,8 +94,8 @@ func TestImport(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for id, kind := range map[string]string{clientID: "submit", key.Fixed("admin"): "admin", key.Fixed("pool-arm"): "worker"} {
-		card, err := gateway.Card(table[sha256.Sum256([]byte(id))], c.Admin)
+	for id, kind := range map[string]string{clientID: "submit", key.ServiceID("admin"): "admin", key.ServiceID("pool-arm"): "worker"} {
+		card, err := gateway.ParseObjectID(table[sha256.Sum256([]byte(id))], c.Admin)
 		if err != nil || card.Param(capability.ParamKind) != kind {
 			t.Errorf("%s: %v, %v", kind, card, err)
 			continue
@@ -128,13 +128,13 @@ func TestImportIntoAPoolThatExists(t *testing.T) {
 	must(err)
 	ids, err := LoadIDs(filepath.Join(t.TempDir(), "ids.json"))
 	must(err)
-	m := Import{Setup: &Setup{Pools: []string{"linux"}}, Cluster: c.Client(c.Admin), Home: c.Admin, IDs: ids, Say: t.Logf}
+	m := Import{Setup: &Setup{Pools: []string{"linux"}}, Cluster: c.Client(c.Admin), Home: c.Admin, IDs: ids, Logf: t.Logf}
 	if err := m.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "copy its worker capability to") {
 		t.Fatalf("without the pool's key: %v", err)
 	}
 	must(worker.Save(ids.WorkerFile("linux")))
 	must(m.Run(t.Context()))
-	card, err := gateway.Card(ids.findEntry("workers of pool linux").ID, c.Admin)
+	card, err := gateway.ParseObjectID(ids.findEntry("workers of pool linux").ID, c.Admin)
 	must(err)
 	if card.Param(capability.ParamKey) != secret.Reveal() {
 		t.Error("OCluster's workers lack the pool's key")

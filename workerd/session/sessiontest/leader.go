@@ -18,8 +18,8 @@ type Leader struct {
 	Hellos  chan *pb.WorkerHello
 	// Ups gets every message but heartbeats, hellos included.
 	Ups chan *pb.WorkerMessage
-	// Deaf leaves heartbeats unanswered.
-	Deaf bool
+	// IgnoreHeartbeats leaves heartbeats unanswered.
+	IgnoreHeartbeats bool
 
 	mu           sync.Mutex
 	heartbeats   int
@@ -71,7 +71,7 @@ func (l *Leader) Serve(s Stream) error {
 		l.heartbeats++
 		l.last = m.Heartbeat.Running
 		l.mu.Unlock()
-		if !l.Deaf {
+		if !l.IgnoreHeartbeats {
 			if err := send(&pb.NodeMessage{HeartbeatAck: &pb.HeartbeatAck{Seq: m.Heartbeat.Seq}}); err != nil {
 				return err
 			}

@@ -49,8 +49,8 @@ func (l *Logs) applyMessage(up *pb.LogUp) (acks []*pb.LogAck) {
 	return acks
 }
 
-// Sealed returns a log's text and reports whether it is complete.
-func (l *Logs) Sealed(lease uint64) (text string, ok bool) {
+// CompleteLog returns a log's text and reports whether it is complete.
+func (l *Logs) CompleteLog(lease uint64) (text string, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return string(l.bytes[lease]), l.complete[lease]
