@@ -255,7 +255,7 @@ func (p *Pool) pass(client, key string, most int, change func(*limit)) {
 }
 
 func (p *Pool) limitsOf(client, key string, most int) []*limit {
-	limits := append(p.some[:0], p.all, p.clientLimit(client))
+	limits := []*limit{p.all, p.clientLimit(client)}
 	if key != "" {
 		limits = append(limits, p.keyLimit(key, most))
 	}

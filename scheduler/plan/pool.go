@@ -84,7 +84,6 @@ type Pool struct {
 	loads     *btree.BTreeG[*worker] // all workers, by reserved work; nil until it is needed
 	shy       []*class               // classes that avoid workers
 	raised    int                    // number of jobs with a priority
-	some      [3]*limit              // returned by limitsOf, to save memory
 
 	paused   bool
 	asking   []*worker
