@@ -58,10 +58,10 @@ func (d decisions) take(jobs int) time.Duration {
 	for id := range fsm.JobID(jobs) {
 		job.ID = id + 1
 		p.Queue(job)
-		for _, g := range p.Take() {
-			p.Hold(plan.Lease{ID: fsm.LeaseID(g.Job), Job: g.Job, Worker: g.Worker, Slots: 1, Client: "c"})
-			p.Settle(g.Job, false)
-			p.Release(fsm.LeaseID(g.Job))
+		for _, g := range p.TakeGrants() {
+			p.AddLease(plan.Lease{ID: fsm.LeaseID(g.Job), Job: g.Job, Worker: g.Worker, Slots: 1, Client: "c"})
+			p.ResolveGrant(g.Job, false)
+			p.RemoveLease(fsm.LeaseID(g.Job))
 		}
 	}
 	return spent() - begun

@@ -27,13 +27,13 @@ func (s Size) String() string {
 	return "0" // so that help does not show it as a default
 }
 
-// sizeForm is a number, and a unit: its prefix, "i" and "B", each optional.
-var sizeForm = regexp.MustCompile(`^(\+?\d{1,30}(?:\.\d{1,30})?|\.\d{1,30})\s*(?:([kmgtp])(i?))?(b?)$`)
+// sizePattern is a number, and a unit: its prefix, "i" and "B", each optional.
+var sizePattern = regexp.MustCompile(`^(\+?\d{1,30}(?:\.\d{1,30})?|\.\d{1,30})\s*(?:([kmgtp])(i?))?(b?)$`)
 
 // Set reads a size in upper or lower case. KiB, Ki and K are 1024 bytes, KB is 1000, and likewise
 // for M, G, T and P. A number alone is bytes. A fraction, as in 1.5GiB, is rounded down to bytes.
 func (s *Size) Set(text string) error {
-	m := sizeForm.FindStringSubmatch(strings.ToLower(strings.TrimSpace(text)))
+	m := sizePattern.FindStringSubmatch(strings.ToLower(strings.TrimSpace(text)))
 	if m == nil || m[2] == "" && strings.Contains(m[1], ".") {
 		return fmt.Errorf("%q is not a size such as 500MiB, 1.5GiB or 20GB", text)
 	}
@@ -41,7 +41,7 @@ func (s *Size) Set(text string) error {
 	if m[3] == "" && m[4] != "" {
 		base = big.NewRat(1000, 1)
 	}
-	size, _ := new(big.Rat).SetString(m[1]) // sizeForm admits only numbers
+	size, _ := new(big.Rat).SetString(m[1]) // sizePattern admits only numbers
 	if m[2] != "" {
 		for range strings.Index("kmgtp", m[2]) + 1 {
 			size.Mul(size, base)

@@ -11,11 +11,11 @@ import (
 	"regexp"
 )
 
-const file = "last-release"
+const fileName = "last-release"
 
 // Note records that a release has opened the directory.
 func Note(dir, version string) error {
-	path := filepath.Join(dir, file)
+	path := filepath.Join(dir, fileName)
 	if was, err := os.ReadFile(path); err == nil && string(was) == version+"\n" {
 		return nil
 	}
@@ -25,13 +25,13 @@ func Note(dir, version string) error {
 	return os.Rename(path+".new", path)
 }
 
-var plausible = regexp.MustCompile(`^[0-9A-Za-z.+-]{1,64}$`)
+var versionPattern = regexp.MustCompile(`^[0-9A-Za-z.+-]{1,64}$`)
 
 // Explain adds the name of the release to an error about files that this program cannot read.
 func Explain(dir string, err error) error {
-	version, readErr := os.ReadFile(filepath.Join(dir, file))
+	version, readErr := os.ReadFile(filepath.Join(dir, fileName))
 	version = bytes.TrimSpace(version)
-	if err == nil || readErr != nil || !plausible.Match(version) {
+	if err == nil || readErr != nil || !versionPattern.Match(version) {
 		return err
 	}
 	return fmt.Errorf("%w; the last one here was weir %s", err, version)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestAnErrorNamesTheLastRelease(t *testing.T) {
+func TestExplainNamesLastRelease(t *testing.T) {
 	dir, cause := t.TempDir(), errors.New("it has format version 9")
 	if err := Explain(dir, cause); err != cause {
 		t.Errorf("nobody has left a name, and it is %v", err)
@@ -20,7 +20,7 @@ func TestAnErrorNamesTheLastRelease(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if err := os.WriteFile(filepath.Join(dir, file), []byte("\x1b[2J"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, fileName), []byte("\x1b[2J"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := Explain(dir, cause); err != cause {

@@ -9,7 +9,7 @@ import (
 	"github.com/klauspost/compress/s2"
 )
 
-func TestWhatIsWorthIt(t *testing.T) {
+func TestPackSkipsPoorSavings(t *testing.T) {
 	noise := make([]byte, MaxBytes)
 	rand.NewChaCha8([32]byte{1}).Read(noise)
 	lines := []byte(strings.Repeat("ok github.com/example/pkg 0.1s\n", 2*MaxBytes/31))
@@ -48,7 +48,7 @@ func TestWhatIsWorthIt(t *testing.T) {
 }
 
 // A stranger's few bytes claim to be gigabytes, or are no block at all.
-func TestLies(t *testing.T) {
+func TestUnpackRejectsBadInput(t *testing.T) {
 	for what, packed := range map[string][]byte{
 		"a bomb": s2.Encode(nil, make([]byte, MaxBytes+1)), "no block": []byte("\xff\xff\xff\xff\xff\xff"), "nothing": {},
 		"a claim alone": {0x80, 0x80, 0x04},

@@ -40,11 +40,11 @@ func (r Ref) String() string {
 	return fmt.Sprintf("%d bytes, in the log from byte %d (sha256:%s)", r.Length, r.Offset, r.digest)
 }
 
-var form = regexp.MustCompile(`^([0-9]{4,7}) bytes, in the log from byte ([0-9]{1,18}) \(sha256:([0-9a-f]{64})\)$`)
+var refPattern = regexp.MustCompile(`^([0-9]{4,7}) bytes, in the log from byte ([0-9]{1,18}) \(sha256:([0-9a-f]{64})\)$`)
 
 // Parse reads what String returned. Any other output is no reference.
 func Parse(output string) (r Ref, ok bool) {
-	m := form.FindStringSubmatch(output)
+	m := refPattern.FindStringSubmatch(output)
 	if m == nil {
 		return r, false
 	}

@@ -25,12 +25,12 @@ type Conn struct {
 	dial  func() (*grpc.ClientConn, error)
 
 	mu     sync.Mutex
-	lanes  []*lane // in the order in which they were opened; Close closes them
+	conns  []*countedConn // in the order in which they were opened; Close closes them
 	closed bool
 }
 
-// lane is a connection and the number of its open calls.
-type lane struct {
+// countedConn is a connection and the number of its open calls.
+type countedConn struct {
 	*grpc.ClientConn
 	calls int
 }
@@ -43,26 +43,26 @@ func New(dial func() (*grpc.ClientConn, error)) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Conn{first: first, dial: dial, lanes: []*lane{{ClientConn: first}}}, nil
+	return &Conn{first: first, dial: dial, conns: []*countedConn{{ClientConn: first}}}, nil
 }
 
 // Invoke makes a unary call.
 func (c *Conn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	l, err := c.take()
+	l, err := c.acquireConn()
 	if err != nil {
 		return err
 	}
-	defer c.release(l)
+	defer c.releaseConn(l)
 	return l.Invoke(ctx, method, args, reply, opts...)
 }
 
 // NewStream opens a stream.
 func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	l, err := c.take()
+	l, err := c.acquireConn()
 	if err != nil {
 		return nil, err
 	}
-	release := sync.OnceFunc(func() { c.release(l) })
+	release := sync.OnceFunc(func() { c.releaseConn(l) })
 	s, err := l.NewStream(ctx, desc, method, append(opts[:len(opts):len(opts)], grpc.OnFinish(func(error) { release() }))...)
 	if err != nil {
 		release()
@@ -70,11 +70,11 @@ func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method stri
 	return s, err
 }
 
-// take finds a connection that can have another call, or opens one.
-func (c *Conn) take() (*lane, error) {
+// acquireConn finds a connection that can have another call, or opens one.
+func (c *Conn) acquireConn() (*countedConn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, l := range c.lanes {
+	for _, l := range c.conns {
 		if l.calls < PerConnection {
 			l.calls++
 			return l, nil
@@ -87,12 +87,12 @@ func (c *Conn) take() (*lane, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &lane{ClientConn: next, calls: 1}
-	c.lanes = append(c.lanes, l)
+	l := &countedConn{ClientConn: next, calls: 1}
+	c.conns = append(c.conns, l)
 	return l, nil
 }
 
-func (c *Conn) release(l *lane) {
+func (c *Conn) releaseConn(l *countedConn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l.calls--
@@ -104,7 +104,7 @@ func (c *Conn) Close() error {
 	defer c.mu.Unlock()
 	c.closed = true
 	var errs []error
-	for _, l := range c.lanes {
+	for _, l := range c.conns {
 		errs = append(errs, l.Close())
 	}
 	return errors.Join(errs...)

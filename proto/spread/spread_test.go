@@ -14,7 +14,7 @@ import (
 
 // A server that accepts no more calls on a connection than share one: the next call is
 // answered all the same.
-func TestMoreCallsThanAConnectionTakes(t *testing.T) {
+func TestConnOpensAnotherConnectionWhenFull(t *testing.T) {
 	port, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -53,28 +53,28 @@ func TestMoreCallsThanAConnectionTakes(t *testing.T) {
 	if _, err := client.Check(ctx, &grpc_health_v1.HealthCheckRequest{}); err != nil {
 		t.Fatalf("with %d calls open, another one: %v", PerConnection, err)
 	}
-	if n := len(conn.lanes); n != 2 {
+	if n := len(conn.conns); n != 2 {
 		t.Errorf("%d connections, want 2", n)
 	}
 	stop()
 	look := time.NewTicker(time.Millisecond)
 	defer look.Stop()
-	for conn.open() > 0 { // until gRPC has told of the last one
+	for conn.openCalls() > 0 { // until gRPC has told of the last one
 		select {
 		case <-look.C:
 		case <-ctx.Done():
-			t.Fatalf("%d calls count as open after their end", conn.open())
+			t.Fatalf("%d calls count as open after their end", conn.openCalls())
 		}
 	}
-	if _, err := client.Check(ctx, &grpc_health_v1.HealthCheckRequest{}); err != nil || len(conn.lanes) != 2 {
-		t.Errorf("after them: %v, %d connections", err, len(conn.lanes))
+	if _, err := client.Check(ctx, &grpc_health_v1.HealthCheckRequest{}); err != nil || len(conn.conns) != 2 {
+		t.Errorf("after them: %v, %d connections", err, len(conn.conns))
 	}
 }
 
-func (c *Conn) open() (calls int) {
+func (c *Conn) openCalls() (calls int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, l := range c.lanes {
+	for _, l := range c.conns {
 		calls += l.calls
 	}
 	return calls

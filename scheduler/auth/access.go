@@ -13,14 +13,14 @@ import (
 // SeesJob reports whether the job of a client in a pool may be shown.
 func (id Identity) SeesJob(job fsm.JobID, client, pool string) bool {
 	if id.Kind == Submit {
-		return id.owns(job, client) && id.InPool(pool)
+		return id.ownsJob(job, client) && id.InPool(pool)
 	}
 	return id.Kind&(readers|Node) != 0 && id.InPool(pool)
 }
 
-// owns reports whether a job belongs to the client, and not to an earlier one with the same
+// ownsJob reports whether a job belongs to the client, and not to an earlier one with the same
 // name.
-func (id Identity) owns(job fsm.JobID, client string) bool {
+func (id Identity) ownsJob(job fsm.JobID, client string) bool {
 	return client == id.Client && job >= id.FirstJob
 }
 
@@ -29,13 +29,13 @@ func (id Identity) MaySee(job *fsm.Job) error {
 	if id.SeesJob(job.ID, job.Client, job.Pool) {
 		return nil
 	}
-	if id.Kind == Submit && job.Client == id.Client && !id.owns(job.ID, job.Client) {
-		return refuse(reason.Denied, "job %v belongs to a removed client that was also named %s: use a read-only capability to see it", job.ID, id.Client)
+	if id.Kind == Submit && job.Client == id.Client && !id.ownsJob(job.ID, job.Client) {
+		return newRefusal(reason.Denied, "job %v belongs to a removed client that was also named %s: use a read-only capability to see it", job.ID, id.Client)
 	}
 	if id.Kind == Submit && job.Client != id.Client {
-		return refuse(reason.Denied, "job %v belongs to another client, not to %s: use that client's capability, or a read-only one to see it", job.ID, id.Client)
+		return newRefusal(reason.Denied, "job %v belongs to another client, not to %s: use that client's capability, or a read-only one to see it", job.ID, id.Client)
 	}
-	return refuse(reason.Denied, "job %v is in pool %s, but the capability is for %s: ask for a capability that includes the pool (weir cap create)", job.ID, job.Pool, strings.Join(id.Pools, ", "))
+	return newRefusal(reason.Denied, "job %v is in pool %s, but the capability is for %s: ask for a capability that includes the pool (weir cap create)", job.ID, job.Pool, strings.Join(id.Pools, ", "))
 }
 
 // SeesChange reports whether the caller may see the audit's entries on a pool or, with an empty
@@ -49,7 +49,7 @@ func (id Identity) MayUsePool(pool string) error {
 	if id.InPool(pool) {
 		return nil
 	}
-	return refuse(reason.Denied, "the capability is for pool %s, not for %s: ask for a capability that includes the pool (weir cap create)", strings.Join(id.Pools, ", "), pool)
+	return newRefusal(reason.Denied, "the capability is for pool %s, not for %s: ask for a capability that includes the pool (weir cap create)", strings.Join(id.Pools, ", "), pool)
 }
 
 // MayRunCluster refuses a capability that is limited to some pools, for calls that concern all
@@ -58,7 +58,7 @@ func (id Identity) MayRunCluster() error {
 	if len(id.Pools) == 0 {
 		return nil
 	}
-	return refuse(reason.Denied, "this concerns the whole cluster, but the capability is only for pool %s: ask for a capability without a pool (weir cap create)", strings.Join(id.Pools, ", "))
+	return newRefusal(reason.Denied, "this concerns the whole cluster, but the capability is only for pool %s: ask for a capability without a pool (weir cap create)", strings.Join(id.Pools, ", "))
 }
 
 // SubmitsFor returns the client that a submit counts for: the capability's own or, for an admin
@@ -68,9 +68,9 @@ func (id Identity) SubmitsFor(asked string) (string, error) {
 	case id.Kind == Submit && (asked == "" || asked == id.Client):
 		return id.Client, nil
 	case id.Kind == Submit:
-		return "", refuse(reason.Denied, "the capability submits for client %s, not for %s", id.Client, clean(asked))
+		return "", newRefusal(reason.Denied, "the capability submits for client %s, not for %s", id.Client, quoteTruncated(asked))
 	case asked == "":
-		return "", refuse(reason.Invalid, "%s capability belongs to no client: name one with --client", id.Kind)
+		return "", newRefusal(reason.Invalid, "%s capability belongs to no client: name one with --client", id.Kind)
 	default:
 		return asked, nil
 	}
@@ -81,5 +81,5 @@ func (id Identity) MayMakeCapabilities() error {
 	if id.Kind == Admin {
 		return nil
 	}
-	return refuse(reason.Denied, "only an admin capability can make capabilities: use one, or make none with --no-cap")
+	return newRefusal(reason.Denied, "only an admin capability can make capabilities: use one, or make none with --no-cap")
 }

@@ -16,12 +16,12 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-func (g *Guard) refused(id Identity, method string, err error) {
+func (g *Guard) auditRefusal(id Identity, method string, err error) {
 	kind := ""
 	if r, ok := errors.AsType[*fsm.Refusal](err); ok {
 		kind = string(r.Kind)
 	}
-	if g.pace.write(id.Name(), id.Remote, kind, err.Error(), time.Now()) {
+	if g.limiter.shouldLog(id.Name(), id.Remote, kind, err.Error(), time.Now()) {
 		g.audit.Warn("refused", "who", id.Name(), "remote", id.Remote, "method", method, "kind", kind, "reason", err)
 	}
 }
@@ -29,16 +29,16 @@ func (g *Guard) refused(id Identity, method string, err error) {
 // Alert writes an audit line for a connection that was refused before it could make a call.
 func (g *Guard) Alert(remote, what string) {
 	const kind = "connection"
-	if g.pace.write("unknown", remote, kind, what, time.Now()) {
+	if g.limiter.shouldLog("unknown", remote, kind, what, time.Now()) {
 		g.audit.Warn("refused", "who", "unknown", "remote", remote, "kind", kind, "reason", what)
 	}
 }
 
-// tellMore writes one line for each group of refusals that were only counted, once their window
+// auditSuppressed writes one line for each group of refusals that were only counted, once their window
 // is over. The zero time ends every window.
-func (g *Guard) tellMore(now time.Time) {
-	for _, s := range g.pace.take(now) {
-		g.audit.Warn("refused again", "who", s.who, "remote", s.host, "kind", s.kind, "more", s.more, "last_reason", s.last)
+func (g *Guard) auditSuppressed(now time.Time) {
+	for _, s := range g.limiter.takeSummaries(now) {
+		g.audit.Warn("refused again", "who", s.who, "remote", s.host, "kind", s.kind, "more", s.suppressed, "last_reason", s.last)
 	}
 }
 
@@ -47,15 +47,15 @@ func (g *Guard) tellMore(now time.Time) {
 func (g *Guard) Audit(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	reply, err := next(ctx, req)
 	id := From(ctx)
-	if denied(err) {
-		g.refused(id, info.FullMethod, err)
+	if isDenied(err) {
+		g.auditRefusal(id, info.FullMethod, err)
 		return reply, err
 	}
-	if !table[info.FullMethod].change || err == nil && pending(reply) {
+	if !methodRules[info.FullMethod].change || err == nil && isJoinPending(reply) {
 		return reply, err
 	}
-	args := []any{"who", id.Name(), "remote", id.Remote, "method", info.FullMethod, "target", target(req)}
-	if err != nil && info.FullMethod == pb.Membership_Join_FullMethodName && !g.pace.write(id.Name(), id.Remote, "join", err.Error(), time.Now()) {
+	args := []any{"who", id.Name(), "remote", id.Remote, "method", info.FullMethod, "target", formatTarget(req)}
+	if err != nil && info.FullMethod == pb.Membership_Join_FullMethodName && !g.limiter.shouldLog(id.Name(), id.Remote, "join", err.Error(), time.Now()) {
 		return reply, err // a node asks four times a second
 	}
 	if err != nil {
@@ -69,46 +69,46 @@ func (g *Guard) Audit(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 // AuditStream is Audit for streams, which make no administrative changes.
 func (g *Guard) AuditStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
 	err := next(srv, ss)
-	if denied(err) {
-		g.refused(From(ss.Context()), info.FullMethod, err)
+	if isDenied(err) {
+		g.auditRefusal(From(ss.Context()), info.FullMethod, err)
 	}
 	return err
 }
 
-// pending reports whether a node that asks to join is not a member yet. It repeats the call
+// isJoinPending reports whether a node that asks to join is not a member yet. It repeats the call
 // until it is.
-func pending(reply any) bool {
+func isJoinPending(reply any) bool {
 	join, ok := reply.(*pb.JoinReply)
 	return ok && !join.Added
 }
 
-func denied(err error) bool {
+func isDenied(err error) bool {
 	r, ok := errors.AsType[*fsm.Refusal](err)
 	return ok && (r.Kind == reason.Denied || r.Kind == reason.Unauthenticated)
 }
 
-// named lists the request fields that say what is changed.
-var named = []protoreflect.Name{"id", "name", "node_id", "address", "member", "to", "pool", "kind", "client", "pools", "use", "remove"}
+// targetFields lists the request fields that say what is changed.
+var targetFields = []protoreflect.Name{"id", "name", "node_id", "address", "member", "to", "pool", "kind", "client", "pools", "use", "remove"}
 
-// target formats those fields of a request.
-func target(req any) string {
+// formatTarget formats those fields of a request.
+func formatTarget(req any) string {
 	m, ok := req.(proto.Message)
 	if !ok {
 		return ""
 	}
 	var parts []string
 	r := m.ProtoReflect()
-	for _, name := range named {
+	for _, name := range targetFields {
 		f := r.Descriptor().Fields().ByName(name)
 		if f == nil || !r.Has(f) {
 			continue
 		}
-		parts = append(parts, fmt.Sprintf("%s=%s", name, value(r, f)))
+		parts = append(parts, fmt.Sprintf("%s=%s", name, formatField(r, f)))
 	}
 	return strings.Join(parts, " ")
 }
 
-func value(r protoreflect.Message, f protoreflect.FieldDescriptor) string {
+func formatField(r protoreflect.Message, f protoreflect.FieldDescriptor) string {
 	v := r.Get(f)
 	if f.IsList() {
 		var all []string

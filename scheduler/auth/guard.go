@@ -41,13 +41,13 @@ type Config struct {
 type Guard struct {
 	Config
 	audit   hclog.Logger
-	pace    pacer
+	limiter refusalLimiter
 	streams streams
 }
 
-// maxLag is how long a follower waits for news of a capability before it treats the capability
+// catchUpTimeout is how long a follower waits for news of a capability before it treats the capability
 // as unknown.
-const maxLag = 500 * time.Millisecond
+const catchUpTimeout = 500 * time.Millisecond
 
 // New returns a guard. Its Unary and Stream belong in the server's interceptor chain, before
 // everything that acts. Run must be running for revocations to take effect.
@@ -62,27 +62,27 @@ func New(c Config) *Guard {
 	return &Guard{Config: c, audit: audit, streams: streams{open: map[string]map[*stream]struct{}{}}}
 }
 
-// admit identifies the caller and refuses those that may not call the method.
-func (g *Guard) admit(ctx context.Context, method string) (Identity, error) {
-	id, err := g.identify(ctx, !g.Leads())
+// admitCall identifies the caller and refuses those that may not call the method.
+func (g *Guard) admitCall(ctx context.Context, method string) (Identity, error) {
+	id, err := g.identifyCaller(ctx, !g.Leads())
 	if err == nil {
-		err = authorize(id, method)
+		err = authorizeMethod(id, method)
 	}
 	if err == nil && id.Kind != Node && method != pb.Membership_Status_FullMethodName {
-		err = g.fit()
+		err = g.checkServing()
 	}
 	if err != nil {
-		g.refused(id, method, err)
+		g.auditRefusal(id, method, err)
 	}
 	return id, err
 }
 
-// fit refuses calls that another node must answer.
-func (g *Guard) fit() error {
+// checkServing refuses calls that another node must answer.
+func (g *Guard) checkServing() error {
 	if g.Unfit == nil || g.Unfit() == "" {
 		return nil
 	}
-	return refuse(reason.Empty, "node %s does not serve: %s", g.Name, g.Unfit())
+	return newRefusal(reason.Empty, "node %s does not serve: %s", g.Name, g.Unfit())
 }
 
 // Confirm checks an Unverified identity again, when this node has to decide instead of the
@@ -90,31 +90,31 @@ func (g *Guard) fit() error {
 // revoked.
 func (g *Guard) Confirm(ctx context.Context, method string) (context.Context, error) {
 	g.catchUp(ctx)
-	id, err := g.identify(ctx, false)
+	id, err := g.identifyCaller(ctx, false)
 	if err == nil {
-		err = authorize(id, method)
+		err = authorizeMethod(id, method)
 	}
 	if s, ok := ctx.Value(streamKey{}).(*stream); ok && err == nil {
-		g.streams.move(s, id.Capability)
+		g.streams.moveStream(s, id.Capability)
 		if g.isRevoked(id.Capability) { // since it was looked up
-			err = revoked(id.Capability)
+			err = revokedError(id.Capability)
 		}
 	}
 	if err != nil {
-		g.refused(id, method, err)
+		g.auditRefusal(id, method, err)
 		return ctx, err
 	}
 	return With(ctx, id), nil
 }
 
-// identify returns the caller's identity. If this node does not know the token, the identity is
+// identifyCaller returns the caller's identity. If this node does not know the token, the identity is
 // Unverified if mayDefer is set; otherwise the call is refused.
-func (g *Guard) identify(ctx context.Context, mayDefer bool) (Identity, error) {
-	id := origin(ctx)
-	if err := g.sameCluster(ctx, id); err != nil {
+func (g *Guard) identifyCaller(ctx context.Context, mayDefer bool) (Identity, error) {
+	id := connectionIdentity(ctx)
+	if err := g.checkSameCluster(ctx, id); err != nil {
 		return id, err
 	}
-	token, err := bearer(ctx)
+	token, err := bearerToken(ctx)
 	switch {
 	case err != nil:
 		return id, err
@@ -122,46 +122,46 @@ func (g *Guard) identify(ctx context.Context, mayDefer bool) (Identity, error) {
 		id.Kind = Node
 		return id, nil
 	case token == "":
-		return id, refuse(reason.Unauthenticated, "the call has no capability: pass one with --connect, WEIR_CAPABILITY or a capability file")
+		return id, newRefusal(reason.Unauthenticated, "the call has no capability: pass one with --connect, WEIR_CAPABILITY or a capability file")
 	}
 	id.Node = "" // the token identifies the caller; the certificate is that of the forwarding node
-	return g.lookUp(id, token, mayDefer)
+	return g.resolveToken(id, token, mayDefer)
 }
 
-func (g *Guard) lookUp(id Identity, token string, mayDefer bool) (Identity, error) {
-	c, first, known, empty := g.find(token)
+func (g *Guard) resolveToken(id Identity, token string, mayDefer bool) (Identity, error) {
+	c, first, known, empty := g.findCapability(token)
 	switch {
 	case !known && mayDefer:
 		id.Kind = Unverified
 		return id, nil
 	case !known && empty && !g.Leads() && g.Empty():
-		return id, refuse(reason.Empty, "node %s is empty and not part of a cluster yet, so it cannot check capabilities%s", g.Name, g.because())
+		return id, newRefusal(reason.Empty, "node %s is empty and not part of a cluster yet, so it cannot check capabilities%s", g.Name, g.notReadySuffix())
 	case !known && empty && !g.Leads():
-		return id, refuse(reason.NoLeader, "node %s has its data, but no majority has confirmed it since the node started, so the node cannot check capabilities yet, not even for reads with --stale%s", g.Name, g.because())
+		return id, newRefusal(reason.NoLeader, "node %s has its data, but no majority has confirmed it since the node started, so the node cannot check capabilities yet, not even for reads with --stale%s", g.Name, g.notReadySuffix())
 	case !known && empty: // workers and clients of a lost cluster wait until it is restored
-		return id, refuse(reason.Empty, "the cluster is new and has no capabilities yet: make the first one (weir admin init), or restore a snapshot (weir snapshot restore)")
+		return id, newRefusal(reason.Empty, "the cluster is new and has no capabilities yet: make the first one (weir admin init), or restore a snapshot (weir snapshot restore)")
 	case !known:
-		return id, refuse(reason.Unauthenticated, "this cluster does not know the capability's token: it belongs to another cluster, or was mistyped; ask for a new capability (weir cap create)")
+		return id, newRefusal(reason.Unauthenticated, "this cluster does not know the capability's token: it belongs to another cluster, or was mistyped; ask for a new capability (weir cap create)")
 	}
 	id.Capability, id.Client, id.Pools, id.Kind = c.ID, c.Client, c.Pools, kindOf(c.Kind)
 	id.FirstJob = first
 	if c.Revoked != 0 {
-		return id, revoked(c.ID)
+		return id, revokedError(c.ID)
 	}
 	return id, nil
 }
 
-// because returns why the node does not serve, as the end of a sentence.
-func (g *Guard) because() string {
+// notReadySuffix returns why the node does not serve, as the end of a sentence.
+func (g *Guard) notReadySuffix() string {
 	if why := g.Why(); why != "" {
 		return ": " + why
 	}
 	return ""
 }
 
-// find looks a token up in this node's state. first is the first job of the capability's
+// findCapability looks a token up in this node's state. first is the first job of the capability's
 // client; empty means that the state has no capabilities at all.
-func (g *Guard) find(token string) (c *fsm.Capability, first fsm.JobID, known, empty bool) {
+func (g *Guard) findCapability(token string) (c *fsm.Capability, first fsm.JobID, known, empty bool) {
 	hash := sha256.Sum256([]byte(token))
 	g.State.View(func(s *fsm.State) {
 		if c, known = s.CapabilityByHash(hash[:]); known {
@@ -169,13 +169,13 @@ func (g *Guard) find(token string) (c *fsm.Capability, first fsm.JobID, known, e
 				first = client.FirstJob
 			}
 		}
-		empty = unused(s)
+		empty = hasNoCapabilities(s)
 	})
 	return c, first, known, empty
 }
 
-// unused reports whether a state has no capabilities at all.
-func unused(s *fsm.State) bool {
+// hasNoCapabilities reports whether a state has no capabilities at all.
+func hasNoCapabilities(s *fsm.State) bool {
 	for range s.Capabilities() {
 		return false
 	}
@@ -185,16 +185,16 @@ func unused(s *fsm.State) bool {
 // catchUp gives a follower a short time to learn of a new capability, since it learns of a
 // commit a little later than the leader.
 func (g *Guard) catchUp(ctx context.Context) {
-	token, err := bearer(ctx)
+	token, err := bearerToken(ctx)
 	if err != nil || token == "" {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, maxLag)
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
-	ticker := time.NewTicker(maxLag / 50)
+	ticker := time.NewTicker(catchUpTimeout / 50)
 	defer ticker.Stop()
 	for {
-		if _, _, known, empty := g.find(token); known || empty || g.Leads() {
+		if _, _, known, empty := g.findCapability(token); known || empty || g.Leads() {
 			return
 		}
 		select {
@@ -205,15 +205,15 @@ func (g *Guard) catchUp(ctx context.Context) {
 	}
 }
 
-func revoked(capability string) error {
-	return refuse(reason.Unauthenticated, "capability %s was revoked: ask for a new one (weir cap create)", capability)
+func revokedError(capability string) error {
+	return newRefusal(reason.Unauthenticated, "capability %s was revoked: ask for a new one (weir cap create)", capability)
 }
 
-// authorize looks the method up in the table.
-func authorize(id Identity, method string) error {
+// authorizeMethod looks the method up in the table.
+func authorizeMethod(id Identity, method string) error {
 	may, ok := Allowed(method)
 	if !ok {
-		return refuse(reason.Denied, "this node does not serve %s: use a client of the same release", method)
+		return newRefusal(reason.Denied, "this node does not serve %s: use a client of the same release", method)
 	}
 	if id.Kind == Unverified {
 		if may&^Node != 0 {
@@ -223,18 +223,18 @@ func authorize(id Identity, method string) error {
 		return nil
 	}
 	_, name, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
-	return refuse(reason.Denied, "%s is not allowed with a %s: it needs %s", name, shown(id.Kind), needed(may))
+	return newRefusal(reason.Denied, "%s is not allowed with a %s: it needs %s", name, describeCredential(id.Kind), describeRequired(may))
 }
 
-func shown(k Kind) string {
+func describeCredential(k Kind) string {
 	if k == Node {
 		return "node certificate"
 	}
 	return k.String() + " capability"
 }
 
-// needed says what the caller would need, and how to make it.
-func needed(may Kind) string {
+// describeRequired says what the caller would need, and how to make it.
+func describeRequired(may Kind) string {
 	if may == Node {
 		return "a node certificate (weir tls cert create)"
 	}
@@ -245,23 +245,23 @@ func needed(may Kind) string {
 	return fmt.Sprintf("a capability of kind %s (weir cap create)", kinds)
 }
 
-// origin reads the identity that the connection proves, and what a forwarding node adds.
-func origin(ctx context.Context) Identity {
+// connectionIdentity reads the identity that the connection proves, and what a forwarding node adds.
+func connectionIdentity(ctx context.Context) Identity {
 	var id Identity
 	p, ok := peer.FromContext(ctx)
 	if !ok {
 		return id
 	}
-	id.Remote, id.Cluster = p.Addr.String(), first(ctx, reason.MetaClusterID)
+	id.Remote, id.Cluster = p.Addr.String(), firstMetadata(ctx, reason.MetaClusterID)
 	info, ok := p.AuthInfo.(credentials.TLSInfo)
 	if !ok || len(info.State.VerifiedChains) == 0 || !mtls.IsNode(info.State.PeerCertificates[0]) {
 		return id
 	}
 	id.Node = mtls.NodeName(info.State.PeerCertificates[0])
-	if from := first(ctx, reason.MetaForwardedFor); from != "" {
+	if from := firstMetadata(ctx, reason.MetaForwardedFor); from != "" {
 		id.Remote = from
 	}
-	id.RelayedBy, id.Cluster = first(ctx, reason.MetaRelayedBy), first(ctx, reason.MetaKnownAs)
+	id.RelayedBy, id.Cluster = firstMetadata(ctx, reason.MetaRelayedBy), firstMetadata(ctx, reason.MetaKnownAs)
 	return id
 }
 
@@ -273,59 +273,59 @@ func Forwarded(ctx context.Context) bool {
 	}
 	info, ok := p.AuthInfo.(credentials.TLSInfo)
 	return ok && len(info.State.VerifiedChains) > 0 && mtls.IsNode(info.State.PeerCertificates[0]) &&
-		first(ctx, reason.MetaForwardedFor) != ""
+		firstMetadata(ctx, reason.MetaForwardedFor) != ""
 }
 
-// sameCluster refuses callers of other clusters. Workers and clients know a recovered cluster by
+// checkSameCluster refuses callers of other clusters. Workers and clients know a recovered cluster by
 // the id that it had before; nodes that were not part of the recovery are refused.
-func (g *Guard) sameCluster(ctx context.Context, caller Identity) error {
-	theirs, ours := first(ctx, reason.MetaClusterID), g.Cluster()
+func (g *Guard) checkSameCluster(ctx context.Context, caller Identity) error {
+	theirs, ours := firstMetadata(ctx, reason.MetaClusterID), g.Cluster()
 	if theirs == "" || ours == "" || theirs == ours || caller.Node == "" && theirs == raftnode.ClusterID(ours).Origin() {
 		return nil
 	}
-	if first(ctx, reason.MetaAuthorization) != "" { // not a node of another cluster
+	if firstMetadata(ctx, reason.MetaAuthorization) != "" { // not a node of another cluster
 		ok := false // in a new cluster, which may be about to be restored, the token decides
-		g.State.View(func(s *fsm.State) { ok = s.FormerCluster(theirs) || unused(s) })
+		g.State.View(func(s *fsm.State) { ok = s.FormerCluster(theirs) || hasNoCapabilities(s) })
 		if ok {
 			return nil
 		}
 	}
-	return refuse(reason.WrongCluster, "the caller belongs to cluster %s, node %s to %s: check the caller's addresses; after a cluster was made again, its workers need a new --state-dir", clean(theirs), g.Name, ours)
+	return newRefusal(reason.WrongCluster, "the caller belongs to cluster %s, node %s to %s: check the caller's addresses; after a cluster was made again, its workers need a new --state-dir", quoteTruncated(theirs), g.Name, ours)
 }
 
-// bearer returns the call's token, or "" if there is none.
-func bearer(ctx context.Context) (string, error) {
-	value := first(ctx, reason.MetaAuthorization)
+// bearerToken returns the call's token, or "" if there is none.
+func bearerToken(ctx context.Context) (string, error) {
+	value := firstMetadata(ctx, reason.MetaAuthorization)
 	if value == "" {
 		return "", nil
 	}
 	scheme, text, ok := strings.Cut(value, " ")
 	if !ok || !strings.EqualFold(scheme, "bearer") {
-		return "", refuse(reason.Unauthenticated, "the authorization metadata is not \"Bearer TOKEN\": use a capability as weir printed it")
+		return "", newRefusal(reason.Unauthenticated, "the authorization metadata is not \"Bearer TOKEN\": use a capability as weir printed it")
 	}
 	token, err := capability.ParseToken(text)
 	if err != nil {
-		return "", refuse(reason.Unauthenticated, "the capability's token is cut off or mistyped: copy all of it, or ask for a new capability (weir cap create)")
+		return "", newRefusal(reason.Unauthenticated, "the capability's token is cut off or mistyped: copy all of it, or ask for a new capability (weir cap create)")
 	}
 	return token.Reveal(), nil
 }
 
-func first(ctx context.Context, key string) string {
+func firstMetadata(ctx context.Context, key string) string {
 	if values := metadata.ValueFromIncomingContext(ctx, key); len(values) > 0 {
 		return values[0]
 	}
 	return ""
 }
 
-// clean shortens and quotes a caller's text for a message.
-func clean(text string) string {
+// quoteTruncated shortens and quotes a caller's text for a message.
+func quoteTruncated(text string) string {
 	if len(text) > 64 {
 		text = text[:64]
 	}
 	return fmt.Sprintf("%q", text)
 }
 
-// refuse returns a refusal like those of the replicated state.
-func refuse(kind, format string, args ...any) error {
+// newRefusal returns a refusal like those of the replicated state.
+func newRefusal(kind, format string, args ...any) error {
 	return &fsm.Refusal{Kind: fsm.Kind(kind), Message: fmt.Sprintf(format, args...)}
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-func TestRefusalsNameTheRemedyAndLeaveALine(t *testing.T) {
+func TestRefusalsNameTheRemedyAndAreAudited(t *testing.T) {
 	f := newFixture(t)
 	read, _ := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})
 	gone, id := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})
@@ -27,13 +27,13 @@ func TestRefusalsNameTheRemedyAndLeaveALine(t *testing.T) {
 		ctx        context.Context
 		want, line string
 	}{
-		"no token":      {with(t, capability.Token{}), "the call has no capability", "who=unknown"},
-		"unknown token": {with(t, capability.NewToken()), "weir cap create", "kind=unauthenticated"},
-		"revoked":       {with(t, gone), "ask for a new one (weir cap create)", "who=" + id},
-		"wrong kind":    {with(t, read), "it needs a capability of kind admin, operator or submit (weir cap create)", "kind=denied"},
-		"wrong scheme":  {metadata.AppendToOutgoingContext(with(t, capability.Token{}), reason.MetaAuthorization, "Basic eA=="), "Bearer TOKEN", "kind=unauthenticated"},
-		"cut off":       {metadata.AppendToOutgoingContext(with(t, capability.Token{}), reason.MetaAuthorization, "Bearer "+read.Reveal()[:20]), "cut off or mistyped", "kind=unauthenticated"},
-		"wrong cluster": {with(t, read, reason.MetaClusterID, "cluster-b"), "belongs to cluster \"cluster-b\"", "kind=wrong_cluster"},
+		"no token":      {contextWithToken(t, capability.Token{}), "the call has no capability", "who=unknown"},
+		"unknown token": {contextWithToken(t, capability.NewToken()), "weir cap create", "kind=unauthenticated"},
+		"revoked":       {contextWithToken(t, gone), "ask for a new one (weir cap create)", "who=" + id},
+		"wrong kind":    {contextWithToken(t, read), "it needs a capability of kind admin, operator or submit (weir cap create)", "kind=denied"},
+		"wrong scheme":  {metadata.AppendToOutgoingContext(contextWithToken(t, capability.Token{}), reason.MetaAuthorization, "Basic eA=="), "Bearer TOKEN", "kind=unauthenticated"},
+		"cut off":       {metadata.AppendToOutgoingContext(contextWithToken(t, capability.Token{}), reason.MetaAuthorization, "Bearer "+read.Reveal()[:20]), "cut off or mistyped", "kind=unauthenticated"},
+		"wrong cluster": {contextWithToken(t, read, reason.MetaClusterID, "cluster-b"), "belongs to cluster \"cluster-b\"", "kind=wrong_cluster"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := jobs.Submit(c.ctx, &pb.SubmitRequest{})
@@ -58,16 +58,16 @@ func TestRefusalsNameTheRemedyAndLeaveALine(t *testing.T) {
 }
 
 // A node whose state cannot be trusted answers nobody but other nodes, and questions about itself.
-func TestAnUnfitNodeDoesNotServe(t *testing.T) {
+func TestUnfitNodeDoesNotServe(t *testing.T) {
 	f := newFixture(t)
 	admin, _ := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_ADMIN})
 	f.guard.Unfit = func() string { return "its state differs" }
 	conn := f.conn(t, nil)
-	_, err := pb.NewAdminServiceClient(conn).ListPools(with(t, admin), &pb.ListPoolsRequest{Stale: true})
+	_, err := pb.NewAdminServiceClient(conn).ListPools(contextWithToken(t, admin), &pb.ListPoolsRequest{Stale: true})
 	if err == nil || !strings.Contains(err.Error(), "node n1 does not serve: its state differs") {
 		t.Errorf("a stale read: %v", err)
 	}
-	if _, err := pb.NewMembershipClient(conn).Status(with(t, admin), &pb.StatusRequest{}); status.Code(err) != codes.Unimplemented {
+	if _, err := pb.NewMembershipClient(conn).Status(contextWithToken(t, admin), &pb.StatusRequest{}); status.Code(err) != codes.Unimplemented {
 		t.Errorf("the node's status: %v", err)
 	}
 	if _, err := pb.NewMembershipClient(f.conn(t, f.node)).Hello(t.Context(), &pb.HelloRequest{}); status.Code(err) != codes.Unimplemented {
@@ -77,7 +77,7 @@ func TestAnUnfitNodeDoesNotServe(t *testing.T) {
 
 // A node that has no state yet knows no capability: that says nothing about the
 // caller's.
-func TestAnEmptyNodeBlamesNoCapability(t *testing.T) {
+func TestEmptyNodeDoesNotBlameCapability(t *testing.T) {
 	f := newFixture(t)
 	f.leads = false
 	_, err := f.guard.Confirm(incoming("Bearer "+capability.NewToken().Reveal()), pb.Membership_Status_FullMethodName)
@@ -102,20 +102,20 @@ func TestFollowerDefersUnknownTokens(t *testing.T) {
 	gone, id := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})
 	f.state.revoke(t, id)
 	unknown := incoming("Bearer " + capability.NewToken().Reveal())
-	got, err := f.guard.admit(unknown, pb.JobService_Submit_FullMethodName)
+	got, err := f.guard.admitCall(unknown, pb.JobService_Submit_FullMethodName)
 	if err != nil || got.Kind != Unverified {
 		t.Errorf("an unknown token is %v, %v; want unverified", got.Kind, err)
 	}
 	if _, err := f.guard.Confirm(unknown, pb.JobService_Submit_FullMethodName); err == nil {
 		t.Error("an unknown token was confirmed")
 	}
-	if _, err := f.guard.admit(unknown, pb.NodeService_LogStatus_FullMethodName); err == nil {
+	if _, err := f.guard.admitCall(unknown, pb.NodeService_LogStatus_FullMethodName); err == nil {
 		t.Error("an unknown token was let through to what only nodes may call")
 	}
-	if _, err := f.guard.admit(incoming("Bearer "+gone.Reveal()), pb.JobService_GetJob_FullMethodName); err == nil {
+	if _, err := f.guard.admitCall(incoming("Bearer "+gone.Reveal()), pb.JobService_GetJob_FullMethodName); err == nil {
 		t.Error("a revoked token was deferred")
 	}
-	if _, err := f.guard.admit(context.Background(), pb.JobService_GetJob_FullMethodName); err == nil {
+	if _, err := f.guard.admitCall(context.Background(), pb.JobService_GetJob_FullMethodName); err == nil {
 		t.Error("a call without token was deferred")
 	}
 }
@@ -145,10 +145,10 @@ func incoming(authorization string) context.Context {
 }
 
 // Only a node is believed when it says whom it speaks for.
-func TestForwardedForIsBelievedOfNodesOnly(t *testing.T) {
+func TestForwardedForIsTrustedFromNodesOnly(t *testing.T) {
 	f := newFixture(t)
 	token, _ := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})
-	ctx := with(t, token, reason.MetaForwardedFor, "192.0.2.9:1234")
+	ctx := contextWithToken(t, token, reason.MetaForwardedFor, "192.0.2.9:1234")
 	for name, c := range map[string]struct {
 		client pb.JobServiceClient
 		want   string
@@ -167,10 +167,10 @@ func TestForwardedForIsBelievedOfNodesOnly(t *testing.T) {
 
 // A token decides, also beside a node's certificate: a node that forwards a
 // client's call lends it no right of its own.
-func TestTokenBeatsCertificate(t *testing.T) {
+func TestTokenOverridesCertificate(t *testing.T) {
 	f := newFixture(t)
 	token, _ := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})
-	_, err := pb.NewNodeServiceClient(f.conn(t, f.node)).LogStatus(with(t, token), &pb.LogStatusRequest{})
+	_, err := pb.NewNodeServiceClient(f.conn(t, f.node)).LogStatus(contextWithToken(t, token), &pb.LogStatusRequest{})
 	if err == nil || !strings.Contains(err.Error(), "LogStatus is not allowed with a read-only capability: it needs a node certificate") {
 		t.Errorf("have %v, want a refusal", err)
 	}
@@ -181,7 +181,7 @@ func TestChangesAreAudited(t *testing.T) {
 	admin, id := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_ADMIN})
 	client := pb.NewAdminServiceClient(f.conn(t, nil))
 	secret := capability.NewToken()
-	_, err := client.CreateCapability(with(t, admin), &pb.CreateCapabilityRequest{
+	_, err := client.CreateCapability(contextWithToken(t, admin), &pb.CreateCapabilityRequest{
 		Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: "ci", Pools: []string{"a", "b"}, TokenSha256: []byte(secret.Hash()),
 	})
 	if err == nil {

@@ -78,38 +78,38 @@ type fixture struct {
 	addr  string
 	ca    *mtls.Authority
 	node  *mtls.Node
-	audit *lines
+	audit *logBuffer
 	leads bool
 	empty bool
 	sent  chan context.Context // the context of each stream that a handler got
 }
 
-// lines is a log that tests read.
-type lines struct {
+// logBuffer is a log that tests read.
+type logBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
 }
 
-func (l *lines) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.buf.Write(p)
 }
 
-func (l *lines) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.buf.String()
 }
 
-func (l *lines) last() string {
+func (l *logBuffer) last() string {
 	all := strings.Split(strings.TrimSpace(l.String()), "\n")
 	return all[len(all)-1]
 }
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	f := &fixture{state: &testState{s: fsm.New()}, audit: &lines{}, leads: true, empty: true, sent: make(chan context.Context, 1)}
+	f := &fixture{state: &testState{s: fsm.New()}, audit: &logBuffer{}, leads: true, empty: true, sent: make(chan context.Context, 1)}
 	f.state.apply(t, &pb.Command{Op: &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: "p"}}})
 	f.state.apply(t, &pb.Command{Op: &pb.Command_AddClient{AddClient: &pb.AddClient{Name: "ci", Rate: 1}}})
 	f.guard = New(Config{
@@ -160,7 +160,7 @@ func (f *fixture) serve(t *testing.T) {
 	ctx, stop := context.WithCancel(context.Background())
 	server := grpc.NewServer(grpc.Creds(raftnode.ServerCredentials()),
 		grpc.ChainUnaryInterceptor(f.guard.Unary, f.guard.Audit), grpc.ChainStreamInterceptor(f.guard.Stream, f.guard.AuditStream))
-	pb.RegisterJobServiceServer(server, &jobs{sent: f.sent})
+	pb.RegisterJobServiceServer(server, &blockingJobService{sent: f.sent})
 	pb.RegisterAdminServiceServer(server, pb.UnimplementedAdminServiceServer{})
 	pb.RegisterWorkerServiceServer(server, pb.UnimplementedWorkerServiceServer{})
 	pb.RegisterMembershipServer(server, pb.UnimplementedMembershipServer{})
@@ -172,13 +172,13 @@ func (f *fixture) serve(t *testing.T) {
 	t.Cleanup(func() { server.Stop(); stop(); parts.Wait(); f.guard.Wait() })
 }
 
-// jobs is a service whose SubmitStream waits for the client for ever.
-type jobs struct {
+// blockingJobService is a service whose SubmitStream waits for the client for ever.
+type blockingJobService struct {
 	pb.UnimplementedJobServiceServer
 	sent chan context.Context
 }
 
-func (j *jobs) SubmitStream(s pb.JobService_SubmitStreamServer) error {
+func (j *blockingJobService) SubmitStream(s pb.JobService_SubmitStreamServer) error {
 	if first, err := s.Recv(); err != nil || first.Pool != "wait" {
 		return j.UnimplementedJobServiceServer.SubmitStream(s)
 	}
@@ -204,7 +204,7 @@ func (f *fixture) conn(t *testing.T, node *mtls.Node) *grpc.ClientConn {
 	return c
 }
 
-func with(t *testing.T, token capability.Token, more ...string) context.Context {
+func contextWithToken(t *testing.T, token capability.Token, more ...string) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)

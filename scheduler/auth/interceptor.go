@@ -10,7 +10,7 @@ import (
 
 // Unary is the interceptor of unary calls.
 func (g *Guard) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-	id, err := g.admit(ctx, info.FullMethod)
+	id, err := g.admitCall(ctx, info.FullMethod)
 	if err != nil {
 		return nil, err
 	}
@@ -20,18 +20,18 @@ func (g *Guard) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 // Stream is the interceptor of streams. When its capability is revoked, a stream ends at once,
 // even if its handler is blocked: gRPC unblocks the handler after it has sent the status.
 func (g *Guard) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-	id, err := g.admit(ss.Context(), info.FullMethod)
+	id, err := g.admitCall(ss.Context(), info.FullMethod)
 	if err != nil {
 		return err
 	}
 	s := newStream(ss, id)
 	s.restores = info.FullMethod == pb.BackupService_Restore_FullMethodName
 	defer s.end(context.Canceled)
-	defer g.streams.add(id.Capability, s)()
+	defer g.streams.registerStream(id.Capability, s)()
 	if g.isRevoked(id.Capability) { // since it was looked up
-		err := revoked(id.Capability)
-		g.refused(id, info.FullMethod, err)
+		err := revokedError(id.Capability)
+		g.auditRefusal(id, info.FullMethod, err)
 		return err
 	}
-	return g.streams.serve(s, func() error { return next(srv, s) })
+	return g.streams.runHandler(s, func() error { return next(srv, s) })
 }

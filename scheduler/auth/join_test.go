@@ -28,17 +28,17 @@ func TestFailedJoinsDoNotFillTheLog(t *testing.T) {
 	for range 40 {
 		fail(pb.Membership_Join_FullMethodName)
 	}
-	if n := strings.Count(f.audit.String(), "change failed"); n != paceBurst {
-		t.Errorf("%d lines for 40 failed joins, want %d", n, paceBurst)
+	if n := strings.Count(f.audit.String(), "change failed"); n != refusalBurst {
+		t.Errorf("%d lines for 40 failed joins, want %d", n, refusalBurst)
 	}
-	f.guard.tellMore(time.Now().Add(paceWindow))
+	f.guard.auditSuppressed(time.Now().Add(refusalWindow))
 	if text := f.audit.String(); !strings.Contains(text, "more=35") || !strings.Contains(text, "its clock is wrong") {
 		t.Errorf("the rest is not counted:\n%s", text)
 	}
 	for range 10 {
 		fail(pb.Membership_RemoveMember_FullMethodName)
 	}
-	if n := strings.Count(f.audit.String(), "change failed"); n != paceBurst+10 {
-		t.Errorf("%d lines, want %d", n, paceBurst+10)
+	if n := strings.Count(f.audit.String(), "change failed"); n != refusalBurst+10 {
+		t.Errorf("%d lines, want %d", n, refusalBurst+10)
 	}
 }

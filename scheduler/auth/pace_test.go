@@ -12,29 +12,29 @@ import (
 
 // A client that hammers the node with a wrong token, over many connections,
 // fills no log: what is alike is counted.
-func TestAHammeringClientDoesNotFillTheLog(t *testing.T) {
+func TestRepeatedRefusalsDoNotFillTheLog(t *testing.T) {
 	f := newFixture(t)
 	f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})
 	const calls = 40
 	for range calls {
 		client := pb.NewJobServiceClient(f.conn(t, nil))
-		if _, err := client.GetJob(with(t, capability.NewToken()), &pb.GetJobRequest{}); err == nil {
+		if _, err := client.GetJob(contextWithToken(t, capability.NewToken()), &pb.GetJobRequest{}); err == nil {
 			t.Fatal("an unknown token is good")
 		}
 		f.guard.Alert("192.0.2.1:1234", "the certificate has expired")
 	}
-	if n := strings.Count(f.audit.String(), "\n"); n != 2*paceBurst {
-		t.Errorf("%d lines for two kinds of refusals, want %d", n, 2*paceBurst)
+	if n := strings.Count(f.audit.String(), "\n"); n != 2*refusalBurst {
+		t.Errorf("%d lines for two kinds of refusals, want %d", n, 2*refusalBurst)
 	}
 	other, _ := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{"p"}})
-	if _, err := pb.NewJobServiceClient(f.conn(t, nil)).GetJob(with(t, other), &pb.GetJobRequest{}); err == nil {
+	if _, err := pb.NewJobServiceClient(f.conn(t, nil)).GetJob(contextWithToken(t, other), &pb.GetJobRequest{}); err == nil {
 		t.Fatal("a worker's capability reads jobs")
 	}
 	if line := f.audit.last(); !strings.Contains(line, "kind=denied") {
 		t.Errorf("another refusal is not in the log, but %q", line)
 	}
 
-	f.guard.tellMore(time.Now().Add(paceWindow))
+	f.guard.auditSuppressed(time.Now().Add(refusalWindow))
 	text := f.audit.String()
 	for _, want := range []string{
 		"refused again: who=unknown remote=127.0.0.1 kind=unauthenticated more=35 last_reason=\"this cluster does not know",
@@ -45,7 +45,7 @@ func TestAHammeringClientDoesNotFillTheLog(t *testing.T) {
 		}
 	}
 	before := strings.Count(text, "\n")
-	f.guard.tellMore(time.Now().Add(2 * paceWindow))
+	f.guard.auditSuppressed(time.Now().Add(2 * refusalWindow))
 	f.guard.Alert("192.0.2.1:1234", "the certificate has expired")
 	if now := strings.Count(f.audit.String(), "\n"); now != before+1 {
 		t.Errorf("%d lines after the next minute's first refusal, want %d", now, before+1)
@@ -53,23 +53,23 @@ func TestAHammeringClientDoesNotFillTheLog(t *testing.T) {
 }
 
 // Callers from everywhere share one tally once there are too many to tell apart.
-func TestPacerIsBounded(t *testing.T) {
-	var p pacer
+func TestRefusalLimiterIsBounded(t *testing.T) {
+	var p refusalLimiter
 	now, written := time.Now(), 0
-	const callers = 10 * maxAlike
+	const callers = 10 * maxRefusalGroups
 	for i := range callers {
-		if p.write("unknown", fmt.Sprintf("[2001:db8::%x]:99", i), "connection", "no", now) {
+		if p.shouldLog("unknown", fmt.Sprintf("[2001:db8::%x]:99", i), "connection", "no", now) {
 			written++
 		}
 	}
-	if len(p.tallies) != maxAlike+1 || written != maxAlike+paceBurst {
-		t.Errorf("%d tallies and %d lines", len(p.tallies), written)
+	if len(p.counts) != maxRefusalGroups+1 || written != maxRefusalGroups+refusalBurst {
+		t.Errorf("%d tallies and %d lines", len(p.counts), written)
 	}
-	if sums := p.take(now.Add(paceWindow / 2)); len(sums) != 0 {
+	if sums := p.takeSummaries(now.Add(refusalWindow / 2)); len(sums) != 0 {
 		t.Errorf("told before the time: %v", sums)
 	}
-	sums := p.take(time.Time{})
-	if len(sums) != 1 || sums[0].who != "others" || sums[0].more != callers-maxAlike-paceBurst || len(p.tallies) != 0 {
-		t.Errorf("counted %v, %d tallies are left", sums, len(p.tallies))
+	sums := p.takeSummaries(time.Time{})
+	if len(sums) != 1 || sums[0].who != "others" || sums[0].suppressed != callers-maxRefusalGroups-refusalBurst || len(p.counts) != 0 {
+		t.Errorf("counted %v, %d tallies are left", sums, len(p.counts))
 	}
 }

@@ -10,29 +10,29 @@ import (
 
 // Run ends the streams of capabilities as they are revoked, until ctx ends. After each it calls
 // also with the capability's id. It also writes the summaries of repeated refusals.
-func (g *Guard) Run(ctx context.Context, store *state.Store, also func(capability string)) error {
+func (g *Guard) Run(ctx context.Context, store *state.Store, onRevoked func(capability string)) error {
 	sub := store.Subscribe("revocations", fsm.CapabilityRevoked)
 	defer sub.Close()
-	counts := time.NewTicker(paceWindow / 6)
+	counts := time.NewTicker(refusalWindow / 6)
 	defer counts.Stop()
-	defer g.tellMore(time.Time{})
+	defer g.auditSuppressed(time.Time{})
 	var events []fsm.Event
 	for {
 		select {
 		case <-sub.Ready():
 		case now := <-counts.C:
-			g.tellMore(now)
+			g.auditSuppressed(now)
 			continue
 		case <-ctx.Done():
 			return nil
 		}
 		var lost bool
 		if events, lost = sub.Take(events); lost {
-			g.Sweep()
+			g.EndRevokedStreams()
 		}
 		for _, e := range events {
-			g.Revoked(e.Capability)
-			also(e.Capability)
+			g.EndStreamsOf(e.Capability)
+			onRevoked(e.Capability)
 		}
 	}
 }

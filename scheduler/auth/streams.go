@@ -30,12 +30,12 @@ type stream struct {
 	capability string // its key in streams.open; guarded by streams.mu
 }
 
-// ended is the cause of a stream that was ended from outside its handler.
-type ended struct{ err error }
+// endedError is the cause of a stream that was ended from outside its handler.
+type endedError struct{ err error }
 
-func (e *ended) Error() string { return e.err.Error() }
+func (e *endedError) Error() string { return e.err.Error() }
 
-func (e *ended) Unwrap() error { return e.err }
+func (e *endedError) Unwrap() error { return e.err }
 
 type streamKey struct{}
 
@@ -53,33 +53,33 @@ func (s *stream) Context() context.Context { return s.ctx }
 // is blocked. If ctx belongs to no stream, it does nothing.
 func End(ctx context.Context, err error) {
 	if s, ok := ctx.Value(streamKey{}).(*stream); ok {
-		s.end(&ended{err})
+		s.end(&endedError{err})
 	}
 }
 
-// add registers a stream. Streams of nodes have no capability.
-func (t *streams) add(capability string, s *stream) (remove func()) {
+// registerStream registers a stream. Streams of nodes have no capability.
+func (t *streams) registerStream(capability string, s *stream) (remove func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.link(capability, s)
+	t.addLocked(capability, s)
 	return func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.unlink(s)
+		t.removeLocked(s)
 	}
 }
 
-// move registers an open stream under another capability.
-func (t *streams) move(s *stream, capability string) {
+// moveStream registers an open stream under another capability.
+func (t *streams) moveStream(s *stream, capability string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if _, open := t.open[s.capability][s]; open {
-		t.unlink(s)
-		t.link(capability, s)
+		t.removeLocked(s)
+		t.addLocked(capability, s)
 	}
 }
 
-func (t *streams) link(capability string, s *stream) {
+func (t *streams) addLocked(capability string, s *stream) {
 	if t.open[capability] == nil {
 		t.open[capability] = map[*stream]struct{}{}
 	}
@@ -87,16 +87,16 @@ func (t *streams) link(capability string, s *stream) {
 	s.capability = capability
 }
 
-func (t *streams) unlink(s *stream) {
+func (t *streams) removeLocked(s *stream) {
 	delete(t.open[s.capability], s)
 	if len(t.open[s.capability]) == 0 {
 		delete(t.open, s.capability)
 	}
 }
 
-// serve runs the handler in its own goroutine, so that the stream can end while the handler is
+// runHandler runs the handler in its own goroutine, so that the stream can end while the handler is
 // blocked. If the client ends the stream, serve waits for the handler to return.
-func (t *streams) serve(s *stream, handler func() error) error {
+func (t *streams) runHandler(s *stream, handler func() error) error {
 	done := make(chan error, 1)
 	t.handlers.Go(func() { done <- handler() })
 	select {
@@ -104,18 +104,18 @@ func (t *streams) serve(s *stream, handler func() error) error {
 		return err
 	case <-s.ctx.Done():
 	}
-	if cause, ok := errors.AsType[*ended](context.Cause(s.ctx)); ok {
+	if cause, ok := errors.AsType[*endedError](context.Cause(s.ctx)); ok {
 		return cause.err
 	}
 	return <-done
 }
 
-// revoke ends the streams of a capability and returns how many there were.
-func (t *streams) revoke(capability string) int {
+// endRevoked ends the streams of a capability and returns how many there were.
+func (t *streams) endRevoked(capability string) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for s := range t.open[capability] {
-		s.end(&ended{revoked(capability)})
+		s.end(&endedError{revokedError(capability)})
 	}
 	return len(t.open[capability])
 }
@@ -126,13 +126,13 @@ func (g *Guard) EndAll(err error) {
 	defer g.streams.mu.Unlock()
 	for _, open := range g.streams.open {
 		for s := range open {
-			s.end(&ended{err})
+			s.end(&endedError{err})
 		}
 	}
 }
 
-// holders returns the capabilities that have open streams.
-func (t *streams) holders() []string {
+// capabilityIDs returns the capabilities that have open streams.
+func (t *streams) capabilityIDs() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	ids := make([]string, 0, len(t.open))
@@ -142,8 +142,10 @@ func (t *streams) holders() []string {
 	return ids
 }
 
-// Revoked ends the open streams of a capability.
-func (g *Guard) Revoked(capability string) { g.auditEnded(capability, g.streams.revoke(capability)) }
+// EndStreamsOf ends the open streams of a capability.
+func (g *Guard) EndStreamsOf(capability string) {
+	g.auditEnded(capability, g.streams.endRevoked(capability))
+}
 
 func (g *Guard) auditEnded(capability string, n int) {
 	if n > 0 {
@@ -151,28 +153,28 @@ func (g *Guard) auditEnded(capability string, n int) {
 	}
 }
 
-// of returns the open streams of a capability.
-func (t *streams) of(capability string) []*stream {
+// streamsOf returns the open streams of a capability.
+func (t *streams) streamsOf(capability string) []*stream {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Collect(maps.Keys(t.open[capability]))
 }
 
-// Sweep ends the streams of all revoked capabilities. It is called after events were lost or a
+// EndRevokedStreams ends the streams of all revoked capabilities. It is called after events were lost or a
 // snapshot has replaced the state. It goes by the tokens, since a restore changes what an id means.
-func (g *Guard) Sweep() {
-	for _, id := range g.streams.holders() {
+func (g *Guard) EndRevokedStreams() {
+	for _, id := range g.streams.capabilityIDs() {
 		n := 0
-		for _, s := range g.streams.of(id) {
+		for _, s := range g.streams.streamsOf(id) {
 			if id == "" || s.restores {
 				continue
 			}
-			token, _ := bearer(s.ctx) // it was checked when the stream began
-			if c, _, known, _ := g.find(token); known && c.Revoked == 0 {
-				g.streams.move(s, c.ID)
+			token, _ := bearerToken(s.ctx) // it was checked when the stream began
+			if c, _, known, _ := g.findCapability(token); known && c.Revoked == 0 {
+				g.streams.moveStream(s, c.ID)
 				continue
 			}
-			s.end(&ended{revoked(id)})
+			s.end(&endedError{revokedError(id)})
 			n++
 		}
 		g.auditEnded(id, n)

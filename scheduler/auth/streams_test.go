@@ -12,8 +12,8 @@ import (
 // receiving from a client that says nothing.
 func TestRevocationEndsStreams(t *testing.T) {
 	for name, revoke := range map[string]func(*Guard, string){
-		"event":       func(g *Guard, id string) { g.Revoked(id) },
-		"lost events": func(g *Guard, _ string) { g.Sweep() },
+		"event":       func(g *Guard, id string) { g.EndStreamsOf(id) },
+		"lost events": func(g *Guard, _ string) { g.EndRevokedStreams() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
@@ -26,7 +26,7 @@ func TestRevocationEndsStreams(t *testing.T) {
 				if ctx == 1 {
 					use = other
 				}
-				s, err := client.SubmitStream(with(t, use))
+				s, err := client.SubmitStream(contextWithToken(t, use))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -55,8 +55,8 @@ func TestRevocationEndsStreams(t *testing.T) {
 			if !strings.Contains(f.audit.String(), "streams ended: capability="+id) {
 				t.Errorf("no audit line in %q", f.audit)
 			}
-			f.guard.Sweep() // forgets nothing that is good
-			if n := len(f.guard.streams.holders()); n > 1 {
+			f.guard.EndRevokedStreams() // forgets nothing that is good
+			if n := len(f.guard.streams.capabilityIDs()); n > 1 {
 				t.Errorf("%d capabilities have streams", n)
 			}
 		})
@@ -79,12 +79,12 @@ func TestRevokedWhileOpening(t *testing.T) {
 
 // A stream whose capability this node had not heard of when it was opened ends
 // with that capability once it has been confirmed.
-func TestAConfirmedStreamEndsWithItsCapability(t *testing.T) {
+func TestConfirmedStreamEndsOnRevocation(t *testing.T) {
 	f := newFixture(t)
 	f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})
 	f.leads = false
 	token := capability.NewToken()
-	s, err := pb.NewJobServiceClient(f.conn(t, nil)).SubmitStream(with(t, token))
+	s, err := pb.NewJobServiceClient(f.conn(t, nil)).SubmitStream(contextWithToken(t, token))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,16 +106,16 @@ func TestAConfirmedStreamEndsWithItsCapability(t *testing.T) {
 		t.Fatalf("confirmed as %v, %v", From(confirmed), err)
 	}
 	f.state.revoke(t, id)
-	f.guard.Revoked(id)
+	f.guard.EndStreamsOf(id)
 	if _, err := s.Recv(); err == nil || !strings.Contains(err.Error(), "capability "+id+" was revoked") {
 		t.Errorf("the stream ended with %v", err)
 	}
 	<-handler.Done()
 	f.guard.Wait()
-	if open := f.guard.streams.holders(); len(open) > 0 {
+	if open := f.guard.streams.capabilityIDs(); len(open) > 0 {
 		t.Errorf("streams of %q are left", open)
 	}
-	if _, err := f.guard.Confirm(handler, method); err == nil || len(f.guard.streams.holders()) > 0 {
+	if _, err := f.guard.Confirm(handler, method); err == nil || len(f.guard.streams.capabilityIDs()) > 0 {
 		t.Errorf("a stream that has ended is confirmed: %v", err)
 	}
 }

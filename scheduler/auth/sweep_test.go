@@ -19,7 +19,7 @@ type openStream struct {
 func (s openStream) Context() context.Context { return s.ctx }
 
 // A restore gives ids to other capabilities. Only the token says whose stream may go on.
-func TestSweepAfterARestore(t *testing.T) {
+func TestEndRevokedStreamsAfterRestore(t *testing.T) {
 	f := newFixture(t)
 	own, id := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_ADMIN})
 	for name, c := range map[string]struct {
@@ -31,11 +31,11 @@ func TestSweepAfterARestore(t *testing.T) {
 		"a lost token with a used id": {capability.NewToken(), id, false, false},
 		"the restore itself":          {capability.NewToken(), "cap-98", true, true},
 	} {
-		md, _ := metadata.FromOutgoingContext(with(t, c.token))
+		md, _ := metadata.FromOutgoingContext(contextWithToken(t, c.token))
 		s := newStream(openStream{ctx: metadata.NewIncomingContext(t.Context(), md)}, Identity{})
 		s.restores = c.restores
-		remove := f.guard.streams.add(c.id, s)
-		f.guard.Sweep()
+		remove := f.guard.streams.registerStream(c.id, s)
+		f.guard.EndRevokedStreams()
 		if (s.ctx.Err() == nil) != c.stays {
 			t.Errorf("%s: the stream ended with %v", name, context.Cause(s.ctx))
 		}

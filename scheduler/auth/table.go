@@ -21,10 +21,10 @@ const (
 	anyone    = readers | Worker | Backup | Node
 )
 
-// table lists every method of every service. Handlers check with the methods of Identity what a
+// methodRules lists every method of every service. Handlers check with the methods of Identity what a
 // kind may see and change within a method: a submit capability, for example, only its client's
 // jobs in its pools.
-var table = map[string]rule{
+var methodRules = map[string]rule{
 	pb.JobService_Submit_FullMethodName:       {may: operators | Submit},
 	pb.JobService_SubmitStream_FullMethodName: {may: operators | Submit},
 	pb.JobService_GetJob_FullMethodName:       {may: readers},
@@ -95,15 +95,15 @@ var table = map[string]rule{
 // Allowed returns the kinds that may call a method (/package.Service/Method), and false if the
 // table lacks the method.
 func Allowed(method string) (Kind, bool) {
-	r, ok := table[method]
+	r, ok := methodRules[method]
 	return r.may, ok
 }
 
 // Table returns every method with the kinds that may call it, sorted by name.
 func Table() iter.Seq2[string, Kind] {
 	return func(yield func(string, Kind) bool) {
-		for _, method := range slices.Sorted(maps.Keys(table)) {
-			if !yield(method, table[method].may) {
+		for _, method := range slices.Sorted(maps.Keys(methodRules)) {
+			if !yield(method, methodRules[method].may) {
 				return
 			}
 		}

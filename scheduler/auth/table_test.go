@@ -57,7 +57,7 @@ func TestTableHasEveryMethodAndNoOther(t *testing.T) {
 }
 
 // The whole table is kept as a file, so that a change of it is seen in review.
-func TestTableIsAsReviewed(t *testing.T) {
+func TestTableMatchesGoldenFile(t *testing.T) {
 	const file = "testdata/table.txt"
 	var b strings.Builder
 	for name, may := range Table() {
@@ -79,7 +79,7 @@ func TestTableIsAsReviewed(t *testing.T) {
 
 // Every RPC is called over TLS with every kind of capability: a call that is
 // let through is answered "unimplemented", any other is refused.
-func TestEveryMethodWithEveryKind(t *testing.T) {
+func TestTableIsEnforcedForEveryKind(t *testing.T) {
 	f := newFixture(t)
 	tokens := map[Kind]capability.Token{}
 	for kind, c := range map[Kind]*pb.Capability{
@@ -100,7 +100,7 @@ func TestEveryMethodWithEveryKind(t *testing.T) {
 		}
 		for name, m := range everyMethod() {
 			may, _ := Allowed(name)
-			err := call(with(t, tokens[kind]), conn, name, m)
+			err := call(contextWithToken(t, tokens[kind]), conn, name, m)
 			let := status.Code(err) == codes.Unimplemented
 			if let != (may&kind != 0) {
 				t.Errorf("%s by %v: let through %v, the table says %v (%v)", name, kind, let, may, err)

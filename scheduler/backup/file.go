@@ -25,8 +25,8 @@ var magic = [8]byte{'W', 'E', 'I', 'R', 'S', 'N', 'A', 'P'}
 const format = 1
 
 const (
-	maxHeader = 64 << 10
-	pieceSize = 64 << 10
+	maxHeaderBytes = 64 << 10
+	pieceSize      = 64 << 10
 )
 
 // ErrDamaged is the error of a file that is not as it was written.
@@ -65,21 +65,21 @@ func Write(w io.Writer, header *pb.SnapshotFile, state io.WriterTo) error {
 type Reader struct {
 	Header *pb.SnapshotFile
 
-	file  *sealed
+	file  *checksumReader
 	state *zstd.Decoder
 	err   error
 }
 
 // Open reads the header of a file.
 func Open(r io.Reader) (*Reader, error) {
-	file := &sealed{from: bufio.NewReaderSize(r, pieceSize), sum: sha256.New()}
+	file := &checksumReader{from: bufio.NewReaderSize(r, pieceSize), sum: sha256.New()}
 	if begin, err := file.from.Peek(len(magic)); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	} else if !bytes.Equal(begin, magic[:]) {
 		return nil, errors.New("this is not a snapshot file of weir")
 	}
 	h, err := readHeader(file)
-	if ended(err) {
+	if isEOF(err) {
 		err = ErrDamaged
 	}
 	if err != nil {
@@ -104,7 +104,7 @@ func readHeader(file io.Reader) (*pb.SnapshotFile, error) {
 		return nil, err
 	}
 	size := binary.BigEndian.Uint32(begin[len(magic):])
-	if size > maxHeader {
+	if size > maxHeaderBytes {
 		return nil, ErrDamaged
 	}
 	text := make([]byte, size)
@@ -161,16 +161,16 @@ func (r *Reader) State() (*fsm.State, error) {
 	return s, err
 }
 
-func ended(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) }
+func isEOF(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) }
 
-// sealed is a file without the checksum at its end, which it compares.
-type sealed struct {
+// checksumReader is a file without the checksum at its end, which it compares.
+type checksumReader struct {
 	from *bufio.Reader
 	sum  hash.Hash
 	err  error // other than io.EOF
 }
 
-func (s *sealed) Read(p []byte) (int, error) {
+func (s *checksumReader) Read(p []byte) (int, error) {
 	if s.err != nil {
 		return 0, s.err
 	}

@@ -18,7 +18,7 @@ func header() *pb.SnapshotFile {
 	return &pb.SnapshotFile{ClusterId: "c1", Node: "n1", SavedMs: 1000, Index: 7, Term: 2, FeatureLevel: 1, Version: "v1.2.3"}
 }
 
-func written(t *testing.T, state io.WriterTo) []byte {
+func writeSnapshot(t *testing.T, state io.WriterTo) []byte {
 	t.Helper()
 	var file bytes.Buffer
 	if err := Write(&file, header(), state); err != nil {
@@ -32,7 +32,7 @@ func TestFile(t *testing.T) {
 	for range 2000 {
 		s.Apply(g.Next(s))
 	}
-	file := written(t, s)
+	file := writeSnapshot(t, s)
 	f, err := Open(bytes.NewReader(file))
 	if err != nil {
 		t.Fatal(err)
@@ -57,7 +57,7 @@ func TestFile(t *testing.T) {
 func TestDamagedFiles(t *testing.T) {
 	s := fsm.New()
 	s.Apply(fsmtest.CreatePool("linux", nil))
-	file := written(t, s)
+	file := writeSnapshot(t, s)
 	for i := range file {
 		cut := file[:i]
 		damaged := bytes.Clone(file)
@@ -73,11 +73,11 @@ func TestDamagedFiles(t *testing.T) {
 		t.Errorf("with another byte at its end: %v", err)
 	}
 	broken := errors.New("the network is down")
-	if _, err := Inspect(io.MultiReader(bytes.NewReader(file[:len(file)-1]), failing{broken})); !errors.Is(err, broken) {
+	if _, err := Inspect(io.MultiReader(bytes.NewReader(file[:len(file)-1]), failingReader{broken})); !errors.Is(err, broken) {
 		t.Errorf("a file that cannot be read: %v", err)
 	}
 }
 
-type failing struct{ error }
+type failingReader struct{ error }
 
-func (f failing) Read([]byte) (int, error) { return 0, f.error }
+func (f failingReader) Read([]byte) (int, error) { return 0, f.error }

@@ -12,14 +12,14 @@ type Pieces interface {
 }
 
 // Receive reads a file from its pieces.
-func Receive(from Pieces) io.Reader { return &received{from: from} }
+func Receive(from Pieces) io.Reader { return &pieceReader{from: from} }
 
-type received struct {
+type pieceReader struct {
 	from Pieces
 	rest []byte
 }
 
-func (r *received) Read(p []byte) (int, error) {
+func (r *pieceReader) Read(p []byte) (int, error) {
 	for len(r.rest) == 0 {
 		piece, err := r.from.Recv()
 		if err != nil {

@@ -15,39 +15,39 @@ const begunLevel = 7
 // at once, and the state a moment later, for the next leader. Jobs that are over by then cost
 // no command.
 
-// began records that a worker runs a lease. The lock is held.
-func (t *term) began(m *member, lease uint64) {
-	if m.ran(lease) {
-		t.unnoted = append(t.unnoted, fsm.LeaseID(lease))
+// markBegun records that a worker runs a lease. The lock is held.
+func (t *term) markBegun(m *workerState, lease uint64) {
+	if m.markLeaseBegun(lease) {
+		t.unrecordedBegun = append(t.unrecordedBegun, fsm.LeaseID(lease))
 	}
 }
 
-// noteBegun records in the state which of the recently begun leases still run. The lock is
+// proposeNoteBegun records in the state which of the recently begun leases still run. The lock is
 // held.
-func (t *term) noteBegun() {
-	if len(t.unnoted) == 0 {
+func (t *term) proposeNoteBegun() {
+	if len(t.unrecordedBegun) == 0 {
 		return
 	}
 	level := uint32(0)
 	t.store.View(func(s *fsm.State) {
 		level = s.FeatureLevel()
-		t.unnoted = slices.DeleteFunc(t.unnoted, func(id fsm.LeaseID) bool {
+		t.unrecordedBegun = slices.DeleteFunc(t.unrecordedBegun, func(id fsm.LeaseID) bool {
 			_, a, ok := s.Attempt(id)
 			return !ok || a.Outcome != nil
 		})
 	})
-	if level < begunLevel || len(t.unnoted) == 0 {
+	if level < begunLevel || len(t.unrecordedBegun) == 0 {
 		return
 	}
 	c := &pb.NoteBegun{}
-	for _, id := range t.unnoted {
+	for _, id := range t.unrecordedBegun {
 		c.Leases = append(c.Leases, uint64(id))
 	}
-	batch := t.unnoted
-	t.unnoted = nil
+	batch := t.unrecordedBegun
+	t.unrecordedBegun = nil
 	t.store.ProposeAsync(&pb.Command{MinLevel: begunLevel, Op: &pb.Command_NoteBegun{NoteBegun: c}}, func(_ fsm.Result, err error) {
 		if err != nil {
-			t.notes.add(note{begun: batch})
+			t.results.add(proposalResult{noteBegunFailed: batch})
 		}
 	})
 }

@@ -14,7 +14,7 @@ import (
 // leadership; the next one hears nothing either, waits, and believes it. When the
 // network is back the old builds die before they can report, and each job is
 // done by a second attempt.
-func TestNoWorkerIsHeard(t *testing.T) {
+func TestPartitionFromAllWorkersRetriesJobs(t *testing.T) {
 	c := clustertest.Start(t, clustertest.Options{Change: func(cfg *scheduler.Config) { cfg.Profile = "default" }})
 	builds := clustertest.NewBuilds()
 	c.StartWorker(c.NewPool("p", &pb.PoolConfig{LeaseTtlMs: 4500}), "p", "w", 3, builds)

@@ -13,8 +13,8 @@ const (
 	concurrencyLevel = 4
 	// killGrace is how long a worker may take to kill a build once it must.
 	killGrace = 5 * time.Second
-	// shownHolders is how many jobs with a key are named.
-	shownHolders = 5
+	// maxShownHolders is how many jobs with a key are named.
+	maxShownHolders = 5
 )
 
 // A worker kills a job with a concurrency key if no heartbeat was acknowledged for its
@@ -26,8 +26,8 @@ const (
 // renewalTimeout is the renewal timeout of new leases with a concurrency key.
 func (p *pool) renewalTimeout() int64 { return max(p.roster.ttl.Milliseconds(), fsm.MinLeaseTTL) }
 
-// holdOn records a finished attempt that still holds its key. The lock is held.
-func (t *term) holdOn(a *fsm.Attempt) {
+// trackHeldKey records a finished attempt that still holds its key. The lock is held.
+func (t *term) trackHeldKey(a *fsm.Attempt) {
 	if !a.Held {
 		return
 	}
@@ -35,30 +35,30 @@ func (t *term) holdOn(a *fsm.Attempt) {
 	if a.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_RESTARTED {
 		wait += time.Duration(a.RenewalTimeout) * time.Millisecond
 	}
-	t.held[a.Lease] = t.elapsed() + wait
+	t.heldKeys[a.Lease] = t.elapsed() + wait
 }
 
-// holdAll records all of them at the beginning of a term.
-func (t *term) holdAll(s *fsm.State) {
-	clear(t.held)
+// loadHeldKeys records all of them at the beginning of a term.
+func (t *term) loadHeldKeys(s *fsm.State) {
+	clear(t.heldKeys)
 	for _, a := range s.Holds() {
-		t.holdOn(a)
+		t.trackHeldKey(a)
 	}
 }
 
-// freeKeys frees the keys that are due. The lock is held.
-func (t *term) freeKeys(now time.Duration) {
-	for lease, at := range t.held {
+// freeDueKeys frees the keys that are due. The lock is held.
+func (t *term) freeDueKeys(now time.Duration) {
+	for lease, at := range t.heldKeys {
 		if now < at {
 			continue
 		}
-		t.held[lease] = now + again // if this fails
-		t.propose("free concurrency key", &pb.Command{MinLevel: concurrencyLevel, Op: &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: uint64(lease)}}})
+		t.heldKeys[lease] = now + retryDelay // if this fails
+		t.proposeAndForget("free concurrency key", &pb.Command{MinLevel: concurrencyLevel, Op: &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: uint64(lease)}}})
 	}
 }
 
-// keyHolders names the jobs that hold a waiting job's concurrency key. The lock is held.
-func (t *term) keyHolders(j *fsm.Job) (lines []string) {
+// describeKeyHolders names the jobs that hold a waiting job's concurrency key. The lock is held.
+func (t *term) describeKeyHolders(j *fsm.Job) (lines []string) {
 	if j.Concurrency == "" {
 		return nil
 	}
@@ -67,7 +67,7 @@ func (t *term) keyHolders(j *fsm.Job) (lines []string) {
 		if !ok {
 			return
 		}
-		running := min(m.Running, shownHolders)
+		running := min(m.Running, maxShownHolders)
 		for o := range s.Leases(j.Pool) {
 			if len(lines) == running {
 				break
@@ -76,7 +76,7 @@ func (t *term) keyHolders(j *fsm.Job) (lines []string) {
 				lines = append(lines, fmt.Sprintf("job %d holds the key: it runs on worker %s", o.ID, o.Worker()))
 			}
 		}
-		all := min(running+m.Held, shownHolders)
+		all := min(running+m.Held, maxShownHolders)
 		for o, a := range s.Holds() {
 			if len(lines) == all {
 				break
@@ -90,7 +90,7 @@ func (t *term) keyHolders(j *fsm.Job) (lines []string) {
 }
 
 func (t *term) explainHold(j *fsm.Job, a *fsm.Attempt) string {
-	left := max(t.held[a.Lease]-t.elapsed(), 0).Round(100 * time.Millisecond)
+	left := max(t.heldKeys[a.Lease]-t.elapsed(), 0).Round(100 * time.Millisecond)
 	return fmt.Sprintf("job %d holds the key for another %v: attempt %d on worker %s ended as %s, and its build may still run there",
 		j.ID, left, a.No, a.Worker, fsm.OutcomeName(a.Outcome.GetKind()))
 }

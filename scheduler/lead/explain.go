@@ -10,9 +10,9 @@ import (
 	"github.com/weirbuild/weir/scheduler/plan"
 )
 
-// explain says why a job waits, or where it runs.
-func (t *term) explain(id fsm.JobID) (ahead int, why string, details []string, err error) {
-	j, ahead, err := t.find(id)
+// explainJob says why a job waits, or where it runs.
+func (t *term) explainJob(id fsm.JobID) (ahead int, why string, details []string, err error) {
+	j, ahead, err := t.findJob(id)
 	if err != nil {
 		return 0, "", nil, err
 	}
@@ -23,7 +23,7 @@ func (t *term) explain(id fsm.JobID) (ahead int, why string, details []string, e
 			details = append(details, "previously, "+last.End())
 		}
 	case pb.JobState_JOB_STATE_BACKOFF:
-		why = t.whyBackoff(j)
+		why = t.backoffReason(j)
 	case pb.JobState_JOB_STATE_RUNNING:
 		why, details = t.explainRunning(j)
 	default:
@@ -32,7 +32,7 @@ func (t *term) explain(id fsm.JobID) (ahead int, why string, details []string, e
 	return ahead, why, details, nil
 }
 
-func (t *term) find(id fsm.JobID) (j *fsm.Job, ahead int, err error) {
+func (t *term) findJob(id fsm.JobID) (j *fsm.Job, ahead int, err error) {
 	t.store.View(func(s *fsm.State) {
 		if j, err = s.Job(id); err == nil {
 			ahead = s.Ahead(j)
@@ -41,37 +41,37 @@ func (t *term) find(id fsm.JobID) (j *fsm.Job, ahead int, err error) {
 	return j, ahead, err
 }
 
-// why is the first line of explain for a waiting job. Callers that ask at the same time share
+// waitReason is the first line of explain for a waiting job. Callers that ask at the same time share
 // one look at the pool's workers, taken at since or later.
-func (t *term) why(id fsm.JobID, since time.Time) (ahead int, why string, err error) {
-	j, ahead, err := t.find(id)
+func (t *term) waitReason(id fsm.JobID, since time.Time) (ahead int, why string, err error) {
+	j, ahead, err := t.findJob(id)
 	if err != nil {
 		return 0, "", err
 	}
 	if j.State == pb.JobState_JOB_STATE_BACKOFF {
-		return ahead, t.whyBackoff(j), nil
+		return ahead, t.backoffReason(j), nil
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p, held := t.holdsBack(j)
+	p, held := t.poolBlockReason(j)
 	if held != "" {
 		return ahead, held, nil
 	}
-	if p.looked.Before(since) {
-		p.looked = time.Now()
-		p.plan.LookAgain()
+	if p.capacityCheckedAt.Before(since) {
+		p.capacityCheckedAt = time.Now()
+		p.plan.InvalidateCapacity()
 	}
 	return ahead, p.plan.Why(j.ID, ahead), nil
 }
 
-func (t *term) whyBackoff(j *fsm.Job) (why string) {
+func (t *term) backoffReason(j *fsm.Job) (why string) {
 	t.store.View(func(s *fsm.State) { why = plan.WhyBackoff(s, j, t.store.Now()) })
 	return why
 }
 
-// holdsBack returns a queued job's pool and, if that pool starts no jobs, the reason. The lock
+// poolBlockReason returns a queued job's pool and, if that pool starts no jobs, the reason. The lock
 // is held.
-func (t *term) holdsBack(j *fsm.Job) (p *pool, why string) {
+func (t *term) poolBlockReason(j *fsm.Job) (p *pool, why string) {
 	p, ok := t.pools[j.Pool]
 	switch {
 	case !ok:
@@ -85,16 +85,16 @@ func (t *term) holdsBack(j *fsm.Job) (p *pool, why string) {
 func (t *term) explainQueued(j *fsm.Job, ahead int) (why string, details []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p, held := t.holdsBack(j)
+	p, held := t.poolBlockReason(j)
 	if held != "" {
 		return held, nil
 	}
 	r := p.plan.Explain(j.ID, ahead)
-	return r.Why, slices.Concat(r.Details, t.keyHolders(j), t.noCache(j))
+	return r.Why, slices.Concat(r.Details, t.describeKeyHolders(j), t.explainMissingCache(j))
 }
 
-// noCache reports that no worker has a cache for the job's hint.
-func (t *term) noCache(j *fsm.Job) (lines []string) {
+// explainMissingCache reports that no worker has a cache for the job's hint.
+func (t *term) explainMissingCache(j *fsm.Job) (lines []string) {
 	t.store.View(func(s *fsm.State) {
 		if j.Hint != "" && len(plan.WorkersOf(s, j.Pool, j.Hint, 1)) == 0 {
 			lines = append(lines, fmt.Sprintf("no worker has a cache for its hint %q", j.Hint))
@@ -118,9 +118,9 @@ func (t *term) explainRunning(j *fsm.Job) (why string, details []string) {
 	if !ok {
 		return why, details
 	}
-	m, ok := p.roster.members[j.Worker()]
+	m, ok := p.roster.workers[j.Worker()]
 	if !ok || m.session != nil && !m.session.silent.Load() {
 		return why, details
 	}
-	return why, append(details, p.roster.explain(m, t.elapsed()))
+	return why, append(details, p.roster.explainDeadline(m, t.elapsed()))
 }

@@ -9,49 +9,49 @@ import (
 )
 
 // What is said of a worker that is not heard comes true, to the moment.
-func TestExplainedSilence(t *testing.T) {
+func TestExplainPredictsLeaseExpiry(t *testing.T) {
 	t.Run("one of many", func(t *testing.T) {
-		w := newWatchers()
-		a, b := w.add("a", 2, true), w.add("b", 8, true)
-		w.until(6*time.Second, b)
-		if got := w.explain(a, w.now); got != "the worker has not been heard for 6s; its lease holds for another 4s" {
+		w := newRosterFixture()
+		a, b := w.addWorker("a", 2, true), w.addWorker("b", 8, true)
+		w.runUntil(6*time.Second, b)
+		if got := w.explainDeadline(a, w.now); got != "the worker has not been heard for 6s; its lease holds for another 4s" {
 			t.Error(got)
 		}
-		if _, at := w.until(time.Minute, b); len(at) != 1 || at[0] != 10*time.Second {
+		if _, at := w.runUntil(time.Minute, b); len(at) != 1 || at[0] != 10*time.Second {
 			t.Errorf("given up at %v", at)
 		}
 	})
 	t.Run("after an election", func(t *testing.T) {
-		w := newWatchers()
-		a, b := w.add("a", 1, false), w.add("b", 8, true)
-		w.until(6*time.Second, b)
-		if got := w.explain(a, w.now); got != "the worker has not been heard in the 6s since the last election; its lease holds for another 5s" {
+		w := newRosterFixture()
+		a, b := w.addWorker("a", 1, false), w.addWorker("b", 8, true)
+		w.runUntil(6*time.Second, b)
+		if got := w.explainDeadline(a, w.now); got != "the worker has not been heard in the 6s since the last election; its lease holds for another 5s" {
 			t.Error(got)
 		}
-		if _, at := w.until(time.Minute, b); len(at) != 1 || at[0] != 11*time.Second {
+		if _, at := w.runUntil(time.Minute, b); len(at) != 1 || at[0] != 11*time.Second {
 			t.Errorf("given up at %v", at)
 		}
 	})
 	t.Run("many at once", func(t *testing.T) {
-		w := newWatchers()
-		a := w.add("a", 4, true)
-		w.until(6 * time.Second)
-		if got := w.explain(a, w.now); !strings.HasSuffix(got, "holds for another 4s, and then for 10s more if as many workers stay silent") {
+		w := newRosterFixture()
+		a := w.addWorker("a", 4, true)
+		w.runUntil(6 * time.Second)
+		if got := w.explainDeadline(a, w.now); !strings.HasSuffix(got, "holds for another 4s, and then for 10s more if as many workers stay silent") {
 			t.Error(got)
 		}
-		w.until(12 * time.Second)
-		if got := w.explain(a, w.now); !strings.HasSuffix(got, "has not been heard for 12s; its lease holds for another 8s") {
+		w.runUntil(12 * time.Second)
+		if got := w.explainDeadline(a, w.now); !strings.HasSuffix(got, "has not been heard for 12s; its lease holds for another 8s") {
 			t.Error(got)
 		}
-		w.until(20*time.Second - interval)
+		w.runUntil(20*time.Second - interval)
 		if len(a.leases) == 0 {
 			t.Error("given up early")
 		}
 		w.now = 20 * time.Second // the leader is about to look
-		if got := w.explain(a, w.now); !strings.HasSuffix(got, "its lease is about to expire") {
+		if got := w.explainDeadline(a, w.now); !strings.HasSuffix(got, "its lease is about to expire") {
 			t.Error(got)
 		}
-		if v := w.check(w.now, interval); len(v.over) != 1 {
+		if v := w.checkSilence(w.now, interval); len(v.expired) != 1 {
 			t.Errorf("not given up: %+v", v)
 		}
 	})
@@ -59,10 +59,10 @@ func TestExplainedSilence(t *testing.T) {
 
 // Those who ask why jobs wait, again and again, share one look at the workers, which
 // is no older than they want.
-func TestWhyIsShared(t *testing.T) {
+func TestWhySharesOneWorkerScan(t *testing.T) {
 	c := newCluster(t, Config{LeaseTTL: time.Hour})
 	id := c.submit(&pb.JobSpec{})
-	c.round()
+	c.awaitLoopRound()
 	expect := func(since time.Time, want string) {
 		t.Helper()
 		if _, why, err := c.leader.Why(id, since); err != nil || why != want {
@@ -75,7 +75,7 @@ func TestWhyIsShared(t *testing.T) {
 	h := hello("w", 1)
 	h.Status = &pb.WorkerStatus{Why: "no room"}
 	c.connect(h)
-	c.round()
+	c.awaitLoopRound()
 	expect(first, before)
 	expect(time.Now(), after)
 	expect(first, after)

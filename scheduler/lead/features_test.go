@@ -31,7 +31,7 @@ func TestFeaturesKeepAJobFromOlderWorkers(t *testing.T) {
 
 	// It returns as an older release, and has never seen the lease.
 	upgraded.hangUp()
-	c.connect(hello("new", 4)).idle()
+	c.connect(hello("new", 4)).expectNothingSent()
 }
 
 func TestMaxJobsLimitsAWorkerBelowItsSlots(t *testing.T) {
@@ -43,12 +43,12 @@ func TestMaxJobsLimitsAWorkerBelowItsSlots(t *testing.T) {
 	second := c.submit(&pb.JobSpec{})
 	c.submit(&pb.JobSpec{})
 	w.awaitGrant()
-	w.idle()
-	w.say(&pb.WorkerMessage{Status: &pb.WorkerStatus{Ready: true, MaxJobs: new(uint32(2))}})
+	w.expectNothingSent()
+	w.sendToLeader(&pb.WorkerMessage{Status: &pb.WorkerStatus{Ready: true, MaxJobs: new(uint32(2))}})
 	if g := w.awaitGrant(); g.Job != uint64(second) {
 		t.Errorf("granted job %d, want %d", g.Job, second)
 	}
-	w.idle()
+	w.expectNothingSent()
 }
 
 func TestReturnedJobLosesNoAttempt(t *testing.T) {
@@ -65,7 +65,7 @@ func TestReturnedJobLosesNoAttempt(t *testing.T) {
 		t.Error("a worker gave back the job of another one")
 	}
 	w.finish(lease, pb.OutcomeKind_OUTCOME_SUCCEEDED)
-	c.awaitSettled(id, pb.OutcomeKind_OUTCOME_SUCCEEDED)
+	c.awaitFinished(id, pb.OutcomeKind_OUTCOME_SUCCEEDED)
 	if failures := c.job(id).Failures; failures != 0 {
 		t.Errorf("%d failed attempts", failures)
 	}

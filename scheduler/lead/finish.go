@@ -8,10 +8,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// finish proposes the end of an attempt as the worker reports it, and acknowledges what the
+// proposeFinish proposes the end of an attempt as the worker reports it, and acknowledges what the
 // state has recorded. If nothing could be recorded, it ends the session, and the worker repeats
 // the report in the next one.
-func (s *session) finish(f *pb.FinishedAttempt) {
+func (s *session) proposeFinish(f *pb.FinishedAttempt) {
 	if f.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_EVICTED && s.holdsLease(fsm.LeaseID(f.Lease)) {
 		s.returnJob(f)
 		return
@@ -19,10 +19,10 @@ func (s *session) finish(f *pb.FinishedAttempt) {
 	c := &pb.Command{Op: &pb.Command_FinishAttempt{FinishAttempt: &pb.FinishAttempt{
 		Lease:   f.Lease,
 		Holder:  &pb.Holder{Pool: s.pool.name, Worker: s.name, KeySha256: s.key[:]},
-		Outcome: understood(f.Outcome),
+		Outcome: sanitizeOutcome(f.Outcome),
 	}}}
 	lease := f.Lease
-	s.term.store.ProposeAsync(c, func(r fsm.Result, err error) { s.finished(lease, r, err) })
+	s.term.store.ProposeAsync(c, func(r fsm.Result, err error) { s.ackFinish(lease, r, err) })
 }
 
 func (s *session) holdsLease(id fsm.LeaseID) (holds bool) {
@@ -39,11 +39,11 @@ func (s *session) returnJob(f *pb.FinishedAttempt) {
 	expire := &pb.ExpireLease{Lease: f.Lease, Why: pb.OutcomeKind_OUTCOME_EVICTED, Message: f.Outcome.Message}
 	s.term.store.ProposeAsync(&pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: expire}}, func(r fsm.Result, err error) {
 		r.Recorded = err == nil
-		s.finished(expire.Lease, r, err)
+		s.ackFinish(expire.Lease, r, err)
 	})
 }
 
-func (s *session) finished(lease uint64, r fsm.Result, err error) {
+func (s *session) ackFinish(lease uint64, r fsm.Result, err error) {
 	ack := &pb.FinishAck{Lease: lease, Recorded: r.Recorded, Outcome: r.Outcome}
 	refusal, refused := errors.AsType[*fsm.Refusal](err)
 	switch {
@@ -53,12 +53,12 @@ func (s *session) finished(lease uint64, r fsm.Result, err error) {
 		s.end(fmt.Errorf("record the end of lease %d: %w", lease, err))
 		return
 	}
-	s.check(s.out.finishAck(ack))
+	s.endOnError(s.out.queueFinishAck(ack))
 }
 
-// understood replaces an outcome that a worker cannot report, or that this program does not
+// sanitizeOutcome replaces an outcome that a worker cannot report, or that this program does not
 // know, so that its job does not wait for ever.
-func understood(o *pb.Outcome) *pb.Outcome {
+func sanitizeOutcome(o *pb.Outcome) *pb.Outcome {
 	switch o.GetKind() {
 	case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_CANCELLED,
 		pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_WORKER_RESTARTED, pb.OutcomeKind_OUTCOME_WORKER_ERROR:

@@ -9,11 +9,11 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// shownClients is how many clients of a pool have their own value. The others share one,
+// maxShownClients is how many clients of a pool have their own value. The others share one,
 // under a name that no client can have.
 const (
-	shownClients = 20
-	otherClients = "(others)"
+	maxShownClients = 20
+	otherClients    = "(others)"
 )
 
 // gauges are read from the state and the leader's memory when they are scraped. Other nodes
@@ -29,15 +29,15 @@ type gauges struct {
 // poolGauge is one number of each pool.
 type poolGauge struct {
 	desc *prometheus.Desc
-	read func(*poolFigures) int
+	read func(*poolStats) int
 }
 
-// poolFigures describe a pool at one moment.
-type poolFigures struct {
+// poolStats describe a pool at one moment.
+type poolStats struct {
 	*fsm.Pool
 	urgent  int
 	waiting []clientJobs // the most first
-	census
+	workerCounts
 }
 
 type clientJobs struct {
@@ -45,15 +45,15 @@ type clientJobs struct {
 	jobs   int
 }
 
-// watch registers the gauges.
-func (m *metrics) watch(l *Leader) {
+// registerGauges registers the gauges.
+func (m *metrics) registerGauges(l *Leader) {
 	if m.registry == nil {
 		return
 	}
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("weir_"+name, help, labels, nil)
 	}
-	gauge := func(name, help string, read func(*poolFigures) int) poolGauge {
+	gauge := func(name, help string, read func(*poolStats) int) poolGauge {
 		return poolGauge{desc(name, help, "pool"), read}
 	}
 	m.registry.MustRegister(&gauges{
@@ -62,15 +62,15 @@ func (m *metrics) watch(l *Leader) {
 		clients:   desc("client_jobs_waiting", "Waiting jobs of a client. Only the 20 clients with the most are listed by name.", "pool", "client"),
 		workers:   desc("workers", "Registered workers, by state as in weir worker list.", "pool", "state"),
 		perPool: []poolGauge{
-			gauge("jobs_queued", "Queued jobs.", func(f *poolFigures) int { return f.Queued }),
-			gauge("jobs_queued_urgent", "Queued jobs that are urgent.", func(f *poolFigures) int { return f.urgent }),
-			gauge("jobs_backoff", "Jobs waiting to be tried again after a failed attempt.", func(f *poolFigures) int { return f.Backoff }),
-			gauge("leases", "Leases that workers hold.", func(f *poolFigures) int { return f.Running }),
-			gauge("jobs_finished", "Finished jobs that the pool still keeps.", func(f *poolFigures) int { return f.Settled }),
-			gauge("workers_connected", "Workers with a session on this node.", func(f *poolFigures) int { return f.connected }),
-			gauge("workers_lost", "Registered workers that are neither connected nor paused.", func(f *poolFigures) int { return f.lost }),
-			gauge("slots", "Slots of connected workers.", func(f *poolFigures) int { return f.slots }),
-			gauge("slots_free", "Free slots of connected workers.", func(f *poolFigures) int { return f.free }),
+			gauge("jobs_queued", "Queued jobs.", func(f *poolStats) int { return f.Queued }),
+			gauge("jobs_queued_urgent", "Queued jobs that are urgent.", func(f *poolStats) int { return f.urgent }),
+			gauge("jobs_backoff", "Jobs waiting to be tried again after a failed attempt.", func(f *poolStats) int { return f.Backoff }),
+			gauge("leases", "Leases that workers hold.", func(f *poolStats) int { return f.Running }),
+			gauge("jobs_finished", "Finished jobs that the pool still keeps.", func(f *poolStats) int { return f.Settled }),
+			gauge("workers_connected", "Workers with a session on this node.", func(f *poolStats) int { return f.connected }),
+			gauge("workers_lost", "Registered workers that are neither connected nor paused.", func(f *poolStats) int { return f.lost }),
+			gauge("slots", "Slots of connected workers.", func(f *poolStats) int { return f.slots }),
+			gauge("slots_free", "Free slots of connected workers.", func(f *poolStats) int { return f.free }),
 		},
 	})
 }
@@ -85,16 +85,16 @@ func (g *gauges) Describe(out chan<- *prometheus.Desc) {
 }
 
 func (g *gauges) Collect(out chan<- prometheus.Metric) {
-	t, err := g.leader.current()
+	t, err := g.leader.currentTerm()
 	if err != nil {
 		return
 	}
-	var pools []*poolFigures
+	var pools []*poolStats
 	var submitted uint64
 	t.store.View(func(s *fsm.State) {
 		submitted = s.Submitted()
 		for p := range s.Pools() {
-			pools = append(pools, &poolFigures{Pool: p, urgent: s.UrgentQueued(p.Name), waiting: waitingOf(s, p.Name)})
+			pools = append(pools, &poolStats{Pool: p, urgent: s.UrgentQueued(p.Name), waiting: waitingByClient(s, p.Name)})
 		}
 	})
 	out <- prometheus.MustNewConstMetric(g.submitted, prometheus.CounterValue, float64(submitted))
@@ -102,20 +102,20 @@ func (g *gauges) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(n), labels...)
 	}
 	for _, f := range pools {
-		f.census = t.count(f.Name, f.Workers)
+		f.workerCounts = t.countWorkers(f.Name, f.Workers)
 		for _, p := range g.perPool {
 			send(p.desc, p.read(f), f.Name)
 		}
 		for state, n := range f.states {
 			send(g.workers, n, f.Name, state)
 		}
-		for _, c := range mostWaiting(f.waiting) {
+		for _, c := range topWaitingClients(f.waiting) {
 			send(g.clients, c.jobs, f.Name, c.client)
 		}
 	}
 }
 
-func waitingOf(s *fsm.State, pool string) (all []clientJobs) {
+func waitingByClient(s *fsm.State, pool string) (all []clientJobs) {
 	for h := range s.Shares(pool) {
 		if h.Waiting > 0 {
 			all = append(all, clientJobs{h.Client, h.Waiting})
@@ -124,15 +124,15 @@ func waitingOf(s *fsm.State, pool string) (all []clientJobs) {
 	return all
 }
 
-// mostWaiting returns the clients with the most waiting jobs, and the others as one.
-func mostWaiting(all []clientJobs) []clientJobs {
-	if len(all) <= shownClients {
+// topWaitingClients returns the clients with the most waiting jobs, and the others as one.
+func topWaitingClients(all []clientJobs) []clientJobs {
+	if len(all) <= maxShownClients {
 		return all
 	}
 	slices.SortFunc(all, func(a, b clientJobs) int { return cmp.Or(cmp.Compare(b.jobs, a.jobs), cmp.Compare(a.client, b.client)) })
 	others := clientJobs{client: otherClients}
-	for _, c := range all[shownClients:] {
+	for _, c := range all[maxShownClients:] {
 		others.jobs += c.jobs
 	}
-	return append(all[:shownClients], others)
+	return append(all[:maxShownClients], others)
 }

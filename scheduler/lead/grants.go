@@ -24,7 +24,7 @@ func (t *term) proposeGrant(p *pool, g plan.Grant) {
 		c.MinLevel = concurrencyLevel
 	}
 	t.store.ProposeAsync(c, func(_ fsm.Result, err error) {
-		t.notes.add(note{pool: p, job: g.Job, worker: g.Worker, err: err})
+		t.results.add(proposalResult{pool: p, job: g.Job, worker: g.Worker, err: err})
 	})
 }
 
@@ -35,33 +35,33 @@ type exclusion struct {
 	worker string
 }
 
-// noted processes the outcome of a proposal. The lock is held.
-func (t *term) noted(n note) {
+// handleProposalResult processes the outcome of a proposal. The lock is held.
+func (t *term) handleProposalResult(n proposalResult) {
 	switch {
 	case n.ticked:
-		t.ticking, t.due = false, t.store.Now()+again.Milliseconds()
+		t.ticking, t.due = false, t.store.Now()+retryDelay.Milliseconds()
 		if n.err == nil {
 			t.store.View(func(s *fsm.State) { t.due = s.Due() })
 		}
 		return
-	case n.kept != 0:
-		t.kept = append(t.kept, n.kept)
+	case n.revokeFailed != 0:
+		t.failedRevocations = append(t.failedRevocations, n.revokeFailed)
 		return
-	case n.begun != nil:
-		t.unnoted = append(t.unnoted, n.begun...)
+	case n.noteBegunFailed != nil:
+		t.unrecordedBegun = append(t.unrecordedBegun, n.noteBegunFailed...)
 		return
 	case n.suggestion != nil:
 		n.pool.plan.Withdraw(n.suggestion)
 		return
 	case n.err == nil:
-		n.pool.plan.Settle(n.job, false)
+		n.pool.plan.ResolveGrant(n.job, false)
 		return
 	case t.leadership.Err() != nil:
 		return // the term is over, and its plans with it
 	}
 	t.metrics.refused.Inc()
 	waits := false
-	t.store.View(func(s *fsm.State) { waits = plan.StillWaits(s, n.job) })
+	t.store.View(func(s *fsm.State) { waits = plan.IsQueued(s, n.job) })
 	if waits {
 		// The job still waits, so the state and the planner disagree on the worker, or
 		// the log accepts no more commands: pause instead of trying at once.
@@ -69,21 +69,21 @@ func (t *term) noted(n note) {
 		n.pool.plan.SetInactive(n.worker, "was just refused a job by the cluster")
 		t.excluded = append(t.excluded, exclusion{n.pool, n.worker})
 	}
-	n.pool.plan.Settle(n.job, waits)
+	n.pool.plan.ResolveGrant(n.job, waits)
 }
 
-// readmit ends the exclusions.
-func (t *term) readmit() {
+// clearExclusions ends the exclusions.
+func (t *term) clearExclusions() {
 	for _, e := range t.excluded {
-		if m, ok := e.pool.roster.members[e.worker]; ok && m.session != nil {
-			e.pool.plan.SetInactive(e.worker, m.session.inactive())
+		if m, ok := e.pool.roster.workers[e.worker]; ok && m.session != nil {
+			e.pool.plan.SetInactive(e.worker, m.session.inactiveReason())
 		}
 	}
 	t.excluded = t.excluded[:0]
 }
 
-// suggest decides on the grant that is proposed together with a submit.
-func (t *term) suggest(name, client string, spec *pb.JobSpec) (worker string, renewalTimeoutMs int64, release func(bool)) {
+// suggestWorker decides on the grant that is proposed together with a submit.
+func (t *term) suggestWorker(name, client string, spec *pb.JobSpec) (worker string, renewalTimeoutMs int64, release func(bool)) {
 	select {
 	case <-t.ready:
 	default: // the plan is being made
@@ -102,7 +102,7 @@ func (t *term) suggest(name, client string, spec *pb.JobSpec) (worker string, re
 	if spec.Concurrency != nil {
 		renewalTimeoutMs = p.renewalTimeout()
 	}
-	return s.Worker(), renewalTimeoutMs, func(bool) { t.notes.add(note{pool: p, suggestion: s}) }
+	return s.Worker(), renewalTimeoutMs, func(bool) { t.results.add(proposalResult{pool: p, suggestion: s}) }
 }
 
 func labelsOf(labels []*pb.Label) []fsm.Label {
@@ -117,26 +117,26 @@ func labelsOf(labels []*pb.Label) []fsm.Label {
 	return out
 }
 
-// supports reports whether the session's worker has the features that a job requires. The planner
+// supportsJob reports whether the session's worker has the features that a job requires. The planner
 // knows that too, but a worker may return as an older release while a grant is on its way.
-func (s *session) supports(j *fsm.Job) bool {
+func (s *session) supportsJob(j *fsm.Job) bool {
 	return s.features == jobkind.AllFeatures || s.features.Has(jobkind.RequiredByBytes(j.Spec))
 }
 
-// grantOf returns what a worker needs to run an attempt. It shares the spec with the state.
-func grantOf(j *fsm.Job, a *fsm.Attempt, p *pool, cacheScope string) *pb.Grant {
+// buildGrant returns what a worker needs to run an attempt. It shares the spec with the state.
+func buildGrant(j *fsm.Job, a *fsm.Attempt, p *pool, cacheScope string) *pb.Grant {
 	timeLimit, logLimit := specLimits(j.Spec)
 	return &pb.Grant{
 		Lease: uint64(a.Lease), Job: uint64(j.ID), Attempt: uint32(a.No), Spec: j.Spec, Pool: j.Pool,
-		TimeLimitMs: allowed(timeLimit, p.limits.TimeLimitMs, p.config.TimeLimitMs), LogLimitBytes: allowed(logLimit, p.limits.LogLimitBytes, p.config.LogLimitBytes),
+		TimeLimitMs: resolveLimit(timeLimit, p.limits.TimeLimitMs, p.config.TimeLimitMs), LogLimitBytes: resolveLimit(logLimit, p.limits.LogLimitBytes, p.config.LogLimitBytes),
 		Cached: a.Cached, Sealed: j.Sealed, LeashMs: a.RenewalTimeout, CacheScope: cacheScope,
 	}
 }
 
-// allowed resolves a job's limit: usual if the job asked for none, and otherwise what it asked
+// resolveLimit resolves a job's limit: usual if the job asked for none, and otherwise what it asked
 // for, up to most. 0 means no maximum. The pool may have allowed more when the job was
 // submitted.
-func allowed(asked, usual, most int64) int64 {
+func resolveLimit(asked, usual, most int64) int64 {
 	switch {
 	case asked == 0:
 		return usual

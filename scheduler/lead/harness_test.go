@@ -24,11 +24,11 @@ const testTimeout = 30 * time.Second
 var (
 	// noExpiry is a configuration in which silence has no consequence while a test runs.
 	noExpiry = Config{LeaseTTL: time.Hour, Election: 20 * time.Millisecond, ReconnectMax: 100 * time.Millisecond}
-	// quick is one in which it has consequences soon: a lease holds for 1 s, and
+	// shortTTL is one in which it has consequences soon: a lease holds for 1 s, and
 	// heartbeats are due every 200 ms.
-	quick = Config{LeaseTTL: time.Second, Election: 20 * time.Millisecond, ReconnectMax: 100 * time.Millisecond}
-	// slower is for tests that look at what is true for a while after a silence has begun.
-	slower = Config{LeaseTTL: 4 * time.Second, Election: 20 * time.Millisecond, ReconnectMax: 100 * time.Millisecond}
+	shortTTL = Config{LeaseTTL: time.Second, Election: 20 * time.Millisecond, ReconnectMax: 100 * time.Millisecond}
+	// mediumTTL is for tests that look at what is true for a while after a silence has begun.
+	mediumTTL = Config{LeaseTTL: 4 * time.Second, Election: 20 * time.Millisecond, ReconnectMax: 100 * time.Millisecond}
 )
 
 // cluster is a leader over a real node, with workers that a test plays.
@@ -51,8 +51,8 @@ func newCluster(t testing.TB, cfg Config) *cluster {
 }
 
 func (c *cluster) makePool() {
-	c.do(&pb.Command{Op: &pb.Command_AddClient{AddClient: &pb.AddClient{Name: "ci", Rate: 1}}})
-	c.do(&pb.Command{Op: &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: "p", Config: &pb.PoolConfig{BackoffMs: 1}}}})
+	c.mustPropose(&pb.Command{Op: &pb.Command_AddClient{AddClient: &pb.AddClient{Name: "ci", Rate: 1}}})
+	c.mustPropose(&pb.Command{Op: &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: "p", Config: &pb.PoolConfig{BackoffMs: 1}}}})
 }
 
 // becomeLeader begins a term; the leader remembers nothing of earlier ones.
@@ -61,7 +61,7 @@ func (c *cluster) becomeLeader() {
 	c.leave, c.over = cancel, make(chan error, 1)
 	go func() { c.over <- c.leader.Run(leadership) }()
 	c.eventually("the term begins", func() bool {
-		t, err := c.leader.current()
+		t, err := c.leader.currentTerm()
 		if err != nil {
 			return false
 		}
@@ -83,15 +83,15 @@ func (c *cluster) stepDown() {
 }
 
 func (c *cluster) term() *term {
-	t, err := c.leader.current()
+	t, err := c.leader.currentTerm()
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	return t
 }
 
-// do has a command done.
-func (c *cluster) do(cmd *pb.Command) fsm.Result {
+// mustPropose has a command done.
+func (c *cluster) mustPropose(cmd *pb.Command) fsm.Result {
 	c.t.Helper()
 	r, err := c.store.Propose(c.t.Context(), cmd)
 	if err != nil {
@@ -115,7 +115,7 @@ func submit(spec *pb.JobSpec, grantTo string) *pb.Command {
 // submit makes a job without a suggestion.
 func (c *cluster) submit(spec *pb.JobSpec) fsm.JobID {
 	c.t.Helper()
-	return c.do(submit(spec, "")).Job
+	return c.mustPropose(submit(spec, "")).Job
 }
 
 func (c *cluster) job(id fsm.JobID) (j *fsm.Job) {
@@ -135,12 +135,12 @@ func (c *cluster) eventually(what string, cond func() bool) {
 		if time.Now().After(deadline) {
 			c.t.Fatalf("it did not happen within %v: %s", testTimeout, what)
 		}
-		pause()
+		pollDelay()
 	}
 }
 
-// pause lets others run between two looks at a condition.
-func pause() {
+// pollDelay lets others run between two looks at a condition.
+func pollDelay() {
 	timer := time.NewTimer(2 * time.Millisecond)
 	<-timer.C
 }
@@ -150,7 +150,7 @@ func (c *cluster) awaitState(id fsm.JobID, want pb.JobState) {
 	c.eventually(fmt.Sprintf("job %d becomes %s", id, fsm.StateName(want)), func() bool { return c.job(id).State == want })
 }
 
-func (c *cluster) awaitSettled(id fsm.JobID, want pb.OutcomeKind) {
+func (c *cluster) awaitFinished(id fsm.JobID, want pb.OutcomeKind) {
 	c.t.Helper()
 	c.awaitState(id, pb.JobState_JOB_STATE_SETTLED)
 	if got := c.job(id).Outcome; got.GetKind() != want {
@@ -158,13 +158,13 @@ func (c *cluster) awaitSettled(id fsm.JobID, want pb.OutcomeKind) {
 	}
 }
 
-// round lets the loop take in everything that has happened before.
-func (c *cluster) round() {
+// awaitLoopRound lets the loop take in everything that has happened before.
+func (c *cluster) awaitLoopRound() {
 	t := c.term()
 	t.mu.Lock()
 	t.ticking = true // a Tick seems to be on its way
 	t.mu.Unlock()
-	t.notes.add(note{ticked: true})
+	t.results.add(proposalResult{ticked: true})
 	c.eventually("the loop goes round", func() bool {
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -172,13 +172,13 @@ func (c *cluster) round() {
 	})
 }
 
-func is(err error, kind fsm.Kind) bool {
+func isRefusal(err error, kind fsm.Kind) bool {
 	r, ok := errors.AsType[*fsm.Refusal](err)
 	return ok && r.Kind == kind
 }
 
-// passTime has a command applied that carries a later time.
-func (c *cluster) passTime(by time.Duration) {
+// advanceTime has a command applied that carries a later time.
+func (c *cluster) advanceTime(by time.Duration) {
 	c.t.Helper()
 	tick := &pb.Command{IssuedAtMs: c.store.Now() + by.Milliseconds(), Op: &pb.Command_Tick{Tick: &pb.Tick{}}}
 	data, err := proto.Marshal(tick)

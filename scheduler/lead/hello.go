@@ -16,8 +16,8 @@ import (
 // maxKeys is how many keys of its pool a worker may hold.
 const maxKeys = 64
 
-// serve serves one session.
-func (t *term) serve(stream SessionStream, hello *pb.WorkerHello, by Caller) error {
+// serveSession serves one session.
+func (t *term) serveSession(stream SessionStream, hello *pb.WorkerHello, by Caller) error {
 	ctx := stream.Context()
 	select {
 	case <-t.ready:
@@ -26,53 +26,53 @@ func (t *term) serve(stream SessionStream, hello *pb.WorkerHello, by Caller) err
 	case <-t.leadership.Done():
 		return errLeadershipLost
 	}
-	s, err := t.admit(stream, hello, by)
+	s, err := t.admitWorker(stream, hello, by)
 	if err != nil {
 		t.metrics.sessions.WithLabelValues("refused").Inc()
 		t.log.Debug("worker refused", "pool", hello.Pool, "worker", hello.Name, "remote", by.Remote, "error", err)
 		return err
 	}
-	err = s.wait()
-	t.leave(s, err)
+	err = s.waitForEnd()
+	t.detachSession(s, err)
 	return err
 }
 
-// admit checks who the worker is, registers it, and begins its session.
-func (t *term) admit(stream SessionStream, hello *pb.WorkerHello, by Caller) (*session, error) {
+// admitWorker checks who the worker is, registers it, and begins its session.
+func (t *term) admitWorker(stream SessionStream, hello *pb.WorkerHello, by Caller) (*session, error) {
 	ctx := stream.Context()
-	g := registration{hello: hello, by: by, key: sha256.Sum256(hello.InstanceKey)}
-	if len(hello.InstanceKey) < minInstanceKey {
-		return nil, invalid("the worker's instance key has %d bytes, at least %d are needed: remove the key file from its state directory and restart it", len(hello.InstanceKey), minInstanceKey)
+	g := registration{hello: hello, caller: by, key: sha256.Sum256(hello.InstanceKey)}
+	if len(hello.InstanceKey) < minInstanceKeyBytes {
+		return nil, invalidError("the worker's instance key has %d bytes, at least %d are needed: remove the key file from its state directory and restart it", len(hello.InstanceKey), minInstanceKeyBytes)
 	}
 	if err := jobkind.Check(hello.Kinds); err != nil {
-		return nil, invalid("the worker's job kinds: %v", err)
+		return nil, invalidError("the worker's job kinds: %v", err)
 	}
 	if len(hello.Keys) > maxKeys {
-		return nil, invalid("the worker holds %d keys of its pool, at most %d are allowed: leave the oldest out ('weir cap derive --newest-key')", len(hello.Keys), maxKeys)
+		return nil, invalidError("the worker holds %d keys of its pool, at most %d are allowed: leave the oldest out ('weir cap derive --newest-key')", len(hello.Keys), maxKeys)
 	}
 	if !t.hasPool(hello.Pool) {
-		return nil, noPool(hello.Pool)
+		return nil, poolNotFound(hello.Pool)
 	}
 	leave, err := t.lockName(ctx, workerName{hello.Pool, hello.Name})
 	if err != nil {
 		return nil, err
 	}
 	defer leave()
-	if err := t.displace(ctx, g); err != nil {
-		return nil, t.turnAway(ctx, hello, err)
+	if err := t.checkNameConflict(ctx, g); err != nil {
+		return nil, t.fenceRefusedWorker(ctx, hello, err)
 	}
-	if err := t.register(ctx, g); err != nil {
-		return nil, t.turnAway(ctx, hello, err)
+	if err := t.registerWorker(ctx, g); err != nil {
+		return nil, t.fenceRefusedWorker(ctx, hello, err)
 	}
-	if err := t.surpass(ctx, hello); err != nil {
+	if err := t.skipLostLeases(ctx, hello); err != nil {
 		return nil, err
 	}
-	return t.attach(stream, g)
+	return t.attachSession(stream, g)
 }
 
-// attach begins the session of a registered worker. It replaces an older session, and compares
+// attachSession begins the session of a registered worker. It replaces an older session, and compares
 // what the worker runs with the state.
-func (t *term) attach(stream SessionStream, g registration) (*session, error) {
+func (t *term) attachSession(stream SessionStream, g registration) (*session, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p, ok := t.pools[g.hello.Pool]
@@ -80,12 +80,12 @@ func (t *term) attach(stream SessionStream, g registration) (*session, error) {
 	case t.leadership.Err() != nil:
 		return nil, errLeadershipLost
 	case !ok:
-		return nil, noPool(g.hello.Pool)
+		return nil, poolNotFound(g.hello.Pool)
 	}
 	now := t.elapsed()
-	m := p.roster.enlist(g.hello.Name, now, t.graceOf(p, g.hello.Name))
-	if m.capability, m.revoked = g.by.CapabilityID, false; t.isRevoked(m.capability) {
-		t.dismissMember(p, m)
+	m := p.roster.getOrAdd(g.hello.Name, now, t.initialGrace(p, g.hello.Name))
+	if m.capability, m.revoked = g.caller.CapabilityID, false; t.isRevoked(m.capability) {
+		t.revokeWorker(p, m)
 		return nil, capabilityRevoked(m.capability)
 	}
 	how := "new"
@@ -96,19 +96,19 @@ func (t *term) attach(stream SessionStream, g registration) (*session, error) {
 	t.metrics.sessions.WithLabelValues(how).Inc()
 	t.sessionNo++
 	s := &session{
-		term: t, pool: p, member: m, name: g.hello.Name, key: g.key, boot: g.hello.BootId, by: g.by, status: g.hello.Status,
-		update: updates{g.hello.Updates, g.hello.UpdateError}, kinds: g.hello.Kinds, features: jobkind.Supported(g.hello), revision: g.hello.Revision,
+		term: t, pool: p, worker: m, name: g.hello.Name, key: g.key, bootID: g.hello.BootId, caller: g.caller, status: g.hello.Status,
+		update: updateSupport{g.hello.Updates, g.hello.UpdateError}, kinds: g.hello.Kinds, features: jobkind.Supported(g.hello), revision: g.hello.Revision,
 		id: fmt.Sprintf("%d-%d", t.number, t.sessionNo), out: newOutbox(), flushed: make(chan struct{}),
 	}
 	s.ctx, s.end = context.WithCancelCause(stream.Context())
-	if m.awaited(now) {
-		t.crowd.lastBack = now
+	if m.isAwaited(now) {
+		t.reconnects.lastReconnect = now
 	}
-	m.session, m.met = s, true
-	m.hear(now)
-	clear(m.unnamed)
-	t.welcome(s)
-	w, err := t.reconcile(s, g.hello)
+	m.session, m.heardThisTerm = s, true
+	m.markHeard(now)
+	clear(m.unreported)
+	t.sendWelcome(s)
+	w, err := t.reconcileLeases(s, g.hello)
 	if err != nil {
 		m.session = nil
 		s.end(err)
@@ -117,33 +117,33 @@ func (t *term) attach(stream SessionStream, g registration) (*session, error) {
 	m.pause, s.slots = w.Pause, w.Slots
 	p.plan.Join(plan.Worker{
 		Name: s.name, Slots: w.Slots, Labels: w.Labels, Kinds: g.hello.Kinds, Keys: g.hello.Keys, Features: s.features,
-		Inactive: s.inactive(), MaxJobs: s.maxJobs(),
+		Inactive: s.inactiveReason(), MaxJobs: s.maxJobs(),
 	})
-	t.notes.poke()
+	t.results.wakeLoop()
 	s.start(stream)
-	t.reports.worker(pb.HappeningKind_HAPPENING_WORKER_CONNECTED, s)
-	t.log.Info("worker connected", "pool", p.name, "worker", s.name, "remote", g.by.Remote, "relayed-by", g.by.RelayedBy,
+	t.reports.addWorkerEvent(pb.HappeningKind_HAPPENING_WORKER_CONNECTED, s)
+	t.log.Info("worker connected", "pool", p.name, "worker", s.name, "remote", g.caller.Remote, "relayed-by", g.caller.RelayedBy,
 		"slots", w.Slots, "running", len(g.hello.Running))
 	return s, nil
 }
 
-// welcome tells the worker who leads, and its timeouts. A worker of a cluster whose state was
+// sendWelcome tells the worker who leads, and its timeouts. A worker of a cluster whose state was
 // restored here knows this cluster by the id of that one, and would refuse another.
-func (t *term) welcome(s *session) {
+func (t *term) sendWelcome(s *session) {
 	node := t.store.Node()
-	s.check(s.out.welcome(&pb.Welcome{
-		Session: s.id, Term: t.number, Leader: node.Name(), Addresses: t.addresses(), ClusterId: cmp.Or(s.by.Cluster, node.ClusterID().Origin()),
-		LeaseTtlMs: s.pool.roster.ttl.Milliseconds(), HeartbeatMs: s.pool.roster.beat.Milliseconds(),
+	s.endOnError(s.out.queueWelcome(&pb.Welcome{
+		Session: s.id, Term: t.number, Leader: node.Name(), Addresses: t.memberAddresses(), ClusterId: cmp.Or(s.caller.Cluster, node.ClusterID().Origin()),
+		LeaseTtlMs: s.pool.roster.ttl.Milliseconds(), HeartbeatMs: s.pool.roster.heartbeatInterval.Milliseconds(),
 		ReconnectMaxMs: t.config.ReconnectMax.Milliseconds(),
 	}))
 }
 
-// reconcile compares what the worker runs with the leases in the state. A lease newer than any
+// reconcileLeases compares what the worker runs with the leases in the state. A lease newer than any
 // that the worker has recorded never arrived, so it is granted again. If that lease is known to
 // have begun, the worker came back with an older copy of its state directory, and the lease is
 // given up. A recorded lease that no longer runs is reported by the worker itself. Builds
 // without a lease must be killed.
-func (t *term) reconcile(s *session, hello *pb.WorkerHello) (w *fsm.Worker, err error) {
+func (t *term) reconcileLeases(s *session, hello *pb.WorkerHello) (w *fsm.Worker, err error) {
 	arrival := Arrival{Holder: &pb.Holder{Pool: s.pool.name, Worker: s.name, KeySha256: s.key[:]}, HighestLease: fsm.LeaseID(hello.HighestLease)}
 	t.store.View(func(st *fsm.State) {
 		arrival.At = st.Now()
@@ -157,18 +157,18 @@ func (t *term) reconcile(s *session, hello *pb.WorkerHello) (w *fsm.Worker, err 
 			held[uint64(j.Lease)] = true
 			runs := slices.ContainsFunc(hello.Running, func(r *pb.RunningAttempt) bool { return r.Lease == uint64(j.Lease) })
 			if runs {
-				t.began(s.member, uint64(j.Lease))
+				t.markBegun(s.worker, uint64(j.Lease))
 			}
 			switch forgotten := !runs && uint64(j.Lease) > hello.HighestLease; {
 			case runs && j.Cancel != nil:
 				s.sendStop(&pb.Stop{Lease: uint64(j.Lease), Reason: pb.StopReason_STOP_CANCELLED, Message: j.Cancel.Reason})
-			case forgotten && (s.member.leases[j.Lease] || j.Lease <= w.Begun || !s.supports(j)):
-				s.member.disown(j.Lease)
+			case forgotten && (s.worker.leases[j.Lease] || j.Lease <= w.Begun || !s.supportsJob(j)):
+				s.worker.abandonLease(j.Lease)
 				arrival.Disowned = append(arrival.Disowned, j.Lease)
 			case forgotten:
-				s.sendGrant(grantOf(j, j.Last(), s.pool, st.CacheScope(j)))
+				s.sendGrant(buildGrant(j, j.Last(), s.pool, st.CacheScope(j)))
 			}
-			s.through = max(s.through, j.Lease)
+			s.lastSentLease = max(s.lastSentLease, j.Lease)
 		}
 		for _, r := range hello.Running {
 			if !held[r.Lease] {
@@ -182,21 +182,21 @@ func (t *term) reconcile(s *session, hello *pb.WorkerHello) (w *fsm.Worker, err 
 	return w, err
 }
 
-// leave ends a session's part in the plan.
-func (t *term) leave(s *session, cause error) {
+// detachSession ends a session's part in the plan.
+func (t *term) detachSession(s *session, cause error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if s.member.session != s {
+	if s.worker.session != s {
 		return // another one has taken its place
 	}
-	s.member.session = nil
+	s.worker.session = nil
 	s.pool.plan.Leave(s.name)
-	t.notes.poke()
+	t.results.wakeLoop()
 	registered := false
 	t.store.View(func(st *fsm.State) { _, registered = st.Worker(s.pool.name, s.name) })
-	if !registered && len(s.member.leases) == 0 {
-		delete(s.pool.roster.members, s.name)
+	if !registered && len(s.worker.leases) == 0 {
+		delete(s.pool.roster.workers, s.name)
 	}
-	t.reports.worker(pb.HappeningKind_HAPPENING_WORKER_DISCONNECTED, s)
-	t.log.Info("worker disconnected", "pool", s.pool.name, "worker", s.name, "leases", len(s.member.leases), "cause", cause)
+	t.reports.addWorkerEvent(pb.HappeningKind_HAPPENING_WORKER_DISCONNECTED, s)
+	t.log.Info("worker disconnected", "pool", s.pool.name, "worker", s.name, "leases", len(s.worker.leases), "cause", cause)
 }

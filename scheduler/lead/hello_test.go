@@ -8,7 +8,7 @@ import (
 )
 
 // The log service ends the logs of leases that a worker lacks, so it must hear of exactly those.
-func TestArrivalNamesWhatAWorkerLacks(t *testing.T) {
+func TestArrivalListsMissingLeases(t *testing.T) {
 	arrivals, config := make(chan Arrival, 3), noExpiry
 	config.Arrived = func(a Arrival) { arrivals <- a }
 	c := newCluster(t, config)

@@ -12,16 +12,16 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// minInstanceKey is the fewest bytes of a worker's instance key.
-const minInstanceKey = 16
+// minInstanceKeyBytes is the fewest bytes of a worker's instance key.
+const minInstanceKeyBytes = 16
 
 var errSuperseded = fmt.Errorf("a newer session of the same worker has replaced this one: %w only if that one ends", ErrInterrupted)
 
 // registration is a worker's request to join its pool.
 type registration struct {
-	hello *pb.WorkerHello
-	key   fsm.Digest
-	by    Caller
+	hello  *pb.WorkerHello
+	key    fsm.Digest
+	caller Caller
 }
 
 // workerName is the name that a worker registers under, one at a time.
@@ -54,35 +54,35 @@ func (t *term) lockName(ctx context.Context, d workerName) (unlock func(), err e
 	}
 }
 
-// displace decides whether a worker may replace a connected worker with its name. The same
+// checkNameConflict decides whether a worker may replace a connected worker with its name. The same
 // process may do so at once. Another process with the same state directory is a restart, unless
 // the old process still answers: then the directory was copied.
-func (t *term) displace(ctx context.Context, g registration) error {
-	rival, _ := t.sessionOf(g.hello.Pool, g.hello.Name)
+func (t *term) checkNameConflict(ctx context.Context, g registration) error {
+	rival, _ := t.findSession(g.hello.Pool, g.hello.Name)
 	switch {
 	case rival == nil:
 		return nil
 	case rival.key != g.key:
-		return conflict("worker %s of pool %s is connected with another instance key (from %s): give this worker another --name, or stop the other one",
-			g.hello.Name, g.hello.Pool, rival.by.Remote)
-	case rival.boot == g.hello.BootId:
+		return conflictError("worker %s of pool %s is connected with another instance key (from %s): give this worker another --name, or stop the other one",
+			g.hello.Name, g.hello.Pool, rival.caller.Remote)
+	case rival.bootID == g.hello.BootId:
 		return nil
-	case rival.answers(ctx, probeTime):
-		return conflict("worker %s of pool %s is already running (from %s) with a copy of this worker's state directory: stop one of them, or give this one a new --state-dir and --name",
-			g.hello.Name, g.hello.Pool, rival.by.Remote)
+	case rival.respondsToProbe(ctx, probeTimeout):
+		return conflictError("worker %s of pool %s is already running (from %s) with a copy of this worker's state directory: stop one of them, or give this one a new --state-dir and --name",
+			g.hello.Name, g.hello.Pool, rival.caller.Remote)
 	}
 	return context.Cause(ctx)
 }
 
-// sessionOf returns a worker's session, or nil and why there is none.
-func (t *term) sessionOf(pool, name string) (_ *session, why string) {
+// findSession returns a worker's session, or nil and why there is none.
+func (t *term) findSession(pool, name string) (_ *session, why string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p, ok := t.pools[pool]
 	if !ok {
 		return nil, fmt.Sprintf("there is no pool %q", pool)
 	}
-	m, ok := p.roster.members[name]
+	m, ok := p.roster.workers[name]
 	if !ok {
 		return nil, fmt.Sprintf("pool %s has no worker %q", pool, name)
 	}
@@ -92,12 +92,12 @@ func (t *term) sessionOf(pool, name string) (_ *session, why string) {
 	return m.session, ""
 }
 
-// register records the worker in the state as it is now. A name goes to another instance key
+// registerWorker records the worker in the state as it is now. A name goes to another instance key
 // only if the old worker has been silent for a time to live and has no leases.
-func (t *term) register(ctx context.Context, g registration) error {
+func (t *term) registerWorker(ctx context.Context, g registration) error {
 	c := &pb.RegisterWorker{
 		Pool: g.hello.Pool, Name: g.hello.Name, KeySha256: g.key[:], Slots: g.hello.Slots,
-		Labels: slices.Clone(g.hello.Labels), Version: g.hello.Version, Capability: g.by.CapabilityID,
+		Labels: slices.Clone(g.hello.Labels), Version: g.hello.Version, Capability: g.caller.CapabilityID,
 	}
 	slices.SortFunc(c.Labels, func(a, b *pb.Label) int { return strings.Compare(a.GetName(), b.GetName()) })
 	var known *fsm.Worker
@@ -105,7 +105,7 @@ func (t *term) register(ctx context.Context, g registration) error {
 	switch {
 	case known == nil:
 	case known.Key != g.key:
-		if err := t.mayReplace(known); err != nil {
+		if err := t.checkKeyReplaceable(known); err != nil {
 			return err
 		}
 		c.Replace = true
@@ -118,10 +118,10 @@ func (t *term) register(ctx context.Context, g registration) error {
 	return err
 }
 
-// turnAway returns the answer to a worker that is refused. The worker may still run builds from
+// fenceRefusedWorker returns the answer to a worker that is refused. The worker may still run builds from
 // before another worker took its name. If their leases are over, the answer makes it kill them,
 // because the jobs may run elsewhere.
-func (t *term) turnAway(ctx context.Context, h *pb.WorkerHello, why error) error {
+func (t *term) fenceRefusedWorker(ctx context.Context, h *pb.WorkerHello, why error) error {
 	refusal, refused := errors.AsType[*fsm.Refusal](why)
 	if !refused || refusal.Kind != fsm.Conflict || len(h.Running) == 0 || t.store.Node().Verify(ctx) != nil {
 		return why
@@ -138,28 +138,28 @@ func (t *term) turnAway(ctx context.Context, h *pb.WorkerHello, why error) error
 	return &fsm.Refusal{Kind: fsm.Fenced, Message: refusal.Message + "; the leases of the builds that it still runs are over"}
 }
 
-// mayReplace returns why the name cannot go to another instance key yet.
-func (t *term) mayReplace(known *fsm.Worker) error {
+// checkKeyReplaceable returns why the name cannot go to another instance key yet.
+func (t *term) checkKeyReplaceable(known *fsm.Worker) error {
 	if known.Leases > 0 {
-		return conflict("worker %s of pool %s is bound to another instance key, which still has leases (%d): give this worker another --name, or wait",
+		return conflictError("worker %s of pool %s is bound to another instance key, which still has leases (%d): give this worker another --name, or wait",
 			known.Name, known.Pool, known.Leases)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p, ok := t.pools[known.Pool]
 	if !ok {
-		return noPool(known.Pool)
+		return poolNotFound(known.Pool)
 	}
 	var heard time.Duration // or the beginning of the term
 	sooner := fmt.Sprintf(", or at once with: weir worker forget %s %s", known.Pool, known.Name)
-	if m, ok := p.roster.members[known.Name]; ok {
+	if m, ok := p.roster.workers[known.Name]; ok {
 		heard = m.lastHeard()
-		if m.awaited(t.elapsed()) { // and is not forgotten meanwhile
+		if m.isAwaited(t.elapsed()) { // and is not forgotten meanwhile
 			sooner = ""
 		}
 	}
 	if wait := heard + p.roster.ttl - t.elapsed(); wait > 0 {
-		return conflict("worker %s of pool %s is bound to another instance key, which may still come back: the name is free in %v%s",
+		return conflictError("worker %s of pool %s is bound to another instance key, which may still come back: the name is free in %v%s",
 			known.Name, known.Pool, (wait + time.Second).Truncate(time.Second), sooner)
 	}
 	return nil
@@ -175,19 +175,19 @@ func (t *term) hasPool(name string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if _, ok := t.pools[name]; !ok {
-		t.tunePool(p)
+		t.applyPoolConfig(p)
 	}
 	return true
 }
 
-func noPool(name string) error {
+func poolNotFound(name string) error {
 	return &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("there is no pool %q: see weir pool list, or make it with weir pool create", name)}
 }
 
-func conflict(format string, args ...any) error {
+func conflictError(format string, args ...any) error {
 	return &fsm.Refusal{Kind: fsm.Conflict, Message: fmt.Sprintf(format, args...)}
 }
 
-func invalid(format string, args ...any) error {
+func invalidError(format string, args ...any) error {
 	return &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf(format, args...)}
 }

@@ -33,7 +33,7 @@ func TestReconnectSupersedes(t *testing.T) {
 
 // The same state directory in another process: a restart when the old process
 // is gone, a copy when it answers.
-func TestSameKeyOtherProcess(t *testing.T) {
+func TestInstanceKeyReusedByAnotherProcess(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	old := c.connect(hello("w", 1))
 	answering := make(chan struct{})
@@ -42,7 +42,7 @@ func TestSameKeyOtherProcess(t *testing.T) {
 		for {
 			select {
 			case m := <-old.down:
-				old.take(m)
+				old.handleMessage(m)
 			case <-old.ctx.Done():
 				return
 			}
@@ -51,7 +51,7 @@ func TestSameKeyOtherProcess(t *testing.T) {
 	h := hello("w", 1)
 	h.BootId = "boot-2"
 	err := c.dial(h, Caller{Remote: "clone"}).awaitEnd()
-	if !is(err, fsm.Conflict) || !strings.Contains(err.Error(), "copy of this worker's state directory") {
+	if !isRefusal(err, fsm.Conflict) || !strings.Contains(err.Error(), "copy of this worker's state directory") {
 		t.Errorf("a clone was told: %v", err)
 	}
 	if old.ctx.Err() != nil {
@@ -67,14 +67,14 @@ func TestSameKeyOtherProcess(t *testing.T) {
 
 // A name belongs to one instance key until that one is silent for a time to live
 // and has no leases.
-func TestOtherKey(t *testing.T) {
-	c := newCluster(t, slower)
+func TestInstanceKeyChangeWaitsForTTL(t *testing.T) {
+	c := newCluster(t, mediumTTL)
 	old := c.connect(hello("w", 1))
 	thief := hello("w", 1)
 	thief.InstanceKey = []byte("quite another instance key")
 	refused := func(want string) {
 		t.Helper()
-		if err := c.dial(thief, Caller{Remote: "thief"}).awaitEnd(); !is(err, fsm.Conflict) || !strings.Contains(err.Error(), want) {
+		if err := c.dial(thief, Caller{Remote: "thief"}).awaitEnd(); !isRefusal(err, fsm.Conflict) || !strings.Contains(err.Error(), want) {
 			t.Errorf("another key was told: %v; want %q", err, want)
 		}
 	}
@@ -88,19 +88,19 @@ func TestOtherKey(t *testing.T) {
 		w := c.dial(thief, Caller{Remote: "thief"})
 		select {
 		case m := <-w.down:
-			w.take(m)
+			w.handleMessage(m)
 			return w.welcome != nil
 		case err := <-w.ended:
 			w.ended <- err
 			return false
 		}
 	})
-	if err := c.dial(hello("w", 1), Caller{}).awaitEnd(); !is(err, fsm.Conflict) {
+	if err := c.dial(hello("w", 1), Caller{}).awaitEnd(); !isRefusal(err, fsm.Conflict) {
 		t.Errorf("the old key was told: %v", err)
 	}
 }
 
-func TestOtherKeyWaitsForLeases(t *testing.T) {
+func TestInstanceKeyChangeWaitsForLeases(t *testing.T) {
 	c := newCluster(t, Config{LeaseTTL: time.Hour, Election: time.Millisecond, ReconnectMax: time.Millisecond})
 	old := c.connect(hello("w", 1))
 	c.submit(&pb.JobSpec{})
@@ -108,13 +108,13 @@ func TestOtherKeyWaitsForLeases(t *testing.T) {
 	old.hangUp()
 	thief := hello("w", 1)
 	thief.InstanceKey = []byte("quite another instance key")
-	if err := c.dial(thief, Caller{}).awaitEnd(); !is(err, fsm.Conflict) || !strings.Contains(err.Error(), "which still has leases (1)") {
+	if err := c.dial(thief, Caller{}).awaitEnd(); !isRefusal(err, fsm.Conflict) || !strings.Contains(err.Error(), "which still has leases (1)") {
 		t.Errorf("another key was told: %v", err)
 	}
 }
 
 // Hellos that can't be served, and what they are told.
-func TestRefusedHello(t *testing.T) {
+func TestHelloRefusals(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	tests := []struct {
 		name   string
@@ -130,26 +130,26 @@ func TestRefusedHello(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			h := hello("w", 1)
 			tt.change(h)
-			if err := c.dial(h, Caller{}).awaitEnd(); !is(err, tt.kind) {
+			if err := c.dial(h, Caller{}).awaitEnd(); !isRefusal(err, tt.kind) {
 				t.Errorf("told: %v", err)
 			}
 		})
 	}
 	w := c.connect(hello("w", 1))
-	w.say(&pb.WorkerMessage{Hello: w.hello})
-	if err := w.awaitEnd(); !is(err, fsm.Invalid) {
+	w.sendToLeader(&pb.WorkerMessage{Hello: w.hello})
+	if err := w.awaitEnd(); !isRefusal(err, fsm.Invalid) {
 		t.Errorf("a second hello: %v", err)
 	}
 }
 
 // What a worker offers may change from one session to the next.
-func TestChangedOffer(t *testing.T) {
+func TestHelloChangesSlotsAndLabels(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	first := c.connect(hello("w", 1))
 	c.submit(&pb.JobSpec{})
 	first.awaitGrant()
 	wide := c.submit(&pb.JobSpec{Slots: 2})
-	first.idle()
+	first.expectNothingSent()
 	h := hello("w", 3)
 	h.HighestLease, h.Running = uint64(c.job(1).Lease), []*pb.RunningAttempt{{Lease: uint64(c.job(1).Lease)}}
 	w := c.connect(h)
@@ -158,11 +158,11 @@ func TestChangedOffer(t *testing.T) {
 	}
 }
 
-func TestForget(t *testing.T) {
+func TestForgetWorker(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 1))
-	c.do(&pb.Command{Op: &pb.Command_ForgetWorker{ForgetWorker: &pb.ForgetWorker{Pool: "p", Name: "w"}}})
-	if err := w.awaitEnd(); !is(err, fsm.Refused) {
+	c.mustPropose(&pb.Command{Op: &pb.Command_ForgetWorker{ForgetWorker: &pb.ForgetWorker{Pool: "p", Name: "w"}}})
+	if err := w.awaitEnd(); !isRefusal(err, fsm.Refused) {
 		t.Errorf("a forgotten worker was told: %v", err)
 	}
 	other := hello("w", 1)
@@ -173,14 +173,14 @@ func TestForget(t *testing.T) {
 func TestPoolDeleted(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 1))
-	c.do(&pb.Command{Op: &pb.Command_DeletePool{DeletePool: &pb.DeletePool{Name: "p"}}})
-	if err := w.awaitEnd(); !is(err, fsm.NotFound) {
+	c.mustPropose(&pb.Command{Op: &pb.Command_DeletePool{DeletePool: &pb.DeletePool{Name: "p"}}})
+	if err := w.awaitEnd(); !isRefusal(err, fsm.NotFound) {
 		t.Errorf("a worker of a deleted pool was told: %v", err)
 	}
 }
 
 func TestWorkersList(t *testing.T) {
-	c := newCluster(t, slower)
+	c := newCluster(t, mediumTTL)
 	c.connectBy(hello("relayed", 2), Caller{RelayedBy: "n2"})
 	draining := hello("draining", 1)
 	draining.Status = &pb.WorkerStatus{Ready: true, Draining: true}
@@ -206,8 +206,8 @@ func TestWorkersList(t *testing.T) {
 
 // A worker that was silent until its name went to another machine is not let in. What it
 // still runs must end all the same: it has been given to others.
-func TestTheDisplacedHearThatTheirLeasesAreOver(t *testing.T) {
-	c := newCluster(t, quick)
+func TestDisplacedWorkerIsFenced(t *testing.T) {
+	c := newCluster(t, shortTTL)
 	old := c.connect(hello("w", 1))
 	c.submit(&pb.JobSpec{})
 	lease := old.awaitGrant().Lease
@@ -220,34 +220,34 @@ func TestTheDisplacedHearThatTheirLeasesAreOver(t *testing.T) {
 		w := c.dial(other, Caller{})
 		select {
 		case m := <-w.down:
-			w.take(m)
-			go w.beat()
+			w.handleMessage(m)
+			go w.sendHeartbeats()
 			return w.welcome != nil
 		case <-w.ctx.Done():
 			return false
 		}
 	})
-	if err := c.dial(back, Caller{}).awaitEnd(); !is(err, fsm.Fenced) || !strings.Contains(err.Error(), "the builds that it still runs are over") {
+	if err := c.dial(back, Caller{}).awaitEnd(); !isRefusal(err, fsm.Fenced) || !strings.Contains(err.Error(), "the builds that it still runs are over") {
 		t.Errorf("the old key, with a build, was told: %v", err)
 	}
-	if err := c.dial(hello("w", 1), Caller{}).awaitEnd(); !is(err, fsm.Conflict) {
+	if err := c.dial(hello("w", 1), Caller{}).awaitEnd(); !isRefusal(err, fsm.Conflict) {
 		t.Errorf("the old key, without a build, was told: %v", err)
 	}
 }
 
 // A worker whose state directory was put back as it had been before a build does not
 // get the same lease again: the build's log and what it did elsewhere are there.
-func TestNoLeaseRunsTwiceAfterAStateDirectoryWasRestored(t *testing.T) {
+func TestLeaseIsNotRegrantedAfterStateDirRestore(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	old := c.dial(hello("w", 1), Caller{})
 	id := c.submit(&pb.JobSpec{})
 	lease := old.awaitGrant().Lease
-	old.say(&pb.WorkerMessage{Started: []uint64{lease}})
+	old.sendToLeader(&pb.WorkerMessage{Started: []uint64{lease}})
 	c.eventually("the leader knows that it runs", func() bool {
 		t := c.term()
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		return t.pools["p"].roster.members["w"].leases[fsm.LeaseID(lease)]
+		return t.pools["p"].roster.workers["w"].leases[fsm.LeaseID(lease)]
 	})
 	old.hangUp()
 	restored := hello("w", 1)

@@ -34,7 +34,7 @@ func TestLifecycle(t *testing.T) {
 			t.Errorf("acknowledgement: %v", a)
 		}
 	}
-	c.awaitSettled(id, pb.OutcomeKind_OUTCOME_SUCCEEDED)
+	c.awaitFinished(id, pb.OutcomeKind_OUTCOME_SUCCEEDED)
 
 	second := c.submit(spec)
 	if g := w.awaitGrant(); g.Job != uint64(second) || !g.Cached {
@@ -43,7 +43,7 @@ func TestLifecycle(t *testing.T) {
 }
 
 // An outcome that no worker can report does not leave the job running for ever.
-func TestOddOutcome(t *testing.T) {
+func TestFinishWithInvalidOutcome(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 1))
 	id := c.submit(&pb.JobSpec{})
@@ -72,7 +72,7 @@ func TestSuggestion(t *testing.T) {
 	}
 	none(false)
 	refused(false)
-	id := c.do(submit(&pb.JobSpec{}, first)).Job
+	id := c.mustPropose(submit(&pb.JobSpec{}, first)).Job
 	release(true)
 	if g := w.awaitGrant(); g.Job != uint64(id) {
 		t.Errorf("grant: %v", g)
@@ -100,17 +100,17 @@ func TestStatus(t *testing.T) {
 	id := c.submit(&pb.JobSpec{})
 	why := func(want string) {
 		t.Helper()
-		w.idle()
+		w.expectNothingSent()
 		if _, why, _, err := c.leader.Explain(id); err != nil || !strings.Contains(why, want) {
 			t.Errorf("why: %q, %v; want %q", why, err, want)
 		}
 	}
 	why("has not reported yet that it is ready")
-	w.say(&pb.WorkerMessage{Status: &pb.WorkerStatus{Why: "the disk is full"}})
+	w.sendToLeader(&pb.WorkerMessage{Status: &pb.WorkerStatus{Why: "the disk is full"}})
 	why("is not ready: the disk is full")
-	w.say(&pb.WorkerMessage{Status: &pb.WorkerStatus{Ready: true, Draining: true}})
+	w.sendToLeader(&pb.WorkerMessage{Status: &pb.WorkerStatus{Ready: true, Draining: true}})
 	why("is draining")
-	w.say(&pb.WorkerMessage{Status: ready()})
+	w.sendToLeader(&pb.WorkerMessage{Status: ready()})
 	if g := w.awaitGrant(); g.Job != uint64(id) {
 		t.Errorf("grant: %v", g)
 	}
@@ -122,17 +122,17 @@ func TestCancel(t *testing.T) {
 	running, queued := c.submit(&pb.JobSpec{}), c.submit(&pb.JobSpec{})
 	g := w.awaitGrant()
 	cancel := func(id fsm.JobID) {
-		c.do(&pb.Command{Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: uint64(id), Reason: "not needed"}}})
+		c.mustPropose(&pb.Command{Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: uint64(id), Reason: "not needed"}}})
 	}
 	cancel(queued)
 	cancel(running)
 	if s := w.awaitStop(); s.Lease != g.Lease || s.Reason != pb.StopReason_STOP_CANCELLED || s.Message != "not needed" {
 		t.Errorf("stop: %v", s)
 	}
-	c.awaitSettled(queued, pb.OutcomeKind_OUTCOME_CANCELLED)
+	c.awaitFinished(queued, pb.OutcomeKind_OUTCOME_CANCELLED)
 	w.finish(g.Lease, pb.OutcomeKind_OUTCOME_CANCELLED)
-	c.awaitSettled(running, pb.OutcomeKind_OUTCOME_CANCELLED)
-	w.idle() // the queued one is not granted
+	c.awaitFinished(running, pb.OutcomeKind_OUTCOME_CANCELLED)
+	w.expectNothingSent() // the queued one is not granted
 }
 
 // Work for several slots and labels goes where it fits.
@@ -147,7 +147,7 @@ func TestNeeds(t *testing.T) {
 		t.Errorf("grant: %v", g)
 	}
 	labelled := c.submit(&pb.JobSpec{Labels: []*pb.Label{{Name: "arch", Value: "arm64"}}})
-	small.idle()
+	small.expectNothingSent()
 	if _, why, _, _ := c.leader.Explain(labelled); !strings.Contains(why, "4 of 4 slots in use") {
 		t.Errorf("why: %q", why)
 	}
@@ -156,7 +156,7 @@ func TestNeeds(t *testing.T) {
 		t.Errorf("grant: %v", g)
 	}
 	nowhere := c.submit(&pb.JobSpec{Labels: []*pb.Label{{Name: "os", Value: "plan9"}}})
-	small.idle()
+	small.expectNothingSent()
 	if _, why, _, _ := c.leader.Explain(nowhere); why != "no connected worker of the pool has label os=plan9" {
 		t.Errorf("why: %q", why)
 	}
@@ -170,7 +170,7 @@ func TestExplain(t *testing.T) {
 		ahead, why, details, err := c.leader.Explain(id)
 		return fmt.Sprintf("%d: %s %v %v", ahead, why, details, err)
 	}
-	c.round()
+	c.awaitLoopRound()
 	if got := explain(next); got != "1: no worker of the pool is connected [] <nil>" {
 		t.Error(got)
 	}
@@ -179,7 +179,7 @@ func TestExplain(t *testing.T) {
 	if got := explain(id); got != "0: attempt 1 runs on worker w [] <nil>" {
 		t.Error(got)
 	}
-	c.do(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{BackoffMs: 3_600_000, MaxBackoffMs: 3_600_000}}}})
+	c.mustPropose(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{BackoffMs: 3_600_000, MaxBackoffMs: 3_600_000}}}})
 	w.finish(g.Lease, pb.OutcomeKind_OUTCOME_WORKER_ERROR)
 	if got := explain(id); !strings.HasPrefix(got, "0: attempt 2 of 3 may start in 59m") && !strings.HasPrefix(got, "0: attempt 2 of 3 may start in 1h") ||
 		!strings.Contains(got, "; attempt 1 on worker w ended: worker error") {
@@ -189,7 +189,7 @@ func TestExplain(t *testing.T) {
 	if got := explain(next); got != "0: the job is over: failed [] <nil>" {
 		t.Error(got)
 	}
-	if _, _, _, err := c.leader.Explain(999); !is(err, fsm.NotFound) {
+	if _, _, _, err := c.leader.Explain(999); !isRefusal(err, fsm.NotFound) {
 		t.Errorf("a job that never was: %v", err)
 	}
 }
@@ -197,7 +197,7 @@ func TestExplain(t *testing.T) {
 // Nobody submits or finishes anything, and still a back-off ends in time.
 func TestBackoffEnds(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	c.do(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{BackoffMs: 300}}}})
+	c.mustPropose(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{BackoffMs: 300}}}})
 	w := c.connect(hello("w", 1))
 	id := c.submit(&pb.JobSpec{})
 	first := w.awaitGrant()
@@ -214,20 +214,20 @@ func TestBackoffEnds(t *testing.T) {
 
 // A pool that is made during a term knows the clients' own limits at once: nothing is
 // granted that the state would refuse.
-func TestANewPoolKnowsTheLimitsOfClients(t *testing.T) {
+func TestNewPoolLoadsClientLimits(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	c.do(&pb.Command{Op: &pb.Command_SetClientLimit{SetClientLimit: &pb.SetClientLimit{Name: "ci", MaxRunning: 1}}})
-	c.do(&pb.Command{Op: &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: "new"}}})
+	c.mustPropose(&pb.Command{Op: &pb.Command_SetClientLimit{SetClientLimit: &pb.SetClientLimit{Name: "ci", MaxRunning: 1}}})
+	c.mustPropose(&pb.Command{Op: &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: "new"}}})
 	var jobs []fsm.JobID
 	for range 2 {
 		cmd := submit(&pb.JobSpec{}, "")
 		cmd.GetSubmitJob().Pool = "new"
-		jobs = append(jobs, c.do(cmd).Job)
+		jobs = append(jobs, c.mustPropose(cmd).Job)
 	}
 	h := hello("w", 2)
 	h.Pool = "new"
 	c.connect(h).awaitGrant()
-	c.round()
+	c.awaitLoopRound()
 	if _, why, _, err := c.leader.Explain(jobs[1]); err != nil || why != "client ci has reached its limit of 1 running job in this pool" {
 		t.Errorf("explained as %q, %v", why, err)
 	}
@@ -238,7 +238,7 @@ func TestANewPoolKnowsTheLimitsOfClients(t *testing.T) {
 func TestLimitsAreLoweredForWaitingJobs(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	limit := func(config *pb.PoolConfig) {
-		c.do(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: config}}})
+		c.mustPropose(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: config}}})
 	}
 	w := c.connect(hello("w", 1))
 	expect := func(timeLimit, logLimit int64) uint64 {

@@ -11,7 +11,7 @@ import (
 
 // A worker gets only jobs of the kinds that its hello names; a job that nobody
 // takes waits and says why.
-func TestAWorkerGetsOnlyTheKindsThatItTakes(t *testing.T) {
+func TestWorkerGetsOnlyAcceptedKinds(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	command := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"true"}}}}
 	boxed := &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: "(from a)"}}}
@@ -41,7 +41,7 @@ func TestAWorkerGetsOnlyTheKindsThatItTakes(t *testing.T) {
 }
 
 // A worker that announces more kinds, or keys, than any needs is refused.
-func TestAWorkerAnnouncesSoMuchAndNoMore(t *testing.T) {
+func TestHelloLimitsKindsAndKeys(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	for what, c2 := range map[string]struct {
 		change func(*pb.WorkerHello)
@@ -53,7 +53,7 @@ func TestAWorkerAnnouncesSoMuchAndNoMore(t *testing.T) {
 	} {
 		h := hello("w", 1)
 		c2.change(h)
-		if err := c.dial(h, Caller{Remote: "test"}).awaitEnd(); !is(err, fsm.Invalid) || !strings.Contains(err.Error(), c2.says) {
+		if err := c.dial(h, Caller{Remote: "test"}).awaitEnd(); !isRefusal(err, fsm.Invalid) || !strings.Contains(err.Error(), c2.says) {
 			t.Errorf("too many %s: %v", what, err)
 		}
 	}

@@ -88,7 +88,7 @@ func New(cfg Config, store *state.Store, logger hclog.Logger, reg prometheus.Reg
 		logger = hclog.NewNullLogger()
 	}
 	l := &Leader{config: cfg.withDefaults(), store: store, log: logger, metrics: newMetrics(reg)}
-	l.metrics.watch(l)
+	l.metrics.registerGauges(l)
 	return l
 }
 
@@ -111,8 +111,8 @@ func (l *Leader) setTerm(t *term) {
 	l.term = t
 }
 
-// current returns the term, or ErrNotLeader.
-func (l *Leader) current() (*term, error) {
+// currentTerm returns the term, or ErrNotLeader.
+func (l *Leader) currentTerm() (*term, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.term == nil || l.term.leadership.Err() != nil {
@@ -124,11 +124,11 @@ func (l *Leader) current() (*term, error) {
 // Serve serves a worker's session until it ends, and returns the reason. hello is the
 // stream's first message, which the caller has received and authorized.
 func (l *Leader) Serve(stream SessionStream, hello *pb.WorkerHello, by Caller) error {
-	t, err := l.current()
+	t, err := l.currentTerm()
 	if err != nil {
 		return err
 	}
-	return t.serve(stream, hello, by)
+	return t.serveSession(stream, hello, by)
 }
 
 // Suggest names the worker that can start a client's new job at once, if there is one and no
@@ -137,11 +137,11 @@ func (l *Leader) Serve(stream SessionStream, hello *pb.WorkerHello, by Caller) e
 // release is called. The caller must call it once the outcome of the submit is known, even if
 // no worker was named.
 func (l *Leader) Suggest(pool, client string, spec *pb.JobSpec) (worker string, renewalTimeoutMs int64, release func(granted bool)) {
-	t, err := l.current()
+	t, err := l.currentTerm()
 	if err != nil {
 		return "", 0, func(bool) {}
 	}
-	return t.suggest(pool, client, spec)
+	return t.suggestWorker(pool, client, spec)
 }
 
 // Workers lists the workers of a pool, or of every pool if it is empty. Only on the leader does
@@ -153,8 +153,8 @@ func (l *Leader) Workers(pool string) []*pb.Worker {
 			list = append(list, fsm.WorkerPB(w))
 		}
 	})
-	if t, err := l.current(); err == nil {
-		t.describe(list)
+	if t, err := l.currentTerm(); err == nil {
+		t.addLiveStatus(list)
 	}
 	return list
 }
@@ -166,8 +166,8 @@ func (l *Leader) Worker(pool, name string) (found *pb.Worker) {
 			found = fsm.WorkerPB(w)
 		}
 	})
-	if t, err := l.current(); err == nil && found != nil {
-		t.describe([]*pb.Worker{found})
+	if t, err := l.currentTerm(); err == nil && found != nil {
+		t.addLiveStatus([]*pb.Worker{found})
 	}
 	return found
 }
@@ -175,27 +175,27 @@ func (l *Leader) Worker(pool, name string) (found *pb.Worker) {
 // Explain says why a job waits, or where it runs, and how many jobs are ahead of
 // it. For an unknown job the error is a *fsm.Refusal.
 func (l *Leader) Explain(id fsm.JobID) (ahead int, why string, details []string, err error) {
-	t, err := l.current()
+	t, err := l.currentTerm()
 	if err != nil {
 		return 0, "", nil, err
 	}
-	return t.explain(id)
+	return t.explainJob(id)
 }
 
 // Why is the first line of Explain for a waiting job, for callers that ask repeatedly.
 // They share one look at the pool's workers, taken at since or later.
 func (l *Leader) Why(id fsm.JobID, since time.Time) (ahead int, why string, err error) {
-	t, err := l.current()
+	t, err := l.currentTerm()
 	if err != nil {
 		return 0, "", err
 	}
-	return t.why(id, since)
+	return t.waitReason(id, since)
 }
 
 // CapabilityRevoked ends the sessions that were opened with a capability, and
 // their leases, at once.
 func (l *Leader) CapabilityRevoked(id string) {
-	if t, err := l.current(); err == nil {
-		t.revoke(id)
+	if t, err := l.currentTerm(); err == nil {
+		t.handleRevocation(id)
 	}
 }

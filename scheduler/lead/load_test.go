@@ -13,12 +13,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// robot is a worker that ends every job at once, and redials when its session
+// instantWorker is a worker that ends every job at once, and redials when its session
 // breaks, as a real one does.
-type robot struct {
-	c       *cluster
-	hello   *pb.WorkerHello
-	restful bool // breaks its session now and then
+type instantWorker struct {
+	c     *cluster
+	hello *pb.WorkerHello
+	flaky bool // breaks its session now and then
 
 	mu       sync.Mutex
 	highest  uint64
@@ -27,7 +27,7 @@ type robot struct {
 	problems []string
 }
 
-func (r *robot) run(ctx context.Context) {
+func (r *instantWorker) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		h := &pb.WorkerHello{
 			Pool: r.hello.Pool, Name: r.hello.Name, InstanceKey: r.hello.InstanceKey, Slots: r.hello.Slots,
@@ -38,10 +38,10 @@ func (r *robot) run(ctx context.Context) {
 		for lease := range r.unacked {
 			h.Running = append(h.Running, &pb.RunningAttempt{Lease: lease})
 		}
-		s := &robotStream{robot: r, up: make(chan *pb.WorkerMessage, 1<<12)}
+		s := &instantWorkerStream{instantWorker: r, up: make(chan *pb.WorkerMessage, 1<<12)}
 		s.ctx, s.cancel = context.WithCancel(ctx)
 		for lease := range r.unacked {
-			s.up <- finished(lease)
+			s.up <- finishedMessage(lease)
 		}
 		r.mu.Unlock()
 		_ = r.c.leader.Serve(s, h, Caller{})
@@ -49,7 +49,7 @@ func (r *robot) run(ctx context.Context) {
 	}
 }
 
-func finished(leases ...uint64) *pb.WorkerMessage {
+func finishedMessage(leases ...uint64) *pb.WorkerMessage {
 	m := &pb.WorkerMessage{}
 	for _, lease := range leases {
 		m.Finished = append(m.Finished, &pb.FinishedAttempt{Lease: lease, Outcome: &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED}})
@@ -57,17 +57,17 @@ func finished(leases ...uint64) *pb.WorkerMessage {
 	return m
 }
 
-type robotStream struct {
-	*robot
+type instantWorkerStream struct {
+	*instantWorker
 	ctx    context.Context
 	cancel context.CancelFunc
 	up     chan *pb.WorkerMessage
 }
 
-func (s *robotStream) Context() context.Context { return s.ctx }
+func (s *instantWorkerStream) Context() context.Context { return s.ctx }
 
-func (s *robotStream) Recv() (*pb.WorkerMessage, error) {
-	if s.restful && rand.IntN(300) == 0 {
+func (s *instantWorkerStream) Recv() (*pb.WorkerMessage, error) {
+	if s.flaky && rand.IntN(300) == 0 {
 		s.cancel()
 	}
 	select {
@@ -78,7 +78,7 @@ func (s *robotStream) Recv() (*pb.WorkerMessage, error) {
 	}
 }
 
-func (s *robotStream) Send(m *pb.NodeMessage) error {
+func (s *instantWorkerStream) Send(m *pb.NodeMessage) error {
 	if s.ctx.Err() != nil {
 		return errHungUp
 	}
@@ -107,25 +107,25 @@ func (s *robotStream) Send(m *pb.NodeMessage) error {
 		s.highest, s.started[g.Lease], s.unacked[g.Lease] = max(s.highest, g.Lease), true, true
 		done = append(done, g.Lease)
 	}
-	s.up <- finished(done...)
+	s.up <- finishedMessage(done...)
 	return nil
 }
 
-func (c *cluster) robots(ctx context.Context, n int, slots uint32, restful bool) (all []*robot, ended *sync.WaitGroup) {
+func (c *cluster) startInstantWorkers(ctx context.Context, n int, slots uint32, restful bool) (all []*instantWorker, ended *sync.WaitGroup) {
 	ended = &sync.WaitGroup{}
 	for i := range n {
-		r := &robot{c: c, hello: hello(fmt.Sprint("w", i), slots), restful: restful, unacked: map[uint64]bool{}, started: map[uint64]bool{}}
+		r := &instantWorker{c: c, hello: hello(fmt.Sprint("w", i), slots), flaky: restful, unacked: map[uint64]bool{}, started: map[uint64]bool{}}
 		all = append(all, r)
 		ended.Go(func() { r.run(ctx) })
 	}
 	c.eventually("all robots are connected", func() bool {
-		return c.term().count("p", 0).connected == len(all)
+		return c.term().countWorkers("p", 0).connected == len(all)
 	})
 	return all, ended
 }
 
-// pump submits jobs, so many at a time, as the API does.
-func (c *cluster) pump(jobs, inFlight int) {
+// submitMany submits jobs, so many at a time, as the API does.
+func (c *cluster) submitMany(jobs, inFlight int) {
 	room := make(chan struct{}, inFlight)
 	settled := c.store.Subscribe("pump", fsm.JobSettled)
 	defer settled.Close()
@@ -163,16 +163,16 @@ func (c *cluster) pump(jobs, inFlight int) {
 func TestLoad(t *testing.T) {
 	c := newCluster(t, Config{LeaseTTL: time.Minute, Election: time.Millisecond, ReconnectMax: time.Millisecond})
 	ctx, cancel := context.WithCancel(t.Context())
-	robots, ended := c.robots(ctx, 6, 4, true)
+	robots, ended := c.startInstantWorkers(ctx, 6, 4, true)
 	const jobs = 3000
-	c.pump(jobs, 100)
+	c.submitMany(jobs, 100)
 	for id := range fsm.JobID(jobs) {
 		if j := c.job(id + 1); len(j.Attempts) != 1 || j.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 			t.Errorf("job %d: %d attempts, %v", j.ID, len(j.Attempts), j.Outcome)
 		}
 	}
 	c.eventually("all slots are free", func() bool {
-		now := c.term().count("p", 0)
+		now := c.term().countWorkers("p", 0)
 		return now.connected == 6 && now.free == 24
 	})
 	cancel()
@@ -188,12 +188,12 @@ func TestLoad(t *testing.T) {
 // node's own rate of commits.
 func BenchmarkLifecycles(b *testing.B) {
 	c := newCluster(b, Config{LeaseTTL: time.Minute, Election: time.Millisecond, ReconnectMax: time.Millisecond})
-	c.do(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{KeepJobs: 10_000_000}}}})
+	c.mustPropose(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{KeepJobs: 10_000_000}}}})
 	ctx, cancel := context.WithCancel(b.Context())
-	_, ended := c.robots(ctx, 16, 128, false)
+	_, ended := c.startInstantWorkers(ctx, 16, 128, false)
 	b.ResetTimer()
 	b.ReportAllocs()
-	c.pump(b.N, 1024)
+	c.submitMany(b.N, 1024)
 	b.StopTimer()
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "jobs/s")
 	cancel()

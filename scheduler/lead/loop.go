@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/plan"
 )
 
-// loop turns what happens into plans, and plans into proposals.
-func (t *term) loop(ctx context.Context) error {
+// runEventLoop turns what happens into plans, and plans into proposals.
+func (t *term) runEventLoop(ctx context.Context) error {
 	var batch batch
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -19,26 +19,26 @@ func (t *term) loop(ctx context.Context) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-t.events.Ready():
-		case <-t.notes.wake:
+		case <-t.results.wake:
 		case <-timer.C:
-			t.upkeep()
+			t.runUpkeep()
 		}
-		t.digest(&batch)
+		t.processBatch(&batch)
 		timer.Reset(t.untilUpkeep())
 	}
 }
 
 // batch holds the work of one round of the loop. Its memory is reused.
 type batch struct {
-	notes  []note
-	events []fsm.Event
-	facts  []fact
-	grants []proposal
+	results  []proposalResult
+	events   []fsm.Event
+	subjects []subject
+	grants   []proposal
 }
 
-// fact is what the state currently says about an event's subject.
-type fact struct {
-	plan.Fact
+// subject is what the state currently says about an event's subject.
+type subject struct {
+	plan.Subject
 	pool   *fsm.Pool
 	worker *fsm.Worker
 
@@ -51,27 +51,27 @@ type proposal struct {
 	plan.Grant
 }
 
-// digest processes everything that has happened and proposes what follows. A note is added
+// processBatch processes everything that has happened and proposes what follows. A note is added
 // after the events of its command. So notes are taken first and processed last: the slot of a
 // new lease is never seen as free in between.
-func (t *term) digest(b *batch) {
+func (t *term) processBatch(b *batch) {
 	begun := time.Now()
-	b.notes = t.notes.take(b.notes)
+	b.results = t.results.takeAll(b.results)
 	var lost bool
 	if b.events, lost = t.events.Take(b.events); lost {
-		t.reload()
+		t.reloadState()
 	}
-	t.look(b)
+	t.loadSubjects(b)
 	t.mu.Lock()
 	for i, e := range b.events {
-		t.happened(e, b.facts[i])
+		t.handleEvent(e, b.subjects[i])
 	}
-	for _, n := range b.notes {
-		t.noted(n)
+	for _, n := range b.results {
+		t.handleProposalResult(n)
 	}
 	b.grants = b.grants[:0]
 	for _, p := range t.pools {
-		for _, g := range p.plan.Take() {
+		for _, g := range p.plan.TakeGrants() {
 			b.grants = append(b.grants, proposal{p, g})
 		}
 	}
@@ -82,20 +82,20 @@ func (t *term) digest(b *batch) {
 	for _, g := range b.grants {
 		t.proposeGrant(g.pool, g.Grant)
 	}
-	clear(b.facts)
+	clear(b.subjects)
 	clear(b.grants)
 }
 
-// look reads the records of the events' subjects from the state.
-func (t *term) look(b *batch) {
-	b.facts = b.facts[:0]
+// loadSubjects reads the records of the events' subjects from the state.
+func (t *term) loadSubjects(b *batch) {
+	b.subjects = b.subjects[:0]
 	if len(b.events) == 0 {
 		return
 	}
 	t.store.View(func(s *fsm.State) {
 		for i := range b.events {
 			e := &b.events[i]
-			f := fact{Fact: plan.FactOf(s, e)}
+			f := subject{Subject: plan.SubjectOf(s, e)}
 			switch e.Kind {
 			case fsm.PoolChanged, fsm.WorkerForgotten:
 				f.pool, _ = s.Pool(e.Pool)
@@ -106,36 +106,36 @@ func (t *term) look(b *batch) {
 					f.cacheScope = s.CacheScope(f.Job)
 				}
 			}
-			b.facts = append(b.facts, f)
+			b.subjects = append(b.subjects, f)
 		}
 	})
 }
 
-// happened processes one event. The lock is held.
-func (t *term) happened(e fsm.Event, f fact) {
+// handleEvent processes one event. The lock is held.
+func (t *term) handleEvent(e fsm.Event, f subject) {
 	switch e.Kind {
 	case fsm.PoolChanged:
 		if f.pool != nil {
-			t.tunePool(f.pool)
+			t.applyPoolConfig(f.pool)
 		}
 		return
 	case fsm.CapabilityRevoked:
-		t.dismiss(e.Capability)
+		t.revokeWorkers(e.Capability)
 		return
 	case fsm.ClientChanged:
 		for _, p := range t.pools {
 			e.Pool = p.name
-			p.plan.Follow(e, f.Fact)
+			p.plan.HandleEvent(e, f.Subject)
 		}
 		return
 	case fsm.ConcurrencyFreed:
-		delete(t.held, e.Lease)
+		delete(t.heldKeys, e.Lease)
 	}
 	p, ok := t.pools[e.Pool]
 	if !ok {
 		return
 	}
-	p.plan.Follow(e, f.Fact)
+	p.plan.HandleEvent(e, f.Subject)
 	switch e.Kind {
 	case fsm.JobBackoff, fsm.JobQueued:
 		if f.Job == nil {
@@ -145,53 +145,53 @@ func (t *term) happened(e fsm.Event, f fact) {
 			t.due = due
 		}
 	case fsm.LeaseGranted:
-		t.granted(p, e, f)
+		t.handleLeaseGranted(p, e, f)
 	case fsm.AttemptEnded:
-		t.ended(p, e, f)
+		t.handleAttemptEnded(p, e, f)
 	case fsm.CancelRequested:
 		p.sendStop(e.Worker, e.Lease, pb.StopReason_STOP_CANCELLED, e.Message)
 	case fsm.JobSettled:
-		t.metrics.over(e.Outcome, e.Worker)
+		t.metrics.observeFinishedJob(e.Outcome, e.Worker)
 	case fsm.WorkerRegistered:
-		p.roster.enlist(e.Worker, t.elapsed(), t.graceOf(p, e.Worker))
+		p.roster.getOrAdd(e.Worker, t.elapsed(), t.initialGrace(p, e.Worker))
 	case fsm.WorkerPaused:
-		p.paused(e.Worker, f.worker)
+		p.handleWorkerPaused(e.Worker, f.worker)
 	case fsm.WorkerForgotten:
-		t.forget(p, e.Worker, f.pool)
+		t.handleWorkerForgotten(p, e.Worker, f.pool)
 	case fsm.PoolDeleted:
-		t.drop(p)
+		t.handlePoolDeleted(p)
 	}
 }
 
-// granted records a new lease and sends it to its worker. If the session breaks before the
+// handleLeaseGranted records a new lease and sends it to its worker. If the session breaks before the
 // lease arrives, the next one sends it again.
-func (t *term) granted(p *pool, e fsm.Event, f fact) {
+func (t *term) handleLeaseGranted(p *pool, e fsm.Event, f subject) {
 	t.metrics.granted.Inc()
-	if !f.Runs() {
+	if !f.IsRunning() {
 		return
 	}
-	m := t.hold(p, e.Lease, f.Job)
+	m := t.trackLease(p, e.Lease, f.Job)
 	if e.Attempt == 1 {
 		t.metrics.waiting.Observe(float64(f.Attempt.Started-f.Job.Submitted) / 1000)
 	}
 	switch {
 	case m.revoked: // while the grant was on its way
-		t.takeBack(e.Lease)
-	case m.session != nil && e.Lease > m.session.through && !m.session.supports(f.Job):
-		m.disown(e.Lease)
+		t.revokeLease(e.Lease)
+	case m.session != nil && e.Lease > m.session.lastSentLease && !m.session.supportsJob(f.Job):
+		m.abandonLease(e.Lease)
 	case m.session != nil:
-		m.session.sendGrant(grantOf(f.Job, f.Attempt, p, f.cacheScope))
+		m.session.sendGrant(buildGrant(f.Job, f.Attempt, p, f.cacheScope))
 	}
 }
 
-// ended records that a lease is over, and tells its worker unless the worker ended it.
-func (t *term) ended(p *pool, e fsm.Event, f fact) {
-	if m, ok := p.roster.members[e.Worker]; ok {
+// handleAttemptEnded records that a lease is over, and tells its worker unless the worker ended it.
+func (t *term) handleAttemptEnded(p *pool, e fsm.Event, f subject) {
+	if m, ok := p.roster.workers[e.Worker]; ok {
 		delete(m.leases, e.Lease)
 	}
 	if f.Attempt != nil {
-		t.holdOn(f.Attempt)
-		t.metrics.ended(f.Attempt)
+		t.trackHeldKey(f.Attempt)
+		t.metrics.observeAttempt(f.Attempt)
 	}
 	switch e.Outcome {
 	case pb.OutcomeKind_OUTCOME_WORKER_LOST, pb.OutcomeKind_OUTCOME_WORKER_REVOKED, pb.OutcomeKind_OUTCOME_EVICTED:
@@ -202,35 +202,35 @@ func (t *term) ended(p *pool, e fsm.Event, f fact) {
 	}
 }
 
-// paused handles an operator's order to pause or resume a worker; w is nil if the worker is
+// handleWorkerPaused handles an operator's order to pause or resume a worker; w is nil if the worker is
 // gone.
-func (p *pool) paused(name string, w *fsm.Worker) {
-	if m, ok := p.roster.members[name]; ok && w != nil {
+func (p *pool) handleWorkerPaused(name string, w *fsm.Worker) {
+	if m, ok := p.roster.workers[name]; ok && w != nil {
 		m.pause = w.Pause
-		p.activate(m)
+		p.syncInactive(m)
 	}
 }
 
-// forget handles an operator's order to forget a worker or to delete its pool; there is nil if
+// handleWorkerForgotten handles an operator's order to forget a worker or to delete its pool; there is nil if
 // the pool is gone.
-func (t *term) forget(p *pool, name string, there *fsm.Pool) {
-	m, ok := p.roster.members[name]
+func (t *term) handleWorkerForgotten(p *pool, name string, current *fsm.Pool) {
+	m, ok := p.roster.workers[name]
 	switch {
 	case !ok:
 	case m.session == nil:
-		delete(p.roster.members, name)
-	case there == nil:
-		m.session.end(noPool(p.name))
+		delete(p.roster.workers, name)
+	case current == nil:
+		m.session.end(poolNotFound(p.name))
 	default:
 		m.session.end(&fsm.Refusal{Kind: fsm.Refused, Message: "the worker was forgotten by an operator; it may register again"})
 	}
 }
 
-// drop handles the deletion of a pool.
-func (t *term) drop(p *pool) {
-	for _, m := range p.roster.members {
+// handlePoolDeleted handles the deletion of a pool.
+func (t *term) handlePoolDeleted(p *pool) {
+	for _, m := range p.roster.workers {
 		if m.session != nil {
-			m.session.end(noPool(p.name))
+			m.session.end(poolNotFound(p.name))
 		}
 	}
 	delete(t.pools, p.name)
@@ -238,7 +238,7 @@ func (t *term) drop(p *pool) {
 
 // sendStop tells a worker, if it is connected, to end an attempt.
 func (p *pool) sendStop(worker string, lease fsm.LeaseID, why pb.StopReason, message string) {
-	if m, ok := p.roster.members[worker]; ok && m.session != nil {
+	if m, ok := p.roster.workers[worker]; ok && m.session != nil {
 		m.session.sendStop(&pb.Stop{Lease: uint64(lease), Reason: why, Message: message})
 	}
 }

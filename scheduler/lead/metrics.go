@@ -11,26 +11,26 @@ import (
 type metrics struct {
 	registry prometheus.Registerer
 
-	terms     prometheus.Counter
-	granted   prometheus.Counter
-	refused   prometheus.Counter
-	waiting   prometheus.Histogram
-	attempts  *prometheus.CounterVec
-	durations *prometheus.HistogramVec
-	settled   *prometheus.CounterVec
-	expired   prometheus.Counter
-	suspected prometheus.Counter
-	sessions  *prometheus.CounterVec
-	plan      prometheus.Histogram
-	trimmed   prometheus.Counter
-	unwanted  prometheus.Counter
-	outcomes  map[pb.OutcomeKind]outcomeMetrics // of the vectors above
+	terms            prometheus.Counter
+	granted          prometheus.Counter
+	refused          prometheus.Counter
+	waiting          prometheus.Histogram
+	attempts         *prometheus.CounterVec
+	durations        *prometheus.HistogramVec
+	finished         *prometheus.CounterVec
+	expired          prometheus.Counter
+	suspected        prometheus.Counter
+	sessions         *prometheus.CounterVec
+	plan             prometheus.Histogram
+	trimmed          prometheus.Counter
+	cancelledWaiting prometheus.Counter
+	outcomes         map[pb.OutcomeKind]outcomeMetrics // of the vectors above
 }
 
 // outcomeMetrics is what is counted for one kind of outcome.
 type outcomeMetrics struct {
-	attempts, settled prometheus.Counter
-	durations         prometheus.Observer
+	attempts, finished prometheus.Counter
+	durations          prometheus.Observer
 }
 
 // newMetrics makes the metrics, and registers them unless reg is nil.
@@ -39,14 +39,14 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		return prometheus.NewCounter(prometheus.CounterOpts{Name: "weir_" + name, Help: help})
 	}
 	m := &metrics{
-		registry:  reg,
-		terms:     counter("leader_terms_total", "Terms in which this node began its work as the leader."),
-		granted:   counter("leases_granted_total", "Leases granted while this node was the leader."),
-		refused:   counter("grants_refused_total", "Grants that the leader proposed and the state refused."),
-		expired:   counter("leases_expired_total", "Leases that expired because the worker was silent or its capability was revoked."),
-		suspected: counter("leader_suspicions_total", "Times this leader suspected that it was cut off itself, because many workers fell silent at once."),
-		unwanted:  counter("jobs_cancelled_waiting_total", "Jobs that were cancelled before a worker got them."),
-		trimmed:   counter("jobs_trimmed_total", "Finished jobs that were removed because the pool keeps no more."),
+		registry:         reg,
+		terms:            counter("leader_terms_total", "Terms in which this node began its work as the leader."),
+		granted:          counter("leases_granted_total", "Leases granted while this node was the leader."),
+		refused:          counter("grants_refused_total", "Grants that the leader proposed and the state refused."),
+		expired:          counter("leases_expired_total", "Leases that expired because the worker was silent or its capability was revoked."),
+		suspected:        counter("leader_suspicions_total", "Times this leader suspected that it was cut off itself, because many workers fell silent at once."),
+		cancelledWaiting: counter("jobs_cancelled_waiting_total", "Jobs that were cancelled before a worker got them."),
+		trimmed:          counter("jobs_trimmed_total", "Finished jobs that were removed because the pool keeps no more."),
 		waiting: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "weir_job_wait_seconds", Help: "Time from submitting a job to its first lease.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 4, 12),
@@ -59,21 +59,21 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			Name: "weir_worker_sessions_total", Help: "Attempts of workers to connect, by result.",
 		}, []string{"result"}),
 	}
-	m.countOutcomes()
+	m.initOutcomeMetrics()
 	if reg != nil {
-		reg.MustRegister(m.terms, m.granted, m.refused, m.expired, m.suspected, m.trimmed, m.unwanted, m.waiting, m.plan,
-			m.attempts, m.settled, m.durations, m.sessions)
+		reg.MustRegister(m.terms, m.granted, m.refused, m.expired, m.suspected, m.trimmed, m.cancelledWaiting, m.waiting, m.plan,
+			m.attempts, m.finished, m.durations, m.sessions)
 	}
 	return m
 }
 
-// countOutcomes makes what is counted for each kind of outcome.
-func (m *metrics) countOutcomes() {
+// initOutcomeMetrics makes what is counted for each kind of outcome.
+func (m *metrics) initOutcomeMetrics() {
 	labels := []string{"outcome"}
 	m.attempts = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "weir_attempts_total", Help: "Finished attempts, by outcome.",
 	}, labels)
-	m.settled = prometheus.NewCounterVec(prometheus.CounterOpts{
+	m.finished = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "weir_jobs_settled_total", Help: "Finished jobs, by outcome.",
 	}, labels)
 	m.durations = prometheus.NewHistogramVec(prometheus.HistogramOpts{
@@ -85,23 +85,23 @@ func (m *metrics) countOutcomes() {
 		k := pb.OutcomeKind(kind)
 		name := fsm.OutcomeName(k)
 		m.outcomes[k] = outcomeMetrics{
-			attempts: m.attempts.WithLabelValues(name), settled: m.settled.WithLabelValues(name),
+			attempts: m.attempts.WithLabelValues(name), finished: m.finished.WithLabelValues(name),
 			durations: m.durations.WithLabelValues(name),
 		}
 	}
 }
 
-// ended counts an attempt that is over.
-func (m *metrics) ended(a *fsm.Attempt) {
+// observeAttempt counts an attempt that is over.
+func (m *metrics) observeAttempt(a *fsm.Attempt) {
 	o := m.outcomes[a.Outcome.GetKind()]
 	o.attempts.Inc()
 	o.durations.Observe(float64(a.Ended-a.Started) / 1000)
 }
 
-// over counts a job that is over, and that a worker had, if it is named.
-func (m *metrics) over(kind pb.OutcomeKind, worker string) {
-	m.outcomes[kind].settled.Inc()
+// observeFinishedJob counts a job that is over, and that a worker had, if it is named.
+func (m *metrics) observeFinishedJob(kind pb.OutcomeKind, worker string) {
+	m.outcomes[kind].finished.Inc()
 	if kind == pb.OutcomeKind_OUTCOME_CANCELLED && worker == "" {
-		m.unwanted.Inc()
+		m.cancelledWaiting.Inc()
 	}
 }

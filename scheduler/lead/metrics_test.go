@@ -14,17 +14,17 @@ import (
 
 // What an operator sees of one job that is done and one that waits.
 func TestMetrics(t *testing.T) {
-	c, reg := measured(t, noExpiry)
+	c, reg := newClusterWithMetrics(t, noExpiry)
 	w := c.connect(hello("w", 2))
 	c.submit(&pb.JobSpec{})
 	w.finish(w.awaitGrant().Lease, pb.OutcomeKind_OUTCOME_FAILED)
 	c.submit(&pb.JobSpec{Slots: 3})
 	unwanted := c.submit(&pb.JobSpec{Slots: 3, Urgent: true})
 	c.submit(&pb.JobSpec{Slots: 3, Urgent: true})
-	c.do(&pb.Command{Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: uint64(unwanted)}}})
-	c.do(&pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{Pool: "p", Names: []string{"later"}, Create: true}}})
+	c.mustPropose(&pb.Command{Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: uint64(unwanted)}}})
+	c.mustPropose(&pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{Pool: "p", Names: []string{"later"}, Create: true}}})
 	w.sync()
-	got := gather(t, reg)
+	got := gatherMetrics(t, reg)
 	for name, want := range map[string]float64{
 		"weir_leader_terms_total": 1, "weir_leases_granted_total": 1, "weir_grants_refused_total": 0,
 		"weir_attempts_total failed": 1, "weir_attempts_total succeeded": 0, "weir_jobs_settled_total failed": 1,
@@ -39,8 +39,8 @@ func TestMetrics(t *testing.T) {
 	}
 }
 
-// measured is a cluster whose leader has metrics.
-func measured(t *testing.T, cfg Config) (*cluster, *prometheus.Registry) {
+// newClusterWithMetrics is a cluster whose leader has metrics.
+func newClusterWithMetrics(t *testing.T, cfg Config) (*cluster, *prometheus.Registry) {
 	t.Helper()
 	reg := prometheus.NewRegistry()
 	c := &cluster{t: t, store: statetest.Start(t, nil)}
@@ -53,18 +53,18 @@ func measured(t *testing.T, cfg Config) (*cluster, *prometheus.Registry) {
 
 // A worker that goes without a word is lost, and its leases are; one that an operator
 // has paused may go, and a job that he has taken off its worker was not lost.
-func TestWhatIsLost(t *testing.T) {
-	c, reg := measured(t, quick)
+func TestMetricsCountLostWorkersAndLeases(t *testing.T) {
+	c, reg := newClusterWithMetrics(t, shortTTL)
 	w := c.connect(hello("w", 1))
 	c.submit(&pb.JobSpec{})
 	lease := fsm.LeaseID(w.awaitGrant().Lease)
-	c.pause("w", "new disk")
-	c.do(expireLease(lease, pb.OutcomeKind_OUTCOME_EVICTED, "new disk"))
+	c.pauseWorker("w", "new disk")
+	c.mustPropose(expireLeaseCommand(lease, pb.OutcomeKind_OUTCOME_EVICTED, "new disk"))
 	w.awaitStop()
 	expect := func(what string, want map[string]float64) {
 		t.Helper()
 		c.eventually(what, func() bool {
-			got := gather(t, reg)
+			got := gatherMetrics(t, reg)
 			for name, value := range want {
 				if got[name] != value {
 					return false
@@ -84,31 +84,31 @@ func TestWhatIsLost(t *testing.T) {
 }
 
 // Only the leader reports pools: sums over the nodes are right.
-func TestPoolsAreReportedOnce(t *testing.T) {
+func TestMetricsReportPoolsOnLeaderOnly(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	c := &cluster{t: t, store: statetest.Start(t, nil)}
-	c.leader = New(quick, c.store, hclog.NewNullLogger(), reg)
+	c.leader = New(shortTTL, c.store, hclog.NewNullLogger(), reg)
 	c.makePool()
 	c.submit(&pb.JobSpec{})
-	if n, ok := gather(t, reg)["weir_jobs_queued p"]; ok {
+	if n, ok := gatherMetrics(t, reg)["weir_jobs_queued p"]; ok {
 		t.Errorf("a node that does not lead reports %v jobs queued", n)
 	}
 }
 
-func TestFewClientsHaveTheirOwnFigure(t *testing.T) {
+func TestMetricsLimitNamedClients(t *testing.T) {
 	var all []clientJobs
 	for n := range 50 {
 		all = append(all, clientJobs{fmt.Sprint("c", n), n + 1})
 	}
-	shown := mostWaiting(all)
-	if len(shown) != shownClients+1 || shown[0].client != "c49" || shown[shownClients] != (clientJobs{otherClients, 30 * 31 / 2}) {
+	shown := topWaitingClients(all)
+	if len(shown) != maxShownClients+1 || shown[0].client != "c49" || shown[maxShownClients] != (clientJobs{otherClients, 30 * 31 / 2}) {
 		t.Errorf("shown are %v", shown)
 	}
 }
 
-// gather returns the values of counters and gauges and the counts of histograms,
+// gatherMetrics returns the values of counters and gauges and the counts of histograms,
 // by name and label values.
-func gather(t *testing.T, reg *prometheus.Registry) map[string]float64 {
+func gatherMetrics(t *testing.T, reg *prometheus.Registry) map[string]float64 {
 	t.Helper()
 	families, err := reg.Gather()
 	if err != nil {

@@ -7,45 +7,45 @@ import (
 	"github.com/weirbuild/weir/scheduler/plan"
 )
 
-// note tells the loop the outcome of a proposal: a grant, a submit with a suggestion, a Tick,
+// proposalResult tells the loop the outcome of a proposal: a grant, a submit with a suggestion, a Tick,
 // the end of a dismissed worker's lease, or a record of begun leases.
-type note struct {
-	pool       *pool
-	job        fsm.JobID
-	worker     string
-	err        error
-	suggestion *plan.Suggestion
-	ticked     bool
-	kept       fsm.LeaseID   // that could not be taken back
-	begun      []fsm.LeaseID // that could not be noted
+type proposalResult struct {
+	pool            *pool
+	job             fsm.JobID
+	worker          string
+	err             error
+	suggestion      *plan.Suggestion
+	ticked          bool
+	revokeFailed    fsm.LeaseID   // that could not be taken back
+	noteBegunFailed []fsm.LeaseID // that could not be noted
 }
 
-// notes is a queue into the loop from the goroutine that commits.
-type notes struct {
+// resultQueue is a queue into the loop from the goroutine that commits.
+type resultQueue struct {
 	wake chan struct{}
 
 	mu   sync.Mutex
-	list []note
+	list []proposalResult
 }
 
-func newNotes() notes { return notes{wake: make(chan struct{}, 1)} }
+func newResultQueue() resultQueue { return resultQueue{wake: make(chan struct{}, 1)} }
 
-func (n *notes) add(one note) {
+func (n *resultQueue) add(one proposalResult) {
 	n.mu.Lock()
 	n.list = append(n.list, one)
 	n.mu.Unlock()
-	n.poke()
+	n.wakeLoop()
 }
 
-func (n *notes) poke() {
+func (n *resultQueue) wakeLoop() {
 	select {
 	case n.wake <- struct{}{}:
 	default:
 	}
 }
 
-// take swaps the queue with an empty slice.
-func (n *notes) take(empty []note) []note {
+// takeAll swaps the queue with an empty slice.
+func (n *resultQueue) takeAll(empty []proposalResult) []proposalResult {
 	clear(empty)
 	n.mu.Lock()
 	defer n.mu.Unlock()

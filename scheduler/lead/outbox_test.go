@@ -20,22 +20,22 @@ func TestOutboxSharesMessages(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	put(o.welcome(&pb.Welcome{Session: "s"}))
-	put(o.probe(7)) // another worker of that name has come
+	put(o.queueWelcome(&pb.Welcome{Session: "s"}))
+	put(o.queueProbe(7)) // another worker of that name has come
 	for i := range uint64(3) {
-		put(o.grant(&pb.Grant{Lease: i}))
-		put(o.stop(&pb.Stop{Lease: i}))
-		put(o.finishAck(&pb.FinishAck{Lease: i}))
-		put(o.heartbeat(&pb.HeartbeatAck{Seq: i}))
+		put(o.queueGrant(&pb.Grant{Lease: i}))
+		put(o.queueStop(&pb.Stop{Lease: i}))
+		put(o.queueFinishAck(&pb.FinishAck{Lease: i}))
+		put(o.queueHeartbeatAck(&pb.HeartbeatAck{Seq: i}))
 	}
 	<-o.wake
-	if m := o.take(); m.Welcome.GetSession() != "s" || len(m.Grants) != 0 {
+	if m := o.nextMessage(); m.Welcome.GetSession() != "s" || len(m.Grants) != 0 {
 		t.Errorf("the welcome is not alone and first: %v", m)
 	}
-	if m := o.take(); m.Probe.GetNonce() != 7 || len(m.Grants) != 0 {
+	if m := o.nextMessage(); m.Probe.GetNonce() != 7 || len(m.Grants) != 0 {
 		t.Errorf("the probe is not alone and second: %v", m)
 	}
-	m := o.take()
+	m := o.nextMessage()
 	if len(m.Grants) != 3 || len(m.Stops) != 3 || len(m.FinishAcks) != 3 || m.HeartbeatAck.GetSeq() != 2 {
 		t.Errorf("not in one message: %v", m)
 	}
@@ -44,7 +44,7 @@ func TestOutboxSharesMessages(t *testing.T) {
 			t.Errorf("grants are out of order: %v", m.Grants)
 		}
 	}
-	if m := o.take(); m != nil {
+	if m := o.nextMessage(); m != nil {
 		t.Errorf("sent again: %v", m)
 	}
 }
@@ -57,10 +57,10 @@ func TestOutboxBoundsMessages(t *testing.T) {
 	o := newOutbox()
 	for i := range uint64(n) {
 		for _, err := range []error{
-			o.grant(&pb.Grant{Lease: i, Spec: spec[:i%2*fsm.MaxSpecBytes], Sealed: sealed}),
-			o.stop(&pb.Stop{Lease: i, Message: long}),
-			o.finishAck(&pb.FinishAck{Lease: i, Outcome: &pb.Outcome{Message: long, Output: strings.Repeat("y", fsm.MaxOutputLen)}}),
-			o.prunedAck([]*pb.PrunedHint{{Lease: i, Hint: long[:fsm.MaxHintLen]}}),
+			o.queueGrant(&pb.Grant{Lease: i, Spec: spec[:i%2*fsm.MaxSpecBytes], Sealed: sealed}),
+			o.queueStop(&pb.Stop{Lease: i, Message: long}),
+			o.queueFinishAck(&pb.FinishAck{Lease: i, Outcome: &pb.Outcome{Message: long, Output: strings.Repeat("y", fsm.MaxOutputLen)}}),
+			o.queuePrunedAck([]*pb.PrunedHint{{Lease: i, Hint: long[:fsm.MaxHintLen]}}),
 		} {
 			if err != nil {
 				t.Fatal(err)
@@ -68,7 +68,7 @@ func TestOutboxBoundsMessages(t *testing.T) {
 		}
 	}
 	var grants, stops, acks, pruned []uint64
-	for m := o.take(); m != nil; m = o.take() {
+	for m := o.nextMessage(); m != nil; m = o.nextMessage() {
 		if size := proto.Size(m); size > 2<<20 {
 			t.Errorf("a message of %d bytes", size)
 		}
@@ -92,10 +92,10 @@ func appendLeases[T interface{ GetLease() uint64 }](all []uint64, items []T) []u
 func TestOutboxOverflows(t *testing.T) {
 	o := newOutbox()
 	var err error
-	for i := 0; err == nil && i < 2*maxOutItems; i++ {
-		err = o.finishAck(&pb.FinishAck{})
+	for i := 0; err == nil && i < 2*maxOutboxItems; i++ {
+		err = o.queueFinishAck(&pb.FinishAck{})
 	}
-	if !errors.Is(err, errSlow) {
+	if !errors.Is(err, errSlowWorker) {
 		t.Errorf("a worker that reads nothing: %v", err)
 	}
 }
@@ -126,18 +126,18 @@ func TestSpecLimits(t *testing.T) {
 // Where the leader is now is the last thing that a worker hears.
 func TestOutboxRedirectsLast(t *testing.T) {
 	o := newOutbox()
-	for _, put := range []error{o.redirect(&pb.Redirect{Leader: "n2:7000"}), o.grant(&pb.Grant{Lease: 1}), o.finishAck(&pb.FinishAck{Lease: 2})} {
+	for _, put := range []error{o.queueRedirect(&pb.Redirect{Leader: "n2:7000"}), o.queueGrant(&pb.Grant{Lease: 1}), o.queueFinishAck(&pb.FinishAck{Lease: 2})} {
 		if put != nil {
 			t.Fatal(put)
 		}
 	}
-	if m := o.take(); m.Redirect != nil || len(m.Grants) != 1 || len(m.FinishAcks) != 1 {
+	if m := o.nextMessage(); m.Redirect != nil || len(m.Grants) != 1 || len(m.FinishAcks) != 1 {
 		t.Errorf("first: %v", m)
 	}
-	if m := o.take(); m.GetRedirect().GetLeader() != "n2:7000" {
+	if m := o.nextMessage(); m.GetRedirect().GetLeader() != "n2:7000" {
 		t.Errorf("then: %v", m)
 	}
-	if m := o.take(); m != nil {
+	if m := o.nextMessage(); m != nil {
 		t.Errorf("at last: %v", m)
 	}
 }

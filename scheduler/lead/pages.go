@@ -11,22 +11,22 @@ import (
 )
 
 const (
-	pageTime     = 8 * time.Second // for a worker's answer; Prometheus waits 10 s
-	maxPages     = 16              // asked of one worker and not answered
-	maxPageBytes = 1 << 20         // packed
+	pageTimeout     = 8 * time.Second // for a worker's answer; Prometheus waits 10 s
+	maxPendingPages = 16              // asked of one worker and not answered
+	maxPageBytes    = 1 << 20         // packed
 )
 
-// pages are the requests for a worker's metrics that have no answer yet.
-type pages struct {
+// pageRequests are the requests for a worker's metrics that have no answer yet.
+type pageRequests struct {
 	mu      sync.Mutex
 	nonce   uint64
 	waiting map[uint64]chan *pb.Page
 }
 
-func (p *pages) ask() (nonce uint64, answer <-chan *pb.Page, ok bool) {
+func (p *pageRequests) startRequest() (nonce uint64, answer <-chan *pb.Page, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.waiting) >= maxPages {
+	if len(p.waiting) >= maxPendingPages {
 		return 0, nil, false
 	}
 	if p.waiting == nil {
@@ -38,14 +38,14 @@ func (p *pages) ask() (nonce uint64, answer <-chan *pb.Page, ok bool) {
 	return p.nonce, c, true
 }
 
-func (p *pages) forget(nonce uint64) {
+func (p *pageRequests) cancelRequest(nonce uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.waiting, nonce)
 }
 
-// answer passes a page to its caller, or drops it if nobody waits for it any more.
-func (p *pages) answer(page *pb.Page) {
+// deliverPage passes a page to its caller, or drops it if nobody waits for it any more.
+func (p *pageRequests) deliverPage(page *pb.Page) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c, ok := p.waiting[page.Nonce]; ok {
@@ -56,21 +56,21 @@ func (p *pages) answer(page *pb.Page) {
 
 // Page fetches a page of metrics, gzipped, from a worker over its session.
 func (l *Leader) Page(ctx context.Context, poolName, worker, page string) ([]byte, error) {
-	t, err := l.current()
+	t, err := l.currentTerm()
 	if err != nil {
 		return nil, err
 	}
-	s, why := t.sessionOf(poolName, worker)
+	s, why := t.findSession(poolName, worker)
 	if s == nil {
 		return nil, &fsm.Refusal{Kind: fsm.NotFound, Message: why}
 	}
-	nonce, answer, ok := s.pages.ask()
+	nonce, answer, ok := s.pages.startRequest()
 	if !ok {
-		return nil, &fsm.Refusal{Kind: fsm.Full, Message: fmt.Sprintf("worker %s of pool %s has not answered %d requests for metrics: scrape it less often", worker, poolName, maxPages)}
+		return nil, &fsm.Refusal{Kind: fsm.Full, Message: fmt.Sprintf("worker %s of pool %s has not answered %d requests for metrics: scrape it less often", worker, poolName, maxPendingPages)}
 	}
-	defer s.pages.forget(nonce)
-	s.check(s.out.page(&pb.PageRequest{Nonce: nonce, Name: page}))
-	timer := time.NewTimer(pageTime)
+	defer s.pages.cancelRequest(nonce)
+	s.endOnError(s.out.queuePageRequest(&pb.PageRequest{Nonce: nonce, Name: page}))
+	timer := time.NewTimer(pageTimeout)
 	defer timer.Stop()
 	select {
 	case p := <-answer:
@@ -82,7 +82,7 @@ func (l *Leader) Page(ctx context.Context, poolName, worker, page string) ([]byt
 		}
 		return p.Gzip, nil
 	case <-timer.C:
-		return nil, fmt.Errorf("worker %s of pool %s did not send page %s within %v", worker, poolName, page, pageTime)
+		return nil, fmt.Errorf("worker %s of pool %s did not send page %s within %v", worker, poolName, page, pageTimeout)
 	case <-s.ctx.Done():
 		return nil, fmt.Errorf("the session of worker %s of pool %s ended: %w", worker, poolName, context.Cause(s.ctx))
 	case <-ctx.Done():

@@ -7,34 +7,34 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func (c *cluster) pause(worker, why string) {
+func (c *cluster) pauseWorker(worker, why string) {
 	c.t.Helper()
-	c.do(&pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{Pool: "p", Names: []string{worker}, Reason: why}}})
+	c.mustPropose(&pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{Pool: "p", Names: []string{worker}, Reason: why}}})
 }
 
-func (c *cluster) resume(worker string) {
+func (c *cluster) resumeWorker(worker string) {
 	c.t.Helper()
-	c.do(&pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{Pool: "p", Names: []string{worker}, Resume: true}}})
+	c.mustPropose(&pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{Pool: "p", Names: []string{worker}, Resume: true}}})
 }
 
 func (c *cluster) pausePool(resume bool) {
 	c.t.Helper()
-	c.do(&pb.Command{Op: &pb.Command_PausePool{PausePool: &pb.PausePool{Name: "p", Resume: resume, Reason: "moving house"}}})
-	c.round()
+	c.mustPropose(&pb.Command{Op: &pb.Command_PausePool{PausePool: &pb.PausePool{Name: "p", Resume: resume, Reason: "moving house"}}})
+	c.awaitLoopRound()
 }
 
 // A worker that an operator has paused goes on with what it runs, and gets nothing
 // new: not when it connects again, and not from the next leader.
-func TestAPausedWorkerStaysPaused(t *testing.T) {
+func TestPausedWorkerStaysPaused(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 2))
 	runs := c.submit(&pb.JobSpec{})
 	g := w.awaitGrant()
-	c.pause("w", "new disk")
+	c.pauseWorker("w", "new disk")
 	waits := c.submit(&pb.JobSpec{})
 	idle := func(w *worker, when string) {
 		t.Helper()
-		c.round()
+		c.awaitLoopRound()
 		if worker, _, release := c.leader.Suggest("p", "ci", &pb.JobSpec{}); worker != "" {
 			t.Errorf("%s: a job would ride to %q", when, worker)
 		} else {
@@ -52,7 +52,7 @@ func TestAPausedWorkerStaysPaused(t *testing.T) {
 	}
 	idle(w, "after the order")
 	w.finish(g.Lease, pb.OutcomeKind_OUTCOME_SUCCEEDED)
-	c.awaitSettled(runs, pb.OutcomeKind_OUTCOME_SUCCEEDED)
+	c.awaitFinished(runs, pb.OutcomeKind_OUTCOME_SUCCEEDED)
 	idle(w, "when it has nothing to do")
 	w.hangUp()
 	w = c.connect(hello("w", 2))
@@ -62,14 +62,14 @@ func TestAPausedWorkerStaysPaused(t *testing.T) {
 	c.becomeLeader()
 	w = c.connect(hello("w", 2))
 	idle(w, "under the next leader")
-	c.resume("w")
+	c.resumeWorker("w")
 	if g := w.awaitGrant(); g.Job != uint64(waits) {
 		t.Errorf("granted job %d, want %d", g.Job, waits)
 	}
 }
 
 // Of a paused pool nothing starts, on whatever worker; jobs are accepted.
-func TestAPausedPoolStartsNothing(t *testing.T) {
+func TestPausedPoolStartsNothing(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	c.pausePool(false)
 	w := c.connect(hello("w", 2))
@@ -77,7 +77,7 @@ func TestAPausedPoolStartsNothing(t *testing.T) {
 	for range 2 {
 		jobs = append(jobs, c.submit(&pb.JobSpec{}))
 	}
-	c.round()
+	c.awaitLoopRound()
 	if _, why, _, err := c.leader.Explain(jobs[0]); err != nil || why != "its pool is paused by an operator: moving house" {
 		t.Errorf("explained as %q, %v", why, err)
 	}
@@ -94,13 +94,13 @@ func TestAPausedPoolStartsNothing(t *testing.T) {
 
 // A job that is taken off its worker starts elsewhere, and the worker is told to
 // kill it.
-func TestAnEvictedJobStartsElsewhere(t *testing.T) {
+func TestEvictedJobStartsElsewhere(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 1))
 	id := c.submit(&pb.JobSpec{})
 	g := w.awaitGrant()
-	c.pause("w", "")
-	c.do(expireLease(fsm.LeaseID(g.Lease), pb.OutcomeKind_OUTCOME_EVICTED, "new disk"))
+	c.pauseWorker("w", "")
+	c.mustPropose(expireLeaseCommand(fsm.LeaseID(g.Lease), pb.OutcomeKind_OUTCOME_EVICTED, "new disk"))
 	if stop := w.awaitStop(); stop.Lease != g.Lease || stop.Reason != pb.StopReason_STOP_FENCED {
 		t.Errorf("the worker was told %v", stop)
 	}

@@ -11,66 +11,66 @@ import (
 
 // pool is the leader's memory of one pool. The term's lock guards it.
 type pool struct {
-	name   string
-	plan   *plan.Pool
-	roster *roster
-	config *pb.PoolConfig // as the operator gave it
-	limits *pb.PoolConfig // with the defaults filled in
-	pause  *fsm.Pause     // an operator's; nil: none
-	looked time.Time      // when the planner looked at the workers last, to say why jobs wait
+	name              string
+	plan              *plan.Pool
+	roster            *roster
+	config            *pb.PoolConfig // as the operator gave it
+	limits            *pb.PoolConfig // with the defaults filled in
+	pause             *fsm.Pause     // an operator's; nil: none
+	capacityCheckedAt time.Time      // when the planner looked at the workers last, to say why jobs wait
 }
 
-// book answers the planner from the replicated state.
-type book struct {
+// stateHistory answers the planner from the replicated state.
+type stateHistory struct {
 	store *state.Store
 	pool  string
 }
 
 // Has implements plan.Book.
-func (b book) Has(hint, worker string) (has bool) {
+func (b stateHistory) Has(hint, worker string) (has bool) {
 	b.store.View(func(s *fsm.State) { has = s.HasHint(b.pool, hint, worker) })
 	return has
 }
 
 // Workers implements plan.Book.
-func (b book) Workers(hint string, most int) (names []string) {
+func (b stateHistory) Workers(hint string, most int) (names []string) {
 	b.store.View(func(s *fsm.State) { names = plan.WorkersOf(s, b.pool, hint, most) })
 	return names
 }
 
 // Costs implements plan.Book.
-func (b book) Costs(client, hint string) (c plan.Costs) {
+func (b stateHistory) Costs(client, hint string) (c plan.Costs) {
 	b.store.View(func(s *fsm.State) { c = plan.CostsOf(s, b.pool, client, hint) })
 	return c
 }
 
-// tunePool makes or updates the record of a pool, and returns it.
-func (t *term) tunePool(p *fsm.Pool) *pool {
+// applyPoolConfig makes or updates the record of a pool, and returns it.
+func (t *term) applyPoolConfig(p *fsm.Pool) *pool {
 	limits := p.Limits()
 	policy := plan.PolicyOf(limits)
 	r, ok := t.pools[p.Name]
 	if !ok {
-		r = &pool{name: p.Name, plan: plan.New(policy, book{t.store, p.Name}), roster: newRoster(t.elapsed())}
-		t.store.View(func(s *fsm.State) { r.plan.TakeClientLimits(s, p.Name) })
+		r = &pool{name: p.Name, plan: plan.New(policy, stateHistory{t.store, p.Name}), roster: newRoster(t.elapsed())}
+		t.store.View(func(s *fsm.State) { r.plan.LoadClientLimits(s, p.Name) })
 		r.plan.Resume()
 		t.pools[p.Name] = r
 	}
 	r.config, r.limits = p.Config, limits
 	r.plan.SetPolicy(policy)
-	r.roster.tune(t.config.TTL(limits))
+	r.roster.setTTL(t.config.TTL(limits))
 	if p.Pause != r.pause {
 		r.pause = p.Pause
-		for _, m := range r.roster.members {
-			r.activate(m)
+		for _, m := range r.roster.workers {
+			r.syncInactive(m)
 		}
 	}
 	return r
 }
 
-// activate tells the planner whether a member takes jobs.
-func (p *pool) activate(m *member) {
+// syncInactive tells the planner whether a member takes jobs.
+func (p *pool) syncInactive(m *workerState) {
 	if m.session != nil {
-		p.plan.SetInactive(m.name, m.session.inactive())
+		p.plan.SetInactive(m.name, m.session.inactiveReason())
 	}
 }
 
@@ -86,37 +86,37 @@ func (c Config) TTL(l *pb.PoolConfig) time.Duration {
 
 // load makes the pool what the state says it is.
 func (t *term) loadPool(s *fsm.State, p *fsm.Pool) {
-	r := t.tunePool(p)
+	r := t.applyPoolConfig(p)
 	now := t.elapsed()
 	r.plan.Rebuild(s, p)
 	for w := range s.Workers(p.Name) {
-		m := r.roster.enlist(w.Name, now, t.graceOf(r, w.Name))
+		m := r.roster.getOrAdd(w.Name, now, t.initialGrace(r, w.Name))
 		m.capability, m.pause = w.Capability, w.Pause
-		m.known = w.Key != fsm.Digest{} // else an operator has made the entry, for a worker to come
-		r.activate(m)
+		m.knownBefore = w.Key != fsm.Digest{} // else an operator has made the entry, for a worker to come
+		r.syncInactive(m)
 		clear(m.leases)
 	}
 	for j := range s.Leases(p.Name) {
-		t.hold(r, j.Lease, j)
+		t.trackLease(r, j.Lease, j)
 	}
-	for _, m := range r.roster.members {
+	for _, m := range r.roster.workers {
 		if isRevoked(s, m.capability) {
-			t.dismissMember(r, m)
+			t.revokeWorker(r, m)
 		}
 	}
 	r.plan.Resume()
 }
 
-// graceOf is how long the leases of a worker hold that has not contacted this leader yet: the
+// initialGrace is how long the leases of a worker hold that has not contacted this leader yet: the
 // worker first has to find out who leads.
-func (t *term) graceOf(r *pool, name string) time.Duration {
-	return r.roster.ttl + t.config.Election + spread(name, r.roster.ttl/10)
+func (t *term) initialGrace(r *pool, name string) time.Duration {
+	return r.roster.ttl + t.config.Election + jitterFor(name, r.roster.ttl/10)
 }
 
-// hold records a lease with its worker.
-func (t *term) hold(r *pool, id fsm.LeaseID, j *fsm.Job) *member {
+// trackLease records a lease with its worker.
+func (t *term) trackLease(r *pool, id fsm.LeaseID, j *fsm.Job) *workerState {
 	name := j.Worker()
-	m := r.roster.enlist(name, t.elapsed(), t.graceOf(r, name))
+	m := r.roster.getOrAdd(name, t.elapsed(), t.initialGrace(r, name))
 	if _, known := m.leases[id]; !known {
 		m.leases[id] = false
 	}

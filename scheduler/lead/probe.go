@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// probeTime is how long a worker has to answer before another process may take its place.
-const probeTime = time.Second
+// probeTimeout is how long a worker has to answer before another process may take its place.
+const probeTimeout = time.Second
 
-// probe asks a session's worker whether it is still there.
-type probe struct {
+// prober asks a session's worker whether it is still there.
+type prober struct {
 	mu       sync.Mutex
 	nonce    uint64
 	answered chan struct{}
 }
 
-// ask makes a new question.
-func (p *probe) ask() (nonce uint64, answered <-chan struct{}) {
+// startProbe makes a new question.
+func (p *prober) startProbe() (nonce uint64, answered <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.nonce++
@@ -25,8 +25,8 @@ func (p *probe) ask() (nonce uint64, answered <-chan struct{}) {
 	return p.nonce, p.answered
 }
 
-// answer accepts the reply to the latest question and ignores older ones.
-func (p *probe) answer(nonce uint64) {
+// handleReply accepts the reply to the latest question and ignores older ones.
+func (p *prober) handleReply(nonce uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.answered != nil && nonce == p.nonce {
@@ -35,10 +35,10 @@ func (p *probe) answer(nonce uint64) {
 	}
 }
 
-// answers reports whether the session's worker replies within the time.
-func (s *session) answers(ctx context.Context, timeout time.Duration) bool {
-	nonce, answered := s.probed.ask()
-	if s.out.probe(nonce) != nil {
+// respondsToProbe reports whether the session's worker replies within the time.
+func (s *session) respondsToProbe(ctx context.Context, timeout time.Duration) bool {
+	nonce, answered := s.prober.startProbe()
+	if s.out.queueProbe(nonce) != nil {
 		return false
 	}
 	timer := time.NewTimer(timeout)

@@ -9,9 +9,9 @@ import (
 // worker.
 const hintLevel = 5
 
-// pruned proposes to forget the cache hints whose caches the worker has just removed. The
+// forgetPrunedHints proposes to forget the cache hints whose caches the worker has just removed. The
 // worker repeats those that are not acknowledged.
-func (s *session) pruned(hints []*pb.PrunedHint) {
+func (s *session) forgetPrunedHints(hints []*pb.PrunedHint) {
 	level := uint32(0)
 	s.term.store.View(func(st *fsm.State) { level = st.FeatureLevel() })
 	if level < hintLevel {
@@ -29,6 +29,6 @@ func (s *session) pruned(hints []*pb.PrunedHint) {
 			s.term.log.Info("worker pruned its caches; it is no longer preferred for their cache hints",
 				"pool", s.pool.name, "worker", s.name, "cache-hints", len(hints))
 		}
-		s.check(s.out.prunedAck(hints))
+		s.endOnError(s.out.queuePrunedAck(hints))
 	})
 }

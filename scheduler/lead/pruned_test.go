@@ -24,13 +24,13 @@ func TestPrunedHintsAreForgotten(t *testing.T) {
 		})
 		return names
 	}
-	tell := func() { w.say(&pb.WorkerMessage{Pruned: []*pb.PrunedHint{{Hint: "h", Lease: lease}}}) }
+	tell := func() { w.sendToLeader(&pb.WorkerMessage{Pruned: []*pb.PrunedHint{{Hint: "h", Lease: lease}}}) }
 	tell()
 	w.finish(lease, pb.OutcomeKind_OUTCOME_SUCCEEDED) // its answer comes after any to what was told before
 	if len(w.pruned) > 0 || !slices.Equal(known(), []string{"w"}) {
 		t.Fatalf("below the level: acknowledged %v, known to have it %v", w.pruned, known())
 	}
-	c.do(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: hintLevel}}})
+	c.mustPropose(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: hintLevel}}})
 	tell()
 	w.await("the acknowledgement", func() bool { return len(w.pruned) > 0 })
 	if w.pruned[0].Hint != "h" || w.pruned[0].Lease != lease || len(known()) > 0 {
@@ -38,7 +38,7 @@ func TestPrunedHintsAreForgotten(t *testing.T) {
 	}
 	w.hangUp()
 	id := c.submit(&pb.JobSpec{CacheHint: "h"})
-	c.round()
+	c.awaitLoopRound()
 	if _, _, details, err := c.leader.Explain(id); err != nil || !slices.Contains(details, `no worker has a cache for its hint "h"`) {
 		t.Errorf("explained with %q, %v", details, err)
 	}

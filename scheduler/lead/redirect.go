@@ -11,33 +11,33 @@ import (
 // After a transfer the next leader is known within a few milliseconds. A leader that
 // lost an election may never learn of the next one.
 const (
-	successorWait = 50 * time.Millisecond
-	successorPoll = 2 * time.Millisecond
+	successorTimeout      = 50 * time.Millisecond
+	successorPollInterval = 2 * time.Millisecond
 )
 
 // redirectWorkers tells the workers who leads now, if that is known soon: they connect there directly
 // instead of trying every node.
 func (t *term) redirectWorkers() {
-	next, ok := t.successor()
+	next, ok := t.awaitNextLeader()
 	if !ok {
 		return
 	}
-	to := &pb.Redirect{Leader: next.Address, Addresses: t.addresses(), Why: fmt.Sprintf("node %s is the leader now", next.Name)}
+	to := &pb.Redirect{Leader: next.Address, Addresses: t.memberAddresses(), Why: fmt.Sprintf("node %s is the leader now", next.Name)}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range t.pools {
-		for _, m := range p.roster.members {
+		for _, m := range p.roster.workers {
 			if m.session != nil {
-				m.session.check(m.session.out.redirect(to))
+				m.session.endOnError(m.session.out.queueRedirect(to))
 			}
 		}
 	}
 }
 
-func (t *term) successor() (raftnode.Peer, bool) {
-	node, ticker := t.store.Node(), time.NewTicker(successorPoll)
+func (t *term) awaitNextLeader() (raftnode.Peer, bool) {
+	node, ticker := t.store.Node(), time.NewTicker(successorPollInterval)
 	defer ticker.Stop()
-	for until := time.Now().Add(successorWait); time.Now().Before(until); <-ticker.C {
+	for until := time.Now().Add(successorTimeout); time.Now().Before(until); <-ticker.C {
 		if p, ok := node.Leader(); ok && p.ID != node.ID() {
 			return p, true
 		}
@@ -45,8 +45,8 @@ func (t *term) successor() (raftnode.Peer, bool) {
 	return raftnode.Peer{}, false
 }
 
-// addresses returns the addresses of all members.
-func (t *term) addresses() []string {
+// memberAddresses returns the addresses of all members.
+func (t *term) memberAddresses() []string {
 	var all []string
 	for _, m := range t.store.Node().Members() {
 		all = append(all, m.Address)

@@ -38,7 +38,7 @@ func (t *reporter) add(h *pb.Happening) {
 	}
 }
 
-func (t *reporter) take() []*pb.Happening {
+func (t *reporter) takeBatch() []*pb.Happening {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	batch := t.waiting[:min(len(t.waiting), fsm.MaxHappenings)]
@@ -46,14 +46,14 @@ func (t *reporter) take() []*pb.Happening {
 	return batch
 }
 
-// worker adds an event about a worker whose session has begun or ended.
-func (t *reporter) worker(kind pb.HappeningKind, s *session) {
+// addWorkerEvent adds an event about a worker whose session has begun or ended.
+func (t *reporter) addWorkerEvent(kind pb.HappeningKind, s *session) {
 	t.add(&pb.Happening{Kind: kind, Pool: s.pool.name, Worker: s.name})
 }
 
-// report runs until ctx ends. Events that wait then are lost. The next leader reports that it
+// runReporter runs until ctx ends. Events that wait then are lost. The next leader reports that it
 // leads, and each worker that connects to it.
-func (t *term) report(ctx context.Context) error {
+func (t *term) runReporter(ctx context.Context) error {
 	t.reports.add(&pb.Happening{Kind: pb.HappeningKind_HAPPENING_LEADER_CHANGED, Message: t.store.Node().Name()})
 	for {
 		select {
@@ -63,7 +63,7 @@ func (t *term) report(ctx context.Context) error {
 		}
 		level := uint32(0)
 		t.store.View(func(s *fsm.State) { level = s.FeatureLevel() })
-		for batch := t.reports.take(); len(batch) > 0; batch = t.reports.take() {
+		for batch := t.reports.takeBatch(); len(batch) > 0; batch = t.reports.takeBatch() {
 			if level < reportLevel {
 				continue
 			}

@@ -8,11 +8,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// surpass makes new lease numbers higher than any that the worker knows. If the worker knows a
+// skipLostLeases makes new lease numbers higher than any that the worker knows. If the worker knows a
 // lease that this cluster never granted, the cluster was restored from a backup, and the worker
 // would refuse to run the same number again.
-func (t *term) surpass(ctx context.Context, h *pb.WorkerHello) error {
-	lost, err := t.lost(h)
+func (t *term) skipLostLeases(ctx context.Context, h *pb.WorkerHello) error {
+	lost, err := t.knowsLostLeases(h)
 	if !lost {
 		return err
 	}
@@ -21,13 +21,13 @@ func (t *term) surpass(ctx context.Context, h *pb.WorkerHello) error {
 	if _, err := t.store.Propose(ctx, &pb.Command{Op: &pb.Command_BumpEpoch{BumpEpoch: &pb.BumpEpoch{Above: h.HighestLease}}}); err != nil {
 		return err
 	}
-	if lost, err = t.lost(h); lost { // below the level each command goes one epoch further
+	if lost, err = t.knowsLostLeases(h); lost { // below the level each command goes one epoch further
 		return fmt.Errorf("new lease numbers are not higher than the worker's yet: %w", ErrInterrupted)
 	}
 	return err
 }
 
-func (t *term) lost(h *pb.WorkerHello) (lost bool, err error) {
+func (t *term) knowsLostLeases(h *pb.WorkerHello) (lost bool, err error) {
 	t.store.View(func(s *fsm.State) {
 		var r *fsm.Refusal
 		if lost, r = s.Lost(fsm.LeaseID(h.HighestLease)); r != nil {

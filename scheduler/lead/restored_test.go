@@ -9,13 +9,13 @@ import (
 
 func (c *cluster) setLevel(level uint32) {
 	c.t.Helper()
-	c.do(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: level}}})
+	c.mustPropose(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: level}}})
 }
 
 // After a restore from a backup workers know leases that the cluster has not given. Whatever
 // they are given then has a higher number, and what they run that is not known must end. It
 // is the same while members of an older release are there.
-func TestLeasesAfterARestoreAreNew(t *testing.T) {
+func TestLeaseNumbersAreNewAfterRestore(t *testing.T) {
 	for _, level := range []uint32{fsm.FeatureLevel, begunLevel - 1} {
 		c := newCluster(t, noExpiry)
 		c.setLevel(level)
@@ -43,13 +43,13 @@ func TestLeasesAfterARestoreAreNew(t *testing.T) {
 
 // A worker that names a number no cluster can have given does not use up the numbers, and is
 // told what to do.
-func TestAnAbsurdLeaseIsNotBelieved(t *testing.T) {
+func TestHelloRejectsImplausibleLease(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	c.setLevel(fsm.FeatureLevel)
 	for _, highest := range []uint64{1 << 63, 1<<64 - 1} {
 		h := hello("w", 1)
 		h.HighestLease = highest
-		if err := c.dial(h, Caller{}).awaitEnd(); !is(err, fsm.Refused) {
+		if err := c.dial(h, Caller{}).awaitEnd(); !isRefusal(err, fsm.Refused) {
 			t.Errorf("lease %d: %v", highest, err)
 		}
 	}
@@ -63,13 +63,13 @@ func TestAnAbsurdLeaseIsNotBelieved(t *testing.T) {
 // What a worker has said that it began does not run a second time under the same number when
 // its state directory is put back from an older copy, whoever leads by then. What never
 // arrived is sent again.
-func TestWhatBeganSurvivesTheLeader(t *testing.T) {
+func TestBegunLeasesSurviveFailover(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	c.setLevel(fsm.FeatureLevel)
 	w := c.connect(hello("w", 3))
 	first, second := c.submit(&pb.JobSpec{}), c.submit(&pb.JobSpec{})
 	one, two := w.awaitGrant(), w.awaitGrant()
-	w.say(&pb.WorkerMessage{Started: []uint64{one.Lease}})
+	w.sendToLeader(&pb.WorkerMessage{Started: []uint64{one.Lease}})
 	c.eventually("the state knows", func() (known bool) {
 		c.store.View(func(s *fsm.State) {
 			w, _ := s.Worker("p", "w")

@@ -10,18 +10,18 @@ import (
 )
 
 const (
-	// trimEvery is how often the leader looks for old jobs while there are none.
-	trimEvery = 5 * time.Second
-	// trimBatch is how many jobs one command removes. The pause after it is trimRest
+	// trimInterval is how often the leader looks for old jobs while there are none.
+	trimInterval = 5 * time.Second
+	// trimBatch is how many jobs one command removes. The pause after it is trimPauseFactor
 	// times as long as the command took, so that other commits hardly wait.
-	trimBatch = 500
-	trimRest  = 3
-	minRest   = 10 * time.Millisecond
+	trimBatch       = 500
+	trimPauseFactor = 3
+	minTrimPause    = 10 * time.Millisecond
 )
 
-// retain removes finished jobs that their pools no longer keep.
-func (t *term) retain(ctx context.Context) error {
-	timer := time.NewTimer(trimEvery)
+// runRetention removes finished jobs that their pools no longer keep.
+func (t *term) runRetention(ctx context.Context) error {
+	timer := time.NewTimer(trimInterval)
 	defer timer.Stop()
 	for {
 		select {
@@ -29,12 +29,12 @@ func (t *term) retain(ctx context.Context) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		timer.Reset(t.trim(ctx))
+		timer.Reset(t.trimFinishedJobs(ctx))
 	}
 }
 
-// trim removes one batch, and returns the pause until the next.
-func (t *term) trim(ctx context.Context) time.Duration {
+// trimFinishedJobs removes one batch, and returns the pause until the next.
+func (t *term) trimFinishedJobs(ctx context.Context) time.Duration {
 	now := t.store.Now()
 	var ids []uint64
 	t.store.View(func(s *fsm.State) {
@@ -48,14 +48,14 @@ func (t *term) trim(ctx context.Context) time.Duration {
 		}
 	})
 	if len(ids) == 0 {
-		return trimEvery
+		return trimInterval
 	}
 	begun := time.Now()
 	_, err := t.store.Propose(ctx, &pb.Command{Op: &pb.Command_Trim{Trim: &pb.Trim{Jobs: ids}}})
 	if err != nil {
 		t.log.Debug("cannot remove finished jobs", "error", err)
-		return trimEvery
+		return trimInterval
 	}
 	t.metrics.trimmed.Add(float64(len(ids)))
-	return max(trimRest*time.Since(begun), minRest)
+	return max(trimPauseFactor*time.Since(begun), minTrimPause)
 }

@@ -9,12 +9,12 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// revoke handles the revocation of a capability. The event of the revocation does the same, and
+// handleRevocation handles the revocation of a capability. The event of the revocation does the same, and
 // whichever comes first takes effect.
-func (t *term) revoke(id string) {
+func (t *term) handleRevocation(id string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.dismiss(id)
+	t.revokeWorkers(id)
 }
 
 // isRevoked reports whether a capability was revoked; if the state no longer has it, it was. A
@@ -32,28 +32,28 @@ func (t *term) isRevoked(id string) (over bool) {
 	return over
 }
 
-// dismiss dismisses the workers that connected with a capability. The lock is held.
-func (t *term) dismiss(id string) {
+// revokeWorkers dismisses the workers that connected with a capability. The lock is held.
+func (t *term) revokeWorkers(id string) {
 	if id == "" {
 		return
 	}
 	for _, p := range t.pools {
-		for _, m := range p.roster.members {
+		for _, m := range p.roster.workers {
 			if m.capability == id && !m.revoked {
-				t.dismissMember(p, m)
+				t.revokeWorker(p, m)
 			}
 		}
 	}
 }
 
-// dismissMember ends the worker's session and its leases; their jobs are queued again at once.
+// revokeWorker ends the worker's session and its leases; their jobs are queued again at once.
 // The worker stays dismissed until it connects with another capability.
-func (t *term) dismissMember(p *pool, m *member) {
+func (t *term) revokeWorker(p *pool, m *workerState) {
 	m.revoked = true
 	cause := capabilityRevoked(m.capability)
 	t.log.Info("worker dismissed: its capability was revoked", "pool", p.name, "worker", m.name, "leases", len(m.leases))
 	for lease := range m.leases {
-		t.takeBack(lease)
+		t.revokeLease(lease)
 	}
 	if m.session == nil {
 		return
@@ -64,22 +64,22 @@ func (t *term) dismissMember(p *pool, m *member) {
 	m.session.end(cause)
 }
 
-// takeBack ends a lease of a dismissed worker. If that fails, it is tried again.
-func (t *term) takeBack(lease fsm.LeaseID) {
-	c := expireLease(lease, pb.OutcomeKind_OUTCOME_WORKER_REVOKED, "the worker's capability was revoked")
+// revokeLease ends a lease of a dismissed worker. If that fails, it is tried again.
+func (t *term) revokeLease(lease fsm.LeaseID) {
+	c := expireLeaseCommand(lease, pb.OutcomeKind_OUTCOME_WORKER_REVOKED, "the worker's capability was revoked")
 	t.store.ProposeAsync(c, func(_ fsm.Result, err error) {
 		if _, refused := errors.AsType[*fsm.Refusal](err); err != nil && !refused {
-			t.notes.add(note{kept: lease})
+			t.results.add(proposalResult{revokeFailed: lease})
 		}
 	})
 }
 
-// takeKept tries again to end leases that takeBack could not end. The lock is held.
-func (t *term) takeKept() {
-	for _, lease := range t.kept {
-		t.takeBack(lease)
+// retryRevocations tries again to end leases that revokeLease could not end. The lock is held.
+func (t *term) retryRevocations() {
+	for _, lease := range t.failedRevocations {
+		t.revokeLease(lease)
 	}
-	t.kept = t.kept[:0]
+	t.failedRevocations = t.failedRevocations[:0]
 }
 
 func capabilityRevoked(id string) *fsm.Refusal {

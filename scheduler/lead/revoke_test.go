@@ -9,11 +9,11 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// capability makes a worker capability and returns its id.
-func (c *cluster) capability(secret string) string {
+// createCapability makes a worker capability and returns its id.
+func (c *cluster) createCapability(secret string) string {
 	c.t.Helper()
 	sum := sha256.Sum256([]byte(secret))
-	return c.do(&pb.Command{Op: &pb.Command_CreateCapability{CreateCapability: &pb.CreateCapability{
+	return c.mustPropose(&pb.Command{Op: &pb.Command_CreateCapability{CreateCapability: &pb.CreateCapability{
 		Capability:  &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{"p"}},
 		TokenSha256: sum[:],
 	}}}).ID
@@ -21,7 +21,7 @@ func (c *cluster) capability(secret string) string {
 
 func (c *cluster) revoke(id string) {
 	c.t.Helper()
-	c.do(&pb.Command{Op: &pb.Command_RevokeCapability{RevokeCapability: &pb.RevokeCapability{Id: id}}})
+	c.mustPropose(&pb.Command{Op: &pb.Command_RevokeCapability{RevokeCapability: &pb.RevokeCapability{Id: id}}})
 }
 
 // awaitRequeued waits until the job's first attempt has been taken back, and checks
@@ -39,9 +39,9 @@ func (c *cluster) awaitRequeued(id fsm.JobID) {
 // failed, and the builds are stopped.
 func TestRevocation(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	id := c.capability("one")
+	id := c.createCapability("one")
 	revoked := c.connectBy(hello("revoked", 1), Caller{CapabilityID: id})
-	other := c.connectBy(hello("other", 1), Caller{CapabilityID: c.capability("another")})
+	other := c.connectBy(hello("other", 1), Caller{CapabilityID: c.createCapability("another")})
 	first, second := c.submit(&pb.JobSpec{}), c.submit(&pb.JobSpec{})
 	g := revoked.awaitGrant()
 	kept := other.awaitGrant()
@@ -50,7 +50,7 @@ func TestRevocation(t *testing.T) {
 	}
 	c.revoke(id)
 	c.leader.CapabilityRevoked(id) // the event of it has the same effect; twice is once
-	if err := revoked.awaitEnd(); !is(err, reason.Unauthenticated) {
+	if err := revoked.awaitEnd(); !isRefusal(err, reason.Unauthenticated) {
 		t.Errorf("the session ended: %v", err)
 	}
 	if s := revoked.awaitStop(); s.Lease != g.Lease || s.Reason != pb.StopReason_STOP_FENCED {
@@ -65,15 +65,15 @@ func TestRevocation(t *testing.T) {
 
 // A leader that has not met a worker takes its leases back when the capability
 // that it came with is revoked.
-func TestRevocationOfWorkerNotMet(t *testing.T) {
+func TestRevocationOfDisconnectedWorker(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	id := c.capability("one")
+	id := c.createCapability("one")
 	w := c.connectBy(hello("w", 1), Caller{CapabilityID: id})
 	job := c.submit(&pb.JobSpec{})
 	w.awaitGrant()
 	c.stepDown()
 	c.becomeLeader()
-	c.round()
+	c.awaitLoopRound()
 	if got := c.job(job).State; got != pb.JobState_JOB_STATE_RUNNING {
 		t.Fatalf("the job is %v after the election", got)
 	}
@@ -85,7 +85,7 @@ func TestRevocationOfWorkerNotMet(t *testing.T) {
 // takes the leases back, and the worker is not let in.
 func TestRevocationBeforeElection(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	id := c.capability("one")
+	id := c.createCapability("one")
 	w := c.connectBy(hello("w", 1), Caller{CapabilityID: id})
 	job := c.submit(&pb.JobSpec{})
 	g := w.awaitGrant()
@@ -96,10 +96,10 @@ func TestRevocationBeforeElection(t *testing.T) {
 
 	h := hello("w", 1)
 	h.HighestLease, h.Running = g.Lease, []*pb.RunningAttempt{{Lease: g.Lease}}
-	if err := c.dial(h, Caller{CapabilityID: id}).awaitEnd(); !is(err, reason.Unauthenticated) {
+	if err := c.dial(h, Caller{CapabilityID: id}).awaitEnd(); !isRefusal(err, reason.Unauthenticated) {
 		t.Errorf("the worker came again with its revoked capability: %v", err)
 	}
-	w = c.connectBy(h, Caller{CapabilityID: c.capability("two")})
+	w = c.connectBy(h, Caller{CapabilityID: c.createCapability("two")})
 	if s := w.awaitStop(); s.Lease != g.Lease || s.Reason != pb.StopReason_STOP_FENCED {
 		t.Errorf("stop: %v", s)
 	}
@@ -107,5 +107,5 @@ func TestRevocationBeforeElection(t *testing.T) {
 		t.Errorf("grant: %v", next)
 	}
 	c.leader.CapabilityRevoked(id) // again: the worker has another one now
-	w.idle()
+	w.expectNothingSent()
 }

@@ -15,49 +15,49 @@ const (
 	interval = 100 * time.Millisecond
 )
 
-// watchers runs a roster of a pool with a time to live of 10 s, so that a
+// rosterFixture runs a roster of a pool with a time to live of 10 s, so that a
 // heartbeat is due every 2 s.
-type watchers struct {
+type rosterFixture struct {
 	*roster
 	now time.Duration
 }
 
-func newWatchers() *watchers {
-	w := &watchers{roster: newRoster(0)}
-	w.tune(ttl)
+func newRosterFixture() *rosterFixture {
+	w := &rosterFixture{roster: newRoster(0)}
+	w.setTTL(ttl)
 	return w
 }
 
-// add enlists a worker with leases; one that is met has a session.
-func (w *watchers) add(name string, leases int, met bool) *member {
+// addWorker enlists a worker with leases; one that is met has a session.
+func (w *rosterFixture) addWorker(name string, leases int, met bool) *workerState {
 	grace := ttl + time.Second
 	if met {
 		grace = 0
 	}
-	m := w.enlist(name, w.now, grace)
+	m := w.getOrAdd(name, w.now, grace)
 	for range leases {
-		m.leases[fsm.LeaseID(len(w.members)*100+len(m.leases))] = false
+		m.leases[fsm.LeaseID(len(w.workers)*100+len(m.leases))] = false
 	}
 	if met {
-		m.met, m.session = true, &session{}
+		m.heardThisTerm, m.session = true, &session{}
 	}
 	return m
 }
 
-// until passes time up to a moment, in the steps of the leader, with heartbeats
+// runUntil passes time up to a moment, in the steps of the leader, with heartbeats
 // of some workers, and returns the verdicts that had a consequence.
-func (w *watchers) until(end time.Duration, alive ...*member) (told []verdict, at []time.Duration) {
+func (w *rosterFixture) runUntil(end time.Duration, alive ...*workerState) (told []silenceReport, at []time.Duration) {
 	for w.now < end {
 		w.now += interval
-		if w.now%w.beat == 0 {
+		if w.now%w.heartbeatInterval == 0 {
 			for _, m := range alive {
-				m.hear(w.now)
+				m.markHeard(w.now)
 			}
 		}
-		v := w.check(w.now, interval)
-		if len(v.over) > 0 || v.suspect {
+		v := w.checkSilence(w.now, interval)
+		if len(v.expired) > 0 || v.suspectPartition {
 			told, at = append(told, v), append(at, w.now)
-			for _, m := range v.over {
+			for _, m := range v.expired {
 				clear(m.leases) // as they are once they are expired
 			}
 		}
@@ -65,7 +65,7 @@ func (w *watchers) until(end time.Duration, alive ...*member) (told []verdict, a
 	return told, at
 }
 
-func names(members []*member) (all []string) {
+func workerNames(members []*workerState) (all []string) {
 	for _, m := range members {
 		all = append(all, m.name)
 	}
@@ -74,15 +74,15 @@ func names(members []*member) (all []string) {
 }
 
 func TestSilentWorkerLosesItsLeases(t *testing.T) {
-	w := newWatchers()
-	a, b := w.add("a", 2, true), w.add("b", 8, true)
-	w.until(4*time.Second, a, b)
-	w.until(9100*time.Millisecond, b)
-	if v := w.check(w.now, interval); !slices.Equal(names(v.silent), []string{"a"}) || len(v.mute) != 0 {
-		t.Errorf("5.1 s after its last heartbeat: silent %v, mute %v", names(v.silent), names(v.mute))
+	w := newRosterFixture()
+	a, b := w.addWorker("a", 2, true), w.addWorker("b", 8, true)
+	w.runUntil(4*time.Second, a, b)
+	w.runUntil(9100*time.Millisecond, b)
+	if v := w.checkSilence(w.now, interval); !slices.Equal(workerNames(v.silent), []string{"a"}) || len(v.pastTTL) != 0 {
+		t.Errorf("5.1 s after its last heartbeat: silent %v, mute %v", workerNames(v.silent), workerNames(v.pastTTL))
 	}
-	told, at := w.until(30*time.Second, b)
-	if len(told) != 1 || !slices.Equal(names(told[0].over), []string{"a"}) || told[0].suspect {
+	told, at := w.runUntil(30*time.Second, b)
+	if len(told) != 1 || !slices.Equal(workerNames(told[0].expired), []string{"a"}) || told[0].suspectPartition {
 		t.Fatalf("verdicts: %+v", told)
 	}
 	if at[0] != 14*time.Second {
@@ -91,9 +91,9 @@ func TestSilentWorkerLosesItsLeases(t *testing.T) {
 }
 
 func TestHeartbeatsKeepLeases(t *testing.T) {
-	w := newWatchers()
-	a, b := w.add("a", 5, true), w.add("b", 5, true)
-	if told, _ := w.until(5*time.Minute, a, b); len(told) != 0 {
+	w := newRosterFixture()
+	a, b := w.addWorker("a", 5, true), w.addWorker("b", 5, true)
+	if told, _ := w.runUntil(5*time.Minute, a, b); len(told) != 0 {
 		t.Errorf("verdicts: %+v", told)
 	}
 }
@@ -101,11 +101,11 @@ func TestHeartbeatsKeepLeases(t *testing.T) {
 // After an election nobody has been heard yet: the leases hold for the time to
 // live and an election, also of workers that have not come back.
 func TestGraceAfterElection(t *testing.T) {
-	w := newWatchers()
-	w.add("a", 1, false)
-	back := w.add("b", 9, false)
-	told, at := w.until(60*time.Second, back)
-	if len(told) != 1 || at[0] != ttl+time.Second || !slices.Equal(names(told[0].over), []string{"a"}) {
+	w := newRosterFixture()
+	w.addWorker("a", 1, false)
+	back := w.addWorker("b", 9, false)
+	told, at := w.runUntil(60*time.Second, back)
+	if len(told) != 1 || at[0] != ttl+time.Second || !slices.Equal(workerNames(told[0].expired), []string{"a"}) {
 		t.Errorf("verdicts: %+v at %v", told, at)
 	}
 }
@@ -125,12 +125,12 @@ func TestSuspicion(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			w := newWatchers()
-			live := w.add("live", tt.live, true)
+			w := newRosterFixture()
+			live := w.addWorker("live", tt.live, true)
 			for i := range tt.silent {
-				w.add(string(rune('a'+i)), 1, true)
+				w.addWorker(string(rune('a'+i)), 1, true)
 			}
-			told, at := w.until(60*time.Second, live)
+			told, at := w.runUntil(60*time.Second, live)
 			var want []time.Duration
 			if tt.suspect {
 				want = []time.Duration{ttl, 2 * ttl}
@@ -140,10 +140,10 @@ func TestSuspicion(t *testing.T) {
 			if !slices.Equal(at, want) {
 				t.Fatalf("verdicts at %v, want %v", at, want)
 			}
-			if tt.suspect && (!told[0].suspect || len(told[0].over) != 0 || told[0].leases != tt.silent || !told[0].met) {
+			if tt.suspect && (!told[0].suspectPartition || len(told[0].expired) != 0 || told[0].leases != tt.silent || !told[0].heardThisTerm) {
 				t.Errorf("first verdict: %+v", told[0])
 			}
-			if last := told[len(told)-1]; len(last.over) != tt.silent || last.suspect {
+			if last := told[len(told)-1]; len(last.expired) != tt.silent || last.suspectPartition {
 				t.Errorf("last verdict: %+v", last)
 			}
 		})
@@ -152,45 +152,45 @@ func TestSuspicion(t *testing.T) {
 
 // Workers that are heard again keep their leases, and a later silence of theirs
 // is judged anew.
-func TestSuspicionEndsWithAWord(t *testing.T) {
-	w := newWatchers()
-	a, b, c := w.add("a", 1, true), w.add("b", 1, true), w.add("c", 1, true)
-	told, _ := w.until(ttl)
-	if len(told) != 1 || !told[0].suspect {
+func TestSuspicionEndsWhenWorkersAreHeard(t *testing.T) {
+	w := newRosterFixture()
+	a, b, c := w.addWorker("a", 1, true), w.addWorker("b", 1, true), w.addWorker("c", 1, true)
+	told, _ := w.runUntil(ttl)
+	if len(told) != 1 || !told[0].suspectPartition {
 		t.Fatalf("verdicts: %+v", told)
 	}
-	if told, _ := w.until(40*time.Second, a, b, c); len(told) != 0 {
+	if told, _ := w.runUntil(40*time.Second, a, b, c); len(told) != 0 {
 		t.Fatalf("they were heard again, but: %+v", told)
 	}
-	told, at := w.until(80 * time.Second)
-	if want := []time.Duration{50 * time.Second, 60 * time.Second}; !slices.Equal(at, want) || !told[0].suspect {
+	told, at := w.runUntil(80 * time.Second)
+	if want := []time.Duration{50 * time.Second, 60 * time.Second}; !slices.Equal(at, want) || !told[0].suspectPartition {
 		t.Errorf("verdicts at %v, want %v: %+v", at, want, told)
 	}
 }
 
 // A new leader that was deaf from the start says so: another one would not have
 // been heard by it either.
-func TestSuspicionOfUnmetWorkers(t *testing.T) {
-	w := newWatchers()
+func TestSuspicionOfWorkersNeverHeard(t *testing.T) {
+	w := newRosterFixture()
 	for _, name := range []string{"a", "b", "c"} {
-		w.add(name, 1, false)
+		w.addWorker(name, 1, false)
 	}
-	told, at := w.until(60 * time.Second)
-	if len(told) != 2 || !told[0].suspect || told[0].met {
+	told, at := w.runUntil(60 * time.Second)
+	if len(told) != 2 || !told[0].suspectPartition || told[0].heardThisTerm {
 		t.Errorf("verdicts: %+v at %v", told, at)
 	}
 }
 
 // Time in which the leader itself stood still is not held against the workers.
-func TestPauseOfTheLeader(t *testing.T) {
-	w := newWatchers()
-	a := w.add("a", 1, true)
-	w.until(4*time.Second, a)
+func TestLeaderStallExtendsLeases(t *testing.T) {
+	w := newRosterFixture()
+	a := w.addWorker("a", 1, true)
+	w.runUntil(4*time.Second, a)
 	w.now += time.Minute
-	if v := w.check(w.now, interval); len(v.over) != 0 {
-		t.Errorf("the leader slept for a minute and gave up %v", names(v.over))
+	if v := w.checkSilence(w.now, interval); len(v.expired) != 0 {
+		t.Errorf("the leader slept for a minute and gave up %v", workerNames(v.expired))
 	}
-	told, at := w.until(5 * time.Minute)
+	told, at := w.runUntil(5 * time.Minute)
 	if len(told) != 1 || at[0] < 73*time.Second || at[0] > 75*time.Second {
 		t.Errorf("verdicts: %+v at %v", told, at)
 	}
@@ -198,31 +198,31 @@ func TestPauseOfTheLeader(t *testing.T) {
 
 // A lease that heartbeats do not name is given up only when that lasts.
 func TestOrphans(t *testing.T) {
-	w := newWatchers()
-	a := w.add("a", 2, true)
+	w := newRosterFixture()
+	a := w.addWorker("a", 2, true)
 	var ids []fsm.LeaseID
 	for id := range a.leases {
 		ids = append(ids, id)
 	}
 	slices.Sort(ids)
 	beat := func() []orphan {
-		w.now += w.beat
-		a.hear(w.now)
-		return w.check(w.now, w.beat).orphans
+		w.now += w.heartbeatInterval
+		a.markHeard(w.now)
+		return w.checkSilence(w.now, w.heartbeatInterval).orphans
 	}
 	for range 20 { // each is missing now and then, neither for long
-		a.claim([]uint64{uint64(ids[0])}, w.now)
+		a.recordReportedLeases([]uint64{uint64(ids[0])}, w.now)
 		beat()
-		a.claim([]uint64{uint64(ids[1])}, w.now)
+		a.recordReportedLeases([]uint64{uint64(ids[1])}, w.now)
 		if found := beat(); len(found) != 0 {
 			t.Fatalf("orphans: %v", found)
 		}
 	}
 	begun := w.now
 	for {
-		a.claim([]uint64{uint64(ids[1])}, w.now)
+		a.recordReportedLeases([]uint64{uint64(ids[1])}, w.now)
 		if found := beat(); len(found) > 0 {
-			if took := w.now - begun; took < 2*ttl-w.beat || found[0].lease != ids[0] || len(found) != 1 {
+			if took := w.now - begun; took < 2*ttl-w.heartbeatInterval || found[0].lease != ids[0] || len(found) != 1 {
 				t.Errorf("orphans after %v: %v", took, found)
 			}
 			return
@@ -254,11 +254,11 @@ func TestTimeToLive(t *testing.T) {
 	}
 }
 
-func TestSpread(t *testing.T) {
+func TestJitterFor(t *testing.T) {
 	seen := map[time.Duration]bool{}
 	for _, name := range []string{"a", "b", "c", "d", "worker-1", "worker-2"} {
-		d := spread(name, time.Second)
-		if d < 0 || d >= time.Second || d != spread(name, time.Second) {
+		d := jitterFor(name, time.Second)
+		if d < 0 || d >= time.Second || d != jitterFor(name, time.Second) {
 			t.Errorf("%s: %v", name, d)
 		}
 		seen[d] = true
@@ -272,10 +272,10 @@ func TestSpread(t *testing.T) {
 func TestLeasesOfANewPoolExpireInTime(t *testing.T) {
 	const made, ttl, interval = 24 * time.Hour, 4 * time.Second, 100 * time.Millisecond
 	r := newRoster(made)
-	r.tune(ttl)
-	m := r.enlist("w", made, 0)
-	r.check(made+interval, interval)
-	if holds := r.deadline(m) - made; holds != ttl {
+	r.setTTL(ttl)
+	m := r.getOrAdd("w", made, 0)
+	r.checkSilence(made+interval, interval)
+	if holds := r.leaseDeadline(m) - made; holds != ttl {
 		t.Errorf("the leases hold for %v", holds)
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 // A job with sealed secrets goes to a worker that holds the key, with its box; while
 // there is none it waits and says so.
-func TestASealedJobGoesToAWorkerThatHoldsTheKey(t *testing.T) {
+func TestSealedJobNeedsWorkerWithKey(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	sealed := &pb.JobSpec{
 		Kind:   &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"true"}}},
@@ -27,7 +27,7 @@ func TestASealedJobGoesToAWorkerThatHoldsTheKey(t *testing.T) {
 	}
 	command := submit(sealed, "")
 	command.GetSubmitJob().Sealed = []byte("box")
-	waits := c.do(command).Job
+	waits := c.mustPropose(command).Job
 	plain := c.submit(&pb.JobSpec{})
 	if g := other.awaitGrant(); g.Job != uint64(plain) || g.Sealed != nil {
 		t.Fatalf("granted %v, want job %d", g, plain)

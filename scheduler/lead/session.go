@@ -13,8 +13,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// flushTime is how long an ending session tries to send waiting messages.
-const flushTime = 250 * time.Millisecond
+// flushTimeout is how long an ending session tries to send waiting messages.
+const flushTimeout = 250 * time.Millisecond
 
 // ErrInterrupted ends a session although nothing is wrong with the worker, which may
 // connect again at once.
@@ -22,50 +22,50 @@ var ErrInterrupted = errors.New("connect again")
 
 // session is one worker's control stream.
 type session struct {
-	term     *term
-	pool     *pool
-	member   *member
-	name     string
-	id       string
-	key      fsm.Digest
-	boot     string
-	update   updates
-	kinds    []string         // of the jobs that it takes
-	features jobkind.Features // of jobs, that the worker supports
-	revision *pb.Revision     // of its program
-	slots    uint32
-	told     atomic.Bool // to update
-	by       Caller
-	out      *outbox
+	term          *term
+	pool          *pool
+	worker        *workerState
+	name          string
+	id            string
+	key           fsm.Digest
+	bootID        string
+	update        updateSupport
+	kinds         []string         // of the jobs that it takes
+	features      jobkind.Features // of jobs, that the worker supports
+	revision      *pb.Revision     // of its program
+	slots         uint32
+	updateOrdered atomic.Bool // to update
+	caller        Caller
+	out           *outbox
 
 	ctx     context.Context // ends with the session; its cause says why
 	end     context.CancelCauseFunc
 	flushed chan struct{} // closed when the sender has ended
 
-	silent  atomic.Bool // it missed heartbeats
-	sending atomic.Int64
-	probed  probe
-	pages   pages
+	silent       atomic.Bool // it missed heartbeats
+	sendingSince atomic.Int64
+	prober       prober
+	pages        pageRequests
 
 	// Guarded by the term's lock.
-	status  *pb.WorkerStatus
-	disk    *pb.Disk    // from its last heartbeat
-	through fsm.LeaseID // every lease of this worker up to here has been dealt with
+	status        *pb.WorkerStatus
+	disk          *pb.Disk    // from its last heartbeat
+	lastSentLease fsm.LeaseID // every lease of this worker up to here has been dealt with
 }
 
 // start starts the session's goroutines. The term's lock is held.
 func (s *session) start(stream SessionStream) {
-	s.term.parts.Go(func() { s.end(s.receive(stream)) })
-	s.term.parts.Go(func() {
+	s.term.goroutines.Go(func() { s.end(s.receiveLoop(stream)) })
+	s.term.goroutines.Go(func() {
 		defer close(s.flushed)
-		s.end(s.send(stream))
+		s.end(s.sendLoop(stream))
 	})
 }
 
-// wait returns when the session has ended, with the reason.
-func (s *session) wait() error {
+// waitForEnd returns when the session has ended, with the reason.
+func (s *session) waitForEnd() error {
 	<-s.ctx.Done()
-	timer := time.NewTimer(flushTime)
+	timer := time.NewTimer(flushTimeout)
 	defer timer.Stop()
 	select {
 	case <-s.flushed:
@@ -77,24 +77,24 @@ func (s *session) wait() error {
 	return nil
 }
 
-// send sends waiting messages until the session ends, and then the remaining ones.
-func (s *session) send(stream SessionStream) error {
+// sendLoop sends waiting messages until the session ends, and then the remaining ones.
+func (s *session) sendLoop(stream SessionStream) error {
 	for {
 		select {
 		case <-s.out.wake:
 		case <-s.ctx.Done():
-			return s.drain(stream)
+			return s.drainOutbox(stream)
 		}
-		if err := s.drain(stream); err != nil {
+		if err := s.drainOutbox(stream); err != nil {
 			return err
 		}
 	}
 }
 
-func (s *session) drain(stream SessionStream) error {
-	defer s.sending.Store(0)
-	for m := s.out.take(); m != nil; m = s.out.take() {
-		s.sending.Store(int64(s.term.elapsed()) + 1)
+func (s *session) drainOutbox(stream SessionStream) error {
+	defer s.sendingSince.Store(0)
+	for m := s.out.nextMessage(); m != nil; m = s.out.nextMessage() {
+		s.sendingSince.Store(int64(s.term.elapsed()) + 1)
 		if err := stream.Send(m); err != nil {
 			return fmt.Errorf("send to the worker: %w", err)
 		}
@@ -102,86 +102,86 @@ func (s *session) drain(stream SessionStream) error {
 	return nil
 }
 
-// stuck reports whether one message has taken longer than limit to send.
-func (s *session) stuck(now, limit time.Duration) bool {
-	since := time.Duration(s.sending.Load())
+// isSendStuck reports whether one message has taken longer than limit to send.
+func (s *session) isSendStuck(now, limit time.Duration) bool {
+	since := time.Duration(s.sendingSince.Load())
 	return since != 0 && now-since > limit
 }
 
-// receive handles the worker's messages until its stream ends.
-func (s *session) receive(stream SessionStream) error {
+// receiveLoop handles the worker's messages until its stream ends.
+func (s *session) receiveLoop(stream SessionStream) error {
 	for {
 		m, err := stream.Recv()
 		if err != nil {
 			return err
 		}
-		s.member.hear(s.term.elapsed())
+		s.worker.markHeard(s.term.elapsed())
 		if s.silent.Load() {
-			s.term.heardAgain(s)
+			s.term.clearSilence(s)
 		}
-		if err := s.handle(m); err != nil {
+		if err := s.handleMessage(m); err != nil {
 			return err
 		}
 	}
 }
 
-func (s *session) handle(m *pb.WorkerMessage) error {
+func (s *session) handleMessage(m *pb.WorkerMessage) error {
 	if m.Hello != nil {
 		return &fsm.Refusal{Kind: fsm.Invalid, Message: "the worker said hello twice in one session"}
 	}
 	if h := m.Heartbeat; h != nil {
-		if err := s.out.heartbeat(s.term.heartbeat(s, h)); err != nil {
+		if err := s.out.queueHeartbeatAck(s.term.handleHeartbeat(s, h)); err != nil {
 			return err
 		}
 	}
 	if m.ProbeReply != nil {
-		s.probed.answer(m.ProbeReply.Nonce)
+		s.prober.handleReply(m.ProbeReply.Nonce)
 	}
 	if len(m.Started) > 0 {
-		s.term.started(s, m.Started)
+		s.term.handleStarted(s, m.Started)
 	}
 	for _, p := range m.Pages {
-		s.pages.answer(p)
+		s.pages.deliverPage(p)
 	}
 	if m.Status != nil {
 		s.term.setStatus(s, m.Status)
 	}
 	if len(m.Pruned) > 0 {
-		s.pruned(m.Pruned)
+		s.forgetPrunedHints(m.Pruned)
 	}
 	for _, f := range m.Finished {
-		s.finish(f)
+		s.proposeFinish(f)
 	}
 	return nil
 }
 
 // sendGrant sends a new lease to the worker. Leases are sent in the order of their numbers.
 func (s *session) sendGrant(g *pb.Grant) {
-	if fsm.LeaseID(g.Lease) <= s.through {
+	if fsm.LeaseID(g.Lease) <= s.lastSentLease {
 		return // the welcome has dealt with it
 	}
-	s.through = fsm.LeaseID(g.Lease)
-	s.check(s.out.grant(g))
+	s.lastSentLease = fsm.LeaseID(g.Lease)
+	s.endOnError(s.out.queueGrant(g))
 }
 
-func (s *session) sendStop(stop *pb.Stop) { s.check(s.out.stop(stop)) }
+func (s *session) sendStop(stop *pb.Stop) { s.endOnError(s.out.queueStop(stop)) }
 
-// check ends the session when its outbox is full.
-func (s *session) check(err error) {
+// endOnError ends the session when its outbox is full.
+func (s *session) endOnError(err error) {
 	if err != nil {
 		s.end(err)
 	}
 }
 
-// inactive returns why the worker gets no jobs, or "" if it does. The term's lock is held.
-func (s *session) inactive() string {
+// inactiveReason returns why the worker gets no jobs, or "" if it does. The term's lock is held.
+func (s *session) inactiveReason() string {
 	switch {
 	case s.silent.Load():
 		return "is silent: it has missed heartbeats"
 	case s.pool.pause != nil:
 		return "waits: its pool " + s.pool.pause.Words()
-	case s.member.pause != nil:
-		return s.member.pause.Words()
+	case s.worker.pause != nil:
+		return s.worker.pause.Words()
 	case s.status == nil:
 		return "has not reported yet that it is ready"
 	case s.status.Draining:
@@ -211,28 +211,28 @@ func (t *term) setStatus(s *session, status *pb.WorkerStatus) {
 	t.applyStatus(s)
 }
 
-// heartbeat compares the leases that a worker names with those that it was granted, and returns the answer.
-func (t *term) heartbeat(s *session, h *pb.Heartbeat) *pb.HeartbeatAck {
+// handleHeartbeat compares the leases that a worker names with those that it was granted, and returns the answer.
+func (t *term) handleHeartbeat(s *session, h *pb.Heartbeat) *pb.HeartbeatAck {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s.disk = h.Disk
-	if s.member.session == s {
-		s.member.claim(h.Running, t.elapsed())
+	if s.worker.session == s {
+		s.worker.recordReportedLeases(h.Running, t.elapsed())
 	}
-	return &pb.HeartbeatAck{Seq: h.Seq, ReconnectWindowMs: t.crowd.window.Milliseconds(), Addresses: t.nodes}
+	return &pb.HeartbeatAck{Seq: h.Seq, ReconnectWindowMs: t.reconnects.window.Milliseconds(), Addresses: t.nodeAddresses}
 }
 
-// started records which leases a worker has begun to run.
-func (t *term) started(s *session, leases []uint64) {
+// handleStarted records which leases a worker has begun to run.
+func (t *term) handleStarted(s *session, leases []uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, id := range leases {
-		t.began(s.member, id)
+		t.markBegun(s.worker, id)
 	}
 }
 
-// heardAgain ends a worker's silence.
-func (t *term) heardAgain(s *session) {
+// clearSilence ends a worker's silence.
+func (t *term) clearSilence(s *session) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s.silent.Store(false)
@@ -240,14 +240,14 @@ func (t *term) heardAgain(s *session) {
 }
 
 func (t *term) applyStatus(s *session) {
-	if s.member.session != s {
+	if s.worker.session != s {
 		return
 	}
-	inactive := s.inactive()
+	inactive := s.inactiveReason()
 	if inactive != "" { // before a higher limit could get it a job
 		s.pool.plan.SetInactive(s.name, inactive)
 	}
 	s.pool.plan.SetMaxJobs(s.name, s.maxJobs())
 	s.pool.plan.SetInactive(s.name, inactive)
-	t.notes.poke() // the loop proposes what was planned
+	t.results.wakeLoop() // the loop proposes what was planned
 }

@@ -12,7 +12,7 @@ import (
 // does, and how far the clients are ahead of their fair shares. It lists at most limit jobs of
 // the queue and of each worker. The caller adds the pool's own record.
 func (l *Leader) ShowPool(name string, limit int) (*pb.PoolView, error) {
-	t, err := l.current()
+	t, err := l.currentTerm()
 	if err != nil {
 		return nil, err
 	}
@@ -22,7 +22,7 @@ func (l *Leader) ShowPool(name string, limit int) (*pb.PoolView, error) {
 	defer t.mu.Unlock()
 	p, ok := t.pools[name]
 	if !ok {
-		return nil, noPool(name)
+		return nil, poolNotFound(name)
 	}
 	t.store.View(func(s *fsm.State) {
 		view.Queue, view.Shares = plan.ShowQueue(s, name, t.store.Now(), limit), plan.ShowShares(s, name)
@@ -30,7 +30,7 @@ func (l *Leader) ShowPool(name string, limit int) (*pb.PoolView, error) {
 			view.Workers = append(view.Workers, p.plan.ShowWorker(s, w, limit))
 		}
 	})
-	p.plan.Tell(view.Queue)
+	p.plan.AnnotateQueue(view.Queue)
 	if p.pause != nil {
 		for _, q := range view.Queue {
 			if q.NotBeforeMs == 0 {
@@ -44,7 +44,7 @@ func (l *Leader) ShowPool(name string, limit int) (*pb.PoolView, error) {
 // ShowWorker returns a worker with the jobs that it runs and the jobs that wait for it, at most
 // limit of each.
 func (l *Leader) ShowWorker(pool, name string, limit int) (view *pb.WorkerView, err error) {
-	t, err := l.current()
+	t, err := l.currentTerm()
 	if err != nil {
 		return nil, err
 	}
@@ -57,12 +57,12 @@ func (l *Leader) ShowWorker(pool, name string, limit int) (view *pb.WorkerView, 
 	if found == nil {
 		return nil, &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("there is no worker %q in pool %q: 'weir worker list' shows the workers", name, pool)}
 	}
-	t.describe([]*pb.Worker{found})
+	t.addLiveStatus([]*pb.Worker{found})
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p, ok := t.pools[pool]
 	if !ok {
-		return nil, noPool(pool)
+		return nil, poolNotFound(pool)
 	}
 	t.store.View(func(s *fsm.State) { view = p.plan.ShowWorker(s, found, limit) })
 	return view, nil

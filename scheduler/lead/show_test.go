@@ -13,19 +13,19 @@ func TestBackoffIsListed(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 1))
 	slow := &pb.PoolConfig{BackoffMs: 3_600_000, MaxBackoffMs: 3_600_000}
-	c.do(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: slow}}})
-	c.do(&pb.Command{Op: &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: "other", Config: slow}}})
+	c.mustPropose(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: slow}}})
+	c.mustPropose(&pb.Command{Op: &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: "other", Config: slow}}})
 	broken := c.submit(&pb.JobSpec{})
 	w.finish(w.awaitGrant().Lease, pb.OutcomeKind_OUTCOME_WORKER_ERROR)
 	c.awaitState(broken, pb.JobState_JOB_STATE_BACKOFF)
 	c.submit(&pb.JobSpec{})
 	w.awaitGrant()
 	behind := c.submit(&pb.JobSpec{})
-	c.round()
+	c.awaitLoopRound()
 	for _, paused := range []bool{false, true} {
 		if paused {
-			c.do(&pb.Command{Op: &pb.Command_PausePool{PausePool: &pb.PausePool{Name: "p"}}})
-			c.round()
+			c.mustPropose(&pb.Command{Op: &pb.Command_PausePool{PausePool: &pb.PausePool{Name: "p"}}})
+			c.awaitLoopRound()
 		}
 		view, err := c.leader.ShowPool("p", 20)
 		if err != nil || len(view.Queue) != 2 {

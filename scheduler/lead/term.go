@@ -20,42 +20,42 @@ type term struct {
 	*Leader
 	leadership context.Context
 	number     uint64
-	begun      time.Time
+	startedAt  time.Time
 	ready      chan struct{} // closed when the memory has been loaded from the state
 
-	events  *state.Subscription
-	notes   notes
-	reports reporter
-	parts   sync.WaitGroup // the goroutines of sessions, and those that wait for something
+	events     *state.Subscription
+	results    resultQueue
+	reports    reporter
+	goroutines sync.WaitGroup // the goroutines of sessions, and those that wait for something
 
-	mu          sync.Mutex
-	pools       map[string]*pool
-	registering map[workerName]chan struct{} // names that a worker is registering under
-	crowd       crowd
-	nodes       []string      // their addresses at the last upkeep
-	lookAt      time.Duration // when silence is looked at next
-	due         int64         // when a back-off or a wait ends, cluster time; 0: none does
-	ticking     bool          // a Tick is on its way
-	transfers   bool          // leadership is being transferred
-	excluded    []exclusion   // workers whose grant was refused
-	kept        []fsm.LeaseID // of dismissed workers, to be taken back once more
-	unnoted     []fsm.LeaseID // that workers run, and the state does not know yet
-	// held are the leases that are over and still take their concurrency key, and until when.
-	held map[fsm.LeaseID]time.Duration
+	mu                sync.Mutex
+	pools             map[string]*pool
+	registering       map[workerName]chan struct{} // names that a worker is registering under
+	reconnects        reconnectPacer
+	nodeAddresses     []string      // their addresses at the last upkeep
+	nextUpkeep        time.Duration // when silence is looked at next
+	due               int64         // when a back-off or a wait ends, cluster time; 0: none does
+	ticking           bool          // a Tick is on its way
+	transferring      bool          // leadership is being transferred
+	excluded          []exclusion   // workers whose grant was refused
+	failedRevocations []fsm.LeaseID // of dismissed workers, to be taken back once more
+	unrecordedBegun   []fsm.LeaseID // that workers run, and the state does not know yet
+	// heldKeys are the leases that are over and still take their concurrency key, and until when.
+	heldKeys map[fsm.LeaseID]time.Duration
 
 	sessionNo uint64
 }
 
 func newTerm(l *Leader, leadership context.Context) *term {
 	return &term{
-		Leader: l, leadership: leadership, number: l.store.Node().Status().Term, begun: time.Now(),
-		ready: make(chan struct{}), notes: newNotes(), reports: newReporter(),
-		pools: map[string]*pool{}, registering: map[workerName]chan struct{}{}, held: map[fsm.LeaseID]time.Duration{},
+		Leader: l, leadership: leadership, number: l.store.Node().Status().Term, startedAt: time.Now(),
+		ready: make(chan struct{}), results: newResultQueue(), reports: newReporter(),
+		pools: map[string]*pool{}, registering: map[workerName]chan struct{}{}, heldKeys: map[fsm.LeaseID]time.Duration{},
 	}
 }
 
 // elapsed is the monotonic time since the term began.
-func (t *term) elapsed() time.Duration { return time.Since(t.begun) }
+func (t *term) elapsed() time.Duration { return time.Since(t.startedAt) }
 
 // run does the term's work and returns when all of it has ended.
 func (t *term) run() error {
@@ -64,40 +64,40 @@ func (t *term) run() error {
 		fsm.WorkerRegistered, fsm.WorkerForgotten, fsm.WorkerPaused, fsm.PoolChanged, fsm.PoolDeleted, fsm.CapabilityRevoked,
 		fsm.JobMoved, fsm.ConcurrencyFreed, fsm.ClientChanged, fsm.HintsForgotten)
 	defer t.events.Close()
-	t.load()
+	t.loadState()
 	close(t.ready)
 	t.log.Info("leading", "term", t.number, "took", t.elapsed().Round(time.Millisecond))
 	g, ctx := errgroup.WithContext(t.leadership)
-	g.Go(func() error { return t.loop(ctx) })
-	g.Go(func() error { return t.retain(ctx) })
-	g.Go(func() error { return t.report(ctx) })
+	g.Go(func() error { return t.runEventLoop(ctx) })
+	g.Go(func() error { return t.runRetention(ctx) })
+	g.Go(func() error { return t.runReporter(ctx) })
 	err := g.Wait()
 	t.redirectWorkers()
 	t.endSessions(func(*session) bool { return true }, errLeadershipLost)
-	t.parts.Wait()
+	t.goroutines.Wait()
 	return err
 }
 
 var errLeadershipLost = errors.Join(raftnode.ErrNotLeader, errors.New("it lost the leadership"))
 
-// load fills the memory from the current state.
-func (t *term) load() {
+// loadState fills the memory from the current state.
+func (t *term) loadState() {
 	s := t.store.Copy(t.events.Reset)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for p := range s.Pools() {
 		t.loadPool(s, p)
 	}
-	t.holdAll(s)
+	t.loadHeldKeys(s)
 	t.due = s.Due()
 }
 
-// reload loads the state again after events were lost. Some grants and stops may not have been
+// reloadState loads the state again after events were lost. Some grants and stops may not have been
 // sent, so every worker has to connect again.
-func (t *term) reload() {
+func (t *term) reloadState() {
 	t.log.Warn("events were lost: asking every worker to connect again, and planning again")
 	t.endSessions(func(*session) bool { return true }, fmt.Errorf("the leader has lost track of what it sent: %w", ErrInterrupted))
-	t.load()
+	t.loadState()
 }
 
 // endSessions ends the sessions that match.
@@ -105,7 +105,7 @@ func (t *term) endSessions(match func(*session) bool, cause error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range t.pools {
-		for _, m := range p.roster.members {
+		for _, m := range p.roster.workers {
 			if m.session != nil && match(m.session) {
 				m.session.end(cause)
 			}
@@ -113,8 +113,8 @@ func (t *term) endSessions(match func(*session) bool, cause error) {
 	}
 }
 
-// propose proposes a command whose outcome only matters to the state.
-func (t *term) propose(what string, c *pb.Command) {
+// proposeAndForget proposes a command whose outcome only matters to the state.
+func (t *term) proposeAndForget(what string, c *pb.Command) {
 	t.store.ProposeAsync(c, func(_ fsm.Result, err error) {
 		if err != nil && t.leadership.Err() == nil {
 			t.log.Debug("proposal failed", "what", what, "error", err)

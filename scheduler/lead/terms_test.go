@@ -35,11 +35,11 @@ func TestFailoverKeepsLeases(t *testing.T) {
 	if g := w.awaitGrant(); g.Job != uint64(second) {
 		t.Errorf("grant: %v", g)
 	}
-	w.idle()
+	w.expectNothingSent()
 	if a := w.finish(g.Lease, pb.OutcomeKind_OUTCOME_SUCCEEDED); !a.Recorded {
 		t.Errorf("acknowledgement: %v", a)
 	}
-	c.awaitSettled(id, pb.OutcomeKind_OUTCOME_SUCCEEDED)
+	c.awaitFinished(id, pb.OutcomeKind_OUTCOME_SUCCEEDED)
 	if n := len(c.job(id).Attempts); n != 1 {
 		t.Errorf("%d attempts", n)
 	}
@@ -47,7 +47,7 @@ func TestFailoverKeepsLeases(t *testing.T) {
 
 // A new leader tells a worker that may still look for it from one that is gone.
 func TestWorkersAreAwaitedAfterAnElection(t *testing.T) {
-	c := newCluster(t, slower)
+	c := newCluster(t, mediumTTL)
 	c.connect(hello("w", 1)).hangUp()
 	state := func() string { return c.leader.Workers("p")[0].State }
 	c.eventually("the worker is disconnected", func() bool { return state() == "disconnected" })
@@ -63,36 +63,36 @@ func TestWorkersAreAwaitedAfterAnElection(t *testing.T) {
 // What a returning worker says, and what it is told about its one lease.
 func TestReconcile(t *testing.T) {
 	t.Run("it never got the grant", func(t *testing.T) {
-		c, lease := leased(t)
+		c, lease := newClusterWithLease(t)
 		w := c.connect(hello("w", 1))
 		if g := w.awaitGrant(); g.Lease != lease {
 			t.Errorf("grant: %v", g)
 		}
-		w.idle()
+		w.expectNothingSent()
 	})
 	t.Run("it recorded the lease and lost the process", func(t *testing.T) {
-		c, lease := leased(t)
+		c, lease := newClusterWithLease(t)
 		h := hello("w", 1)
 		h.HighestLease, h.BootId = lease, "boot-2"
 		w := c.connect(h)
-		w.idle()
+		w.expectNothingSent()
 		w.finish(lease, pb.OutcomeKind_OUTCOME_WORKER_RESTARTED)
 		if g := w.awaitGrant(); g.Job != 1 || g.Attempt != 2 {
 			t.Errorf("grant: %v", g)
 		}
 	})
 	t.Run("it runs what it may", func(t *testing.T) {
-		c, lease := leased(t)
+		c, lease := newClusterWithLease(t)
 		h := hello("w", 1)
 		h.HighestLease, h.Running = lease, []*pb.RunningAttempt{{Lease: lease}}
-		c.connect(h).idle()
+		c.connect(h).expectNothingSent()
 	})
 }
 
 func TestReconcileStops(t *testing.T) {
 	t.Run("it runs what was cancelled", func(t *testing.T) {
-		c, lease := leased(t)
-		c.do(&pb.Command{Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: 1, Reason: "no"}}})
+		c, lease := newClusterWithLease(t)
+		c.mustPropose(&pb.Command{Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: 1, Reason: "no"}}})
 		h := hello("w", 1)
 		h.HighestLease, h.Running = lease, []*pb.RunningAttempt{{Lease: lease}}
 		if s := c.connect(h).awaitStop(); s.Lease != lease || s.Reason != pb.StopReason_STOP_CANCELLED {
@@ -100,8 +100,8 @@ func TestReconcileStops(t *testing.T) {
 		}
 	})
 	t.Run("it runs what is over", func(t *testing.T) {
-		c, lease := leased(t)
-		c.do(expireLease(fsm.LeaseID(lease), pb.OutcomeKind_OUTCOME_WORKER_LOST, "gone"))
+		c, lease := newClusterWithLease(t)
+		c.mustPropose(expireLeaseCommand(fsm.LeaseID(lease), pb.OutcomeKind_OUTCOME_WORKER_LOST, "gone"))
 		h := hello("w", 1)
 		h.HighestLease, h.Running = lease, []*pb.RunningAttempt{{Lease: lease}}
 		w := c.connect(h)
@@ -114,9 +114,9 @@ func TestReconcileStops(t *testing.T) {
 	})
 }
 
-// leased is a cluster whose worker w holds the lease of job 1, is disconnected,
+// newClusterWithLease is a cluster whose worker w holds the lease of job 1, is disconnected,
 // and will not be missed for an hour.
-func leased(t *testing.T) (c *cluster, lease uint64) {
+func newClusterWithLease(t *testing.T) (c *cluster, lease uint64) {
 	c = newCluster(t, Config{LeaseTTL: time.Hour, Election: time.Millisecond, ReconnectMax: time.Millisecond})
 	w := c.connect(hello("w", 1))
 	id := c.submit(&pb.JobSpec{})
@@ -131,14 +131,14 @@ func leased(t *testing.T) (c *cluster, lease uint64) {
 // A worker that falls silent with its stream open gets no more jobs, then loses
 // its leases; what it says later is refused.
 func TestSilentWorker(t *testing.T) {
-	c := newCluster(t, quick)
+	c := newCluster(t, shortTTL)
 	frozen := c.connect(hello("frozen", 2))
 	id := c.submit(&pb.JobSpec{})
 	g := frozen.awaitGrant()
 	frozen.freeze(true)
 	c.eventually("the worker is silent, or given up", func() bool { return c.leader.Workers("p")[0].State != "ready" })
 	waiting := c.submit(&pb.JobSpec{})
-	c.round()
+	c.awaitLoopRound()
 	if got := c.job(waiting).State; got != pb.JobState_JOB_STATE_QUEUED {
 		t.Errorf("a silent worker was given a job: %v", got)
 	}
@@ -151,8 +151,8 @@ func TestSilentWorker(t *testing.T) {
 		t.Errorf("the other worker got %v", got)
 	}
 	first := c.job(id).Attempts[0]
-	if held := time.Duration(first.Ended-first.Started) * time.Millisecond; held < quick.LeaseTTL {
-		t.Errorf("the lease was over after %v, it holds for %v", held, quick.LeaseTTL)
+	if held := time.Duration(first.Ended-first.Started) * time.Millisecond; held < shortTTL.LeaseTTL {
+		t.Errorf("the lease was over after %v, it holds for %v", held, shortTTL.LeaseTTL)
 	}
 	h := hello("frozen", 2)
 	h.HighestLease, h.Running = g.Lease, []*pb.RunningAttempt{{Lease: g.Lease}}
@@ -165,11 +165,11 @@ func TestSilentWorker(t *testing.T) {
 // A worker that is heard, but has lost a lease from its memory, does not keep the
 // job for ever.
 func TestOrphanedLease(t *testing.T) {
-	c := newCluster(t, quick)
+	c := newCluster(t, shortTTL)
 	w := c.connect(hello("w", 1))
 	id := c.submit(&pb.JobSpec{})
 	lost := w.awaitGrant()
-	w.running(func([]uint64) []uint64 { return nil })
+	w.updateRunning(func([]uint64) []uint64 { return nil })
 	if s := w.awaitStop(); s.Lease != lost.Lease || s.Reason != pb.StopReason_STOP_FENCED {
 		t.Errorf("stop: %v", s)
 	}
@@ -180,12 +180,12 @@ func TestOrphanedLease(t *testing.T) {
 
 // A worker that speaks and does not read is not kept.
 func TestSlowWorker(t *testing.T) {
-	c := newCluster(t, quick)
+	c := newCluster(t, shortTTL)
 	w := c.newWorker(hello("w", 1), Caller{})
 	w.down = make(chan *pb.NodeMessage) // nobody reads
 	w.start()
-	go w.beat()
-	if err := w.awaitEnd(); !errors.Is(err, errSlow) {
+	go w.sendHeartbeats()
+	if err := w.awaitEnd(); !errors.Is(err, errSlowWorker) {
 		t.Errorf("the session ended: %v", err)
 	}
 }
@@ -207,14 +207,14 @@ func TestSilenceEnds(t *testing.T) {
 // A worker that goes away takes nothing along: reserved jobs and leases go to
 // others. A job that was to be cancelled ends as that.
 func TestDeadWorker(t *testing.T) {
-	c := newCluster(t, quick)
+	c := newCluster(t, shortTTL)
 	w := c.connect(hello("w", 2))
 	kept, cancelled := c.submit(&pb.JobSpec{}), c.submit(&pb.JobSpec{})
 	w.awaitGrant()
 	w.awaitGrant()
-	c.do(&pb.Command{Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: uint64(cancelled)}}})
+	c.mustPropose(&pb.Command{Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: uint64(cancelled)}}})
 	w.hangUp()
-	c.awaitSettled(cancelled, pb.OutcomeKind_OUTCOME_CANCELLED)
+	c.awaitFinished(cancelled, pb.OutcomeKind_OUTCOME_CANCELLED)
 	other := c.connect(hello("other", 1))
 	if g := other.awaitGrant(); g.Job != uint64(kept) || g.Attempt != 2 {
 		t.Errorf("grant: %v", g)
@@ -225,7 +225,7 @@ func TestDeadWorker(t *testing.T) {
 // There is no other node here, so it waits for one more time to live and then
 // believes it.
 func TestAllWorkersDead(t *testing.T) {
-	c := newCluster(t, quick)
+	c := newCluster(t, shortTTL)
 	w := c.connect(hello("w", 3))
 	for range 3 {
 		c.submit(&pb.JobSpec{})
@@ -235,7 +235,7 @@ func TestAllWorkersDead(t *testing.T) {
 	for id := range fsm.JobID(3) {
 		c.eventually("the attempt is lost", func() bool { return c.job(id + 1).Attempts[0].Ended != 0 })
 		a := c.job(id + 1).Attempts[0]
-		if held := time.Duration(a.Ended-a.Started) * time.Millisecond; held < 2*quick.LeaseTTL {
+		if held := time.Duration(a.Ended-a.Started) * time.Millisecond; held < 2*shortTTL.LeaseTTL {
 			t.Errorf("job %d: the lease was over after %v, before the second time to live was", id+1, held)
 		}
 	}
@@ -247,8 +247,8 @@ func TestReload(t *testing.T) {
 	w := c.connect(hello("w", 2))
 	c.submit(&pb.JobSpec{})
 	g := w.awaitGrant()
-	c.round()
-	c.term().reload()
+	c.awaitLoopRound()
+	c.term().reloadState()
 	if err := w.awaitEnd(); err == nil {
 		t.Error("the session goes on")
 	}
@@ -259,7 +259,7 @@ func TestReload(t *testing.T) {
 	if g := w.awaitGrant(); g.Job != uint64(second) {
 		t.Errorf("grant: %v", g)
 	}
-	w.idle()
+	w.expectNothingSent()
 	if got := c.job(third).State; got != pb.JobState_JOB_STATE_QUEUED {
 		t.Errorf("the third job of a worker with two slots is %v", got)
 	}
@@ -268,23 +268,23 @@ func TestReload(t *testing.T) {
 // Finished jobs go when their pool does not keep them any longer.
 func TestRetention(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	c.do(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{KeepJobs: 2}}}})
+	c.mustPropose(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{KeepJobs: 2}}}})
 	w := c.connect(hello("w", 8))
 	for range 5 {
 		c.submit(&pb.JobSpec{})
 		w.finish(w.awaitGrant().Lease, pb.OutcomeKind_OUTCOME_SUCCEEDED)
 	}
 	term := c.term()
-	if pause := term.trim(t.Context()); pause != trimEvery {
+	if pause := term.trimFinishedJobs(t.Context()); pause != trimInterval {
 		t.Errorf("nothing settled ten minutes ago, and yet the next trim is in %v", pause)
 	}
-	c.passTime(11 * time.Minute)
-	c.eventually("trimming", func() bool { return term.trim(t.Context()) == trimEvery })
+	c.advanceTime(11 * time.Minute)
+	c.eventually("trimming", func() bool { return term.trimFinishedJobs(t.Context()) == trimInterval })
 	c.store.View(func(s *fsm.State) {
 		if p, _ := s.Pool("p"); p.Settled != 2 {
 			t.Errorf("%d finished jobs are kept, want 2", p.Settled)
 		}
-		if _, err := s.Job(1); !is(err, fsm.Expired) {
+		if _, err := s.Job(1); !isRefusal(err, fsm.Expired) {
 			t.Errorf("the oldest job: %v", err)
 		}
 	})

@@ -6,10 +6,10 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// updates is what a worker reported about updates when it connected.
-type updates struct {
-	takes bool   // it has a command for them
-	err   string // why the latest failed
+// updateSupport is what a worker reported about updates when it connected.
+type updateSupport struct {
+	enabled bool   // it has a command for them
+	err     string // why the latest failed
 }
 
 // Update tells a worker to finish its jobs, update itself and restart. fresh is true if
@@ -17,20 +17,20 @@ type updates struct {
 // is gone. Repeating the call does no harm, and is necessary after a change of leader,
 // since the new one does not know of the update.
 func (l *Leader) Update(pool, worker, boot string) (fresh, over bool, err error) {
-	t, err := l.current()
+	t, err := l.currentTerm()
 	if err != nil {
 		return false, false, err
 	}
-	s, why := t.sessionOf(pool, worker)
+	s, why := t.findSession(pool, worker)
 	switch {
 	case s == nil:
 		return false, false, &fsm.Refusal{Kind: fsm.NotFound, Message: why}
-	case s.boot != boot:
+	case s.bootID != boot:
 		return false, true, nil
-	case !s.update.takes:
+	case !s.update.enabled:
 		return false, false, &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf(
 			"worker %s of pool %s takes no updates: start it with --update-command, or update it on its machine", worker, pool)}
 	}
-	s.check(s.out.order(boot))
-	return !s.told.Swap(true), false, nil
+	s.endOnError(s.out.queueUpdateOrder(boot))
+	return !s.updateOrdered.Swap(true), false, nil
 }

@@ -10,14 +10,14 @@ import (
 
 // A job that no worker takes within its limit on waiting ends by itself, also
 // under the next leader; one that runs does not.
-func TestALimitOnWaitingHolds(t *testing.T) {
+func TestWaitLimitSurvivesFailover(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	limited := func(ms int64) fsm.JobID {
 		cmd := submit(&pb.JobSpec{}, "")
 		cmd.GetSubmitJob().WaitLimitMs = ms
-		return c.do(cmd).Job
+		return c.mustPropose(cmd).Job
 	}
-	c.awaitSettled(limited(100), pb.OutcomeKind_OUTCOME_TIMED_OUT)
+	c.awaitFinished(limited(100), pb.OutcomeKind_OUTCOME_TIMED_OUT)
 	w := c.connect(hello("w", 1))
 	runs := limited(60_000)
 	g := w.awaitGrant()
@@ -25,8 +25,8 @@ func TestALimitOnWaitingHolds(t *testing.T) {
 	c.stepDown()
 	<-c.over
 	c.becomeLeader()
-	c.passTime(61 * time.Second)
-	c.awaitSettled(waits, pb.OutcomeKind_OUTCOME_TIMED_OUT)
+	c.advanceTime(61 * time.Second)
+	c.awaitFinished(waits, pb.OutcomeKind_OUTCOME_TIMED_OUT)
 	if j := c.job(runs); j.State != pb.JobState_JOB_STATE_RUNNING || uint64(j.Lease) != g.Lease {
 		t.Errorf("the job that runs is %s", fsm.StateName(j.State))
 	}

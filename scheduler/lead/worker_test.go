@@ -30,9 +30,9 @@ type worker struct {
 	acks     []*pb.FinishAck
 	pruned   []*pb.PrunedHint // acknowledged
 
-	mu   sync.Mutex
-	mute bool // sends no heartbeats and answers no probes
-	runs []uint64
+	mu     sync.Mutex
+	frozen bool // sends no heartbeats and answers no probes
+	runs   []uint64
 }
 
 var errHungUp = errors.New("the worker hung up")
@@ -100,7 +100,7 @@ func (c *cluster) connectBy(h *pb.WorkerHello, by Caller) *worker {
 		w.runs = append(w.runs, r.Lease)
 	}
 	w.await("a welcome", func() bool { return w.welcome != nil })
-	go w.beat()
+	go w.sendHeartbeats()
 	return w
 }
 
@@ -123,7 +123,7 @@ func (w *worker) awaitEnd() error {
 	}
 }
 
-func (w *worker) beat() {
+func (w *worker) sendHeartbeats() {
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
 	for {
@@ -132,8 +132,8 @@ func (w *worker) beat() {
 		case <-w.ctx.Done():
 			return
 		}
-		if !w.isMute() {
-			w.say(&pb.WorkerMessage{Heartbeat: w.heartbeat()})
+		if !w.isFrozen() {
+			w.sendToLeader(&pb.WorkerMessage{Heartbeat: w.heartbeat()})
 		}
 	}
 }
@@ -144,41 +144,41 @@ func (w *worker) heartbeat() *pb.Heartbeat {
 	return &pb.Heartbeat{Seq: w.seq.Add(1), Running: slices.Clone(w.runs)}
 }
 
-// running changes what the worker's heartbeats name.
-func (w *worker) running(change func(runs []uint64) []uint64) {
+// updateRunning changes what the worker's heartbeats name.
+func (w *worker) updateRunning(change func(runs []uint64) []uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.runs = change(w.runs)
 }
 
-func (w *worker) isMute() bool {
+func (w *worker) isFrozen() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.mute
+	return w.frozen
 }
 
 // freeze makes the worker silent, as SIGSTOP does; its stream stays open.
 func (w *worker) freeze(mute bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.mute = mute
+	w.frozen = mute
 }
 
-func (w *worker) say(m *pb.WorkerMessage) {
+func (w *worker) sendToLeader(m *pb.WorkerMessage) {
 	select {
 	case w.up <- m:
 	case <-w.ctx.Done():
 	}
 }
 
-// take sorts what has come down, answering probes.
-func (w *worker) take(m *pb.NodeMessage) {
+// handleMessage sorts what has come down, answering probes.
+func (w *worker) handleMessage(m *pb.NodeMessage) {
 	if m.Welcome != nil {
 		w.welcome = m.Welcome
 	}
 	w.answered = max(w.answered, m.HeartbeatAck.GetSeq())
 	w.grants = append(w.grants, m.Grants...)
-	w.running(func(runs []uint64) []uint64 {
+	w.updateRunning(func(runs []uint64) []uint64 {
 		for _, g := range m.Grants {
 			runs = append(runs, g.Lease)
 		}
@@ -187,8 +187,8 @@ func (w *worker) take(m *pb.NodeMessage) {
 	w.stops = append(w.stops, m.Stops...)
 	w.acks = append(w.acks, m.FinishAcks...)
 	w.pruned = append(w.pruned, m.PrunedAcks...)
-	if m.Probe != nil && !w.isMute() {
-		w.say(&pb.WorkerMessage{ProbeReply: &pb.ProbeReply{Nonce: m.Probe.Nonce}})
+	if m.Probe != nil && !w.isFrozen() {
+		w.sendToLeader(&pb.WorkerMessage{ProbeReply: &pb.ProbeReply{Nonce: m.Probe.Nonce}})
 	}
 }
 
@@ -199,11 +199,11 @@ func (w *worker) await(what string, cond func() bool) {
 	for !cond() {
 		select {
 		case m := <-w.down:
-			w.take(m)
+			w.handleMessage(m)
 		case err := <-w.ended:
 			w.ended <- err
 			for len(w.down) > 0 {
-				w.take(<-w.down)
+				w.handleMessage(<-w.down)
 			}
 			if !cond() {
 				w.c.t.Fatalf("worker %s: the session ended before %s: %v", w.hello.Name, what, err)
@@ -233,16 +233,16 @@ func (w *worker) awaitStop() *pb.Stop {
 // finish reports an end and returns the acknowledgement.
 func (w *worker) finish(lease uint64, kind pb.OutcomeKind) *pb.FinishAck {
 	w.c.t.Helper()
-	w.say(&pb.WorkerMessage{Finished: []*pb.FinishedAttempt{{Lease: lease, Outcome: &pb.Outcome{Kind: kind}}}})
+	w.sendToLeader(&pb.WorkerMessage{Finished: []*pb.FinishedAttempt{{Lease: lease, Outcome: &pb.Outcome{Kind: kind}}}})
 	w.await("an acknowledgement", func() bool { return len(w.acks) > 0 })
 	a := w.acks[0]
 	w.acks = w.acks[1:]
 	return a
 }
 
-// idle reads what has come, and fails if there are grants or stops among it.
+// expectNothingSent reads what has come, and fails if there are grants or stops among it.
 // Everything that a past command caused has come once the term has digested it.
-func (w *worker) idle() {
+func (w *worker) expectNothingSent() {
 	w.c.t.Helper()
 	w.sync()
 	if len(w.grants)+len(w.stops) > 0 {
@@ -254,11 +254,11 @@ func (w *worker) idle() {
 // worker has read what that sent.
 func (w *worker) sync() {
 	w.c.t.Helper()
-	w.c.round()
-	w.c.round() // what the first proposed is on its way now
-	w.c.do(&pb.Command{Op: &pb.Command_Tick{Tick: &pb.Tick{}}})
-	w.c.round()
+	w.c.awaitLoopRound()
+	w.c.awaitLoopRound() // what the first proposed is on its way now
+	w.c.mustPropose(&pb.Command{Op: &pb.Command_Tick{Tick: &pb.Tick{}}})
+	w.c.awaitLoopRound()
 	h := w.heartbeat()
-	w.say(&pb.WorkerMessage{Heartbeat: h})
+	w.sendToLeader(&pb.WorkerMessage{Heartbeat: h})
 	w.await("an answer", func() bool { return w.answered >= h.Seq })
 }

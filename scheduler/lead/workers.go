@@ -9,8 +9,8 @@ const Silent = "silent"
 // for the new one.
 const Awaited = "awaited"
 
-// describe adds to a list of workers what only the leader knows.
-func (t *term) describe(list []*pb.Worker) {
+// addLiveStatus adds to a list of workers what only the leader knows.
+func (t *term) addLiveStatus(list []*pb.Worker) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.elapsed()
@@ -20,23 +20,23 @@ func (t *term) describe(list []*pb.Worker) {
 		if !ok {
 			continue
 		}
-		m, ok := p.roster.members[w.Name]
+		m, ok := p.roster.workers[w.Name]
 		if !ok {
 			continue
 		}
-		if m.awaited(now) {
+		if m.isAwaited(now) {
 			w.State = Awaited
 		}
-		if m.met {
+		if m.heardThisTerm {
 			w.LastHeardMsAgo = max((now - m.lastHeard()).Milliseconds(), 1)
 		}
 		if m.session != nil {
-			w.Connected, w.RelayedBy, w.State = true, m.session.by.RelayedBy, m.session.stateName()
+			w.Connected, w.RelayedBy, w.State = true, m.session.caller.RelayedBy, m.session.stateName()
 			w.Kinds, w.Revision, w.Disk = m.session.kinds, m.session.revision, m.session.disk
 			if status := m.session.status; !status.GetReady() {
 				w.Why = status.GetWhy()
 			}
-			w.BootId, w.Updates, w.UpdateError = m.session.boot, m.session.update.takes, m.session.update.err
+			w.BootId, w.Updates, w.UpdateError = m.session.bootID, m.session.update.enabled, m.session.update.err
 		}
 	}
 }
@@ -47,7 +47,7 @@ func (s *session) stateName() string {
 	switch {
 	case s.silent.Load():
 		return Silent
-	case s.member.pause != nil:
+	case s.worker.pause != nil:
 		return "paused"
 	case s.status.GetDraining():
 		return "draining"
@@ -57,27 +57,27 @@ func (s *session) stateName() string {
 	return "ready"
 }
 
-// census counts a pool's workers by state, and their slots. Lost workers are those that should
+// workerCounts counts a pool's workers by state, and their slots. Lost workers are those that should
 // be connected.
-type census struct {
+type workerCounts struct {
 	states                       map[string]int
 	connected, lost, slots, free int
 }
 
-// count takes the census of a pool with this many registered workers.
-func (t *term) count(pool string, registered int) census {
+// countWorkers takes the census of a pool with this many registered workers.
+func (t *term) countWorkers(pool string, registered int) workerCounts {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	c := census{states: map[string]int{"ready": 0, "paused": 0, "draining": 0, "not ready": 0, Silent: 0, "disconnected": 0}}
+	c := workerCounts{states: map[string]int{"ready": 0, "paused": 0, "draining": 0, "not ready": 0, Silent: 0, "disconnected": 0}}
 	if p, ok := t.pools[pool]; ok {
 		now := t.elapsed()
-		for _, m := range p.roster.members {
+		for _, m := range p.roster.workers {
 			switch {
 			case m.session != nil:
 				c.connected++
 				c.slots += int(m.session.slots)
 				c.states[m.session.stateName()]++
-			case m.pause == nil && !m.awaited(now):
+			case m.pause == nil && !m.isAwaited(now):
 				c.lost++
 			}
 		}

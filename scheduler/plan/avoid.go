@@ -18,13 +18,13 @@ const maxAvoided = 3
 // was lost with the job may take it again after it has reconnected, but only if the job would
 // otherwise wait: it may well be lost again.
 
-// avoided returns the workers that a waiting job avoids, sorted.
-func avoided(j *fsm.Job) []string { return triedOn(j, false) }
+// avoidedWorkers returns the workers that a waiting job avoids, sorted.
+func avoidedWorkers(j *fsm.Job) []string { return earlierWorkers(j, false) }
 
-// lostWith returns the workers that were lost while they ran a waiting job, sorted.
-func lostWith(j *fsm.Job) []string { return triedOn(j, true) }
+// lostWorkers returns the workers that were lost while they ran a waiting job, sorted.
+func lostWorkers(j *fsm.Job) []string { return earlierWorkers(j, true) }
 
-func triedOn(j *fsm.Job, lost bool) (names []string) {
+func earlierWorkers(j *fsm.Job, lost bool) (names []string) {
 	for i := len(j.Attempts) - 1; i >= 0 && len(names) < maxAvoided; i-- {
 		a := &j.Attempts[i]
 		kind := a.Outcome.GetKind()
@@ -44,7 +44,7 @@ func (p *Pool) wasLost(w *worker, j *job) bool { return slices.Contains(p.lost[j
 // lost with the job only if there is no other.
 func (p *Pool) longestIdle(idle *btree.BTreeG[*worker], j *job) (longest *worker) {
 	if len(p.lost[j.id]) == 0 {
-		return first(idle)
+		return minItem(idle)
 	}
 	idle.Scan(func(w *worker) bool {
 		if longest == nil || !p.wasLost(w, j) {
@@ -55,66 +55,66 @@ func (p *Pool) longestIdle(idle *btree.BTreeG[*worker], j *job) (longest *worker
 	return longest
 }
 
-// avoids reports whether the class's jobs should not run on the worker.
-func (c *class) avoids(w *worker) bool {
-	return c.others > 0 && slices.Contains(c.avoid, w.name)
+// avoidsWorker reports whether the class's jobs should not run on the worker.
+func (c *class) avoidsWorker(w *worker) bool {
+	return c.alternativeCount > 0 && slices.Contains(c.avoid, w.name)
 }
 
-// counts reports whether a worker can replace those that the class avoids: it takes jobs and
+// isAlternative reports whether a worker can replace those that the class avoids: it takes jobs and
 // could run the class's jobs.
-func (c *class) counts(w *worker) bool {
-	return w.active() && !slices.Contains(c.avoid, w.name) && c.couldRun(w)
+func (c *class) isAlternative(w *worker) bool {
+	return w.isActive() && !slices.Contains(c.avoid, w.name) && c.couldRun(w)
 }
 
-// review runs when a worker starts or stops taking jobs. Classes that avoid workers may then
+// updateAlternatives runs when a worker starts or stops taking jobs. Classes that avoid workers may then
 // need them again, or no longer.
-func (p *Pool) review(w *worker) {
-	for _, c := range p.shy {
-		now := c.counts(w)
-		if was := c.counted[w.name]; was == now {
+func (p *Pool) updateAlternatives(w *worker) {
+	for _, c := range p.avoiding {
+		now := c.isAlternative(w)
+		if was := c.alternatives[w.name]; was == now {
 			continue
 		}
 		if now {
-			c.counted[w.name] = true
+			c.alternatives[w.name] = true
 		} else {
-			delete(c.counted, w.name)
+			delete(c.alternatives, w.name)
 		}
-		before := c.others
-		c.others = len(c.counted)
-		if (before == 0) != (c.others == 0) {
-			p.refit(c)
+		before := c.alternativeCount
+		c.alternativeCount = len(c.alternatives)
+		if (before == 0) != (c.alternativeCount == 0) {
+			p.refitAvoidedWorkers(c)
 		}
 	}
 }
 
-// refit updates which workers look at the class's jobs, after it started or stopped avoiding
+// refitAvoidedWorkers updates which workers look at the class's jobs, after it started or stopped avoiding
 // workers.
-func (p *Pool) refit(c *class) {
+func (p *Pool) refitAvoidedWorkers(c *class) {
 	for _, name := range c.avoid {
 		w, ok := p.workers[name]
 		if !ok || !w.connected {
 			continue
 		}
-		p.rouse(w)
+		p.unmarkIdle(w)
 		w.fits = slices.DeleteFunc(w.fits, func(o *class) bool { return o == c })
-		if c.fits(w) {
+		if c.fitsWorker(w) {
 			w.fits = append(w.fits, c)
 		}
-		p.stir(w)
+		p.requeueWorker(w)
 	}
 }
 
-// shun adds a new class to those that avoid workers, if it does.
-func (p *Pool) shun(c *class) {
+// addAvoidingClass adds a new class to those that avoid workers, if it does.
+func (p *Pool) addAvoidingClass(c *class) {
 	if len(c.avoid) == 0 {
 		return
 	}
-	c.counted = map[string]bool{}
+	c.alternatives = map[string]bool{}
 	for _, w := range p.workers {
-		if c.counts(w) {
-			c.counted[w.name] = true
+		if c.isAlternative(w) {
+			c.alternatives[w.name] = true
 		}
 	}
-	c.others = len(c.counted)
-	p.shy = append(p.shy, c)
+	c.alternativeCount = len(c.alternatives)
+	p.avoiding = append(p.avoiding, c)
 }

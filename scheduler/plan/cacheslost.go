@@ -11,12 +11,12 @@ func (p *Pool) CachesLost(name string) {
 	}
 	var cold []*job
 	w.reserved.Scan(func(j *job) bool {
-		if j.hint != "" && !p.book.Has(j.hint, name) && !slices.Contains(p.warming[j.hint], name) {
+		if j.hint != "" && !p.history.Has(j.hint, name) && !slices.Contains(p.warming[j.hint], name) {
 			cold = append(cold, j)
 		}
 		return true
 	})
-	p.replan(cold)
-	p.stir(w) // it may have gathered slots for one of them
-	p.run()
+	p.replanJobs(cold)
+	p.requeueWorker(w) // it may have gathered slots for one of them
+	p.matchWorkers()
 }

@@ -9,36 +9,36 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 
-// sweepFrom is the number of classes from which on those without jobs are removed.
-const sweepFrom = 256
+// minSweepClasses is the number of classes from which on those without jobs are removed.
+const minSweepClasses = 256
 
 // class is a set of jobs with the same needs, and the idle workers that can run them. Workers
 // only look at classes that they fit.
 type class struct {
-	key      string
-	kind     string
-	slots    int
-	labels   []fsm.Label
-	features jobkind.Features
-	avoid    []string // workers that its jobs avoid while others take jobs
-	sealed   string   // id of the key that a worker needs for its secrets; empty: none
-	jobs     int      // in any place
-	chances  chances  // when Why last looked at the workers
+	key        string
+	kind       string
+	slots      int
+	labels     []fsm.Label
+	features   jobkind.Features
+	avoid      []string // workers that its jobs avoid while others take jobs
+	secretsKey string   // id of the key that a worker needs for its secrets; empty: none
+	jobs       int      // in any place
+	capacity   capacity // when Why last looked at the workers
 
-	counted map[string]bool // workers that can replace those in avoid
-	others  int
+	alternatives     map[string]bool // workers that can replace those in avoid
+	alternativeCount int
 
-	waiting  *btree.BTreeG[*job]
-	reserved *btree.BTreeG[*job] // jobs in workers' own queues
-	looked   *job                // the last of them that idle workers looked at
-	raised   *btree.BTreeG[*job] // waiting jobs that have a priority
-	claiming *btree.BTreeG[*job]
+	waiting     *btree.BTreeG[*job]
+	reserved    *btree.BTreeG[*job] // jobs in workers' own queues
+	stealCursor *job                // the last of them that idle workers looked at
+	prioritized *btree.BTreeG[*job] // waiting jobs that have a priority
+	claiming    *btree.BTreeG[*job]
 
 	// Idle workers that fit, the one that has waited longest first: able ones have enough free
 	// slots for a job, partial ones too few.
-	able    *btree.BTreeG[*worker]
-	partial *btree.BTreeG[*worker]
-	free    int // free slots of the able workers
+	idleReady   *btree.BTreeG[*worker]
+	idlePartial *btree.BTreeG[*worker]
+	free        int // free slots of the able workers
 }
 
 func newTree[T any](less func(a, b T) bool) *btree.BTreeG[T] {
@@ -47,65 +47,65 @@ func newTree[T any](less func(a, b T) bool) *btree.BTreeG[T] {
 
 // classOf returns the class for some needs. It creates a missing one.
 func (p *Pool) classOf(n Need) *class {
-	key := n.key()
+	key := n.classKey()
 	if c, ok := p.classes[key]; ok {
 		return c
 	}
 	if len(p.classes) >= p.sweepAt {
-		p.sweep()
+		p.removeEmptyClasses()
 	}
 	c := &class{
-		key: key, kind: n.Kind, slots: n.slots(), labels: n.Labels, sealed: n.Key, features: n.Features, avoid: n.Avoid,
-		waiting: newTree(before), reserved: newTree(before), raised: newTree(raisedLess), claiming: newTree(before),
-		able: newTree(waitedLonger), partial: newTree(waitedLonger),
+		key: key, kind: n.Kind, slots: n.slotsNeeded(), labels: n.Labels, secretsKey: n.Key, features: n.Features, avoid: n.Avoid,
+		waiting: newTree(backlogLess), reserved: newTree(backlogLess), prioritized: newTree(clientPriorityLess), claiming: newTree(backlogLess),
+		idleReady: newTree(waitedLonger), idlePartial: newTree(waitedLonger),
 	}
 	p.classes[key] = c
-	p.shun(c)
+	p.addAvoidingClass(c)
 	for _, w := range p.workers {
-		if !c.fits(w) {
+		if !c.fitsWorker(w) {
 			continue
 		}
 		w.fits = append(w.fits, c)
 		if w.idle {
-			c.admit(w)
+			c.addIdleWorker(w)
 		}
 	}
 	return c
 }
 
-// sweep removes classes without jobs.
-func (p *Pool) sweep() {
+// removeEmptyClasses removes classes without jobs.
+func (p *Pool) removeEmptyClasses() {
 	empty := func(c *class) bool { return c.jobs == 0 }
 	for _, w := range p.workers {
 		w.fits = slices.DeleteFunc(w.fits, empty)
 	}
-	p.shy = slices.DeleteFunc(p.shy, empty)
+	p.avoiding = slices.DeleteFunc(p.avoiding, empty)
 	for key, c := range p.classes {
 		if empty(c) {
 			delete(p.classes, key)
 		}
 	}
-	p.sweepAt = max(sweepFrom, 2*len(p.classes))
+	p.sweepAt = max(minSweepClasses, 2*len(p.classes))
 }
 
-// fits reports whether the worker could run the class's jobs if all its slots were free.
-func (c *class) fits(w *worker) bool {
-	return w.connected && c.couldRun(w) && !c.avoids(w)
+// fitsWorker reports whether the worker could run the class's jobs if all its slots were free.
+func (c *class) fitsWorker(w *worker) bool {
+	return w.connected && c.couldRun(w) && !c.avoidsWorker(w)
 }
 
 // couldRun is fits for workers that the class avoids, too.
 func (c *class) couldRun(w *worker) bool {
-	return c.slots <= w.slots && c.isTaken(w) && c.canOpen(w) && c.hasLabels(w) && c.hasFeatures(w)
+	return c.slots <= w.slots && c.isKindAccepted(w) && c.canDecrypt(w) && c.hasLabels(w) && c.hasFeatures(w)
 }
 
-// isTaken reports whether the worker takes jobs of the class's kind.
-func (c *class) isTaken(w *worker) bool {
+// isKindAccepted reports whether the worker takes jobs of the class's kind.
+func (c *class) isKindAccepted(w *worker) bool {
 	return c.kind == "" || len(w.kinds) == 0 || slices.Contains(w.kinds, c.kind)
 }
 
-// canOpen reports whether the worker can decrypt the secrets of the class's jobs.
-func (c *class) canOpen(w *worker) bool {
-	return c.sealed == "" || slices.Contains(w.keys, c.sealed)
+// canDecrypt reports whether the worker can decrypt the secrets of the class's jobs.
+func (c *class) canDecrypt(w *worker) bool {
+	return c.secretsKey == "" || slices.Contains(w.keys, c.secretsKey)
 }
 
 // hasFeatures reports whether the worker supports all features that the class's jobs use.
@@ -121,26 +121,26 @@ func (c *class) hasLabels(w *worker) bool {
 	return true
 }
 
-func (c *class) admit(w *worker) {
+func (c *class) addIdleWorker(w *worker) {
 	if w.idleFree >= c.slots {
-		c.able.Set(w)
+		c.idleReady.Set(w)
 		c.free += w.idleFree
 	} else {
-		c.partial.Set(w)
+		c.idlePartial.Set(w)
 	}
 }
 
-func (c *class) dismiss(w *worker) {
+func (c *class) removeIdleWorker(w *worker) {
 	if w.idleFree >= c.slots {
-		c.able.Delete(w)
+		c.idleReady.Delete(w)
 		c.free -= w.idleFree
 	} else {
-		c.partial.Delete(w)
+		c.idlePartial.Delete(w)
 	}
 }
 
-// first returns the first item of a tree, or nil.
-func first[T any](tree *btree.BTreeG[*T]) *T {
+// minItem returns the first item of a tree, or nil.
+func minItem[T any](tree *btree.BTreeG[*T]) *T {
 	head, _ := tree.Min()
 	return head
 }

@@ -18,23 +18,23 @@ type Reason struct {
 
 // Explain says why a queued job waits. ahead is the number of jobs before it in the backlog.
 func (p *Pool) Explain(id fsm.JobID, ahead int) Reason {
-	p.LookAgain()
+	p.InvalidateCapacity()
 	r := Reason{Why: p.Why(id, ahead)}
 	if j, ok := p.jobs[id]; ok {
-		r.Details = p.details(j)
+		r.Details = p.explainDetails(j)
 	}
 	return r
 }
 
 // Why returns only the first line of Explain. For many jobs it is cheap, because it looks at
-// the workers once for each class, and again only after LookAgain.
+// the workers once for each class, and again only after InvalidateCapacity.
 func (p *Pool) Why(id fsm.JobID, ahead int) string {
 	j, ok := p.jobs[id]
 	switch {
 	case !ok:
 		return "about to be scheduled"
-	case j.isGathered():
-		return fmt.Sprintf("waiting for %s on worker %q, which has %d free", slotCount(j.slots()), j.worker.name, max(j.worker.free(), 0))
+	case j.isClaimed():
+		return fmt.Sprintf("waiting for %s on worker %q, which has %d free", slotCount(j.slots()), j.worker.name, max(j.worker.freeSlots(), 0))
 	case j.place == granted:
 		return fmt.Sprintf("about to start on worker %q", j.worker.name)
 	case j.place == reserved:
@@ -42,70 +42,70 @@ func (p *Pool) Why(id fsm.JobID, ahead int) string {
 	case j.place == limited:
 		return p.explainLimit(j)
 	}
-	c := p.chances(j.class)
+	c := p.classCapacity(j.class)
 	switch {
-	case c.none != "":
-		return c.none
-	case j.passed != 0:
+	case c.unavailable != "":
+		return c.unavailable
+	case j.passedOverAt != 0:
 		return fmt.Sprintf("waiting for a worker with %s free", slotCount(j.slots()))
 	}
-	return fmt.Sprintf("%s; %d of %s in use on the %s that can run it", p.whatIsAhead(j, ahead), c.busy, slotCount(c.slots), workerCount(c.workers))
+	return fmt.Sprintf("%s; %d of %s in use on the %s that can run it", p.describeAhead(j, ahead), c.busy, slotCount(c.slots), workerCount(c.workers))
 }
 
-// LookAgain makes Why look at the workers again.
-func (p *Pool) LookAgain() { p.looks++ }
+// InvalidateCapacity makes Why look at the workers again.
+func (p *Pool) InvalidateCapacity() { p.capacityGeneration++ }
 
-func (j *job) isGathered() bool { return j.worker != nil && j.worker.claim == j }
+func (j *job) isClaimed() bool { return j.worker != nil && j.worker.claim == j }
 
-// details returns further facts about a waiting job.
-func (p *Pool) details(j *job) []string {
+// explainDetails returns further facts about a waiting job.
+func (p *Pool) explainDetails(j *job) []string {
 	switch {
-	case j.isGathered():
+	case j.isClaimed():
 		return []string{"until then the worker only starts jobs expected to finish in time"}
 	case j.place == granted, j.place == limited:
 		return nil
 	case j.place == reserved:
-		return p.detailsReserved(j)
-	case p.chances(j.class).none != "":
-		return p.absences()
-	case j.passed != 0:
-		left := max(p.policy.WideAfter-(p.now-j.passed), 0)
+		return p.explainReserved(j)
+	case p.classCapacity(j.class).unavailable != "":
+		return p.explainInactiveWorkers()
+	case j.passedOverAt != 0:
+		left := max(p.policy.WideAfter-(p.now-j.passedOverAt), 0)
 		return []string{fmt.Sprintf("smaller jobs may go first for another %v; then a worker keeps slots free for this one (--wide-after)", time.Duration(left)*time.Millisecond)}
 	}
-	return append(p.explainAvoided(j.class), p.absences()...)
+	return append(p.explainAvoided(j.class), p.explainInactiveWorkers()...)
 }
 
-// chances says how busy the workers are that can run a class's jobs.
-type chances struct {
-	look                 uint64 // the value of Pool.looks for which this is true
-	none                 string // why no worker can
+// capacity says how busy the workers are that can run a class's jobs.
+type capacity struct {
+	generation           uint64 // the value of Pool.looks for which this is true
+	unavailable          string // why no worker can
 	workers, slots, busy int
 }
 
-func (p *Pool) chances(c *class) *chances {
-	if c.chances.look == p.looks {
-		return &c.chances
+func (p *Pool) classCapacity(c *class) *capacity {
+	if c.capacity.generation == p.capacityGeneration {
+		return &c.capacity
 	}
-	fit, none := p.fitting(c)
-	c.chances = chances{look: p.looks, none: none, workers: len(fit)}
+	fit, none := p.suitableWorkers(c)
+	c.capacity = capacity{generation: p.capacityGeneration, unavailable: none, workers: len(fit)}
 	for _, w := range fit {
-		c.chances.slots += w.slots
-		c.chances.busy += min(w.slots-w.free(), w.slots)
+		c.capacity.slots += w.slots
+		c.capacity.busy += min(w.slots-w.freeSlots(), w.slots)
 	}
-	return &c.chances
+	return &c.capacity
 }
 
 // explainAvoided names the workers that could run a job but that it avoids.
 func (p *Pool) explainAvoided(c *class) (lines []string) {
 	for _, name := range c.avoid {
-		if w, ok := p.workers[name]; ok && w.active() && c.couldRun(w) && c.avoids(w) {
+		if w, ok := p.workers[name]; ok && w.isActive() && c.couldRun(w) && c.avoidsWorker(w) {
 			lines = append(lines, fmt.Sprintf("avoids worker %q, where an earlier attempt ended, while other workers can run it", name))
 		}
 	}
 	return lines
 }
 
-func (p *Pool) detailsReserved(j *job) []string {
+func (p *Pool) explainReserved(j *job) []string {
 	before := 0
 	j.worker.reserved.Scan(func(o *job) bool {
 		before++
@@ -113,9 +113,9 @@ func (p *Pool) detailsReserved(j *job) []string {
 	})
 	details := []string{
 		fmt.Sprintf("%s ahead in that worker's own queue", jobCount(before-1)),
-		fmt.Sprintf("that worker has %s, %d free", slotCount(j.worker.slots), max(j.worker.free(), 0)),
+		fmt.Sprintf("that worker has %s, %d free", slotCount(j.worker.slots), max(j.worker.freeSlots(), 0)),
 	}
-	if p.parked(j.worker, j) {
+	if p.isParked(j.worker, j) {
 		details = append(details, "the first build with that hint is still running there; other jobs go first until it ends")
 	}
 	return details
@@ -130,7 +130,7 @@ func (p *Pool) explainLimit(j *job) string {
 		}
 		for _, g := range l.limits {
 			if g.free() == 0 {
-				return p.explainReached(j, s, g)
+				return p.explainLimitReached(j, s, g)
 			}
 		}
 		if s == keyStage {
@@ -141,18 +141,18 @@ func (p *Pool) explainLimit(j *job) string {
 	return "about to be scheduled"
 }
 
-func (p *Pool) explainReached(j *job, stage int, g *limit) string {
+func (p *Pool) explainLimitReached(j *job, stage int, g *limit) string {
 	switch {
 	case stage == keyStage:
-		return fmt.Sprintf("concurrency key %q has reached its limit of %s", j.key, runningCount(g.most))
-	case g == p.all:
-		return fmt.Sprintf("the pool has reached its limit of %s (--max-running)", runningCount(g.most))
+		return fmt.Sprintf("concurrency key %q has reached its limit of %s", j.key, runningCount(g.max))
+	case g == p.poolLimit:
+		return fmt.Sprintf("the pool has reached its limit of %s (--max-running)", runningCount(g.max))
 	}
-	return fmt.Sprintf("client %s has reached its limit of %s in this pool", j.client, runningCount(g.most))
+	return fmt.Sprintf("client %s has reached its limit of %s in this pool", j.client, runningCount(g.max))
 }
 
-// fitting returns the active workers that can run the class's jobs, or why there are none.
-func (p *Pool) fitting(c *class) (fit []*worker, why string) {
+// suitableWorkers returns the active workers that can run the class's jobs, or why there are none.
+func (p *Pool) suitableWorkers(c *class) (fit []*worker, why string) {
 	connected, takers := 0, 0
 	var willing, able []*worker
 	for _, w := range p.workers {
@@ -160,11 +160,11 @@ func (p *Pool) fitting(c *class) (fit []*worker, why string) {
 			continue
 		}
 		connected++
-		if !c.isTaken(w) {
+		if !c.isKindAccepted(w) {
 			continue
 		}
 		takers++
-		if !c.canOpen(w) {
+		if !c.canDecrypt(w) {
 			continue
 		}
 		willing = append(willing, w)
@@ -178,7 +178,7 @@ func (p *Pool) fitting(c *class) (fit []*worker, why string) {
 	case takers == 0:
 		return nil, fmt.Sprintf("no connected worker of the pool takes %s jobs", c.kind)
 	case len(willing) == 0:
-		return nil, fmt.Sprintf("no connected worker of the pool has key %s, which the job's secrets are encrypted to", c.sealed)
+		return nil, fmt.Sprintf("no connected worker of the pool has key %s, which the job's secrets are encrypted to", c.secretsKey)
 	case len(able) == 0:
 		return nil, p.explainLabels(c, willing)
 	case !slices.ContainsFunc(able, c.hasFeatures):
@@ -191,7 +191,7 @@ func (p *Pool) fitting(c *class) (fit []*worker, why string) {
 	}
 	able = slices.DeleteFunc(able, func(w *worker) bool { return w.slots < c.slots })
 	for _, w := range able {
-		if w.active() && !c.avoids(w) {
+		if w.isActive() && !c.avoidsWorker(w) {
 			fit = append(fit, w)
 		}
 	}
@@ -222,7 +222,7 @@ func explainFeatures(c *class, able []*worker, areAll bool) string {
 func (p *Pool) explainLabels(c *class, willing []*worker) string {
 	for _, l := range c.labels {
 		if !slices.ContainsFunc(willing, func(w *worker) bool { return slices.Contains(w.labels, l) }) {
-			return fmt.Sprintf("no connected worker of the pool %shas label %s=%s", p.elsewhere(c, l), l.Name, l.Value)
+			return fmt.Sprintf("no connected worker of the pool %shas label %s=%s", p.labelQualifier(c, l), l.Name, l.Value)
 		}
 	}
 	names := make([]string, len(c.labels))
@@ -232,15 +232,15 @@ func (p *Pool) explainLabels(c *class, willing []*worker) string {
 	return fmt.Sprintf("no connected worker of the pool has all the labels the job requires (%s)", strings.Join(names, ", "))
 }
 
-// elsewhere says why a worker with the label still cannot run the job. Without this, the reader
+// labelQualifier says why a worker with the label still cannot run the job. Without this, the reader
 // would wonder, because 'weir worker list' shows the label.
-func (p *Pool) elsewhere(c *class, l fsm.Label) string {
+func (p *Pool) labelQualifier(c *class, l fsm.Label) string {
 	what := ""
 	for _, w := range p.workers {
 		switch {
 		case !w.connected || !slices.Contains(w.labels, l):
-		case c.isTaken(w):
-			return "that has key " + c.sealed + " "
+		case c.isKindAccepted(w):
+			return "that has key " + c.secretsKey + " "
 		default:
 			what = fmt.Sprintf("that takes %s jobs ", c.kind)
 		}
@@ -248,8 +248,8 @@ func (p *Pool) elsewhere(c *class, l fsm.Label) string {
 	return what
 }
 
-// absences lists the connected workers that take no jobs, by name.
-func (p *Pool) absences() []string {
+// explainInactiveWorkers lists the connected workers that take no jobs, by name.
+func (p *Pool) explainInactiveWorkers() []string {
 	var lines []string
 	for _, w := range p.workers {
 		if w.connected && w.inactive != "" {
@@ -260,15 +260,15 @@ func (p *Pool) absences() []string {
 	return lines
 }
 
-func slotCount(n int) string { return count(n, "slot", "slots") }
+func slotCount(n int) string { return formatCount(n, "slot", "slots") }
 
-func jobCount(n int) string { return count(n, "job", "jobs") }
+func jobCount(n int) string { return formatCount(n, "job", "jobs") }
 
-func runningCount(n int) string { return count(n, "running job", "running jobs") }
+func runningCount(n int) string { return formatCount(n, "running job", "running jobs") }
 
-func workerCount(n int) string { return count(n, "worker", "workers") }
+func workerCount(n int) string { return formatCount(n, "worker", "workers") }
 
-func count(n int, one, many string) string {
+func formatCount(n int, one, many string) string {
 	switch n {
 	case 0:
 		return "no " + many

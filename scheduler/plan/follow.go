@@ -9,15 +9,15 @@ import (
 // This file connects a pool's plan with the replicated state. The leader and the simulation
 // both use it.
 
-// Fact is the current state of an event's subject, which may be later than the event.
-type Fact struct {
+// Subject is the current state of an event's subject, which may be later than the event.
+type Subject struct {
 	Job     *fsm.Job
 	Attempt *fsm.Attempt
 	Client  *fsm.Client
 }
 
-// FactOf returns the subject of an event.
-func FactOf(s *fsm.State, e *fsm.Event) (f Fact) {
+// SubjectOf returns the subject of an event.
+func SubjectOf(s *fsm.State, e *fsm.Event) (f Subject) {
 	switch e.Kind {
 	case fsm.JobQueued, fsm.JobBackoff, fsm.JobMoved:
 		f.Job, _ = s.Job(e.Job)
@@ -29,35 +29,35 @@ func FactOf(s *fsm.State, e *fsm.Event) (f Fact) {
 	return f
 }
 
-// Runs reports whether the event's attempt still runs.
-func (f Fact) Runs() bool { return f.Attempt != nil && f.Attempt.Outcome == nil }
+// IsRunning reports whether the event's attempt still runs.
+func (f Subject) IsRunning() bool { return f.Attempt != nil && f.Attempt.Outcome == nil }
 
-// Follow handles one event of the pool, or of a client with the pool's name added.
-func (p *Pool) Follow(e fsm.Event, f Fact) {
+// HandleEvent handles one event of the pool, or of a client with the pool's name added.
+func (p *Pool) HandleEvent(e fsm.Event, f Subject) {
 	switch e.Kind {
 	case fsm.JobQueued:
 		if f.Job != nil && f.Job.State == pb.JobState_JOB_STATE_QUEUED {
 			p.Queue(JobOf(f.Job))
 		}
 	case fsm.LeaseGranted:
-		if f.Runs() {
-			p.Hold(leaseOf(f.Job, f.Attempt))
+		if f.IsRunning() {
+			p.AddLease(leaseOf(f.Job, f.Attempt))
 		} else {
 			p.Remove(e.Job) // it has already ended
 		}
 	case fsm.AttemptEnded:
 		if f.Attempt != nil && f.Attempt.Held {
-			p.Keep(e.Lease, f.Job.Concurrency, f.Job.AtMost)
+			p.HoldKey(e.Lease, f.Job.Concurrency, f.Job.AtMost)
 		}
-		p.Release(e.Lease)
+		p.RemoveLease(e.Lease)
 	case fsm.ConcurrencyFreed:
-		p.Free(e.Lease)
+		p.FreeKey(e.Lease)
 	case fsm.JobMoved:
 		if f.Job != nil {
 			p.Move(e.Job, f.Job.FairStart)
 		}
 	case fsm.ClientChanged:
-		p.SetClientLimit(e.Client, limitOf(f.Client, e.Pool))
+		p.SetClientLimit(e.Client, clientMaxRunning(f.Client, e.Pool))
 	case fsm.HintsForgotten:
 		p.CachesLost(e.Worker)
 	case fsm.JobSettled:
@@ -69,7 +69,7 @@ func (p *Pool) Follow(e fsm.Event, f Fact) {
 // Resume.
 func (p *Pool) Rebuild(s *fsm.State, pool *fsm.Pool) {
 	p.Reset()
-	p.TakeClientLimits(s, pool.Name)
+	p.LoadClientLimits(s, pool.Name)
 	p.Load(pool.Queued, func(yield func(Job) bool) {
 		for j := range s.Queue(pool.Name) {
 			if !yield(JobOf(j)) {
@@ -78,32 +78,32 @@ func (p *Pool) Rebuild(s *fsm.State, pool *fsm.Pool) {
 		}
 	})
 	for j := range s.Leases(pool.Name) {
-		p.Hold(leaseOf(j, j.Last()))
+		p.AddLease(leaseOf(j, j.Last()))
 	}
 	for j, a := range s.Holds() {
 		if j.Pool == pool.Name {
-			p.Keep(a.Lease, j.Concurrency, j.AtMost)
+			p.HoldKey(a.Lease, j.Concurrency, j.AtMost)
 		}
 	}
 }
 
-// TakeClientLimits reads how many jobs each client may run at once in a new pool. Follow
+// LoadClientLimits reads how many jobs each client may run at once in a new pool. Follow
 // handles later changes.
-func (p *Pool) TakeClientLimits(s *fsm.State, pool string) {
+func (p *Pool) LoadClientLimits(s *fsm.State, pool string) {
 	for c := range s.Clients() {
-		p.SetClientLimit(c.Name, limitOf(c, pool))
+		p.SetClientLimit(c.Name, clientMaxRunning(c, pool))
 	}
 }
 
-func limitOf(c *fsm.Client, pool string) int {
+func clientMaxRunning(c *fsm.Client, pool string) int {
 	if c == nil {
 		return 0
 	}
 	return c.In(pool).MaxRunning
 }
 
-// StillWaits reports whether a job whose grant was refused is still in the backlog.
-func StillWaits(s *fsm.State, id fsm.JobID) bool {
+// IsQueued reports whether a job whose grant was refused is still in the backlog.
+func IsQueued(s *fsm.State, id fsm.JobID) bool {
 	j, err := s.Job(id)
 	return err == nil && j.State == pb.JobState_JOB_STATE_QUEUED
 }
@@ -112,13 +112,13 @@ func StillWaits(s *fsm.State, id fsm.JobID) bool {
 func JobOf(j *fsm.Job) Job {
 	return Job{
 		ID: j.ID, Urgent: j.Urgent, FairStart: j.FairStart, Client: j.Client, Hint: j.Hint,
-		Priority: j.Priority, Concurrency: j.Concurrency, AtMost: j.AtMost, Lost: lostWith(j),
-		Need: Need{Kind: jobkind.OfBytes(j.Spec), Slots: j.Slots, Labels: j.Labels, Key: keyOf(j), Features: featuresOf(j), Avoid: avoided(j)},
+		Priority: j.Priority, Concurrency: j.Concurrency, AtMost: j.AtMost, Lost: lostWorkers(j),
+		Need: Need{Kind: jobkind.OfBytes(j.Spec), Slots: j.Slots, Labels: j.Labels, Key: secretsKeyOf(j), Features: featuresOf(j), Avoid: avoidedWorkers(j)},
 	}
 }
 
-// keyOf returns the id of the key that a worker needs for the job's secrets.
-func keyOf(j *fsm.Job) string {
+// secretsKeyOf returns the id of the key that a worker needs for the job's secrets.
+func secretsKeyOf(j *fsm.Job) string {
 	if len(j.Sealed) == 0 {
 		return ""
 	}

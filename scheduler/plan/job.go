@@ -45,45 +45,45 @@ const (
 )
 
 type job struct {
-	id        fsm.JobID
-	fairStart int64 // or that of the job that it traded places with
-	told      int64 // the fair start time in the state
-	client    string
-	hint      string
-	class     *class
-	worker    *worker // of its place, if that has one
-	cost      int64   // its part of the worker's workload while it is reserved
-	place     place
-	urgent    bool
-	priority  uint32
-	key       string // concurrency key; empty: none
-	most      int
-	lanes     [stages]*lane
-	passed    int64     // since when smaller jobs go first, in ms; 0: they do not
-	traded    *job      // the job that it traded places with, or nil
-	fillsFor  fsm.JobID // see lease.fillsFor
-	again     *Job      // set if it waits again before the outcome of its grant is known
+	id             fsm.JobID
+	fairStart      int64 // or that of the job that it traded places with
+	stateFairStart int64 // the fair start time in the state
+	client         string
+	hint           string
+	class          *class
+	worker         *worker // of its place, if that has one
+	cost           int64   // its part of the worker's workload while it is reserved
+	place          place
+	urgent         bool
+	priority       uint32
+	key            string // concurrency key; empty: none
+	keyMax         int
+	lanes          [stages]*lane
+	passedOverAt   int64     // since when smaller jobs go first, in ms; 0: they do not
+	tradedWith     *job      // the job that it traded places with, or nil
+	fillsFor       fsm.JobID // see lease.fillsFor
+	requeued       *Job      // set if it waits again before the outcome of its grant is known
 }
 
-// asTold returns the job as it is in the state.
-func (p *Pool) asTold(j *job) *Job {
+// originalJob returns the job as it is in the state.
+func (p *Pool) originalJob(j *job) *Job {
 	c := j.class
 	return &Job{
-		ID: j.id, Urgent: j.urgent, FairStart: j.told, Client: j.client, Hint: j.hint, Priority: j.priority, Concurrency: j.key, AtMost: uint32(j.most), Lost: p.lost[j.id],
-		Need: Need{Kind: c.kind, Slots: uint32(c.slots), Labels: c.labels, Key: c.sealed, Avoid: c.avoid, Features: c.features},
+		ID: j.id, Urgent: j.urgent, FairStart: j.stateFairStart, Client: j.client, Hint: j.hint, Priority: j.priority, Concurrency: j.key, AtMost: uint32(j.keyMax), Lost: p.lost[j.id],
+		Need: Need{Kind: c.kind, Slots: uint32(c.slots), Labels: c.labels, Key: c.secretsKey, Avoid: c.avoid, Features: c.features},
 	}
 }
 
 // inPlaceOf returns the job whose place it got by its priority, or nil.
 func (j *job) inPlaceOf() *job {
-	if j.traded != nil && j.traded.priority < j.priority {
-		return j.traded
+	if j.tradedWith != nil && j.tradedWith.priority < j.priority {
+		return j.tradedWith
 	}
 	return nil
 }
 
-// before is the order of the backlog.
-func before(a, b *job) bool {
+// backlogLess is the order of the backlog.
+func backlogLess(a, b *job) bool {
 	switch {
 	case a.urgent != b.urgent:
 		return a.urgent
@@ -96,13 +96,13 @@ func before(a, b *job) bool {
 
 func (j *job) slots() int { return j.class.slots }
 
-// key returns the name of the class for these needs.
-func (n Need) key() string {
+// classKey returns the name of the class for these needs.
+func (n Need) classKey() string {
 	if len(n.Labels) == 0 && n.Key == "" && n.Features == 0 && len(n.Avoid) == 0 {
-		return n.Kind + "\x00" + strconv.Itoa(n.slots())
+		return n.Kind + "\x00" + strconv.Itoa(n.slotsNeeded())
 	}
 	key := append([]byte(n.Kind), 0)
-	key = strconv.AppendInt(key, int64(n.slots()), 10)
+	key = strconv.AppendInt(key, int64(n.slotsNeeded()), 10)
 	for _, l := range n.Labels {
 		key = append(key, 0)
 		key = append(key, l.Name...)
@@ -124,4 +124,4 @@ func (n Need) key() string {
 	return string(key)
 }
 
-func (n Need) slots() int { return int(max(n.Slots, 1)) }
+func (n Need) slotsNeeded() int { return int(max(n.Slots, 1)) }

@@ -9,15 +9,15 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 
-// TestGatesHold runs random histories of jobs with concurrency keys, priorities and
+// TestLimitsHold runs random histories of jobs with concurrency keys, priorities and
 // limits: no limit is ever passed, and no job waits that could start.
-func TestGatesHold(t *testing.T) {
+func TestLimitsHold(t *testing.T) {
 	for seed := range uint64(300) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { newCrowd(t, seed).run() })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { newLimitFixture(t, seed).run() })
 	}
 }
 
-type crowd struct {
+type limitFixture struct {
 	t      *testing.T
 	random *rand.Rand
 	pool   *Pool
@@ -30,10 +30,10 @@ type crowd struct {
 	nextID fsm.JobID
 }
 
-func newCrowd(t *testing.T, seed uint64) *crowd {
-	g := &crowd{t: t, random: rand.New(rand.NewPCG(seed, 3)), jobs: map[fsm.JobID]Job{}, own: map[string]int{}}
+func newLimitFixture(t *testing.T, seed uint64) *limitFixture {
+	g := &limitFixture{t: t, random: rand.New(rand.NewPCG(seed, 3)), jobs: map[fsm.JobID]Job{}, own: map[string]int{}}
 	hints := fakeHints{"h0": {"w0"}, "h1": {"w1", "w2"}}
-	g.pool = New(Policy{}, fixed{hints, Costs{Cached: 10, Uncached: 30}})
+	g.pool = New(Policy{}, fixedHistory{hints, Costs{Cached: 10, Uncached: 30}})
 	g.pool.Resume()
 	for i := range 3 {
 		g.pool.Join(Worker{Name: fmt.Sprint("w", i), Slots: uint32(1 + g.random.IntN(4)), Features: jobkind.ConcurrencyKey * jobkind.Features(min(i, 1))})
@@ -41,13 +41,13 @@ func newCrowd(t *testing.T, seed uint64) *crowd {
 	return g
 }
 
-func (g *crowd) run() {
+func (g *limitFixture) run() {
 	for range 300 {
 		g.step()
-		g.onWay = append(g.onWay, g.pool.Take()...)
-		check(g.t, g.pool)
-		g.limits()
-		g.idleness()
+		g.onWay = append(g.onWay, g.pool.TakeGrants()...)
+		checkIndexes(g.t, g.pool)
+		g.checkLimits()
+		g.checkNoIdleWorker()
 		if g.t.Failed() {
 			return
 		}
@@ -55,17 +55,17 @@ func (g *crowd) run() {
 	g.drain()
 }
 
-func (g *crowd) step() {
+func (g *limitFixture) step() {
 	switch n := g.random.IntN(20); {
 	case n < 7:
 		g.queue()
 	case n < 12:
-		g.settle()
+		g.resolveGrant()
 	case n < 16:
-		g.end()
+		g.endLease()
 	case n < 17 && len(g.held) > 0:
 		i := g.random.IntN(len(g.held))
-		g.pool.Free(g.held[i])
+		g.pool.FreeKey(g.held[i])
 		g.held = append(g.held[:i:i], g.held[i+1:]...)
 	case n < 18 && g.random.IntN(2) == 0:
 		g.pool.SetInactive(fmt.Sprint("w", g.random.IntN(3)), []string{"", "", "rests"}[g.random.IntN(3)])
@@ -81,7 +81,7 @@ func (g *crowd) step() {
 	}
 }
 
-func (g *crowd) queue() {
+func (g *limitFixture) queue() {
 	g.nextID++
 	j := Job{
 		ID: g.nextID, Urgent: g.random.IntN(6) == 0, FairStart: g.random.Int64N(50), Client: fmt.Sprint("c", g.random.IntN(3)),
@@ -100,7 +100,7 @@ func (g *crowd) queue() {
 	g.pool.Queue(j)
 }
 
-func (g *crowd) settle() {
+func (g *limitFixture) resolveGrant() {
 	if len(g.onWay) == 0 {
 		return
 	}
@@ -108,19 +108,19 @@ func (g *crowd) settle() {
 	grant := g.onWay[i]
 	g.onWay = append(g.onWay[:i:i], g.onWay[i+1:]...)
 	if g.random.IntN(6) == 0 {
-		g.pool.Settle(grant.Job, true)
+		g.pool.ResolveGrant(grant.Job, true)
 		return
 	}
 	j := g.jobs[grant.Job]
-	g.pool.Hold(Lease{
+	g.pool.AddLease(Lease{
 		ID: fsm.LeaseID(j.ID), Job: j.ID, Worker: grant.Worker, Slots: j.Need.Slots, Client: j.Client,
 		Key: j.Concurrency, AtMost: j.AtMost,
 	})
-	g.pool.Settle(j.ID, false)
+	g.pool.ResolveGrant(j.ID, false)
 	g.runs = append(g.runs, fsm.LeaseID(j.ID))
 }
 
-func (g *crowd) end() {
+func (g *limitFixture) endLease() {
 	if len(g.runs) == 0 {
 		return
 	}
@@ -128,14 +128,14 @@ func (g *crowd) end() {
 	id := g.runs[i]
 	g.runs = append(g.runs[:i:i], g.runs[i+1:]...)
 	if j := g.jobs[fsm.JobID(id)]; j.Concurrency != "" && g.random.IntN(3) == 0 {
-		g.pool.Keep(id, j.Concurrency, j.AtMost)
+		g.pool.HoldKey(id, j.Concurrency, j.AtMost)
 		g.held = append(g.held, id)
 	}
-	g.pool.Release(id)
+	g.pool.RemoveLease(id)
 }
 
 // counts is what runs, or is about to, by pool, client and key.
-func (g *crowd) counts() (all int, clients, keys map[string]int) {
+func (g *limitFixture) counts() (all int, clients, keys map[string]int) {
 	clients, keys = map[string]int{}, map[string]int{}
 	count := func(id fsm.JobID) {
 		j := g.jobs[id]
@@ -155,11 +155,11 @@ func (g *crowd) counts() (all int, clients, keys map[string]int) {
 	return all, clients, keys
 }
 
-// limits checks that the pool's own counts are right, and that keys, whose limits
+// checkLimits checks that the pool's own counts are right, and that keys, whose limits
 // never change, are never over theirs.
-func (g *crowd) limits() {
+func (g *limitFixture) checkLimits() {
 	all, clients, keys := g.counts()
-	if got := g.pool.all.used(); got != all {
+	if got := g.pool.poolLimit.used(); got != all {
 		g.t.Errorf("%d jobs run, counted as %d", all, got)
 	}
 	for name, limit := range g.pool.clients {
@@ -174,8 +174,8 @@ func (g *crowd) limits() {
 	}
 }
 
-// idleness checks that no worker idles while a job could start there.
-func (g *crowd) idleness() {
+// checkNoIdleWorker checks that no worker idles while a job could start there.
+func (g *limitFixture) checkNoIdleWorker() {
 	all, clients, keys := g.counts()
 	for _, j := range g.pool.jobs {
 		most := g.policy.MaxRunningPerClient
@@ -185,52 +185,52 @@ func (g *crowd) idleness() {
 		switch {
 		case j.place == granted, j.place == claiming, j.place == reserved && !j.worker.idle,
 			g.policy.MaxRunning > 0 && all >= g.policy.MaxRunning, most > 0 && clients[j.client] >= most,
-			j.key != "" && keys[j.key] >= j.most:
+			j.key != "" && keys[j.key] >= j.keyMax:
 			continue
 		}
 		for _, w := range g.pool.workers {
-			if w.idle && w.free() >= j.slots() && j.class.fits(w) && j.place != limited {
-				g.t.Errorf("job %d waits (%d) and %s has %d slots free", j.id, j.place, w.name, w.free())
+			if w.idle && w.freeSlots() >= j.slots() && j.class.fitsWorker(w) && j.place != limited {
+				g.t.Errorf("job %d waits (%d) and %s has %d slots free", j.id, j.place, w.name, w.freeSlots())
 			}
 		}
 		if j.place == limited {
-			g.mayBeLimited(j)
+			g.checkLimitedJob(j)
 		}
 	}
 }
 
-// mayBeLimited checks that a job which no limit keeps waits only for others of its
+// checkLimitedJob checks that a job which no limit keeps waits only for others of its
 // client and class.
-func (g *crowd) mayBeLimited(j *job) {
+func (g *limitFixture) checkLimitedJob(j *job) {
 	for _, l := range j.lanes {
 		if l == nil {
 			continue
 		}
-		if _, shut := l.shut.Get(j); shut && l.open.Len() < l.room() {
+		if _, shut := l.blocked.Get(j); shut && l.admitted.Len() < l.freeCapacity() {
 			g.t.Errorf("job %d is shut out and there is room", j.id)
 		}
 	}
 }
 
 // drain lets everything run to its end: nothing may be left behind.
-func (g *crowd) drain() {
+func (g *limitFixture) drain() {
 	for i := range 3 {
 		g.pool.SetInactive(fmt.Sprint("w", i), "")
 	}
-	g.onWay = append(g.onWay, g.pool.Take()...)
+	g.onWay = append(g.onWay, g.pool.TakeGrants()...)
 	for len(g.onWay)+len(g.runs)+len(g.held) > 0 {
 		for len(g.held) > 0 {
-			g.pool.Free(g.held[0])
+			g.pool.FreeKey(g.held[0])
 			g.held = g.held[1:]
 		}
-		g.settle()
-		g.end()
-		g.onWay = append(g.onWay, g.pool.Take()...)
+		g.resolveGrant()
+		g.endLease()
+		g.onWay = append(g.onWay, g.pool.TakeGrants()...)
 	}
 	for _, j := range g.pool.jobs {
 		if j.key == "" || len(g.pool.workers) > 1 {
 			for _, w := range g.pool.workers {
-				if j.class.fits(w) {
+				if j.class.fitsWorker(w) {
 					g.t.Errorf("job %d was left behind (%d)", j.id, j.place)
 				}
 			}
@@ -245,21 +245,21 @@ func (g *crowd) drain() {
 func BenchmarkFullKey(b *testing.B) {
 	for _, shut := range []int{0, 100_000} {
 		b.Run(fmt.Sprint(shut), func(b *testing.B) {
-			p := New(Policy{}, fixed{fakeHints{}, Costs{Cached: 10, Uncached: 600}})
+			p := New(Policy{}, fixedHistory{fakeHints{}, Costs{Cached: 10, Uncached: 600}})
 			p.Resume()
 			for id := range fsm.JobID(shut) {
 				p.Queue(Job{ID: 1_000_000 + id, Client: "c", Need: Need{Slots: 1, Features: jobkind.ConcurrencyKey}, Concurrency: "k", AtMost: 1})
 			}
 			p.Join(Worker{Name: "w", Slots: 2, Features: jobkind.AllFeatures})
-			p.Take()
+			p.TakeGrants()
 			b.ResetTimer()
 			for i := range b.N {
 				id := fsm.JobID(i + 1)
 				p.Queue(Job{ID: id, Client: "d", Need: Need{Slots: 1}})
-				if len(p.Take()) != 1 {
+				if len(p.TakeGrants()) != 1 {
 					b.Fatal("not granted")
 				}
-				p.Settle(id, false)
+				p.ResolveGrant(id, false)
 			}
 		})
 	}

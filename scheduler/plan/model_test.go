@@ -13,21 +13,21 @@ import (
 // next, modelwait_test.go has stealing and wide jobs, modellimits_test.go the limits,
 // modelpriority_test.go priorities and the workers that jobs avoid.
 type model struct {
-	policy  Policy
-	costs   Costs
-	hints   fakeHints
-	now     int64
-	warming []warmth
-	jobs    []*modelJob // that wait, in whatever place
-	onWay   map[fsm.JobID]*modelJob
-	workers []*modelWorker // in the order in which they joined first
-	leases  map[fsm.LeaseID]*modelLease
-	making  map[warmth]*modelLease
-	asking  []*modelWorker
-	turn    uint64
-	grants  []Grant
-	paused  bool
-	shy     []shyNeed // in the order in which they were first seen
+	policy   Policy
+	costs    Costs
+	hints    fakeHints
+	now      int64
+	warming  []warmingCache
+	jobs     []*modelJob // that wait, in whatever place
+	onWay    map[fsm.JobID]*modelJob
+	workers  []*modelWorker // in the order in which they joined first
+	leases   map[fsm.LeaseID]*modelLease
+	making   map[warmingCache]*modelLease
+	asking   []*modelWorker
+	turn     uint64
+	grants   []Grant
+	paused   bool
+	avoiding []avoidingNeed // in the order in which they were first seen
 
 	searched, gathered int64
 	searching, urgent  []string             // classes
@@ -39,7 +39,7 @@ type model struct {
 	laned int
 }
 
-type warmth struct{ hint, worker string }
+type warmingCache struct{ hint, worker string }
 
 type modelJob struct {
 	Job
@@ -50,9 +50,9 @@ type modelJob struct {
 	fillsFor fsm.JobID
 	at       [stages]limitState
 
-	told     int64     // the fair start time that the state has; Job's is that of its place
-	traded   *modelJob // it has traded places with this one
-	tookFrom fsm.JobID // granted in the place of this one
+	stateFairStart int64     // the fair start time that the state has; Job's is that of its place
+	traded         *modelJob // it has traded places with this one
+	tookFrom       fsm.JobID // granted in the place of this one
 }
 
 type modelLease struct {
@@ -98,7 +98,7 @@ func jobOrder(a, b *modelJob) int {
 	return cmp.Or(cmp.Compare(a.FairStart, b.FairStart), cmp.Compare(a.ID, b.ID))
 }
 
-func newModelJob(j Job) *modelJob { return &modelJob{Job: j, told: j.FairStart} }
+func newModelJob(j Job) *modelJob { return &modelJob{Job: j, stateFairStart: j.FairStart} }
 
 func (m *model) fits(w *modelWorker, n Need) bool { return m.couldRun(w, n) && !m.avoids(w, n) }
 
@@ -111,11 +111,11 @@ func (m *model) couldRun(w *modelWorker, n Need) bool {
 			return false
 		}
 	}
-	return int(w.Slots) >= n.slots()
+	return int(w.Slots) >= n.slotsNeeded()
 }
 
-// those are the waiting jobs of which something holds, in order.
-func (m *model) those(holds func(j *modelJob) bool) (all []*modelJob) {
+// jobsWhere are the waiting jobs of which something holds, in order.
+func (m *model) jobsWhere(holds func(j *modelJob) bool) (all []*modelJob) {
 	for _, j := range m.jobs {
 		if holds(j) {
 			all = append(all, j)
@@ -127,7 +127,7 @@ func (m *model) those(holds func(j *modelJob) bool) (all []*modelJob) {
 
 // reservedFor is a worker's own queue.
 func (m *model) reservedFor(w *modelWorker) []*modelJob {
-	return m.those(func(j *modelJob) bool { return j.place == reserved && j.worker == w })
+	return m.jobsWhere(func(j *modelJob) bool { return j.place == reserved && j.worker == w })
 }
 
 func (m *model) workload(w *modelWorker) (sum int64) {
@@ -137,16 +137,16 @@ func (m *model) workload(w *modelWorker) (sum int64) {
 	return sum
 }
 
-// early is the first of a queue's first few jobs of which something holds.
-func early(queue []*modelJob, holds func(j *modelJob) bool) *modelJob {
-	queue = queue[:min(len(queue), deep)]
+// firstMatchingInModel is the first of a queue's first few jobs of which something holds.
+func firstMatchingInModel(queue []*modelJob, holds func(j *modelJob) bool) *modelJob {
+	queue = queue[:min(len(queue), maxScanDepth)]
 	if i := slices.IndexFunc(queue, holds); i >= 0 {
 		return queue[i]
 	}
 	return nil
 }
 
-func (m *model) find(name string) *modelWorker {
+func (m *model) findWorker(name string) *modelWorker {
 	i := slices.IndexFunc(m.workers, func(w *modelWorker) bool { return w.Name == name })
 	if i < 0 {
 		return nil
@@ -154,8 +154,8 @@ func (m *model) find(name string) *modelWorker {
 	return m.workers[i]
 }
 
-// preferred is the worker that has a job's cache, if that is worth a wait.
-func (m *model) preferred(j *modelJob) (best *modelWorker) {
+// preferredWorker is the worker that has a job's cache, if that is worth a wait.
+func (m *model) preferredWorker(j *modelJob) (best *modelWorker) {
 	if j.Hint == "" {
 		return nil
 	}
@@ -167,12 +167,12 @@ func (m *model) preferred(j *modelJob) (best *modelWorker) {
 	}
 	var least int64
 	for _, name := range append(names, m.hints[j.Hint]...) {
-		w := m.find(name)
+		w := m.findWorker(name)
 		if w == nil || w.Inactive != "" || !m.fits(w, j.Need) || wasLost(w, j) {
 			continue
 		}
 		if m.policy.Steal {
-			if wait := m.delay(w, j.Need.slots(), m.workload(w)); wait <= m.costs.cacheWait() && (best == nil || wait < least) {
+			if wait := m.expectedWait(w, j.Need.slotsNeeded(), m.workload(w)); wait <= m.costs.maxCacheWait() && (best == nil || wait < least) {
 				best, least = w, wait
 			}
 			continue
@@ -184,8 +184,8 @@ func (m *model) preferred(j *modelJob) (best *modelWorker) {
 	return best
 }
 
-func (m *model) prefer(j *modelJob) bool {
-	w := m.preferred(j)
+func (m *model) reserveIfCached(j *modelJob) bool {
+	w := m.preferredWorker(j)
 	if w == nil {
 		return false
 	}
@@ -194,7 +194,7 @@ func (m *model) prefer(j *modelJob) bool {
 	return true
 }
 
-func (m *model) stir(w *modelWorker) {
+func (m *model) requeueWorker(w *modelWorker) {
 	w.idle = false
 	if w.Inactive == "" && !slices.Contains(m.asking, w) {
 		m.asking = append(m.asking, w)
@@ -203,7 +203,7 @@ func (m *model) stir(w *modelWorker) {
 
 func (m *model) reserve(w *modelWorker, j *modelJob, cost int64) {
 	j.place, j.worker, j.cost = reserved, w, cost
-	m.stir(w)
+	m.requeueWorker(w)
 }
 
 func (m *model) unlink(j *modelJob) {
@@ -213,18 +213,18 @@ func (m *model) unlink(j *modelJob) {
 	j.place, j.worker, j.cost = nowhere, nil, 0
 }
 
-// arrive gives a job to an idle worker, or leaves it in the backlog.
-func (m *model) arrive(j *modelJob) {
+// placeJob gives a job to an idle worker, or leaves it in the backlog.
+func (m *model) placeJob(j *modelJob) {
 	var able, partial *modelWorker
 	for _, w := range m.workers {
 		if !w.idle || !m.fits(w, j.Need) {
 			continue
 		}
-		if m.free(w) >= j.Need.slots() {
-			if j.wants(w, able) {
+		if m.free(w) >= j.Need.slotsNeeded() {
+			if j.prefersWorker(w, able) {
 				able = w
 			}
-		} else if j.wants(w, partial) {
+		} else if j.prefersWorker(w, partial) {
 			partial = w
 		}
 	}
@@ -233,67 +233,67 @@ func (m *model) arrive(j *modelJob) {
 	case able != nil && wasLost(able, j):
 		m.reserve(able, j, m.costs.Uncached)
 		return
-	case m.prefer(j):
+	case m.reserveIfCached(j):
 		return
 	case able != nil:
 		m.reserve(able, j, m.costs.Uncached)
 		return
 	case m.mayGather(j):
-		m.gather(partial, j)
+		m.claimWorker(partial, j)
 		return
 	}
 	j.place = waiting
-	m.offer(j)
+	m.offerToGatherer(j)
 }
 
-func (m *model) next(w *modelWorker) *modelJob {
+func (m *model) nextJob(w *modelWorker) *modelJob {
 	for {
-		j := m.candidate(w)
-		if j == nil || j.place != waiting || wasLost(w, j) || !m.prefer(j) {
+		j := m.nextCandidate(w)
+		if j == nil || j.place != waiting || wasLost(w, j) || !m.reserveIfCached(j) {
 			return j
 		}
 	}
 }
 
-func (m *model) candidate(w *modelWorker) *modelJob {
+func (m *model) nextCandidate(w *modelWorker) *modelJob {
 	if w.claim != nil {
-		return m.meanwhile(w)
+		return m.nextWhileGathering(w)
 	}
 	free, queue := m.free(w), m.reservedFor(w)
 	var own *modelJob
 	if len(queue) > 0 {
 		own = queue[0]
-		if m.parked(w, own) || own.Need.slots() > free && !m.mayGather(own) {
-			own = early(queue, func(j *modelJob) bool { return j.Need.slots() <= free && !m.parked(w, j) })
+		if m.isParked(w, own) || own.Need.slotsNeeded() > free && !m.mayGather(own) {
+			own = firstMatchingInModel(queue, func(j *modelJob) bool { return j.Need.slotsNeeded() <= free && !m.isParked(w, j) })
 		}
 	}
 	if own != nil {
-		most := max(free, own.Need.slots())
-		own = m.favourite(own, func(o *modelJob) bool {
-			return o.place == reserved && o.worker == w && o.Need.slots() <= most && !m.parked(w, o)
+		most := max(free, own.Need.slotsNeeded())
+		own = m.higherPriorityJob(own, func(o *modelJob) bool {
+			return o.place == reserved && o.worker == w && o.Need.slotsNeeded() <= most && !m.isParked(w, o)
 		})
 	}
 	if own != nil && (own.Urgent || !m.policy.Steal) {
 		return own
 	}
-	j := m.head(w, func(*modelJob) bool { return true })
-	if j != nil && j.place == waiting && j.Need.slots() > free && !m.mayGather(j) {
-		j = m.head(w, func(j *modelJob) bool { return j.Need.slots() <= free })
+	j := m.backlogHead(w, func(*modelJob) bool { return true })
+	if j != nil && j.place == waiting && j.Need.slotsNeeded() > free && !m.mayGather(j) {
+		j = m.backlogHead(w, func(j *modelJob) bool { return j.Need.slotsNeeded() <= free })
 	}
-	j = m.favoured(w, j)
+	j = m.applyPriority(w, j)
 	switch {
 	case own != nil && (j == nil || !j.Urgent):
 		return own
 	case j == nil:
-		return early(queue, func(j *modelJob) bool { return j.Need.slots() <= free })
+		return firstMatchingInModel(queue, func(j *modelJob) bool { return j.Need.slotsNeeded() <= free })
 	}
 	return j
 }
 
-// head is the first job of the backlog that fits a worker and of which something holds.
-func (m *model) head(w *modelWorker, holds func(*modelJob) bool) *modelJob {
-	all := m.those(func(j *modelJob) bool {
-		return m.fits(w, j.Need) && holds(j) && (j.place == waiting || j.place == claiming && j.Need.slots() <= m.free(w))
+// backlogHead is the first job of the backlog that fits a worker and of which something holds.
+func (m *model) backlogHead(w *modelWorker, holds func(*modelJob) bool) *modelJob {
+	all := m.jobsWhere(func(j *modelJob) bool {
+		return m.fits(w, j.Need) && holds(j) && (j.place == waiting || j.place == claiming && j.Need.slotsNeeded() <= m.free(w))
 	})
 	if len(all) == 0 {
 		return nil
@@ -301,7 +301,7 @@ func (m *model) head(w *modelWorker, holds func(*modelJob) bool) *modelJob {
 	return all[0]
 }
 
-func (m *model) run() {
+func (m *model) matchWorkers() {
 	if m.paused {
 		return
 	}
@@ -311,14 +311,14 @@ func (m *model) run() {
 		}
 		w := m.asking[0]
 		m.asking = m.asking[1:]
-		m.ask(w)
+		m.fillWorker(w)
 	}
 }
 
-func (m *model) ask(w *modelWorker) {
+func (m *model) fillWorker(w *modelWorker) {
 	w.idle = false
 	for w.Inactive == "" && m.free(w) > 0 {
-		j := m.next(w)
+		j := m.nextJob(w)
 		switch {
 		case j == nil:
 			w.idle = true
@@ -327,12 +327,12 @@ func (m *model) ask(w *modelWorker) {
 				w.since = m.turn
 			}
 			return
-		case j.Need.slots() <= m.free(w):
+		case j.Need.slotsNeeded() <= m.free(w):
 			m.grant(w, j)
 		case w.claim == j:
 			return
 		default:
-			m.gather(w, j)
+			m.claimWorker(w, j)
 		}
 	}
 }
@@ -341,25 +341,25 @@ func (m *model) grant(w *modelWorker, j *modelJob) {
 	claimant := j.worker
 	if w.claim != nil && jobOrder(w.claim, j) < 0 {
 		j.fillsFor = w.claim.ID
-		w.filling += j.Need.slots()
+		w.filling += j.Need.slotsNeeded()
 	}
 	m.unlink(j)
 	for s := range stages {
-		m.leave(j, s)
+		m.leaveLane(j, s)
 	}
 	m.remove(j.ID)
-	m.pass(j.Client, j.Concurrency, 1)
+	m.adjustUsage(j.Client, j.Concurrency, 1)
 	if claimant != nil && claimant != w {
-		m.stir(claimant)
+		m.requeueWorker(claimant)
 	}
 	j.place, j.worker, j.tookFrom = granted, w, 0
 	if other := j.inPlaceOf(); other != nil {
 		j.tookFrom = other.ID
 	}
 	m.onWay[j.ID] = j
-	w.pending += j.Need.slots()
+	w.pending += j.Need.slotsNeeded()
 	w.since = 0
-	m.warming = append(m.warming, warmth{j.Hint, w.Name})
+	m.warming = append(m.warming, warmingCache{j.Hint, w.Name})
 	m.grants = append(m.grants, Grant{Job: j.ID, Worker: w.Name, InPlaceOf: j.tookFrom, RenewalTimeout: j.Need.Features.Has(jobkind.ConcurrencyKey)})
 }
 

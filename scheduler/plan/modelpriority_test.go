@@ -12,9 +12,9 @@ func clientOrder(a, b *modelJob) int {
 	return jobOrder(a, b)
 }
 
-// favourite is, of some jobs, the one that goes before j though it comes later in the backlog;
+// higherPriorityJob is, of some jobs, the one that goes before j though it comes later in the backlog;
 // j itself if there is none.
-func (m *model) favourite(j *modelJob, could func(*modelJob) bool) *modelJob {
+func (m *model) higherPriorityJob(j *modelJob, could func(*modelJob) bool) *modelJob {
 	best := j
 	for _, o := range m.jobs {
 		if o.Client == j.Client && o.Urgent == j.Urgent && o.Priority > j.Priority && could(o) && clientOrder(o, best) < 0 {
@@ -25,13 +25,13 @@ func (m *model) favourite(j *modelJob, could func(*modelJob) bool) *modelJob {
 	return best
 }
 
-// favoured is what a worker takes when it is the turn of j.
-func (m *model) favoured(w *modelWorker, j *modelJob) *modelJob {
+// applyPriority is what a worker takes when it is the turn of j.
+func (m *model) applyPriority(w *modelWorker, j *modelJob) *modelJob {
 	if j == nil || j.place != waiting {
 		return j
 	}
-	most := max(m.free(w), j.Need.slots())
-	return m.favourite(j, func(o *modelJob) bool { return o.place == waiting && m.fits(w, o.Need) && o.Need.slots() <= most })
+	most := max(m.free(w), j.Need.slotsNeeded())
+	return m.higherPriorityJob(j, func(o *modelJob) bool { return o.place == waiting && m.fits(w, o.Need) && o.Need.slotsNeeded() <= most })
 }
 
 // inPlaceOf is the job whose place a job has got by its priority.
@@ -57,20 +57,20 @@ func (m *model) trade(best, j *modelJob) {
 func (m *model) swap(best, j *modelJob) {
 	if jobOrder(j, best) < 0 {
 		best.traded, j.traded = j, best
-		best.FairStart, j.FairStart = j.told, best.told
+		best.FairStart, j.FairStart = j.stateFairStart, best.stateFairStart
 	}
 }
 
 func (m *model) untrade(j *modelJob) {
 	if other := j.traded; other != nil {
 		j.traded, other.traded = nil, nil
-		j.FairStart, other.FairStart = j.told, other.told
+		j.FairStart, other.FairStart = j.stateFairStart, other.stateFairStart
 	}
 }
 
 // move is for a job that the state has given another place.
 func (m *model) move(j *modelJob, fairStart int64) {
-	if j.told == fairStart {
+	if j.stateFairStart == fairStart {
 		return
 	}
 	best, other := j, j.traded
@@ -78,17 +78,17 @@ func (m *model) move(j *modelJob, fairStart int64) {
 		best, other = other, j
 	}
 	m.untrade(j)
-	j.told, j.FairStart = fairStart, fairStart
+	j.stateFairStart, j.FairStart = fairStart, fairStart
 	if other != nil {
 		m.swap(best, other)
 	}
-	m.run()
+	m.matchWorkers()
 }
 
 // tradedBy is the job that has another place when the state applies the grant of j; nil: none.
 func (m *model) tradedBy(j *modelJob) *modelJob {
-	for _, o := range append(m.those(func(*modelJob) bool { return true }), m.onWay[j.tookFrom]) {
-		if o != nil && o.ID == j.tookFrom && (o.told < j.told || o.told == j.told && o.ID < j.ID) {
+	for _, o := range append(m.jobsWhere(func(*modelJob) bool { return true }), m.onWay[j.tookFrom]) {
+		if o != nil && o.ID == j.tookFrom && (o.stateFairStart < j.stateFairStart || o.stateFairStart == j.stateFairStart && o.ID < j.ID) {
 			return o
 		}
 	}
@@ -106,27 +106,27 @@ func (m *model) hasOthers(n Need) bool {
 	})
 }
 
-// notice keeps the needs of jobs that avoid workers.
-func (m *model) notice(n Need) {
-	if len(n.Avoid) > 0 && !slices.ContainsFunc(m.shy, func(s shyNeed) bool { return s.key() == n.key() }) {
-		m.shy = append(m.shy, shyNeed{n, m.hasOthers(n)})
+// addAvoidingNeed keeps the needs of jobs that avoid workers.
+func (m *model) addAvoidingNeed(n Need) {
+	if len(n.Avoid) > 0 && !slices.ContainsFunc(m.avoiding, func(s avoidingNeed) bool { return s.classKey() == n.classKey() }) {
+		m.avoiding = append(m.avoiding, avoidingNeed{n, m.hasOthers(n)})
 	}
 }
 
-type shyNeed struct {
+type avoidingNeed struct {
 	Need
 	others bool // there were some
 }
 
-// review has workers look for work that are avoided no longer, or again.
-func (m *model) review() {
-	for i := range m.shy {
-		s := &m.shy[i]
+// updateAlternatives has workers look for work that are avoided no longer, or again.
+func (m *model) updateAlternatives() {
+	for i := range m.avoiding {
+		s := &m.avoiding[i]
 		if has := m.hasOthers(s.Need); has != s.others {
 			s.others = has
 			for _, name := range s.Avoid {
-				if w := m.find(name); w != nil {
-					m.stir(w)
+				if w := m.findWorker(name); w != nil {
+					m.requeueWorker(w)
 				}
 			}
 		}
@@ -135,9 +135,9 @@ func (m *model) review() {
 
 func wasLost(w *modelWorker, j *modelJob) bool { return slices.Contains(j.Lost, w.Name) }
 
-// wants says whether a worker is to be asked before b, which may be nil, to run a job: those
+// prefersWorker says whether a worker is to be asked before b, which may be nil, to run a job: those
 // that were lost with it come last.
-func (j *modelJob) wants(a, b *modelWorker) bool {
+func (j *modelJob) prefersWorker(a, b *modelWorker) bool {
 	switch {
 	case b == nil:
 		return true

@@ -6,35 +6,35 @@ import (
 	"strings"
 )
 
-// delay is how long a job should wait for a worker that has so much reserved before it.
-func (m *model) delay(w *modelWorker, slots int, workload int64) int64 {
+// expectedWait is how long a job should wait for a worker that has so much reserved before it.
+func (m *model) expectedWait(w *modelWorker, slots int, workload int64) int64 {
 	held := m.held(w)
 	wait := workload / int64(w.Slots)
 	switch {
 	case m.free(w) >= slots:
 		return wait
 	case slots > 1:
-		until, _ := m.gathering(w, slots, m.left)
+		until, _ := m.timeToGather(w, slots, m.remainingTime)
 		return wait + max(until, 1)
 	case len(held) == 0:
 		return wait + 1
 	}
-	left := m.left(held[0])
+	left := m.remainingTime(held[0])
 	for _, l := range held {
-		left = min(left, m.left(l))
+		left = min(left, m.remainingTime(l))
 	}
 	return wait + left
 }
 
-func (m *model) left(l *modelLease) int64 {
+func (m *model) remainingTime(l *modelLease) int64 {
 	if ran := max(m.now-l.Started, 0); ran >= l.takes {
 		return ran
 	}
 	return l.takes - max(m.now-l.Started, 0)
 }
 
-func (m *model) parked(w *modelWorker, j *modelJob) bool {
-	l := m.making[warmth{j.Hint, w.Name}]
+func (m *model) isParked(w *modelWorker, j *modelJob) bool {
+	l := m.making[warmingCache{j.Hint, w.Name}]
 	return m.policy.Steal && j.Hint != "" && !j.Urgent && l != nil && m.now-l.Started < l.takes
 }
 
@@ -45,8 +45,8 @@ func (m *model) mayGather(j *modelJob) bool {
 	return m.now-j.passed >= m.policy.WideAfter
 }
 
-// gather lets a worker gather slots for a job.
-func (m *model) gather(w *modelWorker, j *modelJob) {
+// claimWorker lets a worker gather slots for a job.
+func (m *model) claimWorker(w *modelWorker, j *modelJob) {
 	w.idle = false
 	if j.place != reserved {
 		m.unlink(j)
@@ -55,8 +55,8 @@ func (m *model) gather(w *modelWorker, j *modelJob) {
 	w.claim = j
 }
 
-// gathering is when a worker should have so many slots free.
-func (m *model) gathering(w *modelWorker, slots int, left func(*modelLease) int64) (wait int64, known bool) {
+// timeToGather is when a worker should have so many slots free.
+func (m *model) timeToGather(w *modelWorker, slots int, left func(*modelLease) int64) (wait int64, known bool) {
 	free, held := m.free(w)+w.filling, m.held(w)
 	slices.SortFunc(held, func(a, b *modelLease) int { return cmp.Compare(left(a), left(b)) })
 	for _, l := range held {
@@ -73,36 +73,36 @@ func (m *model) gathering(w *modelWorker, slots int, left func(*modelLease) int6
 	return wait, free >= slots
 }
 
-// meanwhile is what a worker that gathers slots does next.
-func (m *model) meanwhile(w *modelWorker) *modelJob {
+// nextWhileGathering is what a worker that gathers slots does next.
+func (m *model) nextWhileGathering(w *modelWorker) *modelJob {
 	free := m.free(w)
-	sooner := func(j *modelJob) bool { return j.Need.slots() <= free && jobOrder(j, w.claim) < 0 }
-	own, j := early(m.reservedFor(w), sooner), m.favoured(w, m.head(w, sooner))
+	sooner := func(j *modelJob) bool { return j.Need.slotsNeeded() <= free && jobOrder(j, w.claim) < 0 }
+	own, j := firstMatchingInModel(m.reservedFor(w), sooner), m.applyPriority(w, m.backlogHead(w, sooner))
 	switch {
 	case own != nil && (j == nil || jobOrder(own, j) < 0):
 		return own
 	case j != nil:
 		return j
-	case w.claim.Need.slots() > free:
-		if j := m.filler(w); j != nil {
+	case w.claim.Need.slotsNeeded() > free:
+		if j := m.findBackfill(w); j != nil {
 			return j
 		}
 	}
 	return w.claim
 }
 
-func (m *model) filler(w *modelWorker) *modelJob {
-	spare := m.spare(w)
+func (m *model) findBackfill(w *modelWorker) *modelJob {
+	spare := m.backfillWindow(w)
 	if spare == 0 {
 		return nil
 	}
 	queues := map[string][]*modelJob{"own": m.reservedFor(w)}
-	for _, j := range m.those(func(j *modelJob) bool { return j.place == waiting && m.fits(w, j.Need) }) {
-		queues[j.Need.key()] = append(queues[j.Need.key()], j)
+	for _, j := range m.jobsWhere(func(j *modelJob) bool { return j.place == waiting && m.fits(w, j.Need) }) {
+		queues[j.Need.classKey()] = append(queues[j.Need.classKey()], j)
 	}
 	var best *modelJob
 	for _, queue := range queues {
-		j := early(queue, func(j *modelJob) bool { return j.Need.slots() <= m.free(w) && m.runs(w, j) <= spare })
+		j := firstMatchingInModel(queue, func(j *modelJob) bool { return j.Need.slotsNeeded() <= m.free(w) && m.expectedRunTime(w, j) <= spare })
 		if j != nil && (best == nil || jobOrder(j, best) < 0) {
 			best = j
 		}
@@ -110,12 +110,12 @@ func (m *model) filler(w *modelWorker) *modelJob {
 	return best
 }
 
-func (m *model) spare(w *modelWorker) int64 {
-	wait, known := m.gathering(w, w.claim.Need.slots(), func(l *modelLease) int64 {
+func (m *model) backfillWindow(w *modelWorker) int64 {
+	wait, known := m.timeToGather(w, w.claim.Need.slotsNeeded(), func(l *modelLease) int64 {
 		if m.now-l.Started < l.takes {
-			return m.left(l)
+			return m.remainingTime(l)
 		}
-		return m.left(l) / 4
+		return m.remainingTime(l) / 4
 	})
 	if !known || m.policy.WideAfter == 0 {
 		return 0
@@ -123,19 +123,19 @@ func (m *model) spare(w *modelWorker) int64 {
 	return wait
 }
 
-// runs is how long a job should run on a worker.
-func (m *model) runs(w *modelWorker, j *modelJob) int64 {
+// expectedRunTime is how long a job should run on a worker.
+func (m *model) expectedRunTime(w *modelWorker, j *modelJob) int64 {
 	if j.Hint != "" && slices.Contains(m.hints[j.Hint], w.Name) {
 		return m.costs.Cached
 	}
 	return m.costs.Uncached
 }
 
-// offer stirs the worker that gathers for the last job and may run j before that.
-func (m *model) offer(j *modelJob) {
+// offerToGatherer stirs the worker that gathers for the last job and may run j before that.
+func (m *model) offerToGatherer(j *modelJob) {
 	var taker *modelWorker
 	for _, w := range m.workers {
-		if w.claim == nil || m.free(w) < j.Need.slots() || !m.fits(w, j.Need) || jobOrder(j, w.claim) > 0 && m.runs(w, j) > m.spare(w) {
+		if w.claim == nil || m.free(w) < j.Need.slotsNeeded() || !m.fits(w, j.Need) || jobOrder(j, w.claim) > 0 && m.expectedRunTime(w, j) > m.backfillWindow(w) {
 			continue
 		}
 		if taker == nil || jobOrder(taker.claim, w.claim) < 0 {
@@ -143,7 +143,7 @@ func (m *model) offer(j *modelJob) {
 		}
 	}
 	if taker != nil {
-		m.stir(taker)
+		m.requeueWorker(taker)
 	}
 }
 
@@ -157,15 +157,15 @@ func (m *model) advance(now int64) {
 			gatherers = append(gatherers, w)
 		}
 	}
-	if now-m.searched < searchEvery || !m.steals() && !passed && len(gatherers) == 0 {
+	if now-m.searched < searchInterval || !m.canSteal() && !passed && len(gatherers) == 0 {
 		return
 	}
-	m.search()
+	m.startStealSearch()
 	slices.SortFunc(gatherers, func(a, b *modelWorker) int { return strings.Compare(a.Name, b.Name) })
 	for _, w := range gatherers {
-		m.stir(w)
+		m.requeueWorker(w)
 	}
-	m.run()
+	m.matchWorkers()
 }
 
 func (m *model) gatherForWide() {
@@ -175,16 +175,16 @@ func (m *model) gatherForWide() {
 			due = append(due, j)
 		}
 	}
-	if len(due) == 0 || m.now-m.gathered < searchEvery {
+	if len(due) == 0 || m.now-m.gathered < searchInterval {
 		return
 	}
 	m.gathered = m.now
 	slices.SortFunc(due, func(a, b *modelJob) int { return cmp.Or(cmp.Compare(a.passed, b.passed), cmp.Compare(a.ID, b.ID)) })
 	could := map[string][]*modelWorker{} // as it is when the first job of a kind has its turn
 	for _, j := range due {
-		class := j.Need.key()
+		class := j.Need.classKey()
 		if _, ok := could[class]; !ok {
-			could[class] = m.couldGather(j)
+			could[class] = m.gatherCandidates(j)
 		}
 		for len(could[class]) > 0 && could[class][0].claim != nil {
 			could[class] = could[class][1:]
@@ -194,19 +194,19 @@ func (m *model) gatherForWide() {
 		}
 		w := could[class][0]
 		could[class] = could[class][1:]
-		m.gather(w, j)
-		m.stir(w)
-		m.run()
+		m.claimWorker(w, j)
+		m.requeueWorker(w)
+		m.matchWorkers()
 	}
 }
 
-func (m *model) couldGather(j *modelJob) []*modelWorker {
+func (m *model) gatherCandidates(j *modelJob) []*modelWorker {
 	could := []*modelWorker{}
 	waits := map[*modelWorker]int64{}
 	for _, w := range m.workers {
 		if w.Inactive == "" && w.claim == nil && m.fits(w, j.Need) {
 			could = append(could, w)
-			waits[w], _ = m.gathering(w, j.Need.slots(), m.left)
+			waits[w], _ = m.timeToGather(w, j.Need.slotsNeeded(), m.remainingTime)
 		}
 	}
 	slices.SortFunc(could, func(a, b *modelWorker) int {
@@ -217,21 +217,21 @@ func (m *model) couldGather(j *modelJob) []*modelWorker {
 
 // queueOf is the reserved jobs of a class.
 func (m *model) queueOf(class string) []*modelJob {
-	return m.those(func(j *modelJob) bool { return j.place == reserved && j.Need.key() == class })
+	return m.jobsWhere(func(j *modelJob) bool { return j.place == reserved && j.Need.classKey() == class })
 }
 
-// steals says whether there are idle workers, and jobs to steal.
-func (m *model) steals() bool {
+// canSteal says whether there are idle workers, and jobs to steal.
+func (m *model) canSteal() bool {
 	return m.policy.Steal && slices.ContainsFunc(m.workers, func(w *modelWorker) bool { return w.idle && m.free(w) > 0 }) &&
 		slices.ContainsFunc(m.jobs, func(j *modelJob) bool { return j.place == reserved })
 }
 
-func (m *model) search() {
+func (m *model) startStealSearch() {
 	m.searched, m.searching, m.urgent = m.now, nil, nil
 	classes := map[string]bool{}
 	for _, j := range m.jobs {
-		if m.steals() && j.place == reserved && m.longestIdle(j) != nil {
-			classes[j.Need.key()] = true
+		if m.canSteal() && j.place == reserved && m.longestIdle(j) != nil {
+			classes[j.Need.classKey()] = true
 		}
 	}
 	for class := range classes {
@@ -246,7 +246,7 @@ func (m *model) search() {
 
 // steal gives an idle worker a job that is reserved for another one.
 func (m *model) steal() bool {
-	for len(m.searching) > 0 && m.steals() {
+	for len(m.searching) > 0 && m.canSteal() {
 		classes := &m.searching
 		if len(m.urgent) > 0 {
 			classes = &m.urgent
@@ -267,14 +267,14 @@ func (m *model) steal() bool {
 			order = append(order, all...)
 		}
 		found := false
-		for _, j := range order[:min(len(order), prizes)] {
+		for _, j := range order[:min(len(order), maxStealCandidates)] {
 			if classes == &m.searching {
 				m.looked[class] = j
 			}
-			if thief := m.thief(j); thief != nil {
+			if thief := m.findStealer(j); thief != nil {
 				thief.idle = false
 				m.grant(thief, j)
-				m.stir(thief)
+				m.requeueWorker(thief)
 				found = true
 				break
 			}
@@ -290,27 +290,27 @@ func (m *model) steal() bool {
 
 func (m *model) longestIdle(j *modelJob) (longest *modelWorker) {
 	for _, w := range m.workers {
-		if w.idle && m.fits(w, j.Need) && m.free(w) >= j.Need.slots() && j.wants(w, longest) {
+		if w.idle && m.fits(w, j.Need) && m.free(w) >= j.Need.slotsNeeded() && j.prefersWorker(w, longest) {
 			longest = w
 		}
 	}
 	return longest
 }
 
-// thief is an idle worker on which a reserved job would end sooner.
-func (m *model) thief(j *modelJob) *modelWorker {
+// findStealer is an idle worker on which a reserved job would end sooner.
+func (m *model) findStealer(j *modelJob) *modelWorker {
 	longest := m.longestIdle(j)
-	wait := m.delay(j.worker, j.Need.slots(), m.workload(j.worker)-j.cost)
+	wait := m.expectedWait(j.worker, j.Need.slotsNeeded(), m.workload(j.worker)-j.cost)
 	if longest == nil || wait == 0 {
 		return nil
 	}
 	for _, name := range m.hints[j.Hint] {
-		w := m.find(name)
-		if w != nil && w.idle && w != j.worker && m.free(w) >= j.Need.slots() && m.fits(w, j.Need) && (!wasLost(w, j) || wasLost(longest, j)) {
+		w := m.findWorker(name)
+		if w != nil && w.idle && w != j.worker && m.free(w) >= j.Need.slotsNeeded() && m.fits(w, j.Need) && (!wasLost(w, j) || wasLost(longest, j)) {
 			return w
 		}
 	}
-	if longest == j.worker || wait <= m.costs.cacheWait() {
+	if longest == j.worker || wait <= m.costs.maxCacheWait() {
 		return nil
 	}
 	return longest

@@ -5,15 +5,15 @@ package plan
 // worker runs other jobs until the cache is ready. Urgent jobs are never parked, because less
 // urgent ones would go before them.
 
-// cache is a worker's cache for one hint.
-type cache struct{ worker, hint string }
+// cacheKey is a worker's cache for one hint.
+type cacheKey struct{ worker, hint string }
 
-// parked reports whether a reserved job should wait for a build on its worker. It does not wait
+// isParked reports whether a reserved job should wait for a build on its worker. It does not wait
 // for a build that takes longer than expected.
-func (p *Pool) parked(w *worker, j *job) bool {
+func (p *Pool) isParked(w *worker, j *job) bool {
 	if !p.policy.Steal || j.hint == "" || j.urgent {
 		return false
 	}
-	l, ok := p.making[cache{w.name, j.hint}]
-	return ok && p.now-l.started < l.takes
+	l, ok := p.cacheBuilds[cacheKey{w.name, j.hint}]
+	return ok && p.now-l.started < l.expectedTime
 }

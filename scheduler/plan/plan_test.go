@@ -22,14 +22,14 @@ func TestOrderIsStrict(t *testing.T) {
 	}
 	for _, a := range jobs {
 		for _, b := range jobs {
-			if a == b && before(a, b) {
+			if a == b && backlogLess(a, b) {
 				t.Errorf("%v is before itself", *a)
 			}
-			if a != b && before(a, b) == before(b, a) {
+			if a != b && backlogLess(a, b) == backlogLess(b, a) {
 				t.Errorf("%v and %v have no order", *a, *b)
 			}
 			for _, c := range jobs {
-				if before(a, b) && before(b, c) && !before(a, c) {
+				if backlogLess(a, b) && backlogLess(b, c) && !backlogLess(a, c) {
 					t.Errorf("%v, %v, %v: not transitive", *a, *b, *c)
 				}
 			}
@@ -39,27 +39,27 @@ func TestOrderIsStrict(t *testing.T) {
 
 // Classes without jobs are forgotten, also by the workers.
 func TestClassesAreSwept(t *testing.T) {
-	p := New(Policy{}, fixed{fakeHints{}, Costs{Cached: 10, Uncached: 600}})
+	p := New(Policy{}, fixedHistory{fakeHints{}, Costs{Cached: 10, Uncached: 600}})
 	p.Resume()
 	label := func(i int) []fsm.Label { return []fsm.Label{{Name: "n", Value: fmt.Sprint(i)}} }
 	var all []fsm.Label
-	for i := range 4 * sweepFrom {
+	for i := range 4 * minSweepClasses {
 		all = append(all, label(i)...)
 	}
 	p.Join(Worker{Name: "w", Slots: 1, Labels: all})
-	for i := range 4 * sweepFrom {
+	for i := range 4 * minSweepClasses {
 		id := fsm.JobID(i + 1)
 		p.Queue(Job{ID: id, Need: Need{Slots: 1, Labels: label(i)}})
-		if got := p.Take(); len(got) != 1 || got[0].Job != id {
+		if got := p.TakeGrants(); len(got) != 1 || got[0].Job != id {
 			t.Fatalf("job %d: granted %v", id, got)
 		}
-		p.Settle(id, false)
+		p.ResolveGrant(id, false)
 	}
-	if n := len(p.classes); n > sweepFrom {
-		t.Errorf("%d classes are left, want at most %d", n, sweepFrom)
+	if n := len(p.classes); n > minSweepClasses {
+		t.Errorf("%d classes are left, want at most %d", n, minSweepClasses)
 	}
-	if n := len(p.workers["w"].fits); n > sweepFrom {
-		t.Errorf("the worker looks at %d classes, want at most %d", n, sweepFrom)
+	if n := len(p.workers["w"].fits); n > minSweepClasses {
+		t.Errorf("the worker looks at %d classes, want at most %d", n, minSweepClasses)
 	}
 }
 
@@ -71,7 +71,7 @@ func BenchmarkLifecycle(b *testing.B) {
 	for i := range 1000 {
 		hints[fmt.Sprint("h", i)] = []string{fmt.Sprint("w", i%100), fmt.Sprint("w", i%77)}
 	}
-	p := New(Policy{}, fixed{hints, Costs{Cached: 10_000, Uncached: 600_000}})
+	p := New(Policy{}, fixedHistory{hints, Costs{Cached: 10_000, Uncached: 600_000}})
 	var next fsm.JobID
 	queue := func() {
 		next++
@@ -88,18 +88,18 @@ func BenchmarkLifecycle(b *testing.B) {
 		p.Join(Worker{Name: fmt.Sprint("w", i), Slots: 8})
 	}
 	p.Resume()
-	running := p.Take()
+	running := p.TakeGrants()
 	b.ResetTimer()
 	b.ReportAllocs()
 	for range b.N {
 		g := running[0]
 		running = running[1:]
 		lease := fsm.LeaseID(g.Job)
-		p.Hold(Lease{ID: lease, Worker: g.Worker, Job: g.Job, Slots: uint32(p.jobs[g.Job].slots())})
-		p.Settle(g.Job, false)
+		p.AddLease(Lease{ID: lease, Worker: g.Worker, Job: g.Job, Slots: uint32(p.jobs[g.Job].slots())})
+		p.ResolveGrant(g.Job, false)
 		queue()
-		p.Release(lease)
-		running = append(running, p.Take()...)
+		p.RemoveLease(lease)
+		running = append(running, p.TakeGrants()...)
 	}
 }
 
@@ -109,7 +109,7 @@ func BenchmarkLoadMillion(b *testing.B) {
 	for range b.N {
 		runtime.GC()
 		runtime.ReadMemStats(&before)
-		p := New(Policy{}, fixed{fakeHints{}, Costs{Cached: 10_000, Uncached: 600_000}})
+		p := New(Policy{}, fixedHistory{fakeHints{}, Costs{Cached: 10_000, Uncached: 600_000}})
 		p.Load(1_000_000, func(yield func(Job) bool) {
 			for id := range fsm.JobID(1_000_000) {
 				if !yield(Job{ID: id + 1, FairStart: int64(id), Need: Need{Slots: 1}}) {

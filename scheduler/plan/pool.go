@@ -17,8 +17,8 @@ type Costs struct {
 	Uncached int64
 }
 
-// Book knows what the pool has built before.
-type Book interface {
+// History knows what the pool has built before.
+type History interface {
 	// These methods are called during a decision and must not block.
 
 	// Has reports whether a worker has the cache for a hint.
@@ -54,67 +54,67 @@ type Grant struct {
 // Pool is the plan of one pool. Its methods say what happened, and Take returns the decisions.
 // A new Pool decides nothing before Resume.
 type Pool struct {
-	policy Policy
-	book   Book
-	now    int64 // ms, from Advance
+	policy  Policy
+	history History
+	now     int64 // ms, from Advance
 
-	searching []*class // classes in which idle workers look for jobs to steal
-	urgent    []*class // those in which they look for urgent jobs first
-	searched  int64    // when they last looked
+	stealClasses       []*class // classes in which idle workers look for jobs to steal
+	urgentStealClasses []*class // those in which they look for urgent jobs first
+	searchedAt         int64    // when they last looked
 
-	jobs    map[fsm.JobID]*job
-	queued  int                    // jobs that are not granted
-	lost    map[fsm.JobID][]string // workers that were lost while they ran a job
-	classes map[string]*class
-	workers map[string]*worker
-	leases  map[fsm.LeaseID]*lease
-	warming map[string][]string // hint -> workers with a grant whose outcome is not known yet
-	making  map[cache]*lease    // the builds that make a cache
+	jobs        map[fsm.JobID]*job
+	queued      int                    // jobs that are not granted
+	lost        map[fsm.JobID][]string // workers that were lost while they ran a job
+	classes     map[string]*class
+	workers     map[string]*worker
+	leases      map[fsm.LeaseID]*lease
+	warming     map[string][]string // hint -> workers with a grant whose outcome is not known yet
+	cacheBuilds map[cacheKey]*lease // the builds that make a cache
 
-	all       *limit            // the pool's limit
-	clients   map[string]*limit // clients with jobs that run or wait for a limit
-	keys      map[string]*limit // by concurrency key
-	own       map[string]int    // clients that have their own limit
-	lanes     map[laneKey]*lane
-	laneNo    uint64
-	kept      map[fsm.LeaseID]string // ended leases that still take their concurrency key
-	wide      *btree.BTreeG[*job]    // jobs of the backlog that smaller ones may pass
-	gatherers *btree.BTreeG[*worker] // workers that gather slots for a job
-	gathered  int64                  // when workers last started to gather slots
-	loads     *btree.BTreeG[*worker] // all workers, by reserved work; nil until it is needed
-	shy       []*class               // classes that avoid workers
-	raised    int                    // number of jobs with a priority
+	poolLimit       *limit            // the pool's limit
+	clients         map[string]*limit // clients with jobs that run or wait for a limit
+	keys            map[string]*limit // by concurrency key
+	clientOverrides map[string]int    // clients that have their own limit
+	lanes           map[laneKey]*lane
+	laneNo          uint64
+	heldKeys        map[fsm.LeaseID]string // ended leases that still take their concurrency key
+	wide            *btree.BTreeG[*job]    // jobs of the backlog that smaller ones may pass
+	gatherers       *btree.BTreeG[*worker] // workers that gather slots for a job
+	gatheredAt      int64                  // when workers last started to gather slots
+	loads           *btree.BTreeG[*worker] // all workers, by reserved work; nil until it is needed
+	avoiding        []*class               // classes that avoid workers
+	prioritized     int                    // number of jobs with a priority
 
-	paused   bool
-	asking   []*worker
-	turn     uint64
-	grants   []Grant
-	unplaced int // slots for submits in flight that have no worker
-	idleFree int // free slots of all idle workers
-	sweepAt  int
-	reserved int    // jobs in workers' own queues
-	looks    uint64 // counts calls of LookAgain, from 1
+	paused             bool
+	workerQueue        []*worker
+	turn               uint64
+	grants             []Grant
+	unplaced           int // slots for submits in flight that have no worker
+	idleFree           int // free slots of all idle workers
+	sweepAt            int
+	reserved           int    // jobs in workers' own queues
+	capacityGeneration uint64 // counts calls of InvalidateCapacity, from 1
 }
 
 // New returns a pool without jobs or workers.
-func New(policy Policy, book Book) *Pool {
+func New(policy Policy, history History) *Pool {
 	return &Pool{
-		policy: policy, book: book, paused: true, sweepAt: sweepFrom, looks: 1,
-		jobs:      map[fsm.JobID]*job{},
-		lost:      map[fsm.JobID][]string{},
-		classes:   map[string]*class{},
-		workers:   map[string]*worker{},
-		leases:    map[fsm.LeaseID]*lease{},
-		warming:   map[string][]string{},
-		making:    map[cache]*lease{},
-		wide:      newTree(passedLonger),
-		gatherers: newTree(func(a, b *worker) bool { return a.name < b.name }),
-		all:       newLimit(policy.MaxRunning),
-		clients:   map[string]*limit{},
-		keys:      map[string]*limit{},
-		own:       map[string]int{},
-		lanes:     map[laneKey]*lane{},
-		kept:      map[fsm.LeaseID]string{},
+		policy: policy, history: history, paused: true, sweepAt: minSweepClasses, capacityGeneration: 1,
+		jobs:            map[fsm.JobID]*job{},
+		lost:            map[fsm.JobID][]string{},
+		classes:         map[string]*class{},
+		workers:         map[string]*worker{},
+		leases:          map[fsm.LeaseID]*lease{},
+		warming:         map[string][]string{},
+		cacheBuilds:     map[cacheKey]*lease{},
+		wide:            newTree(passedOverLess),
+		gatherers:       newTree(func(a, b *worker) bool { return a.name < b.name }),
+		poolLimit:       newLimit(policy.MaxRunning),
+		clients:         map[string]*limit{},
+		keys:            map[string]*limit{},
+		clientOverrides: map[string]int{},
+		lanes:           map[laneKey]*lane{},
+		heldKeys:        map[fsm.LeaseID]string{},
 	}
 }
 
@@ -125,7 +125,7 @@ func (p *Pool) SetPolicy(policy Policy) {
 	if limits {
 		p.reapplyLimits()
 	}
-	p.run()
+	p.matchWorkers()
 }
 
 // Advance says what time it is. Now and then, idle workers look for jobs that have waited too
@@ -133,18 +133,18 @@ func (p *Pool) SetPolicy(policy Policy) {
 func (p *Pool) Advance(now int64) {
 	p.now = max(p.now, now)
 	p.gatherForWide()
-	if p.now-p.searched < searchEvery || !p.Restless() {
+	if p.now-p.searchedAt < searchInterval || !p.NeedsTick() {
 		return
 	}
-	p.search()
+	p.startStealSearch()
 	for _, w := range p.gatherers.Items() {
-		p.stir(w)
+		p.requeueWorker(w)
 	}
-	p.run()
+	p.matchWorkers()
 }
 
-// Restless reports whether time alone may lead to a decision.
-func (p *Pool) Restless() bool {
+// NeedsTick reports whether time alone may lead to a decision.
+func (p *Pool) NeedsTick() bool {
 	return p.canSteal() || !p.paused && p.wide.Len()+p.gatherers.Len() > 0
 }
 
@@ -158,28 +158,28 @@ func (p *Pool) canSteal() bool {
 func (p *Pool) Reset() {
 	p.paused = true
 	for _, w := range p.workers {
-		p.rouse(w)
+		p.unmarkIdle(w)
 		w.held = nil
-		w.leased, w.workload, w.claim, w.asking = 0, 0, nil, false
+		w.leased, w.workload, w.claim, w.enqueued = 0, 0, nil, false
 		w.reserved.Clear()
-		w.raised.Clear()
+		w.prioritized.Clear()
 		w.fits = nil
 	}
-	p.asking, p.loads = nil, nil
+	p.workerQueue, p.loads = nil, nil
 	clear(p.leases)
-	clear(p.making)
+	clear(p.cacheBuilds)
 	p.resetLimits()
 	p.wide.Clear()
 	p.gatherers.Clear()
-	p.classes, p.shy = map[string]*class{}, nil
-	p.queued, p.reserved, p.searching, p.urgent = 0, 0, nil, nil
+	p.classes, p.avoiding = map[string]*class{}, nil
+	p.queued, p.reserved, p.stealClasses, p.urgentStealClasses = 0, 0, nil, nil
 	for id, j := range p.jobs {
 		if j.place == granted {
-			p.untrade(j)
-			j.again = nil
+			p.undoTrade(j)
+			j.requeued = nil
 			continue
 		}
-		p.unraise(j)
+		p.uncountPriority(j)
 		delete(p.jobs, id)
 		delete(p.lost, id)
 	}
@@ -194,47 +194,47 @@ func (p *Pool) Load(n int, jobs iter.Seq[Job]) {
 	p.jobs = make(map[fsm.JobID]*job, n+len(old))
 	maps.Copy(p.jobs, old)
 	for j := range jobs {
-		if r := p.add(j); r != nil {
-			p.enter(r)
+		if r := p.addJob(j); r != nil {
+			p.admitJob(r)
 		}
 	}
 }
 
 // Resume starts planning after New or Reset.
 func (p *Pool) Resume() {
-	p.paused, p.asking = false, nil
+	p.paused, p.workerQueue = false, nil
 	for _, w := range p.workers {
-		w.asking = false
+		w.enqueued = false
 		w.fits = w.fits[:0]
 		for _, c := range p.classes {
-			if c.fits(w) {
+			if c.fitsWorker(w) {
 				w.fits = append(w.fits, c)
 			}
 		}
 	}
-	p.openAll()
-	for _, w := range p.byTurn() {
-		p.stir(w)
+	p.balanceAllLanes()
+	for _, w := range p.workersByTurn() {
+		p.requeueWorker(w)
 	}
-	p.run()
+	p.matchWorkers()
 }
 
-// byTurn returns the workers, the one that has waited longest first.
-func (p *Pool) byTurn() []*worker {
+// workersByTurn returns the workers, the one that has waited longest first.
+func (p *Pool) workersByTurn() []*worker {
 	return slices.SortedFunc(maps.Values(p.workers), func(a, b *worker) int {
-		return cmp.Or(cmp.Compare(a.since, b.since), cmp.Compare(a.name, b.name))
+		return cmp.Or(cmp.Compare(a.idleTurn, b.idleTurn), cmp.Compare(a.name, b.name))
 	})
 }
 
 // resetLimits removes all jobs that wait for limits, and the leases that count against them.
 func (p *Pool) resetLimits() {
 	clear(p.lanes)
-	clear(p.kept)
-	for _, limits := range []map[string]*limit{p.clients, p.keys, {"": p.all}} {
+	clear(p.heldKeys)
+	for _, limits := range []map[string]*limit{p.clients, p.keys, {"": p.poolLimit}} {
 		for name, g := range limits {
 			g.leased = 0
 			g.lanes.Clear()
-			if g.used() == 0 && g != p.all {
+			if g.used() == 0 && g != p.poolLimit {
 				delete(limits, name)
 			}
 		}
@@ -244,24 +244,24 @@ func (p *Pool) resetLimits() {
 // Queue adds a waiting job. A known job stays as it is. A granted job may wait again, its lease
 // over, before Settle reports the grant.
 func (p *Pool) Queue(j Job) {
-	if r := p.add(j); r != nil {
-		p.enter(r)
-		p.run()
+	if r := p.addJob(j); r != nil {
+		p.admitJob(r)
+		p.matchWorkers()
 	}
 }
 
-func (p *Pool) add(j Job) *job {
+func (p *Pool) addJob(j Job) *job {
 	if known, ok := p.jobs[j.ID]; ok {
 		if known.place == granted {
 			again := j
-			known.again = &again
+			known.requeued = &again
 		}
 		return nil
 	}
-	r := &job{id: j.ID, urgent: j.Urgent, fairStart: j.FairStart, told: j.FairStart, client: j.Client, hint: j.Hint, class: p.classOf(j.Need),
-		priority: j.Priority, key: j.Concurrency, most: int(j.AtMost)}
+	r := &job{id: j.ID, urgent: j.Urgent, fairStart: j.FairStart, stateFairStart: j.FairStart, client: j.Client, hint: j.Hint, class: p.classOf(j.Need),
+		priority: j.Priority, key: j.Concurrency, keyMax: int(j.AtMost)}
 	if r.priority > 0 {
-		p.raised++
+		p.prioritized++
 	}
 	if len(j.Lost) > 0 {
 		p.lost[j.ID] = j.Lost
@@ -279,62 +279,62 @@ func (p *Pool) Remove(id fsm.JobID) {
 		return
 	}
 	if j.place == granted {
-		j.again = nil
+		j.requeued = nil
 		return
 	}
 	w := j.worker
-	p.unlink(j)
-	p.withdraw(j)
-	p.forget(j)
+	p.unlinkJob(j)
+	p.leaveAllLanes(j)
+	p.forgetJob(j)
 	if w != nil {
-		p.stir(w)
+		p.requeueWorker(w)
 	}
-	p.run()
+	p.matchWorkers()
 }
 
-func (p *Pool) forget(j *job) {
-	p.untrade(j)
+func (p *Pool) forgetJob(j *job) {
+	p.undoTrade(j)
 	j.class.jobs--
 	delete(p.jobs, j.id)
 	delete(p.lost, j.id)
 	p.queued--
-	p.unraise(j)
+	p.uncountPriority(j)
 }
 
-func (p *Pool) unraise(j *job) {
+func (p *Pool) uncountPriority(j *job) {
 	if j.priority > 0 {
-		p.raised--
+		p.prioritized--
 	}
 }
 
-// stay puts a job into the backlog.
-func (p *Pool) stay(j *job) {
+// addToBacklog puts a job into the backlog.
+func (p *Pool) addToBacklog(j *job) {
 	j.place = waiting
 	j.class.waiting.Load(j)
-	if j.passed != 0 {
+	if j.passedOverAt != 0 {
 		p.wide.Set(j)
 	}
 	if j.priority > 0 {
-		j.class.raised.Set(j)
+		j.class.prioritized.Set(j)
 	}
 }
 
-// unlink removes a job from the queue in which it waits.
-func (p *Pool) unlink(j *job) {
+// unlinkJob removes a job from the queue in which it waits.
+func (p *Pool) unlinkJob(j *job) {
 	switch j.place {
 	case waiting:
 		j.class.waiting.Delete(j)
-		j.class.raised.Delete(j)
+		j.class.prioritized.Delete(j)
 		p.wide.Delete(j)
 	case claiming:
 		j.class.claiming.Delete(j)
-		p.disclaim(j.worker)
+		p.releaseClaim(j.worker)
 	case reserved:
 		if j.worker.claim == j {
-			p.disclaim(j.worker)
+			p.releaseClaim(j.worker)
 		}
 		j.worker.reserved.Delete(j)
-		j.worker.raised.Delete(j)
+		j.worker.prioritized.Delete(j)
 		j.class.reserved.Delete(j)
 		p.addLoad(j.worker, -j.cost)
 		p.reserved--

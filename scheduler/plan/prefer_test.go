@@ -10,17 +10,17 @@ import (
 
 // Where workers do not steal and many have a hint, the one that gets a job is the same as if
 // each was looked at: that with the least work reserved, and of equals the last by name.
-func TestTheLightestOfManyIsFound(t *testing.T) {
+func TestPreferFindsLeastLoadedOfMany(t *testing.T) {
 	const workers, most = 400, 60_000
 	random := rand.New(rand.NewPCG(1, 3))
 	hints, runs := fakeHints{}, map[string]fsm.LeaseID{}
-	book := &curious{fixed: fixed{hints, Costs{Cached: 7000, Uncached: most}}}
+	book := &recordingHistory{fixedHistory: fixedHistory{hints, Costs{Cached: 7000, Uncached: most}}}
 	p := New(Policy{}, book)
 	p.Resume()
 	hold := func(name string, job fsm.JobID) {
 		runs[name] = fsm.LeaseID(job)
-		p.Hold(Lease{ID: runs[name], Job: job, Worker: name, Slots: 1})
-		p.Settle(job, false)
+		p.AddLease(Lease{ID: runs[name], Job: job, Worker: name, Slots: 1})
+		p.ResolveGrant(job, false)
 	}
 	for i := range workers {
 		name := fmt.Sprint("w", i)
@@ -35,7 +35,7 @@ func TestTheLightestOfManyIsFound(t *testing.T) {
 		var want *worker
 		for _, name := range hints["h"] {
 			w := p.workers[name]
-			if w.active() && w.workload <= most && (want == nil || w.workload < want.workload || w.workload == want.workload && w.name > want.name) {
+			if w.isActive() && w.workload <= most && (want == nil || w.workload < want.workload || w.workload == want.workload && w.name > want.name) {
 				want = w
 			}
 		}
@@ -46,16 +46,16 @@ func TestTheLightestOfManyIsFound(t *testing.T) {
 		some := fmt.Sprint("w", random.IntN(workers))
 		switch n := random.IntN(10); {
 		case n < 5:
-			p.Release(runs[some])
-			for _, g := range p.Take() {
+			p.RemoveLease(runs[some])
+			for _, g := range p.TakeGrants() {
 				hold(g.Worker, g.Job)
 			}
 		case n == 5:
 			p.SetInactive(some, []string{"", "is paused"}[random.IntN(2)])
 		}
 	}
-	check(t, p)
-	if book.most > latest+1 {
-		t.Errorf("%d workers were named at once, the most is %d", book.most, latest+1)
+	checkIndexes(t, p)
+	if book.most > maxRecentWorkers+1 {
+		t.Errorf("%d workers were named at once, the most is %d", book.most, maxRecentWorkers+1)
 	}
 }

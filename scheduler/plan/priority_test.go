@@ -8,20 +8,20 @@ import (
 
 // A worker takes the jobs that are reserved for it by their client's priorities, but for one
 // that would only wait there for the build that makes its cache, or needs too many slots.
-func TestAPriorityStartsNothingThatWouldWait(t *testing.T) {
+func TestPrioritySkipsParkedAndWideJobs(t *testing.T) {
 	hints := fakeHints{"old": {"w"}}
-	p := New(Policy{Steal: true, WideAfter: 60_000}, fixed{hints, Costs{Cached: 1000, Uncached: 60_000}})
+	p := New(Policy{Steal: true, WideAfter: 60_000}, fixedHistory{hints, Costs{Cached: 1000, Uncached: 60_000}})
 	p.Resume()
 	p.Advance(1)
 	p.Join(Worker{Name: "w", Slots: 3})
 	for id, hint := range []string{"new", "", ""} { // the first one makes a cache
 		j := Job{ID: 1 + fsm.JobID(id), Hint: hint}
 		p.Queue(j)
-		p.Hold(Lease{ID: fsm.LeaseID(j.ID), Worker: "w", Job: j.ID, Hint: hint, Started: 1})
-		p.Settle(j.ID, false)
+		p.AddLease(Lease{ID: fsm.LeaseID(j.ID), Worker: "w", Job: j.ID, Hint: hint, Started: 1})
+		p.ResolveGrant(j.ID, false)
 	}
 	hints["new"] = []string{"w"}
-	p.Take()
+	p.TakeGrants()
 	p.Join(Worker{Name: "idle", Slots: 3})
 	for _, j := range []Job{
 		{ID: 10, FairStart: 1, Hint: "old"},
@@ -31,12 +31,12 @@ func TestAPriorityStartsNothingThatWouldWait(t *testing.T) {
 	} {
 		p.Queue(j)
 	}
-	if _, jobs := p.Workload("w"); jobs != 4 || len(p.Take()) > 0 {
+	if _, jobs := p.Workload("w"); jobs != 4 || len(p.TakeGrants()) > 0 {
 		t.Fatalf("%d jobs are reserved for the worker with their caches, want 4", jobs)
 	}
-	p.Release(2)
-	if grants := p.Take(); len(grants) != 1 || grants[0] != (Grant{Job: 11, Worker: "w", InPlaceOf: 10}) {
+	p.RemoveLease(2)
+	if grants := p.TakeGrants(); len(grants) != 1 || grants[0] != (Grant{Job: 11, Worker: "w", InPlaceOf: 10}) {
 		t.Errorf("grants: %v", grants)
 	}
-	check(t, p)
+	checkIndexes(t, p)
 }

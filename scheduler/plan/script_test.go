@@ -65,17 +65,19 @@ type script struct {
 // fakeHints is which workers have which hint, the latest first.
 type fakeHints map[string][]string
 
-// fixed is a book that has measured nothing.
-type fixed struct {
+// fixedHistory is a book that has measured nothing.
+type fixedHistory struct {
 	fakeHints
 	costs Costs
 }
 
 // Has implements Book.
-func (f fixed) Has(hint, worker string) bool { return slices.Contains(f.fakeHints[hint], worker) }
+func (f fixedHistory) Has(hint, worker string) bool {
+	return slices.Contains(f.fakeHints[hint], worker)
+}
 
 // Workers implements Book.
-func (f fixed) Workers(hint string, most int) []string {
+func (f fixedHistory) Workers(hint string, most int) []string {
 	names := f.fakeHints[hint]
 	if most > 0 && len(names) > most {
 		names = names[:most]
@@ -84,14 +86,14 @@ func (f fixed) Workers(hint string, most int) []string {
 }
 
 // Costs implements Book.
-func (f fixed) Costs(_, _ string) Costs { return f.costs }
+func (f fixedHistory) Costs(_, _ string) Costs { return f.costs }
 
 func newScript(t *testing.T) *script {
 	s := &script{
 		t: t, known: fakeHints{}, jobs: map[fsm.JobID]Job{},
 		holder: map[fsm.JobID]string{}, inPlaceOf: map[fsm.JobID]fsm.JobID{}, suggestions: map[string]*Suggestion{},
 	}
-	s.pool = New(Policy{}, fixed{s.known, Costs{Cached: 10_000, Uncached: 600_000}})
+	s.pool = New(Policy{}, fixedHistory{s.known, Costs{Cached: 10_000, Uncached: 600_000}})
 	s.pool.Resume()
 	return s
 }
@@ -105,7 +107,7 @@ func (s *script) runBlock(commands string) string {
 		if printed := s.command(parseArgs(line)); printed != "" {
 			out = append(out, printed)
 		}
-		for _, g := range s.pool.Take() {
+		for _, g := range s.pool.TakeGrants() {
 			s.holder[g.Job] = g.Worker
 			s.inPlaceOf[g.Job] = g.InPlaceOf
 			place := ""
@@ -136,13 +138,13 @@ func (s *script) command(a args) string {
 		s.pool.Remove(id)
 	case "start": // the grant became a lease of the same number
 		s.trade(id)
-		s.pool.Hold(s.lease(id))
-		s.pool.Settle(id, false)
+		s.pool.AddLease(s.lease(id))
+		s.pool.ResolveGrant(id, false)
 	case "lost": // the lease is over, and takes its key
-		s.pool.Keep(fsm.LeaseID(id), s.jobs[id].Concurrency, s.jobs[id].AtMost)
-		s.pool.Release(fsm.LeaseID(id))
+		s.pool.HoldKey(fsm.LeaseID(id), s.jobs[id].Concurrency, s.jobs[id].AtMost)
+		s.pool.RemoveLease(fsm.LeaseID(id))
 	case "free":
-		s.pool.Free(fsm.LeaseID(id))
+		s.pool.FreeKey(fsm.LeaseID(id))
 	case "limits":
 		s.pool.SetPolicy(Policy{MaxRunning: a.num("pool", 0), MaxRunningPerClient: a.num("client", 0), WideAfter: int64(a.num("wide", 0))})
 	case "advance":
@@ -150,9 +152,9 @@ func (s *script) command(a args) string {
 	case "client":
 		s.pool.SetClientLimit(a.subject(), a.num("most", 0))
 	case "end":
-		s.pool.Release(fsm.LeaseID(id))
+		s.pool.RemoveLease(fsm.LeaseID(id))
 	case "refuse": // the grant was refused, and the job still waits
-		s.pool.Settle(id, true)
+		s.pool.ResolveGrant(id, true)
 	case "suggest":
 		s.suggestions[a.subject()] = s.pool.Suggest(a.asJob(0))
 		return fmt.Sprintf("suggest %s: %q", a.subject(), s.suggestions[a.subject()].Worker())
@@ -202,7 +204,7 @@ func (s *script) show() string {
 	for _, name := range names {
 		w := s.pool.workers[name]
 		cost, jobs := s.pool.Workload(name)
-		line := fmt.Sprintf("%s: %d of %d free, %d reserved, workload %d s", name, w.free(), w.slots, jobs, cost/1000)
+		line := fmt.Sprintf("%s: %d of %d free, %d reserved, workload %d s", name, w.freeSlots(), w.slots, jobs, cost/1000)
 		if w.claim != nil {
 			line += fmt.Sprintf(", gathers for %d", w.claim.id)
 		}

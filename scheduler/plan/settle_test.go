@@ -2,9 +2,9 @@ package plan
 
 import "testing"
 
-func onWay(t *testing.T) *Pool {
+func poolWithPendingGrant(t *testing.T) *Pool {
 	t.Helper()
-	p := New(Policy{}, fixed{fakeHints{}, Costs{Cached: 1000, Uncached: 60_000}})
+	p := New(Policy{}, fixedHistory{fakeHints{}, Costs{Cached: 1000, Uncached: 60_000}})
 	p.Resume()
 	p.Join(Worker{Name: "w1", Slots: 1})
 	p.Queue(Job{ID: 1, Need: Need{Slots: 1}})
@@ -14,60 +14,60 @@ func onWay(t *testing.T) *Pool {
 
 func expectGrant(t *testing.T, p *Pool) {
 	t.Helper()
-	if grants := p.Take(); len(grants) != 1 || grants[0].Job != 1 {
+	if grants := p.TakeGrants(); len(grants) != 1 || grants[0].Job != 1 {
 		t.Errorf("the grants are %v", grants)
 	}
-	check(t, p)
+	checkIndexes(t, p)
 }
 
 // A job may be back in the backlog, its lease already over, before the planner hears
 // what became of the grant.
-func TestAJobComesBackBeforeItsGrantIsSettled(t *testing.T) {
-	p := onWay(t)
-	p.Hold(Lease{ID: 1, Worker: "w1", Job: 1, Slots: 1})
-	p.Release(1)
+func TestResolveGrantAfterRequeue(t *testing.T) {
+	p := poolWithPendingGrant(t)
+	p.AddLease(Lease{ID: 1, Worker: "w1", Job: 1, Slots: 1})
+	p.RemoveLease(1)
 	p.Queue(Job{ID: 1, Need: Need{Slots: 1}})
-	p.Settle(1, false)
+	p.ResolveGrant(1, false)
 	expectGrant(t, p)
 }
 
 // A grant that was on its way when all was told anew, and is refused, leaves the job in
 // the backlog.
-func TestAGrantIsRefusedAfterAReset(t *testing.T) {
-	p := onWay(t)
+func TestResolveGrantRefusedAfterReset(t *testing.T) {
+	p := poolWithPendingGrant(t)
 	p.Reset()
 	p.Load(1, func(yield func(Job) bool) { yield(Job{ID: 1, Need: Need{Slots: 1}}) })
 	p.Resume()
-	p.Settle(1, true)
+	p.ResolveGrant(1, true)
 	expectGrant(t, p)
 }
 
 // A job that came back before its grant was settled, and is over when all is told anew,
 // does not come back again.
-func TestAJobThatIsOverAfterAResetIsForgotten(t *testing.T) {
-	p := onWay(t)
-	p.Hold(Lease{ID: 1, Worker: "w1", Job: 1, Slots: 1})
-	p.Release(1)
+func TestResetForgetsFinishedJob(t *testing.T) {
+	p := poolWithPendingGrant(t)
+	p.AddLease(Lease{ID: 1, Worker: "w1", Job: 1, Slots: 1})
+	p.RemoveLease(1)
 	p.Queue(Job{ID: 1, Need: Need{Slots: 1}})
 	p.Reset()
 	p.Resume()
-	p.Settle(1, false)
-	if grants := p.Take(); len(grants)+p.Queued() != 0 {
+	p.ResolveGrant(1, false)
+	if grants := p.TakeGrants(); len(grants)+p.Queued() != 0 {
 		t.Errorf("%d jobs wait, and the grants are %v", p.Queued(), grants)
 	}
-	check(t, p)
+	checkIndexes(t, p)
 }
 
 // A job whose grant is refused still knows which worker was lost with it: it does not
 // wait for that one's cache.
-func TestARefusedGrantForgetsNoLostWorker(t *testing.T) {
-	p := New(Policy{}, fixed{fakeHints{"h": {"back"}}, Costs{Cached: 1000, Uncached: 60_000}})
+func TestRefusedGrantKeepsLostWorkers(t *testing.T) {
+	p := New(Policy{}, fixedHistory{fakeHints{"h": {"back"}}, Costs{Cached: 1000, Uncached: 60_000}})
 	p.Resume()
 	p.Join(Worker{Name: "back", Slots: 1})
-	p.Hold(Lease{ID: 9, Worker: "back", Job: 9, Slots: 1})
+	p.AddLease(Lease{ID: 9, Worker: "back", Job: 9, Slots: 1})
 	p.Join(Worker{Name: "w1", Slots: 1})
 	p.Queue(Job{ID: 1, Hint: "h", Need: Need{Slots: 1}, Lost: []string{"back"}})
 	expectGrant(t, p)
-	p.Settle(1, true)
+	p.ResolveGrant(1, true)
 	expectGrant(t, p)
 }

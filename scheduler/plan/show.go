@@ -54,10 +54,10 @@ func ShowShares(s *fsm.State, pool string) (shares []*pb.ShareView) {
 	return shares
 }
 
-// Tell adds to the first jobs of the backlog why they wait, and the worker that they are
+// AnnotateQueue adds to the first jobs of the backlog why they wait, and the worker that they are
 // reserved for.
-func (p *Pool) Tell(queue []*pb.JobView) {
-	p.LookAgain()
+func (p *Pool) AnnotateQueue(queue []*pb.JobView) {
+	p.InvalidateCapacity()
 	for ahead, q := range queue {
 		if q.NotBeforeMs != 0 {
 			return // jobs in back-off are not planned

@@ -7,155 +7,155 @@ import (
 )
 
 const (
-	// searchEvery is how often idle workers look for jobs to steal, in ms. A search costs more
+	// searchInterval is how often idle workers look for jobs to steal, in ms. A search costs more
 	// than an ordinary decision.
-	searchEvery = 1000
-	// prizes is how many jobs of a class a search looks at.
-	prizes = 32
+	searchInterval = 1000
+	// maxStealCandidates is how many jobs of a class a search looks at.
+	maxStealCandidates = 32
 )
 
-// search makes idle workers look for jobs that are reserved for busy ones.
-func (p *Pool) search() {
-	p.searched, p.searching, p.urgent = p.now, p.searching[:0], nil
+// startStealSearch makes idle workers look for jobs that are reserved for busy ones.
+func (p *Pool) startStealSearch() {
+	p.searchedAt, p.stealClasses, p.urgentStealClasses = p.now, p.stealClasses[:0], nil
 	if !p.canSteal() {
 		return
 	}
 	for _, c := range p.classes {
-		if c.reserved.Len() > 0 && c.able.Len() > 0 {
-			p.searching = append(p.searching, c)
+		if c.reserved.Len() > 0 && c.idleReady.Len() > 0 {
+			p.stealClasses = append(p.stealClasses, c)
 		}
 	}
-	slices.SortFunc(p.searching, func(a, b *class) int { return strings.Compare(a.key, b.key) })
-	for _, c := range p.searching {
-		if first(c.reserved).urgent {
-			p.urgent = append(p.urgent, c)
+	slices.SortFunc(p.stealClasses, func(a, b *class) int { return strings.Compare(a.key, b.key) })
+	for _, c := range p.stealClasses {
+		if minItem(c.reserved).urgent {
+			p.urgentStealClasses = append(p.urgentStealClasses, c)
 		}
 	}
 }
 
-// steal gives an idle worker one job that would otherwise wait too long for a busy one.
-func (p *Pool) steal() bool {
-	for len(p.searching) > 0 && p.canSteal() {
-		look, classes := p.prize, &p.searching
-		if len(p.urgent) > 0 {
-			look, classes = p.urgentPrize, &p.urgent
+// stealJob gives an idle worker one job that would otherwise wait too long for a busy one.
+func (p *Pool) stealJob() bool {
+	for len(p.stealClasses) > 0 && p.canSteal() {
+		look, classes := p.nextStealCandidate, &p.stealClasses
+		if len(p.urgentStealClasses) > 0 {
+			look, classes = p.nextUrgentCandidate, &p.urgentStealClasses
 		}
-		thief, prize := look((*classes)[0])
-		if thief == nil {
+		stealer, candidate := look((*classes)[0])
+		if stealer == nil {
 			*classes = (*classes)[1:]
 			continue
 		}
-		p.rouse(thief)
-		p.grant(thief, prize)
-		p.stir(thief)
+		p.unmarkIdle(stealer)
+		p.grantJob(stealer, candidate)
+		p.requeueWorker(stealer)
 		return true
 	}
-	p.searching, p.urgent = nil, nil
+	p.stealClasses, p.urgentStealClasses = nil, nil
 	return false
 }
 
-// urgentPrize looks at a class's first urgent jobs.
-func (p *Pool) urgentPrize(c *class) (thief *worker, prize *job) {
-	looked := 0
+// nextUrgentCandidate looks at a class's first urgent jobs.
+func (p *Pool) nextUrgentCandidate(c *class) (stealer *worker, candidate *job) {
+	scanned := 0
 	c.reserved.Scan(func(j *job) bool {
-		if !j.urgent || looked == prizes {
+		if !j.urgent || scanned == maxStealCandidates {
 			return false
 		}
-		looked++
-		thief, prize = p.thief(j.worker, j), j
-		return thief == nil
+		scanned++
+		stealer, candidate = p.findStealer(j.worker, j), j
+		return stealer == nil
 	})
-	return thief, prize
+	return stealer, candidate
 }
 
-// prize looks at some reserved jobs of a class. It begins with the last ones of the backlog,
+// nextStealCandidate looks at some reserved jobs of a class. It begins with the last ones of the backlog,
 // which wait longest, and continues from there at the next search.
-func (p *Pool) prize(c *class) (thief *worker, prize *job) {
-	looked := 0
+func (p *Pool) nextStealCandidate(c *class) (stealer *worker, candidate *job) {
+	scanned := 0
 	look := func(j *job) bool {
-		c.looked = j
-		looked++
-		thief, prize = p.thief(j.worker, j), j
-		return thief == nil && looked < prizes
+		c.stealCursor = j
+		scanned++
+		stealer, candidate = p.findStealer(j.worker, j), j
+		return stealer == nil && scanned < maxStealCandidates
 	}
-	if c.looked != nil {
-		c.reserved.Descend(c.looked, look)
+	if c.stealCursor != nil {
+		c.reserved.Descend(c.stealCursor, look)
 	}
-	if thief == nil && looked < prizes {
+	if stealer == nil && scanned < maxStealCandidates {
 		c.reserved.Reverse(look)
 	}
-	return thief, prize
+	return stealer, candidate
 }
 
-// thief returns an idle worker on which a job reserved for w would end sooner: one that has the
+// findStealer returns an idle worker on which a job reserved for w would end sooner: one that has the
 // cache too, or the one that has waited longest.
-func (p *Pool) thief(w *worker, j *job) *worker {
-	longest, lost := p.longestIdle(j.class.able, j), p.lost[j.id]
+func (p *Pool) findStealer(w *worker, j *job) *worker {
+	longest, lost := p.longestIdle(j.class.idleReady, j), p.lost[j.id]
 	if longest == nil {
 		return nil
 	}
 	if p.wasLost(longest, j) { // no other worker is idle
 		lost = nil
 	}
-	wait := p.delay(w, j.slots(), w.workload-j.cost)
+	wait := p.expectedWait(w, j.slots(), w.workload-j.cost)
 	if wait == 0 {
 		return nil
 	}
-	names := p.book.Workers(j.hint, latest)
+	names := p.history.Workers(j.hint, maxRecentWorkers)
 	for _, name := range names {
-		if v, ok := p.workers[name]; ok && v.idle && v != w && v.idleFree >= j.slots() && j.class.fits(v) && !slices.Contains(lost, name) {
+		if v, ok := p.workers[name]; ok && v.idle && v != w && v.idleFree >= j.slots() && j.class.fitsWorker(v) && !slices.Contains(lost, name) {
 			return v
 		}
 	}
-	if v := p.idleWith(j.hint, names, j.class, lost); v != nil && v != w {
+	if v := p.idleWithCache(j.hint, names, j.class, lost); v != nil && v != w {
 		return v
 	}
-	if longest == w || wait <= p.book.Costs(j.client, j.hint).cacheWait() {
+	if longest == w || wait <= p.history.Costs(j.client, j.hint).maxCacheWait() {
 		return nil
 	}
 	return longest
 }
 
-// cacheWait returns how long a job waits for its cache before it is built without. That is the
+// maxCacheWait returns how long a job waits for its cache before it is built without. That is the
 // time that the cache saves and a fourth more, because building without it takes the slot from
 // other jobs for longer.
-func (c Costs) cacheWait() int64 { return (c.Uncached - c.Cached) * 5 / 4 }
+func (c Costs) maxCacheWait() int64 { return (c.Uncached - c.Cached) * 5 / 4 }
 
-// delay returns how long a job should have to wait for a worker: until enough builds there have
+// expectedWait returns how long a job should have to wait for a worker: until enough builds there have
 // ended, and the work reserved before it is done.
-func (p *Pool) delay(w *worker, slots int, workload int64) int64 {
-	if w.free() >= slots && workload == 0 {
+func (p *Pool) expectedWait(w *worker, slots int, workload int64) int64 {
+	if w.freeSlots() >= slots && workload == 0 {
 		return 0
 	}
 	wait := workload / int64(w.slots)
 	switch {
-	case w.free() >= slots:
+	case w.freeSlots() >= slots:
 		return wait
 	case slots > 1:
-		until, _ := p.gathering(w, slots, p.left)
+		until, _ := p.timeToGather(w, slots, p.remainingTime)
 		return wait + max(until, 1)
 	case len(w.held) == 0:
 		return wait + 1 // nothing is known yet of grants in flight
 	}
-	return wait + p.soonest(w)
+	return wait + p.timeToFirstEnd(w)
 }
 
-// soonest returns when the first of a worker's builds should end, in ms from now. It computes
+// timeToFirstEnd returns when the first of a worker's builds should end, in ms from now. It computes
 // that once for each time that Advance gives.
-func (p *Pool) soonest(w *worker) int64 {
-	if w.asOf != p.now || p.now == 0 {
-		first := slices.MinFunc(w.held, func(a, b *lease) int { return cmp.Compare(p.left(a), p.left(b)) })
-		w.soonest, w.asOf = p.left(first), p.now
+func (p *Pool) timeToFirstEnd(w *worker) int64 {
+	if w.firstEndAsOf != p.now || p.now == 0 {
+		first := slices.MinFunc(w.held, func(a, b *lease) int { return cmp.Compare(p.remainingTime(a), p.remainingTime(b)) })
+		w.firstEnd, w.firstEndAsOf = p.remainingTime(first), p.now
 	}
-	return w.soonest
+	return w.firstEnd
 }
 
-// left returns how long a build should continue. If it has taken longer than expected, or
+// remainingTime returns how long a build should continue. If it has taken longer than expected, or
 // nothing is known of it, it may take as long again.
-func (p *Pool) left(l *lease) int64 {
+func (p *Pool) remainingTime(l *lease) int64 {
 	ran := max(p.now-l.started, 0)
-	if ran < l.takes {
-		return l.takes - ran
+	if ran < l.expectedTime {
+		return l.expectedTime - ran
 	}
 	return ran
 }

@@ -16,15 +16,15 @@ import (
 func TestStealingKeepsOrder(t *testing.T) {
 	stolen := 0
 	for seed := range uint64(100) {
-		w := newThieves(seed)
+		w := newStealFixture(seed)
 		for range 400 {
 			w.step()
-			for grants := w.pool.Take(); len(grants) > 0; grants = w.pool.Take() {
+			for grants := w.pool.TakeGrants(); len(grants) > 0; grants = w.pool.TakeGrants() {
 				for _, g := range grants {
-					w.granted(t, g)
+					w.checkGrant(t, g)
 				}
 			}
-			check(t, w.pool)
+			checkIndexes(t, w.pool)
 		}
 		stolen += w.stolen
 	}
@@ -33,8 +33,8 @@ func TestStealingKeepsOrder(t *testing.T) {
 	}
 }
 
-// thieves is a pool whose idle workers steal, and what it was told.
-type thieves struct {
+// stealFixture is a pool whose idle workers steal, and what it was told.
+type stealFixture struct {
 	random *rand.Rand
 	pool   *Pool
 	hints  fakeHints
@@ -46,10 +46,10 @@ type thieves struct {
 	wide   bool
 }
 
-func newThieves(seed uint64) *thieves {
-	w := &thieves{random: rand.New(rand.NewPCG(seed, 2)), hints: fakeHints{}, jobs: map[fsm.JobID]Job{}}
+func newStealFixture(seed uint64) *stealFixture {
+	w := &stealFixture{random: rand.New(rand.NewPCG(seed, 2)), hints: fakeHints{}, jobs: map[fsm.JobID]Job{}}
 	w.wide = seed%2 == 1
-	w.pool = New(Policy{Steal: true, WideAfter: 3000}, fixed{w.hints, Costs{Cached: 1000, Uncached: 3000}})
+	w.pool = New(Policy{Steal: true, WideAfter: 3000}, fixedHistory{w.hints, Costs{Cached: 1000, Uncached: 3000}})
 	w.pool.Resume()
 	for i := range 3 {
 		w.pool.Join(Worker{Name: fmt.Sprint("w", i), Slots: uint32(1 + w.random.IntN(3))})
@@ -57,7 +57,7 @@ func newThieves(seed uint64) *thieves {
 	return w
 }
 
-func (w *thieves) step() {
+func (w *stealFixture) step() {
 	switch n := w.random.IntN(10); {
 	case n < 4:
 		w.last++
@@ -72,7 +72,7 @@ func (w *thieves) step() {
 		w.pool.Queue(j)
 	case n < 8 && len(w.leases) > 0:
 		i := w.random.IntN(len(w.leases))
-		w.pool.Release(w.leases[i])
+		w.pool.RemoveLease(w.leases[i])
 		w.leases = slices.Delete(w.leases, i, i+1)
 	default:
 		before := w.pool.Queued()
@@ -82,7 +82,7 @@ func (w *thieves) step() {
 	}
 }
 
-func (w *thieves) granted(t *testing.T, g Grant) {
+func (w *stealFixture) checkGrant(t *testing.T, g Grant) {
 	j, ok := w.jobs[g.Job]
 	if !ok {
 		t.Fatalf("job %d is granted twice, or never was", g.Job)
@@ -92,65 +92,65 @@ func (w *thieves) granted(t *testing.T, g Grant) {
 	if j.Hint != "" && !had {
 		w.hints[j.Hint] = append(w.hints[j.Hint], g.Worker)
 	}
-	w.pool.Hold(Lease{ID: fsm.LeaseID(j.ID), Worker: g.Worker, Job: j.ID, Slots: j.Need.Slots, Hint: j.Hint, Started: w.now, Cached: had})
-	w.pool.Settle(j.ID, false)
+	w.pool.AddLease(Lease{ID: fsm.LeaseID(j.ID), Worker: g.Worker, Job: j.ID, Slots: j.Need.Slots, Hint: j.Hint, Started: w.now, Cached: had})
+	w.pool.ResolveGrant(j.ID, false)
 	w.leases = append(w.leases, fsm.LeaseID(j.ID))
 	if j.Urgent {
 		return
 	}
 	for _, c := range w.pool.classes {
-		if head := first(c.waiting); head != nil && head.urgent && w.pool.workers[g.Worker].slots >= c.slots && c.slots <= int(j.Need.Slots) {
+		if head := minItem(c.waiting); head != nil && head.urgent && w.pool.workers[g.Worker].slots >= c.slots && c.slots <= int(j.Need.Slots) {
 			t.Errorf("worker %s starts job %d while the urgent job %d waits for anyone", g.Worker, j.ID, head.id)
 		}
 	}
 }
 
 // A build that takes longer than expected is expected to take as long again.
-func TestDelay(t *testing.T) {
-	p := New(Policy{Steal: true}, fixed{fakeHints{"h": {"w"}}, Costs{Cached: 10_000, Uncached: 60_000}})
+func TestExpectedWait(t *testing.T) {
+	p := New(Policy{Steal: true}, fixedHistory{fakeHints{"h": {"w"}}, Costs{Cached: 10_000, Uncached: 60_000}})
 	p.Resume()
 	p.Join(Worker{Name: "w", Slots: 1})
-	p.Hold(Lease{ID: 1, Worker: "w", Job: 1, Slots: 1, Started: 0})
+	p.AddLease(Lease{ID: 1, Worker: "w", Job: 1, Slots: 1, Started: 0})
 	w := p.workers["w"]
 	for _, c := range []struct{ now, want time.Duration }{
 		{0, 60 * time.Second}, {45 * time.Second, 15 * time.Second}, {60 * time.Second, 60 * time.Second}, {90 * time.Second, 90 * time.Second},
 	} {
 		p.Advance(c.now.Milliseconds())
-		if got := p.delay(w, 1, 0); got != c.want.Milliseconds() {
+		if got := p.expectedWait(w, 1, 0); got != c.want.Milliseconds() {
 			t.Errorf("after %v the delay is %d ms, want %v", c.now, got, c.want)
 		}
 	}
 	p.Join(Worker{Name: "w", Slots: 2})
-	p.Hold(Lease{ID: 2, Worker: "w", Job: 2, Slots: 1, Started: p.now, Hint: "h", Cached: true})
-	if one, both := p.delay(w, 1, 0), p.delay(w, 2, 0); one != 10_000 || both != 90_000 {
+	p.AddLease(Lease{ID: 2, Worker: "w", Job: 2, Slots: 1, Started: p.now, Hint: "h", Cached: true})
+	if one, both := p.expectedWait(w, 1, 0), p.expectedWait(w, 2, 0); one != 10_000 || both != 90_000 {
 		t.Errorf("the delay is %d ms for one slot and %d for both", one, both)
 	}
-	p.Release(1)
-	p.Release(2)
-	if got := p.delay(w, 1, 0); got != 0 {
+	p.RemoveLease(1)
+	p.RemoveLease(2)
+	if got := p.expectedWait(w, 1, 0); got != 0 {
 		t.Errorf("the delay for an idle worker is %d ms", got)
 	}
 }
 
-// curious is a book that notes how many workers of a hint it was asked for at once.
-type curious struct {
-	fixed
+// recordingHistory is a book that notes how many workers of a hint it was asked for at once.
+type recordingHistory struct {
+	fixedHistory
 	most int
 }
 
-func (c *curious) Workers(hint string, most int) []string {
-	names := c.fixed.Workers(hint, most)
+func (c *recordingHistory) Workers(hint string, most int) []string {
+	names := c.fixedHistory.Workers(hint, most)
 	c.most = max(c.most, len(names))
 	return names
 }
 
 // A decision thinks of a few of the workers that have a hint, however many there are.
-func TestAPopularHintIsBounded(t *testing.T) {
+func TestPreferLimitsWorkersConsidered(t *testing.T) {
 	hints := fakeHints{}
 	for i := range 1000 {
 		hints["h"] = append(hints["h"], fmt.Sprint("w", i))
 	}
-	book := &curious{fixed: fixed{hints, Costs{Cached: 1000, Uncached: 60_000}}}
+	book := &recordingHistory{fixedHistory: fixedHistory{hints, Costs{Cached: 1000, Uncached: 60_000}}}
 	p := New(Policy{Steal: true}, book)
 	p.Resume()
 	for i := range 1000 {
@@ -159,9 +159,9 @@ func TestAPopularHintIsBounded(t *testing.T) {
 	for id := range fsm.JobID(1500) {
 		p.Queue(Job{ID: id + 1, Hint: "h", Need: Need{Slots: 1}})
 	}
-	p.Advance(searchEvery)
-	if n := len(p.Take()); n != 1000 || book.most > latest {
-		t.Errorf("%d of 1000 slots are taken; %d workers were thought of at once, the most is %d", n, book.most, latest)
+	p.Advance(searchInterval)
+	if n := len(p.TakeGrants()); n != 1000 || book.most > maxRecentWorkers {
+		t.Errorf("%d of 1000 slots are taken; %d workers were thought of at once, the most is %d", n, book.most, maxRecentWorkers)
 	}
 }
 
@@ -174,7 +174,7 @@ type busyWorkers struct {
 
 func newBusyWorkers(uncached int64) *busyWorkers {
 	hints := fakeHints{}
-	b := &busyWorkers{Pool: New(Policy{Steal: true}, fixed{hints, Costs{Cached: 1000, Uncached: uncached}}), hints: hints}
+	b := &busyWorkers{Pool: New(Policy{Steal: true}, fixedHistory{hints, Costs{Cached: 1000, Uncached: uncached}}), hints: hints}
 	b.Resume()
 	return b
 }
@@ -189,24 +189,24 @@ func (b *busyWorkers) join(name, arch string) {
 	b.Join(Worker{Name: name, Slots: 1, Labels: []fsm.Label{{Name: "arch", Value: arch}}})
 }
 
-// build joins a worker that has something to do, and the hint of its own name.
-func (b *busyWorkers) build(name, arch string) {
+// joinBusy joins a worker that has something to do, and the hint of its own name.
+func (b *busyWorkers) joinBusy(name, arch string) {
 	b.join(name, arch)
 	id := b.queue("", arch)
-	b.Hold(Lease{ID: fsm.LeaseID(id), Job: id, Worker: name, Slots: 1, Cached: true})
-	b.Settle(id, false)
-	b.Take()
+	b.AddLease(Lease{ID: fsm.LeaseID(id), Job: id, Worker: name, Slots: 1, Cached: true})
+	b.ResolveGrant(id, false)
+	b.TakeGrants()
 	b.hints[name] = []string{name}
 }
 
 // Jobs that wait for busy workers of one kind do not hide those that an idle worker of
 // another kind could take.
-func TestOtherClassesHideNoPrize(t *testing.T) {
+func TestStealSkipsOtherClasses(t *testing.T) {
 	b := newBusyWorkers(10_000)
 	for i := range 100 {
-		b.build(fmt.Sprint("arm", i), "arm64")
+		b.joinBusy(fmt.Sprint("arm", i), "arm64")
 	}
-	b.build("amd", "amd64")
+	b.joinBusy("amd", "amd64")
 	b.join("spare", "arm64") // leaves jobs to those with their cache, for now
 	b.join("idle", "amd64")
 	for i := range 200 {
@@ -214,19 +214,19 @@ func TestOtherClassesHideNoPrize(t *testing.T) {
 	}
 	prize := b.queue("amd", "amd64")
 	b.Leave("spare")
-	if _, jobs := b.Workload("amd"); jobs != 1 || len(b.Take()) > 0 {
+	if _, jobs := b.Workload("amd"); jobs != 1 || len(b.TakeGrants()) > 0 {
 		t.Fatal("the job is not reserved for the worker with its cache")
 	}
 	b.Advance(60_000) // the builds take longer than anybody thought
-	if grants := b.Take(); len(grants) != 1 || grants[0] != (Grant{Job: prize, Worker: "idle"}) {
+	if grants := b.TakeGrants(); len(grants) != 1 || grants[0] != (Grant{Job: prize, Worker: "idle"}) {
 		t.Errorf("grants: %v", grants)
 	}
 }
 
 // However many jobs of a class are worth no theft, one that is worth it is found.
-func TestEveryPrizeIsFound(t *testing.T) {
+func TestStealFindsEveryCandidate(t *testing.T) {
 	b := newBusyWorkers(10_000_000)
-	b.build("a", "amd64")
+	b.joinBusy("a", "amd64")
 	b.hints["b"] = []string{"a"}
 	b.join("idle", "amd64")
 	prize := b.queue("b", "amd64")
@@ -234,38 +234,38 @@ func TestEveryPrizeIsFound(t *testing.T) {
 		b.queue("a", "amd64")
 	}
 	b.hints["b"] = []string{"idle", "a"} // that one has the cache now, too
-	if _, jobs := b.Workload("a"); jobs != 641 || len(b.Take()) > 0 {
+	if _, jobs := b.Workload("a"); jobs != 641 || len(b.TakeGrants()) > 0 {
 		t.Fatal("the jobs are not reserved for the worker with their cache")
 	}
-	for seconds := range int64(641/prizes + 1) {
+	for seconds := range int64(641/maxStealCandidates + 1) {
 		b.Advance((seconds + 1) * 1000)
 	}
-	if grants := b.Take(); len(grants) != 1 || grants[0] != (Grant{Job: prize, Worker: "idle"}) {
+	if grants := b.TakeGrants(); len(grants) != 1 || grants[0] != (Grant{Job: prize, Worker: "idle"}) {
 		t.Errorf("grants: %v", grants)
 	}
 }
 
 // A worker that was lost with a job and is back does not steal it for its cache, or for
 // having waited longest, while another one is idle.
-func TestALostWorkerStealsLast(t *testing.T) {
+func TestStealUsesLostWorkerLast(t *testing.T) {
 	b := newBusyWorkers(10_000)
-	b.build("a", "amd64")
+	b.joinBusy("a", "amd64")
 	b.hints["a"] = []string{"back", "a"}
 	b.join("back", "amd64")
 	b.join("idle", "amd64")
 	need := Need{Slots: 1, Labels: []fsm.Label{{Name: "arch", Value: "amd64"}}}
 	b.Queue(Job{ID: 100, Hint: "a", Need: need, Lost: []string{"back"}})
 	b.Advance(1000)
-	if _, jobs := b.Workload("a"); jobs != 1 || len(b.Take()) > 0 {
+	if _, jobs := b.Workload("a"); jobs != 1 || len(b.TakeGrants()) > 0 {
 		t.Fatal("the job does not wait for the other worker with its cache")
 	}
 	b.Advance(60_000) // the build there takes longer than anybody thought
-	if grants := b.Take(); len(grants) != 1 || grants[0].Worker != "idle" {
+	if grants := b.TakeGrants(); len(grants) != 1 || grants[0].Worker != "idle" {
 		t.Errorf("grants: %v", grants)
 	}
 	b.Queue(Job{ID: 101, Hint: "a", Need: need, Lost: []string{"back"}})
-	if grants := b.Take(); len(grants) != 1 || grants[0].Worker != "back" {
+	if grants := b.TakeGrants(); len(grants) != 1 || grants[0].Worker != "back" {
 		t.Errorf("grants: %v; nobody else is idle", grants)
 	}
-	check(t, b.Pool)
+	checkIndexes(t, b.Pool)
 }

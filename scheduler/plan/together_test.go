@@ -12,20 +12,20 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// TestWithTheState lets the planner and the replicated state work together as a leader
+// TestPlannerAgreesWithState lets the planner and the replicated state work together as a leader
 // does: what happens is heard of late, and what became of a grant later still. Whenever
 // all is heard the planner knows what the state says; and in the end no job is left.
-func TestWithTheState(t *testing.T) {
+func TestPlannerAgreesWithState(t *testing.T) {
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			o := newSimLeader(t, seed)
 			for range 300 {
 				o.step()
-				if o.listen(o.random.IntN(3) == 0); t.Failed() {
+				if o.processEvents(o.random.IntN(3) == 0); t.Failed() {
 					return
 				}
 			}
-			o.close()
+			o.drain()
 		})
 	}
 }
@@ -38,7 +38,7 @@ type simLeader struct {
 	pool    *Pool
 	now     int64
 	events  []fsm.Event
-	settled []func() // what became of proposals
+	results []func() // what became of proposals
 	closing bool
 }
 
@@ -46,12 +46,12 @@ const simPool = "p"
 
 func newSimLeader(t *testing.T, seed uint64) *simLeader {
 	o := &simLeader{t: t, random: rand.New(rand.NewPCG(seed, 5)), now: 1_000_000, state: fsm.New()}
-	o.pool = New(Policy{}, stateBook{o.state})
-	o.do(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.FeatureLevel}}})
-	o.do(fsmtest.CreatePool(simPool, o.config()))
+	o.pool = New(Policy{}, stateHistory{o.state})
+	o.applyCommand(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.FeatureLevel}}})
+	o.applyCommand(fsmtest.CreatePool(simPool, o.config()))
 	for i := range 3 {
-		o.do(fsmtest.AddClient(fmt.Sprint("c", i), 1))
-		o.do(fsmtest.RegisterWorker(simPool, fmt.Sprint("w", i), uint32(1+o.random.IntN(4)), o.labels()...))
+		o.applyCommand(fsmtest.AddClient(fmt.Sprint("c", i), 1))
+		o.applyCommand(fsmtest.RegisterWorker(simPool, fmt.Sprint("w", i), uint32(1+o.random.IntN(4)), o.labels()...))
 	}
 	o.rebuild()
 	for i := range 3 {
@@ -60,13 +60,13 @@ func newSimLeader(t *testing.T, seed uint64) *simLeader {
 	return o
 }
 
-type stateBook struct{ s *fsm.State }
+type stateHistory struct{ s *fsm.State }
 
-func (b stateBook) Has(hint, worker string) bool { return b.s.HasHint(simPool, hint, worker) }
-func (b stateBook) Workers(hint string, most int) []string {
+func (b stateHistory) Has(hint, worker string) bool { return b.s.HasHint(simPool, hint, worker) }
+func (b stateHistory) Workers(hint string, most int) []string {
 	return WorkersOf(b.s, simPool, hint, most)
 }
-func (b stateBook) Costs(client, hint string) Costs { return CostsOf(b.s, simPool, client, hint) }
+func (b stateHistory) Costs(client, hint string) Costs { return CostsOf(b.s, simPool, client, hint) }
 
 func (o *simLeader) config() *pb.PoolConfig {
 	c := &pb.PoolConfig{Learn: pb.Switch(1 + o.random.IntN(2)), Steal: pb.Switch(1 + o.random.IntN(2)), Attempts: 30, BackoffMs: 1, MaxBackoffMs: 2}
@@ -83,24 +83,24 @@ func (o *simLeader) labels() (labels []*pb.Label) {
 	return labels
 }
 
-// do applies a command; what happens is heard of later.
-func (o *simLeader) do(c *pb.Command) fsm.Result {
+// applyCommand applies a command; what happens is heard of later.
+func (o *simLeader) applyCommand(c *pb.Command) fsm.Result {
 	r := o.state.Apply(fsmtest.At(o.now, c))
 	o.events = append(o.events, r.Events...)
 	return r
 }
 
-// listen takes in what has happened, and what became of proposals, or of some.
-func (o *simLeader) listen(all bool) {
-	notes, late := o.settled, []func(){}
+// processEvents takes in what has happened, and what became of proposals, or of some.
+func (o *simLeader) processEvents(all bool) {
+	notes, late := o.results, []func(){}
 	if !all {
 		n := o.random.IntN(len(notes) + 1)
 		notes, late = notes[:n], notes[n:]
 	}
 	events := o.events
-	o.events, o.settled = nil, slices.Clone(late)
+	o.events, o.results = nil, slices.Clone(late)
 	for _, e := range events {
-		f := FactOf(o.state, &e)
+		f := SubjectOf(o.state, &e)
 		switch e.Kind {
 		case fsm.PoolChanged:
 			p, _ := o.state.Pool(simPool)
@@ -110,37 +110,37 @@ func (o *simLeader) listen(all bool) {
 		case fsm.WorkerPaused:
 			o.activate(e.Worker)
 		}
-		o.pool.Follow(e, f)
+		o.pool.HandleEvent(e, f)
 	}
 	for _, n := range notes {
 		n()
 	}
-	for _, g := range o.pool.Take() {
+	for _, g := range o.pool.TakeGrants() {
 		o.grant(g)
 	}
-	check(o.t, o.pool)
-	if len(o.settled)+len(o.events) == 0 {
-		o.agree()
+	checkIndexes(o.t, o.pool)
+	if len(o.results)+len(o.events) == 0 {
+		o.checkAgreement()
 	}
 }
 
 func (o *simLeader) grant(g Grant) {
-	o.sometimes()
+	o.maybeStep()
 	c := fsmtest.Grant(g.Job, g.Worker)
 	c.GetGrantLease().InPlaceOf = uint64(g.InPlaceOf)
 	if g.RenewalTimeout {
 		c.GetGrantLease().LeashMs = 15_000
 	}
-	r := o.do(c)
-	o.settled = append(o.settled, func() {
-		waits := r.Refusal != nil && StillWaits(o.state, g.Job)
-		o.pool.Settle(g.Job, waits)
+	r := o.applyCommand(c)
+	o.results = append(o.results, func() {
+		waits := r.Refusal != nil && IsQueued(o.state, g.Job)
+		o.pool.ResolveGrant(g.Job, waits)
 	})
-	o.sometimes()
+	o.maybeStep()
 }
 
-// sometimes something else happens right before or after a grant.
-func (o *simLeader) sometimes() {
+// maybeStep something else happens right before or after a grant.
+func (o *simLeader) maybeStep() {
 	if !o.closing && o.random.IntN(8) == 0 {
 		o.step()
 	}
@@ -179,25 +179,25 @@ func (o *simLeader) step() {
 	case n < 14:
 		o.submit()
 	case n < 24:
-		o.end(func(j *fsm.Job) *pb.Command {
+		o.endRandomJob(func(j *fsm.Job) *pb.Command {
 			kinds := []pb.OutcomeKind{pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_WORKER_ERROR}
 			return fsmtest.Finish(j.Lease, fsmtest.Holder(simPool, j.Worker()), kinds[o.random.IntN(3)])
 		})
 	case n < 27:
-		o.end(func(j *fsm.Job) *pb.Command {
+		o.endRandomJob(func(j *fsm.Job) *pb.Command {
 			return fsmtest.Expire(j.Lease, []pb.OutcomeKind{pb.OutcomeKind_OUTCOME_EVICTED, pb.OutcomeKind_OUTCOME_WORKER_LOST}[o.random.IntN(2)], "")
 		})
 	case n < 30:
-		o.do(fsmtest.Cancel(fsm.JobID(1+o.random.Uint64N(uint64(o.state.LastJob())+1)), ""))
+		o.applyCommand(fsmtest.Cancel(fsm.JobID(1+o.random.Uint64N(uint64(o.state.LastJob())+1)), ""))
 	case n < 32:
-		o.free()
+		o.freeKeys()
 	case n < 33:
-		o.do(&pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{Pool: simPool, Names: []string{worker}, Resume: o.random.IntN(2) == 0}}})
+		o.applyCommand(&pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{Pool: simPool, Names: []string{worker}, Resume: o.random.IntN(2) == 0}}})
 	case n < 34:
-		o.do(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: simPool, Config: o.config()}}})
+		o.applyCommand(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: simPool, Config: o.config()}}})
 	case n < 35:
 		most := int64(o.random.IntN(3))
-		o.do(&pb.Command{Op: &pb.Command_SetAllowance{SetAllowance: &pb.SetAllowance{Client: fmt.Sprint("c", o.random.IntN(3)), Pool: simPool, MaxRunning: &most}}})
+		o.applyCommand(&pb.Command{Op: &pb.Command_SetAllowance{SetAllowance: &pb.SetAllowance{Client: fmt.Sprint("c", o.random.IntN(3)), Pool: simPool, MaxRunning: &most}}})
 	case n < 36:
 		o.pool.Leave(worker)
 		o.join(worker)
@@ -205,16 +205,16 @@ func (o *simLeader) step() {
 		o.rebuild()
 	case n < 37:
 		client := fmt.Sprint("c", o.random.IntN(3))
-		o.do(&pb.Command{Op: &pb.Command_RemoveClient{RemoveClient: &pb.RemoveClient{Name: client}}})
-		o.sometimes()
-		o.do(fsmtest.AddClient(client, 1))
+		o.applyCommand(&pb.Command{Op: &pb.Command_RemoveClient{RemoveClient: &pb.RemoveClient{Name: client}}})
+		o.maybeStep()
+		o.applyCommand(fsmtest.AddClient(client, 1))
 	case n < 38:
-		o.do(&pb.Command{Op: &pb.Command_ForgetHints{ForgetHints: &pb.ForgetHints{
+		o.applyCommand(&pb.Command{Op: &pb.Command_ForgetHints{ForgetHints: &pb.ForgetHints{
 			Pool: simPool, Worker: worker, Hints: []*pb.PrunedHint{{Hint: fmt.Sprint("h", o.random.IntN(3)), Lease: 1 << 40}},
 		}}})
 	default:
 		o.now += int64(o.random.IntN(100_000))
-		o.do(fsmtest.Tick())
+		o.applyCommand(fsmtest.Tick())
 		o.pool.Advance(o.now)
 	}
 }
@@ -239,8 +239,8 @@ func (o *simLeader) submit() {
 		Need: Need{Kind: jobkind.OfBytes(c.Spec), Slots: c.Slots, Labels: labelsOf(c.Labels), Features: jobkind.Required(&pb.JobSpec{Concurrency: c.Concurrency})},
 	})
 	c.GrantTo, c.LeashMs = suggestion.Worker(), 15_000
-	o.do(submit)
-	o.settled = append(o.settled, func() { o.pool.Withdraw(suggestion) })
+	o.applyCommand(submit)
+	o.results = append(o.results, func() { o.pool.Withdraw(suggestion) })
 }
 
 func labelsOf(labels []*pb.Label) (out []fsm.Label) {
@@ -250,22 +250,22 @@ func labelsOf(labels []*pb.Label) (out []fsm.Label) {
 	return out
 }
 
-// end ends one of the jobs that run.
-func (o *simLeader) end(how func(*fsm.Job) *pb.Command) {
+// endRandomJob ends one of the jobs that run.
+func (o *simLeader) endRandomJob(how func(*fsm.Job) *pb.Command) {
 	if running := slices.Collect(o.state.Leases(simPool)); len(running) > 0 {
-		o.do(how(running[o.random.IntN(len(running))]))
+		o.applyCommand(how(running[o.random.IntN(len(running))]))
 	}
 }
 
-func (o *simLeader) free() {
+func (o *simLeader) freeKeys() {
 	for _, a := range o.state.Holds() {
-		o.do(&pb.Command{Op: &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: uint64(a.Lease)}}})
+		o.applyCommand(&pb.Command{Op: &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: uint64(a.Lease)}}})
 		return
 	}
 }
 
-// agree checks that the planner knows of each job what the state says.
-func (o *simLeader) agree() {
+// checkAgreement checks that the planner knows of each job what the state says.
+func (o *simLeader) checkAgreement() {
 	queued := 0
 	for j := range o.state.Queue(simPool) {
 		queued++
@@ -273,8 +273,8 @@ func (o *simLeader) agree() {
 		switch {
 		case !ok:
 			o.t.Errorf("the planner has lost job %d", j.ID)
-		case known.told != j.FairStart, known.fairStart != placeOf(known):
-			o.t.Errorf("job %d starts at %d; the planner was told %d, and has it at %d, not %d", j.ID, j.FairStart, known.told, known.fairStart, placeOf(known))
+		case known.stateFairStart != j.FairStart, known.fairStart != placeOf(known):
+			o.t.Errorf("job %d starts at %d; the planner was told %d, and has it at %d, not %d", j.ID, j.FairStart, known.stateFairStart, known.fairStart, placeOf(known))
 		}
 	}
 	leases := len(slices.Collect(o.state.Leases(simPool)))
@@ -286,28 +286,28 @@ func (o *simLeader) agree() {
 // placeOf is where the planner should have a job: in the place that the state gives the
 // one with which it has traded.
 func placeOf(j *job) int64 {
-	if j.traded != nil && j.traded.traded == j {
-		return j.traded.told
+	if j.tradedWith != nil && j.tradedWith.tradedWith == j {
+		return j.tradedWith.stateFairStart
 	}
-	return j.told
+	return j.stateFairStart
 }
 
-// close lets all that can run come to its end.
-func (o *simLeader) close() {
+// drain lets all that can run come to its end.
+func (o *simLeader) drain() {
 	o.closing = true
-	o.do(&pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{Pool: simPool, Names: []string{"w0", "w1", "w2"}, Resume: true}}})
+	o.applyCommand(&pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{Pool: simPool, Names: []string{"w0", "w1", "w2"}, Resume: true}}})
 	for range 2000 {
 		if p, _ := o.state.Pool(simPool); p.Queued+p.Backoff+p.Running == 0 {
 			return
 		}
 		o.now += 2000
-		o.do(fsmtest.Tick())
+		o.applyCommand(fsmtest.Tick())
 		o.pool.Advance(o.now)
-		o.end(func(j *fsm.Job) *pb.Command {
+		o.endRandomJob(func(j *fsm.Job) *pb.Command {
 			return fsmtest.Finish(j.Lease, fsmtest.Holder(simPool, j.Worker()), pb.OutcomeKind_OUTCOME_SUCCEEDED)
 		})
-		o.free()
-		if o.listen(true); o.t.Failed() {
+		o.freeKeys()
+		if o.processEvents(true); o.t.Failed() {
 			return
 		}
 	}

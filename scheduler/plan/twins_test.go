@@ -18,12 +18,12 @@ import (
 // and jobs that workers have failed or were lost with.
 func TestAgainstModel(t *testing.T) {
 	for seed := range uint64(200) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { compare(t, seed) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { compareWithModel(t, seed) })
 	}
 }
 
-// twins is the pool and the model, told the same.
-type twins struct {
+// poolAndModel is the pool and the model, told the same.
+type poolAndModel struct {
 	t      *testing.T
 	random *rand.Rand
 	pool   *Pool
@@ -35,7 +35,7 @@ type twins struct {
 	tried  bool // jobs have priorities, and workers on which attempts of them have ended
 }
 
-func compare(t *testing.T, seed uint64) {
+func compareWithModel(t *testing.T, seed uint64) {
 	hints := fakeHints{}
 	costs, policy := Costs{Cached: 1000, Uncached: 3000}, Policy{}
 	if seed%4 >= 2 {
@@ -45,12 +45,12 @@ func compare(t *testing.T, seed uint64) {
 	if tried {
 		costs.Uncached = 9000 // so that more jobs wait for a cache
 	}
-	w := &twins{
+	w := &poolAndModel{
 		t: t, random: rand.New(rand.NewPCG(seed, 1)), hints: hints, multi: seed%2 == 1, limits: seed%8 >= 4, tried: tried,
-		pool: New(policy, fixed{hints, costs}),
+		pool: New(policy, fixedHistory{hints, costs}),
 		model: &model{
 			policy: policy, costs: costs, hints: hints, onWay: map[fsm.JobID]*modelJob{}, leases: map[fsm.LeaseID]*modelLease{},
-			making: map[warmth]*modelLease{}, looked: map[string]*modelJob{}, used: map[string]int{}, own: map[string]int{}, lanes: map[modelLane]int{},
+			making: map[warmingCache]*modelLease{}, looked: map[string]*modelJob{}, used: map[string]int{}, own: map[string]int{}, lanes: map[modelLane]int{},
 		},
 	}
 	w.pool.Resume()
@@ -60,16 +60,16 @@ func compare(t *testing.T, seed uint64) {
 	}
 	for step := range 400 {
 		w.step()
-		w.same(fmt.Sprint("step ", step))
+		w.checkSameDecisions(fmt.Sprint("step ", step))
 	}
 	w.reload()
 	w.suggest()
 }
 
-// same checks that both have decided the same.
-func (w *twins) same(when string) {
+// checkSameDecisions checks that both have decided the same.
+func (w *poolAndModel) checkSameDecisions(when string) {
 	w.t.Helper()
-	got, want := w.pool.Take(), w.model.grants
+	got, want := w.pool.TakeGrants(), w.model.grants
 	w.model.grants = nil
 	if !slices.Equal(got, want) {
 		w.t.Fatalf("%s: the pool grants %v, the model %v", when, got, want)
@@ -82,12 +82,12 @@ func (w *twins) same(when string) {
 			w.t.Fatalf("%s: job %d is in place %d of the pool, %d of the model", when, j.ID, in.place, j.place)
 		}
 	}
-	check(w.t, w.pool)
+	checkIndexes(w.t, w.pool)
 }
 
 // reload tells a pool all anew, as after an election: it must plan as a new pool
 // does that was told the same, but for the grants that are on their way.
-func (w *twins) reload() {
+func (w *poolAndModel) reload() {
 	m := w.model
 	for _, j := range m.onWay {
 		m.untrade(j)
@@ -95,7 +95,7 @@ func (w *twins) reload() {
 	for _, j := range m.jobs {
 		m.untrade(j)
 	}
-	jobs := m.those(func(*modelJob) bool { return true })
+	jobs := m.jobsWhere(func(*modelJob) bool { return true })
 	leases := slices.SortedFunc(maps.Values(m.leases), func(a, b *modelLease) int { return cmp.Compare(a.ID, b.ID) })
 	w.pool.Reset()
 	w.pool.Load(len(jobs), func(yield func(Job) bool) {
@@ -105,14 +105,14 @@ func (w *twins) reload() {
 			}
 		}
 	})
-	m.paused, m.jobs, m.shy = true, nil, nil
+	m.paused, m.jobs, m.avoiding = true, nil, nil
 	clear(m.leases)
 	clear(m.making)
 	clear(m.looked)
 	clear(m.lanes)
 	clear(m.used)
 	for _, j := range m.onWay {
-		m.pass(j.Client, j.Concurrency, 1)
+		m.adjustUsage(j.Client, j.Concurrency, 1)
 	}
 	for _, v := range m.workers {
 		v.idle, v.claim = false, nil
@@ -121,18 +121,18 @@ func (w *twins) reload() {
 		m.queue(newModelJob(j.Job))
 	}
 	for _, l := range leases {
-		w.pool.Hold(l.Lease)
-		m.hold(l.Lease)
+		w.pool.AddLease(l.Lease)
+		m.addLease(l.Lease)
 	}
 	w.pool.Resume()
 	m.asking = nil
 	m.resume()
-	w.same("after a reload")
+	w.checkSameDecisions("after a reload")
 }
 
 // suggest compares a suggestion with what becomes of a job that arrives last. It may start
 // at once without that: where it fills in while a worker gathers slots.
-func (w *twins) suggest() {
+func (w *poolAndModel) suggest() {
 	w.nextID++
 	late := w.job()
 	late.Urgent, late.FairStart, late.Priority, late.Lost, late.Need.Avoid = false, 1<<40, 0, nil, nil
@@ -147,7 +147,7 @@ func (w *twins) suggest() {
 	}
 }
 
-func (w *twins) labels(most int) (labels []fsm.Label) {
+func (w *poolAndModel) labels(most int) (labels []fsm.Label) {
 	for i := range most {
 		if w.multi && w.random.IntN(3) == 0 {
 			labels = append(labels, fsm.Label{Name: fmt.Sprint("l", i), Value: fmt.Sprint(w.random.IntN(2))})
@@ -156,42 +156,42 @@ func (w *twins) labels(most int) (labels []fsm.Label) {
 	return labels
 }
 
-func (w *twins) need() Need {
+func (w *poolAndModel) need() Need {
 	return Need{Kind: w.kind(), Slots: w.slots(4), Labels: w.labels(2)}
 }
 
-func (w *twins) kind() string {
+func (w *poolAndModel) kind() string {
 	if !w.multi {
 		return ""
 	}
 	return []string{"", "a", "b"}[w.random.IntN(3)]
 }
 
-func (w *twins) kinds() []string {
+func (w *poolAndModel) kinds() []string {
 	if k := w.kind(); k != "" {
 		return []string{k}
 	}
 	return nil
 }
 
-func (w *twins) slots(most int) uint32 {
+func (w *poolAndModel) slots(most int) uint32 {
 	if !w.multi {
 		return 1
 	}
 	return uint32(1 + w.random.IntN(most))
 }
 
-func (w *twins) join(name string) {
+func (w *poolAndModel) join(name string) {
 	offer := Worker{Name: name, Slots: w.slots(5), Labels: w.labels(3), Kinds: w.kinds(), Features: jobkind.AllFeatures}
 	w.pool.Join(offer)
 	m := &modelWorker{Worker: offer}
 	w.model.workers = append(w.model.workers, m)
-	w.model.review()
-	w.model.stir(m)
-	w.model.run()
+	w.model.updateAlternatives()
+	w.model.requeueWorker(m)
+	w.model.matchWorkers()
 }
 
-func (w *twins) step() {
+func (w *poolAndModel) step() {
 	switch n := w.random.IntN(24); {
 	case n < 7:
 		w.nextID++
@@ -199,9 +199,9 @@ func (w *twins) step() {
 		w.pool.Queue(j)
 		w.model.queue(newModelJob(j))
 	case n < 11:
-		w.settle()
+		w.resolveGrant()
 	case n < 15:
-		w.end()
+		w.endLease()
 	case n < 16:
 		id := fsm.JobID(w.random.IntN(int(w.nextID) + 1))
 		w.pool.Remove(id)
@@ -212,20 +212,20 @@ func (w *twins) step() {
 		w.pool.SetInactive(worker.Name, why)
 		w.model.setInactive(worker, why)
 	case n < 19:
-		w.knows(fmt.Sprint("h", w.random.IntN(3)), w.model.workers[w.random.IntN(len(w.model.workers))].Name)
+		w.addHint(fmt.Sprint("h", w.random.IntN(3)), w.model.workers[w.random.IntN(len(w.model.workers))].Name)
 	case n < 20:
 		if len(w.model.workers) < 6 {
 			w.join(fmt.Sprintf("w%d", len(w.model.workers)))
 		}
 	case n < 21 && w.limits:
-		w.limit()
+		w.changeLimit()
 	default:
 		w.advance()
 	}
 }
 
-// knows notes that a worker has a cache hint.
-func (w *twins) knows(hint, worker string) (had bool) {
+// addHint notes that a worker has a cache hint.
+func (w *poolAndModel) addHint(hint, worker string) (had bool) {
 	had = slices.Contains(w.hints[hint], worker)
 	if !had && hint != "" {
 		w.hints[hint] = slices.Insert(w.hints[hint], 0, worker)
@@ -233,18 +233,18 @@ func (w *twins) knows(hint, worker string) (had bool) {
 	return had
 }
 
-func (w *twins) advance() {
+func (w *poolAndModel) advance() {
 	now := w.pool.now + 1 + w.random.Int64N(2000)
 	w.pool.Advance(now)
 	w.model.advance(now)
 }
 
-// limit changes how many jobs may run at once, in the pool or of a client.
-func (w *twins) limit() {
+// changeLimit changes how many jobs may run at once, in the pool or of a client.
+func (w *poolAndModel) changeLimit() {
 	most := w.random.IntN(5)
 	if client := w.client(); w.random.IntN(2) == 0 {
 		if w.model.own[client] != most {
-			w.model.change(func() { w.model.own[client] = most })
+			w.model.reapplyLimits(func() { w.model.own[client] = most })
 		}
 		w.pool.SetClientLimit(client, most)
 		return
@@ -252,14 +252,14 @@ func (w *twins) limit() {
 	p := w.model.policy
 	p.MaxRunning, p.MaxRunningPerClient = 2*most, w.random.IntN(4)
 	if p != w.model.policy {
-		w.model.change(func() { w.model.policy = p })
+		w.model.reapplyLimits(func() { w.model.policy = p })
 	}
 	w.pool.SetPolicy(p)
 }
 
-func (w *twins) client() string { return []string{"a", "b"}[w.random.IntN(2)] }
+func (w *poolAndModel) client() string { return []string{"a", "b"}[w.random.IntN(2)] }
 
-func (w *twins) job() Job {
+func (w *poolAndModel) job() Job {
 	j := Job{ID: w.nextID, Urgent: w.random.IntN(5) == 0, FairStart: w.random.Int64N(50), Client: w.client(), Need: w.need()}
 	if n := w.random.IntN(5); n < 3 {
 		j.Hint = fmt.Sprint("h", n)
@@ -272,14 +272,14 @@ func (w *twins) job() Job {
 		j.Priority = uint32(max(w.random.IntN(6)-2, 0))
 		j.Hint = fmt.Sprint("h", w.random.IntN(3))
 		if w.random.IntN(3) == 0 {
-			j.Lost, j.Need.Avoid = w.some(5), w.some(5)
+			j.Lost, j.Need.Avoid = w.randomWorkers(5), w.randomWorkers(5)
 		}
 	}
 	return j
 }
 
-// some names some workers, perhaps one that has not come yet.
-func (w *twins) some(among int) (names []string) {
+// randomWorkers names some workers, perhaps one that has not come yet.
+func (w *poolAndModel) randomWorkers(among int) (names []string) {
 	for i := range among {
 		if w.random.IntN(4) == 0 {
 			names = append(names, fmt.Sprintf("w%d", i))
@@ -288,8 +288,8 @@ func (w *twins) some(among int) (names []string) {
 	return names[:min(len(names), maxAvoided)]
 }
 
-// settle decides one of the grants on their way.
-func (w *twins) settle() {
+// resolveGrant decides one of the grants on their way.
+func (w *poolAndModel) resolveGrant() {
 	ids := slices.Sorted(maps.Keys(w.model.onWay))
 	if len(ids) == 0 {
 		return
@@ -304,37 +304,37 @@ func (w *twins) settle() {
 	default:
 		l := Lease{
 			ID: fsm.LeaseID(id), Worker: j.worker.Name, Job: id, Slots: j.Need.Slots, Client: j.Client, Hint: j.Hint,
-			Key: j.Concurrency, AtMost: j.AtMost, Started: w.pool.now, Cached: w.knows(j.Hint, j.worker.Name),
+			Key: j.Concurrency, AtMost: j.AtMost, Started: w.pool.now, Cached: w.addHint(j.Hint, j.worker.Name),
 		}
 		if other := w.model.tradedBy(j); other != nil {
-			w.pool.Move(other.ID, j.told)
-			w.model.move(other, j.told)
+			w.pool.Move(other.ID, j.stateFairStart)
+			w.model.move(other, j.stateFairStart)
 		}
-		w.pool.Hold(l)
-		w.model.hold(l)
+		w.pool.AddLease(l)
+		w.model.addLease(l)
 	}
-	w.pool.Settle(id, waits)
-	w.model.settle(id, waits)
+	w.pool.ResolveGrant(id, waits)
+	w.model.resolveGrant(id, waits)
 }
 
-func (w *twins) end() {
+func (w *poolAndModel) endLease() {
 	if ids := slices.Sorted(maps.Keys(w.model.leases)); len(ids) > 0 {
 		id := ids[w.random.IntN(len(ids))]
-		w.pool.Release(id)
-		w.model.release(id)
+		w.pool.RemoveLease(id)
+		w.model.removeLease(id)
 	}
 }
 
-// check looks for contradictions between the pool's indexes.
-func check(t *testing.T, p *Pool) {
+// checkIndexes looks for contradictions between the pool's indexes.
+func checkIndexes(t *testing.T, p *Pool) {
 	t.Helper()
 	free := 0
 	for _, w := range p.workers {
 		if w.idle {
-			free += w.free()
+			free += w.freeSlots()
 		}
-		if w.free() > 0 && w.active() && !w.idle && w.claim == nil {
-			t.Errorf("worker %s has %d free slots and neither waits nor gathers", w.name, w.free())
+		if w.freeSlots() > 0 && w.isActive() && !w.idle && w.claim == nil {
+			t.Errorf("worker %s has %d free slots and neither waits nor gathers", w.name, w.freeSlots())
 		}
 		var load int64
 		w.reserved.Scan(func(j *job) bool { load += j.cost; return j.worker == w && j.place == reserved })
@@ -352,8 +352,8 @@ func check(t *testing.T, p *Pool) {
 	}
 	for _, w := range p.workers {
 		for _, c := range p.classes {
-			if slices.Contains(w.fits, c) != c.fits(w) {
-				t.Errorf("worker %s looks at class %q: %v, and should: %v", w.name, c.key, !c.fits(w), c.fits(w))
+			if slices.Contains(w.fits, c) != c.fitsWorker(w) {
+				t.Errorf("worker %s looks at class %q: %v, and should: %v", w.name, c.key, !c.fitsWorker(w), c.fitsWorker(w))
 			}
 		}
 	}
@@ -364,19 +364,19 @@ func check(t *testing.T, p *Pool) {
 	}
 	queued := 0
 	for _, l := range p.lanes {
-		queued += l.shut.Len()
-		if l.open.Len() > l.room() {
-			t.Errorf("%d jobs of a lane are let through, and there is room for %d", l.open.Len(), l.room())
+		queued += l.blocked.Len()
+		if l.admitted.Len() > l.freeCapacity() {
+			t.Errorf("%d jobs of a lane are let through, and there is room for %d", l.admitted.Len(), l.freeCapacity())
 		}
 	}
 	for _, c := range p.classes {
 		queued += c.waiting.Len() + c.claiming.Len()
 		able := 0
-		c.able.Scan(func(w *worker) bool { able += w.free(); return true })
+		c.idleReady.Scan(func(w *worker) bool { able += w.freeSlots(); return true })
 		if able != c.free {
 			t.Errorf("class %q has %d free slots, counted as %d", c.key, able, c.free)
 		}
-		if c.waiting.Len() > 0 && (c.able.Len() > 0 || c.partial.Len() > 0 && p.policy.WideAfter == 0) {
+		if c.waiting.Len() > 0 && (c.idleReady.Len() > 0 || c.idlePartial.Len() > 0 && p.policy.WideAfter == 0) {
 			t.Errorf("class %q has waiting jobs and idle workers", c.key)
 		}
 	}

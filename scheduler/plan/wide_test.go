@@ -13,7 +13,7 @@ import (
 // only worker, within the time that the policy says and one round of builds.
 func TestWideJobStarts(t *testing.T) {
 	const build, after = 10_000, 60_000 // ms
-	p := New(Policy{WideAfter: after, Steal: true}, fixed{fakeHints{}, Costs{Cached: build, Uncached: build}})
+	p := New(Policy{WideAfter: after, Steal: true}, fixedHistory{fakeHints{}, Costs{Cached: build, Uncached: build}})
 	p.Resume()
 	p.Advance(1)
 	p.Join(Worker{Name: "w", Slots: 8})
@@ -23,10 +23,10 @@ func TestWideJobStarts(t *testing.T) {
 		p.Queue(Job{ID: next, FairStart: int64(next), Client: "c", Need: Need{Slots: 1}})
 	}
 	take := func(now int64) (wide bool) {
-		for _, g := range p.Take() {
+		for _, g := range p.TakeGrants() {
 			slots := p.jobs[g.Job].slots()
-			p.Hold(Lease{ID: fsm.LeaseID(g.Job), Job: g.Job, Worker: g.Worker, Slots: uint32(slots), Started: now})
-			p.Settle(g.Job, false)
+			p.AddLease(Lease{ID: fsm.LeaseID(g.Job), Job: g.Job, Worker: g.Worker, Slots: uint32(slots), Started: now})
+			p.ResolveGrant(g.Job, false)
 			ends[now+build] = append(ends[now+build], fsm.LeaseID(g.Job))
 			if slots == 8 {
 				return true
@@ -45,7 +45,7 @@ func TestWideJobStarts(t *testing.T) {
 			p.Queue(Job{ID: 1, Client: "d", Need: Need{Slots: 8}})
 		}
 		for _, id := range ends[now] {
-			p.Release(id)
+			p.RemoveLease(id)
 			if now%1000 == 0 {
 				small()
 			}
@@ -67,9 +67,9 @@ func TestWideJobStarts(t *testing.T) {
 
 // Wide jobs that fall due at once cost one look at the workers, not one each: as many workers
 // gather as there are, and the builds of each are weighed once.
-func TestManyWideJobsFallDue(t *testing.T) {
+func TestWideJobsDueAtOnceShareOneScan(t *testing.T) {
 	const many, slots = 300, 8
-	p := New(Policy{WideAfter: 60_000}, fixed{fakeHints{}, Costs{Cached: 1000, Uncached: 1000}})
+	p := New(Policy{WideAfter: 60_000}, fixedHistory{fakeHints{}, Costs{Cached: 1000, Uncached: 1000}})
 	p.Resume()
 	p.Advance(1)
 	id := fsm.JobID(0)
@@ -78,7 +78,7 @@ func TestManyWideJobsFallDue(t *testing.T) {
 		p.Join(Worker{Name: name, Slots: slots})
 		for range slots - 1 {
 			id++
-			p.Hold(Lease{ID: fsm.LeaseID(id), Job: id, Worker: name, Slots: 1, Started: 1})
+			p.AddLease(Lease{ID: fsm.LeaseID(id), Job: id, Worker: name, Slots: 1, Started: 1})
 		}
 	}
 	for range 2 * many {
@@ -95,5 +95,5 @@ func TestManyWideJobsFallDue(t *testing.T) {
 	if n := after.Mallocs - before.Mallocs; n > 20*many { // to weigh a worker's builds takes a list of them
 		t.Errorf("%d things were allocated for %d workers", n, many)
 	}
-	check(t, p)
+	checkIndexes(t, p)
 }

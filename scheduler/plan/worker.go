@@ -33,29 +33,29 @@ type worker struct {
 	maxJobs    int // at a time, even with free slots
 	hasMaxJobs bool
 
-	leased  int // slots of its leases
-	held    []*lease
-	soonest int64 // when the first of its builds should end, in ms from asOf
-	asOf    int64 // when soonest was computed; 0: not yet
-	pending int   // slots of grants and suggestions in flight
+	leased       int // slots of its leases
+	held         []*lease
+	firstEnd     int64 // when the first of its builds should end, in ms from firstEndAsOf
+	firstEndAsOf int64 // when soonest was computed; 0: not yet
+	pending      int   // slots of grants and suggestions in flight
 
-	reserved *btree.BTreeG[*job] // its own queue
-	raised   *btree.BTreeG[*job] // jobs in its own queue that have a priority
-	workload int64               // cost of its own queue, in ms
-	claim    *job                // the job that it gathers free slots for
-	filling  int                 // slots of grants in flight that fill in meanwhile
-	fits     []*class
+	reserved    *btree.BTreeG[*job] // its own queue
+	prioritized *btree.BTreeG[*job] // jobs in its own queue that have a priority
+	workload    int64               // cost of its own queue, in ms
+	claim       *job                // the job that it gathers free slots for
+	filling     int                 // slots of grants in flight that fill in meanwhile
+	fits        []*class
 
-	asking   bool
+	enqueued bool
 	idle     bool   // waits for jobs
 	idleFree int    // its free slots when it became idle
-	since    uint64 // when it became idle, as a count; 0: it is not idle
+	idleTurn uint64 // when it became idle, as a count; 0: it is not idle
 }
 
-func waitedLonger(a, b *worker) bool { return a.since < b.since }
+func waitedLonger(a, b *worker) bool { return a.idleTurn < b.idleTurn }
 
-// free is the number of slots that new jobs may take.
-func (w *worker) free() int {
+// freeSlots is the number of slots that new jobs may take.
+func (w *worker) freeSlots() int {
 	free := w.slots - w.leased - w.pending
 	if w.hasMaxJobs && len(w.held)+w.pending >= w.maxJobs { // a grant in flight has at least one slot
 		return min(free, 0)
@@ -63,23 +63,23 @@ func (w *worker) free() int {
 	return free
 }
 
-func (w *worker) active() bool { return w.connected && w.inactive == "" }
+func (w *worker) isActive() bool { return w.connected && w.inactive == "" }
 
 // Join adds a worker that has connected, or changes what it offers.
 func (p *Pool) Join(offer Worker) {
-	w := p.worker(offer.Name)
-	p.retire(w)
+	w := p.getOrAddWorker(offer.Name)
+	p.disconnectWorker(w)
 	w.slots, w.labels, w.kinds, w.keys = int(offer.Slots), offer.Labels, offer.Kinds, offer.Keys
 	w.features, w.connected, w.inactive = offer.Features, true, offer.Inactive
 	w.setMaxJobs(offer.MaxJobs)
-	p.review(w)
+	p.updateAlternatives(w)
 	for _, c := range p.classes {
-		if c.fits(w) {
+		if c.fitsWorker(w) {
 			w.fits = append(w.fits, c)
 		}
 	}
-	p.stir(w)
-	p.run()
+	p.requeueWorker(w)
+	p.matchWorkers()
 }
 
 // SetInactive says why a worker takes no jobs, or with "" that it does.
@@ -88,25 +88,25 @@ func (p *Pool) SetInactive(name, why string) {
 	if !ok || w.inactive == why {
 		return
 	}
-	was := w.active()
+	was := w.isActive()
 	w.inactive = why
 	switch {
-	case was && !w.active():
-		p.review(w)
-		p.disperse(w)
-	case w.active():
-		p.review(w)
-		p.stir(w)
+	case was && !w.isActive():
+		p.updateAlternatives(w)
+		p.releaseReservedJobs(w)
+	case w.isActive():
+		p.updateAlternatives(w)
+		p.requeueWorker(w)
 	}
-	p.run()
+	p.matchWorkers()
 }
 
 // SetMaxJobs changes a worker's MaxJobs.
 func (p *Pool) SetMaxJobs(name string, maxJobs *uint32) {
 	if w, ok := p.workers[name]; ok && (w.hasMaxJobs || maxJobs != nil) {
 		w.setMaxJobs(maxJobs)
-		p.stir(w)
-		p.run()
+		p.requeueWorker(w)
+		p.matchWorkers()
 	}
 }
 
@@ -122,9 +122,9 @@ func (p *Pool) Leave(name string) {
 	if !ok {
 		return
 	}
-	p.retire(w)
+	p.disconnectWorker(w)
 	p.forgetIfGone(w)
-	p.run()
+	p.matchWorkers()
 }
 
 // Lease is a job that a worker holds, as far as decisions depend on it.
@@ -142,96 +142,96 @@ type Lease struct {
 }
 
 type lease struct {
-	worker   *worker
-	place    int // index in worker.held
-	slots    int
-	started  int64
-	takes    int64     // expected time in ms; 0: unknown
-	fillsFor fsm.JobID // the job that the worker gathers slots for meanwhile; 0: none
-	client   string
-	hint     string
-	key      string
-	most     int
+	worker       *worker
+	index        int // index in worker.held
+	slots        int
+	started      int64
+	expectedTime int64     // expected time in ms; 0: unknown
+	fillsFor     fsm.JobID // the job that the worker gathers slots for meanwhile; 0: none
+	client       string
+	hint         string
+	key          string
+	keyMax       int
 }
 
-// Hold adds a lease. Its worker need not be connected.
-func (p *Pool) Hold(told Lease) {
-	if _, ok := p.leases[told.ID]; ok {
+// AddLease adds a lease. Its worker need not be connected.
+func (p *Pool) AddLease(info Lease) {
+	if _, ok := p.leases[info.ID]; ok {
 		return
 	}
-	p.Remove(told.Job)
-	w := p.worker(told.Worker)
+	p.Remove(info.Job)
+	w := p.getOrAddWorker(info.Worker)
 	l := &lease{
-		worker: w, place: len(w.held), slots: int(max(told.Slots, 1)), started: told.Started,
-		client: told.Client, hint: told.Hint, key: told.Key, most: int(told.AtMost),
+		worker: w, index: len(w.held), slots: int(max(info.Slots, 1)), started: info.Started,
+		client: info.Client, hint: info.Hint, key: info.Key, keyMax: int(info.AtMost),
 	}
-	if j, ok := p.jobs[told.Job]; ok {
+	if j, ok := p.jobs[info.Job]; ok {
 		l.fillsFor = j.fillsFor
 	}
 	if p.policy.Steal || p.policy.WideAfter > 0 {
-		l.takes = p.expected(told)
+		l.expectedTime = p.expectedLeaseTime(info)
 	}
-	p.leases[told.ID] = l
-	if told.Hint != "" && !told.Cached {
-		p.making[cache{w.name, told.Hint}] = l
+	p.leases[info.ID] = l
+	if info.Hint != "" && !info.Cached {
+		p.cacheBuilds[cacheKey{w.name, info.Hint}] = l
 	}
-	w.held, w.asOf = append(w.held, l), 0
-	p.lease(w, l.slots)
+	w.held, w.firstEndAsOf = append(w.held, l), 0
+	p.adjustLeasedSlots(w, l.slots)
 	if l.key != "" {
-		p.keyLimitOf(l.key, l.most)
+		p.updateKeyLimit(l.key, l.keyMax)
 	}
-	p.pass(l.client, l.key, l.most, func(g *limit) { g.leased++ })
-	p.stir(w)
-	p.run()
+	p.adjustUsage(l.client, l.key, l.keyMax, func(g *limit) { g.leased++ })
+	p.requeueWorker(w)
+	p.matchWorkers()
 }
 
-// expected returns how long a build should take.
-func (p *Pool) expected(l Lease) int64 {
-	costs := p.book.Costs(l.Client, l.Hint)
+// expectedLeaseTime returns how long a build should take.
+func (p *Pool) expectedLeaseTime(l Lease) int64 {
+	costs := p.history.Costs(l.Client, l.Hint)
 	if l.Cached {
 		return costs.Cached
 	}
 	return costs.Uncached
 }
 
-// Release removes a lease that is over.
-func (p *Pool) Release(id fsm.LeaseID) {
+// RemoveLease removes a lease that is over.
+func (p *Pool) RemoveLease(id fsm.LeaseID) {
 	l, ok := p.leases[id]
 	if !ok {
 		return
 	}
 	delete(p.leases, id)
-	if made := (cache{l.worker.name, l.hint}); p.making[made] == l {
-		delete(p.making, made)
+	if made := (cacheKey{l.worker.name, l.hint}); p.cacheBuilds[made] == l {
+		delete(p.cacheBuilds, made)
 	}
 	held := l.worker.held
 	last := held[len(held)-1]
-	held[l.place], last.place = last, l.place
+	held[l.index], last.index = last, l.index
 	held[len(held)-1] = nil
-	l.worker.held, l.worker.asOf = held[:len(held)-1], 0
-	p.lease(l.worker, -l.slots)
-	p.pass(l.client, l.key, l.most, func(g *limit) { g.leased-- })
+	l.worker.held, l.worker.firstEndAsOf = held[:len(held)-1], 0
+	p.adjustLeasedSlots(l.worker, -l.slots)
+	p.adjustUsage(l.client, l.key, l.keyMax, func(g *limit) { g.leased-- })
 	p.forgetIfGone(l.worker)
-	p.stir(l.worker)
-	p.run()
+	p.requeueWorker(l.worker)
+	p.matchWorkers()
 }
 
-// lease changes how many of a worker's slots are leased. An idle worker stays idle with its new
+// adjustLeasedSlots changes how many of a worker's slots are leased. An idle worker stays idle with its new
 // free slots, because limits may let jobs through before it looks for work again.
-func (p *Pool) lease(w *worker, slots int) {
+func (p *Pool) adjustLeasedSlots(w *worker, slots int) {
 	idle := w.idle
-	p.rouse(w)
+	p.unmarkIdle(w)
 	w.leased += slots
 	if idle {
-		p.wait(w)
+		p.markIdle(w)
 	}
 }
 
-// worker returns the worker of a name. It creates a missing one.
-func (p *Pool) worker(name string) *worker {
+// getOrAddWorker returns the worker of a name. It creates a missing one.
+func (p *Pool) getOrAddWorker(name string) *worker {
 	w, ok := p.workers[name]
 	if !ok {
-		w = &worker{name: name, reserved: newTree(before), raised: newTree(raisedLess)}
+		w = &worker{name: name, reserved: newTree(backlogLess), prioritized: newTree(clientPriorityLess)}
 		p.workers[name] = w
 		if p.loads != nil {
 			p.loads.Set(w)
@@ -240,41 +240,41 @@ func (p *Pool) worker(name string) *worker {
 	return w
 }
 
-// retire removes a worker from all indexes, and returns its queue to the backlog.
-func (p *Pool) retire(w *worker) {
-	p.rouse(w)
+// disconnectWorker removes a worker from all indexes, and returns its queue to the backlog.
+func (p *Pool) disconnectWorker(w *worker) {
+	p.unmarkIdle(w)
 	w.connected = false
-	p.review(w)
+	p.updateAlternatives(w)
 	w.fits = nil
-	p.disperse(w)
+	p.releaseReservedJobs(w)
 }
 
-// disperse returns the jobs that wait for a worker to the backlog, in their order.
-func (p *Pool) disperse(w *worker) {
-	p.rouse(w)
-	w.since = 0
+// releaseReservedJobs returns the jobs that wait for a worker to the backlog, in their order.
+func (p *Pool) releaseReservedJobs(w *worker) {
+	p.unmarkIdle(w)
+	w.idleTurn = 0
 	back := w.reserved.Items()
 	if w.claim != nil && w.claim.place == claiming {
 		back = append(back, w.claim)
 	}
 	slices.SortFunc(back, func(a, b *job) int {
-		if before(a, b) {
+		if backlogLess(a, b) {
 			return -1
 		}
 		return 1
 	})
-	p.replan(back)
+	p.replanJobs(back)
 }
 
-// replan decides again about jobs that waited for a worker, in their order.
-func (p *Pool) replan(back []*job) {
+// replanJobs decides again about jobs that waited for a worker, in their order.
+func (p *Pool) replanJobs(back []*job) {
 	for _, j := range back {
-		p.unlink(j)
+		p.unlinkJob(j)
 	}
 	for _, j := range back {
 		if j.place == nowhere { // a limit may hold it back since one of the others took its place
-			p.arrive(j)
-			p.run()
+			p.placeJob(j)
+			p.matchWorkers()
 		}
 	}
 }
@@ -288,37 +288,37 @@ func (p *Pool) forgetIfGone(w *worker) {
 	}
 }
 
-// wait makes a worker idle.
-func (p *Pool) wait(w *worker) {
-	if w.since == 0 {
+// markIdle makes a worker idle.
+func (p *Pool) markIdle(w *worker) {
+	if w.idleTurn == 0 {
 		p.turn++
-		w.since = p.turn
+		w.idleTurn = p.turn
 	}
-	w.idle, w.idleFree = true, w.free()
+	w.idle, w.idleFree = true, w.freeSlots()
 	p.idleFree += w.idleFree
 	for _, c := range w.fits {
-		c.admit(w)
+		c.addIdleWorker(w)
 	}
 }
 
-// rouse ends a worker's idle time. The worker keeps its turn.
-func (p *Pool) rouse(w *worker) {
+// unmarkIdle ends a worker's idle time. The worker keeps its turn.
+func (p *Pool) unmarkIdle(w *worker) {
 	if !w.idle {
 		return
 	}
 	for _, c := range w.fits {
-		c.dismiss(w)
+		c.removeIdleWorker(w)
 	}
 	p.idleFree -= w.idleFree
 	w.idle = false
 }
 
-// stir makes a worker look for work at the next run.
-func (p *Pool) stir(w *worker) {
-	p.rouse(w)
-	if w.asking || !w.active() {
+// requeueWorker makes a worker look for work at the next run.
+func (p *Pool) requeueWorker(w *worker) {
+	p.unmarkIdle(w)
+	if w.enqueued || !w.isActive() {
 		return
 	}
-	w.asking = true
-	p.asking = append(p.asking, w)
+	w.enqueued = true
+	p.workerQueue = append(p.workerQueue, w)
 }

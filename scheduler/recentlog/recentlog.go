@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	kept       = 1 << 20   // bytes of recent lines
-	waiting    = 1 << 20   // bytes of lines that wait for one reader
-	lineLimit  = 16 << 10  // bytes of one line
-	batchLimit = 256 << 10 // bytes of one message
-	maxReaders = 16
+	maxRecentBytes  = 1 << 20   // bytes of recent lines
+	maxPendingBytes = 1 << 20   // bytes of lines that wait for one reader
+	maxLineBytes    = 16 << 10  // bytes of one line
+	maxBatchBytes   = 256 << 10 // bytes of one message
+	maxReaders      = 16
 )
 
 // Log receives every line from an hclog.InterceptLogger.
@@ -31,7 +31,7 @@ type Log struct {
 	lowest atomic.Int32 // level that the node or any reader wants
 
 	mu      sync.Mutex
-	recent  lines
+	recent  lineQueue
 	readers map[*reader]struct{}
 	text    bytes.Buffer
 	format  hclog.SinkAdapter // writes to text
@@ -39,13 +39,13 @@ type Log struct {
 
 var _ hclog.SinkAdapter = (*Log)(nil)
 
-// lines are a queue with a limited size.
-type lines struct {
+// lineQueue are a queue with a limited size.
+type lineQueue struct {
 	all  []*pb.NodeLogLine
 	size int
 }
 
-func (l *lines) add(line *pb.NodeLogLine, limit int) (dropped int) {
+func (l *lineQueue) push(line *pb.NodeLogLine, limit int) (dropped int) {
 	l.all, l.size = append(l.all, line), l.size+len(line.Text)
 	for l.size > limit {
 		l.size -= len(l.all[0].Text)
@@ -57,10 +57,10 @@ func (l *lines) add(line *pb.NodeLogLine, limit int) (dropped int) {
 
 // reader follows the log.
 type reader struct {
-	level hclog.Level
-	next  lines
-	lost  uint64
-	more  chan struct{}
+	level   hclog.Level
+	pending lineQueue
+	lost    uint64
+	wake    chan struct{}
 }
 
 // New returns a log that keeps lines from a level on, which is the node's own.
@@ -82,20 +82,20 @@ func (l *Log) Accept(name string, level hclog.Level, msg string, args ...any) {
 	l.format.Accept(name, level, msg, args...)
 	_, text, _ := strings.Cut(l.text.String(), "]")
 	text = strings.TrimSpace(text)
-	if len(text) > lineLimit {
-		text = strings.ToValidUTF8(text[:lineLimit], "") + "…"
+	if len(text) > maxLineBytes {
+		text = strings.ToValidUTF8(text[:maxLineBytes], "") + "…"
 	}
 	line := &pb.NodeLogLine{AtMs: time.Now().UnixMilli(), Level: level.String(), Text: strings.ToValidUTF8(text, "�")}
 	if level >= l.level {
-		l.recent.add(line, kept)
+		l.recent.push(line, maxRecentBytes)
 	}
 	for r := range l.readers {
 		if level < r.level {
 			continue
 		}
-		r.lost += uint64(r.next.add(line, waiting))
+		r.lost += uint64(r.pending.push(line, maxPendingBytes))
 		select {
-		case r.more <- struct{}{}:
+		case r.wake <- struct{}{}:
 		default:
 		}
 	}
@@ -111,12 +111,12 @@ func (l *Log) Read(ctx context.Context, level string, follow bool, send func(*pb
 	if from == hclog.NoLevel {
 		return &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("level %q is unknown: use trace, debug, info, warn or error", level)}
 	}
-	r := &reader{level: from, more: make(chan struct{}, 1)}
-	if err := l.join(r, follow); err != nil {
+	r := &reader{level: from, wake: make(chan struct{}, 1)}
+	if err := l.addReader(r, follow); err != nil {
 		return err
 	}
-	defer l.leave(r)
-	if err := l.pass(r, send); err != nil {
+	defer l.removeReader(r)
+	if err := l.sendPending(r, send); err != nil {
 		return err
 	}
 	if err := send(&pb.NodeLog{Recent: true}); err != nil || !follow {
@@ -124,18 +124,18 @@ func (l *Log) Read(ctx context.Context, level string, follow bool, send func(*pb
 	}
 	for {
 		select {
-		case <-r.more:
+		case <-r.wake:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		if err := l.pass(r, send); err != nil {
+		if err := l.sendPending(r, send); err != nil {
 			return err
 		}
 	}
 }
 
-// join gives the reader the recent lines and, if it follows, all later ones.
-func (l *Log) join(r *reader, follow bool) error {
+// addReader gives the reader the recent lines and, if it follows, all later ones.
+func (l *Log) addReader(r *reader, follow bool) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if follow && len(l.readers) >= maxReaders {
@@ -143,24 +143,24 @@ func (l *Log) join(r *reader, follow bool) error {
 	}
 	for _, line := range l.recent.all {
 		if hclog.LevelFromString(line.Level) >= r.level {
-			r.next.add(line, kept)
+			r.pending.push(line, maxRecentBytes)
 		}
 	}
 	if follow {
 		l.readers[r] = struct{}{}
-		l.setLowest()
+		l.updateLowestLevel()
 	}
 	return nil
 }
 
-func (l *Log) leave(r *reader) {
+func (l *Log) removeReader(r *reader) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.readers, r)
-	l.setLowest()
+	l.updateLowestLevel()
 }
 
-func (l *Log) setLowest() {
+func (l *Log) updateLowestLevel() {
 	lowest := l.level
 	for r := range l.readers {
 		lowest = min(lowest, r.level)
@@ -168,15 +168,15 @@ func (l *Log) setLowest() {
 	l.lowest.Store(int32(lowest))
 }
 
-// pass sends the lines that wait for the reader.
-func (l *Log) pass(r *reader, send func(*pb.NodeLog) error) error {
+// sendPending sends the lines that wait for the reader.
+func (l *Log) sendPending(r *reader, send func(*pb.NodeLog) error) error {
 	l.mu.Lock()
-	all, lost := r.next.all, r.lost
-	r.next, r.lost = lines{}, 0
+	all, lost := r.pending.all, r.lost
+	r.pending, r.lost = lineQueue{}, 0
 	l.mu.Unlock()
 	for len(all) > 0 || lost > 0 {
 		n, size := 0, 0
-		for n < len(all) && size < batchLimit {
+		for n < len(all) && size < maxBatchBytes {
 			size += len(all[n].Text)
 			n++
 		}

@@ -15,16 +15,16 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// node is a node's logger at level info, with the log that it keeps.
-func node() (hclog.Logger, *Log) {
+// newNodeLogger is a node's logger at level info, with the log that it keeps.
+func newNodeLogger() (hclog.Logger, *Log) {
 	l := New(hclog.Info)
 	logger := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "weir", Level: hclog.Info, Output: io.Discard, IndependentLevels: true})
 	logger.RegisterSink(l)
 	return logger.Named("raft"), l
 }
 
-// reading follows a log in the background.
-type reading struct {
+// backgroundReader follows a log in the background.
+type backgroundReader struct {
 	lines []string
 	lost  uint64
 	end   context.CancelFunc
@@ -32,9 +32,9 @@ type reading struct {
 	hold  atomic.Pointer[chan struct{}] // the reader stands still until it is closed
 }
 
-func follow(t *testing.T, l *Log, level string) *reading {
+func follow(t *testing.T, l *Log, level string) *backgroundReader {
 	ctx, cancel := context.WithCancel(t.Context())
-	r := &reading{end: cancel, ended: make(chan error, 1)}
+	r := &backgroundReader{end: cancel, ended: make(chan error, 1)}
 	go func() {
 		r.ended <- l.Read(ctx, level, true, func(m *pb.NodeLog) error {
 			for _, line := range m.Lines {
@@ -51,7 +51,7 @@ func follow(t *testing.T, l *Log, level string) *reading {
 	return r
 }
 
-func (r *reading) stop(t *testing.T) {
+func (r *backgroundReader) stop(t *testing.T) {
 	t.Helper()
 	r.end()
 	if err := <-r.ended; !errors.Is(err, context.Canceled) {
@@ -62,7 +62,7 @@ func (r *reading) stop(t *testing.T) {
 // A reader gets the levels that it asked for, also those that the node does not write itself.
 func TestReadersChooseTheirLevel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log, l := node()
+		log, l := newNodeLogger()
 		log.Info("before", "name", "a b")
 		log.Debug("nobody asked")
 		fine, coarse := follow(t, l, "debug"), follow(t, l, "warn")
@@ -96,9 +96,9 @@ func TestReadersChooseTheirLevel(t *testing.T) {
 
 // A reader that stands still delays nobody. It is told how many lines it has missed, and gets the
 // latest ones.
-func TestASlowReaderLosesLines(t *testing.T) {
+func TestSlowReaderLosesLines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log, l := node()
+		log, l := newNodeLogger()
 		r := follow(t, l, "")
 		hold := make(chan struct{})
 		r.hold.Store(&hold)
@@ -114,15 +114,15 @@ func TestASlowReaderLosesLines(t *testing.T) {
 		if seen := uint64(len(r.lines)) - 1; r.lost == 0 || seen+r.lost != lines || !strings.Contains(r.lines[seen], fmt.Sprint(lines-1)) {
 			t.Errorf("%d lines came and %d were lost of %d", seen, r.lost, lines)
 		}
-		if l.recent.size > kept || len(l.readers) != 0 {
+		if l.recent.size > maxRecentBytes || len(l.readers) != 0 {
 			t.Errorf("%d bytes are kept, and %d readers", l.recent.size, len(l.readers))
 		}
 	})
 }
 
-func TestTheNumberOfReadersIsLimited(t *testing.T) {
+func TestReaderCountIsLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, l := node()
+		_, l := newNodeLogger()
 		for range maxReaders {
 			defer follow(t, l, "").stop(t)
 		}

@@ -2,46 +2,46 @@ package sim
 
 import "container/heap"
 
-// agenda holds the events to come, ordered by time and then by when they were added.
-type agenda struct {
-	heap entries
-	made uint64
+// eventQueue holds the events to come, ordered by time and then by when they were added.
+type eventQueue struct {
+	heap  eventHeap
+	added uint64
 }
 
-type entry struct {
-	at   int64 // ms of state time
-	no   uint64
-	what func() error
+type scheduledEvent struct {
+	at  int64 // ms of state time
+	no  uint64
+	run func() error
 }
 
-func (a *agenda) add(at int64, what func() error) {
-	a.made++
-	heap.Push(&a.heap, entry{at, a.made, what})
+func (a *eventQueue) add(at int64, what func() error) {
+	a.added++
+	heap.Push(&a.heap, scheduledEvent{at, a.added, what})
 }
 
-// next removes and returns the next event that is due by a time. ok is false if there is none.
-func (a *agenda) next(by int64) (e entry, ok bool) {
+// popDue removes and returns the next event that is due by a time. ok is false if there is none.
+func (a *eventQueue) popDue(by int64) (e scheduledEvent, ok bool) {
 	if len(a.heap) == 0 || a.heap[0].at > by {
-		return entry{}, false
+		return scheduledEvent{}, false
 	}
-	return heap.Pop(&a.heap).(entry), true
+	return heap.Pop(&a.heap).(scheduledEvent), true
 }
 
-type entries []entry
+type eventHeap []scheduledEvent
 
-func (h entries) Len() int { return len(h) }
-func (h entries) Less(i, j int) bool {
+func (h eventHeap) Len() int { return len(h) }
+func (h eventHeap) Less(i, j int) bool {
 	if h[i].at != h[j].at {
 		return h[i].at < h[j].at
 	}
 	return h[i].no < h[j].no
 }
-func (h entries) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h *entries) Push(x any)   { *h = append(*h, x.(entry)) }
-func (h *entries) Pop() any {
+func (h eventHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
+func (h *eventHeap) Push(x any)   { *h = append(*h, x.(scheduledEvent)) }
+func (h *eventHeap) Pop() any {
 	old := *h
 	last := old[len(old)-1]
-	old[len(old)-1] = entry{}
+	old[len(old)-1] = scheduledEvent{}
 	*h = old[:len(old)-1]
 	return last
 }

@@ -18,23 +18,23 @@ type arguments struct {
 	err   error
 }
 
-func (a *arguments) fail(format string, args ...any) {
+func (a *arguments) setError(format string, args ...any) {
 	if a.err == nil {
 		a.err = fmt.Errorf(format, args...)
 	}
 }
 
-func (a *arguments) done() error {
+func (a *arguments) checkConsumed() error {
 	if a.err == nil && len(a.words) > 0 {
-		a.fail("unknown word %q", a.words[0])
+		a.setError("unknown word %q", a.words[0])
 	}
 	return a.err
 }
 
-// subject returns the first word.
-func (a *arguments) subject(what string) string {
+// takeSubject returns the first word.
+func (a *arguments) takeSubject(what string) string {
 	if len(a.words) == 0 {
-		a.fail("it needs %s", what)
+		a.setError("it needs %s", what)
 		return ""
 	}
 	word := a.words[0]
@@ -42,7 +42,7 @@ func (a *arguments) subject(what string) string {
 	return word
 }
 
-func (a *arguments) flag(word string) bool {
+func (a *arguments) takeFlag(word string) bool {
 	for i, w := range a.words {
 		if w == word {
 			a.words = append(a.words[:i:i], a.words[i+1:]...)
@@ -52,13 +52,13 @@ func (a *arguments) flag(word string) bool {
 	return false
 }
 
-// text returns the value of name=value, or "".
-func (a *arguments) text(name string) string {
+// takeText returns the value of name=value, or "".
+func (a *arguments) takeText(name string) string {
 	for i, w := range a.words {
 		if value, ok := strings.CutPrefix(w, name+"="); ok {
 			a.words = append(a.words[:i:i], a.words[i+1:]...)
 			if value == "" {
-				a.fail("%s= has no value", name)
+				a.setError("%s= has no value", name)
 			}
 			return value
 		}
@@ -66,50 +66,50 @@ func (a *arguments) text(name string) string {
 	return ""
 }
 
-// number returns a positive number, or 1 if it is not given.
-func (a *arguments) number(name string) uint32 {
-	text := a.text(name)
+// takePositive returns a positive number, or 1 if it is not given.
+func (a *arguments) takePositive(name string) uint32 {
+	text := a.takeText(name)
 	if text == "" {
 		return 1
 	}
 	n, err := strconv.ParseUint(text, 10, 32)
 	if err != nil || n == 0 {
-		a.fail("%s=%s is not a positive number", name, text)
+		a.setError("%s=%s is not a positive number", name, text)
 	}
 	return uint32(n)
 }
 
-// count returns a number, or 0 if it is not given.
-func (a *arguments) count(name string) uint32 {
-	text := a.text(name)
+// takeCount returns a number, or 0 if it is not given.
+func (a *arguments) takeCount(name string) uint32 {
+	text := a.takeText(name)
 	if text == "" {
 		return 0
 	}
 	n, err := strconv.ParseUint(text, 10, 31)
 	if err != nil {
-		a.fail("%s=%s is not a number", name, text)
+		a.setError("%s=%s is not a number", name, text)
 	}
 	return uint32(n)
 }
 
-// concurrency reads KEY=N. It returns nil if that is not given.
-func (a *arguments) concurrency(name string) *pb.Concurrency {
-	text := a.text(name)
+// takeConcurrency reads KEY=N. It returns nil if that is not given.
+func (a *arguments) takeConcurrency(name string) *pb.Concurrency {
+	text := a.takeText(name)
 	if text == "" {
 		return nil
 	}
 	cut := strings.LastIndexByte(text, '=')
 	n, err := strconv.ParseUint(text[cut+1:], 10, 31)
 	if cut < 1 || err != nil || n == 0 {
-		a.fail("%s=%s: want %s=KEY=N", name, text, name)
+		a.setError("%s=%s: want %s=KEY=N", name, text, name)
 		return nil
 	}
 	return &pb.Concurrency{Key: text[:cut], Most: uint32(n)}
 }
 
-// onOff reads name=on or name=off, and returns otherwise if neither is given.
-func (a *arguments) onOff(name string, otherwise bool) bool {
-	switch text := a.text(name); text {
+// takeOnOff reads name=on or name=off, and returns otherwise if neither is given.
+func (a *arguments) takeOnOff(name string, otherwise bool) bool {
+	switch text := a.takeText(name); text {
 	case "on":
 		return true
 	case "off":
@@ -117,63 +117,63 @@ func (a *arguments) onOff(name string, otherwise bool) bool {
 	case "":
 		return otherwise
 	default:
-		a.fail("%s=%s is neither on nor off", name, text)
+		a.setError("%s=%s is neither on nor off", name, text)
 		return otherwise
 	}
 }
 
-func (a *arguments) rate() float64 {
-	text := a.subject("a rate, as 2.5")
+func (a *arguments) takeRate() float64 {
+	text := a.takeSubject("a rate, as 2.5")
 	rate, err := strconv.ParseFloat(text, 64)
 	if err != nil {
-		a.fail("%q is not a rate", text)
+		a.setError("%q is not a rate", text)
 	}
 	return rate
 }
 
-func (a *arguments) duration(name string) time.Duration {
-	text := a.text(name)
+func (a *arguments) takeDuration(name string) time.Duration {
+	text := a.takeText(name)
 	if text == "" {
 		return 0
 	}
 	d, err := parseDuration(text)
 	if err != nil {
-		a.fail("%s: %w", name, err)
+		a.setError("%s: %w", name, err)
 	}
 	return d
 }
 
-// takes reads how long a build takes with its cache, and without.
-func (a *arguments) takes(name string) (t Takes) {
-	text := a.text(name)
+// takeBuildTime reads how long a build takes with its cache, and without.
+func (a *arguments) takeBuildTime(name string) (t Takes) {
+	text := a.takeText(name)
 	if text == "" {
 		return t
 	}
 	cached, uncached, ok := strings.Cut(text, "/")
 	if !ok {
-		a.fail("%s=%s: give both times, as %s=15s/15m", name, text, name)
+		a.setError("%s=%s: give both times, as %s=15s/15m", name, text, name)
 		return t
 	}
 	var err error
 	if t.Cached, err = parseDuration(cached); err != nil {
-		a.fail("%s: %w", name, err)
+		a.setError("%s: %w", name, err)
 	}
 	if t.Uncached, err = parseDuration(uncached); err != nil {
-		a.fail("%s: %w", name, err)
+		a.setError("%s: %w", name, err)
 	}
 	return t
 }
 
-// labels reads pairs k=v, separated by commas.
-func (a *arguments) labels(name string) (labels []*pb.Label) {
-	text := a.text(name)
+// takeLabels reads pairs k=v, separated by commas.
+func (a *arguments) takeLabels(name string) (labels []*pb.Label) {
+	text := a.takeText(name)
 	if text == "" {
 		return nil
 	}
 	for pair := range strings.SplitSeq(text, ",") {
 		k, v, ok := strings.Cut(pair, "=")
 		if !ok {
-			a.fail("%s: %q is not a label, as os=linux", name, pair)
+			a.setError("%s: %q is not a label, as os=linux", name, pair)
 		}
 		labels = append(labels, &pb.Label{Name: k, Value: v})
 	}

@@ -19,9 +19,9 @@ const (
 	// profile.
 	LeaseTTL = 15 * time.Second
 
-	origin    = 3600 * 1000 // state time when virtual time is 0, in ms
-	trimBatch = 500
-	pulse     = 1000 // how often the planner is told the time, in ms
+	originMs     = 3600 * 1000 // state time when virtual time is 0, in ms
+	trimBatch    = 500
+	tickInterval = 1000 // how often the planner is told the time, in ms
 )
 
 // Observer is called for each decision. A nil function is not called.
@@ -43,64 +43,64 @@ type Cluster struct {
 	state    *fsm.State
 	plan     *plan.Pool
 	now      int64
-	agenda   agenda
+	events   eventQueue
 	observer Observer
 
-	workers  []*worker // in the order of their first connection
-	takes    map[fsm.JobID]Takes
-	making   map[cached]int64 // when the first build with each hint will end
-	stops    []fsm.LeaseID    // builds that were told to stop
-	untidied int              // jobs that ended since the last tidy
-	watching bool             // an event will tell the planner the time
-	due      int64            // when the next event for a back-off is
+	workers           []*worker // in the order of their first connection
+	buildTimes        map[fsm.JobID]Takes
+	cacheReadyAt      map[cacheKey]int64 // when the first build with each hint will end
+	stops             []fsm.LeaseID      // builds that were told to stop
+	finishedSinceTrim int                // jobs that ended since the last tidy
+	tickScheduled     bool               // an event will tell the planner the time
+	due               int64              // when the next event for a back-off is
 }
 
 // New returns a cluster with an empty pool. config may be nil.
 func New(config *pb.PoolConfig, observer Observer) (*Cluster, error) {
-	c := &Cluster{state: fsm.New(), now: origin, observer: observer, takes: map[fsm.JobID]Takes{}, making: map[cached]int64{}}
+	c := &Cluster{state: fsm.New(), now: originMs, observer: observer, buildTimes: map[fsm.JobID]Takes{}, cacheReadyAt: map[cacheKey]int64{}}
 	for _, first := range []*pb.Command{
 		{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.FeatureLevel}}},
 		{Op: &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: Pool, Config: config}}},
 	} {
-		if _, err := c.do(first); err != nil {
+		if _, err := c.applyCommand(first); err != nil {
 			return nil, err
 		}
 	}
-	c.lead()
+	c.rebuildPlan()
 	return c, nil
 }
 
-// lead creates the memory of a new leader from the state.
-func (c *Cluster) lead() {
+// rebuildPlan creates the memory of a new leader from the state.
+func (c *Cluster) rebuildPlan() {
 	pool, _ := c.state.Pool(Pool)
-	c.plan = plan.New(plan.PolicyOf(pool.Limits()), book{c})
+	c.plan = plan.New(plan.PolicyOf(pool.Limits()), stateHistory{c})
 	c.plan.Advance(c.now)
 	c.plan.Rebuild(c.state, pool)
 	c.plan.Resume()
 }
 
-// book implements plan.Book with the state.
-type book struct{ c *Cluster }
+// stateHistory implements plan.Book with the state.
+type stateHistory struct{ c *Cluster }
 
-func (b book) Has(hint, worker string) bool { return b.c.state.HasHint(Pool, hint, worker) }
+func (b stateHistory) Has(hint, worker string) bool { return b.c.state.HasHint(Pool, hint, worker) }
 
-func (b book) Workers(hint string, most int) []string {
+func (b stateHistory) Workers(hint string, most int) []string {
 	return plan.WorkersOf(b.c.state, Pool, hint, most)
 }
 
-func (b book) Costs(client, hint string) plan.Costs {
+func (b stateHistory) Costs(client, hint string) plan.Costs {
 	return plan.CostsOf(b.c.state, Pool, client, hint)
 }
 
 // Now returns the virtual time since the start.
-func (c *Cluster) Now() time.Duration { return time.Duration(c.now-origin) * time.Millisecond }
+func (c *Cluster) Now() time.Duration { return time.Duration(c.now-originMs) * time.Millisecond }
 
 // State returns the replicated state, which must not be changed.
 func (c *Cluster) State() *fsm.State { return c.state }
 
 // Configure changes the pool. Settings that config lacks return to their defaults.
 func (c *Cluster) Configure(config *pb.PoolConfig) error {
-	return c.command(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: Pool, Config: config}}})
+	return c.applyAndPlan(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: Pool, Config: config}}})
 }
 
 // SetRate sets a client's rate. It adds the client if necessary.
@@ -109,9 +109,9 @@ func (c *Cluster) SetRate(client string, rate float64) error {
 		return err
 	}
 	if _, known := c.state.Client(client); known {
-		return c.command(&pb.Command{Op: &pb.Command_SetClientRate{SetClientRate: &pb.SetClientRate{Name: client, Rate: rate}}})
+		return c.applyAndPlan(&pb.Command{Op: &pb.Command_SetClientRate{SetClientRate: &pb.SetClientRate{Name: client, Rate: rate}}})
 	}
-	return c.command(&pb.Command{Op: &pb.Command_AddClient{AddClient: &pb.AddClient{Name: client, Rate: rate}}})
+	return c.applyAndPlan(&pb.Command{Op: &pb.Command_AddClient{AddClient: &pb.AddClient{Name: client, Rate: rate}}})
 }
 
 // Submission is a job to submit.
@@ -147,61 +147,61 @@ func (c *Cluster) Submit(s Submission) (fsm.JobID, error) {
 	})
 	id := c.state.LastJob() + 1
 	if s.Takes != (Takes{}) {
-		c.takes[id] = s.Takes
+		c.buildTimes[id] = s.Takes
 	}
-	_, err := c.do(&pb.Command{Op: &pb.Command_SubmitJob{SubmitJob: &pb.SubmitJob{
+	_, err := c.applyCommand(&pb.Command{Op: &pb.Command_SubmitJob{SubmitJob: &pb.SubmitJob{
 		Client: s.Client, Pool: Pool, Spec: spec, SpecSha256: specSHA256[:],
 		CacheHint: s.Hint, Urgent: s.Urgent, Slots: s.Slots, Labels: s.Labels, GrantTo: suggestion.Worker(),
 		Concurrency: s.Concurrency, Priority: s.Priority, LeashMs: c.leaseTTL().Milliseconds(),
 	}}})
 	c.plan.Withdraw(suggestion)
 	if err != nil {
-		delete(c.takes, id)
+		delete(c.buildTimes, id)
 		return 0, err
 	}
-	return id, c.digest()
+	return id, c.processDecisions()
 }
 
 // Cancel cancels a job. A running job ends when its worker is told.
 func (c *Cluster) Cancel(id fsm.JobID) error {
-	return c.command(&pb.Command{Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: uint64(id), Reason: "asked for"}}})
+	return c.applyAndPlan(&pb.Command{Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: uint64(id), Reason: "asked for"}}})
 }
 
 // Advance moves virtual time forward and runs all events until then.
 func (c *Cluster) Advance(by time.Duration) error {
 	until := c.now + by.Milliseconds()
 	for {
-		e, ok := c.agenda.next(until)
+		e, ok := c.events.popDue(until)
 		if !ok {
 			break
 		}
-		if err := c.pass(max(c.now, e.at)); err != nil {
+		if err := c.advanceTo(max(c.now, e.at)); err != nil {
 			return err
 		}
-		if err := e.what(); err != nil {
+		if err := e.run(); err != nil {
 			return err
 		}
 	}
-	return c.pass(until)
+	return c.advanceTo(until)
 }
 
-// pass tells the planner the time, and proposes its decisions before anything else happens.
-func (c *Cluster) pass(now int64) error {
+// advanceTo tells the planner the time, and proposes its decisions before anything else happens.
+func (c *Cluster) advanceTo(now int64) error {
 	if now == c.now {
 		return nil
 	}
 	c.now = now
 	c.plan.Advance(now)
-	return c.digest()
+	return c.processDecisions()
 }
 
 // At calls a function at a virtual time.
 func (c *Cluster) At(when time.Duration, what func() error) {
-	c.agenda.add(origin+when.Milliseconds(), what)
+	c.events.add(originMs+when.Milliseconds(), what)
 }
 
 // Idle reports whether no events are left.
-func (c *Cluster) Idle() bool { return len(c.agenda.heap) == 0 }
+func (c *Cluster) Idle() bool { return len(c.events.heap) == 0 }
 
 // Failover replaces the leader with one that knows only a snapshot. Connected workers reconnect
 // and report what they run.
@@ -214,45 +214,45 @@ func (c *Cluster) Failover() error {
 	if err := c.state.Restore(&snapshot); err != nil {
 		return fmt.Errorf("restore the snapshot: %w", err)
 	}
-	c.lead()
+	c.rebuildPlan()
 	for _, w := range c.workers {
 		if !w.connected {
-			c.doom(w)
+			c.scheduleLeaseExpiry(w)
 			continue
 		}
-		c.join(w)
-		if err := c.digest(); err != nil {
+		c.addToPlan(w)
+		if err := c.processDecisions(); err != nil {
 			return err
 		}
 	}
-	return c.digest()
+	return c.processDecisions()
 }
 
 // killGrace is how long a worker may take to kill a build, as the leader assumes.
 const killGrace = 5 * time.Second
 
-// freeLater frees the concurrency key of a lease that is over, once its worker must have killed
+// scheduleFreeKey frees the concurrency key of a lease that is over, once its worker must have killed
 // the build.
-func (c *Cluster) freeLater(lease fsm.LeaseID, a *fsm.Attempt) {
-	c.agenda.add(c.now+a.RenewalTimeout+killGrace.Milliseconds(), func() error {
-		return c.command(&pb.Command{Op: &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: uint64(lease)}}})
+func (c *Cluster) scheduleFreeKey(lease fsm.LeaseID, a *fsm.Attempt) {
+	c.events.add(c.now+a.RenewalTimeout+killGrace.Milliseconds(), func() error {
+		return c.applyAndPlan(&pb.Command{Op: &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: uint64(lease)}}})
 	})
 }
 
-// command applies a command and all that follows from it.
-func (c *Cluster) command(cmd *pb.Command) error {
-	if _, err := c.do(cmd); err != nil {
+// applyAndPlan applies a command and all that follows from it.
+func (c *Cluster) applyAndPlan(cmd *pb.Command) error {
+	if _, err := c.applyCommand(cmd); err != nil {
 		return err
 	}
-	return c.digest()
+	return c.processDecisions()
 }
 
-// do applies a command and handles its events.
-func (c *Cluster) do(cmd *pb.Command) (fsm.Result, error) {
+// applyCommand applies a command and handles its events.
+func (c *Cluster) applyCommand(cmd *pb.Command) (fsm.Result, error) {
 	cmd.IssuedAtMs = c.now
 	r := c.state.Apply(cmd)
 	for _, e := range r.Events {
-		c.happened(e, plan.FactOf(c.state, &e))
+		c.handleEvent(e, plan.SubjectOf(c.state, &e))
 	}
 	if r.Refusal != nil {
 		return r, r.Refusal
@@ -260,10 +260,10 @@ func (c *Cluster) do(cmd *pb.Command) (fsm.Result, error) {
 	return r, nil
 }
 
-// happened handles one event, as the leader's loop and the workers would.
-func (c *Cluster) happened(e fsm.Event, f plan.Fact) {
+// handleEvent handles one event, as the leader's loop and the workers would.
+func (c *Cluster) handleEvent(e fsm.Event, f plan.Subject) {
 	if c.plan != nil {
-		c.plan.Follow(e, f)
+		c.plan.HandleEvent(e, f)
 	}
 	switch e.Kind {
 	case fsm.PoolChanged:
@@ -272,14 +272,14 @@ func (c *Cluster) happened(e fsm.Event, f plan.Fact) {
 		}
 	case fsm.WorkerPaused:
 		if w, ok := c.state.Worker(Pool, e.Worker); ok {
-			c.plan.SetInactive(e.Worker, inactive(w))
+			c.plan.SetInactive(e.Worker, inactiveReason(w))
 		}
 	case fsm.LeaseGranted:
-		if f.Runs() {
-			c.begin(f.Job, f.Attempt)
+		if f.IsRunning() {
+			c.startBuild(f.Job, f.Attempt)
 		}
 	case fsm.CancelRequested:
-		if w := c.find(e.Worker); w != nil && w.connected {
+		if w := c.findWorker(e.Worker); w != nil && w.connected {
 			c.stops = append(c.stops, e.Lease)
 		}
 	case fsm.JobBackoff, fsm.JobQueued:
@@ -288,22 +288,22 @@ func (c *Cluster) happened(e fsm.Event, f plan.Fact) {
 		}
 	case fsm.AttemptEnded:
 		if f.Attempt != nil && f.Attempt.Held {
-			c.freeLater(e.Lease, f.Attempt)
+			c.scheduleFreeKey(e.Lease, f.Attempt)
 		}
 	case fsm.JobSettled:
-		c.settled(e.Job)
+		c.handleJobFinished(e.Job)
 	case fsm.WorkerForgotten:
-		c.disconnect(c.find(e.Worker))
+		c.disconnectWorker(c.findWorker(e.Worker))
 	}
 }
 
-func (c *Cluster) settled(id fsm.JobID) {
+func (c *Cluster) handleJobFinished(id fsm.JobID) {
 	j, err := c.state.Job(id)
 	if err != nil {
 		return
 	}
-	delete(c.takes, id)
-	c.untidied++
+	delete(c.buildTimes, id)
+	c.finishedSinceTrim++
 	if c.observer.Ended != nil {
 		c.observer.Ended(j)
 	}
@@ -315,9 +315,9 @@ func (c *Cluster) wakeAt(at int64) {
 		return
 	}
 	c.due = at
-	c.agenda.add(at, func() error {
+	c.events.add(at, func() error {
 		c.due = 0
-		if err := c.command(&pb.Command{Op: &pb.Command_Tick{Tick: &pb.Tick{}}}); err != nil {
+		if err := c.applyAndPlan(&pb.Command{Op: &pb.Command_Tick{Tick: &pb.Tick{}}}); err != nil {
 			return err
 		}
 		if next := c.state.Due(); next != 0 {
@@ -327,69 +327,69 @@ func (c *Cluster) wakeAt(at int64) {
 	})
 }
 
-// digest proposes the planner's decisions until there are none.
-func (c *Cluster) digest() error {
+// processDecisions proposes the planner's decisions until there are none.
+func (c *Cluster) processDecisions() error {
 	for {
 		if len(c.stops) > 0 {
 			lease := c.stops[0]
 			c.stops = c.stops[1:]
-			if err := c.report(lease, pb.OutcomeKind_OUTCOME_CANCELLED); err != nil {
+			if err := c.reportResult(lease, pb.OutcomeKind_OUTCOME_CANCELLED); err != nil {
 				return err
 			}
 			continue
 		}
-		grants := c.plan.Take()
+		grants := c.plan.TakeGrants()
 		if len(grants) == 0 {
-			c.watch()
-			return c.tidy()
+			c.schedulePlannerTick()
+			return c.trimFinishedJobs()
 		}
 		for _, g := range grants {
-			if err := c.grant(g); err != nil {
+			if err := c.applyGrant(g); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-// watch adds an event that tells the planner the time, if time alone may lead to a decision.
-func (c *Cluster) watch() {
-	if c.watching || !c.plan.Restless() {
+// schedulePlannerTick adds an event that tells the planner the time, if time alone may lead to a decision.
+func (c *Cluster) schedulePlannerTick() {
+	if c.tickScheduled || !c.plan.NeedsTick() {
 		return
 	}
-	c.watching = true
-	c.agenda.add(c.now+pulse, func() error {
-		c.watching = false
+	c.tickScheduled = true
+	c.events.add(c.now+tickInterval, func() error {
+		c.tickScheduled = false
 		c.plan.Advance(c.now)
-		return c.digest()
+		return c.processDecisions()
 	})
 }
 
-// grant proposes a decision. The state never refuses it, because no other command comes
+// applyGrant proposes a decision. The state never refuses it, because no other command comes
 // between.
-func (c *Cluster) grant(g plan.Grant) error {
-	_, err := c.do(&pb.Command{Op: &pb.Command_GrantLease{GrantLease: &pb.GrantLease{
+func (c *Cluster) applyGrant(g plan.Grant) error {
+	_, err := c.applyCommand(&pb.Command{Op: &pb.Command_GrantLease{GrantLease: &pb.GrantLease{
 		Job: uint64(g.Job), Worker: g.Worker, LeashMs: c.leaseTTL().Milliseconds(), InPlaceOf: uint64(g.InPlaceOf),
 	}}})
 	if err != nil {
 		return fmt.Errorf("the planner and the state differ: %w", err)
 	}
-	c.plan.Settle(g.Job, false)
+	c.plan.ResolveGrant(g.Job, false)
 	return nil
 }
 
-// tidy removes finished jobs, as the leader does.
-func (c *Cluster) tidy() error {
-	for c.untidied >= trimBatch {
+// trimFinishedJobs removes finished jobs, as the leader does.
+func (c *Cluster) trimFinishedJobs() error {
+	for c.finishedSinceTrim >= trimBatch {
 		ids := c.state.Trimmable(c.now, Pool, trimBatch)
 		if len(ids) < trimBatch {
-			c.untidied = 0
+			c.finishedSinceTrim = 0
 			return nil
 		}
 		trim := &pb.Trim{Jobs: make([]uint64, len(ids))}
 		for i, id := range ids {
 			trim.Jobs[i] = uint64(id)
 		}
-		if _, err := c.do(&pb.Command{Op: &pb.Command_Trim{Trim: trim}}); err != nil {
+		if _, err := c.applyCommand(&pb.Command{Op: &pb.Command_Trim{Trim: trim}}); err != nil {
 			return err
 		}
 	}

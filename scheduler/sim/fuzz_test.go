@@ -34,7 +34,7 @@ func FuzzScript(f *testing.F) {
 			"worker w3\nsubmit j6 client=c slots=2 urgent takes=5s/20s\nworker w1 slots=4\nworker w2 slots=4\nfailover\n" + last)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		if s := silent(t); brief(text) {
+		if s := newSilentScript(t); isBriefScript(text) {
 			runAny(t, s, text)
 		}
 	})
@@ -90,7 +90,7 @@ func FuzzHistory(f *testing.F) {
 				fmt.Fprintf(&script, "%s %s\n", verb, worker())
 			}
 		}
-		s := silent(t)
+		s := newSilentScript(t)
 		for line := range strings.Lines(script.String()) {
 			runAny(t, s, line)
 			if t.Failed() {
@@ -100,7 +100,7 @@ func FuzzHistory(f *testing.F) {
 	})
 }
 
-func silent(t *testing.T) *Script {
+func newSilentScript(t *testing.T) *Script {
 	s, err := NewScript()
 	if err != nil {
 		t.Fatal(err)
@@ -121,8 +121,8 @@ func runAny(t *testing.T, s *Script, text string) {
 	}
 }
 
-// brief says whether a script lets so little time pass that a test can wait for it.
-func brief(text string) bool {
+// isBriefScript says whether a script lets so little time pass that a test can wait for it.
+func isBriefScript(text string) bool {
 	var all time.Duration
 	for line := range strings.Lines(text) {
 		if words := strings.Fields(line); len(words) > 1 && words[0] == "advance" {
@@ -153,7 +153,7 @@ func FuzzWorkload(f *testing.F) {
  "urgent": true, "slots": 2, "cached": "2s", "uncached": "9s", "spread": 0.5}, {"every": "11s", "uncached": "1s"}]}]}`)
 	f.Fuzz(func(t *testing.T, text string) {
 		w, err := ReadWorkload(strings.NewReader(text))
-		if err != nil || !small(w) {
+		if err != nil || !isSmallWorkload(w) {
 			return
 		}
 		if _, err := RunWorkload(w, Default, w.Seeds[0]); err != nil && strings.Contains(err.Error(), "differ") {
@@ -162,8 +162,8 @@ func FuzzWorkload(f *testing.F) {
 	})
 }
 
-// small says whether a workload is over soon.
-func small(w *Workload) bool {
+// isSmallWorkload says whether a workload is over soon.
+func isSmallWorkload(w *Workload) bool {
 	workers, jobs, longest := 0, 0.0, Duration(0)
 	for _, g := range w.Workers {
 		workers += min(g.Count, 1000)

@@ -7,8 +7,8 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// step is the time between two samples of the queue and the busy slots.
-const step = 10 * time.Minute
+// sampleInterval is the time between two samples of the queue and the busy slots.
+const sampleInterval = 10 * time.Minute
 
 // Measured is the result of a workload.
 type Measured struct {
@@ -23,10 +23,10 @@ type Measured struct {
 	Fairness    float64 // Jain's index of the clients' slowdowns: 1 means that all are equal
 	Samples     []Sample
 
-	jobs  int
-	slots float64
-	until int64
-	inAll time.Duration // machine time until arrivals end
+	jobs               int
+	slots              float64
+	until              int64
+	busyDuringArrivals time.Duration // machine time until arrivals end
 }
 
 // Sample describes the pool at one moment.
@@ -46,7 +46,7 @@ type ClientFigures struct {
 }
 
 func newMeasured(w *Workload) *Measured {
-	m := &Measured{Clients: map[string]*ClientFigures{}, until: origin + time.Duration(w.Lasts).Milliseconds()}
+	m := &Measured{Clients: map[string]*ClientFigures{}, until: originMs + time.Duration(w.Lasts).Milliseconds()}
 	for _, c := range w.Clients {
 		m.Clients[c.Name] = &ClientFigures{}
 	}
@@ -56,7 +56,7 @@ func newMeasured(w *Workload) *Measured {
 	return m
 }
 
-func (m *Measured) started(j *fsm.Job, a *fsm.Attempt) {
+func (m *Measured) recordStart(j *fsm.Job, a *fsm.Attempt) {
 	if j.Hint != "" {
 		m.Hinted++
 		if a.Cached {
@@ -65,7 +65,7 @@ func (m *Measured) started(j *fsm.Job, a *fsm.Attempt) {
 	}
 }
 
-func (m *Measured) ended(j *fsm.Job) {
+func (m *Measured) recordFinish(j *fsm.Job) {
 	a := j.Last()
 	wait, ran := a.Started-j.Submitted, max(a.Ended-a.Started, 1)
 	m.jobs++
@@ -74,11 +74,11 @@ func (m *Measured) ended(j *fsm.Job) {
 		f.speed += float64(ran) / float64(wait+ran)
 	}
 	m.MachineTime += time.Duration(int64(j.Slots)*ran) * time.Millisecond
-	m.inAll += time.Duration(int64(j.Slots)*max(min(a.Ended, m.until)-a.Started, 0)) * time.Millisecond
-	m.Makespan = time.Duration(a.Ended-origin) * time.Millisecond
+	m.busyDuringArrivals += time.Duration(int64(j.Slots)*max(min(a.Ended, m.until)-a.Started, 0)) * time.Millisecond
+	m.Makespan = time.Duration(a.Ended-originMs) * time.Millisecond
 }
 
-func (m *Measured) sample(c *Cluster) {
+func (m *Measured) takeSample(c *Cluster) {
 	pool, _ := c.state.Pool(Pool)
 	busy := 0
 	for w := range c.state.Workers(Pool) {
@@ -87,22 +87,22 @@ func (m *Measured) sample(c *Cluster) {
 	m.Samples = append(m.Samples, Sample{c.Now(), pool.Queued, float64(busy) / m.slots})
 }
 
-// done computes the figures that need all jobs.
-func (m *Measured) done() {
-	m.Utilisation = float64(m.inAll.Milliseconds()) / (m.slots * float64(m.until-origin))
+// computeTotals computes the figures that need all jobs.
+func (m *Measured) computeTotals() {
+	m.Utilisation = float64(m.busyDuringArrivals.Milliseconds()) / (m.slots * float64(m.until-originMs))
 	sum, squares, n := 0.0, 0.0, 0.0
 	for _, f := range m.Clients {
-		if f.summarise(); f.Jobs > 0 {
+		if f.summariseWaits(); f.Jobs > 0 {
 			speed := f.speed / float64(f.Jobs)
 			sum, squares, n = sum+speed, squares+speed*speed, n+1
 		}
 	}
-	if m.All.summarise(); n > 0 {
+	if m.All.summariseWaits(); n > 0 {
 		m.Fairness = sum * sum / (n * squares)
 	}
 }
 
-func (f *ClientFigures) summarise() {
+func (f *ClientFigures) summariseWaits() {
 	if f.Jobs = len(f.waits); f.Jobs == 0 {
 		return
 	}

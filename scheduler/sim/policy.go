@@ -19,21 +19,23 @@ var (
 	Default = Policy{Learn: true, Steal: true}
 )
 
-type choice struct {
+type policySwitch struct {
 	name string
 	on   *bool
 }
 
-func (p *Policy) choices() []choice { return []choice{{"learn", &p.Learn}, {"steal", &p.Steal}} }
+func (p *Policy) switches() []policySwitch {
+	return []policySwitch{{"learn", &p.Learn}, {"steal", &p.Steal}}
+}
 
 // ParsePolicy reads text such as "learn=on,steal=on". Settings that it lacks are off.
 func ParsePolicy(text string) (Policy, error) {
 	var p Policy
 	a := &arguments{words: strings.Split(text, ",")}
-	for _, c := range p.choices() {
-		*c.on = a.onOff(c.name, false)
+	for _, c := range p.switches() {
+		*c.on = a.takeOnOff(c.name, false)
 	}
-	if err := a.done(); err != nil {
+	if err := a.checkConsumed(); err != nil {
 		return p, fmt.Errorf("policy %s: %w", text, err)
 	}
 	return p, nil
@@ -42,7 +44,7 @@ func ParsePolicy(text string) (Policy, error) {
 // String returns the text that ParsePolicy reads.
 func (p Policy) String() string {
 	var words []string
-	for _, c := range p.choices() {
+	for _, c := range p.switches() {
 		if *c.on {
 			words = append(words, c.name+"=on")
 		} else {
@@ -52,7 +54,7 @@ func (p Policy) String() string {
 	return strings.Join(words, ",")
 }
 
-func (p Policy) apply(config *pb.PoolConfig) {
+func (p Policy) applyTo(config *pb.PoolConfig) {
 	config.Learn, config.Steal = switchOf(p.Learn), switchOf(p.Steal)
 }
 

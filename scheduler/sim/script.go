@@ -18,25 +18,25 @@ type Script struct {
 	// Show prints the pool.
 	Show func(now time.Time, pool *pb.PoolView) error
 
-	cluster *Cluster
-	ids     map[string]fsm.JobID
-	names   map[fsm.JobID]string
-	config  *pb.PoolConfig
-	naming  string // the job that is being submitted
+	cluster    *Cluster
+	ids        map[string]fsm.JobID
+	names      map[fsm.JobID]string
+	config     *pb.PoolConfig
+	submitting string // the job that is being submitted
 }
 
 // NewScript returns a script that has run nothing yet.
 func NewScript() (*Script, error) {
-	s := &Script{ids: map[string]fsm.JobID{}, names: map[fsm.JobID]string{}, config: roomy()}
+	s := &Script{ids: map[string]fsm.JobID{}, names: map[fsm.JobID]string{}, config: unlimitedQueueConfig()}
 	var err error
-	s.cluster, err = New(s.config, Observer{Started: s.started, Ended: s.ended})
+	s.cluster, err = New(s.config, Observer{Started: s.printStart, Ended: s.printFinish})
 	return s, err
 }
 
-// roomy returns a new pool's configuration, with a queue for any number of jobs.
-func roomy() *pb.PoolConfig {
+// unlimitedQueueConfig returns a new pool's configuration, with a queue for any number of jobs.
+func unlimitedQueueConfig() *pb.PoolConfig {
 	config := &pb.PoolConfig{MaxQueued: fsm.MaxQueued, MaxQueuedPerClient: fsm.MaxQueued}
-	Default.apply(config)
+	Default.applyTo(config)
 	return config
 }
 
@@ -78,94 +78,94 @@ func (s *Script) Line(line string) error {
 const verbNames = "costs, policy, limits, worker, leave, pause, unpause, forget, rate, submit, finish, cancel, advance, failover, show"
 
 var verbs = map[string]func(*Script, *arguments) error{
-	"costs":    (*Script).costs,
-	"policy":   (*Script).policy,
-	"limits":   (*Script).limits,
-	"worker":   (*Script).worker,
+	"costs":    (*Script).runCosts,
+	"policy":   (*Script).runPolicy,
+	"limits":   (*Script).runLimits,
+	"worker":   (*Script).runWorker,
 	"leave":    onWorker((*Cluster).Leave),
 	"pause":    onWorker(func(c *Cluster, name string) error { return c.SetPaused(name, true) }),
 	"unpause":  onWorker(func(c *Cluster, name string) error { return c.SetPaused(name, false) }),
 	"forget":   onWorker((*Cluster).Forget),
-	"rate":     (*Script).rate,
-	"submit":   (*Script).submit,
-	"finish":   (*Script).finish,
-	"cancel":   (*Script).cancel,
-	"advance":  (*Script).advance,
-	"failover": (*Script).failover,
-	"show":     (*Script).show,
+	"rate":     (*Script).runRate,
+	"submit":   (*Script).runSubmit,
+	"finish":   (*Script).runFinish,
+	"cancel":   (*Script).runCancel,
+	"advance":  (*Script).runAdvance,
+	"failover": (*Script).runFailover,
+	"show":     (*Script).runShow,
 }
 
 func onWorker(do func(*Cluster, string) error) func(*Script, *arguments) error {
 	return func(s *Script, a *arguments) error {
-		name := a.subject("a worker's name")
-		if err := a.done(); err != nil {
+		name := a.takeSubject("a worker's name")
+		if err := a.checkConsumed(); err != nil {
 			return err
 		}
 		return do(s.cluster, name)
 	}
 }
 
-func (s *Script) costs(a *arguments) error {
-	cached, uncached := a.duration("cached"), a.duration("uncached")
-	if err := a.done(); err != nil {
+func (s *Script) runCosts(a *arguments) error {
+	cached, uncached := a.takeDuration("cached"), a.takeDuration("uncached")
+	if err := a.checkConsumed(); err != nil {
 		return err
 	}
 	if cached <= 0 || uncached <= 0 {
 		return fmt.Errorf("give both: costs cached=2s uncached=10s")
 	}
 	s.config.CachedCostMs, s.config.UncachedCostMs = cached.Milliseconds(), uncached.Milliseconds()
-	Fixed.apply(s.config)
+	Fixed.applyTo(s.config)
 	return s.cluster.Configure(s.config)
 }
 
-func (s *Script) policy(a *arguments) error {
+func (s *Script) runPolicy(a *arguments) error {
 	p := policyOf(s.config)
-	for _, choice := range p.choices() {
-		*choice.on = a.onOff(choice.name, *choice.on)
+	for _, choice := range p.switches() {
+		*choice.on = a.takeOnOff(choice.name, *choice.on)
 	}
-	if err := a.done(); err != nil {
+	if err := a.checkConsumed(); err != nil {
 		return err
 	}
-	p.apply(s.config)
+	p.applyTo(s.config)
 	return s.cluster.Configure(s.config)
 }
 
-// limits changes the pool's limits on running jobs, and its wide-after time. Those that are not
+// runLimits changes the pool's limits on running jobs, and its wide-after time. Those that are not
 // given return to their defaults.
-func (s *Script) limits(a *arguments) error {
-	s.config.MaxRunning, s.config.MaxRunningPerClient = int64(a.count("running")), int64(a.count("per-client"))
-	s.config.WideAfterMs = a.duration("wide-after").Milliseconds()
-	if err := a.done(); err != nil {
+func (s *Script) runLimits(a *arguments) error {
+	s.config.MaxRunning, s.config.MaxRunningPerClient = int64(a.takeCount("running")), int64(a.takeCount("per-client"))
+	s.config.WideAfterMs = a.takeDuration("wide-after").Milliseconds()
+	if err := a.checkConsumed(); err != nil {
 		return err
 	}
 	return s.cluster.Configure(s.config)
 }
 
-func (s *Script) worker(a *arguments) error {
-	name, slots, labels := a.subject("a worker's name"), a.number("slots"), a.labels("labels")
-	if err := a.done(); err != nil {
+func (s *Script) runWorker(a *arguments) error {
+	name, slots, labels := a.takeSubject("a worker's name"), a.takePositive("slots"), a.takeLabels("labels")
+	if err := a.checkConsumed(); err != nil {
 		return err
 	}
 	return s.cluster.Connect(name, slots, labels)
 }
 
-func (s *Script) rate(a *arguments) error {
-	client := a.subject("a client's name")
-	rate := a.rate()
-	if err := a.done(); err != nil {
+func (s *Script) runRate(a *arguments) error {
+	client := a.takeSubject("a client's name")
+	rate := a.takeRate()
+	if err := a.checkConsumed(); err != nil {
 		return err
 	}
 	return s.cluster.SetRate(client, rate)
 }
 
-func (s *Script) submit(a *arguments) error {
-	name := a.subject("a job's name")
+func (s *Script) runSubmit(a *arguments) error {
+	name := a.takeSubject("a job's name")
 	job := Submission{
-		Client: a.text("client"), Hint: a.text("hint"), Urgent: a.flag("urgent"), Slots: a.number("slots"),
-		Labels: a.labels("labels"), Takes: a.takes("takes"),
-		Concurrency: a.concurrency("concurrency"), Priority: a.count("priority"),
+		Client: a.takeText("client"), Hint: a.takeText("hint"), Urgent: a.takeFlag("urgent"), Slots: a.takePositive("slots"),
+		Labels: a.takeLabels("labels"), Takes: a.takeBuildTime("takes"),
+		Concurrency: a.takeConcurrency("concurrency"), Priority: a.takeCount("priority"),
 	}
-	if err := a.done(); err != nil {
+	if err := a.checkConsumed(); err != nil {
 		return err
 	}
 	if _, used := s.ids[name]; used {
@@ -174,7 +174,7 @@ func (s *Script) submit(a *arguments) error {
 	if job.Client == "" {
 		return fmt.Errorf("say whose it is: client=NAME")
 	}
-	s.naming = name
+	s.submitting = name
 	id, err := s.cluster.Submit(job)
 	if err != nil {
 		return err
@@ -183,9 +183,9 @@ func (s *Script) submit(a *arguments) error {
 	return nil
 }
 
-// job returns the job that a line names.
-func (s *Script) job(a *arguments) (fsm.JobID, error) {
-	name := a.subject("a job's name")
+// takeJob returns the job that a line names.
+func (s *Script) takeJob(a *arguments) (fsm.JobID, error) {
+	name := a.takeSubject("a job's name")
 	if a.err != nil {
 		return 0, a.err
 	}
@@ -196,35 +196,35 @@ func (s *Script) job(a *arguments) (fsm.JobID, error) {
 	return id, nil
 }
 
-func (s *Script) finish(a *arguments) error {
-	id, err := s.job(a)
+func (s *Script) runFinish(a *arguments) error {
+	id, err := s.takeJob(a)
 	if err != nil {
 		return err
 	}
 	kind := pb.OutcomeKind_OUTCOME_SUCCEEDED
-	if a.flag("failed") {
+	if a.takeFlag("failed") {
 		kind = pb.OutcomeKind_OUTCOME_FAILED
 	}
-	if err := a.done(); err != nil {
+	if err := a.checkConsumed(); err != nil {
 		return err
 	}
 	return s.cluster.Finish(id, kind)
 }
 
-func (s *Script) cancel(a *arguments) error {
-	id, err := s.job(a)
+func (s *Script) runCancel(a *arguments) error {
+	id, err := s.takeJob(a)
 	if err != nil {
 		return err
 	}
-	if err := a.done(); err != nil {
+	if err := a.checkConsumed(); err != nil {
 		return err
 	}
 	return s.cluster.Cancel(id)
 }
 
-func (s *Script) advance(a *arguments) error {
-	by := a.subject("a time, as 30s")
-	if err := a.done(); err != nil {
+func (s *Script) runAdvance(a *arguments) error {
+	by := a.takeSubject("a time, as 30s")
+	if err := a.checkConsumed(); err != nil {
 		return err
 	}
 	d, err := parseDuration(by)
@@ -234,25 +234,25 @@ func (s *Script) advance(a *arguments) error {
 	return s.cluster.Advance(d)
 }
 
-func (s *Script) failover(a *arguments) error {
-	if err := a.done(); err != nil {
+func (s *Script) runFailover(a *arguments) error {
+	if err := a.checkConsumed(); err != nil {
 		return err
 	}
 	return s.cluster.Failover()
 }
 
-func (s *Script) show(a *arguments) error {
-	if err := a.done(); err != nil {
+func (s *Script) runShow(a *arguments) error {
+	if err := a.checkConsumed(); err != nil {
 		return err
 	}
 	return s.Show(time.UnixMilli(s.cluster.now), s.cluster.Show())
 }
 
-func (s *Script) started(j *fsm.Job, a *fsm.Attempt) {
+func (s *Script) printStart(j *fsm.Job, a *fsm.Attempt) {
 	s.Print(s.cluster.Now(), "start "+s.nameOf(j.ID)+" "+a.Worker)
 }
 
-func (s *Script) ended(j *fsm.Job) {
+func (s *Script) printFinish(j *fsm.Job) {
 	s.Print(s.cluster.Now(), "end "+s.nameOf(j.ID)+" "+fsm.OutcomeName(j.Outcome.GetKind()))
 }
 
@@ -265,5 +265,5 @@ func (s *Script) nameOf(id fsm.JobID) string {
 	if name, ok := s.names[id]; ok {
 		return name
 	}
-	return s.naming
+	return s.submitting
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/plan"
 )
 
-// shownJobs limits the jobs shown of the queue and of each worker.
-const shownJobs = 20
+// maxShownJobs limits the jobs shown of the queue and of each worker.
+const maxShownJobs = 20
 
 // Show describes the pool as operators see it.
 func (c *Cluster) Show() *pb.PoolView {
@@ -17,12 +17,12 @@ func (c *Cluster) Show() *pb.PoolView {
 	pool := fsm.PoolPB(p)
 	pool.Effective = proto.CloneOf(p.Limits())
 	pool.Effective.LeaseTtlMs = c.leaseTTL().Milliseconds()
-	view := &pb.PoolView{Pool: pool, Queue: plan.ShowQueue(c.state, Pool, c.state.Now(), shownJobs), Shares: plan.ShowShares(c.state, Pool)}
-	c.plan.Tell(view.Queue)
+	view := &pb.PoolView{Pool: pool, Queue: plan.ShowQueue(c.state, Pool, c.state.Now(), maxShownJobs), Shares: plan.ShowShares(c.state, Pool)}
+	c.plan.AnnotateQueue(view.Queue)
 	for registered := range c.state.Workers(Pool) {
 		shown := fsm.WorkerPB(registered)
 		shown.State = "disconnected"
-		w := c.find(registered.Name)
+		w := c.findWorker(registered.Name)
 		if w != nil && w.connected {
 			shown.Connected, shown.State = true, "ready"
 			pool.WorkersConnected++
@@ -34,7 +34,7 @@ func (c *Cluster) Show() *pb.PoolView {
 		case shown.Connected:
 			pool.FreeSlots += int64(registered.Free())
 		}
-		view.Workers = append(view.Workers, c.plan.ShowWorker(c.state, shown, shownJobs))
+		view.Workers = append(view.Workers, c.plan.ShowWorker(c.state, shown, maxShownJobs))
 	}
 	return view
 }

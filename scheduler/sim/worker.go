@@ -15,10 +15,10 @@ import (
 
 // worker is what the leader and the builds know of a worker.
 type worker struct {
-	name      string
-	connected bool
-	left      int // how often it has disconnected
-	stored    []result
+	name        string
+	connected   bool
+	disconnects int // how often it has disconnected
+	unreported  []result
 }
 
 // result is the end of a build that the worker has not reported yet.
@@ -27,7 +27,7 @@ type result struct {
 	kind  pb.OutcomeKind
 }
 
-func (c *Cluster) find(name string) *worker {
+func (c *Cluster) findWorker(name string) *worker {
 	i := slices.IndexFunc(c.workers, func(w *worker) bool { return w.name == name })
 	if i < 0 {
 		return nil
@@ -35,8 +35,8 @@ func (c *Cluster) find(name string) *worker {
 	return c.workers[i]
 }
 
-func (c *Cluster) known(name string) (*worker, error) {
-	if w := c.find(name); w != nil {
+func (c *Cluster) requireWorker(name string) (*worker, error) {
+	if w := c.findWorker(name); w != nil {
 		return w, nil
 	}
 	return nil, fmt.Errorf("there is no worker %s", name)
@@ -51,38 +51,38 @@ func instanceKey(name string) []byte {
 // stops builds whose leases are over, and takes jobs.
 func (c *Cluster) Connect(name string, slots uint32, labels []*pb.Label) error {
 	register := &pb.RegisterWorker{Pool: Pool, Name: name, KeySha256: instanceKey(name), Slots: slots, Labels: labels, Version: "sim"}
-	if _, err := c.do(&pb.Command{Op: &pb.Command_RegisterWorker{RegisterWorker: register}}); err != nil {
+	if _, err := c.applyCommand(&pb.Command{Op: &pb.Command_RegisterWorker{RegisterWorker: register}}); err != nil {
 		return err
 	}
-	w := c.find(name)
+	w := c.findWorker(name)
 	if w == nil {
 		w = &worker{name: name}
 		c.workers = append(c.workers, w)
 	}
 	w.connected = true
-	c.join(w)
+	c.addToPlan(w)
 	for j := range c.state.WorkerLeases(Pool, name) {
 		if j.Cancel != nil {
 			c.stops = append(c.stops, j.Lease)
 		}
 	}
-	stored := w.stored
-	w.stored = nil
+	stored := w.unreported
+	w.unreported = nil
 	for _, r := range stored {
-		if err := c.report(r.lease, r.kind); err != nil {
+		if err := c.reportResult(r.lease, r.kind); err != nil {
 			return err
 		}
 	}
-	return c.digest()
+	return c.processDecisions()
 }
 
-// join tells the planner about a connected worker.
-func (c *Cluster) join(w *worker) {
+// addToPlan tells the planner about a connected worker.
+func (c *Cluster) addToPlan(w *worker) {
 	registered, _ := c.state.Worker(Pool, w.name)
-	c.plan.Join(plan.Worker{Name: w.name, Slots: registered.Slots, Labels: registered.Labels, Features: jobkind.AllFeatures, Inactive: inactive(registered)})
+	c.plan.Join(plan.Worker{Name: w.name, Slots: registered.Slots, Labels: registered.Labels, Features: jobkind.AllFeatures, Inactive: inactiveReason(registered)})
 }
 
-func inactive(w *fsm.Worker) string {
+func inactiveReason(w *fsm.Worker) string {
 	if w.Pause != nil {
 		return w.Pause.Words()
 	}
@@ -92,32 +92,32 @@ func inactive(w *fsm.Worker) string {
 // Leave disconnects a worker. Its builds continue. Their leases end unless the worker returns
 // within the time to live.
 func (c *Cluster) Leave(name string) error {
-	w, err := c.known(name)
+	w, err := c.requireWorker(name)
 	if err != nil {
 		return err
 	}
 	if !w.connected {
 		return fmt.Errorf("worker %s is not connected", name)
 	}
-	c.disconnect(w)
-	return c.digest()
+	c.disconnectWorker(w)
+	return c.processDecisions()
 }
 
-func (c *Cluster) disconnect(w *worker) {
+func (c *Cluster) disconnectWorker(w *worker) {
 	if w == nil || !w.connected {
 		return
 	}
 	w.connected = false
-	w.left++
+	w.disconnects++
 	c.plan.Leave(w.name)
-	c.doom(w)
+	c.scheduleLeaseExpiry(w)
 }
 
-// doom ends a worker's leases if it stays away for the time to live.
-func (c *Cluster) doom(w *worker) {
-	left := w.left
-	c.agenda.add(c.now+c.leaseTTL().Milliseconds(), func() error {
-		if w.connected || w.left != left {
+// scheduleLeaseExpiry ends a worker's leases if it stays away for the time to live.
+func (c *Cluster) scheduleLeaseExpiry(w *worker) {
+	left := w.disconnects
+	c.events.add(c.now+c.leaseTTL().Milliseconds(), func() error {
+		if w.connected || w.disconnects != left {
 			return nil
 		}
 		for _, j := range slices.Collect(c.state.WorkerLeases(Pool, w.name)) {
@@ -125,11 +125,11 @@ func (c *Cluster) doom(w *worker) {
 				Lease: uint64(j.Lease), Why: pb.OutcomeKind_OUTCOME_WORKER_LOST,
 				Message: fmt.Sprintf("worker %s was not heard for %v", w.name, c.leaseTTL()),
 			}
-			if _, err := c.do(&pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: expire}}); err != nil {
+			if _, err := c.applyCommand(&pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: expire}}); err != nil {
 				return err
 			}
 		}
-		return c.digest()
+		return c.processDecisions()
 	})
 }
 
@@ -143,71 +143,71 @@ func (c *Cluster) leaseTTL() time.Duration {
 
 // SetPaused pauses or resumes a worker, like an operator.
 func (c *Cluster) SetPaused(name string, paused bool) error {
-	return c.command(&pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{
+	return c.applyAndPlan(&pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{
 		Pool: Pool, Names: []string{name}, Resume: !paused,
 	}}})
 }
 
 // Forget removes a worker and its cache hints, and disconnects it.
 func (c *Cluster) Forget(name string) error {
-	if err := c.command(&pb.Command{Op: &pb.Command_ForgetWorker{ForgetWorker: &pb.ForgetWorker{Pool: Pool, Name: name}}}); err != nil {
+	if err := c.applyAndPlan(&pb.Command{Op: &pb.Command_ForgetWorker{ForgetWorker: &pb.ForgetWorker{Pool: Pool, Name: name}}}); err != nil {
 		return err
 	}
 	c.workers = slices.DeleteFunc(c.workers, func(w *worker) bool { return w.name == name })
 	return nil
 }
 
-// begin starts a build on its worker.
-func (c *Cluster) begin(j *fsm.Job, a *fsm.Attempt) {
+// startBuild starts a build on its worker.
+func (c *Cluster) startBuild(j *fsm.Job, a *fsm.Attempt) {
 	if c.observer.Started != nil {
 		c.observer.Started(j, a)
 	}
-	takes, ok := c.takes[j.ID]
+	takes, ok := c.buildTimes[j.ID]
 	if !ok {
 		return
 	}
-	key, until := cached{a.Worker, j.Hint}, c.now+takes.Uncached.Milliseconds()
+	key, until := cacheKey{a.Worker, j.Hint}, c.now+takes.Uncached.Milliseconds()
 	switch {
 	case a.Cached:
 		until = c.now + takes.Cached.Milliseconds()
-		if first, ok := c.making[key]; ok && takes.Joins {
+		if first, ok := c.cacheReadyAt[key]; ok && takes.Joins {
 			until += max(first-c.now, 0)
 		}
 	case j.Hint != "" && takes.Joins:
-		c.making[key] = until
-		c.agenda.add(until, func() error { delete(c.making, key); return nil })
+		c.cacheReadyAt[key] = until
+		c.events.add(until, func() error { delete(c.cacheReadyAt, key); return nil })
 	}
 	lease, name := a.Lease, a.Worker
-	c.agenda.add(until, func() error { return c.end(name, lease, pb.OutcomeKind_OUTCOME_SUCCEEDED) })
+	c.events.add(until, func() error { return c.endBuild(name, lease, pb.OutcomeKind_OUTCOME_SUCCEEDED) })
 }
 
-// cached is a worker's cache for one hint.
-type cached struct{ worker, hint string }
+// cacheKey is a worker's cache for one hint.
+type cacheKey struct{ worker, hint string }
 
-// end ends a build. Its worker reports this now, or when it reconnects.
-func (c *Cluster) end(name string, lease fsm.LeaseID, kind pb.OutcomeKind) error {
-	w := c.find(name)
+// endBuild ends a build. Its worker reports this now, or when it reconnects.
+func (c *Cluster) endBuild(name string, lease fsm.LeaseID, kind pb.OutcomeKind) error {
+	w := c.findWorker(name)
 	switch {
 	case w == nil:
 		return nil // the worker was forgotten, and its leases ended
 	case !w.connected:
-		w.stored = append(w.stored, result{lease, kind})
+		w.unreported = append(w.unreported, result{lease, kind})
 		return nil
 	}
-	if err := c.report(lease, kind); err != nil {
+	if err := c.reportResult(lease, kind); err != nil {
 		return err
 	}
-	return c.digest()
+	return c.processDecisions()
 }
 
-// report delivers the end of a build, unless its lease is over.
-func (c *Cluster) report(lease fsm.LeaseID, kind pb.OutcomeKind) error {
+// reportResult delivers the end of a build, unless its lease is over.
+func (c *Cluster) reportResult(lease fsm.LeaseID, kind pb.OutcomeKind) error {
 	j, running := c.state.Lease(lease)
 	if !running {
 		return nil
 	}
 	holder := &pb.Holder{Pool: Pool, Worker: j.Worker(), KeySha256: instanceKey(j.Worker())}
-	_, err := c.do(&pb.Command{Op: &pb.Command_FinishAttempt{FinishAttempt: &pb.FinishAttempt{
+	_, err := c.applyCommand(&pb.Command{Op: &pb.Command_FinishAttempt{FinishAttempt: &pb.FinishAttempt{
 		Lease: uint64(lease), Holder: holder, Outcome: &pb.Outcome{Kind: kind},
 	}}})
 	return err
@@ -222,7 +222,7 @@ func (c *Cluster) Finish(id fsm.JobID, kind pb.OutcomeKind) error {
 	if !j.Running() {
 		return fmt.Errorf("it does not run: it is %s", fsm.StateName(j.State))
 	}
-	return c.end(j.Worker(), j.Lease, kind)
+	return c.endBuild(j.Worker(), j.Lease, kind)
 }
 
 func labelsOf(labels []*pb.Label) []fsm.Label {

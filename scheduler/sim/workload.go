@@ -85,13 +85,13 @@ func ReadWorkload(r io.Reader) (*Workload, error) {
 	if err := dec.Decode(w); err != nil {
 		return nil, fmt.Errorf("read the workload: %w", err)
 	}
-	return w, w.check()
+	return w, w.validate()
 }
 
-// most limits the workers, items and jobs of a workload.
-const most = 1_000_000
+// maxWorkloadSize limits the workers, items and jobs of a workload.
+const maxWorkloadSize = 1_000_000
 
-func (w *Workload) check() error {
+func (w *Workload) validate() error {
 	switch {
 	case w.Lasts <= 0:
 		return fmt.Errorf("the workload does not say how long it lasts, as \"lasts\": \"24h\"")
@@ -106,21 +106,21 @@ func (w *Workload) check() error {
 		if g.Count < 1 || g.Slots < 1 {
 			return fmt.Errorf("a group of workers has a count of %d and %d slots; both are at least 1", g.Count, g.Slots)
 		}
-		if g.Count > most {
-			return fmt.Errorf("a group of %d workers: at most %d", g.Count, most)
+		if g.Count > maxWorkloadSize {
+			return fmt.Errorf("a group of %d workers: at most %d", g.Count, maxWorkloadSize)
 		}
 	}
 	for name, p := range w.Populations {
 		if p.Items < 1 || p.Variants < 1 {
 			return fmt.Errorf("population %q has %d items of %d variants; both are at least 1", name, p.Items, p.Variants)
 		}
-		if p.Items > most || p.Variants > most {
-			return fmt.Errorf("population %q has %d items of %d variants; both are at most %d", name, p.Items, p.Variants, most)
+		if p.Items > maxWorkloadSize || p.Variants > maxWorkloadSize {
+			return fmt.Errorf("population %q has %d items of %d variants; both are at most %d", name, p.Items, p.Variants, maxWorkloadSize)
 		}
 	}
 	for _, c := range w.Clients {
 		for i, s := range c.Streams {
-			if err := w.checkStream(s); err != nil {
+			if err := w.validateStream(s); err != nil {
 				return fmt.Errorf("stream %d of client %q: %w", i+1, c.Name, err)
 			}
 		}
@@ -128,7 +128,7 @@ func (w *Workload) check() error {
 	return nil
 }
 
-func (w *Workload) checkStream(s Stream) error {
+func (w *Workload) validateStream(s Stream) error {
 	p, ok := w.Populations[s.Population]
 	switch {
 	case s.Every <= 0:
@@ -139,8 +139,8 @@ func (w *Workload) checkStream(s Stream) error {
 		return fmt.Errorf("there is no population %q", s.Population)
 	case s.Min < 0 || s.Max < s.Min:
 		return fmt.Errorf("from %d to %d items is no range", s.Min, s.Max)
-	case s.Max > most:
-		return fmt.Errorf("up to %d items at once: at most %d", s.Max, most)
+	case s.Max > maxWorkloadSize:
+		return fmt.Errorf("up to %d items at once: at most %d", s.Max, maxWorkloadSize)
 	case ok && s.Max > p.Items:
 		return fmt.Errorf("up to %d items of a population of %d", s.Max, p.Items)
 	case s.Spread < 0 || s.Spread >= 1:
@@ -156,17 +156,17 @@ func (w *Workload) checkStream(s Stream) error {
 // generator creates the arrivals of one stream. It depends only on the seed, so every policy
 // gets the same load.
 type generator struct {
-	cluster *Cluster
-	client  string
-	stream  Stream
-	people  Population
-	random  *rand.Rand
-	zipf    *rand.Zipf
-	until   time.Duration
+	cluster    *Cluster
+	client     string
+	stream     Stream
+	population Population
+	random     *rand.Rand
+	zipf       *rand.Zipf
+	until      time.Duration
 }
 
-// start adds the first arrival of each stream to the agenda.
-func (w *Workload) start(c *Cluster, seed uint64) error {
+// scheduleArrivals adds the first arrival of each stream to the agenda.
+func (w *Workload) scheduleArrivals(c *Cluster, seed uint64) error {
 	no := uint64(0)
 	for _, client := range w.Clients {
 		if err := c.SetRate(client.Name, client.Rate); err != nil {
@@ -175,39 +175,39 @@ func (w *Workload) start(c *Cluster, seed uint64) error {
 		for _, s := range client.Streams {
 			no++
 			g := &generator{
-				cluster: c, client: client.Name, stream: s, people: w.Populations[s.Population],
+				cluster: c, client: client.Name, stream: s, population: w.Populations[s.Population],
 				random: rand.New(rand.NewPCG(seed, no)), until: time.Duration(w.Lasts),
 			}
 			if s.Skew > 1 {
-				g.zipf = rand.NewZipf(g.random, s.Skew, 1, uint64(g.people.Items-1))
+				g.zipf = rand.NewZipf(g.random, s.Skew, 1, uint64(g.population.Items-1))
 			}
 			first := time.Duration(s.After)
 			if s.Random {
-				first += g.pause()
+				first += g.nextDelay()
 			}
-			c.At(first, g.arrive)
+			c.At(first, g.submitArrival)
 		}
 	}
 	return nil
 }
 
-func (g *generator) pause() time.Duration {
+func (g *generator) nextDelay() time.Duration {
 	if !g.stream.Random {
 		return time.Duration(g.stream.Every)
 	}
 	return time.Duration(g.random.ExpFloat64() * float64(g.stream.Every)).Truncate(time.Millisecond)
 }
 
-// arrive submits the jobs of one arrival, and adds the next arrival to the agenda.
-func (g *generator) arrive() error {
+// submitArrival submits the jobs of one arrival, and adds the next arrival to the agenda.
+func (g *generator) submitArrival() error {
 	now := g.cluster.Now()
 	if now >= g.until {
 		return nil
 	}
-	g.cluster.At(now+g.pause(), g.arrive)
-	for _, item := range g.items() {
-		for variant := range max(g.people.Variants, 1) {
-			if _, err := g.cluster.Submit(g.job(now, item, variant)); err != nil {
+	g.cluster.At(now+g.nextDelay(), g.submitArrival)
+	for _, item := range g.chooseItems() {
+		for variant := range max(g.population.Variants, 1) {
+			if _, err := g.cluster.Submit(g.makeSubmission(now, item, variant)); err != nil {
 				return err
 			}
 		}
@@ -215,29 +215,29 @@ func (g *generator) arrive() error {
 	return nil
 }
 
-// items chooses different items for an arrival.
-func (g *generator) items() []int {
+// chooseItems chooses different items for an arrival.
+func (g *generator) chooseItems() []int {
 	n := 1
 	if g.stream.Max > 0 {
 		n = g.stream.Min + g.random.IntN(g.stream.Max-g.stream.Min+1)
 	}
-	if g.people.Items == 0 {
+	if g.population.Items == 0 {
 		return make([]int, n)
 	}
 	if g.zipf != nil {
-		return g.skewed(n)
+		return g.chooseSkewedItems(n)
 	}
-	return g.random.Perm(g.people.Items)[:n]
+	return g.random.Perm(g.population.Items)[:n]
 }
 
-// skewed chooses n items, some more often than others. Instead of an item that was already
+// chooseSkewedItems chooses n items, some more often than others. Instead of an item that was already
 // chosen, it takes the next one.
-func (g *generator) skewed(n int) (items []int) {
+func (g *generator) chooseSkewedItems(n int) (items []int) {
 	chosen := map[int]bool{}
 	for range n {
 		item := int(g.zipf.Uint64())
 		for chosen[item] {
-			item = (item + 1) % g.people.Items
+			item = (item + 1) % g.population.Items
 		}
 		chosen[item] = true
 		items = append(items, item)
@@ -245,24 +245,24 @@ func (g *generator) skewed(n int) (items []int) {
 	return items
 }
 
-func (g *generator) job(now time.Duration, item, variant int) Submission {
+func (g *generator) makeSubmission(now time.Duration, item, variant int) Submission {
 	s := g.stream
 	job := Submission{
 		Client: g.client, Urgent: s.Urgent, Slots: max(s.Slots, 1),
-		Takes: Takes{Cached: g.scaled(s.Cached, item), Uncached: g.scaled(s.Uncached, item), Joins: true},
+		Takes: Takes{Cached: g.scaleBuildTime(s.Cached, item), Uncached: g.scaleBuildTime(s.Uncached, item), Joins: true},
 	}
 	if s.Population != "" {
 		generation := 0
-		if g.people.Moves > 0 {
-			generation = int(now / time.Duration(g.people.Moves))
+		if g.population.Moves > 0 {
+			generation = int(now / time.Duration(g.population.Moves))
 		}
 		job.Hint = fmt.Sprintf("%s/%d/%d/%d", s.Population, generation, item, variant)
 	}
 	return job
 }
 
-// scaled returns the build time of an item, which is always the same.
-func (g *generator) scaled(d Duration, item int) time.Duration {
+// scaleBuildTime returns the build time of an item, which is always the same.
+func (g *generator) scaleBuildTime(d Duration, item int) time.Duration {
 	t := time.Duration(d)
 	if g.stream.Spread > 0 {
 		const steps = 1009 // a prime, so that neighbours differ
@@ -275,10 +275,10 @@ func (g *generator) scaled(d Duration, item int) time.Duration {
 // RunWorkload simulates a workload with a policy and a seed.
 func RunWorkload(w *Workload, p Policy, seed uint64) (*Measured, error) {
 	m := newMeasured(w)
-	config := roomy()
+	config := unlimitedQueueConfig()
 	config.CachedCostMs, config.UncachedCostMs = time.Duration(w.CachedCost).Milliseconds(), time.Duration(w.Uncached).Milliseconds()
-	p.apply(config)
-	c, err := New(config, Observer{Started: m.started, Ended: m.ended})
+	p.applyTo(config)
+	c, err := New(config, Observer{Started: m.recordStart, Ended: m.recordFinish})
 	if err != nil {
 		return nil, err
 	}
@@ -291,18 +291,18 @@ func RunWorkload(w *Workload, p Policy, seed uint64) (*Measured, error) {
 			}
 		}
 	}
-	if err := w.start(c, seed); err != nil {
+	if err := w.scheduleArrivals(c, seed); err != nil {
 		return nil, err
 	}
 	for !c.Idle() {
-		if err := c.Advance(step); err != nil {
+		if err := c.Advance(sampleInterval); err != nil {
 			return nil, err
 		}
-		m.sample(c)
+		m.takeSample(c)
 	}
 	if left := c.state.LastJob() - fsm.JobID(m.jobs); left > 0 {
 		return nil, fmt.Errorf("%d jobs of the workload can never run: no worker has enough slots", left)
 	}
-	m.done()
+	m.computeTotals()
 	return m, nil
 }

@@ -25,7 +25,7 @@ func readExample(t *testing.T, name string) *Workload {
 
 // A day of the shipped workload: the default policy helps the health check, harms nobody,
 // and takes no more machine time. weir sim --workload tells it of the whole week.
-func TestTheDefaultPolicyHelps(t *testing.T) {
+func TestDefaultPolicyReducesWaits(t *testing.T) {
 	w := readExample(t, "opam-ci.json")
 	w.Lasts = Duration(24 * time.Hour)
 	figures := map[Policy]*Measured{}
@@ -53,7 +53,7 @@ func TestTheDefaultPolicyHelps(t *testing.T) {
 }
 
 // The same seed gives the same figures, another one others.
-func TestWorkloadsRepeat(t *testing.T) {
+func TestWorkloadsAreDeterministic(t *testing.T) {
 	w := readExample(t, "opam-ci.json")
 	w.Lasts = Duration(3 * time.Hour)
 	measure := func(seed uint64) ClientFigures {
@@ -113,10 +113,10 @@ func TestWorkloadsAreChecked(t *testing.T) {
 // Some items come oftener, and as many at once as the stream says, none of them twice.
 func TestSkewedItems(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
-	g := &generator{stream: Stream{Min: 3, Max: 5, Skew: 3}, people: Population{Items: 5, Variants: 1}, random: random, zipf: rand.NewZipf(random, 3, 1, 4)}
+	g := &generator{stream: Stream{Min: 3, Max: 5, Skew: 3}, population: Population{Items: 5, Variants: 1}, random: random, zipf: rand.NewZipf(random, 3, 1, 4)}
 	firsts, sizes := map[int]int{}, map[int]bool{}
 	for range 1000 {
-		items := g.items()
+		items := g.chooseItems()
 		firsts[items[0]]++
 		sizes[len(items)] = true
 		slices.Sort(items)

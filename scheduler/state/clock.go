@@ -6,8 +6,8 @@ import (
 )
 
 const (
-	// The cluster's time runs faster or slower by 1/slewPart to approach the voters' clocks.
-	slewPart = 10
+	// The cluster's time runs faster or slower by 1/slewDivisor to approach the voters' clocks.
+	slewDivisor = 10
 	// maxSlew is how far behind the voters' clocks the cluster's time may be to catch up slowly. If
 	// it is further behind, all nodes were probably down, and it jumps.
 	maxSlew = time.Second
@@ -25,9 +25,9 @@ type clock struct {
 	time time.Duration // since the Unix epoch
 	mono time.Duration // of the latest reading
 
-	reached time.Duration // the latest time in the state
-	heard   time.Duration // when this node learned of it, on the monotonic clock
-	epoch   uint64        // how often the time was set back
+	stateTime  time.Duration // the latest time in the state
+	observedAt time.Duration // when this node learned of it, on the monotonic clock
+	epoch      uint64        // how often the time was set back
 
 	// Most voters' clocks show a time from from to to, plus the monotonic time.
 	known    bool
@@ -38,22 +38,22 @@ type clock struct {
 func (c *clock) read(mono time.Duration) (ms int64, epoch uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.advance(mono)
+	c.advanceTo(mono)
 	return c.time.Milliseconds(), c.epoch
 }
 
-// ahead returns how far the time is ahead of most voters' clocks, and how much these clocks differ.
-func (c *clock) ahead(mono time.Duration) (ahead, doubt time.Duration) {
+// aheadOfVoters returns how far the time is ahead of most voters' clocks, and how much these clocks differ.
+func (c *clock) aheadOfVoters(mono time.Duration) (ahead, spread time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.advance(mono)
+	c.advanceTo(mono)
 	if !c.known {
 		return 0, 0
 	}
 	return max(c.time-c.to-mono, 0), c.to - c.from
 }
 
-func (c *clock) advance(mono time.Duration) {
+func (c *clock) advanceTo(mono time.Duration) {
 	elapsed := max(mono-c.mono, 0)
 	c.mono = mono
 	c.time += elapsed
@@ -65,43 +65,43 @@ func (c *clock) advance(mono time.Duration) {
 	case behind > maxSlew:
 		c.time += behind
 	case behind > 0:
-		c.time += min(behind, elapsed/slewPart)
+		c.time += min(behind, elapsed/slewDivisor)
 	case ahead > 0:
-		c.time -= min(ahead, elapsed/slewPart)
+		c.time -= min(ahead, elapsed/slewDivisor)
 	}
 }
 
-// agree sets the range of times that most voters' clocks showed at a moment.
-func (c *clock) agree(from, to time.Time, mono time.Duration) {
+// setVoterRange sets the range of times that most voters' clocks showed at a moment.
+func (c *clock) setVoterRange(from, to time.Time, mono time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.known, c.from, c.to = true, time.Duration(from.UnixNano())-mono, time.Duration(to.UnixNano())-mono
 }
 
-// observe moves the clock to a new time in the state.
-func (c *clock) observe(ms int64, epoch uint64, mono time.Duration) {
+// observeStateTime moves the clock to a new time in the state.
+func (c *clock) observeStateTime(ms int64, epoch uint64, mono time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.advance(mono)
+	c.advanceTo(mono)
 	at := time.Duration(ms) * time.Millisecond
 	switch {
 	case epoch != c.epoch: // it was set back
 		c.epoch, c.time = epoch, at
-	case at <= c.reached:
+	case at <= c.stateTime:
 		return
 	}
-	c.reached, c.heard = at, mono
+	c.stateTime, c.observedAt = at, mono
 	c.time = max(c.time, at)
 }
 
-// lead sets the clock when a term begins: to the latest time in the state, plus the time that has
+// startTerm sets the clock when a term begins: to the latest time in the state, plus the time that has
 // passed here since then. An empty state starts with this machine's wall clock if the voters' clocks
 // are not known.
-func (c *clock) lead(mono time.Duration, wall time.Time) {
+func (c *clock) startTerm(mono time.Duration, wall time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.time, c.mono = c.reached+max(mono-c.heard, 0), mono
-	if c.reached == 0 && !c.known {
+	c.time, c.mono = c.stateTime+max(mono-c.observedAt, 0), mono
+	if c.stateTime == 0 && !c.known {
 		c.time = time.Duration(wall.UnixNano())
 	}
 }

@@ -36,9 +36,9 @@ func TestClock(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			c := &clock{}
-			c.observe(start, 0, 0)
-			c.agree(at(tt.from), at(tt.to), 0)
-			c.lead(0, at(7*day)) // this machine's own clock is wrong
+			c.observeStateTime(start, 0, 0)
+			c.setVoterRange(at(tt.from), at(tt.to), 0)
+			c.startTerm(0, at(7*day)) // this machine's own clock is wrong
 			for i, want := range tt.after {
 				if got := read(c, time.Duration(i+1)*time.Second) - start; got != want {
 					t.Errorf("after %ds: %d ms, want %d", i+1, got, want)
@@ -51,8 +51,8 @@ func TestClock(t *testing.T) {
 // Without the word of most voters only the monotonic clock counts.
 func TestClockWithoutAMajority(t *testing.T) {
 	c := &clock{}
-	c.observe(start, 0, 10*time.Second)
-	c.lead(15*time.Second, at(3_600_000))
+	c.observeStateTime(start, 0, 10*time.Second)
+	c.startTerm(15*time.Second, at(3_600_000))
 	if got := read(c, 20*time.Second) - start; got != 10_000 {
 		t.Errorf("10 s after the state's time the clock shows %d ms more", got)
 	}
@@ -60,13 +60,13 @@ func TestClockWithoutAMajority(t *testing.T) {
 
 func TestClockOfAnEmptyState(t *testing.T) {
 	alone := &clock{}
-	alone.lead(time.Second, at(0))
+	alone.startTerm(time.Second, at(0))
 	if got := read(alone, 2*time.Second) - start; got != 1000 {
 		t.Errorf("a second after this machine's clock: %d ms", got)
 	}
 	agreed := &clock{}
-	agreed.agree(at(0), at(5), time.Second)
-	agreed.lead(2*time.Second, at(9_000_000))
+	agreed.setVoterRange(at(0), at(5), time.Second)
+	agreed.startTerm(2*time.Second, at(9_000_000))
 	if got := read(agreed, 2*time.Second) - start; got != 1000 {
 		t.Errorf("a second after the voters' clocks: %d ms", got)
 	}
@@ -74,18 +74,18 @@ func TestClockOfAnEmptyState(t *testing.T) {
 
 func TestClockNeverGoesBack(t *testing.T) {
 	c := &clock{}
-	c.observe(start, 0, 0)
+	c.observeStateTime(start, 0, 0)
 	var last int64
 	for i, mono := range []time.Duration{0, time.Second, time.Second, 2 * time.Second, 3 * time.Second} {
 		back := at(-int64(i) * 3_600_000)
-		c.agree(back, back, mono)
+		c.setVoterRange(back, back, mono)
 		got := read(c, mono)
 		if got < last {
 			t.Errorf("reading %d is %d ms before the one before it", i, last-got)
 		}
 		last = got
 	}
-	c.observe(last+500, 0, 3*time.Second)
+	c.observeStateTime(last+500, 0, 3*time.Second)
 	if got := read(c, 3*time.Second); got != last+500 {
 		t.Errorf("the state reached %d, the clock shows %d", last+500, got)
 	}
@@ -95,14 +95,14 @@ func TestClockNeverGoesBack(t *testing.T) {
 // time since then has passed.
 func TestClockOfANewLeader(t *testing.T) {
 	c := &clock{}
-	c.observe(start, 0, 10*time.Second)
+	c.observeStateTime(start, 0, 10*time.Second)
 	read(c, 40*time.Second) // somebody asks the follower
-	c.lead(60*time.Second, at(0))
+	c.startTerm(60*time.Second, at(0))
 	if got := read(c, 60*time.Second) - start; got != 50_000 {
 		t.Errorf("50 s after the state's latest time the clock shows %d ms", got)
 	}
-	c.observe(start+1, 0, 60*time.Second)
-	c.lead(61*time.Second, at(0))
+	c.observeStateTime(start+1, 0, 60*time.Second)
+	c.startTerm(61*time.Second, at(0))
 	if got := read(c, 61*time.Second) - start; got != 1001 {
 		t.Errorf("a second after the next time the clock shows %d ms", got)
 	}
@@ -112,8 +112,8 @@ func TestClockOfANewLeader(t *testing.T) {
 // latest does not count twice.
 func TestClockOfAFollower(t *testing.T) {
 	c := &clock{}
-	c.observe(start, 0, 0)
-	c.observe(start+40_000, 0, 40*time.Second)
+	c.observeStateTime(start, 0, 0)
+	c.observeStateTime(start+40_000, 0, 40*time.Second)
 	if got := read(c, 41*time.Second) - start; got != 41_000 {
 		t.Errorf("after 41 s the clock shows %d ms", got)
 	}
@@ -122,17 +122,17 @@ func TestClockOfAFollower(t *testing.T) {
 // The state's time was set back: so is the clock, and commands say that they know.
 func TestClockIsSetBack(t *testing.T) {
 	c := &clock{}
-	c.observe(start+7_200_000, 0, time.Second)
-	c.agree(at(1000), at(2000), time.Second)
-	if ahead, doubt := c.ahead(time.Second); ahead != 7_198*time.Second || doubt != time.Second {
+	c.observeStateTime(start+7_200_000, 0, time.Second)
+	c.setVoterRange(at(1000), at(2000), time.Second)
+	if ahead, doubt := c.aheadOfVoters(time.Second); ahead != 7_198*time.Second || doubt != time.Second {
 		t.Errorf("the time is %v ahead, and the clocks differ by %v", ahead, doubt)
 	}
-	c.observe(start+2000, 1, 2*time.Second)
-	c.lead(3*time.Second, at(0))
+	c.observeStateTime(start+2000, 1, 2*time.Second)
+	c.startTerm(3*time.Second, at(0))
 	if ms, epoch := c.read(3 * time.Second); ms != start+3000 || epoch != 1 {
 		t.Errorf("the clock shows %d ms in epoch %d", ms-start, epoch)
 	}
-	if ahead, _ := c.ahead(3 * time.Second); ahead != 0 {
+	if ahead, _ := c.aheadOfVoters(3 * time.Second); ahead != 0 {
 		t.Errorf("the time is still %v ahead", ahead)
 	}
 }

@@ -12,12 +12,12 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// hashEvery is how much of the cluster's time lies between two hashes of the state. A hash of a
+// hashInterval is how much of the cluster's time lies between two hashes of the state. A hash of a
 // million jobs takes 1.5 s of a core, a quarter of a percent of that time.
-const hashEvery = 10 * time.Minute
+const hashInterval = 10 * time.Minute
 
-// keptHashes is how many hashes a node remembers: the others may take theirs a little later.
-const keptHashes = 3
+// maxKeptHashes is how many hashes a node remembers: the others may take theirs a little later.
+const maxKeptHashes = 3
 
 // Hash sums up the state after a log entry. Nodes of one build with equal states have equal
 // hashes.
@@ -26,12 +26,12 @@ type Hash struct {
 	Sum   fsm.Digest
 }
 
-// hashes takes a hash of the state whenever the cluster's time passes a multiple of a period.
+// hasher takes a hash of the state whenever the cluster's time passes a multiple of a period.
 // That time comes with the commands, so every node takes it after the same entry.
-type hashes struct {
-	every atomic.Int64    // milliseconds
-	next  chan snapshotAt // the newest state to be hashed
-	taken chan struct{}   // signals a new hash
+type hasher struct {
+	interval atomic.Int64    // milliseconds
+	next     chan snapshotAt // the newest state to be hashed
+	taken    chan struct{}   // signals a new hash
 
 	mu     sync.Mutex
 	latest []Hash // newest first
@@ -42,21 +42,21 @@ type snapshotAt struct {
 	state *fsm.State
 }
 
-func newHashes() *hashes {
-	h := &hashes{next: make(chan snapshotAt, 1), taken: make(chan struct{}, 1)}
-	h.every.Store(hashEvery.Milliseconds())
+func newHasher() *hasher {
+	h := &hasher{next: make(chan snapshotAt, 1), taken: make(chan struct{}, 1)}
+	h.interval.Store(hashInterval.Milliseconds())
 	return h
 }
 
-// due reports whether an entry that moved the time, in milliseconds, is followed by a hash.
-func (h *hashes) due(before, after int64) bool {
-	every := h.every.Load()
+// isDue reports whether an entry that moved the time, in milliseconds, is followed by a hash.
+func (h *hasher) isDue(before, after int64) bool {
+	every := h.interval.Load()
 	return before/every != after/every
 }
 
-// offer is called by one goroutine. A state that still waits is dropped: a node that has just
+// queueState is called by one goroutine. A state that still waits is dropped: a node that has just
 // started applies entries faster than it could hash.
-func (h *hashes) offer(index uint64, state *fsm.State) {
+func (h *hasher) queueState(index uint64, state *fsm.State) {
 	select {
 	case <-h.next:
 	default:
@@ -65,7 +65,7 @@ func (h *hashes) offer(index uint64, state *fsm.State) {
 }
 
 // run takes the hashes until ctx ends.
-func (h *hashes) run(ctx context.Context) {
+func (h *hasher) run(ctx context.Context) {
 	for {
 		select {
 		case s := <-h.next:
@@ -73,18 +73,18 @@ func (h *hashes) run(ctx context.Context) {
 			if _, err := s.state.WriteTo(raftnode.Slowly(sum, ctx.Done())); err != nil {
 				return // the node stops
 			}
-			h.add(Hash{s.index, fsm.Digest(sum.Sum(nil))})
+			h.recordHash(Hash{s.index, fsm.Digest(sum.Sum(nil))})
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-func (h *hashes) add(newest Hash) {
+func (h *hasher) recordHash(newest Hash) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.latest = slices.Insert(h.latest, 0, newest)
-	h.latest = h.latest[:min(len(h.latest), keptHashes)]
+	h.latest = h.latest[:min(len(h.latest), maxKeptHashes)]
 	select {
 	case h.taken <- struct{}{}:
 	default:
@@ -93,7 +93,7 @@ func (h *hashes) add(newest Hash) {
 
 // HashEvery changes how much of the cluster's time lies between two hashes. It must be the same on
 // all nodes.
-func (s *Store) HashEvery(d time.Duration) { s.machine.hashes.every.Store(d.Milliseconds()) }
+func (s *Store) HashEvery(d time.Duration) { s.machine.hashes.interval.Store(d.Milliseconds()) }
 
 // Hashed has a value after each new hash.
 func (s *Store) Hashed() <-chan struct{} { return s.machine.hashes.taken }

@@ -63,26 +63,26 @@ type chunk struct {
 
 func newHistory() *history { return &history{base: 1, next: 1} }
 
-// add adds an entry's events. st is the state after the entry.
-func (h *history) add(index uint64, pieces [][]fsm.Event, st *fsm.State) {
+// addEntry adds an entry's events. st is the state after the entry.
+func (h *history) addEntry(index uint64, pieces [][]fsm.Event, st *fsm.State) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	position := uint32(0)
 	for _, events := range pieces {
-		h.append(chunk{index, position, st.Now(), explained(events, st)})
+		h.appendChunk(chunk{index, position, st.Now(), withPauseMessages(events, st)})
 		h.events += len(events)
 		position += uint32(len(events))
 	}
 	h.next = index + 1
-	h.forget()
+	h.trimOldest()
 	if h.waiting != nil && position > 0 {
 		close(h.waiting)
 		h.waiting = nil
 	}
 }
 
-// append reuses the memory of forgotten chunks once they are half of it.
-func (h *history) append(c chunk) {
+// appendChunk reuses the memory of forgotten chunks once they are half of it.
+func (h *history) appendChunk(c chunk) {
 	if len(h.memory) == cap(h.memory) && len(h.chunks) < len(h.memory)/2 {
 		n := copy(h.memory, h.chunks)
 		clear(h.memory[n:])
@@ -93,8 +93,8 @@ func (h *history) append(c chunk) {
 	h.chunks = h.memory[len(h.memory)-n-1:]
 }
 
-// forget removes the oldest events, always all events of an entry.
-func (h *history) forget() {
+// trimOldest removes the oldest events, always all events of an entry.
+func (h *history) trimOldest() {
 	gone := 0
 	for h.events > maxHistory && gone < len(h.chunks) {
 		for index := h.chunks[gone].index; gone < len(h.chunks) && h.chunks[gone].index == index; gone++ {
@@ -106,9 +106,9 @@ func (h *history) forget() {
 	h.chunks = h.chunks[gone:]
 }
 
-// restart empties the history after the state was restored from a snapshot, whose last entry is at
+// resetAt empties the history after the state was restored from a snapshot, whose last entry is at
 // index.
-func (h *history) restart(index uint64) {
+func (h *history) resetAt(index uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.memory, h.chunks, h.events, h.base, h.next = nil, nil, 0, index+1, index+1
@@ -118,8 +118,8 @@ func (h *history) restart(index uint64) {
 	}
 }
 
-// explained adds to changes of pools and workers whether they are paused, which only the state knows.
-func explained(events []fsm.Event, st *fsm.State) []fsm.Event {
+// withPauseMessages adds to changes of pools and workers whether they are paused, which only the state knows.
+func withPauseMessages(events []fsm.Event, st *fsm.State) []fsm.Event {
 	own := events
 	for i := range events {
 		var pause *fsm.Pause
@@ -149,16 +149,16 @@ func explained(events []fsm.Event, st *fsm.State) []fsm.Event {
 	return own
 }
 
-// read returns up to most events from a position on, and the position after them. If there are none
+// readEvents returns up to most events from a position on, and the position after them. If there are none
 // yet, it also returns a channel that is closed as soon as there may be some.
-func (h *history) read(from Position, most int) (found []Past, next Position, wait <-chan struct{}, err error) {
+func (h *history) readEvents(from Position, most int) (found []Past, next Position, wait <-chan struct{}, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if from.Index < h.base {
 		return nil, from, nil, &GoneError{from.Index, h.base}
 	}
 	next = from
-	for _, c := range h.chunks[h.search(from.Index):] {
+	for _, c := range h.chunks[h.findChunk(from.Index):] {
 		if c.index != next.Index {
 			next = Position{Index: c.index}
 		}
@@ -186,8 +186,8 @@ func (h *history) read(from Position, most int) (found []Past, next Position, wa
 	return nil, next, h.waiting, nil
 }
 
-// search returns the first chunk at or after an index.
-func (h *history) search(index uint64) int {
+// findChunk returns the first chunk at or after an index.
+func (h *history) findChunk(index uint64) int {
 	low, high := 0, len(h.chunks)
 	for low < high {
 		if mid := (low + high) / 2; h.chunks[mid].index < index {
@@ -211,5 +211,5 @@ func (s *Store) End() Position {
 // them. If there are none yet, wait is closed as soon as there may be some. The error is
 // a *GoneError if this node no longer has them.
 func (s *Store) Events(from Position, most int) (found []Past, next Position, wait <-chan struct{}, err error) {
-	return s.machine.history.read(from, most)
+	return s.machine.history.readEvents(from, most)
 }

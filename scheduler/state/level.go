@@ -14,20 +14,20 @@ import (
 const gatedLevel = 5
 
 const (
-	levelWait = 3 * time.Second
-	levelLook = 50 * time.Millisecond
+	levelTimeout      = 3 * time.Second
+	levelPollInterval = 50 * time.Millisecond
 )
 
 // AwaitLevel returns once the cluster uses a feature level. The leader raises the level a moment after
 // the last member has started. The error is a *fsm.Refusal if a member runs an older release or is
 // down.
 func (s *Store) AwaitLevel(ctx context.Context, level uint32) error {
-	ctx, cancel := context.WithTimeout(ctx, levelWait)
+	ctx, cancel := context.WithTimeout(ctx, levelTimeout)
 	defer cancel()
-	tick := time.NewTicker(levelLook)
+	tick := time.NewTicker(levelPollInterval)
 	defer tick.Stop()
 	for {
-		r := s.beyond(level)
+		r := s.checkLevel(level)
 		if r == nil {
 			return nil
 		}
@@ -39,15 +39,15 @@ func (s *Store) AwaitLevel(ctx context.Context, level uint32) error {
 	}
 }
 
-// allowed refuses a command that not every member would understand.
-func (s *Store) allowed(c *pb.Command) *fsm.Refusal {
+// checkCommandLevel refuses a command that not every member would understand.
+func (s *Store) checkCommandLevel(c *pb.Command) *fsm.Refusal {
 	if c.MinLevel < gatedLevel {
 		return nil
 	}
-	return s.beyond(c.MinLevel)
+	return s.checkLevel(c.MinLevel)
 }
 
-func (s *Store) beyond(level uint32) *fsm.Refusal {
+func (s *Store) checkLevel(level uint32) *fsm.Refusal {
 	agreed := uint32(0)
 	s.View(func(st *fsm.State) { agreed = st.FeatureLevel() })
 	if agreed >= level {

@@ -25,7 +25,7 @@ type machine struct {
 	unreadable func(error) // see raftnode.Config; may be nil
 
 	history  *history
-	hashes   *hashes
+	hashes   *hasher
 	restored bool // by a command of the current entry
 
 	cloning sync.Mutex // two calls of Clone must not overlap
@@ -35,39 +35,39 @@ type machine struct {
 var _ raftnode.Machine = (*machine)(nil)
 
 func emptyMachine(log hclog.Logger, clock *clock, mono func() time.Duration, subs *subscriptions) *machine {
-	return &machine{log: log.Named("state"), clock: clock, mono: mono, subs: subs, history: newHistory(), hashes: newHashes(), state: fsm.New()}
+	return &machine{log: log.Named("state"), clock: clock, mono: mono, subs: subs, history: newHistory(), hashes: newHasher(), state: fsm.New()}
 }
 
 // Apply returns a *fsm.Result for each command.
 func (m *machine) Apply(index uint64, commands [][]byte) []any {
 	results := make([]fsm.Result, len(commands))
 	boxed := make([]any, len(commands))
-	defer m.stopOn(index)
+	defer m.annotatePanic(index)
 	before := m.state.Now()
 	m.state.Begin()
 	for i, data := range commands {
-		results[i] = m.apply(data)
+		results[i] = m.applyCommand(data)
 		boxed[i] = &results[i]
 	}
-	m.clock.observe(m.state.Now(), m.state.TimeEpoch(), m.mono())
+	m.clock.observeStateTime(m.state.Now(), m.state.TimeEpoch(), m.mono())
 	events := m.state.Events()
 	if m.restored { // there are no events for most changes
 		m.restored = false
-		m.subs.lose()
+		m.subs.markAllLost()
 		m.log.Info("the state was restored from a snapshot file", "index", index)
 	} else {
-		m.subs.publish(events)
+		m.subs.publishEvents(events)
 	}
-	m.history.add(index, events, m.state)
-	if m.hashes.due(before, m.state.Now()) {
-		m.hashes.offer(index, m.clone())
+	m.history.addEntry(index, events, m.state)
+	if m.hashes.isDue(before, m.state.Now()) {
+		m.hashes.queueState(index, m.cloneState())
 	}
 	return boxed
 }
 
-// stopOn reports why this node cannot apply a command, and stops it. If the node skipped the command,
+// annotatePanic reports why this node cannot apply a command, and stops it. If the node skipped the command,
 // its state would differ from the others' for ever.
-func (m *machine) stopOn(index uint64) {
+func (m *machine) annotatePanic(index uint64) {
 	r := recover()
 	if r == nil {
 		return
@@ -82,7 +82,7 @@ func (m *machine) stopOn(index uint64) {
 	panic(fmt.Sprintf("entry %d of the log: %v", index, r))
 }
 
-func (m *machine) apply(data []byte) fsm.Result {
+func (m *machine) applyCommand(data []byte) fsm.Result {
 	c := new(pb.Command)
 	if err := proto.Unmarshal(data, c); err != nil {
 		panic(fmt.Sprintf("the command is not readable (%v): upgrade this node", err))
@@ -94,17 +94,17 @@ func (m *machine) apply(data []byte) fsm.Result {
 	return r
 }
 
-// clone returns a copy of the state that can be read without a lock. It must be called within a View.
-func (m *machine) clone() *fsm.State {
+// cloneState returns a copy of the state that can be read without a lock. It must be called within a View.
+func (m *machine) cloneState() *fsm.State {
 	m.cloning.Lock()
 	defer m.cloning.Unlock()
 	return m.state.Clone()
 }
 
-func (m *machine) Snapshot() raftnode.Snapshot { return snapshot{m.clone()} }
+func (m *machine) Snapshot() raftnode.Snapshot { return snapshot{m.cloneState()} }
 
 // RestoredAt is called after Restore with the index of the last entry in the restored state.
-func (m *machine) RestoredAt(index uint64) { m.history.restart(index) }
+func (m *machine) RestoredAt(index uint64) { m.history.resetAt(index) }
 
 func (m *machine) Restore(r io.Reader) error {
 	next := fsm.New()
@@ -112,8 +112,8 @@ func (m *machine) Restore(r io.Reader) error {
 		return err
 	}
 	m.state = next
-	m.clock.observe(next.Now(), next.TimeEpoch(), m.mono())
-	m.subs.lose()
+	m.clock.observeStateTime(next.Now(), next.TimeEpoch(), m.mono())
+	m.subs.markAllLost()
 	return nil
 }
 

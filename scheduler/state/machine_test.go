@@ -58,7 +58,7 @@ func TestUnknownCommandsStopTheNode(t *testing.T) {
 }
 
 // A node that is too old stays down. One with a bug must crash, so that it is started again.
-func TestBugIsNoReasonToUpgrade(t *testing.T) {
+func TestPanicFromBugDoesNotAskForUpgrade(t *testing.T) {
 	m := newMachine(hclog.NewNullLogger())
 	m.unreadable = func(err error) { t.Errorf("the node was told %v", err) }
 	defer func() {
@@ -66,6 +66,6 @@ func TestBugIsNoReasonToUpgrade(t *testing.T) {
 			t.Error("the node goes on")
 		}
 	}()
-	defer m.stopOn(7)
+	defer m.annotatePanic(7)
 	panic("fsm: hash: a record cannot be encoded")
 }

@@ -16,11 +16,11 @@ import (
 
 // Store is the state on one node. Open, then Run.
 type Store struct {
-	node    *raftnode.Node
-	machine *machine
-	clock   clock
-	begun   time.Time // origin of the monotonic readings
-	subs    subscriptions
+	node     *raftnode.Node
+	machine  *machine
+	clock    clock
+	openedAt time.Time // origin of the monotonic readings
+	subs     subscriptions
 
 	mu   sync.Mutex
 	term context.Context // nil: not leading
@@ -31,8 +31,8 @@ func Open(cfg raftnode.Config) (*Store, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
 	}
-	s := &Store{begun: time.Now()}
-	s.machine = emptyMachine(cfg.Logger, &s.clock, s.mono, &s.subs)
+	s := &Store{openedAt: time.Now()}
+	s.machine = emptyMachine(cfg.Logger, &s.clock, s.monotonicTime, &s.subs)
 	s.machine.unreadable = cfg.Unreadable
 	node, err := raftnode.Open(cfg, s.machine)
 	if err != nil {
@@ -55,9 +55,9 @@ func (s *Store) Run(ctx context.Context, prepare func(term context.Context), lea
 		if prepare != nil {
 			prepare(term)
 		}
-		s.clock.lead(s.mono(), time.Now())
-		s.enter(term)
-		defer s.leave()
+		s.clock.startTerm(s.monotonicTime(), time.Now())
+		s.setTerm(term)
+		defer s.clearTerm()
 		return lead(term)
 	})
 }
@@ -65,13 +65,13 @@ func (s *Store) Run(ctx context.Context, prepare func(term context.Context), lea
 // Node returns the Raft member that replicates the state.
 func (s *Store) Node() *raftnode.Node { return s.node }
 
-func (s *Store) enter(term context.Context) {
+func (s *Store) setTerm(term context.Context) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.term = term
 }
 
-func (s *Store) leave() {
+func (s *Store) clearTerm() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.term = nil
@@ -87,26 +87,28 @@ func (s *Store) Leading() (term context.Context, ok bool) {
 // Now returns the cluster's time in milliseconds since the Unix epoch. On the leader this is the time
 // of the next command, on other nodes an estimate.
 func (s *Store) Now() int64 {
-	ms, _ := s.clock.read(s.mono())
+	ms, _ := s.clock.read(s.monotonicTime())
 	return ms
 }
 
 // Ahead returns how far the cluster's time is ahead of most voters' clocks, and how much these clocks
 // differ.
-func (s *Store) Ahead() (ahead, doubt time.Duration) { return s.clock.ahead(s.mono()) }
+func (s *Store) Ahead() (ahead, spread time.Duration) {
+	return s.clock.aheadOfVoters(s.monotonicTime())
+}
 
 // Agree sets the range, from to to, that the wall clocks of most voters showed at a moment
 // of this machine's clock. The cluster's time follows them.
-func (s *Store) Agree(at, from, to time.Time) { s.clock.agree(from, to, at.Sub(s.begun)) }
+func (s *Store) Agree(at, from, to time.Time) { s.clock.setVoterRange(from, to, at.Sub(s.openedAt)) }
 
-func (s *Store) mono() time.Duration { return time.Since(s.begun) }
+func (s *Store) monotonicTime() time.Duration { return time.Since(s.openedAt) }
 
 // Propose sets a command's time, commits and applies it, and returns its result. If the command is
 // refused, the error is a *fsm.Refusal. Other errors come from the node: after all but
 // ErrUnknownOutcome, nothing has happened. Propose refuses a command that some member of the cluster
 // would not understand; see AwaitLevel.
 func (s *Store) Propose(ctx context.Context, c *pb.Command) (fsm.Result, error) {
-	data, err := s.stamp(c)
+	data, err := s.stampAndMarshal(c)
 	if err != nil {
 		return fsm.Result{}, err
 	}
@@ -116,7 +118,7 @@ func (s *Store) Propose(ctx context.Context, c *pb.Command) (fsm.Result, error) 
 // ProposeAsync is Propose without waiting. It calls done once, from the goroutine that commits or from
 // the caller's. done must return quickly.
 func (s *Store) ProposeAsync(c *pb.Command, done func(fsm.Result, error)) {
-	data, err := s.stamp(c)
+	data, err := s.stampAndMarshal(c)
 	if err != nil {
 		done(fsm.Result{}, err)
 		return
@@ -124,11 +126,11 @@ func (s *Store) ProposeAsync(c *pb.Command, done func(fsm.Result, error)) {
 	s.node.ProposeAsync(data, func(result any, err error) { done(resultOf(result, err)) })
 }
 
-func (s *Store) stamp(c *pb.Command) ([]byte, error) {
-	if r := s.allowed(c); r != nil {
+func (s *Store) stampAndMarshal(c *pb.Command) ([]byte, error) {
+	if r := s.checkCommandLevel(c); r != nil {
 		return nil, r
 	}
-	c.IssuedAtMs, c.TimeEpoch = s.clock.read(s.mono())
+	c.IssuedAtMs, c.TimeEpoch = s.clock.read(s.monotonicTime())
 	data, err := proto.Marshal(c)
 	if err != nil {
 		return nil, &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("the command cannot be stored: %v", err)}
@@ -167,7 +169,7 @@ func (s *Store) Read(ctx context.Context, f func(*fsm.State)) error {
 func (s *Store) Copy(together func()) *fsm.State {
 	var c *fsm.State
 	s.View(func(*fsm.State) {
-		c = s.machine.clone()
+		c = s.machine.cloneState()
 		if together != nil {
 			together()
 		}

@@ -84,31 +84,31 @@ func (s *Subscription) Close() {
 	s.all.list = slices.DeleteFunc(s.all.list, func(o *Subscription) bool { return o == s })
 }
 
-// publish gives events to all subscribers. It never waits.
-func (all *subscriptions) publish(pieces [][]fsm.Event) {
+// publishEvents gives events to all subscribers. It never waits.
+func (all *subscriptions) publishEvents(pieces [][]fsm.Event) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	for _, s := range all.list {
 		for _, events := range pieces {
-			s.add(events)
+			s.queueEvents(events)
 		}
 		if s.count > 0 || s.lost {
-			s.poke()
+			s.wakeSubscriber()
 		}
 	}
 }
 
-// lose tells all subscribers that they have missed events.
-func (all *subscriptions) lose() {
+// markAllLost tells all subscribers that they have missed events.
+func (all *subscriptions) markAllLost() {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	for _, s := range all.list {
 		s.pending, s.count, s.lost = nil, 0, true
-		s.poke()
+		s.wakeSubscriber()
 	}
 }
 
-func (s *Subscription) add(events []fsm.Event) {
+func (s *Subscription) queueEvents(events []fsm.Event) {
 	if s.lost {
 		return // until Take
 	}
@@ -127,7 +127,7 @@ func (s *Subscription) add(events []fsm.Event) {
 	}
 }
 
-func (s *Subscription) poke() {
+func (s *Subscription) wakeSubscriber() {
 	select {
 	case s.wake <- struct{}{}:
 	default:

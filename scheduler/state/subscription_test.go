@@ -7,7 +7,7 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-func happened(kind fsm.EventKind, jobs ...fsm.JobID) [][]fsm.Event {
+func eventsOf(kind fsm.EventKind, jobs ...fsm.JobID) [][]fsm.Event {
 	var all [][]fsm.Event
 	for _, id := range jobs {
 		all = append(all, []fsm.Event{{Kind: kind, Job: id}})
@@ -26,8 +26,8 @@ func jobsOf(events []fsm.Event) []fsm.JobID {
 func TestSubscription(t *testing.T) {
 	s := &Store{}
 	all, queued := s.Subscribe("all"), s.Subscribe("queued", fsm.JobQueued)
-	s.subs.publish(happened(fsm.JobQueued, 1, 2))
-	s.subs.publish(happened(fsm.JobSettled, 1))
+	s.subs.publishEvents(eventsOf(fsm.JobQueued, 1, 2))
+	s.subs.publishEvents(eventsOf(fsm.JobSettled, 1))
 	<-all.Ready()
 	events, lost := all.Take(nil)
 	if got := jobsOf(events); lost || !slices.Equal(got, []fsm.JobID{1, 2, 1}) {
@@ -42,13 +42,13 @@ func TestSubscription(t *testing.T) {
 	}
 
 	all.Close()
-	s.subs.publish(happened(fsm.JobQueued, 3))
+	s.subs.publishEvents(eventsOf(fsm.JobQueued, 3))
 	if events, _ := all.Take(nil); len(events) != 0 {
 		t.Errorf("a closed subscription got %v", events)
 	}
-	s.subs.publish(happened(fsm.JobQueued, 4))
+	s.subs.publishEvents(eventsOf(fsm.JobQueued, 4))
 	queued.Reset()
-	s.subs.publish(happened(fsm.JobQueued, 5))
+	s.subs.publishEvents(eventsOf(fsm.JobQueued, 5))
 	if events, _ := queued.Take(nil); !slices.Equal(jobsOf(events), []fsm.JobID{5}) {
 		t.Errorf("after a reset: %v", events)
 	}
@@ -58,19 +58,19 @@ func TestSubscription(t *testing.T) {
 func TestSubscriptionOverflow(t *testing.T) {
 	s := &Store{}
 	sub := s.Subscribe("slow")
-	block := happened(fsm.JobQueued, make([]fsm.JobID, 1<<12)...)
+	block := eventsOf(fsm.JobQueued, make([]fsm.JobID, 1<<12)...)
 	for range maxPending/len(block) + 1 {
-		s.subs.publish(block)
+		s.subs.publishEvents(block)
 	}
 	<-sub.Ready()
 	if events, lost := sub.Take(nil); !lost || len(events) != 0 {
 		t.Errorf("%d events, lost %v", len(events), lost)
 	}
-	s.subs.publish(happened(fsm.JobQueued, 7))
+	s.subs.publishEvents(eventsOf(fsm.JobQueued, 7))
 	if events, lost := sub.Take(nil); lost || !slices.Equal(jobsOf(events), []fsm.JobID{7}) {
 		t.Errorf("afterwards: %v, lost %v", jobsOf(events), lost)
 	}
-	s.subs.lose()
+	s.subs.markAllLost()
 	<-sub.Ready()
 	if _, lost := sub.Take(nil); !lost {
 		t.Error("a replaced state was not told")

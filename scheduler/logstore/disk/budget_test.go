@@ -19,7 +19,7 @@ func budgetOptions(dir string) Options {
 	return Options{Dir: dir, SegmentBytes: minSegmentBytes, BudgetBytes: 20 * minSegmentBytes}
 }
 
-func TestOldestSealedLogsExpire(t *testing.T) {
+func TestBudgetExpiresOldestCompleteLogs(t *testing.T) {
 	o := budgetOptions(t.TempDir())
 	var told []logstore.Key
 	o.OnExpire = func(keys []logstore.Key) { told = append(told, keys...) }
@@ -117,7 +117,7 @@ func TestExpiredLogsCanBeDroppedAndCopiedAgain(t *testing.T) {
 	closeStore(t, s)
 }
 
-func TestUnsealedLogsNeverExpire(t *testing.T) {
+func TestBudgetKeepsIncompleteLogs(t *testing.T) {
 	s := openStore(t, budgetOptions(t.TempDir()))
 	defer closeStore(t, s)
 	for job := range uint64(40) {
@@ -203,15 +203,15 @@ func TestDroppedLogsNeverComeBack(t *testing.T) {
 			default:
 				closeStore(t, s)
 				s = openStore(t, o)
-				sameLogs(t, s, logs, seed)
+				checkSameLogs(t, s, logs, seed)
 			}
 		}
-		sameLogs(t, s, logs, seed)
+		checkSameLogs(t, s, logs, seed)
 		closeStore(t, s)
 	}
 }
 
-func sameLogs(t *testing.T, s *Store, logs map[logstore.Key][]byte, seed uint64) {
+func checkSameLogs(t *testing.T, s *Store, logs map[logstore.Key][]byte, seed uint64) {
 	t.Helper()
 	for k := range s.Keys() {
 		if logs[k] == nil {
@@ -276,7 +276,7 @@ func TestSidecarEqualsScan(t *testing.T) {
 	logstoretest.Sync(t, s)
 	tidy(t, s)
 	for _, g := range s.closedSegments() {
-		res, err := scan(g, g.size)
+		res, err := scanSegment(g, g.size)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,46 +10,46 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// move is a record that was copied forward.
-type move struct {
+// movedRecord is a record that was copied forward.
+type movedRecord struct {
 	record
 	from, to place
 }
 
-// reclaim removes segments that nothing needs. It copies the live records out of segments that
+// reclaimSpace removes segments that nothing needs. It copies the live records out of segments that
 // are mostly dead, or a tenth dead while the budget is exceeded.
-func (s *Store) reclaim(ctx context.Context) error {
+func (s *Store) reclaimSpace(ctx context.Context) error {
 	if err := s.Sync(ctx); err != nil { // their death must be durable first
 		return err
 	}
-	if err := s.removeEmpty(); err != nil {
+	if err := s.removeEmptySegments(); err != nil {
 		return err
 	}
-	for _, g := range s.mostlyDead() {
+	for _, g := range s.compactionCandidates() {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		if g.gone.Load() {
 			continue
 		}
-		if err := s.compact(ctx, g); err != nil {
+		if err := s.compactSegment(ctx, g); err != nil {
 			return fmt.Errorf("compact segment %s: %w", g.path, err)
 		}
-		if err := s.removeEmpty(); err != nil {
+		if err := s.removeEmptySegments(); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// mostlyDead returns the closed segments that are worth copying, those with the most dead bytes
+// compactionCandidates returns the closed segments that are worth copying, those with the most dead bytes
 // first.
-func (s *Store) mostlyDead() []*segment {
+func (s *Store) compactionCandidates() []*segment {
 	u := s.Usage()
 	segs := s.closedSegments()
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	dead := func(g *segment) int64 { return g.size - g.live - int64(len(g.tombs))*headerSize }
+	dead := func(g *segment) int64 { return g.size - g.live - int64(len(g.tombstones))*headerSize }
 	slices.SortStableFunc(segs, func(a, b *segment) int { return cmp.Compare(dead(b), dead(a)) })
 	excess := u.DiskBytes - u.BudgetBytes
 	return slices.DeleteFunc(segs, func(g *segment) bool {
@@ -61,28 +61,28 @@ func (s *Store) mostlyDead() []*segment {
 	})
 }
 
-// removeEmpty deletes segments without live records. Each deletion may make drops in other
+// removeEmptySegments deletes segments without live records. Each deletion may make drops in other
 // segments unnecessary.
-func (s *Store) removeEmpty() error {
+func (s *Store) removeEmptySegments() error {
 	for again := true; again; {
 		again = false
 		for _, g := range s.closedSegments() {
-			if !s.empty(g) {
+			if !s.canRemoveSegment(g) {
 				continue
 			}
-			if err := g.remove(); err != nil {
+			if err := g.removeFiles(); err != nil {
 				return err
 			}
-			s.discard(g)
+			s.discardSegment(g)
 			again = true
 		}
 	}
 	return nil
 }
 
-// empty reports whether a closed, durable segment can be deleted. It forgets drops that are no
+// canRemoveSegment reports whether a closed, durable segment can be deleted. It forgets drops that are no
 // longer needed.
-func (s *Store) empty(g *segment) bool {
+func (s *Store) canRemoveSegment(g *segment) bool {
 	s.writer.mu.Lock()
 	defer s.writer.mu.Unlock()
 	s.mu.Lock()
@@ -90,30 +90,30 @@ func (s *Store) empty(g *segment) bool {
 	if s.ix.segs[g.id] != g || g.live > 0 || g.durable < g.size {
 		return false
 	}
-	s.ix.pruneTombs(g)
-	return len(g.tombs) == 0
+	s.ix.pruneTombstones(g)
+	return len(g.tombstones) == 0
 }
 
-func (s *Store) discard(g *segment) {
+func (s *Store) discardSegment(g *segment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ix.segs[g.id] == g {
 		delete(s.ix.segs, g.id)
 		delete(s.ix.stale, g.id)
 	}
-	g.retire()
+	g.closeWhenUnused()
 }
 
-// compact copies a segment's live records to the active one, and removes the original once the
+// compactSegment copies a segment's live records to the active one, and removes the original once the
 // copies are durable.
-func (s *Store) compact(ctx context.Context, g *segment) error {
-	records, err := s.list(g)
+func (s *Store) compactSegment(ctx context.Context, g *segment) error {
+	records, err := s.listRecords(g)
 	if err != nil {
 		return err
 	}
 	s.beginCopying(g)
 	moves, err := s.copyRecords(ctx, g, records)
-	tombs, e := s.copyTombs(g)
+	tombs, e := s.copyTombstones(g)
 	if err = errors.Join(err, e); err == nil {
 		err = s.Sync(ctx)
 	}
@@ -127,9 +127,9 @@ func (s *Store) compact(ctx context.Context, g *segment) error {
 		return err
 	}
 	for _, m := range moves {
-		s.ix.moved(m)
+		s.ix.applyMove(m)
 	}
-	s.ix.movedTombs(g, tombs)
+	s.ix.moveTombstones(g, tombs)
 	return nil
 }
 
@@ -142,17 +142,17 @@ func (s *Store) beginCopying(g *segment) {
 	s.ix.stale[g.id] = struct{}{}
 }
 
-func (s *Store) list(g *segment) ([]found, error) {
+func (s *Store) listRecords(g *segment) ([]scannedRecord, error) {
 	_, records, _, err := readSidecar(sidecarPath(g.path), g.size)
 	if !errors.Is(err, errNoSidecar) {
 		return records, err
 	}
-	res, err := scan(g, g.size)
+	res, err := scanSegment(g, g.size)
 	return res.records, err
 }
 
-func (s *Store) copyRecords(ctx context.Context, g *segment, records []found) ([]move, error) {
-	var moves []move
+func (s *Store) copyRecords(ctx context.Context, g *segment, records []scannedRecord) ([]movedRecord, error) {
+	var moves []movedRecord
 	for _, r := range records {
 		if ctx.Err() != nil {
 			return moves, ctx.Err()
@@ -163,7 +163,7 @@ func (s *Store) copyRecords(ctx context.Context, g *segment, records []found) ([
 		}
 		if ok {
 			moves = append(moves, m)
-			s.metrics.copiedBytes(m.size())
+			s.metrics.countCopied(m.size())
 		}
 	}
 	return moves, nil
@@ -171,38 +171,38 @@ func (s *Store) copyRecords(ctx context.Context, g *segment, records []found) ([
 
 // copyForward writes a live record again. It holds the log's shard throughout, so that a drop
 // comes entirely before or after.
-func (s *Store) copyForward(g *segment, r found) (m move, ok bool, err error) {
-	sh := s.shard(r.key)
+func (s *Store) copyForward(g *segment, r scannedRecord) (m movedRecord, ok bool, err error) {
+	sh := s.shardFor(r.key)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	m = move{record: r.record, from: place{g.id, r.pos}}
-	if !s.holds(m) {
+	m = movedRecord{record: r.record, from: place{g.id, r.pos}}
+	if !s.isLiveRecord(m) {
 		return m, false, nil
 	}
-	data, err := s.read(located{r.record, g, r.pos})
+	data, err := s.readRecord(locatedRecord{r.record, g, r.pos})
 	if errors.Is(err, logstore.ErrDamaged) {
 		return m, false, nil // the log is now marked; the segment stays until the log is dropped
 	}
 	if err != nil {
 		return m, false, err
 	}
-	m.to, err = s.writer.write(frame{r.record, data})
+	m.to, err = s.writer.writeFrames(frame{r.record, data})
 	return m, err == nil, err
 }
 
-func (s *Store) holds(m move) bool {
+func (s *Store) isLiveRecord(m movedRecord) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.ix.holds(m)
+	return s.ix.isLiveRecord(m)
 }
 
-// copyTombs writes the drops that are still needed again.
-func (s *Store) copyTombs(g *segment) ([]move, error) {
-	var moves []move
-	for _, t := range s.neededTombs(g) {
-		m := move{record: record{kind: kindDrop, key: t.key, gen: t.gen}, from: place{g.id, t.pos}}
+// copyTombstones writes the drops that are still needed again.
+func (s *Store) copyTombstones(g *segment) ([]movedRecord, error) {
+	var moves []movedRecord
+	for _, t := range s.neededTombstones(g) {
+		m := movedRecord{record: record{kind: kindDrop, key: t.key, gen: t.gen}, from: place{g.id, t.pos}}
 		var err error
-		if m.to, err = s.writer.write(frame{record: m.record}); err != nil {
+		if m.to, err = s.writer.writeFrames(frame{record: m.record}); err != nil {
 			return moves, err
 		}
 		moves = append(moves, m)
@@ -210,9 +210,9 @@ func (s *Store) copyTombs(g *segment) ([]move, error) {
 	return moves, nil
 }
 
-func (s *Store) neededTombs(g *segment) []tomb {
+func (s *Store) neededTombstones(g *segment) []tombstone {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ix.pruneTombs(g)
-	return slices.Clone(g.tombs)
+	s.ix.pruneTombstones(g)
+	return slices.Clone(g.tombstones)
 }

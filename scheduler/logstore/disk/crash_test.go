@@ -21,7 +21,7 @@ import (
 // image is the content of a directory.
 type image map[string][]byte
 
-func take(t testing.TB, dir string) image {
+func readImage(t testing.TB, dir string) image {
 	t.Helper()
 	names, err := os.ReadDir(dir)
 	if err != nil {
@@ -50,7 +50,7 @@ func (img image) restore(t testing.TB) Options {
 	return testOptions(dir)
 }
 
-func (img image) last() string {
+func (img image) lastSegment() string {
 	var segs []string
 	for name := range img {
 		if strings.HasSuffix(name, segmentSuffix) {
@@ -75,13 +75,13 @@ func TestTornTailAtEveryByte(t *testing.T) {
 	text := logstoretest.Text(open, 400)
 	appendAll(t, s, open, text[:150])
 	logstoretest.Sync(t, s)
-	before := take(t, o.Dir)
+	before := readImage(t, o.Dir)
 	appendAll(t, s, open, text)
 	logstoretest.Put(t, s, logstoretest.Key(7), text[:80])
-	after := take(t, o.Dir)
+	after := readImage(t, o.Dir)
 	closeStore(t, s)
 
-	name := after.last()
+	name := after.lastSegment()
 	for size := len(before[name]); size <= len(after[name]); size++ {
 		for what, tail := range map[string][]byte{
 			"cut":     nil,
@@ -93,12 +93,12 @@ func TestTornTailAtEveryByte(t *testing.T) {
 			}
 			img := maps.Clone(after)
 			img[name] = slices.Concat(after[name][:size], tail)
-			tornTail(t, fmt.Sprintf("%s at %d", what, size), img.restore(t), synced, open, text)
+			checkTornTail(t, fmt.Sprintf("%s at %d", what, size), img.restore(t), synced, open, text)
 		}
 	}
 }
 
-func tornTail(t *testing.T, what string, o Options, synced map[logstore.Key][]byte, open logstore.Key, text []byte) {
+func checkTornTail(t *testing.T, what string, o Options, synced map[logstore.Key][]byte, open logstore.Key, text []byte) {
 	t.Helper()
 	for range 2 { // what the first opening cut off must not come back
 		s := openStore(t, o)
@@ -125,7 +125,7 @@ func tornTail(t *testing.T, what string, o Options, synced map[logstore.Key][]by
 // nothing of what was not.
 func (d *faults) image(t testing.TB, dir string) image {
 	t.Helper()
-	img := take(t, dir)
+	img := readImage(t, dir)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for name := range img {
@@ -171,7 +171,7 @@ func TestCopyAtRandomPoints(t *testing.T) {
 			}
 			if step%20 == 0 {
 				what := fmt.Sprintf("seed %d, step %d", seed, step)
-				checkCopy(t, "killed, "+what, take(t, o.Dir).restore(t), durable, touched)
+				checkCopy(t, "killed, "+what, readImage(t, o.Dir).restore(t), durable, touched)
 				checkCopy(t, "power lost, "+what, disk.image(t, o.Dir).restore(t), durable, touched)
 			}
 		}

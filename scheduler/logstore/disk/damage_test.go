@@ -35,14 +35,14 @@ func damagedStore(t *testing.T, sidecars, sealed bool) (s *Store, text []byte, l
 		tidy(t, s)
 	}
 	closeStore(t, s)
-	flip(t, segmentPath(o.Dir, 1), text[2100:2132])
+	flipBit(t, segmentPath(o.Dir, 1), text[2100:2132])
 	log = &strings.Builder{}
 	o.Logger = hclog.New(&hclog.LoggerOptions{Output: log})
 	return openStore(t, o), text, log
 }
 
-// flip changes a bit of what is found in a file.
-func flip(t *testing.T, path string, what []byte) {
+// flipBit changes a bit of what is found in a file.
+func flipBit(t *testing.T, path string, what []byte) {
 	t.Helper()
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -107,7 +107,7 @@ func repairByCopy(t *testing.T, s *Store, k logstore.Key, text []byte) {
 }
 
 // An unsealed log is taken back to before the damage: its worker has the rest.
-func TestDamagedOpenLogGoesOn(t *testing.T) {
+func TestDamagedIncompleteLogResumes(t *testing.T) {
 	s, text, log := damagedStore(t, false, false)
 	k := logstoretest.Key(2)
 	info, _ := s.Stat(k)
@@ -142,13 +142,13 @@ func TestForgedRecordsInALog(t *testing.T) {
 	at := int(s.writer.active.size) + headerSize // where the text will be
 	for range 40 {
 		h := make([]byte, headerSize)
-		record{kind: kindDrop, key: logstoretest.Key(1), gen: 1 << 40}.encode(h, &salt{}, uint32(at+len(text)))
+		record{kind: kindDrop, key: logstoretest.Key(1), gen: 1 << 40}.encodeHeader(h, &salt{}, uint32(at+len(text)))
 		text = append(text, h...)
 	}
 	logstoretest.Put(t, s, logstoretest.Key(2), text)
 	logstoretest.Put(t, s, logstoretest.Key(3), []byte("the third"))
 	closeStore(t, s)
-	flip(t, segmentPath(o.Dir, 1), []byte("innocent beginning"))
+	flipBit(t, segmentPath(o.Dir, 1), []byte("innocent beginning"))
 	s = openStore(t, o)
 	defer closeStore(t, s)
 	logstoretest.Want(t, s, logstoretest.Key(1), []byte("the victim's log"))
@@ -167,7 +167,7 @@ func TestDamagedFilesOfEveryKind(t *testing.T) {
 	logstoretest.Sync(t, s)
 	tidy(t, s)
 	closeStore(t, s)
-	good := take(t, o.Dir)
+	good := readImage(t, o.Dir)
 	first, index := filepath.Base(segmentPath("", 1)), filepath.Base(sidecarPath(segmentPath("", 1)))
 	for name, change := range map[string]func(image){
 		"index changed":                   func(i image) { i[index][50] ^= 1 },
@@ -207,7 +207,7 @@ func TestDamagedSegmentRevivesNothing(t *testing.T) {
 	logstoretest.Sync(t, s)
 	tidy(t, s)
 	closeStore(t, s)
-	flip(t, segmentPath(o.Dir, 1), text(0))
+	flipBit(t, segmentPath(o.Dir, 1), text(0))
 	s = openStore(t, o)
 	drop := func(from, to uint64) {
 		t.Helper()
@@ -293,7 +293,7 @@ func TestOpenRefuses(t *testing.T) {
 	}
 }
 
-func TestModes(t *testing.T) {
+func TestFileModes(t *testing.T) {
 	o := testOptions(filepath.Join(t.TempDir(), "logs"))
 	s := openStore(t, o)
 	logstoretest.Put(t, s, logstoretest.Key(1), logstoretest.Text(logstoretest.Key(1), 10_000))

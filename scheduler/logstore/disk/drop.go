@@ -8,46 +8,46 @@ import (
 
 // Drop implements [logstore.Store].
 func (s *Store) Drop(keys ...logstore.Key) error {
-	if err := s.ready(); err != nil {
+	if err := s.repairIfFailed(); err != nil {
 		return fmt.Errorf("drop logs: %w", err)
 	}
-	defer wake(s.work)
+	defer trySignal(s.work)
 	for _, k := range keys {
-		if err := s.drop(k); err != nil {
+		if err := s.dropLog(k); err != nil {
 			return fmt.Errorf("drop log %v: %w", k, err)
 		}
-		s.watchers.wake(k)
+		s.watchers.wakeKey(k)
 	}
 	return nil
 }
 
-func (s *Store) drop(k logstore.Key) error {
-	sh := s.shard(k)
+func (s *Store) dropLog(k logstore.Key) error {
+	sh := s.shardFor(k)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	gen, ok := s.lastGeneration(k)
 	if !ok {
 		return nil
 	}
-	at, err := s.writer.write(frame{record: record{kind: kindDrop, key: k, gen: gen}})
+	at, err := s.writer.writeFrames(frame{record: record{kind: kindDrop, key: k, gen: gen}})
 	if err != nil {
 		return err
 	}
-	delete(sh.running, k)
+	delete(sh.digests, k)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	t := tomb{key: k, gen: gen, pos: at.pos}
+	t := tombstone{key: k, gen: gen, pos: at.pos}
 	if e := s.ix.logs[k]; e != nil {
-		t.lo, t.hi = s.ix.forget(k, e)
+		t.lo, t.hi = s.ix.removeLog(k, e)
 	}
 	if x, ok := s.ix.expired[k]; ok {
-		s.ix.need(x.at, -headerSize)
-		t.lo, t.hi = widen(t.lo, t.hi, x.lo)
-		t.lo, t.hi = widen(t.lo, t.hi, x.hi)
-		t.lo, t.hi = widen(t.lo, t.hi, x.at.seg)
+		s.ix.adjustLiveBytes(x.at, -headerSize)
+		t.lo, t.hi = widenRange(t.lo, t.hi, x.lo)
+		t.lo, t.hi = widenRange(t.lo, t.hi, x.hi)
+		t.lo, t.hi = widenRange(t.lo, t.hi, x.at.seg)
 		delete(s.ix.expired, k)
 	}
-	s.ix.bury(t, at.seg, s.copying)
+	s.ix.addTombstone(t, at.seg, s.copying)
 	return nil
 }
 

@@ -22,7 +22,7 @@ func TestFullDiskLosesNothingAndWorksAgain(t *testing.T) {
 	o.open = disk.open
 	s := openStore(t, o)
 	text := logstoretest.Text(logstoretest.Key(1), 10_000)
-	fill(t, s, disk, text)
+	fillDisk(t, s, disk, text)
 	if _, err := s.Append(logstoretest.Key(2), 0, text); !errors.Is(err, logstore.ErrFull) || !errors.Is(err, unix.ENOSPC) {
 		t.Errorf("append to a full disk: %v", err)
 	}
@@ -45,8 +45,8 @@ func TestFullDiskLosesNothingAndWorksAgain(t *testing.T) {
 	closeStore(t, s)
 }
 
-// fill appends text in small parts until the disk is full, at some odd byte.
-func fill(t *testing.T, s *Store, disk *faults, text []byte) {
+// fillDisk appends text in small parts until the disk is full, at some odd byte.
+func fillDisk(t *testing.T, s *Store, disk *faults, text []byte) {
 	t.Helper()
 	disk.set(func(d *faults) { d.room = 5003 })
 	for end := int64(0); ; {
@@ -104,11 +104,11 @@ func TestFullFileSystem(t *testing.T) {
 
 func TestFailedSyncGoesBackToWhatIsDurable(t *testing.T) {
 	for name, tail := range map[string]int{"in one segment": 500, "over several segments": 20_000} {
-		t.Run(name, func(t *testing.T) { failedSync(t, tail) })
+		t.Run(name, func(t *testing.T) { checkFailedSync(t, tail) })
 	}
 }
 
-func failedSync(t *testing.T, tail int) {
+func checkFailedSync(t *testing.T, tail int) {
 	disk, o := noFaults(), testOptions(t.TempDir())
 	o.open = disk.open
 	s := openStore(t, o)
@@ -132,7 +132,7 @@ func failedSync(t *testing.T, tail int) {
 		t.Error("append while the disk cannot sync succeeded")
 	}
 	disk.set(func(d *faults) { d.syncErr = nil })
-	eventually(t, func() bool { return s.ready() == nil })
+	eventually(t, func() bool { return s.repairIfFailed() == nil })
 
 	if info, _ := s.Stat(k); info.Size != 1000 || info.Durable != 1000 {
 		t.Errorf("after the failure: %+v", info)

@@ -50,7 +50,7 @@ func FuzzDamage(f *testing.F) {
 	appendAll(f, s, open, logs[open])
 	tidy(f, s)
 	closeStore(f, s)
-	whole := take(f, o.Dir)
+	whole := readImage(f, o.Dir)
 	names := slices.Sorted(maps.Keys(whole))
 
 	for seed := range uint64(30) {

@@ -15,8 +15,8 @@ type piece struct {
 	packed uint32 // size on disk if it is packed, otherwise 0
 }
 
-// record returns the piece's header, without its checksum.
-func (p piece) record(kind kind, k logstore.Key, gen uint64) record {
+// toRecord returns the piece's header, without its checksum.
+func (p piece) toRecord(kind kind, k logstore.Key, gen uint64) record {
 	r := record{kind: kind, key: k, gen: gen, off: p.off, length: p.size}
 	if p.packed > 0 {
 		r.plain, r.length = p.size, p.packed
@@ -25,36 +25,36 @@ func (p piece) record(kind kind, k logstore.Key, gen uint64) record {
 }
 
 func pieceOf(r record, at place) piece {
-	p := piece{off: r.off, at: at, size: r.bytes()}
+	p := piece{off: r.off, at: at, size: r.logBytes()}
 	if r.plain > 0 {
 		p.packed = r.length
 	}
 	return p
 }
 
-// stored returns the piece's size on disk, with its header.
-func (p piece) stored() int64 { return p.record(kindData, logstore.Key{}, 0).size() }
+// storedSize returns the piece's size on disk, with its header.
+func (p piece) storedSize() int64 { return p.toRecord(kindData, logstore.Key{}, 0).size() }
 
 func (p piece) end() int64 { return p.off + int64(p.size) }
 
 // entry is a stored log. There may be millions, and most are small, sealed and have one piece.
 // So the first piece has its place in the entry itself.
 type entry struct {
-	gen     uint64
-	size    int64
-	seal    place // zero: not sealed
-	more    *[]piece
-	first   place // of the piece at offset 0
-	length  uint32
-	packed  uint32 // of that piece
-	damaged bool
+	gen        uint64
+	size       int64
+	completion place // zero: not complete
+	more       *[]piece
+	first      place // of the piece at offset 0
+	length     uint32
+	packed     uint32 // of that piece
+	damaged    bool
 }
 
-func (e *entry) sealed() bool { return e.seal != place{} }
+func (e *entry) isComplete() bool { return e.completion != place{} }
 
-// find returns the piece that holds the byte at off, or false if it is lost.
-func (e *entry) find(off int64) (piece, bool) {
-	p := e.head()
+// findPiece returns the piece that holds the byte at off, or false if it is lost.
+func (e *entry) findPiece(off int64) (piece, bool) {
+	p := e.firstPiece()
 	if off >= p.end() && e.more != nil {
 		i, exact := slices.BinarySearchFunc(*e.more, off, func(p piece, off int64) int { return cmp.Compare(p.off, off) })
 		if !exact {
@@ -67,10 +67,10 @@ func (e *entry) find(off int64) (piece, bool) {
 	return p, p.off <= off && off < p.end()
 }
 
-// head returns the piece at offset 0.
-func (e *entry) head() piece { return piece{0, e.first, e.length, e.packed} }
+// firstPiece returns the piece at offset 0.
+func (e *entry) firstPiece() piece { return piece{0, e.first, e.length, e.packed} }
 
-func (e *entry) add(p piece) {
+func (e *entry) addPiece(p piece) {
 	switch {
 	case p.off == 0:
 		e.first, e.length, e.packed = p.at, p.size, p.packed
@@ -81,8 +81,8 @@ func (e *entry) add(p piece) {
 	}
 }
 
-func (e *entry) pieces(yield func(piece) bool) {
-	if e.length > 0 && !yield(e.head()) {
+func (e *entry) allPieces(yield func(piece) bool) {
+	if e.length > 0 && !yield(e.firstPiece()) {
 		return
 	}
 	if e.more == nil {
@@ -95,8 +95,8 @@ func (e *entry) pieces(yield func(piece) bool) {
 	}
 }
 
-// move changes the place of a record, unless the record is no longer at from.
-func (e *entry) move(off int64, from, to place) bool {
+// movePiece changes the place of a record, unless the record is no longer at from.
+func (e *entry) movePiece(off int64, from, to place) bool {
 	if off == 0 && e.first == from {
 		e.first = to
 		return true
@@ -121,63 +121,63 @@ type expiry struct {
 
 // index describes the contents of all segments. Store.mu guards it.
 type index struct {
-	logs     map[logstore.Key]*entry
-	expired  map[logstore.Key]expiry
-	segs     map[segmentID]*segment
-	stale    map[segmentID]struct{} // may hold copies that are not counted in them
-	unsealed int
-	closed   bool // the store was closed
-	nextGen  uint64
-	nextSeg  segmentID
+	logs       map[logstore.Key]*entry
+	expired    map[logstore.Key]expiry
+	segs       map[segmentID]*segment
+	stale      map[segmentID]struct{} // may hold copies that are not counted in them
+	incomplete int
+	closed     bool // the store was closed
+	nextGen    uint64
+	nextSeg    segmentID
 
-	// floors says how much of a log was durable before its unsynced changes. [0] belongs to the
+	// durableSizes says how much of a log was durable before its unsynced changes. [0] belongs to the
 	// running sync, [1] to the next one.
-	floors [2]map[logstore.Key]int64
-	spare  map[logstore.Key]int64 // an empty map to use next
+	durableSizes [2]map[logstore.Key]int64
+	spare        map[logstore.Key]int64 // an empty map to use next
 }
 
 func newIndex() *index {
 	return &index{
-		logs:    map[logstore.Key]*entry{},
-		expired: map[logstore.Key]expiry{},
-		segs:    map[segmentID]*segment{},
-		stale:   map[segmentID]struct{}{},
-		nextGen: 1,
-		nextSeg: 1,
-		floors:  [2]map[logstore.Key]int64{{}, {}},
+		logs:         map[logstore.Key]*entry{},
+		expired:      map[logstore.Key]expiry{},
+		segs:         map[segmentID]*segment{},
+		stale:        map[segmentID]struct{}{},
+		nextGen:      1,
+		nextSeg:      1,
+		durableSizes: [2]map[logstore.Key]int64{{}, {}},
 	}
 }
 
-// maxSpare is the largest map that is used again.
-const maxSpare = 1 << 12
+// maxSpareEntries is the largest map that is used again.
+const maxSpareEntries = 1 << 12
 
-// rotate begins a sync. Later changes belong to the next one.
-func (ix *index) rotate() {
-	ix.floors[0], ix.floors[1], ix.spare = ix.floors[1], ix.spare, nil
-	if ix.floors[1] == nil {
-		ix.floors[1] = map[logstore.Key]int64{}
+// beginSync begins a sync. Later changes belong to the next one.
+func (ix *index) beginSync() {
+	ix.durableSizes[0], ix.durableSizes[1], ix.spare = ix.durableSizes[1], ix.spare, nil
+	if ix.durableSizes[1] == nil {
+		ix.durableSizes[1] = map[logstore.Key]int64{}
 	}
 }
 
-// synced ends a sync.
-func (ix *index) synced() {
-	if m := ix.floors[0]; len(m) <= maxSpare {
+// endSync ends a sync.
+func (ix *index) endSync() {
+	if m := ix.durableSizes[0]; len(m) <= maxSpareEntries {
 		clear(m)
 		ix.spare = m
 	}
-	ix.floors[0] = nil
+	ix.durableSizes[0] = nil
 }
 
-// touch notes that a log changes, and its size before that.
-func (ix *index) touch(k logstore.Key, size int64) {
-	if _, ok := ix.floors[1][k]; !ok {
-		ix.floors[1][k] = size
+// markDirty notes that a log changes, and its size before that.
+func (ix *index) markDirty(k logstore.Key, size int64) {
+	if _, ok := ix.durableSizes[1][k]; !ok {
+		ix.durableSizes[1][k] = size
 	}
 }
 
-// durable returns how many bytes of a log of this size are certainly on disk.
-func (ix *index) durable(k logstore.Key, size int64) int64 {
-	for _, f := range ix.floors {
+// durableSize returns how many bytes of a log of this size are certainly on disk.
+func (ix *index) durableSize(k logstore.Key, size int64) int64 {
+	for _, f := range ix.durableSizes {
 		if floor, ok := f[k]; ok {
 			return floor
 		}
@@ -185,38 +185,38 @@ func (ix *index) durable(k logstore.Key, size int64) int64 {
 	return size
 }
 
-// need counts a record as live, or as dead if size is negative.
-func (ix *index) need(at place, size int64) {
+// adjustLiveBytes counts a record as live, or as dead if size is negative.
+func (ix *index) adjustLiveBytes(at place, size int64) {
 	if g := ix.segs[at.seg]; g != nil {
 		g.live += size
 	}
 }
 
-func (ix *index) sealSize() int64 { return headerSize + int64(len(logstore.Digest{})) }
+func (ix *index) completionSize() int64 { return headerSize + int64(len(logstore.Digest{})) }
 
-// forget removes a log and returns the range of segments that hold its records.
-func (ix *index) forget(k logstore.Key, e *entry) (lo, hi segmentID) {
+// removeLog removes a log and returns the range of segments that hold its records.
+func (ix *index) removeLog(k logstore.Key, e *entry) (lo, hi segmentID) {
 	span := func(at place, size int64) {
-		ix.need(at, -size)
-		lo, hi = widen(lo, hi, at.seg)
+		ix.adjustLiveBytes(at, -size)
+		lo, hi = widenRange(lo, hi, at.seg)
 	}
-	for p := range e.pieces {
-		span(p.at, p.stored())
+	for p := range e.allPieces {
+		span(p.at, p.storedSize())
 	}
-	if e.sealed() {
-		span(e.seal, ix.sealSize())
+	if e.isComplete() {
+		span(e.completion, ix.completionSize())
 	} else {
-		ix.unsealed--
+		ix.incomplete--
 	}
 	delete(ix.logs, k)
-	delete(ix.floors[0], k)
-	delete(ix.floors[1], k)
+	delete(ix.durableSizes[0], k)
+	delete(ix.durableSizes[1], k)
 	return lo, hi
 }
 
-func (ix *index) info(k logstore.Key) (logstore.Info, bool) {
+func (ix *index) logInfo(k logstore.Key) (logstore.Info, bool) {
 	if e, ok := ix.logs[k]; ok {
-		return logstore.Info{Size: e.size, Durable: ix.durable(k, e.size), Sealed: e.sealed(), Damaged: e.damaged}, true
+		return logstore.Info{Size: e.size, Durable: ix.durableSize(k, e.size), Sealed: e.isComplete(), Damaged: e.damaged}, true
 	}
 	if _, ok := ix.expired[k]; ok {
 		return logstore.Info{Expired: true}, true
@@ -224,9 +224,9 @@ func (ix *index) info(k logstore.Key) (logstore.Info, bool) {
 	return logstore.Info{}, false
 }
 
-// appendable implements Store.appendable.
-func (ix *index) appendable(k logstore.Key) (end int64, sealed bool, err error) {
-	info, _ := ix.info(k)
+// appendPosition implements Store.appendable.
+func (ix *index) appendPosition(k logstore.Key) (end int64, complete bool, err error) {
+	info, _ := ix.logInfo(k)
 	switch {
 	case info.Expired:
 		return 0, false, logstore.ErrExpired
@@ -236,8 +236,8 @@ func (ix *index) appendable(k logstore.Key) (end int64, sealed bool, err error) 
 	return info.Size, info.Sealed, nil
 }
 
-// generation implements Store.generation.
-func (ix *index) generation(k logstore.Key) uint64 {
+// generationFor implements Store.generation.
+func (ix *index) generationFor(k logstore.Key) uint64 {
 	if e := ix.logs[k]; e != nil {
 		return e.gen
 	}

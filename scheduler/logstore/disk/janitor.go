@@ -11,13 +11,13 @@ import (
 )
 
 const (
-	// Run pauses for at least tidyPause, and at most tidyEvery, between two rounds.
-	tidyPause = time.Second
-	tidyEvery = time.Minute
+	// Run pauses for at least minTidyInterval, and at most maxTidyInterval, between two rounds.
+	minTidyInterval = time.Second
+	maxTidyInterval = time.Minute
 
-	// sealedOverhead is what a small sealed log takes besides its bytes: two records, the
+	// completeLogOverhead is what a small sealed log takes besides its bytes: two records, the
 	// digest, and two lines in the sidecar.
-	sealedOverhead = 2*headerSize + 32 + 2*sidecarEntry
+	completeLogOverhead = 2*headerSize + 32 + 2*sidecarEntry
 )
 
 // Run keeps the store within its budget and reclaims space until ctx ends. It logs errors and
@@ -38,9 +38,9 @@ func (s *Store) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(tidyPause):
+		case <-time.After(minTidyInterval):
 		}
-		timer.Reset(tidyEvery)
+		timer.Reset(maxTidyInterval)
 	}
 }
 
@@ -49,13 +49,13 @@ func (s *Store) Run(ctx context.Context) error {
 func (s *Store) Tidy(ctx context.Context) error {
 	s.tidying.Lock()
 	defer s.tidying.Unlock()
-	if err := s.ready(); err != nil {
+	if err := s.repairIfFailed(); err != nil {
 		return err
 	}
 	if err := s.writeSidecars(ctx); err != nil {
 		return err
 	}
-	gone, err := s.evict(ctx)
+	gone, err := s.expireOverBudget(ctx)
 	if len(gone) > 0 {
 		s.opts.Logger.Info("removed the oldest logs to stay within the log budget", "logs", len(gone))
 		if s.opts.OnExpire != nil {
@@ -65,13 +65,13 @@ func (s *Store) Tidy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return s.reclaim(ctx)
+	return s.reclaimSpace(ctx)
 }
 
 // writeSidecars writes the sidecars of segments that are closed and durable.
 func (s *Store) writeSidecars(ctx context.Context) error {
 	for _, g := range s.closedSegments() {
-		size, l, ok := s.settled(g)
+		size, l, ok := s.needsSidecar(g)
 		if !ok || ctx.Err() != nil {
 			continue
 		}
@@ -89,8 +89,8 @@ func (s *Store) writeSidecars(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// settled reports whether a closed segment lacks only its sidecar.
-func (s *Store) settled(g *segment) (size int64, l *listing, ok bool) {
+// needsSidecar reports whether a closed segment lacks only its sidecar.
+func (s *Store) needsSidecar(g *segment) (size int64, l *listing, ok bool) {
 	s.writer.mu.Lock()
 	defer s.writer.mu.Unlock()
 	s.mu.RLock()
@@ -112,66 +112,66 @@ func (s *Store) closedSegments() []*segment {
 	return out
 }
 
-// evict expires sealed logs, the oldest first, until the live bytes are well below the budget,
+// expireOverBudget expires sealed logs, the oldest first, until the live bytes are well below the budget,
 // so that it rarely has to run.
-func (s *Store) evict(ctx context.Context) (gone []logstore.Key, err error) {
+func (s *Store) expireOverBudget(ctx context.Context) (gone []logstore.Key, err error) {
 	u := s.Usage()
 	if u.DiskBytes <= u.BudgetBytes {
 		return nil, nil
 	}
 	excess := u.LiveBytes - (u.BudgetBytes - max(u.BudgetBytes/10, 2*s.opts.SegmentBytes))
-	for _, c := range s.sealedByAge() {
+	for _, c := range s.completeLogsByAge() {
 		if excess <= 0 || ctx.Err() != nil {
 			break
 		}
-		if err := s.expire(c.key, c.gen); err != nil {
+		if err := s.expireLog(c.key, c.gen); err != nil {
 			return gone, fmt.Errorf("expire log %v: %w", c.key, err)
 		}
 		excess -= c.size
 		gone = append(gone, c.key)
-		s.watchers.wake(c.key)
+		s.watchers.wakeKey(c.key)
 	}
-	s.metrics.expired(len(gone))
+	s.metrics.countExpired(len(gone))
 	return gone, ctx.Err()
 }
 
-type candidate struct {
+type expiryCandidate struct {
 	key  logstore.Key
 	gen  uint64
 	size int64
 }
 
-// sealedByAge returns the sealed logs, the oldest first.
-func (s *Store) sealedByAge() []candidate {
+// completeLogsByAge returns the sealed logs, the oldest first.
+func (s *Store) completeLogsByAge() []expiryCandidate {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	var all []candidate
+	var all []expiryCandidate
 	for k, e := range s.ix.logs {
-		if e.sealed() {
-			all = append(all, candidate{k, e.gen, e.size + sealedOverhead})
+		if e.isComplete() {
+			all = append(all, expiryCandidate{k, e.gen, e.size + completeLogOverhead})
 		}
 	}
-	slices.SortFunc(all, func(a, b candidate) int { return cmp.Compare(a.gen, b.gen) })
+	slices.SortFunc(all, func(a, b expiryCandidate) int { return cmp.Compare(a.gen, b.gen) })
 	return all
 }
 
-// expire removes a sealed log and remembers that it has expired.
-func (s *Store) expire(k logstore.Key, gen uint64) error {
-	sh := s.shard(k)
+// expireLog removes a sealed log and remembers that it has expired.
+func (s *Store) expireLog(k logstore.Key, gen uint64) error {
+	sh := s.shardFor(k)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	if now, ok := s.lastGeneration(k); !ok || now != gen {
 		return nil // dropped meanwhile
 	}
-	at, err := s.writer.write(frame{record: record{kind: kindExpire, key: k, gen: gen}})
+	at, err := s.writer.writeFrames(frame{record: record{kind: kindExpire, key: k, gen: gen}})
 	if err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	x := expiry{gen: gen, at: at}
-	x.lo, x.hi = s.ix.forget(k, s.ix.logs[k])
+	x.lo, x.hi = s.ix.removeLog(k, s.ix.logs[k])
 	s.ix.expired[k] = x
-	s.ix.need(at, headerSize)
+	s.ix.adjustLiveBytes(at, headerSize)
 	return nil
 }

@@ -18,26 +18,26 @@ import (
 // loader builds the index from the files. A log's records may come in any order of offsets,
 // since compaction copies them to later segments.
 type loader struct {
-	open opener
-	dir  string
-	log  hclog.Logger
-	ix   *index
-	dead map[logstore.Key]*grave
+	open    opener
+	dir     string
+	log     hclog.Logger
+	ix      *index
+	removed map[logstore.Key]*lastRemoval
 }
 
-// grave is the last drop or expiry of a key, and the range of segments where records that it
+// lastRemoval is the last drop or expiry of a key, and the range of segments where records that it
 // voids were seen.
-type grave struct {
+type lastRemoval struct {
 	gen    uint64
 	kind   kind
 	at     place
 	lo, hi segmentID
 }
 
-// load reads the directory and cuts off torn tails. It returns the segment to append to, or nil
+// loadIndex reads the directory and cuts off torn tails. It returns the segment to append to, or nil
 // if there is none.
-func load(open opener, dir string, log hclog.Logger) (ix *index, active *segment, err error) {
-	l := &loader{open: open, dir: dir, log: log, ix: newIndex(), dead: map[logstore.Key]*grave{}}
+func loadIndex(open opener, dir string, log hclog.Logger) (ix *index, active *segment, err error) {
+	l := &loader{open: open, dir: dir, log: log, ix: newIndex(), removed: map[logstore.Key]*lastRemoval{}}
 	ids, err := listSegments(dir)
 	if err != nil {
 		return nil, nil, err
@@ -49,9 +49,9 @@ func load(open opener, dir string, log hclog.Logger) (ix *index, active *segment
 	}
 	var last *segment
 	for i, id := range ids {
-		g, err := l.segment(id, i == len(ids)-1)
+		g, err := l.loadSegment(id, i == len(ids)-1)
 		if err != nil {
-			l.ix.retire()
+			l.ix.retireSegments()
 			return nil, nil, err
 		}
 		if g != nil {
@@ -60,8 +60,8 @@ func load(open opener, dir string, log hclog.Logger) (ix *index, active *segment
 		}
 		l.ix.nextSeg = id + 1
 	}
-	if err := l.finish(); err != nil {
-		l.ix.retire()
+	if err := l.finishIndex(); err != nil {
+		l.ix.retireSegments()
 		return nil, nil, err
 	}
 	if last != nil && last.id == l.ix.nextSeg-1 && last.sidecar == 0 {
@@ -71,9 +71,9 @@ func load(open opener, dir string, log hclog.Logger) (ix *index, active *segment
 	return l.ix, nil, nil
 }
 
-func (ix *index) retire() {
+func (ix *index) retireSegments() {
 	for _, g := range ix.segs {
-		g.retire()
+		g.closeWhenUnused()
 	}
 }
 
@@ -105,8 +105,8 @@ func listSegments(dir string) ([]segmentID, error) {
 	return ids, nil
 }
 
-// segment reads one segment. It returns nil if nothing in it can be used.
-func (l *loader) segment(id segmentID, newest bool) (*segment, error) {
+// loadSegment reads one segment. It returns nil if nothing in it can be used.
+func (l *loader) loadSegment(id segmentID, newest bool) (*segment, error) {
 	g := &segment{id: id, path: segmentPath(l.dir, id)}
 	info, err := os.Stat(g.path)
 	if err != nil {
@@ -116,27 +116,27 @@ func (l *loader) segment(id segmentID, newest bool) (*segment, error) {
 	if g.f, err = l.open(g.path, os.O_RDWR); err != nil {
 		return nil, fmt.Errorf("open segment: %w", err)
 	}
-	records, err := l.records(g, newest)
+	records, err := l.readRecords(g, newest)
 	if errors.Is(err, errUnusable) {
-		g.retire()
-		return nil, l.putAside(g)
+		g.closeWhenUnused()
+		return nil, l.quarantineSegment(g)
 	}
 	if err != nil {
-		g.retire()
+		g.closeWhenUnused()
 		return nil, err
 	}
 	g.durable = g.size
 	l.ix.segs[id] = g
 	for _, r := range records {
-		l.take(r, g)
+		l.indexRecord(r, g)
 	}
 	return g, nil
 }
 
 var errUnusable = errors.New("the segment's beginning is damaged")
 
-// records returns a segment's records, from its sidecar or by reading the whole segment.
-func (l *loader) records(g *segment, newest bool) ([]found, error) {
+// readRecords returns a segment's records, from its sidecar or by reading the whole segment.
+func (l *loader) readRecords(g *segment, newest bool) ([]scannedRecord, error) {
 	s, records, size, err := readSidecar(sidecarPath(g.path), g.size)
 	if err == nil {
 		g.salt, g.sidecar = s, size
@@ -153,7 +153,7 @@ func (l *loader) records(g *segment, newest bool) ([]found, error) {
 	if g.salt, ok = readPreamble(pre); !ok {
 		return nil, errUnusable
 	}
-	res, err := scan(g, g.size)
+	res, err := scanSegment(g, g.size)
 	if err != nil {
 		return nil, err
 	}
@@ -170,11 +170,11 @@ func (l *loader) records(g *segment, newest bool) ([]found, error) {
 	return res.records, nil
 }
 
-// putAside renames a segment whose preamble is unreadable. If a crash cut the segment off
+// quarantineSegment renames a segment whose preamble is unreadable. If a crash cut the segment off
 // before its first record, it removes it.
-func (l *loader) putAside(g *segment) error {
+func (l *loader) quarantineSegment(g *segment) error {
 	if g.size <= preambleSize {
-		return g.remove()
+		return g.removeFiles()
 	}
 	aside := g.path + ".damaged"
 	if err := os.Rename(g.path, aside); err != nil {
@@ -185,134 +185,134 @@ func (l *loader) putAside(g *segment) error {
 	return nil
 }
 
-// take adds one record to the index.
-func (l *loader) take(r found, g *segment) {
+// indexRecord adds one record to the index.
+func (l *loader) indexRecord(r scannedRecord, g *segment) {
 	at := place{g.id, r.pos}
 	l.ix.nextGen = max(l.ix.nextGen, r.gen+1)
-	if d := l.dead[r.key]; d != nil && r.gen <= d.gen && !(r.gen == d.gen && r.kind == kindDrop) {
-		d.lo, d.hi = widen(d.lo, d.hi, g.id)
+	if d := l.removed[r.key]; d != nil && r.gen <= d.gen && !(r.gen == d.gen && r.kind == kindDrop) {
+		d.lo, d.hi = widenRange(d.lo, d.hi, g.id)
 		return
 	}
 	switch r.kind {
 	case kindDrop, kindExpire:
-		l.bury(r, at)
-	case kindData, kindSeal:
-		l.collect(r, at)
+		l.indexRemoval(r, at)
+	case kindData, kindComplete:
+		l.indexLogRecord(r, at)
 	}
 }
 
-func (l *loader) bury(r found, at place) {
-	d := l.dead[r.key]
+func (l *loader) indexRemoval(r scannedRecord, at place) {
+	d := l.removed[r.key]
 	if d == nil {
-		d = &grave{}
-		l.dead[r.key] = d
+		d = &lastRemoval{}
+		l.removed[r.key] = d
 	}
 	if d.at != (place{}) { // the older mark may have to be voided too
-		d.lo, d.hi = widen(d.lo, d.hi, d.at.seg)
+		d.lo, d.hi = widenRange(d.lo, d.hi, d.at.seg)
 	}
 	d.gen, d.kind, d.at = r.gen, r.kind, at
 	if e := l.ix.logs[r.key]; e != nil && e.gen <= r.gen {
-		lo, hi := l.ix.forget(r.key, e)
-		d.lo, d.hi = widen(d.lo, d.hi, lo)
-		d.lo, d.hi = widen(d.lo, d.hi, hi)
+		lo, hi := l.ix.removeLog(r.key, e)
+		d.lo, d.hi = widenRange(d.lo, d.hi, lo)
+		d.lo, d.hi = widenRange(d.lo, d.hi, hi)
 	}
 }
 
-func (l *loader) collect(r found, at place) {
+func (l *loader) indexLogRecord(r scannedRecord, at place) {
 	e := l.ix.logs[r.key]
 	if e == nil || e.gen < r.gen {
 		if e != nil {
-			lo, hi := l.ix.forget(r.key, e)
-			l.stale(lo)
-			l.stale(hi)
+			lo, hi := l.ix.removeLog(r.key, e)
+			l.markStale(lo)
+			l.markStale(hi)
 		}
 		e = &entry{gen: r.gen}
 		l.ix.logs[r.key] = e
-		l.ix.unsealed++
+		l.ix.incomplete++
 	}
 	if e.gen > r.gen {
-		l.stale(at.seg)
+		l.markStale(at.seg)
 		return
 	}
-	if r.kind == kindSeal {
-		if e.sealed() {
-			l.ix.need(e.seal, -r.size())
-			l.stale(e.seal.seg)
+	if r.kind == kindComplete {
+		if e.isComplete() {
+			l.ix.adjustLiveBytes(e.completion, -r.size())
+			l.markStale(e.completion.seg)
 		} else {
-			l.ix.unsealed--
+			l.ix.incomplete--
 		}
-		e.seal, e.size = at, r.off
-		l.ix.need(at, r.size())
+		e.completion, e.size = at, r.off
+		l.ix.adjustLiveBytes(at, r.size())
 		return
 	}
-	l.collectPiece(e, pieceOf(r.record, at))
+	l.indexPiece(e, pieceOf(r.record, at))
 }
 
-// stale notes that a segment holds records that are not counted in it: copies that a crash
+// markStale notes that a segment holds records that are not counted in it: copies that a crash
 // left.
-func (l *loader) stale(id segmentID) {
+func (l *loader) markStale(id segmentID) {
 	if id != 0 {
 		l.ix.stale[id] = struct{}{}
 	}
 }
 
-// collectPiece adds a piece, which may be a later copy of a known one.
-func (l *loader) collectPiece(e *entry, p piece) {
-	l.ix.need(p.at, p.stored())
-	if old, ok := e.find(p.off); ok && old.off == p.off && old.size == p.size && old.packed == p.packed && e.move(p.off, old.at, p.at) {
-		l.ix.need(old.at, -old.stored())
-		l.stale(old.at.seg)
+// indexPiece adds a piece, which may be a later copy of a known one.
+func (l *loader) indexPiece(e *entry, p piece) {
+	l.ix.adjustLiveBytes(p.at, p.storedSize())
+	if old, ok := e.findPiece(p.off); ok && old.off == p.off && old.size == p.size && old.packed == p.packed && e.movePiece(p.off, old.at, p.at) {
+		l.ix.adjustLiveBytes(old.at, -old.storedSize())
+		l.markStale(old.at.seg)
 		return
 	}
 	if p.off == 0 || e.more == nil {
-		e.add(p)
+		e.addPiece(p)
 		return
 	}
 	i, _ := slices.BinarySearchFunc(*e.more, p.off, func(q piece, off int64) int { return cmp.Compare(q.off, off) })
 	*e.more = slices.Insert(*e.more, i, p)
 }
 
-// finish looks for holes in logs, and enters the drops and expiries.
-func (l *loader) finish() error {
+// finishIndex looks for holes in logs, and enters the drops and expiries.
+func (l *loader) finishIndex() error {
 	for k, e := range l.ix.logs {
-		end, whole := e.contiguous()
+		end, whole := e.contiguousEnd()
 		switch {
-		case e.sealed() && end == e.size:
-		case e.sealed():
+		case e.isComplete() && end == e.size:
+		case e.isComplete():
 			e.damaged = true
 			l.log.Error("log is damaged; drop it and copy it again", "log", k, "intact_bytes", end, "bytes", e.size)
 		case whole:
 			e.size = end
 		default:
-			if err := l.cut(k, e, end); err != nil {
+			if err := l.truncateAtHole(k, e, end); err != nil {
 				return err
 			}
 		}
 	}
-	for k, d := range l.dead {
-		l.lay(k, d)
+	for k, d := range l.removed {
+		l.applyRemoval(k, d)
 	}
 	return nil
 }
 
-// lay enters the last drop or expiry of a key.
-func (l *loader) lay(k logstore.Key, d *grave) {
+// applyRemoval enters the last drop or expiry of a key.
+func (l *loader) applyRemoval(k logstore.Key, d *lastRemoval) {
 	if d.kind == kindExpire && l.ix.logs[k] == nil {
 		x := expiry{gen: d.gen, at: d.at, lo: d.lo, hi: d.hi}
 		for id := range l.ix.stale {
-			x.lo, x.hi = widen(x.lo, x.hi, id)
+			x.lo, x.hi = widenRange(x.lo, x.hi, id)
 		}
 		l.ix.expired[k] = x
-		l.ix.need(d.at, headerSize)
+		l.ix.adjustLiveBytes(d.at, headerSize)
 		return
 	}
-	l.ix.bury(tomb{key: k, gen: d.gen, pos: d.at.pos, lo: d.lo, hi: d.hi}, d.at.seg, false)
+	l.ix.addTombstone(tombstone{key: k, gen: d.gen, pos: d.at.pos, lo: d.lo, hi: d.hi}, d.at.seg, false)
 }
 
-// contiguous returns the end of the bytes without a hole, and whether that is the end of the
+// contiguousEnd returns the end of the bytes without a hole, and whether that is the end of the
 // log.
-func (e *entry) contiguous() (end int64, whole bool) {
-	for p := range e.pieces {
+func (e *entry) contiguousEnd() (end int64, whole bool) {
+	for p := range e.allPieces {
 		if p.off != end {
 			return end, false
 		}
@@ -321,27 +321,27 @@ func (e *entry) contiguous() (end int64, whole bool) {
 	return end, true
 }
 
-// cut shortens an unsealed log to the part before its first hole; the worker sends the rest
+// truncateAtHole shortens an unsealed log to the part before its first hole; the worker sends the rest
 // again. It voids the later records on disk, since the rest may arrive in different pieces.
-func (l *loader) cut(k logstore.Key, e *entry, end int64) error {
+func (l *loader) truncateAtHole(k logstore.Key, e *entry, end int64) error {
 	l.log.Warn("log has a hole; it goes on from there", "log", k, "intact_bytes", end)
 	kept := &entry{gen: e.gen, size: end}
-	for p := range e.pieces {
+	for p := range e.allPieces {
 		if p.end() <= end {
-			kept.add(p)
+			kept.addPiece(p)
 			continue
 		}
-		if err := l.void(p.record(kindVoid, k, e.gen), p.at); err != nil {
+		if err := l.voidRecord(p.toRecord(kindVoid, k, e.gen), p.at); err != nil {
 			return err
 		}
-		l.ix.need(p.at, -p.stored())
+		l.ix.adjustLiveBytes(p.at, -p.storedSize())
 	}
 	*e = *kept
 	return nil
 }
 
-// void overwrites the header of a record.
-func (l *loader) void(r record, at place) error {
+// voidRecord overwrites the header of a record.
+func (l *loader) voidRecord(r record, at place) error {
 	g := l.ix.segs[at.seg]
 	if err := os.Remove(sidecarPath(g.path)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("remove segment index: %w", err)
@@ -352,7 +352,7 @@ func (l *loader) void(r record, at place) error {
 		return fmt.Errorf("take back a record of segment %s: %w", g.path, err)
 	}
 	r.crc = checksum(data[headerSize:])
-	r.encode(data, &g.salt, at.pos)
+	r.encodeHeader(data, &g.salt, at.pos)
 	if _, err := g.f.WriteAt(data[:headerSize], int64(at.pos)); err != nil {
 		return fmt.Errorf("take back a record of segment %s: %w", g.path, err)
 	}

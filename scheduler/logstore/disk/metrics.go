@@ -43,12 +43,12 @@ func newMetrics(reg prometheus.Registerer, s *Store) *metrics {
 		},
 	}
 	if reg != nil {
-		reg.MustRegister(m.all()...)
+		reg.MustRegister(m.collectors()...)
 	}
 	return m
 }
 
-func (m *metrics) all() []prometheus.Collector {
+func (m *metrics) collectors() []prometheus.Collector {
 	return append([]prometheus.Collector{m.bytes, m.syncs, m.expiredLog, m.copied, m.damage}, m.gauges...)
 }
 
@@ -56,18 +56,18 @@ func (m *metrics) unregister() {
 	if m.reg == nil {
 		return
 	}
-	for _, c := range m.all() {
+	for _, c := range m.collectors() {
 		m.reg.Unregister(c)
 	}
 }
 
-func (m *metrics) appended(n int)      { m.bytes.Add(float64(n)) }
-func (m *metrics) expired(n int)       { m.expiredLog.Add(float64(n)) }
-func (m *metrics) copiedBytes(n int64) { m.copied.Add(float64(n)) }
-func (m *metrics) damaged()            { m.damage.Inc() }
+func (m *metrics) countAppended(n int) { m.bytes.Add(float64(n)) }
+func (m *metrics) countExpired(n int)  { m.expiredLog.Add(float64(n)) }
+func (m *metrics) countCopied(n int64) { m.copied.Add(float64(n)) }
+func (m *metrics) countDamaged()       { m.damage.Inc() }
 
-// synced starts to measure a sync. The returned function ends the measurement.
-func (m *metrics) synced() func() {
+// timeSync starts to measure a sync. The returned function ends the measurement.
+func (m *metrics) timeSync() func() {
 	begun := time.Now()
 	return func() { m.syncs.Observe(time.Since(begun).Seconds()) }
 }

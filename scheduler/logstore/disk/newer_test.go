@@ -13,7 +13,7 @@ import (
 
 // A program that is rolled back to an earlier release does not take newer segments for
 // damage: it stops, and leaves all files as they are.
-func TestASegmentOfALaterReleaseStopsTheStore(t *testing.T) {
+func TestOpenRefusesNewerSegment(t *testing.T) {
 	o := testOptions(t.TempDir())
 	s := openStore(t, o)
 	k := logstoretest.Key(1)
@@ -21,20 +21,20 @@ func TestASegmentOfALaterReleaseStopsTheStore(t *testing.T) {
 	closeStore(t, s)
 
 	newer := segmentPath(o.Dir, 7)
-	b := (&segment{}).preamble()
+	b := (&segment{}).encodePreamble()
 	b[len(segmentName)] = 2
 	binary.LittleEndian.PutUint32(b[preambleSumAt:], checksum(b[:preambleSumAt]))
 	b = append(b, "records of another kind"...)
 	if err := os.WriteFile(newer, b, fileMode); err != nil {
 		t.Fatal(err)
 	}
-	before := names(t, o.Dir)
+	before := fileNames(t, o.Dir)
 	_, err := Open(o)
 	e, ok := errors.AsType[*NewerError](err)
 	if !ok || e.Path != newer || e.Found != 2 || !strings.Contains(err.Error(), "start the weir release that wrote it") {
 		t.Fatalf("opened: %v", err)
 	}
-	if after := names(t, o.Dir); !slices.Equal(before, after) {
+	if after := fileNames(t, o.Dir); !slices.Equal(before, after) {
 		t.Errorf("there were %v, and now %v", before, after)
 	}
 
@@ -47,7 +47,7 @@ func TestASegmentOfALaterReleaseStopsTheStore(t *testing.T) {
 	closeStore(t, s)
 }
 
-func names(t *testing.T, dir string) (all []string) {
+func fileNames(t *testing.T, dir string) (all []string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 func (s *Store) Put(pieces []logstore.Piece) []logstore.Written {
 	written := make([]logstore.Written, len(pieces))
 	for from := 0; from < len(pieces); {
-		b := s.gather(pieces[from:], written[from:])
+		b := s.nextBatch(pieces[from:], written[from:])
 		b.run()
 		from += len(b.puts)
 	}
@@ -37,21 +37,21 @@ type batch struct {
 type put struct {
 	*logstore.Piece
 	*logstore.Written
-	gen    uint64
-	sealed bool    // before this piece
-	size   int64   // of the piece, unpacked
-	added  int64   // how many of its bytes are new
-	fresh  []byte  // the new bytes, unless they came only packed
-	count  int     // number of frames for them
-	frames []frame // these frames, once they are written
-	whole  bool    // the piece is the whole log, and the next frame is its seal
+	gen      uint64
+	complete bool    // before this piece
+	size     int64   // of the piece, unpacked
+	added    int64   // how many of its bytes are new
+	fresh    []byte  // the new bytes, unless they came only packed
+	count    int     // number of frames for them
+	frames   []frame // these frames, once they are written
+	whole    bool    // the piece is the whole log, and the next frame is its seal
 }
 
 // seenKeys holds empty sets for gather.
 var seenKeys = sync.Pool{New: func() any { return map[logstore.Key]struct{}{} }}
 
-// gather takes pieces until a log repeats or the write is full.
-func (s *Store) gather(pieces []logstore.Piece, written []logstore.Written) *batch {
+// nextBatch takes pieces until a log repeats or the write is full.
+func (s *Store) nextBatch(pieces []logstore.Piece, written []logstore.Written) *batch {
 	b := &batch{store: s, puts: make([]put, 0, len(pieces)), frames: make([]frame, 0, 2*len(pieces))}
 	seen := seenKeys.Get().(map[logstore.Key]struct{})
 	defer func() {
@@ -63,20 +63,20 @@ func (s *Store) gather(pieces []logstore.Piece, written []logstore.Written) *bat
 		p := put{Piece: &pieces[i], Written: &written[i]}
 		_, again := seen[p.Key]
 		p.size, p.Err = p.Len()
-		if size += max(len(p.Data), len(p.Packed)); again || i > 0 && size > maxBatch {
+		if size += max(len(p.Data), len(p.Packed)); again || i > 0 && size > maxBatchBytes {
 			break
 		}
 		seen[p.Key] = struct{}{}
 		b.puts = append(b.puts, p)
-		b.shards |= 1 << shardOf(p.Key)
+		b.shards |= 1 << shardIndex(p.Key)
 	}
 	return b
 }
 
 func (b *batch) run() {
 	s := b.store
-	if err := s.ready(); err != nil {
-		b.fail(err)
+	if err := s.repairIfFailed(); err != nil {
+		b.failAll(err)
 		return
 	}
 	for i := range s.shards { // always in this order, to avoid a deadlock
@@ -85,25 +85,25 @@ func (b *batch) run() {
 			defer s.shards[i].mu.Unlock()
 		}
 	}
-	b.look()
+	b.loadLogEnds()
 	for i := range b.puts {
-		b.prepare(&b.puts[i])
+		b.prepareFrames(&b.puts[i])
 	}
 	if len(b.frames) > 0 {
-		at, err := s.writer.write(b.frames...)
+		at, err := s.writer.writeFrames(b.frames...)
 		if err != nil {
-			b.fail(err)
+			b.failAll(err)
 			return
 		}
-		b.enter(at)
+		b.indexWritten(at)
 	}
 	for i := range b.puts {
-		b.finish(&b.puts[i])
+		b.finishPut(&b.puts[i])
 	}
 }
 
-// fail sets the error for all pieces of a write that failed.
-func (b *batch) fail(err error) {
+// failAll sets the error for all pieces of a write that failed.
+func (b *batch) failAll(err error) {
 	for i := range b.puts {
 		if p := &b.puts[i]; p.Err == nil {
 			p.Err = err
@@ -111,8 +111,8 @@ func (b *batch) fail(err error) {
 	}
 }
 
-// look finds the current end of each log.
-func (b *batch) look() {
+// loadLogEnds finds the current end of each log.
+func (b *batch) loadLogEnds() {
 	s := b.store
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -121,25 +121,25 @@ func (b *batch) look() {
 		if p.Err != nil {
 			continue
 		}
-		if p.Written.End, p.sealed, p.Err = s.ix.appendable(p.Key); p.Err == nil {
-			p.gen = s.ix.generation(p.Key)
+		if p.Written.End, p.complete, p.Err = s.ix.appendPosition(p.Key); p.Err == nil {
+			p.gen = s.ix.generationFor(p.Key)
 		}
 	}
 }
 
-func (b *batch) prepare(p *put) {
+func (b *batch) prepareFrames(p *put) {
 	end := p.Written.End
 	fresh := p.Offset + p.size - end
 	switch {
 	case p.Err != nil || p.Offset >= 0 && p.Offset <= end && fresh <= 0:
 		return
-	case p.Offset < 0 || end+fresh > maxLog:
+	case p.Offset < 0 || end+fresh > maxLogBytes:
 		p.Err = errOffset
 		return
 	case p.Offset > end:
 		p.Err = logstore.ErrGap
 		return
-	case p.sealed:
+	case p.complete:
 		p.Err = logstore.ErrSealed
 		return
 	}
@@ -166,12 +166,12 @@ func (b *batch) prepare(p *put) {
 	p.count = len(b.frames) - from
 	if e := p.Piece.End; e != nil && end == 0 && e.Bytes == fresh && (p.Voucher != 0 || sha256.Sum256(p.fresh) == e.Digest) {
 		p.whole = true
-		b.frames = append(b.frames, sealFrame(p.Key, p.gen, e.Bytes, &e.Digest))
+		b.frames = append(b.frames, completionFrame(p.Key, p.gen, e.Bytes, &e.Digest))
 	}
 }
 
-// enter adds what was written to the index.
-func (b *batch) enter(at place) {
+// indexWritten adds what was written to the index.
+func (b *batch) indexWritten(at place) {
 	s, i := b.store, 0
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -182,28 +182,28 @@ func (b *batch) enter(at place) {
 		}
 		p.frames = b.frames[i : i+p.count]
 		i += p.count
-		at = s.enter(p.Key, p.gen, p.frames, at)
+		at = s.indexFrames(p.Key, p.gen, p.frames, at)
 		if p.whole {
-			s.enterSeal(p.Key, p.gen, at)
-			at.pos += uint32(s.ix.sealSize())
+			s.indexCompletion(p.Key, p.gen, at)
+			at.pos += uint32(s.ix.completionSize())
 			i++
 		}
 	}
 }
 
-// finish updates the log's running digest, or seals the log if this piece completes it, and
+// finishPut updates the log's running digest, or seals the log if this piece completes it, and
 // wakes those who watch it.
-func (b *batch) finish(p *put) {
+func (b *batch) finishPut(p *put) {
 	s := b.store
 	if p.Err != nil {
 		return
 	}
-	sh := s.shard(p.Key)
+	sh := s.shardFor(p.Key)
 	if len(p.frames) > 0 {
-		defer s.watchers.wake(p.Key)
+		defer s.watchers.wakeKey(p.Key)
 	}
 	if len(p.frames) > 0 && !p.whole {
-		if p.Err = s.goOn(sh, p); p.Err != nil {
+		if p.Err = s.updateDigestState(sh, p); p.Err != nil {
 			return
 		}
 		p.Written.End += p.added
@@ -212,24 +212,24 @@ func (b *batch) finish(p *put) {
 	case p.whole:
 		p.Written.End = e.Bytes
 	case e != nil:
-		p.Err = s.seal(sh, p.Key, *e, p.Voucher)
+		p.Err = s.completeLog(sh, p.Key, *e, p.Voucher)
 	}
 }
 
-// goOn adds a piece to what is known of its log's bytes.
-func (s *Store) goOn(sh *shard, p *put) error {
+// updateDigestState adds a piece to what is known of its log's bytes.
+func (s *Store) updateDigestState(sh *shard, p *put) error {
 	switch {
 	case p.Voucher == 0:
-		digest, err := s.digest(sh, p.Key, p.Written.End)
+		digest, err := s.runningDigest(sh, p.Key, p.Written.End)
 		if err != nil {
 			return err
 		}
 		digest.Write(p.fresh)
-		sh.keep(p.Key, running{digest: digest})
+		sh.setDigestState(p.Key, digestState{digest: digest})
 	case p.Written.End == 0:
-		sh.keep(p.Key, running{voucher: p.Voucher})
-	case sh.running[p.Key].voucher != p.Voucher:
-		delete(sh.running, p.Key) // sealing computes the digest from the stored bytes
+		sh.setDigestState(p.Key, digestState{voucher: p.Voucher})
+	case sh.digests[p.Key].voucher != p.Voucher:
+		delete(sh.digests, p.Key) // sealing computes the digest from the stored bytes
 	}
 	return nil
 }

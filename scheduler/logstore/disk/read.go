@@ -10,18 +10,18 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// located is a known record in a segment that stays open until it is released.
-type located struct {
+// locatedRecord is a known record in a segment that stays open until it is released.
+type locatedRecord struct {
 	record
 	seg *segment
 	pos uint32
 }
 
 var (
-	buffers = sync.Pool{New: func() any { return new([headerSize + maxData]byte) }}
+	buffers = sync.Pool{New: func() any { return new([headerSize + maxDataBytes]byte) }}
 	// Reading a packed record takes two buffers: one for the record and one for the unpacked
 	// bytes.
-	packedBuffers = sync.Pool{New: func() any { return new([headerSize + maxStored]byte) }}
+	packedBuffers = sync.Pool{New: func() any { return new([headerSize + maxStoredBytes]byte) }}
 	plainBuffers  = sync.Pool{New: func() any { return new([logpack.MaxBytes]byte) }}
 )
 
@@ -39,7 +39,7 @@ func (s *Store) readAt(k logstore.Key, p []byte, off int64) (n int, err error) {
 		return 0, errors.New("a negative offset")
 	}
 	for n < len(p) {
-		l, err := s.locate(k, off+int64(n))
+		l, err := s.locatePiece(k, off+int64(n))
 		if err != nil {
 			return n, err
 		}
@@ -53,12 +53,12 @@ func (s *Store) readAt(k logstore.Key, p []byte, off int64) (n int, err error) {
 }
 
 // readPiece copies bytes from off on out of one record.
-func (s *Store) readPiece(l located, p []byte, off int64) (int, error) {
+func (s *Store) readPiece(l locatedRecord, p []byte, off int64) (int, error) {
 	defer l.seg.release()
 	if l.plain > 0 {
 		return s.readPacked(l, p, off)
 	}
-	buf := buffers.Get().(*[headerSize + maxData]byte)
+	buf := buffers.Get().(*[headerSize + maxDataBytes]byte)
 	defer buffers.Put(buf)
 	data, err := s.readInto(buf[:], l)
 	if err != nil {
@@ -68,8 +68,8 @@ func (s *Store) readPiece(l located, p []byte, off int64) (int, error) {
 }
 
 // readPacked is readPiece for a packed record.
-func (s *Store) readPacked(l located, p []byte, off int64) (int, error) {
-	buf := packedBuffers.Get().(*[headerSize + maxStored]byte)
+func (s *Store) readPacked(l locatedRecord, p []byte, off int64) (int, error) {
+	buf := packedBuffers.Get().(*[headerSize + maxStoredBytes]byte)
 	defer packedBuffers.Put(buf)
 	packed, err := s.readInto(buf[:], l)
 	if err != nil {
@@ -87,7 +87,7 @@ func (s *Store) readPacked(l located, p []byte, off int64) (int, error) {
 
 // PackedAt implements [logstore.Store].
 func (s *Store) PackedAt(k logstore.Key, off int64) (packed []byte, n int64, err error) {
-	l, err := s.locate(k, off)
+	l, err := s.locatePiece(k, off)
 	switch {
 	case err == io.EOF:
 		return nil, 0, nil
@@ -98,48 +98,48 @@ func (s *Store) PackedAt(k logstore.Key, off int64) (packed []byte, n int64, err
 	if l.plain == 0 || l.off != off {
 		return nil, 0, nil
 	}
-	if packed, err = s.read(l); err != nil {
+	if packed, err = s.readRecord(l); err != nil {
 		return nil, 0, fmt.Errorf("read log %v at %d: %w", k, off, err)
 	}
 	return packed, int64(l.plain), nil
 }
 
-// locate returns the piece that holds the byte at off, or io.EOF at the end of the log.
-func (s *Store) locate(k logstore.Key, off int64) (located, error) {
+// locatePiece returns the piece that holds the byte at off, or io.EOF at the end of the log.
+func (s *Store) locatePiece(k logstore.Key, off int64) (locatedRecord, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	e := s.ix.logs[k]
 	if e == nil {
-		return located{}, s.ix.absent(k)
+		return locatedRecord{}, s.ix.missingLogError(k)
 	}
 	if off >= e.size {
-		return located{}, io.EOF
+		return locatedRecord{}, io.EOF
 	}
-	p, ok := e.find(off)
+	p, ok := e.findPiece(off)
 	g := s.ix.segs[p.at.seg]
 	if !ok || g == nil {
-		return located{}, logstore.ErrDamaged
+		return locatedRecord{}, logstore.ErrDamaged
 	}
 	g.acquire()
-	return located{p.record(kindData, k, e.gen), g, p.at.pos}, nil
+	return locatedRecord{p.toRecord(kindData, k, e.gen), g, p.at.pos}, nil
 }
 
-func (s *Store) locateSeal(k logstore.Key) (located, error) {
+func (s *Store) locateCompletion(k logstore.Key) (locatedRecord, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	e := s.ix.logs[k]
 	if e == nil {
-		return located{}, s.ix.absent(k)
+		return locatedRecord{}, s.ix.missingLogError(k)
 	}
-	g := s.ix.segs[e.seal.seg]
+	g := s.ix.segs[e.completion.seg]
 	if g == nil {
-		return located{}, logstore.ErrDamaged
+		return locatedRecord{}, logstore.ErrDamaged
 	}
 	g.acquire()
-	return located{record{kind: kindSeal, key: k, gen: e.gen, off: e.size, length: uint32(len(logstore.Digest{}))}, g, e.seal.pos}, nil
+	return locatedRecord{record{kind: kindComplete, key: k, gen: e.gen, off: e.size, length: uint32(len(logstore.Digest{}))}, g, e.completion.pos}, nil
 }
 
-func (ix *index) absent(k logstore.Key) error {
+func (ix *index) missingLogError(k logstore.Key) error {
 	if ix.closed {
 		return logstore.ErrClosed
 	}
@@ -149,17 +149,17 @@ func (ix *index) absent(k logstore.Key) error {
 	return logstore.ErrNotFound
 }
 
-// read returns the data of a record after checking it.
-func (s *Store) read(l located) ([]byte, error) {
+// readRecord returns the data of a record after checking it.
+func (s *Store) readRecord(l locatedRecord) ([]byte, error) {
 	return s.readInto(make([]byte, l.size()), l)
 }
 
-func (s *Store) readInto(buf []byte, l located) ([]byte, error) {
+func (s *Store) readInto(buf []byte, l locatedRecord) ([]byte, error) {
 	buf = buf[:l.size()]
 	if _, err := l.seg.f.ReadAt(buf, int64(l.pos)); err != nil && err != io.EOF {
 		return nil, fmt.Errorf("read segment %s at %d: %w", l.seg.path, l.pos, err)
 	}
-	have, ok := decode(buf, &l.seg.salt, l.pos)
+	have, ok := decodeHeader(buf, &l.seg.salt, l.pos)
 	want := l.record
 	want.crc = have.crc
 	if !ok || have != want || checksum(buf[headerSize:]) != have.crc {
@@ -170,7 +170,7 @@ func (s *Store) readInto(buf []byte, l located) ([]byte, error) {
 }
 
 // markDamaged remembers that a log has lost bytes, and writes a log line the first time.
-func (s *Store) markDamaged(l located) {
+func (s *Store) markDamaged(l locatedRecord) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := s.ix.logs[l.key]
@@ -178,6 +178,6 @@ func (s *Store) markDamaged(l located) {
 		return
 	}
 	e.damaged = true
-	s.metrics.damaged()
+	s.metrics.countDamaged()
 	s.opts.Logger.Error("log is damaged; drop it and copy it again", "log", l.key, "segment", l.seg.path, "position", l.pos)
 }

@@ -12,23 +12,23 @@ import (
 type kind uint8
 
 const (
-	kindData   kind = 1 + iota // bytes of a log; off is their offset
-	kindSeal                   // the log is complete; off is its length, and the data its digest
-	kindDrop                   // every record of the key up to this generation is void
-	kindExpire                 // the same, and the log is remembered as expired
-	kindVoid                   // a record that was taken back
+	kindData     kind = 1 + iota // bytes of a log; off is their offset
+	kindComplete                 // the log is complete; off is its length, and the data its digest
+	kindDrop                     // every record of the key up to this generation is void
+	kindExpire                   // the same, and the log is remembered as expired
+	kindVoid                     // a record that was taken back
 	kindEnd
 )
 
 const (
 	headerSize = 48
 	macSize    = 8
-	// maxData is how many plain bytes of a log a record holds at most. A read always reads and
+	// maxDataBytes is how many plain bytes of a log a record holds at most. A read always reads and
 	// checks whole records.
-	maxData = 64 << 10
-	// maxStored is the largest record. A packed record holds a piece exactly as the worker
+	maxDataBytes = 64 << 10
+	// maxStoredBytes is the largest record. A packed record holds a piece exactly as the worker
 	// packed it.
-	maxStored = logpack.MaxBytes
+	maxStoredBytes = logpack.MaxBytes
 	// plainShift is the position, within a packed record's offset field, of the number of
 	// unpacked bytes.
 	plainShift = 40
@@ -58,28 +58,28 @@ type record struct {
 
 func (r record) size() int64 { return headerSize + int64(r.length) }
 
-// where returns the offset field: the offset and, if the record is packed, its number of
+// offsetField returns the offset field: the offset and, if the record is packed, its number of
 // unpacked bytes.
-func (r record) where() uint64 { return uint64(r.off) | uint64(r.plain)<<plainShift }
+func (r record) offsetField() uint64 { return uint64(r.off) | uint64(r.plain)<<plainShift }
 
-func fromWhere(w uint64) (off int64, plain uint32) {
+func splitOffsetField(w uint64) (off int64, plain uint32) {
 	return int64(w & (1<<plainShift - 1)), uint32(w >> plainShift)
 }
 
-// bytes returns how many bytes of the log the record holds.
-func (r record) bytes() uint32 {
+// logBytes returns how many bytes of the log the record holds.
+func (r record) logBytes() uint32 {
 	if r.plain > 0 {
 		return r.plain
 	}
 	return r.length
 }
 
-// encode writes the header for position pos of a segment.
-func (r record) encode(h []byte, s *salt, pos uint32) {
+// encodeHeader writes the header for position pos of a segment.
+func (r record) encodeHeader(h []byte, s *salt, pos uint32) {
 	le := binary.LittleEndian
 	le.PutUint64(h[8:], r.key.Job)
 	le.PutUint64(h[16:], r.gen)
-	le.PutUint64(h[24:], r.where())
+	le.PutUint64(h[24:], r.offsetField())
 	le.PutUint32(h[32:], r.key.Attempt)
 	le.PutUint32(h[36:], r.length)
 	le.PutUint32(h[40:], r.crc)
@@ -89,8 +89,8 @@ func (r record) encode(h []byte, s *salt, pos uint32) {
 	copy(h, mac[:])
 }
 
-// decode reads the header at position pos. It returns false if there is none.
-func decode(h []byte, s *salt, pos uint32) (record, bool) {
+// decodeHeader reads the header at position pos. It returns false if there is none.
+func decodeHeader(h []byte, s *salt, pos uint32) (record, bool) {
 	if len(h) < headerSize || [3]byte(h[45:48]) != headerMark || h[44] == 0 || kind(h[44]) >= kindEnd {
 		return record{}, false
 	}
@@ -98,7 +98,7 @@ func decode(h []byte, s *salt, pos uint32) (record, bool) {
 		return record{}, false
 	}
 	le := binary.LittleEndian
-	off, plain := fromWhere(le.Uint64(h[24:]))
+	off, plain := splitOffsetField(le.Uint64(h[24:]))
 	return record{
 		kind:   kind(h[44]),
 		key:    logstore.Key{Job: le.Uint64(h[8:]), Attempt: le.Uint32(h[32:])},

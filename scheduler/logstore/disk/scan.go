@@ -9,29 +9,29 @@ import (
 )
 
 // scanWindow is how much of a segment is in memory at a time. It fits the largest record.
-const scanWindow = 2 * maxStored
+const scanWindow = 2 * maxStoredBytes
 
-// found is a record and its position in the segment.
-type found struct {
+// scannedRecord is a record and its position in the segment.
+type scannedRecord struct {
 	record
 	pos uint32
 }
 
-// damage is a part of a segment without a valid record.
-type damage struct {
+// damagedRange is a part of a segment without a valid record.
+type damagedRange struct {
 	pos, size int64
 }
 
 // scanResult is what a segment holds. Bytes after end are a torn tail.
 type scanResult struct {
-	records []found
-	damaged []damage
+	records []scannedRecord
+	damaged []damagedRange
 	end     int64
 }
 
-// scan reads and checks a whole segment. It reports damage between records; damage at the end
+// scanSegment reads and checks a whole segment. It reports damage between records; damage at the end
 // is a write that a crash cut off.
-func scan(g *segment, size int64) (scanResult, error) {
+func scanSegment(g *segment, size int64) (scanResult, error) {
 	res := scanResult{end: preambleSize}
 	r := bufio.NewReaderSize(io.NewSectionReader(g.f, preambleSize, size-preambleSize), scanWindow)
 	for pos := int64(preambleSize); pos < size; {
@@ -42,9 +42,9 @@ func scan(g *segment, size int64) (scanResult, error) {
 		step := int64(1)
 		if ok {
 			if res.end < pos {
-				res.damaged = append(res.damaged, damage{res.end, pos - res.end})
+				res.damaged = append(res.damaged, damagedRange{res.end, pos - res.end})
 			}
-			res.records = append(res.records, found{rec, uint32(pos)})
+			res.records = append(res.records, scannedRecord{rec, uint32(pos)})
 			step = rec.size()
 			res.end = pos + step
 		}
@@ -64,20 +64,20 @@ func scan(g *segment, size int64) (scanResult, error) {
 func peekRecord(r *bufio.Reader, g *segment, pos int64) (record, bool, error) {
 	h, err := r.Peek(headerSize)
 	if err != nil {
-		return record{}, false, notEOF(err)
+		return record{}, false, ignoreEOF(err)
 	}
-	rec, ok := decode(h, &g.salt, uint32(pos))
-	if !ok || rec.length > maxStored || rec.plain > logpack.MaxBytes {
+	rec, ok := decodeHeader(h, &g.salt, uint32(pos))
+	if !ok || rec.length > maxStoredBytes || rec.plain > logpack.MaxBytes {
 		return record{}, false, nil
 	}
 	whole, err := r.Peek(int(rec.size()))
 	if err != nil {
-		return record{}, false, notEOF(err)
+		return record{}, false, ignoreEOF(err)
 	}
 	return rec, checksum(whole[headerSize:]) == rec.crc, nil
 }
 
-func notEOF(err error) error {
+func ignoreEOF(err error) error {
 	if err == io.EOF {
 		return nil
 	}

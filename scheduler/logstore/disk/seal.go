@@ -8,28 +8,28 @@ import (
 
 // Seal implements [logstore.Store].
 func (s *Store) Seal(k logstore.Key, bytes int64, digest logstore.Digest) error {
-	if err := s.ready(); err != nil {
+	if err := s.repairIfFailed(); err != nil {
 		return fmt.Errorf("seal log %v: %w", k, err)
 	}
-	sh := s.shard(k)
+	sh := s.shardFor(k)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	if err := s.seal(sh, k, logstore.End{Bytes: bytes, Digest: digest}, 0); err != nil {
+	if err := s.completeLog(sh, k, logstore.End{Bytes: bytes, Digest: digest}, 0); err != nil {
 		return fmt.Errorf("seal log %v: %w", k, err)
 	}
 	return nil
 }
 
-func (s *Store) seal(sh *shard, k logstore.Key, as logstore.End, voucher uint64) error {
-	end, sealed, err := s.appendable(k)
+func (s *Store) completeLog(sh *shard, k logstore.Key, as logstore.End, voucher uint64) error {
+	end, complete, err := s.appendPosition(k)
 	if err != nil {
 		return err
 	}
 	if end != as.Bytes {
 		return fmt.Errorf("%w: %d bytes are announced, %d are here", logstore.ErrMismatch, as.Bytes, end)
 	}
-	if voucher == 0 || sealed || sh.running[k].voucher != voucher {
-		have, err := s.digestOf(sh, k, end, sealed)
+	if voucher == 0 || complete || sh.digests[k].voucher != voucher {
+		have, err := s.digestOf(sh, k, end, complete)
 		if err != nil {
 			return err
 		}
@@ -37,42 +37,42 @@ func (s *Store) seal(sh *shard, k logstore.Key, as logstore.End, voucher uint64)
 			return fmt.Errorf("%w: announced is %v, here is %v", logstore.ErrMismatch, as.Digest, have)
 		}
 	}
-	if sealed {
+	if complete {
 		return nil
 	}
-	gen := s.generation(k)
-	at, err := s.writer.write(sealFrame(k, gen, as.Bytes, &as.Digest))
+	gen := s.generationFor(k)
+	at, err := s.writer.writeFrames(completionFrame(k, gen, as.Bytes, &as.Digest))
 	if err != nil {
 		return err
 	}
-	delete(sh.running, k)
+	delete(sh.digests, k)
 	s.mu.Lock()
-	s.enterSeal(k, gen, at)
+	s.indexCompletion(k, gen, at)
 	s.mu.Unlock()
-	s.watchers.wake(k)
+	s.watchers.wakeKey(k)
 	return nil
 }
 
-func sealFrame(k logstore.Key, gen uint64, bytes int64, digest *logstore.Digest) frame {
-	return frame{record{kind: kindSeal, key: k, gen: gen, off: bytes}, digest[:]}
+func completionFrame(k logstore.Key, gen uint64, bytes int64, digest *logstore.Digest) frame {
+	return frame{record{kind: kindComplete, key: k, gen: gen, off: bytes}, digest[:]}
 }
 
-// enterSeal adds a seal to the index. Store.mu is held.
-func (s *Store) enterSeal(k logstore.Key, gen uint64, at place) {
+// indexCompletion adds a seal to the index. Store.mu is held.
+func (s *Store) indexCompletion(k logstore.Key, gen uint64, at place) {
 	e := s.ix.logs[k]
 	if e == nil { // an empty log
 		e = &entry{gen: gen}
 		s.ix.logs[k] = e
 	} else {
-		s.ix.unsealed--
+		s.ix.incomplete--
 	}
-	e.seal = at
-	s.ix.need(at, s.ix.sealSize())
+	e.completion = at
+	s.ix.adjustLiveBytes(at, s.ix.completionSize())
 }
 
 // Digest implements [logstore.Store].
 func (s *Store) Digest(k logstore.Key) (int64, logstore.Digest, error) {
-	sh := s.shard(k)
+	sh := s.shardFor(k)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	info, ok := s.Stat(k)
@@ -91,20 +91,20 @@ func (s *Store) Digest(k logstore.Key) (int64, logstore.Digest, error) {
 }
 
 // digestOf returns the digest of a log of this size. For a sealed log it reads the seal.
-func (s *Store) digestOf(sh *shard, k logstore.Key, size int64, sealed bool) (d logstore.Digest, err error) {
-	if !sealed {
-		h, err := s.digest(sh, k, size)
+func (s *Store) digestOf(sh *shard, k logstore.Key, size int64, complete bool) (d logstore.Digest, err error) {
+	if !complete {
+		h, err := s.runningDigest(sh, k, size)
 		if err == nil {
 			h.Sum(d[:0])
 		}
 		return d, err
 	}
-	l, err := s.locateSeal(k)
+	l, err := s.locateCompletion(k)
 	if err != nil {
 		return d, err
 	}
 	defer l.seg.release()
-	data, err := s.read(l)
+	data, err := s.readRecord(l)
 	copy(d[:], data)
 	return d, err
 }

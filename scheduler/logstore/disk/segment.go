@@ -33,7 +33,7 @@ type file interface {
 	WriteAt(p []byte, off int64) (int, error)
 	Truncate(size int64) error
 	Datasync() error
-	Begin(off, n int64) // starts to write these bytes to the disk
+	StartWriteback(off, n int64) // starts to write these bytes to the disk
 	Close() error
 }
 
@@ -47,7 +47,7 @@ func (f osFile) Datasync() error {
 	}
 }
 
-func (f osFile) Begin(off, n int64) {
+func (f osFile) StartWriteback(off, n int64) {
 	_ = unix.SyncFileRange(int(f.Fd()), off, n, unix.SYNC_FILE_RANGE_WRITE) // if it fails, Datasync does the work
 }
 
@@ -81,16 +81,16 @@ type segment struct {
 	close sync.Once
 
 	// Guarded by writer.mu.
-	size    int64
-	durable int64    // the size that the last successful sync covers
-	begun   int64    // the disk has started to write what is before
-	listing *listing // of all its records; nil: not kept, so the segment must be scanned
+	size          int64
+	durable       int64    // the size that the last successful sync covers
+	writebackFrom int64    // the disk has started to write what is before
+	listing       *listing // of all its records; nil: not kept, so the segment must be scanned
 
 	// Guarded by Store.mu.
-	live    int64 // bytes of live records, without tombs
-	tombs   []tomb
-	sidecar int64 // its size; 0: not written yet
-	closed  bool
+	live       int64 // bytes of live records, without tombs
+	tombstones []tombstone
+	sidecar    int64 // its size; 0: not written yet
+	closed     bool
 }
 
 func segmentPath(dir string, id segmentID) string {
@@ -110,13 +110,13 @@ func createSegment(open opener, dir string, id segmentID) (*segment, error) {
 		return nil, fmt.Errorf("create segment: %w", err)
 	}
 	g.f = f
-	if _, err := f.WriteAt(g.preamble(), 0); err != nil {
+	if _, err := f.WriteAt(g.encodePreamble(), 0); err != nil {
 		return nil, fmt.Errorf("create segment: %w", errors.Join(err, f.Close(), os.Remove(g.path)))
 	}
 	return g, nil
 }
 
-func (g *segment) preamble() []byte {
+func (g *segment) encodePreamble() []byte {
 	b := make([]byte, preambleSize)
 	copy(b, segmentMagic)
 	copy(b[len(segmentMagic):], g.salt[:])
@@ -177,8 +177,8 @@ func (g *segment) release() {
 	}
 }
 
-// retire closes the file once no reader uses it.
-func (g *segment) retire() {
+// closeWhenUnused closes the file once no reader uses it.
+func (g *segment) closeWhenUnused() {
 	g.gone.Store(true)
 	if g.refs.Load() == 0 {
 		g.closeFile()
@@ -189,8 +189,8 @@ func (g *segment) closeFile() {
 	g.close.Do(func() { _ = g.f.Close() }) // all writes were synced
 }
 
-// remove deletes the segment's files.
-func (g *segment) remove() error {
+// removeFiles deletes the segment's files.
+func (g *segment) removeFiles() error {
 	if err := os.Remove(g.path); err != nil {
 		return fmt.Errorf("remove segment: %w", err)
 	}

@@ -27,7 +27,7 @@ type listing struct{ pieces [][]byte }
 // listingPiece is the size of a piece, in whole lines.
 const listingPiece = 1000 * sidecarEntry
 
-func (l *listing) add(r found) {
+func (l *listing) add(r scannedRecord) {
 	n := len(l.pieces)
 	if n == 0 || len(l.pieces[n-1]) == listingPiece {
 		room := 16 * sidecarEntry // a quiet node's segments have few records
@@ -40,11 +40,11 @@ func (l *listing) add(r found) {
 	l.pieces[n-1] = appendEntry(l.pieces[n-1], r)
 }
 
-func appendEntry(b []byte, r found) []byte {
+func appendEntry(b []byte, r scannedRecord) []byte {
 	le := binary.LittleEndian
 	b = le.AppendUint64(b, r.key.Job)
 	b = le.AppendUint64(b, r.gen)
-	b = le.AppendUint64(b, r.where())
+	b = le.AppendUint64(b, r.offsetField())
 	b = le.AppendUint32(b, r.key.Attempt)
 	b = le.AppendUint32(b, r.length)
 	b = le.AppendUint32(b, r.pos)
@@ -55,7 +55,7 @@ func appendEntry(b []byte, r found) []byte {
 // listing it scans the segment.
 func writeSidecar(g *segment, size int64, l *listing) (n int64, err error) {
 	if l == nil {
-		res, err := scan(g, size)
+		res, err := scanSegment(g, size)
 		if err != nil {
 			return 0, err
 		}
@@ -108,7 +108,7 @@ func (l *listing) writeTo(w io.Writer, s salt, size int64) (n int64, err error) 
 var errNoSidecar = errors.New("no usable segment index")
 
 // readSidecar returns the salt and the records of a segment of this size.
-func readSidecar(path string, size int64) (salt, []found, int64, error) {
+func readSidecar(path string, size int64) (salt, []scannedRecord, int64, error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return salt{}, nil, 0, errNoSidecar
@@ -122,10 +122,10 @@ func readSidecar(path string, size int64) (salt, []found, int64, error) {
 		le.Uint64(data[24:]) != uint64(size) || le.Uint64(data[32:]) != uint64(body-sidecarPreamble)/sidecarEntry {
 		return salt{}, nil, 0, errNoSidecar
 	}
-	records := make([]found, 0, le.Uint64(data[32:]))
+	records := make([]scannedRecord, 0, le.Uint64(data[32:]))
 	for e := data[sidecarPreamble:body]; len(e) >= sidecarEntry; e = e[sidecarEntry:] {
-		off, plain := fromWhere(le.Uint64(e[16:]))
-		records = append(records, found{
+		off, plain := splitOffsetField(le.Uint64(e[16:]))
+		records = append(records, scannedRecord{
 			record: record{
 				key:    logstore.Key{Job: le.Uint64(e), Attempt: le.Uint32(e[24:])},
 				gen:    le.Uint64(e[8:]),

@@ -41,7 +41,7 @@ type Options struct {
 	open opener
 }
 
-func (o Options) check() (Options, error) {
+func (o Options) withDefaultsChecked() (Options, error) {
 	if o.SegmentBytes == 0 {
 		o.SegmentBytes = DefaultSegmentBytes
 	}
@@ -87,7 +87,7 @@ var _ logstore.Store = (*Store)(nil)
 // Open reads the directory. Damage is logged and affects only the damaged logs. An error means
 // that the directory cannot be used at all.
 func Open(o Options) (*Store, error) {
-	o, err := o.check()
+	o, err := o.withDefaultsChecked()
 	if err != nil {
 		return nil, fmt.Errorf("open log store: %w", err)
 	}
@@ -100,7 +100,7 @@ func Open(o Options) (*Store, error) {
 	}
 	s := &Store{opts: o, lock: lock, work: make(chan struct{}, 1)}
 	s.writer = &writer{store: s}
-	if s.ix, s.writer.active, err = load(o.open, o.Dir, o.Logger); err != nil {
+	if s.ix, s.writer.active, err = loadIndex(o.open, o.Dir, o.Logger); err != nil {
 		return nil, fmt.Errorf("open log store %s: %w", o.Dir, errors.Join(err, lock.Close()))
 	}
 	s.metrics = newMetrics(o.Registerer, s)
@@ -122,9 +122,9 @@ func lockDir(dir string) (*os.File, error) {
 // Sync waits until all earlier changes are durable. If ctx ends, the wait ends, but the sync
 // goes on.
 func (s *Store) Sync(ctx context.Context) error {
-	f, err := s.writer.join()
+	f, err := s.writer.requestFlush()
 	if err != nil {
-		if err = s.repair(err); err != nil {
+		if err = s.repairAfterFailedSync(err); err != nil {
 			return fmt.Errorf("sync log store: %w", err)
 		}
 		// What the failed flush should have covered is lost, so the caller must get an error.
@@ -144,32 +144,32 @@ func (s *Store) Sync(ctx context.Context) error {
 	return nil
 }
 
-// rotateFloors runs when a flush begins, with the writer locked.
-func (s *Store) rotateFloors() *index {
+// beginIndexSync runs when a flush begins, with the writer locked.
+func (s *Store) beginIndexSync() *index {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ix.rotate()
+	s.ix.beginSync()
 	return s.ix
 }
 
-// clearFloors runs when the flush has succeeded.
-func (s *Store) clearFloors(ix *index) {
+// endIndexSync runs when the flush has succeeded.
+func (s *Store) endIndexSync(ix *index) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	ix.synced()
+	ix.endSync()
 }
 
 // Stat implements [logstore.Store].
 func (s *Store) Stat(k logstore.Key) (logstore.Info, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.ix.info(k)
+	return s.ix.logInfo(k)
 }
 
 // Keys implements [logstore.Store].
 func (s *Store) Keys() iter.Seq2[logstore.Key, logstore.Info] {
 	return func(yield func(logstore.Key, logstore.Info) bool) {
-		for _, k := range s.keys() {
+		for _, k := range s.listKeys() {
 			if info, ok := s.Stat(k); ok && !yield(k, info) {
 				return
 			}
@@ -177,7 +177,7 @@ func (s *Store) Keys() iter.Seq2[logstore.Key, logstore.Info] {
 	}
 }
 
-func (s *Store) keys() []logstore.Key {
+func (s *Store) listKeys() []logstore.Key {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	keys := make([]logstore.Key, 0, len(s.ix.logs)+len(s.ix.expired))
@@ -199,13 +199,13 @@ func (s *Store) Usage() logstore.Usage {
 	u := logstore.Usage{
 		BudgetBytes: s.opts.BudgetBytes,
 		Logs:        len(s.ix.logs),
-		Unsealed:    s.ix.unsealed,
+		Unsealed:    s.ix.incomplete,
 		Expired:     len(s.ix.expired),
 		Segments:    len(s.ix.segs),
 	}
 	for _, g := range s.ix.segs {
 		u.DiskBytes += g.size + g.sidecar
-		needed := g.live + int64(len(g.tombs))*headerSize
+		needed := g.live + int64(len(g.tombstones))*headerSize
 		u.LiveBytes += needed + g.sidecar*needed/g.size
 	}
 	return u
@@ -226,7 +226,7 @@ func (s *Store) Close() error {
 	s.flushes.Wait()
 	s.metrics.unregister()
 	s.mu.Lock()
-	s.ix.retire()
+	s.ix.retireSegments()
 	s.ix = newIndex()
 	s.ix.closed = true
 	s.mu.Unlock()
@@ -234,8 +234,8 @@ func (s *Store) Close() error {
 	return errors.Join(err, s.lock.Close())
 }
 
-// wake sends to a channel with a buffer of one, without waiting.
-func wake(c chan<- struct{}) {
+// trySignal sends to a channel with a buffer of one, without waiting.
+func trySignal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:

@@ -40,11 +40,11 @@ func (w *watchers) remove(k logstore.Key, c chan struct{}) {
 	}
 }
 
-func (w *watchers) wake(k logstore.Key) {
+func (w *watchers) wakeKey(k logstore.Key) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for c := range w.keys[k] {
-		wake(c)
+		trySignal(c)
 	}
 }
 
@@ -53,7 +53,7 @@ func (w *watchers) wakeAll() {
 	defer w.mu.Unlock()
 	for _, cs := range w.keys {
 		for c := range cs {
-			wake(c)
+			trySignal(c)
 		}
 	}
 }

@@ -15,20 +15,20 @@ import (
 // opener opens a segment's file. Tests replace it to make writes fail.
 type opener func(path string, flag int) (file, error)
 
-// maxBatch is how many bytes of a log one write takes at most.
-const maxBatch = 1 << 20
+// maxBatchBytes is how many bytes of a log one write takes at most.
+const maxBatchBytes = 1 << 20
 
-// beginBytes is how much is written before the disk starts to write it, even if nobody waits.
+// writebackBytes is how much is written before the disk starts to write it, even if nobody waits.
 // Otherwise a large log would reach the disk all at once when it is sealed, and delay the Raft
 // log's writes.
-const beginBytes = 2 << 20
+const writebackBytes = 2 << 20
 
-// After a flush, the writer leaves the disk to others, above all the Raft log, for restTimes as
+// After a flush, the writer leaves the disk to others, above all the Raft log, for flushPauseFactor as
 // long as the flush took. Only workers wait for logs to be durable, and the next flush then
 // serves more of them.
 const (
-	restTimes = 4
-	maxRest   = 20 * time.Millisecond
+	flushPauseFactor = 4
+	maxFlushPause    = 20 * time.Millisecond
 )
 
 // writer appends records to the active segment. They can be read at once, and are durable after
@@ -38,18 +38,18 @@ const (
 type writer struct {
 	store *Store
 
-	mu      sync.Mutex
-	active  *segment
-	dirty   []*segment  // written to since the last flush began
-	newDir  bool        // a segment was created since then
-	running *flush      // nil: none runs
-	resting bool        // waits before the next flush
-	next    *flush      // begins after running and the rest; nil: nobody asked for it
-	broken  error       // a flush failed: nothing is written until repair succeeds
-	failed  atomic.Bool // the same, readable without the lock
-	tried   time.Time   // when repair last ran
-	closed  bool
-	buf     []byte
+	mu         sync.Mutex
+	active     *segment
+	dirty      []*segment  // written to since the last flush began
+	newDir     bool        // a segment was created since then
+	running    *flush      // nil: none runs
+	pausing    bool        // waits before the next flush
+	next       *flush      // begins after running and the rest; nil: nobody asked for it
+	broken     error       // a flush failed: nothing is written until repair succeeds
+	failed     atomic.Bool // the same, readable without the lock
+	lastRepair time.Time   // when repair last ran
+	closed     bool
+	buf        []byte
 }
 
 // flush makes records durable, for all callers that wait for it.
@@ -64,12 +64,12 @@ type frame struct {
 	data []byte
 }
 
-// write appends frames without a gap and returns the place of the first. If it fails, nothing
+// writeFrames appends frames without a gap and returns the place of the first. If it fails, nothing
 // was written.
-func (w *writer) write(frames ...frame) (place, error) {
+func (w *writer) writeFrames(frames ...frame) (place, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if err := w.usable(); err != nil {
+	if err := w.checkUsable(); err != nil {
 		return place{}, err
 	}
 	var total int64
@@ -85,7 +85,7 @@ func (w *writer) write(frames ...frame) (place, error) {
 	for _, f := range frames {
 		at := len(w.buf)
 		w.buf = append(w.buf, make([]byte, headerSize)...)
-		f.encode(w.buf[at:], &g.salt, uint32(g.size)+uint32(at))
+		f.encodeHeader(w.buf[at:], &g.salt, uint32(g.size)+uint32(at))
 		w.buf = append(w.buf, f.data...)
 	}
 	if _, err := g.f.WriteAt(w.buf, g.size); err != nil {
@@ -93,11 +93,11 @@ func (w *writer) write(frames ...frame) (place, error) {
 		return place{}, diskError("write to segment "+g.path, errors.Join(err, g.f.Truncate(g.size)))
 	}
 	at := place{g.id, uint32(g.size)}
-	g.list(frames)
+	g.addToListing(frames)
 	g.size += total
-	if n := g.size - g.begun; n >= beginBytes {
-		g.f.Begin(g.begun, n)
-		g.begun = g.size
+	if n := g.size - g.writebackFrom; n >= writebackBytes {
+		g.f.StartWriteback(g.writebackFrom, n)
+		g.writebackFrom = g.size
 	}
 	if len(w.dirty) == 0 || w.dirty[len(w.dirty)-1] != g {
 		w.dirty = append(w.dirty, g)
@@ -105,19 +105,19 @@ func (w *writer) write(frames ...frame) (place, error) {
 	return at, nil
 }
 
-// list adds what was written to the end of a segment to its listing.
-func (g *segment) list(frames []frame) {
+// addToListing adds what was written to the end of a segment to its listing.
+func (g *segment) addToListing(frames []frame) {
 	if g.listing == nil {
 		return
 	}
 	pos := uint32(g.size)
 	for _, f := range frames {
-		g.listing.add(found{f.record, pos})
+		g.listing.add(scannedRecord{f.record, pos})
 		pos += uint32(f.size())
 	}
 }
 
-func (w *writer) usable() error {
+func (w *writer) checkUsable() error {
 	if w.closed {
 		return logstore.ErrClosed
 	}
@@ -144,21 +144,21 @@ func (w *writer) makeRoom(size int64) error {
 	}
 	s.mu.Unlock()
 	w.active, w.newDir = g, true
-	wake(s.work)
+	trySignal(s.work)
 	return nil
 }
 
-// join returns the flush that covers everything written so far, or nil if all of it is durable.
-func (w *writer) join() (*flush, error) {
+// requestFlush returns the flush that covers everything written so far, or nil if all of it is durable.
+func (w *writer) requestFlush() (*flush, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if err := w.usable(); err != nil {
+	if err := w.checkUsable(); err != nil {
 		return nil, err
 	}
-	return w.joinLocked(), nil
+	return w.requestFlushLocked(), nil
 }
 
-func (w *writer) joinLocked() *flush {
+func (w *writer) requestFlushLocked() *flush {
 	if len(w.dirty) == 0 && !w.newDir {
 		return w.running
 	}
@@ -166,48 +166,48 @@ func (w *writer) joinLocked() *flush {
 		w.next = &flush{done: make(chan struct{})}
 	}
 	f := w.next
-	if w.running == nil && !w.resting {
-		w.start()
+	if w.running == nil && !w.pausing {
+		w.startFlush()
 	}
 	return f
 }
 
-// target is a segment, and how much of it a flush covers.
-type target struct {
+// flushTarget is a segment, and how much of it a flush covers.
+type flushTarget struct {
 	seg  *segment
 	size int64
 }
 
-// start begins the next flush. The writer is locked.
-func (w *writer) start() {
+// startFlush begins the next flush. The writer is locked.
+func (w *writer) startFlush() {
 	f, newDir := w.next, w.newDir
-	var targets []target
+	var targets []flushTarget
 	for _, g := range w.dirty {
-		targets = append(targets, target{g, g.size})
+		targets = append(targets, flushTarget{g, g.size})
 	}
 	w.running, w.next, w.dirty, w.newDir = f, nil, nil, false
-	ix := w.store.rotateFloors()
+	ix := w.store.beginIndexSync()
 	w.store.flushes.Go(func() {
 		begun := time.Now()
-		f.err = w.datasync(targets, newDir)
-		w.finish(f, targets, ix)
-		time.Sleep(min(restTimes*time.Since(begun), maxRest))
-		w.rested()
+		f.err = w.syncTargets(targets, newDir)
+		w.finishFlush(f, targets, ix)
+		time.Sleep(min(flushPauseFactor*time.Since(begun), maxFlushPause))
+		w.endPause()
 	})
 }
 
-// rested begins the flush that callers asked for during the rest.
-func (w *writer) rested() {
+// endPause begins the flush that callers asked for during the rest.
+func (w *writer) endPause() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.resting = false
+	w.pausing = false
 	if w.next != nil {
-		w.start()
+		w.startFlush()
 	}
 }
 
-func (w *writer) datasync(targets []target, newDir bool) error {
-	defer w.store.metrics.synced()()
+func (w *writer) syncTargets(targets []flushTarget, newDir bool) error {
+	defer w.store.metrics.timeSync()()
 	for _, t := range targets {
 		if err := t.seg.f.Datasync(); err != nil {
 			return diskError("sync segment "+t.seg.path, err)
@@ -221,11 +221,11 @@ func (w *writer) datasync(targets []target, newDir bool) error {
 	return nil
 }
 
-func (w *writer) finish(f *flush, targets []target, ix *index) {
+func (w *writer) finishFlush(f *flush, targets []flushTarget, ix *index) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	defer close(f.done)
-	w.running, w.resting = nil, true
+	w.running, w.pausing = nil, true
 	if f.err != nil {
 		// The kernel forgets which pages it could not write, so what it shows of them may not
 		// be on the disk. Only what was durable before can be trusted.
@@ -241,7 +241,7 @@ func (w *writer) finish(f *flush, targets []target, ix *index) {
 	for _, t := range targets {
 		t.seg.durable = max(t.seg.durable, t.size)
 	}
-	w.store.clearFloors(ix)
+	w.store.endIndexSync(ix)
 }
 
 // diskError adds what failed. It returns ErrFull if the disk is full.

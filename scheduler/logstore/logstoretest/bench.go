@@ -57,19 +57,19 @@ func benchSmall(b *testing.B, m Maker, callers int) {
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "logs/s")
 }
 
-const chunk = 256 << 10
+const chunkBytes = 256 << 10
 
 // benchWrite appends chunks as a worker sends them, with a sync every 4 MiB.
 func benchWrite(b *testing.B, m Maker, logs int) {
 	s := benchStore(b, m)
-	text := Text(Key(1), chunk)
-	b.SetBytes(int64(logs * chunk))
+	text := Text(Key(1), chunkBytes)
+	b.SetBytes(int64(logs * chunkBytes))
 	var wg sync.WaitGroup
 	b.ResetTimer()
 	for job := range logs {
 		wg.Go(func() {
 			for i := range b.N {
-				if _, err := s.Append(Key(uint64(job)), int64(i)*chunk, text); err != nil {
+				if _, err := s.Append(Key(uint64(job)), int64(i)*chunkBytes, text); err != nil {
 					b.Error(err)
 				}
 				if i%16 == 15 {
@@ -85,17 +85,17 @@ func benchWrite(b *testing.B, m Maker, logs int) {
 func benchRead(b *testing.B, m Maker) {
 	s := benchStore(b, m)
 	const size = 64 << 20
-	text := Text(Key(1), chunk)
-	for off := int64(0); off < size; off += chunk {
+	text := Text(Key(1), chunkBytes)
+	for off := int64(0); off < size; off += chunkBytes {
 		if _, err := s.Append(Key(1), off, text); err != nil {
 			b.Fatal(err)
 		}
 	}
-	p := make([]byte, chunk)
-	b.SetBytes(chunk)
+	p := make([]byte, chunkBytes)
+	b.SetBytes(chunkBytes)
 	b.ResetTimer()
 	for i := range b.N {
-		if _, err := s.ReadAt(Key(1), p, int64(i)*chunk%size); err != nil && err != io.EOF {
+		if _, err := s.ReadAt(Key(1), p, int64(i)*chunkBytes%size); err != nil && err != io.EOF {
 			b.Fatal(err)
 		}
 	}

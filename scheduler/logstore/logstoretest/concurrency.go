@@ -12,14 +12,14 @@ import (
 )
 
 func testConcurrency(t *testing.T, m Maker) {
-	s := open(t, m)
+	s := openStore(t, m)
 	const writers, logs = 16, 30
 	var wg sync.WaitGroup
 	for w := range writers {
 		wg.Go(func() {
 			for i := range logs {
 				k := Key(uint64(w*logs + i))
-				if err := lifecycle(t, s, k); err != nil {
+				if err := runLifecycle(t, s, k); err != nil {
 					t.Errorf("log %v: %v", k, err)
 					return
 				}
@@ -44,8 +44,8 @@ func testConcurrency(t *testing.T, m Maker) {
 	}
 }
 
-// lifecycle writes a log in pieces, syncs, seals and reads it. It drops every third log.
-func lifecycle(t *testing.T, s logstore.Store, k logstore.Key) error {
+// runLifecycle writes a log in pieces, syncs, seals and reads it. It drops every third log.
+func runLifecycle(t *testing.T, s logstore.Store, k logstore.Key) error {
 	text := Text(k, int(k.Job*37)%5000)
 	for part := range slices.Chunk(text, 700) {
 		info, _ := s.Stat(k)

@@ -13,8 +13,8 @@ import (
 
 // modelLog is the expected state of a log.
 type modelLog struct {
-	text   []byte
-	sealed bool
+	text     []byte
+	complete bool
 }
 
 // model applies each command to a store and to a map, and compares the results.
@@ -32,9 +32,9 @@ func testModel(t *testing.T, m Maker) {
 		x := &model{t: t, m: m, r: rand.New(rand.NewPCG(seed, 0)), dir: t.TempDir(), logs: map[logstore.Key]*modelLog{}}
 		x.s = m.Open(t, x.dir)
 		for step := range 600 {
-			x.step()
+			x.randomStep()
 			if step%50 == 49 {
-				x.compare()
+				x.compareLogs()
 			}
 			if t.Failed() {
 				t.Fatalf("seed %d, step %d", seed, step)
@@ -46,13 +46,13 @@ func testModel(t *testing.T, m Maker) {
 	}
 }
 
-func (x *model) step() {
+func (x *model) randomStep() {
 	k := Key(uint64(x.r.IntN(25)))
 	switch n := x.r.IntN(100); {
 	case n < 55:
-		x.append(k)
+		x.checkAppend(k)
 	case n < 75:
-		x.seal(k)
+		x.checkComplete(k)
 	case n < 88:
 		if err := x.s.Drop(k); err != nil {
 			x.t.Errorf("drop: %v", err)
@@ -72,7 +72,7 @@ func (x *model) step() {
 	}
 }
 
-func (x *model) append(k logstore.Key) {
+func (x *model) checkAppend(k logstore.Key) {
 	l := x.logs[k]
 	if l == nil {
 		l = &modelLog{}
@@ -83,8 +83,8 @@ func (x *model) append(k logstore.Key) {
 		back, fresh = 0, bytes.Repeat(fresh, 12)
 	}
 	data := append(bytes.Clone(l.text[len(l.text)-back:]), fresh...)
-	end, err := x.put(k, int64(len(l.text)-back), data)
-	if l.sealed && len(fresh) > 0 {
+	end, err := x.appendOrPut(k, int64(len(l.text)-back), data)
+	if l.complete && len(fresh) > 0 {
 		if !errors.Is(err, logstore.ErrSealed) {
 			x.t.Errorf("append to sealed log %v: %v", k, err)
 		}
@@ -99,8 +99,8 @@ func (x *model) append(k logstore.Key) {
 	}
 }
 
-// put appends with Append or Put.
-func (x *model) put(k logstore.Key, offset int64, data []byte) (int64, error) {
+// appendOrPut appends with Append or Put.
+func (x *model) appendOrPut(k logstore.Key, offset int64, data []byte) (int64, error) {
 	if x.r.IntN(2) == 0 {
 		return x.s.Append(k, offset, data)
 	}
@@ -108,7 +108,7 @@ func (x *model) put(k logstore.Key, offset int64, data []byte) (int64, error) {
 	return w[0].End, w[0].Err
 }
 
-func (x *model) seal(k logstore.Key) {
+func (x *model) checkComplete(k logstore.Key) {
 	l := x.logs[k]
 	if l == nil {
 		return
@@ -116,18 +116,18 @@ func (x *model) seal(k logstore.Key) {
 	if err := x.s.Seal(k, int64(len(l.text)), sha256.Sum256(l.text)); err != nil {
 		x.t.Errorf("seal: %v", err)
 	}
-	l.sealed = true
+	l.complete = true
 }
 
-func (x *model) compare() {
+func (x *model) compareLogs() {
 	for k, l := range x.logs {
 		have, err := Read(x.s, k)
 		if err != nil || !bytes.Equal(have, l.text) {
 			x.t.Errorf("log %v: %d bytes, want %d, or they differ; %v", k, len(have), len(l.text), err)
 		}
 		wantPacked(x.t, x.s, k, l.text)
-		if info, _ := x.s.Stat(k); info.Sealed != l.sealed || info.Damaged || info.Expired {
-			x.t.Errorf("log %v: %+v, want sealed %v", k, info, l.sealed)
+		if info, _ := x.s.Stat(k); info.Sealed != l.complete || info.Damaged || info.Expired {
+			x.t.Errorf("log %v: %+v, want sealed %v", k, info, l.complete)
 		}
 		if n, d, err := x.s.Digest(k); err != nil || n != int64(len(l.text)) || d != sha256.Sum256(l.text) {
 			x.t.Errorf("log %v: digest of %d bytes, %v", k, n, err)

@@ -12,7 +12,7 @@ import (
 
 // testPut puts pieces of all kinds at once. Each must get its own answer.
 func testPut(t *testing.T, m Maker) {
-	s := open(t, m)
+	s := openStore(t, m)
 	text := func(n uint64, size int) []byte { return Text(Key(n), size) }
 	end := func(data []byte) *logstore.End {
 		return &logstore.End{Bytes: int64(len(data)), Digest: sha256.Sum256(data)}

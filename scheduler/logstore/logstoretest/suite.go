@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-const deadline = 30 * time.Second
+const testTimeout = 30 * time.Second
 
 // Maker opens stores of one implementation.
 type Maker struct {
@@ -31,7 +31,7 @@ func Run(t *testing.T, m Maker) {
 	for name, test := range map[string]func(*testing.T, Maker){
 		"bytes come back as they were":       testBytes,
 		"offsets":                            testOffsets,
-		"seal":                               testSeal,
+		"seal":                               testComplete,
 		"many logs with one write":           testPut,
 		"packed pieces":                      testPacked,
 		"a voucher's word":                   testVoucher,
@@ -49,7 +49,7 @@ func Run(t *testing.T, m Maker) {
 	}
 }
 
-func open(t *testing.T, m Maker) logstore.Store {
+func openStore(t *testing.T, m Maker) logstore.Store {
 	t.Helper()
 	s := m.Open(t, t.TempDir())
 	t.Cleanup(func() {
@@ -61,7 +61,7 @@ func open(t *testing.T, m Maker) logstore.Store {
 }
 
 func testBytes(t *testing.T, m Maker) {
-	s := open(t, m)
+	s := openStore(t, m)
 	k, text := Key(1), Text(Key(1), 300_000)
 	for off := 0; off < len(text); {
 		n := min(1+off/3, len(text)-off)
@@ -87,7 +87,7 @@ func testBytes(t *testing.T, m Maker) {
 }
 
 func testOffsets(t *testing.T, m Maker) {
-	s := open(t, m)
+	s := openStore(t, m)
 	k := Key(1)
 	appends := func(off int64, data string, want int64, wantErr error) {
 		t.Helper()
@@ -122,8 +122,8 @@ func testOffsets(t *testing.T, m Maker) {
 	}
 }
 
-func testSeal(t *testing.T, m Maker) {
-	s := open(t, m)
+func testComplete(t *testing.T, m Maker) {
+	s := openStore(t, m)
 	k, text := Key(1), []byte("some text")
 	sum := logstore.Digest(sha256.Sum256(text))
 	if _, err := s.Append(k, 0, text); err != nil {
@@ -241,7 +241,7 @@ func testDrop(t *testing.T, m Maker) {
 }
 
 func testDurable(t *testing.T, m Maker) {
-	s := open(t, m)
+	s := openStore(t, m)
 	k := Key(1)
 	durable := func(size, want int64) {
 		t.Helper()
@@ -291,7 +291,7 @@ func testReopen(t *testing.T, m Maker) {
 }
 
 func testWatch(t *testing.T, m Maker) {
-	s := open(t, m)
+	s := openStore(t, m)
 	k := Key(1)
 	woken, cancel := s.Watch(k)
 	defer cancel()
@@ -301,7 +301,7 @@ func testWatch(t *testing.T, m Maker) {
 		t.Helper()
 		select {
 		case <-woken:
-		case <-time.After(deadline):
+		case <-time.After(testTimeout):
 			t.Fatalf("%s woke nobody", what)
 		}
 	}
@@ -333,7 +333,7 @@ func testWatch(t *testing.T, m Maker) {
 }
 
 func testKeys(t *testing.T, m Maker) {
-	s := open(t, m)
+	s := openStore(t, m)
 	want := map[logstore.Key]logstore.Info{}
 	for job := range uint64(50) {
 		k := logstore.Key{Job: job % 10, Attempt: uint32(job / 10)}
