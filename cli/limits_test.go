@@ -48,7 +48,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 		{"pools, clients, capabilities", fmt.Sprintf("%s, %s, %s", number(fsm.MaxPools), number(fsm.MaxClients), number(fsm.MaxCapability)), ""},
 		{"workers of a pool", number(fsm.MaxWorkers), ""},
 		{"caches that a pool remembers", number(fsm.MaxHints) + " pairs of worker and hint", ""},
-		{"output of an attempt; message about its end", fmt.Sprintf("%s, %s", sizeOf(longoutput.Most), sizeOf(fsm.MaxReasonLen)), ""},
+		{"output of an attempt; message about its end", fmt.Sprintf("%s, %s", sizeOf(longoutput.MaxBytes), sizeOf(fsm.MaxReasonLen)), ""},
 	}
 	section, settings, _ := strings.Cut(document(t, "../scheduler/LIMITS.md"), "\n## Settings of a pool\n")
 	for _, r := range rows {

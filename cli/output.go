@@ -40,7 +40,7 @@ func (e *env) fillOutput(ctx context.Context, cl *client.Client, j *pb.Job) {
 func outputOf(j *pb.Job) string {
 	const beginning = 200
 	whole := j.GetOutcome().GetOutput()
-	if len(whole) <= longoutput.Short {
+	if len(whole) <= longoutput.MaxInlineBytes {
 		return ui.Clean(whole)
 	}
 	// The output ends the log, with a newline.

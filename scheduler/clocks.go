@@ -43,7 +43,7 @@ type clocks struct {
 
 // clusterTime is told what most voters' clocks show, and knows how far it is ahead of them.
 type clusterTime interface {
-	Agree(at, from, to time.Time)
+	SetVoterClocks(at, from, to time.Time)
 	Ahead() (ahead, doubt time.Duration)
 }
 
@@ -138,7 +138,7 @@ func (c *clocks) compare(ctx context.Context, most time.Duration) bool {
 	if !ok {
 		return false
 	}
-	c.time.Agree(at, from, to)
+	c.time.SetVoterClocks(at, from, to)
 	late := max(from.Sub(own), 0) + min(to.Sub(own), 0)
 	c.mu.Lock()
 	was := clockTrouble(c.late)

@@ -66,7 +66,7 @@ func storedLogs(cfg Config) (map[logstore.Key]int64, error) {
 	}
 	sizes := map[logstore.Key]int64{}
 	for k, info := range store.Keys() {
-		if info.Sealed && info.Size > 0 {
+		if info.Complete && info.Size > 0 {
 			sizes[k] = info.Size
 		}
 	}

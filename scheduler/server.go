@@ -154,7 +154,7 @@ func (s *Server) openState() (err error) {
 		Version:        s.cfg.Version, Revision: s.cfg.Revision, Logger: s.log.Named("raft"), Registerer: s.registry,
 	})
 	if err == nil && s.hooks.HashEvery > 0 {
-		s.store.HashEvery(s.hooks.HashEvery)
+		s.store.SetHashInterval(s.hooks.HashEvery)
 	}
 	return err
 }

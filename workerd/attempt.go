@@ -85,7 +85,7 @@ func (w *Worker) execute(a *attempt, task executor.Task, exec executor.Executor)
 // keepLongOutput puts an output that is too long for an outcome at the end of the log, and a
 // reference to it in its place.
 func keepLongOutput(o *pb.Outcome, log *spool.Log, limit int64) *pb.Outcome {
-	if len(o.Output) <= longoutput.Short {
+	if len(o.Output) <= longoutput.MaxInlineBytes {
 		return o
 	}
 	output := strings.ToValidUTF8(o.Output, "")

@@ -63,18 +63,18 @@ func Unpack(buf, packed []byte) ([]byte, error) {
 	return data, nil
 }
 
-// Bench has memory for unpacked pieces. Its zero value is ready to use, by one goroutine.
-type Bench struct{ used []*[]byte }
+// Arena has memory for unpacked pieces. Its zero value is ready to use, by one goroutine.
+type Arena struct{ used []*[]byte }
 
 // Unpack is like the function Unpack, but the piece is valid only until Clear.
-func (b *Bench) Unpack(packed []byte) ([]byte, error) {
+func (b *Arena) Unpack(packed []byte) ([]byte, error) {
 	buf := buffers.Get().(*[]byte)
 	b.used = append(b.used, buf)
 	return Unpack(*buf, packed)
 }
 
 // Clear frees the memory of all pieces.
-func (b *Bench) Clear() {
+func (b *Arena) Clear() {
 	for _, buf := range b.used {
 		buffers.Put(buf)
 	}

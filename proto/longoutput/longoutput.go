@@ -16,8 +16,8 @@ import (
 
 // Limits of an output, in bytes.
 const (
-	Short = 4 << 10 // the longest that an outcome holds itself
-	Most  = 1 << 20
+	MaxInlineBytes = 4 << 10 // the longest that an outcome holds itself
+	MaxBytes       = 1 << 20
 )
 
 // Ref says where in an attempt's log its output is.
@@ -51,7 +51,7 @@ func Parse(output string) (r Ref, ok bool) {
 	r.digest = m[3]
 	r.Length, _ = strconv.ParseInt(m[1], 10, 64) // the form allows only numbers that fit
 	r.Offset, _ = strconv.ParseInt(m[2], 10, 64)
-	return r, r.Length > Short && r.Length <= Most
+	return r, r.Length > MaxInlineBytes && r.Length <= MaxBytes
 }
 
 // Is reports whether the reference is to this output.

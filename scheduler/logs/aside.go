@@ -48,7 +48,7 @@ func (s *Service) dropStrangers(complete bool) {
 		s.setAside(k, epoch)
 	}
 	for _, l := range sealed {
-		if s.stat(l.key).Sealed && !s.hasContent(l.key, l.log) {
+		if s.stat(l.key).Complete && !s.hasContent(l.key, l.log) {
 			s.setAside(l.key, epoch)
 		}
 	}
@@ -87,7 +87,7 @@ func (s *Service) storedKeys(aside bool) (keys []logstore.Key) {
 
 // hasContent reports whether a stored log is the one that the state describes.
 func (s *Service) hasContent(k logstore.Key, log *pb.LogInfo) bool {
-	if info := s.stat(k); !info.Sealed || info.Size != log.GetBytes() {
+	if info := s.stat(k); !info.Complete || info.Size != log.GetBytes() {
 		return false
 	}
 	_, digest, err := s.Disk.Digest(k)
@@ -95,7 +95,7 @@ func (s *Service) hasContent(k logstore.Key, log *pb.LogInfo) bool {
 }
 
 func (s *Service) setAside(k logstore.Key, epoch uint64) {
-	if s.stat(k).Sealed {
+	if s.stat(k).Complete {
 		if err := s.copyLog(k, asideKey(k, epoch)); err != nil {
 			s.Logger.Warn("cannot keep a build log that the restore displaces", "job", k.Job, "attempt", k.Attempt, "error", err)
 		}
@@ -148,5 +148,5 @@ func (s *Service) copyLog(from, to logstore.Key) error {
 			return err
 		}
 	}
-	return s.Disk.Seal(to, size, digest)
+	return s.Disk.Complete(to, size, digest)
 }

@@ -52,7 +52,7 @@ func (h *shipment) chunks(chunks []*pb.LogChunk) error {
 		case err != nil && !h.ships(d.flow): // the worker has a newer stream, which gets the error
 		case errors.Is(err, logstore.ErrGap), errors.Is(err, logstore.ErrMismatch) && w.End < d.final.bytes:
 			h.gap(d.flow, w.End)
-		case errors.Is(err, logstore.ErrSealed), errors.Is(err, logstore.ErrMismatch), missing(err):
+		case errors.Is(err, logstore.ErrComplete), errors.Is(err, logstore.ErrMismatch), missing(err):
 			spoilt = append(spoilt, d.flow)
 			h.startOver(d.flow, err)
 		case err != nil:

@@ -152,7 +152,7 @@ func (r *reader) unsent(ctx context.Context, log *pb.LogInfo, others []raftnode.
 	key := r.key()
 	here := r.stat(key)
 	found := r.ask(ctx, others, []logstore.Key{key})
-	has, evicted := here.Sealed, here.Expired
+	has, evicted := here.Complete, here.Expired
 	var silent []raftnode.NodeID
 	for _, id := range others {
 		logs, ok := found[id]

@@ -108,7 +108,7 @@ func (s *Service) obtain(ctx context.Context, key logstore.Key, log *pb.LogInfo,
 	if err != nil {
 		return err
 	}
-	if info := s.stat(key); info.Damaged || info.Expired || info.Size > log.Bytes || info.Sealed {
+	if info := s.stat(key); info.Damaged || info.Expired || info.Size > log.Bytes || info.Complete {
 		if err := s.Disk.Drop(key); err != nil {
 			return err
 		}
@@ -119,7 +119,7 @@ func (s *Service) obtain(ctx context.Context, key logstore.Key, log *pb.LogInfo,
 			errs = append(errs, err)
 			continue
 		}
-		if err := s.Disk.Seal(key, fin.bytes, fin.digest); err != nil {
+		if err := s.Disk.Complete(key, fin.bytes, fin.digest); err != nil {
 			errs = append(errs, err, s.Disk.Drop(key))
 			continue
 		}

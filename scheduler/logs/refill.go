@@ -183,7 +183,7 @@ func (s *Service) lacking(others []raftnode.NodeID, quorum int) (all []gap) {
 				continue // a running build's worker has all of its log
 			}
 			k := keyOf(j.ID, a.No)
-			if info := s.stat(k); !info.Expired && (!info.Sealed || info.Damaged) {
+			if info := s.stat(k); !info.Expired && (!info.Complete || info.Damaged) {
 				all = append(all, gap{key: k, log: a.Log})
 			}
 		}

@@ -208,7 +208,7 @@ func TestAnOldStreamSpoilsNothing(t *testing.T) {
 	young := c.stream(hello)
 	ask(t, young, offer)
 	send(young, &pb.LogChunk{Lease: id.Lease, Data: []byte(text), End: &pb.LogEnd{Bytes: int64(len(text)), Sha256: sum[:]}})
-	eventually(t, "the leader has it", func() bool { return n.stat(keyFor(id)).Sealed })
+	eventually(t, "the leader has it", func() bool { return n.stat(keyFor(id)).Complete })
 	close(goOn)
 	ask(t, old, &pb.LogOffer{Lease: id.Lease + 1}) // is answered after that
 	close(hang)

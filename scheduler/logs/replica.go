@@ -110,7 +110,7 @@ func (r *receiver) took(p logstore.Piece, w logstore.Written) (sync bool, err er
 			r.tell(&pb.LogReplicaAck{Job: k.Job, Attempt: k.Attempt, Gap: true, Stored: w.End})
 		}
 		return false, nil
-	case errors.Is(w.Err, logstore.ErrSealed), errors.Is(w.Err, logstore.ErrMismatch), missing(w.Err):
+	case errors.Is(w.Err, logstore.ErrComplete), errors.Is(w.Err, logstore.ErrMismatch), missing(w.Err):
 		r.tell(&pb.LogReplicaAck{Job: k.Job, Attempt: k.Attempt, Error: w.Err.Error()})
 		return false, nil
 	case w.Err != nil:
@@ -204,7 +204,7 @@ func (s *Service) status(k logstore.Key) *pb.LogReplicaAck {
 	info := s.stat(k)
 	a := &pb.LogReplicaAck{
 		Job: k.Job, Attempt: k.Attempt, Stored: info.Size, Durable: info.Durable,
-		Sealed: info.Sealed && !info.Damaged, Expired: info.Expired,
+		Sealed: info.Complete && !info.Damaged, Expired: info.Expired,
 	}
 	if info.Damaged {
 		a.Error = logstore.ErrDamaged.Error()

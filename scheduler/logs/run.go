@@ -151,6 +151,6 @@ func (s *Service) judge(st *fsm.State, k logstore.Key, info logstore.Info) (unwa
 	if a.Log == nil {
 		return false, false
 	}
-	whole := info.Sealed || info.Expired
+	whole := info.Complete || info.Expired
 	return a.Log.Expired, !whole && !slices.Contains(a.Log.Holders, string(s.Self))
 }

@@ -129,7 +129,7 @@ func (s *Service) stat(k logstore.Key) logstore.Info {
 // whole reports whether this node has all of a sealed log.
 func (s *Service) whole(k logstore.Key, log *pb.LogInfo) bool {
 	info := s.stat(k)
-	return info.Sealed && !info.Damaged && info.Size == log.GetBytes()
+	return info.Complete && !info.Damaged && info.Size == log.GetBytes()
 }
 
 // others returns the ids of the other voters, and the size of a majority.

@@ -37,8 +37,8 @@ var (
 	ErrNotFound = errors.New("no such log on this node")
 	// ErrGap: bytes before the offset are missing. Continue at the end that Append returned.
 	ErrGap = errors.New("bytes before this offset are missing")
-	// ErrSealed: the log is complete and cannot grow.
-	ErrSealed = errors.New("the log is sealed")
+	// ErrComplete: the log is complete and cannot grow.
+	ErrComplete = errors.New("the log is sealed")
 	// ErrMismatch: the log does not have the announced length or digest.
 	ErrMismatch = errors.New("the log does not have the announced length or digest")
 	// ErrExpired: the log was removed to stay within the budget.
@@ -53,11 +53,11 @@ var (
 
 // Info describes a stored log.
 type Info struct {
-	Size    int64 // bytes that can be read
-	Durable int64 // bytes that survive a crash
-	Sealed  bool  // complete; the seal survives a crash after the next Sync
-	Expired bool  // removed to stay within the budget; Size is 0
-	Damaged bool  // some bytes are lost: drop the log and copy it again
+	Size     int64 // bytes that can be read
+	Durable  int64 // bytes that survive a crash
+	Complete bool  // complete; the seal survives a crash after the next Sync
+	Expired  bool  // removed to stay within the budget; Size is 0
+	Damaged  bool  // some bytes are lost: drop the log and copy it again
 }
 
 // Piece is a part of one log.
@@ -100,7 +100,7 @@ type Usage struct {
 	LiveBytes   int64 // the part that is needed
 	BudgetBytes int64 // limit for DiskBytes; only unsealed logs may exceed it
 	Logs        int   // stored logs, sealed or not
-	Unsealed    int
+	Incomplete  int
 	Expired     int // logs that are remembered as expired until they are dropped
 	Segments    int
 }
@@ -133,10 +133,10 @@ type Store interface {
 	// Stat describes a log, or returns false if the log is unknown.
 	Stat(k Key) (Info, bool)
 
-	// Seal marks a log as complete if it has this length and digest. Otherwise it returns
+	// Complete marks a log as complete if it has this length and digest. Otherwise it returns
 	// ErrMismatch and changes nothing. An unknown log can be sealed as empty, and a sealed
 	// one again with the same values.
-	Seal(k Key, bytes int64, digest Digest) error
+	Complete(k Key, bytes int64, digest Digest) error
 
 	// Digest returns the current length and digest of a log.
 	Digest(k Key) (int64, Digest, error)

@@ -91,9 +91,9 @@ func (h *hasher) recordHash(newest Hash) {
 	}
 }
 
-// HashEvery changes how much of the cluster's time lies between two hashes. It must be the same on
+// SetHashInterval changes how much of the cluster's time lies between two hashes. It must be the same on
 // all nodes.
-func (s *Store) HashEvery(d time.Duration) { s.machine.hashes.interval.Store(d.Milliseconds()) }
+func (s *Store) SetHashInterval(d time.Duration) { s.machine.hashes.interval.Store(d.Milliseconds()) }
 
 // Hashed has a value after each new hash.
 func (s *Store) Hashed() <-chan struct{} { return s.machine.hashes.taken }

@@ -97,9 +97,11 @@ func (s *Store) Ahead() (ahead, spread time.Duration) {
 	return s.clock.aheadOfVoters(s.monotonicTime())
 }
 
-// Agree sets the range, from to to, that the wall clocks of most voters showed at a moment
+// SetVoterClocks sets the range, from to to, that the wall clocks of most voters showed at a moment
 // of this machine's clock. The cluster's time follows them.
-func (s *Store) Agree(at, from, to time.Time) { s.clock.setVoterRange(from, to, at.Sub(s.openedAt)) }
+func (s *Store) SetVoterClocks(at, from, to time.Time) {
+	s.clock.setVoterRange(from, to, at.Sub(s.openedAt))
+}
 
 func (s *Store) monotonicTime() time.Duration { return time.Since(s.openedAt) }
 

@@ -90,7 +90,7 @@ func Succeeded(output string, bases []string) *pb.Outcome {
 }
 
 // MaxOutput is the longest output of a job, in bytes.
-const MaxOutput = longoutput.Most
+const MaxOutput = longoutput.MaxBytes
 
 // WithOutput adds a job's output to its outcome. Output that is too long fails the job,
 // since a part of it would be useless.

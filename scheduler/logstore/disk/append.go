@@ -71,7 +71,7 @@ func (s *Store) appendLocked(sh *shard, k logstore.Key, offset int64, data []byt
 	case offset+int64(len(data)) <= end:
 		return end, nil
 	case complete:
-		return end, logstore.ErrSealed
+		return end, logstore.ErrComplete
 	}
 	data = data[end-offset:]
 	digest, err := s.runningDigest(sh, k, end)

@@ -45,13 +45,13 @@ func TestBudgetExpiresOldestCompleteLogs(t *testing.T) {
 			t.Errorf("%d expired, %d told", first, len(told))
 		}
 		logstoretest.Want(t, s, live, text)
-		if u := s.Usage(); u.Expired != int(first) || u.Unsealed != 1 {
+		if u := s.Usage(); u.Expired != int(first) || u.Incomplete != 1 {
 			t.Errorf("usage %+v", u)
 		}
 		closeStore(t, s)
 		s = openStore(t, o)
 	}
-	if err := s.Seal(live, 9000, sha256.Sum256(text)); err != nil {
+	if err := s.Complete(live, 9000, sha256.Sum256(text)); err != nil {
 		t.Error(err)
 	}
 	closeStore(t, s)
@@ -74,7 +74,7 @@ func wantExpiredPrefix(t *testing.T, s *Store, logs uint64) uint64 {
 		_, readErr := s.ReadAt(k, make([]byte, 1), 0)
 		_, appendErr := s.Append(k, 0, []byte("x"))
 		_, _, digestErr := s.Digest(k)
-		for _, err := range []error{readErr, appendErr, digestErr, s.Seal(k, 0, sha256.Sum256(nil))} {
+		for _, err := range []error{readErr, appendErr, digestErr, s.Complete(k, 0, sha256.Sum256(nil))} {
 			if !errors.Is(err, logstore.ErrExpired) {
 				t.Fatalf("expired log %d: %v", first, err)
 			}
@@ -124,7 +124,7 @@ func TestBudgetKeepsIncompleteLogs(t *testing.T) {
 		appendAll(t, s, logstoretest.Key(job), logstoretest.Text(logstoretest.Key(job), 5000))
 	}
 	tidy(t, s)
-	if u := s.Usage(); u.DiskBytes <= u.BudgetBytes || u.Expired != 0 || u.Unsealed != 40 {
+	if u := s.Usage(); u.DiskBytes <= u.BudgetBytes || u.Expired != 0 || u.Incomplete != 40 {
 		t.Errorf("usage %+v", u)
 	}
 	for job := range uint64(40) {

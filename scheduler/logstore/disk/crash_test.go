@@ -109,11 +109,11 @@ func checkTornTail(t *testing.T, what string, o Options, synced map[logstore.Key
 		if err != nil || len(have) < 150 || !bytes.HasPrefix(text, have) {
 			t.Fatalf("%s: the open log has %d bytes, %v", what, len(have), err)
 		}
-		if info, ok := s.Stat(logstoretest.Key(7)); ok && info.Sealed {
+		if info, ok := s.Stat(logstoretest.Key(7)); ok && info.Complete {
 			logstoretest.Want(t, s, logstoretest.Key(7), text[:80])
 		}
 		appendAll(t, s, open, text)
-		if err := s.Seal(open, int64(len(text)), sha256.Sum256(text)); err != nil {
+		if err := s.Complete(open, int64(len(text)), sha256.Sum256(text)); err != nil {
 			t.Fatalf("%s: %v", what, err)
 		}
 		logstoretest.Want(t, s, open, text)
@@ -154,7 +154,7 @@ func TestCopyAtRandomPoints(t *testing.T) {
 			case now[k] == nil && n < 8:
 				now[k] = logstoretest.Text(logstore.Key{Job: r.Uint64()}, 1+r.IntN(3000))
 				appendAll(t, s, k, now[k]) // in parts, often in two segments
-				if err := s.Seal(k, int64(len(now[k])), sha256.Sum256(now[k])); err != nil {
+				if err := s.Complete(k, int64(len(now[k])), sha256.Sum256(now[k])); err != nil {
 					t.Fatal(err)
 				}
 			case n < 5:

@@ -25,7 +25,7 @@ func damagedStore(t *testing.T, sidecars, sealed bool) (s *Store, text []byte, l
 	logstoretest.Put(t, s, logstoretest.Key(1), []byte("the first"))
 	appendAll(t, s, logstoretest.Key(2), text)
 	if sealed {
-		if err := s.Seal(logstoretest.Key(2), 4500, sha256.Sum256(text)); err != nil {
+		if err := s.Complete(logstoretest.Key(2), 4500, sha256.Sum256(text)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -71,7 +71,7 @@ func TestDamageInTheMiddle(t *testing.T) {
 			if out := log.String(); !strings.Contains(out, "00000001.seg") || !strings.Contains(out, "position=") || !strings.Contains(out, "log=2/1") {
 				t.Errorf("reported as:\n%s", out)
 			}
-			if info, _ := s.Stat(k); !info.Damaged || !info.Sealed {
+			if info, _ := s.Stat(k); !info.Damaged || !info.Complete {
 				t.Errorf("the damaged log: %+v", info)
 			}
 			if p := make([]byte, 2100); true {
@@ -119,7 +119,7 @@ func TestDamagedIncompleteLogResumes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := s.Seal(k, 4500, sha256.Sum256(text)); err != nil {
+	if err := s.Complete(k, 4500, sha256.Sum256(text)); err != nil {
 		t.Fatal(err)
 	}
 	dir := s.opts.Dir
@@ -127,7 +127,7 @@ func TestDamagedIncompleteLogResumes(t *testing.T) {
 	s = openStore(t, testOptions(dir))
 	defer closeStore(t, s)
 	logstoretest.Want(t, s, k, text)
-	if info, _ := s.Stat(k); !info.Sealed || info.Damaged {
+	if info, _ := s.Stat(k); !info.Complete || info.Damaged {
 		t.Errorf("opened again: %+v", info)
 	}
 }

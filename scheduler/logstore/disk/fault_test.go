@@ -36,7 +36,7 @@ func TestFullDiskLosesNothingAndWorksAgain(t *testing.T) {
 	if end, err := s.Append(logstoretest.Key(1), before.Size, text[before.Size:]); err != nil || end != 10_000 {
 		t.Fatalf("append when there is room: %d, %v", end, err)
 	}
-	if err := s.Seal(logstoretest.Key(1), 10_000, sha256.Sum256(text)); err != nil {
+	if err := s.Complete(logstoretest.Key(1), 10_000, sha256.Sum256(text)); err != nil {
 		t.Error(err)
 	}
 	closeStore(t, s)
@@ -145,7 +145,7 @@ func checkFailedSync(t *testing.T, tail int) {
 		t.Errorf("go on where it was: %d, %v", end, err)
 	}
 	appendAll(t, s, k, text)
-	if err := s.Seal(k, int64(len(text)), sha256.Sum256(text)); err != nil {
+	if err := s.Complete(k, int64(len(text)), sha256.Sum256(text)); err != nil {
 		t.Error(err)
 	}
 	logstoretest.Sync(t, s)

@@ -75,7 +75,7 @@ func FuzzDamage(f *testing.F) {
 				t.Errorf("log %v begins with %d other bytes", k, len(have))
 			}
 			info, known := s.Stat(k)
-			if known && info.Sealed && len(have) < len(want) && !errors.Is(err, logstore.ErrDamaged) {
+			if known && info.Complete && len(have) < len(want) && !errors.Is(err, logstore.ErrDamaged) {
 				t.Errorf("log %v is sealed, and has %d of %d bytes: %v", k, len(have), len(want), err)
 			}
 			if err != nil && err != io.EOF && !errors.Is(err, logstore.ErrDamaged) && !errors.Is(err, logstore.ErrNotFound) {

@@ -216,7 +216,7 @@ func (ix *index) removeLog(k logstore.Key, e *entry) (lo, hi segmentID) {
 
 func (ix *index) logInfo(k logstore.Key) (logstore.Info, bool) {
 	if e, ok := ix.logs[k]; ok {
-		return logstore.Info{Size: e.size, Durable: ix.durableSize(k, e.size), Sealed: e.isComplete(), Damaged: e.damaged}, true
+		return logstore.Info{Size: e.size, Durable: ix.durableSize(k, e.size), Complete: e.isComplete(), Damaged: e.damaged}, true
 	}
 	if _, ok := ix.expired[k]; ok {
 		return logstore.Info{Expired: true}, true
@@ -231,9 +231,9 @@ func (ix *index) appendPosition(k logstore.Key) (end int64, complete bool, err e
 	case info.Expired:
 		return 0, false, logstore.ErrExpired
 	case info.Damaged:
-		return info.Size, info.Sealed, logstore.ErrDamaged
+		return info.Size, info.Complete, logstore.ErrDamaged
 	}
-	return info.Size, info.Sealed, nil
+	return info.Size, info.Complete, nil
 }
 
 // generationFor implements Store.generation.

@@ -39,7 +39,7 @@ func newMetrics(reg prometheus.Registerer, s *Store) *metrics {
 			gauge("live_bytes", "Disk space used by logs that still exist.", func() float64 { return float64(s.Usage().LiveBytes) }),
 			gauge("budget_bytes", "Limit for weir_logstore_disk_bytes (--log-budget).", func() float64 { return float64(s.opts.BudgetBytes) }),
 			gauge("logs", "Stored logs.", func() float64 { return float64(s.Usage().Logs) }),
-			gauge("unsealed_logs", "Stored logs that are not complete.", func() float64 { return float64(s.Usage().Unsealed) }),
+			gauge("unsealed_logs", "Stored logs that are not complete.", func() float64 { return float64(s.Usage().Incomplete) }),
 		},
 	}
 	if reg != nil {

@@ -140,7 +140,7 @@ func (b *batch) prepareFrames(p *put) {
 		p.Err = logstore.ErrGap
 		return
 	case p.complete:
-		p.Err = logstore.ErrSealed
+		p.Err = logstore.ErrComplete
 		return
 	}
 	asPacked := len(p.Packed) > 0 && int64(len(p.Packed)) < p.size && p.size <= logpack.MaxBytes && end == p.Offset

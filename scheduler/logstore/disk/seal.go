@@ -6,8 +6,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// Seal implements [logstore.Store].
-func (s *Store) Seal(k logstore.Key, bytes int64, digest logstore.Digest) error {
+// Complete implements [logstore.Store].
+func (s *Store) Complete(k logstore.Key, bytes int64, digest logstore.Digest) error {
 	if err := s.repairIfFailed(); err != nil {
 		return fmt.Errorf("seal log %v: %w", k, err)
 	}
@@ -82,7 +82,7 @@ func (s *Store) Digest(k logstore.Key) (int64, logstore.Digest, error) {
 	case ok && info.Expired:
 		err = logstore.ErrExpired
 	case ok:
-		d, err = s.digestOf(sh, k, info.Size, info.Sealed)
+		d, err = s.digestOf(sh, k, info.Size, info.Complete)
 	}
 	if err != nil {
 		return 0, d, fmt.Errorf("digest of log %v: %w", k, err)

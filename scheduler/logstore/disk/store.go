@@ -199,7 +199,7 @@ func (s *Store) Usage() logstore.Usage {
 	u := logstore.Usage{
 		BudgetBytes: s.opts.BudgetBytes,
 		Logs:        len(s.ix.logs),
-		Unsealed:    s.ix.incomplete,
+		Incomplete:  s.ix.incomplete,
 		Expired:     len(s.ix.expired),
 		Segments:    len(s.ix.segs),
 	}

@@ -44,7 +44,7 @@ func benchSmall(b *testing.B, m Maker, callers int) {
 				if _, err := s.Append(Key(job), 0, text); err != nil {
 					b.Error(err)
 				}
-				if err := s.Seal(Key(job), 1024, sum); err != nil {
+				if err := s.Complete(Key(job), 1024, sum); err != nil {
 					b.Error(err)
 				}
 				if err := s.Sync(b.Context()); err != nil {

@@ -29,7 +29,7 @@ func testConcurrency(t *testing.T, m Maker) {
 	wg.Go(func() {
 		for range 20 {
 			for k, info := range s.Keys() {
-				if b, err := Read(s, k); err == nil && int64(len(b)) < info.Size && info.Sealed {
+				if b, err := Read(s, k); err == nil && int64(len(b)) < info.Size && info.Complete {
 					t.Errorf("log %v: %d of %d bytes", k, len(b), info.Size)
 				}
 			}
@@ -39,7 +39,7 @@ func testConcurrency(t *testing.T, m Maker) {
 		}
 	})
 	wg.Wait()
-	if u := s.Usage(); u.Unsealed != 0 {
+	if u := s.Usage(); u.Incomplete != 0 {
 		t.Errorf("usage at the end: %+v", u)
 	}
 }
@@ -53,13 +53,13 @@ func runLifecycle(t *testing.T, s logstore.Store, k logstore.Key) error {
 			return err
 		}
 	}
-	if err := s.Seal(k, int64(len(text)), sha256.Sum256(text)); err != nil {
+	if err := s.Complete(k, int64(len(text)), sha256.Sum256(text)); err != nil {
 		return err
 	}
 	if err := s.Sync(t.Context()); err != nil {
 		return err
 	}
-	if info, ok := s.Stat(k); !ok || !info.Sealed || info.Durable != int64(len(text)) {
+	if info, ok := s.Stat(k); !ok || !info.Complete || info.Durable != int64(len(text)) {
 		return errors.New("not sealed and durable after sync")
 	}
 	have, err := Read(s, k)

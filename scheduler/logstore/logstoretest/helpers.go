@@ -29,7 +29,7 @@ func Put(t testing.TB, s logstore.Store, k logstore.Key, text []byte) {
 	if _, err := s.Append(k, 0, text); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Seal(k, int64(len(text)), sha256.Sum256(text)); err != nil {
+	if err := s.Complete(k, int64(len(text)), sha256.Sum256(text)); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -85,7 +85,7 @@ func (x *model) checkAppend(k logstore.Key) {
 	data := append(bytes.Clone(l.text[len(l.text)-back:]), fresh...)
 	end, err := x.appendOrPut(k, int64(len(l.text)-back), data)
 	if l.complete && len(fresh) > 0 {
-		if !errors.Is(err, logstore.ErrSealed) {
+		if !errors.Is(err, logstore.ErrComplete) {
 			x.t.Errorf("append to sealed log %v: %v", k, err)
 		}
 		return
@@ -113,7 +113,7 @@ func (x *model) checkComplete(k logstore.Key) {
 	if l == nil {
 		return
 	}
-	if err := x.s.Seal(k, int64(len(l.text)), sha256.Sum256(l.text)); err != nil {
+	if err := x.s.Complete(k, int64(len(l.text)), sha256.Sum256(l.text)); err != nil {
 		x.t.Errorf("seal: %v", err)
 	}
 	l.complete = true
@@ -126,7 +126,7 @@ func (x *model) compareLogs() {
 			x.t.Errorf("log %v: %d bytes, want %d, or they differ; %v", k, len(have), len(l.text), err)
 		}
 		wantPacked(x.t, x.s, k, l.text)
-		if info, _ := x.s.Stat(k); info.Sealed != l.complete || info.Damaged || info.Expired {
+		if info, _ := x.s.Stat(k); info.Complete != l.complete || info.Damaged || info.Expired {
 			x.t.Errorf("log %v: %+v, want sealed %v", k, info, l.complete)
 		}
 		if n, d, err := x.s.Digest(k); err != nil || n != int64(len(l.text)) || d != sha256.Sum256(l.text) {

@@ -30,7 +30,7 @@ func testPut(t *testing.T, m Maker) {
 		{logstore.Piece{Key: Key(1), Offset: 50, Data: begun[50:200]}, 200, nil},
 		{logstore.Piece{Key: Key(1), Offset: 200, Data: begun[200:], End: end(begun)}, 300, nil},
 		{logstore.Piece{Key: Key(1), Offset: 0, Data: begun, End: end(begun)}, 300, nil},
-		{logstore.Piece{Key: Key(2), Offset: 500, Data: []byte("more")}, 500, logstore.ErrSealed},
+		{logstore.Piece{Key: Key(2), Offset: 500, Data: []byte("more")}, 500, logstore.ErrComplete},
 		{logstore.Piece{Key: Key(3), Offset: 0, Data: big, End: end(big)}, int64(len(big)), nil},
 		{logstore.Piece{Key: Key(4), Offset: 1, Data: []byte("x")}, 0, logstore.ErrGap},
 		{logstore.Piece{Key: Key(5), Offset: 0, Data: text(5, 70_000), End: end(text(5, 70_000))}, 70_000, nil},
@@ -57,7 +57,7 @@ func testPut(t *testing.T, m Maker) {
 	Want(t, s, Key(3), big)
 	Want(t, s, Key(5), text(5, 70_000))
 	for n, want := range map[uint64]bool{1: true, 2: true, 3: true, 5: true, 6: false, 7: true, 8: true, 100: false, 101: true} {
-		if info, ok := s.Stat(Key(n)); !ok || info.Sealed != want {
+		if info, ok := s.Stat(Key(n)); !ok || info.Complete != want {
 			t.Errorf("log %d: %+v, want sealed %v", n, info, want)
 		}
 	}

@@ -135,7 +135,7 @@ func testComplete(t *testing.T, m Maker) {
 	refused := func(n int64, d logstore.Digest) {
 		t.Helper()
 		before, _ := s.Stat(k)
-		if err := s.Seal(k, n, d); !errors.Is(err, logstore.ErrMismatch) {
+		if err := s.Complete(k, n, d); !errors.Is(err, logstore.ErrMismatch) {
 			t.Errorf("seal with other values: %v", err)
 		}
 		if after, _ := s.Stat(k); after != before {
@@ -146,7 +146,7 @@ func testComplete(t *testing.T, m Maker) {
 	refused(10, sum)
 	refused(9, logstore.Digest{})
 	for range 2 {
-		if err := s.Seal(k, 9, sum); err != nil {
+		if err := s.Complete(k, 9, sum); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -155,7 +155,7 @@ func testComplete(t *testing.T, m Maker) {
 	if end, err := s.Append(k, 4, text[4:]); end != 9 || err != nil {
 		t.Errorf("append what is known to a sealed log: %d, %v", end, err)
 	}
-	if end, err := s.Append(k, 9, []byte("x")); end != 9 || !errors.Is(err, logstore.ErrSealed) {
+	if end, err := s.Append(k, 9, []byte("x")); end != 9 || !errors.Is(err, logstore.ErrComplete) {
 		t.Errorf("append to a sealed log: %d, %v", end, err)
 	}
 	if n, d, err := s.Digest(k); n != 9 || d != sum || err != nil {
@@ -164,7 +164,7 @@ func testComplete(t *testing.T, m Maker) {
 	if _, _, err := s.Digest(Key(2)); !errors.Is(err, logstore.ErrNotFound) {
 		t.Errorf("digest of an unknown log: %v", err)
 	}
-	if err := s.Seal(Key(2), 3, sum); !errors.Is(err, logstore.ErrMismatch) {
+	if err := s.Complete(Key(2), 3, sum); !errors.Is(err, logstore.ErrMismatch) {
 		t.Errorf("seal of an unknown log: %v", err)
 	}
 }
@@ -176,17 +176,17 @@ func testEmpty(t *testing.T, m Maker) {
 	if end, err := s.Append(k, 0, nil); end != 0 || err != nil {
 		t.Errorf("append nothing: %d, %v", end, err)
 	}
-	if err := s.Seal(k, 0, sha256.Sum256(nil)); err != nil {
+	if err := s.Complete(k, 0, sha256.Sum256(nil)); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if info, ok := s.Stat(k); !ok || !info.Sealed || info.Size != 0 {
+		if info, ok := s.Stat(k); !ok || !info.Complete || info.Size != 0 {
 			t.Errorf("an empty log: %+v, %v", info, ok)
 		}
 		if n, err := s.ReadAt(k, make([]byte, 1), 0); n != 0 || err != io.EOF {
 			t.Errorf("read an empty log: %d, %v", n, err)
 		}
-		if _, err := s.Append(k, 0, []byte("x")); !errors.Is(err, logstore.ErrSealed) {
+		if _, err := s.Append(k, 0, []byte("x")); !errors.Is(err, logstore.ErrComplete) {
 			t.Errorf("append to an empty sealed log: %v", err)
 		}
 		if err := s.Close(); err != nil {
@@ -276,12 +276,12 @@ func testReopen(t *testing.T, m Maker) {
 		s = m.Open(t, dir)
 		Want(t, s, Key(1), text[:(i+1)*20_000])
 	}
-	if err := s.Seal(Key(1), int64(len(text)), sha256.Sum256(text)); err != nil {
+	if err := s.Complete(Key(1), int64(len(text)), sha256.Sum256(text)); err != nil {
 		t.Errorf("the digest did not survive: %v", err)
 	}
 	for i := range 10 {
 		Want(t, s, Key(uint64(100+i)), text[:i*1000])
-		if info, _ := s.Stat(Key(uint64(100 + i))); !info.Sealed || info.Durable != int64(i*1000) {
+		if info, _ := s.Stat(Key(uint64(100 + i))); !info.Complete || info.Durable != int64(i*1000) {
 			t.Errorf("sealed log after restarts: %+v", info)
 		}
 	}
@@ -311,7 +311,7 @@ func testWatch(t *testing.T, m Maker) {
 		}
 	}
 	wait("append")
-	if err := s.Seal(k, 1, sha256.Sum256([]byte("x"))); err != nil {
+	if err := s.Complete(k, 1, sha256.Sum256([]byte("x"))); err != nil {
 		t.Fatal(err)
 	}
 	wait("seal")
@@ -338,7 +338,7 @@ func testKeys(t *testing.T, m Maker) {
 	for job := range uint64(50) {
 		k := logstore.Key{Job: job % 10, Attempt: uint32(job / 10)}
 		Put(t, s, k, Text(k, 100))
-		want[k] = logstore.Info{Size: 100, Durable: 100, Sealed: true}
+		want[k] = logstore.Info{Size: 100, Durable: 100, Complete: true}
 	}
 	if _, err := s.Append(Key(999), 0, []byte("live")); err != nil {
 		t.Fatal(err)
@@ -351,7 +351,7 @@ func testKeys(t *testing.T, m Maker) {
 	for range s.Keys() {
 		break // a caller may stop early
 	}
-	if u := s.Usage(); u.Logs != 51 || u.Unsealed != 1 || u.Expired != 0 || u.LiveBytes < 5004 || u.DiskBytes < u.LiveBytes {
+	if u := s.Usage(); u.Logs != 51 || u.Incomplete != 1 || u.Expired != 0 || u.LiveBytes < 5004 || u.DiskBytes < u.LiveBytes {
 		t.Errorf("usage: %+v", u)
 	}
 }
@@ -366,7 +366,7 @@ func testClosed(t *testing.T, m Maker) {
 	_, readErr := s.ReadAt(Key(1), make([]byte, 1), 0)
 	for what, err := range map[string]error{
 		"append": appendErr, "read": readErr, "sync": s.Sync(t.Context()),
-		"seal": s.Seal(Key(2), 0, sha256.Sum256(nil)),
+		"seal": s.Complete(Key(2), 0, sha256.Sum256(nil)),
 	} {
 		if !errors.Is(err, logstore.ErrClosed) {
 			t.Errorf("%s after close: %v", what, err)
