@@ -1,5 +1,5 @@
-// Package lastrelease remembers which release of weir was the last to use a directory. An earlier
-// one that cannot read the files there can then name the release that it needs.
+// Package lastrelease records which release of weir last used a directory. An earlier release that
+// cannot read the files there can then name the release that is needed.
 package lastrelease
 
 import (
@@ -34,5 +34,5 @@ func Explain(dir string, err error) error {
 	if err == nil || readErr != nil || !versionPattern.Match(version) {
 		return err
 	}
-	return fmt.Errorf("%w; the last one here was weir %s", err, version)
+	return fmt.Errorf("%w; this directory was last used by weir %s", err, version)
 }

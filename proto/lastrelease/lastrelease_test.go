@@ -16,7 +16,7 @@ func TestExplainNamesLastRelease(t *testing.T) {
 		if err := Note(dir, version); err != nil {
 			t.Fatal(err)
 		}
-		if err := Explain(dir, cause); !errors.Is(err, cause) || err.Error() != "it has format version 9; the last one here was weir "+version {
+		if err := Explain(dir, cause); !errors.Is(err, cause) || err.Error() != "it has format version 9; this directory was last used by weir "+version {
 			t.Error(err)
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// FuzzUnpack gives strangers' bytes: what unpacks has the length that was announced, and
-// never more than MaxBytes.
+// FuzzUnpack unpacks arbitrary bytes. A successful result has the announced length, and never more
+// than MaxBytes.
 func FuzzUnpack(f *testing.F) {
 	f.Add([]byte(nil))
 	f.Add(Pack([]byte(strings.Repeat("compiling module 17\n", 400))))

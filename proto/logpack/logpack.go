@@ -63,7 +63,8 @@ func Unpack(buf, packed []byte) ([]byte, error) {
 	return data, nil
 }
 
-// Arena has memory for unpacked pieces. Its zero value is ready to use, by one goroutine.
+// Arena provides reusable memory for unpacked pieces. Its zero value is ready to use, by one
+// goroutine.
 type Arena struct{ used []*[]byte }
 
 // Unpack is like the function Unpack, but the piece is valid only until Clear.

@@ -47,7 +47,7 @@ func TestPackSkipsPoorSavings(t *testing.T) {
 	}
 }
 
-// A stranger's few bytes claim to be gigabytes, or are no block at all.
+// Untrusted input may claim to unpack to gigabytes, or not be an S2 block at all.
 func TestUnpackRejectsBadInput(t *testing.T) {
 	for what, packed := range map[string][]byte{
 		"a bomb": s2.Encode(nil, make([]byte, MaxBytes+1)), "no block": []byte("\xff\xff\xff\xff\xff\xff"), "nothing": {},

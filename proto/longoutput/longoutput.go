@@ -1,9 +1,9 @@
-// Package longoutput names the output of a job that is too long for the replicated state.
-// Such an output is at the end of the attempt's log, which a majority of nodes keeps, and
-// the job's outcome has a reference to it instead.
+// Package longoutput defines references to job outputs that are too long for the replicated state.
+// Such an output is stored at the end of the attempt's log, which a majority of nodes keeps, and the
+// job's outcome holds a reference to it instead.
 //
-// It promises that no other output is taken for a reference by mistake: a reference has the
-// output's digest. It reads and writes no logs.
+// An ordinary output is never mistaken for a reference, because a reference contains the output's
+// digest. The package does not read or write logs.
 package longoutput
 
 import (
@@ -16,11 +16,11 @@ import (
 
 // Limits of an output, in bytes.
 const (
-	MaxInlineBytes = 4 << 10 // the longest that an outcome holds itself
+	MaxInlineBytes = 4 << 10 // the longest output that is stored in the outcome itself
 	MaxBytes       = 1 << 20
 )
 
-// Ref says where in an attempt's log its output is.
+// Ref locates an attempt's output in its log.
 type Ref struct {
 	Offset int64
 	Length int64
@@ -35,21 +35,21 @@ func digestOf(output string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// String is what the outcome holds. People can read it too.
+// String returns the human-readable text that is stored in the outcome.
 func (r Ref) String() string {
 	return fmt.Sprintf("%d bytes, in the log from byte %d (sha256:%s)", r.Length, r.Offset, r.digest)
 }
 
 var refPattern = regexp.MustCompile(`^([0-9]{4,7}) bytes, in the log from byte ([0-9]{1,18}) \(sha256:([0-9a-f]{64})\)$`)
 
-// Parse reads what String returned. Any other output is no reference.
+// Parse reads the result of String. ok is false for any other output.
 func Parse(output string) (r Ref, ok bool) {
 	m := refPattern.FindStringSubmatch(output)
 	if m == nil {
 		return r, false
 	}
 	r.digest = m[3]
-	r.Length, _ = strconv.ParseInt(m[1], 10, 64) // the form allows only numbers that fit
+	r.Length, _ = strconv.ParseInt(m[1], 10, 64) // the pattern allows only numbers that fit
 	r.Offset, _ = strconv.ParseInt(m[2], 10, 64)
 	return r, r.Length > MaxInlineBytes && r.Length <= MaxBytes
 }

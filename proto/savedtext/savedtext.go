@@ -1,5 +1,5 @@
-// Package savedtext reads text files as people's programs save them. Text that begins with
-// a byte order mark, in UTF-8 or UTF-16, becomes UTF-8 without one; any other stays as it is.
+// Package savedtext reads text files as editors and shells save them. Text that begins with a byte
+// order mark, in UTF-8 or UTF-16, becomes UTF-8 without one; all other text is unchanged.
 package savedtext
 
 import (
@@ -18,7 +18,7 @@ func NewReader(r io.Reader) io.Reader {
 func String(data []byte) string {
 	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
 	if err != nil {
-		return string(data) // whoever reads it says what is wrong
+		return string(data) // the caller's parser reports the problem
 	}
 	return string(text)
 }

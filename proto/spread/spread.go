@@ -70,7 +70,7 @@ func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method stri
 	return s, err
 }
 
-// acquireConn finds a connection that can have another call, or opens one.
+// acquireConn returns a connection with room for another call, and opens one if necessary.
 func (c *Conn) acquireConn() (*countedConn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

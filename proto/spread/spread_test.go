@@ -12,8 +12,7 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 )
 
-// A server that accepts no more calls on a connection than share one: the next call is
-// answered all the same.
+// Even if a server accepts only PerConnection calls on a connection, one more call is answered.
 func TestConnOpensAnotherConnectionWhenFull(t *testing.T) {
 	port, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -59,7 +58,7 @@ func TestConnOpensAnotherConnectionWhenFull(t *testing.T) {
 	stop()
 	look := time.NewTicker(time.Millisecond)
 	defer look.Stop()
-	for conn.openCalls() > 0 { // until gRPC has told of the last one
+	for conn.openCalls() > 0 { // until gRPC has reported the end of the last call
 		select {
 		case <-look.C:
 		case <-ctx.Done():

@@ -34,8 +34,8 @@ func (g *Guard) Alert(remote, what string) {
 	}
 }
 
-// auditSuppressed writes one line for each group of refusals that were only counted, once their window
-// is over. The zero time ends every window.
+// auditSuppressed writes one line for each group of suppressed refusals whose window has ended. The
+// zero time ends every window.
 func (g *Guard) auditSuppressed(now time.Time) {
 	for _, s := range g.limiter.takeSummaries(now) {
 		g.audit.Warn("refused again", "who", s.who, "remote", s.host, "kind", s.kind, "more", s.suppressed, "last_reason", s.last)
@@ -87,7 +87,7 @@ func isDenied(err error) bool {
 	return ok && (r.Kind == reason.Denied || r.Kind == reason.Unauthenticated)
 }
 
-// targetFields lists the request fields that say what is changed.
+// targetFields lists the request fields that identify the target of a change.
 var targetFields = []protoreflect.Name{"id", "name", "node_id", "address", "member", "to", "pool", "kind", "client", "pools", "use", "remove"}
 
 // formatTarget formats those fields of a request.

@@ -25,7 +25,7 @@ type State interface {
 	View(f func(*fsm.State))
 }
 
-// Config is what a Guard needs.
+// Config holds the dependencies of a Guard.
 type Config struct {
 	State   State
 	Leads   func() bool   // this node leads, so its state is up to date
@@ -45,8 +45,8 @@ type Guard struct {
 	streams streams
 }
 
-// catchUpTimeout is how long a follower waits for news of a capability before it treats the capability
-// as unknown.
+// catchUpTimeout is how long a follower waits for a new capability to be replicated before it treats
+// the capability as unknown.
 const catchUpTimeout = 500 * time.Millisecond
 
 // New returns a guard. Its Unary and Stream belong in the server's interceptor chain, before
@@ -77,7 +77,7 @@ func (g *Guard) admitCall(ctx context.Context, method string) (Identity, error) 
 	return id, err
 }
 
-// checkServing refuses calls that another node must answer.
+// checkServing returns an error if this node is unfit to serve, so that the caller tries another.
 func (g *Guard) checkServing() error {
 	if g.Unfit == nil || g.Unfit() == "" {
 		return nil
@@ -85,9 +85,9 @@ func (g *Guard) checkServing() error {
 	return newRefusal(reason.Empty, "node %s does not serve: %s", g.Name, g.Unfit())
 }
 
-// Confirm checks an Unverified identity again, when this node has to decide instead of the
-// leader it expected to. From then on a stream belongs to the capability, and ends when that is
-// revoked.
+// Confirm checks an Unverified identity again, when this node must handle the call itself instead of
+// forwarding it to the leader. From then on a stream belongs to the capability, and ends when the
+// capability is revoked.
 func (g *Guard) Confirm(ctx context.Context, method string) (context.Context, error) {
 	g.catchUp(ctx)
 	id, err := g.identifyCaller(ctx, false)
@@ -96,7 +96,7 @@ func (g *Guard) Confirm(ctx context.Context, method string) (context.Context, er
 	}
 	if s, ok := ctx.Value(streamKey{}).(*stream); ok && err == nil {
 		g.streams.moveStream(s, id.Capability)
-		if g.isRevoked(id.Capability) { // since it was looked up
+		if g.isRevoked(id.Capability) { // revoked since it was looked up
 			err = revokedError(id.Capability)
 		}
 	}
@@ -151,7 +151,7 @@ func (g *Guard) resolveToken(id Identity, token string, mayDefer bool) (Identity
 	return id, nil
 }
 
-// notReadySuffix returns why the node does not serve, as the end of a sentence.
+// notReadySuffix returns why the node is not ready, to append to a message.
 func (g *Guard) notReadySuffix() string {
 	if why := g.Why(); why != "" {
 		return ": " + why
@@ -245,7 +245,8 @@ func describeRequired(may Kind) string {
 	return fmt.Sprintf("a capability of kind %s (weir cap create)", kinds)
 }
 
-// connectionIdentity reads the identity that the connection proves, and what a forwarding node adds.
+// connectionIdentity returns the identity that the connection proves, plus a forwarding node's
+// metadata.
 func connectionIdentity(ctx context.Context) Identity {
 	var id Identity
 	p, ok := peer.FromContext(ctx)

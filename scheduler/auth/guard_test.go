@@ -57,7 +57,7 @@ func TestRefusalsNameTheRemedyAndAreAudited(t *testing.T) {
 	}
 }
 
-// A node whose state cannot be trusted answers nobody but other nodes, and questions about itself.
+// A node whose state cannot be trusted serves only other nodes, and requests for its own status.
 func TestUnfitNodeDoesNotServe(t *testing.T) {
 	f := newFixture(t)
 	admin, _ := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_ADMIN})
@@ -75,8 +75,7 @@ func TestUnfitNodeDoesNotServe(t *testing.T) {
 	}
 }
 
-// A node that has no state yet knows no capability: that says nothing about the
-// caller's.
+// A node without a state knows no capabilities, so it must not report the caller's as invalid.
 func TestEmptyNodeDoesNotBlameCapability(t *testing.T) {
 	f := newFixture(t)
 	f.leads = false
@@ -94,8 +93,8 @@ func TestEmptyNodeDoesNotBlameCapability(t *testing.T) {
 	}
 }
 
-// A node that does not lead may not have heard of a new capability yet. It lets
-// the leader decide, but never lets a revoked one pass, nor decides itself.
+// A follower may not know a new capability yet. It defers unknown tokens to the leader instead of
+// deciding itself, but never lets a revoked one pass.
 func TestFollowerDefersUnknownTokens(t *testing.T) {
 	f := newFixture(t)
 	f.leads = false
@@ -144,7 +143,7 @@ func incoming(authorization string) context.Context {
 	return metadata.NewIncomingContext(context.Background(), metadata.Pairs(reason.MetaAuthorization, authorization))
 }
 
-// Only a node is believed when it says whom it speaks for.
+// Only a node is trusted to say on whose behalf it calls.
 func TestForwardedForIsTrustedFromNodesOnly(t *testing.T) {
 	f := newFixture(t)
 	token, _ := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})
@@ -165,8 +164,8 @@ func TestForwardedForIsTrustedFromNodesOnly(t *testing.T) {
 	}
 }
 
-// A token decides, also beside a node's certificate: a node that forwards a
-// client's call lends it no right of its own.
+// The token decides, even alongside a node's certificate: a forwarded call does not gain the node's
+// rights.
 func TestTokenOverridesCertificate(t *testing.T) {
 	f := newFixture(t)
 	token, _ := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})

@@ -172,7 +172,7 @@ func (f *fixture) serve(t *testing.T) {
 	t.Cleanup(func() { server.Stop(); stop(); parts.Wait(); f.guard.Wait() })
 }
 
-// blockingJobService is a service whose SubmitStream waits for the client for ever.
+// blockingJobService is a service whose SubmitStream waits for the client forever.
 type blockingJobService struct {
 	pb.UnimplementedJobServiceServer
 	sent chan context.Context

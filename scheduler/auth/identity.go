@@ -13,8 +13,8 @@ import (
 // Kinds combine into sets with |.
 type Kind uint8
 
-// The kinds. Unverified is a token that this node does not know. It does not lead, so
-// the token may be new: only the leader can tell.
+// The kinds. Unverified is a token that this node does not know. Since this node is not the leader,
+// the token may just be new: only the leader can tell.
 const (
 	Admin Kind = 1 << iota
 	Operator
@@ -76,7 +76,7 @@ type Identity struct {
 	Capability string    // its id; empty for a node
 	Client     string    // of a submit capability
 	FirstJob   fsm.JobID // earlier jobs belong to a removed client with the same name
-	Pools      []string  // that it is limited to; empty: every pool
+	Pools      []string  // the pools that it is limited to; empty: every pool
 	Node       string    // the name in a node's certificate
 	Remote     string    // the original caller's address, even if a node forwards the call
 	RelayedBy  string    // the node that relays a worker's session

@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A node that fails to join asks four times a second: the log has the first few
-// failures, and a count of the rest. Other changes that fail are all there.
+// A node that fails to join retries four times a second. The log has the first few failures and a
+// count of the rest. All other failed changes are logged.
 func TestFailedJoinsDoNotFillTheLog(t *testing.T) {
 	f := newFixture(t)
 	ctx := With(context.Background(), Identity{Kind: Node, Node: "n4", Remote: "192.0.2.4:7000"})

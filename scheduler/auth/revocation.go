@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/state"
 )
 
-// Run ends the streams of capabilities as they are revoked, until ctx ends. After each it calls
-// also with the capability's id. It also writes the summaries of repeated refusals.
+// Run ends the streams of capabilities as they are revoked, until ctx ends, and calls onRevoked with
+// each capability's id. It also writes the summaries of repeated refusals.
 func (g *Guard) Run(ctx context.Context, store *state.Store, onRevoked func(capability string)) error {
 	sub := store.Subscribe("revocations", fsm.CapabilityRevoked)
 	defer sub.Close()

@@ -26,7 +26,7 @@ type stream struct {
 	ctx context.Context
 	end context.CancelCauseFunc
 
-	restores   bool   // it replaces the state, and must answer even if its capability goes with that
+	restores   bool   // it restores a snapshot, and must answer even if that removes its capability
 	capability string // its key in streams.open; guarded by streams.mu
 }
 
@@ -160,8 +160,9 @@ func (t *streams) streamsOf(capability string) []*stream {
 	return slices.Collect(maps.Keys(t.open[capability]))
 }
 
-// EndRevokedStreams ends the streams of all revoked capabilities. It is called after events were lost or a
-// snapshot has replaced the state. It goes by the tokens, since a restore changes what an id means.
+// EndRevokedStreams ends the streams of all revoked capabilities. It is called after events were lost
+// or a snapshot has replaced the state. It checks tokens, not ids, because a restore can give an id to
+// a different capability.
 func (g *Guard) EndRevokedStreams() {
 	for _, id := range g.streams.capabilityIDs() {
 		n := 0

@@ -55,7 +55,7 @@ func TestRevocationEndsStreams(t *testing.T) {
 			if !strings.Contains(f.audit.String(), "streams ended: capability="+id) {
 				t.Errorf("no audit line in %q", f.audit)
 			}
-			f.guard.EndRevokedStreams() // forgets nothing that is good
+			f.guard.EndRevokedStreams() // leaves valid streams alone
 			if n := len(f.guard.streams.capabilityIDs()); n > 1 {
 				t.Errorf("%d capabilities have streams", n)
 			}
@@ -63,8 +63,8 @@ func TestRevocationEndsStreams(t *testing.T) {
 	}
 }
 
-// A capability that is revoked between the look-up and the registration of its
-// stream must not slip through: the guard looks again once it is registered.
+// A capability that is revoked between the look-up and the registration of its stream must not slip
+// through: the guard checks again after registering.
 func TestRevokedWhileOpening(t *testing.T) {
 	f := newFixture(t)
 	_, id := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})
@@ -77,8 +77,8 @@ func TestRevokedWhileOpening(t *testing.T) {
 	}
 }
 
-// A stream whose capability this node had not heard of when it was opened ends
-// with that capability once it has been confirmed.
+// A stream that was opened with a capability this node did not know yet ends on revocation, once it
+// has been confirmed.
 func TestConfirmedStreamEndsOnRevocation(t *testing.T) {
 	f := newFixture(t)
 	f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})

@@ -18,7 +18,7 @@ type openStream struct {
 
 func (s openStream) Context() context.Context { return s.ctx }
 
-// A restore gives ids to other capabilities. Only the token says whose stream may go on.
+// A restore gives ids to other capabilities, so only the token decides which streams may continue.
 func TestEndRevokedStreamsAfterRestore(t *testing.T) {
 	f := newFixture(t)
 	own, id := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_ADMIN})

@@ -21,9 +21,9 @@ const (
 	anyone    = readers | Worker | Backup | Node
 )
 
-// methodRules lists every method of every service. Handlers check with the methods of Identity what a
-// kind may see and change within a method: a submit capability, for example, only its client's
-// jobs in its pools.
+// methodRules lists every method of every service. Within a method, handlers use the methods of
+// Identity to check what the caller may see and change: a submit capability, for example, is limited
+// to its client's jobs in its pools.
 var methodRules = map[string]rule{
 	pb.JobService_Submit_FullMethodName:       {may: operators | Submit},
 	pb.JobService_SubmitStream_FullMethodName: {may: operators | Submit},

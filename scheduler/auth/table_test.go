@@ -21,7 +21,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the files under testdata")
 
-// everyMethod finds every RPC in the contract itself.
+// everyMethod returns every RPC in the protobuf descriptors.
 func everyMethod() map[string]protoreflect.MethodDescriptor {
 	all := map[string]protoreflect.MethodDescriptor{}
 	for _, file := range []protoreflect.FileDescriptor{

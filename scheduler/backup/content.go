@@ -8,7 +8,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Inspect reads a whole file, and returns its header and what is in it.
+// Inspect reads a whole file, and returns its header with a summary of its content.
 func Inspect(r io.Reader) (*pb.SnapshotFile, error) {
 	header, _, err := Load(r)
 	return header, err
@@ -29,7 +29,7 @@ func Load(r io.Reader) (*pb.SnapshotFile, *fsm.State, error) {
 	return f.Header, s, nil
 }
 
-// Loss counts what one state has and another lacks.
+// Loss counts the jobs and logs that one state has and another lacks.
 type Loss struct{ Jobs, Logs, LogBytes int64 }
 
 // Compare counts what is lost if next replaces now.

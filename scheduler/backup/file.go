@@ -29,11 +29,10 @@ const (
 	pieceSize      = 64 << 10
 )
 
-// ErrDamaged is the error of a file that is not as it was written.
+// ErrDamaged means that a file was changed or truncated after it was written.
 var ErrDamaged = errors.New("the file is damaged or incomplete: use another snapshot")
 
-// Write writes a file with the header and the state, which WriteTo gives. It sets the header's
-// format.
+// Write writes a snapshot file with the given header and state. It sets the header's format.
 func Write(w io.Writer, header *pb.SnapshotFile, state io.WriterTo) error {
 	sum := sha256.New()
 	out := io.MultiWriter(w, sum)
@@ -76,7 +75,7 @@ func Open(r io.Reader) (*Reader, error) {
 	if begin, err := file.from.Peek(len(magic)); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	} else if !bytes.Equal(begin, magic[:]) {
-		return nil, errors.New("this is not a snapshot file of weir")
+		return nil, errors.New("this is not a snapshot file written by weir")
 	}
 	h, err := readHeader(file)
 	if isEOF(err) {
@@ -127,7 +126,7 @@ func (r *Reader) Read(p []byte) (n int, err error) {
 	switch {
 	case err == nil:
 		return n, nil
-	case errors.Is(err, io.EOF): // of the state; the checksum follows
+	case errors.Is(err, io.EOF): // end of the state; the checksum follows
 		_, err = io.Copy(io.Discard, r.file)
 	}
 	switch {
@@ -156,14 +155,14 @@ func (r *Reader) State() (*fsm.State, error) {
 	s := fsm.New()
 	err := s.Restore(r)
 	if r.err != nil && !errors.Is(r.err, io.EOF) {
-		return nil, r.err // it says more than what the state was missing
+		return nil, r.err // more specific than the decoder's error
 	}
 	return s, err
 }
 
 func isEOF(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) }
 
-// checksumReader is a file without the checksum at its end, which it compares.
+// checksumReader reads a file without its trailing checksum, which it verifies at the end.
 type checksumReader struct {
 	from *bufio.Reader
 	sum  hash.Hash
@@ -178,7 +177,7 @@ func (s *checksumReader) Read(p []byte) (int, error) {
 	if n := len(ahead) - sha256.Size; n > 0 {
 		copy(p, ahead[:n])
 		s.sum.Write(ahead[:n])
-		_, _ = s.from.Discard(n) // these bytes are there
+		_, _ = s.from.Discard(n) // cannot fail: these bytes are buffered
 		return n, nil
 	}
 	switch {

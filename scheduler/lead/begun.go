@@ -10,20 +10,20 @@ import (
 // begunLevel is the feature level from which the state records which leases have begun.
 const begunLevel = 7
 
-// A worker may come back with an older copy of its state directory, which lacks the leases
-// that it has begun since. No lease may run twice, so the cluster remembers them: the leader
-// at once, and the state a moment later, for the next leader. Jobs that are over by then cost
+// A worker may come back with an older copy of its state directory, which lacks the leases it has
+// begun since. No lease may run twice, so the cluster remembers which have begun: the leader at once,
+// and the replicated state a moment later, for the next leader. Jobs that have finished by then need
 // no command.
 
-// markBegun records that a worker runs a lease. The lock is held.
+// markBegun records that a worker has started to run a lease. The lock is held.
 func (t *term) markBegun(m *workerState, lease uint64) {
 	if m.markLeaseBegun(lease) {
 		t.unrecordedBegun = append(t.unrecordedBegun, fsm.LeaseID(lease))
 	}
 }
 
-// proposeNoteBegun records in the state which of the recently begun leases still run. The lock is
-// held.
+// proposeNoteBegun records in the state those recently begun leases that are still running. The lock
+// is held.
 func (t *term) proposeNoteBegun() {
 	if len(t.unrecordedBegun) == 0 {
 		return

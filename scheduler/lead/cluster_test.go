@@ -10,10 +10,9 @@ import (
 	"github.com/weirbuild/weir/scheduler/clustertest"
 )
 
-// No worker is heard any more. The leader suspects itself and transfers its
-// leadership; the next one hears nothing either, waits, and believes it. When the
-// network is back the old builds die before they can report, and each job is
-// done by a second attempt.
+// The leader hears from no worker, suspects a partition and transfers leadership. The next leader
+// hears nothing either, waits, and expires the leases. When the network is back, the old builds are
+// killed before they can report, and a second attempt completes each job.
 func TestPartitionFromAllWorkersRetriesJobs(t *testing.T) {
 	c := clustertest.Start(t, clustertest.Options{Change: func(cfg *scheduler.Config) { cfg.Profile = "default" }})
 	builds := clustertest.NewBuilds()
@@ -36,8 +35,7 @@ func TestPartitionFromAllWorkersRetriesJobs(t *testing.T) {
 		c.Net.Cut(clustertest.Outside, n.Name)
 		c.Net.Cut(n.Name, clustertest.Outside)
 	}
-	// On a crowded machine the election after the transfer may give leadership
-	// back to the node that had it: a new term all the same.
+	// On a busy machine, the same node may win the election after the transfer. That is still a new term.
 	c.Wait("another term", func() bool { return currentTerm() > term })
 	lost := func() int { return lostAttempts(c.Leader()) }
 	if lost() != 0 {
@@ -56,7 +54,7 @@ func TestPartitionFromAllWorkersRetriesJobs(t *testing.T) {
 	})
 }
 
-// lostAttempts counts the first attempts whose worker was given up.
+// lostAttempts counts the first attempts that ended because their worker was lost.
 func lostAttempts(n *clustertest.Node) (lost int) {
 	n.Server.Store().View(func(s *fsm.State) {
 		for j := range s.AllJobs() {

@@ -11,22 +11,22 @@ import (
 const (
 	// concurrencyLevel is the feature level from which jobs can have a concurrency key.
 	concurrencyLevel = 4
-	// killGrace is how long a worker may take to kill a build once it must.
+	// killGrace is how long a worker is given to kill a build.
 	killGrace = 5 * time.Second
-	// maxShownHolders is how many jobs with a key are named.
+	// maxShownHolders limits how many holders of a key an explanation lists.
 	maxShownHolders = 5
 )
 
-// A worker kills a job with a concurrency key if no heartbeat was acknowledged for its
-// renewal timeout, counted from when the heartbeat was sent. This leader may have
-// acknowledged one until the lease was over; an old leader that did not know that it was
-// deposed, until this one led. So the key is freed a renewal timeout and a grace after both.
-// Only the leader's own monotonic clock counts; a new leader starts counting again.
+// A worker kills a job with a concurrency key if no heartbeat is acknowledged within its renewal
+// timeout, counted from when the heartbeat was sent. This leader may have acknowledged heartbeats
+// until the lease ended, and a deposed leader may have done so until this term began. The key is
+// therefore freed one renewal timeout plus killGrace after the later of the two. Only the leader's own
+// monotonic clock is used, so a new leader restarts the wait.
 
 // renewalTimeout is the renewal timeout of new leases with a concurrency key.
 func (p *pool) renewalTimeout() int64 { return max(p.roster.ttl.Milliseconds(), fsm.MinLeaseTTL) }
 
-// trackHeldKey records a finished attempt that still holds its key. The lock is held.
+// trackHeldKey schedules freeing the key of an ended attempt that still holds it. The lock is held.
 func (t *term) trackHeldKey(a *fsm.Attempt) {
 	if !a.Held {
 		return
@@ -38,7 +38,7 @@ func (t *term) trackHeldKey(a *fsm.Attempt) {
 	t.heldKeys[a.Lease] = t.elapsed() + wait
 }
 
-// loadHeldKeys records all of them at the beginning of a term.
+// loadHeldKeys calls trackHeldKey for all such attempts when the state is loaded.
 func (t *term) loadHeldKeys(s *fsm.State) {
 	clear(t.heldKeys)
 	for _, a := range s.Holds() {
@@ -52,7 +52,7 @@ func (t *term) freeDueKeys(now time.Duration) {
 		if now < at {
 			continue
 		}
-		t.heldKeys[lease] = now + retryDelay // if this fails
+		t.heldKeys[lease] = now + retryDelay // retry if the proposal fails
 		t.proposeAndForget("free concurrency key", &pb.Command{MinLevel: concurrencyLevel, Op: &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: uint64(lease)}}})
 	}
 }

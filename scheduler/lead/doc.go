@@ -2,11 +2,11 @@
 // sessions, proposes the grants that package plan decides, expires the leases of
 // silent workers, ends back-offs, and removes old jobs.
 //
-// A lease expires only after its worker was silent for the pool's time to live, by
-// this node's monotonic clock and counted again after an election, and not because
-// this node itself was cut off. A finished attempt is acknowledged with the outcome
-// that the cluster has recorded. Each worker name has at most one session. Nothing
-// of a term is left when Run returns.
+// A lease expires only after its worker has been silent for the pool's time to live (TTL), and not
+// because this node itself was cut off. The TTL is measured on this node's monotonic clock and
+// restarts after an election. An ended attempt is acknowledged with the outcome that the cluster
+// recorded. Each worker name has at most one session. All of a term's work has stopped when Run
+// returns.
 //
 // The package stores nothing: after an election its memory is rebuilt from the
 // replicated state and from what reconnecting workers report. It does not decide

@@ -27,7 +27,7 @@ func (t *term) explainJob(id fsm.JobID) (ahead int, why string, details []string
 	case pb.JobState_JOB_STATE_RUNNING:
 		why, details = t.explainRunning(j)
 	default:
-		why = "the job is over: " + fsm.OutcomeName(j.Outcome.GetKind())
+		why = "the job has finished: " + fsm.OutcomeName(j.Outcome.GetKind())
 	}
 	return ahead, why, details, nil
 }
@@ -41,8 +41,8 @@ func (t *term) findJob(id fsm.JobID) (j *fsm.Job, ahead int, err error) {
 	return j, ahead, err
 }
 
-// waitReason is the first line of explain for a waiting job. Callers that ask at the same time share
-// one look at the pool's workers, taken at since or later.
+// waitReason returns the first line of explainJob for a waiting job. Concurrent callers share one scan
+// of the pool's workers, made no earlier than since.
 func (t *term) waitReason(id fsm.JobID, since time.Time) (ahead int, why string, err error) {
 	j, ahead, err := t.findJob(id)
 	if err != nil {
@@ -93,7 +93,7 @@ func (t *term) explainQueued(j *fsm.Job, ahead int) (why string, details []strin
 	return r.Why, slices.Concat(r.Details, t.describeKeyHolders(j), t.explainMissingCache(j))
 }
 
-// explainMissingCache reports that no worker has a cache for the job's hint.
+// explainMissingCache returns a line of explanation if no worker has a cache for the job's hint.
 func (t *term) explainMissingCache(j *fsm.Job) (lines []string) {
 	t.store.View(func(s *fsm.State) {
 		if j.Hint != "" && len(plan.WorkersOf(s, j.Pool, j.Hint, 1)) == 0 {

@@ -8,7 +8,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// What is said of a worker that is not heard comes true, to the moment.
+// The lease of a silent worker expires exactly when the explanation said it would.
 func TestExplainPredictsLeaseExpiry(t *testing.T) {
 	t.Run("one of many", func(t *testing.T) {
 		w := newRosterFixture()
@@ -47,7 +47,7 @@ func TestExplainPredictsLeaseExpiry(t *testing.T) {
 		if len(a.leases) == 0 {
 			t.Error("given up early")
 		}
-		w.now = 20 * time.Second // the leader is about to look
+		w.now = 20 * time.Second // just before the leader's next check
 		if got := w.explainDeadline(a, w.now); !strings.HasSuffix(got, "its lease is about to expire") {
 			t.Error(got)
 		}
@@ -57,8 +57,7 @@ func TestExplainPredictsLeaseExpiry(t *testing.T) {
 	})
 }
 
-// Those who ask why jobs wait, again and again, share one look at the workers, which
-// is no older than they want.
+// Callers that poll for why jobs wait share one scan of the workers, which is as recent as they ask.
 func TestWhySharesOneWorkerScan(t *testing.T) {
 	c := newCluster(t, Config{LeaseTTL: time.Hour})
 	id := c.submit(&pb.JobSpec{})

@@ -34,7 +34,7 @@ func (s *session) holdsLease(id fsm.LeaseID) (holds bool) {
 }
 
 // returnJob ends the lease of a job that the worker gives back without having started it. Like an
-// eviction, that is no failed attempt.
+// eviction, this does not count as a failed attempt.
 func (s *session) returnJob(f *pb.FinishedAttempt) {
 	expire := &pb.ExpireLease{Lease: f.Lease, Why: pb.OutcomeKind_OUTCOME_EVICTED, Message: f.Outcome.Message}
 	s.term.store.ProposeAsync(&pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: expire}}, func(r fsm.Result, err error) {
@@ -56,8 +56,8 @@ func (s *session) ackFinish(lease uint64, r fsm.Result, err error) {
 	s.endOnError(s.out.queueFinishAck(ack))
 }
 
-// sanitizeOutcome replaces an outcome that a worker cannot report, or that this program does not
-// know, so that its job does not wait for ever.
+// sanitizeOutcome turns an outcome that workers may not report, or that this release does not know,
+// into a worker error, so that the job does not hang forever.
 func sanitizeOutcome(o *pb.Outcome) *pb.Outcome {
 	switch o.GetKind() {
 	case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_CANCELLED,

@@ -9,15 +9,15 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// maxShownClients is how many clients of a pool have their own value. The others share one,
-// under a name that no client can have.
+// maxShownClients is how many clients of a pool get their own time series. The rest are summed under a
+// name that no client can have.
 const (
 	maxShownClients = 20
 	otherClients    = "(others)"
 )
 
-// gauges are read from the state and the leader's memory when they are scraped. Other nodes
-// report none, so that the sum over the nodes is right. No gauge looks at every job.
+// gauges are read from the state and the leader's memory at scrape time. Only the leader reports them,
+// so a sum over all nodes is correct. No gauge iterates over all jobs.
 type gauges struct {
 	leader    *Leader
 	submitted *prometheus.Desc
@@ -26,13 +26,13 @@ type gauges struct {
 	workers   *prometheus.Desc
 }
 
-// poolGauge is one number of each pool.
+// poolGauge is a gauge with one value per pool.
 type poolGauge struct {
 	desc *prometheus.Desc
 	read func(*poolStats) int
 }
 
-// poolStats describe a pool at one moment.
+// poolStats describes a pool at one moment.
 type poolStats struct {
 	*fsm.Pool
 	urgent  int
@@ -124,7 +124,7 @@ func waitingByClient(s *fsm.State, pool string) (all []clientJobs) {
 	return all
 }
 
-// topWaitingClients returns the clients with the most waiting jobs, and the others as one.
+// topWaitingClients returns the clients with the most waiting jobs, plus one entry for all others.
 func topWaitingClients(all []clientJobs) []clientJobs {
 	if len(all) <= maxShownClients {
 		return all

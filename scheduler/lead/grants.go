@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/plan"
 )
 
-// proposeGrant proposes a decision. The planner counts it as made until the loop has processed
-// its outcome.
+// proposeGrant proposes a grant. The planner treats it as made until the loop has processed the
+// result.
 func (t *term) proposeGrant(p *pool, g plan.Grant) {
 	grant := &pb.GrantLease{Job: uint64(g.Job), Worker: g.Worker, InPlaceOf: uint64(g.InPlaceOf)}
 	c := &pb.Command{Op: &pb.Command_GrantLease{GrantLease: grant}}
@@ -57,14 +57,14 @@ func (t *term) handleProposalResult(n proposalResult) {
 		n.pool.plan.ResolveGrant(n.job, false)
 		return
 	case t.leadership.Err() != nil:
-		return // the term is over, and its plans with it
+		return // the term has ended, and its plans are obsolete
 	}
 	t.metrics.refused.Inc()
 	waits := false
 	t.store.View(func(s *fsm.State) { waits = plan.IsQueued(s, n.job) })
 	if waits {
-		// The job still waits, so the state and the planner disagree on the worker, or
-		// the log accepts no more commands: pause instead of trying at once.
+		// The job is still queued, so either the state and the planner disagree about the worker, or the Raft
+		// log accepts no more commands. Skip the worker for now instead of retrying at once.
 		t.log.Debug("grant refused", "pool", n.pool.name, "job", n.job, "worker", n.worker, "error", n.err)
 		n.pool.plan.SetInactive(n.worker, "was just refused a job by the cluster")
 		t.excluded = append(t.excluded, exclusion{n.pool, n.worker})
@@ -72,7 +72,7 @@ func (t *term) handleProposalResult(n proposalResult) {
 	n.pool.plan.ResolveGrant(n.job, waits)
 }
 
-// clearExclusions ends the exclusions.
+// clearExclusions lets excluded workers get grants again.
 func (t *term) clearExclusions() {
 	for _, e := range t.excluded {
 		if m, ok := e.pool.roster.workers[e.worker]; ok && m.session != nil {
@@ -86,7 +86,7 @@ func (t *term) clearExclusions() {
 func (t *term) suggestWorker(name, client string, spec *pb.JobSpec) (worker string, renewalTimeoutMs int64, release func(bool)) {
 	select {
 	case <-t.ready:
-	default: // the plan is being made
+	default: // the state is still loading
 		return "", 0, func(bool) {}
 	}
 	need := plan.Need{Kind: jobkind.Of(spec), Slots: max(spec.Slots, 1), Labels: labelsOf(spec.Labels), Key: spec.Sealed.GetKey(), Features: jobkind.Required(spec)}
@@ -118,7 +118,7 @@ func labelsOf(labels []*pb.Label) []fsm.Label {
 }
 
 // supportsJob reports whether the session's worker has the features that a job requires. The planner
-// knows that too, but a worker may return as an older release while a grant is on its way.
+// checks this too, but a worker may reconnect as an older release while a grant is in flight.
 func (s *session) supportsJob(j *fsm.Job) bool {
 	return s.features == jobkind.AllFeatures || s.features.Has(jobkind.RequiredByBytes(j.Spec))
 }
@@ -133,9 +133,9 @@ func buildGrant(j *fsm.Job, a *fsm.Attempt, p *pool, cacheScope string) *pb.Gran
 	}
 }
 
-// resolveLimit resolves a job's limit: usual if the job asked for none, and otherwise what it asked
-// for, up to most. 0 means no maximum. The pool may have allowed more when the job was
-// submitted.
+// resolveLimit returns the limit that applies to a job: the default (usual) if it asked for none,
+// otherwise its request capped at most, where 0 means no cap. The cap is needed because the pool may
+// have allowed more when the job was submitted.
 func resolveLimit(asked, usual, most int64) int64 {
 	switch {
 	case asked == 0:

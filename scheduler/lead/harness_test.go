@@ -17,21 +17,20 @@ import (
 	"github.com/weirbuild/weir/scheduler/state/statetest"
 )
 
-// testTimeout is how long a test waits for what should happen soon.
+// testTimeout limits waits for things that should happen promptly.
 const testTimeout = 30 * time.Second
 
-// On a crowded machine a worker may be unheard for a second though it speaks all the time.
+// On a busy machine, even a worker that sends constantly may seem silent for a second.
 var (
-	// noExpiry is a configuration in which silence has no consequence while a test runs.
+	// noExpiry is a configuration in which no lease expires during a test.
 	noExpiry = Config{LeaseTTL: time.Hour, Election: 20 * time.Millisecond, ReconnectMax: 100 * time.Millisecond}
-	// shortTTL is one in which it has consequences soon: a lease holds for 1 s, and
-	// heartbeats are due every 200 ms.
+	// shortTTL makes leases expire quickly: the TTL is 1 s, with a heartbeat every 200 ms.
 	shortTTL = Config{LeaseTTL: time.Second, Election: 20 * time.Millisecond, ReconnectMax: 100 * time.Millisecond}
-	// mediumTTL is for tests that look at what is true for a while after a silence has begun.
+	// mediumTTL is for tests that inspect the time between falling silent and expiring.
 	mediumTTL = Config{LeaseTTL: 4 * time.Second, Election: 20 * time.Millisecond, ReconnectMax: 100 * time.Millisecond}
 )
 
-// cluster is a leader over a real node, with workers that a test plays.
+// cluster is a leader on a real node, with fake workers that the test drives.
 type cluster struct {
 	t      testing.TB
 	store  *state.Store
@@ -90,7 +89,7 @@ func (c *cluster) term() *term {
 	return t
 }
 
-// mustPropose has a command done.
+// mustPropose commits a command and returns its result.
 func (c *cluster) mustPropose(cmd *pb.Command) fsm.Result {
 	c.t.Helper()
 	r, err := c.store.Propose(c.t.Context(), cmd)
@@ -139,7 +138,7 @@ func (c *cluster) eventually(what string, cond func() bool) {
 	}
 }
 
-// pollDelay lets others run between two looks at a condition.
+// pollDelay lets other goroutines run between two checks of a condition.
 func pollDelay() {
 	timer := time.NewTimer(2 * time.Millisecond)
 	<-timer.C
@@ -158,11 +157,11 @@ func (c *cluster) awaitFinished(id fsm.JobID, want pb.OutcomeKind) {
 	}
 }
 
-// awaitLoopRound lets the loop take in everything that has happened before.
+// awaitLoopRound waits until the loop has processed all earlier events.
 func (c *cluster) awaitLoopRound() {
 	t := c.term()
 	t.mu.Lock()
-	t.ticking = true // a Tick seems to be on its way
+	t.ticking = true // pretend that a Tick is in flight
 	t.mu.Unlock()
 	t.results.add(proposalResult{ticked: true})
 	c.eventually("the loop goes round", func() bool {
@@ -177,7 +176,7 @@ func isRefusal(err error, kind fsm.Kind) bool {
 	return ok && r.Kind == kind
 }
 
-// advanceTime has a command applied that carries a later time.
+// advanceTime applies a command with a later time.
 func (c *cluster) advanceTime(by time.Duration) {
 	c.t.Helper()
 	tick := &pb.Command{IssuedAtMs: c.store.Now() + by.Milliseconds(), Op: &pb.Command_Tick{Tick: &pb.Tick{}}}

@@ -16,7 +16,7 @@ import (
 // maxKeys is how many keys of its pool a worker may hold.
 const maxKeys = 64
 
-// serveSession serves one session.
+// serveSession admits a worker and blocks until its session ends.
 func (t *term) serveSession(stream SessionStream, hello *pb.WorkerHello, by Caller) error {
 	ctx := stream.Context()
 	select {
@@ -37,7 +37,7 @@ func (t *term) serveSession(stream SessionStream, hello *pb.WorkerHello, by Call
 	return err
 }
 
-// admitWorker checks who the worker is, registers it, and begins its session.
+// admitWorker checks the worker's identity, registers it, and starts its session.
 func (t *term) admitWorker(stream SessionStream, hello *pb.WorkerHello, by Caller) (*session, error) {
 	ctx := stream.Context()
 	g := registration{hello: hello, caller: by, key: sha256.Sum256(hello.InstanceKey)}
@@ -127,8 +127,8 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 	return s, nil
 }
 
-// sendWelcome tells the worker who leads, and its timeouts. A worker of a cluster whose state was
-// restored here knows this cluster by the id of that one, and would refuse another.
+// sendWelcome sends the worker the leader's name and its timeouts. If this cluster was restored from
+// another one, the worker knows it by that cluster's id and would refuse a different id.
 func (t *term) sendWelcome(s *session) {
 	node := t.store.Node()
 	s.endOnError(s.out.queueWelcome(&pb.Welcome{
@@ -138,11 +138,11 @@ func (t *term) sendWelcome(s *session) {
 	}))
 }
 
-// reconcileLeases compares what the worker runs with the leases in the state. A lease newer than any
-// that the worker has recorded never arrived, so it is granted again. If that lease is known to
-// have begun, the worker came back with an older copy of its state directory, and the lease is
-// given up. A recorded lease that no longer runs is reported by the worker itself. Builds
-// without a lease must be killed.
+// reconcileLeases compares the attempts that the worker runs with its leases in the state. A lease
+// newer than any the worker has recorded never arrived, so it is sent again, unless it is known to
+// have begun: then the worker came back with an older copy of its state directory, and the lease is
+// abandoned. The worker itself reports recorded leases that are no longer running. Builds without a
+// lease must be killed.
 func (t *term) reconcileLeases(s *session, hello *pb.WorkerHello) (w *fsm.Worker, err error) {
 	arrival := Arrival{Holder: &pb.Holder{Pool: s.pool.name, Worker: s.name, KeySha256: s.key[:]}, HighestLease: fsm.LeaseID(hello.HighestLease)}
 	t.store.View(func(st *fsm.State) {
@@ -182,12 +182,12 @@ func (t *term) reconcileLeases(s *session, hello *pb.WorkerHello) (w *fsm.Worker
 	return w, err
 }
 
-// detachSession ends a session's part in the plan.
+// detachSession removes an ended session from the roster and the plan.
 func (t *term) detachSession(s *session, cause error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if s.worker.session != s {
-		return // another one has taken its place
+		return // a newer session has replaced it
 	}
 	s.worker.session = nil
 	s.pool.plan.Leave(s.name)

@@ -7,7 +7,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// The log service ends the logs of leases that a worker lacks, so it must hear of exactly those.
+// The log service ends the logs of leases that a worker lacks, so it must be told exactly those.
 func TestArrivalListsMissingLeases(t *testing.T) {
 	arrivals, config := make(chan Arrival, 3), noExpiry
 	config.Arrived = func(a Arrival) { arrivals <- a }

@@ -12,7 +12,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// minInstanceKeyBytes is the fewest bytes of a worker's instance key.
+// minInstanceKeyBytes is the minimum length of a worker's instance key.
 const minInstanceKeyBytes = 16
 
 var errSuperseded = fmt.Errorf("a newer session of the same worker has replaced this one: %w only if that one ends", ErrInterrupted)
@@ -24,7 +24,7 @@ type registration struct {
 	caller Caller
 }
 
-// workerName is the name that a worker registers under, one at a time.
+// workerName identifies a worker. Only one registration per name runs at a time.
 type workerName struct{ pool, name string }
 
 // lockName waits until no other worker registers under the name, and locks it.
@@ -54,9 +54,9 @@ func (t *term) lockName(ctx context.Context, d workerName) (unlock func(), err e
 	}
 }
 
-// checkNameConflict decides whether a worker may replace a connected worker with its name. The same
-// process may do so at once. Another process with the same state directory is a restart, unless
-// the old process still answers: then the directory was copied.
+// checkNameConflict returns an error if a worker may not replace the connected worker of the same
+// name. The same process may do so at once. A different process with the same state directory is a
+// restart, unless the old process still answers, which means that the directory was copied.
 func (t *term) checkNameConflict(ctx context.Context, g registration) error {
 	rival, _ := t.findSession(g.hello.Pool, g.hello.Name)
 	switch {
@@ -92,8 +92,8 @@ func (t *term) findSession(pool, name string) (_ *session, why string) {
 	return m.session, ""
 }
 
-// registerWorker records the worker in the state as it is now. A name goes to another instance key
-// only if the old worker has been silent for a time to live and has no leases.
+// registerWorker records the worker's current slots, labels and version in the state. A name passes to
+// a different instance key only if the old worker has been silent for one TTL and has no leases.
 func (t *term) registerWorker(ctx context.Context, g registration) error {
 	c := &pb.RegisterWorker{
 		Pool: g.hello.Pool, Name: g.hello.Name, KeySha256: g.key[:], Slots: g.hello.Slots,
@@ -118,9 +118,9 @@ func (t *term) registerWorker(ctx context.Context, g registration) error {
 	return err
 }
 
-// fenceRefusedWorker returns the answer to a worker that is refused. The worker may still run builds from
-// before another worker took its name. If their leases are over, the answer makes it kill them,
-// because the jobs may run elsewhere.
+// fenceRefusedWorker returns the error for a refused worker. That worker may still be running builds
+// from before another worker took its name. If their leases have ended, the error makes it kill them,
+// because the jobs may now run elsewhere.
 func (t *term) fenceRefusedWorker(ctx context.Context, h *pb.WorkerHello, why error) error {
 	refusal, refused := errors.AsType[*fsm.Refusal](why)
 	if !refused || refusal.Kind != fsm.Conflict || len(h.Running) == 0 || t.store.Node().Verify(ctx) != nil {
@@ -138,7 +138,7 @@ func (t *term) fenceRefusedWorker(ctx context.Context, h *pb.WorkerHello, why er
 	return &fsm.Refusal{Kind: fsm.Fenced, Message: refusal.Message + "; the leases of the builds that it still runs are over"}
 }
 
-// checkKeyReplaceable returns why the name cannot go to another instance key yet.
+// checkKeyReplaceable returns an error if the name cannot pass to a different instance key yet.
 func (t *term) checkKeyReplaceable(known *fsm.Worker) error {
 	if known.Leases > 0 {
 		return conflictError("worker %s of pool %s is bound to another instance key, which still has leases (%d): give this worker another --name, or wait",
@@ -150,11 +150,11 @@ func (t *term) checkKeyReplaceable(known *fsm.Worker) error {
 	if !ok {
 		return poolNotFound(known.Pool)
 	}
-	var heard time.Duration // or the beginning of the term
+	var heard time.Duration // zero is the start of the term
 	sooner := fmt.Sprintf(", or at once with: weir worker forget %s %s", known.Pool, known.Name)
 	if m, ok := p.roster.workers[known.Name]; ok {
 		heard = m.lastHeard()
-		if m.isAwaited(t.elapsed()) { // and is not forgotten meanwhile
+		if m.isAwaited(t.elapsed()) { // an awaited worker cannot be forgotten
 			sooner = ""
 		}
 	}

@@ -31,8 +31,8 @@ func TestReconnectSupersedes(t *testing.T) {
 	}
 }
 
-// The same state directory in another process: a restart when the old process
-// is gone, a copy when it answers.
+// A different process with the same state directory is a restart if the old process is gone, and a
+// copy if the old one answers.
 func TestInstanceKeyReusedByAnotherProcess(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	old := c.connect(hello("w", 1))
@@ -65,8 +65,7 @@ func TestInstanceKeyReusedByAnotherProcess(t *testing.T) {
 	<-answering
 }
 
-// A name belongs to one instance key until that one is silent for a time to live
-// and has no leases.
+// A name belongs to one instance key until that worker has been silent for one TTL and has no leases.
 func TestInstanceKeyChangeWaitsForTTL(t *testing.T) {
 	c := newCluster(t, mediumTTL)
 	old := c.connect(hello("w", 1))
@@ -113,7 +112,7 @@ func TestInstanceKeyChangeWaitsForLeases(t *testing.T) {
 	}
 }
 
-// Hellos that can't be served, and what they are told.
+// Invalid hellos are refused with a reason.
 func TestHelloRefusals(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	tests := []struct {
@@ -142,7 +141,7 @@ func TestHelloRefusals(t *testing.T) {
 	}
 }
 
-// What a worker offers may change from one session to the next.
+// A worker's slots and labels may change from one session to the next.
 func TestHelloChangesSlotsAndLabels(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	first := c.connect(hello("w", 1))
@@ -204,8 +203,8 @@ func TestWorkersList(t *testing.T) {
 	}
 }
 
-// A worker that was silent until its name went to another machine is not let in. What it
-// still runs must end all the same: it has been given to others.
+// A worker whose name passed to another machine while it was silent is refused. It must still kill its
+// builds, because their jobs were given to other workers.
 func TestDisplacedWorkerIsFenced(t *testing.T) {
 	c := newCluster(t, shortTTL)
 	old := c.connect(hello("w", 1))
@@ -235,8 +234,8 @@ func TestDisplacedWorkerIsFenced(t *testing.T) {
 	}
 }
 
-// A worker whose state directory was put back as it had been before a build does not
-// get the same lease again: the build's log and what it did elsewhere are there.
+// A worker whose state directory was restored to before a build does not get the same lease again,
+// because the build's log and side effects already exist.
 func TestLeaseIsNotRegrantedAfterStateDirRestore(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	old := c.dial(hello("w", 1), Caller{})

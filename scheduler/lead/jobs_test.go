@@ -9,8 +9,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// The plain life of a job: it waits, is granted, ends, and its end is
-// acknowledged as often as it is reported.
+// A job waits, is granted and finishes. Its result is acknowledged each time it is reported.
 func TestLifecycle(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	spec := &pb.JobSpec{
@@ -42,7 +41,7 @@ func TestLifecycle(t *testing.T) {
 	}
 }
 
-// An outcome that no worker can report does not leave the job running for ever.
+// An outcome that workers may not report does not leave the job running forever.
 func TestFinishWithInvalidOutcome(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 1))
@@ -55,8 +54,8 @@ func TestFinishWithInvalidOutcome(t *testing.T) {
 	}
 }
 
-// A suggestion takes the slot until its submit is decided, then the lease does:
-// it is never given twice.
+// A suggestion holds the slot until its submit is decided, and then the lease does, so the slot is
+// never given out twice.
 func TestSuggestion(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 2))
@@ -91,7 +90,7 @@ func TestSuggestion(t *testing.T) {
 	}
 }
 
-// A worker gets jobs while it says that it is ready, and at once when it does.
+// A worker gets jobs only while it reports being ready, and gets them as soon as it does.
 func TestStatus(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	h := hello("w", 1)
@@ -135,7 +134,7 @@ func TestCancel(t *testing.T) {
 	w.expectNothingSent() // the queued one is not granted
 }
 
-// Work for several slots and labels goes where it fits.
+// Jobs that need several slots or labels go to workers that have them.
 func TestNeeds(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	small := c.connect(hello("small", 1))
@@ -186,7 +185,7 @@ func TestExplain(t *testing.T) {
 		t.Error(got)
 	}
 	w.finish(w.awaitGrant().Lease, pb.OutcomeKind_OUTCOME_FAILED)
-	if got := explain(next); got != "0: the job is over: failed [] <nil>" {
+	if got := explain(next); got != "0: the job has finished: failed [] <nil>" {
 		t.Error(got)
 	}
 	if _, _, _, err := c.leader.Explain(999); !isRefusal(err, fsm.NotFound) {
@@ -194,7 +193,7 @@ func TestExplain(t *testing.T) {
 	}
 }
 
-// Nobody submits or finishes anything, and still a back-off ends in time.
+// A back-off ends on time even if no other command is applied.
 func TestBackoffEnds(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	c.mustPropose(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{BackoffMs: 300}}}})
@@ -233,8 +232,8 @@ func TestNewPoolLoadsClientLimits(t *testing.T) {
 	}
 }
 
-// What a pool allows when a job starts holds, also if that was more, or anything, when
-// the job was submitted.
+// A job gets the limits that its pool has when it starts, even if they were higher or absent when it
+// was submitted.
 func TestLimitsAreLoweredForWaitingJobs(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	limit := func(config *pb.PoolConfig) {

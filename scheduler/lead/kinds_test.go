@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A worker gets only jobs of the kinds that its hello names; a job that nobody
-// takes waits and says why.
+// A worker gets only jobs of the kinds in its hello. A job that no worker accepts waits, with an
+// explanation.
 func TestWorkerGetsOnlyAcceptedKinds(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	command := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"true"}}}}
@@ -40,7 +40,7 @@ func TestWorkerGetsOnlyAcceptedKinds(t *testing.T) {
 	}
 }
 
-// A worker that announces more kinds, or keys, than any needs is refused.
+// A worker that announces too many kinds or keys is refused.
 func TestHelloLimitsKindsAndKeys(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	for what, c2 := range map[string]struct {

@@ -19,9 +19,9 @@ import (
 // Config sets how long the leader waits for workers. Zero values mean those of raftnode's
 // default profile.
 type Config struct {
-	LeaseTTL     time.Duration // of pools that set none: 15 s
+	LeaseTTL     time.Duration // for pools that set none: 15 s
 	Election     time.Duration // the election timeout, on top of the TTL after an election: 500 ms
-	ReconnectMax time.Duration // longest pause of a worker that dials again: 1 s
+	ReconnectMax time.Duration // longest back-off of a reconnecting worker: 1 s
 	Arrived      func(Arrival) // called when a worker begins a session; must not block; may be nil
 }
 
@@ -29,8 +29,8 @@ type Config struct {
 type Arrival struct {
 	Holder       *pb.Holder
 	At           int64         // the state's time
-	HighestLease fsm.LeaseID   // that the worker has recorded
-	Disowned     []fsm.LeaseID // higher ones that have not ended yet, but are not granted again
+	HighestLease fsm.LeaseID   // the highest lease that the worker has recorded
+	Disowned     []fsm.LeaseID // higher leases that have not ended yet, but are not sent again
 }
 
 // Timings returns the configuration for a raftnode profile.
@@ -38,7 +38,7 @@ func Timings(p raftnode.Profile) Config {
 	c := Config{Election: p.Election, ReconnectMax: time.Second}
 	switch p.Name {
 	case raftnode.Local.Name:
-		c.LeaseTTL, c.ReconnectMax = 4*time.Second, 500*time.Millisecond // an election and a reconnect fit into it three times
+		c.LeaseTTL, c.ReconnectMax = 4*time.Second, 500*time.Millisecond // the TTL covers three elections with reconnects
 	case raftnode.WAN.Name:
 		c.LeaseTTL = 30 * time.Second
 	default:
@@ -66,7 +66,7 @@ type SessionStream interface {
 type Caller struct {
 	CapabilityID string
 	Remote       string
-	RelayedBy    string // the node that passes the session on; empty: the worker reached the leader itself
+	RelayedBy    string // the node that relays the session; empty: the worker is connected directly
 	Cluster      string // the id by which the worker knows the cluster; empty: it knows none yet
 }
 
@@ -144,8 +144,8 @@ func (l *Leader) Suggest(pool, client string, spec *pb.JobSpec) (worker string, 
 	return t.suggestWorker(pool, client, spec)
 }
 
-// Workers lists the workers of a pool, or of every pool if it is empty. Only on the leader does
-// the list say which are connected and what they do.
+// Workers lists the workers of a pool, or of all pools if pool is empty. Only the leader fills in
+// whether they are connected and what they are doing.
 func (l *Leader) Workers(pool string) []*pb.Worker {
 	var list []*pb.Worker
 	l.store.View(func(s *fsm.State) {
@@ -182,8 +182,8 @@ func (l *Leader) Explain(id fsm.JobID) (ahead int, why string, details []string,
 	return t.explainJob(id)
 }
 
-// Why is the first line of Explain for a waiting job, for callers that ask repeatedly.
-// They share one look at the pool's workers, taken at since or later.
+// Why returns the first line of Explain for a waiting job, for callers that poll. They share one scan
+// of the pool's workers, made no earlier than since.
 func (l *Leader) Why(id fsm.JobID, since time.Time) (ahead int, why string, err error) {
 	t, err := l.currentTerm()
 	if err != nil {

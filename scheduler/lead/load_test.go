@@ -124,7 +124,7 @@ func (c *cluster) startInstantWorkers(ctx context.Context, n int, slots uint32, 
 	return all, ended
 }
 
-// submitMany submits jobs, so many at a time, as the API does.
+// submitMany submits jobs as the API does, inFlight at a time.
 func (c *cluster) submitMany(jobs, inFlight int) {
 	room := make(chan struct{}, inFlight)
 	settled := c.store.Subscribe("pump", fsm.JobSettled)
@@ -158,8 +158,8 @@ func (c *cluster) submitMany(jobs, inFlight int) {
 	}
 }
 
-// Workers that lose their sessions all the time, under load: every job is done
-// once, by one attempt, and no slot is lost.
+// Under load, with workers that keep losing their sessions, every job finishes in exactly one attempt
+// and no slot leaks.
 func TestLoad(t *testing.T) {
 	c := newCluster(t, Config{LeaseTTL: time.Minute, Election: time.Millisecond, ReconnectMax: time.Millisecond})
 	ctx, cancel := context.WithCancel(t.Context())
@@ -184,8 +184,8 @@ func TestLoad(t *testing.T) {
 	}
 }
 
-// Lifecycles a second through the leader and a log with fsync; the limit is the
-// node's own rate of commits.
+// BenchmarkLifecycles measures job lifecycles per second through the leader and a Raft log with fsync.
+// The node's commit rate is the limit.
 func BenchmarkLifecycles(b *testing.B) {
 	c := newCluster(b, Config{LeaseTTL: time.Minute, Election: time.Millisecond, ReconnectMax: time.Millisecond})
 	c.mustPropose(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{KeepJobs: 10_000_000}}}})

@@ -9,7 +9,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/plan"
 )
 
-// runEventLoop turns what happens into plans, and plans into proposals.
+// runEventLoop feeds events to the planners and proposes their grants, until ctx ends.
 func (t *term) runEventLoop(ctx context.Context) error {
 	var batch batch
 	timer := time.NewTimer(0)
@@ -36,7 +36,7 @@ type batch struct {
 	grants   []proposal
 }
 
-// subject is what the state currently says about an event's subject.
+// subject holds the current records of the job, pool or worker that an event is about.
 type subject struct {
 	plan.Subject
 	pool   *fsm.Pool
@@ -51,9 +51,9 @@ type proposal struct {
 	plan.Grant
 }
 
-// processBatch processes everything that has happened and proposes what follows. A note is added
-// after the events of its command. So notes are taken first and processed last: the slot of a
-// new lease is never seen as free in between.
+// processBatch handles all pending events and proposal results, and proposes the resulting grants. A
+// result is queued after the events of its command. Results are therefore taken first and handled
+// last, so that the slot of a new lease never appears free in between.
 func (t *term) processBatch(b *batch) {
 	begun := time.Now()
 	b.results = t.results.takeAll(b.results)
@@ -175,7 +175,7 @@ func (t *term) handleLeaseGranted(p *pool, e fsm.Event, f subject) {
 		t.metrics.waiting.Observe(float64(f.Attempt.Started-f.Job.Submitted) / 1000)
 	}
 	switch {
-	case m.revoked: // while the grant was on its way
+	case m.revoked: // revoked while the grant was in flight
 		t.revokeLease(e.Lease)
 	case m.session != nil && e.Lease > m.session.lastSentLease && !m.session.supportsJob(f.Job):
 		m.abandonLease(e.Lease)
@@ -184,7 +184,7 @@ func (t *term) handleLeaseGranted(p *pool, e fsm.Event, f subject) {
 	}
 }
 
-// handleAttemptEnded records that a lease is over, and tells its worker unless the worker ended it.
+// handleAttemptEnded forgets a lease, and stops its build unless the worker itself ended it.
 func (t *term) handleAttemptEnded(p *pool, e fsm.Event, f subject) {
 	if m, ok := p.roster.workers[e.Worker]; ok {
 		delete(m.leases, e.Lease)
@@ -211,8 +211,8 @@ func (p *pool) handleWorkerPaused(name string, w *fsm.Worker) {
 	}
 }
 
-// handleWorkerForgotten handles an operator's order to forget a worker or to delete its pool; there is nil if
-// the pool is gone.
+// handleWorkerForgotten handles an operator's order to forget a worker or to delete its pool. current
+// is the pool's record, or nil if the pool was deleted.
 func (t *term) handleWorkerForgotten(p *pool, name string, current *fsm.Pool) {
 	m, ok := p.roster.workers[name]
 	switch {

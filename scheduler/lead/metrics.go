@@ -24,10 +24,10 @@ type metrics struct {
 	plan             prometheus.Histogram
 	trimmed          prometheus.Counter
 	cancelledWaiting prometheus.Counter
-	outcomes         map[pb.OutcomeKind]outcomeMetrics // of the vectors above
+	outcomes         map[pb.OutcomeKind]outcomeMetrics // cached children of the vectors above
 }
 
-// outcomeMetrics is what is counted for one kind of outcome.
+// outcomeMetrics holds the metrics for one kind of outcome.
 type outcomeMetrics struct {
 	attempts, finished prometheus.Counter
 	durations          prometheus.Observer
@@ -67,7 +67,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	return m
 }
 
-// initOutcomeMetrics makes what is counted for each kind of outcome.
+// initOutcomeMetrics creates the metrics that are labelled by outcome.
 func (m *metrics) initOutcomeMetrics() {
 	labels := []string{"outcome"}
 	m.attempts = prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -91,14 +91,14 @@ func (m *metrics) initOutcomeMetrics() {
 	}
 }
 
-// observeAttempt counts an attempt that is over.
+// observeAttempt counts an attempt that has ended.
 func (m *metrics) observeAttempt(a *fsm.Attempt) {
 	o := m.outcomes[a.Outcome.GetKind()]
 	o.attempts.Inc()
 	o.durations.Observe(float64(a.Ended-a.Started) / 1000)
 }
 
-// observeFinishedJob counts a job that is over, and that a worker had, if it is named.
+// observeFinishedJob counts a finished job. worker is empty if no worker had the job.
 func (m *metrics) observeFinishedJob(kind pb.OutcomeKind, worker string) {
 	m.outcomes[kind].finished.Inc()
 	if kind == pb.OutcomeKind_OUTCOME_CANCELLED && worker == "" {

@@ -12,7 +12,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/state/statetest"
 )
 
-// What an operator sees of one job that is done and one that waits.
+// The metrics show one finished job and one waiting job.
 func TestMetrics(t *testing.T) {
 	c, reg := newClusterWithMetrics(t, noExpiry)
 	w := c.connect(hello("w", 2))
@@ -39,7 +39,7 @@ func TestMetrics(t *testing.T) {
 	}
 }
 
-// newClusterWithMetrics is a cluster whose leader has metrics.
+// newClusterWithMetrics returns a cluster whose leader registers its metrics.
 func newClusterWithMetrics(t *testing.T, cfg Config) (*cluster, *prometheus.Registry) {
 	t.Helper()
 	reg := prometheus.NewRegistry()
@@ -51,8 +51,8 @@ func newClusterWithMetrics(t *testing.T, cfg Config) (*cluster, *prometheus.Regi
 	return c, reg
 }
 
-// A worker that goes without a word is lost, and its leases are; one that an operator
-// has paused may go, and a job that he has taken off its worker was not lost.
+// A worker that disappears counts as lost, and so do its leases. A paused worker that leaves does not,
+// and neither does an evicted job.
 func TestMetricsCountLostWorkersAndLeases(t *testing.T) {
 	c, reg := newClusterWithMetrics(t, shortTTL)
 	w := c.connect(hello("w", 1))
@@ -83,7 +83,7 @@ func TestMetricsCountLostWorkersAndLeases(t *testing.T) {
 	expect("a lost job", map[string]float64{"weir_attempts_total worker lost": 1, "weir_leases_expired_total": 1})
 }
 
-// Only the leader reports pools: sums over the nodes are right.
+// Only the leader reports pools, so sums over all nodes are correct.
 func TestMetricsReportPoolsOnLeaderOnly(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	c := &cluster{t: t, store: statetest.Start(t, nil)}

@@ -10,23 +10,23 @@ import (
 )
 
 const (
-	// maxOutboxItems is how many items may wait for one worker. With more, it is not reading.
+	// maxOutboxItems is how many items may be queued for one worker before it counts as not reading.
 	maxOutboxItems = 1 << 15
-	// targetMessageBytes closes one message. Its last item may go beyond that: the largest is
-	// a grant, with its spec and secrets.
+	// targetMessageBytes is the size at which a message is full. Its last item may exceed it; the largest
+	// item is a grant, with its spec and secrets.
 	targetMessageBytes = 1 << 20
 )
 
 var errSlowWorker = fmt.Errorf("the worker does not read its messages: %w", ErrInterrupted)
 
-// outbox holds what waits to be sent to one worker. Many events share a message. Of the
-// acknowledgements of heartbeats, only the latest is kept.
+// outbox holds the items queued for one worker. Many items share a message. Only the latest heartbeat
+// acknowledgement is kept.
 type outbox struct {
 	wake chan struct{}
 
 	mu           sync.Mutex
-	welcome      *pb.Welcome // sent by itself, before the rest
-	probe        *pb.Probe   // likewise, after it
+	welcome      *pb.Welcome // sent first, in a message of its own
+	probe        *pb.Probe   // sent next, also in a message of its own
 	heartbeatAck *pb.HeartbeatAck
 	grants       []*pb.Grant
 	stops        []*pb.Stop
@@ -34,12 +34,13 @@ type outbox struct {
 	pruned       []*pb.PrunedHint
 	pages        []*pb.PageRequest
 	update       *pb.UpdateOrder
-	redirect     *pb.Redirect // who leads instead: sent last
+	redirect     *pb.Redirect // names the new leader; sent last
 }
 
 func newOutbox() *outbox { return &outbox{wake: make(chan struct{}, 1)} }
 
-// updateAndWake changes the box under its lock, and wakes the sender.
+// updateAndWake changes the outbox under its lock and wakes the sender. It fails if the outbox is
+// full.
 func (o *outbox) updateAndWake(change func()) error {
 	o.mu.Lock()
 	change()
@@ -131,8 +132,8 @@ func (o *outbox) takeRedirect() *pb.NodeMessage {
 	return m
 }
 
-// takeWhileRoom takes items from the front while the message has room. The message keeps their
-// memory.
+// takeWhileRoom takes items from the front while the message has room. front shares its
+// memory with items.
 func takeWhileRoom[T proto.Message](items []T, room *int) (front, rest []T) {
 	n := 0
 	for n < len(items) && *room > 0 {

@@ -21,7 +21,7 @@ func TestOutboxSharesMessages(t *testing.T) {
 		}
 	}
 	put(o.queueWelcome(&pb.Welcome{Session: "s"}))
-	put(o.queueProbe(7)) // another worker of that name has come
+	put(o.queueProbe(7)) // another worker has connected with that name
 	for i := range uint64(3) {
 		put(o.queueGrant(&pb.Grant{Lease: i}))
 		put(o.queueStop(&pb.Stop{Lease: i}))
@@ -49,7 +49,7 @@ func TestOutboxSharesMessages(t *testing.T) {
 	}
 }
 
-// Whatever waits for a worker that was away goes in messages that it can receive, in order.
+// A large backlog for a worker is split into messages that it can receive, in order.
 func TestOutboxBoundsMessages(t *testing.T) {
 	const n = 800
 	spec, sealed := make([]byte, fsm.MaxSpecBytes), make([]byte, fsm.MaxSealedBytes)
@@ -123,7 +123,7 @@ func TestSpecLimits(t *testing.T) {
 	}
 }
 
-// Where the leader is now is the last thing that a worker hears.
+// The redirect to the new leader is the last message that a worker gets.
 func TestOutboxRedirectsLast(t *testing.T) {
 	o := newOutbox()
 	for _, put := range []error{o.queueRedirect(&pb.Redirect{Leader: "n2:7000"}), o.queueGrant(&pb.Grant{Lease: 1}), o.queueFinishAck(&pb.FinishAck{Lease: 2})} {

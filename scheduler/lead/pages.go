@@ -12,11 +12,11 @@ import (
 
 const (
 	pageTimeout     = 8 * time.Second // for a worker's answer; Prometheus waits 10 s
-	maxPendingPages = 16              // asked of one worker and not answered
-	maxPageBytes    = 1 << 20         // packed
+	maxPendingPages = 16              // unanswered requests per worker
+	maxPageBytes    = 1 << 20         // gzipped
 )
 
-// pageRequests are the requests for a worker's metrics that have no answer yet.
+// pageRequests tracks the unanswered requests for a worker's metrics.
 type pageRequests struct {
 	mu      sync.Mutex
 	nonce   uint64

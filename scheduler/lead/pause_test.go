@@ -23,8 +23,8 @@ func (c *cluster) pausePool(resume bool) {
 	c.awaitLoopRound()
 }
 
-// A worker that an operator has paused goes on with what it runs, and gets nothing
-// new: not when it connects again, and not from the next leader.
+// A paused worker keeps running its builds but gets no new ones, even after a reconnect or a change of
+// leader.
 func TestPausedWorkerStaysPaused(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 2))
@@ -68,7 +68,7 @@ func TestPausedWorkerStaysPaused(t *testing.T) {
 	}
 }
 
-// Of a paused pool nothing starts, on whatever worker; jobs are accepted.
+// A paused pool accepts jobs but starts none, on any worker.
 func TestPausedPoolStartsNothing(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	c.pausePool(false)

@@ -14,37 +14,37 @@ type pool struct {
 	name              string
 	plan              *plan.Pool
 	roster            *roster
-	config            *pb.PoolConfig // as the operator gave it
+	config            *pb.PoolConfig // as the operator set it
 	limits            *pb.PoolConfig // with the defaults filled in
-	pause             *fsm.Pause     // an operator's; nil: none
-	capacityCheckedAt time.Time      // when the planner looked at the workers last, to say why jobs wait
+	pause             *fsm.Pause     // set by an operator; nil: not paused
+	capacityCheckedAt time.Time      // when the planner last scanned the workers to explain why jobs wait
 }
 
-// stateHistory answers the planner from the replicated state.
+// stateHistory implements plan.History with the replicated state.
 type stateHistory struct {
 	store *state.Store
 	pool  string
 }
 
-// Has implements plan.Book.
+// Has implements plan.History.
 func (b stateHistory) Has(hint, worker string) (has bool) {
 	b.store.View(func(s *fsm.State) { has = s.HasHint(b.pool, hint, worker) })
 	return has
 }
 
-// Workers implements plan.Book.
+// Workers implements plan.History.
 func (b stateHistory) Workers(hint string, most int) (names []string) {
 	b.store.View(func(s *fsm.State) { names = plan.WorkersOf(s, b.pool, hint, most) })
 	return names
 }
 
-// Costs implements plan.Book.
+// Costs implements plan.History.
 func (b stateHistory) Costs(client, hint string) (c plan.Costs) {
 	b.store.View(func(s *fsm.State) { c = plan.CostsOf(s, b.pool, client, hint) })
 	return c
 }
 
-// applyPoolConfig makes or updates the record of a pool, and returns it.
+// applyPoolConfig creates or updates the leader's record of a pool, and returns it.
 func (t *term) applyPoolConfig(p *fsm.Pool) *pool {
 	limits := p.Limits()
 	policy := plan.PolicyOf(limits)
@@ -67,7 +67,7 @@ func (t *term) applyPoolConfig(p *fsm.Pool) *pool {
 	return r
 }
 
-// syncInactive tells the planner whether a member takes jobs.
+// syncInactive tells the planner whether a worker takes jobs.
 func (p *pool) syncInactive(m *workerState) {
 	if m.session != nil {
 		p.plan.SetInactive(m.name, m.session.inactiveReason())
@@ -84,7 +84,7 @@ func (c Config) TTL(l *pb.PoolConfig) time.Duration {
 	return max(ttl, 3*(c.Election+c.ReconnectMax))
 }
 
-// load makes the pool what the state says it is.
+// loadPool rebuilds a pool's plan and roster from the state.
 func (t *term) loadPool(s *fsm.State, p *fsm.Pool) {
 	r := t.applyPoolConfig(p)
 	now := t.elapsed()
@@ -92,7 +92,7 @@ func (t *term) loadPool(s *fsm.State, p *fsm.Pool) {
 	for w := range s.Workers(p.Name) {
 		m := r.roster.getOrAdd(w.Name, now, t.initialGrace(r, w.Name))
 		m.capability, m.pause = w.Capability, w.Pause
-		m.knownBefore = w.Key != fsm.Digest{} // else an operator has made the entry, for a worker to come
+		m.knownBefore = w.Key != fsm.Digest{} // without a key, an operator created the entry in advance
 		r.syncInactive(m)
 		clear(m.leases)
 	}
@@ -107,13 +107,13 @@ func (t *term) loadPool(s *fsm.State, p *fsm.Pool) {
 	r.plan.Resume()
 }
 
-// initialGrace is how long the leases of a worker hold that has not contacted this leader yet: the
-// worker first has to find out who leads.
+// initialGrace is how long the leases of a worker last if it has not contacted this leader yet. The
+// worker first has to find the new leader.
 func (t *term) initialGrace(r *pool, name string) time.Duration {
 	return r.roster.ttl + t.config.Election + jitterFor(name, r.roster.ttl/10)
 }
 
-// trackLease records a lease with its worker.
+// trackLease adds a lease to its worker's roster entry, and returns the entry.
 func (t *term) trackLease(r *pool, id fsm.LeaseID, j *fsm.Job) *workerState {
 	name := j.Worker()
 	m := r.roster.getOrAdd(name, t.elapsed(), t.initialGrace(r, name))

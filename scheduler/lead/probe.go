@@ -9,14 +9,14 @@ import (
 // probeTimeout is how long a worker has to answer before another process may take its place.
 const probeTimeout = time.Second
 
-// prober asks a session's worker whether it is still there.
+// prober asks a session's worker whether it is still alive.
 type prober struct {
 	mu       sync.Mutex
 	nonce    uint64
 	answered chan struct{}
 }
 
-// startProbe makes a new question.
+// startProbe returns the nonce for a new probe, and a channel that the reply closes.
 func (p *prober) startProbe() (nonce uint64, answered <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -25,7 +25,7 @@ func (p *prober) startProbe() (nonce uint64, answered <-chan struct{}) {
 	return p.nonce, p.answered
 }
 
-// handleReply accepts the reply to the latest question and ignores older ones.
+// handleReply accepts the reply to the latest probe and ignores older ones.
 func (p *prober) handleReply(nonce uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -35,7 +35,7 @@ func (p *prober) handleReply(nonce uint64) {
 	}
 }
 
-// respondsToProbe reports whether the session's worker replies within the time.
+// respondsToProbe reports whether the session's worker replies within the timeout.
 func (s *session) respondsToProbe(ctx context.Context, timeout time.Duration) bool {
 	nonce, answered := s.prober.startProbe()
 	if s.out.queueProbe(nonce) != nil {

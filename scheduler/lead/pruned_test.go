@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// What a worker has pruned is forgotten, once every member of the cluster would
-// understand that; until then it is not acknowledged, and the worker tells it again.
+// Pruned hints are forgotten once every member supports the command. Until then they are not
+// acknowledged, and the worker repeats them.
 func TestPrunedHintsAreForgotten(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 1))
@@ -26,7 +26,7 @@ func TestPrunedHintsAreForgotten(t *testing.T) {
 	}
 	tell := func() { w.sendToLeader(&pb.WorkerMessage{Pruned: []*pb.PrunedHint{{Hint: "h", Lease: lease}}}) }
 	tell()
-	w.finish(lease, pb.OutcomeKind_OUTCOME_SUCCEEDED) // its answer comes after any to what was told before
+	w.finish(lease, pb.OutcomeKind_OUTCOME_SUCCEEDED) // its acknowledgement follows any replies to earlier messages
 	if len(w.pruned) > 0 || !slices.Equal(known(), []string{"w"}) {
 		t.Fatalf("below the level: acknowledged %v, known to have it %v", w.pruned, known())
 	}

@@ -15,8 +15,8 @@ const (
 	successorPollInterval = 2 * time.Millisecond
 )
 
-// redirectWorkers tells the workers who leads now, if that is known soon: they connect there directly
-// instead of trying every node.
+// redirectWorkers tells the workers who the new leader is, if that becomes known soon enough. They
+// then connect to it directly instead of trying every node.
 func (t *term) redirectWorkers() {
 	next, ok := t.awaitNextLeader()
 	if !ok {

@@ -8,14 +8,14 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// reportLevel is the feature level from which the cluster's events contain what only the leader
-// sees.
+// reportLevel is the feature level from which the leader's own observations, such as connecting
+// workers, become cluster events.
 const reportLevel = 4
 
-// maxReports limits how many events wait. More are dropped.
+// maxReports limits the queue of events. Further events are dropped.
 const maxReports = 1 << 16
 
-// reporter writes what only the leader sees to the Raft log, in order and many at a time.
+// reporter writes the leader's observations to the Raft log, in order and in batches.
 type reporter struct {
 	wake chan struct{}
 
@@ -25,7 +25,7 @@ type reporter struct {
 
 func newReporter() reporter { return reporter{wake: make(chan struct{}, 1)} }
 
-// add never waits.
+// add queues an event. It never blocks.
 func (t *reporter) add(h *pb.Happening) {
 	t.mu.Lock()
 	if len(t.waiting) < maxReports {
@@ -51,8 +51,8 @@ func (t *reporter) addWorkerEvent(kind pb.HappeningKind, s *session) {
 	t.add(&pb.Happening{Kind: kind, Pool: s.pool.name, Worker: s.name})
 }
 
-// runReporter runs until ctx ends. Events that wait then are lost. The next leader reports that it
-// leads, and each worker that connects to it.
+// runReporter runs until ctx ends, and then drops any queued events. The next leader reports its own
+// election and each worker that connects to it.
 func (t *term) runReporter(ctx context.Context) error {
 	t.reports.add(&pb.Happening{Kind: pb.HappeningKind_HAPPENING_LEADER_CHANGED, Message: t.store.Node().Name()})
 	for {

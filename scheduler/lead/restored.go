@@ -21,7 +21,7 @@ func (t *term) skipLostLeases(ctx context.Context, h *pb.WorkerHello) error {
 	if _, err := t.store.Propose(ctx, &pb.Command{Op: &pb.Command_BumpEpoch{BumpEpoch: &pb.BumpEpoch{Above: h.HighestLease}}}); err != nil {
 		return err
 	}
-	if lost, err = t.knowsLostLeases(h); lost { // below the level each command goes one epoch further
+	if lost, err = t.knowsLostLeases(h); lost { // at older feature levels each command advances only one epoch
 		return fmt.Errorf("new lease numbers are not higher than the worker's yet: %w", ErrInterrupted)
 	}
 	return err

@@ -12,9 +12,9 @@ func (c *cluster) setLevel(level uint32) {
 	c.mustPropose(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: level}}})
 }
 
-// After a restore from a backup workers know leases that the cluster has not given. Whatever
-// they are given then has a higher number, and what they run that is not known must end. It
-// is the same while members of an older release are there.
+// After a restore from a backup, workers know leases that the cluster never granted. New leases must
+// have higher numbers, and builds with unknown leases must be stopped. This also holds while members
+// run an older release.
 func TestLeaseNumbersAreNewAfterRestore(t *testing.T) {
 	for _, level := range []uint32{fsm.FeatureLevel, begunLevel - 1} {
 		c := newCluster(t, noExpiry)
@@ -31,7 +31,7 @@ func TestLeaseNumbersAreNewAfterRestore(t *testing.T) {
 			t.Errorf("level %d: lease %d was given to a worker that knows %d", level, g.Lease, h.HighestLease)
 		}
 		other := hello("x", 1)
-		other.HighestLease = 1300 // of the same past
+		other.HighestLease = 1300 // from the same lost history
 		other.Labels = []*pb.Label{{Name: "x", Value: "yes"}}
 		x := c.connect(other)
 		c.submit(&pb.JobSpec{Labels: other.Labels})
@@ -41,8 +41,8 @@ func TestLeaseNumbersAreNewAfterRestore(t *testing.T) {
 	}
 }
 
-// A worker that names a number no cluster can have given does not use up the numbers, and is
-// told what to do.
+// A worker that reports an impossibly high lease number does not exhaust the numbers, and is told what
+// to do.
 func TestHelloRejectsImplausibleLease(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	c.setLevel(fsm.FeatureLevel)
@@ -60,9 +60,8 @@ func TestHelloRejectsImplausibleLease(t *testing.T) {
 	})
 }
 
-// What a worker has said that it began does not run a second time under the same number when
-// its state directory is put back from an older copy, whoever leads by then. What never
-// arrived is sent again.
+// A lease that a worker reported as begun is not sent again after its state directory is restored from
+// an older copy, even by a new leader. A lease that never arrived is sent again.
 func TestBegunLeasesSurviveFailover(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	c.setLevel(fsm.FeatureLevel)

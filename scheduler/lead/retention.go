@@ -10,16 +10,16 @@ import (
 )
 
 const (
-	// trimInterval is how often the leader looks for old jobs while there are none.
+	// trimInterval is how often the leader checks for old jobs when the last check found none.
 	trimInterval = 5 * time.Second
-	// trimBatch is how many jobs one command removes. The pause after it is trimPauseFactor
-	// times as long as the command took, so that other commits hardly wait.
+	// trimBatch is how many jobs one command removes. The leader then pauses for trimPauseFactor times as
+	// long as the command took, so that other commits are hardly delayed.
 	trimBatch       = 500
 	trimPauseFactor = 3
 	minTrimPause    = 10 * time.Millisecond
 )
 
-// runRetention removes finished jobs that their pools no longer keep.
+// runRetention removes finished jobs that are past their pool's retention, until ctx ends.
 func (t *term) runRetention(ctx context.Context) error {
 	timer := time.NewTimer(trimInterval)
 	defer timer.Stop()

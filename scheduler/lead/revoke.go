@@ -9,16 +9,16 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// handleRevocation handles the revocation of a capability. The event of the revocation does the same, and
-// whichever comes first takes effect.
+// handleRevocation applies the revocation of a capability. The CapabilityRevoked event does the same,
+// and whichever comes first takes effect.
 func (t *term) handleRevocation(id string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.revokeWorkers(id)
 }
 
-// isRevoked reports whether a capability was revoked; if the state no longer has it, it was. A
-// worker without a capability has another right to connect.
+// isRevoked reports whether a capability was revoked or is no longer in the state. An empty id is
+// never revoked: that worker was authorized some other way.
 func isRevoked(s *fsm.State, id string) bool {
 	if id == "" {
 		return false
@@ -32,7 +32,7 @@ func (t *term) isRevoked(id string) (over bool) {
 	return over
 }
 
-// revokeWorkers dismisses the workers that connected with a capability. The lock is held.
+// revokeWorkers calls revokeWorker for each worker that connected with a capability. The lock is held.
 func (t *term) revokeWorkers(id string) {
 	if id == "" {
 		return
@@ -46,12 +46,12 @@ func (t *term) revokeWorkers(id string) {
 	}
 }
 
-// revokeWorker ends the worker's session and its leases; their jobs are queued again at once.
-// The worker stays dismissed until it connects with another capability.
+// revokeWorker ends the worker's session and its leases; their jobs are requeued at once. The worker
+// stays revoked until it connects with a different capability.
 func (t *term) revokeWorker(p *pool, m *workerState) {
 	m.revoked = true
 	cause := capabilityRevoked(m.capability)
-	t.log.Info("worker dismissed: its capability was revoked", "pool", p.name, "worker", m.name, "leases", len(m.leases))
+	t.log.Info("ending the leases of a worker whose capability was revoked", "pool", p.name, "worker", m.name, "leases", len(m.leases))
 	for lease := range m.leases {
 		t.revokeLease(lease)
 	}
@@ -64,7 +64,7 @@ func (t *term) revokeWorker(p *pool, m *workerState) {
 	m.session.end(cause)
 }
 
-// revokeLease ends a lease of a dismissed worker. If that fails, it is tried again.
+// revokeLease ends a lease of a revoked worker. If the proposal fails, the next upkeep retries it.
 func (t *term) revokeLease(lease fsm.LeaseID) {
 	c := expireLeaseCommand(lease, pb.OutcomeKind_OUTCOME_WORKER_REVOKED, "the worker's capability was revoked")
 	t.store.ProposeAsync(c, func(_ fsm.Result, err error) {
@@ -74,7 +74,7 @@ func (t *term) revokeLease(lease fsm.LeaseID) {
 	})
 }
 
-// retryRevocations tries again to end leases that revokeLease could not end. The lock is held.
+// retryRevocations repeats the calls of revokeLease that failed. The lock is held.
 func (t *term) retryRevocations() {
 	for _, lease := range t.failedRevocations {
 		t.revokeLease(lease)

@@ -24,8 +24,8 @@ func (c *cluster) revoke(id string) {
 	c.mustPropose(&pb.Command{Op: &pb.Command_RevokeCapability{RevokeCapability: &pb.RevokeCapability{Id: id}}})
 }
 
-// awaitRequeued waits until the job's first attempt has been taken back, and checks
-// that it counts as no failure.
+// awaitRequeued waits until the job's first attempt has been revoked, and checks that it does not
+// count as a failure.
 func (c *cluster) awaitRequeued(id fsm.JobID) {
 	c.t.Helper()
 	c.awaitState(id, pb.JobState_JOB_STATE_QUEUED)
@@ -49,7 +49,7 @@ func TestRevocation(t *testing.T) {
 		t.Fatalf("grants: %v, %v", g, kept)
 	}
 	c.revoke(id)
-	c.leader.CapabilityRevoked(id) // the event of it has the same effect; twice is once
+	c.leader.CapabilityRevoked(id) // the event does the same; repeating it is harmless
 	if err := revoked.awaitEnd(); !isRefusal(err, reason.Unauthenticated) {
 		t.Errorf("the session ended: %v", err)
 	}
@@ -63,8 +63,7 @@ func TestRevocation(t *testing.T) {
 	}
 }
 
-// A leader that has not met a worker takes its leases back when the capability
-// that it came with is revoked.
+// A leader revokes a worker's leases with its capability, even if the worker never connected to it.
 func TestRevocationOfDisconnectedWorker(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	id := c.createCapability("one")
@@ -81,8 +80,8 @@ func TestRevocationOfDisconnectedWorker(t *testing.T) {
 	c.awaitRequeued(job)
 }
 
-// A capability that was revoked while nobody led has the same end: the next leader
-// takes the leases back, and the worker is not let in.
+// If a capability is revoked while there is no leader, the next leader revokes the leases and refuses
+// the worker.
 func TestRevocationBeforeElection(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	id := c.createCapability("one")

@@ -10,47 +10,47 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// roster knows when each worker of a pool was last heard, and decides what follows from
-// silence. It has no clock: callers pass the time since the term began.
+// roster tracks when each worker of a pool was last heard from, and decides whose leases expire. It
+// has no clock: callers pass the time since the term began.
 type roster struct {
-	ttl               time.Duration // a lease outlives its worker's silence by so much
-	heartbeatInterval time.Duration // how often a worker is to be heard
+	ttl               time.Duration // how long a lease outlives its worker's last message
+	heartbeatInterval time.Duration // how often workers should send heartbeats
 	workers           map[string]*workerState
-	checkedAt         time.Duration // when check was called last
+	checkedAt         time.Duration // when checkSilence last ran
 }
 
-// workerState is one registered worker.
+// workerState is the leader's record of one registered worker.
 type workerState struct {
 	name          string
-	heardAt       atomic.Int64                  // when, as a time.Duration
-	heardThisTerm bool                          // it was heard in this term
-	knownBefore   bool                          // to an earlier leader
-	leases        map[fsm.LeaseID]bool          // and whether the worker has said that it began to run them
-	unreported    map[fsm.LeaseID]time.Duration // leases that its heartbeats do not name, and since when
+	heardAt       atomic.Int64                  // time of its last message, as a time.Duration
+	heardThisTerm bool                          // it has connected to this leader
+	knownBefore   bool                          // it was registered before this term
+	leases        map[fsm.LeaseID]bool          // true once the worker has reported starting the lease
+	unreported    map[fsm.LeaseID]time.Duration // leases missing from its heartbeats, and since when
 
-	graceUntil time.Duration // its leases hold at least until then
-	extendedAt time.Duration // when it had been heard last as its silence was pardoned; 0: never
+	graceUntil time.Duration // its leases do not expire before this time
+	extendedAt time.Duration // lastHeard()+1 when extendIfManySilent last extended its leases; 0: never
 
 	session    *session   // nil: not connected
-	capability string     // id of the one that it came with last
-	revoked    bool       // that one is: what it still holds is taken back
-	pause      *fsm.Pause // an operator's; nil: none
+	capability string     // id of the capability that it last connected with
+	revoked    bool       // that capability is revoked, so its remaining leases are ended
+	pause      *fsm.Pause // set by an operator; nil: not paused
 }
 
-// silenceReport is what follows from the workers' silence.
+// silenceReport is the result of checkSilence.
 type silenceReport struct {
-	silent  []*workerState // missed two heartbeats: no new jobs for them
-	pastTTL []*workerState // silent for the time to live
-	expired []*workerState // of those, whose leases are to be given up
-	// suspectPartition means that so many leases would expire at once that this node may be
-	// cut off itself. The workers were pardoned for one more time to live.
+	silent  []*workerState // missed two heartbeats, and get no new jobs
+	pastTTL []*workerState // silent for the whole TTL
+	expired []*workerState // the subset of pastTTL whose leases must be expired
+	// suspectPartition means that so many leases would expire at once that this node itself may be cut
+	// off. Those leases were extended by one TTL.
 	suspectPartition bool
-	heardThisTerm    bool // it had heard some of those in this term
-	leases           int  // how many
+	heardThisTerm    bool // some of the silent workers had connected to this leader
+	leases           int  // number of extended leases
 	orphans          []orphan
 }
 
-// orphan is a lease that its worker does not mention, although the worker is heard.
+// orphan is a lease that is missing from the heartbeats of a live worker.
 type orphan struct {
 	worker *workerState
 	lease  fsm.LeaseID
@@ -60,13 +60,13 @@ func newRoster(now time.Duration) *roster {
 	return &roster{workers: map[string]*workerState{}, checkedAt: now}
 }
 
-// setTTL sets the pool's timeouts.
+// setTTL sets the lease TTL, and the heartbeat interval that follows from it.
 func (r *roster) setTTL(ttl time.Duration) {
 	r.ttl = ttl
 	r.heartbeatInterval = min(ttl/5, 3*time.Second)
 }
 
-// getOrAdd returns the member with a name. A new member counts as heard now, and its leases hold
+// getOrAdd returns the named worker. A new one counts as heard from now, and its leases last at least
 // for grace.
 func (r *roster) getOrAdd(name string, now, grace time.Duration) *workerState {
 	m, ok := r.workers[name]
@@ -88,8 +88,8 @@ func (m *workerState) isAwaited(now time.Duration) bool {
 	return m.knownBefore && !m.heardThisTerm && now < m.graceUntil
 }
 
-// recordReportedLeases records which leases a heartbeat named. A lease that it does not name should be on its
-// way to the worker, or its result on the way back.
+// recordReportedLeases records which leases a heartbeat listed. A lease is normally missing only while
+// its grant or its result is in flight.
 func (m *workerState) recordReportedLeases(named []uint64, now time.Duration) {
 	since := m.unreported
 	m.unreported = make(map[fsm.LeaseID]time.Duration, len(since))
@@ -113,26 +113,26 @@ func (m *workerState) markLeaseBegun(lease uint64) (news bool) {
 	return false
 }
 
-// abandonLease makes the next check give up a lease that the worker has run and no longer knows.
+// abandonLease makes the next check expire a lease that the worker has run and no longer knows.
 func (m *workerState) abandonLease(id fsm.LeaseID) { m.unreported[id] = math.MinInt64 / 2 }
 
-// appendOrphans lists the leases that a worker has not named for two times to live.
+// appendOrphans appends the leases that a worker has not reported for two TTLs.
 func (r *roster) appendOrphans(m *workerState, now time.Duration, found []orphan) []orphan {
 	for id, since := range m.unreported {
 		if _, held := m.leases[id]; held && now-since > 2*r.ttl {
 			found = append(found, orphan{m, id})
-			m.unreported[id] = now // if giving it up fails
+			m.unreported[id] = now // report it again later if expiring it fails
 		}
 	}
 	return found
 }
 
-// leaseDeadline is when the member's leases expire unless it is heard again.
+// leaseDeadline is when the worker's leases expire unless it is heard from again.
 func (r *roster) leaseDeadline(m *workerState) time.Duration {
 	return max(m.lastHeard()+r.ttl, m.graceUntil)
 }
 
-// silenceThreshold is how long a worker may go unheard before it counts as silent: two and a half
+// silenceThreshold is how long after its last message a worker counts as silent: two and a half
 // heartbeats.
 func (r *roster) silenceThreshold() time.Duration { return 5 * r.heartbeatInterval / 2 }
 
@@ -140,8 +140,8 @@ func (r *roster) isSilent(m *workerState, now time.Duration) bool {
 	return now-m.lastHeard() > r.silenceThreshold()
 }
 
-// compensateStall extends the deadlines by the time in which this process did not run: the workers'
-// messages may still wait to be read.
+// compensateStall extends the deadlines by any time during which this process did not run, because the
+// workers' messages may still be waiting to be read.
 func (r *roster) compensateStall(now, interval time.Duration) {
 	lost := now - r.checkedAt - interval
 	r.checkedAt = now
@@ -153,7 +153,7 @@ func (r *roster) compensateStall(now, interval time.Duration) {
 	}
 }
 
-// checkSilence returns what follows from the workers' silence. interval is how often it is called.
+// checkSilence finds silent workers and leases to expire. interval is how often it is called.
 func (r *roster) checkSilence(now, interval time.Duration) silenceReport {
 	r.compensateStall(now, interval)
 	var v silenceReport
@@ -182,34 +182,34 @@ func (r *roster) checkSilence(now, interval time.Duration) silenceReport {
 
 func (m *workerState) isExtended() bool { return m.extendedAt != 0 && m.extendedAt == m.lastHeard()+1 }
 
-// countSilentLeases counts the leases of workers that are silent and have not been
-// pardoned. Many are more than a third of the pool's leases, and at least three.
-func (r *roster) countSilentLeases(now time.Duration) (leases int, met, many bool) {
+// countSilentLeases counts the leases of silent workers that have had no extension yet. many is true
+// if they are at least three, and more than a third of the pool's leases.
+func (r *roster) countSilentLeases(now time.Duration) (leases int, heard, many bool) {
 	all := 0
 	for _, m := range r.workers {
 		all += len(m.leases)
 		if r.isSilent(m, now) && !m.isExtended() {
 			leases += len(m.leases)
-			met = met || m.heardThisTerm && len(m.leases) > 0
+			heard = heard || m.heardThisTerm && len(m.leases) > 0
 		}
 	}
-	return leases, met, leases >= 3 && leases*3 > all
+	return leases, heard, leases >= 3 && leases*3 > all
 }
 
-// extendIfManySilent pardons the silent workers for one more time to live, if there are many.
+// extendIfManySilent extends the silent workers' leases by one TTL, if there are many of them.
 func (r *roster) extendIfManySilent(now time.Duration, v *silenceReport) {
-	silent, met, many := r.countSilentLeases(now)
+	silent, heard, many := r.countSilentLeases(now)
 	if !many {
 		return
 	}
-	v.suspectPartition, v.heardThisTerm, v.leases = true, met, silent
-	var over []*workerState
+	v.suspectPartition, v.heardThisTerm, v.leases = true, heard, silent
+	var expired []*workerState
 	for _, m := range v.expired {
 		if m.isExtended() {
-			over = append(over, m)
+			expired = append(expired, m)
 		}
 	}
-	v.expired = over
+	v.expired = expired
 	for _, m := range r.workers {
 		if r.isSilent(m, now) && !m.isExtended() {
 			m.extendedAt = m.lastHeard() + 1
@@ -218,7 +218,7 @@ func (r *roster) extendIfManySilent(now time.Duration, v *silenceReport) {
 	}
 }
 
-// describeSilence says how long a member has not been heard.
+// describeSilence says how long ago the worker was last heard from.
 func (m *workerState) describeSilence(now time.Duration) string {
 	ago := (now - m.lastHeard()).Round(100 * time.Millisecond)
 	if !m.heardThisTerm {
@@ -227,7 +227,7 @@ func (m *workerState) describeSilence(now time.Duration) string {
 	return fmt.Sprintf("has not been heard for %v", ago)
 }
 
-// explainDeadline says how long the leases of a silent member still hold.
+// explainDeadline says when the leases of a silent worker expire.
 func (r *roster) explainDeadline(m *workerState, now time.Duration) string {
 	left := (r.leaseDeadline(m) - now).Round(100 * time.Millisecond)
 	if left <= 0 {
@@ -240,8 +240,7 @@ func (r *roster) explainDeadline(m *workerState, now time.Duration) string {
 	return text
 }
 
-// jitterFor returns a part of most that depends on the name, so that deadlines do not all fall
-// together.
+// jitterFor returns a duration below most that depends on the name, so that deadlines do not coincide.
 func jitterFor(name string, most time.Duration) time.Duration {
 	h := fnv.New32a()
 	h.Write([]byte(name))

@@ -28,24 +28,24 @@ func newRosterFixture() *rosterFixture {
 	return w
 }
 
-// addWorker enlists a worker with leases; one that is met has a session.
-func (w *rosterFixture) addWorker(name string, leases int, met bool) *workerState {
+// addWorker adds a worker with leases. If connected is true, it has a session.
+func (w *rosterFixture) addWorker(name string, leases int, connected bool) *workerState {
 	grace := ttl + time.Second
-	if met {
+	if connected {
 		grace = 0
 	}
 	m := w.getOrAdd(name, w.now, grace)
 	for range leases {
 		m.leases[fsm.LeaseID(len(w.workers)*100+len(m.leases))] = false
 	}
-	if met {
+	if connected {
 		m.heardThisTerm, m.session = true, &session{}
 	}
 	return m
 }
 
-// runUntil passes time up to a moment, in the steps of the leader, with heartbeats
-// of some workers, and returns the verdicts that had a consequence.
+// runUntil advances time to end in the leader's steps, with heartbeats from the alive workers, and
+// returns the reports that called for action.
 func (w *rosterFixture) runUntil(end time.Duration, alive ...*workerState) (told []silenceReport, at []time.Duration) {
 	for w.now < end {
 		w.now += interval
@@ -58,7 +58,7 @@ func (w *rosterFixture) runUntil(end time.Duration, alive ...*workerState) (told
 		if len(v.expired) > 0 || v.suspectPartition {
 			told, at = append(told, v), append(at, w.now)
 			for _, m := range v.expired {
-				clear(m.leases) // as they are once they are expired
+				clear(m.leases) // as expiring them would
 			}
 		}
 	}
@@ -98,8 +98,8 @@ func TestHeartbeatsKeepLeases(t *testing.T) {
 	}
 }
 
-// After an election nobody has been heard yet: the leases hold for the time to
-// live and an election, also of workers that have not come back.
+// After an election, leases last for the TTL plus an election, even if their workers have not
+// reconnected.
 func TestGraceAfterElection(t *testing.T) {
 	w := newRosterFixture()
 	w.addWorker("a", 1, false)
@@ -110,11 +110,11 @@ func TestGraceAfterElection(t *testing.T) {
 	}
 }
 
-// More than a third of at least three leases: the silence is pardoned once.
+// If at least three leases, and more than a third of all, would expire, they are extended once.
 func TestSuspicion(t *testing.T) {
 	tests := []struct {
 		name         string
-		silent, live int // leases of workers that fall silent, and of one that does not
+		silent, live int // leases of workers that fall silent, and of one that stays alive
 		suspect      bool
 	}{
 		{"two of two", 2, 0, false},
@@ -150,8 +150,7 @@ func TestSuspicion(t *testing.T) {
 	}
 }
 
-// Workers that are heard again keep their leases, and a later silence of theirs
-// is judged anew.
+// Workers that are heard from again keep their leases, and a later silence is treated as a new one.
 func TestSuspicionEndsWhenWorkersAreHeard(t *testing.T) {
 	w := newRosterFixture()
 	a, b, c := w.addWorker("a", 1, true), w.addWorker("b", 1, true), w.addWorker("c", 1, true)
@@ -168,8 +167,7 @@ func TestSuspicionEndsWhenWorkersAreHeard(t *testing.T) {
 	}
 }
 
-// A new leader that was deaf from the start says so: another one would not have
-// been heard by it either.
+// A new leader reports that it never heard from the silent workers: another leader would not either.
 func TestSuspicionOfWorkersNeverHeard(t *testing.T) {
 	w := newRosterFixture()
 	for _, name := range []string{"a", "b", "c"} {
@@ -181,7 +179,7 @@ func TestSuspicionOfWorkersNeverHeard(t *testing.T) {
 	}
 }
 
-// Time in which the leader itself stood still is not held against the workers.
+// Time during which the leader itself was stalled does not count as the workers' silence.
 func TestLeaderStallExtendsLeases(t *testing.T) {
 	w := newRosterFixture()
 	a := w.addWorker("a", 1, true)
@@ -196,7 +194,7 @@ func TestLeaderStallExtendsLeases(t *testing.T) {
 	}
 }
 
-// A lease that heartbeats do not name is given up only when that lasts.
+// A lease that is missing from heartbeats expires only if it stays missing.
 func TestOrphans(t *testing.T) {
 	w := newRosterFixture()
 	a := w.addWorker("a", 2, true)
@@ -233,8 +231,7 @@ func TestOrphans(t *testing.T) {
 	}
 }
 
-// The times to live of the profiles, and of pools that ask for their own: never
-// so short that an election and a reconnect would use them up.
+// The TTL of a profile or a pool is never so short that an election and a reconnect would use it up.
 func TestTimeToLive(t *testing.T) {
 	for _, tt := range []struct {
 		profile raftnode.Profile
@@ -268,7 +265,7 @@ func TestJitterFor(t *testing.T) {
 	}
 }
 
-// The time before a pool was made is not a pause of the leader, by which leases would hold longer.
+// The time before a pool was created must not count as a stall, which would extend its leases.
 func TestLeasesOfANewPoolExpireInTime(t *testing.T) {
 	const made, ttl, interval = 24 * time.Hour, 4 * time.Second, 100 * time.Millisecond
 	r := newRoster(made)

@@ -6,8 +6,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A job with sealed secrets goes to a worker that holds the key, with its box; while
-// there is none it waits and says so.
+// A job with sealed secrets goes, with the secrets, to a worker that holds the key. Until there is
+// one, it waits with an explanation.
 func TestSealedJobNeedsWorkerWithKey(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	sealed := &pb.JobSpec{

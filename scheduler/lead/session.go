@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// flushTimeout is how long an ending session tries to send waiting messages.
+// flushTimeout is how long an ending session tries to send its queued messages.
 const flushTimeout = 250 * time.Millisecond
 
 // ErrInterrupted ends a session although nothing is wrong with the worker, which may
@@ -30,11 +30,11 @@ type session struct {
 	key           fsm.Digest
 	bootID        string
 	update        updateSupport
-	kinds         []string         // of the jobs that it takes
-	features      jobkind.Features // of jobs, that the worker supports
-	revision      *pb.Revision     // of its program
+	kinds         []string         // job kinds that the worker accepts
+	features      jobkind.Features // job features that the worker supports
+	revision      *pb.Revision     // of the worker's binary
 	slots         uint32
-	updateOrdered atomic.Bool // to update
+	updateOrdered atomic.Bool // an update order was sent in this session
 	caller        Caller
 	out           *outbox
 
@@ -50,7 +50,7 @@ type session struct {
 	// Guarded by the term's lock.
 	status        *pb.WorkerStatus
 	disk          *pb.Disk    // from its last heartbeat
-	lastSentLease fsm.LeaseID // every lease of this worker up to here has been dealt with
+	lastSentLease fsm.LeaseID // leases up to this one were already sent or reconciled
 }
 
 // start starts the session's goroutines. The term's lock is held.
@@ -69,7 +69,7 @@ func (s *session) waitForEnd() error {
 	defer timer.Stop()
 	select {
 	case <-s.flushed:
-	case <-timer.C: // the return ends the stream, and the sender with it
+	case <-timer.C: // returning ends the stream, which unblocks the sender
 	}
 	if err := context.Cause(s.ctx); !errors.Is(err, io.EOF) {
 		return err
@@ -77,7 +77,7 @@ func (s *session) waitForEnd() error {
 	return nil
 }
 
-// sendLoop sends waiting messages until the session ends, and then the remaining ones.
+// sendLoop sends queued messages until the session ends, and then flushes the rest.
 func (s *session) sendLoop(stream SessionStream) error {
 	for {
 		select {
@@ -158,7 +158,7 @@ func (s *session) handleMessage(m *pb.WorkerMessage) error {
 // sendGrant sends a new lease to the worker. Leases are sent in the order of their numbers.
 func (s *session) sendGrant(g *pb.Grant) {
 	if fsm.LeaseID(g.Lease) <= s.lastSentLease {
-		return // the welcome has dealt with it
+		return // reconcileLeases has already handled it
 	}
 	s.lastSentLease = fsm.LeaseID(g.Lease)
 	s.endOnError(s.out.queueGrant(g))
@@ -166,7 +166,7 @@ func (s *session) sendGrant(g *pb.Grant) {
 
 func (s *session) sendStop(stop *pb.Stop) { s.endOnError(s.out.queueStop(stop)) }
 
-// endOnError ends the session when its outbox is full.
+// endOnError ends the session if err is not nil, which means that its outbox is full.
 func (s *session) endOnError(err error) {
 	if err != nil {
 		s.end(err)
@@ -203,7 +203,7 @@ func (s *session) maxJobs() *uint32 {
 	return s.status.MaxJobs
 }
 
-// setStatus records whether a worker is ready; its slots count at once.
+// setStatus records whether a worker is ready, and updates the plan at once.
 func (t *term) setStatus(s *session, status *pb.WorkerStatus) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -211,7 +211,7 @@ func (t *term) setStatus(s *session, status *pb.WorkerStatus) {
 	t.applyStatus(s)
 }
 
-// handleHeartbeat compares the leases that a worker names with those that it was granted, and returns the answer.
+// handleHeartbeat records which leases the worker reports, and returns the acknowledgement.
 func (t *term) handleHeartbeat(s *session, h *pb.Heartbeat) *pb.HeartbeatAck {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -231,7 +231,7 @@ func (t *term) handleStarted(s *session, leases []uint64) {
 	}
 }
 
-// clearSilence ends a worker's silence.
+// clearSilence lets a silent worker get jobs again after it has sent a message.
 func (t *term) clearSilence(s *session) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -244,7 +244,7 @@ func (t *term) applyStatus(s *session) {
 		return
 	}
 	inactive := s.inactiveReason()
-	if inactive != "" { // before a higher limit could get it a job
+	if inactive != "" { // first, so that a higher job limit cannot get it a job
 		s.pool.plan.SetInactive(s.name, inactive)
 	}
 	s.pool.plan.SetMaxJobs(s.name, s.maxJobs())

@@ -26,21 +26,21 @@ type term struct {
 	events     *state.Subscription
 	results    resultQueue
 	reports    reporter
-	goroutines sync.WaitGroup // the goroutines of sessions, and those that wait for something
+	goroutines sync.WaitGroup // those of sessions, leadership transfers and lease expiries
 
 	mu                sync.Mutex
 	pools             map[string]*pool
-	registering       map[workerName]chan struct{} // names that a worker is registering under
+	registering       map[workerName]chan struct{} // names with a registration in progress
 	reconnects        reconnectPacer
-	nodeAddresses     []string      // their addresses at the last upkeep
-	nextUpkeep        time.Duration // when silence is looked at next
-	due               int64         // when a back-off or a wait ends, cluster time; 0: none does
-	ticking           bool          // a Tick is on its way
+	nodeAddresses     []string      // as of the last upkeep
+	nextUpkeep        time.Duration // in time since the term began
+	due               int64         // cluster time at which the next back-off or wait limit ends; 0: none
+	ticking           bool          // a Tick is in flight
 	transferring      bool          // leadership is being transferred
 	excluded          []exclusion   // workers whose grant was refused
-	failedRevocations []fsm.LeaseID // of dismissed workers, to be taken back once more
-	unrecordedBegun   []fsm.LeaseID // that workers run, and the state does not know yet
-	// heldKeys are the leases that are over and still take their concurrency key, and until when.
+	failedRevocations []fsm.LeaseID // leases of revoked workers, for retryRevocations
+	unrecordedBegun   []fsm.LeaseID // begun leases that the state does not know as such yet
+	// heldKeys maps ended leases that still hold their concurrency key to when the key is freed.
 	heldKeys map[fsm.LeaseID]time.Duration
 
 	sessionNo uint64
@@ -80,7 +80,7 @@ func (t *term) run() error {
 
 var errLeadershipLost = errors.Join(raftnode.ErrNotLeader, errors.New("it lost the leadership"))
 
-// loadState fills the memory from the current state.
+// loadState rebuilds the leader's memory from the current state.
 func (t *term) loadState() {
 	s := t.store.Copy(t.events.Reset)
 	t.mu.Lock()

@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// A new leader recognises what runs, and the job ends as if nothing had been.
+// A new leader recognises running attempts, and the job finishes normally.
 func TestFailoverKeepsLeases(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 2))
@@ -45,7 +45,7 @@ func TestFailoverKeepsLeases(t *testing.T) {
 	}
 }
 
-// A new leader tells a worker that may still look for it from one that is gone.
+// A new leader distinguishes a worker that may still be reconnecting from one that is gone.
 func TestWorkersAreAwaitedAfterAnElection(t *testing.T) {
 	c := newCluster(t, mediumTTL)
 	c.connect(hello("w", 1)).hangUp()
@@ -60,7 +60,7 @@ func TestWorkersAreAwaitedAfterAnElection(t *testing.T) {
 	c.eventually("the worker is given up", func() bool { return state() == "disconnected" })
 }
 
-// What a returning worker says, and what it is told about its one lease.
+// The leader's reply about a lease depends on what the reconnecting worker reports.
 func TestReconcile(t *testing.T) {
 	t.Run("it never got the grant", func(t *testing.T) {
 		c, lease := newClusterWithLease(t)
@@ -114,8 +114,8 @@ func TestReconcileStops(t *testing.T) {
 	})
 }
 
-// newClusterWithLease is a cluster whose worker w holds the lease of job 1, is disconnected,
-// and will not be missed for an hour.
+// newClusterWithLease returns a cluster whose worker w holds the lease of job 1 and is disconnected.
+// The lease lasts for an hour.
 func newClusterWithLease(t *testing.T) (c *cluster, lease uint64) {
 	c = newCluster(t, Config{LeaseTTL: time.Hour, Election: time.Millisecond, ReconnectMax: time.Millisecond})
 	w := c.connect(hello("w", 1))
@@ -128,8 +128,8 @@ func newClusterWithLease(t *testing.T) (c *cluster, lease uint64) {
 	return c, lease
 }
 
-// A worker that falls silent with its stream open gets no more jobs, then loses
-// its leases; what it says later is refused.
+// A worker that falls silent with its stream open gets no more jobs, and then loses its leases. Its
+// later reports are refused.
 func TestSilentWorker(t *testing.T) {
 	c := newCluster(t, shortTTL)
 	frozen := c.connect(hello("frozen", 2))
@@ -162,8 +162,7 @@ func TestSilentWorker(t *testing.T) {
 	}
 }
 
-// A worker that is heard, but has lost a lease from its memory, does not keep the
-// job for ever.
+// A live worker that has forgotten a lease does not keep the job forever.
 func TestOrphanedLease(t *testing.T) {
 	c := newCluster(t, shortTTL)
 	w := c.connect(hello("w", 1))
@@ -178,7 +177,7 @@ func TestOrphanedLease(t *testing.T) {
 	}
 }
 
-// A worker that speaks and does not read is not kept.
+// A worker that sends but does not read is disconnected.
 func TestSlowWorker(t *testing.T) {
 	c := newCluster(t, shortTTL)
 	w := c.newWorker(hello("w", 1), Caller{})
@@ -204,8 +203,8 @@ func TestSilenceEnds(t *testing.T) {
 	}
 }
 
-// A worker that goes away takes nothing along: reserved jobs and leases go to
-// others. A job that was to be cancelled ends as that.
+// The reserved jobs and leases of a dead worker go to other workers. A job with a pending cancellation
+// finishes as cancelled.
 func TestDeadWorker(t *testing.T) {
 	c := newCluster(t, shortTTL)
 	w := c.connect(hello("w", 2))
@@ -221,9 +220,8 @@ func TestDeadWorker(t *testing.T) {
 	}
 }
 
-// When many leases would be given up at once, the leader suspects itself first.
-// There is no other node here, so it waits for one more time to live and then
-// believes it.
+// When many leases would expire at once, the leader first suspects a partition. There is no other node
+// here, so it waits for one more TTL and then expires them.
 func TestAllWorkersDead(t *testing.T) {
 	c := newCluster(t, shortTTL)
 	w := c.connect(hello("w", 3))
@@ -241,7 +239,7 @@ func TestAllWorkersDead(t *testing.T) {
 	}
 }
 
-// A leader that lost events asks every worker to come again, and knows all then.
+// A leader that lost events makes every worker reconnect, which restores what it missed.
 func TestReload(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	w := c.connect(hello("w", 2))
@@ -265,7 +263,7 @@ func TestReload(t *testing.T) {
 	}
 }
 
-// Finished jobs go when their pool does not keep them any longer.
+// Finished jobs are removed once they are past their pool's retention.
 func TestRetention(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	c.mustPropose(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{KeepJobs: 2}}}})

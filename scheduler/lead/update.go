@@ -8,8 +8,8 @@ import (
 
 // updateSupport is what a worker reported about updates when it connected.
 type updateSupport struct {
-	enabled bool   // it has a command for them
-	err     string // why the latest failed
+	enabled bool   // it has an update command
+	err     string // why its last update failed
 }
 
 // Update tells a worker to finish its jobs, update itself and restart. fresh is true if

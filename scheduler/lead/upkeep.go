@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// maxTickInterval is how long the state's own time may stand still.
+	// maxTickInterval is the longest time that the state's clock may go without advancing.
 	maxTickInterval = time.Minute
 	// retryDelay is the pause before a failed proposal is repeated.
 	retryDelay = time.Second
-	// verifyTimeout and transferTimeout bound the questions to the other nodes.
+	// verifyTimeout and transferTimeout limit the requests to other nodes.
 	verifyTimeout   = 2 * time.Second
 	transferTimeout = 5 * time.Second
 )
@@ -35,7 +35,7 @@ func (t *term) untilUpkeep() time.Duration {
 	return max(wait, 0)
 }
 
-// runUpkeep does what depends only on time.
+// runUpkeep does the periodic work: ticks, retries, freeing keys and expiring leases.
 func (t *term) runUpkeep() {
 	t.proposeTickIfDue()
 	t.mu.Lock()
@@ -99,9 +99,9 @@ func (t *term) handleSilence(p *pool, now time.Duration) {
 	t.expireLeases(t.leasesToExpire(p, v, now))
 }
 
-// handleSuspectedPartition handles the case that so many workers fell silent at once that this node may be
-// cut off itself: it transfers leadership. If it never heard those workers in this term, they
-// have not come back from an election, and another leader would not help.
+// handleSuspectedPartition transfers leadership, because so many workers fell silent at once that this
+// node itself may be cut off. It does not if none of them ever connected in this term: they have not
+// come back since the election, and another leader would not help.
 func (t *term) handleSuspectedPartition(p *pool, v silenceReport) {
 	t.metrics.suspected.Inc()
 	t.log.Warn("many workers fell silent at once; this node may be cut off, so their leases hold for one more time to live",
@@ -122,18 +122,18 @@ func (t *term) handleSuspectedPartition(p *pool, v silenceReport) {
 	})
 }
 
-// leaseExpiry is a lease to be given up.
+// leaseExpiry is a lease to expire, with the outcome to record.
 type leaseExpiry struct {
 	lease fsm.LeaseID
 	kind  pb.OutcomeKind
 	why   string
 }
 
-// leasesToExpire returns the leases of workers that were silent for too long, and those that their
-// workers no longer mention.
+// leasesToExpire returns the leases of workers that were silent for too long, and the leases that live
+// workers no longer report.
 func (t *term) leasesToExpire(p *pool, v silenceReport, now time.Duration) (all []leaseExpiry) {
 	for _, m := range v.expired {
-		m.graceUntil = now + retryDelay // if this fails
+		m.graceUntil = now + retryDelay // retry if the expiry fails
 		kind := pb.OutcomeKind_OUTCOME_WORKER_LOST
 		if m.revoked {
 			kind = pb.OutcomeKind_OUTCOME_WORKER_REVOKED
@@ -145,8 +145,8 @@ func (t *term) leasesToExpire(p *pool, v silenceReport, now time.Duration) (all 
 		}
 	}
 	for _, o := range v.orphans {
-		t.log.Warn("expiring a lease that its worker no longer mentions", "pool", p.name, "worker", o.worker.name, "lease", o.lease)
-		all = append(all, leaseExpiry{o.lease, pb.OutcomeKind_OUTCOME_WORKER_LOST, fmt.Sprintf("worker %s neither runs it nor has reported its end", o.worker.name)})
+		t.log.Warn("expiring a lease that its worker no longer reports", "pool", p.name, "worker", o.worker.name, "lease", o.lease)
+		all = append(all, leaseExpiry{o.lease, pb.OutcomeKind_OUTCOME_WORKER_LOST, fmt.Sprintf("worker %s is not running it and has not reported a result", o.worker.name)})
 	}
 	return all
 }
@@ -160,7 +160,7 @@ func (t *term) expireLeases(losses []leaseExpiry) {
 		ctx, cancel := context.WithTimeout(t.leadership, verifyTimeout)
 		defer cancel()
 		if err := t.store.Node().Verify(ctx); err != nil {
-			return // the check is made again
+			return // a later upkeep tries again
 		}
 		for _, l := range losses {
 			t.proposeAndForget("expire lease", expireLeaseCommand(l.lease, l.kind, l.why))

@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A job that no worker takes within its limit on waiting ends by itself, also
-// under the next leader; one that runs does not.
+// A job that no worker takes within its wait limit finishes automatically, even under the next leader.
+// A running job does not.
 func TestWaitLimitSurvivesFailover(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	limited := func(ms int64) fsm.JobID {

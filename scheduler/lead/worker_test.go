@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// worker is a worker that the test plays, with its stream.
+// worker is a fake worker that the test drives, with its stream.
 type worker struct {
 	c      *cluster
 	hello  *pb.WorkerHello
@@ -66,7 +66,7 @@ func hello(name string, slots uint32) *pb.WorkerHello {
 	}
 }
 
-// dial begins a session, whatever becomes of it.
+// dial starts a session without checking that it is accepted.
 func (c *cluster) dial(h *pb.WorkerHello, by Caller) *worker {
 	w := c.newWorker(h, by)
 	w.start()
@@ -90,7 +90,7 @@ func (w *worker) start() {
 	w.c.t.Cleanup(w.hangUp)
 }
 
-// connect begins a session that must be welcome, and sends heartbeats.
+// connect starts a session that must be accepted, and sends heartbeats.
 func (c *cluster) connect(h *pb.WorkerHello) *worker { return c.connectBy(h, Caller{Remote: "test"}) }
 
 func (c *cluster) connectBy(h *pb.WorkerHello, by Caller) *worker {
@@ -144,7 +144,7 @@ func (w *worker) heartbeat() *pb.Heartbeat {
 	return &pb.Heartbeat{Seq: w.seq.Add(1), Running: slices.Clone(w.runs)}
 }
 
-// updateRunning changes what the worker's heartbeats name.
+// updateRunning changes the leases that the worker's heartbeats list.
 func (w *worker) updateRunning(change func(runs []uint64) []uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -171,7 +171,7 @@ func (w *worker) sendToLeader(m *pb.WorkerMessage) {
 	}
 }
 
-// handleMessage sorts what has come down, answering probes.
+// handleMessage records a message from the leader, and answers probes.
 func (w *worker) handleMessage(m *pb.NodeMessage) {
 	if m.Welcome != nil {
 		w.welcome = m.Welcome
@@ -240,8 +240,8 @@ func (w *worker) finish(lease uint64, kind pb.OutcomeKind) *pb.FinishAck {
 	return a
 }
 
-// expectNothingSent reads what has come, and fails if there are grants or stops among it.
-// Everything that a past command caused has come once the term has digested it.
+// expectNothingSent reads pending messages, and fails if they include grants or stops. All messages
+// caused by earlier commands have arrived once the loop has processed those commands.
 func (w *worker) expectNothingSent() {
 	w.c.t.Helper()
 	w.sync()
@@ -250,12 +250,12 @@ func (w *worker) expectNothingSent() {
 	}
 }
 
-// sync waits until the loop has worked off what was applied before, and the
-// worker has read what that sent.
+// sync waits until the loop has processed all applied commands, and the worker has read the resulting
+// messages.
 func (w *worker) sync() {
 	w.c.t.Helper()
 	w.c.awaitLoopRound()
-	w.c.awaitLoopRound() // what the first proposed is on its way now
+	w.c.awaitLoopRound() // the proposals of the first round are now in flight
 	w.c.mustPropose(&pb.Command{Op: &pb.Command_Tick{Tick: &pb.Tick{}}})
 	w.c.awaitLoopRound()
 	h := w.heartbeat()

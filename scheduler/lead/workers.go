@@ -9,7 +9,7 @@ const Silent = "silent"
 // for the new one.
 const Awaited = "awaited"
 
-// addLiveStatus adds to a list of workers what only the leader knows.
+// addLiveStatus adds the details that only the leader knows to a list of workers.
 func (t *term) addLiveStatus(list []*pb.Worker) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -57,14 +57,14 @@ func (s *session) stateName() string {
 	return "ready"
 }
 
-// workerCounts counts a pool's workers by state, and their slots. Lost workers are those that should
-// be connected.
+// workerCounts counts a pool's workers by state, and their slots. A worker is lost if it should be
+// connected but is not.
 type workerCounts struct {
 	states                       map[string]int
 	connected, lost, slots, free int
 }
 
-// countWorkers takes the census of a pool with this many registered workers.
+// countWorkers returns the counts for a pool with the given number of registered workers.
 func (t *term) countWorkers(pool string, registered int) workerCounts {
 	t.mu.Lock()
 	defer t.mu.Unlock()

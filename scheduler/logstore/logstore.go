@@ -1,8 +1,8 @@
 // Package logstore defines how a node stores build logs.
 //
-// A log only grows. It is sealed once it is complete, and dropped when its job is
-// removed. A [Store] keeps synced bytes through any crash. It returns bytes as they
-// were written, or an error. A sealed log has the length and digest it was sealed with.
+// A log only grows. It is marked complete once it has all its bytes, and dropped when its job is
+// removed. A [Store] keeps synced bytes through any crash. It returns bytes as they were written, or
+// an error. A complete log has the length and digest that it was completed with.
 //
 // A store does not replicate logs and knows only the numbers of jobs. Its one decision
 // is which logs to remove when they exceed the node's budget.
@@ -38,7 +38,7 @@ var (
 	// ErrGap: bytes before the offset are missing. Continue at the end that Append returned.
 	ErrGap = errors.New("bytes before this offset are missing")
 	// ErrComplete: the log is complete and cannot grow.
-	ErrComplete = errors.New("the log is sealed")
+	ErrComplete = errors.New("the log is already complete")
 	// ErrMismatch: the log does not have the announced length or digest.
 	ErrMismatch = errors.New("the log does not have the announced length or digest")
 	// ErrExpired: the log was removed to stay within the budget.
@@ -55,7 +55,7 @@ var (
 type Info struct {
 	Size     int64 // bytes that can be read
 	Durable  int64 // bytes that survive a crash
-	Complete bool  // complete; the seal survives a crash after the next Sync
+	Complete bool  // it has all its bytes; this survives a crash after the next Sync
 	Expired  bool  // removed to stay within the budget; Size is 0
 	Damaged  bool  // some bytes are lost: drop the log and copy it again
 }
@@ -66,7 +66,7 @@ type Piece struct {
 	Offset int64
 	Data   []byte // may be nil if Packed is set
 	Packed []byte // nil, or Data packed by package logpack, which the store may keep instead
-	End    *End   // if set, the log is sealed after this piece
+	End    *End   // if set, the log is complete after this piece
 	// Voucher identifies a sender that checks the digest before it sends End. If one
 	// voucher sent the whole log, the store trusts its digest. Otherwise, and for 0, the
 	// store computes the digest itself.
@@ -91,15 +91,15 @@ type End struct {
 // Written is the result of storing a Piece.
 type Written struct {
 	End int64 // as Append returns it
-	Err error // of Append or, if that succeeded, of Seal
+	Err error // of Append or, if that succeeded, of Complete
 }
 
 // Usage says how full a store is.
 type Usage struct {
 	DiskBytes   int64 // size of all files, with space that is not reclaimed yet
 	LiveBytes   int64 // the part that is needed
-	BudgetBytes int64 // limit for DiskBytes; only unsealed logs may exceed it
-	Logs        int   // stored logs, sealed or not
+	BudgetBytes int64 // limit for DiskBytes; only incomplete logs may exceed it
+	Logs        int   // stored logs, complete or not
 	Incomplete  int
 	Expired     int // logs that are remembered as expired until they are dropped
 	Segments    int
@@ -110,16 +110,16 @@ type Store interface {
 	// Append writes bytes at an offset and returns the log's new end. The bytes can be
 	// read at once and survive a crash after Sync. Append skips bytes before the current
 	// end. If the offset is after the end, it returns ErrGap and the end. If it fails
-	// halfway, the returned end says how far it came.
+	// halfway, the returned end shows how far it got.
 	Append(k Key, offset int64, data []byte) (end int64, err error)
 
-	// Put calls Append for each piece, and Seal for each piece with an End. It needs few
-	// writes for all of them. An error affects only its own piece.
+	// Put calls Append for each piece, and Complete for each piece with an End, batching them into few
+	// writes. An error affects only its own piece.
 	Put(pieces []Piece) []Written
 
-	// Sync returns when all earlier calls of Append, Seal and Drop are on disk. Concurrent
-	// callers share the work. If the disk fails, all changes that are not durable are
-	// undone, no matter who made them. So acknowledge only what Stat returns after Sync.
+	// Sync returns when all earlier calls of Append, Complete and Drop are on disk. Concurrent callers
+	// share the work. If the disk fails, all changes that are not durable are undone, no matter who made
+	// them. So acknowledge only what Stat returns after Sync.
 	Sync(ctx context.Context) error
 
 	// ReadAt reads into p from an offset. At the current end it returns fewer bytes and
@@ -133,23 +133,23 @@ type Store interface {
 	// Stat describes a log, or returns false if the log is unknown.
 	Stat(k Key) (Info, bool)
 
-	// Complete marks a log as complete if it has this length and digest. Otherwise it returns
-	// ErrMismatch and changes nothing. An unknown log can be sealed as empty, and a sealed
-	// one again with the same values.
+	// Complete marks a log as complete if it has this length and digest. Otherwise it returns ErrMismatch
+	// and changes nothing. An unknown log can be completed as empty, and a complete one again with the
+	// same values.
 	Complete(k Key, bytes int64, digest Digest) error
 
 	// Digest returns the current length and digest of a log.
 	Digest(k Key) (int64, Digest, error)
 
 	// Watch returns a channel that receives a value after the log has grown, or was
-	// sealed, dropped or expired. One value may stand for several changes, so call Stat
+	// completed, dropped or expired. One value may stand for several changes, so call Stat
 	// after each. The log need not exist yet. Call cancel when done.
 	Watch(k Key) (wake <-chan struct{}, cancel func())
 
 	// Drop removes logs, and forgets expired ones. The logs may be unknown.
 	Drop(keys ...Key) error
 
-	// Keys returns the logs that exist at the call, with expired ones, in any order. It
+	// Keys returns the logs that exist at the time of the call, including expired ones, in any order. It
 	// skips logs that are removed during the iteration.
 	Keys() iter.Seq2[Key, Info]
 

@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// maxAvoided limits how many workers a job avoids, and how many lost workers are remembered for
-// it. The latest ones count.
+// maxAvoided limits how many workers a job avoids, and how many lost workers are remembered for it.
+// The most recent ones are kept.
 const maxAvoided = 3
 
 // A job avoids workers that failed it, could not run it, or had to give it up, as long as any
@@ -60,14 +60,14 @@ func (c *class) avoidsWorker(w *worker) bool {
 	return c.alternativeCount > 0 && slices.Contains(c.avoid, w.name)
 }
 
-// isAlternative reports whether a worker can replace those that the class avoids: it takes jobs and
-// could run the class's jobs.
+// isAlternative reports whether a worker can stand in for the avoided ones: it takes jobs and could
+// run the class's jobs.
 func (c *class) isAlternative(w *worker) bool {
 	return w.isActive() && !slices.Contains(c.avoid, w.name) && c.couldRun(w)
 }
 
-// updateAlternatives runs when a worker starts or stops taking jobs. Classes that avoid workers may then
-// need them again, or no longer.
+// updateAlternatives runs when a worker starts or stops taking jobs. A class avoids workers only while
+// it has an alternative, so this may turn avoidance on or off.
 func (p *Pool) updateAlternatives(w *worker) {
 	for _, c := range p.avoiding {
 		now := c.isAlternative(w)
@@ -87,8 +87,8 @@ func (p *Pool) updateAlternatives(w *worker) {
 	}
 }
 
-// refitAvoidedWorkers updates which workers look at the class's jobs, after it started or stopped avoiding
-// workers.
+// refitAvoidedWorkers updates which workers consider the class's jobs, after avoidance was turned on
+// or off.
 func (p *Pool) refitAvoidedWorkers(c *class) {
 	for _, name := range c.avoid {
 		w, ok := p.workers[name]
@@ -104,7 +104,7 @@ func (p *Pool) refitAvoidedWorkers(c *class) {
 	}
 }
 
-// addAvoidingClass adds a new class to those that avoid workers, if it does.
+// addAvoidingClass registers a new class in p.avoiding if it has workers to avoid.
 func (p *Pool) addAvoidingClass(c *class) {
 	if len(c.avoid) == 0 {
 		return

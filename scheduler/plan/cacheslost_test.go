@@ -2,8 +2,8 @@ package plan
 
 import "testing"
 
-// A job that waits for the worker that has its cache goes to another one once that
-// worker has pruned it; what it still has, it is waited for.
+// A job that waits for the worker with its cache goes elsewhere once that worker has pruned the cache.
+// Jobs whose caches remain keep waiting.
 func TestCachesLostReplansReservedJobs(t *testing.T) {
 	hints := fakeHints{"cold": {"w1"}, "warm": {"w1"}}
 	p := New(Policy{}, fixedHistory{hints, Costs{Cached: 1000, Uncached: 60_000}})

@@ -9,11 +9,11 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 
-// minSweepClasses is the number of classes from which on those without jobs are removed.
+// minSweepClasses is how many classes there must be before empty ones are removed.
 const minSweepClasses = 256
 
-// class is a set of jobs with the same needs, and the idle workers that can run them. Workers
-// only look at classes that they fit.
+// class is a set of jobs with the same needs, and the idle workers that can run them. Workers consider
+// only classes that they fit.
 type class struct {
 	key        string
 	kind       string
@@ -22,30 +22,30 @@ type class struct {
 	features   jobkind.Features
 	avoid      []string // workers that its jobs avoid while others take jobs
 	secretsKey string   // id of the key that a worker needs for its secrets; empty: none
-	jobs       int      // in any place
-	capacity   capacity // when Why last looked at the workers
+	jobs       int      // number of its jobs, in any place
+	capacity   capacity // cached for Why
 
 	alternatives     map[string]bool // workers that can replace those in avoid
 	alternativeCount int
 
 	waiting     *btree.BTreeG[*job]
 	reserved    *btree.BTreeG[*job] // jobs in workers' own queues
-	stealCursor *job                // the last of them that idle workers looked at
+	stealCursor *job                // where the last steal search stopped in reserved
 	prioritized *btree.BTreeG[*job] // waiting jobs that have a priority
 	claiming    *btree.BTreeG[*job]
 
-	// Idle workers that fit, the one that has waited longest first: able ones have enough free
-	// slots for a job, partial ones too few.
+	// Idle workers that fit, longest idle first. Those in idleReady have enough free slots for a job;
+	// those in idlePartial do not.
 	idleReady   *btree.BTreeG[*worker]
 	idlePartial *btree.BTreeG[*worker]
-	free        int // free slots of the able workers
+	free        int // free slots of the workers in idleReady
 }
 
 func newTree[T any](less func(a, b T) bool) *btree.BTreeG[T] {
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
-// classOf returns the class for some needs. It creates a missing one.
+// classOf returns the class for the given needs, and creates it if necessary.
 func (p *Pool) classOf(n Need) *class {
 	key := n.classKey()
 	if c, ok := p.classes[key]; ok {
@@ -93,7 +93,7 @@ func (c *class) fitsWorker(w *worker) bool {
 	return w.connected && c.couldRun(w) && !c.avoidsWorker(w)
 }
 
-// couldRun is fits for workers that the class avoids, too.
+// couldRun is like fitsWorker, but ignores whether the worker is connected or avoided.
 func (c *class) couldRun(w *worker) bool {
 	return c.slots <= w.slots && c.isKindAccepted(w) && c.canDecrypt(w) && c.hasLabels(w) && c.hasFeatures(w)
 }

@@ -2,8 +2,8 @@
 //
 // The backlog's order is urgent jobs first, then by fair start time, then by id. A job goes to
 // the worker that has its cache, unless waiting there costs more than building without the
-// cache. Otherwise it goes to the worker that has waited longest. A decision costs a logarithm
-// of the jobs and workers.
+// cache. Otherwise it goes to the worker that has been idle longest. A decision takes time logarithmic
+// in the number of jobs and workers.
 //
 // If idle workers steal, a job stays reserved for the worker with its cache only while the wait
 // is worth it. A job whose cache is still being made waits for it while its worker has other

@@ -26,8 +26,8 @@ func (p *Pool) Explain(id fsm.JobID, ahead int) Reason {
 	return r
 }
 
-// Why returns only the first line of Explain. For many jobs it is cheap, because it looks at
-// the workers once for each class, and again only after InvalidateCapacity.
+// Why returns only the first line of Explain. It is cheap to call for many jobs, because it scans the
+// workers once per class and caches the result until InvalidateCapacity.
 func (p *Pool) Why(id fsm.JobID, ahead int) string {
 	j, ok := p.jobs[id]
 	switch {
@@ -52,7 +52,7 @@ func (p *Pool) Why(id fsm.JobID, ahead int) string {
 	return fmt.Sprintf("%s; %d of %s in use on the %s that can run it", p.describeAhead(j, ahead), c.busy, slotCount(c.slots), workerCount(c.workers))
 }
 
-// InvalidateCapacity makes Why look at the workers again.
+// InvalidateCapacity makes the next calls of Why scan the workers again.
 func (p *Pool) InvalidateCapacity() { p.capacityGeneration++ }
 
 func (j *job) isClaimed() bool { return j.worker != nil && j.worker.claim == j }
@@ -75,10 +75,10 @@ func (p *Pool) explainDetails(j *job) []string {
 	return append(p.explainAvoided(j.class), p.explainInactiveWorkers()...)
 }
 
-// capacity says how busy the workers are that can run a class's jobs.
+// capacity describes the workers that can run a class's jobs, and how busy they are.
 type capacity struct {
-	generation           uint64 // the value of Pool.looks for which this is true
-	unavailable          string // why no worker can
+	generation           uint64 // the Pool.capacityGeneration for which this is valid
+	unavailable          string // why no worker can run them; empty: some can
 	workers, slots, busy int
 }
 
@@ -232,8 +232,8 @@ func (p *Pool) explainLabels(c *class, willing []*worker) string {
 	return fmt.Sprintf("no connected worker of the pool has all the labels the job requires (%s)", strings.Join(names, ", "))
 }
 
-// labelQualifier says why a worker with the label still cannot run the job. Without this, the reader
-// would wonder, because 'weir worker list' shows the label.
+// labelQualifier returns a clause that excludes workers that have the label but cannot run the job.
+// Without it the message would contradict 'weir worker list', which shows the label.
 func (p *Pool) labelQualifier(c *class, l fsm.Label) string {
 	what := ""
 	for _, w := range p.workers {

@@ -32,7 +32,7 @@ func SubjectOf(s *fsm.State, e *fsm.Event) (f Subject) {
 // IsRunning reports whether the event's attempt still runs.
 func (f Subject) IsRunning() bool { return f.Attempt != nil && f.Attempt.Outcome == nil }
 
-// HandleEvent handles one event of the pool, or of a client with the pool's name added.
+// HandleEvent applies one event of the pool. For a client's event, the caller must set e.Pool.
 func (p *Pool) HandleEvent(e fsm.Event, f Subject) {
 	switch e.Kind {
 	case fsm.JobQueued:
@@ -65,7 +65,7 @@ func (p *Pool) HandleEvent(e fsm.Event, f Subject) {
 	}
 }
 
-// Rebuild replaces the plan with what the state says of the pool. The plan stays paused until
+// Rebuild replaces the plan with the pool's jobs and leases in the state. The plan stays paused until
 // Resume.
 func (p *Pool) Rebuild(s *fsm.State, pool *fsm.Pool) {
 	p.Reset()
@@ -87,8 +87,8 @@ func (p *Pool) Rebuild(s *fsm.State, pool *fsm.Pool) {
 	}
 }
 
-// LoadClientLimits reads how many jobs each client may run at once in a new pool. Follow
-// handles later changes.
+// LoadClientLimits reads how many jobs each client may run at once in a new pool. HandleEvent applies
+// later changes.
 func (p *Pool) LoadClientLimits(s *fsm.State, pool string) {
 	for c := range s.Clients() {
 		p.SetClientLimit(c.Name, clientMaxRunning(c, pool))
@@ -102,7 +102,7 @@ func clientMaxRunning(c *fsm.Client, pool string) int {
 	return c.In(pool).MaxRunning
 }
 
-// IsQueued reports whether a job whose grant was refused is still in the backlog.
+// IsQueued reports whether a job is in the backlog, as it may still be after a refused grant.
 func IsQueued(s *fsm.State, id fsm.JobID) bool {
 	j, err := s.Job(id)
 	return err == nil && j.State == pb.JobState_JOB_STATE_QUEUED
@@ -125,8 +125,8 @@ func secretsKeyOf(j *fsm.Job) string {
 	return jobkind.SealedTo(j.Spec)
 }
 
-// featuresOf returns the features that a job requires. Whether it has a concurrency key is the
-// state's decision, which does not read descriptions.
+// featuresOf returns the features that a job requires. The concurrency key is taken from the job's
+// record, because the state enforces that one and does not read specs.
 func featuresOf(j *fsm.Job) jobkind.Features {
 	required := jobkind.RequiredByBytes(j.Spec)
 	if j.Concurrency != "" {
@@ -149,7 +149,7 @@ func PolicyOf(l *pb.PoolConfig) Policy {
 	}
 }
 
-// WorkersOf implements Book.Workers with the state.
+// WorkersOf implements History.Workers with the state.
 func WorkersOf(s *fsm.State, pool, hint string, most int) (names []string) {
 	if hint == "" {
 		return nil
@@ -162,7 +162,7 @@ func WorkersOf(s *fsm.State, pool, hint string, most int) (names []string) {
 	return names
 }
 
-// CostsOf implements Book.Costs with the state.
+// CostsOf implements History.Costs with the state.
 func CostsOf(s *fsm.State, pool, client, hint string) (c Costs) {
 	if p, ok := s.Pool(pool); ok {
 		c.Cached, c.Uncached = s.Estimate(p, client, hint)

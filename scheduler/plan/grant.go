@@ -53,15 +53,15 @@ func (p *Pool) vacateSlots(w *worker, hint string, slots int) {
 	p.requeueWorker(w)
 }
 
-// TakeGrants returns the decisions since the last call. Each takes its slots until Settle.
+// TakeGrants returns the decisions since the last call. Each holds its slots until ResolveGrant.
 func (p *Pool) TakeGrants() []Grant {
 	grants := p.grants
 	p.grants = nil
 	return grants
 }
 
-// ResolveGrant ends a decision whose outcome is known. If the job got a lease, call Hold before.
-// Otherwise waits says whether the job returns to its place in the backlog.
+// ResolveGrant ends a pending grant once its outcome is known. If the job got a lease, call AddLease
+// first. Otherwise waits controls whether the job returns to its place in the backlog.
 func (p *Pool) ResolveGrant(id fsm.JobID, waits bool) {
 	j, ok := p.jobs[id]
 	if !ok || j.place != granted {
@@ -158,8 +158,8 @@ func (p *Pool) limitsAllow(j Job, c *class) bool {
 	return j.Concurrency == "" || p.keys[j.Concurrency].max == int(j.AtMost)
 }
 
-// Withdraw ends a suggestion once the outcome of its submit is known. If the job got a lease,
-// call Hold before.
+// Withdraw ends a suggestion once the outcome of its submit is known. If the job got a lease, call
+// AddLease first.
 func (p *Pool) Withdraw(s *Suggestion) {
 	if s.worker == nil {
 		p.unplaced -= s.slots

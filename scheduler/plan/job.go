@@ -7,7 +7,7 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 
-// Need says what a job requires of its worker.
+// Need describes what a job requires of its worker.
 type Need struct {
 	Kind     string           // kind of job, such as "command"; empty: any worker takes it
 	Slots    uint32           // at least 1
@@ -17,7 +17,7 @@ type Need struct {
 	Features jobkind.Features // a worker must support all of them
 }
 
-// Job is a queued job, as far as decisions depend on it.
+// Job holds the properties of a queued job that affect decisions.
 type Job struct {
 	ID        fsm.JobID
 	Urgent    bool
@@ -26,7 +26,7 @@ type Job struct {
 	Hint      string // cache hint; empty: none
 	Priority  uint32 // among its client's jobs
 	Need      Need
-	Lost      []string // workers that were lost with it, which it does not prefer
+	Lost      []string // workers that were lost while running it; they are never preferred
 
 	Concurrency string // concurrency key; empty: none
 	AtMost      uint32 // how many jobs with that key may run at once
@@ -38,7 +38,7 @@ type place uint8
 const (
 	nowhere  place = iota
 	waiting        // in the backlog
-	limited        // for a limit on running jobs
+	limited        // held back by a concurrency limit
 	claiming       // in the backlog, while a worker gathers free slots for it
 	reserved       // in one worker's own queue
 	granted        // proposed; the outcome is not known yet
@@ -46,12 +46,12 @@ const (
 
 type job struct {
 	id             fsm.JobID
-	fairStart      int64 // or that of the job that it traded places with
+	fairStart      int64 // after a trade, that of the other job
 	stateFairStart int64 // the fair start time in the state
 	client         string
 	hint           string
 	class          *class
-	worker         *worker // of its place, if that has one
+	worker         *worker // the worker that it is reserved for, claims or is granted to; otherwise nil
 	cost           int64   // its part of the worker's workload while it is reserved
 	place          place
 	urgent         bool
@@ -59,10 +59,10 @@ type job struct {
 	key            string // concurrency key; empty: none
 	keyMax         int
 	lanes          [stages]*lane
-	passedOverAt   int64     // since when smaller jobs go first, in ms; 0: they do not
+	passedOverAt   int64     // when smaller jobs were first allowed to pass it, in ms; 0: not yet
 	tradedWith     *job      // the job that it traded places with, or nil
 	fillsFor       fsm.JobID // see lease.fillsFor
-	requeued       *Job      // set if it waits again before the outcome of its grant is known
+	requeued       *Job      // set if it was queued again before the outcome of its grant was known
 }
 
 // originalJob returns the job as it is in the state.
@@ -82,7 +82,7 @@ func (j *job) inPlaceOf() *job {
 	return nil
 }
 
-// backlogLess is the order of the backlog.
+// backlogLess is the order of the backlog: urgent jobs first, then by fair start time and id.
 func backlogLess(a, b *job) bool {
 	switch {
 	case a.urgent != b.urgent:

@@ -12,7 +12,7 @@ import (
 // key, of one client, or of the whole pool.
 type limit struct {
 	max     int // 0: no limit
-	leased  int // leases, and ended leases that still take the concurrency key
+	leased  int // leases, and ended leases that still hold the concurrency key
 	pending int // grants and suggestions whose outcome is not known yet
 	lanes   *btree.BTreeG[*lane]
 }
@@ -39,13 +39,13 @@ const (
 	stages
 )
 
-// lane holds the jobs of one client and one class that wait for the same limits. It lets
-// through as many as the limits allow, so workers only see jobs that may start now.
+// lane holds the jobs of one client and one class that are subject to the same limits. It admits as
+// many as the limits allow, so workers only see jobs that may start now.
 type lane struct {
 	laneKey
 	no       uint64
 	limits   []*limit
-	admitted *btree.BTreeG[*job] // jobs that were let through
+	admitted *btree.BTreeG[*job] // jobs that passed this stage
 	blocked  *btree.BTreeG[*job]
 }
 
@@ -79,6 +79,8 @@ func priorityLess(a, b *job) bool {
 // admitJob adds a waiting job. If no limit holds it back, the job enters the backlog.
 func (p *Pool) admitJob(j *job) { p.admitFrom(j, 0) }
 
+// admitFrom puts a job in the lane of the first stage, from the given one on, that has limits for it.
+// If there is none, the job enters the backlog.
 func (p *Pool) admitFrom(j *job, stage int) {
 	for ; stage < stages; stage++ {
 		if limits := p.limitsAt(j, stage); len(limits) > 0 {
@@ -122,8 +124,8 @@ func (p *Pool) keyLimit(key string, most int) *limit {
 	return g
 }
 
-// updateKeyLimit returns the limit for a job or lease in the state. All jobs with one key have the
-// same number.
+// updateKeyLimit returns the key's limit and sets its maximum, for a job or lease that the state has
+// accepted. All jobs with one key have the same maximum.
 func (p *Pool) updateKeyLimit(key string, most int) *limit {
 	g := p.keyLimit(key, most)
 	g.max = most
@@ -163,7 +165,7 @@ func (p *Pool) getOrAddLane(j *job, stage int, limits []*limit) *lane {
 	return l
 }
 
-// balanceLane lets through as many jobs of a lane as there is room for: the first ones.
+// balanceLane admits the first jobs of a lane, as many as fit, and passes them to the next stage.
 func (p *Pool) balanceLane(l *lane) {
 	if p.paused {
 		return
@@ -173,8 +175,8 @@ func (p *Pool) balanceLane(l *lane) {
 	}
 }
 
-// updateAdmitted lets through as many of a lane's jobs as the limits allow, and takes back the others. It
-// returns the jobs to pass on.
+// updateAdmitted admits as many of a lane's jobs as the limits allow, and blocks the others. It
+// returns the newly admitted jobs.
 func (p *Pool) updateAdmitted(l *lane) (next []*job) {
 	room := l.freeCapacity()
 	for l.admitted.Len() > room {
@@ -200,7 +202,7 @@ func (p *Pool) updateAdmitted(l *lane) (next []*job) {
 	return next
 }
 
-// unadmitJob takes back a job that a limit had let through.
+// unadmitJob removes a job from the later stages and its queue, after its lane has blocked it again.
 func (p *Pool) unadmitJob(j *job, stage int) {
 	for s := stage + 1; s < stages; s++ {
 		if l := p.leaveLane(j, s); l != nil {
@@ -235,7 +237,7 @@ func (p *Pool) leaveLane(j *job, stage int) *lane {
 	return nil
 }
 
-// leaveAllLanes removes a job from its lanes, and lets others through in its place.
+// leaveAllLanes removes a job from its lanes, and admits others in its place.
 func (p *Pool) leaveAllLanes(j *job) {
 	for s := range stages {
 		if l := p.leaveLane(j, s); l != nil {
@@ -244,8 +246,8 @@ func (p *Pool) leaveAllLanes(j *job) {
 	}
 }
 
-// adjustUsage changes what counts against a client's limits. Then it lets jobs through, or takes them
-// back.
+// adjustUsage applies change to the limits of the pool, the client and the key, and then admits or
+// blocks jobs to match.
 func (p *Pool) adjustUsage(client, key string, most int, change func(*limit)) {
 	for _, g := range p.limitsOf(client, key, most) {
 		change(g)
@@ -333,7 +335,7 @@ func (p *Pool) reapplyLimits() {
 		return 1
 	})
 	paused := p.paused
-	p.paused = true // let nothing through meanwhile
+	p.paused = true // admit nothing meanwhile
 	for _, j := range all {
 		w := j.worker
 		p.unlinkJob(j)
@@ -353,7 +355,7 @@ func (p *Pool) reapplyLimits() {
 	}
 }
 
-// balanceAllLanes lets through what the limits allow, after a pause.
+// balanceAllLanes admits as many jobs as the limits allow, after a pause.
 func (p *Pool) balanceAllLanes() {
 	lanes := make([]*lane, 0, len(p.lanes))
 	for _, l := range p.lanes {
@@ -365,7 +367,7 @@ func (p *Pool) balanceAllLanes() {
 	}
 }
 
-// HoldKey notes that an ended lease still takes its concurrency key.
+// HoldKey records that an ended lease still holds its concurrency key.
 func (p *Pool) HoldKey(id fsm.LeaseID, key string, most uint32) {
 	if _, ok := p.heldKeys[id]; ok || key == "" {
 		return
@@ -377,7 +379,7 @@ func (p *Pool) HoldKey(id fsm.LeaseID, key string, most uint32) {
 	p.matchWorkers()
 }
 
-// FreeKey notes that an ended lease no longer takes its concurrency key.
+// FreeKey records that an ended lease no longer holds its concurrency key.
 func (p *Pool) FreeKey(id fsm.LeaseID) {
 	key, ok := p.heldKeys[id]
 	if !ok {

@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 
-// TestLimitsHold runs random histories of jobs with concurrency keys, priorities and
-// limits: no limit is ever passed, and no job waits that could start.
+// TestLimitsHold runs random histories of jobs with concurrency keys, priorities and limits. No limit
+// is ever exceeded, and no job waits that could start.
 func TestLimitsHold(t *testing.T) {
 	for seed := range uint64(300) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { newLimitFixture(t, seed).run() })
@@ -134,7 +134,7 @@ func (g *limitFixture) endLease() {
 	g.pool.RemoveLease(id)
 }
 
-// counts is what runs, or is about to, by pool, client and key.
+// counts returns the running and granted jobs by pool, client and key.
 func (g *limitFixture) counts() (all int, clients, keys map[string]int) {
 	clients, keys = map[string]int{}, map[string]int{}
 	count := func(id fsm.JobID) {
@@ -155,8 +155,8 @@ func (g *limitFixture) counts() (all int, clients, keys map[string]int) {
 	return all, clients, keys
 }
 
-// checkLimits checks that the pool's own counts are right, and that keys, whose limits
-// never change, are never over theirs.
+// checkLimits checks that the pool's own counts are right, and that no key exceeds its limit, which
+// never changes.
 func (g *limitFixture) checkLimits() {
 	all, clients, keys := g.counts()
 	if got := g.pool.poolLimit.used(); got != all {
@@ -199,8 +199,8 @@ func (g *limitFixture) checkNoIdleWorker() {
 	}
 }
 
-// checkLimitedJob checks that a job which no limit keeps waits only for others of its
-// client and class.
+// checkLimitedJob checks that a job below all limits waits only for other jobs of its client and
+// class.
 func (g *limitFixture) checkLimitedJob(j *job) {
 	for _, l := range j.lanes {
 		if l == nil {
@@ -241,7 +241,7 @@ func (g *limitFixture) drain() {
 	}
 }
 
-// A hundred thousand jobs with one full key are not looked past by any grant.
+// Grants do not slow down when a hundred thousand jobs wait for one key at its limit.
 func BenchmarkFullKey(b *testing.B) {
 	for _, shut := range []int{0, 100_000} {
 		b.Run(fmt.Sprint(shut), func(b *testing.B) {

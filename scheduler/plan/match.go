@@ -2,7 +2,7 @@ package plan
 
 import "github.com/tidwall/btree"
 
-// matchWorkers lets workers that were stirred look for work, in turn, until none has a reason to.
+// matchWorkers finds jobs for the queued workers in turn, and steals jobs, until neither is possible.
 func (p *Pool) matchWorkers() {
 	if p.paused {
 		return

@@ -18,7 +18,7 @@ type model struct {
 	hints    fakeHints
 	now      int64
 	warming  []warmingCache
-	jobs     []*modelJob // that wait, in whatever place
+	jobs     []*modelJob // waiting jobs, in any place
 	onWay    map[fsm.JobID]*modelJob
 	workers  []*modelWorker // in the order in which they joined first
 	leases   map[fsm.LeaseID]*modelLease
@@ -31,7 +31,7 @@ type model struct {
 
 	searched, gathered int64
 	searching, urgent  []string             // classes
-	looked             map[string]*modelJob // in these
+	looked             map[string]*modelJob // the steal cursor of each class
 
 	used  map[string]int // by limit
 	own   map[string]int // limits of clients
@@ -50,7 +50,7 @@ type modelJob struct {
 	fillsFor fsm.JobID
 	at       [stages]limitState
 
-	stateFairStart int64     // the fair start time that the state has; Job's is that of its place
+	stateFairStart int64     // the fair start time in the state; Job.FairStart changes with trades
 	traded         *modelJob // it has traded places with this one
 	tookFrom       fsm.JobID // granted in the place of this one
 }
@@ -114,7 +114,7 @@ func (m *model) couldRun(w *modelWorker, n Need) bool {
 	return int(w.Slots) >= n.slotsNeeded()
 }
 
-// jobsWhere are the waiting jobs of which something holds, in order.
+// jobsWhere returns the waiting jobs that match, in order.
 func (m *model) jobsWhere(holds func(j *modelJob) bool) (all []*modelJob) {
 	for _, j := range m.jobs {
 		if holds(j) {
@@ -137,7 +137,7 @@ func (m *model) workload(w *modelWorker) (sum int64) {
 	return sum
 }
 
-// firstMatchingInModel is the first of a queue's first few jobs of which something holds.
+// firstMatchingInModel returns the first match among the first few jobs of a queue.
 func firstMatchingInModel(queue []*modelJob, holds func(j *modelJob) bool) *modelJob {
 	queue = queue[:min(len(queue), maxScanDepth)]
 	if i := slices.IndexFunc(queue, holds); i >= 0 {
@@ -290,7 +290,7 @@ func (m *model) nextCandidate(w *modelWorker) *modelJob {
 	return j
 }
 
-// backlogHead is the first job of the backlog that fits a worker and of which something holds.
+// backlogHead returns the first matching job of the backlog that fits a worker.
 func (m *model) backlogHead(w *modelWorker, holds func(*modelJob) bool) *modelJob {
 	all := m.jobsWhere(func(j *modelJob) bool {
 		return m.fits(w, j.Need) && holds(j) && (j.place == waiting || j.place == claiming && j.Need.slotsNeeded() <= m.free(w))

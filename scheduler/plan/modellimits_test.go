@@ -8,7 +8,7 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// limitState is whether a job is let through a stage's limits.
+// limitState records whether a job has passed a stage's limits.
 type limitState uint8
 
 const (
@@ -17,7 +17,8 @@ const (
 	open
 )
 
-// modelLane is jobs that wait at the same limits. Their number is when they began to.
+// modelLane identifies the jobs that wait for the same limits. Lanes are numbered in order of
+// creation.
 type modelLane struct {
 	stage                int
 	class, client, limit string
@@ -31,15 +32,14 @@ func (m *model) laneOf(j *modelJob, stage int) modelLane {
 	return l
 }
 
-// jobsInLane is the jobs of a lane in one state.
+// jobsInLane returns a lane's jobs that are in the given state.
 func (m *model) jobsInLane(l modelLane, state limitState) []*modelJob {
 	all := m.jobsWhere(func(j *modelJob) bool { return j.at[l.stage] == state && m.laneOf(j, l.stage) == l })
 	slices.SortFunc(all, clientOrder)
 	return all
 }
 
-// The limits of a pool, a client and a concurrency key by name, with how many they let run; 0:
-// any number.
+// maxRunningFor returns the maximum of the named limit of a pool, client or key; 0: no limit.
 func (m *model) maxRunningFor(limit string) int {
 	switch limit[0] {
 	case 'p':
@@ -50,7 +50,7 @@ func (m *model) maxRunningFor(limit string) int {
 	return atMost(limit[1:])
 }
 
-// atMost is what all jobs of a key say: its length.
+// atMost returns the limit that all jobs with a key ask for: the key's length.
 func atMost(key string) int { return len(key) }
 
 func (m *model) limitsAt(l modelLane) (limits []string) {
@@ -98,7 +98,7 @@ func (m *model) balanceLane(l modelLane) {
 	}
 }
 
-// updateAdmitted lets the first of a lane through, as many as there is room for, and takes others back.
+// updateAdmitted admits the first jobs of a lane, as many as fit, and blocks the others.
 func (m *model) updateAdmitted(l modelLane) (next []*modelJob) {
 	room := math.MaxInt
 	for _, g := range m.limitsAt(l) {
@@ -138,7 +138,7 @@ func (m *model) unadmitJob(j *modelJob, stage int) {
 	}
 }
 
-// leaveLane says whether others are in the lane that a job leaves.
+// leaveLane removes a job from its lane, and reports whether other jobs remain in it.
 func (m *model) leaveLane(j *modelJob, stage int) bool {
 	if j.at[stage] == away {
 		return false
@@ -160,7 +160,7 @@ func (m *model) leaveAllLanes(j *modelJob) {
 	}
 }
 
-// adjustUsage counts one more that takes room at its limits, or one less.
+// adjustUsage changes the usage of a job's limits by one.
 func (m *model) adjustUsage(client, key string, by int) {
 	limits := []string{"p", "c" + client}
 	if key != "" {
@@ -172,7 +172,7 @@ func (m *model) adjustUsage(client, key string, by int) {
 	}
 }
 
-// lanesWhere is the lanes of which something holds, in the order in which they began.
+// lanesWhere returns the matching lanes in order of creation.
 func (m *model) lanesWhere(holds func(modelLane) bool) (lanes []modelLane) {
 	for l := range m.lanes {
 		if holds(l) {
@@ -244,7 +244,7 @@ func (m *model) queue(j *modelJob) {
 	m.matchWorkers()
 }
 
-// cancel is for a job that waits.
+// cancel removes a waiting job.
 func (m *model) cancel(id fsm.JobID) {
 	j := m.remove(id)
 	if j == nil {
@@ -260,7 +260,7 @@ func (m *model) cancel(id fsm.JobID) {
 	m.matchWorkers()
 }
 
-// addLease is for a grant that became a lease.
+// addLease handles a grant that became a lease.
 func (m *model) addLease(l Lease) {
 	held := &modelLease{Lease: l, worker: m.findWorker(l.Worker), takes: m.costs.Uncached}
 	if j := m.onWay[l.Job]; j != nil {

@@ -12,8 +12,8 @@ func clientOrder(a, b *modelJob) int {
 	return jobOrder(a, b)
 }
 
-// higherPriorityJob is, of some jobs, the one that goes before j though it comes later in the backlog;
-// j itself if there is none.
+// higherPriorityJob returns the matching job that goes before j although it is later in the backlog,
+// or j if there is none.
 func (m *model) higherPriorityJob(j *modelJob, could func(*modelJob) bool) *modelJob {
 	best := j
 	for _, o := range m.jobs {
@@ -25,7 +25,7 @@ func (m *model) higherPriorityJob(j *modelJob, could func(*modelJob) bool) *mode
 	return best
 }
 
-// applyPriority is what a worker takes when it is the turn of j.
+// applyPriority returns the job that a worker takes when it is j's turn.
 func (m *model) applyPriority(w *modelWorker, j *modelJob) *modelJob {
 	if j == nil || j.place != waiting {
 		return j
@@ -68,7 +68,7 @@ func (m *model) untrade(j *modelJob) {
 	}
 }
 
-// move is for a job that the state has given another place.
+// move handles a change of a job's fair start time in the state.
 func (m *model) move(j *modelJob, fairStart int64) {
 	if j.stateFairStart == fairStart {
 		return
@@ -85,7 +85,7 @@ func (m *model) move(j *modelJob, fairStart int64) {
 	m.matchWorkers()
 }
 
-// tradedBy is the job that has another place when the state applies the grant of j; nil: none.
+// tradedBy returns the job that the state moves when it applies the grant of j, or nil.
 func (m *model) tradedBy(j *modelJob) *modelJob {
 	for _, o := range append(m.jobsWhere(func(*modelJob) bool { return true }), m.onWay[j.tookFrom]) {
 		if o != nil && o.ID == j.tookFrom && (o.stateFairStart < j.stateFairStart || o.stateFairStart == j.stateFairStart && o.ID < j.ID) {
@@ -95,7 +95,7 @@ func (m *model) tradedBy(j *modelJob) *modelJob {
 	return nil
 }
 
-// avoids says whether a worker has failed such jobs and another one can run them.
+// avoids reports whether a worker has failed such jobs and another one can run them.
 func (m *model) avoids(w *modelWorker, n Need) bool {
 	return slices.Contains(n.Avoid, w.Name) && m.hasOthers(n)
 }
@@ -106,7 +106,7 @@ func (m *model) hasOthers(n Need) bool {
 	})
 }
 
-// addAvoidingNeed keeps the needs of jobs that avoid workers.
+// addAvoidingNeed remembers the needs of jobs that avoid workers.
 func (m *model) addAvoidingNeed(n Need) {
 	if len(n.Avoid) > 0 && !slices.ContainsFunc(m.avoiding, func(s avoidingNeed) bool { return s.classKey() == n.classKey() }) {
 		m.avoiding = append(m.avoiding, avoidingNeed{n, m.hasOthers(n)})
@@ -115,10 +115,10 @@ func (m *model) addAvoidingNeed(n Need) {
 
 type avoidingNeed struct {
 	Need
-	others bool // there were some
+	others bool // alternatives existed at the last update
 }
 
-// updateAlternatives has workers look for work that are avoided no longer, or again.
+// updateAlternatives requeues the workers whose avoidance was turned on or off.
 func (m *model) updateAlternatives() {
 	for i := range m.avoiding {
 		s := &m.avoiding[i]
@@ -135,8 +135,8 @@ func (m *model) updateAlternatives() {
 
 func wasLost(w *modelWorker, j *modelJob) bool { return slices.Contains(j.Lost, w.Name) }
 
-// prefersWorker says whether a worker is to be asked before b, which may be nil, to run a job: those
-// that were lost with it come last.
+// prefersWorker reports whether a should be asked to run the job before b, which may be nil. Workers
+// that were lost with the job come last.
 func (j *modelJob) prefersWorker(a, b *modelWorker) bool {
 	switch {
 	case b == nil:

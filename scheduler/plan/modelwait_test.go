@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// expectedWait is how long a job should wait for a worker that has so much reserved before it.
+// expectedWait returns how long a job should wait for a worker with the given reserved work.
 func (m *model) expectedWait(w *modelWorker, slots int, workload int64) int64 {
 	held := m.held(w)
 	wait := workload / int64(w.Slots)
@@ -55,7 +55,7 @@ func (m *model) claimWorker(w *modelWorker, j *modelJob) {
 	w.claim = j
 }
 
-// timeToGather is when a worker should have so many slots free.
+// timeToGather returns when a worker should have the given number of slots free.
 func (m *model) timeToGather(w *modelWorker, slots int, left func(*modelLease) int64) (wait int64, known bool) {
 	free, held := m.free(w)+w.filling, m.held(w)
 	slices.SortFunc(held, func(a, b *modelLease) int { return cmp.Compare(left(a), left(b)) })
@@ -73,7 +73,7 @@ func (m *model) timeToGather(w *modelWorker, slots int, left func(*modelLease) i
 	return wait, free >= slots
 }
 
-// nextWhileGathering is what a worker that gathers slots does next.
+// nextWhileGathering returns the next job of a worker that gathers slots.
 func (m *model) nextWhileGathering(w *modelWorker) *modelJob {
 	free := m.free(w)
 	sooner := func(j *modelJob) bool { return j.Need.slotsNeeded() <= free && jobOrder(j, w.claim) < 0 }
@@ -131,7 +131,7 @@ func (m *model) expectedRunTime(w *modelWorker, j *modelJob) int64 {
 	return m.costs.Uncached
 }
 
-// offerToGatherer stirs the worker that gathers for the last job and may run j before that.
+// offerToGatherer requeues the worker that gathers for the last job and may run j before that.
 func (m *model) offerToGatherer(j *modelJob) {
 	var taker *modelWorker
 	for _, w := range m.workers {
@@ -180,7 +180,7 @@ func (m *model) gatherForWide() {
 	}
 	m.gathered = m.now
 	slices.SortFunc(due, func(a, b *modelJob) int { return cmp.Or(cmp.Compare(a.passed, b.passed), cmp.Compare(a.ID, b.ID)) })
-	could := map[string][]*modelWorker{} // as it is when the first job of a kind has its turn
+	could := map[string][]*modelWorker{} // as of the turn of each class's first job
 	for _, j := range due {
 		class := j.Need.classKey()
 		if _, ok := could[class]; !ok {
@@ -220,7 +220,7 @@ func (m *model) queueOf(class string) []*modelJob {
 	return m.jobsWhere(func(j *modelJob) bool { return j.place == reserved && j.Need.classKey() == class })
 }
 
-// canSteal says whether there are idle workers, and jobs to steal.
+// canSteal reports whether there are idle workers, and jobs to steal.
 func (m *model) canSteal() bool {
 	return m.policy.Steal && slices.ContainsFunc(m.workers, func(w *modelWorker) bool { return w.idle && m.free(w) > 0 }) &&
 		slices.ContainsFunc(m.jobs, func(j *modelJob) bool { return j.place == reserved })

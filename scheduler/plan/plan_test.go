@@ -103,7 +103,7 @@ func BenchmarkLifecycle(b *testing.B) {
 	}
 }
 
-// What an election costs with a million jobs queued.
+// BenchmarkLoadMillion measures the cost of an election with a million jobs queued.
 func BenchmarkLoadMillion(b *testing.B) {
 	var before, after runtime.MemStats
 	for range b.N {

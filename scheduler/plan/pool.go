@@ -17,7 +17,7 @@ type Costs struct {
 	Uncached int64
 }
 
-// History knows what the pool has built before.
+// History provides the pool's record of earlier builds: where caches are, and how long jobs take.
 type History interface {
 	// These methods are called during a decision and must not block.
 
@@ -51,16 +51,16 @@ type Grant struct {
 	RenewalTimeout bool      // the worker must kill it when contact is lost
 }
 
-// Pool is the plan of one pool. Its methods say what happened, and Take returns the decisions.
-// A new Pool decides nothing before Resume.
+// Pool is the plan of one pool. Callers report changes through its methods, and TakeGrants returns the
+// resulting decisions. A new Pool decides nothing before Resume.
 type Pool struct {
 	policy  Policy
 	history History
 	now     int64 // ms, from Advance
 
-	stealClasses       []*class // classes in which idle workers look for jobs to steal
-	urgentStealClasses []*class // those in which they look for urgent jobs first
-	searchedAt         int64    // when they last looked
+	stealClasses       []*class // classes that the current steal search still has to scan
+	urgentStealClasses []*class // the subset with urgent jobs, which is scanned first
+	searchedAt         int64    // when the last steal search began
 
 	jobs        map[fsm.JobID]*job
 	queued      int                    // jobs that are not granted
@@ -69,7 +69,7 @@ type Pool struct {
 	workers     map[string]*worker
 	leases      map[fsm.LeaseID]*lease
 	warming     map[string][]string // hint -> workers with a grant whose outcome is not known yet
-	cacheBuilds map[cacheKey]*lease // the builds that make a cache
+	cacheBuilds map[cacheKey]*lease // the running builds that are creating a cache
 
 	poolLimit       *limit            // the pool's limit
 	clients         map[string]*limit // clients with jobs that run or wait for a limit
@@ -77,7 +77,7 @@ type Pool struct {
 	clientOverrides map[string]int    // clients that have their own limit
 	lanes           map[laneKey]*lane
 	laneNo          uint64
-	heldKeys        map[fsm.LeaseID]string // ended leases that still take their concurrency key
+	heldKeys        map[fsm.LeaseID]string // ended leases that still hold their concurrency key
 	wide            *btree.BTreeG[*job]    // jobs of the backlog that smaller ones may pass
 	gatherers       *btree.BTreeG[*worker] // workers that gather slots for a job
 	gatheredAt      int64                  // when workers last started to gather slots
@@ -128,8 +128,8 @@ func (p *Pool) SetPolicy(policy Policy) {
 	p.matchWorkers()
 }
 
-// Advance says what time it is. Now and then, idle workers look for jobs that have waited too
-// long for another worker, and workers that gather slots look for small jobs that fit in.
+// Advance sets the current time. Once per searchInterval, idle workers look for jobs that have waited
+// too long for another worker, and workers that gather slots look for small jobs to backfill.
 func (p *Pool) Advance(now int64) {
 	p.now = max(p.now, now)
 	p.gatherForWide()
@@ -143,7 +143,7 @@ func (p *Pool) Advance(now int64) {
 	p.matchWorkers()
 }
 
-// NeedsTick reports whether time alone may lead to a decision.
+// NeedsTick reports whether the passing of time alone may lead to a decision.
 func (p *Pool) NeedsTick() bool {
 	return p.canSteal() || !p.paused && p.wide.Len()+p.gatherers.Len() > 0
 }
@@ -241,8 +241,8 @@ func (p *Pool) resetLimits() {
 	}
 }
 
-// Queue adds a waiting job. A known job stays as it is. A granted job may wait again, its lease
-// over, before Settle reports the grant.
+// Queue adds a waiting job. A known job is left unchanged. A granted job may be queued again, because
+// its lease has already ended, before ResolveGrant is called for it.
 func (p *Pool) Queue(j Job) {
 	if r := p.addJob(j); r != nil {
 		p.admitJob(r)
@@ -272,7 +272,7 @@ func (p *Pool) addJob(j Job) *job {
 	return r
 }
 
-// Remove removes a job that no longer waits. A granted job stays until Settle.
+// Remove removes a job that no longer waits. A granted job stays until ResolveGrant.
 func (p *Pool) Remove(id fsm.JobID) {
 	j, ok := p.jobs[id]
 	if !ok {

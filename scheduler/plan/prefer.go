@@ -7,14 +7,14 @@ import (
 )
 
 const (
-	// maxRecentWorkers is how many workers with a cache hint are considered with stealing.
+	// maxRecentWorkers is how many workers with a cache hint are considered when stealing is on.
 	maxRecentWorkers = 32
-	// maxLoadScan is how many workers are considered without stealing, if more than latest have
-	// the hint: those with the least reserved work.
+	// maxLoadScan is how many of the least loaded workers are considered when stealing is off and more
+	// than maxRecentWorkers have the hint.
 	maxLoadScan = 1000
 )
 
-// reserveIfCached reserves a job for the worker that has its cache, if there is one.
+// reserveIfCached reserves a job for a worker that has its cache, and reports whether it did.
 func (p *Pool) reserveIfCached(j *job) bool {
 	w, cost := p.preferredWorker(j.client, j.hint, j.class, p.lost[j.id])
 	if w == nil {
@@ -39,9 +39,9 @@ func (p *Pool) preferredWorker(client, hint string, c *class, lost []string) (be
 	return p.leastLoadedWithCache(hint, c, lost, costs.Uncached), costs.Cached
 }
 
-// soonestWithCache returns the worker with the cache where a job would wait least, but at most so
-// long. It only considers idle workers and the latest ones, so that a hint known to a thousand
-// workers costs no more than others.
+// soonestWithCache returns the worker with the cache where a job would wait least, if that wait is at
+// most most. It considers only idle and recent workers, so that a hint known to a thousand workers is
+// no more expensive than others.
 func (p *Pool) soonestWithCache(hint string, c *class, lost []string, most int64) (best *worker) {
 	least := int64(0)
 	warming, having := p.warming[hint], p.history.Workers(hint, maxRecentWorkers)
@@ -65,8 +65,8 @@ func (p *Pool) soonestWithCache(hint string, c *class, lost []string, most int64
 	return best
 }
 
-// idleWithCache returns an idle worker that has the cache and enough slots, if more workers have the
-// hint than named lists. It only considers those that have waited longest.
+// idleWithCache returns an idle worker that has the cache and enough slots. It searches only if named
+// may be an incomplete list of the hint's workers, and only among those idle longest.
 func (p *Pool) idleWithCache(hint string, named []string, c *class, lost []string) (idle *worker) {
 	if len(named) < maxRecentWorkers {
 		return nil
@@ -82,9 +82,9 @@ func (p *Pool) idleWithCache(hint string, named []string, c *class, lost []strin
 	return idle
 }
 
-// leastLoadedWithCache returns the worker with the cache that has the least reserved work, but at most
-// so much. This is OCluster's choice. If too many workers have the hint, it goes through the
-// workers in order of preference instead.
+// leastLoadedWithCache returns the worker with the cache that has the least reserved work, if that is
+// at most most. This is how OCluster chooses. If too many workers have the hint, it scans the workers
+// by load instead.
 func (p *Pool) leastLoadedWithCache(hint string, c *class, lost []string, most int64) (best *worker) {
 	consider := func(w *worker) {
 		if w != nil && w.isActive() && w.workload <= most && c.fitsWorker(w) && !slices.Contains(lost, w.name) && (best == nil || loadLess(w, best)) {
@@ -122,7 +122,7 @@ func loadLess(a, b *worker) bool {
 	return a.name > b.name
 }
 
-// workersByLoad returns all workers in that order. The tree is kept after the first call.
+// workersByLoad returns all workers, ordered by loadLess. The tree is kept after the first call.
 func (p *Pool) workersByLoad() *btree.BTreeG[*worker] {
 	if p.loads == nil {
 		p.loads = newTree(loadLess)

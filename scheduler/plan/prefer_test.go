@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// Where workers do not steal and many have a hint, the one that gets a job is the same as if
-// each was looked at: that with the least work reserved, and of equals the last by name.
+// Without stealing, and with many workers that have a hint, the job goes to the worker that a full
+// scan would pick: the one with the least reserved work, with ties going to the last name.
 func TestPreferFindsLeastLoadedOfMany(t *testing.T) {
 	const workers, most = 400, 60_000
 	random := rand.New(rand.NewPCG(1, 3))

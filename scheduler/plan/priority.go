@@ -9,9 +9,9 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// Priorities order the jobs of one client, and take nothing from others. When it is a client's
-// turn in the backlog, its waiting job with the highest priority starts instead. The two jobs
-// trade their fair start times, here at once, and in the state when the grant is applied.
+// Priorities order the jobs of one client, and never delay other clients. When it is a client's turn
+// in the backlog, its waiting job with the highest priority starts instead. The two jobs trade their
+// fair start times: here at once, and in the state when the grant is applied.
 
 // clientPriorityLess orders jobs with a priority by client, then the highest priority first.
 func clientPriorityLess(a, b *job) bool {
@@ -21,13 +21,14 @@ func clientPriorityLess(a, b *job) bool {
 	return priorityLess(a, b)
 }
 
-// higherPriorityJob returns the first job of a tree that goes before j: from the same client, as
-// urgent, and with a higher priority.
+// higherPriorityJob returns the first job of a tree that has the same client and urgency as j, and a
+// higher priority.
 func higherPriorityJob(raised *btree.BTreeG[*job], j *job) *job {
 	return higherPriorityMatching(raised, j, func(*job) bool { return true })
 }
 
-// higherPriorityMatching returns the first such job that is wanted. It looks at a few only.
+// higherPriorityMatching is like higherPriorityJob, with a filter. It checks at most maxScanDepth
+// jobs.
 func higherPriorityMatching(raised *btree.BTreeG[*job], j *job, wanted func(*job) bool) (best *job) {
 	scanned := 0
 	head := &job{client: j.client, urgent: j.urgent, priority: math.MaxUint32, fairStart: math.MinInt64}
@@ -44,8 +45,8 @@ func higherPriorityMatching(raised *btree.BTreeG[*job], j *job, wanted func(*job
 	return best
 }
 
-// describeAhead says what is before a waiting job. ahead is the number of jobs before it in the
-// backlog, which priorities may trade among a client's jobs.
+// describeAhead describes the jobs ahead of a waiting job. ahead is their number in the backlog, which
+// priorities can only make a rough figure, since they reorder a client's jobs.
 func (p *Pool) describeAhead(j *job, ahead int) string {
 	switch p.topPriorityJob(j) {
 	case nil:
@@ -59,8 +60,8 @@ func (p *Pool) describeAhead(j *job, ahead int) string {
 	return fmt.Sprintf("other jobs of client %s go first because of their priority", j.client)
 }
 
-// topPriorityJob returns the job that goes first among those of j's client that are as urgent as j, if
-// any of them that can run has a priority.
+// topPriorityJob returns the runnable job with the highest priority among those with j's client and
+// urgency, or nil if none of them has a priority.
 func (p *Pool) topPriorityJob(j *job) (best *job) {
 	if p.prioritized == 0 {
 		return nil
@@ -108,7 +109,7 @@ func (p *Pool) tradePlaces(best, j *job) {
 	p.swapPlaces(best, j)
 }
 
-// swapPlaces is trade for two jobs that are in their own places.
+// swapPlaces is tradePlaces for two jobs that are in their own places.
 func (p *Pool) swapPlaces(best, j *job) {
 	if !backlogLess(j, best) {
 		return

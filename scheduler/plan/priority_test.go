@@ -6,8 +6,8 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// A worker takes the jobs that are reserved for it by their client's priorities, but for one
-// that would only wait there for the build that makes its cache, or needs too many slots.
+// A worker takes its reserved jobs in order of their client's priorities, except for a job that would
+// only wait for the build that makes its cache, or that needs too many slots.
 func TestPrioritySkipsParkedAndWideJobs(t *testing.T) {
 	hints := fakeHints{"old": {"w"}}
 	p := New(Policy{Steal: true, WideAfter: 60_000}, fixedHistory{hints, Costs{Cached: 1000, Uncached: 60_000}})

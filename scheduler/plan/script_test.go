@@ -62,21 +62,21 @@ type script struct {
 	suggestions map[string]*Suggestion
 }
 
-// fakeHints is which workers have which hint, the latest first.
+// fakeHints maps each hint to the workers that have it, the latest first.
 type fakeHints map[string][]string
 
-// fixedHistory is a book that has measured nothing.
+// fixedHistory is a History with constant costs.
 type fixedHistory struct {
 	fakeHints
 	costs Costs
 }
 
-// Has implements Book.
+// Has implements History.
 func (f fixedHistory) Has(hint, worker string) bool {
 	return slices.Contains(f.fakeHints[hint], worker)
 }
 
-// Workers implements Book.
+// Workers implements History.
 func (f fixedHistory) Workers(hint string, most int) []string {
 	names := f.fakeHints[hint]
 	if most > 0 && len(names) > most {
@@ -85,7 +85,7 @@ func (f fixedHistory) Workers(hint string, most int) []string {
 	return names
 }
 
-// Costs implements Book.
+// Costs implements History.
 func (f fixedHistory) Costs(_, _ string) Costs { return f.costs }
 
 func newScript(t *testing.T) *script {
@@ -140,7 +140,7 @@ func (s *script) command(a args) string {
 		s.trade(id)
 		s.pool.AddLease(s.lease(id))
 		s.pool.ResolveGrant(id, false)
-	case "lost": // the lease is over, and takes its key
+	case "lost": // the lease has ended, but still holds its key
 		s.pool.HoldKey(fsm.LeaseID(id), s.jobs[id].Concurrency, s.jobs[id].AtMost)
 		s.pool.RemoveLease(fsm.LeaseID(id))
 	case "free":
@@ -175,7 +175,7 @@ func (s *script) command(a args) string {
 	return ""
 }
 
-// trade tells of a job that has got the place of the one that starts, as the state does.
+// trade moves the job that traded places with the starting one, as the state does.
 func (s *script) trade(id fsm.JobID) {
 	first, waits := s.jobs[s.inPlaceOf[id]]
 	if !waits {

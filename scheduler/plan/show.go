@@ -11,7 +11,7 @@ import (
 // This file describes a pool to operators. The leader and the simulation both use it.
 
 // ShowQueue lists up to most waiting jobs: the backlog, then jobs in back-off with the reason.
-// Tell adds why the others wait.
+// AnnotateQueue adds the reasons for the backlog.
 func ShowQueue(s *fsm.State, pool string, now int64, most int) (queue []*pb.JobView) {
 	for j := range s.Queue(pool) {
 		if len(queue) == most {
@@ -54,7 +54,7 @@ func ShowShares(s *fsm.State, pool string) (shares []*pb.ShareView) {
 	return shares
 }
 
-// AnnotateQueue adds to the first jobs of the backlog why they wait, and the worker that they are
+// AnnotateQueue adds to each listed job of the backlog why it waits, and the worker that it is
 // reserved for.
 func (p *Pool) AnnotateQueue(queue []*pb.JobView) {
 	p.InvalidateCapacity()

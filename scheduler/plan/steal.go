@@ -10,7 +10,7 @@ const (
 	// searchInterval is how often idle workers look for jobs to steal, in ms. A search costs more
 	// than an ordinary decision.
 	searchInterval = 1000
-	// maxStealCandidates is how many jobs of a class a search looks at.
+	// maxStealCandidates is how many jobs of a class one search checks.
 	maxStealCandidates = 32
 )
 
@@ -54,7 +54,7 @@ func (p *Pool) stealJob() bool {
 	return false
 }
 
-// nextUrgentCandidate looks at a class's first urgent jobs.
+// nextUrgentCandidate finds a job to steal, and its stealer, among a class's first urgent jobs.
 func (p *Pool) nextUrgentCandidate(c *class) (stealer *worker, candidate *job) {
 	scanned := 0
 	c.reserved.Scan(func(j *job) bool {
@@ -68,8 +68,8 @@ func (p *Pool) nextUrgentCandidate(c *class) (stealer *worker, candidate *job) {
 	return stealer, candidate
 }
 
-// nextStealCandidate looks at some reserved jobs of a class. It begins with the last ones of the backlog,
-// which wait longest, and continues from there at the next search.
+// nextStealCandidate finds a job to steal, and its stealer, among a class's reserved jobs. It starts
+// with the last jobs of the backlog, which would wait longest, and resumes there at the next search.
 func (p *Pool) nextStealCandidate(c *class) (stealer *worker, candidate *job) {
 	scanned := 0
 	look := func(j *job) bool {
@@ -116,9 +116,9 @@ func (p *Pool) findStealer(w *worker, j *job) *worker {
 	return longest
 }
 
-// maxCacheWait returns how long a job waits for its cache before it is built without. That is the
-// time that the cache saves and a fourth more, because building without it takes the slot from
-// other jobs for longer.
+// maxCacheWait returns how long a job waits for its cache before it is built without it: the time that
+// the cache saves, plus a quarter, because an uncached build also keeps the slot from other jobs for
+// longer.
 func (c Costs) maxCacheWait() int64 { return (c.Uncached - c.Cached) * 5 / 4 }
 
 // expectedWait returns how long a job should have to wait for a worker: until enough builds there have
@@ -140,8 +140,8 @@ func (p *Pool) expectedWait(w *worker, slots int, workload int64) int64 {
 	return wait + p.timeToFirstEnd(w)
 }
 
-// timeToFirstEnd returns when the first of a worker's builds should end, in ms from now. It computes
-// that once for each time that Advance gives.
+// timeToFirstEnd returns when the first of a worker's builds should end, in ms from now. The result is
+// cached until Advance changes the time.
 func (p *Pool) timeToFirstEnd(w *worker) int64 {
 	if w.firstEndAsOf != p.now || p.now == 0 {
 		first := slices.MinFunc(w.held, func(a, b *lease) int { return cmp.Compare(p.remainingTime(a), p.remainingTime(b)) })
@@ -150,8 +150,8 @@ func (p *Pool) timeToFirstEnd(w *worker) int64 {
 	return w.firstEnd
 }
 
-// remainingTime returns how long a build should continue. If it has taken longer than expected, or
-// nothing is known of it, it may take as long again.
+// remainingTime estimates how much longer a build will run. If it is overdue, or there is no estimate,
+// it is assumed to run as long again as it already has.
 func (p *Pool) remainingTime(l *lease) int64 {
 	ran := max(p.now-l.started, 0)
 	if ran < l.expectedTime {

@@ -33,7 +33,7 @@ func TestStealingKeepsOrder(t *testing.T) {
 	}
 }
 
-// stealFixture is a pool whose idle workers steal, and what it was told.
+// stealFixture is a pool whose idle workers steal, with a record of its inputs.
 type stealFixture struct {
 	random *rand.Rand
 	pool   *Pool
@@ -132,7 +132,7 @@ func TestExpectedWait(t *testing.T) {
 	}
 }
 
-// recordingHistory is a book that notes how many workers of a hint it was asked for at once.
+// recordingHistory is a History that records how many workers of a hint were requested at once.
 type recordingHistory struct {
 	fixedHistory
 	most int
@@ -144,7 +144,7 @@ func (c *recordingHistory) Workers(hint string, most int) []string {
 	return names
 }
 
-// A decision thinks of a few of the workers that have a hint, however many there are.
+// A decision considers only a few of the workers that have a hint, however many there are.
 func TestPreferLimitsWorkersConsidered(t *testing.T) {
 	hints := fakeHints{}
 	for i := range 1000 {
@@ -189,7 +189,7 @@ func (b *busyWorkers) join(name, arch string) {
 	b.Join(Worker{Name: name, Slots: 1, Labels: []fsm.Label{{Name: "arch", Value: arch}}})
 }
 
-// joinBusy joins a worker that has something to do, and the hint of its own name.
+// joinBusy adds a worker that is running a build and has the hint of its own name.
 func (b *busyWorkers) joinBusy(name, arch string) {
 	b.join(name, arch)
 	id := b.queue("", arch)
@@ -207,7 +207,7 @@ func TestStealSkipsOtherClasses(t *testing.T) {
 		b.joinBusy(fmt.Sprint("arm", i), "arm64")
 	}
 	b.joinBusy("amd", "amd64")
-	b.join("spare", "arm64") // leaves jobs to those with their cache, for now
+	b.join("spare", "arm64") // for now it leaves jobs to the workers with their cache
 	b.join("idle", "amd64")
 	for i := range 200 {
 		b.queue(fmt.Sprint("arm", i%100), "arm64")
@@ -217,13 +217,13 @@ func TestStealSkipsOtherClasses(t *testing.T) {
 	if _, jobs := b.Workload("amd"); jobs != 1 || len(b.TakeGrants()) > 0 {
 		t.Fatal("the job is not reserved for the worker with its cache")
 	}
-	b.Advance(60_000) // the builds take longer than anybody thought
+	b.Advance(60_000) // the builds overrun their estimates
 	if grants := b.TakeGrants(); len(grants) != 1 || grants[0] != (Grant{Job: prize, Worker: "idle"}) {
 		t.Errorf("grants: %v", grants)
 	}
 }
 
-// However many jobs of a class are worth no theft, one that is worth it is found.
+// A job worth stealing is found, however many other jobs of its class are not.
 func TestStealFindsEveryCandidate(t *testing.T) {
 	b := newBusyWorkers(10_000_000)
 	b.joinBusy("a", "amd64")
@@ -259,7 +259,7 @@ func TestStealUsesLostWorkerLast(t *testing.T) {
 	if _, jobs := b.Workload("a"); jobs != 1 || len(b.TakeGrants()) > 0 {
 		t.Fatal("the job does not wait for the other worker with its cache")
 	}
-	b.Advance(60_000) // the build there takes longer than anybody thought
+	b.Advance(60_000) // the build there overruns its estimate
 	if grants := b.TakeGrants(); len(grants) != 1 || grants[0].Worker != "idle" {
 		t.Errorf("grants: %v", grants)
 	}

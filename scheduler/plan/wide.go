@@ -6,13 +6,12 @@ import (
 	"strings"
 )
 
-// A job that needs more slots than any worker has free is passed over at first: smaller jobs
-// behind it start. Once it has been at the head for Policy.WideAfter, a worker gathers slots
-// for it. This is the worker that has its cache if the job is reserved, otherwise the worker
-// that should have the slots soonest. There, jobs before the wide job still go first. Later
-// jobs may fill in if they should end before the worker's other builds have left enough slots.
-// Builds that fill in do not extend that time, so wrong estimates cannot delay the job for
-// ever.
+// A wide job, one that needs more slots than any worker has free, is passed over at first: smaller
+// jobs behind it start. Once it has been at the head for Policy.WideAfter, a worker gathers slots for
+// it. This is the worker that has its cache if the job is reserved, otherwise the worker that should
+// have the slots soonest. On that worker, jobs ahead of the wide job still go first. Later jobs may
+// backfill if they should end before the worker's other builds have freed enough slots. Backfilling
+// builds do not extend that time, so wrong estimates cannot delay the job forever.
 
 func passedOverLess(a, b *job) bool {
 	if a.passedOverAt != b.passedOverAt {
@@ -33,9 +32,9 @@ func (p *Pool) mayGather(j *job) bool {
 	return p.now-j.passedOverAt >= p.policy.WideAfter
 }
 
-// gatherForWide makes workers gather slots for the jobs that have been passed over for long
-// enough. It runs at most once a second and looks at the workers once for each class, so that
-// many such jobs delay no event.
+// gatherForWide makes workers gather slots for the jobs that have been passed over for long enough. It
+// runs at most once a second and scans the workers once per class, so that even many wide jobs do not
+// delay events.
 func (p *Pool) gatherForWide() {
 	if p.paused || p.wide.Len() == 0 || p.now-minItem(p.wide).passedOverAt < p.policy.WideAfter || p.now-p.gatheredAt < searchInterval {
 		return
@@ -98,14 +97,14 @@ func (p *Pool) claimWorker(w *worker, j *job) {
 	p.gatherers.Set(w)
 }
 
-// releaseClaim ends a claim.
+// releaseClaim stops a worker from gathering slots.
 func (p *Pool) releaseClaim(w *worker) {
 	w.claim = nil
 	p.gatherers.Delete(w)
 }
 
-// timeToGather returns how long it should take until a worker has so many free slots, without
-// builds that fill in. known is false if that depends on grants in flight.
+// timeToGather estimates how long it takes until a worker has the given number of free slots, not
+// counting backfilling builds. known is false if that depends on grants in flight.
 func (p *Pool) timeToGather(w *worker, slots int, left func(*lease) int64) (wait int64, known bool) {
 	free := w.freeSlots() + w.filling
 	held := make([]*lease, 0, len(w.held))
@@ -127,8 +126,8 @@ func (p *Pool) timeToGather(w *worker, slots int, left func(*lease) int64) (wait
 	return wait, free >= slots
 }
 
-// nextWhileGathering returns the next job of a worker that gathers slots: a job that goes before the
-// wide one, the wide job itself if it can start, or one that fills in.
+// nextWhileGathering returns the next job of a worker that gathers slots: a job ahead of the wide one,
+// the wide job itself if it can start, or a job to backfill.
 func (p *Pool) nextWhileGathering(w *worker) *job {
 	sooner := func(j *job) bool { return j.slots() <= w.freeSlots() && backlogLess(j, w.claim) }
 	own, j := firstMatching(w.reserved, sooner), p.applyPriority(w, p.firstInBacklog(w, sooner))
@@ -164,9 +163,9 @@ func (p *Pool) findBackfill(w *worker) (best *job) {
 	return best
 }
 
-// backfillWindow returns for how long a gathering worker may run something else; 0: not at all. If a
-// build takes longer than expected, that is a fourth of its time so far, which limits the
-// further delay of the wide job.
+// backfillWindow returns how long a gathering worker may run other jobs; 0: not at all. An overdue
+// build is assumed to need a quarter of its time so far, which limits the further delay of the wide
+// job.
 func (p *Pool) backfillWindow(w *worker) int64 {
 	wait, known := p.timeToGather(w, w.claim.slots(), func(l *lease) int64 {
 		left := p.remainingTime(l)
@@ -190,9 +189,9 @@ func (p *Pool) expectedRunTime(w *worker, j *job) int64 {
 	return costs.Uncached
 }
 
-// offerToGatherer lets a worker that gathers slots look at a new job of the backlog. Of the first few
-// such workers, it asks the one that gathers for the last job. The others look when time
-// passes.
+// offerToGatherer lets a worker that gathers slots consider a new job of the backlog. Among the first
+// few such workers, it picks the one whose wide job is furthest back. The others see the job at the
+// next Advance.
 func (p *Pool) offerToGatherer(j *job) {
 	var taker *worker
 	scanned := 0

@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// One job of 8 slots starts against an endless stream of jobs of one slot, on the
-// only worker, within the time that the policy says and one round of builds.
+// On the only worker, a job of 8 slots starts despite an endless stream of one-slot jobs, within
+// WideAfter plus one round of builds.
 func TestWideJobStarts(t *testing.T) {
 	const build, after = 10_000, 60_000 // ms
 	p := New(Policy{WideAfter: after, Steal: true}, fixedHistory{fakeHints{}, Costs{Cached: build, Uncached: build}})
@@ -39,7 +39,7 @@ func TestWideJobStarts(t *testing.T) {
 	for now := int64(step); now < 10*after; now += step {
 		p.Advance(now)
 		for len(p.jobs) < 20 {
-			small() // there is always more that is small
+			small() // small jobs never run out
 		}
 		if now == 20*step {
 			p.Queue(Job{ID: 1, Client: "d", Need: Need{Slots: 8}})
@@ -65,8 +65,8 @@ func TestWideJobStarts(t *testing.T) {
 	t.Fatal("the wide job never started")
 }
 
-// Wide jobs that fall due at once cost one look at the workers, not one each: as many workers
-// gather as there are, and the builds of each are weighed once.
+// Wide jobs that fall due together share one scan of the workers: all workers gather slots, and each
+// worker's builds are evaluated once.
 func TestWideJobsDueAtOnceShareOneScan(t *testing.T) {
 	const many, slots = 300, 8
 	p := New(Policy{WideAfter: 60_000}, fixedHistory{fakeHints{}, Costs{Cached: 1000, Uncached: 1000}})
@@ -92,7 +92,7 @@ func TestWideJobsDueAtOnceShareOneScan(t *testing.T) {
 	if n := p.gatherers.Len(); n != many {
 		t.Errorf("%d of %d workers gather slots", n, many)
 	}
-	if n := after.Mallocs - before.Mallocs; n > 20*many { // to weigh a worker's builds takes a list of them
+	if n := after.Mallocs - before.Mallocs; n > 20*many { // evaluating a worker's builds allocates a slice
 		t.Errorf("%d things were allocated for %d workers", n, many)
 	}
 	checkIndexes(t, p)

@@ -9,7 +9,7 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 
-// Worker is a connected worker, as far as decisions depend on it.
+// Worker holds the properties of a connected worker that affect decisions.
 type Worker struct {
 	Name     string
 	Slots    uint32
@@ -36,20 +36,20 @@ type worker struct {
 	leased       int // slots of its leases
 	held         []*lease
 	firstEnd     int64 // when the first of its builds should end, in ms from firstEndAsOf
-	firstEndAsOf int64 // when soonest was computed; 0: not yet
+	firstEndAsOf int64 // when firstEnd was computed; 0: not yet
 	pending      int   // slots of grants and suggestions in flight
 
 	reserved    *btree.BTreeG[*job] // its own queue
 	prioritized *btree.BTreeG[*job] // jobs in its own queue that have a priority
 	workload    int64               // cost of its own queue, in ms
 	claim       *job                // the job that it gathers free slots for
-	filling     int                 // slots of grants in flight that fill in meanwhile
+	filling     int                 // slots of backfilling grants in flight
 	fits        []*class
 
 	enqueued bool
 	idle     bool   // waits for jobs
 	idleFree int    // its free slots when it became idle
-	idleTurn uint64 // when it became idle, as a count; 0: it is not idle
+	idleTurn uint64 // its position in the order of becoming idle; 0: it is not idle
 }
 
 func waitedLonger(a, b *worker) bool { return a.idleTurn < b.idleTurn }
@@ -82,7 +82,7 @@ func (p *Pool) Join(offer Worker) {
 	p.matchWorkers()
 }
 
-// SetInactive says why a worker takes no jobs, or with "" that it does.
+// SetInactive sets the reason why a worker takes no jobs. An empty reason makes it active.
 func (p *Pool) SetInactive(name, why string) {
 	w, ok := p.workers[name]
 	if !ok || w.inactive == why {
@@ -127,7 +127,7 @@ func (p *Pool) Leave(name string) {
 	p.matchWorkers()
 }
 
-// Lease is a job that a worker holds, as far as decisions depend on it.
+// Lease holds the properties of a lease that affect decisions.
 type Lease struct {
 	ID      fsm.LeaseID
 	Job     fsm.JobID
@@ -147,7 +147,7 @@ type lease struct {
 	slots        int
 	started      int64
 	expectedTime int64     // expected time in ms; 0: unknown
-	fillsFor     fsm.JobID // the job that the worker gathers slots for meanwhile; 0: none
+	fillsFor     fsm.JobID // the wide job that this lease backfills for; 0: none
 	client       string
 	hint         string
 	key          string
@@ -194,7 +194,7 @@ func (p *Pool) expectedLeaseTime(l Lease) int64 {
 	return costs.Uncached
 }
 
-// RemoveLease removes a lease that is over.
+// RemoveLease removes a lease that has ended.
 func (p *Pool) RemoveLease(id fsm.LeaseID) {
 	l, ok := p.leases[id]
 	if !ok {
@@ -216,8 +216,8 @@ func (p *Pool) RemoveLease(id fsm.LeaseID) {
 	p.matchWorkers()
 }
 
-// adjustLeasedSlots changes how many of a worker's slots are leased. An idle worker stays idle with its new
-// free slots, because limits may let jobs through before it looks for work again.
+// adjustLeasedSlots changes how many of a worker's slots are leased. An idle worker stays idle with
+// its new free slots, because limits may admit jobs before it looks for work again.
 func (p *Pool) adjustLeasedSlots(w *worker, slots int) {
 	idle := w.idle
 	p.unmarkIdle(w)
@@ -227,7 +227,7 @@ func (p *Pool) adjustLeasedSlots(w *worker, slots int) {
 	}
 }
 
-// getOrAddWorker returns the worker of a name. It creates a missing one.
+// getOrAddWorker returns the named worker, and creates it if necessary.
 func (p *Pool) getOrAddWorker(name string) *worker {
 	w, ok := p.workers[name]
 	if !ok {
@@ -266,13 +266,13 @@ func (p *Pool) releaseReservedJobs(w *worker) {
 	p.replanJobs(back)
 }
 
-// replanJobs decides again about jobs that waited for a worker, in their order.
+// replanJobs places jobs again that were waiting for one worker, in order.
 func (p *Pool) replanJobs(back []*job) {
 	for _, j := range back {
 		p.unlinkJob(j)
 	}
 	for _, j := range back {
-		if j.place == nowhere { // a limit may hold it back since one of the others took its place
+		if j.place == nowhere { // a limit may have blocked it after one of the others took its place
 			p.placeJob(j)
 			p.matchWorkers()
 		}
@@ -301,7 +301,7 @@ func (p *Pool) markIdle(w *worker) {
 	}
 }
 
-// unmarkIdle ends a worker's idle time. The worker keeps its turn.
+// unmarkIdle removes a worker from the idle indexes. The worker keeps its turn.
 func (p *Pool) unmarkIdle(w *worker) {
 	if !w.idle {
 		return
@@ -313,7 +313,7 @@ func (p *Pool) unmarkIdle(w *worker) {
 	w.idle = false
 }
 
-// requeueWorker makes a worker look for work at the next run.
+// requeueWorker makes a worker look for work in the next matchWorkers.
 func (p *Pool) requeueWorker(w *worker) {
 	p.unmarkIdle(w)
 	if w.enqueued || !w.isActive() {

@@ -28,7 +28,7 @@ const (
 // Log receives every line from an hclog.InterceptLogger.
 type Log struct {
 	level  hclog.Level
-	lowest atomic.Int32 // level that the node or any reader wants
+	lowest atomic.Int32 // the lowest level that the node or any reader wants
 
 	mu      sync.Mutex
 	recent  lineQueue
@@ -39,7 +39,7 @@ type Log struct {
 
 var _ hclog.SinkAdapter = (*Log)(nil)
 
-// lineQueue are a queue with a limited size.
+// lineQueue is a queue of lines with a size limit.
 type lineQueue struct {
 	all  []*pb.NodeLogLine
 	size int
@@ -63,7 +63,7 @@ type reader struct {
 	wake    chan struct{}
 }
 
-// New returns a log that keeps lines from a level on, which is the node's own.
+// New returns a log that keeps lines at or above the node's own log level.
 func New(level hclog.Level) *Log {
 	l := &Log{level: level, readers: map[*reader]struct{}{}}
 	l.lowest.Store(int32(level))
@@ -101,8 +101,8 @@ func (l *Log) Accept(name string, level hclog.Level, msg string, args ...any) {
 	}
 }
 
-// Read sends the recent lines from a level on, then new ones until ctx ends if it follows. An
-// empty level is the node's own.
+// Read sends the recent lines at or above a level. With follow, it then sends new lines until ctx
+// ends. An empty level means the node's own.
 func (l *Log) Read(ctx context.Context, level string, follow bool, send func(*pb.NodeLog) error) error {
 	from := hclog.LevelFromString(level)
 	if level == "" {

@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// newNodeLogger is a node's logger at level info, with the log that it keeps.
+// newNodeLogger returns a node's logger at level info, and the log that it writes to.
 func newNodeLogger() (hclog.Logger, *Log) {
 	l := New(hclog.Info)
 	logger := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "weir", Level: hclog.Info, Output: io.Discard, IndependentLevels: true})
@@ -29,7 +29,7 @@ type backgroundReader struct {
 	lost  uint64
 	end   context.CancelFunc
 	ended chan error
-	hold  atomic.Pointer[chan struct{}] // the reader stands still until it is closed
+	hold  atomic.Pointer[chan struct{}] // the reader blocks until it is closed
 }
 
 func follow(t *testing.T, l *Log, level string) *backgroundReader {
@@ -94,8 +94,7 @@ func TestReadersChooseTheirLevel(t *testing.T) {
 	})
 }
 
-// A reader that stands still delays nobody. It is told how many lines it has missed, and gets the
-// latest ones.
+// A blocked reader delays nobody. It is told how many lines it has missed, and gets the latest ones.
 func TestSlowReaderLosesLines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, l := newNodeLogger()

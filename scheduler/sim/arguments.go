@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// arguments are the words after the first one of a line. Each is asked for once. done returns
-// the errors, and the words that nothing asked for.
+// arguments are the words of a line after its verb. Each take method consumes its word. checkConsumed
+// returns the first error, or an error for a word that was not consumed.
 type arguments struct {
 	verb  string
 	words []string
@@ -34,7 +34,7 @@ func (a *arguments) checkConsumed() error {
 // takeSubject returns the first word.
 func (a *arguments) takeSubject(what string) string {
 	if len(a.words) == 0 {
-		a.setError("it needs %s", what)
+		a.setError("expected %s", what)
 		return ""
 	}
 	word := a.words[0]
@@ -123,7 +123,7 @@ func (a *arguments) takeOnOff(name string, otherwise bool) bool {
 }
 
 func (a *arguments) takeRate() float64 {
-	text := a.takeSubject("a rate, as 2.5")
+	text := a.takeSubject("a rate, such as 2.5")
 	rate, err := strconv.ParseFloat(text, 64)
 	if err != nil {
 		a.setError("%q is not a rate", text)
@@ -151,7 +151,7 @@ func (a *arguments) takeBuildTime(name string) (t Takes) {
 	}
 	cached, uncached, ok := strings.Cut(text, "/")
 	if !ok {
-		a.setError("%s=%s: give both times, as %s=15s/15m", name, text, name)
+		a.setError("%s=%s: give both times, e.g. %s=15s/15m", name, text, name)
 		return t
 	}
 	var err error
@@ -173,7 +173,7 @@ func (a *arguments) takeLabels(name string) (labels []*pb.Label) {
 	for pair := range strings.SplitSeq(text, ",") {
 		k, v, ok := strings.Cut(pair, "=")
 		if !ok {
-			a.setError("%s: %q is not a label, as os=linux", name, pair)
+			a.setError("%s: %q is not a label such as os=linux", name, pair)
 		}
 		labels = append(labels, &pb.Label{Name: k, Value: v})
 	}
@@ -184,7 +184,7 @@ func (a *arguments) takeLabels(name string) (labels []*pb.Label) {
 func parseDuration(text string) (time.Duration, error) {
 	d, err := duration.Parse(text)
 	if err != nil || d < 0 || d != d.Truncate(time.Millisecond) {
-		return 0, fmt.Errorf("%q is not a time, as 2s, 1h30m or 250ms", text)
+		return 0, fmt.Errorf("%q is not a time such as 2s, 1h30m or 250ms", text)
 	}
 	return d, nil
 }

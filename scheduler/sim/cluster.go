@@ -50,9 +50,9 @@ type Cluster struct {
 	buildTimes        map[fsm.JobID]Takes
 	cacheReadyAt      map[cacheKey]int64 // when the first build with each hint will end
 	stops             []fsm.LeaseID      // builds that were told to stop
-	finishedSinceTrim int                // jobs that ended since the last tidy
-	tickScheduled     bool               // an event will tell the planner the time
-	due               int64              // when the next event for a back-off is
+	finishedSinceTrim int                // jobs that finished since the last trim
+	tickScheduled     bool               // an event that calls plan.Advance is queued
+	due               int64              // time of the next queued event for a back-off
 }
 
 // New returns a cluster with an empty pool. config may be nil.
@@ -79,7 +79,7 @@ func (c *Cluster) rebuildPlan() {
 	c.plan.Resume()
 }
 
-// stateHistory implements plan.Book with the state.
+// stateHistory implements plan.History with the state.
 type stateHistory struct{ c *Cluster }
 
 func (b stateHistory) Has(hint, worker string) bool { return b.c.state.HasHint(Pool, hint, worker) }
@@ -127,7 +127,7 @@ type Submission struct {
 	Priority    uint32
 }
 
-// All jobs have the same description.
+// All jobs have the same spec.
 var (
 	spec       = []byte("sim")
 	specSHA256 = sha256.Sum256(spec)
@@ -231,15 +231,15 @@ func (c *Cluster) Failover() error {
 // killGrace is how long a worker may take to kill a build, as the leader assumes.
 const killGrace = 5 * time.Second
 
-// scheduleFreeKey frees the concurrency key of a lease that is over, once its worker must have killed
-// the build.
+// scheduleFreeKey frees the concurrency key of an ended lease, at the time by which its worker must
+// have killed the build.
 func (c *Cluster) scheduleFreeKey(lease fsm.LeaseID, a *fsm.Attempt) {
 	c.events.add(c.now+a.RenewalTimeout+killGrace.Milliseconds(), func() error {
 		return c.applyAndPlan(&pb.Command{Op: &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: uint64(lease)}}})
 	})
 }
 
-// applyAndPlan applies a command and all that follows from it.
+// applyAndPlan applies a command and all the grants that follow from it.
 func (c *Cluster) applyAndPlan(cmd *pb.Command) error {
 	if _, err := c.applyCommand(cmd); err != nil {
 		return err
@@ -364,14 +364,14 @@ func (c *Cluster) schedulePlannerTick() {
 	})
 }
 
-// applyGrant proposes a decision. The state never refuses it, because no other command comes
-// between.
+// applyGrant applies a decision. The state should never refuse it, because no other command
+// intervenes.
 func (c *Cluster) applyGrant(g plan.Grant) error {
 	_, err := c.applyCommand(&pb.Command{Op: &pb.Command_GrantLease{GrantLease: &pb.GrantLease{
 		Job: uint64(g.Job), Worker: g.Worker, LeashMs: c.leaseTTL().Milliseconds(), InPlaceOf: uint64(g.InPlaceOf),
 	}}})
 	if err != nil {
-		return fmt.Errorf("the planner and the state differ: %w", err)
+		return fmt.Errorf("the planner and the state disagree: %w", err)
 	}
 	c.plan.ResolveGrant(g.Job, false)
 	return nil

@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// FuzzScript runs any text as a script: it ends with an error that names a line, or it has
-// run; the state is sound, and the planner and the state agree.
+// FuzzScript runs arbitrary text as a script. It must either succeed or fail with a line number, and
+// leave a consistent state that the planner agrees with.
 func FuzzScript(f *testing.F) {
 	paths, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(paths) == 0 {
@@ -40,8 +40,8 @@ func FuzzScript(f *testing.F) {
 	})
 }
 
-// FuzzHistory makes a script of a few words, each chosen by a byte: nearly all of its lines
-// are right, so that it comes far.
+// FuzzHistory builds a script from a few words, each chosen by a byte. Nearly all its lines are valid,
+// so it runs deep.
 func FuzzHistory(f *testing.F) {
 	f.Add([]byte("\x00\x01\x02\x03\x10\x20\x30\x40\x50\x60\x70\x80\x90\xa0\xb0\xc0\xd0\xe0\xf0\xff"))
 	for seed := range byte(50) {
@@ -121,7 +121,7 @@ func runAny(t *testing.T, s *Script, text string) {
 	}
 }
 
-// isBriefScript says whether a script lets so little time pass that a test can wait for it.
+// isBriefScript reports whether a script advances so little time that a test can wait for it.
 func isBriefScript(text string) bool {
 	var all time.Duration
 	for line := range strings.Lines(text) {
@@ -135,7 +135,7 @@ func isBriefScript(text string) bool {
 	return len(text) < 10_000
 }
 
-// FuzzWorkload reads any text as a workload. What is accepted can be run.
+// FuzzWorkload reads arbitrary text as a workload. Any accepted workload must be runnable.
 func FuzzWorkload(f *testing.F) {
 	paths, err := filepath.Glob("../../examples/sim/*.json")
 	if err != nil || len(paths) == 0 {
@@ -162,7 +162,7 @@ func FuzzWorkload(f *testing.F) {
 	})
 }
 
-// isSmallWorkload says whether a workload is over soon.
+// isSmallWorkload reports whether a workload finishes quickly.
 func isSmallWorkload(w *Workload) bool {
 	workers, jobs, longest := 0, 0.0, Duration(0)
 	for _, g := range w.Workers {

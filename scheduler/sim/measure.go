@@ -17,7 +17,7 @@ type Measured struct {
 	Hits    int // builds that had their hint's cache
 	Hinted  int // builds with a hint
 
-	MachineTime time.Duration // busy slots times how long they were busy
+	MachineTime time.Duration // slot time used by all builds
 	Makespan    time.Duration
 	Utilisation float64 // average share of busy slots until arrivals end
 	Fairness    float64 // Jain's index of the clients' slowdowns: 1 means that all are equal
@@ -87,7 +87,7 @@ func (m *Measured) takeSample(c *Cluster) {
 	m.Samples = append(m.Samples, Sample{c.Now(), pool.Queued, float64(busy) / m.slots})
 }
 
-// computeTotals computes the figures that need all jobs.
+// computeTotals computes the figures that depend on all jobs.
 func (m *Measured) computeTotals() {
 	m.Utilisation = float64(m.busyDuringArrivals.Milliseconds()) / (m.slots * float64(m.until-originMs))
 	sum, squares, n := 0.0, 0.0, 0.0

@@ -33,7 +33,7 @@ func NewScript() (*Script, error) {
 	return s, err
 }
 
-// unlimitedQueueConfig returns a new pool's configuration, with a queue for any number of jobs.
+// unlimitedQueueConfig returns a new pool's configuration with the largest possible queue.
 func unlimitedQueueConfig() *pb.PoolConfig {
 	config := &pb.PoolConfig{MaxQueued: fsm.MaxQueued, MaxQueuedPerClient: fsm.MaxQueued}
 	Default.applyTo(config)
@@ -169,10 +169,10 @@ func (s *Script) runSubmit(a *arguments) error {
 		return err
 	}
 	if _, used := s.ids[name]; used {
-		return fmt.Errorf("there is a job %s already", name)
+		return fmt.Errorf("job %s already exists", name)
 	}
 	if job.Client == "" {
-		return fmt.Errorf("say whose it is: client=NAME")
+		return fmt.Errorf("the job needs a client: add client=NAME")
 	}
 	s.submitting = name
 	id, err := s.cluster.Submit(job)
@@ -223,7 +223,7 @@ func (s *Script) runCancel(a *arguments) error {
 }
 
 func (s *Script) runAdvance(a *arguments) error {
-	by := a.takeSubject("a time, as 30s")
+	by := a.takeSubject("a time, such as 30s")
 	if err := a.checkConsumed(); err != nil {
 		return err
 	}

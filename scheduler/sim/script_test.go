@@ -14,8 +14,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the scripts' expected output")
 
-// TestScripts runs testdata/*.txt: blocks of a script's lines, a line of dashes,
-// and what they print. Each block goes on where the one before has ended.
+// TestScripts runs testdata/*.txt: blocks of script lines, a line of dashes, and their output. Each
+// block continues from the previous one.
 func TestScripts(t *testing.T) {
 	paths, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(paths) == 0 {
@@ -94,15 +94,15 @@ func TestErrorsNameTheLine(t *testing.T) {
 		{"worker w1 slot=2", `line 1: worker w1 slot=2: unknown word "slot=2"`},
 		{"worker w1\nworker w2 slots=0", `line 2: worker w2 slots=0: slots=0 is not a positive number`},
 		{"worker w1 slots=9999", `9999 slots are out of range`},
-		{"worker w1 labels=os", `"os" is not a label, as os=linux`},
-		{"submit a", "say whose it is: client=NAME"},
-		{"submit a client=c\nsubmit a client=c", "line 2: submit a client=c: there is a job a already"},
+		{"worker w1 labels=os", `"os" is not a label such as os=linux`},
+		{"submit a", "the job needs a client: add client=NAME"},
+		{"submit a client=c\nsubmit a client=c", "line 2: submit a client=c: job a already exists"},
 		{"submit a client=c takes=3s", "give both times"},
 		{"submit a client=", "client= has no value"},
 		{"finish a", "there is no job a"},
-		{"submit a client=c\nfinish a", "it does not run: it is queued"},
+		{"submit a client=c\nfinish a", "the job is not running: it is queued"},
 		{"advance soon", `"soon" is not a time`},
-		{"advance", "it needs a time"},
+		{"advance", "expected a time"},
 		{"advance 1s 2s", `unknown word "2s"`},
 		{"rate c fast", `"fast" is not a rate`},
 		{"rate c 0", "rate 0 is out of range"},

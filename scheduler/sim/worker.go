@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/plan"
 )
 
-// worker is what the leader and the builds know of a worker.
+// worker is a simulated worker.
 type worker struct {
 	name        string
 	connected   bool
@@ -48,7 +48,7 @@ func instanceKey(name string) []byte {
 }
 
 // Connect connects a worker, or reconnects it. The worker reports builds that ended meanwhile,
-// stops builds whose leases are over, and takes jobs.
+// stops builds whose leases have ended, and takes jobs.
 func (c *Cluster) Connect(name string, slots uint32, labels []*pb.Label) error {
 	register := &pb.RegisterWorker{Pool: Pool, Name: name, KeySha256: instanceKey(name), Slots: slots, Labels: labels, Version: "sim"}
 	if _, err := c.applyCommand(&pb.Command{Op: &pb.Command_RegisterWorker{RegisterWorker: register}}); err != nil {
@@ -113,7 +113,7 @@ func (c *Cluster) disconnectWorker(w *worker) {
 	c.scheduleLeaseExpiry(w)
 }
 
-// scheduleLeaseExpiry ends a worker's leases if it stays away for the time to live.
+// scheduleLeaseExpiry expires a worker's leases unless it reconnects within the TTL.
 func (c *Cluster) scheduleLeaseExpiry(w *worker) {
 	left := w.disconnects
 	c.events.add(c.now+c.leaseTTL().Milliseconds(), func() error {
@@ -200,7 +200,7 @@ func (c *Cluster) endBuild(name string, lease fsm.LeaseID, kind pb.OutcomeKind) 
 	return c.processDecisions()
 }
 
-// reportResult delivers the end of a build, unless its lease is over.
+// reportResult delivers the result of a build, unless its lease has ended.
 func (c *Cluster) reportResult(lease fsm.LeaseID, kind pb.OutcomeKind) error {
 	j, running := c.state.Lease(lease)
 	if !running {
@@ -220,7 +220,7 @@ func (c *Cluster) Finish(id fsm.JobID, kind pb.OutcomeKind) error {
 		return err
 	}
 	if !j.Running() {
-		return fmt.Errorf("it does not run: it is %s", fsm.StateName(j.State))
+		return fmt.Errorf("the job is not running: it is %s", fsm.StateName(j.State))
 	}
 	return c.endBuild(j.Worker(), j.Lease, kind)
 }

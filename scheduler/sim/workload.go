@@ -22,7 +22,7 @@ type Workload struct {
 	Clients     []LoadClient          `json:"clients"`
 }
 
-// WorkerGroup is a number of equal workers.
+// WorkerGroup is a number of identical workers.
 type WorkerGroup struct {
 	Count int    `json:"count"`
 	Slots uint32 `json:"slots"`
@@ -94,9 +94,9 @@ const maxWorkloadSize = 1_000_000
 func (w *Workload) validate() error {
 	switch {
 	case w.Lasts <= 0:
-		return fmt.Errorf("the workload does not say how long it lasts, as \"lasts\": \"24h\"")
+		return fmt.Errorf("the workload has no duration; add e.g. \"lasts\": \"24h\"")
 	case len(w.Seeds) == 0:
-		return fmt.Errorf("the workload has no seeds, as \"seeds\": [1, 2, 3]")
+		return fmt.Errorf("the workload has no seeds; add e.g. \"seeds\": [1, 2, 3]")
 	case len(w.Workers) == 0:
 		return fmt.Errorf("the workload has no workers")
 	case len(w.Clients) == 0:
@@ -104,18 +104,18 @@ func (w *Workload) validate() error {
 	}
 	for _, g := range w.Workers {
 		if g.Count < 1 || g.Slots < 1 {
-			return fmt.Errorf("a group of workers has a count of %d and %d slots; both are at least 1", g.Count, g.Slots)
+			return fmt.Errorf("a group of workers has a count of %d and %d slots; both must be at least 1", g.Count, g.Slots)
 		}
 		if g.Count > maxWorkloadSize {
-			return fmt.Errorf("a group of %d workers: at most %d", g.Count, maxWorkloadSize)
+			return fmt.Errorf("a group has %d workers; at most %d are allowed", g.Count, maxWorkloadSize)
 		}
 	}
 	for name, p := range w.Populations {
 		if p.Items < 1 || p.Variants < 1 {
-			return fmt.Errorf("population %q has %d items of %d variants; both are at least 1", name, p.Items, p.Variants)
+			return fmt.Errorf("population %q has %d items of %d variants; both must be at least 1", name, p.Items, p.Variants)
 		}
 		if p.Items > maxWorkloadSize || p.Variants > maxWorkloadSize {
-			return fmt.Errorf("population %q has %d items of %d variants; both are at most %d", name, p.Items, p.Variants, maxWorkloadSize)
+			return fmt.Errorf("population %q has %d items of %d variants; both must be at most %d", name, p.Items, p.Variants, maxWorkloadSize)
 		}
 	}
 	for _, c := range w.Clients {
@@ -132,23 +132,23 @@ func (w *Workload) validateStream(s Stream) error {
 	p, ok := w.Populations[s.Population]
 	switch {
 	case s.Every <= 0:
-		return fmt.Errorf("it does not say how often it comes, as \"every\": \"1m\"")
+		return fmt.Errorf("no arrival interval; add e.g. \"every\": \"1m\"")
 	case s.Uncached <= 0:
-		return fmt.Errorf("it does not say how long a build takes, as \"uncached\": \"15m\"")
+		return fmt.Errorf("no build time; add e.g. \"uncached\": \"15m\"")
 	case s.Population != "" && !ok:
 		return fmt.Errorf("there is no population %q", s.Population)
 	case s.Min < 0 || s.Max < s.Min:
-		return fmt.Errorf("from %d to %d items is no range", s.Min, s.Max)
+		return fmt.Errorf("min %d and max %d are not a valid range", s.Min, s.Max)
 	case s.Max > maxWorkloadSize:
-		return fmt.Errorf("up to %d items at once: at most %d", s.Max, maxWorkloadSize)
+		return fmt.Errorf("max is %d; at most %d items are allowed", s.Max, maxWorkloadSize)
 	case ok && s.Max > p.Items:
-		return fmt.Errorf("up to %d items of a population of %d", s.Max, p.Items)
+		return fmt.Errorf("max is %d, but the population has only %d items", s.Max, p.Items)
 	case s.Spread < 0 || s.Spread >= 1:
-		return fmt.Errorf("a spread of %v: from 0 to less than 1", s.Spread)
+		return fmt.Errorf("spread %v must be at least 0 and less than 1", s.Spread)
 	case s.Skew != 0 && s.Skew <= 1:
-		return fmt.Errorf("a skew of %v: over 1, or 0 for none", s.Skew)
+		return fmt.Errorf("skew %v must be greater than 1, or 0 for none", s.Skew)
 	case s.Skew != 0 && s.Population == "":
-		return fmt.Errorf("a skew of %v, and no population of which some items could come oftener", s.Skew)
+		return fmt.Errorf("skew %v requires a population", s.Skew)
 	}
 	return nil
 }
@@ -165,7 +165,7 @@ type generator struct {
 	until      time.Duration
 }
 
-// scheduleArrivals adds the first arrival of each stream to the agenda.
+// scheduleArrivals queues the first arrival of each stream.
 func (w *Workload) scheduleArrivals(c *Cluster, seed uint64) error {
 	no := uint64(0)
 	for _, client := range w.Clients {
@@ -198,7 +198,7 @@ func (g *generator) nextDelay() time.Duration {
 	return time.Duration(g.random.ExpFloat64() * float64(g.stream.Every)).Truncate(time.Millisecond)
 }
 
-// submitArrival submits the jobs of one arrival, and adds the next arrival to the agenda.
+// submitArrival submits the jobs of one arrival, and queues the next arrival.
 func (g *generator) submitArrival() error {
 	now := g.cluster.Now()
 	if now >= g.until {
@@ -215,7 +215,7 @@ func (g *generator) submitArrival() error {
 	return nil
 }
 
-// chooseItems chooses different items for an arrival.
+// chooseItems chooses distinct items for an arrival.
 func (g *generator) chooseItems() []int {
 	n := 1
 	if g.stream.Max > 0 {
@@ -261,7 +261,7 @@ func (g *generator) makeSubmission(now time.Duration, item, variant int) Submiss
 	return job
 }
 
-// scaleBuildTime returns the build time of an item, which is always the same.
+// scaleBuildTime returns the build time of an item. The same item always gets the same time.
 func (g *generator) scaleBuildTime(d Duration, item int) time.Duration {
 	t := time.Duration(d)
 	if g.stream.Spread > 0 {

@@ -23,8 +23,8 @@ func readExample(t *testing.T, name string) *Workload {
 	return w
 }
 
-// A day of the shipped workload: the default policy helps the health check, harms nobody,
-// and takes no more machine time. weir sim --workload tells it of the whole week.
+// Over one day of the example workload, the default policy helps the health check, harms no client,
+// and uses no more machine time. weir sim --workload shows the whole week.
 func TestDefaultPolicyReducesWaits(t *testing.T) {
 	w := readExample(t, "opam-ci.json")
 	w.Lasts = Duration(24 * time.Hour)
@@ -52,7 +52,7 @@ func TestDefaultPolicyReducesWaits(t *testing.T) {
 	}
 }
 
-// The same seed gives the same figures, another one others.
+// The same seed gives the same figures, and a different seed gives different ones.
 func TestWorkloadsAreDeterministic(t *testing.T) {
 	w := readExample(t, "opam-ci.json")
 	w.Lasts = Duration(3 * time.Hour)
@@ -79,14 +79,14 @@ func TestWorkloadsAreChecked(t *testing.T) {
 		{`{`, "read the workload"},
 		{`{"last": "1h"}`, `unknown field "last"`},
 		{`{"lasts": "soon"}`, `"soon" is not a time`},
-		{`{"seeds": [1]}`, "how long it lasts"},
+		{`{"seeds": [1]}`, "no duration"},
 		{`{"lasts": "1h"}`, "no seeds"},
 		{`{"lasts": "1h", "seeds": [1]}`, "no workers"},
 		{`{` + good + `}`, "no clients"},
-		{`{` + good + `, "clients": [{"name": "c", "rate": 1, "streams": [{"every": "1m"}]}]}`, `stream 1 of client "c": it does not say how long a build takes`},
-		{`{` + good + `, "clients": [{"name": "c", "rate": 1, "streams": [{"uncached": "1m"}]}]}`, "how often it comes"},
+		{`{` + good + `, "clients": [{"name": "c", "rate": 1, "streams": [{"every": "1m"}]}]}`, `stream 1 of client "c": no build time`},
+		{`{` + good + `, "clients": [{"name": "c", "rate": 1, "streams": [{"uncached": "1m"}]}]}`, "no arrival interval"},
 		{`{` + good + `, "clients": [{"name": "c", "rate": 1, "streams": [{"every": "1m", "uncached": "1m", "population": "x"}]}]}`, `no population "x"`},
-		{`{` + good + `, "clients": [{"name": "c", "rate": 1, "streams": [{"every": "1m", "uncached": "1m", "min": 2, "max": 1}]}]}`, "no range"},
+		{`{` + good + `, "clients": [{"name": "c", "rate": 1, "streams": [{"every": "1m", "uncached": "1m", "min": 2, "max": 1}]}]}`, "not a valid range"},
 		{`{` + good + `, "clients": [{"name": "c", "rate": 1, "streams": [{"every": "1m", "uncached": "1m", "max": 9223372036854775807}]}]}`, "at most 1000000"},
 		{`{` + good + `, "populations": {"p": {"items": 9223372036854775807, "variants": 1}}, "clients": [{"name": "c"}]}`, "at most 1000000"},
 		{`{"lasts": "1h", "seeds": [1], "workers": [{"count": 9223372036854775807, "slots": 1}], "clients": [{"name": "c"}]}`, "at most 1000000"},
@@ -97,7 +97,7 @@ func TestWorkloadsAreChecked(t *testing.T) {
 		}
 	}
 	lone := `{` + good + `, "clients": [{"name": "c", "rate": 1, "streams": [{"every": "1m", "uncached": "1m", "skew": 1.1}]}]}`
-	if _, err := ReadWorkload(strings.NewReader(lone)); err == nil || !strings.Contains(err.Error(), "no population") {
+	if _, err := ReadWorkload(strings.NewReader(lone)); err == nil || !strings.Contains(err.Error(), "requires a population") {
 		t.Errorf("a skew without a population: %v", err)
 	}
 	never := `{` + good + `, "clients": [{"name": "c", "rate": 1, "streams": [{"every": "1m", "uncached": "1m", "slots": 2}]}]}`
@@ -110,7 +110,8 @@ func TestWorkloadsAreChecked(t *testing.T) {
 	}
 }
 
-// Some items come oftener, and as many at once as the stream says, none of them twice.
+// Some items are chosen more often. An arrival has as many items as the stream says, without
+// duplicates.
 func TestSkewedItems(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	g := &generator{stream: Stream{Min: 3, Max: 5, Skew: 3}, population: Population{Items: 5, Variants: 1}, random: random, zipf: rand.NewZipf(random, 3, 1, 4)}
@@ -132,8 +133,7 @@ func TestSkewedItems(t *testing.T) {
 	}
 }
 
-// Where hints come again, the default policy waits for a cache only as long as it
-// is worth it.
+// When hints repeat, the default policy waits for a cache only as long as that pays off.
 func TestStealingHelps(t *testing.T) {
 	w := readExample(t, "warm.json")
 	mean, p95 := map[Policy]time.Duration{}, map[Policy]time.Duration{}

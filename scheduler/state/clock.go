@@ -8,8 +8,8 @@ import (
 const (
 	// The cluster's time runs faster or slower by 1/slewDivisor to approach the voters' clocks.
 	slewDivisor = 10
-	// maxSlew is how far behind the voters' clocks the cluster's time may be to catch up slowly. If
-	// it is further behind, all nodes were probably down, and it jumps.
+	// maxSlew is the largest lag behind the voters' clocks that the cluster's time makes up gradually.
+	// With a larger lag, all nodes were probably down, and the time jumps.
 	maxSlew = time.Second
 )
 
@@ -29,7 +29,7 @@ type clock struct {
 	observedAt time.Duration // when this node learned of it, on the monotonic clock
 	epoch      uint64        // how often the time was set back
 
-	// Most voters' clocks show a time from from to to, plus the monotonic time.
+	// Most voters' clocks lie between from+mono and to+mono, where mono is the monotonic time.
 	known    bool
 	from, to time.Duration
 }

@@ -14,8 +14,7 @@ func read(c *clock, mono time.Duration) int64 {
 
 func at(ms int64) time.Time { return time.UnixMilli(start + ms) }
 
-// What most voters' clocks show when a leadership begins, and what the cluster's time must
-// be after each second.
+// Each case gives the voters' clocks at the start of a term, and the cluster's time after each second.
 func TestClock(t *testing.T) {
 	const day = 86_400_000
 	tests := []struct {
@@ -48,7 +47,7 @@ func TestClock(t *testing.T) {
 	}
 }
 
-// Without the word of most voters only the monotonic clock counts.
+// Without readings from most voters, only the monotonic clock counts.
 func TestClockWithoutAMajority(t *testing.T) {
 	c := &clock{}
 	c.observeStateTime(start, 0, 10*time.Second)
@@ -91,8 +90,7 @@ func TestClockNeverGoesBack(t *testing.T) {
 	}
 }
 
-// The leadership passes to a node that heard of the state's latest time a while ago: the
-// time since then has passed.
+// A node that becomes the leader adds the time that has passed since it saw the state's latest time.
 func TestClockOfANewLeader(t *testing.T) {
 	c := &clock{}
 	c.observeStateTime(start, 0, 10*time.Second)
@@ -108,8 +106,8 @@ func TestClockOfANewLeader(t *testing.T) {
 	}
 }
 
-// A follower is rarely asked for the time: what passed before it heard of the state's
-// latest does not count twice.
+// A follower's clock is rarely read. Time that passed before it saw the state's latest time must not
+// count twice.
 func TestClockOfAFollower(t *testing.T) {
 	c := &clock{}
 	c.observeStateTime(start, 0, 0)
@@ -119,7 +117,7 @@ func TestClockOfAFollower(t *testing.T) {
 	}
 }
 
-// The state's time was set back: so is the clock, and commands say that they know.
+// When the state's time is set back, the clock follows, and commands carry the new epoch.
 func TestClockIsSetBack(t *testing.T) {
 	c := &clock{}
 	c.observeStateTime(start+7_200_000, 0, time.Second)

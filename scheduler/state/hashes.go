@@ -12,22 +12,23 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// hashInterval is how much of the cluster's time lies between two hashes of the state. A hash of a
-// million jobs takes 1.5 s of a core, a quarter of a percent of that time.
+// hashInterval is the cluster time between two hashes of the state. Hashing a million jobs takes 1.5 s
+// of one core, a quarter of a percent of the interval.
 const hashInterval = 10 * time.Minute
 
-// maxKeptHashes is how many hashes a node remembers: the others may take theirs a little later.
+// maxKeptHashes is how many hashes a node remembers, since other nodes may compute theirs a little
+// later.
 const maxKeptHashes = 3
 
-// Hash sums up the state after a log entry. Nodes of one build with equal states have equal
-// hashes.
+// Hash is a digest of the state after a log entry. Nodes of the same build with equal states have
+// equal hashes.
 type Hash struct {
 	Index uint64
 	Sum   fsm.Digest
 }
 
-// hasher takes a hash of the state whenever the cluster's time passes a multiple of a period.
-// That time comes with the commands, so every node takes it after the same entry.
+// hasher hashes the state whenever the cluster's time passes a multiple of the interval. That time
+// comes from the commands, so every node hashes after the same entry.
 type hasher struct {
 	interval atomic.Int64    // milliseconds
 	next     chan snapshotAt // the newest state to be hashed
@@ -48,14 +49,14 @@ func newHasher() *hasher {
 	return h
 }
 
-// isDue reports whether an entry that moved the time, in milliseconds, is followed by a hash.
+// isDue reports whether a hash follows an entry that moved the time from before to after, in ms.
 func (h *hasher) isDue(before, after int64) bool {
 	every := h.interval.Load()
 	return before/every != after/every
 }
 
-// queueState is called by one goroutine. A state that still waits is dropped: a node that has just
-// started applies entries faster than it could hash.
+// queueState queues a state for hashing; only one goroutine may call it. It replaces a state that is
+// still queued, because a node that has just started applies entries faster than it can hash.
 func (h *hasher) queueState(index uint64, state *fsm.State) {
 	select {
 	case <-h.next:
@@ -91,11 +92,10 @@ func (h *hasher) recordHash(newest Hash) {
 	}
 }
 
-// SetHashInterval changes how much of the cluster's time lies between two hashes. It must be the same on
-// all nodes.
+// SetHashInterval changes the cluster time between two hashes. It must be the same on all nodes.
 func (s *Store) SetHashInterval(d time.Duration) { s.machine.hashes.interval.Store(d.Milliseconds()) }
 
-// Hashed has a value after each new hash.
+// Hashed returns a channel that receives a value after each new hash.
 func (s *Store) Hashed() <-chan struct{} { return s.machine.hashes.taken }
 
 // Hashes returns the newest hashes of this node's state, newest first.

@@ -28,7 +28,7 @@ type Past struct {
 // GoneError means that the node no longer has these events.
 type GoneError struct{ Asked, First uint64 }
 
-// Error says what to do.
+// Error includes the index to resume from.
 func (e *GoneError) Error() string {
 	return fmt.Sprintf("events before index %d are no longer kept, but index %d was requested: start from %[1]d, and read the current state for earlier changes", e.First, e.Asked)
 }
@@ -36,7 +36,7 @@ func (e *GoneError) Error() string {
 // AheadError means that the position is beyond the end of the log.
 type AheadError struct{ Asked, Next uint64 }
 
-// Error says what to do.
+// Error includes the index to resume from.
 func (e *AheadError) Error() string {
 	return fmt.Sprintf("events from index %d were requested, but the log ends at %d: start from %d", e.Asked, e.Next-1, e.Next)
 }
@@ -81,7 +81,7 @@ func (h *history) addEntry(index uint64, pieces [][]fsm.Event, st *fsm.State) {
 	}
 }
 
-// appendChunk reuses the memory of forgotten chunks once they are half of it.
+// appendChunk reuses the memory of trimmed chunks once they make up half of it.
 func (h *history) appendChunk(c chunk) {
 	if len(h.memory) == cap(h.memory) && len(h.chunks) < len(h.memory)/2 {
 		n := copy(h.memory, h.chunks)
@@ -118,7 +118,8 @@ func (h *history) resetAt(index uint64) {
 	}
 }
 
-// withPauseMessages adds to changes of pools and workers whether they are paused, which only the state knows.
+// withPauseMessages adds to pool and worker events whether they are paused, which only the state
+// knows.
 func withPauseMessages(events []fsm.Event, st *fsm.State) []fsm.Event {
 	own := events
 	for i := range events {
@@ -139,7 +140,7 @@ func withPauseMessages(events []fsm.Event, st *fsm.State) []fsm.Event {
 			continue
 		}
 		if &own[0] == &events[0] {
-			own = append([]fsm.Event(nil), events...) // others read these
+			own = append([]fsm.Event(nil), events...) // copy, because subscribers share the original
 		}
 		own[i].Message = "may have jobs again"
 		if pause != nil {

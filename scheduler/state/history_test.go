@@ -14,8 +14,8 @@ func entry(events ...int) (pieces [][]fsm.Event) {
 	return pieces
 }
 
-// A reader that reads on from each place that it is told hears everything once,
-// whatever it takes at a time; one that is too slow is told where to begin again.
+// A reader that resumes from each returned position gets every event once, whatever its batch size. A
+// reader that is too slow is told where to restart.
 func TestHistory(t *testing.T) {
 	h, st := newHistory(), fsm.New()
 	_, at, wait, err := h.readEvents(Position{Index: 1}, 10)

@@ -65,8 +65,8 @@ func (m *machine) Apply(index uint64, commands [][]byte) []any {
 	return boxed
 }
 
-// annotatePanic reports why this node cannot apply a command, and stops it. If the node skipped the command,
-// its state would differ from the others' for ever.
+// annotatePanic is deferred by Apply. It logs why this node cannot apply an entry, and panics again.
+// If the node skipped the entry instead, its state would diverge from the others' forever.
 func (m *machine) annotatePanic(index uint64) {
 	r := recover()
 	if r == nil {
@@ -76,7 +76,7 @@ func (m *machine) annotatePanic(index uint64) {
 		if m.unreadable != nil {
 			m.unreadable(fmt.Errorf("entry %d of the log: %v", index, r))
 		}
-		m.log.Error("this node cannot apply an entry of the log and stops, so as not to differ from the others; upgrade this node and start it again",
+		m.log.Error("this node cannot apply an entry of the log and stops, so that its state does not diverge; upgrade this node and start it again",
 			"index", index, "reason", r)
 	}
 	panic(fmt.Sprintf("entry %d of the log: %v", index, r))

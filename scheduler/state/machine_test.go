@@ -16,8 +16,8 @@ func newMachine(log hclog.Logger) *machine {
 	return &machine{log: log, clock: &clock{}, mono: func() time.Duration { return 0 }, subs: &subscriptions{}, history: newHistory(), state: fsm.New()}
 }
 
-// A command of a later program stops the node before anything has changed, and
-// the operator is told what to do.
+// A command from a later release stops the node before anything has changed, and the operator is told
+// what to do.
 func TestUnknownCommandsStopTheNode(t *testing.T) {
 	encode := func(c *pb.Command) []byte {
 		data, err := proto.Marshal(c)

@@ -97,8 +97,8 @@ func (s *Store) Ahead() (ahead, spread time.Duration) {
 	return s.clock.aheadOfVoters(s.monotonicTime())
 }
 
-// SetVoterClocks sets the range, from to to, that the wall clocks of most voters showed at a moment
-// of this machine's clock. The cluster's time follows them.
+// SetVoterClocks records that most voters' wall clocks were between from and to when this machine's
+// clock showed at. The cluster's time follows them.
 func (s *Store) SetVoterClocks(at, from, to time.Time) {
 	s.clock.setVoterRange(from, to, at.Sub(s.openedAt))
 }

@@ -46,7 +46,7 @@ func TestPropose(t *testing.T) {
 	}
 }
 
-// What is proposed together is answered together, each with its own result.
+// Commands that are proposed together each get their own result.
 func TestProposeAsync(t *testing.T) {
 	s := statetest.Start(t, nil)
 	names := []string{"a", "b", "bad name", "c", "a b"}

@@ -19,7 +19,7 @@ type Subscription struct {
 	spare [][]fsm.Event // memory of pending, for the next Take
 
 	// Guarded by all.mu.
-	pending [][]fsm.Event // events of any kind, if there is one of its kinds beside them
+	pending [][]fsm.Event // batches with at least one event of its kinds; Take filters out the rest
 	count   int           // events in pending that are of its kinds
 	lost    bool
 }
@@ -57,7 +57,7 @@ func (s *Subscription) Take(buf []fsm.Event) (events []fsm.Event, lost bool) {
 	lost, s.lost = s.lost, false
 	s.all.mu.Unlock()
 	events = buf[:0]
-	for _, some := range pending { // nothing in them ever changes
+	for _, some := range pending { // the batches are immutable
 		for i := range some {
 			if s.kinds[some[i].Kind] {
 				events = append(events, some[i])

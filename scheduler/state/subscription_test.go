@@ -54,7 +54,7 @@ func TestSubscription(t *testing.T) {
 	}
 }
 
-// A subscriber that does not keep up is told, and goes on from there.
+// A subscriber that falls behind is told so, and then receives later events.
 func TestSubscriptionOverflow(t *testing.T) {
 	s := &Store{}
 	sub := s.Subscribe("slow")

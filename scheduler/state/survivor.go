@@ -12,7 +12,7 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// Survivor is the state of a stopped node whose cluster has lost its majority for good.
+// Survivor is the state of a stopped node whose cluster has permanently lost its majority.
 type Survivor struct {
 	*raftnode.Survivor
 	machine *machine
@@ -35,7 +35,7 @@ func OpenSurvivor(cfg raftnode.Config) (*Survivor, error) {
 func (s *Survivor) State() *fsm.State { return s.machine.state }
 
 // Recover makes this node the only voter of its cluster. New jobs and leases get higher numbers than
-// any that the lost members may have given, and the audit tells of the recovery.
+// any that the lost members may have assigned, and the recovery is recorded in the audit log.
 func (s *Survivor) Recover(others []string) (raftnode.ClusterID, error) {
 	var commands [][]byte
 	skip, level := s.State().JobsToSkip()
@@ -48,7 +48,7 @@ func (s *Survivor) Recover(others []string) (raftnode.ClusterID, error) {
 			}},
 		},
 	} {
-		data, err := proto.Marshal(c) // without a time: the state's stays
+		data, err := proto.Marshal(c) // no timestamp, so the state's time does not change
 		if err != nil {
 			return "", fmt.Errorf("recover: %w", err)
 		}

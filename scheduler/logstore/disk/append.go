@@ -12,20 +12,19 @@ import (
 
 const shardCount = 64
 
-// maxLogBytes is the longest possible log, since records have only so many bits for an offset.
+// maxLogBytes is the longest possible log, limited by the bits of a record's offset field.
 const maxLogBytes = 1<<plainShift - 1
 
-var errOffset = errors.New("an offset that is negative, or beyond a terabyte")
+var errOffset = errors.New("the offset is negative or beyond a terabyte")
 
-// shard locks the logs that may change only one at a time. Logs in different shards are hashed
-// in parallel.
+// shard serializes changes to a subset of the logs. Logs in different shards are hashed in parallel.
 type shard struct {
 	mu      sync.Mutex
-	digests map[logstore.Key]digestState // unsealed logs
+	digests map[logstore.Key]digestState // of incomplete logs
 }
 
-// digestState is what is known of an unsealed log's bytes: their digest so far, or who vouches for
-// all of them.
+// digestState is what an incomplete log's final digest is checked against: the hash of its bytes so
+// far, or the sender that vouches for all of them.
 type digestState struct {
 	digest  hash.Hash
 	voucher uint64
@@ -149,7 +148,7 @@ func (s *Store) generationFor(k logstore.Key) uint64 {
 	return s.ix.generationFor(k)
 }
 
-// runningDigest returns the running digest of an unsealed log of this size. It computes it from the
+// runningDigest returns the hash of an incomplete log of this size. It rebuilds the hash from the
 // stored bytes after a restart, or if a voucher left before the end.
 func (s *Store) runningDigest(sh *shard, k logstore.Key, size int64) (hash.Hash, error) {
 	if h := sh.digests[k].digest; h != nil {

@@ -176,9 +176,9 @@ func TestSpaceOfDroppedLogsIsReclaimed(t *testing.T) {
 	closeStore(t, s)
 }
 
-// What was dropped must never come back, whichever segments go first. Here a
-// long-lived log keeps an old segment, and compaction and restarts mix with
-// drops and new lives of the same keys; some rounds of housekeeping are cut off.
+// A dropped log must never come back, whichever segments are removed first. Here a long-lived log
+// keeps an old segment alive, while compactions and restarts mix with drops and reuse of the same
+// keys. Some rounds of housekeeping are interrupted.
 func TestDroppedLogsNeverComeBack(t *testing.T) {
 	for seed := range uint64(10) {
 		r := rand.New(rand.NewPCG(seed, 2))

@@ -19,7 +19,7 @@ type movedRecord struct {
 // reclaimSpace removes segments that nothing needs. It copies the live records out of segments that
 // are mostly dead, or a tenth dead while the budget is exceeded.
 func (s *Store) reclaimSpace(ctx context.Context) error {
-	if err := s.Sync(ctx); err != nil { // their death must be durable first
+	if err := s.Sync(ctx); err != nil { // the drops must be durable before their records are removed
 		return err
 	}
 	if err := s.removeEmptySegments(); err != nil {
@@ -80,8 +80,8 @@ func (s *Store) removeEmptySegments() error {
 	return nil
 }
 
-// canRemoveSegment reports whether a closed, durable segment can be deleted. It forgets drops that are no
-// longer needed.
+// canRemoveSegment reports whether a closed, durable segment can be deleted. It also prunes the
+// segment's tombstones.
 func (s *Store) canRemoveSegment(g *segment) bool {
 	s.writer.mu.Lock()
 	defer s.writer.mu.Unlock()
@@ -133,8 +133,8 @@ func (s *Store) compactSegment(ctx context.Context, g *segment) error {
 	return nil
 }
 
-// beginCopying makes every later drop cover both g's records, because the index will point to
-// their copies, and the copies.
+// beginCopying makes the tombstone of every later drop cover both g's records and their copies,
+// because the index may point to either.
 func (s *Store) beginCopying(g *segment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -196,7 +196,7 @@ func (s *Store) isLiveRecord(m movedRecord) bool {
 	return s.ix.isLiveRecord(m)
 }
 
-// copyTombstones writes the drops that are still needed again.
+// copyTombstones copies the tombstones that are still needed to the active segment.
 func (s *Store) copyTombstones(g *segment) ([]movedRecord, error) {
 	var moves []movedRecord
 	for _, t := range s.neededTombstones(g) {

@@ -60,8 +60,8 @@ func (img image) lastSegment() string {
 	return slices.Max(segs)
 }
 
-// A crash may cut what was written after the last sync at any byte, or leave
-// anything in its place. What was synced is whole, and the store goes on.
+// A crash may cut unsynced data at any byte, or leave garbage in its place. Synced data stays intact,
+// and the store keeps working.
 func TestTornTailAtEveryByte(t *testing.T) {
 	o := testOptions(t.TempDir())
 	s := openStore(t, o)
@@ -100,7 +100,7 @@ func TestTornTailAtEveryByte(t *testing.T) {
 
 func checkTornTail(t *testing.T, what string, o Options, synced map[logstore.Key][]byte, open logstore.Key, text []byte) {
 	t.Helper()
-	for range 2 { // what the first opening cut off must not come back
+	for range 2 { // bytes cut off by the first open must not come back
 		s := openStore(t, o)
 		for k, want := range synced {
 			logstoretest.Want(t, s, k, want)
@@ -121,8 +121,7 @@ func checkTornTail(t *testing.T, what string, o Options, synced map[logstore.Key
 	}
 }
 
-// image is what a power failure leaves: of each segment what was synced, and
-// nothing of what was not.
+// image returns the files as a power failure leaves them: only the synced part of each segment.
 func (d *faults) image(t testing.TB, dir string) image {
 	t.Helper()
 	img := readImage(t, dir)
@@ -136,9 +135,8 @@ func (d *faults) image(t testing.TB, dir string) image {
 	return img
 }
 
-// The directory is copied between any two commands, with housekeeping among
-// them, and opened: what was synced must be there, what was dropped and synced
-// must not.
+// The directory is copied and opened between any two commands, including housekeeping. Synced logs
+// must be there, and logs whose drop was synced must not.
 func TestCopyAtRandomPoints(t *testing.T) {
 	for seed := range uint64(6) {
 		r := rand.New(rand.NewPCG(seed, 1))

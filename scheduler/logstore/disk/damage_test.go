@@ -17,14 +17,14 @@ import (
 
 // damagedStore writes logs 1 to 3, the second in parts among others, flips a
 // byte in the middle of the second, and opens the store again.
-func damagedStore(t *testing.T, sidecars, sealed bool) (s *Store, text []byte, log *strings.Builder) {
+func damagedStore(t *testing.T, sidecars, complete bool) (s *Store, text []byte, log *strings.Builder) {
 	t.Helper()
 	o := testOptions(t.TempDir())
 	s = openStore(t, o)
 	text = logstoretest.Text(logstoretest.Key(2), 4500)
 	logstoretest.Put(t, s, logstoretest.Key(1), []byte("the first"))
 	appendAll(t, s, logstoretest.Key(2), text)
-	if sealed {
+	if complete {
 		if err := s.Complete(logstoretest.Key(2), 4500, sha256.Sum256(text)); err != nil {
 			t.Fatal(err)
 		}
@@ -41,7 +41,7 @@ func damagedStore(t *testing.T, sidecars, sealed bool) (s *Store, text []byte, l
 	return openStore(t, o), text, log
 }
 
-// flipBit changes a bit of what is found in a file.
+// flipBit changes one bit of the given bytes in a file.
 func flipBit(t *testing.T, path string, what []byte) {
 	t.Helper()
 	data, err := os.ReadFile(path)
@@ -106,7 +106,7 @@ func repairByCopy(t *testing.T, s *Store, k logstore.Key, text []byte) {
 	logstoretest.Want(t, s, k, text)
 }
 
-// An unsealed log is taken back to before the damage: its worker has the rest.
+// An incomplete log is truncated to before the damage, since its worker has the rest.
 func TestDamagedIncompleteLogResumes(t *testing.T) {
 	s, text, log := damagedStore(t, false, false)
 	k := logstoretest.Key(2)
@@ -114,7 +114,7 @@ func TestDamagedIncompleteLogResumes(t *testing.T) {
 	if info.Size != 2100 || info.Damaged || !strings.Contains(log.String(), "position=") {
 		t.Errorf("%+v, logged:\n%s", info, log.String())
 	}
-	for off := info.Size; off < 4500; off += 600 { // not in the parts of before
+	for off := info.Size; off < 4500; off += 600 { // in different pieces than before
 		if _, err := s.Append(k, off, text[off:min(off+600, 4500)]); err != nil {
 			t.Fatal(err)
 		}
@@ -132,8 +132,8 @@ func TestDamagedIncompleteLogResumes(t *testing.T) {
 	}
 }
 
-// A build writes into its log what looks like records. Where damage makes the
-// store search for the next record, these must not be taken for any.
+// A build writes bytes that look like records into its log. When damage makes the store search for the
+// next record, it must not accept them.
 func TestForgedRecordsInALog(t *testing.T) {
 	o := testOptions(t.TempDir())
 	s := openStore(t, o)

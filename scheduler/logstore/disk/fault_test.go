@@ -182,7 +182,7 @@ func TestStalledSyncEndsWithItsContextAndIsShared(t *testing.T) {
 	s := openStore(t, o)
 	logstoretest.Put(t, s, logstoretest.Key(0), []byte("x"))
 	logstoretest.Sync(t, s)
-	s.flushes.Wait() // the rest after it, too
+	s.flushes.Wait() // also waits for the pause after it
 	synctest.Test(t, func(t *testing.T) {
 		gate := make(chan struct{})
 		disk.set(func(d *faults) { d.gate, d.syncs = gate, 0 })

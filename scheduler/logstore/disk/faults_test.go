@@ -14,7 +14,7 @@ type faults struct {
 	syncErr error
 	gate    chan struct{} // syncs wait until it is closed, nil: they do not
 	syncs   int
-	durable image // what was synced of each file, nil: not asked for
+	durable image // the synced content of each file; nil: not tracked
 }
 
 func noFaults() *faults { return &faults{room: -1} }
@@ -39,7 +39,7 @@ type faultyFile struct {
 	disk *faults
 }
 
-// WriteAt writes what there is room for, as a real disk does.
+// WriteAt writes as much as there is room for, as a real disk does.
 func (f faultyFile) WriteAt(p []byte, off int64) (int, error) {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()

@@ -17,9 +17,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore/logstoretest"
 )
 
-// FuzzDamage changes, removes or cuts off bytes of a store's files, which its own writer made,
-// and opens them. What can be read of a log is what was written, or is said to be damaged; and
-// the store goes on.
+// FuzzDamage changes, removes or cuts off bytes of a valid store's files, and opens it. Each log must
+// read as written or be reported as damaged, and the store must keep working.
 func FuzzDamage(f *testing.F) {
 	o := testOptions(f.TempDir())
 	s := openStore(f, o)
@@ -76,7 +75,7 @@ func FuzzDamage(f *testing.F) {
 			}
 			info, known := s.Stat(k)
 			if known && info.Complete && len(have) < len(want) && !errors.Is(err, logstore.ErrDamaged) {
-				t.Errorf("log %v is sealed, and has %d of %d bytes: %v", k, len(have), len(want), err)
+				t.Errorf("log %v is complete, and has %d of %d bytes: %v", k, len(have), len(want), err)
 			}
 			if err != nil && err != io.EOF && !errors.Is(err, logstore.ErrDamaged) && !errors.Is(err, logstore.ErrNotFound) {
 				t.Errorf("log %v: %v", k, err)

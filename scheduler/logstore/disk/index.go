@@ -37,12 +37,12 @@ func (p piece) storedSize() int64 { return p.toRecord(kindData, logstore.Key{}, 
 
 func (p piece) end() int64 { return p.off + int64(p.size) }
 
-// entry is a stored log. There may be millions, and most are small, sealed and have one piece.
-// So the first piece has its place in the entry itself.
+// entry is a stored log. There may be millions, and most are small, complete and have one piece, so
+// the first piece is stored inline.
 type entry struct {
 	gen        uint64
 	size       int64
-	completion place // zero: not complete
+	completion place // of its kindComplete record; zero: incomplete
 	more       *[]piece
 	first      place // of the piece at offset 0
 	length     uint32
@@ -124,14 +124,14 @@ type index struct {
 	logs       map[logstore.Key]*entry
 	expired    map[logstore.Key]expiry
 	segs       map[segmentID]*segment
-	stale      map[segmentID]struct{} // may hold copies that are not counted in them
+	stale      map[segmentID]struct{} // segments that may hold copies that their live bytes do not count
 	incomplete int
 	closed     bool // the store was closed
 	nextGen    uint64
 	nextSeg    segmentID
 
-	// durableSizes says how much of a log was durable before its unsynced changes. [0] belongs to the
-	// running sync, [1] to the next one.
+	// durableSizes holds each log's size before its unsynced changes. [0] belongs to the running sync, [1]
+	// to the next one.
 	durableSizes [2]map[logstore.Key]int64
 	spare        map[logstore.Key]int64 // an empty map to use next
 }
@@ -148,7 +148,7 @@ func newIndex() *index {
 	}
 }
 
-// maxSpareEntries is the largest map that is used again.
+// maxSpareEntries is the size of the largest map that is reused.
 const maxSpareEntries = 1 << 12
 
 // beginSync begins a sync. Later changes belong to the next one.
@@ -168,7 +168,7 @@ func (ix *index) endSync() {
 	ix.durableSizes[0] = nil
 }
 
-// markDirty notes that a log changes, and its size before that.
+// markDirty records that a log is changing, and its size before the change.
 func (ix *index) markDirty(k logstore.Key, size int64) {
 	if _, ok := ix.durableSizes[1][k]; !ok {
 		ix.durableSizes[1][k] = size

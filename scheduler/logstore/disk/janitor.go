@@ -15,7 +15,7 @@ const (
 	minTidyInterval = time.Second
 	maxTidyInterval = time.Minute
 
-	// completeLogOverhead is what a small sealed log takes besides its bytes: two records, the
+	// completeLogOverhead is the space that a small complete log takes besides its bytes: two records, the
 	// digest, and two lines in the sidecar.
 	completeLogOverhead = 2*headerSize + 32 + 2*sidecarEntry
 )
@@ -45,7 +45,7 @@ func (s *Store) Run(ctx context.Context) error {
 }
 
 // Tidy runs one round of Run: it writes the sidecars of closed segments, expires the oldest
-// sealed logs if the budget is exceeded, and reclaims segments.
+// complete logs if the budget is exceeded, and reclaims segments.
 func (s *Store) Tidy(ctx context.Context) error {
 	s.tidying.Lock()
 	defer s.tidying.Unlock()
@@ -112,8 +112,8 @@ func (s *Store) closedSegments() []*segment {
 	return out
 }
 
-// expireOverBudget expires sealed logs, the oldest first, until the live bytes are well below the budget,
-// so that it rarely has to run.
+// expireOverBudget expires complete logs, the oldest first, until the live bytes are well below the
+// budget, so that it rarely has to run.
 func (s *Store) expireOverBudget(ctx context.Context) (gone []logstore.Key, err error) {
 	u := s.Usage()
 	if u.DiskBytes <= u.BudgetBytes {
@@ -141,7 +141,7 @@ type expiryCandidate struct {
 	size int64
 }
 
-// completeLogsByAge returns the sealed logs, the oldest first.
+// completeLogsByAge returns the complete logs, the oldest first.
 func (s *Store) completeLogsByAge() []expiryCandidate {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -155,7 +155,7 @@ func (s *Store) completeLogsByAge() []expiryCandidate {
 	return all
 }
 
-// expireLog removes a sealed log and remembers that it has expired.
+// expireLog removes a complete log and remembers that it has expired.
 func (s *Store) expireLog(k logstore.Key, gen uint64) error {
 	sh := s.shardFor(k)
 	sh.mu.Lock()

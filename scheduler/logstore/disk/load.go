@@ -77,8 +77,7 @@ func (ix *index) retireSegments() {
 	}
 }
 
-// listSegments returns the ids in order. It removes what an interrupted write of a sidecar
-// left.
+// listSegments returns the ids in order. It also removes sidecars whose write was interrupted.
 func listSegments(dir string) ([]segmentID, error) {
 	names, err := os.ReadDir(dir)
 	if err != nil {
@@ -97,7 +96,7 @@ func listSegments(dir string) ([]segmentID, error) {
 		}
 		id, err := strconv.ParseUint(base, 16, 32)
 		if err != nil || segmentPath(dir, segmentID(id)) != filepath.Join(dir, n.Name()) {
-			return nil, fmt.Errorf("list segments: %s is not a segment's name: move it out of %s", n.Name(), dir)
+			return nil, fmt.Errorf("list segments: %s is not a valid segment name: move it out of %s", n.Name(), dir)
 		}
 		ids = append(ids, segmentID(id))
 	}
@@ -248,8 +247,7 @@ func (l *loader) indexLogRecord(r scannedRecord, at place) {
 	l.indexPiece(e, pieceOf(r.record, at))
 }
 
-// markStale notes that a segment holds records that are not counted in it: copies that a crash
-// left.
+// markStale records that a segment holds uncounted records: copies left behind by a crash.
 func (l *loader) markStale(id segmentID) {
 	if id != 0 {
 		l.ix.stale[id] = struct{}{}
@@ -272,7 +270,7 @@ func (l *loader) indexPiece(e *entry, p piece) {
 	*e.more = slices.Insert(*e.more, i, p)
 }
 
-// finishIndex looks for holes in logs, and enters the drops and expiries.
+// finishIndex checks the logs for holes, and applies the drops and expiries.
 func (l *loader) finishIndex() error {
 	for k, e := range l.ix.logs {
 		end, whole := e.contiguousEnd()
@@ -295,7 +293,7 @@ func (l *loader) finishIndex() error {
 	return nil
 }
 
-// applyRemoval enters the last drop or expiry of a key.
+// applyRemoval adds the last drop or expiry of a key to the index.
 func (l *loader) applyRemoval(k logstore.Key, d *lastRemoval) {
 	if d.kind == kindExpire && l.ix.logs[k] == nil {
 		x := expiry{gen: d.gen, at: d.at, lo: d.lo, hi: d.hi}
@@ -321,10 +319,10 @@ func (e *entry) contiguousEnd() (end int64, whole bool) {
 	return end, true
 }
 
-// truncateAtHole shortens an unsealed log to the part before its first hole; the worker sends the rest
-// again. It voids the later records on disk, since the rest may arrive in different pieces.
+// truncateAtHole shortens an incomplete log to the part before its first hole; the worker sends the
+// rest again. It voids the later records on disk, since the rest may arrive in different pieces.
 func (l *loader) truncateAtHole(k logstore.Key, e *entry, end int64) error {
-	l.log.Warn("log has a hole; it goes on from there", "log", k, "intact_bytes", end)
+	l.log.Warn("log has a hole; truncating it there", "log", k, "intact_bytes", end)
 	kept := &entry{gen: e.gen, size: end}
 	for p := range e.allPieces {
 		if p.end() <= end {
@@ -349,12 +347,12 @@ func (l *loader) voidRecord(r record, at place) error {
 	g.sidecar = 0
 	data := make([]byte, headerSize+int(r.length))
 	if _, err := g.f.ReadAt(data, int64(at.pos)); err != nil {
-		return fmt.Errorf("take back a record of segment %s: %w", g.path, err)
+		return fmt.Errorf("void a record of segment %s: %w", g.path, err)
 	}
 	r.crc = checksum(data[headerSize:])
 	r.encodeHeader(data, &g.salt, at.pos)
 	if _, err := g.f.WriteAt(data[:headerSize], int64(at.pos)); err != nil {
-		return fmt.Errorf("take back a record of segment %s: %w", g.path, err)
+		return fmt.Errorf("void a record of segment %s: %w", g.path, err)
 	}
 	return g.f.Datasync()
 }

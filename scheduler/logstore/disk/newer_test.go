@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore/logstoretest"
 )
 
-// A program that is rolled back to an earlier release does not take newer segments for
-// damage: it stops, and leaves all files as they are.
+// After a rollback to an earlier release, the store does not mistake newer segments for damage: it
+// refuses to open, and leaves all files unchanged.
 func TestOpenRefusesNewerSegment(t *testing.T) {
 	o := testOptions(t.TempDir())
 	s := openStore(t, o)
@@ -38,7 +38,7 @@ func TestOpenRefusesNewerSegment(t *testing.T) {
 		t.Errorf("there were %v, and now %v", before, after)
 	}
 
-	b[len(segmentName)] = 3 // its checksum does not fit: this is damage
+	b[len(segmentName)] = 3 // the checksum does not match, so this is damage
 	if err := os.WriteFile(newer, b, fileMode); err != nil {
 		t.Fatal(err)
 	}

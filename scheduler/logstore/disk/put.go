@@ -44,7 +44,7 @@ type put struct {
 	fresh    []byte  // the new bytes, unless they came only packed
 	count    int     // number of frames for them
 	frames   []frame // these frames, once they are written
-	whole    bool    // the piece is the whole log, and the next frame is its seal
+	whole    bool    // the piece is the whole log, and the next frame is its completion record
 }
 
 // seenKeys holds empty sets for gather.
@@ -170,7 +170,7 @@ func (b *batch) prepareFrames(p *put) {
 	}
 }
 
-// indexWritten adds what was written to the index.
+// indexWritten adds the written frames to the index.
 func (b *batch) indexWritten(at place) {
 	s, i := b.store, 0
 	s.mu.Lock()
@@ -191,8 +191,8 @@ func (b *batch) indexWritten(at place) {
 	}
 }
 
-// finishPut updates the log's running digest, or seals the log if this piece completes it, and
-// wakes those who watch it.
+// finishPut updates the log's running digest, or completes the log if this is its last piece, and
+// wakes its watchers.
 func (b *batch) finishPut(p *put) {
 	s := b.store
 	if p.Err != nil {
@@ -216,7 +216,7 @@ func (b *batch) finishPut(p *put) {
 	}
 }
 
-// updateDigestState adds a piece to what is known of its log's bytes.
+// updateDigestState adds a piece to its log's digestState.
 func (s *Store) updateDigestState(sh *shard, p *put) error {
 	switch {
 	case p.Voucher == 0:
@@ -229,7 +229,7 @@ func (s *Store) updateDigestState(sh *shard, p *put) error {
 	case p.Written.End == 0:
 		sh.setDigestState(p.Key, digestState{voucher: p.Voucher})
 	case sh.digests[p.Key].voucher != p.Voucher:
-		delete(sh.digests, p.Key) // sealing computes the digest from the stored bytes
+		delete(sh.digests, p.Key) // completing the log computes the digest from the stored bytes
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func (s *Store) ReadAt(k logstore.Key, p []byte, off int64) (int, error) {
 
 func (s *Store) readAt(k logstore.Key, p []byte, off int64) (n int, err error) {
 	if off < 0 {
-		return 0, errors.New("a negative offset")
+		return 0, errors.New("negative offset")
 	}
 	for n < len(p) {
 		l, err := s.locatePiece(k, off+int64(n))

@@ -16,7 +16,7 @@ const (
 	kindComplete                 // the log is complete; off is its length, and the data its digest
 	kindDrop                     // every record of the key up to this generation is void
 	kindExpire                   // the same, and the log is remembered as expired
-	kindVoid                     // a record that was taken back
+	kindVoid                     // a record that was cancelled by overwriting its header
 	kindEnd
 )
 

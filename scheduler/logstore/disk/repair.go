@@ -9,7 +9,7 @@ import (
 // minRepairInterval is the shortest time between two attempts.
 const minRepairInterval = time.Second
 
-var errRolledBack = errors.New("an earlier sync failed: what was not durable was taken back, append it again")
+var errRolledBack = errors.New("an earlier sync failed: unsynced data was discarded, append it again")
 
 // repairIfFailed repairs the store if a flush has failed.
 func (s *Store) repairIfFailed() error {
@@ -25,7 +25,7 @@ func (s *Store) repairIfFailed() error {
 	return s.repairAfterFailedSync(err)
 }
 
-// repairAfterFailedSync returns to what was durable when a flush failed, and reads all of it again. It returns
+// repairAfterFailedSync truncates the segments to their durable size and reloads the index. It returns
 // cause if the last attempt was too recent.
 func (s *Store) repairAfterFailedSync(cause error) error {
 	for i := range s.shards {
@@ -47,7 +47,7 @@ func (s *Store) repairAfterFailedSync(cause error) error {
 	if err := s.reloadDurable(); err != nil {
 		return fmt.Errorf("%w (after: %w)", err, w.broken)
 	}
-	s.opts.Logger.Warn("log store went back to what was durable", "after", w.broken)
+	s.opts.Logger.Warn("log store rolled back to its durable data", "after", w.broken)
 	w.broken, w.dirty, w.newDir = nil, nil, false
 	w.failed.Store(false)
 	for i := range s.shards {

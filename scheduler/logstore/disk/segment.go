@@ -83,11 +83,11 @@ type segment struct {
 	// Guarded by writer.mu.
 	size          int64
 	durable       int64    // the size that the last successful sync covers
-	writebackFrom int64    // the disk has started to write what is before
+	writebackFrom int64    // writeback has been started for the bytes before this position
 	listing       *listing // of all its records; nil: not kept, so the segment must be scanned
 
 	// Guarded by Store.mu.
-	live       int64 // bytes of live records, without tombs
+	live       int64 // bytes of live records, without tombstones
 	tombstones []tombstone
 	sidecar    int64 // its size; 0: not written yet
 	closed     bool

@@ -58,9 +58,9 @@ func (o Options) withDefaultsChecked() (Options, error) {
 	case o.Dir == "":
 		return o, errors.New("no directory given")
 	case o.SegmentBytes < minSegmentBytes || o.SegmentBytes > maxSegmentBytes:
-		return o, fmt.Errorf("a segment of %d bytes: want %d to %d", o.SegmentBytes, minSegmentBytes, maxSegmentBytes)
+		return o, fmt.Errorf("segment size %d: want %d to %d", o.SegmentBytes, minSegmentBytes, maxSegmentBytes)
 	case o.BudgetBytes < 4*o.SegmentBytes:
-		return o, fmt.Errorf("a byte budget of %d: want at least 4 segments, %d", o.BudgetBytes, 4*o.SegmentBytes)
+		return o, fmt.Errorf("log budget of %d bytes: want at least 4 segments (%d bytes)", o.BudgetBytes, 4*o.SegmentBytes)
 	}
 	return o, nil
 }
@@ -119,15 +119,15 @@ func lockDir(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// Sync waits until all earlier changes are durable. If ctx ends, the wait ends, but the sync
-// goes on.
+// Sync waits until all earlier changes are durable. If ctx ends, Sync returns, but the flush
+// continues.
 func (s *Store) Sync(ctx context.Context) error {
 	f, err := s.writer.requestFlush()
 	if err != nil {
 		if err = s.repairAfterFailedSync(err); err != nil {
 			return fmt.Errorf("sync log store: %w", err)
 		}
-		// What the failed flush should have covered is lost, so the caller must get an error.
+		// The data that the failed flush should have covered is lost, so the caller must get an error.
 		return fmt.Errorf("sync log store: %w", errRolledBack)
 	}
 	if f == nil {

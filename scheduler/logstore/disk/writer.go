@@ -18,13 +18,13 @@ type opener func(path string, flag int) (file, error)
 // maxBatchBytes is how many bytes of a log one write takes at most.
 const maxBatchBytes = 1 << 20
 
-// writebackBytes is how much is written before the disk starts to write it, even if nobody waits.
-// Otherwise a large log would reach the disk all at once when it is sealed, and delay the Raft
+// writebackBytes is how much is written before writeback starts, even if nobody has called Sync.
+// Otherwise a large log would reach the disk all at once when it is completed, and delay the Raft
 // log's writes.
 const writebackBytes = 2 << 20
 
-// After a flush, the writer leaves the disk to others, above all the Raft log, for flushPauseFactor as
-// long as the flush took. Only workers wait for logs to be durable, and the next flush then
+// After a flush, the writer leaves the disk to others, above all the Raft log, for flushPauseFactor
+// times as long as the flush took. Only workers wait for logs to be durable, and the next flush then
 // serves more of them.
 const (
 	flushPauseFactor = 4
@@ -44,7 +44,7 @@ type writer struct {
 	newDir     bool        // a segment was created since then
 	running    *flush      // nil: none runs
 	pausing    bool        // waits before the next flush
-	next       *flush      // begins after running and the rest; nil: nobody asked for it
+	next       *flush      // starts after the running flush and the pause; nil: not requested
 	broken     error       // a flush failed: nothing is written until repair succeeds
 	failed     atomic.Bool // the same, readable without the lock
 	lastRepair time.Time   // when repair last ran
@@ -105,7 +105,7 @@ func (w *writer) writeFrames(frames ...frame) (place, error) {
 	return at, nil
 }
 
-// addToListing adds what was written to the end of a segment to its listing.
+// addToListing records in the segment's listing the frames that were just written at its end.
 func (g *segment) addToListing(frames []frame) {
 	if g.listing == nil {
 		return
@@ -196,7 +196,7 @@ func (w *writer) startFlush() {
 	})
 }
 
-// endPause begins the flush that callers asked for during the rest.
+// endPause starts the flush that callers requested during the pause.
 func (w *writer) endPause() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -227,8 +227,8 @@ func (w *writer) finishFlush(f *flush, targets []flushTarget, ix *index) {
 	defer close(f.done)
 	w.running, w.pausing = nil, true
 	if f.err != nil {
-		// The kernel forgets which pages it could not write, so what it shows of them may not
-		// be on the disk. Only what was durable before can be trusted.
+		// The kernel forgets which pages it failed to write, so the page cache may show data that is not on
+		// the disk. Only data that was durable before can be trusted.
 		w.broken = f.err
 		w.failed.Store(true)
 		if w.next != nil {
@@ -244,7 +244,7 @@ func (w *writer) finishFlush(f *flush, targets []flushTarget, ix *index) {
 	w.store.endIndexSync(ix)
 }
 
-// diskError adds what failed. It returns ErrFull if the disk is full.
+// diskError adds the failed operation to err, and wraps ErrFull if the disk is full.
 func diskError(what string, err error) error {
 	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
 		return fmt.Errorf("%s: %w: %w", what, logstore.ErrFull, err)

@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/logstore"
 )
 
-// Bench measures what a scheduler node does: it stores many small logs, each appended, sealed
+// Bench measures what a scheduler node does: it stores many small logs, each appended, completed
 // and synced by its own caller, and writes and reads one large log.
 func Bench(b *testing.B, m Maker) {
 	b.Run("logs of 1 KB, 64 at once", func(b *testing.B) { benchSmall(b, m, 64) })

@@ -44,7 +44,7 @@ func testConcurrency(t *testing.T, m Maker) {
 	}
 }
 
-// runLifecycle writes a log in pieces, syncs, seals and reads it. It drops every third log.
+// runLifecycle writes a log in pieces, syncs, completes and reads it. It drops every third log.
 func runLifecycle(t *testing.T, s logstore.Store, k logstore.Key) error {
 	text := Text(k, int(k.Job*37)%5000)
 	for part := range slices.Chunk(text, 700) {
@@ -60,7 +60,7 @@ func runLifecycle(t *testing.T, s logstore.Store, k logstore.Key) error {
 		return err
 	}
 	if info, ok := s.Stat(k); !ok || !info.Complete || info.Durable != int64(len(text)) {
-		return errors.New("not sealed and durable after sync")
+		return errors.New("not complete and durable after sync")
 	}
 	have, err := Read(s, k)
 	if err != nil || !bytes.Equal(have, text) {

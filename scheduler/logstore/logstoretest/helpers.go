@@ -23,7 +23,7 @@ func Text(k logstore.Key, n int) []byte {
 	return b
 }
 
-// Put appends a whole log and seals it.
+// Put appends a whole log and completes it.
 func Put(t testing.TB, s logstore.Store, k logstore.Key, text []byte) {
 	t.Helper()
 	if _, err := s.Append(k, 0, text); err != nil {

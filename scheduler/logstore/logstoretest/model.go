@@ -86,7 +86,7 @@ func (x *model) checkAppend(k logstore.Key) {
 	end, err := x.appendOrPut(k, int64(len(l.text)-back), data)
 	if l.complete && len(fresh) > 0 {
 		if !errors.Is(err, logstore.ErrComplete) {
-			x.t.Errorf("append to sealed log %v: %v", k, err)
+			x.t.Errorf("append to complete log %v: %v", k, err)
 		}
 		return
 	}
@@ -114,7 +114,7 @@ func (x *model) checkComplete(k logstore.Key) {
 		return
 	}
 	if err := x.s.Complete(k, int64(len(l.text)), sha256.Sum256(l.text)); err != nil {
-		x.t.Errorf("seal: %v", err)
+		x.t.Errorf("complete: %v", err)
 	}
 	l.complete = true
 }
@@ -127,7 +127,7 @@ func (x *model) compareLogs() {
 		}
 		wantPacked(x.t, x.s, k, l.text)
 		if info, _ := x.s.Stat(k); info.Complete != l.complete || info.Damaged || info.Expired {
-			x.t.Errorf("log %v: %+v, want sealed %v", k, info, l.complete)
+			x.t.Errorf("log %v: %+v, want complete %v", k, info, l.complete)
 		}
 		if n, d, err := x.s.Digest(k); err != nil || n != int64(len(l.text)) || d != sha256.Sum256(l.text) {
 			x.t.Errorf("log %v: digest of %d bytes, %v", k, n, err)

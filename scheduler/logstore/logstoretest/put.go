@@ -17,11 +17,11 @@ func testPut(t *testing.T, m Maker) {
 	end := func(data []byte) *logstore.End {
 		return &logstore.End{Bytes: int64(len(data)), Digest: sha256.Sum256(data)}
 	}
-	begun, sealed, big := text(1, 300), text(2, 500), text(3, 3<<20)
+	begun, complete, big := text(1, 300), text(2, 500), text(3, 3<<20)
 	if _, err := s.Append(Key(1), 0, begun[:100]); err != nil {
 		t.Fatal(err)
 	}
-	Put(t, s, Key(2), sealed)
+	Put(t, s, Key(2), complete)
 	for i, step := range []struct {
 		piece logstore.Piece
 		end   int64
@@ -58,7 +58,7 @@ func testPut(t *testing.T, m Maker) {
 	Want(t, s, Key(5), text(5, 70_000))
 	for n, want := range map[uint64]bool{1: true, 2: true, 3: true, 5: true, 6: false, 7: true, 8: true, 100: false, 101: true} {
 		if info, ok := s.Stat(Key(n)); !ok || info.Complete != want {
-			t.Errorf("log %d: %+v, want sealed %v", n, info, want)
+			t.Errorf("log %d: %+v, want complete %v", n, info, want)
 		}
 	}
 	if _, ok := s.Stat(Key(4)); ok {
@@ -132,7 +132,7 @@ func testPacked(t *testing.T, m Maker) {
 	}
 }
 
-// testVoucher seals logs whose pieces were only packed. If one voucher sent the whole log, its
+// testVoucher completes logs whose pieces were only packed. If one voucher sent the whole log, its
 // digest is trusted; otherwise it must match.
 func testVoucher(t *testing.T, m Maker) {
 	dir := t.TempDir()
@@ -178,7 +178,7 @@ func testVoucher(t *testing.T, m Maker) {
 				s = m.Open(t, dir)
 			}
 			err := put(n, c.second, cut-c.again, len(text), digest)
-			if sealed := c.trusted || digest == right; (err == nil) != sealed || !sealed && !errors.Is(err, logstore.ErrMismatch) {
+			if complete := c.trusted || digest == right; (err == nil) != complete || !complete && !errors.Is(err, logstore.ErrMismatch) {
 				t.Errorf("%s, digest %v: %v", c.what, digest, err)
 			}
 			Want(t, s, Key(n), text)

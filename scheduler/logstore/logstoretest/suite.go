@@ -31,7 +31,7 @@ func Run(t *testing.T, m Maker) {
 	for name, test := range map[string]func(*testing.T, Maker){
 		"bytes come back as they were":       testBytes,
 		"offsets":                            testOffsets,
-		"seal":                               testComplete,
+		"complete":                           testComplete,
 		"many logs with one write":           testPut,
 		"packed pieces":                      testPacked,
 		"a voucher's word":                   testVoucher,
@@ -136,10 +136,10 @@ func testComplete(t *testing.T, m Maker) {
 		t.Helper()
 		before, _ := s.Stat(k)
 		if err := s.Complete(k, n, d); !errors.Is(err, logstore.ErrMismatch) {
-			t.Errorf("seal with other values: %v", err)
+			t.Errorf("Complete with other values: %v", err)
 		}
 		if after, _ := s.Stat(k); after != before {
-			t.Errorf("a refused seal changed %+v to %+v", before, after)
+			t.Errorf("a refused Complete changed %+v to %+v", before, after)
 		}
 	}
 	refused(8, sum)
@@ -153,19 +153,19 @@ func testComplete(t *testing.T, m Maker) {
 	refused(9, logstore.Digest{})
 	refused(8, sum)
 	if end, err := s.Append(k, 4, text[4:]); end != 9 || err != nil {
-		t.Errorf("append what is known to a sealed log: %d, %v", end, err)
+		t.Errorf("append what is known to a complete log: %d, %v", end, err)
 	}
 	if end, err := s.Append(k, 9, []byte("x")); end != 9 || !errors.Is(err, logstore.ErrComplete) {
-		t.Errorf("append to a sealed log: %d, %v", end, err)
+		t.Errorf("append to a complete log: %d, %v", end, err)
 	}
 	if n, d, err := s.Digest(k); n != 9 || d != sum || err != nil {
-		t.Errorf("digest of a sealed log: %d, %v, %v", n, d, err)
+		t.Errorf("digest of a complete log: %d, %v, %v", n, d, err)
 	}
 	if _, _, err := s.Digest(Key(2)); !errors.Is(err, logstore.ErrNotFound) {
 		t.Errorf("digest of an unknown log: %v", err)
 	}
 	if err := s.Complete(Key(2), 3, sum); !errors.Is(err, logstore.ErrMismatch) {
-		t.Errorf("seal of an unknown log: %v", err)
+		t.Errorf("Complete of an unknown log: %v", err)
 	}
 }
 
@@ -187,7 +187,7 @@ func testEmpty(t *testing.T, m Maker) {
 			t.Errorf("read an empty log: %d, %v", n, err)
 		}
 		if _, err := s.Append(k, 0, []byte("x")); !errors.Is(err, logstore.ErrComplete) {
-			t.Errorf("append to an empty sealed log: %v", err)
+			t.Errorf("append to an empty complete log: %v", err)
 		}
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
@@ -208,7 +208,7 @@ func testDrop(t *testing.T, m Maker) {
 	for job := range uint64(4) {
 		Put(t, s, Key(job), Text(Key(job), 5000))
 	}
-	if _, err := s.Append(Key(9), 0, []byte("not sealed")); err != nil {
+	if _, err := s.Append(Key(9), 0, []byte("not complete")); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Drop(Key(1), Key(2), Key(9), Key(77)); err != nil {
@@ -282,7 +282,7 @@ func testReopen(t *testing.T, m Maker) {
 	for i := range 10 {
 		Want(t, s, Key(uint64(100+i)), text[:i*1000])
 		if info, _ := s.Stat(Key(uint64(100 + i))); !info.Complete || info.Durable != int64(i*1000) {
-			t.Errorf("sealed log after restarts: %+v", info)
+			t.Errorf("complete log after restarts: %+v", info)
 		}
 	}
 	if err := s.Close(); err != nil {
@@ -314,7 +314,7 @@ func testWatch(t *testing.T, m Maker) {
 	if err := s.Complete(k, 1, sha256.Sum256([]byte("x"))); err != nil {
 		t.Fatal(err)
 	}
-	wait("seal")
+	wait("complete")
 	if err := s.Drop(k); err != nil {
 		t.Fatal(err)
 	}
@@ -366,7 +366,7 @@ func testClosed(t *testing.T, m Maker) {
 	_, readErr := s.ReadAt(Key(1), make([]byte, 1), 0)
 	for what, err := range map[string]error{
 		"append": appendErr, "read": readErr, "sync": s.Sync(t.Context()),
-		"seal": s.Complete(Key(2), 0, sha256.Sum256(nil)),
+		"complete": s.Complete(Key(2), 0, sha256.Sum256(nil)),
 	} {
 		if !errors.Is(err, logstore.ErrClosed) {
 			t.Errorf("%s after close: %v", what, err)

@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/state"
 )
 
-// testTimeout is how long a test waits for a node that should be there at once.
+// testTimeout limits the wait for a node to become the leader.
 const testTimeout = 30 * time.Second
 
 // Start runs a cluster of one node until the test ends, and returns its

@@ -20,8 +20,8 @@ func expectGrant(t *testing.T, p *Pool) {
 	checkIndexes(t, p)
 }
 
-// A job may be back in the backlog, its lease already over, before the planner hears
-// what became of the grant.
+// A job may be back in the backlog, its lease already ended, before the planner learns the result of
+// the grant.
 func TestResolveGrantAfterRequeue(t *testing.T) {
 	p := poolWithPendingGrant(t)
 	p.AddLease(Lease{ID: 1, Worker: "w1", Job: 1, Slots: 1})
@@ -31,8 +31,7 @@ func TestResolveGrantAfterRequeue(t *testing.T) {
 	expectGrant(t, p)
 }
 
-// A grant that was on its way when all was told anew, and is refused, leaves the job in
-// the backlog.
+// A grant that was in flight during a Reset, and is then refused, leaves the job in the backlog.
 func TestResolveGrantRefusedAfterReset(t *testing.T) {
 	p := poolWithPendingGrant(t)
 	p.Reset()
@@ -42,8 +41,8 @@ func TestResolveGrantRefusedAfterReset(t *testing.T) {
 	expectGrant(t, p)
 }
 
-// A job that came back before its grant was settled, and is over when all is told anew,
-// does not come back again.
+// A job that was requeued before its grant was resolved, and has finished by the time of a Reset, is
+// not queued again.
 func TestResetForgetsFinishedJob(t *testing.T) {
 	p := poolWithPendingGrant(t)
 	p.AddLease(Lease{ID: 1, Worker: "w1", Job: 1, Slots: 1})
@@ -58,8 +57,8 @@ func TestResetForgetsFinishedJob(t *testing.T) {
 	checkIndexes(t, p)
 }
 
-// A job whose grant is refused still knows which worker was lost with it: it does not
-// wait for that one's cache.
+// A job whose grant is refused still knows which worker was lost with it, and does not wait for that
+// worker's cache.
 func TestRefusedGrantKeepsLostWorkers(t *testing.T) {
 	p := New(Policy{}, fixedHistory{fakeHints{"h": {"back"}}, Costs{Cached: 1000, Uncached: 60_000}})
 	p.Resume()

@@ -7,8 +7,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/plan"
 )
 
-// proposalResult tells the loop the outcome of a proposal: a grant, a submit with a suggestion, a Tick,
-// the end of a dismissed worker's lease, or a record of begun leases.
+// proposalResult tells the loop how a proposal ended: a grant, a submit with a suggestion, a Tick, the
+// revocation of a lease, or a NoteBegun.
 type proposalResult struct {
 	pool            *pool
 	job             fsm.JobID
@@ -16,11 +16,11 @@ type proposalResult struct {
 	err             error
 	suggestion      *plan.Suggestion
 	ticked          bool
-	revokeFailed    fsm.LeaseID   // that could not be taken back
-	noteBegunFailed []fsm.LeaseID // that could not be noted
+	revokeFailed    fsm.LeaseID   // a lease whose revocation must be retried
+	noteBegunFailed []fsm.LeaseID // leases that must be recorded as begun again
 }
 
-// resultQueue is a queue into the loop from the goroutine that commits.
+// resultQueue carries proposal results from the committing goroutine to the loop.
 type resultQueue struct {
 	wake chan struct{}
 
@@ -44,7 +44,7 @@ func (n *resultQueue) wakeLoop() {
 	}
 }
 
-// takeAll swaps the queue with an empty slice.
+// takeAll returns the queued results, and reuses the memory of empty for the next ones.
 func (n *resultQueue) takeAll(empty []proposalResult) []proposalResult {
 	clear(empty)
 	n.mu.Lock()

@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A client that hammers the node with a wrong token, over many connections,
-// fills no log: what is alike is counted.
+// A client that keeps sending a wrong token, over many connections, does not fill the log: similar
+// refusals are only counted.
 func TestRepeatedRefusalsDoNotFillTheLog(t *testing.T) {
 	f := newFixture(t)
 	f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})
@@ -52,7 +52,7 @@ func TestRepeatedRefusalsDoNotFillTheLog(t *testing.T) {
 	}
 }
 
-// Callers from everywhere share one tally once there are too many to tell apart.
+// Once there are too many groups, further callers share one count.
 func TestRefusalLimiterIsBounded(t *testing.T) {
 	var p refusalLimiter
 	now, written := time.Now(), 0

@@ -9,13 +9,13 @@ import (
 // Complete implements [logstore.Store].
 func (s *Store) Complete(k logstore.Key, bytes int64, digest logstore.Digest) error {
 	if err := s.repairIfFailed(); err != nil {
-		return fmt.Errorf("seal log %v: %w", k, err)
+		return fmt.Errorf("complete log %v: %w", k, err)
 	}
 	sh := s.shardFor(k)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	if err := s.completeLog(sh, k, logstore.End{Bytes: bytes, Digest: digest}, 0); err != nil {
-		return fmt.Errorf("seal log %v: %w", k, err)
+		return fmt.Errorf("complete log %v: %w", k, err)
 	}
 	return nil
 }
@@ -26,7 +26,7 @@ func (s *Store) completeLog(sh *shard, k logstore.Key, as logstore.End, voucher 
 		return err
 	}
 	if end != as.Bytes {
-		return fmt.Errorf("%w: %d bytes are announced, %d are here", logstore.ErrMismatch, as.Bytes, end)
+		return fmt.Errorf("%w: expected %d bytes, have %d", logstore.ErrMismatch, as.Bytes, end)
 	}
 	if voucher == 0 || complete || sh.digests[k].voucher != voucher {
 		have, err := s.digestOf(sh, k, end, complete)
@@ -34,7 +34,7 @@ func (s *Store) completeLog(sh *shard, k logstore.Key, as logstore.End, voucher 
 			return err
 		}
 		if have != as.Digest {
-			return fmt.Errorf("%w: announced is %v, here is %v", logstore.ErrMismatch, as.Digest, have)
+			return fmt.Errorf("%w: expected %v, have %v", logstore.ErrMismatch, as.Digest, have)
 		}
 	}
 	if complete {
@@ -57,7 +57,7 @@ func completionFrame(k logstore.Key, gen uint64, bytes int64, digest *logstore.D
 	return frame{record{kind: kindComplete, key: k, gen: gen, off: bytes}, digest[:]}
 }
 
-// indexCompletion adds a seal to the index. Store.mu is held.
+// indexCompletion adds a completion record to the index. Store.mu is held.
 func (s *Store) indexCompletion(k logstore.Key, gen uint64, at place) {
 	e := s.ix.logs[k]
 	if e == nil { // an empty log
@@ -90,7 +90,8 @@ func (s *Store) Digest(k logstore.Key) (int64, logstore.Digest, error) {
 	return info.Size, d, nil
 }
 
-// digestOf returns the digest of a log of this size. For a sealed log it reads the seal.
+// digestOf returns the digest of a log of this size. For a complete log it reads the completion
+// record.
 func (s *Store) digestOf(sh *shard, k logstore.Key, size int64, complete bool) (d logstore.Digest, err error) {
 	if !complete {
 		h, err := s.runningDigest(sh, k, size)

@@ -12,9 +12,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// TestPlannerAgreesWithState lets the planner and the replicated state work together as a leader
-// does: what happens is heard of late, and what became of a grant later still. Whenever
-// all is heard the planner knows what the state says; and in the end no job is left.
+// TestPlannerAgreesWithState connects the planner and the replicated state as a leader does: events
+// arrive late, and the results of grants later still. Whenever everything has arrived, the planner
+// must agree with the state, and in the end no job may be left.
 func TestPlannerAgreesWithState(t *testing.T) {
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -38,7 +38,7 @@ type simLeader struct {
 	pool    *Pool
 	now     int64
 	events  []fsm.Event
-	results []func() // what became of proposals
+	results []func() // pending results of proposals
 	closing bool
 }
 
@@ -83,14 +83,14 @@ func (o *simLeader) labels() (labels []*pb.Label) {
 	return labels
 }
 
-// applyCommand applies a command; what happens is heard of later.
+// applyCommand applies a command. Its events are delivered later.
 func (o *simLeader) applyCommand(c *pb.Command) fsm.Result {
 	r := o.state.Apply(fsmtest.At(o.now, c))
 	o.events = append(o.events, r.Events...)
 	return r
 }
 
-// processEvents takes in what has happened, and what became of proposals, or of some.
+// processEvents delivers all or some of the pending events and proposal results.
 func (o *simLeader) processEvents(all bool) {
 	notes, late := o.results, []func(){}
 	if !all {
@@ -139,7 +139,7 @@ func (o *simLeader) grant(g Grant) {
 	o.maybeStep()
 }
 
-// maybeStep something else happens right before or after a grant.
+// maybeStep sometimes makes another change right before or after a grant.
 func (o *simLeader) maybeStep() {
 	if !o.closing && o.random.IntN(8) == 0 {
 		o.step()
@@ -161,7 +161,7 @@ func (o *simLeader) join(worker string) {
 	o.activate(worker)
 }
 
-// rebuild tells the planner all anew, as after a loss of events.
+// rebuild reloads the planner from the state, as after a loss of events.
 func (o *simLeader) rebuild() {
 	o.events = nil
 	p, _ := o.state.Pool(simPool)
@@ -250,7 +250,7 @@ func labelsOf(labels []*pb.Label) (out []fsm.Label) {
 	return out
 }
 
-// endRandomJob ends one of the jobs that run.
+// endRandomJob ends one of the running jobs.
 func (o *simLeader) endRandomJob(how func(*fsm.Job) *pb.Command) {
 	if running := slices.Collect(o.state.Leases(simPool)); len(running) > 0 {
 		o.applyCommand(how(running[o.random.IntN(len(running))]))
@@ -264,7 +264,7 @@ func (o *simLeader) freeKeys() {
 	}
 }
 
-// checkAgreement checks that the planner knows of each job what the state says.
+// checkAgreement checks that the planner and the state agree about every job.
 func (o *simLeader) checkAgreement() {
 	queued := 0
 	for j := range o.state.Queue(simPool) {
@@ -283,8 +283,8 @@ func (o *simLeader) checkAgreement() {
 	}
 }
 
-// placeOf is where the planner should have a job: in the place that the state gives the
-// one with which it has traded.
+// placeOf returns the fair start time that the planner should have for a job: after a trade, that of
+// the other job in the state.
 func placeOf(j *job) int64 {
 	if j.tradedWith != nil && j.tradedWith.tradedWith == j {
 		return j.tradedWith.stateFairStart
@@ -292,7 +292,7 @@ func placeOf(j *job) int64 {
 	return j.stateFairStart
 }
 
-// drain lets all that can run come to its end.
+// drain runs all runnable jobs to completion.
 func (o *simLeader) drain() {
 	o.closing = true
 	o.applyCommand(&pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{Pool: simPool, Names: []string{"w0", "w1", "w2"}, Resume: true}}})

@@ -46,7 +46,7 @@ func widenRange(lo, hi, id segmentID) (segmentID, segmentID) {
 	return min(lo, id), max(hi, id)
 }
 
-// isTombstoneNeeded reports whether a segment may hold records that the tomb voids.
+// isTombstoneNeeded reports whether a segment may hold records that the tombstone voids.
 func (ix *index) isTombstoneNeeded(t tombstone, own segmentID) bool {
 	if t.lo == 0 {
 		return false
@@ -67,8 +67,8 @@ func (ix *index) isTombstoneNeeded(t tombstone, own segmentID) bool {
 	return false
 }
 
-// isLiveRecord reports whether the index has a record at m.from. It does not know drops, which each
-// segment lists itself.
+// isLiveRecord reports whether the index has a record at m.from. It does not know about tombstones,
+// which each segment lists itself.
 func (ix *index) isLiveRecord(m movedRecord) bool {
 	switch e := ix.logs[m.key]; m.kind {
 	case kindData:

@@ -2,7 +2,7 @@ package sim
 
 import "container/heap"
 
-// eventQueue holds the events to come, ordered by time and then by when they were added.
+// eventQueue holds future events, ordered by time and then by when they were added.
 type eventQueue struct {
 	heap  eventHeap
 	added uint64

@@ -22,7 +22,7 @@ func TestAgainstModel(t *testing.T) {
 	}
 }
 
-// poolAndModel is the pool and the model, told the same.
+// poolAndModel gives the same inputs to the pool and the model.
 type poolAndModel struct {
 	t      *testing.T
 	random *rand.Rand
@@ -85,8 +85,8 @@ func (w *poolAndModel) checkSameDecisions(when string) {
 	checkIndexes(w.t, w.pool)
 }
 
-// reload tells a pool all anew, as after an election: it must plan as a new pool
-// does that was told the same, but for the grants that are on their way.
+// reload rebuilds a pool, as after an election. Apart from grants in flight, it must plan like a new
+// pool with the same inputs.
 func (w *poolAndModel) reload() {
 	m := w.model
 	for _, j := range m.onWay {
@@ -130,8 +130,8 @@ func (w *poolAndModel) reload() {
 	w.checkSameDecisions("after a reload")
 }
 
-// suggest compares a suggestion with what becomes of a job that arrives last. It may start
-// at once without that: where it fills in while a worker gathers slots.
+// suggest compares a suggestion with the fate of a job that arrives last. The job may start at once
+// without a suggestion if it backfills while a worker gathers slots.
 func (w *poolAndModel) suggest() {
 	w.nextID++
 	late := w.job()
@@ -278,7 +278,7 @@ func (w *poolAndModel) job() Job {
 	return j
 }
 
-// randomWorkers names some workers, perhaps one that has not come yet.
+// randomWorkers returns some worker names, possibly of workers that have not joined yet.
 func (w *poolAndModel) randomWorkers(among int) (names []string) {
 	for i := range among {
 		if w.random.IntN(4) == 0 {
@@ -288,7 +288,7 @@ func (w *poolAndModel) randomWorkers(among int) (names []string) {
 	return names[:min(len(names), maxAvoided)]
 }
 
-// resolveGrant decides one of the grants on their way.
+// resolveGrant decides one of the grants in flight.
 func (w *poolAndModel) resolveGrant() {
 	ids := slices.Sorted(maps.Keys(w.model.onWay))
 	if len(ids) == 0 {

@@ -9,13 +9,13 @@ import (
 const (
 	// refusalWindow is how long similar refusals are counted together.
 	refusalWindow = time.Minute
-	// refusalBurst is how many of those get a line of their own.
+	// refusalBurst is how many similar refusals in a window get a line of their own.
 	refusalBurst = 5
 	// maxRefusalGroups limits the number of groups.
 	maxRefusalGroups = 128
 )
 
-// refusalGroup is what similar refusals have in common.
+// refusalGroup is the key by which similar refusals are grouped.
 type refusalGroup struct{ who, host, kind string }
 
 // overflowGroup is the group for all refusals beyond maxRefusalGroups groups.
@@ -72,8 +72,8 @@ func (p *refusalLimiter) shouldLog(who, remote, kind, why string, now time.Time)
 	return false
 }
 
-// takeSummaries ends the windows that are over, or all if now is zero, and returns what was counted in
-// them.
+// takeSummaries closes the windows that have ended, or all if now is zero, and returns the refusals
+// that were suppressed in them.
 func (p *refusalLimiter) takeSummaries(now time.Time) (sums []refusalSummary) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
