@@ -110,7 +110,7 @@ func registryOf(image string) (name.Registry, bool) {
 func pingRegistry(ctx context.Context, registry name.Registry) (err error) {
 	host := registry.RegistryStr()
 	for _, scheme := range []string{registry.Scheme(), "http"} { // the engine may be configured to use plain HTTP for it
-		err = outage.AskHTTP(ctx, "registry "+host, scheme+"://"+host+"/v2/")
+		err = outage.ProbeHTTP(ctx, "registry "+host, scheme+"://"+host+"/v2/")
 		if _, away := errors.AsType[*outage.Error](err); !away {
 			return nil
 		}

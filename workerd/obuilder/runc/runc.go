@@ -248,7 +248,7 @@ func (k *container) superviseRunc(ctx context.Context, out io.Writer, report *os
 	}()
 	// The command ends with the container. Only stopContainer ends it, unless this process dies.
 	exit, err := k.runner.Run(context.WithoutCancel(ctx),
-		supervise.Command{Argv: append([]string{program}, k.runcArguments(args...)...), Env: runcEnv, Dir: "/", Result: report, Begun: k.pidFile()}, log)
+		supervise.Command{Argv: append([]string{program}, k.runcArguments(args...)...), Env: runcEnv, Dir: "/", Result: report, PIDFile: k.pidFile()}, log)
 	close(ended)
 	<-killed
 	if err == nil && exit.Ok() {
