@@ -11,8 +11,8 @@ export CGO_ENABLED := 0
 # They are vetted by make check.
 TESTFLAGS ?= -timeout 20m -vet=off -p $(shell echo $$((2 * $$(nproc) + 1)))
 # Go starts packages as they are listed. The longest come first: none is then left over at the end.
-LONGEST := ./workerd/docker ./cli/processtest ./scheduler/clustertest ./raftnode ./scheduler/lead ./proto/client ./scheduler/logs \
-  ./workerd/gitsource ./workerd/session ./cli/release ./cli/packages ./cli/web ./workerd/obuilder ./workerd/obuilder/fetch ./workerd/supervise
+LONGEST := ./workerd/internal/kind/docker ./cli/e2e/processtest ./scheduler/clustertest ./raftnode ./scheduler/internal/leader ./proto/client ./scheduler/internal/buildlog \
+  ./workerd/internal/source/git ./workerd/session ./cli/release ./cli/release/packages ./cli/internal/web ./workerd/internal/kind/obuilder ./workerd/internal/container/fetch ./workerd/supervise
 
 .PHONY: help build install tag release platforms demo test race chaos fuzz check lint fmt proto proto-check examples bench selftest vm-test engines browser base-image deps clean
 
@@ -45,12 +45,12 @@ test: deps engines browser ## all tests
 # What tests as processes of their own, whole nodes or Docker, the detector cannot see.
 race: export CGO_ENABLED := 1
 race: deps ## the tests under the race detector, but for those of other processes
-	$(GO) test -race $(TESTFLAGS) $$($(GO) list ./... | grep -v -e /processtest$$ -e /chaostest$$ -e /selftest$$ -e /workerd/docker$$)
+	$(GO) test -race $(TESTFLAGS) $$($(GO) list ./... | grep -v -e /processtest$$ -e /chaostest$$ -e /selftest$$ -e /workerd/internal/kind/docker$$)
 
 FAULTS ?= 100
 SEED   ?= 1
 chaos: deps ## as root: FAULTS (100) faults, or FOR=2h, in the order of SEED (1)
-	WEIR_NO_SKIP=1 $(GO) test -v -count=1 -timeout 0 ./cli/chaostest -run Chaos -faults $(FAULTS) -seed $(SEED) $(if $(FOR),-for $(FOR))
+	WEIR_NO_SKIP=1 $(GO) test -v -count=1 -timeout 0 ./cli/e2e/chaostest -run Chaos -faults $(FAULTS) -seed $(SEED) $(if $(FOR),-for $(FOR))
 
 FUZZTIME ?= 30s
 fuzz: ## run every fuzzer, each for FUZZTIME (30s)
@@ -80,8 +80,8 @@ examples: build ## run everything under examples/
 
 bench: build ## measure everything against its limit; takes some minutes
 	@bin/weir bench
-	@$(GO) test -run '^$$' -bench . -benchtime 20x ./workerd/obuilder
-	@$(GO) test -run '^$$' -bench . -benchtime 1x ./cli/web
+	@$(GO) test -run '^$$' -bench . -benchtime 20x ./workerd/internal/kind/obuilder
+	@$(GO) test -run '^$$' -bench . -benchtime 1x ./cli/internal/web
 
 engines: ## get an S3 server for the tests and, as root, BuildKit and Docker; some minutes, once
 	@.ci/engines
@@ -90,7 +90,7 @@ browser: ## get Chromium and axe-core for the tests of the web pages
 	@.ci/browser
 
 selftest: deps engines base-image ## let weir build weir, on Debian, and install it from a git URL; some minutes
-	WEIR_SELFTEST=1 $(GO) test -count=1 -timeout 30m -run 'Itself|Installed' ./cli/selftest ./cli/release
+	WEIR_SELFTEST=1 $(GO) test -count=1 -timeout 30m -run 'Itself|Installed' ./cli/e2e/selftest ./cli/release
 
 vm-test: ## containers and limits on Debian's kernel, with cgroups of version 2; some ten minutes
 	@.ci/vm/run

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/scheduler/auth"
+	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
 // accessRows are the RPCs behind each row of the README's table.

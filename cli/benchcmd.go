@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
-	"github.com/weirbuild/weir/cli/bench"
+	"github.com/weirbuild/weir/cli/internal/bench"
 )
 
 func newBench(e *env) *cobra.Command {

@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weirbuild/weir/cli/ui"
-	"github.com/weirbuild/weir/cli/web/term"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/cli/internal/web/term"
 )
 
 // ciLog formats weir's messages and the build's log for a CI system. It folds the messages

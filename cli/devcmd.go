@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weirbuild/weir/cli/dev"
+	"github.com/weirbuild/weir/cli/internal/dev"
 )
 
 const startHere = "To try it, run `weir dev`: it starts three nodes and two workers on this machine and runs a build."

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/internal/duration"
-	"github.com/weirbuild/weir/proto/bytesize"
 )
 
 // checkedValue is in front of every flag's own value. It translates the ways in which people write

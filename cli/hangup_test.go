@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirbuild/weir/proto/freeport"
+	"github.com/weirbuild/weir/internal/freeport"
 )
 
 // Service managers send SIGHUP for a reload.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/kinds"
 )

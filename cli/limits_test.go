@@ -12,10 +12,10 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler"
-	"github.com/weirbuild/weir/scheduler/api"
+	"github.com/weirbuild/weir/scheduler/internal/api"
 	"github.com/weirbuild/weir/scheduler/kinds"
 	"github.com/weirbuild/weir/workerd"
-	"github.com/weirbuild/weir/workerd/obuilder/runc"
+	"github.com/weirbuild/weir/workerd/internal/container/runc"
 )
 
 // The table of limits says what the code does, in every row.

@@ -14,11 +14,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weirbuild/weir/proto/bytesize"
+	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
-	"github.com/weirbuild/weir/workerd/obuilder"
-	"github.com/weirbuild/weir/workerd/obuilder/fetch"
-	"github.com/weirbuild/weir/workerd/obuilder/linux"
+	"github.com/weirbuild/weir/workerd/internal/container/fetch"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/linux"
 )
 
 type obuilderBuildOptions struct {

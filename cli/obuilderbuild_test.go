@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirbuild/weir/workerd/obuilder/enginetest"
+	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
 )
 
 // The example of the language, as its author would build it.

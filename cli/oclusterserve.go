@@ -15,15 +15,15 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
-	"github.com/weirbuild/weir/cli/ocluster/bridge"
-	"github.com/weirbuild/weir/cli/ocluster/gateway"
-	"github.com/weirbuild/weir/cli/ocluster/identity"
-	"github.com/weirbuild/weir/cli/ocluster/takeover"
-	"github.com/weirbuild/weir/cli/ocluster/vat"
-	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/cli/internal/ocluster/bridge"
+	"github.com/weirbuild/weir/cli/internal/ocluster/gateway"
+	"github.com/weirbuild/weir/cli/internal/ocluster/identity"
+	"github.com/weirbuild/weir/cli/internal/ocluster/takeover"
+	"github.com/weirbuild/weir/cli/internal/ocluster/vat"
+	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/scheduler/api"
+	"github.com/weirbuild/weir/scheduler/internal/api"
 )
 
 // oclusterOptions are the flags of weir ocluster serve.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirbuild/weir/cli/ocluster/identity"
+	"github.com/weirbuild/weir/cli/internal/ocluster/identity"
 )
 
 func TestOClusterServeRefusesWrongSettings(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weirbuild/weir/cli/again"
-	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/cli/internal/rerun"
+	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -157,11 +157,11 @@ func (o *rerunOptions) rerun(ctx context.Context, e *env, cl *client.Client, ids
 
 // submit submits a job again, unless it had secrets.
 func (o *rerunOptions) submit(ctx context.Context, e *env, cl *client.Client, id uint64) (r *pb.SubmitReply, secret bool, err error) {
-	r, err = again.Submit(ctx, cl, id, func(j *pb.Job) *pb.RequestKey { return o.key(e, j) })
-	if errors.Is(err, again.ErrSecrets) {
+	r, err = rerun.Submit(ctx, cl, id, func(j *pb.Job) *pb.RequestKey { return o.key(e, j) })
+	if errors.Is(err, rerun.ErrSecrets) {
 		return nil, true, nil
 	}
-	if running, ok := errors.AsType[*again.RunningError](err); ok {
+	if running, ok := errors.AsType[*rerun.RunningError](err); ok {
 		return nil, false, &codedError{exitRefused, running}
 	}
 	return r, false, err

@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/seal"
-	"github.com/weirbuild/weir/workerd/logins"
+	"github.com/weirbuild/weir/workerd/internal/container/logins"
 )
 
 // secretOptions name the secrets of a job.

@@ -13,7 +13,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/weirbuild/weir/internal/smallfile"
-	"github.com/weirbuild/weir/proto/savedtext"
+	"github.com/weirbuild/weir/internal/textfile"
 )
 
 // addConfigFlag gives a daemon the flag of its configuration file.
@@ -95,7 +95,7 @@ func loadFile(fs *pflag.FlagSet, file string) error {
 	if err != nil {
 		return fmt.Errorf("read configuration: %w", err)
 	}
-	pairs, err := readPairs(savedtext.String(data))
+	pairs, err := readPairs(textfile.String(data))
 	if err != nil {
 		return fmt.Errorf("read configuration %s: %w", file, err)
 	}

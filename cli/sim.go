@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/textfile"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/proto/savedtext"
 	"github.com/weirbuild/weir/scheduler/sim"
 )
 
@@ -70,14 +70,14 @@ func newSim(e *env) *cobra.Command {
 // withInput opens a file, or the standard input.
 func (e *env) withInput(name string, f func(io.Reader) error) error {
 	if name == "-" {
-		return f(savedtext.NewReader(e.stdin))
+		return f(textfile.NewReader(e.stdin))
 	}
 	file, err := os.Open(name)
 	if err != nil {
 		return usageError("%w", err)
 	}
 	defer file.Close()
-	if err := f(savedtext.NewReader(file)); err != nil {
+	if err := f(textfile.NewReader(file)); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	return nil

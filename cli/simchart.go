@@ -8,7 +8,7 @@ import (
 
 	"github.com/go-analyze/charts"
 
-	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/scheduler/sim"
 )
 

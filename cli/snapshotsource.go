@@ -7,7 +7,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/weirbuild/weir/cli/backups"
+	"github.com/weirbuild/weir/cli/internal/backups"
 )
 
 // readSnapshot copies a snapshot to w from a file, from standard input (-) or from S3.

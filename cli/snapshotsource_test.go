@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirbuild/weir/cli/backups"
+	"github.com/weirbuild/weir/cli/internal/backups"
 )
 
 func TestSnapshotFromS3(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"

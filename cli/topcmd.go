@@ -7,7 +7,7 @@ import (
 	"github.com/charmbracelet/x/term"
 	"github.com/spf13/cobra"
 
-	"github.com/weirbuild/weir/cli/top"
+	"github.com/weirbuild/weir/cli/internal/top"
 	"github.com/weirbuild/weir/proto/client"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	gomod "golang.org/x/mod/module"
 
-	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

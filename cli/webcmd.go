@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weirbuild/weir/cli/web"
+	"github.com/weirbuild/weir/cli/internal/web"
 )
 
 // webOptions are the flags of weir web.

@@ -10,11 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weirbuild/weir/cli/ui"
-	"github.com/weirbuild/weir/proto/bytesize"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/workerd"
-	"github.com/weirbuild/weir/workerd/docker"
-	"github.com/weirbuild/weir/workerd/machine"
+	"github.com/weirbuild/weir/workerd/internal/kind/docker"
+	"github.com/weirbuild/weir/workerd/internal/machine"
 )
 
 func newWorkerCheck(e *env) *cobra.Command {

@@ -17,7 +17,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
 
-	"github.com/weirbuild/weir/proto/freeport"
+	"github.com/weirbuild/weir/internal/freeport"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 )

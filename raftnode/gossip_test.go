@@ -18,7 +18,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/weirbuild/weir/internal/dial/dialtest"
-	"github.com/weirbuild/weir/proto/freeport"
+	"github.com/weirbuild/weir/internal/freeport"
 )
 
 func TestGossipKey(t *testing.T) {

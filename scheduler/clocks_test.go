@@ -20,7 +20,7 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
-	"github.com/weirbuild/weir/scheduler/peers"
+	"github.com/weirbuild/weir/scheduler/internal/peers"
 )
 
 // What a cluster of so many voters takes from the clocks that answered, in seconds.

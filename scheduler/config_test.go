@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/proto/mtls"
-	"github.com/weirbuild/weir/scheduler/auth"
+	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
 func TestValidateListsEveryProblem(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/scheduler/state"
+	"github.com/weirbuild/weir/scheduler/internal/state"
 )
 
 // newRegistry returns a node's metrics registry, with the standard metrics of Go and the

@@ -5,7 +5,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/proto/metricsdoc"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // METRICS.md lists every metric that a node has.
@@ -15,5 +15,5 @@ func TestTheMetricsAreDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.close()
-	metricsdoc.Check(t, s.registry, "METRICS.md")
+	testenv.Check(t, s.registry, "METRICS.md")
 }

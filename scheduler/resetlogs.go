@@ -18,8 +18,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/backup"
-	"github.com/weirbuild/weir/scheduler/logstore"
-	"github.com/weirbuild/weir/scheduler/logstore/disk"
+	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
+	"github.com/weirbuild/weir/scheduler/internal/buildlog/store/disk"
 )
 
 const (
@@ -55,27 +55,27 @@ func CountOnlyCopies(ctx context.Context, cfg Config) (OnlyCopies, error) {
 }
 
 // storedLogs returns the sizes of a stopped node's complete logs.
-func storedLogs(cfg Config) (map[logstore.Key]int64, error) {
+func storedLogs(cfg Config) (map[store.Key]int64, error) {
 	dir := filepath.Join(cfg.DataDir, logsDir)
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	store, err := disk.Open(disk.Options{Dir: dir})
+	stored, err := disk.Open(disk.Options{Dir: dir})
 	if err != nil {
 		return nil, fmt.Errorf("count this node's build logs: %w", err)
 	}
-	sizes := map[logstore.Key]int64{}
-	for k, info := range store.Keys() {
+	sizes := map[store.Key]int64{}
+	for k, info := range stored.Keys() {
 		if info.Complete && info.Size > 0 {
 			sizes[k] = info.Size
 		}
 	}
-	return sizes, store.Close()
+	return sizes, stored.Close()
 }
 
 // forgetCopied deletes from sizes the logs that a node has and, if it leads, those that its state
 // does not want. If the node stops answering, the rest stays.
-func forgetCopied(ctx context.Context, cfg Config, r client.NodeReport, sizes map[logstore.Key]int64) {
+func forgetCopied(ctx context.Context, cfg Config, r client.NodeReport, sizes map[store.Key]int64) {
 	node, err := cfg.loadNode(hclog.NewNullLogger())
 	if err != nil {
 		return
@@ -97,7 +97,7 @@ func forgetCopied(ctx context.Context, cfg Config, r client.NodeReport, sizes ma
 			return
 		}
 		for _, log := range reply.Logs {
-			if k := (logstore.Key{Job: log.Job, Attempt: log.Attempt}); log.Sealed && log.Stored == sizes[k] {
+			if k := (store.Key{Job: log.Job, Attempt: log.Attempt}); log.Sealed && log.Stored == sizes[k] {
 				delete(sizes, k)
 			}
 		}
@@ -106,7 +106,7 @@ func forgetCopied(ctx context.Context, cfg Config, r client.NodeReport, sizes ma
 		return
 	}
 	if state, err := fetchState(ctx, cl); err == nil {
-		maps.DeleteFunc(sizes, func(k logstore.Key, _ int64) bool { return !wantsLog(state, k) })
+		maps.DeleteFunc(sizes, func(k store.Key, _ int64) bool { return !wantsLog(state, k) })
 	}
 }
 
@@ -119,7 +119,7 @@ func fetchState(ctx context.Context, cl *client.Client) (*fsm.State, error) {
 	return state, err
 }
 
-func wantsLog(s *fsm.State, k logstore.Key) bool {
+func wantsLog(s *fsm.State, k store.Key) bool {
 	j, err := s.Job(fsm.JobID(k.Job))
 	if err == nil {
 		if a, ok := j.Attempt(fsm.AttemptNo(k.Attempt)); ok {

@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/proto/lastrelease"
+	"github.com/weirbuild/weir/internal/dataformat"
 	"github.com/weirbuild/weir/raftnode"
-	"github.com/weirbuild/weir/scheduler/auth"
+	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
 // Run serves until ctx ends or a part fails. A server runs once.
@@ -105,7 +105,7 @@ func (s *Server) noteRelease(ctx context.Context) error {
 			return nil
 		}
 	}
-	_ = lastrelease.Note(s.cfg.DataDir, s.cfg.Version) // only a hint, for which a full disk may have no room
+	_ = dataformat.Note(s.cfg.DataDir, s.cfg.Version) // only a hint, for which a full disk may have no room
 	return nil
 }
 

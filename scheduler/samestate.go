@@ -16,8 +16,8 @@ import (
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
-	"github.com/weirbuild/weir/scheduler/peers"
-	"github.com/weirbuild/weir/scheduler/state"
+	"github.com/weirbuild/weir/scheduler/internal/peers"
+	"github.com/weirbuild/weir/scheduler/internal/state"
 )
 
 // sameState compares the state of this node with the state of the other voters, by hashes that all

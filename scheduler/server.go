@@ -14,18 +14,18 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
-	"github.com/weirbuild/weir/proto/lastrelease"
+	"github.com/weirbuild/weir/internal/dataformat"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/raftnode"
-	"github.com/weirbuild/weir/scheduler/api"
-	"github.com/weirbuild/weir/scheduler/auth"
-	"github.com/weirbuild/weir/scheduler/autopilot"
-	"github.com/weirbuild/weir/scheduler/lead"
-	"github.com/weirbuild/weir/scheduler/logs"
-	"github.com/weirbuild/weir/scheduler/logstore/disk"
-	"github.com/weirbuild/weir/scheduler/peers"
-	"github.com/weirbuild/weir/scheduler/recentlog"
-	"github.com/weirbuild/weir/scheduler/state"
+	"github.com/weirbuild/weir/scheduler/internal/api"
+	"github.com/weirbuild/weir/scheduler/internal/auth"
+	"github.com/weirbuild/weir/scheduler/internal/autopilot"
+	"github.com/weirbuild/weir/scheduler/internal/buildlog"
+	"github.com/weirbuild/weir/scheduler/internal/buildlog/store/disk"
+	"github.com/weirbuild/weir/scheduler/internal/leader"
+	"github.com/weirbuild/weir/scheduler/internal/peers"
+	"github.com/weirbuild/weir/scheduler/internal/recentlog"
+	"github.com/weirbuild/weir/scheduler/internal/state"
 )
 
 // drainTime is how long calls in progress may take when the node stops.
@@ -68,8 +68,8 @@ type Server struct {
 	disk   *disk.Store
 	peers  *peers.Set
 	guard  *auth.Guard
-	leader *lead.Leader
-	logs   *logs.Service
+	leader *leader.Leader
+	logs   *buildlog.Service
 	api    *api.Server
 	pilot  *autopilot.Pilot
 	grpc   *grpc.Server
@@ -168,7 +168,7 @@ func (s *Server) unreadable() func(error) {
 		return nil
 	}
 	return func(err error) {
-		s.cfg.Unreadable(fmt.Errorf("run node %s: %w", s.cfg.Name, lastrelease.Explain(s.cfg.DataDir, err)))
+		s.cfg.Unreadable(fmt.Errorf("run node %s: %w", s.cfg.Name, dataformat.Explain(s.cfg.DataDir, err)))
 	}
 }
 
@@ -178,7 +178,7 @@ func (s *Server) openLogStore() (err error) {
 		Logger: s.log.Named("logstore"), Registerer: s.registry,
 	})
 	if _, newer := errors.AsType[*disk.NewerError](err); newer {
-		return lastrelease.Explain(s.cfg.DataDir, err)
+		return dataformat.Explain(s.cfg.DataDir, err)
 	}
 	return err
 }
@@ -190,10 +190,10 @@ func (s *Server) connect() error {
 	s.peers = peers.New(peers.Config{Credentials: s.tls.Dialing(), Cluster: cluster, Members: node.Members, Dial: dialer(s.hooks.Dial)})
 	s.guard = auth.New(auth.Config{State: s.store, Leads: s.Leads, Cluster: cluster, Name: s.cfg.Name,
 		Empty: func() bool { return node.Status().LastIndex == 0 }, Why: func() string { return node.Status().Why }, Unfit: node.Unfit, Logger: s.log})
-	timings := lead.Timings(s.profile())
-	timings.Arrived = func(w lead.Arrival) { s.logs.NoteArrival(w) }
-	s.leader = lead.New(timings, s.store, s.log.Named("lead"), s.registry)
-	s.logs = logs.New(logs.Config{
+	timings := leader.Timings(s.profile())
+	timings.Arrived = func(w leader.Arrival) { s.logs.NoteArrival(w) }
+	s.leader = leader.New(timings, s.store, s.log.Named("lead"), s.registry)
+	s.logs = buildlog.New(buildlog.Config{
 		Self: node.ID(), Store: s.store, Disk: s.disk, Peers: s.peers, Leader: s.leaderAsMember, WhileLed: node.WhileLed, Heard: s.heard,
 		Logger: s.log.Named("logs"), Meter: s.registry,
 	})
@@ -242,11 +242,11 @@ func (s *Server) profile() raftnode.Profile {
 }
 
 // heard returns what the leader knows about a worker's connection, for readers of its log.
-func (s *Server) heard(pool, worker string) logs.Liveness {
+func (s *Server) heard(pool, worker string) buildlog.Liveness {
 	if w := s.leader.Worker(pool, worker); w != nil {
-		return logs.Liveness{Known: w.Connected || w.LastHeardMsAgo > 0, Connected: w.Connected, Ago: time.Duration(w.LastHeardMsAgo) * time.Millisecond}
+		return buildlog.Liveness{Known: w.Connected || w.LastHeardMsAgo > 0, Connected: w.Connected, Ago: time.Duration(w.LastHeardMsAgo) * time.Millisecond}
 	}
-	return logs.Liveness{}
+	return buildlog.Liveness{}
 }
 
 func (s *Server) pins() []string {

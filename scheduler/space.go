@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sys/unix"
 
-	"github.com/weirbuild/weir/proto/bytesize"
+	"github.com/weirbuild/weir/internal/bytesize"
 )
 
 const (

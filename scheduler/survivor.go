@@ -15,9 +15,9 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
-	"github.com/weirbuild/weir/scheduler/logstore"
-	"github.com/weirbuild/weir/scheduler/logstore/disk"
-	"github.com/weirbuild/weir/scheduler/state"
+	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
+	"github.com/weirbuild/weir/scheduler/internal/buildlog/store/disk"
+	"github.com/weirbuild/weir/scheduler/internal/state"
 )
 
 // Survivor is a stopped node whose cluster may have lost its majority for good.
@@ -114,12 +114,12 @@ func survey(ctx context.Context, cfg Config, addresses []string) ([]client.NodeR
 // dropLogs drops the build logs of attempts that the node's state does not know: later attempts get
 // the numbers of the lost ones.
 func (s *Survivor) dropLogs(ctx context.Context) error {
-	store, err := disk.Open(disk.Options{Dir: filepath.Join(s.cfg.DataDir, logsDir), BudgetBytes: int64(s.cfg.LogBudget), Logger: s.log})
+	stored, err := disk.Open(disk.Options{Dir: filepath.Join(s.cfg.DataDir, logsDir), BudgetBytes: int64(s.cfg.LogBudget), Logger: s.log})
 	if err != nil {
 		return err
 	}
-	var lost []logstore.Key
-	for k := range store.Keys() {
+	var lost []store.Key
+	for k := range stored.Keys() {
 		j, err := s.data.State().Job(fsm.JobID(k.Job))
 		known := err == nil
 		if known {
@@ -129,7 +129,7 @@ func (s *Survivor) dropLogs(ctx context.Context) error {
 			lost = append(lost, k)
 		}
 	}
-	return errors.Join(store.Drop(lost...), store.Sync(ctx), store.Close())
+	return errors.Join(stored.Drop(lost...), stored.Sync(ctx), stored.Close())
 }
 
 // Alternative returns a better way than the recovery of this node, or nil if there is none that

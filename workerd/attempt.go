@@ -17,8 +17,8 @@ import (
 	"github.com/weirbuild/weir/proto/longoutput"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/journal"
-	"github.com/weirbuild/weir/workerd/outage"
+	"github.com/weirbuild/weir/workerd/internal/journal"
+	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/spool"
 )
 

@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/weirbuild/weir/workerd/cachehints"
+	"github.com/weirbuild/weir/internal/dataformat"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/format"
+	"github.com/weirbuild/weir/workerd/internal/cachehints"
 )
 
 // cacheHintsStored is how often cache hints are written to disk.
@@ -28,7 +28,7 @@ func (w *Worker) openCacheHints(executors map[string]executor.Executor) error {
 		k, ok := cachers[kind]
 		return ok && k.HasCache(name)
 	})
-	if _, newer := errors.AsType[*format.NewerError](err); newer {
+	if _, newer := errors.AsType[*dataformat.NewerError](err); newer {
 		return err
 	}
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/diskspace/disktest"
+	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
 )
 
 // A job that fills the worker's disk with its output goes on and succeeds, its log

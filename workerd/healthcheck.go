@@ -6,7 +6,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/health"
+	"github.com/weirbuild/weir/workerd/internal/health"
 )
 
 // checker returns the health checker for executors that have a test build. It also notes

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 )
 
 func listed(labels []*pb.Label) string {

@@ -12,14 +12,14 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/weirbuild/weir/proto/metricsdoc"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/docker"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/gitsource"
+	"github.com/weirbuild/weir/workerd/internal/container/copystore"
+	"github.com/weirbuild/weir/workerd/internal/kind/docker"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/internal/source/git"
 	"github.com/weirbuild/weir/workerd/logship"
-	"github.com/weirbuild/weir/workerd/obuilder"
-	"github.com/weirbuild/weir/workerd/obuilder/copystore"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -34,7 +34,7 @@ func TestTheMetricsAreDocumented(t *testing.T) {
 	var registry *prometheus.Registry
 	build := func(e Env) (map[string]executor.Executor, error) {
 		registry = e.Registerer.(*prometheus.Registry)
-		_, err := gitsource.New(t.Context(), gitsource.Config{Dir: filepath.Join(e.StateDir, "git"), Runner: runner, Metrics: e.Registerer})
+		_, err := git.New(t.Context(), git.Config{Dir: filepath.Join(e.StateDir, "git"), Runner: runner, Metrics: e.Registerer})
 		if err != nil {
 			return nil, err
 		}
@@ -53,7 +53,7 @@ func TestTheMetricsAreDocumented(t *testing.T) {
 	}
 	defer w.close()
 	_ = logship.Run(canceled(t), logship.Config{Spool: w.spool, Logger: hclog.NewNullLogger(), Registerer: registry})
-	metricsdoc.Check(t, registry, "METRICS.md")
+	testenv.Check(t, registry, "METRICS.md")
 	families, err := registry.Gather()
 	if err != nil {
 		t.Fatal(err)

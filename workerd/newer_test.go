@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/workerd/format"
+	"github.com/weirbuild/weir/internal/dataformat"
 )
 
 // A worker that is rolled back to an earlier release leaves what the later one has
@@ -31,7 +31,7 @@ func TestAFileOfALaterReleaseStopsTheWorker(t *testing.T) {
 				t.Fatal(err)
 			}
 			_, err := Open(b.config(), scripted(b.script), hclog.NewNullLogger())
-			newer, ok := errors.AsType[*format.NewerError](err)
+			newer, ok := errors.AsType[*dataformat.NewerError](err)
 			if !ok || newer.Path != path || newer.Found <= newer.Known || !strings.Contains(err.Error(), "start the weir release that wrote it") {
 				t.Errorf("opened: %v", err)
 			}

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/journal"
+	"github.com/weirbuild/weir/workerd/internal/journal"
 )
 
 // disk is a journal's disk that can be held up, and can fail. What is durable is

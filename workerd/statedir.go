@@ -16,9 +16,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/internal/dataformat"
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/proto/mtls"
-	"github.com/weirbuild/weir/workerd/format"
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
 
@@ -189,7 +189,7 @@ func readCluster(path string) (c cluster, err error) {
 		err = json.Unmarshal(b, &head)
 	}
 	if err == nil {
-		if err := format.Check(path, head.Version, clusterVersion); err != nil {
+		if err := dataformat.Check(path, head.Version, clusterVersion); err != nil {
 			return c, err
 		}
 		err = json.Unmarshal(b, &c)

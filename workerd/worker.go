@@ -17,16 +17,15 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/internal/dataformat"
 	"github.com/weirbuild/weir/internal/dial"
-	"github.com/weirbuild/weir/proto/lastrelease"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/cachehints"
-	"github.com/weirbuild/weir/workerd/cgroup"
-	"github.com/weirbuild/weir/workerd/diskspace"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/format"
-	"github.com/weirbuild/weir/workerd/health"
-	"github.com/weirbuild/weir/workerd/journal"
+	"github.com/weirbuild/weir/workerd/internal/cachehints"
+	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
+	"github.com/weirbuild/weir/workerd/internal/health"
+	"github.com/weirbuild/weir/workerd/internal/journal"
 	"github.com/weirbuild/weir/workerd/logship"
 	"github.com/weirbuild/weir/workerd/session"
 	"github.com/weirbuild/weir/workerd/spool"
@@ -111,11 +110,11 @@ func Open(cfg Config, build Build, log hclog.Logger) (*Worker, error) {
 	}
 	w.metrics = newMetrics(w.reg)
 	err := w.open(build)
-	if _, newer := errors.AsType[*format.NewerError](err); newer {
-		err = lastrelease.Explain(cfg.StateDir, err)
+	if _, newer := errors.AsType[*dataformat.NewerError](err); newer {
+		err = dataformat.Explain(cfg.StateDir, err)
 	}
 	if err == nil && cfg.Version != "" {
-		_ = lastrelease.Note(cfg.StateDir, cfg.Version) // a hint: a full disk does not keep the worker from starting
+		_ = dataformat.Note(cfg.StateDir, cfg.Version) // a hint: a full disk does not keep the worker from starting
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start worker: %w", err), w.close())

@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/weirbuild/weir/cli/packages"
+	"github.com/weirbuild/weir/cli/release/packages"
 )
 
 // archives packs each program with the documents and examples, as .zip for Windows and .tar.gz otherwise.

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/mod/module"
 	"golang.org/x/mod/semver"
 
-	"github.com/weirbuild/weir/cli/packages"
+	"github.com/weirbuild/weir/cli/release/packages"
 )
 
 // modulePath is the path that go install knows weir by.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirbuild/weir/workerd/obuilder/enginetest"
+	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
 )
 
 // user is somebody who has Go and the URL of a repository, but no checkout.

@@ -3,7 +3,7 @@ package main
 import (
 	"context"
 
-	"github.com/weirbuild/weir/cli/packages"
+	"github.com/weirbuild/weir/cli/release/packages"
 )
 
 // linuxPackages makes the .deb and the .rpm for each processor.

@@ -1,4 +1,4 @@
-# make check: check that weir accepts the command line. cli/selftest runs the build on a real
+# make check: check that weir accepts the command line. cli/e2e/selftest runs the build on a real
 # cluster with BuildKit.
 .PHONY: check
 check:

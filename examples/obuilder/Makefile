@@ -1,4 +1,4 @@
-# make check: check and format the specs, and translate one to a Dockerfile. cli/selftest
+# make check: check and format the specs, and translate one to a Dockerfile. cli/e2e/selftest
 # builds weir.spec on a real cluster.
 .PHONY: check
 check:

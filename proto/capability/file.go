@@ -5,8 +5,8 @@ import (
 	"os"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/textfile"
 	"github.com/weirbuild/weir/proto/mtls"
-	"github.com/weirbuild/weir/proto/savedtext"
 )
 
 // Save writes the capability to a file that only its owner may read. It replaces an older file.
@@ -25,7 +25,7 @@ func Load(path string) (Capability, error) {
 	if err != nil {
 		return Capability{}, fmt.Errorf("load capability: %w", err)
 	}
-	c, err := Parse(trim(savedtext.String(data)))
+	c, err := Parse(trim(textfile.String(data)))
 	if err != nil {
 		return Capability{}, fmt.Errorf("load %s: %w", path, err)
 	}

@@ -10,8 +10,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/textfile"
 	"github.com/weirbuild/weir/proto/mtls"
-	"github.com/weirbuild/weir/proto/savedtext"
 )
 
 // Size is the length of a key in bytes.
@@ -26,7 +26,7 @@ func Create(path string) error {
 
 // Parse reads the content of the file at path.
 func Parse(path string, text []byte) ([]byte, error) {
-	key, err := base64.StdEncoding.DecodeString(strings.TrimSpace(savedtext.String(text)))
+	key, err := base64.StdEncoding.DecodeString(strings.TrimSpace(textfile.String(text)))
 	if err != nil || len(key) != Size {
 		return nil, fmt.Errorf("gossip key %s is not %d bytes in base64: copy it from another node of the cluster", path, Size)
 	}

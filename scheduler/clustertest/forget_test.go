@@ -8,7 +8,7 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
-	"github.com/weirbuild/weir/scheduler/lead"
+	"github.com/weirbuild/weir/scheduler/internal/leader"
 )
 
 // A worker that works is not forgotten behind its back; one that has stopped is.
@@ -58,7 +58,7 @@ func TestAWorkerIsNotForgottenRightAfterAnElection(t *testing.T) {
 	c.Wait("the worker to be ready", func() bool { return state() == "ready" })
 	c.must(w.Stop()) // as if it were still on its way
 	c.Transfer(cl, c.Followers()[0])
-	c.Wait("the new leader to know of it", func() bool { return state() == lead.Awaited })
+	c.Wait("the new leader to know of it", func() bool { return state() == leader.Awaited })
 	_, err := cl.Admin().ForgetWorker(c.Context(), &pb.ForgetWorkerRequest{Pool: "p", Name: "w1"})
 	if client.Reason(err) != reason.Refused || !strings.Contains(err.Error(), "may still be looking for the new leader") {
 		t.Errorf("a worker that is awaited: %v", err)
@@ -74,7 +74,7 @@ func TestASilentWorkerCanBeForgotten(t *testing.T) {
 	c.must(err)
 	c.must(session.Send(&pb.WorkerMessage{Hello: &pb.WorkerHello{Pool: "p", Name: "w1", InstanceKey: bytes.Repeat([]byte("k"), 32), Slots: 1, BootId: "b"}}))
 	admin := c.Client(c.Admin).Admin()
-	c.Wait("its silence", func() bool { all := c.workers(admin, "p"); return len(all) == 1 && all[0].State == lead.Silent })
+	c.Wait("its silence", func() bool { all := c.workers(admin, "p"); return len(all) == 1 && all[0].State == leader.Silent })
 	_, err = admin.ForgetWorker(c.Context(), &pb.ForgetWorkerRequest{Pool: "p", Name: "w1"})
 	c.must(err)
 	for err = nil; err == nil; {

@@ -144,7 +144,7 @@ func TestFollowersAnswerEverything(t *testing.T) {
 }
 
 // A job is cancelled while it waits, while it is in back-off and while it runs; a
-// settled one is not touched. With its worker dead: see cli/processtest.
+// settled one is not touched. With its worker dead: see cli/e2e/processtest.
 func TestCancelInEveryState(t *testing.T) {
 	c := Start(t, Options{Nodes: 1})
 	worker := c.NewPool("p", &pb.PoolConfig{BackoffMs: time.Hour.Milliseconds()})

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/proto/freeport"
+	"github.com/weirbuild/weir/internal/freeport"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/workerd"
-	"github.com/weirbuild/weir/workerd/checkout"
+	"github.com/weirbuild/weir/workerd/internal/source"
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
 
@@ -31,7 +31,7 @@ func (x *Engines) claimDirectories(env workerd.Env) error {
 	if err != nil {
 		return misconfig.Path(fmt.Errorf("prepare state directory (--state-dir): %w", err))
 	}
-	if err := checkout.ClaimWorkDir(env.WorkDir); err != nil {
+	if err := source.ClaimWorkDir(env.WorkDir); err != nil {
 		return err
 	}
 	return x.lockWorkDir(env.WorkDir)

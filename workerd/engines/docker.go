@@ -10,11 +10,11 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/pflag"
 
-	"github.com/weirbuild/weir/proto/bytesize"
+	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/workerd"
-	"github.com/weirbuild/weir/workerd/cgroup"
-	"github.com/weirbuild/weir/workerd/diskspace"
-	"github.com/weirbuild/weir/workerd/docker"
+	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
+	"github.com/weirbuild/weir/workerd/internal/kind/docker"
 )
 
 // dockerEngine holds the flags and the state of the engine that builds Dockerfiles.

@@ -15,15 +15,15 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/pflag"
 
-	"github.com/weirbuild/weir/proto/bytesize"
+	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd"
-	"github.com/weirbuild/weir/workerd/cgroup"
-	"github.com/weirbuild/weir/workerd/command"
-	"github.com/weirbuild/weir/workerd/diskspace"
-	"github.com/weirbuild/weir/workerd/gitsource"
-	"github.com/weirbuild/weir/workerd/obuilder/runc"
-	"github.com/weirbuild/weir/workerd/secretdir"
+	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/container/runc"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
+	"github.com/weirbuild/weir/workerd/internal/kind/command"
+	"github.com/weirbuild/weir/workerd/internal/secretdir"
+	"github.com/weirbuild/weir/workerd/internal/source/git"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -36,7 +36,7 @@ type Engines struct {
 
 	jobUser  *supervise.User // nil: the worker's own
 	runner   *supervise.Runner
-	source   *gitsource.Source
+	source   *git.Source
 	commands *command.Executor // nil: no jobs run on the host
 	obuilder obuilderEngine
 	docker   dockerEngine
@@ -155,7 +155,7 @@ func (x *Engines) Build(env workerd.Env) (Executors, error) {
 		env.Logger.Warn("jobs run without a PID namespace", "mode", x.runner.Mode, "why", x.runner.FallbackReason)
 	}
 	clones := filepath.Join(env.StateDir, "git")
-	x.source, err = gitsource.New(ctx, gitsource.Config{
+	x.source, err = git.New(ctx, git.Config{
 		Dir: clones, Runner: x.runner, JobUser: x.jobUser, Env: os.Environ(),
 		Credentials: x.cfg.GitCredentials, Limit: x.cfg.GitCacheLimit, Log: env.Logger.Named("git"), Metrics: env.Registerer,
 	})

@@ -10,11 +10,11 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/workerd"
-	"github.com/weirbuild/weir/workerd/diskspace"
-	"github.com/weirbuild/weir/workerd/obuilder/fetch"
-	"github.com/weirbuild/weir/workerd/obuilder/job"
-	"github.com/weirbuild/weir/workerd/obuilder/linux"
-	"github.com/weirbuild/weir/workerd/sandbox"
+	"github.com/weirbuild/weir/workerd/internal/container/fetch"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/job"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/linux"
+	"github.com/weirbuild/weir/workerd/internal/kind/sandbox"
 )
 
 // resultSyncInterval is how often a worker counts the results of OBuilder jobs and syncs them.

@@ -15,10 +15,10 @@ import (
 
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd"
-	"github.com/weirbuild/weir/workerd/diskspace"
-	"github.com/weirbuild/weir/workerd/diskspace/disktest"
-	"github.com/weirbuild/weir/workerd/obuilder"
-	"github.com/weirbuild/weir/workerd/obuilder/enginetest"
+	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
+	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 )
 
 // prunerOf returns a disk pruner like a worker's, which reads its number of jobs from running.

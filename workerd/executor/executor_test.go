@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/outage"
+	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
 // executorFunc plays the part of a kind of job.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/weirbuild/weir/proto/bytesize"
+	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/proto/pb"
 )
 

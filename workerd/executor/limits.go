@@ -2,7 +2,7 @@ package executor
 
 import (
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 )
 
 // Limits are the resource limits that a job asks for.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/outage"
+	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
 // Logged begins a log with the worker's name and ends it with how the attempt

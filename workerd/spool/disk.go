@@ -12,7 +12,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/weirbuild/weir/workerd/diskspace"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
 )
 
 // directory holds one file for each log. The file's name has all metadata:

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weirbuild/weir/workerd/format"
+	"github.com/weirbuild/weir/internal/dataformat"
 )
 
 const (
@@ -65,7 +65,7 @@ func checkVersion(path string) error {
 	if err != nil {
 		return fmt.Errorf("read %s: it has no version number", path)
 	}
-	return format.Check(path, found, version)
+	return dataformat.Check(path, found, version)
 }
 
 // loadLog loads a log of an earlier process.

@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/weirbuild/weir/workerd/diskspace"
-	"github.com/weirbuild/weir/workerd/diskspace/disktest"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
+	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
 )
 
 const (

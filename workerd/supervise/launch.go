@@ -9,7 +9,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/weirbuild/weir/workerd/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 )
 
 // launchCommand starts the command in its own session, with its input, output and result files.

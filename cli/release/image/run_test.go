@@ -14,7 +14,7 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 
-	"github.com/weirbuild/weir/workerd/obuilder/enginetest"
+	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
 )
 
 // The image runs a node as its configuration says, with a root that cannot be written and

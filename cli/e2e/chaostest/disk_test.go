@@ -1,0 +1,96 @@
+package chaostest
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+)
+
+// FIFREEZE and FITHAW of ioctl.
+const (
+	freezeDisk = 0xc0045877
+	thawDisk   = 0xc0045878
+)
+
+func (w *world) mountMemory(dir string) {
+	w.must(errors.Join(os.MkdirAll(dir, 0o700), syscall.Mount("weir", dir, "tmpfs", 0, "size=4g,mode=0700")))
+	w.t.Cleanup(func() { w.must(syscall.Unmount(dir, syscall.MNT_DETACH)) })
+}
+
+// mountExt4 covers a directory with a new file system, whose image lies in that directory, and opens
+// it. A disk is frozen only through this file: a path could come to lead to a disk of the machine.
+func (w *world) mountExt4(dir string) *os.File {
+	w.shell("mkfs.ext4 -q -m 0 '%[1]s/image' 4g; mount -o loop,noatime,noinit_itable '%[1]s/image' '%[1]s'; chmod 700 '%[1]s'", dir)
+	w.t.Cleanup(func() { w.must(syscall.Unmount(dir, syscall.MNT_DETACH)) })
+	disk, err := os.Open(dir)
+	w.must(err)
+	var own, parent unix.Stat_t
+	w.must(errors.Join(unix.Fstat(int(disk.Fd()), &own), unix.Stat(filepath.Dir(dir), &parent)))
+	if own.Dev == parent.Dev {
+		w.t.Fatalf("%s is not a file system of its own", dir)
+	}
+
+	// No signal ends a process that waits for a frozen disk. This one thaws it if the suite is killed.
+	thaw := exec.Command("sh", "-c", "read end; fsfreeze --unfreeze /proc/self/fd/3 || true")
+	thaw.ExtraFiles, thaw.SysProcAttr = []*os.File{disk}, &syscall.SysProcAttr{Setsid: true}
+	alive, err := thaw.StdinPipe()
+	w.must(errors.Join(err, thaw.Start()))
+	w.t.Cleanup(func() { w.must(errors.Join(alive.Close(), thaw.Wait(), disk.Close())) })
+	return disk
+}
+
+// hangDisk makes every write of a node wait.
+func (s strike) hangDisk(n *local.Node, length time.Duration) {
+	disk := int(s.disks[n.Name].Fd())
+	s.must(unix.IoctlSetInt(disk, freezeDisk, 0))
+	<-time.After(length)
+	s.must(unix.IoctlSetInt(disk, thawDisk, 0))
+}
+
+// slowDisk lets writes through only a few times a second.
+func (s strike) slowDisk() {
+	for begun := time.Now(); time.Since(begun) < 2*s.length; <-time.After(2 * time.Millisecond) {
+		s.hangDisk(s.node, s.length/10)
+	}
+}
+
+// fillDisk gives all free blocks to a file without a name.
+func (s strike) fillDisk() {
+	disk, ok := s.disks[s.node.Name]
+	if !ok {
+		s.shrinkMemory()
+		return
+	}
+	filler, err := unix.Openat(int(disk.Fd()), ".", unix.O_TMPFILE|unix.O_WRONLY|unix.O_CLOEXEC, 0o600)
+	s.must(err)
+	for size, step := int64(0), int64(1<<30); step >= 4096; {
+		if err := unix.Fallocate(filler, 0, size, step); errors.Is(err, unix.ENOSPC) {
+			step /= 8
+		} else {
+			s.must(err)
+			size += step
+		}
+	}
+	s.last()
+	s.must(unix.Close(filler))
+}
+
+// shrinkMemory shrinks a tmpfs to what is on it.
+func (s strike) shrinkMemory() {
+	disk := s.node.DataDir()
+	s.until(func() error { // the node writes meanwhile
+		var fs syscall.Statfs_t
+		s.must(syscall.Statfs(disk, &fs))
+		return syscall.Mount("", disk, "", syscall.MS_REMOUNT, fmt.Sprint("nr_blocks=", fs.Blocks-fs.Bfree))
+	})
+	s.last()
+	s.must(syscall.Mount("", disk, "", syscall.MS_REMOUNT, "size=4g"))
+}

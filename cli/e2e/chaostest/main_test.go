@@ -1,0 +1,139 @@
+package chaostest
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"iter"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"os/signal"
+	"regexp"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+)
+
+var (
+	faultCount = flag.Int("faults", 5, "`number` of faults")
+	duration   = flag.Duration("for", 0, "inject faults for this `time`, whatever -faults says")
+	buildTo    = flag.String("build", "", "only build the programs, into this `directory`")
+	seed       = flag.Uint64("seed", 1, "decides the faults, their order and their length")
+	only       = flag.String("only", "", "inject only faults whose names match this `regexp`")
+)
+
+// programEnv names the weir program, once the tests run in namespaces of their own.
+const programEnv = "WEIR_CHAOSTEST_PROGRAM"
+
+// short reports whether the run is too short to have every kind of fault.
+func short() bool {
+	return *faultCount < len(faults) && *duration == 0 && *only == "" && *buildTo == ""
+}
+
+func TestMain(m *testing.M) {
+	flag.Parse()
+	var err error
+	switch {
+	case *buildTo != "":
+		err = buildPrograms(*buildTo)
+	case os.Getenv(programEnv) != "" || exec.Command("unshare", "--mount", "--net", "true").Run() != nil:
+		os.Exit(m.Run())
+	default:
+		err = runIsolated()
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+// runIsolated builds weir, and runs the tests again without the machine's network. Their hosts and
+// mounts go with them, however they end.
+func runIsolated() error {
+	dir, err := os.MkdirTemp("", "weir-chaostest-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	if err := os.Chmod(dir, 0o755); err != nil { // builds run as another user
+		return err
+	}
+	if err := buildPrograms(dir); err != nil {
+		return err
+	}
+	tests := exec.Command("unshare", append([]string{"--mount", "--net"}, os.Args...)...)
+	tests.Env, tests.Stdout, tests.Stderr = append(os.Environ(), programEnv+"="+dir+"/weir"), os.Stdout, os.Stderr
+	// Ctrl-C must reach the tests, but not the commands that they run. A second one ends all.
+	tests.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
+	if err := tests.Start(); err != nil {
+		return err
+	}
+	context.AfterFunc(untilInterrupt(), func() { _ = tests.Process.Signal(os.Interrupt) }) // they may have ended
+	return tests.Wait()
+}
+
+// untilInterrupt catches one SIGINT.
+func untilInterrupt() context.Context {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	context.AfterFunc(ctx, stop)
+	return ctx
+}
+
+// rounds is the first faults, then each kind once in a round, without end.
+func rounds(first, kinds []fault, order *rand.Rand) iter.Seq[fault] {
+	return func(yield func(fault) bool) {
+		for round := first; ; round = kinds {
+			for _, f := range round {
+				if !yield(f) {
+					return
+				}
+			}
+			order.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
+		}
+	}
+}
+
+func TestChaos(t *testing.T) {
+	if os.Getenv(programEnv) == "" {
+		enginetest.Missing(t, "root, and unshare of util-linux")
+	}
+	var first []fault
+	kinds, order := slices.Clone(faults), rand.New(rand.NewPCG(*seed, 0))
+	if !short() {
+		first, kinds = upgrades(order), append(kinds, moreFaults...)
+	}
+	kinds = slices.DeleteFunc(kinds, func(f fault) bool { return !regexp.MustCompile(*only).MatchString(f.name) })
+	if len(kinds) == 0 {
+		t.Fatalf("no fault matches %q", *only)
+	}
+	running, begun := untilInterrupt(), time.Now()
+	w := start(t)
+	l := w.beginLoad()
+	v := &verdict{w: w, load: l, counts: map[string]int{}}
+	defer func() { // also if a fault could not be healed
+		l.end()
+		v.judge()
+	}()
+	for f := range rounds(first, kinds, order) {
+		enough := v.faults >= *faultCount
+		if *duration > 0 {
+			enough = time.Since(begun) >= *duration
+		}
+		if enough || running.Err() != nil || w.hopeless() {
+			break
+		}
+		v.faults++
+		s := w.aim(l, order)
+		t.Logf("%s fault %d: %s (%s)", time.Now().Format("15:04:05.000"), v.faults, f.name, s)
+		f.strike(s)
+		if outage := l.untilServed(); outage > v.outage {
+			v.outage, v.outageAfter = outage, f.name
+		}
+		w.untilWhole()
+		v.healed++
+	}
+}

@@ -1,0 +1,96 @@
+package chaostest
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+)
+
+// released is the name of the released program, which lies beside this build's.
+const released = "weir-released"
+
+// buildPrograms puts what a run needs into a directory.
+func buildPrograms(dir string) error {
+	build := []string{"build", "-o", filepath.Join(dir, "weir")}
+	if !short() {
+		path, err := output("../../../.ci/released", "0.1.0")
+		if err != nil {
+			return err
+		}
+		if _, err := output("install", path, filepath.Join(dir, released)); err != nil {
+			return err
+		}
+		overlay, err := writeClockOverlay(dir)
+		if err != nil {
+			return err
+		}
+		build = append(build, "-overlay", overlay)
+	}
+	_, err := output("go", append(build, "github.com/weirbuild/weir/cli/weir")...)
+	return err
+}
+
+func output(program string, args ...string) (string, error) {
+	c := exec.Command(program, args...)
+	c.Stderr = os.Stderr
+	said, err := c.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", c, err)
+	}
+	return strings.TrimSpace(string(said)), nil
+}
+
+// clockEnv names a file with the seconds by which a process's wall clock is ahead. Linux has one wall
+// clock for all namespaces, so the suite builds weir with a package time that adds this number.
+const clockEnv = "CHAOSTEST_CLOCK"
+
+const clockSource = `package time
+
+import (
+	"sync/atomic"
+	"syscall"
+	"unsafe"
+)
+
+var secondsAhead = func() *atomic.Int64 {
+	path, ok := syscall.Getenv("` + clockEnv + `")
+	if !ok {
+		return new(atomic.Int64)
+	}
+	fd, err := syscall.Open(path, syscall.O_RDONLY|syscall.O_CLOEXEC, 0)
+	if err != nil {
+		panic(err)
+	}
+	page, err := syscall.Mmap(fd, 0, 8, syscall.PROT_READ, syscall.MAP_SHARED)
+	if err != nil {
+		panic(err)
+	}
+	return (*atomic.Int64)(unsafe.Pointer(&page[0]))
+}()
+`
+
+// writeClockOverlay returns a file for go build -overlay.
+func writeClockOverlay(dir string) (string, error) {
+	pkg, err := output("go", "list", "-f", "{{.Dir}}", "time")
+	if err != nil {
+		return "", err
+	}
+	source, err := os.ReadFile(pkg + "/time.go")
+	if err != nil {
+		return "", err
+	}
+	const reading = ":= runtimeNow()"
+	before, after, ok := strings.Cut(string(source), reading)
+	if !ok {
+		return "", fmt.Errorf("%s/time.go has no %q: adapt writeClockOverlay to this version of Go", pkg, reading)
+	}
+	overlay, err := json.Marshal(map[string]map[string]string{"Replace": {pkg + "/time.go": dir + "/time.go", pkg + "/ahead.go": dir + "/ahead.go"}})
+	return dir + "/overlay.json", errors.Join(err,
+		os.WriteFile(dir+"/time.go", []byte(before+reading+"; sec += secondsAhead.Load()"+after), 0o644),
+		os.WriteFile(dir+"/ahead.go", []byte(clockSource), 0o644),
+		os.WriteFile(dir+"/overlay.json", overlay, 0o644))
+}

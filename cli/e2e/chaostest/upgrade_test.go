@@ -1,0 +1,60 @@
+package chaostest
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/fsm"
+)
+
+func releasedProgram() string { return filepath.Join(filepath.Dir(os.Getenv(programEnv)), released) }
+
+// upgrades leads from the released program on all nodes to this build. Each node goes back once, while
+// another one keeps the feature level old.
+func upgrades(r *rand.Rand) (steps []fault) {
+	order, upgraded := r.Perm(len(nodes)), map[int]bool{}
+	for _, turn := range []int{0, 1, 0, 2, 1, 0, 2, 1, 2} {
+		i, name, start := order[turn], "upgrade ", (*world).startNode
+		if upgraded[i] {
+			name, start = "downgrade ", (*world).startReleased
+		}
+		upgraded[i] = !upgraded[i]
+		steps = append(steps, fault{name + nodes[i], func(s strike) {
+			s.last()
+			s.stopNode(s.Nodes[i])
+			start(s.world, s.Nodes[i])
+		}})
+	}
+	return append(steps, lateDowngrade)
+}
+
+func (w *world) startReleased(n *local.Node) {
+	w.Binary = releasedProgram()
+	w.startNode(n)
+	w.Binary = os.Getenv(programEnv)
+}
+
+// The released program must stop at the new feature level, say why, and leave the data whole.
+var lateDowngrade = fault{"downgrade a node too late", func(s strike) {
+	s.until(func() error {
+		if level := s.status(s.node).AgreedLevel; level != fsm.FeatureLevel {
+			return fmt.Errorf("%s uses feature level %d", s.node.Name, level)
+		}
+		return nil
+	})
+	s.stopNode(s.node)
+	before, err := os.Stat(s.node.Process.Log)
+	s.must(err)
+	s.startReleased(s.node)
+	code := s.exitCode(s.node.Process)
+	log, err := os.ReadFile(s.node.Process.Log)
+	s.must(err)
+	if said := string(log[before.Size():]); code == 0 || !strings.Contains(said, "upgrade this node") {
+		s.fail("the released program on newer data: exit code %d\n%s", code, said)
+	}
+	s.startNode(s.node)
+}}

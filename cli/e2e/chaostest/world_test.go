@@ -1,0 +1,239 @@
+package chaostest
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/dial/dialtest"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// testTimeout is how long anything that must happen may take on a slow machine.
+const testTimeout = 5 * time.Minute
+
+// The hosts. Clients run in the test's own process.
+var (
+	nodes   = []string{"n1", "n2", "n3"}
+	workers = []string{"w1", "w2"}
+	address = map[string]string{"clients": "192.0.2.1", "n1": "192.0.2.11", "n2": "192.0.2.12", "n3": "192.0.2.13", "w1": "192.0.2.21", "w2": "192.0.2.22"}
+)
+
+// world is a cluster and its workers.
+type world struct {
+	*local.Cluster
+	t        *testing.T
+	admin    *client.Client
+	workers  map[string]*local.Process
+	direct   map[string]*client.Client // to one node each
+	failures atomic.Int64
+
+	nameServers []*dialtest.NameServer
+	givenUp     []string // logs that a follower gave up during an outage
+
+	// Not in a short run.
+	disks     map[string]*os.File
+	clocks    map[string]*atomic.Int64
+	gossipKey string // its id
+
+	// What the verdict excuses.
+	deaths    []death
+	stopped   map[uint64]bool // jobs whose first attempt ran during a restore
+	forgotten map[uint64]bool // jobs submitted between a snapshot and its restore
+}
+
+// death is a time in which a worker was dead to the cluster.
+type death struct {
+	worker   string
+	from, to time.Time
+	diskLost bool
+}
+
+func start(t *testing.T) *world {
+	w := &world{t: t, workers: map[string]*local.Process{}, direct: map[string]*client.Client{},
+		disks: map[string]*os.File{}, clocks: map[string]*atomic.Int64{}, stopped: map[uint64]bool{}, forgotten: map[uint64]bool{}}
+	dir, err := os.MkdirTemp("", "weir-chaostest-")
+	w.must(errors.Join(err, os.Chmod(dir, 0o755), os.Mkdir(dir+"/account", 0o777), os.Chmod(dir+"/account", 0o777)))
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("the logs of all processes are in %s", dir)
+		} else {
+			w.must(os.RemoveAll(dir))
+		}
+	})
+	w.makeNetwork()
+	w.startNameServers(dir)
+	c := local.Config{Dir: dir, Binary: os.Getenv(programEnv), Profile: "default", Proxy: advertiseByName, NodesBy: map[string][]string{},
+		Flags: []string{"--snapshot-entries", "500"}, NodeFlags: map[string][]string{"n3": {"--log-store", "wal"}}}
+	for _, n := range nodes {
+		c.Hosts, c.NodesBy[n] = append(c.Hosts, hostName(n)), on(n)
+		w.mountMemory(filepath.Join(dir, n, "data"))
+	}
+	if !short() {
+		w.prepareMoreFaults(&c)
+	}
+	w.Cluster, err = local.Start(t.Context(), c)
+	w.must(err)
+	t.Cleanup(func() { w.must(w.Close()) })
+	w.admin = w.dial(testTimeout, w.Addresses()...)
+	for _, n := range w.Nodes {
+		w.direct[n.Name] = w.dial(testTimeout, n.Address)
+	}
+	w.weir("pool create p --attempts 10 --keep-jobs 1000000 --worker-cap worker.cap")
+	w.weir("client add ci --rate 10 --file ci.cap")
+	w.Binary = os.Getenv(programEnv)
+	for _, name := range workers {
+		w.startWorker(name)
+	}
+	w.untilWhole()
+	return w
+}
+
+func (w *world) prepareMoreFaults(c *local.Config) {
+	c.Binary = releasedProgram()
+	w.gossipKey = w.newGossipKey(c.Dir)
+	w.copyGossipKey(c.Dir)
+	for _, n := range nodes {
+		clock := filepath.Join(c.Dir, n, "clock")
+		w.disks[n], w.clocks[n] = w.mountExt4(filepath.Join(c.Dir, n, "data")), w.makeClock(clock)
+		c.NodesBy[n] = append(on(n), "env", clockEnv+"="+clock)
+	}
+}
+
+func (w *world) makeNetwork() {
+	w.must(errors.Join(os.MkdirAll("/run/netns", 0o755), syscall.Mount("weir", "/run/netns", "tmpfs", 0, "")))
+	w.must(os.WriteFile("/proc/sys/net/ipv4/ip_nonlocal_bind", []byte("1"), 0)) // to look for the nodes' ports from here
+	w.shell("ip link set lo up; ip link add lan type bridge; ip address add %s/24 dev lan; ip link set lan up", address["clients"])
+	for _, host := range slices.Concat(nodes, workers) {
+		w.shell(`ip netns add %[1]s; ip link add %[1]s type veth peer name eth0 netns %[1]s; ip link set %[1]s master lan up
+			ip -n %[1]s address add %[2]s/24 dev eth0; ip -n %[1]s link set eth0 up; ip -n %[1]s link set lo up`, host, address[host])
+	}
+}
+
+// on is the command that runs another on a host.
+func on(host string) []string { return []string{"nsenter", "--net=/run/netns/" + host} }
+
+func (w *world) must(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// fail fails the test, but the faults go on until that is hopeless.
+func (w *world) fail(format string, args ...any) {
+	w.t.Helper()
+	w.failures.Add(1)
+	w.t.Errorf(format, args...)
+}
+
+func (w *world) hopeless() bool { return w.failures.Load() >= 50 || short() && w.t.Failed() }
+
+func (w *world) shell(format string, args ...any) {
+	w.t.Helper()
+	script := fmt.Sprintf(format, args...)
+	if said, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
+		w.t.Fatalf("%s: %v\n%s", script, err, said)
+	}
+}
+
+// weir runs an operator's command until it succeeds, or says one of the texts in done.
+func (w *world) weir(line string, done ...string) {
+	w.t.Helper()
+	w.until(func() error { return w.tryWeir(line, done...) })
+}
+
+func (w *world) tryWeir(line string, done ...string) error {
+	c := exec.Command(w.Binary, append(strings.Fields(line), "--connect", "admin.cap")...)
+	c.Dir = w.Dir
+	said, err := c.CombinedOutput()
+	if err != nil && !slices.ContainsFunc(done, func(text string) bool { return strings.Contains(string(said), text) }) {
+		return fmt.Errorf("weir %s: %w: %s", line, err, said)
+	}
+	return nil
+}
+
+// until waits for a check to pass.
+func (w *world) until(check func() error) {
+	w.t.Helper()
+	for begun, tick := time.Now(), time.Tick(100*time.Millisecond); ; <-tick {
+		err := check()
+		if err == nil {
+			return
+		}
+		if time.Since(begun) > testTimeout {
+			w.t.Fatalf("after %v: %v", testTimeout, err)
+		}
+	}
+}
+
+// untilWhole waits as an operator does before she touches the next machine.
+func (w *world) untilWhole() {
+	w.t.Helper()
+	w.until(func() error {
+		for _, r := range w.admin.Survey(w.t.Context()) {
+			if !r.Status.GetReady() {
+				return fmt.Errorf("the node at %s is not ready: %s, %v", r.Address, r.Status.GetWhy(), r.Err)
+			}
+		}
+		return w.checkWorkers()
+	})
+}
+
+func (w *world) checkWorkers() error {
+	list, err := w.admin.Admin().ListWorkers(w.t.Context(), &pb.ListWorkersRequest{Pool: "p"})
+	if all := list.GetWorkers(); len(all) != len(workers) || slices.ContainsFunc(all, func(k *pb.Worker) bool { return !k.Connected }) {
+		return fmt.Errorf("not all workers are connected: %v, %v", all, err)
+	}
+	return nil
+}
+
+func (w *world) dial(retryFor time.Duration, addresses ...string) *client.Client {
+	c, err := w.Admin.At(addresses, w.Admin.Pins())
+	w.must(err)
+	cl, err := client.New(c, client.Options{RetryFor: retryFor, FixedAddresses: len(addresses) == 1})
+	w.must(err)
+	w.t.Cleanup(func() { cl.Close() })
+	return cl
+}
+
+func (w *world) status(n *local.Node) (status *pb.NodeStatus) {
+	w.until(func() error {
+		r := w.direct[n.Name].Survey(w.t.Context())[0]
+		status = r.Status
+		return r.Err
+	})
+	return status
+}
+
+func (w *world) stopNode(n *local.Node) {
+	w.must(n.Process.Signal(syscall.SIGTERM))
+	w.exitCode(n.Process)
+}
+
+func (w *world) exitCode(p *local.Process) int {
+	select {
+	case <-p.Done():
+	case <-time.After(testTimeout):
+		w.t.Fatalf("%s has not ended after %v", p.Name, testTimeout)
+	}
+	return p.ExitCode()
+}
+
+func (w *world) startNode(n *local.Node) { w.must(w.StartNode(slices.Index(w.Nodes, n))) }
+
+func (w *world) startWorker(name string) {
+	p, err := w.StartWorkerBy(on(name), name, filepath.Join(w.Dir, "worker.cap"), "--pool", "p", "--slots", "4", "--allow-command", "--job-user", "nobody", "--log-level", "debug")
+	w.must(err)
+	w.workers[name] = p
+}

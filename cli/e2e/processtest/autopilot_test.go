@@ -1,0 +1,98 @@
+package processtest
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// untilMembers waits for these members; those without a vote are in brackets.
+func (w *world) untilMembers(want string) {
+	w.t.Helper()
+	w.until("the members "+want, func() bool {
+		list, _ := w.admin.Members().ListMembers(w.ctx, &pb.ListMembersRequest{})
+		members := slices.SortedFunc(slices.Values(list.GetMembers()), func(a, b *pb.Member) int { return strings.Compare(a.Name, b.Name) })
+		var names []string
+		for _, m := range members {
+			if m.Suffrage != "voter" {
+				m.Name = "(" + m.Name + ")"
+			}
+			names = append(names, m.Name)
+		}
+		return strings.Join(names, " ") == want
+	})
+}
+
+// A standby takes over from a dead leader and gives its vote back; an operator's demotion survives
+// a restart; a dead node is removed. A build runs through all of it.
+func TestAutopilot(t *testing.T) {
+	t.Parallel()
+	w := start(t, local.Config{Nodes: 5, Profile: "default", NodeFlags: map[string][]string{
+		"n1": {"--zone=a"}, "n2": {"--zone=b"}, "n3": {"--zone=c"}, "n4": {"--zone=a", "--standby"}, "n5": {"--zone=b", "--standby"},
+	}})
+	raft := func(args string) string { return w.ok(w.adminAt, strings.Fields("raft "+args)...) }
+	n1, n2, n5 := w.cluster.Nodes[0], w.cluster.Nodes[1], w.cluster.Nodes[4]
+	w.client("tests")
+	w.worker("p", "w", w.pool("p", nil), 1)
+	build := w.waiting("p", "build")
+	w.attempt(build, 1)
+	w.until("the newest feature level", func() bool { s := w.status(n1); return s != nil && s.AgreedLevel == s.FeatureLevel })
+	w.refused(w.weir(w.adminAt, "raft", "autopilot", "set", "--min-voters", "2"), 4, "use 3 to 9")
+	raft("autopilot set --stable-after 1s --leader-zone a")
+	w.untilMembers("n1 n2 n3 (n4) (n5)")
+	w.until("a leader in zone a", func() bool { return w.status(n1).GetState() == "leader" })
+	for zone, warns := range map[string]bool{"a": false, "nowhere": true} {
+		// The leader learns the zones a moment after its election.
+		wrong := func(a answer) bool { return a.code != 0 || strings.Contains(a.err, "no node is in zone") != warns }
+		if a := w.repeat(w.adminAt, []string{"raft", "autopilot", "set", "--leader-zone", zone}, wrong); wrong(a) {
+			t.Errorf("leader zone %s: exit code %d, %q", zone, a.code, a.err)
+		}
+	}
+	raft("autopilot set --leader-zone=")
+
+	w.shows("raft autopilot health", "n1 a ", "n2 b ", "n3 c ", "n4 a ", "n5 b ") // a dead node cannot tell its zone
+	w.kill(n1)
+	w.untilMembers("(n1) n2 n3 n4 (n5)")
+	w.until("a spare voter", func() bool { return strings.Contains(raft("autopilot health"), "survives the loss of 1 voter") })
+	w.revive(n1)
+	w.untilMembers("n1 n2 n3 (n4) (n5)")
+
+	w.until("the demotion", func() bool { // refused while a voter is late
+		return w.weir(w.adminAt, "raft", "demote", "n2", "--force").code == 0
+	})
+	w.untilMembers("n1 (n2) n3 (n4) n5")
+	w.kill(n2)
+	w.revive(n2)
+	w.shows("raft autopilot health", "demoted")
+	raft("promote n2")
+	w.untilMembers("n1 n2 n3 (n4) (n5)")
+
+	w.kill(n5)
+	raft("autopilot set --remove-dead-after 5s")
+	w.untilMembers("n1 n2 n3 (n4)")
+	if out := strings.Join(strings.Fields(raft("autopilot get")), " "); out != "stable-after 1s remove-dead-after 5s min-voters 3 leader-zone -" {
+		t.Errorf("the settings are %q", out)
+	}
+	audit := w.ok(w.adminAt, "audit")
+	for _, action := range []string{"autopilot.set", "member.promote", "member.demote"} {
+		if !strings.Contains(audit, action) {
+			t.Errorf("the audit lacks %s:\n%s", action, audit)
+		}
+	}
+	w.endsUnharmed(build)
+}
+
+// endsUnharmed ends the waiting job called build, which must still be in its first attempt.
+func (w *world) endsUnharmed(build uint64) {
+	w.t.Helper()
+	if j := w.job(build); len(j.Attempts) != 1 {
+		w.t.Fatalf("the build was started again: %v", j)
+	}
+	w.touch("build-1")
+	if j := w.settled(build); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		w.t.Errorf("the build ended with %v", j.Outcome)
+	}
+}

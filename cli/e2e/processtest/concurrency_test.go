@@ -1,0 +1,138 @@
+package processtest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// TestConcurrencyKeys cuts off a worker that runs a job with a concurrency key: the
+// job runs elsewhere, and the two runs never overlap, by their own clocks. Another
+// job with the key waits for both; one without it does not.
+func TestConcurrencyKeys(t *testing.T) {
+	t.Parallel()
+	wire := newWire(t)
+	w := start(t, local.Config{Host: wire.outer, Profile: "default"}) // a loaded machine keeps its leader
+	w.client("tests")
+	capFile := w.pool("keys", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 5000})
+	w.startWorker(wire.enter(), "keys", "far", capFile, 2)
+	w.until("worker far to be ready", func() bool { return w.workerState("keys", "far") == "ready" })
+
+	first := w.keyed("keys", "first")
+	w.until("the first run", func() bool { return len(w.ticks("first-1")) > 3 })
+	w.worker("keys", "near", capFile, 2)
+	second := w.keyed("keys", "second")
+	w.explains(second, `concurrency key "deploy" has reached its limit of 1 running job`, fmt.Sprintf("job %d holds the key", first))
+	free := w.waiting("keys", "free")
+	w.until("a job without the key", func() bool { return w.alive("free") })
+
+	cut := time.Now()
+	wire.cut()
+	w.until("the lease to be over", func() bool { return w.job(first).Attempts[0].Outcome != nil })
+	w.until("explain to say why the key is taken", func() bool {
+		return strings.Contains(w.ok(w.adminAt, "job", "explain", fmt.Sprint(second)), "its build may still run there")
+	})
+	w.handedOver(cut)
+	wire.mend()
+	w.until("the worker to be back", func() bool { return w.workerState("keys", "far") == "ready" })
+	w.touch("free-1")
+	w.touch("free-2") // if it was on the lost worker
+	w.settled(free)
+	w.neverTwo(first, second)
+}
+
+// TestFrozenWorker stops the daemon of a worker, and not the build that it runs: nobody is
+// left there to end a job whose key goes to another one, but the watchdog.
+func TestFrozenWorker(t *testing.T) {
+	t.Parallel()
+	w := start(t, local.Config{Profile: "default"})
+	w.client("tests")
+	capFile := w.pool("keys", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 5000})
+	frozen := w.worker("keys", "frozen", capFile, 1)
+	first := w.keyed("keys", "first")
+	w.until("the first run", func() bool { return len(w.ticks("first-1")) > 3 })
+	w.worker("keys", "near", capFile, 1)
+	second := w.keyed("keys", "second")
+	stopped := time.Now()
+	w.must(frozen.Signal(syscall.SIGSTOP))
+	w.handedOver(stopped)
+	if code := w.ends(frozen); code != -1 {
+		t.Errorf("the stopped worker ended with exit code %d", code)
+	}
+	w.neverTwo(first, second)
+}
+
+// handedOver waits for the next run with the key of the job first, whose worker was lost,
+// and checks that it began after the end of that one.
+func (w *world) handedOver(lost time.Time) {
+	w.t.Helper()
+	next := ""
+	w.until("the next run with the key", func() bool {
+		for _, name := range []string{"first-2", "second-1"} {
+			if len(w.ticks(name)) > 3 {
+				next = name
+			}
+		}
+		return next != ""
+	})
+	old, other := w.ticks("first-1"), w.ticks(next)
+	ended, begun := old[len(old)-1], other[0]
+	w.t.Logf("after its worker was lost, the first run went on for %v; the next one (%s) began after %v", ended.Sub(lost).Round(time.Millisecond), next, begun.Sub(lost).Round(time.Millisecond))
+	if ended.Before(lost) || !begun.After(ended) {
+		w.t.Errorf("the lost run ticked last at %v, the next one first at %v", ended, begun)
+	}
+}
+
+// neverTwo lets both jobs end, and checks that no two of their runs were there at once.
+func (w *world) neverTwo(first, second uint64) {
+	w.t.Helper()
+	w.touch("first-end")
+	w.touch("second-end")
+	w.settled(first)
+	w.settled(second)
+	w.disjoint(w.ticks("first-1"), w.ticks("first-2"), w.ticks("second-1"))
+}
+
+// keyed is a job with the concurrency key deploy that ends once there is a file
+// NAME-end. Until then it writes the time to NAME-ATTEMPT again and again.
+func (w *world) keyed(pool, name string) uint64 {
+	w.t.Helper()
+	at := filepath.Join(w.shared, name)
+	script := fmt.Sprintf(`while ! [ -e %[1]s-end ]; do date +%%s%%N >>%[1]s-$WEIR_ATTEMPT; sleep 0.02; done`, at)
+	req := submit(pool, "sh", "-c", script)
+	req.Client, req.Spec.Concurrency = "tests", &pb.Concurrency{Key: "deploy", Most: 1}
+	r, err := w.admin.Submit(w.ctx, req)
+	w.must(err)
+	return r.Job
+}
+
+// ticks are the times that an attempt of a keyed job has written.
+func (w *world) ticks(attempt string) (times []time.Time) {
+	text, _ := os.ReadFile(filepath.Join(w.shared, attempt))
+	for line := range strings.Lines(string(text)) {
+		if n, err := strconv.ParseInt(strings.TrimSuffix(line, "\n"), 10, 64); err == nil && strings.HasSuffix(line, "\n") {
+			times = append(times, time.Unix(0, n))
+		}
+	}
+	return times
+}
+
+// disjoint checks that no two runs were there at the same time.
+func (w *world) disjoint(runs ...[]time.Time) {
+	w.t.Helper()
+	for i, a := range runs {
+		for j, b := range runs {
+			if i < j && len(a) > 0 && len(b) > 0 && !a[len(a)-1].Before(b[0]) && !b[len(b)-1].Before(a[0]) {
+				w.t.Errorf("run %d was there from %v to %v, and run %d from %v to %v", i, a[0], a[len(a)-1], j, b[0], b[len(b)-1])
+			}
+		}
+	}
+}

@@ -1,0 +1,132 @@
+package processtest
+
+import (
+	"bufio"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+)
+
+// TestDemo: weir dev needs no root, no history and no Go. It leaves neither a process nor
+// a file, also when it is stopped in the middle of its build.
+func TestDemo(t *testing.T) {
+	enginetest.NeedRoot(t)
+	t.Parallel()
+	for name, c := range map[string]struct {
+		before string // commands of the user's
+		stop   bool
+		says   []string
+	}{
+		"where there is no history": {says: []string{" hello.go\n", "job 1 succeeded after 1 attempt(s)", "identical to the worker's own"}},
+		"in a shallow clone": {before: `
+			git init --quiet all
+			cd all
+			echo module github.com/weirbuild/weir >go.mod
+			git add .
+			git commit --quiet -m one
+			echo more >more
+			git add .
+			git commit --quiet -m two
+			git clone --quiet --depth 1 "file://$PWD" ../clone
+			cd ../clone`,
+			says: []string{" more\n", "job 1 succeeded after 1 attempt(s)"}},
+		"stopped": {before: `
+			rm $bin/sha256sum
+			printf '#!/bin/sh\nexec sleep 1000\n' >$bin/sha256sum
+			chmod 755 $bin/sha256sum`,
+			stop: true, says: []string{"weir: terminated signal received\ncode 5\n"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			said := demo(t, c.before, c.stop)
+			for _, want := range append(c.says, "\nthat is all\n") {
+				if !strings.Contains(said, want) {
+					t.Errorf("it does not say %q:\n%s", want, said)
+				}
+			}
+		})
+	}
+}
+
+// demoScript is process 1 for the demo, which finds only the programs in $bin: whatever is left of that is seen here.
+const demoScript = `
+set +e
+PATH=$bin "$weir" dev & dev=$!
+if read -r _; then kill "$dev"; fi
+wait "$dev"
+echo "code $?"
+for p in /proc/[0-9]*; do
+	[ "$p" = /proc/1 ] || { read -r name <"$p/comm"; echo "a process is left: $name"; }
+done
+for file in "$TMPDIR"/*; do
+	[ ! -e "$file" ] || echo "a file is left: $file"
+done
+echo that is all`
+
+// demo runs weir dev as an ordinary user, and tells what it said and left.
+func demo(t *testing.T, before string, stop bool) string {
+	t.Helper()
+	const daemon = 1 // the user of that name
+	dir := publicDir(t)
+	for _, name := range []string{"bin", "tmp", "home"} {
+		path := filepath.Join(dir, name)
+		if err := os.Mkdir(path, 0o755); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Chown(path, daemon, daemon); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, name := range []string{"sh", "git", "sha256sum", "sleep", "true"} {
+		program, err := exec.LookPath(name)
+		if err == nil {
+			err = os.Symlink(program, filepath.Join(dir, "bin", name))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	user := fmt.Sprint(daemon)
+	cmd := exec.Command("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", enginetest.Need(t, "setpriv", "util-linux"), "--reuid", user, "--regid", user, "--clear-groups",
+		"/bin/sh", "-c", "set -e; exec 2>&1\n"+before+demoScript)
+	cmd.Dir = filepath.Join(dir, "home")
+	cmd.Env = []string{"weir=" + binary, "bin=" + filepath.Join(dir, "bin"), "PATH=" + os.Getenv("PATH"), "HOME=" + cmd.Dir, "TMPDIR=" + filepath.Join(dir, "tmp"),
+		"GIT_AUTHOR_NAME=a", "GIT_AUTHOR_EMAIL=a@b", "GIT_COMMITTER_NAME=a", "GIT_COMMITTER_EMAIL=a@b"}
+	return converse(t, cmd, stop)
+}
+
+// converse runs a command to its end; where it shall be stopped, that is told once the
+// build runs.
+func converse(t *testing.T, cmd *exec.Cmd, stop bool) string {
+	t.Helper()
+	input, err := cmd.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	output, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	if !stop {
+		input.Close()
+	}
+	var said strings.Builder
+	for lines := bufio.NewScanner(output); lines.Scan(); {
+		fmt.Fprintln(&said, lines.Text())
+		if stop && strings.Contains(lines.Text(), "job 1 is running on ") {
+			fmt.Fprintln(input)
+		}
+	}
+	if err := cmd.Wait(); err != nil {
+		t.Errorf("%v\n%s", err, said.String())
+	}
+	return said.String()
+}

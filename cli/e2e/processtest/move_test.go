@@ -1,0 +1,63 @@
+package processtest
+
+import (
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/freeport"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// All nodes move to new addresses. A worker, a Go client and later
+// commands go on with capabilities that name only the old ones.
+func TestClusterMoves(t *testing.T) {
+	t.Parallel()
+	w := start(t, local.Config{Profile: "default"})
+	ci := w.client("ci")
+	unused := w.through(ci, w.cluster.Nodes[0])
+	w.worker("p", "w", w.pool("p", nil), 1)
+	leader, followers := w.leader()
+	for _, n := range []*local.Node{followers[0], leader, followers[1]} { // as in the manual
+		w.must(n.Process.Stop())
+		var err error
+		n.Address, err = freeport.Find("127.0.0.1")
+		w.must(err)
+		w.must(w.cluster.StartNode(slices.Index(w.cluster.Nodes, n)))
+		all := w.dial(w.cluster.Admin, w.cluster.Nodes...)
+		w.until("all nodes to know the address of "+n.Name, func() bool {
+			for _, r := range all.Survey(w.ctx) {
+				if !r.Status.GetReady() || !slices.ContainsFunc(r.Status.Members, func(m *pb.Member) bool { return m.Address == n.Address }) {
+					return false
+				}
+			}
+			return true
+		})
+		w.until("the Go client to see a node", func() bool {
+			return slices.ContainsFunc(w.admin.Survey(w.ctx), func(r client.NodeReport) bool { return r.Status != nil })
+		})
+		w.until("the command line to remember "+n.Name, func() bool {
+			w.weir(ci, "jobs")
+			return exec.Command("grep", "-rqFx", n.Address, filepath.Join(filepath.Dir(binary), "cache", "weir", "members")).Run() == nil
+		})
+		if n == followers[0] { // an election before the move must not leave the worker with the last old address
+			w.until(leader.Name+" to lead", func() bool {
+				if w.status(leader).GetState() == "leader" {
+					return true
+				}
+				_, _ = all.Members().TransferLeadership(w.ctx, &pb.TransferLeadershipRequest{To: leader.Name})
+				return false
+			})
+		}
+		w.ok(ci, "submit", "--pool", "p", "--", "true")
+	}
+	w.settled(3)
+	w.until("a status", func() bool { return w.weir(ci, "status").code == 0 })
+	w.refused(w.weir(ci, "submit", "--pool", "p", "--", "true"), 0, "no address in the capability answers")
+	w.until("the refresh", func() bool { return strings.Contains(w.weir("", "cap", "refresh", ci).err, w.cluster.Nodes[2].Address) })
+	w.refused(w.weir(unused, "status"), 3)
+}

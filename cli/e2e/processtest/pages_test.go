@@ -1,0 +1,99 @@
+package processtest
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// measurements are the manual's pages whose commands take minutes.
+var measurements = []string{"SIZING.md", "DISTANCE.md"}
+
+// runbook runs the commands of the manual as an operator types them.
+type runbook struct {
+	*world
+	pages map[string]string // a page for each command
+	typed map[string]bool
+	here  map[string]string // what replaces a host, path or id of the manual
+	env   []string
+}
+
+func newRunbook(w *world) *runbook {
+	r := &runbook{world: w, pages: map[string]string{}, typed: map[string]bool{}, here: map[string]string{}}
+	inProse, inBlock := regexp.MustCompile("`(weir\\s[^`]+)`"), regexp.MustCompile(`(?m)^ *(weir [^#\n]+)`)
+	pages, err := filepath.Glob("../../../examples/cluster3/*.md")
+	w.must(err)
+	for _, page := range pages {
+		if slices.Contains(measurements, filepath.Base(page)) {
+			continue
+		}
+		text, err := os.ReadFile(page)
+		w.must(err)
+		for i, part := range strings.Split(strings.ReplaceAll(string(text), "\\\n", " "), "```") {
+			for _, found := range []*regexp.Regexp{inProse, inBlock}[i%2].FindAllStringSubmatch(part, -1) {
+				r.pages[strings.Join(strings.Fields(found[1]), " ")] = filepath.Base(page)
+			}
+		}
+	}
+	return r
+}
+
+// types starts a command in the cluster's directory, and answers yes if it asks.
+func (r *runbook) types(line string) *command {
+	r.t.Helper()
+	r.typed[line] = true
+	args := strings.Fields(line)[1:]
+	for i, word := range args {
+		if own, ok := r.here[word]; ok {
+			args[i] = own
+		} else if strings.HasPrefix(word, "/") || strings.Contains(word, "example.org") {
+			r.t.Fatalf("%s: the test has nothing in place of %s", line, word)
+		}
+	}
+	cmd := exec.Command(binary, args...)
+	cmd.Dir, cmd.Env, cmd.Stdin = r.cluster.Dir, append(os.Environ(), r.env...), strings.NewReader("yes\n")
+	return r.launch(cmd, r.adminAt)
+}
+
+// run repeats a command until it succeeds and says this, since the step before may need a moment.
+func (r *runbook) run(line, says string) (said string) {
+	r.t.Helper()
+	done := false
+	defer func() {
+		if !done {
+			r.t.Logf("%s said:\n%s", line, said)
+		}
+	}()
+	r.until(line+" to say "+says, func() bool {
+		a := r.types(line).wait()
+		said = a.out + a.err
+		done = a.code == 0 && strings.Contains(said, says)
+		return done
+	})
+	return said
+}
+
+// checkAllTyped reports the manual's commands that were not run. Where a page only names a
+// command, any arguments will do.
+func (r *runbook) checkAllTyped(onlyNamed ...string) {
+	for _, name := range onlyNamed {
+		if r.pages[name] == "" {
+			r.t.Errorf("no page names `%s`", name)
+		}
+		for line := range r.typed {
+			if strings.HasPrefix(line, name+" ") {
+				r.typed[name] = true
+			}
+		}
+	}
+	for line, page := range r.pages {
+		if !r.typed[line] {
+			r.t.Errorf("%s has `%s`, which the test does not run: add it to manual_test.go", page, line)
+		}
+	}
+}
+
+func (r *runbook) path(name string) string { return filepath.Join(r.cluster.Dir, name) }

@@ -1,0 +1,55 @@
+package processtest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// A worker that has pruned a repository is not preferred any more by the jobs that
+// built from it: they do not wait for it while another one is idle.
+func TestAWorkerThatPrunedIsNotPreferred(t *testing.T) {
+	t.Parallel()
+	w := start(t, local.Config{Nodes: 1})
+	workerCap := w.pool("p", &pb.PoolConfig{Learn: pb.Switch_SWITCH_OFF, Steal: pb.Switch_SWITCH_OFF}) // so that a job waits for its cache
+	ci := w.client("ci")
+	w.worker("p", "w1", workerCap, 1, "--git-cache-limit", "1B") // the repository used last stays
+	r := newRepository(w)
+	defer r.serve()()
+	build := func(url, hint string, argv ...string) *command {
+		return w.begin(ci, append([]string{"submit", "--pool", "p", "--repo", url, "--commit", r.commit, "--cache-hint", hint, "--"}, argv...)...)
+	}
+	if a := build(r.url(), "app", "true").wait(); a.code != 0 {
+		t.Fatalf("exit code %d\n%s%s", a.code, a.err, a.out)
+	}
+	release := filepath.Join(w.shared, "release")
+	other := build(strings.Replace(r.url(), "127.0.0.1", "localhost", 1), "other", "sh", "-c", fmt.Sprintf("echo runs; until test -e %s; do sleep 0.05; done", release))
+	w.until("the worker to be busy with another repository", func() bool { return other.out.has("runs") })
+	known := errors.New("the cluster knows that the first is gone")
+	soon, cancel := context.WithTimeout(w.ctx, testTimeout)
+	defer cancel()
+	err := w.admin.Events(soon, &pb.WatchEventsRequest{From: 1, Kinds: []string{"worker-pruned"}}, func(batch *pb.Events) error {
+		if len(batch.Events) > 0 {
+			return known
+		}
+		return nil
+	})
+	if !errors.Is(err, known) {
+		t.Fatal(err)
+	}
+	w.worker("p", "w2", workerCap, 1)
+	if a := build(r.url(), "app", "true").wait(); !strings.Contains(a.out, "Building on w2\n") {
+		t.Errorf("exit code %d\n%s%s", a.code, a.err, a.out)
+	}
+	w.must(os.WriteFile(release, nil, 0o644))
+	if a := other.wait(); a.code != 0 {
+		t.Errorf("exit code %d\n%s%s", a.code, a.err, a.out)
+	}
+}

@@ -1,0 +1,249 @@
+package processtest
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// answerWithin is the bound on any command without a quorum, and what a crowded
+// machine may add to it.
+const (
+	answerWithin = 5 * time.Second
+	crowd        = 5 * time.Second
+)
+
+// TestLostQuorum stops two nodes of three. Every command says so in time, stale
+// reads work, and a submit rides it out.
+func TestLostQuorum(t *testing.T) {
+	t.Parallel()
+	w := start(t, local.Config{})
+	capFile := w.pool("p", nil)
+	ci := w.client("ci")
+	w.client("tests")
+	w.worker("p", "w1", capFile, 4)
+	id := strings.TrimSpace(w.ok(ci, "submit", "--pool", "p", "--detach", "--", "echo", "hello"))
+	_, err := w.readLog(w.admin, 1, 1)
+	w.must(err)
+	running := w.waiting("p", "job")
+	w.until("the build", func() bool { return w.alive("job") })
+	var left *local.Node // with a copy of the log, which two nodes have
+	var down []*local.Node
+	for _, n := range w.cluster.Nodes {
+		if left == nil && stores(n, "hello") {
+			left = n
+		} else {
+			down = append(down, n)
+		}
+	}
+	w.until("the last node to know all", func() bool {
+		done, err := w.only(left).Jobs().GetJob(w.ctx, &pb.GetJobRequest{Id: 1, Stale: true})
+		runs, err2 := w.only(left).Jobs().GetJob(w.ctx, &pb.GetJobRequest{Id: running, Stale: true})
+		return err == nil && done.State == pb.JobState_JOB_STATE_SETTLED && done.Attempts[0].Log != nil &&
+			err2 == nil && runs.State == pb.JobState_JOB_STATE_RUNNING
+	})
+	wait := fmt.Sprintf("while ! [ -e %s/go-on ]; do sleep 0.05; done", w.shared)
+	build := w.begin(ci, "submit", "--pool", "p", "--", "sh", "-c", wait)
+	brief := w.begin(ci, "submit", "--pool", "p", "--retry-for", "10s", "--", "sh", "-c", wait)
+	log := w.begin(w.adminAt, "logs", "-f", "--retry-for", "10s", fmt.Sprint(running))
+	events := w.begin(w.adminAt, "events", "-f", "--from", "1")
+	w.until("all to be followed", func() bool {
+		return events.out.has("job-started") && build.out.has("Building on w1") && brief.out.has("Building on w1") && log.out.has("Building on w1")
+	})
+	for _, n := range down {
+		w.kill(n)
+	}
+
+	w.followersAreTold(left, []*command{build, events}, brief, log)
+	events.signal(syscall.SIGINT)
+	events.wait()
+	w.everyCommandAnswers(left, ci, id, fmt.Sprint(running))
+	w.staleReadsAnswer(ci, id)
+	w.submitRidesItOut(ci, left, down[0])
+	w.revive(down[1])
+	w.touch("job-1")
+	w.settled(running)
+	w.touch("go-on")
+	if a := build.wait(); a.code != 0 || strings.Count(a.err, "The nodes say") != 1 || !strings.Contains(a.err, "answers again") {
+		t.Errorf("a followed build that rode it out: exit code %d: %s", a.code, a.err)
+	}
+}
+
+// stores says whether a node has a text among its logs.
+func stores(n *local.Node, text string) bool {
+	segments, _ := filepath.Glob(n.DataDir() + "/logs/*")
+	return slices.ContainsFunc(segments, func(file string) bool {
+		data, _ := os.ReadFile(file)
+		return strings.Contains(string(data), text)
+	})
+}
+
+// followersAreTold checks that commands that follow a build say of the lost quorum
+// what others do, as soon, and that the brief ones wait no longer than was asked for.
+func (w *world) followersAreTold(left *local.Node, waiting []*command, brief ...*command) {
+	w.t.Helper()
+	lost := time.Now()
+	for _, c := range slices.Concat(brief, waiting) {
+		w.until("a follower to say what each node says", func() bool {
+			return !slices.ContainsFunc(w.lostQuorum(left), func(part string) bool { return !c.err.has(part) })
+		})
+		if took := time.Since(lost); took > answerWithin+crowd {
+			w.t.Errorf("weir %s said why after %v", strings.Join(c.cmd.Args[1:], " "), took)
+		}
+	}
+	for _, c := range brief {
+		if a := c.wait(); a.code != 3 || time.Since(lost) > 10*time.Second+answerWithin+crowd {
+			w.t.Errorf("weir %s ended after %v with exit code %d: %s", strings.Join(c.cmd.Args[1:], " "), time.Since(lost), a.code, a.err)
+		}
+	}
+	if !brief[0].err.has("keeps running; `weir logs -f") {
+		w.t.Errorf("weir submit does not say what becomes of the build: %s", brief[0].err)
+	}
+	for _, c := range waiting {
+		if c.over() {
+			w.t.Errorf("weir %s does not wait: %s", c.cmd.Args[1], c.err)
+		}
+		w.t.Logf("weir %s was told:\n%s", c.cmd.Args[1], c.err)
+	}
+}
+
+// everyCommandAnswers runs every command that needs a quorum, some at a time.
+func (w *world) everyCommandAnswers(left *local.Node, ci, id, running string) {
+	w.t.Helper()
+	worst := make(chan time.Duration, 64)
+	check := func(capFile string, args ...string) func() error {
+		return func() error {
+			a := w.begin(capFile, args...).wait()
+			worst <- a.took
+			what := strings.Join(args, " ")
+			if a.took > answerWithin+crowd {
+				w.t.Errorf("weir %s took %v", what, a.took)
+			}
+			if a.code != 3 {
+				w.t.Errorf("weir %s: exit code %d: %s", what, a.code, a.err)
+			}
+			for _, part := range w.lostQuorum(left) {
+				if !strings.Contains(a.err, part) {
+					w.t.Errorf("weir %s does not say %q: %s", what, part, a.err)
+				}
+			}
+			return nil
+		}
+	}
+	var group errgroup.Group
+	group.SetLimit(6)
+	for _, args := range [][]string{
+		{"jobs"}, {"job", "show", id}, {"job", "explain", id}, {"job", "cancel", id},
+		{"submit", "--pool", "p", "--retry-for", "3s", "--", "true"},
+		{"submit", "--pool", "p", "--retry-for", "3s", "--detach", "--", "true"},
+	} {
+		group.Go(check(ci, args...))
+	}
+	for _, args := range [][]string{
+		{"logs", running}, {"raft", "list"}, {"raft", "transfer"}, {"raft", "remove", "n1"}, {"pool", "list"}, {"pool", "show", "p"},
+		{"pool", "create", "q"}, {"pool", "set", "p", "--attempts", "2"}, {"pool", "delete", "p"}, {"client", "list"},
+		{"client", "add", "x"}, {"client", "remove", "ci"}, {"cap", "list"}, {"cap", "create", "read"}, {"cap", "revoke", "cap-2"},
+		{"worker", "list"}, {"worker", "forget", "p", "w1"}, {"worker", "pause", "p", "w1"}, {"worker", "drain", "p", "w1"},
+		{"worker", "update", "p"}, {"worker", "show", "p", "w1"}, {"worker", "evict", "p", "w1"}, {"worker", "exec", "p", "--", "true"},
+		{"pool", "pause", "p"}, {"client", "set-rate", "ci", "2"}, {"raft", "add", "n9", "127.0.0.1:9", "--name", "n9"},
+		{"job", "rerun", id}, {"audit"}, {"audit", "-f"},
+	} {
+		group.Go(check(w.adminAt, args...))
+	}
+	w.must(group.Wait())
+	close(worst)
+	took := []time.Duration{0}
+	for d := range worst {
+		took = append(took, d)
+	}
+	w.t.Logf("without a quorum %d commands answered within %v, six at a time", len(took)-1, slices.Max(took).Round(time.Millisecond))
+}
+
+// lostQuorum is what is to be said when one node is left: which nodes were asked,
+// what each says, and what to do.
+func (w *world) lostQuorum(left *local.Node) []string {
+	parts := []string{"node " + left.Name + " is ", "connection refused", "A majority of the nodes must run", "--stale"}
+	for _, n := range w.cluster.Nodes {
+		parts = append(parts, n.Address)
+	}
+	return parts
+}
+
+// staleReadsAnswer runs every command with --stale, and those that need none.
+func (w *world) staleReadsAnswer(ci, id string) {
+	w.t.Helper()
+	for _, args := range [][]string{{"jobs"}, {"job", "show", id}} {
+		if out := w.ok(ci, append(args, "--stale")...); !strings.Contains(out, "succeeded") {
+			w.t.Errorf("weir %s --stale: %s", strings.Join(args, " "), out)
+		}
+	}
+	for args, want := range map[string]string{
+		"pool list": "p", "pool show p": "0 of 1", "worker list": "w1", "client list": "ci", "cap list": "admin", "raft list": "voter",
+	} {
+		if out := w.ok(w.adminAt, append(strings.Fields(args), "--stale")...); !strings.Contains(out, want) {
+			w.t.Errorf("weir %s --stale: %s", args, out)
+		}
+	}
+	if r := w.weir(w.adminAt, "status"); r.code != 3 || strings.Count(r.out, "connect") < 2 {
+		w.t.Errorf("weir status: exit code %d, %s", r.code, r.out)
+	}
+	for _, args := range [][]string{{"logs", id}, {"logs", "-f", id}} {
+		if out := w.ok(ci, args...); !strings.Contains(out, "hello\n") {
+			w.t.Errorf("weir %s of a complete log: %q", strings.Join(args, " "), out)
+		}
+	}
+}
+
+// submitRidesItOut submits twice with one key while there is no quorum; one node
+// comes back, and both find the same job.
+func (w *world) submitRidesItOut(ci string, left, back *local.Node) {
+	w.t.Helper()
+	args := []string{"submit", "--pool", "p", "--request-key", "step-7", "--detach", "-o", "json", "--", "echo", "once"}
+	first, second := w.begin(ci, args...), w.begin(ci, args...)
+	for _, c := range []*command{first, second} {
+		took := w.until("the submit to say what it waits for", func() bool {
+			return !slices.ContainsFunc(w.lostQuorum(left), func(part string) bool { return !c.err.has(part) })
+		})
+		if took > answerWithin+crowd {
+			w.t.Errorf("a submit that goes on trying said why after %v", took)
+		}
+	}
+	w.revive(back)
+	var jobs []string
+	repeats := 0
+	for _, a := range []answer{first.wait(), second.wait(), w.weir(ci, args...)} {
+		var reply struct {
+			Job    string
+			Repeat bool
+		}
+		if err := json.Unmarshal([]byte(a.out), &reply); err != nil || a.code != 0 {
+			w.t.Fatalf("a submit that rode it out: exit code %d, %v: %s%s", a.code, err, a.out, a.err)
+		}
+		jobs = append(jobs, reply.Job)
+		if reply.Repeat {
+			repeats++
+		}
+	}
+	if len(slices.Compact(jobs)) != 1 || repeats < 2 { // the first one's reply may have been lost
+		w.t.Errorf("three submits with one key: jobs %v, %d of them found again", jobs, repeats)
+	}
+	if out := w.ok(ci, "submit", "--pool", "p", "--request-key", "step-7", "--", "echo", "once"); !strings.Contains(out, "once\n") {
+		w.t.Errorf("a fourth submit with the key: %q", out)
+	}
+}
+
+func nodeLog(n *local.Node) string {
+	text, _ := os.ReadFile(n.Dir + "/log")
+	return string(text)
+}

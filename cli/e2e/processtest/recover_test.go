@@ -1,0 +1,185 @@
+package processtest
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// TestLostMajority deletes the data of most nodes under load. The best of the rest is recovered,
+// and all others join it.
+func TestLostMajority(t *testing.T) {
+	t.Parallel()
+	for _, nodes := range []int{3, 5} {
+		t.Run(fmt.Sprint(nodes), func(t *testing.T) { loseMajority(t, nodes) })
+	}
+}
+
+func loseMajority(t *testing.T, nodes int) {
+	w := start(t, local.Config{Nodes: nodes})
+	capFile, ci := w.pool("p", nil), w.client("ci")
+	w.client("tests")
+	w.worker("p", "w1", capFile, 2)
+	first, kept := w.submitted(ci, "echo", "before"), filepath.Join(w.cluster.Dir, "kept")
+	w.must(os.CopyFS(kept, os.DirFS(logsOf(w.holder(first)))))
+	running := w.waiting("p", "job")
+	w.until("the build", func() bool { return w.alive("job") })
+	lost, rest := w.cluster.Nodes[:nodes/2+1], w.cluster.Nodes[nodes/2+1:]
+	for _, n := range rest {
+		w.until(n.Name+" to know of it", func() bool {
+			j, err := w.only(n).Jobs().GetJob(w.ctx, &pb.GetJobRequest{Id: running, Stale: true})
+			return err == nil && j.State == pb.JobState_JOB_STATE_RUNNING && w.status(n).GetAgreedLevel() == fsm.FeatureLevel
+		})
+	}
+	endLoad := w.submitUntilTold(ci)
+	w.until("some load", func() bool { return w.jobsOf("p")[0].Id > 50 })
+	for _, n := range lost {
+		w.kill(n)
+		w.must(os.RemoveAll(n.DataDir()))
+	}
+	endLoad()
+	for _, n := range rest {
+		w.must(n.Process.Stop())
+		n.Process = nil
+	}
+
+	found := map[*local.Node]survivor{}
+	for _, n := range rest {
+		found[n] = w.survivor(n)
+	}
+	rest = slices.SortedFunc(slices.Values(rest), func(a, b *local.Node) int { return found[b].compare(found[a]) })
+	best, names := rest[0], rest[0].Name
+	for _, n := range rest[1:] {
+		names += "," + n.Name
+		w.refused(w.onNode(n, "recover", "--member", names, "--yes"), 4, "run this command there first")
+	}
+	// Only the last survivor has the first build's log.
+	w.must(os.RemoveAll(logsOf(best)))
+	w.must(os.RemoveAll(logsOf(rest[len(rest)-1])))
+	w.must(os.Rename(kept, logsOf(rest[len(rest)-1])))
+	w.refused(w.onNode(best, "recover", "--member", "other", "--yes"), 2, "this is node "+best.Name)
+	w.succeeds(w.onNode(best, "recover", "--member", names, "--yes"))
+	w.revive(best)
+	jobs, highest := w.jobsOf("p"), uint64(0)
+	if int(jobs[0].Id) != found[best].jobs() { // ids have no gaps
+		t.Errorf("%d jobs after the recovery, but the node had %d", jobs[0].Id, found[best].jobs())
+	}
+	for _, j := range jobs {
+		for _, a := range j.Attempts {
+			highest = max(highest, a.Lease)
+		}
+	}
+	for _, n := range w.cluster.Nodes {
+		if _, survived := found[n]; survived && n != best {
+			w.refused(w.onNode(n, "reset", "--yes"), 4, "waits for this node's build logs")
+			w.succeeds(w.onNode(n, "recover", "--member", names, "--yes"))
+		}
+		if n != best {
+			w.revive(n)
+		}
+	}
+
+	if log := w.ok(ci, "logs", fmt.Sprint(first)); !strings.Contains(log, "before\n") {
+		t.Errorf("the log of a build before the recovery is %q", log)
+	}
+	w.touch("job-1")
+	if j := w.settled(running); len(j.Attempts) != 1 || j.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		t.Errorf("the build that ran meanwhile: %v", j)
+	}
+	later := w.job(w.submitted(ci, "echo", "after"))
+	if a := later.Attempts[0]; a.Lease <= highest {
+		t.Errorf("lease %d of a build after the recovery is not above %d", a.Lease, highest)
+	}
+	w.refused(w.weir(w.adminAt, "job", "show", fmt.Sprint(jobs[0].Id+1)), 4, "lost in a restore or recovery") // the lost nodes may have given this id
+}
+
+func logsOf(n *local.Node) string { return filepath.Join(n.DataDir(), "logs") }
+
+// holder returns a node that has a job's whole log.
+func (w *world) holder(job uint64) *local.Node {
+	w.t.Helper()
+	i := -1
+	w.until("a node with the whole log", func() bool {
+		holders := w.job(job).Attempts[0].GetLog().GetHolders()
+		i = slices.IndexFunc(w.cluster.Nodes, func(n *local.Node) bool { return slices.Contains(holders, w.status(n).GetNodeId()) })
+		return i >= 0
+	})
+	return w.cluster.Nodes[i]
+}
+
+// submitUntilTold submits one short build after the other.
+func (w *world) submitUntilTold(capFile string) (end func()) {
+	cl := w.load(capFile)
+	ctx, stop := context.WithCancel(w.ctx)
+	var submits sync.WaitGroup
+	submits.Go(func() {
+		for ctx.Err() == nil {
+			_, _ = cl.Submit(ctx, submit("p", "true")) // the end interrupts it
+		}
+	})
+	return func() { stop(); submits.Wait() }
+}
+
+// submitted runs a build to its end.
+func (w *world) submitted(capFile string, argv ...string) uint64 {
+	w.t.Helper()
+	r, err := w.load(capFile).Submit(w.ctx, submit("p", argv...))
+	w.must(err)
+	return w.settled(r.Job).Id
+}
+
+func (w *world) succeeds(a answer) {
+	w.t.Helper()
+	if a.code != 0 {
+		w.t.Fatalf("exit code %d: %s%s", a.code, a.out, a.err)
+	}
+}
+
+// onNode runs a command for a stopped node.
+func (w *world) onNode(n *local.Node, command string, more ...string) answer {
+	w.t.Helper()
+	args := []string{"server", command, "--data-dir", n.DataDir(), "--tls-dir", n.TLSDir()}
+	for _, other := range w.cluster.Nodes {
+		if other != n {
+			args = append(args, "--join", other.Address)
+		}
+	}
+	return w.weir("", append(args, more...)...)
+}
+
+type survivor struct {
+	LastTerm  uint64 `json:"last_term"`
+	LastIndex uint64 `json:"last_index"`
+	Jobs      []struct{ Jobs int }
+}
+
+func (w *world) survivor(n *local.Node) (s survivor) {
+	w.t.Helper()
+	a := w.onNode(n, "recover", "-o", "json=v2")
+	if err := json.Unmarshal([]byte(a.out), &s); err != nil || a.code != 0 || s.LastIndex == 0 {
+		w.t.Fatalf("look at %s: exit code %d, %v: %s%s", n.Name, a.code, err, a.out, a.err)
+	}
+	return s
+}
+
+func (s survivor) compare(other survivor) int {
+	return cmp.Or(cmp.Compare(s.LastTerm, other.LastTerm), cmp.Compare(s.LastIndex, other.LastIndex))
+}
+
+func (s survivor) jobs() (n int) {
+	for _, j := range s.Jobs {
+		n += j.Jobs
+	}
+	return n
+}

@@ -1,0 +1,148 @@
+package processtest
+
+import (
+	"archive/tar"
+	"crypto/md5"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+)
+
+// TestReleasedData starts a node and its worker on what each release had stored, with either
+// log store: all of it is there, and the jobs that waited run.
+func TestReleasedData(t *testing.T) {
+	t.Parallel()
+	w := start(t, local.Config{Nodes: 1})
+	for _, r := range []releasedData{
+		{"42e8b8d", "af54defae25c4a738ca827f87b7da5df", []string{"6 linux ci queued", "5 linux nightly queued", "4 linux nightly"},
+			[]string{"ci 20", "nightly 1"}, "attempts=5 keep-jobs=500"},
+		{"4460b48", "8e9edfb3df7ed1d2b2a951eec9693113", []string{"5 linux ci queued", "4 linux ci cancelled"},
+			[]string{"ci 20 web", "nightly 2"}, "attempts=5"},
+	} {
+		dir := filepath.Join(w.cluster.Dir, "released-"+r.commit)
+		unpack(t, "testdata/released-"+r.commit+".tar.zst", dir)
+		for store, address := range map[string]string{"bolt": "127.0.0.1:17310", "wal": "127.0.0.1:17320"} { // which its capabilities name
+			t.Run(r.commit+"-"+store, func(t *testing.T) { r.start(w.in(t), store, address, filepath.Join(dir, store)) })
+		}
+	}
+}
+
+// releasedData is what differs between the archives of the releases.
+type releasedData struct {
+	commit    string
+	logMD5    string   // of job 1
+	laterJobs []string // lines of weir jobs, after the first three
+	clients   []string // lines of weir client list
+	settings  string   // of the pool
+}
+
+func (r releasedData) start(w *world, store, address, dir string) {
+	at := func(name string) string { return filepath.Join(dir, name) }
+	w.must(os.RemoveAll(at("tls/n1"))) // its certificate may have expired
+	w.ok("", "tls", "cert", "create", "--dir", at("tls"), "--name", "n1", "--host", "127.0.0.1")
+	node := w.begin("", "server", "--data-dir", at("data"), "--tls-dir", at("tls/n1"), "--listen", address,
+		"--http-listen", "", "--bootstrap-expect", "1", "--log-store", store)
+	defer func() { node.signal(syscall.SIGTERM); node.wait() }()
+	admin := at("admin.cap")
+	w.until("the node to lead", func() bool { return w.weir(admin, "status").code == 0 })
+
+	for _, c := range []struct {
+		args  string
+		lines []string // each with parts that must be in one line
+	}{
+		{"jobs", append([]string{"3 linux ci succeeded", "2 linux ci failed", "1 linux ci succeeded"}, r.laterJobs...)},
+		{"client list", r.clients},
+		{"pool show linux", []string{"settings " + r.settings, "secrets encrypted to key"}},
+		{"worker list", []string{"linux w1 paused"}},
+		{"audit", []string{"pool.create linux", "pool.set linux attempts=5", "client.add nightly", "worker.pause linux w1"}},
+		{"cap list", []string{"cap-1 admin", "cap-2 worker", "cap-3 submit ci", "cap-4 submit nightly"}},
+	} {
+		out := w.ok(admin, strings.Fields(c.args)...)
+		for _, line := range c.lines {
+			if !hasLine(out, strings.Fields(line)) {
+				w.t.Errorf("weir %s lacks a line with %q:\n%s", c.args, line, out)
+			}
+		}
+	}
+	if _, err := os.Stat(at("backup.snapshot")); err == nil { // 0.1.0 could not save one
+		w.ok("", "snapshot", "inspect", at("backup.snapshot"))
+	}
+	if log := w.ok(admin, "logs", "1"); fmt.Sprintf("%x", md5.Sum([]byte(log))) != r.logMD5 {
+		w.t.Errorf("the log of job 1 is another one:\n%s", log)
+	}
+
+	flags := []string{"worker", "--connect", at("worker.cap"), "--pool", "linux", "--name", "w1", "--state-dir", at("ws"),
+		"--slots", "2", "--metrics-listen", "", "--allow-command"}
+	if os.Geteuid() == 0 {
+		flags = append(flags, "--job-user", "nobody")
+	}
+	worker := w.begin("", flags...)
+	defer func() { worker.signal(syscall.SIGKILL); worker.wait() }()
+	w.until("the worker", func() bool { return hasLine(w.ok(admin, "worker", "list"), []string{"w1", "paused", "0/2"}) })
+	w.ok(admin, "worker", "unpause", "linux", "w1")
+	w.until("a job that waited", func() bool { return hasLine(w.ok(admin, "jobs"), []string{"5 ", "linux", "succeeded"}) })
+}
+
+// hasLine says whether a line has all the parts.
+func hasLine(text string, parts []string) bool {
+	for line := range strings.Lines(text) {
+		all := true
+		for _, part := range parts {
+			all = all && strings.Contains(line, part)
+		}
+		if all {
+			return true
+		}
+	}
+	return false
+}
+
+func unpack(t *testing.T, archive, dir string) {
+	t.Helper()
+	f, err := os.Open(archive)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	z, err := zstd.NewReader(f)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer z.Close()
+	if err := os.Mkdir(dir, 0o755); err != nil { // the job user passes through
+		t.Fatal(err)
+	}
+	for r := tar.NewReader(z); ; {
+		h, err := r.Next()
+		if errors.Is(err, io.EOF) {
+			return
+		}
+		if err == nil {
+			err = extract(r, h, filepath.Join(dir, filepath.Clean("/"+h.Name)))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func extract(from io.Reader, h *tar.Header, to string) error {
+	if h.Typeflag == tar.TypeDir {
+		return os.MkdirAll(to, h.FileInfo().Mode().Perm())
+	}
+	f, err := os.OpenFile(to, os.O_CREATE|os.O_WRONLY|os.O_EXCL, h.FileInfo().Mode().Perm())
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(f, from)
+	return errors.Join(err, f.Close())
+}

@@ -1,0 +1,63 @@
+package processtest
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// A cluster whose data was put back from a backup goes on with the workers that it has:
+// what they know from the time since then neither runs on nor keeps new jobs from running.
+func TestRestoredFromABackup(t *testing.T) {
+	t.Parallel()
+	w := start(t, local.Config{Nodes: 1})
+	w.client("tests")
+	ci := w.client("ci")
+	w.worker("linux", "w", w.pool("linux", nil), 4)
+	build := func(n int) {
+		t.Helper()
+		for i := range n {
+			w.ok(ci, "submit", "--pool", "linux", "--", "echo", fmt.Sprint(i))
+		}
+	}
+	build(2)
+	node := w.cluster.Nodes[0]
+	backup := w.cluster.Dir + "/backup"
+	w.must(node.Process.Stop())
+	w.must(exec.Command("cp", "-a", node.DataDir(), backup).Run())
+	w.revive(node)
+	build(6)
+	w.waiting("linux", "lost")
+	w.until("a build that the backup does not know", func() bool { return w.alive("lost") })
+
+	w.must(node.Process.Stop())
+	w.must(os.RemoveAll(node.DataDir()))
+	w.must(os.Rename(backup, node.DataDir()))
+	w.revive(node)
+	w.until("its end", func() bool { return !w.alive("lost") })
+	build(8)
+	jobs := w.jobsOf("linux")
+	if len(jobs) != 10 {
+		t.Errorf("%d jobs, want the two of the backup and eight more", len(jobs))
+	}
+	for _, j := range jobs {
+		if len(j.Attempts) != 1 || j.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+			t.Errorf("job %d: %v", j.Id, j)
+		}
+	}
+	if log, err := os.ReadFile(node.Process.Log); err != nil || !strings.Contains(string(log), "as after a restore from a backup") {
+		t.Errorf("the node's log does not say what it did: %v", err)
+	}
+}
+
+func (w *world) jobsOf(pool string) []*pb.Job {
+	w.t.Helper()
+	list, err := w.admin.Jobs().ListJobs(w.ctx, &pb.ListJobsRequest{Pool: pool})
+	w.must(err)
+	return list.Jobs
+}

@@ -1,0 +1,161 @@
+package processtest
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+	"google.golang.org/grpc"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/gossipkey"
+	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
+)
+
+// The manual's steps for a stolen key and for a new CA, on nodes that are never restarted.
+func TestRevokeAndRotateCA(t *testing.T) {
+	t.Parallel()
+	w := start(t, local.Config{Profile: "default"})
+	dir := t.TempDir()
+	w.must(w.cluster.CA.Save(filepath.Join(dir, "ca.pem"), filepath.Join(dir, "ca-key.pem")))
+	tls := func(args ...string) string {
+		return w.ok("", append([]string{"tls"}, append(args, "--dir", dir)...)...)
+	}
+	copyCA := func() {
+		for _, n := range w.cluster.Nodes {
+			w.must(mtls.CopyTrust(filepath.Join(dir, "ca.pem"), filepath.Join(n.TLSDir(), "ca.pem")))
+		}
+	}
+	ci, workerCap := w.client("tests"), w.pool("p", nil)
+	stale := w.through(ci, w.cluster.Nodes...)
+	w.must(os.Chmod(ci, 0o640))
+	worker := w.worker("p", "w", workerCap, 2)
+	build := w.waiting("p", "build")
+	w.attempt(build, 1)
+
+	for _, name := range []string{"stolen", "forgotten"} {
+		tls("cert", "create", "--name", name, "--host", "127.0.0.1")
+	}
+	stolen, forgotten := w.callsAsNode(filepath.Join(dir, "stolen")), w.callsAsNode(filepath.Join(dir, "forgotten"))
+	w.until("both certificates to be accepted", func() bool { return stolen() == 3 && forgotten() == 3 })
+	w.must(os.Rename(filepath.Join(dir, "stolen"), filepath.Join(t.TempDir(), "taken")))
+	tls("cert", "create", "--name", "stolen", "--host", "127.0.0.1", "--out", filepath.Join(dir, "renewed"))
+	tls("cert", "revoke", filepath.Join(dir, "renewed", "node.pem"))
+	copyCA()
+	w.until("only the stolen key to be shut out", func() bool { return stolen() == 0 && forgotten() == 3 })
+
+	tls("ca", "rotate")
+	w.refused(w.weir("", "tls", "ca", "rotate", "--dir", dir), 2, "has begun")
+	copyCA()
+	w.refresh(2, ci, workerCap, w.adminAt)
+	w.must(worker.Signal(syscall.SIGHUP))
+	w.admin = w.load(w.adminAt)
+	for _, n := range w.cluster.Nodes {
+		tls("cert", "create", "--name", n.Name, "--host", "127.0.0.1", "--out", n.TLSDir())
+		w.until(n.Name+" to use its new certificate", func() bool { return w.status(n).GetCertificateExpiresMs() > w.cluster.CA.Cert.NotAfter.UnixMilli() })
+	}
+	w.refused(w.weir("", "tls", "ca", "retire", "--dir", dir), 2, "forgotten/node.pem is still signed by the old CA")
+	w.must(os.RemoveAll(filepath.Join(dir, "forgotten")))
+	tls("ca", "retire")
+	copyCA()
+	w.until("the old CA to be shut out", func() bool { return forgotten() == 0 })
+	w.refresh(1, ci, workerCap, w.adminAt)
+
+	leader, _ := w.leader()
+	w.kill(leader) // the worker needs a new connection
+	w.ok(ci, "submit", "--pool", "p", "--", "true")
+	w.endsUnharmed(build)
+	w.refused(w.weir(stale, "jobs"), 3, "is not the pinned one")
+	if info, err := os.Stat(ci); err != nil || info.Mode() != 0o640 {
+		t.Errorf("the refreshed file: %v, %v", info, err)
+	}
+
+	lost := w.through(ci, leader)
+	leader, _ = w.leader()
+	w.ok("", "cap", "refresh", lost, "--node", leader.Address)
+	w.ok(lost, "jobs")
+}
+
+// refresh refreshes capability files until they trust so many CAs: nodes need a moment to read theirs.
+func (w *world) refresh(cas int, files ...string) {
+	w.t.Helper()
+	for _, file := range files {
+		w.until(fmt.Sprintf("%d CAs in %s", cas, file), func() bool {
+			w.ok("", "cap", "refresh", file)
+			c, err := capability.Load(file)
+			w.must(err)
+			return len(c.Pins()) == cas
+		})
+	}
+}
+
+// callsAsNode keeps a connection to each node with the certificate in a directory. answers counts the nodes that answer.
+func (w *world) callsAsNode(dir string) (answers func() int) {
+	w.t.Helper()
+	node, err := mtls.LoadNode(mtls.Files{Cert: filepath.Join(dir, "node.pem"), Key: filepath.Join(dir, "node-key.pem"), CA: filepath.Join(dir, "ca.pem")}, hclog.NewNullLogger())
+	w.must(err)
+	var clients []pb.MembershipClient
+	for _, address := range w.cluster.Addresses() {
+		conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(node.Dialing()))
+		w.must(err)
+		w.t.Cleanup(func() { conn.Close() })
+		clients = append(clients, pb.NewMembershipClient(conn))
+	}
+	return func() (n int) {
+		for _, c := range clients {
+			if _, err := c.Status(w.ctx, &pb.StatusRequest{}); err == nil {
+				n++
+			}
+		}
+		return n
+	}
+}
+
+// Nodes gossip with the key in their TLS directories, and keep a new one over a restart.
+func TestRotateGossipKey(t *testing.T) {
+	t.Parallel()
+	dir := publicDir(t)
+	oldFile, newFile := filepath.Join(dir, "old.key"), filepath.Join(dir, "new.key")
+	if err := gossipkey.Create(oldFile); err != nil {
+		t.Fatal(err)
+	}
+	c := local.Config{Dir: dir, Profile: "default", Hosts: []string{"127.0.0.1", "127.0.0.2", "127.0.0.3"}, NodeFlags: map[string][]string{}}
+	free, err := local.FreePorts("127.0.0.1", 1)
+	for i, host := range c.Hosts {
+		name := fmt.Sprint("n", i+1)
+		tls := filepath.Join(dir, name, "tls")
+		if err := errors.Join(err, os.MkdirAll(tls, 0o700), os.Link(oldFile, filepath.Join(tls, "gossip.key"))); err != nil {
+			t.Fatal(err)
+		}
+		c.NodeFlags[name] = []string{"--gossip-listen", strings.Replace(free[0], "127.0.0.1", host, 1)}
+	}
+	w := start(t, c)
+	keys := func(args ...string) answer { return w.weir(w.adminAt, append([]string{"gossip", "keys"}, args...)...) }
+	allUse := func(id string) {
+		want := fmt.Sprintf("n1 %s - n2 n3 n2 %[1]s - n1 n3 n3 %[1]s - n1 n2", id)
+		w.until(want, func() bool { return strings.HasSuffix(strings.Join(strings.Fields(keys("list").out), " "), want) })
+	}
+	idOf := func(file string) string {
+		key, err := raftnode.ReadGossipKey(file)
+		w.must(err)
+		return gossipkey.ID(key)
+	}
+	allUse(idOf(oldFile))
+	w.refused(keys("use", "0123"), 4, "weir gossip keys add")
+	w.ok(w.adminAt, "gossip", "keys", "add", newFile)
+	w.refused(keys("add", filepath.Join(dir, "third.key")), 4, "two gossip keys already")
+	w.refused(keys("remove", idOf(oldFile)), 4, "uses gossip key")
+	w.ok(w.adminAt, "gossip", "keys", "use", idOf(newFile))
+	w.ok(w.adminAt, "gossip", "keys", "remove", idOf(oldFile))
+	w.kill(w.cluster.Nodes[0])
+	w.revive(w.cluster.Nodes[0])
+	allUse(idOf(newFile))
+}

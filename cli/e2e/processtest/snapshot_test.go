@@ -1,0 +1,108 @@
+package processtest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// A cluster under load is saved, restored over itself, and restored after all of its nodes have
+// lost their disks. The worker and the client go on with what they have.
+func TestSnapshots(t *testing.T) {
+	t.Parallel()
+	w := start(t, local.Config{Profile: "default"}) // fewer elections on a busy machine
+	w.client("tests")
+	ci := w.client("ci")
+	w.worker("linux", "w", w.pool("linux", nil), 4)
+	build := func() { w.ok(ci, "submit", "--pool", "linux", "--", "echo", "hello") }
+	build()
+	known := w.waiting("linux", "known")
+	w.until("a build that the snapshot knows", func() bool { return w.alive("known") })
+
+	file := filepath.Join(w.cluster.Dir, "weir.snap")
+	_, followers := w.leader()
+	w.ok(w.through(w.adminAt, followers[0]), "snapshot", "save", file)
+	if out := w.ok("", "snapshot", "inspect", file); !strings.Contains(out, "1 running, 1 finished") {
+		t.Errorf("the snapshot has\n%s", out)
+	}
+
+	build()
+	lost := w.waiting("linux", "lost")
+	late := w.client("late")
+	w.until("a build that the snapshot does not know", func() bool { return w.alive("lost") })
+	w.ok(w.through(w.adminAt, followers[1]), "snapshot", "restore", file, "--yes")
+	w.until("its end", func() bool { return !w.alive("lost") })
+	w.again(known, 2)
+	w.refused(w.weir(w.adminAt, "job", "show", fmt.Sprint(lost)), 4, "has been removed")
+	w.refused(w.weir(late, "jobs"), 4, "does not know the capability")
+	build()
+	if log := w.ok(ci, "logs", "1"); !strings.Contains(log, "hello") {
+		t.Errorf("the log of a build before the snapshot is %q", log)
+	}
+
+	w.ok(w.adminAt, "snapshot", "save", file)
+	build()
+	lost = w.jobsOf("linux")[0].Id
+	for _, n := range w.cluster.Nodes {
+		w.must(n.Process.Stop())
+		w.must(os.RemoveAll(n.DataDir()))
+	}
+	for i := range w.cluster.Nodes {
+		w.must(w.cluster.StartNode(i))
+	}
+	node := w.cluster.Nodes[0]
+	asNode := []string{"snapshot", "restore", file, "--yes", "--tls-dir", node.TLSDir(), "--node", node.Address}
+	starting := func(a answer) bool { return a.code == 3 }
+	w.refused(w.repeat("", asNode, starting), 4, "the snapshot is of cluster", "--other-cluster")
+	w.ok("", append(asNode, "--other-cluster")...)
+	w.again(known, 3)
+	build()
+	w.refused(w.weir(ci, "logs", "1"), 4, "log not restored")
+	w.refused(w.weir(ci, "job", "show", fmt.Sprint(lost)), 4, "lost in a restore") // no new job has its id
+}
+
+// again waits until a job's next attempt runs, and finds that the last one ended with the
+// restore.
+func (w *world) again(job uint64, attempt int) {
+	w.t.Helper()
+	w.attempt(job, attempt)
+	before := w.job(job).Attempts[attempt-2].Outcome
+	if before.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_LOST || !strings.Contains(before.GetMessage(), "restored from a snapshot") {
+		w.t.Errorf("attempt %d of job %d ended with %v", attempt-1, job, before)
+	}
+}
+
+// A job that waits in the snapshot has a first attempt before the restore, and another after it.
+func TestARestoreDoesNotJoinTwoLogs(t *testing.T) {
+	t.Parallel()
+	w := start(t, local.Config{Nodes: 1})
+	capFile, ci, file := w.pool("p", nil), w.load(w.client("ci")), filepath.Join(w.cluster.Dir, "weir.snap")
+	job, err := ci.Submit(w.ctx, submit("p", "sh", "-c", "while echo pid $$; do sleep 0.05; done"))
+	w.must(err)
+	w.ok(w.adminAt, "snapshot", "save", file)
+	w.worker("p", "w", capFile, 2)
+
+	var log, first, why string
+	w.must(ci.Tail(w.ctx, &pb.ReadLogRequest{Job: job.Job, Attempt: 1, Follow: true}, func(d *pb.LogData) error {
+		log, why = log+string(d.Data), d.IncompleteWhy
+		for _, line := range regexp.MustCompile(`pid \d+\n`).FindAllString(log, -1) {
+			if first == "" {
+				first = line
+				w.ok(w.adminAt, "snapshot", "restore", file, "--yes")
+			}
+			if line != first {
+				return fmt.Errorf("one log has the output of two builds: %q", log)
+			}
+		}
+		return nil
+	}))
+	if !strings.Contains(why, "started the attempt again") {
+		t.Errorf("the log ended because %q", why)
+	}
+}

@@ -1,0 +1,229 @@
+package processtest
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+)
+
+// TestUpgrade starts a cluster of the released weir and replaces its programs by this build's
+// one by one, in both orders, while clients of the release submit and follow builds: no command
+// fails, no build runs twice, and no log lacks a byte.
+func TestUpgrade(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		version, store string
+		roll           func(*upgrade)
+	}{
+		"0.1.0-nodes-first":   {"0.1.0", "bolt", (*upgrade).nodesFirst},
+		"0.1.0-workers-first": {"0.1.0", "wal", (*upgrade).workersFirst},
+		"0.2.0-nodes-first":   {"0.2.0", "wal", (*upgrade).nodesFirst},
+		"0.2.0-workers-first": {"0.2.0", "bolt", (*upgrade).workersFirst},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			released := releasedProgram(t, c.version)
+			w := start(t, local.Config{Binary: released, LogStore: c.store, Profile: "default", Flags: []string{"--snapshot-entries", "16"}})
+			u := &upgrade{world: w, old: w.by(released), released: released, capFile: w.pool("p", nil), stop: make(chan struct{})}
+			u.ci = w.client("ci")
+			u.running = map[string]*local.Process{}
+			for _, name := range []string{"w1", "w2"} {
+				u.running[name] = w.worker("p", name, u.capFile, 3, "--label", "worker="+name)
+			}
+			w.cluster.Binary = binary
+			load := u.begin()
+			c.roll(u)
+			close(u.stop)
+			w.must(load.Wait())
+			if extra := w.ledger.verify(); extra > 0 {
+				t.Errorf("%d builds were started again", extra)
+			}
+			t.Logf("%d builds", len(w.ledger.jobs))
+		})
+	}
+}
+
+// releasedProgram returns a copy of the released program that every user may run.
+func releasedProgram(t *testing.T, version string) string {
+	t.Helper()
+	made := exec.Command("../../../.ci/released", version)
+	made.Stderr = os.Stderr
+	path, err := made.Output()
+	if err != nil && os.Getenv("WEIR_NO_SKIP") == "" {
+		t.Skipf("there is no released weir to upgrade from: %v", err)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	own := filepath.Join(publicDir(t), "weir-released")
+	copyProgram(t, strings.TrimSpace(string(path)), own)
+	return own
+}
+
+// upgrade is a cluster of the released weir under load.
+type upgrade struct {
+	*world
+	old      *world // the same, with the released command line
+	released string
+	ci       string // a client's capability
+	capFile  string // the workers'
+	running  map[string]*local.Process
+	done     atomic.Int64
+	stop     chan struct{}
+}
+
+// begin starts clients that submit and follow one build after another until stop is closed.
+func (u *upgrade) begin() *errgroup.Group {
+	var load errgroup.Group
+	for i := range 3 {
+		load.Go(func() error {
+			for n := 0; ; n++ {
+				select {
+				case <-u.stop:
+					return nil
+				default:
+				}
+				b := build{name: fmt.Sprintf("client-%d build-%d", i, n), lines: 40 * (1 + n%50), pause: "0.1"}
+				if err := u.check(b, u.submit(b)); err != nil {
+					return err
+				}
+				u.done.Add(1)
+			}
+		})
+	}
+	u.advance()
+	return &load
+}
+
+// submit begins a build with the released command line.
+func (u *upgrade) submit(b build, flags ...string) *command {
+	return u.old.begin(u.ci, slices.Concat([]string{"submit", "--pool", "p"}, flags, []string{"--", "sh", "-c", b.script(u.shared)})...)
+}
+
+// check waits for a build, and compares what its client saw with its log.
+func (u *upgrade) check(b build, c *command) error {
+	a := c.wait()
+	first, _, _ := strings.Cut(a.out, "\n")
+	if want := b.log(strings.TrimPrefix(first, "Building on ")); a.code != 0 || a.out != want {
+		return fmt.Errorf("%s: exit code %d, %d bytes of a log of %d\n%s", b.name, a.code, len(a.out), len(want), a.err)
+	}
+	u.ledger.note(c.job(), b)
+	return nil
+}
+
+// advance waits until the clients have gone on.
+func (u *upgrade) advance() {
+	u.t.Helper()
+	first := u.done.Load()
+	u.until("builds to go on", func() bool { return u.done.Load() >= first+6 })
+}
+
+// long begins a build that runs until its gate is there.
+func (u *upgrade) long(name string, flags ...string) (b build, c *command) {
+	u.t.Helper()
+	b = build{name: name, lines: 2000}
+	c = u.submit(b, flags...)
+	u.until("build "+name, func() bool { return c.out.has(name + " line 1000\n") })
+	return b, c
+}
+
+func (u *upgrade) nodesFirst() {
+	u.nodes()
+	u.checkNewOptionWaitsForWorkers()
+	u.workers()
+	u.goBack()
+}
+
+func (u *upgrade) workersFirst() {
+	u.workers()
+	u.checkOldNodesGetNoNewOption()
+	u.nodes()
+}
+
+// checkOldNodesGetNoNewOption uses this release's command line on released nodes.
+func (u *upgrade) checkOldNodesGetNoNewOption() {
+	u.t.Helper()
+	u.ok(u.ci, "submit", "--pool", "p", "--concurrency", "k=1", "--", "true")
+	a := u.weir(u.ci, "submit", "--pool", "p", "--image", "busybox", "--pull", "--", "true")
+	if a.code != 4 || !strings.Contains(a.err, "the cluster does not support --pull") {
+		u.t.Errorf("--pull on released nodes: exit code %d, %s", a.code, a.err)
+	}
+}
+
+// checkNewOptionWaitsForWorkers submits a job that released workers would take, but cannot run.
+func (u *upgrade) checkNewOptionWaitsForWorkers() {
+	u.t.Helper()
+	var a answer
+	u.until("the nodes to agree on their feature level", func() bool {
+		a = u.weir(u.ci, "submit", "--pool", "p", "--detach", "--repo", "git@localhost:app", "--commit", strings.Repeat("a", 40), "--", "true")
+		return a.code == 0
+	})
+	id := strings.TrimSpace(a.out)
+	u.until("the job to wait for newer workers", func() bool {
+		return strings.Contains(strings.Join(strings.Fields(u.ok(u.ci, "job", "explain", id)), " "), "supports this form of repository address")
+	})
+	u.ok(u.ci, "job", "cancel", id)
+}
+
+// nodes replaces the nodes; the leader is the last. A build goes on all the while.
+func (u *upgrade) nodes() {
+	u.t.Helper()
+	b, c := u.long("over-all-nodes")
+	leader, others := u.leader()
+	for _, n := range append(others, leader) {
+		u.until("a snapshot on "+n.Name, func() bool {
+			all, err := filepath.Glob(filepath.Join(n.DataDir(), "snapshots", "*[0-9]"))
+			return err == nil && len(all) > 0
+		})
+		u.must(n.Process.Stop())
+		u.revive(n)
+		if !strings.Contains(nodeLog(n), "state restored from a snapshot") {
+			u.t.Errorf("%s did not read the released program's snapshot", n.Name)
+		}
+		u.advance()
+	}
+	u.touch(b.name)
+	u.must(u.check(b, c))
+}
+
+// workers replaces the workers. Each ends its builds first.
+func (u *upgrade) workers() {
+	u.t.Helper()
+	for _, name := range []string{"w1", "w2"} {
+		b, c := u.long("over-"+name, "--label", "worker="+name) // an idle worker would exit before it is seen draining
+		p := u.running[name]
+		u.must(p.Signal(syscall.SIGTERM))
+		u.until(name+" to drain", func() bool { return u.workerState("p", name) == "draining" })
+		u.touch(b.name)
+		u.must(u.check(b, c))
+		if code := u.ends(p); code != 0 {
+			u.t.Errorf("worker %s ended with exit code %d", name, code)
+		}
+		u.running[name] = u.worker("p", name, u.capFile, 3, "--label", "worker="+name)
+		u.advance()
+	}
+}
+
+// goBack starts the released program on a node's new data: it stops, and says what it needs.
+func (u *upgrade) goBack() {
+	u.t.Helper()
+	n := u.cluster.Nodes[0]
+	u.must(n.Process.Stop())
+	u.cluster.Binary = u.released
+	u.must(u.cluster.StartNode(slices.Index(u.cluster.Nodes, n)))
+	if code := u.ends(n.Process); code == 0 || !strings.Contains(nodeLog(n), "upgrade this node") {
+		u.t.Errorf("the released program on newer data: exit code %d", code)
+	}
+	u.cluster.Binary = binary
+	u.revive(n)
+}

@@ -1,0 +1,119 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// cluster stands in for a cluster of processes, which cli/e2e/processtest has.
+type cluster struct {
+	saves int
+	notes []*pb.Backup
+	err   error
+}
+
+func (c *cluster) ID(context.Context) (string, error) { return "0123456789abcdef", nil }
+
+func (c *cluster) Save(_ context.Context, w io.Writer) (*pb.SnapshotFile, error) {
+	c.saves++
+	fmt.Fprintf(w, "snapshot %d", c.saves)
+	return &pb.SnapshotFile{SavedMs: int64(c.saves), Index: uint64(c.saves)}, c.err
+}
+
+func (c *cluster) Note(_ context.Context, b *pb.Backup) error {
+	c.notes = append(c.notes, b)
+	return nil
+}
+
+func agent(store Store, c Cluster) *Agent {
+	return &Agent{Every: time.Hour, Keep: 3, Store: store, Cluster: c, Log: hclog.NewNullLogger(), Metrics: NewMetrics(prometheus.NewRegistry())}
+}
+
+// testStore checks what an agent relies on, for either kind of store.
+func testStore(t *testing.T, store Store) {
+	ctx := t.Context()
+	put := func(name, text string) error { return store.Put(ctx, name, strings.NewReader(text), int64(len(text))) }
+	if err := errors.Join(put("other.txt", "mine"), put("weir-01234567-yesterday.snap", "mine")); err != nil {
+		t.Fatal(err)
+	}
+	if err := put("other.txt", "again"); !errors.Is(err, ErrExists) {
+		t.Errorf("a name was taken twice: %v", err)
+	}
+	c := &cluster{}
+	first, second := agent(store, c), agent(store, c)
+	slot := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
+	for i := range 5 {
+		at := slot.Add(time.Duration(i) * time.Hour)
+		for _, a := range []*Agent{first, second} {
+			if err := a.serve(ctx, at); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	if c.saves != 5 || !first.working || second.working {
+		t.Errorf("%d snapshots were saved for 5 intervals; the agents work: %v, %v", c.saves, first.working, second.working)
+	}
+	if err := second.serve(ctx, slot.Add(5*time.Hour)); err != nil || !second.working { // the first one is gone
+		t.Errorf("the second agent did not step in: %v", err)
+	}
+	want := []string{"other.txt", "weir-01234567-20260301T030000Z.snap", "weir-01234567-20260301T040000Z.snap", "weir-01234567-20260301T050000Z.snap", "weir-01234567-yesterday.snap"}
+	if got, err := store.List(ctx); err != nil || !slices.Equal(slices.Sorted(slices.Values(got)), want) {
+		t.Errorf("the store has %v, %v; want %v", got, err, want)
+	}
+	if n := len(c.notes); n != 6 || c.notes[5].To != store.Place(want[3]) || c.notes[5].Bytes != int64(len("snapshot 6")) {
+		t.Errorf("the cluster was told %v", c.notes)
+	}
+}
+
+func TestDirectory(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "new")
+	store, err := OpenDir(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	testStore(t, store)
+	text, err := os.ReadFile(filepath.Join(dir, "weir-01234567-20260301T050000Z.snap"))
+	if err != nil || string(text) != "snapshot 6" {
+		t.Errorf("the file has %q, %v", text, err)
+	}
+}
+
+func TestFailedSaveLeavesNothing(t *testing.T) {
+	store, err := OpenDir(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	a := agent(store, &cluster{err: errors.New("no leader")})
+	if err := a.serve(t.Context(), time.Now()); err == nil || !strings.Contains(err.Error(), "no leader") {
+		t.Errorf("%v", err)
+	}
+	if files, err := os.ReadDir(string(store)); err != nil || len(files) != 0 {
+		t.Errorf("there are %v, %v", files, err)
+	}
+}
+
+func TestAgentWithoutTheRightStops(t *testing.T) {
+	store, err := OpenDir(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	a := agent(store, &cluster{err: status.Error(codes.PermissionDenied, "it needs an admin capability")})
+	if err := a.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "admin") {
+		t.Errorf("%v", err)
+	}
+}

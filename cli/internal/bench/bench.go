@@ -1,0 +1,156 @@
+// Package bench implements `weir bench`. It measures clusters of real processes on this
+// machine, with real disks, fsync and TLS. It compares each figure with the limit of the
+// machine, measured in the same run: only these ratios can be compared between machines.
+// README.md says how each figure is measured.
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/owndir"
+)
+
+// Options are the flags of weir bench.
+type Options struct {
+	Binary string
+	Dir    string   // "" makes a temporary one and removes it
+	Only   []string // sections; nil: all but those on request
+	Quick  bool     // measure less, for a first impression
+	Stores []string // Raft log stores to measure; nil: all
+	Loads  []int    // jobs in flight to measure lifecycles at; nil: 64, 256 and 1024
+	JSON   bool     // one document instead of a table
+	Out    io.Writer
+	Err    io.Writer // progress messages
+
+	Profiles   []string        // for the section distance
+	RoundTrips []time.Duration // between its nodes
+	LoadFor    time.Duration   // how long its full load lasts; 0: some seconds
+	Workers    []int           // for the section sizing
+}
+
+// section is one part of the benchmark.
+type section struct {
+	name string
+	what string
+	run  func(*bench, context.Context) error
+}
+
+var sections = []section{
+	{"lifecycle", "whole jobs, from submit to result, many at a time", (*bench).lifecycle},
+	{"latency", "time from submit to start, one job at a time", (*bench).latency},
+	{"failover", "time to recover when the leader is killed or hands over", (*bench).failover},
+	{"worker", "real workers that run /bin/true", (*bench).worker},
+	{"idle", "memory and processor time of an idle node", (*bench).idle},
+	{"logs", "throughput of build logs", (*bench).logs},
+	{"queue", "a queue of a million jobs", (*bench).queue},
+	{"planner", "the scheduler's decisions, without a cluster", (*bench).planner},
+	{"distance", "nodes that are far apart", (*bench).distance},
+	{"sizing", "thousands of workers and a long queue", (*bench).sizing},
+}
+
+// onRequest are the sections that take so long that they run only if they are named.
+var onRequest = []string{"distance", "sizing"}
+
+// Sections lists their names and what they measure.
+func Sections() (names []string, help string) {
+	var b strings.Builder
+	for _, s := range sections {
+		names = append(names, s.name)
+		fmt.Fprintf(&b, "  %-10s %s\n", s.name, s.what)
+	}
+	return names, b.String()
+}
+
+// bench is one run.
+type bench struct {
+	Options
+	out     printer
+	current string // section
+	missed  []string
+}
+
+// Run measures and prints the results. It fails if a measurement fails, but not if a figure misses
+// its target.
+func Run(ctx context.Context, o Options) (err error) {
+	b := &bench{Options: o, out: text{o.Out}}
+	if o.JSON {
+		b.out = &document{w: o.Out}
+	}
+	if b.Dir == "" {
+		var remove func() error
+		if b.Dir, remove, err = local.MakeDir("weir-bench-"); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, remove()) }()
+	}
+	for _, s := range sections {
+		if !slices.Contains(o.Only, s.name) && (len(o.Only) > 0 || slices.Contains(onRequest, s.name)) {
+			continue
+		}
+		b.current = s.name
+		b.out.section(s.name, s.what)
+		started := time.Now()
+		if err := s.run(b, ctx); err != nil {
+			return fmt.Errorf("measure %s: %w", s.name, err)
+		}
+		b.note("%s took %v", s.name, time.Since(started).Round(time.Second))
+	}
+	return b.out.end(b.missed)
+}
+
+// show prints a figure.
+func (b *bench) show(f Figure) {
+	f.Section = b.current
+	if !f.Met {
+		b.missed = append(b.missed, f.Name)
+	}
+	b.out.figure(f)
+}
+
+// note prints a remark.
+func (b *bench) note(format string, args ...any) {
+	fmt.Fprintf(b.Err, "("+format+")\n", args...)
+}
+
+// tries is how often a measurement is tried. It can fail on a busy machine, where a leader loses
+// its leadership after half a second without processor time.
+const tries = 3
+
+// withRetries runs a measurement and repeats it if it fails.
+func (b *bench) withRetries(ctx context.Context, measure func() error) (err error) {
+	for range tries {
+		if err = measure(); err == nil || ctx.Err() != nil {
+			return err
+		}
+		b.note("measuring again: %v", err)
+	}
+	return err
+}
+
+// dir makes a directory for one part.
+func (b *bench) dir(name string) (string, error) {
+	if err := owndir.Make(b.Dir, 0o755); err != nil {
+		return "", fmt.Errorf("make a directory: %w", err)
+	}
+	dir, err := os.MkdirTemp(b.Dir, name+"-")
+	if err != nil {
+		return "", fmt.Errorf("make a directory: %w", err)
+	}
+	return dir, os.Chmod(dir, 0o755) // jobs may run as another user
+}
+
+// size returns the full or the quick size of a run.
+func (b *bench) size(full, quick int) int {
+	if b.Quick {
+		return quick
+	}
+	return full
+}

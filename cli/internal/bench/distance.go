@@ -1,0 +1,145 @@
+package bench
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// distance measures each profile at each round trip between the nodes.
+func (b *bench) distance(ctx context.Context) error {
+	for _, profile := range b.Profiles {
+		for _, roundTrip := range b.RoundTrips {
+			name := fmt.Sprintf("%s, %v", profile, roundTrip)
+			if err := b.distanceOf(ctx, name, profile, roundTrip); ctx.Err() != nil {
+				return context.Cause(ctx)
+			} else if err != nil { // a profile may not work at all at a distance
+				b.show(Figure{Name: name, Want: "a working cluster", Detail: err.Error()})
+			}
+		}
+	}
+	return nil
+}
+
+func (b *bench) distanceOf(ctx context.Context, name, profile string, roundTrip time.Duration) (err error) {
+	var proxies sync.WaitGroup
+	defer proxies.Wait()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	r, err := b.newRig(ctx, "distance", local.Config{Profile: profile, Proxy: func(to string) (string, error) {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			return "", err
+		}
+		proxies.Go(func() { delayProxy(ctx, l, to, roundTrip) })
+		return l.Addr().String(), nil
+	}}, nil)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, r.close()) }()
+	for _, measure := range []func(context.Context, *rig, string) error{b.commits, b.failovers, b.fullLoad} {
+		if err := r.waitReady(ctx); err != nil {
+			return err
+		}
+		if err := measure(ctx, r, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// commits measures submits by a client next to the leader, one at a time.
+func (b *bench) commits(ctx context.Context, r *rig, name string) error {
+	leader, err := r.Leader(ctx, r.admin)
+	if err != nil {
+		return err
+	}
+	near, err := r.submit.At([]string{leader.Listen}, r.submit.Pins())
+	if err != nil {
+		return err
+	}
+	cl, err := client.New(near, client.Options{RetryFor: time.Minute})
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	var took sample
+	for range b.size(30, 10) {
+		began := time.Now()
+		if _, err := cl.Submit(ctx, trueJob()); err != nil {
+			return err
+		}
+		took = append(took, time.Since(began))
+	}
+	b.show(median(name+": commit", took))
+	return nil
+}
+
+// failovers measures the time from the leader's death to the start of a new job.
+func (b *bench) failovers(ctx context.Context, r *rig, name string) (err error) {
+	started, workers, stop, err := r.here(ctx, 2, func(*pb.Grant) bool { return false })
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, stop()) }()
+	cl, err := r.Client(r.submit, client.Options{RetryFor: time.Minute})
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	var kills sample
+	for range b.size(5, 1) {
+		took, err := r.killLeader(ctx, cl, started)
+		if err != nil {
+			return err
+		}
+		kills = append(kills, took)
+		if err := r.waitReady(ctx); err != nil {
+			return err
+		}
+	}
+	b.show(median(name+": failover", kills))
+	return waitQuiet(ctx, workers)
+}
+
+// fullLoad runs as many jobs as the cluster can, and counts the elections meanwhile.
+func (b *bench) fullLoad(ctx context.Context, r *rig, name string) error {
+	workers, err := b.spawn(ctx, "sim-workers", "--connect", r.workerCap, "--pool", poolName,
+		"--workers", fmt.Sprint(simWorkers), "--slots", fmt.Sprint(simSlots), "--log-bytes", "100")
+	if err != nil {
+		return err
+	}
+	defer workers.stop()
+	if err := r.waitWorkers(ctx, simWorkers); err != nil {
+		return err
+	}
+	length := cmp.Or(b.LoadFor, time.Duration(b.size(10, 3))*time.Second)
+	load, stop := context.WithTimeout(ctx, length)
+	defer stop()
+	term, jobs := r.term(ctx), 0
+	for i := 0; load.Err() == nil; i++ {
+		cl, err := r.newClient(ctx, fmt.Sprint("load", i)) // a single one would reach its limit of request keys
+		if err != nil {
+			return err
+		}
+		clients := newSimClient(ClientsConfig{Pool: poolName, Jobs: 500_000, InFlight: 1024})
+		if err := clients.run(load, cl); err != nil && pause(load, time.Second) == nil {
+			b.note("the load starts again: %v", err)
+		}
+		cl.Close()
+		jobs += len(clients.took)
+	}
+	rate := float64(jobs) / length.Seconds()
+	b.show(fact(name+": lifecycles", rate, "/s", digits(rate)+"/s", ""))
+	b.show(atMostNumber(name+": false elections", float64(r.term(ctx)-term), 0, "", fmt.Sprintf("in %v of full load", length)))
+	return nil
+}

@@ -1,0 +1,146 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// idle measures idle nodes, first without jobs and then with finished ones.
+func (b *bench) idle(ctx context.Context) (err error) {
+	r, err := b.newRig(ctx, "idle", local.Config{Profile: "default"}, &pb.PoolConfig{KeepJobs: 100_000})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, r.close()) }()
+	if err := b.idleFor(ctx, r, "idle", 5*time.Second, 40, 2); err != nil {
+		return err
+	}
+	workers, err := b.spawn(ctx, "sim-workers", "--connect", r.workerCap, "--pool", poolName, "--workers", "1", "--slots", "256", "--log-bytes", "100")
+	if err != nil {
+		return err
+	}
+	defer workers.stop()
+	if err := r.waitWorkers(ctx, 1); err != nil {
+		return err
+	}
+	jobs := b.size(10_000, 2_000)
+	clients, err := b.spawn(ctx, "sim-clients", "--connect", r.submitCap, "--pool", poolName, "--jobs", strconv.Itoa(jobs), "--in-flight", "128")
+	if err != nil {
+		return err
+	}
+	defer clients.stop()
+	var done clientsReport
+	if err := clients.next(&done); err != nil {
+		return err
+	}
+	return b.idleFor(ctx, r, fmt.Sprintf("%d finished jobs", jobs), 45*time.Second, 100, 0)
+}
+
+// idleFor measures the nodes for a while and shows the worst. It first waits until they have
+// finished their work and, after many jobs, returned memory.
+func (b *bench) idleFor(ctx context.Context, r *rig, what string, rest time.Duration, wantMB, wantCPU float64) error {
+	if err := pause(ctx, rest); err != nil {
+		return err
+	}
+	var busiest []float64
+	for range 3 { // the same work takes twice the time while a shared machine is busy
+		cpu, err := busiestOf(ctx, r, time.Duration(b.size(20, 5))*time.Second)
+		if err != nil {
+			return err
+		}
+		busiest = append(busiest, cpu)
+	}
+	slices.Sort(busiest)
+	var worstMB float64
+	for _, n := range r.Nodes {
+		mb, err := residentMB(n.Process.Pid())
+		if err != nil {
+			return err
+		}
+		worstMB = max(worstMB, mb)
+	}
+	b.show(atMostNumber(what+", resident", worstMB, wantMB, " MB", "Nomad: 97 MB, with 3,600 finished jobs 519 MB"))
+	name, cpu, detail := what+", processor", busiest[1], fmt.Sprintf("of a core; the busiest of three nodes, three times: %.2f to %.2f", busiest[0], busiest[2])
+	if wantCPU == 0 {
+		b.show(fact(name, cpu, " %", digits(cpu)+" %", detail))
+	} else {
+		b.show(atMostNumber(name, cpu, wantCPU, " %", detail))
+	}
+	return nil
+}
+
+// busiestOf is the processor time of the busiest node during a period, in percent of a core.
+func busiestOf(ctx context.Context, r *rig, watch time.Duration) (worst float64, err error) {
+	before := map[int]time.Duration{}
+	for _, n := range r.Nodes {
+		if before[n.Process.Pid()], err = cpuTime(n.Process.Pid()); err != nil {
+			return 0, err
+		}
+	}
+	if err := pause(ctx, watch); err != nil {
+		return 0, err
+	}
+	for _, n := range r.Nodes {
+		cpu, err := cpuTime(n.Process.Pid())
+		if err != nil {
+			return 0, err
+		}
+		worst = max(worst, 100*(cpu-before[n.Process.Pid()]).Seconds()/watch.Seconds())
+	}
+	return worst, nil
+}
+
+func pause(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// cpuTime is a process's user and system time, from /proc/PID/stat (fields 14
+// and 15, in ticks of 10 ms; proc_pid_stat(5)).
+func cpuTime(pid int) (time.Duration, error) {
+	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	if err != nil {
+		return 0, err
+	}
+	_, rest, _ := strings.Cut(string(raw), ") ")
+	fields := strings.Fields(rest)
+	if len(fields) < 13 {
+		return 0, fmt.Errorf("read /proc/%d/stat: too short", pid)
+	}
+	var ticks int64
+	for _, f := range fields[11:13] {
+		n, err := strconv.ParseInt(f, 10, 64)
+		if err != nil {
+			return 0, err
+		}
+		ticks += n
+	}
+	return time.Duration(ticks) * 10 * time.Millisecond, nil
+}
+
+func residentMB(pid int) (float64, error) {
+	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	if err != nil {
+		return 0, err
+	}
+	for line := range strings.Lines(string(raw)) {
+		if f := strings.Fields(line); len(f) == 3 && f[0] == "VmRSS:" {
+			kb, err := strconv.ParseFloat(f[1], 64)
+			return kb / 1024, err
+		}
+	}
+	return 0, fmt.Errorf("read /proc/%d/status: no VmRSS", pid)
+}

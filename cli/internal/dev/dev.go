@@ -1,0 +1,155 @@
+// Package dev implements `weir dev`: it runs a real cluster and a real build on this machine,
+// and kills the leader in the middle of the build. It does not need root, measures what
+// happens, and leaves nothing running. Builds run as the current user (as nobody if that is
+// root), so it is not for untrusted builds.
+package dev
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+)
+
+// Options tune the demo.
+type Options struct {
+	Dir    string // "" makes a temporary one and removes it
+	Binary string
+	Serve  bool      // do not kill the leader; run until ctx ends
+	Out    io.Writer // the build's log
+	Err    io.Writer // the demo's messages
+}
+
+const poolName = "dev"
+
+// demo is one run of the demo.
+type demo struct {
+	Options
+	cluster   *local.Cluster
+	workerCap string
+	submitCap capability.Capability
+	repoURL   string
+	repo      *repository
+	started   time.Time
+}
+
+// Run runs the demo. It fails if the build restarts or its log is incomplete.
+func Run(ctx context.Context, o Options) (err error) {
+	if _, err := exec.LookPath("git"); err != nil {
+		return fmt.Errorf("the demo builds from a repository: install git (%w)", err)
+	}
+	d := &demo{Options: o, started: time.Now()}
+	if d.Dir == "" {
+		var remove func() error
+		if d.Dir, remove, err = local.MakeDir("weir-dev-"); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, remove()) }()
+	} else if err := makeOpen(d.Dir); err != nil {
+		return fmt.Errorf("make the demo's directory: %w", err)
+	}
+	if d.repo, err = gitSource(ctx, d.Dir); err != nil {
+		return err
+	}
+	url, stopGit, err := serveGit(ctx, d.Dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, stopGit()) }()
+	d.repoURL = url + "/weir.git"
+	if err := d.start(ctx); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, d.cluster.Close()) }()
+	if o.Serve {
+		return d.serve(ctx)
+	}
+	return d.story(ctx)
+}
+
+func (d *demo) say(format string, args ...any) {
+	fmt.Fprintf(d.Err, "%6.2fs  %s\n", time.Since(d.started).Seconds(), fmt.Sprintf(format, args...))
+}
+
+// start brings up three nodes, a pool, two workers and a client.
+func (d *demo) start(ctx context.Context) (err error) {
+	d.say("starting three nodes in %s, each with its own data directory and certificate", d.Dir)
+	if d.cluster, err = local.Start(ctx, local.Config{Dir: d.Dir, Binary: d.Binary}); err != nil {
+		return err
+	}
+	if err := d.setUp(ctx); err != nil {
+		return errors.Join(err, d.cluster.Close())
+	}
+	return nil
+}
+
+func (d *demo) setUp(ctx context.Context) error {
+	cl, err := d.cluster.Client(d.cluster.Admin, client.Options{RetryFor: 20 * time.Second})
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	if d.workerCap, err = createPool(ctx, cl, d.Dir); err != nil {
+		return err
+	}
+	if d.submitCap, err = addClient(ctx, cl); err != nil {
+		return err
+	}
+	flags := []string{"--pool", poolName, "--slots", "2", "--allow-command", "--pass-env", "PATH"}
+	if os.Geteuid() == 0 {
+		if _, err := user.Lookup("nobody"); err != nil {
+			return fmt.Errorf("weir dev runs as root, so builds need another user: %w", err)
+		}
+		flags = append(flags, "--job-user", "nobody")
+	}
+	var workers []*local.Process
+	for _, name := range []string{"w1", "w2"} {
+		p, err := d.cluster.StartWorker(name, d.workerCap, flags...)
+		if err != nil {
+			return err
+		}
+		workers = append(workers, p)
+	}
+	d.say("started two workers in pool %q", poolName)
+	return waitWorkers(ctx, cl, workers)
+}
+
+// serve runs until the context ends, so that users can try other commands. It writes the file
+// "env" once everything is ready.
+func (d *demo) serve(ctx context.Context) error {
+	submit := filepath.Join(d.Dir, "submit.cap")
+	if err := d.submitCap.Save(submit); err != nil {
+		return err
+	}
+	lines := fmt.Sprintf("export WEIR_ADMIN=%s\nexport WEIR_CAPABILITY=%s\nexport WEIR_POOL=%s\nexport WEIR_REPO=%s\nexport WEIR_COMMIT=%s\n",
+		filepath.Join(d.Dir, "admin.cap"), submit, poolName, d.repoURL, d.repo.commit)
+	file := filepath.Join(d.Dir, "env")
+	if err := os.WriteFile(file+".new", []byte(lines), 0o600); err != nil {
+		return fmt.Errorf("write the environment: %w", err)
+	}
+	if err := os.Rename(file+".new", file); err != nil {
+		return fmt.Errorf("write the environment: %w", err)
+	}
+	d.say("ready; run this in another terminal:")
+	fmt.Fprintf(d.Err, "\n  . %s\n  weir submit --pool $WEIR_POOL --repo $WEIR_REPO --commit $WEIR_COMMIT -- ls\n"+
+		"  weir status --connect $WEIR_ADMIN\n\nCtrl-C stops everything.\n", file)
+	<-ctx.Done()
+	return nil
+}
+
+// makeOpen makes a directory that other users can enter, because builds may run as another user.
+func makeOpen(dir string) error {
+	if err := os.Mkdir(dir, 0o755); err != nil {
+		return err
+	}
+	return os.Chmod(dir, 0o755)
+}

@@ -1,0 +1,208 @@
+// Package bridge lets OCluster's workers build for a weir cluster. For each worker that connects to
+// the gateway, it runs a weir worker that passes its jobs on.
+//
+// If a worker or the bridge is lost, its jobs run again elsewhere. The operator says which kinds of
+// job OCluster's workers can build, since the bridge cannot know.
+package bridge
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/cli/internal/ocluster/capnp"
+	"github.com/weirbuild/weir/cli/internal/ocluster/schema"
+	"github.com/weirbuild/weir/cli/internal/ocluster/vat"
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd"
+	"github.com/weirbuild/weir/workerd/executor"
+)
+
+// Config holds a bridge's settings.
+type Config struct {
+	StateDir  string   // each worker has a directory below it
+	Kinds     []string // job kinds, as named by package jobkind
+	Version   string
+	HTTPProxy string // for connections to the cluster; see client.Options
+	Logger    hclog.Logger
+}
+
+// Bridge runs a weir worker for each connected OCluster worker.
+type Bridge struct {
+	Config
+	running sync.WaitGroup
+
+	mu      sync.Mutex
+	workers map[string]*queue // by pool and name; an entry stays until its weir worker has stopped
+}
+
+// New returns a bridge.
+func New(c Config) *Bridge { return &Bridge{Config: c, workers: map[string]*queue{}} }
+
+// Wait blocks until all weir workers have stopped. Each stops when its connection ends.
+func (b *Bridge) Wait() { b.running.Wait() }
+
+// Serve returns the object that workers of a pool register with.
+func (b *Bridge) Serve(card capability.Capability, conn *vat.Conn) (vat.Object, error) {
+	if card.Param(capability.ParamPool) == "" {
+		return nil, errors.New("the capability names no pool")
+	}
+	return &registration{bridge: b, workerCap: card, conn: conn}, nil
+}
+
+// registration implements OCluster's Registration interface for one pool.
+type registration struct {
+	bridge    *Bridge
+	workerCap capability.Capability
+	conn      *vat.Conn
+}
+
+// Released implements vat.Object.
+func (o *registration) Released() {}
+
+// Call implements vat.Object.
+func (o *registration) Call(c *vat.Call) vat.Work {
+	if c.Interface != schema.Registration || c.Method != schema.Register {
+		return vat.NoMethod(c)
+	}
+	q := &queue{
+		bridge: o.bridge, conn: o.conn, worker: c.Capability(c.Params.Pointer(1)), name: c.Params.Pointer(0).Text(),
+		pool: o.workerCap.Param(capability.ParamPool), active: true, requests: make(chan *jobRequest), ended: make(chan struct{}),
+		slots: int(int32(c.Params.Uint32(0))), countsChangedAt: time.Now(),
+	}
+	if q.worker == nil {
+		return vat.Done(vat.Payload{}, errors.New("the registration has no worker object"))
+	}
+	return func(ctx context.Context) (vat.Payload, error) {
+		if err := q.startWorker(ctx, o.workerCap); err != nil {
+			q.worker.Release()
+			o.bridge.Logger.Warn("worker refused", "pool", q.pool, "name", q.name, "why", err)
+			return vat.Payload{}, fmt.Errorf("register worker %s: %w", q.name, err)
+		}
+		return vat.Payload{Pointers: 1, Objects: []vat.Object{q}, Fill: func(b capnp.Builder) { b.SetCapability(0, 0) }}, nil
+	}
+}
+
+// checkAdmission rejects invalid names and unknown capabilities before the worker gets a directory.
+func (q *queue) checkAdmission(ctx context.Context, card capability.Capability) error {
+	if err := cmp.Or(fsm.ValidateName("pool", q.pool), fsm.ValidateName("worker", q.name)); err != nil {
+		return err
+	}
+	cl, err := client.New(card, client.Options{RetryFor: time.Minute, Proxy: q.bridge.HTTPProxy})
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	if _, err := cl.Members().Status(ctx, &pb.StatusRequest{}); err != nil {
+		return errors.New(client.Message(err))
+	}
+	return nil
+}
+
+// startWorker starts the weir worker.
+func (q *queue) startWorker(ctx context.Context, card capability.Capability) error {
+	cfg := workerd.Default()
+	cfg.Connect, cfg.HTTPProxy, cfg.Name, cfg.Slots = card.Reveal(), q.bridge.HTTPProxy, q.name, q.slots
+	cfg.JobUser = "nobody" // no job runs on this machine
+	cfg.HealthCheck, cfg.MetricsListen, cfg.Version = 0, "", q.bridge.Version
+	cfg.Labels = []string{"ocluster=yes", "os=unknown", "arch=unknown"} // instead of this machine's
+	if slices.Contains(q.bridge.Kinds, "obuilder") {
+		cfg.Labels = append(cfg.Labels, jobkind.OBuilderLabel+"=yes")
+	}
+	cfg.Update, cfg.Page = q.selfUpdate, q.fetchMetricsPage
+	if err := q.checkAdmission(ctx, card); err != nil {
+		return err
+	}
+	cfg.StateDir = filepath.Join(q.bridge.StateDir, q.pool, q.name)
+	if err := cfg.Complete(); err != nil {
+		return err
+	}
+	if err := q.claimName(ctx); err != nil {
+		return err
+	}
+	start := func() (*workerd.Worker, error) {
+		return workerd.Open(cfg, func(workerd.Env) (map[string]executor.Executor, error) {
+			kinds := map[string]executor.Executor{}
+			for _, k := range q.bridge.Kinds {
+				kinds[k] = runner{q}
+			}
+			return kinds, nil
+		}, q.bridge.Logger.Named(q.name))
+	}
+	w, err := start()
+	if err != nil {
+		q.releaseName()
+		return err
+	}
+	var life context.Context
+	life, q.stop = context.WithCancel(context.Background())
+	q.bridge.running.Go(func() { q.runWorker(life, w, start) })
+	return nil
+}
+
+// runWorker runs the weir worker until the connection ends, and restarts it after each update.
+func (q *queue) runWorker(ctx context.Context, w *workerd.Worker, start func() (*workerd.Worker, error)) {
+	defer q.releaseName()
+	for {
+		q.daemon.Store(w)
+		err := w.Run(ctx)
+		if err == nil && w.Restart() && ctx.Err() == nil {
+			if w, err = start(); err == nil {
+				continue
+			}
+		}
+		if ctx.Err() == nil {
+			q.conn.Break(errors.Join(errors.New("this worker's session with the cluster has ended"), err))
+		}
+		return
+	}
+}
+
+func (q *queue) workerKey() string { return q.pool + "/" + q.name }
+
+// disconnectTimeout is how long it may take to notice that a worker has disconnected. The worker may
+// reconnect before that.
+const disconnectTimeout = 5 * time.Second
+
+// claimName reserves the worker's name. If a closing connection still holds it, claimName waits.
+func (q *queue) claimName(ctx context.Context) error {
+	for {
+		b := q.bridge
+		b.mu.Lock()
+		old := b.workers[q.workerKey()]
+		if old == nil {
+			b.workers[q.workerKey()] = q
+		}
+		b.mu.Unlock()
+		if old == nil {
+			return nil
+		}
+		select {
+		case <-old.ended:
+		case <-time.After(disconnectTimeout):
+			if old.conn.Context().Err() == nil {
+				return errors.New("a worker with this name is already connected")
+			}
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+func (q *queue) releaseName() {
+	q.bridge.mu.Lock()
+	defer q.bridge.mu.Unlock()
+	delete(q.bridge.workers, q.workerKey())
+	close(q.ended)
+}

@@ -1,0 +1,32 @@
+package bridge
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/weirbuild/weir/cli/internal/ocluster/vat"
+)
+
+// A worker may be back before the end of its last connection is noticed.
+func TestClaimNameWaitsForOldConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := New(Config{})
+		connect := func() *queue {
+			return &queue{bridge: b, conn: vat.New(nil, nil), pool: "p", name: "w", ended: make(chan struct{})}
+		}
+		old := connect()
+		if err := old.claimName(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		back := make(chan error, 1)
+		go func() { back <- connect().claimName(t.Context()) }()
+		synctest.Wait()
+		old.releaseName()
+		if err := <-back; err != nil {
+			t.Fatal(err)
+		}
+		if err := connect().claimName(t.Context()); err == nil {
+			t.Error("a second worker has the same name")
+		}
+	})
+}

@@ -1,0 +1,221 @@
+package gateway
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/weirbuild/weir/cli/internal/ocluster/identity"
+	"github.com/weirbuild/weir/cli/internal/ocluster/vat"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// Config holds a gateway's settings.
+type Config struct {
+	Home        capability.Capability // supplies the cluster's addresses and pins; its token is not used
+	Key         identity.Key
+	Advertise   string                       // host:port in the capabilities that the gateway issues
+	TimeLimit   time.Duration                // of each job; 0: the pool's
+	ImportedIDs map[[sha256.Size]byte]string // object ids, by the SHA-256 of OCluster's ids
+	Agent       string
+	HTTPProxy   string // for connections to the cluster; see client.Options
+	// Instance distinguishes this gateway from the cluster's others, and is stable across restarts. A
+	// client's identical jobs are treated as one only within an instance.
+	Instance string
+	// FailLostBuilds fails a job whose lost attempt has sent output, instead of running it again.
+	FailLostBuilds bool
+	Show           func(io.Writer, *pb.PoolView) error // prints a pool as text
+	// Workers serves the capabilities of workers; nil: workers are refused.
+	Workers func(capability.Capability, *vat.Conn) (vat.Object, error)
+	Logger  hclog.Logger
+}
+
+// Gateway serves OCluster's API.
+type Gateway struct {
+	Config
+	log       hclog.Logger
+	ctx       context.Context // ends with Run
+	startedAt time.Time
+	work      sync.WaitGroup // goroutines that watch jobs and read logs
+
+	mu         sync.Mutex
+	accounts   map[string]*account // by object id
+	orphans    map[digest][]*build
+	duplicates duplicateCounter
+}
+
+// retryTimeout is how long a call waits for an unreachable cluster. Then the gateway closes the
+// connection, and the client starts over.
+const retryTimeout = 5 * time.Minute
+
+// New returns a gateway.
+func New(c Config) *Gateway {
+	return &Gateway{Config: c, log: c.Logger, accounts: map[string]*account{}, orphans: map[digest][]*build{}}
+}
+
+// Run serves the listener until ctx ends. Jobs then keep running for as long as the cluster waits for
+// a disconnected client.
+func (g *Gateway) Run(ctx context.Context, l net.Listener) error {
+	g.ctx, g.startedAt = ctx, time.Now()
+	defer g.work.Wait()
+	return vat.Serve(ctx, l, g.Key.ServerTLS(), func(socket net.Conn) { g.serveConn(ctx, socket) })
+}
+
+// errStopping is what clients print when the gateway ends their connection.
+var errStopping = errors.New("the weir gateway is stopping")
+
+func (g *Gateway) serveConn(ctx context.Context, socket net.Conn) {
+	serving, stop := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer stop(nil)
+	defer context.AfterFunc(ctx, func() { stop(errStopping) })()
+	from := socket.RemoteAddr().String()
+	s := &session{gateway: g, log: g.log.With("client", from)}
+	s.conn = vat.New(socket, s.restoreObject)
+	s.log.Debug("connected")
+	err := s.conn.Run(serving)
+	switch {
+	case ctx.Err() != nil:
+	case err != nil:
+		s.log.Warn("connection ended", "why", err)
+	default:
+		s.log.Debug("disconnected")
+	}
+}
+
+// session is one connection.
+type session struct {
+	gateway *Gateway
+	conn    *vat.Conn
+	log     hclog.Logger
+}
+
+// restoreObject finds the object that an id stands for.
+func (s *session) restoreObject(id string) (vat.Object, error) {
+	g := s.gateway
+	if known, ok := g.ImportedIDs[sha256.Sum256([]byte(id))]; ok {
+		id = known
+	}
+	card, err := ParseObjectID(id, g.Home)
+	if err != nil {
+		return nil, err
+	}
+	switch kind := card.Param(capability.ParamKind); kind {
+	case "submit":
+		a, err := g.acquireAccount(card)
+		return &submission{session: s, account: a}, err
+	case "admin", "operator":
+		a, err := g.acquireAccount(card)
+		return &admin{session: s, account: a}, err
+	case "worker":
+		if g.Workers == nil {
+			return nil, errors.New("this gateway takes no workers: start it with --state-dir")
+		}
+		return g.Workers(card, s.conn)
+	default:
+		return nil, fmt.Errorf("a weir capability of kind %q cannot be used by OCluster's programs", kind)
+	}
+}
+
+// handleClusterError converts an error for the caller. If the gateway is stopping or the cluster is
+// unreachable, it closes the connection instead, because OCluster's clients treat any error as a
+// failed build.
+func (s *session) handleClusterError(err error) error {
+	switch {
+	case err == nil:
+	case s.gateway.ctx.Err() != nil:
+		s.conn.Break(errStopping)
+	case isUnreachable(err):
+		s.conn.Break(&unreachableError{err})
+	}
+	return toException(err)
+}
+
+func isUnreachable(err error) bool {
+	if _, down := errors.AsType[*client.UnavailableError](err); down {
+		return true
+	}
+	code := status.Code(err)
+	return code == codes.Unavailable || code == codes.DeadlineExceeded
+}
+
+// toException converts an error to an exception with a readable message.
+func toException(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &vat.Exception{Reason: client.Message(err)}
+}
+
+// unreachableError closes a connection whose client should reconnect.
+type unreachableError struct{ err error }
+
+func (e *unreachableError) Error() string {
+	return "the cluster does not answer: " + client.Message(e.err)
+}
+
+// mayReconnect reports whether the cause of a connection's end suggests that the client is still alive
+// and will come back for its jobs.
+func mayReconnect(cause error) bool {
+	if _, ok := errors.AsType[*unreachableError](cause); ok {
+		return true
+	}
+	late, ok := errors.AsType[net.Error](cause)
+	return ok && late.Timeout()
+}
+
+// account is a weir client for one capability, which all connections share.
+type account struct {
+	gateway    *Gateway
+	id         string
+	credential capability.Capability
+	client     *client.Client
+	users      int
+	pools      poolCache
+	earlier    earlierJobs
+}
+
+func (g *Gateway) acquireAccount(card capability.Capability) (*account, error) {
+	id := ObjectID(card)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	a := g.accounts[id]
+	if a == nil {
+		cl, err := client.New(card, client.Options{RetryFor: retryTimeout, Agent: g.Agent, Proxy: g.HTTPProxy})
+		if err != nil {
+			return nil, err
+		}
+		a = &account{gateway: g, id: id, credential: card, client: cl, earlier: newEarlierJobs()}
+		g.accounts[id] = a
+	}
+	a.users++
+	return a, nil
+}
+
+func (a *account) retain() *account {
+	a.gateway.mu.Lock()
+	defer a.gateway.mu.Unlock()
+	a.users++
+	return a
+}
+
+func (a *account) release() {
+	a.gateway.mu.Lock()
+	defer a.gateway.mu.Unlock()
+	if a.users--; a.users == 0 {
+		delete(a.gateway.accounts, a.id)
+		if err := a.client.Close(); err != nil {
+			a.gateway.log.Warn("could not close a client of the cluster", "error", err)
+		}
+	}
+}

@@ -1,0 +1,79 @@
+package gateway_test
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/ocluster/vat"
+)
+
+// OCluster's plugin submits a waiting job again only if its call ended with the connection.
+func TestStoppingFailsNoWaitingJob(t *testing.T) {
+	w := startFixture(t, 1)
+	w.cluster.NewPool("idle", nil)
+	c := w.dialSubmitter()
+	var jobs []*submittedJob
+	for i := range 200 {
+		jobs = append(jobs, c.submit("idle", obuilderJob(fmt.Sprint("ok ", i))))
+	}
+	for _, s := range jobs {
+		_, err := s.ticket.Wait(w.cluster.Context())
+		w.must(err)
+	}
+	w.stop()
+	for _, s := range jobs {
+		if _, err := s.job.Wait(w.cluster.Context()); !errors.Is(err, vat.ErrLost) {
+			t.Fatalf("a waiting job ended with %v", err)
+		}
+	}
+}
+
+func TestFinishedJobsAreBuiltAgainAfterARestart(t *testing.T) {
+	w := startFixture(t, 1)
+	for builds := 1; builds <= 2; builds++ {
+		if out := w.dialSubmitter().submit("p", obuilderJob("ok x")).output(); out != "x" || len(w.tasks) != builds {
+			t.Fatalf("result %q after %d builds, want %d", out, len(w.tasks), builds)
+		}
+		w.restartGateway()
+	}
+}
+
+// timeoutListener is a listener whose connections end as they do when the network fails.
+type timeoutListener struct{ net.Listener }
+
+func (l timeoutListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	return timeoutConn{c}, err
+}
+
+type timeoutConn struct{ net.Conn }
+
+func (c timeoutConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if err != nil {
+		err = os.ErrDeadlineExceeded
+	}
+	return n, err
+}
+
+func TestClientResumesJobAfterNetworkFailure(t *testing.T) {
+	w := startFixture(t, 1)
+	w.stop()
+	w.startGateway(timeoutListener{w.listen()})
+	c := w.dialSubmitter()
+	if text, _ := c.submit("p", obuilderJob("wait 1")).log(15); text != "waiting\n" {
+		t.Fatalf("log %q", text)
+	}
+	w.must(c.tcp.Close())
+	w.cluster.Wait("the job's wait for its client", w.gateway.HasOrphans)
+	again := w.dialSubmitter().submit("p", obuilderJob("wait 1"))
+	_, err := again.ticket.Wait(w.cluster.Context())
+	w.must(err)
+	close(w.gate("1"))
+	if out := again.output(); out != "1" || len(w.tasks) != 1 {
+		t.Errorf("result %q after %d builds", out, len(w.tasks))
+	}
+}

@@ -1,0 +1,171 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/weirbuild/weir/cli/internal/ocluster/capnp"
+	"github.com/weirbuild/weir/cli/internal/ocluster/identity"
+	"github.com/weirbuild/weir/cli/internal/ocluster/schema"
+	"github.com/weirbuild/weir/cli/internal/ocluster/vat"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// submission implements OCluster's Submission interface for one client.
+type submission struct {
+	session *session
+	account *account
+}
+
+// Released implements vat.Object.
+func (o *submission) Released() { o.account.release() }
+
+// Call implements vat.Object.
+func (o *submission) Call(c *vat.Call) vat.Work {
+	switch {
+	case c.Interface == schema.Submission && c.Method == schema.Submit:
+		d, err := decodeJobRequest(c.Params)
+		if err != nil {
+			return vat.Done(vat.Payload{}, err)
+		}
+		return func(ctx context.Context) (vat.Payload, error) { return o.submitForTicket(ctx, d) }
+	case c.Interface == schema.Persistent && c.Method == schema.Save:
+		return vat.Done(uriPayload(o.session.gateway.accountURI(o.account)), nil)
+	}
+	return vat.NoMethod(c)
+}
+
+func (o *submission) submitForTicket(ctx context.Context, d *jobRequest) (vat.Payload, error) {
+	b, err := o.account.submitOrResume(ctx, d)
+	if err != nil {
+		return vat.Payload{}, o.session.handleClusterError(err)
+	}
+	o.session.log.Debug("job submitted", "job", b.id, "pool", d.pool)
+	return objectPayload(&ticket{o.session, b}), nil
+}
+
+// accountURI returns the capability for an account.
+func (g *Gateway) accountURI(a *account) identity.URI {
+	return identity.URI{Digest: g.Key.Digest(), Address: g.Advertise, ID: a.id}
+}
+
+// uriPayload returns the result of a save call.
+func uriPayload(u identity.URI) vat.Payload {
+	return vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.SetText(0, u.Reveal()) }}
+}
+
+// objectPayload returns a result that holds one object.
+func objectPayload(o vat.Object) vat.Payload {
+	return vat.Payload{Pointers: 1, Objects: []vat.Object{o}, Fill: func(b capnp.Builder) { b.SetCapability(0, 0) }}
+}
+
+// ticket represents a job from the moment it is submitted.
+type ticket struct {
+	session *session
+	build   *build
+}
+
+// Released implements vat.Object.
+func (o *ticket) Released() { o.build.release(context.Cause(o.session.conn.Context())) }
+
+// Call implements vat.Object.
+func (o *ticket) Call(c *vat.Call) vat.Work {
+	switch {
+	case c.Interface != schema.Ticket:
+	case c.Method == schema.TicketJob:
+		return o.waitForAssignment
+	case c.Method == schema.TicketCancel:
+		return cancelWork(o.session, o.build)
+	}
+	return vat.NoMethod(c)
+}
+
+// waitForAssignment waits until a worker has the job.
+func (o *ticket) waitForAssignment(ctx context.Context) (vat.Payload, error) {
+	j, err := o.build.waitUntil(ctx, func(j *pb.Job) bool { return len(j.Attempts) > 0 })
+	if err != nil {
+		return vat.Payload{}, o.session.handleClusterError(err)
+	}
+	if len(j.Attempts) == 0 {
+		return vat.Payload{}, failureError(j)
+	}
+	o.build.retain()
+	return objectPayload(&job{session: o.session, build: o.build, log: newLog(o.build)}), nil
+}
+
+func cancelWork(s *session, b *build) vat.Work {
+	return func(ctx context.Context) (vat.Payload, error) {
+		return vat.Payload{}, s.handleClusterError(b.cancelJob(ctx, "cancelled by the client"))
+	}
+}
+
+// failureError describes why a job finished without a result. OCluster's programs prefix it with
+// "Failed: ".
+func failureError(j *pb.Job) error {
+	text := ui.Outcome(j.Outcome) + ui.Why(j.Outcome)
+	if why, ok := strings.CutPrefix(text, "failed: "); ok {
+		return errors.New(why)
+	}
+	if strings.HasPrefix(text, "failed") {
+		text = "Build " + text
+	}
+	return errors.New(text)
+}
+
+// job represents a job that has been assigned to a worker.
+type job struct {
+	session *session
+	build   *build
+	log     *buildLog
+}
+
+// Released implements vat.Object.
+func (o *job) Released() {
+	o.log.close()
+	o.build.release(context.Cause(o.session.conn.Context()))
+}
+
+// Call implements vat.Object.
+func (o *job) Call(c *vat.Call) vat.Work {
+	switch {
+	case c.Interface != schema.Job:
+	case c.Method == schema.JobLog:
+		start := int64(c.Params.Uint64(0))
+		return func(ctx context.Context) (vat.Payload, error) { return o.readLog(ctx, start) }
+	case c.Method == schema.JobResult:
+		return o.waitForResult
+	case c.Method == schema.JobCancel:
+		return cancelWork(o.session, o.build)
+	}
+	return vat.NoMethod(c)
+}
+
+func (o *job) readLog(ctx context.Context, start int64) (vat.Payload, error) {
+	data, next, err := o.log.read(ctx, start)
+	if err != nil {
+		return vat.Payload{}, o.session.handleClusterError(err)
+	}
+	return vat.Payload{Data: 1, Pointers: 1, Fill: func(b capnp.Builder) {
+		b.SetUint64(0, uint64(next))
+		b.SetBytes(0, data)
+	}}, nil
+}
+
+func (o *job) waitForResult(ctx context.Context) (vat.Payload, error) {
+	j, err := o.build.waitUntil(ctx, func(*pb.Job) bool { return false })
+	if err != nil {
+		return vat.Payload{}, o.session.handleClusterError(err)
+	}
+	if j.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		return vat.Payload{}, failureError(j)
+	}
+	output := ""
+	if !o.build.hideOutput {
+		if output, err = o.build.account.client.Output(ctx, j); err != nil {
+			return vat.Payload{}, o.session.handleClusterError(err)
+		}
+	}
+	return vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.SetText(0, output) }}, nil
+}

@@ -1,0 +1,219 @@
+package takeover
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+
+	"github.com/weirbuild/weir/cli/internal/ocluster/gateway"
+	"github.com/weirbuild/weir/cli/internal/ocluster/identity"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/seal"
+)
+
+// Import copies a setup to a cluster. It is safe to repeat: existing pools and clients are kept.
+type Import struct {
+	Setup   *Setup
+	Key     identity.Key // of OCluster's scheduler
+	Cluster *client.Client
+	Home    capability.Capability // an admin's
+	IDs     *IDs
+	Logf    func(format string, args ...any)
+
+	keys map[string]string // ids of the pools' keys for secrets
+}
+
+// Run imports everything.
+func (m *Import) Run(ctx context.Context) error {
+	m.keys = map[string]string{}
+	for _, pool := range m.Setup.Pools {
+		if err := m.importPool(ctx, pool); err != nil {
+			return fmt.Errorf("import pool %s: %w", pool, err)
+		}
+	}
+	list, err := m.Cluster.Admin().ListClients(ctx, &pb.ListClientsRequest{})
+	if err != nil {
+		return err
+	}
+	for _, c := range m.Setup.Clients {
+		there := slices.ContainsFunc(list.Clients, func(old *pb.Client) bool { return old.Name == c.Name })
+		if err := m.importClient(ctx, c, there); err != nil {
+			return fmt.Errorf("import client %s: %w", c.Name, err)
+		}
+	}
+	card, err := m.ensureCapability("the admin", sha256.Sum256([]byte(m.Key.ServiceID("admin"))), "admin", nil)
+	if err == nil {
+		err = m.registerCapability(ctx, card, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_ADMIN})
+	}
+	if err != nil {
+		return fmt.Errorf("import the admin's capability: %w", err)
+	}
+	return nil
+}
+
+// importPool creates a pool with a key for secrets, and a capability for its workers.
+func (m *Import) importPool(ctx context.Context, name string) error {
+	list, err := m.Cluster.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(list.Pools, func(p *pb.Pool) bool { return p.Name == name })
+	recipient := ""
+	if i >= 0 {
+		recipient = list.Pools[i].Config.GetRecipient()
+	}
+	card, err := m.workerCapability(name, i >= 0, recipient)
+	if err != nil {
+		return err
+	}
+	if i < 0 {
+		key, err := seal.ParseKey(card.Param(capability.ParamKey))
+		if err != nil {
+			return err
+		}
+		recipient = key.Recipient()
+		if _, err := m.Cluster.Admin().CreatePool(ctx, &pb.CreatePoolRequest{Name: name, Config: &pb.PoolConfig{Recipient: recipient}}); err != nil {
+			return err
+		}
+	}
+	if recipient != "" {
+		m.keys[name] = seal.KeyID(recipient)
+	} else {
+		m.Logf("pool %s exists and has no key for secrets: jobs with secrets or a registry password will be refused", name)
+	}
+	if err := m.registerCapability(ctx, card, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{name}}); err != nil {
+		return err
+	}
+	if err := m.saveWorkerCapability(name, card); err != nil {
+		return err
+	}
+	return m.pauseWorkers(ctx, name)
+}
+
+// workerCapability returns the capability for a pool's workers. It holds a new key for secrets or, if
+// the pool exists, the pool's key.
+func (m *Import) workerCapability(pool string, exists bool, recipient string) (card capability.Capability, err error) {
+	what, file := "workers of pool "+pool, m.IDs.WorkerFile(pool)
+	params := map[string][]string{capability.ParamPool: {pool}}
+	switch {
+	case m.IDs.findEntry(what) != nil: // from an earlier run
+	case !exists:
+		if _, err := os.Stat(file); err == nil {
+			return card, fmt.Errorf("%s exists, but the pool does not: move the file away", file)
+		}
+		key, err := seal.NewKey()
+		if err != nil {
+			return card, err
+		}
+		params[capability.ParamKey] = []string{key.Reveal()}
+	case recipient != "":
+		if params[capability.ParamKey], err = loadSealKeys(file, recipient); err != nil {
+			return card, fmt.Errorf("the pool exists, and OCluster's workers need its key for secrets: copy its worker capability to %s (%w)", file, err)
+		}
+	}
+	return m.ensureCapability(what, sha256.Sum256([]byte(m.Key.ServiceID("pool-"+pool))), "worker", params)
+}
+
+// loadSealKeys reads the keys in a worker capability file, which must include the recipient's key.
+func loadSealKeys(file, recipient string) ([]string, error) {
+	card, err := capability.Load(file)
+	if err != nil {
+		return nil, err
+	}
+	keys := card.Values(capability.ParamKey)
+	for _, text := range keys {
+		if key, err := seal.ParseKey(text); err == nil && key.Recipient() == recipient {
+			return keys, nil
+		}
+	}
+	return nil, fmt.Errorf("the file lacks key %s", seal.KeyID(recipient))
+}
+
+// saveWorkerCapability writes the capability for weir's own workers, unless the file exists.
+func (m *Import) saveWorkerCapability(pool string, card capability.Capability) error {
+	file := m.IDs.WorkerFile(pool)
+	if _, err := os.Stat(file); !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	if err := card.Save(file); err != nil {
+		return err
+	}
+	m.Logf("wrote %s (mode 0600) for weir's workers of pool %s", file, pool)
+	return nil
+}
+
+func (m *Import) pauseWorkers(ctx context.Context, pool string) error {
+	names := m.Setup.Paused[pool]
+	if len(names) == 0 {
+		return nil
+	}
+	_, err := m.Cluster.Admin().PauseWorkers(ctx, &pb.PauseWorkersRequest{Pool: pool, Names: names, Create: true, Reason: "paused in OCluster"})
+	return err
+}
+
+func (m *Import) importClient(ctx context.Context, c Client, there bool) error {
+	var pins []string
+	for _, pool := range slices.Sorted(maps.Keys(m.keys)) {
+		pins = append(pins, pool+":"+m.keys[pool])
+	}
+	card, err := m.ensureCapability("client "+c.Name, c.Hash, "submit", map[string][]string{capability.ParamSeal: pins})
+	if err != nil {
+		return err
+	}
+	if !there {
+		if _, err := m.Cluster.Admin().AddClient(ctx, &pb.AddClientRequest{Name: c.Name}); err != nil {
+			return err
+		}
+	}
+	if err := m.registerCapability(ctx, card, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: c.Name}); err != nil {
+		return err
+	}
+	for _, pool := range slices.Sorted(maps.Keys(c.Rates)) {
+		if _, err := m.Cluster.Admin().SetAllowance(ctx, &pb.SetAllowanceRequest{Client: c.Name, Pool: pool, Rate: new(c.Rates[pool])}); err != nil {
+			return fmt.Errorf("set its rate in pool %s: %w", pool, err)
+		}
+	}
+	return nil
+}
+
+// registerCapability registers a capability with the cluster. Registering it twice is harmless.
+func (m *Import) registerCapability(ctx context.Context, card capability.Capability, req *pb.CreateCapabilityRequest) error {
+	req.Note, req.TokenSha256 = "imported from OCluster", client.TokenHash(card.Token())
+	_, err := m.Cluster.Admin().CreateCapability(ctx, req)
+	return err
+}
+
+// ensureCapability creates and saves the weir capability that replaces one of OCluster's, or returns
+// the one from an earlier run.
+func (m *Import) ensureCapability(what string, hash [sha256.Size]byte, kind string, params map[string][]string) (card capability.Capability, err error) {
+	if e := m.IDs.findEntry(what); e != nil {
+		if e.Hash != hex.EncodeToString(hash[:]) {
+			return card, errors.New("the --ids file belongs to another scheduler: name a new file")
+		}
+		return gateway.ParseObjectID(e.ID, m.Home)
+	}
+	card, err = capability.New(capability.NewToken(), m.Home.Addrs(), m.Home.Pins())
+	if err != nil {
+		return card, err
+	}
+	if card, err = card.With(capability.ParamKind, kind); err != nil {
+		return card, err
+	}
+	for key, values := range params {
+		if len(values) > 0 && err == nil {
+			card, err = card.WithValues(key, values...)
+		}
+	}
+	if err != nil {
+		return card, err
+	}
+	m.IDs.Entries = append(m.IDs.Entries, Entry{For: what, Hash: hex.EncodeToString(hash[:]), ID: gateway.ObjectID(card)})
+	return card, m.IDs.Save()
+}

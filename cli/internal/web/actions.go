@@ -1,0 +1,110 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/rerun"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// maxBulk is how many jobs one form may change.
+const maxBulk = 200
+
+var errOldForm = errors.New("the page was made for another sign-in, or you may only read: load the page again, or sign in with a capability that may do this")
+
+// changer does what a form asks for, and returns the page to show next and what to say there.
+type changer func(ctx context.Context, v *viewer, r *http.Request) (to, notice string, err error)
+
+// change serves a form. Only forms that were made for this viewer count.
+func (s *Server) change(do changer) http.Handler {
+	return s.direct(func(w http.ResponseWriter, r *http.Request, v *viewer) error {
+		if !v.asked(r) {
+			return errOldForm
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), askFor)
+		defer cancel()
+		to, notice, err := do(ctx, v, r)
+		if err != nil {
+			return err
+		}
+		v.forget()
+		s.people.tell(v, notice)
+		http.Redirect(w, r, s.root+to, http.StatusSeeOther)
+		return nil
+	})
+}
+
+// pathTo joins names to a path, whatever is in them.
+func pathTo(parts ...string) string {
+	var path strings.Builder
+	for _, p := range parts {
+		path.WriteString("/" + url.PathEscape(p))
+	}
+	return path.String()
+}
+
+// changeJobs cancels the chosen jobs, or submits them again.
+func changeJobs(ctx context.Context, v *viewer, r *http.Request) (to, notice string, err error) {
+	chosen := r.PostForm["job"]
+	if len(chosen) == 0 || len(chosen) > maxBulk {
+		return "", "", fmt.Errorf("%w: choose between 1 and %d jobs", errBadRequest, maxBulk)
+	}
+	var ids []uint64
+	for _, text := range chosen {
+		id, err := strconv.ParseUint(text, 10, 64)
+		if err != nil {
+			return "", "", fmt.Errorf("%w: %q is no job id", errBadRequest, text)
+		}
+		ids = append(ids, id)
+	}
+	do := map[string]func(context.Context, *viewer, *http.Request, uint64) (uint64, error){"cancel": cancelJob, "rerun": rerunJob}[r.PostFormValue("do")]
+	if do == nil {
+		return "", "", errBadRequest
+	}
+	var last uint64
+	var refused []string
+	for _, id := range ids {
+		made, err := do(ctx, v, r, id)
+		if err != nil && len(ids) == 1 {
+			return "", "", err
+		}
+		if err != nil {
+			refused = append(refused, fmt.Sprintf("%d: %s", id, client.Message(err)))
+			continue
+		}
+		last = made
+	}
+	notice = fmt.Sprintf("%s %s.", ui.Count(len(ids)-len(refused), "job was", "jobs were"), map[string]string{"cancel": "cancelled", "rerun": "submitted again"}[r.PostFormValue("do")])
+	if len(refused) > 0 {
+		notice += " Not done: " + strings.Join(refused, "; ")
+	}
+	if len(ids) == 1 {
+		return pathTo("job", strconv.FormatUint(last, 10)), notice, nil
+	}
+	return r.URL.RequestURI(), notice, nil // the list, with the same search
+}
+
+func cancelJob(ctx context.Context, v *viewer, r *http.Request, id uint64) (uint64, error) {
+	_, err := v.client.Jobs().Cancel(ctx, &pb.CancelRequest{Id: id, Reason: r.PostFormValue("reason")})
+	return id, err
+}
+
+// rerunJob makes one job for each time that the form was shown, however often it is sent.
+func rerunJob(ctx context.Context, v *viewer, r *http.Request, id uint64) (uint64, error) {
+	made, err := rerun.Submit(ctx, v.client, id, func(*pb.Job) *pb.RequestKey {
+		if once := r.PostFormValue("once"); once != "" && len(once) < 64 {
+			return &pb.RequestKey{Id: fmt.Sprintf("web-%s-%d", once, id), CreatedMs: time.Now().UnixMilli()}
+		}
+		return nil
+	})
+	return made.GetJob(), err
+}

@@ -1,0 +1,166 @@
+package web
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"html"
+	"net/http"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// jobSummary is /job/ID.json: what a script or a status page wants to know of a job.
+type jobSummary struct {
+	ID          uint64     `json:"id"`
+	State       string     `json:"state"` // as in `weir jobs -o json=v2`
+	ExitCode    int32      `json:"exit_code,omitempty"`
+	Message     string     `json:"message,omitempty"`
+	Pool        string     `json:"pool"`
+	Client      string     `json:"client"`
+	CacheHint   string     `json:"cache_hint,omitempty"`
+	SubmittedAt time.Time  `json:"submitted_at"`
+	SettledAt   *time.Time `json:"settled_at,omitempty"`
+	Page        string     `json:"page"`
+}
+
+// jobOrSummary serves /job/ID and /job/ID.json.
+func (s *Server) jobOrSummary() http.Handler {
+	page, summary := s.page(s.job), s.direct(s.summary)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if id, ok := strings.CutSuffix(r.PathValue("id"), ".json"); ok {
+			r.SetPathValue("id", id)
+			summary.ServeHTTP(w, r)
+			return
+		}
+		page.ServeHTTP(w, r)
+	})
+}
+
+func (s *Server) summary(w http.ResponseWriter, r *http.Request, v *viewer) error {
+	id, err := jobID(r)
+	if err != nil {
+		return err
+	}
+	j, err := readJob(r.Context(), v.access, id)
+	if err != nil {
+		return err
+	}
+	return s.writeSummary(w, r, j)
+}
+
+// serveHint serves everything below /hint. A hint may have slashes, which some proxies unescape.
+func (s *Server) serveHint(w http.ResponseWriter, r *http.Request, v *viewer) error {
+	const badge = "/badge.svg"
+	if strings.HasSuffix(r.URL.EscapedPath(), badge) {
+		r.SetPathValue("hint", strings.TrimSuffix(r.PathValue("hint"), badge))
+		return s.hintBadge(w, r, v)
+	}
+	if r.PathValue("hint") == "" {
+		return errNoPage
+	}
+	return s.hintSummary(w, r, v)
+}
+
+// hintSummary serves /hint/NAME.json, the summary of the job that the hint's badge shows.
+// /hint/NAME leads to the hint's jobs.
+func (s *Server) hintSummary(w http.ResponseWriter, r *http.Request, v *viewer) error {
+	hint, ok := strings.CutSuffix(r.PathValue("hint"), ".json")
+	if !ok {
+		http.Redirect(w, r, s.root+"/jobs?"+jobsQuery{Hint: hint, Pool: r.FormValue("pool")}.values().Encode(), http.StatusSeeOther)
+		return nil
+	}
+	j, err := lastEnded(r, v, hint)
+	if err != nil {
+		return err
+	}
+	if j == nil {
+		return fmt.Errorf("%w: no job with cache hint %q has ended", errNoPage, hint)
+	}
+	return s.writeSummary(w, r, j)
+}
+
+func (s *Server) writeSummary(w http.ResponseWriter, r *http.Request, j *pb.Job) error {
+	sum := jobSummary{
+		ID: j.Id, State: ui.State(j), ExitCode: j.GetOutcome().GetExitCode(), Message: j.GetOutcome().GetMessage(), Pool: j.Pool, Client: j.Client,
+		CacheHint: j.CacheHint, SubmittedAt: time.UnixMilli(j.SubmittedMs).UTC(), Page: s.address(r) + fmt.Sprint("/job/", j.Id),
+	}
+	if j.SettledMs != 0 {
+		sum.SettledAt = new(time.UnixMilli(j.SettledMs).UTC())
+	}
+	w.Header().Set("Content-Type", "application/json")
+	return json.NewEncoder(w).Encode(sum)
+}
+
+// address is where people find the pages.
+func (s *Server) address(r *http.Request) string {
+	if s.origin != nil {
+		return strings.TrimRight(s.origin.String(), "/")
+	}
+	return "http://" + r.Host
+}
+
+// jobBadge and hintBadge are small pictures for other pages: how a job stands, or how the last
+// one with a cache hint ended.
+func (s *Server) jobBadge(w http.ResponseWriter, r *http.Request, v *viewer) error {
+	id, err := jobID(r)
+	if err != nil {
+		return err
+	}
+	j, err := readJob(r.Context(), v.access, id)
+	if err != nil {
+		return err
+	}
+	return drawBadge(w, fmt.Sprint("job ", id), markOf(j))
+}
+
+func (s *Server) hintBadge(w http.ResponseWriter, r *http.Request, v *viewer) error {
+	hint := r.PathValue("hint")
+	j, err := lastEnded(r, v, hint)
+	if err != nil {
+		return err
+	}
+	if j == nil {
+		return drawBadge(w, hint, mark{"off", "no build"})
+	}
+	return drawBadge(w, hint, markOf(j))
+}
+
+// lastEnded returns the newest job with a cache hint that has ended, or nil.
+func lastEnded(r *http.Request, v *viewer, hint string) (*pb.Job, error) {
+	pool := r.FormValue("pool")
+	list, err := current(r.Context(), v.access, fmt.Sprintf("ended %q %q", pool, hint), func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
+		return findJobs(ctx, cl, &pb.ListJobsRequest{Pool: pool, CacheHint: hint, States: states["settled"], Limit: 1, Stale: stale})
+	})
+	if len(list.GetJobs()) == 0 {
+		return nil, err
+	}
+	return list.Jobs[0], nil
+}
+
+// The sizes of a badge, in pixels.
+const (
+	badgeHigh  = 20
+	letterWide = 7
+)
+
+var badgeColors = map[string]string{"good": "#23683a", "bad": "#b0271c", "run": "#0b6472", "wait": "#566064", "off": "#566064"}
+
+func drawBadge(w http.ResponseWriter, name string, state mark) error {
+	name = ui.Clip(string(withoutReordering([]byte(name))), 40)
+	left, right := letterWide*utf8.RuneCountInString(name)+12, letterWide*len(state.Word)+12
+	h := w.Header()
+	h.Set("Content-Type", "image/svg+xml")
+	h.Set("Cross-Origin-Resource-Policy", "cross-origin")
+	h.Set("Cache-Control", "no-cache")
+	_, err := fmt.Fprintf(w, `<svg xmlns="http://www.w3.org/2000/svg" width="%[1]d" height="%[2]d" role="img" aria-label="%[3]s: %[4]s">`+
+		`<title>%[3]s: %[4]s</title><rect width="%[5]d" height="%[2]d" fill="#3b4347"/><rect x="%[5]d" width="%[6]d" height="%[2]d" fill="%[7]s"/>`+
+		`<g fill="#fff" font-family="Verdana,DejaVu Sans,sans-serif" font-size="11"><text x="6" y="14">%[3]s</text><text x="%[8]d" y="14">%[4]s</text></g></svg>`,
+		left+right, badgeHigh, html.EscapeString(name), html.EscapeString(state.Word), left, right, badgeColors[state.Sign], left+6)
+	return err
+}

@@ -1,0 +1,269 @@
+package web_test
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/chromedp"
+
+	"github.com/weirbuild/weir/cli/internal/web"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/clustertest"
+)
+
+// world is a cluster, the pages and a browser that shows them.
+type world struct {
+	*clustertest.Cluster
+	t       testing.TB
+	admin   *client.Client
+	builds  *clustertest.Builds
+	browser context.Context
+	at      string // the pages' address
+	said    *complaints
+}
+
+// complaints are what the browser's console has shown.
+type complaints struct {
+	mu    sync.Mutex
+	lines []string
+}
+
+func (c *complaints) add(line string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lines = append(c.lines, line)
+}
+
+// take returns the lines, and forgets them.
+func (c *complaints) take() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	lines := c.lines
+	c.lines = nil
+	return lines
+}
+
+// start starts a cluster, the pages and the browser. Without Chromium the test is skipped.
+func start(t testing.TB, nodes int) *world {
+	t.Helper()
+	program, err := exec.LookPath("chromium")
+	if err != nil {
+		if os.Getenv("WEIR_NO_SKIP") != "" {
+			t.Fatal(err)
+		}
+		t.Skip("install chromium to test the pages: ", err)
+	}
+	w := cluster(t, nodes)
+	w.browse(program)
+	link := ""
+	w.at, link = w.serve(web.Options{Capability: w.Admin})
+	w.open(link)
+	return w
+}
+
+// cluster starts all but the browser. On a busy machine, several nodes may be without a leader
+// at any time; one node is not. No lease ends by itself.
+func cluster(t testing.TB, nodes int) *world {
+	t.Helper()
+	w := &world{t: t, Cluster: clustertest.Start(t, clustertest.Options{Nodes: nodes}), builds: clustertest.NewBuilds(), said: &complaints{}}
+	w.admin = w.Client(w.Admin)
+	w.StartWorker(w.NewPool("linux", &pb.PoolConfig{LeaseTtlMs: time.Hour.Milliseconds()}), "linux", "w1", 4, w.builds)
+	return w
+}
+
+// browse starts the browser.
+func (w *world) browse(program string) {
+	w.t.Helper()
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(program), chromedp.WSURLReadTimeout(clustertest.Timeout))
+	if os.Geteuid() == 0 {
+		options = append(options, chromedp.NoSandbox)
+	}
+	ctx, stop := chromedp.NewExecAllocator(context.Background(), options...)
+	w.t.Cleanup(stop)
+	w.browser, stop = chromedp.NewContext(ctx)
+	w.t.Cleanup(stop)
+	w.must(chromedp.Do(w.browser, chromedp.Navigate("about:blank"))) // the browser lives as long as this context
+	said := chromedp.Console(w.browser)
+	go func() { // ends with the browser
+		for m, err := range said {
+			if err != nil {
+				return
+			}
+			w.said.add(m.String())
+		}
+	}()
+}
+
+// serve serves pages until the test ends, and returns their address and the link to sign in.
+func (w *world) serve(o web.Options) (at, link string) {
+	w.t.Helper()
+	s, err := web.New(o)
+	w.must(err)
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	w.must(err)
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan error, 1)
+	go func() { ended <- s.Serve(ctx, l, "", "") }()
+	w.t.Cleanup(func() {
+		cancel()
+		if err := <-ended; err != nil {
+			w.t.Error(err)
+		}
+		s.Close()
+	})
+	return "http://" + l.Addr().String(), s.StartURL(l.Addr().String())
+}
+
+func (w *world) must(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w *world) do(steps ...chromedp.Action[chromedp.Void]) {
+	w.t.Helper()
+	ctx, cancel := context.WithTimeout(w.browser, clustertest.Timeout)
+	defer cancel()
+	w.must(chromedp.Do(ctx, steps...))
+}
+
+// open opens a page of this or of another address.
+func (w *world) open(address string) {
+	w.t.Helper()
+	if strings.HasPrefix(address, "/") {
+		address = w.at + address
+	}
+	w.do(chromedp.Navigate(address))
+}
+
+// click clicks on something once it is shown. A mouse could miss it, because live pages move.
+func (w *world) click(selector string) {
+	w.t.Helper()
+	it := fmt.Sprintf("document.querySelector(%q)", selector)
+	w.holds(it + "?.checkVisibility()")
+	eval[bool](w, it+".click(), true")
+}
+
+// eval evaluates an expression on the page.
+func eval[T any](w *world, expression string) T {
+	w.t.Helper()
+	ctx, cancel := context.WithTimeout(w.browser, clustertest.Timeout)
+	defer cancel()
+	v, err := chromedp.Run(ctx, chromedp.Evaluate[T](expression, chromedp.EvalAwaitPromise))
+	if err != nil {
+		w.t.Fatalf("evaluate %s: %v", expression, err)
+	}
+	return v
+}
+
+// shows waits until the page has a text.
+func (w *world) shows(text string) {
+	w.t.Helper()
+	w.has(`document.body.innerText`, text)
+}
+
+// has waits until the page is loaded, with its scripts, and the value of an expression has a text.
+func (w *world) has(expression, text string) {
+	w.t.Helper()
+	ctx, cancel := context.WithTimeout(w.browser, clustertest.Timeout)
+	defer cancel()
+	for last := ""; ; {
+		got, err := chromedp.Run(ctx, chromedp.Evaluate[string](`document.readyState === "complete" ? String(`+expression+`) : ""`))
+		if err == nil { // otherwise the browser may be between two pages
+			last = got
+		}
+		if strings.Contains(last, text) {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			w.t.Fatalf("%s has no %.2000q (%v):\n%.4000s", expression, text, err, last)
+		case <-time.After(30 * time.Millisecond):
+		}
+	}
+}
+
+// holds waits until an expression is true.
+func (w *world) holds(expression string) {
+	w.t.Helper()
+	w.has("Boolean("+expression+")", "true")
+}
+
+// axe is where .ci/browser puts the program that checks pages.
+const axe = "weir/axe-core-4.14.1/axe.min.js"
+
+// accessible fails the test if the page keeps people from using it (WCAG 2.2, levels A and AA).
+func (w *world) accessible(page string) {
+	w.t.Helper()
+	cache, err := os.UserCacheDir()
+	w.must(err)
+	program, err := os.ReadFile(filepath.Join(cache, axe))
+	if err != nil {
+		if os.Getenv("WEIR_NO_SKIP") != "" {
+			w.t.Fatal(err)
+		}
+		w.t.Skip("run .ci/browser to check the pages: ", err)
+	}
+	w.open(page)
+	w.holds(`!document.querySelector("[data-empty]")`)
+	// The page must stand still while it is checked: the answer to a refresh never comes.
+	found := eval[string](w, `XMLHttpRequest.prototype.send = () => {}; stop();`+string(program)+`;
+		axe.run(document, {runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"], resultTypes: ["violations"], preload: false})
+			.then(r => r.violations.map(v => v.id + ": " + v.nodes.map(n => n.html).join("; ")).join("\n"))`)
+	if found != "" {
+		w.t.Errorf("%s:\n%s", page, found)
+	}
+}
+
+// scheme sets the colours that the reader prefers, and how wide the window is.
+func (w *world) scheme(colors string, width int64) {
+	w.t.Helper()
+	w.do(chromedp.EmulateViewport(width, 800))
+	_, err := chromedp.Call(w.browser, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
+		Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: colors}},
+	})
+	w.must(err)
+}
+
+// harmless are the browser's advice, requests that the pages repeat by themselves, and what
+// testLateLog causes.
+var harmless = regexp.MustCompile(`^debug: |status of 503|net::ERR_|EventSource's response`)
+
+// calm fails the test if the browser has complained.
+func (w *world) calm() {
+	w.t.Helper()
+	for _, line := range w.said.take() {
+		if !harmless.MatchString(line) {
+			w.t.Errorf("the browser says: %s", line)
+		}
+	}
+}
+
+func (w *world) submit(as capability.Capability, spec *pb.JobSpec) uint64 {
+	w.t.Helper()
+	r, err := w.Client(as).Submit(w.Context(), &pb.SubmitRequest{Pool: "linux", Spec: spec})
+	w.must(err)
+	return r.Job
+}
+
+// ended waits until a job's log is complete.
+func (w *world) ended(id uint64) {
+	w.t.Helper()
+	w.Wait("the end of the job and of its log", func() bool {
+		j, err := w.admin.Jobs().GetJob(w.Context(), &pb.GetJobRequest{Id: id})
+		return err == nil && j.SettledMs != 0 && j.Attempts[0].Log != nil
+	})
+}

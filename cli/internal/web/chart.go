@@ -1,0 +1,50 @@
+package web
+
+import (
+	"fmt"
+	"html/template"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/cli/internal/web/feed"
+)
+
+// The size of a small chart, which is stretched to its place.
+const (
+	chartWide = 180
+	chartHigh = 26
+)
+
+// chart draws how long jobs waited over the last hours: a bar for each few minutes, as high as
+// the longest wait in it. It says the same in words.
+func chart(waits []feed.Wait, since int64, now time.Time) template.HTML {
+	begin := now.Add(-feed.Span).UnixMilli()
+	var longest, jobs, sum int64
+	for _, w := range waits {
+		if w.At >= begin {
+			longest, jobs, sum = max(longest, w.Longest), jobs+w.Jobs, sum+w.Sum
+		}
+	}
+	if jobs == 0 {
+		return `<span class="note">no job started</span>`
+	}
+	var path strings.Builder
+	for _, w := range waits {
+		if w.At < begin {
+			continue
+		}
+		x := float64(w.At-begin) / float64(feed.Span.Milliseconds()) * chartWide
+		high := 1 + float64(w.Longest)/float64(max(longest, 1))*(chartHigh-2)
+		fmt.Fprintf(&path, "M%.1f %dv-%.1f", x+1.5, chartHigh, high)
+	}
+	known := "in the last 3 hours"
+	if since > begin {
+		known = "in the last " + short(now.UnixMilli()-since)
+	}
+	text := fmt.Sprintf("on average %s, at most %s %s", short(sum/jobs), short(longest), known)
+	return template.HTML(fmt.Sprintf(`<svg class="chart" viewBox="0 0 %d %d" role="img" aria-label="%s"><title>%s</title><path d="%s"/></svg> <span class="nums">%s<span class="wide note"> on average</span></span>`, // numbers only
+		chartWide, chartHigh, text, text, path.String(), short(sum/jobs)))
+}
+
+func short(ms int64) string { return ui.Short(time.Duration(ms) * time.Millisecond) }

@@ -1,0 +1,187 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// leaderQuiet is for how long a node may not have heard of its leader.
+const leaderQuiet = 2 * time.Second
+
+// nodeRow is a member of the cluster, and what it says of itself.
+type nodeRow struct {
+	*pb.Member
+	Status *pb.NodeStatus // nil: it was not asked, or does not answer
+	Err    string
+	Behind uint64 // entries of the log that the leader has and it has not
+}
+
+// Mark is the node's state with its sign.
+func (n nodeRow) Mark() mark {
+	switch {
+	case n.Err != "":
+		return mark{"bad", "no answer"}
+	case n.Leader || n.Status.GetState() == "leader":
+		return mark{"run", "leader"}
+	case n.Status != nil && !n.Status.Ready:
+		return mark{"bad", "not ready"}
+	case n.Health != "" && n.Health != "ok":
+		return mark{"bad", n.Health}
+	}
+	return mark{"good", "follower"}
+}
+
+// Expires says when the node's certificate ends, if it is known.
+func (n nodeRow) Expires() string {
+	if ms := n.Status.GetCertificateExpiresMs(); ms != 0 {
+		return time.UnixMilli(ms).Format("2 Jan 2006")
+	}
+	return "–"
+}
+
+// cluster asks the nodes themselves, so that it works without a leader.
+func (s *Server) cluster(r *http.Request, v *viewer) (*page, error) {
+	rows, err := ask(r.Context(), v.access, "nodes", askNodes)
+	return &page{view: "cluster", Title: "Cluster", Command: "weir status", Live: 3000, Data: rows}, err
+}
+
+func askNodes(ctx context.Context, cl *client.Client) ([]nodeRow, error) {
+	return nodeRows(cl.Survey(ctx)), nil
+}
+
+// led says whether a node leads, or has heard of a leader just now.
+func led(rows []nodeRow) bool {
+	return slices.ContainsFunc(rows, func(n nodeRow) bool {
+		s := n.Status
+		return s.GetState() == "leader" || s.GetLeaderName() != "" && s.LastContactMs >= 0 && s.LastContactMs < leaderQuiet.Milliseconds()
+	})
+}
+
+// problems says what is wrong with a node.
+func (n nodeRow) problems() (all []string) {
+	s := n.Status
+	switch {
+	case n.Err != "":
+		return []string{"no answer: " + n.Err}
+	case s == nil && n.Health != "" && n.Health != "ok":
+		return []string{n.Health}
+	case s.GetWhy() != "":
+		all = append(all, s.Why)
+	case s.GetDisk() != "":
+		all = append(all, "disk error: "+s.Disk)
+	}
+	if w := s.GetWarning(); w != "" {
+		all = append(all, w)
+	}
+	return all
+}
+
+// nodeProblems has a line for each thing that is wrong, with all nodes that say so.
+func nodeProblems(rows []nodeRow) (all []string) {
+	who := map[string][]string{}
+	for _, n := range rows {
+		for _, text := range n.problems() {
+			if who[text] == nil {
+				all = append(all, text)
+			}
+			who[text] = append(who[text], n.Name)
+		}
+	}
+	for i, text := range all {
+		noun := "node "
+		if len(who[text]) > 1 {
+			noun = "nodes "
+		}
+		all[i] = noun + strings.Join(who[text], ", ") + ": " + text
+	}
+	return all
+}
+
+func nodeRows(reports []client.NodeReport) (rows []nodeRow) {
+	var best *pb.NodeStatus // the leader, or who has most of the log
+	for _, r := range reports {
+		if s := r.Status; s != nil && (best == nil || best.State != "leader" && (s.State == "leader" || s.LastIndex > best.LastIndex)) {
+			best = s
+		}
+	}
+	found := map[string]bool{}
+	for _, m := range best.GetMembers() {
+		row := nodeRow{Member: m}
+		for _, r := range reports {
+			if r.Status.GetNodeId() == m.NodeId || r.Status == nil && r.Address == m.Address {
+				found[r.Address] = true
+				row.take(r)
+			}
+		}
+		if row.Status != nil && best.LastIndex > row.Status.AppliedIndex {
+			row.Behind = best.LastIndex - row.Status.AppliedIndex
+		}
+		rows = append(rows, row)
+	}
+	for _, r := range reports {
+		if !found[r.Address] {
+			row := nodeRow{Member: &pb.Member{Name: cmp.Or(r.Status.GetName(), r.Address), Address: r.Address}}
+			row.take(r)
+			rows = append(rows, row)
+		}
+	}
+	slices.SortFunc(rows, func(a, b nodeRow) int { return cmp.Compare(a.Name, b.Name) })
+	return rows
+}
+
+func (n *nodeRow) take(r client.NodeReport) {
+	if n.Status = r.Status; r.Err != nil {
+		n.Err = client.Brief(r.Err)
+	}
+}
+
+const eventsShown = 200
+
+// switches spells switches as `weir pool set` does.
+var switches = strings.NewReplacer("SWITCH_ON", "on", "SWITCH_OFF", "off")
+
+// eventsData are events, and which were asked for.
+type eventsData struct {
+	Events     []*pb.Event
+	Pool, Kind string
+	Kinds      []string
+	Err        string
+}
+
+var eventKinds = []string{"job", "attempt", "worker", "pool", "client", "capability", "leader"}
+
+func (s *Server) events(r *http.Request, v *viewer) (*page, error) {
+	d := eventsData{Pool: r.FormValue("pool"), Kind: r.FormValue("kind"), Kinds: eventKinds}
+	var err error
+	d.Events, err = v.news().Events(eventsShown, func(e *pb.Event) bool {
+		return (d.Pool == "" || e.Pool == d.Pool) && strings.HasPrefix(e.Kind, d.Kind)
+	})
+	if err != nil {
+		d.Err = client.Message(err)
+	}
+	command := []string{"weir", "events", "-f"}
+	if d.Pool != "" {
+		command = append(command, "--pool", d.Pool)
+	}
+	return &page{view: "events", Title: "Events", Command: ui.CommandLine(command), Live: 2000, Data: d}, nil
+}
+
+func (s *Server) audit(r *http.Request, v *viewer) (*page, error) {
+	list, err := current(r.Context(), v.access, "audit", func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListChangesReply, error) {
+		return cl.Admin().ListChanges(ctx, &pb.ListChangesRequest{Last: true, Limit: eventsShown, Stale: stale})
+	})
+	if err != nil {
+		return nil, err
+	}
+	changes := slices.Clone(list.Changes)
+	slices.Reverse(changes)
+	return &page{view: "audit", Title: "Audit", Command: "weir audit -f", Live: 5000, Data: changes}, nil
+}

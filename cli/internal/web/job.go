@@ -1,0 +1,199 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// jobData is one job, and the log of one of its attempts.
+type jobData struct {
+	*pb.Job
+	Title   string // what runs
+	Detail  string // all of it, if the title is shorter
+	Source  source
+	Output  outputData
+	Why     string // it waits
+	Ahead   uint64
+	Details []string
+	Usual   string // how long others with its hint took
+	Chosen  *pb.Attempt
+	Latest  bool // Chosen is the last attempt
+	Log     *logData
+}
+
+// source is where a job's files come from.
+type source struct {
+	Repo, Name, Commit, Short, Link string
+	More                            int // commits that are merged into it
+}
+
+func jobID(r *http.Request) (uint64, error) {
+	id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
+	if err != nil || id == 0 {
+		return 0, fmt.Errorf("%w: %q is no job id: want a number", errBadRequest, r.PathValue("id"))
+	}
+	return id, nil
+}
+
+func readJob(ctx context.Context, a *access, id uint64) (*pb.Job, error) {
+	return current(ctx, a, fmt.Sprint("job ", id), func(ctx context.Context, cl *client.Client, stale bool) (*pb.Job, error) {
+		return cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id, Stale: stale})
+	})
+}
+
+func (s *Server) job(r *http.Request, v *viewer) (*page, error) {
+	id, err := jobID(r)
+	if err != nil {
+		return nil, err
+	}
+	j, err := readJob(r.Context(), v.access, id)
+	if err != nil {
+		return nil, err
+	}
+	d := &jobData{Job: j, Source: sourceOf(j.Spec.GetGit()), Output: outputOf(r.Context(), v.access, j)}
+	d.Title, d.Detail = describe(j)
+	waits := j.State == pb.JobState_JOB_STATE_QUEUED || j.State == pb.JobState_JOB_STATE_BACKOFF
+	if waits && v.leaderless.Load() {
+		d.Why = "the cluster has no leader, and starts no jobs until it has one"
+	} else if waits {
+		if err := d.explain(r.Context(), v.access); err != nil {
+			return nil, err
+		}
+	}
+	if d.Usual, err = usual(r.Context(), v.access, j); err != nil {
+		return nil, err
+	}
+	if d.Chosen, err = chosen(r, j); err != nil {
+		return nil, err
+	}
+	d.Latest = d.Chosen == lastAttempt(j)
+	command, live := fmt.Sprintf("weir logs -f %d", id), 2000
+	if j.State == pb.JobState_JOB_STATE_SETTLED {
+		command, live = fmt.Sprintf("weir logs %d", id), 0
+	}
+	if d.Chosen != nil {
+		if !d.Latest {
+			command += fmt.Sprintf(" --attempt %d", d.Chosen.Number)
+		}
+		if d.Log, err = s.firstLines(r, v, j, d.Chosen); err != nil {
+			return nil, err
+		}
+	}
+	return &page{view: "job", Title: fmt.Sprintf("Job %d %s", id, ui.State(j)), Command: command, Live: live, Whole: true, Data: d}, nil
+}
+
+func (d *jobData) explain(ctx context.Context, a *access) error {
+	r, err := ask(ctx, a, fmt.Sprint("explain ", d.Id), func(ctx context.Context, cl *client.Client) (*pb.ExplainReply, error) {
+		return cl.Jobs().Explain(ctx, &pb.ExplainRequest{Id: d.Id})
+	})
+	d.Why, d.Ahead, d.Details = r.GetWhy(), r.GetAhead(), r.GetDetails()
+	return err
+}
+
+// chosen is the attempt that the address names, or the last one.
+func chosen(r *http.Request, j *pb.Job) (*pb.Attempt, error) {
+	text := r.FormValue("attempt")
+	if text == "" {
+		return lastAttempt(j), nil
+	}
+	for _, a := range j.Attempts {
+		if strconv.FormatUint(uint64(a.Number), 10) == text {
+			return a, nil
+		}
+	}
+	return nil, fmt.Errorf("%w: job %d has no attempt %q", errBadRequest, j.Id, text)
+}
+
+// describe says in a line what a job runs, and in full if that is longer.
+func describe(j *pb.Job) (title, detail string) {
+	switch k := j.Spec.GetKind().(type) {
+	case *pb.JobSpec_Command:
+		detail = ui.CommandLine(k.Command.Argv)
+	case *pb.JobSpec_Sandbox:
+		detail = ui.CommandLine(k.Sandbox.GetCommand().GetArgv()) + "\nin a container of " + k.Sandbox.Image
+	case *pb.JobSpec_Obuilder:
+		return "OBuilder spec", k.Obuilder.Spec
+	case *pb.JobSpec_Docker:
+		if p := k.Docker.GetPath(); p != "" {
+			return "docker build -f " + p, ""
+		}
+		return "Dockerfile", k.Docker.GetContents()
+	case *pb.JobSpec_Custom:
+		return k.Custom.Kind, ""
+	default:
+		return "job " + strconv.FormatUint(j.Id, 10), ""
+	}
+	title, _, _ = strings.Cut(detail, "\n")
+	if short := ui.Clip(title, 120); short != detail {
+		return short, detail
+	}
+	return title, ""
+}
+
+// hosts are code hosts whose addresses of commits are known, after the repository's.
+var hosts = map[string]string{
+	"github.com": "commit", "gitlab.com": "-/commit", "codeberg.org": "commit", "bitbucket.org": "commits", "git.sr.ht": "commit",
+}
+
+func sourceOf(g *pb.GitContext) source {
+	if g == nil || len(g.Commits) == 0 {
+		return source{}
+	}
+	commit := g.Commits[0]
+	s := source{Repo: g.Url, Name: g.Url, Commit: commit, Short: commit[:min(len(commit), 10)], More: len(g.Commits) - 1}
+	text := g.Url
+	if at, rest, ok := strings.Cut(text, ":"); ok && !strings.Contains(at, "/") && !strings.HasPrefix(rest, "//") {
+		text = "ssh://" + at + "/" + rest // git@host:owner/repository
+	}
+	u, err := url.Parse(text)
+	if err != nil || u.Host == "" {
+		return s
+	}
+	repo := strings.Trim(strings.TrimSuffix(path.Clean("/"+u.Path), ".git"), "/")
+	s.Name = u.Hostname() + "/" + repo
+	if word := hosts[u.Hostname()]; word != "" {
+		s.Link = (&url.URL{Scheme: "https", Host: u.Hostname(), Path: path.Join("/", repo, word, commit)}).String()
+	}
+	return s
+}
+
+// usualOf is how many builds with the same hint are compared.
+const usualOf = 20
+
+// usual says how long builds with the job's hint took that succeeded lately.
+func usual(ctx context.Context, a *access, j *pb.Job) (string, error) {
+	if j.CacheHint == "" {
+		return "", nil
+	}
+	list, err := current(ctx, a, "hint "+j.Pool+" "+j.CacheHint, func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
+		return cl.Jobs().ListJobs(ctx, &pb.ListJobsRequest{
+			Pool: j.Pool, CacheHint: j.CacheHint, Outcomes: []pb.OutcomeKind{pb.OutcomeKind_OUTCOME_SUCCEEDED}, Limit: usualOf, Stale: stale,
+		})
+	})
+	if err != nil {
+		return "", err
+	}
+	var took []int64
+	for _, other := range list.Jobs {
+		if last := lastAttempt(other); last.GetEndedMs() > 0 && other.Id != j.Id {
+			took = append(took, last.EndedMs-last.StartedMs)
+		}
+	}
+	if len(took) < 3 {
+		return "", nil
+	}
+	slices.SortFunc(took, func(a, b int64) int { return cmp.Compare(a, b) })
+	return ui.Short(time.Duration(took[len(took)/2]) * time.Millisecond), nil
+}

@@ -1,0 +1,347 @@
+package web
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/web/logview"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const (
+	firstShown = 400                    // lines that the page itself has
+	firstWait  = 200 * time.Millisecond // for the lines of a large log to be counted
+	endWait    = 2 * time.Second        // for its last lines, if that takes longer
+	logPause   = 100 * time.Millisecond // between two pieces for a viewer
+	logAlive   = 15 * time.Second       // between two signs of life
+	writeTime  = 20 * time.Second
+)
+
+// logData is the part of a log that the page itself shows.
+type logData struct {
+	Lines   []logview.Line
+	End     []logview.Line // the last lines, without numbers, while the log is counted
+	Steps   []logview.Step
+	Total   int
+	Bytes   int64
+	Before  int // the last line before those shown
+	After   int // the first line after them; 0: there is none
+	Current bool
+	Ended   bool
+	Why     string
+	Query   string
+	Found   string // what became of the search
+}
+
+// shownLine is a line as the scripts get it: its number, its pieces with their classes, and when
+// it came.
+type shownLine struct {
+	N   int         `json:"n"`
+	S   [][2]string `json:"s,omitempty"`
+	At  int64       `json:"t,omitempty"`
+	Cut bool        `json:"cut,omitempty"`
+}
+
+type shownLines struct {
+	Lines []shownLine    `json:"lines"`
+	Total int            `json:"total"`
+	Bytes int64          `json:"bytes"`
+	Done  bool           `json:"done"`
+	Why   string         `json:"why,omitempty"`
+	Steps []logview.Step `json:"steps,omitempty"`
+}
+
+// openLog opens the log that a request is about. The caller leaves it.
+func (s *Server) openLog(r *http.Request, v *viewer) (*logview.Log, error) {
+	id, err := jobID(r)
+	if err != nil {
+		return nil, err
+	}
+	j, err := readJob(r.Context(), v.access, id)
+	if err != nil {
+		return nil, err
+	}
+	a, err := chosen(r, j)
+	if err != nil {
+		return nil, err
+	}
+	if a == nil {
+		return nil, fmt.Errorf("%w: no worker has had job %d yet, so it has no log", errBadRequest, id)
+	}
+	return s.logs.Open(v.client, id, a, isStep(j)), nil
+}
+
+// firstLines are the last lines of a log, or those that the address asks for.
+func (s *Server) firstLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attempt) (*logData, error) {
+	if r.Header.Get(liveHeader) != "" { // the lines are there already
+		return &logData{}, nil
+	}
+	log := s.logs.Open(v.client, j.Id, a, isStep(j))
+	defer log.Leave()
+	ctx, cancel := context.WithTimeout(r.Context(), firstWait)
+	defer cancel()
+	state := log.Current(ctx)
+	d := &logData{Steps: state.Steps, Total: state.Lines, Bytes: state.Bytes, Current: state.Current, Ended: state.Complete, Why: state.Why, Query: r.FormValue("q")}
+	if state.Err != nil {
+		d.Why, d.Current = state.Err.Error(), true
+		if code, _ := kindOfError(state.Err); code == http.StatusGone {
+			d.Why = "the log is no longer kept"
+		}
+		return d, nil
+	}
+	if !state.Current {
+		ctx, cancel := context.WithTimeout(r.Context(), endWait)
+		defer cancel()
+		d.Total, d.Steps = 0, nil           // log.js follows from the first line
+		d.End, _ = log.End(ctx, firstShown) // an error also ends the counting, which reports it
+		return d, nil
+	}
+	from := max(state.Lines-firstShown+1, 1)
+	if n, err := strconv.Atoi(r.FormValue("from")); err == nil {
+		from = min(max(n, 1), max(state.Lines, 1))
+	} else if d.Query != "" {
+		found, more, err := log.Find(r.Context(), d.Query)
+		if err != nil {
+			return nil, err
+		}
+		if d.Found = foundText(len(found), more); len(found) > 0 {
+			from = max(found[0]-3, 1)
+		}
+	}
+	var err error
+	d.Lines, err = log.Lines(r.Context(), from, firstShown)
+	if d.Before = from - 1; len(d.Lines) > 0 {
+		if last := d.Lines[len(d.Lines)-1].Number; last < state.Lines {
+			d.After = last + 1
+		}
+	}
+	return d, err
+}
+
+func foundText(n int, more bool) string {
+	switch {
+	case more:
+		return fmt.Sprintf("more than %d lines", n)
+	case n == 0:
+		return "no line has it"
+	case n == 1:
+		return "1 line"
+	}
+	return fmt.Sprintf("%d lines", n)
+}
+
+// rawLog sends the log as the build wrote it.
+func (s *Server) rawLog(w http.ResponseWriter, r *http.Request, v *viewer) error {
+	id, err := jobID(r)
+	if err != nil {
+		return err
+	}
+	j, err := readJob(r.Context(), v.access, id)
+	if err != nil {
+		return err
+	}
+	a, err := chosen(r, j)
+	if err != nil {
+		return err
+	}
+	if a == nil {
+		return fmt.Errorf("%w: no worker has had job %d yet, so it has no log", errBadRequest, id)
+	}
+	leave, err := s.streams.enter(v.streams)
+	if err != nil {
+		return err
+	}
+	defer leave()
+	h := w.Header()
+	h.Set("Content-Type", "text/plain; charset=utf-8")
+	h.Set("X-Accel-Buffering", "no") // proxies must pass each piece on at once
+	if r.FormValue("download") != "" {
+		h.Set("Content-Disposition", fmt.Sprintf("attachment; filename=job-%d-attempt-%d.log", id, a.Number))
+	}
+	out := http.NewResponseController(w)
+	begun := false
+	err = v.client.Tail(r.Context(), &pb.ReadLogRequest{Job: id, Attempt: a.Number, Follow: r.FormValue("follow") != ""}, func(d *pb.LogData) error {
+		begun = begun || len(d.Data) > 0
+		if err := out.SetWriteDeadline(time.Now().Add(writeTime)); err != nil {
+			return err
+		}
+		if _, err := w.Write(d.Data); err != nil {
+			return err
+		}
+		return out.Flush()
+	})
+	if begun && err != nil {
+		panic(http.ErrAbortHandler) // so that nobody takes this for the end
+	}
+	return err
+}
+
+// logLines sends lines from a number on.
+func (s *Server) logLines(w http.ResponseWriter, r *http.Request, v *viewer) error {
+	log, err := s.openLog(r, v)
+	if err != nil {
+		return err
+	}
+	defer log.Leave()
+	state := log.Current(r.Context())
+	if state.Err != nil {
+		return state.Err
+	}
+	from, _ := strconv.Atoi(r.FormValue("from")) // 0: from the beginning
+	count, err := strconv.Atoi(r.FormValue("count"))
+	if err != nil || count < 1 {
+		count = firstShown
+	}
+	from = max(from, 1)
+	data, _, err := renderLines(r.Context(), log, state, from, from, count)
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_, err = w.Write(data)
+	return err
+}
+
+// renderLines also returns the line to go on with: the last one again if it has only begun. The
+// viewer knows the steps before the line known.
+func renderLines(ctx context.Context, log *logview.Log, state logview.State, known, from, count int) (data []byte, next int, err error) {
+	lines, err := log.Lines(ctx, from, count)
+	if err != nil {
+		return nil, from, err
+	}
+	// The log may have grown since state was taken, by a line that has only begun.
+	lines = lines[:min(len(lines), max(state.Lines-from+1, 0))]
+	if next = from + len(lines); state.Open && next > state.Lines {
+		next = state.Lines
+	}
+	out := shownLines{Lines: make([]shownLine, len(lines)), Total: state.Lines, Bytes: state.Bytes, Done: state.Complete, Why: state.Why, Steps: stepsFrom(state.Steps, known)}
+	for i, l := range lines {
+		out.Lines[i] = shownLine{N: l.Number, At: l.At, Cut: l.Cut}
+		for _, span := range l.Spans {
+			out.Lines[i].S = append(out.Lines[i].S, [2]string{span.Style.Classes(), span.Text})
+		}
+	}
+	data, err = json.Marshal(out)
+	return data, next, err
+}
+
+// findInLog sends the numbers of the lines that have a text.
+func (s *Server) findInLog(w http.ResponseWriter, r *http.Request, v *viewer) error {
+	log, err := s.openLog(r, v)
+	if err != nil {
+		return err
+	}
+	defer log.Leave()
+	if state := log.Current(r.Context()); state.Err != nil {
+		return state.Err
+	}
+	found, more, err := log.Find(r.Context(), r.FormValue("q"))
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", "application/json")
+	return json.NewEncoder(w).Encode(struct {
+		Lines []int  `json:"lines"`
+		Text  string `json:"text"`
+	}{append([]int{}, found...), foundText(len(found), more)})
+}
+
+// followLog sends lines as they come, as server-sent events, until the log is complete. Each
+// event's id is the line to go on with.
+func (s *Server) followLog(w http.ResponseWriter, r *http.Request, v *viewer) error {
+	leave, err := s.streams.enter(v.streams)
+	if err != nil {
+		return err
+	}
+	defer leave()
+	log, err := s.openLog(r, v)
+	if err != nil {
+		return err
+	}
+	defer log.Leave()
+	next, err := strconv.Atoi(r.Header.Get("Last-Event-ID"))
+	if err != nil {
+		next, _ = strconv.Atoi(r.FormValue("from")) // 0: from the beginning
+	}
+	h := w.Header()
+	h.Set("Content-Type", "text/event-stream")
+	h.Set("X-Accel-Buffering", "no") // proxies must pass each piece on at once
+	out := http.NewResponseController(w)
+	send := func(text string, args ...any) error {
+		if err := out.SetWriteDeadline(time.Now().Add(writeTime)); err != nil {
+			return err
+		}
+		if _, err := fmt.Fprintf(w, text, args...); err != nil {
+			return err
+		}
+		return out.Flush()
+	}
+	if err := send(": weir\n\n"); err != nil {
+		return nil
+	}
+	_ = s.sendLines(r.Context(), log, max(next, 1), send) // the answer has begun: the viewer comes back
+	return nil
+}
+
+func (s *Server) sendLines(ctx context.Context, log *logview.Log, next int, send func(string, ...any) error) error {
+	alive := time.NewTicker(logAlive)
+	defer alive.Stop()
+	for sent, why := int64(-1), ""; ; {
+		state := log.State()
+		switch {
+		case state.Err != nil:
+			return send("event: trouble\ndata: %s\n\n", oneLine(state.Err.Error()))
+		case state.Current && (state.Bytes != sent || state.Why != why || state.Complete):
+			from := next
+			if state.Lines-next > 2*firstShown { // the viewer fetches what is between when it is wanted
+				from = state.Lines - firstShown
+			}
+			data, after, err := log.Shared(next, state, func() ([]byte, int, error) {
+				return renderLines(ctx, log, state, next, from, logview.MaxLines)
+			})
+			if err == nil {
+				err = send("id: %d\ndata: %s\n\n", after, data)
+			}
+			if err != nil {
+				return err
+			}
+			behind := after < state.Lines && after > next
+			if next = after; behind { // the lines were too long for one piece
+				continue
+			}
+			if sent, why = state.Bytes, state.Why; state.Complete {
+				return send("event: end\ndata: \n\n")
+			}
+		}
+		if err := pause(ctx, logPause); err != nil {
+			return err
+		}
+		select {
+		case <-state.Changed:
+		case <-alive.C:
+			if err := send(": still here\n\n"); err != nil {
+				return err
+			}
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+func oneLine(text string) string { return string(bytes.Join(bytes.Fields([]byte(text)), []byte(" "))) }
+
+func pause(ctx context.Context, d time.Duration) error {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}

@@ -1,0 +1,29 @@
+package web
+
+import (
+	"context"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/web/logview"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// oneLog is a cluster with one log.
+type oneLog string
+
+func (l oneLog) Tail(_ context.Context, _ *pb.ReadLogRequest, each func(*pb.LogData) error) error {
+	return each(&pb.LogData{Data: []byte(l), Complete: true})
+}
+
+// A line that begins while others are sent is not passed over: its rest would never be shown.
+func TestLineThatBeginsMeanwhile(t *testing.T) {
+	all := logview.New(1 << 20)
+	defer all.Close()
+	log := all.Open(oneLog("one\ntw"), 1, &pb.Attempt{Number: 1}, nil)
+	defer log.Leave()
+	log.Current(t.Context())
+	before := logview.State{Lines: 1, Bytes: 4, Current: true}
+	if data, next, err := renderLines(t.Context(), log, before, 1, 1, 10); next != 2 || err != nil {
+		t.Errorf("after %s comes line %d, %v; want 2", data, next, err)
+	}
+}

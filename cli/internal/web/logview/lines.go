@@ -1,0 +1,178 @@
+package logview
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/weirbuild/weir/cli/internal/web/term"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const (
+	// MaxLines is how many lines one answer has at most. It has fewer if they are long.
+	MaxLines = 1000
+	maxSpans = 20_000
+	maxText  = 1 << 20
+	maxLine  = 256 << 10 // bytes of one line that are looked at
+
+	readAhead   = 2
+	searchAhead = 32
+	endBytes    = 32 << 10
+	maxFound    = 1000
+)
+
+// Line is a line as people see it.
+type Line struct {
+	Number int
+	Spans  []term.Span
+	Cut    bool  // it is longer than what is shown
+	At     int64 // when it came, in seconds since the epoch; 0: nobody knows
+}
+
+// Lines returns lines from a number on, as many as there are up to count.
+func (g *Log) Lines(ctx context.Context, from, count int) (lines []Line, err error) {
+	g.mu.Lock()
+	start, known := g.index.before(max(from, 1)), g.index // its slices only grow
+	g.mu.Unlock()
+	count = min(count, MaxLines)
+	style, number, spans, text := start.style, start.lines, 0, 0
+	err = g.each(ctx, start.offset, readAhead, func(line []byte, cut bool) bool {
+		if number++; number >= from && number <= known.total() {
+			shown := Line{Number: number, Cut: cut, At: known.cameAt(number)}
+			var long bool
+			shown.Spans, long = term.Line(line, style)
+			shown.Cut = cut || long
+			lines = append(lines, shown)
+			spans += len(shown.Spans)
+			for _, s := range shown.Spans {
+				text += len(s.Text)
+			}
+		}
+		style = term.After(line, style)
+		return len(lines) < count && spans < maxSpans && text < maxText && number < known.total()
+	})
+	return lines, err
+}
+
+// End returns up to count lines from the end of the log, without their numbers. It reads them by
+// offset, so it does not wait until a large log is counted.
+func (g *Log) End(ctx context.Context, count int) (lines []Line, err error) {
+	var text []byte
+	whole := false
+	err = g.key.source.Tail(ctx, &pb.ReadLogRequest{Job: g.key.job, Attempt: g.key.attempt, Offset: -endBytes}, func(d *pb.LogData) error {
+		if len(text) == 0 {
+			whole = d.Offset == 0
+		}
+		if text = append(text, d.Data...); len(text) >= endBytes {
+			return errEnough
+		}
+		return nil
+	})
+	if err != nil && !errors.Is(err, errEnough) {
+		return nil, fmt.Errorf("read the log: %w", err)
+	}
+	if !whole { // the first line lacks its beginning
+		_, text, _ = bytes.Cut(text, []byte("\n"))
+	}
+	var style term.Style
+	for line := range bytes.Lines(text) {
+		spans, cut := term.Line(line, style)
+		lines = append(lines, Line{Spans: spans, Cut: cut})
+		style = term.After(line, style)
+	}
+	return lines[max(len(lines)-count, 0):], nil
+}
+
+// each calls f with each line from an offset on, at which a line begins, until f returns false.
+// Of a line that is too long, f gets what a terminal would show last, and is told so.
+func (g *Log) each(ctx context.Context, offset int64, ahead int, f func(line []byte, cut bool) bool) error {
+	var begun []byte
+	cut := false
+	for {
+		data, err := g.read(ctx, offset, ahead)
+		if err != nil {
+			return err
+		}
+		if len(data) == 0 {
+			if len(begun) > 0 {
+				f(begun, cut)
+			}
+			return ctx.Err()
+		}
+		offset += int64(len(data))
+		for len(data) > 0 {
+			i := bytes.IndexByte(data, '\n')
+			if i < 0 {
+				begun, cut = lengthen(begun, data, cut)
+				break
+			}
+			line := data[:i+1]
+			if len(begun) > 0 {
+				line, cut = lengthen(begun, line, cut)
+			}
+			if !f(line, cut) {
+				return nil
+			}
+			data, begun, cut = data[i+1:], begun[:0], false
+		}
+	}
+}
+
+// lengthen adds to a line. If that makes it too long, it leaves out what a carriage return has
+// overwritten, or else the end.
+func lengthen(line, more []byte, cut bool) ([]byte, bool) {
+	line = append(line, more...)
+	if len(line) <= maxLine {
+		return line, cut
+	}
+	if i := bytes.LastIndexByte(line[:len(line)-1], '\r'); i >= 0 && len(line)-i <= maxLine {
+		return slices.Delete(line, 0, i+1), cut
+	}
+	return line[:maxLine], true
+}
+
+// Find returns the numbers of the lines that have a text, whatever its case, and whether there
+// are more. An empty text is nowhere.
+func (g *Log) Find(ctx context.Context, text string) (found []int, more bool, err error) {
+	wanted := bytes.ToLower([]byte(text))
+	if len(wanted) == 0 {
+		return nil, false, nil
+	}
+	if err := g.all.searching.Acquire(ctx, 1); err != nil {
+		return nil, false, context.Cause(ctx)
+	}
+	defer g.all.searching.Release(1)
+	number := 0
+	var low []byte
+	err = g.each(ctx, 0, searchAhead, func(line []byte, _ bool) bool {
+		number++
+		if bytes.IndexByte(line, 0x1b) >= 0 || bytes.IndexByte(line, '\r') >= 0 {
+			line = term.Text(line)
+		}
+		low = lower(low[:0], line)
+		if bytes.Contains(low, wanted) {
+			if more = len(found) == maxFound; more {
+				return false
+			}
+			found = append(found, number)
+		}
+		return ctx.Err() == nil
+	})
+	return found, more, err
+}
+
+// lower is bytes.ToLower into memory that is there already, for text that is mostly ASCII.
+func lower(to, text []byte) []byte {
+	to = append(to, text...)
+	for i, b := range to {
+		if b >= 'A' && b <= 'Z' {
+			to[i] = b + 'a' - 'A'
+		} else if b >= 0x80 {
+			return bytes.ToLower(to)
+		}
+	}
+	return to
+}

@@ -1,0 +1,254 @@
+package web
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"embed"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/weirbuild/weir/cli/internal/rerun"
+	"github.com/weirbuild/weir/cli/internal/web/logview"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/reason"
+)
+
+//go:embed pages static
+var files embed.FS
+
+// liveHeader is sent by live.js.
+const liveHeader = "X-Weir-Live"
+
+// logMemory is how many bytes of logs are kept, compressed.
+const logMemory = 32 << 20
+
+// Options say what to serve, and to whom.
+type Options struct {
+	Capability capability.Capability
+	Agent      string // user agent towards the cluster
+	HTTPProxy  string // towards the cluster; see client.Options
+
+	// BaseURL is where others find the page. Empty: it is for one person on this machine, who
+	// comes with the link from StartURL and may do what the capability may.
+	BaseURL string
+	// Public lets everyone read who reaches the page. Otherwise they sign in first.
+	Public bool
+	// UserHeader names a header in which a proxy says who has signed in there. It counts only if
+	// the request comes from one of Proxies.
+	UserHeader string
+	// Proxies also tell the addresses of visitors, in X-Forwarded-For.
+	Proxies []netip.Prefix
+}
+
+// Server makes the pages.
+type Server struct {
+	options Options
+	root    string   // path before all others, without a slash at its end
+	origin  *url.URL // nil: this machine only
+	logs    *logview.Logs
+	people  *people
+	streams streams
+	views   views
+	assets  string // changes with the files in static
+}
+
+// New returns a server. Close ends what it does.
+func New(o Options) (*Server, error) {
+	s := &Server{options: o, logs: logview.New(logMemory)}
+	if o.BaseURL != "" {
+		u, err := url.Parse(o.BaseURL)
+		if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
+			return nil, fmt.Errorf("base URL %q: want one like https://ci.example.org/weir", o.BaseURL)
+		}
+		s.origin, s.root = u, strings.TrimRight(u.Path, "/")
+	}
+	var err error
+	if s.views, err = parseViews(); err != nil {
+		return nil, err
+	}
+	if s.assets, err = digest(files); err != nil {
+		return nil, err
+	}
+	s.people, err = newPeople(o, s.root+"/", s.logs)
+	return s, err
+}
+
+// Close ends all streams to the cluster.
+func (s *Server) Close() {
+	s.logs.Close()
+	s.people.close()
+}
+
+// digest names the state of the static files.
+func digest(all fs.FS) (string, error) {
+	sum := sha256.New()
+	err := fs.WalkDir(all, "static", func(path string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() {
+			return err
+		}
+		data, err := fs.ReadFile(all, path)
+		sum.Write(data)
+		return err
+	})
+	return fmt.Sprintf("%x", sum.Sum(nil)[:6]), err
+}
+
+// Handler returns the whole site.
+func (s *Server) Handler() http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("GET /static/", s.static())
+	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
+	mux.HandleFunc("GET /start", s.start)
+	mux.HandleFunc("GET /sign-in", s.signInPage)
+	mux.HandleFunc("POST /sign-in", s.signIn)
+	mux.HandleFunc("POST /sign-out", s.signOut)
+	for pattern, show := range map[string]shower{
+		"GET /{$}": s.overview, "GET /jobs": s.jobs, "GET /pool/{pool}": s.pool, "GET /workers": s.workers,
+		"GET /worker/{pool}/{name}": s.worker, "GET /cluster": s.cluster, "GET /events": s.events, "GET /audit": s.audit,
+	} {
+		mux.Handle(pattern, s.page(show))
+	}
+	for pattern, serve := range map[string]server{
+		"GET /job/{id}/log": s.rawLog, "GET /job/{id}/lines": s.logLines, "GET /job/{id}/follow": s.followLog, "GET /job/{id}/find": s.findInLog,
+		"GET /job/{id}/badge.svg": s.jobBadge, "GET /hint/{hint...}": s.serveHint,
+		"GET /job/{id}/output": s.rawOutput,
+	} {
+		mux.Handle(pattern, s.direct(serve))
+	}
+	mux.Handle("GET /job/{id}", s.jobOrSummary())
+	for pattern, change := range map[string]changer{
+		"POST /jobs": changeJobs, "POST /pool/{pool}": changePool, "POST /worker/{pool}/{name}": changeWorker,
+	} {
+		mux.Handle(pattern, s.change(change))
+	}
+	mux.Handle("/", s.page(func(*http.Request, *viewer) (*page, error) { return nil, errNoPage }))
+	return s.guard(s.stripRoot(mux))
+}
+
+func (s *Server) static() http.Handler {
+	all := http.FileServerFS(files)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.RawQuery == s.assets {
+			w.Header().Set("Cache-Control", "public, max-age=31536000, immutable")
+		}
+		all.ServeHTTP(w, r)
+	})
+}
+
+// shower makes a page, and server answers by itself.
+type (
+	shower func(*http.Request, *viewer) (*page, error)
+	server func(http.ResponseWriter, *http.Request, *viewer) error
+)
+
+var errNoPage = errors.New("there is no such page")
+
+func (s *Server) page(show shower) http.Handler {
+	return s.direct(func(w http.ResponseWriter, r *http.Request, v *viewer) error {
+		p, err := show(r, v)
+		if to, ok := errors.AsType[*elsewhere](err); ok {
+			http.Redirect(w, r, s.root+to.path, http.StatusSeeOther)
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		return s.render(w, r, v, http.StatusOK, p)
+	})
+}
+
+// direct finds out who asks, and shows an error as a page.
+func (s *Server) direct(serve server) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		v, err := s.people.find(r)
+		if err == nil && v == nil {
+			s.askToSignIn(w, r)
+			return
+		}
+		if err == nil {
+			defer v.leave()
+			err = serve(w, r, v)
+		}
+		if err != nil && r.Context().Err() == nil {
+			s.fail(w, r, v, err)
+		}
+	})
+}
+
+// fail shows an error and what to do about it.
+func (s *Server) fail(w http.ResponseWriter, r *http.Request, v *viewer, err error) {
+	code, title := kindOfError(err)
+	if !wantsPage(r) {
+		http.Error(w, "weir: "+client.Message(err), code)
+		return
+	}
+	p := &page{view: "error", Title: title, Command: "weir status", Data: struct{ Title, Text string }{title, client.Message(err)}}
+	if code == http.StatusServiceUnavailable && r.Method == http.MethodGet {
+		p.Retry, p.Live = true, 2000
+	}
+	if err := s.render(w, r, v, code, p); err != nil {
+		http.Error(w, title, code)
+	}
+}
+
+// wantsPage tells a browser that shows a page from curl and from scripts.
+func wantsPage(r *http.Request) bool { return strings.Contains(r.Header.Get("Accept"), "text/html") }
+
+func kindOfError(err error) (code int, title string) {
+	var down *client.UnavailableError
+	var runs *rerun.RunningError
+	switch why := client.Reason(err); {
+	case errors.Is(err, errNoPage):
+		return http.StatusNotFound, "Page not found"
+	case errors.Is(err, errBadRequest):
+		return http.StatusBadRequest, "Invalid request"
+	case errors.Is(err, errOldForm):
+		return http.StatusForbidden, "Nothing was changed"
+	case errors.As(err, &runs), errors.Is(err, rerun.ErrSecrets):
+		return http.StatusConflict, "The job was not submitted again"
+	case errors.Is(err, errTooMany):
+		return http.StatusTooManyRequests, "Too many at a time"
+	case errors.As(err, &down), why == reason.NoLeader, why == reason.Busy, why == reason.Empty:
+		return http.StatusServiceUnavailable, "The cluster does not answer"
+	case why == reason.Denied:
+		return http.StatusForbidden, "Your capability does not allow this"
+	case why == reason.Unauthenticated:
+		return http.StatusUnauthorized, "The cluster does not accept the capability"
+	case why == reason.Expired:
+		return http.StatusGone, "This is no longer kept"
+	case why == reason.NotFound:
+		return http.StatusNotFound, "Not found"
+	case why != "":
+		return http.StatusBadRequest, "The cluster refused this"
+	case errors.Is(err, context.DeadlineExceeded), status.Code(err) == codes.Unavailable:
+		return http.StatusServiceUnavailable, "The cluster does not answer"
+	}
+	return http.StatusInternalServerError, "Something went wrong"
+}
+
+// render writes a page. No text in it can change the order in which another is shown.
+func (s *Server) render(w http.ResponseWriter, r *http.Request, v *viewer, code int, p *page) error {
+	p.Root, p.Assets, p.Viewer = s.root, s.assets, v
+	p.Old = v != nil && code == http.StatusOK && p.view != "cluster" && p.view != "events" && v.leaderless.Load() // those two ask the nodes themselves
+	if p.Path = s.root + r.URL.RequestURI(); r.Header.Get(liveHeader) == "" {
+		p.Notice = s.people.told(v)
+	}
+	var out bytes.Buffer
+	if err := s.views.execute(&out, p); err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	w.WriteHeader(code)
+	_, _ = w.Write(withoutReordering(out.Bytes())) // whoever is gone does not miss it
+	return nil
+}

@@ -1,0 +1,306 @@
+package web_test
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"net/netip"
+	"net/url"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/web"
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/clustertest"
+)
+
+// visitor is somebody at a proxy, which sends the name of the site as it is outside.
+type visitor struct {
+	w    *world
+	http http.Client
+	at   string
+}
+
+func (w *world) visitor(at string) *visitor {
+	jar, err := cookiejar.New(nil)
+	w.must(err)
+	return &visitor{w: w, at: at, http: http.Client{Jar: jar, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
+}
+
+// ask returns the status, where the answer leads to, and its text. change alters the request.
+func (v *visitor) ask(path string, form url.Values, change ...func(*http.Request)) (code int, to, text string) {
+	v.w.t.Helper()
+	method := http.MethodGet
+	if form != nil {
+		method = http.MethodPost
+	}
+	r, err := http.NewRequestWithContext(v.w.Context(), method, v.at+path, strings.NewReader(form.Encode()))
+	v.w.must(err)
+	r.Host = "ci.example.org"
+	r.Header.Set("Accept", "text/html")
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	for _, f := range change {
+		f(r)
+	}
+	reply, err := v.http.Do(r)
+	v.w.must(err)
+	defer reply.Body.Close()
+	body, err := io.ReadAll(reply.Body)
+	v.w.must(err)
+	if strings.Contains(string(body)+fmt.Sprint(reply.Header), "wt1_") {
+		v.w.t.Errorf("the answer to %s has a capability", path)
+	}
+	return reply.StatusCode, reply.Header.Get("Location"), string(body)
+}
+
+var csrf = regexp.MustCompile(`name="csrf" value="([^"]+)"`)
+
+// TestVisitors is what the pages answer, without a browser.
+func TestVisitors(t *testing.T) {
+	w := cluster(t, 1)
+	ci := w.NewClient("ci")
+	job := w.submit(ci, clustertest.Job("hold", "shared"))
+	read, _ := w.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ})
+	testShared(w, ci, read, job)
+	testPublic(w, read, job)
+	testProxy(w, read, job)
+	testRewritingProxies(w, ci, read, job)
+	testSeveral(w, ci)
+	testHint(w, ci)
+}
+
+// testShared: each visitor sees and changes what the own capability allows.
+func testShared(w *world, ci, read capability.Capability, job uint64) {
+	at, _ := w.serve(web.Options{Capability: read, BaseURL: "http://ci.example.org/weir"})
+	v, page := w.visitor(at), fmt.Sprint("/weir/job/", job)
+
+	if code, to, _ := v.ask(page, nil); code != http.StatusSeeOther || !strings.HasPrefix(to, "/weir/sign-in?next=") {
+		w.t.Errorf("a stranger gets %d %s", code, to)
+	}
+	if code, _, _ := v.ask(page, nil, func(r *http.Request) { r.Host = "evil.example" }); code != http.StatusMisdirectedRequest {
+		w.t.Errorf("under another name: %d", code)
+	}
+	if code, _, text := v.ask("/weir/sign-in", url.Values{"capability": {"weir://nonsense"}}); code < 400 || strings.Contains(text, "nonsense") {
+		w.t.Errorf("a wrong capability: %d %s", code, text)
+	}
+	from := func(origin string) func(*http.Request) {
+		return func(r *http.Request) { r.Header.Set("Origin", origin) }
+	}
+	entry := url.Values{"capability": {ci.Reveal()}, "next": {"//evil.example"}}
+	if code, _, _ := v.ask("/weir/sign-in", entry, from("http://evil.example")); code != http.StatusForbidden {
+		w.t.Errorf("another site's form: %d", code)
+	}
+	if code, to, _ := v.ask("/weir/sign-in", entry, from("http://ci.example.org")); code != http.StatusSeeOther || to != "/weir/" {
+		w.t.Errorf("signed in: %d, to %s", code, to)
+	}
+	code, _, text := v.ask(page, nil)
+	token := csrf.FindStringSubmatch(text)
+	if code != http.StatusOK || token == nil {
+		w.t.Fatalf("the job's page: %d %s", code, text)
+	}
+	again := url.Values{"job": {fmt.Sprint(job)}, "do": {"cancel"}}
+	if code, _, _ := v.ask("/weir/jobs", again); code != http.StatusForbidden {
+		w.t.Errorf("a form without its token: %d", code)
+	}
+	again.Set("csrf", token[1])
+	if code, to, text := v.ask("/weir/jobs", again); code != http.StatusSeeOther || to != page {
+		w.t.Errorf("a form with its token: %d, to %s: %s", code, to, text)
+	}
+	if code, _, _ := v.ask("/weir/audit", nil); code != http.StatusForbidden {
+		w.t.Errorf("a client sees the audit: %d", code)
+	}
+}
+
+// testProxy: whom a trusted proxy names may read. The header means nothing from anybody else.
+func testProxy(w *world, read capability.Capability, job uint64) {
+	o := web.Options{Capability: read, BaseURL: "http://ci.example.org", UserHeader: "X-Forwarded-User", Proxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}}
+	named := func(r *http.Request) { r.Header.Set("X-Forwarded-User", "anna <b>") }
+	at, _ := w.serve(o)
+	v, page := w.visitor(at), fmt.Sprint("/job/", job)
+	if code, _, _ := v.ask(page, nil); code != http.StatusSeeOther {
+		w.t.Errorf("whom the proxy does not name gets %d", code)
+	}
+	if code, _, text := v.ask(page, nil, named); code != http.StatusOK || !strings.Contains(text, "anna &lt;b&gt;") || csrf.MatchString(text) {
+		w.t.Errorf("whom the proxy names gets %d %s", code, text)
+	}
+	if code, _, _ := v.ask("/jobs", url.Values{"job": {fmt.Sprint(job)}, "do": {"cancel"}, "csrf": {""}}, named); code != http.StatusForbidden {
+		w.t.Errorf("a change by whom the proxy names: %d", code)
+	}
+	o.Proxies = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
+	at, _ = w.serve(o)
+	if code, _, _ := w.visitor(at).ask(page, nil, named); code != http.StatusSeeOther {
+		w.t.Errorf("whom somebody else names gets %d", code)
+	}
+}
+
+// testRewritingProxies checks the changes that proxies usually make to a request.
+func testRewritingProxies(w *world, ci, read capability.Capability, job uint64) {
+	at, _ := w.serve(web.Options{
+		Capability: read, BaseURL: "https://CI.example.org:443/ci", UserHeader: "X-Forwarded-User",
+		Proxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")},
+	})
+	v, page := w.visitor(at), fmt.Sprint("/job/", job)
+	for _, c := range []struct {
+		name, host, path, token string
+		want                    int
+	}{
+		{"no default port", "ci.example.org", "/ci" + page, "", http.StatusOK},
+		{"the dialled address as host", "127.0.0.1:7080", "/ci" + page, "", http.StatusOK},
+		{"another host", "evil.example", "/ci" + page, "", http.StatusMisdirectedRequest},
+		{"stripped prefix", "ci.example.org", page, "", http.StatusOK},
+		{"prefix replaced by a slash", "ci.example.org", "/" + page, "", http.StatusOK},
+		{"unescaped slash in a hint", "ci.example.org", "/hint/team/app/badge.svg", "", http.StatusOK},
+		{"the proxy's own token", "ci.example.org", page, "eyJhbGciOiJub25lIn0.e30.c2ln", http.StatusOK},
+		{"a damaged capability", "ci.example.org", page, "weir://cut", http.StatusBadRequest},
+	} {
+		code, _, text := v.ask(c.path, nil, func(r *http.Request) {
+			r.Host = c.host
+			r.Header.Set("X-Forwarded-User", "anna")
+			if c.token != "" {
+				r.Header.Set("Authorization", "Bearer "+c.token)
+			}
+		})
+		if code != c.want {
+			w.t.Errorf("%s: status %d, want %d: %.200s", c.name, code, c.want, text)
+		}
+	}
+	browser := func(r *http.Request) { r.Header.Set("Origin", "https://ci.example.org") }
+	entry := url.Values{"capability": {ci.Reveal()}, "next": {page}}
+	if code, to, _ := v.ask("/sign-in", entry, browser); code != http.StatusSeeOther || to != "/ci"+page {
+		w.t.Errorf("signing in: status %d, to %s", code, to)
+	}
+}
+
+// testSeveral: several jobs are changed at once, each once however often the form is sent, and the
+// next page says what became of them.
+func testSeveral(w *world, ci capability.Capability) {
+	at, _ := w.serve(web.Options{Capability: ci, BaseURL: "http://ci.example.org"})
+	v := w.visitor(at)
+	if code, _, _ := v.ask("/sign-in", url.Values{"capability": {ci.Reveal()}}); code != http.StatusSeeOther {
+		w.t.Fatalf("signed in: %d", code)
+	}
+	form := url.Values{"do": {"cancel"}, "once": {"a"}}
+	for range 3 {
+		form.Add("job", fmt.Sprint(w.submit(ci, clustertest.Job("hold", "several"))))
+	}
+	_, _, text := v.ask("/jobs", nil)
+	form.Set("csrf", csrf.FindStringSubmatch(text)[1])
+	newest := func() uint64 {
+		list, err := w.admin.Jobs().ListJobs(w.Context(), &pb.ListJobsRequest{Limit: 1})
+		w.must(err)
+		return list.Jobs[0].Id
+	}
+	last := newest()
+	send := func(want string) {
+		w.t.Helper()
+		if code, to, text := v.ask("/jobs", form); code != http.StatusSeeOther || to != "/jobs" {
+			w.t.Fatalf("%v: %d, to %s: %s", form, code, to, text)
+		}
+		if _, _, text := v.ask("/jobs", nil); !strings.Contains(text, want) {
+			w.t.Errorf("%v: the next page lacks %q: %s", form, want, text)
+		}
+	}
+	form.Add("job", "999999")
+	send("3 jobs were cancelled. Not done: 999999: ")
+	form["job"] = form["job"][:3]
+	w.Wait("the cancelled jobs to end", func() bool { // only then can they run again
+		list, err := w.admin.Jobs().ListJobs(w.Context(), &pb.ListJobsRequest{States: []pb.JobState{pb.JobState_JOB_STATE_RUNNING}})
+		return err == nil && len(list.Jobs) == 0
+	})
+	form.Set("do", "rerun")
+	send("3 jobs were submitted again.")
+	send("3 jobs were submitted again.")
+	if now := newest(); now != last+3 {
+		w.t.Errorf("3 jobs, submitted again by one form that was sent twice, made %d", now-last)
+	}
+	form.Set("job", fmt.Sprint(last+1))
+	if code, _, _ := v.ask("/jobs", form); code != http.StatusConflict {
+		w.t.Errorf("a job that has not ended was to run again: %d", code)
+	}
+	form["job"] = nil
+	if code, _, _ := v.ask("/jobs", form); code != http.StatusBadRequest {
+		w.t.Errorf("no job was chosen: %d", code)
+	}
+}
+
+// testHint: a cache hint has a summary, once a job with it has ended.
+func testHint(w *world, ci capability.Capability) {
+	at, _ := w.serve(web.Options{Capability: ci, BaseURL: "http://ci.example.org", Public: true})
+	v := w.visitor(at)
+	if code, _, _ := v.ask("/hint/unknown.json", nil); code != http.StatusNotFound {
+		w.t.Errorf("a hint without jobs: %d", code)
+	}
+	spec := clustertest.Job("fail", "3")
+	spec.CacheHint = "team/app"
+	id := w.submit(ci, spec)
+	w.ended(id)
+	if _, _, text := v.ask(fmt.Sprint("/job/", id), nil); !strings.Contains(text, `"cause">exit code 3<`) {
+		w.t.Errorf("the job's page lacks its exit code: %s", text)
+	}
+	if code, _, text := v.ask("/hint/team%2Fapp.json", nil); code != http.StatusOK || !strings.Contains(text, `"state":"failed","exit_code":3`) {
+		w.t.Errorf("the summary of a hint: %d %s", code, text)
+	}
+}
+
+// Without a quorum, the pages say what is wrong, and show what one node knows.
+func TestWithoutQuorum(t *testing.T) {
+	w := cluster(t, 3)
+	read, _ := w.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ})
+	job := w.submit(w.NewClient("ci"), clustertest.Job("hold", "quorum")) // a node that has it has the capability too
+	at, _ := w.serve(web.Options{Capability: read, BaseURL: "http://ci.example.org", Public: true})
+	v := w.visitor(at)
+	last := w.Nodes[2].Server.Store()
+	w.Wait("the last node to have the job", func() bool {
+		var err error
+		last.View(func(s *fsm.State) { _, err = s.Job(fsm.JobID(job)) })
+		return err == nil
+	})
+	down := w.Nodes[:2]
+	for _, n := range down {
+		n.Crash()
+	}
+	for _, want := range []string{"The cluster has no leader: ", "2 of its 3 nodes must run", "n1", ": no answer: ", `href="/pool/linux"`, "may be out of date"} {
+		w.Wait("the overview to say "+want, func() bool { // it does not wait for slow nodes
+			code, _, text := v.ask("/", nil)
+			return code == http.StatusOK && strings.Contains(text, want)
+		})
+	}
+	for _, page := range []string{"/jobs", fmt.Sprint("/job/", job), "/workers", "/cluster", "/audit"} {
+		w.Wait("the page "+page, func() bool {
+			code, _, _ := v.ask(page, nil)
+			return code == http.StatusOK
+		})
+	}
+	for _, n := range down {
+		n.Start()
+	}
+	w.Wait("the overview to be up to date", func() bool {
+		code, _, text := v.ask("/", nil)
+		return code == http.StatusOK && !strings.Contains(text, "no leader") && !strings.Contains(text, "out of date")
+	})
+}
+
+// testPublic: who is let in without a capability reads, and changes nothing.
+func testPublic(w *world, read capability.Capability, job uint64) {
+	at, _ := w.serve(web.Options{Capability: read, BaseURL: "http://ci.example.org", Public: true})
+	v := w.visitor(at)
+	if code, _, text := v.ask(fmt.Sprint("/job/", job, ".json"), nil); code != http.StatusOK || !strings.Contains(text, fmt.Sprintf(`"page":"http://ci.example.org/job/%d"`, job)) {
+		w.t.Errorf("the summary: %d %s", code, text)
+	}
+	if code, _, text := v.ask(fmt.Sprint("/job/", job, "/badge.svg"), nil); code != http.StatusOK || !strings.Contains(text, fmt.Sprintf(`aria-label="job %d: `, job)) {
+		w.t.Errorf("the badge: %d %s", code, text)
+	}
+	if code, _, text := v.ask("/hint/"+url.PathEscape(hostileName)+"/badge.svg", nil); code != http.StatusOK || strings.Contains(text, "<img") {
+		w.t.Errorf("the badge of a hostile hint: %d %s", code, text)
+	}
+	if code, _, text := v.ask(fmt.Sprint("/job/", job), nil); code != http.StatusOK || csrf.MatchString(text) {
+		w.t.Errorf("the job's page: %d %s", code, text)
+	}
+	if code, _, _ := v.ask("/jobs", url.Values{"job": {fmt.Sprint(job)}, "do": {"cancel"}, "csrf": {""}}); code != http.StatusForbidden {
+		w.t.Errorf("a change by nobody: %d", code)
+	}
+}

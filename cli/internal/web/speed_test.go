@@ -1,0 +1,158 @@
+package web_test
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/clustertest"
+)
+
+// These benchmarks measure bin/weir web, as a process of its own, in front of three nodes:
+//
+//	make build && go test -run '^$' -bench . -benchtime 1x ./cli/internal/web
+
+// program starts weir web, and returns a visitor and a function that reports its peak memory.
+func program(b *testing.B, w *world) (v *visitor, reportMemory func()) {
+	cmd := exec.CommandContext(b.Context(), "../../../bin/weir", "web", "--listen", "127.0.0.1:0", "--base-url", "http://ci.example.org", "--public")
+	cmd.Env = append(os.Environ(), "WEIR_CAPABILITY="+w.Admin.Reveal())
+	said, err := cmd.StderrPipe()
+	w.must(err)
+	if err := cmd.Start(); err != nil {
+		b.Fatalf("%v: run make build first", err)
+	}
+	b.Cleanup(func() { _ = cmd.Wait() })
+	line, err := bufio.NewReader(said).ReadString('\n')
+	w.must(err)
+	_, address, _ := strings.Cut(strings.TrimSpace(line), " on ")
+	b.ReportMetric(0, "ns/op")
+	return w.visitor("http://" + address), func() {
+		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", cmd.Process.Pid))
+		w.must(err)
+		b.ReportMetric(figure(w, status, "VmHWM:")*1024/1e6, "MB-peak")
+	}
+}
+
+// figure is the number on the line that begins with a name.
+func figure(w *world, text []byte, name string) float64 {
+	found := regexp.MustCompile(`(?m)^` + name + `\s+(\d+)`).FindSubmatch(text)
+	if found == nil {
+		w.t.Fatalf("no %s in %s", name, text)
+	}
+	n, err := strconv.ParseFloat(string(found[1]), 64)
+	w.must(err)
+	return n
+}
+
+// timed reports how long an answer takes, which must have a text.
+func timed(b *testing.B, v *visitor, name, path, want string) {
+	began := time.Now()
+	code, _, text := v.ask(path, nil)
+	b.ReportMetric(time.Since(began).Seconds()*1000, "ms-"+name)
+	if code != http.StatusOK || !strings.Contains(text, want) {
+		b.Fatalf("%s: %d, without %q: %.4000s", path, code, want, text)
+	}
+}
+
+// BenchmarkFirstPage asks a new process for each page once, while 100,000 jobs wait.
+func BenchmarkFirstPage(b *testing.B) {
+	const jobs = 100_000
+	w := cluster(b, 3)
+	w.StartWorker(w.NewPool("full", &pb.PoolConfig{MaxQueuedPerClient: jobs}), "full", "w2", 4, w.builds)
+	ci := w.Client(w.NewClient("ci"))
+	var g errgroup.Group
+	g.SetLimit(200)
+	for i := range jobs {
+		g.Go(func() error {
+			spec := clustertest.Job("hold", "full")
+			spec.CacheHint = fmt.Sprint("hint-", i%100)
+			_, err := ci.Submit(b.Context(), &pb.SubmitRequest{Pool: "full", Spec: spec})
+			return err
+		})
+	}
+	w.must(g.Wait())
+	v, _ := program(b, w)
+	timed(b, v, "overview", "/", "waiting jobs")
+	timed(b, v, "jobs", "/jobs", "Older jobs")
+	timed(b, v, "pool", "/pool/full", "hint-")
+	timed(b, v, "job", "/job/99999", "Waiting")
+	timed(b, v, "search", "/jobs?cache-hint=none", "No job matches")
+}
+
+// BenchmarkViewers has 500 viewers follow a log of 200 lines a second, for 4,000 lines.
+func BenchmarkViewers(b *testing.B) {
+	w := cluster(b, 3)
+	id := w.submit(w.NewClient("ci"), clustertest.Job("stream", "viewers"))
+	w.Wait("the build to start", func() bool { return len(w.builds.Started()) > 0 })
+	v, reportMemory := program(b, w)
+	for range 500 {
+		v.ask(fmt.Sprint("/job/", id), nil)
+	}
+	var g errgroup.Group
+	for range 500 {
+		g.Go(func() error { return follow(b.Context(), fmt.Sprint(v.at, "/job/", id, "/follow"), 4000) })
+	}
+	w.must(follow(b.Context(), fmt.Sprint(v.at, "/job/", id, "/follow"), 2000))                            // half time
+	own := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}} // the node is this process
+	reply, err := own.Get("https://" + w.Leader().Server.HTTPAddress() + "/metrics")
+	w.must(err)
+	defer reply.Body.Close()
+	metrics, err := io.ReadAll(reply.Body)
+	w.must(err)
+	b.ReportMetric(figure(w, metrics, "weir_logs_readers"), "streams-at-leader")
+	w.must(g.Wait())
+	reportMemory()
+}
+
+// follow reads a log's events until it has grown by so many lines.
+func follow(ctx context.Context, address string, lines int) error {
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
+	if err != nil {
+		return err
+	}
+	r.Host = "ci.example.org"
+	reply, err := http.DefaultClient.Do(r)
+	if err != nil {
+		return err
+	}
+	defer reply.Body.Close()
+	for events, first := bufio.NewReader(reply.Body), 0; ; {
+		line, err := events.ReadString('\n')
+		if err != nil {
+			return fmt.Errorf("follow the log: %s: %w", reply.Status, err)
+		}
+		n, _ := strconv.Atoi(strings.TrimSpace(strings.TrimPrefix(line, "id: "))) // 0: another field
+		if first == 0 {
+			first = n
+		} else if n >= first+lines {
+			return nil
+		}
+	}
+}
+
+// BenchmarkLargeLog opens a log of 256 MiB, with 14 million lines, that nobody has looked at.
+func BenchmarkLargeLog(b *testing.B) {
+	w := cluster(b, 3)
+	id := w.submit(w.NewClient("ci"), clustertest.Job("ok", fmt.Sprint(256<<20-4096)))
+	w.ended(id)
+	v, reportMemory := program(b, w)
+	job := fmt.Sprint("/job/", id)
+	timed(b, v, "end-shown", job, "Job succeeded")
+	timed(b, v, "then-numbered", job+"/lines?from=13000000", `"n":13000000`)
+	timed(b, v, "scroll", job+"/lines?from=1000000", `"n":1000000`)
+	timed(b, v, "search", job+"/find?q=succeeded", "1 line")
+	reportMemory()
+}

@@ -1,0 +1,206 @@
+package web
+
+import (
+	"bytes"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"html/template"
+	"io"
+	"path"
+	"reflect"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+var errBadRequest = errors.New("invalid request")
+
+// page is what a template gets.
+type page struct {
+	view    string // the template's name
+	Title   string
+	Command string // that says the same in a terminal
+	Live    int    // milliseconds after which the page looks for news; 0: it stays as it is
+	Whole   bool   // the page fills the window
+	Data    any
+	Notice  string // what came of the last change
+	Retry   bool   // it is an error that may pass: the browser loads the page again when it has
+	Old     bool   // it comes from a node that may be out of date
+
+	Root, Assets, Path string
+	Viewer             *viewer // nil: nobody has signed in
+}
+
+// Once is for a form that must not act twice. live.js leaves it as it was first shown.
+func (p *page) Once() string { return rand.Text() }
+
+// At says that a link leads to the section in which the page is.
+func (p *page) At(section string) bool {
+	_, rest, _ := strings.Cut(p.Path, p.Root+"/")
+	first, _, _ := strings.Cut(strings.SplitN(rest, "?", 2)[0], "/")
+	return strings.TrimSuffix(first, "s") == strings.TrimSuffix(section, "s")
+}
+
+// views are the templates by the names of their files.
+type views map[string]*template.Template
+
+func parseViews() (views, error) {
+	all := views{}
+	names, err := files.ReadDir("pages")
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range names {
+		name := strings.TrimSuffix(f.Name(), ".html")
+		if name == "layout" {
+			continue
+		}
+		t, err := template.New("layout.html").Funcs(words).ParseFS(files, "pages/layout.html", path.Join("pages", f.Name()))
+		if err != nil {
+			return nil, fmt.Errorf("page %s: %w", name, err)
+		}
+		all[name] = t
+	}
+	return all, nil
+}
+
+func (v views) execute(w io.Writer, p *page) error {
+	t := v[p.view]
+	if t == nil {
+		return fmt.Errorf("there is no template %q", p.view)
+	}
+	return t.Execute(w, p)
+}
+
+// words are the functions of the templates.
+var words = template.FuncMap{
+	"ago": ago, "moment": moment, "took": took, "short": func(ms int64) string { return ui.Short(time.Duration(ms) * time.Millisecond) },
+	"mark": markOf, "outcome": outcomeMark, "size": ui.Size, "count": count, "number": number, "join": strings.Join,
+	"clock": func(at int64) template.HTML {
+		return timeElement(at*1000, "clock", time.Unix(at, 0).Format(time.TimeOnly))
+	},
+	"kind": func(k pb.OutcomeKind) mark { return outcomeMark(&pb.Outcome{Kind: k}) }, "worker": workerMark, "spelled": switches.Replace,
+	"labels": labels, "last": lastAttempt, "why": cause,
+}
+
+// cause says why an attempt or a job ended as it did; "" if its state says all.
+func cause(o *pb.Outcome) string {
+	switch {
+	case o.GetSignal() != "":
+		return "killed by " + o.Signal + ui.Why(o)
+	case o.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && o.ExitCode != 0:
+		return fmt.Sprintf("exit code %d%s", o.ExitCode, ui.Why(o))
+	}
+	return strings.TrimPrefix(ui.Why(o), ": ")
+}
+
+// count is a number with its noun, of any type that has a number or a length.
+func count(n any, one, many string) string {
+	if integer(n) == 1 {
+		return "1 " + one
+	}
+	return number(n) + " " + many
+}
+
+// number groups the digits of large numbers.
+func number(n any) string {
+	text := strconv.FormatInt(integer(n), 10)
+	if len(text) > 4 {
+		for i := len(text) - 3; i > 0; i -= 3 {
+			text = text[:i] + "\u202f" + text[i:]
+		}
+	}
+	return text
+}
+
+func integer(n any) int64 {
+	v := reflect.ValueOf(n)
+	if v.CanUint() {
+		return int64(v.Uint())
+	}
+	return v.Int()
+}
+
+// ago is a moment as a time since then, with the moment itself for who wants it.
+func ago(ms int64) template.HTML {
+	if ms == 0 {
+		return "–"
+	}
+	return timeElement(ms, "ago", ui.Short(time.Since(time.UnixMilli(ms)))+" ago")
+}
+
+// moment is a moment as a time of the day, or as a date if it is not of today.
+func moment(ms int64) template.HTML {
+	if ms == 0 {
+		return "–"
+	}
+	t := time.UnixMilli(ms)
+	if time.Since(t) > 20*time.Hour {
+		return timeElement(ms, "date", t.Format("2 Jan 15:04 MST"))
+	}
+	return timeElement(ms, "clock", t.Format("15:04:05 MST"))
+}
+
+// timeElement is a moment in this machine's time zone. live.js writes it again in the reader's, in
+// the form that the class names.
+func timeElement(ms int64, class, text string) template.HTML {
+	t := time.UnixMilli(ms)
+	return template.HTML(fmt.Sprintf(`<time class="%s" datetime="%s" title="%s">%s</time>`, // nothing that users wrote
+		class, t.UTC().Format(time.RFC3339), t.Format("Mon 2 Jan 2006 15:04:05 -0700"), text))
+}
+
+// took is the time from one moment to another; 0 means now.
+func took(from, to int64) string {
+	if from == 0 {
+		return "–"
+	}
+	if to == 0 {
+		to = time.Now().UnixMilli()
+	}
+	return ui.Short(time.Duration(to-from) * time.Millisecond)
+}
+
+// mark is a state with its sign: nobody must see colours to read it.
+type mark struct{ Sign, Word string }
+
+func markOf(j *pb.Job) mark {
+	switch j.State {
+	case pb.JobState_JOB_STATE_RUNNING:
+		return mark{"run", ui.State(j)}
+	case pb.JobState_JOB_STATE_SETTLED:
+		return outcomeMark(j.Outcome)
+	}
+	return mark{"wait", ui.State(j)}
+}
+
+func outcomeMark(o *pb.Outcome) mark {
+	switch o.GetKind() {
+	case pb.OutcomeKind_OUTCOME_UNSPECIFIED:
+		return mark{"run", "running"}
+	case pb.OutcomeKind_OUTCOME_SUCCEEDED:
+		return mark{"good", "succeeded"}
+	case pb.OutcomeKind_OUTCOME_CANCELLED, pb.OutcomeKind_OUTCOME_EVICTED:
+		return mark{"off", ui.OutcomeKind(o.Kind)}
+	}
+	return mark{"bad", ui.OutcomeKind(o.Kind)}
+}
+
+// reordering are the characters that could make a text read otherwise than it is.
+var reordering = func() *strings.Replacer {
+	var pairs []string
+	for _, r := range "\u061c\u200e\u200f\u202a\u202b\u202c\u202d\u202e\u2066\u2067\u2068\u2069" {
+		pairs = append(pairs, string(r), "\ufffd")
+	}
+	return strings.NewReplacer(pairs...)
+}()
+
+func withoutReordering(text []byte) []byte {
+	if !bytes.Contains(text, []byte("\u202a")[:2]) && !bytes.Contains(text, []byte("\u061c")) && !bytes.Contains(text, []byte("\u2066")[:2]) {
+		return text
+	}
+	return []byte(reordering.Replace(string(text)))
+}

@@ -1,0 +1,104 @@
+package packages
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+)
+
+var date = time.Unix(1_800_000_000, 0)
+
+// The same program, version and date give the same packages.
+func TestMakeIsReproducible(t *testing.T) {
+	program, err := exec.LookPath("true")
+	if err != nil {
+		t.Fatal(err)
+	}
+	packages := func() map[string]string {
+		dir := t.TempDir()
+		if err := (Release{"../../..", "1.2.3-rc.1", date}).Make(t.Context(), program, "arm64", dir); err != nil {
+			t.Fatal(err)
+		}
+		made := map[string]string{}
+		for _, name := range []string{"weir_1.2.3~rc.1_arm64.deb", "weir-1.2.3~rc.1-1.aarch64.rpm"} {
+			data, err := os.ReadFile(filepath.Join(dir, name))
+			if err != nil {
+				t.Fatal(err)
+			}
+			made[name] = string(data)
+		}
+		return made
+	}
+	defer syscall.Umask(syscall.Umask(0o022))
+	first := packages()
+	syscall.Umask(0o077)
+	for name, data := range packages() {
+		if data != first[name] {
+			t.Errorf("%s differs between two runs", name)
+		}
+	}
+}
+
+// On Debian with systemd: install, configure, upgrade while a build runs, remove, purge.
+func TestOnDebian(t *testing.T) {
+	enginetest.NeedRoot(t)
+	enginetest.Need(t, "dpkg", "dpkg")
+	enginetest.Need(t, "systemd-analyze", "systemd")
+	dir := t.TempDir()
+	program := filepath.Join(dir, "weir")
+	run(t, exec.Command("go", "build", "-ldflags=-s -w", "-o", program, "github.com/weirbuild/weir/cli/weir"))
+	for name, version := range map[string]string{"old.deb": "1.2.3", "new.deb": "1.3.0"} {
+		err := Release{"../../..", version, date}.pack(t.Context(), program, runtime.GOARCH, dir, "deb")
+		if err == nil {
+			err = os.Rename(filepath.Join(dir, "weir_"+version+"_"+runtime.GOARCH+".deb"), filepath.Join(dir, name))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	script, err := os.ReadFile("testdata/check.sh")
+	err = errors.Join(err, os.WriteFile(filepath.Join(dir, "check.sh"), script, 0o600), os.Mkdir(filepath.Join(dir, "root"), 0o755))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := exec.CommandContext(t.Context(), "unshare", "--mount", "--pid", "--cgroup", "--uts", "--ipc", "--net", "--fork", "--kill-child",
+		"sh", "testdata/boot.sh", dir)
+	c.SysProcAttr = &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: ownGroup(t)}
+	if out, err := c.CombinedOutput(); err != nil {
+		log, _ := os.ReadFile(filepath.Join(dir, "log"))
+		t.Errorf("%v: %s\n%s", err, out, log)
+	}
+}
+
+// ownGroup is a control group for a systemd, which takes what it finds for its own.
+func ownGroup(t *testing.T) (fd int) {
+	top := strings.TrimSpace(run(t, exec.Command("findmnt", "--first-only", "--noheadings", "--types", "cgroup2", "--output", "TARGET")))
+	group, err := os.MkdirTemp(top, "weir-packages-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { run(t, exec.Command("find", group, "-depth", "-type", "d", "-exec", "rmdir", "{}", "+")) })
+	f, err := os.Open(group)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = f.Close() })
+	return int(f.Fd())
+}
+
+func run(t *testing.T, c *exec.Cmd) string {
+	t.Helper()
+	out, err := c.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %v: %s", c, err, out)
+	}
+	return string(out)
+}

@@ -1,0 +1,41 @@
+// Package dataformat refuses files that a later release has written, and records which release last
+// used a directory, so that the refusal can name it.
+//
+// Each stored file has a version, which is raised when earlier releases would misread the file. A
+// file without a version has version 1.
+package dataformat
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+)
+
+const fileName = "last-release"
+
+// Note records that a release has opened the directory.
+func Note(dir, version string) error {
+	path := filepath.Join(dir, fileName)
+	if was, err := os.ReadFile(path); err == nil && string(was) == version+"\n" {
+		return nil
+	}
+	if err := os.WriteFile(path+".new", []byte(version+"\n"), 0o600); err != nil {
+		return errors.Join(err, os.Remove(path+".new"))
+	}
+	return os.Rename(path+".new", path)
+}
+
+var versionPattern = regexp.MustCompile(`^[0-9A-Za-z.+-]{1,64}$`)
+
+// Explain adds the name of the release to an error about files that this program cannot read.
+func Explain(dir string, err error) error {
+	version, readErr := os.ReadFile(filepath.Join(dir, fileName))
+	version = bytes.TrimSpace(version)
+	if err == nil || readErr != nil || !versionPattern.Match(version) {
+		return err
+	}
+	return fmt.Errorf("%w; this directory was last used by weir %s", err, version)
+}

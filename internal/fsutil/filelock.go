@@ -1,0 +1,85 @@
+// Package fsutil provides locks between processes, with one file for each lock. A lock is released
+// when its process exits. The holder of an exclusive lock may delete the file.
+package fsutil
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// The two ways to hold a lock.
+const (
+	Shared    = unix.LOCK_SH
+	Exclusive = unix.LOCK_EX
+)
+
+// ErrBusy is returned by Try if the lock is taken.
+var ErrBusy = errors.New("it is in use")
+
+// Try takes an exclusive lock if it is free.
+func Try(ctx context.Context, path string) (unlock func(), err error) {
+	return Lock(ctx, path, Exclusive, func() error { return ErrBusy })
+}
+
+// pollInterval is how often a taken lock is tried again.
+const pollInterval = 20 * time.Millisecond
+
+// Lock waits for a lock until ctx ends. If it is taken, Lock first calls waits once, and
+// gives up if that returns an error.
+func Lock(ctx context.Context, path string, how int, waits func() error) (unlock func(), err error) {
+	for {
+		f, err := openAndLock(ctx, path, how, waits)
+		if err != nil {
+			return nil, err
+		}
+		if isFileAtPath(f, path) {
+			return func() { f.Close() }, nil
+		}
+		f.Close() // the file was deleted meanwhile: lock the new one
+	}
+}
+
+func isFileAtPath(f *os.File, path string) bool {
+	held, err1 := f.Stat()
+	named, err2 := os.Stat(path)
+	return err1 == nil && err2 == nil && os.SameFile(held, named)
+}
+
+func openAndLock(ctx context.Context, path string, how int, waits func() error) (*os.File, error) {
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("open lock: %w", err)
+	}
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
+	for {
+		err := unix.Flock(int(f.Fd()), how|unix.LOCK_NB)
+		switch {
+		case err == nil:
+			return f, nil
+		case errors.Is(err, unix.EINTR):
+			continue
+		case !errors.Is(err, unix.EWOULDBLOCK):
+			f.Close()
+			return nil, fmt.Errorf("lock %s: %w", path, err)
+		}
+		if waits != nil {
+			if err := waits(); err != nil {
+				f.Close()
+				return nil, err
+			}
+			waits = nil
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			f.Close()
+			return nil, fmt.Errorf("wait for lock %s: %w", path, context.Cause(ctx))
+		}
+	}
+}

@@ -1,0 +1,54 @@
+package api
+
+import (
+	"context"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/internal/auth"
+)
+
+// allowanceLevel is the feature level from which a client can have limits for a single pool,
+// and a pool can limit the urgent jobs of all clients together.
+const allowanceLevel = 5
+
+// cacheGroupLevel is the feature level from which clients can share caches.
+const cacheGroupLevel = 7
+
+// SetAllowance changes a client's limits, in one pool or in all.
+func (s *Server) SetAllowance(ctx context.Context, req *pb.SetAllowanceRequest) (*pb.Client, error) {
+	if err := auth.From(ctx).MayRunCluster(); err != nil {
+		return nil, err
+	}
+	set := &pb.Command_SetAllowance{SetAllowance: &pb.SetAllowance{
+		Client: req.Client, Pool: req.Pool, Rate: req.Rate,
+		MaxQueued: req.MaxQueued, MaxRunning: req.MaxRunning, MaxUrgentPerHour: req.MaxUrgentPerHour,
+	}}
+	if _, err := s.propose(ctx, &pb.Command{MinLevel: allowanceLevel, Op: set}); err != nil {
+		return nil, err
+	}
+	return s.clientNow(req.Client), nil
+}
+
+// SetCacheGroup sets the group of clients that a client shares build caches with.
+func (s *Server) SetCacheGroup(ctx context.Context, req *pb.SetCacheGroupRequest) (*pb.Client, error) {
+	if err := auth.From(ctx).MayRunCluster(); err != nil {
+		return nil, err
+	}
+	set := &pb.Command_SetCacheGroup{SetCacheGroup: &pb.SetCacheGroup{Client: req.Client, Group: req.Group}}
+	if _, err := s.propose(ctx, &pb.Command{MinLevel: cacheGroupLevel, Op: set}); err != nil {
+		return nil, err
+	}
+	return s.clientNow(req.Client), nil
+}
+
+// clientNow returns a client as this node knows it.
+func (s *Server) clientNow(name string) *pb.Client {
+	now := &pb.Client{Name: name}
+	s.Store.View(func(st *fsm.State) {
+		if c, ok := st.Client(name); ok {
+			now = fsm.ClientPB(c)
+		}
+	})
+	return now
+}

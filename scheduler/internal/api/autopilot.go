@@ -1,0 +1,34 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/internal/auth"
+)
+
+func (m *membership) GetAutopilot(ctx context.Context, _ *pb.GetAutopilotRequest) (*pb.AutopilotStatus, error) {
+	return m.pilot.Report(ctx)
+}
+
+func (m *membership) SetAutopilot(ctx context.Context, req *pb.AutopilotSettings) (*pb.AutopilotSettings, error) {
+	if err := auth.From(ctx).MayRunCluster(); err != nil {
+		return nil, err
+	}
+	s, err := m.pilot.Set(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	detail := fmt.Sprintf("stable-after=%v remove-dead-after=%v min-voters=%d leader-zone=%s", time.Duration(s.GetStableAfterMs())*time.Millisecond,
+		time.Duration(s.GetRemoveDeadAfterMs())*time.Millisecond, s.GetMinVoters(), s.GetLeaderZone())
+	return s, m.record(ctx, &pb.RecordChange{Action: "autopilot.set", Detail: detail})
+}
+
+func (m *membership) SetVote(ctx context.Context, req *pb.SetVoteRequest) (*pb.MemberHealth, error) {
+	if err := auth.From(ctx).MayRunCluster(); err != nil {
+		return nil, err
+	}
+	return m.pilot.SetVote(ctx, req)
+}

@@ -1,0 +1,79 @@
+package api
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/backup"
+	"github.com/weirbuild/weir/scheduler/internal/auth"
+)
+
+const (
+	// backupWait is how long a node may take to catch up with the leader before it saves a
+	// snapshot file.
+	backupWait  = 4 * time.Second
+	backupPiece = 256 << 10
+)
+
+// backups is the service for snapshot files.
+type backups struct {
+	pb.UnimplementedBackupServiceServer
+	server *Server
+}
+
+// Save sends the state of this node, once it contains every change that was acknowledged before
+// the call.
+func (b backups) Save(req *pb.SaveSnapshotRequest, stream grpc.ServerStreamingServer[pb.SnapshotPiece]) error {
+	s, ctx := b.server, stream.Context()
+	if auth.From(ctx).Kind == auth.Unverified { // a capability that this node does not know yet
+		var err error
+		if ctx, err = s.Guard.Confirm(ctx, pb.BackupService_Save_FullMethodName); err != nil {
+			return err
+		}
+	}
+	node := s.Store.Node()
+	if !req.Stale {
+		wait, cancel := context.WithTimeout(ctx, backupWait)
+		defer cancel()
+		if err := node.CatchUp(wait); err != nil && ctx.Err() == nil {
+			return fmt.Errorf("node %s cannot tell whether its state is up to date (use --stale to save it anyway): %w: %w", s.Name, raftnode.ErrNotLeader, err)
+		}
+	}
+	header := &pb.SnapshotFile{
+		ClusterId: node.ClusterID().Origin(), Node: s.Name, SavedMs: s.Store.Now(), Term: node.Status().Term, Version: s.Version,
+	}
+	state := s.Store.Copy(func() { header.Index = node.Applied() })
+	if header.FeatureLevel = state.FeatureLevel(); header.Index == 0 {
+		return &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf("node %s is empty: there is nothing to save", s.Name)}
+	}
+	out := bufio.NewWriterSize(pieces{stream}, backupPiece)
+	if err := backup.Write(out, header, state); err != nil {
+		return err
+	}
+	return out.Flush()
+}
+
+// Note records when and where the state was backed up last.
+func (b backups) Note(ctx context.Context, req *pb.Backup) (*pb.NoteBackupReply, error) {
+	_, err := b.server.propose(ctx, &pb.Command{MinLevel: backupLevel, Op: &pb.Command_NoteBackup{NoteBackup: req}})
+	return &pb.NoteBackupReply{}, err
+}
+
+// pieces sends what is written to it.
+type pieces struct {
+	to grpc.ServerStreamingServer[pb.SnapshotPiece]
+}
+
+func (p pieces) Write(data []byte) (int, error) {
+	if err := p.to.Send(&pb.SnapshotPiece{Data: data}); err != nil {
+		return 0, err
+	}
+	return len(data), nil
+}

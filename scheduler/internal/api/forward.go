@@ -1,0 +1,330 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/internal/auth"
+)
+
+// Without a leader, a caller gets an error within five seconds: the node waits this
+// long for a leader, then asks the other nodes for their state in the time left.
+const (
+	leaderWait  = 2500 * time.Millisecond
+	surveyWait  = 800 * time.Millisecond
+	callTimeout = 4800 * time.Millisecond
+	leaderPoll  = 25 * time.Millisecond
+	onTheWay    = 100 * time.Millisecond // for the answer to reach the caller
+)
+
+// Peers provides connections to the other members.
+type Peers interface {
+	Conn(member string) (grpc.ClientConnInterface, error)
+	Members() []raftnode.Member
+}
+
+// Forwarder forwards calls to the leader.
+type Forwarder struct {
+	Name   string // this node's
+	Leads  func() bool
+	Status func() raftnode.Status
+	Leader func() (raftnode.Peer, bool)
+	// WhileLed binds a context to a leader: see raftnode.Node.
+	WhileLed func(ctx context.Context, leader raftnode.NodeID) (context.Context, context.CancelFunc)
+	Peers    Peers
+	Guard    *auth.Guard
+	Survey   *Survey
+
+	// Stopping is closed when this node stops, so that no call waits for a leader.
+	Stopping <-chan struct{}
+}
+
+// Unary is the interceptor of unary calls. A call takes at most callTimeout, here or on the
+// leader.
+func (f *Forwarder) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+	m := methods[info.FullMethod]
+	if m.stays(req) {
+		reply, err := f.here(ctx, req, info, next)
+		if !m.local && (err == nil || auth.From(ctx).Kind != auth.Unverified) {
+			_ = grpc.SetHeader(ctx, staleness(f.Status())) // fails only if the caller has gone
+		}
+		return reply, err
+	}
+	ctx, cancel := context.WithDeadline(ctx, answerBy(ctx))
+	defer cancel()
+	giveUp := giveUpAt(ctx)
+	for {
+		reply, err := f.try(ctx, m, req, info, next)
+		if err == nil || !mayRepeat(err) || auth.Forwarded(ctx) {
+			return reply, err
+		}
+		if err := f.pause(ctx, giveUp); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// try makes one attempt, on this node or on the leader.
+func (f *Forwarder) try(ctx context.Context, m *method, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+	if f.Leads() {
+		return f.here(ctx, req, info, next)
+	}
+	way, err := f.toLeader(ctx)
+	if err != nil {
+		return nil, err
+	}
+	out := f.outgoing(ctx)
+	if !m.yield {
+		led, stop := f.WhileLed(out, way.leader)
+		defer stop()
+		out = led
+	}
+	var reached peer.Peer
+	reply := m.newOut()
+	err = way.conn.Invoke(out, info.FullMethod, req, reply, grpc.Peer(&reached))
+	if err != nil {
+		return nil, fromLeader(unlessDeposed(out, err), m.read || reached.Addr == nil)
+	}
+	return reply, nil
+}
+
+// unlessDeposed returns the error of a call to a leader. If the call was given up because there
+// is another leader now, it returns that as the error.
+func unlessDeposed(led context.Context, err error) error {
+	if cause := context.Cause(led); status.Code(err) == codes.Canceled && errors.Is(cause, raftnode.ErrNotLeader) {
+		return status.Error(codes.Unavailable, cause.Error())
+	}
+	return err
+}
+
+func (f *Forwarder) here(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+	if auth.From(ctx).Kind == auth.Unverified {
+		var err error
+		if ctx, err = f.Guard.Confirm(ctx, info.FullMethod); err != nil {
+			return nil, err
+		}
+	}
+	return next(ctx, req)
+}
+
+// way is the connection to a leader. The zero value means that this node leads.
+type way struct {
+	leader raftnode.NodeID
+	conn   grpc.ClientConnInterface
+}
+
+func (w way) here() bool { return w.conn == nil }
+
+// toLeader returns the way to the leader. It does not forward a forwarded call again: two nodes
+// that disagree on who leads would pass it back and forth for ever.
+func (f *Forwarder) toLeader(ctx context.Context) (way, error) {
+	if auth.Forwarded(ctx) {
+		return way{}, fmt.Errorf("node %s was asked as the leader: %w", f.Name, raftnode.ErrNotLeader)
+	}
+	leader, ok := f.Leader()
+	if !ok || leader.Name == f.Name { // elected, but not leading yet
+		return way{}, raftnode.ErrNotLeader
+	}
+	return f.wayTo(leader)
+}
+
+func (f *Forwarder) wayTo(leader raftnode.Peer) (way, error) {
+	conn, err := f.Peers.Conn(leader.Address)
+	if err != nil {
+		return way{}, fmt.Errorf("%w: %w", raftnode.ErrNotLeader, err)
+	}
+	return way{leader.ID, conn}, nil
+}
+
+// outgoing passes the caller's token and address on to the leader.
+func (f *Forwarder) outgoing(ctx context.Context) context.Context {
+	pairs := []string{reason.MetaForwardedFor, auth.From(ctx).Remote}
+	if known := auth.From(ctx).Cluster; known != "" {
+		pairs = append(pairs, reason.MetaKnownAs, known)
+	}
+	for _, v := range metadata.ValueFromIncomingContext(ctx, reason.MetaAuthorization) {
+		pairs = append(pairs, reason.MetaAuthorization, v)
+	}
+	return metadata.NewOutgoingContext(ctx, metadata.Pairs(pairs...))
+}
+
+// fromLeader interprets the error of a call to the leader. It keeps the leader's own status. A
+// broken connection has changed nothing if the call is harmless or was never sent.
+func fromLeader(err error, harmless bool) error {
+	s := status.Convert(err)
+	if reasonFor(err) != "" || s.Code() != codes.Unavailable && s.Code() != codes.DeadlineExceeded {
+		return err
+	}
+	if harmless {
+		return fmt.Errorf("%w: the connection to the leader failed: %s", raftnode.ErrNotLeader, s.Message())
+	}
+	return fmt.Errorf("%w: the connection to the leader failed: %s", raftnode.ErrUnknownOutcome, s.Message())
+}
+
+// Stream is the interceptor of streams.
+func (f *Forwarder) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+	m := methods[info.FullMethod]
+	if m.local {
+		return next(srv, ss)
+	}
+	to, err := f.awaitLeader(ss.Context())
+	if err != nil {
+		return err
+	}
+	if to.here() {
+		return f.streamHere(srv, ss, info, next)
+	}
+	return f.pass(ss, to, f.outgoing(ss.Context()), info.FullMethod, m)
+}
+
+// awaitLeader returns the way to the leader, which may be this node. It waits a short time for
+// an election.
+func (f *Forwarder) awaitLeader(ctx context.Context) (way, error) {
+	giveUp := giveUpAt(ctx)
+	for {
+		if f.Leads() {
+			return way{}, nil
+		}
+		to, err := f.toLeader(ctx)
+		if err == nil || auth.Forwarded(ctx) {
+			return to, err
+		}
+		if err := f.pause(ctx, giveUp); err != nil {
+			return way{}, err
+		}
+	}
+}
+
+func (f *Forwarder) streamHere(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+	if auth.From(ss.Context()).Kind != auth.Unverified {
+		return next(srv, ss)
+	}
+	ctx, err := f.Guard.Confirm(ss.Context(), info.FullMethod)
+	if err != nil {
+		return err
+	}
+	return next(srv, inContext{ss, ctx})
+}
+
+// inContext is a stream with a different context.
+type inContext struct {
+	grpc.ServerStream
+	ctx context.Context
+}
+
+func (s inContext) Context() context.Context { return s.ctx }
+
+// pass connects a stream to the same method of the leader until either side ends it, or this
+// node learns of another leader.
+func (f *Forwarder) pass(ss grpc.ServerStream, to way, out context.Context, name string, m *method, first ...proto.Message) error {
+	out, cancel := context.WithCancel(out)
+	defer cancel()
+	if !m.yield {
+		led, stop := f.WhileLed(out, to.leader)
+		defer stop()
+		out = led
+	}
+	up, err := to.conn.NewStream(out, &m.desc, name)
+	if err != nil {
+		return fromLeader(unlessDeposed(out, err), true)
+	}
+	ended := make(chan error, 1)
+	go func() {
+		err := passDown(ss, up, m)
+		ended <- err
+		auth.End(ss.Context(), err) // wakes the receiver below
+	}()
+	if err := passUp(ss, up, m, first); err != nil {
+		cancel()
+	}
+	return <-ended
+}
+
+// passUp forwards the caller's messages until the caller closes its side.
+func passUp(ss grpc.ServerStream, up grpc.ClientStream, m *method, first []proto.Message) error {
+	for _, msg := range first {
+		if err := up.SendMsg(msg); err != nil {
+			return nil // passDown gets the reason
+		}
+	}
+	for {
+		msg := m.newIn()
+		if err := ss.RecvMsg(msg); err == io.EOF {
+			return up.CloseSend()
+		} else if err != nil {
+			return err
+		}
+		if err := up.SendMsg(msg); err != nil {
+			return nil
+		}
+	}
+}
+
+// passDown forwards the other node's messages until that node ends the stream.
+func passDown(ss grpc.ServerStream, up grpc.ClientStream, m *method) error {
+	if _, err := up.Header(); err == nil { // tells the caller that the stream has begun
+		if err := ss.SendHeader(metadata.MD{}); err != nil {
+			return err
+		}
+	}
+	for {
+		msg := m.newOut()
+		if err := up.RecvMsg(msg); err == io.EOF {
+			return nil
+		} else if err != nil {
+			return fromLeader(unlessDeposed(up.Context(), err), !m.desc.ClientStreams)
+		}
+		if err := ss.SendMsg(msg); err != nil {
+			return err
+		}
+	}
+}
+
+// answerBy is when a unary call must be answered: a little before its caller
+// stops listening, if that comes first.
+func answerBy(ctx context.Context) time.Time {
+	by := time.Now().Add(callTimeout)
+	if deadline, ok := ctx.Deadline(); ok && deadline.Add(-onTheWay).Before(by) {
+		return deadline.Add(-onTheWay)
+	}
+	return by
+}
+
+// giveUpAt returns how long to wait for a leader, so that there is time left to say why there
+// is none.
+func giveUpAt(ctx context.Context) time.Time {
+	at := time.Now().Add(leaderWait)
+	if deadline, ok := ctx.Deadline(); ok && deadline.Add(-surveyWait-onTheWay).Before(at) {
+		return deadline.Add(-surveyWait - onTheWay)
+	}
+	return at
+}
+
+// pause waits a moment for a leader. It returns an error if waiting is no use.
+func (f *Forwarder) pause(ctx context.Context, giveUp time.Time) error {
+	if time.Now().After(giveUp) {
+		return f.Survey.NoLeader()
+	}
+	timer := time.NewTimer(leaderPoll)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return nil
+	case <-f.Stopping:
+		return fmt.Errorf("node %s is stopping, ask another node: %w", f.Name, raftnode.ErrClosed)
+	case <-ctx.Done():
+		return f.Survey.NoLeader()
+	}
+}

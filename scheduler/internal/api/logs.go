@@ -1,0 +1,59 @@
+package api
+
+import (
+	"google.golang.org/grpc"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/internal/auth"
+)
+
+// ReadLog sends a log from any node that stores it. A node whose state may be too old,
+// or that does not know the caller's capability yet, asks the leader.
+func (s *Server) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreamingServer[pb.LogData]) error {
+	ctx := stream.Context()
+	id := auth.From(ctx)
+	job, refusal := s.localJob(req.Job)
+	if id.Kind != auth.Node && (id.Kind == auth.Unverified || job == nil || !req.Stale && !lasting(job, req.Attempt)) {
+		name := pb.JobService_ReadLog_FullMethodName
+		to, err := s.Forwarder.awaitLeader(ctx)
+		if err != nil {
+			return err
+		}
+		if !to.here() {
+			return s.Forwarder.pass(stream, to, s.Forwarder.outgoing(ctx), name, methods[name], req)
+		}
+		if id.Kind == auth.Unverified { // this node has just become the leader and can check the token itself
+			if ctx, err = s.Guard.Confirm(ctx, name); err != nil {
+				return err
+			}
+			id = auth.From(ctx)
+		}
+		if err := s.Store.Read(ctx, func(*fsm.State) {}); err != nil {
+			return err
+		}
+		job, refusal = s.localJob(req.Job)
+	}
+	if refusal != nil {
+		return refusal
+	}
+	if err := id.MaySee(job); err != nil {
+		return err
+	}
+	if id.Kind != auth.Node { // only nodes may set these
+		req.Local, req.PassedOn = false, false
+	}
+	if req.Stale {
+		if err := stream.SendHeader(staleness(s.Store.Node().Status())); err != nil {
+			return err
+		}
+	}
+	return s.Logs.Read(ctx, req, stream.Send)
+}
+
+// lasting reports whether this node's record of a job is enough to tell which attempt's log is
+// meant, however far the node lags behind. A settled job gets no further attempts.
+func lasting(j *fsm.Job, attempt uint32) bool {
+	_, known := j.Attempt(fsm.AttemptNo(attempt))
+	return known && attempt != 0 || j.State == pb.JobState_JOB_STATE_SETTLED
+}

@@ -1,0 +1,140 @@
+package api
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/internal/auth"
+	"github.com/weirbuild/weir/scheduler/internal/autopilot"
+)
+
+// LogCopies is what the node knows about the copies of build logs.
+type LogCopies interface {
+	// Incomplete says why the node lacks logs that it should have; empty: it has all.
+	Incomplete() string
+	// OnlyOn counts the logs that would be lost with a member, given by name or id.
+	OnlyOn(ctx context.Context, member string) int
+}
+
+// Self is what the node knows of itself beyond Raft.
+type Self interface {
+	// Describe adds to the node's status.
+	Describe(*pb.NodeStatus)
+	// ReadLog sends the node's own log, from a level on.
+	ReadLog(ctx context.Context, level string, follow bool, send func(*pb.NodeLog) error) error
+	// Diagnose sends files for a support request.
+	Diagnose(ctx context.Context, send func(*pb.DiagnosticData) error) error
+}
+
+// membership is the Raft node's own service, extended by what the Raft node does not know.
+type membership struct {
+	pb.MembershipServer
+	self   Self
+	logs   LogCopies
+	pilot  *autopilot.Pilot
+	pins   func() []string
+	record func(context.Context, *pb.RecordChange) error
+}
+
+// Membership returns the service of a Raft node.
+func Membership(n *raftnode.Node, self Self, pilot *autopilot.Pilot) pb.MembershipServer {
+	return &membership{MembershipServer: raftnode.NewMembershipServer(n), self: self, pilot: pilot}
+}
+
+// Status describes the node. A node that lacks build logs is not ready.
+func (m *membership) Status(ctx context.Context, req *pb.StatusRequest) (*pb.NodeStatus, error) {
+	status, err := m.MembershipServer.Status(ctx, req)
+	if err == nil {
+		m.self.Describe(status)
+		if why := m.logs.Incomplete(); status.Ready && why != "" {
+			status.Ready, status.Why = false, why
+		}
+	}
+	return status, err
+}
+
+func (m *membership) ListMembers(ctx context.Context, req *pb.ListMembersRequest) (*pb.ListMembersReply, error) {
+	list, err := m.MembershipServer.ListMembers(ctx, req)
+	if err == nil {
+		list.CaPins = m.pins()
+	}
+	return list, err
+}
+
+func (m *membership) ChangeGossipKeys(ctx context.Context, req *pb.ChangeGossipKeysRequest) (*pb.GossipKeys, error) {
+	if err := auth.From(ctx).MayRunCluster(); err != nil {
+		return nil, err
+	}
+	return m.MembershipServer.ChangeGossipKeys(ctx, req)
+}
+
+func (m *membership) ReadNodeLog(req *pb.ReadNodeLogRequest, s pb.Membership_ReadNodeLogServer) error {
+	if err := auth.From(s.Context()).MayRunCluster(); err != nil {
+		return err
+	}
+	return m.self.ReadLog(s.Context(), req.Level, req.Follow, s.Send)
+}
+
+func (m *membership) Diagnose(_ *pb.DiagnoseRequest, s pb.Membership_DiagnoseServer) error {
+	if err := auth.From(s.Context()).MayRunCluster(); err != nil {
+		return err
+	}
+	return m.self.Diagnose(s.Context(), s.Send)
+}
+
+func (m *membership) AddMember(ctx context.Context, req *pb.AddMemberRequest) (*pb.AddMemberReply, error) {
+	if err := auth.From(ctx).MayRunCluster(); err != nil {
+		return nil, err
+	}
+	reply, err := m.MembershipServer.AddMember(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	return reply, m.pilot.Added(ctx, raftnode.NodeID(req.NodeId), req.Voter)
+}
+
+func (m *membership) RemoveMember(ctx context.Context, req *pb.RemoveMemberRequest) (*pb.RemoveMemberReply, error) {
+	if err := auth.From(ctx).MayRunCluster(); err != nil {
+		return nil, err
+	}
+	if !req.Force {
+		if lost := m.logs.OnlyOn(ctx, req.Member); lost > 0 {
+			return nil, &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf("node %s has the only copies of some build logs (%d): "+
+				"other nodes copy them while it runs, so start it if it is down, and try again in a moment; --force removes the node and loses these logs", req.Member, lost)}
+		}
+	}
+	return m.MembershipServer.RemoveMember(ctx, req)
+}
+
+// MembersChanged records a change of the members in the audit, with who asked for it: an
+// operator, or the node itself.
+func (s *Server) MembersChanged(ctx context.Context, c raftnode.MemberChange) error {
+	if auth.From(ctx).Kind == 0 { // the leader's own address has changed
+		ctx = auth.With(ctx, auth.Identity{Kind: auth.Node, Node: c.Member.Name, Remote: c.Member.Address})
+	}
+	return madeAnyway(s.recordChange(ctx, &pb.RecordChange{Action: "member." + c.Action, Target: c.Member.Name, Detail: c.Detail}))
+}
+
+// madeAnyway returns the error of a change that was made but not recorded. It has an unknown
+// outcome, so that nobody takes the change for one that was not made.
+func madeAnyway(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("the members were changed, but `weir audit` may not show it: %w: %w", raftnode.ErrUnknownOutcome, err)
+}
+
+func (m *membership) TransferLeadership(ctx context.Context, req *pb.TransferLeadershipRequest) (*pb.TransferLeadershipReply, error) {
+	if err := auth.From(ctx).MayRunCluster(); err != nil {
+		return nil, err
+	}
+	if m.record != nil { // while this node still leads
+		if err := m.record(ctx, &pb.RecordChange{Action: "leadership.transfer", Target: req.To, Detail: "asked for"}); err != nil {
+			return nil, err
+		}
+	}
+	return m.MembershipServer.TransferLeadership(ctx, req)
+}

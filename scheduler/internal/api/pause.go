@@ -1,0 +1,104 @@
+package api
+
+import (
+	"context"
+	"slices"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/internal/auth"
+)
+
+// pauseLevel is the feature level from which workers and pools can be paused, and jobs evicted.
+const pauseLevel = 3
+
+// createWorkerLevel is the feature level from which a worker can be paused before it has ever
+// connected.
+const createWorkerLevel = 4
+
+// PauseWorkers pauses or resumes the named workers, or all registered workers of the
+// pool. Paused workers get no new jobs.
+func (s *Server) PauseWorkers(ctx context.Context, req *pb.PauseWorkersRequest) (*pb.PauseWorkersReply, error) {
+	if err := auth.From(ctx).MayUsePool(req.Pool); err != nil {
+		return nil, err
+	}
+	names := slices.Compact(slices.Sorted(slices.Values(req.Names)))
+	switch {
+	case req.All && len(names) > 0:
+		return nil, invalid("the request names workers and also asks for all: choose one")
+	case req.All:
+		var err error
+		if names, err = s.workersOf(ctx, req.Pool); err != nil || len(names) == 0 {
+			return &pb.PauseWorkersReply{}, err
+		}
+	}
+	order := names
+	if !req.Resume && req.Reason == "" && len(names) > 0 {
+		var err error
+		if order, err = s.notPaused(ctx, req.Pool, names); err != nil || len(order) == 0 {
+			return &pb.PauseWorkersReply{Workers: names}, err
+		}
+	}
+	level := uint32(pauseLevel)
+	if req.Create {
+		level = createWorkerLevel
+	}
+	pause := &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{
+		Pool: req.Pool, Names: order, Resume: req.Resume, Reason: req.Reason, Create: req.Create,
+	}}
+	if _, err := s.propose(ctx, &pb.Command{MinLevel: level, Op: pause}); err != nil {
+		return nil, err
+	}
+	return &pb.PauseWorkersReply{Workers: names}, nil
+}
+
+// notPaused returns the workers that are not paused yet. An order without a reason must not
+// replace the reasons of the others.
+func (s *Server) notPaused(ctx context.Context, pool string, names []string) (left []string, err error) {
+	err = s.read(ctx, false, func(st *fsm.State) {
+		for _, name := range names {
+			if w, ok := st.Worker(pool, name); !ok || w.Pause == nil {
+				left = append(left, name)
+			}
+		}
+	})
+	return left, err
+}
+
+// workersOf returns the names of the registered workers of a pool.
+func (s *Server) workersOf(ctx context.Context, pool string) (names []string, err error) {
+	if _, err := s.localPool(pool); err != nil {
+		return nil, err
+	}
+	err = s.read(ctx, false, func(st *fsm.State) {
+		for w := range st.Workers(pool) {
+			names = append(names, w.Name)
+		}
+	})
+	return names, err
+}
+
+// PausePool pauses or resumes a pool. No job of a paused pool starts.
+func (s *Server) PausePool(ctx context.Context, req *pb.PausePoolRequest) (*pb.Pool, error) {
+	if err := auth.From(ctx).MayUsePool(req.Name); err != nil {
+		return nil, err
+	}
+	if !req.Resume && req.Reason == "" {
+		kept := false
+		err := s.read(ctx, false, func(st *fsm.State) {
+			p, ok := st.Pool(req.Name)
+			kept = ok && p.Pause != nil // with its reason
+		})
+		if err != nil {
+			return nil, err
+		}
+		if kept {
+			return s.localPool(req.Name)
+		}
+	}
+	pause := &pb.Command_PausePool{PausePool: &pb.PausePool{Name: req.Name, Resume: req.Resume, Reason: req.Reason}}
+	if _, err := s.propose(ctx, &pb.Command{MinLevel: pauseLevel, Op: pause}); err != nil {
+		return nil, err
+	}
+	return s.localPool(req.Name)
+}

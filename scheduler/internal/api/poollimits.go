@@ -1,0 +1,47 @@
+package api
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// checkPoolLimits refuses a job that asks for more than its pool allows. It does not refuse a
+// repeated submit: that finds its job, which gets what the pool allows now.
+func (s *Server) checkPoolLimits(client string, req *pb.SubmitRequest) (err error) {
+	spec := req.Spec
+	if spec.TimeLimitMs == 0 && spec.WaitLimitMs == 0 && spec.LogLimitBytes == 0 {
+		return nil
+	}
+	s.Store.View(func(st *fsm.State) {
+		p, ok := st.Pool(req.Pool)
+		if !ok {
+			return
+		}
+		l := p.Config
+		err = cmp.Or(
+			atMost(p.Name, "time-limit", "running time", millis(spec.TimeLimitMs), millis(l.GetTimeLimitMs())),
+			atMost(p.Name, "wait-limit", "waiting", millis(spec.WaitLimitMs), millis(l.GetWaitLimitMs())),
+			atMost(p.Name, "log-limit", "log", bytesize.Size(spec.LogLimitBytes), bytesize.Size(l.GetLogLimitBytes())))
+		if err != nil && st.KnowsKey(client, req.Key.GetId()) {
+			err = nil // a repeat gets the answer that it had
+		}
+	})
+	return err
+}
+
+// atMost refuses a value above the limit that a pool has set with a flag.
+func atMost[N time.Duration | bytesize.Size](pool, flag, what string, asked, most N) error {
+	if most == 0 || asked <= most {
+		return nil
+	}
+	return &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf(
+		"the job asks for %v of %s, and pool %s allows at most %v: ask for less, or let an operator raise the pool's limit (weir pool set %s --%s)",
+		asked, what, pool, most, pool, flag)}
+}
+
+func millis(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }

@@ -1,0 +1,310 @@
+package api
+
+import (
+	"context"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/proto/seal"
+	"github.com/weirbuild/weir/scheduler/internal/auth"
+	"github.com/weirbuild/weir/scheduler/internal/leader"
+)
+
+// CreatePool creates a pool. If the request has the hash of a token, it also creates the
+// pool's first worker capability, and the call may be repeated.
+func (s *Server) CreatePool(ctx context.Context, req *pb.CreatePoolRequest) (*pb.CreatePoolReply, error) {
+	id := auth.From(ctx)
+	if err := id.MayUsePool(req.Name); err != nil {
+		return nil, err
+	}
+	if err := s.checkSideToken(id, req.WorkerTokenSha256); err != nil {
+		return nil, err
+	}
+	if err := checkRecipient(req.Config); err != nil {
+		return nil, err
+	}
+	if err := s.createPool(ctx, req); err != nil {
+		return nil, err
+	}
+	reply := &pb.CreatePoolReply{}
+	var err error
+	if reply.Pool, err = s.localPool(req.Name); err != nil || len(req.WorkerTokenSha256) == 0 {
+		return reply, err
+	}
+	reply.Worker, err = s.newCapability(ctx, req.WorkerTokenSha256, &pb.Capability{
+		Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{req.Name}, Note: "first of the pool",
+	}, false)
+	if err != nil {
+		return nil, fmt.Errorf("pool %s was created, but without a worker capability (make one with weir cap create): %w", req.Name, err)
+	}
+	return reply, nil
+}
+
+// updateTries is how often a change of a pool is tried if others change the pool at the same
+// time.
+const updateTries = 10
+
+// updateLevel is the feature level from which a change of a pool names the configuration that
+// it is based on.
+const updateLevel = 3
+
+// UpdatePool changes the settings that the request sets or resets. Concurrent changes are not
+// lost.
+func (s *Server) UpdatePool(ctx context.Context, req *pb.UpdatePoolRequest) (*pb.Pool, error) {
+	if err := auth.From(ctx).MayUsePool(req.Name); err != nil {
+		return nil, err
+	}
+	for try := 1; ; try++ {
+		old, err := s.localPool(req.Name)
+		if err != nil {
+			return nil, err
+		}
+		config, err := changed(old.Config, req)
+		if err == nil {
+			err = checkRecipient(config)
+		}
+		if err != nil {
+			return nil, err
+		}
+		update := &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: req.Name, Config: learning(config), Base: old.Config}}
+		_, err = s.propose(ctx, &pb.Command{MinLevel: max(updateLevel, createLevel(config)), Op: update})
+		switch {
+		case err == nil:
+			return s.localPool(req.Name)
+		case try == updateTries || reasonFor(err) != reason.Conflict:
+			return nil, err
+		}
+	}
+}
+
+// changed returns a pool's configuration after the request's resets and changes.
+func changed(old *pb.PoolConfig, req *pb.UpdatePoolRequest) (*pb.PoolConfig, error) {
+	config := &pb.PoolConfig{}
+	proto.Merge(config, old)
+	if err := resetFields(config, req); err != nil {
+		return nil, err
+	}
+	proto.Merge(config, req.Config)
+	return config, nil
+}
+
+func createLevel(config *pb.PoolConfig) uint32 {
+	level := uint32(learningLevel)
+	if config.GetRecipient() != "" {
+		level = sealedLevel
+	}
+	for _, s := range fsm.Settings {
+		if s.Of(config) != 0 {
+			level = max(level, s.Level)
+		}
+	}
+	return level
+}
+
+// checkRecipient checks that clients can encrypt secrets to a recipient.
+func checkRecipient(config *pb.PoolConfig) error {
+	if r := config.GetRecipient(); r != "" {
+		if err := seal.CheckRecipient(r); err != nil {
+			return invalid("%v", err)
+		}
+	}
+	return nil
+}
+
+// learningLevel is the feature level from which pools can learn build times.
+const learningLevel = 2
+
+// learning writes out defaults that must not change the meaning of older log entries: a pool
+// learns, and its idle workers steal, unless it is told not to.
+func learning(config *pb.PoolConfig) *pb.PoolConfig {
+	spelled := &pb.PoolConfig{}
+	proto.Merge(spelled, config)
+	for _, s := range fsm.Settings {
+		if s.Initial != 0 && s.Of(spelled) == 0 {
+			s.Set(spelled, s.Initial)
+		}
+	}
+	return spelled
+}
+
+// resetFields clears the settings that the request resets. Zero means the default.
+func resetFields(config *pb.PoolConfig, req *pb.UpdatePoolRequest) error {
+	r := config.ProtoReflect()
+	for _, name := range req.ToDefault {
+		f := r.Descriptor().Fields().ByName(protoreflect.Name(name))
+		switch {
+		case f == nil:
+			return invalid("a pool has no setting %s: use the names of PoolConfig's fields", quote(name))
+		case req.Config.ProtoReflect().Has(f):
+			return invalid("setting %s is both set and reset: choose one", name)
+		}
+		r.Clear(f)
+	}
+	return nil
+}
+
+// DeletePool deletes a pool that has no waiting or running jobs.
+func (s *Server) DeletePool(ctx context.Context, req *pb.DeletePoolRequest) (*pb.DeletePoolReply, error) {
+	if err := auth.From(ctx).MayUsePool(req.Name); err != nil {
+		return nil, err
+	}
+	remove := &pb.Command_DeletePool{DeletePool: &pb.DeletePool{Name: req.Name}}
+	if _, err := s.propose(ctx, &pb.Command{Op: remove}); err != nil {
+		return nil, err
+	}
+	return &pb.DeletePoolReply{}, nil
+}
+
+// ListPools returns the pools that the caller may use.
+func (s *Server) ListPools(ctx context.Context, req *pb.ListPoolsRequest) (*pb.ListPoolsReply, error) {
+	id := auth.From(ctx)
+	reply := &pb.ListPoolsReply{}
+	err := s.read(ctx, req.Stale, func(st *fsm.State) {
+		for p := range st.Pools() {
+			if id.InPool(p.Name) {
+				reply.Pools = append(reply.Pools, s.showPool(p))
+			}
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range reply.Pools {
+		s.addLive(p)
+	}
+	return reply, nil
+}
+
+// GetPool returns one pool.
+func (s *Server) GetPool(ctx context.Context, req *pb.GetPoolRequest) (*pb.Pool, error) {
+	if err := auth.From(ctx).MayUsePool(req.Name); err != nil {
+		return nil, err
+	}
+	if !req.Stale {
+		if err := s.Store.Read(ctx, func(*fsm.State) {}); err != nil {
+			return nil, err
+		}
+	}
+	return s.localPool(req.Name)
+}
+
+func (s *Server) localPool(name string) (*pb.Pool, error) {
+	var pool *pb.Pool
+	s.Store.View(func(st *fsm.State) {
+		if p, ok := st.Pool(name); ok {
+			pool = s.showPool(p)
+		}
+	})
+	if pool == nil {
+		return nil, noPool(name)
+	}
+	s.addLive(pool)
+	return pool, nil
+}
+
+func noPool(name string) error {
+	return &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("there is no pool %s: 'weir pool list' shows the pools", quote(name))}
+}
+
+// showPool shows a pool with the settings that apply.
+func (s *Server) showPool(p *fsm.Pool) *pb.Pool {
+	shown := fsm.PoolPB(p)
+	shown.Effective = proto.CloneOf(p.Limits())
+	shown.Effective.LeaseTtlMs = s.LeaseTTL(p.Limits()).Milliseconds()
+	return shown
+}
+
+// addLive fills in what only the leader knows of a pool's workers.
+func (s *Server) addLive(p *pb.Pool) {
+	if !s.Forwarder.Leads() {
+		return
+	}
+	ready := map[string]bool{}
+	for _, w := range s.Leader.Workers(p.Name) {
+		if w.Connected {
+			p.WorkersConnected++
+			p.Slots += int64(w.Slots)
+			ready[w.Name] = w.State == "ready"
+		}
+	}
+	s.Store.View(func(st *fsm.State) {
+		for w := range st.Workers(p.Name) {
+			if ready[w.Name] {
+				p.FreeSlots += int64(w.Free())
+			}
+		}
+	})
+}
+
+// ListWorkers returns the workers of one pool, or of all.
+func (s *Server) ListWorkers(ctx context.Context, req *pb.ListWorkersRequest) (*pb.ListWorkersReply, error) {
+	id := auth.From(ctx)
+	if req.Pool != "" {
+		if err := id.MayUsePool(req.Pool); err != nil {
+			return nil, err
+		}
+		if _, err := s.GetPool(ctx, &pb.GetPoolRequest{Name: req.Pool, Stale: req.Stale}); err != nil {
+			return nil, err
+		}
+	}
+	var known []*pb.Worker
+	err := s.read(ctx, req.Stale, func(st *fsm.State) {
+		for w := range st.Workers(req.Pool) {
+			known = append(known, fsm.WorkerPB(w))
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	if s.Forwarder.Leads() {
+		known = s.Leader.Workers(req.Pool)
+	}
+	reply := &pb.ListWorkersReply{}
+	for _, w := range known {
+		if id.InPool(w.Pool) {
+			reply.Workers = append(reply.Workers, w)
+		}
+	}
+	return reply, nil
+}
+
+// ForgetWorker frees a worker's name for another instance key. It refuses to forget a
+// connected worker, or one that may still reconnect after an election: that worker would
+// register again and lose its cache hints and its pause.
+func (s *Server) ForgetWorker(ctx context.Context, req *pb.ForgetWorkerRequest) (*pb.ForgetWorkerReply, error) {
+	if err := auth.From(ctx).MayUsePool(req.Pool); err != nil {
+		return nil, err
+	}
+	for _, w := range s.Leader.Workers(req.Pool) {
+		switch {
+		case w.Name != req.Name:
+		case w.Connected && w.State != leader.Silent:
+			return nil, &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf(
+				"worker %s of pool %s is connected and would register again: stop it first (on SIGTERM it finishes its jobs), then forget it", w.Name, w.Pool)}
+		case w.State == leader.Awaited:
+			return nil, &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf(
+				"worker %s of pool %s may still be looking for the new leader: forget it once 'weir worker list' shows it as disconnected", w.Name, w.Pool)}
+		}
+	}
+	forget := &pb.Command_ForgetWorker{ForgetWorker: &pb.ForgetWorker{Pool: req.Pool, Name: req.Name}}
+	if _, err := s.propose(ctx, &pb.Command{Op: forget}); err != nil {
+		return nil, err
+	}
+	return &pb.ForgetWorkerReply{}, nil
+}
+
+// propose commits a command on behalf of the caller.
+func (s *Server) propose(ctx context.Context, c *pb.Command) (fsm.Result, error) {
+	if c.MinLevel >= allowanceLevel {
+		if err := s.Store.AwaitLevel(ctx, c.MinLevel); err != nil {
+			return fsm.Result{}, err
+		}
+	}
+	c.Actor = auth.From(ctx).Actor()
+	return s.Store.Propose(ctx, c)
+}

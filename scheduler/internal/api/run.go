@@ -1,0 +1,68 @@
+package api
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/scheduler/internal/state"
+)
+
+// refreshEvery is how often the watcher of a waiting job is told its place in the queue.
+const refreshEvery = time.Second
+
+// Run passes events on to the watchers until ctx ends.
+func (s *Server) Run(ctx context.Context) error {
+	sub := s.Store.Subscribe("watches")
+	defer sub.Close()
+	var parts sync.WaitGroup
+	defer parts.Wait()
+	parts.Go(func() { s.watches.follow(ctx, sub) })
+	parts.Go(func() { s.watches.keepFresh(ctx) })
+	return nil
+}
+
+func (w *watches) follow(ctx context.Context, sub *state.Subscription) {
+	var events []fsm.Event
+	for {
+		select {
+		case <-sub.Ready():
+		case <-ctx.Done():
+			return
+		}
+		var lost bool
+		if events, lost = sub.Take(events); lost {
+			w.lost()
+		}
+		w.tell(events)
+	}
+}
+
+// keepFresh wakes the watchers of waiting jobs once a second. It sleeps while there are none.
+func (w *watches) keepFresh(ctx context.Context) {
+	for {
+		select {
+		case <-w.some:
+		case <-ctx.Done():
+			return
+		}
+		w.tick(ctx)
+	}
+}
+
+// tick refreshes until nobody waits.
+func (w *watches) tick(ctx context.Context) {
+	ticker := time.NewTicker(refreshEvery)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+			if !w.refresh() {
+				return
+			}
+		case <-ctx.Done():
+			return
+		}
+	}
+}

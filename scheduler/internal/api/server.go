@@ -1,0 +1,120 @@
+package api
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/keepalive"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/internal/auth"
+	"github.com/weirbuild/weir/scheduler/internal/leader"
+	"github.com/weirbuild/weir/scheduler/internal/state"
+)
+
+// Leader does the work that only the leader does.
+type Leader interface {
+	Serve(stream leader.SessionStream, hello *pb.WorkerHello, by leader.Caller) error
+	Suggest(pool, client string, spec *pb.JobSpec) (worker string, renewalTimeoutMs int64, release func(granted bool))
+	Workers(pool string) []*pb.Worker
+	ShowPool(name string, limit int) (*pb.PoolView, error)
+	ShowWorker(pool, name string, limit int) (*pb.WorkerView, error)
+	Page(ctx context.Context, pool, worker, page string) ([]byte, error)
+	Update(pool, worker, boot string) (fresh, over bool, err error)
+	Explain(id fsm.JobID) (ahead int, why string, details []string, err error)
+	Why(id fsm.JobID, since time.Time) (ahead int, why string, err error)
+}
+
+// Logs serves the build logs on this node.
+type Logs interface {
+	pb.NodeServiceServer
+	LogCopies
+	Ship(stream pb.WorkerService_ShipLogsServer, hello *pb.LogHello, by leader.Caller) error
+	Read(ctx context.Context, req *pb.ReadLogRequest, send func(*pb.LogData) error) error
+}
+
+// Config connects the services to the rest of the node.
+type Config struct {
+	Name       string // this node's
+	Version    string // of this program
+	Store      *state.Store
+	Leader     Leader
+	Logs       Logs
+	Guard      *auth.Guard
+	Forwarder  *Forwarder
+	Membership pb.MembershipServer
+	LeaseTTL   func(*pb.PoolConfig) time.Duration // of a pool with such limits
+	Pins       func() []string                    // of the cluster's authorities, for new capabilities
+	Registerer prometheus.Registerer              // nil: no metrics
+
+	// Now measures how long clients are away; nil: time.Now.
+	Now func() time.Time
+
+	// CompareClocks asks the voters for their clocks, and reports whether most have answered.
+	CompareClocks func(context.Context) bool
+}
+
+// Server implements the services of one node.
+type Server struct {
+	pb.UnimplementedJobServiceServer
+	pb.UnimplementedAdminServiceServer
+	pb.UnimplementedWorkerServiceServer
+
+	Config
+	watches  *watches
+	absences *absences
+	hellos   *rate.Limiter // of workers
+}
+
+// New returns the services. Watch and WatchSettled send nothing unless Run is running.
+func New(c Config) *Server {
+	s := &Server{Config: c, watches: newWatches(), absences: newAbsences(c.Now), hellos: raftnode.NewAdmission()}
+	if m, ok := c.Membership.(*membership); ok {
+		m.record, m.logs, m.pins = s.recordChange, c.Logs, c.Pins
+	}
+	return s
+}
+
+// Limits of the connections that clients and workers make.
+const (
+	MaxMessage    = 4 << 20
+	mostStreams   = 16_000             // open on one connection; more are refused
+	maxStreams    = mostStreams + 1000 // calls on one connection; gRPC makes further ones wait without an error
+	pingInterval  = 10 * time.Second
+	pingTimeout   = 5 * time.Second
+	minClientPing = 3 * time.Second
+)
+
+// Options returns the options of the gRPC server: the limits, and the interceptors that every
+// call passes. They turn errors into statuses, identify the caller, forward the call if
+// necessary, and audit changes.
+func (s *Server) Options() []grpc.ServerOption {
+	m, guard, forwarder := newMetrics(s.Registerer), s.Guard, s.Forwarder
+	return []grpc.ServerOption{
+		grpc.Creds(raftnode.ServerCredentials()),
+		grpc.ChainUnaryInterceptor(m.unary, guard.Unary, forwarder.Unary, guard.Audit),
+		grpc.ChainStreamInterceptor(m.stream, newStreamLimit(mostStreams).stream, guard.Stream, forwarder.Stream, guard.AuditStream),
+		grpc.MaxRecvMsgSize(MaxMessage),
+		grpc.MaxConcurrentStreams(maxStreams),
+		grpc.InitialWindowSize(client.StreamWindow), grpc.InitialConnWindowSize(client.ConnWindow),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingInterval, Timeout: pingTimeout}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minClientPing, PermitWithoutStream: true}),
+		grpc.ConnectionTimeout(10 * time.Second),
+	}
+}
+
+// Register adds every service to the gRPC server.
+func (s *Server) Register(g *grpc.Server) {
+	pb.RegisterJobServiceServer(g, s)
+	pb.RegisterAdminServiceServer(g, s)
+	pb.RegisterWorkerServiceServer(g, s)
+	pb.RegisterMembershipServer(g, s.Membership)
+	pb.RegisterBackupServiceServer(g, backups{server: s})
+	pb.RegisterNodeServiceServer(g, nodeService{server: s, Logs: s.Logs})
+}

@@ -1,0 +1,33 @@
+package api
+
+import (
+	"context"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/internal/auth"
+)
+
+// webURLLevel is the feature level from which the cluster knows its web pages.
+const webURLLevel = 8
+
+// GetSettings returns the settings of the whole cluster. They are no secret, and change rarely.
+func (s *Server) GetSettings(context.Context, *pb.GetSettingsRequest) (*pb.ClusterSettings, error) {
+	reply := &pb.ClusterSettings{}
+	s.Store.View(func(st *fsm.State) { reply.WebUrl = st.WebURL() })
+	return reply, nil
+}
+
+// ChangeSettings changes the settings that the request has.
+func (s *Server) ChangeSettings(ctx context.Context, req *pb.ChangeSettingsRequest) (*pb.ClusterSettings, error) {
+	if err := auth.From(ctx).MayRunCluster(); err != nil {
+		return nil, err
+	}
+	if req.WebUrl != nil {
+		set := &pb.Command_SetWebUrl{SetWebUrl: &pb.SetWebUrl{Url: *req.WebUrl}}
+		if _, err := s.propose(ctx, &pb.Command{MinLevel: webURLLevel, Op: set}); err != nil {
+			return nil, err
+		}
+	}
+	return s.GetSettings(ctx, nil)
+}

@@ -1,0 +1,135 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/internal/auth"
+)
+
+// Watch sends a job's state now and after each change, until the job settles. While the job
+// waits, changes of its place and of the reason are sent at most once a second. The stream ends
+// with no_leader when this node stops leading. With CancelOnDisconnect, the job is cancelled if
+// the client disconnects and does not come back.
+func (s *Server) Watch(req *pb.WatchRequest, stream grpc.ServerStreamingServer[pb.JobEvent]) error {
+	ctx, cancel, err := s.whileLeading(stream.Context())
+	if err != nil {
+		return err
+	}
+	defer cancel()
+	if req.CancelOnDisconnect {
+		if err := mayKeep(auth.From(ctx)); err != nil {
+			return err
+		}
+	}
+	w := s.watches.watchJob(fsm.JobID(req.Id))
+	err = s.watch(ctx, w, req.CancelOnDisconnect, stream)
+	s.watches.forgetJob(w)
+	if w.keeps && left(stream.Context()) {
+		s.absences.beginFor(w.id, mayBeAway(req))
+	}
+	return err
+}
+
+func (s *Server) watch(ctx context.Context, w *jobWatch, keep bool, stream grpc.ServerStreamingServer[pb.JobEvent]) error {
+	if err := s.Store.Read(ctx, func(*fsm.State) {}); err != nil {
+		return err
+	}
+	for since := time.Now(); ; since = s.watches.refreshed() {
+		job, refusal := s.localJob(uint64(w.id))
+		if refusal != nil {
+			return refusal
+		}
+		if err := auth.From(ctx).MaySee(job); err != nil {
+			return err
+		}
+		if keep && !w.keeps {
+			s.watches.keep(w)
+		}
+		s.watches.waits(w, job.Pool, job.Waiting())
+		if now := s.seeJob(job, since); now != w.seen {
+			event := &pb.JobEvent{Job: fsm.JobPB(job, true), Ahead: now.ahead, Why: now.why}
+			if err := stream.Send(event); err != nil {
+				return err
+			}
+			w.seen = now
+		}
+		if job.State == pb.JobState_JOB_STATE_SETTLED {
+			return nil
+		}
+		select {
+		case <-w.wake:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// sight is what a watcher was sent. Records of the state never change, so equal pointers mean
+// equal jobs.
+type sight struct {
+	job   *fsm.Job
+	ahead uint64
+	why   string
+}
+
+func (s *Server) seeJob(job *fsm.Job, since time.Time) sight {
+	now := sight{job: job}
+	if job.Waiting() {
+		if ahead, why, err := s.Leader.Why(job.ID, since); err == nil {
+			now.ahead, now.why = uint64(ahead), why
+		}
+	}
+	return now
+}
+
+// WatchSettled sends the jobs that settle from now on: those of the caller's client, or all if
+// the caller belongs to no client. The stream's headers mark its beginning.
+func (s *Server) WatchSettled(_ *pb.WatchSettledRequest, stream grpc.ServerStreamingServer[pb.SettledJobs]) error {
+	ctx, cancel, err := s.whileLeading(stream.Context())
+	if err != nil {
+		return err
+	}
+	defer cancel()
+	w := s.watches.watchSettled(auth.From(ctx))
+	defer s.watches.forgetSettled(w)
+	if err := stream.SendHeader(metadata.MD{}); err != nil {
+		return err
+	}
+	for {
+		select {
+		case <-w.wake:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		batch, err := w.take()
+		if err != nil {
+			return err
+		}
+		if err := stream.Send(batch); err != nil {
+			return err
+		}
+	}
+}
+
+// whileLeading returns a context that also ends, with no_leader, when this node's leadership
+// does.
+func (s *Server) whileLeading(ctx context.Context) (context.Context, context.CancelFunc, error) {
+	term, ok := s.Store.Leading()
+	if !ok {
+		return nil, nil, raftnode.ErrNotLeader
+	}
+	ctx, end := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(term, func() {
+		end(fmt.Errorf("node %s is no longer the leader: %w", s.Name, raftnode.ErrNotLeader))
+	})
+	return ctx, func() { stop(); end(errors.New("the watch is over")) }, nil
+}

@@ -1,0 +1,265 @@
+package api
+
+import (
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/internal/auth"
+)
+
+// maxSettled is how many settled jobs wait for a slow reader of WatchSettled.
+const maxSettled = 1 << 16
+
+// fullRefresh is after how many seconds all waiting watchers are woken, even if nothing has
+// happened in their pools.
+const fullRefresh = 5
+
+// watches knows who watches which job. The cost of an event depends only on the watchers of its
+// own job.
+type watches struct {
+	mu      sync.Mutex
+	jobs    map[fsm.JobID]map[*jobWatch]struct{}
+	waiting map[string]map[*jobWatch]struct{}     // by pool: watchers of jobs that wait
+	settled map[string]map[*settledWatch]struct{} // by client; "" gets all
+	dirty   map[string]bool                       // pools in which something has happened
+	ticks   int
+	at      time.Time // of the last refresh
+
+	some chan struct{} // wakes the refresher when the first watcher waits
+}
+
+// jobWatch is one Watch.
+type jobWatch struct {
+	id   fsm.JobID
+	wake chan struct{}
+	seen sight  // what was sent last; only the handler uses it
+	pool string // its key in waiting; empty: it is not there
+
+	keeps bool // the job is cancelled after its last such watcher has left
+}
+
+// settledWatch is one WatchSettled.
+type settledWatch struct {
+	id   auth.Identity
+	wake chan struct{}
+
+	mu   sync.Mutex
+	next *pb.SettledJobs
+	lost bool
+}
+
+func newWatches() *watches {
+	return &watches{
+		jobs: map[fsm.JobID]map[*jobWatch]struct{}{}, waiting: map[string]map[*jobWatch]struct{}{},
+		settled: map[string]map[*settledWatch]struct{}{}, dirty: map[string]bool{}, some: make(chan struct{}, 1),
+	}
+}
+
+func (w *watches) watchJob(id fsm.JobID) *jobWatch {
+	watch := &jobWatch{id: id, wake: make(chan struct{}, 1)}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	insert(w.jobs, id, watch)
+	return watch
+}
+
+func (w *watches) forgetJob(watch *jobWatch) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	remove(w.jobs, watch.id, watch)
+	if watch.pool != "" {
+		remove(w.waiting, watch.pool, watch)
+	}
+}
+
+// keep marks a watcher whose job depends on it.
+func (w *watches) keep(watch *jobWatch) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	watch.keeps = true
+}
+
+// kept reports whether a job has a watcher that it depends on.
+func (w *watches) kept(id fsm.JobID) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for watch := range w.jobs[id] {
+		if watch.keeps {
+			return true
+		}
+	}
+	return false
+}
+
+// waits records whether a watcher's job waits, so that the watcher is woken by events in the
+// pool.
+func (w *watches) waits(watch *jobWatch, pool string, waiting bool) {
+	if !waiting {
+		pool = ""
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if watch.pool == pool {
+		return
+	}
+	if watch.pool != "" {
+		remove(w.waiting, watch.pool, watch)
+	}
+	if watch.pool = pool; pool != "" {
+		insert(w.waiting, pool, watch)
+		poke(w.some)
+	}
+}
+
+func (w *watches) watchSettled(id auth.Identity) *settledWatch {
+	watch := &settledWatch{id: id, wake: make(chan struct{}, 1)}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	insert(w.settled, id.Client, watch)
+	return watch
+}
+
+func (w *watches) forgetSettled(watch *settledWatch) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	remove(w.settled, watch.id.Client, watch)
+}
+
+// tell passes events on to the watchers.
+func (w *watches) tell(events []fsm.Event) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.jobs) == 0 && len(w.settled) == 0 {
+		return
+	}
+	for i := range events {
+		w.tellOne(&events[i])
+	}
+}
+
+func (w *watches) tellOne(e *fsm.Event) {
+	for watch := range w.jobs[e.Job] {
+		poke(watch.wake)
+	}
+	if len(w.waiting[e.Pool]) > 0 {
+		w.dirty[e.Pool] = true
+	}
+	if e.Kind != fsm.JobSettled || len(w.settled) == 0 {
+		return
+	}
+	for watch := range w.settled[e.Client] {
+		watch.add(e)
+	}
+	if e.Client != "" {
+		for watch := range w.settled[""] {
+			watch.add(e)
+		}
+	}
+}
+
+// lost handles missed events: every watcher of a job reads the state again, and the readers of
+// WatchSettled get an error.
+func (w *watches) lost() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, watchers := range w.jobs {
+		for watch := range watchers {
+			poke(watch.wake)
+		}
+	}
+	for _, watchers := range w.settled {
+		for watch := range watchers {
+			watch.miss()
+		}
+	}
+}
+
+// refresh wakes the watchers of waiting jobs in pools where something has happened, and now and
+// then all of them. It returns false if there are none.
+func (w *watches) refresh() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.ticks, w.at = w.ticks+1, time.Now()
+	for pool, watchers := range w.waiting {
+		if !w.dirty[pool] && w.ticks%fullRefresh != 0 {
+			continue
+		}
+		for watch := range watchers {
+			poke(watch.wake)
+		}
+	}
+	clear(w.dirty)
+	return len(w.waiting) > 0
+}
+
+// refreshed returns when waiting watchers were last woken. They share what they are shown,
+// which is no older than that.
+func (w *watches) refreshed() time.Time {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.at
+}
+
+func (s *settledWatch) add(e *fsm.Event) {
+	if !s.id.InPool(e.Pool) {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.next == nil {
+		s.next = &pb.SettledJobs{}
+	}
+	if len(s.next.Jobs) >= maxSettled {
+		s.lost = true
+	} else {
+		s.next.Jobs = append(s.next.Jobs, uint64(e.Job))
+		s.next.Outcomes = append(s.next.Outcomes, e.Outcome)
+	}
+	poke(s.wake)
+}
+
+func (s *settledWatch) miss() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lost = true
+	poke(s.wake)
+}
+
+// take returns what has settled since the last call.
+func (s *settledWatch) take() (*pb.SettledJobs, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.lost {
+		return nil, &fsm.Refusal{Kind: fsm.Full, Message: "too many jobs settled at once, so this stream has missed some: list the jobs, then watch again"}
+	}
+	batch := s.next
+	s.next = nil
+	if batch == nil {
+		batch = &pb.SettledJobs{}
+	}
+	return batch, nil
+}
+
+func insert[K comparable, W comparable](m map[K]map[W]struct{}, k K, w W) {
+	if m[k] == nil {
+		m[k] = map[W]struct{}{}
+	}
+	m[k][w] = struct{}{}
+}
+
+func remove[K comparable, W comparable](m map[K]map[W]struct{}, k K, w W) {
+	delete(m[k], w)
+	if len(m[k]) == 0 {
+		delete(m, k)
+	}
+}
+
+// poke wakes whoever waits on a channel that holds one token.
+func poke(wake chan struct{}) {
+	select {
+	case wake <- struct{}{}:
+	default:
+	}
+}

@@ -1,0 +1,38 @@
+package auth
+
+import (
+	"context"
+	"time"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/scheduler/internal/state"
+)
+
+// Run ends the streams of capabilities as they are revoked, until ctx ends, and calls onRevoked with
+// each capability's id. It also writes the summaries of repeated refusals.
+func (g *Guard) Run(ctx context.Context, store *state.Store, onRevoked func(capability string)) error {
+	sub := store.Subscribe("revocations", fsm.CapabilityRevoked)
+	defer sub.Close()
+	counts := time.NewTicker(refusalWindow / 6)
+	defer counts.Stop()
+	defer g.auditSuppressed(time.Time{})
+	var events []fsm.Event
+	for {
+		select {
+		case <-sub.Ready():
+		case now := <-counts.C:
+			g.auditSuppressed(now)
+			continue
+		case <-ctx.Done():
+			return nil
+		}
+		var lost bool
+		if events, lost = sub.Take(events); lost {
+			g.EndRevokedStreams()
+		}
+		for _, e := range events {
+			g.EndStreamsOf(e.Capability)
+			onRevoked(e.Capability)
+		}
+	}
+}

@@ -1,0 +1,209 @@
+package autopilot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/internal/state"
+)
+
+const (
+	lookEvery  = time.Second
+	askEvery   = 10 * time.Second // a member that was ready when it last answered
+	askTimeout = 2 * time.Second
+	retryAfter = 10 * time.Second // a step that failed
+)
+
+// Config is what a Pilot needs of its node.
+type Config struct {
+	Store     *state.Store
+	Heartbeat time.Duration // of the profile
+	// Status asks a member for its status.
+	Status func(context.Context, raftnode.Peer) (*pb.NodeStatus, error)
+	// OnlyOn counts the build logs that would be lost with a member.
+	OnlyOn func(ctx context.Context, member string) int
+	Logger hclog.Logger
+}
+
+// Pilot is a node's autopilot.
+type Pilot struct {
+	Config
+	node     *raftnode.Node
+	changing sync.Mutex // held from a decision until its change is made
+
+	mu    sync.Mutex
+	begun time.Time // this leadership
+	seen  map[raftnode.NodeID]sighting
+}
+
+// sighting is what this leader has seen of a member.
+type sighting struct {
+	health raftnode.Health
+	since  time.Time
+	status *pb.NodeStatus // nil: it does not answer
+	asked  time.Time
+}
+
+// New makes a pilot that does nothing before Lead.
+func New(c Config) *Pilot { return &Pilot{Config: c, node: c.Store.Node()} }
+
+// Lead cares for the members until leadership ends.
+func (p *Pilot) Lead(leadership context.Context) error {
+	begun := time.Now()
+	defer p.publish(time.Time{}, nil)
+	var seen map[raftnode.NodeID]sighting
+	var failed failure
+	for tick := time.Tick(lookEvery); ; {
+		seen = p.look(leadership, seen)
+		p.publish(begun, seen)
+		p.steer(leadership, seen, &failed)
+		select {
+		case <-tick:
+		case <-leadership.Done():
+			return nil
+		}
+	}
+}
+
+func (p *Pilot) publish(begun time.Time, seen map[raftnode.NodeID]sighting) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.begun, p.seen = begun, seen
+}
+
+func (p *Pilot) look(ctx context.Context, before map[raftnode.NodeID]sighting) map[raftnode.NodeID]sighting {
+	seen := map[raftnode.NodeID]sighting{}
+	for _, m := range p.node.Members() {
+		s := before[m.ID]
+		switch {
+		case m.Health != raftnode.Healthy:
+			s.status = nil
+		case !s.status.GetReady() || time.Since(s.asked) >= askEvery:
+			ctx, cancel := context.WithTimeout(ctx, askTimeout)
+			s.status, _ = p.Status(ctx, m.Peer) // its health says so
+			s.asked = time.Now()
+			cancel()
+		}
+		if m.Health == raftnode.Healthy && (s.status == nil || s.status.Disk != "") {
+			m.Health = unfit
+		}
+		if s.health != m.Health {
+			s.health, s.since = m.Health, time.Now()
+		}
+		seen[m.ID] = s
+	}
+	return seen
+}
+
+// cluster describes the members as they are now.
+func (p *Pilot) cluster() cluster {
+	stored := p.stored()
+	s := p.withDefaults(stored.Settings)
+	c := cluster{
+		stableAfter: time.Duration(s.GetStableAfterMs()) * time.Millisecond, removeDeadAfter: time.Duration(s.GetRemoveDeadAfterMs()) * time.Millisecond,
+		minVoters: int(s.GetMinVoters()), leaderZone: s.GetLeaderZone(),
+	}
+	p.mu.Lock()
+	c.led = time.Since(p.begun)
+	seen := p.seen
+	p.mu.Unlock()
+	for _, of := range p.node.Members() {
+		role := roleOf(stored, of.ID)
+		m := member{Member: of, zone: role.Zone, standby: role.Standby, demoted: role.Demoted}
+		if s := seen[m.ID]; s.health == m.Health || s.health == unfit { // otherwise it has just changed
+			m.Health, m.lasted, m.ready = s.health, time.Since(s.since), s.status.GetReady()
+		}
+		c.members = append(c.members, m)
+	}
+	return c
+}
+
+// failure is the last step that failed.
+type failure struct {
+	step
+	at time.Time
+}
+
+// steer takes the next step. Until all members understand roles, it leaves them alone.
+func (p *Pilot) steer(ctx context.Context, seen map[raftnode.NodeID]sighting, failed *failure) {
+	p.changing.Lock()
+	defer p.changing.Unlock()
+	if !p.understood() || p.noteZones(ctx, seen) != nil { // the next look tries again
+		return
+	}
+	for p.takeNext(ctx, failed).swap { // the promotion must follow at once
+	}
+}
+
+// takeNext returns the step that it has taken, if any.
+func (p *Pilot) takeNext(ctx context.Context, failed *failure) step {
+	s := p.cluster().next()
+	again := s.action == failed.action && s.member == failed.member
+	if s.action == "" || again && time.Since(failed.at) < retryAfter {
+		return step{}
+	}
+	log := p.Logger.With("action", s.action, "member", s.member.Name, "why", s.why)
+	switch err := p.take(ctx, s); {
+	case err == nil:
+		*failed = failure{}
+		log.Info("changed the members")
+		return s
+	case ctx.Err() == nil && !errors.Is(err, raftnode.ErrNotLeader):
+		*failed = failure{s, time.Now()}
+		if !again {
+			log.Warn("cannot change the members; trying again", "error", err)
+		}
+	}
+	return step{}
+}
+
+func (p *Pilot) take(ctx context.Context, s step) error {
+	id := string(s.member.ID)
+	switch s.action {
+	case promote:
+		return p.node.Promote(ctx, s.member.ID)
+	case demote:
+		return p.node.Demote(ctx, s.member.ID, s.swap)
+	case transfer:
+		return p.node.Transfer(ctx, id)
+	}
+	if lost := p.OnlyOn(ctx, id); lost > 0 {
+		return fmt.Errorf("it has the only copies of some build logs (%d): start it, or run 'weir raft remove %s --force'", lost, s.member.Name)
+	}
+	return p.node.Remove(ctx, id, false)
+}
+
+// MayVote answers a member that asks for a vote; see raftnode.Config.
+func (p *Pilot) MayVote(id raftnode.NodeID) error {
+	c := p.cluster()
+	m, err := c.find(string(id))
+	switch {
+	case err != nil:
+		return err
+	case m.demoted:
+		return raftnode.ErrNoVote
+	case !c.stable(m):
+		return fmt.Errorf("it must work for %v before it votes; its health is: %s", c.stableAfter, m.Health)
+	case m.zone == "":
+		return nil
+	case c.promotion().action != "":
+		return errors.New("autopilot is giving out votes")
+	}
+	return raftnode.ErrNoVote
+}
+
+func (c cluster) find(nameOrID string) (member, error) {
+	i := slices.IndexFunc(c.members, func(m member) bool { return m.Name == nameOrID || string(m.ID) == nameOrID })
+	if i < 0 {
+		return member{}, fmt.Errorf("%w: %.80q: 'weir raft list' shows the members", raftnode.ErrNoMember, nameOrID)
+	}
+	return c.members[i], nil
+}

@@ -1,0 +1,242 @@
+package buildlog
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/logpack"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
+)
+
+// limitSlack is how much a worker may write beyond a log's limit: the line about the limit, and
+// how the attempt ended.
+const limitSlack = 64 << 10
+
+// delivery is a chunk of a log that this stream may send.
+type delivery struct {
+	*pb.LogChunk
+	size  int64 // bytes of the log
+	flow  *flow
+	final *final // what the whole log must be; nil: this is not its end
+	end   int64  // of what is stored now
+}
+
+// chunks stores pieces of logs with few writes. An error means that the store is broken, not
+// one log, and ends the stream.
+func (h *shipment) chunks(chunks []*pb.LogChunk) error {
+	deliveries := h.admit(chunks)
+	pieces := make([]store.Piece, len(deliveries))
+	for i, d := range deliveries {
+		pieces[i] = store.Piece{Key: d.flow.key, Offset: d.Offset, Data: d.Data, Packed: d.Packed, Voucher: h.voucher}
+		if d.final != nil {
+			pieces[i].End = &store.End{Bytes: d.final.bytes, Digest: d.final.digest}
+			if !d.End.Vouched {
+				pieces[i].Voucher = 0
+			}
+		}
+	}
+	var spoilt []*flow
+	isSpoilt := func(d delivery) bool { return slices.Contains(spoilt, d.flow) }
+	stored := make([]delivery, 0, len(deliveries))
+	for i, w := range h.t.Disk.Put(pieces) {
+		d := deliveries[i]
+		d.end = w.End
+		switch err := w.Err; {
+		case isSpoilt(d):
+		case err != nil && !h.ships(d.flow): // the worker has a newer stream, which gets the error
+		case errors.Is(err, store.ErrGap), errors.Is(err, store.ErrMismatch) && w.End < d.final.bytes:
+			h.gap(d.flow, w.End)
+		case errors.Is(err, store.ErrComplete), errors.Is(err, store.ErrMismatch), missing(err):
+			spoilt = append(spoilt, d.flow)
+			h.startOver(d.flow, err)
+		case err != nil:
+			h.t.took(err)
+			return fmt.Errorf("store %s: %w", logName(d.flow.key), err)
+		default:
+			h.t.metrics.in.Add(float64(d.size))
+			stored = append(stored, d)
+		}
+	}
+	if len(stored) > 0 {
+		h.t.took(nil)
+	}
+	h.grown(slices.DeleteFunc(stored, isSpoilt))
+	return nil
+}
+
+// admit finds the logs of chunks. It leaves out logs that were refused before, are sealed, or
+// come on a newer stream, and refuses invalid ones.
+func (h *shipment) admit(chunks []*pb.LogChunk) []delivery {
+	admitted := make([]delivery, 0, len(chunks))
+	h.t.mu.Lock()
+	for _, c := range chunks {
+		if f := h.flows[c.Lease]; f != nil {
+			admitted = append(admitted, delivery{LogChunk: c, flow: f})
+		}
+	}
+	h.t.mu.Unlock()
+	now := time.Now()
+	refused := func(d *delivery) string {
+		d.size = int64(len(d.Data))
+		if len(d.Packed) > 0 {
+			n, err := logpack.Len(d.Packed)
+			if err != nil {
+				return err.Error()
+			}
+			d.size, d.Data = int64(n), nil
+		}
+		if e := d.End; e != nil {
+			d.final = &final{bytes: e.Bytes, at: now}
+			if copy(d.final.digest[:], e.Sha256) != len(d.final.digest) {
+				return fmt.Sprintf("invalid digest of %d bytes", len(e.Sha256))
+			}
+		}
+		return h.overLimit(d)
+	}
+	left := admitted[:0]
+	for _, d := range admitted {
+		if why := refused(&d); why != "" {
+			h.giveUp(d.flow, "%s", why)
+			continue
+		}
+		left = append(left, d)
+	}
+	return left
+}
+
+// ships reports whether a log still comes on this stream.
+func (h *shipment) ships(f *flow) bool {
+	h.t.mu.Lock()
+	defer h.t.mu.Unlock()
+	return f.ship == h
+}
+
+// gap asks for missing bytes, once for all chunks that are already on their way.
+func (h *shipment) gap(f *flow, end int64) {
+	h.t.mu.Lock()
+	asked := f.gapped
+	f.gapped = true
+	if end < f.end && f.stage < proposed {
+		h.t.restart(f, end) // the disk has failed, and taken back what it could not sync
+	}
+	h.t.mu.Unlock()
+	if asked {
+		return
+	}
+	h.ack(&pb.LogAck{Lease: f.lease, Want: end, Resend: true})
+}
+
+// grown records the logs' new ends and passes the bytes on. Complete logs are prepared for
+// sealing; for the others, the worker gets an acknowledgement.
+func (h *shipment) grown(deliveries []delivery) {
+	if len(deliveries) == 0 {
+		return
+	}
+	t, acks := h.t, make([]*pb.LogAck, 0, len(deliveries))
+	t.mu.Lock()
+	for _, d := range deliveries {
+		f := d.flow
+		f.gapped = false
+		if d.final != nil {
+			t.complete(f, d.final)
+		} else {
+			f.end = max(f.end, d.end)
+			acks = append(acks, &pb.LogAck{Lease: f.lease, Want: d.end})
+		}
+		t.remember(f, d)
+		t.feed(f)
+	}
+	t.mu.Unlock()
+	h.ack(acks...)
+}
+
+// startOver drops copies that differ from the worker's log, and asks for the log from its
+// beginning. It does so once: the worker's copy is the right one.
+func (h *shipment) startOver(f *flow, cause error) {
+	t := h.t
+	t.mu.Lock()
+	if f.stage >= proposed {
+		t.mu.Unlock()
+		return
+	}
+	again := f.again
+	if !again {
+		f.again = true
+		t.restart(f, 0)
+		for i := range f.copies {
+			f.copies[i].again = true
+		}
+	}
+	t.mu.Unlock()
+	if again {
+		h.giveUp(f, "the log does not match its end marker, even after it was sent again: %v", cause)
+		return
+	}
+	t.Logger.Warn("requesting a log again: the copy here differs from the worker's", "job", f.key.Job, "attempt", f.key.Attempt, "error", cause)
+	if err := t.Disk.Drop(f.key); err != nil {
+		h.giveUp(f, "cannot drop the copy that differs: %v", err)
+		return
+	}
+	t.mu.Lock()
+	f.gapped = true
+	t.feed(f)
+	t.mu.Unlock()
+	h.ack(&pb.LogAck{Lease: f.lease, Want: 0, Resend: true})
+}
+
+// giveUp refuses the rest of a log. What is stored stays readable, as an incomplete log.
+func (h *shipment) giveUp(f *flow, format string, args ...any) {
+	h.t.mu.Lock()
+	h.t.close(f, nil)
+	h.t.mu.Unlock()
+	why := fmt.Sprintf(format, args...)
+	h.t.Logger.Warn("log refused", "job", f.key.Job, "attempt", f.key.Attempt, "worker", h.holder.Worker, "pool", h.holder.Pool, "why", why)
+	h.refuse(f.lease, "%s", why)
+}
+
+// overLimit returns why a chunk is refused, or "" if it is within the limit. Workers cut their
+// logs themselves, so only a faulty worker exceeds it.
+func (h *shipment) overLimit(d *delivery) string {
+	f, end := d.flow, d.Offset+d.size
+	if d.Offset < 0 {
+		return fmt.Sprintf("invalid offset %d", d.Offset)
+	}
+	if end <= limitSlack {
+		return ""
+	}
+	limit := f.limit.Load()
+	if limit == 0 {
+		limit = h.t.limitOf(f.key)
+		f.limit.Store(limit)
+	}
+	if end <= limit+limitSlack {
+		return ""
+	}
+	return fmt.Sprintf("the log is longer than its limit of %d bytes", limit)
+}
+
+// limitOf returns the size limit of an attempt's log.
+func (s *Service) limitOf(k store.Key) int64 {
+	pool, blob := new(fsm.Pool), []byte(nil)
+	s.Store.View(func(st *fsm.State) {
+		j, err := st.Job(fsm.JobID(k.Job))
+		if err != nil {
+			return
+		}
+		blob = j.Spec
+		if p, ok := st.Pool(j.Pool); ok {
+			pool = p
+		}
+	})
+	var spec pb.JobSpec
+	if proto.Unmarshal(blob, &spec) == nil && spec.LogLimitBytes > 0 {
+		return spec.LogLimitBytes
+	}
+	return pool.Limits().LogLimitBytes
+}

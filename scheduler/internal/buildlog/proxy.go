@@ -1,0 +1,222 @@
+package buildlog
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/weirbuild/weir/proto/logpack"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
+)
+
+// unavailable is an error after which another node, or a later try, may succeed.
+func unavailable(format string, args ...any) error {
+	return status.Errorf(codes.Unavailable, format, args...)
+}
+
+// errSplit means that an answer does not continue where the last one ended.
+var errSplit = errors.New("the answer does not continue where the reader is")
+
+// errBehind means that a node answers for a sealed log as if it were incomplete.
+var errBehind = errors.New("it does not know yet that the log is sealed")
+
+// readStall is how long a node that has all of a log may send nothing. A reader that does not
+// follow gives up soon after.
+const readStall = 2 * time.Second
+
+// errSilent means that a node has a log but sends nothing.
+var errSilent = fmt.Errorf("it has sent nothing for %v", readStall)
+
+func silence(ctx context.Context) error {
+	if context.Cause(ctx) == errSilent {
+		return errSilent
+	}
+	return nil
+}
+
+// proxy passes on what another node sends of the log, from the next byte on, whichever node
+// sent the last one. done means that the reader has had the last message, or that err is for
+// the reader. whole says that the node has all of the log: if it is silent, it hangs, and the
+// reader tries the next node without waiting for the connection to break.
+func (r *reader) proxy(ctx context.Context, from raftnode.NodeID, whole bool) (done bool, err error) {
+	conn, err := r.Peers.Conn(string(from))
+	if err != nil {
+		return false, err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var stall *time.Timer
+	if whole {
+		stall = time.AfterFunc(readStall, func() { cancel(errSilent) })
+		defer stall.Stop()
+	}
+	stream, err := pb.NewJobServiceClient(conn).ReadLog(ctx, &pb.ReadLogRequest{
+		Job: uint64(r.job), Attempt: uint32(r.attempt), Offset: r.offset, Follow: r.follow, PassedOn: true, Packed: r.packs,
+	})
+	if err != nil {
+		return false, cmp.Or(silence(ctx), err)
+	}
+	for began := time.Now(); ; {
+		d, err := stream.Recv()
+		if err := silence(ctx); err != nil {
+			return false, err
+		}
+		if stall != nil {
+			stall.Stop() // the reader may be slow
+		}
+		if time.Since(began) > followWait {
+			r.trouble = time.Time{} // it was served, if with nothing new
+		}
+		if errors.Is(err, io.EOF) {
+			return false, io.ErrUnexpectedEOF
+		}
+		if err != nil {
+			return definite(err), err
+		}
+		if whole && (d.IncompleteWhy != "" || d.Note != "") {
+			return false, errBehind
+		}
+		if done, err := r.pass(d); done || err != nil {
+			return !errors.Is(err, errSplit), err
+		}
+		if stall != nil {
+			stall.Reset(readStall)
+		}
+	}
+}
+
+// pass passes one message on.
+func (r *reader) pass(d *pb.LogData) (done bool, err error) {
+	r.lease = d.Lease
+	if r.offset < 0 {
+		r.offset = d.Offset
+	}
+	n := len(d.Data)
+	if len(d.Packed) > 0 {
+		if n, err = logpack.Len(d.Packed); err != nil {
+			return false, err
+		}
+	}
+	if n > 0 {
+		if d.Offset != r.offset {
+			return false, fmt.Errorf("%w: at %d, not %d", errSplit, d.Offset, r.offset)
+		}
+		return false, r.send(d.Data, d.Packed, int64(n))
+	}
+	return d.Complete || d.IncompleteWhy != "", r.out(d)
+}
+
+// definite reports whether another node would give the same answer.
+func definite(err error) bool {
+	switch status.Code(err) {
+	case codes.InvalidArgument, codes.PermissionDenied:
+		return true
+	}
+	return false
+}
+
+// holders reads a sealed log from its holders or, failing that, from any node that has it.
+func (r *reader) holders(ctx context.Context, log *pb.LogInfo) (done bool, err error) {
+	var errs []error
+	order := r.sources(log)
+	for _, id := range order {
+		done, err := r.proxy(ctx, id, true)
+		if done || ctx.Err() != nil {
+			return true, err
+		}
+		errs = append(errs, fmt.Errorf("node %s: %w", r.nodeName(id), err))
+	}
+	return r.unsent(ctx, log, order, unavailable("no node sends the %s: %v", logName(r.key()), errors.Join(errs...)))
+}
+
+// A node that has the log but does not answer may only be restarting. A reader
+// waits for it this long, and a reader that follows a little longer.
+const (
+	downFor       = 2 * time.Second
+	downForFollow = 4 * time.Second
+)
+
+// unsent decides what to answer if no other node sends a sealed log: that it has expired, or
+// that the nodes that have it are down. cause is why it was not sent.
+func (r *reader) unsent(ctx context.Context, log *pb.LogInfo, others []raftnode.NodeID, cause error) (done bool, err error) {
+	key := r.key()
+	here := r.stat(key)
+	found := r.ask(ctx, others, []store.Key{key})
+	has, evicted := here.Complete, here.Expired
+	var silent []raftnode.NodeID
+	for _, id := range others {
+		logs, ok := found[id]
+		if !ok {
+			silent = append(silent, id)
+			continue
+		}
+		has, evicted = has || logs[0].Sealed, evicted || logs[0].Expired
+	}
+	switch {
+	case ctx.Err() != nil:
+		return true, context.Cause(ctx)
+	case has, len(silent) == 0 && !evicted && !r.restored():
+		return false, r.retry(ctx, cause)
+	case len(silent) == 0:
+		return true, r.gone()
+	}
+	why, wait := r.downWhy(log, silent), downFor
+	if r.follow {
+		wait = downForFollow
+	}
+	if !r.trouble.IsZero() && time.Since(r.trouble) > wait {
+		if 2*len(silent) < len(others)+1 {
+			return true, r.incomplete("%s", why)
+		}
+		return true, unavailable("%s", why) // this node may be the one that is cut off
+	}
+	return false, r.retry(ctx, unavailable("%s", why))
+}
+
+// downWhy names the silent nodes that may have the log.
+func (r *reader) downWhy(log *pb.LogInfo, silent []raftnode.NodeID) string {
+	var names, holders []string
+	for _, id := range silent {
+		names = append(names, r.nodeName(id))
+		if slices.Contains(log.Holders, string(id)) {
+			holders = append(holders, r.nodeName(id))
+		}
+	}
+	has, them := "may have", names
+	if len(holders) > 0 {
+		has, them = "had", holders
+	}
+	do, one := "does", "it"
+	if len(them) > 1 {
+		do, one = "do", "one of them"
+	}
+	return fmt.Sprintf("no node that answers has the %s; %s %s it but %s not answer: restart %s, then read on ('weir status' shows the nodes)",
+		logName(r.key()), strings.Join(them, " and "), has, do, one)
+}
+
+// sources returns the other members, with the recorded holders first.
+func (r *reader) sources(log *pb.LogInfo) (ids []raftnode.NodeID) {
+	for _, m := range r.Peers.Members() {
+		if m.ID != r.Self {
+			ids = append(ids, m.ID)
+		}
+	}
+	later := func(id raftnode.NodeID) int {
+		if slices.Contains(log.Holders, string(id)) {
+			return 0
+		}
+		return 1
+	}
+	slices.SortStableFunc(ids, func(a, b raftnode.NodeID) int { return cmp.Compare(later(a), later(b)) })
+	return ids
+}

@@ -1,0 +1,334 @@
+package buildlog
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
+)
+
+const (
+	refillAtOnce = 4
+	// This many logs or bytes share a sync, since Raft may use the same disk.
+	refillLogs  = 500
+	refillBytes = 32 << 20
+	// refillPace is how many bytes a second a node copies that lacks its logs: fast, but
+	// with bandwidth left for Raft on a gigabit network.
+	refillPace  = 80 << 20
+	refillTries = 5    // of a log that a node says it has and does not send, before it counts as away
+	refillPage  = 4000 // logs asked for at a time
+	refillPause = 200 * time.Millisecond
+	refillRest  = 5 * time.Second // at most, between two rounds
+)
+
+// Missing counts the build logs that a node should have and still lacks.
+type Missing struct {
+	Counted bool // the numbers are known
+	Logs    int  // that other nodes have and this one copies
+	Away    int  // that no node sends now: those that may have them do not answer
+}
+
+// shortfall guards the current Missing.
+type shortfall struct {
+	mu  sync.Mutex
+	now Missing
+}
+
+func (m *shortfall) set(now Missing) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.now = now
+}
+
+func (m *shortfall) copied(n int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.now.Logs = max(0, m.now.Logs-n)
+}
+
+// Missing returns how many build logs this node still lacks.
+func (s *Service) Missing() Missing {
+	s.lacks.mu.Lock()
+	defer s.lacks.mu.Unlock()
+	return s.lacks.now
+}
+
+// Incomplete says why this node does not have all the build logs that it should have; it
+// returns "" if it has them. Until then another node's disk may hold the only copy.
+func (s *Service) Incomplete() string {
+	switch m := s.Missing(); {
+	case !m.Counted:
+		return "finding out which build logs this node lacks"
+	case m.Logs > 0:
+		return fmt.Sprintf("copying build logs that too few other nodes have (%d left): do not replace another node until this one is ready", m.Logs)
+	}
+	return ""
+}
+
+// Away returns a warning about logs that this node lacks and no other node can send, or "".
+func (s *Service) Away() string {
+	if n := s.Missing().Away; n > 0 {
+		return fmt.Sprintf("some build logs (%d) are only on nodes that do not send them: restart these nodes, or remove them if their disks are gone", n)
+	}
+	return ""
+}
+
+// gap is a log that this node lacks and that too few others have.
+type gap struct {
+	key  store.Key
+	log  *pb.LogInfo       // nil: it was never sealed; what there is of it is copied
+	from []raftnode.NodeID // that have it, or the most of it
+}
+
+// refill copies to a new node, or one that lost its logs, those that fewer than a majority of
+// the others have. It ends when none is left, which is at once on a node that kept its disk.
+func (s *Service) refill(ctx context.Context) error {
+	if err := s.caughtUp(ctx); err != nil {
+		return err
+	}
+	failures := make(map[store.Key]int)
+	for wait, began, first := refillPause, time.Now(), 0; ; {
+		gaps, away := s.gaps(ctx)
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		now := Missing{Counted: true, Logs: len(gaps), Away: away}
+		for _, g := range gaps {
+			if failures[g.key] >= refillTries {
+				now.Logs, now.Away = now.Logs-1, now.Away+1
+			}
+		}
+		s.lacks.set(now)
+		switch {
+		case first == 0 && len(gaps) > 0:
+			first = len(gaps)
+			s.Logger.Warn("copying build logs that this node lacks: do not replace another node until this one is ready", "logs", first)
+		case len(gaps) == 0 && away == 0:
+			if first > 0 {
+				s.Logger.Info("this node has all its build logs again", "logs", first, "took", time.Since(began).Round(time.Millisecond))
+			}
+			return nil
+		}
+		if s.copyHere(ctx, gaps, failures) > 0 {
+			wait = refillPause
+		}
+		if err := pause(ctx, wait); err != nil {
+			return err
+		}
+		wait = min(2*wait, refillRest)
+	}
+}
+
+// caughtUp returns once this node has applied what the cluster has committed.
+func (s *Service) caughtUp(ctx context.Context) error {
+	for {
+		if st := s.Store.Node().Status(); st.Ready && st.Applied >= st.Commit {
+			return nil
+		}
+		if err := pause(ctx, refillPause/4); err != nil {
+			return err
+		}
+	}
+}
+
+// gaps finds the logs that this node lacks, and which nodes have them. away counts the logs
+// that only nodes that do not answer may have. A log that no node has is not a gap.
+func (s *Service) gaps(ctx context.Context) (found []gap, away int) {
+	others, quorum := s.others()
+	for some := range slices.Chunk(s.lacking(others, quorum), refillPage) {
+		keys := make([]store.Key, len(some))
+		for i, g := range some {
+			keys[i] = g.key
+		}
+		answers := s.ask(ctx, others, keys)
+		_, askNonvoters := s.nonvoters(ctx, others, keys)
+		for i, g := range some {
+			if g.from = sources(g.log, s.stat(g.key).Size, i, answers); len(g.from) >= quorum {
+				continue
+			}
+			if len(g.from) == 0 && g.log != nil {
+				g.from = sources(g.log, 0, i, askNonvoters())
+			}
+			switch {
+			case len(g.from) > 0:
+				found = append(found, g)
+			case g.log != nil && len(answers) < len(others):
+				away++
+			}
+		}
+	}
+	return found, away
+}
+
+// lacking lists, oldest first, the logs that this node lacks or has only in part and for which
+// the state lists too few other holders. The state lists no holders of unsealed logs.
+func (s *Service) lacking(others []raftnode.NodeID, quorum int) (all []gap) {
+	members := make([]string, len(others))
+	for i, id := range others {
+		members[i] = string(id)
+	}
+	for j := range s.Store.Copy(nil).AllJobs() {
+		for i := range j.Attempts {
+			a := &j.Attempts[i]
+			if a.Outcome == nil && a.Log == nil || a.Log.GetExpired() || a.Log != nil && held(a.Log, members) >= quorum {
+				continue // a running build's worker has all of its log
+			}
+			k := keyOf(j.ID, a.No)
+			if info := s.stat(k); !info.Expired && (!info.Complete || info.Damaged) {
+				all = append(all, gap{key: k, log: a.Log})
+			}
+		}
+	}
+	return all
+}
+
+// sources returns the nodes that have all of a sealed log. For an unsealed log it returns those
+// that have the most of it, if that is more than this node has.
+func sources(log *pb.LogInfo, here int64, i int, answers statuses) (from []raftnode.NodeID) {
+	most := here + 1
+	for id, logs := range answers {
+		switch a := logs[i]; {
+		case a.Error != "" || a.Expired:
+		case log != nil && a.Sealed && a.Stored == log.Bytes:
+			from = append(from, id)
+		case log == nil && a.Stored >= most:
+			if a.Stored > most {
+				from, most = nil, a.Stored
+			}
+			from = append(from, id)
+		}
+	}
+	slices.Sort(from)
+	return from
+}
+
+// batch is how many of the next logs share a sync.
+func batch(gaps []gap) (n int) {
+	for bytes := int64(0); n < len(gaps) && n < refillLogs && bytes < refillBytes; n++ {
+		bytes += gaps[n].log.GetBytes()
+	}
+	return n
+}
+
+// copyHere copies logs to this node's disk and returns how many it copied.
+func (s *Service) copyHere(ctx context.Context, gaps []gap, failures map[store.Key]int) (done int) {
+	for len(gaps) > 0 && ctx.Err() == nil {
+		n := batch(gaps)
+		errs := s.copyBatch(ctx, gaps[:n])
+		copied := 0
+		for i, err := range errs {
+			key := gaps[i].key
+			switch {
+			case err == nil:
+				copied++
+			case errors.Is(err, store.ErrFull), ctx.Err() != nil:
+			default:
+				if failures[key]++; failures[key] == 1 {
+					s.Logger.Warn("cannot copy a build log to this node; trying again", "job", key.Job, "attempt", key.Attempt, "error", err)
+				}
+			}
+		}
+		s.lacks.copied(copied)
+		s.metrics.refilled.Add(float64(copied))
+		done += copied
+		gaps = gaps[n:]
+	}
+	return done
+}
+
+// copyBatch copies logs and waits until they are on disk. It returns one error for each log.
+func (s *Service) copyBatch(ctx context.Context, gaps []gap) (errs []error) {
+	errs = make([]error, len(gaps))
+	var g errgroup.Group
+	g.SetLimit(refillAtOnce)
+	for i, gap := range gaps {
+		g.Go(func() error { errs[i] = s.copyOne(ctx, gap); return nil })
+		if d := time.Duration(gap.log.GetBytes()) * time.Second / refillPace; d > 0 && pause(ctx, d) != nil {
+			break
+		}
+	}
+	_ = g.Wait() // errs has each one's
+	if err := cmp.Or(context.Cause(ctx), s.Disk.Sync(ctx)); err != nil {
+		for i := range errs {
+			errs[i] = cmp.Or(errs[i], err)
+		}
+	}
+	return errs
+}
+
+func (s *Service) copyOne(ctx context.Context, g gap) error {
+	if g.log != nil {
+		return s.obtain(ctx, g.key, g.log, g.from)
+	}
+	_, err := s.fetch(ctx, g.key, g.from[0])
+	return err
+}
+
+// OnlyOn counts the sealed logs that only one member, given by name or id, has: they are
+// lost if it is removed. Logs that the member itself reports as missing do not count.
+func (s *Service) OnlyOn(ctx context.Context, nameOrID string) (lost int) {
+	var member raftnode.NodeID
+	var rest []string
+	var ask []raftnode.NodeID
+	for _, m := range s.Peers.Members() {
+		if m.Name == nameOrID || string(m.ID) == nameOrID {
+			member = m.ID
+		} else if m.Voter {
+			rest = append(rest, string(m.ID))
+		}
+		if m.ID != s.Self {
+			ask = append(ask, m.ID)
+		}
+	}
+	if member == "" || len(rest) == 0 {
+		return 0 // the removal itself is refused
+	}
+	slices.Sort(rest)
+	var alone []sealedLog
+	for j := range s.Store.Copy(nil).AllJobs() {
+		alone = appendSealed(alone, j, func(log *pb.LogInfo) bool { return held(log, rest) == 0 })
+	}
+	for some := range slices.Chunk(alone, refillPage) {
+		keys := make([]store.Key, len(some))
+		for i, l := range some {
+			keys[i] = l.key
+		}
+		answers := s.ask(ctx, ask, keys)
+		for i, l := range some {
+			if s.losing(l, i, member, answers) {
+				lost++
+			}
+		}
+	}
+	return lost
+}
+
+// losing reports whether, as far as is known, a member has a log that no other member has.
+func (s *Service) losing(l sealedLog, i int, member raftnode.NodeID, answers statuses) bool {
+	has := slices.Contains(l.log.Holders, string(member))
+	if _, ok := answers[member]; ok || member == s.Self {
+		has = false // it says so itself
+	}
+	if s.whole(l.key, l.log) {
+		if member != s.Self {
+			return false
+		}
+		has = true
+	}
+	for _, id := range sources(l.log, 0, i, answers) {
+		if id != member {
+			return false
+		}
+		has = true
+	}
+	return has
+}

@@ -1,0 +1,137 @@
+package buildlog
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/workerd/spool"
+)
+
+// selfish is a cluster of three whose leaders copy no logs again.
+func selfish(t *testing.T) (*cluster, *worker) {
+	t.Helper()
+	c := newCluster(t)
+	c.alone = true
+	for _, id := range []raftnode.NodeID{"n1", "n2", "n3"} {
+		c.start(id, t.TempDir())
+	}
+	c.prepare(nil)
+	c.lead("n1")
+	return c, c.work(spool.Memory(room))
+}
+
+func (c *cluster) complete(id raftnode.NodeID) {
+	c.t.Helper()
+	eventually(c.t, string(id)+" to have its logs", func() bool { return c.node(id).Incomplete() == "" })
+}
+
+// Three disks are replaced one after the other, each as soon as the last node says
+// that it has its logs: none is lost, nor what a lost worker had sent of one.
+func TestDisksReplacedAsSoonAsTheLastNodeIsComplete(t *testing.T) {
+	c, w := selfish(t)
+	all := c.shipped(w, 60, 3000)
+	l, lost := w.log()
+	write(t, l, "last words\n")
+	eventually(t, "a second node has them", func() bool {
+		return c.node("n2").stat(keyFor(lost)).Size+c.node("n3").stat(keyFor(lost)).Size >= 11
+	})
+	w.stop()
+	c.hear(Liveness{Known: true, Ago: time.Minute})
+	c.propose(&pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: &pb.ExpireLease{Lease: lost.Lease, Why: pb.OutcomeKind_OUTCOME_WORKER_LOST}}})
+	for _, r := range [][2]raftnode.NodeID{{"n1", "n4"}, {"n2", "n5"}, {"n3", "n6"}} {
+		c.replace(r[0], r[1])
+		c.complete(r[1])
+		if m := c.node(r[1]).Missing(); m != (Missing{Counted: true}) {
+			t.Errorf("%s lacks %+v", r[1], m)
+		}
+	}
+	for _, n := range c.running() {
+		for id, text := range all {
+			n.readComplete(fsm.JobID(id.Job), 1, text)
+		}
+		if got, _, err := n.read(t.Context(), request(lost)); err != nil || got != "last words\n" {
+			t.Errorf("%s has %q of the lost worker's log, %v", n.id, got, err)
+		}
+	}
+}
+
+// A node that kept its disk has its logs at once, and copies none that two others have.
+func TestARestartedNodeIsComplete(t *testing.T) {
+	c, w := selfish(t)
+	c.shipped(w, 20, 1000)
+	n3 := c.node("n3")
+	c.kill(n3)
+	c.shipped(w, 20, 1000)
+	c.start("n3", n3.dir)
+	c.complete("n3")
+	if n := value(c.node("n3").metrics.refilled); n != 0 {
+		t.Errorf("it copied %v logs", n)
+	}
+}
+
+// A log that no node has any more keeps none from being complete; one that a node
+// which is down has does not either, is told of, and copied when that one is back.
+func TestLogsThatCannotBeHad(t *testing.T) {
+	c, w := selfish(t)
+	gone, away := firstOf(c.shipped(w, 1, 1000)), firstOf(c.shipped(w, 1, 1000))
+	for _, n := range c.running() {
+		if err := n.disk.Drop(keyFor(gone)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	holders := c.logInfo(away).Holders
+	left := c.find(holders[0])
+	for _, n := range c.running() {
+		if n != left {
+			c.kill(n)
+			c.remove(n.id)
+		}
+	}
+	c.kill(left)
+	c.start("n4", t.TempDir())
+	c.start("n5", t.TempDir())
+	c.complete("n4")
+	n4 := c.node("n4")
+	if m := n4.Missing(); m.Logs != 0 || m.Away == 0 || !strings.Contains(n4.Away(), "only on nodes that do not send them") {
+		t.Errorf("it lacks %+v and says %q", m, n4.Away())
+	}
+	c.start(left.id, left.dir)
+	eventually(t, "the log to be copied, and the other one to be given up", func() bool {
+		return n4.Missing() == Missing{Counted: true} && n4.Away() == "" &&
+			(n4.whole(keyFor(away), c.logInfo(away)) || c.node("n5").whole(keyFor(away), c.logInfo(away)))
+	})
+}
+
+func TestOnlyOn(t *testing.T) {
+	c, w := selfish(t)
+	id := firstOf(c.shipped(w, 1, 1000))
+	holders := c.logInfo(id).Holders
+	keeps, goes := c.find(holders[0]), c.find(holders[1])
+	for _, n := range c.running() {
+		if !slices.Contains(holders, string(n.id)) {
+			if err := n.disk.Drop(keyFor(id)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if lost := n.OnlyOn(t.Context(), string(keeps.id)); lost != 0 {
+			t.Errorf("with two holders %d are only on %s", lost, keeps.id)
+		}
+	}
+	c.kill(goes)
+	c.remove(goes.id)
+	for _, n := range c.running() {
+		if lost := n.OnlyOn(t.Context(), string(keeps.id)); lost != 1 {
+			t.Errorf("%s finds %d that are only on %s", n.id, lost, keeps.id)
+		}
+	}
+	c.start("n4", t.TempDir())
+	c.complete("n4")
+	if lost := keeps.OnlyOn(t.Context(), string(keeps.id)); lost != 0 {
+		t.Errorf("with a new copy %d are only on %s", lost, keeps.id)
+	}
+}

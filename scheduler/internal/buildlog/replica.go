@@ -1,0 +1,231 @@
+package buildlog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+
+	"google.golang.org/grpc"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
+)
+
+// receiver stores the copies that the leader sends to this node over one stream.
+type receiver struct {
+	s       *Service
+	voucher uint64             // the leader, which digests each log, for as long as this stream lasts
+	gapped  map[store.Key]bool // a gap was told and has not closed
+	wake    chan struct{}
+
+	mu      sync.Mutex
+	answers []*pb.LogReplicaAck // that may go at once
+	syncing []store.Key         // that wait for a sync
+}
+
+// ReplicateLogs stores what the leader sends. It acknowledges a complete log, or a piece that
+// asks for it, once it is on disk; all that wait share a sync. For a piece that leaves a gap,
+// it answers once with where to continue.
+func (s *Service) ReplicateLogs(stream grpc.BidiStreamingServer[pb.LogReplicas, pb.LogReplicaAcks]) error {
+	r := &receiver{s: s, voucher: s.vouchers.Add(1), gapped: make(map[store.Key]bool), wake: make(chan struct{}, 1)}
+	ended := make(chan error, 1)
+	go func() { ended <- r.receive(stream) }() // ends with the handler, whose return ends the stream
+	return r.answer(stream, ended)
+}
+
+func (r *receiver) receive(stream grpc.BidiStreamingServer[pb.LogReplicas, pb.LogReplicaAcks]) error {
+	for {
+		msg, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		if err := r.store(msg.Logs); err != nil {
+			return err
+		}
+		poke(r.wake)
+	}
+}
+
+// store stores pieces in their order, with few writes. An error means that this node's disk
+// fails.
+func (r *receiver) store(pieces []*pb.LogReplica) error {
+	from := 0
+	for i, p := range pieces {
+		if !p.Drop {
+			continue
+		}
+		if err := r.put(pieces[from:i]); err != nil {
+			return err
+		}
+		r.drop(store.Key{Job: p.Job, Attempt: p.Attempt})
+		from = i + 1
+	}
+	return r.put(pieces[from:])
+}
+
+func (r *receiver) drop(k store.Key) {
+	if err := r.s.dropCopy(k); err != nil {
+		r.tell(&pb.LogReplicaAck{Job: k.Job, Attempt: k.Attempt, Error: err.Error()})
+	}
+	delete(r.gapped, k)
+}
+
+func (r *receiver) put(pieces []*pb.LogReplica) error {
+	parts := make([]store.Piece, len(pieces))
+	for i, p := range pieces {
+		parts[i] = store.Piece{Key: store.Key{Job: p.Job, Attempt: p.Attempt}, Offset: p.Offset, Data: p.Data, Packed: p.Packed, Voucher: r.voucher}
+		if len(p.SealSha256) == len(store.Digest{}) {
+			parts[i].End = &store.End{Bytes: p.SealBytes, Digest: store.Digest(p.SealSha256)}
+		}
+	}
+	var synced []store.Key
+	for i, w := range r.s.Disk.Put(parts) {
+		if errors.Is(w.Err, store.ErrExpired) {
+			w = r.s.putAgain(parts[i])
+		}
+		sync, err := r.took(parts[i], w)
+		if err != nil {
+			return err
+		}
+		if sync || w.Err == nil && pieces[i].Sync {
+			synced = append(synced, parts[i].Key)
+		}
+	}
+	r.afterSync(synced)
+	return nil
+}
+
+// took handles the outcome of storing a piece. sync means that the leader waits for it to be on
+// disk.
+func (r *receiver) took(p store.Piece, w store.Written) (sync bool, err error) {
+	k := p.Key
+	switch {
+	case errors.Is(w.Err, store.ErrGap):
+		if !r.gapped[k] {
+			r.gapped[k] = true
+			r.tell(&pb.LogReplicaAck{Job: k.Job, Attempt: k.Attempt, Gap: true, Stored: w.End})
+		}
+		return false, nil
+	case errors.Is(w.Err, store.ErrComplete), errors.Is(w.Err, store.ErrMismatch), missing(w.Err):
+		r.tell(&pb.LogReplicaAck{Job: k.Job, Attempt: k.Attempt, Error: w.Err.Error()})
+		return false, nil
+	case w.Err != nil:
+		r.s.took(w.Err)
+		return false, fmt.Errorf("store the copy of the %s: %w", logName(k), w.Err)
+	}
+	r.s.took(nil)
+	delete(r.gapped, k)
+	n, _ := p.Len() // it was stored, so it has one
+	r.s.metrics.copied.Add(float64(n))
+	return p.End != nil, nil
+}
+
+// putAgain stores the beginning of a log that was evicted before.
+func (s *Service) putAgain(p store.Piece) store.Written {
+	if err := s.Disk.Drop(p.Key); err != nil {
+		return store.Written{Err: err}
+	}
+	return s.Disk.Put([]store.Piece{p})[0]
+}
+
+// dropCopy removes a copy that does not match, unless the cluster counts on it.
+func (s *Service) dropCopy(k store.Key) error {
+	if _, log := s.sealedLog(k); log != nil && slices.Contains(log.Holders, string(s.Self)) && s.whole(k, log) {
+		return fmt.Errorf("the %s is sealed, and this node holds it", logName(k))
+	}
+	return s.Disk.Drop(k)
+}
+
+// sealedLog returns an attempt and the state's record of its log, which is nil until the log is
+// sealed.
+func (s *Service) sealedLog(k store.Key) (*fsm.Attempt, *pb.LogInfo) {
+	var a *fsm.Attempt
+	s.Store.View(func(st *fsm.State) {
+		if j, err := st.Job(fsm.JobID(k.Job)); err == nil {
+			a, _ = j.Attempt(fsm.AttemptNo(k.Attempt))
+		}
+	})
+	if a == nil {
+		return nil, nil
+	}
+	return a, a.Log
+}
+
+func (r *receiver) tell(a *pb.LogReplicaAck) {
+	r.mu.Lock()
+	r.answers = append(r.answers, a)
+	r.mu.Unlock()
+}
+
+func (r *receiver) afterSync(keys []store.Key) {
+	r.mu.Lock()
+	r.syncing = append(r.syncing, keys...)
+	r.mu.Unlock()
+}
+
+// answer is the only sender of the stream.
+func (r *receiver) answer(stream grpc.BidiStreamingServer[pb.LogReplicas, pb.LogReplicaAcks], ended <-chan error) error {
+	for {
+		select {
+		case err := <-ended:
+			if errors.Is(err, io.EOF) {
+				return nil
+			}
+			return err
+		case <-r.wake:
+		}
+		r.mu.Lock()
+		acks, keys := r.answers, r.syncing
+		r.answers, r.syncing = nil, nil
+		r.mu.Unlock()
+		if len(keys) > 0 {
+			if err := r.s.Disk.Sync(stream.Context()); err != nil {
+				return fmt.Errorf("sync log copies: %w", err)
+			}
+		}
+		for _, k := range keys {
+			acks = append(acks, r.s.status(k))
+		}
+		if len(acks) == 0 {
+			continue
+		}
+		if err := stream.Send(&pb.LogReplicaAcks{Logs: acks}); err != nil {
+			return fmt.Errorf("answer log copies: %w", err)
+		}
+	}
+}
+
+// status describes what this node has of a log.
+func (s *Service) status(k store.Key) *pb.LogReplicaAck {
+	info := s.stat(k)
+	a := &pb.LogReplicaAck{
+		Job: k.Job, Attempt: k.Attempt, Stored: info.Size, Durable: info.Durable,
+		Sealed: info.Complete && !info.Damaged, Expired: info.Expired,
+	}
+	if info.Damaged {
+		a.Error = store.ErrDamaged.Error()
+	}
+	return a
+}
+
+// maxStatus is how many logs one LogStatus may ask for.
+const maxStatus = 4096
+
+// LogStatus returns how much of some logs this node has.
+func (s *Service) LogStatus(_ context.Context, req *pb.LogStatusRequest) (*pb.LogStatusReply, error) {
+	if len(req.Logs) > maxStatus {
+		return nil, &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("the request names %d logs, at most %d are allowed", len(req.Logs), maxStatus)}
+	}
+	if s.Store.Node().Status().Ready {
+		s.dropStrangers(true) // or a log that is being brought back would count as lost
+	}
+	reply := &pb.LogStatusReply{Logs: make([]*pb.LogReplicaAck, len(req.Logs))}
+	for i, k := range req.Logs {
+		reply.Logs[i] = s.status(store.Key{Job: k.Job, Attempt: k.Attempt})
+	}
+	return reply, nil
+}

@@ -1,0 +1,156 @@
+package buildlog
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
+)
+
+// Run does the part of every node until ctx ends: it copies logs that this node should have and
+// lacks, wakes readers when a job changes, and drops the logs of removed jobs.
+func (s *Service) Run(ctx context.Context) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return s.refill(ctx) })
+	g.Go(func() error { return s.heedEvents(ctx) })
+	return g.Wait()
+}
+
+func (s *Service) heedEvents(ctx context.Context) error {
+	sub := s.Store.Subscribe("logs", fsm.LeaseGranted, fsm.AttemptEnded, fsm.JobSettled,
+		fsm.LogSealed, fsm.LogMoved, fsm.LogExpired, fsm.JobTrimmed)
+	defer sub.Close()
+	s.dropStrangers(false)
+	sweep := time.NewTicker(s.every.sweep)
+	defer sweep.Stop()
+	pieces := s.sweep(nil)
+	var buf []fsm.Event
+	for {
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-sweep.C:
+			pieces = s.sweep(pieces)
+		case <-sub.Ready():
+			events, lost := sub.Take(buf)
+			buf = events
+			if lost {
+				s.dropStrangers(s.Store.Node().Status().Ready)
+				s.hub.all()
+				pieces = s.sweep(pieces)
+				continue
+			}
+			s.heed(events)
+		}
+	}
+}
+
+// heed wakes readers and drops the logs of trimmed jobs.
+func (s *Service) heed(events []fsm.Event) {
+	var trimmed []store.Key
+	for i := range events {
+		s.hub.job(uint64(events[i].Job))
+		if events[i].Kind == fsm.JobTrimmed {
+			trimmed = s.keysOf(trimmed, events[i].Job)
+		}
+	}
+	if len(trimmed) == 0 {
+		return
+	}
+	keep := false // the state before a restore may still have these jobs; a later sweep drops the logs
+	if s.Store.View(func(st *fsm.State) { keep = st.KeepsDisplacedLogs() }); !keep {
+		s.drop(trimmed)
+	}
+}
+
+// keysOf adds the logs that this node has of a removed job. The state no longer knows its
+// attempts. Few jobs have more than one, and the sweep finds the rest.
+func (s *Service) keysOf(keys []store.Key, job fsm.JobID) []store.Key {
+	for no, misses := fsm.AttemptNo(1), 0; misses < 3; no++ {
+		k := keyOf(job, no)
+		if _, ok := s.Disk.Stat(k); !ok {
+			misses++
+			continue
+		}
+		keys = append(keys, k)
+	}
+	return keys
+}
+
+func (s *Service) drop(keys []store.Key) {
+	if len(keys) == 0 {
+		return
+	}
+	if err := s.Disk.Drop(keys...); err != nil && !errors.Is(err, store.ErrClosed) {
+		s.Logger.Warn("cannot drop logs; the next sweep tries again", "logs", len(keys), "error", err)
+	}
+}
+
+// pieces are incomplete copies of logs that were sealed without this node, and their sizes.
+type pieces map[store.Key]int64
+
+// sweep drops logs that are no longer needed: those of removed jobs and attempts, expired ones,
+// and incomplete copies of logs that were sealed without this node. A copy that has grown since
+// the last sweep is still being made. sweep returns the copies that are left.
+func (s *Service) sweep(last pieces) (left pieces) {
+	type stored struct {
+		key  store.Key
+		info store.Info
+	}
+	// A node that is still loading its state may not know of the restore that set logs aside.
+	isCurrent := s.Store.Node().Status().Ready
+	if isCurrent {
+		s.restores.Lock()
+		s.bringBackLogs()
+		s.restores.Unlock()
+	}
+	var all []stored
+	for k, info := range s.Disk.Keys() {
+		if isCurrent || !isAside(k) {
+			all = append(all, stored{k, info})
+		}
+	}
+	left = make(pieces)
+	for some := range slices.Chunk(all, scanPage) {
+		var idle []store.Key
+		s.Store.View(func(st *fsm.State) {
+			for _, l := range some {
+				size, seen := last[l.key]
+				switch unwanted, piece := s.judge(st, l.key, l.info); {
+				case unwanted, piece && seen && size == l.info.Size:
+					idle = append(idle, l.key)
+				case piece:
+					left[l.key] = l.info.Size
+				}
+			}
+		})
+		s.drop(idle)
+	}
+	return left
+}
+
+// judge decides whether a log is unwanted or an incomplete copy. A log of an unknown job stays:
+// the job may just be new. So does one that a restore has displaced, for a day.
+func (s *Service) judge(st *fsm.State, k store.Key, info store.Info) (unwanted, piece bool) {
+	if isAside(k) {
+		return !st.KeepsDisplacedLogs(), false
+	}
+	j, err := st.Job(fsm.JobID(k.Job))
+	if refusal, ok := errors.AsType[*fsm.Refusal](err); ok {
+		return refusal.Kind == fsm.Expired && !st.KeepsDisplacedLogs(), false
+	}
+	a, ok := j.Attempt(fsm.AttemptNo(k.Attempt))
+	if !ok {
+		return j.Last() != nil && fsm.AttemptNo(k.Attempt) < j.Last().No, false
+	}
+	if a.Log == nil {
+		return false, false
+	}
+	whole := info.Complete || info.Expired
+	return a.Log.Expired, !whole && !slices.Contains(a.Log.Holders, string(s.Self))
+}

@@ -1,0 +1,191 @@
+package buildlog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
+)
+
+// complete records that this node has the whole log, which is then synced to disk. mu is held.
+// The caller then calls feed, which tells the peers where the log ends.
+func (t *term) complete(f *flow, fin *final) {
+	if f.stage != growing {
+		return
+	}
+	f.stage, f.final, f.end = whole, fin, fin.bytes
+	t.unsynced = append(t.unsynced, unsynced{f, fin})
+	poke(t.wakeSync)
+}
+
+// unsynced is a whole log that has to be synced, as it was then. If it starts over meanwhile,
+// it needs another sync.
+type unsynced struct {
+	*flow
+	was *final
+}
+
+// is reports whether the log is still the same.
+func (u unsynced) is() bool { return u.stage == whole && u.final == u.was }
+
+// syncLoop makes whole logs durable. All that wait share one sync.
+func (t *term) syncLoop(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-t.wakeSync:
+		}
+		t.mu.Lock()
+		batch := t.unsynced
+		t.unsynced = nil
+		t.mu.Unlock()
+		if len(batch) == 0 {
+			continue
+		}
+		if err := t.Disk.Sync(ctx); err != nil {
+			if ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			t.syncFailed(batch, err)
+			if err := pause(ctx, time.Second); err != nil {
+				return err
+			}
+			continue
+		}
+		t.propose(t.synced(batch))
+	}
+}
+
+// syncFailed asks the workers to send again what may be lost.
+func (t *term) syncFailed(batch []unsynced, cause error) {
+	t.Logger.Error("cannot sync logs; asking the workers to send them again", "logs", len(batch), "error", cause)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, f := range batch {
+		if !f.is() {
+			continue
+		}
+		if f.settled != nil {
+			t.close(f.flow, cause)
+			continue
+		}
+		t.restart(f.flow, t.stat(f.key).Size)
+		if f.ship != nil {
+			f.ship.ack(&pb.LogAck{Lease: f.lease, Want: f.end, Resend: true})
+		}
+	}
+}
+
+func (t *term) synced(batch []unsynced) (ready []*flow) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, f := range batch {
+		if f.is() {
+			f.stage = durable
+			ready = t.consider(f.flow, ready)
+		}
+	}
+	return ready
+}
+
+// consider adds the flow to ready if a majority has all of it on disk. mu is held. The caller
+// proposes what is ready after it has released mu.
+func (t *term) consider(f *flow, ready []*flow) []*flow {
+	if f.stage != durable {
+		return ready
+	}
+	have := 1
+	for i := range f.copies {
+		if f.copies[i].whole {
+			have++
+		}
+	}
+	if have < t.quorum {
+		return ready
+	}
+	f.stage = proposed
+	return append(ready, f)
+}
+
+// propose records in the state which logs are complete and who holds them. Raft entries are
+// shared, so there is one command for each log.
+func (t *term) propose(ready []*flow) {
+	if len(ready) == 0 {
+		return
+	}
+	commands := make([]*pb.Command, len(ready))
+	t.mu.Lock()
+	for i, f := range ready {
+		commands[i] = t.sealCommand(f)
+	}
+	t.mu.Unlock()
+	for i, f := range ready {
+		t.Store.ProposeAsync(commands[i], func(_ fsm.Result, err error) { t.sealed(f, err) })
+	}
+}
+
+// sealCommand returns the command for a log. mu is held.
+func (t *term) sealCommand(f *flow) *pb.Command {
+	holders := f.holders(t.Self)
+	slices.Sort(holders)
+	if f.settled != nil {
+		return &pb.Command{Op: &pb.Command_MoveLog{MoveLog: &pb.MoveLog{
+			Job: f.key.Job, Attempt: f.key.Attempt, Holders: holders,
+		}}}
+	}
+	return &pb.Command{Op: &pb.Command_SealLog{SealLog: &pb.SealLog{
+		Lease: f.lease, Holder: f.holder, Bytes: f.final.bytes, Sha256: f.final.digest[:], Holders: holders,
+	}}}
+}
+
+// sealed handles the outcome of a proposal. It runs on the commit goroutine and must be quick.
+func (t *term) sealed(f *flow, err error) {
+	var refusal *fsm.Refusal
+	if err != nil && !errors.As(err, &refusal) {
+		t.unsealed(f, err)
+		return
+	}
+	t.mu.Lock()
+	ship := f.ship
+	t.close(f, err)
+	t.mu.Unlock()
+	switch {
+	case err == nil:
+		t.metrics.sealed.Inc()
+		t.metrics.sealLatency.Observe(time.Since(f.final.at).Seconds())
+		if ship != nil {
+			ship.ack(&pb.LogAck{Lease: f.lease, Sealed: true})
+		}
+	case ship != nil:
+		ship.refuse(f.lease, "%v", refusal)
+	}
+}
+
+// unsealed handles a proposal that failed or has an unknown outcome. Repeating it is harmless.
+// If this node no longer leads, the next leader starts over.
+func (t *term) unsealed(f *flow, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if f.settled != nil {
+		t.close(f, err)
+		return
+	}
+	if f.stage == proposed {
+		f.stage = durable // retarget tries again
+	}
+}
+
+// sealedAs returns the size and digest that the state has for a sealed log.
+func sealedAs(log *pb.LogInfo) (*final, error) {
+	fin := &final{bytes: log.GetBytes(), at: time.Now()}
+	if copy(fin.digest[:], log.GetSha256()) != len(store.Digest{}) {
+		return nil, fmt.Errorf("invalid digest of %d bytes", len(log.GetSha256()))
+	}
+	return fin, nil
+}

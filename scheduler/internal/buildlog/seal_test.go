@@ -1,0 +1,159 @@
+package buildlog
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/workerd/spool"
+)
+
+const room = 1 << 30
+
+func start(t testing.TB, names ...raftnode.NodeID) (*cluster, *worker) {
+	c := newCluster(t, names...)
+	c.prepare(nil)
+	c.lead(names[0])
+	return c, c.work(spool.Memory(room))
+}
+
+func TestLogIsSealedOnAMajority(t *testing.T) {
+	c, w := start(t, "n1", "n2", "n3")
+	want := map[spool.ID]string{}
+	for i := range 100 {
+		l, id := w.log()
+		want[id] = strings.Repeat(fmt.Sprintf("line %d\n", i), i*i)
+		write(t, l, want[id])
+		end(t, l)
+	}
+	if err := w.spool.WaitEmpty(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	for id, text := range want {
+		log := c.logInfo(id)
+		if log.GetBytes() != int64(len(text)) || len(log.Holders) < 2 || !slices.Contains(log.Holders, "n1") {
+			t.Fatalf("job %d is sealed as %v", id.Job, log)
+		}
+		for _, holder := range log.Holders {
+			if got := c.node(raftnode.NodeID(holder)).stored(keyFor(id)); got != text {
+				t.Errorf("%s holds other bytes of job %d", holder, id.Job)
+			}
+		}
+		for _, n := range c.running() {
+			n.readComplete(fsm.JobID(id.Job), 1, text)
+		}
+	}
+}
+
+// Of three nodes one is not needed for a majority: it gets a log that grows a little
+// later, and none of one that is over by then.
+func TestThirdCopyTrails(t *testing.T) {
+	c, w := start(t, "n1", "n2", "n3")
+	have := func(id spool.ID, text string) (n int) {
+		for _, node := range c.running() {
+			if node.stored(keyFor(id)) == text {
+				n++
+			}
+		}
+		return n
+	}
+	eventually(t, "both peers take copies", func() bool { // else both get all
+		t := c.node("n1").current()
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		return len(t.peers) == 2 && t.peers[0].down.IsZero() && t.peers[1].down.IsZero()
+	})
+	long, id := w.log()
+	text := strings.Repeat("grows\n", 100_000)
+	write(t, long, text)
+	eventually(t, "two nodes have what there is", func() bool { return have(id, text) >= 2 })
+	eventually(t, "a log that is over soon has two copies", func() bool { // on a busy machine it may not be over soon
+		short, over := w.log()
+		write(t, short, text)
+		end(t, short)
+		c.sealed(over)
+		text += "more\n"
+		write(t, long, "more\n")
+		eventually(t, "the third has what there is", func() bool { return have(id, text) == 3 })
+		return have(over, "") == 1
+	})
+	write(t, long, "and ends\n")
+	end(t, long)
+	eventually(t, "all have the end of what all have begun", func() bool { return have(id, text+"and ends\n") == 3 })
+}
+
+func TestOneNode(t *testing.T) {
+	c, w := start(t, "n1")
+	l, id := w.log()
+	write(t, l, "alone\n")
+	end(t, l)
+	if log := c.sealed(id); !slices.Equal(log.Holders, []string{"n1"}) {
+		t.Fatalf("sealed as %v", log)
+	}
+	c.node("n1").readComplete(fsm.JobID(id.Job), 1, "alone\n")
+}
+
+func TestEmptyLog(t *testing.T) {
+	c, w := start(t, "n1", "n2", "n3")
+	l, id := w.log()
+	end(t, l)
+	c.sealed(id)
+	for _, n := range c.running() {
+		n.readComplete(fsm.JobID(id.Job), 1, "")
+	}
+}
+
+func TestDeadPeer(t *testing.T) {
+	c, w := start(t, "n1", "n2", "n3")
+	c.kill(c.node("n3"))
+	l, id := w.log()
+	write(t, l, "x")
+	end(t, l)
+	if log := c.sealed(id); !slices.Equal(log.Holders, []string{"n1", "n2"}) {
+		t.Fatalf("sealed as %v", log)
+	}
+}
+
+func TestSlowPeer(t *testing.T) {
+	c := newCluster(t, "n1", "n2", "n3")
+	c.prepare(nil)
+	c.node("n2").hang = make(chan struct{})
+	c.lead("n1")
+	w := c.work(spool.Memory(room))
+	l, id := w.log()
+	write(t, l, strings.Repeat("x", 10<<20))
+	end(t, l)
+	if log := c.sealed(id); !slices.Equal(log.Holders, []string{"n1", "n3"}) {
+		t.Fatalf("sealed as %v", log)
+	}
+	close(c.node("n2").hang)
+	l, id2 := w.log()
+	end(t, l)
+	c.sealed(id2)
+	c.node("n2").readComplete(fsm.JobID(id.Job), 1, strings.Repeat("x", 10<<20))
+}
+
+func TestNoMajorityNoSeal(t *testing.T) {
+	c, w := start(t, "n1", "n2", "n3")
+	c.kill(c.node("n2"))
+	n3 := c.node("n3")
+	c.kill(n3)
+	l, id := w.log()
+	write(t, l, "x")
+	end(t, l)
+	eventually(t, "the leader has it on disk", func() bool {
+		info, _ := c.node("n1").disk.Stat(keyFor(id))
+		return info.Durable == 1
+	})
+	if log := c.logInfo(id); log != nil {
+		t.Fatalf("sealed on one node of three: %v", log)
+	}
+	if logs, _, _ := w.spool.Usage(); logs != 1 {
+		t.Fatal("the worker dropped its copy of a log that is not sealed")
+	}
+	c.start("n3", n3.dir)
+	c.sealed(id)
+}

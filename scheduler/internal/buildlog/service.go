@@ -1,0 +1,200 @@
+package buildlog
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
+	"github.com/weirbuild/weir/scheduler/internal/state"
+)
+
+// Peers provides connections to the other members.
+type Peers interface {
+	Conn(member string) (grpc.ClientConnInterface, error) // by node id
+	Members() []raftnode.Member                           // this node among them
+}
+
+// Liveness is what the leader knows about a worker's connection.
+type Liveness struct {
+	Known     bool          // it has been heard since this node became the leader
+	Connected bool          // it has a session
+	Ago       time.Duration // since it was heard
+}
+
+// Config connects the log service to the rest of the node.
+type Config struct {
+	Self   raftnode.NodeID
+	Store  *state.Store
+	Disk   store.Store
+	Peers  Peers
+	Leader func() (raftnode.Member, bool) // as this node knows it
+	// WhileLed binds a context to a leader: see raftnode.Node.
+	WhileLed func(ctx context.Context, leader raftnode.NodeID) (context.Context, context.CancelFunc)
+	Heard    func(pool, worker string) Liveness // asked on the leader only
+	Logger   hclog.Logger                       //
+	Meter    prometheus.Registerer              // may be nil
+	Pace     int64                              // bytes a second for copying logs again; 0: DefaultPace
+	HandOver func(context.Context) error        // transfers leadership to another node; nil: as Raft does
+}
+
+// DefaultPace is how fast logs are copied again after a node that had them is gone.
+const DefaultPace = 32 << 20
+
+// Service handles a node's build logs. Run must run on every node, and Lead for each term in
+// which the node leads.
+type Service struct {
+	pb.UnimplementedNodeServiceServer
+	Config
+	metrics *metrics
+	hub     hub
+	every   rhythm
+	trouble trouble
+	lacks   shortfall
+	failed  chan struct{} // poked by each failure of the store
+
+	refreshes refreshes
+	absences  absences
+
+	restores sync.Mutex // guards epoch
+	epoch    uint64     // of the state, when the logs were last compared with it
+
+	vouchers atomic.Uint64 // numbers the streams of logs and copies that this node has taken
+
+	mu   sync.Mutex
+	term *term // nil: this node does not lead
+}
+
+// rhythm sets how often periodic work is done, and how long to wait.
+type rhythm struct {
+	repair time.Duration // between comparisons of holders with members, on the leader
+	audit  time.Duration // between audits of the oldest logs, on the leader
+	sweep  time.Duration // between sweeps for unwanted logs, on every node
+	yield  time.Duration // how long a leader tolerates a failing store
+	offer  time.Duration // how long a reader waits for a connected worker to send the rest of a finished log
+}
+
+// New returns the service of one node.
+func New(c Config) *Service {
+	if c.Pace == 0 {
+		c.Pace = DefaultPace
+	}
+	if c.HandOver == nil {
+		c.HandOver = func(ctx context.Context) error { return c.Store.Node().Transfer(ctx, "") }
+	}
+	s := &Service{Config: c, metrics: newMetrics(c.Meter), failed: make(chan struct{}, 1), every: rhythm{repair: 5 * time.Second, audit: time.Minute, sweep: 10 * time.Minute, yield: 2 * time.Second, offer: 10 * time.Second}}
+	s.absences.wake = make(chan struct{}, 1)
+	s.refreshes.latest = map[store.Key]*refresh{}
+	s.metrics.watch(c.Meter, s)
+	return s
+}
+
+// current returns the term in which this node leads, or nil.
+func (s *Service) current() *term {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.term
+}
+
+func (s *Service) setTerm(t *term) {
+	s.mu.Lock()
+	s.term = t
+	s.mu.Unlock()
+	s.hub.all() // readers check again which node serves them
+}
+
+// keyOf names an attempt's log.
+func keyOf(job fsm.JobID, attempt fsm.AttemptNo) store.Key {
+	return store.Key{Job: uint64(job), Attempt: uint32(attempt)}
+}
+
+// stat is the store's Stat, but returns an empty log for an unknown one.
+func (s *Service) stat(k store.Key) store.Info {
+	info, _ := s.Disk.Stat(k)
+	return info
+}
+
+// whole reports whether this node has all of a sealed log.
+func (s *Service) whole(k store.Key, log *pb.LogInfo) bool {
+	info := s.stat(k)
+	return info.Complete && !info.Damaged && info.Size == log.GetBytes()
+}
+
+// others returns the ids of the other voters, and the size of a majority.
+func (s *Service) others() (ids []raftnode.NodeID, quorum int) {
+	voters := 0
+	for _, m := range s.Peers.Members() {
+		if !m.Voter {
+			continue
+		}
+		voters++
+		if m.ID != s.Self {
+			ids = append(ids, m.ID)
+		}
+	}
+	slices.SortFunc(ids, func(a, b raftnode.NodeID) int { return cmp.Compare(a, b) })
+	return ids, voters/2 + 1
+}
+
+// nonvoters returns the other members that are not among voters, and a function that asks them for some logs,
+// once. They get no new logs, but may have the only copies from when they voted.
+func (s *Service) nonvoters(ctx context.Context, voters []raftnode.NodeID, keys []store.Key) (ids []raftnode.NodeID, ask func() statuses) {
+	for _, m := range s.Peers.Members() {
+		if !slices.Contains(voters, m.ID) && m.ID != s.Self {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids, sync.OnceValue(func() statuses { return s.ask(ctx, ids, keys) })
+}
+
+func (s *Service) node(id raftnode.NodeID) (pb.NodeServiceClient, error) {
+	conn, err := s.Peers.Conn(string(id))
+	if err != nil {
+		return nil, err
+	}
+	return pb.NewNodeServiceClient(conn), nil
+}
+
+// nodeName returns a member's name.
+func (s *Service) nodeName(id raftnode.NodeID) string {
+	for _, m := range s.Peers.Members() {
+		if m.ID == id && m.Name != "" {
+			return m.Name
+		}
+	}
+	return string(id)
+}
+
+// pause waits for d. If ctx ends first, it returns the cause.
+func pause(ctx context.Context, d time.Duration) error {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// missing reports whether an error of the store concerns this log alone: it is gone, evicted or
+// damaged here, but another node may have it.
+func missing(err error) bool {
+	return errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrExpired) || errors.Is(err, store.ErrDamaged)
+}
+
+func logName(k store.Key) string {
+	return fmt.Sprintf("log of job %d, attempt %d", k.Job, k.Attempt)
+}

@@ -1,0 +1,288 @@
+package buildlog
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
+)
+
+// term is one of this node's terms as the leader, with the logs that arrive and who has how
+// much of them. The next leader rebuilds it from what the workers offer.
+type term struct {
+	*Service
+	ctx   context.Context
+	began int64 // the state's time; leases from before may have bytes elsewhere
+	since time.Time
+
+	streams   sync.WaitGroup // of workers, and pulls
+	wakeSync  chan struct{}
+	wakePlace chan struct{}
+
+	mu       sync.Mutex
+	over     bool
+	flows    map[store.Key]*flow
+	peers    []*replicator // the nodes that get copies
+	quorum   int
+	unsynced []unsynced // complete here, not known to be on disk
+	unplaced []*flow    // from before: ask the other nodes first
+	recent   int        // bytes of packed pieces that the flows hold
+}
+
+// Lead does the leader's part until the term ends: it receives logs from workers, copies them
+// to other nodes, seals them, and looks after the copies of sealed logs.
+func (s *Service) Lead(ctx context.Context) error {
+	s.dropStrangers(true)
+	leadership := ctx
+	g, ctx := errgroup.WithContext(leadership)
+	t := &term{
+		Service: s, ctx: ctx, since: time.Now(),
+		wakeSync: make(chan struct{}, 1), wakePlace: make(chan struct{}, 1),
+		flows: make(map[store.Key]*flow),
+	}
+	s.Store.View(func(st *fsm.State) { t.began = st.Now() })
+	_, t.quorum = s.others()
+	g.Go(func() error { return t.replicate(ctx) })
+	g.Go(func() error { return t.syncLoop(ctx) })
+	g.Go(func() error { return t.placeLoop(ctx) })
+	g.Go(func() error { return t.repairLoop(ctx) })
+	g.Go(func() error { return t.yieldLoop(ctx) })
+	g.Go(func() error { return t.sealUnseenLoop(ctx) })
+	s.setTerm(t)
+	err := g.Wait()
+	s.setTerm(nil)
+	t.mu.Lock()
+	t.over = true
+	t.mu.Unlock()
+	t.streams.Wait()
+	if leadership.Err() != nil {
+		return nil
+	}
+	return err
+}
+
+// run starts a goroutine that the term waits for. It returns false if the term is over.
+func (t *term) run(f func()) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.over {
+		return false
+	}
+	t.streams.Go(f)
+	return true
+}
+
+// flow is one log that is not sealed yet. term.mu guards its fields except key, lease, limit
+// and the channels.
+type flow struct {
+	key   store.Key
+	lease uint64
+
+	holder *pb.Holder // the worker that may seal it; nil until it offers the log
+	ship   *shipment  // the worker's stream; nil: not connected
+	gapped bool       // bytes were asked for again and have not come
+	end    int64      // stored here
+	final  *final     // the worker's end marker
+	stage  stage
+	copies []replica
+	only   *replicator // the one peer that gets it as it comes; nil: all do
+	upTo   int64       // the others get it up to here
+	paced  time.Time   // when upTo was last moved
+	recent recent
+	again  bool // it has been started over, and will not be once more
+
+	limit   atomic.Int64  // bytes it may have; 0: not looked up yet
+	placed  chan struct{} // closed once no other node can have more of it than this one
+	settled chan error    // of a sealed log that is copied again; nil for a worker's
+}
+
+// final is what a complete log must match.
+type final struct {
+	bytes  int64
+	digest store.Digest
+	at     time.Time
+}
+
+// stage is how far a log has come.
+type stage uint8
+
+const (
+	growing  stage = iota // not all bytes are here
+	whole                 // all are, and fit the digest
+	durable               // and are on this node's disk
+	proposed              // and on a majority's: the cluster is told
+	closed                // sealed, or given up
+)
+
+// replica is one peer's copy of a flow.
+type replica struct {
+	to     *replicator
+	sent   int64     // unknown: ask the peer first
+	asked  bool      // and it was asked
+	ended  bool      // the end marker was sent
+	since  time.Time // it was asked, or sent the end marker
+	drop   bool      // it must forget what it has, first
+	again  bool      // it was told to, once
+	failed bool      // it cannot be a holder
+	whole  bool      // all is on its disk
+	queued bool
+}
+
+const unknown = -1
+
+func (f *flow) replica(r *replicator) *replica {
+	for i := range f.copies {
+		if f.copies[i].to == r {
+			return &f.copies[i]
+		}
+	}
+	return nil
+}
+
+// holders returns the nodes that have all of the log on disk.
+func (f *flow) holders(self raftnode.NodeID) []string {
+	ids := []string{string(self)}
+	for i := range f.copies {
+		if f.copies[i].whole {
+			ids = append(ids, string(f.copies[i].to.id))
+		}
+	}
+	return ids
+}
+
+var closedChannel = func() chan struct{} {
+	c := make(chan struct{})
+	close(c)
+	return c
+}()
+
+// open returns the flow of a log, and makes it if there is none. mu is held. fresh means that
+// the lease was granted in this term, so that no other node has any of the log. end is how much
+// of it is stored here, or was a moment ago: a worker may repeat bytes.
+func (t *term) open(key store.Key, lease uint64, fresh bool, end int64) *flow {
+	if f := t.flows[key]; f != nil {
+		return f
+	}
+	f := &flow{key: key, lease: lease, end: end, placed: closedChannel}
+	if !fresh && len(t.peers) > 0 {
+		f.placed = make(chan struct{})
+		t.unplaced = append(t.unplaced, f)
+		poke(t.wakePlace)
+	}
+	f.copies = make([]replica, len(t.peers))
+	for i, r := range t.peers {
+		f.copies[i] = replica{to: r, sent: startOf(fresh)}
+	}
+	t.flows[key] = f
+	t.appoint(f)
+	t.feed(f)
+	return f
+}
+
+func startOf(fresh bool) int64 {
+	if fresh {
+		return 0
+	}
+	return unknown
+}
+
+// close removes a flow from the term. A second call does nothing, since an answer may still
+// arrive for a copy that was given up. mu is held; close never blocks, because the commit
+// goroutine calls it too.
+func (t *term) close(f *flow, err error) {
+	if f.stage == closed {
+		return
+	}
+	f.stage = closed
+	t.forgetRecent(f)
+	if t.flows[f.key] == f {
+		delete(t.flows, f.key)
+	}
+	if f.ship != nil {
+		delete(f.ship.flows, f.lease)
+	}
+	if f.settled != nil {
+		f.settled <- err
+	}
+}
+
+// restart makes a log grow again from an offset, because this node has lost the rest. mu is
+// held. The worker may send different bytes if its machine crashed meanwhile. The peers rely on
+// this node to detect that, so they start over.
+func (t *term) restart(f *flow, end int64) {
+	f.stage, f.final, f.end, f.only = growing, nil, end, nil // from now on all peers get the log as it comes
+	t.forgetRecent(f)
+	for i := range f.copies {
+		c := &f.copies[i]
+		*c = replica{to: c.to, drop: true, again: c.again, queued: c.queued}
+	}
+}
+
+// appoint selects one peer to get a new log as it comes, if a majority needs no more. The other
+// peer trails: it gets the new part once a second, which costs little and still lets it take
+// over as the leader. It gets nothing of a log that ends before that. The peers take turns. mu
+// is held.
+func (t *term) appoint(f *flow) {
+	if t.quorum != 2 || len(f.copies) < 2 {
+		return
+	}
+	for i := range f.copies {
+		if c := &f.copies[i]; c.sent != 0 || !c.to.down.IsZero() {
+			return
+		}
+	}
+	f.only, f.paced = f.copies[f.key.Job%uint64(len(f.copies))].to, time.Now()
+}
+
+// trail sends the new part of a log to the peers that trail, when it is time. They get all of
+// it if the selected peer has not answered soon after the end. mu is held.
+func (t *term) trail(f *flow) {
+	switch {
+	case f.only == nil:
+	case f.final != nil && time.Since(f.final.at) > membersEvery:
+		t.release(f)
+	case f.final == nil && time.Since(f.paced) > trailEvery:
+		f.upTo, f.paced = f.end, time.Now()
+		t.feed(f)
+	}
+}
+
+// release makes all peers get the log as it comes. mu is held.
+func (t *term) release(f *flow) {
+	f.only = nil
+	t.feed(f)
+}
+
+// feed queues the flow at every peer that lacks a part of it. mu is held.
+func (t *term) feed(f *flow) {
+	for i := range f.copies {
+		c := &f.copies[i]
+		if !c.queued && c.to.down.IsZero() && f.owes(c) {
+			c.queued = true
+			c.to.push(f)
+		}
+	}
+}
+
+// owes reports whether the peer has to be sent something.
+func (f *flow) owes(c *replica) bool {
+	trails := f.only != nil && f.only != c.to
+	switch {
+	case c.whole || c.failed:
+		return false
+	case c.drop:
+		return true
+	case c.sent == unknown:
+		return !c.asked && (f.end > 0 || f.stage >= whole)
+	case trails && c.sent >= f.upTo:
+		return f.stage >= whole && c.sent > 0 && !c.ended // what was begun is ended
+	}
+	return c.sent < f.end || (f.stage >= whole && !c.ended)
+}

@@ -1,0 +1,115 @@
+package buildlog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
+)
+
+// yieldEvery is how often a leader may transfer leadership because of its log store. If all
+// disks are full, leadership must not go round and round.
+const yieldEvery = time.Minute
+
+// tellEvery is how often a repeated failure is logged. A full disk may still accept some writes
+// in between.
+const tellEvery = time.Minute
+
+// trouble tracks a log store that accepts nothing, mostly because its disk is full. A leader
+// with such a store may be healthy otherwise, but no log can be sealed, even if the other nodes
+// have room. So it transfers leadership.
+type trouble struct {
+	mu      sync.Mutex
+	err     error     // nil: the store works as far as is known
+	since   time.Time // it does not
+	last    time.Time // of the failures
+	yielded time.Time
+	told    time.Time // when it was last logged
+	open    bool      // the end of the trouble has not been logged yet
+}
+
+// took records whether the store accepted a write.
+func (s *Service) took(err error) {
+	if errors.Is(err, store.ErrClosed) {
+		return
+	}
+	fresh, after := s.trouble.note(err, time.Now())
+	if err != nil {
+		poke(s.failed)
+	}
+	switch {
+	case err == nil && after > 0:
+		s.Logger.Info("the log store accepts logs again", "after", after.Round(time.Millisecond))
+	case err != nil && fresh:
+		s.Logger.Warn("the log store accepts nothing; logs wait on their workers", "error", err)
+	}
+}
+
+// note returns whether to log new trouble or, on the first success, how long it lasted.
+func (t *trouble) note(err error, now time.Time) (fresh bool, after time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	was := t.err
+	t.err = err
+	if err == nil {
+		if was != nil && t.open {
+			t.open, after = false, max(now.Sub(t.since), 1)
+		}
+		return false, after
+	}
+	t.last = now
+	if was == nil {
+		t.since = now
+	}
+	if t.open || !t.told.IsZero() && now.Sub(t.told) < tellEvery {
+		return false, 0
+	}
+	t.told, t.open = now, true
+	return true, 0
+}
+
+// Trouble returns what is wrong with this node's log store, or "".
+func (s *Service) Trouble() string {
+	s.trouble.mu.Lock()
+	defer s.trouble.mu.Unlock()
+	if s.trouble.err == nil {
+		return ""
+	}
+	return fmt.Sprintf("its log store has accepted no logs for %v: %v", time.Since(s.trouble.since).Round(time.Second), s.trouble.err)
+}
+
+// yields reports, at most once in yieldEvery, that trouble has lasted and still goes on.
+func (t *trouble) yields(now time.Time, after time.Duration) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.err == nil || now.Sub(t.since) < after || now.Sub(t.last) > after {
+		return false
+	}
+	if !t.yielded.IsZero() && now.Sub(t.yielded) < yieldEvery {
+		return false
+	}
+	t.yielded = now
+	return true
+}
+
+// yieldLoop transfers leadership when this node's store accepts nothing and another node may do
+// better.
+func (t *term) yieldLoop(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-t.failed:
+		}
+		if others, _ := t.others(); len(others) == 0 || !t.trouble.yields(time.Now(), t.every.yield) {
+			continue
+		}
+		t.Logger.Warn("transferring leadership: this node's log store accepts nothing")
+		if err := t.HandOver(ctx); err != nil && ctx.Err() == nil {
+			t.Logger.Warn("cannot transfer leadership", "error", err)
+		}
+	}
+}

@@ -1,0 +1,159 @@
+package buildlog
+
+import (
+	"context"
+	"crypto/sha256"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/internal/leader"
+)
+
+// A worker that never saw a lease has no log of it to send, so the leader seals an empty one. It
+// does so only for a worker that is back and shows that it has none.
+
+// absence is a worker's evidence that it has no logs of some leases, except those it has offered.
+type absence struct {
+	holder *pb.Holder
+	covers func(*fsm.Attempt) bool
+}
+
+// absences wait for the next search through the jobs.
+type absences struct {
+	wake chan struct{}
+
+	mu      sync.Mutex
+	waiting []absence
+}
+
+func (q *absences) add(a absence) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.waiting = append(q.waiting, a)
+	poke(q.wake)
+}
+
+// takeByWorker empties the queue, and returns its entries by the worker's name.
+func (q *absences) takeByWorker() map[string][]absence {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	all := map[string][]absence{}
+	for _, a := range q.waiting {
+		all[a.holder.Worker] = append(all[a.holder.Worker], a)
+	}
+	q.waiting = nil
+	return all
+}
+
+// NoteArrival ends the logs of leases that a worker has not recorded and will not be granted again.
+// It does not block.
+func (s *Service) NoteArrival(w leader.Arrival) {
+	s.absences.add(absence{w.Holder, func(a *fsm.Attempt) bool {
+		return a.Lease > w.HighestLease && (endedBy(a, w.At) || slices.Contains(w.Disowned, a.Lease))
+	}})
+}
+
+// wholeSpool is a number of offers that surely fit into one message.
+const wholeSpool = 1000
+
+// noteFirstOffers covers what an earlier leader has learnt from the worker's arrival, but has not
+// finished: a stream begins with offers of all logs in the spool, and grants arrive in order.
+func (h *shipment) noteFirstOffers(offers []*pb.LogOffer) {
+	if len(offers) >= wholeSpool {
+		return
+	}
+	newest, began := fsm.LeaseID(0), h.began
+	for _, o := range offers {
+		newest = max(newest, fsm.LeaseID(o.Lease))
+	}
+	h.t.absences.add(absence{h.holder, func(a *fsm.Attempt) bool { return a.Lease < newest && endedBy(a, began) }})
+}
+
+func endedBy(a *fsm.Attempt, at int64) bool { return a.Outcome != nil && a.Ended <= at }
+
+// hasRun reports whether the worker has reported on an attempt. Its log is then lost, not empty.
+func hasRun(a *fsm.Attempt) bool {
+	switch a.Outcome.GetKind() {
+	case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_WORKER_ERROR:
+		return true
+	}
+	return false
+}
+
+// sealUnseenLoop searches the jobs once for all workers that have arrived meanwhile. It rests
+// twenty times as long as it searches.
+func (t *term) sealUnseenLoop(ctx context.Context) error {
+	defer t.absences.takeByWorker() // the next term may have another state or time
+	for {
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-t.absences.wake:
+		}
+		begun := time.Now()
+		unseen := t.findUnseen(t.absences.takeByWorker())
+		took := time.Since(begun)
+		for _, u := range unseen {
+			t.sealEmpty(ctx, u)
+		}
+		if err := pause(ctx, max(20*took, again)); err != nil {
+			return err
+		}
+	}
+}
+
+// unseenLog is a log that its worker will never send.
+type unseenLog struct {
+	holder *pb.Holder
+	offer  *pb.LogOffer
+}
+
+func (t *term) findUnseen(byWorker map[string][]absence) (unseen []unseenLog) {
+	for j := range t.Store.Copy(nil).AllJobs() {
+		for i := range j.Attempts {
+			a := &j.Attempts[i]
+			if a.Log != nil || hasRun(a) {
+				continue
+			}
+			for _, w := range byWorker[a.Worker] {
+				if j.Pool == w.holder.Pool && a.HeldBy(w.holder.Worker, w.holder.KeySha256) && w.covers(a) {
+					unseen = append(unseen, unseenLog{w.holder, &pb.LogOffer{Lease: uint64(a.Lease), Job: uint64(j.ID), Attempt: uint32(a.No)}})
+					break
+				}
+			}
+		}
+	}
+	return unseen
+}
+
+// sealEmpty delivers an empty log in the worker's place, unless the worker has offered the log or
+// a node has a part of it.
+func (t *term) sealEmpty(ctx context.Context, u unseenLog) {
+	key := keyOf(fsm.JobID(u.offer.Job), fsm.AttemptNo(u.offer.Attempt))
+	size := t.stat(key).Size
+	if size > 0 {
+		return
+	}
+	t.mu.Lock()
+	f := t.open(key, u.offer.Lease, false, size)
+	t.mu.Unlock()
+	select {
+	case <-f.placed:
+	case <-ctx.Done():
+		return
+	}
+	h := t.newShipment(u.holder)
+	defer t.leave(h)
+	t.mu.Lock()
+	if f.holder == nil && f.end == 0 && f.stage == growing {
+		f.holder, f.ship, h.flows[f.lease] = h.holder, h, f
+	}
+	t.mu.Unlock()
+	empty := sha256.Sum256(nil)
+	if err := h.chunks([]*pb.LogChunk{{Lease: f.lease, End: &pb.LogEnd{Sha256: empty[:]}}}); err != nil { // ignored unless h has the flow
+		t.Logger.Warn("cannot end the log of an attempt that its worker never saw", "error", err)
+	}
+}

@@ -1,0 +1,60 @@
+package buildlog
+
+import (
+	"crypto/sha256"
+	"testing"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/internal/leader"
+	"github.com/weirbuild/weir/workerd/spool"
+)
+
+// endedJob is an attempt that has ended this way, without a log.
+func (c *cluster) endedJob(kind pb.OutcomeKind) spool.ID {
+	id := c.job()
+	c.finish(id, kind)
+	return id
+}
+
+func TestArrivalEndsOnlyTheLogsOfUnseenLeases(t *testing.T) {
+	c, _ := start(t, "n1", "n2", "n3")
+	seen := c.endedJob(pb.OutcomeKind_OUTCOME_WORKER_RESTARTED)
+	ran, running, disowned := c.endedJob(pb.OutcomeKind_OUTCOME_SUCCEEDED), c.job(), c.job()
+	unseen := c.endedJob(pb.OutcomeKind_OUTCOME_WORKER_RESTARTED)
+	key := sha256.Sum256([]byte(instanceKey))
+	arrival := leader.Arrival{
+		Holder:       &pb.Holder{Pool: "p", Worker: "w", KeySha256: key[:]},
+		HighestLease: fsm.LeaseID(seen.Lease), Disowned: []fsm.LeaseID{fsm.LeaseID(disowned.Lease)},
+	}
+	c.store.View(func(st *fsm.State) { arrival.At = st.Now() })
+	c.node(c.leaderID()).NoteArrival(arrival)
+	for _, id := range []spool.ID{disowned, unseen} {
+		c.sealed(id)
+		for _, n := range c.running() {
+			n.readComplete(fsm.JobID(id.Job), 1, "")
+		}
+	}
+	for _, id := range []spool.ID{seen, ran, running} {
+		if log := c.logInfo(id); log != nil {
+			t.Errorf("job %d: %v", id.Job, log)
+		}
+	}
+}
+
+// The leader to which the worker came back is gone. The next one learns it from the worker's offers.
+func TestOffersEndTheLogOfAnUnseenLease(t *testing.T) {
+	c, w := start(t, "n1", "n2", "n3")
+	w.stop()
+	spooled, kept := w.log()
+	write(t, spooled, "kept\n")
+	end(t, spooled)
+	c.finish(kept, pb.OutcomeKind_OUTCOME_WORKER_RESTARTED)
+	unseen := c.endedJob(pb.OutcomeKind_OUTCOME_WORKER_RESTARTED)
+	w.log()
+	c.work(w.spool)
+	for id, want := range map[spool.ID]string{kept: "kept\n", unseen: ""} {
+		c.sealed(id)
+		c.node("n2").readComplete(fsm.JobID(id.Job), 1, want)
+	}
+}

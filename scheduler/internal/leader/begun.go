@@ -1,0 +1,53 @@
+package leader
+
+import (
+	"slices"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// begunLevel is the feature level from which the state records which leases have begun.
+const begunLevel = 7
+
+// A worker may come back with an older copy of its state directory, which lacks the leases it has
+// begun since. No lease may run twice, so the cluster remembers which have begun: the leader at once,
+// and the replicated state a moment later, for the next leader. Jobs that have finished by then need
+// no command.
+
+// markBegun records that a worker has started to run a lease. The lock is held.
+func (t *term) markBegun(m *workerState, lease uint64) {
+	if m.markLeaseBegun(lease) {
+		t.unrecordedBegun = append(t.unrecordedBegun, fsm.LeaseID(lease))
+	}
+}
+
+// proposeNoteBegun records in the state those recently begun leases that are still running. The lock
+// is held.
+func (t *term) proposeNoteBegun() {
+	if len(t.unrecordedBegun) == 0 {
+		return
+	}
+	level := uint32(0)
+	t.store.View(func(s *fsm.State) {
+		level = s.FeatureLevel()
+		t.unrecordedBegun = slices.DeleteFunc(t.unrecordedBegun, func(id fsm.LeaseID) bool {
+			_, a, ok := s.Attempt(id)
+			return !ok || a.Outcome != nil
+		})
+	})
+	if level < begunLevel || len(t.unrecordedBegun) == 0 {
+		return
+	}
+	c := &pb.NoteBegun{}
+	for _, id := range t.unrecordedBegun {
+		c.Leases = append(c.Leases, uint64(id))
+	}
+	batch := t.unrecordedBegun
+	t.unrecordedBegun = nil
+	t.store.ProposeAsync(&pb.Command{MinLevel: begunLevel, Op: &pb.Command_NoteBegun{NoteBegun: c}}, func(_ fsm.Result, err error) {
+		if err != nil {
+			t.results.add(proposalResult{noteBegunFailed: batch})
+		}
+	})
+}

@@ -1,0 +1,96 @@
+package leader
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const (
+	// concurrencyLevel is the feature level from which jobs can have a concurrency key.
+	concurrencyLevel = 4
+	// killGrace is how long a worker is given to kill a build.
+	killGrace = 5 * time.Second
+	// maxShownHolders limits how many holders of a key an explanation lists.
+	maxShownHolders = 5
+)
+
+// A worker kills a job with a concurrency key if no heartbeat is acknowledged within its renewal
+// timeout, counted from when the heartbeat was sent. This leader may have acknowledged heartbeats
+// until the lease ended, and a deposed leader may have done so until this term began. The key is
+// therefore freed one renewal timeout plus killGrace after the later of the two. Only the leader's own
+// monotonic clock is used, so a new leader restarts the wait.
+
+// renewalTimeout is the renewal timeout of new leases with a concurrency key.
+func (p *pool) renewalTimeout() int64 { return max(p.roster.ttl.Milliseconds(), fsm.MinLeaseTTL) }
+
+// trackHeldKey schedules freeing the key of an ended attempt that still holds it. The lock is held.
+func (t *term) trackHeldKey(a *fsm.Attempt) {
+	if !a.Held {
+		return
+	}
+	wait := killGrace
+	if a.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_RESTARTED {
+		wait += time.Duration(a.RenewalTimeout) * time.Millisecond
+	}
+	t.heldKeys[a.Lease] = t.elapsed() + wait
+}
+
+// loadHeldKeys calls trackHeldKey for all such attempts when the state is loaded.
+func (t *term) loadHeldKeys(s *fsm.State) {
+	clear(t.heldKeys)
+	for _, a := range s.Holds() {
+		t.trackHeldKey(a)
+	}
+}
+
+// freeDueKeys frees the keys that are due. The lock is held.
+func (t *term) freeDueKeys(now time.Duration) {
+	for lease, at := range t.heldKeys {
+		if now < at {
+			continue
+		}
+		t.heldKeys[lease] = now + retryDelay // retry if the proposal fails
+		t.proposeAndForget("free concurrency key", &pb.Command{MinLevel: concurrencyLevel, Op: &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: uint64(lease)}}})
+	}
+}
+
+// describeKeyHolders names the jobs that hold a waiting job's concurrency key. The lock is held.
+func (t *term) describeKeyHolders(j *fsm.Job) (lines []string) {
+	if j.Concurrency == "" {
+		return nil
+	}
+	t.store.View(func(s *fsm.State) {
+		m, ok := s.ConcurrencyLimit(j.Pool, j.Concurrency)
+		if !ok {
+			return
+		}
+		running := min(m.Running, maxShownHolders)
+		for o := range s.Leases(j.Pool) {
+			if len(lines) == running {
+				break
+			}
+			if o.Concurrency == j.Concurrency {
+				lines = append(lines, fmt.Sprintf("job %d holds the key: it runs on worker %s", o.ID, o.Worker()))
+			}
+		}
+		all := min(running+m.Held, maxShownHolders)
+		for o, a := range s.Holds() {
+			if len(lines) == all {
+				break
+			}
+			if o.Pool == j.Pool && o.Concurrency == j.Concurrency {
+				lines = append(lines, t.explainHold(o, a))
+			}
+		}
+	})
+	return lines
+}
+
+func (t *term) explainHold(j *fsm.Job, a *fsm.Attempt) string {
+	left := max(t.heldKeys[a.Lease]-t.elapsed(), 0).Round(100 * time.Millisecond)
+	return fmt.Sprintf("job %d holds the key for another %v: attempt %d on worker %s ended as %s, and its build may still run there",
+		j.ID, left, a.No, a.Worker, fsm.OutcomeName(a.Outcome.GetKind()))
+}

@@ -1,0 +1,126 @@
+package leader
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/plan"
+)
+
+// explainJob says why a job waits, or where it runs.
+func (t *term) explainJob(id fsm.JobID) (ahead int, why string, details []string, err error) {
+	j, ahead, err := t.findJob(id)
+	if err != nil {
+		return 0, "", nil, err
+	}
+	switch j.State {
+	case pb.JobState_JOB_STATE_QUEUED:
+		why, details = t.explainQueued(j, ahead)
+		if last := j.Last(); last != nil {
+			details = append(details, "previously, "+last.End())
+		}
+	case pb.JobState_JOB_STATE_BACKOFF:
+		why = t.backoffReason(j)
+	case pb.JobState_JOB_STATE_RUNNING:
+		why, details = t.explainRunning(j)
+	default:
+		why = "the job has finished: " + fsm.OutcomeName(j.Outcome.GetKind())
+	}
+	return ahead, why, details, nil
+}
+
+func (t *term) findJob(id fsm.JobID) (j *fsm.Job, ahead int, err error) {
+	t.store.View(func(s *fsm.State) {
+		if j, err = s.Job(id); err == nil {
+			ahead = s.Ahead(j)
+		}
+	})
+	return j, ahead, err
+}
+
+// waitReason returns the first line of explainJob for a waiting job. Concurrent callers share one scan
+// of the pool's workers, made no earlier than since.
+func (t *term) waitReason(id fsm.JobID, since time.Time) (ahead int, why string, err error) {
+	j, ahead, err := t.findJob(id)
+	if err != nil {
+		return 0, "", err
+	}
+	if j.State == pb.JobState_JOB_STATE_BACKOFF {
+		return ahead, t.backoffReason(j), nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p, held := t.poolBlockReason(j)
+	if held != "" {
+		return ahead, held, nil
+	}
+	if p.capacityCheckedAt.Before(since) {
+		p.capacityCheckedAt = time.Now()
+		p.plan.InvalidateCapacity()
+	}
+	return ahead, p.plan.Why(j.ID, ahead), nil
+}
+
+func (t *term) backoffReason(j *fsm.Job) (why string) {
+	t.store.View(func(s *fsm.State) { why = plan.WhyBackoff(s, j, t.store.Now()) })
+	return why
+}
+
+// poolBlockReason returns a queued job's pool and, if that pool starts no jobs, the reason. The lock
+// is held.
+func (t *term) poolBlockReason(j *fsm.Job) (p *pool, why string) {
+	p, ok := t.pools[j.Pool]
+	switch {
+	case !ok:
+		return nil, "the leader has not planned its pool yet"
+	case p.pause != nil:
+		return p, "its pool " + p.pause.Words()
+	}
+	return p, ""
+}
+
+func (t *term) explainQueued(j *fsm.Job, ahead int) (why string, details []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p, held := t.poolBlockReason(j)
+	if held != "" {
+		return held, nil
+	}
+	r := p.plan.Explain(j.ID, ahead)
+	return r.Why, slices.Concat(r.Details, t.describeKeyHolders(j), t.explainMissingCache(j))
+}
+
+// explainMissingCache returns a line of explanation if no worker has a cache for the job's hint.
+func (t *term) explainMissingCache(j *fsm.Job) (lines []string) {
+	t.store.View(func(s *fsm.State) {
+		if j.Hint != "" && len(plan.WorkersOf(s, j.Pool, j.Hint, 1)) == 0 {
+			lines = append(lines, fmt.Sprintf("no worker has a cache for its hint %q", j.Hint))
+		}
+	})
+	return lines
+}
+
+func (t *term) explainRunning(j *fsm.Job) (why string, details []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	why = fmt.Sprintf("attempt %d runs on worker %s", j.Last().No, j.Worker())
+	if j.Cancel != nil {
+		asked := "its worker was told to stop it"
+		if j.Cancel.Reason != "" {
+			asked += ": " + j.Cancel.Reason
+		}
+		details = append(details, asked)
+	}
+	p, ok := t.pools[j.Pool]
+	if !ok {
+		return why, details
+	}
+	m, ok := p.roster.workers[j.Worker()]
+	if !ok || m.session != nil && !m.session.silent.Load() {
+		return why, details
+	}
+	return why, append(details, p.roster.explainDeadline(m, t.elapsed()))
+}

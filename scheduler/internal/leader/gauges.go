@@ -1,0 +1,138 @@
+package leader
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/weirbuild/weir/fsm"
+)
+
+// maxShownClients is how many clients of a pool get their own time series. The rest are summed under a
+// name that no client can have.
+const (
+	maxShownClients = 20
+	otherClients    = "(others)"
+)
+
+// gauges are read from the state and the leader's memory at scrape time. Only the leader reports them,
+// so a sum over all nodes is correct. No gauge iterates over all jobs.
+type gauges struct {
+	leader    *Leader
+	submitted *prometheus.Desc
+	perPool   []poolGauge
+	clients   *prometheus.Desc
+	workers   *prometheus.Desc
+}
+
+// poolGauge is a gauge with one value per pool.
+type poolGauge struct {
+	desc *prometheus.Desc
+	read func(*poolStats) int
+}
+
+// poolStats describes a pool at one moment.
+type poolStats struct {
+	*fsm.Pool
+	urgent  int
+	waiting []clientJobs // the most first
+	workerCounts
+}
+
+type clientJobs struct {
+	client string
+	jobs   int
+}
+
+// registerGauges registers the gauges.
+func (m *metrics) registerGauges(l *Leader) {
+	if m.registry == nil {
+		return
+	}
+	desc := func(name, help string, labels ...string) *prometheus.Desc {
+		return prometheus.NewDesc("weir_"+name, help, labels, nil)
+	}
+	gauge := func(name, help string, read func(*poolStats) int) poolGauge {
+		return poolGauge{desc(name, help, "pool"), read}
+	}
+	m.registry.MustRegister(&gauges{
+		leader:    l,
+		submitted: desc("jobs_submitted_total", "Jobs that the cluster has accepted since it was made."),
+		clients:   desc("client_jobs_waiting", "Waiting jobs of a client. Only the 20 clients with the most are listed by name.", "pool", "client"),
+		workers:   desc("workers", "Registered workers, by state as in weir worker list.", "pool", "state"),
+		perPool: []poolGauge{
+			gauge("jobs_queued", "Queued jobs.", func(f *poolStats) int { return f.Queued }),
+			gauge("jobs_queued_urgent", "Queued jobs that are urgent.", func(f *poolStats) int { return f.urgent }),
+			gauge("jobs_backoff", "Jobs waiting to be tried again after a failed attempt.", func(f *poolStats) int { return f.Backoff }),
+			gauge("leases", "Leases that workers hold.", func(f *poolStats) int { return f.Running }),
+			gauge("jobs_finished", "Finished jobs that the pool still keeps.", func(f *poolStats) int { return f.Settled }),
+			gauge("workers_connected", "Workers with a session on this node.", func(f *poolStats) int { return f.connected }),
+			gauge("workers_lost", "Registered workers that are neither connected nor paused.", func(f *poolStats) int { return f.lost }),
+			gauge("slots", "Slots of connected workers.", func(f *poolStats) int { return f.slots }),
+			gauge("slots_free", "Free slots of connected workers.", func(f *poolStats) int { return f.free }),
+		},
+	})
+}
+
+func (g *gauges) Describe(out chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{g.submitted, g.clients, g.workers} {
+		out <- d
+	}
+	for _, p := range g.perPool {
+		out <- p.desc
+	}
+}
+
+func (g *gauges) Collect(out chan<- prometheus.Metric) {
+	t, err := g.leader.currentTerm()
+	if err != nil {
+		return
+	}
+	var pools []*poolStats
+	var submitted uint64
+	t.store.View(func(s *fsm.State) {
+		submitted = s.Submitted()
+		for p := range s.Pools() {
+			pools = append(pools, &poolStats{Pool: p, urgent: s.UrgentQueued(p.Name), waiting: waitingByClient(s, p.Name)})
+		}
+	})
+	out <- prometheus.MustNewConstMetric(g.submitted, prometheus.CounterValue, float64(submitted))
+	send := func(d *prometheus.Desc, n int, labels ...string) {
+		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(n), labels...)
+	}
+	for _, f := range pools {
+		f.workerCounts = t.countWorkers(f.Name, f.Workers)
+		for _, p := range g.perPool {
+			send(p.desc, p.read(f), f.Name)
+		}
+		for state, n := range f.states {
+			send(g.workers, n, f.Name, state)
+		}
+		for _, c := range topWaitingClients(f.waiting) {
+			send(g.clients, c.jobs, f.Name, c.client)
+		}
+	}
+}
+
+func waitingByClient(s *fsm.State, pool string) (all []clientJobs) {
+	for h := range s.Shares(pool) {
+		if h.Waiting > 0 {
+			all = append(all, clientJobs{h.Client, h.Waiting})
+		}
+	}
+	return all
+}
+
+// topWaitingClients returns the clients with the most waiting jobs, plus one entry for all others.
+func topWaitingClients(all []clientJobs) []clientJobs {
+	if len(all) <= maxShownClients {
+		return all
+	}
+	slices.SortFunc(all, func(a, b clientJobs) int { return cmp.Or(cmp.Compare(b.jobs, a.jobs), cmp.Compare(a.client, b.client)) })
+	others := clientJobs{client: otherClients}
+	for _, c := range all[maxShownClients:] {
+		others.jobs += c.jobs
+	}
+	return append(all[:maxShownClients], others)
+}

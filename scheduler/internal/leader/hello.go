@@ -1,0 +1,202 @@
+package leader
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/plan"
+)
+
+// maxKeys is how many keys of its pool a worker may hold.
+const maxKeys = 64
+
+// serveSession admits a worker and blocks until its session ends.
+func (t *term) serveSession(stream SessionStream, hello *pb.WorkerHello, by Caller) error {
+	ctx := stream.Context()
+	select {
+	case <-t.ready:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-t.leadership.Done():
+		return errLeadershipLost
+	}
+	s, err := t.admitWorker(stream, hello, by)
+	if err != nil {
+		t.metrics.sessions.WithLabelValues("refused").Inc()
+		t.log.Debug("worker refused", "pool", hello.Pool, "worker", hello.Name, "remote", by.Remote, "error", err)
+		return err
+	}
+	err = s.waitForEnd()
+	t.detachSession(s, err)
+	return err
+}
+
+// admitWorker checks the worker's identity, registers it, and starts its session.
+func (t *term) admitWorker(stream SessionStream, hello *pb.WorkerHello, by Caller) (*session, error) {
+	ctx := stream.Context()
+	g := registration{hello: hello, caller: by, key: sha256.Sum256(hello.InstanceKey)}
+	if len(hello.InstanceKey) < minInstanceKeyBytes {
+		return nil, invalidError("the worker's instance key has %d bytes, at least %d are needed: remove the key file from its state directory and restart it", len(hello.InstanceKey), minInstanceKeyBytes)
+	}
+	if err := jobkind.Check(hello.Kinds); err != nil {
+		return nil, invalidError("the worker's job kinds: %v", err)
+	}
+	if len(hello.Keys) > maxKeys {
+		return nil, invalidError("the worker holds %d keys of its pool, at most %d are allowed: leave the oldest out ('weir cap derive --newest-key')", len(hello.Keys), maxKeys)
+	}
+	if !t.hasPool(hello.Pool) {
+		return nil, poolNotFound(hello.Pool)
+	}
+	leave, err := t.lockName(ctx, workerName{hello.Pool, hello.Name})
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	if err := t.checkNameConflict(ctx, g); err != nil {
+		return nil, t.fenceRefusedWorker(ctx, hello, err)
+	}
+	if err := t.registerWorker(ctx, g); err != nil {
+		return nil, t.fenceRefusedWorker(ctx, hello, err)
+	}
+	if err := t.skipLostLeases(ctx, hello); err != nil {
+		return nil, err
+	}
+	return t.attachSession(stream, g)
+}
+
+// attachSession begins the session of a registered worker. It replaces an older session, and compares
+// what the worker runs with the state.
+func (t *term) attachSession(stream SessionStream, g registration) (*session, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p, ok := t.pools[g.hello.Pool]
+	switch {
+	case t.leadership.Err() != nil:
+		return nil, errLeadershipLost
+	case !ok:
+		return nil, poolNotFound(g.hello.Pool)
+	}
+	now := t.elapsed()
+	m := p.roster.getOrAdd(g.hello.Name, now, t.initialGrace(p, g.hello.Name))
+	if m.capability, m.revoked = g.caller.CapabilityID, false; t.isRevoked(m.capability) {
+		t.revokeWorker(p, m)
+		return nil, capabilityRevoked(m.capability)
+	}
+	how := "new"
+	if m.session != nil {
+		m.session.end(errSuperseded)
+		how = "superseding"
+	}
+	t.metrics.sessions.WithLabelValues(how).Inc()
+	t.sessionNo++
+	s := &session{
+		term: t, pool: p, worker: m, name: g.hello.Name, key: g.key, bootID: g.hello.BootId, caller: g.caller, status: g.hello.Status,
+		update: updateSupport{g.hello.Updates, g.hello.UpdateError}, kinds: g.hello.Kinds, features: jobkind.Supported(g.hello), revision: g.hello.Revision,
+		id: fmt.Sprintf("%d-%d", t.number, t.sessionNo), out: newOutbox(), flushed: make(chan struct{}),
+	}
+	s.ctx, s.end = context.WithCancelCause(stream.Context())
+	if m.isAwaited(now) {
+		t.reconnects.lastReconnect = now
+	}
+	m.session, m.heardThisTerm = s, true
+	m.markHeard(now)
+	clear(m.unreported)
+	t.sendWelcome(s)
+	w, err := t.reconcileLeases(s, g.hello)
+	if err != nil {
+		m.session = nil
+		s.end(err)
+		return nil, err
+	}
+	m.pause, s.slots = w.Pause, w.Slots
+	p.plan.Join(plan.Worker{
+		Name: s.name, Slots: w.Slots, Labels: w.Labels, Kinds: g.hello.Kinds, Keys: g.hello.Keys, Features: s.features,
+		Inactive: s.inactiveReason(), MaxJobs: s.maxJobs(),
+	})
+	t.results.wakeLoop()
+	s.start(stream)
+	t.reports.addWorkerEvent(pb.HappeningKind_HAPPENING_WORKER_CONNECTED, s)
+	t.log.Info("worker connected", "pool", p.name, "worker", s.name, "remote", g.caller.Remote, "relayed-by", g.caller.RelayedBy,
+		"slots", w.Slots, "running", len(g.hello.Running))
+	return s, nil
+}
+
+// sendWelcome sends the worker the leader's name and its timeouts. If this cluster was restored from
+// another one, the worker knows it by that cluster's id and would refuse a different id.
+func (t *term) sendWelcome(s *session) {
+	node := t.store.Node()
+	s.endOnError(s.out.queueWelcome(&pb.Welcome{
+		Session: s.id, Term: t.number, Leader: node.Name(), Addresses: t.memberAddresses(), ClusterId: cmp.Or(s.caller.Cluster, node.ClusterID().Origin()),
+		LeaseTtlMs: s.pool.roster.ttl.Milliseconds(), HeartbeatMs: s.pool.roster.heartbeatInterval.Milliseconds(),
+		ReconnectMaxMs: t.config.ReconnectMax.Milliseconds(),
+	}))
+}
+
+// reconcileLeases compares the attempts that the worker runs with its leases in the state. A lease
+// newer than any the worker has recorded never arrived, so it is sent again, unless it is known to
+// have begun: then the worker came back with an older copy of its state directory, and the lease is
+// abandoned. The worker itself reports recorded leases that are no longer running. Builds without a
+// lease must be killed.
+func (t *term) reconcileLeases(s *session, hello *pb.WorkerHello) (w *fsm.Worker, err error) {
+	arrival := Arrival{Holder: &pb.Holder{Pool: s.pool.name, Worker: s.name, KeySha256: s.key[:]}, HighestLease: fsm.LeaseID(hello.HighestLease)}
+	t.store.View(func(st *fsm.State) {
+		arrival.At = st.Now()
+		var ok bool
+		if w, ok = st.Worker(s.pool.name, s.name); !ok || w.Key != s.key {
+			err = &fsm.Refusal{Kind: fsm.Refused, Message: "the worker was forgotten while it connected; it may try again"}
+			return
+		}
+		held := map[uint64]bool{}
+		for j := range st.WorkerLeases(s.pool.name, s.name) {
+			held[uint64(j.Lease)] = true
+			runs := slices.ContainsFunc(hello.Running, func(r *pb.RunningAttempt) bool { return r.Lease == uint64(j.Lease) })
+			if runs {
+				t.markBegun(s.worker, uint64(j.Lease))
+			}
+			switch forgotten := !runs && uint64(j.Lease) > hello.HighestLease; {
+			case runs && j.Cancel != nil:
+				s.sendStop(&pb.Stop{Lease: uint64(j.Lease), Reason: pb.StopReason_STOP_CANCELLED, Message: j.Cancel.Reason})
+			case forgotten && (s.worker.leases[j.Lease] || j.Lease <= w.Begun || !s.supportsJob(j)):
+				s.worker.abandonLease(j.Lease)
+				arrival.Disowned = append(arrival.Disowned, j.Lease)
+			case forgotten:
+				s.sendGrant(buildGrant(j, j.Last(), s.pool, st.CacheScope(j)))
+			}
+			s.lastSentLease = max(s.lastSentLease, j.Lease)
+		}
+		for _, r := range hello.Running {
+			if !held[r.Lease] {
+				s.sendStop(&pb.Stop{Lease: r.Lease, Reason: pb.StopReason_STOP_FENCED, Message: "the lease is over"})
+			}
+		}
+	})
+	if err == nil && t.config.Arrived != nil {
+		t.config.Arrived(arrival)
+	}
+	return w, err
+}
+
+// detachSession removes an ended session from the roster and the plan.
+func (t *term) detachSession(s *session, cause error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s.worker.session != s {
+		return // a newer session has replaced it
+	}
+	s.worker.session = nil
+	s.pool.plan.Leave(s.name)
+	t.results.wakeLoop()
+	registered := false
+	t.store.View(func(st *fsm.State) { _, registered = st.Worker(s.pool.name, s.name) })
+	if !registered && len(s.worker.leases) == 0 {
+		delete(s.pool.roster.workers, s.name)
+	}
+	t.reports.addWorkerEvent(pb.HappeningKind_HAPPENING_WORKER_DISCONNECTED, s)
+	t.log.Info("worker disconnected", "pool", s.pool.name, "worker", s.name, "leases", len(s.worker.leases), "cause", cause)
+}

@@ -1,0 +1,34 @@
+package leader
+
+import (
+	"testing"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// The log service ends the logs of leases that a worker lacks, so it must be told exactly those.
+func TestArrivalListsMissingLeases(t *testing.T) {
+	arrivals, config := make(chan Arrival, 3), noExpiry
+	config.Arrived = func(a Arrival) { arrivals <- a }
+	c := newCluster(t, config)
+	w := c.connect(hello("w", 1))
+	<-arrivals
+	job := c.submit(&pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"true"}}}})
+	lease := w.awaitGrant().Lease
+	w.hangUp()
+
+	back := hello("w", 1)
+	back.HighestLease, back.Running = lease, []*pb.RunningAttempt{{Lease: lease}}
+	started := c.job(job).Last().Started
+	w = c.connect(back)
+	if a := <-arrivals; a.Holder.Worker != "w" || a.HighestLease != fsm.LeaseID(lease) || a.At < started || len(a.Disowned) > 0 {
+		t.Errorf("with the lease: %+v", a)
+	}
+	w.hangUp()
+
+	c.connect(hello("w", 1))
+	if a := <-arrivals; a.HighestLease != 0 || len(a.Disowned) != 1 || a.Disowned[0] != fsm.LeaseID(lease) {
+		t.Errorf("without it: %+v", a)
+	}
+}

@@ -1,0 +1,124 @@
+package leader
+
+import (
+	"time"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/internal/state"
+	"github.com/weirbuild/weir/scheduler/plan"
+)
+
+// pool is the leader's memory of one pool. The term's lock guards it.
+type pool struct {
+	name              string
+	plan              *plan.Pool
+	roster            *roster
+	config            *pb.PoolConfig // as the operator set it
+	limits            *pb.PoolConfig // with the defaults filled in
+	pause             *fsm.Pause     // set by an operator; nil: not paused
+	capacityCheckedAt time.Time      // when the planner last scanned the workers to explain why jobs wait
+}
+
+// stateHistory implements plan.History with the replicated state.
+type stateHistory struct {
+	store *state.Store
+	pool  string
+}
+
+// Has implements plan.History.
+func (b stateHistory) Has(hint, worker string) (has bool) {
+	b.store.View(func(s *fsm.State) { has = s.HasHint(b.pool, hint, worker) })
+	return has
+}
+
+// Workers implements plan.History.
+func (b stateHistory) Workers(hint string, most int) (names []string) {
+	b.store.View(func(s *fsm.State) { names = plan.WorkersOf(s, b.pool, hint, most) })
+	return names
+}
+
+// Costs implements plan.History.
+func (b stateHistory) Costs(client, hint string) (c plan.Costs) {
+	b.store.View(func(s *fsm.State) { c = plan.CostsOf(s, b.pool, client, hint) })
+	return c
+}
+
+// applyPoolConfig creates or updates the leader's record of a pool, and returns it.
+func (t *term) applyPoolConfig(p *fsm.Pool) *pool {
+	limits := p.Limits()
+	policy := plan.PolicyOf(limits)
+	r, ok := t.pools[p.Name]
+	if !ok {
+		r = &pool{name: p.Name, plan: plan.New(policy, stateHistory{t.store, p.Name}), roster: newRoster(t.elapsed())}
+		t.store.View(func(s *fsm.State) { r.plan.LoadClientLimits(s, p.Name) })
+		r.plan.Resume()
+		t.pools[p.Name] = r
+	}
+	r.config, r.limits = p.Config, limits
+	r.plan.SetPolicy(policy)
+	r.roster.setTTL(t.config.TTL(limits))
+	if p.Pause != r.pause {
+		r.pause = p.Pause
+		for _, m := range r.roster.workers {
+			r.syncInactive(m)
+		}
+	}
+	return r
+}
+
+// syncInactive tells the planner whether a worker takes jobs.
+func (p *pool) syncInactive(m *workerState) {
+	if m.session != nil {
+		p.plan.SetInactive(m.name, m.session.inactiveReason())
+	}
+}
+
+// TTL is the time to live of a lease in a pool with these limits: how long the lease outlives
+// its worker's silence. It leaves time for several elections and reconnects.
+func (c Config) TTL(l *pb.PoolConfig) time.Duration {
+	ttl := c.LeaseTTL
+	if l.LeaseTtlMs > 0 {
+		ttl = time.Duration(l.LeaseTtlMs) * time.Millisecond
+	}
+	return max(ttl, 3*(c.Election+c.ReconnectMax))
+}
+
+// loadPool rebuilds a pool's plan and roster from the state.
+func (t *term) loadPool(s *fsm.State, p *fsm.Pool) {
+	r := t.applyPoolConfig(p)
+	now := t.elapsed()
+	r.plan.Rebuild(s, p)
+	for w := range s.Workers(p.Name) {
+		m := r.roster.getOrAdd(w.Name, now, t.initialGrace(r, w.Name))
+		m.capability, m.pause = w.Capability, w.Pause
+		m.knownBefore = w.Key != fsm.Digest{} // without a key, an operator created the entry in advance
+		r.syncInactive(m)
+		clear(m.leases)
+	}
+	for j := range s.Leases(p.Name) {
+		t.trackLease(r, j.Lease, j)
+	}
+	for _, m := range r.roster.workers {
+		if isRevoked(s, m.capability) {
+			t.revokeWorker(r, m)
+		}
+	}
+	r.plan.Resume()
+}
+
+// initialGrace is how long the leases of a worker last if it has not contacted this leader yet. The
+// worker first has to find the new leader.
+func (t *term) initialGrace(r *pool, name string) time.Duration {
+	return r.roster.ttl + t.config.Election + jitterFor(name, r.roster.ttl/10)
+}
+
+// trackLease adds a lease to its worker's roster entry, and returns the entry.
+func (t *term) trackLease(r *pool, id fsm.LeaseID, j *fsm.Job) *workerState {
+	name := j.Worker()
+	m := r.roster.getOrAdd(name, t.elapsed(), t.initialGrace(r, name))
+	if _, known := m.leases[id]; !known {
+		m.leases[id] = false
+	}
+	return m
+}

@@ -1,0 +1,45 @@
+package leader
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// Pruned hints are forgotten once every member supports the command. Until then they are not
+// acknowledged, and the worker repeats them.
+func TestPrunedHintsAreForgotten(t *testing.T) {
+	c := newCluster(t, noExpiry)
+	w := c.connect(hello("w", 1))
+	c.submit(&pb.JobSpec{CacheHint: "h"})
+	lease := w.awaitGrant().Lease
+	w.finish(lease, pb.OutcomeKind_OUTCOME_SUCCEEDED)
+	known := func() (names []string) {
+		c.store.View(func(s *fsm.State) {
+			for h := range s.HintWorkers("p", "h") {
+				names = append(names, h.Worker)
+			}
+		})
+		return names
+	}
+	tell := func() { w.sendToLeader(&pb.WorkerMessage{Pruned: []*pb.PrunedHint{{Hint: "h", Lease: lease}}}) }
+	tell()
+	w.finish(lease, pb.OutcomeKind_OUTCOME_SUCCEEDED) // its acknowledgement follows any replies to earlier messages
+	if len(w.pruned) > 0 || !slices.Equal(known(), []string{"w"}) {
+		t.Fatalf("below the level: acknowledged %v, known to have it %v", w.pruned, known())
+	}
+	c.mustPropose(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: hintLevel}}})
+	tell()
+	w.await("the acknowledgement", func() bool { return len(w.pruned) > 0 })
+	if w.pruned[0].Hint != "h" || w.pruned[0].Lease != lease || len(known()) > 0 {
+		t.Errorf("acknowledged %v, known to have it %v", w.pruned, known())
+	}
+	w.hangUp()
+	id := c.submit(&pb.JobSpec{CacheHint: "h"})
+	c.awaitLoopRound()
+	if _, _, details, err := c.leader.Explain(id); err != nil || !slices.Contains(details, `no worker has a cache for its hint "h"`) {
+		t.Errorf("explained with %q, %v", details, err)
+	}
+}

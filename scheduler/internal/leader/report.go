@@ -1,0 +1,76 @@
+package leader
+
+import (
+	"context"
+	"sync"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// reportLevel is the feature level from which the leader's own observations, such as connecting
+// workers, become cluster events.
+const reportLevel = 4
+
+// maxReports limits the queue of events. Further events are dropped.
+const maxReports = 1 << 16
+
+// reporter writes the leader's observations to the Raft log, in order and in batches.
+type reporter struct {
+	wake chan struct{}
+
+	mu      sync.Mutex
+	waiting []*pb.Happening
+}
+
+func newReporter() reporter { return reporter{wake: make(chan struct{}, 1)} }
+
+// add queues an event. It never blocks.
+func (t *reporter) add(h *pb.Happening) {
+	t.mu.Lock()
+	if len(t.waiting) < maxReports {
+		t.waiting = append(t.waiting, h)
+	}
+	t.mu.Unlock()
+	select {
+	case t.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (t *reporter) takeBatch() []*pb.Happening {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	batch := t.waiting[:min(len(t.waiting), fsm.MaxHappenings)]
+	t.waiting = t.waiting[len(batch):]
+	return batch
+}
+
+// addWorkerEvent adds an event about a worker whose session has begun or ended.
+func (t *reporter) addWorkerEvent(kind pb.HappeningKind, s *session) {
+	t.add(&pb.Happening{Kind: kind, Pool: s.pool.name, Worker: s.name})
+}
+
+// runReporter runs until ctx ends, and then drops any queued events. The next leader reports its own
+// election and each worker that connects to it.
+func (t *term) runReporter(ctx context.Context) error {
+	t.reports.add(&pb.Happening{Kind: pb.HappeningKind_HAPPENING_LEADER_CHANGED, Message: t.store.Node().Name()})
+	for {
+		select {
+		case <-t.reports.wake:
+		case <-ctx.Done():
+			return nil
+		}
+		level := uint32(0)
+		t.store.View(func(s *fsm.State) { level = s.FeatureLevel() })
+		for batch := t.reports.takeBatch(); len(batch) > 0; batch = t.reports.takeBatch() {
+			if level < reportLevel {
+				continue
+			}
+			c := &pb.Command{MinLevel: reportLevel, Op: &pb.Command_Tell{Tell: &pb.Tell{Happenings: batch}}}
+			if _, err := t.store.Propose(ctx, c); err != nil && ctx.Err() == nil {
+				t.log.Debug("could not report events", "events", len(batch), "error", err)
+			}
+		}
+	}
+}

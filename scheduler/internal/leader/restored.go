@@ -1,0 +1,38 @@
+package leader
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// skipLostLeases makes new lease numbers higher than any that the worker knows. If the worker knows a
+// lease that this cluster never granted, the cluster was restored from a backup, and the worker
+// would refuse to run the same number again.
+func (t *term) skipLostLeases(ctx context.Context, h *pb.WorkerHello) error {
+	lost, err := t.knowsLostLeases(h)
+	if !lost {
+		return err
+	}
+	t.log.Warn("a worker knows leases that this cluster never granted, as after a restore from a backup: new leases get higher numbers",
+		"pool", h.Pool, "worker", h.Name, "lease", h.HighestLease)
+	if _, err := t.store.Propose(ctx, &pb.Command{Op: &pb.Command_BumpEpoch{BumpEpoch: &pb.BumpEpoch{Above: h.HighestLease}}}); err != nil {
+		return err
+	}
+	if lost, err = t.knowsLostLeases(h); lost { // at older feature levels each command advances only one epoch
+		return fmt.Errorf("new lease numbers are not higher than the worker's yet: %w", ErrInterrupted)
+	}
+	return err
+}
+
+func (t *term) knowsLostLeases(h *pb.WorkerHello) (lost bool, err error) {
+	t.store.View(func(s *fsm.State) {
+		var r *fsm.Refusal
+		if lost, r = s.Lost(fsm.LeaseID(h.HighestLease)); r != nil {
+			err = &fsm.Refusal{Kind: r.Kind, Message: r.Message + ": start the worker with a new --state-dir"}
+		}
+	})
+	return lost, err
+}

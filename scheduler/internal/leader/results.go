@@ -1,0 +1,55 @@
+package leader
+
+import (
+	"sync"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/scheduler/plan"
+)
+
+// proposalResult tells the loop how a proposal ended: a grant, a submit with a suggestion, a Tick, the
+// revocation of a lease, or a NoteBegun.
+type proposalResult struct {
+	pool            *pool
+	job             fsm.JobID
+	worker          string
+	err             error
+	suggestion      *plan.Suggestion
+	ticked          bool
+	revokeFailed    fsm.LeaseID   // a lease whose revocation must be retried
+	noteBegunFailed []fsm.LeaseID // leases that must be recorded as begun again
+}
+
+// resultQueue carries proposal results from the committing goroutine to the loop.
+type resultQueue struct {
+	wake chan struct{}
+
+	mu   sync.Mutex
+	list []proposalResult
+}
+
+func newResultQueue() resultQueue { return resultQueue{wake: make(chan struct{}, 1)} }
+
+func (n *resultQueue) add(one proposalResult) {
+	n.mu.Lock()
+	n.list = append(n.list, one)
+	n.mu.Unlock()
+	n.wakeLoop()
+}
+
+func (n *resultQueue) wakeLoop() {
+	select {
+	case n.wake <- struct{}{}:
+	default:
+	}
+}
+
+// takeAll returns the queued results, and reuses the memory of empty for the next ones.
+func (n *resultQueue) takeAll(empty []proposalResult) []proposalResult {
+	clear(empty)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	list := n.list
+	n.list = empty[:0]
+	return list
+}

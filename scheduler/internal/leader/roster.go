@@ -1,0 +1,248 @@
+package leader
+
+import (
+	"fmt"
+	"hash/fnv"
+	"math"
+	"sync/atomic"
+	"time"
+
+	"github.com/weirbuild/weir/fsm"
+)
+
+// roster tracks when each worker of a pool was last heard from, and decides whose leases expire. It
+// has no clock: callers pass the time since the term began.
+type roster struct {
+	ttl               time.Duration // how long a lease outlives its worker's last message
+	heartbeatInterval time.Duration // how often workers should send heartbeats
+	workers           map[string]*workerState
+	checkedAt         time.Duration // when checkSilence last ran
+}
+
+// workerState is the leader's record of one registered worker.
+type workerState struct {
+	name          string
+	heardAt       atomic.Int64                  // time of its last message, as a time.Duration
+	heardThisTerm bool                          // it has connected to this leader
+	knownBefore   bool                          // it was registered before this term
+	leases        map[fsm.LeaseID]bool          // true once the worker has reported starting the lease
+	unreported    map[fsm.LeaseID]time.Duration // leases missing from its heartbeats, and since when
+
+	graceUntil time.Duration // its leases do not expire before this time
+	extendedAt time.Duration // lastHeard()+1 when extendIfManySilent last extended its leases; 0: never
+
+	session    *session   // nil: not connected
+	capability string     // id of the capability that it last connected with
+	revoked    bool       // that capability is revoked, so its remaining leases are ended
+	pause      *fsm.Pause // set by an operator; nil: not paused
+}
+
+// silenceReport is the result of checkSilence.
+type silenceReport struct {
+	silent  []*workerState // missed two heartbeats, and get no new jobs
+	pastTTL []*workerState // silent for the whole TTL
+	expired []*workerState // the subset of pastTTL whose leases must be expired
+	// suspectPartition means that so many leases would expire at once that this node itself may be cut
+	// off. Those leases were extended by one TTL.
+	suspectPartition bool
+	heardThisTerm    bool // some of the silent workers had connected to this leader
+	leases           int  // number of extended leases
+	orphans          []orphan
+}
+
+// orphan is a lease that is missing from the heartbeats of a live worker.
+type orphan struct {
+	worker *workerState
+	lease  fsm.LeaseID
+}
+
+func newRoster(now time.Duration) *roster {
+	return &roster{workers: map[string]*workerState{}, checkedAt: now}
+}
+
+// setTTL sets the lease TTL, and the heartbeat interval that follows from it.
+func (r *roster) setTTL(ttl time.Duration) {
+	r.ttl = ttl
+	r.heartbeatInterval = min(ttl/5, 3*time.Second)
+}
+
+// getOrAdd returns the named worker. A new one counts as heard from now, and its leases last at least
+// for grace.
+func (r *roster) getOrAdd(name string, now, grace time.Duration) *workerState {
+	m, ok := r.workers[name]
+	if !ok {
+		m = &workerState{name: name, graceUntil: now + grace, leases: map[fsm.LeaseID]bool{}, unreported: map[fsm.LeaseID]time.Duration{}}
+		m.heardAt.Store(int64(now))
+		r.workers[name] = m
+	}
+	return m
+}
+
+// markHeard records that the worker sent something.
+func (m *workerState) markHeard(now time.Duration) { m.heardAt.Store(int64(now)) }
+
+func (m *workerState) lastHeard() time.Duration { return time.Duration(m.heardAt.Load()) }
+
+// isAwaited reports whether a worker may still be looking for this leader after the election.
+func (m *workerState) isAwaited(now time.Duration) bool {
+	return m.knownBefore && !m.heardThisTerm && now < m.graceUntil
+}
+
+// recordReportedLeases records which leases a heartbeat listed. A lease is normally missing only while
+// its grant or its result is in flight.
+func (m *workerState) recordReportedLeases(named []uint64, now time.Duration) {
+	since := m.unreported
+	m.unreported = make(map[fsm.LeaseID]time.Duration, len(since))
+	for id := range m.leases {
+		m.unreported[id] = now
+		if at, ok := since[id]; ok {
+			m.unreported[id] = at
+		}
+	}
+	for _, id := range named {
+		delete(m.unreported, fsm.LeaseID(id))
+	}
+}
+
+// markLeaseBegun records that the worker has begun to run a lease, and reports whether that is new.
+func (m *workerState) markLeaseBegun(lease uint64) (news bool) {
+	if begun, held := m.leases[fsm.LeaseID(lease)]; held && !begun {
+		m.leases[fsm.LeaseID(lease)] = true
+		return true
+	}
+	return false
+}
+
+// abandonLease makes the next check expire a lease that the worker has run and no longer knows.
+func (m *workerState) abandonLease(id fsm.LeaseID) { m.unreported[id] = math.MinInt64 / 2 }
+
+// appendOrphans appends the leases that a worker has not reported for two TTLs.
+func (r *roster) appendOrphans(m *workerState, now time.Duration, found []orphan) []orphan {
+	for id, since := range m.unreported {
+		if _, held := m.leases[id]; held && now-since > 2*r.ttl {
+			found = append(found, orphan{m, id})
+			m.unreported[id] = now // report it again later if expiring it fails
+		}
+	}
+	return found
+}
+
+// leaseDeadline is when the worker's leases expire unless it is heard from again.
+func (r *roster) leaseDeadline(m *workerState) time.Duration {
+	return max(m.lastHeard()+r.ttl, m.graceUntil)
+}
+
+// silenceThreshold is how long after its last message a worker counts as silent: two and a half
+// heartbeats.
+func (r *roster) silenceThreshold() time.Duration { return 5 * r.heartbeatInterval / 2 }
+
+func (r *roster) isSilent(m *workerState, now time.Duration) bool {
+	return now-m.lastHeard() > r.silenceThreshold()
+}
+
+// compensateStall extends the deadlines by any time during which this process did not run, because the
+// workers' messages may still be waiting to be read.
+func (r *roster) compensateStall(now, interval time.Duration) {
+	lost := now - r.checkedAt - interval
+	r.checkedAt = now
+	if lost < 2*interval {
+		return
+	}
+	for _, m := range r.workers {
+		m.graceUntil = max(m.graceUntil, r.leaseDeadline(m)+lost)
+	}
+}
+
+// checkSilence finds silent workers and leases to expire. interval is how often it is called.
+func (r *roster) checkSilence(now, interval time.Duration) silenceReport {
+	r.compensateStall(now, interval)
+	var v silenceReport
+	suspicious := false
+	for _, m := range r.workers {
+		if m.session != nil && r.isSilent(m, now) {
+			v.silent = append(v.silent, m)
+		}
+		if m.session != nil {
+			v.orphans = r.appendOrphans(m, now, v.orphans)
+		}
+		if now < r.leaseDeadline(m) {
+			continue
+		}
+		v.pastTTL = append(v.pastTTL, m)
+		if len(m.leases) > 0 {
+			v.expired = append(v.expired, m)
+			suspicious = suspicious || !m.isExtended()
+		}
+	}
+	if suspicious {
+		r.extendIfManySilent(now, &v)
+	}
+	return v
+}
+
+func (m *workerState) isExtended() bool { return m.extendedAt != 0 && m.extendedAt == m.lastHeard()+1 }
+
+// countSilentLeases counts the leases of silent workers that have had no extension yet. many is true
+// if they are at least three, and more than a third of the pool's leases.
+func (r *roster) countSilentLeases(now time.Duration) (leases int, heard, many bool) {
+	all := 0
+	for _, m := range r.workers {
+		all += len(m.leases)
+		if r.isSilent(m, now) && !m.isExtended() {
+			leases += len(m.leases)
+			heard = heard || m.heardThisTerm && len(m.leases) > 0
+		}
+	}
+	return leases, heard, leases >= 3 && leases*3 > all
+}
+
+// extendIfManySilent extends the silent workers' leases by one TTL, if there are many of them.
+func (r *roster) extendIfManySilent(now time.Duration, v *silenceReport) {
+	silent, heard, many := r.countSilentLeases(now)
+	if !many {
+		return
+	}
+	v.suspectPartition, v.heardThisTerm, v.leases = true, heard, silent
+	var expired []*workerState
+	for _, m := range v.expired {
+		if m.isExtended() {
+			expired = append(expired, m)
+		}
+	}
+	v.expired = expired
+	for _, m := range r.workers {
+		if r.isSilent(m, now) && !m.isExtended() {
+			m.extendedAt = m.lastHeard() + 1
+			m.graceUntil = now + r.ttl
+		}
+	}
+}
+
+// describeSilence says how long ago the worker was last heard from.
+func (m *workerState) describeSilence(now time.Duration) string {
+	ago := (now - m.lastHeard()).Round(100 * time.Millisecond)
+	if !m.heardThisTerm {
+		return fmt.Sprintf("has not been heard in the %v since the last election", ago)
+	}
+	return fmt.Sprintf("has not been heard for %v", ago)
+}
+
+// explainDeadline says when the leases of a silent worker expire.
+func (r *roster) explainDeadline(m *workerState, now time.Duration) string {
+	left := (r.leaseDeadline(m) - now).Round(100 * time.Millisecond)
+	if left <= 0 {
+		return fmt.Sprintf("the worker %s; its lease is about to expire", m.describeSilence(now))
+	}
+	text := fmt.Sprintf("the worker %s; its lease holds for another %v", m.describeSilence(now), left)
+	if _, _, many := r.countSilentLeases(now); many && !m.isExtended() {
+		text += fmt.Sprintf(", and then for %v more if as many workers stay silent", r.ttl)
+	}
+	return text
+}
+
+// jitterFor returns a duration below most that depends on the name, so that deadlines do not coincide.
+func jitterFor(name string, most time.Duration) time.Duration {
+	h := fnv.New32a()
+	h.Write([]byte(name))
+	return most * time.Duration(h.Sum32()%1024) / 1024
+}

@@ -1,0 +1,88 @@
+package leader
+
+import "github.com/weirbuild/weir/proto/pb"
+
+// Silent is the state of a worker that is connected and has missed heartbeats.
+const Silent = "silent"
+
+// Awaited is the state of a worker that an earlier leader knew and that may still be looking
+// for the new one.
+const Awaited = "awaited"
+
+// addLiveStatus adds the details that only the leader knows to a list of workers.
+func (t *term) addLiveStatus(list []*pb.Worker) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := t.elapsed()
+	for _, w := range list {
+		w.State = "disconnected"
+		p, ok := t.pools[w.Pool]
+		if !ok {
+			continue
+		}
+		m, ok := p.roster.workers[w.Name]
+		if !ok {
+			continue
+		}
+		if m.isAwaited(now) {
+			w.State = Awaited
+		}
+		if m.heardThisTerm {
+			w.LastHeardMsAgo = max((now - m.lastHeard()).Milliseconds(), 1)
+		}
+		if m.session != nil {
+			w.Connected, w.RelayedBy, w.State = true, m.session.caller.RelayedBy, m.session.stateName()
+			w.Kinds, w.Revision, w.Disk = m.session.kinds, m.session.revision, m.session.disk
+			if status := m.session.status; !status.GetReady() {
+				w.Why = status.GetWhy()
+			}
+			w.BootId, w.Updates, w.UpdateError = m.session.bootID, m.session.update.enabled, m.session.update.err
+		}
+	}
+}
+
+// stateName is the worker's state in a word: ready, paused, draining, silent, or
+// not ready.
+func (s *session) stateName() string {
+	switch {
+	case s.silent.Load():
+		return Silent
+	case s.worker.pause != nil:
+		return "paused"
+	case s.status.GetDraining():
+		return "draining"
+	case !s.status.GetReady():
+		return "not ready"
+	}
+	return "ready"
+}
+
+// workerCounts counts a pool's workers by state, and their slots. A worker is lost if it should be
+// connected but is not.
+type workerCounts struct {
+	states                       map[string]int
+	connected, lost, slots, free int
+}
+
+// countWorkers returns the counts for a pool with the given number of registered workers.
+func (t *term) countWorkers(pool string, registered int) workerCounts {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c := workerCounts{states: map[string]int{"ready": 0, "paused": 0, "draining": 0, "not ready": 0, Silent: 0, "disconnected": 0}}
+	if p, ok := t.pools[pool]; ok {
+		now := t.elapsed()
+		for _, m := range p.roster.workers {
+			switch {
+			case m.session != nil:
+				c.connected++
+				c.slots += int(m.session.slots)
+				c.states[m.session.stateName()]++
+			case m.pause == nil && !m.isAwaited(now):
+				c.lost++
+			}
+		}
+		c.free = p.plan.FreeSlots()
+	}
+	c.states["disconnected"] = max(registered-c.connected, 0)
+	return c
+}

@@ -1,0 +1,215 @@
+// Package cachehints tracks which of this worker's caches belong to each cache hint.
+//
+// When a cache is gone, it reports the hint until the cluster acknowledges it, even across restarts.
+// It remembers a limited number of hints. It does not inspect caches itself: executors report whether
+// a cache still exists.
+package cachehints
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+	"sync"
+
+	"github.com/weirbuild/weir/internal/dataformat"
+	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// maxHints is how many hints are remembered. If a hint is forgotten, the cluster prefers this
+// worker for it until it forgets the hint, too.
+const maxHints = 10_000
+
+// Record holds a worker's cache hints. It is safe for concurrent use; only CheckCaches and Store
+// may take long.
+type Record struct {
+	path     string
+	isCached func(kind, name string) bool
+
+	mu      sync.Mutex
+	hints   map[string]entry
+	changed bool // since it was stored
+}
+
+// entry identifies the cache that builds with one hint have left.
+type entry struct {
+	Hint  string `json:"hint"`
+	Lease uint64 `json:"lease"`          // the latest
+	Kind  string `json:"kind"`           // of the job
+	Name  string `json:"name"`           // as its executor calls it
+	Gone  bool   `json:"gone,omitempty"` // not yet acknowledged by the cluster
+}
+
+// version is the file's format version. Version 1 was a bare list of hints.
+const version = 2
+
+type storedFile struct {
+	Version int     `json:"version"`
+	Hints   []entry `json:"hints"`
+}
+
+// Open reads the record from a file. kept reports whether the named cache of a job kind still exists.
+// After an error, the record is empty but usable, unless the error is a *format.NewerError: then the
+// file must not be overwritten.
+func Open(path string, kept func(kind, name string) bool) (*Record, error) {
+	b := &Record{path: path, isCached: kept, hints: map[string]entry{}}
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return b, nil
+	}
+	var all []entry
+	if err == nil {
+		all, err = decodeFile(path, text)
+	}
+	if err != nil {
+		return b, fmt.Errorf("read cache hints: %w", err)
+	}
+	for _, r := range all {
+		b.hints[r.Hint] = r
+	}
+	return b, nil
+}
+
+func decodeFile(path string, text []byte) (all []entry, err error) {
+	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("[")) { // version 1
+		err = json.Unmarshal(text, &all)
+		return all, err
+	}
+	var head struct {
+		Version int `json:"version"`
+	}
+	if err := json.Unmarshal(text, &head); err != nil {
+		return nil, err
+	}
+	if err := dataformat.Check(path, head.Version, version); err != nil {
+		return nil, err
+	}
+	var s storedFile
+	err = json.Unmarshal(text, &s)
+	return s.Hints, err
+}
+
+// Ended records that an attempt with a hint has ended, and the name of the cache that it left. An
+// empty name means that the cache is unknown: an earlier entry is then kept only if its job was of the
+// same kind.
+func (b *Record) Ended(hint string, lease uint64, kind, name string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	r, known := b.hints[hint]
+	switch {
+	case name != "":
+		r = entry{Hint: hint, Lease: max(r.Lease, lease), Kind: kind, Name: name}
+	case known && r.Kind == kind:
+		r.Lease = max(r.Lease, lease)
+	default:
+		b.changed = b.changed || known
+		delete(b.hints, hint)
+		return
+	}
+	b.hints[hint], b.changed = r, true
+	if len(b.hints) > maxHints {
+		b.forgetOldest()
+	}
+}
+
+// forgetOldest forgets the tenth of the hints that has been unused for longest.
+func (b *Record) forgetOldest() {
+	leases := make([]uint64, 0, len(b.hints))
+	for _, r := range b.hints {
+		leases = append(leases, r.Lease)
+	}
+	slices.Sort(leases)
+	last := leases[len(leases)/10]
+	maps.DeleteFunc(b.hints, func(_ string, r entry) bool { return r.Lease <= last })
+}
+
+// CheckCaches checks which caches still exist, and reports whether any have disappeared since the last check.
+func (b *Record) CheckCaches() (news bool) {
+	b.mu.Lock()
+	all := slices.Collect(maps.Values(b.hints))
+	b.mu.Unlock()
+	type left struct{ kind, name string }
+	there := map[left]bool{}
+	for _, r := range all {
+		if of := (left{r.Kind, r.Name}); !r.Gone {
+			kept, asked := there[of]
+			if !asked {
+				kept = b.isCached(r.Kind, r.Name)
+				there[of] = kept
+			}
+			if !kept && b.markGone(r) {
+				news = true
+			}
+		}
+	}
+	return news
+}
+
+// markGone marks an entry as gone, unless a newer build has replaced it.
+func (b *Record) markGone(r entry) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.hints[r.Hint] != r {
+		return false
+	}
+	r.Gone = true
+	b.hints[r.Hint], b.changed = r, true
+	return true
+}
+
+// Pruned returns up to most hints whose caches are gone.
+func (b *Record) Pruned(most int) (gone []*pb.PrunedHint) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, r := range b.hints {
+		if len(gone) == most {
+			break
+		}
+		if r.Gone {
+			gone = append(gone, &pb.PrunedHint{Hint: r.Hint, Lease: r.Lease})
+		}
+	}
+	return gone
+}
+
+// Acknowledged forgets hints that the cluster has acknowledged as gone.
+func (b *Record) Acknowledged(hints []*pb.PrunedHint) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, h := range hints {
+		if r := b.hints[h.GetHint()]; r.Gone && r.Lease <= h.GetLease() {
+			delete(b.hints, r.Hint)
+			b.changed = true
+		}
+	}
+}
+
+// Store writes changes to the file. If a crash loses some, a build may run without its
+// cache, nothing worse.
+func (b *Record) Store() error {
+	b.mu.Lock()
+	all, changed := slices.Collect(maps.Values(b.hints)), b.changed
+	b.changed = false
+	b.mu.Unlock()
+	if !changed {
+		return nil
+	}
+	slices.SortFunc(all, func(a, b entry) int { return cmp.Compare(a.Lease, b.Lease) })
+	text, err := json.Marshal(storedFile{version, all})
+	if err == nil {
+		err = mtls.WriteSecret(b.path, text)
+	}
+	if err != nil {
+		b.mu.Lock()
+		b.changed = true
+		b.mu.Unlock()
+		return fmt.Errorf("store cache hints: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,214 @@
+// Package copystore stores trees as plain directories. A tree is a copy of its base; hard links
+// share the files that its step did not change. This works on every file system, but each step
+// costs a copy of its base.
+package copystore
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/workerd/internal/container/layerstore"
+	"github.com/weirbuild/weir/workerd/internal/container/tree"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+)
+
+// Store is an open store.
+type Store struct{ *layerstore.Store }
+
+var _ obuilder.Store = (*Store)(nil)
+
+// Open opens the store in the directory root, and creates it if it is missing.
+func Open(root string) (*Store, error) {
+	d, err := layerstore.Open(root)
+	if err != nil {
+		return nil, err
+	}
+	return &Store{d}, nil
+}
+
+// Create implements obuilder.Store.
+func (s *Store) Create(id, base string) (obuilder.Draft, error) {
+	dir, err := s.Work()
+	if err != nil {
+		return nil, fmt.Errorf("create tree: %w", err)
+	}
+	d := &draft{store: s, id: id, work: dir, fs: filepath.Join(dir, "fs"), copied: map[string]stamp{}}
+	if err := makeRoot(d.fs); err != nil {
+		return nil, errors.Join(fmt.Errorf("create tree: %w", err), d.Discard())
+	}
+	if base == "" {
+		return d, nil
+	}
+	d.base = s.Tree(base)
+	if err := errors.Join(tree.Copy(d.base, d.fs, d.recordCopy), d.waitForClockTick()); err != nil {
+		return nil, errors.Join(err, d.Discard())
+	}
+	return d, nil
+}
+
+// makeRoot makes the root of a tree or cache. Builds see its mode, so the umask must not affect it.
+func makeRoot(dir string) error { return errors.Join(os.Mkdir(dir, 0o700), os.Chmod(dir, 0o755)) }
+
+// draft is a tree that is being made.
+type draft struct {
+	store    *Store
+	id       string
+	base     string // directory of its base
+	work, fs string
+	copied   map[string]stamp
+	last     stamp // of the last copies
+}
+
+// stamp detects whether a file was changed. Every change gives a file a new ctime, once the clock has
+// advanced. The inode alone is not enough, because a new file may reuse one.
+type stamp struct {
+	ino   uint64
+	ctime unix.Timespec
+}
+
+func stampOf(path string) (stamp, error) {
+	var stat unix.Stat_t
+	if err := unix.Lstat(path, &stat); err != nil {
+		return stamp{}, &fs.PathError{Op: "stat", Path: path, Err: err}
+	}
+	return stamp{stat.Ino, stat.Ctim}, nil
+}
+
+func (d *draft) recordCopy(path, copied string) error {
+	s, err := stampOf(copied)
+	d.copied[path], d.last = s, s
+	return err
+}
+
+// waitForClockTick waits until changes get a later time than the copies. That takes milliseconds, or a
+// second on some file systems.
+func (d *draft) waitForClockTick() error {
+	clock := filepath.Join(d.work, "clock")
+	if err := os.WriteFile(clock, nil, 0o600); err != nil {
+		return err
+	}
+	for {
+		now, err := stampOf(clock)
+		if err != nil || now.ctime.Nano() > d.last.ctime.Nano() {
+			return err
+		}
+		time.Sleep(time.Millisecond)
+		if err := os.Chmod(clock, 0o600); err != nil { // this sets its time
+			return err
+		}
+	}
+}
+
+func (d *draft) Dir() string { return d.fs }
+
+// Commit links unchanged files to those of the base, and keeps the tree.
+func (d *draft) Commit() error {
+	for path, before := range d.copied {
+		if err := d.linkIfUnchanged(path, before); err != nil {
+			return errors.Join(fmt.Errorf("share files: %w", err), d.Discard())
+		}
+	}
+	if err := d.store.Keep(d.id, d.fs); err != nil {
+		return errors.Join(fmt.Errorf("keep tree: %w", err), d.Discard())
+	}
+	return os.RemoveAll(d.work)
+}
+
+// linkIfUnchanged replaces an unchanged copy by a link to the base's file.
+func (d *draft) linkIfUnchanged(path string, before stamp) error {
+	file := filepath.Join(d.fs, path)
+	now, err := stampOf(file)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ELOOP) || err == nil && now != before {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	shared := filepath.Join(d.work, "shared")
+	err = os.Link(filepath.Join(d.base, path), shared)
+	if errors.Is(err, syscall.EMLINK) {
+		return nil // the file has the maximum number of links: keep the copy
+	}
+	if err != nil {
+		return err
+	}
+	return d.replaceKeepingDirTime(shared, file)
+}
+
+// replaceKeepingDirTime renames a file over another, and restores the directory's time.
+func (d *draft) replaceKeepingDirTime(shared, file string) error {
+	var parent unix.Stat_t
+	dir := filepath.Dir(file)
+	if err := unix.Lstat(dir, &parent); err != nil {
+		return &fs.PathError{Op: "stat", Path: dir, Err: err}
+	}
+	if err := os.Rename(shared, file); err != nil {
+		return err
+	}
+	return unix.UtimesNanoAt(unix.AT_FDCWD, dir, []unix.Timespec{parent.Mtim, parent.Mtim}, unix.AT_SYMLINK_NOFOLLOW)
+}
+
+func (d *draft) Discard() error { return os.RemoveAll(d.work) }
+
+// Open implements obuilder.Store.
+func (s *Store) Open(id string) (obuilder.View, error) {
+	if !s.Has(id) {
+		return nil, fmt.Errorf("open tree %s: %w", id, fs.ErrNotExist)
+	}
+	return view(s.Tree(id)), nil
+}
+
+type view string
+
+func (v view) Dir() string  { return string(v) }
+func (v view) Close() error { return nil }
+
+// Cache implements obuilder.Store.
+func (s *Store) Cache(scope, name string, owner spec.User) (obuilder.Draft, error) {
+	c, version, layers, err := s.Store.Cache(scope, name)
+	if err != nil {
+		return nil, err
+	}
+	dir, err := s.Work()
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), c.Release())
+	}
+	d := &cacheDraft{cache: c, name: name, version: version, work: dir, fs: filepath.Join(dir, "fs")}
+	err = makeRoot(d.fs)
+	switch {
+	case err != nil:
+	case len(layers) > 0:
+		err = tree.Copy(layers[0], d.fs, nil)
+	default:
+		err = os.Chown(d.fs, int(owner.UID), int(owner.GID))
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), d.Discard())
+	}
+	return d, nil
+}
+
+// cacheDraft is a private copy of a cache.
+type cacheDraft struct {
+	cache    *layerstore.Cache
+	name     string
+	version  int
+	work, fs string
+}
+
+func (d *cacheDraft) Dir() string { return d.fs }
+
+func (d *cacheDraft) Commit() error {
+	_, err := d.cache.Publish(d.name, d.version, d.fs, nil)
+	return errors.Join(err, d.Discard())
+}
+
+func (d *cacheDraft) Discard() error { return errors.Join(os.RemoveAll(d.work), d.cache.Release()) }

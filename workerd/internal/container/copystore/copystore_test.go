@@ -1,0 +1,84 @@
+package copystore_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strconv"
+	"testing"
+
+	"github.com/weirbuild/weir/workerd/internal/container/copystore"
+	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/workerd/internal/container/storetest"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+)
+
+func TestStore(t *testing.T) {
+	storetest.Run(t, func(root string) (obuilder.Store, error) { return copystore.Open(root) })
+}
+
+// Files that a step does not touch are stored once.
+func TestUntouchedFilesAreShared(t *testing.T) {
+	enginetest.NeedRoot(t)
+	s, err := copystore.Open(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	for _, step := range []struct{ id, base string }{{"a", ""}, {"b", "a"}} {
+		d, err := s.Create(step.id, step.base)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range []string{"same", "touched"} {
+			if step.base == "" || name == "touched" { // with equal content and length
+				if err := os.WriteFile(filepath.Join(d.Dir(), name), []byte("x"), 0o644); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		if err := d.Commit(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for name, want := range map[string]bool{"same": true, "touched": false} {
+		a, err := os.Stat(filepath.Join(s.Tree("a"), name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		b, err := os.Stat(filepath.Join(s.Tree("b"), name))
+		if err != nil || os.SameFile(a, b) != want {
+			t.Errorf("%s is shared: %v, %v", name, !want, err)
+		}
+	}
+}
+
+// A file that is replaced immediately counts as new, even if it reuses the old inode number, as on ext4 and
+// xfs, and the clock has not advanced.
+func TestImmediateReplacementIsDetected(t *testing.T) {
+	enginetest.NeedRoot(t)
+	s, err := copystore.Open(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	make := func(id, base string) {
+		d, err := s.Create(id, base)
+		if err != nil {
+			t.Fatal(err)
+		}
+		file := filepath.Join(d.Dir(), "f")
+		_ = os.Remove(file) // the first has none
+		if err := errors.Join(os.WriteFile(file, []byte(id), 0o644), d.Commit()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	make("base", "")
+	for i := range 20 {
+		id := strconv.Itoa(i)
+		make(id, "base")
+		if text, err := os.ReadFile(filepath.Join(s.Tree(id), "f")); err != nil || string(text) != id {
+			t.Errorf("tree %s has %q, %v", id, text, err)
+		}
+	}
+}

@@ -1,0 +1,129 @@
+// Package enginetest provides the real programs and images that tests of the build engine need.
+// If something is missing, it skips the test or, with WEIR_NO_SKIP as in CI, fails it.
+package enginetest
+
+import (
+	"archive/tar"
+	"io"
+	"log"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/google/go-containerregistry/pkg/name"
+	"github.com/google/go-containerregistry/pkg/registry"
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
+
+	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
+)
+
+// NeedRoot skips a test that does not run as root.
+func NeedRoot(t testing.TB) {
+	t.Helper()
+	if os.Getuid() != 0 {
+		Missing(t, "this test needs root")
+	}
+}
+
+// Need returns the path of a program, and skips the test if it is missing.
+func Need(t testing.TB, program, pkg string) string {
+	t.Helper()
+	path, err := exec.LookPath(program)
+	if err != nil {
+		Missing(t, "this test needs "+program+": apt-get install "+pkg)
+	}
+	return path
+}
+
+// Missing skips a test and reports what is missing.
+func Missing(t testing.TB, what string) {
+	t.Helper()
+	if os.Getenv("WEIR_NO_SKIP") != "" {
+		t.Fatal(what)
+	}
+	t.Skip(what)
+}
+
+// busyboxEntries returns the entries of an image that contains busybox.
+func busyboxEntries(t testing.TB) []fetchtest.Entry {
+	t.Helper()
+	program := Need(t, "busybox", "busybox-static")
+	content, err := os.ReadFile(program)
+	if err != nil {
+		t.Fatal(err)
+	}
+	applets, err := exec.Command(program, "--list").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	entries := []fetchtest.Entry{
+		fetchtest.Dir("bin", 0o755), fetchtest.Dir("etc", 0o755), fetchtest.Dir("tmp", 0o1777),
+		fetchtest.File("bin/busybox", string(content), 0o755),
+		fetchtest.File("etc/passwd", "root:x:0:0::/root:/bin/sh\n", 0o644),
+	}
+	for name := range strings.FieldsSeq(string(applets)) {
+		if name != "busybox" {
+			entries = append(entries, fetchtest.Link(tar.TypeSymlink, "bin/"+name, "busybox"))
+		}
+	}
+	return entries
+}
+
+var busyboxCache struct {
+	sync.Mutex
+	image v1.Image
+}
+
+// Busybox returns a base image with a shell and its commands in /bin. All tests share it.
+func Busybox(t testing.TB) v1.Image {
+	t.Helper()
+	busyboxCache.Lock()
+	defer busyboxCache.Unlock()
+	if busyboxCache.image == nil {
+		busyboxCache.image = fetchtest.Image(t, []string{"PATH=/bin", "ORIGIN=busybox"}, busyboxEntries(t))
+	}
+	return busyboxCache.image
+}
+
+// ServeBusybox runs a registry with the image library/busybox, and returns its address.
+func ServeBusybox(t testing.TB) (host string) {
+	t.Helper()
+	s := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))
+	t.Cleanup(s.Close)
+	host = strings.TrimPrefix(s.URL, "http://")
+	ref, err := name.ParseReference(host+"/library/busybox", name.Insecure)
+	if err == nil {
+		err = remote.Write(ref, Busybox(t))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return host
+}
+
+// BusyboxTree returns a temporary directory with the same image as a tree.
+func BusyboxTree(t testing.TB) string {
+	t.Helper()
+	dir := t.TempDir()
+	for _, e := range busyboxEntries(t) {
+		path := filepath.Join(dir, e.Name)
+		var err error
+		switch e.Typeflag {
+		case tar.TypeDir:
+			err = os.Mkdir(path, e.FileInfo().Mode())
+		case tar.TypeSymlink:
+			err = os.Symlink(e.Linkname, path)
+		default:
+			err = os.WriteFile(path, []byte(e.Content), e.FileInfo().Mode())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
+}

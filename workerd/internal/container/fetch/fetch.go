@@ -1,0 +1,216 @@
+// Package fetch fetches base images from registries, with credentials and through mirrors, and
+// from OCI layouts and docker-archives.
+//
+// It unpacks layers only below the given directory, whatever they contain, and checks all
+// digests. A spec can read files of the machine only if Config allows it.
+package fetch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"runtime"
+	"strings"
+	"sync"
+
+	"github.com/google/go-containerregistry/pkg/authn"
+	"github.com/google/go-containerregistry/pkg/name"
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
+	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
+
+	"github.com/weirbuild/weir/workerd/internal/container/logins"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/internal/outage"
+)
+
+// Config configures where images come from.
+type Config struct {
+	// Mirrors are asked in order, before the registry that they mirror.
+	Mirrors []Mirror
+	// Keychain has the credentials for registries. It may be nil.
+	Keychain authn.Keychain
+	// Outages waits for unavailable registries.
+	Outages outage.Waiter
+	// Local allows oci:PATH and docker-archive:PATH, which can read any file.
+	Local bool
+}
+
+// Fetcher fetches images.
+type Fetcher struct {
+	cfg   Config
+	known sync.Map // hosts of the registries that have answered
+}
+
+var _ obuilder.Fetcher = (*Fetcher)(nil)
+
+// New returns a fetcher.
+func New(c Config) *Fetcher {
+	if c.Keychain == nil {
+		c.Keychain = anonymous{}
+	}
+	return &Fetcher{cfg: c}
+}
+
+type anonymous struct{}
+
+func (anonymous) Resolve(authn.Resource) (authn.Authenticator, error) { return authn.Anonymous, nil }
+
+// Fetch implements obuilder.Fetcher.
+func (f *Fetcher) Fetch(ctx context.Context, ref string, l *logins.Set, dir string, out io.Writer) (obuilder.Image, error) {
+	img, err := f.openImage(ctx, ref, l, out)
+	if err != nil {
+		return obuilder.Image{}, err
+	}
+	digest, err := img.Digest()
+	if err != nil {
+		return obuilder.Image{}, fmt.Errorf("fetch image %s: %w", ref, err)
+	}
+	config, err := img.ConfigFile()
+	if err != nil {
+		return obuilder.Image{}, fmt.Errorf("fetch image %s: %w", ref, err)
+	}
+	if config.OS != "" && config.OS != "linux" {
+		return obuilder.Image{}, obuilder.Failed("image %s is for %s, and this worker runs linux/%s", ref, config.Platform(), runtime.GOARCH)
+	}
+	if err := unpackImage(ctx, img, dir); err != nil {
+		return obuilder.Image{}, explainFetchError(ctx, ref, l, err)
+	}
+	return obuilder.Image{Digest: digest.String(), Env: config.Config.Env, Architecture: config.Architecture}, nil
+}
+
+// Resolve implements obuilder.Fetcher.
+func (f *Fetcher) Resolve(ctx context.Context, ref string, l *logins.Set, out io.Writer) (string, error) {
+	img, err := f.openImage(ctx, ref, l, out)
+	if err != nil {
+		return "", err
+	}
+	digest, err := img.Digest()
+	if err != nil {
+		return "", fmt.Errorf("resolve image %s: %w", ref, err)
+	}
+	return digest.String(), nil
+}
+
+func (f *Fetcher) openImage(ctx context.Context, ref string, l *logins.Set, out io.Writer) (v1.Image, error) {
+	if kind, path, ok := localRef(ref); ok {
+		if !f.cfg.Local {
+			return nil, obuilder.Failed("image %s is a local file, which only `weir obuilder build` can read: push the image to a registry", ref)
+		}
+		return openLocal(kind, path)
+	}
+	parsed, err := name.ParseReference(ref)
+	if err != nil {
+		return nil, obuilder.Failed("image reference %s: %s", ref, err)
+	}
+	origin := func(ctx context.Context) (*registry, error) {
+		return f.connectRegistry(ctx, parsed, l, rateLimitTransport{remote.DefaultTransport, out}, out)
+	}
+	var img v1.Image
+	err = f.outageWaiter(parsed).Do(ctx, out, func(ctx context.Context) (err error) {
+		for _, m := range f.cfg.Mirrors {
+			if m.Registry != registryName(parsed) {
+				continue
+			}
+			if img, err = f.fromMirror(ctx, m, parsed, origin, out); err == nil || ctx.Err() != nil {
+				return err
+			}
+			fmt.Fprintf(out, "mirror %s did not provide %s: %s\n", m.Host+m.Path, ref, l.Mask(firstErrorLine(err)))
+		}
+		r, err := origin(ctx)
+		if err == nil {
+			img, err = r.fetchImage(ctx)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, explainFetchError(ctx, ref, l, err)
+	}
+	return img, nil
+}
+
+// Private implements obuilder.Fetcher. An image that a mirror or the machine's own credentials
+// give access to is not private.
+func (f *Fetcher) Private(ctx context.Context, ref string, l *logins.Set, out io.Writer) (bool, error) {
+	if _, _, ok := localRef(ref); ok || l == nil {
+		return false, nil
+	}
+	parsed, err := name.ParseReference(ref)
+	if err != nil {
+		return false, obuilder.Failed("image reference %s: %s", ref, err)
+	}
+	if !l.Knows(parsed.Context()) {
+		return false, nil
+	}
+	err = f.outageWaiter(parsed).Do(ctx, out, func(ctx context.Context) error {
+		r, err := f.connectRegistry(ctx, parsed, l, rateLimitTransport{remote.DefaultTransport, out}, out)
+		if err == nil {
+			_, err = remote.Head(parsed, remote.WithContext(ctx), remote.WithTransport(r.transport))
+			err = r.classifyError(err)
+		}
+		return err
+	})
+	if err != nil {
+		return false, explainFetchError(ctx, ref, l, err)
+	}
+	return true, nil
+}
+
+// registryName returns the usual name of a registry.
+func registryName(ref name.Reference) string {
+	registry := ref.Context().RegistryStr()
+	if registry == name.DefaultRegistry {
+		return "docker.io"
+	}
+	return registry
+}
+
+// explainFetchError returns a Failure if the reference is wrong or access is denied, and otherwise a masked
+// registry error.
+func explainFetchError(ctx context.Context, ref string, l *logins.Set, err error) error {
+	var answer *transport.Error
+	var failure *obuilder.Failure
+	var away *outage.Error
+	var none *outage.NoHostError
+	switch {
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case errors.As(err, &failure):
+		return obuilder.Failed("image %s: %s", ref, failure)
+	case errors.As(err, &none):
+		return obuilder.Failed("image %s: %s", ref, none)
+	case errors.Is(err, remote.ErrSchema1):
+		return obuilder.Failed("image %s has the outdated manifest schema 1: push it again with a current Docker", ref)
+	case errors.As(err, &away): // its text has been masked
+		return fmt.Errorf("fetch image %s: %w", ref, away)
+	case errors.As(err, &answer) && answer.StatusCode == http.StatusNotFound:
+		return obuilder.Failed("image %s does not exist in its registry: check the name and the tag%s", ref, explainLogins(ref, l))
+	case errors.As(err, &answer) && (answer.StatusCode == http.StatusUnauthorized || answer.StatusCode == http.StatusForbidden):
+		if why := explainLogins(ref, l); why != "" {
+			return obuilder.Failed("image %s: the registry denied access%s", ref, why)
+		}
+		return obuilder.Failed("image %s: the registry denied access: check the name, or give the job (--secret %s:FILE) or the worker credentials for the registry", ref, logins.Secret)
+	}
+	if text := err.Error(); l.Mask(text) != text {
+		return fmt.Errorf("fetch image %s: %s", ref, l.Mask(text))
+	}
+	return fmt.Errorf("fetch image %s: %w", ref, err)
+}
+
+// explainLogins explains why the job's config.json has no credentials for an image, as a suffix for an
+// error; "" if there is nothing to add.
+func explainLogins(ref string, l *logins.Set) string {
+	parsed, err := name.ParseReference(ref)
+	if err != nil || l.ExplainMissing(parsed.Context()) == "" {
+		return ""
+	}
+	return "; " + l.ExplainMissing(parsed.Context())
+}
+
+// firstErrorLine returns the first line of an error's text.
+func firstErrorLine(err error) string {
+	first, _, _ := strings.Cut(err.Error(), "\n")
+	return first
+}

@@ -1,0 +1,98 @@
+package fetch
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+
+	"github.com/google/go-containerregistry/pkg/authn"
+	"github.com/google/go-containerregistry/pkg/name"
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
+	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
+
+	"github.com/weirbuild/weir/workerd/internal/container/logins"
+	"github.com/weirbuild/weir/workerd/internal/outage"
+)
+
+// registry is a repository on a registry or a mirror, with a connection to it.
+type registry struct {
+	ref       name.Reference
+	transport http.RoundTripper // adds the login
+	logins    *logins.Set
+	wait      outage.Waiter
+	log       io.Writer
+	// origin connects to the registry that this one mirrors; nil: it is not a mirror.
+	origin func(context.Context) (*registry, error)
+}
+
+// connectRegistry logs in to a registry. It tries the job's own logins first.
+func (f *Fetcher) connectRegistry(ctx context.Context, ref name.Reference, l *logins.Set, way http.RoundTripper, log io.Writer) (*registry, error) {
+	r := &registry{ref: ref, logins: l, log: log}
+	keys, err := authn.Resolve(ctx, authn.NewMultiKeychain(l, f.cfg.Keychain), ref.Context())
+	if err != nil {
+		return nil, err
+	}
+	r.transport, err = transport.NewWithContext(ctx, ref.Context().Registry, keys, way, []string{ref.Context().Scope(transport.PullScope)})
+	if err == nil {
+		f.known.Store(ref.Context().RegistryStr(), true)
+	}
+	r.wait = f.outageWaiter(ref)
+	return r, r.classifyError(err)
+}
+
+// outageWaiter returns the waiter for an image's registry.
+func (f *Fetcher) outageWaiter(ref name.Reference) outage.Waiter {
+	w := f.cfg.Outages
+	_, w.Known = f.known.Load(ref.Context().RegistryStr())
+	return w
+}
+
+func (r *registry) serviceName() string { return "registry " + r.ref.Context().RegistryStr() }
+
+// fetchImage returns an image without its layers.
+func (r *registry) fetchImage(ctx context.Context) (v1.Image, error) {
+	found, err := remote.Get(r.ref, remote.WithContext(ctx), remote.WithTransport(r.transport))
+	if err != nil {
+		return nil, r.classifyError(err)
+	}
+	var img v1.Image
+	if found.MediaType.IsIndex() {
+		var index v1.ImageIndex
+		if index, err = found.ImageIndex(); err == nil {
+			img, err = pickPlatformImage(index)
+		}
+	} else {
+		img, err = found.Image()
+	}
+	if err == nil {
+		_, err = img.ConfigFile() // caches it
+	}
+	return resumableImage{img, ctx, r}, r.classifyError(err)
+}
+
+// classifyError returns an *outage.Error if trying again may help.
+func (r *registry) classifyError(err error) error {
+	var answer *transport.Error
+	var unreachable *net.OpError
+	var unknown *net.DNSError
+	var slow net.Error
+	switch {
+	case errors.As(err, &answer) && (answer.StatusCode >= 500 || answer.StatusCode == http.StatusRequestTimeout):
+	case errors.As(err, &answer) && answer.StatusCode == http.StatusTooManyRequests: // only from a mirror: see rateLimitTransport
+	case errors.As(err, &unreachable), errors.As(err, &unknown), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+	case errors.As(err, &slow) && slow.Timeout(): // as in a TLS handshake
+	default:
+		return err
+	}
+	return r.outageError(err)
+}
+
+func (r *registry) outageError(err error) error {
+	if dns, ok := errors.AsType[*net.DNSError](err); ok {
+		return &outage.Error{Service: r.serviceName(), Err: dns}
+	}
+	return &outage.Error{Service: r.serviceName(), Err: errors.New(r.logins.Mask(firstErrorLine(err)))}
+}

@@ -1,0 +1,222 @@
+// Package overlay stores trees as layers of overlayfs: each tree holds only its step's changes, above its
+// base. A new tree costs one mount, whatever the size of its base.
+//
+// The kernel allows 500 layers. They are mounted with fsopen or, before Linux 6.8, with mount
+// and short names. The package needs Linux 5.11, root, and a file system that supports upper
+// layers (ext4, xfs, btrfs or tmpfs).
+package overlay
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/workerd/internal/container/layerstore"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+)
+
+// MaxLayers is how many layers the kernel allows.
+const MaxLayers = 500
+
+// Store is an open store. A tree is a directory with its layer in fs and the id of its base in
+// base.
+type Store struct {
+	*layerstore.Store
+	mountFunc mountFunc // the way to mount that works here
+}
+
+var _ obuilder.Store = (*Store)(nil)
+
+// Open opens the store in the directory root, and creates it if it is missing. It fails if
+// overlayfs does not work there.
+func Open(root string) (*Store, error) { return openWithMountFuncs(root, mountWithFsopen, mountLegacy) }
+
+// openWithMountFuncs opens the store with the first way to mount that works.
+func openWithMountFuncs(root string, calls ...mountFunc) (*Store, error) {
+	if err := unmountBelow(root); err != nil {
+		return nil, fmt.Errorf("open store %s: %w", root, err)
+	}
+	d, err := layerstore.Open(root)
+	if err != nil {
+		return nil, err
+	}
+	var why error // the first way has the best error message
+	for _, c := range calls {
+		s := &Store{d, c}
+		if err := s.probeMount(); err == nil {
+			return s, nil
+		} else if why == nil {
+			why = err
+		}
+	}
+	return nil, errors.Join(fmt.Errorf("use overlayfs in %s: %w: choose the copy store, or a directory on ext4, xfs or btrfs", root, why), d.Close())
+}
+
+// probeMount makes a test mount.
+func (s *Store) probeMount() error {
+	m, err := s.prepareMount()
+	if err != nil {
+		return err
+	}
+	lower := filepath.Join(m.dir, "lower")
+	if err := errors.Join(os.Mkdir(lower, 0o700), m.mountLayers([]string{lower}, true)); err != nil {
+		return errors.Join(err, m.cleanUp())
+	}
+	return m.cleanUp()
+}
+
+// Create implements obuilder.Store.
+func (s *Store) Create(id, base string) (obuilder.Draft, error) {
+	m, err := s.prepareMount()
+	if err != nil {
+		return nil, fmt.Errorf("create tree: %w", err)
+	}
+	d := &draft{store: s, id: id, base: base, mount: m}
+	if base == "" {
+		return d, nil
+	}
+	layers, err := s.layerDirs(base)
+	if err == nil {
+		err = m.mountLayers(layers, true)
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("create tree: %w", err), d.Discard())
+	}
+	return d, nil
+}
+
+// layerDirs returns the directories that make up a tree, the uppermost first.
+func (s *Store) layerDirs(id string) ([]string, error) {
+	var all []string
+	for id != "" {
+		base, err := os.ReadFile(filepath.Join(s.Tree(id), "base"))
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, filepath.Join(s.Tree(id), "fs"))
+		if len(all) > MaxLayers {
+			return nil, obuilder.Failed("the build has more than %d steps, the maximum for overlayfs: merge some steps, or copy the result of a nested build", MaxLayers)
+		}
+		id = string(base)
+	}
+	return all, nil
+}
+
+// draft is a tree that is being made.
+type draft struct {
+	store    *Store
+	id, base string
+	*mount
+}
+
+// Dir returns the merged tree, or the layer itself if there is no base.
+func (d *draft) Dir() string {
+	if d.base == "" {
+		return d.upper
+	}
+	return d.merged
+}
+
+func (d *draft) Commit() error {
+	if err := d.unmount(); err != nil {
+		return errors.Join(fmt.Errorf("keep tree: %w", err), d.Discard())
+	}
+	layer := filepath.Join(d.dir, "layer")
+	err := os.WriteFile(filepath.Join(layer, "base"), []byte(d.base), 0o600)
+	if err == nil {
+		err = d.store.Keep(d.id, layer)
+	}
+	if err != nil {
+		return errors.Join(fmt.Errorf("keep tree: %w", err), d.Discard())
+	}
+	return d.cleanUp()
+}
+
+func (d *draft) Discard() error { return d.cleanUp() }
+
+// Open implements obuilder.Store.
+func (s *Store) Open(id string) (obuilder.View, error) {
+	layers, err := s.layerDirs(id)
+	if err != nil {
+		return nil, fmt.Errorf("open tree %s: %w", id, err)
+	}
+	if len(layers) == 1 {
+		return singleLayerView(layers[0]), nil
+	}
+	m, err := s.prepareMount()
+	if err != nil {
+		return nil, fmt.Errorf("open tree %s: %w", id, err)
+	}
+	if err := m.mountLayers(layers, false); err != nil {
+		return nil, errors.Join(fmt.Errorf("open tree %s: %w", id, err), m.cleanUp())
+	}
+	return view{m}, nil
+}
+
+type singleLayerView string
+
+func (v singleLayerView) Dir() string  { return string(v) }
+func (v singleLayerView) Close() error { return nil }
+
+type view struct{ m *mount }
+
+func (v view) Dir() string  { return v.m.merged }
+func (v view) Close() error { return v.m.cleanUp() }
+
+// Cache implements obuilder.Store.
+func (s *Store) Cache(scope, name string, owner spec.User) (obuilder.Draft, error) {
+	c, version, below, err := s.Store.Cache(scope, name)
+	if err != nil {
+		return nil, err
+	}
+	m, err := s.prepareMount()
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), c.Release())
+	}
+	d := &cacheDraft{cache: c, name: name, version: version, below: below, mount: m}
+	if len(d.below) > 0 {
+		err = m.mountLayers(d.below, true)
+	} else {
+		err = os.Chown(m.upper, int(owner.UID), int(owner.GID))
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), d.Discard())
+	}
+	return d, nil
+}
+
+// unmountBelow removes mounts that an earlier process left.
+func unmountBelow(root string) error {
+	root, err := filepath.Abs(root)
+	if err != nil {
+		return err
+	}
+	if real, err := filepath.EvalSymlinks(root); err == nil {
+		root = real
+	}
+	text, err := os.ReadFile("/proc/self/mountinfo")
+	if err != nil {
+		return err
+	}
+	for line := range strings.Lines(string(text)) {
+		fields := strings.Fields(line)
+		if len(fields) < 5 || !strings.HasPrefix(unescapeMountPath(fields[4]), root+"/work/") {
+			continue
+		}
+		if err := unix.Unmount(unescapeMountPath(fields[4]), unix.MNT_DETACH); err != nil {
+			return &fs.PathError{Op: "unmount", Path: fields[4], Err: err}
+		}
+	}
+	return nil
+}
+
+// unescapeMountPath decodes a path from mountinfo.
+func unescapeMountPath(path string) string {
+	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(path)
+}

@@ -1,0 +1,30 @@
+package overlay_test
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/workerd/internal/container/overlay"
+	"github.com/weirbuild/weir/workerd/internal/container/storetest"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+)
+
+func TestStore(t *testing.T) {
+	storetest.Run(t, func(root string) (obuilder.Store, error) { return overlay.Open(root) })
+	noMounts(t)
+}
+
+// Older kernels mount layers with a different system call.
+func TestStoreOfOlderKernels(t *testing.T) {
+	storetest.Run(t, func(root string) (obuilder.Store, error) { return overlay.OpenLegacy(root) })
+	noMounts(t)
+}
+
+func noMounts(t *testing.T) {
+	t.Helper()
+	mounts, err := os.ReadFile("/proc/self/mountinfo")
+	if err != nil || strings.Contains(string(mounts), os.TempDir()+"/"+t.Name()) {
+		t.Errorf("mounts were left: %v", err)
+	}
+}

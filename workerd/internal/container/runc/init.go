@@ -1,0 +1,127 @@
+package runc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/weirbuild/weir/workerd/internal/container/pidone"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// initPath is the path of process 1's program. /dev is not part of the tree, so no result has a trace of
+// it.
+const initPath = "/dev/init"
+
+// processArgs returns the arguments of process 1.
+func (k *container) processArgs() []string {
+	if !pidone.Available() {
+		return k.Argv
+	}
+	return append([]string{initPath}, k.Argv...)
+}
+
+// searchPath returns the command's PATH.
+func (k *container) searchPath() string {
+	for _, v := range slices.Backward(k.Env) {
+		if value, ok := strings.CutPrefix(v, "PATH="); ok {
+			return value
+		}
+	}
+	return "/bin:/usr/bin"
+}
+
+// programPaths returns the files that the command's name may resolve to.
+func (k *container) programPaths() (paths []string) {
+	if strings.Contains(k.Argv[0], "/") {
+		return k.Argv[:1]
+	}
+	for dir := range strings.SplitSeq(k.searchPath(), ":") {
+		if dir == "" {
+			dir = "."
+		}
+		paths = append(paths, dir+"/"+k.Argv[0])
+	}
+	return paths
+}
+
+// startAndWait runs the container. If process 1 cannot start the command, it returns an *execError.
+func (k *container) startAndWait(ctx context.Context, out io.Writer) (supervise.Exit, error) {
+	// With --detach, runc gives the command its own output, instead of copying from two pipes.
+	args := []string{"--log", k.logFile(), "--log-format", "json", "run", "--bundle", k.bundle, "--detach", "--pid-file", k.pidFile()}
+	if !pidone.Available() {
+		return k.superviseRunc(ctx, out, nil, append(args, k.id)...)
+	}
+	read, write, err := supervise.OutputPipe()
+	if err != nil {
+		return supervise.Exit{}, err
+	}
+	defer read.Close()
+	status, err := k.superviseRunc(ctx, out, write, append(args, "--preserve-fds", "1", k.id)...)
+	if err = errors.Join(err, write.Close()); err != nil || status.Code != 127 {
+		return status, err
+	}
+	report, err := io.ReadAll(read)
+	if file, errno := pidone.ReadFailure(k.programPaths(), report); errno != 0 {
+		return status, &execError{file, errno}
+	}
+	return status, err
+}
+
+func (k *container) logFile() string { return filepath.Join(k.bundle, "runc.log") }
+
+// execError is the kernel's reason for not running a file.
+type execError struct {
+	file  string // "": none of the files exists, or their interpreters do not
+	errno syscall.Errno
+}
+
+func (e *execError) Error() string { return fmt.Sprintf("exec %s: %v", e.file, e.errno) }
+
+// explainExec names the cause of an execError, with the exit code that a shell would use.
+func (k *container) explainExec(e *execError) *obuilder.Failure {
+	f := &obuilder.Failure{ExitCode: 126, NotStarted: true}
+	why := fmt.Sprintf("%s: %v", e.file, e.errno)
+	switch e.errno {
+	case syscall.ENOENT:
+		f.ExitCode, why = 127, k.explainMissing()
+	case syscall.EACCES:
+		why = e.file + " is not executable: permission denied"
+	case syscall.EPERM:
+		why += ": it has a file capability that this container does not have; those for networks require a network of its own"
+	case syscall.ENOEXEC:
+		why = e.file + " is not a program for this machine (exec format error)"
+		if processor := processorOf(k.readHead(e.file)); processor != "" {
+			why += ", but for the processor " + processor
+		}
+	}
+	f.Text = "the program cannot be started: " + why
+	return f
+}
+
+// explainMissing distinguishes a missing program from a missing interpreter, which give the same error.
+func (k *container) explainMissing() string {
+	for _, file := range k.programPaths() {
+		head := k.readHead(file)
+		if head == nil {
+			continue
+		}
+		if interpreter := interpreterOf(head); interpreter != "" {
+			return fmt.Sprintf("%s needs the interpreter %q, which the image does not have", file, interpreter)
+		}
+		return file + " needs a dynamic loader that the image does not have: it was built for another C library or processor"
+	}
+	if name := k.Argv[0]; path.IsAbs(name) {
+		return name + " does not exist in the image"
+	} else if strings.Contains(name, "/") {
+		return fmt.Sprintf("%s does not exist in %s", name, k.Dir)
+	}
+	return fmt.Sprintf("command not found: the image has no %q in its PATH (%s)", k.Argv[0], k.searchPath())
+}

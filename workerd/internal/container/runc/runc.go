@@ -1,0 +1,292 @@
+// Package runc runs commands in containers with runc.
+//
+// When Run returns, no process of the command is left; if this process dies, none is left a
+// second later. Open removes everything else that an earlier process left. Secrets never touch
+// a disk. The package needs root, and a main function that calls supervise.Main first.
+package runc
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// Config configures a Sandbox.
+type Config struct {
+	Dir      string // for containers; only this process may use it
+	Program  string // "": runc
+	FastSync bool   // calls such as fsync do nothing
+	Limits   obuilder.Limits
+}
+
+// DefaultPIDs limits the number of a command's processes if nothing else does.
+const DefaultPIDs = 16384
+
+// Sandbox runs commands.
+type Sandbox struct {
+	cfg       Config
+	prefix    string // of container names, because all containers of the machine share the cgroups
+	secrets   *tmpfsDir
+	runner    *supervise.Runner
+	groups    cgroup.Groups
+	home      string // the parent of the containers' cgroups
+	limitSwap bool   // see canLimitSwap
+	next      atomic.Int64
+}
+
+var _ obuilder.Sandbox = (*Sandbox)(nil)
+
+// Open creates the directory, and removes what an earlier process left in it.
+func Open(ctx context.Context, c Config) (*Sandbox, error) {
+	if c.Program == "" {
+		c.Program = "runc"
+	}
+	if c.Limits.PIDs == 0 {
+		c.Limits.PIDs = DefaultPIDs
+	}
+	if _, err := exec.LookPath(c.Program); err != nil {
+		return nil, fmt.Errorf("open sandbox: %w: install the package runc", err)
+	}
+	groups := cgroup.Here()
+	home, err := groups.Home()
+	if err != nil {
+		return nil, fmt.Errorf("open sandbox: %w", err)
+	}
+	dir, err := filepath.Abs(c.Dir)
+	if err != nil {
+		return nil, fmt.Errorf("open sandbox: %w", err)
+	}
+	c.Dir = dir
+	sum := sha256.Sum256([]byte(dir))
+	s := &Sandbox{cfg: c, runner: &supervise.Runner{Mode: supervise.Runtime}, groups: groups, home: home, prefix: "weir-" + hex.EncodeToString(sum[:4]) + "-"}
+	s.limitSwap = canLimitSwap(cgroup.Machine, filepath.Join("/", home, s.prefix+"swap"))
+	if err := os.MkdirAll(s.pathTo("state"), 0o700); err != nil {
+		return nil, fmt.Errorf("open sandbox: %w", err)
+	}
+	if err := s.removeLeftovers(ctx); err != nil {
+		return nil, fmt.Errorf("clean sandbox: %w", err)
+	}
+	if s.secrets, err = mountTmpfs(s.pathTo("secrets")); err != nil {
+		return nil, fmt.Errorf("open sandbox: %w", err)
+	}
+	return s, nil
+}
+
+func (s *Sandbox) pathTo(name string) string { return filepath.Join(s.cfg.Dir, name) }
+
+// Close removes the sandbox's files. No command may be running.
+func (s *Sandbox) Close() error {
+	s.runner.Close()
+	return errors.Join(s.secrets.close(), os.RemoveAll(s.pathTo("bundles")))
+}
+
+// removeLeftovers ends the containers of an earlier process, and removes their files.
+func (s *Sandbox) removeLeftovers(ctx context.Context) error {
+	left, err := os.ReadDir(s.pathTo("state"))
+	if err != nil {
+		return err
+	}
+	for _, e := range left {
+		if err := s.callRunc(ctx, "delete", "--force", e.Name()); err != nil {
+			return err
+		}
+		// runc does not know containers that were only half made.
+		if err := os.RemoveAll(filepath.Join(s.pathTo("state"), e.Name())); err != nil {
+			return err
+		}
+	}
+	if err := os.RemoveAll(s.pathTo("bundles")); err != nil {
+		return err
+	}
+	return os.Mkdir(s.pathTo("bundles"), 0o700)
+}
+
+// runcEnv is the whole environment of runc.
+var runcEnv = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
+
+// runcArguments returns the arguments for a call of runc.
+func (s *Sandbox) runcArguments(args ...string) []string {
+	return append([]string{"--root", s.pathTo("state")}, args...)
+}
+
+func (s *Sandbox) callRunc(ctx context.Context, args ...string) error {
+	c := exec.CommandContext(ctx, s.cfg.Program, s.runcArguments(args...)...)
+	c.Env = runcEnv
+	out, err := c.CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("runc %s: %w: %s", strings.Join(args, " "), err, bytes.TrimSpace(out))
+	}
+	return nil
+}
+
+// Run implements obuilder.Sandbox.
+func (s *Sandbox) Run(ctx context.Context, root string, c obuilder.Command, out io.Writer) (obuilder.Exit, error) {
+	k := s.newContainer(root, c)
+	exit, err := k.runAndRemove(ctx, out)
+	refused, ok := errors.AsType[*execError](err)
+	if ok && refused.errno == syscall.ENOEXEC && isPlainScript(k.readHead(refused.file)) {
+		c.Argv = append([]string{"/bin/sh", refused.file}, c.Argv[1:]...)
+		k = s.newContainer(root, c)
+		exit, err = k.runAndRemove(ctx, out)
+		refused, ok = errors.AsType[*execError](err)
+	}
+	if ok {
+		return exit, k.explainExec(refused)
+	}
+	return exit, err
+}
+
+func (k *container) runAndRemove(ctx context.Context, out io.Writer) (_ obuilder.Exit, err error) {
+	if ctx.Err() != nil {
+		return obuilder.Exit{}, context.Cause(ctx)
+	}
+	defer func() { err = errors.Join(err, k.removeContainer()) }()
+	if err := k.writeBundle(); err != nil {
+		return obuilder.Exit{}, fmt.Errorf("prepare container: %w", err)
+	}
+	return k.run(ctx, out)
+}
+
+// container is the container of one command.
+type container struct {
+	*Sandbox
+	obuilder.Command
+	root    string
+	id      string
+	group   string // its cgroup
+	bundle  string
+	secrets string // a directory in memory
+	files   array  // mounts of files in the bundle
+}
+
+func (s *Sandbox) newContainer(root string, c obuilder.Command) *container {
+	c.Limits = c.Limits.Within(s.cfg.Limits)
+	id := s.prefix + strconv.FormatInt(s.next.Add(1), 10)
+	return &container{Sandbox: s, Command: c, root: root, id: id, group: filepath.Join("/", s.home, id), bundle: filepath.Join(s.pathTo("bundles"), id),
+		secrets: filepath.Join(s.secrets.dir, id)}
+}
+
+func (k *container) writeBundle() error {
+	if err := os.Mkdir(k.bundle, 0o700); err != nil {
+		return err
+	}
+	if len(k.Secrets) > 0 {
+		if err := k.writeSecrets(); err != nil {
+			return err
+		}
+	}
+	if err := k.writeFiles(); err != nil {
+		return err
+	}
+	config, err := k.marshalConfig()
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(k.bundle, "config.json"), config, 0o600)
+}
+
+func (k *container) run(ctx context.Context, out io.Writer) (obuilder.Exit, error) {
+	status, err := k.startAndWait(ctx, out)
+	if ctx.Err() != nil {
+		return obuilder.Exit{}, context.Cause(ctx)
+	}
+	if err != nil {
+		return obuilder.Exit{}, fmt.Errorf("run container: %w", err)
+	}
+	if err := startError(k.logFile()); err != nil {
+		return obuilder.Exit{}, err
+	}
+	exit := obuilder.Exit{Code: status.Code}
+	if status.Signal != 0 {
+		exit.Code = 128 + int(status.Signal) // as shells report it
+	}
+	if k.Limits.Memory == 0 {
+		return exit, nil
+	}
+	kills, err := k.groups.Kills(k.group)
+	if kills > 0 {
+		exit.OutOfMemory = k.Limits.Memory
+	}
+	return exit, err
+}
+
+// superviseRunc runs the container until it ends, and stops it when ctx is done.
+func (k *container) superviseRunc(ctx context.Context, out io.Writer, report *os.File, args ...string) (supervise.Exit, error) {
+	program, err := exec.LookPath(k.cfg.Program)
+	if err != nil {
+		return supervise.Exit{}, err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	log := &output{to: out, cancel: cancel}
+	ended := make(chan struct{})
+	killed := make(chan struct{})
+	go func() { // ends with the command
+		defer close(killed)
+		select {
+		case <-ctx.Done():
+			k.stopContainer(context.Cause(ctx), ended)
+		case <-ended:
+		}
+	}()
+	// The command ends with the container. Only stopContainer ends it, unless this process dies.
+	exit, err := k.runner.Run(context.WithoutCancel(ctx),
+		supervise.Command{Argv: append([]string{program}, k.runcArguments(args...)...), Env: runcEnv, Dir: "/", Result: report, PIDFile: k.pidFile()}, log)
+	close(ended)
+	<-killed
+	if err == nil && exit.Ok() {
+		err = log.writeErr
+	}
+	return exit, err
+}
+
+func (k *container) pidFile() string { return filepath.Join(k.bundle, "pid") }
+
+// removeContainer removes the container and its files.
+func (k *container) removeContainer() error {
+	var err error
+	if !k.tryFastDelete() {
+		err = k.callRunc(context.Background(), "delete", "--force", k.id)
+	}
+	return errors.Join(err, os.RemoveAll(k.bundle), os.RemoveAll(k.secrets))
+}
+
+// tryFastDelete does the same as runc delete for a container that has ended, but much faster. It
+// reports whether nothing of the container is left.
+func (k *container) tryFastDelete() bool {
+	dir := filepath.Join(k.pathTo("state"), k.id)
+	text, err := os.ReadFile(filepath.Join(dir, "state.json"))
+	if errors.Is(err, fs.ErrNotExist) {
+		_, err := os.Stat(dir)
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	var state struct {
+		Groups map[string]string `json:"cgroup_paths"`
+	}
+	if err != nil || json.Unmarshal(text, &state) != nil || len(state.Groups) == 0 {
+		return false
+	}
+	for _, group := range state.Groups {
+		if err := os.Remove(group); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return false // a process is left, or a cgroup that the container made
+		}
+	}
+	return os.RemoveAll(dir) == nil
+}

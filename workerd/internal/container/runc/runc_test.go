@@ -1,0 +1,118 @@
+package runc
+
+import (
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/workerd/internal/container/sandboxtest"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// TestMain lets the test binary supervise what it runs.
+func TestMain(m *testing.M) {
+	supervise.Main()
+	os.Exit(m.Run())
+}
+
+func open(t *testing.T, c Config) *Sandbox {
+	t.Helper()
+	enginetest.NeedRoot(t)
+	enginetest.Need(t, "runc", "runc")
+	s, err := Open(t.Context(), c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := s.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return s
+}
+
+func TestSandbox(t *testing.T) {
+	dir := t.TempDir()
+	s := open(t, Config{Dir: dir, FastSync: true})
+	sandboxtest.Run(t, s)
+	for _, left := range []string{"bundles", "state", "secrets"} {
+		if entries, err := os.ReadDir(filepath.Join(dir, left)); err != nil || len(entries) != 0 {
+			t.Errorf("left in %s: %v, %v", left, entries, err)
+		}
+	}
+}
+
+// The next worker stops the containers that a killed worker left running.
+func TestLeftoverContainersAreStopped(t *testing.T) {
+	dir := t.TempDir()
+	s := open(t, Config{Dir: dir})
+	k := s.newContainer(enginetest.BusyboxTree(t), obuilder.Command{Argv: []string{"/bin/sleep", "1000"}, Dir: "/",
+		Secrets: []obuilder.Secret{{Target: "/s", Value: []byte("x")}}})
+	if err := k.writeBundle(); err != nil {
+		t.Fatal(err)
+	}
+	if err := exec.Command("runc", s.runcArguments("run", "--detach", "--bundle", k.bundle, k.id)...).Run(); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.MkdirAll(s.pathTo("state/half-made"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	next, err := Open(t.Context(), Config{Dir: dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := next.callRunc(t.Context(), "state", k.id); err == nil || !strings.Contains(err.Error(), "does not exist") {
+		t.Errorf("the container is left: %v", err)
+	}
+	for _, part := range []string{"state", "bundles", "secrets"} {
+		if entries, err := os.ReadDir(next.pathTo(part)); err != nil || len(entries) != 0 {
+			t.Errorf("left in %s: %v, %v", part, entries, err)
+		}
+	}
+}
+
+// Memory over the limit does not go to swap, if the kernel can enforce that.
+func TestNoSwap(t *testing.T) {
+	s := open(t, Config{Dir: t.TempDir()})
+	var out strings.Builder
+	const show = "cd /sys/fs/cgroup; for f in memory/memory.memsw.limit_in_bytes memory.swap.max; do if [ -e $f ]; then cat $f; fi; done"
+	exit, err := s.Run(t.Context(), enginetest.BusyboxTree(t), obuilder.Command{Argv: []string{"/bin/sh", "-c", show}, Dir: "/",
+		Limits: obuilder.Limits{Memory: 32 << 20}}, &out)
+	if err != nil || exit.Code != 0 || out.String() != "" && out.String() != "33554432\n" && out.String() != "0\n" {
+		t.Errorf("%+v, %v, %q", exit, err, out.String())
+	}
+}
+
+// groupFiles fakes the files of a machine with cgroup version 2.
+type groupFiles map[string]bool
+
+func (f groupFiles) ReadFile(path string) ([]byte, error) {
+	if !f[filepath.Base(path)] {
+		return nil, fs.ErrNotExist
+	}
+	return nil, nil
+}
+
+func (f groupFiles) WriteFile(path string, _ []byte) error {
+	_, err := f.ReadFile(path)
+	return err
+}
+
+func (groupFiles) MkdirAll(string) error { return nil }
+func (groupFiles) Delegated(string) bool { return false }
+
+// If the kernel does not account for swap, runc is not told to limit it: before 1.2, runc would fail.
+func TestSwapIsNotCounted(t *testing.T) {
+	for _, counts := range []bool{true, false} {
+		f := groupFiles{"cgroup.controllers": true, "cgroup.subtree_control": true, "memory.max": true, "memory.swap.max": counts}
+		k := &container{Sandbox: &Sandbox{limitSwap: canLimitSwap(f, "/weir-x")}, Command: obuilder.Command{Limits: obuilder.Limits{Memory: 1 << 20}}}
+		if _, limited := k.resourceConfig()["memory"].(object)["swap"]; limited != counts {
+			t.Errorf("the kernel counts swap: %v; runc is to limit it: %v", counts, limited)
+		}
+	}
+}

@@ -1,0 +1,90 @@
+package diskspace_test
+
+import (
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
+	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
+)
+
+// A disk without inodes is as full as one without bytes, and by the same share.
+func TestShortOfInodes(t *testing.T) {
+	disktest.Inodes(t, 100, func(t *testing.T, dir string) {
+		var st unix.Statfs_t
+		if err := unix.Statfs(dir, &st); err != nil {
+			t.Fatal(err)
+		}
+		least := int64(st.Blocks) * st.Bsize / 1000 * 95 // for which 9 of 100 inodes are wanted, on a machine of any size
+		for i := range 99 {                              // one is the root
+			if why := diskspace.Shortage(dir, least); (why != "") != (i > 90) || i > 90 && !strings.Contains(why, "inodes free, at least") {
+				t.Fatalf("with %d files: %q", i, why)
+			}
+			if err := os.WriteFile(filepath.Join(dir, strconv.Itoa(i)), nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if diskspace.Shortage(dir, 1) == "" || diskspace.Shortage(dir, 0) != "" {
+			t.Error("without any inode")
+		}
+	})
+}
+
+func TestReserveOnAFullDisk(t *testing.T) {
+	disktest.Disk(t, 1<<20, func(t *testing.T, dir string) {
+		f, err := os.Create(filepath.Join(dir, "f"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer f.Close()
+		if kept, err := diskspace.Reserve(f, 64<<10); err != nil || kept != 64<<10 {
+			t.Fatalf("kept %d, %v", kept, err)
+		}
+		if info, err := f.Stat(); err != nil || info.Size() != 0 {
+			t.Fatalf("the file has changed: %v, %v", info.Size(), err)
+		}
+		if why := diskspace.Shortage(dir, 512<<10); why != "" {
+			t.Error(why)
+		}
+		disktest.Fill(t, dir)
+		if _, err := f.Write(make([]byte, 64<<10)); err != nil {
+			t.Errorf("write into reserved space: %v", err)
+		}
+		if _, err := f.Write(make([]byte, 64<<10)); !diskspace.IsFull(err) {
+			t.Errorf("write beyond it: %v", err)
+		}
+		if _, err := diskspace.Reserve(f, 512<<10); !diskspace.IsFull(err) {
+			t.Errorf("reserve more on a full disk: %v", err)
+		}
+		if why := diskspace.Shortage(dir, 1); !strings.Contains(why, "nearly full") {
+			t.Errorf("a full disk is said to be %q", why)
+		}
+	})
+}
+
+// A disk that was full only briefly is reported too.
+func TestFullDuring(t *testing.T) {
+	disktest.Disk(t, 100<<20, func(t *testing.T, dir string) {
+		synctest.Test(t, func(t *testing.T) {
+			if diskspace.FullDuring(dir, func() {}) {
+				t.Error("an empty disk was nearly full")
+			}
+			if !diskspace.FullDuring(dir, func() {
+				file := disktest.Fill(t, dir)
+				<-time.After(time.Second)
+				if err := os.Remove(file); err != nil {
+					t.Error(err)
+				}
+			}) {
+				t.Error("a disk that was full for a second is reported as never full")
+			}
+		})
+	})
+}

@@ -1,0 +1,256 @@
+// Package command runs command jobs on the worker's host.
+//
+// The program starts in a private directory, which is removed afterwards. It gets the
+// documented environment and runs as the job's user, never as root. None of its processes are
+// left at the end.
+//
+// This is not a sandbox: the program can use the network, and read all files that its user can
+// read. If the worker is not root, that is the worker's own user.
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
+	"github.com/weirbuild/weir/workerd/internal/secretdir"
+	"github.com/weirbuild/weir/workerd/internal/source/git"
+	"github.com/weirbuild/weir/workerd/misconfig"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// Config configures an Executor.
+type Config struct {
+	// WorkDir contains the attempts' private directories. It is created with mode 0711, belongs
+	// to this worker alone, and is emptied at the start.
+	WorkDir string
+	Runner  *supervise.Runner
+	Source  *git.Source
+	JobUser *supervise.User // user that runs jobs; required if the worker is root
+	PassEnv []string        // names of the worker's variables that jobs get
+	Grace   time.Duration   // between SIGTERM and SIGKILL; 0: supervise.DefaultGrace
+	// Hide lists directories that look empty to jobs, such as the state directory. Some modes
+	// of the runner cannot do this, so their permissions must protect them too.
+	Hide []string
+	// Secrets is where jobs find their secrets. Without it, jobs with secrets fail.
+	Secrets *secretdir.Area
+	// Limits apply to each job, all its processes together. If cgroups cannot be used, New
+	// ignores a limit on processes, and fails for other limits.
+	Limits cgroup.Limits
+	Log    hclog.Logger
+}
+
+// Executor runs command jobs.
+type Executor struct {
+	work    string
+	runner  *supervise.Runner
+	source  *git.Source
+	user    *supervise.User
+	passed  []string
+	grace   time.Duration
+	hide    []string
+	secrets *secretdir.Area
+	limiter *limiter
+	log     hclog.Logger
+	account string // name of the user that runs jobs
+}
+
+var _ executor.Checked = (*Executor)(nil)
+
+// New creates the work directory, and removes what an earlier worker left in it.
+func New(c Config) (*Executor, error) {
+	if os.Geteuid() == 0 && c.JobUser == nil {
+		return nil, misconfig.Errorf("command jobs do not run as root: name their user with --job-user")
+	}
+	passed, err := passedEnv(c.PassEnv)
+	if err != nil {
+		return nil, err
+	}
+	work, err := makeWorkDir(c.WorkDir, c.JobUser, c.Hide)
+	if err != nil {
+		return nil, err
+	}
+	e := &Executor{work: work, runner: c.Runner, source: c.Source, user: c.JobUser, passed: passed,
+		grace: c.Grace, hide: append([]string{work}, c.Hide...), log: c.Log, account: accountName(c.JobUser)}
+	if c.Secrets != nil {
+		e.secrets, e.hide = c.Secrets, append(e.hide, c.Secrets.Dir())
+	}
+	if e.grace == 0 {
+		e.grace = supervise.DefaultGrace
+	}
+	if e.log == nil {
+		e.log = hclog.NewNullLogger()
+	}
+	if e.limiter, err = openLimiter(work, c.Limits, e.log); err != nil {
+		return nil, err
+	}
+	return e, e.removeLeftovers()
+}
+
+// Run implements executor.Executor.
+func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
+	job := t.Spec.GetCommand()
+	if job == nil {
+		return nil, errors.New("run a command job: this job is of another kind")
+	}
+	if err := validateCommand(job); err != nil {
+		return executor.Failed("%s", err), nil
+	}
+	return e.RunProgram(ctx, t, Program{Argv: job.GetArgv(), Env: job.GetEnv(), Dir: job.GetDir()}, out)
+}
+
+// Healthcheck implements executor.Checked.
+func (e *Executor) Healthcheck(ctx context.Context) error {
+	return executor.Healthcheck(ctx, &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"true"}}}}, e.Run)
+}
+
+// HasCache implements executor.Cacher: jobs leave a cached clone.
+func (e *Executor) HasCache(clone string) bool { return e.source != nil && e.source.HasClone(clone) }
+
+// Program is what an attempt runs in its checkout.
+type Program struct {
+	Argv   []string
+	Env    []*pb.EnvVar // added to the environment that every program gets
+	Dir    string       // relative to the checkout
+	Stdin  *os.File     // see supervise.Command; the caller closes both files
+	Result *os.File
+}
+
+// RunProgram runs one attempt with a given program, for kinds of jobs that do not name it
+// themselves.
+func (e *Executor) RunProgram(ctx context.Context, t executor.Task, p Program, out io.Writer) (*pb.Outcome, error) {
+	a, err := e.newAttempt(t)
+	if err != nil {
+		return nil, err
+	}
+	a.program = p
+	defer func() {
+		if err := removeAll(a.dir); err != nil {
+			e.log.Warn("could not remove a job's work directory", "job", t.Job, "dir", a.dir, "error", err)
+		}
+	}()
+	if err := a.writeSecrets(); err != nil {
+		return nil, err
+	}
+	defer a.removeSecrets()
+	outcome, err := a.run(ctx, out)
+	var fault *git.Failure
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return executor.Ended(ctx)
+	case errors.As(err, &fault):
+		return executor.Failed("%s", fault.Reason), nil
+	case err != nil:
+		return nil, err
+	}
+	return outcome, nil
+}
+
+// attempt is one run with its private directory.
+type attempt struct {
+	*Executor
+	task                     executor.Task
+	program                  Program
+	dir, checkout, home, tmp string
+	secretDir                string // in memory; "": the job has no secrets
+}
+
+func (a *attempt) run(ctx context.Context, out io.Writer) (*pb.Outcome, error) {
+	if err := a.prepareCheckout(ctx, out); err != nil {
+		return nil, err
+	}
+	dir, err := resolveWorkingDir(a.checkout, a.program.Dir)
+	if err != nil {
+		return executor.Failed("%s", err), nil
+	}
+	exit, outOfMemory, err := a.runWithLimits(ctx, supervise.Command{
+		Argv:   a.program.Argv,
+		Env:    a.buildEnvironment(),
+		Dir:    dir,
+		User:   a.user,
+		Stdin:  a.program.Stdin,
+		Result: a.program.Result,
+		Grace:  func(cause error) time.Duration { return executor.Grace(cause, a.grace) },
+		Kill:   a.task.Kill,
+		Hide:   a.hide,
+		Keep:   a.visibleDirs(),
+	}, out)
+	var fault *supervise.StartError
+	switch {
+	case errors.As(err, &fault):
+		failed := executor.Failed("%s", fault)
+		failed.ExitCode = int32(fault.Code())
+		return failed, nil
+	case err != nil:
+		return nil, err
+	case exit.Stopped && ctx.Err() != nil:
+		return executor.Ended(ctx)
+	case outOfMemory:
+		failed := executor.OutOfMemory(max(0, exit.Code))
+		failed.Signal = exit.SignalName()
+		return failed, nil
+	}
+	return executor.OnDisk(outcomeOf(exit), diskspace.Full(a.dir)), nil
+}
+
+// prepareCheckout makes the checkout, or an empty directory for a job without a repository. Only the worker
+// has access until chownToJobUser, and it does not write afterwards.
+func (a *attempt) prepareCheckout(ctx context.Context, out io.Writer) error {
+	repo := a.task.Spec.GetGit()
+	if repo == nil {
+		if err := errors.Join(os.Mkdir(a.checkout, 0o700), os.Chmod(a.checkout, 0o755)); err != nil { // whatever the umask
+			return fmt.Errorf("make work directory: %w", err)
+		}
+		return a.chownToJobUser()
+	}
+	if a.source == nil {
+		return errors.New("this worker cannot check out repositories")
+	}
+	r := git.Request{URL: repo.GetUrl(), Commits: repo.GetCommits(), Bare: repo.GetNoHistory(), Tags: true}
+	if err := a.source.Prepare(ctx, r, a.checkout, out); err != nil {
+		return err
+	}
+	a.task.LeaveCache(a.source.Clone(r))
+	if err := a.chownToJobUser(); err != nil {
+		return err
+	}
+	place := git.Place{Dir: a.checkout, Home: a.home, Hide: a.hide, Keep: a.dir}
+	return a.source.Checkout(ctx, r, place, out)
+}
+
+func outcomeOf(exit supervise.Exit) *pb.Outcome {
+	if exit.Ok() {
+		return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED}
+	}
+	failed := executor.Failed("the program %s", exit)
+	if exit.Signal != 0 {
+		failed = executor.Failed("the program was %s", exit)
+	}
+	failed.ExitCode, failed.Signal = int32(max(0, exit.Code)), exit.SignalName()
+	return failed
+}
+
+func (e *Executor) newAttempt(t executor.Task) (*attempt, error) {
+	dir := filepath.Join(e.work, fmt.Sprintf("%s%d", attemptPrefix, t.Lease))
+	a := &attempt{Executor: e, task: t, dir: dir, checkout: filepath.Join(dir, "checkout"),
+		home: filepath.Join(dir, "home"), tmp: filepath.Join(dir, "tmp")}
+	if err := removeAll(dir); err != nil {
+		return nil, fmt.Errorf("empty work directory: %w", err)
+	}
+	for _, d := range []string{a.dir, a.home, a.tmp} {
+		if err := os.Mkdir(d, 0o700); err != nil {
+			return nil, fmt.Errorf("make work directory: %w", err)
+		}
+	}
+	return a, nil
+}

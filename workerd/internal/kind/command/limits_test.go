@@ -1,0 +1,68 @@
+package command
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+const (
+	forkBomb  = "i=0; while [ $i -lt 100 ]; do sleep 100 & i=$((i+1)); done; echo all"
+	memoryHog = "x=xxxxxxxxxxxxxxxx; while :; do x=$x$x; done"
+)
+
+// A fork bomb and a memory hog are stopped at the worker's limits, and at the job's own. The next job on
+// the same supervisor gets its full resources.
+func TestLimits(t *testing.T) {
+	enginetest.NeedRoot(t)
+	eachMode(t, func(t *testing.T, r *supervise.Runner) {
+		e := newExecutor(t, r, func(c *Config) { c.Limits = cgroup.Limits{CPUs: 2, Memory: 256 << 20, PIDs: 60} })
+		within := func(text string, l *pb.Limits) *pb.JobSpec {
+			s := script(text)
+			s.Limits = l
+			return s
+		}
+		o, log := run(t, e, script(forkBomb))
+		wantFailed(t, o, "exited with code")
+		if !strings.Contains(log, "fork") {
+			t.Errorf("of a fork bomb it says %q", log)
+		}
+		o, _ = run(t, e, within(memoryHog, &pb.Limits{MemoryBytes: 32 << 20}))
+		wantFailed(t, o, "exceeded its memory limit")
+		if o.GetSignal() != "SIGKILL" {
+			t.Errorf("%v", o)
+		}
+		if o, log = run(t, e, within("x=$(head -c 50000000 /dev/zero | tr '\\0' x); echo ${#x}", &pb.Limits{MemoryBytes: 1 << 40, Pids: 1 << 20})); log != "50000000\n" {
+			t.Errorf("%v, %q", o, log)
+		}
+		for _, version := range []string{"", "/*"} { // 2, 1
+			left, err := filepath.Glob("/sys/fs/cgroup" + version + e.limiter.prefix + "*")
+			if err != nil || len(left) > 0 {
+				t.Errorf("left are %v, %v", left, err)
+			}
+		}
+	})
+}
+
+// A worker that cannot enforce limits reports that to jobs that ask for them.
+func TestLimitsUnavailable(t *testing.T) {
+	r := &supervise.Runner{Mode: supervise.Subreaper}
+	t.Cleanup(r.Close)
+	e := newExecutor(t, r)
+	e.limiter = &limiter{unavailable: os.ErrPermission}
+	if o, log := run(t, e, script("echo fine")); log != "fine\n" {
+		t.Errorf("%v, %q", o, log)
+	}
+	s := script("echo fine")
+	s.Limits = &pb.Limits{Pids: 20}
+	if o, err := e.Run(t.Context(), task(s), &bytes.Buffer{}); err == nil || !strings.Contains(err.Error(), "apply the job's resource limits") {
+		t.Errorf("%v, %v", o, err)
+	}
+}

@@ -1,0 +1,199 @@
+// Package custom runs jobs of kinds that the worker's operator has defined, each with a
+// program.
+//
+// The program gets the job's payload on its standard input, and nothing from the job in its
+// arguments. It runs like a command job, in the checkout. The last line that it writes to file
+// descriptor 3 is the job's output.
+package custom
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/kind/command"
+	"github.com/weirbuild/weir/workerd/misconfig"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// Kind is a kind of job with its program.
+type Kind struct {
+	Name    string
+	Program string          // absolute path
+	User    *supervise.User // user that runs it; nil: the worker's own
+}
+
+// ParseKind parses KIND=/path/to/program. It does not check the program: see Check.
+func ParseKind(text string) (Kind, error) {
+	name, program, ok := strings.Cut(text, "=")
+	if !ok || name == "" || !filepath.IsAbs(program) {
+		return Kind{}, fmt.Errorf("custom kind %q: write KIND=/path/to/program", text)
+	}
+	if !validName.MatchString(name) {
+		return Kind{}, fmt.Errorf("custom kind %q: use a name of 1 to 63 letters, digits and any of ._- that begins and ends with a letter or digit", name)
+	}
+	return Kind{Name: name, Program: program}, nil
+}
+
+// validName matches the names that the cluster accepts for kinds.
+var validName = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$`)
+
+// Check refuses a program that cannot run now.
+func (k Kind) Check() error {
+	info, err := os.Stat(k.Program)
+	switch {
+	case err != nil:
+		return fmt.Errorf("custom kind %s: %w", k.Name, err)
+	case info.IsDir() || info.Mode()&0o111 == 0:
+		return misconfig.Errorf("custom kind %s: %s is not executable: run chmod +x on it", k.Name, k.Program)
+	}
+	if err := k.User.CheckAccess(k.Program); err != nil {
+		return misconfig.Errorf("custom kind %s: %w", k.Name, err)
+	}
+	return nil
+}
+
+// Runner runs programs in checkouts, like *command.Executor.
+type Runner interface {
+	RunProgram(ctx context.Context, t executor.Task, p command.Program, out io.Writer) (*pb.Outcome, error)
+	HasCache(name string) bool
+}
+
+// Executor runs the jobs of one kind.
+type Executor struct {
+	kind   Kind
+	runner Runner
+}
+
+var _ executor.Checked = (*Executor)(nil)
+
+// New returns the executor of a kind.
+func New(kind Kind, r Runner) *Executor { return &Executor{kind: kind, runner: r} }
+
+// HasCache implements executor.Cacher.
+func (e *Executor) HasCache(name string) bool { return e.runner.HasCache(name) }
+
+// Healthcheck implements executor.Checked. It checks that the program exists and that programs
+// can run, but cannot know a payload that is safe to try.
+func (e *Executor) Healthcheck(ctx context.Context) error {
+	if err := e.kind.Check(); err != nil {
+		return err
+	}
+	return executor.Healthcheck(ctx, &pb.JobSpec{}, func(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
+		return e.runner.RunProgram(ctx, t, command.Program{Argv: []string{"true"}}, out)
+	})
+}
+
+// Run implements executor.Executor.
+func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
+	job := t.Spec.GetCustom()
+	if job.GetKind() != e.kind.Name {
+		return nil, fmt.Errorf("run a job of the custom kind %s: this job is of another kind", e.kind.Name)
+	}
+	payload, err := newMemoryFile(job.GetPayload())
+	if err != nil {
+		return nil, fmt.Errorf("give the job its payload: %w", err)
+	}
+	defer payload.Close()
+	result, err := startOutputReader()
+	if err != nil {
+		return nil, fmt.Errorf("listen for the job's output: %w", err)
+	}
+	outcome, err := e.runner.RunProgram(ctx, t, command.Program{
+		Argv: []string{e.kind.Program}, Env: []*pb.EnvVar{{Name: "WEIR_KIND", Value: e.kind.Name}}, Stdin: payload, Result: result.write,
+	}, out)
+	line, readErr := result.close()
+	if err = errors.Join(err, readErr); err != nil {
+		return nil, err
+	}
+	return executor.WithOutput(outcome, line), nil
+}
+
+// newMemoryFile returns a file with this content that exists only in memory.
+func newMemoryFile(content []byte) (*os.File, error) {
+	fd, err := unix.MemfdCreate("payload", unix.MFD_CLOEXEC)
+	if err != nil {
+		return nil, err
+	}
+	f := os.NewFile(uintptr(fd), "payload")
+	_, err = f.Write(content)
+	if err == nil {
+		_, err = f.Seek(0, io.SeekStart)
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// outputCloseTimeout is how long to wait for a process outside the job that still has the output
+// file open.
+const outputCloseTimeout = time.Second
+
+// outputReader reads the job's output.
+type outputReader struct {
+	read, write *os.File
+	last        string
+	err         error
+	done        chan struct{}
+}
+
+func startOutputReader() (*outputReader, error) {
+	read, write, err := supervise.OutputPipe()
+	if err != nil {
+		return nil, err
+	}
+	r := &outputReader{read: read, write: write, done: make(chan struct{})}
+	go func() { // ends when all writers are closed, or with close
+		defer close(r.done)
+		r.last, r.err = lastLine(read)
+	}()
+	return r, nil
+}
+
+// close returns the last line, once the program has ended.
+func (r *outputReader) close() (string, error) {
+	err := r.write.Close()
+	_ = r.read.SetReadDeadline(time.Now().Add(outputCloseTimeout)) // pipes support deadlines
+	<-r.done
+	if errors.Is(r.err, os.ErrDeadlineExceeded) {
+		r.err = nil
+	}
+	return r.last, errors.Join(err, r.err, r.read.Close())
+}
+
+// lastLine reads everything and returns the last line that is not empty. It truncates a line longer than
+// executor.MaxOutput, but leaves it over that limit.
+func lastLine(from io.Reader) (string, error) {
+	in := bufio.NewReader(from)
+	last, line := "", []byte(nil)
+	for {
+		part, more, err := in.ReadLine()
+		if len(line) <= executor.MaxOutput {
+			line = append(line, part...)
+		}
+		if !more {
+			if text := strings.TrimSpace(string(line)); text != "" {
+				last = text
+			}
+			line = line[:0]
+		}
+		if errors.Is(err, io.EOF) {
+			return last, nil
+		}
+		if err != nil {
+			return last, err
+		}
+	}
+}

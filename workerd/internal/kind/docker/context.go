@@ -1,0 +1,136 @@
+package docker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/container/inroot"
+	"github.com/weirbuild/weir/workerd/internal/source"
+)
+
+// prepareCheckout checks out the job's repository, and keeps .git only if the job asks for it.
+func prepareCheckout(ctx context.Context, a *source.Attempt, spec *pb.JobSpec, out io.Writer) error {
+	if spec.GetGit() == nil {
+		return a.Empty()
+	}
+	err := a.Fill(ctx, spec.GetGit(), spec.GetDocker().GetIncludeGit(), out)
+	if err == nil && !spec.GetDocker().GetIncludeGit() {
+		err = a.DropGit()
+	}
+	return err
+}
+
+// prepareDockerfile returns the path of the job's Dockerfile. It also writes a Dockerfile that came as
+// text to the context, for steps that copy it.
+func prepareDockerfile(a *source.Attempt, context string, job *pb.DockerJob) (string, error) {
+	if name := job.GetPath(); name != "" {
+		return filepath.Join(a.Dir(), name), checkDockerfilePath(a.Dir(), name)
+	}
+	dir, err := a.Scratch("dockerfile")
+	if err != nil {
+		return "", err
+	}
+	file := filepath.Join(dir, "Dockerfile")
+	for _, f := range []string{file, filepath.Join(context, "Dockerfile")} {
+		if err := replaceFile(f, job.GetContents()); err != nil {
+			return "", fmt.Errorf("write Dockerfile: %w", err)
+		}
+	}
+	return file, nil
+}
+
+// replaceFile writes a file, replacing an existing file or link. It leaves a directory alone.
+func replaceFile(file, text string) error {
+	if info, err := os.Lstat(file); err == nil && info.IsDir() {
+		return nil
+	}
+	if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	f, err := os.OpenFile(file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(text)
+	return errors.Join(err, f.Chmod(0o644), f.Close())
+}
+
+// describeSources lists the inputs of a step that uses the context, apart from the preceding steps.
+func describeSources(spec *pb.JobSpec) string {
+	parts := []string{spec.GetGit().GetUrl()}
+	parts = append(parts, spec.GetGit().GetCommits()...)
+	if dir := spec.GetDocker().GetDir(); dir != "" {
+		parts = append(parts, dir)
+	}
+	for _, a := range spec.GetDocker().GetBuildArgs() {
+		parts = append(parts, a.GetName()+"="+a.GetValue())
+	}
+	return strings.Join(parts, "\n")
+}
+
+// findContext returns the directory of the checkout that is the build context. Links may lead to it
+// as long as they stay in the checkout.
+func findContext(checkout, dir string) (string, error) {
+	if dir == "" {
+		return checkout, nil
+	}
+	kind, err := statBeneath(checkout, dir, 0)
+	switch {
+	case errors.Is(err, unix.ENOENT), errors.Is(err, unix.ENOTDIR), errors.Is(err, unix.ENAMETOOLONG):
+		return "", newFailure("the build context %s (--dir) does not exist in the repository", dir)
+	case errors.Is(err, unix.EXDEV), errors.Is(err, unix.EINVAL):
+		return "", newFailure("the build context %s (--dir) leads outside the repository", dir)
+	case errors.Is(err, unix.ELOOP):
+		return "", newFailure("the build context %s (--dir) is a loop of symbolic links", dir)
+	case err != nil:
+		return "", err
+	case kind != unix.S_IFDIR:
+		return "", newFailure("the build context %s (--dir) is not a directory", dir)
+	}
+	return filepath.EvalSymlinks(checkout + "/" + dir) // Join would remove .. without looking at links
+}
+
+// checkDockerfilePath checks that a path names a regular file in the checkout, without following links.
+func checkDockerfilePath(checkout, path string) error {
+	kind, err := statBeneath(checkout, path, unix.RESOLVE_NO_SYMLINKS)
+	switch {
+	case errors.Is(err, unix.ENOENT), errors.Is(err, unix.ENOTDIR), errors.Is(err, unix.ENAMETOOLONG):
+		return newFailure("Dockerfile %s does not exist in the repository", path)
+	case errors.Is(err, unix.ELOOP):
+		return newFailure("Dockerfile %s is a symbolic link, or is reached through one: name the file itself", path)
+	case errors.Is(err, unix.EXDEV), errors.Is(err, unix.EINVAL):
+		return newFailure("Dockerfile %s is outside the repository", path)
+	case err == nil && kind != unix.S_IFREG:
+		return newFailure("Dockerfile %s is not a regular file", path)
+	}
+	return err
+}
+
+// statBeneath returns the type of a file, such as unix.S_IFDIR. Its path must not leave dir.
+func statBeneath(dir, path string, resolve uint64) (kind uint32, err error) {
+	root, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return 0, fmt.Errorf("open checkout %s: %v", dir, err) // not %w: the cause says nothing about path
+	}
+	defer unix.Close(root)
+	fd, err := inroot.Openat2(root, path, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC,
+		Resolve: resolve | unix.RESOLVE_BENEATH | unix.RESOLVE_NO_MAGICLINKS})
+	if err != nil {
+		return 0, &fs.PathError{Op: "open", Path: path, Err: err}
+	}
+	defer unix.Close(fd)
+	var s unix.Stat_t
+	if err := unix.Fstat(fd, &s); err != nil {
+		return 0, &fs.PathError{Op: "stat", Path: path, Err: err}
+	}
+	return s.Mode & unix.S_IFMT, nil
+}

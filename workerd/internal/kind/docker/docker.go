@@ -1,0 +1,215 @@
+// Package docker builds the Dockerfiles of jobs, with BuildKit's daemon or with the
+// docker program, and pushes the images.
+//
+// A job can read no file of the machine but its checkout, can push only to repositories that the worker
+// allows, and leaves no process, file or credential behind. The log shows steps as they run. If the engine
+// or a registry is down, a job waits for it before giving up.
+//
+// The package does not run the engine: the operator does, and the engine's own configuration determines
+// what builds may access.
+package docker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/container/logins"
+	"github.com/weirbuild/weir/workerd/internal/mask"
+	"github.com/weirbuild/weir/workerd/internal/secretdir"
+	"github.com/weirbuild/weir/workerd/internal/source"
+	"github.com/weirbuild/weir/workerd/internal/source/git"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// Config configures an Executor.
+type Config struct {
+	WorkDir   string // for checkouts; used by this executor only, emptied at start
+	Engine    Engine
+	Source    *git.Source
+	JobUser   *supervise.User // user that checks out; nil: the worker's own
+	PassEnv   []string        // names of the worker's variables that steps may ask for
+	AllowPush []string        // jobs may push to these repositories and those below them
+	Grace     time.Duration   // between SIGTERM and SIGKILL for the engine's program
+	Secrets   *secretdir.Area // holds the secrets of jobs; nil: jobs with secrets fail
+	Outage    time.Duration   // how long a job waits for the engine or a registry; 0: outage.DefaultLimit
+	Log       hclog.Logger    // nil: nothing is logged
+	Metrics   *Metrics        // nil: none
+	CacheKey  []byte          // a secret shared by the pool's workers that makes cache names unguessable; nil: clients can guess them
+}
+
+// Executor runs Docker jobs.
+type Executor struct {
+	cfg       Config
+	area      *source.Area
+	allowed   []string
+	passedEnv []string
+	available availability
+
+	mu           sync.Mutex
+	prunedBefore time.Time // the caches of jobs that finished before this are gone
+}
+
+var _ executor.Checked = (*Executor)(nil)
+
+// New makes the work directory and removes what an earlier worker left in it.
+func New(c Config) (*Executor, error) {
+	if c.Log == nil {
+		c.Log = hclog.NewNullLogger()
+	}
+	if c.Metrics == nil {
+		c.Metrics = NewMetrics(nil)
+	}
+	c.Engine = fullDiskReporter{c.Engine}
+	allowed, err := parseAllowedRepositories(c.AllowPush)
+	if err != nil {
+		return nil, err
+	}
+	area, err := source.Open(source.Config{WorkDir: c.WorkDir, Source: c.Source, JobUser: c.JobUser, Log: c.Log})
+	if err != nil {
+		return nil, err
+	}
+	e := &Executor{cfg: c, area: area, allowed: allowed, available: availability{engine: c.Engine}}
+	for _, name := range c.PassEnv {
+		if value, ok := os.LookupEnv(name); ok {
+			e.passedEnv = append(e.passedEnv, name+"="+value)
+		}
+	}
+	return e, nil
+}
+
+// Run runs one attempt. See executor.Executor.
+func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
+	job := t.Spec.GetDocker()
+	if job == nil {
+		return nil, errors.New("run a Docker job: this job is of another kind")
+	}
+	if err := e.checkPushAllowed(append(jobkind.Pushes(job), job.GetCacheTo())...); err != nil {
+		return executor.Failed("%s", err), nil
+	}
+	a, err := e.area.Begin(t.Lease)
+	if err != nil {
+		return nil, err
+	}
+	defer a.Close()
+	var bases []string
+	output, err := e.runJob(ctx, a, t, func(image string) { bases = append(bases, image) }, out)
+	var fault *git.Failure
+	var failure *Failure
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return executor.Ended(ctx)
+	case errors.As(err, &fault):
+		return executor.Failed("%s", fault.Reason), nil
+	case errors.As(err, &failure):
+		own, _ := logins.Of(t.Secrets) // if they are invalid, the failure says so
+		failed := executor.Failed("%s", addLoginAdvice(err, failure, own))
+		failed.ExitCode = int32(failure.ExitCode)
+		return failed, nil
+	case err != nil:
+		return nil, err
+	}
+	e.available.recordUsedImages(slices.Concat(bases, jobkind.Pushes(job)))
+	return executor.Succeeded(output, bases), nil
+}
+
+// runJob builds the job's image, pushes it if the job asks for that, and returns the names and
+// digests of the pushed image.
+func (e *Executor) runJob(ctx context.Context, a *source.Attempt, t executor.Task, based func(string), out io.Writer) (string, error) {
+	job := t.Spec.GetDocker()
+	if err := prepareCheckout(ctx, a, t.Spec, out); err != nil {
+		return "", err
+	}
+	r := Request{Job: job, Pull: t.Spec.GetPull(), ShmBytes: t.Spec.GetShmBytes(), Sources: describeSources(t.Spec), Passed: e.passedEnv, OnBaseImage: based,
+		CacheScope: e.scopeOf(t), Kill: t.Kill, Grace: func(cause error) time.Duration { return executor.Grace(cause, e.cfg.Grace) }}
+	var err error
+	if r.Context, err = findContext(a.Dir(), job.GetDir()); err != nil {
+		return "", err
+	}
+	if r.Scratch, err = a.Scratch("engine"); err != nil {
+		return "", err
+	}
+	if r.Dockerfile, err = prepareDockerfile(a, r.Context, job); err != nil {
+		return "", err
+	}
+	remove, hide, err := e.writeSecretFiles(t, &r)
+	defer remove()
+	if err != nil {
+		return "", err
+	}
+	log := mask.New(out, hide...)
+	output, err := e.buildAndPush(ctx, r, log)
+	reportCache(t)
+	if err := e.cfg.Engine.RemoveImage(ctx, r); err != nil {
+		e.cfg.Log.Warn("could not clean up after a job in the engine", "job", t.Job, "error", err)
+	}
+	if err := log.Flush(); err != nil {
+		return "", err
+	}
+	return output, maskError(err, hide)
+}
+
+// buildAndPush builds a request, and pushes the image if the job asks for that.
+func (e *Executor) buildAndPush(ctx context.Context, r Request, out io.Writer) (output string, err error) {
+	var begun time.Time // when the push started
+	r.OnPush = func() {
+		if begun.IsZero() {
+			begun = time.Now()
+		}
+	}
+	defer func() {
+		if !begun.IsZero() {
+			e.cfg.Metrics.observePush(begun, err)
+		}
+	}()
+	var bases []string
+	based := r.OnBaseImage
+	r.Logged, r.OnBaseImage = map[string]bool{}, func(image string) { bases = append(bases, image) }
+	err = e.retryTransient(ctx, out, func() error {
+		bases = nil // a tag may have moved since the last try
+		return e.cfg.Engine.Build(ctx, r, out)
+	})
+	if err != nil {
+		return "", err
+	}
+	for _, image := range bases {
+		based(image)
+	}
+	return e.pushImage(ctx, r, out)
+}
+
+// pushImage pushes the image under each of its names, and returns a line for each: REPOSITORY@DIGEST
+// for a single name, otherwise REPOSITORY:TAG@DIGEST, because the names may differ only in their tags.
+func (e *Executor) pushImage(ctx context.Context, r Request, out io.Writer) (string, error) {
+	names := jobkind.Pushes(r.Job)
+	var pushed []string
+	for _, name := range names {
+		digest := ""
+		err := e.retryTransient(ctx, out, func() (err error) {
+			digest, err = e.cfg.Engine.Push(ctx, r, name, out)
+			return err
+		})
+		if err != nil {
+			return "", err
+		}
+		if len(names) == 1 {
+			name = trimTag(name)
+		}
+		pushed = append(pushed, name+"@"+digest)
+		if _, err := fmt.Fprintf(out, "Pushed %s@%s\n", name, digest); err != nil {
+			return "", err
+		}
+	}
+	return strings.Join(pushed, "\n"), nil
+}

@@ -1,0 +1,130 @@
+package dockertest
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"regexp"
+	"syscall"
+	"testing"
+
+	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+)
+
+// BuildKit is a running buildkitd.
+type BuildKit struct {
+	Addr string
+	Bin  string // the directory of buildkitd and buildctl
+
+	t    testing.TB
+	root string
+	cmd  *exec.Cmd
+}
+
+// buildkitdConfig keeps the daemon from garbage-collecting fresh test results, and makes it pull Docker Hub
+// images from the test's registry.
+const buildkitdConfig = `
+[worker.oci]
+  reservedSpace = "64MB"
+  maxUsedSpace = "4GB"
+  minFreeSpace = "64MB"
+[registry."docker.io"]
+  mirrors = ["%[1]s"]
+[registry."%[1]s"]
+  http = true
+`
+
+// StartBuildKit runs buildkitd until the test ends. It pulls Docker Hub images from the registry at mirror,
+// a host:port.
+func StartBuildKit(t testing.TB, mirror string) *BuildKit {
+	t.Helper()
+	enginetest.NeedRoot(t)
+	enginetest.Need(t, "runc", "runc")
+	b := &BuildKit{t: t, Bin: builtProgramsDir(t, "github.com/moby/buildkit"), root: t.TempDir()}
+	b.Addr = "unix://" + filepath.Join(b.root, "bk.sock")
+	if err := os.WriteFile(filepath.Join(b.root, "buildkitd.toml"), fmt.Appendf(nil, buildkitdConfig, mirror), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	b.Start()
+	t.Cleanup(b.Stop)
+	return b
+}
+
+// builtProgramsDir returns the directory of the programs that .ci/buildkit has built from a module.
+func builtProgramsDir(t testing.TB, module string) string {
+	t.Helper()
+	project, err := os.Getwd() // a test begins in its package's directory
+	for err == nil && project != "/" {
+		if _, missing := os.Stat(filepath.Join(project, ".ci/buildkit")); missing == nil {
+			break
+		}
+		project = filepath.Dir(project)
+	}
+	file, err := os.ReadFile(filepath.Join(project, ".ci/buildkit/go.mod"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	version := regexp.MustCompile(regexp.QuoteMeta(module) + ` (v[0-9.]+)`).FindSubmatch(file)
+	if version == nil {
+		t.Fatalf(".ci/buildkit/go.mod names no version of %s", module)
+	}
+	return cachedEngineDir(t, path.Base(module)+"-"+string(version[1]))
+}
+
+// cachedEngineDir returns the directory of an engine that .ci/engines has installed.
+func cachedEngineDir(t testing.TB, name string) string {
+	t.Helper()
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := filepath.Join(cache, "weir", name)
+	if _, err := os.Stat(dir); err != nil {
+		enginetest.Missing(t, "this test needs "+name+", which `make engines` installs in a few minutes")
+	}
+	return dir
+}
+
+// Start starts the daemon, or restarts it after Stop.
+func (b *BuildKit) Start() {
+	b.t.Helper()
+	log, err := os.OpenFile(filepath.Join(b.root, "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	defer log.Close()
+	b.cmd = exec.Command(filepath.Join(b.Bin, "buildkitd"), "--root", filepath.Join(b.root, "root"), "--addr", b.Addr,
+		"--otel-socket-path", filepath.Join(b.root, "ot.sock"), // by default, all daemons of a machine use the same one
+		"--config", filepath.Join(b.root, "buildkitd.toml"), "--oci-worker=true", "--containerd-worker=false", "--oci-worker-snapshotter=overlayfs")
+	b.cmd.Env = append(os.Environ(), "BUILDKIT_STEP_LOG_MAX_SIZE=-1", "BUILDKIT_STEP_LOG_MAX_SPEED=-1")
+	b.cmd.Stdout, b.cmd.Stderr = log, log
+	b.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	if err := b.cmd.Start(); err != nil {
+		b.t.Fatal(err)
+	}
+	b.waitUntil("buildkitd to answer", func() bool {
+		return exec.Command(filepath.Join(b.Bin, "buildctl"), "--addr", b.Addr, "debug", "workers").Run() == nil
+	})
+}
+
+// Stop ends the daemon.
+func (b *BuildKit) Stop() {
+	b.t.Helper()
+	if b.cmd == nil {
+		return
+	}
+	stopDaemon(b.t, b.cmd, b.logTail)
+	b.cmd = nil
+}
+
+// Root returns the daemon's data directory.
+func (b *BuildKit) Root() string { return filepath.Join(b.root, "root") }
+
+func (b *BuildKit) logTail() string { return lastLines(filepath.Join(b.root, "log")) }
+
+func (b *BuildKit) waitUntil(what string, holds func() bool) {
+	b.t.Helper()
+	waitUntil(b.t, what, holds, b.logTail)
+}

@@ -1,0 +1,85 @@
+package docker
+
+import (
+	"context"
+	"errors"
+	"io"
+	"path/filepath"
+	"time"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/outage"
+)
+
+// Engine builds images.
+type Engine interface {
+	// Ping returns an *outage.Error if the engine does not answer.
+	Ping(ctx context.Context) error
+	// Build builds the image of a request and writes the output of its steps to out as they run. A *Failure
+	// is the build's fault, a *TransientError may go away on a retry, and any other error is the machine's
+	// fault. When ctx is done, the build is stopped.
+	Build(ctx context.Context, r Request, out io.Writer) error
+	// Push pushes the image under one of the job's names unless Build has done so, and returns its
+	// digest in the registry.
+	Push(ctx context.Context, r Request, to string, out io.Writer) (digest string, err error)
+	// RemoveImage removes the image that Build made, if there is one. Caches for later builds stay, unless
+	// the request has DiscardCache.
+	RemoveImage(ctx context.Context, r Request) error
+	// Prune removes caches that no build uses now and that were unused for the given time.
+	Prune(ctx context.Context, unused time.Duration) error
+	// Size returns the approximate size of the caches in bytes.
+	Size(ctx context.Context) (int64, error)
+	// Dir returns a directory on the disk that holds the caches; "" if it is unknown or on
+	// another machine.
+	Dir() string
+}
+
+// Request is one build.
+type Request struct {
+	Context      string // a directory that only the worker can reach
+	Dockerfile   string // a file, in the context or not
+	Job          *pb.DockerJob
+	Pull         bool               // resolve the tags of base images again
+	ShmBytes     int64              // size of /dev/shm in steps; 0: the engine's default
+	MaskedValues [][]byte           // values that must not appear in anything kept of the build
+	Sources      string             // identifies the context and the build arguments; see describeSources
+	OnBaseImage  func(image string) // called with each base image, NAME@DIGEST, if the engine knows it; may be nil
+	OnPush       func()             // called when a push begins; may be nil
+	Scratch      string             // a private directory of the build
+	Secrets      []string           // ids of the secrets that steps may use
+	SecretDir    string             // a private directory in memory with a file for each secret; "": no secrets
+	Passed       []string           // variables of the worker, NAME=VALUE, that steps may use like secrets
+
+	CacheScope string          // step results and cache mounts are shared only with builds of this scope
+	Logged     map[string]bool // what earlier tries of this build have logged; nil: there is only one try
+
+	CgroupParent string // of the steps; "": the engine's own
+	DiscardCache bool   // no later build can use this build's cache
+
+	Grace func(cause error) time.Duration // see supervise.Command
+	Kill  <-chan struct{}
+}
+
+// ConfigDir is the private configuration directory of docker programs.
+func (r Request) ConfigDir() string {
+	if r.SecretDir != "" {
+		return filepath.Join(r.SecretDir, ".config") // no secret's id begins with a dot
+	}
+	return filepath.Join(r.Scratch, "config")
+}
+
+// pingWithTimeout runs a query that an engine can answer at once, and returns an *outage.Error if it fails
+// or times out.
+func pingWithTimeout(ctx context.Context, engine string, ask func(context.Context) error) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, pingTimeout, errPingTimeout)
+	defer cancel()
+	if err := ask(ctx); err != nil {
+		return &outage.Error{Service: engine, Err: err}
+	}
+	return nil
+}
+
+// pingTimeout is how long an engine may take to answer. An idle engine takes less than a second.
+const pingTimeout = 20 * time.Second
+
+var errPingTimeout = errors.New("no answer within " + pingTimeout.String())

@@ -1,0 +1,157 @@
+package docker
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/google/go-containerregistry/pkg/name"
+
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/workerd/internal/container/logins"
+)
+
+// Failure is a failure that the build itself is to blame for.
+type Failure struct {
+	Text     string
+	ExitCode int    // of the step's program; 0 if no program failed
+	Remote   string // the image or URL that the engine was transferring; "": unknown
+}
+
+func (f *Failure) Error() string { return f.Text }
+
+func newFailure(format string, args ...any) *Failure {
+	return &Failure{Text: fmt.Sprintf(format, args...)}
+}
+
+// TransientError is a failure that may be temporary and is not the build's fault: the engine disconnected,
+// or a registry gave no answer or an unusable one.
+type TransientError struct {
+	Text   string
+	Remote string // the image or URL that the engine was transferring; "": unknown
+}
+
+func (s *TransientError) Error() string { return s.Text }
+
+// classifyError decides whether the build is to blame for a failed build or push. of is the image or URL
+// that the engine was transferring; "" if there was none. Only known build errors become a Failure, because
+// network errors cannot all be listed.
+func classifyError(reason, of string) error {
+	reason = oneLine(reason)
+	if code := exitCode(reason); code != 0 {
+		return &Failure{Text: reason, ExitCode: code}
+	}
+	if of == "" || isPermanentFailure(reason) {
+		return &Failure{Text: reason, Remote: of}
+	}
+	return &TransientError{Text: reason, Remote: of}
+}
+
+// exitCodePattern matches the ways in which engines report a step's exit code, after its command.
+var exitCodePattern = regexp.MustCompile(`^(?:.*: )?(?:process ".*" did not complete successfully: exit code: |executor failed running \[.*\]: exit code: |The command '.*' returned a non-zero code: )([0-9]+)$`)
+
+// exitCode returns the exit code of a step's program. Text in the step's command never counts.
+func exitCode(reason string) int {
+	m := exitCodePattern.FindStringSubmatch(reason)
+	if m == nil {
+		return 0
+	}
+	code, err := strconv.Atoi(m[1])
+	if err != nil {
+		return 0
+	}
+	return code
+}
+
+// Registry answers that fail a build permanently: the image does not exist, or access is denied. The
+// registry protocol defines them, so the list can be complete.
+var (
+	rejectedPattern = regexp.MustCompile(`(?i)not found|does not exist|manifest unknown|name unknown|invalid reference|no match for platform|does not match the specified platform|no matching manifest|status.*: 4[0-9][0-9]\b|response status 4[0-9][0-9]\b`)
+	deniedPattern   = regexp.MustCompile(`(?i): 40[13] (unauthorized|forbidden)|authentication required|no basic auth credentials|insufficient_scope|access denied|denied: requested access|unauthorized: `)
+	// retryablePattern matches answers after which the build may succeed later, or on another worker.
+	retryablePattern = regexp.MustCompile(`(?i)status.*: (5[0-9][0-9]|429|408)\b|response status (5[0-9][0-9]|429|408)\b|toomanyrequests`)
+	// noSuchHostPattern matches a failed name lookup: the host does not exist, or the network is down.
+	noSuchHostPattern = regexp.MustCompile(`no such host`)
+)
+
+func isPermanentFailure(reason string) bool {
+	return !retryablePattern.MatchString(reason) && (rejectedPattern.MatchString(reason) || deniedPattern.MatchString(reason))
+}
+
+// addLoginAdvice returns the text of a failure, with advice if a registry denied access.
+func addLoginAdvice(err error, f *Failure, own *logins.Set) string {
+	if f.ExitCode != 0 || !deniedPattern.MatchString(f.Text) {
+		return err.Error()
+	}
+	if ref, bad := name.ParseReference(f.Remote); bad == nil {
+		if missing := own.ExplainMissing(ref.Context()); missing != "" {
+			return err.Error() + ": " + missing
+		}
+	}
+	return err.Error() + ": check the name, or give the job credentials for the registry with --secret docker-config:FILE"
+}
+
+// downloadSource returns the image or URL that a BuildKit step downloads, found in the step's name; ""
+// if it downloads nothing.
+func downloadSource(step string) string {
+	for _, r := range downloadStepPatterns {
+		if m := r.FindStringSubmatch(step); m != nil {
+			return m[1]
+		}
+	}
+	return ""
+}
+
+var downloadStepPatterns = []*regexp.Regexp{
+	regexp.MustCompile(`^\[(?:(?:\S+ )?internal|context .*)\] load metadata for (\S+)$`),
+	regexp.MustCompile(`^resolve image config for (?:docker-image://)?(\S+)$`),
+	regexp.MustCompile(`^docker-image://(\S+)`),
+	regexp.MustCompile(`^\[[^\]]*\] FROM (\S+)`),
+	regexp.MustCompile(`^((?:https?|git|ssh)://\S+)`), // of ADD
+}
+
+// cacheImportPrefix begins the name of the step that imports a cache. If that step fails, the build is only
+// slower.
+const cacheImportPrefix = "importing cache manifest from "
+
+// isCacheImport reports whether a step only reads a cache.
+func isCacheImport(step string) bool { return strings.HasPrefix(step, cacheImportPrefix) }
+
+// classifyBuildError finds the failed step that explains why a build has failed, and classifies its error.
+func (n *outputParser) classifyBuildError(reason string) error {
+	reason = oneLine(reason)
+	of := ""
+	for _, s := range n.failed {
+		fault, wants := oneLine(s.errorText), n.remoteOfStep(s)
+		if !strings.Contains(reason, fault) {
+			of = cmp.Or(of, wants)
+			continue
+		}
+		if exitCode(reason) == 0 {
+			reason = fault // without the prefixes that BuildKit wraps it in
+		}
+		if s.push {
+			reason = "push " + wants + ": " + reason
+		}
+		return classifyError(reason, wants)
+	}
+	return classifyError(reason, of)
+}
+
+// remoteOfStep returns the image or URL that a step transfers.
+func (n *outputParser) remoteOfStep(s *stepState) string {
+	switch {
+	case s.push:
+		for _, name := range jobkind.Pushes(n.request.Job) {
+			if strings.Contains(s.errorText, "failed to push "+name+": ") {
+				return name
+			}
+		}
+		return n.request.Job.GetPush()
+	case s.name == "exporting cache to registry":
+		return n.request.Job.GetCacheTo()
+	}
+	return downloadSource(s.name)
+}

@@ -1,0 +1,27 @@
+package docker
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
+)
+
+// fullDiskReporter is an engine whose errors mention a full disk. The engines themselves report only that a
+// step's program has failed, and immediately remove the files that it wrote.
+type fullDiskReporter struct{ Engine }
+
+// Build implements Engine.
+func (e fullDiskReporter) Build(ctx context.Context, r Request, out io.Writer) (err error) {
+	dir := e.Dir()
+	if dir == "" {
+		return e.Engine.Build(ctx, r, out)
+	}
+	full := diskspace.FullDuring(dir, func() { err = e.Engine.Build(ctx, r, out) })
+	var failure *Failure
+	if full && errors.As(err, &failure) {
+		failure.Text += "; the disk of " + dir + " was nearly full during the build"
+	}
+	return err
+}

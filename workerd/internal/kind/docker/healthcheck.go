@@ -1,0 +1,53 @@
+package docker
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"os"
+	"path/filepath"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/health"
+)
+
+// Dockerfiles that need no registry. oneStepDockerfile also runs a step, and is used if a test program
+// exists for this architecture.
+const (
+	emptyDockerfile   = "FROM scratch\nLABEL weir=healthcheck\n"
+	oneStepDockerfile = "FROM scratch\nCOPY true /true\nRUN [\"/true\"]\n"
+)
+
+// Healthcheck implements executor.Checked. It builds an empty image.
+func (e *Executor) Healthcheck(ctx context.Context) error {
+	a, err := e.area.Begin(executor.HealthcheckLease)
+	if err != nil {
+		return err
+	}
+	defer a.Close()
+	if err := a.Empty(); err != nil {
+		return err
+	}
+	job := &pb.DockerJob{Dockerfile: &pb.DockerJob_Contents{Contents: emptyDockerfile}}
+	if program, ok := health.Program(); ok {
+		program = append(program, rand.Text()...) // random trailing bytes keep the step from being cached
+		if err := os.WriteFile(filepath.Join(a.Dir(), "true"), program, 0o755); err != nil {
+			return err
+		}
+		job.Dockerfile = &pb.DockerJob_Contents{Contents: oneStepDockerfile}
+	}
+	r := Request{Context: a.Dir(), Job: job, DiscardCache: true}
+	if r.Scratch, err = a.Scratch("engine"); err != nil {
+		return err
+	}
+	if r.Dockerfile, err = prepareDockerfile(a, r.Context, job); err != nil {
+		return err
+	}
+	if err := writeDockerConfig(r.ConfigDir(), []byte(`{"auths":{}}`)); err != nil {
+		return err
+	}
+	var log tailBuffer
+	err = e.cfg.Engine.Build(ctx, r, &log)
+	return errors.Join(err, e.cfg.Engine.RemoveImage(ctx, r), ctx.Err())
+}

@@ -1,0 +1,471 @@
+package docker_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/base64"
+	"errors"
+	"io"
+	"log"
+	"net/http"
+	"net/http/cgi"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/google/go-containerregistry/pkg/name"
+	"github.com/google/go-containerregistry/pkg/registry"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/workerd/internal/kind/docker"
+	"github.com/weirbuild/weir/workerd/internal/secretdir"
+	"github.com/weirbuild/weir/workerd/internal/source/git"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+func TestMain(m *testing.M) {
+	supervise.Main()
+	os.Exit(m.Run())
+}
+
+const subprocessEnv = "WEIR_DOCKERTEST_APART"
+
+// runInSubprocess runs a test in its own process, in parallel with the tests of other engines, because it
+// changes environment variables that the engines' programs read. It reports whether this is that process.
+func runInSubprocess(t *testing.T) bool {
+	t.Helper()
+	if os.Getenv(subprocessEnv) == t.Name() {
+		return true
+	}
+	enginetest.NeedRoot(t)
+	t.Parallel()
+	program, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), program, "-test.v", "-test.run=^"+t.Name()+"$")
+	if end, ok := t.Deadline(); ok {
+		cmd.Args = append(cmd.Args, "-test.timeout="+(time.Until(end)*9/10).String())
+	}
+	cmd.Env = append(os.Environ(), subprocessEnv+"="+t.Name())
+	out, err := cmd.CombinedOutput()
+	switch {
+	case strings.Contains(string(out), "--- SKIP: "+t.Name()+" "):
+		t.Skipf("%s", out)
+	case err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()+" "):
+		t.Errorf("%v\n%s", err, out)
+	default:
+		t.Logf("%s", out)
+	}
+	return false
+}
+
+// fixture is an executor on a real engine, with a registry and a git server.
+type fixture struct {
+	*testing.T
+	executor      *docker.Executor
+	config        docker.Config // of the executor
+	runner        *supervise.Runner
+	registry      *flakyRegistry
+	measured      *prometheus.Registry
+	dir           string
+	lease         *uint64
+	engineRetries bool // its engine retries registry requests itself
+	scope         string
+}
+
+// unreachableAddr is an address at which nobody listens.
+const unreachableAddr = "127.0.0.1:1"
+
+// newFixture returns a fixture that may push to REGISTRY/app and below.
+func newFixture(t *testing.T, open func(*fixture) docker.Engine) *fixture {
+	t.Helper()
+	enginetest.NeedRoot(t)
+	b := &fixture{T: t, dir: t.TempDir(), registry: newFlakyRegistry(t), measured: prometheus.NewRegistry(), lease: new(uint64)}
+	var err error
+	if b.runner, err = supervise.New(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(b.runner.Close)
+	source, err := git.New(t.Context(), git.Config{Dir: filepath.Join(b.dir, "git"), Runner: b.runner})
+	if err != nil {
+		t.Fatal(err)
+	}
+	work, engine := filepath.Join(b.dir, "work"), open(b)
+	secrets, err := secretdir.Open(work)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if left, err := os.ReadDir(secrets.Dir()); err != nil || len(left) != 0 {
+			t.Errorf("left in memory: %v, %v", left, err)
+		}
+		secrets.Close()
+	})
+	t.Setenv("PASSED", b.registry.host) // differs in each run
+	b.config = docker.Config{PassEnv: []string{"PASSED", "NOT_SET", "ftp_proxy"}, Secrets: secrets, WorkDir: work, Engine: engine, Source: source,
+		AllowPush: []string{b.registry.host + "/app", unreachableAddr, "docker.io/someone"}, Grace: time.Minute, Outage: time.Minute, Metrics: docker.NewMetrics(b.measured)}
+	b.executor, err = docker.New(b.config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if left, err := os.ReadDir(work); err != nil || len(left) != 0 {
+			t.Errorf("left of attempts: %v, %v", left, err)
+		}
+	})
+	return b
+}
+
+// forSubtest returns the same fixture for a subtest.
+func (b *fixture) forSubtest(t *testing.T) *fixture {
+	own := *b
+	own.T = t
+	return &own
+}
+
+// withEngine is the same fixture with another engine.
+func (b *fixture) withEngine(e docker.Engine) *fixture {
+	b.Helper()
+	own := *b
+	own.config.Engine = e
+	var err error
+	if own.executor, err = docker.New(own.config); err != nil {
+		b.Fatal(err)
+	}
+	return &own
+}
+
+// withPassedEnv returns the same fixture with a different value of a passed variable.
+func (b *fixture) withPassedEnv(name, value string) *fixture {
+	b.Helper()
+	b.Setenv(name, value)
+	return b.withEngine(b.config.Engine)
+}
+
+// withScope is the same fixture with jobs of another client.
+func (b *fixture) withScope(scope string) *fixture {
+	own := *b
+	own.scope = scope
+	return &own
+}
+
+// withOutageLimit returns the same fixture with a worker that waits only this long during an outage.
+func (b *fixture) withOutageLimit(d time.Duration) *fixture {
+	b.Helper()
+	own := *b
+	own.config.Outage = d
+	return own.withEngine(b.config.Engine)
+}
+
+// flakyRegistry is a registry that fails the requests that a test selects.
+type flakyRegistry struct {
+	host      string // as the engine sees it
+	localHost string // as the test sees it
+
+	mu      sync.Mutex
+	left    int
+	when    func(*http.Request) bool
+	cuts    bool                     // instead of an error there is no answer
+	hang    func(*http.Request) bool // selects the requests that get no answer; nil: none
+	user    string                   // the only user who may write to /private; empty: everybody
+	pass    string
+	refused string // it denies requests with this in their paths; empty: none
+	real    http.Handler
+}
+
+func (s *flakyRegistry) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if !s.isAuthorized(r) {
+		w.Header().Set("WWW-Authenticate", `Basic realm="registry"`)
+		http.Error(w, `{"errors":[{"code":"UNAUTHORIZED"}]}`, http.StatusUnauthorized)
+		return
+	}
+	if s.shouldStall(r) {
+		<-r.Context().Done()
+		return
+	}
+	if fails, cuts := s.nextFault(r); cuts {
+		panic(http.ErrAbortHandler) // closes the connection without an answer
+	} else if fails {
+		http.Error(w, "stumbled", http.StatusInternalServerError)
+		return
+	}
+	s.real.ServeHTTP(w, r)
+}
+
+func newFlakyRegistry(t *testing.T) *flakyRegistry {
+	t.Helper()
+	s := &flakyRegistry{real: registry.New(registry.Logger(log.New(io.Discard, "", 0)))}
+	server := httptest.NewServer(s)
+	t.Cleanup(server.Close)
+	s.localHost = strings.TrimPrefix(server.URL, "http://")
+	s.host = s.localHost
+	if err := remote.Write(s.ref(t, "library/busybox"), enginetest.Busybox(t)); err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// isAuthorized reports whether a request may be served: a private repository has one user.
+func (s *flakyRegistry) isAuthorized(r *http.Request) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	user, pass, _ := r.BasicAuth()
+	asks := r.URL.Path == "/v2/" || strings.Contains(r.URL.Path, "/private/") // Docker asks at /v2/ only whether it must log in
+	if s.refused != "" && strings.Contains(r.URL.Path, s.refused) {
+		return false
+	}
+	return s.user == "" || !asks || user == s.user && pass == s.pass
+}
+
+// denyPaths denies all requests with a text in their paths.
+func (s *flakyRegistry) denyPaths(text string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.refused = text
+}
+
+// requireLogin gives private repositories a user, and returns the docker configuration
+// with the credentials.
+func (s *flakyRegistry) requireLogin(user, pass string) []byte {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.user, s.pass = user, pass
+	auth := base64.StdEncoding.EncodeToString([]byte(user + ":" + pass))
+	return []byte(`{"auths":{"` + s.host + `":{"auth":"` + auth + `"}}}`)
+}
+
+// failNext fails the next n requests for which when returns true.
+func (s *flakyRegistry) failNext(n int, when func(*http.Request) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.left, s.when, s.cuts = n, when, false
+}
+
+// disconnectNext closes the connections of the next n requests for which when returns true.
+func (s *flakyRegistry) disconnectNext(n int, when func(*http.Request) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.left, s.when, s.cuts = n, when, true
+}
+
+// stallRequests never answers the requests for which when returns true.
+func (s *flakyRegistry) stallRequests(when func(*http.Request) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.hang = when
+}
+
+func (s *flakyRegistry) shouldStall(r *http.Request) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.hang != nil && s.hang(r)
+}
+
+func (s *flakyRegistry) nextFault(r *http.Request) (fails, cuts bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.left == 0 || !s.when(r) {
+		return false, false
+	}
+	s.left--
+	return true, s.cuts
+}
+
+func (s *flakyRegistry) ref(t testing.TB, text string) name.Reference {
+	t.Helper()
+	ref, err := name.ParseReference(s.localHost+"/"+text, name.Insecure)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return ref
+}
+
+// digest returns the digest of an image in the registry.
+func (s *flakyRegistry) digest(t testing.TB, text string) string {
+	t.Helper()
+	d, err := remote.Head(s.ref(t, text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return d.Digest.String()
+}
+
+// project is a repository on a git server. Each content that begins with -> is a link.
+type project struct {
+	*fixture
+	work, bare, url string
+}
+
+func (b *fixture) newProject() *project {
+	b.Helper()
+	root := b.TempDir()
+	p := &project{fixture: b, work: b.TempDir(), bare: filepath.Join(root, "project.git")}
+	p.git("init", "--quiet", "--initial-branch=main", ".")
+	p.git("init", "--quiet", "--bare", p.bare)
+	server := httptest.NewServer(&cgi.Handler{Path: filepath.Join(p.git("--exec-path"), "git-http-backend"),
+		Env: []string{"GIT_PROJECT_ROOT=" + root, "GIT_HTTP_EXPORT_ALL=1"}, Stderr: io.Discard})
+	b.Cleanup(server.Close)
+	p.url = server.URL + "/project.git"
+	return p
+}
+
+func (p *project) git(args ...string) string {
+	p.Helper()
+	cmd := exec.Command("git", args...)
+	cmd.Dir = p.work
+	cmd.Env = append(os.Environ(), "GIT_CONFIG_NOSYSTEM=1", "GIT_CONFIG_GLOBAL=/dev/null", "GIT_AUTHOR_NAME=a", "GIT_AUTHOR_EMAIL=a@b",
+		"GIT_COMMITTER_NAME=a", "GIT_COMMITTER_EMAIL=a@b")
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		p.Fatalf("git %q: %v\n%s", args, err, out)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+// commit adds files and returns the new commit as a job's context.
+func (p *project) commit(files map[string]string) *pb.GitContext {
+	p.Helper()
+	for file, content := range files {
+		path := filepath.Join(p.work, file)
+		err := os.MkdirAll(filepath.Dir(path), 0o755)
+		if target, link := strings.CutPrefix(content, "->"); link {
+			err = errors.Join(err, os.Symlink(target, path))
+		} else {
+			err = errors.Join(err, os.WriteFile(path, []byte(content), 0o644))
+		}
+		if err != nil {
+			p.Fatal(err)
+		}
+	}
+	p.git("add", ".")
+	p.git("commit", "--quiet", "--allow-empty", "--message", "next")
+	p.git("push", "--quiet", "--force", p.bare, "HEAD:main")
+	return &pb.GitContext{Url: p.url, Commits: []string{p.git("rev-parse", "HEAD")}}
+}
+
+func inlineJob(text string) *pb.DockerJob {
+	return &pb.DockerJob{Dockerfile: &pb.DockerJob_Contents{Contents: text}}
+}
+
+func pathJob(path string) *pb.DockerJob {
+	return &pb.DockerJob{Dockerfile: &pb.DockerJob_Path{Path: path}}
+}
+
+func (b *fixture) task(git *pb.GitContext, job *pb.DockerJob) executor.Task {
+	*b.lease++
+	return executor.Task{Lease: *b.lease, Job: "7", Attempt: 1, Pool: "p", CacheScope: b.scope,
+		Spec: &pb.JobSpec{Git: git, Kind: &pb.JobSpec_Docker{Docker: job}}}
+}
+
+// run runs a job to its end.
+func (b *fixture) run(git *pb.GitContext, job *pb.DockerJob) (*pb.Outcome, string) {
+	b.Helper()
+	var out bytes.Buffer
+	o, err := b.executor.Run(b.Context(), b.task(git, job), &out)
+	if err != nil {
+		b.Fatalf("%v\n%s", err, out.String())
+	}
+	return o, out.String()
+}
+
+// mustBuild runs a job that must succeed, and whose log must contain all the given texts.
+func (b *fixture) mustBuild(git *pb.GitContext, job *pb.DockerJob, says ...string) *pb.Outcome {
+	b.Helper()
+	o, said := b.run(git, job)
+	if o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		b.Errorf("%v", o)
+	}
+	for _, part := range says {
+		if !strings.Contains(said, part) {
+			b.Errorf("the log does not say %q:\n%s", part, said)
+		}
+	}
+	return o
+}
+
+// mustFail runs a job that must fail through its own fault.
+func (b *fixture) mustFail(git *pb.GitContext, job *pb.DockerJob, says string) *pb.Outcome {
+	b.Helper()
+	o, said := b.run(git, job)
+	if o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, says) {
+		b.Errorf("%v, want %q\n%s", o, says, said)
+	}
+	return o
+}
+
+// watchedLog is a log that calls a function once it contains a text.
+type watchedLog struct {
+	mu   sync.Mutex
+	text bytes.Buffer
+	want string
+	once sync.Once
+	then func()
+}
+
+func (w *watchedLog) Write(p []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.text.Write(p)
+	if strings.Contains(w.text.String(), w.want) {
+		w.once.Do(w.then)
+	}
+	return len(p), nil
+}
+
+// runAndCancel runs a job and cancels it once its log contains a text.
+func (b *fixture) runAndCancel(job *pb.DockerJob, at string) {
+	b.Helper()
+	ctx, cancel := context.WithCancelCause(b.Context())
+	out := &watchedLog{want: at, then: func() { cancel(executor.ErrCancelled) }}
+	o, err := b.executor.Run(ctx, b.task(nil, job), out)
+	if err != nil || o.Kind != pb.OutcomeKind_OUTCOME_CANCELLED {
+		b.Errorf("%v, %v\n%s", o, err, out.text.String())
+	}
+}
+
+// waitUntil waits for a condition.
+func (b *fixture) waitUntil(what string, holds func() bool) {
+	b.Helper()
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
+	for began := time.Now(); !holds(); <-tick.C {
+		if time.Since(began) > time.Minute {
+			b.Fatalf("waited a minute for %s", what)
+		}
+	}
+}
+
+// isProcessRunning reports whether any process has a text in its command line.
+func isProcessRunning(text string) bool {
+	lines, _ := filepath.Glob("/proc/[0-9]*/cmdline")
+	for _, file := range lines {
+		if line, err := os.ReadFile(file); err == nil && strings.Contains(strings.ReplaceAll(string(line), "\x00", " "), text) {
+			return true
+		}
+	}
+	return false
+}
+
+// countLayers returns the number of layers of an image.
+func (s *flakyRegistry) countLayers(t testing.TB, text string) int {
+	t.Helper()
+	img, err := remote.Image(s.ref(t, text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	layers, err := img.Layers()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return len(layers)
+}

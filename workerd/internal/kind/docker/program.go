@@ -1,0 +1,244 @@
+package docker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"io"
+	"math"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/weirbuild/weir/workerd/internal/mask"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// Program is an engine that uses Docker's daemon through the program docker.
+type Program struct {
+	program       string
+	version       string // version of the client
+	server        string // version of the daemon
+	root          string // the daemon's directory
+	multiPlatform bool   // the daemon keeps images in containerd's store, where one can have several platforms
+	mark          string // prefix of the names of this worker's images
+	buildkit      bool   // the client can build with BuildKit
+	buildx        string // path of the plugin that it needs for that, from version 23 on
+	rawjson       bool   // the plugin prints records, as buildctl does
+	stepLogs      *stepLogs
+	recordPolicy  recordPolicy
+	runner        *supervise.Runner
+	classic       classicScope
+
+	// pushLocks guard the names under which images are pushed, because the daemon has only one image for
+	// each name.
+	pushLocks [64]sync.Mutex
+}
+
+var _ Engine = (*Program)(nil)
+
+// OpenProgram finds docker, and checks that the daemon answers.
+func OpenProgram(ctx context.Context, c EngineConfig) (*Program, error) {
+	program, err := exec.LookPath("docker")
+	if err != nil {
+		return nil, fmt.Errorf("find docker: %w: install it", err)
+	}
+	if program, err = filepath.Abs(program); err != nil {
+		return nil, fmt.Errorf("find docker: %w", err)
+	}
+	p := &Program{program: program, runner: c.Runner, classic: classicScope{file: scopeFile(c.Dir)}}
+	versions, ok, err := p.queryDocker(ctx, "version", "--format", "{{.Client.Version}} {{.Server.Version}}")
+	if err != nil {
+		return nil, err
+	}
+	if !ok {
+		return nil, fmt.Errorf("ask Docker's daemon: %s: start it, or give its address in DOCKER_HOST", versions)
+	}
+	p.version, p.server, _ = strings.Cut(versions, " ")
+	if err := p.findBuildKit(ctx); err != nil {
+		return nil, err
+	}
+	if p.recordPolicy, err = p.detectRecordPolicy(ctx); err != nil {
+		return nil, err
+	}
+	if p.stepLogs, err = openStepLogs(c.Dir, maxStepLogsSize); err != nil {
+		return nil, err
+	}
+	storage, _, err := p.queryDocker(ctx, "info", "--format", "{{.DockerRootDir}}\t{{.DriverStatus}}")
+	if err != nil {
+		return nil, err
+	}
+	root, driver, _ := strings.Cut(storage, "\t")
+	p.root, p.multiPlatform = root, strings.Contains(driver, "io.containerd.snapshotter")
+	return p, p.removeLeftoverImages(ctx, c.Dir)
+}
+
+func (p *Program) String() string {
+	switch {
+	case !p.buildkit:
+		return "Docker " + p.version + " without BuildKit: no secrets for steps, no Dockerfiles that need BuildKit, and no cache once two clients have built here: " + installBuildxAdvice
+	case p.recordPolicy == recordsPermanent, p.mixesStepOutput():
+		return "Docker " + p.version + " with BuildKit, but not for jobs with secrets: " + installBuildxAdvice
+	}
+	return "Docker " + p.version + " with BuildKit"
+}
+
+// findBuildKit detects whether this client can build with BuildKit. Versions 19 and 20 have it built in;
+// later ones need a plugin.
+func (p *Program) findBuildKit(ctx context.Context) error {
+	if m := majorVersion(p.version); m < 23 {
+		p.buildkit = m >= 19 // earlier versions do not print which step they switch away from
+		return nil
+	}
+	said, ok, err := p.queryDocker(ctx, "info", "--format", `{{range .ClientInfo.Plugins}}{{if and (eq .Name "buildx") (not .Err)}}{{.Path}}{{end}}{{end}}`)
+	if err == nil && !ok { // treating this as "no plugin" would send all builds to the classic builder
+		err = fmt.Errorf("ask docker for its plugins: %s", said)
+	}
+	if err != nil || !filepath.IsAbs(said) {
+		return err
+	}
+	p.buildkit, p.buildx = true, said
+	var help strings.Builder
+	_, err = p.runDocker(ctx, &help, "buildx", "build", "--help")
+	p.rawjson = strings.Contains(help.String(), "rawjson")
+	return err
+}
+
+// mixesStepOutput reports whether this docker's output does not always show which step has printed a line. An
+// older buildx has the same problem.
+func (p *Program) mixesStepOutput() bool { return p.buildx != "" && !p.rawjson }
+
+// commandLine returns the command line for docker. It runs buildx directly, because docker would start
+// buildx twice for each build, which takes three times as much processor time.
+func (p *Program) commandLine(modern bool, args []string) []string {
+	switch {
+	case p.buildx != "" && args[0] == "buildx":
+		return append([]string{p.buildx}, args[1:]...)
+	case p.buildx != "" && args[0] == "build" && modern:
+		return append([]string{p.buildx}, args...)
+	}
+	return append([]string{p.program}, args...)
+}
+
+// majorVersion returns the first number of a version. A version without one counts as the newest.
+func majorVersion(version string) int {
+	first, _, _ := strings.Cut(version, ".")
+	n, err := strconv.Atoi(first)
+	if err != nil {
+		return math.MaxInt
+	}
+	return n
+}
+
+// queryDocker runs docker and returns the last line of its output.
+func (p *Program) queryDocker(ctx context.Context, args ...string) (said string, ok bool, err error) {
+	var out tailBuffer
+	ok, err = p.runDocker(ctx, &out, args...)
+	return out.lastLine(), ok, err
+}
+
+// runDocker runs docker with its output going to out.
+func (p *Program) runDocker(ctx context.Context, out io.Writer, args ...string) (ok bool, err error) {
+	env := p.dockerEnv("DOCKER_CONFIG="+os.Getenv("DOCKER_CONFIG"), "DOCKER_CONTEXT=default") // builds know only this context
+	if p.buildx != "" {
+		env = append(env, "DOCKER_BUILDKIT=0") // otherwise docker starts buildx to prune
+	}
+	exit, err := p.runner.Run(ctx, supervise.Command{Argv: p.commandLine(false, args), Env: env, Dir: "/"}, out)
+	return exit.Ok(), err
+}
+
+func (p *Program) dockerEnv(more ...string) []string {
+	env := append(basicEnv(), more...)
+	for _, name := range []string{"DOCKER_HOST", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH"} {
+		if value, ok := os.LookupEnv(name); ok {
+			env = append(env, name+"="+value)
+		}
+	}
+	return env
+}
+
+// Ping implements Engine.
+func (p *Program) Ping(ctx context.Context) error {
+	return pingWithTimeout(ctx, "Docker's daemon", func(ctx context.Context) error {
+		said, ok, err := p.queryDocker(ctx, "version", "--format", "{{.Server.Version}}")
+		if err == nil && !ok {
+			err = errors.New(said)
+		}
+		return err
+	})
+}
+
+// runOrFail runs docker with the build's own configuration, and returns a *Failure if docker fails. It
+// writes the output to out, and returns its tail.
+func (p *Program) runOrFail(ctx context.Context, r Request, modern bool, out io.Writer, args ...string) (said *tailBuffer, err error) {
+	said = &tailBuffer{}
+	heard := mask.New(said, r.MaskedValues...) // masked first, because a truncated value would not be recognised later
+	ok, err := p.runWithBuildConfig(ctx, r, modern, io.MultiWriter(out, heard), args...)
+	_ = heard.Flush() // writes to a tailBuffer never fail
+	if err != nil || ok {
+		return said, err
+	}
+	return said, &Failure{Text: oneLine(said.lastLine())}
+}
+
+// runWithBuildConfig runs docker with the build's own configuration, and reports whether it has succeeded.
+func (p *Program) runWithBuildConfig(ctx context.Context, r Request, modern bool, out io.Writer, args ...string) (ok bool, err error) {
+	engine := "DOCKER_BUILDKIT=0"
+	if modern {
+		engine = "DOCKER_BUILDKIT=1"
+	}
+	const noGit = "BUILDX_GIT_INFO=false" // buildx would run git in the context, which may look like a repository with its own configuration
+	exit, err := p.runner.Run(ctx, supervise.Command{Argv: p.commandLine(modern, args),
+		Env: p.dockerEnv(append(r.passedEnv(), engine, noGit, "HOME="+r.Scratch, "DOCKER_CONFIG="+r.ConfigDir())...), Dir: r.Scratch, Grace: r.Grace, Kill: r.Kill}, out)
+	if err == nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	return exit.Ok(), err
+}
+
+var pushedDigest = regexp.MustCompile(`digest: (sha256:[0-9a-f]{64}) `)
+
+// Push implements Engine.
+func (p *Program) Push(ctx context.Context, r Request, to string, out io.Writer) (string, error) {
+	if r.OnPush != nil {
+		r.OnPush()
+	}
+	if !r.Logged[to] { // otherwise this is not the first try
+		if _, err := fmt.Fprintf(out, "Pushing %s\n", to); err != nil {
+			return "", err
+		}
+		r.Logged[to] = true
+	}
+	lock := p.lockFor(to)
+	lock.Lock()
+	defer lock.Unlock()
+	if _, err := p.runOrFail(ctx, r, false, out, "tag", p.imageName(r), to); err != nil {
+		return "", err
+	}
+	said, err := p.runOrFail(ctx, r, false, out, "push", to)
+	// The image keeps its own name, so this tag can be removed.
+	_, _ = p.runOrFail(context.WithoutCancel(ctx), r, false, io.Discard, "rmi", "--no-prune", to)
+	if _, ok := errors.AsType[*Failure](err); ok {
+		return "", classifyError("push "+to+": "+said.lastLine(), to)
+	}
+	if err != nil {
+		return "", err
+	}
+	m := pushedDigest.FindSubmatch(*said)
+	if m == nil {
+		return "", fmt.Errorf("read docker's output of the push: it has no digest: %s", said.lastLine())
+	}
+	return string(m[1]), nil
+}
+
+// lockFor returns the lock for an image's name. Other names may share it.
+func (p *Program) lockFor(name string) *sync.Mutex {
+	h := fnv.New32a()
+	_, _ = h.Write([]byte(name)) // never fails
+	return &p.pushLocks[h.Sum32()%uint32(len(p.pushLocks))]
+}

@@ -1,0 +1,145 @@
+package docker_test
+
+import (
+	"context"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
+	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
+	"github.com/weirbuild/weir/workerd/internal/kind/docker"
+)
+
+// A disk that builds have filled is reported and pruned.
+func TestPruneFreesFullDisk(t *testing.T) {
+	if !runInSubprocess(t) {
+		return
+	}
+	disktest.Disk(t, 260<<20, func(t *testing.T, dir string) {
+		t.Setenv("TMPDIR", dir)
+		t.Run("there", func(t *testing.T) { testPruneFullDisk(t, dir) }) // a test keeps the TMPDIR that it has used
+	})
+}
+
+// A build that fails after filling the engine's disk reports that, and the next build is not affected.
+func TestFullDiskIsReported(t *testing.T) {
+	if !runInSubprocess(t) {
+		return
+	}
+	disktest.Disk(t, 260<<20, func(t *testing.T, dir string) {
+		t.Setenv("TMPDIR", dir)
+		t.Run("there", func(t *testing.T) {
+			b, daemon := buildkitFixture(t)
+			o := b.mustFail(nil, inlineJob("FROM busybox\nRUN head -c 400000000 /dev/zero >/big || { sleep 2; rm /big; exit 3; }\n"), "exit code: 3; the disk of "+daemon.Root()+" was nearly full during the build")
+			if o.ExitCode != 3 {
+				t.Errorf("%v", o)
+			}
+			if o := b.mustFail(nil, inlineJob("FROM busybox\nRUN exit 4\n"), "exit code: 4"); strings.Contains(o.Message, "disk") {
+				t.Errorf("with room: %v", o)
+			}
+		})
+	})
+}
+
+func testPruneFullDisk(t *testing.T, dir string) {
+	b, daemon := buildkitFixture(t)
+	engine, err := docker.OpenBuildKit(t.Context(), b.engineConfig(daemon))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.HasPrefix(engine.Dir(), dir) {
+		t.Fatalf("BuildKit is in %s, not on the small disk", engine.Dir())
+	}
+	job := inlineJob("FROM busybox\nRUN head -c 180000000 /dev/zero >/big; echo written\n")
+	b.mustBuild(nil, job, "\nwritten\n")
+	left, task := "", b.task(nil, job)
+	task.CacheLeft = func(name string) { left = name }
+	if _, err := b.executor.Run(t.Context(), task, io.Discard); err != nil || left == "" {
+		t.Errorf("the job has left %q: %v", left, err)
+	}
+	if err := b.executor.Prune(t.Context(), time.Hour, nil); err != nil || !b.executor.HasCache(left) {
+		t.Errorf("what was used just now is said to be pruned: %v", err)
+	}
+	b.mustBuild(nil, job, "---> cached")
+	k := &diskspace.Pruner{Log: hclog.NewNullLogger(), Running: func() int { return 0 }, Caches: []diskspace.Cache{{Name: "BuildKit's cache", Dir: engine.Dir(), FreePercent: 70, Prune: b.executor.Prune}}}
+	ctx, cancel := context.WithCancel(t.Context())
+	told, ended := make(chan string, 2), make(chan struct{})
+	go func() { defer close(ended); k.Run(ctx, func() { told <- k.Why() }) }()
+	if why := <-told; !strings.Contains(why, "70% required: pruning BuildKit's cache") {
+		t.Errorf("told %q", why)
+	}
+	if why := <-told; why != "" {
+		t.Errorf("afterwards told %q", why)
+	}
+	cancel()
+	<-ended
+	if free, _, err := diskspace.FreePercent(dir); err != nil || free < 70 {
+		t.Errorf("%.1f %% are free, %v", free, err)
+	}
+	if b.executor.HasCache(left) {
+		t.Error("what the job has left is said to be there still")
+	}
+	b.mustBuild(nil, job, "\nwritten\n")
+}
+
+// The daemon keeps no image of a finished job, and its cache for later builds can be pruned.
+func testDockerImages(b *fixture) {
+	if out, err := exec.Command("docker", "pull", "busybox").CombinedOutput(); err != nil {
+		b.Fatalf("%v: %s", err, out)
+	}
+	images := func() []string {
+		b.Helper()
+		out, err := exec.Command("docker", "images", "--all", "--format", "{{.ID}} {{.Repository}}:{{.Tag}}").Output()
+		if err != nil {
+			b.Fatal(err)
+		}
+		return slices.Sorted(strings.Lines(string(out))) // docker sorts by creation time, to the second
+	}
+	before := images()
+	same := func(after string) {
+		b.Helper()
+		if now := images(); !slices.Equal(now, before) {
+			b.Errorf("images before: %q, after %s: %q", before, after, now)
+		}
+	}
+	checkHealthy(b)
+	same("a health check")
+	job := inlineJob("FROM busybox\nRUN echo kept | tee /what\n")
+	b.mustBuild(nil, job, " kept | tee /what\nkept\n")
+	same("a build")
+	job.Push = b.registry.host + "/app:kept"
+	b.mustBuild(nil, job, "---> cached; its log:\nkept\n", "\nPushed ")
+	same("a push")
+	b.mustFail(nil, inlineJob("FROM busybox\nRUN exit 3\n"), "exit code: 3")
+	same("a failure")
+
+	c := docker.EngineConfig{Dir: filepath.Join(b.dir, "steps"), Runner: b.runner}
+	left := "weir-built:" + docker.WorkerMarkPrefix(c.Dir) + "left"
+	if out, err := exec.Command("docker", "tag", "busybox", left).CombinedOutput(); err != nil {
+		b.Fatalf("%v: %s", err, out)
+	}
+	engine, err := docker.OpenProgram(b.Context(), c)
+	if err != nil {
+		b.Fatal(err)
+	}
+	same("a crash")
+	if info, err := os.Stat(filepath.Join(engine.Dir(), "overlay2")); err != nil || !info.IsDir() {
+		b.Errorf("the daemon's directory is %q: %v", engine.Dir(), err)
+	}
+	if err := engine.Prune(b.Context(), 24*time.Hour); err != nil {
+		b.Error(err)
+	}
+	b.mustBuild(nil, job, "---> cached")
+	if err := engine.Prune(b.Context(), 0); err != nil {
+		b.Error(err)
+	}
+	b.mustBuild(nil, job, " kept | tee /what\nkept\n")
+}

@@ -1,0 +1,67 @@
+package docker
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	"github.com/weirbuild/weir/workerd/internal/outage"
+)
+
+// How many times a build or push is tried if it fails although the engine and the registry answer. Eight
+// tries take about a minute.
+const (
+	registryTries = 8
+	engineTries   = 3
+	hostTries     = 4 // after these tries (a few seconds), an unknown host that does not resolve is taken not to exist
+)
+
+// retryTransient runs a build or push, and retries while the engine or a registry is down. It decides that
+// by pinging them, not by the text of the error.
+func (e *Executor) retryTransient(ctx context.Context, out io.Writer, do func() error) error {
+	failures, lookupFailures := 0, 0
+	return outage.Waiter{Limit: e.cfg.Outage}.Do(ctx, out, func(ctx context.Context) error {
+		if e.available.isEngineDown() {
+			if err := e.available.pingEngine(ctx); err != nil {
+				return err
+			}
+		}
+		err := do()
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+		if away := e.available.pingEngine(ctx); away != nil {
+			return away // whatever the build's error was: an engine that stops kills its steps
+		}
+		transient, ok := errors.AsType[*TransientError](err)
+		if !ok {
+			return err
+		}
+		if !e.available.checkRegistryDown(ctx, transient.Remote) {
+			failures++
+		}
+		if noSuchHostPattern.MatchString(transient.Text) && !e.available.isKnownRegistry(transient.Remote) {
+			lookupFailures++
+		}
+		switch {
+		case lookupFailures == hostTries:
+			return &Failure{Text: transient.Text}
+		case transient.Remote == "" && failures == engineTries:
+			return &Failure{Text: transient.Text} // this build makes the engine disconnect
+		case failures == registryTries && !retryablePattern.MatchString(transient.Text):
+			return err
+		}
+		return &outage.Error{Service: transient.serviceName(), Err: err}
+	})
+}
+
+// serviceName names the service that failed, for the log.
+func (s *TransientError) serviceName() string {
+	if registry, ok := registryOf(s.Remote); ok && s.Remote != "" {
+		return "registry " + registry.RegistryStr()
+	}
+	if s.Remote != "" {
+		return s.Remote
+	}
+	return "the engine that builds Dockerfiles"
+}

@@ -1,0 +1,118 @@
+package docker
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/container/logins"
+	"github.com/weirbuild/weir/workerd/internal/mask"
+	"github.com/weirbuild/weir/workerd/internal/outage"
+)
+
+// writeSecretFiles writes a job's secrets to files in memory, beside a docker configuration with
+// its credentials. hide has the values that the log must not show in addition to the secrets.
+func (e *Executor) writeSecretFiles(t executor.Task, r *Request) (remove func(), hide [][]byte, err error) {
+	none := func() {}
+	own, err := logins.Of(t.Secrets)
+	if err != nil {
+		return none, nil, newFailure("%s", err)
+	}
+	if len(t.Secrets) == 0 {
+		return none, nil, writeDockerConfig(r.ConfigDir(), own.Config())
+	}
+	if e.cfg.Secrets == nil {
+		return none, nil, errors.New("this worker cannot keep secrets in memory: mount a tmpfs at /dev/shm and restart the worker")
+	}
+	files := maps.Clone(t.Secrets)
+	delete(files, logins.Secret)
+	if r.SecretDir, err = e.cfg.Secrets.Make(t.Lease, files, nil); err != nil {
+		return none, nil, err
+	}
+	r.Secrets = slices.Sorted(maps.Keys(files))
+	r.MaskedValues = slices.AppendSeq(slices.Clone(own.Values()), maps.Values(files))
+	dir := r.SecretDir
+	remove = func() {
+		if err := os.RemoveAll(dir); err != nil {
+			e.cfg.Log.Error("could not remove a job's secrets from memory", "job", t.Job, "dir", dir, "error", err)
+		}
+	}
+	return remove, own.Values(), writeDockerConfig(r.ConfigDir(), own.Config())
+}
+
+// secretFlags returns the flags that give steps the job's secrets and the worker's variables.
+// The variables are passed as secrets to keep them out of the cache key.
+func (r Request) secretFlags() (flags []string) {
+	for _, id := range r.Secrets {
+		flags = append(flags, "--secret", "id="+id+",src="+filepath.Join(r.SecretDir, id))
+	}
+	for _, v := range r.Passed {
+		if name, _, _ := strings.Cut(v, "="); !slices.Contains(r.Secrets, name) {
+			flags = append(flags, "--secret", "id="+name+",env="+passedPrefix+name)
+		}
+	}
+	return flags
+}
+
+// proxyArgs are build arguments that engines pass to all steps, and leave out of the cache key.
+var proxyArgs = []string{"http_proxy", "https_proxy", "ftp_proxy", "no_proxy", "all_proxy"}
+
+// buildArgs returns the job's build arguments and the worker's proxies, as NAME=VALUE. It
+// leaves out a proxy with a password, because every user of the machine can read arguments.
+func (r Request) buildArgs() (args []string) {
+	named := map[string]bool{}
+	for _, a := range r.Job.GetBuildArgs() {
+		named[a.GetName()] = true
+		if a.GetName() != namespaceArg {
+			args = append(args, a.GetName()+"="+a.GetValue())
+		}
+	}
+	for _, v := range r.Passed {
+		if name, value, _ := strings.Cut(v, "="); !named[name] && slices.Contains(proxyArgs, strings.ToLower(name)) && !strings.Contains(value, "@") {
+			args = append(args, v)
+		}
+	}
+	return args
+}
+
+// passedPrefix keeps the variables for steps from affecting the program that starts the build.
+const passedPrefix = "WEIR_PASSED_"
+
+// passedEnv returns the variables for steps as part of that program's environment.
+func (r Request) passedEnv() (env []string) {
+	for _, v := range r.Passed {
+		env = append(env, passedPrefix+v)
+	}
+	return env
+}
+
+// writeDockerConfig writes a private configuration for the docker program.
+func writeDockerConfig(dir string, config []byte) error {
+	err := os.Mkdir(dir, 0o700)
+	if err == nil {
+		err = os.WriteFile(filepath.Join(dir, "config.json"), config, 0o600)
+	}
+	if err != nil {
+		return fmt.Errorf("make docker configuration: %w", err)
+	}
+	return nil
+}
+
+// maskError returns an error with the values masked in its text.
+func maskError(err error, hide [][]byte) error {
+	if err == nil || len(hide) == 0 {
+		return err
+	}
+	if own, ok := errors.AsType[*Failure](err); ok {
+		return &Failure{Text: mask.String(err.Error(), hide...), ExitCode: own.ExitCode, Remote: own.Remote}
+	}
+	if away, ok := errors.AsType[*outage.Error](err); ok {
+		return &outage.Error{Service: away.Service, Err: errors.New(mask.String(away.Err.Error(), hide...)), After: away.After}
+	}
+	return errors.New(mask.String(err.Error(), hide...))
+}

@@ -1,0 +1,219 @@
+package obuilder
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
+)
+
+// flight is an operation in flight, which builds can wait for: a running step, or the removal of a result.
+// Each id has at most one.
+type flight struct {
+	users   int // builds that wait for it; 0: it is being stopped
+	cancel  context.CancelCauseFunc
+	log     *stepLog
+	done    chan struct{}
+	err     error // once done
+	pending bool  // not done yet
+}
+
+// errAbandoned stops a step that no build waits for any more.
+var errAbandoned = errors.New("the last build that waited for this step has left")
+
+// step describes how to produce a result that may not exist yet.
+type step struct {
+	id, base string
+	// borrowsContext is set if produce reads files of the build that started the step. That build must wait
+	// for the step to end, even if it is cancelled.
+	borrowsContext bool
+	// cacheHitNote is printed instead of the log if the result exists; "": the log is replayed.
+	cacheHitNote string
+	produce      func(ctx context.Context, dir string, log io.Writer) (result, error)
+}
+
+// ensureResult makes or finds a step's result, and pins it for the caller.
+func (e *Engine) ensureResult(ctx context.Context, s step, out *buildLog) error {
+	for {
+		e.mu.Lock()
+		if e.index.entries[s.id] != nil {
+			err := e.recordCacheHit(s.id)
+			e.mu.Unlock()
+			if err = errors.Join(err, e.replayLog(s, out)); err != nil {
+				e.unpinResult(s.id)
+			}
+			return err
+		}
+		f := e.flights[s.id]
+		began := f == nil
+		switch {
+		case began:
+			var err error
+			if f, err = e.startFlight(s); err != nil {
+				e.mu.Unlock()
+				return err
+			}
+		case f.users > 0:
+			f.users++
+			f.log.addReader()
+		default:
+			e.mu.Unlock()
+			if err := waitForFlight(ctx, f); err != nil {
+				return err
+			}
+			continue
+		}
+		e.mu.Unlock()
+		err := e.followFlight(ctx, f, s.id, out)
+		if began && s.borrowsContext {
+			<-f.done
+		}
+		return err
+	}
+}
+
+func (e *Engine) unpinResult(id string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.index.entries[id].pins--
+}
+
+// waitForFlight waits for the end of a flight that the caller cannot join.
+func waitForFlight(ctx context.Context, f *flight) error {
+	select {
+	case <-f.done:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// recordCacheHit counts a cache hit, and pins the result.
+func (e *Engine) recordCacheHit(id string) error {
+	e.metrics.hits.Inc()
+	e.index.entries[id].pins++
+	if err := e.index.markUsed(id, time.Now()); err != nil {
+		return fmt.Errorf("record the use of result %s: %w", id, err)
+	}
+	return nil
+}
+
+func (e *Engine) replayLog(s step, out *buildLog) error {
+	if s.cacheHitNote != "" {
+		return out.writeNote("%s---> using %q from cache", s.cacheHitNote, s.id)
+	}
+	log, err := os.Open(e.index.logPath(s.id))
+	if err != nil {
+		return fmt.Errorf("replay log: %w", err)
+	}
+	defer log.Close()
+	if _, err := io.Copy(out, log); err != nil {
+		return fmt.Errorf("replay log: %w", err)
+	}
+	return out.writeNote("---> using %q from cache", s.id)
+}
+
+// startFlight starts a step. The caller holds the lock.
+func (e *Engine) startFlight(s step) (*flight, error) {
+	if e.closed {
+		return nil, errClosed
+	}
+	log, err := createLog(e.index.logPath(s.id))
+	if err != nil {
+		return nil, fmt.Errorf("create a step's log: %w", err)
+	}
+	ctx, cancel := context.WithCancelCause(context.Background())
+	f := &flight{users: 1, cancel: cancel, log: log, done: make(chan struct{}), pending: true}
+	e.flights[s.id] = f
+	e.metrics.misses.Inc()
+	e.running.Go(func() {
+		defer cancel(nil)
+		r, err := e.produceResult(ctx, s, log)
+		e.finishFlight(s.id, f, r, err)
+	})
+	return f, nil
+}
+
+// produceResult makes a step's tree, and keeps it.
+func (e *Engine) produceResult(ctx context.Context, s step, log *stepLog) (result, error) {
+	draft, err := e.store.Create(s.id, s.base)
+	if err != nil {
+		return result{}, err
+	}
+	began := time.Now()
+	r, err := s.produce(ctx, draft.Dir(), log)
+	r.Base, r.Created = s.base, began
+	if err = withDiskError(err, log.fileError(), draft.Dir()); err != nil {
+		return r, errors.Join(err, draft.Discard())
+	}
+	if err := draft.Commit(); err != nil {
+		return r, err
+	}
+	return r, e.index.writeResult(s.id, r)
+}
+
+// withDiskError adds to a step's error that the disk was full, or that the log could not be written.
+func withDiskError(err, fault error, dir string) error {
+	full := diskspace.Full(dir)
+	var failure *Failure
+	switch {
+	case errors.As(err, &failure) && full != "":
+		return &Failure{Text: failure.Text + "; " + full, ExitCode: failure.ExitCode, NotStarted: failure.NotStarted}
+	case fault != nil && failure != nil: // the command may have been killed because of that
+		return fmt.Errorf("keep the step's log: %w; %v", fault, err)
+	case fault != nil:
+		return errors.Join(err, fmt.Errorf("keep the step's log: %w", fault))
+	}
+	return err
+}
+
+// finishFlight ends a flight. The result becomes visible, pinned for all builds that wait.
+func (e *Engine) finishFlight(id string, f *flight, r result, err error) {
+	e.mu.Lock()
+	if err == nil {
+		e.index.entries[id] = &entry{result: r, used: time.Now(), pins: f.users}
+	} else {
+		err = errors.Join(err, os.Remove(e.index.logPath(id)))
+	}
+	delete(e.flights, id)
+	f.err, f.pending = err, false
+	e.mu.Unlock()
+	f.log.markComplete()
+	close(f.done)
+}
+
+// followFlight copies a flight's log to out until the flight ends. If ctx ends first, the flight continues
+// for other builds; the last build to leave stops it, and waits for it to end.
+func (e *Engine) followFlight(ctx context.Context, f *flight, id string, out *buildLog) error {
+	defer f.log.removeReader()
+	err := f.log.streamTo(ctx, out)
+	if err == nil {
+		<-f.done
+		if f.err != nil {
+			return f.err
+		}
+		if err = out.writeNote("---> saved as %q", id); err != nil {
+			e.unpinResult(id)
+		}
+		return err
+	}
+	e.mu.Lock()
+	last := false
+	switch {
+	case f.pending:
+		f.users--
+		last = f.users == 0
+	case f.err == nil:
+		e.index.entries[id].pins-- // it succeeded just now
+	}
+	e.mu.Unlock()
+	if last {
+		f.cancel(errAbandoned)
+		<-f.done
+	}
+	return err
+}

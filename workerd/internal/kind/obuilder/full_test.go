@@ -1,0 +1,88 @@
+package obuilder_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
+	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
+)
+
+// A disk that fills during a build fails that build with a message, and its space is freed for the next
+// one.
+func TestFullDisk(t *testing.T) {
+	enginetest.NeedRoot(t)
+	for kind := range stores {
+		t.Run(kind, func(t *testing.T) {
+			disktest.Disk(t, 32<<20, func(t *testing.T, dir string) {
+				b := newFixtureIn(t, kind, dir)
+				for _, test := range []struct{ steps, log string }{
+					{`(run (shell "dd if=/dev/zero of=/big bs=1M count=64"))`, "No space left on device"},
+					{`(run (shell "yes 'a line that fills the disk' | head -c 67108864"))`, "a line that fills the disk"},
+				} {
+					out := newOutput()
+					_, err := b.Build(b.Context(), b.request(test.steps), out)
+					if err == nil || !strings.Contains(err.Error(), "the disk of "+dir) || !strings.Contains(err.Error(), "is nearly full") {
+						t.Errorf("%s: %v, want an error that names the disk", test.steps, err)
+					}
+					if !strings.Contains(out.String(), test.log) {
+						t.Errorf("%s: the log has no %q: %.500s", test.steps, test.log, out.String())
+					}
+				}
+				b.build(b.request(`(run (shell "dd if=/dev/zero of=/small bs=1M count=8 && rm /small"))`))
+			})
+		})
+	}
+}
+
+// A disk whose space or inodes are used up by results and caches recovers: results are removed first, then
+// caches, and no more than necessary.
+func TestPruneUntil(t *testing.T) {
+	enginetest.NeedRoot(t)
+	for _, c := range []struct{ what, fill string }{
+		{"bytes", "dd if=/dev/zero of=$0/f bs=1M count=20 2>&1"},
+		{"inodes", "i=0; while [ $i -lt 900 ]; do : >$0/$i; i=$((i+1)); done"},
+	} {
+		t.Run(c.what, func(t *testing.T) {
+			test := func(t *testing.T, dir string) {
+				b := newFixtureIn(t, "overlay", dir)
+				fill := strings.ReplaceAll(c.fill, "$0", "/c")
+				cached := `(run (cache (c (target /c))) (shell "ls /c | wc -l; ` + fill + `"))`
+				b.build(b.request(cached))
+				b.build(b.request(`(run (shell "mkdir /c; ` + fill + `"))`))
+				for _, step := range []struct {
+					percent float64
+					unused  time.Duration
+					removed int
+					log     string // of a build with the cache
+				}{
+					{50, time.Hour, 0, "---> using"},
+					{50, 0, 3, "\n1\n"},
+					{90, 0, 3, "\n0\n"},
+				} {
+					if n, err := b.PruneUntil(t.Context(), isFree(b.Dir(), step.percent), time.Now().Add(-step.unused)); n != step.removed || err != nil {
+						t.Errorf("%+v: removed %d, %v", step, n, err)
+					}
+					if _, log := b.build(b.request(cached)); !strings.Contains(strings.ReplaceAll(log, "\n900\n", "\n1\n"), step.log) {
+						t.Errorf("%+v: the log is\n%s", step, log)
+					}
+				}
+			}
+			if c.what == "bytes" {
+				disktest.Disk(t, 64<<20, test)
+			} else {
+				disktest.Inodes(t, 3000, test)
+			}
+		})
+	}
+}
+
+// isFree returns a function that reports whether a percentage of a disk is free.
+func isFree(dir string, percent float64) func() bool {
+	return func() bool {
+		bytes, inodes, err := diskspace.FreePercent(dir)
+		return err != nil || min(bytes, inodes) >= percent
+	}
+}

@@ -1,0 +1,135 @@
+// Package job runs a cluster's OBuilder jobs: it makes the checkout that the spec copies from,
+// and builds the spec with the worker's engine.
+//
+// The checkout is private to the attempt and removed afterwards. It has no .git, because that
+// differs between two checkouts of the same commit, and copies of it would never be found in
+// the cache. Images cannot be files of the machine.
+package job
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/container/logins"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/internal/source"
+	"github.com/weirbuild/weir/workerd/internal/source/git"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// Builder builds specs, like *obuilder.Engine.
+type Builder interface {
+	Build(ctx context.Context, r obuilder.Request, out io.Writer) (string, error)
+	Has(id string) bool
+	Healthcheck(ctx context.Context) error
+}
+
+// Config configures an Executor.
+type Config struct {
+	WorkDir string // for checkouts; belongs to this worker alone, and is emptied at the start
+	Builder Builder
+	Source  *git.Source     // nil: jobs with a repository fail
+	JobUser *supervise.User // user that checks out; nil: the worker's own
+	PassEnv []string        // names of the worker's variables that builds see
+	Log     hclog.Logger
+}
+
+// Executor runs OBuilder jobs.
+type Executor struct {
+	area    *source.Area
+	builder Builder
+	passed  []string
+}
+
+var _ executor.Checked = (*Executor)(nil)
+
+// New creates the work directory, and removes what an earlier worker left in it.
+func New(c Config) (*Executor, error) {
+	area, err := source.Open(source.Config{WorkDir: c.WorkDir, Source: c.Source, JobUser: c.JobUser, Log: c.Log})
+	if err != nil {
+		return nil, err
+	}
+	e := &Executor{area: area, builder: c.Builder}
+	for _, name := range c.PassEnv {
+		if value, ok := os.LookupEnv(name); ok {
+			e.passed = append(e.passed, name+"="+value)
+		}
+	}
+	return e, nil
+}
+
+// HasCache implements executor.Cacher: jobs leave the results of their steps. The last result is pruned
+// first, so if it exists, all do.
+func (e *Executor) HasCache(id string) bool { return e.builder.Has(id) }
+
+// Healthcheck implements executor.Checked.
+func (e *Executor) Healthcheck(ctx context.Context) error { return e.builder.Healthcheck(ctx) }
+
+// Run implements executor.Executor.
+func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
+	job := t.Spec.GetObuilder()
+	if job == nil {
+		return nil, errors.New("run an OBuilder job: this job is of another kind")
+	}
+	s, err := spec.Parse(job.GetSpec())
+	if err != nil {
+		return executor.Failed("the spec is invalid: %s", err), nil
+	}
+	own, err := logins.Of(t.Secrets)
+	if err != nil {
+		return executor.Failed("%s", err), nil
+	}
+	a, err := e.area.Begin(t.Lease)
+	if err != nil {
+		return nil, err
+	}
+	defer a.Close()
+	outcome, err := e.checkoutAndBuild(ctx, a, t, obuilder.Request{
+		Spec: s, Passed: e.passed, Secrets: t.Secrets, Logins: own, Scope: t.CacheScope, Limits: executor.Limits(t.Spec),
+		ShmBytes: t.Spec.GetShmBytes(), Pull: t.Spec.GetPull(),
+	}, out)
+	if err != nil && ctx.Err() != nil {
+		return executor.Ended(ctx)
+	}
+	return outcome, err
+}
+
+func (e *Executor) checkoutAndBuild(ctx context.Context, a *source.Attempt, t executor.Task, r obuilder.Request, out io.Writer) (*pb.Outcome, error) {
+	if repo := t.Spec.GetGit(); repo != nil {
+		err := a.Fill(ctx, repo, false, out)
+		var fault *git.Failure
+		if errors.As(err, &fault) {
+			return executor.Failed("%s", fault.Reason), nil
+		}
+		if err == nil {
+			err = a.DropGit()
+		}
+		if err != nil {
+			return nil, err
+		}
+		r.Context = a.Dir()
+	}
+	var bases []string
+	r.OnBaseImage = func(image string) { bases = append(bases, image) }
+	id, err := e.builder.Build(ctx, r, out)
+	if id != "" {
+		t.LeaveCache(id)
+	}
+	var failure *obuilder.Failure
+	if errors.As(err, &failure) {
+		failed := executor.Failed("%s", failure)
+		failed.ExitCode = int32(failure.ExitCode)
+		return failed, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return executor.Succeeded(id, bases), nil
+}

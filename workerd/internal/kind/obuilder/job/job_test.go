@@ -1,0 +1,155 @@
+package job_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/workerd/internal/container/fetch"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/job"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/linux"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// TestMain lets the test binary supervise what it runs.
+func TestMain(m *testing.M) {
+	supervise.Main()
+	os.Exit(m.Run())
+}
+
+func TestOutcomes(t *testing.T) {
+	enginetest.NeedRoot(t)
+	enginetest.Need(t, "runc", "runc")
+	engine, err := linux.Open(t.Context(), linux.Config{Dir: t.TempDir(), Mirrors: []fetch.Mirror{{Registry: "docker.io", Host: enginetest.ServeBusybox(t), Plain: true}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := engine.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	t.Setenv("JOB_TEST_PASSED", "yes")
+	e, err := job.New(job.Config{WorkDir: filepath.Join(t.TempDir(), "work"), PassEnv: []string{"JOB_TEST_PASSED", "JOB_TEST_UNSET"}, Builder: engine, Log: hclog.NewNullLogger()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, c := range map[string]struct {
+		script string
+		cause  error // with which the attempt is stopped once it prints
+		kind   pb.OutcomeKind
+		says   string
+		fails  error
+	}{
+		"success":     {script: "[ $JOB_TEST_PASSED-${JOB_TEST_UNSET-unset} = yes-unset ]", kind: pb.OutcomeKind_OUTCOME_SUCCEEDED, says: "based on "},
+		"bad spec":    {script: `") (rnu "`, kind: pb.OutcomeKind_OUTCOME_FAILED, says: "line 2, column "},
+		"failure":     {script: "exit 3", kind: pb.OutcomeKind_OUTCOME_FAILED, says: "3"},
+		"our fault":   {script: "echo never", fails: exec.ErrNotFound},
+		"cancelled":   {script: "echo begun; sleep 1000", cause: executor.ErrCancelled, kind: pb.OutcomeKind_OUTCOME_CANCELLED},
+		"fenced":      {script: "echo begun; sleep 1001", cause: executor.ErrFenced, fails: executor.ErrFenced},
+		"out of time": {script: "echo begun; sleep 1002", cause: &executor.TimeLimitError{Limit: 1}, kind: pb.OutcomeKind_OUTCOME_TIMED_OUT},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if c.fails == exec.ErrNotFound {
+				t.Setenv("PATH", t.TempDir()) // runc is gone
+			}
+			ctx, cancel := context.WithCancelCause(t.Context())
+			defer cancel(nil)
+			left := ""
+			task := executor.Task{Lease: 7, CacheLeft: func(id string) { left = id }, Spec: &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{
+				Obuilder: &pb.ObuilderJob{Spec: "((from busybox) (shell /bin/sh -c)\n (run (shell \"" + c.script + "\")))"}}}}
+			o, err := e.Run(ctx, task, firstWriteHook(func() {
+				if c.cause != nil {
+					cancel(c.cause)
+				}
+			}))
+			if !errors.Is(err, c.fails) || (err == nil) != (c.fails == nil) {
+				t.Fatalf("%v, %v", o, err)
+			}
+			if o.GetKind() != c.kind || !strings.Contains(o.GetMessage(), c.says) || (o.GetOutput() != "") != (c.kind == pb.OutcomeKind_OUTCOME_SUCCEEDED) {
+				t.Errorf("%v", o)
+			}
+			if (left == "") != (name == "bad spec") || o.GetOutput() != "" && o.GetOutput() != left { // the other jobs leave at least the base
+				t.Errorf("%q is left of %v", left, o)
+			}
+		})
+	}
+}
+
+// firstWriteHook is a log that calls a function once a step has printed to it.
+type firstWriteHook func()
+
+func (s firstWriteHook) Write(p []byte) (int, error) {
+	if strings.Contains("\n"+string(p), "\nbegun\n") {
+		s()
+	}
+	return len(p), nil
+}
+
+// scopeRecorder records the scopes in which jobs are built.
+type scopeRecorder struct {
+	job.Builder
+	seen []string
+}
+
+func (s *scopeRecorder) Build(_ context.Context, r obuilder.Request, _ io.Writer) (string, error) {
+	s.seen = append(s.seen, r.Scope)
+	return "", nil
+}
+
+// A job uses the cache scope that the cluster assigns, and no other.
+func TestCacheScope(t *testing.T) {
+	s := &scopeRecorder{}
+	e, err := job.New(job.Config{WorkDir: filepath.Join(t.TempDir(), "work"), Builder: s, Log: hclog.NewNullLogger()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, scope := range []string{"ann", "bob"} {
+		task := executor.Task{Lease: uint64(i), CacheScope: scope, Spec: &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: "((from a))"}}}}
+		if _, err := e.Run(t.Context(), task, io.Discard); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if !slices.Equal(s.seen, []string{"ann", "bob"}) {
+		t.Errorf("the jobs were built in the scopes %q", s.seen)
+	}
+}
+
+// Checkouts that a killed worker left are removed at the next start.
+func TestLeftoverCheckoutsAreRemoved(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "work")
+	if err := os.MkdirAll(filepath.Join(dir, "attempt-3", "checkout"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := job.New(job.Config{WorkDir: dir}); err != nil {
+		t.Fatal(err)
+	}
+	info, err := os.Stat(dir)
+	left, listErr := os.ReadDir(dir)
+	if err != nil || listErr != nil || len(left) != 0 || info.Mode().Perm() != 0o711 {
+		t.Errorf("%v, %v, %v, %v", info.Mode(), left, err, listErr)
+	}
+}
+
+func TestWorkDirOutOfReach(t *testing.T) {
+	closed := filepath.Join(t.TempDir(), "closed")
+	if err := os.Mkdir(closed, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	_, err := job.New(job.Config{WorkDir: filepath.Join(closed, "work"), JobUser: &supervise.User{Name: "nobody", UID: 65534, GID: 65534}})
+	if err == nil || !strings.Contains(err.Error(), "may not pass "+closed) {
+		t.Error(err)
+	}
+}

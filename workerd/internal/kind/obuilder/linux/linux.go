@@ -1,0 +1,144 @@
+// Package linux combines the parts of a build engine on Linux: overlayfs or copies, runc, and
+// go-containerregistry, all in one directory.
+package linux
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/google/go-containerregistry/pkg/authn"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/weirbuild/weir/workerd/internal/container/copystore"
+	"github.com/weirbuild/weir/workerd/internal/container/fetch"
+	"github.com/weirbuild/weir/workerd/internal/container/layerstore"
+	"github.com/weirbuild/weir/workerd/internal/container/overlay"
+	"github.com/weirbuild/weir/workerd/internal/container/runc"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+)
+
+// Kinds of stores.
+const (
+	Auto    = "auto" // overlayfs if it works, otherwise copies
+	Overlay = "overlay"
+	Copy    = "copy"
+)
+
+// Config configures an engine.
+type Config struct {
+	Dir      string // for results, trees, caches and containers
+	Store    string // kind of store; "": Auto
+	Mirrors  []fetch.Mirror
+	Local    bool // images may be files of this machine
+	FastSync bool // in builds, calls such as fsync do nothing
+	Scoped   bool // builds have scopes: remove older caches without one
+	Limits   obuilder.Limits
+	Metrics  prometheus.Registerer
+}
+
+// Engine is an engine with its parts.
+type Engine struct {
+	*obuilder.Engine
+	// FallbackReason is why the store uses copies although Config allowed overlayfs; otherwise nil.
+	FallbackReason error
+
+	lock    *os.File
+	store   obuilder.Store
+	sandbox obuilder.Sandbox
+}
+
+// Open opens the engine in a directory, and removes what a crash left there. If Docker's
+// configuration has credentials for registries, it uses them.
+func Open(ctx context.Context, c Config) (e *Engine, err error) {
+	if os.Geteuid() != 0 {
+		return nil, errors.New("OBuilder specs can only be built as root, which mounts, containers and file owners require")
+	}
+	if err := claimDir(c.Dir); err != nil {
+		return nil, fmt.Errorf("open build engine: %w", err)
+	}
+	e = &Engine{}
+	if e.lock, err = layerstore.Lock(filepath.Join(c.Dir, "lock")); err != nil {
+		return nil, fmt.Errorf("open build engine in %s: %w", c.Dir, err)
+	}
+	// The sandbox comes first: it stops containers that still write to trees that the store will remove.
+	if e.sandbox, err = runc.Open(ctx, runc.Config{Dir: filepath.Join(c.Dir, "sandbox"), FastSync: c.FastSync, Limits: c.Limits}); err != nil {
+		return nil, errors.Join(err, e.lock.Close())
+	}
+	if e.store, e.FallbackReason, err = openStore(c.Store, filepath.Join(c.Dir, "store")); err != nil {
+		return nil, errors.Join(err, e.sandbox.Close(), e.lock.Close())
+	}
+	if c.Scoped {
+		err = e.store.DropUnscoped()
+	}
+	if err == nil {
+		e.Engine, err = obuilder.Open(obuilder.Config{
+			Dir: c.Dir, Store: e.store, Sandbox: e.sandbox, Metrics: c.Metrics,
+			Fetcher: fetch.New(fetch.Config{Mirrors: c.Mirrors, Keychain: authn.DefaultKeychain, Local: c.Local}),
+		})
+	}
+	if err != nil {
+		return nil, errors.Join(err, e.sandbox.Close(), e.store.Close(), e.lock.Close())
+	}
+	return e, nil
+}
+
+// Overlay reports whether results are kept with overlayfs.
+func (e *Engine) Overlay() bool {
+	_, ok := e.store.(*overlay.Store)
+	return ok
+}
+
+func openStore(kind, dir string) (s obuilder.Store, lesser, err error) {
+	kind, err = resolveStoreKind(kind, dir)
+	if err != nil {
+		return nil, nil, err
+	}
+	if kind != Copy {
+		s, lesser = overlay.Open(dir)
+		if lesser == nil {
+			return s, nil, recordStoreKind(dir, Overlay)
+		}
+		if kind == Overlay {
+			return nil, nil, lesser
+		}
+	}
+	if s, err = copystore.Open(dir); err != nil {
+		return nil, nil, errors.Join(lesser, err)
+	}
+	return s, lesser, recordStoreKind(dir, Copy)
+}
+
+// resolveStoreKind returns the kind of a directory's store. It never changes, because the two kinds
+// keep trees differently.
+func resolveStoreKind(kind, dir string) (string, error) {
+	switch kind {
+	case "":
+		kind = Auto
+	case Auto, Overlay, Copy:
+	default:
+		return "", fmt.Errorf("unknown kind of store %q: use %s, %s or %s", kind, Auto, Overlay, Copy)
+	}
+	text, err := os.ReadFile(filepath.Join(dir, "kind"))
+	if errors.Is(err, os.ErrNotExist) {
+		return kind, nil
+	}
+	if err != nil {
+		return "", fmt.Errorf("open store: %w", err)
+	}
+	if kind != Auto && kind != string(text) {
+		return "", fmt.Errorf("the store in %s is of the kind %s: use that kind, or remove the directory", dir, text)
+	}
+	return string(text), nil
+}
+
+func recordStoreKind(dir, kind string) error {
+	return os.WriteFile(filepath.Join(dir, "kind"), []byte(kind), 0o600)
+}
+
+// Close closes the engine, then its parts.
+func (e *Engine) Close() error {
+	return errors.Join(e.Engine.Close(), e.sandbox.Close(), e.store.Close(), e.lock.Close())
+}

@@ -1,0 +1,104 @@
+package linux_test
+
+import (
+	"bufio"
+	"context"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/workerd/internal/container/runc"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/linux"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// TestMain lets the test binary supervise what it runs.
+func TestMain(m *testing.M) {
+	supervise.Main()
+	os.Exit(m.Run())
+}
+
+func TestOpen(t *testing.T) {
+	enginetest.NeedRoot(t)
+	enginetest.Need(t, "runc", "runc")
+	dir := filepath.Join(t.TempDir(), "engine")
+	open := func(kind string) error {
+		e, err := linux.Open(t.Context(), linux.Config{Dir: dir, Store: kind})
+		if err != nil {
+			return err
+		}
+		return e.Close()
+	}
+	if err := open("zfs"); err == nil || !strings.Contains(err.Error(), "use auto, overlay or copy") {
+		t.Errorf("an unknown kind: %v", err)
+	}
+	for _, kind := range []string{linux.Copy, "", linux.Copy} { // once copies, always copies
+		if err := open(kind); err != nil {
+			t.Errorf("%q: %v", kind, err)
+		}
+	}
+	if err := open(linux.Overlay); err == nil || !strings.Contains(err.Error(), "is of the kind copy") {
+		t.Errorf("another kind: %v", err)
+	}
+	e, err := linux.Open(t.Context(), linux.Config{Dir: dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := open(""); err == nil || !strings.Contains(err.Error(), "another process is using it") {
+		t.Errorf("a second one: %v", err)
+	}
+	if err := e.Close(); err != nil {
+		t.Error(err)
+	}
+}
+
+// A container left by a crash keeps writing, so it is stopped before its files are removed.
+func TestLeftoverContainerIsStoppedBeforeCleanup(t *testing.T) {
+	enginetest.NeedRoot(t)
+	enginetest.Need(t, "runc", "runc")
+	dir := t.TempDir()
+	root := filepath.Join(dir, "store/work/1")
+	if err := os.MkdirAll(filepath.Dir(root), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Rename(enginetest.BusyboxTree(t), root); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(dir, "lock"), nil, 0o600); err != nil { // as an engine leaves it
+		t.Fatal(err)
+	}
+	left, err := runc.Open(t.Context(), runc.Config{Dir: filepath.Join(dir, "sandbox")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	out, in := io.Pipe()
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		const write = "echo begun; while :; do i=$((i+1)); : > /$i; done"
+		_, err := left.Run(ctx, root, obuilder.Command{Argv: []string{"/bin/sh", "-c", write}, Dir: "/"}, in)
+		_ = in.CloseWithError(err) // it is killed, one way or the other
+	}()
+	defer func() {
+		cancel()
+		_ = out.Close()
+		<-ended
+	}()
+	if line, err := bufio.NewReader(out).ReadString('\n'); line != "begun\n" {
+		t.Fatalf("%q, %v", line, err)
+	}
+	e, err := linux.Open(t.Context(), linux.Config{Dir: dir, Store: linux.Copy})
+	if err != nil {
+		cancel()
+		_ = left.Close()
+		t.Fatal(err)
+	}
+	if err := e.Close(); err != nil {
+		t.Error(err)
+	}
+}

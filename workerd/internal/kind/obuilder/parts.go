@@ -1,0 +1,134 @@
+package obuilder
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/container/logins"
+)
+
+// Store stores file trees by id, and caches by name. It does not know what they are for, or
+// which are in use. Package storetest tests implementations.
+type Store interface {
+	// Create starts the tree id as a private copy of the tree base or, if base is "", as an
+	// empty tree. Committing the draft keeps it.
+	Create(id, base string) (Draft, error)
+	// Open returns a tree for reading.
+	Open(id string) (View, error)
+	// List returns the ids of all trees.
+	List() ([]string, error)
+	// Delete removes a tree. No other tree may be based on it, and no view of it may be open.
+	// The tree need not exist.
+	Delete(id string) error
+	// Cache returns a private copy of the newest version of a scope's cache. A new cache is an
+	// empty directory that belongs to owner. Committing the draft makes it the newest version,
+	// unless another draft was committed meanwhile: then this one is dropped.
+	Cache(scope, name string, owner spec.User) (Draft, error)
+	// DropCache removes the least recently copied cache, if that was before a time and no copy
+	// is in use. It reports whether there was one.
+	DropCache(before time.Time) (bool, error)
+	// DropUnscoped removes the caches without a scope. None may be in use.
+	DropUnscoped() error
+	// Sync makes everything kept so far survive a crash of the machine. Without it, only a
+	// crash of the process is harmless.
+	Sync() error
+	Close() error
+}
+
+// Draft is a tree that is being made. The caller must call either Commit or Discard, once.
+type Draft interface {
+	Dir() string // on the host
+	Commit() error
+	Discard() error
+}
+
+// View is a tree that is open for reading.
+type View interface {
+	Dir() string // on the host
+	Close() error
+}
+
+// Sandbox runs commands. Package sandboxtest tests implementations.
+type Sandbox interface {
+	// Run runs a command with root as its root directory, and leaves no processes. Standard
+	// input is empty; both outputs go to out. If ctx is done, Run stops the command and returns
+	// the cause of ctx.
+	Run(ctx context.Context, root string, c Command, out io.Writer) (Exit, error)
+	Close() error
+}
+
+// Hostname is the name of every container.
+const Hostname = "builder"
+
+// Command is a command and its environment.
+type Command struct {
+	Argv    []string
+	Env     []string // NAME=VALUE
+	Dir     string   // created if missing
+	User    spec.User
+	Network string // "": only the loopback interface; or spec.HostNetwork
+	Binds   []Bind
+	Secrets []Secret
+	Limits  Limits
+	// ShmBytes is the size of /dev/shm; 0: the sandbox's default.
+	ShmBytes int64
+
+	// Grace returns how long processes have between SIGTERM and SIGKILL, given the cause of the
+	// context's end. Processes that ignore SIGTERM are killed at once. If Grace is nil, all
+	// are.
+	Grace func(cause error) time.Duration
+	// Kill ends a running grace period when it is closed. It may be nil.
+	Kill <-chan struct{}
+}
+
+// Bind is a directory of the host that the command can write to.
+type Bind struct {
+	Source, Target string
+	Setuid         bool // set-user-ID bits and file capabilities take effect in it
+}
+
+// Secret is a file that only the command's user can read.
+type Secret struct {
+	Target string
+	Value  []byte
+}
+
+// Limits are a command's resource limits. Zero means the sandbox's own limit, which no command
+// may exceed.
+type Limits = cgroup.Limits
+
+// Exit describes how a command ended.
+type Exit struct {
+	Code        int
+	OutOfMemory int64 // the memory limit in bytes if a process was killed at it; otherwise 0
+
+	// DiskFull is a message if the disk was full when the command failed; otherwise "". Engine.Run sets it,
+	// sandboxes do not.
+	DiskFull string
+}
+
+// Fetcher fetches base images. Package fetchtest tests implementations.
+type Fetcher interface {
+	// Fetch unpacks the image ref into the empty directory dir, and writes messages for people
+	// to out. A *Failure means that the reference is wrong, or that access is denied with both
+	// the logins and the machine's own credentials.
+	Fetch(ctx context.Context, ref string, l *logins.Set, dir string, out io.Writer) (Image, error)
+	// Resolve returns the digest of the image that Fetch would fetch now. Fetch accepts
+	// REF@DIGEST.
+	Resolve(ctx context.Context, ref string, l *logins.Set, out io.Writer) (string, error)
+	// Private reports whether access to an image needs these logins, so that other jobs may not
+	// have it. It asks the registry, and writes messages for people to out. A *Failure means
+	// that the logins give no access.
+	Private(ctx context.Context, ref string, l *logins.Set, out io.Writer) (bool, error)
+}
+
+// Image is a fetched base image.
+type Image struct {
+	Digest string   // digest of its manifest: sha256:...
+	Env    []string // variables NAME=VALUE from its configuration
+	// Architecture is the image's architecture, by its Go name; "": unknown.
+	Architecture string `json:",omitempty"`
+}

@@ -1,0 +1,183 @@
+package sandbox_test
+
+import (
+	"archive/tar"
+	"bytes"
+	"fmt"
+	"io"
+	"log"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-containerregistry/pkg/name"
+	"github.com/google/go-containerregistry/pkg/registry"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
+	"github.com/weirbuild/weir/workerd/internal/kind/command"
+	"github.com/weirbuild/weir/workerd/internal/kind/docker/dockertest"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/job"
+	"github.com/weirbuild/weir/workerd/internal/kind/sandbox"
+	"github.com/weirbuild/weir/workerd/internal/source/git"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// The same script gives the same results under Docker and in each kind of job, except for the
+// listed differences.
+func TestCompareWithDocker(t *testing.T) {
+	b := newFixture(t, obuilder.Limits{})
+	docker := dockertest.StartDocker(t, dockertest.Docker20, registry.New(registry.Logger(log.New(io.Discard, "", 0))), "")
+	image := docker.Registry + "/probe"
+	publishProbeImage(t, image)
+	script, err := os.ReadFile("testdata/probe.sh")
+	check(t, err)
+	source := serveProject(t, map[string]string{"probe.sh": string(script), "run.sh": "#!/bin/sh\necho ran\n", "README": "text\n"})
+	argv := []string{"busybox", "sh", "probe.sh"}
+
+	clone := t.TempDir()
+	check(t, os.Chmod(clone, 0o755))
+	output(t, "git", "clone", "--quiet", source.Url, clone)
+	want := parseResults(output(t, filepath.Join(docker.Bin, "docker"),
+		append([]string{"--host", docker.Host, "run", "--rm", "--init", "--network", "none", "--volume", clone + ":/workspace", "--workdir", "/workspace", image}, argv...)...))
+	if listed := strings.Count(string(script), "\nprobe ") + 4; len(want) != listed || listed < 40 {
+		t.Fatalf("Docker gave %d results of %d: %v", len(want), listed, want)
+	}
+	for probe, result := range want {
+		if result == "fails" && probe != "core-dumps" { // that depends on the machine's limit
+			t.Errorf("%s fails under Docker, so it compares nothing", probe)
+		}
+	}
+
+	executors := b.openExecutors()
+	steps := fmt.Sprintf(`((from %s) (shell /bin/sh -c) (workdir /workspace) (copy (src .) (dst /workspace/)) (run (shell "exec busybox sh probe.sh")))`, image)
+	for place, spec := range map[string]*pb.JobSpec{
+		imageJob:     {Git: source, Kind: &pb.JobSpec_Sandbox{Sandbox: &pb.SandboxJob{Image: image, Command: &pb.CommandJob{Argv: argv}}}},
+		obuilderStep: {Git: source, Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: steps}}},
+		hostJob:      {Git: source, Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: argv}}},
+	} {
+		var out bytes.Buffer
+		o, err := executors[place].Run(t.Context(), executor.Task{Lease: 1, Job: "7", Attempt: 1, Pool: "p", Spec: spec}, &out)
+		if err != nil || o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+			t.Fatalf("%s: %v, %v\n%s", place, o, err, &out)
+		}
+		compareResults(t, place, parseResults(out.String()), want)
+	}
+}
+
+func compareResults(t *testing.T, place string, got, docker map[string]string) {
+	t.Helper()
+	intended := map[string]difference{}
+	for _, d := range differences {
+		for probe := range strings.FieldsSeq(d.probes) {
+			if _, ok := docker[probe]; !ok {
+				t.Errorf("the list of differences names %s, which is no probe", probe)
+			}
+			if slices.Contains(d.places, place) {
+				intended[probe] = d
+			}
+		}
+	}
+	for probe, want := range docker {
+		result, ran := got[probe]
+		switch d, listed := intended[probe]; {
+		case !ran:
+			t.Errorf("%s: %s has no result", place, probe)
+		case result != want && !listed:
+			t.Errorf("%s: %s gives %q, and under Docker %q", place, probe, result, want)
+		case result == want && listed && !d.varies:
+			t.Errorf("%s: %s gives %q as under Docker, but is listed as a difference", place, probe, result)
+		}
+	}
+}
+
+func parseResults(out string) map[string]string {
+	results := map[string]string{}
+	for _, m := range regexp.MustCompile(`(?m)^probe (\S+?)=(.*)$`).FindAllStringSubmatch(out, -1) {
+		results[m[1]] = m[2]
+	}
+	return results
+}
+
+// openExecutors returns the executors of a worker with a job user, by place.
+func (b *fixture) openExecutors() map[string]executor.Executor {
+	t := b.T
+	work := t.TempDir()
+	check(t, os.Chmod(work, 0o711))
+	check(t, os.Chmod(filepath.Dir(work), 0o711))
+	user := &supervise.User{Name: "nobody", UID: 65534, GID: 65534}
+	runner, err := supervise.New(t.Context())
+	check(t, err)
+	t.Cleanup(runner.Close)
+	source, err := git.New(t.Context(), git.Config{Dir: filepath.Join(b.dir, "git"), Runner: runner, JobUser: user})
+	check(t, err)
+	images, err := sandbox.New(sandbox.Config{WorkDir: filepath.Join(work, "sandbox"), Engine: b.engine, Source: source, JobUser: user})
+	check(t, err)
+	specs, err := job.New(job.Config{WorkDir: filepath.Join(work, "obuilder"), Builder: b.engine, Source: source, JobUser: user})
+	check(t, err)
+	host, err := command.New(command.Config{WorkDir: filepath.Join(work, "host"), Runner: runner, Source: source, JobUser: user})
+	check(t, err)
+	return map[string]executor.Executor{imageJob: images, obuilderStep: specs, hostJob: host}
+}
+
+// publishProbeImage pushes busybox with this machine's git and setcap, a second user, and a
+// program that has a file capability.
+func publishProbeImage(t *testing.T, image string) {
+	t.Helper()
+	read := func(file string) string {
+		content, err := os.ReadFile(file)
+		check(t, err)
+		return string(content)
+	}
+	capable := fetchtest.File("opt/weir-probe/grep", read(enginetest.Need(t, "busybox", "busybox-static")), 0o755)
+	const bindService = "\x01\x00\x00\x02\x00\x04\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00" // cap_net_bind_service=ep
+	capable.Format, capable.PAXRecords = tar.FormatPAX, map[string]string{"SCHILY.xattr.security.capability": bindService}
+	files := []fetchtest.Entry{
+		fetchtest.Dir("root", 0o700), fetchtest.Dir("usr", 0o755), fetchtest.Dir("usr/bin", 0o755), fetchtest.Dir("opt", 0o755),
+		fetchtest.Dir("opt/weir-probe", 0o755), fetchtest.Dir("opt/weir-probe/old", 0o755), capable,
+		fetchtest.File("etc/passwd", "root:x:0:0::/root:/bin/sh\nada:x:1000:1000::/tmp:/bin/sh\n", 0o644),
+		fetchtest.File("etc/group", "root:x:0:\nada:x:1000:\n", 0o644),
+	}
+	var libraries []string
+	for program, pkg := range map[string]string{"git": "git", "setcap": "libcap2-bin"} {
+		file := enginetest.Need(t, program, pkg)
+		files = append(files, fetchtest.File("bin/"+program, read(file), 0o755))
+		libraries = append(libraries, regexp.MustCompile(`/\S+`).FindAllString(output(t, "ldd", file), -1)...)
+	}
+	slices.Sort(libraries)
+	for _, file := range slices.Compact(libraries) {
+		files = append(files, fetchtest.File(file[1:], read(file), 0o755))
+	}
+	layers, err := fetchtest.Image(t, nil, files).Layers()
+	check(t, err)
+	img, err := mutate.AppendLayers(enginetest.Busybox(t), layers...)
+	check(t, err)
+	ref, err := name.ParseReference(image, name.Insecure)
+	check(t, err)
+	check(t, remote.Write(ref, img))
+}
+
+func output(t *testing.T, program string, args ...string) string {
+	t.Helper()
+	out, err := exec.Command(program, args...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s %q: %v\n%s", program, args, err, out)
+	}
+	return string(out)
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

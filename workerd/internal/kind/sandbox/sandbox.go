@@ -1,0 +1,244 @@
+// Package sandbox runs command jobs in containers, each on a base image that the job chooses,
+// with the checkout mounted.
+//
+// A job leaves no processes and no files. It sees the machine's network only if it asks for that,
+// gets no more resources than the worker's limits, and cannot use images from local files.
+package sandbox
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/container/logins"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/internal/source"
+	"github.com/weirbuild/weir/workerd/internal/source/git"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// Mount is the checkout's directory in the container.
+const Mount = "/workspace"
+
+// SecretMount is the container's directory of secrets: a file for each, named by its id.
+const SecretMount = "/run/secrets"
+
+// Engine runs one command on a base image, as an *obuilder.Engine does.
+type Engine interface {
+	Run(ctx context.Context, r obuilder.CommandRequest, out io.Writer) (obuilder.Exit, error)
+	Healthcheck(ctx context.Context) error
+}
+
+// Config configures an Executor.
+type Config struct {
+	WorkDir string // for checkouts; used by this executor only, emptied at start
+	Engine  Engine
+	Source  *git.Source
+	JobUser *supervise.User // user that checks out; nil: the worker's own
+	PassEnv []string        // names of the worker's variables that jobs see
+	Grace   time.Duration   // between SIGTERM and SIGKILL
+	Log     hclog.Logger
+}
+
+// Executor runs sandbox jobs.
+type Executor struct {
+	cfg    Config
+	area   *source.Area
+	passed []string
+}
+
+var _ executor.Checked = (*Executor)(nil)
+
+// New makes the work directory and removes what an earlier worker left in it.
+func New(c Config) (*Executor, error) {
+	area, err := source.Open(source.Config{WorkDir: c.WorkDir, Source: c.Source, JobUser: c.JobUser, Log: c.Log})
+	if err != nil {
+		return nil, err
+	}
+	e := &Executor{cfg: c, area: area}
+	for _, name := range c.PassEnv {
+		if value, ok := os.LookupEnv(name); ok {
+			e.passed = append(e.passed, name+"="+value)
+		}
+	}
+	e.passed = append(e.passed, "HOME=/root", "LANG=C.UTF-8", "CI=true", "HOSTNAME="+obuilder.Hostname) // the first value of a name wins
+	return e, nil
+}
+
+// HasCache implements executor.Cacher: jobs leave their repository in the clone cache.
+func (e *Executor) HasCache(clone string) bool {
+	return e.cfg.Source != nil && e.cfg.Source.HasClone(clone)
+}
+
+// Healthcheck implements executor.Checked.
+func (e *Executor) Healthcheck(ctx context.Context) error { return e.cfg.Engine.Healthcheck(ctx) }
+
+// Run runs one attempt. See executor.Executor.
+func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
+	if t.Spec.GetSandbox() == nil {
+		return nil, errors.New("run a sandbox job: this job is of another kind")
+	}
+	own, err := logins.Of(t.Secrets)
+	if err != nil {
+		return executor.Failed("%s", err), nil
+	}
+	a, err := e.area.Begin(t.Lease)
+	if err != nil {
+		return nil, err
+	}
+	defer a.Close()
+	outcome, err := e.runInContainer(ctx, a, t, own, out)
+	var fault *git.Failure
+	var failure *obuilder.Failure
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return executor.Ended(ctx)
+	case errors.As(err, &fault):
+		return executor.Failed("%s", fault.Reason), nil
+	case errors.As(err, &failure):
+		failed := executor.Failed("%s", failure)
+		failed.ExitCode = int32(failure.ExitCode)
+		return failed, nil
+	case err != nil:
+		return nil, err
+	}
+	return outcome, nil
+}
+
+func (e *Executor) runInContainer(ctx context.Context, a *source.Attempt, t executor.Task, own *logins.Set, out io.Writer) (*pb.Outcome, error) {
+	if err := e.prepareCheckout(ctx, a, t, out); err != nil {
+		return nil, err
+	}
+	job := t.Spec.GetSandbox()
+	dir, err := resolveWorkingDir(a.Dir(), job.GetCommand().GetDir())
+	if err != nil {
+		return nil, err
+	}
+	network, err := parseNetwork(job.GetNetwork())
+	if err != nil {
+		return nil, err
+	}
+	var bases []string
+	exit, err := e.cfg.Engine.Run(ctx, obuilder.CommandRequest{
+		OnBaseImage: func(image string) { bases = append(bases, image) },
+		Image:       job.GetImage(),
+		Logins:      own,
+		Passed:      e.passed,
+		Pull:        t.Spec.GetPull(),
+		Command: obuilder.Command{
+			Argv:     job.GetCommand().GetArgv(),
+			Env:      buildEnvironment(t),
+			Dir:      dir,
+			Network:  network,
+			Binds:    []obuilder.Bind{{Source: a.Dir(), Target: Mount, Setuid: true}},
+			Secrets:  secretMounts(t),
+			Limits:   executor.Limits(t.Spec),
+			ShmBytes: t.Spec.GetShmBytes(),
+			Grace:    func(cause error) time.Duration { return executor.Grace(cause, e.cfg.Grace) },
+			Kill:     t.Kill,
+		},
+	}, out)
+	if err != nil {
+		return nil, err
+	}
+	return executor.OnDisk(outcomeOf(exit, bases), cmp.Or(exit.DiskFull, diskspace.Full(a.Dir()))), nil
+}
+
+// prepareCheckout makes the checkout, owned by the container's root user.
+func (e *Executor) prepareCheckout(ctx context.Context, a *source.Attempt, t executor.Task, out io.Writer) error {
+	repo := t.Spec.GetGit()
+	if repo == nil {
+		return a.Empty()
+	}
+	if e.cfg.Source != nil { // else Fill fails
+		t.LeaveCache(e.cfg.Source.Clone(git.Request{URL: repo.GetUrl(), Commits: repo.GetCommits()}))
+	}
+	if err := a.Fill(ctx, repo, true, out); err != nil {
+		return err
+	}
+	return a.Own()
+}
+
+// resolveWorkingDir returns the command's working directory. It must exist in the checkout, because the
+// sandbox would make a missing one.
+func resolveWorkingDir(checkout, dir string) (string, error) {
+	root, err := os.OpenRoot(checkout)
+	if err != nil {
+		return "", fmt.Errorf("open checkout: %w", err)
+	}
+	defer root.Close()
+	info, err := root.Stat(path.Clean(dir))
+	switch {
+	case err != nil:
+		return "", obuilder.Failed("the working directory %q does not exist in the checkout", dir)
+	case !info.IsDir():
+		return "", obuilder.Failed("the working directory %q is not a directory", dir)
+	}
+	return path.Join(Mount, dir), nil
+}
+
+// parseNetwork returns the engine's name for a network.
+func parseNetwork(name string) (string, error) {
+	switch name {
+	case "", "none":
+		return "", nil
+	case spec.HostNetwork:
+		return name, nil
+	}
+	return "", obuilder.Failed("this worker does not know the network %q: use none or host", name)
+}
+
+// buildEnvironment returns the job's variables and those that describe the attempt.
+func buildEnvironment(t executor.Task) []string {
+	var env []string
+	for _, v := range t.Spec.GetSandbox().GetCommand().GetEnv() {
+		env = append(env, v.GetName()+"="+v.GetValue())
+	}
+	env = append(env, "WEIR_JOB_ID="+t.Job, "WEIR_ATTEMPT="+strconv.Itoa(t.Attempt), "WEIR_POOL="+t.Pool, "WEIR_CHECKOUT="+Mount)
+	if len(secretMounts(t)) > 0 {
+		env = append(env, "WEIR_SECRETS="+SecretMount)
+	}
+	if repo := t.Spec.GetGit(); repo != nil {
+		env = append(env, "WEIR_REPO="+repo.GetUrl(), "WEIR_COMMIT="+repo.GetCommits()[0], "WEIR_COMMITS="+strings.Join(repo.GetCommits(), " "))
+	}
+	return env
+}
+
+// secretMounts lists the files to mount from memory. It leaves out the registry logins, which only
+// the engine needs.
+func secretMounts(t executor.Task) (list []obuilder.Secret) {
+	for id, value := range t.Secrets {
+		if id == logins.Secret {
+			continue
+		}
+		list = append(list, obuilder.Secret{Target: path.Join(SecretMount, id), Value: value})
+	}
+	slices.SortFunc(list, func(a, b obuilder.Secret) int { return strings.Compare(a.Target, b.Target) })
+	return list
+}
+
+func outcomeOf(exit obuilder.Exit, bases []string) *pb.Outcome {
+	switch {
+	case exit.Code != 0 && exit.OutOfMemory > 0:
+		return executor.OutOfMemory(exit.Code)
+	case exit.Code != 0:
+		failed := executor.Failed("the program exited with code %d", exit.Code)
+		failed.ExitCode = int32(exit.Code)
+		return failed
+	}
+	return executor.Succeeded("", bases)
+}

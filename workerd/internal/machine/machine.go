@@ -1,0 +1,237 @@
+// Package machine checks what a machine can run as a worker, and says how to fix what is
+// missing.
+//
+// It tries the real parts: it mounts file systems, creates namespaces and asks daemons,
+// and leaves nothing behind.
+package machine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/workerd/engines"
+	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/container/overlay"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
+	"github.com/weirbuild/weir/workerd/internal/kind/docker"
+	"github.com/weirbuild/weir/workerd/internal/source/git"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// Config says what to check.
+type Config struct {
+	Dir          string // the worker's state directory; it need not exist
+	BuildkitAddr string
+	MinFree      int64 // bytes
+}
+
+// Part is a prerequisite of some job kinds.
+type Part struct {
+	Name string
+	OK   bool
+	Says string // what was found, or what is wrong
+	Fix  string // how to fix it; empty if it is fine
+}
+
+// Kind is a kind of job.
+type Kind struct {
+	Name    string
+	Missing []string // names of missing parts
+}
+
+// Kinds lists the job kinds, grouped by the parts that they need.
+func Kinds() (kinds []*engines.Kind) {
+	for _, k := range engines.Kinds {
+		at := len(kinds)
+		for i, other := range kinds {
+			if slices.Equal(other.Needs, k.Needs) {
+				at = i + 1
+			}
+		}
+		kinds = slices.Insert(kinds, at, k)
+	}
+	return kinds
+}
+
+// Report is the result of Check.
+type Report struct {
+	Parts []Part
+	Kinds []Kind
+}
+
+// Check checks the machine.
+func Check(ctx context.Context, c Config) (_ *Report, err error) {
+	k := &checker{Config: c}
+	if k.scratch, k.stateDirErr = makeScratchDir(c.Dir); k.stateDirErr != nil {
+		if k.scratch, err = os.MkdirTemp("", ".weir-check-"); err != nil {
+			return nil, fmt.Errorf("create a directory for the checks: %w", err)
+		}
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(k.scratch)) }()
+	defer k.close()
+	r := &Report{}
+	for _, look := range []func(context.Context) Part{k.checkRoot, k.checkDisk, k.checkProcesses, k.checkGit, k.checkRunc, k.checkCgroups, k.checkOverlayfs, k.checkBuildKit, k.checkDocker} {
+		r.Parts = append(r.Parts, look(ctx))
+	}
+	r.Kinds = kindsOf(r.Parts)
+	return r, nil
+}
+
+func kindsOf(parts []Part) []Kind {
+	works := map[string]bool{}
+	for _, p := range parts {
+		works[p.Name] = p.OK
+	}
+	var kinds []Kind
+	for _, of := range Kinds() {
+		k := Kind{Name: of.Name}
+		for _, part := range of.Needs {
+			a, b, _ := strings.Cut(part, " or ")
+			if !works[a] && !works[b] {
+				k.Missing = append(k.Missing, part)
+			}
+		}
+		kinds = append(kinds, k)
+	}
+	return kinds
+}
+
+// makeScratchDir creates a temporary directory on the disk where the state directory would be.
+func makeScratchDir(dir string) (string, error) {
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return "", err
+	}
+	for {
+		if info, err := os.Stat(dir); err == nil && info.IsDir() {
+			break
+		}
+		if dir == filepath.Dir(dir) {
+			return "", errors.New("find the disk of the state directory: choose another with --state-dir")
+		}
+		dir = filepath.Dir(dir)
+	}
+	scratch, err := os.MkdirTemp(dir, ".weir-check-")
+	if err != nil {
+		return "", fmt.Errorf("create a directory where the state directory would be: %w", err)
+	}
+	return scratch, nil
+}
+
+// checker is one run of Check.
+type checker struct {
+	Config
+	scratch     string
+	stateDirErr error             // why no directory could be created near Dir
+	runner      *supervise.Runner // nil: supervisors do not work here
+}
+
+func (k *checker) close() {
+	if k.runner != nil {
+		k.runner.Close()
+	}
+}
+
+func okPart(name, format string, args ...any) Part {
+	return Part{Name: name, OK: true, Says: fmt.Sprintf(format, args...)}
+}
+
+func (k *checker) checkRoot(context.Context) Part {
+	if os.Geteuid() == 0 {
+		return okPart("root", "yes")
+	}
+	return Part{Name: "root", Says: "this user is not root", Fix: "run the worker as root, with --job-user for its jobs: containers and mounts need root"}
+}
+
+func (k *checker) checkDisk(context.Context) Part {
+	if k.stateDirErr != nil {
+		return Part{Name: "disk", Says: k.stateDirErr.Error(), Fix: "choose a --state-dir that this user can create, or run the worker as root"}
+	}
+	if why := diskspace.Shortage(k.scratch, k.MinFree); why != "" {
+		return Part{Name: "disk", Says: why, Fix: "free disk space, choose another --state-dir, or lower --min-free"}
+	}
+	return okPart("disk", "at least %v free", bytesize.Size(k.MinFree))
+}
+
+// checkProcesses checks supervisors. A job's processes always end with it; the best mode also
+// hides other processes from jobs.
+func (k *checker) checkProcesses(ctx context.Context) Part {
+	r, err := supervise.New(ctx)
+	if err != nil {
+		return Part{Name: "processes", Says: err.Error(), Fix: "allow this user to start processes"}
+	}
+	k.runner = r
+	if r.FallbackReason != nil {
+		return okPart("processes", "each job runs in a %s, since nothing better works here: %v", r.Mode, r.FallbackReason)
+	}
+	return okPart("processes", "each job runs in a %s", r.Mode)
+}
+
+func (k *checker) checkGit(ctx context.Context) Part {
+	if k.runner == nil {
+		return Part{Name: "git", Says: "not checked, as job processes do not work", Fix: "see processes"}
+	}
+	if _, err := git.New(ctx, git.Config{Dir: filepath.Join(k.scratch, "git"), Runner: k.runner}); err != nil {
+		return Part{Name: "git", Says: err.Error(), Fix: "apt-get install git (or your system's package)"}
+	}
+	return k.checkVersion(ctx, "git", "--version")
+}
+
+func (k *checker) checkRunc(ctx context.Context) Part {
+	if _, err := exec.LookPath("runc"); err != nil {
+		return Part{Name: "runc", Says: err.Error(), Fix: "apt-get install runc (or your system's package)"}
+	}
+	return k.checkVersion(ctx, "runc", "--version")
+}
+
+// checkVersion returns the first line that a program prints about its version.
+func (k *checker) checkVersion(ctx context.Context, program, flag string) Part {
+	out, err := exec.CommandContext(ctx, program, flag).Output()
+	if err != nil {
+		return Part{Name: program, Says: fmt.Sprintf("%s %s: %v", program, flag, err), Fix: "reinstall it"}
+	}
+	first, _, _ := strings.Cut(string(out), "\n")
+	return okPart(program, "%s", first)
+}
+
+func (k *checker) checkCgroups(context.Context) Part { return checkControllers(cgroup.Machine) }
+
+// checkOverlayfs is optional: without it, directories are copied.
+func (k *checker) checkOverlayfs(context.Context) Part {
+	s, err := overlay.Open(filepath.Join(k.scratch, "overlay"))
+	if err == nil {
+		err = s.Close()
+	}
+	if err != nil {
+		return Part{Name: "overlayfs", Says: err.Error(), Fix: "optional: without it, OBuilder steps copy their base, which takes time and disk space. It needs Linux 5.11 or later, root, and a local file system such as ext4 or xfs"}
+	}
+	return okPart("overlayfs", "works in %s", filepath.Dir(k.scratch))
+}
+
+func (k *checker) checkBuildKit(ctx context.Context) Part {
+	if k.runner == nil {
+		return Part{Name: "buildkit", Says: "not checked, as job processes do not work", Fix: "see processes"}
+	}
+	if _, err := docker.OpenBuildKit(ctx, docker.EngineConfig{BuildkitAddr: k.BuildkitAddr, Dir: filepath.Join(k.scratch, "steps"), Runner: k.runner}); err != nil {
+		return Part{Name: "buildkit", Says: err.Error(), Fix: "install buildctl and buildkitd, 0.13 or later, and start buildkitd, or give its address with --buildkit-addr"}
+	}
+	return okPart("buildkit", "answers at %s", k.BuildkitAddr)
+}
+
+func (k *checker) checkDocker(ctx context.Context) Part {
+	if k.runner == nil {
+		return Part{Name: "docker", Says: "not checked, as job processes do not work", Fix: "see processes"}
+	}
+	d, err := docker.OpenProgram(ctx, docker.EngineConfig{Dir: filepath.Join(k.scratch, "steps"), Runner: k.runner})
+	if err != nil {
+		return Part{Name: "docker", Says: err.Error(), Fix: "install docker.io and start its daemon, or set its address in DOCKER_HOST"}
+	}
+	return okPart("docker", "%s", d)
+}

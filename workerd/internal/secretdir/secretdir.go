@@ -1,0 +1,176 @@
+// Package secretdir keeps the secrets of attempts in files in memory, never on a disk. Each
+// attempt has a directory that only its user can enter.
+//
+// Open removes the secrets that dead workers of this user have left, and does not touch those of
+// running workers. It uses a directory only if nobody else can write to it.
+//
+// The kernel may swap this memory out: encrypt the swap, or have none.
+package secretdir
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// sharedMemoryDir is the in-memory file system that every user of a Linux machine can write to.
+const sharedMemoryDir = "/dev/shm"
+
+// Area is one worker's directory for secrets. The worker holds a lock on a file next to it while it
+// runs.
+type Area struct {
+	dir    string
+	unlock func()
+}
+
+// Open makes or empties the area of the worker with this work directory, and removes the areas
+// of dead workers.
+func Open(workDir string) (*Area, error) {
+	a, err := openArea(sharedMemoryDir, workDir)
+	if err != nil {
+		return nil, fmt.Errorf("make an in-memory directory for secrets: %w", err)
+	}
+	return a, nil
+}
+
+func openArea(base, workDir string) (*Area, error) {
+	var fs unix.Statfs_t
+	if err := unix.Statfs(base, &fs); err != nil {
+		return nil, &os.PathError{Op: "look at", Path: base, Err: err}
+	}
+	if fs.Type != unix.TMPFS_MAGIC && fs.Type != unix.RAMFS_MAGIC {
+		return nil, fmt.Errorf("%s is not an in-memory file system: mount a tmpfs there", base)
+	}
+	h := fnv.New64a()
+	h.Write([]byte(workDir))
+	prefix := filepath.Join(base, fmt.Sprintf("weir-secrets-%d-", os.Geteuid()))
+	a := &Area{dir: prefix + fmt.Sprintf("%016x", h.Sum64())}
+	ctx, cancel := context.WithTimeout(context.Background(), lockTimeout)
+	defer cancel()
+	var err error
+	if a.unlock, err = fsutil.Lock(ctx, a.dir+lockSuffix, fsutil.Exclusive, nil); err != nil {
+		return nil, fmt.Errorf("%w; is another worker using %s?", err, workDir)
+	}
+	if err := a.makeEmptyDir(); err != nil {
+		a.unlock()
+		return nil, err
+	}
+	removeDeadAreas(ctx, prefix)
+	return a, nil
+}
+
+const (
+	lockSuffix  = ".lock"
+	lockTimeout = 5 * time.Second // removeDeadAreas in another worker holds the lock only briefly
+)
+
+// removeDeadAreas removes areas whose locks nobody holds, because their workers are dead. An area
+// without a lock file belongs to an older release and may be in use. Areas of other users stay.
+func removeDeadAreas(ctx context.Context, prefix string) {
+	locks, _ := filepath.Glob(prefix + "*" + lockSuffix) // the pattern is valid
+	for _, file := range locks {
+		unlock, err := fsutil.Try(ctx, file)
+		if err != nil {
+			continue
+		}
+		dead := Area{dir: strings.TrimSuffix(file, lockSuffix)}
+		if dead.checkOwner() == nil {
+			_ = os.RemoveAll(dead.dir)
+		}
+		_ = os.Remove(file)
+		unlock()
+	}
+}
+
+// makeEmptyDir makes the directory, or empties the one that is there.
+func (a *Area) makeEmptyDir() error {
+	if err := os.Mkdir(a.dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+		return err
+	}
+	if err := a.checkOwner(); err != nil {
+		return err
+	}
+	entries, err := os.ReadDir(a.dir)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if err := os.RemoveAll(filepath.Join(a.dir, e.Name())); err != nil {
+			return err
+		}
+	}
+	return os.Chmod(a.dir, 0o711) // jobs can traverse it but not list it
+}
+
+// checkOwner refuses a directory or link that another user may have put there.
+func (a *Area) checkOwner() error {
+	info, err := os.Lstat(a.dir)
+	if err != nil {
+		return err
+	}
+	if stat, ok := info.Sys().(*syscall.Stat_t); !info.IsDir() || !ok || int(stat.Uid) != os.Geteuid() || info.Mode().Perm()&0o022 != 0 {
+		return fmt.Errorf("%s is not a directory that only this user can write to (%s): remove it", a.dir, info.Mode())
+	}
+	return nil
+}
+
+// Close removes the area if it is empty.
+func (a *Area) Close() {
+	if os.Remove(a.dir) == nil { // else the next Open of any worker removes it
+		_ = os.Remove(a.dir + lockSuffix)
+	}
+	a.unlock()
+}
+
+// Dir returns the area's directory. Jobs must not see it, except for their own part.
+func (a *Area) Dir() string { return a.dir }
+
+// Make writes an attempt's secrets to files named by their ids. Only user can read them; nil is
+// the worker's own user. The caller removes the directory.
+func (a *Area) Make(lease uint64, secrets map[string][]byte, user *supervise.User) (string, error) {
+	dir := filepath.Join(a.dir, strconv.FormatUint(lease, 10))
+	err := os.Mkdir(dir, 0o700)
+	if err == nil {
+		err = writeSecrets(dir, secrets, user)
+	}
+	if err != nil {
+		return "", errors.Join(fmt.Errorf("write the job's secrets: %w", err), os.RemoveAll(dir))
+	}
+	return dir, nil
+}
+
+func writeSecrets(dir string, secrets map[string][]byte, user *supervise.User) error {
+	for id, value := range secrets {
+		if !filepath.IsLocal(id) || filepath.Base(id) != id {
+			return &fs.PathError{Op: "write", Path: id, Err: fs.ErrInvalid}
+		}
+		file := filepath.Join(dir, id)
+		if err := os.WriteFile(file, value, 0o400); err != nil {
+			return err
+		}
+		if err := chownToUser(file, user); err != nil {
+			return err
+		}
+	}
+	return chownToUser(dir, user)
+}
+
+func chownToUser(path string, user *supervise.User) error {
+	if user == nil {
+		return nil
+	}
+	return os.Lchown(path, int(user.UID), int(user.GID))
+}

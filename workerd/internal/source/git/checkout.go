@@ -1,0 +1,123 @@
+package git
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// Place is the directory of a job's checkout.
+type Place struct {
+	Dir  string   // the checkout
+	Home string   // a directory of the job
+	Hide []string // directories that git and the job cannot see: see supervise.Command
+	Keep string
+}
+
+// Checkout checks out the first commit, merges the others and updates all submodules. It runs
+// with the rights of the job's user, who must own the directory that Prepare made, and contacts
+// no server. Its errors are like those of Prepare.
+func (s *Source) Checkout(ctx context.Context, r Request, p Place, log io.Writer) error {
+	w := &worktree{Source: s, Place: p, log: log}
+	commits, err := w.resolveCommits(ctx, r.Commits)
+	if err != nil {
+		return err
+	}
+	steps := []func(context.Context) error{func(ctx context.Context) error { return w.checkOutCommit(ctx, commits[0]) }}
+	for _, commit := range commits[1:] {
+		steps = append(steps, func(ctx context.Context) error { return w.mergeCommit(ctx, commits[0], commit) })
+	}
+	for _, step := range append(steps, w.updateSubmodules) {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// worktree is the checkout of one job.
+type worktree struct {
+	*Source
+	Place
+	log io.Writer
+}
+
+// resolveCommits resolves tags for a merge, because git merges a tag differently than its commit.
+func (w *worktree) resolveCommits(ctx context.Context, hashes []string) ([]string, error) {
+	if len(hashes) == 1 {
+		return []string{strings.ToLower(hashes[0])}, nil
+	}
+	args := []string{"rev-parse"}
+	for _, hash := range hashes {
+		args = append(args, hash+"^{commit}")
+	}
+	said, ok, err := w.runInCheckout(ctx, nil, args...)
+	commits := strings.Fields(said)
+	if err == nil && (!ok || len(commits) != len(hashes)) {
+		err = w.failureError(said, "find the commits to merge")
+	}
+	return commits, err
+}
+
+func (w *worktree) checkOutCommit(ctx context.Context, commit string) error {
+	if _, err := fmt.Fprintf(w.log, "Checking out %s\n", commit); err != nil {
+		return err
+	}
+	said, ok, err := w.runInCheckout(ctx, w.log, "checkout", "--quiet", "--force", "--detach", commit, "--")
+	if err != nil || ok {
+		return err
+	}
+	return w.failureError(said, fmt.Sprintf("check out %s", commit))
+}
+
+func (w *worktree) updateSubmodules(ctx context.Context) error {
+	if _, err := os.Lstat(filepath.Join(w.Dir, ".gitmodules")); errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if _, err := fmt.Fprintln(w.log, "Updating submodules"); err != nil {
+		return err
+	}
+	said, ok, err := w.runInCheckout(ctx, w.log, "submodule", "--quiet", "update", "--init", "--recursive", "--force", "--no-fetch")
+	if err != nil || ok {
+		return err
+	}
+	if strings.HasSuffix(errorLine(said), " not allowed") { // git would fetch a submodule now
+		return newFailure("cannot update submodules: see above in the log which one could not be fetched")
+	}
+	return w.failureError(said, "update submodules")
+}
+
+// failureError returns a *Failure if the source is at fault, and otherwise an ordinary error.
+func (w *worktree) failureError(said, what string) error {
+	if classifyFault(said) == faultMachine {
+		return fmt.Errorf("%s: %s", what, errorLine(said))
+	}
+	if file := unsmudgedFile.FindStringSubmatch(said); file != nil {
+		return newFailure("cannot %s: %s is in Git LFS and could not be fetched: see above in the log why", what, file[1])
+	}
+	return newFailure("cannot %s: %s", what, errorLine(said))
+}
+
+// runInCheckout runs git in the checkout as the job's user.
+func (w *worktree) runInCheckout(ctx context.Context, log io.Writer, args ...string) (said string, ok bool, err error) {
+	return w.runProgram(ctx, log, "git", args...)
+}
+
+func (w *worktree) runProgram(ctx context.Context, log io.Writer, program string, args ...string) (said string, ok bool, err error) {
+	var filters []string
+	if w.lfs {
+		filters = lfsFilters
+	}
+	return w.runGit(ctx, command{program: program, dir: w.Dir, args: args, user: w.jobUser, local: true, log: log, hide: w.Hide, keep: w.Keep, home: w.Home, settings: filters, env: []string{
+		"GIT_CEILING_DIRECTORIES=" + filepath.Dir(w.Dir),
+		"GIT_AUTHOR_NAME=weir", "GIT_AUTHOR_EMAIL=weir@localhost", "GIT_AUTHOR_DATE=" + mergeDate,
+		"GIT_COMMITTER_NAME=weir", "GIT_COMMITTER_EMAIL=weir@localhost", "GIT_COMMITTER_DATE=" + mergeDate,
+	}})
+}
+
+// mergeDate is the date of every merge, so that the same commits always give the same merge.
+const mergeDate = "2000-01-01T00:00:00Z"

@@ -1,0 +1,112 @@
+package git
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+)
+
+// checkoutBuilder creates the repositories of one checkout from the cached clones: the job's own and
+// those of its submodules.
+type checkoutBuilder struct {
+	*Source
+	log     io.Writer
+	merges  bool // the job merges commits
+	modules int  // submodules so far
+	fetched bool // the cache may have grown
+}
+
+// Limits on submodules.
+const (
+	maxModules = 1000
+	maxDepth   = 16 // of nested submodules
+)
+
+// buildRepository makes the repository at gitDir, with those of its submodules.
+func (d *checkoutBuilder) buildRepository(ctx context.Context, r Request, gitDir string, depth int) error {
+	modules, err := d.fetchAndExport(ctx, r, gitDir, false)
+	if errors.Is(err, errDamaged) {
+		d.metrics.rebuilt.Inc()
+		if _, err := fmt.Fprintf(d.log, "The cached clone of %s was damaged: cloning it again\n", r.URL); err != nil {
+			return err
+		}
+		if err := os.RemoveAll(gitDir); err != nil {
+			return fmt.Errorf("remove incomplete checkout: %w", err)
+		}
+		modules, err = d.fetchAndExport(ctx, r, gitDir, true)
+	}
+	if err != nil {
+		return err
+	}
+	for _, m := range modules {
+		if err := d.buildSubmodule(ctx, r, m, filepath.Join(gitDir, "modules"), depth+1); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// fetchAndExport fetches what is missing, copies it to gitDir, and returns the commits' submodules.
+func (d *checkoutBuilder) fetchAndExport(ctx context.Context, r Request, gitDir string, rebuild bool) ([]submodule, error) {
+	c := d.cloneOf(r, d.log)
+	if !r.needsHistory() && !c.existsOnDisk() {
+		c = c.withoutHistory()
+	}
+	unlock, err := c.lockWithRetry(ctx, r, rebuild)
+	if errors.Is(err, errNoShallowFetch) {
+		c = d.cloneOf(r, d.log)
+		unlock, err = c.lockWithRetry(ctx, r, rebuild)
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	d.fetched = d.fetched || c.fetched
+	if err := c.exportTo(ctx, r, gitDir); err != nil {
+		return nil, err
+	}
+	return c.listSubmodules(ctx, c.commits)
+}
+
+// buildSubmodule makes a submodule's repository below dir, where git expects it.
+func (d *checkoutBuilder) buildSubmodule(ctx context.Context, parent Request, m submodule, dir string, depth int) error {
+	err := d.checkAndBuildSubmodule(ctx, parent, m, dir, depth)
+	var fault *Failure
+	switch {
+	case err == nil:
+		return nil
+	case !errors.As(err, &fault):
+		return fmt.Errorf("submodule %s: %w", m.path, err)
+	case len(m.commits) > 1: // the merge may not need the commit that is at fault
+		for _, commit := range m.commits {
+			m.commits = []string{commit}
+			if err := d.buildSubmodule(ctx, parent, m, dir, depth); err != nil {
+				return err
+			}
+		}
+		return nil
+	case d.merges:
+		_, err := fmt.Fprintf(d.log, "Leaving out submodule %s, which the merge may not need: %s\n", m.path, fault.Reason)
+		return err
+	}
+	return newFailure("submodule %s: %s", m.path, fault.Reason)
+}
+
+func (d *checkoutBuilder) checkAndBuildSubmodule(ctx context.Context, parent Request, m submodule, dir string, depth int) error {
+	if d.modules++; d.modules > maxModules || depth > maxDepth {
+		return newFailure("at most %d submodules can be checked out, nested at most %d deep", maxModules, maxDepth)
+	}
+	gitDir, err := m.gitDir(dir)
+	if err != nil {
+		return err
+	}
+	url, err := m.resolveURL(parent.URL)
+	if err != nil {
+		return err
+	}
+	bare := parent.Bare || m.shallow
+	return d.buildRepository(ctx, Request{URL: url, Commits: m.commits, Bare: bare, Tags: parent.Tags && !bare}, gitDir, depth)
+}

@@ -1,0 +1,130 @@
+package git
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/weirbuild/weir/internal/gitaddress"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// command is one run of git.
+type command struct {
+	program  string // a program to run instead of git, in the same environment
+	dir      string
+	args     []string
+	user     *supervise.User // nil: the worker
+	local    bool            // contacts no server, and gets no credentials
+	ssh      bool            // it starts ssh
+	home     string          // "": none
+	settings []string        // additions to the settings of every run
+	env      []string        // additions to the environment of every run
+	stdin    *os.File
+	trace    *os.File  // file descriptor 3, for git's traces
+	log      io.Writer // gets git's output as it comes; may be nil
+	hide     []string  // see supervise.Command
+	keep     string
+}
+
+// settings apply to every run. Git starts nothing that a repository contains: no hook, monitor,
+// pager or helper. Submodules too may only use the transports that package gitaddress allows.
+var settings = []string{
+	"core.hooksPath=/dev/null",
+	"core.fsmonitor=false",
+	"advice.detachedHead=false",
+	"fetch.unpackLimit=1", // packs appear complete or not at all, even after a crash
+	"fetch.recurseSubmodules=false",
+	"core.fsync=-reference", // there may be thousands of tags; one that a crash loses is fetched again
+	"gc.auto=0",             // Maintain does this
+	"maintenance.auto=false",
+}
+
+// runGit runs git. said is the end of its output, which explains a failure. ok reports whether it
+// exited with 0. An error means that this machine failed, ctx ended, or git crashed (a *Failure).
+func (s *Source) runGit(ctx context.Context, c command) (said string, ok bool, err error) {
+	var kept tail
+	out := io.Writer(&kept)
+	if c.log != nil {
+		out = io.MultiWriter(&kept, c.log)
+	}
+	run := s.runner
+	if c.ssh {
+		run = run.Unmapped()
+	}
+	exit, err := run.Run(ctx, supervise.Command{
+		Argv:   append([]string{cmp.Or(c.program, "git")}, c.args...),
+		Env:    slices.Concat(s.gitEnvironment(c), c.env),
+		Dir:    c.dir,
+		User:   c.user,
+		Stdin:  c.stdin,
+		Result: c.trace,
+		Hide:   c.hide,
+		Keep:   []string{c.keep},
+		Grace:  func(error) time.Duration { return 0 }, // the next run repairs what was interrupted
+	}, out)
+	switch {
+	case ctx.Err() != nil:
+		return "", false, fmt.Errorf("git %s: %w", c.args[0], context.Cause(ctx))
+	case err != nil:
+		return "", false, err
+	case exit.Signal == syscall.SIGSEGV || exit.Signal == syscall.SIGABRT: // a crash, not a kill from outside
+		return "", false, newFailure("git %s crashed on this repository (%s): check the commits with git fsck, or ask for a newer git on the workers", c.args[0], exit)
+	case exit.Signal != 0:
+		return "", false, fmt.Errorf("git %s: %s", c.args[0], exit)
+	}
+	return string(kept), exit.Ok(), nil
+}
+
+func (s *Source) gitEnvironment(c command) []string {
+	settings, path, home := slices.Concat(settings, c.settings), s.path, cmp.Or(c.home, "/nonexistent")
+	allowed, servers := "none", []string(nil)
+	if !c.local {
+		allowed, settings = gitaddress.Transports, append(settings, s.access.settings...)
+		servers = append(slices.Clone(s.access.env), "GIT_SSH_COMMAND="+s.access.ssh)
+		if s.credentials != "" {
+			settings = append(settings, credentialHelper(s.credentials))
+		}
+	}
+	if c.ssh {
+		path = s.access.path + path
+	}
+	env := []string{
+		"PATH=" + path,
+		"HOME=" + home,
+		"LC_ALL=C",
+		"GIT_CONFIG_NOSYSTEM=1",
+		"GIT_CONFIG_GLOBAL=/dev/null",
+		"GIT_ATTR_NOSYSTEM=1",
+		"GIT_TEMPLATE_DIR=",
+		"GIT_TERMINAL_PROMPT=0",
+		"GIT_PAGER=cat",
+		"GIT_EDITOR=false",
+		"GIT_ALLOW_PROTOCOL=" + allowed,
+		"GIT_PROTOCOL_FROM_USER=0",
+		"GIT_CONFIG_COUNT=" + strconv.Itoa(len(settings)),
+	}
+	for i, kv := range settings {
+		key, value, _ := strings.Cut(kv, "=")
+		env = append(env, fmt.Sprintf("GIT_CONFIG_KEY_%d=%s", i, key), fmt.Sprintf("GIT_CONFIG_VALUE_%d=%s", i, value))
+	}
+	return append(env, servers...)
+}
+
+// tail keeps the last 16 KiB written.
+type tail []byte
+
+func (t *tail) Write(p []byte) (int, error) {
+	*t = append(*t, p...)
+	if extra := len(*t) - 16<<10; extra > 0 {
+		*t = slices.Delete(*t, 0, extra)
+	}
+	return len(p), nil
+}

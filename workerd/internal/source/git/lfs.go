@@ -1,0 +1,247 @@
+package git
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/workerd/internal/outage"
+)
+
+// Git LFS stores large files outside a repository, which only has a pointer to each. The worker
+// fetches the files of a job's commits into its clone and copies them to the checkout. There,
+// git's filters replace the pointers, as in any clone.
+
+// lfsObjects is the directory of these files in a repository. Their names are their hashes.
+const lfsObjects = "lfs/objects"
+
+func lfsFile(gitDir, hash string) string {
+	return filepath.Join(gitDir, lfsObjects, hash[:2], hash[2:4], hash)
+}
+
+// lfsList reads the output of git lfs ls-files: each line begins with a hash.
+type lfsList struct {
+	hashes map[string]bool
+	rest   []byte
+}
+
+func (l *lfsList) Write(p []byte) (int, error) {
+	l.rest = append(l.rest, p...)
+	for {
+		line, rest, whole := bytes.Cut(l.rest, []byte("\n"))
+		if !whole {
+			return len(p), nil
+		}
+		if hash, _, _ := strings.Cut(string(line), " "); len(hash) == 64 && isHash(hash) {
+			l.hashes[hash] = true
+		}
+		l.rest = rest
+	}
+}
+
+// fetchLFS fetches the commits' files from Git LFS. The clone is locked. If the server is
+// unavailable, it returns an *outage.Error. If the server refuses a file, it only logs why: the
+// checkout fails if git needs that file, and only git knows whether it does.
+func (c *clone) fetchLFS(ctx context.Context) error {
+	uses, err := c.usesLFS(ctx)
+	if err != nil || !uses {
+		return err
+	}
+	if !c.lfs {
+		_, err := fmt.Fprintf(c.out, "Warning: %s keeps files in Git LFS, but git-lfs is not installed on this worker: the checkout has pointer files instead\n", c.url)
+		return err
+	}
+	c.lfsFiles = map[string]bool{}
+	for _, commit := range c.commits { // each has its own .lfsconfig
+		err := c.fetchLFSOf(ctx, commit)
+		if refused, ok := errors.AsType[*Failure](err); ok {
+			_, err = fmt.Fprintf(c.out, "Could not fetch all Git LFS files of %s: %s\n", c.url, refused)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *clone) fetchLFSOf(ctx context.Context, commit string) error {
+	config, err := c.readLFSConfig(ctx, commit)
+	if err != nil {
+		return err
+	}
+	selection := []string{"--include=" + config["lfs.fetchinclude"], "--exclude=" + config["lfs.fetchexclude"]}
+	lacking, err := c.listLFSFiles(ctx, commit, selection)
+	if err != nil || lacking == 0 {
+		return err
+	}
+	cmd := command{dir: c.bare, ssh: usesSSH(c.url), env: []string{"GIT_TRACE=3"},
+		args:     slices.Concat([]string{"lfs", "fetch"}, selection, []string{"origin", commit}),
+		settings: []string{"remote.origin.url=" + c.url, "lfs.transfer.maxretries=2"}} // the worker tries again, too
+	if server := cmp.Or(config["lfs.url"], config["remote.origin.lfsurl"]); server != "" {
+		if server, err = checkNamedAddress(server); err != nil {
+			return newFailure("the server in .lfsconfig: %s", err)
+		}
+		cmd.ssh, cmd.settings = cmd.ssh || usesSSH(server), append(cmd.settings, "lfs.url="+server)
+	}
+	if _, err := fmt.Fprintf(c.out, "Fetching Git LFS files of %s: %d\n", c.url, lacking); err != nil {
+		return err
+	}
+	if err := c.forgetLFSLogins(ctx); err != nil {
+		return err
+	}
+	if cmd.trace, err = c.tempInputFile(""); err != nil {
+		return err
+	}
+	defer cmd.trace.Close()
+	c.fetched = true
+	said, ok, err := c.runGit(ctx, cmd)
+	if err != nil || ok {
+		return err
+	}
+	return c.diagnoseLFS(said, cmd.trace)
+}
+
+// forgetLFSLogins removes the git-lfs settings that record that a server requires a login. After a
+// single 401, git-lfs would never again try without one.
+func (c *clone) forgetLFSLogins(ctx context.Context) error {
+	keys, found, err := c.readGitOutput(ctx, "config", "--local", "--name-only", "--get-regexp", `^lfs\..*\.access$`)
+	for key := range strings.FieldsSeq(keys) {
+		if found && err == nil {
+			_, _, err = c.runInClone(ctx, "config", "--local", "--unset-all", key) // another job may have done it
+		}
+	}
+	return err
+}
+
+var (
+	// lfsUnavailableMessage matches the messages of git-lfs for a server that does not answer, or that
+	// has a transient problem with a file.
+	lfsUnavailableMessage = regexp.MustCompile(`(Get|Post) "|dial tcp|proxyconnect|connection re(set|fused)|broken pipe|[Tt]imeout|timed out|\bEOF\b|stream error|ssh: connect to host|` +
+		`Could not resolve hostname|Connection (closed|reset)|\[` + transientStatus + `\]`)
+	// lfsUnavailableTrace matches such a response in the trace. The messages omit the status if the
+	// server sends a text.
+	lfsUnavailableTrace = regexp.MustCompile(`trace git-lfs: HTTP: ` + transientStatus + `\n`)
+	// signedQuery matches the query of a download address, which may contain a token.
+	signedQuery = regexp.MustCompile(`(https?://[^\s?"]*)\?[^\s"]*`)
+)
+
+const transientStatus = `(408|429|50[0234]|52\d)`
+
+// diagnoseLFS returns the error for a failed git lfs fetch. Its files may come from any number of
+// servers that only git-lfs knows, so the worker cannot probe them.
+func (c *clone) diagnoseLFS(said string, trace *os.File) error {
+	var reasons []string
+	for line := range strings.Lines(signedQuery.ReplaceAllString(said, "$1")) {
+		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "fetch: ") && !slices.Contains(reasons, line) {
+			reasons = append(reasons, line)
+		}
+	}
+	why := strings.Join(reasons[:min(len(reasons), 5)], "; ")
+	switch {
+	case classifyFault(said) == faultMachine:
+		return fmt.Errorf("fetch Git LFS files of %s: %s", c.url, why)
+	case strings.Contains(said, "x509: "):
+		why += authorityHint
+	case lfsUnavailableMessage.MatchString(said), lfsUnavailableTrace.MatchReader(bufio.NewReader(io.NewSectionReader(trace, 0, math.MaxInt64))):
+		return &outage.Error{Service: "Git LFS server of " + c.url, Err: errors.New(why)}
+	case strings.Contains(said, "credentials"):
+		why += " (see weir worker --git-credentials)"
+	}
+	return newFailure("%s", why)
+}
+
+// usesLFS reports whether the commits have the attribute that git lfs track writes.
+func (c *clone) usesLFS(ctx context.Context) (uses bool, err error) {
+	args := append([]string{"grep", "--quiet", "--fixed-strings", "-e", "filter=lfs"}, c.commits...)
+	_, uses, err = c.runInClone(ctx, append(args, "--", ":(glob)**/.gitattributes")...)
+	return uses, err
+}
+
+// listLFSFiles adds a commit's files to c.files, and returns how many the clone does not have.
+func (c *clone) listLFSFiles(ctx context.Context, commit string, selection []string) (lacking int, err error) {
+	list := lfsList{hashes: map[string]bool{}}
+	said, ok, err := c.runGit(ctx, command{dir: c.bare, log: &list, args: slices.Concat([]string{"lfs", "ls-files", "--long"}, selection, []string{commit})})
+	if err == nil && !ok {
+		err = fmt.Errorf("list the Git LFS files of %s: %s", c.url, errorLine(said))
+	}
+	for hash := range list.hashes {
+		c.lfsFiles[hash] = true
+		if _, err := os.Stat(lfsFile(c.bare, hash)); err != nil {
+			lacking++
+		}
+	}
+	return lacking, err
+}
+
+// readLFSConfig reads a commit's .lfsconfig, which may name another server and exclude files.
+func (c *clone) readLFSConfig(ctx context.Context, commit string) (map[string]string, error) {
+	text, ok, err := c.readGitOutput(ctx, "config", "--blob", commit+":.lfsconfig", "--null", "--list")
+	if err != nil || !ok {
+		return nil, err
+	}
+	config := map[string]string{}
+	for entry := range strings.SplitSeq(text, "\x00") {
+		key, value, _ := strings.Cut(entry, "\n")
+		config[key] = value
+	}
+	return config, nil
+}
+
+// exportLFS copies the files to a new repository. It makes no links, because the job's user
+// will own the files.
+func (c *clone) exportLFS(gitDir string) error {
+	for hash := range c.lfsFiles {
+		if err := copyLFSFile(c.bare, gitDir, hash); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("copy Git LFS files to the checkout: %w", err)
+		}
+	}
+	return nil
+}
+
+// copyLFSFile also checks the content, which a crash may have damaged: git-lfs would not notice.
+func copyLFSFile(from, to, hash string) error {
+	in, err := os.Open(lfsFile(from, hash))
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	if err := os.MkdirAll(filepath.Dir(lfsFile(to, hash)), 0o755); err != nil {
+		return err
+	}
+	out, err := os.OpenFile(lfsFile(to, hash), os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o644)
+	if err != nil {
+		return err
+	}
+	sum := sha256.New()
+	if _, err = io.Copy(io.MultiWriter(out, sum), in); err == nil && hex.EncodeToString(sum.Sum(nil)) != hash {
+		err = fmt.Errorf("%w: file %s does not match its hash", errDamaged, hash)
+	}
+	return errors.Join(err, out.Close())
+}
+
+// lfsFilters make git replace pointers by their files, and fail if one is missing. Programs of
+// the job use the filters of their own machine or image.
+var lfsFilters = []string{
+	"filter.lfs.clean=git-lfs clean -- %f",
+	"filter.lfs.smudge=git-lfs smudge -- %f",
+	"filter.lfs.process=git-lfs filter-process",
+	"filter.lfs.required=true",
+	"lfs.skipdownloaderrors=false",
+	"lfs.url=file:///files-that-the-worker-has-fetched", // no server
+	"lfs.transfer.maxretries=1",
+}
+
+// unsmudgedFile matches git's message for a missing file.
+var unsmudgedFile = regexp.MustCompile(`fatal: (.*): smudge filter lfs failed`)

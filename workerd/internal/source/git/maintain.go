@@ -1,0 +1,48 @@
+package git
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+)
+
+// Maintain repacks clones after many fetches, and prunes those above the limit. It skips clones
+// that jobs are using. Call it about once an hour.
+func (s *Source) Maintain(ctx context.Context) error {
+	clones, err := s.listClones("")
+	if err != nil {
+		return err
+	}
+	for _, dir := range clones {
+		if err := s.repackClone(ctx, &clone{Source: s, bare: dir}); err != nil {
+			return err
+		}
+	}
+	return s.pruneToLimit(ctx)
+}
+
+func (s *Source) repackClone(ctx context.Context, c *clone) error {
+	unlock, err := fsutil.Try(ctx, lockFileOf(c.bare))
+	if errors.Is(err, fsutil.ErrBusy) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if _, err := os.Stat(c.bare); err != nil {
+		return nil // the clone was just removed
+	}
+	if err := c.removeStaleFiles(); err != nil {
+		return err
+	}
+	said, ok, err := c.runInClone(ctx, "-c", "gc.auto=2000", "-c", "gc.autoPackLimit=20", "-c", "gc.autoDetach=false", "gc", "--auto", "--quiet")
+	if err == nil && !ok {
+		err = fmt.Errorf("pack clone %s: %s", strings.TrimPrefix(c.bare, s.dir+"/"), errorLine(said))
+	}
+	return err
+}

@@ -1,0 +1,77 @@
+package git
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// commitVerbatim commits files (name, content...) without applying their attributes.
+func (r *repo) commitVerbatim(files ...string) string {
+	r.t.Helper()
+	for i := 0; i < len(files); i += 2 {
+		blob := r.gitWithInput(strings.NewReader(files[i+1]), "hash-object", "-w", "--no-filters", "--stdin")
+		r.git("update-index", "--add", "--cacheinfo", "100644,"+blob+","+files[i])
+	}
+	r.git("commit", "--quiet", "--message", "verbatim")
+	return r.head()
+}
+
+// branchOff continues from an earlier commit, without touching the files.
+func (r *repo) branchOff(commit string) {
+	r.t.Helper()
+	r.git("reset", "--quiet", commit)
+}
+
+// Files that look changed right after their checkout do not stop a merge.
+func TestMergeWithUnnormalizedFiles(t *testing.T) {
+	s, b := newServer(t), newFixture(t)
+	for i, attributes := range []string{"*.bat text\nlist merge=union\n", "* text\r\n"} {
+		r := s.repo(t, fmt.Sprint("project", i))
+		base := r.commitVerbatim(".gitattributes", attributes, "a.bat", "one\r\n", "kept.bat", "kept\r\n", "list", "1\n")
+		main := r.commitVerbatim("list", "1\n2\n")
+		r.push("refs/heads/main")
+		r.branchOff(base)
+		changes, list := []string{"a.bat", "one\ntwo\n", "list", "1\n3\n"}, "1\n2\n3\n"
+		if i == 1 {
+			changes, list = []string{"a.bat", "one\ntwo\n", ".gitattributes", "* text\n"}, "1\n2\n"
+		}
+		topic := r.commitVerbatim(changes...)
+		r.push("refs/heads/topic")
+		dir, _ := b.mustCheckout(t, r.url, main, topic)
+		wantFile(t, dir, "a.bat", "one\ntwo\n")
+		wantFile(t, dir, "kept.bat", "kept\r\n")
+		wantFile(t, dir, "list", list)
+
+		clash := r.commitVerbatim("a.bat", "three\n")
+		r.push("refs/heads/topic")
+		r.branchOff(base)
+		other := r.commitVerbatim("a.bat", "four\r\n")
+		r.push("refs/heads/other")
+		_, _, err := b.checkout(t.Context(), r.url, other, clash)
+		wantFailure(t, err, "conflict in a.bat;")
+	}
+}
+
+// If both sides move a submodule, git takes the commit that contains the other. A commit that the
+// merge replaces need not exist.
+func TestMergeOfMovedSubmodules(t *testing.T) {
+	s, b := newServer(t), newFixture(t)
+	sub, r := s.repo(t, "sub"), s.repo(t, "project")
+	versions := []string{sub.commitAndPush("file", "1"), sub.commitAndPush("file", "2"), sub.commitAndPush("file", "3")}
+	move := func(branch, commit string) string {
+		addSubmodule(r, "lib", sub.url, commit)
+		r.push("refs/heads/" + branch)
+		return r.head()
+	}
+	base := move("main", versions[0])
+	main := move("main", versions[1])
+	r.branchOff(base)
+	topic := move("topic", versions[2])
+	dir, _ := b.mustCheckout(t, r.url, main, topic)
+	wantFile(t, dir, "lib/file", "3")
+
+	lost := move("topic", strings.Repeat("e", 40))
+	dir, _ = b.mustCheckout(t, r.url, lost, move("topic", versions[1]))
+	wantFile(t, dir, "lib/file", "2")
+}

@@ -1,0 +1,187 @@
+package git
+
+import (
+	"crypto/rand"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/weirbuild/weir/internal/fsutil"
+	"golang.org/x/sync/errgroup"
+)
+
+// A clone of an incompressibleRepo takes between 1 and 1.5 times this size.
+const incompressibleSize = 400 << 10
+
+// incompressibleRepo creates a repository that git cannot compress.
+func (s *server) incompressibleRepo(t *testing.T, name string) (url, commit string) {
+	t.Helper()
+	r := s.repo(t, name)
+	noise := make([]byte, incompressibleSize)
+	rand.Read(noise)
+	if err := os.WriteFile(filepath.Join(r.work, "noise"), noise, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return r.url, r.commitAndPush()
+}
+
+// needsFetch reports whether a checkout had to fetch.
+func (b *fixture) needsFetch(t *testing.T, s *server, url, commit string) bool {
+	t.Helper()
+	before := s.fetches.Load()
+	b.mustCheckout(t, url, commit)
+	return s.fetches.Load() > before
+}
+
+func TestPruneRemovesLeastRecentlyUsed(t *testing.T) {
+	s, b := newServer(t), newLimitedFixture(t, 3*incompressibleSize)
+	url := map[string]string{}
+	commit := map[string]string{}
+	for _, name := range []string{"a", "b", "c"} {
+		url[name], commit[name] = s.incompressibleRepo(t, name)
+	}
+	for _, step := range []struct {
+		name    string
+		fetches bool
+	}{
+		{"a", true}, {"b", true}, {"a", false},
+		{"c", true}, // b was used longest ago
+		{"a", false}, {"c", false},
+		{"b", true}, // and now a
+		{"c", false}, {"a", true},
+	} {
+		if got := b.needsFetch(t, s, url[step.name], commit[step.name]); got != step.fetches {
+			t.Fatalf("a checkout of %s fetches: %v, want %v", step.name, got, step.fetches)
+		}
+	}
+	reg := prometheus.NewRegistry()
+	reg.MustRegister(b.metrics.pruning)
+	if all, err := reg.Gather(); err != nil || all[0].Metric[0].Histogram.GetSampleCount() != 3 {
+		t.Errorf("the time of three prunes is measured as %v, %v", all, err)
+	}
+	if left, _ := filepath.Glob(filepath.Join(b.dir, "*")); len(left) != 4 {
+		t.Errorf("the cache has %q, want two clones and their locks", left)
+	}
+}
+
+// The clone of a job that is still being packed from, and the newest, stay however
+// small the limit is.
+func TestPruneKeepsClonesInUse(t *testing.T) {
+	s, b := newServer(t), newLimitedFixture(t, 1)
+	usedURL, usedCommit := s.incompressibleRepo(t, "used")
+	b.mustCheckout(t, usedURL, usedCommit)
+	used := b.cloneOf(Request{URL: usedURL, Commits: []string{usedCommit}}, nil)
+	unlock, err := used.lock(t.Context(), fsutil.Shared)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unlock()
+	lastURL, lastCommit := s.incompressibleRepo(t, "last")
+	b.mustCheckout(t, lastURL, lastCommit)
+	if err := b.Maintain(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if b.needsFetch(t, s, usedURL, usedCommit) {
+		t.Error("a clone was pruned while it was in use")
+	}
+	if b.needsFetch(t, s, lastURL, lastCommit) {
+		t.Error("the clone that was used last was pruned")
+	}
+	unlock()
+	if err := b.Maintain(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if !b.needsFetch(t, s, usedURL, usedCommit) {
+		t.Error("a clone over the limit was not pruned once nobody used it")
+	}
+}
+
+// A disk that clones have filled recovers: the least recently used ones are removed until there is
+// room, except those in use.
+func TestPruneUntil(t *testing.T) {
+	s, b := newServer(t), newLimitedFixture(t, 0)
+	url, commit := map[string]string{}, map[string]string{}
+	for _, name := range []string{"used", "old", "new"} {
+		url[name], commit[name] = s.incompressibleRepo(t, name)
+		b.mustCheckout(t, url[name], commit[name])
+	}
+	unlock, err := b.cloneOf(Request{URL: url["used"], Commits: []string{commit["used"]}}, nil).lock(t.Context(), fsutil.Shared)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unlock()
+	has := func(name string) bool {
+		return b.HasClone(b.Clone(Request{URL: url[name], Commits: []string{commit[name]}}))
+	}
+	for _, step := range []struct {
+		unused time.Duration
+		until  string // this clone is gone
+		left   []string
+	}{
+		{time.Hour, "old", []string{"used", "old", "new"}},
+		{0, "old", []string{"used", "new"}},
+		{0, "used", []string{"used"}},
+	} {
+		if err := b.PruneUntil(t.Context(), step.unused, func() bool { return !has(step.until) }); err != nil {
+			t.Fatal(err)
+		}
+		var left []string
+		for _, name := range []string{"used", "old", "new"} {
+			if has(name) {
+				left = append(left, name)
+			}
+		}
+		if !slices.Equal(left, step.left) {
+			t.Errorf("%+v: left are %q", step, left)
+		}
+	}
+}
+
+// Checkouts stay complete even if clones are pruned while jobs wait, fetch and pack.
+func TestPruneDuringConcurrentCheckouts(t *testing.T) {
+	s, b := newServer(t), newLimitedFixture(t, 1)
+	var urls, commits []string
+	for _, name := range []string{"a", "b", "c"} {
+		url, commit := s.incompressibleRepo(t, name)
+		urls, commits = append(urls, url), append(commits, commit)
+	}
+	var jobs errgroup.Group
+	for i := range 12 {
+		jobs.Go(func() error {
+			dir, log, err := b.checkout(t.Context(), urls[i%len(urls)], commits[i%len(urls)])
+			if err != nil {
+				t.Log(log)
+				return err
+			}
+			_, err = os.Stat(filepath.Join(dir, "noise"))
+			return err
+		})
+	}
+	if err := jobs.Wait(); err != nil {
+		t.Error(err)
+	}
+	b.needsFetch(t, s, urls[0], commits[0])
+	if b.needsFetch(t, s, urls[0], commits[0]) {
+		t.Error("the clone that was just made is not used")
+	}
+}
+
+func TestStartRemovesHalfClones(t *testing.T) {
+	s, b := newServer(t), newLimitedFixture(t, 0)
+	url, commit := s.incompressibleRepo(t, "a")
+	b.mustCheckout(t, url, commit)
+	bare := b.cloneOf(Request{URL: url, Commits: []string{commit}}, nil).bare
+	foreign := []string{filepath.Join(b.dir, "other.git"), filepath.Join(b.dir, "other.git"+removingSuffix)}
+	for _, dir := range append(foreign, bare+partialSuffix, bare+removingSuffix) {
+		write(t, filepath.Join(dir, "HEAD"), "x")
+	}
+	if _, err := New(t.Context(), Config{Dir: b.dir, Runner: b.runner, Limit: 1}); err != nil {
+		t.Fatal(err)
+	}
+	if left, _ := filepath.Glob(filepath.Join(b.dir, "*.git*")); !slices.Equal(left, append([]string{bare}, foreign...)) {
+		t.Errorf("after a start the cache has %q, want %s and what is not the worker's", left, bare)
+	}
+}

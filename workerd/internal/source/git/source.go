@@ -1,0 +1,169 @@
+// Package git makes a job's checkout: one commit, with others merged into it, and its
+// submodules.
+//
+// Fetched commits stay in a bare clone for each repository. Jobs that need no history use a
+// second clone. Clones repair themselves after a crash. Together they stay within a limit: the
+// least recently used ones are removed, but none that is in use.
+//
+// A checkout shares no files with a clone. The worker's rights are only used to fetch and pack,
+// in clones that no job can access and without hooks, filters or configuration from a
+// repository. Everything else runs with the job's rights.
+//
+// The package refuses sources that package gitaddress refuses. It stores no credentials: git
+// reads them where the operator has put them.
+package git
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/weirbuild/weir/internal/gitaddress"
+	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// Config configures a Source.
+type Config struct {
+	Dir     string // directory of the clones; created with mode 0700, used only by this worker
+	Runner  *supervise.Runner
+	JobUser *supervise.User // nil: jobs run as the worker's own user
+	Env     []string        // the worker's environment; git gets only what it needs to reach servers
+	// Credentials is a file with credentials for the worker's fetches, or "". See
+	// checkCredentials.
+	Credentials string
+	Limit       int64         // total size of all unused clones, in bytes; 0: no limit
+	Outage      outage.Waiter // waits for unavailable git servers
+	Log         hclog.Logger  // nil: nothing is logged
+	Metrics     prometheus.Registerer
+}
+
+// Request is the source of one job.
+type Request struct {
+	URL     string
+	Commits []string // the first is checked out, the others are merged into it
+	// Bare is set if the job does not need the history. It is then fetched only for a merge.
+	Bare bool
+	// Tags is set if the job may read refs. The checkout gets the server's current branches and tags
+	// or, with Bare, only the tags of its commits.
+	Tags bool
+}
+
+// needsHistory reports whether the job needs the history, or its merge does.
+func (r Request) needsHistory() bool { return !r.Bare || len(r.Commits) > 1 }
+
+// needsBranches reports whether the checkout gets the server's branches.
+func (r Request) needsBranches() bool { return r.Tags && !r.Bare }
+
+// Source makes checkouts, several at the same time.
+type Source struct {
+	dir     string
+	runner  *supervise.Runner
+	jobUser *supervise.User
+	path    string
+	access  access
+	limit   int64
+
+	credentials  string
+	outage       outage.Waiter
+	stallTimeout time.Duration
+	lfs          bool // git-lfs is installed
+
+	log     hclog.Logger
+	metrics *metrics
+
+	pruning      sync.Mutex // held to measure and remove clones
+	knownServers sync.Map   // names of the servers from which a job has got its commits
+}
+
+// New creates the directory of the clones, checks that git is installed, and prunes clones
+// above the limit.
+func New(ctx context.Context, c Config) (*Source, error) {
+	s := &Source{dir: c.Dir, runner: c.Runner, jobUser: c.JobUser, stallTimeout: defaultStallTimeout, limit: c.Limit, credentials: c.Credentials, outage: c.Outage, log: c.Log, metrics: newMetrics(c.Metrics)}
+	if s.log == nil {
+		s.log = hclog.NewNullLogger()
+	}
+	if s.credentials != "" {
+		if err := checkCredentials(s.credentials, s.log); err != nil {
+			return nil, err
+		}
+	}
+	git, err := exec.LookPath("git")
+	if err != nil {
+		return nil, fmt.Errorf("find git: %w; install git %s or later", err, minGitVersion)
+	}
+	s.path = filepath.Dir(git)
+	if program, err := exec.LookPath("git-lfs"); err == nil {
+		s.lfs, s.path = true, s.path+":"+filepath.Dir(program)
+	}
+	s.path += ":/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+	if err := s.checkVersion(ctx); err != nil {
+		return nil, err
+	}
+	if err := os.MkdirAll(s.dir, 0o700); err != nil {
+		return nil, fmt.Errorf("make clone cache: %w", err)
+	}
+	if err := os.Chmod(s.dir, 0o700); err != nil {
+		return nil, fmt.Errorf("make clone cache private: %w", err)
+	}
+	if err := s.removeIncompleteClones(); err != nil {
+		return nil, err
+	}
+	if err := s.readAccess(ctx, c.Env); err != nil {
+		return nil, err
+	}
+	return s, s.pruneToLimit(ctx)
+}
+
+// minGitVersion is the first version of git that reads its whole configuration from the environment.
+const minGitVersion = "2.32"
+
+func (s *Source) checkVersion(ctx context.Context) error {
+	said, ok, err := s.runGit(ctx, command{dir: "/", args: []string{"version"}})
+	if err != nil {
+		return fmt.Errorf("ask git for its version: %w", err)
+	}
+	var major, minor int
+	if _, err := fmt.Sscanf(said, "git version %d.%d", &major, &minor); err != nil || !ok {
+		return fmt.Errorf("ask git for its version: it says %q", strings.TrimSpace(said))
+	}
+	if major < 2 || major == 2 && minor < 32 {
+		return fmt.Errorf("git %d.%d is too old; install %s or later", major, minor, minGitVersion)
+	}
+	return nil
+}
+
+// Prepare fetches what is missing and creates the repository dir with the commits, their
+// history and their submodules, but without a working tree. Only the worker may have access to
+// dir. Afterwards, give dir to the job's user and call Checkout.
+//
+// A *Failure means that the source is at fault, and an *outage.Error that a server stayed
+// unavailable. Any other error is this machine's.
+func (s *Source) Prepare(ctx context.Context, r Request, dir string, log io.Writer) error {
+	_, err := gitaddress.Parse(r.URL)
+	if err == nil {
+		r.Commits, err = gitaddress.ParseCommits(r.Commits)
+	}
+	if err != nil {
+		return newFailure("%s", err)
+	}
+	d := &checkoutBuilder{Source: s, log: log, merges: len(r.Commits) > 1}
+	err = d.buildRepository(ctx, r, filepath.Join(dir, ".git"), 0)
+	if !d.fetched {
+		return err
+	}
+	// The job has what it needs, so a failure to prune must not fail it.
+	if e := s.pruneToLimit(ctx); e != nil && ctx.Err() == nil {
+		s.log.Warn("could not prune git clones", "error", e)
+	}
+	return err
+}

@@ -1,0 +1,126 @@
+package git
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// listen hands each connection on loopback to answer, which closes it.
+func listen(t *testing.T, answer func(*net.TCPConn)) (address string) {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var group sync.WaitGroup
+	group.Go(func() {
+		for {
+			conn, err := l.Accept()
+			if err != nil {
+				return
+			}
+			group.Go(func() { answer(conn.(*net.TCPConn)) })
+		}
+	})
+	t.Cleanup(func() {
+		l.Close()
+		group.Wait()
+	})
+	return l.Addr().String()
+}
+
+// A git daemon serves git:// addresses.
+func TestFetchOverGitProtocol(t *testing.T) {
+	s, b := newServer(t), newFixture(t)
+	r := s.repo(t, "project")
+	hidden := r.commitAndPush("file", "one")
+	tip := r.commitAndPush("file", "two")
+	url := "git://" + listen(t, func(conn *net.TCPConn) {
+		defer conn.Close()
+		socket, err := conn.File()
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		defer socket.Close()
+		git := exec.Command("git", "daemon", "--inetd", "--export-all", "--base-path="+s.root)
+		git.Stdin, git.Stdout = socket, socket
+		_ = git.Run() // it fails where a repository is not there
+	})
+	dir, _ := b.mustCheckout(t, url+"/project.git", tip)
+	wantFile(t, dir, "file", "two")
+	dir, _ = b.mustCheckout(t, url+"/project.git", hidden)
+	wantFile(t, dir, "file", "one")
+	_, _, err := b.checkout(t.Context(), url+"/no-such.git", tip)
+	wantFailure(t, err, "no-such.git", "not exported")
+}
+
+// daemon is the uid of the user daemon. The user nobody will not do: in a user namespace, root's files
+// would appear to be its own.
+const daemon = 1
+
+const sshURL, sshCommit = "GITSOURCE_TEST_URL", "GITSOURCE_TEST_COMMIT"
+
+// The ssh program, set up for the whole machine in files of root's, fetches for workers
+// of any user.
+func TestOverSSH(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("only root can show another /etc/ssh")
+	}
+	s := newServer(t)
+	commit := s.repo(t, "project").commitAndPush("file", "over ssh")
+	for _, uid := range []int{0, daemon} {
+		t.Run(fmt.Sprintf("user %d", uid), func(t *testing.T) {
+			etc := t.TempDir()
+			address := serveSSH(t, etc, uid)
+			self, err := os.Open("/proc/self/exe")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer self.Close()
+			user := strconv.Itoa(uid)
+			cmd := exec.Command("unshare", "--mount", "sh", "-ec",
+				`mount --bind "$1" /etc/ssh; exec setpriv --reuid "$2" --regid "$2" --clear-groups /proc/self/fd/3 -test.v -test.run '^TestAsSomebodyOverSSH$'`, "sh", etc, user)
+			cmd.Dir, cmd.ExtraFiles = "/", []*os.File{self}
+			cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "TMPDIR=" + tempDirFor(t, uid), sshURL + "=ssh://git@" + address + s.root + "/project.git", sshCommit + "=" + commit}
+			out, err := cmd.CombinedOutput()
+			if err != nil || !strings.Contains(string(out), "--- PASS") {
+				t.Errorf("%v\n%s", err, out)
+			}
+		})
+	}
+}
+
+// TestAsSomebodyOverSSH is the part of TestOverSSH that runs as a worker's user.
+func TestAsSomebodyOverSSH(t *testing.T) {
+	url := os.Getenv(sshURL)
+	if url == "" {
+		t.Skip("TestOverSSH runs it")
+	}
+	b := newFixture(t)
+	t.Logf("commands run in a %s", b.runner.Mode)
+	dir, _ := b.mustCheckout(t, url, os.Getenv(sshCommit))
+	wantFile(t, dir, "file", "over ssh")
+	_, _, err := b.checkout(t.Context(), url+"-not", os.Getenv(sshCommit))
+	wantFailure(t, err, "does not appear to be a git repository")
+}
+
+func tempDirFor(t *testing.T, uid int) string {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "gitsource")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	if err := errors.Join(os.Chmod(dir, 0o711), os.Chown(dir, uid, uid)); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}

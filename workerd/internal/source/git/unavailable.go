@@ -1,0 +1,139 @@
+package git
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/internal/gitaddress"
+	"github.com/weirbuild/weir/workerd/internal/outage"
+)
+
+// lockWithRetry calls lockUpToDate, retrying while the server is unavailable. The clone is unlocked
+// between tries, so other jobs can use what it has.
+func (c *clone) lockWithRetry(ctx context.Context, r Request, rebuild bool) (unlock func(), err error) {
+	away := false
+	err = c.outageWaiter().Do(ctx, c.out, func(ctx context.Context) (err error) {
+		if away { // the fetch would hold the lock for minutes if the server does not answer
+			if err := c.probeServer(ctx); err != nil {
+				return err
+			}
+		}
+		if unlock, err = c.lockUpToDate(ctx, r, rebuild); err == nil {
+			rebuild = false
+			if err = c.fetchLFS(ctx); err != nil {
+				unlock()
+			}
+		}
+		_, away = errors.AsType[*outage.Error](err)
+		return err
+	})
+	if none, ok := errors.AsType[*outage.NoHostError](err); ok {
+		err = newFailure("%s cannot be read: %s", c.url, none)
+	}
+	if err == nil {
+		c.knownServers.Store(c.serverName(), true)
+	}
+	return unlock, err
+}
+
+// outageWaiter returns the waiter for the clone's server.
+func (c *clone) outageWaiter() outage.Waiter {
+	w := c.outage
+	_, w.Known = c.knownServers.Load(c.serverName())
+	return w
+}
+
+// probeTimeout is how long git may take to find out whether a server answers.
+const probeTimeout = 20 * time.Second
+
+// probeServer checks that the server answers, even if it refuses the repository.
+func (c *clone) probeServer(ctx context.Context) error {
+	err := c.probeDirectly(ctx)
+	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
+		return nil // git has its own trust store, and will report it if that fails too
+	}
+	if err == nil || !c.access.indirect {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	if said, ok, _ := c.runGit(ctx, c.listCommand(io.Discard, []string{"--heads"})); ok || classifyFault(said) == faultRefused {
+		return nil
+	}
+	return err
+}
+
+// probeDirectly probes the server without git.
+func (c *clone) probeDirectly(ctx context.Context) error {
+	switch a := c.parsedAddress(); a.Transport {
+	case "ssh":
+		return c.probeSSH(ctx)
+	case "git":
+		return outage.ProbeTCP(ctx, c.serverName(), net.JoinHostPort(a.Host, cmp.Or(a.Port, "9418")), "")
+	}
+	return outage.ProbeHTTP(ctx, c.serverName(), strings.TrimSuffix(c.url, "/")+"/info/refs?service=git-upload-pack")
+}
+
+// probeSSH connects to the address that the ssh program would use, unless it uses a jump host or
+// is an unknown program.
+func (c *clone) probeSSH(ctx context.Context) error {
+	if !c.access.openSSH {
+		return nil
+	}
+	a := c.parsedAddress()
+	args := []string{"-G", "--", strings.TrimPrefix(a.User+"@"+a.Host, "@")}
+	if a.Port != "" {
+		args = append([]string{"-p", a.Port}, args...)
+	}
+	args = append([]string{"-c", c.access.ssh + ` "$@"`, "ssh"}, args...)
+	said, ok, err := c.runGit(ctx, command{program: "sh", dir: c.dir, args: args, ssh: true})
+	if err != nil || !ok {
+		return err
+	}
+	settings := map[string]string{}
+	for line := range strings.Lines(said) {
+		key, value, _ := strings.Cut(strings.TrimSpace(line), " ")
+		settings[key] = value
+	}
+	for _, way := range []string{"proxyjump", "proxycommand"} {
+		if value := settings[way]; value != "" && value != "none" {
+			return nil
+		}
+	}
+	return outage.ProbeTCP(ctx, c.serverName(), net.JoinHostPort(settings["hostname"], settings["port"]), "SSH-")
+}
+
+// parsedAddress returns the parts of the clone's address.
+func (c *clone) parsedAddress() gitaddress.Address {
+	a, _ := gitaddress.Parse(c.url) // Prepare has checked it
+	return a
+}
+
+// serverName returns the server's name for messages.
+func (c *clone) serverName() string {
+	a := c.parsedAddress()
+	return "git server " + strings.TrimSuffix(net.JoinHostPort(a.Host, a.Port), ":")
+}
+
+// maxBrokenFetches is how often a reachable server may interrupt a fetch.
+const maxBrokenFetches = 6
+
+// recordBrokenFetch counts a failed fetch of a repository that the server offers, and returns its
+// error.
+func (c *clone) recordBrokenFetch(why string) error {
+	c.brokenFetches++
+	switch {
+	case c.shallow && c.brokenFetches > 1:
+		return errNoShallowFetch
+	case c.brokenFetches >= maxBrokenFetches:
+		return fmt.Errorf("fetch %s: %s", c.url, why)
+	}
+	return &outage.Error{Service: c.serverName(), Err: errors.New(why)}
+}
