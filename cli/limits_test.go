@@ -8,14 +8,14 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/gitaddress"
 	"github.com/weirbuild/weir/proto/longoutput"
 	"github.com/weirbuild/weir/proto/seal"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler"
-	"github.com/weirbuild/weir/scheduler/internal/api"
 	"github.com/weirbuild/weir/scheduler/kinds"
 	"github.com/weirbuild/weir/workerd"
-	"github.com/weirbuild/weir/workerd/internal/container/runc"
+	"github.com/weirbuild/weir/workerd/engines"
 )
 
 // The table of limits says what the code does, in every row.
@@ -26,14 +26,14 @@ func TestLimitsAreDocumented(t *testing.T) {
 		{"a job's command", fmt.Sprintf("%s arguments, %s", number(kinds.MaxArgs), sizeOf(kinds.MaxArgBytes)), ""},
 		{"a job's environment", fmt.Sprintf("%s variables, %s", number(kinds.MaxEnv), sizeOf(kinds.MaxEnvBytes)), ""},
 		{"a job's secrets, encrypted", fmt.Sprintf("%d, %s", seal.MaxSecrets, sizeOf(seal.MaxBytes)), ""},
-		{"a job's directory; its repository's URL", fmt.Sprintf("%s bytes, %s bytes", number(kinds.MaxDir), number(api.MaxURL)), ""},
+		{"a job's directory; its repository's URL", fmt.Sprintf("%s bytes, %s bytes", number(kinds.MaxDir), number(gitaddress.MaxLength)), ""},
 		{"a Dockerfile's build arguments; names to push; platforms; caches to import",
 			fmt.Sprintf("%d, %s; %d; %d; %d", kinds.MaxEnv, sizeOf(kinds.MaxEnvBytes), kinds.MaxPushes, kinds.MaxPlatforms, kinds.MaxCaches), ""},
-		{"commits of a job", number(api.MaxCommits), ""},
+		{"commits of a job", number(gitaddress.MaxCommits), ""},
 		{"labels of a job or a worker", number(fsm.MaxLabels), ""},
 		{"slots of a job or a worker", number(fsm.MaxSlots), ""},
-		{"running time of an attempt, if the pool sets no limit", inWords(api.MaxTimeLimit.Milliseconds()), "`weir submit --timeout`"},
-		{"log of an attempt, if the pool sets no limit", sizeOf(api.MaxLogLimit), "`weir submit --log-limit`"},
+		{"running time of an attempt, if the pool sets no limit", inWords(scheduler.MaxTimeLimit.Milliseconds()), "`weir submit --timeout`"},
+		{"log of an attempt, if the pool sets no limit", sizeOf(scheduler.MaxLogLimit), "`weir submit --log-limit`"},
 		{"a client's own limits, for all pools or one pool", "the pool's limits", "`weir client set-limits`"},
 		{"running jobs with the same concurrency key in a pool", "set by the jobs, at most " + number(fsm.MaxConcurrency), "`weir submit --concurrency`"},
 		{"lifetime of a request key", inWords(fsm.KeyWindow), ""},
@@ -41,10 +41,10 @@ func TestLimitsAreDocumented(t *testing.T) {
 		{"build logs on a node", sizeOf(int64(scheduler.Default().LogBudget)), "`weir server --log-budget`"},
 		{"logs on a worker that the cluster does not have yet", sizeOf(worker.SpoolLimit), "`weir worker --spool-limit`"},
 		{"git clones on a worker", sizeOf(worker.GitCacheLimit), "`weir worker --git-cache-limit`"},
-		{"processors, memory and processes of a command, or of a step of an OBuilder spec (only if the worker is root)", "all, all, " + number(runc.DefaultPIDs),
+		{"processors, memory and processes of a command, or of a step of an OBuilder spec (only if the worker is root)", "all, all, " + number(engines.DefaultPIDs),
 			"`weir worker --step-cpus`, `--step-memory`, `--step-pids`; `weir submit --cpu`, `--memory`, `--pids`"},
 		{"free disk space that a worker needs to start jobs", sizeOf(worker.MinFree), "`weir worker --min-free`"},
-		{"gRPC message; command in the Raft log", fmt.Sprintf("%s; %s", sizeOf(api.MaxMessage), sizeOf(raftnode.MaxCommand)), ""},
+		{"gRPC message; command in the Raft log", fmt.Sprintf("%s; %s", sizeOf(scheduler.MaxMessage), sizeOf(raftnode.MaxCommand)), ""},
 		{"pools, clients, capabilities", fmt.Sprintf("%s, %s, %s", number(fsm.MaxPools), number(fsm.MaxClients), number(fsm.MaxCapability)), ""},
 		{"workers of a pool", number(fsm.MaxWorkers), ""},
 		{"caches that a pool remembers", number(fsm.MaxHints) + " pairs of worker and hint", ""},

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"strings"
 	"syscall"
 
@@ -16,21 +15,16 @@ import (
 
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
-	"github.com/weirbuild/weir/workerd/internal/container/fetch"
-	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
-	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/linux"
+	"github.com/weirbuild/weir/workerd/engines"
 )
 
 type obuilderBuildOptions struct {
-	dir      string
-	store    string
-	mirrors  []string
+	engine   engines.LocalConfig
 	secrets  []string
 	passEnv  []string
-	limits   obuilder.Limits
+	limits   engines.Limits
 	shmBytes int64
 	pull     bool
-	fastSync bool
 }
 
 func newOBuilderBuild(e *env) *cobra.Command {
@@ -45,9 +39,9 @@ func newOBuilderBuild(e *env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error { return runOBuilderBuild(c.Context(), e, o, args) },
 	}
 	f := c.Flags()
-	f.StringVar(&o.dir, "dir", "", "`directory` for results (default: weir-obuilder in your cache directory)")
-	f.StringVar(&o.store, "store", linux.Auto, "`method` of storing results: overlay, copy (slow), or auto (overlay if it works)")
-	f.StringArrayVar(&o.mirrors, "registry-mirror", nil, "mirror to try first, as `REGISTRY=URL`, e.g. docker.io=https://m.example.org; may be repeated")
+	f.StringVar(&o.engine.Dir, "dir", "", "`directory` for results (default: weir-obuilder in your cache directory)")
+	f.StringVar(&o.engine.Store, "store", engines.AutoStore, "`method` of storing results: overlay, copy (slow), or auto (overlay if it works)")
+	f.StringArrayVar(&o.engine.Mirrors, "registry-mirror", nil, "mirror to try first, as `REGISTRY=URL`, e.g. docker.io=https://m.example.org; may be repeated")
 	f.StringArrayVar(&o.secrets, "secret", nil, "secret for the build, as `ID:FILE`; may be repeated")
 	f.StringSliceVar(&o.passEnv, "pass-env", nil, "pass this `variable` of your environment to the build; its value does not affect which results are reused; may be repeated")
 	f.Float64Var(&o.limits.CPUs, "cpu", 0, "`processors` that a step may use (default: all)")
@@ -55,7 +49,7 @@ func newOBuilderBuild(e *env) *cobra.Command {
 	f.Int64Var(&o.limits.PIDs, "pids", 0, "`number` of processes and threads that a step may have at a time (default 16384)")
 	f.Var((*bytesize.Size)(&o.shmBytes), "shm-size", "`size` of /dev/shm in each step, e.g. 1GiB (default 64MiB)")
 	f.BoolVar(&o.pull, "pull", false, "resolve the tags of base images again, instead of using the images that were kept")
-	f.BoolVar(&o.fastSync, "fast-sync", false, "ignore fsync in builds; this is safe, because a crash of the machine discards unfinished builds")
+	f.BoolVar(&o.engine.FastSync, "fast-sync", false, "ignore fsync in builds; this is safe, because a crash of the machine discards unfinished builds")
 	return c
 }
 
@@ -70,16 +64,16 @@ func runOBuilderBuild(ctx context.Context, e *env, o obuilderBuildOptions, args 
 	}
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	engine, err := o.open(ctx)
+	engine, err := engines.OpenLocal(ctx, o.engine)
 	if err != nil {
-		return err
+		return usageError("%w", err)
 	}
 	defer func() { err = errors.Join(err, engine.Close()) }()
 	if engine.FallbackReason != nil {
 		e.say("builds are slow, because each step copies its base: %s", engine.FallbackReason)
 	}
 	id, err := engine.Build(ctx, r, e.stdout)
-	var failure *obuilder.Failure
+	var failure *engines.BuildFailure
 	switch {
 	case errors.As(err, &failure):
 		return &codedError{exitBuildFailed, fmt.Errorf("build failed: %s: %w", args[0], err)}
@@ -92,8 +86,8 @@ func runOBuilderBuild(ctx context.Context, e *env, o obuilderBuildOptions, args 
 	return nil
 }
 
-func (o *obuilderBuildOptions) request(s *spec.Spec, context []string) (obuilder.Request, error) {
-	r := obuilder.Request{Spec: s, Secrets: map[string][]byte{}, Limits: o.limits, ShmBytes: o.shmBytes, Pull: o.pull}
+func (o *obuilderBuildOptions) request(s *spec.Spec, context []string) (engines.BuildRequest, error) {
+	r := engines.BuildRequest{Spec: s, Secrets: map[string][]byte{}, Limits: o.limits, ShmBytes: o.shmBytes, Pull: o.pull}
 	for _, dir := range context {
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 			return r, usageError("the context %s is not a directory", dir)
@@ -117,27 +111,4 @@ func (o *obuilderBuildOptions) request(s *spec.Spec, context []string) (obuilder
 		}
 	}
 	return r, nil
-}
-
-func (o *obuilderBuildOptions) open(ctx context.Context) (*linux.Engine, error) {
-	c := linux.Config{Dir: o.dir, Store: o.store, Local: true, FastSync: o.fastSync}
-	for _, text := range o.mirrors {
-		m, err := fetch.ParseMirror(text)
-		if err != nil {
-			return nil, usageError("%w", err)
-		}
-		c.Mirrors = append(c.Mirrors, m)
-	}
-	if c.Dir == "" {
-		cache, err := os.UserCacheDir()
-		if err != nil {
-			return nil, usageError("no directory for results: %w: give one with --dir", err)
-		}
-		c.Dir = filepath.Join(cache, "weir-obuilder")
-	}
-	engine, err := linux.Open(ctx, c)
-	if err != nil {
-		return nil, usageError("%w", err)
-	}
-	return engine, nil
 }

@@ -7,13 +7,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/enginetest"
 )
 
 // The example of the language, as its author would build it.
 func TestOBuilderBuild(t *testing.T) {
-	enginetest.NeedRoot(t)
-	enginetest.Need(t, "runc", "runc")
+	testenv.NeedRoot(t)
+	testenv.Need(t, "runc", "runc")
 	mirror := "docker.io=http://" + enginetest.ServeBusybox(t)
 	dir := t.TempDir()
 	build := func(args ...string) (int, string, string) {

@@ -23,7 +23,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/scheduler/internal/api"
+	"github.com/weirbuild/weir/scheduler"
 )
 
 // oclusterOptions are the flags of weir ocluster serve.
@@ -88,8 +88,8 @@ func (o *oclusterOptions) config(e *env) (c gateway.Config, err error) {
 	if hclog.LevelFromString(o.logLevel) == hclog.NoLevel {
 		return c, usageError("--log-level %q is unknown: use trace, debug, info, warn or error", o.logLevel)
 	}
-	if o.timeLimit < time.Second || o.timeLimit > api.MaxTimeLimit {
-		return c, usageError("--time-limit %v: want 1s to %v", o.timeLimit, api.MaxTimeLimit)
+	if o.timeLimit < time.Second || o.timeLimit > scheduler.MaxTimeLimit {
+		return c, usageError("--time-limit %v: want 1s to %v", o.timeLimit, scheduler.MaxTimeLimit)
 	}
 	if err := o.identify(&c); err != nil {
 		return c, usageError("%w", err)

@@ -16,7 +16,6 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/seal"
-	"github.com/weirbuild/weir/workerd/internal/container/logins"
 )
 
 // secretOptions name the secrets of a job.
@@ -89,7 +88,7 @@ func checkUse(uses []string, secrets map[string][]byte) error {
 		}
 	}
 	for id := range secrets {
-		if id != logins.Secret && !slices.Contains(uses, id) {
+		if id != seal.DockerConfig && !slices.Contains(uses, id) {
 			return usageError("--secret %s: the spec uses no secret with this id", id)
 		}
 	}

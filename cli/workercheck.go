@@ -13,12 +13,12 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/workerd"
-	"github.com/weirbuild/weir/workerd/internal/kind/docker"
-	"github.com/weirbuild/weir/workerd/internal/machine"
+	"github.com/weirbuild/weir/workerd/engines"
+	"github.com/weirbuild/weir/workerd/machine"
 )
 
 func newWorkerCheck(e *env) *cobra.Command {
-	c := machine.Config{Dir: "/var/lib/weir-worker", BuildkitAddr: docker.DefaultBuildkitAddr, MinFree: workerd.Default().MinFree}
+	c := machine.Config{Dir: "/var/lib/weir-worker", BuildkitAddr: engines.DefaultBuildkitAddr, MinFree: workerd.Default().MinFree}
 	var names []string
 	for _, k := range machine.Kinds() {
 		names = append(names, k.Name)

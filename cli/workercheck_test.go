@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirbuild/weir/workerd/internal/machine"
+	"github.com/weirbuild/weir/workerd/machine"
 )
 
 func TestTellMachine(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // user is somebody who has Go and the URL of a repository, but no checkout.
@@ -27,7 +27,7 @@ func newUser(t *testing.T) *user {
 	t.Helper()
 	root, err := git(t.Context(), ".", "rev-parse", "--show-toplevel")
 	if err != nil {
-		enginetest.Missing(t, "the git history of the source")
+		testenv.Missing(t, "the git history of the source")
 	}
 	u := &user{t: t, dir: t.TempDir()}
 	clone := filepath.Join(u.dir, "weir.git")
@@ -131,7 +131,7 @@ func (u *user) install() {
 		u.t.Fatal(err)
 	}
 	for _, name := range []string{"sh", "git", "sha256sum", "sleep", "true"} {
-		if err := os.Symlink(enginetest.Need(u.t, name, name), filepath.Join(programs, name)); err != nil {
+		if err := os.Symlink(testenv.Need(u.t, name, name), filepath.Join(programs, name)); err != nil {
 			u.t.Fatal(err)
 		}
 	}

@@ -13,9 +13,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
@@ -30,8 +31,8 @@ func prunerOf(running *atomic.Int32) (*diskspace.Pruner, func(diskspace.Cache)) 
 // A worker keeps the configured number of results. If they fill the disk, it takes no jobs until enough is
 // free. The results that a running job uses are pruned once that job has finished.
 func TestPruneOBuilderResults(t *testing.T) {
-	enginetest.NeedRoot(t)
-	enginetest.Need(t, "runc", "runc")
+	testenv.NeedRoot(t)
+	testenv.Need(t, "runc", "runc")
 	disktest.Disk(t, 64<<20, func(t *testing.T, dir string) {
 		var running atomic.Int32
 		pruner, addCache := prunerOf(&running)

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 var (
@@ -99,7 +99,7 @@ func rounds(first, kinds []fault, order *rand.Rand) iter.Seq[fault] {
 
 func TestChaos(t *testing.T) {
 	if os.Getenv(programEnv) == "" {
-		enginetest.Missing(t, "root, and unshare of util-linux")
+		testenv.Missing(t, "root, and unshare of util-linux")
 	}
 	var first []fault
 	kinds, order := slices.Clone(faults), rand.New(rand.NewPCG(*seed, 0))

@@ -22,8 +22,9 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 
 	"github.com/weirbuild/weir/cli/internal/local"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
-	"github.com/weirbuild/weir/workerd/internal/kind/docker/dockertest"
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/dockertest"
+	"github.com/weirbuild/weir/workerd/enginetest"
 )
 
 // TestNoValueIsAnywhereInClear: secrets go from `weir submit` to jobs of every kind,
@@ -51,7 +52,7 @@ test "$what" != holds || exec sleep 100002
 	more := []string{"--git-credentials", git.credentials, "--custom", "deploy=" + deploy}
 	root := os.Geteuid() == 0
 	if root {
-		enginetest.Need(t, "runc", "runc")
+		testenv.Need(t, "runc", "runc")
 		more = append(more, "--allow-obuilder", "--allow-sandbox", "--registry-mirror", "docker.io=http://"+enginetest.ServeBusybox(t))
 	}
 	w.worker("vault", "keeper", p.workerCap, 4, more...)

@@ -9,13 +9,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // TestDemo: weir dev needs no root, no history and no Go. It leaves neither a process nor
 // a file, also when it is stopped in the middle of its build.
 func TestDemo(t *testing.T) {
-	enginetest.NeedRoot(t)
+	testenv.NeedRoot(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		before string // commands of the user's
@@ -92,7 +92,7 @@ func demo(t *testing.T, before string, stop bool) string {
 		}
 	}
 	user := fmt.Sprint(daemon)
-	cmd := exec.Command("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", enginetest.Need(t, "setpriv", "util-linux"), "--reuid", user, "--regid", user, "--clear-groups",
+	cmd := exec.Command("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", testenv.Need(t, "setpriv", "util-linux"), "--reuid", user, "--regid", user, "--clear-groups",
 		"/bin/sh", "-c", "set -e; exec 2>&1\n"+before+demoScript)
 	cmd.Dir = filepath.Join(dir, "home")
 	cmd.Env = []string{"weir=" + binary, "bin=" + filepath.Join(dir, "bin"), "PATH=" + os.Getenv("PATH"), "HOME=" + cmd.Dir, "TMPDIR=" + filepath.Join(dir, "tmp"),

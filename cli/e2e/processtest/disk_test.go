@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
 )
 
 // smallDisk is a file system of its own that can be filled.
@@ -28,7 +28,7 @@ type smallDisk struct {
 func newSmallDisk(t *testing.T, dir string, mebibytes int) *smallDisk {
 	t.Helper()
 	if !private {
-		enginetest.Missing(t, "needs root, and unshare of util-linux: it mounts a small disk")
+		testenv.Missing(t, "needs root, and unshare of util-linux: it mounts a small disk")
 	}
 	if err := errors.Join(os.Mkdir(filepath.Dir(dir), 0o755), os.Mkdir(dir, 0o700)); err != nil {
 		t.Fatal(err)

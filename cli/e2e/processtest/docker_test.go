@@ -10,14 +10,15 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
-	"github.com/weirbuild/weir/workerd/internal/kind/docker/dockertest"
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/dockertest"
+	"github.com/weirbuild/weir/workerd/enginetest"
 )
 
 // A Dockerfile is built from the checkout and the image pushed; its name with the
 // digest comes back to who submitted the job, and stays in the job's history.
 func TestDockerJobs(t *testing.T) {
-	enginetest.NeedRoot(t)
+	testenv.NeedRoot(t)
 	registry := enginetest.ServeBusybox(t)
 	daemon := dockertest.StartBuildKit(t, registry)
 	t.Setenv("PATH", daemon.Bin+":"+os.Getenv("PATH"))

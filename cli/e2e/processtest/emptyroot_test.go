@@ -10,18 +10,18 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // The program needs nothing beside it: no library, user, time zone, CA certificate, /dev,
 // /proc or /tmp. What does need something names it.
 func TestInAnEmptyRoot(t *testing.T) {
-	enginetest.NeedRoot(t)
+	testenv.NeedRoot(t)
 	t.Parallel()
 	if file, err := elf.Open(binary); err != nil {
 		t.Fatal(err)
 	} else if libraries, err := file.ImportedLibraries(); err != nil || len(libraries) > 0 {
-		enginetest.Missing(t, fmt.Sprintf("this test needs a static program: set CGO_ENABLED=0 (libraries %v, %v)", libraries, err))
+		testenv.Missing(t, fmt.Sprintf("this test needs a static program: set CGO_ENABLED=0 (libraries %v, %v)", libraries, err))
 	}
 	root := publicDir(t)
 	copyProgram(t, binary, filepath.Join(root, "weir"))

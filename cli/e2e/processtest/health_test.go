@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // A worker that cannot build takes no new jobs, says why, and goes on by itself once
@@ -46,8 +46,8 @@ func TestAWorkerThatCannotBuild(t *testing.T) {
 // A container runtime that is broken pauses a worker that needs it, and no registry is
 // needed to find that out.
 func TestAWorkerWhoseRuntimeIsBroken(t *testing.T) {
-	enginetest.NeedRoot(t)
-	runc := enginetest.Need(t, "runc", "runc")
+	testenv.NeedRoot(t)
+	runc := testenv.Need(t, "runc", "runc")
 	bin := t.TempDir()
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
 	w := start(t, local.Config{Nodes: 1})

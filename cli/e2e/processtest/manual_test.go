@@ -14,9 +14,9 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/internal/freeport"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/gossipkey"
 	"github.com/weirbuild/weir/proto/mtls"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
 )
 
 // TestManual runs every weir command of the operator's manual, on one cluster. Other tests check
@@ -182,7 +182,7 @@ func (r *runbook) startS3() (bucket string) {
 	cache, _ := os.UserCacheDir()
 	programs, _ := filepath.Glob(filepath.Join(cache, "weir", "versitygw-*", "versitygw")) // from .ci/s3
 	if len(programs) == 0 {
-		enginetest.Missing(r.t, "an S3 server: run make engines")
+		testenv.Missing(r.t, "an S3 server: run make engines")
 	}
 	bucket = filepath.Join(r.t.TempDir(), "backups")
 	address, err := freeport.Find("127.0.0.1")

@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
-	"github.com/weirbuild/weir/scheduler/internal/leader"
+	"github.com/weirbuild/weir/scheduler"
 )
 
 // TestNetwork is about workers that a network separates from the cluster, with the
@@ -26,7 +26,7 @@ func TestNetwork(t *testing.T) {
 
 // defaultLeases is a pool whose leases last as long as with the default profile.
 func defaultLeases() *pb.PoolConfig {
-	return &pb.PoolConfig{LeaseTtlMs: leader.Timings(raftnode.Default).LeaseTTL.Milliseconds()}
+	return &pb.PoolConfig{LeaseTtlMs: scheduler.DefaultLeaseTTL(raftnode.Default).Milliseconds()}
 }
 
 // cutTime is how long a cut must restart nothing.

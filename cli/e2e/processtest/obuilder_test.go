@@ -8,14 +8,15 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/enginetest"
 )
 
 // OBuilder jobs go to workers that know the language, copy from the checkout, and
 // are built from what the worker kept; a cancelled one leaves nothing.
 func TestOBuilderJobs(t *testing.T) {
-	enginetest.NeedRoot(t)
-	enginetest.Need(t, "runc", "runc")
+	testenv.NeedRoot(t)
+	testenv.Need(t, "runc", "runc")
 	w := start(t, local.Config{Nodes: 1})
 	workerCap, ci := w.pool("images", nil), w.client("ci")
 	w.worker("images", "plain", workerCap, 4)

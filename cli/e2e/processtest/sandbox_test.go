@@ -6,14 +6,15 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/enginetest"
 )
 
 // A command runs on an image, in the checkout, on a worker that takes such jobs;
 // what it may use, and how it ended, comes back to who submitted it.
 func TestSandboxJobs(t *testing.T) {
-	enginetest.NeedRoot(t)
-	enginetest.Need(t, "runc", "runc")
+	testenv.NeedRoot(t)
+	testenv.Need(t, "runc", "runc")
 	w := start(t, local.Config{Nodes: 1})
 	workerCap, ci := w.pool("images", nil), w.client("ci")
 	w.worker("images", "plain", workerCap, 4)

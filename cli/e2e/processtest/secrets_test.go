@@ -10,9 +10,9 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
 )
 
 // look is a build that tells all that it can find: its environment, that of
@@ -33,7 +33,7 @@ echo looked
 // capability in the worker's environment either.
 func testSecrets(w *world) {
 	if os.Geteuid() != 0 {
-		enginetest.Missing(w.t, "needs root: another user's worker runs builds as itself, which can read what it can")
+		testenv.Missing(w.t, "needs root: another user's worker runs builds as itself, which can read what it can")
 	}
 	capFile := w.pool("secrets", nil)
 	line, err := os.ReadFile(capFile)

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // wire is a network namespace that one pair of interfaces joins to the test's
@@ -23,11 +23,11 @@ type wire struct {
 func newWire(t *testing.T) *wire {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		enginetest.Missing(t, "needs root: network namespaces and iptables")
+		testenv.Missing(t, "needs root: network namespaces and iptables")
 	}
 	for _, program := range []string{"ip", "iptables", "nsenter"} {
 		if _, err := exec.LookPath(program); err != nil {
-			enginetest.Missing(t, fmt.Sprintf("needs iproute2, iptables and util-linux: %v", err))
+			testenv.Missing(t, fmt.Sprintf("needs iproute2, iptables and util-linux: %v", err))
 		}
 	}
 	// It holds the namespace, and ends with the test, however that ends.
@@ -38,7 +38,7 @@ func newWire(t *testing.T) *wire {
 		t.Fatal(err)
 	}
 	if err := keeper.Start(); err != nil {
-		enginetest.Missing(t, fmt.Sprintf("needs the right to make network namespaces: %v", err))
+		testenv.Missing(t, fmt.Sprintf("needs the right to make network namespaces: %v", err))
 	}
 	t.Cleanup(func() {
 		stdin.Close()

@@ -24,8 +24,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
 	"github.com/weirbuild/weir/cli/internal/local"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
-	"github.com/weirbuild/weir/workerd/internal/kind/docker/dockertest"
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/dockertest"
 )
 
 // testTimeout is how long a build from nothing may take on a busy machine.
@@ -37,8 +37,8 @@ func TestBuildsItself(t *testing.T) {
 	if os.Getenv("WEIR_SELFTEST") == "" {
 		t.Skip("it takes minutes: make selftest")
 	}
-	enginetest.NeedRoot(t)
-	enginetest.Need(t, "runc", "runc")
+	testenv.NeedRoot(t)
+	testenv.Need(t, "runc", "runc")
 	source := output(t, "git", "rev-parse", "--show-toplevel")
 	images := serveGolang(t)
 	daemon := dockertest.StartBuildKit(t, images)
@@ -202,7 +202,7 @@ func serveGolang(t *testing.T) (host string) {
 	for _, file := range []string{"debian.tar.gz", "go.tar.gz"} {
 		path := filepath.Join(dir, file)
 		if _, err := os.Stat(path); err != nil {
-			enginetest.Missing(t, "this test needs a base image, which `make base-image` makes in a minute or two")
+			testenv.Missing(t, "this test needs a base image, which `make base-image` makes in a minute or two")
 		}
 		var layer v1.Layer
 		if layer, err = tarball.LayerFromFile(path); err == nil {

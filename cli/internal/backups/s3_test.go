@@ -12,8 +12,8 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"github.com/weirbuild/weir/internal/freeport"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/mtls"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
 )
 
 func must(t *testing.T, err error) {
@@ -43,7 +43,7 @@ func startS3(t *testing.T) (endpoint, dir string) {
 	must(t, err)
 	program := filepath.Join(cache, "weir", "versitygw-v1.8.0", "versitygw") // as in .ci/s3
 	if _, err := os.Stat(program); err != nil {
-		enginetest.Missing(t, "an S3 server: run make engines")
+		testenv.Missing(t, "an S3 server: run make engines")
 	}
 	ca, err := mtls.NewAuthority("s3", time.Hour)
 	must(t, err)

@@ -14,15 +14,15 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // The image runs a node as its configuration says, with a root that cannot be written and
 // without any right of root; and its health check tells a node that is ready from one that
 // is not.
 func TestTheImageRunsANode(t *testing.T) {
-	enginetest.NeedRoot(t)
-	b := &bench{T: t, runc: enginetest.Need(t, "runc", "runc"), dir: t.TempDir()}
+	testenv.NeedRoot(t)
+	b := &bench{T: t, runc: testenv.Need(t, "runc", "runc"), dir: t.TempDir()}
 	b.program = filepath.Join(b.dir, "weir")
 	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", b.program, "github.com/weirbuild/weir/cli/weir")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")

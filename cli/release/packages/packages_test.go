@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 var date = time.Unix(1_800_000_000, 0)
@@ -49,9 +49,9 @@ func TestMakeIsReproducible(t *testing.T) {
 
 // On Debian with systemd: install, configure, upgrade while a build runs, remove, purge.
 func TestOnDebian(t *testing.T) {
-	enginetest.NeedRoot(t)
-	enginetest.Need(t, "dpkg", "dpkg")
-	enginetest.Need(t, "systemd-analyze", "systemd")
+	testenv.NeedRoot(t)
+	testenv.Need(t, "dpkg", "dpkg")
+	testenv.Need(t, "systemd-analyze", "systemd")
 	dir := t.TempDir()
 	program := filepath.Join(dir, "weir")
 	run(t, exec.Command("go", "build", "-ldflags=-s -w", "-o", program, "github.com/weirbuild/weir/cli/weir"))

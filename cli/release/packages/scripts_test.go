@@ -4,12 +4,12 @@ import (
 	"os/exec"
 	"testing"
 
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // runOnEmptyMachine runs a script in a mount namespace where the package's directories are empty.
 func runOnEmptyMachine(t *testing.T, script string) {
-	enginetest.NeedRoot(t)
+	testenv.NeedRoot(t)
 	const empty = `for d in /etc /var/lib /var/log /run; do mount -t tmpfs tmpfs $d; done` + "\n"
 	run(t, exec.CommandContext(t.Context(), "unshare", "--mount", "--propagation", "private", "sh", "-euxc", empty+script))
 }

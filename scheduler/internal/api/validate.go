@@ -15,8 +15,6 @@ import (
 // Limits of a job's description. The replicated state sets those of names, labels,
 // hints and the total size, and package kinds those of what the job does.
 const (
-	MaxURL       = gitaddress.MaxLength
-	MaxCommits   = gitaddress.MaxCommits
 	MaxTimeLimit = 30 * 24 * time.Hour
 	MaxLogLimit  = 16 << 30
 )

@@ -14,8 +14,8 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ocluster/schema"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/seal"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/internal/container/logins"
 )
 
 // supportedFeatures are the job features that OCluster's workers support.
@@ -27,7 +27,7 @@ func encodeJob(t executor.Task) (func(capnp.Builder), error) {
 	var err error
 	switch kind := t.Spec.Kind.(type) {
 	case *pb.JobSpec_Docker:
-		action, err = encodeDockerAction(kind.Docker, t.Secrets[logins.Secret])
+		action, err = encodeDockerAction(kind.Docker, t.Secrets[seal.DockerConfig])
 	case *pb.JobSpec_Obuilder:
 		action = func(b capnp.Builder) {
 			b.SetUint16(0, schema.ActionObuilder)
@@ -44,7 +44,7 @@ func encodeJob(t executor.Task) (func(capnp.Builder), error) {
 		b.SetText(2, t.Spec.GetGit().GetUrl())
 		b.SetTexts(3, t.Spec.GetGit().GetCommits())
 		ids := slices.Sorted(maps.Keys(t.Secrets))
-		ids = slices.DeleteFunc(ids, func(id string) bool { return id == logins.Secret })
+		ids = slices.DeleteFunc(ids, func(id string) bool { return id == seal.DockerConfig })
 		for i, s := range b.Structs(4, len(ids), 0, 2) {
 			s.SetText(0, ids[i])
 			s.SetText(1, string(t.Secrets[ids[i]]))
@@ -90,7 +90,7 @@ func registryLogin(image string, config []byte) (user, password string, err erro
 		} `json:"auths"`
 	}
 	if json.Unmarshal(config, &c) != nil || len(c.Auths) != 1 { // the error could quote a secret
-		return "", "", fmt.Errorf("the secret %s must hold the credentials for one registry: OCluster's workers accept only one", logins.Secret)
+		return "", "", fmt.Errorf("the secret %s must hold the credentials for one registry: OCluster's workers accept only one", seal.DockerConfig)
 	}
 	for _, a := range c.Auths {
 		pair, err := base64.StdEncoding.DecodeString(a.Auth)
@@ -99,7 +99,7 @@ func registryLogin(image string, config []byte) (user, password string, err erro
 			return user, password, nil
 		}
 	}
-	return "", "", fmt.Errorf("the secret %s has no user and password", logins.Secret)
+	return "", "", fmt.Errorf("the secret %s has no user and password", seal.DockerConfig)
 }
 
 // encodeCustomAction encodes a custom job. Its payload must be a Cap'n Proto message, as the gateway

@@ -18,8 +18,8 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ocluster/schema"
 	"github.com/weirbuild/weir/internal/gitaddress"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/seal"
 	"github.com/weirbuild/weir/scheduler/kinds"
-	"github.com/weirbuild/weir/workerd/internal/container/logins"
 )
 
 // jobRequest is a job as an OCluster client submitted it.
@@ -75,7 +75,7 @@ func (d *jobRequest) decodeDockerAction(s capnp.Struct) error {
 	d.spec.Kind = &pb.JobSpec_Docker{Docker: job}
 	if user := s.Pointer(2).Text(); job.Push != "" && user != "" {
 		login, err := dockerConfigFor(job.Push, user, s.Pointer(3).Text())
-		d.secrets[logins.Secret] = login
+		d.secrets[seal.DockerConfig] = login
 		return err
 	}
 	return nil

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/container/copystore"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container/storetest"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 )
@@ -19,7 +19,7 @@ func TestStore(t *testing.T) {
 
 // Files that a step does not touch are stored once.
 func TestUntouchedFilesAreShared(t *testing.T) {
-	enginetest.NeedRoot(t)
+	testenv.NeedRoot(t)
 	s, err := copystore.Open(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -56,7 +56,7 @@ func TestUntouchedFilesAreShared(t *testing.T) {
 // A file that is replaced immediately counts as new, even if it reuses the old inode number, as on ext4 and
 // xfs, and the clock has not advanced.
 func TestImmediateReplacementIsDetected(t *testing.T) {
-	enginetest.NeedRoot(t)
+	testenv.NeedRoot(t)
 	s, err := copystore.Open(t.TempDir())
 	if err != nil {
 		t.Fatal(err)

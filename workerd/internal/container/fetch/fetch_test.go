@@ -26,7 +26,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
 	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
@@ -74,7 +75,7 @@ func TestMirror(t *testing.T) {
 
 // The path of a mirror is a project in a registry, or the location of a registry on a web server.
 func TestMirrorWithPath(t *testing.T) {
-	enginetest.NeedRoot(t)
+	testenv.NeedRoot(t)
 	img := fetchtest.Image(t, []string{"FROM=mirror"}, []fetchtest.Entry{fetchtest.File("a", "1", 0o644)})
 	project := serve(t, "hub/cache/library/busybox:latest", img, nil)
 	below := serve(t, "library/busybox:latest", img, func(h http.Handler) http.Handler { return http.StripPrefix("/repository/Hub", h) })

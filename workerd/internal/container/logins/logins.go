@@ -20,12 +20,13 @@ import (
 	"github.com/google/go-containerregistry/pkg/name"
 
 	"github.com/weirbuild/weir/internal/textfile"
+	"github.com/weirbuild/weir/proto/seal"
 	"github.com/weirbuild/weir/workerd/internal/mask"
 )
 
 // Secret is the id of the secret that holds a config.json of the docker program. Its credentials
 // are used to pull base images, to push, and for caches.
-const Secret = "docker-config"
+const Secret = seal.DockerConfig
 
 // Set holds the credentials of one job. A nil Set has none.
 type Set struct {

@@ -8,7 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container/sandboxtest"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/supervise"
@@ -22,8 +23,8 @@ func TestMain(m *testing.M) {
 
 func open(t *testing.T, c Config) *Sandbox {
 	t.Helper()
-	enginetest.NeedRoot(t)
-	enginetest.Need(t, "runc", "runc")
+	testenv.NeedRoot(t)
+	testenv.Need(t, "runc", "runc")
 	s, err := Open(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)

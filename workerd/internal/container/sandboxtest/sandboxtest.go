@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/proto/obuilder/spec"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 )
 

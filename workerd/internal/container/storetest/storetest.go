@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 )
 
@@ -23,7 +23,7 @@ type Open func(root string) (obuilder.Store, error)
 
 // Run tests a store.
 func Run(t *testing.T, open Open) {
-	enginetest.NeedRoot(t)
+	testenv.NeedRoot(t)
 	for name, test := range map[string]func(*suite){
 		"keeps": testAttributesAreKept, "private": testDraftIsolation, "changes": testChanges, "renames": testRenames, "discards": testDiscard, "deep": testDeepStack,
 		"caches": testCaches, "cache conflict": testCacheConflict, "cache layers": testCacheLayers, "drop caches": testDropCaches, "cache scopes": testCacheScopes,

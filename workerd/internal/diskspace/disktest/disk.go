@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 const envInside = "WEIR_TEST_SMALL_DISK"
@@ -38,7 +38,7 @@ func runOnTmpfs(t *testing.T, options string, test func(t *testing.T, dir string
 	if os.Getenv(envInside) == t.Name() {
 		dir := t.TempDir()
 		if err := syscall.Mount("weir-test", dir, "tmpfs", 0, options); err != nil {
-			enginetest.Missing(t, fmt.Sprintf("mount a small disk: %v", err))
+			testenv.Missing(t, fmt.Sprintf("mount a small disk: %v", err))
 		}
 		t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) }) // it ends with the namespace anyway
 		test(t, dir)
@@ -58,7 +58,7 @@ func runOnTmpfs(t *testing.T, options string, test func(t *testing.T, dir string
 	case errors.As(err, &failed):
 		t.Errorf("%s", out)
 	case err != nil:
-		enginetest.Missing(t, fmt.Sprintf("no mount namespace for a small disk: %v", err))
+		testenv.Missing(t, fmt.Sprintf("no mount namespace for a small disk: %v", err))
 	case skipped.Match(out):
 		t.Skipf("%s", out)
 	}

@@ -7,14 +7,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 // A job that fails on a full disk reports that, and its space is freed for the next job.
 func TestFullDisk(t *testing.T) {
-	enginetest.NeedRoot(t)
+	testenv.NeedRoot(t)
 	disktest.Disk(t, 4<<20, func(t *testing.T, dir string) {
 		if err := errors.Join(os.Chmod(dir, 0o711), os.Chmod(filepath.Dir(dir), 0o711)); err != nil {
 			t.Fatal(err)

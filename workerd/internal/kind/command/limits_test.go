@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -21,7 +21,7 @@ const (
 // A fork bomb and a memory hog are stopped at the worker's limits, and at the job's own. The next job on
 // the same supervisor gets its full resources.
 func TestLimits(t *testing.T) {
-	enginetest.NeedRoot(t)
+	testenv.NeedRoot(t)
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
 		e := newExecutor(t, r, func(c *Config) { c.Limits = cgroup.Limits{CPUs: 2, Memory: 256 << 20, PIDs: 60} })
 		within := func(text string, l *pb.Limits) *pb.JobSpec {

@@ -23,9 +23,10 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
 	"github.com/weirbuild/weir/workerd/internal/secretdir"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
@@ -46,7 +47,7 @@ func runInSubprocess(t *testing.T) bool {
 	if os.Getenv(subprocessEnv) == t.Name() {
 		return true
 	}
-	enginetest.NeedRoot(t)
+	testenv.NeedRoot(t)
 	t.Parallel()
 	program, err := os.Executable()
 	if err != nil {
@@ -89,7 +90,7 @@ const unreachableAddr = "127.0.0.1:1"
 // newFixture returns a fixture that may push to REGISTRY/app and below.
 func newFixture(t *testing.T, open func(*fixture) docker.Engine) *fixture {
 	t.Helper()
-	enginetest.NeedRoot(t)
+	testenv.NeedRoot(t)
 	b := &fixture{T: t, dir: t.TempDir(), registry: newFlakyRegistry(t), measured: prometheus.NewRegistry(), lease: new(uint64)}
 	var err error
 	if b.runner, err = supervise.New(t.Context()); err != nil {

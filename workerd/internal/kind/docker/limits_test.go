@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
-	"github.com/weirbuild/weir/workerd/internal/kind/docker/dockertest"
 )
 
 // smallLimits are limits that a fork bomb and a memory hog reach at once.

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
-	"github.com/weirbuild/weir/workerd/internal/kind/docker/dockertest"
 )
 
 // dockerFixture is a fixture on a real Docker daemon; more is for its configuration.

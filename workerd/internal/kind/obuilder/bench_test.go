@@ -11,8 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/linux"
@@ -21,8 +22,8 @@ import (
 // benchEngine returns an engine like a worker's, with busybox fetched.
 func benchEngine(b *testing.B) *linux.Engine {
 	b.Helper()
-	enginetest.NeedRoot(b)
-	enginetest.Need(b, "runc", "runc")
+	testenv.NeedRoot(b)
+	testenv.Need(b, "runc", "runc")
 	e, err := linux.Open(b.Context(), linux.Config{Dir: b.TempDir(), Store: linux.Overlay, FastSync: true,
 		Mirrors: []fetch.Mirror{{Registry: "docker.io", Host: enginetest.ServeBusybox(b), Plain: true}}})
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/proto/obuilder/spec"
-	"github.com/weirbuild/weir/workerd/internal/kind/docker/dockertest"
+	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
 )
@@ -13,7 +13,7 @@ import (
 // A disk that fills during a build fails that build with a message, and its space is freed for the next
 // one.
 func TestFullDisk(t *testing.T) {
-	enginetest.NeedRoot(t)
+	testenv.NeedRoot(t)
 	for kind := range stores {
 		t.Run(kind, func(t *testing.T) {
 			disktest.Disk(t, 32<<20, func(t *testing.T, dir string) {
@@ -40,7 +40,7 @@ func TestFullDisk(t *testing.T) {
 // A disk whose space or inodes are used up by results and caches recovers: results are removed first, then
 // caches, and no more than necessary.
 func TestPruneUntil(t *testing.T) {
-	enginetest.NeedRoot(t)
+	testenv.NeedRoot(t)
 	for _, c := range []struct{ what, fill string }{
 		{"bytes", "dd if=/dev/zero of=$0/f bs=1M count=20 2>&1"},
 		{"inodes", "i=0; while [ $i -lt 900 ]; do : >$0/$i; i=$((i+1)); done"},

@@ -8,7 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 )
 
@@ -79,7 +80,7 @@ func TestSharedResults(t *testing.T) {
 // openReleased opens a store that weir 42e8b8d has filled. The archive omits busybox.
 func openReleased(t *testing.T) *fixture {
 	t.Helper()
-	enginetest.NeedRoot(t)
+	testenv.NeedRoot(t)
 	root := t.TempDir()
 	if out, err := exec.Command("tar", "-xzf", "testdata/store-42e8b8d.tar.gz", "-C", root).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

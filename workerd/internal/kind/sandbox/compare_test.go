@@ -19,12 +19,13 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/dockertest"
+	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
 	"github.com/weirbuild/weir/workerd/internal/kind/command"
-	"github.com/weirbuild/weir/workerd/internal/kind/docker/dockertest"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/job"
 	"github.com/weirbuild/weir/workerd/internal/kind/sandbox"
@@ -138,7 +139,7 @@ func publishProbeImage(t *testing.T, image string) {
 		check(t, err)
 		return string(content)
 	}
-	capable := fetchtest.File("opt/weir-probe/grep", read(enginetest.Need(t, "busybox", "busybox-static")), 0o755)
+	capable := fetchtest.File("opt/weir-probe/grep", read(testenv.Need(t, "busybox", "busybox-static")), 0o755)
 	const bindService = "\x01\x00\x00\x02\x00\x04\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00" // cap_net_bind_service=ep
 	capable.Format, capable.PAXRecords = tar.FormatPAX, map[string]string{"SCHILY.xattr.security.capability": bindService}
 	files := []fetchtest.Entry{
@@ -149,7 +150,7 @@ func publishProbeImage(t *testing.T, image string) {
 	}
 	var libraries []string
 	for program, pkg := range map[string]string{"git": "git", "setcap": "libcap2-bin"} {
-		file := enginetest.Need(t, program, pkg)
+		file := testenv.Need(t, program, pkg)
 		files = append(files, fetchtest.File("bin/"+program, read(file), 0o755))
 		libraries = append(libraries, regexp.MustCompile(`/\S+`).FindAllString(output(t, "ldd", file), -1)...)
 	}

@@ -11,9 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
@@ -47,8 +48,8 @@ func newFixture(t *testing.T, limits obuilder.Limits) *fixture {
 
 func newFixtureIn(t *testing.T, dir string, limits obuilder.Limits) *fixture {
 	t.Helper()
-	enginetest.NeedRoot(t)
-	enginetest.Need(t, "runc", "runc")
+	testenv.NeedRoot(t)
+	testenv.Need(t, "runc", "runc")
 	t.Setenv("SANDBOX_TEST_PASSED", "passed")
 	b := &fixture{T: t, dir: dir, registry: enginetest.ServeBusybox(t)}
 	engine, err := linux.Open(t.Context(), linux.Config{Dir: filepath.Join(b.dir, "engine"), Limits: limits,

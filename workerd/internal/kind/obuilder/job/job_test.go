@@ -13,9 +13,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/executor"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/job"
@@ -30,8 +31,8 @@ func TestMain(m *testing.M) {
 }
 
 func TestOutcomes(t *testing.T) {
-	enginetest.NeedRoot(t)
-	enginetest.Need(t, "runc", "runc")
+	testenv.NeedRoot(t)
+	testenv.Need(t, "runc", "runc")
 	engine, err := linux.Open(t.Context(), linux.Config{Dir: t.TempDir(), Mirrors: []fetch.Mirror{{Registry: "docker.io", Host: enginetest.ServeBusybox(t), Plain: true}}})
 	if err != nil {
 		t.Fatal(err)

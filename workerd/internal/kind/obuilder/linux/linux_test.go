@@ -9,7 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container/runc"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/linux"
@@ -23,8 +24,8 @@ func TestMain(m *testing.M) {
 }
 
 func TestOpen(t *testing.T) {
-	enginetest.NeedRoot(t)
-	enginetest.Need(t, "runc", "runc")
+	testenv.NeedRoot(t)
+	testenv.Need(t, "runc", "runc")
 	dir := filepath.Join(t.TempDir(), "engine")
 	open := func(kind string) error {
 		e, err := linux.Open(t.Context(), linux.Config{Dir: dir, Store: kind})
@@ -58,8 +59,8 @@ func TestOpen(t *testing.T) {
 
 // A container left by a crash keeps writing, so it is stopped before its files are removed.
 func TestLeftoverContainerIsStoppedBeforeCleanup(t *testing.T) {
-	enginetest.NeedRoot(t)
-	enginetest.Need(t, "runc", "runc")
+	testenv.NeedRoot(t)
+	testenv.Need(t, "runc", "runc")
 	dir := t.TempDir()
 	root := filepath.Join(dir, "store/work/1")
 	if err := os.MkdirAll(filepath.Dir(root), 0o700); err != nil {

@@ -1,6 +1,7 @@
-package cli
+package auth_test
 
 import (
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -59,7 +60,13 @@ func TestReadmeHasWhoMayDoWhat(t *testing.T) {
 	columns := []auth.Kind{auth.Admin, auth.Operator, auth.Worker, auth.Submit, auth.Read, auth.Backup}
 	told := map[string]auth.Kind{}
 	rows := 0
-	for line := range strings.Lines(readmeSection(t, "Who may do what")) {
+	readme, err := os.ReadFile("../../../README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, _ := strings.Cut(string(readme), "\n## Who may do what\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	for line := range strings.Lines(section) {
 		cells := strings.Split(strings.TrimSpace(line), "|")
 		if len(cells) != len(columns)+3 || strings.HasPrefix(cells[1], "---") {
 			continue

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
-	"github.com/weirbuild/weir/workerd/internal/kind/docker/dockertest"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -44,8 +44,8 @@ func runCheck(t *testing.T, c Config) (parts map[string]Part, cannot map[string]
 
 // A machine with all parts can run all jobs.
 func TestCheckWithAllParts(t *testing.T) {
-	enginetest.NeedRoot(t)
-	enginetest.Need(t, "runc", "runc")
+	testenv.NeedRoot(t)
+	testenv.Need(t, "runc", "runc")
 	d := dockertest.StartBuildKit(t, "127.0.0.1:1")
 	t.Setenv("PATH", d.Bin+":"+os.Getenv("PATH"))
 	parts, cannot := runCheck(t, Config{BuildkitAddr: d.Addr})
@@ -61,7 +61,7 @@ func TestCheckWithAllParts(t *testing.T) {
 
 // A buildctl from before 0.13 cannot tell what a build does.
 func TestOldBuildKit(t *testing.T) {
-	enginetest.NeedRoot(t)
+	testenv.NeedRoot(t)
 	d := dockertest.StartBuildKit(t, "127.0.0.1:1")
 	bin := t.TempDir()
 	script := "#!/bin/sh\n" + filepath.Join(d.Bin, "buildctl") + " \"$@\" | sed 's/, rawjson//'\n"

@@ -1,4 +1,4 @@
-// Package enginetest provides the real programs and images that tests of the build engine need.
+// Package enginetest provides the images and registries that tests of the build engine need.
 // If something is missing, it skips the test or, with WEIR_NO_SKIP as in CI, fails it.
 package enginetest
 
@@ -19,40 +19,14 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
 )
-
-// NeedRoot skips a test that does not run as root.
-func NeedRoot(t testing.TB) {
-	t.Helper()
-	if os.Getuid() != 0 {
-		Missing(t, "this test needs root")
-	}
-}
-
-// Need returns the path of a program, and skips the test if it is missing.
-func Need(t testing.TB, program, pkg string) string {
-	t.Helper()
-	path, err := exec.LookPath(program)
-	if err != nil {
-		Missing(t, "this test needs "+program+": apt-get install "+pkg)
-	}
-	return path
-}
-
-// Missing skips a test and reports what is missing.
-func Missing(t testing.TB, what string) {
-	t.Helper()
-	if os.Getenv("WEIR_NO_SKIP") != "" {
-		t.Fatal(what)
-	}
-	t.Skip(what)
-}
 
 // busyboxEntries returns the entries of an image that contains busybox.
 func busyboxEntries(t testing.TB) []fetchtest.Entry {
 	t.Helper()
-	program := Need(t, "busybox", "busybox-static")
+	program := testenv.Need(t, "busybox", "busybox-static")
 	content, err := os.ReadFile(program)
 	if err != nil {
 		t.Fatal(err)

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // Docker is a running Docker daemon, in a network namespace of its own.
@@ -46,7 +46,7 @@ func (r Release) installDir(t testing.TB) string {
 	if r == Docker20 {
 		for _, program := range []string{"/usr/sbin/dockerd", "/usr/bin/docker"} {
 			if _, err := os.Stat(program); err != nil {
-				enginetest.Missing(t, "this test needs "+program+": apt-get install docker.io iptables")
+				testenv.Missing(t, "this test needs "+program+": apt-get install docker.io iptables")
 			}
 		}
 		return "/"
@@ -81,7 +81,7 @@ func configWithPlugin(t testing.TB, program string) (config string) {
 // daemon's configuration, each preceded by a comma.
 func StartDocker(t testing.TB, r Release, registry http.Handler, more string) *Docker {
 	t.Helper()
-	enginetest.NeedRoot(t)
+	testenv.NeedRoot(t)
 	dir := r.installDir(t)
 	d := &Docker{t: t, Bin: filepath.Join(dir, "usr/bin"), dockerd: filepath.Join(dir, "usr/sbin/dockerd"), root: t.TempDir(), extraConfig: more}
 	d.Host = "unix://" + filepath.Join(d.root, "docker.sock")

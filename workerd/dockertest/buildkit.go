@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/weirbuild/weir/workerd/internal/container/enginetest"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // BuildKit is a running buildkitd.
@@ -40,8 +40,8 @@ const buildkitdConfig = `
 // a host:port.
 func StartBuildKit(t testing.TB, mirror string) *BuildKit {
 	t.Helper()
-	enginetest.NeedRoot(t)
-	enginetest.Need(t, "runc", "runc")
+	testenv.NeedRoot(t)
+	testenv.Need(t, "runc", "runc")
 	b := &BuildKit{t: t, Bin: builtProgramsDir(t, "github.com/moby/buildkit"), root: t.TempDir()}
 	b.Addr = "unix://" + filepath.Join(b.root, "bk.sock")
 	if err := os.WriteFile(filepath.Join(b.root, "buildkitd.toml"), fmt.Appendf(nil, buildkitdConfig, mirror), 0o600); err != nil {
@@ -82,7 +82,7 @@ func cachedEngineDir(t testing.TB, name string) string {
 	}
 	dir := filepath.Join(cache, "weir", name)
 	if _, err := os.Stat(dir); err != nil {
-		enginetest.Missing(t, "this test needs "+name+", which `make engines` installs in a few minutes")
+		testenv.Missing(t, "this test needs "+name+", which `make engines` installs in a few minutes")
 	}
 	return dir
 }

@@ -1,0 +1,57 @@
+package engines
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/weirbuild/weir/workerd/internal/container/fetch"
+	"github.com/weirbuild/weir/workerd/internal/container/runc"
+	"github.com/weirbuild/weir/workerd/internal/kind/docker"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/linux"
+)
+
+// Types of a build with the engine that OpenLocal returns.
+type (
+	BuildRequest = obuilder.Request
+	BuildFailure = obuilder.Failure
+	Limits       = obuilder.Limits
+)
+
+// Defaults that commands other than the worker share with it.
+const (
+	AutoStore           = linux.Auto
+	DefaultBuildkitAddr = docker.DefaultBuildkitAddr
+	DefaultPIDs         = runc.DefaultPIDs
+)
+
+// LocalConfig configures an OBuilder engine that runs outside a worker.
+type LocalConfig struct {
+	Dir      string // "": weir-obuilder in the user's cache directory
+	Store    string
+	Mirrors  []string // REGISTRY=URL
+	FastSync bool
+}
+
+// OpenLocal opens an OBuilder engine for builds that a user starts on this machine. Unlike a worker's
+// engine, it accepts base images from local files.
+func OpenLocal(ctx context.Context, local LocalConfig) (*linux.Engine, error) {
+	c := linux.Config{Dir: local.Dir, Store: local.Store, Local: true, FastSync: local.FastSync}
+	for _, text := range local.Mirrors {
+		m, err := fetch.ParseMirror(text)
+		if err != nil {
+			return nil, err
+		}
+		c.Mirrors = append(c.Mirrors, m)
+	}
+	if c.Dir == "" {
+		cache, err := os.UserCacheDir()
+		if err != nil {
+			return nil, fmt.Errorf("no directory for results: %w: give one with --dir", err)
+		}
+		c.Dir = filepath.Join(cache, "weir-obuilder")
+	}
+	return linux.Open(ctx, c)
+}
