@@ -10,7 +10,8 @@ import (
 const module = "github.com/weirbuild/weir/"
 
 // layers says what each folder may import of the others: data crosses them from
-// left to right, imports point left only. All may import the helpers in internal.
+// left to right, imports point left only. All may import the helpers in internal,
+// which import only each other.
 var layers = map[string][]string{
 	"internal":  {},
 	"proto":     {"proto"},
@@ -31,7 +32,7 @@ func TestImportsPointDown(t *testing.T) {
 	for line := range strings.Lines(string(out)) {
 		path, imports, _ := strings.Cut(strings.TrimSpace(line), " ")
 		folder, ok := folderOf(path)
-		if !ok || strings.HasSuffix(path, "test") { // a test's cluster has workers too
+		if !ok || folder != "internal" && strings.HasSuffix(path, "test") { // a test's cluster has workers too
 			continue
 		}
 		seen++

@@ -15,5 +15,5 @@ func TestTheMetricsAreDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.close()
-	testenv.Check(t, s.registry, "METRICS.md")
+	testenv.CheckMetrics(t, s.registry, "METRICS.md")
 }

@@ -53,7 +53,7 @@ func TestTheMetricsAreDocumented(t *testing.T) {
 	}
 	defer w.close()
 	_ = logship.Run(canceled(t), logship.Config{Spool: w.spool, Logger: hclog.NewNullLogger(), Registerer: registry})
-	testenv.Check(t, registry, "METRICS.md")
+	testenv.CheckMetrics(t, registry, "METRICS.md")
 	families, err := registry.Gather()
 	if err != nil {
 		t.Fatal(err)

@@ -1,3 +1,5 @@
+// Package testenv helps tests of all packages: it skips those that need something this machine lacks, and
+// compares the tables of metrics in the documents with what is registered. Only tests import it.
 package testenv
 
 import (

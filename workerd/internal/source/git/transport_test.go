@@ -114,7 +114,7 @@ func TestAsSomebodyOverSSH(t *testing.T) {
 
 func tempDirFor(t *testing.T, uid int) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "gitsource")
+	dir, err := os.MkdirTemp("", "weir-git")
 	if err != nil {
 		t.Fatal(err)
 	}

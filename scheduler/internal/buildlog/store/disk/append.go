@@ -43,7 +43,7 @@ func (s *Store) shardFor(k store.Key) *shard {
 
 func shardIndex(k store.Key) int { return int((k.Job*0x9e3779b97f4a7c15 + uint64(k.Attempt)) >> 58) }
 
-// Append implements [logstore.Store].
+// Append implements [store.Store].
 func (s *Store) Append(k store.Key, offset int64, data []byte) (int64, error) {
 	if err := s.repairIfFailed(); err != nil {
 		return 0, fmt.Errorf("append to log %v: %w", k, err)

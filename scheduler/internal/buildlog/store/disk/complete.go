@@ -6,7 +6,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// Complete implements [logstore.Store].
+// Complete implements [store.Store].
 func (s *Store) Complete(k store.Key, bytes int64, digest store.Digest) error {
 	if err := s.repairIfFailed(); err != nil {
 		return fmt.Errorf("complete log %v: %w", k, err)
@@ -70,7 +70,7 @@ func (s *Store) indexCompletion(k store.Key, gen uint64, at place) {
 	s.ix.adjustLiveBytes(at, s.ix.completionSize())
 }
 
-// Digest implements [logstore.Store].
+// Digest implements [store.Store].
 func (s *Store) Digest(k store.Key) (int64, store.Digest, error) {
 	sh := s.shardFor(k)
 	sh.mu.Lock()

@@ -6,7 +6,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// Drop implements [logstore.Store].
+// Drop implements [store.Store].
 func (s *Store) Drop(keys ...store.Key) error {
 	if err := s.repairIfFailed(); err != nil {
 		return fmt.Errorf("drop logs: %w", err)

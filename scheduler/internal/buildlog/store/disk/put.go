@@ -9,7 +9,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// Put implements [logstore.Store].
+// Put implements [store.Store].
 func (s *Store) Put(pieces []store.Piece) []store.Written {
 	written := make([]store.Written, len(pieces))
 	for from := 0; from < len(pieces); {

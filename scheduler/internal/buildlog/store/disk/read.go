@@ -25,7 +25,7 @@ var (
 	plainBuffers  = sync.Pool{New: func() any { return new([logpack.MaxBytes]byte) }}
 )
 
-// ReadAt implements [logstore.Store].
+// ReadAt implements [store.Store].
 func (s *Store) ReadAt(k store.Key, p []byte, off int64) (int, error) {
 	n, err := s.readAt(k, p, off)
 	if err != nil && err != io.EOF {
@@ -85,7 +85,7 @@ func (s *Store) readPacked(l locatedRecord, p []byte, off int64) (int, error) {
 	return copy(p, data[off-l.off:]), nil
 }
 
-// PackedAt implements [logstore.Store].
+// PackedAt implements [store.Store].
 func (s *Store) PackedAt(k store.Key, off int64) (packed []byte, n int64, err error) {
 	l, err := s.locatePiece(k, off)
 	switch {

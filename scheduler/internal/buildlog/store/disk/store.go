@@ -65,7 +65,7 @@ func (o Options) withDefaultsChecked() (Options, error) {
 	return o, nil
 }
 
-// Store is a [logstore.Store] in a directory. Run keeps it within its budget.
+// Store is a [store.Store] in a directory. Run keeps it within its budget.
 type Store struct {
 	opts     Options
 	metrics  *metrics
@@ -159,14 +159,14 @@ func (s *Store) endIndexSync(ix *index) {
 	ix.endSync()
 }
 
-// Stat implements [logstore.Store].
+// Stat implements [store.Store].
 func (s *Store) Stat(k store.Key) (store.Info, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.ix.logInfo(k)
 }
 
-// Keys implements [logstore.Store].
+// Keys implements [store.Store].
 func (s *Store) Keys() iter.Seq2[store.Key, store.Info] {
 	return func(yield func(store.Key, store.Info) bool) {
 		for _, k := range s.listKeys() {
@@ -190,7 +190,7 @@ func (s *Store) listKeys() []store.Key {
 	return keys
 }
 
-// Usage implements [logstore.Store].
+// Usage implements [store.Store].
 func (s *Store) Usage() store.Usage {
 	s.writer.mu.Lock()
 	defer s.writer.mu.Unlock()

@@ -12,7 +12,7 @@ type watchers struct {
 	keys map[store.Key]map[chan struct{}]struct{}
 }
 
-// Watch implements [logstore.Store].
+// Watch implements [store.Store].
 func (s *Store) Watch(k store.Key) (<-chan struct{}, func()) {
 	c := make(chan struct{}, 1)
 	s.watchers.add(k, c)

@@ -1,4 +1,4 @@
-// Package logstoretest tests implementations of [logstore.Store]. It finds stores that lose,
+// Package logstoretest tests implementations of [store.Store]. It finds stores that lose,
 // mix up or invent bytes, also after a restart. How they store the bytes does not matter.
 package logstoretest
 

@@ -102,7 +102,7 @@ func (a *Attempt) Empty() error {
 
 // Fill makes the checkout with the job user's rights, and then makes the worker its owner again. If
 // the build does not see .git or needs no history, Fill fetches only the commit, if the server
-// allows that. A *gitsource.Failure means that the source is at fault.
+// allows that. A *git.Failure means that the source is at fault.
 func (a *Attempt) Fill(ctx context.Context, repo *pb.GitContext, seesGit bool, out io.Writer) error {
 	if a.cfg.Source == nil {
 		return errors.New("this worker cannot check out repositories")

@@ -1,6 +1,3 @@
-// Package testenv keeps the documents that list metrics true: a test compares
-// the table in the document with what is registered, and rewrites it on demand.
-// It knows no metric.
 package testenv
 
 import (
@@ -21,9 +18,9 @@ var update = flag.Bool("update-metrics", false, "rewrite the table of metrics in
 
 const head = "| metric | labels | is |\n|---|---|---|\n"
 
-// Check compares the table at the end of a document with every metric of ours that
+// CheckMetrics compares the table at the end of a document with every metric of ours that
 // the registry has, also those that have no value yet.
-func Check(t testing.TB, registry *prometheus.Registry, file string) {
+func CheckMetrics(t testing.TB, registry *prometheus.Registry, file string) {
 	t.Helper()
 	doc, err := os.ReadFile(file)
 	if err != nil {
@@ -64,7 +61,7 @@ func table(registry *prometheus.Registry) string {
 	for d := range descs {
 		m := description.FindStringSubmatch(d.String())
 		if m == nil {
-			panic("metricsdoc: the library says a metric in another way: " + d.String())
+			panic("testenv: cannot parse the description of a metric: " + d.String())
 		}
 		name, help := unquote(m[1]), unquote(m[2])
 		if !strings.HasPrefix(name, "weir_") {
