@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 
+	"github.com/weirbuild/weir/internal/plural"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 )
@@ -55,12 +56,7 @@ func refuse(kind Kind, format string, args ...any) Result {
 }
 
 // counted returns a number with its noun, such as "1 job" or "2 jobs".
-func counted[N ~int | ~uint32](n N, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
+func counted[N ~int | ~uint32](n N, noun string) string { return plural.Count(n, noun, noun+"s") }
 
 // Event is something that happened while a command was applied.
 type Event struct {

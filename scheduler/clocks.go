@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/peers"
@@ -99,9 +100,7 @@ func (c *clocks) run(ctx context.Context) error {
 		if c.compare(ctx, clocksTimeout) {
 			pause = clocksEvery
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, pause) != nil {
 			return nil
 		}
 		pause = min(2*pause, clocksEvery)
@@ -114,9 +113,7 @@ func (c *clocks) run(ctx context.Context) error {
 func (c *clocks) await(term context.Context, empty bool) {
 	begun := time.Now()
 	for !c.told() && (empty || time.Since(begun) < firstClocks) && !c.compare(term, firstClocks/2) {
-		select {
-		case <-time.After(clocksSoon / 2):
-		case <-term.Done():
+		if retry.Sleep(term, clocksSoon/2) != nil {
 			return
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -22,7 +23,8 @@ func (s *Server) level() uint32 { return cmp.Or(s.hooks.Level, fsm.FeatureLevel)
 // while this node leads. From then on an older program stops, with a message, when it gets this
 // cluster's log.
 func (s *Server) raiseLevel(leadership context.Context) error {
-	for pause := levelsSoon; ; pause = min(2*pause, levelsEvery) {
+	backoff := retry.Backoff{Min: levelsSoon, Max: levelsEvery}
+	for {
 		agreed := uint32(0)
 		s.store.View(func(st *fsm.State) { agreed = st.FeatureLevel() })
 		if agreed >= s.level() {
@@ -37,9 +39,7 @@ func (s *Server) raiseLevel(leadership context.Context) error {
 				s.log.Info("raised the feature level", "level", level, "was", agreed)
 			}
 		}
-		select {
-		case <-time.After(pause):
-		case <-leadership.Done():
+		if retry.Sleep(leadership, backoff.Next()) != nil {
 			return nil
 		}
 	}

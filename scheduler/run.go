@@ -11,6 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/dataformat"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
@@ -99,9 +100,7 @@ func noticeSetTime(leadership context.Context, set <-chan struct{}) error {
 // noteRelease records this release in the data directory once the node has read all of its data.
 func (s *Server) noteRelease(ctx context.Context) error {
 	for !s.store.Node().Status().Ready {
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, time.Second) != nil {
 			return nil
 		}
 	}

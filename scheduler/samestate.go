@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/peers"
@@ -60,9 +61,7 @@ func (c *sameState) run(ctx context.Context) error {
 			return nil
 		}
 		for tries := 0; tries < compareTries && !c.compare(ctx); tries++ {
-			select {
-			case <-time.After(compareAgain):
-			case <-ctx.Done():
+			if retry.Sleep(ctx, compareAgain) != nil {
 				return nil
 			}
 		}

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/internal/fsutil"
 )
 
 const (
@@ -46,12 +46,12 @@ func (s *space) warning() string {
 
 // look reads the disk's usage, and logs the warning when it is new.
 func (s *space) look() {
-	var st unix.Statfs_t
-	if err := unix.Statfs(s.dir, &st); err != nil {
+	disk, err := fsutil.StatDisk(s.dir)
+	if err != nil {
 		return // the node's own writes report what is wrong with the disk
 	}
 	was := s.warning()
-	s.now.Store(&usage{free: int64(st.Bavail) * st.Bsize, size: int64(st.Blocks) * st.Bsize})
+	s.now.Store(&usage{free: disk.Free, size: disk.Size})
 	if now := s.warning(); was == "" && now != "" {
 		s.log.Warn(now)
 	}

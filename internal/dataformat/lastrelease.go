@@ -7,11 +7,12 @@ package dataformat
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
+
+	"github.com/weirbuild/weir/internal/fsutil"
 )
 
 const fileName = "last-release"
@@ -22,10 +23,7 @@ func Note(dir, version string) error {
 	if was, err := os.ReadFile(path); err == nil && string(was) == version+"\n" {
 		return nil
 	}
-	if err := os.WriteFile(path+".new", []byte(version+"\n"), 0o600); err != nil {
-		return errors.Join(err, os.Remove(path+".new"))
-	}
-	return os.Rename(path+".new", path)
+	return fsutil.ReplaceFile(path, []byte(version+"\n"))
 }
 
 var versionPattern = regexp.MustCompile(`^[0-9A-Za-z.+-]{1,64}$`)

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/weirbuild/weir/internal/retry"
 )
 
 const (
@@ -182,10 +184,8 @@ func askServers(system *net.Resolver, host string) ([]string, error) {
 	found := make(chan []string, maxServers)
 	for skip := 1; skip < maxServers; skip++ {
 		asking.Go(func() {
-			select {
-			case <-ctx.Done():
+			if retry.Sleep(ctx, time.Duration(skip)*serverDelay) != nil {
 				return
-			case <-time.After(time.Duration(skip) * serverDelay):
 			}
 			if ips, err := lookUpHost(ctx, skipServers(system, skip), host); err == nil {
 				found <- ips

@@ -1,5 +1,5 @@
-// Package fsutil provides locks between processes, with one file for each lock. A lock is released
-// when its process exits. The holder of an exclusive lock may delete the file.
+//go:build unix
+
 package fsutil
 
 import (
@@ -26,11 +26,18 @@ func Try(ctx context.Context, path string) (unlock func(), err error) {
 	return Lock(ctx, path, Exclusive, func() error { return ErrBusy })
 }
 
+// TryLockFile locks an open file or directory exclusively until it is closed. If another process holds
+// the lock, the error is syscall.EWOULDBLOCK. Unlike with Try, the file must never be deleted.
+func TryLockFile(f *os.File) error {
+	return unix.Flock(int(f.Fd()), Exclusive|unix.LOCK_NB)
+}
+
 // pollInterval is how often a taken lock is tried again.
 const pollInterval = 20 * time.Millisecond
 
 // Lock waits for a lock until ctx ends. If it is taken, Lock first calls waits once, and
-// gives up if that returns an error.
+// gives up if that returns an error. A lock is released when its process exits. The holder
+// of an exclusive lock may delete the file.
 func Lock(ctx context.Context, path string, how int, waits func() error) (unlock func(), err error) {
 	for {
 		f, err := openAndLock(ctx, path, how, waits)

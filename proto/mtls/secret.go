@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+
+	"github.com/weirbuild/weir/internal/fsutil"
 )
 
 // hasModes reports whether files have Unix modes. On Windows, the folder decides who can read a
@@ -56,7 +58,7 @@ func writeFile(path string, data []byte, mode fs.FileMode, place func(from, to s
 	if err := place(f.Name(), path); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
-	return syncDir(dir)
+	return fsutil.SyncDir(dir)
 }
 
 // ReadSecret reads a file of at most 1 MiB. It refuses a file that other users can read or write.
@@ -84,15 +86,4 @@ func ReadSecret(path string) ([]byte, error) {
 		return nil, fmt.Errorf("read %s: longer than %d bytes: this is not the right file", path, maxSecretSize)
 	}
 	return data.Bytes(), nil
-}
-
-func syncDir(dir string) error {
-	if !hasModes {
-		return nil // Windows syncs no directories
-	}
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

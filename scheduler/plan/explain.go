@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/plural"
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 
@@ -269,12 +270,8 @@ func runningCount(n int) string { return formatCount(n, "running job", "running 
 func workerCount(n int) string { return formatCount(n, "worker", "workers") }
 
 func formatCount(n int, one, many string) string {
-	switch n {
-	case 0:
+	if n == 0 {
 		return "no " + many
-	case 1:
-		return "1 " + one
-	default:
-		return fmt.Sprintf("%d %s", n, many)
 	}
+	return plural.Count(n, one, many)
 }

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/internal/source"
@@ -45,7 +46,7 @@ func (x *Engines) lockWorkDir(path string) error {
 		return fmt.Errorf("lock work directory: %w", err)
 	}
 	x.closers = append(x.closers, func() { _ = dir.Close() }) // it was only read
-	if errors.Is(unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK) {
+	if errors.Is(fsutil.TryLockFile(dir), unix.EWOULDBLOCK) {
 		return fmt.Errorf("another worker is using the work directory %s: give each worker its own --work-dir", path)
 	}
 	return nil

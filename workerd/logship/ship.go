@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/logpack"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/spool"
@@ -110,21 +111,12 @@ func (c *Config) movedSignal() <-chan struct{} {
 
 // sleepUnlessMoved sleeps for d, or until the route to the leader changes.
 func sleepUnlessMoved(ctx context.Context, d time.Duration, moved <-chan struct{}) {
-	sleep(ctx, min(d, minBackoff/2))
+	_ = retry.Sleep(ctx, min(d, minBackoff/2))
 	t := time.NewTimer(d - minBackoff/2)
 	defer t.Stop()
 	select {
 	case <-t.C:
 	case <-moved:
-	case <-ctx.Done():
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
 	case <-ctx.Done():
 	}
 }
@@ -175,7 +167,7 @@ func (s *shipment) sendLoop(ctx context.Context, stream Stream, hello *pb.LogHel
 				return s.streamError(ctx, fmt.Errorf("send logs: %w", err))
 			}
 			if !full {
-				sleep(ctx, batchDelay) // let the next message gather more than one log
+				_ = retry.Sleep(ctx, batchDelay) // let the next message gather more than one log
 			}
 		} else if err := s.waitForWork(ctx); err != nil {
 			return errors.Join(err, stream.CloseSend())

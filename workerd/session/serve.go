@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -308,7 +309,7 @@ func (s *Session) probeDirectRoute(ctx context.Context, cancel context.CancelCau
 	if !st.relay || st.leader == "" {
 		return
 	}
-	for sleep(ctx, s.timing.directProbeInterval+jitter(s.timing.directProbeInterval/2)) {
+	for retry.Sleep(ctx, s.timing.directProbeInterval+jitter(s.timing.directProbeInterval/2)) == nil {
 		if c, err := s.dial(ctx, st.leader, dialTimeout); err == nil {
 			c.Close()
 			cancel(errDirect)

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/weirbuild/weir/internal/dial"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -132,7 +133,7 @@ func (s *Session) Run(ctx context.Context) error {
 		s.dialer.LearnNames(s.route.addrs...)
 		st := s.route.nextTarget(time.Now())
 		if !first && !st.immediate {
-			if !sleep(ctx, s.nextBackoff()) {
+			if retry.Sleep(ctx, s.nextBackoff()) != nil {
 				return nil
 			}
 		}
@@ -248,7 +249,7 @@ func (s *Session) handleRefusal(ctx context.Context, st dialTarget, err error, n
 			return &RefusedError{Reason: reasonOf(err), Err: errors.New(errorText(err))}
 		}
 		s.route.advanceAddress()
-		sleep(ctx, jitter(fatalBackoff))
+		_ = retry.Sleep(ctx, jitter(fatalBackoff))
 	case classPersistent:
 		s.refusals++
 		s.warnLimited(now, "cluster does not admit this worker: retrying", "node", st.addr, "error", errorText(err))
@@ -256,7 +257,7 @@ func (s *Session) handleRefusal(ctx context.Context, st dialTarget, err error, n
 			s.stopAll(errorText(err))
 		}
 		s.route.advanceAddress()
-		sleep(ctx, refusalBackoff(s.refusals))
+		_ = retry.Sleep(ctx, refusalBackoff(s.refusals))
 	default:
 		s.warnLimited(now, "could not start a session", "node", st.addr, "relay", st.relay, "error", errorText(err))
 		s.delayReconnect(ctx)
@@ -365,16 +366,4 @@ func (s *Session) helloMessage(st dialTarget, keys []string) *pb.WorkerMessage {
 		Updates:      s.cfg.Update != nil,
 		UpdateError:  s.cfg.UpdateError,
 	}}
-}
-
-// sleep waits for d, and returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
-	}
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"math/rand/v2"
 	"time"
+
+	"github.com/weirbuild/weir/internal/retry"
 )
 
 const (
@@ -52,7 +54,9 @@ func (s *Session) maxReconnectDelay() time.Duration {
 }
 
 // delayReconnect sleeps for a random time, so that workers do not all connect at once.
-func (s *Session) delayReconnect(ctx context.Context) { sleep(ctx, rand.N(s.maxReconnectDelay()+1)) }
+func (s *Session) delayReconnect(ctx context.Context) {
+	_ = retry.Sleep(ctx, rand.N(s.maxReconnectDelay()+1))
+}
 
 // extraTimeout returns how much to extend timeouts under load. Giving up early would waste the node's
 // work.

@@ -8,12 +8,15 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/internal/retry"
 )
 
 // killAll kills until no process of the command is left. A process that forks during one
 // pass is found in the next.
 func (j *job) killAll() {
-	for pause := time.Millisecond; ; pause = min(2*pause, 20*time.Millisecond) {
+	backoff := retry.Backoff{Min: time.Millisecond, Max: 20 * time.Millisecond}
+	for {
 		select {
 		case <-j.allExited:
 			return
@@ -23,7 +26,7 @@ func (j *job) killAll() {
 		select {
 		case <-j.allExited:
 			return
-		case <-time.After(pause):
+		case <-time.After(backoff.Next()):
 		}
 	}
 }

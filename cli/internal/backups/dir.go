@@ -8,8 +8,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"runtime"
 	"syscall"
+
+	"github.com/weirbuild/weir/internal/fsutil"
 )
 
 // Dir is a directory as a Store.
@@ -80,11 +81,8 @@ func nameFile(file, name string, link func(file, name string) error) error {
 
 // SyncDir makes the names in a directory survive a crash, where the file system can.
 func SyncDir(dir string) error {
-	f, err := os.Open(dir)
-	if err == nil {
-		err = errors.Join(f.Sync(), f.Close())
-	}
-	if runtime.GOOS == "windows" || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL) || errors.Is(err, fs.ErrPermission) {
+	err := fsutil.SyncDir(dir)
+	if errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL) || errors.Is(err, fs.ErrPermission) {
 		return nil
 	}
 	return err

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -51,10 +52,7 @@ func (b *bareLogs) lead(ctx context.Context, others []string, creds credentials.
 				if err := b.copyTo(ctx, address, creds); ctx.Err() == nil {
 					log.Warn("logs are not copied", "error", err)
 				}
-				select {
-				case <-time.After(200 * time.Millisecond):
-				case <-ctx.Done():
-				}
+				_ = retry.Sleep(ctx, 200*time.Millisecond)
 			}
 		})
 	}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -126,10 +127,8 @@ func poll(ctx context.Context, what string, done func() (bool, error)) error {
 		if ok && err == nil {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, 20*time.Millisecond) != nil {
 			return errors.Join(fmt.Errorf("wait for %s: %w", what, ctx.Err()), err)
-		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }

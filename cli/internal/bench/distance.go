@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -132,7 +133,7 @@ func (b *bench) fullLoad(ctx context.Context, r *rig, name string) error {
 			return err
 		}
 		clients := newSimClient(ClientsConfig{Pool: poolName, Jobs: 500_000, InFlight: 1024})
-		if err := clients.run(load, cl); err != nil && pause(load, time.Second) == nil {
+		if err := clients.run(load, cl); err != nil && retry.Sleep(load, time.Second) == nil {
 			b.note("the load starts again: %v", err)
 		}
 		cl.Close()

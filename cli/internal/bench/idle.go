@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -48,7 +49,7 @@ func (b *bench) idle(ctx context.Context) (err error) {
 // idleFor measures the nodes for a while and shows the worst. It first waits until they have
 // finished their work and, after many jobs, returned memory.
 func (b *bench) idleFor(ctx context.Context, r *rig, what string, rest time.Duration, wantMB, wantCPU float64) error {
-	if err := pause(ctx, rest); err != nil {
+	if err := retry.Sleep(ctx, rest); err != nil {
 		return err
 	}
 	var busiest []float64
@@ -86,7 +87,7 @@ func busiestOf(ctx context.Context, r *rig, watch time.Duration) (worst float64,
 			return 0, err
 		}
 	}
-	if err := pause(ctx, watch); err != nil {
+	if err := retry.Sleep(ctx, watch); err != nil {
 		return 0, err
 	}
 	for _, n := range r.Nodes {
@@ -97,15 +98,6 @@ func busiestOf(ctx context.Context, r *rig, watch time.Duration) (worst float64,
 		worst = max(worst, 100*(cpu-before[n.Process.Pid()]).Seconds()/watch.Seconds())
 	}
 	return worst, nil
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }
 
 // cpuTime is a process's user and system time, from /proc/PID/stat (fields 14

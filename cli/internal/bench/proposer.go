@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/pb/benchpb"
 )
@@ -142,9 +143,7 @@ func (p *proposer) shrink(ctx context.Context, jobs uint64) error {
 		if err := p.all(ctx, []*pb.Command{{IssuedAtMs: p.stamp(), Op: &pb.Command_Trim{Trim: trim}}}); err != nil {
 			return err
 		}
-		select {
-		case <-time.After(max(3*time.Since(began), 10*time.Millisecond)):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, max(3*time.Since(began), 10*time.Millisecond)) != nil {
 			return context.Cause(ctx)
 		}
 	}

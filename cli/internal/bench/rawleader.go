@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb/benchpb"
@@ -47,10 +48,8 @@ func dialRawLeader(ctx context.Context, c *local.Cluster) (*rawLeader, error) {
 			}
 			l.Close()
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, 100*time.Millisecond) != nil {
 			return nil, errors.New("the limit's cluster found no leader within a minute")
-		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }

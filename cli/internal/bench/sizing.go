@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -102,7 +103,7 @@ func (b *bench) allConnected(ctx context.Context, r *rig, n int, name string, be
 		if took > 3*time.Minute {
 			return errors.Join(fmt.Errorf("only %d are connected after %s, in term %d", p.GetWorkersConnected(), short(took), r.term(ctx)), err)
 		}
-		if err := pause(ctx, 500*time.Millisecond); err != nil {
+		if err := retry.Sleep(ctx, 500*time.Millisecond); err != nil {
 			return err
 		}
 	}

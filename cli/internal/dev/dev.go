@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 )
@@ -133,10 +134,7 @@ func (d *demo) serve(ctx context.Context) error {
 	lines := fmt.Sprintf("export WEIR_ADMIN=%s\nexport WEIR_CAPABILITY=%s\nexport WEIR_POOL=%s\nexport WEIR_REPO=%s\nexport WEIR_COMMIT=%s\n",
 		filepath.Join(d.Dir, "admin.cap"), submit, poolName, d.repoURL, d.repo.commit)
 	file := filepath.Join(d.Dir, "env")
-	if err := os.WriteFile(file+".new", []byte(lines), 0o600); err != nil {
-		return fmt.Errorf("write the environment: %w", err)
-	}
-	if err := os.Rename(file+".new", file); err != nil {
+	if err := fsutil.ReplaceFile(file, []byte(lines)); err != nil {
 		return fmt.Errorf("write the environment: %w", err)
 	}
 	d.say("ready; run this in another terminal:")

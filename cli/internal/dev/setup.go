@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -54,10 +55,8 @@ func waitWorkers(ctx context.Context, cl *client.Client, workers []*local.Proces
 			default:
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, 50*time.Millisecond) != nil {
 			return fmt.Errorf("wait for %d workers, have %d (their logs are in their directories): %w", len(workers), p.GetWorkersConnected(), ctx.Err())
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }

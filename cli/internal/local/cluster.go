@@ -16,6 +16,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/freeport"
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -244,10 +245,8 @@ func (c *Cluster) Leader(ctx context.Context, cl *client.Client) (*Node, error) 
 				return c.Nodes[i], nil
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, 20*time.Millisecond) != nil {
 			return nil, fmt.Errorf("find the leader: %w", context.Cause(ctx))
-		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }

@@ -8,8 +8,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/owndir"
 )
 
@@ -45,7 +44,7 @@ func hold(dir string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+	if err := fsutil.TryLockFile(f); err != nil {
 		f.Close()
 		return nil, fmt.Errorf("lock %s: %w", dir, err)
 	}
@@ -76,7 +75,6 @@ func own(info fs.FileInfo) bool {
 
 // InMemory returns whether a file system is only in memory.
 func InMemory(path string) bool {
-	var s unix.Statfs_t
-	err := unix.Statfs(path, &s)
-	return err == nil && (s.Type == unix.TMPFS_MAGIC || s.Type == unix.RAMFS_MAGIC)
+	inMemory, err := fsutil.IsInMemory(path)
+	return err == nil && inMemory
 }

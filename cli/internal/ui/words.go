@@ -6,6 +6,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/weirbuild/weir/internal/plural"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -84,12 +85,7 @@ func Size(n int64) string {
 }
 
 // Count is a number with its noun: 1 job, 12 jobs.
-func Count(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, many)
-}
+func Count(n int, one, many string) string { return plural.Count(n, one, many) }
 
 // Wrap breaks text into lines of at most n characters, at spaces if possible. It returns at
 // least one line.

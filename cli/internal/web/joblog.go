@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/web/logview"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -318,7 +319,7 @@ func (s *Server) sendLines(ctx context.Context, log *logview.Log, next int, send
 				return send("event: end\ndata: \n\n")
 			}
 		}
-		if err := pause(ctx, logPause); err != nil {
+		if err := retry.Sleep(ctx, logPause); err != nil {
 			return err
 		}
 		select {
@@ -334,14 +335,3 @@ func (s *Server) sendLines(ctx context.Context, log *logview.Log, next int, send
 }
 
 func oneLine(text string) string { return string(bytes.Join(bytes.Fields([]byte(text)), []byte(" "))) }
-
-func pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
@@ -103,7 +104,7 @@ func (a *absences) end(id fsm.JobID) {
 // leads. A new leader does not know which clients were connected, so it first gives them
 // time to come back. The state says which jobs need a connected client.
 func (s *Server) Lead(leadership context.Context) error {
-	if !pause(leadership, lookEvery) { // let the workers reconnect first
+	if retry.Sleep(leadership, lookEvery) != nil { // let the workers reconnect first
 		return nil
 	}
 	s.absences.beginAll(clientBound(s.Store.Copy(nil)))
@@ -114,7 +115,7 @@ func (s *Server) Lead(leadership context.Context) error {
 			return nil
 		}
 		for left := true; left; {
-			if !pause(leadership, lookEvery) {
+			if retry.Sleep(leadership, lookEvery) != nil {
 				return nil
 			}
 			var over []fsm.JobID
@@ -123,17 +124,6 @@ func (s *Server) Lead(leadership context.Context) error {
 				s.abandon(leadership, id)
 			}
 		}
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) (whole bool) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/logpack"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
@@ -196,7 +197,7 @@ func (c *cluster) lead(id raftnode.NodeID) *node {
 	})
 	n.resign = func() { cancel(); wg.Wait(); n.resign = nil }
 	for n.current() == nil {
-		pause(context.Background(), time.Millisecond)
+		retry.Sleep(context.Background(), time.Millisecond)
 	}
 	c.mu.Lock()
 	c.leader = id
@@ -363,7 +364,7 @@ func eventually(t testing.TB, what string, ok func() bool) {
 		if time.Now().After(deadline) {
 			t.Fatalf("in vain: %s", what)
 		}
-		pause(context.Background(), 5*time.Millisecond)
+		retry.Sleep(context.Background(), 5*time.Millisecond)
 	}
 }
 

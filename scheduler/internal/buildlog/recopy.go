@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
@@ -45,7 +46,7 @@ func (t *term) recopy(ctx context.Context, logs []shortage) (left int) {
 		})
 		if !l.enough {
 			d := time.Duration(l.log.Bytes) * time.Second / time.Duration(t.Pace)
-			if pause(ctx, d) != nil {
+			if retry.Sleep(ctx, d) != nil {
 				break
 			}
 		}

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
@@ -121,7 +122,7 @@ func (s *Service) refill(ctx context.Context) error {
 		if s.copyHere(ctx, gaps, failures) > 0 {
 			wait = refillPause
 		}
-		if err := pause(ctx, wait); err != nil {
+		if err := retry.Sleep(ctx, wait); err != nil {
 			return err
 		}
 		wait = min(2*wait, refillRest)
@@ -134,7 +135,7 @@ func (s *Service) caughtUp(ctx context.Context) error {
 		if st := s.Store.Node().Status(); st.Ready && st.Applied >= st.Commit {
 			return nil
 		}
-		if err := pause(ctx, refillPause/4); err != nil {
+		if err := retry.Sleep(ctx, refillPause/4); err != nil {
 			return err
 		}
 	}
@@ -252,7 +253,7 @@ func (s *Service) copyBatch(ctx context.Context, gaps []gap) (errs []error) {
 	g.SetLimit(refillAtOnce)
 	for i, gap := range gaps {
 		g.Go(func() error { errs[i] = s.copyOne(ctx, gap); return nil })
-		if d := time.Duration(gap.log.GetBytes()) * time.Second / refillPace; d > 0 && pause(ctx, d) != nil {
+		if d := time.Duration(gap.log.GetBytes()) * time.Second / refillPace; d > 0 && retry.Sleep(ctx, d) != nil {
 			break
 		}
 	}

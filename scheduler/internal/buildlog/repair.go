@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
@@ -31,7 +32,7 @@ func (t *term) repairLoop(ctx context.Context) error {
 	var audited time.Time
 	var cursor fsm.JobID
 	for {
-		if err := pause(ctx, t.every.repair); err != nil {
+		if err := retry.Sleep(ctx, t.every.repair); err != nil {
 			return err
 		}
 		t.prune()
@@ -86,7 +87,7 @@ func (t *term) scan(ctx context.Context, members []string) (left int, err error)
 		if before == 0 {
 			break
 		}
-		if err := pause(ctx, time.Millisecond); err != nil { // leave time for other work
+		if err := retry.Sleep(ctx, time.Millisecond); err != nil { // leave time for other work
 			return left, err
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/raftnode"
 )
 
@@ -36,7 +37,7 @@ func (t *term) replicate(ctx context.Context) error {
 		for _, r := range fresh {
 			stops[r] = r.start(ctx)
 		}
-		if err := pause(ctx, membersEvery); err != nil {
+		if err := retry.Sleep(ctx, membersEvery); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/logpack"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
@@ -90,7 +91,7 @@ func (r *replicator) run(ctx context.Context) {
 			told = time.Now()
 			logger.Warn("cannot copy logs to another node; trying again", "error", err)
 		}
-		if pause(ctx, wait) != nil {
+		if retry.Sleep(ctx, wait) != nil {
 			return
 		}
 		wait = min(2*wait, redialMax)

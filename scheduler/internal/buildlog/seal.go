@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
@@ -53,7 +54,7 @@ func (t *term) syncLoop(ctx context.Context) error {
 				return context.Cause(ctx)
 			}
 			t.syncFailed(batch, err)
-			if err := pause(ctx, time.Second); err != nil {
+			if err := retry.Sleep(ctx, time.Second); err != nil {
 				return err
 			}
 			continue

@@ -177,18 +177,6 @@ func (s *Service) nodeName(id raftnode.NodeID) string {
 	return string(id)
 }
 
-// pause waits for d. If ctx ends first, it returns the cause.
-func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
 // missing reports whether an error of the store concerns this log alone: it is gone, evicted or
 // damaged here, but another node may have it.
 func missing(err error) bool {

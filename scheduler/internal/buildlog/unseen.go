@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/internal/leader"
 )
@@ -99,7 +100,7 @@ func (t *term) sealUnseenLoop(ctx context.Context) error {
 		for _, u := range unseen {
 			t.sealEmpty(ctx, u)
 		}
-		if err := pause(ctx, max(20*took, again)); err != nil {
+		if err := retry.Sleep(ctx, max(20*took, again)); err != nil {
 			return err
 		}
 	}

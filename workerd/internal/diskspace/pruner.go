@@ -12,6 +12,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/retry"
 )
 
 // Cache is data that jobs leave on disk to speed up later ones.
@@ -81,7 +84,7 @@ func (p *Pruner) Run(ctx context.Context, changed func()) {
 				p.Took(time.Since(begun))
 			}
 		}
-		sleep(ctx, checkInterval)
+		_ = retry.Sleep(ctx, checkInterval)
 	}
 }
 
@@ -120,17 +123,10 @@ func (p *Pruner) hasMinFree() bool {
 func (p *Pruner) waitForChange(ctx context.Context, running int) {
 	hasLeast := p.hasMinFree()
 	for again := time.Now().Add(repruneInterval); ctx.Err() == nil && time.Now().Before(again); {
-		sleep(ctx, recheckInterval)
+		_ = retry.Sleep(ctx, recheckInterval)
 		if short, _ := p.findShortage(); short == "" || p.Running() < running || !hasLeast && p.hasMinFree() {
 			return
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }
 
@@ -213,16 +209,16 @@ func sameDisk(a, b string) bool {
 // FreePercent returns the free share of a directory's disk for users other than root, in
 // percent. A file system without an inode count has 100 % of them free.
 func FreePercent(dir string) (bytes, inodes float64, err error) {
-	var s unix.Statfs_t
-	if err := unix.Statfs(dir, &s); err != nil {
+	disk, err := fsutil.StatDisk(dir)
+	if err != nil {
 		return 0, 0, fmt.Errorf("read free space of %s: %w", dir, err)
 	}
 	bytes, inodes = 100, 100
-	if s.Blocks > 0 {
-		bytes = 100 * float64(s.Bavail) / float64(s.Blocks)
+	if disk.Size > 0 {
+		bytes = 100 * float64(disk.Free) / float64(disk.Size)
 	}
-	if s.Files > 0 {
-		inodes = 100 * float64(s.Ffree) / float64(s.Files)
+	if disk.Inodes > 0 {
+		inodes = 100 * float64(disk.FreeInodes) / float64(disk.Inodes)
 	}
 	return bytes, inodes, nil
 }

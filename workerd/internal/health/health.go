@@ -15,6 +15,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/weirbuild/weir/internal/retry"
 )
 
 const (
@@ -88,10 +90,8 @@ func (h *Checker) Run(ctx context.Context) {
 		if why != "" {
 			wait = min(wait, retryInterval)
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, wait) != nil {
 			return
-		case <-time.After(wait):
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/internal/dataformat"
+	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 )
 
@@ -163,7 +164,7 @@ func (j *Journal) stageFile(image []byte) (f *os.File, reservedTo int64, err err
 func (j *Journal) installFile(f *os.File, reservedTo int64, image []byte) error {
 	err := os.Rename(j.stagingPath(), j.path())
 	if err == nil {
-		err = syncDir(j.dir)
+		err = fsutil.SyncDir(j.dir)
 	}
 	if err != nil {
 		return errors.Join(err, f.Close())
@@ -235,12 +236,4 @@ func Fdatasync(f *os.File) error {
 			return err
 		}
 	}
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

@@ -13,6 +13,8 @@ import (
 	"math/rand/v2"
 	"net"
 	"time"
+
+	"github.com/weirbuild/weir/internal/retry"
 )
 
 // DefaultLimit is how long an attempt waits for a service: long enough for a restart or an
@@ -71,7 +73,8 @@ func (w Waiter) Do(ctx context.Context, log io.Writer, try func(context.Context)
 	}
 	began := time.Time{} // of the outage
 	unnamed := 0
-	for pause := minBackoff; ; pause = min(2*pause, maxBackoff) {
+	backoff := retry.Backoff{Min: minBackoff, Max: maxBackoff}
+	for {
 		tried := time.Now()
 		err := try(ctx)
 		away, ok := errors.AsType[*Error](err)
@@ -84,21 +87,21 @@ func (w Waiter) Do(ctx context.Context, log io.Writer, try func(context.Context)
 			}
 		}
 		if began.IsZero() || time.Since(tried) >= DefaultLimit { // a long try made progress, so this is a new outage
-			began, pause = time.Now(), minBackoff
+			began = time.Now()
+			backoff.Reset()
 		}
 		left := limit - time.Since(began)
 		if left <= 0 {
 			return &Error{Service: away.Service, Err: away.Err, After: time.Since(began).Round(time.Second)}
 		}
 		// Jitter spreads out the retries of attempts that wait for the same service.
+		pause := backoff.Next()
 		wait := min(pause/2+rand.N(pause), left)
 		if _, err := fmt.Fprintf(log, "%s; trying again in %v, giving up in %v\n", away, wait.Round(100*time.Millisecond), left.Round(time.Second)); err != nil {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, wait) != nil {
 			return fmt.Errorf("wait for %s: %w", away.Service, context.Cause(ctx))
-		case <-time.After(wait):
 		}
 	}
 }

@@ -20,8 +20,6 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -47,11 +45,11 @@ func Open(workDir string) (*Area, error) {
 }
 
 func openArea(base, workDir string) (*Area, error) {
-	var fs unix.Statfs_t
-	if err := unix.Statfs(base, &fs); err != nil {
+	inMemory, err := fsutil.IsInMemory(base)
+	if err != nil {
 		return nil, &os.PathError{Op: "look at", Path: base, Err: err}
 	}
-	if fs.Type != unix.TMPFS_MAGIC && fs.Type != unix.RAMFS_MAGIC {
+	if !inMemory {
 		return nil, fmt.Errorf("%s is not an in-memory file system: mount a tmpfs there", base)
 	}
 	h := fnv.New64a()
@@ -60,7 +58,6 @@ func openArea(base, workDir string) (*Area, error) {
 	a := &Area{dir: prefix + fmt.Sprintf("%016x", h.Sum64())}
 	ctx, cancel := context.WithTimeout(context.Background(), lockTimeout)
 	defer cancel()
-	var err error
 	if a.unlock, err = fsutil.Lock(ctx, a.dir+lockSuffix, fsutil.Exclusive, nil); err != nil {
 		return nil, fmt.Errorf("%w; is another worker using %s?", err, workDir)
 	}

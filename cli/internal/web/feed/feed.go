@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -56,10 +57,7 @@ func (f *Feed) Run(ctx context.Context, cluster Cluster) {
 		f.mu.Lock()
 		f.err = err
 		f.mu.Unlock()
-		select {
-		case <-time.After(retryAfter):
-		case <-ctx.Done():
-		}
+		_ = retry.Sleep(ctx, retryAfter)
 	}
 }
 

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/weirbuild/weir/internal/fsutil"
 )
 
 // Cache is a cache with its scope and name. Each version is a list of directories, the
@@ -129,10 +131,7 @@ func (c *Cache) Publish(name string, began int, work string, below []string) (bo
 		return false, err
 	}
 	file := c.currentFile()
-	if err := os.WriteFile(file+".new", text, 0o600); err != nil {
-		return false, err
-	}
-	if err := os.Rename(file+".new", file); err != nil {
+	if err := fsutil.ReplaceFile(file, text); err != nil {
 		return false, err
 	}
 	c.version, c.layers = next.Version, next.Layers

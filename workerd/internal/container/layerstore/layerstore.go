@@ -17,6 +17,8 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/internal/fsutil"
 )
 
 // Store is an open layer store.
@@ -73,7 +75,7 @@ func Lock(path string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+	if err := fsutil.TryLockFile(f); err != nil {
 		_ = f.Close()
 		return nil, errors.New("another process is using it: wait for it to end, or choose another directory")
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 )
@@ -92,10 +93,7 @@ func readKey(file string) ([]byte, error) {
 	if _, err := rand.Read(key); err != nil {
 		return nil, err
 	}
-	if err := os.WriteFile(file+".new", key, 0o600); err != nil {
-		return nil, err
-	}
-	return key, os.Rename(file+".new", file)
+	return key, fsutil.ReplaceFile(file, key)
 }
 
 // Build builds a spec and returns the id of its result, or with an error the id of the last

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/internal/fsutil"
 )
 
 const (
@@ -197,13 +199,5 @@ func (g *segment) removeFiles() error {
 	if err := os.Remove(sidecarPath(g.path)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("remove segment index: %w", err)
 	}
-	return syncDir(filepath.Dir(g.path))
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return fsutil.SyncDir(filepath.Dir(g.path))
 }

@@ -11,8 +11,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
@@ -113,7 +113,7 @@ func lockDir(dir string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+	if err := fsutil.TryLockFile(f); err != nil {
 		return nil, fmt.Errorf("lock %s: another process uses it: %w", dir, errors.Join(err, f.Close()))
 	}
 	return f, nil

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
@@ -214,7 +215,7 @@ func (w *writer) syncTargets(targets []flushTarget, newDir bool) error {
 		}
 	}
 	if newDir {
-		if err := syncDir(w.store.opts.Dir); err != nil {
+		if err := fsutil.SyncDir(w.store.opts.Dir); err != nil {
 			return diskError("sync directory "+w.store.opts.Dir, err)
 		}
 	}
