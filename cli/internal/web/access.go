@@ -15,71 +15,71 @@ import (
 )
 
 const (
-	freshFor   = time.Second
-	askFor     = 10 * time.Second
-	maxAnswers = 1000
-	nodesFor   = 300 * time.Millisecond // that a page waits for slow nodes
+	cacheTTL          = time.Second
+	callTimeout       = 10 * time.Second
+	maxCacheEntries   = 1000
+	nodeSurveyTimeout = 300 * time.Millisecond // that a page waits for slow nodes
 )
 
-// access is a capability in use. However many people look at a page, the cluster is asked for its
+// connection is a capability in use. However many people look at a page, the cluster is asked for its
 // contents once a second at most.
-type access struct {
-	client *client.Client
-	kind   string
-	name   string
-	users  int       // guarded by people.mu, as left is
-	left   time.Time // when the last one did
+type connection struct {
+	client     *client.Client
+	kind       string
+	name       string
+	refs       int       // guarded by people.mu, as left is
+	releasedAt time.Time // when the last one did
 
-	ctx      context.Context // ends with the access
-	cancel   context.CancelFunc
-	watching sync.Once
-	parts    sync.WaitGroup
-	feed     feed.Feed
+	ctx        context.Context // ends with the access
+	cancel     context.CancelFunc
+	startFeed  sync.Once
+	goroutines sync.WaitGroup
+	feed       feed.Feed
 
 	leaderless atomic.Bool // the last answer came from a node that may be out of date
 
-	asking singleflight.Group
-	mu     sync.Mutex
-	known  map[string]answer
+	inFlight singleflight.Group
+	mu       sync.Mutex
+	cache    map[string]cacheEntry
 }
 
-type answer struct {
+type cacheEntry struct {
 	value any
 	at    time.Time
 }
 
-func newAccess(cl *client.Client, kind string) *access {
+func newConnection(cl *client.Client, kind string) *connection {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &access{client: cl, kind: kind, ctx: ctx, cancel: cancel, known: map[string]answer{}}
+	return &connection{client: cl, kind: kind, ctx: ctx, cancel: cancel, cache: map[string]cacheEntry{}}
 }
 
-func (a *access) close() {
+func (a *connection) close() {
 	a.cancel()
 	_ = a.client.Close() // nothing is being written
-	a.parts.Wait()
+	a.goroutines.Wait()
 }
 
-// news returns the cluster's events, which are watched from the first time on.
-func (a *access) news() *feed.Feed {
-	a.watching.Do(func() { a.parts.Go(func() { a.feed.Run(a.ctx, a.client) }) })
+// eventFeed returns the cluster's events, which are watched from the first time on.
+func (a *connection) eventFeed() *feed.Feed {
+	a.startFeed.Do(func() { a.goroutines.Go(func() { a.feed.Run(a.ctx, a.client) }) })
 	return &a.feed
 }
 
-// ask answers a question from what is known, or asks the cluster. The question's name must say
+// cachedQuery answers a question from what is known, or asks the cluster. The question's name must say
 // all that the answer depends on.
-func ask[T any](ctx context.Context, a *access, name string, from func(context.Context, *client.Client) (T, error)) (T, error) {
+func cachedQuery[T any](ctx context.Context, a *connection, name string, from func(context.Context, *client.Client) (T, error)) (T, error) {
 	a.mu.Lock()
-	old, ok := a.known[name]
+	old, ok := a.cache[name]
 	a.mu.Unlock()
-	if ok && time.Since(old.at) < freshFor {
+	if ok && time.Since(old.at) < cacheTTL {
 		return old.value.(T), nil
 	}
-	got := a.asking.DoChan(name, func() (any, error) {
-		ctx, cancel := context.WithTimeout(context.Background(), askFor)
+	got := a.inFlight.DoChan(name, func() (any, error) {
+		ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 		defer cancel()
 		value, err := from(ctx, a.client)
 		if err == nil {
-			a.keep(name, value)
+			a.cacheResult(name, value)
 		}
 		return value, err
 	})
@@ -93,45 +93,45 @@ func ask[T any](ctx context.Context, a *access, name string, from func(context.C
 	}
 }
 
-// current is ask for questions that any node can answer, if there is no leader, from what it
+// queryOrStale is ask for questions that any node can answer, if there is no leader, from what it
 // knows itself.
-func current[T any](ctx context.Context, a *access, name string, from func(ctx context.Context, cl *client.Client, stale bool) (T, error)) (T, error) {
-	if !a.leaderless.Load() || led(a.nodes(ctx)) {
+func queryOrStale[T any](ctx context.Context, a *connection, name string, from func(ctx context.Context, cl *client.Client, stale bool) (T, error)) (T, error) {
+	if !a.leaderless.Load() || hasLeader(a.nodeStatuses(ctx)) {
 		a.leaderless.Store(false)
-		value, err := ask(ctx, a, name, func(ctx context.Context, cl *client.Client) (T, error) { return from(ctx, cl, false) })
-		if code, _ := kindOfError(err); err == nil || code != http.StatusServiceUnavailable || client.Reason(err) == reason.Busy || ctx.Err() != nil {
+		value, err := cachedQuery(ctx, a, name, func(ctx context.Context, cl *client.Client) (T, error) { return from(ctx, cl, false) })
+		if code, _ := classifyError(err); err == nil || code != http.StatusServiceUnavailable || client.Reason(err) == reason.Busy || ctx.Err() != nil {
 			return value, err
 		}
 		a.leaderless.Store(true)
 	}
-	return ask(ctx, a, name+" stale", func(ctx context.Context, cl *client.Client) (T, error) { return from(ctx, cl, true) })
+	return cachedQuery(ctx, a, name+" stale", func(ctx context.Context, cl *client.Client) (T, error) { return from(ctx, cl, true) })
 }
 
-// nodes returns what each node says of itself. If one is slow, that may be a while ago, or nil.
-func (a *access) nodes(ctx context.Context) []nodeRow {
-	ctx, cancel := context.WithTimeout(ctx, nodesFor)
+// nodeStatuses returns what each node says of itself. If one is slow, that may be a while ago, or nil.
+func (a *connection) nodeStatuses(ctx context.Context) []nodeRow {
+	ctx, cancel := context.WithTimeout(ctx, nodeSurveyTimeout)
 	defer cancel()
-	rows, err := ask(ctx, a, "nodes", askNodes)
+	rows, err := cachedQuery(ctx, a, "nodes", surveyNodes)
 	if err != nil {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		rows, _ = a.known["nodes"].value.([]nodeRow)
+		rows, _ = a.cache["nodes"].value.([]nodeRow)
 	}
 	return rows
 }
 
-func (a *access) keep(name string, value any) {
+func (a *connection) cacheResult(name string, value any) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if len(a.known) >= maxAnswers {
-		clear(a.known)
+	if len(a.cache) >= maxCacheEntries {
+		clear(a.cache)
 	}
-	a.known[name] = answer{value, time.Now()}
+	a.cache[name] = cacheEntry{value, time.Now()}
 }
 
-// forget makes the next questions go to the cluster: something was changed.
-func (a *access) forget() {
+// clearCache makes the next questions go to the cluster: something was changed.
+func (a *connection) clearCache() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	clear(a.known)
+	clear(a.cache)
 }

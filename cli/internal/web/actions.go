@@ -19,25 +19,25 @@ import (
 // maxBulk is how many jobs one form may change.
 const maxBulk = 200
 
-var errOldForm = errors.New("the page was made for another sign-in, or you may only read: load the page again, or sign in with a capability that may do this")
+var errStaleForm = errors.New("the page was made for another sign-in, or you may only read: load the page again, or sign in with a capability that may do this")
 
-// changer does what a form asks for, and returns the page to show next and what to say there.
-type changer func(ctx context.Context, v *viewer, r *http.Request) (to, notice string, err error)
+// actionFunc does what a form asks for, and returns the page to show next and what to say there.
+type actionFunc func(ctx context.Context, v *viewer, r *http.Request) (to, notice string, err error)
 
-// change serves a form. Only forms that were made for this viewer count.
-func (s *Server) change(do changer) http.Handler {
-	return s.direct(func(w http.ResponseWriter, r *http.Request, v *viewer) error {
-		if !v.asked(r) {
-			return errOldForm
+// actionHandler serves a form. Only forms that were made for this viewer count.
+func (s *Server) actionHandler(do actionFunc) http.Handler {
+	return s.viewerHandler(func(w http.ResponseWriter, r *http.Request, v *viewer) error {
+		if !v.hasValidCSRFToken(r) {
+			return errStaleForm
 		}
-		ctx, cancel := context.WithTimeout(r.Context(), askFor)
+		ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
 		defer cancel()
 		to, notice, err := do(ctx, v, r)
 		if err != nil {
 			return err
 		}
-		v.forget()
-		s.people.tell(v, notice)
+		v.clearCache()
+		s.sessions.setFlash(v, notice)
 		http.Redirect(w, r, s.root+to, http.StatusSeeOther)
 		return nil
 	})

@@ -29,9 +29,9 @@ type jobSummary struct {
 	Page        string     `json:"page"`
 }
 
-// jobOrSummary serves /job/ID and /job/ID.json.
-func (s *Server) jobOrSummary() http.Handler {
-	page, summary := s.page(s.job), s.direct(s.summary)
+// jobHandler serves /job/ID and /job/ID.json.
+func (s *Server) jobHandler() http.Handler {
+	page, summary := s.pageHandler(s.jobPage), s.viewerHandler(s.serveJobSummary)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if id, ok := strings.CutSuffix(r.PathValue("id"), ".json"); ok {
 			r.SetPathValue("id", id)
@@ -42,12 +42,12 @@ func (s *Server) jobOrSummary() http.Handler {
 	})
 }
 
-func (s *Server) summary(w http.ResponseWriter, r *http.Request, v *viewer) error {
+func (s *Server) serveJobSummary(w http.ResponseWriter, r *http.Request, v *viewer) error {
 	id, err := jobID(r)
 	if err != nil {
 		return err
 	}
-	j, err := readJob(r.Context(), v.access, id)
+	j, err := readJob(r.Context(), v.connection, id)
 	if err != nil {
 		return err
 	}
@@ -59,23 +59,23 @@ func (s *Server) serveHint(w http.ResponseWriter, r *http.Request, v *viewer) er
 	const badge = "/badge.svg"
 	if strings.HasSuffix(r.URL.EscapedPath(), badge) {
 		r.SetPathValue("hint", strings.TrimSuffix(r.PathValue("hint"), badge))
-		return s.hintBadge(w, r, v)
+		return s.serveHintBadge(w, r, v)
 	}
 	if r.PathValue("hint") == "" {
 		return errNoPage
 	}
-	return s.hintSummary(w, r, v)
+	return s.serveHintSummary(w, r, v)
 }
 
-// hintSummary serves /hint/NAME.json, the summary of the job that the hint's badge shows.
+// serveHintSummary serves /hint/NAME.json, the summary of the job that the hint's badge shows.
 // /hint/NAME leads to the hint's jobs.
-func (s *Server) hintSummary(w http.ResponseWriter, r *http.Request, v *viewer) error {
+func (s *Server) serveHintSummary(w http.ResponseWriter, r *http.Request, v *viewer) error {
 	hint, ok := strings.CutSuffix(r.PathValue("hint"), ".json")
 	if !ok {
-		http.Redirect(w, r, s.root+"/jobs?"+jobsQuery{Hint: hint, Pool: r.FormValue("pool")}.values().Encode(), http.StatusSeeOther)
+		http.Redirect(w, r, s.root+"/jobs?"+jobsQuery{Hint: hint, Pool: r.FormValue("pool")}.urlValues().Encode(), http.StatusSeeOther)
 		return nil
 	}
-	j, err := lastEnded(r, v, hint)
+	j, err := lastFinishedJob(r, v, hint)
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (s *Server) hintSummary(w http.ResponseWriter, r *http.Request, v *viewer) 
 func (s *Server) writeSummary(w http.ResponseWriter, r *http.Request, j *pb.Job) error {
 	sum := jobSummary{
 		ID: j.Id, State: ui.State(j), ExitCode: j.GetOutcome().GetExitCode(), Message: j.GetOutcome().GetMessage(), Pool: j.Pool, Client: j.Client,
-		CacheHint: j.CacheHint, SubmittedAt: time.UnixMilli(j.SubmittedMs).UTC(), Page: s.address(r) + fmt.Sprint("/job/", j.Id),
+		CacheHint: j.CacheHint, SubmittedAt: time.UnixMilli(j.SubmittedMs).UTC(), Page: s.publicURL(r) + fmt.Sprint("/job/", j.Id),
 	}
 	if j.SettledMs != 0 {
 		sum.SettledAt = new(time.UnixMilli(j.SettledMs).UTC())
@@ -97,45 +97,45 @@ func (s *Server) writeSummary(w http.ResponseWriter, r *http.Request, j *pb.Job)
 	return json.NewEncoder(w).Encode(sum)
 }
 
-// address is where people find the pages.
-func (s *Server) address(r *http.Request) string {
+// publicURL is where people find the pages.
+func (s *Server) publicURL(r *http.Request) string {
 	if s.origin != nil {
 		return strings.TrimRight(s.origin.String(), "/")
 	}
 	return "http://" + r.Host
 }
 
-// jobBadge and hintBadge are small pictures for other pages: how a job stands, or how the last
+// serveJobBadge and serveHintBadge are small pictures for other pages: how a job stands, or how the last
 // one with a cache hint ended.
-func (s *Server) jobBadge(w http.ResponseWriter, r *http.Request, v *viewer) error {
+func (s *Server) serveJobBadge(w http.ResponseWriter, r *http.Request, v *viewer) error {
 	id, err := jobID(r)
 	if err != nil {
 		return err
 	}
-	j, err := readJob(r.Context(), v.access, id)
+	j, err := readJob(r.Context(), v.connection, id)
 	if err != nil {
 		return err
 	}
-	return drawBadge(w, fmt.Sprint("job ", id), markOf(j))
+	return drawBadge(w, fmt.Sprint("job ", id), jobLabel(j))
 }
 
-func (s *Server) hintBadge(w http.ResponseWriter, r *http.Request, v *viewer) error {
+func (s *Server) serveHintBadge(w http.ResponseWriter, r *http.Request, v *viewer) error {
 	hint := r.PathValue("hint")
-	j, err := lastEnded(r, v, hint)
+	j, err := lastFinishedJob(r, v, hint)
 	if err != nil {
 		return err
 	}
 	if j == nil {
-		return drawBadge(w, hint, mark{"off", "no build"})
+		return drawBadge(w, hint, stateLabel{"off", "no build"})
 	}
-	return drawBadge(w, hint, markOf(j))
+	return drawBadge(w, hint, jobLabel(j))
 }
 
-// lastEnded returns the newest job with a cache hint that has ended, or nil.
-func lastEnded(r *http.Request, v *viewer, hint string) (*pb.Job, error) {
+// lastFinishedJob returns the newest job with a cache hint that has ended, or nil.
+func lastFinishedJob(r *http.Request, v *viewer, hint string) (*pb.Job, error) {
 	pool := r.FormValue("pool")
-	list, err := current(r.Context(), v.access, fmt.Sprintf("ended %q %q", pool, hint), func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
-		return findJobs(ctx, cl, &pb.ListJobsRequest{Pool: pool, CacheHint: hint, States: states["settled"], Limit: 1, Stale: stale})
+	list, err := queryOrStale(r.Context(), v.connection, fmt.Sprintf("ended %q %q", pool, hint), func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
+		return findJobs(ctx, cl, &pb.ListJobsRequest{Pool: pool, CacheHint: hint, States: stateFilters["settled"], Limit: 1, Stale: stale})
 	})
 	if len(list.GetJobs()) == 0 {
 		return nil, err
@@ -145,15 +145,15 @@ func lastEnded(r *http.Request, v *viewer, hint string) (*pb.Job, error) {
 
 // The sizes of a badge, in pixels.
 const (
-	badgeHigh  = 20
-	letterWide = 7
+	badgeHeight = 20
+	charWidth   = 7
 )
 
 var badgeColors = map[string]string{"good": "#23683a", "bad": "#b0271c", "run": "#0b6472", "wait": "#566064", "off": "#566064"}
 
-func drawBadge(w http.ResponseWriter, name string, state mark) error {
-	name = ui.Clip(string(withoutReordering([]byte(name))), 40)
-	left, right := letterWide*utf8.RuneCountInString(name)+12, letterWide*len(state.Word)+12
+func drawBadge(w http.ResponseWriter, name string, state stateLabel) error {
+	name = ui.Clip(string(replaceBidiControls([]byte(name))), 40)
+	left, right := charWidth*utf8.RuneCountInString(name)+12, charWidth*len(state.Text)+12
 	h := w.Header()
 	h.Set("Content-Type", "image/svg+xml")
 	h.Set("Cross-Origin-Resource-Policy", "cross-origin")
@@ -161,6 +161,6 @@ func drawBadge(w http.ResponseWriter, name string, state mark) error {
 	_, err := fmt.Fprintf(w, `<svg xmlns="http://www.w3.org/2000/svg" width="%[1]d" height="%[2]d" role="img" aria-label="%[3]s: %[4]s">`+
 		`<title>%[3]s: %[4]s</title><rect width="%[5]d" height="%[2]d" fill="#3b4347"/><rect x="%[5]d" width="%[6]d" height="%[2]d" fill="%[7]s"/>`+
 		`<g fill="#fff" font-family="Verdana,DejaVu Sans,sans-serif" font-size="11"><text x="6" y="14">%[3]s</text><text x="%[8]d" y="14">%[4]s</text></g></svg>`,
-		left+right, badgeHigh, html.EscapeString(name), html.EscapeString(state.Word), left, right, badgeColors[state.Sign], left+6)
+		left+right, badgeHeight, html.EscapeString(name), html.EscapeString(state.Text), left, right, badgeColors[state.Icon], left+6)
 	return err
 }

@@ -30,24 +30,24 @@ type world struct {
 	admin   *client.Client
 	builds  *clustertest.Builds
 	browser context.Context
-	at      string // the pages' address
-	said    *complaints
+	baseURL string // the pages' address
+	said    *consoleLog
 }
 
-// complaints are what the browser's console has shown.
-type complaints struct {
+// consoleLog are what the browser's console has shown.
+type consoleLog struct {
 	mu    sync.Mutex
 	lines []string
 }
 
-func (c *complaints) add(line string) {
+func (c *consoleLog) add(line string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lines = append(c.lines, line)
 }
 
-// take returns the lines, and forgets them.
-func (c *complaints) take() []string {
+// drain returns the lines, and forgets them.
+func (c *consoleLog) drain() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	lines := c.lines
@@ -65,26 +65,26 @@ func start(t testing.TB, nodes int) *world {
 		}
 		t.Skip("install chromium to test the pages: ", err)
 	}
-	w := cluster(t, nodes)
-	w.browse(program)
+	w := startCluster(t, nodes)
+	w.startBrowser(program)
 	link := ""
-	w.at, link = w.serve(web.Options{Capability: w.Admin})
+	w.baseURL, link = w.serve(web.Options{Capability: w.Admin})
 	w.open(link)
 	return w
 }
 
-// cluster starts all but the browser. On a busy machine, several nodes may be without a leader
+// startCluster starts all but the browser. On a busy machine, several nodes may be without a leader
 // at any time; one node is not. No lease ends by itself.
-func cluster(t testing.TB, nodes int) *world {
+func startCluster(t testing.TB, nodes int) *world {
 	t.Helper()
-	w := &world{t: t, Cluster: clustertest.Start(t, clustertest.Options{Nodes: nodes}), builds: clustertest.NewBuilds(), said: &complaints{}}
+	w := &world{t: t, Cluster: clustertest.Start(t, clustertest.Options{Nodes: nodes}), builds: clustertest.NewBuilds(), said: &consoleLog{}}
 	w.admin = w.Client(w.Admin)
 	w.StartWorker(w.NewPool("linux", &pb.PoolConfig{LeaseTtlMs: time.Hour.Milliseconds()}), "linux", "w1", 4, w.builds)
 	return w
 }
 
-// browse starts the browser.
-func (w *world) browse(program string) {
+// startBrowser starts the browser.
+func (w *world) startBrowser(program string) {
 	w.t.Helper()
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(program), chromedp.WSURLReadTimeout(clustertest.Timeout))
 	if os.Geteuid() == 0 {
@@ -144,7 +144,7 @@ func (w *world) do(steps ...chromedp.Action[chromedp.Void]) {
 func (w *world) open(address string) {
 	w.t.Helper()
 	if strings.HasPrefix(address, "/") {
-		address = w.at + address
+		address = w.baseURL + address
 	}
 	w.do(chromedp.Navigate(address))
 }
@@ -153,7 +153,7 @@ func (w *world) open(address string) {
 func (w *world) click(selector string) {
 	w.t.Helper()
 	it := fmt.Sprintf("document.querySelector(%q)", selector)
-	w.holds(it + "?.checkVisibility()")
+	w.waitUntilTrue(it + "?.checkVisibility()")
 	eval[bool](w, it+".click(), true")
 }
 
@@ -169,14 +169,14 @@ func eval[T any](w *world, expression string) T {
 	return v
 }
 
-// shows waits until the page has a text.
-func (w *world) shows(text string) {
+// waitForText waits until the page has a text.
+func (w *world) waitForText(text string) {
 	w.t.Helper()
-	w.has(`document.body.innerText`, text)
+	w.waitForValue(`document.body.innerText`, text)
 }
 
-// has waits until the page is loaded, with its scripts, and the value of an expression has a text.
-func (w *world) has(expression, text string) {
+// waitForValue waits until the page is loaded, with its scripts, and the value of an expression has a text.
+func (w *world) waitForValue(expression, text string) {
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(w.browser, clustertest.Timeout)
 	defer cancel()
@@ -196,17 +196,17 @@ func (w *world) has(expression, text string) {
 	}
 }
 
-// holds waits until an expression is true.
-func (w *world) holds(expression string) {
+// waitUntilTrue waits until an expression is true.
+func (w *world) waitUntilTrue(expression string) {
 	w.t.Helper()
-	w.has("Boolean("+expression+")", "true")
+	w.waitForValue("Boolean("+expression+")", "true")
 }
 
 // axe is where .ci/browser puts the program that checks pages.
 const axe = "weir/axe-core-4.14.1/axe.min.js"
 
-// accessible fails the test if the page keeps people from using it (WCAG 2.2, levels A and AA).
-func (w *world) accessible(page string) {
+// checkAccessibility fails the test if the page keeps people from using it (WCAG 2.2, levels A and AA).
+func (w *world) checkAccessibility(page string) {
 	w.t.Helper()
 	cache, err := os.UserCacheDir()
 	w.must(err)
@@ -218,7 +218,7 @@ func (w *world) accessible(page string) {
 		w.t.Skip("run .ci/browser to check the pages: ", err)
 	}
 	w.open(page)
-	w.holds(`!document.querySelector("[data-empty]")`)
+	w.waitUntilTrue(`!document.querySelector("[data-empty]")`)
 	// The page must stand still while it is checked: the answer to a refresh never comes.
 	found := eval[string](w, `XMLHttpRequest.prototype.send = () => {}; stop();`+string(program)+`;
 		axe.run(document, {runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"], resultTypes: ["violations"], preload: false})
@@ -228,8 +228,8 @@ func (w *world) accessible(page string) {
 	}
 }
 
-// scheme sets the colours that the reader prefers, and how wide the window is.
-func (w *world) scheme(colors string, width int64) {
+// emulateDisplay sets the colours that the reader prefers, and how wide the window is.
+func (w *world) emulateDisplay(colors string, width int64) {
 	w.t.Helper()
 	w.do(chromedp.EmulateViewport(width, 800))
 	_, err := chromedp.Call(w.browser, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
@@ -242,10 +242,10 @@ func (w *world) scheme(colors string, width int64) {
 // testLateLog causes.
 var harmless = regexp.MustCompile(`^debug: |status of 503|net::ERR_|EventSource's response`)
 
-// calm fails the test if the browser has complained.
-func (w *world) calm() {
+// checkConsole fails the test if the browser has complained.
+func (w *world) checkConsole() {
 	w.t.Helper()
-	for _, line := range w.said.take() {
+	for _, line := range w.said.drain() {
 		if !harmless.MatchString(line) {
 			w.t.Errorf("the browser says: %s", line)
 		}
@@ -259,8 +259,8 @@ func (w *world) submit(as capability.Capability, spec *pb.JobSpec) uint64 {
 	return r.Job
 }
 
-// ended waits until a job's log is complete.
-func (w *world) ended(id uint64) {
+// waitForCompleteLog waits until a job's log is complete.
+func (w *world) waitForCompleteLog(id uint64) {
 	w.t.Helper()
 	w.Wait("the end of the job and of its log", func() bool {
 		j, err := w.admin.Jobs().GetJob(w.Context(), &pb.GetJobRequest{Id: id})

@@ -12,13 +12,13 @@ import (
 
 // The size of a small chart, which is stretched to its place.
 const (
-	chartWide = 180
-	chartHigh = 26
+	chartWidth  = 180
+	chartHeight = 26
 )
 
-// chart draws how long jobs waited over the last hours: a bar for each few minutes, as high as
+// drawWaitChart draws how long jobs waited over the last hours: a bar for each few minutes, as high as
 // the longest wait in it. It says the same in words.
-func chart(waits []feed.Wait, since int64, now time.Time) template.HTML {
+func drawWaitChart(waits []feed.Wait, since int64, now time.Time) template.HTML {
 	begin := now.Add(-feed.Span).UnixMilli()
 	var longest, jobs, sum int64
 	for _, w := range waits {
@@ -34,17 +34,17 @@ func chart(waits []feed.Wait, since int64, now time.Time) template.HTML {
 		if w.At < begin {
 			continue
 		}
-		x := float64(w.At-begin) / float64(feed.Span.Milliseconds()) * chartWide
-		high := 1 + float64(w.Longest)/float64(max(longest, 1))*(chartHigh-2)
-		fmt.Fprintf(&path, "M%.1f %dv-%.1f", x+1.5, chartHigh, high)
+		x := float64(w.At-begin) / float64(feed.Span.Milliseconds()) * chartWidth
+		high := 1 + float64(w.Longest)/float64(max(longest, 1))*(chartHeight-2)
+		fmt.Fprintf(&path, "M%.1f %dv-%.1f", x+1.5, chartHeight, high)
 	}
 	known := "in the last 3 hours"
 	if since > begin {
-		known = "in the last " + short(now.UnixMilli()-since)
+		known = "in the last " + shortDuration(now.UnixMilli()-since)
 	}
-	text := fmt.Sprintf("on average %s, at most %s %s", short(sum/jobs), short(longest), known)
+	text := fmt.Sprintf("on average %s, at most %s %s", shortDuration(sum/jobs), shortDuration(longest), known)
 	return template.HTML(fmt.Sprintf(`<svg class="chart" viewBox="0 0 %d %d" role="img" aria-label="%s"><title>%s</title><path d="%s"/></svg> <span class="nums">%s<span class="wide note"> on average</span></span>`, // numbers only
-		chartWide, chartHigh, text, text, path.String(), short(sum/jobs)))
+		chartWidth, chartHeight, text, text, path.String(), shortDuration(sum/jobs)))
 }
 
-func short(ms int64) string { return ui.Short(time.Duration(ms) * time.Millisecond) }
+func shortDuration(ms int64) string { return ui.Short(time.Duration(ms) * time.Millisecond) }

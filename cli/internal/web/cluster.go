@@ -13,8 +13,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// leaderQuiet is for how long a node may not have heard of its leader.
-const leaderQuiet = 2 * time.Second
+// maxLeaderSilence is for how long a node may not have heard of its leader.
+const maxLeaderSilence = 2 * time.Second
 
 // nodeRow is a member of the cluster, and what it says of itself.
 type nodeRow struct {
@@ -24,19 +24,19 @@ type nodeRow struct {
 	Behind uint64 // entries of the log that the leader has and it has not
 }
 
-// Mark is the node's state with its sign.
-func (n nodeRow) Mark() mark {
+// Label is the node's state with its sign.
+func (n nodeRow) Label() stateLabel {
 	switch {
 	case n.Err != "":
-		return mark{"bad", "no answer"}
+		return stateLabel{"bad", "no answer"}
 	case n.Leader || n.Status.GetState() == "leader":
-		return mark{"run", "leader"}
+		return stateLabel{"run", "leader"}
 	case n.Status != nil && !n.Status.Ready:
-		return mark{"bad", "not ready"}
+		return stateLabel{"bad", "not ready"}
 	case n.Health != "" && n.Health != "ok":
-		return mark{"bad", n.Health}
+		return stateLabel{"bad", n.Health}
 	}
-	return mark{"good", "follower"}
+	return stateLabel{"good", "follower"}
 }
 
 // Expires says when the node's certificate ends, if it is known.
@@ -47,26 +47,26 @@ func (n nodeRow) Expires() string {
 	return "–"
 }
 
-// cluster asks the nodes themselves, so that it works without a leader.
-func (s *Server) cluster(r *http.Request, v *viewer) (*page, error) {
-	rows, err := ask(r.Context(), v.access, "nodes", askNodes)
-	return &page{view: "cluster", Title: "Cluster", Command: "weir status", Live: 3000, Data: rows}, err
+// clusterPage asks the nodes themselves, so that it works without a leader.
+func (s *Server) clusterPage(r *http.Request, v *viewer) (*page, error) {
+	rows, err := cachedQuery(r.Context(), v.connection, "nodes", surveyNodes)
+	return &page{view: "cluster", Title: "Cluster", Command: "weir status", RefreshMs: 3000, Data: rows}, err
 }
 
-func askNodes(ctx context.Context, cl *client.Client) ([]nodeRow, error) {
+func surveyNodes(ctx context.Context, cl *client.Client) ([]nodeRow, error) {
 	return nodeRows(cl.Survey(ctx)), nil
 }
 
-// led says whether a node leads, or has heard of a leader just now.
-func led(rows []nodeRow) bool {
+// hasLeader says whether a node leads, or has heard of a leader just now.
+func hasLeader(rows []nodeRow) bool {
 	return slices.ContainsFunc(rows, func(n nodeRow) bool {
 		s := n.Status
-		return s.GetState() == "leader" || s.GetLeaderName() != "" && s.LastContactMs >= 0 && s.LastContactMs < leaderQuiet.Milliseconds()
+		return s.GetState() == "leader" || s.GetLeaderName() != "" && s.LastContactMs >= 0 && s.LastContactMs < maxLeaderSilence.Milliseconds()
 	})
 }
 
-// problems says what is wrong with a node.
-func (n nodeRow) problems() (all []string) {
+// listProblems says what is wrong with a node.
+func (n nodeRow) listProblems() (all []string) {
 	s := n.Status
 	switch {
 	case n.Err != "":
@@ -88,7 +88,7 @@ func (n nodeRow) problems() (all []string) {
 func nodeProblems(rows []nodeRow) (all []string) {
 	who := map[string][]string{}
 	for _, n := range rows {
-		for _, text := range n.problems() {
+		for _, text := range n.listProblems() {
 			if who[text] == nil {
 				all = append(all, text)
 			}
@@ -118,7 +118,7 @@ func nodeRows(reports []client.NodeReport) (rows []nodeRow) {
 		for _, r := range reports {
 			if r.Status.GetNodeId() == m.NodeId || r.Status == nil && r.Address == m.Address {
 				found[r.Address] = true
-				row.take(r)
+				row.applyReport(r)
 			}
 		}
 		if row.Status != nil && best.LastIndex > row.Status.AppliedIndex {
@@ -129,7 +129,7 @@ func nodeRows(reports []client.NodeReport) (rows []nodeRow) {
 	for _, r := range reports {
 		if !found[r.Address] {
 			row := nodeRow{Member: &pb.Member{Name: cmp.Or(r.Status.GetName(), r.Address), Address: r.Address}}
-			row.take(r)
+			row.applyReport(r)
 			rows = append(rows, row)
 		}
 	}
@@ -137,7 +137,7 @@ func nodeRows(reports []client.NodeReport) (rows []nodeRow) {
 	return rows
 }
 
-func (n *nodeRow) take(r client.NodeReport) {
+func (n *nodeRow) applyReport(r client.NodeReport) {
 	if n.Status = r.Status; r.Err != nil {
 		n.Err = client.Brief(r.Err)
 	}
@@ -145,8 +145,8 @@ func (n *nodeRow) take(r client.NodeReport) {
 
 const eventsShown = 200
 
-// switches spells switches as `weir pool set` does.
-var switches = strings.NewReplacer("SWITCH_ON", "on", "SWITCH_OFF", "off")
+// switchNames spells switches as `weir pool set` does.
+var switchNames = strings.NewReplacer("SWITCH_ON", "on", "SWITCH_OFF", "off")
 
 // eventsData are events, and which were asked for.
 type eventsData struct {
@@ -158,10 +158,10 @@ type eventsData struct {
 
 var eventKinds = []string{"job", "attempt", "worker", "pool", "client", "capability", "leader"}
 
-func (s *Server) events(r *http.Request, v *viewer) (*page, error) {
+func (s *Server) eventsPage(r *http.Request, v *viewer) (*page, error) {
 	d := eventsData{Pool: r.FormValue("pool"), Kind: r.FormValue("kind"), Kinds: eventKinds}
 	var err error
-	d.Events, err = v.news().Events(eventsShown, func(e *pb.Event) bool {
+	d.Events, err = v.eventFeed().Events(eventsShown, func(e *pb.Event) bool {
 		return (d.Pool == "" || e.Pool == d.Pool) && strings.HasPrefix(e.Kind, d.Kind)
 	})
 	if err != nil {
@@ -171,11 +171,11 @@ func (s *Server) events(r *http.Request, v *viewer) (*page, error) {
 	if d.Pool != "" {
 		command = append(command, "--pool", d.Pool)
 	}
-	return &page{view: "events", Title: "Events", Command: ui.CommandLine(command), Live: 2000, Data: d}, nil
+	return &page{view: "events", Title: "Events", Command: ui.CommandLine(command), RefreshMs: 2000, Data: d}, nil
 }
 
-func (s *Server) audit(r *http.Request, v *viewer) (*page, error) {
-	list, err := current(r.Context(), v.access, "audit", func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListChangesReply, error) {
+func (s *Server) auditPage(r *http.Request, v *viewer) (*page, error) {
+	list, err := queryOrStale(r.Context(), v.connection, "audit", func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListChangesReply, error) {
 		return cl.Admin().ListChanges(ctx, &pb.ListChangesRequest{Last: true, Limit: eventsShown, Stale: stale})
 	})
 	if err != nil {
@@ -183,5 +183,5 @@ func (s *Server) audit(r *http.Request, v *viewer) (*page, error) {
 	}
 	changes := slices.Clone(list.Changes)
 	slices.Reverse(changes)
-	return &page{view: "audit", Title: "Audit", Command: "weir audit -f", Live: 5000, Data: changes}, nil
+	return &page{view: "audit", Title: "Audit", Command: "weir audit -f", RefreshMs: 5000, Data: changes}, nil
 }

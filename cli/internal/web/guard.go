@@ -10,57 +10,57 @@ import (
 
 // Limits on what a form may send.
 const (
-	formTime = 20 * time.Second
-	maxForm  = 64 << 10
+	formReadTimeout = 20 * time.Second
+	maxFormBytes    = 64 << 10
 )
 
-// policy lets a page load only this site's own files, run no script that stands in a page, and
+// contentSecurityPolicy lets a page load only this site's own files, run no script that stands in a page, and
 // send forms nowhere else. Scripts cannot make elements from text.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; " +
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; " +
 	"base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
-// guard refuses requests that were meant for another site, and changes that another site asks
+// guardRequests refuses requests that were meant for another site, and changes that another site asks
 // for. It comes before everything else.
-func (s *Server) guard(next http.Handler) http.Handler {
+func (s *Server) guardRequests(next http.Handler) http.Handler {
 	cross := http.NewCrossOriginProtection()
 	if s.origin != nil { // a proxy may change the Host
 		_ = cross.AddTrustedOrigin(originOf(s.origin)) // New has checked it
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
-		h.Set("Content-Security-Policy", policy)
+		h.Set("Content-Security-Policy", contentSecurityPolicy)
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "same-origin")
 		h.Set("Cross-Origin-Opener-Policy", "same-origin")
 		h.Set("Cross-Origin-Resource-Policy", "same-origin")
 		h.Set("Cache-Control", "no-store")
 		switch {
-		case !s.meant(r):
-			http.Error(w, "weir: this page is not served under the name "+printable(r.Host)+"; use "+s.name(), http.StatusMisdirectedRequest)
-		case cross.Check(r) != nil || !s.sameOrigin(r):
+		case !s.isValidHost(r):
+			http.Error(w, "weir: this page is not served under the name "+sanitizeHost(r.Host)+"; use "+s.hostAdvice(), http.StatusMisdirectedRequest)
+		case cross.Check(r) != nil || !s.isSameOrigin(r):
 			http.Error(w, "weir: another site has sent this request, so it was refused", http.StatusForbidden)
 		case s.root != "" && r.URL.Path == s.root:
 			http.Redirect(w, r, s.root+"/", http.StatusFound)
 		default:
 			if r.Method == http.MethodPost { // a form, of which the body must come in time
-				_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(formTime)) // it is a connection
-				r.Body = http.MaxBytesReader(w, r.Body, maxForm)
+				_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(formReadTimeout)) // it is a connection
+				r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 			}
 			next.ServeHTTP(w, r)
 		}
 	})
 }
 
-// meant reports whether a request names this site. That stops DNS rebinding, where another site
+// isValidHost reports whether a request names this site. That stops DNS rebinding, where another site
 // points its own name here. The port does not matter for this, and proxies often drop it. A proxy
 // may also send the address that it dialled, as nginx does by default: no site can own that.
-func (s *Server) meant(r *http.Request) bool {
+func (s *Server) isValidHost(r *http.Request) bool {
 	if s.origin == nil {
 		return isLoopback(r.Host)
 	}
 	host := hostName(r.Host)
 	byAddress := isLoopback(r.Host) || net.ParseIP(host) != nil
-	return strings.EqualFold(host, s.origin.Hostname()) || byAddress && s.people.isProxy(address(r)) ||
+	return strings.EqualFold(host, s.origin.Hostname()) || byAddress && s.sessions.isProxy(remoteAddr(r)) ||
 		strings.HasSuffix(r.URL.Path, "/healthz")
 }
 
@@ -85,8 +85,8 @@ func originOf(u *url.URL) string {
 	return u.Scheme + "://" + strings.TrimSuffix(strings.ToLower(u.Host), defaultPort)
 }
 
-// sameOrigin refuses every request that says that it comes from elsewhere, reads included.
-func (s *Server) sameOrigin(r *http.Request) bool {
+// isSameOrigin refuses every request that says that it comes from elsewhere, reads included.
+func (s *Server) isSameOrigin(r *http.Request) bool {
 	from := r.Header.Get("Origin")
 	if from == "" {
 		return true
@@ -101,7 +101,7 @@ func (s *Server) sameOrigin(r *http.Request) bool {
 	return u.Host == r.Host
 }
 
-func (s *Server) name() string {
+func (s *Server) hostAdvice() string {
 	if s.origin == nil {
 		return "127.0.0.1 or localhost"
 	}
@@ -116,8 +116,8 @@ func isLoopback(hostport string) bool {
 	return strings.EqualFold(host, "localhost") || ip != nil && ip.IsLoopback()
 }
 
-// printable shortens what a stranger sent.
-func printable(text string) string {
+// sanitizeHost shortens what a stranger sent.
+func sanitizeHost(text string) string {
 	text = strings.Map(func(r rune) rune {
 		if r > ' ' && r < 0x7f {
 			return r

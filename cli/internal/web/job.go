@@ -47,35 +47,35 @@ func jobID(r *http.Request) (uint64, error) {
 	return id, nil
 }
 
-func readJob(ctx context.Context, a *access, id uint64) (*pb.Job, error) {
-	return current(ctx, a, fmt.Sprint("job ", id), func(ctx context.Context, cl *client.Client, stale bool) (*pb.Job, error) {
+func readJob(ctx context.Context, a *connection, id uint64) (*pb.Job, error) {
+	return queryOrStale(ctx, a, fmt.Sprint("job ", id), func(ctx context.Context, cl *client.Client, stale bool) (*pb.Job, error) {
 		return cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id, Stale: stale})
 	})
 }
 
-func (s *Server) job(r *http.Request, v *viewer) (*page, error) {
+func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
 	id, err := jobID(r)
 	if err != nil {
 		return nil, err
 	}
-	j, err := readJob(r.Context(), v.access, id)
+	j, err := readJob(r.Context(), v.connection, id)
 	if err != nil {
 		return nil, err
 	}
-	d := &jobData{Job: j, Source: sourceOf(j.Spec.GetGit()), Output: outputOf(r.Context(), v.access, j)}
-	d.Title, d.Detail = describe(j)
+	d := &jobData{Job: j, Source: sourceOf(j.Spec.GetGit()), Output: outputOf(r.Context(), v.connection, j)}
+	d.Title, d.Detail = describeJob(j)
 	waits := j.State == pb.JobState_JOB_STATE_QUEUED || j.State == pb.JobState_JOB_STATE_BACKOFF
 	if waits && v.leaderless.Load() {
 		d.Why = "the cluster has no leader, and starts no jobs until it has one"
 	} else if waits {
-		if err := d.explain(r.Context(), v.access); err != nil {
+		if err := d.explainWait(r.Context(), v.connection); err != nil {
 			return nil, err
 		}
 	}
-	if d.Usual, err = usual(r.Context(), v.access, j); err != nil {
+	if d.Usual, err = typicalDuration(r.Context(), v.connection, j); err != nil {
 		return nil, err
 	}
-	if d.Chosen, err = chosen(r, j); err != nil {
+	if d.Chosen, err = selectedAttempt(r, j); err != nil {
 		return nil, err
 	}
 	d.Latest = d.Chosen == lastAttempt(j)
@@ -87,23 +87,23 @@ func (s *Server) job(r *http.Request, v *viewer) (*page, error) {
 		if !d.Latest {
 			command += fmt.Sprintf(" --attempt %d", d.Chosen.Number)
 		}
-		if d.Log, err = s.firstLines(r, v, j, d.Chosen); err != nil {
+		if d.Log, err = s.initialLines(r, v, j, d.Chosen); err != nil {
 			return nil, err
 		}
 	}
-	return &page{view: "job", Title: fmt.Sprintf("Job %d %s", id, ui.State(j)), Command: command, Live: live, Whole: true, Data: d}, nil
+	return &page{view: "job", Title: fmt.Sprintf("Job %d %s", id, ui.State(j)), Command: command, RefreshMs: live, FullWindow: true, Data: d}, nil
 }
 
-func (d *jobData) explain(ctx context.Context, a *access) error {
-	r, err := ask(ctx, a, fmt.Sprint("explain ", d.Id), func(ctx context.Context, cl *client.Client) (*pb.ExplainReply, error) {
+func (d *jobData) explainWait(ctx context.Context, a *connection) error {
+	r, err := cachedQuery(ctx, a, fmt.Sprint("explain ", d.Id), func(ctx context.Context, cl *client.Client) (*pb.ExplainReply, error) {
 		return cl.Jobs().Explain(ctx, &pb.ExplainRequest{Id: d.Id})
 	})
 	d.Why, d.Ahead, d.Details = r.GetWhy(), r.GetAhead(), r.GetDetails()
 	return err
 }
 
-// chosen is the attempt that the address names, or the last one.
-func chosen(r *http.Request, j *pb.Job) (*pb.Attempt, error) {
+// selectedAttempt is the attempt that the address names, or the last one.
+func selectedAttempt(r *http.Request, j *pb.Job) (*pb.Attempt, error) {
 	text := r.FormValue("attempt")
 	if text == "" {
 		return lastAttempt(j), nil
@@ -116,8 +116,8 @@ func chosen(r *http.Request, j *pb.Job) (*pb.Attempt, error) {
 	return nil, fmt.Errorf("%w: job %d has no attempt %q", errBadRequest, j.Id, text)
 }
 
-// describe says in a line what a job runs, and in full if that is longer.
-func describe(j *pb.Job) (title, detail string) {
+// describeJob says in a line what a job runs, and in full if that is longer.
+func describeJob(j *pb.Job) (title, detail string) {
 	switch k := j.Spec.GetKind().(type) {
 	case *pb.JobSpec_Command:
 		detail = ui.CommandLine(k.Command.Argv)
@@ -142,8 +142,8 @@ func describe(j *pb.Job) (title, detail string) {
 	return title, ""
 }
 
-// hosts are code hosts whose addresses of commits are known, after the repository's.
-var hosts = map[string]string{
+// commitPaths are code hosts whose addresses of commits are known, after the repository's.
+var commitPaths = map[string]string{
 	"github.com": "commit", "gitlab.com": "-/commit", "codeberg.org": "commit", "bitbucket.org": "commits", "git.sr.ht": "commit",
 }
 
@@ -163,23 +163,23 @@ func sourceOf(g *pb.GitContext) source {
 	}
 	repo := strings.Trim(strings.TrimSuffix(path.Clean("/"+u.Path), ".git"), "/")
 	s.Name = u.Hostname() + "/" + repo
-	if word := hosts[u.Hostname()]; word != "" {
+	if word := commitPaths[u.Hostname()]; word != "" {
 		s.Link = (&url.URL{Scheme: "https", Host: u.Hostname(), Path: path.Join("/", repo, word, commit)}).String()
 	}
 	return s
 }
 
-// usualOf is how many builds with the same hint are compared.
-const usualOf = 20
+// typicalSampleSize is how many builds with the same hint are compared.
+const typicalSampleSize = 20
 
-// usual says how long builds with the job's hint took that succeeded lately.
-func usual(ctx context.Context, a *access, j *pb.Job) (string, error) {
+// typicalDuration says how long builds with the job's hint took that succeeded lately.
+func typicalDuration(ctx context.Context, a *connection, j *pb.Job) (string, error) {
 	if j.CacheHint == "" {
 		return "", nil
 	}
-	list, err := current(ctx, a, "hint "+j.Pool+" "+j.CacheHint, func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
+	list, err := queryOrStale(ctx, a, "hint "+j.Pool+" "+j.CacheHint, func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
 		return cl.Jobs().ListJobs(ctx, &pb.ListJobsRequest{
-			Pool: j.Pool, CacheHint: j.CacheHint, Outcomes: []pb.OutcomeKind{pb.OutcomeKind_OUTCOME_SUCCEEDED}, Limit: usualOf, Stale: stale,
+			Pool: j.Pool, CacheHint: j.CacheHint, Outcomes: []pb.OutcomeKind{pb.OutcomeKind_OUTCOME_SUCCEEDED}, Limit: typicalSampleSize, Stale: stale,
 		})
 	})
 	if err != nil {

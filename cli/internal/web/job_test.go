@@ -21,9 +21,9 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
-// TestJob is what belongs to a job's page, without a browser.
-func TestJob(t *testing.T) {
-	w := cluster(t, 1)
+// TestJobPage is what belongs to a job's page, without a browser.
+func TestJobPage(t *testing.T) {
+	w := startCluster(t, 1)
 	w.NewPool("idle", &pb.PoolConfig{}) // without a worker, nothing is fetched
 	w.startSolver()
 	ci := w.NewClient("ci")
@@ -49,7 +49,7 @@ func testCommitLinks(w *world, v *visitor, ci capability.Capability) {
 		spec.Git = &pb.GitContext{Url: repo, Commits: []string{commit}}
 		r, err := w.Client(ci).Submit(w.Context(), &pb.SubmitRequest{Pool: "idle", Spec: spec})
 		w.must(err)
-		code, _, text := v.ask(fmt.Sprint("/job/", r.Job), nil)
+		code, _, text := v.request(fmt.Sprint("/job/", r.Job), nil)
 		if got := link.ReplaceAllString(link.FindString(text), "$1"); code != http.StatusOK || got != want {
 			w.t.Errorf("%s: %d, with a link to %q; want %q", repo, code, got, want)
 		}
@@ -91,16 +91,16 @@ func testDownloads(w *world, v *visitor, ci capability.Capability) {
 	for _, output := range []string{"<b>solved", "<b>solved" + strings.Repeat("x", 3000), "<b>solved" + strings.Repeat("é\n", 2000)} {
 		r, err := w.Client(ci).Submit(w.Context(), &pb.SubmitRequest{Pool: "solver", Spec: clustertest.Job("solve", output)})
 		w.must(err)
-		w.ended(r.Job)
+		w.waitForCompleteLog(r.Job)
 		page, text := fmt.Sprint("/job/", r.Job), ""
 		w.Wait("the page to show the output", func() bool { // it does not wait for a slow log
-			_, _, text = v.ask(page, nil)
+			_, _, text = v.request(page, nil)
 			return strings.Contains(text, `"cause"><code>&lt;b&gt;solved`)
 		})
 		if linked := strings.Contains(text, `href="`+page+`/output"`); linked != (len(output) > 200) {
 			w.t.Errorf("an output of %d bytes has a link: %v", len(output), linked)
 		}
-		if code, _, got := v.ask(page+"/output", nil); code != http.StatusOK || got != output {
+		if code, _, got := v.request(page+"/output", nil); code != http.StatusOK || got != output {
 			w.t.Errorf("an output of %d bytes: %d %q", len(output), code, got)
 		}
 		log := ""
@@ -108,7 +108,7 @@ func testDownloads(w *world, v *visitor, ci capability.Capability) {
 			log += string(d.Data)
 			return nil
 		}))
-		if code, _, got := v.ask(page+"/log?download=1", nil); code != http.StatusOK || got != log || !strings.Contains(got, oddBytes) {
+		if code, _, got := v.request(page+"/log?download=1", nil); code != http.StatusOK || got != log || !strings.Contains(got, oddBytes) {
 			w.t.Errorf("the log: %d %q; want %q", code, got, log)
 		}
 	}
@@ -120,7 +120,7 @@ func testStreams(w *world, v *visitor, ci capability.Capability) {
 	signed := func(r *http.Request) { r.Header.Set("Authorization", "Bearer "+ci.Reveal()) }
 	gets := func(want int, path string, as ...func(*http.Request)) {
 		w.Wait(fmt.Sprint("status ", want, " for ", path), func() bool {
-			code, _, _ := v.ask(page+path, nil, as...)
+			code, _, _ := v.request(page+path, nil, as...)
 			return code == want
 		})
 	}

@@ -15,41 +15,41 @@ import (
 )
 
 const (
-	firstShown = 400                    // lines that the page itself has
-	firstWait  = 200 * time.Millisecond // for the lines of a large log to be counted
-	endWait    = 2 * time.Second        // for its last lines, if that takes longer
-	logPause   = 100 * time.Millisecond // between two pieces for a viewer
-	logAlive   = 15 * time.Second       // between two signs of life
-	writeTime  = 20 * time.Second
+	pageLines         = 400                    // lines that the page itself has
+	indexTimeout      = 200 * time.Millisecond // for the lines of a large log to be counted
+	lastLinesTimeout  = 2 * time.Second        // for its last lines, if that takes longer
+	logSendInterval   = 100 * time.Millisecond // between two pieces for a viewer
+	keepaliveInterval = 15 * time.Second       // between two signs of life
+	writeTimeout      = 20 * time.Second
 )
 
 // logData is the part of a log that the page itself shows.
 type logData struct {
-	Lines   []logview.Line
-	End     []logview.Line // the last lines, without numbers, while the log is counted
-	Steps   []logview.Step
-	Total   int
-	Bytes   int64
-	Before  int // the last line before those shown
-	After   int // the first line after them; 0: there is none
-	Current bool
-	Ended   bool
-	Why     string
-	Query   string
-	Found   string // what became of the search
+	Lines    []logview.Line
+	End      []logview.Line // the last lines, without numbers, while the log is counted
+	Steps    []logview.Step
+	Total    int
+	Bytes    int64
+	Before   int // the last line before those shown
+	After    int // the first line after them; 0: there is none
+	Indexed  bool
+	Complete bool
+	Why      string
+	Query    string
+	Found    string // what became of the search
 }
 
-// shownLine is a line as the scripts get it: its number, its pieces with their classes, and when
+// lineJSON is a line as the scripts get it: its number, its pieces with their classes, and when
 // it came.
-type shownLine struct {
+type lineJSON struct {
 	N   int         `json:"n"`
 	S   [][2]string `json:"s,omitempty"`
 	At  int64       `json:"t,omitempty"`
 	Cut bool        `json:"cut,omitempty"`
 }
 
-type shownLines struct {
-	Lines []shownLine    `json:"lines"`
+type linesJSON struct {
+	Lines []lineJSON     `json:"lines"`
 	Total int            `json:"total"`
 	Bytes int64          `json:"bytes"`
 	Done  bool           `json:"done"`
@@ -63,46 +63,46 @@ func (s *Server) openLog(r *http.Request, v *viewer) (*logview.Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	j, err := readJob(r.Context(), v.access, id)
+	j, err := readJob(r.Context(), v.connection, id)
 	if err != nil {
 		return nil, err
 	}
-	a, err := chosen(r, j)
+	a, err := selectedAttempt(r, j)
 	if err != nil {
 		return nil, err
 	}
 	if a == nil {
 		return nil, fmt.Errorf("%w: no worker has had job %d yet, so it has no log", errBadRequest, id)
 	}
-	return s.logs.Open(v.client, id, a, isStep(j)), nil
+	return s.logs.Open(v.client, id, a, stepMatcher(j)), nil
 }
 
-// firstLines are the last lines of a log, or those that the address asks for.
-func (s *Server) firstLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attempt) (*logData, error) {
+// initialLines are the last lines of a log, or those that the address asks for.
+func (s *Server) initialLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attempt) (*logData, error) {
 	if r.Header.Get(liveHeader) != "" { // the lines are there already
 		return &logData{}, nil
 	}
-	log := s.logs.Open(v.client, j.Id, a, isStep(j))
-	defer log.Leave()
-	ctx, cancel := context.WithTimeout(r.Context(), firstWait)
+	log := s.logs.Open(v.client, j.Id, a, stepMatcher(j))
+	defer log.Release()
+	ctx, cancel := context.WithTimeout(r.Context(), indexTimeout)
 	defer cancel()
-	state := log.Current(ctx)
-	d := &logData{Steps: state.Steps, Total: state.Lines, Bytes: state.Bytes, Current: state.Current, Ended: state.Complete, Why: state.Why, Query: r.FormValue("q")}
+	state := log.WaitIndexed(ctx)
+	d := &logData{Steps: state.Steps, Total: state.Lines, Bytes: state.Bytes, Indexed: state.Indexed, Complete: state.Complete, Why: state.Why, Query: r.FormValue("q")}
 	if state.Err != nil {
-		d.Why, d.Current = state.Err.Error(), true
-		if code, _ := kindOfError(state.Err); code == http.StatusGone {
+		d.Why, d.Indexed = state.Err.Error(), true
+		if code, _ := classifyError(state.Err); code == http.StatusGone {
 			d.Why = "the log is no longer kept"
 		}
 		return d, nil
 	}
-	if !state.Current {
-		ctx, cancel := context.WithTimeout(r.Context(), endWait)
+	if !state.Indexed {
+		ctx, cancel := context.WithTimeout(r.Context(), lastLinesTimeout)
 		defer cancel()
-		d.Total, d.Steps = 0, nil           // log.js follows from the first line
-		d.End, _ = log.End(ctx, firstShown) // an error also ends the counting, which reports it
+		d.Total, d.Steps = 0, nil                // log.js follows from the first line
+		d.End, _ = log.LastLines(ctx, pageLines) // an error also ends the counting, which reports it
 		return d, nil
 	}
-	from := max(state.Lines-firstShown+1, 1)
+	from := max(state.Lines-pageLines+1, 1)
 	if n, err := strconv.Atoi(r.FormValue("from")); err == nil {
 		from = min(max(n, 1), max(state.Lines, 1))
 	} else if d.Query != "" {
@@ -115,7 +115,7 @@ func (s *Server) firstLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attempt
 		}
 	}
 	var err error
-	d.Lines, err = log.Lines(r.Context(), from, firstShown)
+	d.Lines, err = log.Lines(r.Context(), from, pageLines)
 	if d.Before = from - 1; len(d.Lines) > 0 {
 		if last := d.Lines[len(d.Lines)-1].Number; last < state.Lines {
 			d.After = last + 1
@@ -136,24 +136,24 @@ func foundText(n int, more bool) string {
 	return fmt.Sprintf("%d lines", n)
 }
 
-// rawLog sends the log as the build wrote it.
-func (s *Server) rawLog(w http.ResponseWriter, r *http.Request, v *viewer) error {
+// serveRawLog sends the log as the build wrote it.
+func (s *Server) serveRawLog(w http.ResponseWriter, r *http.Request, v *viewer) error {
 	id, err := jobID(r)
 	if err != nil {
 		return err
 	}
-	j, err := readJob(r.Context(), v.access, id)
+	j, err := readJob(r.Context(), v.connection, id)
 	if err != nil {
 		return err
 	}
-	a, err := chosen(r, j)
+	a, err := selectedAttempt(r, j)
 	if err != nil {
 		return err
 	}
 	if a == nil {
 		return fmt.Errorf("%w: no worker has had job %d yet, so it has no log", errBadRequest, id)
 	}
-	leave, err := s.streams.enter(v.streams)
+	leave, err := s.streams.acquireStream(v.streams)
 	if err != nil {
 		return err
 	}
@@ -168,7 +168,7 @@ func (s *Server) rawLog(w http.ResponseWriter, r *http.Request, v *viewer) error
 	begun := false
 	err = v.client.Tail(r.Context(), &pb.ReadLogRequest{Job: id, Attempt: a.Number, Follow: r.FormValue("follow") != ""}, func(d *pb.LogData) error {
 		begun = begun || len(d.Data) > 0
-		if err := out.SetWriteDeadline(time.Now().Add(writeTime)); err != nil {
+		if err := out.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 			return err
 		}
 		if _, err := w.Write(d.Data); err != nil {
@@ -182,21 +182,21 @@ func (s *Server) rawLog(w http.ResponseWriter, r *http.Request, v *viewer) error
 	return err
 }
 
-// logLines sends lines from a number on.
-func (s *Server) logLines(w http.ResponseWriter, r *http.Request, v *viewer) error {
+// serveLogLines sends lines from a number on.
+func (s *Server) serveLogLines(w http.ResponseWriter, r *http.Request, v *viewer) error {
 	log, err := s.openLog(r, v)
 	if err != nil {
 		return err
 	}
-	defer log.Leave()
-	state := log.Current(r.Context())
+	defer log.Release()
+	state := log.WaitIndexed(r.Context())
 	if state.Err != nil {
 		return state.Err
 	}
 	from, _ := strconv.Atoi(r.FormValue("from")) // 0: from the beginning
 	count, err := strconv.Atoi(r.FormValue("count"))
 	if err != nil || count < 1 {
-		count = firstShown
+		count = pageLines
 	}
 	from = max(from, 1)
 	data, _, err := renderLines(r.Context(), log, state, from, from, count)
@@ -220,9 +220,9 @@ func renderLines(ctx context.Context, log *logview.Log, state logview.State, kno
 	if next = from + len(lines); state.Open && next > state.Lines {
 		next = state.Lines
 	}
-	out := shownLines{Lines: make([]shownLine, len(lines)), Total: state.Lines, Bytes: state.Bytes, Done: state.Complete, Why: state.Why, Steps: stepsFrom(state.Steps, known)}
+	out := linesJSON{Lines: make([]lineJSON, len(lines)), Total: state.Lines, Bytes: state.Bytes, Done: state.Complete, Why: state.Why, Steps: stepsFrom(state.Steps, known)}
 	for i, l := range lines {
-		out.Lines[i] = shownLine{N: l.Number, At: l.At, Cut: l.Cut}
+		out.Lines[i] = lineJSON{N: l.Number, At: l.At, Cut: l.Cut}
 		for _, span := range l.Spans {
 			out.Lines[i].S = append(out.Lines[i].S, [2]string{span.Style.Classes(), span.Text})
 		}
@@ -237,8 +237,8 @@ func (s *Server) findInLog(w http.ResponseWriter, r *http.Request, v *viewer) er
 	if err != nil {
 		return err
 	}
-	defer log.Leave()
-	if state := log.Current(r.Context()); state.Err != nil {
+	defer log.Release()
+	if state := log.WaitIndexed(r.Context()); state.Err != nil {
 		return state.Err
 	}
 	found, more, err := log.Find(r.Context(), r.FormValue("q"))
@@ -255,7 +255,7 @@ func (s *Server) findInLog(w http.ResponseWriter, r *http.Request, v *viewer) er
 // followLog sends lines as they come, as server-sent events, until the log is complete. Each
 // event's id is the line to go on with.
 func (s *Server) followLog(w http.ResponseWriter, r *http.Request, v *viewer) error {
-	leave, err := s.streams.enter(v.streams)
+	leave, err := s.streams.acquireStream(v.streams)
 	if err != nil {
 		return err
 	}
@@ -264,7 +264,7 @@ func (s *Server) followLog(w http.ResponseWriter, r *http.Request, v *viewer) er
 	if err != nil {
 		return err
 	}
-	defer log.Leave()
+	defer log.Release()
 	next, err := strconv.Atoi(r.Header.Get("Last-Event-ID"))
 	if err != nil {
 		next, _ = strconv.Atoi(r.FormValue("from")) // 0: from the beginning
@@ -274,7 +274,7 @@ func (s *Server) followLog(w http.ResponseWriter, r *http.Request, v *viewer) er
 	h.Set("X-Accel-Buffering", "no") // proxies must pass each piece on at once
 	out := http.NewResponseController(w)
 	send := func(text string, args ...any) error {
-		if err := out.SetWriteDeadline(time.Now().Add(writeTime)); err != nil {
+		if err := out.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 			return err
 		}
 		if _, err := fmt.Fprintf(w, text, args...); err != nil {
@@ -290,19 +290,19 @@ func (s *Server) followLog(w http.ResponseWriter, r *http.Request, v *viewer) er
 }
 
 func (s *Server) sendLines(ctx context.Context, log *logview.Log, next int, send func(string, ...any) error) error {
-	alive := time.NewTicker(logAlive)
+	alive := time.NewTicker(keepaliveInterval)
 	defer alive.Stop()
 	for sent, why := int64(-1), ""; ; {
 		state := log.State()
 		switch {
 		case state.Err != nil:
 			return send("event: trouble\ndata: %s\n\n", oneLine(state.Err.Error()))
-		case state.Current && (state.Bytes != sent || state.Why != why || state.Complete):
+		case state.Indexed && (state.Bytes != sent || state.Why != why || state.Complete):
 			from := next
-			if state.Lines-next > 2*firstShown { // the viewer fetches what is between when it is wanted
-				from = state.Lines - firstShown
+			if state.Lines-next > 2*pageLines { // the viewer fetches what is between when it is wanted
+				from = state.Lines - pageLines
 			}
-			data, after, err := log.Shared(next, state, func() ([]byte, int, error) {
+			data, after, err := log.RenderShared(next, state, func() ([]byte, int, error) {
 				return renderLines(ctx, log, state, next, from, logview.MaxLines)
 			})
 			if err == nil {
@@ -319,7 +319,7 @@ func (s *Server) sendLines(ctx context.Context, log *logview.Log, next int, send
 				return send("event: end\ndata: \n\n")
 			}
 		}
-		if err := retry.Sleep(ctx, logPause); err != nil {
+		if err := retry.Sleep(ctx, logSendInterval); err != nil {
 			return err
 		}
 		select {

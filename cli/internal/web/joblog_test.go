@@ -16,13 +16,13 @@ func (l oneLog) Tail(_ context.Context, _ *pb.ReadLogRequest, each func(*pb.LogD
 }
 
 // A line that begins while others are sent is not passed over: its rest would never be shown.
-func TestLineThatBeginsMeanwhile(t *testing.T) {
+func TestRenderLinesKeepsLineStartedMeanwhile(t *testing.T) {
 	all := logview.New(1 << 20)
 	defer all.Close()
 	log := all.Open(oneLog("one\ntw"), 1, &pb.Attempt{Number: 1}, nil)
-	defer log.Leave()
-	log.Current(t.Context())
-	before := logview.State{Lines: 1, Bytes: 4, Current: true}
+	defer log.Release()
+	log.WaitIndexed(t.Context())
+	before := logview.State{Lines: 1, Bytes: 4, Indexed: true}
 	if data, next, err := renderLines(t.Context(), log, before, 1, 1, 10); next != 2 || err != nil {
 		t.Errorf("after %s comes line %d, %v; want 2", data, next, err)
 	}

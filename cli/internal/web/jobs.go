@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-const jobsPage = 50
+const jobsPerPage = 50
 
 // jobsData is a page of jobs, and what was asked for.
 type jobsData struct {
@@ -33,31 +33,31 @@ type jobsQuery struct {
 	Before                                         uint64
 }
 
-var states = map[string][]pb.JobState{
+var stateFilters = map[string][]pb.JobState{
 	"": nil, "failed": nil,
 	"queued":  {pb.JobState_JOB_STATE_QUEUED, pb.JobState_JOB_STATE_BACKOFF},
 	"running": {pb.JobState_JOB_STATE_RUNNING},
 	"settled": {pb.JobState_JOB_STATE_SETTLED},
 }
 
-var failures = []pb.OutcomeKind{
+var failedOutcomes = []pb.OutcomeKind{
 	pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_LOST, pb.OutcomeKind_OUTCOME_WORKER_ERROR,
 }
 
-func (s *Server) jobs(r *http.Request, v *viewer) (*page, error) {
+func (s *Server) jobsPage(r *http.Request, v *viewer) (*page, error) {
 	in := r.URL.Query()
 	get := func(name string) string { return strings.TrimSpace(in.Get(name)) }
 	if id, err := strconv.ParseUint(strings.TrimPrefix(get("id"), "#"), 10, 64); err == nil && id > 0 {
-		return nil, &elsewhere{fmt.Sprintf("/job/%d", id)}
+		return nil, &redirectError{fmt.Sprintf("/job/%d", id)}
 	}
 	q := jobsQuery{Pool: get("pool"), Client: get("client"), State: get("state"), Hint: get("cache-hint"), Repo: get("repo"), Commit: get("commit"), Since: get("since")}
 	q.Before, _ = strconv.ParseUint(get("before"), 10, 64) // 0: the newest
-	req, err := q.request()
+	req, err := q.listRequest()
 	if err != nil {
 		return nil, err
 	}
 	data := &jobsData{Query: q, Filter: q != jobsQuery{}}
-	list, err := current(r.Context(), v.access, "jobs "+q.values().Encode(), func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
+	list, err := queryOrStale(r.Context(), v.connection, "jobs "+q.urlValues().Encode(), func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
 		req := proto.CloneOf(req)
 		req.Stale = stale
 		return findJobs(ctx, cl, req)
@@ -69,9 +69,9 @@ func (s *Server) jobs(r *http.Request, v *viewer) (*page, error) {
 	if list.NextBefore != 0 {
 		next := q
 		next.Before = list.NextBefore
-		data.Next = next.values().Encode()
+		data.Next = next.urlValues().Encode()
 	}
-	pools, err := current(r.Context(), v.access, "pools", func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListPoolsReply, error) {
+	pools, err := queryOrStale(r.Context(), v.connection, "pools", func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListPoolsReply, error) {
 		return cl.Admin().ListPools(ctx, &pb.ListPoolsRequest{Stale: stale})
 	})
 	if err != nil {
@@ -84,17 +84,17 @@ func (s *Server) jobs(r *http.Request, v *viewer) (*page, error) {
 	if q.Before != 0 {
 		live = 0
 	}
-	return &page{view: "jobs", Title: "Jobs", Command: q.command(), Live: live, Data: data}, nil
+	return &page{view: "jobs", Title: "Jobs", Command: q.commandLine(), RefreshMs: live, Data: data}, nil
 }
 
-func (q jobsQuery) request() (*pb.ListJobsRequest, error) {
-	req := &pb.ListJobsRequest{Pool: q.Pool, Client: q.Client, CacheHint: q.Hint, Repository: q.Repo, Commit: q.Commit, Before: q.Before, Limit: jobsPage}
-	states, ok := states[q.State]
+func (q jobsQuery) listRequest() (*pb.ListJobsRequest, error) {
+	req := &pb.ListJobsRequest{Pool: q.Pool, Client: q.Client, CacheHint: q.Hint, Repository: q.Repo, Commit: q.Commit, Before: q.Before, Limit: jobsPerPage}
+	states, ok := stateFilters[q.State]
 	if !ok {
 		return nil, fmt.Errorf("%w: state %q; use queued, running, settled or failed", errBadRequest, q.State)
 	}
 	if req.States = states; q.State == "failed" {
-		req.Outcomes = failures
+		req.Outcomes = failedOutcomes
 	}
 	if q.Since != "" {
 		d, err := duration.Parse(q.Since)
@@ -106,8 +106,8 @@ func (q jobsQuery) request() (*pb.ListJobsRequest, error) {
 	return req, nil
 }
 
-// fields are the parts of a query with the names of their flags.
-func (q jobsQuery) fields() [][2]string {
+// flagPairs are the parts of a query with the names of their flags.
+func (q jobsQuery) flagPairs() [][2]string {
 	before := ""
 	if q.Before != 0 {
 		before = strconv.FormatUint(q.Before, 10)
@@ -118,9 +118,9 @@ func (q jobsQuery) fields() [][2]string {
 	}
 }
 
-func (q jobsQuery) values() url.Values {
+func (q jobsQuery) urlValues() url.Values {
 	all := url.Values{}
-	for _, f := range q.fields() {
+	for _, f := range q.flagPairs() {
 		if f[1] != "" {
 			all.Set(f[0], f[1])
 		}
@@ -128,9 +128,9 @@ func (q jobsQuery) values() url.Values {
 	return all
 }
 
-func (q jobsQuery) command() string {
+func (q jobsQuery) commandLine() string {
 	argv := []string{"weir", "jobs"}
-	for _, f := range q.fields() {
+	for _, f := range q.flagPairs() {
 		if f[1] != "" {
 			argv = append(argv, "--"+f[0], f[1])
 		}
@@ -157,10 +157,10 @@ func findJobs(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (
 	return found, nil
 }
 
-// elsewhere is not an error: the answer has another address.
-type elsewhere struct{ path string }
+// redirectError is not an error: the answer has another address.
+type redirectError struct{ path string }
 
-func (e *elsewhere) Error() string { return "see " + e.path }
+func (e *redirectError) Error() string { return "see " + e.path }
 
 // lastAttempt returns nil if no worker has had the job.
 func lastAttempt(j *pb.Job) *pb.Attempt {

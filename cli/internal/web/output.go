@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	outputShown = 200 // characters of a long output that the job's page has
-	outputWait  = 2 * time.Second
+	outputShown   = 200 // characters of a long output that the job's page has
+	outputTimeout = 2 * time.Second
 )
 
 // outputData is a job's output, or the beginning of a long one.
@@ -27,7 +27,7 @@ type outputData struct {
 }
 
 // outputOf reads a long output from the job's log. The page is of use without it, too.
-func outputOf(ctx context.Context, a *access, j *pb.Job) outputData {
+func outputOf(ctx context.Context, a *connection, j *pb.Job) outputData {
 	short := j.GetOutcome().GetOutput()
 	if utf8.RuneCountInString(short) > outputShown { // it would leave no room for the log
 		return outputData{Text: ui.Clip(short, outputShown), Long: int64(len(short))}
@@ -36,44 +36,44 @@ func outputOf(ctx context.Context, a *access, j *pb.Job) outputData {
 	if !long {
 		return outputData{Text: short}
 	}
-	ctx, cancel := context.WithTimeout(ctx, outputWait)
+	ctx, cancel := context.WithTimeout(ctx, outputTimeout)
 	defer cancel()
-	text, err := ask(ctx, a, fmt.Sprint("output ", j.Id), func(ctx context.Context, cl *client.Client) (string, error) {
+	text, err := cachedQuery(ctx, a, fmt.Sprint("output ", j.Id), func(ctx context.Context, cl *client.Client) (string, error) {
 		whole, err := cl.Output(ctx, j)
 		return ui.Clip(whole, outputShown), err
 	})
 	if err != nil {
-		_, why := kindOfError(err)
+		_, why := classifyError(err)
 		return outputData{Long: ref.Length, Why: why}
 	}
 	return outputData{Text: text, Long: ref.Length}
 }
 
-// rawOutput sends the whole output of a job.
-func (s *Server) rawOutput(w http.ResponseWriter, r *http.Request, v *viewer) error {
+// serveRawOutput sends the whole output of a job.
+func (s *Server) serveRawOutput(w http.ResponseWriter, r *http.Request, v *viewer) error {
 	id, err := jobID(r)
 	if err != nil {
 		return err
 	}
-	j, err := readJob(r.Context(), v.access, id)
+	j, err := readJob(r.Context(), v.connection, id)
 	if err != nil {
 		return err
 	}
 	if j.State != pb.JobState_JOB_STATE_SETTLED {
 		return fmt.Errorf("%w: job %d has no output until it has ended", errNoPage, id)
 	}
-	leave, err := s.streams.enter(v.streams)
+	leave, err := s.streams.acquireStream(v.streams)
 	if err != nil {
 		return err
 	}
 	defer leave()
-	ctx, cancel := context.WithTimeout(r.Context(), askFor)
+	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
 	defer cancel()
 	whole, err := v.client.Output(ctx, j)
 	if err != nil {
 		return err
 	}
-	if err := http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTime)); err != nil {
+	if err := http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 		return err
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")

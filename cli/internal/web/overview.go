@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	queueShown = 20 // jobs of each pool's queue
-	poolsRead  = 30 // pools whose queues are read
-	jobsShown  = 12
+	queueShown   = 20 // jobs of each pool's queue
+	maxPoolsRead = 30 // pools whose queues are read
+	jobsShown    = 12
 )
 
 // overviewData is the state of the cluster at a moment.
@@ -51,11 +51,11 @@ type jobRow struct {
 	Pool string
 }
 
-func (s *Server) overview(r *http.Request, v *viewer) (*page, error) {
+func (s *Server) overviewPage(r *http.Request, v *viewer) (*page, error) {
 	var nodes []nodeRow
 	var asking sync.WaitGroup
-	asking.Go(func() { nodes = v.nodes(r.Context()) })
-	data, err := current(r.Context(), v.access, "overview", readOverview)
+	asking.Go(func() { nodes = v.nodeStatuses(r.Context()) })
+	data, err := queryOrStale(r.Context(), v.connection, "overview", readOverview)
 	asking.Wait()
 	if err != nil {
 		return nil, err
@@ -63,11 +63,11 @@ func (s *Server) overview(r *http.Request, v *viewer) (*page, error) {
 	shown := *data // others see the same
 	shown.Pools = slices.Clone(data.Pools)
 	for i, p := range shown.Pools {
-		waits, since := v.news().Waits(p.Name)
-		shown.Pools[i].Waits = chart(waits, since, time.Now())
+		waits, since := v.eventFeed().Waits(p.Name)
+		shown.Pools[i].Waits = drawWaitChart(waits, since, time.Now())
 	}
-	shown.members(nodes)
-	return &page{view: "overview", Title: "Overview", Command: "weir top", Live: 2000, Data: &shown}, nil
+	shown.addNodes(nodes)
+	return &page{view: "overview", Title: "Overview", Command: "weir top", RefreshMs: 2000, Data: &shown}, nil
 }
 
 func readOverview(ctx context.Context, cl *client.Client, stale bool) (*overviewData, error) {
@@ -84,7 +84,7 @@ func readOverview(ctx context.Context, cl *client.Client, stale bool) (*overview
 		return err
 	})
 	g.Go(func() error {
-		r, err := findJobs(asking, cl, &pb.ListJobsRequest{Limit: jobsShown, States: states["settled"], MaxAgeMs: time.Hour.Milliseconds() * 24, Stale: stale})
+		r, err := findJobs(asking, cl, &pb.ListJobsRequest{Limit: jobsShown, States: stateFilters["settled"], MaxAgeMs: time.Hour.Milliseconds() * 24, Stale: stale})
 		d.Recent = r.GetJobs()
 		return err
 	})
@@ -96,7 +96,7 @@ func readOverview(ctx context.Context, cl *client.Client, stale bool) (*overview
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	views := make([]*pb.PoolView, poolsRead)
+	views := make([]*pb.PoolView, maxPoolsRead)
 	read := d.readJobs
 	if queues {
 		read = func(ctx context.Context, cl *client.Client) error { return readQueues(ctx, cl, pools, views) }
@@ -104,14 +104,14 @@ func readOverview(ctx context.Context, cl *client.Client, stale bool) (*overview
 	if err := read(ctx, cl); err != nil {
 		return nil, err
 	}
-	d.add(pools, views, workers)
+	d.addPools(pools, views, workers)
 	return d, nil
 }
 
 // readJobs finds the newest jobs that run or wait, without what the queues say about them.
 func (d *overviewData) readJobs(ctx context.Context, cl *client.Client) error {
 	for state, rows := range map[string]*[]jobRow{"running": &d.Running, "queued": &d.Waiting} {
-		r, err := cl.Jobs().ListJobs(ctx, &pb.ListJobsRequest{Limit: jobsShown, States: states[state], Stale: d.stale})
+		r, err := cl.Jobs().ListJobs(ctx, &pb.ListJobsRequest{Limit: jobsShown, States: stateFilters[state], Stale: d.stale})
 		if err != nil {
 			return err
 		}
@@ -129,7 +129,7 @@ func (d *overviewData) readJobs(ctx context.Context, cl *client.Client) error {
 func readQueues(ctx context.Context, cl *client.Client, pools []*pb.Pool, views []*pb.PoolView) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(4)
-	for i, p := range pools[:min(len(pools), poolsRead)] {
+	for i, p := range pools[:min(len(pools), maxPoolsRead)] {
 		if p.Queued+p.Running == 0 {
 			continue
 		}
@@ -144,11 +144,11 @@ func readQueues(ctx context.Context, cl *client.Client, pools []*pb.Pool, views 
 	return g.Wait()
 }
 
-// members tells of the nodes, which come first: nothing goes on without them.
-func (d *overviewData) members(rows []nodeRow) {
+// addNodes tells of the nodes, which come first: nothing goes on without them.
+func (d *overviewData) addNodes(rows []nodeRow) {
 	voters := 0
 	for _, n := range rows {
-		if n.Mark().Word == "leader" {
+		if n.Label().Text == "leader" {
 			d.Leader = n.Name
 		}
 		if n.Suffrage == "voter" {
@@ -168,13 +168,13 @@ func (d *overviewData) members(rows []nodeRow) {
 	d.Problems = append(problems, d.Problems...)
 }
 
-func (d *overviewData) add(pools []*pb.Pool, views []*pb.PoolView, workers []*pb.Worker) {
+func (d *overviewData) addPools(pools []*pb.Pool, views []*pb.PoolView, workers []*pb.Worker) {
 	for i, p := range pools {
 		row := poolRow{Pool: p, Used: p.Running} // slots of paused workers are neither free nor in use
 		d.Queued += p.Queued
 		d.Runs += p.Running
 		if p.Pause != nil {
-			d.Problems = append(d.Problems, "pool "+p.Name+" is paused"+because(p.Pause.Reason))
+			d.Problems = append(d.Problems, "pool "+p.Name+" is paused"+reasonSuffix(p.Pause.Reason))
 		}
 		if p.Queued > 0 && p.WorkersConnected == 0 && !d.stale {
 			d.Problems = append(d.Problems, fmt.Sprintf("pool %s has %s and no connected worker", p.Name, ui.Count(int(p.Queued), "waiting job", "waiting jobs")))
@@ -187,7 +187,7 @@ func (d *overviewData) add(pools []*pb.Pool, views []*pb.PoolView, workers []*pb
 	slices.SortStableFunc(d.Running, func(a, b jobRow) int { return cmp.Compare(b.StartedMs, a.StartedMs) })
 	slices.SortStableFunc(d.Waiting, func(a, b jobRow) int { return cmp.Compare(a.SubmittedMs, b.SubmittedMs) })
 	d.Running, d.Waiting = d.Running[:min(len(d.Running), jobsShown)], d.Waiting[:min(len(d.Waiting), jobsShown)]
-	d.troubled(workers)
+	d.addWorkerProblems(workers)
 }
 
 func (d *overviewData) addJobs(pool *poolRow, v *pb.PoolView) {
@@ -205,8 +205,8 @@ func (d *overviewData) addJobs(pool *poolRow, v *pb.PoolView) {
 	}
 }
 
-// troubled tells of workers that take no jobs, without a line for each.
-func (d *overviewData) troubled(workers []*pb.Worker) {
+// addWorkerProblems tells of workers that take no jobs, without a line for each.
+func (d *overviewData) addWorkerProblems(workers []*pb.Worker) {
 	var paused, gone []string
 	for _, w := range workers {
 		switch {
@@ -219,15 +219,15 @@ func (d *overviewData) troubled(workers []*pb.Worker) {
 		}
 	}
 	if len(paused) > 0 {
-		d.Problems = append(d.Problems, ui.Count(len(paused), "worker is paused", "workers are paused")+some(paused))
+		d.Problems = append(d.Problems, ui.Count(len(paused), "worker is paused", "workers are paused")+firstNames(paused))
 	}
 	if len(gone) > 0 && !d.stale { // only a leader knows
-		d.Problems = append(d.Problems, ui.Count(len(gone), "worker is not connected", "workers are not connected")+some(gone))
+		d.Problems = append(d.Problems, ui.Count(len(gone), "worker is not connected", "workers are not connected")+firstNames(gone))
 	}
 }
 
-// some names the first few.
-func some(names []string) string {
+// firstNames names the first few.
+func firstNames(names []string) string {
 	const most = 5
 	text := ": " + strings.Join(names[:min(len(names), most)], ", ")
 	if len(names) > most {
@@ -236,7 +236,7 @@ func some(names []string) string {
 	return text
 }
 
-func because(text string) string {
+func reasonSuffix(text string) string {
 	if text == "" {
 		return ""
 	}

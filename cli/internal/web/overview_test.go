@@ -9,10 +9,10 @@ import (
 )
 
 // The overview has what nodes and workers warn of, each thing once.
-func TestWarnings(t *testing.T) {
+func TestOverviewListsWarningsOnce(t *testing.T) {
 	var d overviewData
-	d.troubled([]*pb.Worker{{Name: "w1", Pool: "linux", Connected: true, Why: "the disk is nearly full"}, {Name: "w2", Connected: true}})
-	d.members(nodeRows([]client.NodeReport{
+	d.addWorkerProblems([]*pb.Worker{{Name: "w1", Pool: "linux", Connected: true, Why: "the disk is nearly full"}, {Name: "w2", Connected: true}})
+	d.addNodes(nodeRows([]client.NodeReport{
 		{Status: &pb.NodeStatus{Name: "n1", State: "leader", Warning: "the last backup is old"}},
 		{Status: &pb.NodeStatus{Name: "n2", Warning: "the certificate expires"}},
 		{Status: &pb.NodeStatus{Name: "n3", Warning: "the certificate expires", Disk: "no space left"}},

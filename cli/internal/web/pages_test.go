@@ -24,21 +24,23 @@ func TestPages(t *testing.T) {
 		{"a log that comes late", func(w *world) { testLateLog(w, ci) }},
 		{"a list that changes", func(w *world) { testLiveList(w, ci) }},
 		{"steps", func(w *world) {
-			testSteps(w, w.submit(ci, recital("(from alpine)\nbase\n(run (shell make))\none\ntwo\nhold steps\n(copy (src a) (dst b))\nthree\n")))
+			testSteps(w, w.submit(ci, scriptedJob("(from alpine)\nbase\n(run (shell make))\none\ntwo\nhold steps\n(copy (src a) (dst b))\nthree\n")))
 		}},
 		{"hostile text", func(w *world) {
 			spec := clustertest.Job("say", hostile)
 			spec.CacheHint = hostileName
-			testHostile(w, w.submit(ci, spec))
+			testEscaping(w, w.submit(ci, spec))
 		}},
 		{"changes", func(w *world) { testChanges(w, w.submit(ci, clustertest.Job("hold", "change"))) }},
-		{"everybody can use them", func(w *world) { testAccess(w, w.submit(ci, clustertest.Job("say", "\x1b[31mred\x1b[42m on green\n"))) }},
+		{"everybody can use them", func(w *world) {
+			testAccessibility(w, w.submit(ci, clustertest.Job("say", "\x1b[31mred\x1b[42m on green\n")))
+		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			own := *w
 			own.t = t
 			c.test(&own)
-			own.calm()
+			own.checkConsole()
 		})
 	}
 }
@@ -47,7 +49,7 @@ func TestPages(t *testing.T) {
 const logText = `[...document.querySelectorAll("#log .t")].map(e => e.textContent).join("\n") + "\n"`
 
 // Who looks at a running build sees each line once, also when the leader dies.
-func TestLogOverALeadersDeath(t *testing.T) {
+func TestLiveLogSurvivesLeaderFailure(t *testing.T) {
 	w := start(t, 3)
 	var text strings.Builder
 	for _, gate := range []string{"before", "during", "after"} {
@@ -56,23 +58,23 @@ func TestLogOverALeadersDeath(t *testing.T) {
 		}
 		fmt.Fprintln(&text, "hold", gate)
 	}
-	id := w.submit(w.NewClient("ci"), recital(text.String()))
+	id := w.submit(w.NewClient("ci"), scriptedJob(text.String()))
 	w.open(fmt.Sprint("/job/", id))
-	w.has(logText, "hold before")
+	w.waitForValue(logText, "hold before")
 	eval[bool](w, "window.same = true")
 	dead := w.Leader()
 	w.builds.Release("before") // these lines are on their way
 	dead.Crash()
 	w.builds.Release("during")
-	w.has(logText, "hold after")
+	w.waitForValue(logText, "hold after")
 	w.builds.Release("after")
-	w.has(`"^" + `+logText+` + "$"`, "^Building on w1\n"+text.String()+"Job succeeded\n$")
-	w.shows("Took")
-	w.holds("window.same")
+	w.waitForValue(`"^" + `+logText+` + "$"`, "^Building on w1\n"+text.String()+"Job succeeded\n$")
+	w.waitForText("Took")
+	w.waitUntilTrue("window.same")
 }
 
-// recital is a job that writes a text, and waits at each line "hold NAME".
-func recital(text string) *pb.JobSpec {
+// scriptedJob is a job that writes a text, and waits at each line "hold NAME".
+func scriptedJob(text string) *pb.JobSpec {
 	return &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: text}}}
 }
 
@@ -86,14 +88,14 @@ func testLateLog(w *world, ci capability.Capability) {
 	pause(false)
 	id := w.submit(ci, clustertest.Job("ok", "100000"))
 	w.open(fmt.Sprint("/job/", id, "#L120-L122"))
-	w.shows("paused")
+	w.waitForText("paused")
 	eval[bool](w, `const Real = EventSource; // until window.mended is set, it asks for what is no stream
 		window.EventSource = class extends Real { constructor(url) { super(window.mended ? url : "/healthz"); } }; true`)
 	pause(true)
-	w.ended(id)
-	w.shows("The log cannot be followed now")
+	w.waitForCompleteLog(id)
+	w.waitForText("The log cannot be followed now")
 	eval[bool](w, "window.mended = true")
-	w.has(`[...document.querySelectorAll(".chosen")].map(e => e.id)`, "L120,L121,L122")
+	w.waitForValue(`[...document.querySelectorAll(".chosen")].map(e => e.id)`, "L120,L121,L122")
 }
 
 // testLiveList: new jobs take neither the focus nor a tick away, and times are the reader's.
@@ -104,17 +106,17 @@ func testLiveList(w *world, ci capability.Capability) {
 	w.open("/jobs")
 	w.click(box)
 	eval[bool](w, fmt.Sprintf("document.querySelector(%q).focus(), true", box))
-	w.has(fmt.Sprintf(`document.querySelector("#job-%d time")?.title`, w.submit(ci, clustertest.Job("ok", "1"))), "+5:45")
-	w.holds(fmt.Sprintf(`document.activeElement.matches("%s:checked") && document.querySelectorAll("#list :checked").length === 1`, box))
+	w.waitForValue(fmt.Sprintf(`document.querySelector("#job-%d time")?.title`, w.submit(ci, clustertest.Job("ok", "1"))), "+5:45")
+	w.waitUntilTrue(fmt.Sprintf(`document.activeElement.matches("%s:checked") && document.querySelectorAll("#list :checked").length === 1`, box))
 	w.click("#all")
-	w.holds(`!document.querySelector("[name=job]:not(:checked)")`)
+	w.waitUntilTrue(`!document.querySelector("[name=job]:not(:checked)")`)
 }
 
 // testSteps: the steps of a build can be folded, also those that come later.
 func testSteps(w *world, id uint64) {
 	w.open(fmt.Sprint("/job/", id))
-	w.has(logText, "hold steps")
-	w.holds(`document.getElementById("L7")`)
+	w.waitForValue(logText, "hold steps")
+	w.waitUntilTrue(`document.getElementById("L7")`)
 	seen := func(want string) {
 		w.t.Helper()
 		if got := eval[string](w, `[...document.querySelectorAll("#log .l")].filter(e => e.offsetParent).map(e => e.querySelector(".t").textContent).join("|")`); got != want {
@@ -124,7 +126,7 @@ func testSteps(w *world, id uint64) {
 	w.click("#L4 .fold")
 	seen("Building on w1|(from alpine)|base|(run (shell make))")
 	w.builds.Release("steps")
-	w.shows("Job succeeded")
+	w.waitForText("Job succeeded")
 	seen("Building on w1|(from alpine)|base|(run (shell make))|(copy (src a) (dst b))|three|Job succeeded")
 	if n := eval[int](w, `document.querySelectorAll("#steps li").length`); n != 3 {
 		w.t.Errorf("%d steps are listed", n)
@@ -132,9 +134,9 @@ func testSteps(w *world, id uint64) {
 	w.click("#fold")
 	seen("Building on w1|(from alpine)|(run (shell make))|(copy (src a) (dst b))|three|Job succeeded")
 	eval[string](w, `location.hash = "#L6"`) // a link to a line opens its step
-	w.holds(`document.getElementById("L6").checkVisibility()`)
-	w.ended(id)
-	w.accessible(fmt.Sprint("/job/", id))
+	w.waitUntilTrue(`document.getElementById("L6").checkVisibility()`)
+	w.waitForCompleteLog(id)
+	w.checkAccessibility(fmt.Sprint("/job/", id))
 }
 
 const (
@@ -143,18 +145,18 @@ const (
 		"10%\r50%\r100%\n\u202eesrever\n&lt;b&gt; {{.}} ${x} `\n"
 )
 
-// testHostile: what users write is text, whatever it looks like.
-func testHostile(w *world, id uint64) {
-	w.ended(id)
+// testEscaping: what users write is text, whatever it looks like.
+func testEscaping(w *world, id uint64) {
+	w.waitForCompleteLog(id)
 	for _, page := range []string{fmt.Sprint("/job/", id), "/jobs", "/"} {
 		w.open(page)
-		w.shows(`"><img src=x onerror=alert(1)><b>hint`)
+		w.waitForText(`"><img src=x onerror=alert(1)><b>hint`)
 		if n := eval[int](w, `document.querySelectorAll("main img, main script, main b").length`); n != 0 {
 			w.t.Errorf("%s has %d elements that a user wrote", page, n)
 		}
 	}
 	w.open(fmt.Sprint("/job/", id))
-	w.has(logText, "Job succeeded")
+	w.waitForValue(logText, "Job succeeded")
 	got := eval[string](w, logText)
 	for _, want := range []string{
 		"<script>document.title='taken'</script>\n", "\n<img src=x onerror=alert(1)>\n", "\nred bright\n", "\n100%\n", "\n\ufffdesrever\n", "\n&lt;b&gt; {{.}} ${x} `\n",
@@ -172,69 +174,69 @@ func testHostile(w *world, id uint64) {
 func testChanges(w *world, id uint64) {
 	w.open(fmt.Sprint("/job/", id))
 	w.click("#cancel")
-	w.shows("1 job was cancelled.")
-	w.shows("Run again")
+	w.waitForText("1 job was cancelled.")
+	w.waitForText("Run again")
 	w.click("#rerun")
-	w.shows("1 job was submitted again.")
+	w.waitForText("1 job was submitted again.")
 	again := eval[string](w, "location.pathname")
 	if again == fmt.Sprint("/job/", id) {
 		w.t.Errorf("the new job is shown at %s", again)
 	}
 	w.click("#cancel")
-	w.shows("1 job was cancelled.")
+	w.waitForText("1 job was cancelled.")
 
 	w.open("/pool/linux")
 	eval[string](w, `document.getElementById("reason").value = "new <disks>"`)
 	w.click("#acts [value=pause]")
-	w.shows("Pool linux is paused")
-	w.shows("new <disks>")
+	w.waitForText("Pool linux is paused")
+	w.waitForText("new <disks>")
 	w.open("/")
-	w.shows("pool linux is paused: new <disks>")
+	w.waitForText("pool linux is paused: new <disks>")
 	w.open("/pool/linux")
 	w.click("#acts [value=unpause]")
-	w.shows("Pool linux starts jobs again.")
+	w.waitForText("Pool linux starts jobs again.")
 
 	w.open("/worker/linux/w1")
-	w.shows("B free of ")
+	w.waitForText("B free of ")
 	w.click("#acts [value=pause]")
-	w.shows("Worker w1 gets no new jobs.")
+	w.waitForText("Worker w1 gets no new jobs.")
 	w.open("/")
-	w.shows("0 of 4")
+	w.waitForText("0 of 4")
 	w.open("/workers")
-	w.shows("paused")
+	w.waitForText("paused")
 	w.open("/worker/linux/w1")
 	w.click("#acts [value=unpause]")
-	w.shows("Worker w1 gets jobs again.")
+	w.waitForText("Worker w1 gets jobs again.")
 
 	w.open("/events?kind=worker")
-	w.shows("worker-paused")
+	w.waitForText("worker-paused")
 	w.open("/audit")
-	w.shows("pool.pause")
+	w.waitForText("pool.pause")
 	w.open("/cluster")
-	w.shows("leader")
+	w.waitForText("leader")
 }
 
-// testAccess: in both colour schemes, on a phone, and without a mouse.
-func testAccess(w *world, id uint64) {
-	w.ended(id)
+// testAccessibility: in both colour schemes, on a phone, and without a mouse.
+func testAccessibility(w *world, id uint64) {
+	w.waitForCompleteLog(id)
 	job := fmt.Sprint("/job/", id)
-	w.scheme("light", 1280)
+	w.emulateDisplay("light", 1280)
 	for _, page := range []string{"/", "/jobs", job, "/pool/linux", "/cluster", "/sign-in"} {
-		w.accessible(page)
+		w.checkAccessibility(page)
 	}
-	w.scheme("dark", 390)
+	w.emulateDisplay("dark", 390)
 	for _, page := range []string{job, "/", "/workers", "/worker/linux/w1", "/events?kind=worker", "/audit"} {
-		w.accessible(page)
+		w.checkAccessibility(page)
 		if over := eval[int](w, "document.documentElement.scrollWidth - innerWidth"); over > 0 {
 			w.t.Errorf("%s is %d pixels wider than a phone", page, over)
 		}
 	}
-	w.scheme("light", 1280)
+	w.emulateDisplay("light", 1280)
 	w.open(job)
 	w.do(chromedp.Focus("#log"), chromedp.KeyEvent("/"))                                                        // to the search
 	if at := eval[string](w, `document.getElementById("q").value = "", document.activeElement.id`); at != "q" { // the protocol may add the key's character
 		w.t.Errorf("after / the focus is at %q", at)
 	}
 	w.do(chromedp.KeyEvent("red\r"))
-	w.has(`document.getElementById("found").textContent`, "1 line")
+	w.waitForValue(`document.getElementById("found").textContent`, "1 line")
 }

@@ -20,120 +20,122 @@ import (
 )
 
 const (
-	cookieName  = "weir-session"
-	maxSessions = 1000           // the one that was not used for longest goes first
-	sessionIdle = 12 * time.Hour // since its last request
-	accessIdle  = 5 * time.Minute
+	cookieName         = "weir-session"
+	maxSessions        = 1000           // the one that was not used for longest goes first
+	sessionIdleTimeout = 12 * time.Hour // since its last request
+	connIdleTimeout    = 5 * time.Minute
 )
 
-// people are those who look at the pages.
-type people struct {
+// sessionStore are those who look at the pages.
+type sessionStore struct {
 	options Options
 	logs    *logview.Logs
-	base    *access // of the process itself
+	base    *connection // of the process itself
 	// cookiePath keeps the session from other applications on the same host.
 	cookiePath string
 
-	mu       sync.Mutex
-	once     string // of the link from StartURL, until it is used
-	sessions map[string]*session
-	accesses map[string]*access // by the hash of their tokens
+	mu         sync.Mutex
+	startToken string // of the link from StartURL, until it is used
+	byID       map[string]*session
+	conns      map[string]*connection // by the hash of their tokens
 }
 
 // session is somebody who has signed in.
 type session struct {
 	id, csrf string
-	access   *access
-	used     time.Time
-	notice   string // what came of the last change, to be shown once
+	conn     *connection
+	lastUsed time.Time
+	flash    string // what came of the last change, to be shown once
 }
 
 // viewer is who has sent a request.
 type viewer struct {
-	*access
-	Name    string // for people; may be empty
-	Changes bool   // it may ask for changes; the cluster decides
-	CSRF    string
-	Session bool // it can sign out
-	session *session
-	streams allowance
-	leave   func()
+	*connection
+	Name       string // for people; may be empty
+	CanChange  bool   // it may ask for changes; the cluster decides
+	CSRF       string
+	HasSession bool // it can sign out
+	session    *session
+	streams    streamQuota
+	release    func()
 }
 
 // Kind is what the capability is for, as it says itself; "" if it does not.
 func (v *viewer) Kind() string { return v.kind }
 
-// Operates says that the viewer may be able to manage pools and workers.
-func (v *viewer) Operates() bool {
-	return v != nil && v.Changes && (v.kind == "" || v.kind == "admin" || v.kind == "operator")
+// CanOperate says that the viewer may be able to manage pools and workers.
+func (v *viewer) CanOperate() bool {
+	return v != nil && v.CanChange && (v.kind == "" || v.kind == "admin" || v.kind == "operator")
 }
 
-// Submits says that the viewer may be able to cancel and rerun jobs.
-func (v *viewer) Submits() bool { return v != nil && v.Changes && (v.Operates() || v.kind == "submit") }
+// CanSubmit says that the viewer may be able to cancel and rerun jobs.
+func (v *viewer) CanSubmit() bool {
+	return v != nil && v.CanChange && (v.CanOperate() || v.kind == "submit")
+}
 
-func newPeople(o Options, cookiePath string, logs *logview.Logs) (*people, error) {
-	p := &people{options: o, cookiePath: cookiePath, logs: logs, sessions: map[string]*session{}, accesses: map[string]*access{}}
+func newSessionStore(o Options, cookiePath string, logs *logview.Logs) (*sessionStore, error) {
+	p := &sessionStore{options: o, cookiePath: cookiePath, logs: logs, byID: map[string]*session{}, conns: map[string]*connection{}}
 	var err error
-	p.base, err = p.open(o.Capability)
+	p.base, err = p.dialCluster(o.Capability)
 	if o.BaseURL == "" {
-		p.once = rand.Text()
+		p.startToken = rand.Text()
 	}
 	return p, err
 }
 
-func (p *people) close() {
+func (p *sessionStore) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, a := range p.accesses {
+	for _, a := range p.conns {
 		a.close()
 	}
 	p.base.close()
 }
 
-func (p *people) open(c capability.Capability) (*access, error) {
+func (p *sessionStore) dialCluster(c capability.Capability) (*connection, error) {
 	cl, err := client.New(c, client.Options{Agent: p.options.Agent, Proxy: p.options.HTTPProxy})
 	if err != nil {
 		return nil, err
 	}
-	return newAccess(cl, c.Param(capability.ParamKind)), nil
+	return newConnection(cl, c.Param(capability.ParamKind)), nil
 }
 
-// find returns who sent a request; nil: somebody who must sign in.
-func (p *people) find(r *http.Request) (*viewer, error) {
+// identifyViewer returns who sent a request; nil: somebody who must sign in.
+func (p *sessionStore) identifyViewer(r *http.Request) (*viewer, error) {
 	text, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 	// A sign-in proxy may pass on a token of its own, which is not meant for weir.
-	foreign := p.options.BaseURL != "" && p.isProxy(address(r)) && !strings.Contains(text, "weir:")
+	foreign := p.options.BaseURL != "" && p.isProxy(remoteAddr(r)) && !strings.Contains(text, "weir:")
 	if ok && !foreign {
-		a, err := p.enter(text)
+		a, err := p.acquireConn(text)
 		if err != nil {
 			return nil, err
 		}
-		return &viewer{access: a, streams: allowance{fmt.Sprintf("%p", a), streamsEach}, leave: func() { p.left(a) }}, nil
+		return &viewer{connection: a, streams: streamQuota{fmt.Sprintf("%p", a), maxStreamsPerViewer}, release: func() { p.releaseConn(a) }}, nil
 	}
-	if v := p.signedIn(r); v != nil {
+	if v := p.sessionViewer(r); v != nil {
 		return v, nil
 	}
 	o := p.options
 	if o.BaseURL == "" {
 		return nil, nil
 	}
-	if name := r.Header.Get(o.UserHeader); o.UserHeader != "" && p.isProxy(address(r)) && name != "" {
-		return &viewer{access: p.base, Name: name, streams: allowance{"user " + name, streamsEach}, leave: func() {}}, nil
+	if name := r.Header.Get(o.UserHeader); o.UserHeader != "" && p.isProxy(remoteAddr(r)) && name != "" {
+		return &viewer{connection: p.base, Name: name, streams: streamQuota{"user " + name, maxStreamsPerViewer}, release: func() {}}, nil
 	}
 	if o.Public {
-		return &viewer{access: p.base, streams: allowance{"from " + p.place(r), streamsAddress}, leave: func() {}}, nil
+		return &viewer{connection: p.base, streams: streamQuota{"from " + p.clientIP(r), maxStreamsPerAddress}, release: func() {}}, nil
 	}
 	return nil, nil
 }
 
-func (p *people) isProxy(a netip.Addr) bool {
+func (p *sessionStore) isProxy(a netip.Addr) bool {
 	return slices.ContainsFunc(p.options.Proxies, func(n netip.Prefix) bool { return n.Contains(a) })
 }
 
-// place is the address that a visitor comes from. Each proxy adds its caller to the end of
+// clientIP is the address that a visitor comes from. Each proxy adds its caller to the end of
 // X-Forwarded-For; what stands before that, the visitor may have made up.
-func (p *people) place(r *http.Request) string {
-	from := address(r)
+func (p *sessionStore) clientIP(r *http.Request) string {
+	from := remoteAddr(r)
 	for _, text := range slices.Backward(strings.Split(strings.Join(r.Header.Values("X-Forwarded-For"), ","), ",")) {
 		caller, err := netip.ParseAddr(strings.TrimSpace(text))
 		if err != nil || !p.isProxy(from) {
@@ -147,56 +149,56 @@ func (p *people) place(r *http.Request) string {
 	return from.String()
 }
 
-func address(r *http.Request) netip.Addr {
+func remoteAddr(r *http.Request) netip.Addr {
 	host, _, _ := net.SplitHostPort(r.RemoteAddr)
 	a, _ := netip.ParseAddr(host) // the zero address is in no network
 	return a.Unmap()
 }
 
-func (p *people) signedIn(r *http.Request) *viewer {
+func (p *sessionStore) sessionViewer(r *http.Request) *viewer {
 	c, err := r.Cookie(cookieName)
 	if err != nil {
 		return nil
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s := p.sessions[c.Value]
+	s := p.byID[c.Value]
 	if s == nil {
 		return nil
 	}
-	if s.used = time.Now(); s.access != p.base {
-		s.access.users++
+	if s.lastUsed = time.Now(); s.conn != p.base {
+		s.conn.refs++
 	}
-	return &viewer{access: s.access, Name: s.access.name, Changes: true, CSRF: s.csrf, Session: true, session: s, streams: allowance{s.id, streamsEach}, leave: func() { p.left(s.access) }}
+	return &viewer{connection: s.conn, Name: s.conn.name, CanChange: true, CSRF: s.csrf, HasSession: true, session: s, streams: streamQuota{s.id, maxStreamsPerViewer}, release: func() { p.releaseConn(s.conn) }}
 }
 
-// tell keeps a line for the viewer's next page.
-func (p *people) tell(v *viewer, notice string) {
+// setFlash keeps a line for the viewer's next page.
+func (p *sessionStore) setFlash(v *viewer, notice string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	v.session.notice = notice
+	v.session.flash = notice
 }
 
-// told returns that line, once.
-func (p *people) told(v *viewer) string {
+// popFlash returns that line, once.
+func (p *sessionStore) popFlash(v *viewer) string {
 	if v == nil || v.session == nil {
 		return ""
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	notice := v.session.notice
-	v.session.notice = ""
+	notice := v.session.flash
+	v.session.flash = ""
 	return notice
 }
 
-// asked says whether a form was made for this viewer.
-func (v *viewer) asked(r *http.Request) bool {
-	return v.Changes && subtle.ConstantTimeCompare([]byte(v.CSRF), []byte(r.PostFormValue("csrf"))) == 1
+// hasValidCSRFToken says whether a form was made for this viewer.
+func (v *viewer) hasValidCSRFToken(r *http.Request) bool {
+	return v.CanChange && subtle.ConstantTimeCompare([]byte(v.CSRF), []byte(r.PostFormValue("csrf"))) == 1
 }
 
-// enter returns the access of a capability, as somebody has sent it. Only its secret counts: the
+// acquireConn returns the access of a capability, as somebody has sent it. Only its secret counts: the
 // addresses are this process's own, so that nobody can make it dial others.
-func (p *people) enter(text string) (*access, error) {
+func (p *sessionStore) acquireConn(text string) (*connection, error) {
 	given, err := capability.Parse(strings.TrimSpace(text))
 	if err != nil {
 		return nil, errors.Join(errBadRequest, err)
@@ -204,20 +206,20 @@ func (p *people) enter(text string) (*access, error) {
 	name := given.Token().Hash()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	a := p.accesses[name]
+	a := p.conns[name]
 	if a == nil {
 		own := p.options.Capability
 		c, err := capability.New(given.Token(), own.Addrs(), own.Pins())
 		if err != nil {
 			return nil, err
 		}
-		if a, err = p.open(c); err != nil {
+		if a, err = p.dialCluster(c); err != nil {
 			return nil, err
 		}
 		a.kind, a.name = given.Param(capability.ParamKind), shortName(given)
-		p.accesses[name] = a
+		p.conns[name] = a
 	}
-	a.users++
+	a.refs++
 	return a, nil
 }
 
@@ -233,56 +235,56 @@ func shortName(c capability.Capability) string {
 	return kind + ", pool " + pool
 }
 
-func (p *people) left(a *access) {
+func (p *sessionStore) releaseConn(a *connection) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if a != p.base {
-		a.users--
-		a.left = time.Now()
+		a.refs--
+		a.releasedAt = time.Now()
 	}
 }
 
-// admit begins a session.
-func (p *people) admit(w http.ResponseWriter, a *access) {
-	s := &session{id: rand.Text() + rand.Text(), csrf: rand.Text(), access: a, used: time.Now()}
+// startSession begins a session.
+func (p *sessionStore) startSession(w http.ResponseWriter, a *connection) {
+	s := &session{id: rand.Text() + rand.Text(), csrf: rand.Text(), conn: a, lastUsed: time.Now()}
 	p.mu.Lock()
 	if a != p.base {
-		a.users++ // until the session ends
+		a.refs++ // until the session ends
 	}
-	p.sessions[s.id] = s
-	if len(p.sessions) > maxSessions {
+	p.byID[s.id] = s
+	if len(p.byID) > maxSessions {
 		oldest := s
-		for _, other := range p.sessions {
-			if other.used.Before(oldest.used) {
+		for _, other := range p.byID {
+			if other.lastUsed.Before(oldest.lastUsed) {
 				oldest = other
 			}
 		}
-		p.end(oldest)
+		p.endSession(oldest)
 	}
 	p.mu.Unlock()
-	http.SetCookie(w, p.cookie(s.id, int(sessionIdle.Seconds())))
+	http.SetCookie(w, p.sessionCookie(s.id, int(sessionIdleTimeout.Seconds())))
 }
 
-func (p *people) cookie(value string, age int) *http.Cookie {
+func (p *sessionStore) sessionCookie(value string, age int) *http.Cookie {
 	return &http.Cookie{
 		Name: cookieName, Value: value, Path: p.cookiePath, MaxAge: age, HttpOnly: true, SameSite: http.SameSiteLaxMode,
 		Secure: strings.HasPrefix(p.options.BaseURL, "https:"),
 	}
 }
 
-func (p *people) end(s *session) {
+func (p *sessionStore) endSession(s *session) {
 	if s == nil {
 		return
 	}
-	delete(p.sessions, s.id)
-	if s.access != p.base {
-		s.access.users--
-		s.access.left = time.Now()
+	delete(p.byID, s.id)
+	if s.conn != p.base {
+		s.conn.refs--
+		s.conn.releasedAt = time.Now()
 	}
 }
 
-// tidy ends what nobody uses any more, until ctx ends.
-func (p *people) tidy(ctx context.Context) {
+// runExpiry ends what nobody uses any more, until ctx ends.
+func (p *sessionStore) runExpiry(ctx context.Context) {
 	ticker := time.NewTicker(time.Minute)
 	defer ticker.Stop()
 	for {
@@ -290,22 +292,22 @@ func (p *people) tidy(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case now := <-ticker.C:
-			p.expire(now)
+			p.expireIdle(now)
 		}
 	}
 }
 
-func (p *people) expire(now time.Time) {
+func (p *sessionStore) expireIdle(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, s := range p.sessions {
-		if now.Sub(s.used) > sessionIdle {
-			p.end(s)
+	for _, s := range p.byID {
+		if now.Sub(s.lastUsed) > sessionIdleTimeout {
+			p.endSession(s)
 		}
 	}
-	for name, a := range p.accesses {
-		if a.users == 0 && now.Sub(a.left) > accessIdle {
-			delete(p.accesses, name)
+	for name, a := range p.conns {
+		if a.refs == 0 && now.Sub(a.releasedAt) > connIdleTimeout {
+			delete(p.conns, name)
 			p.logs.Forget(a.client)
 			a.close()
 		}

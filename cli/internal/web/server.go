@@ -52,14 +52,14 @@ type Options struct {
 
 // Server makes the pages.
 type Server struct {
-	options Options
-	root    string   // path before all others, without a slash at its end
-	origin  *url.URL // nil: this machine only
-	logs    *logview.Logs
-	people  *people
-	streams streams
-	views   views
-	assets  string // changes with the files in static
+	options    Options
+	root       string   // path before all others, without a slash at its end
+	origin     *url.URL // nil: this machine only
+	logs       *logview.Logs
+	sessions   *sessionStore
+	streams    streamLimiter
+	views      views
+	assetsHash string // changes with the files in static
 }
 
 // New returns a server. Close ends what it does.
@@ -76,21 +76,21 @@ func New(o Options) (*Server, error) {
 	if s.views, err = parseViews(); err != nil {
 		return nil, err
 	}
-	if s.assets, err = digest(files); err != nil {
+	if s.assetsHash, err = hashAssets(files); err != nil {
 		return nil, err
 	}
-	s.people, err = newPeople(o, s.root+"/", s.logs)
+	s.sessions, err = newSessionStore(o, s.root+"/", s.logs)
 	return s, err
 }
 
 // Close ends all streams to the cluster.
 func (s *Server) Close() {
 	s.logs.Close()
-	s.people.close()
+	s.sessions.close()
 }
 
-// digest names the state of the static files.
-func digest(all fs.FS) (string, error) {
+// hashAssets names the state of the static files.
+func hashAssets(all fs.FS) (string, error) {
 	sum := sha256.New()
 	err := fs.WalkDir(all, "static", func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
@@ -106,97 +106,97 @@ func digest(all fs.FS) (string, error) {
 // Handler returns the whole site.
 func (s *Server) Handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("GET /static/", s.static())
+	mux.Handle("GET /static/", s.staticHandler())
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
-	mux.HandleFunc("GET /start", s.start)
+	mux.HandleFunc("GET /start", s.serveStartLink)
 	mux.HandleFunc("GET /sign-in", s.signInPage)
 	mux.HandleFunc("POST /sign-in", s.signIn)
 	mux.HandleFunc("POST /sign-out", s.signOut)
-	for pattern, show := range map[string]shower{
-		"GET /{$}": s.overview, "GET /jobs": s.jobs, "GET /pool/{pool}": s.pool, "GET /workers": s.workers,
-		"GET /worker/{pool}/{name}": s.worker, "GET /cluster": s.cluster, "GET /events": s.events, "GET /audit": s.audit,
+	for pattern, show := range map[string]pageFunc{
+		"GET /{$}": s.overviewPage, "GET /jobs": s.jobsPage, "GET /pool/{pool}": s.poolPage, "GET /workers": s.workersPage,
+		"GET /worker/{pool}/{name}": s.workerPage, "GET /cluster": s.clusterPage, "GET /events": s.eventsPage, "GET /audit": s.auditPage,
 	} {
-		mux.Handle(pattern, s.page(show))
+		mux.Handle(pattern, s.pageHandler(show))
 	}
-	for pattern, serve := range map[string]server{
-		"GET /job/{id}/log": s.rawLog, "GET /job/{id}/lines": s.logLines, "GET /job/{id}/follow": s.followLog, "GET /job/{id}/find": s.findInLog,
-		"GET /job/{id}/badge.svg": s.jobBadge, "GET /hint/{hint...}": s.serveHint,
-		"GET /job/{id}/output": s.rawOutput,
+	for pattern, serve := range map[string]serveFunc{
+		"GET /job/{id}/log": s.serveRawLog, "GET /job/{id}/lines": s.serveLogLines, "GET /job/{id}/follow": s.followLog, "GET /job/{id}/find": s.findInLog,
+		"GET /job/{id}/badge.svg": s.serveJobBadge, "GET /hint/{hint...}": s.serveHint,
+		"GET /job/{id}/output": s.serveRawOutput,
 	} {
-		mux.Handle(pattern, s.direct(serve))
+		mux.Handle(pattern, s.viewerHandler(serve))
 	}
-	mux.Handle("GET /job/{id}", s.jobOrSummary())
-	for pattern, change := range map[string]changer{
+	mux.Handle("GET /job/{id}", s.jobHandler())
+	for pattern, change := range map[string]actionFunc{
 		"POST /jobs": changeJobs, "POST /pool/{pool}": changePool, "POST /worker/{pool}/{name}": changeWorker,
 	} {
-		mux.Handle(pattern, s.change(change))
+		mux.Handle(pattern, s.actionHandler(change))
 	}
-	mux.Handle("/", s.page(func(*http.Request, *viewer) (*page, error) { return nil, errNoPage }))
-	return s.guard(s.stripRoot(mux))
+	mux.Handle("/", s.pageHandler(func(*http.Request, *viewer) (*page, error) { return nil, errNoPage }))
+	return s.guardRequests(s.stripRoot(mux))
 }
 
-func (s *Server) static() http.Handler {
+func (s *Server) staticHandler() http.Handler {
 	all := http.FileServerFS(files)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.RawQuery == s.assets {
+		if r.URL.RawQuery == s.assetsHash {
 			w.Header().Set("Cache-Control", "public, max-age=31536000, immutable")
 		}
 		all.ServeHTTP(w, r)
 	})
 }
 
-// shower makes a page, and server answers by itself.
+// pageFunc makes a page, and server answers by itself.
 type (
-	shower func(*http.Request, *viewer) (*page, error)
-	server func(http.ResponseWriter, *http.Request, *viewer) error
+	pageFunc  func(*http.Request, *viewer) (*page, error)
+	serveFunc func(http.ResponseWriter, *http.Request, *viewer) error
 )
 
 var errNoPage = errors.New("there is no such page")
 
-func (s *Server) page(show shower) http.Handler {
-	return s.direct(func(w http.ResponseWriter, r *http.Request, v *viewer) error {
+func (s *Server) pageHandler(show pageFunc) http.Handler {
+	return s.viewerHandler(func(w http.ResponseWriter, r *http.Request, v *viewer) error {
 		p, err := show(r, v)
-		if to, ok := errors.AsType[*elsewhere](err); ok {
+		if to, ok := errors.AsType[*redirectError](err); ok {
 			http.Redirect(w, r, s.root+to.path, http.StatusSeeOther)
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		return s.render(w, r, v, http.StatusOK, p)
+		return s.renderPage(w, r, v, http.StatusOK, p)
 	})
 }
 
-// direct finds out who asks, and shows an error as a page.
-func (s *Server) direct(serve server) http.Handler {
+// viewerHandler finds out who asks, and shows an error as a page.
+func (s *Server) viewerHandler(serve serveFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		v, err := s.people.find(r)
+		v, err := s.sessions.identifyViewer(r)
 		if err == nil && v == nil {
 			s.askToSignIn(w, r)
 			return
 		}
 		if err == nil {
-			defer v.leave()
+			defer v.release()
 			err = serve(w, r, v)
 		}
 		if err != nil && r.Context().Err() == nil {
-			s.fail(w, r, v, err)
+			s.renderError(w, r, v, err)
 		}
 	})
 }
 
-// fail shows an error and what to do about it.
-func (s *Server) fail(w http.ResponseWriter, r *http.Request, v *viewer, err error) {
-	code, title := kindOfError(err)
+// renderError shows an error and what to do about it.
+func (s *Server) renderError(w http.ResponseWriter, r *http.Request, v *viewer, err error) {
+	code, title := classifyError(err)
 	if !wantsPage(r) {
 		http.Error(w, "weir: "+client.Message(err), code)
 		return
 	}
 	p := &page{view: "error", Title: title, Command: "weir status", Data: struct{ Title, Text string }{title, client.Message(err)}}
 	if code == http.StatusServiceUnavailable && r.Method == http.MethodGet {
-		p.Retry, p.Live = true, 2000
+		p.Retry, p.RefreshMs = true, 2000
 	}
-	if err := s.render(w, r, v, code, p); err != nil {
+	if err := s.renderPage(w, r, v, code, p); err != nil {
 		http.Error(w, title, code)
 	}
 }
@@ -204,7 +204,7 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, v *viewer, err err
 // wantsPage tells a browser that shows a page from curl and from scripts.
 func wantsPage(r *http.Request) bool { return strings.Contains(r.Header.Get("Accept"), "text/html") }
 
-func kindOfError(err error) (code int, title string) {
+func classifyError(err error) (code int, title string) {
 	var down *client.UnavailableError
 	var runs *rerun.RunningError
 	switch why := client.Reason(err); {
@@ -212,11 +212,11 @@ func kindOfError(err error) (code int, title string) {
 		return http.StatusNotFound, "Page not found"
 	case errors.Is(err, errBadRequest):
 		return http.StatusBadRequest, "Invalid request"
-	case errors.Is(err, errOldForm):
+	case errors.Is(err, errStaleForm):
 		return http.StatusForbidden, "Nothing was changed"
 	case errors.As(err, &runs), errors.Is(err, rerun.ErrSecrets):
 		return http.StatusConflict, "The job was not submitted again"
-	case errors.Is(err, errTooMany):
+	case errors.Is(err, errTooManyStreams):
 		return http.StatusTooManyRequests, "Too many at a time"
 	case errors.As(err, &down), why == reason.NoLeader, why == reason.Busy, why == reason.Empty:
 		return http.StatusServiceUnavailable, "The cluster does not answer"
@@ -236,12 +236,12 @@ func kindOfError(err error) (code int, title string) {
 	return http.StatusInternalServerError, "Something went wrong"
 }
 
-// render writes a page. No text in it can change the order in which another is shown.
-func (s *Server) render(w http.ResponseWriter, r *http.Request, v *viewer, code int, p *page) error {
-	p.Root, p.Assets, p.Viewer = s.root, s.assets, v
-	p.Old = v != nil && code == http.StatusOK && p.view != "cluster" && p.view != "events" && v.leaderless.Load() // those two ask the nodes themselves
+// renderPage writes a page. No text in it can change the order in which another is shown.
+func (s *Server) renderPage(w http.ResponseWriter, r *http.Request, v *viewer, code int, p *page) error {
+	p.Root, p.Assets, p.Viewer = s.root, s.assetsHash, v
+	p.Stale = v != nil && code == http.StatusOK && p.view != "cluster" && p.view != "events" && v.leaderless.Load() // those two ask the nodes themselves
 	if p.Path = s.root + r.URL.RequestURI(); r.Header.Get(liveHeader) == "" {
-		p.Notice = s.people.told(v)
+		p.Notice = s.sessions.popFlash(v)
 	}
 	var out bytes.Buffer
 	if err := s.views.execute(&out, p); err != nil {
@@ -249,6 +249,6 @@ func (s *Server) render(w http.ResponseWriter, r *http.Request, v *viewer, code 
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(code)
-	_, _ = w.Write(withoutReordering(out.Bytes())) // whoever is gone does not miss it
+	_, _ = w.Write(replaceBidiControls(out.Bytes())) // whoever is gone does not miss it
 	return nil
 }

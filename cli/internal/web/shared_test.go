@@ -31,8 +31,8 @@ func (w *world) visitor(at string) *visitor {
 	return &visitor{w: w, at: at, http: http.Client{Jar: jar, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
 }
 
-// ask returns the status, where the answer leads to, and its text. change alters the request.
-func (v *visitor) ask(path string, form url.Values, change ...func(*http.Request)) (code int, to, text string) {
+// request returns the status, where the answer leads to, and its text. change alters the request.
+func (v *visitor) request(path string, form url.Values, change ...func(*http.Request)) (code int, to, text string) {
 	v.w.t.Helper()
 	method := http.MethodGet
 	if form != nil {
@@ -61,7 +61,7 @@ var csrf = regexp.MustCompile(`name="csrf" value="([^"]+)"`)
 
 // TestVisitors is what the pages answer, without a browser.
 func TestVisitors(t *testing.T) {
-	w := cluster(t, 1)
+	w := startCluster(t, 1)
 	ci := w.NewClient("ci")
 	job := w.submit(ci, clustertest.Job("hold", "shared"))
 	read, _ := w.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ})
@@ -69,7 +69,7 @@ func TestVisitors(t *testing.T) {
 	testPublic(w, read, job)
 	testProxy(w, read, job)
 	testRewritingProxies(w, ci, read, job)
-	testSeveral(w, ci)
+	testBulkActions(w, ci)
 	testHint(w, ci)
 }
 
@@ -78,39 +78,39 @@ func testShared(w *world, ci, read capability.Capability, job uint64) {
 	at, _ := w.serve(web.Options{Capability: read, BaseURL: "http://ci.example.org/weir"})
 	v, page := w.visitor(at), fmt.Sprint("/weir/job/", job)
 
-	if code, to, _ := v.ask(page, nil); code != http.StatusSeeOther || !strings.HasPrefix(to, "/weir/sign-in?next=") {
+	if code, to, _ := v.request(page, nil); code != http.StatusSeeOther || !strings.HasPrefix(to, "/weir/sign-in?next=") {
 		w.t.Errorf("a stranger gets %d %s", code, to)
 	}
-	if code, _, _ := v.ask(page, nil, func(r *http.Request) { r.Host = "evil.example" }); code != http.StatusMisdirectedRequest {
+	if code, _, _ := v.request(page, nil, func(r *http.Request) { r.Host = "evil.example" }); code != http.StatusMisdirectedRequest {
 		w.t.Errorf("under another name: %d", code)
 	}
-	if code, _, text := v.ask("/weir/sign-in", url.Values{"capability": {"weir://nonsense"}}); code < 400 || strings.Contains(text, "nonsense") {
+	if code, _, text := v.request("/weir/sign-in", url.Values{"capability": {"weir://nonsense"}}); code < 400 || strings.Contains(text, "nonsense") {
 		w.t.Errorf("a wrong capability: %d %s", code, text)
 	}
 	from := func(origin string) func(*http.Request) {
 		return func(r *http.Request) { r.Header.Set("Origin", origin) }
 	}
 	entry := url.Values{"capability": {ci.Reveal()}, "next": {"//evil.example"}}
-	if code, _, _ := v.ask("/weir/sign-in", entry, from("http://evil.example")); code != http.StatusForbidden {
+	if code, _, _ := v.request("/weir/sign-in", entry, from("http://evil.example")); code != http.StatusForbidden {
 		w.t.Errorf("another site's form: %d", code)
 	}
-	if code, to, _ := v.ask("/weir/sign-in", entry, from("http://ci.example.org")); code != http.StatusSeeOther || to != "/weir/" {
+	if code, to, _ := v.request("/weir/sign-in", entry, from("http://ci.example.org")); code != http.StatusSeeOther || to != "/weir/" {
 		w.t.Errorf("signed in: %d, to %s", code, to)
 	}
-	code, _, text := v.ask(page, nil)
+	code, _, text := v.request(page, nil)
 	token := csrf.FindStringSubmatch(text)
 	if code != http.StatusOK || token == nil {
 		w.t.Fatalf("the job's page: %d %s", code, text)
 	}
 	again := url.Values{"job": {fmt.Sprint(job)}, "do": {"cancel"}}
-	if code, _, _ := v.ask("/weir/jobs", again); code != http.StatusForbidden {
+	if code, _, _ := v.request("/weir/jobs", again); code != http.StatusForbidden {
 		w.t.Errorf("a form without its token: %d", code)
 	}
 	again.Set("csrf", token[1])
-	if code, to, text := v.ask("/weir/jobs", again); code != http.StatusSeeOther || to != page {
+	if code, to, text := v.request("/weir/jobs", again); code != http.StatusSeeOther || to != page {
 		w.t.Errorf("a form with its token: %d, to %s: %s", code, to, text)
 	}
-	if code, _, _ := v.ask("/weir/audit", nil); code != http.StatusForbidden {
+	if code, _, _ := v.request("/weir/audit", nil); code != http.StatusForbidden {
 		w.t.Errorf("a client sees the audit: %d", code)
 	}
 }
@@ -121,18 +121,18 @@ func testProxy(w *world, read capability.Capability, job uint64) {
 	named := func(r *http.Request) { r.Header.Set("X-Forwarded-User", "anna <b>") }
 	at, _ := w.serve(o)
 	v, page := w.visitor(at), fmt.Sprint("/job/", job)
-	if code, _, _ := v.ask(page, nil); code != http.StatusSeeOther {
+	if code, _, _ := v.request(page, nil); code != http.StatusSeeOther {
 		w.t.Errorf("whom the proxy does not name gets %d", code)
 	}
-	if code, _, text := v.ask(page, nil, named); code != http.StatusOK || !strings.Contains(text, "anna &lt;b&gt;") || csrf.MatchString(text) {
+	if code, _, text := v.request(page, nil, named); code != http.StatusOK || !strings.Contains(text, "anna &lt;b&gt;") || csrf.MatchString(text) {
 		w.t.Errorf("whom the proxy names gets %d %s", code, text)
 	}
-	if code, _, _ := v.ask("/jobs", url.Values{"job": {fmt.Sprint(job)}, "do": {"cancel"}, "csrf": {""}}, named); code != http.StatusForbidden {
+	if code, _, _ := v.request("/jobs", url.Values{"job": {fmt.Sprint(job)}, "do": {"cancel"}, "csrf": {""}}, named); code != http.StatusForbidden {
 		w.t.Errorf("a change by whom the proxy names: %d", code)
 	}
 	o.Proxies = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
 	at, _ = w.serve(o)
-	if code, _, _ := w.visitor(at).ask(page, nil, named); code != http.StatusSeeOther {
+	if code, _, _ := w.visitor(at).request(page, nil, named); code != http.StatusSeeOther {
 		w.t.Errorf("whom somebody else names gets %d", code)
 	}
 }
@@ -157,7 +157,7 @@ func testRewritingProxies(w *world, ci, read capability.Capability, job uint64) 
 		{"the proxy's own token", "ci.example.org", page, "eyJhbGciOiJub25lIn0.e30.c2ln", http.StatusOK},
 		{"a damaged capability", "ci.example.org", page, "weir://cut", http.StatusBadRequest},
 	} {
-		code, _, text := v.ask(c.path, nil, func(r *http.Request) {
+		code, _, text := v.request(c.path, nil, func(r *http.Request) {
 			r.Host = c.host
 			r.Header.Set("X-Forwarded-User", "anna")
 			if c.token != "" {
@@ -170,24 +170,24 @@ func testRewritingProxies(w *world, ci, read capability.Capability, job uint64) 
 	}
 	browser := func(r *http.Request) { r.Header.Set("Origin", "https://ci.example.org") }
 	entry := url.Values{"capability": {ci.Reveal()}, "next": {page}}
-	if code, to, _ := v.ask("/sign-in", entry, browser); code != http.StatusSeeOther || to != "/ci"+page {
+	if code, to, _ := v.request("/sign-in", entry, browser); code != http.StatusSeeOther || to != "/ci"+page {
 		w.t.Errorf("signing in: status %d, to %s", code, to)
 	}
 }
 
-// testSeveral: several jobs are changed at once, each once however often the form is sent, and the
+// testBulkActions: several jobs are changed at once, each once however often the form is sent, and the
 // next page says what became of them.
-func testSeveral(w *world, ci capability.Capability) {
+func testBulkActions(w *world, ci capability.Capability) {
 	at, _ := w.serve(web.Options{Capability: ci, BaseURL: "http://ci.example.org"})
 	v := w.visitor(at)
-	if code, _, _ := v.ask("/sign-in", url.Values{"capability": {ci.Reveal()}}); code != http.StatusSeeOther {
+	if code, _, _ := v.request("/sign-in", url.Values{"capability": {ci.Reveal()}}); code != http.StatusSeeOther {
 		w.t.Fatalf("signed in: %d", code)
 	}
 	form := url.Values{"do": {"cancel"}, "once": {"a"}}
 	for range 3 {
 		form.Add("job", fmt.Sprint(w.submit(ci, clustertest.Job("hold", "several"))))
 	}
-	_, _, text := v.ask("/jobs", nil)
+	_, _, text := v.request("/jobs", nil)
 	form.Set("csrf", csrf.FindStringSubmatch(text)[1])
 	newest := func() uint64 {
 		list, err := w.admin.Jobs().ListJobs(w.Context(), &pb.ListJobsRequest{Limit: 1})
@@ -197,10 +197,10 @@ func testSeveral(w *world, ci capability.Capability) {
 	last := newest()
 	send := func(want string) {
 		w.t.Helper()
-		if code, to, text := v.ask("/jobs", form); code != http.StatusSeeOther || to != "/jobs" {
+		if code, to, text := v.request("/jobs", form); code != http.StatusSeeOther || to != "/jobs" {
 			w.t.Fatalf("%v: %d, to %s: %s", form, code, to, text)
 		}
-		if _, _, text := v.ask("/jobs", nil); !strings.Contains(text, want) {
+		if _, _, text := v.request("/jobs", nil); !strings.Contains(text, want) {
 			w.t.Errorf("%v: the next page lacks %q: %s", form, want, text)
 		}
 	}
@@ -218,11 +218,11 @@ func testSeveral(w *world, ci capability.Capability) {
 		w.t.Errorf("3 jobs, submitted again by one form that was sent twice, made %d", now-last)
 	}
 	form.Set("job", fmt.Sprint(last+1))
-	if code, _, _ := v.ask("/jobs", form); code != http.StatusConflict {
+	if code, _, _ := v.request("/jobs", form); code != http.StatusConflict {
 		w.t.Errorf("a job that has not ended was to run again: %d", code)
 	}
 	form["job"] = nil
-	if code, _, _ := v.ask("/jobs", form); code != http.StatusBadRequest {
+	if code, _, _ := v.request("/jobs", form); code != http.StatusBadRequest {
 		w.t.Errorf("no job was chosen: %d", code)
 	}
 }
@@ -231,24 +231,24 @@ func testSeveral(w *world, ci capability.Capability) {
 func testHint(w *world, ci capability.Capability) {
 	at, _ := w.serve(web.Options{Capability: ci, BaseURL: "http://ci.example.org", Public: true})
 	v := w.visitor(at)
-	if code, _, _ := v.ask("/hint/unknown.json", nil); code != http.StatusNotFound {
+	if code, _, _ := v.request("/hint/unknown.json", nil); code != http.StatusNotFound {
 		w.t.Errorf("a hint without jobs: %d", code)
 	}
 	spec := clustertest.Job("fail", "3")
 	spec.CacheHint = "team/app"
 	id := w.submit(ci, spec)
-	w.ended(id)
-	if _, _, text := v.ask(fmt.Sprint("/job/", id), nil); !strings.Contains(text, `"cause">exit code 3<`) {
+	w.waitForCompleteLog(id)
+	if _, _, text := v.request(fmt.Sprint("/job/", id), nil); !strings.Contains(text, `"cause">exit code 3<`) {
 		w.t.Errorf("the job's page lacks its exit code: %s", text)
 	}
-	if code, _, text := v.ask("/hint/team%2Fapp.json", nil); code != http.StatusOK || !strings.Contains(text, `"state":"failed","exit_code":3`) {
+	if code, _, text := v.request("/hint/team%2Fapp.json", nil); code != http.StatusOK || !strings.Contains(text, `"state":"failed","exit_code":3`) {
 		w.t.Errorf("the summary of a hint: %d %s", code, text)
 	}
 }
 
 // Without a quorum, the pages say what is wrong, and show what one node knows.
-func TestWithoutQuorum(t *testing.T) {
-	w := cluster(t, 3)
+func TestPagesWithoutQuorum(t *testing.T) {
+	w := startCluster(t, 3)
 	read, _ := w.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ})
 	job := w.submit(w.NewClient("ci"), clustertest.Job("hold", "quorum")) // a node that has it has the capability too
 	at, _ := w.serve(web.Options{Capability: read, BaseURL: "http://ci.example.org", Public: true})
@@ -265,13 +265,13 @@ func TestWithoutQuorum(t *testing.T) {
 	}
 	for _, want := range []string{"The cluster has no leader: ", "2 of its 3 nodes must run", "n1", ": no answer: ", `href="/pool/linux"`, "may be out of date"} {
 		w.Wait("the overview to say "+want, func() bool { // it does not wait for slow nodes
-			code, _, text := v.ask("/", nil)
+			code, _, text := v.request("/", nil)
 			return code == http.StatusOK && strings.Contains(text, want)
 		})
 	}
 	for _, page := range []string{"/jobs", fmt.Sprint("/job/", job), "/workers", "/cluster", "/audit"} {
 		w.Wait("the page "+page, func() bool {
-			code, _, _ := v.ask(page, nil)
+			code, _, _ := v.request(page, nil)
 			return code == http.StatusOK
 		})
 	}
@@ -279,7 +279,7 @@ func TestWithoutQuorum(t *testing.T) {
 		n.Start()
 	}
 	w.Wait("the overview to be up to date", func() bool {
-		code, _, text := v.ask("/", nil)
+		code, _, text := v.request("/", nil)
 		return code == http.StatusOK && !strings.Contains(text, "no leader") && !strings.Contains(text, "out of date")
 	})
 }
@@ -288,19 +288,19 @@ func TestWithoutQuorum(t *testing.T) {
 func testPublic(w *world, read capability.Capability, job uint64) {
 	at, _ := w.serve(web.Options{Capability: read, BaseURL: "http://ci.example.org", Public: true})
 	v := w.visitor(at)
-	if code, _, text := v.ask(fmt.Sprint("/job/", job, ".json"), nil); code != http.StatusOK || !strings.Contains(text, fmt.Sprintf(`"page":"http://ci.example.org/job/%d"`, job)) {
+	if code, _, text := v.request(fmt.Sprint("/job/", job, ".json"), nil); code != http.StatusOK || !strings.Contains(text, fmt.Sprintf(`"page":"http://ci.example.org/job/%d"`, job)) {
 		w.t.Errorf("the summary: %d %s", code, text)
 	}
-	if code, _, text := v.ask(fmt.Sprint("/job/", job, "/badge.svg"), nil); code != http.StatusOK || !strings.Contains(text, fmt.Sprintf(`aria-label="job %d: `, job)) {
+	if code, _, text := v.request(fmt.Sprint("/job/", job, "/badge.svg"), nil); code != http.StatusOK || !strings.Contains(text, fmt.Sprintf(`aria-label="job %d: `, job)) {
 		w.t.Errorf("the badge: %d %s", code, text)
 	}
-	if code, _, text := v.ask("/hint/"+url.PathEscape(hostileName)+"/badge.svg", nil); code != http.StatusOK || strings.Contains(text, "<img") {
+	if code, _, text := v.request("/hint/"+url.PathEscape(hostileName)+"/badge.svg", nil); code != http.StatusOK || strings.Contains(text, "<img") {
 		w.t.Errorf("the badge of a hostile hint: %d %s", code, text)
 	}
-	if code, _, text := v.ask(fmt.Sprint("/job/", job), nil); code != http.StatusOK || csrf.MatchString(text) {
+	if code, _, text := v.request(fmt.Sprint("/job/", job), nil); code != http.StatusOK || csrf.MatchString(text) {
 		w.t.Errorf("the job's page: %d %s", code, text)
 	}
-	if code, _, _ := v.ask("/jobs", url.Values{"job": {fmt.Sprint(job)}, "do": {"cancel"}, "csrf": {""}}); code != http.StatusForbidden {
+	if code, _, _ := v.request("/jobs", url.Values{"job": {fmt.Sprint(job)}, "do": {"cancel"}, "csrf": {""}}); code != http.StatusForbidden {
 		w.t.Errorf("a change by nobody: %d", code)
 	}
 }

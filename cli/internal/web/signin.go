@@ -13,20 +13,20 @@ import (
 
 // StartURL is the link with which the one person who is served signs in. It works once.
 func (s *Server) StartURL(address string) string {
-	return "http://" + address + "/start?once=" + s.people.once
+	return "http://" + address + "/start?once=" + s.sessions.startToken
 }
 
-func (s *Server) start(w http.ResponseWriter, r *http.Request) {
-	p := s.people
+func (s *Server) serveStartLink(w http.ResponseWriter, r *http.Request) {
+	p := s.sessions
 	p.mu.Lock()
-	ok := p.once != "" && subtle.ConstantTimeCompare([]byte(p.once), []byte(r.URL.Query().Get("once"))) == 1
+	ok := p.startToken != "" && subtle.ConstantTimeCompare([]byte(p.startToken), []byte(r.URL.Query().Get("once"))) == 1
 	if ok {
-		p.once = ""
+		p.startToken = ""
 	}
 	p.mu.Unlock()
 	if ok {
-		p.admit(w, p.base)
-	} else if p.signedIn(r) == nil {
+		p.startSession(w, p.base)
+	} else if p.sessionViewer(r) == nil {
 		s.askToSignIn(w, r)
 		return
 	}
@@ -50,7 +50,7 @@ func (s *Server) askToSignIn(w http.ResponseWriter, r *http.Request) {
 // signInData is what the form shows.
 type signInData struct {
 	Next, Error string
-	Here        bool // only this machine is served
+	LocalOnly   bool // only this machine is served
 }
 
 func (s *Server) signInPage(w http.ResponseWriter, r *http.Request) {
@@ -58,8 +58,8 @@ func (s *Server) signInPage(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) showSignIn(w http.ResponseWriter, r *http.Request, code int, d signInData) {
-	d.Here = s.origin == nil
-	if err := s.render(w, r, nil, code, &page{view: "sign-in", Title: "Sign in", Command: "weir cap create", Data: d}); err != nil {
+	d.LocalOnly = s.origin == nil
+	if err := s.renderPage(w, r, nil, code, &page{view: "sign-in", Title: "Sign in", Command: "weir cap create", Data: d}); err != nil {
 		http.Error(w, "weir: the page cannot be shown", http.StatusInternalServerError)
 	}
 }
@@ -67,21 +67,21 @@ func (s *Server) showSignIn(w http.ResponseWriter, r *http.Request, code int, d 
 // signIn accepts a capability that the cluster accepts.
 func (s *Server) signIn(w http.ResponseWriter, r *http.Request) {
 	d := signInData{Next: r.PostFormValue("next")}
-	a, err := s.people.enter(r.PostFormValue("capability"))
+	a, err := s.sessions.acquireConn(r.PostFormValue("capability"))
 	if err == nil {
-		defer s.people.left(a)
-		_, err = current(r.Context(), a, "members", func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListMembersReply, error) {
+		defer s.sessions.releaseConn(a)
+		_, err = queryOrStale(r.Context(), a, "members", func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListMembersReply, error) {
 			return cl.Members().ListMembers(ctx, &pb.ListMembersRequest{Stale: stale}) // the leader knows every capability
 		})
 	}
 	if err != nil {
 		d.Error = strings.TrimPrefix(client.Message(err), errBadRequest.Error()+"\n")
-		code, _ := kindOfError(err)
+		code, _ := classifyError(err)
 		s.showSignIn(w, r, code, d)
 		return
 	}
-	a.news() // so that the first page has its charts
-	s.people.admit(w, a)
+	a.eventFeed() // so that the first page has its charts
+	s.sessions.startSession(w, a)
 	http.Redirect(w, r, s.root+localPath(strings.TrimPrefix(d.Next, s.root)), http.StatusSeeOther)
 }
 
@@ -95,14 +95,14 @@ func localPath(next string) string {
 }
 
 func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
-	if v := s.people.signedIn(r); v != nil {
-		defer v.leave()
-		if v.asked(r) {
-			c, _ := r.Cookie(cookieName) // signedIn has found it
-			s.people.mu.Lock()
-			s.people.end(s.people.sessions[c.Value])
-			s.people.mu.Unlock()
-			http.SetCookie(w, s.people.cookie("", -1))
+	if v := s.sessions.sessionViewer(r); v != nil {
+		defer v.release()
+		if v.hasValidCSRFToken(r) {
+			c, _ := r.Cookie(cookieName) // sessionViewer has found it
+			s.sessions.mu.Lock()
+			s.sessions.endSession(s.sessions.byID[c.Value])
+			s.sessions.mu.Unlock()
+			http.SetCookie(w, s.sessions.sessionCookie("", -1))
 		}
 	}
 	http.Redirect(w, r, s.root+"/sign-in", http.StatusSeeOther)

@@ -25,8 +25,8 @@ import (
 //
 //	make build && go test -run '^$' -bench . -benchtime 1x ./cli/internal/web
 
-// program starts weir web, and returns a visitor and a function that reports its peak memory.
-func program(b *testing.B, w *world) (v *visitor, reportMemory func()) {
+// startWebProcess starts weir web, and returns a visitor and a function that reports its peak memory.
+func startWebProcess(b *testing.B, w *world) (v *visitor, reportMemory func()) {
 	cmd := exec.CommandContext(b.Context(), "../../../bin/weir", "web", "--listen", "127.0.0.1:0", "--base-url", "http://ci.example.org", "--public")
 	cmd.Env = append(os.Environ(), "WEIR_CAPABILITY="+w.Admin.Reveal())
 	said, err := cmd.StderrPipe()
@@ -42,12 +42,12 @@ func program(b *testing.B, w *world) (v *visitor, reportMemory func()) {
 	return w.visitor("http://" + address), func() {
 		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", cmd.Process.Pid))
 		w.must(err)
-		b.ReportMetric(figure(w, status, "VmHWM:")*1024/1e6, "MB-peak")
+		b.ReportMetric(parseNumber(w, status, "VmHWM:")*1024/1e6, "MB-peak")
 	}
 }
 
-// figure is the number on the line that begins with a name.
-func figure(w *world, text []byte, name string) float64 {
+// parseNumber is the number on the line that begins with a name.
+func parseNumber(w *world, text []byte, name string) float64 {
 	found := regexp.MustCompile(`(?m)^` + name + `\s+(\d+)`).FindSubmatch(text)
 	if found == nil {
 		w.t.Fatalf("no %s in %s", name, text)
@@ -57,10 +57,10 @@ func figure(w *world, text []byte, name string) float64 {
 	return n
 }
 
-// timed reports how long an answer takes, which must have a text.
-func timed(b *testing.B, v *visitor, name, path, want string) {
+// reportLatency reports how long an answer takes, which must have a text.
+func reportLatency(b *testing.B, v *visitor, name, path, want string) {
 	began := time.Now()
-	code, _, text := v.ask(path, nil)
+	code, _, text := v.request(path, nil)
 	b.ReportMetric(time.Since(began).Seconds()*1000, "ms-"+name)
 	if code != http.StatusOK || !strings.Contains(text, want) {
 		b.Fatalf("%s: %d, without %q: %.4000s", path, code, want, text)
@@ -70,7 +70,7 @@ func timed(b *testing.B, v *visitor, name, path, want string) {
 // BenchmarkFirstPage asks a new process for each page once, while 100,000 jobs wait.
 func BenchmarkFirstPage(b *testing.B) {
 	const jobs = 100_000
-	w := cluster(b, 3)
+	w := startCluster(b, 3)
 	w.StartWorker(w.NewPool("full", &pb.PoolConfig{MaxQueuedPerClient: jobs}), "full", "w2", 4, w.builds)
 	ci := w.Client(w.NewClient("ci"))
 	var g errgroup.Group
@@ -84,22 +84,22 @@ func BenchmarkFirstPage(b *testing.B) {
 		})
 	}
 	w.must(g.Wait())
-	v, _ := program(b, w)
-	timed(b, v, "overview", "/", "waiting jobs")
-	timed(b, v, "jobs", "/jobs", "Older jobs")
-	timed(b, v, "pool", "/pool/full", "hint-")
-	timed(b, v, "job", "/job/99999", "Waiting")
-	timed(b, v, "search", "/jobs?cache-hint=none", "No job matches")
+	v, _ := startWebProcess(b, w)
+	reportLatency(b, v, "overview", "/", "waiting jobs")
+	reportLatency(b, v, "jobs", "/jobs", "Older jobs")
+	reportLatency(b, v, "pool", "/pool/full", "hint-")
+	reportLatency(b, v, "job", "/job/99999", "Waiting")
+	reportLatency(b, v, "search", "/jobs?cache-hint=none", "No job matches")
 }
 
 // BenchmarkViewers has 500 viewers follow a log of 200 lines a second, for 4,000 lines.
 func BenchmarkViewers(b *testing.B) {
-	w := cluster(b, 3)
+	w := startCluster(b, 3)
 	id := w.submit(w.NewClient("ci"), clustertest.Job("stream", "viewers"))
 	w.Wait("the build to start", func() bool { return len(w.builds.Started()) > 0 })
-	v, reportMemory := program(b, w)
+	v, reportMemory := startWebProcess(b, w)
 	for range 500 {
-		v.ask(fmt.Sprint("/job/", id), nil)
+		v.request(fmt.Sprint("/job/", id), nil)
 	}
 	var g errgroup.Group
 	for range 500 {
@@ -112,7 +112,7 @@ func BenchmarkViewers(b *testing.B) {
 	defer reply.Body.Close()
 	metrics, err := io.ReadAll(reply.Body)
 	w.must(err)
-	b.ReportMetric(figure(w, metrics, "weir_logs_readers"), "streams-at-leader")
+	b.ReportMetric(parseNumber(w, metrics, "weir_logs_readers"), "streams-at-leader")
 	w.must(g.Wait())
 	reportMemory()
 }
@@ -145,14 +145,14 @@ func follow(ctx context.Context, address string, lines int) error {
 
 // BenchmarkLargeLog opens a log of 256 MiB, with 14 million lines, that nobody has looked at.
 func BenchmarkLargeLog(b *testing.B) {
-	w := cluster(b, 3)
+	w := startCluster(b, 3)
 	id := w.submit(w.NewClient("ci"), clustertest.Job("ok", fmt.Sprint(256<<20-4096)))
-	w.ended(id)
-	v, reportMemory := program(b, w)
+	w.waitForCompleteLog(id)
+	v, reportMemory := startWebProcess(b, w)
 	job := fmt.Sprint("/job/", id)
-	timed(b, v, "end-shown", job, "Job succeeded")
-	timed(b, v, "then-numbered", job+"/lines?from=13000000", `"n":13000000`)
-	timed(b, v, "scroll", job+"/lines?from=1000000", `"n":1000000`)
-	timed(b, v, "search", job+"/find?q=succeeded", "1 line")
+	reportLatency(b, v, "end-shown", job, "Job succeeded")
+	reportLatency(b, v, "then-numbered", job+"/lines?from=13000000", `"n":13000000`)
+	reportLatency(b, v, "scroll", job+"/lines?from=1000000", `"n":1000000`)
+	reportLatency(b, v, "search", job+"/find?q=succeeded", "1 line")
 	reportMemory()
 }

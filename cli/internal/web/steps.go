@@ -16,8 +16,8 @@ var (
 	dockerStep   = regexp.MustCompile(`^(\[([^\]]* )?[0-9]+/[0-9]+\] |Step [0-9]+/[0-9]+ : |exporting to image\s*$|Pushing \S+\s*$)`)
 )
 
-// isStep finds these lines. It returns nil for jobs that have no steps.
-func isStep(j *pb.Job) func(line []byte) bool {
+// stepMatcher finds these lines. It returns nil for jobs that have no steps.
+func stepMatcher(j *pb.Job) func(line []byte) bool {
 	switch j.Spec.GetKind().(type) {
 	case *pb.JobSpec_Obuilder:
 		return func(line []byte) bool { return line[0] == '(' && obuilderStep.Match(line) }

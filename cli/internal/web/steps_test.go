@@ -7,7 +7,7 @@ import (
 )
 
 func TestStepsOfDockerBuilds(t *testing.T) {
-	is := isStep(&pb.Job{Spec: &pb.JobSpec{Kind: &pb.JobSpec_Docker{Docker: &pb.DockerJob{}}}})
+	is := stepMatcher(&pb.Job{Spec: &pb.JobSpec{Kind: &pb.JobSpec_Docker{Docker: &pb.DockerJob{}}}})
 	for line, want := range map[string]bool{
 		"[1/2] RUN make\n": true, "[build 2/5] COPY . .\n": true, "Step 1/5 : FROM alpine\n": true, "exporting to image\n": true,
 		"Pushing registry.example.org/app:1\n": true, "[info] 1/2 done\n": false, "Step by step\n": false, "exporting to a file\n": false, "\n": false,

@@ -8,18 +8,18 @@ import (
 )
 
 // A visitor without a name uses up only the streams of the own address.
-func TestStreamsOfAnAddress(t *testing.T) {
-	p := &people{options: Options{BaseURL: "https://ci.example.org", Public: true, Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
-	var s streams
+func TestStreamLimitIsPerAddress(t *testing.T) {
+	p := &sessionStore{options: Options{BaseURL: "https://ci.example.org", Public: true, Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
+	var s streamLimiter
 	enter := func(from string, forwarded ...string) error {
-		v, err := p.find(&http.Request{RemoteAddr: from + ":1", Header: http.Header{"X-Forwarded-For": forwarded}})
+		v, err := p.identifyViewer(&http.Request{RemoteAddr: from + ":1", Header: http.Header{"X-Forwarded-For": forwarded}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = s.enter(v.streams)
+		_, err = s.acquireStream(v.streams)
 		return err
 	}
-	for range streamsAddress {
+	for range maxStreamsPerAddress {
 		if err := errors.Join(enter("192.0.2.1"), enter("[2001:db8::1]")); err != nil {
 			t.Fatal(err)
 		}
@@ -29,14 +29,14 @@ func TestStreamsOfAnAddress(t *testing.T) {
 		forwarded []string
 		want      error
 	}{
-		{"192.0.2.1", nil, errTooMany},
+		{"192.0.2.1", nil, errTooManyStreams},
 		{"192.0.2.2", nil, nil},
-		{"192.0.2.1", []string{"192.0.2.2"}, errTooMany},
+		{"192.0.2.1", []string{"192.0.2.2"}, errTooManyStreams},
 		{"10.0.0.1", []string{"192.0.2.2"}, nil},
-		{"10.0.0.1", []string{"192.0.2.2, 192.0.2.1"}, errTooMany},
-		{"10.0.0.1", []string{"192.0.2.2", "192.0.2.1, 10.0.0.2"}, errTooMany},
+		{"10.0.0.1", []string{"192.0.2.2, 192.0.2.1"}, errTooManyStreams},
+		{"10.0.0.1", []string{"192.0.2.2", "192.0.2.1, 10.0.0.2"}, errTooManyStreams},
 		{"10.0.0.1", []string{"192.0.2.1, unknown"}, nil},
-		{"[2001:db8::2]", nil, errTooMany},
+		{"[2001:db8::2]", nil, errTooManyStreams},
 		{"[2001:db8:1::1]", nil, nil},
 	} {
 		if err := enter(c.from, c.forwarded...); !errors.Is(err, c.want) {

@@ -21,25 +21,25 @@ var errBadRequest = errors.New("invalid request")
 
 // page is what a template gets.
 type page struct {
-	view    string // the template's name
-	Title   string
-	Command string // that says the same in a terminal
-	Live    int    // milliseconds after which the page looks for news; 0: it stays as it is
-	Whole   bool   // the page fills the window
-	Data    any
-	Notice  string // what came of the last change
-	Retry   bool   // it is an error that may pass: the browser loads the page again when it has
-	Old     bool   // it comes from a node that may be out of date
+	view       string // the template's name
+	Title      string
+	Command    string // that says the same in a terminal
+	RefreshMs  int    // milliseconds after which the page looks for news; 0: it stays as it is
+	FullWindow bool   // the page fills the window
+	Data       any
+	Notice     string // what came of the last change
+	Retry      bool   // it is an error that may pass: the browser loads the page again when it has
+	Stale      bool   // it comes from a node that may be out of date
 
 	Root, Assets, Path string
 	Viewer             *viewer // nil: nobody has signed in
 }
 
-// Once is for a form that must not act twice. live.js leaves it as it was first shown.
-func (p *page) Once() string { return rand.Text() }
+// Nonce is for a form that must not act twice. live.js leaves it as it was first shown.
+func (p *page) Nonce() string { return rand.Text() }
 
-// At says that a link leads to the section in which the page is.
-func (p *page) At(section string) bool {
+// InSection says that a link leads to the section in which the page is.
+func (p *page) InSection(section string) bool {
 	_, rest, _ := strings.Cut(p.Path, p.Root+"/")
 	first, _, _ := strings.Cut(strings.SplitN(rest, "?", 2)[0], "/")
 	return strings.TrimSuffix(first, "s") == strings.TrimSuffix(section, "s")
@@ -59,7 +59,7 @@ func parseViews() (views, error) {
 		if name == "layout" {
 			continue
 		}
-		t, err := template.New("layout.html").Funcs(words).ParseFS(files, "pages/layout.html", path.Join("pages", f.Name()))
+		t, err := template.New("layout.html").Funcs(templateFuncs).ParseFS(files, "pages/layout.html", path.Join("pages", f.Name()))
 		if err != nil {
 			return nil, fmt.Errorf("page %s: %w", name, err)
 		}
@@ -76,19 +76,19 @@ func (v views) execute(w io.Writer, p *page) error {
 	return t.Execute(w, p)
 }
 
-// words are the functions of the templates.
-var words = template.FuncMap{
-	"ago": ago, "moment": moment, "took": took, "short": func(ms int64) string { return ui.Short(time.Duration(ms) * time.Millisecond) },
-	"mark": markOf, "outcome": outcomeMark, "size": ui.Size, "count": count, "number": number, "join": strings.Join,
+// templateFuncs are the functions of the templates.
+var templateFuncs = template.FuncMap{
+	"ago": formatAgo, "moment": formatTime, "took": formatElapsed, "short": func(ms int64) string { return ui.Short(time.Duration(ms) * time.Millisecond) },
+	"mark": jobLabel, "outcome": outcomeLabel, "size": ui.Size, "count": formatCount, "number": formatNumber, "join": strings.Join,
 	"clock": func(at int64) template.HTML {
 		return timeElement(at*1000, "clock", time.Unix(at, 0).Format(time.TimeOnly))
 	},
-	"kind": func(k pb.OutcomeKind) mark { return outcomeMark(&pb.Outcome{Kind: k}) }, "worker": workerMark, "spelled": switches.Replace,
-	"labels": labels, "last": lastAttempt, "why": cause,
+	"kind": func(k pb.OutcomeKind) stateLabel { return outcomeLabel(&pb.Outcome{Kind: k}) }, "worker": workerLabel, "spelled": switchNames.Replace,
+	"labels": formatLabels, "last": lastAttempt, "why": outcomeCause,
 }
 
-// cause says why an attempt or a job ended as it did; "" if its state says all.
-func cause(o *pb.Outcome) string {
+// outcomeCause says why an attempt or a job ended as it did; "" if its state says all.
+func outcomeCause(o *pb.Outcome) string {
 	switch {
 	case o.GetSignal() != "":
 		return "killed by " + o.Signal + ui.Why(o)
@@ -98,17 +98,17 @@ func cause(o *pb.Outcome) string {
 	return strings.TrimPrefix(ui.Why(o), ": ")
 }
 
-// count is a number with its noun, of any type that has a number or a length.
-func count(n any, one, many string) string {
-	if integer(n) == 1 {
+// formatCount is a number with its noun, of any type that has a number or a length.
+func formatCount(n any, one, many string) string {
+	if toInt64(n) == 1 {
 		return "1 " + one
 	}
-	return number(n) + " " + many
+	return formatNumber(n) + " " + many
 }
 
-// number groups the digits of large numbers.
-func number(n any) string {
-	text := strconv.FormatInt(integer(n), 10)
+// formatNumber groups the digits of large numbers.
+func formatNumber(n any) string {
+	text := strconv.FormatInt(toInt64(n), 10)
 	if len(text) > 4 {
 		for i := len(text) - 3; i > 0; i -= 3 {
 			text = text[:i] + "\u202f" + text[i:]
@@ -117,7 +117,7 @@ func number(n any) string {
 	return text
 }
 
-func integer(n any) int64 {
+func toInt64(n any) int64 {
 	v := reflect.ValueOf(n)
 	if v.CanUint() {
 		return int64(v.Uint())
@@ -125,16 +125,16 @@ func integer(n any) int64 {
 	return v.Int()
 }
 
-// ago is a moment as a time since then, with the moment itself for who wants it.
-func ago(ms int64) template.HTML {
+// formatAgo is a moment as a time since then, with the moment itself for who wants it.
+func formatAgo(ms int64) template.HTML {
 	if ms == 0 {
 		return "–"
 	}
 	return timeElement(ms, "ago", ui.Short(time.Since(time.UnixMilli(ms)))+" ago")
 }
 
-// moment is a moment as a time of the day, or as a date if it is not of today.
-func moment(ms int64) template.HTML {
+// formatTime is a moment as a time of the day, or as a date if it is not of today.
+func formatTime(ms int64) template.HTML {
 	if ms == 0 {
 		return "–"
 	}
@@ -153,8 +153,8 @@ func timeElement(ms int64, class, text string) template.HTML {
 		class, t.UTC().Format(time.RFC3339), t.Format("Mon 2 Jan 2006 15:04:05 -0700"), text))
 }
 
-// took is the time from one moment to another; 0 means now.
-func took(from, to int64) string {
+// formatElapsed is the time from one moment to another; 0 means now.
+func formatElapsed(from, to int64) string {
 	if from == 0 {
 		return "–"
 	}
@@ -164,33 +164,33 @@ func took(from, to int64) string {
 	return ui.Short(time.Duration(to-from) * time.Millisecond)
 }
 
-// mark is a state with its sign: nobody must see colours to read it.
-type mark struct{ Sign, Word string }
+// stateLabel is a state with its sign: nobody must see colours to read it.
+type stateLabel struct{ Icon, Text string }
 
-func markOf(j *pb.Job) mark {
+func jobLabel(j *pb.Job) stateLabel {
 	switch j.State {
 	case pb.JobState_JOB_STATE_RUNNING:
-		return mark{"run", ui.State(j)}
+		return stateLabel{"run", ui.State(j)}
 	case pb.JobState_JOB_STATE_SETTLED:
-		return outcomeMark(j.Outcome)
+		return outcomeLabel(j.Outcome)
 	}
-	return mark{"wait", ui.State(j)}
+	return stateLabel{"wait", ui.State(j)}
 }
 
-func outcomeMark(o *pb.Outcome) mark {
+func outcomeLabel(o *pb.Outcome) stateLabel {
 	switch o.GetKind() {
 	case pb.OutcomeKind_OUTCOME_UNSPECIFIED:
-		return mark{"run", "running"}
+		return stateLabel{"run", "running"}
 	case pb.OutcomeKind_OUTCOME_SUCCEEDED:
-		return mark{"good", "succeeded"}
+		return stateLabel{"good", "succeeded"}
 	case pb.OutcomeKind_OUTCOME_CANCELLED, pb.OutcomeKind_OUTCOME_EVICTED:
-		return mark{"off", ui.OutcomeKind(o.Kind)}
+		return stateLabel{"off", ui.OutcomeKind(o.Kind)}
 	}
-	return mark{"bad", ui.OutcomeKind(o.Kind)}
+	return stateLabel{"bad", ui.OutcomeKind(o.Kind)}
 }
 
-// reordering are the characters that could make a text read otherwise than it is.
-var reordering = func() *strings.Replacer {
+// bidiReplacer are the characters that could make a text read otherwise than it is.
+var bidiReplacer = func() *strings.Replacer {
 	var pairs []string
 	for _, r := range "\u061c\u200e\u200f\u202a\u202b\u202c\u202d\u202e\u2066\u2067\u2068\u2069" {
 		pairs = append(pairs, string(r), "\ufffd")
@@ -198,9 +198,9 @@ var reordering = func() *strings.Replacer {
 	return strings.NewReplacer(pairs...)
 }()
 
-func withoutReordering(text []byte) []byte {
+func replaceBidiControls(text []byte) []byte {
 	if !bytes.Contains(text, []byte("\u202a")[:2]) && !bytes.Contains(text, []byte("\u061c")) && !bytes.Contains(text, []byte("\u2066")[:2]) {
 		return text
 	}
-	return []byte(reordering.Replace(string(text)))
+	return []byte(bidiReplacer.Replace(string(text)))
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-const stopTime = 3 * time.Second
+const shutdownTimeout = 3 * time.Second
 
 // Serve serves the pages until ctx ends. With a certificate it speaks TLS.
 func (s *Server) Serve(ctx context.Context, l net.Listener, cert, key string) error {
@@ -18,9 +18,9 @@ func (s *Server) Serve(ctx context.Context, l net.Listener, cert, key string) er
 	var parts sync.WaitGroup
 	defer parts.Wait()
 	defer stop()
-	parts.Go(func() { s.people.tidy(ctx) })
+	parts.Go(func() { s.sessions.runExpiry(ctx) })
 	if o := s.options; o.BaseURL == "" || o.Public || o.UserHeader != "" {
-		s.people.base.news() // so that the first page has its charts
+		s.sessions.base.eventFeed() // so that the first page has its charts
 	}
 	h := &http.Server{
 		Handler: s.Handler(), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
@@ -28,7 +28,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener, cert, key string) er
 	}
 	parts.Go(func() {
 		<-ctx.Done()
-		ctx, cancel := context.WithTimeout(context.Background(), stopTime)
+		ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 		defer cancel()
 		if h.Shutdown(ctx) != nil {
 			_ = h.Close() // somebody is slow

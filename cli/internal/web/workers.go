@@ -13,30 +13,30 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-const workerJobs = 1000 // shown on a worker's page
+const workerJobsShown = 1000 // shown on a worker's page
 
-// workerMark is a worker's state with its sign.
-func workerMark(w *pb.Worker) mark {
+// workerLabel is a worker's state with its sign.
+func workerLabel(w *pb.Worker) stateLabel {
 	word := w.State
 	if w.Pause != nil && word != "paused" {
 		word += ", paused"
 	}
 	switch {
 	case word == "": // only a leader knows
-		return mark{"off", "unknown"}
+		return stateLabel{"off", "unknown"}
 	case w.Pause != nil:
-		return mark{"off", strings.TrimPrefix(word, ", ")}
+		return stateLabel{"off", strings.TrimPrefix(word, ", ")}
 	case w.State == "ready" && w.Running > 0:
-		return mark{"run", word}
+		return stateLabel{"run", word}
 	case w.State == "ready":
-		return mark{"good", word}
+		return stateLabel{"good", word}
 	case w.Connected:
-		return mark{"wait", word}
+		return stateLabel{"wait", word}
 	}
-	return mark{"bad", word}
+	return stateLabel{"bad", word}
 }
 
-func labels(w *pb.Worker) string {
+func formatLabels(w *pb.Worker) string {
 	var all []string
 	for _, l := range w.Labels {
 		all = append(all, l.Name+"="+l.Value)
@@ -44,8 +44,8 @@ func labels(w *pb.Worker) string {
 	return strings.Join(all, " ")
 }
 
-func (s *Server) workers(r *http.Request, v *viewer) (*page, error) {
-	list, err := current(r.Context(), v.access, "workers", func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListWorkersReply, error) {
+func (s *Server) workersPage(r *http.Request, v *viewer) (*page, error) {
+	list, err := queryOrStale(r.Context(), v.connection, "workers", func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListWorkersReply, error) {
 		return cl.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Stale: stale})
 	})
 	if err != nil {
@@ -53,13 +53,13 @@ func (s *Server) workers(r *http.Request, v *viewer) (*page, error) {
 	}
 	workers := slices.Clone(list.Workers)
 	slices.SortStableFunc(workers, func(a, b *pb.Worker) int { return cmp.Or(cmp.Compare(a.Pool, b.Pool), cmp.Compare(a.Name, b.Name)) })
-	return &page{view: "workers", Title: "Workers", Command: "weir worker list", Live: 3000, Data: workers}, nil
+	return &page{view: "workers", Title: "Workers", Command: "weir worker list", RefreshMs: 3000, Data: workers}, nil
 }
 
-func (s *Server) worker(r *http.Request, v *viewer) (*page, error) {
+func (s *Server) workerPage(r *http.Request, v *viewer) (*page, error) {
 	pool, name := r.PathValue("pool"), r.PathValue("name")
-	view, err := ask(r.Context(), v.access, "worker "+pool+"/"+name, func(ctx context.Context, cl *client.Client) (*pb.WorkerView, error) {
-		return cl.Admin().ShowWorker(ctx, &pb.ShowWorkerRequest{Pool: pool, Name: name, Limit: workerJobs})
+	view, err := cachedQuery(r.Context(), v.connection, "worker "+pool+"/"+name, func(ctx context.Context, cl *client.Client) (*pb.WorkerView, error) {
+		return cl.Admin().ShowWorker(ctx, &pb.ShowWorkerRequest{Pool: pool, Name: name, Limit: workerJobsShown})
 	})
 	if err != nil {
 		return nil, err
@@ -68,21 +68,21 @@ func (s *Server) worker(r *http.Request, v *viewer) (*page, error) {
 	for _, j := range view.Running {
 		used += j.Slots
 	}
-	return &page{view: "worker", Title: "Worker " + name, Command: ui.CommandLine([]string{"weir", "worker", "show", pool, name}), Live: 2000, Data: struct {
+	return &page{view: "worker", Title: "Worker " + name, Command: ui.CommandLine([]string{"weir", "worker", "show", pool, name}), RefreshMs: 2000, Data: struct {
 		*pb.WorkerView
 		Used uint32 // slots
 	}{view, used}}, nil
 }
 
-func (s *Server) pool(r *http.Request, v *viewer) (*page, error) {
+func (s *Server) poolPage(r *http.Request, v *viewer) (*page, error) {
 	name := r.PathValue("pool")
-	view, err := ask(r.Context(), v.access, "pool "+name, func(ctx context.Context, cl *client.Client) (*pb.PoolView, error) {
+	view, err := cachedQuery(r.Context(), v.connection, "pool "+name, func(ctx context.Context, cl *client.Client) (*pb.PoolView, error) {
 		return cl.Admin().ShowPool(ctx, &pb.ShowPoolRequest{Name: name, Limit: 100})
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &page{view: "pool", Title: "Pool " + name, Command: ui.CommandLine([]string{"weir", "pool", "show", name}), Live: 2000, Data: view}, nil
+	return &page{view: "pool", Title: "Pool " + name, Command: ui.CommandLine([]string{"weir", "pool", "show", name}), RefreshMs: 2000, Data: view}, nil
 }
 
 // changePool and changeWorker do what `weir pool` and `weir worker` do.

@@ -18,11 +18,11 @@ import (
 
 const (
 	// Span is for how long waits are known.
-	Span       = 3 * time.Hour
-	width      = 3 * time.Minute // of one Wait
-	keepEvents = 1000
-	keepQueued = 200_000
-	retryAfter = 5 * time.Second
+	Span          = 3 * time.Hour
+	bucketWidth   = 3 * time.Minute // of one Wait
+	maxEvents     = 1000
+	maxQueued     = 200_000
+	retryInterval = 5 * time.Second
 )
 
 // Cluster is the part of the client that a feed needs.
@@ -53,24 +53,24 @@ type Feed struct {
 // Run watches the cluster until ctx ends.
 func (f *Feed) Run(ctx context.Context, cluster Cluster) {
 	for ctx.Err() == nil {
-		err := f.watch(ctx, cluster)
+		err := f.watchEvents(ctx, cluster)
 		f.mu.Lock()
 		f.err = err
 		f.mu.Unlock()
-		_ = retry.Sleep(ctx, retryAfter)
+		_ = retry.Sleep(ctx, retryInterval)
 	}
 }
 
-var errEnough = errors.New("that is all")
+var errStop = errors.New("that is all")
 
-// watch starts as far back as some node remembers.
-func (f *Feed) watch(ctx context.Context, cluster Cluster) error {
+// watchEvents starts as far back as some node remembers.
+func (f *Feed) watchEvents(ctx context.Context, cluster Cluster) error {
 	var end uint64
 	err := cluster.Events(ctx, &pb.WatchEventsRequest{}, func(b *pb.Events) error {
 		end = b.From
-		return errEnough
+		return errStop
 	})
-	if !errors.Is(err, errEnough) {
+	if !errors.Is(err, errStop) {
 		return err
 	}
 	for back := uint64(1 << 16); ; back /= 4 {
@@ -82,7 +82,7 @@ func (f *Feed) watch(ctx context.Context, cluster Cluster) error {
 		}
 		f.reset()
 		err := cluster.Events(ctx, req, func(b *pb.Events) error {
-			f.add(b.Events)
+			f.addEvents(b.Events)
 			return nil
 		})
 		if back == 0 || client.Reason(err) != reason.Expired {
@@ -97,7 +97,7 @@ func (f *Feed) reset() {
 	f.events, f.waits, f.queued, f.since, f.err = nil, map[string][]Wait{}, map[uint64]int64{}, 0, nil
 }
 
-func (f *Feed) add(events []*pb.Event) {
+func (f *Feed) addEvents(events []*pb.Event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, e := range events {
@@ -106,12 +106,12 @@ func (f *Feed) add(events []*pb.Event) {
 		}
 		switch e.Kind {
 		case "job-queued":
-			if len(f.queued) < keepQueued {
+			if len(f.queued) < maxQueued {
 				f.queued[e.Job] = e.AtMs
 			}
 		case "job-started":
 			if at, ok := f.queued[e.Job]; ok {
-				f.started(e.Pool, e.AtMs, e.AtMs-at)
+				f.recordWait(e.Pool, e.AtMs, e.AtMs-at)
 			}
 			delete(f.queued, e.Job)
 		case "job-ended":
@@ -119,14 +119,14 @@ func (f *Feed) add(events []*pb.Event) {
 		}
 	}
 	f.events = append(f.events, events...)
-	if len(f.events) > 2*keepEvents {
-		f.events = append([]*pb.Event(nil), f.events[len(f.events)-keepEvents:]...)
+	if len(f.events) > 2*maxEvents {
+		f.events = append([]*pb.Event(nil), f.events[len(f.events)-maxEvents:]...)
 	}
 }
 
-func (f *Feed) started(pool string, at, waited int64) {
+func (f *Feed) recordWait(pool string, at, waited int64) {
 	list := f.waits[pool]
-	begin := at - at%width.Milliseconds()
+	begin := at - at%bucketWidth.Milliseconds()
 	if len(list) == 0 || list[len(list)-1].At < begin {
 		for len(list) > 0 && list[0].At < at-Span.Milliseconds() {
 			list = list[1:]
@@ -152,7 +152,7 @@ func (f *Feed) Events(most int, wants func(*pb.Event) bool) ([]*pb.Event, error)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var found []*pb.Event
-	for i := len(f.events) - 1; i >= max(len(f.events)-keepEvents, 0) && len(found) < most; i-- {
+	for i := len(f.events) - 1; i >= max(len(f.events)-maxEvents, 0) && len(found) < most; i-- {
 		if wants(f.events[i]) {
 			found = append(found, f.events[i])
 		}

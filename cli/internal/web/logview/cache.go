@@ -10,13 +10,13 @@ import (
 // blockSize is how much of a log is read and kept at a time.
 const blockSize = logpack.MaxBytes
 
-type place struct {
+type blockKey struct {
 	log   *Log
 	block int64
 }
 
 type block struct {
-	place  place
+	key    blockKey
 	data   []byte
 	packed bool
 }
@@ -27,39 +27,39 @@ type cache struct {
 
 	mu     sync.Mutex
 	used   int
-	blocks map[place]*list.Element
+	blocks map[blockKey]*list.Element
 	recent list.List // the last used first
 }
 
 func newCache(budget int) *cache {
-	return &cache{budget: budget, blocks: map[place]*list.Element{}}
+	return &cache{budget: budget, blocks: map[blockKey]*list.Element{}}
 }
 
-func (c *cache) put(at place, data []byte) {
-	b := &block{place: at, data: data}
+func (c *cache) put(at blockKey, data []byte) {
+	b := &block{key: at, data: data}
 	if packed := logpack.Pack(data); packed != nil {
 		b.data, b.packed = packed, true
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if old, ok := c.blocks[at]; ok {
-		c.drop(old)
+		c.removeBlock(old)
 	}
 	c.blocks[at] = c.recent.PushFront(b)
 	c.used += len(b.data)
 	for c.used > c.budget {
-		c.drop(c.recent.Back())
+		c.removeBlock(c.recent.Back())
 	}
 }
 
-func (c *cache) drop(e *list.Element) {
+func (c *cache) removeBlock(e *list.Element) {
 	b := c.recent.Remove(e).(*block)
-	delete(c.blocks, b.place)
+	delete(c.blocks, b.key)
 	c.used -= len(b.data)
 }
 
 // get returns nil for a block that is not there.
-func (c *cache) get(at place) []byte {
+func (c *cache) get(at blockKey) []byte {
 	c.mu.Lock()
 	e, ok := c.blocks[at]
 	if !ok {
@@ -79,13 +79,13 @@ func (c *cache) get(at place) []byte {
 	return data
 }
 
-// forget drops all blocks of a log.
-func (c *cache) forget(l *Log) {
+// removeLog drops all blocks of a log.
+func (c *cache) removeLog(l *Log) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for at, e := range c.blocks {
 		if at.log == l {
-			c.drop(e)
+			c.removeBlock(e)
 		}
 	}
 }

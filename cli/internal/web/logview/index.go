@@ -9,14 +9,14 @@ import (
 )
 
 const (
-	markEvery = 64 << 10 // bytes between two places from which lines can be read
-	maxSteps  = 2000
-	maxTimes  = 24 * 60 * 60
-	maxHead   = 240 // bytes of a step's title
+	checkpointBytes = 64 << 10 // bytes between two places from which lines can be read
+	maxSteps        = 2000
+	maxTimes        = 24 * 60 * 60
+	maxHead         = 240 // bytes of a step's title
 )
 
-// mark is the beginning of a line.
-type mark struct {
+// checkpoint is the beginning of a line.
+type checkpoint struct {
 	offset int64
 	lines  int // before it
 	style  term.Style
@@ -36,12 +36,12 @@ type arrival struct {
 
 // index is what is known of a log without its bytes. Its slices only grow.
 type index struct {
-	marks []mark
-	steps []Step
-	times []arrival
-	size  int64
-	lines int  // that have ended
-	open  bool // another one has begun
+	checkpoints []checkpoint
+	steps       []Step
+	times       []arrival
+	size        int64
+	lines       int  // that have ended
+	open        bool // another one has begun
 
 	isStep func(line []byte) bool // nil: the engine announces none
 	head   []byte                 // of the last line, while it may announce a step
@@ -50,11 +50,11 @@ type index struct {
 }
 
 func newIndex(isStep func([]byte) bool) index {
-	return index{marks: []mark{{}}, isStep: isStep}
+	return index{checkpoints: []checkpoint{{}}, isStep: isStep}
 }
 
-// add takes the next bytes. now is when they came; zero: nobody knows.
-func (x *index) add(data []byte, now time.Time) {
+// addBytes takes the next bytes. now is when they came; zero: nobody knows.
+func (x *index) addBytes(data []byte, now time.Time) {
 	if at := now.Unix(); !now.IsZero() && len(x.times) < maxTimes && (len(x.times) == 0 || x.times[len(x.times)-1].at != at) {
 		x.times = append(x.times, arrival{x.lines + 1, at})
 	}
@@ -65,7 +65,7 @@ func (x *index) add(data []byte, now time.Time) {
 			line = data[:i+1]
 		}
 		data = data[len(line):]
-		x.learn(line)
+		x.scanLine(line)
 		x.size += int64(len(line))
 		x.open = i < 0
 		if x.open {
@@ -73,18 +73,18 @@ func (x *index) add(data []byte, now time.Time) {
 		}
 		x.lines++
 		x.head = x.head[:0]
-		if x.size-x.marks[len(x.marks)-1].offset >= markEvery {
-			x.marks = append(x.marks, mark{x.size, x.lines, x.style})
+		if x.size-x.checkpoints[len(x.checkpoints)-1].offset >= checkpointBytes {
+			x.checkpoints = append(x.checkpoints, checkpoint{x.size, x.lines, x.style})
 		}
 	}
 }
 
-// learn looks for colours, and for the title of a step, in a line or a part of one.
-func (x *index) learn(line []byte) {
+// scanLine looks for colours, and for the title of a step, in a line or a part of one.
+func (x *index) scanLine(line []byte) {
 	if len(x.esc) > 0 || bytes.IndexByte(line, 0x1b) >= 0 {
 		text := append(x.esc, line...)
-		whole := text[:term.Whole(text)]
-		x.style = term.After(whole, x.style)
+		whole := text[:term.CompleteLen(text)]
+		x.style = term.StyleAfter(whole, x.style)
 		x.esc = slices.Clone(text[len(whole):])
 	}
 	if x.isStep == nil || len(x.steps) == maxSteps {
@@ -92,29 +92,29 @@ func (x *index) learn(line []byte) {
 	}
 	x.head = append(x.head, line[:min(len(line), maxHead-min(len(x.head), maxHead))]...)
 	if line[len(line)-1] == '\n' && x.isStep(x.head) {
-		x.steps = append(x.steps, Step{x.lines + 1, term.Visible(string(bytes.ToValidUTF8(bytes.TrimRight(x.head, "\r\n"), []byte("\ufffd"))))})
+		x.steps = append(x.steps, Step{x.lines + 1, term.Sanitize(string(bytes.ToValidUTF8(bytes.TrimRight(x.head, "\r\n"), []byte("\ufffd"))))})
 	}
 }
 
-// total counts the line that has only begun.
-func (x *index) total() int {
+// lineCount counts the line that has only begun.
+func (x *index) lineCount() int {
 	if x.open {
 		return x.lines + 1
 	}
 	return x.lines
 }
 
-// before is the last mark that is not after a line.
-func (x *index) before(line int) mark {
-	i, found := slices.BinarySearchFunc(x.marks, line-1, func(m mark, lines int) int { return m.lines - lines })
+// checkpointBefore is the last mark that is not after a line.
+func (x *index) checkpointBefore(line int) checkpoint {
+	i, found := slices.BinarySearchFunc(x.checkpoints, line-1, func(m checkpoint, lines int) int { return m.lines - lines })
 	if !found {
 		i--
 	}
-	return x.marks[max(i, 0)]
+	return x.checkpoints[max(i, 0)]
 }
 
-// cameAt is when a line came, in seconds since the epoch; 0: nobody knows.
-func (x *index) cameAt(line int) int64 {
+// arrivalTime is when a line came, in seconds since the epoch; 0: nobody knows.
+func (x *index) arrivalTime(line int) int64 {
 	i, found := slices.BinarySearchFunc(x.times, line, func(a arrival, line int) int { return a.line - line })
 	if !found {
 		i--

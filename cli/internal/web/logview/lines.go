@@ -35,13 +35,13 @@ type Line struct {
 // Lines returns lines from a number on, as many as there are up to count.
 func (g *Log) Lines(ctx context.Context, from, count int) (lines []Line, err error) {
 	g.mu.Lock()
-	start, known := g.index.before(max(from, 1)), g.index // its slices only grow
+	start, known := g.index.checkpointBefore(max(from, 1)), g.index // its slices only grow
 	g.mu.Unlock()
 	count = min(count, MaxLines)
 	style, number, spans, text := start.style, start.lines, 0, 0
-	err = g.each(ctx, start.offset, readAhead, func(line []byte, cut bool) bool {
-		if number++; number >= from && number <= known.total() {
-			shown := Line{Number: number, Cut: cut, At: known.cameAt(number)}
+	err = g.forEachLine(ctx, start.offset, readAhead, func(line []byte, cut bool) bool {
+		if number++; number >= from && number <= known.lineCount() {
+			shown := Line{Number: number, Cut: cut, At: known.arrivalTime(number)}
 			var long bool
 			shown.Spans, long = term.Line(line, style)
 			shown.Cut = cut || long
@@ -51,15 +51,15 @@ func (g *Log) Lines(ctx context.Context, from, count int) (lines []Line, err err
 				text += len(s.Text)
 			}
 		}
-		style = term.After(line, style)
-		return len(lines) < count && spans < maxSpans && text < maxText && number < known.total()
+		style = term.StyleAfter(line, style)
+		return len(lines) < count && spans < maxSpans && text < maxText && number < known.lineCount()
 	})
 	return lines, err
 }
 
-// End returns up to count lines from the end of the log, without their numbers. It reads them by
+// LastLines returns up to count lines from the end of the log, without their numbers. It reads them by
 // offset, so it does not wait until a large log is counted.
-func (g *Log) End(ctx context.Context, count int) (lines []Line, err error) {
+func (g *Log) LastLines(ctx context.Context, count int) (lines []Line, err error) {
 	var text []byte
 	whole := false
 	err = g.key.source.Tail(ctx, &pb.ReadLogRequest{Job: g.key.job, Attempt: g.key.attempt, Offset: -endBytes}, func(d *pb.LogData) error {
@@ -67,11 +67,11 @@ func (g *Log) End(ctx context.Context, count int) (lines []Line, err error) {
 			whole = d.Offset == 0
 		}
 		if text = append(text, d.Data...); len(text) >= endBytes {
-			return errEnough
+			return errStop
 		}
 		return nil
 	})
-	if err != nil && !errors.Is(err, errEnough) {
+	if err != nil && !errors.Is(err, errStop) {
 		return nil, fmt.Errorf("read the log: %w", err)
 	}
 	if !whole { // the first line lacks its beginning
@@ -81,18 +81,18 @@ func (g *Log) End(ctx context.Context, count int) (lines []Line, err error) {
 	for line := range bytes.Lines(text) {
 		spans, cut := term.Line(line, style)
 		lines = append(lines, Line{Spans: spans, Cut: cut})
-		style = term.After(line, style)
+		style = term.StyleAfter(line, style)
 	}
 	return lines[max(len(lines)-count, 0):], nil
 }
 
-// each calls f with each line from an offset on, at which a line begins, until f returns false.
+// forEachLine calls f with each line from an offset on, at which a line begins, until f returns false.
 // Of a line that is too long, f gets what a terminal would show last, and is told so.
-func (g *Log) each(ctx context.Context, offset int64, ahead int, f func(line []byte, cut bool) bool) error {
+func (g *Log) forEachLine(ctx context.Context, offset int64, ahead int, f func(line []byte, cut bool) bool) error {
 	var begun []byte
 	cut := false
 	for {
-		data, err := g.read(ctx, offset, ahead)
+		data, err := g.readBlock(ctx, offset, ahead)
 		if err != nil {
 			return err
 		}
@@ -106,12 +106,12 @@ func (g *Log) each(ctx context.Context, offset int64, ahead int, f func(line []b
 		for len(data) > 0 {
 			i := bytes.IndexByte(data, '\n')
 			if i < 0 {
-				begun, cut = lengthen(begun, data, cut)
+				begun, cut = appendToLine(begun, data, cut)
 				break
 			}
 			line := data[:i+1]
 			if len(begun) > 0 {
-				line, cut = lengthen(begun, line, cut)
+				line, cut = appendToLine(begun, line, cut)
 			}
 			if !f(line, cut) {
 				return nil
@@ -121,9 +121,9 @@ func (g *Log) each(ctx context.Context, offset int64, ahead int, f func(line []b
 	}
 }
 
-// lengthen adds to a line. If that makes it too long, it leaves out what a carriage return has
+// appendToLine adds to a line. If that makes it too long, it leaves out what a carriage return has
 // overwritten, or else the end.
-func lengthen(line, more []byte, cut bool) ([]byte, bool) {
+func appendToLine(line, more []byte, cut bool) ([]byte, bool) {
 	line = append(line, more...)
 	if len(line) <= maxLine {
 		return line, cut
@@ -141,18 +141,18 @@ func (g *Log) Find(ctx context.Context, text string) (found []int, more bool, er
 	if len(wanted) == 0 {
 		return nil, false, nil
 	}
-	if err := g.all.searching.Acquire(ctx, 1); err != nil {
+	if err := g.owner.searching.Acquire(ctx, 1); err != nil {
 		return nil, false, context.Cause(ctx)
 	}
-	defer g.all.searching.Release(1)
+	defer g.owner.searching.Release(1)
 	number := 0
 	var low []byte
-	err = g.each(ctx, 0, searchAhead, func(line []byte, _ bool) bool {
+	err = g.forEachLine(ctx, 0, searchAhead, func(line []byte, _ bool) bool {
 		number++
 		if bytes.IndexByte(line, 0x1b) >= 0 || bytes.IndexByte(line, '\r') >= 0 {
 			line = term.Text(line)
 		}
-		low = lower(low[:0], line)
+		low = appendLower(low[:0], line)
 		if bytes.Contains(low, wanted) {
 			if more = len(found) == maxFound; more {
 				return false
@@ -164,8 +164,8 @@ func (g *Log) Find(ctx context.Context, text string) (found []int, more bool, er
 	return found, more, err
 }
 
-// lower is bytes.ToLower into memory that is there already, for text that is mostly ASCII.
-func lower(to, text []byte) []byte {
+// appendLower is bytes.ToLower into memory that is there already, for text that is mostly ASCII.
+func appendLower(to, text []byte) []byte {
 	to = append(to, text...)
 	for i, b := range to {
 		if b >= 'A' && b <= 'Z' {

@@ -12,24 +12,24 @@ import (
 
 // Log is the log of one attempt. It is safe for concurrent use.
 type Log struct {
-	all    *Logs
+	owner  *Logs
 	key    key
 	cancel context.CancelFunc
 
-	viewers int         // guarded by all.mu, as leaving is
-	leaving *time.Timer // until it is dropped
+	viewers   int         // guarded by all.mu, as leaving is
+	idleTimer *time.Timer // until it is dropped
 
-	mu      sync.Mutex
-	index   index
-	last    []byte // the block that is not full: bytes are only added to it
-	current bool   // the first reading has reached the end as it was then
-	done    bool
-	why     string // the log is incomplete, or the cluster's words on a pause
-	err     error
-	changed chan struct{} // closed at the next change
+	mu       sync.Mutex
+	index    index
+	last     []byte // the block that is not full: bytes are only added to it
+	indexed  bool   // the first reading has reached the end as it was then
+	complete bool
+	why      string // the log is incomplete, or the cluster's words on a pause
+	err      error
+	changed  chan struct{} // closed at the next change
 
-	sharing sync.Mutex
-	shared  shared // the last thing that was made for several viewers
+	sharedMu sync.Mutex
+	shared   sharedRender // the last thing that was made for several viewers
 }
 
 // State is how much of a log there is.
@@ -37,7 +37,7 @@ type State struct {
 	Lines    int  // with the one that has only begun
 	Open     bool // the last one has only begun
 	Bytes    int64
-	Current  bool // all that the cluster had when the log was opened is counted
+	Indexed  bool // all that the cluster had when the log was opened is counted
 	Complete bool // nothing will be added
 	Why      string
 	Err      error // it cannot be read
@@ -50,15 +50,15 @@ func (g *Log) State() State {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return State{
-		Lines: g.index.total(), Open: g.index.open, Bytes: g.index.size, Current: g.current, Complete: g.done, Why: g.why, Err: g.err, Steps: g.index.steps, Changed: g.changed,
+		Lines: g.index.lineCount(), Open: g.index.open, Bytes: g.index.size, Indexed: g.indexed, Complete: g.complete, Why: g.why, Err: g.err, Steps: g.index.steps, Changed: g.changed,
 	}
 }
 
-// Current waits until all that the cluster had when the log was opened is counted, or ctx ends.
-func (g *Log) Current(ctx context.Context) State {
+// WaitIndexed waits until all that the cluster had when the log was opened is counted, or ctx ends.
+func (g *Log) WaitIndexed(ctx context.Context) State {
 	for {
 		s := g.State()
-		if s.Current || s.Err != nil {
+		if s.Indexed || s.Err != nil {
 			return s
 		}
 		select {
@@ -69,41 +69,41 @@ func (g *Log) Current(ctx context.Context) State {
 	}
 }
 
-// follow reads the log as it is, then what is added to it.
-func (g *Log) follow(ctx context.Context) {
+// followSource reads the log as it is, then what is added to it.
+func (g *Log) followSource(ctx context.Context) {
 	req := &pb.ReadLogRequest{Job: g.key.job, Attempt: g.key.attempt}
 	complete := false
 	err := g.key.source.Tail(ctx, req, func(d *pb.LogData) error {
 		complete = d.Complete
-		g.take(d, time.Time{})
+		g.appendData(d, time.Time{})
 		return nil
 	})
-	g.change(func() {
-		g.current, g.why = err == nil, "" // that a running job's log is incomplete is no news
-		g.end(complete)
+	g.updateAndNotify(func() {
+		g.indexed, g.why = err == nil, "" // that a running job's log is incomplete is no news
+		g.setComplete(complete)
 	})
 	if err == nil && !complete {
 		req.Offset, req.Follow = g.State().Bytes, true
 		err = g.key.source.Tail(ctx, req, func(d *pb.LogData) error {
-			g.take(d, time.Now())
+			g.appendData(d, time.Now())
 			return nil
 		})
-		g.change(func() { g.end(err == nil) })
+		g.updateAndNotify(func() { g.setComplete(err == nil) })
 	}
 	if err != nil {
-		g.change(func() { g.err = fmt.Errorf("read the log: %w", err) })
+		g.updateAndNotify(func() { g.err = fmt.Errorf("read the log: %w", err) })
 	}
 }
 
-// end notes whether the log is complete. Its last block is then kept as the others are.
-func (g *Log) end(complete bool) {
-	if g.done = complete; complete && len(g.last) > 0 {
-		g.all.cache.put(place{g, g.index.size / blockSize}, g.last)
+// setComplete notes whether the log is complete. Its last block is then kept as the others are.
+func (g *Log) setComplete(complete bool) {
+	if g.complete = complete; complete && len(g.last) > 0 {
+		g.owner.cache.put(blockKey{g, g.index.size / blockSize}, g.last)
 		g.last = nil
 	}
 }
 
-func (g *Log) change(f func()) {
+func (g *Log) updateAndNotify(f func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	f()
@@ -111,9 +111,9 @@ func (g *Log) change(f func()) {
 	g.changed = make(chan struct{})
 }
 
-// take adds what came.
-func (g *Log) take(d *pb.LogData, now time.Time) {
-	g.change(func() {
+// appendData adds what came.
+func (g *Log) appendData(d *pb.LogData, now time.Time) {
+	g.updateAndNotify(func() {
 		g.why = d.Note
 		if d.IncompleteWhy != "" {
 			g.why = d.IncompleteWhy
@@ -121,26 +121,26 @@ func (g *Log) take(d *pb.LogData, now time.Time) {
 		if len(d.Data) == 0 {
 			return
 		}
-		g.index.add(d.Data, now)
+		g.index.addBytes(d.Data, now)
 		for data := d.Data; len(data) > 0; {
 			n := min(len(data), blockSize-len(g.last))
 			g.last = append(g.last, data[:n]...)
 			data = data[n:]
 			if len(g.last) == blockSize {
-				g.all.cache.put(place{g, (g.index.size-int64(len(data)))/blockSize - 1}, g.last)
+				g.owner.cache.put(blockKey{g, (g.index.size-int64(len(data)))/blockSize - 1}, g.last)
 				g.last = nil
 			}
 		}
 	})
 }
 
-// errEnough ends the reading of a part.
-var errEnough = errors.New("that is all")
+// errStop ends the reading of a part.
+var errStop = errors.New("that is all")
 
-// read returns the bytes from an offset to the end of its block. If they are no longer kept, it
+// readBlock returns the bytes from an offset to the end of its block. If they are no longer kept, it
 // reads so many blocks from the cluster.
-func (g *Log) read(ctx context.Context, offset int64, ahead int) ([]byte, error) {
-	at := place{g, offset / blockSize}
+func (g *Log) readBlock(ctx context.Context, offset int64, ahead int) ([]byte, error) {
+	at := blockKey{g, offset / blockSize}
 	g.mu.Lock()
 	last, size := g.last, g.index.size
 	g.mu.Unlock()
@@ -150,10 +150,10 @@ func (g *Log) read(ctx context.Context, offset int64, ahead int) ([]byte, error)
 	if at.block == size/blockSize && last != nil {
 		return last[offset%blockSize:], nil
 	}
-	data := g.all.cache.get(at)
+	data := g.owner.cache.get(at)
 	if data == nil {
 		name := fmt.Sprintf("%p %d", g, at.block)
-		got := g.all.fetching.DoChan(name, func() (any, error) { return g.fetch(at.block, min(int64(ahead), (size-1)/blockSize-at.block+1)) })
+		got := g.owner.fetching.DoChan(name, func() (any, error) { return g.fetchBlocks(at.block, min(int64(ahead), (size-1)/blockSize-at.block+1)) })
 		select {
 		case r := <-got:
 			if r.Err != nil {
@@ -170,9 +170,9 @@ func (g *Log) read(ctx context.Context, offset int64, ahead int) ([]byte, error)
 	return data[offset%blockSize:], nil
 }
 
-// fetch reads blocks from the cluster, keeps them and returns the first.
-func (g *Log) fetch(first, count int64) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(g.all.ctx, fetchTime)
+// fetchBlocks reads blocks from the cluster, keeps them and returns the first.
+func (g *Log) fetchBlocks(first, count int64) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(g.owner.ctx, fetchTimeout)
 	defer cancel()
 	var found, last []byte
 	n := first
@@ -180,7 +180,7 @@ func (g *Log) fetch(first, count int64) ([]byte, error) {
 		if n == first {
 			found = last
 		}
-		g.all.cache.put(place{g, n}, last)
+		g.owner.cache.put(blockKey{g, n}, last)
 		n, last = n+1, nil
 	}
 	err := g.key.source.Tail(ctx, &pb.ReadLogRequest{Job: g.key.job, Attempt: g.key.attempt, Offset: first * blockSize}, func(d *pb.LogData) error {
@@ -190,40 +190,40 @@ func (g *Log) fetch(first, count int64) ([]byte, error) {
 			data = data[part:]
 			if len(last) == blockSize {
 				if keep(); n == first+count {
-					return errEnough
+					return errStop
 				}
 			}
 		}
 		return nil
 	})
-	if err != nil && !errors.Is(err, errEnough) {
+	if err != nil && !errors.Is(err, errStop) {
 		return nil, fmt.Errorf("read the log: %w", err)
 	}
 	if len(last) > 0 && n == first { // the end of a complete log
 		found = last
-		g.all.cache.put(place{g, n}, last)
+		g.owner.cache.put(blockKey{g, n}, last)
 	}
 	return found, nil
 }
 
-// Shared returns what make makes of the lines from a number on, and with which line to go on.
+// RenderShared returns what make makes of the lines from a number on, and with which line to go on.
 // Viewers that are equally far get the same bytes, which are made once.
-func (g *Log) Shared(from int, now State, make func() ([]byte, int, error)) (data []byte, next int, err error) {
-	g.sharing.Lock()
-	defer g.sharing.Unlock()
-	if s := g.shared; s.data != nil && s.from == from && s.size == now.Bytes && s.done == now.Complete && s.why == now.Why {
+func (g *Log) RenderShared(from int, now State, make func() ([]byte, int, error)) (data []byte, next int, err error) {
+	g.sharedMu.Lock()
+	defer g.sharedMu.Unlock()
+	if s := g.shared; s.data != nil && s.from == from && s.size == now.Bytes && s.complete == now.Complete && s.why == now.Why {
 		return s.data, s.next, nil
 	}
 	if data, next, err = make(); err == nil {
-		g.shared = shared{from, next, now.Bytes, now.Complete, now.Why, data}
+		g.shared = sharedRender{from, next, now.Bytes, now.Complete, now.Why, data}
 	}
 	return data, next, err
 }
 
-type shared struct {
+type sharedRender struct {
 	from, next int
 	size       int64
-	done       bool
+	complete   bool
 	why        string
 	data       []byte
 }

@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	keepFor   = 30 * time.Second // how long a log is followed after its last viewer has left
-	keepLogs  = 200              // logs that nobody looks at and of which the index is kept
-	searches  = 2                // at a time
-	fetchTime = 30 * time.Second
+	idleTimeout  = 30 * time.Second // how long a log is followed after its last viewer has left
+	maxIdleLogs  = 200              // logs that nobody looks at and of which the index is kept
+	maxSearches  = 2                // at a time
+	fetchTimeout = 30 * time.Second
 )
 
 // Source is the cluster, with the rights of a viewer.
@@ -47,7 +47,7 @@ type Logs struct {
 // New returns an empty collection that keeps so many bytes of logs at most.
 func New(budget int) *Logs {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &Logs{ctx: ctx, cancel: cancel, cache: newCache(budget), searching: semaphore.NewWeighted(searches), logs: map[key]*Log{}}
+	return &Logs{ctx: ctx, cancel: cancel, cache: newCache(budget), searching: semaphore.NewWeighted(maxSearches), logs: map[key]*Log{}}
 }
 
 // Close ends all reading and waits for it.
@@ -66,60 +66,60 @@ func (l *Logs) Open(source Source, job uint64, attempt *pb.Attempt, isStep func(
 	k := key{source, job, attempt.Number, attempt.Lease}
 	log := l.logs[k]
 	if log != nil && log.State().Err != nil { // another try
-		l.drop(log)
+		l.dropLog(log)
 		log = nil
 	}
 	if log == nil {
 		ctx, cancel := context.WithCancel(l.ctx)
-		log = &Log{all: l, key: k, cancel: cancel, index: newIndex(isStep), changed: make(chan struct{})}
+		log = &Log{owner: l, key: k, cancel: cancel, index: newIndex(isStep), changed: make(chan struct{})}
 		l.logs[k] = log
 		if l.ctx.Err() == nil {
-			l.following.Go(func() { log.follow(ctx) })
+			l.following.Go(func() { log.followSource(ctx) })
 		}
 	}
 	log.viewers++
-	if log.leaving != nil {
-		log.leaving.Stop()
-		log.leaving = nil
+	if log.idleTimer != nil {
+		log.idleTimer.Stop()
+		log.idleTimer = nil
 	}
 	return log
 }
 
-// Leave says that a viewer needs the log no more.
-func (g *Log) Leave() {
-	l := g.all
+// Release says that a viewer needs the log no more.
+func (g *Log) Release() {
+	l := g.owner
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if g.viewers--; g.viewers == 0 {
-		g.leaving = time.AfterFunc(keepFor, g.rest)
+		g.idleTimer = time.AfterFunc(idleTimeout, g.retireIfIdle)
 	}
 }
 
-// rest keeps the index of a log that is complete, and drops another.
-func (g *Log) rest() {
-	l := g.all
+// retireIfIdle keeps the index of a log that is complete, and drops another.
+func (g *Log) retireIfIdle() {
+	l := g.owner
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if g.viewers > 0 || l.logs[g.key] != g {
 		return
 	}
 	if s := g.State(); !s.Complete || s.Why != "" { // a lost worker may bring the rest
-		l.drop(g)
+		l.dropLog(g)
 		return
 	}
 	l.idle = append(l.idle, g)
-	for len(l.idle) > keepLogs {
+	for len(l.idle) > maxIdleLogs {
 		if old := l.idle[0]; old.viewers == 0 && l.logs[old.key] == old {
-			l.drop(old)
+			l.dropLog(old)
 		}
 		l.idle = l.idle[1:]
 	}
 }
 
-func (l *Logs) drop(g *Log) {
+func (l *Logs) dropLog(g *Log) {
 	delete(l.logs, g.key)
 	g.cancel()
-	l.cache.forget(g)
+	l.cache.removeLog(g)
 }
 
 // Forget drops all logs of a source that is closed.
@@ -128,7 +128,7 @@ func (l *Logs) Forget(source Source) {
 	defer l.mu.Unlock()
 	for k, g := range l.logs {
 		if k.source == source {
-			l.drop(g)
+			l.dropLog(g)
 		}
 	}
 }

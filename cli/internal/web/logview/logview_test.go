@@ -55,20 +55,20 @@ func (c *cluster) Tail(ctx context.Context, req *pb.ReadLogRequest, each func(*p
 }
 
 // However many people look at a running log, the cluster sends it once, and all see the same.
-func TestManyViewers(t *testing.T) {
+func TestViewersShareOneStream(t *testing.T) {
 	c := &cluster{text: "one\ntwo\nthr", more: make(chan string)}
 	all := New(1 << 20)
 	defer all.Close()
 	first := all.Open(c, 1, &pb.Attempt{Number: 1}, nil)
-	defer first.Leave()
-	if s := first.Current(t.Context()); s.Lines != 3 || !s.Open || s.Complete {
+	defer first.Release()
+	if s := first.WaitIndexed(t.Context()); s.Lines != 3 || !s.Open || s.Complete {
 		t.Errorf("at first there are %+v", s)
 	}
 	var viewers sync.WaitGroup
 	for range 500 {
 		log := all.Open(c, 1, &pb.Attempt{Number: 1}, nil)
 		viewers.Go(func() {
-			defer log.Leave()
+			defer log.Release()
 			s := log.State()
 			for !s.Complete {
 				<-s.Changed
@@ -102,12 +102,12 @@ func TestLargeLog(t *testing.T) {
 	all := New(256 << 10)
 	defer all.Close()
 	log := all.Open(&cluster{text: text.String()}, 1, &pb.Attempt{Number: 1}, nil)
-	defer log.Leave()
-	end, err := log.End(t.Context(), lines)
+	defer log.Release()
+	end, err := log.LastLines(t.Context(), lines)
 	if err != nil || len(end) == 0 || !strings.HasPrefix(end[0].Spans[0].Text, "line 199") || !strings.HasPrefix(end[len(end)-1].Spans[0].Text, "line 200000") {
 		t.Errorf("its end is %v, %v", end, err)
 	}
-	if s := log.Current(t.Context()); s.Lines != lines || s.Bytes != int64(text.Len()) {
+	if s := log.WaitIndexed(t.Context()); s.Lines != lines || s.Bytes != int64(text.Len()) {
 		t.Fatalf("there are %+v", s)
 	}
 	for _, from := range []int{1, 2, 999, lines / 2, lines/2 + 1, lines - 3} {

@@ -8,7 +8,7 @@
   let timer = 0, busy = false, paused = false;
 
   // load gives the page as a document: its scripts do not run.
-  const load = () => new Promise((done, failed) => {
+  const fetchPage = () => new Promise((done, failed) => {
     const r = new XMLHttpRequest();
     r.open("GET", location.pathname + location.search);
     r.responseType = "document";
@@ -20,7 +20,7 @@
     r.send();
   });
 
-  const copying = (part) => {
+  const hasSelection = (part) => {
     const s = getSelection();
     return !s.isCollapsed && part.contains(s.anchorNode);
   };
@@ -33,7 +33,7 @@
   };
 
   // localTimes writes times in the reader's zone.
-  const localTimes = (page) => {
+  const localizeTimes = (page) => {
     for (const t of page.querySelectorAll("time")) {
       const at = new Date(t.dateTime);
       t.title = forms.full(at);
@@ -43,14 +43,14 @@
 
   // identity tells nodes apart that must not turn into each other, such as the rows of two jobs,
   // or two buttons.
-  const identity = (node) => {
+  const nodeKey = (node) => {
     const link = node.matches?.("li, tr") ? node.querySelector("a") : node;
     return [node.nodeName, node.id, link?.getAttribute?.("href"), node.nodeName === "BUTTON" && node.value].join();
   };
 
   // update makes a node look like another one. It keeps the elements that both have, and with
   // them the focus, what is ticked or unfolded, a screen reader's place and a click that has begun.
-  const update = (old, next) => {
+  const patchNode = (old, next) => {
     if (old.isEqualNode(next) || old.name === "once") return;
     if (old.nodeType !== Node.ELEMENT_NODE) {
       old.data = next.data;
@@ -62,10 +62,10 @@
       else old.removeAttribute(name);
     }
     const spare = new Map();
-    for (const child of old.childNodes) spare.get(identity(child))?.push(child) ?? spare.set(identity(child), [child]);
+    for (const child of old.childNodes) spare.get(nodeKey(child))?.push(child) ?? spare.set(nodeKey(child), [child]);
     const children = [...next.childNodes].map((child) => {
-      const same = spare.get(identity(child))?.shift();
-      if (same) update(same, child);
+      const same = spare.get(nodeKey(child))?.shift();
+      if (same) patchNode(same, child);
       return same ?? child;
     });
     for (const child of [...spare.values()].flat()) child.remove();
@@ -88,16 +88,16 @@
     if (busy) return;
     busy = true;
     try {
-      const page = await load();
+      const page = await fetchPage();
       if ("retry" in main.dataset) return location.reload(); // the error has passed
       const next = page.getElementById("main");
-      localTimes(page);
+      localizeTimes(page);
       if (layout(page) !== layout(document)) {
         main.replaceChildren(...main.querySelectorAll(".notice"), ...document.adoptNode(next).childNodes);
       } else {
         for (const part of parts(page)) {
           const old = document.getElementById(part.id);
-          if (!part.dataset.keep && !copying(old)) update(old, part);
+          if (!part.dataset.keep && !hasSelection(old)) patchNode(old, part);
         }
       }
       document.title = page.title;
@@ -108,16 +108,16 @@
       stale.textContent = `Out of date: ${e.message}. Trying again.`;
     }
     busy = false;
-    plan();
+    scheduleRefresh();
   };
 
-  const plan = () => {
+  const scheduleRefresh = () => {
     clearTimeout(timer);
     const every = Number(main.dataset.live);
     if (every && !document.hidden && !paused) timer = setTimeout(refresh, every);
   };
 
-  document.addEventListener("visibilitychange", () => { if (!document.hidden && !paused && main.dataset.live) refresh(); else plan(); });
+  document.addEventListener("visibilitychange", () => { if (!document.hidden && !paused && main.dataset.live) refresh(); else scheduleRefresh(); });
   document.addEventListener("weir-refresh", refresh);
   document.addEventListener("change", (e) => {
     if (e.target.id === "all") for (const box of e.target.form.querySelectorAll("[name=job]")) box.checked = e.target.checked;
@@ -126,11 +126,11 @@
     still.hidden = false;
     still.addEventListener("click", () => {
       still.setAttribute("aria-pressed", paused = !paused);
-      plan();
+      scheduleRefresh();
     });
   }
   const next = document.querySelector("[name=next]"); // a link to lines of a log survives the sign-in
   if (next?.value) next.value += location.hash;
-  localTimes(document);
-  plan();
+  localizeTimes(document);
+  scheduleRefresh();
 })();

@@ -2,7 +2,7 @@
 // Shows a log in parts: the lines around what is looked at are in the page, the others are gaps
 // that are filled when they come into sight. It follows the log while it grows.
 (() => {
-  const step = 400, most = 12000;
+  const pageLines = 400, maxRows = 12000;
 
   const element = (name, className, text) => {
     const e = document.createElement(name);
@@ -13,8 +13,8 @@
   const numberOf = (row) => Number(row.id.slice(1));
   const isRow = (e) => e && e.classList.contains("l");
   const isGap = (e) => e && e.classList.contains("gap");
-  const beside = (e, way) => { do e = e[way]; while (e?.hidden); return e; }; // the next one that is shown
-  const counted = (n) => n === 1 ? "1 line" : `${n.toLocaleString("en").replaceAll(",", "\u202f")} lines`;
+  const visibleSibling = (e, way) => { do e = e[way]; while (e?.hidden); return e; }; // the next one that is shown
+  const formatLineCount = (n) => n === 1 ? "1 line" : `${n.toLocaleString("en").replaceAll(",", "\u202f")} lines`;
 
   class Log {
     constructor(pane) {
@@ -24,28 +24,28 @@
       this.total = Number(pane.dataset.total);
       this.ended = pane.dataset.ended === "true";
       this.steps = [...document.querySelectorAll("#steps a")].map((a) => Number(a.hash.slice(2))); // their first lines
-      this.fold = false; // all but the last one
-      this.own = new Map(); // whether the reader has folded a step, by its line
+      this.foldAll = false; // all but the last one
+      this.foldOverrides = new Map(); // whether the reader has folded a step, by its line
       this.found = [];
-      this.at = -1;
-      this.seen = new IntersectionObserver((all) => all.forEach((e) => e.isIntersecting && this.fill(e.target)), {root: pane, rootMargin: "300px"});
+      this.matchIndex = -1;
+      this.gapObserver = new IntersectionObserver((all) => all.forEach((e) => e.isIntersecting && this.fillGap(e.target)), {root: pane, rootMargin: "300px"});
       this.stopped = new AbortController();
       const on = (target, event, f) => target?.addEventListener(event, f, {signal: this.stopped.signal});
       const button = (id, f) => { const b = document.getElementById(id); if (b) { b.hidden = false; on(b, "click", f); } };
-      on(pane, "click", (e) => this.click(e));
-      on(pane, "keydown", (e) => this.key(e));
+      on(pane, "click", (e) => this.onClick(e));
+      on(pane, "keydown", (e) => this.onKeyDown(e));
       on(window, "hashchange", () => this.goToHash());
-      on(document, "visibilitychange", () => document.hidden ? this.rest() : this.follow());
+      on(document, "visibilitychange", () => document.hidden ? this.closeStream() : this.follow());
       on(document.getElementById("search"), "submit", (e) => { e.preventDefault(); this.search(e.submitter?.id === "before" ? -1 : 1); });
-      button("top", () => this.go(1));
-      button("end", () => this.toEnd());
+      button("top", () => this.goToLine(1));
+      button("end", () => this.goToEnd());
       on(document.getElementById("before"), "click", () => this.search(-1));
       on(document.getElementById("after"), "click", () => this.search(1));
       on(document.getElementById("times"), "click", (e) => e.target.setAttribute("aria-pressed", pane.classList.toggle("times")));
       on(document.getElementById("fold"), "click", (e) => {
-        e.target.setAttribute("aria-pressed", this.fold = !this.fold);
-        this.own.clear();
-        this.keepStill(() => this.mark());
+        e.target.setAttribute("aria-pressed", this.foldAll = !this.foldAll);
+        this.foldOverrides.clear();
+        this.preserveScroll(() => this.decorateRows());
       });
       const menu = document.getElementById("steps");
       on(menu, "click", (e) => {
@@ -58,12 +58,12 @@
       });
       on(menu, "keydown", (e) => { if (e.key === "Escape") { menu.open = false; menu.firstElementChild.focus(); } });
       document.getElementById("times").hidden = !pane.querySelector(".w");
-      this.listSteps([]);
-      this.mark();
+      this.addSteps([]);
+      this.decorateRows();
       const asked = new URLSearchParams(location.search);
       if (location.hash.startsWith("#L")) this.goToHash();
       else if (!asked.has("from") && !asked.has("q")) pane.scrollTop = pane.scrollHeight;
-      pane.querySelectorAll(".gap").forEach((g) => this.seen.observe(g));
+      pane.querySelectorAll(".gap").forEach((g) => this.gapObserver.observe(g));
       let atEnd = this.atEnd(); // the end stays in sight when the pane's size changes
       on(pane, "scroll", () => { atEnd = this.atEnd(); });
       new ResizeObserver(() => { if (atEnd) pane.scrollTop = pane.scrollHeight; }).observe(pane);
@@ -74,18 +74,18 @@
 
     stop() {
       this.stopped.abort();
-      this.seen.disconnect();
-      this.rest();
+      this.gapObserver.disconnect();
+      this.closeStream();
     }
 
-    ask(what, query) {
+    fetchJSON(what, query) {
       return fetch(`${this.url}/${what}?` + new URLSearchParams({attempt: this.attempt, ...query}), {signal: this.stopped.signal})
         .then(async (r) => r.ok ? r.json() : Promise.reject(new Error((await r.text()).trim())));
     }
 
-    say(text) { document.getElementById("logend").textContent = text; }
+    showStatus(text) { document.getElementById("logend").textContent = text; }
 
-    row(line) {
+    createRow(line) {
       const row = element("div", "l");
       row.id = `L${line.n}`;
       const n = element("a", "n", line.n);
@@ -103,17 +103,17 @@
       return row;
     }
 
-    gap(from, to) {
+    createGap(from, to) {
       const gap = element("a", "gap");
-      this.measure(gap, from, to);
-      this.seen.observe(gap);
+      this.setGapRange(gap, from, to);
+      this.gapObserver.observe(gap);
       return gap;
     }
 
-    measure(gap, from, to) {
+    setGapRange(gap, from, to) {
       gap.dataset.from = from;
       gap.dataset.to = to;
-      gap.textContent = `${counted(to - from + 1)}: show`;
+      gap.textContent = `${formatLineCount(to - from + 1)}: show`;
       const address = new URL(location.href);
       address.hash = "";
       address.searchParams.set("from", from);
@@ -121,7 +121,7 @@
     }
 
     // keepStill does something to the lines without moving those that are looked at.
-    keepStill(change) {
+    preserveScroll(change) {
       const top = this.pane.getBoundingClientRect().top;
       const still = [...this.pane.children].find((e) => isRow(e) && e.getBoundingClientRect().bottom > top);
       const was = still?.getBoundingClientRect().top;
@@ -130,53 +130,53 @@
     }
 
     // fill loads the part of a gap that is next to what is looked at.
-    async fill(gap) {
+    async fillGap(gap) {
       if (gap.dataset.busy || !gap.isConnected) return;
       gap.dataset.busy = "1";
       const from = Number(gap.dataset.from), to = Number(gap.dataset.to);
-      const above = isRow(beside(gap, "nextElementSibling")) && !(isRow(beside(gap, "previousElementSibling")) && gap.getBoundingClientRect().top > this.pane.getBoundingClientRect().top + 50);
-      const [first, count] = this.wanted(from, to, above);
+      const above = isRow(visibleSibling(gap, "nextElementSibling")) && !(isRow(visibleSibling(gap, "previousElementSibling")) && gap.getBoundingClientRect().top > this.pane.getBoundingClientRect().top + 50);
+      const [first, count] = this.rangeToLoad(from, to, above);
       try {
-        const part = await this.ask("lines", {from: first, count});
-        this.keepStill(() => this.put(gap, part.lines));
+        const part = await this.fetchJSON("lines", {from: first, count});
+        this.preserveScroll(() => this.insertLines(gap, part.lines));
       } catch (e) {
-        if (!this.stopped.signal.aborted) this.say(`${e.message}. Click on the missing lines to try again.`);
+        if (!this.stopped.signal.aborted) this.showStatus(`${e.message}. Click on the missing lines to try again.`);
         return;
       } finally {
         delete gap.dataset.busy;
       }
       if (gap.isConnected) { // still in sight, perhaps
-        this.seen.unobserve(gap);
-        this.seen.observe(gap);
+        this.gapObserver.unobserve(gap);
+        this.gapObserver.observe(gap);
       }
     }
 
     // wanted says with which line of a gap to begin, and how many to load: of a folded step, the
     // first one only.
-    wanted(from, to, above) {
+    rangeToLoad(from, to, above) {
       const at = this.stepOf(above ? to : from), next = this.steps[at + 1];
-      if (this.folded(at)) {
+      if (this.isFolded(at)) {
         if (above || from === this.steps[at]) return [Math.max(this.steps[at], from), 1];
-        if (next <= to) return [next, this.folded(at + 1) ? 1 : Math.min(step, to - next + 1)];
+        if (next <= to) return [next, this.isFolded(at + 1) ? 1 : Math.min(pageLines, to - next + 1)];
       }
-      const first = above ? Math.max(to - step + 1, from) : from;
-      return [first, Math.min(step, to - first + 1)];
+      const first = above ? Math.max(to - pageLines + 1, from) : from;
+      return [first, Math.min(pageLines, to - first + 1)];
     }
 
     // put places lines in the gap to which they belong, and leaves gaps where there still are some.
-    put(gap, lines) {
+    insertLines(gap, lines) {
       const from = Number(gap.dataset.from), to = Number(gap.dataset.to);
       lines = lines.filter((l) => l.n >= from && l.n <= to);
       if (!lines.length || !gap.isConnected) return;
       const last = lines.at(-1).n;
-      gap.before(...(lines[0].n > from ? [this.gap(from, lines[0].n - 1)] : []), ...lines.map((l) => this.row(l)));
-      if (last < to) this.measure(gap, last + 1, to);
-      else { this.seen.unobserve(gap); gap.remove(); }
-      this.mark();
+      gap.before(...(lines[0].n > from ? [this.createGap(from, lines[0].n - 1)] : []), ...lines.map((l) => this.createRow(l)));
+      if (last < to) this.setGapRange(gap, last + 1, to);
+      else { this.gapObserver.unobserve(gap); gap.remove(); }
+      this.decorateRows();
     }
 
     // add takes lines that are new, or that have changed since they had only begun.
-    add(part) {
+    appendLines(part) {
       const pane = this.pane, atEnd = this.atEnd();
       const empty = pane.querySelector("[data-empty]");
       const first = !this.total;
@@ -185,55 +185,55 @@
       else if (empty) empty.textContent = part.done ? "The build wrote nothing." : "The build has written nothing yet.";
       for (const line of part.lines) {
         const old = document.getElementById(`L${line.n}`);
-        if (old) { old.replaceWith(this.row(line)); continue; }
+        if (old) { old.replaceWith(this.createRow(line)); continue; }
         const last = pane.lastElementChild;
-        if (isGap(last)) this.measure(last, Number(last.dataset.from), Math.max(line.n, Number(last.dataset.to)));
+        if (isGap(last)) this.setGapRange(last, Number(last.dataset.from), Math.max(line.n, Number(last.dataset.to)));
         else {
           const after = isRow(last) ? numberOf(last) : 0;
           if (line.n > after + 1) {
             if (after) last.remove(); // it may have only begun
-            pane.append(this.gap(Math.max(after, 1), line.n - 1));
+            pane.append(this.createGap(Math.max(after, 1), line.n - 1));
           }
-          if (line.n > after) pane.append(this.row(line));
+          if (line.n > after) pane.append(this.createRow(line));
         }
       }
       this.total = part.total;
-      this.say(part.why || "");
-      this.listSteps(part.steps || []);
-      this.mark();
+      this.showStatus(part.why || "");
+      this.addSteps(part.steps || []);
+      this.decorateRows();
       if (atEnd || first) {
-        this.trim();
+        this.trimOldRows();
         pane.scrollTop = pane.scrollHeight;
       }
       if (first) this.goToHash(); // the page came before the lines were counted
     }
 
     // trim takes the oldest lines out of the page when there are very many.
-    trim() {
+    trimOldRows() {
       const rows = this.pane.querySelectorAll(".l");
-      if (rows.length <= most) return;
-      const first = this.pane.firstElementChild, last = numberOf(rows[rows.length - most / 2]) - 1;
+      if (rows.length <= maxRows) return;
+      const first = this.pane.firstElementChild, last = numberOf(rows[rows.length - maxRows / 2]) - 1;
       for (const e of [...this.pane.children]) {
         if (isRow(e) ? numberOf(e) > last : Number(e.dataset.from) > last) break;
         if (e !== first || isRow(e)) e.remove();
       }
-      if (isGap(first)) this.measure(first, 1, last);
-      else this.pane.prepend(this.gap(1, last));
+      if (isGap(first)) this.setGapRange(first, 1, last);
+      else this.pane.prepend(this.createGap(1, last));
     }
 
     follow() {
       if (this.source || this.ended || document.hidden || this.stopped.signal.aborted) return;
       const from = Math.max(this.total, 1); // the last line may have only begun
       this.source = new EventSource(`${this.url}/follow?attempt=${this.attempt}&from=${from}`);
-      this.source.onmessage = (e) => this.add(JSON.parse(e.data));
+      this.source.onmessage = (e) => this.appendLines(JSON.parse(e.data));
       this.source.addEventListener("end", () => {
         this.ended = true;
-        this.rest();
+        this.closeStream();
         document.dispatchEvent(new Event("weir-refresh"));
       });
       const again = (why) => {
-        this.rest();
-        this.say(`${why}. Trying again.`);
+        this.closeStream();
+        this.showStatus(`${why}. Trying again.`);
         setTimeout(() => this.follow(), 2000);
       };
       this.source.addEventListener("trouble", (e) => again(e.data));
@@ -241,35 +241,35 @@
       this.source.onerror = (e) => e.target.readyState === EventSource.CLOSED && again("The log cannot be followed now");
     }
 
-    rest() {
+    closeStream() {
       this.source?.close();
       this.source = null;
     }
 
-    async go(line) {
+    async goToLine(line) {
       line = Math.min(Math.max(line, 1), Math.max(this.total, 1));
       const at = this.stepOf(line);
-      if (this.folded(at) && line !== this.steps[at]) {
-        this.own.set(this.steps[at], false);
-        this.mark();
+      if (this.isFolded(at) && line !== this.steps[at]) {
+        this.foldOverrides.set(this.steps[at], false);
+        this.decorateRows();
       }
       const row = () => document.getElementById(`L${line}`);
       const gap = () => [...this.pane.querySelectorAll(".gap")].find((g) => Number(g.dataset.from) <= line && line <= Number(g.dataset.to));
-      for (const before of [step / 4, 0]) { // an answer has fewer lines if they are long
+      for (const before of [pageLines / 4, 0]) { // an answer has fewer lines if they are long
         if (row() || !gap()) break;
-        const part = await this.ask("lines", {from: Math.max(line - before, Number(gap().dataset.from)), count: step});
-        if (gap()) this.put(gap(), part.lines); // it may be another one by now
+        const part = await this.fetchJSON("lines", {from: Math.max(line - before, Number(gap().dataset.from)), count: pageLines});
+        if (gap()) this.insertLines(gap(), part.lines); // it may be another one by now
       }
       row()?.scrollIntoView({block: line === 1 ? "start" : "center"});
     }
 
-    async toEnd() {
-      await this.go(this.total);
+    async goToEnd() {
+      await this.goToLine(this.total);
       this.pane.scrollTop = this.pane.scrollHeight;
     }
 
     // chosen are the lines that the address names, as #L120 or #L120-L140.
-    chosen() {
+    selectedRange() {
       const m = /^#L(\d+)(?:-L(\d+))?$/.exec(location.hash);
       if (!m) return null;
       const a = Number(m[1]), b = Number(m[2] || m[1]);
@@ -277,18 +277,18 @@
     }
 
     goToHash() {
-      const lines = this.chosen();
-      if (lines) this.go(lines[0]).then(() => this.mark()).catch((e) => this.say(e.message));
+      const lines = this.selectedRange();
+      if (lines) this.goToLine(lines[0]).then(() => this.decorateRows()).catch((e) => this.showStatus(e.message));
     }
 
     // stepOf is the place in steps of the one to which a line belongs; -1: it comes before all.
     stepOf(line) { return this.steps.findLastIndex((first) => first <= line); }
 
-    folded(at) { return at >= 0 && at < this.steps.length && (this.own.get(this.steps[at]) ?? (this.fold && at < this.steps.length - 1)); }
+    isFolded(at) { return at >= 0 && at < this.steps.length && (this.foldOverrides.get(this.steps[at]) ?? (this.foldAll && at < this.steps.length - 1)); }
 
     // mark shows what each line is, and hides those of folded steps.
-    mark() {
-      const lines = this.chosen(), found = new Set(this.found);
+    decorateRows() {
+      const lines = this.selectedRange(), found = new Set(this.found);
       this.pane.style.setProperty("--digits", Math.max(String(this.total).length, 3));
       let at = -1;
       for (const e of this.pane.children) {
@@ -296,51 +296,51 @@
         const n = isRow(e) ? numberOf(e) : Number(e.dataset.from), to = isRow(e) ? n : Number(e.dataset.to);
         while (this.steps[at + 1] <= n) at++;
         const first = this.steps[at], end = this.steps[at + 1] ?? this.total + 1;
-        e.hidden = n > first && to < end && this.folded(at);
+        e.hidden = n > first && to < end && this.isFolded(at);
         if (isGap(e)) continue;
-        e.classList.toggle("chosen", Boolean(lines) && n >= lines[0] && n <= lines[1] || n === this.found[this.at]);
+        e.classList.toggle("chosen", Boolean(lines) && n >= lines[0] && n <= lines[1] || n === this.found[this.matchIndex]);
         e.classList.toggle("hit", found.has(n));
-        if (n === first) this.head(e, this.folded(at), end - n - 1);
+        if (n === first) this.decorateStepHeader(e, this.isFolded(at), end - n - 1);
       }
     }
 
     // head makes a line the head of a step that has so many more lines.
-    head(row, folded, more) {
+    decorateStepHeader(row, folded, more) {
       row.classList.add("step");
       if (more < 1) return;
       const button = row.querySelector(".fold") || row.appendChild(element("button", "fold"));
       button.type = "button";
-      button.setAttribute("aria-label", `${counted(more)} of this step`);
+      button.setAttribute("aria-label", `${formatLineCount(more)} of this step`);
       button.setAttribute("aria-expanded", !folded);
-      if (folded) row.dataset.more = counted(more);
+      if (folded) row.dataset.more = formatLineCount(more);
       else delete row.dataset.more;
     }
 
-    click(e) {
+    onClick(e) {
       const fold = e.target.closest(".fold");
       if (fold) {
-        this.own.set(numberOf(fold.parentElement), fold.getAttribute("aria-expanded") === "true");
-        this.mark();
+        this.foldOverrides.set(numberOf(fold.parentElement), fold.getAttribute("aria-expanded") === "true");
+        this.decorateRows();
         return;
       }
       const link = e.target.closest("a");
       if (!link || e.ctrlKey || e.metaKey) return;
       if (isGap(link)) {
         e.preventDefault();
-        this.fill(link);
+        this.fillGap(link);
       } else if (link.className === "n") { // with shift: from the line that is chosen to this one
         e.preventDefault();
-        const n = numberOf(link.parentElement), lines = this.chosen();
+        const n = numberOf(link.parentElement), lines = this.selectedRange();
         const hash = e.shiftKey && lines ? `#L${Math.min(lines[0], n)}-L${Math.max(lines[0], n)}` : `#L${n}`;
         history.replaceState(null, "", hash);
-        this.mark();
+        this.decorateRows();
       }
     }
 
     // key: these keys work while the log has the focus.
-    key(e) {
+    onKeyDown(e) {
       if (e.target !== this.pane || e.ctrlKey || e.metaKey || e.altKey) return;
-      const act = {Home: () => this.go(1), End: () => this.toEnd(), "/": () => document.getElementById("q").focus()}[e.key];
+      const act = {Home: () => this.goToLine(1), End: () => this.goToEnd(), "/": () => document.getElementById("q").focus()}[e.key];
       if (act) {
         e.preventDefault();
         act();
@@ -349,31 +349,31 @@
 
     async search(way) {
       const text = document.getElementById("q").value, out = document.getElementById("found");
-      if (text !== this.sought) {
-        this.sought = text;
-        this.at = -1;
+      if (text !== this.lastQuery) {
+        this.lastQuery = text;
+        this.matchIndex = -1;
         out.textContent = text && "searching";
         try {
-          const r = text ? await this.ask("find", {q: text}) : {lines: [], text: ""};
+          const r = text ? await this.fetchJSON("find", {q: text}) : {lines: [], text: ""};
           this.found = r.lines;
           out.textContent = this.foundText = r.text;
         } catch (e) {
           out.textContent = e.message;
-          this.sought = null;
+          this.lastQuery = null;
           return;
         }
         for (const id of ["before", "after"]) document.getElementById(id).hidden = this.found.length < 2;
       }
       if (this.found.length) {
-        this.at = (this.at + way + this.found.length) % this.found.length;
-        out.textContent = this.found.length > 1 ? `${this.at + 1} of ${this.foundText}` : this.foundText;
-        await this.go(this.found[this.at]);
+        this.matchIndex = (this.matchIndex + way + this.found.length) % this.found.length;
+        out.textContent = this.found.length > 1 ? `${this.matchIndex + 1} of ${this.foundText}` : this.foundText;
+        await this.goToLine(this.found[this.matchIndex]);
       }
-      this.mark();
+      this.decorateRows();
     }
 
     // listSteps adds steps that are new.
-    listSteps(steps) {
+    addSteps(steps) {
       const menu = document.getElementById("steps");
       for (const s of steps) {
         if (s.Line <= this.steps.at(-1)) continue;

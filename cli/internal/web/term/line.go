@@ -27,7 +27,7 @@ type cell struct {
 // cut is then set.
 func Line(text []byte, style Style) (spans []Span, cut bool) {
 	text = trimEnd(text)
-	if plain(text) {
+	if isPlainASCII(text) {
 		if len(text) == 0 {
 			return nil, false
 		}
@@ -35,7 +35,7 @@ func Line(text []byte, style Style) (spans []Span, cut bool) {
 	}
 	w := writer{style: style}
 	w.write(text)
-	return w.spans(), w.cut
+	return w.toSpans(), w.cut
 }
 
 func trimEnd(text []byte) []byte {
@@ -45,8 +45,8 @@ func trimEnd(text []byte) []byte {
 	return text
 }
 
-// plain says that a text is its own picture.
-func plain(text []byte) bool {
+// isPlainASCII says that a text is its own picture.
+func isPlainASCII(text []byte) bool {
 	if len(text) > MaxColumns {
 		return false
 	}
@@ -60,60 +60,60 @@ func plain(text []byte) bool {
 
 // writer is a terminal of one line.
 type writer struct {
-	cells []cell
-	at    int
-	style Style
-	cut   bool
+	cells  []cell
+	cursor int
+	style  Style
+	cut    bool
 }
 
 func (w *writer) write(text []byte) {
 	for len(text) > 0 {
 		if text[0] == escape {
 			var s sequence
-			n := s.read(text)
-			w.obey(s)
+			n := s.parseFrom(text)
+			w.applySequence(s)
 			text = text[n:]
 			continue
 		}
 		r, size := utf8.DecodeRune(text)
-		w.put(r)
+		w.putRune(r)
 		text = text[size:]
 	}
 }
 
-func (w *writer) put(r rune) {
+func (w *writer) putRune(r rune) {
 	switch {
 	case r == '\r':
-		w.at = 0
+		w.cursor = 0
 	case r == '\b':
-		w.at = max(w.at-1, 0)
+		w.cursor = max(w.cursor-1, 0)
 	case r == '\t':
-		for next := min((w.at/tabWidth+1)*tabWidth, MaxColumns); w.at < next; {
-			if w.at < len(w.cells) {
-				w.at++
+		for next := min((w.cursor/tabWidth+1)*tabWidth, MaxColumns); w.cursor < next; {
+			if w.cursor < len(w.cells) {
+				w.cursor++
 				continue
 			}
-			w.set(' ')
+			w.setCell(' ')
 		}
 	case r < ' ' || r == 0x7f || r >= 0x80 && r < 0xa0:
-	case reorders(r):
-		w.set(unicode.ReplacementChar)
+	case reordersText(r):
+		w.setCell(unicode.ReplacementChar)
 	default:
-		w.set(r)
+		w.setCell(r)
 	}
 }
 
-// reorders says that a character changes the order in which others are shown, so that a text
+// reordersText says that a character changes the order in which others are shown, so that a text
 // reads otherwise than it is. Separators of lines count: a line is one.
-func reorders(r rune) bool {
+func reordersText(r rune) bool {
 	return r >= 0x202a && r <= 0x202e || r >= 0x2066 && r <= 0x2069 || r == 0x200e || r == 0x200f || r == 0x061c || r == 0x2028 || r == 0x2029
 }
 
-// Visible returns a text of users in which nothing reorders or hides the rest.
-func Visible(text string) string {
+// Sanitize returns a text of users in which nothing reorders or hides the rest.
+func Sanitize(text string) string {
 	return strings.Map(func(r rune) rune {
 		switch {
-		case reorders(r):
+		case reordersText(r):
 			return unicode.ReplacementChar
 		case unicode.IsControl(r):
 			return ' '
@@ -122,41 +122,41 @@ func Visible(text string) string {
 	}, text)
 }
 
-func (w *writer) set(r rune) {
-	if w.at >= MaxColumns {
+func (w *writer) setCell(r rune) {
+	if w.cursor >= MaxColumns {
 		w.cut = true
 		return
 	}
-	for len(w.cells) <= w.at {
+	for len(w.cells) <= w.cursor {
 		w.cells = append(w.cells, cell{char: ' '})
 	}
-	w.cells[w.at] = cell{r, w.style}
-	w.at++
+	w.cells[w.cursor] = cell{r, w.style}
+	w.cursor++
 }
 
-// obey follows the sequences that concern one line.
-func (w *writer) obey(s sequence) {
-	n := max(s.number(), 1)
+// applySequence follows the sequences that concern one line.
+func (w *writer) applySequence(s sequence) {
+	n := max(s.numericParam(), 1)
 	switch s.final {
 	case 'm':
-		w.style.set(s.params)
+		w.style.applySGR(s.params)
 	case 'C':
-		w.at = min(w.at+n, MaxColumns)
+		w.cursor = min(w.cursor+n, MaxColumns)
 	case 'D':
-		w.at = max(w.at-n, 0)
+		w.cursor = max(w.cursor-n, 0)
 	case 'G':
-		w.at = min(n-1, MaxColumns)
+		w.cursor = min(n-1, MaxColumns)
 	case 'K':
-		w.erase(s.number())
+		w.eraseLine(s.numericParam())
 	}
 }
 
-func (w *writer) erase(how int) {
+func (w *writer) eraseLine(how int) {
 	switch how {
 	case 0:
-		w.cells = w.cells[:min(w.at, len(w.cells))]
+		w.cells = w.cells[:min(w.cursor, len(w.cells))]
 	case 1:
-		for i := range min(w.at+1, len(w.cells)) {
+		for i := range min(w.cursor+1, len(w.cells)) {
 			w.cells[i] = cell{char: ' '}
 		}
 	case 2:
@@ -164,7 +164,7 @@ func (w *writer) erase(how int) {
 	}
 }
 
-func (w *writer) spans() (all []Span) {
+func (w *writer) toSpans() (all []Span) {
 	var text strings.Builder
 	for i, c := range w.cells {
 		if i > 0 && c.style != w.cells[i-1].style {

@@ -18,9 +18,9 @@ type sequence struct {
 	final  byte
 }
 
-// read reads the sequence at the beginning of a text and returns its length, at least 1. One
+// parseFrom reads the sequence at the beginning of a text and returns its length, at least 1. One
 // that does not end within the text is all of it, up to maxSequence.
-func (s *sequence) read(text []byte) int {
+func (s *sequence) parseFrom(text []byte) int {
 	if len(text) == 1 {
 		return 1
 	}
@@ -50,7 +50,7 @@ func (s *sequence) read(text []byte) int {
 	return 2
 }
 
-func (s *sequence) number() int {
+func (s *sequence) numericParam() int {
 	n, err := strconv.Atoi(s.params)
 	if err != nil || n < 0 {
 		return 0
@@ -58,30 +58,30 @@ func (s *sequence) number() int {
 	return n
 }
 
-// After is the style in which the next line begins, after a line that began in a style.
-func After(line []byte, style Style) Style {
+// StyleAfter is the style in which the next line begins, after a line that began in a style.
+func StyleAfter(line []byte, style Style) Style {
 	for {
 		i := bytes.IndexByte(line, escape)
 		if i < 0 {
 			return style
 		}
 		var s sequence
-		n := s.read(line[i:])
+		n := s.parseFrom(line[i:])
 		if s.final == 'm' {
-			style.set(s.params)
+			style.applySGR(s.params)
 		}
 		line = line[i+n:]
 	}
 }
 
-// Whole is the length of a text without an escape sequence that its end has cut.
-func Whole(text []byte) int {
+// CompleteLen is the length of a text without an escape sequence that its end has cut.
+func CompleteLen(text []byte) int {
 	i := bytes.LastIndexByte(text, escape)
 	if i < 0 || len(text)-i >= maxSequence {
 		return len(text)
 	}
 	var s sequence
-	if n := s.read(text[i:]); i+n < len(text) || s.final != 0 {
+	if n := s.parseFrom(text[i:]); i+n < len(text) || s.final != 0 {
 		return len(text)
 	}
 	return i

@@ -7,8 +7,8 @@ import (
 
 // Style is how a piece of text looks. The zero value is plain text.
 type Style struct {
-	color, back                        uint8 // 0: the default, else one of 16 colours and 1
-	bold, faint, italic, under, invert bool
+	color, background                      uint8 // 0: the default, else one of 16 colours and 1
+	bold, faint, italic, underline, invert bool
 }
 
 // Classes are the CSS classes of a style, separated by spaces; "" for plain text.
@@ -16,7 +16,7 @@ func (s Style) Classes() string {
 	if s == (Style{}) {
 		return ""
 	}
-	color, back := s.color, s.back
+	color, back := s.color, s.background
 	var all []string
 	if s.invert {
 		color, back = back, color
@@ -33,7 +33,7 @@ func (s Style) Classes() string {
 	for _, on := range []struct {
 		set  bool
 		name string
-	}{{s.bold, "b"}, {s.faint, "f"}, {s.italic, "i"}, {s.under, "u"}} {
+	}{{s.bold, "b"}, {s.faint, "f"}, {s.italic, "i"}, {s.underline, "u"}} {
 		if on.set {
 			all = append(all, on.name)
 		}
@@ -41,8 +41,8 @@ func (s Style) Classes() string {
 	return strings.Join(all, " ")
 }
 
-// set applies the parameters of one "select graphic rendition" sequence.
-func (s *Style) set(params string) {
+// applySGR applies the parameters of one "select graphic rendition" sequence.
+func (s *Style) applySGR(params string) {
 	codes := strings.FieldsFunc(params, func(r rune) bool { return r == ';' || r == ':' })
 	if len(codes) == 0 {
 		*s = Style{}
@@ -53,20 +53,20 @@ func (s *Style) set(params string) {
 			return
 		}
 		if code == 38 || code == 48 {
-			color, used := extended(codes[i+1:])
+			color, used := parseExtendedColor(codes[i+1:])
 			i += used
 			if code == 38 {
 				s.color = color
 			} else {
-				s.back = color
+				s.background = color
 			}
 			continue
 		}
-		s.one(code)
+		s.applyCode(code)
 	}
 }
 
-func (s *Style) one(code int) {
+func (s *Style) applyCode(code int) {
 	switch {
 	case code == 0:
 		*s = Style{}
@@ -77,7 +77,7 @@ func (s *Style) one(code int) {
 	case code == 3:
 		s.italic = true
 	case code == 4:
-		s.under = true
+		s.underline = true
 	case code == 7:
 		s.invert = true
 	case code == 22:
@@ -85,7 +85,7 @@ func (s *Style) one(code int) {
 	case code == 23:
 		s.italic = false
 	case code == 24:
-		s.under = false
+		s.underline = false
 	case code == 27:
 		s.invert = false
 	case code >= 30 && code <= 37:
@@ -93,19 +93,19 @@ func (s *Style) one(code int) {
 	case code == 39:
 		s.color = 0
 	case code >= 40 && code <= 47:
-		s.back = uint8(code-40) + 1
+		s.background = uint8(code-40) + 1
 	case code == 49:
-		s.back = 0
+		s.background = 0
 	case code >= 90 && code <= 97:
 		s.color = uint8(code-90) + 9
 	case code >= 100 && code <= 107:
-		s.back = uint8(code-100) + 9
+		s.background = uint8(code-100) + 9
 	}
 }
 
-// extended reads a colour of 256, or of red, green and blue, and returns the nearest of the 16
+// parseExtendedColor reads a colour of 256, or of red, green and blue, and returns the nearest of the 16
 // colours, which are readable on the page's background.
-func extended(codes []string) (color uint8, used int) {
+func parseExtendedColor(codes []string) (color uint8, used int) {
 	numbers := make([]int, 0, 4)
 	for _, c := range codes[:min(len(codes), 4)] {
 		n, err := strconv.Atoi(c)
@@ -116,20 +116,20 @@ func extended(codes []string) (color uint8, used int) {
 	}
 	switch {
 	case len(numbers) >= 2 && numbers[0] == 5:
-		return of256(numbers[1]) + 1, 2
+		return paletteColor(numbers[1]) + 1, 2
 	case len(numbers) == 4 && numbers[0] == 2:
-		return nearest(numbers[1], numbers[2], numbers[3]) + 1, 4
+		return nearestColor(numbers[1], numbers[2], numbers[3]) + 1, 4
 	}
 	return 0, len(codes) // not understood: the rest may belong to it
 }
 
-func of256(n int) uint8 {
+func paletteColor(n int) uint8 {
 	switch {
 	case n < 16:
 		return uint8(n)
 	case n >= 232:
 		grey := 8 + 10*(n-232)
-		return nearest(grey, grey, grey)
+		return nearestColor(grey, grey, grey)
 	}
 	level := func(n int) int {
 		if n == 0 {
@@ -138,11 +138,11 @@ func of256(n int) uint8 {
 		return 55 + 40*n
 	}
 	n -= 16
-	return nearest(level(n/36), level(n/6%6), level(n%6))
+	return nearestColor(level(n/36), level(n/6%6), level(n%6))
 }
 
-// nearest is the colour that has the same of red, green and blue in it, bright if one is strong.
-func nearest(r, g, b int) uint8 {
+// nearestColor is the colour that has the same of red, green and blue in it, bright if one is strong.
+func nearestColor(r, g, b int) uint8 {
 	most := max(r, g, b)
 	switch {
 	case most < 48:

@@ -8,8 +8,8 @@ import (
 	"unicode/utf8"
 )
 
-// show writes spans as text with the classes in brackets.
-func show(spans []Span) string {
+// formatSpans writes spans as text with the classes in brackets.
+func formatSpans(spans []Span) string {
 	var b strings.Builder
 	for _, s := range spans {
 		if c := s.Style.Classes(); c != "" {
@@ -47,7 +47,7 @@ func TestLine(t *testing.T) {
 		{"\x1b[999999999Cx\t", ""},
 	} {
 		spans, _ := Line([]byte(c.line), Style{})
-		if got := show(spans); strings.TrimLeft(got, " ") != c.want {
+		if got := formatSpans(spans); strings.TrimLeft(got, " ") != c.want {
 			t.Errorf("%q is shown as %q, want %q", c.line, got, c.want)
 		}
 	}
@@ -56,13 +56,13 @@ func TestLine(t *testing.T) {
 	}
 }
 
-func TestStyleGoesOn(t *testing.T) {
-	style := After([]byte("\x1b[1mbold \x1b[31mand red\n"), Style{})
-	if spans, _ := Line([]byte("still"), style); show(spans) != "[c1 b]still" {
-		t.Errorf("the next line is %q", show(spans))
+func TestStyleCarriesOverLines(t *testing.T) {
+	style := StyleAfter([]byte("\x1b[1mbold \x1b[31mand red\n"), Style{})
+	if spans, _ := Line([]byte("still"), style); formatSpans(spans) != "[c1 b]still" {
+		t.Errorf("the next line is %q", formatSpans(spans))
 	}
 	for text, want := range map[string]int{"abc": 3, "ab\x1b[3": 2, "ab\x1b[31m": 7, "ab\x1b": 2, "\x1b[31mx": 6} {
-		if got := Whole([]byte(text)); got != want {
+		if got := CompleteLen([]byte(text)); got != want {
 			t.Errorf("%d bytes of %q are whole, want %d", got, text, want)
 		}
 	}
@@ -78,7 +78,7 @@ func FuzzLine(f *testing.F) {
 				t.Errorf("%q has bytes that are not UTF-8", s.Text)
 			}
 			for _, r := range s.Text {
-				if columns++; unicode.IsControl(r) || reorders(r) {
+				if columns++; unicode.IsControl(r) || reordersText(r) {
 					t.Errorf("%q has %U", s.Text, r)
 				}
 			}
@@ -86,7 +86,7 @@ func FuzzLine(f *testing.F) {
 		if columns > MaxColumns {
 			t.Errorf("%d columns", columns)
 		}
-		if n := Whole(line); n < 0 || n > len(line) {
+		if n := CompleteLen(line); n < 0 || n > len(line) {
 			t.Errorf("%d of %d bytes are whole", n, len(line))
 		}
 	})
