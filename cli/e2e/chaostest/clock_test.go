@@ -9,11 +9,11 @@ import (
 	"unsafe"
 )
 
-// wrongBy is how far a time must be off to count as wrong. All jumps are longer.
-const wrongBy = time.Minute
+// maxClockError is how far a time must be off to count as wrong. All jumps are longer.
+const maxClockError = time.Minute
 
 // The longer jumps leave the time in which the certificates are valid.
-var jumps = []time.Duration{3 * time.Minute, 2 * time.Hour, 48 * time.Hour, 365 * 24 * time.Hour}
+var clockJumps = []time.Duration{3 * time.Minute, 2 * time.Hour, 48 * time.Hour, 365 * 24 * time.Hour}
 
 // makeClock makes a file for clockEnv, and returns the number in it.
 func (w *world) makeClock(file string) *atomic.Int64 {
@@ -26,18 +26,18 @@ func (w *world) makeClock(file string) *atomic.Int64 {
 	return (*atomic.Int64)(unsafe.Pointer(&page[0]))
 }
 
-// jump sets a running node's clock wrong, and then right again.
-func (s strike) jump(direction time.Duration) {
-	by := direction * jumps[int(s.length.Milliseconds())%len(jumps)]
+// jumpClock sets a running node's clock wrong, and then right again.
+func (s injection) jumpClock(direction time.Duration) {
+	by := direction * clockJumps[int(s.length.Milliseconds())%len(clockJumps)]
 	clock := s.clocks[s.node.Name]
 	clock.Store(int64(by.Seconds()))
 	defer clock.Store(0)
-	s.until(func() error {
-		if ahead := time.Until(time.UnixMilli(s.status(s.node).NowMs)); (ahead - by).Abs() > wrongBy {
+	s.waitFor(func() error {
+		if ahead := time.Until(time.UnixMilli(s.status(s.node).NowMs)); (ahead - by).Abs() > maxClockError {
 			return fmt.Errorf("the clock of %s is %v ahead, not %v: build the program with -build", s.node.Name, ahead, by)
 		}
 		return nil
 	})
 	s.length *= 2 // nodes compare their clocks only every ten seconds
-	s.last()
+	s.holdFault()
 }

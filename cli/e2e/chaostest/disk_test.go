@@ -20,7 +20,7 @@ const (
 	thawDisk   = 0xc0045878
 )
 
-func (w *world) mountMemory(dir string) {
+func (w *world) mountTmpfs(dir string) {
 	w.must(errors.Join(os.MkdirAll(dir, 0o700), syscall.Mount("weir", dir, "tmpfs", 0, "size=4g,mode=0700")))
 	w.t.Cleanup(func() { w.must(syscall.Unmount(dir, syscall.MNT_DETACH)) })
 }
@@ -48,7 +48,7 @@ func (w *world) mountExt4(dir string) *os.File {
 }
 
 // hangDisk makes every write of a node wait.
-func (s strike) hangDisk(n *local.Node, length time.Duration) {
+func (s injection) hangDisk(n *local.Node, length time.Duration) {
 	disk := int(s.disks[n.Name].Fd())
 	s.must(unix.IoctlSetInt(disk, freezeDisk, 0))
 	<-time.After(length)
@@ -56,17 +56,17 @@ func (s strike) hangDisk(n *local.Node, length time.Duration) {
 }
 
 // slowDisk lets writes through only a few times a second.
-func (s strike) slowDisk() {
+func (s injection) slowDisk() {
 	for begun := time.Now(); time.Since(begun) < 2*s.length; <-time.After(2 * time.Millisecond) {
 		s.hangDisk(s.node, s.length/10)
 	}
 }
 
 // fillDisk gives all free blocks to a file without a name.
-func (s strike) fillDisk() {
+func (s injection) fillDisk() {
 	disk, ok := s.disks[s.node.Name]
 	if !ok {
-		s.shrinkMemory()
+		s.shrinkTmpfs()
 		return
 	}
 	filler, err := unix.Openat(int(disk.Fd()), ".", unix.O_TMPFILE|unix.O_WRONLY|unix.O_CLOEXEC, 0o600)
@@ -79,18 +79,18 @@ func (s strike) fillDisk() {
 			size += step
 		}
 	}
-	s.last()
+	s.holdFault()
 	s.must(unix.Close(filler))
 }
 
-// shrinkMemory shrinks a tmpfs to what is on it.
-func (s strike) shrinkMemory() {
+// shrinkTmpfs shrinks a tmpfs to what is on it.
+func (s injection) shrinkTmpfs() {
 	disk := s.node.DataDir()
-	s.until(func() error { // the node writes meanwhile
+	s.waitFor(func() error { // the node writes meanwhile
 		var fs syscall.Statfs_t
 		s.must(syscall.Statfs(disk, &fs))
 		return syscall.Mount("", disk, "", syscall.MS_REMOUNT, fmt.Sprint("nr_blocks=", fs.Blocks-fs.Bfree))
 	})
-	s.last()
+	s.holdFault()
 	s.must(syscall.Mount("", disk, "", syscall.MS_REMOUNT, "size=4g"))
 }

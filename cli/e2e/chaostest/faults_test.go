@@ -18,66 +18,66 @@ import (
 // fault is a kind of trouble. strike returns when it is healed.
 type fault struct {
 	name   string
-	strike func(strike)
+	inject func(injection)
 }
 
 var faults = []fault{
-	{"kill the leader", func(s strike) { s.kill(s.leader) }},
-	{"kill a follower", func(s strike) { s.kill(s.follower) }},
-	{"kill a majority", func(s strike) { s.kill(s.leader, s.follower) }},
-	{"kill all nodes", func(s strike) { s.kill(s.Nodes...) }},
-	{"restart a node", func(s strike) { s.stopNode(s.node); s.startNode(s.node) }},
-	{"freeze the leader", func(s strike) { s.freeze(s.leader.Process, s.last) }},
-	{"freeze a follower", func(s strike) { s.freeze(s.follower.Process, s.last) }},
-	{"freeze a worker", func(s strike) { s.freeze(s.workers[s.worker], s.last) }},
-	{"kill a worker", strike.killWorker},
-	{"put a worker's directory back", strike.rollBackWorker},
-	{"cut a worker off", func(s strike) { s.cut(s.worker, both, s.last, nodes...) }},
-	{"cut a worker off until its leases expire", strike.loseWorker},
-	{"a worker dies before it has read its grants", strike.loseGrants},
-	{"kill all nodes for long while a client reads a log", strike.interruptFollower},
-	{"the first name server is silent", strike.silenceFirstNameServer},
-	{"all name servers fail", strike.failNameServers},
-	{"cut a node off", func(s strike) { s.cut(s.node.Name, both, s.last, everybody...) }},
-	{"a node hears no peer", func(s strike) { s.cut(s.node.Name, inbound, s.last, nodes...) }},
-	{"no peer hears a node", func(s strike) { s.cut(s.node.Name, outbound, s.last, nodes...) }},
-	{"cut the leader from its peers", func(s strike) { s.cut(s.leader.Name, both, s.last, nodes...) }},
-	{"cut the leader from one peer", func(s strike) { s.cut(s.leader.Name, both, s.last, s.follower.Name) }},
-	{"cut the leader from the workers", func(s strike) { s.cut(s.leader.Name, both, s.last, workers...) }},
-	{"cut the leader from the clients", func(s strike) { s.cut(s.leader.Name, both, s.last, "clients") }},
-	{"a node loses packets", func(s strike) { s.cut(s.node.Name, lossy, s.last, everybody...) }},
-	{"a node's link flaps", strike.flap},
-	{"a node's disk is full", strike.fillDisk},
-	{"wipe a node", func(s strike) { s.untilLogsCopied(); s.wipe() }},
-	{"remove a node and add it again", func(s strike) {
-		s.untilLogsCopied()
+	{"kill the leader", func(s injection) { s.killNodes(s.leader) }},
+	{"kill a follower", func(s injection) { s.killNodes(s.follower) }},
+	{"kill a majority", func(s injection) { s.killNodes(s.leader, s.follower) }},
+	{"kill all nodes", func(s injection) { s.killNodes(s.Nodes...) }},
+	{"restart a node", func(s injection) { s.stopNode(s.node); s.startNode(s.node) }},
+	{"freeze the leader", func(s injection) { s.freezeProcess(s.leader.Process, s.holdFault) }},
+	{"freeze a follower", func(s injection) { s.freezeProcess(s.follower.Process, s.holdFault) }},
+	{"freeze a worker", func(s injection) { s.freezeProcess(s.workers[s.worker], s.holdFault) }},
+	{"kill a worker", injection.killWorker},
+	{"put a worker's directory back", injection.rollBackWorker},
+	{"cut a worker off", func(s injection) { s.dropPackets(s.worker, both, s.holdFault, nodes...) }},
+	{"cut a worker off until its leases expire", injection.loseWorker},
+	{"a worker dies before it has read its grants", injection.loseGrants},
+	{"kill all nodes for long while a client reads a log", injection.interruptFollower},
+	{"the first name server is silent", injection.silenceFirstNameServer},
+	{"all name servers fail", injection.failNameServers},
+	{"cut a node off", func(s injection) { s.dropPackets(s.node.Name, both, s.holdFault, allHosts...) }},
+	{"a node hears no peer", func(s injection) { s.dropPackets(s.node.Name, inbound, s.holdFault, nodes...) }},
+	{"no peer hears a node", func(s injection) { s.dropPackets(s.node.Name, outbound, s.holdFault, nodes...) }},
+	{"cut the leader from its peers", func(s injection) { s.dropPackets(s.leader.Name, both, s.holdFault, nodes...) }},
+	{"cut the leader from one peer", func(s injection) { s.dropPackets(s.leader.Name, both, s.holdFault, s.follower.Name) }},
+	{"cut the leader from the workers", func(s injection) { s.dropPackets(s.leader.Name, both, s.holdFault, workers...) }},
+	{"cut the leader from the clients", func(s injection) { s.dropPackets(s.leader.Name, both, s.holdFault, "clients") }},
+	{"a node loses packets", func(s injection) { s.dropPackets(s.node.Name, lossy, s.holdFault, allHosts...) }},
+	{"a node's link flaps", injection.flapLink},
+	{"a node's disk is full", injection.fillDisk},
+	{"wipe a node", func(s injection) { s.waitForLogCopies(); s.wipeNode() }},
+	{"remove a node and add it again", func(s injection) {
+		s.waitForLogCopies()
 		s.weir("raft remove --force "+s.node.Name, "shows the members")
-		s.wipe()
+		s.wipeNode()
 	}},
-	{"demote a node", func(s strike) {
+	{"demote a node", func(s injection) {
 		s.weir("raft demote --force " + s.node.Name)
-		s.last()
+		s.holdFault()
 		s.weir("raft promote " + s.node.Name)
 	}},
-	{"transfer leadership", func(s strike) { s.weir("raft transfer") }},
-	{"replace a certificate", strike.replaceCertificate},
-	{"save a snapshot", func(s strike) { s.weir("snapshot save weir.snap") }},
+	{"transfer leadership", func(s injection) { s.weir("raft transfer") }},
+	{"replace a certificate", injection.replaceCertificate},
+	{"save a snapshot", func(s injection) { s.weir("snapshot save weir.snap") }},
 }
 
 // moreFaults take too long to prepare for a short run.
 var moreFaults = []fault{
-	{"the leader's disk hangs", func(s strike) { s.hangDisk(s.leader, 2*s.length) }},
-	{"a follower's disk hangs", func(s strike) { s.hangDisk(s.follower, s.length) }},
-	{"a node's disk is slow", strike.slowDisk},
-	{"a node's clock jumps forward", func(s strike) { s.jump(1) }},
-	{"a node's clock jumps back", func(s strike) { s.jump(-1) }},
-	{"restore a snapshot", strike.restore},
-	{"rotate the gossip key", strike.rotateGossipKey},
+	{"the leader's disk hangs", func(s injection) { s.hangDisk(s.leader, 2*s.length) }},
+	{"a follower's disk hangs", func(s injection) { s.hangDisk(s.follower, s.length) }},
+	{"a node's disk is slow", injection.slowDisk},
+	{"a node's clock jumps forward", func(s injection) { s.jumpClock(1) }},
+	{"a node's clock jumps back", func(s injection) { s.jumpClock(-1) }},
+	{"restore a snapshot", injection.restoreSnapshot},
+	{"rotate the gossip key", injection.rotateGossipKey},
 	lateDowngrade,
 }
 
-// strike is the victims and the length of one fault.
-type strike struct {
+// injection is the victims and the length of one fault.
+type injection struct {
 	*world
 	load             *load
 	leader, follower *local.Node
@@ -86,8 +86,8 @@ type strike struct {
 	length           time.Duration
 }
 
-func (w *world) aim(l *load, r *rand.Rand) strike {
-	s := strike{world: w, load: l, worker: workers[r.IntN(len(workers))], length: time.Duration(200+r.IntN(3800)) * time.Millisecond}
+func (w *world) newInjection(l *load, r *rand.Rand) injection {
+	s := injection{world: w, load: l, worker: workers[r.IntN(len(workers))], length: time.Duration(200+r.IntN(3800)) * time.Millisecond}
 	var err error
 	s.leader, err = w.Leader(w.t.Context(), w.admin)
 	w.must(err)
@@ -96,24 +96,24 @@ func (w *world) aim(l *load, r *rand.Rand) strike {
 	return s
 }
 
-func (s strike) String() string {
+func (s injection) String() string {
 	return fmt.Sprintf("leader %s, follower %s, node %s, worker %s, %v", s.leader.Name, s.follower.Name, s.node.Name, s.worker, s.length)
 }
 
-// last lets the fault last. No result depends on this time being enough for anything.
-func (s strike) last() { <-time.After(s.length) }
+// holdFault lets the fault last. No result depends on this time being enough for anything.
+func (s injection) holdFault() { <-time.After(s.length) }
 
-func (s strike) kill(victims ...*local.Node) {
+func (s injection) killNodes(victims ...*local.Node) {
 	for _, n := range victims {
 		n.Process.Kill()
 	}
-	s.last()
+	s.holdFault()
 	for _, n := range victims {
 		s.startNode(n)
 	}
 }
 
-func (s strike) freeze(p *local.Process, meanwhile func()) {
+func (s injection) freezeProcess(p *local.Process, meanwhile func()) {
 	s.must(p.Signal(syscall.SIGSTOP))
 	meanwhile()
 	s.must(p.Signal(syscall.SIGCONT))
@@ -121,16 +121,16 @@ func (s strike) freeze(p *local.Process, meanwhile func()) {
 
 // Rules of iptables, each without the other host's address.
 var (
-	inbound   = []string{"INPUT -s"}
-	outbound  = []string{"OUTPUT -d"}
-	both      = slices.Concat(inbound, outbound)
-	lossy     = []string{"INPUT -m statistic --mode random --probability 0.3 -s"}
-	everybody = slices.Concat(nodes, workers, []string{"clients"})
+	inbound  = []string{"INPUT -s"}
+	outbound = []string{"OUTPUT -d"}
+	both     = slices.Concat(inbound, outbound)
+	lossy    = []string{"INPUT -m statistic --mode random --probability 0.3 -s"}
+	allHosts = slices.Concat(nodes, workers, []string{"clients"})
 )
 
-// cut drops packets between a host and others.
-func (s strike) cut(host string, rules []string, meanwhile func(), others ...string) {
-	iptables := strings.Join(on(host), " ") + " iptables -w"
+// dropPackets drops packets between a host and others.
+func (s injection) dropPackets(host string, rules []string, meanwhile func(), others ...string) {
+	iptables := strings.Join(hostCommand(host), " ") + " iptables -w"
 	var addresses []string
 	for _, other := range others {
 		if other != host {
@@ -144,17 +144,17 @@ func (s strike) cut(host string, rules []string, meanwhile func(), others ...str
 	s.shell("%s -F", iptables)
 }
 
-func (s strike) flap() {
+func (s injection) flapLink() {
 	s.length /= 4
 	for range 3 {
-		s.last()
-		s.cut(s.node.Name, both, s.last, everybody...)
+		s.holdFault()
+		s.dropPackets(s.node.Name, both, s.holdFault, allHosts...)
 	}
 }
 
-// untilLogsCopied waits as the manual says to before a node is replaced.
-func (w *world) untilLogsCopied() {
-	w.until(func() error {
+// waitForLogCopies waits as the manual says to before a node is replaced.
+func (w *world) waitForLogCopies() {
+	w.waitFor(func() error {
 		for _, n := range w.Nodes {
 			if warning := w.status(n).Warning; strings.Contains(warning, "logs") {
 				return fmt.Errorf("%s warns: %s", n.Name, warning)
@@ -164,47 +164,47 @@ func (w *world) untilLogsCopied() {
 	})
 }
 
-func (s strike) wipe() {
+func (s injection) wipeNode() {
 	s.node.Process.Kill()
 	s.shell("find '%s' -mindepth 1 -delete", s.node.DataDir())
 	s.startNode(s.node)
 }
 
-func (s strike) replaceCertificate() {
+func (s injection) replaceCertificate() {
 	pair, err := s.CA.Issue(mtls.Request{Role: mtls.RoleNode, Name: s.node.Name, Hosts: []string{hostName(s.node.Name)}, Valid: 7 * 24 * time.Hour})
 	s.must(err)
 	s.must(pair.Save(filepath.Join(s.node.TLSDir(), "node.pem"), filepath.Join(s.node.TLSDir(), "node-key.pem")))
 }
 
-// died excuses the builds that the worker has had since a time.
-func (s strike) died(from time.Time, diskLost bool) {
+// recordDeath excuses the builds that the worker has had since a time.
+func (s injection) recordDeath(from time.Time, diskLost bool) {
 	s.deaths = append(s.deaths, death{s.worker, from, time.Now(), diskLost})
 }
 
-func (s strike) killWorker() {
-	defer s.died(time.Now(), false)
+func (s injection) killWorker() {
+	defer s.recordDeath(time.Now(), false)
 	s.workers[s.worker].Kill()
-	s.last()
+	s.holdFault()
 	s.startWorker(s.worker)
 }
 
-func (s strike) rollBackWorker() {
-	defer s.died(time.Now(), true)
+func (s injection) rollBackWorker() {
+	defer s.recordDeath(time.Now(), true)
 	dir := s.WorkerDir(s.worker)
-	s.freeze(s.workers[s.worker], func() { s.shell("cd '%s'; cp -a state copy || { rm -rf copy; cp -a state copy; }", dir) }) // a call may have been on its way
-	s.last()
+	s.freezeProcess(s.workers[s.worker], func() { s.shell("cd '%s'; cp -a state copy || { rm -rf copy; cp -a state copy; }", dir) }) // a call may have been on its way
+	s.holdFault()
 	s.workers[s.worker].Kill()
 	s.shell("cd '%s'; rm -rf lost; mv state lost; mv copy state", dir)
 	s.startWorker(s.worker)
 }
 
-func (s strike) loseWorker() {
-	defer s.died(time.Now(), false)
-	s.cut(s.worker, both, s.untilLeasesExpired, nodes...)
+func (s injection) loseWorker() {
+	defer s.recordDeath(time.Now(), false)
+	s.dropPackets(s.worker, both, s.waitForLeaseExpiry, nodes...)
 }
 
-func (s strike) untilLeasesExpired() {
-	s.until(func() error {
+func (s injection) waitForLeaseExpiry() {
+	s.waitFor(func() error {
 		list, err := s.admin.Admin().ListWorkers(s.t.Context(), &pb.ListWorkersRequest{Pool: "p"})
 		if slices.ContainsFunc(list.GetWorkers(), func(k *pb.Worker) bool { return k.Name == s.worker && (k.Connected || k.Running > 0) }) {
 			return errors.New("the worker still has leases")

@@ -28,7 +28,7 @@ func (w *world) copyGossipKey(dir string) {
 	}
 }
 
-func (s strike) rotateGossipKey() {
+func (s injection) rotateGossipKey() {
 	old := s.gossipKey
 	s.gossipKey = s.newGossipKey(s.Dir)
 	s.weir("gossip keys add gossip.key")
@@ -36,7 +36,7 @@ func (s strike) rotateGossipKey() {
 	s.weir("gossip keys remove "+old, "no node has a gossip key with that id")
 	s.copyGossipKey(s.Dir)
 	for _, n := range nodes {
-		s.until(func() error {
+		s.waitFor(func() error {
 			keys, err := s.direct[n].Members().ListGossipKeys(s.t.Context(), &pb.ListGossipKeysRequest{})
 			unseen := func(other string) bool { return other != n && !slices.Contains(keys.GetSees(), other) }
 			if !slices.Equal(keys.GetIds(), []string{s.gossipKey}) || slices.ContainsFunc(nodes, unseen) {

@@ -12,12 +12,12 @@ import (
 type op string
 
 const (
-	submitted        op = "submit"
-	cancelled        op = "cancel"
-	perhapsCancelled op = "cancel without an answer"
-	tooLateToCancel  op = "refused cancel"
-	finished         op = "finish"
-	read             op = "read"
+	submitted       op = "submit"
+	cancelled       op = "cancel"
+	maybeCancelled  op = "cancel without an answer"
+	tooLateToCancel op = "refused cancel"
+	finished        op = "finish"
+	read            op = "read"
 )
 
 // call is one operation on a job.
@@ -38,8 +38,8 @@ func stateOf(j *pb.Job) jobState {
 	return jobState{exists: j != nil, cancelling: j.GetCancelRequested() && outcome == 0, outcome: outcome}
 }
 
-// after returns the states that a job may have after a call; none if the call is impossible.
-func (s jobState) after(c call) []any {
+// nextStates returns the states that a job may have after a call; none if the call is impossible.
+func (s jobState) nextStates(c call) []any {
 	open, cancelling := s.exists && s.outcome == 0, jobState{exists: true, cancelling: true}
 	byCancel := pb.OutcomeKind_OUTCOME_CANCELLED
 	switch {
@@ -47,21 +47,21 @@ func (s jobState) after(c call) []any {
 		return []any{jobState{exists: true}}
 	case c.op == cancelled && open:
 		return []any{cancelling}
-	case c.op == perhapsCancelled && open:
+	case c.op == maybeCancelled && open:
 		return []any{s, cancelling}
 	case c.op == finished && open && (s.cancelling || c.saw.outcome != byCancel):
 		return []any{c.saw}
-	case c.op == read && c.saw == s, c.op == perhapsCancelled, c.op == tooLateToCancel && s.outcome != 0 && s.outcome != byCancel:
+	case c.op == read && c.saw == s, c.op == maybeCancelled, c.op == tooLateToCancel && s.outcome != 0 && s.outcome != byCancel:
 		return []any{s}
 	}
 	return nil
 }
 
-// linearizable checks the history of one job.
-func linearizable(calls []call) bool {
+// isLinearizable checks the history of one job.
+func isLinearizable(calls []call) bool {
 	model := porcupine.NondeterministicModel{
 		Init: func() []any { return []any{jobState{}} },
-		Step: func(s, c, _ any) []any { return s.(jobState).after(c.(call)) },
+		Step: func(s, c, _ any) []any { return s.(jobState).nextStates(c.(call)) },
 	}
 	var history []porcupine.Operation
 	for _, c := range calls {
@@ -70,7 +70,7 @@ func linearizable(calls []call) bool {
 	return porcupine.CheckOperations(model.ToModel(), history)
 }
 
-func TestHistoriesAreJudged(t *testing.T) {
+func TestLinearizabilityCheck(t *testing.T) {
 	at := func(second int64, op op, saw jobState) call {
 		return call{op, time.Unix(second, 0), time.Unix(second, 1), saw}
 	}
@@ -88,7 +88,7 @@ func TestHistoriesAreJudged(t *testing.T) {
 		"a cancel after the end": {at(4, cancelled, none), false},
 		"an id given twice":      {at(4, submitted, none), false},
 	} {
-		if got := linearizable([]call{at(1, submitted, none), at(3, finished, good), c.call}); got != c.want {
+		if got := isLinearizable([]call{at(1, submitted, none), at(3, finished, good), c.call}); got != c.want {
 			t.Errorf("%s: linearizable is %v", what, got)
 		}
 	}

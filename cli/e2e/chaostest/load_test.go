@@ -31,7 +31,7 @@ sleep "$3"
 seq -f "$WEIR_JOB_ID second %g" "$2"
 note ends`
 
-func wholeLog(job uint64, worker string) string {
+func expectedLog(job uint64, worker string) string {
 	var log strings.Builder
 	fmt.Fprintf(&log, "Building on %s\n", worker)
 	for _, half := range []string{"first", "second"} {
@@ -48,30 +48,30 @@ type load struct {
 	stop    context.CancelFunc
 	clients sync.WaitGroup
 
-	submitting sync.RWMutex // a restore locks it to hold the submitters
-	ended      int          // so many of the first jobs are known to have ended
+	submitting    sync.RWMutex // a restore locks it to hold the submitters
+	finishedCount int          // so many of the first jobs are known to have ended
 
 	mu       sync.Mutex
 	jobs     []uint64 // acknowledged
 	calls    map[uint64][]call
-	followed map[uint64]followed
+	followed map[uint64]followResult
 }
 
-// followed is how a job ended for its submitter.
-type followed struct {
-	job      *pb.Job
-	logWhole bool
-	warned   bool // that the log is incomplete
+// followResult is how a job ended for its submitter.
+type followResult struct {
+	job         *pb.Job
+	logComplete bool
+	warned      bool // that the log is incomplete
 }
 
-func (w *world) beginLoad() *load {
+func (w *world) startLoad() *load {
 	running, stop := context.WithCancel(w.t.Context())
-	l := &load{world: w, stop: stop, calls: map[uint64][]call{}, followed: map[uint64]followed{}}
+	l := &load{world: w, stop: stop, calls: map[uint64][]call{}, followed: map[uint64]followResult{}}
 	for i := range submitters {
 		cl, r := w.dial(testTimeout, w.Addresses()...), rand.New(rand.NewPCG(*seed, uint64(1+i)))
 		l.clients.Go(func() {
-			for running.Err() == nil && !w.hopeless() {
-				l.build(cl, r, i < 2)
+			for running.Err() == nil && !w.shouldAbort() {
+				l.runBuild(cl, r, i < 2)
 			}
 		})
 	}
@@ -80,20 +80,20 @@ func (w *world) beginLoad() *load {
 		l.clients.Go(func() {
 			for i, tick := 0, time.Tick(100*time.Millisecond); running.Err() == nil; <-tick {
 				i++
-				l.read(running, cl, i%submitters)
+				l.readRecentJob(running, cl, i%submitters)
 			}
 		})
 	}
-	w.t.Cleanup(l.end)
+	w.t.Cleanup(l.stopAndWait)
 	return l
 }
 
-func (l *load) end() {
+func (l *load) stopAndWait() {
 	l.stop()
 	l.clients.Wait()
 }
 
-func (l *load) note(job uint64, c call) {
+func (l *load) recordCall(job uint64, c call) {
 	c.returned = time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -102,7 +102,7 @@ func (l *load) note(job uint64, c call) {
 	}
 }
 
-func (l *load) request(seconds float64, key string) *pb.SubmitRequest {
+func (l *load) submitRequest(seconds float64, key string) *pb.SubmitRequest {
 	argv := []string{"sh", "-c", script, "build", l.Dir + "/account", fmt.Sprint(logLines), fmt.Sprintf("%.2f", seconds), key}
 	spec := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: argv}}}
 	if key != "" {
@@ -113,24 +113,24 @@ func (l *load) request(seconds float64, key string) *pb.SubmitRequest {
 
 func (l *load) submit(cl *client.Client, seconds float64, key string) (job uint64, ok bool) {
 	called := time.Now()
-	r, err := cl.Submit(l.t.Context(), l.request(seconds, key))
+	r, err := cl.Submit(l.t.Context(), l.submitRequest(seconds, key))
 	if err != nil {
 		l.fail("a submit failed: %v", err)
 		return 0, false
 	}
-	l.note(r.Job, call{op: submitted, called: called})
+	l.recordCall(r.Job, call{op: submitted, called: called})
 	return r.Job, true
 }
 
-// untilServed returns how long a submit takes now.
-func (l *load) untilServed() time.Duration {
+// timeSubmit returns how long a submit takes now.
+func (l *load) timeSubmit() time.Duration {
 	begun := time.Now()
 	l.submit(l.admin, 0, "")
 	return time.Since(begun)
 }
 
-// build submits a job, cancels one in six, and follows it to its end.
-func (l *load) build(cl *client.Client, r *rand.Rand, keyed bool) {
+// runBuild submits a job, cancels one in six, and follows it to its end.
+func (l *load) runBuild(cl *client.Client, r *rand.Rand, keyed bool) {
 	l.submitting.RLock()
 	defer l.submitting.RUnlock()
 	key := ""
@@ -156,12 +156,12 @@ func (l *load) follow(cl *client.Client, id uint64) {
 		l.fail("follow job %d: %v", id, err)
 		return
 	}
-	l.note(id, call{op: read, called: called, saw: stateOf(j)})
+	l.recordCall(id, call{op: read, called: called, saw: stateOf(j)})
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	last := lastAttempt(j)
 	log := logs[last.GetNumber()]
-	l.followed[id] = followed{j, log == wholeLog(id, last.GetWorker()), strings.HasSuffix(log, warning)}
+	l.followed[id] = followResult{j, log == expectedLog(id, last.GetWorker()), strings.HasSuffix(log, incompleteMarker)}
 }
 
 func lastAttempt(j *pb.Job) *pb.Attempt {
@@ -175,17 +175,17 @@ func (l *load) cancel(cl *client.Client, id uint64) {
 	called := time.Now()
 	switch _, err := cl.Jobs().Cancel(l.t.Context(), &pb.CancelRequest{Id: id}); {
 	case err == nil:
-		l.note(id, call{op: cancelled, called: called})
+		l.recordCall(id, call{op: cancelled, called: called})
 	case client.Reason(err) == reason.Refused:
-		l.note(id, call{op: perhapsCancelled, called: called}) // by a try whose answer was lost
-		l.note(id, call{op: tooLateToCancel, called: called})
+		l.recordCall(id, call{op: maybeCancelled, called: called}) // by a try whose answer was lost
+		l.recordCall(id, call{op: tooLateToCancel, called: called})
 	default:
 		l.fail("cancel job %d: %v", id, err)
 	}
 }
 
-// read reads one of the newest jobs.
-func (l *load) read(ctx context.Context, cl *client.Client, age int) {
+// readRecentJob reads one of the newest jobs.
+func (l *load) readRecentJob(ctx context.Context, cl *client.Client, age int) {
 	l.mu.Lock()
 	jobs := l.jobs
 	l.mu.Unlock()
@@ -193,12 +193,12 @@ func (l *load) read(ctx context.Context, cl *client.Client, age int) {
 		return
 	}
 	id, called := jobs[len(jobs)-1-age], time.Now()
-	if j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id}); err == nil || unknown(err) {
-		l.note(id, call{op: read, called: called, saw: stateOf(j)})
+	if j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id}); err == nil || isUnknownJob(err) {
+		l.recordCall(id, call{op: read, called: called, saw: stateOf(j)})
 	}
 }
 
-const warning = "(incomplete)"
+const incompleteMarker = "(incomplete)"
 
 // follower keeps the log of each attempt.
 type follower map[uint32]string
@@ -208,12 +208,12 @@ func (follower) Event(*pb.JobEvent) error { return nil }
 func (f follower) Log(d *pb.LogData) error {
 	f[d.Attempt] += string(d.Data)
 	if d.IncompleteWhy != "" {
-		f[d.Attempt] += warning
+		f[d.Attempt] += incompleteMarker
 	}
 	return nil
 }
 
-// unknown reports whether an error says that the cluster never had a job, or has it no more.
-func unknown(err error) bool {
+// isUnknownJob reports whether an error says that the cluster never had a job, or has it no more.
+func isUnknownJob(err error) bool {
 	return client.Reason(err) == reason.NotFound || client.Reason(err) == reason.Expired
 }

@@ -12,13 +12,13 @@ import (
 )
 
 // loseGrants kills a worker that stood still while it was granted jobs, after their leases have expired.
-func (s strike) loseGrants() {
-	defer s.died(time.Now(), false)
+func (s injection) loseGrants() {
+	defer s.recordDeath(time.Now(), false)
 	s.must(s.workers[s.worker].Signal(syscall.SIGSTOP))
 	for range 4 {
 		s.load.submit(s.admin, 1, "")
 	}
-	s.untilLeasesExpired()
+	s.waitForLeaseExpiry()
 	s.workers[s.worker].Kill()
 	s.startWorker(s.worker)
 }
@@ -43,14 +43,14 @@ func (f stalledFollower) Log(d *pb.LogData) error {
 }
 
 // interruptFollower kills all nodes while a client has read only the beginning of a finished job's log.
-func (s strike) interruptFollower() {
+func (s injection) interruptFollower() {
 	s.load.submitting.Lock() // no lease has to outlast the outage
 	defer s.load.submitting.Unlock()
 	argv := []string{"head", "-c", fmt.Sprint(longLog), "/dev/urandom"}
 	r, err := s.admin.Submit(s.t.Context(), &pb.SubmitRequest{Pool: "p", Client: "ci", Spec: &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: argv}}}})
 	s.must(err)
-	s.until(func() error {
-		if lastAttempt(s.settled(r.Job)).GetLog() == nil {
+	s.waitFor(func() error {
+		if lastAttempt(s.waitForJob(r.Job)).GetLog() == nil {
 			return fmt.Errorf("the log of job %d has not ended", r.Job)
 		}
 		return nil
@@ -70,25 +70,25 @@ func (s strike) interruptFollower() {
 	}
 	resume()
 	s.length = longOutage
-	s.last()
+	s.holdFault()
 	for _, n := range s.Nodes {
 		s.startNode(n)
 	}
 	following.Wait()
-	if got := len(logs[lastAttempt(s.settled(r.Job)).Number]); err != nil || got < longLog {
-		s.givenUp = append(s.givenUp, fmt.Sprintf("job %d after %d bytes: %v", r.Job, got, err))
+	if got := len(logs[lastAttempt(s.waitForJob(r.Job)).Number]); err != nil || got < longLog {
+		s.abandonedLogs = append(s.abandonedLogs, fmt.Sprintf("job %d after %d bytes: %v", r.Job, got, err))
 	}
 }
 
-// judgeLogEnds checks that the log of every attempt has ended. It waits for that until a deadline.
-func (v *verdict) judgeLogEnds(j *pb.Job, deadline time.Time) {
+// checkLogsComplete checks that the log of every attempt has ended. It waits for that until a deadline.
+func (v *verdict) checkLogsComplete(j *pb.Job, deadline time.Time) {
 	isOpen := func(a *pb.Attempt) bool {
-		diskLost := slices.ContainsFunc(v.w.deaths, func(d death) bool { return d.diskLost && d.during(a) })
+		diskLost := slices.ContainsFunc(v.w.deaths, func(d death) bool { return d.diskLost && d.overlapsAttempt(a) })
 		return a.Log == nil && !diskLost && !(v.w.stopped[j.Id] && a.Number == 1)
 	}
-	for tick := time.Tick(100 * time.Millisecond); slices.ContainsFunc(j.GetAttempts(), isOpen); j = v.w.settled(j.Id) {
+	for tick := time.Tick(100 * time.Millisecond); slices.ContainsFunc(j.GetAttempts(), isOpen); j = v.w.waitForJob(j.Id) {
 		if (<-tick).After(deadline) {
-			v.broken(logOpen, "job %d: %v", j.Id, j.Attempts)
+			v.recordViolation(logOpen, "job %d: %v", j.Id, j.Attempts)
 			return
 		}
 	}

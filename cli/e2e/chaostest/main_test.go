@@ -29,8 +29,8 @@ var (
 // programEnv names the weir program, once the tests run in namespaces of their own.
 const programEnv = "WEIR_CHAOSTEST_PROGRAM"
 
-// short reports whether the run is too short to have every kind of fault.
-func short() bool {
+// isShortRun reports whether the run is too short to have every kind of fault.
+func isShortRun() bool {
 	return *faultCount < len(faults) && *duration == 0 && *only == "" && *buildTo == ""
 }
 
@@ -72,19 +72,19 @@ func runIsolated() error {
 	if err := tests.Start(); err != nil {
 		return err
 	}
-	context.AfterFunc(untilInterrupt(), func() { _ = tests.Process.Signal(os.Interrupt) }) // they may have ended
+	context.AfterFunc(interruptContext(), func() { _ = tests.Process.Signal(os.Interrupt) }) // they may have ended
 	return tests.Wait()
 }
 
-// untilInterrupt catches one SIGINT.
-func untilInterrupt() context.Context {
+// interruptContext catches one SIGINT.
+func interruptContext() context.Context {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	context.AfterFunc(ctx, stop)
 	return ctx
 }
 
-// rounds is the first faults, then each kind once in a round, without end.
-func rounds(first, kinds []fault, order *rand.Rand) iter.Seq[fault] {
+// faultSequence is the first faults, then each kind once in a round, without end.
+func faultSequence(first, kinds []fault, order *rand.Rand) iter.Seq[fault] {
 	return func(yield func(fault) bool) {
 		for round := first; ; round = kinds {
 			for _, f := range round {
@@ -103,37 +103,37 @@ func TestChaos(t *testing.T) {
 	}
 	var first []fault
 	kinds, order := slices.Clone(faults), rand.New(rand.NewPCG(*seed, 0))
-	if !short() {
-		first, kinds = upgrades(order), append(kinds, moreFaults...)
+	if !isShortRun() {
+		first, kinds = upgradeSteps(order), append(kinds, moreFaults...)
 	}
 	kinds = slices.DeleteFunc(kinds, func(f fault) bool { return !regexp.MustCompile(*only).MatchString(f.name) })
 	if len(kinds) == 0 {
 		t.Fatalf("no fault matches %q", *only)
 	}
-	running, begun := untilInterrupt(), time.Now()
-	w := start(t)
-	l := w.beginLoad()
+	running, begun := interruptContext(), time.Now()
+	w := startWorld(t)
+	l := w.startLoad()
 	v := &verdict{w: w, load: l, counts: map[string]int{}}
 	defer func() { // also if a fault could not be healed
-		l.end()
-		v.judge()
+		l.stopAndWait()
+		v.checkAll()
 	}()
-	for f := range rounds(first, kinds, order) {
+	for f := range faultSequence(first, kinds, order) {
 		enough := v.faults >= *faultCount
 		if *duration > 0 {
 			enough = time.Since(begun) >= *duration
 		}
-		if enough || running.Err() != nil || w.hopeless() {
+		if enough || running.Err() != nil || w.shouldAbort() {
 			break
 		}
 		v.faults++
-		s := w.aim(l, order)
+		s := w.newInjection(l, order)
 		t.Logf("%s fault %d: %s (%s)", time.Now().Format("15:04:05.000"), v.faults, f.name, s)
-		f.strike(s)
-		if outage := l.untilServed(); outage > v.outage {
+		f.inject(s)
+		if outage := l.timeSubmit(); outage > v.outage {
 			v.outage, v.outageAfter = outage, f.name
 		}
-		w.untilWhole()
+		w.waitUntilHealthy()
 		v.healed++
 	}
 }

@@ -43,23 +43,23 @@ func advertiseByName(listen string) (string, error) {
 }
 
 // silenceFirstNameServer also starts processes, which know no addresses yet.
-func (s strike) silenceFirstNameServer() {
+func (s injection) silenceFirstNameServer() {
 	s.nameServers[0].Set(dialtest.Answer{Silent: true})
 	defer s.nameServers[0].Set(goodAnswer())
-	s.kill(s.leader)
-	s.untilWhole()
+	s.killNodes(s.leader)
+	s.waitUntilHealthy()
 	s.weir("pool list")
 }
 
 // failNameServers needs a new leader, and the workers to find it, with the addresses that they have.
-func (s strike) failNameServers() {
+func (s injection) failNameServers() {
 	answers := []dialtest.Answer{{Silent: true}, {Code: dialtest.ServerFailure}, {Code: dialtest.NoSuchName}}
 	for _, server := range s.nameServers {
 		server.Set(answers[s.length.Milliseconds()%int64(len(answers))])
 	}
 	s.leader.Process.Kill()
-	s.load.untilServed()
-	s.until(s.checkWorkers)
+	s.load.timeSubmit()
+	s.waitFor(s.checkWorkers)
 	for _, server := range s.nameServers {
 		server.Set(goodAnswer())
 	}

@@ -10,18 +10,18 @@ import (
 	"strings"
 )
 
-// released is the name of the released program, which lies beside this build's.
-const released = "weir-released"
+// releasedName is the name of the released program, which lies beside this build's.
+const releasedName = "weir-released"
 
 // buildPrograms puts what a run needs into a directory.
 func buildPrograms(dir string) error {
 	build := []string{"build", "-o", filepath.Join(dir, "weir")}
-	if !short() {
-		path, err := output("../../../.ci/released", "0.1.0")
+	if !isShortRun() {
+		path, err := commandOutput("../../../.ci/released", "0.1.0")
 		if err != nil {
 			return err
 		}
-		if _, err := output("install", path, filepath.Join(dir, released)); err != nil {
+		if _, err := commandOutput("install", path, filepath.Join(dir, releasedName)); err != nil {
 			return err
 		}
 		overlay, err := writeClockOverlay(dir)
@@ -30,11 +30,11 @@ func buildPrograms(dir string) error {
 		}
 		build = append(build, "-overlay", overlay)
 	}
-	_, err := output("go", append(build, "github.com/weirbuild/weir/cli/weir")...)
+	_, err := commandOutput("go", append(build, "github.com/weirbuild/weir/cli/weir")...)
 	return err
 }
 
-func output(program string, args ...string) (string, error) {
+func commandOutput(program string, args ...string) (string, error) {
 	c := exec.Command(program, args...)
 	c.Stderr = os.Stderr
 	said, err := c.Output()
@@ -75,7 +75,7 @@ var secondsAhead = func() *atomic.Int64 {
 
 // writeClockOverlay returns a file for go build -overlay.
 func writeClockOverlay(dir string) (string, error) {
-	pkg, err := output("go", "list", "-f", "{{.Dir}}", "time")
+	pkg, err := commandOutput("go", "list", "-f", "{{.Dir}}", "time")
 	if err != nil {
 		return "", err
 	}

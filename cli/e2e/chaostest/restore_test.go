@@ -9,35 +9,35 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// restore puts a snapshot over the running cluster. That loses all changes since the snapshot, so the
+// restoreSnapshot puts a snapshot over the running cluster. That loses all changes since the snapshot, so the
 // suite makes these itself, and knows exactly what to expect: three builds are stopped and run again,
 // a job that waited runs, and a later job is stopped and forgotten. Readers and followers go on.
-func (s strike) restore() {
+func (s injection) restoreSnapshot() {
 	l := s.load
 	l.submitting.Lock()
 	defer l.submitting.Unlock()
-	l.untilIdle()
+	l.waitUntilIdle()
 
 	gate, err := os.Create(s.Dir + "/account/gate")
 	s.must(err)
 	defer gate.Close()
 	s.must(gate.Chmod(0o644))
 	for _, key := range []string{"", "", "restore"} {
-		id := l.begin(key)
-		s.untilAtGate(id)
+		id := l.submitAndFollow(key)
+		s.waitUntilAtGate(id)
 		s.stopped[id] = true
 	}
-	l.begin("restore") // waits for the key
+	l.submitAndFollow("restore") // waits for the key
 	s.weir("snapshot save restore.snap")
-	later, err := s.admin.Submit(s.t.Context(), l.request(0, ""))
+	later, err := s.admin.Submit(s.t.Context(), l.submitRequest(0, ""))
 	s.must(err)
-	s.untilAtGate(later.Job)
+	s.waitUntilAtGate(later.Job)
 	s.forgotten[later.Job] = true
 	s.must(os.Remove(gate.Name()))
 
-	s.until(func() error { // a restore whose answer was lost must not be repeated
+	s.waitFor(func() error { // a restore whose answer was lost must not be repeated
 		_, err := s.admin.Jobs().GetJob(s.t.Context(), &pb.GetJobRequest{Id: later.Job})
-		if unknown(err) {
+		if isUnknownJob(err) {
 			return nil
 		}
 		if err == nil {
@@ -45,7 +45,7 @@ func (s strike) restore() {
 		}
 		return fmt.Errorf("job %d is not forgotten: %v", later.Job, err)
 	})
-	s.until(func() error {
+	s.waitFor(func() error {
 		if err := syscall.Flock(int(gate.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 			return fmt.Errorf("a build from before the restore still runs: %w", err)
 		}
@@ -53,8 +53,8 @@ func (s strike) restore() {
 	})
 }
 
-func (w *world) untilAtGate(job uint64) {
-	w.until(func() error {
+func (w *world) waitUntilAtGate(job uint64) {
+	w.waitFor(func() error {
 		account, err := os.ReadFile(w.Dir + "/account/runs")
 		if !strings.Contains(string(account), fmt.Sprintf("\n%d 1 waits ", job)) {
 			return fmt.Errorf("job %d has not come to the gate: %v", job, err)
@@ -63,8 +63,8 @@ func (w *world) untilAtGate(job uint64) {
 	})
 }
 
-// begin submits a job, and follows it in the background.
-func (l *load) begin(key string) uint64 {
+// submitAndFollow submits a job, and follows it in the background.
+func (l *load) submitAndFollow(key string) uint64 {
 	id, ok := l.submit(l.admin, 0, key)
 	if !ok {
 		l.t.FailNow()
@@ -73,9 +73,9 @@ func (l *load) begin(key string) uint64 {
 	return id
 }
 
-// untilIdle waits until all jobs have ended. Nobody may submit meanwhile.
-func (l *load) untilIdle() {
-	for ; l.ended < len(l.jobs); l.ended++ {
-		l.settled(l.jobs[l.ended])
+// waitUntilIdle waits until all jobs have ended. Nobody may submit meanwhile.
+func (l *load) waitUntilIdle() {
+	for ; l.finishedCount < len(l.jobs); l.finishedCount++ {
+		l.waitForJob(l.jobs[l.finishedCount])
 	}
 }

@@ -11,11 +11,13 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-func releasedProgram() string { return filepath.Join(filepath.Dir(os.Getenv(programEnv)), released) }
+func releasedProgram() string {
+	return filepath.Join(filepath.Dir(os.Getenv(programEnv)), releasedName)
+}
 
-// upgrades leads from the released program on all nodes to this build. Each node goes back once, while
+// upgradeSteps leads from the released program on all nodes to this build. Each node goes back once, while
 // another one keeps the feature level old.
-func upgrades(r *rand.Rand) (steps []fault) {
+func upgradeSteps(r *rand.Rand) (steps []fault) {
 	order, upgraded := r.Perm(len(nodes)), map[int]bool{}
 	for _, turn := range []int{0, 1, 0, 2, 1, 0, 2, 1, 2} {
 		i, name, start := order[turn], "upgrade ", (*world).startNode
@@ -23,8 +25,8 @@ func upgrades(r *rand.Rand) (steps []fault) {
 			name, start = "downgrade ", (*world).startReleased
 		}
 		upgraded[i] = !upgraded[i]
-		steps = append(steps, fault{name + nodes[i], func(s strike) {
-			s.last()
+		steps = append(steps, fault{name + nodes[i], func(s injection) {
+			s.holdFault()
 			s.stopNode(s.Nodes[i])
 			start(s.world, s.Nodes[i])
 		}})
@@ -39,8 +41,8 @@ func (w *world) startReleased(n *local.Node) {
 }
 
 // The released program must stop at the new feature level, say why, and leave the data whole.
-var lateDowngrade = fault{"downgrade a node too late", func(s strike) {
-	s.until(func() error {
+var lateDowngrade = fault{"downgrade a node too late", func(s injection) {
+	s.waitFor(func() error {
 		if level := s.status(s.node).AgreedLevel; level != fsm.FeatureLevel {
 			return fmt.Errorf("%s uses feature level %d", s.node.Name, level)
 		}

@@ -38,8 +38,8 @@ type world struct {
 	direct   map[string]*client.Client // to one node each
 	failures atomic.Int64
 
-	nameServers []*dialtest.NameServer
-	givenUp     []string // logs that a follower gave up during an outage
+	nameServers   []*dialtest.NameServer
+	abandonedLogs []string // logs that a follower gave up during an outage
 
 	// Not in a short run.
 	disks     map[string]*os.File
@@ -59,7 +59,7 @@ type death struct {
 	diskLost bool
 }
 
-func start(t *testing.T) *world {
+func startWorld(t *testing.T) *world {
 	w := &world{t: t, workers: map[string]*local.Process{}, direct: map[string]*client.Client{},
 		disks: map[string]*os.File{}, clocks: map[string]*atomic.Int64{}, stopped: map[uint64]bool{}, forgotten: map[uint64]bool{}}
 	dir, err := os.MkdirTemp("", "weir-chaostest-")
@@ -76,10 +76,10 @@ func start(t *testing.T) *world {
 	c := local.Config{Dir: dir, Binary: os.Getenv(programEnv), Profile: "default", Proxy: advertiseByName, NodesBy: map[string][]string{},
 		Flags: []string{"--snapshot-entries", "500"}, NodeFlags: map[string][]string{"n3": {"--log-store", "wal"}}}
 	for _, n := range nodes {
-		c.Hosts, c.NodesBy[n] = append(c.Hosts, hostName(n)), on(n)
-		w.mountMemory(filepath.Join(dir, n, "data"))
+		c.Hosts, c.NodesBy[n] = append(c.Hosts, hostName(n)), hostCommand(n)
+		w.mountTmpfs(filepath.Join(dir, n, "data"))
 	}
-	if !short() {
+	if !isShortRun() {
 		w.prepareMoreFaults(&c)
 	}
 	w.Cluster, err = local.Start(t.Context(), c)
@@ -95,7 +95,7 @@ func start(t *testing.T) *world {
 	for _, name := range workers {
 		w.startWorker(name)
 	}
-	w.untilWhole()
+	w.waitUntilHealthy()
 	return w
 }
 
@@ -106,7 +106,7 @@ func (w *world) prepareMoreFaults(c *local.Config) {
 	for _, n := range nodes {
 		clock := filepath.Join(c.Dir, n, "clock")
 		w.disks[n], w.clocks[n] = w.mountExt4(filepath.Join(c.Dir, n, "data")), w.makeClock(clock)
-		c.NodesBy[n] = append(on(n), "env", clockEnv+"="+clock)
+		c.NodesBy[n] = append(hostCommand(n), "env", clockEnv+"="+clock)
 	}
 }
 
@@ -120,8 +120,8 @@ func (w *world) makeNetwork() {
 	}
 }
 
-// on is the command that runs another on a host.
-func on(host string) []string { return []string{"nsenter", "--net=/run/netns/" + host} }
+// hostCommand is the command that runs another on a host.
+func hostCommand(host string) []string { return []string{"nsenter", "--net=/run/netns/" + host} }
 
 func (w *world) must(err error) {
 	w.t.Helper()
@@ -137,7 +137,7 @@ func (w *world) fail(format string, args ...any) {
 	w.t.Errorf(format, args...)
 }
 
-func (w *world) hopeless() bool { return w.failures.Load() >= 50 || short() && w.t.Failed() }
+func (w *world) shouldAbort() bool { return w.failures.Load() >= 50 || isShortRun() && w.t.Failed() }
 
 func (w *world) shell(format string, args ...any) {
 	w.t.Helper()
@@ -150,7 +150,7 @@ func (w *world) shell(format string, args ...any) {
 // weir runs an operator's command until it succeeds, or says one of the texts in done.
 func (w *world) weir(line string, done ...string) {
 	w.t.Helper()
-	w.until(func() error { return w.tryWeir(line, done...) })
+	w.waitFor(func() error { return w.tryWeir(line, done...) })
 }
 
 func (w *world) tryWeir(line string, done ...string) error {
@@ -163,8 +163,8 @@ func (w *world) tryWeir(line string, done ...string) error {
 	return nil
 }
 
-// until waits for a check to pass.
-func (w *world) until(check func() error) {
+// waitFor waits for a check to pass.
+func (w *world) waitFor(check func() error) {
 	w.t.Helper()
 	for begun, tick := time.Now(), time.Tick(100*time.Millisecond); ; <-tick {
 		err := check()
@@ -177,10 +177,10 @@ func (w *world) until(check func() error) {
 	}
 }
 
-// untilWhole waits as an operator does before she touches the next machine.
-func (w *world) untilWhole() {
+// waitUntilHealthy waits as an operator does before she touches the next machine.
+func (w *world) waitUntilHealthy() {
 	w.t.Helper()
-	w.until(func() error {
+	w.waitFor(func() error {
 		for _, r := range w.admin.Survey(w.t.Context()) {
 			if !r.Status.GetReady() {
 				return fmt.Errorf("the node at %s is not ready: %s, %v", r.Address, r.Status.GetWhy(), r.Err)
@@ -208,7 +208,7 @@ func (w *world) dial(retryFor time.Duration, addresses ...string) *client.Client
 }
 
 func (w *world) status(n *local.Node) (status *pb.NodeStatus) {
-	w.until(func() error {
+	w.waitFor(func() error {
 		r := w.direct[n.Name].Survey(w.t.Context())[0]
 		status = r.Status
 		return r.Err
@@ -233,7 +233,7 @@ func (w *world) exitCode(p *local.Process) int {
 func (w *world) startNode(n *local.Node) { w.must(w.StartNode(slices.Index(w.Nodes, n))) }
 
 func (w *world) startWorker(name string) {
-	p, err := w.StartWorkerBy(on(name), name, filepath.Join(w.Dir, "worker.cap"), "--pool", "p", "--slots", "4", "--allow-command", "--job-user", "nobody", "--log-level", "debug")
+	p, err := w.StartWorkerBy(hostCommand(name), name, filepath.Join(w.Dir, "worker.cap"), "--pool", "p", "--slots", "4", "--allow-command", "--job-user", "nobody", "--log-level", "debug")
 	w.must(err)
 	w.workers[name] = p
 }
