@@ -18,19 +18,19 @@ const (
 	cacheTTL          = time.Second
 	callTimeout       = 10 * time.Second
 	maxCacheEntries   = 1000
-	nodeSurveyTimeout = 300 * time.Millisecond // that a page waits for slow nodes
+	nodeSurveyTimeout = 300 * time.Millisecond // how long a page waits for slow nodes
 )
 
-// connection is a capability in use. However many people look at a page, the cluster is asked for its
-// contents once a second at most.
+// connection is a cluster client for one capability, with a cache. However many users view a page, its
+// contents are fetched from the cluster at most once a second.
 type connection struct {
 	client     *client.Client
 	kind       string
 	name       string
-	refs       int       // guarded by people.mu, as left is
-	releasedAt time.Time // when the last one did
+	refs       int       // guarded by sessionStore.mu, like releasedAt
+	releasedAt time.Time // when a reference was last released
 
-	ctx        context.Context // ends with the access
+	ctx        context.Context // cancelled when the connection is closed
 	cancel     context.CancelFunc
 	startFeed  sync.Once
 	goroutines sync.WaitGroup
@@ -59,14 +59,14 @@ func (a *connection) close() {
 	a.goroutines.Wait()
 }
 
-// eventFeed returns the cluster's events, which are watched from the first time on.
+// eventFeed returns the feed of cluster events. The first call starts watching them.
 func (a *connection) eventFeed() *feed.Feed {
 	a.startFeed.Do(func() { a.goroutines.Go(func() { a.feed.Run(a.ctx, a.client) }) })
 	return &a.feed
 }
 
-// cachedQuery answers a question from what is known, or asks the cluster. The question's name must say
-// all that the answer depends on.
+// cachedQuery returns a fresh cached result, or else queries the cluster. name is the cache key, so it must
+// include everything that the result depends on.
 func cachedQuery[T any](ctx context.Context, a *connection, name string, from func(context.Context, *client.Client) (T, error)) (T, error) {
 	a.mu.Lock()
 	old, ok := a.cache[name]
@@ -93,8 +93,7 @@ func cachedQuery[T any](ctx context.Context, a *connection, name string, from fu
 	}
 }
 
-// queryOrStale is ask for questions that any node can answer, if there is no leader, from what it
-// knows itself.
+// queryOrStale is cachedQuery with a fallback: if there is no leader, any node may answer from its own state.
 func queryOrStale[T any](ctx context.Context, a *connection, name string, from func(ctx context.Context, cl *client.Client, stale bool) (T, error)) (T, error) {
 	if !a.leaderless.Load() || hasLeader(a.nodeStatuses(ctx)) {
 		a.leaderless.Store(false)
@@ -107,7 +106,8 @@ func queryOrStale[T any](ctx context.Context, a *connection, name string, from f
 	return cachedQuery(ctx, a, name+" stale", func(ctx context.Context, cl *client.Client) (T, error) { return from(ctx, cl, true) })
 }
 
-// nodeStatuses returns what each node says of itself. If one is slow, that may be a while ago, or nil.
+// nodeStatuses returns the status that each node reports. If a node is slow, it returns an earlier result, or
+// nil.
 func (a *connection) nodeStatuses(ctx context.Context) []nodeRow {
 	ctx, cancel := context.WithTimeout(ctx, nodeSurveyTimeout)
 	defer cancel()
@@ -129,7 +129,7 @@ func (a *connection) cacheResult(name string, value any) {
 	a.cache[name] = cacheEntry{value, time.Now()}
 }
 
-// clearCache makes the next questions go to the cluster: something was changed.
+// clearCache sends the next queries to the cluster. It is called after a change.
 func (a *connection) clearCache() {
 	a.mu.Lock()
 	defer a.mu.Unlock()

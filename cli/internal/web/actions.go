@@ -19,12 +19,12 @@ import (
 // maxBulk is how many jobs one form may change.
 const maxBulk = 200
 
-var errStaleForm = errors.New("the page was made for another sign-in, or you may only read: load the page again, or sign in with a capability that may do this")
+var errStaleForm = errors.New("the page belongs to another session, or you have read-only access: reload the page, or sign in with a capability that allows this")
 
-// actionFunc does what a form asks for, and returns the page to show next and what to say there.
+// actionFunc carries out a submitted form. It returns the page to redirect to and a notice to show there.
 type actionFunc func(ctx context.Context, v *viewer, r *http.Request) (to, notice string, err error)
 
-// actionHandler serves a form. Only forms that were made for this viewer count.
+// actionHandler handles a form submission. It rejects forms that lack the viewer's CSRF token.
 func (s *Server) actionHandler(do actionFunc) http.Handler {
 	return s.viewerHandler(func(w http.ResponseWriter, r *http.Request, v *viewer) error {
 		if !v.hasValidCSRFToken(r) {
@@ -43,7 +43,7 @@ func (s *Server) actionHandler(do actionFunc) http.Handler {
 	})
 }
 
-// pathTo joins names to a path, whatever is in them.
+// pathTo escapes the parts and joins them into a URL path.
 func pathTo(parts ...string) string {
 	var path strings.Builder
 	for _, p := range parts {
@@ -52,7 +52,7 @@ func pathTo(parts ...string) string {
 	return path.String()
 }
 
-// changeJobs cancels the chosen jobs, or submits them again.
+// changeJobs cancels or reruns the selected jobs.
 func changeJobs(ctx context.Context, v *viewer, r *http.Request) (to, notice string, err error) {
 	chosen := r.PostForm["job"]
 	if len(chosen) == 0 || len(chosen) > maxBulk {
@@ -62,7 +62,7 @@ func changeJobs(ctx context.Context, v *viewer, r *http.Request) (to, notice str
 	for _, text := range chosen {
 		id, err := strconv.ParseUint(text, 10, 64)
 		if err != nil {
-			return "", "", fmt.Errorf("%w: %q is no job id", errBadRequest, text)
+			return "", "", fmt.Errorf("%w: %q is not a job id", errBadRequest, text)
 		}
 		ids = append(ids, id)
 	}
@@ -90,7 +90,7 @@ func changeJobs(ctx context.Context, v *viewer, r *http.Request) (to, notice str
 	if len(ids) == 1 {
 		return pathTo("job", strconv.FormatUint(last, 10)), notice, nil
 	}
-	return r.URL.RequestURI(), notice, nil // the list, with the same search
+	return r.URL.RequestURI(), notice, nil // back to the list, with the same filter
 }
 
 func cancelJob(ctx context.Context, v *viewer, r *http.Request, id uint64) (uint64, error) {
@@ -98,7 +98,7 @@ func cancelJob(ctx context.Context, v *viewer, r *http.Request, id uint64) (uint
 	return id, err
 }
 
-// rerunJob makes one job for each time that the form was shown, however often it is sent.
+// rerunJob creates at most one job per rendering of the form, however often the form is submitted.
 func rerunJob(ctx context.Context, v *viewer, r *http.Request, id uint64) (uint64, error) {
 	made, err := rerun.Submit(ctx, v.client, id, func(*pb.Job) *pb.RequestKey {
 		if once := r.PostFormValue("once"); once != "" && len(once) < 64 {

@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// jobSummary is /job/ID.json: what a script or a status page wants to know of a job.
+// jobSummary is the body of /job/ID.json, for scripts and status pages.
 type jobSummary struct {
 	ID          uint64     `json:"id"`
 	State       string     `json:"state"` // as in `weir jobs -o json=v2`
@@ -54,7 +54,7 @@ func (s *Server) serveJobSummary(w http.ResponseWriter, r *http.Request, v *view
 	return s.writeSummary(w, r, j)
 }
 
-// serveHint serves everything below /hint. A hint may have slashes, which some proxies unescape.
+// serveHint serves all paths under /hint. A hint may contain slashes, which some proxies unescape.
 func (s *Server) serveHint(w http.ResponseWriter, r *http.Request, v *viewer) error {
 	const badge = "/badge.svg"
 	if strings.HasSuffix(r.URL.EscapedPath(), badge) {
@@ -67,8 +67,8 @@ func (s *Server) serveHint(w http.ResponseWriter, r *http.Request, v *viewer) er
 	return s.serveHintSummary(w, r, v)
 }
 
-// serveHintSummary serves /hint/NAME.json, the summary of the job that the hint's badge shows.
-// /hint/NAME leads to the hint's jobs.
+// serveHintSummary serves /hint/NAME.json, the summary of the job that the hint's badge shows. /hint/NAME
+// redirects to the list of the hint's jobs.
 func (s *Server) serveHintSummary(w http.ResponseWriter, r *http.Request, v *viewer) error {
 	hint, ok := strings.CutSuffix(r.PathValue("hint"), ".json")
 	if !ok {
@@ -80,7 +80,7 @@ func (s *Server) serveHintSummary(w http.ResponseWriter, r *http.Request, v *vie
 		return err
 	}
 	if j == nil {
-		return fmt.Errorf("%w: no job with cache hint %q has ended", errNoPage, hint)
+		return fmt.Errorf("%w: no job with cache hint %q has finished", errNoPage, hint)
 	}
 	return s.writeSummary(w, r, j)
 }
@@ -97,7 +97,7 @@ func (s *Server) writeSummary(w http.ResponseWriter, r *http.Request, j *pb.Job)
 	return json.NewEncoder(w).Encode(sum)
 }
 
-// publicURL is where people find the pages.
+// publicURL returns the URL at which users reach the site.
 func (s *Server) publicURL(r *http.Request) string {
 	if s.origin != nil {
 		return strings.TrimRight(s.origin.String(), "/")
@@ -105,8 +105,8 @@ func (s *Server) publicURL(r *http.Request) string {
 	return "http://" + r.Host
 }
 
-// serveJobBadge and serveHintBadge are small pictures for other pages: how a job stands, or how the last
-// one with a cache hint ended.
+// serveJobBadge and serveHintBadge serve small images to embed in other pages: the state of a job, or the
+// outcome of the last finished job with a cache hint.
 func (s *Server) serveJobBadge(w http.ResponseWriter, r *http.Request, v *viewer) error {
 	id, err := jobID(r)
 	if err != nil {
@@ -131,7 +131,7 @@ func (s *Server) serveHintBadge(w http.ResponseWriter, r *http.Request, v *viewe
 	return drawBadge(w, hint, jobLabel(j))
 }
 
-// lastFinishedJob returns the newest job with a cache hint that has ended, or nil.
+// lastFinishedJob returns the newest finished job with the cache hint, or nil.
 func lastFinishedJob(r *http.Request, v *viewer, hint string) (*pb.Job, error) {
 	pool := r.FormValue("pool")
 	list, err := queryOrStale(r.Context(), v.connection, fmt.Sprintf("ended %q %q", pool, hint), func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
@@ -143,7 +143,7 @@ func lastFinishedJob(r *http.Request, v *viewer, hint string) (*pb.Job, error) {
 	return list.Jobs[0], nil
 }
 
-// The sizes of a badge, in pixels.
+// Badge dimensions, in pixels.
 const (
 	badgeHeight = 20
 	charWidth   = 7

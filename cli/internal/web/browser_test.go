@@ -34,7 +34,7 @@ type world struct {
 	said    *consoleLog
 }
 
-// consoleLog are what the browser's console has shown.
+// consoleLog collects the browser's console messages.
 type consoleLog struct {
 	mu    sync.Mutex
 	lines []string
@@ -46,7 +46,7 @@ func (c *consoleLog) add(line string) {
 	c.lines = append(c.lines, line)
 }
 
-// drain returns the lines, and forgets them.
+// drain returns the lines and clears them.
 func (c *consoleLog) drain() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -73,8 +73,8 @@ func start(t testing.TB, nodes int) *world {
 	return w
 }
 
-// startCluster starts all but the browser. On a busy machine, several nodes may be without a leader
-// at any time; one node is not. No lease ends by itself.
+// startCluster starts everything but the browser. On a busy machine a cluster of several nodes can lose its
+// leader at any time; a single node cannot. Leases never expire.
 func startCluster(t testing.TB, nodes int) *world {
 	t.Helper()
 	w := &world{t: t, Cluster: clustertest.Start(t, clustertest.Options{Nodes: nodes}), builds: clustertest.NewBuilds(), said: &consoleLog{}}
@@ -106,7 +106,7 @@ func (w *world) startBrowser(program string) {
 	}()
 }
 
-// serve serves pages until the test ends, and returns their address and the link to sign in.
+// serve serves the pages until the test ends, and returns their address and the sign-in link.
 func (w *world) serve(o web.Options) (at, link string) {
 	w.t.Helper()
 	s, err := web.New(o)
@@ -140,7 +140,7 @@ func (w *world) do(steps ...chromedp.Action[chromedp.Void]) {
 	w.must(chromedp.Do(ctx, steps...))
 }
 
-// open opens a page of this or of another address.
+// open navigates to a path on this site or to a full URL.
 func (w *world) open(address string) {
 	w.t.Helper()
 	if strings.HasPrefix(address, "/") {
@@ -149,7 +149,7 @@ func (w *world) open(address string) {
 	w.do(chromedp.Navigate(address))
 }
 
-// click clicks on something once it is shown. A mouse could miss it, because live pages move.
+// click clicks an element once it is visible. A simulated mouse could miss it, because live pages move.
 func (w *world) click(selector string) {
 	w.t.Helper()
 	it := fmt.Sprintf("document.querySelector(%q)", selector)
@@ -169,13 +169,13 @@ func eval[T any](w *world, expression string) T {
 	return v
 }
 
-// waitForText waits until the page has a text.
+// waitForText waits until the page contains text.
 func (w *world) waitForText(text string) {
 	w.t.Helper()
 	w.waitForValue(`document.body.innerText`, text)
 }
 
-// waitForValue waits until the page is loaded, with its scripts, and the value of an expression has a text.
+// waitForValue waits until the page and its scripts have loaded and the expression's value contains text.
 func (w *world) waitForValue(expression, text string) {
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(w.browser, clustertest.Timeout)
@@ -202,10 +202,10 @@ func (w *world) waitUntilTrue(expression string) {
 	w.waitForValue("Boolean("+expression+")", "true")
 }
 
-// axe is where .ci/browser puts the program that checks pages.
+// axe is where .ci/browser installs the accessibility checker.
 const axe = "weir/axe-core-4.14.1/axe.min.js"
 
-// checkAccessibility fails the test if the page keeps people from using it (WCAG 2.2, levels A and AA).
+// checkAccessibility fails the test if the page violates WCAG 2.2, level A or AA.
 func (w *world) checkAccessibility(page string) {
 	w.t.Helper()
 	cache, err := os.UserCacheDir()
@@ -219,7 +219,7 @@ func (w *world) checkAccessibility(page string) {
 	}
 	w.open(page)
 	w.waitUntilTrue(`!document.querySelector("[data-empty]")`)
-	// The page must stand still while it is checked: the answer to a refresh never comes.
+	// The page must not change during the check, so refreshes never get a response.
 	found := eval[string](w, `XMLHttpRequest.prototype.send = () => {}; stop();`+string(program)+`;
 		axe.run(document, {runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"], resultTypes: ["violations"], preload: false})
 			.then(r => r.violations.map(v => v.id + ": " + v.nodes.map(n => n.html).join("; ")).join("\n"))`)
@@ -228,7 +228,7 @@ func (w *world) checkAccessibility(page string) {
 	}
 }
 
-// emulateDisplay sets the colours that the reader prefers, and how wide the window is.
+// emulateDisplay sets the preferred colour scheme and the window width.
 func (w *world) emulateDisplay(colors string, width int64) {
 	w.t.Helper()
 	w.do(chromedp.EmulateViewport(width, 800))
@@ -238,11 +238,11 @@ func (w *world) emulateDisplay(colors string, width int64) {
 	w.must(err)
 }
 
-// harmless are the browser's advice, requests that the pages repeat by themselves, and what
-// testLateLog causes.
+// harmless matches the browser's hints, failed requests that the pages retry, and the errors that testLateLog
+// causes.
 var harmless = regexp.MustCompile(`^debug: |status of 503|net::ERR_|EventSource's response`)
 
-// checkConsole fails the test if the browser has complained.
+// checkConsole fails the test if the browser has logged a problem.
 func (w *world) checkConsole() {
 	w.t.Helper()
 	for _, line := range w.said.drain() {

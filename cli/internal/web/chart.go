@@ -10,14 +10,14 @@ import (
 	"github.com/weirbuild/weir/cli/internal/web/feed"
 )
 
-// The size of a small chart, which is stretched to its place.
+// The size of a chart's viewBox. The browser scales it to fit.
 const (
 	chartWidth  = 180
 	chartHeight = 26
 )
 
-// drawWaitChart draws how long jobs waited over the last hours: a bar for each few minutes, as high as
-// the longest wait in it. It says the same in words.
+// drawWaitChart draws how long jobs waited over the last few hours, with a text alternative. Each bar covers
+// a few minutes and shows the longest wait in that time.
 func drawWaitChart(waits []feed.Wait, since int64, now time.Time) template.HTML {
 	begin := now.Add(-feed.Span).UnixMilli()
 	var longest, jobs, sum int64

@@ -13,18 +13,18 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// maxLeaderSilence is for how long a node may not have heard of its leader.
+// maxLeaderSilence is how long a node may go without hearing from its leader and still count as having one.
 const maxLeaderSilence = 2 * time.Second
 
-// nodeRow is a member of the cluster, and what it says of itself.
+// nodeRow is a member of the cluster and the status that it reports.
 type nodeRow struct {
 	*pb.Member
-	Status *pb.NodeStatus // nil: it was not asked, or does not answer
+	Status *pb.NodeStatus // nil if the node was not asked or did not answer
 	Err    string
-	Behind uint64 // entries of the log that the leader has and it has not
+	Behind uint64 // number of Raft log entries by which it trails the leader
 }
 
-// Label is the node's state with its sign.
+// Label returns the node's state with its icon.
 func (n nodeRow) Label() stateLabel {
 	switch {
 	case n.Err != "":
@@ -39,7 +39,7 @@ func (n nodeRow) Label() stateLabel {
 	return stateLabel{"good", "follower"}
 }
 
-// Expires says when the node's certificate ends, if it is known.
+// Expires returns the date on which the node's certificate expires, if known.
 func (n nodeRow) Expires() string {
 	if ms := n.Status.GetCertificateExpiresMs(); ms != 0 {
 		return time.UnixMilli(ms).Format("2 Jan 2006")
@@ -47,7 +47,7 @@ func (n nodeRow) Expires() string {
 	return "–"
 }
 
-// clusterPage asks the nodes themselves, so that it works without a leader.
+// clusterPage queries each node directly, so it works without a leader.
 func (s *Server) clusterPage(r *http.Request, v *viewer) (*page, error) {
 	rows, err := cachedQuery(r.Context(), v.connection, "nodes", surveyNodes)
 	return &page{view: "cluster", Title: "Cluster", Command: "weir status", RefreshMs: 3000, Data: rows}, err
@@ -57,7 +57,7 @@ func surveyNodes(ctx context.Context, cl *client.Client) ([]nodeRow, error) {
 	return nodeRows(cl.Survey(ctx)), nil
 }
 
-// hasLeader says whether a node leads, or has heard of a leader just now.
+// hasLeader reports whether any node is the leader or has just heard from one.
 func hasLeader(rows []nodeRow) bool {
 	return slices.ContainsFunc(rows, func(n nodeRow) bool {
 		s := n.Status
@@ -65,7 +65,7 @@ func hasLeader(rows []nodeRow) bool {
 	})
 }
 
-// listProblems says what is wrong with a node.
+// listProblems describes what is wrong with the node.
 func (n nodeRow) listProblems() (all []string) {
 	s := n.Status
 	switch {
@@ -84,7 +84,7 @@ func (n nodeRow) listProblems() (all []string) {
 	return all
 }
 
-// nodeProblems has a line for each thing that is wrong, with all nodes that say so.
+// nodeProblems returns one line per problem, naming all nodes that report it.
 func nodeProblems(rows []nodeRow) (all []string) {
 	who := map[string][]string{}
 	for _, n := range rows {
@@ -106,7 +106,7 @@ func nodeProblems(rows []nodeRow) (all []string) {
 }
 
 func nodeRows(reports []client.NodeReport) (rows []nodeRow) {
-	var best *pb.NodeStatus // the leader, or who has most of the log
+	var best *pb.NodeStatus // the leader, or else the node with the longest log
 	for _, r := range reports {
 		if s := r.Status; s != nil && (best == nil || best.State != "leader" && (s.State == "leader" || s.LastIndex > best.LastIndex)) {
 			best = s
@@ -145,10 +145,10 @@ func (n *nodeRow) applyReport(r client.NodeReport) {
 
 const eventsShown = 200
 
-// switchNames spells switches as `weir pool set` does.
+// switchNames spells switch values as `weir pool set` does.
 var switchNames = strings.NewReplacer("SWITCH_ON", "on", "SWITCH_OFF", "off")
 
-// eventsData are events, and which were asked for.
+// eventsData is a list of events and the filter that selected them.
 type eventsData struct {
 	Events     []*pb.Event
 	Pool, Kind string

@@ -8,23 +8,23 @@ import (
 	"time"
 )
 
-// Limits on what a form may send.
+// Limits on form submissions.
 const (
 	formReadTimeout = 20 * time.Second
 	maxFormBytes    = 64 << 10
 )
 
-// contentSecurityPolicy lets a page load only this site's own files, run no script that stands in a page, and
-// send forms nowhere else. Scripts cannot make elements from text.
+// contentSecurityPolicy lets a page load only this site's files and submit forms only to this site. It
+// forbids inline scripts, and scripts cannot create elements from HTML strings.
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; " +
 	"base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
-// guardRequests refuses requests that were meant for another site, and changes that another site asks
-// for. It comes before everything else.
+// guardRequests is the outermost handler. It sets the security headers, and rejects cross-origin requests and
+// requests addressed to another host.
 func (s *Server) guardRequests(next http.Handler) http.Handler {
 	cross := http.NewCrossOriginProtection()
 	if s.origin != nil { // a proxy may change the Host
-		_ = cross.AddTrustedOrigin(originOf(s.origin)) // New has checked it
+		_ = cross.AddTrustedOrigin(originOf(s.origin)) // validated by New
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
@@ -38,12 +38,12 @@ func (s *Server) guardRequests(next http.Handler) http.Handler {
 		case !s.isValidHost(r):
 			http.Error(w, "weir: this page is not served under the name "+sanitizeHost(r.Host)+"; use "+s.hostAdvice(), http.StatusMisdirectedRequest)
 		case cross.Check(r) != nil || !s.isSameOrigin(r):
-			http.Error(w, "weir: another site has sent this request, so it was refused", http.StatusForbidden)
+			http.Error(w, "weir: the request was refused because it came from another site", http.StatusForbidden)
 		case s.root != "" && r.URL.Path == s.root:
 			http.Redirect(w, r, s.root+"/", http.StatusFound)
 		default:
-			if r.Method == http.MethodPost { // a form, of which the body must come in time
-				_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(formReadTimeout)) // it is a connection
+			if r.Method == http.MethodPost { // a form; its body must arrive in time
+				_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(formReadTimeout)) // a real connection supports deadlines
 				r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 			}
 			next.ServeHTTP(w, r)
@@ -51,9 +51,10 @@ func (s *Server) guardRequests(next http.Handler) http.Handler {
 	})
 }
 
-// isValidHost reports whether a request names this site. That stops DNS rebinding, where another site
-// points its own name here. The port does not matter for this, and proxies often drop it. A proxy
-// may also send the address that it dialled, as nginx does by default: no site can own that.
+// isValidHost reports whether the Host header names this site. This prevents DNS rebinding, where another
+// site points its own name at this server. The port is ignored: it does not matter for that attack, and
+// proxies often drop it. A proxy may also send the IP address that it dialled, as nginx does by default; that
+// is safe because no other site can have it as its name.
 func (s *Server) isValidHost(r *http.Request) bool {
 	if s.origin == nil {
 		return isLoopback(r.Host)
@@ -79,13 +80,13 @@ func (s *Server) stripRoot(next http.Handler) http.Handler {
 	})
 }
 
-// originOf returns the origin of a URL as browsers write it: in lower case, without a default port.
+// originOf returns a URL's origin as browsers send it: in lower case, without a default port.
 func originOf(u *url.URL) string {
 	defaultPort := map[string]string{"http": ":80", "https": ":443"}[u.Scheme]
 	return u.Scheme + "://" + strings.TrimSuffix(strings.ToLower(u.Host), defaultPort)
 }
 
-// isSameOrigin refuses every request that says that it comes from elsewhere, reads included.
+// isSameOrigin reports whether the Origin header is absent or names this site. It applies to reads too.
 func (s *Server) isSameOrigin(r *http.Request) bool {
 	from := r.Header.Get("Origin")
 	if from == "" {
@@ -101,6 +102,7 @@ func (s *Server) isSameOrigin(r *http.Request) bool {
 	return u.Host == r.Host
 }
 
+// hostAdvice completes the error for a wrong Host header with the name to use.
 func (s *Server) hostAdvice() string {
 	if s.origin == nil {
 		return "127.0.0.1 or localhost"
@@ -116,7 +118,7 @@ func isLoopback(hostport string) bool {
 	return strings.EqualFold(host, "localhost") || ip != nil && ip.IsLoopback()
 }
 
-// sanitizeHost shortens what a stranger sent.
+// sanitizeHost truncates an untrusted Host header and replaces its unprintable characters.
 func sanitizeHost(text string) string {
 	text = strings.Map(func(r rune) rune {
 		if r > ' ' && r < 0x7f {

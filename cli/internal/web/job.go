@@ -20,14 +20,14 @@ import (
 // jobData is one job, and the log of one of its attempts.
 type jobData struct {
 	*pb.Job
-	Title   string // what runs
-	Detail  string // all of it, if the title is shorter
+	Title   string // what the job runs
+	Detail  string // the full text, if Title is abridged
 	Source  source
 	Output  outputData
-	Why     string // it waits
+	Why     string // why the job is waiting
 	Ahead   uint64
 	Details []string
-	Usual   string // how long others with its hint took
+	Usual   string // typical duration of jobs with the same cache hint
 	Chosen  *pb.Attempt
 	Latest  bool // Chosen is the last attempt
 	Log     *logData
@@ -36,13 +36,13 @@ type jobData struct {
 // source is where a job's files come from.
 type source struct {
 	Repo, Name, Commit, Short, Link string
-	More                            int // commits that are merged into it
+	More                            int // number of other commits merged into Commit
 }
 
 func jobID(r *http.Request) (uint64, error) {
 	id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
 	if err != nil || id == 0 {
-		return 0, fmt.Errorf("%w: %q is no job id: want a number", errBadRequest, r.PathValue("id"))
+		return 0, fmt.Errorf("%w: %q is not a job id: want a number", errBadRequest, r.PathValue("id"))
 	}
 	return id, nil
 }
@@ -102,7 +102,7 @@ func (d *jobData) explainWait(ctx context.Context, a *connection) error {
 	return err
 }
 
-// selectedAttempt is the attempt that the address names, or the last one.
+// selectedAttempt returns the attempt that the URL names, or else the last one.
 func selectedAttempt(r *http.Request, j *pb.Job) (*pb.Attempt, error) {
 	text := r.FormValue("attempt")
 	if text == "" {
@@ -116,7 +116,7 @@ func selectedAttempt(r *http.Request, j *pb.Job) (*pb.Attempt, error) {
 	return nil, fmt.Errorf("%w: job %d has no attempt %q", errBadRequest, j.Id, text)
 }
 
-// describeJob says in a line what a job runs, and in full if that is longer.
+// describeJob returns a one-line title for what a job runs, and the full text if that is longer.
 func describeJob(j *pb.Job) (title, detail string) {
 	switch k := j.Spec.GetKind().(type) {
 	case *pb.JobSpec_Command:
@@ -142,7 +142,7 @@ func describeJob(j *pb.Job) (title, detail string) {
 	return title, ""
 }
 
-// commitPaths are code hosts whose addresses of commits are known, after the repository's.
+// commitPaths maps known code hosts to the path between the repository and the hash in a commit's URL.
 var commitPaths = map[string]string{
 	"github.com": "commit", "gitlab.com": "-/commit", "codeberg.org": "commit", "bitbucket.org": "commits", "git.sr.ht": "commit",
 }
@@ -169,10 +169,11 @@ func sourceOf(g *pb.GitContext) source {
 	return s
 }
 
-// typicalSampleSize is how many builds with the same hint are compared.
+// typicalSampleSize is how many builds with the same cache hint typicalDuration considers.
 const typicalSampleSize = 20
 
-// typicalDuration says how long builds with the job's hint took that succeeded lately.
+// typicalDuration returns the median duration of recent successful builds with the job's cache hint, or "" if
+// there are too few.
 func typicalDuration(ctx context.Context, a *connection, j *pb.Job) (string, error) {
 	if j.CacheHint == "" {
 		return "", nil

@@ -21,7 +21,7 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
-// TestJobPage is what belongs to a job's page, without a browser.
+// TestJobPage tests the job page and its endpoints without a browser.
 func TestJobPage(t *testing.T) {
 	w := startCluster(t, 1)
 	w.NewPool("idle", &pb.PoolConfig{}) // without a worker, nothing is fetched
@@ -56,7 +56,7 @@ func testCommitLinks(w *world, v *visitor, ci capability.Capability) {
 	}
 }
 
-// oddBytes are what a page does not show as it is.
+// oddBytes are bytes that a page does not show verbatim.
 const oddBytes = "\x00\xff\x1b[31m<b>\r\u202e\r\n"
 
 // solver runs jobs whose output is their argument.
@@ -114,7 +114,7 @@ func testDownloads(w *world, v *visitor, ci capability.Capability) {
 	}
 }
 
-// testStreams: a viewer with 20 open logs gets no more until one is closed. Others do.
+// testStreams: a viewer with 20 open logs cannot open another until one is closed. Other viewers can.
 func testStreams(w *world, v *visitor, ci capability.Capability) {
 	page := fmt.Sprint("/job/", w.submit(ci, clustertest.Job("hold", "streams")))
 	signed := func(r *http.Request) { r.Header.Set("Authorization", "Bearer "+ci.Reveal()) }

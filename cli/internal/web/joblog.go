@@ -15,32 +15,32 @@ import (
 )
 
 const (
-	pageLines         = 400                    // lines that the page itself has
-	indexTimeout      = 200 * time.Millisecond // for the lines of a large log to be counted
-	lastLinesTimeout  = 2 * time.Second        // for its last lines, if that takes longer
-	logSendInterval   = 100 * time.Millisecond // between two pieces for a viewer
-	keepaliveInterval = 15 * time.Second       // between two signs of life
+	pageLines         = 400                    // lines rendered into the page itself
+	indexTimeout      = 200 * time.Millisecond // wait for a large log to be indexed
+	lastLinesTimeout  = 2 * time.Second        // wait for its last lines, if indexing takes longer
+	logSendInterval   = 100 * time.Millisecond // minimum time between two events to a viewer
+	keepaliveInterval = 15 * time.Second       // on an idle event stream
 	writeTimeout      = 20 * time.Second
 )
 
-// logData is the part of a log that the page itself shows.
+// logData is the part of a log that is rendered into the page.
 type logData struct {
 	Lines    []logview.Line
-	End      []logview.Line // the last lines, without numbers, while the log is counted
+	End      []logview.Line // the last lines, unnumbered, while the log is being indexed
 	Steps    []logview.Step
 	Total    int
 	Bytes    int64
 	Before   int // the last line before those shown
-	After    int // the first line after them; 0: there is none
+	After    int // the first line after them; 0 if there is none
 	Indexed  bool
 	Complete bool
 	Why      string
 	Query    string
-	Found    string // what became of the search
+	Found    string // summary of the search result
 }
 
-// lineJSON is a line as the scripts get it: its number, its pieces with their classes, and when
-// it came.
+// lineJSON is a line as log.js receives it: its number, its spans with their CSS classes, and its arrival
+// time.
 type lineJSON struct {
 	N   int         `json:"n"`
 	S   [][2]string `json:"s,omitempty"`
@@ -57,7 +57,7 @@ type linesJSON struct {
 	Steps []logview.Step `json:"steps,omitempty"`
 }
 
-// openLog opens the log that a request is about. The caller leaves it.
+// openLog opens the log that a request names. The caller must release it.
 func (s *Server) openLog(r *http.Request, v *viewer) (*logview.Log, error) {
 	id, err := jobID(r)
 	if err != nil {
@@ -72,14 +72,15 @@ func (s *Server) openLog(r *http.Request, v *viewer) (*logview.Log, error) {
 		return nil, err
 	}
 	if a == nil {
-		return nil, fmt.Errorf("%w: no worker has had job %d yet, so it has no log", errBadRequest, id)
+		return nil, fmt.Errorf("%w: no worker has started job %d yet, so it has no log", errBadRequest, id)
 	}
 	return s.logs.Open(v.client, id, a, stepMatcher(j)), nil
 }
 
-// initialLines are the last lines of a log, or those that the address asks for.
+// initialLines returns the lines to render into the page: the end of the log, or the part that the URL asks
+// for.
 func (s *Server) initialLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attempt) (*logData, error) {
-	if r.Header.Get(liveHeader) != "" { // the lines are there already
+	if r.Header.Get(liveHeader) != "" { // a refresh: the browser already has the lines
 		return &logData{}, nil
 	}
 	log := s.logs.Open(v.client, j.Id, a, stepMatcher(j))
@@ -99,7 +100,7 @@ func (s *Server) initialLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attem
 		ctx, cancel := context.WithTimeout(r.Context(), lastLinesTimeout)
 		defer cancel()
 		d.Total, d.Steps = 0, nil                // log.js follows from the first line
-		d.End, _ = log.LastLines(ctx, pageLines) // an error also ends the counting, which reports it
+		d.End, _ = log.LastLines(ctx, pageLines) // an error also stops the indexing, which reports it
 		return d, nil
 	}
 	from := max(state.Lines-pageLines+1, 1)
@@ -129,14 +130,14 @@ func foundText(n int, more bool) string {
 	case more:
 		return fmt.Sprintf("more than %d lines", n)
 	case n == 0:
-		return "no line has it"
+		return "no matches"
 	case n == 1:
 		return "1 line"
 	}
 	return fmt.Sprintf("%d lines", n)
 }
 
-// serveRawLog sends the log as the build wrote it.
+// serveRawLog sends the log exactly as the build wrote it.
 func (s *Server) serveRawLog(w http.ResponseWriter, r *http.Request, v *viewer) error {
 	id, err := jobID(r)
 	if err != nil {
@@ -151,7 +152,7 @@ func (s *Server) serveRawLog(w http.ResponseWriter, r *http.Request, v *viewer) 
 		return err
 	}
 	if a == nil {
-		return fmt.Errorf("%w: no worker has had job %d yet, so it has no log", errBadRequest, id)
+		return fmt.Errorf("%w: no worker has started job %d yet, so it has no log", errBadRequest, id)
 	}
 	leave, err := s.streams.acquireStream(v.streams)
 	if err != nil {
@@ -160,7 +161,7 @@ func (s *Server) serveRawLog(w http.ResponseWriter, r *http.Request, v *viewer) 
 	defer leave()
 	h := w.Header()
 	h.Set("Content-Type", "text/plain; charset=utf-8")
-	h.Set("X-Accel-Buffering", "no") // proxies must pass each piece on at once
+	h.Set("X-Accel-Buffering", "no") // keep proxies from buffering the stream
 	if r.FormValue("download") != "" {
 		h.Set("Content-Disposition", fmt.Sprintf("attachment; filename=job-%d-attempt-%d.log", id, a.Number))
 	}
@@ -177,12 +178,12 @@ func (s *Server) serveRawLog(w http.ResponseWriter, r *http.Request, v *viewer) 
 		return out.Flush()
 	})
 	if begun && err != nil {
-		panic(http.ErrAbortHandler) // so that nobody takes this for the end
+		panic(http.ErrAbortHandler) // so the client does not mistake this for the end of the log
 	}
 	return err
 }
 
-// serveLogLines sends lines from a number on.
+// serveLogLines sends a range of lines as JSON.
 func (s *Server) serveLogLines(w http.ResponseWriter, r *http.Request, v *viewer) error {
 	log, err := s.openLog(r, v)
 	if err != nil {
@@ -208,14 +209,14 @@ func (s *Server) serveLogLines(w http.ResponseWriter, r *http.Request, v *viewer
 	return err
 }
 
-// renderLines also returns the line to go on with: the last one again if it has only begun. The
-// viewer knows the steps before the line known.
+// renderLines encodes up to count lines as JSON, and returns the next line to send: the last line again if it
+// is still partial. It omits the steps before line known, which the viewer already has.
 func renderLines(ctx context.Context, log *logview.Log, state logview.State, known, from, count int) (data []byte, next int, err error) {
 	lines, err := log.Lines(ctx, from, count)
 	if err != nil {
 		return nil, from, err
 	}
-	// The log may have grown since state was taken, by a line that has only begun.
+	// A partial line may have been added to the log since state was taken.
 	lines = lines[:min(len(lines), max(state.Lines-from+1, 0))]
 	if next = from + len(lines); state.Open && next > state.Lines {
 		next = state.Lines
@@ -231,7 +232,7 @@ func renderLines(ctx context.Context, log *logview.Log, state logview.State, kno
 	return data, next, err
 }
 
-// findInLog sends the numbers of the lines that have a text.
+// findInLog sends the numbers of the lines that contain the query.
 func (s *Server) findInLog(w http.ResponseWriter, r *http.Request, v *viewer) error {
 	log, err := s.openLog(r, v)
 	if err != nil {
@@ -252,8 +253,8 @@ func (s *Server) findInLog(w http.ResponseWriter, r *http.Request, v *viewer) er
 	}{append([]int{}, found...), foundText(len(found), more)})
 }
 
-// followLog sends lines as they come, as server-sent events, until the log is complete. Each
-// event's id is the line to go on with.
+// followLog streams new lines as server-sent events until the log is complete. Each event's id is the line to
+// resume from.
 func (s *Server) followLog(w http.ResponseWriter, r *http.Request, v *viewer) error {
 	leave, err := s.streams.acquireStream(v.streams)
 	if err != nil {
@@ -271,7 +272,7 @@ func (s *Server) followLog(w http.ResponseWriter, r *http.Request, v *viewer) er
 	}
 	h := w.Header()
 	h.Set("Content-Type", "text/event-stream")
-	h.Set("X-Accel-Buffering", "no") // proxies must pass each piece on at once
+	h.Set("X-Accel-Buffering", "no") // keep proxies from buffering the stream
 	out := http.NewResponseController(w)
 	send := func(text string, args ...any) error {
 		if err := out.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
@@ -285,7 +286,7 @@ func (s *Server) followLog(w http.ResponseWriter, r *http.Request, v *viewer) er
 	if err := send(": weir\n\n"); err != nil {
 		return nil
 	}
-	_ = s.sendLines(r.Context(), log, max(next, 1), send) // the answer has begun: the viewer comes back
+	_ = s.sendLines(r.Context(), log, max(next, 1), send) // the response has begun; after an error the browser reconnects
 	return nil
 }
 
@@ -299,7 +300,7 @@ func (s *Server) sendLines(ctx context.Context, log *logview.Log, next int, send
 			return send("event: trouble\ndata: %s\n\n", oneLine(state.Err.Error()))
 		case state.Indexed && (state.Bytes != sent || state.Why != why || state.Complete):
 			from := next
-			if state.Lines-next > 2*pageLines { // the viewer fetches what is between when it is wanted
+			if state.Lines-next > 2*pageLines { // skip ahead; the browser fetches the gap on demand
 				from = state.Lines - pageLines
 			}
 			data, after, err := log.RenderShared(next, state, func() ([]byte, int, error) {
@@ -312,7 +313,7 @@ func (s *Server) sendLines(ctx context.Context, log *logview.Log, next int, send
 				return err
 			}
 			behind := after < state.Lines && after > next
-			if next = after; behind { // the lines were too long for one piece
+			if next = after; behind { // the lines did not fit in one event
 				continue
 			}
 			if sent, why = state.Bytes, state.Why; state.Complete {

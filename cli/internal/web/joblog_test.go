@@ -15,7 +15,7 @@ func (l oneLog) Tail(_ context.Context, _ *pb.ReadLogRequest, each func(*pb.LogD
 	return each(&pb.LogData{Data: []byte(l), Complete: true})
 }
 
-// A line that begins while others are sent is not passed over: its rest would never be shown.
+// A line that begins while others are being sent must not be skipped, or its rest would never be shown.
 func TestRenderLinesKeepsLineStartedMeanwhile(t *testing.T) {
 	all := logview.New(1 << 20)
 	defer all.Close()

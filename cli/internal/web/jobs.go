@@ -18,16 +18,16 @@ import (
 
 const jobsPerPage = 50
 
-// jobsData is a page of jobs, and what was asked for.
+// jobsData is a page of jobs and the filter that selected them.
 type jobsData struct {
 	Jobs   []*pb.Job
 	Pools  []string
 	Query  jobsQuery
-	Next   string // query of the next page; empty: this is the last
-	Filter bool   // something was asked for
+	Next   string // query string of the next page; empty on the last page
+	Filter bool   // whether any filter is set
 }
 
-// jobsQuery is what the form sends. The names are those of the flags of `weir jobs`.
+// jobsQuery is the filter form. Its parameters are named after the flags of `weir jobs`.
 type jobsQuery struct {
 	Pool, Client, State, Hint, Repo, Commit, Since string
 	Before                                         uint64
@@ -106,7 +106,7 @@ func (q jobsQuery) listRequest() (*pb.ListJobsRequest, error) {
 	return req, nil
 }
 
-// flagPairs are the parts of a query with the names of their flags.
+// flagPairs returns the query as pairs of flag name and value.
 func (q jobsQuery) flagPairs() [][2]string {
 	before := ""
 	if q.Before != 0 {
@@ -138,8 +138,8 @@ func (q jobsQuery) commandLine() string {
 	return ui.CommandLine(argv)
 }
 
-// findJobs fills a page: a node returns an incomplete one after it has searched many jobs. It
-// gives up after a while, and says where to go on.
+// findJobs calls ListJobs until the page is full, because a node returns a partial page after scanning many
+// jobs. It gives up after 20 calls; NextBefore then says where to continue.
 func findJobs(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (*pb.ListJobsReply, error) {
 	found := &pb.ListJobsReply{}
 	want := int(req.Limit)
@@ -157,12 +157,12 @@ func findJobs(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (
 	return found, nil
 }
 
-// redirectError is not an error: the answer has another address.
+// redirectError is not a failure: a pageFunc returns it to redirect to another page.
 type redirectError struct{ path string }
 
 func (e *redirectError) Error() string { return "see " + e.path }
 
-// lastAttempt returns nil if no worker has had the job.
+// lastAttempt returns the job's last attempt, or nil if it has none.
 func lastAttempt(j *pb.Job) *pb.Attempt {
 	if len(j.Attempts) == 0 {
 		return nil

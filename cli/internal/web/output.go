@@ -15,18 +15,19 @@ import (
 )
 
 const (
-	outputShown   = 200 // characters of a long output that the job's page has
+	outputShown   = 200 // characters of a long output shown on the job's page
 	outputTimeout = 2 * time.Second
 )
 
 // outputData is a job's output, or the beginning of a long one.
 type outputData struct {
 	Text string
-	Long int64  // its size, if Text is not all of it
-	Why  string // it cannot be read
+	Long int64  // the full size, if Text is truncated
+	Why  string // why the output cannot be read
 }
 
-// outputOf reads a long output from the job's log. The page is of use without it, too.
+// outputOf returns the job's output, reading a long one from the job's log. It does not fail, because the
+// page is still useful without the output.
 func outputOf(ctx context.Context, a *connection, j *pb.Job) outputData {
 	short := j.GetOutcome().GetOutput()
 	if utf8.RuneCountInString(short) > outputShown { // it would leave no room for the log
@@ -60,7 +61,7 @@ func (s *Server) serveRawOutput(w http.ResponseWriter, r *http.Request, v *viewe
 		return err
 	}
 	if j.State != pb.JobState_JOB_STATE_SETTLED {
-		return fmt.Errorf("%w: job %d has no output until it has ended", errNoPage, id)
+		return fmt.Errorf("%w: job %d has no output until it has finished", errNoPage, id)
 	}
 	leave, err := s.streams.acquireStream(v.streams)
 	if err != nil {

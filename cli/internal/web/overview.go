@@ -25,7 +25,7 @@ const (
 	jobsShown    = 12
 )
 
-// overviewData is the state of the cluster at a moment.
+// overviewData is a snapshot of the cluster's state.
 type overviewData struct {
 	Pools    []poolRow
 	Running  []jobRow
@@ -36,13 +36,13 @@ type overviewData struct {
 	Nodes    int
 	Queued   int64
 	Runs     int64
-	stale    bool // it is what one node knows, which does not lead
+	stale    bool // the data comes from a node that is not the leader
 }
 
 type poolRow struct {
 	*pb.Pool
 	Used   int64
-	Oldest int64 // when the job that waits for longest was submitted
+	Oldest int64 // when the longest-waiting job was submitted
 	Waits  template.HTML
 }
 
@@ -60,7 +60,7 @@ func (s *Server) overviewPage(r *http.Request, v *viewer) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	shown := *data // others see the same
+	shown := *data // copy: the cached value is shared with other viewers
 	shown.Pools = slices.Clone(data.Pools)
 	for i, p := range shown.Pools {
 		waits, since := v.eventFeed().Waits(p.Name)
@@ -74,7 +74,7 @@ func readOverview(ctx context.Context, cl *client.Client, stale bool) (*overview
 	d := &overviewData{stale: stale}
 	var workers []*pb.Worker
 	var pools []*pb.Pool
-	queues := !stale // they can be read: only the leader has them, and not for everybody
+	queues := !stale // only the leader has the queues, and not every capability may read them
 	g, asking := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		r, err := cl.Admin().ListWorkers(asking, &pb.ListWorkersRequest{Stale: stale})
@@ -108,7 +108,7 @@ func readOverview(ctx context.Context, cl *client.Client, stale bool) (*overview
 	return d, nil
 }
 
-// readJobs finds the newest jobs that run or wait, without what the queues say about them.
+// readJobs lists the newest running and waiting jobs, without the details that only the queues have.
 func (d *overviewData) readJobs(ctx context.Context, cl *client.Client) error {
 	for state, rows := range map[string]*[]jobRow{"running": &d.Running, "queued": &d.Waiting} {
 		r, err := cl.Jobs().ListJobs(ctx, &pb.ListJobsRequest{Limit: jobsShown, States: stateFilters[state], Stale: d.stale})
@@ -125,7 +125,7 @@ func (d *overviewData) readJobs(ctx context.Context, cl *client.Client) error {
 	return nil
 }
 
-// readQueues reads what waits and runs in the first pools.
+// readQueues reads the waiting and running jobs of the first maxPoolsRead pools.
 func readQueues(ctx context.Context, cl *client.Client, pools []*pb.Pool, views []*pb.PoolView) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(4)
@@ -144,7 +144,8 @@ func readQueues(ctx context.Context, cl *client.Client, pools []*pb.Pool, views 
 	return g.Wait()
 }
 
-// addNodes tells of the nodes, which come first: nothing goes on without them.
+// addNodes adds the leader and the nodes' problems. These are listed first, since everything depends on the
+// nodes.
 func (d *overviewData) addNodes(rows []nodeRow) {
 	voters := 0
 	for _, n := range rows {
@@ -159,7 +160,7 @@ func (d *overviewData) addNodes(rows []nodeRow) {
 	problems := nodeProblems(rows)
 	if d.stale {
 		d.Leader = ""
-		text := "The cluster has no leader: builds go on, but none starts, and nothing can be changed."
+		text := "The cluster has no leader: running builds continue, but no new ones start, and nothing can be changed."
 		if voters > 1 {
 			text += fmt.Sprintf(" %d of its %d nodes must run and reach each other.", voters/2+1, voters)
 		}
@@ -200,12 +201,13 @@ func (d *overviewData) addJobs(pool *poolRow, v *pb.PoolView) {
 	for _, w := range v.Workers {
 		for _, j := range w.Running {
 			d.Running = append(d.Running, jobRow{j, pool.Name})
-			pool.Used += max(int64(j.Slots)-1, 0) // its first slot is counted
+			pool.Used += max(int64(j.Slots)-1, 0) // its first slot is already counted
 		}
 	}
 }
 
-// addWorkerProblems tells of workers that take no jobs, without a line for each.
+// addWorkerProblems reports workers that accept no jobs. Paused and disconnected workers get one line per
+// group.
 func (d *overviewData) addWorkerProblems(workers []*pb.Worker) {
 	var paused, gone []string
 	for _, w := range workers {
@@ -226,7 +228,7 @@ func (d *overviewData) addWorkerProblems(workers []*pb.Worker) {
 	}
 }
 
-// firstNames names the first few.
+// firstNames lists the first few names, after a colon.
 func firstNames(names []string) string {
 	const most = 5
 	text := ": " + strings.Join(names[:min(len(names), most)], ", ")

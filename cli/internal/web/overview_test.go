@@ -8,7 +8,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// The overview has what nodes and workers warn of, each thing once.
+// The overview lists each warning of the nodes and workers once.
 func TestOverviewListsWarningsOnce(t *testing.T) {
 	var d overviewData
 	d.addWorkerProblems([]*pb.Worker{{Name: "w1", Pool: "linux", Connected: true, Why: "the disk is nearly full"}, {Name: "w2", Connected: true}})

@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/clustertest"
 )
 
-// TestPages is what people see, in a browser.
+// TestPages tests the pages in a browser.
 func TestPages(t *testing.T) {
 	w := start(t, 1)
 	ci := w.NewClient("ci")

@@ -21,54 +21,54 @@ import (
 
 const (
 	cookieName         = "weir-session"
-	maxSessions        = 1000           // the one that was not used for longest goes first
+	maxSessions        = 1000           // beyond this, the least recently used session is ended
 	sessionIdleTimeout = 12 * time.Hour // since its last request
 	connIdleTimeout    = 5 * time.Minute
 )
 
-// sessionStore are those who look at the pages.
+// sessionStore identifies viewers, and holds their sessions and their connections to the cluster.
 type sessionStore struct {
 	options Options
 	logs    *logview.Logs
-	base    *connection // of the process itself
-	// cookiePath keeps the session from other applications on the same host.
+	base    *connection // uses the capability of weir web itself
+	// cookiePath hides the session cookie from other applications on the same host.
 	cookiePath string
 
 	mu         sync.Mutex
-	startToken string // of the link from StartURL, until it is used
+	startToken string // the token in the link from StartURL; empty once used
 	byID       map[string]*session
-	conns      map[string]*connection // by the hash of their tokens
+	conns      map[string]*connection // by token hash
 }
 
-// session is somebody who has signed in.
+// session is the state of a signed-in user.
 type session struct {
 	id, csrf string
 	conn     *connection
 	lastUsed time.Time
-	flash    string // what came of the last change, to be shown once
+	flash    string // result of the last action, to be shown once
 }
 
-// viewer is who has sent a request.
+// viewer is the sender of a request.
 type viewer struct {
 	*connection
-	Name       string // for people; may be empty
-	CanChange  bool   // it may ask for changes; the cluster decides
+	Name       string // display name; may be empty
+	CanChange  bool   // may request changes; the cluster decides whether to allow them
 	CSRF       string
-	HasSession bool // it can sign out
+	HasSession bool // is signed in, and so can sign out
 	session    *session
 	streams    streamQuota
 	release    func()
 }
 
-// Kind is what the capability is for, as it says itself; "" if it does not.
+// Kind returns the kind that the capability claims to be, or "" if it names none.
 func (v *viewer) Kind() string { return v.kind }
 
-// CanOperate says that the viewer may be able to manage pools and workers.
+// CanOperate reports whether to offer the controls for pools and workers. The cluster makes the real check.
 func (v *viewer) CanOperate() bool {
 	return v != nil && v.CanChange && (v.kind == "" || v.kind == "admin" || v.kind == "operator")
 }
 
-// CanSubmit says that the viewer may be able to cancel and rerun jobs.
+// CanSubmit reports whether to offer cancelling and rerunning jobs. The cluster makes the real check.
 func (v *viewer) CanSubmit() bool {
 	return v != nil && v.CanChange && (v.CanOperate() || v.kind == "submit")
 }

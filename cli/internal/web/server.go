@@ -29,40 +29,40 @@ var files embed.FS
 // liveHeader is sent by live.js.
 const liveHeader = "X-Weir-Live"
 
-// logMemory is how many bytes of logs are kept, compressed.
+// logMemory is the size of the log cache, in compressed bytes.
 const logMemory = 32 << 20
 
-// Options say what to serve, and to whom.
+// Options configure what is served, and to whom.
 type Options struct {
 	Capability capability.Capability
-	Agent      string // user agent towards the cluster
-	HTTPProxy  string // towards the cluster; see client.Options
+	Agent      string // user agent for calls to the cluster
+	HTTPProxy  string // for calls to the cluster; see client.Options
 
-	// BaseURL is where others find the page. Empty: it is for one person on this machine, who
-	// comes with the link from StartURL and may do what the capability may.
+	// BaseURL is the site's public URL. If it is empty, the site serves one user on this machine, who signs
+	// in with the link from StartURL and gets all rights of Capability.
 	BaseURL string
-	// Public lets everyone read who reaches the page. Otherwise they sign in first.
+	// Public gives read access to everyone who can reach the site. Otherwise visitors must sign in.
 	Public bool
-	// UserHeader names a header in which a proxy says who has signed in there. It counts only if
-	// the request comes from one of Proxies.
+	// UserHeader names the header in which an authenticating proxy passes the user's name. It is trusted only
+	// in requests from Proxies.
 	UserHeader string
-	// Proxies also tell the addresses of visitors, in X-Forwarded-For.
+	// Proxies are the trusted proxies. They also pass visitors' addresses in X-Forwarded-For.
 	Proxies []netip.Prefix
 }
 
-// Server makes the pages.
+// Server serves the web pages.
 type Server struct {
 	options    Options
-	root       string   // path before all others, without a slash at its end
-	origin     *url.URL // nil: this machine only
+	root       string   // path prefix of all URLs, without a trailing slash
+	origin     *url.URL // nil if only this machine is served
 	logs       *logview.Logs
 	sessions   *sessionStore
 	streams    streamLimiter
 	views      views
-	assetsHash string // changes with the files in static
+	assetsHash string // hash of the files in static, for cache busting
 }
 
-// New returns a server. Close ends what it does.
+// New returns a server. The caller must Close it.
 func New(o Options) (*Server, error) {
 	s := &Server{options: o, logs: logview.New(logMemory)}
 	if o.BaseURL != "" {
@@ -89,7 +89,7 @@ func (s *Server) Close() {
 	s.sessions.close()
 }
 
-// hashAssets names the state of the static files.
+// hashAssets returns a short hash of the static files.
 func hashAssets(all fs.FS) (string, error) {
 	sum := sha256.New()
 	err := fs.WalkDir(all, "static", func(path string, e fs.DirEntry, err error) error {
@@ -103,7 +103,7 @@ func hashAssets(all fs.FS) (string, error) {
 	return fmt.Sprintf("%x", sum.Sum(nil)[:6]), err
 }
 
-// Handler returns the whole site.
+// Handler returns the handler for the whole site.
 func (s *Server) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /static/", s.staticHandler())
@@ -145,7 +145,7 @@ func (s *Server) staticHandler() http.Handler {
 	})
 }
 
-// pageFunc makes a page, and server answers by itself.
+// A pageFunc returns a page to render; a serveFunc writes the response itself.
 type (
 	pageFunc  func(*http.Request, *viewer) (*page, error)
 	serveFunc func(http.ResponseWriter, *http.Request, *viewer) error
@@ -167,7 +167,7 @@ func (s *Server) pageHandler(show pageFunc) http.Handler {
 	})
 }
 
-// viewerHandler finds out who asks, and shows an error as a page.
+// viewerHandler identifies the viewer, calls serve, and renders any error that it returns.
 func (s *Server) viewerHandler(serve serveFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		v, err := s.sessions.identifyViewer(r)
@@ -201,7 +201,8 @@ func (s *Server) renderError(w http.ResponseWriter, r *http.Request, v *viewer, 
 	}
 }
 
-// wantsPage tells a browser that shows a page from curl and from scripts.
+// wantsPage reports whether the request comes from a browser loading a page, rather than from curl or a
+// script.
 func wantsPage(r *http.Request) bool { return strings.Contains(r.Header.Get("Accept"), "text/html") }
 
 func classifyError(err error) (code int, title string) {
@@ -217,7 +218,7 @@ func classifyError(err error) (code int, title string) {
 	case errors.As(err, &runs), errors.Is(err, rerun.ErrSecrets):
 		return http.StatusConflict, "The job was not submitted again"
 	case errors.Is(err, errTooManyStreams):
-		return http.StatusTooManyRequests, "Too many at a time"
+		return http.StatusTooManyRequests, "Too many open logs"
 	case errors.As(err, &down), why == reason.NoLeader, why == reason.Busy, why == reason.Empty:
 		return http.StatusServiceUnavailable, "The cluster does not answer"
 	case why == reason.Denied:
@@ -236,10 +237,10 @@ func classifyError(err error) (code int, title string) {
 	return http.StatusInternalServerError, "Something went wrong"
 }
 
-// renderPage writes a page. No text in it can change the order in which another is shown.
+// renderPage writes a page. It replaces bidirectional control characters, so no text can reorder other text.
 func (s *Server) renderPage(w http.ResponseWriter, r *http.Request, v *viewer, code int, p *page) error {
 	p.Root, p.Assets, p.Viewer = s.root, s.assetsHash, v
-	p.Stale = v != nil && code == http.StatusOK && p.view != "cluster" && p.view != "events" && v.leaderless.Load() // those two ask the nodes themselves
+	p.Stale = v != nil && code == http.StatusOK && p.view != "cluster" && p.view != "events" && v.leaderless.Load() // these two pages query the nodes directly
 	if p.Path = s.root + r.URL.RequestURI(); r.Header.Get(liveHeader) == "" {
 		p.Notice = s.sessions.popFlash(v)
 	}
@@ -249,6 +250,6 @@ func (s *Server) renderPage(w http.ResponseWriter, r *http.Request, v *viewer, c
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(code)
-	_, _ = w.Write(replaceBidiControls(out.Bytes())) // whoever is gone does not miss it
+	_, _ = w.Write(replaceBidiControls(out.Bytes())) // fails only if the client has gone
 	return nil
 }

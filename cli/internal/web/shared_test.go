@@ -18,7 +18,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/clustertest"
 )
 
-// visitor is somebody at a proxy, which sends the name of the site as it is outside.
+// visitor is an HTTP client behind a proxy, which sends the site's public name as the Host.
 type visitor struct {
 	w    *world
 	http http.Client
@@ -31,7 +31,7 @@ func (w *world) visitor(at string) *visitor {
 	return &visitor{w: w, at: at, http: http.Client{Jar: jar, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
 }
 
-// request returns the status, where the answer leads to, and its text. change alters the request.
+// request returns the status, the redirect target and the body. change modifies the request.
 func (v *visitor) request(path string, form url.Values, change ...func(*http.Request)) (code int, to, text string) {
 	v.w.t.Helper()
 	method := http.MethodGet
@@ -59,7 +59,7 @@ func (v *visitor) request(path string, form url.Values, change ...func(*http.Req
 
 var csrf = regexp.MustCompile(`name="csrf" value="([^"]+)"`)
 
-// TestVisitors is what the pages answer, without a browser.
+// TestVisitors tests the server's responses without a browser.
 func TestVisitors(t *testing.T) {
 	w := startCluster(t, 1)
 	ci := w.NewClient("ci")
@@ -73,7 +73,7 @@ func TestVisitors(t *testing.T) {
 	testHint(w, ci)
 }
 
-// testShared: each visitor sees and changes what the own capability allows.
+// testShared: each visitor can see and change what their own capability allows.
 func testShared(w *world, ci, read capability.Capability, job uint64) {
 	at, _ := w.serve(web.Options{Capability: read, BaseURL: "http://ci.example.org/weir"})
 	v, page := w.visitor(at), fmt.Sprint("/weir/job/", job)
@@ -115,7 +115,7 @@ func testShared(w *world, ci, read capability.Capability, job uint64) {
 	}
 }
 
-// testProxy: whom a trusted proxy names may read. The header means nothing from anybody else.
+// testProxy: users named by a trusted proxy may read. The header is ignored from anyone else.
 func testProxy(w *world, read capability.Capability, job uint64) {
 	o := web.Options{Capability: read, BaseURL: "http://ci.example.org", UserHeader: "X-Forwarded-User", Proxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}}
 	named := func(r *http.Request) { r.Header.Set("X-Forwarded-User", "anna <b>") }
@@ -175,8 +175,8 @@ func testRewritingProxies(w *world, ci, read capability.Capability, job uint64) 
 	}
 }
 
-// testBulkActions: several jobs are changed at once, each once however often the form is sent, and the
-// next page says what became of them.
+// testBulkActions: one form changes several jobs, each only once however often it is submitted, and the next
+// page reports the result.
 func testBulkActions(w *world, ci capability.Capability) {
 	at, _ := w.serve(web.Options{Capability: ci, BaseURL: "http://ci.example.org"})
 	v := w.visitor(at)
@@ -227,7 +227,7 @@ func testBulkActions(w *world, ci capability.Capability) {
 	}
 }
 
-// testHint: a cache hint has a summary, once a job with it has ended.
+// testHint: a cache hint has a summary once a job with that hint has finished.
 func testHint(w *world, ci capability.Capability) {
 	at, _ := w.serve(web.Options{Capability: ci, BaseURL: "http://ci.example.org", Public: true})
 	v := w.visitor(at)
@@ -250,7 +250,7 @@ func testHint(w *world, ci capability.Capability) {
 func TestPagesWithoutQuorum(t *testing.T) {
 	w := startCluster(t, 3)
 	read, _ := w.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ})
-	job := w.submit(w.NewClient("ci"), clustertest.Job("hold", "quorum")) // a node that has it has the capability too
+	job := w.submit(w.NewClient("ci"), clustertest.Job("hold", "quorum")) // a node that has the job also has the capability
 	at, _ := w.serve(web.Options{Capability: read, BaseURL: "http://ci.example.org", Public: true})
 	v := w.visitor(at)
 	last := w.Nodes[2].Server.Store()
@@ -284,7 +284,7 @@ func TestPagesWithoutQuorum(t *testing.T) {
 	})
 }
 
-// testPublic: who is let in without a capability reads, and changes nothing.
+// testPublic: visitors without a capability can read, but not change anything.
 func testPublic(w *world, read capability.Capability, job uint64) {
 	at, _ := w.serve(web.Options{Capability: read, BaseURL: "http://ci.example.org", Public: true})
 	v := w.visitor(at)

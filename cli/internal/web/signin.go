@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// StartURL is the link with which the one person who is served signs in. It works once.
+// StartURL returns the one-time link with which the local user signs in.
 func (s *Server) StartURL(address string) string {
 	return "http://" + address + "/start?once=" + s.sessions.startToken
 }
@@ -33,7 +33,7 @@ func (s *Server) serveStartLink(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, s.root+"/", http.StatusSeeOther)
 }
 
-// askToSignIn sends people to the form, and tells programs what to send.
+// askToSignIn redirects browsers to the sign-in form, and tells other clients which header to send.
 func (s *Server) askToSignIn(w http.ResponseWriter, r *http.Request) {
 	if !wantsPage(r) {
 		w.Header().Set("WWW-Authenticate", "Bearer")
@@ -47,7 +47,7 @@ func (s *Server) askToSignIn(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, s.root+"/sign-in"+next, http.StatusSeeOther)
 }
 
-// signInData is what the form shows.
+// signInData is the data of the sign-in form.
 type signInData struct {
 	Next, Error string
 	LocalOnly   bool // only this machine is served
@@ -64,7 +64,7 @@ func (s *Server) showSignIn(w http.ResponseWriter, r *http.Request, code int, d 
 	}
 }
 
-// signIn accepts a capability that the cluster accepts.
+// signIn starts a session if the cluster accepts the submitted capability.
 func (s *Server) signIn(w http.ResponseWriter, r *http.Request) {
 	d := signInData{Next: r.PostFormValue("next")}
 	a, err := s.sessions.acquireConn(r.PostFormValue("capability"))
@@ -80,12 +80,12 @@ func (s *Server) signIn(w http.ResponseWriter, r *http.Request) {
 		s.showSignIn(w, r, code, d)
 		return
 	}
-	a.eventFeed() // so that the first page has its charts
+	a.eventFeed() // start the feed now, so that the first page has charts
 	s.sessions.startSession(w, a)
 	http.Redirect(w, r, s.root+localPath(strings.TrimPrefix(d.Next, s.root)), http.StatusSeeOther)
 }
 
-// localPath is a path on this site, whatever the form has sent.
+// localPath returns next if it is a path on this site, and "/" otherwise. This prevents open redirects.
 func localPath(next string) string {
 	u, err := url.Parse(next)
 	if err != nil || u.Host != "" || u.Scheme != "" || !strings.HasPrefix(next, "/") || strings.HasPrefix(next, "//") || strings.ContainsAny(next, "\\\r\n\t") {
@@ -98,7 +98,7 @@ func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
 	if v := s.sessions.sessionViewer(r); v != nil {
 		defer v.release()
 		if v.hasValidCSRFToken(r) {
-			c, _ := r.Cookie(cookieName) // sessionViewer has found it
+			c, _ := r.Cookie(cookieName) // sessionViewer found it
 			s.sessions.mu.Lock()
 			s.sessions.endSession(s.sessions.byID[c.Value])
 			s.sessions.mu.Unlock()

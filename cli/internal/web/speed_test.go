@@ -46,7 +46,7 @@ func startWebProcess(b *testing.B, w *world) (v *visitor, reportMemory func()) {
 	}
 }
 
-// parseNumber is the number on the line that begins with a name.
+// parseNumber returns the number on the line that begins with name.
 func parseNumber(w *world, text []byte, name string) float64 {
 	found := regexp.MustCompile(`(?m)^` + name + `\s+(\d+)`).FindSubmatch(text)
 	if found == nil {
@@ -57,7 +57,7 @@ func parseNumber(w *world, text []byte, name string) float64 {
 	return n
 }
 
-// reportLatency reports how long an answer takes, which must have a text.
+// reportLatency reports how long a request takes. The response must contain want.
 func reportLatency(b *testing.B, v *visitor, name, path, want string) {
 	began := time.Now()
 	code, _, text := v.request(path, nil)
@@ -117,7 +117,7 @@ func BenchmarkViewers(b *testing.B) {
 	reportMemory()
 }
 
-// follow reads a log's events until it has grown by so many lines.
+// follow reads a log's events until the log has grown by the given number of lines.
 func follow(ctx context.Context, address string, lines int) error {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
@@ -143,7 +143,7 @@ func follow(ctx context.Context, address string, lines int) error {
 	}
 }
 
-// BenchmarkLargeLog opens a log of 256 MiB, with 14 million lines, that nobody has looked at.
+// BenchmarkLargeLog opens a log of 256 MiB and 14 million lines for the first time.
 func BenchmarkLargeLog(b *testing.B) {
 	w := startCluster(b, 3)
 	id := w.submit(w.NewClient("ci"), clustertest.Job("ok", fmt.Sprint(256<<20-4096)))

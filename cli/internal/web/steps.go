@@ -9,14 +9,14 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// The lines with which the engines announce a step: workerd/internal/kind/obuilder writes each operation of the
-// spec, workerd/internal/kind/docker the names that BuildKit or the older builder gives to the steps.
+// These patterns match the lines that announce a build step. workerd/internal/kind/obuilder logs each
+// operation of the spec; workerd/internal/kind/docker logs the step names of BuildKit or the legacy builder.
 var (
 	obuilderStep = regexp.MustCompile(`^\((from|build|run|copy|workdir|shell|env|user) `)
 	dockerStep   = regexp.MustCompile(`^(\[([^\]]* )?[0-9]+/[0-9]+\] |Step [0-9]+/[0-9]+ : |exporting to image\s*$|Pushing \S+\s*$)`)
 )
 
-// stepMatcher finds these lines. It returns nil for jobs that have no steps.
+// stepMatcher returns a function that recognizes those lines, or nil for jobs that have no steps.
 func stepMatcher(j *pb.Job) func(line []byte) bool {
 	switch j.Spec.GetKind().(type) {
 	case *pb.JobSpec_Obuilder:
@@ -27,7 +27,7 @@ func stepMatcher(j *pb.Job) func(line []byte) bool {
 	return nil
 }
 
-// stepsFrom are the steps that begin at a line or after it.
+// stepsFrom returns the steps that begin at or after a line.
 func stepsFrom(all []logview.Step, line int) []logview.Step {
 	i, _ := slices.BinarySearchFunc(all, line, func(s logview.Step, line int) int { return s.Line - line })
 	return all[i:]

@@ -5,29 +5,29 @@ import (
 	"sync"
 )
 
-// How many logs may be open at a time.
+// Limits on the number of logs open at once.
 const (
-	maxStreamsPerViewer  = 20   // a viewer has one in each window: more are a mistake
-	maxStreamsPerAddress = 1000 // of visitors without a name: a whole office may have one address
+	maxStreamsPerViewer  = 20   // one per window; more than this is a mistake
+	maxStreamsPerAddress = 1000 // for anonymous visitors; a whole office may share one address
 	maxStreams           = 5000
 )
 
-var errTooManyStreams = errors.New("too many logs are open at a time: close some of their windows")
+var errTooManyStreams = errors.New("too many logs are open at once: close some of their windows")
 
-// streamQuota says whose streams are counted together, and how many they may be.
+// streamQuota is the key under which a viewer's streams are counted, and their limit.
 type streamQuota struct {
 	key   string
 	limit int
 }
 
-// streamLimiter counts the open logs of each viewer.
+// streamLimiter counts each viewer's open logs.
 type streamLimiter struct {
 	mu    sync.Mutex
 	open  map[string]int
 	total int
 }
 
-// acquireStream returns a function to call at the stream's end.
+// acquireStream counts a new stream against a quota. The caller must call leave when the stream ends.
 func (s *streamLimiter) acquireStream(a streamQuota) (leave func(), err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A visitor without a name uses up only the streams of the own address.
+// An anonymous visitor uses up only the streams of their own address.
 func TestStreamLimitIsPerAddress(t *testing.T) {
 	p := &sessionStore{options: Options{BaseURL: "https://ci.example.org", Public: true, Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
 	var s streamLimiter

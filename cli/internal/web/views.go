@@ -19,33 +19,33 @@ import (
 
 var errBadRequest = errors.New("invalid request")
 
-// page is what a template gets.
+// page is the data passed to a template.
 type page struct {
 	view       string // the template's name
 	Title      string
-	Command    string // that says the same in a terminal
-	RefreshMs  int    // milliseconds after which the page looks for news; 0: it stays as it is
+	Command    string // the equivalent weir command
+	RefreshMs  int    // refresh interval; 0 disables refreshing
 	FullWindow bool   // the page fills the window
 	Data       any
-	Notice     string // what came of the last change
-	Retry      bool   // it is an error that may pass: the browser loads the page again when it has
-	Stale      bool   // it comes from a node that may be out of date
+	Notice     string // result of the last action
+	Retry      bool   // the error may be temporary; the browser reloads the page once it clears
+	Stale      bool   // the data comes from a node that may be out of date
 
 	Root, Assets, Path string
-	Viewer             *viewer // nil: nobody has signed in
+	Viewer             *viewer // nil if nobody is signed in
 }
 
-// Nonce is for a form that must not act twice. live.js leaves it as it was first shown.
+// Nonce returns a token for a form that must not take effect twice. live.js keeps its first value.
 func (p *page) Nonce() string { return rand.Text() }
 
-// InSection says that a link leads to the section in which the page is.
+// InSection reports whether the page belongs to a section of the navigation bar.
 func (p *page) InSection(section string) bool {
 	_, rest, _ := strings.Cut(p.Path, p.Root+"/")
 	first, _, _ := strings.Cut(strings.SplitN(rest, "?", 2)[0], "/")
 	return strings.TrimSuffix(first, "s") == strings.TrimSuffix(section, "s")
 }
 
-// views are the templates by the names of their files.
+// views holds the templates by file name.
 type views map[string]*template.Template
 
 func parseViews() (views, error) {
@@ -76,7 +76,7 @@ func (v views) execute(w io.Writer, p *page) error {
 	return t.Execute(w, p)
 }
 
-// templateFuncs are the functions of the templates.
+// templateFuncs are the functions available to templates.
 var templateFuncs = template.FuncMap{
 	"ago": formatAgo, "moment": formatTime, "took": formatElapsed, "short": func(ms int64) string { return ui.Short(time.Duration(ms) * time.Millisecond) },
 	"mark": jobLabel, "outcome": outcomeLabel, "size": ui.Size, "count": formatCount, "number": formatNumber, "join": strings.Join,
@@ -87,7 +87,7 @@ var templateFuncs = template.FuncMap{
 	"labels": formatLabels, "last": lastAttempt, "why": outcomeCause,
 }
 
-// outcomeCause says why an attempt or a job ended as it did; "" if its state says all.
+// outcomeCause explains the outcome of an attempt or a job. It returns "" if the state says it all.
 func outcomeCause(o *pb.Outcome) string {
 	switch {
 	case o.GetSignal() != "":
@@ -98,7 +98,7 @@ func outcomeCause(o *pb.Outcome) string {
 	return strings.TrimPrefix(ui.Why(o), ": ")
 }
 
-// formatCount is a number with its noun, of any type that has a number or a length.
+// formatCount formats an integer of any type with the singular or plural noun.
 func formatCount(n any, one, many string) string {
 	if toInt64(n) == 1 {
 		return "1 " + one
@@ -125,7 +125,7 @@ func toInt64(n any) int64 {
 	return v.Int()
 }
 
-// formatAgo is a moment as a time since then, with the moment itself for who wants it.
+// formatAgo renders a time relative to now, with the absolute time as its tooltip.
 func formatAgo(ms int64) template.HTML {
 	if ms == 0 {
 		return "–"
@@ -133,7 +133,7 @@ func formatAgo(ms int64) template.HTML {
 	return timeElement(ms, "ago", ui.Short(time.Since(time.UnixMilli(ms)))+" ago")
 }
 
-// formatTime is a moment as a time of the day, or as a date if it is not of today.
+// formatTime renders a time of day, with the date if it is more than 20 hours ago.
 func formatTime(ms int64) template.HTML {
 	if ms == 0 {
 		return "–"
@@ -145,15 +145,15 @@ func formatTime(ms int64) template.HTML {
 	return timeElement(ms, "clock", t.Format("15:04:05 MST"))
 }
 
-// timeElement is a moment in this machine's time zone. live.js writes it again in the reader's, in
-// the form that the class names.
+// timeElement renders a <time> element in this machine's time zone. live.js rewrites it in the reader's zone,
+// in the format that the class names.
 func timeElement(ms int64, class, text string) template.HTML {
 	t := time.UnixMilli(ms)
-	return template.HTML(fmt.Sprintf(`<time class="%s" datetime="%s" title="%s">%s</time>`, // nothing that users wrote
+	return template.HTML(fmt.Sprintf(`<time class="%s" datetime="%s" title="%s">%s</time>`, // contains no user input
 		class, t.UTC().Format(time.RFC3339), t.Format("Mon 2 Jan 2006 15:04:05 -0700"), text))
 }
 
-// formatElapsed is the time from one moment to another; 0 means now.
+// formatElapsed formats the time between two timestamps; to == 0 means now.
 func formatElapsed(from, to int64) string {
 	if from == 0 {
 		return "–"
@@ -164,7 +164,7 @@ func formatElapsed(from, to int64) string {
 	return ui.Short(time.Duration(to-from) * time.Millisecond)
 }
 
-// stateLabel is a state with its sign: nobody must see colours to read it.
+// stateLabel is a state as an icon and a word, so that it can be read without seeing colours.
 type stateLabel struct{ Icon, Text string }
 
 func jobLabel(j *pb.Job) stateLabel {
@@ -189,7 +189,7 @@ func outcomeLabel(o *pb.Outcome) stateLabel {
 	return stateLabel{"bad", ui.OutcomeKind(o.Kind)}
 }
 
-// bidiReplacer are the characters that could make a text read otherwise than it is.
+// bidiReplacer replaces the bidirectional control characters, which can disguise text by reordering it.
 var bidiReplacer = func() *strings.Replacer {
 	var pairs []string
 	for _, r := range "\u061c\u200e\u200f\u202a\u202b\u202c\u202d\u202e\u2066\u2067\u2068\u2069" {

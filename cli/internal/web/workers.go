@@ -15,7 +15,7 @@ import (
 
 const workerJobsShown = 1000 // shown on a worker's page
 
-// workerLabel is a worker's state with its sign.
+// workerLabel returns a worker's state with its icon.
 func workerLabel(w *pb.Worker) stateLabel {
 	word := w.State
 	if w.Pause != nil && word != "paused" {
@@ -91,7 +91,7 @@ func changePool(ctx context.Context, v *viewer, r *http.Request) (to, notice str
 	_, err = v.client.Admin().PausePool(ctx, &pb.PausePoolRequest{Name: name, Resume: resume, Reason: r.PostFormValue("reason")})
 	notice = "Pool " + name + " is paused: it accepts jobs, but starts none."
 	if resume {
-		notice = "Pool " + name + " starts jobs again."
+		notice = "Pool " + name + " is starting jobs again."
 	}
 	return pathTo("pool", name), notice, err
 }
@@ -103,7 +103,7 @@ func changeWorker(ctx context.Context, v *viewer, r *http.Request) (to, notice s
 	case "pause", "unpause":
 		resume := r.PostFormValue("do") == "unpause"
 		_, err = v.client.Admin().PauseWorkers(ctx, &pb.PauseWorkersRequest{Pool: pool, Names: []string{name}, Resume: resume, Reason: why})
-		if notice = "Worker " + name + " gets no new jobs. It is drained when its running jobs have ended."; resume {
+		if notice = "Worker " + name + " gets no new jobs. It is drained when its running jobs have finished."; resume {
 			notice = "Worker " + name + " gets jobs again."
 		}
 		return to, notice, err

@@ -1,7 +1,7 @@
 // Package feed remembers the cluster's recent events, and how long jobs waited.
 //
-// It starts with the events that the nodes still have, so a new process knows the last hours too. Its
-// memory is limited, and it writes nothing to disk.
+// It starts from the events that the nodes still have, so a new process also knows about the last few hours.
+// Its memory use is bounded, and it writes nothing to disk.
 package feed
 
 import (
@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// Span is for how long waits are known.
+	// Span is how long wait times are kept.
 	Span          = 3 * time.Hour
-	bucketWidth   = 3 * time.Minute // of one Wait
+	bucketWidth   = 3 * time.Minute // the time that one Wait covers
 	maxEvents     = 1000
 	maxQueued     = 200_000
 	retryInterval = 5 * time.Second
@@ -32,21 +32,21 @@ type Cluster interface {
 
 var _ Cluster = (*client.Client)(nil)
 
-// Wait says how long jobs of a pool had waited that started within a few minutes.
+// Wait summarizes the wait times of a pool's jobs that started within one interval of a few minutes.
 type Wait struct {
-	At      int64 // beginning, in milliseconds since the epoch
+	At      int64 // start of the interval, in milliseconds since the epoch
 	Jobs    int64
 	Sum     int64 // in milliseconds
 	Longest int64
 }
 
-// Feed is safe for concurrent use. Its zero value is ready.
+// Feed holds the events and wait times. It is safe for concurrent use, and its zero value is ready to use.
 type Feed struct {
 	mu     sync.Mutex
-	events []*pb.Event       // the oldest first
-	waits  map[string][]Wait // by pool, the oldest first
-	queued map[uint64]int64  // when jobs were queued that no worker has had
-	since  int64             // of the first event
+	events []*pb.Event       // oldest first
+	waits  map[string][]Wait // by pool, oldest first
+	queued map[uint64]int64  // when each job that has not started yet was queued
+	since  int64             // time of the first event
 	err    error
 }
 
@@ -61,9 +61,9 @@ func (f *Feed) Run(ctx context.Context, cluster Cluster) {
 	}
 }
 
-var errStop = errors.New("that is all")
+var errStop = errors.New("stop reading")
 
-// watchEvents starts as far back as some node remembers.
+// watchEvents follows the events, starting as far back as a node still has them.
 func (f *Feed) watchEvents(ctx context.Context, cluster Cluster) error {
 	var end uint64
 	err := cluster.Events(ctx, &pb.WatchEventsRequest{}, func(b *pb.Events) error {
@@ -140,14 +140,14 @@ func (f *Feed) recordWait(pool string, at, waited int64) {
 	f.waits[pool] = list
 }
 
-// Waits returns how long jobs of a pool waited, the oldest first, and since when that is known.
+// Waits returns a pool's wait times, oldest first, and the time at which the records begin.
 func (f *Feed) Waits(pool string) (waits []Wait, since int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return append([]Wait(nil), f.waits[pool]...), f.since
 }
 
-// Events returns the newest events that a function accepts, the newest first.
+// Events returns the newest events that match wants, newest first.
 func (f *Feed) Events(most int, wants func(*pb.Event) bool) ([]*pb.Event, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -7,7 +7,7 @@ import (
 	"github.com/weirbuild/weir/proto/logpack"
 )
 
-// blockSize is how much of a log is read and kept at a time.
+// blockSize is the unit in which logs are read and cached.
 const blockSize = logpack.MaxBytes
 
 type blockKey struct {
@@ -21,14 +21,14 @@ type block struct {
 	packed bool
 }
 
-// cache keeps the blocks that were used last, as many as its budget allows.
+// cache is an LRU cache of blocks, limited to budget bytes.
 type cache struct {
 	budget int
 
 	mu     sync.Mutex
 	used   int
 	blocks map[blockKey]*list.Element
-	recent list.List // the last used first
+	recent list.List // most recently used first
 }
 
 func newCache(budget int) *cache {
@@ -58,7 +58,7 @@ func (c *cache) removeBlock(e *list.Element) {
 	c.used -= len(b.data)
 }
 
-// get returns nil for a block that is not there.
+// get returns a block, or nil if it is not cached.
 func (c *cache) get(at blockKey) []byte {
 	c.mu.Lock()
 	e, ok := c.blocks[at]
@@ -74,12 +74,12 @@ func (c *cache) get(at blockKey) []byte {
 	}
 	data, err := logpack.Unpack(nil, b.data)
 	if err != nil {
-		return nil // it is read again
+		return nil // the caller fetches it again
 	}
 	return data
 }
 
-// removeLog drops all blocks of a log.
+// removeLog removes all blocks of a log.
 func (c *cache) removeLog(l *Log) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -9,51 +9,51 @@ import (
 )
 
 const (
-	checkpointBytes = 64 << 10 // bytes between two places from which lines can be read
+	checkpointBytes = 64 << 10 // distance between checkpoints
 	maxSteps        = 2000
 	maxTimes        = 24 * 60 * 60
 	maxHead         = 240 // bytes of a step's title
 )
 
-// checkpoint is the beginning of a line.
+// checkpoint is the start of a line from which reading can begin.
 type checkpoint struct {
 	offset int64
-	lines  int // before it
+	lines  int // number of lines before it
 	style  term.Style
 }
 
-// Step is a part of a log that the engine has announced with a line.
+// Step is a section of a log that begins with a line in which the build engine announces it.
 type Step struct {
 	Line  int
 	Title string
 }
 
-// arrival says when a line and those after it came, up to the next one.
+// arrival records when a line arrived. It also covers the following lines, up to the next arrival.
 type arrival struct {
 	line int
 	at   int64 // in seconds since the epoch
 }
 
-// index is what is known of a log without its bytes. Its slices only grow.
+// index holds the metadata of a log, but not its bytes. Its slices are append-only.
 type index struct {
 	checkpoints []checkpoint
 	steps       []Step
 	times       []arrival
 	size        int64
-	lines       int  // that have ended
-	open        bool // another one has begun
+	lines       int  // number of complete lines
+	open        bool // a partial line follows them
 
-	isStep func(line []byte) bool // nil: the engine announces none
-	head   []byte                 // of the last line, while it may announce a step
+	isStep func(line []byte) bool // nil if the engine announces no steps
+	head   []byte                 // start of the last line, which may announce a step
 	style  term.Style
-	esc    []byte // an escape sequence that the last piece has cut
+	esc    []byte // an escape sequence cut off by the end of the last chunk
 }
 
 func newIndex(isStep func([]byte) bool) index {
 	return index{checkpoints: []checkpoint{{}}, isStep: isStep}
 }
 
-// addBytes takes the next bytes. now is when they came; zero: nobody knows.
+// addBytes indexes the next bytes of the log. now is their arrival time, or zero if unknown.
 func (x *index) addBytes(data []byte, now time.Time) {
 	if at := now.Unix(); !now.IsZero() && len(x.times) < maxTimes && (len(x.times) == 0 || x.times[len(x.times)-1].at != at) {
 		x.times = append(x.times, arrival{x.lines + 1, at})
@@ -79,7 +79,7 @@ func (x *index) addBytes(data []byte, now time.Time) {
 	}
 }
 
-// scanLine looks for colours, and for the title of a step, in a line or a part of one.
+// scanLine looks for style changes and a step title in a line or part of a line.
 func (x *index) scanLine(line []byte) {
 	if len(x.esc) > 0 || bytes.IndexByte(line, 0x1b) >= 0 {
 		text := append(x.esc, line...)
@@ -96,7 +96,7 @@ func (x *index) scanLine(line []byte) {
 	}
 }
 
-// lineCount counts the line that has only begun.
+// lineCount returns the number of lines, including a partial last line.
 func (x *index) lineCount() int {
 	if x.open {
 		return x.lines + 1
@@ -104,7 +104,7 @@ func (x *index) lineCount() int {
 	return x.lines
 }
 
-// checkpointBefore is the last mark that is not after a line.
+// checkpointBefore returns the last checkpoint at or before a line.
 func (x *index) checkpointBefore(line int) checkpoint {
 	i, found := slices.BinarySearchFunc(x.checkpoints, line-1, func(m checkpoint, lines int) int { return m.lines - lines })
 	if !found {
@@ -113,7 +113,7 @@ func (x *index) checkpointBefore(line int) checkpoint {
 	return x.checkpoints[max(i, 0)]
 }
 
-// arrivalTime is when a line came, in seconds since the epoch; 0: nobody knows.
+// arrivalTime returns when a line arrived, in seconds since the epoch, or 0 if unknown.
 func (x *index) arrivalTime(line int) int64 {
 	i, found := slices.BinarySearchFunc(x.times, line, func(a arrival, line int) int { return a.line - line })
 	if !found {

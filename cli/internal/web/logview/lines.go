@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// MaxLines is how many lines one answer has at most. It has fewer if they are long.
+	// MaxLines is the most lines that one call returns. It returns fewer if they are long.
 	MaxLines = 1000
 	maxSpans = 20_000
 	maxText  = 1 << 20
-	maxLine  = 256 << 10 // bytes of one line that are looked at
+	maxLine  = 256 << 10 // bytes of a line that are processed
 
 	readAhead   = 2
 	searchAhead = 32
@@ -24,18 +24,18 @@ const (
 	maxFound    = 1000
 )
 
-// Line is a line as people see it.
+// Line is a rendered line.
 type Line struct {
 	Number int
 	Spans  []term.Span
-	Cut    bool  // it is longer than what is shown
-	At     int64 // when it came, in seconds since the epoch; 0: nobody knows
+	Cut    bool  // the line was truncated
+	At     int64 // arrival time in seconds since the epoch; 0 if unknown
 }
 
-// Lines returns lines from a number on, as many as there are up to count.
+// Lines returns up to count lines, starting at line from.
 func (g *Log) Lines(ctx context.Context, from, count int) (lines []Line, err error) {
 	g.mu.Lock()
-	start, known := g.index.checkpointBefore(max(from, 1)), g.index // its slices only grow
+	start, known := g.index.checkpointBefore(max(from, 1)), g.index // a copy is safe: its slices are append-only
 	g.mu.Unlock()
 	count = min(count, MaxLines)
 	style, number, spans, text := start.style, start.lines, 0, 0
@@ -58,7 +58,7 @@ func (g *Log) Lines(ctx context.Context, from, count int) (lines []Line, err err
 }
 
 // LastLines returns up to count lines from the end of the log, without their numbers. It reads them by
-// offset, so it does not wait until a large log is counted.
+// offset, so it need not wait for a large log to be indexed.
 func (g *Log) LastLines(ctx context.Context, count int) (lines []Line, err error) {
 	var text []byte
 	whole := false
@@ -74,7 +74,7 @@ func (g *Log) LastLines(ctx context.Context, count int) (lines []Line, err error
 	if err != nil && !errors.Is(err, errStop) {
 		return nil, fmt.Errorf("read the log: %w", err)
 	}
-	if !whole { // the first line lacks its beginning
+	if !whole { // drop the partial first line
 		_, text, _ = bytes.Cut(text, []byte("\n"))
 	}
 	var style term.Style
@@ -86,8 +86,8 @@ func (g *Log) LastLines(ctx context.Context, count int) (lines []Line, err error
 	return lines[max(len(lines)-count, 0):], nil
 }
 
-// forEachLine calls f with each line from an offset on, at which a line begins, until f returns false.
-// Of a line that is too long, f gets what a terminal would show last, and is told so.
+// forEachLine calls f for each line from offset, which must be the start of a line, until f returns false. An
+// overlong line is shortened as by appendToLine, and cut tells f whether visible text was lost.
 func (g *Log) forEachLine(ctx context.Context, offset int64, ahead int, f func(line []byte, cut bool) bool) error {
 	var begun []byte
 	cut := false
@@ -121,8 +121,8 @@ func (g *Log) forEachLine(ctx context.Context, offset int64, ahead int, f func(l
 	}
 }
 
-// appendToLine adds to a line. If that makes it too long, it leaves out what a carriage return has
-// overwritten, or else the end.
+// appendToLine appends more to line. If the result is too long, it drops the text that a carriage return has
+// overwritten, or else truncates the line.
 func appendToLine(line, more []byte, cut bool) ([]byte, bool) {
 	line = append(line, more...)
 	if len(line) <= maxLine {
@@ -134,8 +134,8 @@ func appendToLine(line, more []byte, cut bool) ([]byte, bool) {
 	return line[:maxLine], true
 }
 
-// Find returns the numbers of the lines that have a text, whatever its case, and whether there
-// are more. An empty text is nowhere.
+// Find returns the numbers of the lines that contain text, ignoring case. more reports whether it stopped at
+// maxFound matches. An empty text matches nothing.
 func (g *Log) Find(ctx context.Context, text string) (found []int, more bool, err error) {
 	wanted := bytes.ToLower([]byte(text))
 	if len(wanted) == 0 {
@@ -164,7 +164,7 @@ func (g *Log) Find(ctx context.Context, text string) (found []int, more bool, er
 	return found, more, err
 }
 
-// appendLower is bytes.ToLower into memory that is there already, for text that is mostly ASCII.
+// appendLower is bytes.ToLower with a reusable buffer. It is fast for ASCII text.
 func appendLower(to, text []byte) []byte {
 	to = append(to, text...)
 	for i, b := range to {

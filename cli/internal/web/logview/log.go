@@ -16,36 +16,36 @@ type Log struct {
 	key    key
 	cancel context.CancelFunc
 
-	viewers   int         // guarded by all.mu, as leaving is
-	idleTimer *time.Timer // until it is dropped
+	viewers   int         // guarded by owner.mu, like idleTimer
+	idleTimer *time.Timer // runs retireIfIdle after the last viewer has left
 
 	mu       sync.Mutex
 	index    index
-	last     []byte // the block that is not full: bytes are only added to it
-	indexed  bool   // the first reading has reached the end as it was then
+	last     []byte // the last, partial block; append-only
+	indexed  bool   // the first pass has reached the end of the log
 	complete bool
-	why      string // the log is incomplete, or the cluster's words on a pause
+	why      string // why the log is incomplete, or the cluster's note about a delay
 	err      error
 	changed  chan struct{} // closed at the next change
 
 	sharedMu sync.Mutex
-	shared   sharedRender // the last thing that was made for several viewers
+	shared   sharedRender // the last result of RenderShared
 }
 
-// State is how much of a log there is.
+// State is a snapshot of a log's progress.
 type State struct {
-	Lines    int  // with the one that has only begun
-	Open     bool // the last one has only begun
+	Lines    int  // including a partial last line
+	Open     bool // the last line is partial
 	Bytes    int64
-	Indexed  bool // all that the cluster had when the log was opened is counted
+	Indexed  bool // everything the cluster had when the log was opened is indexed
 	Complete bool // nothing will be added
 	Why      string
-	Err      error // it cannot be read
+	Err      error // why the log cannot be read
 	Steps    []Step
-	Changed  <-chan struct{} // closed when there is more to say
+	Changed  <-chan struct{} // closed at the next change
 }
 
-// State says how much there is now.
+// State returns the log's current state.
 func (g *Log) State() State {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -54,7 +54,7 @@ func (g *Log) State() State {
 	}
 }
 
-// WaitIndexed waits until all that the cluster had when the log was opened is counted, or ctx ends.
+// WaitIndexed waits until everything the cluster had when the log was opened is indexed, or ctx ends.
 func (g *Log) WaitIndexed(ctx context.Context) State {
 	for {
 		s := g.State()
@@ -69,7 +69,7 @@ func (g *Log) WaitIndexed(ctx context.Context) State {
 	}
 }
 
-// followSource reads the log as it is, then what is added to it.
+// followSource reads the existing log, then follows it as it grows.
 func (g *Log) followSource(ctx context.Context) {
 	req := &pb.ReadLogRequest{Job: g.key.job, Attempt: g.key.attempt}
 	complete := false
@@ -79,7 +79,7 @@ func (g *Log) followSource(ctx context.Context) {
 		return nil
 	})
 	g.updateAndNotify(func() {
-		g.indexed, g.why = err == nil, "" // that a running job's log is incomplete is no news
+		g.indexed, g.why = err == nil, "" // a running job's log is expected to be incomplete
 		g.setComplete(complete)
 	})
 	if err == nil && !complete {
@@ -95,7 +95,7 @@ func (g *Log) followSource(ctx context.Context) {
 	}
 }
 
-// setComplete notes whether the log is complete. Its last block is then kept as the others are.
+// setComplete records whether the log is complete. If so, its last block moves to the cache.
 func (g *Log) setComplete(complete bool) {
 	if g.complete = complete; complete && len(g.last) > 0 {
 		g.owner.cache.put(blockKey{g, g.index.size / blockSize}, g.last)
@@ -111,7 +111,7 @@ func (g *Log) updateAndNotify(f func()) {
 	g.changed = make(chan struct{})
 }
 
-// appendData adds what came.
+// appendData indexes and caches newly received data.
 func (g *Log) appendData(d *pb.LogData, now time.Time) {
 	g.updateAndNotify(func() {
 		g.why = d.Note
@@ -134,11 +134,11 @@ func (g *Log) appendData(d *pb.LogData, now time.Time) {
 	})
 }
 
-// errStop ends the reading of a part.
-var errStop = errors.New("that is all")
+// errStop ends a Tail call once enough has been read.
+var errStop = errors.New("stop reading")
 
-// readBlock returns the bytes from an offset to the end of its block. If they are no longer kept, it
-// reads so many blocks from the cluster.
+// readBlock returns the bytes from offset to the end of its block. On a cache miss it fetches up to ahead
+// blocks from the cluster.
 func (g *Log) readBlock(ctx context.Context, offset int64, ahead int) ([]byte, error) {
 	at := blockKey{g, offset / blockSize}
 	g.mu.Lock()
@@ -165,12 +165,12 @@ func (g *Log) readBlock(ctx context.Context, offset int64, ahead int) ([]byte, e
 		}
 	}
 	if offset%blockSize >= int64(len(data)) {
-		return nil, fmt.Errorf("the log ends at byte %d, earlier than before", at.block*blockSize+int64(len(data)))
+		return nil, fmt.Errorf("the log has shrunk: it now ends at byte %d", at.block*blockSize+int64(len(data)))
 	}
 	return data[offset%blockSize:], nil
 }
 
-// fetchBlocks reads blocks from the cluster, keeps them and returns the first.
+// fetchBlocks reads blocks from the cluster, caches them and returns the first.
 func (g *Log) fetchBlocks(first, count int64) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(g.owner.ctx, fetchTimeout)
 	defer cancel()
@@ -206,15 +206,15 @@ func (g *Log) fetchBlocks(first, count int64) ([]byte, error) {
 	return found, nil
 }
 
-// RenderShared returns what make makes of the lines from a number on, and with which line to go on.
-// Viewers that are equally far get the same bytes, which are made once.
-func (g *Log) RenderShared(from int, now State, make func() ([]byte, int, error)) (data []byte, next int, err error) {
+// RenderShared calls render to encode the lines starting at from, and returns the data and the next line to
+// send. It caches the last result, so viewers at the same position share one rendering.
+func (g *Log) RenderShared(from int, now State, render func() ([]byte, int, error)) (data []byte, next int, err error) {
 	g.sharedMu.Lock()
 	defer g.sharedMu.Unlock()
 	if s := g.shared; s.data != nil && s.from == from && s.size == now.Bytes && s.complete == now.Complete && s.why == now.Why {
 		return s.data, s.next, nil
 	}
-	if data, next, err = make(); err == nil {
+	if data, next, err = render(); err == nil {
 		g.shared = sharedRender{from, next, now.Bytes, now.Complete, now.Why, data}
 	}
 	return data, next, err

@@ -13,12 +13,12 @@ import (
 
 const (
 	idleTimeout  = 30 * time.Second // how long a log is followed after its last viewer has left
-	maxIdleLogs  = 200              // logs that nobody looks at and of which the index is kept
-	maxSearches  = 2                // at a time
+	maxIdleLogs  = 200              // logs without viewers whose index is kept
+	maxSearches  = 2                // running at once
 	fetchTimeout = 30 * time.Second
 )
 
-// Source is the cluster, with the rights of a viewer.
+// Source reads logs from the cluster with a viewer's rights.
 type Source interface {
 	Tail(ctx context.Context, req *pb.ReadLogRequest, each func(*pb.LogData) error) error
 }
@@ -30,7 +30,7 @@ type key struct {
 	lease   uint64 // after a restore, another attempt may have the same number
 }
 
-// Logs are the logs that people look at, or did a moment ago.
+// Logs holds the logs that are being viewed, or were recently.
 type Logs struct {
 	ctx       context.Context
 	cancel    context.CancelFunc
@@ -41,16 +41,16 @@ type Logs struct {
 
 	mu   sync.Mutex
 	logs map[key]*Log
-	idle []*Log // the one that was left last comes last
+	idle []*Log // most recently released last
 }
 
-// New returns an empty collection that keeps so many bytes of logs at most.
+// New returns an empty collection that caches at most budget bytes of logs.
 func New(budget int) *Logs {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Logs{ctx: ctx, cancel: cancel, cache: newCache(budget), searching: semaphore.NewWeighted(maxSearches), logs: map[key]*Log{}}
 }
 
-// Close ends all reading and waits for it.
+// Close stops all readers and waits for them.
 func (l *Logs) Close() {
 	l.mu.Lock()
 	l.cancel()
@@ -58,14 +58,14 @@ func (l *Logs) Close() {
 	l.following.Wait()
 }
 
-// Open returns the log of an attempt. isStep recognizes lines with which the engine announces a
-// step; nil: it announces none. The caller must call the log's Leave when it is done.
+// Open returns the log of an attempt. isStep recognizes the lines that announce a step, and is nil if there
+// are none. The caller must Release the log.
 func (l *Logs) Open(source Source, job uint64, attempt *pb.Attempt, isStep func([]byte) bool) *Log {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	k := key{source, job, attempt.Number, attempt.Lease}
 	log := l.logs[k]
-	if log != nil && log.State().Err != nil { // another try
+	if log != nil && log.State().Err != nil { // retry
 		l.dropLog(log)
 		log = nil
 	}
@@ -85,7 +85,7 @@ func (l *Logs) Open(source Source, job uint64, attempt *pb.Attempt, isStep func(
 	return log
 }
 
-// Release says that a viewer needs the log no more.
+// Release tells the log that a viewer no longer needs it.
 func (g *Log) Release() {
 	l := g.owner
 	l.mu.Lock()
@@ -95,7 +95,8 @@ func (g *Log) Release() {
 	}
 }
 
-// retireIfIdle keeps the index of a log that is complete, and drops another.
+// retireIfIdle runs when a log has had no viewers for a while. It keeps the index of a complete log, and
+// drops any other log.
 func (g *Log) retireIfIdle() {
 	l := g.owner
 	l.mu.Lock()
@@ -103,7 +104,7 @@ func (g *Log) retireIfIdle() {
 	if g.viewers > 0 || l.logs[g.key] != g {
 		return
 	}
-	if s := g.State(); !s.Complete || s.Why != "" { // a lost worker may bring the rest
+	if s := g.State(); !s.Complete || s.Why != "" { // a lost worker may still deliver the rest
 		l.dropLog(g)
 		return
 	}
@@ -122,7 +123,7 @@ func (l *Logs) dropLog(g *Log) {
 	l.cache.removeLog(g)
 }
 
-// Forget drops all logs of a source that is closed.
+// Forget drops all logs of a source that is being closed.
 func (l *Logs) Forget(source Source) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -54,7 +54,7 @@ func (c *cluster) Tail(ctx context.Context, req *pb.ReadLogRequest, each func(*p
 	return nil
 }
 
-// However many people look at a running log, the cluster sends it once, and all see the same.
+// However many viewers follow a running log, the cluster sends it once, and all see the same lines.
 func TestViewersShareOneStream(t *testing.T) {
 	c := &cluster{text: "one\ntwo\nthr", more: make(chan string)}
 	all := New(1 << 20)
@@ -84,12 +84,12 @@ func TestViewersShareOneStream(t *testing.T) {
 	c.more <- "ur\n"
 	close(c.more)
 	viewers.Wait()
-	if n := c.reads.Load(); n > 2 { // the log as it was, then what came
+	if n := c.reads.Load(); n > 2 { // one for the existing log, one to follow it
 		t.Errorf("the cluster has sent the log %d times", n)
 	}
 }
 
-// Any part of a large log is found, though little of it is kept.
+// Any part of a large log can be read, although little of it is cached.
 func TestLargeLog(t *testing.T) {
 	var text strings.Builder
 	const lines = 200_000

@@ -1,13 +1,13 @@
 "use strict";
-// Keeps the parts of a page fresh: it loads the page again and changes what differs in each
-// part. A part with the same data-keep stays, since its own script looks after it.
+// Keeps a page up to date: it fetches the page again and patches each data-part element that has changed. A
+// part whose data-keep is unchanged is left alone, because its own script manages it.
 (() => {
   const main = document.getElementById("main");
   const stale = document.getElementById("stale");
   const still = document.getElementById("still");
   let timer = 0, busy = false, paused = false;
 
-  // load gives the page as a document: its scripts do not run.
+  // fetchPage returns the page as a document, without running its scripts.
   const fetchPage = () => new Promise((done, failed) => {
     const r = new XMLHttpRequest();
     r.open("GET", location.pathname + location.search);
@@ -32,7 +32,7 @@
     full: format({dateStyle: "medium", timeStyle: "long"}),
   };
 
-  // localTimes writes times in the reader's zone.
+  // localizeTimes rewrites times in the reader's time zone.
   const localizeTimes = (page) => {
     for (const t of page.querySelectorAll("time")) {
       const at = new Date(t.dateTime);
@@ -41,15 +41,15 @@
     }
   };
 
-  // identity tells nodes apart that must not turn into each other, such as the rows of two jobs,
-  // or two buttons.
+  // nodeKey distinguishes nodes that must not be patched into each other, such as the rows of two jobs, or
+  // two buttons.
   const nodeKey = (node) => {
     const link = node.matches?.("li, tr") ? node.querySelector("a") : node;
     return [node.nodeName, node.id, link?.getAttribute?.("href"), node.nodeName === "BUTTON" && node.value].join();
   };
 
-  // update makes a node look like another one. It keeps the elements that both have, and with
-  // them the focus, what is ticked or unfolded, a screen reader's place and a click that has begun.
+  // patchNode makes old look like next. It reuses the elements that both have, which preserves the focus,
+  // ticked boxes, open details, a screen reader's position and a click in progress.
   const patchNode = (old, next) => {
     if (old.isEqualNode(next) || old.name === "once") return;
     if (old.nodeType !== Node.ELEMENT_NODE) {
@@ -71,7 +71,7 @@
     for (const child of [...spare.values()].flat()) child.remove();
     let at = old.firstChild;
     for (const child of children) {
-      while (child !== at && at?.nodeType === Node.TEXT_NODE) { // text moves, not an element, which would lose the focus
+      while (child !== at && at?.nodeType === Node.TEXT_NODE) { // move text rather than an element, which would lose the focus
         const text = at;
         at = at.nextSibling;
         text.remove();
@@ -89,7 +89,7 @@
     busy = true;
     try {
       const page = await fetchPage();
-      if ("retry" in main.dataset) return location.reload(); // the error has passed
+      if ("retry" in main.dataset) return location.reload(); // the error has cleared
       const next = page.getElementById("main");
       localizeTimes(page);
       if (layout(page) !== layout(document)) {
@@ -129,7 +129,7 @@
       scheduleRefresh();
     });
   }
-  const next = document.querySelector("[name=next]"); // a link to lines of a log survives the sign-in
+  const next = document.querySelector("[name=next]"); // keep a link to log lines across the sign-in
   if (next?.value) next.value += location.hash;
   localizeTimes(document);
   scheduleRefresh();

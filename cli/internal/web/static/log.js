@@ -1,6 +1,6 @@
 "use strict";
-// Shows a log in parts: the lines around what is looked at are in the page, the others are gaps
-// that are filled when they come into sight. It follows the log while it grows.
+// Shows a log in parts. The page holds the lines around the viewport; the rest are gaps that are filled when
+// they scroll into view. It follows the log as it grows.
 (() => {
   const pageLines = 400, maxRows = 12000;
 
@@ -13,7 +13,7 @@
   const numberOf = (row) => Number(row.id.slice(1));
   const isRow = (e) => e && e.classList.contains("l");
   const isGap = (e) => e && e.classList.contains("gap");
-  const visibleSibling = (e, way) => { do e = e[way]; while (e?.hidden); return e; }; // the next one that is shown
+  const visibleSibling = (e, way) => { do e = e[way]; while (e?.hidden); return e; }; // skips hidden ones
   const formatLineCount = (n) => n === 1 ? "1 line" : `${n.toLocaleString("en").replaceAll(",", "\u202f")} lines`;
 
   class Log {
@@ -23,9 +23,9 @@
       this.attempt = pane.dataset.attempt;
       this.total = Number(pane.dataset.total);
       this.ended = pane.dataset.ended === "true";
-      this.steps = [...document.querySelectorAll("#steps a")].map((a) => Number(a.hash.slice(2))); // their first lines
-      this.foldAll = false; // all but the last one
-      this.foldOverrides = new Map(); // whether the reader has folded a step, by its line
+      this.steps = [...document.querySelectorAll("#steps a")].map((a) => Number(a.hash.slice(2))); // the first line of each step
+      this.foldAll = false; // fold all steps but the last
+      this.foldOverrides = new Map(); // steps that the reader folded or unfolded, by first line
       this.found = [];
       this.matchIndex = -1;
       this.gapObserver = new IntersectionObserver((all) => all.forEach((e) => e.isIntersecting && this.fillGap(e.target)), {root: pane, rootMargin: "300px"});
@@ -64,7 +64,7 @@
       if (location.hash.startsWith("#L")) this.goToHash();
       else if (!asked.has("from") && !asked.has("q")) pane.scrollTop = pane.scrollHeight;
       pane.querySelectorAll(".gap").forEach((g) => this.gapObserver.observe(g));
-      let atEnd = this.atEnd(); // the end stays in sight when the pane's size changes
+      let atEnd = this.atEnd(); // keep the end in view when the pane is resized
       on(pane, "scroll", () => { atEnd = this.atEnd(); });
       new ResizeObserver(() => { if (atEnd) pane.scrollTop = pane.scrollHeight; }).observe(pane);
       this.follow();
@@ -120,7 +120,7 @@
       gap.href = address.pathname + address.search;
     }
 
-    // keepStill does something to the lines without moving those that are looked at.
+    // preserveScroll runs change without moving the visible lines.
     preserveScroll(change) {
       const top = this.pane.getBoundingClientRect().top;
       const still = [...this.pane.children].find((e) => isRow(e) && e.getBoundingClientRect().bottom > top);
@@ -129,7 +129,7 @@
       if (still?.isConnected) this.pane.scrollTop += still.getBoundingClientRect().top - was;
     }
 
-    // fill loads the part of a gap that is next to what is looked at.
+    // fillGap loads the part of a gap that is next to the visible lines.
     async fillGap(gap) {
       if (gap.dataset.busy || !gap.isConnected) return;
       gap.dataset.busy = "1";
@@ -145,14 +145,14 @@
       } finally {
         delete gap.dataset.busy;
       }
-      if (gap.isConnected) { // still in sight, perhaps
+      if (gap.isConnected) { // it may still be in view
         this.gapObserver.unobserve(gap);
         this.gapObserver.observe(gap);
       }
     }
 
-    // wanted says with which line of a gap to begin, and how many to load: of a folded step, the
-    // first one only.
+    // rangeToLoad returns the first line of a gap to load, and how many. For a folded step it loads only the
+    // first line.
     rangeToLoad(from, to, above) {
       const at = this.stepOf(above ? to : from), next = this.steps[at + 1];
       if (this.isFolded(at)) {
@@ -163,7 +163,7 @@
       return [first, Math.min(pageLines, to - first + 1)];
     }
 
-    // put places lines in the gap to which they belong, and leaves gaps where there still are some.
+    // insertLines puts lines into their gap, and leaves gaps for the lines that are still missing.
     insertLines(gap, lines) {
       const from = Number(gap.dataset.from), to = Number(gap.dataset.to);
       lines = lines.filter((l) => l.n >= from && l.n <= to);
@@ -175,7 +175,7 @@
       this.decorateRows();
     }
 
-    // add takes lines that are new, or that have changed since they had only begun.
+    // appendLines adds new lines, and replaces partial lines that have grown.
     appendLines(part) {
       const pane = this.pane, atEnd = this.atEnd();
       const empty = pane.querySelector("[data-empty]");
@@ -191,7 +191,7 @@
         else {
           const after = isRow(last) ? numberOf(last) : 0;
           if (line.n > after + 1) {
-            if (after) last.remove(); // it may have only begun
+            if (after) last.remove(); // it may have been partial
             pane.append(this.createGap(Math.max(after, 1), line.n - 1));
           }
           if (line.n > after) pane.append(this.createRow(line));
@@ -205,10 +205,10 @@
         this.trimOldRows();
         pane.scrollTop = pane.scrollHeight;
       }
-      if (first) this.goToHash(); // the page came before the lines were counted
+      if (first) this.goToHash(); // the page was loaded before the log was indexed
     }
 
-    // trim takes the oldest lines out of the page when there are very many.
+    // trimOldRows removes the oldest lines from the page when there are too many.
     trimOldRows() {
       const rows = this.pane.querySelectorAll(".l");
       if (rows.length <= maxRows) return;
@@ -223,7 +223,7 @@
 
     follow() {
       if (this.source || this.ended || document.hidden || this.stopped.signal.aborted) return;
-      const from = Math.max(this.total, 1); // the last line may have only begun
+      const from = Math.max(this.total, 1); // the last line may be partial
       this.source = new EventSource(`${this.url}/follow?attempt=${this.attempt}&from=${from}`);
       this.source.onmessage = (e) => this.appendLines(JSON.parse(e.data));
       this.source.addEventListener("end", () => {
@@ -237,7 +237,7 @@
         setTimeout(() => this.follow(), 2000);
       };
       this.source.addEventListener("trouble", (e) => again(e.data));
-      // Browsers connect again by themselves, but not after an error page, such as a proxy's.
+      // Browsers reconnect automatically, but not after an error page, such as a proxy's.
       this.source.onerror = (e) => e.target.readyState === EventSource.CLOSED && again("The log cannot be followed now");
     }
 
@@ -255,10 +255,10 @@
       }
       const row = () => document.getElementById(`L${line}`);
       const gap = () => [...this.pane.querySelectorAll(".gap")].find((g) => Number(g.dataset.from) <= line && line <= Number(g.dataset.to));
-      for (const before of [pageLines / 4, 0]) { // an answer has fewer lines if they are long
+      for (const before of [pageLines / 4, 0]) { // a response has fewer lines if they are long
         if (row() || !gap()) break;
         const part = await this.fetchJSON("lines", {from: Math.max(line - before, Number(gap().dataset.from)), count: pageLines});
-        if (gap()) this.insertLines(gap(), part.lines); // it may be another one by now
+        if (gap()) this.insertLines(gap(), part.lines); // the gap may have changed meanwhile
       }
       row()?.scrollIntoView({block: line === 1 ? "start" : "center"});
     }
@@ -268,7 +268,7 @@
       this.pane.scrollTop = this.pane.scrollHeight;
     }
 
-    // chosen are the lines that the address names, as #L120 or #L120-L140.
+    // selectedRange returns the lines that the URL names, as #L120 or #L120-L140.
     selectedRange() {
       const m = /^#L(\d+)(?:-L(\d+))?$/.exec(location.hash);
       if (!m) return null;
@@ -281,12 +281,12 @@
       if (lines) this.goToLine(lines[0]).then(() => this.decorateRows()).catch((e) => this.showStatus(e.message));
     }
 
-    // stepOf is the place in steps of the one to which a line belongs; -1: it comes before all.
+    // stepOf returns the index of the step that contains a line, or -1 if the line precedes all steps.
     stepOf(line) { return this.steps.findLastIndex((first) => first <= line); }
 
     isFolded(at) { return at >= 0 && at < this.steps.length && (this.foldOverrides.get(this.steps[at]) ?? (this.foldAll && at < this.steps.length - 1)); }
 
-    // mark shows what each line is, and hides those of folded steps.
+    // decorateRows highlights selected and matching lines and step headers, and hides folded steps.
     decorateRows() {
       const lines = this.selectedRange(), found = new Set(this.found);
       this.pane.style.setProperty("--digits", Math.max(String(this.total).length, 3));
@@ -304,7 +304,7 @@
       }
     }
 
-    // head makes a line the head of a step that has so many more lines.
+    // decorateStepHeader marks a row as the header of a step with `more` further lines.
     decorateStepHeader(row, folded, more) {
       row.classList.add("step");
       if (more < 1) return;
@@ -328,7 +328,7 @@
       if (isGap(link)) {
         e.preventDefault();
         this.fillGap(link);
-      } else if (link.className === "n") { // with shift: from the line that is chosen to this one
+      } else if (link.className === "n") { // shift-click extends the selection to this line
         e.preventDefault();
         const n = numberOf(link.parentElement), lines = this.selectedRange();
         const hash = e.shiftKey && lines ? `#L${Math.min(lines[0], n)}-L${Math.max(lines[0], n)}` : `#L${n}`;
@@ -337,7 +337,7 @@
       }
     }
 
-    // key: these keys work while the log has the focus.
+    // onKeyDown handles the keys that work while the log has the focus.
     onKeyDown(e) {
       if (e.target !== this.pane || e.ctrlKey || e.metaKey || e.altKey) return;
       const act = {Home: () => this.goToLine(1), End: () => this.goToEnd(), "/": () => document.getElementById("q").focus()}[e.key];
@@ -372,7 +372,7 @@
       this.decorateRows();
     }
 
-    // listSteps adds steps that are new.
+    // addSteps adds new steps to the menu.
     addSteps(steps) {
       const menu = document.getElementById("steps");
       for (const s of steps) {

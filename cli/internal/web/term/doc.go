@@ -1,7 +1,7 @@
 // Package term renders lines of a build log as a terminal shows them, with colours and with
 // carriage returns that overwrite text.
 //
-// The text of a rendered line contains no control characters and no characters that reorder text.
-// Bytes that are not UTF-8 are marked. The memory for a line is limited. The package ignores
-// sequences that move the cursor to another line.
+// The text of a rendered line contains no control characters and no characters that reorder text. Invalid
+// UTF-8 is replaced. Memory use per line is bounded. The package ignores sequences that move the cursor to
+// another line.
 package term

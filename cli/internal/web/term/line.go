@@ -17,14 +17,14 @@ type Span struct {
 	Text  string
 }
 
-// cell is what is at one place of a line.
+// cell is one column of a line.
 type cell struct {
 	char  rune
 	style Style
 }
 
-// Line shows the bytes of one line, which begins in a style. A line that is too long is cut;
-// cut is then set.
+// Line renders one line, starting in the given style. cut reports whether the line was truncated at
+// MaxColumns.
 func Line(text []byte, style Style) (spans []Span, cut bool) {
 	text = trimEnd(text)
 	if isPlainASCII(text) {
@@ -45,7 +45,7 @@ func trimEnd(text []byte) []byte {
 	return text
 }
 
-// isPlainASCII says that a text is its own picture.
+// isPlainASCII reports whether text is printable ASCII that fits in a line, and so needs no rendering.
 func isPlainASCII(text []byte) bool {
 	if len(text) > MaxColumns {
 		return false
@@ -58,7 +58,7 @@ func isPlainASCII(text []byte) bool {
 	return true
 }
 
-// writer is a terminal of one line.
+// writer emulates a terminal with a single line.
 type writer struct {
 	cells  []cell
 	cursor int
@@ -103,13 +103,13 @@ func (w *writer) putRune(r rune) {
 	}
 }
 
-// reordersText says that a character changes the order in which others are shown, so that a text
-// reads otherwise than it is. Separators of lines count: a line is one.
+// reordersText reports whether r changes the display order of other characters, which can disguise text. Line
+// and paragraph separators count too, because a line must stay one line.
 func reordersText(r rune) bool {
 	return r >= 0x202a && r <= 0x202e || r >= 0x2066 && r <= 0x2069 || r == 0x200e || r == 0x200f || r == 0x061c || r == 0x2028 || r == 0x2029
 }
 
-// Sanitize returns a text of users in which nothing reorders or hides the rest.
+// Sanitize replaces the characters in untrusted text that could reorder or hide the rest.
 func Sanitize(text string) string {
 	return strings.Map(func(r rune) rune {
 		switch {
@@ -134,7 +134,7 @@ func (w *writer) setCell(r rune) {
 	w.cursor++
 }
 
-// applySequence follows the sequences that concern one line.
+// applySequence applies the escape sequences that act within one line, and ignores the rest.
 func (w *writer) applySequence(s sequence) {
 	n := max(s.numericParam(), 1)
 	switch s.final {
@@ -179,7 +179,7 @@ func (w *writer) toSpans() (all []Span) {
 	return all
 }
 
-// Text is what a line shows, without its colours.
+// Text returns the visible text of a line, without styles.
 func Text(line []byte) []byte {
 	var w writer
 	w.write(trimEnd(line))

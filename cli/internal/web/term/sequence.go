@@ -8,18 +8,18 @@ import (
 const (
 	escape = 0x1b
 	bell   = 0x07
-	// maxSequence bounds an escape sequence; what is longer is none.
+	// maxSequence is the maximum length of an escape sequence. Anything longer is not treated as one.
 	maxSequence = 256
 )
 
-// sequence is an escape sequence. Of those that are not understood, final is 0.
+// sequence is an escape sequence. final is 0 if the sequence is not understood.
 type sequence struct {
 	params string
 	final  byte
 }
 
-// parseFrom reads the sequence at the beginning of a text and returns its length, at least 1. One
-// that does not end within the text is all of it, up to maxSequence.
+// parseFrom parses the sequence at the start of text and returns its length, at least 1. An unterminated
+// sequence takes up the rest of the text, up to maxSequence.
 func (s *sequence) parseFrom(text []byte) int {
 	if len(text) == 1 {
 		return 1
@@ -31,11 +31,11 @@ func (s *sequence) parseFrom(text []byte) int {
 				s.params, s.final = string(text[2:i]), b
 				return i + 1
 			} else if b < ' ' || b > 0x7e {
-				return i // broken off
+				return i // malformed
 			}
 		}
 		return min(len(text), maxSequence)
-	case ']', 'P', '_', '^', 'X': // a title, a link, a picture, ...
+	case ']', 'P', '_', '^', 'X': // a window title, a link, an image, ...
 		for i := 2; i < len(text); i++ {
 			if text[i] == bell {
 				return i + 1
@@ -44,7 +44,7 @@ func (s *sequence) parseFrom(text []byte) int {
 			}
 		}
 		return len(text)
-	case '(', ')', '#', '%': // one more byte says which
+	case '(', ')', '#', '%': // followed by one more byte
 		return min(3, len(text))
 	}
 	return 2
@@ -58,7 +58,7 @@ func (s *sequence) numericParam() int {
 	return n
 }
 
-// StyleAfter is the style in which the next line begins, after a line that began in a style.
+// StyleAfter returns the style in effect at the end of a line that began in the given style.
 func StyleAfter(line []byte, style Style) Style {
 	for {
 		i := bytes.IndexByte(line, escape)
@@ -74,7 +74,7 @@ func StyleAfter(line []byte, style Style) Style {
 	}
 }
 
-// CompleteLen is the length of a text without an escape sequence that its end has cut.
+// CompleteLen returns the length of text, excluding an incomplete escape sequence at its end.
 func CompleteLen(text []byte) int {
 	i := bytes.LastIndexByte(text, escape)
 	if i < 0 || len(text)-i >= maxSequence {

@@ -7,11 +7,11 @@ import (
 
 // Style is how a piece of text looks. The zero value is plain text.
 type Style struct {
-	color, background                      uint8 // 0: the default, else one of 16 colours and 1
+	color, background                      uint8 // 0 is the default; otherwise 1 + the index of one of 16 colours
 	bold, faint, italic, underline, invert bool
 }
 
-// Classes are the CSS classes of a style, separated by spaces; "" for plain text.
+// Classes returns the style's CSS classes, separated by spaces, or "" for plain text.
 func (s Style) Classes() string {
 	if s == (Style{}) {
 		return ""
@@ -103,8 +103,8 @@ func (s *Style) applyCode(code int) {
 	}
 }
 
-// parseExtendedColor reads a colour of 256, or of red, green and blue, and returns the nearest of the 16
-// colours, which are readable on the page's background.
+// parseExtendedColor parses a 256-colour or RGB parameter and returns the nearest of the 16 basic colours,
+// which are readable on the page's background.
 func parseExtendedColor(codes []string) (color uint8, used int) {
 	numbers := make([]int, 0, 4)
 	for _, c := range codes[:min(len(codes), 4)] {
@@ -120,7 +120,7 @@ func parseExtendedColor(codes []string) (color uint8, used int) {
 	case len(numbers) == 4 && numbers[0] == 2:
 		return nearestColor(numbers[1], numbers[2], numbers[3]) + 1, 4
 	}
-	return 0, len(codes) // not understood: the rest may belong to it
+	return 0, len(codes) // not understood; skip the remaining codes, which may be its arguments
 }
 
 func paletteColor(n int) uint8 {
@@ -141,7 +141,7 @@ func paletteColor(n int) uint8 {
 	return nearestColor(level(n/36), level(n/6%6), level(n%6))
 }
 
-// nearestColor is the colour that has the same of red, green and blue in it, bright if one is strong.
+// nearestColor returns the basic colour with the same dominant channels, bright if one channel is strong.
 func nearestColor(r, g, b int) uint8 {
 	most := max(r, g, b)
 	switch {
