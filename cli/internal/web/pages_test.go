@@ -45,10 +45,10 @@ func TestPages(t *testing.T) {
 	}
 }
 
-// logText is the whole log as the page has it.
+// logText is an expression for the whole log as the page shows it.
 const logText = `[...document.querySelectorAll("#log .t")].map(e => e.textContent).join("\n") + "\n"`
 
-// Who looks at a running build sees each line once, also when the leader dies.
+// A viewer of a running build sees each line exactly once, even if the leader dies.
 func TestLiveLogSurvivesLeaderFailure(t *testing.T) {
 	w := start(t, 3)
 	var text strings.Builder
@@ -63,7 +63,7 @@ func TestLiveLogSurvivesLeaderFailure(t *testing.T) {
 	w.waitForValue(logText, "hold before")
 	eval[bool](w, "window.same = true")
 	dead := w.Leader()
-	w.builds.Release("before") // these lines are on their way
+	w.builds.Release("before") // these lines are in flight
 	dead.Crash()
 	w.builds.Release("during")
 	w.waitForValue(logText, "hold after")
@@ -73,13 +73,13 @@ func TestLiveLogSurvivesLeaderFailure(t *testing.T) {
 	w.waitUntilTrue("window.same")
 }
 
-// scriptedJob is a job that writes a text, and waits at each line "hold NAME".
+// scriptedJob returns a job that prints text, and waits at each line "hold NAME".
 func scriptedJob(text string) *pb.JobSpec {
 	return &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: text}}}
 }
 
-// testLateLog: a link to lines works although the page comes before the log, and although the
-// first request to follow the log gets an error page.
+// testLateLog: a link to lines works even if the page loads before the log, and the first request to follow
+// the log gets an error page.
 func testLateLog(w *world, ci capability.Capability) {
 	pause := func(resume bool) {
 		_, err := w.admin.Admin().PausePool(w.Context(), &pb.PausePoolRequest{Name: "linux", Resume: resume})
@@ -89,7 +89,7 @@ func testLateLog(w *world, ci capability.Capability) {
 	id := w.submit(ci, clustertest.Job("ok", "100000"))
 	w.open(fmt.Sprint("/job/", id, "#L120-L122"))
 	w.waitForText("paused")
-	eval[bool](w, `const Real = EventSource; // until window.mended is set, it asks for what is no stream
+	eval[bool](w, `const Real = EventSource; // until window.mended is set, it requests a URL that is not a stream
 		window.EventSource = class extends Real { constructor(url) { super(window.mended ? url : "/healthz"); } }; true`)
 	pause(true)
 	w.waitForCompleteLog(id)
@@ -98,7 +98,7 @@ func testLateLog(w *world, ci capability.Capability) {
 	w.waitForValue(`[...document.querySelectorAll(".chosen")].map(e => e.id)`, "L120,L121,L122")
 }
 
-// testLiveList: new jobs take neither the focus nor a tick away, and times are the reader's.
+// testLiveList: new jobs disturb neither the focus nor ticked boxes, and times are in the reader's zone.
 func testLiveList(w *world, ci capability.Capability) {
 	_, err := chromedp.Call(w.browser, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Kathmandu"})
 	w.must(err)
@@ -112,7 +112,7 @@ func testLiveList(w *world, ci capability.Capability) {
 	w.waitUntilTrue(`!document.querySelector("[name=job]:not(:checked)")`)
 }
 
-// testSteps: the steps of a build can be folded, also those that come later.
+// testSteps: the steps of a build can be folded, including steps that arrive later.
 func testSteps(w *world, id uint64) {
 	w.open(fmt.Sprint("/job/", id))
 	w.waitForValue(logText, "hold steps")
@@ -145,7 +145,7 @@ const (
 		"10%\r50%\r100%\n\u202eesrever\n&lt;b&gt; {{.}} ${x} `\n"
 )
 
-// testEscaping: what users write is text, whatever it looks like.
+// testEscaping: user input is shown as text, even if it looks like markup.
 func testEscaping(w *world, id uint64) {
 	w.waitForCompleteLog(id)
 	for _, page := range []string{fmt.Sprint("/job/", id), "/jobs", "/"} {
@@ -170,7 +170,7 @@ func testEscaping(w *world, id uint64) {
 	}
 }
 
-// testChanges: what the buttons ask for happens, once, and is said on the next page.
+// testChanges: each button takes effect once, and the next page reports the result.
 func testChanges(w *world, id uint64) {
 	w.open(fmt.Sprint("/job/", id))
 	w.click("#cancel")
@@ -194,7 +194,7 @@ func testChanges(w *world, id uint64) {
 	w.waitForText("pool linux is paused: new <disks>")
 	w.open("/pool/linux")
 	w.click("#acts [value=unpause]")
-	w.waitForText("Pool linux starts jobs again.")
+	w.waitForText("Pool linux is starting jobs again.")
 
 	w.open("/worker/linux/w1")
 	w.waitForText("B free of ")
@@ -216,7 +216,7 @@ func testChanges(w *world, id uint64) {
 	w.waitForText("leader")
 }
 
-// testAccessibility: in both colour schemes, on a phone, and without a mouse.
+// testAccessibility checks both colour schemes, a phone's width, and use without a mouse.
 func testAccessibility(w *world, id uint64) {
 	w.waitForCompleteLog(id)
 	job := fmt.Sprint("/job/", id)

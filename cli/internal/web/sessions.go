@@ -100,10 +100,10 @@ func (p *sessionStore) dialCluster(c capability.Capability) (*connection, error)
 	return newConnection(cl, c.Param(capability.ParamKind)), nil
 }
 
-// identifyViewer returns who sent a request; nil: somebody who must sign in.
+// identifyViewer returns the sender of a request, or nil if they must sign in first.
 func (p *sessionStore) identifyViewer(r *http.Request) (*viewer, error) {
 	text, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-	// A sign-in proxy may pass on a token of its own, which is not meant for weir.
+	// An authenticating proxy may pass on its own token, which is not meant for weir.
 	foreign := p.options.BaseURL != "" && p.isProxy(remoteAddr(r)) && !strings.Contains(text, "weir:")
 	if ok && !foreign {
 		a, err := p.acquireConn(text)
@@ -132,8 +132,8 @@ func (p *sessionStore) isProxy(a netip.Addr) bool {
 	return slices.ContainsFunc(p.options.Proxies, func(n netip.Prefix) bool { return n.Contains(a) })
 }
 
-// clientIP is the address that a visitor comes from. Each proxy adds its caller to the end of
-// X-Forwarded-For; what stands before that, the visitor may have made up.
+// clientIP returns the visitor's address. Each proxy appends its caller to X-Forwarded-For, so only the
+// entries added by trusted proxies count; the visitor may have forged the earlier ones.
 func (p *sessionStore) clientIP(r *http.Request) string {
 	from := remoteAddr(r)
 	for _, text := range slices.Backward(strings.Split(strings.Join(r.Header.Values("X-Forwarded-For"), ","), ",")) {
@@ -143,7 +143,7 @@ func (p *sessionStore) clientIP(r *http.Request) string {
 		}
 		from = caller.Unmap()
 	}
-	if from.Is6() { // one machine may use all addresses of its network
+	if from.Is6() { // one machine can use any address in its /64
 		return netip.PrefixFrom(from, 64).Masked().String()
 	}
 	return from.String()
@@ -172,14 +172,14 @@ func (p *sessionStore) sessionViewer(r *http.Request) *viewer {
 	return &viewer{connection: s.conn, Name: s.conn.name, CanChange: true, CSRF: s.csrf, HasSession: true, session: s, streams: streamQuota{s.id, maxStreamsPerViewer}, release: func() { p.releaseConn(s.conn) }}
 }
 
-// setFlash keeps a line for the viewer's next page.
+// setFlash stores a notice to show on the viewer's next page.
 func (p *sessionStore) setFlash(v *viewer, notice string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	v.session.flash = notice
 }
 
-// popFlash returns that line, once.
+// popFlash returns the stored notice and clears it.
 func (p *sessionStore) popFlash(v *viewer) string {
 	if v == nil || v.session == nil {
 		return ""
@@ -191,13 +191,14 @@ func (p *sessionStore) popFlash(v *viewer) string {
 	return notice
 }
 
-// hasValidCSRFToken says whether a form was made for this viewer.
+// hasValidCSRFToken reports whether the submitted form was rendered for this viewer's session.
 func (v *viewer) hasValidCSRFToken(r *http.Request) bool {
 	return v.CanChange && subtle.ConstantTimeCompare([]byte(v.CSRF), []byte(r.PostFormValue("csrf"))) == 1
 }
 
-// acquireConn returns the access of a capability, as somebody has sent it. Only its secret counts: the
-// addresses are this process's own, so that nobody can make it dial others.
+// acquireConn returns the connection for a capability that a user sent; releaseConn releases it. Only the
+// capability's token is used. The addresses are this process's own, so that users cannot make it dial other
+// hosts.
 func (p *sessionStore) acquireConn(text string) (*connection, error) {
 	given, err := capability.Parse(strings.TrimSpace(text))
 	if err != nil {
@@ -223,7 +224,7 @@ func (p *sessionStore) acquireConn(text string) (*connection, error) {
 	return a, nil
 }
 
-// shortName tells people which capability they use.
+// shortName returns a label that shows users which capability they signed in with.
 func shortName(c capability.Capability) string {
 	kind, pool := c.Param(capability.ParamKind), c.Param(capability.ParamPool)
 	switch {
@@ -244,7 +245,7 @@ func (p *sessionStore) releaseConn(a *connection) {
 	}
 }
 
-// startSession begins a session.
+// startSession creates a session and sets its cookie.
 func (p *sessionStore) startSession(w http.ResponseWriter, a *connection) {
 	s := &session{id: rand.Text() + rand.Text(), csrf: rand.Text(), conn: a, lastUsed: time.Now()}
 	p.mu.Lock()
@@ -283,7 +284,7 @@ func (p *sessionStore) endSession(s *session) {
 	}
 }
 
-// runExpiry ends what nobody uses any more, until ctx ends.
+// runExpiry removes idle sessions and connections every minute until ctx ends.
 func (p *sessionStore) runExpiry(ctx context.Context) {
 	ticker := time.NewTicker(time.Minute)
 	defer ticker.Stop()
