@@ -9,13 +9,13 @@ import (
 	"unsafe"
 )
 
-// maxClockError is how far a time must be off to count as wrong. All jumps are longer.
+// maxClockError is how far a time must be off to count as wrong. All jumps are larger.
 const maxClockError = time.Minute
 
-// The longer jumps leave the time in which the certificates are valid.
+// The larger jumps go beyond the certificates' validity period.
 var clockJumps = []time.Duration{3 * time.Minute, 2 * time.Hour, 48 * time.Hour, 365 * 24 * time.Hour}
 
-// makeClock makes a file for clockEnv, and returns the number in it.
+// makeClock creates a file for clockEnv, and returns the offset in it, mapped into memory.
 func (w *world) makeClock(file string) *atomic.Int64 {
 	f, err := os.Create(file)
 	w.must(err)
@@ -26,7 +26,7 @@ func (w *world) makeClock(file string) *atomic.Int64 {
 	return (*atomic.Int64)(unsafe.Pointer(&page[0]))
 }
 
-// jumpClock sets a running node's clock wrong, and then right again.
+// jumpClock shifts a running node's clock, and then resets it.
 func (s injection) jumpClock(direction time.Duration) {
 	by := direction * clockJumps[int(s.length.Milliseconds())%len(clockJumps)]
 	clock := s.clocks[s.node.Name]

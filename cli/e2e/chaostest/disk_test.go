@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/local"
 )
 
-// FIFREEZE and FITHAW of ioctl.
+// The ioctl requests FIFREEZE and FITHAW.
 const (
 	freezeDisk = 0xc0045877
 	thawDisk   = 0xc0045878
@@ -25,8 +25,8 @@ func (w *world) mountTmpfs(dir string) {
 	w.t.Cleanup(func() { w.must(syscall.Unmount(dir, syscall.MNT_DETACH)) })
 }
 
-// mountExt4 covers a directory with a new file system, whose image lies in that directory, and opens
-// it. A disk is frozen only through this file: a path could come to lead to a disk of the machine.
+// mountExt4 mounts a new file system over a directory, which also holds its image, and opens it. Disks are
+// frozen only through this file, because a path could end up on one of the machine's real disks.
 func (w *world) mountExt4(dir string) *os.File {
 	w.shell("mkfs.ext4 -q -m 0 '%[1]s/image' 4g; mount -o loop,noatime,noinit_itable '%[1]s/image' '%[1]s'; chmod 700 '%[1]s'", dir)
 	w.t.Cleanup(func() { w.must(syscall.Unmount(dir, syscall.MNT_DETACH)) })
@@ -38,7 +38,7 @@ func (w *world) mountExt4(dir string) *os.File {
 		w.t.Fatalf("%s is not a file system of its own", dir)
 	}
 
-	// No signal ends a process that waits for a frozen disk. This one thaws it if the suite is killed.
+	// No signal can kill a process that waits for a frozen disk. This helper thaws it if the suite is killed.
 	thaw := exec.Command("sh", "-c", "read end; fsfreeze --unfreeze /proc/self/fd/3 || true")
 	thaw.ExtraFiles, thaw.SysProcAttr = []*os.File{disk}, &syscall.SysProcAttr{Setsid: true}
 	alive, err := thaw.StdinPipe()
@@ -47,7 +47,7 @@ func (w *world) mountExt4(dir string) *os.File {
 	return disk
 }
 
-// hangDisk makes every write of a node wait.
+// hangDisk blocks all writes of a node for a time.
 func (s injection) hangDisk(n *local.Node, length time.Duration) {
 	disk := int(s.disks[n.Name].Fd())
 	s.must(unix.IoctlSetInt(disk, freezeDisk, 0))
@@ -62,7 +62,7 @@ func (s injection) slowDisk() {
 	}
 }
 
-// fillDisk gives all free blocks to a file without a name.
+// fillDisk allocates all free blocks to an unnamed file.
 func (s injection) fillDisk() {
 	disk, ok := s.disks[s.node.Name]
 	if !ok {
@@ -83,7 +83,7 @@ func (s injection) fillDisk() {
 	s.must(unix.Close(filler))
 }
 
-// shrinkTmpfs shrinks a tmpfs to what is on it.
+// shrinkTmpfs shrinks a tmpfs to its current usage.
 func (s injection) shrinkTmpfs() {
 	disk := s.node.DataDir()
 	s.waitFor(func() error { // the node writes meanwhile

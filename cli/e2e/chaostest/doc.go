@@ -1,3 +1,3 @@
-// Package chaostest holds weir to its promises while faults strike a cluster of real processes, each
-// on a host of its own in a private network. It has only tests; README.md says what they check.
+// Package chaostest checks weir's guarantees while it injects faults into a cluster of real processes, each
+// on its own host in a private network. It contains only tests; README.md describes what they check.
 package chaostest

@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// fault is a kind of trouble. strike returns when it is healed.
+// fault is a kind of failure. inject returns once it has been healed.
 type fault struct {
 	name   string
 	inject func(injection)
@@ -76,7 +76,7 @@ var moreFaults = []fault{
 	lateDowngrade,
 }
 
-// injection is the victims and the length of one fault.
+// injection holds the victims and the duration of one fault.
 type injection struct {
 	*world
 	load             *load
@@ -100,7 +100,7 @@ func (s injection) String() string {
 	return fmt.Sprintf("leader %s, follower %s, node %s, worker %s, %v", s.leader.Name, s.follower.Name, s.node.Name, s.worker, s.length)
 }
 
-// holdFault lets the fault last. No result depends on this time being enough for anything.
+// holdFault waits for the fault's duration. No check depends on anything happening within that time.
 func (s injection) holdFault() { <-time.After(s.length) }
 
 func (s injection) killNodes(victims ...*local.Node) {
@@ -119,7 +119,7 @@ func (s injection) freezeProcess(p *local.Process, meanwhile func()) {
 	s.must(p.Signal(syscall.SIGCONT))
 }
 
-// Rules of iptables, each without the other host's address.
+// iptables rules, each to be completed with the other host's address.
 var (
 	inbound  = []string{"INPUT -s"}
 	outbound = []string{"OUTPUT -d"}
@@ -152,7 +152,7 @@ func (s injection) flapLink() {
 	}
 }
 
-// waitForLogCopies waits as the manual says to before a node is replaced.
+// waitForLogCopies waits until no node warns about logs, as the manual requires before replacing a node.
 func (w *world) waitForLogCopies() {
 	w.waitFor(func() error {
 		for _, n := range w.Nodes {
@@ -176,7 +176,7 @@ func (s injection) replaceCertificate() {
 	s.must(pair.Save(filepath.Join(s.node.TLSDir(), "node.pem"), filepath.Join(s.node.TLSDir(), "node-key.pem")))
 }
 
-// recordDeath excuses the builds that the worker has had since a time.
+// recordDeath records that the worker was down from a time until now, which excuses restarts of its builds.
 func (s injection) recordDeath(from time.Time, diskLost bool) {
 	s.deaths = append(s.deaths, death{s.worker, from, time.Now(), diskLost})
 }
@@ -191,7 +191,7 @@ func (s injection) killWorker() {
 func (s injection) rollBackWorker() {
 	defer s.recordDeath(time.Now(), true)
 	dir := s.WorkerDir(s.worker)
-	s.freezeProcess(s.workers[s.worker], func() { s.shell("cd '%s'; cp -a state copy || { rm -rf copy; cp -a state copy; }", dir) }) // a call may have been on its way
+	s.freezeProcess(s.workers[s.worker], func() { s.shell("cd '%s'; cp -a state copy || { rm -rf copy; cp -a state copy; }", dir) }) // a call may have been in flight
 	s.holdFault()
 	s.workers[s.worker].Kill()
 	s.shell("cd '%s'; rm -rf lost; mv state lost; mv copy state", dir)

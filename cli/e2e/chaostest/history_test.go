@@ -24,10 +24,10 @@ const (
 type call struct {
 	op               op
 	called, returned time.Time
-	saw              jobState // by a read; after a finish
+	saw              jobState // the state that a read saw, or that a finish produced
 }
 
-// jobState is a job on a scheduler that is one process which never fails.
+// jobState is a job's state in the reference model: a single-process scheduler that never fails.
 type jobState struct {
 	exists, cancelling bool
 	outcome            pb.OutcomeKind
@@ -38,7 +38,7 @@ func stateOf(j *pb.Job) jobState {
 	return jobState{exists: j != nil, cancelling: j.GetCancelRequested() && outcome == 0, outcome: outcome}
 }
 
-// nextStates returns the states that a job may have after a call; none if the call is impossible.
+// nextStates returns the states that a job may have after a call, or none if the call is impossible.
 func (s jobState) nextStates(c call) []any {
 	open, cancelling := s.exists && s.outcome == 0, jobState{exists: true, cancelling: true}
 	byCancel := pb.OutcomeKind_OUTCOME_CANCELLED
@@ -57,7 +57,7 @@ func (s jobState) nextStates(c call) []any {
 	return nil
 }
 
-// isLinearizable checks the history of one job.
+// isLinearizable reports whether the history of one job is linearizable.
 func isLinearizable(calls []call) bool {
 	model := porcupine.NondeterministicModel{
 		Init: func() []any { return []any{jobState{}} },

@@ -18,9 +18,9 @@ const (
 	logLines   = 400
 )
 
-// script is a build. It keeps an account outside of weir. The kernel holds the lock of a
-// concurrency key for as long as any process of the build lives. A build that finds the file gate
-// locks it, and waits to be stopped.
+// script is the test build. It records its progress in a file outside weir. The kernel holds the lock for a
+// concurrency key as long as any process of the build is alive. A build that finds the file "gate" locks it,
+// and waits to be stopped.
 const script = `cd "$1"
 note() { echo "$WEIR_JOB_ID $WEIR_ATTEMPT $1 $(date +%s%N)" >>runs; }
 note begins
@@ -42,14 +42,14 @@ func expectedLog(job uint64, worker string) string {
 	return log.String() + "Job succeeded\n"
 }
 
-// load is clients that submit, follow, cancel and read jobs, and all that they were told.
+// load runs clients that submit, follow, cancel and read jobs, and records every response.
 type load struct {
 	*world
 	stop    context.CancelFunc
 	clients sync.WaitGroup
 
-	submitting    sync.RWMutex // a restore locks it to hold the submitters
-	finishedCount int          // so many of the first jobs are known to have ended
+	submitting    sync.RWMutex // a restore locks it to pause the submitters
+	finishedCount int          // how many of the first jobs are known to have finished
 
 	mu       sync.Mutex
 	jobs     []uint64 // acknowledged
@@ -57,7 +57,7 @@ type load struct {
 	followed map[uint64]followResult
 }
 
-// followResult is how a job ended for its submitter.
+// followResult is a job's result as its submitter saw it.
 type followResult struct {
 	job         *pb.Job
 	logComplete bool
@@ -122,14 +122,14 @@ func (l *load) submit(cl *client.Client, seconds float64, key string) (job uint6
 	return r.Job, true
 }
 
-// timeSubmit returns how long a submit takes now.
+// timeSubmit returns how long a submit takes right now.
 func (l *load) timeSubmit() time.Duration {
 	begun := time.Now()
 	l.submit(l.admin, 0, "")
 	return time.Since(begun)
 }
 
-// runBuild submits a job, cancels one in six, and follows it to its end.
+// runBuild submits a job, cancels it one time in six, and follows it until it finishes.
 func (l *load) runBuild(cl *client.Client, r *rand.Rand, keyed bool) {
 	l.submitting.RLock()
 	defer l.submitting.RUnlock()
@@ -177,7 +177,7 @@ func (l *load) cancel(cl *client.Client, id uint64) {
 	case err == nil:
 		l.recordCall(id, call{op: cancelled, called: called})
 	case client.Reason(err) == reason.Refused:
-		l.recordCall(id, call{op: maybeCancelled, called: called}) // by a try whose answer was lost
+		l.recordCall(id, call{op: maybeCancelled, called: called}) // by an earlier try whose response was lost
 		l.recordCall(id, call{op: tooLateToCancel, called: called})
 	default:
 		l.fail("cancel job %d: %v", id, err)
@@ -213,7 +213,7 @@ func (f follower) Log(d *pb.LogData) error {
 	return nil
 }
 
-// isUnknownJob reports whether an error says that the cluster never had a job, or has it no more.
+// isUnknownJob reports whether err means that the cluster never had the job, or no longer has it.
 func isUnknownJob(err error) bool {
 	return client.Reason(err) == reason.NotFound || client.Reason(err) == reason.Expired
 }

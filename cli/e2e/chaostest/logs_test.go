@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// loseGrants kills a worker that stood still while it was granted jobs, after their leases have expired.
+// loseGrants freezes a worker while it is granted jobs, and kills it after their leases have expired.
 func (s injection) loseGrants() {
 	defer s.recordDeath(time.Now(), false)
 	s.must(s.workers[s.worker].Signal(syscall.SIGSTOP))
@@ -24,12 +24,12 @@ func (s injection) loseGrants() {
 }
 
 const (
-	longLog = 16 << 20 // more than can be on its way to a client
-	// longOutage is longer than a client waits for the rest of a log while the cluster works.
+	longLog = 16 << 20 // more than can be in flight to a client
+	// longOutage is longer than a client waits for the rest of a log from a working cluster.
 	longOutage = 17 * time.Second
 )
 
-// stalledFollower reads nothing until it is told to.
+// stalledFollower reads nothing until resume is closed.
 type stalledFollower struct {
 	follower
 	stalled func()
@@ -44,14 +44,14 @@ func (f stalledFollower) Log(d *pb.LogData) error {
 
 // interruptFollower kills all nodes while a client has read only the beginning of a finished job's log.
 func (s injection) interruptFollower() {
-	s.load.submitting.Lock() // no lease has to outlast the outage
+	s.load.submitting.Lock() // so that no lease has to outlast the outage
 	defer s.load.submitting.Unlock()
 	argv := []string{"head", "-c", fmt.Sprint(longLog), "/dev/urandom"}
 	r, err := s.admin.Submit(s.t.Context(), &pb.SubmitRequest{Pool: "p", Client: "ci", Spec: &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: argv}}}})
 	s.must(err)
 	s.waitFor(func() error {
 		if lastAttempt(s.waitForJob(r.Job)).GetLog() == nil {
-			return fmt.Errorf("the log of job %d has not ended", r.Job)
+			return fmt.Errorf("the log of job %d is not complete", r.Job)
 		}
 		return nil
 	})
@@ -80,7 +80,7 @@ func (s injection) interruptFollower() {
 	}
 }
 
-// checkLogsComplete checks that the log of every attempt has ended. It waits for that until a deadline.
+// checkLogsComplete checks that the log of every attempt is complete by the deadline.
 func (v *verdict) checkLogsComplete(j *pb.Job, deadline time.Time) {
 	isOpen := func(a *pb.Attempt) bool {
 		diskLost := slices.ContainsFunc(v.w.deaths, func(d death) bool { return d.diskLost && d.overlapsAttempt(a) })

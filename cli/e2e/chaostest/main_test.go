@@ -26,7 +26,7 @@ var (
 	only       = flag.String("only", "", "inject only faults whose names match this `regexp`")
 )
 
-// programEnv names the weir program, once the tests run in namespaces of their own.
+// programEnv holds the path of the weir binary. It is set once the tests run in their own namespaces.
 const programEnv = "WEIR_CHAOSTEST_PROGRAM"
 
 // isShortRun reports whether the run is too short to have every kind of fault.
@@ -51,8 +51,8 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// runIsolated builds weir, and runs the tests again without the machine's network. Their hosts and
-// mounts go with them, however they end.
+// runIsolated builds weir, and reruns the tests in new network and mount namespaces. Their hosts and mounts
+// disappear with them, however they exit.
 func runIsolated() error {
 	dir, err := os.MkdirTemp("", "weir-chaostest-")
 	if err != nil {
@@ -67,23 +67,23 @@ func runIsolated() error {
 	}
 	tests := exec.Command("unshare", append([]string{"--mount", "--net"}, os.Args...)...)
 	tests.Env, tests.Stdout, tests.Stderr = append(os.Environ(), programEnv+"="+dir+"/weir"), os.Stdout, os.Stderr
-	// Ctrl-C must reach the tests, but not the commands that they run. A second one ends all.
+	// Ctrl-C must reach the tests, but not the commands that they run. A second one kills everything.
 	tests.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	if err := tests.Start(); err != nil {
 		return err
 	}
-	context.AfterFunc(interruptContext(), func() { _ = tests.Process.Signal(os.Interrupt) }) // they may have ended
+	context.AfterFunc(interruptContext(), func() { _ = tests.Process.Signal(os.Interrupt) }) // they may have exited
 	return tests.Wait()
 }
 
-// interruptContext catches one SIGINT.
+// interruptContext returns a context that the first SIGINT cancels.
 func interruptContext() context.Context {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	context.AfterFunc(ctx, stop)
 	return ctx
 }
 
-// faultSequence is the first faults, then each kind once in a round, without end.
+// faultSequence yields the faults in first, then endless shuffled rounds with each kind once.
 func faultSequence(first, kinds []fault, order *rand.Rand) iter.Seq[fault] {
 	return func(yield func(fault) bool) {
 		for round := first; ; round = kinds {
@@ -114,7 +114,7 @@ func TestChaos(t *testing.T) {
 	w := startWorld(t)
 	l := w.startLoad()
 	v := &verdict{w: w, load: l, counts: map[string]int{}}
-	defer func() { // also if a fault could not be healed
+	defer func() { // even if a fault could not be healed
 		l.stopAndWait()
 		v.checkAll()
 	}()

@@ -10,10 +10,10 @@ import (
 	"strings"
 )
 
-// releasedName is the name of the released program, which lies beside this build's.
+// releasedName is the file name of the released binary, which is next to this build's.
 const releasedName = "weir-released"
 
-// buildPrograms puts what a run needs into a directory.
+// buildPrograms puts the binaries that a run needs into a directory.
 func buildPrograms(dir string) error {
 	build := []string{"build", "-o", filepath.Join(dir, "weir")}
 	if !isShortRun() {
@@ -44,8 +44,8 @@ func commandOutput(program string, args ...string) (string, error) {
 	return strings.TrimSpace(string(said)), nil
 }
 
-// clockEnv names a file with the seconds by which a process's wall clock is ahead. Linux has one wall
-// clock for all namespaces, so the suite builds weir with a package time that adds this number.
+// clockEnv names a file that holds how many seconds a process's wall clock is ahead. Linux has one wall clock
+// for all namespaces, so the suite builds weir with a patched time package that adds this offset.
 const clockEnv = "CHAOSTEST_CLOCK"
 
 const clockSource = `package time

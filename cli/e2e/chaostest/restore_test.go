@@ -9,9 +9,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// restoreSnapshot puts a snapshot over the running cluster. That loses all changes since the snapshot, so the
-// suite makes these itself, and knows exactly what to expect: three builds are stopped and run again,
-// a job that waited runs, and a later job is stopped and forgotten. Readers and followers go on.
+// restoreSnapshot restores a snapshot over the running cluster. That discards all changes since the snapshot,
+// so the suite makes those changes itself and knows exactly what to expect: three builds are stopped and
+// rerun, a waiting job runs, and a later job is stopped and forgotten. Readers and followers keep running.
 func (s injection) restoreSnapshot() {
 	l := s.load
 	l.submitting.Lock()
@@ -57,7 +57,7 @@ func (w *world) waitUntilAtGate(job uint64) {
 	w.waitFor(func() error {
 		account, err := os.ReadFile(w.Dir + "/account/runs")
 		if !strings.Contains(string(account), fmt.Sprintf("\n%d 1 waits ", job)) {
-			return fmt.Errorf("job %d has not come to the gate: %v", job, err)
+			return fmt.Errorf("job %d has not reached the gate: %v", job, err)
 		}
 		return nil
 	})
@@ -73,7 +73,7 @@ func (l *load) submitAndFollow(key string) uint64 {
 	return id
 }
 
-// waitUntilIdle waits until all jobs have ended. Nobody may submit meanwhile.
+// waitUntilIdle waits until all jobs have finished. The caller must hold off the submitters.
 func (l *load) waitUntilIdle() {
 	for ; l.finishedCount < len(l.jobs); l.finishedCount++ {
 		l.waitForJob(l.jobs[l.finishedCount])

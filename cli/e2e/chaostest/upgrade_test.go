@@ -15,8 +15,8 @@ func releasedProgram() string {
 	return filepath.Join(filepath.Dir(os.Getenv(programEnv)), releasedName)
 }
 
-// upgradeSteps leads from the released program on all nodes to this build. Each node goes back once, while
-// another one keeps the feature level old.
+// upgradeSteps takes all nodes from the released binary to this build. Each node is downgraded once, while
+// another node still holds the feature level back.
 func upgradeSteps(r *rand.Rand) (steps []fault) {
 	order, upgraded := r.Perm(len(nodes)), map[int]bool{}
 	for _, turn := range []int{0, 1, 0, 2, 1, 0, 2, 1, 2} {
@@ -40,7 +40,7 @@ func (w *world) startReleased(n *local.Node) {
 	w.Binary = os.Getenv(programEnv)
 }
 
-// The released program must stop at the new feature level, say why, and leave the data whole.
+// The released binary must exit at the new feature level, say why, and leave the data intact.
 var lateDowngrade = fault{"downgrade a node too late", func(s injection) {
 	s.waitFor(func() error {
 		if level := s.status(s.node).AgreedLevel; level != fsm.FeatureLevel {

@@ -12,11 +12,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// What must never happen.
+// The violations that must never happen.
 const (
 	lost          = "jobs lost"
 	createdTwice  = "jobs made twice"
-	finishedTwice = "jobs settled twice"
+	finishedTwice = "jobs finished twice"
 	heldTwice     = "leases held twice"
 	overlapped    = "concurrency keys overlapped"
 	restarted     = "builds restarted although their worker lived"
@@ -27,7 +27,7 @@ const (
 	wrongTime     = "jobs with the time of a wrong clock"
 )
 
-// verdict compares what the clients were told, what the builds noted, and what the cluster has in the end.
+// verdict compares what the clients were told, what the builds recorded, and the cluster's final state.
 type verdict struct {
 	w           *world
 	load        *load
@@ -74,19 +74,19 @@ func (v *verdict) checkAll() {
 	row("longest time without service after a fault", fmt.Sprintf("%v (%s)", v.outage.Round(time.Millisecond), v.outageAfter))
 }
 
-// waitForJob waits for a job's end. It returns nil if the cluster does not know the job.
+// waitForJob waits for a job to finish. It returns nil if the cluster does not know the job.
 func (w *world) waitForJob(id uint64) (j *pb.Job) {
 	w.waitFor(func() (err error) {
 		j, err = w.admin.Jobs().GetJob(w.t.Context(), &pb.GetJobRequest{Id: id})
 		if !isUnknownJob(err) && j.GetOutcome() == nil {
-			return fmt.Errorf("job %d has not ended: %v", id, err)
+			return fmt.Errorf("job %d has not finished: %v", id, err)
 		}
 		return nil
 	})
 	return j
 }
 
-// buildRecord is a line of the builds' own account.
+// buildRecord is a line in the file that the builds themselves write.
 type buildRecord struct {
 	job     uint64
 	attempt uint32
@@ -109,7 +109,7 @@ func (v *verdict) readBuildRecords() map[buildRecord]time.Time {
 		case e.event == "begins" && again:
 			v.recordViolation(heldTwice, "%s", line)
 		case e.event == "begins" && v.load.calls[e.job] == nil && !v.w.forgotten[e.job]:
-			v.recordViolation(createdTwice, "nobody was told of job %d", e.job)
+			v.recordViolation(createdTwice, "job %d was never acknowledged", e.job)
 		}
 		account[e] = time.Unix(0, at)
 	}
@@ -146,7 +146,7 @@ func (v *verdict) checkSubmitTime(j *pb.Job) {
 	}
 }
 
-// checkOutcome is given the time at which the last attempt noted its end, if it did.
+// checkOutcome checks a job's result and history. ended is when the last attempt recorded its end, if it did.
 func (v *verdict) checkOutcome(j *pb.Job, ended time.Time) {
 	calls := v.load.calls[j.Id]
 	switch {
@@ -169,7 +169,7 @@ func (v *verdict) checkOutcome(j *pb.Job, ended time.Time) {
 func (v *verdict) checkLog(j *pb.Job) {
 	a := lastAttempt(j)
 	if a.Log == nil && slices.ContainsFunc(v.w.deaths, func(d death) bool { return d.diskLost && d.overlapsAttempt(a) }) {
-		return // only that disk had its end
+		return // only the lost disk had the end of the log
 	}
 	if f, ok := v.load.followed[j.Id]; ok && !f.logComplete && !(f.warned && v.workerDied(a)) {
 		v.recordViolation(logIncomplete, "for the client that followed job %d: %v", j.Id, a)

@@ -19,7 +19,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// testTimeout is how long anything that must happen may take on a slow machine.
+// testTimeout is the longest that any expected event may take on a slow machine.
 const testTimeout = 5 * time.Minute
 
 // The hosts. Clients run in the test's own process.
@@ -35,24 +35,24 @@ type world struct {
 	t        *testing.T
 	admin    *client.Client
 	workers  map[string]*local.Process
-	direct   map[string]*client.Client // to one node each
+	direct   map[string]*client.Client // each connected to one node
 	failures atomic.Int64
 
 	nameServers   []*dialtest.NameServer
-	abandonedLogs []string // logs that a follower gave up during an outage
+	abandonedLogs []string // logs that a follower abandoned during an outage
 
-	// Not in a short run.
+	// Unused in a short run.
 	disks     map[string]*os.File
 	clocks    map[string]*atomic.Int64
 	gossipKey string // its id
 
-	// What the verdict excuses.
+	// Events that the verdict must allow for.
 	deaths    []death
 	stopped   map[uint64]bool // jobs whose first attempt ran during a restore
 	forgotten map[uint64]bool // jobs submitted between a snapshot and its restore
 }
 
-// death is a time in which a worker was dead to the cluster.
+// death is a period in which the cluster considered a worker dead.
 type death struct {
 	worker   string
 	from, to time.Time
@@ -112,7 +112,7 @@ func (w *world) prepareMoreFaults(c *local.Config) {
 
 func (w *world) makeNetwork() {
 	w.must(errors.Join(os.MkdirAll("/run/netns", 0o755), syscall.Mount("weir", "/run/netns", "tmpfs", 0, "")))
-	w.must(os.WriteFile("/proc/sys/net/ipv4/ip_nonlocal_bind", []byte("1"), 0)) // to look for the nodes' ports from here
+	w.must(os.WriteFile("/proc/sys/net/ipv4/ip_nonlocal_bind", []byte("1"), 0)) // to probe the nodes' ports from here
 	w.shell("ip link set lo up; ip link add lan type bridge; ip address add %s/24 dev lan; ip link set lan up", address["clients"])
 	for _, host := range slices.Concat(nodes, workers) {
 		w.shell(`ip netns add %[1]s; ip link add %[1]s type veth peer name eth0 netns %[1]s; ip link set %[1]s master lan up
@@ -120,7 +120,7 @@ func (w *world) makeNetwork() {
 	}
 }
 
-// hostCommand is the command that runs another on a host.
+// hostCommand returns the prefix that runs a command on a host.
 func hostCommand(host string) []string { return []string{"nsenter", "--net=/run/netns/" + host} }
 
 func (w *world) must(err error) {
@@ -130,7 +130,7 @@ func (w *world) must(err error) {
 	}
 }
 
-// fail fails the test, but the faults go on until that is hopeless.
+// fail marks the test as failed. Fault injection continues until shouldAbort reports true.
 func (w *world) fail(format string, args ...any) {
 	w.t.Helper()
 	w.failures.Add(1)
@@ -147,7 +147,7 @@ func (w *world) shell(format string, args ...any) {
 	}
 }
 
-// weir runs an operator's command until it succeeds, or says one of the texts in done.
+// weir repeats an operator's command until it succeeds or prints one of the texts in done.
 func (w *world) weir(line string, done ...string) {
 	w.t.Helper()
 	w.waitFor(func() error { return w.tryWeir(line, done...) })
@@ -177,7 +177,7 @@ func (w *world) waitFor(check func() error) {
 	}
 }
 
-// waitUntilHealthy waits as an operator does before she touches the next machine.
+// waitUntilHealthy waits for all nodes and workers, as an operator would before touching the next machine.
 func (w *world) waitUntilHealthy() {
 	w.t.Helper()
 	w.waitFor(func() error {
@@ -225,7 +225,7 @@ func (w *world) exitCode(p *local.Process) int {
 	select {
 	case <-p.Done():
 	case <-time.After(testTimeout):
-		w.t.Fatalf("%s has not ended after %v", p.Name, testTimeout)
+		w.t.Fatalf("%s has not exited after %v", p.Name, testTimeout)
 	}
 	return p.ExitCode()
 }

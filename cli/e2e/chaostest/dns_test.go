@@ -9,14 +9,14 @@ import (
 	"github.com/weirbuild/weir/internal/dial/dialtest"
 )
 
-// The nodes are known by names, which two name servers in the test's own process resolve.
+// Nodes are addressed by host names, which two name servers in the test process resolve.
 var nameServers = []string{"192.0.2.2", "192.0.2.3"}
 
 func hostName(node string) string { return node + ".weir.test" }
 
 func goodAnswer() dialtest.Answer { return dialtest.Answer{Hosts: address} }
 
-// startNameServers covers resolv.conf, in the test's own mount namespace.
+// startNameServers starts them and mounts a new resolv.conf, in the test's own mount namespace.
 func (w *world) startNameServers(dir string) {
 	config := ""
 	for _, ip := range nameServers {
@@ -31,7 +31,7 @@ func (w *world) startNameServers(dir string) {
 	w.t.Cleanup(func() { w.must(syscall.Unmount("/etc/resolv.conf", syscall.MNT_DETACH)) })
 }
 
-// advertiseByName returns the address under which others know the node that listens at another.
+// advertiseByName returns the address, with a host name, that a node advertises for its listen address.
 func advertiseByName(listen string) (string, error) {
 	host, port, err := net.SplitHostPort(listen)
 	for _, n := range nodes {
@@ -42,7 +42,7 @@ func advertiseByName(listen string) (string, error) {
 	return net.JoinHostPort(host, port), err
 }
 
-// silenceFirstNameServer also starts processes, which know no addresses yet.
+// silenceFirstNameServer also starts new processes, which have no cached addresses.
 func (s injection) silenceFirstNameServer() {
 	s.nameServers[0].Set(dialtest.Answer{Silent: true})
 	defer s.nameServers[0].Set(goodAnswer())
@@ -51,7 +51,7 @@ func (s injection) silenceFirstNameServer() {
 	s.weir("pool list")
 }
 
-// failNameServers needs a new leader, and the workers to find it, with the addresses that they have.
+// failNameServers forces an election, so nodes and workers must find the new leader with cached addresses.
 func (s injection) failNameServers() {
 	answers := []dialtest.Answer{{Silent: true}, {Code: dialtest.ServerFailure}, {Code: dialtest.NoSuchName}}
 	for _, server := range s.nameServers {
