@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// TestAccess is about who is let in, and who no more.
+// TestAccess tests which capabilities are accepted, and what happens when one is revoked.
 func TestAccess(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{Profile: steady})
@@ -51,8 +51,8 @@ func testRevokedReader(w *world) {
 	w.must(worker.Stop())
 }
 
-// A worker's capability is revoked: its leases end at once, its jobs run
-// elsewhere, and that is no failed attempt: the pool allows one.
+// A worker's capability is revoked: its leases end at once and its jobs run elsewhere. That does not count as
+// a failed attempt, although the pool allows only one.
 func testRevokedWorker(w *world) {
 	good := w.pool("work", &pb.PoolConfig{Attempts: 1, LeaseTtlMs: 120_000})
 	bad, id := w.capability("bad", &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{"work"}})
@@ -77,8 +77,7 @@ func testRevokedWorker(w *world) {
 	w.must(second.Stop())
 }
 
-// Capabilities that are not for this: each refusal names the remedy, has its
-// exit code, and leaves an audit line.
+// Capabilities of the wrong kind: each refusal names the remedy, has its own exit code, and is audited.
 func testWrongCapability(w *world) {
 	w.pool("wrong", nil)
 	reader, _ := w.capability("only-read", &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ})
@@ -104,7 +103,7 @@ func testWrongCapability(w *world) {
 	w.refused(w.weir(public, submit...), 2, "chmod 600")
 	w.refused(w.weir("", submit...), 2, "no capability", "--connect", "WEIR_CAPABILITY")
 
-	// Workers: what will never work ends them, with the same words.
+	// A worker exits on a permanent refusal, with the same message.
 	for file, says := range map[string]string{unknown: "does not know the capability's token", reader: "read-only capability"} {
 		p := w.startWorker(nil, "wrong", filepath.Base(file)+"-worker", file, 1)
 		if code := w.ends(p); code != 4 {
@@ -128,7 +127,7 @@ func testWrongCapability(w *world) {
 	}
 }
 
-// altered is the admin capability with a change.
+// altered returns the file of a modified copy of the admin capability.
 func (w *world) altered(name string, change func(capability.Capability) (capability.Capability, error)) string {
 	w.t.Helper()
 	c, err := change(w.cluster.Admin)
@@ -138,8 +137,8 @@ func (w *world) altered(name string, change func(capability.Capability) (capabil
 	return file
 }
 
-// A node's certificate expires: who dials it hears so, and what to do; and so
-// does who starts the node again.
+// A node's certificate expires. Clients that dial it are told so and what to do, as is an operator who
+// restarts the node.
 func testExpiredCertificate(w *world) {
 	dir := filepath.Join(w.cluster.Dir, "expiring")
 	ca, err := mtls.NewAuthority("expiring", time.Hour)

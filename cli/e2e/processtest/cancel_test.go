@@ -7,9 +7,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A job is cancelled whose worker is dead, which nobody knows yet. It runs nowhere
-// again, and is over with its lease, or with the worker's next start, whichever
-// comes first.
+// A job is cancelled before the cluster notices that its worker is dead. It is not run again, and finishes
+// when its lease expires or the worker restarts, whichever comes first.
 func testCancelledWithDeadWorker(w *world) {
 	for _, c := range []struct {
 		pool    string
@@ -46,7 +45,7 @@ func testCancelledWithDeadWorker(w *world) {
 	}
 }
 
-// One command cancels several jobs, and one of them that is not there keeps it from none.
+// One command cancels several jobs. An unknown job does not stop it from cancelling the others.
 func testCancelledTogether(w *world) {
 	w.pool("together", &pb.PoolConfig{})
 	first, second := w.waiting("together", "first"), w.waiting("together", "second")

@@ -73,14 +73,14 @@ test "$what" != holds || exec sleep 100002
 	}
 }
 
-// afterwards a value may not be in memory either.
+// afterwards is the phase in which a value must not be in memory either.
 const afterwards = "afterwards"
 
 // proof is a cluster with secrets, and the search for them.
 type proof struct {
 	*vault
 	*secretSearch
-	mark string // what no secret is, and everything has that a job's description or log is in
+	mark string // a public text that appears wherever a job's spec or log is stored
 }
 
 func (p *proof) in(t *testing.T) *proof {
@@ -105,8 +105,8 @@ func (p *proof) nothing(when string) {
 	}
 }
 
-// searched looks everywhere. Of the places that are named, each node must have one
-// with the mark, or two of the nodes in case of logs: else this looks in the wrong places.
+// searched searches everywhere. In each of the named places, every node (two nodes, for logs) must have a
+// file with the mark; otherwise the search is looking in the wrong places.
 func (p *proof) searched(when string, places ...string) {
 	p.t.Helper()
 	marked := p.files(p.t, p.cluster.Dir, p.mark, when == afterwards)
@@ -166,7 +166,7 @@ func (p *proof) snapshots(boxes bool) {
 	}
 }
 
-// command prints its secret in two pieces, with everything looked at between them.
+// command prints its secret in two pieces, and searches everywhere in between.
 func (p *proof) command() {
 	token, file := p.secret("token")
 	job := p.begin(p.ci, "submit", "--pool", "vault", "--secret", "token:"+file, "--", "/bin/sh", "-c", fmt.Sprintf(
@@ -187,8 +187,8 @@ func (p *proof) command() {
 	}
 }
 
-// custom gives its secret away, in its log and in its output. It has it for as long
-// as it runs, also where it is cancelled.
+// custom runs a job that leaks its secret in its log and its output. The job has the secret for as long as it
+// runs, even if it is cancelled.
 func (p *proof) custom() {
 	value, file := p.secret("token-of-custom")
 	payload := filepath.Join(p.shared, "payload")
@@ -221,7 +221,7 @@ func (p *proof) custom() {
 	}
 }
 
-// spec and container hold their secrets while all is looked at.
+// spec and runContainerJob search everywhere while their jobs hold secrets.
 func (p *proof) spec() {
 	_, file := p.secret("secret-of-spec")
 	spec := filepath.Join(p.shared, "job.spec")
@@ -253,14 +253,14 @@ func (p *proof) held(program, says string, argv ...string) {
 type gate struct {
 	user, password string
 	open           chan struct{}
-	waits          chan struct{} // gets a value from each that waits
+	waits          chan struct{} // receives a value for each waiting request
 }
 
 func newGate(password string) *gate {
 	return &gate{user: "robot", password: password, open: make(chan struct{}), waits: make(chan struct{}, 100)}
 }
 
-// guard asks for the password where asks says so, and stops whom stops says.
+// guard requires the password for requests that match asks, and holds requests that match stops.
 func (g *gate) guard(next http.Handler, asks, stops func(*http.Request) bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if user, password, _ := r.BasicAuth(); asks(r) && (user != g.user || password != g.password) {

@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// TestCommands is the command line as people and programs meet it.
+// TestCommands tests the command line as users and scripts see it.
 func TestCommands(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{Profile: steady})
@@ -85,7 +85,7 @@ func testSignals(w *world, ci string) {
 	}
 }
 
-// interruptReader sends a signal to one who reads a build's log, and the build goes on.
+// interruptReader signals a command that reads a build's log, and checks that the build continues.
 func (w *world) interruptReader(ci string, build *command, s syscall.Signal) {
 	w.t.Helper()
 	id := build.job()
@@ -100,8 +100,8 @@ func (w *world) interruptReader(ci string, build *command, s syscall.Signal) {
 	}
 }
 
-// testRequestKey: --detach prints the job's id alone; a repeat with the same key
-// finds the same job, also one that is over.
+// testRequestKey: --detach prints only the job's id. A repeat with the same key finds the same job, even a
+// finished one.
 func testRequestKey(w *world, ci string) {
 	keyed := func(more ...string) []string {
 		return append(append([]string{"submit", "--pool", longPool, "--request-key", "ci-4711"}, more...), "--", "echo", "keyed")

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// answer is what a command left behind.
+// answer is the output and exit code of a command.
 type answer struct {
 	out, err string
 	code     int // -1: ended by a signal
@@ -109,7 +109,7 @@ func (c *command) job() uint64 {
 	return id
 }
 
-// over says whether the command has ended.
+// over reports whether the command has exited.
 func (c *command) over() bool {
 	select {
 	case <-c.done:
@@ -119,7 +119,7 @@ func (c *command) over() bool {
 	}
 }
 
-// wait returns what the command left behind.
+// wait waits for the command to exit, and returns its result.
 func (c *command) wait() answer {
 	c.w.t.Helper()
 	select {

@@ -49,8 +49,8 @@ func TestConcurrencyKeys(t *testing.T) {
 	w.neverTwo(first, second)
 }
 
-// TestFrozenWorker stops the daemon of a worker, and not the build that it runs: nobody is
-// left there to end a job whose key goes to another one, but the watchdog.
+// TestFrozenWorker freezes a worker's daemon, but not its build. Only the watchdog is left to kill a job
+// whose concurrency key passes to another job.
 func TestFrozenWorker(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"})
@@ -91,7 +91,7 @@ func (w *world) handedOver(lost time.Time) {
 	}
 }
 
-// neverTwo lets both jobs end, and checks that no two of their runs were there at once.
+// neverTwo lets both jobs finish, and checks that none of their runs overlapped.
 func (w *world) neverTwo(first, second uint64) {
 	w.t.Helper()
 	w.touch("first-end")
@@ -125,7 +125,7 @@ func (w *world) ticks(attempt string) (times []time.Time) {
 	return times
 }
 
-// disjoint checks that no two runs were there at the same time.
+// disjoint checks that no two runs overlapped.
 func (w *world) disjoint(runs ...[]time.Time) {
 	w.t.Helper()
 	for i, a := range runs {

@@ -20,9 +20,8 @@ type damage struct {
 	file string // must be named
 }
 
-// TestDamagedStores starts a node on stores that something else has written to:
-// it says which file is damaged and what to do, and neither panics nor goes on
-// as if nothing were the matter.
+// TestDamagedStores starts a node on corrupted stores. It must say which file is damaged and what to do, and
+// must neither panic nor carry on as if nothing were wrong.
 func TestDamagedStores(t *testing.T) {
 	t.Parallel()
 	shared := []damage{

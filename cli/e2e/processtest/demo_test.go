@@ -53,7 +53,7 @@ func TestDemo(t *testing.T) {
 	}
 }
 
-// demoScript is process 1 for the demo, which finds only the programs in $bin: whatever is left of that is seen here.
+// demoScript runs as process 1 for the demo, with only the programs in $bin, so it sees any leftover process.
 const demoScript = `
 set +e
 PATH=$bin "$weir" dev & dev=$!
@@ -68,7 +68,7 @@ for file in "$TMPDIR"/*; do
 done
 echo that is all`
 
-// demo runs weir dev as an ordinary user, and tells what it said and left.
+// demo runs weir dev as an ordinary user, and returns its output and what it left behind.
 func demo(t *testing.T, before string, stop bool) string {
 	t.Helper()
 	const daemon = 1 // the user of that name
@@ -100,8 +100,7 @@ func demo(t *testing.T, before string, stop bool) string {
 	return converse(t, cmd, stop)
 }
 
-// converse runs a command to its end; where it shall be stopped, that is told once the
-// build runs.
+// converse runs a command until it exits. If stop is set, it asks it to stop once the build is running.
 func converse(t *testing.T, cmd *exec.Cmd, stop bool) string {
 	t.Helper()
 	input, err := cmd.StdinPipe()

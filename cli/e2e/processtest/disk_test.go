@@ -69,9 +69,8 @@ func (d *smallDisk) empty() {
 
 func (d *smallDisk) filler() string { return filepath.Join(d.dir, "filler") }
 
-// TestFullDisk fills the disk of the leader, then those of all nodes: the first
-// costs a leader its leadership, the second all submits, with a word on why; nothing that was
-// acknowledged is lost, and room is all that it takes to go on.
+// TestFullDisk fills the leader's disk, which costs it the leadership, and then all disks, which makes
+// submits fail with an explanation. Nothing acknowledged is lost, and freeing space is enough to recover.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	for store, mebibytes := range map[string]int{"bolt": 64, "wal": 192} { // wal takes room for 64 at a time
@@ -148,9 +147,9 @@ func (w *world) refusedCommand(ci string) answer {
 	return a
 }
 
-// submitUntilRefused uses up the room that the stores' files have inside, with
-// builds of 120 KB and then with smaller ones. What is acknowledged is noted. Of what is
-// not, something may have come: again submits it once more, to find or to make the job.
+// submitUntilRefused uses up the free space inside the stores' files, with builds of 120 KB and then smaller
+// ones, and records the acknowledged jobs. A refused submit may still have arrived: again repeats it, to find
+// or create the job.
 func (w *world) submitUntilRefused(ci string) (again func()) {
 	w.t.Helper()
 	c, err := capability.Load(ci)
@@ -190,9 +189,8 @@ func (w *world) submitUntilRefused(ci string) (again func()) {
 	}
 }
 
-// TestFullWorkerDisk fills the disk of a worker's state. What runs goes on, with
-// a log that says where it was cut off; nothing new is started, with a word on
-// why, until there is room.
+// TestFullWorkerDisk fills the disk that holds a worker's state. Running builds continue, and their logs say
+// where they were truncated. The worker starts nothing new, and says why, until there is space again.
 func TestFullWorkerDisk(t *testing.T) {
 	t.Parallel()
 	dir := publicDir(t)

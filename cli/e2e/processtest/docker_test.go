@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/workerd/enginetest"
 )
 
-// A Dockerfile is built from the checkout and the image pushed; its name with the
-// digest comes back to who submitted the job, and stays in the job's history.
+// A Dockerfile is built from the checkout and the image is pushed. Its name and digest are returned to the
+// submitter, and kept in the job's history.
 func TestDockerJobs(t *testing.T) {
 	testenv.NeedRoot(t)
 	registry := enginetest.ServeBusybox(t)

@@ -13,8 +13,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// The program needs nothing beside it: no library, user, time zone, CA certificate, /dev,
-// /proc or /tmp. What does need something names it.
+// The binary needs no other files: no library, user, time zone, CA certificate, /dev, /proc or /tmp. A
+// feature that does need one names it in its error.
 func TestInAnEmptyRoot(t *testing.T) {
 	testenv.NeedRoot(t)
 	t.Parallel()

@@ -12,8 +12,7 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// A worker that cannot build takes no new jobs, says why, and goes on by itself once
-// it is mended.
+// A worker that cannot build takes no new jobs, says why, and resumes automatically once it is repaired.
 func TestAWorkerThatCannotBuild(t *testing.T) {
 	w := start(t, local.Config{Nodes: 1})
 	workerCap, _ := w.pool("p", nil), w.client("tests")

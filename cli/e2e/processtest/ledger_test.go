@@ -46,7 +46,7 @@ func (b build) log(worker string) string {
 	return text.String()
 }
 
-// ledger remembers what was acknowledged, and holds the cluster to it.
+// ledger records the acknowledged jobs, and checks the cluster against them.
 type ledger struct {
 	w *world
 
@@ -77,10 +77,8 @@ func submit(pool string, argv ...string) *pb.SubmitRequest {
 	return &pb.SubmitRequest{Pool: pool, Spec: &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: argv}}}}
 }
 
-// verify holds every acknowledged job against what was promised: it is there, it
-// succeeded in its last attempt, the earlier ones ended as allowed, no lease ran
-// twice, and every node has its whole log. It returns how many attempts there
-// were beyond the first ones.
+// verify checks every acknowledged job: it exists, its last attempt succeeded, earlier ones ended with an
+// allowed outcome, no lease ran twice, and every node has its whole log. It returns the number of retries.
 func (l *ledger) verify(allowed ...pb.OutcomeKind) (extra int) {
 	l.w.t.Helper()
 	for id := range l.jobs {

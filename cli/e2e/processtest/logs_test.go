@@ -96,13 +96,12 @@ func TestLogs(t *testing.T) {
 	t.Run("unsealed", func(t *testing.T) { testUnsealedLog(w.in(t)) })
 }
 
-// keepalive is when a node begins to find out that a peer's machine is silent: nothing waits
-// for that when a process dies.
+// keepalive is how long a node waits before it probes a silent peer. A process's death must be noticed
+// sooner.
 const keepalive = 10 * time.Second
 
-// The leader dies when a build has written 80 MB of log, which somebody follows
-// through a follower, and goes on writing. The worker dies after it; the log
-// stays, on every node.
+// The leader dies after a build has written 80 MB of log, which a client is reading through a follower. The
+// build keeps writing. Then the worker dies; the log remains on every node.
 func testLogFailover(w *world) {
 	capFile := w.pool("long", nil)
 	worker := w.worker("long", "writer", capFile, 1)
@@ -161,8 +160,8 @@ func (w *world) logPause(seen *reader, follower *local.Node) (killed *local.Node
 	return killed, pause
 }
 
-// leaderBut is the leader; when that has become the given node, which happens on
-// a crowded machine, it makes another one.
+// leaderBut returns the leader. If that is the given node, as can happen on a busy machine, it transfers
+// leadership first.
 func (w *world) leaderBut(not *local.Node) *local.Node {
 	w.t.Helper()
 	n, others := w.leader()
@@ -176,8 +175,8 @@ func (w *world) leaderBut(not *local.Node) *local.Node {
 	return n
 }
 
-// A worker dies for good in the middle of a build. What came of the log can be
-// read; a reader hears who holds the rest, and does not take it for complete.
+// A worker dies in the middle of a build and stays down. The log so far can be read; the reader is told which
+// worker has the rest, and does not mistake the log for complete.
 func testUnsealedLog(w *world) {
 	capFile := w.pool("gone", &pb.PoolConfig{Attempts: 1, LeaseTtlMs: 4000})
 	worker := w.worker("gone", "mortal", capFile, 1)

@@ -13,7 +13,7 @@ import (
 // binary is the weir program, built once.
 var binary string
 
-// private says that these processes have a mount namespace of their own.
+// private is true if these processes have their own mount namespace.
 var private = os.Getenv(privateEnv) != ""
 
 const privateEnv = "WEIR_PROCESSTEST_PRIVATE"

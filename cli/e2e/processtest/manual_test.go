@@ -277,7 +277,7 @@ func (r *runbook) changesNodes() {
 	r.run("weir cap refresh ci.cap --node n1.new.example.org:7000", "ci.cap now names")
 }
 
-// removes goes by the members, since a removal whose answer was lost cannot be repeated.
+// removes checks the member list, because a removal whose response was lost cannot be repeated.
 func (r *runbook) removes(line string, n *local.Node) {
 	r.until(line, func() bool {
 		r.types(line).wait()

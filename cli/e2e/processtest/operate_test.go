@@ -12,7 +12,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// TestOperating is what operators do with workers and pools, in one cluster.
+// TestOperating tests the operators' commands for workers and pools, on one cluster.
 func TestOperating(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"}) // fewer elections on a busy machine
@@ -26,8 +26,8 @@ func TestOperating(t *testing.T) {
 	t.Run("update", func(t *testing.T) { testUpdate(w.in(t)) })
 }
 
-// testDrainCommand: weir worker drain waits for what runs, over the leader's
-// death; the worker stays paused when it comes again, until it is unpaused.
+// testDrainCommand: weir worker drain waits for running jobs, even if the leader dies. The worker stays
+// paused after a restart, until it is unpaused.
 func testDrainCommand(w *world) {
 	capFile := w.pool("drain", &pb.PoolConfig{BackoffMs: 50})
 	worker := w.worker("drain", "w1", capFile, 2)
@@ -117,8 +117,8 @@ func testPoolPause(w *world) {
 	w.refused(w.weir(w.adminAt, "client", "set-rate", "nobody", "1"), 4, `no client "nobody"`)
 }
 
-// testEvict: an evicted job runs on another worker, its first build is killed, and
-// no attempt has failed. Who follows its log goes on to the next attempt.
+// testEvict: an evicted job runs on another worker, its first build is killed, and no attempt counts as
+// failed. A client that follows its log moves on to the next attempt.
 func testEvict(w *world) {
 	capFile := w.pool("evict", &pb.PoolConfig{Attempts: 1})
 	w.worker("evict", "e1", capFile, 2)
@@ -143,7 +143,7 @@ func testEvict(w *world) {
 	}
 }
 
-// testRerun: failed jobs are found and run again; those that are over only.
+// testRerun: failed jobs are found and rerun. Only finished jobs can be rerun.
 func testRerun(w *world) {
 	capFile := w.pool("rerun", nil)
 	w.worker("rerun", "r1", capFile, 2)
@@ -175,7 +175,7 @@ func testRerun(w *world) {
 	if out := w.ok(w.adminAt, "job", "rerun", good); !strings.HasPrefix(out, good+" runs again as ") {
 		w.t.Errorf("the named job: %q", out)
 	}
-	// What cannot run again does not keep the others.
+	// A job that cannot be rerun does not block the others.
 	file := func(name string) string { return filepath.Join(w.shared, name) }
 	w.ok(w.adminAt, "client", "add", "leaver", "--pool", "rerun", "--file", file("leaver.cap"))
 	w.refused(w.weir(file("leaver.cap"), "submit", "--pool", "rerun", "--", "sh", "-c", "exit 5"), 1, "")

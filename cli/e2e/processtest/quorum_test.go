@@ -80,7 +80,7 @@ func TestLostQuorum(t *testing.T) {
 	}
 }
 
-// stores says whether a node has a text among its logs.
+// stores reports whether a node's logs contain a text.
 func stores(n *local.Node, text string) bool {
 	segments, _ := filepath.Glob(n.DataDir() + "/logs/*")
 	return slices.ContainsFunc(segments, func(file string) bool {
@@ -89,8 +89,8 @@ func stores(n *local.Node, text string) bool {
 	})
 }
 
-// followersAreTold checks that commands that follow a build say of the lost quorum
-// what others do, as soon, and that the brief ones wait no longer than was asked for.
+// followersAreTold checks that commands that follow a build report the lost quorum like other commands, and
+// as quickly, and that the brief ones wait no longer than requested.
 func (w *world) followersAreTold(left *local.Node, waiting []*command, brief ...*command) {
 	w.t.Helper()
 	lost := time.Now()
@@ -170,8 +170,8 @@ func (w *world) everyCommandAnswers(left *local.Node, ci, id, running string) {
 	w.t.Logf("without a quorum %d commands answered within %v, six at a time", len(took)-1, slices.Max(took).Round(time.Millisecond))
 }
 
-// lostQuorum is what is to be said when one node is left: which nodes were asked,
-// what each says, and what to do.
+// lostQuorum returns the parts of the error expected when one node is left: which nodes were asked, what each
+// said, and what to do.
 func (w *world) lostQuorum(left *local.Node) []string {
 	parts := []string{"node " + left.Name + " is ", "connection refused", "A majority of the nodes must run", "--stale"}
 	for _, n := range w.cluster.Nodes {

@@ -92,7 +92,7 @@ func (r releasedData) start(w *world, store, address, dir string) {
 	w.until("a job that waited", func() bool { return hasLine(w.ok(admin, "jobs"), []string{"5 ", "linux", "succeeded"}) })
 }
 
-// hasLine says whether a line has all the parts.
+// hasLine reports whether some line of text contains all the parts.
 func hasLine(text string, parts []string) bool {
 	for line := range strings.Lines(text) {
 		all := true

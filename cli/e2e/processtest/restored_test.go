@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A cluster whose data was put back from a backup goes on with the workers that it has:
-// what they know from the time since then neither runs on nor keeps new jobs from running.
+// A cluster restored from a backup keeps its workers. Their jobs from after the backup do not keep running,
+// and do not block new jobs.
 func TestRestoredFromABackup(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{Nodes: 1})

@@ -16,9 +16,9 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
-// After `weir cap revoke` and `weir pool rotate-key`, the worker that is shut out is
-// let in no more and can open nothing that is sealed from then on, whatever it kept;
-// the other one runs what was sealed before and after, and loses no job at SIGHUP.
+// After `weir cap revoke` and `weir pool rotate-key`, the revoked worker cannot connect or decrypt newly
+// sealed secrets, whatever it kept. The other worker runs jobs sealed before and after, and loses no job on
+// SIGHUP.
 func TestShutAWorkerOut(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{Profile: steady})

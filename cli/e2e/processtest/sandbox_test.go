@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/workerd/enginetest"
 )
 
-// A command runs on an image, in the checkout, on a worker that takes such jobs;
-// what it may use, and how it ended, comes back to who submitted it.
+// A command runs in a container, in the checkout, on a worker that accepts such jobs. Its limits and its
+// outcome are reported to the submitter.
 func TestSandboxJobs(t *testing.T) {
 	testenv.NeedRoot(t)
 	testenv.Need(t, "runc", "runc")

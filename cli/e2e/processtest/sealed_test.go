@@ -30,7 +30,7 @@ func newVault(w *world, pool string) *vault {
 	return v
 }
 
-// secret makes a value that is nowhere yet, and its file.
+// secret creates a unique value and a file that holds it.
 func (v *vault) secret(name string) (value, file string) {
 	v.t.Helper()
 	value, file = "s3cr3t-"+rand.Text(), filepath.Join(v.private, name)
@@ -38,9 +38,9 @@ func (v *vault) secret(name string) (value, file string) {
 	return value, file
 }
 
-// A client believes no node about the key that it seals to; a job waits for a worker
-// that holds the key; after a rotation the workers that got the new key run what was
-// sealed to either, and one that was left out opens nothing new.
+// A client does not trust nodes about the key that it seals to. A job waits for a worker that holds the key.
+// After a rotation, workers with the new key run jobs sealed to either key, and a worker that was left out
+// cannot decrypt new secrets.
 func TestKeysOfAPool(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{Profile: steady})

@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// look is a build that tells all that it can find: its environment, that of
-// every process, the worker's state and whatever the cluster keeps in files.
+// look is a build that prints everything it can find: its environment, that of every process, the worker's
+// state and the cluster's files.
 const look = `exec 2>&1
 id -u; env; set
 for p in /proc/[0-9]*; do echo $p; cat $p/environ $p/cmdline $p/maps; ls -l $p/fd $p/cwd

@@ -28,7 +28,7 @@ import (
 // goroutines.
 type secretSearch struct {
 	mu    sync.Mutex
-	forms map[string]string // how a value could be written: what that is
+	forms map[string]string // maps each encoding of a value to its description
 	found map[string]bool   // what was found, and where
 }
 
@@ -36,7 +36,7 @@ func newSecretSearch() *secretSearch {
 	return &secretSearch{forms: map[string]string{}, found: map[string]bool{}}
 }
 
-// after begins to look for a value too.
+// after adds a value to search for.
 func (h *secretSearch) after(what, value string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -45,15 +45,15 @@ func (h *secretSearch) after(what, value string) {
 	}
 }
 
-// formsOf are the ways in which a value could be written: as it is, in two pieces of
-// which each would be told from anything else, and encoded.
+// formsOf returns the forms in which a value could be stored: verbatim, as two pieces that are each unique,
+// and encoded.
 func formsOf(value string) map[string]string {
 	forms := map[string]string{
 		value: "whole", value[:len(value)-10]: "its beginning", value[len(value)-12:]: "its end",
 		hex.EncodeToString([]byte(value)): "in hexadecimal",
 	}
-	// In base64 a value looks like one of three, by what is before it. Its first and
-	// last characters also depend on what is beside it.
+	// A value has three possible base64 forms, depending on its offset. Its first and last characters also
+	// depend on the neighbouring bytes.
 	for before := range 3 {
 		text := base64.RawStdEncoding.EncodeToString([]byte(strings.Repeat("x", before) + value))
 		forms[text[[]int{0, 2, 3}[before]:len(text)-2]] = fmt.Sprintf("in base64, %d bytes on", before)
@@ -71,9 +71,8 @@ func (h *secretSearch) look(place string, text []byte) {
 	}
 }
 
-// files looks in all files below a directory, and says in which another text is.
-// It sees what is inside of snapshots, which are compressed. Memory that is mounted
-// there is no disk: a job that runs may have its secrets in it.
+// files searches all files under dir, and returns the files that contain mark. It decompresses snapshots.
+// Memory file systems mounted there do not count as disk: a running job may keep its secrets in one.
 func (h *secretSearch) files(t *testing.T, dir, mark string, memory bool) (with []string) {
 	t.Helper()
 	disk := deviceOf(dir)
@@ -113,7 +112,7 @@ func deviceOf(path string) uint64 {
 // snapshotHeader is how many bytes of a snapshot's file are not compressed.
 const snapshotHeader = 24
 
-// unpacked is what a snapshot has, so far: it may be in the making.
+// unpacked decompresses as much of a snapshot as possible; it may still be being written.
 func unpacked(t *testing.T, packed []byte) []byte {
 	t.Helper()
 	z, err := zstd.NewReader(bytes.NewReader(packed))
@@ -126,10 +125,10 @@ func unpacked(t *testing.T, packed []byte) []byte {
 	return text.Bytes()
 }
 
-// processes looks at every process, and gives the command lines of all.
+// processes searches every process, and returns their command lines.
 func (h *secretSearch) processes() (commands []string) { return h.young(map[string]int{}) }
 
-// young looks at the processes that it has not seen often yet. It gives their command lines.
+// young searches the processes that it has seen only a few times, and returns their command lines.
 func (h *secretSearch) young(seen map[string]int) (commands []string) {
 	dir, err := os.Open("/proc")
 	if err != nil {
@@ -153,9 +152,9 @@ func (h *secretSearch) young(seen map[string]int) (commands []string) {
 	return commands
 }
 
-// watch looks at the processes again and again until ctx ends: those that start others and
-// are gone in a moment too. It looks a hundred times a second for those that have just begun,
-// and may run another program soon, and twice for all: that often for all takes a processor.
+// watch searches the processes repeatedly until ctx ends, to catch short-lived ones too. It searches new
+// processes, which may soon exec another program, 100 times a second, and all processes twice a second:
+// searching all of them at the higher rate would use a whole CPU.
 func (h *secretSearch) watch(ctx context.Context) {
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
@@ -173,7 +172,7 @@ func (h *secretSearch) watch(ctx context.Context) {
 	}
 }
 
-// take gives what was found, and forgets it.
+// take returns the findings and clears them.
 func (h *secretSearch) take() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -182,8 +181,8 @@ func (h *secretSearch) take() []string {
 	return found
 }
 
-// TestSecretSearchFinds plants a value everywhere that a search promises to look in: else
-// finding nothing would say nothing.
+// TestSecretSearchFinds plants a value in every place that a search covers. Otherwise an empty result would
+// prove nothing.
 func TestSecretSearchFinds(t *testing.T) {
 	h, dir := newSecretSearch(), t.TempDir()
 	const value = "s3cr3t-of-nobody-at-all-0123456789"
@@ -254,7 +253,7 @@ func TestSecretSearchFinds(t *testing.T) {
 	<-watched
 }
 
-// nodesWith are the nodes with a file of a kind among some.
+// nodesWith returns the nodes that own one of the files of a given kind.
 func nodesWith(c *local.Cluster, files []string, kind string) (nodes []string) {
 	for _, n := range c.Nodes {
 		if slices.ContainsFunc(files, func(f string) bool {

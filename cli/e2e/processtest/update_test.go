@@ -9,9 +9,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// testUpdate: workers update themselves in turn, each as the process that it was,
-// while a build goes on and the leader dies; a canary that fails keeps the others
-// from it; a worker without a command is never told.
+// testUpdate: workers update themselves one at a time, each keeping its process id, while a build runs and
+// the leader dies. A failed canary stops the rollout. A worker without an update command is never asked.
 func testUpdate(w *world) {
 	capFile := w.pool("update", nil)
 	updates := filepath.Join(w.cluster.Dir, "updates")

@@ -77,8 +77,7 @@ func (v *wire) run(argv ...string) {
 	}
 }
 
-// cut has every packet dropped, without a word to either side, until the wire is
-// mended.
+// cut silently drops every packet until the wire is restored.
 func (v *wire) cut() {
 	v.t.Helper()
 	v.within("iptables", "-w", "-A", "INPUT", "!", "-i", "lo", "-j", "DROP")

@@ -20,7 +20,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// TestWorkers is what happens to workers and their jobs, in one cluster.
+// TestWorkers tests worker failures and their effect on jobs, on one cluster.
 func TestWorkers(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"}) // fewer elections on a busy machine
@@ -36,7 +36,7 @@ func TestWorkers(t *testing.T) {
 	t.Run("labels", func(t *testing.T) { testFoundLabels(w.in(t)) })
 }
 
-// A worker says what machine it is without being told, and no more than is true.
+// A worker detects its machine's labels automatically, and reports only true ones.
 func testFoundLabels(w *world) {
 	ci := w.client("labels")
 	w.worker("labels", "plain", w.pool("labels", &pb.PoolConfig{}), 1)
@@ -66,17 +66,17 @@ func (w *world) waiting(pool, name string) uint64 {
 	return r.Job
 }
 
-// ended is which attempts of a waiting job came to their end.
+// ended returns the attempts of a gatedJob that ran to the end.
 func (w *world) ended(name string) string {
 	text, _ := os.ReadFile(filepath.Join(w.shared, name+"-ended"))
 	return strings.Join(strings.Fields(string(text)), " ")
 }
 
-// alive says whether a waiting job's processes are there.
+// alive reports whether a gatedJob's processes exist.
 func (w *world) alive(name string) bool { return len(processes(filepath.Join(w.shared, name)+";")) > 0 }
 
-// attemptAlive is alive for one attempt. Counting processes would not tell: a shell that forks is
-// there twice for a moment.
+// attemptAlive is isJobAlive for one attempt. Counting processes would not work: a shell that forks appears
+// twice for a moment.
 func (w *world) attemptAlive(name string, attempt int) bool {
 	return slices.ContainsFunc(processes(filepath.Join(w.shared, name)+";"), func(pid int) bool {
 		env, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid)) // it may have ended
@@ -84,9 +84,9 @@ func (w *world) attemptAlive(name string, attempt int) bool {
 	})
 }
 
-// A worker stops answering with its connections open. Its jobs go elsewhere
-// after the lease's time to live. When it goes on, the old build dies before it
-// can finish, and what another one had finished meanwhile is refused.
+// A worker stops answering with its connections open. Its jobs move elsewhere after the lease TTL. When it
+// resumes, the old build is killed before it can finish, and the result of a build that finished in the
+// meantime is rejected.
 func testStoppedWorker(w *world) {
 	capFile := w.pool("stopped", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 4500})
 	first := w.worker("stopped", "first", capFile, 2)
@@ -142,10 +142,10 @@ setsid sh -c ': %[1]s; sleep 1000 & sleep 1000' &
 sh -c ': %[1]s; sleep 1000'
 `
 
-// A worker dies and is started again: what it ran is given up at once, what it
-// had finished is delivered, and no process of a job is left.
+// A worker dies and is restarted: its running attempts end at once, its finished results are delivered, and
+// no process of a job is left.
 func testRestartedWorker(w *world) {
-	// The time to live is out of reach: only the worker's own word ends attempts.
+	// The TTL is very long, so only the worker's own report can end attempts.
 	capFile := w.pool("restarted", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 120_000})
 	metrics := freePort(w)
 	flags := []string{"--metrics-listen", metrics}
@@ -195,7 +195,7 @@ func testRestartedWorker(w *world) {
 	w.must(p.Stop())
 }
 
-// freePort is an address that nobody who dials takes meanwhile.
+// freePort returns an address that no outgoing connection will take in the meantime.
 func freePort(w *world) string {
 	w.t.Helper()
 	address, err := freeport.Find("127.0.0.1")
@@ -268,8 +268,8 @@ func testDrainedWorker(w *world) {
 	w.must(third.Stop())
 }
 
-// A worker is silent until its name goes to another machine. When it goes on it is not
-// let in, and its old build dies all the same.
+// A worker is silent until another machine takes its name. When it resumes it is refused, and its old build
+// is still killed.
 func testDisplacedWorker(w *world) {
 	const pool = "displaced"
 	capFile := w.pool(pool, &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 4500})

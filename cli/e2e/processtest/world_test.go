@@ -29,7 +29,7 @@ const testTimeout = 60 * time.Second
 // machine causes no election. In return, each election takes two or three seconds.
 const steady = "wan"
 
-// world is a cluster of processes and those who use it.
+// world is a cluster of real processes and its clients.
 type world struct {
 	t       *testing.T
 	ctx     context.Context
@@ -74,8 +74,7 @@ func start(t *testing.T, c local.Config) *world {
 	return w.in(t)
 }
 
-// in is the same cluster for one test of several, with a ledger and a shared
-// directory of its own.
+// in returns the same cluster for a subtest, with its own ledger and shared directory.
 func (w *world) in(t *testing.T) *world {
 	own := *w
 	own.t, own.shared = t, filepath.Join(w.cluster.Dir, "shared-"+path.Base(t.Name()))
@@ -135,7 +134,7 @@ func (w *world) tellLogs() {
 	}
 }
 
-// wake lets stopped processes go on, so that they can be told to end.
+// wake resumes stopped processes, so that they can be terminated.
 func (w *world) wake() {
 	for _, n := range w.cluster.Nodes {
 		if n.Process != nil {
@@ -166,7 +165,7 @@ func (w *world) until(what string, holds func() bool) time.Duration {
 	return time.Since(begun)
 }
 
-// dial makes a client; at are the only nodes that it knows, all when not given.
+// dial returns a client that knows only the nodes in at, or all nodes if at is empty.
 func (w *world) dial(with capability.Capability, at ...*local.Node) *client.Client {
 	w.t.Helper()
 	var addresses []string
@@ -184,10 +183,10 @@ func (w *world) dial(with capability.Capability, at ...*local.Node) *client.Clie
 	return cl
 }
 
-// only is an administrator who knows one node only.
+// only returns an admin client that knows only one node.
 func (w *world) only(n *local.Node) *client.Client { return w.nodes[n.Name] }
 
-// through is a file with the capability in another, for some nodes only.
+// through copies a capability file, restricted to some nodes, and returns the copy's path.
 func (w *world) through(file string, at ...*local.Node) string {
 	w.t.Helper()
 	c, err := capability.Load(file)
@@ -241,7 +240,7 @@ func (w *world) save(made *pb.NewCapability, token capability.Token, name string
 	return file
 }
 
-// load is the client of a capability in a file.
+// load returns a client for the capability in a file.
 func (w *world) load(file string) *client.Client {
 	w.t.Helper()
 	c, err := capability.Load(file)
@@ -269,7 +268,7 @@ func (w *world) startWorker(by []string, pool, name, capFile string, slots int, 
 	return p
 }
 
-// ends waits for a process to end by itself, and returns its exit code.
+// ends waits for a process to exit, and returns its exit code.
 func (w *world) ends(p *local.Process) int {
 	w.t.Helper()
 	select {
@@ -364,7 +363,7 @@ func (w *world) attempt(id uint64, number int) *pb.Attempt {
 	return a
 }
 
-// settled waits for a job's end.
+// settled waits for a job to finish.
 func (w *world) settled(id uint64) *pb.Job {
 	w.t.Helper()
 	var j *pb.Job
