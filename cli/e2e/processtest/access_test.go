@@ -32,22 +32,22 @@ func TestAccess(t *testing.T) {
 func testRevokedReader(w *world) {
 	capFile := w.pool("read", nil)
 	worker := w.worker("read", "r1", capFile, 1)
-	job := w.waiting("read", "job")
-	w.until("the build", func() bool { return w.alive("job") })
+	job := w.gatedJob("read", "job")
+	w.until("the build", func() bool { return w.isJobAlive("job") })
 	reader, id := w.capability("reader", &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ})
 	_, followers := w.leader()
-	c := w.begin(w.through(reader, followers[0]), "logs", "-f", fmt.Sprint(job))
+	c := w.begin(w.capabilityFor(reader, followers[0]), "logs", "-f", fmt.Sprint(job))
 	w.until("the first line", func() bool { return c.out.has("Building on r1\n") })
 	_, err := w.admin.Admin().RevokeCapability(w.ctx, &pb.RevokeCapabilityRequest{Id: id})
 	w.must(err)
 	a := c.wait()
 	w.refused(a, 4, "capability "+id+" was revoked", "weir cap create")
 	w.refused(w.weir(reader, "jobs"), 4, "capability "+id+" was revoked", "weir cap create")
-	if !w.alive("job") {
+	if !w.isJobAlive("job") {
 		w.t.Error("the build has ended: its reader may have ended with it")
 	}
 	w.touch("job-1")
-	w.settled(job)
+	w.waitForJob(job)
 	w.must(worker.Stop())
 }
 
@@ -57,22 +57,22 @@ func testRevokedWorker(w *world) {
 	good := w.pool("work", &pb.PoolConfig{Attempts: 1, LeaseTtlMs: 120_000})
 	bad, id := w.capability("bad", &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{"work"}})
 	first := w.worker("work", "bad", bad, 1)
-	job := w.waiting("work", "moved")
-	w.until("the build", func() bool { return w.alive("moved") })
+	job := w.gatedJob("work", "moved")
+	w.until("the build", func() bool { return w.isJobAlive("moved") })
 	second := w.worker("work", "good", good, 1)
 	w.ok(w.adminAt, "cap", "revoke", id)
 	revoked := time.Now()
 	a := w.attempt(job, 2)
 	w.t.Logf("the job ran elsewhere %v after the revocation", time.Since(revoked).Round(time.Millisecond))
-	if code := w.ends(first); code != 4 {
+	if code := w.waitForExit(first); code != 4 {
 		w.t.Errorf("the revoked worker ended with exit code %d", code)
 	}
 	w.touch("moved-1") // nobody is left to see it
 	w.touch("moved-2")
-	j := w.settled(job)
+	j := w.waitForJob(job)
 	if a.Worker != "good" || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 2 ||
-		j.Attempts[0].Outcome.Kind != pb.OutcomeKind_OUTCOME_WORKER_REVOKED || w.ended("moved") != "2" {
-		w.t.Errorf("the job (attempts %s ended): %v", w.ended("moved"), j)
+		j.Attempts[0].Outcome.Kind != pb.OutcomeKind_OUTCOME_WORKER_REVOKED || w.endedAttempts("moved") != "2" {
+		w.t.Errorf("the job (attempts %s ended): %v", w.endedAttempts("moved"), j)
 	}
 	w.must(second.Stop())
 }
@@ -81,12 +81,12 @@ func testRevokedWorker(w *world) {
 func testWrongCapability(w *world) {
 	w.pool("wrong", nil)
 	reader, _ := w.capability("only-read", &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ})
-	unknown := w.altered("unknown", func(c capability.Capability) (capability.Capability, error) {
+	unknown := w.alteredAdminCap("unknown", func(c capability.Capability) (capability.Capability, error) {
 		return capability.New(capability.NewToken(), c.Addrs(), c.Pins())
 	})
 	var pin mtls.Pin
 	rand.Read(pin[:])
-	otherCA := w.altered("other-ca", func(c capability.Capability) (capability.Capability, error) {
+	otherCA := w.alteredAdminCap("other-ca", func(c capability.Capability) (capability.Capability, error) {
 		return capability.New(c.Token(), c.Addrs(), []mtls.Pin{pin})
 	})
 	cutOff := filepath.Join(w.cluster.Dir, "cut-off.cap")
@@ -106,7 +106,7 @@ func testWrongCapability(w *world) {
 	// A worker exits on a permanent refusal, with the same message.
 	for file, says := range map[string]string{unknown: "does not know the capability's token", reader: "read-only capability"} {
 		p := w.startWorker(nil, "wrong", filepath.Base(file)+"-worker", file, 1)
-		if code := w.ends(p); code != 4 {
+		if code := w.waitForExit(p); code != 4 {
 			w.t.Errorf("a worker with %s ended with exit code %d", filepath.Base(file), code)
 		}
 		if said, _ := os.ReadFile(p.Log); !strings.Contains(string(said), says) || !strings.Contains(string(said), "weir cap create") {
@@ -127,8 +127,8 @@ func testWrongCapability(w *world) {
 	}
 }
 
-// altered returns the file of a modified copy of the admin capability.
-func (w *world) altered(name string, change func(capability.Capability) (capability.Capability, error)) string {
+// alteredAdminCap returns the file of a modified copy of the admin capability.
+func (w *world) alteredAdminCap(name string, change func(capability.Capability) (capability.Capability, error)) string {
 	w.t.Helper()
 	c, err := change(w.cluster.Admin)
 	w.must(err)
@@ -150,13 +150,13 @@ func testExpiredCertificate(w *world) {
 		"--listen", address, "--http-listen", "", "--bootstrap-expect", "1"}
 	var server *command
 	var end time.Time
-	for left := 3 * time.Second; server == nil || server.over() && left < testTimeout; left *= 3 { // a crowded machine needs longer to start a node
+	for left := 3 * time.Second; server == nil || server.hasExited() && left < testTimeout; left *= 3 { // a crowded machine needs longer to start a node
 		end = time.Now().Add(left)
 		pair, err := ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: "old", Hosts: []string{"127.0.0.1"}, NotBefore: end.Add(-time.Hour), Valid: time.Hour})
 		w.must(err)
 		w.must(pair.Save(filepath.Join(dir, "node.pem"), filepath.Join(dir, "node-key.pem")))
 		server = w.begin("", flags...)
-		w.until("the node to serve", func() bool { return server.err.has("leading") || server.over() })
+		w.until("the node to serve", func() bool { return server.err.has("leading") || server.hasExited() })
 	}
 	w.until("the certificate to expire", func() bool { return time.Now().After(end.Add(time.Second)) })
 

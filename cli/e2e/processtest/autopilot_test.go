@@ -37,7 +37,7 @@ func TestAutopilot(t *testing.T) {
 	n1, n2, n5 := w.cluster.Nodes[0], w.cluster.Nodes[1], w.cluster.Nodes[4]
 	w.client("tests")
 	w.worker("p", "w", w.pool("p", nil), 1)
-	build := w.waiting("p", "build")
+	build := w.gatedJob("p", "build")
 	w.attempt(build, 1)
 	w.until("the newest feature level", func() bool { s := w.status(n1); return s != nil && s.AgreedLevel == s.FeatureLevel })
 	w.refused(w.weir(w.adminAt, "raft", "autopilot", "set", "--min-voters", "2"), 4, "use 3 to 9")
@@ -57,7 +57,7 @@ func TestAutopilot(t *testing.T) {
 	w.kill(n1)
 	w.untilMembers("(n1) n2 n3 n4 (n5)")
 	w.until("a spare voter", func() bool { return strings.Contains(raft("autopilot health"), "survives the loss of 1 voter") })
-	w.revive(n1)
+	w.restartNode(n1)
 	w.untilMembers("n1 n2 n3 (n4) (n5)")
 
 	w.until("the demotion", func() bool { // refused while a voter is late
@@ -65,7 +65,7 @@ func TestAutopilot(t *testing.T) {
 	})
 	w.untilMembers("n1 (n2) n3 (n4) n5")
 	w.kill(n2)
-	w.revive(n2)
+	w.restartNode(n2)
 	w.shows("raft autopilot health", "demoted")
 	raft("promote n2")
 	w.untilMembers("n1 n2 n3 (n4) (n5)")
@@ -82,17 +82,17 @@ func TestAutopilot(t *testing.T) {
 			t.Errorf("the audit lacks %s:\n%s", action, audit)
 		}
 	}
-	w.endsUnharmed(build)
+	w.finishInFirstAttempt(build)
 }
 
-// endsUnharmed ends the waiting job called build, which must still be in its first attempt.
-func (w *world) endsUnharmed(build uint64) {
+// finishInFirstAttempt ends the waiting job called build, which must still be in its first attempt.
+func (w *world) finishInFirstAttempt(build uint64) {
 	w.t.Helper()
 	if j := w.job(build); len(j.Attempts) != 1 {
 		w.t.Fatalf("the build was started again: %v", j)
 	}
 	w.touch("build-1")
-	if j := w.settled(build); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+	if j := w.waitForJob(build); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		w.t.Errorf("the build ended with %v", j.Outcome)
 	}
 }

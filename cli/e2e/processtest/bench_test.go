@@ -8,7 +8,7 @@ import (
 )
 
 // The benchmarks that the manual quotes, in a small form. A busy machine may miss their targets.
-func TestBenchmarksOfTheManual(t *testing.T) {
+func TestManualBenchmarks(t *testing.T) {
 	t.Parallel() // its load lasts only a moment
 	cmd := exec.Command(binary, strings.Fields("bench --only distance,sizing --quick --profile wan --round-trip 50ms --load-for 300ms --workers 120 -o json")...)
 	var progress strings.Builder

@@ -20,8 +20,8 @@ func testCancelledWithDeadWorker(w *world) {
 	} {
 		capFile := w.pool(c.pool, &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: c.ttl})
 		first := w.worker(c.pool, c.pool+"-1", capFile, 1)
-		id := w.waiting(c.pool, c.pool)
-		w.until("the build", func() bool { return w.alive(c.pool) })
+		id := w.gatedJob(c.pool, c.pool)
+		w.until("the build", func() bool { return w.isJobAlive(c.pool) })
 		second := w.worker(c.pool, c.pool+"-2", capFile, 1) // would run it at once
 		first.Kill()
 		w.ok(w.adminAt, "job", "cancel", fmt.Sprint(id))
@@ -34,8 +34,8 @@ func testCancelledWithDeadWorker(w *world) {
 		if c.restart {
 			first = w.worker(c.pool, c.pool+"-1", capFile, 1)
 		}
-		j := w.settled(id)
-		if j.Outcome.Kind != pb.OutcomeKind_OUTCOME_CANCELLED || len(j.Attempts) != 1 || w.alive(c.pool) {
+		j := w.waitForJob(id)
+		if j.Outcome.Kind != pb.OutcomeKind_OUTCOME_CANCELLED || len(j.Attempts) != 1 || w.isJobAlive(c.pool) {
 			w.t.Errorf("%s: the cancelled job: %v", c.pool, j)
 		}
 		w.must(second.Stop())
@@ -48,7 +48,7 @@ func testCancelledWithDeadWorker(w *world) {
 // One command cancels several jobs. An unknown job does not stop it from cancelling the others.
 func testCancelledTogether(w *world) {
 	w.pool("together", &pb.PoolConfig{})
-	first, second := w.waiting("together", "first"), w.waiting("together", "second")
+	first, second := w.gatedJob("together", "first"), w.gatedJob("together", "second")
 	a := w.weir(w.adminAt, "job", "cancel", fmt.Sprint(first), "999999", fmt.Sprint(second), "--reason", "not needed")
 	w.refused(a, 4, "999999")
 	for _, id := range []uint64{first, second} {

@@ -27,20 +27,20 @@ import (
 	"github.com/weirbuild/weir/workerd/enginetest"
 )
 
-// TestNoValueIsAnywhereInClear: secrets go from `weir submit` to jobs of every kind,
+// TestSecretsNeverAppearInClear: secrets go from `weir submit` to jobs of every kind,
 // to registries and to git servers, and are nowhere else: in no file of a node or a
 // worker, Raft log, snapshot or build log, and in no process's arguments or
 // environment, neither while jobs run nor afterwards.
-func TestNoValueIsAnywhereInClear(t *testing.T) {
+func TestSecretsNeverAppearInClear(t *testing.T) {
 	w := start(t, local.Config{Flags: []string{"--snapshot-entries", "16"}})
-	p := &proof{vault: newVault(w, "vault"), secretSearch: newSecretSearch(), mark: "mark-" + rand.Text()}
+	p := &leakCheck{vault: newVault(w, "vault"), secretSearch: newSecretSearch(), mark: "mark-" + rand.Text()}
 	watching, end := context.WithCancel(t.Context())
 	watched := make(chan struct{})
 	go func() { // ends with the test
 		defer close(watched)
 		p.watch(watching)
 	}()
-	defer func() { end(); <-watched; p.nothing("at any time") }()
+	defer func() { end(); <-watched; p.checkNoLeaks("at any time") }()
 
 	git := p.privateRepository()
 	deploy := filepath.Join(p.shared, "deploy")
@@ -57,16 +57,16 @@ test "$what" != holds || exec sleep 100002
 	}
 	w.worker("vault", "keeper", p.workerCap, 4, more...)
 
-	t.Run("command", func(t *testing.T) { p.in(t).command() })
-	t.Run("custom", func(t *testing.T) { p.in(t).custom() })
-	t.Run("git", func(t *testing.T) { p.in(t).git(git) })
+	t.Run("command", func(t *testing.T) { p.forSubtest(t).runCommandJob() })
+	t.Run("custom", func(t *testing.T) { p.forSubtest(t).runCustomJob() })
+	t.Run("git", func(t *testing.T) { p.forSubtest(t).searchDuringFetch(git) })
 	if root {
-		t.Run("spec", func(t *testing.T) { p.in(t).spec() })
-		t.Run("container", func(t *testing.T) { p.in(t).container() })
-		t.Run("push", func(t *testing.T) { p.in(t).push() })
+		t.Run("spec", func(t *testing.T) { p.forSubtest(t).runOBuilderJob() })
+		t.Run("container", func(t *testing.T) { p.forSubtest(t).runContainerJob() })
+		t.Run("push", func(t *testing.T) { p.forSubtest(t).searchDuringPush() })
 	}
-	p.snapshots(false)
-	p.searched(afterwards, "snapshots", "logs", "log.db")
+	p.waitForSnapshots(false)
+	p.searchEverywhere(afterwards, "snapshots", "logs", "log.db")
 	left, err := filepath.Glob("/dev/shm/weir-secrets-*/*/token")
 	if err != nil || slices.ContainsFunc(left, func(f string) bool { text, _ := os.ReadFile(f); return strings.HasPrefix(string(text), "s3cr3t-") }) {
 		t.Errorf("secrets are left in memory: %q, %v", left, err)
@@ -76,14 +76,14 @@ test "$what" != holds || exec sleep 100002
 // afterwards is the phase in which a value must not be in memory either.
 const afterwards = "afterwards"
 
-// proof is a cluster with secrets, and the search for them.
-type proof struct {
+// leakCheck is a cluster with secrets, and the search for them.
+type leakCheck struct {
 	*vault
 	*secretSearch
 	mark string // a public text that appears wherever a job's spec or log is stored
 }
 
-func (p *proof) in(t *testing.T) *proof {
+func (p *leakCheck) forSubtest(t *testing.T) *leakCheck {
 	own := *p
 	v := *p.vault
 	v.world = p.world.in(t)
@@ -91,27 +91,27 @@ func (p *proof) in(t *testing.T) *proof {
 	return &own
 }
 
-// secret makes a value to look for, and its file.
-func (p *proof) secret(name string) (value, file string) {
-	value, file = p.vault.secret(name)
-	p.after(name, value)
+// newSecret makes a value to look for, and its file.
+func (p *leakCheck) newSecret(name string) (value, file string) {
+	value, file = p.vault.newSecret(name)
+	p.addValue(name, value)
 	return value, file
 }
 
-func (p *proof) nothing(when string) {
+func (p *leakCheck) checkNoLeaks(when string) {
 	p.t.Helper()
-	for _, found := range p.take() {
+	for _, found := range p.takeFindings() {
 		p.t.Errorf("%s: %s", when, found)
 	}
 }
 
-// searched searches everywhere. In each of the named places, every node (two nodes, for logs) must have a
+// searchEverywhere searches everywhere. In each of the named places, every node (two nodes, for logs) must have a
 // file with the mark; otherwise the search is looking in the wrong places.
-func (p *proof) searched(when string, places ...string) {
+func (p *leakCheck) searchEverywhere(when string, places ...string) {
 	p.t.Helper()
-	marked := p.files(p.t, p.cluster.Dir, p.mark, when == afterwards)
-	p.processes()
-	p.nothing(when)
+	marked := p.searchFiles(p.t, p.cluster.Dir, p.mark, when == afterwards)
+	p.searchProcesses()
+	p.checkNoLeaks(when)
 	for _, place := range places {
 		want := len(p.cluster.Nodes)
 		if place == "logs" {
@@ -123,18 +123,18 @@ func (p *proof) searched(when string, places ...string) {
 	}
 }
 
-// running looks everywhere while a program of a job runs.
-func (p *proof) running(program string) {
+// searchWhileRunning looks everywhere while a program of a job runs.
+func (p *leakCheck) searchWhileRunning(program string) {
 	p.t.Helper()
-	if !slices.ContainsFunc(p.processes(), func(c string) bool { return strings.Contains(c, program) }) {
+	if !slices.ContainsFunc(p.searchProcesses(), func(c string) bool { return strings.Contains(c, program) }) {
 		p.t.Errorf("%s does not run now: this looks at the wrong moment", program)
 	}
-	p.searched("while " + program + " runs")
+	p.searchEverywhere("while " + program + " runs")
 }
 
-// snapshots waits until every node has written a snapshot of the present state. With
+// waitForSnapshots waits until every node has written a snapshot of the present state. With
 // boxes, the sealed secrets of a job must be in it; without, in none.
-func (p *proof) snapshots(boxes bool) {
+func (p *leakCheck) waitForSnapshots(boxes bool) {
 	p.t.Helper()
 	newest := func(n *local.Node) string {
 		dirs, _ := filepath.Glob(filepath.Join(n.DataDir(), "*", "snapshots", "*-*"))
@@ -158,7 +158,7 @@ func (p *proof) snapshots(boxes bool) {
 		}
 		text, err := os.ReadFile(filepath.Join(newest(n), "state.bin"))
 		p.must(err)
-		state := string(unpacked(p.t, text[snapshotHeader:]))
+		state := string(decompressSnapshot(p.t, text[snapshotHeader:]))
 		if !strings.Contains(state, p.mark) || strings.Contains(state, "age-encryption.org/v1") != boxes {
 			p.t.Errorf("a snapshot of %s: the job's description is in it: %v; a sealed box: %v, want %v", n.Name,
 				strings.Contains(state, p.mark), !boxes, boxes)
@@ -166,31 +166,31 @@ func (p *proof) snapshots(boxes bool) {
 	}
 }
 
-// command prints its secret in two pieces, and searches everywhere in between.
-func (p *proof) command() {
-	token, file := p.secret("token")
+// runCommandJob prints its secret in two pieces, and searches everywhere in between.
+func (p *leakCheck) runCommandJob() {
+	token, file := p.newSecret("token")
 	job := p.begin(p.ci, "submit", "--pool", "vault", "--secret", "token:"+file, "--", "/bin/sh", "-c", fmt.Sprintf(
 		`v=$(cat "$WEIR_SECRETS/token"); echo %s; echo "it has ${#v} bytes"; printf %%s "say ${v%%??????????}"; echo . > "%s/half"
 		while ! test -e "%s/go"; do sleep 0.05; done; echo "${v#"${v%%??????????}"} said"; cat "$WEIR_SECRETS/token"`, p.mark, p.shared, p.shared))
 	p.until("half of the value to be written", func() bool { return p.exists("half") })
-	p.snapshots(true)
-	p.searched("while a command runs", "snapshots", "log.db")
+	p.waitForSnapshots(true)
+	p.searchEverywhere("while a command runs", "snapshots", "log.db")
 	p.touch("go")
 	a := job.wait()
 	p.says(a, fmt.Sprintf("%s\nit has %d bytes\nsay *** said\n***\nJob succeeded\n", p.mark, len(token)))
 	id := regexp.MustCompile(`job (\d+) `).FindStringSubmatch(a.err)[1]
 	shown := p.ok(p.adminAt, "job", "show", id, "-o", "json")
-	p.look("weir job show", []byte(shown))
-	p.look("weir logs", []byte(p.ok(p.adminAt, "logs", id)))
+	p.searchText("weir job show", []byte(shown))
+	p.searchText("weir logs", []byte(p.ok(p.adminAt, "logs", id)))
 	if strings.Contains(shown, `"box"`) {
 		p.t.Errorf("a job is shown with its sealed box: %s", shown)
 	}
 }
 
-// custom runs a job that leaks its secret in its log and its output. The job has the secret for as long as it
+// runCustomJob runs a job that leaks its secret in its log and its output. The job has the secret for as long as it
 // runs, even if it is cancelled.
-func (p *proof) custom() {
-	value, file := p.secret("token-of-custom")
+func (p *leakCheck) runCustomJob() {
+	value, file := p.newSecret("token-of-custom")
 	payload := filepath.Join(p.shared, "payload")
 	p.must(os.WriteFile(payload, []byte("deploys with"), 0o600))
 	deploy := []string{"submit", "--pool", "vault", "--kind", "deploy", "--payload", payload, "--secret", "token:" + file}
@@ -199,12 +199,12 @@ func (p *proof) custom() {
 	if !strings.Contains(a.err, "output: ***\n") {
 		p.t.Errorf("the output: %s", a.err)
 	}
-	p.look("what weir submit says", []byte(a.out+a.err))
+	p.searchText("what weir submit says", []byte(a.out+a.err))
 
 	p.must(os.WriteFile(payload, []byte("holds"), 0o600))
 	job := p.begin(p.ci, deploy...)
 	p.until("the job to hold its secret", func() bool {
-		return job.out.has("\nholds ***\n***\n") && len(processes("sleep\x00100002")) > 0 || job.over()
+		return job.out.has("\nholds ***\n***\n") && len(processes("sleep\x00100002")) > 0 || job.hasExited()
 	})
 	dir := regexp.MustCompile(`(?m)^in (/.*)$`).FindStringSubmatch(job.out.String())
 	if dir == nil {
@@ -213,7 +213,7 @@ func (p *proof) custom() {
 	if text, err := os.ReadFile(filepath.Join(dir[1], "token")); err != nil || string(text) != value+"\n" || !local.InMemory(dir[1]) {
 		p.t.Errorf("the secret of a job that runs: %d bytes in %s, %v; in memory: %v", len(text), dir[1], err, local.InMemory(dir[1]))
 	}
-	p.running("sleep 100002")
+	p.searchWhileRunning("sleep 100002")
 	job.signal(syscall.SIGINT)
 	p.refused(job.wait(), 5)
 	if left, err := os.ReadDir(filepath.Dir(dir[1])); err != nil || len(left) != 0 {
@@ -221,32 +221,32 @@ func (p *proof) custom() {
 	}
 }
 
-// spec and runContainerJob search everywhere while their jobs hold secrets.
-func (p *proof) spec() {
-	_, file := p.secret("secret-of-spec")
+// runOBuilderJob and runContainerJob search everywhere while their jobs hold secrets.
+func (p *leakCheck) runOBuilderJob() {
+	_, file := p.newSecret("secret-of-spec")
 	spec := filepath.Join(p.shared, "job.spec")
 	p.must(os.WriteFile(spec, []byte(`((from busybox) (shell /bin/sh -c) (run (secrets (key (target /run/secrets/key))) (shell "echo got $(cat /run/secrets/key)")) `+
 		`(run (secrets (key (target /run/secrets/key))) (shell "cat /run/secrets/key; sleep 100000")))`), 0o600))
-	p.held("sleep 100000", "\ngot ***\n", "submit", "--pool", "vault", "--obuilder", spec, "--secret", "key:"+file)
+	p.runHeldJob("sleep 100000", "\ngot ***\n", "submit", "--pool", "vault", "--obuilder", spec, "--secret", "key:"+file)
 }
 
-func (p *proof) container() {
-	_, file := p.secret("secret-of-container")
-	p.held("sleep 100001", "\ngot ***\n", "submit", "--pool", "vault", "--image", "busybox", "--secret", "inside:"+file, "--",
+func (p *leakCheck) runContainerJob() {
+	_, file := p.newSecret("secret-of-container")
+	p.runHeldJob("sleep 100001", "\ngot ***\n", "submit", "--pool", "vault", "--image", "busybox", "--secret", "inside:"+file, "--",
 		"sh", "-c", `echo "got $(cat $WEIR_SECRETS/inside)"; sleep 100001`)
 }
 
-func (p *proof) held(program, says string, argv ...string) {
+func (p *leakCheck) runHeldJob(program, says string, argv ...string) {
 	p.t.Helper()
 	job := p.begin(p.ci, argv...)
 	p.until("the job to use its secret", func() bool {
-		return job.out.has(says) && len(processes(strings.ReplaceAll(program, " ", "\x00"))) > 0 || job.over()
+		return job.out.has(says) && len(processes(strings.ReplaceAll(program, " ", "\x00"))) > 0 || job.hasExited()
 	})
-	p.running(program)
+	p.searchWhileRunning(program)
 	job.signal(syscall.SIGINT)
 	a := job.wait()
 	p.refused(a, 5)
-	p.look("what weir submit says", []byte(a.out+a.err))
+	p.searchText("what weir submit says", []byte(a.out+a.err))
 }
 
 // gate makes a server ask for a password, and holds requests until the test lets them pass.
@@ -288,9 +288,9 @@ type privateRepository struct {
 	credentials string
 }
 
-func (p *proof) privateRepository() *privateRepository {
+func (p *leakCheck) privateRepository() *privateRepository {
 	p.t.Helper()
-	password, file := p.secret("git-password")
+	password, file := p.newSecret("git-password")
 	r := &privateRepository{repository: newRepository(p.world), gate: newGate(password), credentials: file}
 	p.must(os.WriteFile(file, []byte("http://robot:"+password+"@"+r.address+"\n"), 0o600))
 	r.repository.guard = func(next http.Handler) http.Handler {
@@ -299,25 +299,25 @@ func (p *proof) privateRepository() *privateRepository {
 	return r
 }
 
-// git looks at everything while git fetches with the credentials.
-func (p *proof) git(r *privateRepository) {
+// searchDuringFetch looks at everything while git fetches with the credentials.
+func (p *leakCheck) searchDuringFetch(r *privateRepository) {
 	defer r.serve()()
 	job := p.begin(p.ci, "submit", "--pool", "vault", "--repo", r.url(), "--commit", r.commit, "--", "sh", "-c", "cat README; env; cat .git/config")
 	for _, program := range []string{"git ls-remote", "git fetch"} {
 		<-r.waits
-		p.running(program)
+		p.searchWhileRunning(program)
 		r.open <- struct{}{}
 	}
 	close(r.open)
 	a := job.wait()
 	p.says(a, "\nhello from git\n")
-	p.look("what weir submit says", []byte(a.out+a.err))
+	p.searchText("what weir submit says", []byte(a.out+a.err))
 }
 
-// push looks at everything while an image is pushed to a registry that asks for a
+// searchDuringPush looks at everything while an image is pushed to a registry that asks for a
 // password.
-func (p *proof) push() {
-	password, file := p.secret("registry-password")
+func (p *leakCheck) searchDuringPush() {
+	password, file := p.newSecret("registry-password")
 	g := newGate(password)
 	images := registry.New(registry.Logger(log.New(io.Discard, "", 0)))
 	private := func(r *http.Request) bool { return strings.Contains(r.URL.Path, "/team/") }
@@ -330,7 +330,7 @@ func (p *proof) push() {
 	p.must(err)
 	p.must(remote.Write(ref, enginetest.Busybox(p.t)))
 	p.must(os.WriteFile(file, fmt.Appendf(nil, `{"auths":{%q:{"auth":%q}}}`, host, base64.StdEncoding.EncodeToString([]byte("robot:"+password))), 0o600))
-	printed, token := p.secret("secret-of-dockerfile")
+	printed, token := p.newSecret("secret-of-dockerfile")
 
 	daemon := dockertest.StartBuildKit(p.t, host)
 	p.t.Setenv("PATH", daemon.Bin+":"+os.Getenv("PATH"))
@@ -343,26 +343,26 @@ func (p *proof) push() {
 	case <-g.waits:
 	case <-job.done:
 	}
-	p.running("buildctl")
+	p.searchWhileRunning("buildctl")
 	close(g.open)
 	a := job.wait()
 	p.says(a, "\ngot ***\n")
 	engine := newSecretSearch()
-	engine.after("registry-password", password)
-	engine.after("secret-of-dockerfile", printed)
-	engine.files(p.t, filepath.Dir(strings.TrimPrefix(daemon.Addr, "unix://")), p.mark, true)
-	for _, found := range engine.take() {
+	engine.addValue("registry-password", password)
+	engine.addValue("secret-of-dockerfile", printed)
+	engine.searchFiles(p.t, filepath.Dir(strings.TrimPrefix(daemon.Addr, "unix://")), p.mark, true)
+	for _, found := range engine.takeFindings() {
 		p.t.Errorf("on the disk of the engine: %s", found)
 	}
 	if !strings.Contains(a.err, "output: "+host+"/team/app@sha256:") {
 		p.t.Errorf("exit code %d\n%s", a.code, a.err)
 	}
-	p.look("what weir submit says", []byte(a.out+a.err))
+	p.searchText("what weir submit says", []byte(a.out+a.err))
 	p.privateBase(host+"/team/app:1", file)
 }
 
 // privateBase uses an image that demands a login as a base.
-func (p *proof) privateBase(image, login string) {
+func (p *leakCheck) privateBase(image, login string) {
 	p.t.Helper()
 	spec := filepath.Join(p.shared, "private.spec")
 	p.must(os.WriteFile(spec, []byte("((from "+image+") (shell /bin/sh -c) (run (shell \"echo on private\")))"), 0o600))
@@ -371,6 +371,6 @@ func (p *proof) privateBase(image, login string) {
 		p.refused(p.begin(p.ci, append(argv, kind...)...).wait(), 1, "the registry denied access")
 		a := p.begin(p.ci, append(append(argv, "--secret", "docker-config:"+login), kind...)...).wait()
 		p.says(a, "\non private\n")
-		p.look("what weir submit says", []byte(a.out+a.err))
+		p.searchText("what weir submit says", []byte(a.out+a.err))
 	}
 }

@@ -33,19 +33,19 @@ func TestCommands(t *testing.T) {
 
 const longPool = "a-pool-with-a-rather-long-name"
 
-// submitting is the command line that runs a program as a build.
-func submitting(argv ...string) []string {
+// submitArgs is the command line that runs a program as a build.
+func submitArgs(argv ...string) []string {
 	return append([]string{"submit", "--pool", longPool, "--"}, argv...)
 }
 
 func testExitCodes(w *world, ci string) {
-	a := w.weir(ci, submitting("echo", "hello")...)
+	a := w.weir(ci, submitArgs("echo", "hello")...)
 	if a.code != 0 || a.out != "Building on a-worker-with-a-rather-long-name\nhello\nJob succeeded\n" || !strings.Contains(a.err, "succeeded") {
 		w.t.Errorf("a build that succeeds: exit code %d, %q, %s", a.code, a.out, a.err)
 	}
-	w.refused(w.weir(ci, submitting("sh", "-c", "exit 42")...), 1, "42")
-	w.refused(w.weir(ci, submitting("sh", "-c", "kill -9 $$")...), 1, "SIGKILL")
-	w.refused(w.weir(ci, submitting("no-such-program")...), 1, "no-such-program")
+	w.refused(w.weir(ci, submitArgs("sh", "-c", "exit 42")...), 1, "42")
+	w.refused(w.weir(ci, submitArgs("sh", "-c", "kill -9 $$")...), 1, "SIGKILL")
+	w.refused(w.weir(ci, submitArgs("no-such-program")...), 1, "no-such-program")
 	w.refused(w.weir(ci, "submit", "--pool", longPool, "--timeout", "1s", "--", "sleep", "100"), 1, "time limit of 1s")
 	w.refused(w.weir(ci, "submit", "--pool", "nowhere", "--", "true"), 4, `no pool "nowhere"`)
 	w.refused(w.weir(ci, "pool", "create", "mine"), 4, "weir cap create")
@@ -65,7 +65,7 @@ func testExitCodes(w *world, ci string) {
 func testSignals(w *world, ci string) {
 	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
 		mark := fmt.Sprintf("signal-%d;", s)
-		c := w.begin(ci, submitting("sh", "-c", ": "+mark+" echo begun; sleep 1000; :")...)
+		c := w.begin(ci, submitArgs("sh", "-c", ": "+mark+" echo begun; sleep 1000; :")...)
 		w.until("the build", func() bool { return c.out.has("begun") })
 		w.interruptReader(ci, c, s)
 		c.signal(s)
@@ -146,7 +146,7 @@ func testListings(w *world, ci string) {
 		}
 	}
 	w.refused(w.weir(w.adminAt, "worker", "list", "-q"), 2, "--quiet needs a pool")
-	id := strings.TrimSpace(w.ok(ci, append([]string{"submit", "--detach"}, submitting("true")[1:]...)...))
+	id := strings.TrimSpace(w.ok(ci, append([]string{"submit", "--detach"}, submitArgs("true")[1:]...)...))
 	w.until("the job's end", func() bool { return strings.Contains(w.ok(ci, "job", "show", id), "succeeded") })
 	for _, line := range []string{
 		"jobs", "jobs --state settled", "job show " + id, "job explain " + id, "pool list", "pool show " + longPool,
@@ -172,18 +172,18 @@ func testListings(w *world, ci string) {
 		w.t.Errorf("what a client sees of its pool: %q", out)
 	}
 	var made struct{ Job string }
-	if err := json.Unmarshal([]byte(w.ok(ci, append([]string{"submit", "--detach", "-o", "json"}, submitting("true")[1:]...)...)), &made); err != nil || made.Job == "" {
+	if err := json.Unmarshal([]byte(w.ok(ci, append([]string{"submit", "--detach", "-o", "json"}, submitArgs("true")[1:]...)...)), &made); err != nil || made.Job == "" {
 		w.t.Errorf("submit --detach -o json: %v, %v", made, err)
 	}
 	var numbered struct{ Job uint64 }
-	if err := json.Unmarshal([]byte(w.ok(ci, append([]string{"submit", "--detach", "-o", "json=v2"}, submitting("true")[1:]...)...)), &numbered); err != nil || numbered.Job == 0 {
+	if err := json.Unmarshal([]byte(w.ok(ci, append([]string{"submit", "--detach", "-o", "json=v2"}, submitArgs("true")[1:]...)...)), &numbered); err != nil || numbered.Job == 0 {
 		w.t.Errorf("submit --detach -o json=v2: %v, %v", numbered, err)
 	}
 }
 
 // testCompletion: shells complete pools and job ids.
 func testCompletion(w *world, ci string) {
-	id := strings.TrimSpace(w.ok(ci, append([]string{"submit", "--detach"}, submitting("true")[1:]...)...))
+	id := strings.TrimSpace(w.ok(ci, append([]string{"submit", "--detach"}, submitArgs("true")[1:]...)...))
 	for _, c := range []struct {
 		line []string
 		want string
@@ -214,9 +214,9 @@ func testCompletion(w *world, ci string) {
 func testDisconnect(w *world, ci string) {
 	_, followers := w.leader()
 	submit := func(name, capFile string) *command {
-		return w.begin(capFile, append([]string{"submit", "--cancel-on-disconnect"}, submitting("sh", "-c", ": "+name+"; echo begun; sleep 1000; :")[1:]...)...)
+		return w.begin(capFile, append([]string{"submit", "--cancel-on-disconnect"}, submitArgs("sh", "-c", ": "+name+"; echo begun; sleep 1000; :")[1:]...)...)
 	}
-	dies, lives := submit("dies", ci), submit("lives", w.through(ci, followers...))
+	dies, lives := submit("dies", ci), submit("lives", w.capabilityFor(ci, followers...))
 	var jobs []uint64
 	for _, c := range []*command{dies, lives} {
 		w.until("the build", func() bool { return c.out.has("begun") })
@@ -224,11 +224,11 @@ func testDisconnect(w *world, ci string) {
 	}
 	for _, n := range followers { // one of them passes the second watch on
 		w.kill(n)
-		w.revive(n)
+		w.restartNode(n)
 	}
 	dies.signal(syscall.SIGKILL)
 	died := time.Now()
-	j := w.settled(jobs[0])
+	j := w.waitForJob(jobs[0])
 	w.t.Logf("the build was cancelled %v after its submitter's death", time.Since(died).Round(time.Millisecond))
 	if j.Outcome.Kind != pb.OutcomeKind_OUTCOME_CANCELLED {
 		w.t.Errorf("the job of the dead submitter: %v", j)

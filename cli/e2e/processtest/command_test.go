@@ -99,7 +99,7 @@ func (c *command) job() uint64 {
 	c.w.t.Helper()
 	line := regexp.MustCompile(`(?m)^weir: job (\d+)\b`)
 	// Standard error is read apart from the output, and may be behind it.
-	c.w.until("the job's number", func() bool { return c.over() || line.MatchString(c.err.String()) })
+	c.w.until("the job's number", func() bool { return c.hasExited() || line.MatchString(c.err.String()) })
 	found := line.FindStringSubmatch(c.err.String())
 	if found == nil {
 		c.w.t.Fatalf("no job in %q", c.err)
@@ -109,8 +109,8 @@ func (c *command) job() uint64 {
 	return id
 }
 
-// over reports whether the command has exited.
-func (c *command) over() bool {
+// hasExited reports whether the command has exited.
+func (c *command) hasExited() bool {
 	select {
 	case <-c.done:
 		return true
@@ -167,8 +167,8 @@ func (w *world) shows(line string, parts ...string) {
 	}
 }
 
-// explains waits for the reasons why a job waits. After an election they differ until the workers are back.
-func (w *world) explains(job uint64, parts ...string) {
+// waitForExplanation waits for the reasons why a job waits. After an election they differ until the workers are back.
+func (w *world) waitForExplanation(job uint64, parts ...string) {
 	w.t.Helper()
 	w.shows("job explain "+strconv.FormatUint(job, 10), parts...)
 }

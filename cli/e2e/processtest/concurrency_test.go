@@ -26,13 +26,13 @@ func TestConcurrencyKeys(t *testing.T) {
 	w.startWorker(wire.enter(), "keys", "far", capFile, 2)
 	w.until("worker far to be ready", func() bool { return w.workerState("keys", "far") == "ready" })
 
-	first := w.keyed("keys", "first")
-	w.until("the first run", func() bool { return len(w.ticks("first-1")) > 3 })
+	first := w.submitKeyedJob("keys", "first")
+	w.until("the first run", func() bool { return len(w.tickTimes("first-1")) > 3 })
 	w.worker("keys", "near", capFile, 2)
-	second := w.keyed("keys", "second")
-	w.explains(second, `concurrency key "deploy" has reached its limit of 1 running job`, fmt.Sprintf("job %d holds the key", first))
-	free := w.waiting("keys", "free")
-	w.until("a job without the key", func() bool { return w.alive("free") })
+	second := w.submitKeyedJob("keys", "second")
+	w.waitForExplanation(second, `concurrency key "deploy" has reached its limit of 1 running job`, fmt.Sprintf("job %d holds the key", first))
+	free := w.gatedJob("keys", "free")
+	w.until("a job without the key", func() bool { return w.isJobAlive("free") })
 
 	cut := time.Now()
 	wire.cut()
@@ -40,13 +40,13 @@ func TestConcurrencyKeys(t *testing.T) {
 	w.until("explain to say why the key is taken", func() bool {
 		return strings.Contains(w.ok(w.adminAt, "job", "explain", fmt.Sprint(second)), "its build may still run there")
 	})
-	w.handedOver(cut)
-	wire.mend()
+	w.checkKeyHandover(cut)
+	wire.restore()
 	w.until("the worker to be back", func() bool { return w.workerState("keys", "far") == "ready" })
 	w.touch("free-1")
 	w.touch("free-2") // if it was on the lost worker
-	w.settled(free)
-	w.neverTwo(first, second)
+	w.waitForJob(free)
+	w.finishWithoutOverlap(first, second)
 }
 
 // TestFrozenWorker freezes a worker's daemon, but not its build. Only the watchdog is left to kill a job
@@ -57,33 +57,33 @@ func TestFrozenWorker(t *testing.T) {
 	w.client("tests")
 	capFile := w.pool("keys", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 5000})
 	frozen := w.worker("keys", "frozen", capFile, 1)
-	first := w.keyed("keys", "first")
-	w.until("the first run", func() bool { return len(w.ticks("first-1")) > 3 })
+	first := w.submitKeyedJob("keys", "first")
+	w.until("the first run", func() bool { return len(w.tickTimes("first-1")) > 3 })
 	w.worker("keys", "near", capFile, 1)
-	second := w.keyed("keys", "second")
+	second := w.submitKeyedJob("keys", "second")
 	stopped := time.Now()
 	w.must(frozen.Signal(syscall.SIGSTOP))
-	w.handedOver(stopped)
-	if code := w.ends(frozen); code != -1 {
+	w.checkKeyHandover(stopped)
+	if code := w.waitForExit(frozen); code != -1 {
 		t.Errorf("the stopped worker ended with exit code %d", code)
 	}
-	w.neverTwo(first, second)
+	w.finishWithoutOverlap(first, second)
 }
 
-// handedOver waits for the next run with the key of the job first, whose worker was lost,
+// checkKeyHandover waits for the next run with the key of the job first, whose worker was lost,
 // and checks that it began after the end of that one.
-func (w *world) handedOver(lost time.Time) {
+func (w *world) checkKeyHandover(lost time.Time) {
 	w.t.Helper()
 	next := ""
 	w.until("the next run with the key", func() bool {
 		for _, name := range []string{"first-2", "second-1"} {
-			if len(w.ticks(name)) > 3 {
+			if len(w.tickTimes(name)) > 3 {
 				next = name
 			}
 		}
 		return next != ""
 	})
-	old, other := w.ticks("first-1"), w.ticks(next)
+	old, other := w.tickTimes("first-1"), w.tickTimes(next)
 	ended, begun := old[len(old)-1], other[0]
 	w.t.Logf("after its worker was lost, the first run went on for %v; the next one (%s) began after %v", ended.Sub(lost).Round(time.Millisecond), next, begun.Sub(lost).Round(time.Millisecond))
 	if ended.Before(lost) || !begun.After(ended) {
@@ -91,19 +91,19 @@ func (w *world) handedOver(lost time.Time) {
 	}
 }
 
-// neverTwo lets both jobs finish, and checks that none of their runs overlapped.
-func (w *world) neverTwo(first, second uint64) {
+// finishWithoutOverlap lets both jobs finish, and checks that none of their runs overlapped.
+func (w *world) finishWithoutOverlap(first, second uint64) {
 	w.t.Helper()
 	w.touch("first-end")
 	w.touch("second-end")
-	w.settled(first)
-	w.settled(second)
-	w.disjoint(w.ticks("first-1"), w.ticks("first-2"), w.ticks("second-1"))
+	w.waitForJob(first)
+	w.waitForJob(second)
+	w.checkDisjoint(w.tickTimes("first-1"), w.tickTimes("first-2"), w.tickTimes("second-1"))
 }
 
-// keyed is a job with the concurrency key deploy that ends once there is a file
+// submitKeyedJob is a job with the concurrency key deploy that ends once there is a file
 // NAME-end. Until then it writes the time to NAME-ATTEMPT again and again.
-func (w *world) keyed(pool, name string) uint64 {
+func (w *world) submitKeyedJob(pool, name string) uint64 {
 	w.t.Helper()
 	at := filepath.Join(w.shared, name)
 	script := fmt.Sprintf(`while ! [ -e %[1]s-end ]; do date +%%s%%N >>%[1]s-$WEIR_ATTEMPT; sleep 0.02; done`, at)
@@ -114,8 +114,8 @@ func (w *world) keyed(pool, name string) uint64 {
 	return r.Job
 }
 
-// ticks are the times that an attempt of a keyed job has written.
-func (w *world) ticks(attempt string) (times []time.Time) {
+// tickTimes are the times that an attempt of a keyed job has written.
+func (w *world) tickTimes(attempt string) (times []time.Time) {
 	text, _ := os.ReadFile(filepath.Join(w.shared, attempt))
 	for line := range strings.Lines(string(text)) {
 		if n, err := strconv.ParseInt(strings.TrimSuffix(line, "\n"), 10, 64); err == nil && strings.HasSuffix(line, "\n") {
@@ -125,8 +125,8 @@ func (w *world) ticks(attempt string) (times []time.Time) {
 	return times
 }
 
-// disjoint checks that no two runs overlapped.
-func (w *world) disjoint(runs ...[]time.Time) {
+// checkDisjoint checks that no two runs overlapped.
+func (w *world) checkDisjoint(runs ...[]time.Time) {
 	w.t.Helper()
 	for i, a := range runs {
 		for j, b := range runs {

@@ -25,7 +25,7 @@ type damage struct {
 func TestDamagedStores(t *testing.T) {
 	t.Parallel()
 	shared := []damage{
-		{"stable store cut off", cutOff("stable.db"), "stable.db"},
+		{"stable store cut off", truncateToThird("stable.db"), "stable.db"},
 		{"stable store overwritten", overwrite("stable.db", 0, 1<<20), "stable.db"},
 		{"stable store gone", remove("stable.db"), "stable.db"},
 		{"node id", overwrite("node-id", 0, 8), "node-id"},
@@ -34,7 +34,7 @@ func TestDamagedStores(t *testing.T) {
 	}
 	for store, damages := range map[string][]damage{
 		"bolt": append([]damage{
-			{"log cut off", cutOff("log.db"), "log.db"},
+			{"log cut off", truncateToThird("log.db"), "log.db"},
 			{"both heads of the log", overwrite("log.db", 0, 8192), "log.db"},
 			{"all of the log but its heads", overwrite("log.db", 8192, 1<<30), "log.db"},
 			{"log emptied", truncate("log.db", 0), "log.db"},
@@ -46,7 +46,7 @@ func TestDamagedStores(t *testing.T) {
 			{"segment cut off", truncate("log/*.wal", 1000), "log"},
 			{"segment gone", remove("log/*.wal"), "log"},
 			{"meta store overwritten", overwrite("log/wal-meta.db", 0, 1<<20), "log"},
-			{"meta store cut off", cutOff("log/wal-meta.db"), "log"},
+			{"meta store cut off", truncateToThird("log/wal-meta.db"), "log"},
 			{"log gone", remove("log"), "log"},
 		}, shared...),
 	} {
@@ -62,7 +62,7 @@ func TestDamagedStores(t *testing.T) {
 				t.Run(strings.ReplaceAll(d.name, " ", "-"), func(t *testing.T) { startDamaged(t, w, node, d) })
 			}
 			// What was not damaged is as it was.
-			w.revive(node)
+			w.restartNode(node)
 			if out := w.ok(w.adminAt, "pool", "list"); strings.Count(out, "pool-") != 50 {
 				t.Errorf("pools after a restart: %s", out)
 			}
@@ -79,7 +79,7 @@ func startDamaged(t *testing.T, w *world, node *local.Node, d damage) {
 	own := w.in(t)
 	c := own.begin("", "server", "--name", node.Name, "--data-dir", data, "--listen", node.Address, "--http-listen", "",
 		"--tls-dir", node.TLSDir(), "--bootstrap-expect", "1", "--profile", "local", "--log-store", w.cluster.LogStore)
-	own.until("the node to end, or to go on", func() bool { return c.over() || c.err.has("entering follower state") })
+	own.until("the node to end, or to go on", func() bool { return c.hasExited() || c.err.has("entering follower state") })
 	_ = c.cmd.Process.Signal(syscall.SIGTERM) // it should have ended
 	a := c.wait()
 	last := a.err[strings.LastIndex(strings.TrimSpace(a.err), "\n")+1:]
@@ -94,7 +94,7 @@ func startDamaged(t *testing.T, w *world, node *local.Node, d damage) {
 	}
 }
 
-func one(t *testing.T, data, pattern string) string {
+func globOne(t *testing.T, data, pattern string) string {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join(data, pattern))
 	if err != nil || len(found) != 1 {
@@ -105,16 +105,16 @@ func one(t *testing.T, data, pattern string) string {
 
 func truncate(pattern string, size int64) func(*testing.T, string) {
 	return func(t *testing.T, data string) {
-		if err := os.Truncate(one(t, data, pattern), size); err != nil {
+		if err := os.Truncate(globOne(t, data, pattern), size); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-// cutOff leaves the first third of a file.
-func cutOff(pattern string) func(*testing.T, string) {
+// truncateToThird leaves the first third of a file.
+func truncateToThird(pattern string) func(*testing.T, string) {
 	return func(t *testing.T, data string) {
-		file := one(t, data, pattern)
+		file := globOne(t, data, pattern)
 		info, err := os.Stat(file)
 		if err != nil {
 			t.Fatal(err)
@@ -126,7 +126,7 @@ func cutOff(pattern string) func(*testing.T, string) {
 // overwrite writes over some bytes of a file, at most to its end.
 func overwrite(pattern string, from, size int) func(*testing.T, string) {
 	return func(t *testing.T, data string) {
-		file := one(t, data, pattern)
+		file := globOne(t, data, pattern)
 		content, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
@@ -141,7 +141,7 @@ func overwrite(pattern string, from, size int) func(*testing.T, string) {
 
 func remove(pattern string) func(*testing.T, string) {
 	return func(t *testing.T, data string) {
-		if err := os.RemoveAll(one(t, data, pattern)); err != nil {
+		if err := os.RemoveAll(globOne(t, data, pattern)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -43,7 +43,7 @@ func TestDemo(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			said := demo(t, c.before, c.stop)
+			said := runDemo(t, c.before, c.stop)
 			for _, want := range append(c.says, "\nthat is all\n") {
 				if !strings.Contains(said, want) {
 					t.Errorf("it does not say %q:\n%s", want, said)
@@ -68,8 +68,8 @@ for file in "$TMPDIR"/*; do
 done
 echo that is all`
 
-// demo runs weir dev as an ordinary user, and returns its output and what it left behind.
-func demo(t *testing.T, before string, stop bool) string {
+// runDemo runs weir dev as an ordinary user, and returns its output and what it left behind.
+func runDemo(t *testing.T, before string, stop bool) string {
 	t.Helper()
 	const daemon = 1 // the user of that name
 	dir := publicDir(t)
@@ -97,11 +97,11 @@ func demo(t *testing.T, before string, stop bool) string {
 	cmd.Dir = filepath.Join(dir, "home")
 	cmd.Env = []string{"weir=" + binary, "bin=" + filepath.Join(dir, "bin"), "PATH=" + os.Getenv("PATH"), "HOME=" + cmd.Dir, "TMPDIR=" + filepath.Join(dir, "tmp"),
 		"GIT_AUTHOR_NAME=a", "GIT_AUTHOR_EMAIL=a@b", "GIT_COMMITTER_NAME=a", "GIT_COMMITTER_EMAIL=a@b"}
-	return converse(t, cmd, stop)
+	return runUntilExit(t, cmd, stop)
 }
 
-// converse runs a command until it exits. If stop is set, it asks it to stop once the build is running.
-func converse(t *testing.T, cmd *exec.Cmd, stop bool) string {
+// runUntilExit runs a command until it exits. If stop is set, it asks it to stop once the build is running.
+func runUntilExit(t *testing.T, cmd *exec.Cmd, stop bool) string {
 	t.Helper()
 	input, err := cmd.StdinPipe()
 	if err != nil {

@@ -47,7 +47,7 @@ func newSmallDisk(t *testing.T, dir string, mebibytes int) *smallDisk {
 // fill takes all the room that is left.
 func (d *smallDisk) fill() {
 	d.t.Helper()
-	f, err := os.OpenFile(d.filler(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	f, err := os.OpenFile(d.fillerPath(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		d.t.Fatal(err)
 	}
@@ -60,14 +60,14 @@ func (d *smallDisk) fill() {
 	}
 }
 
-func (d *smallDisk) empty() {
+func (d *smallDisk) freeSpace() {
 	d.t.Helper()
-	if err := os.Remove(d.filler()); err != nil {
+	if err := os.Remove(d.fillerPath()); err != nil {
 		d.t.Fatal(err)
 	}
 }
 
-func (d *smallDisk) filler() string { return filepath.Join(d.dir, "filler") }
+func (d *smallDisk) fillerPath() string { return filepath.Join(d.dir, "filler") }
 
 // TestFullDisk fills the leader's disk, which costs it the leadership, and then all disks, which makes
 // submits fail with an explanation. Nothing acknowledged is lost, and freeing space is enough to recover.
@@ -91,23 +91,23 @@ func testFullDisk(t *testing.T, store string, mebibytes int) {
 	capFile := w.pool("p", nil)
 	ci := w.client("ci")
 	w.worker("p", "w1", capFile, 4)
-	load := w.beginLoad(w.load(ci))
-	load.advance(5)
+	load := w.beginLoad(w.clientFromFile(ci))
+	load.waitForBuilds(5)
 
 	leader, _ := w.leader()
 	disks[leader.Name].fill()
 	took := w.until("the full node to give up its leadership", func() bool { n, _ := w.leader(); return n != leader })
-	load.advance(5)
+	load.waitForBuilds(5)
 	t.Logf("%s gave up its leadership %v after its disk was full", leader.Name, took.Round(time.Millisecond))
 	// Its log of commands is full, or that of builds, or both.
 	w.until("weir status to say why", func() bool {
 		out := w.weir(w.adminAt, "status").out
 		return strings.Contains(out, "\n"+leader.Name+": ") && strings.Contains(out, "no space left on device")
 	})
-	disks[leader.Name].empty()
+	disks[leader.Name].freeSpace()
 	took = w.until("the node to be ready again", func() bool { return w.status(leader).GetReady() })
 	t.Logf("it was ready again %v after there was room", took.Round(time.Millisecond))
-	load.advance(5)
+	load.waitForBuilds(5)
 	load.end()
 
 	for _, d := range disks {
@@ -122,7 +122,7 @@ func testFullDisk(t *testing.T, store string, mebibytes int) {
 	}
 	w.until("weir status to say why", func() bool { return strings.Contains(w.weir(w.adminAt, "status").out, "no space left on device") })
 	for _, d := range disks {
-		d.empty()
+		d.freeSpace()
 	}
 	w.ok(ci, "submit", "--pool", "p", "--", "true")
 	again()
@@ -165,7 +165,7 @@ func (w *world) submitUntilRefused(ci string) (again func()) {
 			req := submit("p", "sh", "-c", b.script(w.shared)+"#"+strings.Repeat("x", size))
 			r, err := cl.Submit(w.ctx, req)
 			if err == nil {
-				w.ledger.note(r.Job, b)
+				w.ledger.recordJob(r.Job, b)
 				continue
 			}
 			unknown[req] = b
@@ -180,11 +180,11 @@ func (w *world) submitUntilRefused(ci string) (again func()) {
 		w.t.Logf("%d submits of %d bytes were made until one failed for full disks", made, size)
 	}
 	return func() {
-		cl := w.load(ci)
+		cl := w.clientFromFile(ci)
 		for req, b := range unknown {
 			r, err := cl.Submit(w.ctx, req)
 			w.must(err)
-			w.ledger.note(r.Job, b)
+			w.ledger.recordJob(r.Job, b)
 		}
 	}
 }
@@ -211,12 +211,12 @@ seq -f 'line %%.0f that the disk has no room for' 1 100000; while ! [ -e %[1]s/e
 	w.until("the cluster to hear so", func() bool {
 		return strings.Contains(w.ok(w.adminAt, "worker", "show", "p", "full"), "nearly full")
 	})
-	next := w.waiting("p", "next")
+	next := w.gatedJob("p", "next")
 	w.until("the next job's wait to be explained", func() bool {
 		return strings.Contains(w.ok(w.adminAt, "job", "explain", fmt.Sprint(next)), "nearly full")
 	})
 	w.touch("end")
-	j := w.settled(made.Job)
+	j := w.waitForJob(made.Job)
 	if len(j.Attempts) != 1 || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		t.Errorf("the job that ran while the disk was full: %v", j)
 	}
@@ -229,9 +229,9 @@ seq -f 'line %%.0f that the disk has no room for' 1 100000; while ! [ -e %[1]s/e
 	if j := w.job(next); len(j.Attempts) != 0 {
 		t.Errorf("a job was given to a worker whose disk is full: %v", j)
 	}
-	disk.empty()
+	disk.freeSpace()
 	w.touch("next-1")
-	if j := w.settled(next); len(j.Attempts) != 1 || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+	if j := w.waitForJob(next); len(j.Attempts) != 1 || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		t.Errorf("the job that waited for room: %v", j)
 	}
 	w.must(worker.Stop())
@@ -240,7 +240,7 @@ seq -f 'line %%.0f that the disk has no room for' 1 100000; while ! [ -e %[1]s/e
 	w.must(os.Remove(filepath.Join(disk.dir, "instance-key")))
 	disk.fill()
 	worker = w.startWorker(nil, "p", "full", capFile, 2)
-	if code, said := w.ends(worker), workerLog(w, "full"); code != 7 || !strings.Contains(said, "start worker: open instance key") || !strings.HasSuffix(said, ": no space left on device\n") || strings.Contains(said, "goroutine ") {
+	if code, said := w.waitForExit(worker), workerLog(w, "full"); code != 7 || !strings.Contains(said, "start worker: open instance key") || !strings.HasSuffix(said, ": no space left on device\n") || strings.Contains(said, "goroutine ") {
 		t.Errorf("a worker that starts on a full disk: exit code %d: %s", code, said)
 	}
 }

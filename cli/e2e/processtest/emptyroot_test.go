@@ -15,7 +15,7 @@ import (
 
 // The binary needs no other files: no library, user, time zone, CA certificate, /dev, /proc or /tmp. A
 // feature that does need one names it in its error.
-func TestInAnEmptyRoot(t *testing.T) {
+func TestBinaryRunsInEmptyRoot(t *testing.T) {
 	testenv.NeedRoot(t)
 	t.Parallel()
 	if file, err := elf.Open(binary); err != nil {

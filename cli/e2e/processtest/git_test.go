@@ -30,8 +30,8 @@ func newRepository(w *world) *repository {
 	return r
 }
 
-// next makes another commit.
-func (r *repository) next() string { return r.write("hello again\n") }
+// nextCommit makes another commit.
+func (r *repository) nextCommit() string { return r.write("hello again\n") }
 
 func (r *repository) write(text string) string {
 	r.w.t.Helper()

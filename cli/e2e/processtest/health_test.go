@@ -13,7 +13,7 @@ import (
 )
 
 // A worker that cannot build takes no new jobs, says why, and resumes automatically once it is repaired.
-func TestAWorkerThatCannotBuild(t *testing.T) {
+func TestWorkerPausesWhenItCannotBuild(t *testing.T) {
 	w := start(t, local.Config{Nodes: 1})
 	workerCap, _ := w.pool("p", nil), w.client("tests")
 	w.worker("p", "sick", workerCap, 4, "--health-check", "1s")
@@ -22,7 +22,7 @@ func TestAWorkerThatCannotBuild(t *testing.T) {
 	work := filepath.Join(w.cluster.WorkerDir("sick"), "state-work")
 	w.must(os.Rename(work, work+".moved"))
 	w.until("the worker to be found sick", func() bool { return w.workerState("p", "sick") == "not ready" })
-	next := w.waiting("p", "next")
+	next := w.gatedJob("p", "next")
 	why := "the health check for command jobs fails: "
 	if shown := w.ok(w.adminAt, "worker", "show", "p", "sick"); !regexp.MustCompile(`(?s)\nstate +not ready\nwhy +the health check for command jobs fails.*\ntakes +command\n`).MatchString(shown) {
 		t.Errorf("weir worker show:\n%s", shown)
@@ -37,14 +37,14 @@ func TestAWorkerThatCannotBuild(t *testing.T) {
 
 	w.must(os.Rename(work+".moved", work))
 	w.touch("next-1")
-	if j := w.settled(next); len(j.Attempts) != 1 {
+	if j := w.waitForJob(next); len(j.Attempts) != 1 {
 		t.Errorf("the job that waited: %v", j)
 	}
 }
 
 // A container runtime that is broken pauses a worker that needs it, and no registry is
 // needed to find that out.
-func TestAWorkerWhoseRuntimeIsBroken(t *testing.T) {
+func TestWorkerPausesWhenRuntimeIsBroken(t *testing.T) {
 	testenv.NeedRoot(t)
 	runc := testenv.Need(t, "runc", "runc")
 	bin := t.TempDir()

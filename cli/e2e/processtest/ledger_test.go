@@ -60,11 +60,11 @@ func (l *ledger) submit(ctx context.Context, cl *client.Client, pool string, b b
 	if err != nil {
 		return 0, fmt.Errorf("submit %s: %w", b.name, err)
 	}
-	l.note(r.Job, b)
+	l.recordJob(r.Job, b)
 	return r.Job, nil
 }
 
-func (l *ledger) note(id uint64, b build) {
+func (l *ledger) recordJob(id uint64, b build) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if old, ok := l.jobs[id]; ok {
@@ -82,9 +82,9 @@ func submit(pool string, argv ...string) *pb.SubmitRequest {
 func (l *ledger) verify(allowed ...pb.OutcomeKind) (extra int) {
 	l.w.t.Helper()
 	for id := range l.jobs {
-		l.w.settled(id)
+		l.w.waitForJob(id)
 	}
-	leases, ran := map[uint64]uint64{}, l.ran()
+	leases, ran := map[uint64]uint64{}, l.countRuns()
 	for id, b := range l.jobs {
 		j := l.w.job(id)
 		if j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
@@ -117,8 +117,8 @@ func (l *ledger) verify(allowed ...pb.OutcomeKind) (extra int) {
 	return extra
 }
 
-// ran counts what the builds noted.
-func (l *ledger) ran() map[string]int {
+// countRuns counts what the builds noted.
+func (l *ledger) countRuns() map[string]int {
 	text, err := os.ReadFile(filepath.Join(l.w.shared, "ran"))
 	l.w.must(err)
 	count := map[string]int{}
@@ -146,7 +146,7 @@ func (l *ledger) checkAttempt(j *pb.Job, i int, allowed []pb.OutcomeKind) {
 func (l *ledger) checkLog(j *pb.Job, a *pb.Attempt, want string) {
 	l.w.t.Helper()
 	for _, n := range l.w.cluster.Nodes {
-		got, err := l.w.readLog(l.w.only(n), j.Id, a.Number)
+		got, err := l.w.readLog(l.w.adminFor(n), j.Id, a.Number)
 		if err != nil {
 			l.w.t.Errorf("log of job %d from %s: %v", j.Id, n.Name, err)
 		} else if got != want {

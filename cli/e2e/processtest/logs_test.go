@@ -93,7 +93,7 @@ func TestLogs(t *testing.T) {
 	w := start(t, local.Config{Profile: "default"}) // 80 MB are much for three nodes and their readers on one machine
 	w.client("tests")
 	t.Run("failover", func(t *testing.T) { testLogFailover(w.in(t)) })
-	t.Run("unsealed", func(t *testing.T) { testUnsealedLog(w.in(t)) })
+	t.Run("unsealed", func(t *testing.T) { testIncompleteLog(w.in(t)) })
 }
 
 // keepalive is how long a node waits before it probes a silent peer. A process's death must be noticed
@@ -112,9 +112,9 @@ func testLogFailover(w *world) {
 	_, followers := w.leader()
 	seen := newReader()
 	id := fmt.Sprint(made.Job)
-	follower := w.beginTo(seen, w.through(w.adminAt, followers[0]), "logs", "-f", id)
+	follower := w.beginTo(seen, w.capabilityFor(w.adminAt, followers[0]), "logs", "-f", id)
 	w.until("80 MB to be written", func() bool { return w.exists("written") })
-	leader, late := w.logPause(seen, followers[0])
+	leader, late := w.measureLogPause(seen, followers[0])
 	if late > keepalive {
 		w.t.Errorf("new bytes came %v after the failover: something has waited for a keepalive", late)
 	}
@@ -124,14 +124,14 @@ func testLogFailover(w *world) {
 	if a := follower.wait(); a.code != 0 || seen.err != nil {
 		w.t.Fatalf("weir logs -f: exit code %d, %v: %s", a.code, seen.err, a.err)
 	}
-	if j := w.settled(made.Job); len(j.Attempts) != 1 || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+	if j := w.waitForJob(made.Job); len(j.Attempts) != 1 || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		w.t.Errorf("the job: %v", j)
 	}
 	worker.Kill()
-	w.revive(leader)
+	w.restartNode(leader)
 	for _, n := range w.cluster.Nodes {
 		digest := sha256.New()
-		err := w.only(n).Tail(w.ctx, &pb.ReadLogRequest{Job: made.Job, Attempt: 1}, func(d *pb.LogData) error {
+		err := w.adminFor(n).Tail(w.ctx, &pb.ReadLogRequest{Job: made.Job, Attempt: 1}, func(d *pb.LogData) error {
 			_, err := digest.Write(d.Data)
 			return err
 		})
@@ -142,11 +142,11 @@ func testLogFailover(w *world) {
 	w.t.Logf("%d lines, %d MB, the same from every node without its worker", seen.lines, seen.bytes/1e6)
 }
 
-// logPause kills the leader, and returns it with how long after the election new
+// measureLogPause kills the leader, and returns it with how long after the election new
 // bytes reached a reader through a follower.
-func (w *world) logPause(seen *reader, follower *local.Node) (killed *local.Node, pause time.Duration) {
+func (w *world) measureLogPause(seen *reader, follower *local.Node) (killed *local.Node, pause time.Duration) {
 	w.t.Helper()
-	killed = w.leaderBut(follower)
+	killed = w.leaderOtherThan(follower)
 	had, _ := seen.state()
 	began := time.Now()
 	w.kill(killed)
@@ -160,9 +160,9 @@ func (w *world) logPause(seen *reader, follower *local.Node) (killed *local.Node
 	return killed, pause
 }
 
-// leaderBut returns the leader. If that is the given node, as can happen on a busy machine, it transfers
+// leaderOtherThan returns the leader. If that is the given node, as can happen on a busy machine, it transfers
 // leadership first.
-func (w *world) leaderBut(not *local.Node) *local.Node {
+func (w *world) leaderOtherThan(not *local.Node) *local.Node {
 	w.t.Helper()
 	n, others := w.leader()
 	if n == not {
@@ -177,7 +177,7 @@ func (w *world) leaderBut(not *local.Node) *local.Node {
 
 // A worker dies in the middle of a build and stays down. The log so far can be read; the reader is told which
 // worker has the rest, and does not mistake the log for complete.
-func testUnsealedLog(w *world) {
+func testIncompleteLog(w *world) {
 	capFile := w.pool("gone", &pb.PoolConfig{Attempts: 1, LeaseTtlMs: 4000})
 	worker := w.worker("gone", "mortal", capFile, 1)
 	req := submit("gone", "sh", "-c", "echo these lines; echo came before; exec sleep 1000")
@@ -190,14 +190,14 @@ func testUnsealedLog(w *world) {
 	follower := w.begin(w.adminAt, "logs", "-f", id)
 	w.until("the lines to be followed", func() bool { return follower.out.String() == came })
 	worker.Kill()
-	if j := w.settled(made.Job); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_LOST {
+	if j := w.waitForJob(made.Job); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_LOST {
 		w.t.Errorf("the job: %v", j)
 	}
 	a := follower.wait()
 	w.refused(a, 8, "the log is incomplete", "worker mortal of pool gone holds the rest", "last heard")
 	w.t.Logf("who followed the log heard: %s", strings.TrimSpace(a.err))
 	for _, n := range w.cluster.Nodes {
-		a := w.weir(w.through(w.adminAt, n), "logs", id)
+		a := w.weir(w.capabilityFor(w.adminAt, n), "logs", id)
 		w.refused(a, 8, "worker mortal of pool gone holds the rest")
 		if a.out != came {
 			w.t.Errorf("from %s: %q", n.Name, a.out)

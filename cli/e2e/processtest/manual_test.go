@@ -27,16 +27,16 @@ func TestManual(t *testing.T) {
 	r.run("weir pool create --worker-cap worker.cap linux", "worker.cap")
 	r.client("ci")
 	worker := r.worker("linux", "w1", r.path("worker.cap"), 1, "--update-command", "/bin/true")
-	r.builds()
-	r.looks()
+	r.runBuild()
+	r.runReadOnlyCommands()
 	r.run("weir worker update linux", "w1 is back")
-	r.rotatesGossipKey()
-	r.backsUp()
-	r.restores()
-	r.repairs()
-	r.changesNodes()
-	r.rotatesCA(worker)
-	r.builds()
+	r.rotateGossipKey()
+	r.backUp()
+	r.restoreBackup()
+	r.repairNodes()
+	r.changeNodes()
+	r.rotateCA(worker)
+	r.runBuild()
 	r.run("weir worker pause linux w1", "paused 1 worker")
 	r.must(worker.Stop())
 	r.run("weir worker forget linux w1", "removed worker w1")
@@ -61,7 +61,7 @@ func startManual(t *testing.T) *runbook {
 	r := newRunbook(start(t, c))
 	r.must(r.cluster.CA.Save(r.path("tls/ca.pem"), r.path("tls/ca-key.pem")))
 	for i := range r.cluster.Nodes {
-		r.certifies(i)
+		r.issueCertificate(i)
 	}
 	r.here["n1.example.org:7000"] = r.cluster.Nodes[0].Address
 	r.run("weir admin init --tls-dir tls/n1 --node n1.example.org:7000 --again --file second.cap", "second.cap")
@@ -69,8 +69,8 @@ func startManual(t *testing.T) *runbook {
 	return r
 }
 
-// certifies creates a node's certificate and copies it.
-func (r *runbook) certifies(i int) {
+// issueCertificate creates a node's certificate and copies it.
+func (r *runbook) issueCertificate(i int) {
 	n := r.cluster.Nodes[i]
 	r.here[n.Name+".example.org"] = r.cluster.Hosts[i]
 	r.run(fmt.Sprintf("weir tls cert create --name %s --host %[1]s.example.org", n.Name), "wrote")
@@ -78,7 +78,7 @@ func (r *runbook) certifies(i int) {
 	r.must(exec.Command("cp", "-a", r.path("tls/"+n.Name)+"/.", n.TLSDir()).Run())
 }
 
-func (r *runbook) builds() {
+func (r *runbook) runBuild() {
 	r.t.Helper()
 	r.run("weir submit --connect ci.cap --pool linux -- echo built", "built\n")
 }
@@ -94,10 +94,10 @@ func (r *runbook) allReady() {
 	r.untilMembers(strings.Join(names, " "))
 }
 
-// looks runs the commands of STATUS.md, FOLLOWERS.md and ALERTS.md that change nothing.
-func (r *runbook) looks() {
+// runReadOnlyCommands runs the commands of STATUS.md, FOLLOWERS.md and ALERTS.md that change nothing.
+func (r *runbook) runReadOnlyCommands() {
 	r.run("weir status", "CERT ENDS")
-	monitor := r.types("weir monitor -f")
+	monitor := r.startCommand("weir monitor -f")
 	r.until("a line of a node's log", func() bool { return monitor.out.has("n1") })
 	monitor.signal(syscall.SIGINT)
 	r.run("weir monitor n1 --level warn", "")
@@ -110,18 +110,18 @@ func (r *runbook) looks() {
 	r.run("weir job explain 1", "job 1")
 	r.run("weir jobs --stale --node n1.example.org:7000", "succeeded")
 	r.run("weir logs -f 1 --stale --node n1.example.org:7000", "built\n")
-	events := r.types("weir events -f --node n1.example.org:7000")
-	r.until("an event", func() bool { r.builds(); return events.out.has("job-ended") })
+	events := r.startCommand("weir events -f --node n1.example.org:7000")
+	r.until("an event", func() bool { r.runBuild(); return events.out.has("job-ended") })
 	events.signal(syscall.SIGINT)
-	if a := r.types("weir worker check command").wait(); a.code > 1 || !strings.Contains(a.out, "command") { // 1: not on this machine
+	if a := r.startCommand("weir worker check command").wait(); a.code > 1 || !strings.Contains(a.out, "command") { // 1: not on this machine
 		r.t.Errorf("weir worker check: %+v", a)
 	}
 	r.until("the time to be right already", func() bool {
-		return strings.Contains(r.types("weir raft set-time").wait().err, "needs no correction")
+		return strings.Contains(r.startCommand("weir raft set-time").wait().err, "needs no correction")
 	})
 }
 
-func (r *runbook) rotatesGossipKey() {
+func (r *runbook) rotateGossipKey() {
 	lastWord := func(text string) string { return strings.TrimSpace(text[strings.LastIndex(text, " "):]) }
 	r.here["NEW-ID"] = lastWord(r.run("weir gossip keys add new.key", "next: weir gossip keys use"))
 	r.here["OLD-ID"] = lastWord(r.run("weir gossip keys use NEW-ID", "next: weir gossip keys remove"))
@@ -130,21 +130,21 @@ func (r *runbook) rotatesGossipKey() {
 	r.must(os.Rename(r.path("new.key"), r.path("tls/gossip.key")))
 }
 
-func (r *runbook) backsUp() {
+func (r *runbook) backUp() {
 	r.here["/mnt/backups/weir"] = r.t.TempDir()
 	r.run("weir cap create backup --file backup.cap", "backup.cap")
 	r.refused(r.weir(r.path("backup.cap"), "jobs"), 4, "not allowed with a backup capability")
-	r.stores("weir snapshot agent --connect backup.cap --to /mnt/backups/weir", r.here["/mnt/backups/weir"])
+	r.runBackupAgent("weir snapshot agent --connect backup.cap --to /mnt/backups/weir", r.here["/mnt/backups/weir"])
 	const toS3 = "weir snapshot agent --connect backup.cap --to s3://backups/weir --s3-endpoint https://s3.example.org"
 	r.typed[toS3] = true // or reported as skipped
 	r.t.Run("s3", func(t *testing.T) {
 		own := *r
 		own.world = r.in(t)
 		bucket := own.startS3()
-		own.stores(toS3, filepath.Join(bucket, "weir"))
+		own.runBackupAgent(toS3, filepath.Join(bucket, "weir"))
 	})
 	r.until("a snapshot on standard output", func() bool {
-		a := r.types("weir snapshot save -").wait()
+		a := r.startCommand("weir snapshot save -").wait()
 		r.must(os.WriteFile(r.path("piped.snap"), []byte(a.out), 0o600))
 		return a.code == 0
 	})
@@ -153,21 +153,21 @@ func (r *runbook) backsUp() {
 	r.run("weir snapshot inspect weir.snap", "is whole")
 }
 
-// stores runs an agent until there is a snapshot in a directory.
-func (r runbook) stores(line, dir string) {
+// runBackupAgent runs an agent until there is a snapshot in a directory.
+func (r runbook) runBackupAgent(line, dir string) {
 	metrics, err := freeport.Find("127.0.0.1")
 	r.must(err)
 	r.env = slices.Concat(r.env, []string{"WEIR_METRICS_LISTEN=" + metrics})
-	agent := r.types(line)
+	agent := r.startCommand(line)
 	var files []string
 	r.until("a snapshot in "+dir, func() bool {
-		if agent.over() {
+		if agent.hasExited() {
 			r.t.Fatalf("%s: %s", line, agent.err)
 		}
 		if agent.err.has("trying again") { // as after an election, but only in a minute
 			agent.signal(syscall.SIGTERM)
 			r.t.Log(agent.wait().err)
-			agent = r.types(line)
+			agent = r.startCommand(line)
 		}
 		files, _ = filepath.Glob(filepath.Join(dir, "weir-*.snap"))
 		return len(files) > 0
@@ -200,8 +200,8 @@ func (r *runbook) startS3() (bucket string) {
 	return bucket
 }
 
-// restores goes back to the snapshot, then puts it into new nodes, with the build logs of the old ones.
-func (r *runbook) restores() {
+// restoreBackup goes back to the snapshot, then puts it into new nodes, with the build logs of the old ones.
+func (r *runbook) restoreBackup() {
 	r.run("weir snapshot restore weir.snap", "restored the state")
 	for _, n := range r.cluster.Nodes {
 		r.kill(n)
@@ -218,8 +218,8 @@ func (r *runbook) restores() {
 	r.allReady()
 }
 
-// on makes the manual's configuration file that of a node.
-func (r *runbook) on(n *local.Node) {
+// useNodeConfig makes the manual's configuration file that of a node.
+func (r *runbook) useNodeConfig(n *local.Node) {
 	file := filepath.Join(n.Dir, "node.yaml")
 	others := slices.DeleteFunc(r.cluster.Addresses(), func(a string) bool { return a == n.Address })
 	r.must(os.WriteFile(file, fmt.Appendf(nil, "name: %s\ndata-dir: %s\ntls-dir: %s\njoin:\n  - %s\n",
@@ -227,15 +227,15 @@ func (r *runbook) on(n *local.Node) {
 	r.here["/etc/weir/node.yaml"] = file
 }
 
-// repairs recovers n1 and n2, and resets n3.
-func (r *runbook) repairs() {
+// repairNodes recovers n1 and n2, and resets n3.
+func (r *runbook) repairNodes() {
 	nodes := r.cluster.Nodes
-	r.run("weir job show 1 --stale --connect "+filepath.Base(r.through(r.adminAt, nodes[0])), "succeeded") // n1 has the restored state
+	r.run("weir job show 1 --stale --connect "+filepath.Base(r.capabilityFor(r.adminAt, nodes[0])), "succeeded") // n1 has the restored state
 	r.kill(nodes[1])
 	r.client("later") // needs n1, whose log is then newer than that of n2
 	r.kill(nodes[0])
 	r.kill(nodes[2])
-	r.on(nodes[0])
+	r.useNodeConfig(nodes[0])
 	r.run("weir server recover --config /etc/weir/node.yaml", "Nothing was changed")
 	r.run("weir server recover --config /etc/weir/node.yaml --member n1 --dry-run", "Nothing was changed")
 	r.run("weir server recover --config /etc/weir/node.yaml --member n1 --dry-run", "good:") // the other nodes' logs "will be lost for good:", wrapped anywhere
@@ -243,24 +243,24 @@ func (r *runbook) repairs() {
 	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2", "n1 is now the only voter")
 	r.must(r.cluster.StartNode(0))
 	r.until("n1 to lead", func() bool { return r.status(nodes[0]).GetState() == "leader" })
-	r.on(nodes[1])
+	r.useNodeConfig(nodes[1])
 	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2 --dry-run", "Nothing was changed")
 	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2", "it joins n1")
-	r.on(nodes[2])
+	r.useNodeConfig(nodes[2])
 	r.run("weir server reset --config /etc/weir/node.yaml", "the node is reset")
 	r.must(errors.Join(r.cluster.StartNode(1), r.cluster.StartNode(2)))
 	r.allReady()
 }
 
-// changesNodes goes from three nodes to five, and removes one.
-func (r *runbook) changesNodes() {
+// changeNodes goes from three nodes to five, and removes one.
+func (r *runbook) changeNodes() {
 	for i := 3; i < 5; i++ {
 		name := fmt.Sprint("n", i+1)
 		ports, err := local.FreePorts(r.cluster.Hosts[i], 2)
 		r.must(err)
 		r.cluster.Nodes = append(r.cluster.Nodes, &local.Node{Name: name, Address: ports[0], HTTP: ports[1], Dir: r.path(name)})
 		r.cluster.NodeFlags[name] = append(r.cluster.NodeFlags[name], "--bootstrap-expect", "0")
-		r.certifies(i)
+		r.issueCertificate(i)
 		r.must(r.cluster.StartNode(i))
 	}
 	r.untilMembers("n1 n2 n3 n4 n5")
@@ -271,23 +271,23 @@ func (r *runbook) changesNodes() {
 	r.run("weir raft autopilot get", "fra")
 	r.run("weir raft demote n2", "n2 has no vote")
 	r.run("weir raft promote n2", "n2 votes")
-	r.removes("weir raft remove n5", n5)
+	r.removeNode("weir raft remove n5", n5)
 	r.kill(n5)
 	r.here["n1.new.example.org:7000"] = r.cluster.Nodes[0].Address
 	r.run("weir cap refresh ci.cap --node n1.new.example.org:7000", "ci.cap now names")
 }
 
-// removes checks the member list, because a removal whose response was lost cannot be repeated.
-func (r *runbook) removes(line string, n *local.Node) {
+// removeNode checks the member list, because a removal whose response was lost cannot be repeated.
+func (r *runbook) removeNode(line string, n *local.Node) {
 	r.until(line, func() bool {
-		r.types(line).wait()
+		r.startCommand(line).wait()
 		return !strings.Contains(r.run("weir raft list", "n1"), n.Address)
 	})
 	r.must(os.RemoveAll(r.path("tls/" + n.Name)))
 }
 
-// rotatesCA takes the steps for a stolen key of n2.
-func (r *runbook) rotatesCA(worker *local.Process) {
+// rotateCA takes the steps for a stolen key of n2.
+func (r *runbook) rotateCA(worker *local.Process) {
 	copyCA := func() {
 		for _, n := range r.cluster.Nodes {
 			r.must(mtls.CopyTrust(r.path("tls/ca.pem"), filepath.Join(n.TLSDir(), "ca.pem")))
@@ -302,13 +302,13 @@ func (r *runbook) rotatesCA(worker *local.Process) {
 	r.kill(r.cluster.Nodes[1])
 	r.run("weir tls cert revoke tls/n2/node.pem", "revoked 1 certificate of n2")
 	copyCA()
-	r.removes("weir raft remove n2 --force", r.cluster.Nodes[1])
+	r.removeNode("weir raft remove n2 --force", r.cluster.Nodes[1])
 	r.run("weir tls ca rotate", "has the new CA")
 	copyCA()
 	refresh("trusts 2 CAs")
 	for i, n := range r.cluster.Nodes {
 		if n.Process != nil {
-			r.certifies(i)
+			r.issueCertificate(i)
 		}
 	}
 	r.run("weir tls ca retire", "only the new CA")

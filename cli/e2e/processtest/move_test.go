@@ -19,7 +19,7 @@ func TestClusterMoves(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"})
 	ci := w.client("ci")
-	unused := w.through(ci, w.cluster.Nodes[0])
+	unused := w.capabilityFor(ci, w.cluster.Nodes[0])
 	w.worker("p", "w", w.pool("p", nil), 1)
 	leader, followers := w.leader()
 	for _, n := range []*local.Node{followers[0], leader, followers[1]} { // as in the manual
@@ -55,7 +55,7 @@ func TestClusterMoves(t *testing.T) {
 		}
 		w.ok(ci, "submit", "--pool", "p", "--", "true")
 	}
-	w.settled(3)
+	w.waitForJob(3)
 	w.until("a status", func() bool { return w.weir(ci, "status").code == 0 })
 	w.refused(w.weir(ci, "submit", "--pool", "p", "--", "true"), 0, "no address in the capability answers")
 	w.until("the refresh", func() bool { return strings.Contains(w.weir("", "cap", "refresh", ci).err, w.cluster.Nodes[2].Address) })

@@ -39,33 +39,33 @@ func testShortCut(w *world, wire *wire) {
 	capFile := w.pool("cut", defaultLeases())
 	worker := w.startWorker(wire.enter(), "cut", "far", capFile, 4)
 	w.until("the worker to be ready", func() bool { return w.workerState("cut", "far") == "ready" })
-	ci := w.load(w.client("ci"))
+	ci := w.clientFromFile(w.client("ci"))
 	short, err := w.ledger.submit(w.ctx, ci, "cut", build{name: "short", lines: 100})
 	w.must(err)
 	long, err := w.ledger.submit(w.ctx, ci, "cut", build{name: "long", lines: 20_000})
 	w.must(err)
-	waiting := w.waiting("cut", "waiting")
-	w.until("all builds", func() bool { return w.alive("waiting") && w.exists("ran") && len(w.ledger.ran()) == 2 })
+	waiting := w.gatedJob("cut", "waiting")
+	w.until("all builds", func() bool { return w.isJobAlive("waiting") && w.exists("ran") && len(w.ledger.countRuns()) == 2 })
 	follower := w.begin(w.adminAt, "logs", "-f", fmt.Sprint(long))
 	w.until("the log's first half", func() bool { return follower.out.has("long line 10000\n") })
 
 	begun := time.Now()
 	wire.cut()
 	w.touch("short")
-	w.until("the short build to end behind the cut", func() bool { return w.ledger.ran()[fmt.Sprint(short, " 1 ends")] == 1 })
+	w.until("the short build to end behind the cut", func() bool { return w.ledger.countRuns()[fmt.Sprint(short, " 1 ends")] == 1 })
 	w.until("five seconds", func() bool { return time.Since(begun) >= cutTime })
 	lost := wire.dropped()
 	if j := w.job(short); lost == 0 || j.State != pb.JobState_JOB_STATE_RUNNING {
 		w.t.Errorf("%d packets were dropped, and the job that ended behind the cut: %v", lost, j)
 	}
-	wire.mend()
+	wire.restore()
 	mended := time.Now()
-	w.settled(short)
+	w.waitForJob(short)
 	w.t.Logf("the wire was cut for %v (%d packets dropped); the result of a build that ended meanwhile came %v after that",
 		mended.Sub(begun).Round(time.Millisecond), lost, time.Since(mended).Round(time.Millisecond))
 	w.touch("long")
 	w.touch("waiting-1")
-	if j := w.settled(waiting); len(j.Attempts) != 1 || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+	if j := w.waitForJob(waiting); len(j.Attempts) != 1 || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		w.t.Errorf("the job that waited: %v", j)
 	}
 	if extra := w.ledger.verify(); extra != 0 {
@@ -88,11 +88,11 @@ func testLeaderOutOfReach(w *world, wire *wire) {
 		workers = append(workers, w.startWorker(wire.enter(), "oneway", name, capFile, 2))
 		w.until("worker "+name+" to be ready", func() bool { return w.workerState("oneway", name) == "ready" })
 	}
-	ci := w.load(w.client("oneway-ci"))
+	ci := w.clientFromFile(w.client("oneway-ci"))
 	var jobs []uint64
 	for i := range 3 { // the third part of these that must not expire together
-		jobs = append(jobs, w.waiting("oneway", fmt.Sprintf("job-%d-", i)))
-		w.until("the build", func() bool { return w.alive(fmt.Sprintf("job-%d-", i)) })
+		jobs = append(jobs, w.gatedJob("oneway", fmt.Sprintf("job-%d-", i)))
+		w.until("the build", func() bool { return w.isJobAlive(fmt.Sprintf("job-%d-", i)) })
 	}
 	leader, _ := w.leader()
 	term := w.term(leader)
@@ -117,7 +117,7 @@ func testLeaderOutOfReach(w *world, wire *wire) {
 		w.t.Errorf("%d attempts were repeated", extra)
 	}
 	for _, id := range jobs {
-		if j := w.settled(id); len(j.Attempts) != 1 || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		if j := w.waitForJob(id); len(j.Attempts) != 1 || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 			w.t.Errorf("a job that ran all the while: %v", j)
 		}
 	}
@@ -132,7 +132,7 @@ func testLeaderOutOfReach(w *world, wire *wire) {
 	if wire.dropped() == 0 {
 		w.t.Error("no packet was dropped")
 	}
-	wire.mend()
+	wire.restore()
 	for _, p := range workers {
 		w.must(p.Stop())
 	}

@@ -39,7 +39,7 @@ func TestOBuilderJobs(t *testing.T) {
 	for _, c := range []struct{ commit, note, base string }{
 		{r.commit, "hello from git\n---> saved as", "from cache"}, // the early job brought the base
 		{r.commit, "hello from git\n---> using", "from cache"},
-		{r.next(), "hello again\n---> saved as", "from cache"},
+		{r.nextCommit(), "hello again\n---> saved as", "from cache"},
 	} {
 		a := build(steps, "--repo", r.url(), "--commit", c.commit).wait()
 		if a.code != 0 || !strings.Contains(a.out, "\nREADME\n"+c.note) || !strings.Contains(a.out, c.base) {

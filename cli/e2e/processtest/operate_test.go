@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// TestOperating tests the operators' commands for workers and pools, on one cluster.
-func TestOperating(t *testing.T) {
+// TestOperatorCommands tests the operators' commands for workers and pools, on one cluster.
+func TestOperatorCommands(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"}) // fewer elections on a busy machine
 	w.client("tests")
@@ -31,21 +31,21 @@ func TestOperating(t *testing.T) {
 func testDrainCommand(w *world) {
 	capFile := w.pool("drain", &pb.PoolConfig{BackoffMs: 50})
 	worker := w.worker("drain", "w1", capFile, 2)
-	runs := w.waiting("drain", "runs")
-	w.until("the build", func() bool { return w.alive("runs") })
+	runs := w.gatedJob("drain", "runs")
+	w.until("the build", func() bool { return w.isJobAlive("runs") })
 	drain := w.begin(w.adminAt, "worker", "drain", "drain", "w1", "--reason", "new disk")
 	w.until("the pause", func() bool { return drain.err.has("1 job is still running on 1 worker: w1") })
-	waits := w.waiting("drain", "waits")
+	waits := w.gatedJob("drain", "waits")
 	leader, _ := w.leader()
 	w.kill(leader)
 	w.until("the worker to be back", func() bool { return w.workerState("drain", "w1") == "paused" })
-	w.revive(leader)
-	w.explains(waits, `the only suitable worker, "w1", is paused by an operator: new disk`)
+	w.restartNode(leader)
+	w.waitForExplanation(waits, `the only suitable worker, "w1", is paused by an operator: new disk`)
 	w.touch("runs-1")
 	if a := drain.wait(); a.code != 0 || !strings.Contains(a.err, "no jobs are running on w1") {
 		w.t.Errorf("drain: exit code %d, %s", a.code, a.err)
 	}
-	if j := w.settled(runs); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 1 {
+	if j := w.waitForJob(runs); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 1 {
 		w.t.Errorf("the job that ran: %v", j)
 	}
 	w.must(worker.Stop())
@@ -64,7 +64,7 @@ func testDrainCommand(w *world) {
 	}
 	w.touch("waits-1")
 	w.ok(w.adminAt, "worker", "unpause", "drain", "--all")
-	w.settled(waits)
+	w.waitForJob(waits)
 	w.ok(w.adminAt, "worker", "pause", "drain", "w8", "--auto-create", "--reason", "not yet")
 	w.startWorker(nil, "drain", "w8", capFile, 1)
 	w.until("the new worker to be paused", func() bool { return w.workerState("drain", "w8") == "paused" })
@@ -94,14 +94,14 @@ func testPoolPause(w *world) {
 	w.worker("paused", "p1", capFile, 1)
 	w.ok(w.adminAt, "pool", "pause", "paused", "--reason", "moving house")
 	w.ok(w.adminAt, "pool", "pause", "paused")
-	id := w.waiting("paused", "job")
-	w.explains(id, "its pool is paused by an operator: moving house")
+	id := w.gatedJob("paused", "job")
+	w.waitForExplanation(id, "its pool is paused by an operator: moving house")
 	if out := w.ok(w.adminAt, "pool", "show", "paused"); !strings.Contains(out, "moving house") {
 		w.t.Error(out)
 	}
 	w.touch("job-1")
 	w.ok(w.adminAt, "pool", "unpause", "paused")
-	w.settled(id)
+	w.waitForJob(id)
 	w.ok(w.adminAt, "client", "set-rate", "tests", "2.5")
 	if out := w.ok(w.adminAt, "client", "list"); !strings.Contains(out, "2.5") {
 		w.t.Error(out)
@@ -122,18 +122,18 @@ func testPoolPause(w *world) {
 func testEvict(w *world) {
 	capFile := w.pool("evict", &pb.PoolConfig{Attempts: 1})
 	w.worker("evict", "e1", capFile, 2)
-	id := w.waiting("evict", "job")
-	w.until("the build", func() bool { return w.alive("job") })
+	id := w.gatedJob("evict", "job")
+	w.until("the build", func() bool { return w.isJobAlive("job") })
 	follower := w.begin(w.adminAt, "logs", "-f", fmt.Sprint(id))
 	w.until("the log", func() bool { return follower.out.has("Building on e1\n") })
 	w.refused(w.weir(w.adminAt, "worker", "evict", "evict", "e1", "999999"), 4, "is not running job 999999")
 	w.ok(w.adminAt, "worker", "pause", "evict", "e1")
 	w.ok(w.adminAt, "worker", "evict", "evict", "e1", fmt.Sprint(id), "--reason", "new disk")
-	took := w.until("the build to die", func() bool { return !w.alive("job") })
+	took := w.until("the build to die", func() bool { return !w.isJobAlive("job") })
 	w.t.Logf("the build died %v after the eviction", took.Round(time.Millisecond))
 	w.worker("evict", "e2", capFile, 2)
 	w.touch("job-2")
-	j := w.settled(id)
+	j := w.waitForJob(id)
 	if j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 2 || j.Attempts[1].Worker != "e2" ||
 		j.Attempts[0].Outcome.Message != "new disk" {
 		w.t.Errorf("the evicted job: %v", j)
@@ -195,10 +195,10 @@ func testRerun(w *world) {
 	if out := w.ok(w.adminAt, "job", "rerun", "--failed", "--since", "1ms", "--pool", "rerun"); out != "" {
 		w.t.Errorf("nothing has failed in the last millisecond, and these run again: %q", out)
 	}
-	waits := w.waiting("rerun", "job")
+	waits := w.gatedJob("rerun", "job")
 	w.refused(w.weir(w.adminAt, "job", "rerun", fmt.Sprint(waits)), 4, "once it has ended")
 	w.refused(w.weir(w.adminAt, "job", "rerun", "--failed"), 2, "--since")
 	w.refused(w.weir(w.adminAt, "jobs", "--pool", "reran"), 4, `no pool "reran"`)
 	w.touch("job-1")
-	w.settled(waits)
+	w.waitForJob(waits)
 }

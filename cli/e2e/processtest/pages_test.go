@@ -41,8 +41,8 @@ func newRunbook(w *world) *runbook {
 	return r
 }
 
-// types starts a command in the cluster's directory, and answers yes if it asks.
-func (r *runbook) types(line string) *command {
+// startCommand starts a command in the cluster's directory, and answers yes if it asks.
+func (r *runbook) startCommand(line string) *command {
 	r.t.Helper()
 	r.typed[line] = true
 	args := strings.Fields(line)[1:]
@@ -68,7 +68,7 @@ func (r *runbook) run(line, says string) (said string) {
 		}
 	}()
 	r.until(line+" to say "+says, func() bool {
-		a := r.types(line).wait()
+		a := r.startCommand(line).wait()
 		said = a.out + a.err
 		done = a.code == 0 && strings.Contains(said, says)
 		return done

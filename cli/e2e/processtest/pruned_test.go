@@ -15,7 +15,7 @@ import (
 
 // A worker that has pruned a repository is not preferred any more by the jobs that
 // built from it: they do not wait for it while another one is idle.
-func TestAWorkerThatPrunedIsNotPreferred(t *testing.T) {
+func TestPrunedWorkerIsNotPreferred(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{Nodes: 1})
 	workerCap := w.pool("p", &pb.PoolConfig{Learn: pb.Switch_SWITCH_OFF, Steal: pb.Switch_SWITCH_OFF}) // so that a job waits for its cache

@@ -36,20 +36,20 @@ func TestLostQuorum(t *testing.T) {
 	id := strings.TrimSpace(w.ok(ci, "submit", "--pool", "p", "--detach", "--", "echo", "hello"))
 	_, err := w.readLog(w.admin, 1, 1)
 	w.must(err)
-	running := w.waiting("p", "job")
-	w.until("the build", func() bool { return w.alive("job") })
+	running := w.gatedJob("p", "job")
+	w.until("the build", func() bool { return w.isJobAlive("job") })
 	var left *local.Node // with a copy of the log, which two nodes have
 	var down []*local.Node
 	for _, n := range w.cluster.Nodes {
-		if left == nil && stores(n, "hello") {
+		if left == nil && hasLogText(n, "hello") {
 			left = n
 		} else {
 			down = append(down, n)
 		}
 	}
 	w.until("the last node to know all", func() bool {
-		done, err := w.only(left).Jobs().GetJob(w.ctx, &pb.GetJobRequest{Id: 1, Stale: true})
-		runs, err2 := w.only(left).Jobs().GetJob(w.ctx, &pb.GetJobRequest{Id: running, Stale: true})
+		done, err := w.adminFor(left).Jobs().GetJob(w.ctx, &pb.GetJobRequest{Id: 1, Stale: true})
+		runs, err2 := w.adminFor(left).Jobs().GetJob(w.ctx, &pb.GetJobRequest{Id: running, Stale: true})
 		return err == nil && done.State == pb.JobState_JOB_STATE_SETTLED && done.Attempts[0].Log != nil &&
 			err2 == nil && runs.State == pb.JobState_JOB_STATE_RUNNING
 	})
@@ -65,23 +65,23 @@ func TestLostQuorum(t *testing.T) {
 		w.kill(n)
 	}
 
-	w.followersAreTold(left, []*command{build, events}, brief, log)
+	w.checkFollowersReportLostQuorum(left, []*command{build, events}, brief, log)
 	events.signal(syscall.SIGINT)
 	events.wait()
-	w.everyCommandAnswers(left, ci, id, fmt.Sprint(running))
-	w.staleReadsAnswer(ci, id)
-	w.submitRidesItOut(ci, left, down[0])
-	w.revive(down[1])
+	w.checkEveryCommandAnswers(left, ci, id, fmt.Sprint(running))
+	w.checkStaleReads(ci, id)
+	w.checkSubmitSurvivesOutage(ci, left, down[0])
+	w.restartNode(down[1])
 	w.touch("job-1")
-	w.settled(running)
+	w.waitForJob(running)
 	w.touch("go-on")
 	if a := build.wait(); a.code != 0 || strings.Count(a.err, "The nodes say") != 1 || !strings.Contains(a.err, "answers again") {
 		t.Errorf("a followed build that rode it out: exit code %d: %s", a.code, a.err)
 	}
 }
 
-// stores reports whether a node's logs contain a text.
-func stores(n *local.Node, text string) bool {
+// hasLogText reports whether a node's logs contain a text.
+func hasLogText(n *local.Node, text string) bool {
 	segments, _ := filepath.Glob(n.DataDir() + "/logs/*")
 	return slices.ContainsFunc(segments, func(file string) bool {
 		data, _ := os.ReadFile(file)
@@ -89,14 +89,14 @@ func stores(n *local.Node, text string) bool {
 	})
 }
 
-// followersAreTold checks that commands that follow a build report the lost quorum like other commands, and
+// checkFollowersReportLostQuorum checks that commands that follow a build report the lost quorum like other commands, and
 // as quickly, and that the brief ones wait no longer than requested.
-func (w *world) followersAreTold(left *local.Node, waiting []*command, brief ...*command) {
+func (w *world) checkFollowersReportLostQuorum(left *local.Node, waiting []*command, brief ...*command) {
 	w.t.Helper()
 	lost := time.Now()
 	for _, c := range slices.Concat(brief, waiting) {
 		w.until("a follower to say what each node says", func() bool {
-			return !slices.ContainsFunc(w.lostQuorum(left), func(part string) bool { return !c.err.has(part) })
+			return !slices.ContainsFunc(w.lostQuorumMessage(left), func(part string) bool { return !c.err.has(part) })
 		})
 		if took := time.Since(lost); took > answerWithin+crowd {
 			w.t.Errorf("weir %s said why after %v", strings.Join(c.cmd.Args[1:], " "), took)
@@ -111,15 +111,15 @@ func (w *world) followersAreTold(left *local.Node, waiting []*command, brief ...
 		w.t.Errorf("weir submit does not say what becomes of the build: %s", brief[0].err)
 	}
 	for _, c := range waiting {
-		if c.over() {
+		if c.hasExited() {
 			w.t.Errorf("weir %s does not wait: %s", c.cmd.Args[1], c.err)
 		}
 		w.t.Logf("weir %s was told:\n%s", c.cmd.Args[1], c.err)
 	}
 }
 
-// everyCommandAnswers runs every command that needs a quorum, some at a time.
-func (w *world) everyCommandAnswers(left *local.Node, ci, id, running string) {
+// checkEveryCommandAnswers runs every command that needs a quorum, some at a time.
+func (w *world) checkEveryCommandAnswers(left *local.Node, ci, id, running string) {
 	w.t.Helper()
 	worst := make(chan time.Duration, 64)
 	check := func(capFile string, args ...string) func() error {
@@ -133,7 +133,7 @@ func (w *world) everyCommandAnswers(left *local.Node, ci, id, running string) {
 			if a.code != 3 {
 				w.t.Errorf("weir %s: exit code %d: %s", what, a.code, a.err)
 			}
-			for _, part := range w.lostQuorum(left) {
+			for _, part := range w.lostQuorumMessage(left) {
 				if !strings.Contains(a.err, part) {
 					w.t.Errorf("weir %s does not say %q: %s", what, part, a.err)
 				}
@@ -170,9 +170,9 @@ func (w *world) everyCommandAnswers(left *local.Node, ci, id, running string) {
 	w.t.Logf("without a quorum %d commands answered within %v, six at a time", len(took)-1, slices.Max(took).Round(time.Millisecond))
 }
 
-// lostQuorum returns the parts of the error expected when one node is left: which nodes were asked, what each
+// lostQuorumMessage returns the parts of the error expected when one node is left: which nodes were asked, what each
 // said, and what to do.
-func (w *world) lostQuorum(left *local.Node) []string {
+func (w *world) lostQuorumMessage(left *local.Node) []string {
 	parts := []string{"node " + left.Name + " is ", "connection refused", "A majority of the nodes must run", "--stale"}
 	for _, n := range w.cluster.Nodes {
 		parts = append(parts, n.Address)
@@ -180,8 +180,8 @@ func (w *world) lostQuorum(left *local.Node) []string {
 	return parts
 }
 
-// staleReadsAnswer runs every command with --stale, and those that need none.
-func (w *world) staleReadsAnswer(ci, id string) {
+// checkStaleReads runs every command with --stale, and those that need none.
+func (w *world) checkStaleReads(ci, id string) {
 	w.t.Helper()
 	for _, args := range [][]string{{"jobs"}, {"job", "show", id}} {
 		if out := w.ok(ci, append(args, "--stale")...); !strings.Contains(out, "succeeded") {
@@ -205,21 +205,21 @@ func (w *world) staleReadsAnswer(ci, id string) {
 	}
 }
 
-// submitRidesItOut submits twice with one key while there is no quorum; one node
+// checkSubmitSurvivesOutage submits twice with one key while there is no quorum; one node
 // comes back, and both find the same job.
-func (w *world) submitRidesItOut(ci string, left, back *local.Node) {
+func (w *world) checkSubmitSurvivesOutage(ci string, left, back *local.Node) {
 	w.t.Helper()
 	args := []string{"submit", "--pool", "p", "--request-key", "step-7", "--detach", "-o", "json", "--", "echo", "once"}
 	first, second := w.begin(ci, args...), w.begin(ci, args...)
 	for _, c := range []*command{first, second} {
 		took := w.until("the submit to say what it waits for", func() bool {
-			return !slices.ContainsFunc(w.lostQuorum(left), func(part string) bool { return !c.err.has(part) })
+			return !slices.ContainsFunc(w.lostQuorumMessage(left), func(part string) bool { return !c.err.has(part) })
 		})
 		if took > answerWithin+crowd {
 			w.t.Errorf("a submit that goes on trying said why after %v", took)
 		}
 	}
-	w.revive(back)
+	w.restartNode(back)
 	var jobs []string
 	repeats := 0
 	for _, a := range []answer{first.wait(), second.wait(), w.weir(ci, args...)} {

@@ -31,18 +31,18 @@ func loseMajority(t *testing.T, nodes int) {
 	capFile, ci := w.pool("p", nil), w.client("ci")
 	w.client("tests")
 	w.worker("p", "w1", capFile, 2)
-	first, kept := w.submitted(ci, "echo", "before"), filepath.Join(w.cluster.Dir, "kept")
-	w.must(os.CopyFS(kept, os.DirFS(logsOf(w.holder(first)))))
-	running := w.waiting("p", "job")
-	w.until("the build", func() bool { return w.alive("job") })
+	first, kept := w.runBuild(ci, "echo", "before"), filepath.Join(w.cluster.Dir, "kept")
+	w.must(os.CopyFS(kept, os.DirFS(logsOf(w.nodeWithLog(first)))))
+	running := w.gatedJob("p", "job")
+	w.until("the build", func() bool { return w.isJobAlive("job") })
 	lost, rest := w.cluster.Nodes[:nodes/2+1], w.cluster.Nodes[nodes/2+1:]
 	for _, n := range rest {
 		w.until(n.Name+" to know of it", func() bool {
-			j, err := w.only(n).Jobs().GetJob(w.ctx, &pb.GetJobRequest{Id: running, Stale: true})
+			j, err := w.adminFor(n).Jobs().GetJob(w.ctx, &pb.GetJobRequest{Id: running, Stale: true})
 			return err == nil && j.State == pb.JobState_JOB_STATE_RUNNING && w.status(n).GetAgreedLevel() == fsm.FeatureLevel
 		})
 	}
-	endLoad := w.submitUntilTold(ci)
+	endLoad := w.submitUntilStopped(ci)
 	w.until("some load", func() bool { return w.jobsOf("p")[0].Id > 50 })
 	for _, n := range lost {
 		w.kill(n)
@@ -70,7 +70,7 @@ func loseMajority(t *testing.T, nodes int) {
 	w.must(os.Rename(kept, logsOf(rest[len(rest)-1])))
 	w.refused(w.onNode(best, "recover", "--member", "other", "--yes"), 2, "this is node "+best.Name)
 	w.succeeds(w.onNode(best, "recover", "--member", names, "--yes"))
-	w.revive(best)
+	w.restartNode(best)
 	jobs, highest := w.jobsOf("p"), uint64(0)
 	if int(jobs[0].Id) != found[best].jobs() { // ids have no gaps
 		t.Errorf("%d jobs after the recovery, but the node had %d", jobs[0].Id, found[best].jobs())
@@ -86,7 +86,7 @@ func loseMajority(t *testing.T, nodes int) {
 			w.succeeds(w.onNode(n, "recover", "--member", names, "--yes"))
 		}
 		if n != best {
-			w.revive(n)
+			w.restartNode(n)
 		}
 	}
 
@@ -94,10 +94,10 @@ func loseMajority(t *testing.T, nodes int) {
 		t.Errorf("the log of a build before the recovery is %q", log)
 	}
 	w.touch("job-1")
-	if j := w.settled(running); len(j.Attempts) != 1 || j.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+	if j := w.waitForJob(running); len(j.Attempts) != 1 || j.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		t.Errorf("the build that ran meanwhile: %v", j)
 	}
-	later := w.job(w.submitted(ci, "echo", "after"))
+	later := w.job(w.runBuild(ci, "echo", "after"))
 	if a := later.Attempts[0]; a.Lease <= highest {
 		t.Errorf("lease %d of a build after the recovery is not above %d", a.Lease, highest)
 	}
@@ -106,8 +106,8 @@ func loseMajority(t *testing.T, nodes int) {
 
 func logsOf(n *local.Node) string { return filepath.Join(n.DataDir(), "logs") }
 
-// holder returns a node that has a job's whole log.
-func (w *world) holder(job uint64) *local.Node {
+// nodeWithLog returns a node that has a job's whole log.
+func (w *world) nodeWithLog(job uint64) *local.Node {
 	w.t.Helper()
 	i := -1
 	w.until("a node with the whole log", func() bool {
@@ -118,9 +118,9 @@ func (w *world) holder(job uint64) *local.Node {
 	return w.cluster.Nodes[i]
 }
 
-// submitUntilTold submits one short build after the other.
-func (w *world) submitUntilTold(capFile string) (end func()) {
-	cl := w.load(capFile)
+// submitUntilStopped submits one short build after the other.
+func (w *world) submitUntilStopped(capFile string) (end func()) {
+	cl := w.clientFromFile(capFile)
 	ctx, stop := context.WithCancel(w.ctx)
 	var submits sync.WaitGroup
 	submits.Go(func() {
@@ -131,12 +131,12 @@ func (w *world) submitUntilTold(capFile string) (end func()) {
 	return func() { stop(); submits.Wait() }
 }
 
-// submitted runs a build to its end.
-func (w *world) submitted(capFile string, argv ...string) uint64 {
+// runBuild runs a build to its end.
+func (w *world) runBuild(capFile string, argv ...string) uint64 {
 	w.t.Helper()
-	r, err := w.load(capFile).Submit(w.ctx, submit("p", argv...))
+	r, err := w.clientFromFile(capFile).Submit(w.ctx, submit("p", argv...))
 	w.must(err)
-	return w.settled(r.Job).Id
+	return w.waitForJob(r.Job).Id
 }
 
 func (w *world) succeeds(a answer) {

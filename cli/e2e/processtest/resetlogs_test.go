@@ -13,8 +13,8 @@ func TestResetCountsOnlyCopies(t *testing.T) {
 	w := start(t, local.Config{Profile: "default"})
 	capFile, ci := w.pool("p", nil), w.client("ci")
 	worker := w.worker("p", "w", capFile, 1)
-	holder := w.holder(w.submitted(ci, "echo", "only here"))
-	w.holder(w.submitted(ci, "echo", "and this"))
+	holder := w.nodeWithLog(w.runBuild(ci, "echo", "only here"))
+	w.nodeWithLog(w.runBuild(ci, "echo", "and this"))
 	w.must(worker.Stop())
 	for _, n := range w.cluster.Nodes {
 		w.must(n.Process.Stop())

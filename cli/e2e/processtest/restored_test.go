@@ -13,7 +13,7 @@ import (
 
 // A cluster restored from a backup keeps its workers. Their jobs from after the backup do not keep running,
 // and do not block new jobs.
-func TestRestoredFromABackup(t *testing.T) {
+func TestRestoredClusterKeepsWorkers(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{Nodes: 1})
 	w.client("tests")
@@ -30,16 +30,16 @@ func TestRestoredFromABackup(t *testing.T) {
 	backup := w.cluster.Dir + "/backup"
 	w.must(node.Process.Stop())
 	w.must(exec.Command("cp", "-a", node.DataDir(), backup).Run())
-	w.revive(node)
+	w.restartNode(node)
 	build(6)
-	w.waiting("linux", "lost")
-	w.until("a build that the backup does not know", func() bool { return w.alive("lost") })
+	w.gatedJob("linux", "lost")
+	w.until("a build that the backup does not know", func() bool { return w.isJobAlive("lost") })
 
 	w.must(node.Process.Stop())
 	w.must(os.RemoveAll(node.DataDir()))
 	w.must(os.Rename(backup, node.DataDir()))
-	w.revive(node)
-	w.until("its end", func() bool { return !w.alive("lost") })
+	w.restartNode(node)
+	w.until("its end", func() bool { return !w.isJobAlive("lost") })
 	build(8)
 	jobs := w.jobsOf("linux")
 	if len(jobs) != 10 {

@@ -19,11 +19,11 @@ import (
 // After `weir cap revoke` and `weir pool rotate-key`, the revoked worker cannot connect or decrypt newly
 // sealed secrets, whatever it kept. The other worker runs jobs sealed before and after, and loses no job on
 // SIGHUP.
-func TestShutAWorkerOut(t *testing.T) {
+func TestRevokedWorkerIsLockedOut(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{Profile: steady})
 	v := newVault(w, "keys")
-	value, file := v.secret("token")
+	value, file := v.newSecret("token")
 	size := fmt.Sprintf("%d\n", len(value)+1)
 	own := func(name string) (capFile, id string) {
 		capFile = filepath.Join(w.cluster.Dir, name+".cap")
@@ -55,7 +55,7 @@ func TestShutAWorkerOut(t *testing.T) {
 	older := sealed(v.ci)
 	w.until("the job to be accepted", func() bool { return older.err.has("paused") })
 	w.ok(w.adminAt, "cap", "revoke", badID)
-	if code := w.ends(bad); code != 4 || !strings.Contains(workerLog(w, "bad"), "revoked") {
+	if code := w.waitForExit(bad); code != 4 || !strings.Contains(workerLog(w, "bad"), "revoked") {
 		t.Errorf("the worker whose capability is revoked: exit code %d: %s", code, workerLog(w, "bad"))
 	}
 	before := w.recipient("keys")
@@ -112,7 +112,7 @@ func TestShutAWorkerOut(t *testing.T) {
 	// Nor does it come in again, with what it can make of its capability.
 	derived := filepath.Join(w.cluster.Dir, "bad-again.cap")
 	w.ok(badCap, "cap", "derive", badCap, "--keys-from", badCap, "--file", derived)
-	if code := w.ends(w.startWorker(nil, "keys", "bad-again", derived, 4)); code != 4 {
+	if code := w.waitForExit(w.startWorker(nil, "keys", "bad-again", derived, 4)); code != 4 {
 		t.Errorf("a revoked worker that comes again: exit code %d: %s", code, workerLog(w, "bad-again"))
 	}
 }

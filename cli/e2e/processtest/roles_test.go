@@ -16,32 +16,32 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// TestEveryRoleDies kills the leader, each follower, a worker, a submitting
+// TestJobsSurviveDeathOfEveryRole kills the leader, each follower, a worker, a submitting
 // command and the git server in turn, and starts them again, while clients go on
 // submitting builds. Afterwards the ledger is held against the cluster.
-func TestEveryRoleDies(t *testing.T) {
+func TestJobsSurviveDeathOfEveryRole(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{LogStore: "wal"}) // in other tests nodes die with bolt
 	capFile := w.pool("p", &pb.PoolConfig{BackoffMs: 50, Attempts: 5})
 	ci := w.client("ci")
 	w.worker("p", "w1", capFile, 3)
 	second := w.worker("p", "w2", capFile, 3)
-	load := w.beginLoad(w.load(ci))
+	load := w.beginLoad(w.clientFromFile(ci))
 
 	leader, followers := w.leader()
 	w.kill(leader)
 	w.until("another leader", func() bool { n, _ := w.leader(); return n != leader })
-	w.revive(leader)
+	w.restartNode(leader)
 	for _, n := range followers {
 		w.kill(n)
-		load.advance(5)
-		w.revive(n)
+		load.waitForBuilds(5)
+		w.restartNode(n)
 	}
-	running := w.running("w2")
+	running := w.waitUntilBusy("w2")
 	second.Kill()
 	second = w.worker("p", "w2", capFile, 3)
-	w.submitterDies(ci)
-	w.gitServerDies(ci)
+	w.killSubmitter(ci)
+	w.submitWithGitServerDown(ci)
 	load.end()
 
 	extra := w.ledger.verify(pb.OutcomeKind_OUTCOME_WORKER_RESTARTED)
@@ -54,8 +54,8 @@ func TestEveryRoleDies(t *testing.T) {
 	}
 }
 
-// running waits until a worker runs something, and says how much.
-func (w *world) running(worker string) (n uint32) {
+// waitUntilBusy waits until a worker runs something, and says how much.
+func (w *world) waitUntilBusy(worker string) (n uint32) {
 	w.t.Helper()
 	w.until(worker+" to run builds", func() bool {
 		list, err := w.admin.Admin().ListWorkers(w.ctx, &pb.ListWorkersRequest{})
@@ -135,8 +135,8 @@ func (f follower) Log(d *pb.LogData) error {
 	return nil
 }
 
-// advance waits until some more builds have been followed to their end.
-func (l *load) advance(builds int) {
+// waitForBuilds waits until some more builds have been followed to their end.
+func (l *load) waitForBuilds(builds int) {
 	l.w.t.Helper()
 	first := l.count()
 	l.w.until("builds to go on", func() bool { return l.count() >= first+builds })
@@ -154,9 +154,9 @@ func (l *load) end() {
 	l.w.must(l.work.Wait())
 }
 
-// submitterDies kills a submitting command in the middle of its build, which
+// killSubmitter kills a submitting command in the middle of its build, which
 // goes on.
-func (w *world) submitterDies(ci string) {
+func (w *world) killSubmitter(ci string) {
 	w.t.Helper()
 	b := build{name: "orphan", lines: 100}
 	c := w.begin(ci, "submit", "--pool", "p", "--", "sh", "-c", b.script(w.shared))
@@ -166,12 +166,12 @@ func (w *world) submitterDies(ci string) {
 		w.t.Fatal("the build was over before its submitter died")
 	}
 	w.touch(b.name)
-	w.ledger.note(c.job(), b)
+	w.ledger.recordJob(c.job(), b)
 }
 
-// gitServerDies submits a build of a repository whose server is down: the attempt waits
+// submitWithGitServerDown submits a build of a repository whose server is down: the attempt waits
 // for it, and says so.
-func (w *world) gitServerDies(ci string) {
+func (w *world) submitWithGitServerDown(ci string) {
 	w.t.Helper()
 	repo := newRepository(w)
 	stop := repo.serve()
@@ -180,7 +180,7 @@ func (w *world) gitServerDies(ci string) {
 		w.t.Errorf("a build of a repository: %q", out)
 	}
 	// Another commit, which no worker has a copy of yet.
-	args[6] = repo.next()
+	args[6] = repo.nextCommit()
 	stop()
 	c := w.begin(ci, args...)
 	w.until("the attempt to wait", func() bool { return c.out.has("git server " + repo.address + " is unavailable") })

@@ -35,10 +35,10 @@ func TestRevokeAndRotateCA(t *testing.T) {
 		}
 	}
 	ci, workerCap := w.client("tests"), w.pool("p", nil)
-	stale := w.through(ci, w.cluster.Nodes...)
+	stale := w.capabilityFor(ci, w.cluster.Nodes...)
 	w.must(os.Chmod(ci, 0o640))
 	worker := w.worker("p", "w", workerCap, 2)
-	build := w.waiting("p", "build")
+	build := w.gatedJob("p", "build")
 	w.attempt(build, 1)
 
 	for _, name := range []string{"stolen", "forgotten"} {
@@ -55,9 +55,9 @@ func TestRevokeAndRotateCA(t *testing.T) {
 	tls("ca", "rotate")
 	w.refused(w.weir("", "tls", "ca", "rotate", "--dir", dir), 2, "has begun")
 	copyCA()
-	w.refresh(2, ci, workerCap, w.adminAt)
+	w.refreshCapabilities(2, ci, workerCap, w.adminAt)
 	w.must(worker.Signal(syscall.SIGHUP))
-	w.admin = w.load(w.adminAt)
+	w.admin = w.clientFromFile(w.adminAt)
 	for _, n := range w.cluster.Nodes {
 		tls("cert", "create", "--name", n.Name, "--host", "127.0.0.1", "--out", n.TLSDir())
 		w.until(n.Name+" to use its new certificate", func() bool { return w.status(n).GetCertificateExpiresMs() > w.cluster.CA.Cert.NotAfter.UnixMilli() })
@@ -67,25 +67,25 @@ func TestRevokeAndRotateCA(t *testing.T) {
 	tls("ca", "retire")
 	copyCA()
 	w.until("the old CA to be shut out", func() bool { return forgotten() == 0 })
-	w.refresh(1, ci, workerCap, w.adminAt)
+	w.refreshCapabilities(1, ci, workerCap, w.adminAt)
 
 	leader, _ := w.leader()
 	w.kill(leader) // the worker needs a new connection
 	w.ok(ci, "submit", "--pool", "p", "--", "true")
-	w.endsUnharmed(build)
+	w.finishInFirstAttempt(build)
 	w.refused(w.weir(stale, "jobs"), 3, "is not the pinned one")
 	if info, err := os.Stat(ci); err != nil || info.Mode() != 0o640 {
 		t.Errorf("the refreshed file: %v, %v", info, err)
 	}
 
-	lost := w.through(ci, leader)
+	lost := w.capabilityFor(ci, leader)
 	leader, _ = w.leader()
 	w.ok("", "cap", "refresh", lost, "--node", leader.Address)
 	w.ok(lost, "jobs")
 }
 
-// refresh refreshes capability files until they trust so many CAs: nodes need a moment to read theirs.
-func (w *world) refresh(cas int, files ...string) {
+// refreshCapabilities refreshes capability files until they trust so many CAs: nodes need a moment to read theirs.
+func (w *world) refreshCapabilities(cas int, files ...string) {
 	w.t.Helper()
 	for _, file := range files {
 		w.until(fmt.Sprintf("%d CAs in %s", cas, file), func() bool {
@@ -156,6 +156,6 @@ func TestRotateGossipKey(t *testing.T) {
 	w.ok(w.adminAt, "gossip", "keys", "use", idOf(newFile))
 	w.ok(w.adminAt, "gossip", "keys", "remove", idOf(oldFile))
 	w.kill(w.cluster.Nodes[0])
-	w.revive(w.cluster.Nodes[0])
+	w.restartNode(w.cluster.Nodes[0])
 	allUse(idOf(newFile))
 }

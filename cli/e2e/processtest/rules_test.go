@@ -29,17 +29,17 @@ func testRules(w *world) {
 	high := begin("echo high >>"+order, "--priority", "9")
 	w.until("the first build", func() bool { return w.job(first).State == pb.JobState_JOB_STATE_RUNNING })
 	for _, id := range []uint64{low, high} {
-		w.explains(id, "client few has reached its limit of 1 running job in this pool")
+		w.waitForExplanation(id, "client few has reached its limit of 1 running job in this pool")
 	}
 	w.touch("gate")
-	w.settled(low)
-	w.settled(high)
+	w.waitForJob(low)
+	w.waitForJob(high)
 	if ran, err := os.ReadFile(order); err != nil || string(ran) != "high\nlow\n" {
 		w.t.Errorf("they ran in the order %q, %v", ran, err)
 	}
 
 	for code, attempts := range map[int]int{75: 2, 4: 1} {
-		j := w.settled(begin(fmt.Sprintf("exit %d", code), "--retry-exit-codes", "3,75"))
+		j := w.waitForJob(begin(fmt.Sprintf("exit %d", code), "--retry-exit-codes", "3,75"))
 		if j.Outcome.Kind != pb.OutcomeKind_OUTCOME_FAILED || j.Outcome.ExitCode != int32(code) || len(j.Attempts) != attempts {
 			w.t.Errorf("a build that ends with %d: %v, want %d attempts", code, j, attempts)
 		}

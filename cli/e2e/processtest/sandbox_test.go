@@ -27,7 +27,7 @@ func TestSandboxJobs(t *testing.T) {
 
 	r := newRepository(w)
 	defer r.serve()()
-	next := r.next()
+	next := r.nextCommit()
 	w.says(run("cat README .git/shallow", "--repo", r.url(), "--commit", next, "--no-history").wait(), "hello again\n"+next+"\nJob succeeded\n")
 	a := run(`cat README; cat .git/HEAD; pwd; stat -c %u README; echo "$A"; ls /sys/class/net`, "--repo", r.url(), "--commit", r.commit, "--env", "A=b").wait()
 	w.says(a, "hello from git\n"+r.commit+"\n/workspace\n0\nb\nlo\nJob succeeded\n")

@@ -30,8 +30,8 @@ func newVault(w *world, pool string) *vault {
 	return v
 }
 
-// secret creates a unique value and a file that holds it.
-func (v *vault) secret(name string) (value, file string) {
+// newSecret creates a unique value and a file that holds it.
+func (v *vault) newSecret(name string) (value, file string) {
 	v.t.Helper()
 	value, file = "s3cr3t-"+rand.Text(), filepath.Join(v.private, name)
 	v.must(os.WriteFile(file, []byte(value+"\n"), 0o600))
@@ -41,11 +41,11 @@ func (v *vault) secret(name string) (value, file string) {
 // A client does not trust nodes about the key that it seals to. A job waits for a worker that holds the key.
 // After a rotation, workers with the new key run jobs sealed to either key, and a worker that was left out
 // cannot decrypt new secrets.
-func TestKeysOfAPool(t *testing.T) {
+func TestPoolKeys(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{Profile: steady})
 	v := newVault(w, "keys")
-	value, file := v.secret("token")
+	value, file := v.newSecret("token")
 	tell := func(ci string, more ...string) *command {
 		return w.begin(ci, append(append([]string{"submit", "--pool", "keys", "--secret", "token:" + file}, more...),
 			"--", "sh", "-c", `wc -c < "$WEIR_SECRETS/token"`)...)

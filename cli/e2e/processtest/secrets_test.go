@@ -15,9 +15,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// look is a build that prints everything it can find: its environment, that of every process, the worker's
+// secretHuntScript is a build that prints everything it can find: its environment, that of every process, the worker's
 // state and the cluster's files.
-const look = `exec 2>&1
+const secretHuntScript = `exec 2>&1
 id -u; env; set
 for p in /proc/[0-9]*; do echo $p; cat $p/environ $p/cmdline $p/maps; ls -l $p/fd $p/cwd
 	for f in $p/fd/*; do [ $f -ef /dev/stdout ] || cat $f; done # reading its own output would never end
@@ -53,15 +53,15 @@ func testSecrets(w *world) {
 	if len(key) < 32 || bytes.Contains(key, []byte("\n\n")) {
 		w.t.Fatalf("the worker's key has %d bytes", len(key))
 	}
-	if pids := holders(own.Token().Reveal()); len(pids) > 0 {
+	if pids := processesWithEnv(own.Token().Reveal()); len(pids) > 0 {
 		w.t.Errorf("the environments of processes %v hold the worker's token; the worker is %d", pids, worker.cmd.Process.Pid)
 	}
 
-	req := submit("secrets", "sh", "-c", fmt.Sprintf(look, state, w.cluster.Dir))
+	req := submit("secrets", "sh", "-c", fmt.Sprintf(secretHuntScript, state, w.cluster.Dir))
 	req.Client = "tests"
 	made, err := w.admin.Submit(w.ctx, req)
 	w.must(err)
-	if j := w.settled(made.Job); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+	if j := w.waitForJob(made.Job); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		w.t.Errorf("the build: %v", j.Outcome)
 	}
 	text, err := w.readLog(w.admin, made.Job, 1)
@@ -85,8 +85,8 @@ func testSecrets(w *world) {
 	}
 }
 
-// holders are the processes whose environment, as root sees it, holds a text.
-func holders(text string) (pids []string) {
+// processesWithEnv are the processes whose environment, as root sees it, holds a text.
+func processesWithEnv(text string) (pids []string) {
 	files, _ := filepath.Glob("/proc/[0-9]*/environ")
 	for _, file := range files {
 		if block, err := os.ReadFile(file); err == nil && bytes.Contains(block, []byte(text)) {

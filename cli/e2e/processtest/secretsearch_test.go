@@ -36,8 +36,8 @@ func newSecretSearch() *secretSearch {
 	return &secretSearch{forms: map[string]string{}, found: map[string]bool{}}
 }
 
-// after adds a value to search for.
-func (h *secretSearch) after(what, value string) {
+// addValue adds a value to search for.
+func (h *secretSearch) addValue(what, value string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for form, how := range formsOf(value) {
@@ -61,7 +61,7 @@ func formsOf(value string) map[string]string {
 	return forms
 }
 
-func (h *secretSearch) look(place string, text []byte) {
+func (h *secretSearch) searchText(place string, text []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for form, what := range h.forms {
@@ -71,9 +71,9 @@ func (h *secretSearch) look(place string, text []byte) {
 	}
 }
 
-// files searches all files under dir, and returns the files that contain mark. It decompresses snapshots.
+// searchFiles searches all files under dir, and returns the files that contain mark. It decompresses snapshots.
 // Memory file systems mounted there do not count as disk: a running job may keep its secrets in one.
-func (h *secretSearch) files(t *testing.T, dir, mark string, memory bool) (with []string) {
+func (h *secretSearch) searchFiles(t *testing.T, dir, mark string, memory bool) (with []string) {
 	t.Helper()
 	disk := deviceOf(dir)
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
@@ -87,10 +87,10 @@ func (h *secretSearch) files(t *testing.T, dir, mark string, memory bool) (with 
 		if err != nil {
 			return nil
 		}
-		h.look(path, text)
+		h.searchText(path, text)
 		if bytes.HasPrefix(text, []byte("WEIRSNP")) {
-			text = unpacked(t, text[snapshotHeader:])
-			h.look(path+", unpacked", text)
+			text = decompressSnapshot(t, text[snapshotHeader:])
+			h.searchText(path+", unpacked", text)
 		}
 		if bytes.Contains(text, []byte(mark)) {
 			with = append(with, path)
@@ -112,8 +112,8 @@ func deviceOf(path string) uint64 {
 // snapshotHeader is how many bytes of a snapshot's file are not compressed.
 const snapshotHeader = 24
 
-// unpacked decompresses as much of a snapshot as possible; it may still be being written.
-func unpacked(t *testing.T, packed []byte) []byte {
+// decompressSnapshot decompresses as much of a snapshot as possible; it may still be being written.
+func decompressSnapshot(t *testing.T, packed []byte) []byte {
 	t.Helper()
 	z, err := zstd.NewReader(bytes.NewReader(packed))
 	if err != nil {
@@ -125,11 +125,13 @@ func unpacked(t *testing.T, packed []byte) []byte {
 	return text.Bytes()
 }
 
-// processes searches every process, and returns their command lines.
-func (h *secretSearch) processes() (commands []string) { return h.young(map[string]int{}) }
+// searchProcesses searches every process, and returns their command lines.
+func (h *secretSearch) searchProcesses() (commands []string) {
+	return h.searchNewProcesses(map[string]int{})
+}
 
-// young searches the processes that it has seen only a few times, and returns their command lines.
-func (h *secretSearch) young(seen map[string]int) (commands []string) {
+// searchNewProcesses searches the processes that it has seen only a few times, and returns their command lines.
+func (h *secretSearch) searchNewProcesses(seen map[string]int) (commands []string) {
 	dir, err := os.Open("/proc")
 	if err != nil {
 		return nil
@@ -145,8 +147,8 @@ func (h *secretSearch) young(seen map[string]int) (commands []string) {
 			continue // it has ended
 		}
 		environment, _ := os.ReadFile("/proc/" + pid + "/environ") // it may have ended now
-		h.look(fmt.Sprintf("the arguments of process %s (%.60s)", pid, command), command)
-		h.look(fmt.Sprintf("the environment of process %s (%.60s)", pid, command), environment)
+		h.searchText(fmt.Sprintf("the arguments of process %s (%.60s)", pid, command), command)
+		h.searchText(fmt.Sprintf("the environment of process %s (%.60s)", pid, command), environment)
 		commands = append(commands, strings.ReplaceAll(string(command), "\x00", " "))
 	}
 	return commands
@@ -161,9 +163,9 @@ func (h *secretSearch) watch(ctx context.Context) {
 	seen := map[string]int{}
 	for round := 0; ; round++ {
 		if round%50 == 0 {
-			h.processes()
+			h.searchProcesses()
 		}
-		h.young(seen)
+		h.searchNewProcesses(seen)
 		select {
 		case <-ctx.Done():
 			return
@@ -172,8 +174,8 @@ func (h *secretSearch) watch(ctx context.Context) {
 	}
 }
 
-// take returns the findings and clears them.
-func (h *secretSearch) take() []string {
+// takeFindings returns the findings and clears them.
+func (h *secretSearch) takeFindings() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	found := slices.Sorted(maps.Keys(h.found))
@@ -181,12 +183,12 @@ func (h *secretSearch) take() []string {
 	return found
 }
 
-// TestSecretSearchFinds plants a value in every place that a search covers. Otherwise an empty result would
+// TestSecretSearchFindsPlantedValues plants a value in every place that a search covers. Otherwise an empty result would
 // prove nothing.
-func TestSecretSearchFinds(t *testing.T) {
+func TestSecretSearchFindsPlantedValues(t *testing.T) {
 	h, dir := newSecretSearch(), t.TempDir()
 	const value = "s3cr3t-of-nobody-at-all-0123456789"
-	h.after("planted", value)
+	h.addValue("planted", value)
 	plant := func(name string, text []byte) {
 		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
 			t.Fatal(err)
@@ -194,13 +196,13 @@ func TestSecretSearchFinds(t *testing.T) {
 	}
 	finds := func(what string) {
 		t.Helper()
-		h.files(t, dir, value, false)
-		if found := h.take(); len(found) == 0 {
+		h.searchFiles(t, dir, value, false)
+		if found := h.takeFindings(); len(found) == 0 {
 			t.Errorf("it does not find a value %s", what)
 		}
 		plant("file", nil)
 	}
-	if found := h.take(); len(found) != 0 {
+	if found := h.takeFindings(); len(found) != 0 {
 		t.Errorf("found before anything was planted: %q", found)
 	}
 	plant("file", []byte("\x00\x01 token="+value+"\x00"))
@@ -245,7 +247,7 @@ func TestSecretSearchFinds(t *testing.T) {
 			t.Fatal(err)
 		}
 		w := &world{t: t}
-		w.until("the value to be found in a process's "+what, func() bool { return len(h.take()) > 0 })
+		w.until("the value to be found in a process's "+what, func() bool { return len(h.takeFindings()) > 0 })
 		stdin.Close()
 		_ = c.Wait() // there is no such file
 	}

@@ -22,23 +22,23 @@ func TestSnapshots(t *testing.T) {
 	w.worker("linux", "w", w.pool("linux", nil), 4)
 	build := func() { w.ok(ci, "submit", "--pool", "linux", "--", "echo", "hello") }
 	build()
-	known := w.waiting("linux", "known")
-	w.until("a build that the snapshot knows", func() bool { return w.alive("known") })
+	known := w.gatedJob("linux", "known")
+	w.until("a build that the snapshot knows", func() bool { return w.isJobAlive("known") })
 
 	file := filepath.Join(w.cluster.Dir, "weir.snap")
 	_, followers := w.leader()
-	w.ok(w.through(w.adminAt, followers[0]), "snapshot", "save", file)
+	w.ok(w.capabilityFor(w.adminAt, followers[0]), "snapshot", "save", file)
 	if out := w.ok("", "snapshot", "inspect", file); !strings.Contains(out, "1 running, 1 finished") {
 		t.Errorf("the snapshot has\n%s", out)
 	}
 
 	build()
-	lost := w.waiting("linux", "lost")
+	lost := w.gatedJob("linux", "lost")
 	late := w.client("late")
-	w.until("a build that the snapshot does not know", func() bool { return w.alive("lost") })
-	w.ok(w.through(w.adminAt, followers[1]), "snapshot", "restore", file, "--yes")
-	w.until("its end", func() bool { return !w.alive("lost") })
-	w.again(known, 2)
+	w.until("a build that the snapshot does not know", func() bool { return w.isJobAlive("lost") })
+	w.ok(w.capabilityFor(w.adminAt, followers[1]), "snapshot", "restore", file, "--yes")
+	w.until("its end", func() bool { return !w.isJobAlive("lost") })
+	w.waitForRetryAfterRestore(known, 2)
 	w.refused(w.weir(w.adminAt, "job", "show", fmt.Sprint(lost)), 4, "has been removed")
 	w.refused(w.weir(late, "jobs"), 4, "does not know the capability")
 	build()
@@ -61,15 +61,15 @@ func TestSnapshots(t *testing.T) {
 	starting := func(a answer) bool { return a.code == 3 }
 	w.refused(w.repeat("", asNode, starting), 4, "the snapshot is of cluster", "--other-cluster")
 	w.ok("", append(asNode, "--other-cluster")...)
-	w.again(known, 3)
+	w.waitForRetryAfterRestore(known, 3)
 	build()
 	w.refused(w.weir(ci, "logs", "1"), 4, "log not restored")
 	w.refused(w.weir(ci, "job", "show", fmt.Sprint(lost)), 4, "lost in a restore") // no new job has its id
 }
 
-// again waits until a job's next attempt runs, and finds that the last one ended with the
+// waitForRetryAfterRestore waits until a job's next attempt runs, and finds that the last one ended with the
 // restore.
-func (w *world) again(job uint64, attempt int) {
+func (w *world) waitForRetryAfterRestore(job uint64, attempt int) {
 	w.t.Helper()
 	w.attempt(job, attempt)
 	before := w.job(job).Attempts[attempt-2].Outcome
@@ -79,10 +79,10 @@ func (w *world) again(job uint64, attempt int) {
 }
 
 // A job that waits in the snapshot has a first attempt before the restore, and another after it.
-func TestARestoreDoesNotJoinTwoLogs(t *testing.T) {
+func TestRestoreDoesNotJoinTwoLogs(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{Nodes: 1})
-	capFile, ci, file := w.pool("p", nil), w.load(w.client("ci")), filepath.Join(w.cluster.Dir, "weir.snap")
+	capFile, ci, file := w.pool("p", nil), w.clientFromFile(w.client("ci")), filepath.Join(w.cluster.Dir, "weir.snap")
 	job, err := ci.Submit(w.ctx, submit("p", "sh", "-c", "while echo pid $$; do sleep 0.05; done"))
 	w.must(err)
 	w.ok(w.adminAt, "snapshot", "save", file)

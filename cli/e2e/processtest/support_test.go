@@ -17,18 +17,18 @@ import (
 // reason.
 func testSupport(w *world) {
 	search, planted := newSecretSearch(), capability.NewToken()
-	search.after("a token in a reason", planted.Reveal())
+	search.addValue("a token in a reason", planted.Reveal())
 	w.pool("support", nil)
 	w.ok(w.adminAt, "pool", "pause", "support", "--reason", "use "+planted.Reveal())
 	for _, file := range []string{w.adminAt, filepath.Join(w.cluster.Dir, "support-worker.cap")} {
 		c, err := capability.Load(file)
 		w.must(err)
-		search.after("the token of "+file, c.Token().Reveal())
+		search.addValue("the token of "+file, c.Token().Reveal())
 	}
 	for _, n := range w.cluster.Nodes {
 		key, err := os.ReadFile(filepath.Join(n.TLSDir(), "node-key.pem"))
 		w.must(err)
-		search.after("the key of "+n.Name, strings.Split(string(key), "\n")[1])
+		search.addValue("the key of "+n.Name, strings.Split(string(key), "\n")[1])
 	}
 
 	leader, followers := w.leader()
@@ -40,9 +40,9 @@ func testSupport(w *world) {
 	if a := w.weir(w.adminAt, "debug", "--file", file); a.code != 0 || !strings.Contains(a.err, "not in it: node "+dead.Name) {
 		w.t.Errorf("debug: exit code %d, %s", a.code, a.err)
 	}
-	files := w.unpacked(file)
+	files := w.readArchive(file)
 	for name, text := range files {
-		search.look(name, []byte(text))
+		search.searchText(name, []byte(text))
 	}
 	for secret := range search.found {
 		w.t.Error(secret)
@@ -58,7 +58,7 @@ func testSupport(w *world) {
 	}
 
 	seen := strings.Count(follow.out.String(), dead.Name+" INFO  weir: node starting")
-	w.revive(dead)
+	w.restartNode(dead)
 	w.until("its new lines", func() bool {
 		return strings.Count(follow.out.String(), dead.Name+" INFO  weir: node starting") == seen+1
 	})
@@ -69,8 +69,8 @@ func testSupport(w *world) {
 	w.refused(w.weir(w.adminAt, "monitor", "n9"), 4, "the nodes are n1, n2, n3")
 }
 
-// unpacked returns the files of an archive, without the directory that all are in.
-func (w *world) unpacked(file string) map[string]string {
+// readArchive returns the files of an archive, without the directory that all are in.
+func (w *world) readArchive(file string) map[string]string {
 	w.t.Helper()
 	f, err := os.Open(file)
 	w.must(err)

@@ -15,24 +15,24 @@ import (
 )
 
 // An old snapshot and one of another cluster are restored by mistake. The printed command undoes each.
-func TestUndoARestore(t *testing.T) {
+func TestRestoreCanBeUndone(t *testing.T) {
 	t.Parallel()
 	w, other := start(t, local.Config{Nodes: 1}), start(t, local.Config{Nodes: 1})
 	old, foreign := filepath.Join(w.cluster.Dir, "old.snap"), filepath.Join(w.cluster.Dir, "foreign.snap")
 	other.worker("p", "w", other.pool("p", nil), 1)
-	other.holder(other.submitted(other.client("ci"), "echo", "job 1 of another cluster"))
+	other.nodeWithLog(other.runBuild(other.client("ci"), "echo", "job 1 of another cluster"))
 	other.ok(other.adminAt, "snapshot", "save", foreign)
 
 	w.until("the feature level", func() bool { return w.status(w.cluster.Nodes[0]).GetAgreedLevel() == fsm.FeatureLevel })
 	capFile, ci := w.pool("p", nil), w.client("ci")
-	waiting, err := w.load(ci).Submit(w.ctx, submit("p", "sh", "-c", "echo $$"))
+	waiting, err := w.clientFromFile(ci).Submit(w.ctx, submit("p", "sh", "-c", "echo $$"))
 	w.must(err)
 	w.ok(w.adminAt, "snapshot", "save", old)
 	w.refused(w.weir(w.adminAt, "snapshot", "save", foreign), 2, "another cluster", "--force")
 	w.worker("p", "w", capFile, 1)
 	logs := map[uint64]string{}
-	for _, job := range []uint64{w.settled(waiting.Job).Id, w.submitted(ci, "echo", "later")} {
-		w.holder(job)
+	for _, job := range []uint64{w.waitForJob(waiting.Job).Id, w.runBuild(ci, "echo", "later")} {
+		w.nodeWithLog(job)
 		logs[job] = w.ok(ci, "logs", fmt.Sprint(job))
 	}
 	undo := func(a answer) {
@@ -53,10 +53,10 @@ func TestUndoARestore(t *testing.T) {
 	piped.Stdin = bytes.NewReader(data)
 	a := w.launch(piped, w.adminAt).wait()
 	w.refused(a, 0, "lacks 1 of the cluster's jobs and 2 of its build logs", "for a day")
-	w.settled(waiting.Job) // once more, with another log
-	w.holder(waiting.Job)
+	w.waitForJob(waiting.Job) // once more, with another log
+	w.nodeWithLog(waiting.Job)
 	w.must(w.cluster.Nodes[0].Process.Stop()) // the displaced logs outlast a restart
-	w.revive(w.cluster.Nodes[0])
+	w.restartNode(w.cluster.Nodes[0])
 	undo(a)
 
 	undo(w.weir(w.adminAt, "snapshot", "restore", foreign, "--yes", "--other-cluster"))

@@ -25,7 +25,7 @@ func testUpdate(w *world) {
 		p := w.worker("update", name, capFile, 1, "--update-command", script)
 		pids = append(pids, strconv.Itoa(p.Pid()))
 	}
-	job := w.waiting("update", "job")
+	job := w.gatedJob("update", "job")
 	busy := w.attempt(job, 1).Worker
 
 	c := w.begin(w.adminAt, "worker", "update", "update", "--parallel", "1")
@@ -33,13 +33,13 @@ func testUpdate(w *world) {
 	leader, _ := w.leader()
 	w.kill(leader)
 	w.until("the worker to be back", func() bool { return w.workerState("update", busy) == "draining" })
-	w.revive(leader)
+	w.restartNode(leader)
 	w.touch("job-1")
 	if a := c.wait(); a.code != 0 || !strings.Contains(a.err, "updated 3 of 3 workers in pool update") ||
 		strings.Count(a.err, "is back, with the same release") != 3 {
 		w.t.Errorf("update: exit code %d, %s", a.code, a.err)
 	}
-	if j := w.settled(job); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 1 {
+	if j := w.waitForJob(job); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 1 {
 		w.t.Errorf("the job that ran: %v", j)
 	}
 	text, err := os.ReadFile(updates)

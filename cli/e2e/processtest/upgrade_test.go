@@ -34,7 +34,7 @@ func TestUpgrade(t *testing.T) {
 			t.Parallel()
 			released := releasedProgram(t, c.version)
 			w := start(t, local.Config{Binary: released, LogStore: c.store, Profile: "default", Flags: []string{"--snapshot-entries", "16"}})
-			u := &upgrade{world: w, old: w.by(released), released: released, capFile: w.pool("p", nil), stop: make(chan struct{})}
+			u := &upgrade{world: w, old: w.withProgram(released), released: released, capFile: w.pool("p", nil), stop: make(chan struct{})}
 			u.ci = w.client("ci")
 			u.running = map[string]*local.Process{}
 			for _, name := range []string{"w1", "w2"} {
@@ -101,7 +101,7 @@ func (u *upgrade) begin() *errgroup.Group {
 			}
 		})
 	}
-	u.advance()
+	u.waitForProgress()
 	return &load
 }
 
@@ -117,19 +117,19 @@ func (u *upgrade) check(b build, c *command) error {
 	if want := b.log(strings.TrimPrefix(first, "Building on ")); a.code != 0 || a.out != want {
 		return fmt.Errorf("%s: exit code %d, %d bytes of a log of %d\n%s", b.name, a.code, len(a.out), len(want), a.err)
 	}
-	u.ledger.note(c.job(), b)
+	u.ledger.recordJob(c.job(), b)
 	return nil
 }
 
-// advance waits until the clients have gone on.
-func (u *upgrade) advance() {
+// waitForProgress waits until the clients have gone on.
+func (u *upgrade) waitForProgress() {
 	u.t.Helper()
 	first := u.done.Load()
 	u.until("builds to go on", func() bool { return u.done.Load() >= first+6 })
 }
 
-// long begins a build that runs until its gate is there.
-func (u *upgrade) long(name string, flags ...string) (b build, c *command) {
+// startLongBuild begins a build that runs until its gate is there.
+func (u *upgrade) startLongBuild(name string, flags ...string) (b build, c *command) {
 	u.t.Helper()
 	b = build{name: name, lines: 2000}
 	c = u.submit(b, flags...)
@@ -138,16 +138,16 @@ func (u *upgrade) long(name string, flags ...string) (b build, c *command) {
 }
 
 func (u *upgrade) nodesFirst() {
-	u.nodes()
+	u.upgradeNodes()
 	u.checkNewOptionWaitsForWorkers()
-	u.workers()
-	u.goBack()
+	u.upgradeWorkers()
+	u.checkDowngradeFails()
 }
 
 func (u *upgrade) workersFirst() {
-	u.workers()
+	u.upgradeWorkers()
 	u.checkOldNodesGetNoNewOption()
-	u.nodes()
+	u.upgradeNodes()
 }
 
 // checkOldNodesGetNoNewOption uses this release's command line on released nodes.
@@ -175,10 +175,10 @@ func (u *upgrade) checkNewOptionWaitsForWorkers() {
 	u.ok(u.ci, "job", "cancel", id)
 }
 
-// nodes replaces the nodes; the leader is the last. A build goes on all the while.
-func (u *upgrade) nodes() {
+// upgradeNodes replaces the nodes; the leader is the last. A build goes on all the while.
+func (u *upgrade) upgradeNodes() {
 	u.t.Helper()
-	b, c := u.long("over-all-nodes")
+	b, c := u.startLongBuild("over-all-nodes")
 	leader, others := u.leader()
 	for _, n := range append(others, leader) {
 		u.until("a snapshot on "+n.Name, func() bool {
@@ -186,44 +186,44 @@ func (u *upgrade) nodes() {
 			return err == nil && len(all) > 0
 		})
 		u.must(n.Process.Stop())
-		u.revive(n)
+		u.restartNode(n)
 		if !strings.Contains(nodeLog(n), "state restored from a snapshot") {
 			u.t.Errorf("%s did not read the released program's snapshot", n.Name)
 		}
-		u.advance()
+		u.waitForProgress()
 	}
 	u.touch(b.name)
 	u.must(u.check(b, c))
 }
 
-// workers replaces the workers. Each ends its builds first.
-func (u *upgrade) workers() {
+// upgradeWorkers replaces the workers. Each ends its builds first.
+func (u *upgrade) upgradeWorkers() {
 	u.t.Helper()
 	for _, name := range []string{"w1", "w2"} {
-		b, c := u.long("over-"+name, "--label", "worker="+name) // an idle worker would exit before it is seen draining
+		b, c := u.startLongBuild("over-"+name, "--label", "worker="+name) // an idle worker would exit before it is seen draining
 		p := u.running[name]
 		u.must(p.Signal(syscall.SIGTERM))
 		u.until(name+" to drain", func() bool { return u.workerState("p", name) == "draining" })
 		u.touch(b.name)
 		u.must(u.check(b, c))
-		if code := u.ends(p); code != 0 {
+		if code := u.waitForExit(p); code != 0 {
 			u.t.Errorf("worker %s ended with exit code %d", name, code)
 		}
 		u.running[name] = u.worker("p", name, u.capFile, 3, "--label", "worker="+name)
-		u.advance()
+		u.waitForProgress()
 	}
 }
 
-// goBack starts the released program on a node's new data: it stops, and says what it needs.
-func (u *upgrade) goBack() {
+// checkDowngradeFails starts the released program on a node's new data: it stops, and says what it needs.
+func (u *upgrade) checkDowngradeFails() {
 	u.t.Helper()
 	n := u.cluster.Nodes[0]
 	u.must(n.Process.Stop())
 	u.cluster.Binary = u.released
 	u.must(u.cluster.StartNode(slices.Index(u.cluster.Nodes, n)))
-	if code := u.ends(n.Process); code == 0 || !strings.Contains(nodeLog(n), "upgrade this node") {
+	if code := u.waitForExit(n.Process); code == 0 || !strings.Contains(nodeLog(n), "upgrade this node") {
 		u.t.Errorf("the released program on newer data: exit code %d", code)
 	}
 	u.cluster.Binary = binary
-	u.revive(n)
+	u.restartNode(n)
 }

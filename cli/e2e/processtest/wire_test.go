@@ -56,16 +56,16 @@ func newWire(t *testing.T) *wire {
 	v.run("ip", "link", "add", ours, "type", "veth", "peer", "name", theirs, "netns", fmt.Sprint(pid))
 	v.run("ip", "address", "add", v.outer+"/30", "dev", ours)
 	v.run("ip", "link", "set", ours, "up")
-	v.within("ip", "address", "add", inner+"/30", "dev", theirs)
-	v.within("ip", "link", "set", theirs, "up")
-	v.within("ip", "link", "set", "lo", "up")
+	v.runInside("ip", "address", "add", inner+"/30", "dev", theirs)
+	v.runInside("ip", "link", "set", theirs, "up")
+	v.runInside("ip", "link", "set", "lo", "up")
 	return v
 }
 
 // enter is the beginning of a command line that runs the rest in the namespace.
 func (v *wire) enter() []string { return []string{"nsenter", "--net=" + v.proc + "/ns/net", "--"} }
 
-func (v *wire) within(argv ...string) {
+func (v *wire) runInside(argv ...string) {
 	v.t.Helper()
 	v.run(append(v.enter(), argv...)...)
 }
@@ -80,19 +80,19 @@ func (v *wire) run(argv ...string) {
 // cut silently drops every packet until the wire is restored.
 func (v *wire) cut() {
 	v.t.Helper()
-	v.within("iptables", "-w", "-A", "INPUT", "!", "-i", "lo", "-j", "DROP")
-	v.within("iptables", "-w", "-A", "OUTPUT", "!", "-o", "lo", "-j", "DROP")
+	v.runInside("iptables", "-w", "-A", "INPUT", "!", "-i", "lo", "-j", "DROP")
+	v.runInside("iptables", "-w", "-A", "OUTPUT", "!", "-o", "lo", "-j", "DROP")
 }
 
 // cutTo has only packets to one port dropped.
 func (v *wire) cutTo(port string) {
 	v.t.Helper()
-	v.within("iptables", "-w", "-A", "OUTPUT", "-p", "tcp", "--dport", port, "-j", "DROP")
+	v.runInside("iptables", "-w", "-A", "OUTPUT", "-p", "tcp", "--dport", port, "-j", "DROP")
 }
 
-func (v *wire) mend() {
+func (v *wire) restore() {
 	v.t.Helper()
-	v.within("iptables", "-w", "-F")
+	v.runInside("iptables", "-w", "-F")
 }
 
 // dropped is how many packets the rules have dropped.

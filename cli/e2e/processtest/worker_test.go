@@ -33,11 +33,11 @@ func TestWorkers(t *testing.T) {
 	t.Run("cancelled", func(t *testing.T) { testCancelledWithDeadWorker(w.in(t)) })
 	t.Run("cancelled together", func(t *testing.T) { testCancelledTogether(w.in(t)) })
 	t.Run("dead", func(t *testing.T) { testAllWorkersDead(w.in(t)) })
-	t.Run("labels", func(t *testing.T) { testFoundLabels(w.in(t)) })
+	t.Run("labels", func(t *testing.T) { testDetectedLabels(w.in(t)) })
 }
 
 // A worker detects its machine's labels automatically, and reports only true ones.
-func testFoundLabels(w *world) {
+func testDetectedLabels(w *world) {
 	ci := w.client("labels")
 	w.worker("labels", "plain", w.pool("labels", &pb.PoolConfig{}), 1)
 	w.ok(ci, "submit", "--pool", "labels", "--wait-limit", "1m", "--label", "os=linux", "--label", "arch="+runtime.GOARCH, "--", "true")
@@ -51,9 +51,9 @@ func testFoundLabels(w *world) {
 	}
 }
 
-// waiting is a job whose attempt n ends once there is a file NAME-n; it leaves
+// gatedJob is a job whose attempt n ends once there is a file NAME-n; it leaves
 // its number in the file NAME-ended.
-func (w *world) waiting(pool, name string) uint64 {
+func (w *world) gatedJob(pool, name string) uint64 {
 	w.t.Helper()
 	at := filepath.Join(w.shared, name)
 	script := fmt.Sprintf(`: %[1]s; while ! [ -e %[1]s-$WEIR_ATTEMPT ]; do sleep 0.05; done; echo $WEIR_ATTEMPT >>%[1]s-ended`, at)
@@ -66,18 +66,20 @@ func (w *world) waiting(pool, name string) uint64 {
 	return r.Job
 }
 
-// ended returns the attempts of a gatedJob that ran to the end.
-func (w *world) ended(name string) string {
+// endedAttempts returns the attempts of a gatedJob that ran to the end.
+func (w *world) endedAttempts(name string) string {
 	text, _ := os.ReadFile(filepath.Join(w.shared, name+"-ended"))
 	return strings.Join(strings.Fields(string(text)), " ")
 }
 
-// alive reports whether a gatedJob's processes exist.
-func (w *world) alive(name string) bool { return len(processes(filepath.Join(w.shared, name)+";")) > 0 }
+// isJobAlive reports whether a gatedJob's processes exist.
+func (w *world) isJobAlive(name string) bool {
+	return len(processes(filepath.Join(w.shared, name)+";")) > 0
+}
 
-// attemptAlive is isJobAlive for one attempt. Counting processes would not work: a shell that forks appears
+// isAttemptAlive is isJobAlive for one attempt. Counting processes would not work: a shell that forks appears
 // twice for a moment.
-func (w *world) attemptAlive(name string, attempt int) bool {
+func (w *world) isAttemptAlive(name string, attempt int) bool {
 	return slices.ContainsFunc(processes(filepath.Join(w.shared, name)+";"), func(pid int) bool {
 		env, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid)) // it may have ended
 		return strings.Contains(string(env), fmt.Sprintf("WEIR_ATTEMPT=%d\x00", attempt))
@@ -90,15 +92,15 @@ func (w *world) attemptAlive(name string, attempt int) bool {
 func testStoppedWorker(w *world) {
 	capFile := w.pool("stopped", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 4500})
 	first := w.worker("stopped", "first", capFile, 2)
-	killed, finished := w.waiting("stopped", "killed"), w.waiting("stopped", "finished")
-	w.until("both builds", func() bool { return w.alive("killed") && w.alive("finished") })
+	killed, finished := w.gatedJob("stopped", "killed"), w.gatedJob("stopped", "finished")
+	w.until("both builds", func() bool { return w.isJobAlive("killed") && w.isJobAlive("finished") })
 	second := w.worker("stopped", "second", capFile, 2)
 
 	stopped := time.Now()
 	w.must(first.Signal(syscall.SIGSTOP))
 	defer func() { _ = first.Signal(syscall.SIGCONT) }()
 	w.touch("finished-1")
-	w.until("the first build to end under the stopped worker", func() bool { return w.ended("finished") == "1" })
+	w.until("the first build to end under the stopped worker", func() bool { return w.endedAttempts("finished") == "1" })
 	a := w.attempt(killed, 2)
 	w.t.Logf("the job ran elsewhere %v after SIGSTOP (time to live 4.5s)", time.Since(stopped).Round(time.Millisecond))
 	if a.Worker != "second" {
@@ -106,11 +108,11 @@ func testStoppedWorker(w *world) {
 	}
 	w.attempt(finished, 2)
 	w.until("the second builds", func() bool {
-		return w.attemptAlive("killed", 1) && w.attemptAlive("killed", 2) && w.attemptAlive("finished", 2)
+		return w.isAttemptAlive("killed", 1) && w.isAttemptAlive("killed", 2) && w.isAttemptAlive("finished", 2)
 	})
 
 	w.must(first.Signal(syscall.SIGCONT))
-	took := w.until("the old build to die", func() bool { return !w.attemptAlive("killed", 1) })
+	took := w.until("the old build to die", func() bool { return !w.isAttemptAlive("killed", 1) })
 	w.t.Logf("the old build died %v after SIGCONT", took.Round(time.Millisecond))
 	w.until("the worker to be back", func() bool { return w.workerState("stopped", "first") == "ready" })
 	w.touch("killed-1") // nobody is left to see it
@@ -122,21 +124,21 @@ func testStoppedWorker(w *world) {
 	w.touch("killed-2")
 	w.touch("finished-2")
 	for name, id := range map[string]uint64{"killed": killed, "finished": finished} {
-		j := w.settled(id)
+		j := w.waitForJob(id)
 		if j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 2 ||
 			j.Attempts[0].Outcome.Kind != pb.OutcomeKind_OUTCOME_WORKER_LOST {
 			w.t.Errorf("%s: %v", name, j)
 		}
 	}
-	if got := w.ended("killed"); got != "2" {
+	if got := w.endedAttempts("killed"); got != "2" {
 		w.t.Errorf("attempts %s came to their end", got)
 	}
 	w.must(first.Stop())
 	w.must(second.Stop())
 }
 
-// unruly starts processes that try to get away from their build.
-const unruly = `
+// escapingScript starts processes that try to get away from their build.
+const escapingScript = `
 setsid sh -c ': %[1]s; sleep 1000 & sleep 1000' &
 ( ( trap '' HUP TERM INT; sh -c ': %[1]s; sleep 1000' & ) & )
 sh -c ': %[1]s; sleep 1000'
@@ -150,10 +152,10 @@ func testRestartedWorker(w *world) {
 	metrics := freePort(w)
 	flags := []string{"--metrics-listen", metrics}
 	p := w.worker("restarted", "w", capFile, 2, flags...)
-	done := w.waiting("restarted", "done")
-	w.until("the first build", func() bool { return w.alive("done") })
+	done := w.gatedJob("restarted", "done")
+	w.until("the first build", func() bool { return w.isJobAlive("done") })
 	name := filepath.Join(w.shared, "unruly")
-	req := submit("restarted", "sh", "-c", fmt.Sprintf(`[ $WEIR_ATTEMPT = 1 ] || exit 0`+unruly, name))
+	req := submit("restarted", "sh", "-c", fmt.Sprintf(`[ $WEIR_ATTEMPT = 1 ] || exit 0`+escapingScript, name))
 	req.Client = "tests"
 	r, err := w.admin.Submit(w.ctx, req)
 	w.must(err)
@@ -168,11 +170,11 @@ func testRestartedWorker(w *world) {
 	p.Kill()
 	took := w.until("no process to be left", func() bool { return len(processes(name)) == 0 })
 	w.t.Logf("the last process of the job was gone %v after its worker", took.Round(time.Millisecond))
-	w.wake() // only now can anybody start the job again
+	w.resumeNodes() // only now can anybody start the job again
 
 	restarted := time.Now()
 	p = w.worker("restarted", "w", capFile, 2, flags...)
-	j := w.settled(r.Job)
+	j := w.waitForJob(r.Job)
 	w.t.Logf("the given-up job had run again %v after the restart", time.Since(restarted).Round(time.Millisecond))
 	if len(j.Attempts) != 2 || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED ||
 		j.Attempts[0].Outcome.Kind != pb.OutcomeKind_OUTCOME_WORKER_RESTARTED {
@@ -181,10 +183,10 @@ func testRestartedWorker(w *world) {
 	if shown := w.ok(w.adminAt, "job", "show", fmt.Sprint(r.Job)); !strings.Contains(shown, "worker restarted") {
 		w.t.Errorf("job show: %s", shown)
 	}
-	if j := w.settled(done); len(j.Attempts) != 1 || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+	if j := w.waitForJob(done); len(j.Attempts) != 1 || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		w.t.Errorf("the job with the stored result: %v", j)
 	}
-	if got := w.ended("done"); got != "1" {
+	if got := w.endedAttempts("done"); got != "1" {
 		w.t.Errorf("the job with the stored result ran in attempts %s", got)
 	}
 	for _, id := range []uint64{r.Job, done} {
@@ -223,21 +225,21 @@ func metric(w *world, at, name string) string {
 func testDrainedWorker(w *world) {
 	capFile := w.pool("drained", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 120_000})
 	first := w.worker("drained", "first", capFile, 2)
-	running := w.waiting("drained", "running")
-	w.until("the build", func() bool { return w.alive("running") })
+	running := w.gatedJob("drained", "running")
+	w.until("the build", func() bool { return w.isJobAlive("running") })
 	w.must(first.Signal(syscall.SIGUSR2))
 	w.until("the worker to drain", func() bool { return w.workerState("drained", "first") == "draining" })
 	w.must(first.Signal(syscall.SIGUSR2))
-	later := w.waiting("drained", "later")
-	w.explains(later, "drain")
+	later := w.gatedJob("drained", "later")
+	w.waitForExplanation(later, "drain")
 	asked := time.Now()
 	w.until("another signal to be one more", func() bool { return time.Since(asked) > 600*time.Millisecond })
 	w.must(first.Signal(syscall.SIGTERM))
 	w.touch("running-1")
-	if code := w.ends(first); code != 0 {
+	if code := w.waitForExit(first); code != 0 {
 		w.t.Errorf("the drained worker ended with exit code %d", code)
 	}
-	if j := w.settled(running); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 1 {
+	if j := w.waitForJob(running); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 1 {
 		w.t.Errorf("the job that ran while its worker drained: %v", j)
 	}
 	if j := w.job(later); j.State != pb.JobState_JOB_STATE_QUEUED || len(j.Attempts) != 0 {
@@ -245,22 +247,22 @@ func testDrainedWorker(w *world) {
 	}
 
 	second := w.worker("drained", "second", capFile, 2)
-	w.until("the build", func() bool { return w.alive("later") })
+	w.until("the build", func() bool { return w.isJobAlive("later") })
 	w.must(second.Signal(syscall.SIGTERM))
 	w.until("the worker to drain", func() bool { return w.workerState("drained", "second") == "draining" })
 	drains := time.Now()
 	w.until("another signal to be a second one", func() bool { return time.Since(drains) > 600*time.Millisecond })
 	w.must(second.Signal(syscall.SIGTERM))
-	if code := w.ends(second); code != 0 {
+	if code := w.waitForExit(second); code != 0 {
 		w.t.Errorf("the worker that was told twice ended with exit code %d", code)
 	}
-	if w.alive("later") {
+	if w.isJobAlive("later") {
 		w.t.Error("the build outlives its worker")
 	}
 	third := w.worker("drained", "third", capFile, 2)
 	w.attempt(later, 2)
 	w.touch("later-2")
-	j := w.settled(later)
+	j := w.waitForJob(later)
 	if j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 2 || j.Attempts[1].Worker != "third" ||
 		j.Attempts[0].Outcome.Kind != pb.OutcomeKind_OUTCOME_WORKER_ERROR || j.Attempts[0].Outcome.Message != "worker was shut down" {
 		w.t.Errorf("the job that was killed: %v", j)
@@ -274,20 +276,20 @@ func testDisplacedWorker(w *world) {
 	const pool = "displaced"
 	capFile := w.pool(pool, &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 4500})
 	first := w.worker(pool, "seat", capFile, 1)
-	id := w.waiting(pool, "moved")
-	w.until("the build", func() bool { return w.alive("moved") })
+	id := w.gatedJob(pool, "moved")
+	w.until("the build", func() bool { return w.isJobAlive("moved") })
 	w.must(first.Signal(syscall.SIGSTOP))
 	defer func() { _ = first.Signal(syscall.SIGCONT) }()
 	second := w.startWorker(nil, pool, "taker", capFile, 1, "--name", "seat")
 	w.attempt(id, 2)
-	w.until("both builds", func() bool { return w.attemptAlive("moved", 1) && w.attemptAlive("moved", 2) })
+	w.until("both builds", func() bool { return w.isAttemptAlive("moved", 1) && w.isAttemptAlive("moved", 2) })
 	w.must(first.Signal(syscall.SIGCONT))
-	took := w.until("the old build to die", func() bool { return !w.attemptAlive("moved", 1) })
+	took := w.until("the old build to die", func() bool { return !w.isAttemptAlive("moved", 1) })
 	w.t.Logf("the old build died %v after SIGCONT", took.Round(time.Millisecond))
 	w.touch("moved-1") // nobody is left to see it
 	w.touch("moved-2")
-	if j := w.settled(id); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 2 || w.ended("moved") != "2" {
-		w.t.Errorf("attempts %s came to their end: %v", w.ended("moved"), j)
+	if j := w.waitForJob(id); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 2 || w.endedAttempts("moved") != "2" {
+		w.t.Errorf("attempts %s came to their end: %v", w.endedAttempts("moved"), j)
 	}
 	first.Kill()
 	w.must(second.Stop())
@@ -299,8 +301,8 @@ func testClonedWorker(w *world) {
 	const pool = "cloned"
 	capFile := w.pool(pool, &pb.PoolConfig{LeaseTtlMs: 120_000})
 	first := w.worker(pool, "twin", capFile, 1)
-	running := w.waiting(pool, "kept")
-	w.until("the build", func() bool { return w.alive("kept") })
+	running := w.gatedJob(pool, "kept")
+	w.until("the build", func() bool { return w.isJobAlive("kept") })
 
 	// Both have their state below other names, and say that they are "twin".
 	clone := w.cluster.WorkerDir("clone")
@@ -319,12 +321,12 @@ func testClonedWorker(w *world) {
 		})
 	}
 	w.until("the original to be ready", func() bool { return w.workerState(pool, "twin") == "ready" })
-	if len(w.job(running).Attempts) != 1 || !w.alive("kept") {
+	if len(w.job(running).Attempts) != 1 || !w.isJobAlive("kept") {
 		w.t.Errorf("the original worker was disturbed: it is %s", w.workerState(pool, "twin"))
 	}
 	impostors["clone"].Kill()
 	w.touch("kept-1")
-	if j := w.settled(running); len(j.Attempts) != 1 || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+	if j := w.waitForJob(running); len(j.Attempts) != 1 || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		w.t.Errorf("the original's job: %v", j)
 	}
 
@@ -356,10 +358,10 @@ func testAllWorkersDead(w *world) {
 	}
 	var jobs []uint64
 	for i := range 4 {
-		jobs = append(jobs, w.waiting("dead", fmt.Sprintf("job-%d-", i)))
+		jobs = append(jobs, w.gatedJob("dead", fmt.Sprintf("job-%d-", i)))
 	}
 	for i := range jobs {
-		w.until("all builds", func() bool { return w.alive(fmt.Sprintf("job-%d-", i)) })
+		w.until("all builds", func() bool { return w.isJobAlive(fmt.Sprintf("job-%d-", i)) })
 	}
 	before, _ := w.leader()
 	term := w.term(before)
@@ -388,7 +390,7 @@ func testAllWorkersDead(w *world) {
 	w.worker("dead", "d3", capFile, 4)
 	for i, id := range jobs {
 		w.touch(fmt.Sprintf("job-%d--2", i))
-		j := w.settled(id)
+		j := w.waitForJob(id)
 		if j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 2 ||
 			j.Attempts[0].Outcome.Kind != pb.OutcomeKind_OUTCOME_WORKER_LOST || j.Attempts[1].Worker != "d3" {
 			w.t.Errorf("job %d: %v", id, j)

@@ -59,8 +59,8 @@ func start(t *testing.T, c local.Config) *world {
 	w.cluster, w.adminAt = cluster, filepath.Join(c.Dir, "admin.cap")
 	t.Logf("the nodes were ready after %v", time.Since(begun).Round(time.Millisecond))
 	t.Cleanup(func() {
-		w.tellLogs()
-		w.wake()
+		w.dumpLogsOnFailure()
+		w.resumeNodes()
 		if err := cluster.Close(); err != nil {
 			t.Error(err)
 		}
@@ -84,8 +84,8 @@ func (w *world) in(t *testing.T) *world {
 	return &own
 }
 
-// by is the same world, whose users run another weir.
-func (w *world) by(program string) *world {
+// withProgram is the same world, whose users run another weir.
+func (w *world) withProgram(program string) *world {
 	own := *w
 	own.program = program
 	return &own
@@ -118,8 +118,8 @@ func copyProgram(t *testing.T, from, to string) {
 	}
 }
 
-// tellLogs shows the end of every process's log when the test has failed.
-func (w *world) tellLogs() {
+// dumpLogsOnFailure shows the end of every process's log when the test has failed.
+func (w *world) dumpLogsOnFailure() {
 	if !w.t.Failed() {
 		return
 	}
@@ -134,8 +134,8 @@ func (w *world) tellLogs() {
 	}
 }
 
-// wake resumes stopped processes, so that they can be terminated.
-func (w *world) wake() {
+// resumeNodes resumes stopped processes, so that they can be terminated.
+func (w *world) resumeNodes() {
 	for _, n := range w.cluster.Nodes {
 		if n.Process != nil {
 			_ = n.Process.Signal(syscall.SIGCONT) // it may have ended
@@ -183,11 +183,11 @@ func (w *world) dial(with capability.Capability, at ...*local.Node) *client.Clie
 	return cl
 }
 
-// only returns an admin client that knows only one node.
-func (w *world) only(n *local.Node) *client.Client { return w.nodes[n.Name] }
+// adminFor returns an admin client that knows only one node.
+func (w *world) adminFor(n *local.Node) *client.Client { return w.nodes[n.Name] }
 
-// through copies a capability file, restricted to some nodes, and returns the copy's path.
-func (w *world) through(file string, at ...*local.Node) string {
+// capabilityFor copies a capability file, restricted to some nodes, and returns the copy's path.
+func (w *world) capabilityFor(file string, at ...*local.Node) string {
 	w.t.Helper()
 	c, err := capability.Load(file)
 	w.must(err)
@@ -240,8 +240,8 @@ func (w *world) save(made *pb.NewCapability, token capability.Token, name string
 	return file
 }
 
-// load returns a client for the capability in a file.
-func (w *world) load(file string) *client.Client {
+// clientFromFile returns a client for the capability in a file.
+func (w *world) clientFromFile(file string) *client.Client {
 	w.t.Helper()
 	c, err := capability.Load(file)
 	w.must(err)
@@ -268,8 +268,8 @@ func (w *world) startWorker(by []string, pool, name, capFile string, slots int, 
 	return p
 }
 
-// ends waits for a process to exit, and returns its exit code.
-func (w *world) ends(p *local.Process) int {
+// waitForExit waits for a process to exit, and returns its exit code.
+func (w *world) waitForExit(p *local.Process) int {
 	w.t.Helper()
 	select {
 	case <-p.Done():
@@ -318,8 +318,8 @@ func (w *world) kill(n *local.Node) {
 	n.Process = nil
 }
 
-// revive starts a node that is down, and waits until it serves as a voter.
-func (w *world) revive(n *local.Node) {
+// restartNode starts a node that is down, and waits until it serves as a voter.
+func (w *world) restartNode(n *local.Node) {
 	w.t.Helper()
 	w.must(w.cluster.StartNode(slices.Index(w.cluster.Nodes, n)))
 	w.until("node "+n.Name+" to be ready", func() bool { return w.status(n).GetReady() })
@@ -363,8 +363,8 @@ func (w *world) attempt(id uint64, number int) *pb.Attempt {
 	return a
 }
 
-// settled waits for a job to finish.
-func (w *world) settled(id uint64) *pb.Job {
+// waitForJob waits for a job to finish.
+func (w *world) waitForJob(id uint64) *pb.Job {
 	w.t.Helper()
 	var j *pb.Job
 	w.until(fmt.Sprintf("the end of job %d", id), func() bool {
