@@ -84,7 +84,7 @@ func (w *world) in(t *testing.T) *world {
 	return &own
 }
 
-// withProgram is the same world, whose users run another weir.
+// withProgram returns the same world with a different weir binary for commands.
 func (w *world) withProgram(program string) *world {
 	own := *w
 	own.program = program
