@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/journal"
 )
@@ -48,7 +49,7 @@ func (d *disk) sync(f *os.File) error {
 	if d.fault != nil {
 		return d.fault
 	}
-	if err := journal.Fdatasync(f); err != nil {
+	if err := fsutil.SyncData(f); err != nil {
 		return err
 	}
 	b, err := io.ReadAll(io.NewSectionReader(f, 0, 1<<30))

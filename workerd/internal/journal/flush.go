@@ -6,8 +6,6 @@ import (
 	"os"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/weirbuild/weir/internal/dataformat"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
@@ -227,13 +225,4 @@ func trimMagic(b []byte) (rest []byte, sound bool) {
 		return b[len(magic):], true
 	}
 	return b, false
-}
-
-// Fdatasync returns once a file's data is on disk.
-func Fdatasync(f *os.File) error {
-	for {
-		if err := unix.Fdatasync(int(f.Fd())); err != unix.EINTR {
-			return err
-		}
-	}
 }

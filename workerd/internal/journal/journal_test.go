@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -130,7 +131,7 @@ func TestConcurrentCallersShareFlushes(t *testing.T) {
 	j.sync = func(f *os.File) error {
 		flushes.Add(1)
 		<-time.After(time.Millisecond) // a disk that takes its time
-		return Fdatasync(f)
+		return fsutil.SyncData(f)
 	}
 	const n = 500
 	var all sync.WaitGroup
@@ -169,7 +170,7 @@ func TestFlushRecoversFromDiskFailure(t *testing.T) {
 	if j.Err() == nil || j.Result(1) == nil {
 		t.Fatalf("err %v, result %v: want both", j.Err(), j.Result(1))
 	}
-	j.sync = Fdatasync
+	j.sync = fsutil.SyncData
 	if err := j.Sync(); err != nil {
 		t.Fatal(err)
 	}

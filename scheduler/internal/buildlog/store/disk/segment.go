@@ -11,8 +11,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/weirbuild/weir/internal/fsutil"
 )
 
@@ -41,17 +39,9 @@ type file interface {
 
 type osFile struct{ *os.File }
 
-func (f osFile) Datasync() error {
-	for {
-		if err := unix.Fdatasync(int(f.Fd())); !errors.Is(err, unix.EINTR) {
-			return err
-		}
-	}
-}
+func (f osFile) Datasync() error { return fsutil.SyncData(f.File) }
 
-func (f osFile) StartWriteback(off, n int64) {
-	_ = unix.SyncFileRange(int(f.Fd()), off, n, unix.SYNC_FILE_RANGE_WRITE) // if it fails, Datasync does the work
-}
+func (f osFile) StartWriteback(off, n int64) { fsutil.StartWriteback(f.File, off, n) }
 
 func openFile(path string, flag int) (file, error) {
 	f, err := os.OpenFile(path, flag, fileMode)
