@@ -26,7 +26,7 @@ type PoolAllowance struct {
 // In returns what a client may use in a pool.
 func (c *Client) In(pool string) Allowance {
 	a := c.Allowance
-	if i, ok := c.place(pool); ok {
+	if i, ok := c.poolIndex(pool); ok {
 		own := c.Pools[i].Allowance
 		a.Rate, a.MaxQueued = cmp.Or(own.Rate, a.Rate), cmp.Or(own.MaxQueued, a.MaxQueued)
 		a.MaxRunning, a.MaxUrgentPerHour = cmp.Or(own.MaxRunning, a.MaxRunning), cmp.Or(own.MaxUrgentPerHour, a.MaxUrgentPerHour)
@@ -34,15 +34,15 @@ func (c *Client) In(pool string) Allowance {
 	return a
 }
 
-func (c *Client) place(pool string) (int, bool) {
+func (c *Client) poolIndex(pool string) (int, bool) {
 	return slices.BinarySearchFunc(c.Pools, pool, func(p PoolAllowance, name string) int { return cmp.Compare(p.Pool, name) })
 }
 
-// having returns the client's pools with one of them changed. It leaves out a pool where the
+// withPoolAllowance returns the client's pools with one of them changed. It leaves out a pool where the
 // general allowance applies.
-func (c *Client) having(p PoolAllowance) []PoolAllowance {
+func (c *Client) withPoolAllowance(p PoolAllowance) []PoolAllowance {
 	pools := slices.Clone(c.Pools)
-	i, had := c.place(p.Pool)
+	i, had := c.poolIndex(p.Pool)
 	switch kept := p.Allowance != (Allowance{}); {
 	case had && kept:
 		pools[i] = p
@@ -72,20 +72,20 @@ func (s *State) setAllowance(c *pb.SetAllowance) Result {
 	}
 	next := *old
 	if c.GetPool() == "" {
-		next.Allowance = next.changed(c)
+		next.Allowance = next.withChanges(c)
 	} else {
 		p, ok := s.Pool(c.GetPool())
 		if !ok {
 			return Result{Refusal: noPool(c.GetPool())}
 		}
 		own := PoolAllowance{Pool: p.Name}
-		if i, had := old.place(p.Name); had {
+		if i, had := old.poolIndex(p.Name); had {
 			own = old.Pools[i]
 		}
-		own.Allowance = own.changed(c)
-		next.Pools = old.having(own)
+		own.Allowance = own.withChanges(c)
+		next.Pools = old.withPoolAllowance(own)
 	}
-	if err := next.validate(); err != nil {
+	if err := next.validateAllowances(); err != nil {
 		return refuse(Invalid, "set allowance of client %s: %v", old.Name, err)
 	}
 	if next.Allowance == old.Allowance && slices.Equal(next.Pools, old.Pools) {
@@ -95,8 +95,8 @@ func (s *State) setAllowance(c *pb.SetAllowance) Result {
 	return Result{}
 }
 
-// changed returns the allowance with the values that a command sets.
-func (a Allowance) changed(c *pb.SetAllowance) Allowance {
+// withChanges returns the allowance with the values that a command sets.
+func (a Allowance) withChanges(c *pb.SetAllowance) Allowance {
 	if c.Rate != nil {
 		a.Rate = c.GetRate()
 	}
@@ -112,12 +112,12 @@ func (a Allowance) changed(c *pb.SetAllowance) Allowance {
 	return a
 }
 
-// validate checks the client's allowances.
-func (c *Client) validate() error {
+// validateAllowances checks the client's allowances.
+func (c *Client) validateAllowances() error {
 	if err := ValidateRate(c.Rate); err != nil {
 		return err
 	}
-	if err := c.Allowance.validate(); err != nil {
+	if err := c.Allowance.validateLimits(); err != nil {
 		return err
 	}
 	for i, p := range c.Pools {
@@ -129,14 +129,14 @@ func (c *Client) validate() error {
 				return fmt.Errorf("pool %s: %w", p.Pool, err)
 			}
 		}
-		if err := p.validate(); err != nil {
+		if err := p.validateLimits(); err != nil {
 			return fmt.Errorf("pool %s: %w", p.Pool, err)
 		}
 	}
 	return nil
 }
 
-func (a Allowance) validate() error {
+func (a Allowance) validateLimits() error {
 	for _, l := range []struct {
 		what string
 		most int64
@@ -152,9 +152,9 @@ func (a Allowance) validate() error {
 // with the same name.
 func (s *State) dropAllowances(pool string) {
 	for _, c := range slices.Collect(s.clients.values()) {
-		if _, had := c.place(pool); had {
+		if _, had := c.poolIndex(pool); had {
 			next := *c
-			next.Pools = c.having(PoolAllowance{Pool: pool})
+			next.Pools = c.withPoolAllowance(PoolAllowance{Pool: pool})
 			s.clients.set(next.Name, &next)
 		}
 	}

@@ -6,11 +6,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Events of many commands share a slice. A new one has space for manyEvents, and is made when
-// fewer than fewEvents fit into the old one.
+// Events of many commands share a slice. A new one has space for eventSliceSize, and is made when
+// fewer than minFreeEvents fit into the old one.
 const (
-	fewEvents  = 8
-	manyEvents = 256
+	minFreeEvents  = 8
+	eventSliceSize = 256
 )
 
 // maxTime keeps sums of times and durations far from overflow.
@@ -29,35 +29,35 @@ func (s *State) Apply(c *pb.Command) Result {
 // ended.
 func (s *State) Begin() {
 	s.batch++
-	s.told, s.untold = s.told[:0], len(s.events)
+	s.batchEvents, s.uncutFrom = s.batchEvents[:0], len(s.events)
 }
 
 // Events returns the events of the batch in order, in a few slices. The outer slice is valid until
 // the next batch begins. The events themselves never change.
 func (s *State) Events() [][]Event {
 	s.cutEvents()
-	return s.told
+	return s.batchEvents
 }
 
 func (s *State) cutEvents() {
-	if n := len(s.events); n > s.untold {
-		s.told = append(s.told, s.events[s.untold:n:n])
-		s.untold = n
+	if n := len(s.events); n > s.uncutFrom {
+		s.batchEvents = append(s.batchEvents, s.events[s.uncutFrom:n:n])
+		s.uncutFrom = n
 	}
 }
 
 // ApplyNext is like Apply, for the next command of a batch.
 func (s *State) ApplyNext(c *pb.Command) Result {
 	mustUnderstand(c)
-	if s.events == nil || len(s.events) > manyEvents-fewEvents { // even if a large command has made the slice longer
+	if s.events == nil || len(s.events) > eventSliceSize-minFreeEvents { // even if a large command has made the slice longer
 		s.cutEvents()
-		s.events, s.untold = make([]Event, 0, manyEvents), 0
+		s.events, s.uncutFrom = make([]Event, 0, eventSliceSize), 0
 	}
 	from := len(s.events)
-	s.advance(c)
-	draft := s.draft(c)
-	r := s.apply(c)
-	s.record(draft, r)
+	s.advanceTime(c)
+	draft := s.draftAuditEntry(c)
+	r := s.dispatchCommand(c)
+	s.recordAuditEntry(draft, r)
 	r.Events = s.events[from:len(s.events):len(s.events)]
 	return r
 }
@@ -72,7 +72,7 @@ func mustUnderstand(c *pb.Command) {
 	}
 }
 
-func (s *State) apply(c *pb.Command) Result {
+func (s *State) dispatchCommand(c *pb.Command) Result {
 	switch op := c.GetOp().(type) {
 	case *pb.Command_SubmitJob:
 		return s.submitJob(op.SubmitJob)
@@ -81,13 +81,13 @@ func (s *State) apply(c *pb.Command) Result {
 	case *pb.Command_FinishAttempt:
 		return s.finishAttempt(op.FinishAttempt)
 	case *pb.Command_SealLog:
-		return s.sealLog(op.SealLog)
+		return s.completeLog(op.SealLog)
 	case *pb.Command_ExpireLease:
 		return s.expireLease(op.ExpireLease)
 	case *pb.Command_CancelJob:
 		return s.cancelJob(op.CancelJob)
 	case *pb.Command_Trim:
-		return s.trim(op.Trim)
+		return s.trimJobs(op.Trim)
 	case *pb.Command_MoveLog:
 		return s.moveLog(op.MoveLog)
 	case *pb.Command_ExpireLog:
@@ -125,7 +125,7 @@ func (s *State) apply(c *pb.Command) Result {
 	case *pb.Command_PausePool:
 		return s.pausePool(op.PausePool)
 	case *pb.Command_FreePermit:
-		return s.freePermit(op.FreePermit)
+		return s.freeConcurrencyKey(op.FreePermit)
 	case *pb.Command_SetClientLimit:
 		return s.setClientLimit(op.SetClientLimit)
 	case *pb.Command_SetAllowance:
@@ -137,7 +137,7 @@ func (s *State) apply(c *pb.Command) Result {
 	case *pb.Command_RecordChange:
 		return s.recordChange(op.RecordChange)
 	case *pb.Command_Tell:
-		return s.tell(op.Tell)
+		return s.emitHappenings(op.Tell)
 	case *pb.Command_SetTime:
 		return s.setTime(op.SetTime)
 	case *pb.Command_SetWebUrl:
@@ -155,19 +155,19 @@ func (s *State) apply(c *pb.Command) Result {
 	}
 }
 
-// advance moves time forward and makes the changes that are due. Each command makes a limited number
+// advanceTime moves time forward and makes the changes that are due. Each command makes a limited number
 // of them, so that none takes long. A Tick at Due makes the rest.
-func (s *State) advance(c *pb.Command) {
+func (s *State) advanceTime(c *pb.Command) {
 	if c.GetTimeEpoch() == s.timeEpoch {
 		s.now = max(s.now, min(c.GetIssuedAtMs(), maxTime))
 	}
 	s.endBackoffs()
-	s.endWaits()
+	s.expireWaitLimits()
 	s.forgetKeys()
-	s.dropUpload()
+	s.dropStaleUpload()
 }
 
-func (s *State) emit(e Event) { s.events = append(s.events, e) }
+func (s *State) emitEvent(e Event) { s.events = append(s.events, e) }
 
 // setFeatureLevel raises the feature level, and never lowers it.
 func (s *State) setFeatureLevel(c *pb.SetFeatureLevel) Result {
@@ -175,7 +175,7 @@ func (s *State) setFeatureLevel(c *pb.SetFeatureLevel) Result {
 		return Result{Repeat: true}
 	}
 	if s.level < returnLevel && c.GetLevel() >= returnLevel {
-		s.useAll()
+		s.markAllChargesUsed()
 	}
 	s.level = c.GetLevel()
 	return Result{}

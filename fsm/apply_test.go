@@ -11,9 +11,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// TestEveryCommandIsKnown applies an empty one of every kind: whatever the answer,
+// TestApplyKnowsEveryCommand applies an empty one of every kind: whatever the answer,
 // none may panic, and the state stays sound.
-func TestEveryCommandIsKnown(t *testing.T) {
+func TestApplyKnowsEveryCommand(t *testing.T) {
 	ops := (&pb.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("op").Fields()
 	for i := range ops.Len() {
 		f := ops.Get(i)
@@ -28,8 +28,8 @@ func TestEveryCommandIsKnown(t *testing.T) {
 	}
 }
 
-// TestUnknownCommandsPanic stops rather than diverge, before anything changes.
-func TestUnknownCommandsPanic(t *testing.T) {
+// TestApplyPanicsOnUnknownCommands stops rather than diverge, before anything changes.
+func TestApplyPanicsOnUnknownCommands(t *testing.T) {
 	level := &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.FeatureLevel + 1}}}
 	newer := fsmtest.Tick()
 	newer.MinLevel = fsm.FeatureLevel + 1

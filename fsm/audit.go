@@ -19,18 +19,18 @@ import (
 
 const auditLevel = 4
 
-// draft begins the audit's entry for a command, before the command is applied. It returns nil for
+// draftAuditEntry begins the audit's entry for a command, before the command is applied. It returns nil for
 // commands that are not audited.
-func (s *State) draft(c *pb.Command) *pb.Change {
+func (s *State) draftAuditEntry(c *pb.Command) *pb.Change {
 	if c.GetActor() == nil || s.level < auditLevel && c.GetSetFeatureLevel().GetLevel() < auditLevel {
 		return nil
 	}
-	d := s.describe(c)
+	d := s.describeChange(c)
 	if d == nil {
 		return nil
 	}
 	by := c.GetActor()
-	d.Who, d.From = clip(by.GetCapability(), MaxChangeText), clip(by.GetFrom(), MaxChangeText)
+	d.Who, d.From = clipText(by.GetCapability(), MaxChangeText), clipText(by.GetFrom(), MaxChangeText)
 	if cp, ok := s.Capability(by.GetCapability()); ok {
 		d.Kind, d.KnownAs = cp.Kind, cp.Note
 		if cp.Client != "" {
@@ -40,8 +40,8 @@ func (s *State) draft(c *pb.Command) *pb.Change {
 	return d
 }
 
-// record adds a draft to the audit if its command has changed something.
-func (s *State) record(d *pb.Change, r Result) {
+// recordAuditEntry adds a draft to the audit if its command has changed something.
+func (s *State) recordAuditEntry(d *pb.Change, r Result) {
 	if d == nil || r.Refusal != nil || r.Repeat {
 		return
 	}
@@ -53,31 +53,31 @@ func (s *State) record(d *pb.Change, r Result) {
 	}
 	s.lastChange++
 	d.Number, d.AtMs = s.lastChange, s.now
-	d.Target, d.Detail = clip(d.Target, MaxChangeText), clip(d.Detail, MaxChangeText)
+	d.Target, d.Detail = clipText(d.Target, MaxChangeText), clipText(d.Detail, MaxChangeText)
 	s.changes.set(d.Number, d)
 	if d.Number > MaxChanges {
 		s.changes.del(d.Number - MaxChanges)
 	}
 }
 
-// describe returns what a command is about to change, or nil if that is not audited.
-func (s *State) describe(c *pb.Command) *pb.Change {
+// describeChange returns what a command is about to change, or nil if that is not audited.
+func (s *State) describeChange(c *pb.Command) *pb.Change {
 	switch op := c.GetOp().(type) {
 	case *pb.Command_CreatePool:
-		return s.poolChange("pool.create", op.CreatePool.GetName(), configText(nil, op.CreatePool.GetConfig()))
+		return s.poolChange("pool.create", op.CreatePool.GetName(), configDiffText(nil, op.CreatePool.GetConfig()))
 	case *pb.Command_UpdatePool:
 		old, _ := s.Pool(op.UpdatePool.GetName())
 		if old == nil {
 			return nil
 		}
-		return s.poolChange("pool.set", old.Name, configText(old.Config, op.UpdatePool.GetConfig()))
+		return s.poolChange("pool.set", old.Name, configDiffText(old.Config, op.UpdatePool.GetConfig()))
 	case *pb.Command_DeletePool:
 		return s.poolChange("pool.delete", op.DeletePool.GetName(), "")
 	case *pb.Command_PausePool:
-		return s.poolChange(pausing("pool", op.PausePool.GetResume()), op.PausePool.GetName(), op.PausePool.GetReason())
+		return s.poolChange(pauseAction("pool", op.PausePool.GetResume()), op.PausePool.GetName(), op.PausePool.GetReason())
 	case *pb.Command_PauseWorkers:
 		p := op.PauseWorkers
-		return &pb.Change{Action: pausing("worker", p.GetResume()), Pool: p.GetPool(), Target: strings.Join(sortedUnique(p.GetNames()), ","), Detail: p.GetReason()}
+		return &pb.Change{Action: pauseAction("worker", p.GetResume()), Pool: p.GetPool(), Target: strings.Join(sortedUnique(p.GetNames()), ","), Detail: p.GetReason()}
 	case *pb.Command_ForgetWorker:
 		return &pb.Change{Action: "worker.forget", Pool: op.ForgetWorker.GetPool(), Target: op.ForgetWorker.GetName()}
 	case *pb.Command_AddClient:
@@ -90,7 +90,7 @@ func (s *State) describe(c *pb.Command) *pb.Change {
 		return &pb.Change{Action: "client.set-limit", Target: op.SetClientLimit.GetName(), Detail: fmt.Sprintf("max_running=%d", op.SetClientLimit.GetMaxRunning())}
 	case *pb.Command_SetAllowance:
 		a := op.SetAllowance
-		return &pb.Change{Action: "client.set", Pool: a.GetPool(), Target: a.GetClient(), Detail: setText(a, "client", "pool")}
+		return &pb.Change{Action: "client.set", Pool: a.GetPool(), Target: a.GetClient(), Detail: presentFieldsText(a, "client", "pool")}
 	case *pb.Command_SetCacheGroup:
 		return &pb.Change{Action: "client.set-cache-group", Target: op.SetCacheGroup.GetClient(), Detail: "group=" + op.SetCacheGroup.GetGroup()}
 	case *pb.Command_CreateCapability:
@@ -107,14 +107,14 @@ func (s *State) describe(c *pb.Command) *pb.Change {
 		return &pb.Change{Action: "cluster.restore", Detail: op.RestoreSnapshot.GetOrigin()}
 	case *pb.Command_RecordChange:
 		r := op.RecordChange
-		return &pb.Change{Action: clip(r.GetAction(), MaxChangeText), Pool: clip(r.GetPool(), MaxChangeText), Target: r.GetTarget(), Detail: r.GetDetail()}
+		return &pb.Change{Action: clipText(r.GetAction(), MaxChangeText), Pool: clipText(r.GetPool(), MaxChangeText), Target: r.GetTarget(), Detail: r.GetDetail()}
 	default:
-		return s.describeJob(c)
+		return s.describeJobChange(c)
 	}
 }
 
-// describeJob is describe for changes to a job by anybody but its client.
-func (s *State) describeJob(c *pb.Command) *pb.Change {
+// describeJobChange is describe for changes to a job by anybody but its client.
+func (s *State) describeJobChange(c *pb.Command) *pb.Change {
 	by, _ := s.Capability(c.GetActor().GetCapability())
 	switch op := c.GetOp().(type) {
 	case *pb.Command_CancelJob:
@@ -122,14 +122,14 @@ func (s *State) describeJob(c *pb.Command) *pb.Change {
 		if !ok || by != nil && by.Client == j.Client {
 			return nil
 		}
-		return &pb.Change{Action: "job.cancel", Pool: j.Pool, Target: j.ID.String(), Detail: joined("client="+j.Client, op.CancelJob.GetReason())}
+		return &pb.Change{Action: "job.cancel", Pool: j.Pool, Target: j.ID.String(), Detail: joinWords("client="+j.Client, op.CancelJob.GetReason())}
 	case *pb.Command_ExpireLease:
 		id, _ := s.leases.get(LeaseID(op.ExpireLease.GetLease()))
 		j, ok := s.jobs.get(id)
 		if !ok {
 			return nil
 		}
-		return &pb.Change{Action: "job.evict", Pool: j.Pool, Target: j.ID.String(), Detail: joined("worker="+j.Last().Worker, op.ExpireLease.GetMessage())}
+		return &pb.Change{Action: "job.evict", Pool: j.Pool, Target: j.ID.String(), Detail: joinWords("worker="+j.Last().Worker, op.ExpireLease.GetMessage())}
 	case *pb.Command_SubmitJob:
 		if by != nil && by.Client == op.SubmitJob.GetClient() {
 			return nil
@@ -150,13 +150,13 @@ func capabilityChange(c *pb.Capability) *pb.Change {
 	}
 	for _, part := range []string{"client=" + c.GetClient(), "pools=" + strings.Join(c.GetPools(), ","), "note=" + c.GetNote()} {
 		if !strings.HasSuffix(part, "=") {
-			d.Detail = joined(d.Detail, part)
+			d.Detail = joinWords(d.Detail, part)
 		}
 	}
 	return d
 }
 
-func pausing(what string, resume bool) string {
+func pauseAction(what string, resume bool) string {
 	if resume {
 		return what + ".unpause"
 	}
@@ -165,10 +165,10 @@ func pausing(what string, resume bool) string {
 
 func rateText(rate float64) string { return "rate=" + strconv.FormatFloat(rate, 'g', -1, 64) }
 
-func joined(parts ...string) string { return strings.TrimSuffix(strings.Join(parts, " "), " ") }
+func joinWords(parts ...string) string { return strings.TrimSuffix(strings.Join(parts, " "), " ") }
 
-// configText lists the fields in which two configurations differ, in the order of their declaration.
-func configText(old, next *pb.PoolConfig) string {
+// configDiffText lists the fields in which two configurations differ, in the order of their declaration.
+func configDiffText(old, next *pb.PoolConfig) string {
 	var parts []string
 	was, is := old.ProtoReflect(), next.ProtoReflect()
 	fields := is.Descriptor().Fields()
@@ -187,8 +187,8 @@ func configText(old, next *pb.PoolConfig) string {
 	return strings.Join(parts, " ")
 }
 
-// setText lists the fields that a message has, except those named.
-func setText(m proto.Message, but ...string) string {
+// presentFieldsText lists the fields that a message has, except those named.
+func presentFieldsText(m proto.Message, but ...string) string {
 	var parts []string
 	r := m.ProtoReflect()
 	fields := r.Descriptor().Fields()
@@ -221,8 +221,8 @@ func (s *State) recordChange(c *pb.RecordChange) Result {
 	return Result{}
 }
 
-// tell emits events for what happened outside the state, and changes nothing.
-func (s *State) tell(c *pb.Tell) Result {
+// emitHappenings emits events for what happened outside the state, and changes nothing.
+func (s *State) emitHappenings(c *pb.Tell) Result {
 	if n := len(c.GetHappenings()); n > MaxHappenings {
 		return refuse(Invalid, "%d happenings in one command; the limit is %d", n, MaxHappenings)
 	}
@@ -231,7 +231,7 @@ func (s *State) tell(c *pb.Tell) Result {
 		if kind == 0 {
 			continue
 		}
-		s.emit(Event{Kind: kind, Pool: h.GetPool(), Worker: h.GetWorker(), Message: clip(h.GetMessage(), MaxReasonLen)})
+		s.emitEvent(Event{Kind: kind, Pool: h.GetPool(), Worker: h.GetWorker(), Message: clipText(h.GetMessage(), MaxReasonLen)})
 	}
 	return Result{}
 }
@@ -270,15 +270,15 @@ func (s *State) ForgottenChanges() uint64 {
 	return s.lastChange
 }
 
-// change restores an entry of the audit.
-func (b *builder) change(c *pb.Change) error {
+// addAuditEntry restores an entry of the audit.
+func (b *builder) addAuditEntry(c *pb.Change) error {
 	what := fmt.Sprintf("change %d", c.GetNumber())
 	last, _, some := b.s.changes.m.Max()
 	switch {
 	case c.GetNumber() == 0, c.GetNumber() > b.s.lastChange:
 		return fmt.Errorf("%s: the newest is %d", what, b.s.lastChange)
 	case some && c.GetNumber() != last+1:
-		return misplaced(what)
+		return misplacedError(what)
 	case c.GetNumber()+MaxChanges <= b.s.lastChange:
 		return fmt.Errorf("%s: more than %d are kept", what, MaxChanges)
 	}
@@ -288,5 +288,5 @@ func (b *builder) change(c *pb.Change) error {
 		}
 	}
 	b.s.changes.load(c.GetNumber(), c)
-	return validTimes(what, c.GetAtMs())
+	return validateTimes(what, c.GetAtMs())
 }

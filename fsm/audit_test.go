@@ -14,17 +14,17 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func by(who string, c *pb.Command) *pb.Command {
+func withActor(who string, c *pb.Command) *pb.Command {
 	c.Actor = &pb.Actor{Capability: who, From: "192.0.2.7:4711"}
 	return c
 }
 
-func raised(s *fsm.State) *fsm.State {
+func raiseToAuditLevel(s *fsm.State) *fsm.State {
 	s.Apply(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: 4}}})
 	return s
 }
 
-func audited(s *fsm.State) (lines []string) {
+func auditLines(s *fsm.State) (lines []string) {
 	for c := range s.Changes(0) {
 		lines = append(lines, strings.TrimSpace(fmt.Sprintf("%d %s %s by %s %s %s", c.Number, c.Action, c.Target, c.Who, c.KnownAs, c.Detail)))
 	}
@@ -49,32 +49,32 @@ func TestAudit(t *testing.T) {
 	capability := func(c *pb.Capability) *pb.Command {
 		return &pb.Command{Op: &pb.Command_CreateCapability{CreateCapability: &pb.CreateCapability{Capability: c, TokenSha256: fsmtest.Sum(c.Note)}}}
 	}
-	must(by("node:n1", fsmtest.CreatePool("early", nil)))
-	if got := audited(s); len(got) > 0 {
+	must(withActor("node:n1", fsmtest.CreatePool("early", nil)))
+	if got := auditLines(s); len(got) > 0 {
 		t.Fatalf("below level 4: %q", got)
 	}
-	raised(s)
-	must(by("node:n1", capability(&pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_ADMIN, Note: "alice"})))
-	must(by("cap-1", fsmtest.CreatePool("linux", &pb.PoolConfig{Attempts: 2})))
-	must(by("cap-1", &pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "linux", Config: &pb.PoolConfig{MaxQueued: 9, Learn: pb.Switch_SWITCH_OFF}}}}))
-	must(by("cap-1", fsmtest.AddClient("ci", 2)))
+	raiseToAuditLevel(s)
+	must(withActor("node:n1", capability(&pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_ADMIN, Note: "alice"})))
+	must(withActor("cap-1", fsmtest.CreatePool("linux", &pb.PoolConfig{Attempts: 2})))
+	must(withActor("cap-1", &pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "linux", Config: &pb.PoolConfig{MaxQueued: 9, Learn: pb.Switch_SWITCH_OFF}}}}))
+	must(withActor("cap-1", fsmtest.AddClient("ci", 2)))
 	half, none := 0.5, int64(0)
-	must(by("cap-1", &pb.Command{Op: &pb.Command_SetAllowance{SetAllowance: &pb.SetAllowance{Client: "ci", Pool: "linux", Rate: &half, MaxQueued: &none}}}))
-	must(by("cap-1", capability(&pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: "ci", Note: "for ci"})))
-	own := must(by("cap-2", fsmtest.Submit("ci", "linux", "k1")))
-	other := must(by("cap-1", fsmtest.Submit("ci", "linux", "k2")))
-	must(by("cap-1", fsmtest.Submit("ci", "linux", "k2"))) // a repeat
+	must(withActor("cap-1", &pb.Command{Op: &pb.Command_SetAllowance{SetAllowance: &pb.SetAllowance{Client: "ci", Pool: "linux", Rate: &half, MaxQueued: &none}}}))
+	must(withActor("cap-1", capability(&pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: "ci", Note: "for ci"})))
+	own := must(withActor("cap-2", fsmtest.Submit("ci", "linux", "k1")))
+	other := must(withActor("cap-1", fsmtest.Submit("ci", "linux", "k2")))
+	must(withActor("cap-1", fsmtest.Submit("ci", "linux", "k2"))) // a repeat
 	cancel := func(id fsm.JobID) *pb.Command {
 		return &pb.Command{Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: uint64(id), Reason: "no use"}}}
 	}
-	must(by("cap-2", cancel(own.Job)))
-	must(by("cap-1", cancel(other.Job)))
+	must(withActor("cap-2", cancel(own.Job)))
+	must(withActor("cap-1", cancel(other.Job)))
 	must(fsmtest.RegisterWorker("linux", "w1", 2))
 	pause := &pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{Pool: "linux", Names: []string{"w1"}, Reason: "new disk"}}}
-	must(by("cap-1", proto.CloneOf(pause)))
-	must(by("cap-1", proto.CloneOf(pause))) // it is paused already
-	s.Apply(by("cap-1", fsmtest.CreatePool("linux", nil)))
-	must(by("cap-1", &pb.Command{Op: &pb.Command_RecordChange{RecordChange: &pb.RecordChange{Action: "member.remove", Target: "n3"}}}))
+	must(withActor("cap-1", proto.CloneOf(pause)))
+	must(withActor("cap-1", proto.CloneOf(pause))) // it is paused already
+	s.Apply(withActor("cap-1", fsmtest.CreatePool("linux", nil)))
+	must(withActor("cap-1", &pb.Command{Op: &pb.Command_RecordChange{RecordChange: &pb.RecordChange{Action: "member.remove", Target: "n3"}}}))
 	want := []string{
 		"1 capability.create cap-1 by node:n1  kind=admin note=alice",
 		"2 pool.create linux by cap-1 alice attempts=2",
@@ -87,7 +87,7 @@ func TestAudit(t *testing.T) {
 		"9 worker.pause w1 by cap-1 alice new disk",
 		"10 member.remove n3 by cap-1 alice",
 	}
-	if got := audited(s); !slices.Equal(got, want) {
+	if got := auditLines(s); !slices.Equal(got, want) {
 		t.Errorf("the audit is\n%s\nand should be\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 	var snapshot bytes.Buffer
@@ -105,16 +105,16 @@ func TestAudit(t *testing.T) {
 	if err := again.Restore(&snapshot); err != nil {
 		t.Fatal(err)
 	}
-	if !slices.Equal(audited(again), want) || again.Hash() != s.Hash() {
-		t.Errorf("after a restore the audit is %q", audited(again))
+	if !slices.Equal(auditLines(again), want) || again.Hash() != s.Hash() {
+		t.Errorf("after a restore the audit is %q", auditLines(again))
 	}
 }
 
 // The audit is bounded: the oldest go, and it says up to where.
 func TestAuditIsBounded(t *testing.T) {
-	s := raised(fsm.New())
+	s := raiseToAuditLevel(fsm.New())
 	for range fsm.MaxChanges + 5 {
-		s.Apply(by("cap-1", &pb.Command{Op: &pb.Command_RecordChange{RecordChange: &pb.RecordChange{Action: "test", Detail: strings.Repeat("x", 4000)}}}))
+		s.Apply(withActor("cap-1", &pb.Command{Op: &pb.Command_RecordChange{RecordChange: &pb.RecordChange{Action: "test", Detail: strings.Repeat("x", 4000)}}}))
 	}
 	n := 0
 	for c := range s.Changes(0) {
@@ -136,12 +136,12 @@ func TestAuditIsBounded(t *testing.T) {
 	if _, err := s.WriteTo(&snapshot); err != nil {
 		t.Fatal(err)
 	}
-	all := records(t, snapshot.Bytes())
+	all := splitRecords(t, snapshot.Bytes())
 	for what, damaged := range map[string][]*pb.SnapshotRecord{
 		"one repeated": append(slices.Clone(all[:len(all)-1]), all[len(all)-2]),
 		"two swapped":  append(slices.Clone(all[:len(all)-2]), all[len(all)-1], all[len(all)-2]),
 	} {
-		if err := fsm.New().Restore(bytes.NewReader(assemble(t, damaged))); err == nil {
+		if err := fsm.New().Restore(bytes.NewReader(joinRecords(t, damaged))); err == nil {
 			t.Errorf("%s: it was restored", what)
 		}
 	}
@@ -149,8 +149,8 @@ func TestAuditIsBounded(t *testing.T) {
 
 // A pause may wait for a worker that has never come: whichever comes first under
 // the name is paused, and only that.
-func TestPauseBeforeTheFirstConnect(t *testing.T) {
-	s := raised(fsm.New())
+func TestPauseBeforeFirstConnect(t *testing.T) {
+	s := raiseToAuditLevel(fsm.New())
 	s.Apply(fsmtest.CreatePool("linux", nil))
 	pause := func(create bool) fsm.Result {
 		return s.Apply(&pb.Command{MinLevel: 4, Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{
@@ -194,8 +194,8 @@ func TestPauseBeforeTheFirstConnect(t *testing.T) {
 }
 
 // What is told is among the events, and changes nothing.
-func TestTell(t *testing.T) {
-	s := raised(fsm.New())
+func TestTellOnlyEmitsEvents(t *testing.T) {
+	s := raiseToAuditLevel(fsm.New())
 	before := s.Hash()
 	r := s.Apply(&pb.Command{MinLevel: 4, Op: &pb.Command_Tell{Tell: &pb.Tell{Happenings: []*pb.Happening{
 		{Kind: pb.HappeningKind_HAPPENING_LEADER_CHANGED, Message: "n2"},

@@ -10,12 +10,12 @@ import (
 
 // Limits of the autopilot's settings.
 const (
-	MinVoters     = 3 // fewer survive no failure
-	maxMinVoters  = 9
-	maxRoles      = 256
-	minAutopilot  = 1000 // milliseconds
-	maxStable     = 3600 * 1000
-	maxRemoveDead = 365 * 24 * 3600 * 1000
+	MinVoters          = 3 // fewer survive no failure
+	maxMinVoters       = 9
+	maxRoles           = 256
+	minAutopilotDelay  = 1000 // milliseconds
+	maxStableAfter     = 3600 * 1000
+	maxRemoveDeadAfter = 365 * 24 * 3600 * 1000
 )
 
 // Autopilot has the autopilot's settings and the roles of members; nil: none were set.
@@ -57,9 +57,9 @@ func validateAutopilot(a *pb.Autopilot) error {
 	switch stable, dead, voters := s.GetStableAfterMs(), s.GetRemoveDeadAfterMs(), s.GetMinVoters(); {
 	case s == nil:
 		return nil
-	case s.StableAfterMs != nil && (stable < minAutopilot || stable > maxStable):
+	case s.StableAfterMs != nil && (stable < minAutopilotDelay || stable > maxStableAfter):
 		return errors.New("stable-after is out of range: use 1s to 1h")
-	case dead != 0 && (dead < minAutopilot || dead > maxRemoveDead):
+	case dead != 0 && (dead < minAutopilotDelay || dead > maxRemoveDeadAfter):
 		return errors.New("remove-dead-after is out of range: use 1s to a year, or 0 for never")
 	case s.MinVoters != nil && (voters < MinVoters || voters > maxMinVoters):
 		return fmt.Errorf("min-voters is out of range: use %d to %d", MinVoters, maxMinVoters)

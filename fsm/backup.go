@@ -14,13 +14,13 @@ import (
 // replaces the state by it. So every node does that at the same place in the log, and a restore
 // that is interrupted has changed nothing.
 
-// restored is what the running attempts of a snapshot end with.
-const restored = "the cluster was restored from a snapshot"
+// restoredMessage is what the running attempts of a snapshot end with.
+const restoredMessage = "the cluster was restored from a snapshot"
 
 const (
-	MaxUpload     = 1 << 30        // bytes of a snapshot that is about to be restored, packed
-	uploadTimeout = 10 * 60 * 1000 // ms after which it is dropped
-	maxFormer     = 16             // former clusters that are remembered
+	MaxUpload         = 1 << 30        // bytes of a snapshot that is about to be restored, packed
+	uploadTimeout     = 10 * 60 * 1000 // ms after which it is dropped
+	maxFormerClusters = 16             // former clusters that are remembered
 )
 
 // upload is the state of a snapshot file on its way. It is immutable.
@@ -53,15 +53,15 @@ func (s *State) stageSnapshot(c *pb.StageSnapshot) Result {
 	return Result{}
 }
 
-// dropUpload gives up a restore that was interrupted.
-func (s *State) dropUpload() {
+// dropStaleUpload gives up a restore that was interrupted.
+func (s *State) dropStaleUpload() {
 	if s.upload != nil && s.now-s.upload.at > uploadTimeout {
 		s.upload = nil
 	}
 }
 
-// staged is the upload, or an empty one.
-func (s *State) staged() *upload {
+// stagedUpload is the upload, or an empty one.
+func (s *State) stagedUpload() *upload {
 	if s.upload == nil {
 		return &upload{}
 	}
@@ -71,8 +71,8 @@ func (s *State) staged() *upload {
 // Staged says whether parts of an upload are here.
 func (s *State) Staged(id uint64) bool { return s.upload != nil && s.upload.id == id }
 
-// reader reads all parts.
-func (u *upload) reader() io.Reader {
+// newReader reads all parts.
+func (u *upload) newReader() io.Reader {
 	readers := make([]io.Reader, len(u.parts))
 	for i, p := range u.parts {
 		readers[i] = &partReader{part: p}
@@ -112,31 +112,31 @@ func (s *State) restoreSnapshot(c *pb.RestoreSnapshot) Result {
 		return refuse(Refused, "restore a snapshot: not all of its parts are here: another restore has begun, or this one took too long; start it again")
 	}
 	next := New()
-	if err := next.Restore(s.upload.reader()); err != nil {
+	if err := next.Restore(s.upload.newReader()); err != nil {
 		return refuse(Invalid, "%v", err)
 	}
 	if next.level > s.level {
 		return refuse(Refused, "the snapshot has feature level %d, and the cluster has agreed on %d: upgrade all nodes, then try again", next.level, s.level)
 	}
-	if r := s.overlapping(next); r != nil {
+	if r := s.checkConcurrencyOverlap(next); r != nil {
 		return Result{Refusal: r}
 	}
 	if c.GetUndoable() {
-		next.markForeignAdmins(s, clip(c.GetCluster(), MaxValueLen))
-		next.keepLogsUntil = max(s.now, next.now) + undoTime
+		next.markForeignAdmins(s, clipText(c.GetCluster(), MaxValueLen))
+		next.keepLogsUntil = max(s.now, next.now) + displacedLogRetention
 	}
-	next.follow(s, c.GetCluster() == "")
+	next.inheritFrom(s, c.GetCluster() == "")
 	next.skipJobs(c.GetSkipJobs())
 	next.addFormerCluster(c.GetCluster())
-	next.batch, next.events, next.told, next.untold = s.batch, s.events, s.told, s.untold
+	next.batch, next.events, next.batchEvents, next.uncutFrom = s.batch, s.events, s.batchEvents, s.uncutFrom
 	*s = *next
-	s.emit(Event{Kind: StateRestored, Message: clip(c.GetOrigin(), MaxReasonLen)})
+	s.emitEvent(Event{Kind: StateRestored, Message: clipText(c.GetOrigin(), MaxReasonLen)})
 	return Result{}
 }
 
-// overlapping refuses to forget a build that takes a concurrency key: another one could start
+// checkConcurrencyOverlap refuses to forget a build that takes a concurrency key: another one could start
 // beside it.
-func (s *State) overlapping(next *State) *Refusal {
+func (s *State) checkConcurrencyOverlap(next *State) *Refusal {
 	check := func(j *Job, lease LeaseID) *Refusal {
 		if _, _, known := next.Attempt(lease); known || j.Concurrency == "" {
 			return nil
@@ -159,9 +159,9 @@ func (s *State) overlapping(next *State) *Refusal {
 	return nil
 }
 
-// follow makes a restored state the successor of the one that it replaces. Time, numbers and
+// inheritFrom makes a restored state the successor of the one that it replaces. Time, numbers and
 // the feature level only go forward, and no attempt runs any more.
-func (s *State) follow(old *State, isOwnSnapshot bool) {
+func (s *State) inheritFrom(old *State, isOwnSnapshot bool) {
 	s.now, s.timeEpoch = max(s.now, old.now), max(s.timeEpoch, old.timeEpoch)
 	s.epoch, s.lastLease = max(s.epoch, old.epoch)+1, 0
 	s.lastCap = max(s.lastCap, old.lastCap)
@@ -180,16 +180,16 @@ func (s *State) follow(old *State, isOwnSnapshot bool) {
 		s.addFormerCluster(id)
 	}
 	s.keepAutopilot(old)
-	s.keepChanges(old)
+	s.keepAudit(old)
 	s.keepCapabilities(old, isOwnSnapshot)
 	for _, r := range slices.Collect(s.running.all()) {
 		j, _ := s.jobs.get(r.id)
-		s.endAttempt(j, &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_LOST, Message: restored})
+		s.endAttempt(j, &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_LOST, Message: restoredMessage})
 	}
 }
 
-// keepChanges keeps the audit if it continues that of the snapshot.
-func (s *State) keepChanges(old *State) {
+// keepAudit keeps the audit if it continues that of the snapshot.
+func (s *State) keepAudit(old *State) {
 	last, _ := s.changes.get(s.lastChange)
 	same, known := old.changes.get(s.lastChange)
 	if s.lastChange == 0 || known && proto.Equal(last, same) {
@@ -210,8 +210,8 @@ func (s *State) keepCapabilities(old *State, isOwnSnapshot bool) {
 	for c := range old.caps.values() {
 		own, known := s.CapabilityByHash(c.Token[:])
 		switch {
-		case known && own.Revoked == 0 && c.Revoked != 0 && old.grounded(c) == nil:
-			s.revoke(own)
+		case known && own.Revoked == 0 && c.Revoked != 0 && old.checkReferences(c) == nil:
+			s.markRevoked(own)
 		case !known && c.survivesRestore() && (!isOwnSnapshot || slices.Contains(related, c.fromCluster)):
 			kept := *c
 			if _, taken := s.caps.get(kept.number); taken {
@@ -228,9 +228,9 @@ func (s *State) addFormerCluster(id string) {
 	if id == "" || s.FormerCluster(id) {
 		return
 	}
-	s.formerClusters = append(slices.Clip(s.formerClusters), clip(id, MaxValueLen))
-	if n := len(s.formerClusters); n > maxFormer {
-		s.formerClusters = s.formerClusters[n-maxFormer:]
+	s.formerClusters = append(slices.Clip(s.formerClusters), clipText(id, MaxValueLen))
+	if n := len(s.formerClusters); n > maxFormerClusters {
+		s.formerClusters = s.formerClusters[n-maxFormerClusters:]
 	}
 }
 
@@ -249,16 +249,16 @@ func (s *State) noteBackup(c *pb.Backup) Result {
 	return Result{}
 }
 
-// turnBackups changes the times of the last backup and of a restore that is on its way.
-func (s *State) turnBackups(t timeChange) {
-	s.keepLogsUntil = min(s.keepLogsUntil, t.to+undoTime)
+// rewindBackups changes the times of the last backup and of a restore that is on its way.
+func (s *State) rewindBackups(t timeChange) {
+	s.keepLogsUntil = min(s.keepLogsUntil, t.to+displacedLogRetention)
 	if s.lastBackup.GetSavedMs() > t.to {
 		s.lastBackup = proto.CloneOf(s.lastBackup)
 		s.lastBackup.SavedMs = t.to
 	}
 	if s.upload != nil {
 		u := *s.upload
-		t.past(&u.at)
+		t.clampToNow(&u.at)
 		s.upload = &u
 	}
 }
@@ -268,12 +268,12 @@ func (s *State) LastBackup() *pb.Backup { return s.lastBackup }
 
 // BeforeRestore reports whether a lease was given before the state was last restored from a
 // backup.
-func (s *State) BeforeRestore(id LeaseID) bool { return id.epoch() < s.epoch }
+func (s *State) BeforeRestore(id LeaseID) bool { return id.epochNumber() < s.epoch }
 
-// part takes over a staged part from a snapshot.
-func (b *builder) part(p *pb.StagedPart) error {
+// addStagedPart takes over a staged part from a snapshot.
+func (b *builder) addStagedPart(p *pb.StagedPart) error {
 	if b.s.upload == nil {
-		return misplaced("a staged part")
+		return misplacedError("a staged part")
 	}
 	b.s.upload.bytes += len(p.GetData()) + len(p.GetPacked())
 	b.s.upload.parts = append(b.s.upload.parts, p)

@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// staging returns the commands that restore a snapshot.
-func staging(data []byte, upload uint64) (all []*pb.Command) {
+// restoreCommands returns the commands that restore a snapshot.
+func restoreCommands(data []byte, upload uint64) (all []*pb.Command) {
 	const size = 10_000
 	parts := uint64(0)
 	for ; len(data) > 0; parts++ {
@@ -49,7 +49,7 @@ seeds:
 		}
 		s.Apply(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.FeatureLevel}}})
 		epoch, lastJob, now := s.Epoch(), s.LastJob(), s.Now()
-		for i, c := range staging(saved, 5) {
+		for i, c := range restoreCommands(saved, 5) {
 			if i%2 == 0 {
 				s = restore(t, snapshot(t, s))
 			}
@@ -125,7 +125,7 @@ func TestRestoreKeepsAdmins(t *testing.T) {
 	must(&pb.Command{Op: &pb.Command_RemoveClient{RemoveClient: &pb.RemoveClient{Name: "gone"}}})
 	capability("new admin", "", pb.CapabilityKind_CAPABILITY_ADMIN)
 	capability("new", "ci", pb.CapabilityKind_CAPABILITY_SUBMIT)
-	for _, c := range staging(saved, 1) {
+	for _, c := range restoreCommands(saved, 1) {
 		must(c)
 	}
 	for secret, want := range map[string]string{"admin": "good", "new admin": "good", "of gone": "good", "stolen": "revoked", "new": "unknown"} {
@@ -144,12 +144,12 @@ func TestRestoreKeepsAdmins(t *testing.T) {
 	}
 }
 
-func TestRefusedRestores(t *testing.T) {
+func TestRestoreCommandRefusals(t *testing.T) {
 	s := fsm.New()
 	s.Apply(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: 8}}})
 	s.Apply(fsmtest.CreatePool("p", nil))
 	saved := snapshot(t, s)
-	commands := staging(saved, 1)
+	commands := restoreCommands(saved, 1)
 	last := commands[len(commands)-1]
 	refused := func(what string, c *pb.Command, says string) {
 		t.Helper()
@@ -159,13 +159,13 @@ func TestRefusedRestores(t *testing.T) {
 		}
 	}
 	refused("nothing is staged", last, "not all of its parts")
-	for _, c := range staging(bytes.Repeat([]byte("x"), 30_000), 2) {
+	for _, c := range restoreCommands(bytes.Repeat([]byte("x"), 30_000), 2) {
 		if c.GetStageSnapshot() != nil {
 			s.Apply(c)
 		}
 	}
 	refused("another upload", last, "not all of its parts")
-	damaged := staging(bytes.Repeat([]byte("x"), 30_000), 2)
+	damaged := restoreCommands(bytes.Repeat([]byte("x"), 30_000), 2)
 	refused("no snapshot", damaged[len(damaged)-1], "restore snapshot")
 	s.Apply(&pb.Command{MinLevel: 8, Op: &pb.Command_StageSnapshot{StageSnapshot: &pb.StageSnapshot{}}})
 	if s.Staged(2) {
@@ -180,7 +180,7 @@ func TestRestoreKeepsOwnMemberRoles(t *testing.T) {
 	own := fsmtest.SetAutopilot(3, "new")
 	own.GetSetAutopilot().Settings = nil
 	level := &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: 8}}}
-	for _, c := range append([]*pb.Command{level, own}, staging(snapshot(t, saved), 1)...) {
+	for _, c := range append([]*pb.Command{level, own}, restoreCommands(snapshot(t, saved), 1)...) {
 		fsmtest.Apply(t, s, c)
 	}
 	if a := s.Autopilot(); a.Settings.GetMinVoters() != 5 || len(a.Roles) != 1 || a.Roles[0].Zone != "new" {
@@ -212,7 +212,7 @@ func TestLastBackup(t *testing.T) {
 	if s = restore(t, snapshot(t, s)); s.LastBackup().GetSavedMs() != 9000 || s.LastBackup().GetTo() != "/backups" {
 		t.Errorf("after a restart the last backup is %v", s.LastBackup())
 	}
-	for _, c := range append([]*pb.Command{{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: 8}}}}, staging(empty, 1)...) {
+	for _, c := range append([]*pb.Command{{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: 8}}}}, restoreCommands(empty, 1)...) {
 		fsmtest.Apply(t, s, c)
 	}
 	if s.LastBackup().GetSavedMs() != 9000 {
@@ -225,7 +225,7 @@ func TestLastBackup(t *testing.T) {
 }
 
 func restoreSkipping(data []byte, jobs uint32) []*pb.Command {
-	all := staging(data, 1)
+	all := restoreCommands(data, 1)
 	all[len(all)-1].GetRestoreSnapshot().SkipJobs = jobs
 	return all
 }
@@ -235,7 +235,7 @@ func recoverSkipping(jobs uint32) *pb.Command {
 }
 
 func TestSkippedJobIDs(t *testing.T) {
-	_, _, saved := record(t, 1, 300)
+	_, _, saved := recordLog(t, 1, 300)
 	last, s := saved.LastJob(), fsm.New()
 	if jobs, level := s.JobsToSkip(); jobs != 0 || level != 0 {
 		t.Errorf("a cluster with older members would skip %d ids, at level %d", jobs, level)
@@ -248,7 +248,7 @@ func TestSkippedJobIDs(t *testing.T) {
 	}{
 		{"a restore into a new cluster", restoreSkipping(snapshot(t, saved), 100), 100},
 		{"a recovery", []*pb.Command{recoverSkipping(10)}, 110},
-		{"a restore of the same snapshot", staging(snapshot(t, saved), 1), 110},
+		{"a restore of the same snapshot", restoreCommands(snapshot(t, saved), 1), 110},
 	} {
 		for _, c := range step.commands {
 			fsmtest.Apply(t, s, c)

@@ -9,7 +9,7 @@ import (
 )
 
 // A batch's events are those of its results, however they are cut.
-func TestEventsOfABatch(t *testing.T) {
+func TestBatchEventsMatchResults(t *testing.T) {
 	s, g := fsm.New(), fsmtest.NewGenerator(11)
 	for batch := range 300 {
 		s.Begin()

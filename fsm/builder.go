@@ -12,13 +12,13 @@ type builder struct {
 	lastKey *requestKey
 }
 
-// pool adds p after setting its counts to zero.
-func (b *builder) pool(p *Pool) error {
+// addPool adds p after setting its counts to zero.
+func (b *builder) addPool(p *Pool) error {
 	if err := ValidateName("pool", p.Name); err != nil {
 		return err
 	}
 	if _, last, ok := b.s.pools.m.Max(); ok && last.Name >= p.Name {
-		return misplaced("pool " + p.Name)
+		return misplacedError("pool " + p.Name)
 	}
 	if err := ValidatePoolConfig(p.Config); err != nil {
 		return fmt.Errorf("pool %s: %w", p.Name, err)
@@ -31,17 +31,17 @@ func (b *builder) pool(p *Pool) error {
 	if err := p.hour.validate("pool " + p.Name); err != nil {
 		return err
 	}
-	return validTimes("pool "+p.Name, p.Created)
+	return validateTimes("pool "+p.Name, p.Created)
 }
 
-func (b *builder) client(c *Client) error {
+func (b *builder) addClient(c *Client) error {
 	if err := ValidateName("client", c.Name); err != nil {
 		return err
 	}
 	if _, last, ok := b.s.clients.m.Max(); ok && last.Name >= c.Name {
-		return misplaced("client " + c.Name)
+		return misplacedError("client " + c.Name)
 	}
-	if err := c.validate(); err != nil {
+	if err := c.validateAllowances(); err != nil {
 		return fmt.Errorf("client %s: %w", c.Name, err)
 	}
 	if err := validateCacheGroup(c.CacheGroup); err != nil {
@@ -56,11 +56,11 @@ func (b *builder) client(c *Client) error {
 		}
 	}
 	b.s.clients.load(c.Name, c)
-	return validTimes("client "+c.Name, c.Created)
+	return validateTimes("client "+c.Name, c.Created)
 }
 
-// share adds h after setting its counts to zero.
-func (b *builder) share(h *Share) error {
+// addShare adds h after setting its counts to zero.
+func (b *builder) addShare(h *Share) error {
 	what := fmt.Sprintf("share of client %s in pool %s", h.Client, h.Pool)
 	p, ok := b.s.Pool(h.Pool)
 	if !ok {
@@ -70,7 +70,7 @@ func (b *builder) share(h *Share) error {
 		return fmt.Errorf("%s: %w", what, err)
 	}
 	if last, ok := b.s.shares.t.Max(); ok && !shareLess(last, h) {
-		return misplaced(what)
+		return misplacedError(what)
 	}
 	if h.Urgents < 0 {
 		return fmt.Errorf("%s: %d urgent jobs", what, h.Urgents)
@@ -78,7 +78,7 @@ func (b *builder) share(h *Share) error {
 	if err := h.Hour.validate(what); err != nil {
 		return err
 	}
-	if err := validTimes(what, h.UrgentSince); err != nil {
+	if err := validateTimes(what, h.UrgentSince); err != nil {
 		return err
 	}
 	h.Pool, h.Waiting, h.Running = p.Name, 0, 0
@@ -86,18 +86,18 @@ func (b *builder) share(h *Share) error {
 		h.Client = c.Name
 	}
 	b.s.shares.load(h)
-	return validTimes(what, h.Next, h.Used)
+	return validateTimes(what, h.Next, h.Used)
 }
 
-func (b *builder) capability(c *Capability) error {
+func (b *builder) addCapability(c *Capability) error {
 	what := "capability " + c.ID
 	if c.number == 0 || c.number > b.s.lastCap {
 		return fmt.Errorf("%s: the newest is %d", what, b.s.lastCap)
 	}
 	if _, last, ok := b.s.caps.m.Max(); ok && last.number >= c.number {
-		return misplaced(what)
+		return misplacedError(what)
 	}
-	if err := c.validate(); err != nil {
+	if err := c.validateKind(); err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}
 	if other, ok := b.s.CapabilityByHash(c.Token[:]); ok {
@@ -107,37 +107,37 @@ func (b *builder) capability(c *Capability) error {
 		if _, ok := b.s.Client(c.Client); c.Client != "" && !ok {
 			return fmt.Errorf("%s: there is no client %s", what, quote(c.Client))
 		}
-		if !b.s.adminMade && c.adminGood() {
+		if !b.s.adminMade && c.isValidAdmin() {
 			return fmt.Errorf("%s is an admin capability, but the header says none was made", what)
 		}
 	}
 	b.s.linkCapability(c)
-	return validTimes(what, c.Created, c.Revoked)
+	return validateTimes(what, c.Created, c.Revoked)
 }
 
-// worker adds w after setting its counts to zero.
-func (b *builder) worker(w *Worker) error {
+// addWorker adds w after setting its counts to zero.
+func (b *builder) addWorker(w *Worker) error {
 	what := fmt.Sprintf("worker %s of pool %s", w.Name, w.Pool)
 	p, ok := b.s.Pool(w.Pool)
 	if !ok {
 		return fmt.Errorf("%s: no such pool", what)
 	}
-	if err := w.validate(); err != nil {
+	if err := w.validateRegistration(); err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}
 	if last, ok := b.s.workers.t.Max(); ok && !workerLess(last, w) {
-		return misplaced(what)
+		return misplacedError(what)
 	}
 	w.Pool, w.Used, w.Leases = p.Name, 0, 0
 	p.Workers++
 	b.s.workers.load(w)
-	if !b.s.given(w.Begun) {
+	if !b.s.wasGranted(w.Begun) {
 		return fmt.Errorf("%s: lease %d was never given", what, w.Begun)
 	}
-	return validTimes(what, w.FirstSeen)
+	return validateTimes(what, w.FirstSeen)
 }
 
-func (b *builder) hint(h *Hint) error {
+func (b *builder) addHint(h *Hint) error {
 	what := fmt.Sprintf("hint %s of worker %s of pool %s", quote(h.Hint), h.Worker, h.Pool)
 	w, ok := b.s.Worker(h.Pool, h.Worker)
 	if !ok {
@@ -148,7 +148,7 @@ func (b *builder) hint(h *Hint) error {
 	}
 	if last, ok := b.s.hints.t.Max(); ok {
 		if !hintLess(last, h) {
-			return misplaced(what)
+			return misplacedError(what)
 		}
 		if last.Hint == h.Hint {
 			h.Hint = last.Hint
@@ -159,20 +159,20 @@ func (b *builder) hint(h *Hint) error {
 	b.s.hintsByUse.set(h)
 	b.s.hintsByWorker.set(h)
 	b.s.hintsLatest.set(h)
-	if !b.s.given(h.Lease) {
+	if !b.s.wasGranted(h.Lease) {
 		return fmt.Errorf("%s: lease %d was never given", what, h.Lease)
 	}
 	p, _ := b.s.pools.get(h.Pool)
 	if p.Hints++; p.Hints > MaxHints {
 		return fmt.Errorf("pool %s has more than %d hints", p.Name, MaxHints)
 	}
-	return validTimes(what, h.Used)
+	return validateTimes(what, h.Used)
 }
 
-func (b *builder) key(k *requestKey) error {
+func (b *builder) addRequestKey(k *requestKey) error {
 	err := k.validate(b.s)
 	if err == nil && b.lastKey != nil && !keyLess(b.lastKey, k) {
-		err = misplaced("it")
+		err = misplacedError("it")
 	}
 	if err != nil {
 		return fmt.Errorf("request key %s of client %s: %w", quote(k.id), quote(k.client), err)
@@ -198,10 +198,10 @@ func (k *requestKey) validate(s *State) error {
 	if k.job == 0 || k.job > s.lastJob {
 		return fmt.Errorf("it names job %d, but the newest is %d", k.job, s.lastJob)
 	}
-	return validTimes("it", k.made)
+	return validateTimes("it", k.made)
 }
 
-func (b *builder) cost(c *Cost) error {
+func (b *builder) addCost(c *Cost) error {
 	what := fmt.Sprintf("cost of client %s and hint %s in pool %s", quote(c.Client), quote(c.Hint), c.Pool)
 	p, ok := b.s.Pool(c.Pool)
 	switch {
@@ -217,7 +217,7 @@ func (b *builder) cost(c *Cost) error {
 		return fmt.Errorf("%s: not measured", what)
 	}
 	if last, ok := b.s.costs.t.Max(); ok && !costLess(last, c) {
-		return misplaced(what)
+		return misplacedError(what)
 	}
 	c.Pool = p.Name
 	b.s.costs.load(c)
@@ -225,11 +225,11 @@ func (b *builder) cost(c *Cost) error {
 	if p.Costs++; p.Costs > MaxCosts {
 		return fmt.Errorf("pool %s has more than %d costs", p.Name, MaxCosts)
 	}
-	return validTimes(what, c.Cached, c.Uncached, c.Used)
+	return validateTimes(what, c.Cached, c.Uncached, c.Used)
 }
 
-// done runs the checks that need all records, and returns the state.
-func (b *builder) done() (*State, error) {
+// finishState runs the checks that need all records, and returns the state.
+func (b *builder) finishState() (*State, error) {
 	for p := range b.s.pools.values() {
 		if p.deleted && (p.Settled == 0 || p.Queued+p.Backoff+p.Running+p.Workers > 0) {
 			return nil, fmt.Errorf("pool %s is deleted but still has more than finished jobs", p.Name)
@@ -243,12 +243,12 @@ func (b *builder) done() (*State, error) {
 	return b.s, nil
 }
 
-func misplaced(what string) error {
+func misplacedError(what string) error {
 	return fmt.Errorf("%s is repeated or out of order", what)
 }
 
-// validTimes checks that times are zero or plausible.
-func validTimes(what string, times ...int64) error {
+// validateTimes checks that times are zero or plausible.
+func validateTimes(what string, times ...int64) error {
 	for _, t := range times {
 		if t < 0 || t > 2*maxTime {
 			return fmt.Errorf("%s: time %d is out of range", what, t)

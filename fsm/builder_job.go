@@ -7,16 +7,16 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// job adds a job with its attempts and leases, and counts it.
-func (b *builder) job(j *Job) error {
-	if err := j.validate(b.s); err != nil {
+// addJob adds a job with its attempts and leases, and counts it.
+func (b *builder) addJob(j *Job) error {
+	if err := j.validateRecord(b.s); err != nil {
 		return fmt.Errorf("job %d: %w", j.ID, err)
 	}
 	if b.s.jobs.last() >= j.ID {
-		return misplaced("job " + j.ID.String())
+		return misplacedError("job " + j.ID.String())
 	}
 	p, _ := b.s.pools.get(j.Pool)
-	p.count(j.State, +1)
+	p.adjustCounts(j.State, +1)
 	for i := range j.Attempts {
 		lease := j.Attempts[i].Lease
 		if other, taken := b.s.leases.get(lease); taken {
@@ -25,8 +25,8 @@ func (b *builder) job(j *Job) error {
 		b.s.leases.set(lease, j.ID)
 	}
 	b.s.jobs.set(j.ID, j)
-	b.s.enterClientJob(j.Client, j.ID)
-	b.s.link(j)
+	b.s.addClientJob(j.Client, j.ID)
+	b.s.linkJob(j)
 	if err := b.linkConcurrency(j); err != nil {
 		return err
 	}
@@ -37,16 +37,16 @@ func (b *builder) job(j *Job) error {
 	if !ok {
 		return fmt.Errorf("job %d: client %s has no share in pool %s", j.ID, j.Client, j.Pool)
 	}
-	h.count(j.State, +1)
+	h.adjustCounts(j.State, +1)
 	if j.Waiting() {
 		b.s.countPending(j.Pool, j.Hint, +1)
 		return nil
 	}
-	return b.hold(j)
+	return b.countAtWorker(j)
 }
 
-// hold counts a running job at its worker.
-func (b *builder) hold(j *Job) error {
+// countAtWorker counts a running job at its worker.
+func (b *builder) countAtWorker(j *Job) error {
 	a := j.Last()
 	w, ok := b.s.Worker(j.Pool, a.Worker)
 	if !ok || w.Key != *a.Key {
@@ -57,8 +57,8 @@ func (b *builder) hold(j *Job) error {
 	return nil
 }
 
-// intern makes a restored job share strings with the records that it refers to.
-func (b *builder) intern(j *Job) {
+// internStrings makes a restored job share strings with the records that it refers to.
+func (b *builder) internStrings(j *Job) {
 	if p, ok := b.s.pools.get(j.Pool); ok {
 		j.Pool = p.Name
 	}
@@ -73,11 +73,11 @@ func (b *builder) intern(j *Job) {
 			}
 		}
 	}
-	j.Hint = b.s.intern(j.Pool, j.Hint)
+	j.Hint = b.s.internHint(j.Pool, j.Hint)
 }
 
-// validate checks a job, alone and against the counters of the state.
-func (j *Job) validate(s *State) error {
+// validateRecord checks a job, alone and against the counters of the state.
+func (j *Job) validateRecord(s *State) error {
 	if j.ID == 0 || j.ID > s.lastJob {
 		return fmt.Errorf("the newest job is %d", s.lastJob)
 	}
@@ -95,7 +95,7 @@ func (j *Job) validate(s *State) error {
 	if err := errors.Join(ValidateName("client", j.Client), ValidateHint(j.Hint), ValidateLabels(labelsPB(j.Labels))); err != nil {
 		return err
 	}
-	if err := validTimes("it", j.Submitted, j.FairStart, j.NotBefore, j.Settled, j.Charge, j.WaitLimit); err != nil {
+	if err := validateTimes("it", j.Submitted, j.FairStart, j.NotBefore, j.Settled, j.Charge, j.WaitLimit); err != nil {
 		return err
 	}
 	if err := validateJobRules(j.Concurrency, j.AtMost, j.Priority, j.RetryExits); err != nil {
@@ -110,7 +110,7 @@ func (j *Job) validate(s *State) error {
 func (j *Job) validateAttempts(s *State) error {
 	for i := range j.Attempts {
 		a := &j.Attempts[i]
-		if a.Lease == 0 || !s.given(a.Lease) {
+		if a.Lease == 0 || !s.wasGranted(a.Lease) {
 			return fmt.Errorf("attempt %d has lease %d, which was never given", a.No, a.Lease)
 		}
 		if err := ValidateName("worker", a.Worker); err != nil {
@@ -125,7 +125,7 @@ func (j *Job) validateAttempts(s *State) error {
 		if a.Held && (a.Outcome == nil || j.Concurrency == "") || (a.RenewalTimeout != 0) != (j.Concurrency != "") {
 			return fmt.Errorf("attempt %d has a renewal timeout or holds a concurrency key, which does not match the job", a.No)
 		}
-		if err := validTimes("it", a.Started, a.Ended, a.RenewalTimeout); err != nil {
+		if err := validateTimes("it", a.Started, a.Ended, a.RenewalTimeout); err != nil {
 			return fmt.Errorf("attempt %d: %w", a.No, err)
 		}
 	}

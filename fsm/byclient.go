@@ -12,14 +12,14 @@ type clientJobs struct {
 	bits   uint64
 }
 
-func (s *State) enterClientJob(client string, id JobID) {
-	c := s.jobsBeside(client, id)
+func (s *State) addClientJob(client string, id JobID) {
+	c := s.clientJobsEntry(client, id)
 	c.bits |= 1 << (id % 64)
 	s.byClient.set(c)
 }
 
 func (s *State) dropClientJob(client string, id JobID) {
-	c := s.jobsBeside(client, id)
+	c := s.clientJobsEntry(client, id)
 	if c.bits &^= 1 << (id % 64); c.bits == 0 {
 		s.byClient.del(c)
 		return
@@ -27,8 +27,8 @@ func (s *State) dropClientJob(client string, id JobID) {
 	s.byClient.set(c)
 }
 
-// jobsBeside returns the entry for a job. If the client has none, the entry has no bits.
-func (s *State) jobsBeside(client string, id JobID) clientJobs {
+// clientJobsEntry returns the entry for a job. If the client has none, the entry has no bits.
+func (s *State) clientJobsEntry(client string, id JobID) clientJobs {
 	key := clientJobs{client: client, word: uint64(id) / 64}
 	if c, ok := s.byClient.get(key); ok {
 		return c
@@ -39,7 +39,7 @@ func (s *State) jobsBeside(client string, id JobID) clientJobs {
 // jobsOf returns the ids of a client's jobs from one on, the newest first.
 func (s *State) jobsOf(client string, from JobID) iter.Seq[JobID] {
 	return func(yield func(JobID) bool) {
-		for c := range s.byClient.down(clientJobs{client: client, word: uint64(from) / 64}) {
+		for c := range s.byClient.descendFrom(clientJobs{client: client, word: uint64(from) / 64}) {
 			if c.client != client {
 				return
 			}

@@ -33,10 +33,10 @@ func (s *State) createCapability(c *pb.CreateCapability, by *pb.Actor, level uin
 	if c.GetFirstAdmin() && s.adminMade {
 		return refuse(Refused, "the first admin capability already exists; an admin can make more with weir cap create")
 	}
-	if r := s.grounded(cp); r != nil {
+	if r := s.checkReferences(cp); r != nil {
 		return Result{Refusal: r}
 	}
-	if r := s.makeRoom(); r != nil {
+	if r := s.makeRoomForCapability(); r != nil {
 		return Result{Refusal: r}
 	}
 	if maker, ok := s.Capability(by.GetCapability()); ok {
@@ -45,7 +45,7 @@ func (s *State) createCapability(c *pb.CreateCapability, by *pb.Actor, level uin
 	s.lastCap++
 	cp.number, cp.ID, cp.Created = s.lastCap, capabilityID(s.lastCap), s.now
 	s.linkCapability(cp)
-	s.emit(Event{Kind: CapabilityCreated, Capability: cp.ID, Client: cp.Client})
+	s.emitEvent(Event{Kind: CapabilityCreated, Capability: cp.ID, Client: cp.Client})
 	return Result{ID: cp.ID}
 }
 
@@ -65,11 +65,11 @@ func newCapability(c *pb.CreateCapability) (*Capability, error) {
 	if c.GetFirstAdmin() && cp.Kind != pb.CapabilityKind_CAPABILITY_ADMIN {
 		return nil, fmt.Errorf("the first capability must be an admin capability")
 	}
-	return cp, cp.validate()
+	return cp, cp.validateKind()
 }
 
-// validate checks that a capability has exactly what its kind requires.
-func (c *Capability) validate() error {
+// validateKind checks that a capability has exactly what its kind requires.
+func (c *Capability) validateKind() error {
 	forClient := c.Kind == pb.CapabilityKind_CAPABILITY_SUBMIT
 	switch {
 	case c.Kind < pb.CapabilityKind_CAPABILITY_ADMIN || c.Kind > pb.CapabilityKind_CAPABILITY_BACKUP:
@@ -88,8 +88,8 @@ func (c *Capability) validate() error {
 	return nil
 }
 
-// grounded checks that a capability's client and pools exist.
-func (s *State) grounded(c *Capability) *Refusal {
+// checkReferences checks that a capability's client and pools exist.
+func (s *State) checkReferences(c *Capability) *Refusal {
 	if c.Client != "" {
 		if _, ok := s.Client(c.Client); !ok {
 			return noClient(c.Client)
@@ -103,8 +103,8 @@ func (s *State) grounded(c *Capability) *Refusal {
 	return nil
 }
 
-// makeRoom removes the oldest revoked capability if there are too many.
-func (s *State) makeRoom() *Refusal {
+// makeRoomForCapability removes the oldest revoked capability if there are too many.
+func (s *State) makeRoomForCapability() *Refusal {
 	if s.caps.len() < MaxCapability {
 		return nil
 	}
@@ -128,35 +128,35 @@ func (s *State) revokeCapability(c *pb.RevokeCapability) Result {
 		return refuse(NotFound, "there is no capability %s; list them with weir cap list", quote(c.GetId()))
 	case cp.Revoked != 0:
 		return Result{ID: cp.ID, Repeat: true}
-	case cp.adminGood() && s.admins == 1:
+	case cp.isValidAdmin() && s.admins == 1:
 		return refuse(Refused, "capability %s is the last admin capability; make another first (weir cap create admin), then use that one to revoke this one", cp.ID)
 	}
-	s.revoke(cp)
+	s.markRevoked(cp)
 	return Result{ID: cp.ID}
 }
 
-func (s *State) revoke(cp *Capability) {
-	if cp.adminGood() {
+func (s *State) markRevoked(cp *Capability) {
+	if cp.isValidAdmin() {
 		s.admins--
 	}
 	next := *cp
 	next.Revoked = max(s.now, 1)
 	s.linkCapability(&next)
-	s.emit(Event{Kind: CapabilityRevoked, Capability: cp.ID, Client: cp.Client})
+	s.emitEvent(Event{Kind: CapabilityRevoked, Capability: cp.ID, Client: cp.Client})
 }
 
 func capabilityID(number uint64) string {
 	return capabilityPrefix + strconv.FormatUint(number, 10)
 }
 
-// adminGood reports whether the holder can create capabilities.
-func (c *Capability) adminGood() bool {
+// isValidAdmin reports whether the holder can create capabilities.
+func (c *Capability) isValidAdmin() bool {
 	return c.Kind == pb.CapabilityKind_CAPABILITY_ADMIN && c.Revoked == 0
 }
 
 // survivesRestore reports whether the capability stays although a restored snapshot lacks it.
 func (c *Capability) survivesRestore() bool {
-	return c.adminGood() || c.Kind == pb.CapabilityKind_CAPABILITY_BACKUP && c.Revoked == 0
+	return c.isValidAdmin() || c.Kind == pb.CapabilityKind_CAPABILITY_BACKUP && c.Revoked == 0
 }
 
 func (s *State) linkCapability(cp *Capability) {
@@ -165,7 +165,7 @@ func (s *State) linkCapability(cp *Capability) {
 	if cp.Revoked != 0 {
 		s.revoked.set(revokedCapability{cp.Revoked, cp.number})
 	}
-	if cp.adminGood() {
+	if cp.isValidAdmin() {
 		s.admins++
 		s.adminMade = true
 	}

@@ -19,7 +19,7 @@ func (s *State) changePool(name string) *Pool {
 
 // changeWorker returns a worker's record for changes.
 func (s *State) changeWorker(pool, name string) *Worker {
-	w, _ := s.worker(pool, name)
+	w, _ := s.lookupWorker(pool, name)
 	if w.batch == s.batch {
 		return w
 	}
@@ -31,7 +31,7 @@ func (s *State) changeWorker(pool, name string) *Worker {
 
 // changeShare returns a client's share for changes. It creates a missing one.
 func (s *State) changeShare(pool, client string) *Share {
-	h, ok := s.share(pool, client)
+	h, ok := s.lookupShare(pool, client)
 	if ok && h.batch == s.batch {
 		return h
 	}
@@ -62,14 +62,14 @@ func (s *State) changeCost(key Cost) (c *Cost, known bool) {
 	return &next, known
 }
 
-// worker is Worker without allocation, for Apply.
-func (s *State) worker(pool, name string) (*Worker, bool) {
+// lookupWorker is Worker without allocation, for Apply.
+func (s *State) lookupWorker(pool, name string) (*Worker, bool) {
 	s.probe.worker.Pool, s.probe.worker.Name = pool, name
 	return s.workers.get(&s.probe.worker)
 }
 
-// share is Share without allocation, for Apply.
-func (s *State) share(pool, client string) (*Share, bool) {
+// lookupShare is Share without allocation, for Apply.
+func (s *State) lookupShare(pool, client string) (*Share, bool) {
 	s.probe.share.Pool, s.probe.share.Client = pool, client
 	return s.shares.get(&s.probe.share)
 }

@@ -40,7 +40,7 @@ func (s *State) removeClient(c *pb.RemoveClient) Result {
 	}
 	for _, cp := range slices.Collect(s.caps.values()) {
 		if cp.Client == client.Name && cp.Revoked == 0 {
-			s.revoke(cp)
+			s.markRevoked(cp)
 		}
 	}
 	s.clients.del(client.Name)
@@ -49,10 +49,10 @@ func (s *State) removeClient(c *pb.RemoveClient) Result {
 	}
 	for _, p := range slices.Collect(s.pools.values()) {
 		if h, ok := s.Share(p.Name, client.Name); ok {
-			s.dropIfGone(h)
+			s.dropShareIfOrphaned(h)
 		}
 	}
-	s.emit(Event{Kind: ClientChanged, Client: client.Name})
+	s.emitEvent(Event{Kind: ClientChanged, Client: client.Name})
 	return Result{}
 }
 
@@ -95,7 +95,7 @@ func (s *State) setClientLimit(c *pb.SetClientLimit) Result {
 
 func (s *State) setClient(c *Client) {
 	s.clients.set(c.Name, c)
-	s.emit(Event{Kind: ClientChanged, Client: c.Name})
+	s.emitEvent(Event{Kind: ClientChanged, Client: c.Name})
 }
 
 func noClient(name string) *Refusal {

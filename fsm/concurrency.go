@@ -64,15 +64,15 @@ func (s *State) changeConcurrency(j *Job, change func(*ConcurrencyLimit)) {
 	s.concurrency.set(old)
 }
 
-func (m *ConcurrencyLimit) count(state pb.JobState, delta int) {
-	m.Waiting += delta * waits(state)
+func (m *ConcurrencyLimit) adjustCounts(state pb.JobState, delta int) {
+	m.Waiting += delta * waitingCount(state)
 	if state == pb.JobState_JOB_STATE_RUNNING {
 		m.Running += delta
 	}
 }
 
-// sameConcurrency refuses a job if other jobs with its key have a different limit.
-func (s *State) sameConcurrency(j *Job) *Refusal {
+// checkConcurrencyLimit refuses a job if other jobs with its key have a different limit.
+func (s *State) checkConcurrencyLimit(j *Job) *Refusal {
 	if j.Concurrency == "" {
 		return nil
 	}
@@ -83,8 +83,8 @@ func (s *State) sameConcurrency(j *Job) *Refusal {
 	return nil
 }
 
-// withinLimits returns the limit that prevents a job from starting now, or nil.
-func (s *State) withinLimits(j *Job, renewalTimeout int64) *Refusal {
+// checkRunningLimits returns the limit that prevents a job from starting now, or nil.
+func (s *State) checkRunningLimits(j *Job, renewalTimeout int64) *Refusal {
 	p, _ := s.pools.get(j.Pool)
 	limits := p.Limits()
 	if limits.MaxRunning > 0 && p.Running >= int(limits.MaxRunning) {
@@ -95,7 +95,7 @@ func (s *State) withinLimits(j *Job, renewalTimeout int64) *Refusal {
 		most = c.limitsIn(p).MaxRunning
 	}
 	if most > 0 {
-		if h, ok := s.share(j.Pool, j.Client); ok && h.Running >= most {
+		if h, ok := s.lookupShare(j.Pool, j.Client); ok && h.Running >= most {
 			return refusal(Refused, "client %s has reached its limit of running jobs in pool %s: %d", j.Client, j.Pool, h.Running)
 		}
 	}
@@ -103,7 +103,7 @@ func (s *State) withinLimits(j *Job, renewalTimeout int64) *Refusal {
 		return nil
 	}
 	if m, ok := s.ConcurrencyLimit(j.Pool, j.Concurrency); ok && m.Free() <= 0 {
-		return refusal(Refused, "concurrency key %s in pool %s has reached its limit of %s: %d running, and %d that may still run on workers that lost contact", quote(j.Concurrency), j.Pool, counted(m.Most, "job"), m.Running, m.Held)
+		return refusal(Refused, "concurrency key %s in pool %s has reached its limit of %s: %d running, and %d that may still run on workers that lost contact", quote(j.Concurrency), j.Pool, countWithNoun(m.Most, "job"), m.Running, m.Held)
 	}
 	if renewalTimeout < MinLeaseTTL || renewalTimeout > MaxDuration {
 		return refusal(Refused, "grant job %d: a job with a concurrency key needs a renewal timeout, and %d ms is out of range", j.ID, renewalTimeout)
@@ -114,10 +114,10 @@ func (s *State) withinLimits(j *Job, renewalTimeout int64) *Refusal {
 	return nil
 }
 
-// holdOn makes an ended attempt hold its concurrency key if its worker may not have killed the
+// holdConcurrencyKey makes an ended attempt hold its concurrency key if its worker may not have killed the
 // build yet. a is part of the job's next record.
-func (s *State) holdOn(next *Job, a *Attempt) {
-	if next.Concurrency == "" || !lingers(a.Outcome.GetKind()) {
+func (s *State) holdConcurrencyKey(next *Job, a *Attempt) {
+	if next.Concurrency == "" || !mayStillRun(a.Outcome.GetKind()) {
 		return
 	}
 	a.Held = true
@@ -125,14 +125,14 @@ func (s *State) holdOn(next *Job, a *Attempt) {
 	s.changeConcurrency(next, func(m *ConcurrencyLimit) { m.Held++ })
 }
 
-// lingers reports whether a build may still run after its attempt has ended like this: if the
+// mayStillRun reports whether a build may still run after its attempt has ended like this: if the
 // cluster ended it, or a worker that was restarted.
-func lingers(kind pb.OutcomeKind) bool {
-	return !finishes(kind) || kind == pb.OutcomeKind_OUTCOME_WORKER_RESTARTED
+func mayStillRun(kind pb.OutcomeKind) bool {
+	return !isWorkerOutcome(kind) || kind == pb.OutcomeKind_OUTCOME_WORKER_RESTARTED
 }
 
-// freePermit frees a concurrency key that holdOn has kept.
-func (s *State) freePermit(c *pb.FreePermit) Result {
+// freeConcurrencyKey frees a concurrency key that holdConcurrencyKey has kept.
+func (s *State) freeConcurrencyKey(c *pb.FreePermit) Result {
 	lease := LeaseID(c.GetLease())
 	j, a, ok := s.Attempt(lease)
 	if !ok {
@@ -149,15 +149,15 @@ func (s *State) freePermit(c *pb.FreePermit) Result {
 			next.Attempts[i].Held = false
 		}
 	}
-	s.store(j, next)
+	s.storeJob(j, next)
 	s.holds.del(lease)
 	s.changeConcurrency(next, func(m *ConcurrencyLimit) { m.Held-- })
-	s.emit(Event{Kind: ConcurrencyFreed, Job: j.ID, Attempt: a.No, Lease: lease, Pool: j.Pool, Worker: a.Worker, Client: j.Client})
+	s.emitEvent(Event{Kind: ConcurrencyFreed, Job: j.ID, Attempt: a.No, Lease: lease, Pool: j.Pool, Worker: a.Worker, Client: j.Client})
 	return r
 }
 
-// holds reports whether an ended attempt of the job still holds its concurrency key.
-func (j *Job) holds() bool {
+// holdsConcurrencyKey reports whether an ended attempt of the job still holds its concurrency key.
+func (j *Job) holdsConcurrencyKey() bool {
 	return j.Concurrency != "" && slices.ContainsFunc(j.Attempts, func(a Attempt) bool { return a.Held })
 }
 
@@ -166,7 +166,7 @@ func (b *builder) linkConcurrency(j *Job) error {
 	if j.Concurrency == "" {
 		return nil
 	}
-	if r := b.s.sameConcurrency(j); r != nil && (j.State != pb.JobState_JOB_STATE_SETTLED || j.holds()) {
+	if r := b.s.checkConcurrencyLimit(j); r != nil && (j.State != pb.JobState_JOB_STATE_SETTLED || j.holdsConcurrencyKey()) {
 		return fmt.Errorf("job %d: %w", j.ID, r)
 	}
 	for i := range j.Attempts {
@@ -176,7 +176,7 @@ func (b *builder) linkConcurrency(j *Job) error {
 		}
 	}
 	if j.State != pb.JobState_JOB_STATE_SETTLED {
-		b.s.changeConcurrency(j, func(m *ConcurrencyLimit) { m.count(j.State, +1) })
+		b.s.changeConcurrency(j, func(m *ConcurrencyLimit) { m.adjustCounts(j.State, +1) })
 	}
 	return nil
 }

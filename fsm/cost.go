@@ -8,46 +8,46 @@ import (
 // builds count. A cached build that took longer than the average moves it less: it may have
 // waited for the build that made its cache.
 const (
-	learnPart       = 4
-	learnLongerPart = 16
+	averageDivisor     = 4
+	slowAverageDivisor = 16
 )
 
-// learn stores how long an ended attempt took, for its cache hint and for its client. A
+// learnDuration stores how long an ended attempt took, for its cache hint and for its client. A
 // client's average is the estimate for new hints. It uses only integers, so that all nodes
 // agree.
-func (s *State) learn(j *Job, a *Attempt) {
-	if !measures(a.Outcome.GetKind()) || !s.learns(j.Pool) {
+func (s *State) learnDuration(j *Job, a *Attempt) {
+	if !isRepresentative(a.Outcome.GetKind()) || !s.isLearning(j.Pool) {
 		return
 	}
 	took := max(a.Ended-a.Started, 1)
 	if j.Hint != "" {
-		s.measure(Cost{Pool: j.Pool, Hint: j.Hint}, took, a.Cached)
+		s.recordMeasurement(Cost{Pool: j.Pool, Hint: j.Hint}, took, a.Cached)
 	}
-	s.measure(Cost{Pool: j.Pool, Client: j.Client, Plain: j.Hint == ""}, took, a.Cached)
+	s.recordMeasurement(Cost{Pool: j.Pool, Client: j.Client, Plain: j.Hint == ""}, took, a.Cached)
 }
 
-// measures reports whether a build that ended like this shows how long such builds take.
-func measures(kind pb.OutcomeKind) bool {
+// isRepresentative reports whether a build that ended like this shows how long such builds take.
+func isRepresentative(kind pb.OutcomeKind) bool {
 	return kind == pb.OutcomeKind_OUTCOME_SUCCEEDED || kind == pb.OutcomeKind_OUTCOME_FAILED ||
 		kind == pb.OutcomeKind_OUTCOME_TIMED_OUT
 }
 
-func (s *State) learns(pool string) bool {
+func (s *State) isLearning(pool string) bool {
 	p, ok := s.pools.get(pool)
 	return ok && p.Limits().Learn == pb.Switch_SWITCH_ON
 }
 
-// measure updates the averages of key. If the pool has too many, it removes the least recently
+// recordMeasurement updates the averages of key. If the pool has too many, it removes the least recently
 // measured one.
-func (s *State) measure(key Cost, took int64, cached bool) {
+func (s *State) recordMeasurement(key Cost, took int64, cached bool) {
 	c, known := s.changeCost(key)
 	if cached {
-		c.Cached = moved(c.Cached, took, learnLongerPart)
+		c.Cached = movingAverage(c.Cached, took, slowAverageDivisor)
 	} else {
-		c.Uncached = moved(c.Uncached, took, learnPart)
+		c.Uncached = movingAverage(c.Uncached, took, averageDivisor)
 	}
 	if !known && s.countCosts(c.Pool, +1) > MaxCosts {
-		for oldest := range s.costsByUse.from(&Cost{Pool: c.Pool}) {
+		for oldest := range s.costsByUse.ascendFrom(&Cost{Pool: c.Pool}) {
 			s.costs.del(oldest)
 			s.costsByUse.del(oldest)
 			s.countCosts(c.Pool, -1)
@@ -56,15 +56,15 @@ func (s *State) measure(key Cost, took int64, cached bool) {
 	}
 }
 
-// moved returns the average after one more measurement. An average of 0 has none yet.
-func moved(average, took, longerPart int64) int64 {
+// movingAverage returns the average after one more measurement. An average of 0 has none yet.
+func movingAverage(average, took, longerPart int64) int64 {
 	switch {
 	case average == 0:
 		return took
 	case took > average:
 		return average + (took-average)/longerPart
 	}
-	return average + (took-average)/learnPart
+	return average + (took-average)/averageDivisor
 }
 
 func (s *State) countCosts(pool string, delta int) int {
@@ -90,11 +90,11 @@ func (s *State) dropCosts(pool string) {
 // measurements of the hint, then those of the client, then the pool's configuration. Without a
 // hint, both values are equal.
 func (s *State) Estimate(p *Pool, client, hint string) (cached, uncached int64) {
-	return s.estimate(p, client, hint, new(Cost))
+	return s.estimateWithKey(p, client, hint, new(Cost))
 }
 
-// estimate is Estimate with memory for the keys that it looks up.
-func (s *State) estimate(p *Pool, client, hint string, key *Cost) (cached, uncached int64) {
+// estimateWithKey is Estimate with memory for the keys that it looks up.
+func (s *State) estimateWithKey(p *Pool, client, hint string, key *Cost) (cached, uncached int64) {
 	limits := p.Limits()
 	cached, uncached = limits.CachedCostMs, limits.UncachedCostMs
 	if limits.Learn != pb.Switch_SWITCH_ON {

@@ -22,7 +22,7 @@ func (s *State) bumpEpoch(c *pb.BumpEpoch) Result {
 		if !lost {
 			return Result{Refusal: r, Repeat: r == nil}
 		}
-		next = above.epoch() + 1
+		next = above.epochNumber() + 1
 	}
 	s.epoch, s.lastLease = next, 0
 	s.skipJobs(c.GetSkipJobs())
@@ -47,19 +47,19 @@ func (s *State) skipJobs(n uint32) {
 // Lost reports whether a lease that a worker knows comes from a lost part of the log. It
 // refuses a number that cannot come from this cluster.
 func (s *State) Lost(id LeaseID) (bool, *Refusal) {
-	if s.given(id) {
+	if s.wasGranted(id) {
 		return false, nil
 	}
-	if max(s.epoch, id.epoch())+1 > uint64(s.now/msPerEpoch) {
+	if max(s.epoch, id.epochNumber())+1 > uint64(s.now/msPerEpoch) {
 		return false, refusal(Refused, "lease %d cannot come from this cluster: its number is too high", id)
 	}
 	return true, nil
 }
 
-func (id LeaseID) epoch() uint64 { return uint64(id >> leaseCounterBits) }
+func (id LeaseID) epochNumber() uint64 { return uint64(id >> leaseCounterBits) }
 
-// given reports whether a lease with this or a higher number exists.
-func (s *State) given(id LeaseID) bool {
+// wasGranted reports whether a lease with this or a higher number exists.
+func (s *State) wasGranted(id LeaseID) bool {
 	return id <= LeaseID(s.epoch<<leaseCounterBits|s.lastLease)
 }
 

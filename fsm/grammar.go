@@ -75,10 +75,10 @@ func validateName(what, name, extra string) error {
 		return fmt.Errorf("%s has no name", what)
 	case len(name) > MaxNameLen:
 		return fmt.Errorf("%s name %s is %d characters long; the limit is %d", what, quote(name), len(name), MaxNameLen)
-	case !letterOrDigit(name[0]) || !letterOrDigit(name[len(name)-1]):
+	case !isLetterOrDigit(name[0]) || !isLetterOrDigit(name[len(name)-1]):
 		return fmt.Errorf("%s name %s must begin and end with a letter or digit", what, quote(name))
 	}
-	if i := strings.IndexFunc(name, outside("._-"+extra)); i >= 0 {
+	if i := strings.IndexFunc(name, disallowedRunes("._-"+extra)); i >= 0 {
 		return fmt.Errorf("%s name %s: %s is not allowed; use letters, digits and any of ._-%s", what, quote(name), charAt(name, i), extra)
 	}
 	return nil
@@ -96,7 +96,7 @@ func validateValue(what, value string) error {
 	if len(value) > MaxValueLen {
 		return fmt.Errorf("%s: value %s is %d characters long; the limit is %d", what, quote(value), len(value), MaxValueLen)
 	}
-	if i := strings.IndexFunc(value, outside("._-+:/@=")); i >= 0 {
+	if i := strings.IndexFunc(value, disallowedRunes("._-+:/@=")); i >= 0 {
 		return fmt.Errorf("%s: value %s: %s is not allowed; use letters, digits and any of ._-+:/@=", what, quote(value), charAt(value, i))
 	}
 	return nil
@@ -137,7 +137,7 @@ func ValidateWebURL(url string) error {
 		return nil
 	case len(url) > MaxURLLen:
 		return fmt.Errorf("web URL is %d characters long; the limit is %d", len(url), MaxURLLen)
-	case rest == url || rest == "" || strings.ContainsFunc(rest, outside("._-:/[]%~")):
+	case rest == url || rest == "" || strings.ContainsFunc(rest, disallowedRunes("._-:/[]%~")):
 		return fmt.Errorf("web URL %s: use one like https://ci.example.org/weir", quote(url))
 	}
 	return nil
@@ -267,13 +267,13 @@ func digestOf(what string, sum []byte) (d Digest, err error) {
 	return d, nil
 }
 
-func letterOrDigit(c byte) bool {
+func isLetterOrDigit(c byte) bool {
 	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
 }
 
-func outside(extra string) func(rune) bool {
+func disallowedRunes(extra string) func(rune) bool {
 	return func(r rune) bool {
-		return r >= utf8.RuneSelf || !letterOrDigit(byte(r)) && !strings.ContainsRune(extra, r)
+		return r >= utf8.RuneSelf || !isLetterOrDigit(byte(r)) && !strings.ContainsRune(extra, r)
 	}
 }
 
@@ -290,8 +290,8 @@ func quote(s string) string {
 	return fmt.Sprintf("%q", s)
 }
 
-// clip shortens text to at most limit bytes of valid UTF-8.
-func clip(s string, limit int) string {
+// clipText shortens text to at most limit bytes of valid UTF-8.
+func clipText(s string, limit int) string {
 	if s = strings.ToValidUTF8(s, "\uFFFD"); len(s) <= limit {
 		return s
 	}

@@ -26,7 +26,7 @@ func (s *State) recordHint(pool, hint, worker string, lease LeaseID) (had bool) 
 	s.hintsLatest.set(h)
 	s.hintsByWorker.set(h)
 	if !had && s.countHints(pool, +1) > MaxHints {
-		for oldest := range s.hintsByUse.from(&Hint{Pool: pool}) {
+		for oldest := range s.hintsByUse.ascendFrom(&Hint{Pool: pool}) {
 			s.dropHint(oldest)
 			s.countHints(pool, -1)
 			break
@@ -41,7 +41,7 @@ func (s *State) forgetHints(c *pb.ForgetHints) Result {
 	if n := len(c.GetHints()); n > MaxForget {
 		return refuse(Invalid, "%d cache hints in one command; the limit is %d", n, MaxForget)
 	}
-	w, ok := s.worker(c.GetPool(), c.GetWorker())
+	w, ok := s.lookupWorker(c.GetPool(), c.GetWorker())
 	if !ok {
 		return Result{Refusal: noWorker(c.GetPool(), c.GetWorker())}
 	}
@@ -57,7 +57,7 @@ func (s *State) forgetHints(c *pb.ForgetHints) Result {
 		return Result{Worker: w.Name, Repeat: true}
 	}
 	s.countHints(w.Pool, -gone)
-	s.emit(Event{Kind: HintsForgotten, Pool: w.Pool, Worker: w.Name, Message: fmt.Sprintf("cache hints: %d", gone)})
+	s.emitEvent(Event{Kind: HintsForgotten, Pool: w.Pool, Worker: w.Name, Message: fmt.Sprintf("cache hints: %d", gone)})
 	return Result{Worker: w.Name}
 }
 
@@ -71,7 +71,7 @@ func (s *State) dropHint(h *Hint) {
 // dropHints removes all hints of a worker.
 func (s *State) dropHints(pool, worker string) {
 	var gone []*Hint
-	for h := range s.hintsByWorker.from(&Hint{Pool: pool, Worker: worker}) {
+	for h := range s.hintsByWorker.ascendFrom(&Hint{Pool: pool, Worker: worker}) {
 		if h.Pool != pool || h.Worker != worker {
 			break
 		}
@@ -89,14 +89,14 @@ func (s *State) countHints(pool string, delta int) int {
 	return p.Hints
 }
 
-func (s *State) hintKnown(pool, hint string) bool {
-	for h := range s.hints.from(&Hint{Pool: pool, Hint: hint}) {
+func (s *State) isHintKnown(pool, hint string) bool {
+	for h := range s.hints.ascendFrom(&Hint{Pool: pool, Hint: hint}) {
 		return h.Pool == pool && h.Hint == hint
 	}
 	return false
 }
 
-func (s *State) hintPending(pool, hint string) bool {
+func (s *State) isHintPending(pool, hint string) bool {
 	_, ok := s.pending.get(&pendingHint{pool: pool, hint: hint})
 	return ok
 }
@@ -117,16 +117,16 @@ func (s *State) countPending(pool, hint string, delta int) {
 	s.pending.set(n)
 }
 
-// intern returns the state's own string for a known hint, so that a million jobs with one hint
+// internHint returns the state's own string for a known hint, so that a million jobs with one hint
 // share it.
-func (s *State) intern(pool, hint string) string {
+func (s *State) internHint(pool, hint string) string {
 	if hint == "" {
 		return ""
 	}
 	if n, ok := s.pending.get(&pendingHint{pool: pool, hint: hint}); ok {
 		return n.hint
 	}
-	for h := range s.hints.from(&Hint{Pool: pool, Hint: hint}) {
+	for h := range s.hints.ascendFrom(&Hint{Pool: pool, Hint: hint}) {
 		if h.Pool == pool && h.Hint == hint {
 			return h.Hint
 		}

@@ -4,29 +4,29 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// store replaces a job's record, and updates all indexes and counts. old is nil for a new job.
-func (s *State) store(old, j *Job) {
+// storeJob replaces a job's record, and updates all indexes and counts. old is nil for a new job.
+func (s *State) storeJob(old, j *Job) {
 	if old == nil {
 		s.jobs.set(j.ID, j)
-		s.enterClientJob(j.Client, j.ID)
-		s.link(j)
-		s.tally(j, none, j.State)
+		s.addClientJob(j.Client, j.ID)
+		s.linkJob(j)
+		s.countTransition(j, noState, j.State)
 		return
 	}
 	s.jobs.set(j.ID, j)
 	if old.State != j.State {
-		s.unlink(old)
-		s.link(j)
-		s.tally(j, old.State, j.State)
+		s.unlinkJob(old)
+		s.linkJob(j)
+		s.countTransition(j, old.State, j.State)
 	} else if j.Waiting() {
-		s.link(j) // the new record has the same place
+		s.linkJob(j) // the new record has the same place
 	}
 }
 
-// remove removes a job.
-func (s *State) remove(j *Job) {
-	s.unlink(j)
-	s.tally(j, j.State, none)
+// removeJob removes a job.
+func (s *State) removeJob(j *Job) {
+	s.unlinkJob(j)
+	s.countTransition(j, j.State, noState)
 	for i := range j.Attempts {
 		s.leases.del(j.Attempts[i].Lease)
 	}
@@ -34,8 +34,8 @@ func (s *State) remove(j *Job) {
 	s.jobs.del(j.ID)
 }
 
-// link adds a job to the indexes for its state.
-func (s *State) link(j *Job) {
+// linkJob adds a job to the indexes for its state.
+func (s *State) linkJob(j *Job) {
 	if j.WaitsUntil() != 0 {
 		s.waitLimits.set(j)
 	}
@@ -47,11 +47,11 @@ func (s *State) link(j *Job) {
 	case pb.JobState_JOB_STATE_RUNNING:
 		s.running.set(runningOf(j))
 	case pb.JobState_JOB_STATE_SETTLED:
-		s.settled.load(settledJob{j.Pool, j.Settled, j.ID})
+		s.finished.load(finishedJob{j.Pool, j.Settled, j.ID})
 	}
 }
 
-func (s *State) unlink(j *Job) {
+func (s *State) unlinkJob(j *Job) {
 	if j.WaitsUntil() != 0 {
 		s.waitLimits.del(j)
 	}
@@ -63,37 +63,37 @@ func (s *State) unlink(j *Job) {
 	case pb.JobState_JOB_STATE_RUNNING:
 		s.running.del(runningOf(j))
 	case pb.JobState_JOB_STATE_SETTLED:
-		s.settled.del(settledJob{j.Pool, j.Settled, j.ID})
+		s.finished.del(finishedJob{j.Pool, j.Settled, j.ID})
 	}
 }
 
 func runningOf(j *Job) runningJob { return runningJob{j.Pool, j.Worker(), j.Lease, j.ID} }
 
-// none is the state of a missing job.
-const none = pb.JobState_JOB_STATE_UNSPECIFIED
+// noState is the state of a missing job.
+const noState = pb.JobState_JOB_STATE_UNSPECIFIED
 
-// tally updates the counts of the job's pool, share and hint when its state changes.
-func (s *State) tally(j *Job, from, to pb.JobState) {
+// countTransition updates the counts of the job's pool, share and hint when its state changes.
+func (s *State) countTransition(j *Job, from, to pb.JobState) {
 	p := s.changePool(j.Pool)
-	p.count(from, -1)
-	p.count(to, +1)
+	p.adjustCounts(from, -1)
+	p.adjustCounts(to, +1)
 	if from == pb.JobState_JOB_STATE_SETTLED {
 		return
 	}
 	h := s.changeShare(j.Pool, j.Client)
-	h.count(from, -1)
-	h.count(to, +1)
-	s.dropIfGone(h)
+	h.adjustCounts(from, -1)
+	h.adjustCounts(to, +1)
+	s.dropShareIfOrphaned(h)
 	s.changeConcurrency(j, func(m *ConcurrencyLimit) {
-		m.count(from, -1)
-		m.count(to, +1)
+		m.adjustCounts(from, -1)
+		m.adjustCounts(to, +1)
 	})
-	if delta := waits(to) - waits(from); delta != 0 {
+	if delta := waitingCount(to) - waitingCount(from); delta != 0 {
 		s.countPending(j.Pool, j.Hint, delta)
 	}
 }
 
-func (p *Pool) count(state pb.JobState, delta int) {
+func (p *Pool) adjustCounts(state pb.JobState, delta int) {
 	switch state {
 	case pb.JobState_JOB_STATE_QUEUED:
 		p.Queued += delta
@@ -106,14 +106,14 @@ func (p *Pool) count(state pb.JobState, delta int) {
 	}
 }
 
-func (h *Share) count(state pb.JobState, delta int) {
-	h.Waiting += delta * waits(state)
+func (h *Share) adjustCounts(state pb.JobState, delta int) {
+	h.Waiting += delta * waitingCount(state)
 	if state == pb.JobState_JOB_STATE_RUNNING {
 		h.Running += delta
 	}
 }
 
-func waits(state pb.JobState) int {
+func waitingCount(state pb.JobState) int {
 	if state == pb.JobState_JOB_STATE_QUEUED || state == pb.JobState_JOB_STATE_BACKOFF {
 		return 1
 	}

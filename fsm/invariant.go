@@ -9,18 +9,18 @@ import (
 // Check verifies all records, references, orders, indexes and counts. It takes O(n log n), and
 // is meant for tests and for operators in doubt.
 func (s *State) Check() error {
-	fresh, err := s.rebuild()
+	fresh, err := s.rebuildFromRecords()
 	if err != nil {
 		return fmt.Errorf("check state: %w", err)
 	}
-	if err := s.sameIndexes(fresh); err != nil {
+	if err := s.compareIndexes(fresh); err != nil {
 		return fmt.Errorf("check state: %w", err)
 	}
 	return nil
 }
 
-// rebuild builds the state again from copies of its records.
-func (s *State) rebuild() (*State, error) {
+// rebuildFromRecords builds the state again from copies of its records.
+func (s *State) rebuildFromRecords() (*State, error) {
 	b := builder{s: New()}
 	b.s.now, b.s.level, b.s.lastJob, b.s.epoch = s.now, s.level, s.lastJob, s.epoch
 	b.s.lastLease, b.s.lastCap, b.s.adminMade, b.s.lastChange = s.lastLease, s.lastCap, s.adminMade, s.lastChange
@@ -28,25 +28,25 @@ func (s *State) rebuild() (*State, error) {
 	b.s.webURL, b.s.formerClusters, b.s.lastBackup, b.s.upload = s.webURL, s.formerClusters, s.lastBackup, s.upload
 	b.s.autopilot, b.s.skipped = s.autopilot, s.skipped
 	for _, feed := range []func() error{
-		func() error { return feedAll(s.pools.values(), copying(b.pool)) },
-		func() error { return feedAll(s.clients.values(), b.client) },
-		func() error { return feedAll(s.shares.all(), copying(b.share)) },
-		func() error { return feedAll(s.caps.values(), b.capability) },
-		func() error { return feedAll(s.workers.all(), copying(b.worker)) },
-		func() error { return feedAll(s.hints.all(), copying(b.hint)) },
-		func() error { return feedAll(s.jobs.values(), b.job) },
-		func() error { return feedAll(s.keys.sorted(), copying(b.key)) },
-		func() error { return feedAll(s.costs.all(), copying(b.cost)) },
-		func() error { return feedAll(s.changes.values(), b.change) },
+		func() error { return addAll(s.pools.values(), withCopy(b.addPool)) },
+		func() error { return addAll(s.clients.values(), b.addClient) },
+		func() error { return addAll(s.shares.all(), withCopy(b.addShare)) },
+		func() error { return addAll(s.caps.values(), b.addCapability) },
+		func() error { return addAll(s.workers.all(), withCopy(b.addWorker)) },
+		func() error { return addAll(s.hints.all(), withCopy(b.addHint)) },
+		func() error { return addAll(s.jobs.values(), b.addJob) },
+		func() error { return addAll(s.keys.sorted(), withCopy(b.addRequestKey)) },
+		func() error { return addAll(s.costs.all(), withCopy(b.addCost)) },
+		func() error { return addAll(s.changes.values(), b.addAuditEntry) },
 	} {
 		if err := feed(); err != nil {
 			return nil, err
 		}
 	}
-	return b.done()
+	return b.finishState()
 }
 
-func feedAll[T any](records iter.Seq[T], enter func(T) error) error {
+func addAll[T any](records iter.Seq[T], enter func(T) error) error {
 	for r := range records {
 		if err := enter(r); err != nil {
 			return err
@@ -55,42 +55,42 @@ func feedAll[T any](records iter.Seq[T], enter func(T) error) error {
 	return nil
 }
 
-// copying makes a function of the builder take copies, because the builder keeps the records
+// withCopy makes a function of the builder take copies, because the builder keeps the records
 // that it gets.
-func copying[T any](enter func(*T) error) func(*T) error {
+func withCopy[T any](enter func(*T) error) func(*T) error {
 	return func(r *T) error {
 		c := *r
 		return enter(&c)
 	}
 }
 
-func (s *State) sameIndexes(f *State) error {
+func (s *State) compareIndexes(f *State) error {
 	for _, c := range []struct {
 		what string
 		same bool
 	}{
 		{"count of good admin capabilities", s.admins == f.admins},
-		{"counts of pools", same(s.pools.values(), f.pools.values(), equalTo[Pool])},
-		{"counts of shares", same(s.shares.all(), f.shares.all(), equalTo[Share])},
-		{"counts of workers", same(s.workers.all(), f.workers.all(), func(a, b *Worker) bool {
+		{"counts of pools", sameItems(s.pools.values(), f.pools.values(), equalTo[Pool])},
+		{"counts of shares", sameItems(s.shares.all(), f.shares.all(), equalTo[Share])},
+		{"counts of workers", sameItems(s.workers.all(), f.workers.all(), func(a, b *Worker) bool {
 			return a.Used == b.Used && a.Leases == b.Leases
 		})},
-		{"backlog", same(s.backlog.all(), f.backlog.all(), identical)},
-		{"back-off", same(s.backoff.all(), f.backoff.all(), identical)},
-		{"limits on waiting", same(s.waitLimits.all(), f.waitLimits.all(), identical)},
-		{"running jobs", same(s.running.all(), f.running.all(), identical)},
-		{"settled jobs", same(s.settled.all(), f.settled.all(), identical)},
-		{"jobs by client", same(s.byClient.all(), f.byClient.all(), identical)},
+		{"backlog", sameItems(s.backlog.all(), f.backlog.all(), isIdentical)},
+		{"back-off", sameItems(s.backoff.all(), f.backoff.all(), isIdentical)},
+		{"limits on waiting", sameItems(s.waitLimits.all(), f.waitLimits.all(), isIdentical)},
+		{"running jobs", sameItems(s.running.all(), f.running.all(), isIdentical)},
+		{"settled jobs", sameItems(s.finished.all(), f.finished.all(), isIdentical)},
+		{"jobs by client", sameItems(s.byClient.all(), f.byClient.all(), isIdentical)},
 		{"leases", samePairs(s.leases.all(), f.leases.all())},
-		{"pending hints", same(s.pending.all(), f.pending.all(), equalTo[pendingHint])},
-		{"hints by use", same(s.hintsByUse.all(), f.hintsByUse.all(), equalTo[Hint])},
-		{"hints by worker", same(s.hintsByWorker.all(), f.hintsByWorker.all(), equalTo[Hint])},
-		{"latest workers of hints", same(s.hintsLatest.all(), f.hintsLatest.all(), equalTo[Hint])},
-		{"costs by use", same(s.costsByUse.all(), f.costsByUse.all(), equalTo[Cost])},
+		{"pending hints", sameItems(s.pending.all(), f.pending.all(), equalTo[pendingHint])},
+		{"hints by use", sameItems(s.hintsByUse.all(), f.hintsByUse.all(), equalTo[Hint])},
+		{"hints by worker", sameItems(s.hintsByWorker.all(), f.hintsByWorker.all(), equalTo[Hint])},
+		{"latest workers of hints", sameItems(s.hintsLatest.all(), f.hintsLatest.all(), equalTo[Hint])},
+		{"costs by use", sameItems(s.costsByUse.all(), f.costsByUse.all(), equalTo[Cost])},
 		{"capabilities by secret", samePairs(s.capsByToken.all(), f.capsByToken.all())},
-		{"revoked capabilities", same(s.revoked.all(), f.revoked.all(), identical)},
-		{"request keys by age", same(s.keysByAge.all(), f.keysByAge.all(), equalTo[requestKey])},
-		{"concurrency keys", same(s.concurrency.all(), f.concurrency.all(), func(a, b *ConcurrencyLimit) bool {
+		{"revoked capabilities", sameItems(s.revoked.all(), f.revoked.all(), isIdentical)},
+		{"request keys by age", sameItems(s.keysByAge.all(), f.keysByAge.all(), equalTo[requestKey])},
+		{"concurrency keys", sameItems(s.concurrency.all(), f.concurrency.all(), func(a, b *ConcurrencyLimit) bool {
 			return a.Key == b.Key && a.Most == b.Most && a.Waiting == b.Waiting && a.Running == b.Running && a.Held == b.Held
 		})},
 		{"leases that hold keys", samePairs(s.holds.all(), f.holds.all())},
@@ -103,11 +103,11 @@ func (s *State) sameIndexes(f *State) error {
 	return nil
 }
 
-func identical[T comparable](a, b T) bool { return a == b }
+func isIdentical[T comparable](a, b T) bool { return a == b }
 
 func equalTo[T comparable](a, b *T) bool { return *a == *b }
 
-func same[T any](a, b iter.Seq[T], equal func(a, b T) bool) bool {
+func sameItems[T any](a, b iter.Seq[T], equal func(a, b T) bool) bool {
 	return slices.EqualFunc(slices.Collect(a), slices.Collect(b), equal)
 }
 
@@ -117,10 +117,10 @@ type pair[K, V comparable] struct {
 }
 
 func samePairs[K, V comparable](a, b iter.Seq2[K, V]) bool {
-	return same(pairs(a), pairs(b), identical)
+	return sameItems(asPairs(a), asPairs(b), isIdentical)
 }
 
-func pairs[K, V comparable](s iter.Seq2[K, V]) iter.Seq[pair[K, V]] {
+func asPairs[K, V comparable](s iter.Seq2[K, V]) iter.Seq[pair[K, V]] {
 	return func(yield func(pair[K, V]) bool) {
 		for k, v := range s {
 			if !yield(pair[K, V]{k, v}) {

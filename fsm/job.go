@@ -18,18 +18,18 @@ func (s *State) submitJob(c *pb.SubmitJob) Result {
 	if r, answered := s.checkKey(j, c.GetKey()); answered {
 		return r
 	}
-	p, client, r := s.admit(j, c.GetSlidingHour())
+	p, client, r := s.admitJob(j, c.GetSlidingHour())
 	if r != nil {
 		return Result{Refusal: r}
 	}
-	s.accept(j, p, client, c.GetSlidingHour())
+	s.acceptJob(j, p, client, c.GetSlidingHour())
 	s.rememberKey(j, c.GetKey())
 	if to := c.GetGrantTo(); to != "" {
-		if w, r := s.grantable(j, to, c.GetLeashMs()); r == nil {
-			return s.grant(nil, j, w, c.GetLeashMs())
+		if w, r := s.checkGrant(j, to, c.GetLeashMs()); r == nil {
+			return s.startAttempt(nil, j, w, c.GetLeashMs())
 		}
 	}
-	s.store(nil, j)
+	s.storeJob(nil, j)
 	return Result{Job: j.ID}
 }
 
@@ -80,8 +80,8 @@ func newJob(c *pb.SubmitJob) (*Job, error) {
 	}, nil
 }
 
-// admit finds the job's pool and client, and checks that the queues have room.
-func (s *State) admit(j *Job, sliding bool) (*Pool, *Client, *Refusal) {
+// admitJob finds the job's pool and client, and checks that the queues have room.
+func (s *State) admitJob(j *Job, sliding bool) (*Pool, *Client, *Refusal) {
 	p, ok := s.Pool(j.Pool)
 	if !ok {
 		return nil, nil, noPool(j.Pool)
@@ -92,19 +92,19 @@ func (s *State) admit(j *Job, sliding bool) (*Pool, *Client, *Refusal) {
 	}
 	own := client.limitsIn(p)
 	if waiting := p.Queued + p.Backoff; waiting >= int(p.Limits().MaxQueued) {
-		return nil, nil, refusal(Full, "pool %s has reached its limit of %s; try again later, or ask an operator to raise --max-queued", p.Name, counted(int(p.Limits().MaxQueued), "waiting job"))
+		return nil, nil, refusal(Full, "pool %s has reached its limit of %s; try again later, or ask an operator to raise --max-queued", p.Name, countWithNoun(int(p.Limits().MaxQueued), "waiting job"))
 	}
-	h, ok := s.share(p.Name, client.Name)
+	h, ok := s.lookupShare(p.Name, client.Name)
 	if ok && h.Waiting >= own.MaxQueued {
-		return nil, nil, refusal(Full, "client %s has reached its limit of %s in pool %s; try again later, or ask an operator to raise --max-queued-per-client", client.Name, counted(own.MaxQueued, "waiting job"), p.Name)
+		return nil, nil, refusal(Full, "client %s has reached its limit of %s in pool %s; try again later, or ask an operator to raise --max-queued-per-client", client.Name, countWithNoun(own.MaxQueued, "waiting job"), p.Name)
 	}
-	if r := h.urgentLimit(s.now, j, own.MaxUrgentPerHour, sliding); r != nil {
+	if r := h.checkUrgentLimit(s.now, j, own.MaxUrgentPerHour, sliding); r != nil {
 		return nil, nil, r
 	}
-	if r := p.urgentLimit(s.now, j); r != nil {
+	if r := p.checkUrgentLimit(s.now, j); r != nil {
 		return nil, nil, r
 	}
-	if r := s.sameConcurrency(j); r != nil {
+	if r := s.checkConcurrencyLimit(j); r != nil {
 		return nil, nil, r
 	}
 	if n, _ := s.keyCounts.get(client.Name); n >= MaxKeys && j.RequestKey != "" {
@@ -113,40 +113,40 @@ func (s *State) admit(j *Job, sliding bool) (*Pool, *Client, *Refusal) {
 	return p, client, nil
 }
 
-// accept gives the job its id and its place in the queue. The caller stores it once it knows
+// acceptJob gives the job its id and its place in the queue. The caller stores it once it knows
 // whether the job waits.
-func (s *State) accept(j *Job, p *Pool, client *Client, sliding bool) {
+func (s *State) acceptJob(j *Job, p *Pool, client *Client, sliding bool) {
 	s.lastJob++
 	j.ID = s.lastJob
 	j.Pool, j.Client = p.Name, client.Name // all their jobs share these strings
-	j.Hint = s.intern(j.Pool, j.Hint)
+	j.Hint = s.internHint(j.Pool, j.Hint)
 	j.Submitted = s.now
 	j.WaitLimit = cmp.Or(j.WaitLimit, p.Limits().WaitLimitMs)
-	s.charge(j, p, client)
+	s.chargeShare(j, p, client)
 	s.countUrgent(j, p, client, sliding)
 	s.emitJob(JobQueued, j)
 }
 
 // cancelJob ends a waiting job, or asks the worker of a running job to stop it.
 func (s *State) cancelJob(c *pb.CancelJob) Result {
-	j, r := s.job(JobID(c.GetJob()))
+	j, r := s.findJob(JobID(c.GetJob()))
 	if r != nil {
 		return Result{Refusal: r}
 	}
-	reason := clip(c.GetReason(), MaxReasonLen)
+	reason := clipText(c.GetReason(), MaxReasonLen)
 	switch {
 	case j.Waiting():
 		out := &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: reason}
-		s.giveBack(j)
-		s.settle(j, clone(j), out)
+		s.refundCharge(j)
+		s.finishJob(j, cloneJob(j), out)
 		return Result{Job: j.ID, Outcome: out}
 	case j.Running() && j.Cancel != nil:
 		return Result{Job: j.ID, Lease: j.Lease, Worker: j.Worker(), Repeat: true}
 	case j.Running():
-		next := clone(j)
+		next := cloneJob(j)
 		next.Cancel = &Cancellation{Reason: reason}
-		s.store(j, next)
-		s.emit(Event{
+		s.storeJob(j, next)
+		s.emitEvent(Event{
 			Kind: CancelRequested, Job: j.ID, Attempt: j.Last().No, Lease: j.Lease, Pool: j.Pool,
 			Worker: j.Worker(), Client: j.Client, Message: reason,
 		})
@@ -158,23 +158,23 @@ func (s *State) cancelJob(c *pb.CancelJob) Result {
 	}
 }
 
-// settle ends a job and removes its secrets. next is a copy of j.
-func (s *State) settle(j, next *Job, out *pb.Outcome) {
+// finishJob ends a job and removes its secrets. next is a copy of j.
+func (s *State) finishJob(j, next *Job, out *pb.Outcome) {
 	next.State = pb.JobState_JOB_STATE_SETTLED
 	next.Outcome = out
 	next.Settled = s.now
 	next.NotBefore = 0
 	next.Sealed = nil
-	s.store(j, next)
-	s.emit(Event{Kind: JobSettled, Job: j.ID, Pool: j.Pool, Client: j.Client, Worker: j.Worker(), Outcome: out.GetKind()})
+	s.storeJob(j, next)
+	s.emitEvent(Event{Kind: JobSettled, Job: j.ID, Pool: j.Pool, Client: j.Client, Worker: j.Worker(), Outcome: out.GetKind()})
 }
 
 // emitJob emits an event about a waiting job.
 func (s *State) emitJob(kind EventKind, j *Job) {
-	s.emit(Event{Kind: kind, Job: j.ID, Pool: j.Pool, Client: j.Client})
+	s.emitEvent(Event{Kind: kind, Job: j.ID, Pool: j.Pool, Client: j.Client})
 }
 
-func clone(j *Job) *Job {
+func cloneJob(j *Job) *Job {
 	next := *j
 	return &next
 }
@@ -182,7 +182,7 @@ func clone(j *Job) *Job {
 // cloneDeep copies a job with its attempts. Nearly all jobs have one.
 func cloneDeep(j *Job) *Job {
 	if len(j.Attempts) != 1 {
-		next := clone(j)
+		next := cloneJob(j)
 		next.Attempts = slices.Clone(j.Attempts)
 		return next
 	}

@@ -10,46 +10,46 @@ import (
 // grantLease grants a queued job to a worker, unless either has changed since the leader
 // decided.
 func (s *State) grantLease(c *pb.GrantLease) Result {
-	j, r := s.job(JobID(c.GetJob()))
+	j, r := s.findJob(JobID(c.GetJob()))
 	if r != nil {
 		return Result{Refusal: r}
 	}
-	w, r := s.grantable(j, c.GetWorker(), c.GetLeashMs())
+	w, r := s.checkGrant(j, c.GetWorker(), c.GetLeashMs())
 	if r != nil {
 		return Result{Refusal: r}
 	}
-	next := clone(j)
-	s.trade(j, next, JobID(c.GetInPlaceOf()))
-	return s.grant(j, next, w, c.GetLeashMs())
+	next := cloneJob(j)
+	s.tradePlaces(j, next, JobID(c.GetInPlaceOf()))
+	return s.startAttempt(j, next, w, c.GetLeashMs())
 }
 
-func (s *State) grantable(j *Job, worker string, renewalTimeout int64) (*Worker, *Refusal) {
+func (s *State) checkGrant(j *Job, worker string, renewalTimeout int64) (*Worker, *Refusal) {
 	if j.State != pb.JobState_JOB_STATE_QUEUED {
 		return nil, refusal(Refused, "job %d is not queued: its state is %s", j.ID, StateName(j.State))
 	}
-	w, ok := s.worker(j.Pool, worker)
+	w, ok := s.lookupWorker(j.Pool, worker)
 	if !ok {
 		return nil, refusal(Refused, "worker %s is not registered in pool %s", quote(worker), j.Pool)
 	}
-	if r := s.startable(w); r != nil {
+	if r := s.checkNotPaused(w); r != nil {
 		return nil, r
 	}
 	if w.Free() < j.Slots {
-		return nil, refusal(Refused, "job %d needs %s, but worker %s has only %d of %d free", j.ID, counted(j.Slots, "slot"), w.Name, w.Free(), w.Slots)
+		return nil, refusal(Refused, "job %d needs %s, but worker %s has only %d of %d free", j.ID, countWithNoun(j.Slots, "slot"), w.Name, w.Free(), w.Slots)
 	}
 	for _, l := range j.Labels {
 		if !slices.Contains(w.Labels, l) {
 			return nil, refusal(Refused, "job %d requires label %s=%s, which worker %s does not have", j.ID, l.Name, l.Value, w.Name)
 		}
 	}
-	if r := s.withinLimits(j, renewalTimeout); r != nil {
+	if r := s.checkRunningLimits(j, renewalTimeout); r != nil {
 		return nil, r
 	}
 	return w, nil
 }
 
-// grant grants j to a worker. j replaces the record old, which is nil for a new job.
-func (s *State) grant(old, j *Job, w *Worker, renewalTimeout int64) Result {
+// startAttempt grants j to a worker. j replaces the record old, which is nil for a new job.
+func (s *State) startAttempt(old, j *Job, w *Worker, renewalTimeout int64) Result {
 	a := Attempt{No: 1, Lease: s.nextLease(), Worker: w.Name, Key: w.key, Started: s.now}
 	if last := j.Last(); last != nil {
 		a.No = last.No + 1
@@ -60,7 +60,7 @@ func (s *State) grant(old, j *Job, w *Worker, renewalTimeout int64) Result {
 	if j.Hint != "" {
 		a.Cached = s.recordHint(j.Pool, j.Hint, w.Name, a.Lease)
 	}
-	s.use(j)
+	s.markChargeUsed(j)
 	kept := j.Attempts
 	if len(kept) == MaxAttempts {
 		s.leases.del(kept[0].Lease)
@@ -70,9 +70,9 @@ func (s *State) grant(old, j *Job, w *Worker, renewalTimeout int64) Result {
 	j.Lease = a.Lease
 	j.Attempts = append(slices.Clip(kept), a) // a new array, since records never change
 	s.leases.set(a.Lease, j.ID)
-	s.store(old, j)
-	s.occupy(w.Pool, w.Name, j.Slots, +1)
-	s.emit(Event{
+	s.storeJob(old, j)
+	s.adjustUsedSlots(w.Pool, w.Name, j.Slots, +1)
+	s.emitEvent(Event{
 		Kind: LeaseGranted, Job: j.ID, Attempt: a.No, Lease: a.Lease, Pool: j.Pool, Worker: w.Name,
 		Client: j.Client,
 	})
@@ -83,14 +83,14 @@ func (s *State) grant(old, j *Job, w *Worker, renewalTimeout int64) Result {
 // long as the attempt is kept.
 func (s *State) finishAttempt(c *pb.FinishAttempt) Result {
 	id, kind := LeaseID(c.GetLease()), c.GetOutcome().GetKind()
-	if !finishes(kind) {
+	if !isWorkerOutcome(kind) {
 		return refuse(Invalid, "finish lease %d: a worker cannot report the outcome %q", id, OutcomeName(kind))
 	}
 	j, a, r := s.heldAttempt(id, c.GetHolder())
 	if r != nil {
 		return Result{Refusal: r}
 	}
-	if a.Outcome != nil && !finishes(a.Outcome.GetKind()) {
+	if a.Outcome != nil && !isWorkerOutcome(a.Outcome.GetKind()) {
 		r := refuse(Fenced, "lease %d has already ended: %s", id, OutcomeName(a.Outcome.GetKind()))
 		r.Outcome = a.Outcome
 		return r
@@ -119,7 +119,7 @@ func (s *State) expireLease(c *pb.ExpireLease) Result {
 	if !ok || a.Outcome != nil {
 		return refuse(Fenced, "lease %d has already ended", id)
 	}
-	out := &pb.Outcome{Kind: why, Message: clip(c.GetMessage(), MaxReasonLen)}
+	out := &pb.Outcome{Kind: why, Message: clipText(c.GetMessage(), MaxReasonLen)}
 	no, worker := a.No, a.Worker
 	s.endAttempt(j, out)
 	return Result{Job: j.ID, Lease: id, Attempt: no, Worker: worker, Outcome: out}
@@ -132,10 +132,10 @@ func (s *State) endAttempt(j *Job, out *pb.Outcome) {
 	next.Lease = 0
 	a := next.Last()
 	a.Ended, a.Outcome = s.now, out
-	s.learn(j, a)
-	s.holdOn(next, a)
-	s.occupy(j.Pool, a.Worker, j.Slots, -1)
-	s.emit(Event{
+	s.learnDuration(j, a)
+	s.holdConcurrencyKey(next, a)
+	s.adjustUsedSlots(j.Pool, a.Worker, j.Slots, -1)
+	s.emitEvent(Event{
 		Kind: AttemptEnded, Job: j.ID, Attempt: a.No, Lease: a.Lease, Pool: j.Pool, Worker: a.Worker,
 		Client: j.Client, Outcome: out.GetKind(),
 	})
@@ -154,9 +154,9 @@ func (s *State) heldAttempt(id LeaseID, h *pb.Holder) (*Job, *Attempt, *Refusal)
 	return j, a, nil
 }
 
-// finishes reports whether a worker may report this outcome. The cluster itself decides on the
+// isWorkerOutcome reports whether a worker may report this outcome. The cluster itself decides on the
 // others, and then refuses what the worker reports later.
-func finishes(kind pb.OutcomeKind) bool {
+func isWorkerOutcome(kind pb.OutcomeKind) bool {
 	switch kind {
 	case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_CANCELLED,
 		pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_WORKER_RESTARTED, pb.OutcomeKind_OUTCOME_WORKER_ERROR:
@@ -165,20 +165,20 @@ func finishes(kind pb.OutcomeKind) bool {
 	return false
 }
 
-// succeeded is shared by all successful attempts.
-var succeeded = &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED}
+// successOutcome is shared by all successful attempts.
+var successOutcome = &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED}
 
-// own returns a copy of a command's text, shortened to a limit.
-func own(s string, limit int) string { return strings.Clone(clip(s, limit)) }
+// clipAndCopy returns a copy of a command's text, shortened to a limit.
+func clipAndCopy(s string, limit int) string { return strings.Clone(clipText(s, limit)) }
 
 // outcomeOf copies the parts of a reported outcome that this version knows, within their
 // limits.
 func outcomeOf(c *pb.Outcome) *pb.Outcome {
-	if c.GetKind() == succeeded.Kind && c.GetExitCode() == 0 && c.GetSignal() == "" && c.GetMessage() == "" && c.GetOutput() == "" {
-		return succeeded
+	if c.GetKind() == successOutcome.Kind && c.GetExitCode() == 0 && c.GetSignal() == "" && c.GetMessage() == "" && c.GetOutput() == "" {
+		return successOutcome
 	}
 	return &pb.Outcome{
-		Kind: c.GetKind(), ExitCode: c.GetExitCode(), Signal: own(c.GetSignal(), MaxValueLen),
-		Message: own(c.GetMessage(), MaxReasonLen), Output: own(c.GetOutput(), MaxOutputLen),
+		Kind: c.GetKind(), ExitCode: c.GetExitCode(), Signal: clipAndCopy(c.GetSignal(), MaxValueLen),
+		Message: clipAndCopy(c.GetMessage(), MaxReasonLen), Output: clipAndCopy(c.GetOutput(), MaxOutputLen),
 	}
 }

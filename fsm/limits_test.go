@@ -15,15 +15,15 @@ func withHint(hint string) func(*pb.SubmitJob) {
 	return func(c *pb.SubmitJob) { c.CacheHint = hint }
 }
 
-// oneWorker is a state with a pool, a client and a worker of many slots.
-func oneWorker(t testing.TB, config *pb.PoolConfig) *fsm.State {
+// stateWithWorker is a state with a pool, a client and a worker of many slots.
+func stateWithWorker(t testing.TB, config *pb.PoolConfig) *fsm.State {
 	return fsmtest.State(t, fsmtest.CreatePool("linux", config), fsmtest.AddClient("alice", 0),
 		fsmtest.RegisterWorker("linux", "w1", fsm.MaxSlots))
 }
 
 // TestHintsAreBounded fills a pool's hints: the least recently used go.
 func TestHintsAreBounded(t *testing.T) {
-	s := oneWorker(t, nil)
+	s := stateWithWorker(t, nil)
 	build := func(at int, hint string) {
 		c := fsmtest.Submit("alice", "linux", "", withHint(hint), func(c *pb.SubmitJob) { c.GrantTo = "w1" })
 		r := fsmtest.Apply(t, s, fsmtest.At(int64(at), c))
@@ -46,9 +46,9 @@ func TestHintsAreBounded(t *testing.T) {
 	if err := s.Check(); err != nil {
 		t.Error(err)
 	}
-	start := cpu()
+	start := cpuTime()
 	fsmtest.Apply(t, s, parse(t, "forget linux w1"))
-	t.Logf("forgetting the worker takes %v", cpu()-start)
+	t.Logf("forgetting the worker takes %v", cpuTime()-start)
 	if p, _ := s.Pool("linux"); p.Hints != 0 {
 		t.Errorf("%d hints are left of a forgotten worker", p.Hints)
 	}
@@ -60,7 +60,7 @@ func TestHintsAreBounded(t *testing.T) {
 // TestAttemptsAreBounded revokes a worker again and again under one job: the
 // newest attempts are kept, with their numbers, and the job is never given up.
 func TestAttemptsAreBounded(t *testing.T) {
-	s := oneWorker(t, &pb.PoolConfig{Attempts: 1})
+	s := stateWithWorker(t, &pb.PoolConfig{Attempts: 1})
 	job := fsmtest.Apply(t, s, fsmtest.Submit("alice", "linux", "")).Job
 	for n := range fsm.MaxAttempts + 5 {
 		r := fsmtest.Apply(t, s, fsmtest.Grant(job, "w1"))
@@ -123,11 +123,11 @@ func parse(t testing.TB, line string) *pb.Command {
 	return c
 }
 
-// TestTimeIsBoundedWork lets many back-offs end, and many keys expire, at once: a
+// TestTickDoesBoundedWork lets many back-offs end, and many keys expire, at once: a
 // command does a bounded share of them, and says where it stopped.
-func TestTimeIsBoundedWork(t *testing.T) {
+func TestTickDoesBoundedWork(t *testing.T) {
 	const jobs = 2500
-	s := oneWorker(t, &pb.PoolConfig{BackoffMs: 1000})
+	s := stateWithWorker(t, &pb.PoolConfig{BackoffMs: 1000})
 	for n := range jobs {
 		c := fsmtest.Submit("alice", "linux", fmt.Sprint("key", n), func(c *pb.SubmitJob) { c.GrantTo = "w1" })
 		r := fsmtest.Apply(t, s, fsmtest.At(1, c))
@@ -159,7 +159,7 @@ func TestTimeIsBoundedWork(t *testing.T) {
 
 // TestTrimOverTheHardCap lets young jobs go when there are far too many.
 func TestTrimOverTheHardCap(t *testing.T) {
-	s := oneWorker(t, &pb.PoolConfig{KeepJobs: 1, MaxQueued: fsm.MaxQueued})
+	s := stateWithWorker(t, &pb.PoolConfig{KeepJobs: 1, MaxQueued: fsm.MaxQueued})
 	for range fsm.HardKeepMargin + 3 {
 		job := fsmtest.Apply(t, s, fsmtest.At(1000, fsmtest.Submit("alice", "linux", ""))).Job
 		fsmtest.Apply(t, s, fsmtest.Cancel(job, ""))
@@ -179,7 +179,7 @@ func TestTrimOverTheHardCap(t *testing.T) {
 
 // TestTextIsClipped keeps what a worker reports within the limits, and valid.
 func TestTextIsClipped(t *testing.T) {
-	s := oneWorker(t, nil)
+	s := stateWithWorker(t, nil)
 	r := fsmtest.Apply(t, s, fsmtest.Submit("alice", "linux", "", func(c *pb.SubmitJob) { c.GrantTo = "w1" }))
 	c := fsmtest.Finish(r.Lease, fsmtest.Holder("linux", "w1"), pb.OutcomeKind_OUTCOME_FAILED)
 	c.GetFinishAttempt().GetOutcome().Message = strings.Repeat("ü", 2000)

@@ -8,11 +8,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// sealLog records that an attempt's log is complete, and which nodes have it. The worker may
+// completeLog records that an attempt's log is complete, and which nodes have it. The worker may
 // seal it while the attempt is kept. Without a worker, the leader may seal what is left once
 // the attempt has ended.
-func (s *State) sealLog(c *pb.SealLog) Result {
-	info, err := s.sealedLog(c)
+func (s *State) completeLog(c *pb.SealLog) Result {
+	info, err := s.completeLogInfo(c)
 	if err != nil {
 		return refuse(Invalid, "seal log of lease %d: %v", c.GetLease(), err)
 	}
@@ -34,7 +34,7 @@ func (s *State) sealLog(c *pb.SealLog) Result {
 	return done
 }
 
-func (s *State) sealedLog(c *pb.SealLog) (*pb.LogInfo, error) {
+func (s *State) completeLogInfo(c *pb.SealLog) (*pb.LogInfo, error) {
 	sum, err := digestOf("digest", c.GetSha256())
 	if err != nil {
 		return nil, err
@@ -125,7 +125,7 @@ func (s *State) expireLog(c *pb.ExpireLog) Result {
 }
 
 func (s *State) attemptOf(job uint64, no uint32) (*Job, *Attempt, *Refusal) {
-	j, r := s.job(JobID(job))
+	j, r := s.findJob(JobID(job))
 	if r != nil {
 		return nil, nil, r
 	}
@@ -143,6 +143,6 @@ func (s *State) setLog(j *Job, no AttemptNo, info *pb.LogInfo, kind EventKind) {
 	next := cloneDeep(j)
 	a, _ := next.Attempt(no)
 	a.Log = info
-	s.store(j, next)
-	s.emit(Event{Kind: kind, Job: j.ID, Attempt: a.No, Lease: a.Lease, Pool: j.Pool, Worker: a.Worker, Client: j.Client})
+	s.storeJob(j, next)
+	s.emitEvent(Event{Kind: kind, Job: j.ID, Attempt: a.No, Lease: a.Lease, Pool: j.Pool, Worker: a.Worker, Client: j.Client})
 }

@@ -16,17 +16,17 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// filled is a state with many queued jobs, of distinct small specs, request keys
+// filledState is a state with many queued jobs, of distinct small specs, request keys
 // and a thousand hints, that came through the log. It also gives the heap that
 // each takes.
-func filled(t testing.TB, jobs int) (s *fsm.State, bytesPerJob float64) {
+func filledState(t testing.TB, jobs int) (s *fsm.State, bytesPerJob float64) {
 	t.Helper()
 	s = fsmtest.State(t, fsmtest.CreatePool("linux-x86_64", &pb.PoolConfig{MaxQueued: fsm.MaxQueued}),
 		fsmtest.RegisterWorker("linux-x86_64", "w1", 64))
 	for n := range 8 {
 		fsmtest.Apply(t, s, fsmtest.AddClient(fmt.Sprint("client", n), 1+float64(n)))
 	}
-	before := heap()
+	before := heapBytes()
 	for n := range jobs {
 		// Through the wire format, as a node gets it, so that nothing is shared.
 		data, err := proto.Marshal(fsmtest.At(int64(1000+n), smallJob(n)))
@@ -39,7 +39,7 @@ func filled(t testing.TB, jobs int) (s *fsm.State, bytesPerJob float64) {
 		}
 		fsmtest.Apply(t, s, c)
 	}
-	return s, float64(heap()-before) / float64(jobs)
+	return s, float64(heapBytes()-before) / float64(jobs)
 }
 
 func smallJob(n int) *pb.Command {
@@ -55,7 +55,7 @@ func smallJob(n int) *pb.Command {
 	})
 }
 
-func heap() int64 {
+func heapBytes() int64 {
 	runtime.GC()
 	runtime.GC()
 	var m runtime.MemStats
@@ -67,11 +67,11 @@ func heap() int64 {
 // after a restore.
 func TestMemoryPerJob(t *testing.T) {
 	const jobs = 50_000
-	s, live := filled(t, jobs)
+	s, live := filledState(t, jobs)
 	data := snapshot(t, s)
-	before := heap()
+	before := heapBytes()
 	restored := restore(t, data)
-	again := float64(heap()-before) / jobs
+	again := float64(heapBytes()-before) / jobs
 	runtime.KeepAlive(data)
 	t.Logf("%.0f bytes a job, %.0f after a restore, %d in a snapshot", live, again, len(data)/jobs)
 	if live > 1024 || again > 1024 {
@@ -82,9 +82,9 @@ func TestMemoryPerJob(t *testing.T) {
 	}
 }
 
-// cpu is the processor time that this process has used: the machine may have
+// cpuTime is the processor time that this process has used: the machine may have
 // other work.
-func cpu() time.Duration {
+func cpuTime() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
 		panic(err)
@@ -125,41 +125,41 @@ func TestTrimsStayCheap(t *testing.T) {
 func BenchmarkMillion(b *testing.B) {
 	const jobs = 1_000_000
 	for b.Loop() {
-		s, bytesPerJob := filled(b, jobs)
+		s, bytesPerJob := filledState(b, jobs)
 		b.ReportMetric(bytesPerJob, "B/job")
-		start := cpu()
+		start := cpuTime()
 		size, err := s.Clone().WriteTo(io.Discard)
 		if err != nil {
 			b.Fatal(err)
 		}
-		b.ReportMetric((cpu() - start).Seconds(), "write-cpu-s")
+		b.ReportMetric((cpuTime() - start).Seconds(), "write-cpu-s")
 		b.ReportMetric(float64(size)/jobs, "snapshot-B/job")
 		data := snapshot(b, s)
-		start = cpu()
+		start = cpuTime()
 		if err := fsm.New().Restore(bytes.NewReader(data)); err != nil {
 			b.Fatal(err)
 		}
-		b.ReportMetric((cpu() - start).Seconds(), "restore-cpu-s")
-		b.ReportMetric(lifecycles(b, s, 20_000), "cpu-µs/lifecycle")
+		b.ReportMetric((cpuTime() - start).Seconds(), "restore-cpu-s")
+		b.ReportMetric(runLifecycles(b, s, 20_000), "cpu-µs/lifecycle")
 		clone := s.Clone()
-		b.ReportMetric(lifecycles(b, s, 20_000), "cpu-µs/lifecycle-beside-clone")
+		b.ReportMetric(runLifecycles(b, s, 20_000), "cpu-µs/lifecycle-beside-clone")
 		runtime.KeepAlive(clone)
 	}
 }
 
-// lifecycles runs jobs through their whole life and returns microseconds of processor time each.
-func lifecycles(t testing.TB, s *fsm.State, n int) float64 {
+// runLifecycles runs jobs through their whole life and returns microseconds of processor time each.
+func runLifecycles(t testing.TB, s *fsm.State, n int) float64 {
 	t.Helper()
 	holder := fsmtest.Holder("linux-x86_64", "w1")
-	start := cpu()
+	start := cpuTime()
 	for range n {
 		c := smallJob(int(s.LastJob()) + 1)
 		c.GetSubmitJob().GrantTo, c.GetSubmitJob().Key.CreatedMs = "w1", s.Now()
 		r := fsmtest.Apply(t, s, fsmtest.At(s.Now(), c))
 		fsmtest.Apply(t, s, fsmtest.Finish(r.Lease, holder, pb.OutcomeKind_OUTCOME_SUCCEEDED))
-		fsmtest.Apply(t, s, fsmtest.Seal(r.Lease, holder, 1024))
+		fsmtest.Apply(t, s, fsmtest.CompleteLog(r.Lease, holder, 1024))
 	}
-	return float64((cpu() - start).Microseconds()) / float64(n)
+	return float64((cpuTime() - start).Microseconds()) / float64(n)
 }
 
 // BenchmarkTrim trims a million finished jobs, 1,000 a command, and reports the
@@ -180,9 +180,9 @@ func BenchmarkTrim(b *testing.B) {
 		trims := 0
 		now := int64(fsm.MinKeep)
 		for ids := s.Trimmable(now, "linux", fsm.MaxTrim); len(ids) > 0; ids = s.Trimmable(now, "linux", fsm.MaxTrim) {
-			start := cpu()
+			start := cpuTime()
 			fsmtest.Apply(b, s, fsmtest.At(now, fsmtest.Trim(ids...)))
-			took := cpu() - start
+			took := cpuTime() - start
 			longest, all, trims = max(longest, took), all+took, trims+1
 		}
 		b.ReportMetric(float64(longest.Microseconds())/1000, "longest-cpu-ms")
@@ -196,15 +196,15 @@ func BenchmarkTrim(b *testing.B) {
 // BenchmarkLifecycle is a submit with its grant, a finish and a seal, on a pool
 // with a thousand jobs waiting.
 func BenchmarkLifecycle(b *testing.B) {
-	s, _ := filled(b, 1000)
+	s, _ := filledState(b, 1000)
 	b.ReportAllocs()
 	b.ResetTimer()
-	b.ReportMetric(lifecycles(b, s, b.N), "cpu-µs/lifecycle")
+	b.ReportMetric(runLifecycles(b, s, b.N), "cpu-µs/lifecycle")
 }
 
 // BenchmarkRestore restores a hundred thousand queued jobs.
 func BenchmarkRestore(b *testing.B) {
-	s, _ := filled(b, 100_000)
+	s, _ := filledState(b, 100_000)
 	data := snapshot(b, s)
 	b.ReportAllocs()
 	for b.Loop() {

@@ -28,22 +28,22 @@ func TestOldLogs(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			file := filepath.Join("testdata", name+".log.gz")
 			if _, err := os.Stat(file); errors.Is(err, os.ErrNotExist) && *update {
-				keepLog(t, file)
+				saveLog(t, file)
 			}
 			want, err := os.ReadFile(strings.TrimSuffix(file, ".log.gz") + ".sum")
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := sumOf(t, readLog(t, file)); got != string(want) {
+			if got := replayDigest(t, readLog(t, file)); got != string(want) {
 				t.Errorf("the log gives\n%sand gave\n%s", got, want)
 			}
 		})
 	}
 }
 
-// sumOf replays a log and sums up the state and the results, without the texts of
+// replayDigest replays a log and sums up the state and the results, without the texts of
 // refusals: those are for people and never stored.
-func sumOf(t *testing.T, log [][]byte) string {
+func replayDigest(t *testing.T, log [][]byte) string {
 	t.Helper()
 	s, answers := fsm.New(), sha256.New()
 	for _, data := range log {
@@ -56,9 +56,9 @@ func sumOf(t *testing.T, log [][]byte) string {
 	return fmt.Sprintf("state %x\nanswers %x\n", s.Hash(), answers.Sum(nil))
 }
 
-func keepLog(t *testing.T, file string) {
+func saveLog(t *testing.T, file string) {
 	t.Helper()
-	log, _, end := record(t, 2026, 1500)
+	log, _, end := recordLog(t, 2026, 1500)
 	for _, c := range append(restoreSkipping(snapshot(t, end), 100), recoverSkipping(10)) {
 		data, err := proto.Marshal(c)
 		if err != nil {
@@ -80,7 +80,7 @@ func keepLog(t *testing.T, file string) {
 	if err := os.WriteFile(file, packed.Bytes(), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(strings.TrimSuffix(file, ".log.gz")+".sum", []byte(sumOf(t, log)), 0o644); err != nil {
+	if err := os.WriteFile(strings.TrimSuffix(file, ".log.gz")+".sum", []byte(replayDigest(t, log)), 0o644); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -41,7 +41,7 @@ func runningLess(a, b runningJob) bool {
 	}
 }
 
-func settledLess(a, b settledJob) bool {
+func finishedLess(a, b finishedJob) bool {
 	switch {
 	case a.pool != b.pool:
 		return a.pool < b.pool

@@ -31,14 +31,14 @@ func (s *State) pauseWorkers(c *pb.PauseWorkers) Result {
 	}
 	repeat := len(create) == 0
 	for _, name := range names {
-		w, _ := s.worker(p.Name, name)
+		w, _ := s.lookupWorker(p.Name, name)
 		next := *w
-		if next.Pause = s.paused(w.Pause, c.GetResume(), c.GetReason()); next.Pause == w.Pause {
+		if next.Pause = s.nextPause(w.Pause, c.GetResume(), c.GetReason()); next.Pause == w.Pause {
 			continue
 		}
 		repeat = false
 		s.workers.set(&next)
-		s.emit(Event{Kind: WorkerPaused, Pool: p.Name, Worker: name})
+		s.emitEvent(Event{Kind: WorkerPaused, Pool: p.Name, Worker: name})
 	}
 	return Result{Repeat: repeat}
 }
@@ -47,7 +47,7 @@ func (s *State) pauseWorkers(c *pb.PauseWorkers) Result {
 // created: entries without an instance key, which the first worker with that name takes.
 func (s *State) unknownWorkers(p *Pool, names []string, create bool) (unknown []string, r *Refusal) {
 	for _, name := range names {
-		if _, ok := s.worker(p.Name, name); ok {
+		if _, ok := s.lookupWorker(p.Name, name); ok {
 			continue
 		}
 		if !create {
@@ -71,16 +71,16 @@ func (s *State) pausePool(c *pb.PausePool) Result {
 		return Result{Refusal: noPool(c.GetName())}
 	}
 	p := *old
-	if p.Pause = s.paused(old.Pause, c.GetResume(), c.GetReason()); p.Pause == old.Pause {
+	if p.Pause = s.nextPause(old.Pause, c.GetResume(), c.GetReason()); p.Pause == old.Pause {
 		return Result{Repeat: true}
 	}
 	s.setPool(&p)
 	return Result{}
 }
 
-// paused returns the pause after an operator's command. If nothing changes, it is the old one.
-func (s *State) paused(old *Pause, resume bool, reason string) *Pause {
-	reason = clip(reason, MaxReasonLen)
+// nextPause returns the pause after an operator's command. If nothing changes, it is the old one.
+func (s *State) nextPause(old *Pause, resume bool, reason string) *Pause {
+	reason = clipText(reason, MaxReasonLen)
 	switch {
 	case resume:
 		return nil
@@ -107,7 +107,7 @@ func (p *Pause) validate(what string) error {
 	if err := validateSize("reason of the pause of "+what, len(p.Reason), MaxReasonLen); err != nil {
 		return err
 	}
-	return validTimes("pause of "+what, p.Since)
+	return validateTimes("pause of "+what, p.Since)
 }
 
 func pausePB(p *Pause) *pb.Pause {
@@ -124,8 +124,8 @@ func pauseOf(m *pb.Pause) *Pause {
 	return &Pause{Since: m.GetSinceMs(), Reason: m.GetReason()}
 }
 
-// startable returns why no job of the pool can start on the worker, or nil.
-func (s *State) startable(w *Worker) *Refusal {
+// checkNotPaused returns why no job of the pool can start on the worker, or nil.
+func (s *State) checkNotPaused(w *Worker) *Refusal {
 	if p, _ := s.pools.get(w.Pool); p.Pause != nil {
 		return refusal(Refused, "pool %s %s", p.Name, p.Pause.Words())
 	}

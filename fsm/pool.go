@@ -18,7 +18,7 @@ func (p *Pool) Limits() *pb.PoolConfig {
 	return p.limits
 }
 
-func (p *Pool) configure(c *pb.PoolConfig) { p.Config, p.limits = c, withDefaults(c) }
+func (p *Pool) setConfig(c *pb.PoolConfig) { p.Config, p.limits = c, withDefaults(c) }
 
 func orDefault[N uint32 | int64](value, otherwise N) N {
 	if value == 0 {
@@ -45,7 +45,7 @@ func (s *State) createPool(c *pb.CreatePool) Result {
 	} else if s.pools.len() >= MaxPools {
 		return refuse(Full, "the cluster has reached its limit of %d pools; delete unused ones with weir pool delete", s.pools.len())
 	}
-	p.configure(configOf(c.GetConfig()))
+	p.setConfig(configOf(c.GetConfig()))
 	p.Created = s.now
 	s.setPool(&p)
 	return Result{}
@@ -67,14 +67,14 @@ func (s *State) updatePool(c *pb.UpdatePool) Result {
 		return refuse(Conflict, "update pool %s: someone else changed it in the meantime; check it (weir pool show) and try again", old.Name)
 	}
 	p := *old
-	p.configure(config)
+	p.setConfig(config)
 	s.setPool(&p)
 	return Result{}
 }
 
 func (s *State) setPool(p *Pool) {
 	s.pools.set(p.Name, p)
-	s.emit(Event{Kind: PoolChanged, Pool: p.Name})
+	s.emitEvent(Event{Kind: PoolChanged, Pool: p.Name})
 }
 
 // deletePool deletes a pool without waiting or running jobs. It removes the pool's workers,
@@ -96,7 +96,7 @@ func (s *State) deletePool(c *pb.DeletePool) Result {
 	}
 	for _, cp := range slices.Collect(s.caps.values()) {
 		if cp.Kind == pb.CapabilityKind_CAPABILITY_WORKER && cp.Revoked == 0 && cp.Pools[0] == p.Name {
-			s.revoke(cp)
+			s.markRevoked(cp)
 		}
 	}
 	s.dropCosts(p.Name)
@@ -105,13 +105,13 @@ func (s *State) deletePool(c *pb.DeletePool) Result {
 	gone := *left
 	gone.deleted = true
 	s.pools.set(gone.Name, &gone)
-	s.dropIfEmpty(&gone)
-	s.emit(Event{Kind: PoolDeleted, Pool: p.Name})
+	s.dropPoolIfEmpty(&gone)
+	s.emitEvent(Event{Kind: PoolDeleted, Pool: p.Name})
 	return Result{}
 }
 
-// dropIfEmpty removes a deleted pool with its last finished job.
-func (s *State) dropIfEmpty(p *Pool) {
+// dropPoolIfEmpty removes a deleted pool with its last finished job.
+func (s *State) dropPoolIfEmpty(p *Pool) {
 	if p.deleted && p.Settled == 0 {
 		s.pools.del(p.Name)
 	}

@@ -4,22 +4,22 @@ package fsm
 // takes the first of their places, and the job there gets its place. So a client never gets
 // more than its share.
 
-// trade gives next, a copy of j that is about to start, the place of another job of its client.
+// tradePlaces gives next, a copy of j that is about to start, the place of another job of its client.
 // It does nothing if the planner's decision is outdated.
-func (s *State) trade(j, next *Job, with JobID) {
+func (s *State) tradePlaces(j, next *Job, with JobID) {
 	other, ok := s.jobs.get(with)
-	if !ok || !mayTrade(j, other) {
+	if !ok || !canTradePlaces(j, other) {
 		return
 	}
-	moved := clone(other)
+	moved := cloneJob(other)
 	moved.FairStart, next.FairStart = j.FairStart, other.FairStart
-	s.unlink(other)
+	s.unlinkJob(other)
 	s.jobs.set(moved.ID, moved)
-	s.link(moved)
+	s.linkJob(moved)
 	s.emitJob(JobMoved, moved)
 }
 
-func mayTrade(j, other *Job) bool {
+func canTradePlaces(j, other *Job) bool {
 	return other.State == j.State && other.Pool == j.Pool && other.Client == j.Client && other.Urgent == j.Urgent &&
 		other.Priority < j.Priority && queueLess(other, j)
 }

@@ -47,8 +47,8 @@ func TestModel(t *testing.T) {
 	}
 }
 
-// record makes a log of random commands and the results of applying it.
-func record(t *testing.T, seed uint64, commands int) (log [][]byte, results []string, end *fsm.State) {
+// recordLog makes a log of random commands and the results of applying it.
+func recordLog(t *testing.T, seed uint64, commands int) (log [][]byte, results []string, end *fsm.State) {
 	t.Helper()
 	s, g := fsm.New(), fsmtest.NewGenerator(seed)
 	for range commands {
@@ -103,7 +103,7 @@ func restore(t testing.TB, data []byte) *fsm.State {
 // TestReplay applies the same log twice, and the tail of it to snapshots taken on
 // the way: results and bytes must be the same.
 func TestReplay(t *testing.T) {
-	log, results, end := record(t, 42, 3000)
+	log, results, end := recordLog(t, 42, 3000)
 	want := snapshot(t, end)
 	again := fsm.New()
 	replay(t, again, log, results)
@@ -127,11 +127,11 @@ func TestReplay(t *testing.T) {
 	}
 }
 
-// TestSplits cuts one log into entries in many ways, each entry applied to a
+// TestReplayIgnoresEntryBoundaries cuts one log into entries in many ways, each entry applied to a
 // clone that then takes the original's place, as a node does around a snapshot.
 // Commands see nothing of their entry, so results and states must be the same.
-func TestSplits(t *testing.T) {
-	log, results, end := record(t, 7, 1200)
+func TestReplayIgnoresEntryBoundaries(t *testing.T) {
+	log, results, end := recordLog(t, 7, 1200)
 	want := end.Hash()
 	for _, size := range []int{1, 2, 7, 64, len(log)} {
 		s := fsm.New()

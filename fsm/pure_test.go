@@ -11,9 +11,9 @@ import (
 	"testing"
 )
 
-// mayImport is all that a pure package needs. time is for printing durations, and
+// allowedImports is all that a pure package needs. time is for printing durations, and
 // maphash for places that never show.
-var mayImport = []string{
+var allowedImports = []string{
 	"bufio", "bytes", "cmp", "crypto/sha256", "encoding/binary", "errors", "fmt", "hash/maphash", "io", "iter", "math", "math/bits",
 	"slices", "sort", "strconv", "strings", "time", "unicode", "unicode/utf8",
 	"github.com/tidwall/btree", "google.golang.org/protobuf/encoding/protowire", "google.golang.org/protobuf/proto",
@@ -38,12 +38,12 @@ func TestPure(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, i := range tree.Imports {
-			if path, _ := strconv.Unquote(i.Path.Value); !slices.Contains(mayImport, path) {
+			if path, _ := strconv.Unquote(i.Path.Value); !slices.Contains(allowedImports, path) {
 				t.Errorf("%s imports %s", file, path)
 			}
 		}
 		ast.Inspect(tree, func(n ast.Node) bool {
-			if what := impure(n); what != "" {
+			if what := describeImpurity(n); what != "" {
 				t.Errorf("%s: %s", set.Position(n.Pos()), what)
 			}
 			return true
@@ -51,7 +51,7 @@ func TestPure(t *testing.T) {
 	}
 }
 
-func impure(n ast.Node) string {
+func describeImpurity(n ast.Node) string {
 	switch n := n.(type) {
 	case *ast.GoStmt:
 		return "a goroutine"

@@ -23,7 +23,7 @@ const maxRecord = 2 << 20
 // returns an error, the state has not changed. The error names the record and what is wrong with it.
 func (s *State) Restore(r io.Reader) error {
 	d := &decoder{r: bufio.NewReaderSize(r, snapshotBuffer), b: builder{s: New()}}
-	fresh, err := d.state()
+	fresh, err := d.readState()
 	if err != nil {
 		return fmt.Errorf("restore snapshot: %w", err)
 	}
@@ -39,8 +39,8 @@ type decoder struct {
 	jobs    jobMessages
 }
 
-// jobKind is the number of pb.SnapshotRecord's field for jobs.
-const jobKind = 8
+// jobFieldNumber is the number of pb.SnapshotRecord's field for jobs.
+const jobFieldNumber = 8
 
 // jobMessages are the messages that every job is decoded into. Almost all records are jobs, and the
 // state keeps only what these messages point to.
@@ -59,18 +59,18 @@ func (m *jobMessages) clear() *pb.SnapshotRecord {
 	return &m.SnapshotRecord
 }
 
-func (d *decoder) state() (*State, error) {
-	records, err := d.header()
+func (d *decoder) readState() (*State, error) {
+	records, err := d.readHeader()
 	if err != nil {
 		return nil, fmt.Errorf("header: %w", err)
 	}
 	for n := range records {
-		m, err := d.next()
+		m, err := d.readRecord()
 		if errors.Is(err, io.EOF) {
 			return nil, fmt.Errorf("it ends after %d of %d records", n, records)
 		}
 		if err == nil {
-			err = d.take(m)
+			err = d.addRecord(m)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("record %d of %d: %w", n+1, records, err)
@@ -79,11 +79,11 @@ func (d *decoder) state() (*State, error) {
 	if _, err := d.r.ReadByte(); !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("there is more data after the last of %d records", records)
 	}
-	return d.b.done()
+	return d.b.finishState()
 }
 
-func (d *decoder) header() (records uint64, err error) {
-	m, err := d.next()
+func (d *decoder) readHeader() (records uint64, err error) {
+	m, err := d.readRecord()
 	if errors.Is(err, io.EOF) {
 		return 0, errors.New("the snapshot is empty or cut off")
 	}
@@ -98,7 +98,7 @@ func (d *decoder) header() (records uint64, err error) {
 		return 0, fmt.Errorf("the snapshot has version %d, but this binary reads version %d; upgrade this node", h.GetVersion(), snapshotVersion)
 	case h.GetFeatureLevel() > FeatureLevel:
 		return 0, fmt.Errorf("the snapshot has feature level %d, but this binary supports %d; upgrade this node", h.GetFeatureLevel(), FeatureLevel)
-	case !plausible(h):
+	case !isPlausibleHeader(h):
 		return 0, errors.New("a number is out of range")
 	}
 	s := d.b.s
@@ -113,7 +113,7 @@ func (d *decoder) header() (records uint64, err error) {
 	return h.GetRecords(), nil
 }
 
-func plausible(h *pb.SnapshotHeader) bool {
+func isPlausibleHeader(h *pb.SnapshotHeader) bool {
 	return ValidateWebURL(h.GetWebUrl()) == nil && validateAutopilot(h.GetAutopilot()) == nil &&
 		h.GetFeatureLevel() >= 1 && h.GetNowMs() >= 0 && h.GetNowMs() <= maxTime &&
 		h.GetKeysFromMs() >= 0 && h.GetKeysFromMs() <= h.GetNowMs() &&
@@ -121,8 +121,8 @@ func plausible(h *pb.SnapshotHeader) bool {
 		h.GetSkippedJobs() <= h.GetLastJob() && h.GetLastJob() < maxTime && h.GetLastCapability() < maxTime && h.GetLastChange() < maxTime
 }
 
-// next reads one record. It returns io.EOF if the input ends, even within a record.
-func (d *decoder) next() (*pb.SnapshotRecord, error) {
+// readRecord reads one record. It returns io.EOF if the input ends, even within a record.
+func (d *decoder) readRecord() (*pb.SnapshotRecord, error) {
 	size, err := binary.ReadUvarint(d.r)
 	if err != nil {
 		return nil, endOfInput(err)
@@ -138,7 +138,7 @@ func (d *decoder) next() (*pb.SnapshotRecord, error) {
 		return nil, endOfInput(err)
 	}
 	m := new(pb.SnapshotRecord)
-	if kind, _, _ := protowire.ConsumeTag(d.buf); kind == jobKind {
+	if kind, _, _ := protowire.ConsumeTag(d.buf); kind == jobFieldNumber {
 		m = d.jobs.clear()
 	}
 	if err := (proto.UnmarshalOptions{Merge: true}).Unmarshal(d.buf, m); err != nil {
@@ -154,37 +154,37 @@ func endOfInput(err error) error {
 	return err
 }
 
-// take adds a record to the state. Sections must come in order.
-func (d *decoder) take(m *pb.SnapshotRecord) error {
+// addRecord adds a record to the state. Sections must come in order.
+func (d *decoder) addRecord(m *pb.SnapshotRecord) error {
 	switch r := m.GetRecord().(type) {
 	case *pb.SnapshotRecord_Pool:
-		return d.enter(1, func() error { return d.b.pool(poolOf(r.Pool)) })
+		return d.addInSection(1, func() error { return d.b.addPool(poolOf(r.Pool)) })
 	case *pb.SnapshotRecord_Client:
-		return d.enter(2, func() error { return d.b.client(clientOf(r.Client.GetClient())) })
+		return d.addInSection(2, func() error { return d.b.addClient(clientOf(r.Client.GetClient())) })
 	case *pb.SnapshotRecord_Share:
-		return d.enter(3, func() error { return d.b.share(shareOf(r.Share)) })
+		return d.addInSection(3, func() error { return d.b.addShare(shareOf(r.Share)) })
 	case *pb.SnapshotRecord_Capability:
-		return d.enter(4, func() error { return d.capability(r.Capability) })
+		return d.addInSection(4, func() error { return d.addCapability(r.Capability) })
 	case *pb.SnapshotRecord_Worker:
-		return d.enter(5, func() error { return d.worker(r.Worker) })
+		return d.addInSection(5, func() error { return d.addWorker(r.Worker) })
 	case *pb.SnapshotRecord_Hint:
-		return d.enter(6, func() error { return d.b.hint(hintOf(r.Hint)) })
+		return d.addInSection(6, func() error { return d.b.addHint(hintOf(r.Hint)) })
 	case *pb.SnapshotRecord_Job:
-		return d.enter(7, func() error { return d.job(r.Job) })
+		return d.addInSection(7, func() error { return d.addJob(r.Job) })
 	case *pb.SnapshotRecord_Key:
-		return d.enter(8, func() error { return d.key(r.Key) })
+		return d.addInSection(8, func() error { return d.addRequestKey(r.Key) })
 	case *pb.SnapshotRecord_Cost:
-		return d.enter(9, func() error { return d.b.cost(costOf(r.Cost)) })
+		return d.addInSection(9, func() error { return d.b.addCost(costOf(r.Cost)) })
 	case *pb.SnapshotRecord_Change:
-		return d.enter(10, func() error { return d.b.change(r.Change) })
+		return d.addInSection(10, func() error { return d.b.addAuditEntry(r.Change) })
 	case *pb.SnapshotRecord_Staged:
-		return d.enter(11, func() error { return d.b.part(r.Staged) })
+		return d.addInSection(11, func() error { return d.b.addStagedPart(r.Staged) })
 	default:
 		return errors.New("unknown kind of record; upgrade this node")
 	}
 }
 
-func (d *decoder) enter(section int, record func() error) error {
+func (d *decoder) addInSection(section int, record func() error) error {
 	if section < d.section {
 		return errors.New("it belongs to an earlier section")
 	}
@@ -192,7 +192,7 @@ func (d *decoder) enter(section int, record func() error) error {
 	return record()
 }
 
-func (d *decoder) capability(m *pb.CapabilityRecord) error {
+func (d *decoder) addCapability(m *pb.CapabilityRecord) error {
 	token, err := digestOf("token digest", m.GetTokenSha256())
 	if err != nil {
 		return err
@@ -203,44 +203,44 @@ func (d *decoder) capability(m *pb.CapabilityRecord) error {
 	if err != nil || c.GetId() != capabilityID(number) {
 		return fmt.Errorf("%s is not a capability id", quote(c.GetId()))
 	}
-	return d.b.capability(&Capability{
+	return d.b.addCapability(&Capability{
 		fromCluster: m.GetFromCluster(),
 		ID:          c.GetId(), Kind: c.GetKind(), Client: c.GetClient(), Pools: c.GetPools(), Note: c.GetNote(),
 		Token: token, Created: c.GetCreatedMs(), Revoked: c.GetRevokedMs(), number: number,
 	})
 }
 
-func (d *decoder) worker(m *pb.WorkerRecord) error {
+func (d *decoder) addWorker(m *pb.WorkerRecord) error {
 	key, err := digestOf("instance key digest", m.GetKeySha256())
 	if err != nil {
 		return err
 	}
 	w := m.GetWorker()
-	return d.b.worker(&Worker{
+	return d.b.addWorker(&Worker{
 		Pool: w.GetPool(), Name: w.GetName(), Key: key, key: &key, Slots: w.GetSlots(), Labels: labelsOf(w.GetLabels()),
 		Version: w.GetVersion(), FirstSeen: w.GetFirstSeenMs(), Capability: m.GetCapability(),
 		Pause: pauseOf(w.GetPause()), Begun: LeaseID(m.GetBegun()),
 	})
 }
 
-func (d *decoder) key(m *pb.KeyRecord) error {
+func (d *decoder) addRequestKey(m *pb.KeyRecord) error {
 	spec, err := digestOf("spec digest", m.GetSpecSha256())
 	if err != nil {
 		return err
 	}
-	return d.b.key(&requestKey{
+	return d.b.addRequestKey(&requestKey{
 		client: m.GetClient(), id: m.GetId(), pool: m.GetPool(), job: JobID(m.GetJob()), spec: spec,
 		made: m.GetMadeMs(),
 	})
 }
 
-func (d *decoder) job(m *pb.JobRecord) error {
+func (d *decoder) addJob(m *pb.JobRecord) error {
 	j, err := jobOf(m)
 	if err != nil {
 		return fmt.Errorf("job %d: %w", m.GetJob().GetId(), err)
 	}
-	d.b.intern(j)
-	return d.b.job(j)
+	d.b.internStrings(j)
+	return d.b.addJob(j)
 }
 
 func jobOf(m *pb.JobRecord) (*Job, error) {
@@ -299,7 +299,7 @@ func poolOf(m *pb.PoolRecord) *Pool {
 		Name: p.GetName(), Created: p.GetCreatedMs(), Pause: pauseOf(p.GetPause()),
 		hour: hourOf(m.GetUrgentMinutes()), deleted: m.GetDeleted(),
 	}
-	pool.configure(configOf(p.GetConfig()))
+	pool.setConfig(configOf(p.GetConfig()))
 	return pool
 }
 

@@ -19,8 +19,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// busy is a state with a bit of everything.
-func busy(t testing.TB, commands int) *fsm.State {
+// busyState is a state with a bit of everything.
+func busyState(t testing.TB, commands int) *fsm.State {
 	t.Helper()
 	s, g := fsm.New(), fsmtest.NewGenerator(6)
 	for range commands {
@@ -29,8 +29,8 @@ func busy(t testing.TB, commands int) *fsm.State {
 	return s
 }
 
-// records reads a snapshot apart.
-func records(t testing.TB, data []byte) []*pb.SnapshotRecord {
+// splitRecords reads a snapshot apart.
+func splitRecords(t testing.TB, data []byte) []*pb.SnapshotRecord {
 	t.Helper()
 	var all []*pb.SnapshotRecord
 	for len(data) > 0 {
@@ -45,7 +45,7 @@ func records(t testing.TB, data []byte) []*pb.SnapshotRecord {
 	return all
 }
 
-func assemble(t testing.TB, all []*pb.SnapshotRecord) []byte {
+func joinRecords(t testing.TB, all []*pb.SnapshotRecord) []byte {
 	t.Helper()
 	var data []byte
 	for _, m := range all {
@@ -61,14 +61,14 @@ func assemble(t testing.TB, all []*pb.SnapshotRecord) []byte {
 // TestRestoreRefuses damaged snapshots, says what is wrong and where, and leaves
 // the state as it was.
 func TestRestoreRefuses(t *testing.T) {
-	good := snapshot(t, busy(t, 900))
+	good := snapshot(t, busyState(t, 900))
 	// spoil changes the first record of a section; all is renumbered afterwards.
 	spoil := func(change func(all []*pb.SnapshotRecord) []*pb.SnapshotRecord) []byte {
-		all := change(records(t, good))
+		all := change(splitRecords(t, good))
 		if h := all[0].GetHeader(); h != nil && h.GetRecords() != 1<<40 {
 			h.Records = uint64(len(all) - 1)
 		}
-		return assemble(t, all)
+		return joinRecords(t, all)
 	}
 	each := func(change func(m *pb.SnapshotRecord)) []byte {
 		return spoil(func(all []*pb.SnapshotRecord) []*pb.SnapshotRecord {
@@ -147,7 +147,7 @@ func TestRestoreRefuses(t *testing.T) {
 		}), "names job"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s := busy(t, 50)
+			s := busyState(t, 50)
 			before := s.Hash()
 			err := s.Restore(bytes.NewReader(c.data))
 			if err == nil || !strings.Contains(err.Error(), c.want) {
@@ -162,8 +162,8 @@ func TestRestoreRefuses(t *testing.T) {
 
 // TestSnapshotErrors passes on what the disk says.
 func TestSnapshotErrors(t *testing.T) {
-	s, full := busy(t, 100), errors.New("no space left on device")
-	if _, err := s.WriteTo(failing{full}); !errors.Is(err, full) {
+	s, full := busyState(t, 100), errors.New("no space left on device")
+	if _, err := s.WriteTo(failingWriter{full}); !errors.Is(err, full) {
 		t.Errorf("write says %v", err)
 	}
 	if err := s.Restore(iotest.ErrReader(full)); !errors.Is(err, full) {
@@ -171,16 +171,16 @@ func TestSnapshotErrors(t *testing.T) {
 	}
 }
 
-type failing struct{ err error }
+type failingWriter struct{ err error }
 
-func (f failing) Write([]byte) (int, error) { return 0, f.err }
+func (f failingWriter) Write([]byte) (int, error) { return 0, f.err }
 
 // FuzzRestore feeds damaged snapshots: an error, or a sound state that writes
 // itself as it was read; never a panic.
 func FuzzRestore(f *testing.F) {
 	f.Add(snapshot(f, fsm.New()))
 	for _, commands := range []int{20, 60, 150} {
-		f.Add(snapshot(f, busy(f, commands)))
+		f.Add(snapshot(f, busyState(f, commands)))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) { surviveRestore(t, data) })
 }
@@ -211,15 +211,15 @@ func surviveRestore(t *testing.T, data []byte) (restored bool) {
 // TestRestoreOfDamagedRecords changes one field of a good snapshot at a time, and
 // expects of each what FuzzRestore does.
 func TestRestoreOfDamagedRecords(t *testing.T) {
-	good := snapshot(t, busy(t, 1200))
+	good := snapshot(t, busyState(t, 1200))
 	r := rand.New(rand.NewPCG(1, 2))
 	restored := 0
 	const rounds = 800
 	for n := range rounds {
-		all := records(t, good)
-		what := damage(r, all[r.IntN(len(all))].ProtoReflect())
+		all := splitRecords(t, good)
+		what := damageField(r, all[r.IntN(len(all))].ProtoReflect())
 		t.Run("", func(t *testing.T) {
-			if surviveRestore(t, assemble(t, all)) {
+			if surviveRestore(t, joinRecords(t, all)) {
 				restored++
 			}
 			if t.Failed() {
@@ -232,8 +232,8 @@ func TestRestoreOfDamagedRecords(t *testing.T) {
 	}
 }
 
-// damage changes a random field, at any depth, and says which.
-func damage(r *rand.Rand, m protoreflect.Message) string {
+// damageField changes a random field, at any depth, and says which.
+func damageField(r *rand.Rand, m protoreflect.Message) string {
 	fields := m.Descriptor().Fields()
 	f := fields.Get(r.IntN(fields.Len()))
 	if m.Descriptor().Name() == "SnapshotRecord" {
@@ -246,12 +246,12 @@ func damage(r *rand.Rand, m protoreflect.Message) string {
 		if list.Len() == 0 || r.IntN(4) == 0 {
 			list.Append(list.NewElement())
 		} else if f.Kind() == protoreflect.MessageKind {
-			return damage(r, list.Get(r.IntN(list.Len())).Message())
+			return damageField(r, list.Get(r.IntN(list.Len())).Message())
 		} else {
 			list.Set(r.IntN(list.Len()), list.NewElement())
 		}
 	case f.Kind() == protoreflect.MessageKind:
-		return damage(r, m.Mutable(f).Message())
+		return damageField(r, m.Mutable(f).Message())
 	case r.IntN(3) == 0:
 		m.Clear(f)
 	default:

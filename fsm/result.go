@@ -55,8 +55,13 @@ func refuse(kind Kind, format string, args ...any) Result {
 	return Result{Refusal: refusal(kind, format, args...)}
 }
 
-// counted returns a number with its noun, such as "1 job" or "2 jobs".
-func counted[N ~int | ~uint32](n N, noun string) string { return plural.Count(n, noun, noun+"s") }
+// countWithNoun returns a number with its noun, such as "1 job" or "2 jobs".
+func countWithNoun[N ~int | ~uint32](n N, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
 
 // Event is something that happened while a command was applied.
 type Event struct {

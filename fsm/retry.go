@@ -22,37 +22,37 @@ import (
 func (s *State) afterAttempt(j, next *Job, out *pb.Outcome) {
 	switch {
 	case j.Cancel == nil && j.retriesAfter(out):
-		s.retry(j, next, out)
+		s.retryJob(j, next, out)
 	case isResult(out.GetKind()):
-		s.settle(j, next, out)
+		s.finishJob(j, next, out)
 	case j.Cancel != nil:
-		s.settle(j, next, &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: j.Cancel.Reason})
+		s.finishJob(j, next, &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: j.Cancel.Reason})
 	case out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_REVOKED, out.GetKind() == pb.OutcomeKind_OUTCOME_EVICTED:
-		s.requeue(j, next)
+		s.requeueJob(j, next)
 	default:
-		s.retry(j, next, out)
+		s.retryJob(j, next, out)
 	}
 }
 
-func (s *State) retry(j, next *Job, out *pb.Outcome) {
+func (s *State) retryJob(j, next *Job, out *pb.Outcome) {
 	p, _ := s.pools.get(j.Pool)
 	limits := p.Limits()
 	next.Failures++
 	if next.Failures >= limits.Attempts {
-		s.settle(j, next, exhausted(next, out))
+		s.finishJob(j, next, exhaustedOutcome(next, out))
 		return
 	}
 	next.State = pb.JobState_JOB_STATE_BACKOFF
-	next.NotBefore = s.now + backoff(limits, next.Failures)
-	s.store(j, next)
+	next.NotBefore = s.now + backoffDelay(limits, next.Failures)
+	s.storeJob(j, next)
 	s.emitJob(JobBackoff, next)
 }
 
-// requeue returns a job to the backlog, with its old fair start time.
-func (s *State) requeue(j, next *Job) {
+// requeueJob returns a job to the backlog, with its old fair start time.
+func (s *State) requeueJob(j, next *Job) {
 	next.State = pb.JobState_JOB_STATE_QUEUED
 	next.NotBefore = 0
-	s.store(j, next)
+	s.storeJob(j, next)
 	s.emitJob(JobQueued, next)
 }
 
@@ -63,12 +63,12 @@ func (s *State) endBackoffs() {
 		if !ok || j.NotBefore > s.now {
 			return
 		}
-		s.requeue(j, clone(j))
+		s.requeueJob(j, cloneJob(j))
 	}
 }
 
-// backoff returns the pause after a number of failures. It doubles each time, up to a limit.
-func backoff(l *pb.PoolConfig, failures uint32) int64 {
+// backoffDelay returns the pause after a number of failures. It doubles each time, up to a limit.
+func backoffDelay(l *pb.PoolConfig, failures uint32) int64 {
 	wait := l.BackoffMs
 	for n := uint32(1); n < failures && wait < l.MaxBackoffMs; n++ {
 		wait *= 2
@@ -81,9 +81,9 @@ func (j *Job) retriesAfter(out *pb.Outcome) bool {
 	return out.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && slices.Contains(j.RetryExits, out.GetExitCode())
 }
 
-// exhausted returns the outcome of a job that has no attempts left: the build's own if it has
+// exhaustedOutcome returns the outcome of a job that has no attempts left: the build's own if it has
 // one, a worker error if the last worker reported one, otherwise lost.
-func exhausted(j *Job, out *pb.Outcome) *pb.Outcome {
+func exhaustedOutcome(j *Job, out *pb.Outcome) *pb.Outcome {
 	if isResult(out.GetKind()) {
 		return out
 	}
@@ -91,11 +91,11 @@ func exhausted(j *Job, out *pb.Outcome) *pb.Outcome {
 	if out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_ERROR {
 		kind = out.GetKind()
 	}
-	return &pb.Outcome{Kind: kind, Message: clip(causes(j), MaxReasonLen)}
+	return &pb.Outcome{Kind: kind, Message: clipText(describeAttemptEnds(j), MaxReasonLen)}
 }
 
-// causes says how each attempt of a job ended. Its words are stored: see shownOutcome.
-func causes(j *Job) string {
+// describeAttemptEnds says how each attempt of a job ended. Its words are stored: see shownOutcome.
+func describeAttemptEnds(j *Job) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "no attempt brought a result:")
 	for i := range j.Attempts {
@@ -122,11 +122,11 @@ func isResult(kind pb.OutcomeKind) bool {
 }
 
 // OutcomeName returns an outcome's name for people, such as "worker lost".
-func OutcomeName(kind pb.OutcomeKind) string { return plain(kind.String(), "OUTCOME_") }
+func OutcomeName(kind pb.OutcomeKind) string { return enumWords(kind.String(), "OUTCOME_") }
 
 // StateName returns a job state's name for people, such as "queued".
-func StateName(state pb.JobState) string { return plain(state.String(), "JOB_STATE_") }
+func StateName(state pb.JobState) string { return enumWords(state.String(), "JOB_STATE_") }
 
-func plain(name, prefix string) string {
+func enumWords(name, prefix string) string {
 	return strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(name, prefix), "_", " "))
 }

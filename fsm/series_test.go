@@ -89,10 +89,10 @@ func compareSeries(t *testing.T, s *series[LeaseID, JobID], model map[LeaseID]Jo
 }
 
 // A client's jobs are listed from any one on, the newest first.
-func TestJobsOfAClient(t *testing.T) {
+func TestClientJobsListNewestFirst(t *testing.T) {
 	s := New()
 	for id := JobID(1); id <= 200; id += 3 {
-		s.enterClientJob("ci", id)
+		s.addClientJob("ci", id)
 	}
 	c := s.Clone()
 	for id := JobID(1); id <= 100; id += 3 {

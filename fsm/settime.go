@@ -21,33 +21,33 @@ func (s *State) setTime(c *pb.SetTime) Result {
 	}
 	t := timeChange{to: to, by: s.now - to}
 	next := s.Clone()
-	next.turnOperators(t)
-	next.turnJobs(t)
-	next.turnBackups(t)
-	next, err := next.rebuild()
+	next.rewindAdminRecords(t)
+	next.rewindJobs(t)
+	next.rewindBackups(t)
+	next, err := next.rebuildFromRecords()
 	if err != nil {
 		return refuse(Refused, "set the time back: %v", err)
 	}
 	next.now, next.timeEpoch = to, s.timeEpoch+1
 	next.keysFrom = min(max(s.keysFrom, s.now-KeyWindow), to)
-	next.batch, next.events, next.told, next.untold, next.holders = s.batch, s.events, s.told, s.untold, s.holders
+	next.batch, next.events, next.batchEvents, next.uncutFrom, next.holders = s.batch, s.events, s.batchEvents, s.uncutFrom, s.holders
 	*s = *next
-	s.emit(Event{Kind: TimeSet, Message: fmt.Sprintf("back by %v", millis(t.by))})
+	s.emitEvent(Event{Kind: TimeSet, Message: fmt.Sprintf("back by %v", millis(t.by))})
 	return Result{}
 }
 
 // timeChange says how the times in the records change.
 type timeChange struct{ to, by int64 }
 
-// past changes times of past events.
-func (t timeChange) past(times ...*int64) {
+// clampToNow changes times of past events.
+func (t timeChange) clampToNow(times ...*int64) {
 	for _, at := range times {
 		*at = min(*at, t.to)
 	}
 }
 
-// far changes times that keep their distance from now; 0 means none.
-func (t timeChange) far(times ...*int64) {
+// shiftBack changes times that keep their distance from now; 0 means none.
+func (t timeChange) shiftBack(times ...*int64) {
 	for _, at := range times {
 		if *at > 0 {
 			*at = max(*at-t.by, 1)
@@ -55,14 +55,14 @@ func (t timeChange) far(times ...*int64) {
 	}
 }
 
-func (t timeChange) pause(p *Pause) *Pause {
+func (t timeChange) rewindPause(p *Pause) *Pause {
 	if p == nil {
 		return nil
 	}
 	return &Pause{Since: min(p.Since, t.to), Reason: p.Reason}
 }
 
-func (t timeChange) hour(u *urgentHour) *urgentHour {
+func (t timeChange) rewindUrgentHour(u *urgentHour) *urgentHour {
 	if u == nil {
 		return nil
 	}
@@ -78,36 +78,36 @@ func (t timeChange) hour(u *urgentHour) *urgentHour {
 	return next
 }
 
-// turnOperators changes the records of pools, clients, capabilities and workers. It does not
+// rewindAdminRecords changes the records of pools, clients, capabilities and workers. It does not
 // update the indexes.
-func (s *State) turnOperators(t timeChange) {
+func (s *State) rewindAdminRecords(t timeChange) {
 	for _, old := range slices.Collect(s.pools.values()) {
 		p := *old
-		t.past(&p.Created)
-		p.Pause, p.hour = t.pause(p.Pause), t.hour(p.hour)
+		t.clampToNow(&p.Created)
+		p.Pause, p.hour = t.rewindPause(p.Pause), t.rewindUrgentHour(p.hour)
 		s.pools.set(p.Name, &p)
 	}
 	for _, old := range slices.Collect(s.clients.values()) {
 		c := *old
-		t.past(&c.Created)
+		t.clampToNow(&c.Created)
 		s.clients.set(c.Name, &c)
 	}
 	for _, old := range slices.Collect(s.shares.all()) {
 		h := *old
-		t.far(&h.Next, &h.Used)
-		t.past(&h.UrgentSince)
-		h.Hour = t.hour(h.Hour)
+		t.shiftBack(&h.Next, &h.Used)
+		t.clampToNow(&h.UrgentSince)
+		h.Hour = t.rewindUrgentHour(h.Hour)
 		s.shares.set(&h)
 	}
 	for _, old := range slices.Collect(s.caps.values()) {
 		c := *old
-		t.past(&c.Created, &c.Revoked)
+		t.clampToNow(&c.Created, &c.Revoked)
 		s.caps.set(c.number, &c)
 	}
 	for _, old := range slices.Collect(s.workers.all()) {
 		w := *old
-		t.past(&w.FirstSeen)
-		w.Pause = t.pause(w.Pause)
+		t.clampToNow(&w.FirstSeen)
+		w.Pause = t.rewindPause(w.Pause)
 		s.workers.set(&w)
 	}
 	for _, old := range slices.Collect(s.changes.values()) {
@@ -119,22 +119,22 @@ func (s *State) turnOperators(t timeChange) {
 	}
 }
 
-// turnJobs changes the records of jobs, hints, measurements and request keys. A request key is
+// rewindJobs changes the records of jobs, hints, measurements and request keys. A request key is
 // remembered until a repeat would be refused as too old, whatever the client's clock says.
-func (s *State) turnJobs(t timeChange) {
+func (s *State) rewindJobs(t timeChange) {
 	for _, old := range slices.Collect(s.jobs.values()) {
 		if old.Settled == 0 || old.Settled > t.to {
-			s.jobs.set(old.ID, t.job(old))
+			s.jobs.set(old.ID, t.rewindJob(old))
 		}
 	}
 	for _, old := range slices.Collect(s.hints.all()) {
 		h := *old
-		t.past(&h.Used)
+		t.clampToNow(&h.Used)
 		s.hints.set(&h)
 	}
 	for _, old := range slices.Collect(s.costs.all()) {
 		c := *old
-		t.past(&c.Used)
+		t.clampToNow(&c.Used)
 		s.costs.set(&c)
 	}
 	for _, old := range slices.Collect(s.keys.sorted()) {
@@ -145,13 +145,13 @@ func (s *State) turnJobs(t timeChange) {
 	}
 }
 
-func (t timeChange) job(old *Job) *Job {
+func (t timeChange) rewindJob(old *Job) *Job {
 	j, submission := cloneDeep(old), *old.Submission
 	j.Submission = &submission
-	t.past(&j.Submitted, &j.Settled)
-	t.far(&j.FairStart, &j.ChargedTo, &j.NotBefore)
+	t.clampToNow(&j.Submitted, &j.Settled)
+	t.shiftBack(&j.FairStart, &j.ChargedTo, &j.NotBefore)
 	for i := range j.Attempts {
-		t.past(&j.Attempts[i].Started, &j.Attempts[i].Ended)
+		t.clampToNow(&j.Attempts[i].Started, &j.Attempts[i].Ended)
 	}
 	return j
 }

@@ -18,33 +18,33 @@ func setTime(ms int64) *pb.Command {
 	return &pb.Command{MinLevel: 7, Actor: &pb.Actor{Capability: "cap-1"}, Op: &pb.Command_SetTime{SetTime: &pb.SetTime{ToMs: ms}}}
 }
 
-func keyed(key string, made int64) *pb.Command {
+func submitWithKey(key string, made int64) *pb.Command {
 	return fsmtest.Submit("c", "p", key, func(j *pb.SubmitJob) { j.Key.CreatedMs, j.WaitLimitMs = made, hour })
 }
 
-// after is a command that the leader stamped knowing that the time was set back once.
-func after(ms int64, c *pb.Command) *pb.Command {
+// afterSetTime is a command that the leader stamped knowing that the time was set back once.
+func afterSetTime(ms int64, c *pb.Command) *pb.Command {
 	c.TimeEpoch = 1
 	return fsmtest.At(ms, c)
 }
 
-// ahead is a cluster whose time was right at noon, and jumped then by two hours.
-func ahead(t *testing.T) *fsm.State {
+// stateAheadOfClock is a cluster whose time was right at noon, and jumped then by two hours.
+func stateAheadOfClock(t *testing.T) *fsm.State {
 	return fsmtest.State(t,
 		fsmtest.At(noon, &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: 7}}}),
 		fsmtest.CreatePool("p", nil), fsmtest.AddClient("c", 1), fsmtest.RegisterWorker("p", "w", 1),
-		fsmtest.At(noon, keyed("done", noon)), fsmtest.Grant(1, "w"),
+		fsmtest.At(noon, submitWithKey("done", noon)), fsmtest.Grant(1, "w"),
 		fsmtest.At(noon+1000, fsmtest.Finish(1, fsmtest.Holder("p", "w"), pb.OutcomeKind_OUTCOME_SUCCEEDED)),
 		fsmtest.At(noon+2*hour, fsmtest.Tick()),
-		keyed("late", noon+hour+30_000), keyed("later", noon+2*hour), fsmtest.Grant(2, "w"))
+		submitWithKey("late", noon+hour+30_000), submitWithKey("later", noon+2*hour), fsmtest.Grant(2, "w"))
 }
 
 // The time is set back a minute after the jump: what the state says is as if it had never
 // been ahead, and submits are taken again.
 func TestSetTimeBack(t *testing.T) {
 	const now = noon + 60_000
-	s := ahead(t)
-	if r := s.Apply(keyed("new", now)); r.Refusal == nil || r.Refusal.Kind != fsm.TooOld {
+	s := stateAheadOfClock(t)
+	if r := s.Apply(submitWithKey("new", now)); r.Refusal == nil || r.Refusal.Kind != fsm.TooOld {
 		t.Fatalf("a submit while the time is ahead: %v", r.Refusal)
 	}
 	fsmtest.Apply(t, s, setTime(now))
@@ -55,7 +55,7 @@ func TestSetTimeBack(t *testing.T) {
 	if err := s.Check(); err != nil {
 		t.Error(err)
 	}
-	fsmtest.Apply(t, s, after(now+1000, keyed("new", now+1000)))
+	fsmtest.Apply(t, s, afterSetTime(now+1000, submitWithKey("new", now+1000)))
 
 	for id, want := range map[fsm.JobID]int64{1: noon, 2: now, 3: now, 4: now + 1000} {
 		if j, err := s.Job(id); err != nil || j.Submitted != want {
@@ -68,7 +68,7 @@ func TestSetTimeBack(t *testing.T) {
 	if queue := slices.Collect(s.Queue("p")); len(queue) != 2 || queue[0].ID != 3 || queue[1].ID != 4 {
 		t.Errorf("the queue is %v", queue)
 	}
-	fsmtest.Apply(t, s, after(now+hour-1, fsmtest.Tick()))
+	fsmtest.Apply(t, s, afterSetTime(now+hour-1, fsmtest.Tick()))
 	if len(slices.Collect(s.Queue("p"))) != 2 {
 		t.Error("a job gave up waiting before its hour was over")
 	}
@@ -83,24 +83,24 @@ func TestSetTimeBack(t *testing.T) {
 }
 
 // A repeated submit never makes a second job, whatever keys the jump had the state forget.
-func TestRequestKeysAfterTheTimeIsSetBack(t *testing.T) {
+func TestSetTimeKeepsSubmitsIdempotent(t *testing.T) {
 	const now = noon + 60_000
-	s := ahead(t)
+	s := stateAheadOfClock(t)
 	fsmtest.Apply(t, s, setTime(now))
 	s = restore(t, snapshot(t, s))
-	if r := s.Apply(after(now, keyed("done", noon))); r.Refusal == nil || r.Refusal.Kind != fsm.TooOld {
+	if r := s.Apply(afterSetTime(now, submitWithKey("done", noon))); r.Refusal == nil || r.Refusal.Kind != fsm.TooOld {
 		t.Errorf("a key that was forgotten: %+v", r)
 	}
-	if r := fsmtest.Apply(t, s, after(now+1, keyed("late", noon+hour+30_000))); !r.Repeat || r.Job != 2 {
+	if r := fsmtest.Apply(t, s, afterSetTime(now+1, submitWithKey("late", noon+hour+30_000))); !r.Repeat || r.Job != 2 {
 		t.Errorf("a key from the time ahead: %+v", r)
 	}
-	if r := s.Apply(after(now+hour+2, keyed("done", noon))); r.Refusal == nil || r.Refusal.Kind != fsm.TooOld {
+	if r := s.Apply(afterSetTime(now+hour+2, submitWithKey("done", noon))); r.Refusal == nil || r.Refusal.Kind != fsm.TooOld {
 		t.Errorf("the forgotten key an hour later: %+v", r)
 	}
 }
 
-func TestTimeIsOnlySetBack(t *testing.T) {
-	s := ahead(t)
+func TestSetTimeRefusesToGoForward(t *testing.T) {
+	s := stateAheadOfClock(t)
 	for _, to := range []int64{0, -1, noon + 2*hour, noon + 3*hour} {
 		if r := s.Apply(setTime(to)); r.Refusal == nil || r.Refusal.Kind != fsm.Invalid {
 			t.Errorf("the time is set to %d: %v", to, r.Refusal)

@@ -6,23 +6,23 @@ import "slices"
 // charge that is still ahead.
 const returnLevel = 6
 
-// charge gives a job its fair start time, and moves its client's share forward by the job's
+// chargeShare gives a job its fair start time, and moves its client's share forward by the job's
 // expected cost, divided by the client's rate. The client's next job starts that much later.
-func (s *State) charge(j *Job, p *Pool, client *Client) {
+func (s *State) chargeShare(j *Job, p *Pool, client *Client) {
 	h := s.changeShare(p.Name, client.Name)
 	j.FairStart = max(s.now, h.Next)
-	j.Charge = int64(float64(s.cost(j, p)) / client.In(p.Name).Rate)
+	j.Charge = int64(float64(s.estimateCost(j, p)) / client.In(p.Name).Rate)
 	h.Next = min(j.FairStart+j.Charge, maxTime)
 	if s.level >= returnLevel {
 		j.ChargedTo = h.Next + h.Returned
 	}
 }
 
-// giveBack returns the charge of a job that never ran, as far as it is still ahead. Time that
+// refundCharge returns the charge of a job that never ran, as far as it is still ahead. Time that
 // the client has already waited is not returned. So a client that submits and cancels jobs
 // never starts others earlier than without them.
-func (s *State) giveBack(j *Job) {
-	if len(j.Attempts) > 0 || !s.learns(j.Pool) {
+func (s *State) refundCharge(j *Job) {
+	if len(j.Attempts) > 0 || !s.isLearning(j.Pool) {
 		return
 	}
 	h := s.changeShare(j.Pool, j.Client)
@@ -41,34 +41,34 @@ func (s *State) giveBack(j *Job) {
 	}
 }
 
-// useAll counts all charges from before feature level 6 as used. The state did not know then
+// markAllChargesUsed counts all charges from before feature level 6 as used. The state did not know then
 // which jobs had started, and a cancelled job must not return old charges.
-func (s *State) useAll() {
+func (s *State) markAllChargesUsed() {
 	for _, h := range slices.Collect(s.shares.all()) {
 		s.changeShare(h.Pool, h.Client).Used = h.Next
 	}
 }
 
-// use counts the charge of a job that starts for the first time, unless useAll has.
-func (s *State) use(j *Job) {
+// markChargeUsed counts the charge of a job that starts for the first time, unless markAllChargesUsed has.
+func (s *State) markChargeUsed(j *Job) {
 	if len(j.Attempts) == 0 && j.ChargedTo > 0 {
 		h := s.changeShare(j.Pool, j.Client)
 		h.Used = min(max(h.Used, s.now)+j.Charge, maxTime)
 	}
 }
 
-// cost estimates a job. It is cheap if a worker of the pool has its cache, or another waiting
+// estimateCost estimates a job. It is cheap if a worker of the pool has its cache, or another waiting
 // job will make it.
-func (s *State) cost(j *Job, p *Pool) int64 {
-	cached, uncached := s.estimate(p, j.Client, j.Hint, &s.probe.cost)
-	if j.Hint != "" && (s.hintKnown(p.Name, j.Hint) || s.hintPending(p.Name, j.Hint)) {
+func (s *State) estimateCost(j *Job, p *Pool) int64 {
+	cached, uncached := s.estimateWithKey(p, j.Client, j.Hint, &s.probe.cost)
+	if j.Hint != "" && (s.isHintKnown(p.Name, j.Hint) || s.isHintPending(p.Name, j.Hint)) {
 		return cached
 	}
 	return uncached
 }
 
-// dropIfGone removes a removed client's share once it has no more jobs there.
-func (s *State) dropIfGone(h *Share) {
+// dropShareIfOrphaned removes a removed client's share once it has no more jobs there.
+func (s *State) dropShareIfOrphaned(h *Share) {
 	if h.Waiting > 0 || h.Running > 0 {
 		return
 	}

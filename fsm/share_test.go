@@ -10,14 +10,14 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// TestParkedJobsBringNothing lets a client do the same twice: once with jobs among the
+// TestShareGainsNothingFromCancelledJobs lets a client do the same twice: once with jobs among the
 // others that it cancels before they start, and once without those. Whatever the
 // times, the rates and the order, and though others start in the places of those, no job
 // that stays may have an earlier place for it.
-func TestParkedJobsBringNothing(t *testing.T) {
+func TestShareGainsNothingFromCancelledJobs(t *testing.T) {
 	for seed := range uint64(400) {
 		r := rand.New(rand.NewPCG(seed, 3))
-		parks, honest := learning(t), learning(t)
+		parks, honest := learningState(t), learningState(t)
 		both := func(c *pb.Command) { fsmtest.Apply(t, parks, c); fsmtest.Apply(t, honest, c) }
 		var parked []fsm.JobID
 		var stay [][2]fsm.JobID // in the one state and the other
@@ -42,7 +42,7 @@ func TestParkedJobsBringNothing(t *testing.T) {
 				stay = stay[:len(stay)-1]
 			default:
 				submit := fsmtest.At(now, fsmtest.Submit("c", "p", "", func(c *pb.SubmitJob) { c.Priority = 1 }))
-				got, want := submitted(t, parks, submit), submitted(t, honest, submit)
+				got, want := submitJob(t, parks, submit), submitJob(t, honest, submit)
 				if got.FairStart < want.FairStart {
 					t.Fatalf("seed %d: a job starts at %d, and at %d for a client that parks none", seed, got.FairStart, want.FairStart)
 				}
@@ -52,34 +52,34 @@ func TestParkedJobsBringNothing(t *testing.T) {
 	}
 }
 
-// TestCancelledJobsCostNothing: a client that takes back all that waits is where it was
+// TestShareRefundsCancelledJobs: a client that takes back all that waits is where it was
 // before, in whatever order it does that, if the first jobs have not been waited off.
-func TestCancelledJobsCostNothing(t *testing.T) {
+func TestShareRefundsCancelledJobs(t *testing.T) {
 	for name, order := range map[string][]fsm.JobID{"oldest first": {1, 2, 3, 4}, "newest first": {4, 3, 2, 1}, "in any order": {3, 4, 2, 1}} {
 		t.Run(name, func(t *testing.T) {
-			s := learning(t)
+			s := learningState(t)
 			for range order {
 				fsmtest.Apply(t, s, fsmtest.At(1_000_000, fsmtest.Submit("c", "p", "")))
 			}
 			for _, id := range order {
 				fsmtest.Apply(t, s, fsmtest.At(1_003_000, fsmtest.Cancel(id, "")))
 			}
-			if got := submitted(t, s, fsmtest.Submit("c", "p", "")).FairStart; got != 1_003_000 {
+			if got := submitJob(t, s, fsmtest.Submit("c", "p", "")).FairStart; got != 1_003_000 {
 				t.Errorf("the next job starts at %d", got)
 			}
 		})
 	}
 }
 
-// learning is a state with a pool that learns and a client, at the newest level.
-func learning(t *testing.T) *fsm.State {
+// learningState is a state with a pool that learns and a client, at the newest level.
+func learningState(t *testing.T) *fsm.State {
 	return fsmtest.State(t,
 		&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.FeatureLevel}}},
 		fsmtest.CreatePool("p", &pb.PoolConfig{Learn: pb.Switch_SWITCH_ON, UncachedCostMs: 10_000}), fsmtest.AddClient("c", 1),
 		fsmtest.RegisterWorker("p", "w", 100))
 }
 
-func submitted(t *testing.T, s *fsm.State, submit *pb.Command) *fsm.Job {
+func submitJob(t *testing.T, s *fsm.State, submit *pb.Command) *fsm.Job {
 	t.Helper()
 	j, r := s.Job(fsmtest.Apply(t, s, submit).Job)
 	if r != nil {

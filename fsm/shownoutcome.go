@@ -16,16 +16,16 @@ func shownOutcome(j *Job) *pb.Outcome {
 	switch kind := j.Outcome.GetKind(); kind {
 	case pb.OutcomeKind_OUTCOME_TIMED_OUT:
 		if last == nil || last.Outcome.GetKind() != kind {
-			return &pb.Outcome{Kind: kind, Message: neverStarted(j)}
+			return &pb.Outcome{Kind: kind, Message: waitLimitMessage(j)}
 		}
 	case pb.OutcomeKind_OUTCOME_LOST, pb.OutcomeKind_OUTCOME_WORKER_ERROR:
-		return &pb.Outcome{Kind: kind, Message: clip(noneLeft(j), MaxReasonLen)}
+		return &pb.Outcome{Kind: kind, Message: clipText(noAttemptsLeftMessage(j), MaxReasonLen)}
 	}
 	return j.Outcome
 }
 
-// neverStarted describes a job that reached its wait limit.
-func neverStarted(j *Job) string {
+// waitLimitMessage describes a job that reached its wait limit.
+func waitLimitMessage(j *Job) string {
 	limit := time.Duration(j.WaitLimit) * time.Millisecond
 	if j.Last() == nil {
 		return fmt.Sprintf("did not start within its wait limit of %v", limit)
@@ -33,8 +33,8 @@ func neverStarted(j *Job) string {
 	return fmt.Sprintf("did not start again within its wait limit of %v, after %s", limit, j.Last().End())
 }
 
-// noneLeft describes a job that used up its pool's attempts.
-func noneLeft(j *Job) string {
+// noAttemptsLeftMessage describes a job that used up its pool's attempts.
+func noAttemptsLeftMessage(j *Job) string {
 	ends := make([]string, len(j.Attempts))
 	for i := range j.Attempts {
 		ends[i] = j.Attempts[i].End()

@@ -22,7 +22,7 @@ func TestShownOutcomes(t *testing.T) {
 		{nil, waitLimitReached, "did not start within its wait limit of 5s", "no worker took it within 5s, its limit on waiting"},
 		{[]Attempt{lost}, waitLimitReached, "did not start again within its wait limit of 5s, after attempt 1 on worker w1 ended: worker lost (silent)",
 			"no worker took it within 5s, its limit on waiting; attempt 1 on worker w1 ended as worker lost"},
-		{[]Attempt{lost, broken}, func(j *Job) *pb.Outcome { return exhausted(j, j.Last().Outcome) },
+		{[]Attempt{lost, broken}, func(j *Job) *pb.Outcome { return exhaustedOutcome(j, j.Last().Outcome) },
 			"no attempts left: attempt 1 on worker w1 ended: worker lost (silent); attempt 2 on worker w1 ended: worker error",
 			"no attempt brought a result: 1 on w1: worker lost (silent); 2 on w1: worker error"},
 		{[]Attempt{limit}, func(j *Job) *pb.Outcome { return j.Last().Outcome }, "time limit of 1s reached", "time limit of 1s reached"},

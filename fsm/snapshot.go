@@ -21,17 +21,17 @@ const snapshotBuffer = 64 << 10
 // WriteTo writes the state. This takes O(n): write a Clone if commands must not wait.
 func (s *State) WriteTo(w io.Writer) (int64, error) {
 	e := &encoder{w: bufio.NewWriterSize(w, snapshotBuffer)}
-	e.put(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Header{Header: s.header()}})
-	s.writeOperators(e)
+	e.writeRecord(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Header{Header: s.snapshotHeader()}})
+	s.writeAdminRecords(e)
 	s.writeWorkers(e)
 	s.writeJobs(e)
 	s.writeKeys(e)
 	s.writeCosts(e)
 	for c := range s.changes.values() {
-		e.put(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Change{Change: c}})
+		e.writeRecord(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Change{Change: c}})
 	}
-	for _, p := range s.staged().parts {
-		e.put(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Staged{Staged: p}})
+	for _, p := range s.stagedUpload().parts {
+		e.writeRecord(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Staged{Staged: p}})
 	}
 	if e.err == nil {
 		e.err = e.w.Flush()
@@ -42,37 +42,37 @@ func (s *State) WriteTo(w io.Writer) (int64, error) {
 	return e.written, nil
 }
 
-func (s *State) header() *pb.SnapshotHeader {
+func (s *State) snapshotHeader() *pb.SnapshotHeader {
 	records := s.pools.len() + s.clients.len() + s.shares.len() + s.caps.len() + s.workers.len() +
-		s.hints.len() + s.jobs.len() + s.keys.len() + s.costs.len() + s.changes.len() + len(s.staged().parts)
+		s.hints.len() + s.jobs.len() + s.keys.len() + s.costs.len() + s.changes.len() + len(s.stagedUpload().parts)
 	return &pb.SnapshotHeader{
 		Version: snapshotVersion, FeatureLevel: s.level, NowMs: s.now, LastJob: uint64(s.lastJob), SkippedJobs: s.skipped,
 		Epoch: s.epoch, LastLease: s.lastLease, LastCapability: s.lastCap, AdminMade: s.adminMade,
 		Records: uint64(records), LastChange: s.lastChange, TimeEpoch: s.timeEpoch, KeysFromMs: s.keysFrom, WebUrl: s.webURL,
-		FormerClusters: s.formerClusters, Upload: s.staged().id, StagedMs: s.staged().at, LastBackup: s.lastBackup, Autopilot: s.autopilot,
+		FormerClusters: s.formerClusters, Upload: s.stagedUpload().id, StagedMs: s.stagedUpload().at, LastBackup: s.lastBackup, Autopilot: s.autopilot,
 		KeepLogsUntilMs: s.keepLogsUntil,
 	}
 }
 
-// writeOperators writes what operators create: pools, clients with their shares, and capabilities.
-func (s *State) writeOperators(e *encoder) {
+// writeAdminRecords writes what operators create: pools, clients with their shares, and capabilities.
+func (s *State) writeAdminRecords(e *encoder) {
 	for p := range s.pools.values() {
-		e.put(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Pool{Pool: &pb.PoolRecord{
+		e.writeRecord(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Pool{Pool: &pb.PoolRecord{
 			Pool:    &pb.Pool{Name: p.Name, Config: p.Config, CreatedMs: p.Created, Pause: pausePB(p.Pause)},
-			Deleted: p.deleted, UrgentMinutes: p.hour.pb(),
+			Deleted: p.deleted, UrgentMinutes: p.hour.minutesPB(),
 		}}})
 	}
 	for c := range s.clients.values() {
-		e.put(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Client{Client: &pb.ClientRecord{Client: ClientPB(c)}}})
+		e.writeRecord(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Client{Client: &pb.ClientRecord{Client: ClientPB(c)}}})
 	}
 	for h := range s.shares.all() {
-		e.put(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Share{Share: &pb.ShareRecord{
-			Pool: h.Pool, Client: h.Client, NextMs: h.Next, UrgentSinceMs: h.UrgentSince, Urgent: h.Urgents, UrgentMinutes: h.Hour.pb(),
+		e.writeRecord(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Share{Share: &pb.ShareRecord{
+			Pool: h.Pool, Client: h.Client, NextMs: h.Next, UrgentSinceMs: h.UrgentSince, Urgent: h.Urgents, UrgentMinutes: h.Hour.minutesPB(),
 			ReturnedMs: h.Returned, UsedMs: h.Used,
 		}}})
 	}
 	for c := range s.caps.values() {
-		e.put(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Capability{Capability: &pb.CapabilityRecord{
+		e.writeRecord(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Capability{Capability: &pb.CapabilityRecord{
 			Capability: CapabilityPB(c), TokenSha256: c.Token[:], FromCluster: c.fromCluster,
 		}}})
 	}
@@ -82,7 +82,7 @@ func (s *State) writeWorkers(e *encoder) {
 	for w := range s.workers.all() {
 		m := WorkerPB(w)
 		m.Running = 0 // derived
-		e.put(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Worker{Worker: &pb.WorkerRecord{
+		e.writeRecord(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Worker{Worker: &pb.WorkerRecord{
 			Worker: m, KeySha256: w.Key[:], Capability: w.Capability, Begun: uint64(w.Begun),
 		}}})
 	}
@@ -90,7 +90,7 @@ func (s *State) writeWorkers(e *encoder) {
 	record := &pb.SnapshotRecord{Record: &pb.SnapshotRecord_Hint{Hint: m}}
 	for h := range s.hints.all() {
 		m.Pool, m.Hint, m.Worker, m.UsedMs, m.Lease = h.Pool, h.Hint, h.Worker, h.Used, uint64(h.Lease)
-		e.put(record)
+		e.writeRecord(record)
 	}
 }
 
@@ -111,7 +111,7 @@ func (s *State) writeJobs(e *encoder) {
 		if j.Cancel != nil {
 			m.CancelReason = j.Cancel.Reason
 		}
-		e.put(record)
+		e.writeRecord(record)
 	}
 }
 
@@ -121,7 +121,7 @@ func (s *State) writeKeys(e *encoder) {
 	for k := range s.keys.sorted() {
 		m.Client, m.Id, m.Pool = k.client, k.id, k.pool
 		m.Job, m.SpecSha256, m.MadeMs = uint64(k.job), k.spec[:], k.made
-		e.put(record)
+		e.writeRecord(record)
 	}
 }
 
@@ -131,7 +131,7 @@ func (s *State) writeCosts(e *encoder) {
 	for c := range s.costs.all() {
 		m.Pool, m.Client, m.Hint, m.Plain = c.Pool, c.Client, c.Hint, c.Plain
 		m.CachedMs, m.UncachedMs, m.UsedMs = c.Cached, c.Uncached, c.Used
-		e.put(record)
+		e.writeRecord(record)
 	}
 }
 
@@ -143,7 +143,7 @@ type encoder struct {
 	err     error
 }
 
-func (e *encoder) put(m *pb.SnapshotRecord) {
+func (e *encoder) writeRecord(m *pb.SnapshotRecord) {
 	if e.err != nil {
 		return
 	}

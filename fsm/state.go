@@ -46,7 +46,7 @@ type State struct {
 	waitLimits    table[*Job]              // waiting jobs with a wait limit, by the time at which it ends
 	running       table[runningJob]        // by pool, worker and lease
 	leases        series[LeaseID, JobID]   // of all attempts in the state
-	settled       table[settledJob]        // by pool and age
+	finished      table[finishedJob]       // by pool and age
 	byClient      table[clientJobs]        // by client and id
 	pending       table[*pendingHint]      // by pool and hint
 	hintsByUse    table[*Hint]             // by pool, least recently used first
@@ -60,13 +60,13 @@ type State struct {
 	concurrency   table[*ConcurrencyLimit] // by pool and concurrency key
 	holds         dict[LeaseID, JobID]     // attempts that keep their concurrency key after their lease has ended
 
-	batch   uint64   // number of the current batch; see Begin
-	probe   lookups  // keys of Apply's lookups
-	holders []string // nodes that have the log that was sealed last
+	batch   uint64     // number of the current batch; see Begin
+	probe   lookupKeys // keys of Apply's lookups
+	holders []string   // nodes that have the log that was sealed last
 
-	events []Event   // of the latest commands; its elements never change
-	told   [][]Event // events of the batch
-	untold int       // index of the first event that is not in told
+	events      []Event   // of the latest commands; its elements never change
+	batchEvents [][]Event // events of the batch
+	uncutFrom   int       // index of the first event that is not in told
 }
 
 type runningJob struct {
@@ -75,7 +75,7 @@ type runningJob struct {
 	id           JobID
 }
 
-type settledJob struct {
+type finishedJob struct {
 	pool string
 	at   int64
 	id   JobID
@@ -92,9 +92,9 @@ type revokedCapability struct {
 	number uint64
 }
 
-// lookups are the keys of Apply's lookups. They are kept here so that a lookup allocates nothing:
+// lookupKeys are the keys of Apply's lookups. They are kept here so that a lookup allocates nothing:
 // trees compare keys through a function, so a key on the stack would escape to the heap.
-type lookups struct {
+type lookupKeys struct {
 	worker Worker
 	share  Share
 	cost   Cost
@@ -117,7 +117,7 @@ func New() *State {
 		backoff:       newTable(backoffLess),
 		waitLimits:    newTable(waitLimitLess),
 		running:       newTable(runningLess),
-		settled:       newTable(settledLess),
+		finished:      newTable(finishedLess),
 		byClient:      newTable(clientJobsLess),
 		pending:       newTable(pendingLess),
 		hintsByUse:    newTable(hintUseLess),
@@ -137,7 +137,7 @@ func New() *State {
 // other calls. The copy may then be read while the original changes.
 func (s *State) Clone() *State {
 	c := *s
-	c.events, c.told, c.untold = nil, nil, 0
+	c.events, c.batchEvents, c.uncutFrom = nil, nil, 0
 	c.jobs = s.jobs.copy()
 	c.pools = s.pools.copy()
 	c.clients = s.clients.copy()
@@ -153,7 +153,7 @@ func (s *State) Clone() *State {
 	c.waitLimits = s.waitLimits.copy()
 	c.running = s.running.copy()
 	c.leases = s.leases.copy()
-	c.settled = s.settled.copy()
+	c.finished = s.finished.copy()
 	c.byClient = s.byClient.copy()
 	c.pending = s.pending.copy()
 	c.hintsByUse = s.hintsByUse.copy()

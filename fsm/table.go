@@ -17,16 +17,18 @@ func newTable[T any](less func(a, b T) bool) table[T] {
 	return table[T]{btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
 }
 
-func (t table[T]) copy() table[T]         { return table[T]{t.t.Copy()} }
-func (t table[T]) len() int               { return t.t.Len() }
-func (t table[T]) get(key T) (T, bool)    { return t.t.Get(key) }
-func (t table[T]) set(item T)             { t.t.Set(item) }
-func (t table[T]) load(item T)            { t.t.Load(item) } // set, but faster for the highest key
-func (t table[T]) del(key T)              { t.t.Delete(key) }
-func (t table[T]) min() (T, bool)         { return t.t.Min() }
-func (t table[T]) all() iter.Seq[T]       { return t.t.Scan }
-func (t table[T]) from(key T) iter.Seq[T] { return func(yield func(T) bool) { t.t.Ascend(key, yield) } }
-func (t table[T]) down(key T) iter.Seq[T] {
+func (t table[T]) copy() table[T]      { return table[T]{t.t.Copy()} }
+func (t table[T]) len() int            { return t.t.Len() }
+func (t table[T]) get(key T) (T, bool) { return t.t.Get(key) }
+func (t table[T]) set(item T)          { t.t.Set(item) }
+func (t table[T]) load(item T)         { t.t.Load(item) } // set, but faster for the highest key
+func (t table[T]) del(key T)           { t.t.Delete(key) }
+func (t table[T]) min() (T, bool)      { return t.t.Min() }
+func (t table[T]) all() iter.Seq[T]    { return t.t.Scan }
+func (t table[T]) ascendFrom(key T) iter.Seq[T] {
+	return func(yield func(T) bool) { t.t.Ascend(key, yield) }
+}
+func (t table[T]) descendFrom(key T) iter.Seq[T] {
 	return func(yield func(T) bool) { t.t.Descend(key, yield) }
 }
 
@@ -57,8 +59,8 @@ func (d dict[K, V]) values() iter.Seq[V] {
 	}
 }
 
-// within returns items until one does not belong.
-func within[T any](items iter.Seq[T], belongs func(T) bool) iter.Seq[T] {
+// takeWhile returns items until one does not belong.
+func takeWhile[T any](items iter.Seq[T], belongs func(T) bool) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		for item := range items {
 			if !belongs(item) || !yield(item) {

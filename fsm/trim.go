@@ -6,8 +6,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// trim removes finished jobs. It skips jobs that are already gone or that the pool still keeps.
-func (s *State) trim(c *pb.Trim) Result {
+// trimJobs removes finished jobs. It skips jobs that are already gone or that the pool still keeps.
+func (s *State) trimJobs(c *pb.Trim) Result {
 	if n := len(c.GetJobs()); n > MaxTrim {
 		return refuse(Invalid, "%d jobs in one trim; the limit is %d", n, MaxTrim)
 	}
@@ -16,13 +16,13 @@ func (s *State) trim(c *pb.Trim) Result {
 		if !ok || j.State != pb.JobState_JOB_STATE_SETTLED {
 			continue
 		}
-		if p, _ := s.pools.get(j.Pool); j.holds() || !p.retention(s.now).gone(j.Settled) {
+		if p, _ := s.pools.get(j.Pool); j.holdsConcurrencyKey() || !p.retentionAt(s.now).canRemove(j.Settled) {
 			continue
 		}
-		s.remove(j)
+		s.removeJob(j)
 		p, _ := s.pools.get(j.Pool)
-		s.dropIfEmpty(p)
-		s.emit(Event{Kind: JobTrimmed, Job: j.ID, Pool: j.Pool, Client: j.Client})
+		s.dropPoolIfEmpty(p)
+		s.emitEvent(Event{Kind: JobTrimmed, Job: j.ID, Pool: j.Pool, Client: j.Client})
 	}
 	return Result{}
 }
@@ -36,16 +36,16 @@ func (s *State) Trimmable(now int64, pool string, most int) []JobID {
 		return nil
 	}
 	var ids []JobID
-	rule := p.retention(now)
-	for e := range s.settled.from(settledJob{pool: pool}) {
-		if e.pool != pool || len(ids) >= most || !rule.gone(e.at) {
+	rule := p.retentionAt(now)
+	for e := range s.finished.ascendFrom(finishedJob{pool: pool}) {
+		if e.pool != pool || len(ids) >= most || !rule.canRemove(e.at) {
 			break
 		}
-		if j, _ := s.jobs.get(e.id); j.holds() {
+		if j, _ := s.jobs.get(e.id); j.holdsConcurrencyKey() {
 			continue // it still holds its concurrency key
 		}
 		ids = append(ids, e.id)
-		rule.settled--
+		rule.finished--
 	}
 	return ids
 }
@@ -62,26 +62,26 @@ func (s *State) RetentionPools() iter.Seq[string] {
 	}
 }
 
-// retention says which finished jobs of a pool are kept.
-type retention struct {
-	now     int64
-	settled int // number of finished jobs
-	keep    int
-	keepFor int64
+// retentionRule says which finished jobs of a pool are kept.
+type retentionRule struct {
+	now      int64
+	finished int // number of finished jobs
+	keep     int
+	maxAge   int64
 }
 
-func (p *Pool) retention(now int64) retention {
-	r := retention{now: now, settled: p.Settled}
+func (p *Pool) retentionAt(now int64) retentionRule {
+	r := retentionRule{now: now, finished: p.Settled}
 	if !p.deleted {
 		limits := p.Limits()
-		r.keep, r.keepFor = int(limits.KeepJobs), limits.KeepForMs
+		r.keep, r.maxAge = int(limits.KeepJobs), limits.KeepForMs
 	}
 	return r
 }
 
-// gone reports whether a job that ended at a time can be removed.
-func (r retention) gone(at int64) bool {
+// canRemove reports whether a job that ended at a time can be removed.
+func (r retentionRule) canRemove(at int64) bool {
 	age := r.now - at
-	over := age >= r.keepFor || r.settled > r.keep
-	return over && (age >= MinKeep || r.settled > r.keep+HardKeepMargin)
+	over := age >= r.maxAge || r.finished > r.keep
+	return over && (age >= MinKeep || r.finished > r.keep+HardKeepMargin)
 }

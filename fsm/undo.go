@@ -8,8 +8,8 @@ import (
 // UndoLevel is the feature level from which restoring the previous state undoes all of a restore.
 const UndoLevel = 10
 
-// undoTime is how many ms the nodes keep the logs that a restore has displaced.
-const undoTime = 24 * 3600 * 1000
+// displacedLogRetention is how many ms the nodes keep the logs that a restore has displaced.
+const displacedLogRetention = 24 * 3600 * 1000
 
 // KeepsDisplacedLogs reports whether the state was restored so recently that nodes must keep the
 // logs that it does not know.

@@ -32,7 +32,7 @@ func TestUndoDropsForeignAdmins(t *testing.T) {
 	}
 	restoreFrom := func(saved []byte, cluster string, valid map[string]bool) {
 		t.Helper()
-		commands := staging(saved, 1)
+		commands := restoreCommands(saved, 1)
 		last := commands[len(commands)-1].GetRestoreSnapshot()
 		last.Cluster, last.Undoable = cluster, true
 		for _, c := range commands {
@@ -86,7 +86,7 @@ func TestBackupCapabilitySurvivesARestore(t *testing.T) {
 		t.Error("a command that older nodes refuse made a capability")
 	}
 	create.MinLevel = fsm.BackupCapabilityLevel
-	for _, c := range append([]*pb.Command{create}, staging(saved, 1)...) {
+	for _, c := range append([]*pb.Command{create}, restoreCommands(saved, 1)...) {
 		if r := s.Apply(c); r.Refusal != nil {
 			t.Fatal(r.Refusal)
 		}

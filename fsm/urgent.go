@@ -23,8 +23,8 @@ type urgentHour struct{ minutes []minuteCount }
 
 type minuteCount struct{ minute, jobs int64 }
 
-// recent returns the minutes that still count, the oldest first.
-func (u *urgentHour) recent(now int64) []minuteCount {
+// recentMinutes returns the minutes that still count, the oldest first.
+func (u *urgentHour) recentMinutes(now int64) []minuteCount {
 	if u == nil {
 		return nil
 	}
@@ -36,10 +36,10 @@ func (u *urgentHour) recent(now int64) []minuteCount {
 	return nil
 }
 
-// add returns the hour with n more jobs now.
-func (u *urgentHour) add(now, n int64) *urgentHour {
+// withJobsAdded returns the hour with n more jobs now.
+func (u *urgentHour) withJobsAdded(now, n int64) *urgentHour {
 	minute := now / urgentMinute
-	next := append([]minuteCount(nil), u.recent(now)...)
+	next := append([]minuteCount(nil), u.recentMinutes(now)...)
 	if len(next) > 0 && next[len(next)-1].minute == minute {
 		next[len(next)-1].jobs += n
 	} else {
@@ -48,15 +48,15 @@ func (u *urgentHour) add(now, n int64) *urgentHour {
 	return &urgentHour{next}
 }
 
-// urgentLimit refuses an urgent job above the pool's limit for each client.
-func (h *Share) urgentLimit(now int64, j *Job, most int64, sliding bool) *Refusal {
+// checkUrgentLimit refuses an urgent job above the pool's limit for each client.
+func (h *Share) checkUrgentLimit(now int64, j *Job, most int64, sliding bool) *Refusal {
 	if !j.Urgent || most == 0 || h == nil {
 		return nil
 	}
-	n, since := h.urgents(now)
+	n, since := h.urgentsInFixedHour(now)
 	again := since + urgentWindow
 	if sliding {
-		recent := h.Hour.recent(now)
+		recent := h.Hour.recentMinutes(now)
 		for _, m := range recent {
 			n += m.jobs
 		}
@@ -71,9 +71,9 @@ func (h *Share) urgentLimit(now int64, j *Job, most int64, sliding bool) *Refusa
 		j.Client, n, j.Pool, time.Duration(again-now)*time.Millisecond)
 }
 
-// urgentLimit refuses an urgent job above the pool's limit for all clients.
-func (p *Pool) urgentLimit(now int64, j *Job) *Refusal {
-	most, recent := p.Limits().MaxUrgentPerHourTotal, p.hour.recent(now)
+// checkUrgentLimit refuses an urgent job above the pool's limit for all clients.
+func (p *Pool) checkUrgentLimit(now int64, j *Job) *Refusal {
+	most, recent := p.Limits().MaxUrgentPerHourTotal, p.hour.recentMinutes(now)
 	if !j.Urgent || most == 0 || len(recent) == 0 {
 		return nil
 	}
@@ -89,9 +89,9 @@ func (p *Pool) urgentLimit(now int64, j *Job) *Refusal {
 		n, p.Name, time.Duration(again)*time.Millisecond)
 }
 
-// urgents returns the number of urgent jobs in the hour that began with the first of them, and
+// urgentsInFixedHour returns the number of urgent jobs in the hour that began with the first of them, and
 // when it began.
-func (h *Share) urgents(now int64) (n, since int64) {
+func (h *Share) urgentsInFixedHour(now int64) (n, since int64) {
 	if h == nil || h.Urgents == 0 || now-h.UrgentSince >= urgentWindow {
 		return 0, now
 	}
@@ -102,22 +102,22 @@ func (h *Share) urgents(now int64) (n, since int64) {
 func (s *State) countUrgent(j *Job, p *Pool, client *Client, sliding bool) {
 	if j.Urgent && p.Limits().MaxUrgentPerHourTotal != 0 {
 		p := s.changePool(j.Pool)
-		p.hour = p.hour.add(s.now, 1)
+		p.hour = p.hour.withJobsAdded(s.now, 1)
 	}
 	if !j.Urgent || client.limitsIn(p).MaxUrgentPerHour == 0 {
 		return
 	}
 	h := s.changeShare(j.Pool, j.Client)
-	n, since := h.urgents(s.now)
+	n, since := h.urgentsInFixedHour(s.now)
 	if !sliding {
 		h.Urgents, h.UrgentSince = n+1, since
 		return
 	}
-	h.Hour = h.Hour.add(s.now, n+1) // includes jobs that were counted the old way
+	h.Hour = h.Hour.withJobsAdded(s.now, n+1) // includes jobs that were counted the old way
 	h.Urgents, h.UrgentSince = 0, 0
 }
 
-func (u *urgentHour) pb() []*pb.UrgentMinute {
+func (u *urgentHour) minutesPB() []*pb.UrgentMinute {
 	if u == nil {
 		return nil
 	}

@@ -11,14 +11,14 @@ import (
 // Job returns a job. Its error is a *Refusal: NotFound if the id was never used, Expired if the
 // job was removed.
 func (s *State) Job(id JobID) (*Job, error) {
-	j, r := s.job(id)
+	j, r := s.findJob(id)
 	if r != nil {
 		return nil, r
 	}
 	return j, nil
 }
 
-func (s *State) job(id JobID) (*Job, *Refusal) {
+func (s *State) findJob(id JobID) (*Job, *Refusal) {
 	if j, ok := s.jobs.get(id); ok {
 		return j, nil
 	}
@@ -109,7 +109,7 @@ func (s *State) AllJobs() iter.Seq[*Job] { return s.jobs.values() }
 // Queue returns a pool's backlog in its order: urgent jobs first, then by fair start time, then
 // by id.
 func (s *State) Queue(pool string) iter.Seq[*Job] {
-	return within(s.backlog.from(queueHead(pool)), func(j *Job) bool { return j.Pool == pool })
+	return takeWhile(s.backlog.ascendFrom(queueHead(pool)), func(j *Job) bool { return j.Pool == pool })
 }
 
 // InBackoff returns a pool's jobs in back-off, the next one first.
@@ -189,7 +189,7 @@ func (s *State) Leases(pool string) iter.Seq[*Job] {
 
 func (s *State) runningFrom(first runningJob, belongs func(runningJob) bool) iter.Seq[*Job] {
 	return func(yield func(*Job) bool) {
-		for r := range within(s.running.from(first), belongs) {
+		for r := range takeWhile(s.running.ascendFrom(first), belongs) {
 			if j, _ := s.jobs.get(r.id); !yield(j) {
 				return
 			}
@@ -221,14 +221,14 @@ func (s *State) Worker(pool, name string) (*Worker, bool) {
 
 // Workers returns the registered workers of a pool, by name. An empty name means all pools.
 func (s *State) Workers(pool string) iter.Seq[*Worker] {
-	return within(s.workers.from(&Worker{Pool: pool}), func(w *Worker) bool { return pool == "" || w.Pool == pool })
+	return takeWhile(s.workers.ascendFrom(&Worker{Pool: pool}), func(w *Worker) bool { return pool == "" || w.Pool == pool })
 }
 
 // HintWorkers returns the workers of a pool that have built with a cache hint, the most recent
 // first. It iterates lazily, so the first ones are cheap.
 func (s *State) HintWorkers(pool, hint string) iter.Seq[*Hint] {
-	latest := s.hintsLatest.from(&Hint{Pool: pool, Hint: hint, Used: math.MaxInt64})
-	return within(latest, func(h *Hint) bool { return h.Pool == pool && h.Hint == hint })
+	latest := s.hintsLatest.ascendFrom(&Hint{Pool: pool, Hint: hint, Used: math.MaxInt64})
+	return takeWhile(latest, func(h *Hint) bool { return h.Pool == pool && h.Hint == hint })
 }
 
 // HasHint reports whether a worker of a pool has built with a cache hint.
@@ -239,7 +239,7 @@ func (s *State) HasHint(pool, hint, worker string) bool {
 
 // Costs returns the measurements of a pool, by client and hint. An empty name means all pools.
 func (s *State) Costs(pool string) iter.Seq[*Cost] {
-	return within(s.costs.from(&Cost{Pool: pool}), func(c *Cost) bool { return pool == "" || c.Pool == pool })
+	return takeWhile(s.costs.ascendFrom(&Cost{Pool: pool}), func(c *Cost) bool { return pool == "" || c.Pool == pool })
 }
 
 // KnowsKey reports whether a client's request key is remembered.
@@ -261,7 +261,7 @@ func (s *State) Share(pool, client string) (*Share, bool) {
 
 // Shares returns the shares of a pool, by client. An empty name means all pools.
 func (s *State) Shares(pool string) iter.Seq[*Share] {
-	return within(s.shares.from(&Share{Pool: pool}), func(h *Share) bool { return pool == "" || h.Pool == pool })
+	return takeWhile(s.shares.ascendFrom(&Share{Pool: pool}), func(h *Share) bool { return pool == "" || h.Pool == pool })
 }
 
 // Due returns when the next back-off or wait limit ends, in ms, or 0 if there is none. A Tick

@@ -29,15 +29,15 @@ func (j *Job) Due() int64 {
 	return until
 }
 
-// endWaits ends jobs that have reached their wait limit.
-func (s *State) endWaits() {
+// expireWaitLimits ends jobs that have reached their wait limit.
+func (s *State) expireWaitLimits() {
 	for range dueBatch {
 		j, ok := s.waitLimits.min()
 		if !ok || j.WaitsUntil() > s.now {
 			return
 		}
-		s.giveBack(j)
-		s.settle(j, clone(j), waitLimitReached(j))
+		s.refundCharge(j)
+		s.finishJob(j, cloneJob(j), waitLimitReached(j))
 	}
 }
 
@@ -47,5 +47,5 @@ func waitLimitReached(j *Job) *pb.Outcome {
 	if last := j.Last(); last != nil {
 		message += fmt.Sprintf("; attempt %d on worker %s ended as %s", last.No, last.Worker, OutcomeName(last.Outcome.GetKind()))
 	}
-	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_TIMED_OUT, Message: clip(message, MaxReasonLen)}
+	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_TIMED_OUT, Message: clipText(message, MaxReasonLen)}
 }

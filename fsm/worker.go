@@ -20,7 +20,7 @@ func (s *State) registerWorker(c *pb.RegisterWorker) Result {
 	if !ok {
 		return Result{Refusal: noPool(w.Pool)}
 	}
-	old, known := s.worker(w.Pool, w.Name)
+	old, known := s.lookupWorker(w.Pool, w.Name)
 	switch {
 	case !known && p.Workers >= MaxWorkers:
 		return refuse(Full, "pool %s has reached its limit of %d workers; remove old ones with weir worker forget", p.Name, p.Workers)
@@ -29,14 +29,14 @@ func (s *State) registerWorker(c *pb.RegisterWorker) Result {
 	case old.Key == w.Key:
 		return s.updateWorker(old, w)
 	case old.Key == Digest{} && old.Leases > 0: // the grant was for an earlier worker with this name, which was just forgotten
-		return refuse(Conflict, "worker name %s in pool %s still has %s of a worker that was just forgotten; wait until no lease is left", w.Name, w.Pool, counted(old.Leases, "lease"))
+		return refuse(Conflict, "worker name %s in pool %s still has %s of a worker that was just forgotten; wait until no lease is left", w.Name, w.Pool, countWithNoun(old.Leases, "lease"))
 	case old.Key == Digest{}: // an operator created the entry before the worker came
 		w.Pause = old.Pause
 		s.setWorker(w)
 	case !c.GetReplace():
 		return refuse(Conflict, "worker name %s in pool %s belongs to another instance key; give this worker another name, or free the name with weir worker forget", w.Name, w.Pool)
 	case old.Leases > 0:
-		return refuse(Conflict, "worker name %s in pool %s belongs to another instance key that still holds %s; wait until no lease is left", w.Name, w.Pool, counted(old.Leases, "lease"))
+		return refuse(Conflict, "worker name %s in pool %s belongs to another instance key that still holds %s; wait until no lease is left", w.Name, w.Pool, countWithNoun(old.Leases, "lease"))
 	default: // another machine, or a lost state directory: the caches are gone
 		s.dropHints(w.Pool, w.Name)
 		w.Pause = old.Pause
@@ -57,10 +57,10 @@ func newWorker(c *pb.RegisterWorker) (*Worker, error) {
 		Pool: c.GetPool(), Name: c.GetName(), Key: key, key: &key, Slots: max(c.GetSlots(), 1),
 		Labels: labelsOf(c.GetLabels()), Version: c.GetVersion(), Capability: c.GetCapability(),
 	}
-	return w, w.validate()
+	return w, w.validateRegistration()
 }
 
-func (w *Worker) validate() error {
+func (w *Worker) validateRegistration() error {
 	if w.Slots < 1 || w.Slots > MaxSlots {
 		return fmt.Errorf("%d slots are out of range: 1 to %d", w.Slots, MaxSlots)
 	}
@@ -85,35 +85,35 @@ func (s *State) addWorker(p *Pool, w *Worker) {
 func (s *State) setWorker(w *Worker) {
 	w.FirstSeen = s.now
 	s.workers.set(w)
-	s.emit(Event{Kind: WorkerRegistered, Pool: w.Pool, Worker: w.Name})
+	s.emitEvent(Event{Kind: WorkerRegistered, Pool: w.Pool, Worker: w.Name})
 }
 
 func (s *State) updateWorker(old, w *Worker) Result {
 	r := Result{Worker: w.Name}
-	if old.offers(w) {
+	if old.hasSameOffer(w) {
 		r.Repeat = true
 		return r
 	}
 	next := *old
 	next.Slots, next.Labels, next.Version, next.Capability = w.Slots, w.Labels, w.Version, w.Capability
 	s.workers.set(&next)
-	s.emit(Event{Kind: WorkerRegistered, Pool: w.Pool, Worker: w.Name})
+	s.emitEvent(Event{Kind: WorkerRegistered, Pool: w.Pool, Worker: w.Name})
 	return r
 }
 
-// offers reports whether registering w would change nothing.
-func (old *Worker) offers(w *Worker) bool {
+// hasSameOffer reports whether registering w would change nothing.
+func (old *Worker) hasSameOffer(w *Worker) bool {
 	return old.Slots == w.Slots && old.Version == w.Version && old.Capability == w.Capability && slices.Equal(old.Labels, w.Labels)
 }
 
 // forgetWorker removes a worker and its cache hints, which frees its name.
 func (s *State) forgetWorker(c *pb.ForgetWorker) Result {
-	w, ok := s.worker(c.GetPool(), c.GetName())
+	w, ok := s.lookupWorker(c.GetPool(), c.GetName())
 	if !ok {
 		return Result{Refusal: noWorker(c.GetPool(), c.GetName())}
 	}
 	if w.Leases > 0 {
-		return refuse(Refused, "worker %s in pool %s is still running %s; stop the worker or cancel what it runs, then try again", w.Name, w.Pool, counted(w.Leases, "job"))
+		return refuse(Refused, "worker %s in pool %s is still running %s; stop the worker or cancel what it runs, then try again", w.Name, w.Pool, countWithNoun(w.Leases, "job"))
 	}
 	s.dropWorker(w)
 	return Result{Worker: w.Name}
@@ -123,11 +123,11 @@ func (s *State) dropWorker(w *Worker) {
 	s.dropHints(w.Pool, w.Name)
 	s.workers.del(w)
 	s.changePool(w.Pool).Workers--
-	s.emit(Event{Kind: WorkerForgotten, Pool: w.Pool, Worker: w.Name})
+	s.emitEvent(Event{Kind: WorkerForgotten, Pool: w.Pool, Worker: w.Name})
 }
 
-// occupy adds (+1) or removes (-1) a lease and its slots at a worker.
-func (s *State) occupy(pool, name string, slots uint32, delta int) {
+// adjustUsedSlots adds (+1) or removes (-1) a lease and its slots at a worker.
+func (s *State) adjustUsedSlots(pool, name string, slots uint32, delta int) {
 	w := s.changeWorker(pool, name)
 	w.Leases += delta
 	if delta > 0 {

@@ -86,8 +86,8 @@ func Finish(lease fsm.LeaseID, holder *pb.Holder, kind pb.OutcomeKind) *pb.Comma
 	}}}
 }
 
-// Seal seals a log on the nodes n1 and n2.
-func Seal(lease fsm.LeaseID, holder *pb.Holder, bytes int64) *pb.Command {
+// CompleteLog seals a log on the nodes n1 and n2.
+func CompleteLog(lease fsm.LeaseID, holder *pb.Holder, bytes int64) *pb.Command {
 	return &pb.Command{Op: &pb.Command_SealLog{SealLog: &pb.SealLog{
 		Lease: uint64(lease), Holder: holder, Bytes: bytes, Sha256: Sum("log"), Holders: []string{"n1", "n2"},
 	}}}

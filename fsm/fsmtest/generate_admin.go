@@ -5,31 +5,31 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func (g *Generator) register(*fsm.State) *pb.Command {
+func (g *Generator) registerWorker(*fsm.State) *pb.Command {
 	var labels []*pb.Label
-	if g.chance(2) {
-		labels = g.labels()
+	if g.oneIn(2) {
+		labels = g.randomLabels()
 	}
 	c := RegisterWorker(g.poolName(), g.workerName(), uint32(g.r.IntN(5)), labels...)
 	op := c.GetRegisterWorker()
-	if g.chance(6) {
-		op.KeySha256 = Sum(g.name("key", 2))
+	if g.oneIn(6) {
+		op.KeySha256 = Sum(g.randomName("key", 2))
 	}
-	op.Replace = g.chance(3)
-	if g.chance(3) {
-		op.Capability = g.name("cap-", 3)
+	op.Replace = g.oneIn(3)
+	if g.oneIn(3) {
+		op.Capability = g.randomName("cap-", 3)
 	}
 	return c
 }
 
-func (g *Generator) forget(*fsm.State) *pb.Command {
+func (g *Generator) forgetWorker(*fsm.State) *pb.Command {
 	return &pb.Command{Op: &pb.Command_ForgetWorker{ForgetWorker: &pb.ForgetWorker{Pool: g.poolName(), Name: g.workerName()}}}
 }
 
-func (g *Generator) config() *pb.PoolConfig {
+func (g *Generator) randomPoolConfig() *pb.PoolConfig {
 	recipient := ""
-	if g.chance(3) {
-		recipient = g.name("age1", 3)
+	if g.oneIn(3) {
+		recipient = g.randomName("age1", 3)
 	}
 	return &pb.PoolConfig{
 		Recipient: recipient,
@@ -43,21 +43,23 @@ func (g *Generator) config() *pb.PoolConfig {
 	}
 }
 
-func (g *Generator) pool(*fsm.State) *pb.Command { return CreatePool(g.poolName(), g.config()) }
+func (g *Generator) createPool(*fsm.State) *pb.Command {
+	return CreatePool(g.poolName(), g.randomPoolConfig())
+}
 
-func (g *Generator) poolSet(s *fsm.State) *pb.Command {
-	update := &pb.UpdatePool{Name: g.poolName(), Config: g.config()}
+func (g *Generator) updatePool(s *fsm.State) *pb.Command {
+	update := &pb.UpdatePool{Name: g.poolName(), Config: g.randomPoolConfig()}
 	switch p, ok := s.Pool(update.Name); {
-	case ok && g.chance(3):
+	case ok && g.oneIn(3):
 		update.Base = p.Config
-	case g.chance(6):
-		update.Base = g.config()
+	case g.oneIn(6):
+		update.Base = g.randomPoolConfig()
 	}
 	return &pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: update}}
 }
 
-// poolDelete chooses an idle pool if it can, or few would ever go.
-func (g *Generator) poolDelete(s *fsm.State) *pb.Command {
+// deletePool chooses an idle pool if it can, or few would ever go.
+func (g *Generator) deletePool(s *fsm.State) *pb.Command {
 	name := g.poolName()
 	for p := range s.Pools() {
 		if p.Queued+p.Backoff+p.Running == 0 {
@@ -67,46 +69,46 @@ func (g *Generator) poolDelete(s *fsm.State) *pb.Command {
 	return &pb.Command{Op: &pb.Command_DeletePool{DeletePool: &pb.DeletePool{Name: name}}}
 }
 
-func (g *Generator) client(*fsm.State) *pb.Command {
+func (g *Generator) addClient(*fsm.State) *pb.Command {
 	return AddClient(g.clientName(), float64(g.r.IntN(5))/2)
 }
 
-func (g *Generator) clientRemove(*fsm.State) *pb.Command {
+func (g *Generator) removeClient(*fsm.State) *pb.Command {
 	return &pb.Command{Op: &pb.Command_RemoveClient{RemoveClient: &pb.RemoveClient{Name: g.clientName()}}}
 }
 
-func (g *Generator) clientRate(*fsm.State) *pb.Command {
+func (g *Generator) setClientRate(*fsm.State) *pb.Command {
 	return &pb.Command{Op: &pb.Command_SetClientRate{SetClientRate: &pb.SetClientRate{
 		Name: g.clientName(), Rate: float64(g.r.IntN(8)) / 3,
 	}}}
 }
 
-func (g *Generator) clientLimit(*fsm.State) *pb.Command {
+func (g *Generator) setClientLimit(*fsm.State) *pb.Command {
 	return &pb.Command{Op: &pb.Command_SetClientLimit{SetClientLimit: &pb.SetClientLimit{Name: g.clientName(), MaxRunning: int64(g.r.IntN(5)) - 1}}}
 }
 
-func (g *Generator) allowance(*fsm.State) *pb.Command {
+func (g *Generator) setAllowance(*fsm.State) *pb.Command {
 	c := &pb.SetAllowance{Client: g.clientName()}
-	if g.chance(2) {
+	if g.oneIn(2) {
 		c.Pool = g.poolName()
 	}
-	if g.chance(2) {
+	if g.oneIn(2) {
 		rate := float64(g.r.IntN(8)) / 3
 		c.Rate = &rate
 	}
 	for _, limit := range []**int64{&c.MaxQueued, &c.MaxRunning, &c.MaxUrgentPerHour} {
-		if most := int64(g.r.IntN(12)) - 1; g.chance(3) {
+		if most := int64(g.r.IntN(12)) - 1; g.oneIn(3) {
 			*limit = &most
 		}
 	}
 	return &pb.Command{MinLevel: 5, Op: &pb.Command_SetAllowance{SetAllowance: c}}
 }
 
-func (g *Generator) cacheGroup(*fsm.State) *pb.Command {
+func (g *Generator) setCacheGroup(*fsm.State) *pb.Command {
 	c := &pb.SetCacheGroup{Client: g.clientName()}
-	if g.chance(2) {
-		c.Group = g.name("group", 2)
-	} else if g.chance(6) {
+	if g.oneIn(2) {
+		c.Group = g.randomName("group", 2)
+	} else if g.oneIn(6) {
 		c.Group = "no name"
 	}
 	return &pb.Command{MinLevel: 7, Op: &pb.Command_SetCacheGroup{SetCacheGroup: c}}
@@ -116,7 +118,7 @@ func (g *Generator) cacheGroup(*fsm.State) *pb.Command {
 func (g *Generator) forgetHints(s *fsm.State) *pb.Command {
 	c := &pb.ForgetHints{Pool: g.poolName(), Worker: g.workerName()}
 	for range 1 + g.r.IntN(3) {
-		hint := g.name("hint", 4)
+		hint := g.randomName("hint", 4)
 		for h := range s.HintWorkers(c.Pool, hint) {
 			if h.Worker == c.Worker {
 				c.Hints = append(c.Hints, &pb.PrunedHint{Hint: hint, Lease: uint64(h.Lease) - g.r.Uint64N(6)/5})
@@ -126,19 +128,19 @@ func (g *Generator) forgetHints(s *fsm.State) *pb.Command {
 	return &pb.Command{MinLevel: 5, Op: &pb.Command_ForgetHints{ForgetHints: c}}
 }
 
-// freePermit is mostly of a lease that holds a key.
-func (g *Generator) freePermit(s *fsm.State) *pb.Command {
-	lease, _ := g.lease(s)
+// freeConcurrencyKey is mostly of a lease that holds a key.
+func (g *Generator) freeConcurrencyKey(s *fsm.State) *pb.Command {
+	lease, _ := g.pickLease(s)
 	for _, a := range s.Holds() {
-		if lease = a.Lease; !g.chance(3) {
+		if lease = a.Lease; !g.oneIn(3) {
 			break
 		}
 	}
 	return &pb.Command{Op: &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: uint64(lease)}}}
 }
 
-func (g *Generator) capability(*fsm.State) *pb.Command {
-	c := &pb.Capability{Kind: pb.CapabilityKind(g.r.IntN(7)), Note: g.name("note", 2)}
+func (g *Generator) createCapability(*fsm.State) *pb.Command {
+	c := &pb.Capability{Kind: pb.CapabilityKind(g.r.IntN(7)), Note: g.randomName("note", 2)}
 	if c.Kind == pb.CapabilityKind_CAPABILITY_SUBMIT {
 		c.Client = g.clientName()
 	}
@@ -146,22 +148,22 @@ func (g *Generator) capability(*fsm.State) *pb.Command {
 		c.Pools = append(c.Pools, g.poolName())
 	}
 	return &pb.Command{Op: &pb.Command_CreateCapability{CreateCapability: &pb.CreateCapability{
-		Capability: c, TokenSha256: Sum(g.name("token", 200)), FirstAdmin: g.chance(4),
+		Capability: c, TokenSha256: Sum(g.randomName("token", 200)), FirstAdmin: g.oneIn(4),
 	}}}
 }
 
-func (g *Generator) revoke(*fsm.State) *pb.Command {
-	return &pb.Command{Op: &pb.Command_RevokeCapability{RevokeCapability: &pb.RevokeCapability{Id: g.name("cap-", 40)}}}
+func (g *Generator) revokeCapability(*fsm.State) *pb.Command {
+	return &pb.Command{Op: &pb.Command_RevokeCapability{RevokeCapability: &pb.RevokeCapability{Id: g.randomName("cap-", 40)}}}
 }
 
 func (g *Generator) recordChange(*fsm.State) *pb.Command {
 	return &pb.Command{
-		MinLevel: 4, Actor: &pb.Actor{Capability: g.name("cap-", 40), From: "host"},
-		Op: &pb.Command_RecordChange{RecordChange: &pb.RecordChange{Action: g.name("action", 3)[:7*g.r.IntN(2)], Target: g.workerName()}},
+		MinLevel: 4, Actor: &pb.Actor{Capability: g.randomName("cap-", 40), From: "host"},
+		Op: &pb.Command_RecordChange{RecordChange: &pb.RecordChange{Action: g.randomName("action", 3)[:7*g.r.IntN(2)], Target: g.workerName()}},
 	}
 }
 
-func (g *Generator) tell(*fsm.State) *pb.Command {
+func (g *Generator) emitHappenings(*fsm.State) *pb.Command {
 	t := &pb.Tell{}
 	for range g.r.IntN(3) {
 		t.Happenings = append(t.Happenings, &pb.Happening{Kind: pb.HappeningKind(g.r.IntN(5)), Pool: g.poolName(), Worker: g.workerName()})
@@ -169,23 +171,23 @@ func (g *Generator) tell(*fsm.State) *pb.Command {
 	return &pb.Command{MinLevel: 4, Op: &pb.Command_Tell{Tell: t}}
 }
 
-// begun names leases that run, and others.
-func (g *Generator) begun(s *fsm.State) *pb.Command {
+// noteBegun names leases that run, and others.
+func (g *Generator) noteBegun(s *fsm.State) *pb.Command {
 	c := &pb.NoteBegun{}
 	for range g.r.IntN(4) {
-		id, _ := g.lease(s)
+		id, _ := g.pickLease(s)
 		c.Leases = append(c.Leases, uint64(id))
 	}
 	return &pb.Command{MinLevel: 7, Op: &pb.Command_NoteBegun{NoteBegun: c}}
 }
 
-// cluster is what happens to the cluster as a whole.
-func (g *Generator) cluster(s *fsm.State) *pb.Command {
-	if g.chance(2) {
+// changeEpochOrLevel is what happens to the cluster as a whole.
+func (g *Generator) changeEpochOrLevel(s *fsm.State) *pb.Command {
+	if g.oneIn(2) {
 		c := &pb.BumpEpoch{}
-		if g.chance(2) { // a lease that was given, was lost, or cannot be
+		if g.oneIn(2) { // a lease that was given, was lost, or cannot be
 			c.Above = (s.Epoch()+uint64(g.r.IntN(3)))<<44 | uint64(g.r.IntN(300))
-			if g.chance(4) {
+			if g.oneIn(4) {
 				c.Above = 1<<64 - 1
 			}
 		}
@@ -194,9 +196,9 @@ func (g *Generator) cluster(s *fsm.State) *pb.Command {
 	return &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.FeatureLevel - uint32(g.r.IntN(6)/4)}}}
 }
 
-// pause resumes more often than it pauses, or little would run.
-func (g *Generator) pause(*fsm.State) *pb.Command {
-	c := &pb.PauseWorkers{Pool: g.poolName(), Resume: !g.chance(3), Reason: g.name("why", 2)}
+// pauseWorkers resumes more often than it pauses, or little would run.
+func (g *Generator) pauseWorkers(*fsm.State) *pb.Command {
+	c := &pb.PauseWorkers{Pool: g.poolName(), Resume: !g.oneIn(3), Reason: g.randomName("why", 2)}
 	for range g.r.IntN(3) {
 		c.Names = append(c.Names, g.workerName())
 	}
@@ -204,7 +206,7 @@ func (g *Generator) pause(*fsm.State) *pb.Command {
 }
 
 func (g *Generator) pausePool(*fsm.State) *pb.Command {
-	return &pb.Command{Op: &pb.Command_PausePool{PausePool: &pb.PausePool{Name: g.poolName(), Resume: !g.chance(5), Reason: g.name("why", 2)}}}
+	return &pb.Command{Op: &pb.Command_PausePool{PausePool: &pb.PausePool{Name: g.poolName(), Resume: !g.oneIn(5), Reason: g.randomName("why", 2)}}}
 }
 
 // noteBackup names a backup of before, or a bad one.
@@ -215,7 +217,7 @@ func (g *Generator) noteBackup(s *fsm.State) *pb.Command {
 // stageSnapshot sends parts of files that are no snapshots. They often do not fit together.
 func (g *Generator) stageSnapshot(*fsm.State) *pb.Command {
 	return &pb.Command{MinLevel: 8, Op: &pb.Command_StageSnapshot{StageSnapshot: &pb.StageSnapshot{
-		Upload: uint64(g.r.IntN(9)+1) / 4, Part: uint64(g.r.IntN(3)), Data: []byte(g.name("no snapshot ", 9)),
+		Upload: uint64(g.r.IntN(9)+1) / 4, Part: uint64(g.r.IntN(3)), Data: []byte(g.randomName("no snapshot ", 9)),
 	}}}
 }
 

@@ -11,7 +11,7 @@ import (
 // Render shows a result in lines: the answer, then an event each.
 func Render(r fsm.Result) string {
 	var b strings.Builder
-	b.WriteString(answer(r))
+	b.WriteString(renderAnswer(r))
 	b.WriteByte('\n')
 	for _, e := range r.Events {
 		fmt.Fprintf(&b, "  %s\n", RenderEvent(e))
@@ -19,83 +19,83 @@ func Render(r fsm.Result) string {
 	return b.String()
 }
 
-func answer(r fsm.Result) string {
+func renderAnswer(r fsm.Result) string {
 	var f fields
 	if r.Refusal != nil {
-		f.word("refused %s: %s", r.Refusal.Kind, r.Refusal.Message)
+		f.addWord("refused %s: %s", r.Refusal.Kind, r.Refusal.Message)
 	} else {
-		f.word("ok")
+		f.addWord("ok")
 	}
-	f.number("job", uint64(r.Job))
-	f.number("lease", uint64(r.Lease))
-	f.number("attempt", uint64(r.Attempt))
-	f.text("worker", r.Worker)
-	f.text("id", r.ID)
+	f.addNumber("job", uint64(r.Job))
+	f.addNumber("lease", uint64(r.Lease))
+	f.addNumber("attempt", uint64(r.Attempt))
+	f.addText("worker", r.Worker)
+	f.addText("id", r.ID)
 	if r.Outcome != nil {
-		f.text("outcome", RenderOutcome(r.Outcome))
+		f.addText("outcome", RenderOutcome(r.Outcome))
 	}
-	f.flag("recorded", r.Recorded)
-	f.flag("repeat", r.Repeat)
+	f.addFlag("recorded", r.Recorded)
+	f.addFlag("repeat", r.Repeat)
 	return f.String()
 }
 
 // RenderEvent shows an event in one line.
 func RenderEvent(e fsm.Event) string {
 	var f fields
-	f.word("%s", e.Kind)
-	f.number("job", uint64(e.Job))
-	f.number("attempt", uint64(e.Attempt))
-	f.number("lease", uint64(e.Lease))
-	f.text("pool", e.Pool)
-	f.text("worker", e.Worker)
-	f.text("client", e.Client)
-	f.text("capability", e.Capability)
+	f.addWord("%s", e.Kind)
+	f.addNumber("job", uint64(e.Job))
+	f.addNumber("attempt", uint64(e.Attempt))
+	f.addNumber("lease", uint64(e.Lease))
+	f.addText("pool", e.Pool)
+	f.addText("worker", e.Worker)
+	f.addText("client", e.Client)
+	f.addText("capability", e.Capability)
 	if e.Outcome != pb.OutcomeKind_OUTCOME_UNSPECIFIED {
-		f.text("outcome", fsm.OutcomeName(e.Outcome))
+		f.addText("outcome", fsm.OutcomeName(e.Outcome))
 	}
-	f.text("message", e.Message)
+	f.addText("message", e.Message)
 	return f.String()
 }
 
 // RenderOutcome shows an outcome: its name, then what it has.
 func RenderOutcome(o *pb.Outcome) string {
 	var f fields
-	f.word("%s", fsm.OutcomeName(o.GetKind()))
-	f.number("exit", uint64(o.GetExitCode()))
-	f.text("signal", o.GetSignal())
-	f.text("message", o.GetMessage())
-	f.text("output", o.GetOutput())
+	f.addWord("%s", fsm.OutcomeName(o.GetKind()))
+	f.addNumber("exit", uint64(o.GetExitCode()))
+	f.addText("signal", o.GetSignal())
+	f.addText("message", o.GetMessage())
+	f.addText("output", o.GetOutput())
 	return f.String()
 }
 
 // RenderJob shows a job in one line, and a line for each attempt.
 func RenderJob(j *fsm.Job) string {
 	var f fields
-	f.word("job %d %s", j.ID, fsm.StateName(j.State))
-	f.text("pool", j.Pool)
-	f.text("client", j.Client)
-	f.text("key", j.RequestKey)
-	f.text("hint", j.Hint)
-	f.flag("urgent", j.Urgent)
-	f.number("slots", uint64(j.Slots))
-	f.text("sealed", string(j.Sealed))
+	f.addWord("job %d %s", j.ID, fsm.StateName(j.State))
+	f.addText("pool", j.Pool)
+	f.addText("client", j.Client)
+	f.addText("key", j.RequestKey)
+	f.addText("hint", j.Hint)
+	f.addFlag("urgent", j.Urgent)
+	f.addNumber("slots", uint64(j.Slots))
+	f.addText("sealed", string(j.Sealed))
 	for _, l := range j.Labels {
-		f.text("label", l.Name+"="+l.Value)
+		f.addText("label", l.Name+"="+l.Value)
 	}
-	f.word("submitted=%d fair=%d charge=%d", j.Submitted, j.FairStart, j.Charge)
-	f.text("concurrency", j.Concurrency)
-	f.number("most", uint64(j.AtMost))
-	f.number("priority", uint64(j.Priority))
-	f.number("wait-limit", uint64(j.WaitLimit))
-	f.number("not-before", uint64(j.NotBefore))
-	f.number("lease", uint64(j.Lease))
-	f.number("failures", uint64(j.Failures))
+	f.addWord("submitted=%d fair=%d charge=%d", j.Submitted, j.FairStart, j.Charge)
+	f.addText("concurrency", j.Concurrency)
+	f.addNumber("most", uint64(j.AtMost))
+	f.addNumber("priority", uint64(j.Priority))
+	f.addNumber("wait-limit", uint64(j.WaitLimit))
+	f.addNumber("not-before", uint64(j.NotBefore))
+	f.addNumber("lease", uint64(j.Lease))
+	f.addNumber("failures", uint64(j.Failures))
 	if j.Cancel != nil {
-		f.word("cancel=%q", j.Cancel.Reason)
+		f.addWord("cancel=%q", j.Cancel.Reason)
 	}
 	if j.Outcome != nil {
-		f.word("settled=%d", j.Settled)
-		f.text("outcome", RenderOutcome(j.Outcome))
+		f.addWord("settled=%d", j.Settled)
+		f.addText("outcome", RenderOutcome(j.Outcome))
 	}
 	var b strings.Builder
 	b.WriteString(f.String())
@@ -107,17 +107,17 @@ func RenderJob(j *fsm.Job) string {
 
 func renderAttempt(a *fsm.Attempt) string {
 	var f fields
-	f.word("attempt %d lease=%d worker=%s started=%d", a.No, a.Lease, a.Worker, a.Started)
-	f.flag("cached", a.Cached)
-	f.number("renewal", uint64(a.RenewalTimeout))
-	f.flag("held", a.Held)
+	f.addWord("attempt %d lease=%d worker=%s started=%d", a.No, a.Lease, a.Worker, a.Started)
+	f.addFlag("cached", a.Cached)
+	f.addNumber("renewal", uint64(a.RenewalTimeout))
+	f.addFlag("held", a.Held)
 	if a.Outcome != nil {
-		f.word("ended=%d", a.Ended)
-		f.text("outcome", RenderOutcome(a.Outcome))
+		f.addWord("ended=%d", a.Ended)
+		f.addText("outcome", RenderOutcome(a.Outcome))
 	}
 	if a.Log != nil {
-		f.word("log=%d holders=%s", a.Log.GetBytes(), strings.Join(a.Log.GetHolders(), ","))
-		f.flag("expired", a.Log.GetExpired())
+		f.addWord("log=%d holders=%s", a.Log.GetBytes(), strings.Join(a.Log.GetHolders(), ","))
+		f.addFlag("expired", a.Log.GetExpired())
 	}
 	return f.String()
 }
@@ -125,25 +125,25 @@ func renderAttempt(a *fsm.Attempt) string {
 // fields are words of a line; what is empty or zero is left out.
 type fields []string
 
-func (f *fields) word(format string, args ...any) { *f = append(*f, fmt.Sprintf(format, args...)) }
+func (f *fields) addWord(format string, args ...any) { *f = append(*f, fmt.Sprintf(format, args...)) }
 
-func (f *fields) text(name, value string) {
+func (f *fields) addText(name, value string) {
 	if strings.ContainsAny(value, " \"") {
-		f.word("%s=%q", name, value)
+		f.addWord("%s=%q", name, value)
 	} else if value != "" {
-		f.word("%s=%s", name, value)
+		f.addWord("%s=%s", name, value)
 	}
 }
 
-func (f *fields) number(name string, value uint64) {
+func (f *fields) addNumber(name string, value uint64) {
 	if value != 0 {
-		f.word("%s=%d", name, value)
+		f.addWord("%s=%d", name, value)
 	}
 }
 
-func (f *fields) flag(name string, set bool) {
+func (f *fields) addFlag(name string, set bool) {
 	if set {
-		f.word("%s", name)
+		f.addWord("%s", name)
 	}
 }
 

@@ -34,7 +34,7 @@ import (
 //	level N                                      epoch above=LEASE                begun LEASE ..
 //	set-time MS
 func Parse(line string) (*pb.Command, error) {
-	w, err := split(line)
+	w, err := splitLine(line)
 	if err != nil {
 		return nil, err
 	}
@@ -50,119 +50,119 @@ func Parse(line string) (*pb.Command, error) {
 }
 
 var verbs = map[string]func(*words) *pb.Command{
-	"pool": func(w *words) *pb.Command { return CreatePool(w.arg(), w.config()) },
+	"pool": func(w *words) *pb.Command { return CreatePool(w.nextArg(), w.takePoolConfig()) },
 	"pool-set": func(w *words) *pb.Command {
-		return &pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: w.arg(), Base: w.base(), Config: w.config()}}}
+		return &pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: w.nextArg(), Base: w.takeBaseConfig(), Config: w.takePoolConfig()}}}
 	},
 	"pool-delete": func(w *words) *pb.Command {
-		return &pb.Command{Op: &pb.Command_DeletePool{DeletePool: &pb.DeletePool{Name: w.arg()}}}
+		return &pb.Command{Op: &pb.Command_DeletePool{DeletePool: &pb.DeletePool{Name: w.nextArg()}}}
 	},
-	"client": func(w *words) *pb.Command { return AddClient(w.arg(), w.float("rate")) },
+	"client": func(w *words) *pb.Command { return AddClient(w.nextArg(), w.takeFloat("rate")) },
 	"client-rate": func(w *words) *pb.Command {
-		return &pb.Command{Op: &pb.Command_SetClientRate{SetClientRate: &pb.SetClientRate{Name: w.arg(), Rate: w.float("rate")}}}
+		return &pb.Command{Op: &pb.Command_SetClientRate{SetClientRate: &pb.SetClientRate{Name: w.nextArg(), Rate: w.takeFloat("rate")}}}
 	},
 	"client-remove": func(w *words) *pb.Command {
-		return &pb.Command{Op: &pb.Command_RemoveClient{RemoveClient: &pb.RemoveClient{Name: w.arg()}}}
+		return &pb.Command{Op: &pb.Command_RemoveClient{RemoveClient: &pb.RemoveClient{Name: w.nextArg()}}}
 	},
 	"worker": parseWorker,
 	"forget": func(w *words) *pb.Command {
-		return &pb.Command{Op: &pb.Command_ForgetWorker{ForgetWorker: &pb.ForgetWorker{Pool: w.arg(), Name: w.arg()}}}
+		return &pb.Command{Op: &pb.Command_ForgetWorker{ForgetWorker: &pb.ForgetWorker{Pool: w.nextArg(), Name: w.nextArg()}}}
 	},
 	"submit": parseSubmit,
 	"grant": func(w *words) *pb.Command {
-		c := Grant(fsm.JobID(w.id()), w.arg())
-		c.GetGrantLease().LeashMs, c.GetGrantLease().InPlaceOf = w.number("renewal"), uint64(w.number("for"))
+		c := Grant(fsm.JobID(w.nextID()), w.nextArg())
+		c.GetGrantLease().LeashMs, c.GetGrantLease().InPlaceOf = w.takeNumber("renewal"), uint64(w.takeNumber("for"))
 		return c
 	},
 	"free": func(w *words) *pb.Command {
-		return &pb.Command{Op: &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: w.id()}}}
+		return &pb.Command{Op: &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: w.nextID()}}}
 	},
 	"client-limit": func(w *words) *pb.Command {
-		return &pb.Command{Op: &pb.Command_SetClientLimit{SetClientLimit: &pb.SetClientLimit{Name: w.arg(), MaxRunning: w.number("most")}}}
+		return &pb.Command{Op: &pb.Command_SetClientLimit{SetClientLimit: &pb.SetClientLimit{Name: w.nextArg(), MaxRunning: w.takeNumber("most")}}}
 	},
 	"allow": parseAllowance,
 	"cache-group": func(w *words) *pb.Command {
-		return &pb.Command{MinLevel: 7, Op: &pb.Command_SetCacheGroup{SetCacheGroup: &pb.SetCacheGroup{Client: w.arg(), Group: w.text("group")}}}
+		return &pb.Command{MinLevel: 7, Op: &pb.Command_SetCacheGroup{SetCacheGroup: &pb.SetCacheGroup{Client: w.nextArg(), Group: w.takeText("group")}}}
 	},
 	"pruned": func(w *words) *pb.Command {
-		c := &pb.ForgetHints{Pool: w.arg(), Worker: w.arg()}
+		c := &pb.ForgetHints{Pool: w.nextArg(), Worker: w.nextArg()}
 		for len(w.args) > 0 {
-			c.Hints = append(c.Hints, &pb.PrunedHint{Hint: w.arg(), Lease: w.id()})
+			c.Hints = append(c.Hints, &pb.PrunedHint{Hint: w.nextArg(), Lease: w.nextID()})
 		}
 		return &pb.Command{MinLevel: 5, Op: &pb.Command_ForgetHints{ForgetHints: c}}
 	},
 	"finish": parseFinish,
 	"expire": func(w *words) *pb.Command {
-		return Expire(fsm.LeaseID(w.id()), w.outcome(), w.text("message"))
+		return Expire(fsm.LeaseID(w.nextID()), w.nextOutcome(), w.takeText("message"))
 	},
-	"cancel": func(w *words) *pb.Command { return Cancel(fsm.JobID(w.id()), w.text("reason")) },
-	"seal":   parseSeal,
+	"cancel": func(w *words) *pb.Command { return Cancel(fsm.JobID(w.nextID()), w.takeText("reason")) },
+	"seal":   parseCompleteLog,
 	"move": func(w *words) *pb.Command {
-		return &pb.Command{Op: &pb.Command_MoveLog{MoveLog: &pb.MoveLog{Job: w.id(), Attempt: uint32(w.id()), Holders: w.list("on")}}}
+		return &pb.Command{Op: &pb.Command_MoveLog{MoveLog: &pb.MoveLog{Job: w.nextID(), Attempt: uint32(w.nextID()), Holders: w.takeList("on")}}}
 	},
 	"expire-log": func(w *words) *pb.Command {
-		return &pb.Command{Op: &pb.Command_ExpireLog{ExpireLog: &pb.ExpireLog{Job: w.id(), Attempt: uint32(w.id())}}}
+		return &pb.Command{Op: &pb.Command_ExpireLog{ExpireLog: &pb.ExpireLog{Job: w.nextID(), Attempt: uint32(w.nextID())}}}
 	},
 	"trim": func(w *words) *pb.Command {
 		c := &pb.Trim{}
 		for len(w.args) > 0 {
-			c.Jobs = append(c.Jobs, w.id())
+			c.Jobs = append(c.Jobs, w.nextID())
 		}
 		return &pb.Command{Op: &pb.Command_Trim{Trim: c}}
 	},
 	"pause": func(w *words) *pb.Command {
-		c := &pb.PauseWorkers{Pool: w.arg(), Resume: w.flag("resume"), Create: w.flag("create"), Reason: w.text("reason"), Names: w.args}
+		c := &pb.PauseWorkers{Pool: w.nextArg(), Resume: w.takeFlag("resume"), Create: w.takeFlag("create"), Reason: w.takeText("reason"), Names: w.args}
 		w.args = nil
 		return &pb.Command{Op: &pb.Command_PauseWorkers{PauseWorkers: c}}
 	},
 	"pause-pool": func(w *words) *pb.Command {
-		return &pb.Command{Op: &pb.Command_PausePool{PausePool: &pb.PausePool{Name: w.arg(), Resume: w.flag("resume"), Reason: w.text("reason")}}}
+		return &pb.Command{Op: &pb.Command_PausePool{PausePool: &pb.PausePool{Name: w.nextArg(), Resume: w.takeFlag("resume"), Reason: w.takeText("reason")}}}
 	},
 	"tick": func(*words) *pb.Command { return Tick() },
 	"cap":  parseCapability,
 	"revoke": func(w *words) *pb.Command {
-		return &pb.Command{Op: &pb.Command_RevokeCapability{RevokeCapability: &pb.RevokeCapability{Id: w.arg()}}}
+		return &pb.Command{Op: &pb.Command_RevokeCapability{RevokeCapability: &pb.RevokeCapability{Id: w.nextArg()}}}
 	},
 	"level": func(w *words) *pb.Command {
-		return &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: uint32(w.id())}}}
+		return &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: uint32(w.nextID())}}}
 	},
 	"epoch": func(w *words) *pb.Command {
-		return &pb.Command{Op: &pb.Command_BumpEpoch{BumpEpoch: &pb.BumpEpoch{Above: uint64(w.number("above"))}}}
+		return &pb.Command{Op: &pb.Command_BumpEpoch{BumpEpoch: &pb.BumpEpoch{Above: uint64(w.takeNumber("above"))}}}
 	},
 	"begun": func(w *words) *pb.Command {
 		c := &pb.NoteBegun{}
 		for len(w.args) > 0 {
-			c.Leases = append(c.Leases, w.id())
+			c.Leases = append(c.Leases, w.nextID())
 		}
 		return &pb.Command{MinLevel: 7, Op: &pb.Command_NoteBegun{NoteBegun: c}}
 	},
-	"set-web-url":   func(w *words) *pb.Command { return SetWebURL(w.arg()) },
-	"set-autopilot": func(w *words) *pb.Command { return SetAutopilot(uint32(w.id()), w.arg()) },
-	"set-time":      func(w *words) *pb.Command { return SetTime(int64(w.id())) },
+	"set-web-url":   func(w *words) *pb.Command { return SetWebURL(w.nextArg()) },
+	"set-autopilot": func(w *words) *pb.Command { return SetAutopilot(uint32(w.nextID()), w.nextArg()) },
+	"set-time":      func(w *words) *pb.Command { return SetTime(int64(w.nextID())) },
 }
 
 func parseWorker(w *words) *pb.Command {
-	c := RegisterWorker(w.arg(), w.arg(), uint32(w.number("slots")), w.labels()...)
+	c := RegisterWorker(w.nextArg(), w.nextArg(), uint32(w.takeNumber("slots")), w.takeLabels()...)
 	op := c.GetRegisterWorker()
-	if key := w.text("key"); key != "" {
+	if key := w.takeText("key"); key != "" {
 		op.KeySha256 = Sum(key)
 	}
-	op.Replace = w.flag("replace")
+	op.Replace = w.takeFlag("replace")
 	return c
 }
 
 func parseAllowance(w *words) *pb.Command {
-	c := &pb.SetAllowance{Client: w.arg()}
+	c := &pb.SetAllowance{Client: w.nextArg()}
 	if len(w.args) > 0 {
-		c.Pool = w.arg()
+		c.Pool = w.nextArg()
 	}
 	if w.has("rate") {
-		rate := w.float("rate")
+		rate := w.takeFloat("rate")
 		c.Rate = &rate
 	}
 	for name, limit := range map[string]**int64{"queued": &c.MaxQueued, "running": &c.MaxRunning, "urgent": &c.MaxUrgentPerHour} {
 		if w.has(name) {
-			most := w.number(name)
+			most := w.takeNumber(name)
 			*limit = &most
 		}
 	}
@@ -170,21 +170,21 @@ func parseAllowance(w *words) *pb.Command {
 }
 
 func parseSubmit(w *words) *pb.Command {
-	return Submit(w.arg(), w.arg(), w.text("key"), func(c *pb.SubmitJob) {
-		if spec := w.text("spec"); spec != "" {
+	return Submit(w.nextArg(), w.nextArg(), w.takeText("key"), func(c *pb.SubmitJob) {
+		if spec := w.takeText("spec"); spec != "" {
 			c.Spec = Spec(spec)
 			c.SpecSha256 = Sum(string(c.Spec))
 		}
-		if made := w.number("made"); made != 0 {
+		if made := w.takeNumber("made"); made != 0 {
 			c.Key.CreatedMs = made
 		}
-		c.CacheHint, c.Urgent, c.Slots = w.text("hint"), w.flag("urgent"), uint32(w.number("slots"))
-		c.Labels, c.GrantTo, c.Sealed = w.labels(), w.text("grant"), []byte(w.text("sealed"))
-		c.WaitLimitMs, c.LeashMs, c.SlidingHour, c.Priority = w.number("wait"), w.number("renewal"), w.flag("sliding"), uint32(w.number("priority"))
-		if key := w.text("concurrency"); key != "" {
-			c.Concurrency = &pb.Concurrency{Key: key, Most: uint32(w.number("most"))}
+		c.CacheHint, c.Urgent, c.Slots = w.takeText("hint"), w.takeFlag("urgent"), uint32(w.takeNumber("slots"))
+		c.Labels, c.GrantTo, c.Sealed = w.takeLabels(), w.takeText("grant"), []byte(w.takeText("sealed"))
+		c.WaitLimitMs, c.LeashMs, c.SlidingHour, c.Priority = w.takeNumber("wait"), w.takeNumber("renewal"), w.takeFlag("sliding"), uint32(w.takeNumber("priority"))
+		if key := w.takeText("concurrency"); key != "" {
+			c.Concurrency = &pb.Concurrency{Key: key, Most: uint32(w.takeNumber("most"))}
 		}
-		for _, code := range w.list("retry") {
+		for _, code := range w.takeList("retry") {
 			n, _ := strconv.ParseInt(code, 10, 32)
 			c.RetryExitCodes = append(c.RetryExitCodes, int32(n))
 		}
@@ -192,56 +192,56 @@ func parseSubmit(w *words) *pb.Command {
 }
 
 func parseFinish(w *words) *pb.Command {
-	lease, holder := fsm.LeaseID(w.id()), Holder(w.arg(), w.arg())
-	c := Finish(lease, holder, w.outcome())
-	if key := w.text("key"); key != "" {
+	lease, holder := fsm.LeaseID(w.nextID()), Holder(w.nextArg(), w.nextArg())
+	c := Finish(lease, holder, w.nextOutcome())
+	if key := w.takeText("key"); key != "" {
 		holder.KeySha256 = Sum(key)
 	}
 	out := c.GetFinishAttempt().GetOutcome()
-	out.ExitCode, out.Signal = int32(w.number("exit")), w.text("signal")
-	out.Message, out.Output = w.text("message"), w.text("output")
+	out.ExitCode, out.Signal = int32(w.takeNumber("exit")), w.takeText("signal")
+	out.Message, out.Output = w.takeText("message"), w.takeText("output")
 	return c
 }
 
-func parseSeal(w *words) *pb.Command {
-	c := Seal(fsm.LeaseID(w.id()), nil, w.number("bytes"))
+func parseCompleteLog(w *words) *pb.Command {
+	c := CompleteLog(fsm.LeaseID(w.nextID()), nil, w.takeNumber("bytes"))
 	op := c.GetSealLog()
 	if len(w.args) > 0 {
-		op.Holder = Holder(w.arg(), w.arg())
+		op.Holder = Holder(w.nextArg(), w.nextArg())
 	}
-	op.Sha256, op.Holders = Sum(w.text("log")), w.list("on")
+	op.Sha256, op.Holders = Sum(w.takeText("log")), w.takeList("on")
 	return c
 }
 
 func parseCapability(w *words) *pb.Command {
-	kind := pb.CapabilityKind_value["CAPABILITY_"+strings.ToUpper(w.arg())]
+	kind := pb.CapabilityKind_value["CAPABILITY_"+strings.ToUpper(w.nextArg())]
 	return &pb.Command{Op: &pb.Command_CreateCapability{CreateCapability: &pb.CreateCapability{
 		Capability: &pb.Capability{
-			Kind: pb.CapabilityKind(kind), Client: w.text("client"), Pools: w.list("pools"), Note: w.text("note"),
+			Kind: pb.CapabilityKind(kind), Client: w.takeText("client"), Pools: w.takeList("pools"), Note: w.takeText("note"),
 		},
-		TokenSha256: Sum(w.text("token")), FirstAdmin: w.flag("first"),
+		TokenSha256: Sum(w.takeText("token")), FirstAdmin: w.takeFlag("first"),
 	}}}
 }
 
-// base is the configuration of base=KNOB:VALUE,KNOB:VALUE; nil without it.
-func (w *words) base() *pb.PoolConfig {
+// takeBaseConfig is the configuration of base=KNOB:VALUE,KNOB:VALUE; nil without it.
+func (w *words) takeBaseConfig() *pb.PoolConfig {
 	if _, ok := w.named["base"]; !ok {
 		return nil
 	}
 	base := &words{verb: w.verb, named: map[string][]string{}}
-	for _, knob := range w.list("base") {
+	for _, knob := range w.takeList("base") {
 		name, value, _ := strings.Cut(knob, ":")
 		base.named[name] = []string{value}
 	}
-	c := base.config()
+	c := base.takePoolConfig()
 	if base.err != nil {
 		w.err = base.err
 	}
 	return c
 }
 
-// config takes every remaining word for a field of PoolConfig.
-func (w *words) config() *pb.PoolConfig {
+// takePoolConfig takes every remaining word for a field of PoolConfig.
+func (w *words) takePoolConfig() *pb.PoolConfig {
 	c := &pb.PoolConfig{}
 	m := c.ProtoReflect()
 	for name, values := range w.named {
@@ -252,7 +252,7 @@ func (w *words) config() *pb.PoolConfig {
 		}
 		n, err := strconv.ParseInt(values[0], 10, 64)
 		if f == nil || err != nil {
-			w.fail("no such setting of a pool: %s=%s", name, values[0])
+			w.recordError("no such setting of a pool: %s=%s", name, values[0])
 			continue
 		}
 		switch f.Kind() {

@@ -17,7 +17,7 @@ type words struct {
 	err   error
 }
 
-func split(line string) (*words, error) {
+func splitLine(line string) (*words, error) {
 	w := &words{named: map[string][]string{}}
 	for rest := strings.TrimSpace(line); rest != ""; rest = strings.TrimLeft(rest, " ") {
 		word, err := nextWord(&rest)
@@ -57,15 +57,15 @@ func nextWord(rest *string) (string, error) {
 	return word, nil
 }
 
-func (w *words) fail(format string, args ...any) {
+func (w *words) recordError(format string, args ...any) {
 	if w.err == nil {
 		w.err = fmt.Errorf(format, args...)
 	}
 }
 
-func (w *words) arg() string {
+func (w *words) nextArg() string {
 	if len(w.args) == 0 {
-		w.fail("%s: too few words", w.verb)
+		w.recordError("%s: too few words", w.verb)
 		return ""
 	}
 	word := w.args[0]
@@ -73,24 +73,24 @@ func (w *words) arg() string {
 	return word
 }
 
-func (w *words) id() uint64 {
-	n, err := strconv.ParseUint(w.arg(), 10, 64)
+func (w *words) nextID() uint64 {
+	n, err := strconv.ParseUint(w.nextArg(), 10, 64)
 	if err != nil {
-		w.fail("%s: %w", w.verb, err)
+		w.recordError("%s: %w", w.verb, err)
 	}
 	return n
 }
 
-func (w *words) outcome() pb.OutcomeKind {
-	name := "OUTCOME_" + strings.ToUpper(strings.ReplaceAll(w.arg(), "-", "_"))
+func (w *words) nextOutcome() pb.OutcomeKind {
+	name := "OUTCOME_" + strings.ToUpper(strings.ReplaceAll(w.nextArg(), "-", "_"))
 	kind, ok := pb.OutcomeKind_value[name]
 	if !ok {
-		w.fail("%s: no outcome %s", w.verb, name)
+		w.recordError("%s: no outcome %s", w.verb, name)
 	}
 	return pb.OutcomeKind(kind)
 }
 
-func (w *words) text(name string) string {
+func (w *words) takeText(name string) string {
 	values := w.named[name]
 	delete(w.named, name)
 	if len(values) == 0 {
@@ -101,45 +101,45 @@ func (w *words) text(name string) string {
 
 func (w *words) has(name string) bool { return len(w.named[name]) > 0 }
 
-func (w *words) flag(name string) bool {
+func (w *words) takeFlag(name string) bool {
 	_, ok := w.named[name]
 	delete(w.named, name)
 	return ok
 }
 
-func (w *words) number(name string) int64 {
-	text := w.text(name)
+func (w *words) takeNumber(name string) int64 {
+	text := w.takeText(name)
 	if text == "" {
 		return 0
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {
-		w.fail("%s: %w", w.verb, err)
+		w.recordError("%s: %w", w.verb, err)
 	}
 	return n
 }
 
-func (w *words) float(name string) float64 {
-	text := w.text(name)
+func (w *words) takeFloat(name string) float64 {
+	text := w.takeText(name)
 	if text == "" {
 		return 0
 	}
 	f, err := strconv.ParseFloat(text, 64)
 	if err != nil {
-		w.fail("%s: %w", w.verb, err)
+		w.recordError("%s: %w", w.verb, err)
 	}
 	return f
 }
 
-func (w *words) list(name string) []string {
-	text := w.text(name)
+func (w *words) takeList(name string) []string {
+	text := w.takeText(name)
 	if text == "" {
 		return nil
 	}
 	return strings.Split(text, ",")
 }
 
-func (w *words) labels() []*pb.Label {
+func (w *words) takeLabels() []*pb.Label {
 	var labels []*pb.Label
 	for _, word := range w.named["label"] {
 		name, value, _ := strings.Cut(word, "=")

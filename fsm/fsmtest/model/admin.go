@@ -14,9 +14,9 @@ import (
 func (m *Model) applyAdmin(c *pb.Command) fsm.Result {
 	switch op := c.GetOp().(type) {
 	case *pb.Command_RegisterWorker:
-		return m.register(op.RegisterWorker)
+		return m.registerWorker(op.RegisterWorker)
 	case *pb.Command_ForgetWorker:
-		return m.forget(op.ForgetWorker)
+		return m.forgetWorker(op.ForgetWorker)
 	case *pb.Command_CreatePool:
 		return m.createPool(op.CreatePool)
 	case *pb.Command_UpdatePool:
@@ -36,7 +36,7 @@ func (m *Model) applyAdmin(c *pb.Command) fsm.Result {
 	case *pb.Command_PauseWorkers:
 		return m.pauseWorkers(op.PauseWorkers)
 	case *pb.Command_FreePermit:
-		return m.freePermit(op.FreePermit)
+		return m.freeConcurrencyKey(op.FreePermit)
 	case *pb.Command_SetClientLimit:
 		return m.setLimit(op.SetClientLimit)
 	case *pb.Command_SetAllowance:
@@ -53,12 +53,12 @@ func (m *Model) applyAdmin(c *pb.Command) fsm.Result {
 		}
 		return fsm.Result{}
 	case *pb.Command_Tell:
-		return m.tell(op.Tell)
+		return m.emitHappenings(op.Tell)
 	}
 	panic(fmt.Sprintf("model: unknown command %T", c.GetOp()))
 }
 
-func (m *Model) register(c *pb.RegisterWorker) fsm.Result {
+func (m *Model) registerWorker(c *pb.RegisterWorker) fsm.Result {
 	w := &fsm.Worker{Pool: c.GetPool(), Name: c.GetName(), Key: fsm.Digest(c.GetKeySha256()), Slots: max(c.GetSlots(), 1), Version: c.GetVersion(), FirstSeen: m.now,
 		Capability: c.GetCapability()}
 	for _, l := range c.GetLabels() {
@@ -74,37 +74,37 @@ func (m *Model) register(c *pb.RegisterWorker) fsm.Result {
 			return fsm.Result{Worker: w.Name, Repeat: true}
 		}
 	} else if old != nil {
-		if !c.GetReplace() || len(m.held(old)) > 0 {
+		if !c.GetReplace() || len(m.jobsRunningOn(old)) > 0 {
 			return refuse(fsm.Conflict)
 		}
 		w.Pause = old.Pause
 		m.dropHints(w.Pool, w.Name)
 	}
 	m.workers[id] = w
-	m.emit(fsm.Event{Kind: fsm.WorkerRegistered, Pool: w.Pool, Worker: w.Name})
+	m.emitEvent(fsm.Event{Kind: fsm.WorkerRegistered, Pool: w.Pool, Worker: w.Name})
 	return fsm.Result{Worker: w.Name}
 }
 
 func (m *Model) dropHints(pool, worker string) {
-	maps.DeleteFunc(m.hints, func(pair [3]string, _ use) bool { return pair[0] == pool && pair[2] == worker })
+	maps.DeleteFunc(m.hints, func(pair [3]string, _ hintUse) bool { return pair[0] == pool && pair[2] == worker })
 }
 
-func (m *Model) forget(c *pb.ForgetWorker) fsm.Result {
+func (m *Model) forgetWorker(c *pb.ForgetWorker) fsm.Result {
 	w := m.workers[[2]string{c.GetPool(), c.GetName()}]
 	switch {
 	case w == nil:
 		return refuse(fsm.NotFound)
-	case len(m.held(w)) > 0:
+	case len(m.jobsRunningOn(w)) > 0:
 		return refuse(fsm.Refused)
 	}
-	m.drop(w)
+	m.dropWorker(w)
 	return fsm.Result{Worker: w.Name}
 }
 
-func (m *Model) drop(w *fsm.Worker) {
+func (m *Model) dropWorker(w *fsm.Worker) {
 	delete(m.workers, [2]string{w.Pool, w.Name})
 	m.dropHints(w.Pool, w.Name)
-	m.emit(fsm.Event{Kind: fsm.WorkerForgotten, Pool: w.Pool, Worker: w.Name})
+	m.emitEvent(fsm.Event{Kind: fsm.WorkerForgotten, Pool: w.Pool, Worker: w.Name})
 }
 
 func (m *Model) createPool(c *pb.CreatePool) fsm.Result {
@@ -115,7 +115,7 @@ func (m *Model) createPool(c *pb.CreatePool) fsm.Result {
 		return refuse(fsm.Conflict)
 	}
 	m.pools[c.GetName()] = &pool{config: c.GetConfig(), created: m.now}
-	m.emit(fsm.Event{Kind: fsm.PoolChanged, Pool: c.GetName()})
+	m.emitEvent(fsm.Event{Kind: fsm.PoolChanged, Pool: c.GetName()})
 	return fsm.Result{}
 }
 
@@ -132,7 +132,7 @@ func (m *Model) updatePool(c *pb.UpdatePool) fsm.Result {
 		return refuse(fsm.Conflict)
 	}
 	p.config = c.GetConfig()
-	m.emit(fsm.Event{Kind: fsm.PoolChanged, Pool: c.GetName()})
+	m.emitEvent(fsm.Event{Kind: fsm.PoolChanged, Pool: c.GetName()})
 	return fsm.Result{}
 }
 
@@ -142,29 +142,29 @@ func (m *Model) deletePool(c *pb.DeletePool) fsm.Result {
 	switch {
 	case !ok:
 		return refuse(fsm.NotFound)
-	case m.count(name, "", queued, backoff, running) > 0:
+	case m.countJobs(name, "", queued, backoff, running) > 0:
 		return refuse(fsm.Refused)
 	}
 	for _, w := range m.workersByName() {
 		if w.Pool == name {
-			m.drop(w)
+			m.dropWorker(w)
 		}
 	}
 	for _, cp := range m.caps {
 		if cp.Kind == pb.CapabilityKind_CAPABILITY_WORKER && cp.Pools[0] == name {
-			m.revoke(cp)
+			m.markRevoked(cp)
 		}
 	}
-	maps.DeleteFunc(m.urgents, func(share [2]string, _ *urgents) bool { return share[0] == name })
+	maps.DeleteFunc(m.urgents, func(share [2]string, _ *urgentTimes) bool { return share[0] == name })
 	maps.DeleteFunc(m.next, func(share [2]string, _ int64) bool { return share[0] == name })
 	maps.DeleteFunc(m.used, func(share [2]string, _ int64) bool { return share[0] == name })
 	maps.DeleteFunc(m.costs, func(key [3]string, _ *averages) bool { return key[0] == name })
 	maps.DeleteFunc(m.allowances, func(key [2]string, _ fsm.Allowance) bool { return key[1] == name })
 	p.deleted = true
-	if m.count(name, "", settled) == 0 {
+	if m.countJobs(name, "", finished) == 0 {
 		delete(m.pools, name)
 	}
-	m.emit(fsm.Event{Kind: fsm.PoolDeleted, Pool: name})
+	m.emitEvent(fsm.Event{Kind: fsm.PoolDeleted, Pool: name})
 	return fsm.Result{}
 }
 
@@ -181,7 +181,7 @@ func (m *Model) addClient(c *pb.AddClient) fsm.Result {
 		m.firstJobs[c.GetName()] = m.lastJob + 1
 	}
 	m.allowances[[2]string{c.GetName(), ""}] = fsm.Allowance{Rate: rate}
-	m.emit(fsm.Event{Kind: fsm.ClientChanged, Client: c.GetName()})
+	m.emitEvent(fsm.Event{Kind: fsm.ClientChanged, Client: c.GetName()})
 	return fsm.Result{}
 }
 
@@ -191,18 +191,18 @@ func (m *Model) removeClient(c *pb.RemoveClient) fsm.Result {
 	}
 	for _, cp := range m.caps {
 		if cp.Client == c.GetName() {
-			m.revoke(cp)
+			m.markRevoked(cp)
 		}
 	}
 	delete(m.clients, c.GetName())
 	delete(m.cacheGroups, c.GetName())
 	delete(m.firstJobs, c.GetName())
 	if m.level >= 7 {
-		maps.DeleteFunc(m.keys, func(id [2]string, _ *key) bool { return id[0] == c.GetName() })
+		maps.DeleteFunc(m.keys, func(id [2]string, _ *requestKey) bool { return id[0] == c.GetName() })
 	}
 	maps.DeleteFunc(m.allowances, func(key [2]string, _ fsm.Allowance) bool { return key[0] == c.GetName() })
 	m.dropShares()
-	m.emit(fsm.Event{Kind: fsm.ClientChanged, Client: c.GetName()})
+	m.emitEvent(fsm.Event{Kind: fsm.ClientChanged, Client: c.GetName()})
 	return fsm.Result{}
 }
 
@@ -216,7 +216,7 @@ func (m *Model) setCacheGroup(c *pb.SetCacheGroup) fsm.Result {
 		return fsm.Result{Repeat: true}
 	}
 	m.cacheGroups[c.GetClient()] = c.GetGroup()
-	m.emit(fsm.Event{Kind: fsm.ClientChanged, Client: c.GetClient()})
+	m.emitEvent(fsm.Event{Kind: fsm.ClientChanged, Client: c.GetClient()})
 	return fsm.Result{}
 }
 
@@ -231,7 +231,7 @@ func (m *Model) createCapability(c *pb.CreateCapability) fsm.Result {
 	v := c.GetCapability()
 	cp := &fsm.Capability{Kind: v.GetKind(), Client: v.GetClient(), Token: fsm.Digest(c.GetTokenSha256()), Created: m.now}
 	cp.Pools = slices.Compact(slices.Sorted(slices.Values(v.GetPools())))
-	if !wellFormed(cp, c.GetFirstAdmin()) {
+	if !isWellFormed(cp, c.GetFirstAdmin()) {
 		return refuse(fsm.Invalid)
 	}
 	for _, old := range m.caps {
@@ -257,11 +257,11 @@ func (m *Model) createCapability(c *pb.CreateCapability) fsm.Result {
 	m.caps = append(m.caps, cp)
 	cp.ID = fmt.Sprintf("cap-%d", len(m.caps))
 	m.adminMade = m.adminMade || cp.Kind == pb.CapabilityKind_CAPABILITY_ADMIN
-	m.emit(fsm.Event{Kind: fsm.CapabilityCreated, Capability: cp.ID, Client: cp.Client})
+	m.emitEvent(fsm.Event{Kind: fsm.CapabilityCreated, Capability: cp.ID, Client: cp.Client})
 	return fsm.Result{ID: cp.ID}
 }
 
-func wellFormed(c *fsm.Capability, first bool) bool {
+func isWellFormed(c *fsm.Capability, first bool) bool {
 	switch c.Kind {
 	case pb.CapabilityKind_CAPABILITY_ADMIN:
 		return len(c.Pools) == 0
@@ -292,18 +292,18 @@ func (m *Model) revokeCapability(c *pb.RevokeCapability) fsm.Result {
 	case found.Kind == pb.CapabilityKind_CAPABILITY_ADMIN && admins == 1:
 		return refuse(fsm.Refused)
 	}
-	m.revoke(found)
+	m.markRevoked(found)
 	return fsm.Result{ID: found.ID}
 }
 
-func (m *Model) revoke(c *fsm.Capability) {
+func (m *Model) markRevoked(c *fsm.Capability) {
 	if c.Revoked == 0 {
 		c.Revoked = m.now
-		m.emit(fsm.Event{Kind: fsm.CapabilityRevoked, Capability: c.ID, Client: c.Client})
+		m.emitEvent(fsm.Event{Kind: fsm.CapabilityRevoked, Capability: c.ID, Client: c.Client})
 	}
 }
 
-func (m *Model) tell(c *pb.Tell) fsm.Result {
+func (m *Model) emitHappenings(c *pb.Tell) fsm.Result {
 	kinds := map[pb.HappeningKind]fsm.EventKind{
 		pb.HappeningKind_HAPPENING_LEADER_CHANGED:      fsm.LeaderChanged,
 		pb.HappeningKind_HAPPENING_WORKER_CONNECTED:    fsm.WorkerConnected,
@@ -311,7 +311,7 @@ func (m *Model) tell(c *pb.Tell) fsm.Result {
 	}
 	for _, h := range c.GetHappenings() {
 		if kind, ok := kinds[h.GetKind()]; ok {
-			m.emit(fsm.Event{Kind: kind, Pool: h.GetPool(), Worker: h.GetWorker()})
+			m.emitEvent(fsm.Event{Kind: kind, Pool: h.GetPool(), Worker: h.GetWorker()})
 		}
 	}
 	return fsm.Result{}

@@ -8,9 +8,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// allowed is what a client may have in a pool: what is said of it there, else
+// allowanceIn is what a client may have in a pool: what is said of it there, else
 // everywhere.
-func (m *Model) allowed(client, pool string) fsm.Allowance {
+func (m *Model) allowanceIn(client, pool string) fsm.Allowance {
 	all, own := m.allowances[[2]string{client, ""}], m.allowances[[2]string{client, pool}]
 	return fsm.Allowance{
 		Rate:             cmp.Or(own.Rate, all.Rate),
@@ -22,7 +22,7 @@ func (m *Model) allowed(client, pool string) fsm.Allowance {
 
 // limitsFor are a pool's limits, and in place of them what a client may have.
 func (m *Model) limitsFor(client, pool string) *pb.PoolConfig {
-	limits, own := m.limits(pool), m.allowed(client, pool)
+	limits, own := m.poolLimits(pool), m.allowanceIn(client, pool)
 	if own.MaxQueued > 0 {
 		limits.MaxQueuedPerClient = int64(own.MaxQueued)
 	}
@@ -70,7 +70,7 @@ func (m *Model) changeAllowance(client, pool string, change func(*fsm.Allowance)
 		return fsm.Result{Repeat: true}
 	}
 	m.allowances[key] = next
-	m.emit(fsm.Event{Kind: fsm.ClientChanged, Client: client})
+	m.emitEvent(fsm.Event{Kind: fsm.ClientChanged, Client: client})
 	return fsm.Result{}
 }
 
@@ -88,6 +88,6 @@ func (m *Model) forgetHints(c *pb.ForgetHints) fsm.Result {
 	if len(m.hints) == before {
 		return fsm.Result{Worker: c.GetWorker(), Repeat: true}
 	}
-	m.emit(fsm.Event{Kind: fsm.HintsForgotten, Pool: c.GetPool(), Worker: c.GetWorker(), Message: fmt.Sprintf("cache hints: %d", before-len(m.hints))})
+	m.emitEvent(fsm.Event{Kind: fsm.HintsForgotten, Pool: c.GetPool(), Worker: c.GetWorker(), Message: fmt.Sprintf("cache hints: %d", before-len(m.hints))})
 	return fsm.Result{Worker: c.GetWorker()}
 }

@@ -5,8 +5,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// staged is a snapshot file on its way. Here it never is a whole one.
-type staged struct {
+// stagedUpload is a snapshot file on its way. Here it never is a whole one.
+type stagedUpload struct {
 	upload, parts uint64
 	at            int64
 }
@@ -22,13 +22,13 @@ func (m *Model) noteBackup(b *pb.Backup) fsm.Result {
 	return fsm.Result{}
 }
 
-func (m *Model) stage(c *pb.StageSnapshot) fsm.Result {
+func (m *Model) stageSnapshot(c *pb.StageSnapshot) fsm.Result {
 	switch {
 	case c.GetUpload() == 0:
-		m.staged = staged{}
+		m.staged = stagedUpload{}
 		return fsm.Result{}
 	case c.GetPart() == 0:
-		m.staged = staged{upload: c.GetUpload()}
+		m.staged = stagedUpload{upload: c.GetUpload()}
 	case c.GetUpload() != m.staged.upload || c.GetPart() != m.staged.parts:
 		return refuse(fsm.Refused)
 	}
@@ -36,7 +36,7 @@ func (m *Model) stage(c *pb.StageSnapshot) fsm.Result {
 	return fsm.Result{}
 }
 
-func (m *Model) restore(c *pb.RestoreSnapshot) fsm.Result {
+func (m *Model) restoreSnapshot(c *pb.RestoreSnapshot) fsm.Result {
 	if c.GetUpload() != m.staged.upload || c.GetParts() != m.staged.parts {
 		return refuse(fsm.Refused)
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// concurrency counts the jobs with a concurrency key, and what they agree on.
-func (m *Model) concurrency(pool, key string) (most uint32, waiting, runs, held int) {
-	for _, j := range m.those(func(j *fsm.Job) bool { return j.Pool == pool && j.Concurrency == key }) {
+// concurrencyCounts counts the jobs with a concurrency key, and what they agree on.
+func (m *Model) concurrencyCounts(pool, key string) (most uint32, waiting, runs, held int) {
+	for _, j := range m.jobsWhere(func(j *fsm.Job) bool { return j.Pool == pool && j.Concurrency == key }) {
 		for _, a := range j.Attempts {
 			if a.Held {
 				held++
@@ -30,42 +30,42 @@ func (m *Model) concurrency(pool, key string) (most uint32, waiting, runs, held 
 	return most, waiting, runs, held
 }
 
-// mayStart says whether no limit keeps a job from running beside those that do.
-func (m *Model) mayStart(j *fsm.Job, renewalTimeout int64) bool {
-	limits := m.limits(j.Pool)
-	if limits.MaxRunning > 0 && m.count(j.Pool, "", running) >= int(limits.MaxRunning) {
+// canStart says whether no limit keeps a job from running beside those that do.
+func (m *Model) canStart(j *fsm.Job, renewalTimeout int64) bool {
+	limits := m.poolLimits(j.Pool)
+	if limits.MaxRunning > 0 && m.countJobs(j.Pool, "", running) >= int(limits.MaxRunning) {
 		return false
 	}
 	most := int(limits.MaxRunningPerClient)
-	if own := m.allowed(j.Client, j.Pool).MaxRunning; own > 0 {
+	if own := m.allowanceIn(j.Client, j.Pool).MaxRunning; own > 0 {
 		most = own
 	}
-	if most > 0 && m.count(j.Pool, j.Client, running) >= most {
+	if most > 0 && m.countJobs(j.Pool, j.Client, running) >= most {
 		return false
 	}
 	if j.Concurrency == "" {
 		return true
 	}
-	_, _, runs, held := m.concurrency(j.Pool, j.Concurrency)
+	_, _, runs, held := m.concurrencyCounts(j.Pool, j.Concurrency)
 	return renewalTimeout >= fsm.MinLeaseTTL && runs+held < int(j.AtMost) && !(len(j.Attempts) == fsm.MaxAttempts && j.Attempts[0].Held)
 }
 
-func (m *Model) freePermit(c *pb.FreePermit) fsm.Result {
-	j, a := m.attempt(c.GetLease())
+func (m *Model) freeConcurrencyKey(c *pb.FreePermit) fsm.Result {
+	j, a := m.findAttempt(c.GetLease())
 	if a == nil {
 		return refuse(fsm.NotFound)
 	}
 	r := fsm.Result{Job: j.ID, Lease: a.Lease, Attempt: a.No, Worker: a.Worker, Repeat: !a.Held}
 	if a.Held {
 		a.Held = false
-		m.logEvent(fsm.ConcurrencyFreed, j, a)
+		m.emitAttemptEvent(fsm.ConcurrencyFreed, j, a)
 	}
 	return r
 }
 
-// trade is what a grant in another job's place does to the two.
-func (m *Model) trade(j *fsm.Job, with uint64) {
-	o, kind := m.job(with)
+// tradePlaces is what a grant in another job's place does to the two.
+func (m *Model) tradePlaces(j *fsm.Job, with uint64) {
+	o, kind := m.findJob(with)
 	if kind != "" || o.State != queued || o.Pool != j.Pool || o.Client != j.Client || o.Urgent != j.Urgent || o.Priority >= j.Priority {
 		return
 	}
@@ -73,12 +73,12 @@ func (m *Model) trade(j *fsm.Job, with uint64) {
 		return
 	}
 	o.FairStart, j.FairStart = j.FairStart, o.FairStart
-	m.emit(fsm.Event{Kind: fsm.JobMoved, Job: o.ID, Pool: o.Pool, Client: o.Client})
+	m.emitEvent(fsm.Event{Kind: fsm.JobMoved, Job: o.ID, Pool: o.Pool, Client: o.Client})
 }
 
-// hourOf are the times of the urgent jobs that count now: with sliding those of the
+// countedUrgentTimes are the times of the urgent jobs that count now: with sliding those of the
 // last hour, by whole minutes; without, those of the hour that began with the first.
-func (m *Model) hourOf(pool, client string, sliding bool) (times []int64) {
+func (m *Model) countedUrgentTimes(pool, client string, sliding bool) (times []int64) {
 	u := m.urgents[[2]string{pool, client}]
 	if u == nil {
 		return nil
@@ -105,9 +105,9 @@ func (m *Model) lastHour(times []int64) (recent []int64) {
 func (m *Model) countUrgent(pool, client string, sliding bool) {
 	share := [2]string{pool, client}
 	if m.urgents[share] == nil {
-		m.urgents[share] = &urgents{}
+		m.urgents[share] = &urgentTimes{}
 	}
-	u, fixed := m.urgents[share], m.hourOf(pool, client, false)
+	u, fixed := m.urgents[share], m.countedUrgentTimes(pool, client, false)
 	if !sliding {
 		u.fixed = append(fixed, m.now)
 		return
@@ -119,13 +119,13 @@ func (m *Model) countUrgent(pool, client string, sliding bool) {
 	u.sliding = append(u.sliding, m.now)
 }
 
-// urgents are the times of a client's urgent jobs.
-type urgents struct{ fixed, sliding []int64 }
+// urgentTimes are the times of a client's urgent jobs.
+type urgentTimes struct{ fixed, sliding []int64 }
 
 func (m *Model) diffConcurrency(s *fsm.State, pool string) error {
 	for n := range 4 {
 		key := fmt.Sprintf("key%d", n)
-		most, waiting, runs, held := m.concurrency(pool, key)
+		most, waiting, runs, held := m.concurrencyCounts(pool, key)
 		want, got := fmt.Sprint(most, waiting, runs, held), fmt.Sprint(0, 0, 0, 0)
 		if k, ok := s.ConcurrencyLimit(pool, key); ok {
 			got = fmt.Sprint(k.Most, k.Waiting, k.Running, k.Held)
@@ -139,7 +139,7 @@ func (m *Model) diffConcurrency(s *fsm.State, pool string) error {
 		got = append(got, a.Lease)
 	}
 	var want []fsm.LeaseID
-	for _, j := range m.those(func(*fsm.Job) bool { return true }) {
+	for _, j := range m.jobsWhere(func(*fsm.Job) bool { return true }) {
 		for _, a := range j.Attempts {
 			if a.Held {
 				want = append(want, a.Lease)

@@ -9,23 +9,23 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// plain stands for no hint in the key of a client's builds without one. It is no
+// noHint stands for no hint in the key of a client's builds without one. It is no
 // hint that anyone may use.
-const plain = "\x7f"
+const noHint = "\x7f"
 
 // averages are decayed averages of measured durations in ms; 0: not measured.
 type averages struct{ cached, uncached, used int64 }
 
-func (m *Model) learn(j *fsm.Job, a *fsm.Attempt) {
+func (m *Model) learnDuration(j *fsm.Job, a *fsm.Attempt) {
 	measures := []pb.OutcomeKind{
 		pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_TIMED_OUT,
 	}
-	if m.limits(j.Pool).Learn != pb.Switch_SWITCH_ON || !slices.Contains(measures, a.Outcome.GetKind()) {
+	if m.poolLimits(j.Pool).Learn != pb.Switch_SWITCH_ON || !slices.Contains(measures, a.Outcome.GetKind()) {
 		return
 	}
 	keys := [][3]string{{j.Pool, j.Client, ""}, {j.Pool, "", j.Hint}}
 	if j.Hint == "" {
-		keys = [][3]string{{j.Pool, j.Client, plain}}
+		keys = [][3]string{{j.Pool, j.Client, noHint}}
 	}
 	for _, key := range keys {
 		known := m.costs[key]
@@ -49,11 +49,11 @@ func (m *Model) learn(j *fsm.Job, a *fsm.Attempt) {
 	}
 }
 
-func (m *Model) estimate(j *fsm.Job, limits *pb.PoolConfig) (cached, uncached int64) {
+func (m *Model) estimateCost(j *fsm.Job, limits *pb.PoolConfig) (cached, uncached int64) {
 	cached, uncached = limits.CachedCostMs, limits.UncachedCostMs
 	keys := [][3]string{{j.Pool, j.Client, ""}, {j.Pool, "", j.Hint}}
 	if j.Hint == "" {
-		keys = [][3]string{{j.Pool, j.Client, plain}}
+		keys = [][3]string{{j.Pool, j.Client, noHint}}
 	}
 	for _, key := range keys {
 		if known := m.costs[key]; known != nil && limits.Learn == pb.Switch_SWITCH_ON {
@@ -74,7 +74,7 @@ func (m *Model) estimate(j *fsm.Job, limits *pb.PoolConfig) (cached, uncached in
 func showCost(c *fsm.Cost) string {
 	hint := c.Hint
 	if c.Plain {
-		hint = plain
+		hint = noHint
 	}
 	return costLine([3]string{c.Pool, c.Client, hint}, &averages{c.Cached, c.Uncached, c.Used})
 }
@@ -85,5 +85,5 @@ func costLine(key [3]string, a *averages) string {
 
 func (m *Model) showCosts() string {
 	keys := slices.SortedFunc(maps.Keys(m.costs), func(a, b [3]string) int { return slices.Compare(a[:], b[:]) })
-	return lines(keys, func(key [3]string) string { return costLine(key, m.costs[key]) })
+	return showLines(keys, func(key [3]string) string { return costLine(key, m.costs[key]) })
 }

@@ -16,18 +16,18 @@ import (
 // difference.
 func (m *Model) Diff(s *fsm.State) error {
 	for _, view := range []struct{ what, got, want string }{
-		{"jobs", lines(slices.Collect(s.AllJobs()), fsmtest.RenderJob), lines(m.those(func(*fsm.Job) bool { return true }), fsmtest.RenderJob)},
-		{"pools", lines(slices.Collect(s.Pools()), showPool), m.showPools()},
-		{"workers", lines(slices.Collect(s.Workers("")), showWorker), m.showWorkers()},
-		{"shares", lines(slices.Collect(s.Shares("")), showShare), m.showShares()},
-		{"clients", lines(slices.Collect(s.Clients()), showClient), m.showClients()},
-		{"capabilities", lines(slices.Collect(s.Capabilities()), showCapability), lines(m.caps, showCapability)},
-		{"costs", lines(slices.Collect(s.Costs("")), showCost), m.showCosts()},
+		{"jobs", showLines(slices.Collect(s.AllJobs()), fsmtest.RenderJob), showLines(m.jobsWhere(func(*fsm.Job) bool { return true }), fsmtest.RenderJob)},
+		{"pools", showLines(slices.Collect(s.Pools()), showPool), m.showPools()},
+		{"workers", showLines(slices.Collect(s.Workers("")), showWorker), m.showWorkers()},
+		{"shares", showLines(slices.Collect(s.Shares("")), showShare), m.showShares()},
+		{"clients", showLines(slices.Collect(s.Clients()), showClient), m.showClients()},
+		{"capabilities", showLines(slices.Collect(s.Capabilities()), showCapability), showLines(m.caps, showCapability)},
+		{"costs", showLines(slices.Collect(s.Costs("")), showCost), m.showCosts()},
 		{"web pages", s.WebURL(), m.webURL},
 		{"autopilot", fmt.Sprint(s.Autopilot()), fmt.Sprint(m.autopilot)},
 		{"last backups", fmt.Sprint(s.LastBackup()), fmt.Sprint(m.backup)},
 		{"staged snapshots", fmt.Sprint(s.Staged(1), s.Staged(2)), fmt.Sprint(m.staged.upload == 1, m.staged.upload == 2)},
-		{"due", fmt.Sprint(s.Due()), fmt.Sprint(m.due())},
+		{"due", fmt.Sprint(s.Due()), fmt.Sprint(m.nextDueTime())},
 	} {
 		if view.got != view.want {
 			return fmt.Errorf("%s are\n%s\nand should be\n%s", view.what, view.got, view.want)
@@ -44,8 +44,8 @@ func (m *Model) Diff(s *fsm.State) error {
 // diffPool compares the queue, the running jobs, the hints and the retention.
 func (m *Model) diffPool(s *fsm.State, name string) error {
 	queue := m.queueOf(name)
-	if got := slices.Collect(s.Queue(name)); ids(got) != ids(queue) {
-		return fmt.Errorf("queue is %s and should be %s", ids(got), ids(queue))
+	if got := slices.Collect(s.Queue(name)); showIDs(got) != showIDs(queue) {
+		return fmt.Errorf("queue is %s and should be %s", showIDs(got), showIDs(queue))
 	}
 	for i, j := range queue {
 		real, err := s.Job(j.ID)
@@ -53,15 +53,15 @@ func (m *Model) diffPool(s *fsm.State, name string) error {
 			return fmt.Errorf("%d jobs are ahead of job %d and should be %d (%v)", s.Ahead(real), j.ID, i, err)
 		}
 	}
-	held := m.those(func(j *fsm.Job) bool { return j.Pool == name && j.State == running })
+	held := m.jobsWhere(func(j *fsm.Job) bool { return j.Pool == name && j.State == running })
 	slices.SortFunc(held, func(a, b *fsm.Job) int {
 		return cmp.Or(cmp.Compare(a.Worker(), b.Worker()), cmp.Compare(a.Lease, b.Lease))
 	})
-	if got := slices.Collect(s.Leases(name)); ids(got) != ids(held) {
-		return fmt.Errorf("running are %s and should be %s", ids(got), ids(held))
+	if got := slices.Collect(s.Leases(name)); showIDs(got) != showIDs(held) {
+		return fmt.Errorf("running are %s and should be %s", showIDs(got), showIDs(held))
 	}
 	for _, most := range []int{3, 1000} {
-		if got, want := s.Trimmable(m.now, name, most), m.trimmable(m.now, name, most); !slices.Equal(got, want) {
+		if got, want := s.Trimmable(m.now, name, most), m.trimmableJobs(m.now, name, most); !slices.Equal(got, want) {
 			return fmt.Errorf("trimmable are %d and should be %d", got, want)
 		}
 	}
@@ -69,7 +69,7 @@ func (m *Model) diffPool(s *fsm.State, name string) error {
 }
 
 func (m *Model) queueOf(name string) []*fsm.Job {
-	queue := m.those(func(j *fsm.Job) bool { return j.Pool == name && j.State == queued })
+	queue := m.jobsWhere(func(j *fsm.Job) bool { return j.Pool == name && j.State == queued })
 	slices.SortStableFunc(queue, func(a, b *fsm.Job) int {
 		if a.Urgent != b.Urgent {
 			return map[bool]int{true: -1, false: 1}[a.Urgent]
@@ -105,9 +105,9 @@ func (m *Model) diffPages(s *fsm.State) error {
 	for _, f := range []fsm.Filter{
 		{Limit: 7}, {Client: "client1", Limit: 3}, {Pool: "pool2", Limit: 5},
 		{Hint: "hint2", Limit: 2}, {Since: m.now - 30_000, Limit: 3}, {Also: func(j *fsm.Job) bool { return j.Urgent }, Limit: 2},
-		{Pool: "pool1", Client: "client2"}, {States: states(settled, running), Limit: 4},
+		{Pool: "pool1", Client: "client2"}, {States: stateList(finished, running), Limit: 4},
 	} {
-		want := m.those(func(j *fsm.Job) bool {
+		want := m.jobsWhere(func(j *fsm.Job) bool {
 			return (f.Pool == "" || f.Pool == j.Pool) && (f.Client == "" || f.Client == j.Client) &&
 				(f.Hint == "" || f.Hint == j.Hint) && j.Submitted >= f.Since && (f.Also == nil || f.Also(j)) &&
 				(f.States == nil || slices.Contains(f.States, j.State))
@@ -120,21 +120,21 @@ func (m *Model) diffPages(s *fsm.State) error {
 				break
 			}
 		}
-		if ids(got) != ids(want) {
-			return fmt.Errorf("jobs of %+v are %s and should be %s", f, ids(got), ids(want))
+		if showIDs(got) != showIDs(want) {
+			return fmt.Errorf("jobs of %+v are %s and should be %s", f, showIDs(got), showIDs(want))
 		}
 	}
 	return nil
 }
 
-func (m *Model) due() (earliest int64) {
-	for _, j := range m.those(func(j *fsm.Job) bool { return j.State == backoff }) {
+func (m *Model) nextDueTime() (earliest int64) {
+	for _, j := range m.jobsWhere(func(j *fsm.Job) bool { return j.State == backoff }) {
 		if earliest == 0 || j.NotBefore < earliest {
 			earliest = j.NotBefore
 		}
 	}
-	if waits := m.withWaitLimit(); len(waits) > 0 && (earliest == 0 || givesUp(waits[0]) < earliest) {
-		earliest = givesUp(waits[0])
+	if waits := m.withWaitLimit(); len(waits) > 0 && (earliest == 0 || waitDeadline(waits[0]) < earliest) {
+		earliest = waitDeadline(waits[0])
 	}
 	return earliest
 }
@@ -145,7 +145,7 @@ func (m *Model) workersByName() []*fsm.Worker {
 	})
 }
 
-func lines[T any](items []T, show func(T) string) string {
+func showLines[T any](items []T, show func(T) string) string {
 	var b strings.Builder
 	for _, item := range items {
 		b.WriteString(show(item) + "\n")
@@ -153,6 +153,6 @@ func lines[T any](items []T, show func(T) string) string {
 	return b.String()
 }
 
-func ids(jobs []*fsm.Job) string {
-	return lines(jobs, func(j *fsm.Job) string { return j.ID.String() })
+func showIDs(jobs []*fsm.Job) string {
+	return showLines(jobs, func(j *fsm.Job) string { return j.ID.String() })
 }

@@ -20,7 +20,7 @@ func (m *Model) bumpEpoch(above uint64) fsm.Result {
 
 func (m *Model) noteBegun(leases []uint64) {
 	for _, w := range m.workers {
-		for _, j := range m.held(w) {
+		for _, j := range m.jobsRunningOn(w) {
 			for _, id := range leases {
 				if uint64(j.Lease) == id {
 					w.Begun = max(w.Begun, j.Lease)

@@ -8,7 +8,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func (m *Model) submit(c *pb.SubmitJob) fsm.Result {
+func (m *Model) submitJob(c *pb.SubmitJob) fsm.Result {
 	if fsm.ValidateName("client", c.GetClient()) != nil || fsm.ValidateName("pool", c.GetPool()) != nil ||
 		fsm.ValidateHint(c.GetCacheHint()) != nil || fsm.ValidateLabels(c.GetLabels()) != nil || c.GetSlots() > fsm.MaxSlots {
 		return refuse(fsm.Invalid)
@@ -35,19 +35,19 @@ func (m *Model) submit(c *pb.SubmitJob) fsm.Result {
 		return refuse(fsm.NotFound)
 	}
 	limits := m.limitsFor(c.GetClient(), c.GetPool())
-	if m.count(c.GetPool(), "", queued, backoff) >= int(limits.MaxQueued) ||
-		m.count(c.GetPool(), c.GetClient(), queued, backoff) >= int(limits.MaxQueuedPerClient) {
+	if m.countJobs(c.GetPool(), "", queued, backoff) >= int(limits.MaxQueued) ||
+		m.countJobs(c.GetPool(), c.GetClient(), queued, backoff) >= int(limits.MaxQueuedPerClient) {
 		return refuse(fsm.Full)
 	}
 	limited := c.GetUrgent() && limits.MaxUrgentPerHour > 0
-	if limited && len(m.hourOf(c.GetPool(), c.GetClient(), c.GetSlidingHour())) >= int(limits.MaxUrgentPerHour) {
+	if limited && len(m.countedUrgentTimes(c.GetPool(), c.GetClient(), c.GetSlidingHour())) >= int(limits.MaxUrgentPerHour) {
 		return refuse(fsm.Full)
 	}
 	total := c.GetUrgent() && limits.MaxUrgentPerHourTotal > 0
 	if total && len(m.lastHour(m.pools[c.GetPool()].urgents)) >= int(limits.MaxUrgentPerHourTotal) {
 		return refuse(fsm.Full)
 	}
-	most, waiting, runs, held := m.concurrency(c.GetPool(), c.GetConcurrency().GetKey())
+	most, waiting, runs, held := m.concurrencyCounts(c.GetPool(), c.GetConcurrency().GetKey())
 	if c.Concurrency != nil && waiting+runs+held > 0 && most != c.Concurrency.Most {
 		return refuse(fsm.Conflict)
 	}
@@ -57,17 +57,17 @@ func (m *Model) submit(c *pb.SubmitJob) fsm.Result {
 	if total {
 		m.pools[c.GetPool()].urgents = append(m.pools[c.GetPool()].urgents, m.now)
 	}
-	j := m.accept(c, limits)
+	j := m.acceptJob(c, limits)
 	if id[1] != "" {
-		m.keys[id] = &key{j.ID, j.Pool, string(c.GetSpecSha256()), max(m.now, c.GetKey().GetCreatedMs())}
+		m.keys[id] = &requestKey{j.ID, j.Pool, string(c.GetSpecSha256()), max(m.now, c.GetKey().GetCreatedMs())}
 	}
-	if w := m.grantable(j, c.GetGrantTo(), c.GetLeashMs()); w != nil {
-		return m.grant(j, w, c.GetLeashMs())
+	if w := m.eligibleWorker(j, c.GetGrantTo(), c.GetLeashMs()); w != nil {
+		return m.startAttempt(j, w, c.GetLeashMs())
 	}
 	return fsm.Result{Job: j.ID}
 }
 
-func (m *Model) accept(c *pb.SubmitJob, limits *pb.PoolConfig) *fsm.Job {
+func (m *Model) acceptJob(c *pb.SubmitJob, limits *pb.PoolConfig) *fsm.Job {
 	m.lastJob++
 	j := &fsm.Job{
 		ID: m.lastJob, Pool: c.GetPool(), Urgent: c.GetUrgent(), State: queued, Sealed: c.GetSealed(),
@@ -86,25 +86,25 @@ func (m *Model) accept(c *pb.SubmitJob, limits *pb.PoolConfig) *fsm.Job {
 	for _, l := range c.GetLabels() {
 		j.Labels = append(j.Labels, fsm.Label{Name: l.GetName(), Value: l.GetValue()})
 	}
-	cached, cost := m.estimate(j, limits)
-	if j.Hint != "" && (m.known(j.Pool, j.Hint) || len(m.those(func(o *fsm.Job) bool {
+	cached, cost := m.estimateCost(j, limits)
+	if j.Hint != "" && (m.isHintKnown(j.Pool, j.Hint) || len(m.jobsWhere(func(o *fsm.Job) bool {
 		return o.Pool == j.Pool && o.Hint == j.Hint && o.Waiting()
 	})) > 0) {
 		cost = cached
 	}
 	share := [2]string{j.Pool, j.Client}
 	j.FairStart = max(m.now, m.next[share])
-	j.Charge = int64(float64(cost) / m.allowed(j.Client, j.Pool).Rate)
+	j.Charge = int64(float64(cost) / m.allowanceIn(j.Client, j.Pool).Rate)
 	m.next[share] = j.FairStart + j.Charge
 	if m.level >= 6 {
 		m.ends[j.ID] = m.next[share]
 	}
 	m.jobs = append(m.jobs, j)
-	m.emit(fsm.Event{Kind: fsm.JobQueued, Job: j.ID, Pool: j.Pool, Client: j.Client})
+	m.emitEvent(fsm.Event{Kind: fsm.JobQueued, Job: j.ID, Pool: j.Pool, Client: j.Client})
 	return j
 }
 
-func (m *Model) known(pool, hint string) bool {
+func (m *Model) isHintKnown(pool, hint string) bool {
 	for pair := range m.hints {
 		if pair[0] == pool && pair[1] == hint {
 			return true
@@ -114,40 +114,40 @@ func (m *Model) known(pool, hint string) bool {
 }
 
 func (m *Model) grantLease(c *pb.GrantLease) fsm.Result {
-	j, kind := m.job(c.GetJob())
+	j, kind := m.findJob(c.GetJob())
 	if kind != "" {
 		return refuse(kind)
 	}
-	w := m.grantable(j, c.GetWorker(), c.GetLeashMs())
+	w := m.eligibleWorker(j, c.GetWorker(), c.GetLeashMs())
 	if w == nil {
 		return refuse(fsm.Refused)
 	}
-	m.trade(j, c.GetInPlaceOf())
-	return m.grant(j, w, c.GetLeashMs())
+	m.tradePlaces(j, c.GetInPlaceOf())
+	return m.startAttempt(j, w, c.GetLeashMs())
 }
 
-func (m *Model) grantable(j *fsm.Job, worker string, renewalTimeout int64) *fsm.Worker {
+func (m *Model) eligibleWorker(j *fsm.Job, worker string, renewalTimeout int64) *fsm.Worker {
 	w := m.workers[[2]string{j.Pool, worker}]
 	if j.State != queued || w == nil || w.Pause != nil || m.pools[j.Pool].pause != nil {
 		return nil
 	}
 	used := j.Slots
-	for _, o := range m.held(w) {
+	for _, o := range m.jobsRunningOn(w) {
 		used += o.Slots
 	}
 	lacks := func(l fsm.Label) bool { return !slices.Contains(w.Labels, l) }
-	if used > w.Slots || slices.ContainsFunc(j.Labels, lacks) || !m.mayStart(j, renewalTimeout) {
+	if used > w.Slots || slices.ContainsFunc(j.Labels, lacks) || !m.canStart(j, renewalTimeout) {
 		return nil
 	}
 	return w
 }
 
-// held are the jobs that a worker runs.
-func (m *Model) held(w *fsm.Worker) []*fsm.Job {
-	return m.those(func(j *fsm.Job) bool { return j.State == running && j.Pool == w.Pool && j.Worker() == w.Name })
+// jobsRunningOn are the jobs that a worker runs.
+func (m *Model) jobsRunningOn(w *fsm.Worker) []*fsm.Job {
+	return m.jobsWhere(func(j *fsm.Job) bool { return j.State == running && j.Pool == w.Pool && j.Worker() == w.Name })
 }
 
-func (m *Model) grant(j *fsm.Job, w *fsm.Worker, renewalTimeout int64) fsm.Result {
+func (m *Model) startAttempt(j *fsm.Job, w *fsm.Worker, renewalTimeout int64) fsm.Result {
 	m.lastLease++
 	a := fsm.Attempt{No: 1, Lease: fsm.LeaseID(m.epoch<<44 | m.lastLease), Worker: w.Name, Key: &w.Key, Started: m.now}
 	if last := j.Last(); last != nil {
@@ -159,9 +159,9 @@ func (m *Model) grant(j *fsm.Job, w *fsm.Worker, renewalTimeout int64) fsm.Resul
 	if j.Hint != "" {
 		pair := [3]string{j.Pool, j.Hint, w.Name}
 		_, a.Cached = m.hints[pair]
-		m.hints[pair] = use{at: m.now}
+		m.hints[pair] = hintUse{at: m.now}
 		if m.level >= 5 {
-			m.hints[pair] = use{m.now, a.Lease}
+			m.hints[pair] = hintUse{m.now, a.Lease}
 		}
 	}
 	if _, charged := m.ends[j.ID]; charged && len(j.Attempts) == 0 {
@@ -173,25 +173,25 @@ func (m *Model) grant(j *fsm.Job, w *fsm.Worker, renewalTimeout int64) fsm.Resul
 		j.Attempts = j.Attempts[over:]
 	}
 	j.State, j.Lease = running, a.Lease
-	m.emit(fsm.Event{Kind: fsm.LeaseGranted, Job: j.ID, Attempt: a.No, Lease: a.Lease, Pool: j.Pool, Worker: w.Name, Client: j.Client})
+	m.emitEvent(fsm.Event{Kind: fsm.LeaseGranted, Job: j.ID, Attempt: a.No, Lease: a.Lease, Pool: j.Pool, Worker: w.Name, Client: j.Client})
 	return fsm.Result{Job: j.ID, Lease: a.Lease, Attempt: a.No, Worker: w.Name}
 }
 
-func (m *Model) cancel(c *pb.CancelJob) fsm.Result {
-	j, kind := m.job(c.GetJob())
+func (m *Model) cancelJob(c *pb.CancelJob) fsm.Result {
+	j, kind := m.findJob(c.GetJob())
 	if kind != "" {
 		return refuse(kind)
 	}
 	switch {
 	case j.Waiting():
-		m.giveBack(j)
-		m.settle(j, &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: c.GetReason()})
+		m.refundCharge(j)
+		m.finishJob(j, &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: c.GetReason()})
 		return fsm.Result{Job: j.ID, Outcome: j.Outcome}
 	case j.State == running:
 		repeat := j.Cancel != nil
 		if !repeat {
 			j.Cancel = &fsm.Cancellation{Reason: c.GetReason()}
-			m.emit(fsm.Event{
+			m.emitEvent(fsm.Event{
 				Kind: fsm.CancelRequested, Job: j.ID, Attempt: j.Last().No, Lease: j.Lease, Pool: j.Pool,
 				Worker: j.Worker(), Client: j.Client, Message: c.GetReason(),
 			})
@@ -203,16 +203,16 @@ func (m *Model) cancel(c *pb.CancelJob) fsm.Result {
 	return refuse(fsm.Refused)
 }
 
-func (m *Model) settle(j *fsm.Job, out *pb.Outcome) {
-	j.State, j.Lease, j.NotBefore, j.Outcome, j.Settled, j.Sealed = settled, 0, 0, out, m.now, nil
-	m.emit(fsm.Event{Kind: fsm.JobSettled, Job: j.ID, Pool: j.Pool, Worker: j.Worker(), Client: j.Client, Outcome: out.GetKind()})
+func (m *Model) finishJob(j *fsm.Job, out *pb.Outcome) {
+	j.State, j.Lease, j.NotBefore, j.Outcome, j.Settled, j.Sealed = finished, 0, 0, out, m.now, nil
+	m.emitEvent(fsm.Event{Kind: fsm.JobSettled, Job: j.ID, Pool: j.Pool, Worker: j.Worker(), Client: j.Client, Outcome: out.GetKind()})
 	m.dropShares()
 }
 
 // dropShares forgets the shares of removed clients that have no more jobs.
 func (m *Model) dropShares() {
 	for share := range m.next {
-		if !m.clients[share[1]] && m.count(share[0], share[1], queued, backoff, running) == 0 {
+		if !m.clients[share[1]] && m.countJobs(share[0], share[1], queued, backoff, running) == 0 {
 			delete(m.next, share)
 			delete(m.urgents, share)
 			delete(m.used, share)
@@ -220,47 +220,47 @@ func (m *Model) dropShares() {
 	}
 }
 
-func (m *Model) trim(c *pb.Trim) fsm.Result {
+func (m *Model) trimJobs(c *pb.Trim) fsm.Result {
 	for _, id := range c.GetJobs() {
-		j, kind := m.job(id)
-		if kind != "" || j.State != settled || holds(j) || !m.mayGo(j, m.now, m.count(j.Pool, "", settled)) {
+		j, kind := m.findJob(id)
+		if kind != "" || j.State != finished || holdsConcurrencyKey(j) || !m.canTrim(j, m.now, m.countJobs(j.Pool, "", finished)) {
 			continue
 		}
 		m.jobs[id-1] = nil
-		if p := m.pools[j.Pool]; p.deleted && m.count(j.Pool, "", settled) == 0 {
+		if p := m.pools[j.Pool]; p.deleted && m.countJobs(j.Pool, "", finished) == 0 {
 			delete(m.pools, j.Pool)
 		}
-		m.emit(fsm.Event{Kind: fsm.JobTrimmed, Job: j.ID, Pool: j.Pool, Client: j.Client})
+		m.emitEvent(fsm.Event{Kind: fsm.JobTrimmed, Job: j.ID, Pool: j.Pool, Client: j.Client})
 	}
 	return fsm.Result{}
 }
 
-// mayGo is the rule of retention, for a pool with so many settled jobs.
-func (m *Model) mayGo(j *fsm.Job, now int64, have int) bool {
+// canTrim is the rule of retention, for a pool with so many settled jobs.
+func (m *Model) canTrim(j *fsm.Job, now int64, have int) bool {
 	keep, keepFor := 0, int64(0)
 	if !m.pools[j.Pool].deleted {
-		limits := m.limits(j.Pool)
+		limits := m.poolLimits(j.Pool)
 		keep, keepFor = int(limits.KeepJobs), limits.KeepForMs
 	}
 	old, over := now-j.Settled >= keepFor, have > keep
 	return (old || over) && (now-j.Settled >= fsm.MinKeep || have > keep+fsm.HardKeepMargin)
 }
 
-func (m *Model) trimmable(now int64, pool string, most int) []fsm.JobID {
+func (m *Model) trimmableJobs(now int64, pool string, most int) []fsm.JobID {
 	var ids []fsm.JobID
-	jobs := m.those(func(j *fsm.Job) bool { return j.Pool == pool && j.State == settled })
+	jobs := m.jobsWhere(func(j *fsm.Job) bool { return j.Pool == pool && j.State == finished })
 	slices.SortStableFunc(jobs, func(a, b *fsm.Job) int { return cmp.Compare(a.Settled, b.Settled) })
 	for _, j := range jobs {
-		if len(ids) >= most || !m.mayGo(j, now, len(jobs)-len(ids)) {
+		if len(ids) >= most || !m.canTrim(j, now, len(jobs)-len(ids)) {
 			break
 		}
-		if !holds(j) {
+		if !holdsConcurrencyKey(j) {
 			ids = append(ids, j.ID)
 		}
 	}
 	return ids
 }
 
-func holds(j *fsm.Job) bool {
+func holdsConcurrencyKey(j *fsm.Job) bool {
 	return slices.ContainsFunc(j.Attempts, func(a fsm.Attempt) bool { return a.Held })
 }

@@ -10,32 +10,32 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-var reported = []pb.OutcomeKind{
+var workerOutcomes = []pb.OutcomeKind{
 	pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_CANCELLED,
 	pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_WORKER_RESTARTED, pb.OutcomeKind_OUTCOME_WORKER_ERROR,
 }
 
-// heldBy finds the attempt of a lease for its holder.
-func (m *Model) heldBy(lease uint64, h *pb.Holder) (*fsm.Job, *fsm.Attempt) {
-	j, a := m.attempt(lease)
+// heldAttempt finds the attempt of a lease for its holder.
+func (m *Model) heldAttempt(lease uint64, h *pb.Holder) (*fsm.Job, *fsm.Attempt) {
+	j, a := m.findAttempt(lease)
 	if a == nil || j.Pool != h.GetPool() || a.Worker != h.GetWorker() || !bytes.Equal(a.Key[:], h.GetKeySha256()) {
 		return nil, nil
 	}
 	return j, a
 }
 
-func (m *Model) finish(c *pb.FinishAttempt) fsm.Result {
-	if !slices.Contains(reported, c.GetOutcome().GetKind()) {
+func (m *Model) finishAttempt(c *pb.FinishAttempt) fsm.Result {
+	if !slices.Contains(workerOutcomes, c.GetOutcome().GetKind()) {
 		return refuse(fsm.Invalid)
 	}
-	j, a := m.heldBy(c.GetLease(), c.GetHolder())
+	j, a := m.heldAttempt(c.GetLease(), c.GetHolder())
 	if a == nil {
 		return refuse(fsm.Fenced)
 	}
 	r := fsm.Result{Job: j.ID, Lease: a.Lease, Attempt: a.No, Worker: a.Worker, Recorded: true, Repeat: a.Outcome != nil}
 	if a.Outcome == nil {
-		m.end(j, a, c.GetOutcome())
-	} else if !slices.Contains(reported, a.Outcome.GetKind()) {
+		m.endAttempt(j, a, c.GetOutcome())
+	} else if !slices.Contains(workerOutcomes, a.Outcome.GetKind()) {
 		r := refuse(fsm.Fenced)
 		r.Outcome = a.Outcome
 		return r
@@ -44,58 +44,58 @@ func (m *Model) finish(c *pb.FinishAttempt) fsm.Result {
 	return r
 }
 
-func (m *Model) expire(c *pb.ExpireLease) fsm.Result {
-	if c.GetWhy() != pb.OutcomeKind_OUTCOME_WORKER_LOST && !isTaken(c.GetWhy()) {
+func (m *Model) expireLease(c *pb.ExpireLease) fsm.Result {
+	if c.GetWhy() != pb.OutcomeKind_OUTCOME_WORKER_LOST && !isTakenFromWorker(c.GetWhy()) {
 		return refuse(fsm.Invalid)
 	}
-	j, a := m.attempt(c.GetLease())
+	j, a := m.findAttempt(c.GetLease())
 	if a == nil || a.Outcome != nil {
 		return refuse(fsm.Fenced)
 	}
-	m.end(j, a, &pb.Outcome{Kind: c.GetWhy(), Message: c.GetMessage()})
+	m.endAttempt(j, a, &pb.Outcome{Kind: c.GetWhy(), Message: c.GetMessage()})
 	return fsm.Result{Job: j.ID, Lease: a.Lease, Attempt: a.No, Worker: a.Worker, Outcome: a.Outcome}
 }
 
-// isTaken says whether the job was taken from a worker that did nothing wrong.
-func isTaken(kind pb.OutcomeKind) bool {
+// isTakenFromWorker says whether the job was taken from a worker that did nothing wrong.
+func isTakenFromWorker(kind pb.OutcomeKind) bool {
 	return kind == pb.OutcomeKind_OUTCOME_WORKER_REVOKED || kind == pb.OutcomeKind_OUTCOME_EVICTED
 }
 
-func (m *Model) end(j *fsm.Job, a *fsm.Attempt, out *pb.Outcome) {
+func (m *Model) endAttempt(j *fsm.Job, a *fsm.Attempt, out *pb.Outcome) {
 	a.Outcome, a.Ended = out, m.now
-	a.Held = j.Concurrency != "" && (!slices.Contains(reported, out.GetKind()) || out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_RESTARTED)
-	m.learn(j, a)
-	m.emit(fsm.Event{Kind: fsm.AttemptEnded, Job: j.ID, Attempt: a.No, Lease: a.Lease, Pool: j.Pool, Worker: a.Worker, Client: j.Client, Outcome: out.GetKind()})
+	a.Held = j.Concurrency != "" && (!slices.Contains(workerOutcomes, out.GetKind()) || out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_RESTARTED)
+	m.learnDuration(j, a)
+	m.emitEvent(fsm.Event{Kind: fsm.AttemptEnded, Job: j.ID, Attempt: a.No, Lease: a.Lease, Pool: j.Pool, Worker: a.Worker, Client: j.Client, Outcome: out.GetKind()})
 	j.Lease = 0
 	infrastructure := out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_LOST || out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_ERROR ||
 		out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_RESTARTED
-	switch taken := isTaken(out.GetKind()); {
+	switch taken := isTakenFromWorker(out.GetKind()); {
 	case (infrastructure || taken) && j.Cancel != nil:
-		m.settle(j, &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: j.Cancel.Reason})
+		m.finishJob(j, &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: j.Cancel.Reason})
 	case taken:
-		m.queue(j)
+		m.requeueJob(j)
 	case infrastructure:
-		m.failed(j, out)
+		m.retryOrFinish(j, out)
 	case out.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && j.Cancel == nil && slices.Contains(j.RetryExits, out.GetExitCode()):
-		m.failed(j, out)
+		m.retryOrFinish(j, out)
 	default:
-		m.settle(j, out)
+		m.finishJob(j, out)
 	}
 }
 
-func (m *Model) failed(j *fsm.Job, out *pb.Outcome) {
-	limits := m.limits(j.Pool)
+func (m *Model) retryOrFinish(j *fsm.Job, out *pb.Outcome) {
+	limits := m.poolLimits(j.Pool)
 	if j.Failures++; j.Failures < limits.Attempts {
 		wait := float64(limits.BackoffMs)
 		for range j.Failures - 1 {
 			wait *= 2
 		}
 		j.State, j.NotBefore = backoff, m.now+min(int64(wait), limits.MaxBackoffMs)
-		m.emit(fsm.Event{Kind: fsm.JobBackoff, Job: j.ID, Pool: j.Pool, Client: j.Client})
+		m.emitEvent(fsm.Event{Kind: fsm.JobBackoff, Job: j.ID, Pool: j.Pool, Client: j.Client})
 		return
 	}
 	if out.GetKind() == pb.OutcomeKind_OUTCOME_FAILED {
-		m.settle(j, out)
+		m.finishJob(j, out)
 		return
 	}
 	message := "no attempt brought a result:"
@@ -112,29 +112,29 @@ func (m *Model) failed(j *fsm.Job, out *pb.Outcome) {
 	if out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_ERROR {
 		kind = pb.OutcomeKind_OUTCOME_WORKER_ERROR
 	}
-	m.settle(j, &pb.Outcome{Kind: kind, Message: message})
+	m.finishJob(j, &pb.Outcome{Kind: kind, Message: message})
 }
 
-func (m *Model) queue(j *fsm.Job) {
+func (m *Model) requeueJob(j *fsm.Job) {
 	j.State, j.NotBefore = queued, 0
-	m.emit(fsm.Event{Kind: fsm.JobQueued, Job: j.ID, Pool: j.Pool, Client: j.Client})
+	m.emitEvent(fsm.Event{Kind: fsm.JobQueued, Job: j.ID, Pool: j.Pool, Client: j.Client})
 }
 
 func (m *Model) endBackoffs() {
-	due := m.those(func(j *fsm.Job) bool { return j.State == backoff && j.NotBefore <= m.now })
+	due := m.jobsWhere(func(j *fsm.Job) bool { return j.State == backoff && j.NotBefore <= m.now })
 	slices.SortStableFunc(due, func(a, b *fsm.Job) int { return cmp.Compare(a.NotBefore, b.NotBefore) })
 	for _, j := range due {
-		m.queue(j)
+		m.requeueJob(j)
 	}
 }
 
-func (m *Model) seal(c *pb.SealLog) fsm.Result {
+func (m *Model) completeLog(c *pb.SealLog) fsm.Result {
 	if len(c.GetHolders()) == 0 {
 		return refuse(fsm.Invalid)
 	}
-	j, a := m.attempt(c.GetLease())
+	j, a := m.findAttempt(c.GetLease())
 	if c.GetHolder() != nil {
-		j, a = m.heldBy(c.GetLease(), c.GetHolder())
+		j, a = m.heldAttempt(c.GetLease(), c.GetHolder())
 	}
 	switch {
 	case a == nil:
@@ -149,13 +149,13 @@ func (m *Model) seal(c *pb.SealLog) fsm.Result {
 	r := fsm.Result{Job: j.ID, Lease: a.Lease, Attempt: a.No, Worker: a.Worker, Repeat: a.Log != nil}
 	if a.Log == nil {
 		a.Log = &pb.LogInfo{Bytes: c.GetBytes(), Sha256: c.GetSha256(), Holders: c.GetHolders()}
-		m.logEvent(fsm.LogSealed, j, a)
+		m.emitAttemptEvent(fsm.LogSealed, j, a)
 	}
 	return r
 }
 
 func (m *Model) attemptOf(job uint64, no uint32) (*fsm.Job, *fsm.Attempt, fsm.Kind) {
-	j, kind := m.job(job)
+	j, kind := m.findJob(job)
 	if kind != "" {
 		return nil, nil, kind
 	}
@@ -186,7 +186,7 @@ func (m *Model) moveLog(c *pb.MoveLog) fsm.Result {
 		return fsm.Result{Job: j.ID, Attempt: a.No, Repeat: true}
 	}
 	a.Log = &pb.LogInfo{Bytes: a.Log.GetBytes(), Sha256: a.Log.GetSha256(), Holders: c.GetHolders()}
-	m.logEvent(fsm.LogMoved, j, a)
+	m.emitAttemptEvent(fsm.LogMoved, j, a)
 	return fsm.Result{Job: j.ID, Attempt: a.No}
 }
 
@@ -201,10 +201,10 @@ func (m *Model) expireLog(c *pb.ExpireLog) fsm.Result {
 		return fsm.Result{Job: j.ID, Attempt: a.No, Repeat: true}
 	}
 	a.Log = &pb.LogInfo{Bytes: a.Log.GetBytes(), Sha256: a.Log.GetSha256(), Expired: true}
-	m.logEvent(fsm.LogExpired, j, a)
+	m.emitAttemptEvent(fsm.LogExpired, j, a)
 	return fsm.Result{Job: j.ID, Attempt: a.No}
 }
 
-func (m *Model) logEvent(kind fsm.EventKind, j *fsm.Job, a *fsm.Attempt) {
-	m.emit(fsm.Event{Kind: kind, Job: j.ID, Attempt: a.No, Lease: a.Lease, Pool: j.Pool, Worker: a.Worker, Client: j.Client})
+func (m *Model) emitAttemptEvent(kind fsm.EventKind, j *fsm.Job, a *fsm.Attempt) {
+	m.emitEvent(fsm.Event{Kind: kind, Job: j.ID, Attempt: a.No, Lease: a.Lease, Pool: j.Pool, Worker: a.Worker, Client: j.Client})
 }

@@ -27,7 +27,7 @@ type Model struct {
 	webURL    string
 	autopilot *pb.Autopilot
 	backup    *pb.Backup
-	staged    staged
+	staged    stagedUpload
 
 	jobs        []*fsm.Job // by id; nil once trimmed
 	pools       map[string]*pool
@@ -36,12 +36,12 @@ type Model struct {
 	firstJobs   map[string]fsm.JobID
 	allowances  map[[2]string]fsm.Allowance // by client and pool, or an empty one: everywhere
 	next        map[[2]string]int64
-	ends        map[fsm.JobID]int64    // where a job's charge ends on its client's share
-	used        map[[2]string]int64    // next, if jobs were charged when they start
-	urgents     map[[2]string]*urgents // by pool and client
+	ends        map[fsm.JobID]int64        // where a job's charge ends on its client's share
+	used        map[[2]string]int64        // next, if jobs were charged when they start
+	urgents     map[[2]string]*urgentTimes // by pool and client
 	workers     map[[2]string]*fsm.Worker
-	hints       map[[3]string]use // pool, hint, worker
-	keys        map[[2]string]*key
+	hints       map[[3]string]hintUse // pool, hint, worker
+	keys        map[[2]string]*requestKey
 	costs       map[[3]string]*averages // pool, client, hint; a client's without a hint has the hint plain
 	caps        []*fsm.Capability
 
@@ -56,13 +56,13 @@ type pool struct {
 	urgents []int64 // the times of all clients' urgent jobs, where those are limited
 }
 
-// use is when a worker was granted a job with a hint last, and under which lease.
-type use struct {
+// hintUse is when a worker was granted a job with a hint last, and under which lease.
+type hintUse struct {
 	at    int64
 	lease fsm.LeaseID
 }
 
-type key struct {
+type requestKey struct {
 	job  fsm.JobID
 	pool string
 	spec string
@@ -73,8 +73,8 @@ type key struct {
 func New() *Model {
 	return &Model{
 		level: 1, pools: map[string]*pool{}, clients: map[string]bool{}, cacheGroups: map[string]string{}, firstJobs: map[string]fsm.JobID{}, allowances: map[[2]string]fsm.Allowance{},
-		next: map[[2]string]int64{}, ends: map[fsm.JobID]int64{}, used: map[[2]string]int64{}, urgents: map[[2]string]*urgents{},
-		workers: map[[2]string]*fsm.Worker{}, hints: map[[3]string]use{}, keys: map[[2]string]*key{}, costs: map[[3]string]*averages{},
+		next: map[[2]string]int64{}, ends: map[fsm.JobID]int64{}, used: map[[2]string]int64{}, urgents: map[[2]string]*urgentTimes{},
+		workers: map[[2]string]*fsm.Worker{}, hints: map[[3]string]hintUse{}, keys: map[[2]string]*requestKey{}, costs: map[[3]string]*averages{},
 	}
 }
 
@@ -85,36 +85,36 @@ func (m *Model) Apply(c *pb.Command) fsm.Result {
 		m.now = max(m.now, c.GetIssuedAtMs())
 	}
 	m.endBackoffs()
-	m.endWaits()
+	m.expireWaitLimits()
 	for id, k := range m.keys {
 		if m.now-k.made > fsm.KeyWindow {
 			delete(m.keys, id)
 		}
 	}
 	if m.now-m.staged.at > 10*60*1000 {
-		m.staged = staged{}
+		m.staged = stagedUpload{}
 	}
-	r := m.apply(c)
+	r := m.dispatchCommand(c)
 	r.Events = m.events
 	return r
 }
 
-func (m *Model) apply(c *pb.Command) fsm.Result {
+func (m *Model) dispatchCommand(c *pb.Command) fsm.Result {
 	switch op := c.GetOp().(type) {
 	case *pb.Command_SubmitJob:
-		return m.submit(op.SubmitJob)
+		return m.submitJob(op.SubmitJob)
 	case *pb.Command_GrantLease:
 		return m.grantLease(op.GrantLease)
 	case *pb.Command_FinishAttempt:
-		return m.finish(op.FinishAttempt)
+		return m.finishAttempt(op.FinishAttempt)
 	case *pb.Command_SealLog:
-		return m.seal(op.SealLog)
+		return m.completeLog(op.SealLog)
 	case *pb.Command_ExpireLease:
-		return m.expire(op.ExpireLease)
+		return m.expireLease(op.ExpireLease)
 	case *pb.Command_CancelJob:
-		return m.cancel(op.CancelJob)
+		return m.cancelJob(op.CancelJob)
 	case *pb.Command_Trim:
-		return m.trim(op.Trim)
+		return m.trimJobs(op.Trim)
 	case *pb.Command_MoveLog:
 		return m.moveLog(op.MoveLog)
 	case *pb.Command_ExpireLog:
@@ -144,9 +144,9 @@ func (m *Model) apply(c *pb.Command) fsm.Result {
 	case *pb.Command_NoteBackup:
 		return m.noteBackup(op.NoteBackup)
 	case *pb.Command_StageSnapshot:
-		return m.stage(op.StageSnapshot)
+		return m.stageSnapshot(op.StageSnapshot)
 	case *pb.Command_RestoreSnapshot:
-		return m.restore(op.RestoreSnapshot)
+		return m.restoreSnapshot(op.RestoreSnapshot)
 	case *pb.Command_SetFeatureLevel:
 		repeat := op.SetFeatureLevel.GetLevel() <= m.level
 		if m.level < 6 && op.SetFeatureLevel.GetLevel() >= 6 {
@@ -161,10 +161,10 @@ func (m *Model) apply(c *pb.Command) fsm.Result {
 
 func refuse(kind fsm.Kind) fsm.Result { return fsm.Result{Refusal: &fsm.Refusal{Kind: kind}} }
 
-func (m *Model) emit(e fsm.Event) { m.events = append(m.events, e) }
+func (m *Model) emitEvent(e fsm.Event) { m.events = append(m.events, e) }
 
-// job finds a job, or says why not.
-func (m *Model) job(id uint64) (*fsm.Job, fsm.Kind) {
+// findJob finds a job, or says why not.
+func (m *Model) findJob(id uint64) (*fsm.Job, fsm.Kind) {
 	switch {
 	case id == 0 || id > uint64(len(m.jobs)):
 		return nil, fsm.NotFound
@@ -174,8 +174,8 @@ func (m *Model) job(id uint64) (*fsm.Job, fsm.Kind) {
 	return m.jobs[id-1], ""
 }
 
-// those are the jobs for which a condition holds, by id.
-func (m *Model) those(hold func(*fsm.Job) bool) []*fsm.Job {
+// jobsWhere are the jobs for which a condition holds, by id.
+func (m *Model) jobsWhere(hold func(*fsm.Job) bool) []*fsm.Job {
 	var found []*fsm.Job
 	for _, j := range m.jobs {
 		if j != nil && hold(j) {
@@ -185,17 +185,17 @@ func (m *Model) those(hold func(*fsm.Job) bool) []*fsm.Job {
 	return found
 }
 
-func (m *Model) count(pool, client string, states ...pb.JobState) int {
-	return len(m.those(func(j *fsm.Job) bool {
+func (m *Model) countJobs(pool, client string, states ...pb.JobState) int {
+	return len(m.jobsWhere(func(j *fsm.Job) bool {
 		return j.Pool == pool && (client == "" || j.Client == client) && slices.Contains(states, j.State)
 	}))
 }
 
 const (
-	queued  = pb.JobState_JOB_STATE_QUEUED
-	backoff = pb.JobState_JOB_STATE_BACKOFF
-	running = pb.JobState_JOB_STATE_RUNNING
-	settled = pb.JobState_JOB_STATE_SETTLED
+	queued   = pb.JobState_JOB_STATE_QUEUED
+	backoff  = pb.JobState_JOB_STATE_BACKOFF
+	running  = pb.JobState_JOB_STATE_RUNNING
+	finished = pb.JobState_JOB_STATE_SETTLED
 )
 
 func (m *Model) livePool(name string) (*pool, bool) {
@@ -203,13 +203,13 @@ func (m *Model) livePool(name string) (*pool, bool) {
 	return p, ok && !p.deleted
 }
 
-// limits resolves a configuration's defaults; only that is shared with fsm.
-func (m *Model) limits(name string) *pb.PoolConfig {
+// poolLimits resolves a configuration's defaults; only that is shared with fsm.
+func (m *Model) poolLimits(name string) *pb.PoolConfig {
 	return (&fsm.Pool{Config: m.pools[name].config}).Limits()
 }
 
-// attempt finds the attempt of a lease.
-func (m *Model) attempt(lease uint64) (*fsm.Job, *fsm.Attempt) {
+// findAttempt finds the attempt of a lease.
+func (m *Model) findAttempt(lease uint64) (*fsm.Job, *fsm.Attempt) {
 	for _, j := range m.jobs {
 		if j == nil {
 			continue

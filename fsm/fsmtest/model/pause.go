@@ -24,11 +24,11 @@ func (m *Model) pauseWorkers(c *pb.PauseWorkers) fsm.Result {
 		if w.Pool != c.GetPool() || !slices.Contains(c.GetNames(), w.Name) {
 			continue
 		}
-		next, changed := m.pauseNext(w.Pause, c.GetResume(), c.GetReason())
+		next, changed := m.nextPause(w.Pause, c.GetResume(), c.GetReason())
 		if changed {
 			repeat = false
 			w.Pause = next
-			m.emit(fsm.Event{Kind: fsm.WorkerPaused, Pool: w.Pool, Worker: w.Name})
+			m.emitEvent(fsm.Event{Kind: fsm.WorkerPaused, Pool: w.Pool, Worker: w.Name})
 		}
 	}
 	return fsm.Result{Repeat: repeat}
@@ -39,16 +39,16 @@ func (m *Model) pausePool(c *pb.PausePool) fsm.Result {
 	if !ok {
 		return refuse(fsm.NotFound)
 	}
-	next, changed := m.pauseNext(p.pause, c.GetResume(), c.GetReason())
+	next, changed := m.nextPause(p.pause, c.GetResume(), c.GetReason())
 	if !changed {
 		return fsm.Result{Repeat: true}
 	}
 	p.pause = next
-	m.emit(fsm.Event{Kind: fsm.PoolChanged, Pool: c.GetName()})
+	m.emitEvent(fsm.Event{Kind: fsm.PoolChanged, Pool: c.GetName()})
 	return fsm.Result{}
 }
 
-func (m *Model) pauseNext(old *fsm.Pause, resume bool, reason string) (next *fsm.Pause, changed bool) {
+func (m *Model) nextPause(old *fsm.Pause, resume bool, reason string) (next *fsm.Pause, changed bool) {
 	switch {
 	case resume:
 		return nil, old != nil

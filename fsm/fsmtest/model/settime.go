@@ -66,7 +66,7 @@ func (m *Model) setTime(c *pb.SetTime) fsm.Result {
 	for share := range m.used {
 		m.used[share] -= by
 	}
-	for _, j := range m.those(func(j *fsm.Job) bool { return j.State != settled || j.Settled > to }) {
+	for _, j := range m.jobsWhere(func(j *fsm.Job) bool { return j.State != finished || j.Settled > to }) {
 		if _, charged := m.ends[j.ID]; charged {
 			m.ends[j.ID] -= by
 		}
@@ -79,6 +79,6 @@ func (m *Model) setTime(c *pb.SetTime) fsm.Result {
 		}
 	}
 	m.now, m.timeEpoch = to, m.timeEpoch+1
-	m.emit(fsm.Event{Kind: fsm.TimeSet, Message: fmt.Sprintf("back by %v", time.Duration(by)*time.Millisecond)})
+	m.emitEvent(fsm.Event{Kind: fsm.TimeSet, Message: fmt.Sprintf("back by %v", time.Duration(by)*time.Millisecond)})
 	return fsm.Result{}
 }

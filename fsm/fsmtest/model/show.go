@@ -9,7 +9,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func states(s ...pb.JobState) []pb.JobState { return s }
+func stateList(s ...pb.JobState) []pb.JobState { return s }
 
 func showPool(p *fsm.Pool) string {
 	return fmt.Sprintf("%s since %d: queued %d, back-off %d, running %d, settled %d, workers %d, hints %d%s",
@@ -23,8 +23,8 @@ func (m *Model) showPools() string {
 			continue
 		}
 		p := &fsm.Pool{
-			Name: name, Created: m.pools[name].created, Pause: m.pools[name].pause, Queued: m.count(name, "", queued),
-			Backoff: m.count(name, "", backoff), Running: m.count(name, "", running), Settled: m.count(name, "", settled),
+			Name: name, Created: m.pools[name].created, Pause: m.pools[name].pause, Queued: m.countJobs(name, "", queued),
+			Backoff: m.countJobs(name, "", backoff), Running: m.countJobs(name, "", running), Settled: m.countJobs(name, "", finished),
 		}
 		for _, w := range m.workers {
 			if w.Pool == name {
@@ -38,7 +38,7 @@ func (m *Model) showPools() string {
 		}
 		pools = append(pools, p)
 	}
-	return lines(pools, showPool)
+	return showLines(pools, showPool)
 }
 
 func showWorker(w *fsm.Worker) string {
@@ -47,9 +47,9 @@ func showWorker(w *fsm.Worker) string {
 }
 
 func (m *Model) showWorkers() string {
-	return lines(m.workersByName(), func(w *fsm.Worker) string {
+	return showLines(m.workersByName(), func(w *fsm.Worker) string {
 		counted := *w
-		for _, j := range m.held(w) {
+		for _, j := range m.jobsRunningOn(w) {
 			counted.Leases++
 			counted.Used += j.Slots
 		}
@@ -66,10 +66,10 @@ func (m *Model) showShares() string {
 	for share, next := range m.next {
 		shown[share] = showShare(&fsm.Share{
 			Pool: share[0], Client: share[1], Next: next,
-			Waiting: m.count(share[0], share[1], queued, backoff), Running: m.count(share[0], share[1], running),
+			Waiting: m.countJobs(share[0], share[1], queued, backoff), Running: m.countJobs(share[0], share[1], running),
 		})
 	}
-	return lines(slices.Sorted(maps.Values(shown)), func(s string) string { return s })
+	return showLines(slices.Sorted(maps.Values(shown)), func(s string) string { return s })
 }
 
 func showClient(c *fsm.Client) string {
@@ -77,7 +77,7 @@ func showClient(c *fsm.Client) string {
 }
 
 func (m *Model) showClients() string {
-	return lines(slices.Sorted(maps.Keys(m.clients)), func(name string) string {
+	return showLines(slices.Sorted(maps.Keys(m.clients)), func(name string) string {
 		c := &fsm.Client{Name: name, Allowance: m.allowances[[2]string{name, ""}], CacheGroup: m.cacheGroups[name], FirstJob: m.firstJobs[name]}
 		for _, pool := range slices.Sorted(maps.Keys(m.pools)) {
 			if own := m.allowances[[2]string{name, pool}]; own != (fsm.Allowance{}) {

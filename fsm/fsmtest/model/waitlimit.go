@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func givesUp(j *fsm.Job) int64 {
+func waitDeadline(j *fsm.Job) int64 {
 	since := j.Submitted
 	if len(j.Attempts) > 0 {
 		since = j.Last().Ended
@@ -19,31 +19,31 @@ func givesUp(j *fsm.Job) int64 {
 }
 
 func (m *Model) withWaitLimit() []*fsm.Job {
-	jobs := m.those(func(j *fsm.Job) bool { return j.WaitLimit > 0 && (j.State == queued || j.State == backoff) })
-	slices.SortStableFunc(jobs, func(a, b *fsm.Job) int { return cmp.Compare(givesUp(a), givesUp(b)) })
+	jobs := m.jobsWhere(func(j *fsm.Job) bool { return j.WaitLimit > 0 && (j.State == queued || j.State == backoff) })
+	slices.SortStableFunc(jobs, func(a, b *fsm.Job) int { return cmp.Compare(waitDeadline(a), waitDeadline(b)) })
 	return jobs
 }
 
-func (m *Model) endWaits() {
+func (m *Model) expireWaitLimits() {
 	for _, j := range m.withWaitLimit() {
-		if givesUp(j) > m.now {
+		if waitDeadline(j) > m.now {
 			return
 		}
 		message := fmt.Sprintf("no worker took it within %v, its limit on waiting", time.Duration(j.WaitLimit)*time.Millisecond)
 		if a := j.Last(); a != nil {
 			message += fmt.Sprintf("; attempt %d on worker %s ended as %s", a.No, a.Worker, fsm.OutcomeName(a.Outcome.GetKind()))
 		}
-		m.giveBack(j)
-		m.settle(j, &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_TIMED_OUT, Message: message})
+		m.refundCharge(j)
+		m.finishJob(j, &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_TIMED_OUT, Message: message})
 	}
 }
 
-// giveBack takes a cancelled job's charge off its client's share, from level 6 on only
+// refundCharge takes a cancelled job's charge off its client's share, from level 6 on only
 // what of it is in the future. What was charged behind it then ends that much earlier;
 // what was charged before it is taken for such too, unless nothing is behind it. After
 // the last job that waits only those that started count.
-func (m *Model) giveBack(j *fsm.Job) {
-	if len(j.Attempts) > 0 || m.limits(j.Pool).Learn != pb.Switch_SWITCH_ON {
+func (m *Model) refundCharge(j *fsm.Job) {
+	if len(j.Attempts) > 0 || m.poolLimits(j.Pool).Learn != pb.Switch_SWITCH_ON {
 		return
 	}
 	share := [2]string{j.Pool, j.Client}
@@ -53,14 +53,14 @@ func (m *Model) giveBack(j *fsm.Job) {
 	}
 	back := max(min(j.Charge, m.ends[j.ID]-m.now), 0)
 	if m.ends[j.ID] < m.next[share] {
-		for _, o := range m.those(func(o *fsm.Job) bool { return o.Pool == j.Pool && o.Client == j.Client }) {
+		for _, o := range m.jobsWhere(func(o *fsm.Job) bool { return o.Pool == j.Pool && o.Client == j.Client }) {
 			if _, charged := m.ends[o.ID]; charged {
 				m.ends[o.ID] -= back
 			}
 		}
 	}
 	m.next[share] -= back
-	if m.count(j.Pool, j.Client, queued, backoff) == 1 {
+	if m.countJobs(j.Pool, j.Client, queued, backoff) == 1 {
 		m.next[share] = min(m.next[share], max(m.used[share], m.now))
 	}
 }
