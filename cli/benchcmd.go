@@ -44,7 +44,7 @@ func newBench(e *env) *cobra.Command {
 	c.Flags().StringSliceVar(&o.Profiles, "profile", []string{"local", "default", "wan"}, "`profiles` for the distance section")
 	c.Flags().DurationSliceVar(&o.RoundTrips, "round-trip", []time.Duration{0, 10 * time.Millisecond, 50 * time.Millisecond, 100 * time.Millisecond},
 		"round-trip `times` between nodes for the distance section")
-	c.Flags().DurationVar(&o.LoadFor, "load-for", 0, "`time` of full load at each distance (default 10s)")
+	c.Flags().DurationVar(&o.LoadDuration, "load-for", 0, "`time` of full load at each distance (default 10s)")
 	c.Flags().IntSliceVar(&o.Workers, "workers", []int{2000, 10000}, "`numbers` of workers for the sizing section")
 	c.Flags().BoolVar(&o.Quick, "quick", false, "measure less, for a first impression")
 	c.Flags().StringVar(&o.Dir, "dir", "", "`directory` for all data, which is then kept (default: a temporary one)")

@@ -14,46 +14,46 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// bare is a service without logic, for measuring the limit. It serves the same clients and workers
+// bareService is a service without logic, for measuring the limit. It serves the same clients and workers
 // with the same messages and streams as the real one, and commits a job's three commands. It
 // checks no capability, stores no job, plans nothing, and forwards logs to another node, which
 // does not store them.
-type bare struct {
+type bareService struct {
 	pb.UnimplementedJobServiceServer
 	pb.UnimplementedWorkerServiceServer
 	*rawServer
 	logs *bareLogs
 
-	mu       sync.Mutex
-	jobs     uint64 // a job and its lease have the same number
-	turn     int
-	sessions []*bareSession
-	watchers []*mail[*pb.FinishedAttempt]
+	mu          sync.Mutex
+	jobs        uint64 // a job and its lease have the same number
+	nextSession int
+	sessions    []*bareSession
+	watchers    []*outbox[*pb.FinishedAttempt]
 }
 
 // bareSession holds the messages for a worker.
 type bareSession struct {
 	holder *pb.Holder
-	*mail[told]
+	*outbox[workerMessage]
 }
 
-// told is one of these.
-type told struct {
+// workerMessage is one of these.
+type workerMessage struct {
 	grant *pb.Grant
 	ack   *pb.FinishAck
 	beat  *pb.HeartbeatAck
 }
 
-// commit proposes a command with a time, like a leader. If the command fails, it does not call
+// commitCommand proposes a command with a time, like a leader. If the command fails, it does not call
 // done, which ends the measurement.
-func (b *bare) commit(c *pb.Command, fail func(error), done func()) {
+func (b *bareService) commitCommand(c *pb.Command, fail func(error), done func()) {
 	c.IssuedAtMs = time.Now().UnixMilli()
 	data, err := proto.Marshal(c)
 	if err != nil {
 		fail(err)
 		return
 	}
-	b.propose(data, func(_ any, err error) {
+	b.proposeCommand(data, func(_ any, err error) {
 		if err != nil {
 			fail(err)
 			return
@@ -63,11 +63,11 @@ func (b *bare) commit(c *pb.Command, fail func(error), done func()) {
 }
 
 // SubmitStream implements pb.JobServiceServer.
-func (b *bare) SubmitStream(stream pb.JobService_SubmitStreamServer) error {
-	replies := newMail[*pb.SubmitReply]()
-	return serve(stream.Context(), func(ctx context.Context) error {
+func (b *bareService) SubmitStream(stream pb.JobService_SubmitStreamServer) error {
+	replies := newOutbox[*pb.SubmitReply]()
+	return serveStream(stream.Context(), func(ctx context.Context) error {
 		for {
-			ready, err := replies.take(ctx)
+			ready, err := replies.takeAll(ctx)
 			if err != nil {
 				return err
 			}
@@ -82,11 +82,11 @@ func (b *bare) SubmitStream(stream pb.JobService_SubmitStreamServer) error {
 		if err != nil {
 			return err
 		}
-		return b.submit(req, replies, fail)
+		return b.submitJob(req, replies, fail)
 	})
 }
 
-func (b *bare) submit(req *pb.SubmitRequest, replies *mail[*pb.SubmitReply], fail func(error)) error {
+func (b *bareService) submitJob(req *pb.SubmitRequest, replies *outbox[*pb.SubmitReply], fail func(error)) error {
 	spec, err := proto.Marshal(req.Spec)
 	if err != nil {
 		return err
@@ -99,28 +99,28 @@ func (b *bare) submit(req *pb.SubmitRequest, replies *mail[*pb.SubmitReply], fai
 	c := &pb.Command{Op: &pb.Command_SubmitJob{SubmitJob: &pb.SubmitJob{
 		Client: "load", Pool: req.Pool, Key: req.Key, Spec: spec, SpecSha256: digest[:], Slots: 1, GrantTo: to.holder.Worker,
 	}}}
-	b.commit(c, fail, func() {
+	b.commitCommand(c, fail, func() {
 		replies.add(&pb.SubmitReply{Seq: req.Seq, Job: job, Lease: job, Worker: to.holder.Worker})
-		to.add(told{grant: &pb.Grant{Lease: job, Job: job, Attempt: 1, Spec: spec, Pool: req.Pool, TimeLimitMs: req.Spec.TimeLimitMs, LogLimitBytes: 256 << 20}})
+		to.add(workerMessage{grant: &pb.Grant{Lease: job, Job: job, Attempt: 1, Spec: spec, Pool: req.Pool, TimeLimitMs: req.Spec.TimeLimitMs, LogLimitBytes: 256 << 20}})
 	})
 	return nil
 }
 
 // nextJob numbers a job and assigns it to the next worker.
-func (b *bare) nextJob() (uint64, *bareSession) {
+func (b *bareService) nextJob() (uint64, *bareSession) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.sessions) == 0 {
 		return 0, nil
 	}
 	b.jobs++
-	b.turn = (b.turn + 1) % len(b.sessions)
-	return b.jobs, b.sessions[b.turn]
+	b.nextSession = (b.nextSession + 1) % len(b.sessions)
+	return b.jobs, b.sessions[b.nextSession]
 }
 
 // WatchSettled implements pb.JobServiceServer.
-func (b *bare) WatchSettled(_ *pb.WatchSettledRequest, stream pb.JobService_WatchSettledServer) error {
-	w := newMail[*pb.FinishedAttempt]()
+func (b *bareService) WatchSettled(_ *pb.WatchSettledRequest, stream pb.JobService_WatchSettledServer) error {
+	w := newOutbox[*pb.FinishedAttempt]()
 	b.mu.Lock()
 	b.watchers = append(b.watchers, w)
 	b.mu.Unlock()
@@ -128,7 +128,7 @@ func (b *bare) WatchSettled(_ *pb.WatchSettledRequest, stream pb.JobService_Watc
 		return err
 	}
 	for {
-		ended, err := w.take(stream.Context())
+		ended, err := w.takeAll(stream.Context())
 		if err != nil {
 			return err
 		}
@@ -143,7 +143,7 @@ func (b *bare) WatchSettled(_ *pb.WatchSettledRequest, stream pb.JobService_Watc
 }
 
 // Session implements pb.WorkerServiceServer.
-func (b *bare) Session(stream pb.WorkerService_SessionServer) error {
+func (b *bareService) Session(stream pb.WorkerService_SessionServer) error {
 	first, err := stream.Recv()
 	if err != nil {
 		return err
@@ -154,14 +154,14 @@ func (b *bare) Session(stream pb.WorkerService_SessionServer) error {
 	}}); err != nil {
 		return err
 	}
-	s := &bareSession{holder: holderOf(hello.GetPool(), hello.GetName(), hello.GetInstanceKey()), mail: newMail[told]()}
+	s := &bareSession{holder: holderOf(hello.GetPool(), hello.GetName(), hello.GetInstanceKey()), outbox: newOutbox[workerMessage]()}
 	b.mu.Lock()
 	b.sessions = append(b.sessions, s)
 	b.mu.Unlock()
 	b.workers.Add(1)
-	return serve(stream.Context(), func(ctx context.Context) error {
+	return serveStream(stream.Context(), func(ctx context.Context) error {
 		for {
-			all, err := s.take(ctx)
+			all, err := s.takeAll(ctx)
 			if err != nil {
 				return err
 			}
@@ -175,10 +175,10 @@ func (b *bare) Session(stream pb.WorkerService_SessionServer) error {
 			return err
 		}
 		if m.Heartbeat != nil {
-			s.add(told{beat: &pb.HeartbeatAck{Seq: m.Heartbeat.Seq}})
+			s.add(workerMessage{beat: &pb.HeartbeatAck{Seq: m.Heartbeat.Seq}})
 		}
 		for _, f := range m.Finished {
-			b.finish(s, f, fail)
+			b.finishAttempt(s, f, fail)
 		}
 		return nil
 	})
@@ -189,7 +189,7 @@ func holderOf(pool, name string, key []byte) *pb.Holder {
 	return &pb.Holder{Pool: pool, Worker: name, KeySha256: sum[:]}
 }
 
-func messageOf(all []told) *pb.NodeMessage {
+func messageOf(all []workerMessage) *pb.NodeMessage {
 	m := &pb.NodeMessage{}
 	for _, t := range all {
 		switch {
@@ -204,10 +204,10 @@ func messageOf(all []told) *pb.NodeMessage {
 	return m
 }
 
-func (b *bare) finish(s *bareSession, f *pb.FinishedAttempt, fail func(error)) {
+func (b *bareService) finishAttempt(s *bareSession, f *pb.FinishedAttempt, fail func(error)) {
 	c := &pb.Command{Op: &pb.Command_FinishAttempt{FinishAttempt: &pb.FinishAttempt{Lease: f.Lease, Holder: s.holder, Outcome: f.Outcome}}}
-	b.commit(c, fail, func() {
-		s.add(told{ack: &pb.FinishAck{Lease: f.Lease, Recorded: true, Outcome: f.Outcome}})
+	b.commitCommand(c, fail, func() {
+		s.add(workerMessage{ack: &pb.FinishAck{Lease: f.Lease, Recorded: true, Outcome: f.Outcome}})
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		for _, w := range b.watchers {
@@ -217,16 +217,16 @@ func (b *bare) finish(s *bareSession, f *pb.FinishedAttempt, fail func(error)) {
 }
 
 // ShipLogs implements pb.WorkerServiceServer.
-func (b *bare) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
+func (b *bareService) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
 	first, err := stream.Recv()
 	if err != nil {
 		return err
 	}
 	holder := holderOf(first.GetHello().GetPool(), first.GetHello().GetName(), first.GetHello().GetInstanceKey())
-	acks := newMail[*pb.LogAck]()
-	return serve(stream.Context(), func(ctx context.Context) error {
+	acks := newOutbox[*pb.LogAck]()
+	return serveStream(stream.Context(), func(ctx context.Context) error {
 		for {
-			all, err := acks.take(ctx)
+			all, err := acks.takeAll(ctx)
 			if err != nil {
 				return err
 			}
@@ -246,7 +246,7 @@ func (b *bare) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
 			if c.End == nil {
 				return errors.New("a log of more than one chunk")
 			}
-			if err := b.logs.copy(c, func() { b.seal(holder, c, acks, fail) }); err != nil {
+			if err := b.logs.copyLog(c, func() { b.completeLog(holder, c, acks, fail) }); err != nil {
 				return err
 			}
 		}
@@ -254,18 +254,18 @@ func (b *bare) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
 	})
 }
 
-// seal names two nodes with the log, as in a cluster of three.
-func (b *bare) seal(holder *pb.Holder, c *pb.LogChunk, acks *mail[*pb.LogAck], fail func(error)) {
+// completeLog names two nodes with the log, as in a cluster of three.
+func (b *bareService) completeLog(holder *pb.Holder, c *pb.LogChunk, acks *outbox[*pb.LogAck], fail func(error)) {
 	self := string(b.node.ID())
-	b.commit(&pb.Command{Op: &pb.Command_SealLog{SealLog: &pb.SealLog{
+	b.commitCommand(&pb.Command{Op: &pb.Command_SealLog{SealLog: &pb.SealLog{
 		Lease: c.Lease, Holder: holder, Bytes: c.End.Bytes, Sha256: c.End.Sha256, Holders: []string{self, self},
 	}}}, fail, func() { acks.add(&pb.LogAck{Lease: c.Lease, Sealed: true}) })
 }
 
-// serve runs a stream's two directions until the caller ends it or one fails.
+// serveStream runs a stream's two directions until the caller ends it or one fails.
 // The goroutine that receives ends with the handler, whose return ends the
 // stream.
-func serve(ctx context.Context, send func(context.Context) error, receive func(fail func(error)) error) error {
+func serveStream(ctx context.Context, send func(context.Context) error, receive func(fail func(error)) error) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	go func() {

@@ -23,28 +23,28 @@ import (
 type bareLogs struct {
 	pb.UnimplementedNodeServiceServer
 
-	mu      sync.Mutex
-	peers   []*mail[*pb.LogReplica]
-	sealers map[uint64]func() // by job; called once another node has its log
+	mu       sync.Mutex
+	peers    []*outbox[*pb.LogReplica]
+	onCopied map[uint64]func() // by job; called once another node has its log
 }
 
-// copy sends a whole log to a peer and calls sealed when the peer has it.
-func (b *bareLogs) copy(c *pb.LogChunk, sealed func()) error {
+// copyLog sends a whole log to a peer and calls sealed when the peer has it.
+func (b *bareLogs) copyLog(c *pb.LogChunk, sealed func()) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.peers) == 0 {
 		return errors.New("there is no other node to copy logs to")
 	}
-	b.sealers[c.Lease] = sealed
+	b.onCopied[c.Lease] = sealed
 	b.peers[c.Lease%uint64(len(b.peers))].add(&pb.LogReplica{
 		Job: c.Lease, Attempt: 1, Offset: c.Offset, Data: c.Data, SealBytes: c.End.Bytes, SealSha256: c.End.Sha256,
 	})
 	return nil
 }
 
-// lead copies logs to the other nodes until ctx ends. If a node fails, its unfinished logs are
+// copyToPeers copies logs to the other nodes until ctx ends. If a node fails, its unfinished logs are
 // never sealed, and the measurement fails.
-func (b *bareLogs) lead(ctx context.Context, others []string, creds credentials.TransportCredentials, log hclog.Logger) {
+func (b *bareLogs) copyToPeers(ctx context.Context, others []string, creds credentials.TransportCredentials, log hclog.Logger) {
 	var all sync.WaitGroup
 	for _, address := range others {
 		all.Go(func() {
@@ -70,19 +70,19 @@ func (b *bareLogs) copyTo(ctx context.Context, address string, creds credentials
 	if err != nil {
 		return fmt.Errorf("copy logs to %s: %w", address, err)
 	}
-	out := newMail[*pb.LogReplica]()
+	out := newOutbox[*pb.LogReplica]()
 	b.mu.Lock()
 	b.peers = append(b.peers, out)
 	b.mu.Unlock()
 	defer func() {
 		b.mu.Lock()
-		b.peers = slices.DeleteFunc(b.peers, func(o *mail[*pb.LogReplica]) bool { return o == out })
+		b.peers = slices.DeleteFunc(b.peers, func(o *outbox[*pb.LogReplica]) bool { return o == out })
 		b.mu.Unlock()
 	}()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		for {
-			logs, err := out.take(ctx)
+			logs, err := out.takeAll(ctx)
 			if err != nil {
 				return err
 			}
@@ -98,7 +98,7 @@ func (b *bareLogs) copyTo(ctx context.Context, address string, creds credentials
 				return err
 			}
 			for _, a := range acks.Logs {
-				if sealed := b.sealer(a.Job); sealed != nil {
+				if sealed := b.takeCallback(a.Job); sealed != nil {
 					sealed()
 				}
 			}
@@ -107,20 +107,20 @@ func (b *bareLogs) copyTo(ctx context.Context, address string, creds credentials
 	return g.Wait()
 }
 
-func (b *bareLogs) sealer(job uint64) func() {
+func (b *bareLogs) takeCallback(job uint64) func() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	sealed := b.sealers[job]
-	delete(b.sealers, job)
+	sealed := b.onCopied[job]
+	delete(b.onCopied, job)
 	return sealed
 }
 
 // ReplicateLogs implements pb.NodeServiceServer.
 func (b *bareLogs) ReplicateLogs(stream pb.NodeService_ReplicateLogsServer) error {
-	acks := newMail[*pb.LogReplicaAck]()
-	return serve(stream.Context(), func(ctx context.Context) error {
+	acks := newOutbox[*pb.LogReplicaAck]()
+	return serveStream(stream.Context(), func(ctx context.Context) error {
 		for {
-			all, err := acks.take(ctx)
+			all, err := acks.takeAll(ctx)
 			if err != nil {
 				return err
 			}

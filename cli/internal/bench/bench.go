@@ -30,41 +30,41 @@ type Options struct {
 	Out    io.Writer
 	Err    io.Writer // progress messages
 
-	Profiles   []string        // for the section distance
-	RoundTrips []time.Duration // between its nodes
-	LoadFor    time.Duration   // how long its full load lasts; 0: some seconds
-	Workers    []int           // for the section sizing
+	Profiles     []string        // for the section distance
+	RoundTrips   []time.Duration // between its nodes
+	LoadDuration time.Duration   // how long its full load lasts; 0: some seconds
+	Workers      []int           // for the section sizing
 }
 
 // section is one part of the benchmark.
 type section struct {
-	name string
-	what string
-	run  func(*bench, context.Context) error
+	name        string
+	description string
+	run         func(*bench, context.Context) error
 }
 
 var sections = []section{
-	{"lifecycle", "whole jobs, from submit to result, many at a time", (*bench).lifecycle},
-	{"latency", "time from submit to start, one job at a time", (*bench).latency},
-	{"failover", "time to recover when the leader is killed or hands over", (*bench).failover},
-	{"worker", "real workers that run /bin/true", (*bench).worker},
-	{"idle", "memory and processor time of an idle node", (*bench).idle},
-	{"logs", "throughput of build logs", (*bench).logs},
-	{"queue", "a queue of a million jobs", (*bench).queue},
-	{"planner", "the scheduler's decisions, without a cluster", (*bench).planner},
-	{"distance", "nodes that are far apart", (*bench).distance},
-	{"sizing", "thousands of workers and a long queue", (*bench).sizing},
+	{"lifecycle", "whole jobs, from submit to result, many at a time", (*bench).measureLifecycles},
+	{"latency", "time from submit to start, one job at a time", (*bench).measureLatency},
+	{"failover", "time to recover when the leader is killed or hands over", (*bench).measureFailover},
+	{"worker", "real workers that run /bin/true", (*bench).measureWorkers},
+	{"idle", "memory and processor time of an idle node", (*bench).measureIdle},
+	{"logs", "throughput of build logs", (*bench).measureLogs},
+	{"queue", "a queue of a million jobs", (*bench).measureQueue},
+	{"planner", "the scheduler's decisions, without a cluster", (*bench).measurePlanner},
+	{"distance", "nodes that are far apart", (*bench).measureDistance},
+	{"sizing", "thousands of workers and a long queue", (*bench).measureSizing},
 }
 
-// onRequest are the sections that take so long that they run only if they are named.
-var onRequest = []string{"distance", "sizing"}
+// optInSections are the sections that take so long that they run only if they are named.
+var optInSections = []string{"distance", "sizing"}
 
 // Sections lists their names and what they measure.
 func Sections() (names []string, help string) {
 	var b strings.Builder
 	for _, s := range sections {
 		names = append(names, s.name)
-		fmt.Fprintf(&b, "  %-10s %s\n", s.name, s.what)
+		fmt.Fprintf(&b, "  %-10s %s\n", s.name, s.description)
 	}
 	return names, b.String()
 }
@@ -80,9 +80,9 @@ type bench struct {
 // Run measures and prints the results. It fails if a measurement fails, but not if a figure misses
 // its target.
 func Run(ctx context.Context, o Options) (err error) {
-	b := &bench{Options: o, out: text{o.Out}}
+	b := &bench{Options: o, out: textPrinter{o.Out}}
 	if o.JSON {
-		b.out = &document{w: o.Out}
+		b.out = &jsonPrinter{w: o.Out}
 	}
 	if b.Dir == "" {
 		var remove func() error
@@ -92,51 +92,51 @@ func Run(ctx context.Context, o Options) (err error) {
 		defer func() { err = errors.Join(err, remove()) }()
 	}
 	for _, s := range sections {
-		if !slices.Contains(o.Only, s.name) && (len(o.Only) > 0 || slices.Contains(onRequest, s.name)) {
+		if !slices.Contains(o.Only, s.name) && (len(o.Only) > 0 || slices.Contains(optInSections, s.name)) {
 			continue
 		}
 		b.current = s.name
-		b.out.section(s.name, s.what)
+		b.out.printSection(s.name, s.description)
 		started := time.Now()
 		if err := s.run(b, ctx); err != nil {
 			return fmt.Errorf("measure %s: %w", s.name, err)
 		}
-		b.note("%s took %v", s.name, time.Since(started).Round(time.Second))
+		b.printNote("%s took %v", s.name, time.Since(started).Round(time.Second))
 	}
-	return b.out.end(b.missed)
+	return b.out.printSummary(b.missed)
 }
 
-// show prints a figure.
-func (b *bench) show(f Figure) {
+// printFigure prints a figure.
+func (b *bench) printFigure(f Figure) {
 	f.Section = b.current
 	if !f.Met {
 		b.missed = append(b.missed, f.Name)
 	}
-	b.out.figure(f)
+	b.out.printFigure(f)
 }
 
-// note prints a remark.
-func (b *bench) note(format string, args ...any) {
+// printNote prints a remark.
+func (b *bench) printNote(format string, args ...any) {
 	fmt.Fprintf(b.Err, "("+format+")\n", args...)
 }
 
-// tries is how often a measurement is tried. It can fail on a busy machine, where a leader loses
+// maxTries is how often a measurement is tried. It can fail on a busy machine, where a leader loses
 // its leadership after half a second without processor time.
-const tries = 3
+const maxTries = 3
 
 // withRetries runs a measurement and repeats it if it fails.
 func (b *bench) withRetries(ctx context.Context, measure func() error) (err error) {
-	for range tries {
+	for range maxTries {
 		if err = measure(); err == nil || ctx.Err() != nil {
 			return err
 		}
-		b.note("measuring again: %v", err)
+		b.printNote("measuring again: %v", err)
 	}
 	return err
 }
 
-// dir makes a directory for one part.
-func (b *bench) dir(name string) (string, error) {
+// makeDir makes a directory for one part.
+func (b *bench) makeDir(name string) (string, error) {
 	if err := owndir.Make(b.Dir, 0o755); err != nil {
 		return "", fmt.Errorf("make a directory: %w", err)
 	}
@@ -147,8 +147,8 @@ func (b *bench) dir(name string) (string, error) {
 	return dir, os.Chmod(dir, 0o755) // jobs may run as another user
 }
 
-// size returns the full or the quick size of a run.
-func (b *bench) size(full, quick int) int {
+// fullOrQuick returns the full or the quick size of a run.
+func (b *bench) fullOrQuick(full, quick int) int {
 	if b.Quick {
 		return quick
 	}

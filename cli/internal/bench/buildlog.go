@@ -24,12 +24,12 @@ func newBuildLog() *buildLog {
 // Read implements io.Reader. It never ends.
 func (l *buildLog) Read(p []byte) (int, error) {
 	for l.rest.Len() < len(p) {
-		l.line()
+		l.appendLine()
 	}
 	return l.rest.Read(p)
 }
 
-func (l *buildLog) line() {
+func (l *buildLog) appendLine() {
 	l.lines++
 	n, r := l.lines, l.random
 	switch r.IntN(40) {

@@ -18,8 +18,8 @@ type child struct {
 	lines *bufio.Scanner
 }
 
-// spawn starts `weir bench ARGS...`.
-func (b *bench) spawn(ctx context.Context, args ...string) (*child, error) {
+// startChild starts `weir bench ARGS...`.
+func (b *bench) startChild(ctx context.Context, args ...string) (*child, error) {
 	cmd := exec.CommandContext(ctx, b.Binary, append([]string{"bench"}, args...)...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.Stderr = os.Stderr
@@ -33,8 +33,8 @@ func (b *bench) spawn(ctx context.Context, args ...string) (*child, error) {
 	return &child{cmd: cmd, lines: bufio.NewScanner(out)}, nil
 }
 
-// next reads the next result.
-func (c *child) next(v any) error {
+// readResult reads the next result.
+func (c *child) readResult(v any) error {
 	if !c.lines.Scan() {
 		return errors.Join(errors.New("a benchmark process ended without a result"), c.lines.Err(), c.cmd.Wait())
 	}
@@ -49,7 +49,7 @@ func (c *child) stop() {
 	_ = c.cmd.Wait()
 }
 
-// tell prints one result of a benchmark process.
-func tell(v any) error {
+// printResult prints one result of a benchmark process.
+func printResult(v any) error {
 	return json.NewEncoder(os.Stdout).Encode(v)
 }

@@ -18,8 +18,8 @@ import (
 
 const poolName = "bench"
 
-// rig is a cluster with a pool, a worker capability and a client.
-type rig struct {
+// benchCluster is a cluster with a pool, a worker capability and a client.
+type benchCluster struct {
 	*local.Cluster
 	admin     *client.Client
 	submit    capability.Capability
@@ -27,9 +27,9 @@ type rig struct {
 	submitCap string
 }
 
-// newRig starts a cluster for one section.
-func (b *bench) newRig(ctx context.Context, name string, c local.Config, pool *pb.PoolConfig) (*rig, error) {
-	dir, err := b.dir(name)
+// startCluster starts a cluster for one section.
+func (b *bench) startCluster(ctx context.Context, name string, c local.Config, pool *pb.PoolConfig) (*benchCluster, error) {
+	dir, err := b.makeDir(name)
 	if err != nil {
 		return nil, err
 	}
@@ -39,21 +39,21 @@ func (b *bench) newRig(ctx context.Context, name string, c local.Config, pool *p
 	if err != nil {
 		return nil, err
 	}
-	r := &rig{Cluster: cluster, workerCap: filepath.Join(dir, "worker.cap"), submitCap: filepath.Join(dir, "submit.cap")}
+	r := &benchCluster{Cluster: cluster, workerCap: filepath.Join(dir, "worker.cap"), submitCap: filepath.Join(dir, "submit.cap")}
 	if err := r.setUp(ctx, pool); err != nil {
 		return nil, errors.Join(err, r.close())
 	}
 	return r, nil
 }
 
-func (r *rig) close() error {
+func (r *benchCluster) close() error {
 	if r.admin != nil {
 		r.admin.Close()
 	}
 	return r.Cluster.Close()
 }
 
-func (r *rig) setUp(ctx context.Context, pool *pb.PoolConfig) (err error) {
+func (r *benchCluster) setUp(ctx context.Context, pool *pb.PoolConfig) (err error) {
 	if r.admin, err = r.Client(r.Admin, client.Options{RetryFor: 30 * time.Second}); err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (r *rig) setUp(ctx context.Context, pool *pb.PoolConfig) (err error) {
 	return errors.Join(worker.Save(r.workerCap), r.submit.Save(r.submitCap))
 }
 
-func (r *rig) addClient(ctx context.Context, name string) (capability.Capability, error) {
+func (r *benchCluster) addClient(ctx context.Context, name string) (capability.Capability, error) {
 	token := capability.NewToken()
 	added, err := r.admin.Admin().AddClient(ctx, &pb.AddClientRequest{Name: name, Rate: proto.Float64(100), TokenSha256: client.TokenHash(token)})
 	if err != nil {
@@ -82,7 +82,7 @@ func (r *rig) addClient(ctx context.Context, name string) (capability.Capability
 }
 
 // newClient adds a client to the cluster, and connects as that one.
-func (r *rig) newClient(ctx context.Context, name string) (*client.Client, error) {
+func (r *benchCluster) newClient(ctx context.Context, name string) (*client.Client, error) {
 	c, err := r.addClient(ctx, name)
 	if err != nil {
 		return nil, err
@@ -91,16 +91,16 @@ func (r *rig) newClient(ctx context.Context, name string) (*client.Client, error
 }
 
 // waitWorkers waits until n workers are connected.
-func (r *rig) waitWorkers(ctx context.Context, n int32) error {
-	return poll(ctx, fmt.Sprintf("%d workers to connect", n), func() (bool, error) {
+func (r *benchCluster) waitWorkers(ctx context.Context, n int32) error {
+	return pollUntil(ctx, fmt.Sprintf("%d workers to connect", n), func() (bool, error) {
 		p, err := r.admin.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: poolName})
 		return p.GetWorkersConnected() >= n, err
 	})
 }
 
 // waitReady waits until all nodes are up to date.
-func (r *rig) waitReady(ctx context.Context) error {
-	return poll(ctx, "all nodes to be ready", func() (bool, error) {
+func (r *benchCluster) waitReady(ctx context.Context) error {
+	return pollUntil(ctx, "all nodes to be ready", func() (bool, error) {
 		for _, n := range r.admin.Survey(ctx) {
 			if !n.Status.GetReady() {
 				return false, n.Err
@@ -110,16 +110,16 @@ func (r *rig) waitReady(ctx context.Context) error {
 	})
 }
 
-// term returns the highest Raft term of the nodes. Each election raises it.
-func (r *rig) term(ctx context.Context) (highest int) {
+// highestTerm returns the highest Raft term of the nodes. Each election raises it.
+func (r *benchCluster) highestTerm(ctx context.Context) (highest int) {
 	for _, n := range r.admin.Survey(ctx) {
 		highest = max(highest, int(n.Status.GetTerm()))
 	}
 	return highest
 }
 
-// poll waits up to a minute for a condition. It reports errors only if the time runs out.
-func poll(ctx context.Context, what string, done func() (bool, error)) error {
+// pollUntil waits up to a minute for a condition. It reports errors only if the time runs out.
+func pollUntil(ctx context.Context, what string, done func() (bool, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for {

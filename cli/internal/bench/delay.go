@@ -27,14 +27,14 @@ func delayProxy(ctx context.Context, l net.Listener, to string, roundTrip time.D
 			if err != nil {
 				return
 			}
-			conns.Go(func() { copyLate(far, near, roundTrip/2) })
-			copyLate(near, far, roundTrip/2)
+			conns.Go(func() { copyDelayed(far, near, roundTrip/2) })
+			copyDelayed(near, far, roundTrip/2)
 		})
 	}
 }
 
-// copyLate copies until from ends, then closes to. It reads on while earlier bytes are on their way.
-func copyLate(to, from net.Conn, delay time.Duration) {
+// copyDelayed copies until from ends, then closes to. It reads on while earlier bytes are on their way.
+func copyDelayed(to, from net.Conn, delay time.Duration) {
 	type packet struct {
 		data []byte
 		due  time.Time

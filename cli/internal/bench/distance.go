@@ -15,27 +15,27 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// distance measures each profile at each round trip between the nodes.
-func (b *bench) distance(ctx context.Context) error {
+// measureDistance measures each profile at each round trip between the nodes.
+func (b *bench) measureDistance(ctx context.Context) error {
 	for _, profile := range b.Profiles {
 		for _, roundTrip := range b.RoundTrips {
 			name := fmt.Sprintf("%s, %v", profile, roundTrip)
-			if err := b.distanceOf(ctx, name, profile, roundTrip); ctx.Err() != nil {
+			if err := b.measureRoundTrip(ctx, name, profile, roundTrip); ctx.Err() != nil {
 				return context.Cause(ctx)
 			} else if err != nil { // a profile may not work at all at a distance
-				b.show(Figure{Name: name, Want: "a working cluster", Detail: err.Error()})
+				b.printFigure(Figure{Name: name, Want: "a working cluster", Detail: err.Error()})
 			}
 		}
 	}
 	return nil
 }
 
-func (b *bench) distanceOf(ctx context.Context, name, profile string, roundTrip time.Duration) (err error) {
+func (b *bench) measureRoundTrip(ctx context.Context, name, profile string, roundTrip time.Duration) (err error) {
 	var proxies sync.WaitGroup
 	defer proxies.Wait()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	r, err := b.newRig(ctx, "distance", local.Config{Profile: profile, Proxy: func(to string) (string, error) {
+	r, err := b.startCluster(ctx, "distance", local.Config{Profile: profile, Proxy: func(to string) (string, error) {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			return "", err
@@ -47,7 +47,7 @@ func (b *bench) distanceOf(ctx context.Context, name, profile string, roundTrip 
 		return err
 	}
 	defer func() { err = errors.Join(err, r.close()) }()
-	for _, measure := range []func(context.Context, *rig, string) error{b.commits, b.failovers, b.fullLoad} {
+	for _, measure := range []func(context.Context, *benchCluster, string) error{b.measureCommits, b.measureLeaderKills, b.measureFullLoad} {
 		if err := r.waitReady(ctx); err != nil {
 			return err
 		}
@@ -58,8 +58,8 @@ func (b *bench) distanceOf(ctx context.Context, name, profile string, roundTrip 
 	return nil
 }
 
-// commits measures submits by a client next to the leader, one at a time.
-func (b *bench) commits(ctx context.Context, r *rig, name string) error {
+// measureCommits measures submits by a client next to the leader, one at a time.
+func (b *bench) measureCommits(ctx context.Context, r *benchCluster, name string) error {
 	leader, err := r.Leader(ctx, r.admin)
 	if err != nil {
 		return err
@@ -74,20 +74,20 @@ func (b *bench) commits(ctx context.Context, r *rig, name string) error {
 	}
 	defer cl.Close()
 	var took sample
-	for range b.size(30, 10) {
+	for range b.fullOrQuick(30, 10) {
 		began := time.Now()
 		if _, err := cl.Submit(ctx, trueJob()); err != nil {
 			return err
 		}
 		took = append(took, time.Since(began))
 	}
-	b.show(median(name+": commit", took))
+	b.printFigure(medianFigure(name+": commit", took))
 	return nil
 }
 
-// failovers measures the time from the leader's death to the start of a new job.
-func (b *bench) failovers(ctx context.Context, r *rig, name string) (err error) {
-	started, workers, stop, err := r.here(ctx, 2, func(*pb.Grant) bool { return false })
+// measureLeaderKills measures the time from the leader's death to the start of a new job.
+func (b *bench) measureLeaderKills(ctx context.Context, r *benchCluster, name string) (err error) {
+	started, workers, stop, err := r.startLocalWorkers(ctx, 2, func(*pb.Grant) bool { return false })
 	if err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func (b *bench) failovers(ctx context.Context, r *rig, name string) (err error) 
 	}
 	defer cl.Close()
 	var kills sample
-	for range b.size(5, 1) {
+	for range b.fullOrQuick(5, 1) {
 		took, err := r.killLeader(ctx, cl, started)
 		if err != nil {
 			return err
@@ -108,13 +108,13 @@ func (b *bench) failovers(ctx context.Context, r *rig, name string) (err error) 
 			return err
 		}
 	}
-	b.show(median(name+": failover", kills))
-	return waitQuiet(ctx, workers)
+	b.printFigure(medianFigure(name+": failover", kills))
+	return waitIdle(ctx, workers)
 }
 
-// fullLoad runs as many jobs as the cluster can, and counts the elections meanwhile.
-func (b *bench) fullLoad(ctx context.Context, r *rig, name string) error {
-	workers, err := b.spawn(ctx, "sim-workers", "--connect", r.workerCap, "--pool", poolName,
+// measureFullLoad runs as many jobs as the cluster can, and counts the elections meanwhile.
+func (b *bench) measureFullLoad(ctx context.Context, r *benchCluster, name string) error {
+	workers, err := b.startChild(ctx, "sim-workers", "--connect", r.workerCap, "--pool", poolName,
 		"--workers", fmt.Sprint(simWorkers), "--slots", fmt.Sprint(simSlots), "--log-bytes", "100")
 	if err != nil {
 		return err
@@ -123,24 +123,24 @@ func (b *bench) fullLoad(ctx context.Context, r *rig, name string) error {
 	if err := r.waitWorkers(ctx, simWorkers); err != nil {
 		return err
 	}
-	length := cmp.Or(b.LoadFor, time.Duration(b.size(10, 3))*time.Second)
+	length := cmp.Or(b.LoadDuration, time.Duration(b.fullOrQuick(10, 3))*time.Second)
 	load, stop := context.WithTimeout(ctx, length)
 	defer stop()
-	term, jobs := r.term(ctx), 0
+	term, jobs := r.highestTerm(ctx), 0
 	for i := 0; load.Err() == nil; i++ {
 		cl, err := r.newClient(ctx, fmt.Sprint("load", i)) // a single one would reach its limit of request keys
 		if err != nil {
 			return err
 		}
 		clients := newSimClient(ClientsConfig{Pool: poolName, Jobs: 500_000, InFlight: 1024})
-		if err := clients.run(load, cl); err != nil && retry.Sleep(load, time.Second) == nil {
-			b.note("the load starts again: %v", err)
+		if err := clients.run(load, cl); err != nil && sleepContext(load, time.Second) == nil {
+			b.printNote("the load starts again: %v", err)
 		}
 		cl.Close()
 		jobs += len(clients.took)
 	}
 	rate := float64(jobs) / length.Seconds()
-	b.show(fact(name+": lifecycles", rate, "/s", digits(rate)+"/s", ""))
-	b.show(atMostNumber(name+": false elections", float64(r.term(ctx)-term), 0, "", fmt.Sprintf("in %v of full load", length)))
+	b.printFigure(plainFigure(name+": lifecycles", rate, "/s", formatNumber(rate)+"/s", ""))
+	b.printFigure(atMostNumber(name+": false elections", float64(r.highestTerm(ctx)-term), 0, "", fmt.Sprintf("in %v of full load", length)))
 	return nil
 }

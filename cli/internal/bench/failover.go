@@ -16,20 +16,20 @@ import (
 // heldJobs is the number of jobs that run during all failovers.
 const heldJobs = 20
 
-// held recognises a job that its worker never finishes.
-func held(g *pb.Grant) bool {
+// isHeldJob recognises a job that its worker never finishes.
+func isHeldJob(g *pb.Grant) bool {
 	var spec pb.JobSpec
 	return proto.Unmarshal(g.Spec, &spec) == nil && spec.GetCommand().GetArgv()[0] == "sleep"
 }
 
-// failover kills the leader repeatedly, then transfers leadership repeatedly.
-func (b *bench) failover(ctx context.Context) (err error) {
-	r, err := b.newRig(ctx, "failover", local.Config{}, nil)
+// measureFailover kills the leader repeatedly, then transfers leadership repeatedly.
+func (b *bench) measureFailover(ctx context.Context) (err error) {
+	r, err := b.startCluster(ctx, "failover", local.Config{}, nil)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.close()) }()
-	started, workers, stop, err := r.here(ctx, 2, held)
+	started, workers, stop, err := r.startLocalWorkers(ctx, 2, isHeldJob)
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (b *bench) failover(ctx context.Context) (err error) {
 		jobs = append(jobs, job)
 	}
 	var kills, transfers sample
-	for range b.size(50, 5) {
+	for range b.fullOrQuick(50, 5) {
 		if err := r.waitReady(ctx); err != nil {
 			return err
 		}
@@ -58,20 +58,20 @@ func (b *bench) failover(ctx context.Context) (err error) {
 		}
 		kills = append(kills, took)
 	}
-	for range b.size(50, 5) {
+	for range b.fullOrQuick(50, 5) {
 		if err := r.waitReady(ctx); err != nil {
 			return err
 		}
-		took, err := r.transfer(ctx, cl, started)
+		took, err := r.transferLeadership(ctx, cl, started)
 		if err != nil {
 			return err
 		}
 		transfers = append(transfers, took)
 	}
-	b.show(atMost("leader killed to job started, p50", kills.at(0.5), 600*time.Millisecond, fmt.Sprintf("%d kills", len(kills))))
-	b.show(atMost("leader killed to job started, p99", kills.at(0.99), 1200*time.Millisecond, "worst "+short(kills.max())+"; Nomad: 4.1s p50, 8.2s worst"))
-	b.show(atMost("transfer of leadership to start, p99", transfers.at(0.99), 200*time.Millisecond,
-		fmt.Sprintf("p50 %s, worst %s of %d", short(transfers.at(0.5)), short(transfers.max()), len(transfers))))
+	b.printFigure(atMost("leader killed to job started, p50", kills.quantile(0.5), 600*time.Millisecond, fmt.Sprintf("%d kills", len(kills))))
+	b.printFigure(atMost("leader killed to job started, p99", kills.quantile(0.99), 1200*time.Millisecond, "worst "+formatDuration(kills.max())+"; Nomad: 4.1s p50, 8.2s worst"))
+	b.printFigure(atMost("transfer of leadership to start, p99", transfers.quantile(0.99), 200*time.Millisecond,
+		fmt.Sprintf("p50 %s, worst %s of %d", formatDuration(transfers.quantile(0.5)), formatDuration(transfers.max()), len(transfers))))
 	return b.checkHeld(ctx, cl, jobs, workers)
 }
 
@@ -84,7 +84,7 @@ func submitHeld(ctx context.Context, cl *client.Client) (uint64, error) {
 }
 
 // killLeader kills the leader and returns how long a job that is submitted then takes to start.
-func (r *rig) killLeader(ctx context.Context, cl *client.Client, started starts) (time.Duration, error) {
+func (r *benchCluster) killLeader(ctx context.Context, cl *client.Client, started startedJobs) (time.Duration, error) {
 	leader, err := r.Leader(ctx, r.admin)
 	if err != nil {
 		return 0, err
@@ -103,7 +103,7 @@ func (r *rig) killLeader(ctx context.Context, cl *client.Client, started starts)
 	return took, nil
 }
 
-func (r *rig) transfer(ctx context.Context, cl *client.Client, started starts) (time.Duration, error) {
+func (r *benchCluster) transferLeadership(ctx context.Context, cl *client.Client, started startedJobs) (time.Duration, error) {
 	began := time.Now()
 	if _, err := r.admin.Members().TransferLeadership(ctx, &pb.TransferLeadershipRequest{}); err != nil {
 		return 0, err
@@ -111,12 +111,12 @@ func (r *rig) transfer(ctx context.Context, cl *client.Client, started starts) (
 	return submitAndAwait(ctx, cl, started, began)
 }
 
-func submitAndAwait(ctx context.Context, cl *client.Client, started starts, began time.Time) (time.Duration, error) {
+func submitAndAwait(ctx context.Context, cl *client.Client, started startedJobs, began time.Time) (time.Duration, error) {
 	reply, err := cl.Submit(ctx, trueJob())
 	if err != nil {
 		return 0, err
 	}
-	err = started.await(ctx, reply.Job)
+	err = started.awaitStart(ctx, reply.Job)
 	return time.Since(began), err
 }
 
@@ -137,6 +137,6 @@ func (b *bench) checkHeld(ctx context.Context, cl *client.Client, jobs []uint64,
 		stopped += w.stopped.Load()
 	}
 	lost := max(len(jobs)-kept, int(stopped))
-	b.show(atMostNumber("leases lost through all of it", float64(lost), 0, "", fmt.Sprintf("%d of %d jobs still run their first attempt", kept, len(jobs))))
+	b.printFigure(atMostNumber("leases lost through all of it", float64(lost), 0, "", fmt.Sprintf("%d of %d jobs still run their first attempt", kept, len(jobs))))
 	return nil
 }

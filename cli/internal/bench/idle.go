@@ -15,17 +15,17 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// idle measures idle nodes, first without jobs and then with finished ones.
-func (b *bench) idle(ctx context.Context) (err error) {
-	r, err := b.newRig(ctx, "idle", local.Config{Profile: "default"}, &pb.PoolConfig{KeepJobs: 100_000})
+// measureIdle measures idle nodes, first without jobs and then with finished ones.
+func (b *bench) measureIdle(ctx context.Context) (err error) {
+	r, err := b.startCluster(ctx, "idle", local.Config{Profile: "default"}, &pb.PoolConfig{KeepJobs: 100_000})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.close()) }()
-	if err := b.idleFor(ctx, r, "idle", 5*time.Second, 40, 2); err != nil {
+	if err := b.measureIdleNodes(ctx, r, "idle", 5*time.Second, 40, 2); err != nil {
 		return err
 	}
-	workers, err := b.spawn(ctx, "sim-workers", "--connect", r.workerCap, "--pool", poolName, "--workers", "1", "--slots", "256", "--log-bytes", "100")
+	workers, err := b.startChild(ctx, "sim-workers", "--connect", r.workerCap, "--pool", poolName, "--workers", "1", "--slots", "256", "--log-bytes", "100")
 	if err != nil {
 		return err
 	}
@@ -33,28 +33,28 @@ func (b *bench) idle(ctx context.Context) (err error) {
 	if err := r.waitWorkers(ctx, 1); err != nil {
 		return err
 	}
-	jobs := b.size(10_000, 2_000)
-	clients, err := b.spawn(ctx, "sim-clients", "--connect", r.submitCap, "--pool", poolName, "--jobs", strconv.Itoa(jobs), "--in-flight", "128")
+	jobs := b.fullOrQuick(10_000, 2_000)
+	clients, err := b.startChild(ctx, "sim-clients", "--connect", r.submitCap, "--pool", poolName, "--jobs", strconv.Itoa(jobs), "--in-flight", "128")
 	if err != nil {
 		return err
 	}
 	defer clients.stop()
 	var done clientsReport
-	if err := clients.next(&done); err != nil {
+	if err := clients.readResult(&done); err != nil {
 		return err
 	}
-	return b.idleFor(ctx, r, fmt.Sprintf("%d finished jobs", jobs), 45*time.Second, 100, 0)
+	return b.measureIdleNodes(ctx, r, fmt.Sprintf("%d finished jobs", jobs), 45*time.Second, 100, 0)
 }
 
-// idleFor measures the nodes for a while and shows the worst. It first waits until they have
+// measureIdleNodes measures the nodes for a while and shows the worst. It first waits until they have
 // finished their work and, after many jobs, returned memory.
-func (b *bench) idleFor(ctx context.Context, r *rig, what string, rest time.Duration, wantMB, wantCPU float64) error {
-	if err := retry.Sleep(ctx, rest); err != nil {
+func (b *bench) measureIdleNodes(ctx context.Context, r *benchCluster, what string, rest time.Duration, wantMB, wantCPU float64) error {
+	if err := sleepContext(ctx, rest); err != nil {
 		return err
 	}
 	var busiest []float64
 	for range 3 { // the same work takes twice the time while a shared machine is busy
-		cpu, err := busiestOf(ctx, r, time.Duration(b.size(20, 5))*time.Second)
+		cpu, err := busiestNodeCPU(ctx, r, time.Duration(b.fullOrQuick(20, 5))*time.Second)
 		if err != nil {
 			return err
 		}
@@ -69,25 +69,25 @@ func (b *bench) idleFor(ctx context.Context, r *rig, what string, rest time.Dura
 		}
 		worstMB = max(worstMB, mb)
 	}
-	b.show(atMostNumber(what+", resident", worstMB, wantMB, " MB", "Nomad: 97 MB, with 3,600 finished jobs 519 MB"))
+	b.printFigure(atMostNumber(what+", resident", worstMB, wantMB, " MB", "Nomad: 97 MB, with 3,600 finished jobs 519 MB"))
 	name, cpu, detail := what+", processor", busiest[1], fmt.Sprintf("of a core; the busiest of three nodes, three times: %.2f to %.2f", busiest[0], busiest[2])
 	if wantCPU == 0 {
-		b.show(fact(name, cpu, " %", digits(cpu)+" %", detail))
+		b.printFigure(plainFigure(name, cpu, " %", formatNumber(cpu)+" %", detail))
 	} else {
-		b.show(atMostNumber(name, cpu, wantCPU, " %", detail))
+		b.printFigure(atMostNumber(name, cpu, wantCPU, " %", detail))
 	}
 	return nil
 }
 
-// busiestOf is the processor time of the busiest node during a period, in percent of a core.
-func busiestOf(ctx context.Context, r *rig, watch time.Duration) (worst float64, err error) {
+// busiestNodeCPU is the processor time of the busiest node during a period, in percent of a core.
+func busiestNodeCPU(ctx context.Context, r *benchCluster, watch time.Duration) (worst float64, err error) {
 	before := map[int]time.Duration{}
 	for _, n := range r.Nodes {
 		if before[n.Process.Pid()], err = cpuTime(n.Process.Pid()); err != nil {
 			return 0, err
 		}
 	}
-	if err := retry.Sleep(ctx, watch); err != nil {
+	if err := sleepContext(ctx, watch); err != nil {
 		return 0, err
 	}
 	for _, n := range r.Nodes {
@@ -98,6 +98,15 @@ func busiestOf(ctx context.Context, r *rig, watch time.Duration) (worst float64,
 		worst = max(worst, 100*(cpu-before[n.Process.Pid()]).Seconds()/watch.Seconds())
 	}
 	return worst, nil
+}
+
+func sleepContext(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 }
 
 // cpuTime is a process's user and system time, from /proc/PID/stat (fields 14

@@ -17,18 +17,18 @@ import (
 // submitBytes is about the size of a small job's submit in the Raft log.
 const submitBytes = 220
 
-// starts records when a job's grant reached its worker.
-type starts struct{ ch chan uint64 }
+// startedJobs records when a job's grant reached its worker.
+type startedJobs struct{ ch chan uint64 }
 
-func (s starts) started(g *pb.Grant) {
+func (s startedJobs) recordStart(g *pb.Grant) {
 	select {
 	case s.ch <- g.Job:
 	default:
 	}
 }
 
-// await returns once the job has started.
-func (s starts) await(ctx context.Context, job uint64) error {
+// awaitStart returns once the job has started.
+func (s startedJobs) awaitStart(ctx context.Context, job uint64) error {
 	for {
 		select {
 		case j := <-s.ch:
@@ -41,19 +41,19 @@ func (s starts) await(ctx context.Context, job uint64) error {
 	}
 }
 
-// here runs simulated workers in this process, so that submit and start use the same clock.
-func (r *rig) here(ctx context.Context, n int, hold func(*pb.Grant) bool) (starts, []*simWorker, func() error, error) {
+// startLocalWorkers runs simulated workers in this process, so that submit and start use the same clock.
+func (r *benchCluster) startLocalWorkers(ctx context.Context, n int, hold func(*pb.Grant) bool) (startedJobs, []*simWorker, func() error, error) {
 	c, err := capability.Load(r.workerCap)
 	if err != nil {
-		return starts{}, nil, nil, err
+		return startedJobs{}, nil, nil, err
 	}
-	s := starts{make(chan uint64, 4096)}
+	s := startedJobs{make(chan uint64, 4096)}
 	ctx, cancel := context.WithCancel(ctx)
 	g, gctx := errgroup.WithContext(ctx)
 	var all []*simWorker
 	for i := range n {
 		w := newSimWorker(c, poolName, fmt.Sprintf("here%d", i+1), 64, 64)
-		w.started, w.hold = s.started, hold
+		w.started, w.hold = s.recordStart, hold
 		close(w.mayShip)
 		all = append(all, w)
 		g.Go(func() error { return w.run(gctx) })
@@ -65,20 +65,20 @@ func (r *rig) here(ctx context.Context, n int, hold func(*pb.Grant) bool) (start
 	return s, all, stop, nil
 }
 
-// latency measures the time from submit to start, one job at a time. The limit is a raw apply: a
+// measureLatency measures the time from submit to start, one job at a time. The limit is a raw apply: a
 // command of a submit's size, sent to the leader of the limit's cluster. The two alternate, so
 // that both find their processes equally warm.
-func (b *bench) latency(ctx context.Context) error {
-	for _, store := range b.stores() {
-		if err := b.withRetries(ctx, func() error { return b.latencyOf(ctx, store) }); err != nil {
+func (b *bench) measureLatency(ctx context.Context) error {
+	for _, store := range b.logStores() {
+		if err := b.withRetries(ctx, func() error { return b.measureStoreLatency(ctx, store) }); err != nil {
 			return fmt.Errorf("%s: %w", store, err)
 		}
 	}
 	return nil
 }
 
-func (b *bench) latencyOf(ctx context.Context, store string) (err error) {
-	raw, err := b.rawCluster(ctx, "latency-limit-"+store, store, "empty", "local")
+func (b *bench) measureStoreLatency(ctx context.Context, store string) (err error) {
+	raw, err := b.startRawCluster(ctx, "latency-limit-"+store, store, "empty", "local")
 	if err != nil {
 		return err
 	}
@@ -88,22 +88,22 @@ func (b *bench) latencyOf(ctx context.Context, store string) (err error) {
 		return err
 	}
 	defer leader.Close()
-	r, err := b.newRig(ctx, "latency-"+store, local.Config{LogStore: store}, nil)
+	r, err := b.startCluster(ctx, "latency-"+store, local.Config{LogStore: store}, nil)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.close()) }()
-	start, stop, err := r.starter(ctx)
+	start, stop, err := r.newStartTimer(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, stop()) }()
-	apply, err := leader.applier(ctx, submitBytes)
+	apply, err := leader.newApplyTimer(ctx, submitBytes)
 	if err != nil {
 		return err
 	}
 	var got, limit sample
-	for range b.size(500, 100) {
+	for range b.fullOrQuick(500, 100) {
 		g, err := start()
 		if err != nil {
 			return err
@@ -114,15 +114,15 @@ func (b *bench) latencyOf(ctx context.Context, store string) (err error) {
 		}
 		got, limit = append(got, g), append(limit, l)
 	}
-	b.show(atMostOf("submit to start, "+store+", p50", got.at(0.5), limit.at(0.5), 1.5,
-		fmt.Sprintf("p99 %s; one raw apply: %s", short(got.at(0.99)), short(limit.at(0.99)))))
+	b.printFigure(atMostOf("submit to start, "+store+", p50", got.quantile(0.5), limit.quantile(0.5), 1.5,
+		fmt.Sprintf("p99 %s; one raw apply: %s", formatDuration(got.quantile(0.99)), formatDuration(limit.quantile(0.99)))))
 	return nil
 }
 
-// starter returns a function that measures one job from submit to start, then waits until the
+// newStartTimer returns a function that measures one job from submit to start, then waits until the
 // cluster is idle again.
-func (r *rig) starter(ctx context.Context) (start func() (time.Duration, error), stop func() error, err error) {
-	started, workers, end, err := r.here(ctx, 2, func(*pb.Grant) bool { return false })
+func (r *benchCluster) newStartTimer(ctx context.Context) (start func() (time.Duration, error), stop func() error, err error) {
+	started, workers, end, err := r.startLocalWorkers(ctx, 2, func(*pb.Grant) bool { return false })
 	if err != nil {
 		return nil, nil, err
 	}
@@ -136,21 +136,21 @@ func (r *rig) starter(ctx context.Context) (start func() (time.Duration, error),
 		if err != nil {
 			return 0, err
 		}
-		if err := started.await(ctx, reply.Job); err != nil {
+		if err := started.awaitStart(ctx, reply.Job); err != nil {
 			return 0, err
 		}
 		took := time.Since(began)
-		return took, waitQuiet(ctx, workers)
+		return took, waitIdle(ctx, workers)
 	}
 	return start, func() error { return errors.Join(cl.Close(), end()) }, nil
 }
 
-// waitQuiet waits until the cluster has recorded all results and sealed all logs, so that the
+// waitIdle waits until the cluster has recorded all results and sealed all logs, so that the
 // next job finds it idle.
-func waitQuiet(ctx context.Context, workers []*simWorker) error {
-	return poll(ctx, "the last job's log to be sealed", func() (bool, error) {
+func waitIdle(ctx context.Context, workers []*simWorker) error {
+	return pollUntil(ctx, "the last job's log to be sealed", func() (bool, error) {
 		for _, w := range workers {
-			if w.unsealed() > 0 || len(w.Results()) > 0 {
+			if w.incompleteLogs() > 0 || len(w.Results()) > 0 {
 				return false, nil
 			}
 		}
@@ -159,7 +159,7 @@ func waitQuiet(ctx context.Context, workers []*simWorker) error {
 }
 
 // leaderClient returns a client that dials the leader first.
-func (r *rig) leaderClient(ctx context.Context) (*client.Client, error) {
+func (r *benchCluster) leaderClient(ctx context.Context) (*client.Client, error) {
 	leader, err := r.Leader(ctx, r.admin)
 	if err != nil {
 		return nil, err

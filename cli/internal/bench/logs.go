@@ -19,19 +19,19 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// logs measures the throughput of a log from a worker's spool through the leader to a client that
+// measureLogs measures the throughput of a log from a worker's spool through the leader to a client that
 // follows it. The limit is a plain gRPC stream of the same bytes. The two alternate.
-func (b *bench) logs(ctx context.Context) error {
-	return b.withRetries(ctx, func() error { return b.logsOnce(ctx) })
+func (b *bench) measureLogs(ctx context.Context) error {
+	return b.withRetries(ctx, func() error { return b.measureLogsOnce(ctx) })
 }
 
-func (b *bench) logsOnce(ctx context.Context) (err error) {
-	r, err := b.newRig(ctx, "logs", local.Config{}, &pb.PoolConfig{LogLimitBytes: 1 << 30})
+func (b *bench) measureLogsOnce(ctx context.Context) (err error) {
+	r, err := b.startCluster(ctx, "logs", local.Config{}, &pb.PoolConfig{LogLimitBytes: 1 << 30})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.close()) }()
-	raw, err := b.rawCluster(ctx, "logs-limit", "bolt", "empty", "default")
+	raw, err := b.startRawCluster(ctx, "logs-limit", "bolt", "empty", "default")
 	if err != nil {
 		return err
 	}
@@ -46,33 +46,33 @@ func (b *bench) logsOnce(ctx context.Context) (err error) {
 		return err
 	}
 	defer cl.Close()
-	size := int64(b.size(128, 32)) << 20
-	got, limit, err := r.logTurns(ctx, cl, leader, "build", newBuildLog(), size, b.size(warmLogs, 0), b.size(5, 1))
+	size := int64(b.fullOrQuick(128, 32)) << 20
+	got, limit, err := r.compareLogThroughput(ctx, cl, leader, "build", newBuildLog(), size, b.fullOrQuick(warmUpLogs, 0), b.fullOrQuick(5, 1))
 	if err != nil {
 		return err
 	}
-	b.show(shareOf("a log to its follower", got, limit, " MB/s", 0.5,
+	b.printFigure(shareOf("a log to its follower", got, limit, " MB/s", 0.5,
 		"limit: a plain gRPC stream of the same bytes, without storing them"))
-	if got, limit, err = r.logTurns(ctx, cl, leader, "noise", newNoise(), size, 0, b.size(3, 1)); err != nil {
+	if got, limit, err = r.compareLogThroughput(ctx, cl, leader, "noise", newNoise(), size, 0, b.fullOrQuick(3, 1)); err != nil {
 		return err
 	}
-	b.show(fact("one that hardly packs", got, " MB/s", fmt.Sprintf("%.0f MB/s", got), fmt.Sprintf("limit: %.0f MB/s by a plain stream", limit)))
+	b.printFigure(plainFigure("one that hardly packs", got, " MB/s", fmt.Sprintf("%.0f MB/s", got), fmt.Sprintf("limit: %.0f MB/s by a plain stream", limit)))
 	return nil
 }
 
-// warmLogs is the number of logs that do not count, because the nodes' heaps still grow.
-const warmLogs = 6
+// warmUpLogs is the number of logs that do not count, because the nodes' heaps still grow.
+const warmUpLogs = 6
 
-// logTurns alternates between logs with one kind of text and plain streams, and returns the
+// compareLogThroughput alternates between logs with one kind of text and plain streams, and returns the
 // medians.
-func (r *rig) logTurns(ctx context.Context, cl *client.Client, limiter *rawLeader, kind string, text io.Reader, size int64, warm, turns int) (got, limit float64, err error) {
+func (r *benchCluster) compareLogThroughput(ctx context.Context, cl *client.Client, limiter *rawLeader, kind string, text io.Reader, size int64, warm, turns int) (got, limit float64, err error) {
 	var all, limits []float64
 	for i := range warm + turns {
 		g, err := r.logThroughput(ctx, cl, fmt.Sprintf("%s-%d", kind, i+1), text, size)
 		if err != nil {
 			return 0, 0, err
 		}
-		l, err := plainStream(ctx, limiter, size)
+		l, err := measurePlainStream(ctx, limiter, size)
 		if err != nil {
 			return 0, 0, fmt.Errorf("a plain stream: %w", err)
 		}
@@ -86,13 +86,13 @@ func (r *rig) logTurns(ctx context.Context, cl *client.Client, limiter *rawLeade
 }
 
 // logThroughput measures the log of one job, sent by a worker with this name.
-func (r *rig) logThroughput(ctx context.Context, cl *client.Client, name string, text io.Reader, size int64) (rate float64, err error) {
+func (r *benchCluster) logThroughput(ctx context.Context, cl *client.Client, name string, text io.Reader, size int64) (rate float64, err error) {
 	c, err := capability.Load(r.workerCap)
 	if err != nil {
 		return 0, err
 	}
-	s, w := starts{make(chan uint64, 1)}, newSimWorker(c, poolName, name, 1, 0)
-	w.started, w.hold = s.started, held
+	s, w := startedJobs{make(chan uint64, 1)}, newSimWorker(c, poolName, name, 1, 0)
+	w.started, w.hold = s.recordStart, isHeldJob
 	if w.spool, err = spool.Open(filepath.Join(r.Dir, name), 2*size); err != nil {
 		return 0, err
 	}
@@ -104,19 +104,19 @@ func (r *rig) logThroughput(ctx context.Context, cl *client.Client, name string,
 	if err != nil {
 		return 0, err
 	}
-	if err := s.await(ctx, job); err != nil {
+	if err := s.awaitStart(ctx, job); err != nil {
 		return 0, err
 	}
 	lease, err := heldLease(w)
 	if err != nil {
 		return 0, err
 	}
-	if err := write(w.spool, spool.ID{Lease: lease, Job: job, Attempt: 1}, text, size); err != nil {
+	if err := writeLog(w.spool, spool.ID{Lease: lease, Job: job, Attempt: 1}, text, size); err != nil {
 		return 0, err
 	}
 	began := time.Now()
 	close(w.mayShip)
-	w.finish(lease)
+	w.finishHeldJob(lease)
 	var read int64
 	err = cl.Tail(ctx, &pb.ReadLogRequest{Job: job, Attempt: 1, Follow: true}, func(d *pb.LogData) error {
 		read += int64(len(d.Data))
@@ -129,8 +129,8 @@ func (r *rig) logThroughput(ctx context.Context, cl *client.Client, name string,
 	return float64(read) / 1e6 / took.Seconds(), err
 }
 
-// write writes a whole log into a spool.
-func write(to *spool.Spool, id spool.ID, text io.Reader, size int64) error {
+// writeLog writes a whole log into a spool.
+func writeLog(to *spool.Spool, id spool.ID, text io.Reader, size int64) error {
 	log, err := to.Create(id)
 	if err != nil {
 		return err
@@ -154,8 +154,8 @@ func heldLease(w *simWorker) (uint64, error) {
 	return 0, errors.New("the simulated worker holds no lease")
 }
 
-// finish ends a held job.
-func (w *simWorker) finish(lease uint64) {
+// finishHeldJob ends a held job.
+func (w *simWorker) finishHeldJob(lease uint64) {
 	f := &pb.FinishedAttempt{Lease: lease, Outcome: &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED}}
 	w.mu.Lock()
 	delete(w.held, lease)
@@ -164,7 +164,7 @@ func (w *simWorker) finish(lease uint64) {
 	w.session.Finished(f)
 }
 
-func plainStream(ctx context.Context, from *rawLeader, size int64) (rate float64, err error) {
+func measurePlainStream(ctx context.Context, from *rawLeader, size int64) (rate float64, err error) {
 	began := time.Now()
 	stream, err := benchpb.NewBenchClient(from).Bytes(ctx, &benchpb.BytesRequest{Bytes: size})
 	if err != nil {

@@ -15,9 +15,9 @@ import (
 )
 
 // committedBy reads from each node's metrics what it has committed as a leader.
-func committedBy(ctx context.Context, c *local.Cluster) (t tally, err error) {
+func committedBy(ctx context.Context, c *local.Cluster) (t commitTotals, err error) {
 	for _, n := range c.Nodes {
-		values, err := scrape(ctx, n.HTTP)
+		values, err := scrapeMetrics(ctx, n.HTTP)
 		if err != nil {
 			return t, err
 		}
@@ -27,9 +27,9 @@ func committedBy(ctx context.Context, c *local.Cluster) (t tally, err error) {
 	return t, nil
 }
 
-// scrape reads a node's metrics without labels. It does not check the certificate, because this
+// scrapeMetrics reads a node's metrics without labels. It does not check the certificate, because this
 // process has just created the cluster.
-func scrape(ctx context.Context, address string) (map[string]float64, error) {
+func scrapeMetrics(ctx context.Context, address string) (map[string]float64, error) {
 	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 	defer transport.CloseIdleConnections()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+address+"/metrics", nil)
@@ -59,41 +59,41 @@ func parseMetrics(r io.Reader) (map[string]float64, error) {
 	return values, lines.Err()
 }
 
-// part is a process's share of the work.
-type part struct {
+// processCPU is a process's share of the work.
+type processCPU struct {
 	name string
 	pid  int
 	cpu  time.Duration
 }
 
-// cost is the processor time of some processes, at first since they began and
+// cpuUsage is the processor time of some processes, at first since they began and
 // then for each job.
-type cost []part
+type cpuUsage []processCPU
 
-func startCost(c *local.Cluster) cost {
-	var all cost
+func startCPUUsage(c *local.Cluster) cpuUsage {
+	var all cpuUsage
 	for _, n := range c.Nodes {
-		all.add(n.Name, n.Process.Pid())
+		all.addProcess(n.Name, n.Process.Pid())
 	}
 	return all
 }
 
-func (c *cost) add(name string, pid int) {
+func (c *cpuUsage) addProcess(name string, pid int) {
 	cpu, _ := cpuTime(pid) // of a process that is gone: none
-	*c = append(*c, part{name, pid, cpu})
+	*c = append(*c, processCPU{name, pid, cpu})
 }
 
-// per is what each process has spent since on each of so many jobs.
-func (c cost) per(jobs int) cost {
-	spent := make(cost, len(c))
+// perJob is what each process has spent since on each of so many jobs.
+func (c cpuUsage) perJob(jobs int) cpuUsage {
+	spent := make(cpuUsage, len(c))
 	for i, p := range c {
 		now, _ := cpuTime(p.pid)
-		spent[i] = part{p.name, p.pid, (now - p.cpu) / time.Duration(jobs)}
+		spent[i] = processCPU{p.name, p.pid, (now - p.cpu) / time.Duration(jobs)}
 	}
 	return spent
 }
 
-func (c cost) String() string {
+func (c cpuUsage) String() string {
 	var total time.Duration
 	var parts []string
 	for _, p := range c {

@@ -15,46 +15,46 @@ import (
 	"github.com/weirbuild/weir/scheduler/sim"
 )
 
-// planner measures the scheduler's decisions in this process, without a cluster. It counts
+// measurePlanner measures the scheduler's decisions in this process, without a cluster. It counts
 // processor time.
-func (b *bench) planner(ctx context.Context) error {
+func (b *bench) measurePlanner(ctx context.Context) error {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	grants := b.size(50_000, 20_000)
+	grants := b.fullOrQuick(50_000, 20_000)
 	for _, c := range []struct {
 		name, limit string
 		times       float64
-		full, bare  decisions
+		full, bare  plannerScenario
 	}{
-		{"100000 jobs that fit nothing", "of %d grants; the limit has nothing else queued", 2, decisions{workers: 100, unfit: 100_000}, decisions{workers: 100}},
-		{"a hint that 1000 workers have", "of %d grants; in the limit 32 of 1000 have it", 2, decisions{workers: 1000, having: 1000}, decisions{workers: 1000, having: 32}},
+		{"100000 jobs that fit nothing", "of %d grants; the limit has nothing else queued", 2, plannerScenario{workers: 100, unfit: 100_000}, plannerScenario{workers: 100}},
+		{"a hint that 1000 workers have", "of %d grants; in the limit 32 of 1000 have it", 2, plannerScenario{workers: 1000, withHint: 1000}, plannerScenario{workers: 1000, withHint: 32}},
 	} {
 		var full, bare sample
-		for range b.size(5, 3) {
-			full, bare = append(full, c.full.take(grants)), append(bare, c.bare.take(grants))
+		for range b.fullOrQuick(5, 3) {
+			full, bare = append(full, c.full.timeGrants(grants)), append(bare, c.bare.timeGrants(grants))
 		}
-		b.show(atMostOf(c.name, full.at(0.5), bare.at(0.5), c.times, fmt.Sprintf(c.limit, grants)))
+		b.printFigure(atMostOf(c.name, full.quantile(0.5), bare.quantile(0.5), c.times, fmt.Sprintf(c.limit, grants)))
 	}
-	jobs := b.size(1_000_000, 100_000)
-	took, err := simulate(ctx, jobs)
+	jobs := b.fullOrQuick(1_000_000, 100_000)
+	took, err := simulateJobs(ctx, jobs)
 	if err != nil {
 		return err
 	}
-	b.show(atMost(fmt.Sprintf("%d jobs simulated", jobs), took, time.Duration(jobs)*time.Minute/1_000_000, "100 workers of 8 slots; processor time"))
+	b.printFigure(atMost(fmt.Sprintf("%d jobs simulated", jobs), took, time.Duration(jobs)*time.Minute/1_000_000, "100 workers of 8 slots; processor time"))
 	return nil
 }
 
-// decisions describes a measurement: the number of workers, the number of them with the jobs'
+// plannerScenario describes a measurement: the number of workers, the number of them with the jobs'
 // cache hint, and the number of queued jobs that no worker can run.
-type decisions struct{ workers, having, unfit int }
+type plannerScenario struct{ workers, withHint, unfit int }
 
-// take measures how long the planner takes for a number of jobs, from the queue to their end.
-func (d decisions) take(jobs int) time.Duration {
-	p, job := d.planner(), plan.Job{Client: "c", Need: plan.Need{Slots: 1}}
-	if d.having > 0 {
+// timeGrants measures how long the planner takes for a number of jobs, from the queue to their end.
+func (d plannerScenario) timeGrants(jobs int) time.Duration {
+	p, job := d.newPlanner(), plan.Job{Client: "c", Need: plan.Need{Slots: 1}}
+	if d.withHint > 0 {
 		job.Hint = "h"
 	}
 	runtime.GC()
-	begun := spent()
+	begun := ownCPUTime()
 	for id := range fsm.JobID(jobs) {
 		job.ID = id + 1
 		p.Queue(job)
@@ -64,11 +64,11 @@ func (d decisions) take(jobs int) time.Duration {
 			p.RemoveLease(fsm.LeaseID(g.Job))
 		}
 	}
-	return spent() - begun
+	return ownCPUTime() - begun
 }
 
-// spent is the processor time of this process.
-func spent() time.Duration {
+// ownCPUTime is the processor time of this process.
+func ownCPUTime() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
 		panic(fmt.Sprintf("getrusage: %v", err)) // the arguments are constants
@@ -76,11 +76,11 @@ func spent() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-func (d decisions) planner() *plan.Pool {
+func (d plannerScenario) newPlanner() *plan.Pool {
 	state := fsm.New()
 	state.Apply(&pb.Command{Op: &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: poolName}}})
 	state.Apply(&pb.Command{Op: &pb.Command_AddClient{AddClient: &pb.AddClient{Name: "c"}}})
-	p := plan.New(plan.Policy{Steal: true, WideAfter: 60_000}, book{state})
+	p := plan.New(plan.Policy{Steal: true, WideAfter: 60_000}, stateHistory{state})
 	p.Resume()
 	for id := range fsm.JobID(d.unfit) {
 		labels := []fsm.Label{{Name: "os", Value: fmt.Sprint(id % 20)}}
@@ -91,7 +91,7 @@ func (d decisions) planner() *plan.Pool {
 		name := fmt.Sprint("w", i)
 		p.Join(plan.Worker{Name: name, Slots: 8})
 		state.Apply(&pb.Command{Op: &pb.Command_RegisterWorker{RegisterWorker: &pb.RegisterWorker{Pool: poolName, Name: name, KeySha256: spec[:], Slots: 8}}})
-		if i < d.having {
+		if i < d.withHint {
 			state.Apply(&pb.Command{Op: &pb.Command_SubmitJob{SubmitJob: &pb.SubmitJob{
 				Client: "c", Pool: poolName, SpecSha256: spec[:], CacheHint: "h", Slots: 1, GrantTo: name,
 			}}})
@@ -100,26 +100,26 @@ func (d decisions) planner() *plan.Pool {
 	return p
 }
 
-// book answers the planner as the leader's does.
-type book struct{ state *fsm.State }
+// stateHistory answers the planner as the leader's does.
+type stateHistory struct{ state *fsm.State }
 
 // Has implements plan.Book.
-func (b book) Has(hint, worker string) bool { return b.state.HasHint(poolName, hint, worker) }
+func (b stateHistory) Has(hint, worker string) bool { return b.state.HasHint(poolName, hint, worker) }
 
 // Workers implements plan.Book.
-func (b book) Workers(hint string, most int) []string {
+func (b stateHistory) Workers(hint string, most int) []string {
 	return plan.WorkersOf(b.state, poolName, hint, most)
 }
 
 // Costs implements plan.Book.
-func (b book) Costs(client, hint string) plan.Costs {
+func (b stateHistory) Costs(client, hint string) plan.Costs {
 	return plan.CostsOf(b.state, poolName, client, hint)
 }
 
-// simulate runs slightly more load than 100 workers with 8 slots can handle, so that the queue
+// simulateJobs runs slightly more load than 100 workers with 8 slots can handle, so that the queue
 // grows, until all jobs have ended.
-func simulate(ctx context.Context, jobs int) (time.Duration, error) {
-	begun, ended := spent(), 0
+func simulateJobs(ctx context.Context, jobs int) (time.Duration, error) {
+	begun, ended := ownCPUTime(), 0
 	config := &pb.PoolConfig{MaxQueued: fsm.MaxQueued, MaxQueuedPerClient: fsm.MaxQueued, Learn: pb.Switch_SWITCH_ON, Steal: pb.Switch_SWITCH_ON}
 	c, err := sim.New(config, sim.Observer{Ended: func(*fsm.Job) { ended++ }})
 	if err != nil {
@@ -151,5 +151,5 @@ func simulate(ctx context.Context, jobs int) (time.Duration, error) {
 	if ended != jobs && ctx.Err() == nil {
 		return 0, fmt.Errorf("%d of %d simulated jobs ended", ended, jobs)
 	}
-	return spent() - begun, context.Cause(ctx)
+	return ownCPUTime() - begun, context.Cause(ctx)
 }

@@ -20,27 +20,27 @@ import (
 
 // proposer sends commands directly to the replicated state.
 type proposer struct {
-	conn grpc.ClientConnInterface
-	jobs uint64        // submitted: the state numbers them from 1
-	late time.Duration // how far the state's time is ahead of the clock
+	conn        grpc.ClientConnInterface
+	jobs        uint64        // submitted: the state numbers them from 1
+	clockOffset time.Duration // how far the state's time is ahead of the clock
 }
 
 func newProposer(ctx context.Context, conn grpc.ClientConnInterface) (*proposer, error) {
 	p := &proposer{conn: conn}
-	return p, p.all(ctx, []*pb.Command{
-		{Op: &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: poolName, Config: roomy(0)}}},
+	return p, p.commitAll(ctx, []*pb.Command{
+		{Op: &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: poolName, Config: unlimitedPoolConfig(0)}}},
 		{Op: &pb.Command_AddClient{AddClient: &pb.AddClient{Name: "load", Rate: 10}}},
 	})
 }
 
-// roomy configures a pool without a practical limit on queued jobs, which keeps a number of
+// unlimitedPoolConfig configures a pool without a practical limit on queued jobs, which keeps a number of
 // finished ones (0: the default).
-func roomy(keep int64) *pb.PoolConfig {
+func unlimitedPoolConfig(keep int64) *pb.PoolConfig {
 	return &pb.PoolConfig{MaxQueued: 2_000_000, MaxQueuedPerClient: 2_000_000, KeepJobs: keep}
 }
 
-// all commits the commands, a thousand in each message, and waits for them.
-func (p *proposer) all(ctx context.Context, commands []*pb.Command) error {
+// commitAll commits the commands, a thousand in each message, and waits for them.
+func (p *proposer) commitAll(ctx context.Context, commands []*pb.Command) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := benchpb.NewBenchClient(p.conn).Propose(ctx)
@@ -48,11 +48,11 @@ func (p *proposer) all(ctx context.Context, commands []*pb.Command) error {
 		return err
 	}
 	for some := range slices.Chunk(commands, 1000) {
-		if err := send(stream, 0, some...); err != nil {
+		if err := sendCommands(stream, 0, some...); err != nil {
 			return err
 		}
 		for left := len(some); left > 0; {
-			seqs, err := receive(stream)
+			seqs, err := receiveCommitted(stream)
 			if err != nil {
 				return err
 			}
@@ -62,8 +62,8 @@ func (p *proposer) all(ctx context.Context, commands []*pb.Command) error {
 	return nil
 }
 
-// send proposes commands, the first of which has the number seq.
-func send(stream benchpb.Bench_ProposeClient, seq uint64, commands ...*pb.Command) error {
+// sendCommands proposes commands, the first of which has the number seq.
+func sendCommands(stream benchpb.Bench_ProposeClient, seq uint64, commands ...*pb.Command) error {
 	out := &benchpb.Commands{}
 	for i, c := range commands {
 		raw, err := proto.Marshal(c)
@@ -75,7 +75,7 @@ func send(stream benchpb.Bench_ProposeClient, seq uint64, commands ...*pb.Comman
 	return stream.Send(out)
 }
 
-func receive(stream benchpb.Bench_ProposeClient) (seqs []uint64, err error) {
+func receiveCommitted(stream benchpb.Bench_ProposeClient) (seqs []uint64, err error) {
 	in, err := stream.Recv()
 	if err == nil && in.Error != "" {
 		err = errors.New("propose: " + in.Error)
@@ -83,55 +83,55 @@ func receive(stream benchpb.Bench_ProposeClient) (seqs []uint64, err error) {
 	return in.GetSeqs(), err
 }
 
-// stamp is the time of the next command.
-func (p *proposer) stamp() int64 { return time.Now().Add(p.late).UnixMilli() }
+// nextTimestamp is the time of the next command.
+func (p *proposer) nextTimestamp() int64 { return time.Now().Add(p.clockOffset).UnixMilli() }
 
-func (p *proposer) submit() *pb.Command {
+func (p *proposer) nextSubmit() *pb.Command {
 	p.jobs++
 	spec, _ := proto.Marshal(&pb.JobSpec{ // cannot fail: it is made here
 		Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"make", "-C", "some/where", "test"}}},
 		Git:  &pb.GitContext{Url: "https://git.example.org/some/project.git", Commits: []string{"0123456789abcdef0123456789abcdef01234567"}},
 	})
-	return &pb.Command{IssuedAtMs: p.stamp(), Op: &pb.Command_SubmitJob{SubmitJob: &pb.SubmitJob{
+	return &pb.Command{IssuedAtMs: p.nextTimestamp(), Op: &pb.Command_SubmitJob{SubmitJob: &pb.SubmitJob{
 		Client: "load", Pool: poolName, Spec: spec, SpecSha256: make([]byte, 32), Slots: 1,
 		CacheHint: fmt.Sprintf("hint-%d", p.jobs%1000),
 	}}}
 }
 
-// fill queues jobs.
-func (p *proposer) fill(ctx context.Context, jobs int) error {
-	return p.each(ctx, jobs, func(int) *pb.Command { return p.submit() })
+// queueJobs queues jobs.
+func (p *proposer) queueJobs(ctx context.Context, jobs int) error {
+	return p.commitGenerated(ctx, jobs, func(int) *pb.Command { return p.nextSubmit() })
 }
 
-// finish ends all jobs and advances the time, until finished jobs may be removed.
-func (p *proposer) finish(ctx context.Context) error {
-	err := p.each(ctx, int(p.jobs), func(i int) *pb.Command {
-		return &pb.Command{IssuedAtMs: p.stamp(), Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: uint64(i + 1)}}}
+// cancelAllJobs ends all jobs and advances the time, until finished jobs may be removed.
+func (p *proposer) cancelAllJobs(ctx context.Context) error {
+	err := p.commitGenerated(ctx, int(p.jobs), func(i int) *pb.Command {
+		return &pb.Command{IssuedAtMs: p.nextTimestamp(), Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: uint64(i + 1)}}}
 	})
-	p.late = fsm.MinKeep * time.Millisecond
+	p.clockOffset = fsm.MinKeep * time.Millisecond
 	return err
 }
 
-// each commits n commands.
-func (p *proposer) each(ctx context.Context, n int, command func(i int) *pb.Command) error {
+// commitGenerated commits n commands.
+func (p *proposer) commitGenerated(ctx context.Context, n int, command func(i int) *pb.Command) error {
 	const some = 50_000
 	for from := 0; from < n; from += some {
 		batch := make([]*pb.Command, min(some, n-from))
 		for i := range batch {
 			batch[i] = command(from + i)
 		}
-		if err := p.all(ctx, batch); err != nil {
+		if err := p.commitAll(ctx, batch); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// shrink removes all but 100 finished jobs. Like a leader, it removes 500 jobs in each command and
+// trimFinishedJobs removes all but 100 finished jobs. Like a leader, it removes 500 jobs in each command and
 // pauses three times as long in between.
-func (p *proposer) shrink(ctx context.Context, jobs uint64) error {
-	update := &pb.Command{IssuedAtMs: p.stamp(), Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: poolName, Config: roomy(100)}}}
-	if err := p.all(ctx, []*pb.Command{update}); err != nil {
+func (p *proposer) trimFinishedJobs(ctx context.Context, jobs uint64) error {
+	update := &pb.Command{IssuedAtMs: p.nextTimestamp(), Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: poolName, Config: unlimitedPoolConfig(100)}}}
+	if err := p.commitAll(ctx, []*pb.Command{update}); err != nil {
 		return err
 	}
 	for job := uint64(1); job+100 <= jobs; {
@@ -140,7 +140,7 @@ func (p *proposer) shrink(ctx context.Context, jobs uint64) error {
 			trim.Jobs = append(trim.Jobs, job)
 		}
 		began := time.Now()
-		if err := p.all(ctx, []*pb.Command{{IssuedAtMs: p.stamp(), Op: &pb.Command_Trim{Trim: trim}}}); err != nil {
+		if err := p.commitAll(ctx, []*pb.Command{{IssuedAtMs: p.nextTimestamp(), Op: &pb.Command_Trim{Trim: trim}}}); err != nil {
 			return err
 		}
 		if retry.Sleep(ctx, max(3*time.Since(began), 10*time.Millisecond)) != nil {
@@ -150,12 +150,12 @@ func (p *proposer) shrink(ctx context.Context, jobs uint64) error {
 	return nil
 }
 
-// steadyPace is 500 commits a second.
-const steadyPace = 2 * time.Millisecond
+// steadyInterval is 500 commits a second.
+const steadyInterval = 2 * time.Millisecond
 
-// steady submits a job every 2 ms, whether or not the last one is committed yet,
+// submitSteadily submits a job every 2 ms, whether or not the last one is committed yet,
 // until done is closed, and returns how long each took from when it was due.
-func (p *proposer) steady(ctx context.Context, done <-chan struct{}) (took sample, err error) {
+func (p *proposer) submitSteadily(ctx context.Context, done <-chan struct{}) (took sample, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := benchpb.NewBenchClient(p.conn).Propose(ctx)
@@ -163,7 +163,7 @@ func (p *proposer) steady(ctx context.Context, done <-chan struct{}) (took sampl
 		return nil, err
 	}
 	began := time.Now()
-	due := func(n uint64) time.Time { return began.Add(time.Duration(n) * steadyPace) }
+	due := func(n uint64) time.Time { return began.Add(time.Duration(n) * steadyInterval) }
 	var g errgroup.Group
 	g.Go(func() error {
 		defer stream.CloseSend()
@@ -173,14 +173,14 @@ func (p *proposer) steady(ctx context.Context, done <-chan struct{}) (took sampl
 				return nil
 			case <-time.After(time.Until(due(n))):
 			}
-			if err := send(stream, n, p.submit()); err != nil {
+			if err := sendCommands(stream, n, p.nextSubmit()); err != nil {
 				return err
 			}
 		}
 	})
 	g.Go(func() error {
 		for {
-			seqs, err := receive(stream)
+			seqs, err := receiveCommitted(stream)
 			if errors.Is(err, io.EOF) {
 				return nil
 			}

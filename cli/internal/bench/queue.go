@@ -15,15 +15,15 @@ import (
 	"github.com/weirbuild/weir/proto/pb/benchpb"
 )
 
-// queue measures the real state with a million jobs, first queued and then finished, on three
+// measureQueue measures the real state with a million jobs, first queued and then finished, on three
 // nodes without the service around it.
-func (b *bench) queue(ctx context.Context) error {
-	return b.withRetries(ctx, func() error { return b.queueOnce(ctx) })
+func (b *bench) measureQueue(ctx context.Context) error {
+	return b.withRetries(ctx, func() error { return b.measureQueueOnce(ctx) })
 }
 
-func (b *bench) queueOnce(ctx context.Context) (err error) {
+func (b *bench) measureQueueOnce(ctx context.Context) (err error) {
 	// The timeouts of wan avoid elections, which are not measured here.
-	raw, err := b.rawCluster(ctx, "queue", "wal", "fsm", "wan")
+	raw, err := b.startRawCluster(ctx, "queue", "wal", "fsm", "wan")
 	if err != nil {
 		return err
 	}
@@ -37,62 +37,62 @@ func (b *bench) queueOnce(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	jobs := b.size(1_000_000, 100_000)
-	if err := b.fill(ctx, leader, p, jobs); err != nil {
+	jobs := b.fullOrQuick(1_000_000, 100_000)
+	if err := b.measureQueueMemory(ctx, leader, p, jobs); err != nil {
 		return err
 	}
-	quiet, err := p.steady(ctx, elapsed(ctx, time.Duration(b.size(15, 5))*time.Second))
+	quiet, err := p.submitSteadily(ctx, closeAfter(ctx, time.Duration(b.fullOrQuick(15, 5))*time.Second))
 	if err != nil {
 		return err
 	}
-	if err := b.snapshotPause(ctx, raw, p, quiet); err != nil {
+	if err := b.measureSnapshotPause(ctx, raw, p, quiet); err != nil {
 		return err
 	}
-	if err := b.restart(ctx, raw); err != nil {
+	if err := b.measureRestart(ctx, raw); err != nil {
 		return err
 	}
-	return b.trim(ctx, p)
+	return b.measureTrim(ctx, p)
 }
 
-// fill queues the jobs and shows their memory.
-func (b *bench) fill(ctx context.Context, leader *rawLeader, p *proposer, jobs int) error {
-	before, err := leader.memory(ctx)
+// measureQueueMemory queues the jobs and shows their memory.
+func (b *bench) measureQueueMemory(ctx context.Context, leader *rawLeader, p *proposer, jobs int) error {
+	before, err := leader.heapBytes(ctx)
 	if err != nil {
 		return err
 	}
 	began := time.Now()
-	if err := p.fill(ctx, jobs); err != nil {
+	if err := p.queueJobs(ctx, jobs); err != nil {
 		return err
 	}
 	took := time.Since(began)
-	after, err := leader.memory(ctx)
+	after, err := leader.heapBytes(ctx)
 	if err != nil {
 		return err
 	}
-	b.show(atMostNumber("a queued job in the state", (after-before)/float64(jobs), 1024, " B",
-		fmt.Sprintf("%d jobs, queued in %s; the heap grew to %.0f MB", jobs, short(took), after/(1<<20))))
+	b.printFigure(atMostNumber("a queued job in the state", (after-before)/float64(jobs), 1024, " B",
+		fmt.Sprintf("%d jobs, queued in %s; the heap grew to %.0f MB", jobs, formatDuration(took), after/(1<<20))))
 	return nil
 }
 
-// elapsed returns a channel that closes after a time.
-func elapsed(ctx context.Context, d time.Duration) <-chan struct{} {
+// closeAfter returns a channel that closes after a time.
+func closeAfter(ctx context.Context, d time.Duration) <-chan struct{} {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	context.AfterFunc(ctx, cancel)
 	return ctx.Done()
 }
 
-// snapshotPause compares the p99 of commits with and without snapshots. The nodes write their
+// measureSnapshotPause compares the p99 of commits with and without snapshots. The nodes write their
 // snapshots one after the other.
-func (b *bench) snapshotPause(ctx context.Context, raw *local.Cluster, p *proposer, quiet sample) error {
+func (b *bench) measureSnapshotPause(ctx context.Context, raw *local.Cluster, p *proposer, quiet sample) error {
 	done := make(chan struct{})
 	var took []time.Duration
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() (err error) {
 		defer close(done)
-		took, err = snapshots(gctx, raw)
+		took, err = takeSnapshots(gctx, raw)
 		return err
 	})
-	during, err := p.steady(ctx, done)
+	during, err := p.submitSteadily(ctx, done)
 	if err := errors.Join(err, g.Wait()); err != nil {
 		return err
 	}
@@ -100,13 +100,13 @@ func (b *bench) snapshotPause(ctx context.Context, raw *local.Cluster, p *propos
 	if err != nil {
 		return err
 	}
-	b.show(atMostOf("commit p99 during snapshots", during.at(0.99), quiet.at(0.99), 2,
-		fmt.Sprintf("at 500/s; worst %s, without snapshots %s", short(during.max()), short(quiet.max()))))
-	b.show(fact("a snapshot", float64(size), " B", fmt.Sprintf("%.0f MB", float64(size)/1e6), fmt.Sprintf("written, paced, in %v", took)))
+	b.printFigure(atMostOf("commit p99 during snapshots", during.quantile(0.99), quiet.quantile(0.99), 2,
+		fmt.Sprintf("at 500/s; worst %s, without snapshots %s", formatDuration(during.max()), formatDuration(quiet.max()))))
+	b.printFigure(plainFigure("a snapshot", float64(size), " B", fmt.Sprintf("%.0f MB", float64(size)/1e6), fmt.Sprintf("written, paced, in %v", took)))
 	return nil
 }
 
-func snapshots(ctx context.Context, raw *local.Cluster) (took []time.Duration, err error) {
+func takeSnapshots(ctx context.Context, raw *local.Cluster) (took []time.Duration, err error) {
 	for _, n := range raw.Nodes {
 		conn, err := dialRaw(n)
 		if err != nil {
@@ -138,8 +138,8 @@ func snapshotBytes(n *local.Node) (size int64, err error) {
 	return size, nil
 }
 
-// restart measures how long a follower takes from its start until it has the state again.
-func (b *bench) restart(ctx context.Context, raw *local.Cluster) error {
+// measureRestart measures how long a follower takes from its start until it has the state again.
+func (b *bench) measureRestart(ctx context.Context, raw *local.Cluster) error {
 	leader, err := dialRawLeader(ctx, raw)
 	if err != nil {
 		return err
@@ -162,20 +162,20 @@ func (b *bench) restart(ctx context.Context, raw *local.Cluster) error {
 		return err
 	}
 	defer again.Close()
-	err = poll(ctx, "the restarted node", func() (bool, error) {
+	err = pollUntil(ctx, "the restarted node", func() (bool, error) {
 		again.ResetConnectBackoff()
 		s, err := pb.NewMembershipClient(again).Status(ctx, &pb.StatusRequest{})
 		return s.GetReady(), err
 	})
 	took := time.Since(began)
-	b.show(fact("a node's restart from disk", took.Seconds(), "s", short(took), "until it has the state and follows the leader"))
+	b.printFigure(plainFigure("a node's restart from disk", took.Seconds(), "s", formatDuration(took), "until it has the state and follows the leader"))
 	return err
 }
 
-// trim ends all jobs and reduces the pool to 100 finished ones, while other commits continue.
-func (b *bench) trim(ctx context.Context, p *proposer) error {
+// measureTrim ends all jobs and reduces the pool to 100 finished ones, while other commits continue.
+func (b *bench) measureTrim(ctx context.Context, p *proposer) error {
 	jobs := p.jobs
-	if err := p.finish(ctx); err != nil {
+	if err := p.cancelAllJobs(ctx); err != nil {
 		return err
 	}
 	done := make(chan struct{})
@@ -183,13 +183,13 @@ func (b *bench) trim(ctx context.Context, p *proposer) error {
 	began := time.Now()
 	g.Go(func() error {
 		defer close(done)
-		return p.shrink(gctx, jobs)
+		return p.trimFinishedJobs(gctx, jobs)
 	})
-	during, err := p.steady(ctx, done)
+	during, err := p.submitSteadily(ctx, done)
 	if err := errors.Join(err, g.Wait()); err != nil {
 		return err
 	}
-	b.show(atMost("worst commit while jobs are trimmed", during.max(), 100*time.Millisecond,
-		fmt.Sprintf("%d jobs in %s; at 500/s, p99 %s", jobs-100, short(time.Since(began)), short(during.at(0.99)))))
+	b.printFigure(atMost("worst commit while jobs are trimmed", during.max(), 100*time.Millisecond,
+		fmt.Sprintf("%d jobs in %s; at 500/s, p99 %s", jobs-100, formatDuration(time.Since(began)), formatDuration(during.quantile(0.99)))))
 	return nil
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb/benchpb"
 )
 
-// rawCluster starts three raw nodes.
-func (b *bench) rawCluster(ctx context.Context, name, store, machine, profile string) (*local.Cluster, error) {
-	dir, err := b.dir(name)
+// startRawCluster starts three raw nodes.
+func (b *bench) startRawCluster(ctx context.Context, name, store, machine, profile string) (*local.Cluster, error) {
+	dir, err := b.makeDir(name)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func dialRawLeader(ctx context.Context, c *local.Cluster) (*rawLeader, error) {
 			if err != nil {
 				return nil, err
 			}
-			if r, err := l.ask(ctx); err == nil && r.Leads {
+			if r, err := l.leaderStatus(ctx); err == nil && r.Leads {
 				return l, nil
 			}
 			l.Close()
@@ -69,23 +69,23 @@ func dialRaw(n *local.Node) (*rawLeader, error) {
 	return &rawLeader{conn, n.Address, identity.Pins()}, nil
 }
 
-func (l *rawLeader) ask(ctx context.Context) (*benchpb.LeaderReply, error) {
+func (l *rawLeader) leaderStatus(ctx context.Context) (*benchpb.LeaderReply, error) {
 	return benchpb.NewBenchClient(l).Leader(ctx, &benchpb.LeaderRequest{})
 }
 
-func (l *rawLeader) tally(ctx context.Context) (tally, error) {
-	r, err := l.ask(ctx)
-	return tally{float64(r.GetCommands()), float64(r.GetBytes())}, err
+func (l *rawLeader) committedTotals(ctx context.Context) (commitTotals, error) {
+	r, err := l.leaderStatus(ctx)
+	return commitTotals{float64(r.GetCommands()), float64(r.GetBytes())}, err
 }
 
-// memory is the size of the live objects on the leader's heap.
-func (l *rawLeader) memory(ctx context.Context) (float64, error) {
+// heapBytes is the size of the live objects on the leader's heap.
+func (l *rawLeader) heapBytes(ctx context.Context) (float64, error) {
 	r, err := benchpb.NewBenchClient(l).Memory(ctx, &benchpb.MemoryRequest{})
 	return float64(r.GetBytes()), err
 }
 
-// applier opens a stream and returns a function that measures one command of the given size.
-func (l *rawLeader) applier(ctx context.Context, size int) (apply func() (time.Duration, error), err error) {
+// newApplyTimer opens a stream and returns a function that measures one command of the given size.
+func (l *rawLeader) newApplyTimer(ctx context.Context, size int) (apply func() (time.Duration, error), err error) {
 	stream, err := benchpb.NewBenchClient(l).Propose(ctx)
 	if err != nil {
 		return nil, err

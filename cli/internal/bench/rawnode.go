@@ -59,13 +59,13 @@ func RunNode(ctx context.Context, cfg NodeConfig, log hclog.Logger) error {
 	node, err := raftnode.Open(raftnode.Config{
 		DataDir: cfg.DataDir, Name: cfg.Name, Advertise: cfg.Advertise, BootstrapExpect: cfg.Expect, Join: cfg.Join,
 		Profile: profile, LogStore: cfg.LogStore, Raft: mux.Raft(), DialTLS: identity.ClientConfig, Audit: audit, Logger: log,
-	}, machine(cfg.Machine))
+	}, newMachine(cfg.Machine))
 	if err != nil {
 		return err
 	}
 	b := &rawServer{node: node}
-	logs := &bareLogs{sealers: map[uint64]func(){}}
-	limit := &bare{rawServer: b, logs: logs}
+	logs := &bareLogs{onCopied: map[uint64]func(){}}
+	limit := &bareService{rawServer: b, logs: logs}
 	server := grpc.NewServer(grpc.Creds(raftnode.ServerCredentials()),
 		grpc.InitialWindowSize(client.StreamWindow), grpc.InitialConnWindowSize(client.ConnWindow))
 	pb.RegisterMembershipServer(server, raftnode.NewMembershipServer(node))
@@ -81,14 +81,14 @@ func RunNode(ctx context.Context, cfg NodeConfig, log hclog.Logger) error {
 		return node.Run(ctx, func(term context.Context) error {
 			b.leads.Store(true)
 			defer b.leads.Store(false)
-			logs.lead(term, cfg.Join, identity.Dialing(), log)
+			logs.copyToPeers(term, cfg.Join, identity.Dialing(), log)
 			return nil
 		})
 	})
 	return g.Wait()
 }
 
-func machine(kind string) raftnode.Machine {
+func newMachine(kind string) raftnode.Machine {
 	if kind == "fsm" {
 		return &stateMachine{state: fsm.New()}
 	}
@@ -144,8 +144,8 @@ type rawServer struct {
 	bytes    atomic.Uint64
 }
 
-// propose commits a command, and counts it.
-func (s *rawServer) propose(command []byte, done func(any, error)) {
+// proposeCommand commits a command, and counts it.
+func (s *rawServer) proposeCommand(command []byte, done func(any, error)) {
 	s.node.ProposeAsync(command, func(result any, err error) {
 		if err == nil {
 			s.commands.Add(1)
@@ -162,18 +162,18 @@ func (s *rawServer) Leader(context.Context, *benchpb.LeaderRequest) (*benchpb.Le
 	}, nil
 }
 
-// committed is the result of a command.
-type committed struct {
+// commitResult is the result of a command.
+type commitResult struct {
 	seq uint64
 	err error
 }
 
 // Propose commits the received commands and answers in batches, like a session.
 func (s *rawServer) Propose(stream benchpb.Bench_ProposeServer) error {
-	done := newMail[committed]()
-	return serve(stream.Context(), func(ctx context.Context) error {
+	done := newOutbox[commitResult]()
+	return serveStream(stream.Context(), func(ctx context.Context) error {
 		for {
-			all, err := done.take(ctx)
+			all, err := done.takeAll(ctx)
 			if err != nil {
 				return err
 			}
@@ -194,11 +194,11 @@ func (s *rawServer) Propose(stream benchpb.Bench_ProposeServer) error {
 			return err
 		}
 		for _, c := range in.Commands {
-			s.propose(c.Payload, func(result any, err error) {
+			s.proposeCommand(c.Payload, func(result any, err error) {
 				if failed, ok := result.(error); ok {
 					err = failed
 				}
-				done.add(committed{c.Seq, err})
+				done.add(commitResult{c.Seq, err})
 			})
 		}
 		return nil

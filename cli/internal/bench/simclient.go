@@ -14,8 +14,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// streams is the number of SubmitStreams of a client process.
-const streams = 4
+// submitStreams is the number of SubmitStreams of a client process.
+const submitStreams = 4
 
 // ClientsConfig configures a client process.
 type ClientsConfig struct {
@@ -72,9 +72,9 @@ func RunClients(ctx context.Context, cfg ClientsConfig) error {
 	if err := s.run(ctx, cl); err != nil {
 		return err
 	}
-	return tell(clientsReport{
+	return printResult(clientsReport{
 		Jobs: len(s.took), Failed: s.failed, Begin: begin.UnixNano(), End: time.Now().UnixNano(),
-		P50: s.took.at(0.5), P99: s.took.at(0.99),
+		P50: s.took.quantile(0.5), P99: s.took.quantile(0.99),
 	})
 }
 
@@ -90,15 +90,15 @@ func (s *simClient) run(ctx context.Context, cl *client.Client) error {
 		if _, err := settled.Header(); err != nil {
 			return fmt.Errorf("watch settled jobs: %w", err)
 		}
-		g.Go(func() error { return s.settle(settled.Recv) })
+		g.Go(func() error { return s.readFinishedJobs(settled.Recv) })
 	}
-	for i := range streams {
+	for i := range submitStreams {
 		stream, err := cl.Jobs().SubmitStream(ctx)
 		if err != nil {
 			return err
 		}
-		g.Go(func() error { return s.submit(ctx, stream, i) })
-		g.Go(func() error { return s.acknowledge(stream.Recv) })
+		g.Go(func() error { return s.submitJobs(ctx, stream, i) })
+		g.Go(func() error { return s.readAcks(stream.Recv) })
 	}
 	g.Go(func() error {
 		select {
@@ -117,10 +117,10 @@ func (s *simClient) run(ctx context.Context, cl *client.Client) error {
 	}
 }
 
-// submit sends this stream's share of the jobs.
-func (s *simClient) submit(ctx context.Context, stream pb.JobService_SubmitStreamClient, i int) error {
+// submitJobs sends this stream's share of the jobs.
+func (s *simClient) submitJobs(ctx context.Context, stream pb.JobService_SubmitStreamClient, i int) error {
 	spec := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"make", "-C", "some/where", "test"}}}, TimeLimitMs: 600_000}
-	for seq := i; seq < s.cfg.Jobs; seq += streams {
+	for seq := i; seq < s.cfg.Jobs; seq += submitStreams {
 		select {
 		case s.slots <- struct{}{}:
 		case <-ctx.Done():
@@ -138,7 +138,7 @@ func (s *simClient) submit(ctx context.Context, stream pb.JobService_SubmitStrea
 	return nil
 }
 
-func (s *simClient) acknowledge(recv func() (*pb.SubmitReply, error)) error {
+func (s *simClient) readAcks(recv func() (*pb.SubmitReply, error)) error {
 	for {
 		r, err := recv()
 		if err != nil {
@@ -152,9 +152,9 @@ func (s *simClient) acknowledge(recv func() (*pb.SubmitReply, error)) error {
 		delete(s.begun, r.Seq)
 		if end, ok := s.early[r.Job]; ok {
 			delete(s.early, r.Job)
-			s.ended(begun, end)
+			s.recordFinished(begun, end)
 		} else if s.cfg.Queue {
-			s.ended(begun, time.Now())
+			s.recordFinished(begun, time.Now())
 		} else {
 			s.waiting[r.Job] = begun
 		}
@@ -162,7 +162,7 @@ func (s *simClient) acknowledge(recv func() (*pb.SubmitReply, error)) error {
 	}
 }
 
-func (s *simClient) settle(recv func() (*pb.SettledJobs, error)) error {
+func (s *simClient) readFinishedJobs(recv func() (*pb.SettledJobs, error)) error {
 	for {
 		batch, err := recv()
 		if err != nil {
@@ -176,7 +176,7 @@ func (s *simClient) settle(recv func() (*pb.SettledJobs, error)) error {
 			}
 			if begun, ok := s.waiting[job]; ok {
 				delete(s.waiting, job)
-				s.ended(begun, now)
+				s.recordFinished(begun, now)
 			} else {
 				s.early[job] = now
 			}
@@ -185,8 +185,8 @@ func (s *simClient) settle(recv func() (*pb.SettledJobs, error)) error {
 	}
 }
 
-// ended counts a job and allows the next one. The caller holds the lock.
-func (s *simClient) ended(begun, end time.Time) {
+// recordFinished counts a job and allows the next one. The caller holds the lock.
+func (s *simClient) recordFinished(begun, end time.Time) {
 	s.took = append(s.took, end.Sub(begun))
 	<-s.slots
 	if len(s.took) == s.cfg.Jobs {

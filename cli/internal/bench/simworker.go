@@ -97,7 +97,7 @@ func (w *simWorker) dialLogs(ctx context.Context) (logship.Stream, *pb.LogHello,
 func (w *simWorker) Grants(grants []*pb.Grant) {
 	done := make([]*pb.FinishedAttempt, 0, len(grants))
 	for _, g := range grants {
-		if f := w.take(g); f != nil {
+		if f := w.acceptGrant(g); f != nil {
 			done = append(done, f)
 		}
 	}
@@ -106,7 +106,7 @@ func (w *simWorker) Grants(grants []*pb.Grant) {
 	}
 }
 
-func (w *simWorker) take(g *pb.Grant) *pb.FinishedAttempt {
+func (w *simWorker) acceptGrant(g *pb.Grant) *pb.FinishedAttempt {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.seen[g.Lease] {
@@ -196,8 +196,8 @@ func (w *simWorker) FinishAcks(acks []*pb.FinishAck) {
 	}
 }
 
-// unsealed is how many logs the cluster has not sealed yet.
-func (w *simWorker) unsealed() int { return len(w.spool.Pending()) }
+// incompleteLogs is how many logs the cluster has not sealed yet.
+func (w *simWorker) incompleteLogs() int { return len(w.spool.Pending()) }
 
 // WorkersConfig configures a process of simulated workers.
 type WorkersConfig struct {
@@ -231,12 +231,12 @@ func RunWorkers(ctx context.Context, cfg WorkersConfig) error {
 		g.Go(func() error { return workers[i].run(ctx) })
 	}
 	if !cfg.Hold {
-		g.Go(func() error { return report(ctx, workers) })
+		g.Go(func() error { return reportProgress(ctx, workers) })
 	}
 	return g.Wait()
 }
 
-func report(ctx context.Context, workers []*simWorker) error {
+func reportProgress(ctx context.Context, workers []*simWorker) error {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -247,9 +247,9 @@ func report(ctx context.Context, workers []*simWorker) error {
 			r := workersReport{Unix: now.UnixNano()}
 			for _, w := range workers {
 				r.Granted += w.granted.Load()
-				r.Unsealed += w.unsealed()
+				r.Unsealed += w.incompleteLogs()
 			}
-			if err := tell(r); err != nil {
+			if err := printResult(r); err != nil {
 				return err
 			}
 		}

@@ -16,10 +16,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// sizing measures a leader with many workers and a long queue.
-func (b *bench) sizing(ctx context.Context) error {
+// measureSizing measures a leader with many workers and a long queue.
+func (b *bench) measureSizing(ctx context.Context) error {
 	for _, workers := range b.Workers {
-		if err := b.sizingOf(ctx, workers); err != nil {
+		if err := b.measureWorkerCount(ctx, workers); err != nil {
 			return fmt.Errorf("%d workers: %w", workers, err)
 		}
 	}
@@ -29,53 +29,53 @@ func (b *bench) sizing(ctx context.Context) error {
 // queuePool has no workers, so its jobs stay queued.
 const queuePool = "queue"
 
-func (b *bench) sizingOf(ctx context.Context, n int) (err error) {
+func (b *bench) measureWorkerCount(ctx context.Context, n int) (err error) {
 	profile := "default"
 	if n > 2000 { // as examples/cluster3/SIZING.md advises
 		profile = "wan"
 	}
-	r, err := b.newRig(ctx, "sizing", local.Config{Profile: profile}, nil)
+	r, err := b.startCluster(ctx, "sizing", local.Config{Profile: profile}, nil)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.close()) }()
-	name, term, began := fmt.Sprintf("%d workers", n), r.term(ctx), time.Now()
-	workers, err := b.spawn(ctx, "sim-workers", "--connect", r.workerCap, "--pool", poolName, "--workers", fmt.Sprint(n), "--hold")
+	name, term, began := fmt.Sprintf("%d workers", n), r.highestTerm(ctx), time.Now()
+	workers, err := b.startChild(ctx, "sim-workers", "--connect", r.workerCap, "--pool", poolName, "--workers", fmt.Sprint(n), "--hold")
 	if err != nil {
 		return err
 	}
 	defer workers.stop()
-	if err := b.allConnected(ctx, r, n, name+" start at once", began); err != nil {
+	if err := b.measureConnectTime(ctx, r, n, name+" start at once", began); err != nil {
 		return err
 	}
-	if err := b.leaderCost(ctx, r, name+", idle"); err != nil {
+	if err := b.measureLeaderUsage(ctx, r, name+", idle"); err != nil {
 		return err
 	}
-	jobs := b.size(100_000, 500)
+	jobs := b.fullOrQuick(100_000, 500)
 	_, err = r.admin.Admin().CreatePool(ctx, &pb.CreatePoolRequest{Name: queuePool, Config: &pb.PoolConfig{MaxQueued: 1_000_000}})
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(r.enqueue(ctx, queuePool, jobs), r.enqueue(ctx, poolName, n/10)); err != nil {
+	if err := errors.Join(r.enqueueJobs(ctx, queuePool, jobs), r.enqueueJobs(ctx, poolName, n/10)); err != nil {
 		return err
 	}
-	if err := b.leaderCost(ctx, r, fmt.Sprintf("and %d jobs", jobs)); err != nil {
+	if err := b.measureLeaderUsage(ctx, r, fmt.Sprintf("and %d jobs", jobs)); err != nil {
 		return err
 	}
-	if err := b.listings(ctx, r, uint64(jobs)); err != nil {
+	if err := b.measureListings(ctx, r, uint64(jobs)); err != nil {
 		return err
 	}
-	elections := r.term(ctx) - term
-	later, err := b.comeBack(ctx, r, n)
+	elections := r.highestTerm(ctx) - term
+	later, err := b.measureReconnect(ctx, r, n)
 	if err != nil {
 		return err
 	}
-	b.show(atMostNumber("false elections", float64(elections+later), 0, "", ""))
-	return b.leasesLost(ctx, r, n/10)
+	b.printFigure(atMostNumber("false elections", float64(elections+later), 0, "", ""))
+	return b.countLostLeases(ctx, r, n/10)
 }
 
-// comeBack kills the leader, waits for the workers, and counts the elections after the first one.
-func (b *bench) comeBack(ctx context.Context, r *rig, workers int) (elections int, err error) {
+// measureReconnect kills the leader, waits for the workers, and counts the elections after the first one.
+func (b *bench) measureReconnect(ctx context.Context, r *benchCluster, workers int) (elections int, err error) {
 	leader, err := r.Leader(ctx, r.admin)
 	if err != nil {
 		return 0, err
@@ -85,33 +85,33 @@ func (b *bench) comeBack(ctx context.Context, r *rig, workers int) (elections in
 	if _, err := r.Leader(ctx, r.admin); err != nil {
 		return 0, err
 	}
-	b.note("a new leader after %s", short(time.Since(began)))
-	term := r.term(ctx)
-	err = b.allConnected(ctx, r, workers, "leader killed to all back", began)
-	return r.term(ctx) - term, err
+	b.printNote("a new leader after %s", formatDuration(time.Since(began)))
+	term := r.highestTerm(ctx)
+	err = b.measureConnectTime(ctx, r, workers, "leader killed to all back", began)
+	return r.highestTerm(ctx) - term, err
 }
 
-// allConnected waits for the workers, and shows how long they took.
-func (b *bench) allConnected(ctx context.Context, r *rig, n int, name string, began time.Time) error {
+// measureConnectTime waits for the workers, and shows how long they took.
+func (b *bench) measureConnectTime(ctx context.Context, r *benchCluster, n int, name string, began time.Time) error {
 	for {
 		p, err := r.admin.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: poolName})
 		took := time.Since(began)
 		if int(p.GetWorkersConnected()) == n {
-			b.show(fact(name, took.Seconds(), "s", short(took), ""))
+			b.printFigure(plainFigure(name, took.Seconds(), "s", formatDuration(took), ""))
 			return nil
 		}
 		if took > 3*time.Minute {
-			return errors.Join(fmt.Errorf("only %d are connected after %s, in term %d", p.GetWorkersConnected(), short(took), r.term(ctx)), err)
+			return errors.Join(fmt.Errorf("only %d are connected after %s, in term %d", p.GetWorkersConnected(), formatDuration(took), r.highestTerm(ctx)), err)
 		}
-		if err := retry.Sleep(ctx, 500*time.Millisecond); err != nil {
+		if err := sleepContext(ctx, 500*time.Millisecond); err != nil {
 			return err
 		}
 	}
 }
 
-// leaderCost shows the leader's processor time and memory.
-func (b *bench) leaderCost(ctx context.Context, r *rig, name string) error {
-	cpu, err := busiestOf(ctx, r, time.Duration(b.size(15, 3))*time.Second)
+// measureLeaderUsage shows the leader's processor time and memory.
+func (b *bench) measureLeaderUsage(ctx context.Context, r *benchCluster, name string) error {
+	cpu, err := busiestNodeCPU(ctx, r, time.Duration(b.fullOrQuick(15, 3))*time.Second)
 	if err != nil {
 		return err
 	}
@@ -123,13 +123,13 @@ func (b *bench) leaderCost(ctx context.Context, r *rig, name string) error {
 	if err != nil {
 		return err
 	}
-	b.show(fact(name+", processor", cpu, " %", digits(cpu)+" %", ""))
-	b.show(fact(name+", resident", mb, " MB", digits(mb)+" MB", ""))
+	b.printFigure(plainFigure(name+", processor", cpu, " %", formatNumber(cpu)+" %", ""))
+	b.printFigure(plainFigure(name+", resident", mb, " MB", formatNumber(mb)+" MB", ""))
 	return nil
 }
 
-// enqueue submits jobs through the API.
-func (r *rig) enqueue(ctx context.Context, pool string, jobs int) error {
+// enqueueJobs submits jobs through the API.
+func (r *benchCluster) enqueueJobs(ctx context.Context, pool string, jobs int) error {
 	if jobs == 0 {
 		return nil
 	}
@@ -141,8 +141,8 @@ func (r *rig) enqueue(ctx context.Context, pool string, jobs int) error {
 	return newSimClient(ClientsConfig{Pool: pool, Jobs: jobs, InFlight: 256, Queue: true}).run(ctx, cl)
 }
 
-// listings times the commands that list something, each as a process of its own.
-func (b *bench) listings(ctx context.Context, r *rig, lastQueued uint64) error {
+// measureListings times the commands that list something, each as a process of its own.
+func (b *bench) measureListings(ctx context.Context, r *benchCluster, lastQueued uint64) error {
 	for _, command := range []string{
 		"status", "pool list", "pool show " + poolName, "pool show " + queuePool, "worker list", "client list",
 		"jobs", "jobs --state failed", fmt.Sprint("job explain ", lastQueued), "audit",
@@ -151,7 +151,7 @@ func (b *bench) listings(ctx context.Context, r *rig, lastQueued uint64) error {
 		var took sample
 		for range 3 {
 			var began time.Time
-			err := poll(ctx, "weir "+command+" to succeed", func() (bool, error) { // status fails while a node is not ready
+			err := pollUntil(ctx, "weir "+command+" to succeed", func() (bool, error) { // status fails while a node is not ready
 				began = time.Now()
 				return true, exec.CommandContext(ctx, b.Binary, args...).Run()
 			})
@@ -160,13 +160,13 @@ func (b *bench) listings(ctx context.Context, r *rig, lastQueued uint64) error {
 			}
 			took = append(took, time.Since(began))
 		}
-		b.show(atMost("weir "+command, took.at(0.5), time.Second, ""))
+		b.printFigure(atMost("weir "+command, took.quantile(0.5), time.Second, ""))
 	}
 	return nil
 }
 
-// leasesLost shows how many of the jobs that workers hold no longer run their first attempt.
-func (b *bench) leasesLost(ctx context.Context, r *rig, held int) error {
+// countLostLeases shows how many of the jobs that workers hold no longer run their first attempt.
+func (b *bench) countLostLeases(ctx context.Context, r *benchCluster, held int) error {
 	list, err := r.admin.Jobs().ListJobs(ctx, &pb.ListJobsRequest{Pool: poolName, Limit: 1000})
 	if err != nil {
 		return err
@@ -177,6 +177,6 @@ func (b *bench) leasesLost(ctx context.Context, r *rig, held int) error {
 			lost--
 		}
 	}
-	b.show(atMostNumber("leases lost", float64(lost), 0, "", fmt.Sprintf("of %d running jobs", held)))
+	b.printFigure(atMostNumber("leases lost", float64(lost), 0, "", fmt.Sprintf("of %d running jobs", held)))
 	return nil
 }

@@ -11,24 +11,24 @@ import (
 
 // Figure is one line of the table: a measured value and its target.
 type Figure struct {
-	Section  string  `json:"section"`
-	Name     string  `json:"name"`
-	Value    float64 `json:"value"`
-	Unit     string  `json:"unit"`
-	Limit    float64 `json:"limit,omitempty"` // the machine's limit, measured in the same run
-	Ratio    float64 `json:"ratio,omitempty"` // of the value to the limit
-	Want     string  `json:"want,omitempty"`  // empty: there is no target
-	Met      bool    `json:"met"`
-	Detail   string  `json:"detail,omitempty"`
-	measured string  // for the text output
-	mark     string
+	Section    string  `json:"section"`
+	Name       string  `json:"name"`
+	Value      float64 `json:"value"`
+	Unit       string  `json:"unit"`
+	Limit      float64 `json:"limit,omitempty"` // the machine's limit, measured in the same run
+	Ratio      float64 `json:"ratio,omitempty"` // of the value to the limit
+	Want       string  `json:"want,omitempty"`  // empty: there is no target
+	Met        bool    `json:"met"`
+	Detail     string  `json:"detail,omitempty"`
+	measured   string  // for the text output
+	comparison string
 }
 
 // atMost compares a duration with its maximum.
 func atMost(name string, got, most time.Duration, detail string) Figure {
 	return Figure{
-		Name: name, Value: got.Seconds(), Unit: "s", Want: "<= " + short(most), Met: got <= most, Detail: detail,
-		measured: short(got), mark: "want <= " + short(most),
+		Name: name, Value: got.Seconds(), Unit: "s", Want: "<= " + formatDuration(most), Met: got <= most, Detail: detail,
+		measured: formatDuration(got), comparison: "want <= " + formatDuration(most),
 	}
 }
 
@@ -38,7 +38,7 @@ func atMostOf(name string, got, limit time.Duration, times float64, detail strin
 	return Figure{
 		Name: name, Value: got.Seconds(), Unit: "s", Limit: limit.Seconds(), Ratio: ratio,
 		Want: fmt.Sprintf("<= %g x the limit", times), Met: ratio <= times, Detail: detail,
-		measured: short(got), mark: fmt.Sprintf("%.2f x %s, want <= %g", ratio, short(limit), times),
+		measured: formatDuration(got), comparison: fmt.Sprintf("%.2f x %s, want <= %g", ratio, formatDuration(limit), times),
 	}
 }
 
@@ -48,7 +48,7 @@ func shareOf(name string, got, limit float64, unit string, share float64, detail
 	return Figure{
 		Name: name, Value: got, Unit: unit, Limit: limit, Ratio: ratio,
 		Want: fmt.Sprintf(">= %g of the limit", share), Met: ratio >= share, Detail: detail,
-		measured: fmt.Sprintf("%.0f%s", got, unit), mark: fmt.Sprintf("%.2f of %.0f%s, want >= %g", ratio, limit, unit, share),
+		measured: fmt.Sprintf("%.0f%s", got, unit), comparison: fmt.Sprintf("%.2f of %.0f%s, want >= %g", ratio, limit, unit, share),
 	}
 }
 
@@ -56,7 +56,7 @@ func shareOf(name string, got, limit float64, unit string, share float64, detail
 func atLeast(name string, got, least, limit float64, unit, detail string) Figure {
 	return Figure{
 		Name: name, Value: got, Unit: unit, Limit: limit, Ratio: got / limit, Want: fmt.Sprintf(">= %g%s", least, unit), Met: got >= least, Detail: detail,
-		measured: fmt.Sprintf("%.0f%s", got, unit), mark: fmt.Sprintf("%.2f of %.0f, want >= %g", got/limit, limit, least),
+		measured: fmt.Sprintf("%.0f%s", got, unit), comparison: fmt.Sprintf("%.2f of %.0f, want >= %g", got/limit, limit, least),
 	}
 }
 
@@ -64,24 +64,24 @@ func atLeast(name string, got, least, limit float64, unit, detail string) Figure
 func atMostNumber(name string, got, most float64, unit, detail string) Figure {
 	return Figure{
 		Name: name, Value: got, Unit: unit, Want: fmt.Sprintf("<= %g%s", most, unit), Met: got <= most, Detail: detail,
-		measured: digits(got) + unit, mark: fmt.Sprintf("want <= %g%s", most, unit),
+		measured: formatNumber(got) + unit, comparison: fmt.Sprintf("want <= %g%s", most, unit),
 	}
 }
 
-// fact is a figure without a target.
-func fact(name string, value float64, unit, measured, detail string) Figure {
+// plainFigure is a figure without a target.
+func plainFigure(name string, value float64, unit, measured, detail string) Figure {
 	return Figure{Name: name, Value: value, Unit: unit, Met: true, Detail: detail, measured: measured}
 }
 
-// median is the median of a sample, without a target.
-func median(name string, s sample) Figure {
-	f := fact(name, s.at(0.5).Seconds(), "s", short(s.at(0.5)), "")
-	f.mark = fmt.Sprintf("worst of %d: %s", len(s), short(s.max()))
+// medianFigure is the median of a sample, without a target.
+func medianFigure(name string, s sample) Figure {
+	f := plainFigure(name, s.quantile(0.5).Seconds(), "s", formatDuration(s.quantile(0.5)), "")
+	f.comparison = fmt.Sprintf("worst of %d: %s", len(s), formatDuration(s.max()))
 	return f
 }
 
-// short renders a duration in three digits or so.
-func short(d time.Duration) string {
+// formatDuration renders a duration in three digits or so.
+func formatDuration(d time.Duration) string {
 	switch {
 	case d >= 10*time.Second:
 		return d.Round(100 * time.Millisecond).String()
@@ -93,7 +93,7 @@ func short(d time.Duration) string {
 	return d.Round(10 * time.Microsecond).String()
 }
 
-func digits(v float64) string {
+func formatNumber(v float64) string {
 	if v != 0 && v < 10 {
 		return strconv.FormatFloat(v, 'f', 2, 64)
 	}
@@ -102,17 +102,17 @@ func digits(v float64) string {
 
 // printer shows the figures as they come.
 type printer interface {
-	section(name, what string)
-	figure(Figure)
-	end(missed []string) error
+	printSection(name, what string)
+	printFigure(Figure)
+	printSummary(missed []string) error
 }
 
-// text is a table of 80 columns.
-type text struct{ w io.Writer }
+// textPrinter is a table of 80 columns.
+type textPrinter struct{ w io.Writer }
 
-func (t text) section(name, what string) { fmt.Fprintf(t.w, "\n%s: %s\n", name, what) }
+func (t textPrinter) printSection(name, what string) { fmt.Fprintf(t.w, "\n%s: %s\n", name, what) }
 
-func (t text) figure(f Figure) {
+func (t textPrinter) printFigure(f Figure) {
 	verdict := ""
 	if f.Want != "" {
 		verdict = "met"
@@ -120,14 +120,14 @@ func (t text) figure(f Figure) {
 			verdict = "MISSED"
 		}
 	}
-	line := fmt.Sprintf("  %-33s %8s  %-27s %s", f.Name, f.measured, f.mark, verdict)
+	line := fmt.Sprintf("  %-33s %8s  %-27s %s", f.Name, f.measured, f.comparison, verdict)
 	fmt.Fprintln(t.w, strings.TrimRight(line, " "))
 	if f.Detail != "" {
 		fmt.Fprintln(t.w, "    "+f.Detail)
 	}
 }
 
-func (t text) end(missed []string) error {
+func (t textPrinter) printSummary(missed []string) error {
 	if len(missed) > 0 {
 		fmt.Fprintf(t.w, "\nMISSED:\n  %s\n", strings.Join(missed, "\n  "))
 		return nil
@@ -136,16 +136,16 @@ func (t text) end(missed []string) error {
 	return err
 }
 
-// document is all figures as one JSON array.
-type document struct {
+// jsonPrinter is all figures as one JSON array.
+type jsonPrinter struct {
 	w   io.Writer
 	all []Figure
 }
 
-func (d *document) section(string, string) {}
-func (d *document) figure(f Figure)        { d.all = append(d.all, f) }
+func (d *jsonPrinter) printSection(string, string) {}
+func (d *jsonPrinter) printFigure(f Figure)        { d.all = append(d.all, f) }
 
-func (d *document) end([]string) error {
+func (d *jsonPrinter) printSummary([]string) error {
 	enc := json.NewEncoder(d.w)
 	enc.SetIndent("", "  ")
 	enc.SetEscapeHTML(false)

@@ -18,9 +18,9 @@ import (
 // together with the lease's TTL, would use up the whole target.
 const lostBackoff = 500 * time.Millisecond
 
-// worker measures real workers that run real processes.
-func (b *bench) worker(ctx context.Context) (err error) {
-	r, err := b.newRig(ctx, "worker", local.Config{}, &pb.PoolConfig{BackoffMs: lostBackoff.Milliseconds()})
+// measureWorkers measures real workers that run real processes.
+func (b *bench) measureWorkers(ctx context.Context) (err error) {
+	r, err := b.startCluster(ctx, "worker", local.Config{}, &pb.PoolConfig{BackoffMs: lostBackoff.Milliseconds()})
 	if err != nil {
 		return err
 	}
@@ -43,18 +43,18 @@ func (b *bench) worker(ctx context.Context) (err error) {
 		return err
 	}
 	defer cl.Close()
-	if err := b.manyTrue(ctx, cl); err != nil {
+	if err := b.measureManyJobs(ctx, cl); err != nil {
 		return err
 	}
-	if err := b.oneTrue(ctx, cl); err != nil {
+	if err := b.measureSingleJob(ctx, cl); err != nil {
 		return err
 	}
-	return b.killWorker(ctx, cl, procs)
+	return b.measureWorkerKill(ctx, cl, procs)
 }
 
-// manyTrue runs 1,000 /bin/true.
-func (b *bench) manyTrue(ctx context.Context, cl *client.Client) error {
-	jobs := b.size(1000, 200)
+// measureManyJobs runs 1,000 /bin/true.
+func (b *bench) measureManyJobs(ctx context.Context, cl *client.Client) error {
+	jobs := b.fullOrQuick(1000, 200)
 	began := time.Now()
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(64)
@@ -68,25 +68,25 @@ func (b *bench) manyTrue(ctx context.Context, cl *client.Client) error {
 		return err
 	}
 	took := time.Since(began)
-	b.show(atMost(fmt.Sprintf("%d x /bin/true", jobs), took, 10*time.Second, "two workers of 8 slots; Nomad, 1,000 jobs: 490s"))
+	b.printFigure(atMost(fmt.Sprintf("%d x /bin/true", jobs), took, 10*time.Second, "two workers of 8 slots; Nomad, 1,000 jobs: 490s"))
 	return nil
 }
 
-func (b *bench) oneTrue(ctx context.Context, cl *client.Client) error {
+func (b *bench) measureSingleJob(ctx context.Context, cl *client.Client) error {
 	var took sample
-	for range b.size(50, 10) {
+	for range b.fullOrQuick(50, 10) {
 		began := time.Now()
 		if _, err := submitAndFollow(ctx, cl, trueJob()); err != nil {
 			return err
 		}
 		took = append(took, time.Since(began))
 	}
-	b.show(atMost("one /bin/true to settled, p50", took.at(0.5), 100*time.Millisecond, fmt.Sprintf("p99 %s; Nomad: 1.07s p50", short(took.at(0.99)))))
+	b.printFigure(atMost("one /bin/true to settled, p50", took.quantile(0.5), 100*time.Millisecond, fmt.Sprintf("p99 %s; Nomad: 1.07s p50", formatDuration(took.quantile(0.99)))))
 	return nil
 }
 
-// killWorker measures the time from a worker's SIGKILL until its job starts on another worker.
-func (b *bench) killWorker(ctx context.Context, cl *client.Client, procs map[string]*local.Process) error {
+// measureWorkerKill measures the time from a worker's SIGKILL until its job starts on another worker.
+func (b *bench) measureWorkerKill(ctx context.Context, cl *client.Client, procs map[string]*local.Process) error {
 	req := trueJob()
 	req.Spec.GetCommand().Argv = []string{"sh", "-c", "sleep 60"}
 	reply, err := cl.Submit(ctx, req)
@@ -107,13 +107,13 @@ func (b *bench) killWorker(ctx context.Context, cl *client.Client, procs map[str
 	if _, err := cl.Jobs().Cancel(ctx, &pb.CancelRequest{Id: reply.Job}); err != nil {
 		return err
 	}
-	b.show(atMost("worker killed to job on another", took, 5*time.Second,
+	b.printFigure(atMost("worker killed to job on another", took, 5*time.Second,
 		fmt.Sprintf("%s to %s; a lease's time to live is 4s, back-off %v; Nomad: 15-30s", first.Worker, second.Worker, lostBackoff)))
 	return nil
 }
 
 func waitAttempt(ctx context.Context, cl *client.Client, job uint64, number uint32) (found *pb.Attempt, err error) {
-	err = poll(ctx, fmt.Sprintf("attempt %d of job %d", number, job), func() (bool, error) {
+	err = pollUntil(ctx, fmt.Sprintf("attempt %d of job %d", number, job), func() (bool, error) {
 		j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: job})
 		for _, a := range j.GetAttempts() {
 			if a.Number == number {

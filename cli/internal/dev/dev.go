@@ -55,10 +55,10 @@ func Run(ctx context.Context, o Options) (err error) {
 			return err
 		}
 		defer func() { err = errors.Join(err, remove()) }()
-	} else if err := makeOpen(d.Dir); err != nil {
+	} else if err := makePublicDir(d.Dir); err != nil {
 		return fmt.Errorf("make the demo's directory: %w", err)
 	}
-	if d.repo, err = gitSource(ctx, d.Dir); err != nil {
+	if d.repo, err = prepareRepository(ctx, d.Dir); err != nil {
 		return err
 	}
 	url, stopGit, err := serveGit(ctx, d.Dir)
@@ -67,23 +67,23 @@ func Run(ctx context.Context, o Options) (err error) {
 	}
 	defer func() { err = errors.Join(err, stopGit()) }()
 	d.repoURL = url + "/weir.git"
-	if err := d.start(ctx); err != nil {
+	if err := d.startCluster(ctx); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, d.cluster.Close()) }()
 	if o.Serve {
 		return d.serve(ctx)
 	}
-	return d.story(ctx)
+	return d.runFailover(ctx)
 }
 
-func (d *demo) say(format string, args ...any) {
+func (d *demo) printStep(format string, args ...any) {
 	fmt.Fprintf(d.Err, "%6.2fs  %s\n", time.Since(d.started).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// start brings up three nodes, a pool, two workers and a client.
-func (d *demo) start(ctx context.Context) (err error) {
-	d.say("starting three nodes in %s, each with its own data directory and certificate", d.Dir)
+// startCluster brings up three nodes, a pool, two workers and a client.
+func (d *demo) startCluster(ctx context.Context) (err error) {
+	d.printStep("starting three nodes in %s, each with its own data directory and certificate", d.Dir)
 	if d.cluster, err = local.Start(ctx, local.Config{Dir: d.Dir, Binary: d.Binary}); err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func (d *demo) setUp(ctx context.Context) error {
 		}
 		workers = append(workers, p)
 	}
-	d.say("started two workers in pool %q", poolName)
+	d.printStep("started two workers in pool %q", poolName)
 	return waitWorkers(ctx, cl, workers)
 }
 
@@ -137,15 +137,15 @@ func (d *demo) serve(ctx context.Context) error {
 	if err := fsutil.ReplaceFile(file, []byte(lines)); err != nil {
 		return fmt.Errorf("write the environment: %w", err)
 	}
-	d.say("ready; run this in another terminal:")
+	d.printStep("ready; run this in another terminal:")
 	fmt.Fprintf(d.Err, "\n  . %s\n  weir submit --pool $WEIR_POOL --repo $WEIR_REPO --commit $WEIR_COMMIT -- ls\n"+
 		"  weir status --connect $WEIR_ADMIN\n\nCtrl-C stops everything.\n", file)
 	<-ctx.Done()
 	return nil
 }
 
-// makeOpen makes a directory that other users can enter, because builds may run as another user.
-func makeOpen(dir string) error {
+// makePublicDir makes a directory that other users can enter, because builds may run as another user.
+func makePublicDir(dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}

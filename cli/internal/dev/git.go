@@ -22,13 +22,13 @@ type repository struct {
 	sample bool // the source has no history, so this is a sample
 }
 
-// gitSource clones the repository of the working directory if that is weir's, and otherwise
+// prepareRepository clones the repository of the working directory if that is weir's, and otherwise
 // makes a small sample.
-func gitSource(ctx context.Context, dir string) (*repository, error) {
+func prepareRepository(ctx context.Context, dir string) (*repository, error) {
 	r := &repository{dir: filepath.Join(dir, "weir.git")}
-	top, err := git(ctx, "", "rev-parse", "--show-toplevel")
+	top, err := runGit(ctx, "", "rev-parse", "--show-toplevel")
 	if err == nil && isWeir(top) {
-		if _, err = git(ctx, "", "clone", "--quiet", "--bare", "--no-local", "--", top, r.dir); err != nil {
+		if _, err = runGit(ctx, "", "clone", "--quiet", "--bare", "--no-local", "--", top, r.dir); err != nil {
 			return nil, err
 		}
 	} else {
@@ -36,11 +36,11 @@ func gitSource(ctx context.Context, dir string) (*repository, error) {
 		if top, err = makeSample(ctx, filepath.Join(dir, "sample")); err != nil {
 			return nil, err
 		}
-		if _, err = git(ctx, "", "clone", "--quiet", "--bare", "--no-local", "--", top, r.dir); err != nil {
+		if _, err = runGit(ctx, "", "clone", "--quiet", "--bare", "--no-local", "--", top, r.dir); err != nil {
 			return nil, err
 		}
 	}
-	r.commit, err = git(ctx, r.dir, "rev-parse", "HEAD")
+	r.commit, err = runGit(ctx, r.dir, "rev-parse", "HEAD")
 	return r, err
 }
 
@@ -49,8 +49,8 @@ func isWeir(top string) bool {
 	return err == nil && strings.HasPrefix(string(mod), "module github.com/weirbuild/weir\n")
 }
 
-// git runs a git command without the user's configuration.
-func git(ctx context.Context, dir string, args ...string) (string, error) {
+// runGit runs a git command without the user's configuration.
+func runGit(ctx context.Context, dir string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "git", args...)
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(),

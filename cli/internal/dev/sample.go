@@ -49,7 +49,7 @@ func makeSample(ctx context.Context, dir string) (string, error) {
 		}
 	}
 	for _, args := range [][]string{{"init", "--quiet"}, {"add", "."}, {"commit", "--quiet", "-m", "greet"}} {
-		if _, err := git(ctx, dir, args...); err != nil {
+		if _, err := runGit(ctx, dir, args...); err != nil {
 			return "", err
 		}
 	}

@@ -73,7 +73,7 @@ func Start(ctx context.Context, c Config) (*Cluster, error) {
 		c.Host = "127.0.0.1"
 	}
 	cl := &Cluster{Config: c}
-	if err := cl.prepare(); err != nil {
+	if err := cl.prepareNodes(); err != nil {
 		return nil, err
 	}
 	for i := range cl.Nodes {
@@ -84,14 +84,14 @@ func Start(ctx context.Context, c Config) (*Cluster, error) {
 	if c.Command != nil {
 		return cl, nil
 	}
-	if err := cl.init(ctx); err != nil {
+	if err := cl.initAdmin(ctx); err != nil {
 		return nil, errors.Join(err, cl.Close())
 	}
 	return cl, nil
 }
 
-// prepare makes the CA, a certificate and a directory for each node.
-func (c *Cluster) prepare() error {
+// prepareNodes makes the CA, a certificate and a directory for each node.
+func (c *Cluster) prepareNodes() error {
 	ca, err := mtls.NewAuthority("weir on one machine", 7*24*time.Hour)
 	if err != nil {
 		return err
@@ -171,19 +171,19 @@ func (c *Cluster) StartNode(i int) error {
 		args = append(args, "--log-store", c.LogStore)
 	}
 	argv := slices.Concat(c.NodesBy[n.Name], []string{c.Binary}, args, c.Flags, c.NodeFlags[n.Name])
-	p, err := launch(n.Name, filepath.Join(n.Dir, "log"), argv[0], nil, argv[1:]...)
+	p, err := startProcess(n.Name, filepath.Join(n.Dir, "log"), argv[0], nil, argv[1:]...)
 	n.Process = p
 	return err
 }
 
-// init makes the first admin capability as soon as there is a leader.
-func (c *Cluster) init(ctx context.Context) error {
+// initAdmin makes the first admin capability as soon as there is a leader.
+func (c *Cluster) initAdmin(ctx context.Context) error {
 	file := filepath.Join(c.Dir, "admin.cap")
 	args := []string{"admin", "init", "--tls-dir", c.Nodes[0].TLSDir(), "--file", file, "--wait", "60s"}
 	for _, a := range c.Addresses() {
 		args = append(args, "--node", a)
 	}
-	p, err := launch("admin init", filepath.Join(c.Dir, "admin-init.log"), c.Binary, nil, args...)
+	p, err := startProcess("admin init", filepath.Join(c.Dir, "admin-init.log"), c.Binary, nil, args...)
 	if err != nil {
 		return err
 	}
@@ -220,7 +220,7 @@ func (c *Cluster) StartWorkerBy(by []string, name string, capFile string, flags 
 	argv := append(slices.Clone(by), c.Binary, "worker", "--connect", capFile, "--name", name, "--state-dir", filepath.Join(dir, "state"),
 		"--metrics-listen", "")
 	argv = append(argv, flags...)
-	p, err := launch(name, filepath.Join(dir, "log"), argv[0], nil, argv[1:]...)
+	p, err := startProcess(name, filepath.Join(dir, "log"), argv[0], nil, argv[1:]...)
 	if err != nil {
 		return nil, err
 	}

@@ -25,9 +25,9 @@ func MakeDir(prefix string) (dir string, remove func() error, err error) {
 	if dir, err = os.MkdirTemp(parent, prefix); err != nil {
 		return "", nil, fmt.Errorf("make a directory for the cluster: %w", err)
 	}
-	lock, err := hold(dir)
+	lock, err := lockDir(dir)
 	if err == nil {
-		err = errors.Join(os.Chmod(dir, 0o755), os.WriteFile(filepath.Join(dir, marker), nil, 0o600))
+		err = errors.Join(os.Chmod(dir, 0o755), os.WriteFile(filepath.Join(dir, markerFile), nil, 0o600))
 	}
 	if err != nil {
 		return "", nil, fmt.Errorf("make a directory for the cluster: %w", err)
@@ -38,8 +38,8 @@ func MakeDir(prefix string) (dir string, remove func() error, err error) {
 	}, nil
 }
 
-// hold locks a directory until the file is closed or this process ends.
-func hold(dir string) (*os.File, error) {
+// lockDir locks a directory until the file is closed or this process ends.
+func lockDir(dir string) (*os.File, error) {
 	f, err := os.Open(dir)
 	if err != nil {
 		return nil, err
@@ -51,24 +51,24 @@ func hold(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// marker is a file in each directory from MakeDir. Directories without it may be a user's.
-const marker = ".weir-temporary"
+// markerFile is a file in each directory from MakeDir. Directories without it may be a user's.
+const markerFile = ".weir-temporary"
 
 func removeAbandoned(parent, prefix string) {
-	marked, _ := filepath.Glob(filepath.Join(parent, prefix+"*", marker))
+	marked, _ := filepath.Glob(filepath.Join(parent, prefix+"*", markerFile))
 	for _, file := range marked {
 		dir := filepath.Dir(file)
-		if info, err := os.Lstat(dir); err != nil || !info.IsDir() || !own(info) {
+		if info, err := os.Lstat(dir); err != nil || !info.IsDir() || !isOwnedByUser(info) {
 			continue
 		}
-		if lock, err := hold(dir); err == nil {
+		if lock, err := lockDir(dir); err == nil {
 			_ = owndir.RemoveAll(dir) // the next one tries again
 			lock.Close()
 		}
 	}
 }
 
-func own(info fs.FileInfo) bool {
+func isOwnedByUser(info fs.FileInfo) bool {
 	s, ok := info.Sys().(*syscall.Stat_t)
 	return ok && int(s.Uid) == os.Geteuid()
 }

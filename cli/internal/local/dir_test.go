@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestMakeDirRemovesWhatTheKilledLeft(t *testing.T) {
+func TestMakeDirRemovesAbandonedDirs(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	live, remove, err := MakeDir("weir-test-")
 	if err != nil {
@@ -20,7 +20,7 @@ func TestMakeDirRemovesWhatTheKilledLeft(t *testing.T) {
 		}
 	}
 	for _, dir := range []string{left, other} {
-		if err := os.WriteFile(filepath.Join(dir, marker), nil, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, markerFile), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}

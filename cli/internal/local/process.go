@@ -26,8 +26,8 @@ type Process struct {
 	err  error
 }
 
-// launch starts the binary and appends its output to a log file.
-func launch(name, log, binary string, env []string, args ...string) (*Process, error) {
+// startProcess starts the binary and appends its output to a log file.
+func startProcess(name, log, binary string, env []string, args ...string) (*Process, error) {
 	out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", name, err)
@@ -39,16 +39,16 @@ func launch(name, log, binary string, env []string, args ...string) (*Process, e
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	p := &Process{Name: name, Log: log, cmd: cmd, done: make(chan struct{})}
 	started := make(chan error)
-	go p.tend(out, started) // ends with the process
+	go p.startAndWait(out, started) // ends with the process
 	if err := <-started; err != nil {
 		return nil, fmt.Errorf("start %s: %w", name, err)
 	}
 	return p, nil
 }
 
-// tend starts the process and waits for it on the same thread, because Pdeathsig kills the
+// startAndWait starts the process and waits for it on the same thread, because Pdeathsig kills the
 // process when the thread that started it ends.
-func (p *Process) tend(out *os.File, started chan<- error) {
+func (p *Process) startAndWait(out *os.File, started chan<- error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	defer out.Close()

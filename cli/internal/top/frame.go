@@ -19,12 +19,12 @@ const minWidth = 80
 // it takes. The lists share what is left of it: pools, workers, the queue.
 func Frame(s Sample, width, height int) []string {
 	width = max(width, minWidth)
-	lines := heading(s)
+	lines := headingLines(s)
 	pools, workers, queue := poolLines(s), workerLines(s, width), queueLines(s)
 	if height > 0 {
 		left := height - len(lines) - 2 // two empty lines between
-		share := fair(left, len(pools), len(workers), len(queue))
-		pools, workers, queue = fit(pools, share[0]), fit(workers, share[1]), fit(queue, share[2])
+		share := divideLines(left, len(pools), len(workers), len(queue))
+		pools, workers, queue = truncateList(pools, share[0]), truncateList(workers, share[1]), truncateList(queue, share[2])
 	}
 	for i, list := range [][]string{pools, workers, queue} {
 		if i > 0 {
@@ -33,13 +33,13 @@ func Frame(s Sample, width, height int) []string {
 		lines = append(lines, list...)
 	}
 	for i, line := range lines {
-		lines[i] = clip(strings.TrimRight(ui.Clean(line), " "), width)
+		lines[i] = clipLine(strings.TrimRight(ui.Clean(line), " "), width)
 	}
 	return lines
 }
 
-// fair divides lines among lists: none gets more than it needs.
-func fair(left int, needs ...int) []int {
+// divideLines divides lines among lists: none gets more than it needs.
+func divideLines(left int, needs ...int) []int {
 	share := make([]int, len(needs))
 	for left > 0 {
 		given := false
@@ -57,8 +57,8 @@ func fair(left int, needs ...int) []int {
 	return share
 }
 
-// fit cuts a list to n lines. The last line then says how many are missing.
-func fit(list []string, n int) []string {
+// truncateList cuts a list to n lines. The last line then says how many are missing.
+func truncateList(list []string, n int) []string {
 	if len(list) <= n {
 		return list
 	}
@@ -68,7 +68,7 @@ func fit(list []string, n int) []string {
 	return append(slices.Clone(list[:n-1]), fmt.Sprintf("  and %d more", len(list)-n+1))
 }
 
-func heading(s Sample) []string {
+func headingLines(s Sample) []string {
 	leader, well := "none", 0
 	for _, m := range s.Members {
 		if m.Leader {
@@ -117,7 +117,7 @@ func poolLines(s Sample) []string {
 			name += " (paused)"
 		}
 		lines = append(lines, fmt.Sprintf("%-16s %8d %8d %-21s %7s %7s %6s", ui.Clip(name, 16), p.Queued, p.Running,
-			gauge(max(all-free, 0), all), perMinute(r.Started, known), perMinute(r.Ended, known), perMinute(r.Failed, known)))
+			slotGauge(max(all-free, 0), all), perMinute(r.Started, known), perMinute(r.Ended, known), perMinute(r.Failed, known)))
 	}
 	if len(s.Pools) == 0 {
 		lines = append(lines, "there are no pools; create one with weir pool create")
@@ -132,8 +132,8 @@ func perMinute(n float64, known bool) string {
 	return fmt.Sprintf("%.1f", n)
 }
 
-// gauge shows how many of so many slots are taken, in gaugeWidth columns at most.
-func gauge(used, all int) string {
+// slotGauge shows how many of so many slots are taken, in gaugeWidth columns at most.
+func slotGauge(used, all int) string {
 	numbers := fmt.Sprintf("%d/%d", used, all)
 	width := max(min(10, gaugeWidth-len(numbers)-len("[] ")), 0)
 	full := 0
@@ -156,13 +156,13 @@ func workerLines(s Sample, width int) []string {
 		if w.Connected {
 			heard = ui.Short(time.Duration(w.LastHeardMsAgo) * time.Millisecond)
 		}
-		lines = append(lines, fmt.Sprintf("%-22s %-14s %-14s %8s %6s %s", ui.Clip(w.Name, 22), ui.Clip(w.Pool, 14), ui.Clip(state(w), 14),
+		lines = append(lines, fmt.Sprintf("%-22s %-14s %-14s %8s %6s %s", ui.Clip(w.Name, 22), ui.Clip(w.Pool, 14), ui.Clip(workerState(w), 14),
 			fmt.Sprintf("%d/%d", w.Running, w.Slots), heard, ui.Clip(w.Version, width-69)))
 	}
 	return lines
 }
 
-func state(w *pb.Worker) string {
+func workerState(w *pb.Worker) string {
 	if w.Pause != nil && w.State != "paused" {
 		return w.State + ", paused"
 	}
@@ -176,7 +176,7 @@ func queueLines(s Sample) []string {
 	for _, p := range s.Pools {
 		more += p.Queued
 	}
-	for i := range queueShown {
+	for i := range maxJobsPerQueue {
 		for _, p := range s.Pools {
 			view := s.Queue[p.Name]
 			if i >= len(view.GetQueue()) {
@@ -206,7 +206,7 @@ func queueLines(s Sample) []string {
 	return lines
 }
 
-func clip(text string, n int) string {
+func clipLine(text string, n int) string {
 	if runes := []rune(text); len(runes) > n {
 		return string(runes[:max(n-1, 0)]) + "…"
 	}

@@ -12,22 +12,22 @@ const rateWindow = time.Minute
 // Rate is in jobs per minute.
 type Rate struct{ Queued, Started, Ended, Failed float64 }
 
-// counts holds the events of the last window, by pool and second.
-type counts struct {
+// eventCounts holds the events of the last window, by pool and second.
+type eventCounts struct {
 	begun   time.Time
-	seconds map[string][]second
+	seconds map[string][]secondCounts
 }
 
-type second struct {
+type secondCounts struct {
 	at                             int64 // in seconds since the epoch
 	queued, started, ended, failed int
 }
 
-func newCounts(now time.Time) *counts {
-	return &counts{begun: now, seconds: map[string][]second{}}
+func newEventCounts(now time.Time) *eventCounts {
+	return &eventCounts{begun: now, seconds: map[string][]secondCounts{}}
 }
 
-func (c *counts) add(now time.Time, e *pb.Event) {
+func (c *eventCounts) countEvent(now time.Time, e *pb.Event) {
 	if c == nil {
 		return
 	}
@@ -36,7 +36,7 @@ func (c *counts) add(now time.Time, e *pb.Event) {
 		for len(list) > 0 && list[0].at <= now.Add(-rateWindow).Unix() {
 			list = list[1:]
 		}
-		list = append(list, second{at: now.Unix()})
+		list = append(list, secondCounts{at: now.Unix()})
 	}
 	s := &list[len(list)-1]
 	switch e.Kind {
@@ -54,7 +54,7 @@ func (c *counts) add(now time.Time, e *pb.Event) {
 }
 
 // perMinute returns the rates by pool, or nil if they are unknown.
-func (c *counts) perMinute(now time.Time) map[string]Rate {
+func (c *eventCounts) perMinute(now time.Time) map[string]Rate {
 	if c == nil {
 		return nil
 	}

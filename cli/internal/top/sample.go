@@ -35,22 +35,22 @@ type Cluster interface {
 var _ Cluster = (*client.Client)(nil)
 
 const (
-	queueShown = 20 // jobs to read from each pool's queue
-	queuesRead = 16 // pools whose queues are read
+	maxJobsPerQueue = 20 // jobs to read from each pool's queue
+	maxQueues       = 16 // pools whose queues are read
 )
 
-// source takes samples of a cluster.
-type source struct {
+// sampler takes samples of a cluster.
+type sampler struct {
 	cluster Cluster
 	pool    string // only this pool; empty: all pools
 
 	mu    sync.Mutex
-	rates *counts // nil: not known
+	rates *eventCounts // nil: not known
 	last  Sample
 }
 
-// take takes a sample. If that fails, it returns the last sample with the error.
-func (s *source) take(ctx context.Context) Sample {
+// takeSample takes a sample. If that fails, it returns the last sample with the error.
+func (s *sampler) takeSample(ctx context.Context) Sample {
 	next := Sample{At: time.Now(), Queue: map[string]*pb.PoolView{}}
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
@@ -63,7 +63,7 @@ func (s *source) take(ctx context.Context) Sample {
 		next.Workers = r.GetWorkers()
 		return err
 	})
-	g.Go(func() error { return s.takePools(ctx, &next) })
+	g.Go(func() error { return s.samplePools(ctx, &next) })
 	err := g.Wait()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -76,7 +76,7 @@ func (s *source) take(ctx context.Context) Sample {
 	return s.last
 }
 
-func (s *source) takePools(ctx context.Context, next *Sample) error {
+func (s *sampler) samplePools(ctx context.Context, next *Sample) error {
 	r, err := s.cluster.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
 	if err != nil {
 		return err
@@ -86,10 +86,10 @@ func (s *source) takePools(ctx context.Context, next *Sample) error {
 			continue
 		}
 		next.Pools = append(next.Pools, p)
-		if p.Queued == 0 || len(next.Queue) == queuesRead {
+		if p.Queued == 0 || len(next.Queue) == maxQueues {
 			continue
 		}
-		view, err := s.cluster.Admin().ShowPool(ctx, &pb.ShowPoolRequest{Name: p.Name, Limit: queueShown})
+		view, err := s.cluster.Admin().ShowPool(ctx, &pb.ShowPoolRequest{Name: p.Name, Limit: maxJobsPerQueue})
 		if err != nil {
 			return err
 		}
@@ -98,22 +98,22 @@ func (s *source) takePools(ctx context.Context, next *Sample) error {
 	return nil
 }
 
-// watch counts events for the rates until ctx ends. After a permanent error, there are no rates.
-func (s *source) watch(ctx context.Context) {
-	s.setRates(newCounts(time.Now()))
+// watchEvents counts events for the rates until ctx ends. After a permanent error, there are no rates.
+func (s *sampler) watchEvents(ctx context.Context) {
+	s.setRates(newEventCounts(time.Now()))
 	req := &pb.WatchEventsRequest{Pool: s.pool, Kinds: []string{"job-queued", "job-started", "job-ended"}}
 	_ = s.cluster.Events(ctx, req, func(batch *pb.Events) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for _, e := range batch.Events {
-			s.rates.add(time.Now(), e)
+			s.rates.countEvent(time.Now(), e)
 		}
 		return nil
 	}) // the columns of rates stay empty then
 	s.setRates(nil)
 }
 
-func (s *source) setRates(c *counts) {
+func (s *sampler) setRates(c *eventCounts) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.rates = c

@@ -21,13 +21,13 @@ type Options struct {
 // Live shows the cluster in a terminal until the user quits.
 func Live(ctx context.Context, cluster Cluster, o Options, in io.Reader, out io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
-	s := &source{cluster: cluster, pool: o.Pool}
+	s := &sampler{cluster: cluster, pool: o.Pool}
 	p := tea.NewProgram(&screen{}, tea.WithContext(ctx), tea.WithInput(in), tea.WithOutput(out))
 	var parts sync.WaitGroup
-	parts.Go(func() { s.watch(ctx) })
+	parts.Go(func() { s.watchEvents(ctx) })
 	parts.Go(func() {
-		every(ctx, o.Interval, func() bool {
-			p.Send(s.take(ctx))
+		repeatEvery(ctx, o.Interval, func() bool {
+			p.Send(s.takeSample(ctx))
 			return true
 		})
 	})
@@ -46,13 +46,13 @@ func Text(ctx context.Context, cluster Cluster, o Options, out io.Writer) error 
 	var parts sync.WaitGroup
 	defer parts.Wait()
 	defer cancel()
-	s := &source{cluster: cluster, pool: o.Pool}
+	s := &sampler{cluster: cluster, pool: o.Pool}
 	if o.Interval > 0 {
-		parts.Go(func() { s.watch(ctx) })
+		parts.Go(func() { s.watchEvents(ctx) })
 	}
 	first, err := true, error(nil)
-	every(ctx, max(o.Interval, time.Millisecond), func() bool {
-		sample := s.take(ctx)
+	repeatEvery(ctx, max(o.Interval, time.Millisecond), func() bool {
+		sample := s.takeSample(ctx)
 		if sample.Err != nil && (first || ctx.Err() != nil) {
 			err = sample.Err
 			return false
@@ -70,8 +70,8 @@ func Text(ctx context.Context, cluster Cluster, o Options, out io.Writer) error 
 	return err
 }
 
-// every calls a function repeatedly until it is done or ctx ends.
-func every(ctx context.Context, interval time.Duration, do func() bool) {
+// repeatEvery calls a function repeatedly until it is done or ctx ends.
+func repeatEvery(ctx context.Context, interval time.Duration, do func() bool) {
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	for ctx.Err() == nil && do() {

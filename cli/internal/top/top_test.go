@@ -14,8 +14,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// full is a sample with more of everything than a small terminal has lines.
-func full() Sample {
+// crowdedSample is a sample with more of everything than a small terminal has lines.
+func crowdedSample() Sample {
 	at := time.UnixMilli(1_700_000_000_000)
 	s := Sample{At: at, Members: []*pb.Member{{Name: "n1", Leader: true, Health: "ok"}, {Name: "n2", Health: "silent"}}, Queue: map[string]*pb.PoolView{}, Rates: map[string]Rate{}}
 	for i := range 9 {
@@ -37,7 +37,7 @@ func full() Sample {
 // A frame fits: nothing is wider than the terminal, and every list has lines.
 func TestFrameFits(t *testing.T) {
 	for _, size := range [][2]int{{80, 24}, {80, 40}, {132, 50}, {20, 24}} {
-		lines := Frame(full(), size[0], size[1])
+		lines := Frame(crowdedSample(), size[0], size[1])
 		if len(lines) > size[1] {
 			t.Errorf("%v: %d lines", size, len(lines))
 		}
@@ -53,7 +53,7 @@ func TestFrameFits(t *testing.T) {
 			}
 		}
 	}
-	if lines := Frame(full(), 80, 0); len(lines) < 200 {
+	if lines := Frame(crowdedSample(), 80, 0); len(lines) < 200 {
 		t.Errorf("as text there are %d lines", len(lines))
 	}
 	if text := strings.Join(Frame(Sample{}, 80, 24), "\n"); !strings.Contains(text, "no jobs are waiting") || !strings.Contains(text, "leader none") {
@@ -62,7 +62,7 @@ func TestFrameFits(t *testing.T) {
 }
 
 // What waits is never said to be nothing, also where no queue could be listed.
-func TestJobsThatAreNotListedWait(t *testing.T) {
+func TestFrameCountsUnlistedJobs(t *testing.T) {
 	s := Sample{At: time.UnixMilli(1), Pools: []*pb.Pool{{Name: "p", Queued: 2}}}
 	if text := strings.Join(Frame(s, 80, 24), "\n"); strings.Contains(text, "no jobs are waiting") || !strings.Contains(text, "\n2 jobs are waiting") {
 		t.Errorf("\n%s", text)
@@ -71,13 +71,13 @@ func TestJobsThatAreNotListedWait(t *testing.T) {
 
 func TestRates(t *testing.T) {
 	begun := time.Unix(1_700_000_000, 0)
-	c := newCounts(begun)
+	c := newEventCounts(begun)
 	at := func(s int) time.Time { return begun.Add(time.Duration(s) * time.Second) }
 	for s := range 30 {
-		c.add(at(s), &pb.Event{Pool: "linux", Kind: "job-started"})
+		c.countEvent(at(s), &pb.Event{Pool: "linux", Kind: "job-started"})
 	}
-	c.add(at(29), &pb.Event{Pool: "linux", Kind: "job-ended", Outcome: pb.OutcomeKind_OUTCOME_FAILED})
-	c.add(at(29), &pb.Event{Pool: "linux", Kind: "job-ended", Outcome: pb.OutcomeKind_OUTCOME_SUCCEEDED})
+	c.countEvent(at(29), &pb.Event{Pool: "linux", Kind: "job-ended", Outcome: pb.OutcomeKind_OUTCOME_FAILED})
+	c.countEvent(at(29), &pb.Event{Pool: "linux", Kind: "job-ended", Outcome: pb.OutcomeKind_OUTCOME_SUCCEEDED})
 	if r := c.perMinute(at(30))["linux"]; r.Started != 60 || r.Ended != 4 || r.Failed != 2 {
 		t.Errorf("after half a minute: %+v", r)
 	}
@@ -89,11 +89,11 @@ func TestRates(t *testing.T) {
 	}
 }
 
-// down is a cluster that answers nothing.
-type down struct{ Cluster }
+// downCluster is a cluster that answers nothing.
+type downCluster struct{ Cluster }
 
-func (down) Admin() pb.AdminServiceClient { return downAdmin{} }
-func (down) Members() pb.MembershipClient { return downMembers{} }
+func (downCluster) Admin() pb.AdminServiceClient { return downAdmin{} }
+func (downCluster) Members() pb.MembershipClient { return downMembers{} }
 
 type downAdmin struct{ pb.AdminServiceClient }
 
@@ -114,14 +114,14 @@ func (downMembers) ListMembers(context.Context, *pb.ListMembersRequest, ...grpc.
 }
 
 // What was known stays on the screen, with why it is old; as text, one look fails.
-func TestOutOfReach(t *testing.T) {
-	s := &source{cluster: down{}, last: full()}
-	got := s.take(context.Background())
+func TestSampleOfUnreachableCluster(t *testing.T) {
+	s := &sampler{cluster: downCluster{}, last: crowdedSample()}
+	got := s.takeSample(context.Background())
 	if text := strings.Join(Frame(got, 80, 24), "\n"); !strings.Contains(text, "OUTDATED") || !strings.Contains(text, "no node answers") || !strings.Contains(text, "a-pool") {
 		t.Errorf("\n%s", text)
 	}
 	var out bytes.Buffer
-	if err := Text(context.Background(), down{}, Options{}, &out); !errors.Is(err, errDown) || out.Len() > 0 {
+	if err := Text(context.Background(), downCluster{}, Options{}, &out); !errors.Is(err, errDown) || out.Len() > 0 {
 		t.Errorf("as text: %v, %q", err, out.String())
 	}
 }

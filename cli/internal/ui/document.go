@@ -27,7 +27,7 @@ type Document struct {
 // Print implements Printer.
 func (d Document) Print(m proto.Message, _ func(*Table)) error {
 	var w documentWriter
-	w.message(m.ProtoReflect())
+	w.writeMessage(m.ProtoReflect())
 	var tidy bytes.Buffer
 	err := w.err
 	if err == nil && d.Line {
@@ -43,30 +43,30 @@ func (d Document) Print(m proto.Message, _ func(*Table)) error {
 	return err
 }
 
-// moments are the fields with a time since the epoch, by their names in a Document.
+// timestampFields are the fields with a time since the epoch, by their names in a Document.
 // Every other field in milliseconds is a duration.
-var moments = map[protoreflect.Name]string{
+var timestampFields = map[protoreflect.Name]string{
 	"at_ms": "at", "certificate_expires_ms": "certificate_expires_at", "committed_ms": "committed_at", "created_ms": "created_at", "ended_ms": "ended_at",
 	"fair_start_ms": "fair_start_at", "first_seen_ms": "first_seen_at", "not_before_ms": "not_before", "now_ms": "now",
 	"revoked_ms": "revoked_at", "saved_ms": "saved_at", "settled_ms": "settled_at", "since_ms": "since", "started_ms": "started_at", "submitted_ms": "submitted_at",
 	"snapshot_ms": "snapshot_at", "last_backup_ms": "last_backup_at",
 }
 
-// moment is how a Document has a time: with milliseconds, so that texts sort as times do.
-const moment = "2006-01-02T15:04:05.000Z"
+// timestampLayout is how a Document has a time: with milliseconds, so that texts sort as times do.
+const timestampLayout = "2006-01-02T15:04:05.000Z"
 
-// choices are the messages in which a number that is 0 was not chosen.
-var choices = map[protoreflect.Name]bool{"PoolConfig": true, "JobSpec": true, "Limits": true, "ClientInPool": true}
+// optionalNumberMessages are the messages in which a number that is 0 was not chosen.
+var optionalNumberMessages = map[protoreflect.Name]bool{"PoolConfig": true, "JobSpec": true, "Limits": true, "ClientInPool": true}
 
-// noneAtZero are the numbers that say "none" with 0 in any message.
-var noneAtZero = map[protoreflect.Name]bool{
+// omittedAtZero are the numbers that say "none" with 0 in any message.
+var omittedAtZero = map[protoreflect.Name]bool{
 	"attempt": true, "exit_code": true, "first_job": true, "job": true, "last_contact_ms": true, "lease": true, "leash_ms": true, "max_queued": true,
 	"max_running": true, "max_urgent_per_hour": true, "next_before": true, "seq": true,
 }
 
-// nameOf is a field's name in a Document.
-func nameOf(f protoreflect.FieldDescriptor) string {
-	if name, ok := moments[f.Name()]; ok {
+// documentName is a field's name in a Document.
+func documentName(f protoreflect.FieldDescriptor) string {
+	if name, ok := timestampFields[f.Name()]; ok {
 		return name
 	}
 	if f.Name() == "last_heard_ms_ago" {
@@ -75,21 +75,21 @@ func nameOf(f protoreflect.FieldDescriptor) string {
 	return string(f.Name())
 }
 
-// always says that a field is there whatever its value is: lists, yes or no, and most numbers.
-func always(f protoreflect.FieldDescriptor) bool {
+// isAlwaysPresent says that a field is there whatever its value is: lists, yes or no, and most numbers.
+func isAlwaysPresent(f protoreflect.FieldDescriptor) bool {
 	switch f.Kind() {
 	case protoreflect.StringKind, protoreflect.BytesKind, protoreflect.MessageKind, protoreflect.EnumKind:
 		return f.IsList()
 	case protoreflect.BoolKind:
 		return f.ContainingOneof() == nil
 	}
-	_, isMoment := moments[f.Name()]
-	return f.IsList() || !isMoment && !choices[f.ContainingMessage().Name()] && !noneAtZero[f.Name()]
+	_, isMoment := timestampFields[f.Name()]
+	return f.IsList() || !isMoment && !optionalNumberMessages[f.ContainingMessage().Name()] && !omittedAtZero[f.Name()]
 }
 
-// succeeded says that a message is the outcome of a build that ended well: 0 is an exit
+// isSuccessOutcome says that a message is the outcome of a build that ended well: 0 is an exit
 // code there, and none in other outcomes.
-func succeeded(m protoreflect.Message) bool {
+func isSuccessOutcome(m protoreflect.Message) bool {
 	kind := m.Descriptor().Fields().ByName("kind")
 	return kind != nil && kind.Enum() != nil && kind.Enum().Values().ByNumber(m.Get(kind).Enum()).Name() == "OUTCOME_SUCCEEDED"
 }
@@ -107,7 +107,7 @@ func enumWord(values protoreflect.EnumValueDescriptors, n protoreflect.EnumNumbe
 		return "back-off"
 	}
 	prefix := strings.TrimSuffix(string(values.ByNumber(0).Name()), "UNSPECIFIED")
-	return words(string(v.Name()), prefix)
+	return enumToWords(string(v.Name()), prefix)
 }
 
 // documentWriter has the JSON that is written so far.
@@ -116,33 +116,33 @@ type documentWriter struct {
 	err error
 }
 
-func (w *documentWriter) message(m protoreflect.Message) {
+func (w *documentWriter) writeMessage(m protoreflect.Message) {
 	w.WriteByte('{')
 	separator := ""
 	for i := range m.Descriptor().Fields().Len() {
 		f := m.Descriptor().Fields().Get(i)
-		if !m.Has(f) && !always(f) && (f.Name() != "exit_code" || !succeeded(m)) {
+		if !m.Has(f) && !isAlwaysPresent(f) && (f.Name() != "exit_code" || !isSuccessOutcome(m)) {
 			continue
 		}
 		if f.Name() == "last_contact_ms" && m.Get(f).Int() < 0 { // never
 			continue
 		}
 		w.WriteString(separator)
-		w.scalar(nameOf(f))
+		w.writeScalar(documentName(f))
 		w.WriteByte(':')
 		if job, ok := m.Interface().(*pb.Job); ok && f.Name() == "state" {
-			w.scalar(State(job))
+			w.writeScalar(State(job))
 		} else {
-			w.field(f, m.Get(f))
+			w.writeField(f, m.Get(f))
 		}
 		separator = ","
 	}
 	w.WriteByte('}')
 }
 
-func (w *documentWriter) field(f protoreflect.FieldDescriptor, v protoreflect.Value) {
+func (w *documentWriter) writeField(f protoreflect.FieldDescriptor, v protoreflect.Value) {
 	if !f.IsList() {
-		w.value(f, v)
+		w.writeValue(f, v)
 		return
 	}
 	w.WriteByte('[')
@@ -150,26 +150,26 @@ func (w *documentWriter) field(f protoreflect.FieldDescriptor, v protoreflect.Va
 		if i > 0 {
 			w.WriteByte(',')
 		}
-		w.value(f, v.List().Get(i))
+		w.writeValue(f, v.List().Get(i))
 	}
 	w.WriteByte(']')
 }
 
-func (w *documentWriter) value(f protoreflect.FieldDescriptor, v protoreflect.Value) {
-	_, isMoment := moments[f.Name()]
+func (w *documentWriter) writeValue(f protoreflect.FieldDescriptor, v protoreflect.Value) {
+	_, isMoment := timestampFields[f.Name()]
 	switch {
 	case f.Message() != nil:
-		w.message(v.Message())
+		w.writeMessage(v.Message())
 	case f.Enum() != nil:
-		w.scalar(enumWord(f.Enum().Values(), v.Enum()))
+		w.writeScalar(enumWord(f.Enum().Values(), v.Enum()))
 	case isMoment:
-		w.scalar(time.UnixMilli(v.Int()).UTC().Format(moment))
+		w.writeScalar(time.UnixMilli(v.Int()).UTC().Format(timestampLayout))
 	case isHash(f):
-		w.scalar(hex.EncodeToString(v.Bytes()))
+		w.writeScalar(hex.EncodeToString(v.Bytes()))
 	case f.Kind() == protoreflect.BytesKind:
-		w.scalar(base64.StdEncoding.EncodeToString(v.Bytes()))
+		w.writeScalar(base64.StdEncoding.EncodeToString(v.Bytes()))
 	default:
-		w.scalar(v.Interface())
+		w.writeScalar(v.Interface())
 	}
 }
 
@@ -177,7 +177,7 @@ func isHash(f protoreflect.FieldDescriptor) bool {
 	return f.Kind() == protoreflect.BytesKind && strings.HasSuffix(string(f.Name()), "sha256")
 }
 
-func (w *documentWriter) scalar(v any) {
+func (w *documentWriter) writeScalar(v any) {
 	enc := json.NewEncoder(&w.Buffer)
 	enc.SetEscapeHTML(false)
 	w.err = errors.Join(w.err, enc.Encode(v))

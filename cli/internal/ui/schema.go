@@ -28,17 +28,17 @@ func messageSchema(d protoreflect.MessageDescriptor, defs map[string]*jsonschema
 		if f.IsList() {
 			of = &jsonschema.Schema{Type: "array", Items: of}
 		}
-		s.Properties[nameOf(f)] = of
-		s.PropertyOrder = append(s.PropertyOrder, nameOf(f))
-		if always(f) {
-			s.Required = append(s.Required, nameOf(f))
+		s.Properties[documentName(f)] = of
+		s.PropertyOrder = append(s.PropertyOrder, documentName(f))
+		if isAlwaysPresent(f) {
+			s.Required = append(s.Required, documentName(f))
 		}
 	}
 	return ref
 }
 
 func valueSchema(f protoreflect.FieldDescriptor, defs map[string]*jsonschema.Schema) *jsonschema.Schema {
-	_, isMoment := moments[f.Name()]
+	_, isMoment := timestampFields[f.Name()]
 	switch {
 	case f.Message() != nil:
 		return messageSchema(f.Message(), defs)

@@ -97,7 +97,7 @@ func TestPrinters(t *testing.T) {
 	}
 }
 
-func TestOnlyATerminalGetsShortenedText(t *testing.T) {
+func TestClipShortensOnlyForTerminals(t *testing.T) {
 	row := func(table *Table) { table.Row(table.Clip("a name of\n27 characters", 10)) }
 	for whole, want := range map[bool]string{false: "a name of…\n", true: "a name of 27 characters\n"} {
 		var text bytes.Buffer

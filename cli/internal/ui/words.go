@@ -30,7 +30,7 @@ func State(j *pb.Job) string {
 
 // OutcomeKind is a kind in words: OUTCOME_WORKER_LOST is "worker lost".
 func OutcomeKind(k pb.OutcomeKind) string {
-	return words(k.String(), "OUTCOME_")
+	return enumToWords(k.String(), "OUTCOME_")
 }
 
 // Outcome is an outcome in a few words.
@@ -49,7 +49,7 @@ func Outcome(o *pb.Outcome) string {
 // Why is an outcome's message after a colon, or "" if it adds nothing to Outcome.
 func Why(o *pb.Outcome) string {
 	m := Clean(o.GetMessage())
-	if p := programEnd.FindStringSubmatch(m); p != nil && strings.Contains(Outcome(o), p[2]) {
+	if p := exitMessagePattern.FindStringSubmatch(m); p != nil && strings.Contains(Outcome(o), p[2]) {
 		m = strings.Trim(p[1]+"; "+p[3], "; ")
 	}
 	if m == "" || strings.Contains(Outcome(o), m) {
@@ -58,16 +58,16 @@ func Why(o *pb.Outcome) string {
 	return ": " + m
 }
 
-// programEnd matches a message that tells how the program ended: Outcome names the exit code
+// exitMessagePattern matches a message that tells how the program ended: Outcome names the exit code
 // or signal already. The parts around it may tell where, and what else was wrong.
-var programEnd = regexp.MustCompile(`^(?:(.*): )?(?:the (?:program|command) exited with code|exit code:|the program was killed by) (\w+)(?:; (.*))?$`)
+var exitMessagePattern = regexp.MustCompile(`^(?:(.*): )?(?:the (?:program|command) exited with code|exit code:|the program was killed by) (\w+)(?:; (.*))?$`)
 
 // CapabilityKind is a kind in one word.
 func CapabilityKind(k pb.CapabilityKind) string {
-	return words(k.String(), "CAPABILITY_")
+	return enumToWords(k.String(), "CAPABILITY_")
 }
 
-func words(name, prefix string) string {
+func enumToWords(name, prefix string) string {
 	return strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(name, prefix)), "_", " ")
 }
 
@@ -119,14 +119,14 @@ func cutWord(word string, n int) (parts []string) {
 func CommandLine(argv []string) string {
 	words := make([]string, len(argv))
 	for i, a := range argv {
-		if words[i] = a; a == "" || strings.ContainsFunc(a, special) {
+		if words[i] = a; a == "" || strings.ContainsFunc(a, needsQuoting) {
 			words[i] = "'" + strings.ReplaceAll(a, "'", `'\''`) + "'"
 		}
 	}
 	return strings.Join(words, " ")
 }
 
-// special says that a character needs quotes in a shell.
-func special(r rune) bool {
+// needsQuoting says that a character needs quotes in a shell.
+func needsQuoting(r rune) bool {
 	return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("_-+=:,./@%^", r))
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// killAfter is when the leader is killed after the build's start. It is short, because a fast
+// killDelay is when the leader is killed after the build's start. It is short, because a fast
 // machine compiles the standard library in a few seconds.
-const killAfter = 2 * time.Second
+const killDelay = 2 * time.Second
 
 // buildScript compiles and tests a package with an empty cache, so that it takes a while. It
 // prints a dot every quarter of a second to show pauses in the log.
@@ -38,7 +38,7 @@ for round in 1 2 3 4 5 6 7 8 9 10 11 12; do
 done
 `
 
-func (d *demo) script() (argv []string, what string) {
+func (d *demo) buildCommand() (argv []string, what string) {
 	if _, err := exec.LookPath("go"); err != nil {
 		return []string{"sh", "-c", plainScript}, "checksums of all files, twelve times (install Go to see a real build)"
 	}
@@ -48,25 +48,25 @@ func (d *demo) script() (argv []string, what string) {
 	return []string{"sh", "-c", fmt.Sprintf(buildScript, "./workerd/spool")}, "go build and go test of workerd/spool, with an empty cache"
 }
 
-// account holds the demo's measurements.
-type account struct {
-	before, after string
-	killed        time.Time
-	refused       time.Duration // from the kill to the next acknowledged submit
-	tries         int
-	extra         uint64 // the job of that submit
-	pause         time.Duration
+// measurements holds the demo's measurements.
+type measurements struct {
+	oldLeader, newLeader string
+	killed               time.Time
+	outage               time.Duration // from the kill to the next acknowledged submit
+	tries                int
+	secondJob            uint64 // the job of that submit
+	logPause             time.Duration
 }
 
-// story submits the build, kills the leader in the middle and checks the result.
-func (d *demo) story(ctx context.Context) error {
+// runFailover submits the build, kills the leader in the middle and checks the result.
+func (d *demo) runFailover(ctx context.Context) error {
 	cl, err := d.cluster.Client(d.submitCap, client.Options{RetryFor: time.Minute})
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	argv, what := d.script()
-	d.say("submitting a build of %s at %.12s: %s", d.repoURL, d.repo.commit, what)
+	argv, what := d.buildCommand()
+	d.printStep("submitting a build of %s at %.12s: %s", d.repoURL, d.repo.commit, what)
 	reply, err := cl.Submit(ctx, &pb.SubmitRequest{Pool: poolName, Spec: &pb.JobSpec{
 		Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: argv}},
 		Git:  &pb.GitContext{Url: d.repoURL, Commits: []string{d.repo.commit}},
@@ -76,14 +76,14 @@ func (d *demo) story(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("submit the build: %w", err)
 	}
-	d.say("job %d is acknowledged: a majority of nodes has it on disk", reply.Job)
+	d.printStep("job %d is acknowledged: a majority of nodes has it on disk", reply.Job)
 	view := newViewer(d)
-	var told account
+	var told measurements
 	group, groupCtx := errgroup.WithContext(ctx)
 	group.Go(func() error {
 		select {
 		case <-view.running:
-		case <-view.ended:
+		case <-view.finished:
 			return errors.New("no worker ran the build: the messages above say why")
 		case <-groupCtx.Done():
 			return nil
@@ -102,17 +102,17 @@ func (d *demo) story(ctx context.Context) error {
 		}
 		return err
 	}
-	told.pause = view.pauseAfter(told.killed)
-	return d.conclude(ctx, cl, job, view, told)
+	told.logPause = view.longestPauseAround(told.killed)
+	return d.reportResults(ctx, cl, job, view, told)
 }
 
 // killLeader waits a moment, kills the leader with SIGKILL and measures how long the cluster
 // accepts no jobs.
-func (d *demo) killLeader(ctx context.Context, view *viewer) (account, error) {
-	var a account
+func (d *demo) killLeader(ctx context.Context, view *viewer) (measurements, error) {
+	var a measurements
 	select {
-	case <-time.After(killAfter):
-	case <-view.ended:
+	case <-time.After(killDelay):
+	case <-view.finished:
 		return a, errors.New("the build ended before the leader could be killed")
 	case <-ctx.Done():
 		return a, context.Cause(ctx)
@@ -126,25 +126,25 @@ func (d *demo) killLeader(ctx context.Context, view *viewer) (account, error) {
 	if err != nil {
 		return a, err
 	}
-	a.before = leader.Name
-	view.say("kill -9 %d: %s, the leader", leader.Process.Pid(), leader.Name)
+	a.oldLeader = leader.Name
+	view.printStep("kill -9 %d: %s, the leader", leader.Process.Pid(), leader.Name)
 	a.killed = time.Now()
 	leader.Process.Kill()
 	leader.Process = nil
-	if err := d.measureRefusal(ctx, &a); err != nil {
+	if err := d.measureOutage(ctx, &a); err != nil {
 		return a, err
 	}
-	view.say("the cluster accepts jobs again, %v after the kill", a.refused.Round(time.Millisecond))
+	view.printStep("the cluster accepts jobs again, %v after the kill", a.outage.Round(time.Millisecond))
 	next, err := d.cluster.Leader(ctx, admin)
 	if err != nil {
 		return a, err
 	}
-	a.after = next.Name
+	a.newLeader = next.Name
 	return a, nil
 }
 
-// measureRefusal submits a second small job until it is acknowledged.
-func (d *demo) measureRefusal(ctx context.Context, a *account) error {
+// measureOutage submits a second small job until it is acknowledged.
+func (d *demo) measureOutage(ctx context.Context, a *measurements) error {
 	cl, err := d.cluster.Client(d.submitCap, client.Options{RetryFor: time.Minute, Notice: func(string) { a.tries++ }})
 	if err != nil {
 		return err
@@ -156,17 +156,17 @@ func (d *demo) measureRefusal(ctx context.Context, a *account) error {
 	if err != nil {
 		return fmt.Errorf("submit a job after killing the leader: %w", err)
 	}
-	a.extra, a.refused = r.Job, time.Since(a.killed)
+	a.secondJob, a.outage = r.Job, time.Since(a.killed)
 	return nil
 }
 
-// conclude checks the results and prints them.
-func (d *demo) conclude(ctx context.Context, cl *client.Client, job *pb.Job, view *viewer, a account) error {
-	same, bytes, err := view.compare()
+// reportResults checks the results and prints them.
+func (d *demo) reportResults(ctx context.Context, cl *client.Client, job *pb.Job, view *viewer, a measurements) error {
+	same, bytes, err := view.compareWithSpool()
 	if err != nil {
 		return err
 	}
-	extra, err := cl.Follow(ctx, &pb.WatchRequest{Id: a.extra}, silent{})
+	extra, err := cl.Follow(ctx, &pb.WatchRequest{Id: a.secondJob}, silentFollower{})
 	if err != nil {
 		return fmt.Errorf("follow the second job: %w", err)
 	}
@@ -177,10 +177,10 @@ func (d *demo) conclude(ctx context.Context, cl *client.Client, job *pb.Job, vie
 	fmt.Fprintln(d.Err)
 	table := func(name, text string) { fmt.Fprintf(d.Err, "  %-16s %s\n", name, text) }
 	table("build", fmt.Sprintf("job %d %s after %d attempt(s)", job.Id, ui.Outcome(job.Outcome), len(job.Attempts)))
-	table("leader before", a.before+" (killed with SIGKILL)")
-	table("leader after", a.after)
-	table("submits waited", fmt.Sprintf("for %v; the next job is %d, %s", a.refused.Round(time.Millisecond), a.extra, ui.Outcome(extra.Outcome)))
-	table("log paused", fmt.Sprintf("for at most %v, around the kill", a.pause.Round(time.Millisecond)))
+	table("leader before", a.oldLeader+" (killed with SIGKILL)")
+	table("leader after", a.newLeader)
+	table("submits waited", fmt.Sprintf("for %v; the next job is %d, %s", a.outage.Round(time.Millisecond), a.secondJob, ui.Outcome(extra.Outcome)))
+	table("log paused", fmt.Sprintf("for at most %v, around the kill", a.logPause.Round(time.Millisecond)))
 	table("log", fmt.Sprintf("%d bytes, %s", bytes, verdict))
 	fmt.Fprintln(d.Err)
 	switch {
@@ -194,8 +194,8 @@ func (d *demo) conclude(ctx context.Context, cl *client.Client, job *pb.Job, vie
 	return nil
 }
 
-// silent follows a job without printing anything.
-type silent struct{}
+// silentFollower follows a job without printing anything.
+type silentFollower struct{}
 
-func (silent) Event(*pb.JobEvent) error { return nil }
-func (silent) Log(*pb.LogData) error    { return nil }
+func (silentFollower) Event(*pb.JobEvent) error { return nil }
+func (silentFollower) Log(*pb.LogData) error    { return nil }

@@ -5,17 +5,17 @@ import (
 	"sync"
 )
 
-// mail is a queue of messages for a stream. Its reader takes all of them at once.
-type mail[T any] struct {
+// outbox is a queue of messages for a stream. Its reader takes all of them at once.
+type outbox[T any] struct {
 	wake chan struct{}
 
 	mu    sync.Mutex
 	items []T
 }
 
-func newMail[T any]() *mail[T] { return &mail[T]{wake: make(chan struct{}, 1)} }
+func newOutbox[T any]() *outbox[T] { return &outbox[T]{wake: make(chan struct{}, 1)} }
 
-func (m *mail[T]) add(item T) {
+func (m *outbox[T]) add(item T) {
 	m.mu.Lock()
 	m.items = append(m.items, item)
 	m.mu.Unlock()
@@ -25,8 +25,8 @@ func (m *mail[T]) add(item T) {
 	}
 }
 
-// take waits until there is something.
-func (m *mail[T]) take(ctx context.Context) ([]T, error) {
+// takeAll waits until there is something.
+func (m *outbox[T]) takeAll(ctx context.Context) ([]T, error) {
 	for {
 		select {
 		case <-ctx.Done():
