@@ -38,8 +38,8 @@ func (c *Client) poolIndex(pool string) (int, bool) {
 	return slices.BinarySearchFunc(c.Pools, pool, func(p PoolAllowance, name string) int { return cmp.Compare(p.Pool, name) })
 }
 
-// withPoolAllowance returns the client's pools with one of them changed. It leaves out a pool where the
-// general allowance applies.
+// withPoolAllowance returns the client's per-pool allowances with p added or replaced. An empty
+// allowance is removed, because the general one then applies.
 func (c *Client) withPoolAllowance(p PoolAllowance) []PoolAllowance {
 	pools := slices.Clone(c.Pools)
 	i, had := c.poolIndex(p.Pool)
@@ -54,7 +54,7 @@ func (c *Client) withPoolAllowance(p PoolAllowance) []PoolAllowance {
 	return pools
 }
 
-// limitsIn is In, with the pool's limits where the client has none.
+// limitsIn is like In, but uses the pool's limits where the client has none.
 func (c *Client) limitsIn(p *Pool) Allowance {
 	a, l := c.In(p.Name), p.Limits()
 	a.MaxQueued = cmp.Or(a.MaxQueued, int(l.MaxQueuedPerClient))

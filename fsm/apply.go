@@ -6,8 +6,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Events of many commands share a slice. A new one has space for eventSliceSize, and is made when
-// fewer than minFreeEvents fit into the old one.
+// The events of many commands share a slice of eventSliceSize. A new slice is allocated when the
+// current one has room for fewer than minFreeEvents.
 const (
 	minFreeEvents  = 8
 	eventSliceSize = 256
@@ -32,8 +32,8 @@ func (s *State) Begin() {
 	s.batchEvents, s.uncutFrom = s.batchEvents[:0], len(s.events)
 }
 
-// Events returns the events of the batch in order, in a few slices. The outer slice is valid until
-// the next batch begins. The events themselves never change.
+// Events returns the events of the batch in order, split over a few slices. The outer slice is valid
+// until the next batch begins. The events themselves never change.
 func (s *State) Events() [][]Event {
 	s.cutEvents()
 	return s.batchEvents
@@ -155,8 +155,8 @@ func (s *State) dispatchCommand(c *pb.Command) Result {
 	}
 }
 
-// advanceTime moves time forward and makes the changes that are due. Each command makes a limited number
-// of them, so that none takes long. A Tick at Due makes the rest.
+// advanceTime moves time forward and makes the changes that are due. Each command makes a limited
+// number of them, so that none takes long. A Tick at Due makes the rest.
 func (s *State) advanceTime(c *pb.Command) {
 	if c.GetTimeEpoch() == s.timeEpoch {
 		s.now = max(s.now, min(c.GetIssuedAtMs(), maxTime))

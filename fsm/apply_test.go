@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// TestApplyKnowsEveryCommand applies an empty one of every kind: whatever the answer,
-// none may panic, and the state stays sound.
+// TestApplyKnowsEveryCommand applies an empty command of every kind. Whatever the result, none may
+// panic, and the invariants must hold.
 func TestApplyKnowsEveryCommand(t *testing.T) {
 	ops := (&pb.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("op").Fields()
 	for i := range ops.Len() {
@@ -28,7 +28,7 @@ func TestApplyKnowsEveryCommand(t *testing.T) {
 	}
 }
 
-// TestApplyPanicsOnUnknownCommands stops rather than diverge, before anything changes.
+// A node must stop rather than diverge, and must do so before anything changes.
 func TestApplyPanicsOnUnknownCommands(t *testing.T) {
 	level := &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.FeatureLevel + 1}}}
 	newer := fsmtest.Tick()
@@ -50,7 +50,7 @@ func TestApplyPanicsOnUnknownCommands(t *testing.T) {
 	}
 }
 
-// TestTimeOnlyMovesForward holds for late and for absurd clocks.
+// Time moves only forward, even if a clock is late or absurd.
 func TestTimeOnlyMovesForward(t *testing.T) {
 	s := fsm.New()
 	for _, step := range []struct{ issued, now int64 }{
@@ -63,7 +63,7 @@ func TestTimeOnlyMovesForward(t *testing.T) {
 	}
 }
 
-// TestRefusalsChangeNothing but the time.
+// A refused command changes nothing but the time.
 func TestRefusalsChangeNothing(t *testing.T) {
 	s, g := fsm.New(), fsmtest.NewGenerator(3)
 	for range 2000 {

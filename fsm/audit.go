@@ -19,8 +19,8 @@ import (
 
 const auditLevel = 4
 
-// draftAuditEntry begins the audit's entry for a command, before the command is applied. It returns nil for
-// commands that are not audited.
+// draftAuditEntry prepares the audit entry for a command, before the command is applied. It returns
+// nil for commands that are not audited.
 func (s *State) draftAuditEntry(c *pb.Command) *pb.Change {
 	if c.GetActor() == nil || s.level < auditLevel && c.GetSetFeatureLevel().GetLevel() < auditLevel {
 		return nil
@@ -40,7 +40,7 @@ func (s *State) draftAuditEntry(c *pb.Command) *pb.Change {
 	return d
 }
 
-// recordAuditEntry adds a draft to the audit if its command has changed something.
+// recordAuditEntry adds a draft to the audit if its command changed something.
 func (s *State) recordAuditEntry(d *pb.Change, r Result) {
 	if d == nil || r.Refusal != nil || r.Repeat {
 		return
@@ -113,7 +113,7 @@ func (s *State) describeChange(c *pb.Command) *pb.Change {
 	}
 }
 
-// describeJobChange is describe for changes to a job by anybody but its client.
+// describeJobChange describes a change to a job by anyone other than its client.
 func (s *State) describeJobChange(c *pb.Command) *pb.Change {
 	by, _ := s.Capability(c.GetActor().GetCapability())
 	switch op := c.GetOp().(type) {
@@ -187,7 +187,7 @@ func configDiffText(old, next *pb.PoolConfig) string {
 	return strings.Join(parts, " ")
 }
 
-// presentFieldsText lists the fields that a message has, except those named.
+// presentFieldsText lists the fields that are set in a message, except the named ones.
 func presentFieldsText(m proto.Message, but ...string) string {
 	var parts []string
 	r := m.ProtoReflect()
@@ -213,7 +213,7 @@ func fieldText(m protoreflect.Message, f protoreflect.FieldDescriptor) string {
 	return m.Get(f).String()
 }
 
-// recordChange is for changes outside the state. Only the audit keeps them.
+// recordChange accepts a change made outside the state, which only the audit records.
 func (s *State) recordChange(c *pb.RecordChange) Result {
 	if c.GetAction() == "" {
 		return refuse(Invalid, "record change: no action is named")
@@ -221,7 +221,7 @@ func (s *State) recordChange(c *pb.RecordChange) Result {
 	return Result{}
 }
 
-// emitHappenings emits events for what happened outside the state, and changes nothing.
+// emitHappenings emits events for things that happened outside the state. It changes nothing.
 func (s *State) emitHappenings(c *pb.Tell) Result {
 	if n := len(c.GetHappenings()); n > MaxHappenings {
 		return refuse(Invalid, "%d happenings in one command; the limit is %d", n, MaxHappenings)
@@ -270,7 +270,7 @@ func (s *State) ForgottenChanges() uint64 {
 	return s.lastChange
 }
 
-// addAuditEntry restores an entry of the audit.
+// addAuditEntry adds an entry of the audit.
 func (b *builder) addAuditEntry(c *pb.Change) error {
 	what := fmt.Sprintf("change %d", c.GetNumber())
 	last, _, some := b.s.changes.m.Max()

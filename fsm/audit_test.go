@@ -110,7 +110,7 @@ func TestAudit(t *testing.T) {
 	}
 }
 
-// The audit is bounded: the oldest go, and it says up to where.
+// The audit drops its oldest entries, and reports the last one that it dropped.
 func TestAuditIsBounded(t *testing.T) {
 	s := raiseToAuditLevel(fsm.New())
 	for range fsm.MaxChanges + 5 {
@@ -147,8 +147,8 @@ func TestAuditIsBounded(t *testing.T) {
 	}
 }
 
-// A pause may wait for a worker that has never come: whichever comes first under
-// the name is paused, and only that.
+// A worker can be paused before it has ever connected. The pause applies to the first worker that
+// registers under the name, and to no other.
 func TestPauseBeforeFirstConnect(t *testing.T) {
 	s := raiseToAuditLevel(fsm.New())
 	s.Apply(fsmtest.CreatePool("linux", nil))
@@ -193,7 +193,7 @@ func TestPauseBeforeFirstConnect(t *testing.T) {
 	}
 }
 
-// What is told is among the events, and changes nothing.
+// A Tell command emits its happenings as events, and changes nothing.
 func TestTellOnlyEmitsEvents(t *testing.T) {
 	s := raiseToAuditLevel(fsm.New())
 	before := s.Hash()

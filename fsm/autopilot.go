@@ -10,7 +10,7 @@ import (
 
 // Limits of the autopilot's settings.
 const (
-	MinVoters          = 3 // fewer survive no failure
+	MinVoters          = 3 // fewer cannot survive a failure
 	maxMinVoters       = 9
 	maxRoles           = 256
 	minAutopilotDelay  = 1000 // milliseconds
@@ -18,7 +18,7 @@ const (
 	maxRemoveDeadAfter = 365 * 24 * 3600 * 1000
 )
 
-// Autopilot has the autopilot's settings and the roles of members; nil: none were set.
+// Autopilot returns the autopilot's settings and the members' roles, or nil if none were set.
 func (s *State) Autopilot() *pb.Autopilot { return s.autopilot }
 
 func (s *State) setAutopilot(c *pb.Autopilot) Result {
@@ -29,14 +29,14 @@ func (s *State) setAutopilot(c *pb.Autopilot) Result {
 	return Result{}
 }
 
-// keepAutopilot leaves a restored cluster the roles of its own members, and its own settings if it has any.
+// keepAutopilot carries the members' roles over a restore, and also the settings if the cluster had any.
 func (s *State) keepAutopilot(old *State) {
 	if s.autopilot != nil || old.autopilot != nil {
 		s.autopilot = &pb.Autopilot{Settings: cmp.Or(old.autopilot.GetSettings(), s.autopilot.GetSettings()), Roles: old.autopilot.GetRoles()}
 	}
 }
 
-// ValidateZone checks the name of a zone; empty: no zone.
+// ValidateZone checks the name of a zone. Empty means no zone.
 func ValidateZone(zone string) error {
 	if zone == "" {
 		return nil

@@ -10,11 +10,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A snapshot file comes into the state in parts, as commands of their own, and one more command
-// replaces the state by it. So every node does that at the same place in the log, and a restore
-// that is interrupted has changed nothing.
+// A snapshot file is uploaded into the state in parts, one command each, and a final command
+// replaces the state with it. So every node switches at the same log index, and an interrupted
+// restore changes nothing.
 
-// restoredMessage is what the running attempts of a snapshot end with.
+// restoredMessage is the outcome message of attempts that were running when the snapshot was taken.
 const restoredMessage = "the cluster was restored from a snapshot"
 
 const (
@@ -23,15 +23,15 @@ const (
 	maxFormerClusters = 16             // former clusters that are remembered
 )
 
-// upload is the state of a snapshot file on its way. It is immutable.
+// upload is a snapshot file that is being uploaded. It is immutable.
 type upload struct {
 	id    uint64
-	at    int64 // when the last part came
-	bytes int   // of all parts, as they are kept
+	at    int64 // when the last part arrived
+	bytes int   // stored size of all parts
 	parts []*pb.StagedPart
 }
 
-// stageSnapshot keeps one more part.
+// stageSnapshot stores the next part of an upload.
 func (s *State) stageSnapshot(c *pb.StageSnapshot) Result {
 	if c.GetUpload() == 0 {
 		s.upload = nil
@@ -53,14 +53,14 @@ func (s *State) stageSnapshot(c *pb.StageSnapshot) Result {
 	return Result{}
 }
 
-// dropStaleUpload gives up a restore that was interrupted.
+// dropStaleUpload discards the upload of an interrupted restore.
 func (s *State) dropStaleUpload() {
 	if s.upload != nil && s.now-s.upload.at > uploadTimeout {
 		s.upload = nil
 	}
 }
 
-// stagedUpload is the upload, or an empty one.
+// stagedUpload returns the current upload, or an empty one.
 func (s *State) stagedUpload() *upload {
 	if s.upload == nil {
 		return &upload{}
@@ -68,10 +68,10 @@ func (s *State) stagedUpload() *upload {
 	return s.upload
 }
 
-// Staged says whether parts of an upload are here.
+// Staged reports whether the state has parts of an upload.
 func (s *State) Staged(id uint64) bool { return s.upload != nil && s.upload.id == id }
 
-// newReader reads all parts.
+// newReader returns a reader over all parts.
 func (u *upload) newReader() io.Reader {
 	readers := make([]io.Reader, len(u.parts))
 	for i, p := range u.parts {
@@ -106,7 +106,7 @@ func (r *partReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// restoreSnapshot replaces the state by the staged one.
+// restoreSnapshot replaces the state with the staged one.
 func (s *State) restoreSnapshot(c *pb.RestoreSnapshot) Result {
 	if !s.Staged(c.GetUpload()) || uint64(len(s.upload.parts)) != c.GetParts() {
 		return refuse(Refused, "restore a snapshot: not all of its parts are here: another restore has begun, or this one took too long; start it again")
@@ -134,8 +134,8 @@ func (s *State) restoreSnapshot(c *pb.RestoreSnapshot) Result {
 	return Result{}
 }
 
-// checkConcurrencyOverlap refuses to forget a build that takes a concurrency key: another one could start
-// beside it.
+// checkConcurrencyOverlap refuses a restore that would forget a build holding a concurrency key,
+// because another build with that key could then start while it still runs.
 func (s *State) checkConcurrencyOverlap(next *State) *Refusal {
 	check := func(j *Job, lease LeaseID) *Refusal {
 		if _, _, known := next.Attempt(lease); known || j.Concurrency == "" {
@@ -159,8 +159,8 @@ func (s *State) checkConcurrencyOverlap(next *State) *Refusal {
 	return nil
 }
 
-// inheritFrom makes a restored state the successor of the one that it replaces. Time, numbers and
-// the feature level only go forward, and no attempt runs any more.
+// inheritFrom makes a restored state the successor of the one that it replaces. Time, ids and the
+// feature level only move forward, and all running attempts end.
 func (s *State) inheritFrom(old *State, isOwnSnapshot bool) {
 	s.now, s.timeEpoch = max(s.now, old.now), max(s.timeEpoch, old.timeEpoch)
 	s.epoch, s.lastLease = max(s.epoch, old.epoch)+1, 0
@@ -188,7 +188,7 @@ func (s *State) inheritFrom(old *State, isOwnSnapshot bool) {
 	}
 }
 
-// keepAudit keeps the audit if it continues that of the snapshot.
+// keepAudit keeps the current audit if it is a continuation of the snapshot's.
 func (s *State) keepAudit(old *State) {
 	last, _ := s.changes.get(s.lastChange)
 	same, known := old.changes.get(s.lastChange)
@@ -197,9 +197,10 @@ func (s *State) keepAudit(old *State) {
 	}
 }
 
-// keepCapabilities keeps what must not change with a restore: admins and backups can go on, and what
-// was revoked stays revoked, unless that was because its client or pool was removed. A snapshot of this
-// cluster undoes that of another one: admins from there go on only if it has capabilities from there too.
+// keepCapabilities carries capabilities over a restore. Admin and backup capabilities stay valid, and
+// revoked ones stay revoked, unless they were revoked because their client or pool was removed.
+// Restoring this cluster's own snapshot undoes the restore of another cluster's: that cluster's admins
+// stay valid only if the snapshot has capabilities from it too.
 func (s *State) keepCapabilities(old *State, isOwnSnapshot bool) {
 	related := []string{""}
 	for c := range s.caps.values() {
@@ -237,7 +238,7 @@ func (s *State) addFormerCluster(id string) {
 // FormerCluster reports whether the state of the cluster with this id was restored here.
 func (s *State) FormerCluster(id string) bool { return slices.Contains(s.formerClusters, id) }
 
-// noteBackup keeps when the state was backed up last, and where.
+// noteBackup records when and where the state was last backed up.
 func (s *State) noteBackup(c *pb.Backup) Result {
 	if c.GetSavedMs() <= 0 || c.GetSavedMs() > maxTime || c.GetEveryMs() < 0 || c.GetEveryMs() > MaxDuration || len(c.GetTo()) > MaxReasonLen {
 		return refuse(Invalid, "note a backup: a number or size is out of range")
@@ -249,7 +250,7 @@ func (s *State) noteBackup(c *pb.Backup) Result {
 	return Result{}
 }
 
-// rewindBackups changes the times of the last backup and of a restore that is on its way.
+// rewindBackups adjusts the times of the last backup and of an upload in progress.
 func (s *State) rewindBackups(t timeChange) {
 	s.keepLogsUntil = min(s.keepLogsUntil, t.to+displacedLogRetention)
 	if s.lastBackup.GetSavedMs() > t.to {
@@ -263,14 +264,14 @@ func (s *State) rewindBackups(t timeChange) {
 	}
 }
 
-// LastBackup is the newest snapshot file that was stored as a backup; nil: none was.
+// LastBackup returns the newest snapshot file that was stored as a backup, or nil.
 func (s *State) LastBackup() *pb.Backup { return s.lastBackup }
 
-// BeforeRestore reports whether a lease was given before the state was last restored from a
+// BeforeRestore reports whether a lease was granted before the state was last restored from a
 // backup.
 func (s *State) BeforeRestore(id LeaseID) bool { return id.epochNumber() < s.epoch }
 
-// addStagedPart takes over a staged part from a snapshot.
+// addStagedPart adds a part of an upload that was in progress when the snapshot was taken.
 func (b *builder) addStagedPart(p *pb.StagedPart) error {
 	if b.s.upload == nil {
 		return misplacedError("a staged part")

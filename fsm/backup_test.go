@@ -84,7 +84,7 @@ seeds:
 			}
 		}
 		replay := restore(t, snapshot(t, s))
-		for range 200 { // it goes on as any other
+		for range 200 { // the restored state works like any other
 			c := g.Next(s)
 			if a, b := fsmtest.Render(s.Apply(c)), fsmtest.Render(replay.Apply(c)); a != b {
 				t.Fatalf("seed %d: %v answered\n%sand after a restart\n%s", seed, c, a, b)
@@ -173,7 +173,7 @@ func TestRestoreCommandRefusals(t *testing.T) {
 	}
 }
 
-// The members of the cluster that was saved are not those of the one that is restored.
+// The snapshot's cluster and the cluster that restores it have different members.
 func TestRestoreKeepsOwnMemberRoles(t *testing.T) {
 	saved, s := fsm.New(), fsm.New()
 	fsmtest.Apply(t, saved, fsmtest.SetAutopilot(5, "old"))

@@ -8,7 +8,7 @@ import (
 	"github.com/weirbuild/weir/fsm/fsmtest"
 )
 
-// A batch's events are those of its results, however they are cut.
+// A batch's events equal those of its results, however they are split into slices.
 func TestBatchEventsMatchResults(t *testing.T) {
 	s, g := fsm.New(), fsmtest.NewGenerator(11)
 	for batch := range 300 {

@@ -5,7 +5,7 @@ import (
 	"math/bits"
 )
 
-// clientJobs says which of 64 consecutive jobs belong to a client, with one bit for each.
+// clientJobs is a bitmap of which of 64 consecutive jobs belong to a client.
 type clientJobs struct {
 	client string
 	word   uint64 // job id divided by 64
@@ -27,7 +27,7 @@ func (s *State) dropClientJob(client string, id JobID) {
 	s.byClient.set(c)
 }
 
-// clientJobsEntry returns the entry for a job. If the client has none, the entry has no bits.
+// clientJobsEntry returns the bitmap that covers a job. It is empty if the client has no job in it.
 func (s *State) clientJobsEntry(client string, id JobID) clientJobs {
 	key := clientJobs{client: client, word: uint64(id) / 64}
 	if c, ok := s.byClient.get(key); ok {
@@ -36,7 +36,7 @@ func (s *State) clientJobsEntry(client string, id JobID) clientJobs {
 	return key
 }
 
-// jobsOf returns the ids of a client's jobs from one on, the newest first.
+// jobsOf returns the ids of a client's jobs in descending order, starting at from.
 func (s *State) jobsOf(client string, from JobID) iter.Seq[JobID] {
 	return func(yield func(JobID) bool) {
 		for c := range s.byClient.descendFrom(clientJobs{client: client, word: uint64(from) / 64}) {

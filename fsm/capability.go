@@ -14,8 +14,8 @@ const capabilityPrefix = "cap-"
 // BackupCapabilityLevel is the feature level from which there are backup capabilities.
 const BackupCapabilityLevel = 10
 
-// createCapability stores the hash of a secret and what it allows. The same command again is a
-// repeat.
+// createCapability stores the hash of a secret and the permissions that it grants. It is
+// idempotent.
 func (s *State) createCapability(c *pb.CreateCapability, by *pb.Actor, level uint32) Result {
 	cp, err := newCapability(c)
 	if err != nil {
@@ -68,7 +68,7 @@ func newCapability(c *pb.CreateCapability) (*Capability, error) {
 	return cp, cp.validateKind()
 }
 
-// validateKind checks that a capability has exactly what its kind requires.
+// validateKind checks that a capability has exactly the fields that its kind requires.
 func (c *Capability) validateKind() error {
 	forClient := c.Kind == pb.CapabilityKind_CAPABILITY_SUBMIT
 	switch {
@@ -119,8 +119,8 @@ func (s *State) makeRoomForCapability() *Refusal {
 	return nil
 }
 
-// revokeCapability revokes a capability. It stays known for a while, so that its holder gets
-// the reason. The last admin capability cannot be revoked, because nobody could create another.
+// revokeCapability revokes a capability. The record is kept for a while, so that its holder can be
+// told why. The last admin capability cannot be revoked, because nobody could create another.
 func (s *State) revokeCapability(c *pb.RevokeCapability) Result {
 	cp, ok := s.Capability(c.GetId())
 	switch {
@@ -154,7 +154,7 @@ func (c *Capability) isValidAdmin() bool {
 	return c.Kind == pb.CapabilityKind_CAPABILITY_ADMIN && c.Revoked == 0
 }
 
-// survivesRestore reports whether the capability stays although a restored snapshot lacks it.
+// survivesRestore reports whether the capability is kept even if a restored snapshot lacks it.
 func (c *Capability) survivesRestore() bool {
 	return c.isValidAdmin() || c.Kind == pb.CapabilityKind_CAPABILITY_BACKUP && c.Revoked == 0
 }

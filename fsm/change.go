@@ -5,7 +5,7 @@ package fsm
 // made in the current batch, so it is changed in place. Other records are copied, once in each
 // batch.
 
-// changePool returns a pool's record for changes.
+// changePool returns a pool's record, which the caller may modify.
 func (s *State) changePool(name string) *Pool {
 	p, _ := s.pools.get(name)
 	if p.batch == s.batch {
@@ -17,7 +17,7 @@ func (s *State) changePool(name string) *Pool {
 	return &next
 }
 
-// changeWorker returns a worker's record for changes.
+// changeWorker returns a worker's record, which the caller may modify.
 func (s *State) changeWorker(pool, name string) *Worker {
 	w, _ := s.lookupWorker(pool, name)
 	if w.batch == s.batch {
@@ -29,7 +29,7 @@ func (s *State) changeWorker(pool, name string) *Worker {
 	return &next
 }
 
-// changeShare returns a client's share for changes. It creates a missing one.
+// changeShare returns a client's share, which the caller may modify. It creates a missing one.
 func (s *State) changeShare(pool, client string) *Share {
 	h, ok := s.lookupShare(pool, client)
 	if ok && h.batch == s.batch {
@@ -44,7 +44,7 @@ func (s *State) changeShare(pool, client string) *Share {
 	return &next
 }
 
-// changeCost returns a measured cost for changes. known is false if it is new.
+// changeCost returns a measured cost, which the caller may modify. known is false if it is new.
 func (s *State) changeCost(key Cost) (c *Cost, known bool) {
 	s.probe.cost = key
 	c, known = s.costs.get(&s.probe.cost)
@@ -62,13 +62,13 @@ func (s *State) changeCost(key Cost) (c *Cost, known bool) {
 	return &next, known
 }
 
-// lookupWorker is Worker without allocation, for Apply.
+// lookupWorker is like Worker, but does not allocate. Only Apply may use it.
 func (s *State) lookupWorker(pool, name string) (*Worker, bool) {
 	s.probe.worker.Pool, s.probe.worker.Name = pool, name
 	return s.workers.get(&s.probe.worker)
 }
 
-// lookupShare is Share without allocation, for Apply.
+// lookupShare is like Share, but does not allocate. Only Apply may use it.
 func (s *State) lookupShare(pool, client string) (*Share, bool) {
 	s.probe.share.Pool, s.probe.share.Client = pool, client
 	return s.shares.get(&s.probe.share)

@@ -8,9 +8,8 @@ import (
 	"github.com/weirbuild/weir/fsm/fsmtest"
 )
 
-// TestCloneIsIndependent reads clones while their original changes, as a node
-// does that writes a snapshot: each must stay what it was. The race detector
-// watches.
+// TestCloneIsIndependent reads clones while their original changes, as a node does when it writes
+// a snapshot. The clones must not change. It is most useful under the race detector.
 func TestCloneIsIndependent(t *testing.T) {
 	s, g := fsm.New(), fsmtest.NewGenerator(11)
 	var readers sync.WaitGroup
@@ -33,7 +32,7 @@ func TestCloneIsIndependent(t *testing.T) {
 	readers.Wait()
 }
 
-// TestCloneMayChange too, without a trace in the original.
+// Changing a clone does not affect the original.
 func TestCloneMayChange(t *testing.T) {
 	s, g := fsm.New(), fsmtest.NewGenerator(12)
 	for range 1000 {

@@ -83,7 +83,7 @@ func (s *State) checkConcurrencyLimit(j *Job) *Refusal {
 	return nil
 }
 
-// checkRunningLimits returns the limit that prevents a job from starting now, or nil.
+// checkRunningLimits refuses a job if a limit prevents it from starting now.
 func (s *State) checkRunningLimits(j *Job, renewalTimeout int64) *Refusal {
 	p, _ := s.pools.get(j.Pool)
 	limits := p.Limits()
@@ -114,8 +114,8 @@ func (s *State) checkRunningLimits(j *Job, renewalTimeout int64) *Refusal {
 	return nil
 }
 
-// holdConcurrencyKey makes an ended attempt hold its concurrency key if its worker may not have killed the
-// build yet. a is part of the job's next record.
+// holdConcurrencyKey makes an ended attempt hold its concurrency key if its worker may not have
+// killed the build yet. a is part of the job's next record.
 func (s *State) holdConcurrencyKey(next *Job, a *Attempt) {
 	if next.Concurrency == "" || !mayStillRun(a.Outcome.GetKind()) {
 		return
@@ -125,13 +125,13 @@ func (s *State) holdConcurrencyKey(next *Job, a *Attempt) {
 	s.changeConcurrency(next, func(m *ConcurrencyLimit) { m.Held++ })
 }
 
-// mayStillRun reports whether a build may still run after its attempt has ended like this: if the
-// cluster ended it, or a worker that was restarted.
+// mayStillRun reports whether a build may still be running after its attempt ended with this
+// outcome: the cluster ended it, or its worker was restarted.
 func mayStillRun(kind pb.OutcomeKind) bool {
 	return !isWorkerOutcome(kind) || kind == pb.OutcomeKind_OUTCOME_WORKER_RESTARTED
 }
 
-// freeConcurrencyKey frees a concurrency key that holdConcurrencyKey has kept.
+// freeConcurrencyKey releases a key that holdConcurrencyKey has kept.
 func (s *State) freeConcurrencyKey(c *pb.FreePermit) Result {
 	lease := LeaseID(c.GetLease())
 	j, a, ok := s.Attempt(lease)
@@ -161,7 +161,7 @@ func (j *Job) holdsConcurrencyKey() bool {
 	return j.Concurrency != "" && slices.ContainsFunc(j.Attempts, func(a Attempt) bool { return a.Held })
 }
 
-// linkConcurrency counts a job from a snapshot at its concurrency key.
+// linkConcurrency counts a restored job towards its concurrency key.
 func (b *builder) linkConcurrency(j *Job) error {
 	if j.Concurrency == "" {
 		return nil

@@ -4,17 +4,16 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A new measurement moves the average by a fourth of the difference, so about the last ten
+// A new measurement moves the average by a quarter of the difference, so roughly the last ten
 // builds count. A cached build that took longer than the average moves it less: it may have
-// waited for the build that made its cache.
+// waited for the build that filled its cache.
 const (
 	averageDivisor     = 4
 	slowAverageDivisor = 16
 )
 
-// learnDuration stores how long an ended attempt took, for its cache hint and for its client. A
-// client's average is the estimate for new hints. It uses only integers, so that all nodes
-// agree.
+// learnDuration records how long an ended attempt took, for its cache hint and for its client. A
+// client's average is the estimate for new hints. It uses only integers, so that all nodes agree.
 func (s *State) learnDuration(j *Job, a *Attempt) {
 	if !isRepresentative(a.Outcome.GetKind()) || !s.isLearning(j.Pool) {
 		return
@@ -26,7 +25,7 @@ func (s *State) learnDuration(j *Job, a *Attempt) {
 	s.recordMeasurement(Cost{Pool: j.Pool, Client: j.Client, Plain: j.Hint == ""}, took, a.Cached)
 }
 
-// isRepresentative reports whether a build that ended like this shows how long such builds take.
+// isRepresentative reports whether a build with this outcome shows how long such builds take.
 func isRepresentative(kind pb.OutcomeKind) bool {
 	return kind == pb.OutcomeKind_OUTCOME_SUCCEEDED || kind == pb.OutcomeKind_OUTCOME_FAILED ||
 		kind == pb.OutcomeKind_OUTCOME_TIMED_OUT
@@ -37,8 +36,8 @@ func (s *State) isLearning(pool string) bool {
 	return ok && p.Limits().Learn == pb.Switch_SWITCH_ON
 }
 
-// recordMeasurement updates the averages of key. If the pool has too many, it removes the least recently
-// measured one.
+// recordMeasurement updates the averages of key. If the pool has too many, it removes the least
+// recently measured one.
 func (s *State) recordMeasurement(key Cost, took int64, cached bool) {
 	c, known := s.changeCost(key)
 	if cached {
@@ -56,7 +55,7 @@ func (s *State) recordMeasurement(key Cost, took int64, cached bool) {
 	}
 }
 
-// movingAverage returns the average after one more measurement. An average of 0 has none yet.
+// movingAverage returns the average after one more measurement. An average of 0 means no data yet.
 func movingAverage(average, took, longerPart int64) int64 {
 	switch {
 	case average == 0:
@@ -93,7 +92,7 @@ func (s *State) Estimate(p *Pool, client, hint string) (cached, uncached int64) 
 	return s.estimateWithKey(p, client, hint, new(Cost))
 }
 
-// estimateWithKey is Estimate with memory for the keys that it looks up.
+// estimateWithKey implements Estimate, using key as scratch space for its lookups.
 func (s *State) estimateWithKey(p *Pool, client, hint string, key *Cost) (cached, uncached int64) {
 	limits := p.Limits()
 	cached, uncached = limits.CachedCostMs, limits.UncachedCostMs

@@ -9,12 +9,12 @@ const epochLevel = 7
 // skipLevel is the feature level from which job ids can be left out.
 const skipLevel = 9
 
-// msPerEpoch limits how fast workers can use up epochs. There are at most as many as hours
-// since 1970, so even a lying worker needs decades to use them all.
+// msPerEpoch limits how fast workers can use up epochs. The epoch never exceeds the number of
+// hours since 1970, so even a lying worker needs decades to exhaust them.
 const msPerEpoch = 3600 * 1000
 
-// bumpEpoch starts a new epoch after a restore from a backup. Later leases then have higher
-// numbers than those in the lost part of the log, or than the given one that a worker knows.
+// bumpEpoch starts a new epoch after a restore from a backup. Later leases then have higher numbers
+// than any in the lost part of the log, and than c.Above, a lease that a worker reported.
 func (s *State) bumpEpoch(c *pb.BumpEpoch) Result {
 	next := s.epoch + 1
 	if above := LeaseID(c.GetAbove()); above != 0 && s.level >= epochLevel {
@@ -29,9 +29,9 @@ func (s *State) bumpEpoch(c *pb.BumpEpoch) Result {
 	return Result{}
 }
 
-// JobsToSkip returns how many job ids a command leaves out if the end of the log is lost, and the
-// feature level that the command then needs. If a new job got the id of a lost one, a client that
-// waits for the lost job would get the wrong result.
+// JobsToSkip returns how many job ids to skip when the end of the log is lost, and the feature
+// level that skipping requires. If a new job got the id of a lost one, a client waiting for the
+// lost job would get the wrong result.
 func (s *State) JobsToSkip() (jobs, level uint32) {
 	if s.level < skipLevel {
 		return 0, 0
@@ -58,7 +58,7 @@ func (s *State) Lost(id LeaseID) (bool, *Refusal) {
 
 func (id LeaseID) epochNumber() uint64 { return uint64(id >> leaseCounterBits) }
 
-// wasGranted reports whether a lease with this or a higher number exists.
+// wasGranted reports whether a lease with this or a higher number was granted.
 func (s *State) wasGranted(id LeaseID) bool {
 	return id <= LeaseID(s.epoch<<leaseCounterBits|s.lastLease)
 }

@@ -64,7 +64,7 @@ const (
 //	key    1 to 128 printable ASCII characters without space: request keys
 //	hint   1 to 256 bytes of UTF-8 without control characters
 
-// ValidateName checks the name of a pool, client or worker. what says which, for the error.
+// ValidateName checks the name of a pool, client or worker. Errors refer to it as what.
 func ValidateName(what, name string) error {
 	return validateName(what, name, "")
 }
@@ -126,7 +126,7 @@ func ValidateHint(hint string) error {
 	return validateText("cache hint", hint)
 }
 
-// ValidateWebURL checks the URL of the web pages; empty: there are none.
+// ValidateWebURL checks the URL of the web pages. Empty means none.
 func ValidateWebURL(url string) error {
 	rest, secure := strings.CutPrefix(url, "https://")
 	if !secure {
@@ -170,7 +170,7 @@ func ValidateRate(rate float64) error {
 	return nil
 }
 
-// validateRules checks a submit's conditions for starting and repeating the job.
+// validateRules checks a submit's rules for starting and retrying the job.
 func validateRules(c *pb.SubmitJob) error {
 	if timeout := c.GetLeashMs(); timeout < 0 || timeout > MaxDuration {
 		return fmt.Errorf("renewal timeout of %d ms is out of range: 0 to %d", timeout, MaxDuration)
@@ -201,8 +201,7 @@ func ValidateConcurrency(key string, most uint32) error {
 	return validateText("concurrency key", key)
 }
 
-// ValidateRetryExits checks exit codes after which a job is tried again: sorted, without
-// duplicates.
+// ValidateRetryExits checks the exit codes that cause a retry: they must be sorted and unique.
 func ValidateRetryExits(exits []int32) error {
 	if len(exits) > MaxRetryExits {
 		return fmt.Errorf("%d exit codes to retry after; the limit is %d", len(exits), MaxRetryExits)

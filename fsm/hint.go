@@ -9,8 +9,8 @@ import (
 // hintLevel is the feature level from which a (hint, worker) pair has its latest lease.
 const hintLevel = 5
 
-// recordHint notes that a worker builds with a hint, and reports whether it had done so before.
-// If the pool has too many pairs, it removes the least recently used one.
+// recordHint records that a worker builds with a hint, and reports whether it had done so before.
+// If the pool has too many (hint, worker) pairs, it removes the least recently used one.
 func (s *State) recordHint(pool, hint, worker string, lease LeaseID) (had bool) {
 	h := &Hint{Pool: pool, Hint: hint, Worker: worker, Used: s.now}
 	if s.level >= hintLevel {
@@ -117,8 +117,8 @@ func (s *State) countPending(pool, hint string, delta int) {
 	s.pending.set(n)
 }
 
-// internHint returns the state's own string for a known hint, so that a million jobs with one hint
-// share it.
+// internHint returns the state's own string for a known hint, so that a million jobs with one
+// hint share it.
 func (s *State) internHint(pool, hint string) string {
 	if hint == "" {
 		return ""

@@ -19,11 +19,11 @@ func (s *State) storeJob(old, j *Job) {
 		s.linkJob(j)
 		s.countTransition(j, old.State, j.State)
 	} else if j.Waiting() {
-		s.linkJob(j) // the new record has the same place
+		s.linkJob(j) // replaces the old record in the same position
 	}
 }
 
-// removeJob removes a job.
+// removeJob removes a job from all tables, indexes and counts.
 func (s *State) removeJob(j *Job) {
 	s.unlinkJob(j)
 	s.countTransition(j, j.State, noState)

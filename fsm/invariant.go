@@ -7,7 +7,7 @@ import (
 )
 
 // Check verifies all records, references, orders, indexes and counts. It takes O(n log n), and
-// is meant for tests and for operators in doubt.
+// is meant for tests and for operators who suspect corruption.
 func (s *State) Check() error {
 	fresh, err := s.rebuildFromRecords()
 	if err != nil {
@@ -19,7 +19,7 @@ func (s *State) Check() error {
 	return nil
 }
 
-// rebuildFromRecords builds the state again from copies of its records.
+// rebuildFromRecords builds a new state from copies of this one's primary records.
 func (s *State) rebuildFromRecords() (*State, error) {
 	b := builder{s: New()}
 	b.s.now, b.s.level, b.s.lastJob, b.s.epoch = s.now, s.level, s.lastJob, s.epoch
@@ -55,8 +55,8 @@ func addAll[T any](records iter.Seq[T], enter func(T) error) error {
 	return nil
 }
 
-// withCopy makes a function of the builder take copies, because the builder keeps the records
-// that it gets.
+// withCopy wraps a builder method so that it gets a copy of each record, because the builder
+// modifies and keeps the records.
 func withCopy[T any](enter func(*T) error) func(*T) error {
 	return func(r *T) error {
 		c := *r
@@ -69,7 +69,7 @@ func (s *State) compareIndexes(f *State) error {
 		what string
 		same bool
 	}{
-		{"count of good admin capabilities", s.admins == f.admins},
+		{"count of valid admin capabilities", s.admins == f.admins},
 		{"counts of pools", sameItems(s.pools.values(), f.pools.values(), equalTo[Pool])},
 		{"counts of shares", sameItems(s.shares.all(), f.shares.all(), equalTo[Share])},
 		{"counts of workers", sameItems(s.workers.all(), f.workers.all(), func(a, b *Worker) bool {
@@ -77,9 +77,9 @@ func (s *State) compareIndexes(f *State) error {
 		})},
 		{"backlog", sameItems(s.backlog.all(), f.backlog.all(), isIdentical)},
 		{"back-off", sameItems(s.backoff.all(), f.backoff.all(), isIdentical)},
-		{"limits on waiting", sameItems(s.waitLimits.all(), f.waitLimits.all(), isIdentical)},
+		{"wait limits", sameItems(s.waitLimits.all(), f.waitLimits.all(), isIdentical)},
 		{"running jobs", sameItems(s.running.all(), f.running.all(), isIdentical)},
-		{"settled jobs", sameItems(s.finished.all(), f.finished.all(), isIdentical)},
+		{"finished jobs", sameItems(s.finished.all(), f.finished.all(), isIdentical)},
 		{"jobs by client", sameItems(s.byClient.all(), f.byClient.all(), isIdentical)},
 		{"leases", samePairs(s.leases.all(), f.leases.all())},
 		{"pending hints", sameItems(s.pending.all(), f.pending.all(), equalTo[pendingHint])},
@@ -97,7 +97,7 @@ func (s *State) compareIndexes(f *State) error {
 		{"request keys by client", samePairs(s.keyCounts.all(), f.keyCounts.all())},
 	} {
 		if !c.same {
-			return fmt.Errorf("the index is not what the records say: %s", c.what)
+			return fmt.Errorf("an index does not match the records: %s", c.what)
 		}
 	}
 	return nil

@@ -114,7 +114,7 @@ func (s *State) admitJob(j *Job, sliding bool) (*Pool, *Client, *Refusal) {
 }
 
 // acceptJob gives the job its id and its place in the queue. The caller stores it once it knows
-// whether the job waits.
+// whether the job has to wait.
 func (s *State) acceptJob(j *Job, p *Pool, client *Client, sliding bool) {
 	s.lastJob++
 	j.ID = s.lastJob
@@ -127,7 +127,7 @@ func (s *State) acceptJob(j *Job, p *Pool, client *Client, sliding bool) {
 	s.emitJob(JobQueued, j)
 }
 
-// cancelJob ends a waiting job, or asks the worker of a running job to stop it.
+// cancelJob finishes a waiting job, or asks the worker of a running job to stop it.
 func (s *State) cancelJob(c *pb.CancelJob) Result {
 	j, r := s.findJob(JobID(c.GetJob()))
 	if r != nil {
@@ -158,7 +158,7 @@ func (s *State) cancelJob(c *pb.CancelJob) Result {
 	}
 }
 
-// finishJob ends a job and removes its secrets. next is a copy of j.
+// finishJob records a job's outcome and removes its secrets. next is a copy of j.
 func (s *State) finishJob(j, next *Job, out *pb.Outcome) {
 	next.State = pb.JobState_JOB_STATE_SETTLED
 	next.Outcome = out

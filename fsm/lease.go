@@ -107,7 +107,7 @@ func (s *State) finishAttempt(c *pb.FinishAttempt) Result {
 	}
 }
 
-// expireLease ends the lease of a worker that the leader has given up.
+// expireLease ends a lease that the leader has taken away from its worker.
 func (s *State) expireLease(c *pb.ExpireLease) Result {
 	id, why := LeaseID(c.GetLease()), c.GetWhy()
 	switch why {
@@ -154,8 +154,8 @@ func (s *State) heldAttempt(id LeaseID, h *pb.Holder) (*Job, *Attempt, *Refusal)
 	return j, a, nil
 }
 
-// isWorkerOutcome reports whether a worker may report this outcome. The cluster itself decides on the
-// others, and then refuses what the worker reports later.
+// isWorkerOutcome reports whether a worker may report this outcome. The cluster decides the other
+// outcomes itself, and then refuses any later report from the worker.
 func isWorkerOutcome(kind pb.OutcomeKind) bool {
 	switch kind {
 	case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_CANCELLED,

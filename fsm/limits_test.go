@@ -21,7 +21,7 @@ func stateWithWorker(t testing.TB, config *pb.PoolConfig) *fsm.State {
 		fsmtest.RegisterWorker("linux", "w1", fsm.MaxSlots))
 }
 
-// TestHintsAreBounded fills a pool's hints: the least recently used go.
+// TestHintsAreBounded fills a pool's hints: the least recently used are dropped.
 func TestHintsAreBounded(t *testing.T) {
 	s := stateWithWorker(t, nil)
 	build := func(at int, hint string) {
@@ -57,8 +57,8 @@ func TestHintsAreBounded(t *testing.T) {
 	}
 }
 
-// TestAttemptsAreBounded revokes a worker again and again under one job: the
-// newest attempts are kept, with their numbers, and the job is never given up.
+// TestAttemptsAreBounded repeatedly revokes the worker that runs a job. The newest attempts are
+// kept with their numbers, and the job never runs out of attempts.
 func TestAttemptsAreBounded(t *testing.T) {
 	s := stateWithWorker(t, &pb.PoolConfig{Attempts: 1})
 	job := fsmtest.Apply(t, s, fsmtest.Submit("alice", "linux", "")).Job
@@ -123,8 +123,8 @@ func parse(t testing.TB, line string) *pb.Command {
 	return c
 }
 
-// TestTickDoesBoundedWork lets many back-offs end, and many keys expire, at once: a
-// command does a bounded share of them, and says where it stopped.
+// TestTickDoesBoundedWork lets many back-offs end and many keys expire at once. Each command
+// handles a limited number of them, and Due shows where it stopped.
 func TestTickDoesBoundedWork(t *testing.T) {
 	const jobs = 2500
 	s := stateWithWorker(t, &pb.PoolConfig{BackoffMs: 1000})
@@ -157,7 +157,7 @@ func TestTickDoesBoundedWork(t *testing.T) {
 	}
 }
 
-// TestTrimOverTheHardCap lets young jobs go when there are far too many.
+// Recently finished jobs are trimmed if there are far too many.
 func TestTrimOverTheHardCap(t *testing.T) {
 	s := stateWithWorker(t, &pb.PoolConfig{KeepJobs: 1, MaxQueued: fsm.MaxQueued})
 	for range fsm.HardKeepMargin + 3 {
@@ -177,7 +177,7 @@ func TestTrimOverTheHardCap(t *testing.T) {
 	}
 }
 
-// TestTextIsClipped keeps what a worker reports within the limits, and valid.
+// Text from a worker is clipped to the limits, and stays valid UTF-8.
 func TestTextIsClipped(t *testing.T) {
 	s := stateWithWorker(t, nil)
 	r := fsmtest.Apply(t, s, fsmtest.Submit("alice", "linux", "", func(c *pb.SubmitJob) { c.GrantTo = "w1" }))
@@ -216,7 +216,7 @@ func TestNamesAreBounded(t *testing.T) {
 	}
 }
 
-// TestGrammar gives examples of what is a name, a label, a hint, and what is not.
+// TestGrammar checks examples of valid and invalid names, labels and hints.
 func TestGrammar(t *testing.T) {
 	long := strings.Repeat("x", 64)
 	for _, c := range []struct {

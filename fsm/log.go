@@ -9,8 +9,8 @@ import (
 )
 
 // completeLog records that an attempt's log is complete, and which nodes have it. The worker may
-// seal it while the attempt is kept. Without a worker, the leader may seal what is left once
-// the attempt has ended.
+// do so as long as the attempt is kept. If the worker is gone, the leader may declare the bytes
+// that it has complete, once the attempt has ended.
 func (s *State) completeLog(c *pb.SealLog) Result {
 	info, err := s.completeLogInfo(c)
 	if err != nil {
@@ -85,7 +85,7 @@ func (s *State) loggedAttempt(c *pb.SealLog) (*Job, *Attempt, *Refusal) {
 	return j, a, nil
 }
 
-// moveLog records new holders of a sealed log.
+// moveLog records the new holders of a complete log.
 func (s *State) moveLog(c *pb.MoveLog) Result {
 	if err := validateHolders(c.GetHolders()); err != nil {
 		return refuse(Invalid, "move log of job %d: %v", c.GetJob(), err)
@@ -107,7 +107,7 @@ func (s *State) moveLog(c *pb.MoveLog) Result {
 	return Result{Job: j.ID, Attempt: a.No}
 }
 
-// expireLog records that no node has the log any more, whether or not it was sealed.
+// expireLog records that no node has the log any more, whether or not it was complete.
 func (s *State) expireLog(c *pb.ExpireLog) Result {
 	j, a, r := s.attemptOf(c.GetJob(), c.GetAttempt())
 	if r != nil {

@@ -16,9 +16,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// filledState is a state with many queued jobs, of distinct small specs, request keys
-// and a thousand hints, that came through the log. It also gives the heap that
-// each takes.
+// filledState returns a state with many queued jobs, and the heap that each takes. The jobs have
+// distinct small specs and request keys, and share a thousand hints.
 func filledState(t testing.TB, jobs int) (s *fsm.State, bytesPerJob float64) {
 	t.Helper()
 	s = fsmtest.State(t, fsmtest.CreatePool("linux-x86_64", &pb.PoolConfig{MaxQueued: fsm.MaxQueued}),
@@ -63,8 +62,7 @@ func heapBytes() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// TestMemoryPerJob holds a queued job with a small spec to 1 KB of heap, also
-// after a restore.
+// TestMemoryPerJob limits a queued job with a small spec to 1 KB of heap, also after a restore.
 func TestMemoryPerJob(t *testing.T) {
 	const jobs = 50_000
 	s, live := filledState(t, jobs)
@@ -82,8 +80,8 @@ func TestMemoryPerJob(t *testing.T) {
 	}
 }
 
-// cpuTime is the processor time that this process has used: the machine may have
-// other work.
+// cpuTime returns the processor time that this process has used. Unlike elapsed time, it does not
+// depend on other work on the machine.
 func cpuTime() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
@@ -119,9 +117,8 @@ func TestTrimsStayCheap(t *testing.T) {
 	}
 }
 
-// BenchmarkMillion reports what a million queued jobs cost: heap, snapshot,
-// restore, and commands beside a clone. Seconds are of processor time, that of
-// the garbage collector included.
+// BenchmarkMillion reports the cost of a million queued jobs: heap, snapshot, restore, and commands
+// while a clone exists. Times are processor time, including garbage collection.
 func BenchmarkMillion(b *testing.B) {
 	const jobs = 1_000_000
 	for b.Loop() {
@@ -147,7 +144,7 @@ func BenchmarkMillion(b *testing.B) {
 	}
 }
 
-// runLifecycles runs jobs through their whole life and returns microseconds of processor time each.
+// runLifecycles runs n jobs from submit to complete log, and returns the processor µs per job.
 func runLifecycles(t testing.TB, s *fsm.State, n int) float64 {
 	t.Helper()
 	holder := fsmtest.Holder("linux-x86_64", "w1")
@@ -193,8 +190,8 @@ func BenchmarkTrim(b *testing.B) {
 	}
 }
 
-// BenchmarkLifecycle is a submit with its grant, a finish and a seal, on a pool
-// with a thousand jobs waiting.
+// BenchmarkLifecycle measures a submit with its grant, the result and the complete log, in a pool
+// with a thousand waiting jobs.
 func BenchmarkLifecycle(b *testing.B) {
 	s, _ := filledState(b, 1000)
 	b.ReportAllocs()

@@ -19,10 +19,9 @@ import (
 	"github.com/weirbuild/weir/fsm/fsmtest"
 )
 
-// TestOldLogs replays the logs that are kept in testdata, one for each feature
-// level, and compares the results and the end with what they were then: nodes of
-// different builds must agree. Never rewrite one. To add one for a new level, name
-// it in the list and run once with -update.
+// TestOldLogs replays the logs in testdata, one for each feature level, and compares the results
+// and the final state with the recorded ones: nodes of different builds must agree. Never rewrite
+// a log. To add one for a new level, name it in the list and run once with -update.
 func TestOldLogs(t *testing.T) {
 	for _, name := range []string{"level-1", "level-2", "level-3", "level-4", "level-5", "level-6", "level-7", "level-8", "level-8-restore", "level-9", "level-10"} {
 		t.Run(name, func(t *testing.T) {
@@ -41,8 +40,8 @@ func TestOldLogs(t *testing.T) {
 	}
 }
 
-// replayDigest replays a log and sums up the state and the results, without the texts of
-// refusals: those are for people and never stored.
+// replayDigest replays a log and returns a digest of the state and the results. It leaves out the
+// messages of refusals, which are never stored.
 func replayDigest(t *testing.T, log [][]byte) string {
 	t.Helper()
 	s, answers := fsm.New(), sha256.New()

@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Pages of a listing have each job that was there when it began once, and no other,
-// while jobs come, end and go between the pages.
+// The pages of a listing contain each job that existed when it began exactly once, and no other,
+// even if jobs are submitted, finished and trimmed between pages.
 func TestPagesAreStable(t *testing.T) {
 	s := fsm.New()
 	s.Apply(fsmtest.CreatePool("linux", &pb.PoolConfig{KeepJobs: 1}))

@@ -44,7 +44,7 @@ func (s *State) pauseWorkers(c *pb.PauseWorkers) Result {
 }
 
 // unknownWorkers returns the names that no worker has. With create, it checks that they can be
-// created: entries without an instance key, which the first worker with that name takes.
+// created as entries without an instance key, which the first worker with that name then claims.
 func (s *State) unknownWorkers(p *Pool, names []string, create bool) (unknown []string, r *Refusal) {
 	for _, name := range names {
 		if _, ok := s.lookupWorker(p.Name, name); ok {
@@ -78,7 +78,7 @@ func (s *State) pausePool(c *pb.PausePool) Result {
 	return Result{}
 }
 
-// nextPause returns the pause after an operator's command. If nothing changes, it is the old one.
+// nextPause returns the pause after an operator's command, or old itself if nothing changes.
 func (s *State) nextPause(old *Pause, resume bool, reason string) *Pause {
 	reason = clipText(reason, MaxReasonLen)
 	switch {
@@ -124,7 +124,7 @@ func pauseOf(m *pb.Pause) *Pause {
 	return &Pause{Since: m.GetSinceMs(), Reason: m.GetReason()}
 }
 
-// checkNotPaused returns why no job of the pool can start on the worker, or nil.
+// checkNotPaused refuses a grant if the worker or its pool is paused.
 func (s *State) checkNotPaused(w *Worker) *Refusal {
 	if p, _ := s.pools.get(w.Pool); p.Pause != nil {
 		return refusal(Refused, "pool %s %s", p.Name, p.Pause.Words())

@@ -42,7 +42,7 @@ func attemptPB(a *Attempt) *pb.Attempt {
 	}
 }
 
-// PoolPB returns a pool, with the counts that the state knows.
+// PoolPB returns a pool with the counts that the state tracks.
 func PoolPB(p *Pool) *pb.Pool {
 	return &pb.Pool{
 		Name: p.Name, Config: p.Config, CreatedMs: p.Created, Pause: pausePB(p.Pause), Queued: int64(p.Queued + p.Backoff),
@@ -50,7 +50,7 @@ func PoolPB(p *Pool) *pb.Pool {
 	}
 }
 
-// WorkerPB returns what the state knows of a worker.
+// WorkerPB returns the replicated fields of a worker.
 func WorkerPB(w *Worker) *pb.Worker {
 	return &pb.Worker{
 		Pool: w.Pool, Name: w.Name, Slots: w.Slots, Labels: labelsPB(w.Labels), Version: w.Version,

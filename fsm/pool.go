@@ -110,7 +110,7 @@ func (s *State) deletePool(c *pb.DeletePool) Result {
 	return Result{}
 }
 
-// dropPoolIfEmpty removes a deleted pool with its last finished job.
+// dropPoolIfEmpty removes a deleted pool once its last finished job is gone.
 func (s *State) dropPoolIfEmpty(p *Pool) {
 	if p.deleted && p.Settled == 0 {
 		s.pools.del(p.Name)

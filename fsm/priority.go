@@ -1,11 +1,11 @@
 package fsm
 
-// Priorities order the jobs of one client. If a job starts before others of its client, it
-// takes the first of their places, and the job there gets its place. So a client never gets
-// more than its share.
+// Priorities order the jobs of one client. A job that overtakes others of its client swaps
+// places with the first of them. The client's positions in the queue stay the same, so it never
+// gets more than its share.
 
-// tradePlaces gives next, a copy of j that is about to start, the place of another job of its client.
-// It does nothing if the planner's decision is outdated.
+// tradePlaces swaps the queue positions of next, a copy of j that is about to start, and another
+// job of its client. It does nothing if the planner's decision is outdated.
 func (s *State) tradePlaces(j, next *Job, with JobID) {
 	other, ok := s.jobs.get(with)
 	if !ok || !canTradePlaces(j, other) {

@@ -127,9 +127,9 @@ func TestReplay(t *testing.T) {
 	}
 }
 
-// TestReplayIgnoresEntryBoundaries cuts one log into entries in many ways, each entry applied to a
-// clone that then takes the original's place, as a node does around a snapshot.
-// Commands see nothing of their entry, so results and states must be the same.
+// TestReplayIgnoresEntryBoundaries splits one log into entries in many ways. Each entry is applied
+// to a clone that then replaces the original, as on a node that takes a snapshot. Commands cannot
+// see their entry, so results and states must be the same.
 func TestReplayIgnoresEntryBoundaries(t *testing.T) {
 	log, results, end := recordLog(t, 7, 1200)
 	want := end.Hash()

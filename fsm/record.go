@@ -44,13 +44,13 @@ type Job struct {
 	NotBefore int64   // in back-off: when the job returns to the backlog
 	Lease     LeaseID // running: the lease of the last attempt; otherwise 0
 	Attempts  []Attempt
-	Sealed    []byte        // its encrypted secrets; nil: it has none, or has ended
+	Sealed    []byte        // encrypted secrets; nil if it has none or is finished
 	Cancel    *Cancellation // set if it was cancelled while it ran
 	Settled   int64
-	Outcome   *pb.Outcome // settled: the result
+	Outcome   *pb.Outcome // set once it is finished
 }
 
-// Submission is what a job was submitted with.
+// Submission holds the values that a job was submitted with.
 type Submission struct {
 	Client     string
 	Spec       []byte // marshalled pb.JobSpec, as submitted
@@ -58,7 +58,7 @@ type Submission struct {
 	RequestKey string // empty: none
 	Hint       string // cache hint; empty: none
 	Submitted  int64
-	WaitLimit  int64  // ms, for each time that it waits; 0: none
+	WaitLimit  int64  // ms, applied to each wait separately; 0: none
 	Slots      uint32 // at least 1
 	*Terms
 }
@@ -93,14 +93,14 @@ type Cancellation struct{ Reason string }
 type Attempt struct {
 	No             AttemptNo
 	Cached         bool // the worker had the cache for the job's hint
-	Held           bool // the lease has ended, but still takes the concurrency key
+	Held           bool // the lease has ended, but still holds the concurrency key
 	Lease          LeaseID
 	Worker         string
 	Key            *Digest // hash of the worker's instance key
 	Started        int64
 	Ended          int64       // 0: it runs
 	Outcome        *pb.Outcome // nil: it runs
-	Log            *pb.LogInfo // nil: not sealed
+	Log            *pb.LogInfo // nil: not complete yet
 	RenewalTimeout int64       // ms without an acknowledged renewal until the worker kills it; 0: never
 }
 
@@ -163,7 +163,7 @@ type Pool struct {
 
 	hour *urgentHour // urgent jobs of all clients; nil: unknown, or not limited
 
-	deleted bool // it only has finished jobs
+	deleted bool // kept only for its finished jobs
 
 	batch uint64 // the batch that made this record and may still change it
 }
@@ -175,7 +175,7 @@ type Worker struct {
 	Key       Digest  // SHA-256 of the instance key
 	key       *Digest // the same, shared with the attempts
 	Slots     uint32
-	Used      uint32 // slots that its leases take
+	Used      uint32 // slots in use by its leases
 	Leases    int
 	Labels    []Label // sorted by name
 	Version   string
@@ -188,7 +188,7 @@ type Worker struct {
 	batch uint64 // see Pool
 }
 
-// Free returns how many slots no lease takes.
+// Free returns the number of unused slots.
 func (w *Worker) Free() uint32 {
 	if w.Used >= w.Slots {
 		return 0
@@ -215,12 +215,12 @@ type Share struct {
 	Waiting int   // jobs in the backlog and in back-off
 	Running int
 
-	Returned int64 // charges that cancelled jobs gave back although later jobs were charged after them; only differences matter
+	Returned int64 // total refunds for cancelled jobs that had later jobs charged after them; only differences matter
 	Used     int64 // what Next would be if jobs were charged when they start
 
-	UrgentSince int64 // the start of the hour in which urgent jobs are counted, where they are limited
+	UrgentSince int64 // start of the fixed hour in which urgent jobs are counted, if they are limited
 	Urgents     int64
-	Hour        *urgentHour // urgent jobs where any hour counts; nil: unknown
+	Hour        *urgentHour // urgent jobs in the sliding hour; nil: unknown
 
 	batch uint64 // see Pool
 }
@@ -237,10 +237,10 @@ type Capability struct {
 	Revoked int64 // 0: it is valid
 
 	number      uint64
-	fromCluster string // it came with a snapshot of this other cluster, or its maker did
+	fromCluster string // the other cluster whose snapshot brought this capability or its creator
 }
 
-// Hint says that a worker has built with a cache hint.
+// Hint records that a worker has built with a cache hint.
 type Hint struct {
 	Pool   string
 	Hint   string
@@ -249,7 +249,8 @@ type Hint struct {
 	Lease  LeaseID // the latest; 0: from before feature level 5
 }
 
-// Cost is how long builds took: those with one hint or, with Plain, those of a client.
+// Cost is the measured duration of the builds with one hint, or of one client. With Plain, it
+// covers the client's builds without a hint.
 type Cost struct {
 	Pool     string
 	Client   string

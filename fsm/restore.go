@@ -42,8 +42,8 @@ type decoder struct {
 // jobFieldNumber is the number of pb.SnapshotRecord's field for jobs.
 const jobFieldNumber = 8
 
-// jobMessages are the messages that every job is decoded into. Almost all records are jobs, and the
-// state keeps only what these messages point to.
+// jobMessages are reused to decode every job. Almost all records are jobs, and the state keeps
+// only the values that these messages point to.
 type jobMessages struct {
 	pb.SnapshotRecord
 	kind   pb.SnapshotRecord_Job

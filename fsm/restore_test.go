@@ -29,7 +29,7 @@ func busyState(t testing.TB, commands int) *fsm.State {
 	return s
 }
 
-// splitRecords reads a snapshot apart.
+// splitRecords decodes a snapshot into its records.
 func splitRecords(t testing.TB, data []byte) []*pb.SnapshotRecord {
 	t.Helper()
 	var all []*pb.SnapshotRecord
@@ -58,8 +58,7 @@ func joinRecords(t testing.TB, all []*pb.SnapshotRecord) []byte {
 	return data
 }
 
-// TestRestoreRefuses damaged snapshots, says what is wrong and where, and leaves
-// the state as it was.
+// Restore refuses damaged snapshots, says what is wrong and where, and leaves the state unchanged.
 func TestRestoreRefuses(t *testing.T) {
 	good := snapshot(t, busyState(t, 900))
 	// spoil changes the first record of a section; all is renumbered afterwards.
@@ -160,7 +159,7 @@ func TestRestoreRefuses(t *testing.T) {
 	}
 }
 
-// TestSnapshotErrors passes on what the disk says.
+// I/O errors are returned to the caller.
 func TestSnapshotErrors(t *testing.T) {
 	s, full := busyState(t, 100), errors.New("no space left on device")
 	if _, err := s.WriteTo(failingWriter{full}); !errors.Is(err, full) {
@@ -185,7 +184,7 @@ func FuzzRestore(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) { surviveRestore(t, data) })
 }
 
-// surviveRestore restores, and works on if that was possible.
+// surviveRestore restores a snapshot and, if that succeeds, keeps using the state.
 func surviveRestore(t *testing.T, data []byte) (restored bool) {
 	t.Helper()
 	s := fsm.New()
@@ -208,8 +207,8 @@ func surviveRestore(t *testing.T, data []byte) (restored bool) {
 	return true
 }
 
-// TestRestoreOfDamagedRecords changes one field of a good snapshot at a time, and
-// expects of each what FuzzRestore does.
+// TestRestoreOfDamagedRecords changes one field of a valid snapshot at a time, with the same
+// expectations as FuzzRestore.
 func TestRestoreOfDamagedRecords(t *testing.T) {
 	good := snapshot(t, busyState(t, 1200))
 	r := rand.New(rand.NewPCG(1, 2))
@@ -232,7 +231,7 @@ func TestRestoreOfDamagedRecords(t *testing.T) {
 	}
 }
 
-// damageField changes a random field, at any depth, and says which.
+// damageField changes a random field, at any depth, and returns its name.
 func damageField(r *rand.Rand, m protoreflect.Message) string {
 	fields := m.Descriptor().Fields()
 	f := fields.Get(r.IntN(fields.Len()))

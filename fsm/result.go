@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// Result is what a command did. If a command is repeated, because its reply was lost, the
-// result is the same with Repeat set.
+// Result is the outcome of a command. If a command is repeated because its reply was lost, the
+// result is the same, with Repeat set.
 type Result struct {
 	Refusal  *Refusal // why nothing changed; nil: the command was applied
 	Job      JobID
@@ -23,10 +23,10 @@ type Result struct {
 	Events   []Event     // in order; time alone may cause some, even with a refusal
 }
 
-// Refusal is why a command or a query is refused.
+// Refusal explains why a command or a query was refused.
 type Refusal struct {
 	Kind    Kind
-	Message string // for people: what was refused, and what to do next
+	Message string // for users: what was refused, and what to do next
 }
 
 // Error returns the message.
@@ -39,7 +39,7 @@ type Kind string
 const (
 	NotFound Kind = reason.NotFound // it never existed
 	Expired  Kind = reason.Expired  // it existed, and was removed after its time
-	Conflict Kind = reason.Conflict // the name or key has another meaning
+	Conflict Kind = reason.Conflict // the name or key is already used for something else
 	Fenced   Kind = reason.Fenced   // the lease is over, or belongs to another worker
 	Full     Kind = reason.Full     // a documented limit is reached
 	Invalid  Kind = reason.Invalid  // the request can never succeed
@@ -87,24 +87,24 @@ const (
 	LeaseGranted                            // a worker holds it
 	CancelRequested                         // it runs, and its worker should stop it
 	AttemptEnded                            // its lease is over
-	JobSettled                              // it has ended
+	JobSettled                              // it is finished
 	LogSealed                               // the log of an attempt is complete
-	LogMoved                                // a sealed log has other holders
+	LogMoved                                // a complete log has new holders
 	LogExpired                              // no node has the log any more
 	JobTrimmed                              // it was removed
 	WorkerRegistered                        // it is new, or has changed
 	WorkerForgotten                         // its name is free again
-	PoolChanged                             // it is new, or has another configuration
+	PoolChanged                             // it is new, or its configuration changed
 	PoolDeleted                             // it takes no more jobs or workers
-	ClientChanged                           // it is new, removed, or has another rate
+	ClientChanged                           // it was added, removed or changed
 	CapabilityCreated                       //
 	CapabilityRevoked                       //
 	WorkerPaused                            // it was paused or resumed
 	LeaderChanged                           // Message is the node that leads now
 	WorkerConnected                         // its session has begun
 	WorkerDisconnected                      // its session has ended; its leases may continue
-	JobMoved                                // it has another place in the backlog
-	ConcurrencyFreed                        // an ended attempt no longer takes its concurrency key
+	JobMoved                                // its position in the backlog changed
+	ConcurrencyFreed                        // an ended attempt no longer holds its concurrency key
 	HintsForgotten                          // the worker has pruned the caches of some hints
 	TimeSet                                 // the cluster's time was set back
 	StateRestored                           // everything may have changed: Message says where the snapshot is from

@@ -8,17 +8,16 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// afterAttempt decides what happens to a job after an attempt. next is a copy of j to change,
-// already without its lease.
+// afterAttempt decides what happens to a job after an attempt. next is a modifiable copy of j,
+// already without its lease. The first rule that matches applies:
 //
-//	the build failed with an exit code to retry,        like a failure of the worker, below
-//	and nobody cancelled it
-//	a result (succeeded, failed, timed out, cancelled)  the job ends with it
-//	any other end after a request to cancel             the job ends as cancelled
-//	the worker's capability was revoked, or an          back to its old place in the backlog
-//	operator evicted the job
-//	the worker was lost, restarted or could not run it  back-off, then its old place in the backlog;
-//	                                                    the job ends after the pool's attempts
+//   - The build failed with a retry exit code and was not cancelled: it is retried as in the last rule.
+//   - The build has a result (succeeded, failed, timed out, cancelled): the job finishes with it.
+//   - Cancellation was requested: the job finishes as cancelled.
+//   - The worker's capability was revoked, or an operator evicted the job: it returns to its old place
+//     in the backlog.
+//   - The worker was lost, restarted or could not run it: the job returns to its old place after a
+//     back-off, or finishes if it has used up the pool's attempts.
 func (s *State) afterAttempt(j, next *Job, out *pb.Outcome) {
 	switch {
 	case j.Cancel == nil && j.retriesAfter(out):
@@ -56,7 +55,7 @@ func (s *State) requeueJob(j, next *Job) {
 	s.emitJob(JobQueued, next)
 }
 
-// endBackoffs returns jobs to the backlog whose back-off is over.
+// endBackoffs requeues the jobs whose back-off has elapsed.
 func (s *State) endBackoffs() {
 	for range dueBatch {
 		j, ok := s.backoff.min()
@@ -67,7 +66,7 @@ func (s *State) endBackoffs() {
 	}
 }
 
-// backoffDelay returns the pause after a number of failures. It doubles each time, up to a limit.
+// backoffDelay returns the wait after a number of failures. It doubles each time, up to a limit.
 func backoffDelay(l *pb.PoolConfig, failures uint32) int64 {
 	wait := l.BackoffMs
 	for n := uint32(1); n < failures && wait < l.MaxBackoffMs; n++ {
@@ -76,13 +75,13 @@ func backoffDelay(l *pb.PoolConfig, failures uint32) int64 {
 	return min(wait, l.MaxBackoffMs)
 }
 
-// retriesAfter reports whether the job is tried again after this outcome.
+// retriesAfter reports whether the job is retried after this outcome.
 func (j *Job) retriesAfter(out *pb.Outcome) bool {
 	return out.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && slices.Contains(j.RetryExits, out.GetExitCode())
 }
 
-// exhaustedOutcome returns the outcome of a job that has no attempts left: the build's own if it has
-// one, a worker error if the last worker reported one, otherwise lost.
+// exhaustedOutcome returns the outcome of a job that has no attempts left: the build's own if it
+// has one, a worker error if the last worker reported one, otherwise lost.
 func exhaustedOutcome(j *Job, out *pb.Outcome) *pb.Outcome {
 	if isResult(out.GetKind()) {
 		return out
@@ -94,7 +93,8 @@ func exhaustedOutcome(j *Job, out *pb.Outcome) *pb.Outcome {
 	return &pb.Outcome{Kind: kind, Message: clipText(describeAttemptEnds(j), MaxReasonLen)}
 }
 
-// describeAttemptEnds says how each attempt of a job ended. Its words are stored: see shownOutcome.
+// describeAttemptEnds lists how each attempt of a job ended. The text is stored, so it must never
+// change: see shownOutcome.
 func describeAttemptEnds(j *Job) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "no attempt brought a result:")
@@ -121,10 +121,10 @@ func isResult(kind pb.OutcomeKind) bool {
 	return false
 }
 
-// OutcomeName returns an outcome's name for people, such as "worker lost".
+// OutcomeName returns an outcome's display name, such as "worker lost".
 func OutcomeName(kind pb.OutcomeKind) string { return enumWords(kind.String(), "OUTCOME_") }
 
-// StateName returns a job state's name for people, such as "queued".
+// StateName returns a job state's display name, such as "queued".
 func StateName(state pb.JobState) string { return enumWords(state.String(), "JOB_STATE_") }
 
 func enumWords(name, prefix string) string {

@@ -109,7 +109,7 @@ func (r *script) line(line string) (string, error) {
 	return fsmtest.Render(r.state.Apply(fsmtest.At(r.now, c))), nil
 }
 
-// restart goes on with a state restored from a snapshot.
+// restart replaces the state with one restored from its snapshot.
 func (r *script) restart() (string, error) {
 	var snapshot bytes.Buffer
 	if _, err := r.state.WriteTo(&snapshot); err != nil {

@@ -10,7 +10,7 @@ import (
 )
 
 // setTime sets the state's time back after it has run ahead of the clocks. No other command
-// does that. Commands from before have an older time epoch, and no longer move the time.
+// does that. Commands issued earlier carry an older time epoch, and no longer move the time.
 //
 // Recorded times after the new time become the new time. Charges, fair start times and
 // back-offs keep their distance from now, so the queue and its waits stay as they are.
@@ -36,17 +36,17 @@ func (s *State) setTime(c *pb.SetTime) Result {
 	return Result{}
 }
 
-// timeChange says how the times in the records change.
+// timeChange describes setting the time back: to the new time, by this many ms.
 type timeChange struct{ to, by int64 }
 
-// clampToNow changes times of past events.
+// clampToNow limits the times of past events to the new time.
 func (t timeChange) clampToNow(times ...*int64) {
 	for _, at := range times {
 		*at = min(*at, t.to)
 	}
 }
 
-// shiftBack changes times that keep their distance from now; 0 means none.
+// shiftBack moves times so that they keep their distance from now. 0 means none, and stays 0.
 func (t timeChange) shiftBack(times ...*int64) {
 	for _, at := range times {
 		if *at > 0 {
@@ -78,7 +78,7 @@ func (t timeChange) rewindUrgentHour(u *urgentHour) *urgentHour {
 	return next
 }
 
-// rewindAdminRecords changes the records of pools, clients, capabilities and workers. It does not
+// rewindAdminRecords adjusts the records of pools, clients, capabilities and workers. It does not
 // update the indexes.
 func (s *State) rewindAdminRecords(t timeChange) {
 	for _, old := range slices.Collect(s.pools.values()) {
@@ -119,7 +119,7 @@ func (s *State) rewindAdminRecords(t timeChange) {
 	}
 }
 
-// rewindJobs changes the records of jobs, hints, measurements and request keys. A request key is
+// rewindJobs adjusts the records of jobs, hints, measurements and request keys. A request key is
 // remembered until a repeat would be refused as too old, whatever the client's clock says.
 func (s *State) rewindJobs(t timeChange) {
 	for _, old := range slices.Collect(s.jobs.values()) {

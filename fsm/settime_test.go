@@ -22,13 +22,13 @@ func submitWithKey(key string, made int64) *pb.Command {
 	return fsmtest.Submit("c", "p", key, func(j *pb.SubmitJob) { j.Key.CreatedMs, j.WaitLimitMs = made, hour })
 }
 
-// afterSetTime is a command that the leader stamped knowing that the time was set back once.
+// afterSetTime stamps a command as a leader does after the time was set back once.
 func afterSetTime(ms int64, c *pb.Command) *pb.Command {
 	c.TimeEpoch = 1
 	return fsmtest.At(ms, c)
 }
 
-// stateAheadOfClock is a cluster whose time was right at noon, and jumped then by two hours.
+// stateAheadOfClock returns a state whose time was right at noon, and then jumped two hours ahead.
 func stateAheadOfClock(t *testing.T) *fsm.State {
 	return fsmtest.State(t,
 		fsmtest.At(noon, &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: 7}}}),
@@ -39,8 +39,8 @@ func stateAheadOfClock(t *testing.T) *fsm.State {
 		submitWithKey("late", noon+hour+30_000), submitWithKey("later", noon+2*hour), fsmtest.Grant(2, "w"))
 }
 
-// The time is set back a minute after the jump: what the state says is as if it had never
-// been ahead, and submits are taken again.
+// The time is set back a minute after the jump. The state then looks as if it had never been
+// ahead, and accepts submits again.
 func TestSetTimeBack(t *testing.T) {
 	const now = noon + 60_000
 	s := stateAheadOfClock(t)
@@ -82,7 +82,7 @@ func TestSetTimeBack(t *testing.T) {
 	}
 }
 
-// A repeated submit never makes a second job, whatever keys the jump had the state forget.
+// A repeated submit never creates a second job, even if the jump made the state forget its key.
 func TestSetTimeKeepsSubmitsIdempotent(t *testing.T) {
 	const now = noon + 60_000
 	s := stateAheadOfClock(t)

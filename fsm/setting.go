@@ -29,8 +29,8 @@ type Setting struct {
 	Level    uint32 // nodes know the setting from this feature level on; 0: all do
 }
 
-// Settings lists all settings of a pool, in the order in which people see them. It lacks only
-// the recipient for secrets, which belongs to a key.
+// Settings lists all settings of a pool in display order, except the recipient for secrets,
+// which belongs to a key.
 var Settings = []Setting{
 	{
 		Field: "max_queued", Section: "The queue", Default: 100_000, Max: MaxQueued,
@@ -121,7 +121,7 @@ const (
 
 var settingFields = new(pb.PoolConfig).ProtoReflect().Descriptor().Fields()
 
-// IsSwitch reports whether the setting is on or off.
+// IsSwitch reports whether the setting is a switch, with the values on and off.
 func (s *Setting) IsSwitch() bool { return settingFields.ByName(s.Field).Enum() != nil }
 
 // Of returns the setting's value in a configuration.

@@ -18,9 +18,9 @@ func (s *State) chargeShare(j *Job, p *Pool, client *Client) {
 	}
 }
 
-// refundCharge returns the charge of a job that never ran, as far as it is still ahead. Time that
-// the client has already waited is not returned. So a client that submits and cancels jobs
-// never starts others earlier than without them.
+// refundCharge refunds the part of a job's charge that is still in the future, if the job never
+// ran. Time that the client has already waited is not refunded. So a client cannot make its other
+// jobs start earlier by submitting and cancelling jobs.
 func (s *State) refundCharge(j *Job) {
 	if len(j.Attempts) > 0 || !s.isLearning(j.Pool) {
 		return
@@ -41,15 +41,16 @@ func (s *State) refundCharge(j *Job) {
 	}
 }
 
-// markAllChargesUsed counts all charges from before feature level 6 as used. The state did not know then
-// which jobs had started, and a cancelled job must not return old charges.
+// markAllChargesUsed counts all charges from before feature level 6 as used. The state did not
+// track then which jobs had started, and a cancelled job must not refund old charges.
 func (s *State) markAllChargesUsed() {
 	for _, h := range slices.Collect(s.shares.all()) {
 		s.changeShare(h.Pool, h.Client).Used = h.Next
 	}
 }
 
-// markChargeUsed counts the charge of a job that starts for the first time, unless markAllChargesUsed has.
+// markChargeUsed counts the charge of a job that starts for the first time, unless
+// markAllChargesUsed already has.
 func (s *State) markChargeUsed(j *Job) {
 	if len(j.Attempts) == 0 && j.ChargedTo > 0 {
 		h := s.changeShare(j.Pool, j.Client)
@@ -57,8 +58,8 @@ func (s *State) markChargeUsed(j *Job) {
 	}
 }
 
-// estimateCost estimates a job. It is cheap if a worker of the pool has its cache, or another waiting
-// job will make it.
+// estimateCost returns a job's expected duration. It assumes a cache if a worker of the pool has
+// one, or another waiting job will create it.
 func (s *State) estimateCost(j *Job, p *Pool) int64 {
 	cached, uncached := s.estimateWithKey(p, j.Client, j.Hint, &s.probe.cost)
 	if j.Hint != "" && (s.isHintKnown(p.Name, j.Hint) || s.isHintPending(p.Name, j.Hint)) {

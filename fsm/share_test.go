@@ -10,10 +10,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// TestShareGainsNothingFromCancelledJobs lets a client do the same twice: once with jobs among the
-// others that it cancels before they start, and once without those. Whatever the
-// times, the rates and the order, and though others start in the places of those, no job
-// that stays may have an earlier place for it.
+// A client submits the same jobs twice: once mixed with extra jobs that it cancels before they
+// start, and once without them. The extra jobs must never give a remaining job an earlier place,
+// whatever the times, the rates and the order, and even if other jobs trade places with them.
 func TestShareGainsNothingFromCancelledJobs(t *testing.T) {
 	for seed := range uint64(400) {
 		r := rand.New(rand.NewPCG(seed, 3))
@@ -52,8 +51,8 @@ func TestShareGainsNothingFromCancelledJobs(t *testing.T) {
 	}
 }
 
-// TestShareRefundsCancelledJobs: a client that takes back all that waits is where it was
-// before, in whatever order it does that, if the first jobs have not been waited off.
+// A client that cancels all its waiting jobs, in any order, is back where it started, provided
+// that the charges of the first jobs have not elapsed yet.
 func TestShareRefundsCancelledJobs(t *testing.T) {
 	for name, order := range map[string][]fsm.JobID{"oldest first": {1, 2, 3, 4}, "newest first": {4, 3, 2, 1}, "in any order": {3, 4, 2, 1}} {
 		t.Run(name, func(t *testing.T) {

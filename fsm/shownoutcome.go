@@ -8,9 +8,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// shownOutcome returns a job's outcome as people read it. Where the state itself wrote the
-// message, it is written again from the facts: all versions must store the same bytes, so the
-// stored words can never improve.
+// shownOutcome returns a job's outcome for display. Messages that the state itself wrote are
+// generated again from the record: all versions must store the same bytes, so the stored wording
+// can never be improved.
 func shownOutcome(j *Job) *pb.Outcome {
 	last := j.Last()
 	switch kind := j.Outcome.GetKind(); kind {
@@ -42,7 +42,7 @@ func noAttemptsLeftMessage(j *Job) string {
 	return "no attempts left: " + strings.Join(ends, "; ")
 }
 
-// End says how an attempt ended, in half a sentence.
+// End describes how an attempt ended, as a clause for use in messages.
 func (a *Attempt) End() string {
 	text := fmt.Sprintf("attempt %d on worker %s ended: %s", a.No, a.Worker, OutcomeName(a.Outcome.GetKind()))
 	if m := a.Outcome.GetMessage(); m != "" {

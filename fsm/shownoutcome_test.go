@@ -6,7 +6,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// People read plain words, and the state keeps the bytes that every version stores.
+// Users see plain wording, while the state keeps the bytes that every version stores.
 func TestShownOutcomes(t *testing.T) {
 	ended := func(no AttemptNo, kind pb.OutcomeKind, message string) Attempt {
 		return Attempt{No: no, Worker: "w1", Outcome: &pb.Outcome{Kind: kind, Message: message}}

@@ -54,7 +54,7 @@ func (s *State) snapshotHeader() *pb.SnapshotHeader {
 	}
 }
 
-// writeAdminRecords writes what operators create: pools, clients with their shares, and capabilities.
+// writeAdminRecords writes the pools, the clients with their shares, and the capabilities.
 func (s *State) writeAdminRecords(e *encoder) {
 	for p := range s.pools.values() {
 		e.writeRecord(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Pool{Pool: &pb.PoolRecord{

@@ -7,12 +7,12 @@ const FeatureLevel = 10
 
 // State is the whole replicated state. Make one with New.
 type State struct {
-	now        int64  // ms; only moves forward, but for setTime
+	now        int64  // ms; only moves forward, except in setTime
 	timeEpoch  uint64 // how often time was set back
 	keysFrom   int64  // older request keys may be missing, because time was set back
 	level      uint32
 	lastJob    JobID
-	skipped    uint64 // job ids that were left out
+	skipped    uint64 // number of job ids that were skipped
 	epoch      uint64
 	lastLease  uint64 // the counter within the epoch
 	lastCap    uint64
@@ -62,11 +62,11 @@ type State struct {
 
 	batch   uint64     // number of the current batch; see Begin
 	probe   lookupKeys // keys of Apply's lookups
-	holders []string   // nodes that have the log that was sealed last
+	holders []string   // holders of the log that was completed last
 
 	events      []Event   // of the latest commands; its elements never change
 	batchEvents [][]Event // events of the batch
-	uncutFrom   int       // index of the first event that is not in told
+	uncutFrom   int       // index of the first event that is not in batchEvents
 }
 
 type runningJob struct {
@@ -133,8 +133,8 @@ func New() *State {
 	}
 }
 
-// Clone returns an independent copy in O(1), by copy on write. Like Apply, it must not run beside
-// other calls. The copy may then be read while the original changes.
+// Clone returns an independent copy in O(1), using copy on write. Like Apply, it must not run
+// concurrently with other calls. The copy may then be read while the original changes.
 func (s *State) Clone() *State {
 	c := *s
 	c.events, c.batchEvents, c.uncutFrom = nil, nil, 0
@@ -184,8 +184,8 @@ func (s *State) Epoch() uint64 { return s.epoch }
 // Submitted returns how many jobs the cluster has accepted.
 func (s *State) Submitted() uint64 { return uint64(s.lastJob) - s.skipped }
 
-// LastJob is the highest job id that was given or skipped; 0 before the first.
+// LastJob is the highest job id that was assigned or skipped; 0 before the first.
 func (s *State) LastJob() JobID { return s.lastJob }
 
-// AdminMade says whether the cluster has, or had, an admin capability.
+// AdminMade reports whether the cluster has, or had, an admin capability.
 func (s *State) AdminMade() bool { return s.adminMade }

@@ -40,7 +40,7 @@ func (t table[T]) rank(key T) int {
 	})
 }
 
-// dict is an ordered map with the same kind of copies.
+// dict is an ordered map that is copied in the same way as a table.
 type dict[K cmp.Ordered, V any] struct{ m *btree.Map[K, V] }
 
 func newDict[K cmp.Ordered, V any]() dict[K, V] { return dict[K, V]{btree.NewMap[K, V](0)} }
@@ -59,7 +59,7 @@ func (d dict[K, V]) values() iter.Seq[V] {
 	}
 }
 
-// takeWhile returns items until one does not belong.
+// takeWhile yields items until belongs returns false.
 func takeWhile[T any](items iter.Seq[T], belongs func(T) bool) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		for item := range items {

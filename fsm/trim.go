@@ -27,9 +27,9 @@ func (s *State) trimJobs(c *pb.Trim) Result {
 	return Result{}
 }
 
-// Trimmable returns up to most finished jobs of a pool that can be trimmed, the oldest first.
-// These exceed the pool's number or age. Jobs that ended within MinKeep stay, unless the pool
-// has HardKeepMargin more than it should keep. Call it for each of RetentionPools.
+// Trimmable returns the finished jobs of a pool that exceed its count or age limit, oldest first
+// and no more than most. Jobs that finished within MinKeep stay, unless the pool has HardKeepMargin
+// more than it should keep. Call it for each of RetentionPools.
 func (s *State) Trimmable(now int64, pool string, most int) []JobID {
 	p, ok := s.pools.get(pool)
 	if !ok {
@@ -62,7 +62,7 @@ func (s *State) RetentionPools() iter.Seq[string] {
 	}
 }
 
-// retentionRule says which finished jobs of a pool are kept.
+// retentionRule decides which finished jobs of a pool are kept.
 type retentionRule struct {
 	now      int64
 	finished int // number of finished jobs
@@ -79,7 +79,7 @@ func (p *Pool) retentionAt(now int64) retentionRule {
 	return r
 }
 
-// canRemove reports whether a job that ended at a time can be removed.
+// canRemove reports whether a job that finished at this time can be removed.
 func (r retentionRule) canRemove(at int64) bool {
 	age := r.now - at
 	over := age >= r.maxAge || r.finished > r.keep

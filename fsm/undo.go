@@ -8,15 +8,15 @@ import (
 // UndoLevel is the feature level from which restoring the previous state undoes all of a restore.
 const UndoLevel = 10
 
-// displacedLogRetention is how many ms the nodes keep the logs that a restore has displaced.
+// displacedLogRetention is how long nodes keep the logs that a restore has displaced, in ms.
 const displacedLogRetention = 24 * 3600 * 1000
 
-// KeepsDisplacedLogs reports whether the state was restored so recently that nodes must keep the
-// logs that it does not know.
+// KeepsDisplacedLogs reports whether the state was restored so recently that nodes must keep
+// logs that it does not refer to.
 func (s *State) KeepsDisplacedLogs() bool { return s.now < s.keepLogsUntil }
 
-// markForeignAdmins notes which admin and backup capabilities of a restored state come from another cluster.
-// Those that the replaced state has as its own do not.
+// markForeignAdmins marks the admin and backup capabilities of a restored state that come from
+// another cluster. It leaves unmarked any that the replaced state has as its own.
 func (s *State) markForeignAdmins(old *State, cluster string) {
 	for _, c := range slices.Collect(s.caps.values()) {
 		if !c.survivesRestore() {

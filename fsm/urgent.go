@@ -18,7 +18,7 @@ const (
 	urgentMinutes = urgentWindow/urgentMinute + 1
 )
 
-// urgentHour holds the urgent jobs of the last hour. It never changes, but is replaced.
+// urgentHour counts the urgent jobs of the last hour. It is immutable.
 type urgentHour struct{ minutes []minuteCount }
 
 type minuteCount struct{ minute, jobs int64 }
@@ -36,7 +36,7 @@ func (u *urgentHour) recentMinutes(now int64) []minuteCount {
 	return nil
 }
 
-// withJobsAdded returns the hour with n more jobs now.
+// withJobsAdded returns a copy with n more jobs in the current minute.
 func (u *urgentHour) withJobsAdded(now, n int64) *urgentHour {
 	minute := now / urgentMinute
 	next := append([]minuteCount(nil), u.recentMinutes(now)...)
@@ -48,7 +48,7 @@ func (u *urgentHour) withJobsAdded(now, n int64) *urgentHour {
 	return &urgentHour{next}
 }
 
-// checkUrgentLimit refuses an urgent job above the pool's limit for each client.
+// checkUrgentLimit refuses an urgent job that exceeds the pool's limit per client.
 func (h *Share) checkUrgentLimit(now int64, j *Job, most int64, sliding bool) *Refusal {
 	if !j.Urgent || most == 0 || h == nil {
 		return nil
@@ -71,7 +71,7 @@ func (h *Share) checkUrgentLimit(now int64, j *Job, most int64, sliding bool) *R
 		j.Client, n, j.Pool, time.Duration(again-now)*time.Millisecond)
 }
 
-// checkUrgentLimit refuses an urgent job above the pool's limit for all clients.
+// checkUrgentLimit refuses an urgent job that exceeds the pool's limit for all clients together.
 func (p *Pool) checkUrgentLimit(now int64, j *Job) *Refusal {
 	most, recent := p.Limits().MaxUrgentPerHourTotal, p.hour.recentMinutes(now)
 	if !j.Urgent || most == 0 || len(recent) == 0 {
@@ -89,8 +89,8 @@ func (p *Pool) checkUrgentLimit(now int64, j *Job) *Refusal {
 		n, p.Name, time.Duration(again)*time.Millisecond)
 }
 
-// urgentsInFixedHour returns the number of urgent jobs in the hour that began with the first of them, and
-// when it began.
+// urgentsInFixedHour returns the number of urgent jobs in the hour that began with the first of
+// them, and when it began.
 func (h *Share) urgentsInFixedHour(now int64) (n, since int64) {
 	if h == nil || h.Urgents == 0 || now-h.UrgentSince >= urgentWindow {
 		return 0, now

@@ -31,7 +31,7 @@ func (s *State) findJob(id JobID) (*Job, *Refusal) {
 	return nil, refusal(Expired, "job %d has been removed: it ended, and its pool no longer keeps it", id)
 }
 
-// Filter says which jobs Jobs returns. The zero value selects all.
+// Filter selects the jobs that Jobs returns. The zero value selects all.
 type Filter struct {
 	Pool   string        // empty: all pools
 	Client string        // empty: all clients
@@ -135,7 +135,7 @@ func (s *State) InBackoff(pool string) iter.Seq[*Job] {
 }
 
 // Ahead returns how many jobs are before this one in its pool's backlog. It returns 0 for a job
-// that is not there.
+// that is not queued.
 func (s *State) Ahead(j *Job) int {
 	if j.State != pb.JobState_JOB_STATE_QUEUED {
 		return 0
@@ -153,7 +153,7 @@ func queueHead(pool string) *Job {
 	return &Job{Pool: pool, Urgent: true, FairStart: math.MinInt64}
 }
 
-// Lease returns the job that runs under a lease. It finds no lease that has ended.
+// Lease returns the job that runs under a lease. It does not find leases that have ended.
 func (s *State) Lease(id LeaseID) (*Job, bool) {
 	j, a, ok := s.Attempt(id)
 	if !ok || a.Outcome != nil {
@@ -254,7 +254,7 @@ func (s *State) Client(name string) (*Client, bool) { return s.clients.get(name)
 // Clients returns all clients, by name.
 func (s *State) Clients() iter.Seq[*Client] { return s.clients.values() }
 
-// Share returns a client's share of a pool. It exists from the first submit on.
+// Share returns a client's share of a pool. The client's first submit creates it.
 func (s *State) Share(pool, client string) (*Share, bool) {
 	return s.shares.get(&Share{Pool: pool, Client: client})
 }

@@ -29,7 +29,7 @@ func (j *Job) Due() int64 {
 	return until
 }
 
-// expireWaitLimits ends jobs that have reached their wait limit.
+// expireWaitLimits finishes the jobs that have reached their wait limit.
 func (s *State) expireWaitLimits() {
 	for range dueBatch {
 		j, ok := s.waitLimits.min()
@@ -41,6 +41,8 @@ func (s *State) expireWaitLimits() {
 	}
 }
 
+// waitLimitReached returns the outcome of such a job. The text is stored, so it must never change:
+// see shownOutcome.
 func waitLimitReached(j *Job) *pb.Outcome {
 	limit := time.Duration(j.WaitLimit) * time.Millisecond
 	message := fmt.Sprintf("no worker took it within %v, its limit on waiting", limit)

@@ -2,7 +2,7 @@ package fsm
 
 import "github.com/weirbuild/weir/proto/pb"
 
-// WebURL is where people find the cluster's web pages; "" if nobody has said.
+// WebURL returns the URL of the cluster's web pages, or "" if none was set.
 func (s *State) WebURL() string { return s.webURL }
 
 func (s *State) setWebURL(c *pb.SetWebUrl) Result {

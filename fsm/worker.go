@@ -8,9 +8,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// registerWorker gives a worker's name to an instance key, or updates what the worker with that
-// key offers. Another key can take the name only with replace, and only if the old worker has
-// no leases.
+// registerWorker binds a worker's name to an instance key, or updates the slots, labels and version
+// of the worker with that key. Another key can take over the name only with replace, and only if
+// the old worker has no leases.
 func (s *State) registerWorker(c *pb.RegisterWorker) Result {
 	w, err := newWorker(c)
 	if err != nil {
@@ -126,7 +126,7 @@ func (s *State) dropWorker(w *Worker) {
 	s.emitEvent(Event{Kind: WorkerForgotten, Pool: w.Pool, Worker: w.Name})
 }
 
-// adjustUsedSlots adds (+1) or removes (-1) a lease and its slots at a worker.
+// adjustUsedSlots adds (+1) or removes (-1) a lease and its slots in a worker's counts.
 func (s *State) adjustUsedSlots(pool, name string, slots uint32, delta int) {
 	w := s.changeWorker(pool, name)
 	w.Leases += delta

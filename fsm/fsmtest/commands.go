@@ -1,7 +1,6 @@
-// Package fsmtest makes commands and states for tests of fsm and of the packages
-// above it: a constructor for each command, a line language for scripts, and a
-// generator of random commands. It promises that what it makes is deterministic;
-// it judges nothing: that is for the tests and for the naive model beside it.
+// Package fsmtest builds commands and states for tests of fsm and of the packages above it. It has
+// a constructor for each command, a line-based language for scripts, and a generator of random
+// commands. Its output is deterministic. Checking results is left to the tests and to package model.
 package fsmtest
 
 import (
@@ -14,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Sum is the SHA-256 of a string: a token's, an instance key's.
+// Sum returns the SHA-256 of a string, such as a token or an instance key.
 func Sum(s string) []byte {
 	sum := sha256.Sum256([]byte(s))
 	return sum[:]
@@ -46,7 +45,7 @@ func AddClient(name string, rate float64) *pb.Command {
 	return &pb.Command{Op: &pb.Command_AddClient{AddClient: &pb.AddClient{Name: name, Rate: rate}}}
 }
 
-// RegisterWorker registers a worker whose instance key is the one of Key.
+// RegisterWorker registers a worker with the instance key that Key returns.
 func RegisterWorker(pool, name string, slots uint32, labels ...*pb.Label) *pb.Command {
 	return &pb.Command{Op: &pb.Command_RegisterWorker{RegisterWorker: &pb.RegisterWorker{
 		Pool: pool, Name: name, KeySha256: Key(pool, name), Slots: slots, Labels: labels, Version: "1.0",
@@ -56,12 +55,12 @@ func RegisterWorker(pool, name string, slots uint32, labels ...*pb.Label) *pb.Co
 // Key is the hash of the instance key that RegisterWorker and Holder use.
 func Key(pool, worker string) []byte { return Sum("key of " + pool + "/" + worker) }
 
-// Holder is the holder that RegisterWorker made.
+// Holder identifies a worker that was registered with RegisterWorker.
 func Holder(pool, worker string) *pb.Holder {
 	return &pb.Holder{Pool: pool, Worker: worker, KeySha256: Key(pool, worker)}
 }
 
-// Submit submits a small job; key may be empty. change, if given, may set more.
+// Submit submits a small job; key may be empty. The change functions may set further fields.
 func Submit(client, pool, key string, change ...func(*pb.SubmitJob)) *pb.Command {
 	spec := Spec("build", key)
 	c := &pb.SubmitJob{Client: client, Pool: pool, Spec: spec, SpecSha256: Sum(string(spec))}
@@ -86,14 +85,14 @@ func Finish(lease fsm.LeaseID, holder *pb.Holder, kind pb.OutcomeKind) *pb.Comma
 	}}}
 }
 
-// CompleteLog seals a log on the nodes n1 and n2.
+// CompleteLog records that a log is complete on the nodes n1 and n2.
 func CompleteLog(lease fsm.LeaseID, holder *pb.Holder, bytes int64) *pb.Command {
 	return &pb.Command{Op: &pb.Command_SealLog{SealLog: &pb.SealLog{
 		Lease: uint64(lease), Holder: holder, Bytes: bytes, Sha256: Sum("log"), Holders: []string{"n1", "n2"},
 	}}}
 }
 
-// Expire ends a lease for the leader.
+// Expire ends a lease, as the leader does.
 func Expire(lease fsm.LeaseID, why pb.OutcomeKind, message string) *pb.Command {
 	return &pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: &pb.ExpireLease{Lease: uint64(lease), Why: why, Message: message}}}
 }
@@ -103,7 +102,7 @@ func Cancel(job fsm.JobID, reason string) *pb.Command {
 	return &pb.Command{Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: uint64(job), Reason: reason}}}
 }
 
-// Trim forgets jobs.
+// Trim removes finished jobs.
 func Trim(jobs ...fsm.JobID) *pb.Command {
 	c := &pb.Trim{}
 	for _, id := range jobs {
@@ -112,24 +111,24 @@ func Trim(jobs ...fsm.JobID) *pb.Command {
 	return &pb.Command{Op: &pb.Command_Trim{Trim: c}}
 }
 
-// Tick moves time.
+// Tick only advances the time.
 func Tick() *pb.Command {
 	return &pb.Command{Op: &pb.Command_Tick{Tick: &pb.Tick{}}}
 }
 
-// SetWebURL says where the web pages are.
+// SetWebURL sets the URL of the web pages.
 func SetWebURL(url string) *pb.Command {
 	return &pb.Command{MinLevel: 8, Op: &pb.Command_SetWebUrl{SetWebUrl: &pb.SetWebUrl{Url: url}}}
 }
 
-// SetAutopilot sets the fewest voters, and gives a member a zone.
+// SetAutopilot sets the minimum number of voters, and gives a member a zone.
 func SetAutopilot(minVoters uint32, zone string) *pb.Command {
 	return &pb.Command{MinLevel: 8, Op: &pb.Command_SetAutopilot{SetAutopilot: &pb.Autopilot{
 		Settings: &pb.AutopilotSettings{MinVoters: &minVoters}, Roles: []*pb.MemberRole{{NodeId: "n1", Zone: zone}},
 	}}}
 }
 
-// NoteBackup notes a backup of an agent that stores one every so many milliseconds.
+// NoteBackup records a backup by an agent that stores one every everyMs.
 func NoteBackup(savedMs, everyMs int64) *pb.Command {
 	return &pb.Command{MinLevel: 8, Op: &pb.Command_NoteBackup{NoteBackup: &pb.Backup{SavedMs: savedMs, EveryMs: everyMs, Index: 1, To: "/backups"}}}
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Generator makes an endless run of random commands over a few names, so that
-// they meet each other. Most are what a leader might propose of the state that it
-// is shown, some are late, repeated, or wrong.
+// Generator produces an endless sequence of random commands. They use only a few names, so that
+// they interact. Most are commands that a leader might propose in the given state; some are late,
+// repeated or invalid.
 type Generator struct {
 	r        *rand.Rand
 	now      int64
@@ -25,7 +25,7 @@ type weightedCommand struct {
 	make   func(*fsm.State) *pb.Command
 }
 
-// NewGenerator makes the generator of a seed.
+// NewGenerator returns a generator with the given seed.
 func NewGenerator(seed uint64) *Generator {
 	g := &Generator{r: rand.New(rand.NewPCG(seed, 1)), now: 1_000_000_000}
 	g.commands = []weightedCommand{
@@ -56,15 +56,15 @@ func (g *Generator) Next(s *fsm.State) *pb.Command {
 	return c
 }
 
-// setAutopilot has too few voters now and then.
+// setAutopilot sometimes asks for too few voters.
 func (g *Generator) setAutopilot(*fsm.State) *pb.Command { return SetAutopilot(2+g.r.Uint32N(4), "a") }
 
-// setWebURL is a bad one now and then.
+// setWebURL sometimes uses an invalid URL.
 func (g *Generator) setWebURL(*fsm.State) *pb.Command {
 	return SetWebURL([]string{"https://ci.example.org", "http://[::1]:7080/weir", "ftp://x", ""}[g.r.IntN(4)])
 }
 
-// setTime sets the time back by at most half an hour; now and then it is a bad order.
+// setTime sets the time back by at most half an hour. Sometimes it asks for a later time, which is invalid.
 func (g *Generator) setTime(s *fsm.State) *pb.Command {
 	return SetTime(s.Now() - g.r.Int64N(30*60*1000) + 60_000)
 }
@@ -79,7 +79,7 @@ func (g *Generator) pickCommand() func(*fsm.State) *pb.Command {
 	panic("fsmtest: weights do not add up")
 }
 
-// nextTime goes forward by little, now and then by much, and sometimes back.
+// nextTime usually advances a little, sometimes jumps far ahead, and sometimes goes back.
 func (g *Generator) nextTime() int64 {
 	switch g.r.IntN(200) {
 	case 0:
@@ -94,7 +94,7 @@ func (g *Generator) nextTime() int64 {
 	return g.now
 }
 
-// randomName gives one of a few names.
+// randomName returns one of n names with the prefix.
 func (g *Generator) randomName(prefix string, n int) string {
 	return fmt.Sprintf("%s%d", prefix, 1+g.r.IntN(n))
 }
@@ -103,15 +103,15 @@ func (g *Generator) poolName() string   { return g.randomName("pool", 3) }
 func (g *Generator) clientName() string { return g.randomName("client", 3) }
 func (g *Generator) workerName() string { return g.randomName("w", 3) }
 
-// oneIn is true once in n.
+// oneIn returns true with a probability of 1/n.
 func (g *Generator) oneIn(n int) bool { return g.r.IntN(n) == 0 }
 
-// anyJob is mostly one that is there, and sometimes none.
+// anyJob usually returns the id of a submitted job, and sometimes an unused one.
 func (g *Generator) anyJob(s *fsm.State) fsm.JobID {
 	return fsm.JobID(g.r.Uint64N(uint64(s.LastJob()) + 2))
 }
 
-// recentJob is mostly one of the newest jobs.
+// recentJob usually returns one of the newest jobs.
 func (g *Generator) recentJob(s *fsm.State) fsm.JobID {
 	if last := uint64(s.LastJob()); last > 12 && !g.oneIn(4) {
 		return fsm.JobID(last - g.r.Uint64N(12))
@@ -249,7 +249,7 @@ func (g *Generator) randomLogHolders() []string {
 	return [][]string{{"n1", "n2"}, {"n2", "n3"}, {"n1"}, {}}[g.r.IntN(4)]
 }
 
-// pickLoggedAttempt is mostly an attempt with a sealed log.
+// pickLoggedAttempt usually returns an attempt with a complete log.
 func (g *Generator) pickLoggedAttempt(s *fsm.State) (job uint64, attempt uint32) {
 	page, _ := s.Jobs(fsm.Filter{Limit: 40})
 	for _, j := range page {

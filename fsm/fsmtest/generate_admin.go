@@ -58,7 +58,7 @@ func (g *Generator) updatePool(s *fsm.State) *pb.Command {
 	return &pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: update}}
 }
 
-// deletePool chooses an idle pool if it can, or few would ever go.
+// deletePool prefers an idle pool, since deletions would rarely succeed otherwise.
 func (g *Generator) deletePool(s *fsm.State) *pb.Command {
 	name := g.poolName()
 	for p := range s.Pools() {
@@ -114,7 +114,7 @@ func (g *Generator) setCacheGroup(*fsm.State) *pb.Command {
 	return &pb.Command{MinLevel: 7, Op: &pb.Command_SetCacheGroup{SetCacheGroup: c}}
 }
 
-// forgetHints names leases that had a hint, mostly the latest of a worker's.
+// forgetHints names hints of a worker, usually with their latest lease.
 func (g *Generator) forgetHints(s *fsm.State) *pb.Command {
 	c := &pb.ForgetHints{Pool: g.poolName(), Worker: g.workerName()}
 	for range 1 + g.r.IntN(3) {
@@ -128,7 +128,7 @@ func (g *Generator) forgetHints(s *fsm.State) *pb.Command {
 	return &pb.Command{MinLevel: 5, Op: &pb.Command_ForgetHints{ForgetHints: c}}
 }
 
-// freeConcurrencyKey is mostly of a lease that holds a key.
+// freeConcurrencyKey usually names a lease that holds a key.
 func (g *Generator) freeConcurrencyKey(s *fsm.State) *pb.Command {
 	lease, _ := g.pickLease(s)
 	for _, a := range s.Holds() {
@@ -171,7 +171,7 @@ func (g *Generator) emitHappenings(*fsm.State) *pb.Command {
 	return &pb.Command{MinLevel: 4, Op: &pb.Command_Tell{Tell: t}}
 }
 
-// noteBegun names leases that run, and others.
+// noteBegun names both running and other leases.
 func (g *Generator) noteBegun(s *fsm.State) *pb.Command {
 	c := &pb.NoteBegun{}
 	for range g.r.IntN(4) {
@@ -181,7 +181,7 @@ func (g *Generator) noteBegun(s *fsm.State) *pb.Command {
 	return &pb.Command{MinLevel: 7, Op: &pb.Command_NoteBegun{NoteBegun: c}}
 }
 
-// changeEpochOrLevel is what happens to the cluster as a whole.
+// changeEpochOrLevel bumps the epoch or sets the feature level.
 func (g *Generator) changeEpochOrLevel(s *fsm.State) *pb.Command {
 	if g.oneIn(2) {
 		c := &pb.BumpEpoch{}
@@ -196,7 +196,7 @@ func (g *Generator) changeEpochOrLevel(s *fsm.State) *pb.Command {
 	return &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.FeatureLevel - uint32(g.r.IntN(6)/4)}}}
 }
 
-// pauseWorkers resumes more often than it pauses, or little would run.
+// pauseWorkers resumes more often than it pauses, since few jobs would run otherwise.
 func (g *Generator) pauseWorkers(*fsm.State) *pb.Command {
 	c := &pb.PauseWorkers{Pool: g.poolName(), Resume: !g.oneIn(3), Reason: g.randomName("why", 2)}
 	for range g.r.IntN(3) {
@@ -209,12 +209,12 @@ func (g *Generator) pausePool(*fsm.State) *pb.Command {
 	return &pb.Command{Op: &pb.Command_PausePool{PausePool: &pb.PausePool{Name: g.poolName(), Resume: !g.oneIn(5), Reason: g.randomName("why", 2)}}}
 }
 
-// noteBackup names a backup of before, or a bad one.
+// noteBackup names a recent backup, sometimes with an invalid interval.
 func (g *Generator) noteBackup(s *fsm.State) *pb.Command {
 	return NoteBackup(s.Now()-g.r.Int64N(60_000), int64(g.r.IntN(8)-1)*60_000)
 }
 
-// stageSnapshot sends parts of files that are no snapshots. They often do not fit together.
+// stageSnapshot sends parts of files that are not snapshots, often out of sequence.
 func (g *Generator) stageSnapshot(*fsm.State) *pb.Command {
 	return &pb.Command{MinLevel: 8, Op: &pb.Command_StageSnapshot{StageSnapshot: &pb.StageSnapshot{
 		Upload: uint64(g.r.IntN(9)+1) / 4, Part: uint64(g.r.IntN(3)), Data: []byte(g.randomName("no snapshot ", 9)),

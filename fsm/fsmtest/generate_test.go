@@ -9,9 +9,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// TestGeneratorReaches makes sure that random commands are worth their time:
-// every kind of command succeeds at times, every kind of event and of refusal
-// happens, and jobs end in every way.
+// TestGeneratorReaches checks the coverage of the random commands: every kind of command sometimes
+// succeeds, every kind of event and refusal occurs, and jobs finish with every outcome.
 func TestGeneratorReaches(t *testing.T) {
 	done, refused, events, outcomes := map[string]int{}, map[fsm.Kind]int{}, map[fsm.EventKind]int{}, map[pb.OutcomeKind]int{}
 	for seed := range uint64(20) {

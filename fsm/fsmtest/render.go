@@ -8,7 +8,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Render shows a result in lines: the answer, then an event each.
+// Render formats a result: one line for the answer, then one for each event.
 func Render(r fsm.Result) string {
 	var b strings.Builder
 	b.WriteString(renderAnswer(r))
@@ -57,7 +57,7 @@ func RenderEvent(e fsm.Event) string {
 	return f.String()
 }
 
-// RenderOutcome shows an outcome: its name, then what it has.
+// RenderOutcome formats an outcome: its name, then the fields that are set.
 func RenderOutcome(o *pb.Outcome) string {
 	var f fields
 	f.addWord("%s", fsm.OutcomeName(o.GetKind()))
@@ -122,7 +122,7 @@ func renderAttempt(a *fsm.Attempt) string {
 	return f.String()
 }
 
-// fields are words of a line; what is empty or zero is left out.
+// fields are the words of a line. Empty and zero values are left out.
 type fields []string
 
 func (f *fields) addWord(format string, args ...any) { *f = append(*f, fmt.Sprintf(format, args...)) }

@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Parse makes a command of one line: a verb, then words "name=value" or, for
-// flags, "name". A value with spaces is quoted as in Go.
+// Parse builds a command from one line: a verb, then words "name=value" or, for flags, "name".
+// A value with spaces is quoted as in Go.
 //
 //	pool NAME attempts=2 backoff_ms=1000 ..      any field of PoolConfig; pool-set too, pool-delete NAME
 //	client NAME rate=2                           also client-rate NAME rate=2, client-remove NAME
@@ -223,7 +223,7 @@ func parseCapability(w *words) *pb.Command {
 	}}}
 }
 
-// takeBaseConfig is the configuration of base=KNOB:VALUE,KNOB:VALUE; nil without it.
+// takeBaseConfig parses base=SETTING:VALUE,SETTING:VALUE. It returns nil if there is no such word.
 func (w *words) takeBaseConfig() *pb.PoolConfig {
 	if _, ok := w.named["base"]; !ok {
 		return nil
@@ -240,7 +240,7 @@ func (w *words) takeBaseConfig() *pb.PoolConfig {
 	return c
 }
 
-// takePoolConfig takes every remaining word for a field of PoolConfig.
+// takePoolConfig parses every remaining word as a field of PoolConfig.
 func (w *words) takePoolConfig() *pb.PoolConfig {
 	c := &pb.PoolConfig{}
 	m := c.ProtoReflect()

@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// words are the parts of a script line. Taking one removes it, so that what is
-// left over at the end was not understood.
+// words are the parts of a script line. Taking one removes it, so any words left at the end were
+// not understood.
 type words struct {
 	verb  string
 	args  []string
@@ -39,7 +39,7 @@ func splitLine(line string) (*words, error) {
 	return w, nil
 }
 
-// nextWord cuts the first word off a line, and unquotes what is quoted in it.
+// nextWord removes the first word from a line, and unquotes its quoted part.
 func nextWord(rest *string) (string, error) {
 	space, quote := strings.IndexByte(*rest, ' '), strings.IndexByte(*rest, '"')
 	if quote >= 0 && (space < 0 || quote < space) {

@@ -8,8 +8,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// allowanceIn is what a client may have in a pool: what is said of it there, else
-// everywhere.
+// allowanceIn returns a client's allowance in a pool, falling back to its general allowance.
 func (m *Model) allowanceIn(client, pool string) fsm.Allowance {
 	all, own := m.allowances[[2]string{client, ""}], m.allowances[[2]string{client, pool}]
 	return fsm.Allowance{
@@ -20,7 +19,7 @@ func (m *Model) allowanceIn(client, pool string) fsm.Allowance {
 	}
 }
 
-// limitsFor are a pool's limits, and in place of them what a client may have.
+// limitsFor returns a pool's limits, overridden by the client's allowance.
 func (m *Model) limitsFor(client, pool string) *pb.PoolConfig {
 	limits, own := m.poolLimits(pool), m.allowanceIn(client, pool)
 	if own.MaxQueued > 0 {

@@ -5,7 +5,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// stagedUpload is a snapshot file on its way. Here it never is a whole one.
+// stagedUpload is a snapshot file that is being uploaded. In the model it is never a valid one.
 type stagedUpload struct {
 	upload, parts uint64
 	at            int64

@@ -8,7 +8,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// concurrencyCounts counts the jobs with a concurrency key, and what they agree on.
+// concurrencyCounts counts the jobs with a concurrency key, and returns their common limit.
 func (m *Model) concurrencyCounts(pool, key string) (most uint32, waiting, runs, held int) {
 	for _, j := range m.jobsWhere(func(j *fsm.Job) bool { return j.Pool == pool && j.Concurrency == key }) {
 		for _, a := range j.Attempts {
@@ -30,7 +30,7 @@ func (m *Model) concurrencyCounts(pool, key string) (most uint32, waiting, runs,
 	return most, waiting, runs, held
 }
 
-// canStart says whether no limit keeps a job from running beside those that do.
+// canStart reports whether all limits on running jobs allow the job to start.
 func (m *Model) canStart(j *fsm.Job, renewalTimeout int64) bool {
 	limits := m.poolLimits(j.Pool)
 	if limits.MaxRunning > 0 && m.countJobs(j.Pool, "", running) >= int(limits.MaxRunning) {
@@ -63,7 +63,7 @@ func (m *Model) freeConcurrencyKey(c *pb.FreePermit) fsm.Result {
 	return r
 }
 
-// tradePlaces is what a grant in another job's place does to the two.
+// tradePlaces swaps the fair start times of two jobs when one is granted in place of the other.
 func (m *Model) tradePlaces(j *fsm.Job, with uint64) {
 	o, kind := m.findJob(with)
 	if kind != "" || o.State != queued || o.Pool != j.Pool || o.Client != j.Client || o.Urgent != j.Urgent || o.Priority >= j.Priority {
@@ -76,8 +76,8 @@ func (m *Model) tradePlaces(j *fsm.Job, with uint64) {
 	m.emitEvent(fsm.Event{Kind: fsm.JobMoved, Job: o.ID, Pool: o.Pool, Client: o.Client})
 }
 
-// countedUrgentTimes are the times of the urgent jobs that count now: with sliding those of the
-// last hour, by whole minutes; without, those of the hour that began with the first.
+// countedUrgentTimes returns the times of the urgent jobs that count now: those in the fixed hour
+// that began with the first and, with sliding, those of the last hour, in whole minutes.
 func (m *Model) countedUrgentTimes(pool, client string, sliding bool) (times []int64) {
 	u := m.urgents[[2]string{pool, client}]
 	if u == nil {
@@ -92,7 +92,7 @@ func (m *Model) countedUrgentTimes(pool, client string, sliding bool) (times []i
 	return times
 }
 
-// lastHour are the times of the last hour, by whole minutes.
+// lastHour returns the times within the last hour, in whole minutes.
 func (m *Model) lastHour(times []int64) (recent []int64) {
 	for _, at := range times {
 		if at/60_000+60 >= m.now/60_000 {

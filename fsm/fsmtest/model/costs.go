@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// noHint stands for no hint in the key of a client's builds without one. It is no
-// hint that anyone may use.
+// noHint is the hint in the key of a client's builds without one. It is not a valid hint, so it
+// cannot collide with a real one.
 const noHint = "\x7f"
 
 // averages are decayed averages of measured durations in ms; 0: not measured.

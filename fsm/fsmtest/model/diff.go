@@ -12,8 +12,7 @@ import (
 	"github.com/weirbuild/weir/fsm/fsmtest"
 )
 
-// Diff compares every view of a state with the model, and tells the first
-// difference.
+// Diff compares every view of a state with the model, and returns the first difference.
 func (m *Model) Diff(s *fsm.State) error {
 	for _, view := range []struct{ what, got, want string }{
 		{"jobs", showLines(slices.Collect(s.AllJobs()), fsmtest.RenderJob), showLines(m.jobsWhere(func(*fsm.Job) bool { return true }), fsmtest.RenderJob)},

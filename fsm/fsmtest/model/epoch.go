@@ -2,7 +2,7 @@ package model
 
 import "github.com/weirbuild/weir/fsm"
 
-// bumpEpoch puts later leases above one that was lost, or above all.
+// bumpEpoch makes later leases higher than a lost one, or than all earlier ones.
 func (m *Model) bumpEpoch(above uint64) fsm.Result {
 	next := m.epoch + 1
 	if above != 0 && m.level >= 7 {

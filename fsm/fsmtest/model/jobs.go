@@ -142,7 +142,7 @@ func (m *Model) eligibleWorker(j *fsm.Job, worker string, renewalTimeout int64) 
 	return w
 }
 
-// jobsRunningOn are the jobs that a worker runs.
+// jobsRunningOn returns the jobs that a worker runs.
 func (m *Model) jobsRunningOn(w *fsm.Worker) []*fsm.Job {
 	return m.jobsWhere(func(j *fsm.Job) bool { return j.State == running && j.Pool == w.Pool && j.Worker() == w.Name })
 }
@@ -235,7 +235,7 @@ func (m *Model) trimJobs(c *pb.Trim) fsm.Result {
 	return fsm.Result{}
 }
 
-// canTrim is the rule of retention, for a pool with so many settled jobs.
+// canTrim applies the retention rule, for a pool with have finished jobs.
 func (m *Model) canTrim(j *fsm.Job, now int64, have int) bool {
 	keep, keepFor := 0, int64(0)
 	if !m.pools[j.Pool].deleted {

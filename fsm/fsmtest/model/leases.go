@@ -56,7 +56,7 @@ func (m *Model) expireLease(c *pb.ExpireLease) fsm.Result {
 	return fsm.Result{Job: j.ID, Lease: a.Lease, Attempt: a.No, Worker: a.Worker, Outcome: a.Outcome}
 }
 
-// isTakenFromWorker says whether the job was taken from a worker that did nothing wrong.
+// isTakenFromWorker reports whether the job was taken from a worker that did not fail.
 func isTakenFromWorker(kind pb.OutcomeKind) bool {
 	return kind == pb.OutcomeKind_OUTCOME_WORKER_REVOKED || kind == pb.OutcomeKind_OUTCOME_EVICTED
 }

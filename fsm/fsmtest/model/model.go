@@ -1,8 +1,6 @@
-// Package model is the replicated state again, as plainly as it can be said: one
-// list of jobs, no indexes, every question answered by looking at everything. It
-// promises to be easy to read and to agree with package fsm on every answer,
-// event and view; it is slow, and keeps none of the limits that take a million
-// records to reach.
+// Package model is a naive second implementation of the replicated state: one list of jobs, no
+// indexes, and a full scan for every query. It is easy to read, and must agree with package fsm on
+// every result, event and view. It is slow, and omits the limits that take a million records to reach.
 package model
 
 import (
@@ -34,7 +32,7 @@ type Model struct {
 	clients     map[string]bool
 	cacheGroups map[string]string
 	firstJobs   map[string]fsm.JobID
-	allowances  map[[2]string]fsm.Allowance // by client and pool, or an empty one: everywhere
+	allowances  map[[2]string]fsm.Allowance // by client and pool; an empty pool means all pools
 	next        map[[2]string]int64
 	ends        map[fsm.JobID]int64        // where a job's charge ends on its client's share
 	used        map[[2]string]int64        // next, if jobs were charged when they start
@@ -42,7 +40,7 @@ type Model struct {
 	workers     map[[2]string]*fsm.Worker
 	hints       map[[3]string]hintUse // pool, hint, worker
 	keys        map[[2]string]*requestKey
-	costs       map[[3]string]*averages // pool, client, hint; a client's without a hint has the hint plain
+	costs       map[[3]string]*averages // by pool, client and hint; see noHint
 	caps        []*fsm.Capability
 
 	events []fsm.Event
@@ -56,7 +54,7 @@ type pool struct {
 	urgents []int64 // the times of all clients' urgent jobs, where those are limited
 }
 
-// hintUse is when a worker was granted a job with a hint last, and under which lease.
+// hintUse records when a worker was last granted a job with a hint, and under which lease.
 type hintUse struct {
 	at    int64
 	lease fsm.LeaseID
@@ -78,7 +76,7 @@ func New() *Model {
 	}
 }
 
-// Apply does what fsm.State.Apply does. Of refusals it gives the kind alone.
+// Apply mirrors fsm.State.Apply. Its refusals have a kind, but no message.
 func (m *Model) Apply(c *pb.Command) fsm.Result {
 	m.events = nil
 	if c.GetTimeEpoch() == m.timeEpoch {
@@ -163,7 +161,7 @@ func refuse(kind fsm.Kind) fsm.Result { return fsm.Result{Refusal: &fsm.Refusal{
 
 func (m *Model) emitEvent(e fsm.Event) { m.events = append(m.events, e) }
 
-// findJob finds a job, or says why not.
+// findJob returns a job, or the kind of refusal if there is none.
 func (m *Model) findJob(id uint64) (*fsm.Job, fsm.Kind) {
 	switch {
 	case id == 0 || id > uint64(len(m.jobs)):
@@ -174,7 +172,7 @@ func (m *Model) findJob(id uint64) (*fsm.Job, fsm.Kind) {
 	return m.jobs[id-1], ""
 }
 
-// jobsWhere are the jobs for which a condition holds, by id.
+// jobsWhere returns the jobs that match a condition, by id.
 func (m *Model) jobsWhere(hold func(*fsm.Job) bool) []*fsm.Job {
 	var found []*fsm.Job
 	for _, j := range m.jobs {
@@ -203,7 +201,7 @@ func (m *Model) livePool(name string) (*pool, bool) {
 	return p, ok && !p.deleted
 }
 
-// poolLimits resolves a configuration's defaults; only that is shared with fsm.
+// poolLimits resolves a configuration's defaults. This is the only logic shared with fsm.
 func (m *Model) poolLimits(name string) *pb.PoolConfig {
 	return (&fsm.Pool{Config: m.pools[name].config}).Limits()
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// setTime sets the time back. What is later than the new time happened now; what keeps its
-// distance from now moves along.
+// setTime sets the time back. Past events after the new time move to the new time. Charges, fair
+// start times and back-offs keep their distance from now.
 func (m *Model) setTime(c *pb.SetTime) fsm.Result {
 	to, by := c.GetToMs(), m.now-c.GetToMs()
 	if to <= 0 || by <= 0 {

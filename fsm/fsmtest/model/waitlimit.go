@@ -38,10 +38,9 @@ func (m *Model) expireWaitLimits() {
 	}
 }
 
-// refundCharge takes a cancelled job's charge off its client's share, from level 6 on only
-// what of it is in the future. What was charged behind it then ends that much earlier;
-// what was charged before it is taken for such too, unless nothing is behind it. After
-// the last job that waits only those that started count.
+// refundCharge takes a cancelled job's charge off its client's share; since level 6, only the part
+// that is in the future. If later jobs were charged after it, the charges of all the client's jobs
+// then end that much earlier. Once the last waiting job is cancelled, only started jobs count.
 func (m *Model) refundCharge(j *fsm.Job) {
 	if len(j.Attempts) > 0 || m.poolLimits(j.Pool).Learn != pb.Switch_SWITCH_ON {
 		return
