@@ -14,9 +14,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// bareService is a service without logic, for measuring the limit. It serves the same clients and workers
-// with the same messages and streams as the real one, and commits a job's three commands. It
-// checks no capability, stores no job, plans nothing, and forwards logs to another node, which
+// bareService is a service without logic, for measuring the limit. It serves the same clients and
+// workers with the same messages and streams as the real one, and commits a job's three commands.
+// It checks no capability, stores no job, plans nothing, and forwards logs to another node, which
 // does not store them.
 type bareService struct {
 	pb.UnimplementedJobServiceServer
@@ -37,15 +37,15 @@ type bareSession struct {
 	*outbox[workerMessage]
 }
 
-// workerMessage is one of these.
+// workerMessage is a message for a worker. Exactly one field is set.
 type workerMessage struct {
 	grant *pb.Grant
 	ack   *pb.FinishAck
 	beat  *pb.HeartbeatAck
 }
 
-// commitCommand proposes a command with a time, like a leader. If the command fails, it does not call
-// done, which ends the measurement.
+// commitCommand stamps and proposes a command, like a leader. If the command fails, it calls fail
+// instead of done, which ends the measurement.
 func (b *bareService) commitCommand(c *pb.Command, fail func(error), done func()) {
 	c.IssuedAtMs = time.Now().UnixMilli()
 	data, err := proto.Marshal(c)
@@ -254,7 +254,7 @@ func (b *bareService) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
 	})
 }
 
-// completeLog names two nodes with the log, as in a cluster of three.
+// completeLog commits a complete log with two holders, as in a cluster of three.
 func (b *bareService) completeLog(holder *pb.Holder, c *pb.LogChunk, acks *outbox[*pb.LogAck], fail func(error)) {
 	self := string(b.node.ID())
 	b.commitCommand(&pb.Command{Op: &pb.Command_SealLog{SealLog: &pb.SealLog{
@@ -262,9 +262,8 @@ func (b *bareService) completeLog(holder *pb.Holder, c *pb.LogChunk, acks *outbo
 	}}}, fail, func() { acks.add(&pb.LogAck{Lease: c.Lease, Sealed: true}) })
 }
 
-// serveStream runs a stream's two directions until the caller ends it or one fails.
-// The goroutine that receives ends with the handler, whose return ends the
-// stream.
+// serveStream runs both directions of a stream until the caller ends it or one fails. The receiving
+// goroutine ends when the handler returns, because that closes the stream.
 func serveStream(ctx context.Context, send func(context.Context) error, receive func(fail func(error)) error) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)

@@ -42,15 +42,15 @@ func (b *bareLogs) copyLog(c *pb.LogChunk, sealed func()) error {
 	return nil
 }
 
-// copyToPeers copies logs to the other nodes until ctx ends. If a node fails, its unfinished logs are
-// never sealed, and the measurement fails.
+// copyToPeers copies logs to the other nodes until ctx ends. If a node fails, its pending logs are
+// never completed, and the measurement fails.
 func (b *bareLogs) copyToPeers(ctx context.Context, others []string, creds credentials.TransportCredentials, log hclog.Logger) {
 	var all sync.WaitGroup
 	for _, address := range others {
 		all.Go(func() {
 			for ctx.Err() == nil {
 				if err := b.copyTo(ctx, address, creds); ctx.Err() == nil {
-					log.Warn("logs are not copied", "error", err)
+					log.Warn("cannot copy logs", "error", err)
 				}
 				_ = retry.Sleep(ctx, 200*time.Millisecond)
 			}

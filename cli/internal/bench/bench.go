@@ -22,7 +22,7 @@ import (
 type Options struct {
 	Binary string
 	Dir    string   // "" makes a temporary one and removes it
-	Only   []string // sections; nil: all but those on request
+	Only   []string // sections; nil: all except optInSections
 	Quick  bool     // measure less, for a first impression
 	Stores []string // Raft log stores to measure; nil: all
 	Loads  []int    // jobs in flight to measure lifecycles at; nil: 64, 256 and 1024
@@ -32,7 +32,7 @@ type Options struct {
 
 	Profiles     []string        // for the section distance
 	RoundTrips   []time.Duration // between its nodes
-	LoadDuration time.Duration   // how long its full load lasts; 0: some seconds
+	LoadDuration time.Duration   // how long its full load lasts; 0: a few seconds
 	Workers      []int           // for the section sizing
 }
 
@@ -59,7 +59,7 @@ var sections = []section{
 // optInSections are the sections that take so long that they run only if they are named.
 var optInSections = []string{"distance", "sizing"}
 
-// Sections lists their names and what they measure.
+// Sections returns the names of the sections, and a help text that describes them.
 func Sections() (names []string, help string) {
 	var b strings.Builder
 	for _, s := range sections {

@@ -44,7 +44,7 @@ func (c *child) readResult(v any) error {
 // stop ends the process and waits for it.
 func (c *child) stop() {
 	_ = c.cmd.Process.Signal(syscall.SIGTERM)
-	for c.lines.Scan() { // let it end its last line
+	for c.lines.Scan() { // drain its output, so that it can exit
 	}
 	_ = c.cmd.Wait()
 }

@@ -81,7 +81,7 @@ func (r *benchCluster) addClient(ctx context.Context, name string) (capability.C
 	return client.Assemble(added, token)
 }
 
-// newClient adds a client to the cluster, and connects as that one.
+// newClient adds a client to the cluster, and connects as that client.
 func (r *benchCluster) newClient(ctx context.Context, name string) (*client.Client, error) {
 	c, err := r.addClient(ctx, name)
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// delayProxy passes the connections of a listener on to an address, until ctx ends. Bytes take
-// half of the round trip in each direction, and a new connection a whole one, as TCP's handshake does.
+// delayProxy forwards a listener's connections to an address until ctx ends. It delays bytes by
+// half the round trip in each direction, and a new connection by a whole one, like TCP's handshake.
 func delayProxy(ctx context.Context, l net.Listener, to string, roundTrip time.Duration) {
 	defer context.AfterFunc(ctx, func() { l.Close() })()
 	var conns sync.WaitGroup
@@ -33,7 +33,7 @@ func delayProxy(ctx context.Context, l net.Listener, to string, roundTrip time.D
 	}
 }
 
-// copyDelayed copies until from ends, then closes to. It reads on while earlier bytes are on their way.
+// copyDelayed copies until from ends, then closes to. It keeps reading while earlier bytes are delayed.
 func copyDelayed(to, from net.Conn, delay time.Duration) {
 	type packet struct {
 		data []byte

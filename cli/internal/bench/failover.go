@@ -16,7 +16,7 @@ import (
 // heldJobs is the number of jobs that run during all failovers.
 const heldJobs = 20
 
-// isHeldJob recognises a job that its worker never finishes.
+// isHeldJob reports whether a grant is for a job that its worker never finishes.
 func isHeldJob(g *pb.Grant) bool {
 	var spec pb.JobSpec
 	return proto.Unmarshal(g.Spec, &spec) == nil && spec.GetCommand().GetArgv()[0] == "sleep"

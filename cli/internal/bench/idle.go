@@ -46,8 +46,8 @@ func (b *bench) measureIdle(ctx context.Context) (err error) {
 	return b.measureIdleNodes(ctx, r, fmt.Sprintf("%d finished jobs", jobs), 45*time.Second, 100, 0)
 }
 
-// measureIdleNodes measures the nodes for a while and shows the worst. It first waits until they have
-// finished their work and, after many jobs, returned memory.
+// measureIdleNodes watches the nodes for a while and prints the worst. It first waits until they
+// have finished their work and, after many jobs, returned memory.
 func (b *bench) measureIdleNodes(ctx context.Context, r *benchCluster, what string, rest time.Duration, wantMB, wantCPU float64) error {
 	if err := sleepContext(ctx, rest); err != nil {
 		return err
@@ -79,7 +79,7 @@ func (b *bench) measureIdleNodes(ctx context.Context, r *benchCluster, what stri
 	return nil
 }
 
-// busiestNodeCPU is the processor time of the busiest node during a period, in percent of a core.
+// busiestNodeCPU returns the processor time of the busiest node during a period, in percent of a core.
 func busiestNodeCPU(ctx context.Context, r *benchCluster, watch time.Duration) (worst float64, err error) {
 	before := map[int]time.Duration{}
 	for _, n := range r.Nodes {

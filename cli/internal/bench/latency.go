@@ -17,7 +17,7 @@ import (
 // submitBytes is about the size of a small job's submit in the Raft log.
 const submitBytes = 220
 
-// startedJobs records when a job's grant reached its worker.
+// startedJobs receives each job when its grant reaches a worker.
 type startedJobs struct{ ch chan uint64 }
 
 func (s startedJobs) recordStart(g *pb.Grant) {
@@ -41,7 +41,7 @@ func (s startedJobs) awaitStart(ctx context.Context, job uint64) error {
 	}
 }
 
-// startLocalWorkers runs simulated workers in this process, so that submit and start use the same clock.
+// startLocalWorkers runs simulated workers in this process, so that submit and start use one clock.
 func (r *benchCluster) startLocalWorkers(ctx context.Context, n int, hold func(*pb.Grant) bool) (startedJobs, []*simWorker, func() error, error) {
 	c, err := capability.Load(r.workerCap)
 	if err != nil {
@@ -65,9 +65,9 @@ func (r *benchCluster) startLocalWorkers(ctx context.Context, n int, hold func(*
 	return s, all, stop, nil
 }
 
-// measureLatency measures the time from submit to start, one job at a time. The limit is a raw apply: a
-// command of a submit's size, sent to the leader of the limit's cluster. The two alternate, so
-// that both find their processes equally warm.
+// measureLatency measures the time from submit to start, one job at a time. The limit is a raw
+// apply: a command of a submit's size, sent to the leader of the limit's cluster. The two
+// alternate, so that both find their processes equally warm.
 func (b *bench) measureLatency(ctx context.Context) error {
 	for _, store := range b.logStores() {
 		if err := b.withRetries(ctx, func() error { return b.measureStoreLatency(ctx, store) }); err != nil {
@@ -119,7 +119,7 @@ func (b *bench) measureStoreLatency(ctx context.Context, store string) (err erro
 	return nil
 }
 
-// newStartTimer returns a function that measures one job from submit to start, then waits until the
+// newStartTimer returns a function that times one job from submit to start, then waits until the
 // cluster is idle again.
 func (r *benchCluster) newStartTimer(ctx context.Context) (start func() (time.Duration, error), stop func() error, err error) {
 	started, workers, end, err := r.startLocalWorkers(ctx, 2, func(*pb.Grant) bool { return false })
@@ -145,10 +145,10 @@ func (r *benchCluster) newStartTimer(ctx context.Context) (start func() (time.Du
 	return start, func() error { return errors.Join(cl.Close(), end()) }, nil
 }
 
-// waitIdle waits until the cluster has recorded all results and sealed all logs, so that the
+// waitIdle waits until the cluster has recorded all results and all logs are complete, so that the
 // next job finds it idle.
 func waitIdle(ctx context.Context, workers []*simWorker) error {
-	return pollUntil(ctx, "the last job's log to be sealed", func() (bool, error) {
+	return pollUntil(ctx, "the last job's log to be complete", func() (bool, error) {
 		for _, w := range workers {
 			if w.incompleteLogs() > 0 || len(w.Results()) > 0 {
 				return false, nil

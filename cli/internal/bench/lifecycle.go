@@ -15,9 +15,9 @@ const (
 	simSlots    = 512
 	simLogBytes = 1024
 
-	// warmUpJobs is the number of jobs that do not count, plus warmUpPerInFlight for each job in flight.
-	// They let the nodes' heaps grow first, which takes time. Both clusters take turns, because
-	// a node that is idle for some seconds returns its memory.
+	// The first warmUpJobs, plus warmUpPerInFlight for each job in flight, are not measured. They
+	// let the nodes' heaps grow, which takes time. The two clusters alternate every warmUpBatch
+	// jobs, because a node that is idle for a few seconds returns its memory.
 	warmUpJobs        = 60_000
 	warmUpPerInFlight = 32
 	warmUpBatch       = 10_000
@@ -37,7 +37,7 @@ func (b *bench) inFlightCounts() []int {
 	return []int{64, 256, 1024}
 }
 
-// measureLifecycles measures whole jobs: submit, lease, result and a sealed log of 1 KB.
+// measureLifecycles measures whole jobs: submit, lease, result and a complete log of 1 KB.
 func (b *bench) measureLifecycles(ctx context.Context) error {
 	for _, store := range b.logStores() {
 		for _, inFlight := range b.inFlightCounts() {
@@ -50,9 +50,9 @@ func (b *bench) measureLifecycles(ctx context.Context) error {
 	return nil
 }
 
-// measureLifecycleLoad runs the same load on the real cluster and on the limit's, one after the other,
-// several times, and shows the median pair. Alternating them matters because the speed of a
-// shared machine changes from minute to minute.
+// measureLifecycleLoad runs the same load on the real cluster and on the limit's, one after the
+// other, several times, and prints the median pair. Alternating them matters because the speed of
+// a shared machine changes from minute to minute.
 func (b *bench) measureLifecycleLoad(ctx context.Context, store string, inFlight int) (err error) {
 	name := fmt.Sprintf("%s-%d", store, inFlight)
 	real, err := b.realTarget(ctx, "lifecycle-"+name, store)

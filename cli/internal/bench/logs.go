@@ -19,8 +19,8 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// measureLogs measures the throughput of a log from a worker's spool through the leader to a client that
-// follows it. The limit is a plain gRPC stream of the same bytes. The two alternate.
+// measureLogs measures the throughput of a log from a worker's spool through the leader to a client
+// that follows it. The limit is a plain gRPC stream of the same bytes. The two alternate.
 func (b *bench) measureLogs(ctx context.Context) error {
 	return b.withRetries(ctx, func() error { return b.measureLogsOnce(ctx) })
 }
@@ -60,11 +60,11 @@ func (b *bench) measureLogsOnce(ctx context.Context) (err error) {
 	return nil
 }
 
-// warmUpLogs is the number of logs that do not count, because the nodes' heaps still grow.
+// warmUpLogs is the number of logs that are not measured, because the nodes' heaps are still growing.
 const warmUpLogs = 6
 
-// compareLogThroughput alternates between logs with one kind of text and plain streams, and returns the
-// medians.
+// compareLogThroughput alternates between logs with one kind of text and plain streams, and returns
+// the medians.
 func (r *benchCluster) compareLogThroughput(ctx context.Context, cl *client.Client, limiter *rawLeader, kind string, text io.Reader, size int64, warm, turns int) (got, limit float64, err error) {
 	var all, limits []float64
 	for i := range warm + turns {

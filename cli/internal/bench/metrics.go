@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/local"
 )
 
-// committedBy reads from each node's metrics what it has committed as a leader.
+// committedBy sums the commands that each node has committed as leader, from their metrics.
 func committedBy(ctx context.Context, c *local.Cluster) (t commitTotals, err error) {
 	for _, n := range c.Nodes {
 		values, err := scrapeMetrics(ctx, n.HTTP)
@@ -27,8 +27,8 @@ func committedBy(ctx context.Context, c *local.Cluster) (t commitTotals, err err
 	return t, nil
 }
 
-// scrapeMetrics reads a node's metrics without labels. It does not check the certificate, because this
-// process has just created the cluster.
+// scrapeMetrics reads a node's metrics without labels. It does not check the certificate, because
+// this process has just created the cluster.
 func scrapeMetrics(ctx context.Context, address string) (map[string]float64, error) {
 	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 	defer transport.CloseIdleConnections()
@@ -59,15 +59,15 @@ func parseMetrics(r io.Reader) (map[string]float64, error) {
 	return values, lines.Err()
 }
 
-// processCPU is a process's share of the work.
+// processCPU is the processor time of one process.
 type processCPU struct {
 	name string
 	pid  int
 	cpu  time.Duration
 }
 
-// cpuUsage is the processor time of some processes, at first since they began and
-// then for each job.
+// cpuUsage is the processor time of some processes: their totals when a run starts, or the time
+// per job as returned by perJob.
 type cpuUsage []processCPU
 
 func startCPUUsage(c *local.Cluster) cpuUsage {
@@ -79,11 +79,11 @@ func startCPUUsage(c *local.Cluster) cpuUsage {
 }
 
 func (c *cpuUsage) addProcess(name string, pid int) {
-	cpu, _ := cpuTime(pid) // of a process that is gone: none
+	cpu, _ := cpuTime(pid) // 0 if the process is gone
 	*c = append(*c, processCPU{name, pid, cpu})
 }
 
-// perJob is what each process has spent since on each of so many jobs.
+// perJob returns the time that each process has used since it was added, divided by jobs.
 func (c cpuUsage) perJob(jobs int) cpuUsage {
 	spent := make(cpuUsage, len(c))
 	for i, p := range c {

@@ -25,7 +25,7 @@ func (m *outbox[T]) add(item T) {
 	}
 }
 
-// takeAll waits until there is something.
+// takeAll waits until the queue is not empty, and returns all its messages.
 func (m *outbox[T]) takeAll(ctx context.Context) ([]T, error) {
 	for {
 		select {

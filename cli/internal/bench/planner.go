@@ -43,11 +43,11 @@ func (b *bench) measurePlanner(ctx context.Context) error {
 	return nil
 }
 
-// plannerScenario describes a measurement: the number of workers, the number of them with the jobs'
+// plannerScenario describes a measurement: the number of workers, how many of them have the jobs'
 // cache hint, and the number of queued jobs that no worker can run.
 type plannerScenario struct{ workers, withHint, unfit int }
 
-// timeGrants measures how long the planner takes for a number of jobs, from the queue to their end.
+// timeGrants measures how long the planner takes to queue, grant and finish a number of jobs.
 func (d plannerScenario) timeGrants(jobs int) time.Duration {
 	p, job := d.newPlanner(), plan.Job{Client: "c", Need: plan.Need{Slots: 1}}
 	if d.withHint > 0 {
@@ -100,7 +100,7 @@ func (d plannerScenario) newPlanner() *plan.Pool {
 	return p
 }
 
-// stateHistory answers the planner as the leader's does.
+// stateHistory answers the planner's queries from the state, as the leader does.
 type stateHistory struct{ state *fsm.State }
 
 // Has implements plan.Book.
@@ -117,7 +117,7 @@ func (b stateHistory) Costs(client, hint string) plan.Costs {
 }
 
 // simulateJobs runs slightly more load than 100 workers with 8 slots can handle, so that the queue
-// grows, until all jobs have ended.
+// grows, until all jobs have finished.
 func simulateJobs(ctx context.Context, jobs int) (time.Duration, error) {
 	begun, ended := ownCPUTime(), 0
 	config := &pb.PoolConfig{MaxQueued: fsm.MaxQueued, MaxQueuedPerClient: fsm.MaxQueued, Learn: pb.Switch_SWITCH_ON, Steal: pb.Switch_SWITCH_ON}

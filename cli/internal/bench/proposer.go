@@ -33,8 +33,8 @@ func newProposer(ctx context.Context, conn grpc.ClientConnInterface) (*proposer,
 	})
 }
 
-// unlimitedPoolConfig configures a pool without a practical limit on queued jobs, which keeps a number of
-// finished ones (0: the default).
+// unlimitedPoolConfig configures a pool without a practical limit on queued jobs. It keeps the given
+// number of finished ones (0: the default).
 func unlimitedPoolConfig(keep int64) *pb.PoolConfig {
 	return &pb.PoolConfig{MaxQueued: 2_000_000, MaxQueuedPerClient: 2_000_000, KeepJobs: keep}
 }
@@ -103,7 +103,7 @@ func (p *proposer) queueJobs(ctx context.Context, jobs int) error {
 	return p.commitGenerated(ctx, jobs, func(int) *pb.Command { return p.nextSubmit() })
 }
 
-// cancelAllJobs ends all jobs and advances the time, until finished jobs may be removed.
+// cancelAllJobs cancels all jobs and advances the time far enough that they may be trimmed.
 func (p *proposer) cancelAllJobs(ctx context.Context) error {
 	err := p.commitGenerated(ctx, int(p.jobs), func(i int) *pb.Command {
 		return &pb.Command{IssuedAtMs: p.nextTimestamp(), Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: uint64(i + 1)}}}
@@ -127,8 +127,8 @@ func (p *proposer) commitGenerated(ctx context.Context, n int, command func(i in
 	return nil
 }
 
-// trimFinishedJobs removes all but 100 finished jobs. Like a leader, it removes 500 jobs in each command and
-// pauses three times as long in between.
+// trimFinishedJobs removes all but 100 finished jobs. Like a leader, it removes 500 jobs in each
+// command, and then waits three times as long as the command took.
 func (p *proposer) trimFinishedJobs(ctx context.Context, jobs uint64) error {
 	update := &pb.Command{IssuedAtMs: p.nextTimestamp(), Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: poolName, Config: unlimitedPoolConfig(100)}}}
 	if err := p.commitAll(ctx, []*pb.Command{update}); err != nil {
@@ -150,11 +150,11 @@ func (p *proposer) trimFinishedJobs(ctx context.Context, jobs uint64) error {
 	return nil
 }
 
-// steadyInterval is 500 commits a second.
+// steadyInterval gives 500 commits a second.
 const steadyInterval = 2 * time.Millisecond
 
-// submitSteadily submits a job every 2 ms, whether or not the last one is committed yet,
-// until done is closed, and returns how long each took from when it was due.
+// submitSteadily submits a job every 2 ms, whether or not the last one is committed yet, until
+// done is closed. It returns how long each took from when it was due.
 func (p *proposer) submitSteadily(ctx context.Context, done <-chan struct{}) (took sample, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb/benchpb"
 )
 
-// measureQueue measures the real state with a million jobs, first queued and then finished, on three
-// nodes without the service around it.
+// measureQueue measures the real state with a million jobs, first queued and then finished, on
+// three nodes without the service around it.
 func (b *bench) measureQueue(ctx context.Context) error {
 	return b.withRetries(ctx, func() error { return b.measureQueueOnce(ctx) })
 }
@@ -54,7 +54,7 @@ func (b *bench) measureQueueOnce(ctx context.Context) (err error) {
 	return b.measureTrim(ctx, p)
 }
 
-// measureQueueMemory queues the jobs and shows their memory.
+// measureQueueMemory queues the jobs and prints the memory that each takes.
 func (b *bench) measureQueueMemory(ctx context.Context, leader *rawLeader, p *proposer, jobs int) error {
 	before, err := leader.heapBytes(ctx)
 	if err != nil {
@@ -81,8 +81,8 @@ func closeAfter(ctx context.Context, d time.Duration) <-chan struct{} {
 	return ctx.Done()
 }
 
-// measureSnapshotPause compares the p99 of commits with and without snapshots. The nodes write their
-// snapshots one after the other.
+// measureSnapshotPause compares the p99 of commits with and without snapshots. The nodes write
+// their snapshots one after the other.
 func (b *bench) measureSnapshotPause(ctx context.Context, raw *local.Cluster, p *proposer, quiet sample) error {
 	done := make(chan struct{})
 	var took []time.Duration
@@ -172,7 +172,7 @@ func (b *bench) measureRestart(ctx context.Context, raw *local.Cluster) error {
 	return err
 }
 
-// measureTrim ends all jobs and reduces the pool to 100 finished ones, while other commits continue.
+// measureTrim finishes all jobs and trims the pool to 100 of them, while other commits continue.
 func (b *bench) measureTrim(ctx context.Context, p *proposer) error {
 	jobs := p.jobs
 	if err := p.cancelAllJobs(ctx); err != nil {

@@ -23,7 +23,7 @@ type ClientsConfig struct {
 	Pool       string
 	Jobs       int
 	InFlight   int
-	Queue      bool // do not wait for the jobs to settle
+	Queue      bool // do not wait for the jobs to finish
 }
 
 // clientsReport is the result of a client process.
@@ -32,18 +32,18 @@ type clientsReport struct {
 	Failed   int
 	Begin    int64 // Unix nanoseconds
 	End      int64
-	P50, P99 time.Duration // from submit to settled, or to acknowledged with Queue
+	P50, P99 time.Duration // from submit to finished, or to acknowledged with Queue
 }
 
-// simClient keeps a number of jobs in flight until all jobs have settled.
+// simClient keeps a number of jobs in flight until all jobs have finished.
 type simClient struct {
 	cfg   ClientsConfig
 	slots chan struct{} // one for each job in flight
 
 	mu      sync.Mutex
 	begun   map[uint64]time.Time // by seq, until acknowledged
-	waiting map[uint64]time.Time // by job, until settled
-	early   map[uint64]time.Time // settled before the acknowledgement was read
+	waiting map[uint64]time.Time // by job, until finished
+	early   map[uint64]time.Time // finished before the acknowledgement was read
 	took    sample
 	failed  int
 	done    chan struct{}

@@ -196,7 +196,7 @@ func (w *simWorker) FinishAcks(acks []*pb.FinishAck) {
 	}
 }
 
-// incompleteLogs is how many logs the cluster has not sealed yet.
+// incompleteLogs returns how many logs the cluster has not recorded as complete yet.
 func (w *simWorker) incompleteLogs() int { return len(w.spool.Pending()) }
 
 // WorkersConfig configures a process of simulated workers.

@@ -74,7 +74,7 @@ func (b *bench) measureWorkerCount(ctx context.Context, n int) (err error) {
 	return b.countLostLeases(ctx, r, n/10)
 }
 
-// measureReconnect kills the leader, waits for the workers, and counts the elections after the first one.
+// measureReconnect kills the leader, waits for the workers, and counts elections after the first.
 func (b *bench) measureReconnect(ctx context.Context, r *benchCluster, workers int) (elections int, err error) {
 	leader, err := r.Leader(ctx, r.admin)
 	if err != nil {
@@ -141,7 +141,7 @@ func (r *benchCluster) enqueueJobs(ctx context.Context, pool string, jobs int) e
 	return newSimClient(ClientsConfig{Pool: pool, Jobs: jobs, InFlight: 256, Queue: true}).run(ctx, cl)
 }
 
-// measureListings times the commands that list something, each as a process of its own.
+// measureListings times the commands that list something, each in a separate process.
 func (b *bench) measureListings(ctx context.Context, r *benchCluster, lastQueued uint64) error {
 	for _, command := range []string{
 		"status", "pool list", "pool show " + poolName, "pool show " + queuePool, "worker list", "client list",

@@ -8,7 +8,7 @@ import (
 // sample is a set of durations.
 type sample []time.Duration
 
-// quantile is the duration below which a share of the sample lies (nearest rank).
+// quantile returns the duration below which a share of the sample lies (nearest rank).
 func (s sample) quantile(share float64) time.Duration {
 	if len(s) == 0 {
 		return 0

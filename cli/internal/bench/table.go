@@ -80,7 +80,7 @@ func medianFigure(name string, s sample) Figure {
 	return f
 }
 
-// formatDuration renders a duration in three digits or so.
+// formatDuration rounds a duration to about three digits.
 func formatDuration(d time.Duration) string {
 	switch {
 	case d >= 10*time.Second:
@@ -107,7 +107,7 @@ type printer interface {
 	printSummary(missed []string) error
 }
 
-// textPrinter is a table of 80 columns.
+// textPrinter prints a table of 80 columns.
 type textPrinter struct{ w io.Writer }
 
 func (t textPrinter) printSection(name, what string) { fmt.Fprintf(t.w, "\n%s: %s\n", name, what) }
@@ -136,7 +136,7 @@ func (t textPrinter) printSummary(missed []string) error {
 	return err
 }
 
-// jsonPrinter is all figures as one JSON array.
+// jsonPrinter prints all figures as one JSON array.
 type jsonPrinter struct {
 	w   io.Writer
 	all []Figure

@@ -100,7 +100,7 @@ func (t *target) shutDown() error {
 	return t.close()
 }
 
-// run runs jobs on the cluster, until all their logs are sealed.
+// run runs jobs on the cluster, until all their logs are complete.
 func (t *target) run(ctx context.Context, inFlight, jobs int) (got throughput, err error) {
 	before, err := t.committedTotals(ctx)
 	if err != nil {
@@ -124,7 +124,7 @@ func (t *target) run(ctx context.Context, inFlight, jobs int) (got throughput, e
 	return got, err
 }
 
-// awaitCompleteLogs waits until all jobs have settled and all logs are sealed.
+// awaitCompleteLogs waits until all jobs have finished and all logs are complete.
 func (t *target) awaitCompleteLogs(clients *child, jobs int) (got throughput, err error) {
 	var submitted clientsReport
 	if err := clients.readResult(&submitted); err != nil {
@@ -147,7 +147,7 @@ func (t *target) awaitCompleteLogs(clients *child, jobs int) (got throughput, er
 	return throughput{rate: float64(jobs) / took.Seconds(), p50: submitted.P50, p99: submitted.P99}, nil
 }
 
-// commitTotals is what a cluster has committed.
+// commitTotals counts the commands that a cluster has committed, and their bytes.
 type commitTotals struct{ commands, bytes float64 }
 
 func (t commitTotals) minus(o commitTotals) commitTotals {
@@ -158,7 +158,7 @@ func (t commitTotals) perJob(jobs int) commitTotals {
 	return commitTotals{t.commands / float64(jobs), t.bytes / float64(jobs)}
 }
 
-// isCloseTo returns whether two runs proposed the same commands, within 5 %.
+// isCloseTo reports whether two runs proposed the same commands, within 5 %.
 func (t commitTotals) isCloseTo(o commitTotals) bool {
 	near := func(a, b float64) bool { return math.Abs(a-b) <= max(a, b)/20 }
 	return near(t.commands, o.commands) && near(t.bytes, o.bytes)

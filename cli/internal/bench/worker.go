@@ -52,7 +52,7 @@ func (b *bench) measureWorkers(ctx context.Context) (err error) {
 	return b.measureWorkerKill(ctx, cl, procs)
 }
 
-// measureManyJobs runs 1,000 /bin/true.
+// measureManyJobs runs /bin/true 1,000 times.
 func (b *bench) measureManyJobs(ctx context.Context, cl *client.Client) error {
 	jobs := b.fullOrQuick(1000, 200)
 	began := time.Now()

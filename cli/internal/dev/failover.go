@@ -14,8 +14,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// killDelay is when the leader is killed after the build's start. It is short, because a fast
-// machine compiles the standard library in a few seconds.
+// killDelay is the time from the build's start until the leader is killed. It is short, because a
+// fast machine compiles the standard library in a few seconds.
 const killDelay = 2 * time.Second
 
 // buildScript compiles and tests a package with an empty cache, so that it takes a while. It
@@ -48,7 +48,7 @@ func (d *demo) buildCommand() (argv []string, what string) {
 	return []string{"sh", "-c", fmt.Sprintf(buildScript, "./workerd/spool")}, "go build and go test of workerd/spool, with an empty cache"
 }
 
-// measurements holds the demo's measurements.
+// measurements are the figures that the demo reports.
 type measurements struct {
 	oldLeader, newLeader string
 	killed               time.Time
@@ -70,7 +70,7 @@ func (d *demo) runFailover(ctx context.Context) error {
 	reply, err := cl.Submit(ctx, &pb.SubmitRequest{Pool: poolName, Spec: &pb.JobSpec{
 		Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: argv}},
 		Git:  &pb.GitContext{Url: d.repoURL, Commits: []string{d.repo.commit}},
-		// The workers are there: a minute without one means that none can run the build.
+		// The workers are connected, so a minute of waiting means that none can run the build.
 		WaitLimitMs: time.Minute.Milliseconds(),
 	}})
 	if err != nil {
@@ -98,7 +98,7 @@ func (d *demo) runFailover(ctx context.Context) error {
 	})
 	if err := group.Wait(); err != nil {
 		if ctx.Err() != nil {
-			return context.Cause(ctx) // not the error that it caused in one of the two
+			return context.Cause(ctx) // rather than the error that it caused in a goroutine
 		}
 		return err
 	}

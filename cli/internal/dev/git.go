@@ -19,11 +19,11 @@ import (
 type repository struct {
 	dir    string // the bare repository
 	commit string
-	sample bool // the source has no history, so this is a sample
+	sample bool // weir's own repository was not found, so this is a sample
 }
 
-// prepareRepository clones the repository of the working directory if that is weir's, and otherwise
-// makes a small sample.
+// prepareRepository clones the repository of the working directory if that is weir's, and
+// otherwise makes a small sample.
 func prepareRepository(ctx context.Context, dir string) (*repository, error) {
 	r := &repository{dir: filepath.Join(dir, "weir.git")}
 	top, err := runGit(ctx, "", "rev-parse", "--show-toplevel")

@@ -51,7 +51,7 @@ func waitWorkers(ctx context.Context, cl *client.Client, workers []*local.Proces
 			select {
 			case <-w.Done():
 				said, _ := os.ReadFile(w.Log)
-				return fmt.Errorf("worker %s ended at once: %s", w.Name, said)
+				return fmt.Errorf("worker %s exited during startup: %s", w.Name, said)
 			default:
 			}
 		}

@@ -15,7 +15,7 @@ import (
 type viewer struct {
 	demo     *demo
 	running  chan struct{} // closed when the build runs
-	finished chan struct{} // closed when it has settled
+	finished chan struct{} // closed when the build is finished
 
 	mu           sync.Mutex
 	log          bytes.Buffer

@@ -22,7 +22,7 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-// Config says what to run. Dir must exist; Binary is the weir program.
+// Config describes the cluster to run. Dir must exist; Binary is the weir program.
 type Config struct {
 	Dir       string
 	Binary    string

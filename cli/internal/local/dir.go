@@ -51,7 +51,7 @@ func lockDir(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// markerFile is a file in each directory from MakeDir. Directories without it may be a user's.
+// markerFile is created in each directory from MakeDir. Directories without it may be a user's.
 const markerFile = ".weir-temporary"
 
 func removeAbandoned(parent, prefix string) {
@@ -62,7 +62,7 @@ func removeAbandoned(parent, prefix string) {
 			continue
 		}
 		if lock, err := lockDir(dir); err == nil {
-			_ = owndir.RemoveAll(dir) // the next one tries again
+			_ = owndir.RemoveAll(dir) // the next call tries again
 			lock.Close()
 		}
 	}
@@ -73,7 +73,7 @@ func isOwnedByUser(info fs.FileInfo) bool {
 	return ok && int(s.Uid) == os.Geteuid()
 }
 
-// InMemory returns whether a file system is only in memory.
+// InMemory reports whether a file system is only in memory.
 func InMemory(path string) bool {
 	inMemory, err := fsutil.IsInMemory(path)
 	return err == nil && inMemory

@@ -1,6 +1,6 @@
-// Package rerun submits ended jobs again, for the command line and the web pages. It never makes
-// a job without the secrets that its model had: the cluster does not keep them.
-package rerun
+// Package again resubmits finished jobs, for the command line and the web pages. It refuses jobs
+// that had secrets, because the cluster does not keep them and the new job would run without.
+package again
 
 import (
 	"context"
@@ -12,18 +12,18 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// ErrSecrets says that a job had secrets.
+// ErrSecrets is returned for a job that had secrets.
 var ErrSecrets = errors.New("it had secrets; submit it with weir submit --secret")
 
-// RunningError says that a job has not ended.
+// RunningError is returned for a job that is not finished.
 type RunningError struct{ Job *pb.Job }
 
 func (e *RunningError) Error() string {
 	return fmt.Sprintf("job %d is %s: it can be submitted again once it has ended", e.Job.Id, ui.State(e.Job))
 }
 
-// Submit submits a job again, with the same description, pool and client. key returns the new
-// request's key; nil: each call makes a new job.
+// Submit submits a job again, with the same spec, pool and client. key returns the new request's
+// key. If that is nil, each call creates a new job.
 func Submit(ctx context.Context, cl *client.Client, id uint64, key func(*pb.Job) *pb.RequestKey) (*pb.SubmitReply, error) {
 	j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
 	switch {
@@ -32,7 +32,7 @@ func Submit(ctx context.Context, cl *client.Client, id uint64, key func(*pb.Job)
 	case j.State != pb.JobState_JOB_STATE_SETTLED:
 		return nil, &RunningError{j}
 	case j.Spec == nil:
-		return nil, fmt.Errorf("job %d has a description that this version of weir cannot read: upgrade weir", id)
+		return nil, fmt.Errorf("job %d has a spec that this version of weir cannot read: upgrade weir", id)
 	case j.Spec.Sealed != nil:
 		return nil, ErrSecrets
 	}

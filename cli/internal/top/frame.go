@@ -15,8 +15,8 @@ import (
 // minWidth is the narrowest frame; a narrower terminal cuts it off.
 const minWidth = 80
 
-// Frame is a sample in lines. height is how many lines there may be; 0: as many as
-// it takes. The lists share what is left of it: pools, workers, the queue.
+// Frame renders a sample in at most height lines; 0 means no limit. The lists of pools, workers
+// and queued jobs share the lines below the heading.
 func Frame(s Sample, width, height int) []string {
 	width = max(width, minWidth)
 	lines := headingLines(s)
@@ -132,7 +132,7 @@ func perMinute(n float64, known bool) string {
 	return fmt.Sprintf("%.1f", n)
 }
 
-// slotGauge shows how many of so many slots are taken, in gaugeWidth columns at most.
+// slotGauge draws the used share of all slots, in at most gaugeWidth columns.
 func slotGauge(used, all int) string {
 	numbers := fmt.Sprintf("%d/%d", used, all)
 	width := max(min(10, gaugeWidth-len(numbers)-len("[] ")), 0)
@@ -169,7 +169,7 @@ func workerState(w *pb.Worker) string {
 	return w.State
 }
 
-// queueLines lists what waits, of all pools in turn, urgent and early jobs first.
+// queueLines lists waiting jobs in queue order, taking one from each pool in turn.
 func queueLines(s Sample) []string {
 	lines := []string{fmt.Sprintf("%-8s %-10s %-10s %6s %s", "QUEUED", "POOL", "CLIENT", "AGE", "WHY IT WAITS")}
 	more := int64(0)
@@ -196,7 +196,7 @@ func queueLines(s Sample) []string {
 		}
 	}
 	switch {
-	case more > 0 && len(lines) == 1: // of pools that were not asked for more
+	case more > 0 && len(lines) == 1: // they are in pools whose queues were not read
 		return []string{ui.Count(int(more), "job is waiting", "jobs are waiting")}
 	case len(lines) == 1:
 		return []string{"no jobs are waiting"}

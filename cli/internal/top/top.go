@@ -14,7 +14,7 @@ import (
 
 // Options are the flags of weir top.
 type Options struct {
-	Pool     string        // only this; empty: all
+	Pool     string        // show only this pool; empty: all
 	Interval time.Duration // between two samples
 }
 
@@ -70,7 +70,7 @@ func Text(ctx context.Context, cluster Cluster, o Options, out io.Writer) error 
 	return err
 }
 
-// repeatEvery calls a function repeatedly until it is done or ctx ends.
+// repeatEvery calls do at each interval until it returns false or ctx ends.
 func repeatEvery(ctx context.Context, interval time.Duration, do func() bool) {
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()

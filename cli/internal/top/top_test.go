@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// crowdedSample is a sample with more of everything than a small terminal has lines.
+// crowdedSample returns a sample whose lists are all too long for a small terminal.
 func crowdedSample() Sample {
 	at := time.UnixMilli(1_700_000_000_000)
 	s := Sample{At: at, Members: []*pb.Member{{Name: "n1", Leader: true, Health: "ok"}, {Name: "n2", Health: "silent"}}, Queue: map[string]*pb.PoolView{}, Rates: map[string]Rate{}}
@@ -61,7 +61,7 @@ func TestFrameFits(t *testing.T) {
 	}
 }
 
-// What waits is never said to be nothing, also where no queue could be listed.
+// The frame never claims that no jobs are waiting just because no queue could be listed.
 func TestFrameCountsUnlistedJobs(t *testing.T) {
 	s := Sample{At: time.UnixMilli(1), Pools: []*pb.Pool{{Name: "p", Queued: 2}}}
 	if text := strings.Join(Frame(s, 80, 24), "\n"); strings.Contains(text, "no jobs are waiting") || !strings.Contains(text, "\n2 jobs are waiting") {
@@ -89,7 +89,7 @@ func TestRates(t *testing.T) {
 	}
 }
 
-// downCluster is a cluster that answers nothing.
+// downCluster is a cluster that does not answer.
 type downCluster struct{ Cluster }
 
 func (downCluster) Admin() pb.AdminServiceClient { return downAdmin{} }
@@ -113,7 +113,7 @@ func (downMembers) ListMembers(context.Context, *pb.ListMembersRequest, ...grpc.
 	return nil, errDown
 }
 
-// What was known stays on the screen, with why it is old; as text, one look fails.
+// The last sample stays on the screen with the reason why it is outdated. A single text frame fails.
 func TestSampleOfUnreachableCluster(t *testing.T) {
 	s := &sampler{cluster: downCluster{}, last: crowdedSample()}
 	got := s.takeSample(context.Background())

@@ -43,7 +43,7 @@ func (d Document) Print(m proto.Message, _ func(*Table)) error {
 	return err
 }
 
-// timestampFields are the fields with a time since the epoch, by their names in a Document.
+// timestampFields maps the fields that hold a time since the epoch to their names in a Document.
 // Every other field in milliseconds is a duration.
 var timestampFields = map[protoreflect.Name]string{
 	"at_ms": "at", "certificate_expires_ms": "certificate_expires_at", "committed_ms": "committed_at", "created_ms": "created_at", "ended_ms": "ended_at",
@@ -52,13 +52,13 @@ var timestampFields = map[protoreflect.Name]string{
 	"snapshot_ms": "snapshot_at", "last_backup_ms": "last_backup_at",
 }
 
-// timestampLayout is how a Document has a time: with milliseconds, so that texts sort as times do.
+// timestampLayout always includes milliseconds, so that timestamps sort correctly as text.
 const timestampLayout = "2006-01-02T15:04:05.000Z"
 
-// optionalNumberMessages are the messages in which a number that is 0 was not chosen.
+// optionalNumberMessages are the messages in which 0 means that a number was not set.
 var optionalNumberMessages = map[protoreflect.Name]bool{"PoolConfig": true, "JobSpec": true, "Limits": true, "ClientInPool": true}
 
-// omittedAtZero are the numbers that say "none" with 0 in any message.
+// omittedAtZero are the numeric fields in which 0 means "none", in any message.
 var omittedAtZero = map[protoreflect.Name]bool{
 	"attempt": true, "exit_code": true, "first_job": true, "job": true, "last_contact_ms": true, "lease": true, "leash_ms": true, "max_queued": true,
 	"max_running": true, "max_urgent_per_hour": true, "next_before": true, "seq": true,
@@ -75,7 +75,7 @@ func documentName(f protoreflect.FieldDescriptor) string {
 	return string(f.Name())
 }
 
-// isAlwaysPresent says that a field is there whatever its value is: lists, yes or no, and most numbers.
+// isAlwaysPresent reports whether a field is printed even if empty: lists, booleans and most numbers.
 func isAlwaysPresent(f protoreflect.FieldDescriptor) bool {
 	switch f.Kind() {
 	case protoreflect.StringKind, protoreflect.BytesKind, protoreflect.MessageKind, protoreflect.EnumKind:
@@ -87,15 +87,15 @@ func isAlwaysPresent(f protoreflect.FieldDescriptor) bool {
 	return f.IsList() || !isMoment && !optionalNumberMessages[f.ContainingMessage().Name()] && !omittedAtZero[f.Name()]
 }
 
-// isSuccessOutcome says that a message is the outcome of a build that ended well: 0 is an exit
-// code there, and none in other outcomes.
+// isSuccessOutcome reports whether a message is the outcome of a successful build. An exit code of
+// 0 is real there, while in other outcomes it means that there is none.
 func isSuccessOutcome(m protoreflect.Message) bool {
 	kind := m.Descriptor().Fields().ByName("kind")
 	return kind != nil && kind.Enum() != nil && kind.Enum().Values().ByNumber(m.Get(kind).Enum()).Name() == "OUTCOME_SUCCEEDED"
 }
 
-// enumWord is a value of an enum in a Document: JOB_STATE_QUEUED is "queued". The value
-// that says nothing is "".
+// enumWord returns an enum value as a Document prints it: JOB_STATE_QUEUED is "queued". The
+// unspecified value is "".
 func enumWord(values protoreflect.EnumValueDescriptors, n protoreflect.EnumNumber) string {
 	v := values.ByNumber(n)
 	switch {
@@ -110,7 +110,7 @@ func enumWord(values protoreflect.EnumValueDescriptors, n protoreflect.EnumNumbe
 	return enumToWords(string(v.Name()), prefix)
 }
 
-// documentWriter has the JSON that is written so far.
+// documentWriter accumulates the JSON of a Document.
 type documentWriter struct {
 	bytes.Buffer
 	err error

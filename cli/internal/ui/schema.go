@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Schema describes a message as Document prints it, with every message that is in it
-// added to defs.
+// Schema describes a message as Document prints it. It adds the message, and every message nested
+// in it, to defs.
 func Schema(m proto.Message, defs map[string]*jsonschema.Schema) *jsonschema.Schema {
 	return messageSchema(m.ProtoReflect().Descriptor(), defs)
 }

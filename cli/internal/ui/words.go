@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// State is a job's state in one word, or its outcome once it has ended.
+// State is a job's state in one word, or its outcome once it is finished.
 func State(j *pb.Job) string {
 	switch j.State {
 	case pb.JobState_JOB_STATE_QUEUED:
@@ -58,8 +58,8 @@ func Why(o *pb.Outcome) string {
 	return ": " + m
 }
 
-// exitMessagePattern matches a message that tells how the program ended: Outcome names the exit code
-// or signal already. The parts around it may tell where, and what else was wrong.
+// exitMessagePattern matches a message that says how the program exited, which Outcome already
+// reports. The text before and after it may name the step, and further problems.
 var exitMessagePattern = regexp.MustCompile(`^(?:(.*): )?(?:the (?:program|command) exited with code|exit code:|the program was killed by) (\w+)(?:; (.*))?$`)
 
 // CapabilityKind is a kind in one word.
@@ -126,7 +126,7 @@ func CommandLine(argv []string) string {
 	return strings.Join(words, " ")
 }
 
-// needsQuoting says that a character needs quotes in a shell.
+// needsQuoting reports whether a character needs quotes in a shell.
 func needsQuoting(r rune) bool {
 	return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("_-+=:,./@%^", r))
 }
