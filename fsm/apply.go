@@ -174,7 +174,7 @@ func (s *State) setFeatureLevel(c *pb.SetFeatureLevel) Result {
 	if c.GetLevel() <= s.level {
 		return Result{Repeat: true}
 	}
-	if s.level < returnLevel && c.GetLevel() >= returnLevel {
+	if s.level < RefundLevel && c.GetLevel() >= RefundLevel {
 		s.markAllChargesUsed()
 	}
 	s.level = c.GetLevel()

@@ -17,12 +17,10 @@ import (
 // where. The command that makes a change also makes its entry, so neither exists without the other.
 // The audit leaves out clients that submit or cancel their own jobs, and the leader's own decisions.
 
-const auditLevel = 4
-
 // draftAuditEntry prepares the audit entry for a command, before the command is applied. It returns
 // nil for commands that are not audited.
 func (s *State) draftAuditEntry(c *pb.Command) *pb.Change {
-	if c.GetActor() == nil || s.level < auditLevel && c.GetSetFeatureLevel().GetLevel() < auditLevel {
+	if c.GetActor() == nil || s.level < AuditLevel && c.GetSetFeatureLevel().GetLevel() < AuditLevel {
 		return nil
 	}
 	d := s.describeChange(c)

@@ -20,7 +20,7 @@ func withActor(who string, c *pb.Command) *pb.Command {
 }
 
 func raiseToAuditLevel(s *fsm.State) *fsm.State {
-	s.Apply(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: 4}}})
+	s.Apply(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.AuditLevel}}})
 	return s
 }
 
@@ -153,7 +153,7 @@ func TestPauseBeforeFirstConnect(t *testing.T) {
 	s := raiseToAuditLevel(fsm.New())
 	s.Apply(fsmtest.CreatePool("linux", nil))
 	pause := func(create bool) fsm.Result {
-		return s.Apply(&pb.Command{MinLevel: 4, Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{
+		return s.Apply(&pb.Command{MinLevel: fsm.CreateWorkerLevel, Op: &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{
 			Pool: "linux", Names: []string{"w1"}, Reason: "not yet", Create: create,
 		}}})
 	}
@@ -197,7 +197,7 @@ func TestPauseBeforeFirstConnect(t *testing.T) {
 func TestTellOnlyEmitsEvents(t *testing.T) {
 	s := raiseToAuditLevel(fsm.New())
 	before := s.Hash()
-	r := s.Apply(&pb.Command{MinLevel: 4, Op: &pb.Command_Tell{Tell: &pb.Tell{Happenings: []*pb.Happening{
+	r := s.Apply(&pb.Command{MinLevel: fsm.HappeningsLevel, Op: &pb.Command_Tell{Tell: &pb.Tell{Happenings: []*pb.Happening{
 		{Kind: pb.HappeningKind_HAPPENING_LEADER_CHANGED, Message: "n2"},
 		{Kind: pb.HappeningKind_HAPPENING_WORKER_CONNECTED, Pool: "linux", Worker: "w1"},
 		{Kind: 99},

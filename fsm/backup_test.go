@@ -21,10 +21,10 @@ func restoreCommands(data []byte, upload uint64) (all []*pb.Command) {
 		if part.Packed == nil {
 			part.Data = data[:n]
 		}
-		all = append(all, &pb.Command{MinLevel: 8, Op: &pb.Command_StageSnapshot{StageSnapshot: part}})
+		all = append(all, &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_StageSnapshot{StageSnapshot: part}})
 		data = data[n:]
 	}
-	return append(all, &pb.Command{MinLevel: 8, Actor: &pb.Actor{Capability: "cap-1"}, Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{
+	return append(all, &pb.Command{MinLevel: fsm.BackupLevel, Actor: &pb.Actor{Capability: "cap-1"}, Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{
 		Upload: upload, Parts: parts, Cluster: "former", Origin: "a test",
 	}}})
 }
@@ -114,7 +114,7 @@ func TestRestoreKeepsAdmins(t *testing.T) {
 	revoke := func(id string) {
 		must(&pb.Command{Op: &pb.Command_RevokeCapability{RevokeCapability: &pb.RevokeCapability{Id: id}}})
 	}
-	must(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: 8}}})
+	must(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.BackupLevel}}})
 	must(fsmtest.AddClient("ci", 1))
 	must(fsmtest.AddClient("gone", 1))
 	capability("admin", "", pb.CapabilityKind_CAPABILITY_ADMIN)
@@ -146,7 +146,7 @@ func TestRestoreKeepsAdmins(t *testing.T) {
 
 func TestRestoreCommandRefusals(t *testing.T) {
 	s := fsm.New()
-	s.Apply(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: 8}}})
+	s.Apply(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.BackupLevel}}})
 	s.Apply(fsmtest.CreatePool("p", nil))
 	saved := snapshot(t, s)
 	commands := restoreCommands(saved, 1)
@@ -167,7 +167,7 @@ func TestRestoreCommandRefusals(t *testing.T) {
 	refused("another upload", last, "not all of its parts")
 	damaged := restoreCommands(bytes.Repeat([]byte("x"), 30_000), 2)
 	refused("no snapshot", damaged[len(damaged)-1], "restore snapshot")
-	s.Apply(&pb.Command{MinLevel: 8, Op: &pb.Command_StageSnapshot{StageSnapshot: &pb.StageSnapshot{}}})
+	s.Apply(&pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_StageSnapshot{StageSnapshot: &pb.StageSnapshot{}}})
 	if s.Staged(2) {
 		t.Error("the parts are still there")
 	}
@@ -179,7 +179,7 @@ func TestRestoreKeepsOwnMemberRoles(t *testing.T) {
 	fsmtest.Apply(t, saved, fsmtest.SetAutopilot(5, "old"))
 	own := fsmtest.SetAutopilot(3, "new")
 	own.GetSetAutopilot().Settings = nil
-	level := &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: 8}}}
+	level := &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.BackupLevel}}}
 	for _, c := range append([]*pb.Command{level, own}, restoreCommands(snapshot(t, saved), 1)...) {
 		fsmtest.Apply(t, s, c)
 	}
@@ -212,7 +212,7 @@ func TestLastBackup(t *testing.T) {
 	if s = restore(t, snapshot(t, s)); s.LastBackup().GetSavedMs() != 9000 || s.LastBackup().GetTo() != "/backups" {
 		t.Errorf("after a restart the last backup is %v", s.LastBackup())
 	}
-	for _, c := range append([]*pb.Command{{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: 8}}}}, restoreCommands(empty, 1)...) {
+	for _, c := range append([]*pb.Command{{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.BackupLevel}}}}, restoreCommands(empty, 1)...) {
 		fsmtest.Apply(t, s, c)
 	}
 	if s.LastBackup().GetSavedMs() != 9000 {
@@ -231,7 +231,7 @@ func restoreSkipping(data []byte, jobs uint32) []*pb.Command {
 }
 
 func recoverSkipping(jobs uint32) *pb.Command {
-	return &pb.Command{MinLevel: 9, Op: &pb.Command_BumpEpoch{BumpEpoch: &pb.BumpEpoch{SkipJobs: jobs}}}
+	return &pb.Command{MinLevel: fsm.SkipJobsLevel, Op: &pb.Command_BumpEpoch{BumpEpoch: &pb.BumpEpoch{SkipJobs: jobs}}}
 }
 
 func TestSkippedJobIDs(t *testing.T) {

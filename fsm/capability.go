@@ -11,9 +11,6 @@ import (
 
 const capabilityPrefix = "cap-"
 
-// BackupCapabilityLevel is the feature level from which there are backup capabilities.
-const BackupCapabilityLevel = 10
-
 // createCapability stores the hash of a secret and the permissions that it grants. It is
 // idempotent.
 func (s *State) createCapability(c *pb.CreateCapability, by *pb.Actor, level uint32) Result {

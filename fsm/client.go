@@ -24,7 +24,7 @@ func (s *State) addClient(c *pb.AddClient) Result {
 		return refuse(Full, "the cluster has reached its limit of %d clients; remove unused ones with weir client remove", s.clients.len())
 	}
 	client := &Client{Name: c.GetName(), Allowance: Allowance{Rate: rate}, Created: s.now}
-	if s.level >= ownerLevel {
+	if s.level >= OwnerLevel {
 		client.FirstJob = s.lastJob + 1
 	}
 	s.setClient(client)
@@ -44,7 +44,7 @@ func (s *State) removeClient(c *pb.RemoveClient) Result {
 		}
 	}
 	s.clients.del(client.Name)
-	if s.level >= ownerLevel {
+	if s.level >= OwnerLevel {
 		s.dropKeys(client.Name)
 	}
 	for _, p := range slices.Collect(s.pools.values()) {

@@ -2,13 +2,6 @@ package fsm
 
 import "github.com/weirbuild/weir/proto/pb"
 
-// epochLevel is the feature level from which a restored cluster gives leases higher numbers
-// than workers know, and records which leases workers have started.
-const epochLevel = 7
-
-// skipLevel is the feature level from which job ids can be left out.
-const skipLevel = 9
-
 // msPerEpoch limits how fast workers can use up epochs. The epoch never exceeds the number of
 // hours since 1970, so even a lying worker needs decades to exhaust them.
 const msPerEpoch = 3600 * 1000
@@ -17,7 +10,7 @@ const msPerEpoch = 3600 * 1000
 // than any in the lost part of the log, and than c.Above, a lease that a worker reported.
 func (s *State) bumpEpoch(c *pb.BumpEpoch) Result {
 	next := s.epoch + 1
-	if above := LeaseID(c.GetAbove()); above != 0 && s.level >= epochLevel {
+	if above := LeaseID(c.GetAbove()); above != 0 && s.level >= EpochLevel {
 		lost, r := s.Lost(above)
 		if !lost {
 			return Result{Refusal: r, Repeat: r == nil}
@@ -33,10 +26,10 @@ func (s *State) bumpEpoch(c *pb.BumpEpoch) Result {
 // level that skipping requires. If a new job got the id of a lost one, a client waiting for the
 // lost job would get the wrong result.
 func (s *State) JobsToSkip() (jobs, level uint32) {
-	if s.level < skipLevel {
+	if s.level < SkipJobsLevel {
 		return 0, 0
 	}
-	return 1_000_000, skipLevel
+	return 1_000_000, SkipJobsLevel
 }
 
 func (s *State) skipJobs(n uint32) {

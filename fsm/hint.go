@@ -6,14 +6,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// hintLevel is the feature level from which a (hint, worker) pair has its latest lease.
-const hintLevel = 5
-
 // recordHint records that a worker builds with a hint, and reports whether it had done so before.
 // If the pool has too many (hint, worker) pairs, it removes the least recently used one.
 func (s *State) recordHint(pool, hint, worker string, lease LeaseID) (had bool) {
 	h := &Hint{Pool: pool, Hint: hint, Worker: worker, Used: s.now}
-	if s.level >= hintLevel {
+	if s.level >= HintLevel {
 		h.Lease = lease
 	}
 	old, had := s.hints.get(h)

@@ -6,10 +6,6 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// ownerLevel is the feature level from which a new client does not own the jobs of a removed
-// client with the same name.
-const ownerLevel = 7
-
 // Owns reports whether a job belongs to the client, and not to an earlier one with the same
 // name.
 func (c *Client) Owns(j *Job) bool { return j.Client == c.Name && j.ID >= c.FirstJob }

@@ -40,7 +40,7 @@ type Job struct {
 	Failures  uint32  // attempts that count towards the pool's limit
 	FairStart int64   // ms, like all times here
 	Charge    int64   // how far the job moved its client's share
-	ChargedTo int64   // the share's end then, plus its Returned; 0: from before feature level 6
+	ChargedTo int64   // the share's end then, plus its Returned; 0: from before RefundLevel
 	NotBefore int64   // in back-off: when the job returns to the backlog
 	Lease     LeaseID // running: the lease of the last attempt; otherwise 0
 	Attempts  []Attempt
@@ -246,7 +246,7 @@ type Hint struct {
 	Hint   string
 	Worker string
 	Used   int64
-	Lease  LeaseID // the latest; 0: from before feature level 5
+	Lease  LeaseID // the latest; 0: from before HintLevel
 }
 
 // Cost is the measured duration of the builds with one hint, or of one client. With Plain, it

@@ -115,7 +115,7 @@ func (d *decoder) readHeader() (records uint64, err error) {
 
 func isPlausibleHeader(h *pb.SnapshotHeader) bool {
 	return ValidateWebURL(h.GetWebUrl()) == nil && validateAutopilot(h.GetAutopilot()) == nil &&
-		h.GetFeatureLevel() >= 1 && h.GetNowMs() >= 0 && h.GetNowMs() <= maxTime &&
+		h.GetFeatureLevel() >= InitialLevel && h.GetNowMs() >= 0 && h.GetNowMs() <= maxTime &&
 		h.GetKeysFromMs() >= 0 && h.GetKeysFromMs() <= h.GetNowMs() &&
 		h.GetEpoch()>>(64-leaseCounterBits) == 0 && h.GetLastLease()>>leaseCounterBits == 0 &&
 		h.GetSkippedJobs() <= h.GetLastJob() && h.GetLastJob() < maxTime && h.GetLastCapability() < maxTime && h.GetLastChange() < maxTime

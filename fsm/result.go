@@ -56,12 +56,7 @@ func refuse(kind Kind, format string, args ...any) Result {
 }
 
 // countWithNoun returns a number with its noun, such as "1 job" or "2 jobs".
-func countWithNoun[N ~int | ~uint32](n N, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
+func countWithNoun[N ~int | ~uint32](n N, noun string) string { return plural.Count(n, noun, noun+"s") }
 
 // Event is something that happened while a command was applied.
 type Event struct {

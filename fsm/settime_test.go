@@ -15,7 +15,7 @@ const (
 )
 
 func setTime(ms int64) *pb.Command {
-	return &pb.Command{MinLevel: 7, Actor: &pb.Actor{Capability: "cap-1"}, Op: &pb.Command_SetTime{SetTime: &pb.SetTime{ToMs: ms}}}
+	return &pb.Command{MinLevel: fsm.SetTimeLevel, Actor: &pb.Actor{Capability: "cap-1"}, Op: &pb.Command_SetTime{SetTime: &pb.SetTime{ToMs: ms}}}
 }
 
 func submitWithKey(key string, made int64) *pb.Command {
@@ -31,7 +31,7 @@ func afterSetTime(ms int64, c *pb.Command) *pb.Command {
 // stateAheadOfClock returns a state whose time was right at noon, and then jumped two hours ahead.
 func stateAheadOfClock(t *testing.T) *fsm.State {
 	return fsmtest.State(t,
-		fsmtest.At(noon, &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: 7}}}),
+		fsmtest.At(noon, &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.SetTimeLevel}}}),
 		fsmtest.CreatePool("p", nil), fsmtest.AddClient("c", 1), fsmtest.RegisterWorker("p", "w", 1),
 		fsmtest.At(noon, submitWithKey("done", noon)), fsmtest.Grant(1, "w"),
 		fsmtest.At(noon+1000, fsmtest.Finish(1, fsmtest.Holder("p", "w"), pb.OutcomeKind_OUTCOME_SUCCEEDED)),

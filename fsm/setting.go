@@ -41,19 +41,19 @@ var Settings = []Setting{
 		Help: "most `jobs` of one client that may wait",
 	},
 	{
-		Field: "max_running", Section: "The queue", Max: MaxQueued, Level: 4,
+		Field: "max_running", Section: "The queue", Max: MaxQueued, Level: ConcurrencyLevel,
 		Help: "most `jobs` that run at a time",
 	},
 	{
-		Field: "max_running_per_client", Section: "The queue", Max: MaxQueued, Level: 4,
+		Field: "max_running_per_client", Section: "The queue", Max: MaxQueued, Level: ConcurrencyLevel,
 		Help: "most `jobs` of one client that run at a time, unless the client has its own limit",
 	},
 	{
-		Field: "max_urgent_per_hour", Section: "The queue", Max: MaxQueued, Level: 3,
+		Field: "max_urgent_per_hour", Section: "The queue", Max: MaxQueued, Level: UrgentLimitLevel,
 		Help: "most urgent `jobs` of one client in an hour",
 	},
 	{
-		Field: "max_urgent_per_hour_total", Section: "The queue", Max: MaxQueued, Level: 5,
+		Field: "max_urgent_per_hour_total", Section: "The queue", Max: MaxQueued, Level: AllowanceLevel,
 		Help: "most urgent `jobs` of all clients in an hour",
 	},
 	{
@@ -61,7 +61,7 @@ var Settings = []Setting{
 		Help: "longest `time` an attempt may run; without this setting, jobs may ask for up to 720h",
 	},
 	{
-		Field: "wait_limit_ms", Section: "Limits of a job", Max: MaxDuration, Level: 3,
+		Field: "wait_limit_ms", Section: "Limits of a job", Max: MaxDuration, Level: WaitLimitLevel,
 		Help: "longest `time` a job may wait for a worker",
 	},
 	{
@@ -101,15 +101,15 @@ var Settings = []Setting{
 		Help: "estimated `time` of a job on any other worker",
 	},
 	{
-		Field: "learn", Section: "Choosing workers", Default: off, Initial: on, Max: off, Level: 2,
+		Field: "learn", Section: "Choosing workers", Default: off, Initial: on, Max: off, Level: LearningLevel,
 		Help: "estimate job times from measured run times instead",
 	},
 	{
-		Field: "steal", Section: "Choosing workers", Default: off, Initial: on, Max: off, Level: 2,
+		Field: "steal", Section: "Choosing workers", Default: off, Initial: on, Max: off, Level: LearningLevel,
 		Help: "let idle workers take jobs that would wait too long for the worker with their cache",
 	},
 	{
-		Field: "wide_after_ms", Section: "Choosing workers", Default: 60_000, Max: MaxDuration, Level: 4,
+		Field: "wide_after_ms", Section: "Choosing workers", Default: 60_000, Max: MaxDuration, Level: WideJobLevel,
 		Help: "`time` a job that needs several slots waits at the head of the queue before a worker keeps slots free for it",
 	},
 }

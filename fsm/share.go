@@ -2,10 +2,6 @@ package fsm
 
 import "slices"
 
-// returnLevel is the feature level from which a cancelled job returns only the part of its
-// charge that is still ahead.
-const returnLevel = 6
-
 // chargeShare gives a job its fair start time, and moves its client's share forward by the job's
 // expected cost, divided by the client's rate. The client's next job starts that much later.
 func (s *State) chargeShare(j *Job, p *Pool, client *Client) {
@@ -13,7 +9,7 @@ func (s *State) chargeShare(j *Job, p *Pool, client *Client) {
 	j.FairStart = max(s.now, h.Next)
 	j.Charge = int64(float64(s.estimateCost(j, p)) / client.In(p.Name).Rate)
 	h.Next = min(j.FairStart+j.Charge, maxTime)
-	if s.level >= returnLevel {
+	if s.level >= RefundLevel {
 		j.ChargedTo = h.Next + h.Returned
 	}
 }
@@ -26,7 +22,7 @@ func (s *State) refundCharge(j *Job) {
 		return
 	}
 	h := s.changeShare(j.Pool, j.Client)
-	if s.level < returnLevel {
+	if s.level < RefundLevel {
 		h.Next = max(h.Next-j.Charge, 0)
 		return
 	}
@@ -41,7 +37,7 @@ func (s *State) refundCharge(j *Job) {
 	}
 }
 
-// markAllChargesUsed counts all charges from before feature level 6 as used. The state did not
+// markAllChargesUsed counts all charges from before RefundLevel as used. The state did not
 // track then which jobs had started, and a cancelled job must not refund old charges.
 func (s *State) markAllChargesUsed() {
 	for _, h := range slices.Collect(s.shares.all()) {

@@ -2,9 +2,6 @@ package fsm
 
 import "github.com/weirbuild/weir/proto/pb"
 
-// FeatureLevel is the newest feature level that this binary understands.
-const FeatureLevel = 10
-
 // State is the whole replicated state. Make one with New.
 type State struct {
 	now        int64  // ms; only moves forward, except in setTime
@@ -103,7 +100,7 @@ type lookupKeys struct {
 // New returns the empty state that every cluster begins with.
 func New() *State {
 	return &State{
-		level:         1,
+		level:         InitialLevel,
 		pools:         newDict[string, *Pool](),
 		clients:       newDict[string, *Client](),
 		shares:        newTable(shareLess),

@@ -5,9 +5,6 @@ import (
 	"slices"
 )
 
-// UndoLevel is the feature level from which restoring the previous state undoes all of a restore.
-const UndoLevel = 10
-
 // displacedLogRetention is how long nodes keep the logs that a restore has displaced, in ms.
 const displacedLogRetention = 24 * 3600 * 1000
 

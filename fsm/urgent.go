@@ -10,7 +10,7 @@ import (
 // A client's urgent jobs are counted by the minute. A minute counts until all of it is an hour
 // ago, so no hour ever has more jobs than the limit.
 //
-// Jobs from before feature level 4 are counted in an hour that begins with the first of them,
+// Jobs from before ConcurrencyLevel are counted in an hour that begins with the first of them,
 // in a Share's UrgentSince and Urgents.
 const (
 	urgentWindow  = 3600 * 1000 // ms

@@ -118,24 +118,24 @@ func Tick() *pb.Command {
 
 // SetWebURL sets the URL of the web pages.
 func SetWebURL(url string) *pb.Command {
-	return &pb.Command{MinLevel: 8, Op: &pb.Command_SetWebUrl{SetWebUrl: &pb.SetWebUrl{Url: url}}}
+	return &pb.Command{MinLevel: fsm.WebURLLevel, Op: &pb.Command_SetWebUrl{SetWebUrl: &pb.SetWebUrl{Url: url}}}
 }
 
 // SetAutopilot sets the minimum number of voters, and gives a member a zone.
 func SetAutopilot(minVoters uint32, zone string) *pb.Command {
-	return &pb.Command{MinLevel: 8, Op: &pb.Command_SetAutopilot{SetAutopilot: &pb.Autopilot{
+	return &pb.Command{MinLevel: fsm.AutopilotLevel, Op: &pb.Command_SetAutopilot{SetAutopilot: &pb.Autopilot{
 		Settings: &pb.AutopilotSettings{MinVoters: &minVoters}, Roles: []*pb.MemberRole{{NodeId: "n1", Zone: zone}},
 	}}}
 }
 
 // NoteBackup records a backup by an agent that stores one every everyMs.
 func NoteBackup(savedMs, everyMs int64) *pb.Command {
-	return &pb.Command{MinLevel: 8, Op: &pb.Command_NoteBackup{NoteBackup: &pb.Backup{SavedMs: savedMs, EveryMs: everyMs, Index: 1, To: "/backups"}}}
+	return &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_NoteBackup{NoteBackup: &pb.Backup{SavedMs: savedMs, EveryMs: everyMs, Index: 1, To: "/backups"}}}
 }
 
 // SetTime sets the time back.
 func SetTime(ms int64) *pb.Command {
-	return &pb.Command{MinLevel: 7, Op: &pb.Command_SetTime{SetTime: &pb.SetTime{ToMs: ms}}}
+	return &pb.Command{MinLevel: fsm.SetTimeLevel, Op: &pb.Command_SetTime{SetTime: &pb.SetTime{ToMs: ms}}}
 }
 
 // State applies commands to a new state; a refusal fails the test.

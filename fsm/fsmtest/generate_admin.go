@@ -101,7 +101,7 @@ func (g *Generator) setAllowance(*fsm.State) *pb.Command {
 			*limit = &most
 		}
 	}
-	return &pb.Command{MinLevel: 5, Op: &pb.Command_SetAllowance{SetAllowance: c}}
+	return &pb.Command{MinLevel: fsm.AllowanceLevel, Op: &pb.Command_SetAllowance{SetAllowance: c}}
 }
 
 func (g *Generator) setCacheGroup(*fsm.State) *pb.Command {
@@ -111,7 +111,7 @@ func (g *Generator) setCacheGroup(*fsm.State) *pb.Command {
 	} else if g.oneIn(6) {
 		c.Group = "no name"
 	}
-	return &pb.Command{MinLevel: 7, Op: &pb.Command_SetCacheGroup{SetCacheGroup: c}}
+	return &pb.Command{MinLevel: fsm.CacheGroupLevel, Op: &pb.Command_SetCacheGroup{SetCacheGroup: c}}
 }
 
 // forgetHints names hints of a worker, usually with their latest lease.
@@ -125,7 +125,7 @@ func (g *Generator) forgetHints(s *fsm.State) *pb.Command {
 			}
 		}
 	}
-	return &pb.Command{MinLevel: 5, Op: &pb.Command_ForgetHints{ForgetHints: c}}
+	return &pb.Command{MinLevel: fsm.HintLevel, Op: &pb.Command_ForgetHints{ForgetHints: c}}
 }
 
 // freeConcurrencyKey usually names a lease that holds a key.
@@ -158,7 +158,7 @@ func (g *Generator) revokeCapability(*fsm.State) *pb.Command {
 
 func (g *Generator) recordChange(*fsm.State) *pb.Command {
 	return &pb.Command{
-		MinLevel: 4, Actor: &pb.Actor{Capability: g.randomName("cap-", 40), From: "host"},
+		MinLevel: fsm.AuditLevel, Actor: &pb.Actor{Capability: g.randomName("cap-", 40), From: "host"},
 		Op: &pb.Command_RecordChange{RecordChange: &pb.RecordChange{Action: g.randomName("action", 3)[:7*g.r.IntN(2)], Target: g.workerName()}},
 	}
 }
@@ -168,7 +168,7 @@ func (g *Generator) emitHappenings(*fsm.State) *pb.Command {
 	for range g.r.IntN(3) {
 		t.Happenings = append(t.Happenings, &pb.Happening{Kind: pb.HappeningKind(g.r.IntN(5)), Pool: g.poolName(), Worker: g.workerName()})
 	}
-	return &pb.Command{MinLevel: 4, Op: &pb.Command_Tell{Tell: t}}
+	return &pb.Command{MinLevel: fsm.HappeningsLevel, Op: &pb.Command_Tell{Tell: t}}
 }
 
 // noteBegun names both running and other leases.
@@ -178,7 +178,7 @@ func (g *Generator) noteBegun(s *fsm.State) *pb.Command {
 		id, _ := g.pickLease(s)
 		c.Leases = append(c.Leases, uint64(id))
 	}
-	return &pb.Command{MinLevel: 7, Op: &pb.Command_NoteBegun{NoteBegun: c}}
+	return &pb.Command{MinLevel: fsm.BegunLevel, Op: &pb.Command_NoteBegun{NoteBegun: c}}
 }
 
 // changeEpochOrLevel bumps the epoch or sets the feature level.
@@ -216,14 +216,14 @@ func (g *Generator) noteBackup(s *fsm.State) *pb.Command {
 
 // stageSnapshot sends parts of files that are not snapshots, often out of sequence.
 func (g *Generator) stageSnapshot(*fsm.State) *pb.Command {
-	return &pb.Command{MinLevel: 8, Op: &pb.Command_StageSnapshot{StageSnapshot: &pb.StageSnapshot{
+	return &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_StageSnapshot{StageSnapshot: &pb.StageSnapshot{
 		Upload: uint64(g.r.IntN(9)+1) / 4, Part: uint64(g.r.IntN(3)), Data: []byte(g.randomName("no snapshot ", 9)),
 	}}}
 }
 
 // restoreSnapshot is always refused.
 func (g *Generator) restoreSnapshot(*fsm.State) *pb.Command {
-	return &pb.Command{MinLevel: 8, Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{
+	return &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{
 		Upload: uint64(1 + g.r.IntN(2)), Parts: uint64(1 + g.r.IntN(2)),
 	}}}
 }

@@ -82,14 +82,14 @@ var verbs = map[string]func(*words) *pb.Command{
 	},
 	"allow": parseAllowance,
 	"cache-group": func(w *words) *pb.Command {
-		return &pb.Command{MinLevel: 7, Op: &pb.Command_SetCacheGroup{SetCacheGroup: &pb.SetCacheGroup{Client: w.nextArg(), Group: w.takeText("group")}}}
+		return &pb.Command{MinLevel: fsm.CacheGroupLevel, Op: &pb.Command_SetCacheGroup{SetCacheGroup: &pb.SetCacheGroup{Client: w.nextArg(), Group: w.takeText("group")}}}
 	},
 	"pruned": func(w *words) *pb.Command {
 		c := &pb.ForgetHints{Pool: w.nextArg(), Worker: w.nextArg()}
 		for len(w.args) > 0 {
 			c.Hints = append(c.Hints, &pb.PrunedHint{Hint: w.nextArg(), Lease: w.nextID()})
 		}
-		return &pb.Command{MinLevel: 5, Op: &pb.Command_ForgetHints{ForgetHints: c}}
+		return &pb.Command{MinLevel: fsm.HintLevel, Op: &pb.Command_ForgetHints{ForgetHints: c}}
 	},
 	"finish": parseFinish,
 	"expire": func(w *words) *pb.Command {
@@ -134,7 +134,7 @@ var verbs = map[string]func(*words) *pb.Command{
 		for len(w.args) > 0 {
 			c.Leases = append(c.Leases, w.nextID())
 		}
-		return &pb.Command{MinLevel: 7, Op: &pb.Command_NoteBegun{NoteBegun: c}}
+		return &pb.Command{MinLevel: fsm.BegunLevel, Op: &pb.Command_NoteBegun{NoteBegun: c}}
 	},
 	"set-web-url":   func(w *words) *pb.Command { return SetWebURL(w.nextArg()) },
 	"set-autopilot": func(w *words) *pb.Command { return SetAutopilot(uint32(w.nextID()), w.nextArg()) },
@@ -166,7 +166,7 @@ func parseAllowance(w *words) *pb.Command {
 			*limit = &most
 		}
 	}
-	return &pb.Command{MinLevel: 5, Op: &pb.Command_SetAllowance{SetAllowance: c}}
+	return &pb.Command{MinLevel: fsm.AllowanceLevel, Op: &pb.Command_SetAllowance{SetAllowance: c}}
 }
 
 func parseSubmit(w *words) *pb.Command {

@@ -15,7 +15,7 @@ import (
 )
 
 func header() *pb.SnapshotFile {
-	return &pb.SnapshotFile{ClusterId: "c1", Node: "n1", SavedMs: 1000, Index: 7, Term: 2, FeatureLevel: 1, Version: "v1.2.3"}
+	return &pb.SnapshotFile{ClusterId: "c1", Node: "n1", SavedMs: 1000, Index: 7, Term: 2, FeatureLevel: fsm.InitialLevel, Version: "v1.2.3"}
 }
 
 func writeSnapshot(t *testing.T, state io.WriterTo) []byte {

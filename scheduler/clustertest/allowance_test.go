@@ -13,7 +13,7 @@ import (
 // What is new is refused while a member is of an older build, which would stop at
 // it; once that is upgraded it works.
 func TestWhatIsNewWaitsForEveryMember(t *testing.T) {
-	c := Start(t, Options{Older: 4})
+	c := Start(t, Options{Older: fsm.AllowanceLevel - 1})
 	c.NewPool("arm", nil)
 	c.NewClient("ci")
 	half := 0.5

@@ -133,7 +133,7 @@ func (b *bench) measureFullLoad(ctx context.Context, r *benchCluster, name strin
 			return err
 		}
 		clients := newSimClient(ClientsConfig{Pool: poolName, Jobs: 500_000, InFlight: 1024})
-		if err := clients.run(load, cl); err != nil && sleepContext(load, time.Second) == nil {
+		if err := clients.run(load, cl); err != nil && retry.Sleep(load, time.Second) == nil {
 			b.printNote("the load starts again: %v", err)
 		}
 		cl.Close()

@@ -49,7 +49,7 @@ func (b *bench) measureIdle(ctx context.Context) (err error) {
 // measureIdleNodes watches the nodes for a while and prints the worst. It first waits until they
 // have finished their work and, after many jobs, returned memory.
 func (b *bench) measureIdleNodes(ctx context.Context, r *benchCluster, what string, rest time.Duration, wantMB, wantCPU float64) error {
-	if err := sleepContext(ctx, rest); err != nil {
+	if err := retry.Sleep(ctx, rest); err != nil {
 		return err
 	}
 	var busiest []float64
@@ -87,7 +87,7 @@ func busiestNodeCPU(ctx context.Context, r *benchCluster, watch time.Duration) (
 			return 0, err
 		}
 	}
-	if err := sleepContext(ctx, watch); err != nil {
+	if err := retry.Sleep(ctx, watch); err != nil {
 		return 0, err
 	}
 	for _, n := range r.Nodes {
@@ -98,15 +98,6 @@ func busiestNodeCPU(ctx context.Context, r *benchCluster, watch time.Duration) (
 		worst = max(worst, 100*(cpu-before[n.Process.Pid()]).Seconds()/watch.Seconds())
 	}
 	return worst, nil
-}
-
-func sleepContext(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }
 
 // cpuTime is a process's user and system time, from /proc/PID/stat (fields 14

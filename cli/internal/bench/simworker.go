@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/logship"
@@ -56,7 +57,7 @@ func newSimWorker(c capability.Capability, pool, name string, slots uint32, logB
 	}
 	rand.Read(w.key)
 	w.session = session.New(session.Config{
-		Capability: c, Pool: pool, Name: name, InstanceKey: w.key, Slots: slots, Version: "bench", Level: 1, Dials: simDials,
+		Capability: c, Pool: pool, Name: name, InstanceKey: w.key, Slots: slots, Version: "bench", Level: fsm.InitialLevel, Dials: simDials,
 	}, w, hclog.NewNullLogger(), nil)
 	return w
 }

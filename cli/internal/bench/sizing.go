@@ -103,7 +103,7 @@ func (b *bench) measureConnectTime(ctx context.Context, r *benchCluster, n int, 
 		if took > 3*time.Minute {
 			return errors.Join(fmt.Errorf("only %d are connected after %s, in term %d", p.GetWorkersConnected(), formatDuration(took), r.highestTerm(ctx)), err)
 		}
-		if err := sleepContext(ctx, 500*time.Millisecond); err != nil {
+		if err := retry.Sleep(ctx, 500*time.Millisecond); err != nil {
 			return err
 		}
 	}

@@ -1,6 +1,6 @@
-// Package again resubmits finished jobs, for the command line and the web pages. It refuses jobs
+// Package rerun resubmits finished jobs, for the command line and the web pages. It refuses jobs
 // that had secrets, because the cluster does not keep them and the new job would run without.
-package again
+package rerun
 
 import (
 	"context"

@@ -177,7 +177,7 @@ func (m *Model) addClient(c *pb.AddClient) fsm.Result {
 		return refuse(fsm.Conflict)
 	}
 	m.clients[c.GetName()] = true
-	if m.level >= 7 {
+	if m.level >= fsm.OwnerLevel {
 		m.firstJobs[c.GetName()] = m.lastJob + 1
 	}
 	m.allowances[[2]string{c.GetName(), ""}] = fsm.Allowance{Rate: rate}
@@ -197,7 +197,7 @@ func (m *Model) removeClient(c *pb.RemoveClient) fsm.Result {
 	delete(m.clients, c.GetName())
 	delete(m.cacheGroups, c.GetName())
 	delete(m.firstJobs, c.GetName())
-	if m.level >= 7 {
+	if m.level >= fsm.OwnerLevel {
 		maps.DeleteFunc(m.keys, func(id [2]string, _ *requestKey) bool { return id[0] == c.GetName() })
 	}
 	maps.DeleteFunc(m.allowances, func(key [2]string, _ fsm.Allowance) bool { return key[0] == c.GetName() })

@@ -5,7 +5,7 @@ import "github.com/weirbuild/weir/fsm"
 // bumpEpoch makes later leases higher than a lost one, or than all earlier ones.
 func (m *Model) bumpEpoch(above uint64) fsm.Result {
 	next := m.epoch + 1
-	if above != 0 && m.level >= 7 {
+	if above != 0 && m.level >= fsm.EpochLevel {
 		if above <= m.epoch<<44+m.lastLease {
 			return fsm.Result{Repeat: true}
 		}

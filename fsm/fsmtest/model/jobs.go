@@ -96,7 +96,7 @@ func (m *Model) acceptJob(c *pb.SubmitJob, limits *pb.PoolConfig) *fsm.Job {
 	j.FairStart = max(m.now, m.next[share])
 	j.Charge = int64(float64(cost) / m.allowanceIn(j.Client, j.Pool).Rate)
 	m.next[share] = j.FairStart + j.Charge
-	if m.level >= 6 {
+	if m.level >= fsm.RefundLevel {
 		m.ends[j.ID] = m.next[share]
 	}
 	m.jobs = append(m.jobs, j)
@@ -160,7 +160,7 @@ func (m *Model) startAttempt(j *fsm.Job, w *fsm.Worker, renewalTimeout int64) fs
 		pair := [3]string{j.Pool, j.Hint, w.Name}
 		_, a.Cached = m.hints[pair]
 		m.hints[pair] = hintUse{at: m.now}
-		if m.level >= 5 {
+		if m.level >= fsm.HintLevel {
 			m.hints[pair] = hintUse{m.now, a.Lease}
 		}
 	}

@@ -70,7 +70,7 @@ type requestKey struct {
 // New makes an empty model.
 func New() *Model {
 	return &Model{
-		level: 1, pools: map[string]*pool{}, clients: map[string]bool{}, cacheGroups: map[string]string{}, firstJobs: map[string]fsm.JobID{}, allowances: map[[2]string]fsm.Allowance{},
+		level: fsm.InitialLevel, pools: map[string]*pool{}, clients: map[string]bool{}, cacheGroups: map[string]string{}, firstJobs: map[string]fsm.JobID{}, allowances: map[[2]string]fsm.Allowance{},
 		next: map[[2]string]int64{}, ends: map[fsm.JobID]int64{}, used: map[[2]string]int64{}, urgents: map[[2]string]*urgentTimes{},
 		workers: map[[2]string]*fsm.Worker{}, hints: map[[3]string]hintUse{}, keys: map[[2]string]*requestKey{}, costs: map[[3]string]*averages{},
 	}
@@ -147,7 +147,7 @@ func (m *Model) dispatchCommand(c *pb.Command) fsm.Result {
 		return m.restoreSnapshot(op.RestoreSnapshot)
 	case *pb.Command_SetFeatureLevel:
 		repeat := op.SetFeatureLevel.GetLevel() <= m.level
-		if m.level < 6 && op.SetFeatureLevel.GetLevel() >= 6 {
+		if m.level < fsm.RefundLevel && op.SetFeatureLevel.GetLevel() >= fsm.RefundLevel {
 			maps.Copy(m.used, m.next)
 		}
 		m.level = max(m.level, op.SetFeatureLevel.GetLevel())

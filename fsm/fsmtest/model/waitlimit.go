@@ -38,15 +38,15 @@ func (m *Model) expireWaitLimits() {
 	}
 }
 
-// refundCharge takes a cancelled job's charge off its client's share; since level 6, only the part
-// that is in the future. If later jobs were charged after it, the charges of all the client's jobs
+// refundCharge takes a cancelled job's charge off its client's share; since RefundLevel, only the
+// part that is in the future. If later jobs were charged after it, the charges of all the client's jobs
 // then end that much earlier. Once the last waiting job is cancelled, only started jobs count.
 func (m *Model) refundCharge(j *fsm.Job) {
 	if len(j.Attempts) > 0 || m.poolLimits(j.Pool).Learn != pb.Switch_SWITCH_ON {
 		return
 	}
 	share := [2]string{j.Pool, j.Client}
-	if m.level < 6 {
+	if m.level < fsm.RefundLevel {
 		m.next[share] = max(m.next[share]-j.Charge, 0)
 		return
 	}

@@ -8,13 +8,6 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
-// allowanceLevel is the feature level from which a client can have limits for a single pool,
-// and a pool can limit the urgent jobs of all clients together.
-const allowanceLevel = 5
-
-// cacheGroupLevel is the feature level from which clients can share caches.
-const cacheGroupLevel = 7
-
 // SetAllowance changes a client's limits, in one pool or in all.
 func (s *Server) SetAllowance(ctx context.Context, req *pb.SetAllowanceRequest) (*pb.Client, error) {
 	if err := auth.From(ctx).MayRunCluster(); err != nil {
@@ -24,7 +17,7 @@ func (s *Server) SetAllowance(ctx context.Context, req *pb.SetAllowanceRequest) 
 		Client: req.Client, Pool: req.Pool, Rate: req.Rate,
 		MaxQueued: req.MaxQueued, MaxRunning: req.MaxRunning, MaxUrgentPerHour: req.MaxUrgentPerHour,
 	}}
-	if _, err := s.propose(ctx, &pb.Command{MinLevel: allowanceLevel, Op: set}); err != nil {
+	if _, err := s.propose(ctx, &pb.Command{MinLevel: fsm.AllowanceLevel, Op: set}); err != nil {
 		return nil, err
 	}
 	return s.clientNow(req.Client), nil
@@ -36,7 +29,7 @@ func (s *Server) SetCacheGroup(ctx context.Context, req *pb.SetCacheGroupRequest
 		return nil, err
 	}
 	set := &pb.Command_SetCacheGroup{SetCacheGroup: &pb.SetCacheGroup{Client: req.Client, Group: req.Group}}
-	if _, err := s.propose(ctx, &pb.Command{MinLevel: cacheGroupLevel, Op: set}); err != nil {
+	if _, err := s.propose(ctx, &pb.Command{MinLevel: fsm.CacheGroupLevel, Op: set}); err != nil {
 		return nil, err
 	}
 	return s.clientNow(req.Client), nil

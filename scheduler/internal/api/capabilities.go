@@ -97,7 +97,7 @@ func (s *Server) SetClientLimit(ctx context.Context, req *pb.SetClientLimitReque
 		return nil, err
 	}
 	set := &pb.Command_SetClientLimit{SetClientLimit: &pb.SetClientLimit{Name: req.Name, MaxRunning: req.MaxRunning}}
-	if _, err := s.propose(ctx, &pb.Command{MinLevel: concurrencyLevel, Op: set}); err != nil {
+	if _, err := s.propose(ctx, &pb.Command{MinLevel: fsm.ConcurrencyLevel, Op: set}); err != nil {
 		return nil, err
 	}
 	return &pb.Client{Name: req.Name, MaxRunning: req.MaxRunning}, nil

@@ -11,9 +11,6 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
-// auditLevel is the feature level from which the cluster keeps an audit.
-const auditLevel = 4
-
 const defaultChanges = 100
 
 // ListChanges lists who changed what, oldest first. A capability that is limited to some pools
@@ -59,9 +56,9 @@ func (s *Server) ListChanges(ctx context.Context, req *pb.ListChangesRequest) (*
 func (s *Server) recordChange(ctx context.Context, c *pb.RecordChange) error {
 	level := uint32(0)
 	s.Store.View(func(st *fsm.State) { level = st.FeatureLevel() })
-	if level < auditLevel {
+	if level < fsm.AuditLevel {
 		return nil
 	}
-	_, err := s.propose(ctx, &pb.Command{MinLevel: auditLevel, Op: &pb.Command_RecordChange{RecordChange: c}})
+	_, err := s.propose(ctx, &pb.Command{MinLevel: fsm.AuditLevel, Op: &pb.Command_RecordChange{RecordChange: c}})
 	return err
 }

@@ -9,13 +9,6 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
-// pauseLevel is the feature level from which workers and pools can be paused, and jobs evicted.
-const pauseLevel = 3
-
-// createWorkerLevel is the feature level from which a worker can be paused before it has ever
-// connected.
-const createWorkerLevel = 4
-
 // PauseWorkers pauses or resumes the named workers, or all registered workers of the
 // pool. Paused workers get no new jobs.
 func (s *Server) PauseWorkers(ctx context.Context, req *pb.PauseWorkersRequest) (*pb.PauseWorkersReply, error) {
@@ -39,9 +32,9 @@ func (s *Server) PauseWorkers(ctx context.Context, req *pb.PauseWorkersRequest) 
 			return &pb.PauseWorkersReply{Workers: names}, err
 		}
 	}
-	level := uint32(pauseLevel)
+	level := uint32(fsm.PauseLevel)
 	if req.Create {
-		level = createWorkerLevel
+		level = fsm.CreateWorkerLevel
 	}
 	pause := &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{
 		Pool: req.Pool, Names: order, Resume: req.Resume, Reason: req.Reason, Create: req.Create,
@@ -97,7 +90,7 @@ func (s *Server) PausePool(ctx context.Context, req *pb.PausePoolRequest) (*pb.P
 		}
 	}
 	pause := &pb.Command_PausePool{PausePool: &pb.PausePool{Name: req.Name, Resume: req.Resume, Reason: req.Reason}}
-	if _, err := s.propose(ctx, &pb.Command{MinLevel: pauseLevel, Op: pause}); err != nil {
+	if _, err := s.propose(ctx, &pb.Command{MinLevel: fsm.PauseLevel, Op: pause}); err != nil {
 		return nil, err
 	}
 	return s.localPool(req.Name)

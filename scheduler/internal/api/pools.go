@@ -49,10 +49,6 @@ func (s *Server) CreatePool(ctx context.Context, req *pb.CreatePoolRequest) (*pb
 // time.
 const updateTries = 10
 
-// updateLevel is the feature level from which a change of a pool names the configuration that
-// it is based on.
-const updateLevel = 3
-
 // UpdatePool changes the settings that the request sets or resets. Concurrent changes are not
 // lost.
 func (s *Server) UpdatePool(ctx context.Context, req *pb.UpdatePoolRequest) (*pb.Pool, error) {
@@ -72,7 +68,7 @@ func (s *Server) UpdatePool(ctx context.Context, req *pb.UpdatePoolRequest) (*pb
 			return nil, err
 		}
 		update := &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: req.Name, Config: learning(config), Base: old.Config}}
-		_, err = s.propose(ctx, &pb.Command{MinLevel: max(updateLevel, createLevel(config)), Op: update})
+		_, err = s.propose(ctx, &pb.Command{MinLevel: max(fsm.PoolUpdateLevel, createLevel(config)), Op: update})
 		switch {
 		case err == nil:
 			return s.localPool(req.Name)
@@ -94,9 +90,9 @@ func changed(old *pb.PoolConfig, req *pb.UpdatePoolRequest) (*pb.PoolConfig, err
 }
 
 func createLevel(config *pb.PoolConfig) uint32 {
-	level := uint32(learningLevel)
+	level := uint32(fsm.LearningLevel)
 	if config.GetRecipient() != "" {
-		level = sealedLevel
+		level = fsm.SecretsLevel
 	}
 	for _, s := range fsm.Settings {
 		if s.Of(config) != 0 {
@@ -115,9 +111,6 @@ func checkRecipient(config *pb.PoolConfig) error {
 	}
 	return nil
 }
-
-// learningLevel is the feature level from which pools can learn build times.
-const learningLevel = 2
 
 // learning writes out defaults that must not change the meaning of older log entries: a pool
 // learns, and its idle workers steal, unless it is told not to.
@@ -300,7 +293,7 @@ func (s *Server) ForgetWorker(ctx context.Context, req *pb.ForgetWorkerRequest) 
 
 // propose commits a command on behalf of the caller.
 func (s *Server) propose(ctx context.Context, c *pb.Command) (fsm.Result, error) {
-	if c.MinLevel >= allowanceLevel {
+	if c.MinLevel >= fsm.FirstGatedLevel {
 		if err := s.Store.AwaitLevel(ctx, c.MinLevel); err != nil {
 			return fsm.Result{}, err
 		}

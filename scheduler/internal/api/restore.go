@@ -17,9 +17,6 @@ import (
 	"github.com/weirbuild/weir/scheduler/backup"
 )
 
-// backupLevel is the feature level from which snapshots can be restored.
-const backupLevel = 8
-
 // restoreWait is how long a node may take to read a large snapshot into its state.
 const restoreWait = 2 * time.Minute
 
@@ -78,7 +75,7 @@ func (r *restore) run(ctx context.Context, file *backup.Reader) error {
 	if err != nil && r.parts > 0 { // the state drops the parts by itself, but only later
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
 		defer cancel()
-		_, _ = r.propose(ctx, &pb.Command{MinLevel: backupLevel, Op: &pb.Command_StageSnapshot{StageSnapshot: &pb.StageSnapshot{}}})
+		_, _ = r.propose(ctx, &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_StageSnapshot{StageSnapshot: &pb.StageSnapshot{}}})
 	}
 	return err
 }
@@ -96,7 +93,7 @@ func (r *restore) stage(ctx context.Context, file *backup.Reader) error {
 			if part.Packed == nil {
 				part.Data = buf[:n]
 			}
-			if _, err := r.propose(ctx, &pb.Command{MinLevel: backupLevel, Op: &pb.Command_StageSnapshot{StageSnapshot: part}}); err != nil {
+			if _, err := r.propose(ctx, &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_StageSnapshot{StageSnapshot: part}}); err != nil {
 				return err
 			}
 			r.parts++
@@ -117,7 +114,7 @@ func (r *restore) replace(ctx context.Context, h *pb.SnapshotFile) error {
 	if r.Store.View(func(st *fsm.State) { undoable = st.FeatureLevel() >= fsm.UndoLevel }); undoable {
 		level = fsm.UndoLevel
 	}
-	_, err := r.propose(ctx, &pb.Command{MinLevel: max(backupLevel, level), Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{
+	_, err := r.propose(ctx, &pb.Command{MinLevel: max(fsm.BackupLevel, level), Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{
 		Upload: r.id, Parts: r.parts, Cluster: r.from, SkipJobs: skip, Undoable: undoable,
 		Origin: fmt.Sprintf("cluster=%s index=%d saved=%s", h.ClusterId, h.Index, time.UnixMilli(h.SavedMs).UTC().Format(time.RFC3339)),
 	}}})

@@ -11,9 +11,6 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/state"
 )
 
-// setTimeLevel is the feature level from which the cluster's time can be set back.
-const setTimeLevel = 7
-
 // SetTime sets the cluster's time back to the clocks of most nodes, if it is ahead of
 // them.
 func (s *Server) SetTime(ctx context.Context, _ *pb.SetTimeRequest) (*pb.SetTimeReply, error) {
@@ -35,7 +32,7 @@ func (s *Server) SetTime(ctx context.Context, _ *pb.SetTimeRequest) (*pb.SetTime
 	}
 	to := s.Store.Now() - ahead.Milliseconds()
 	set := &pb.Command_SetTime{SetTime: &pb.SetTime{ToMs: to}}
-	if _, err := s.propose(ctx, &pb.Command{MinLevel: setTimeLevel, Op: set}); err != nil {
+	if _, err := s.propose(ctx, &pb.Command{MinLevel: fsm.SetTimeLevel, Op: set}); err != nil {
 		return nil, err
 	}
 	return &pb.SetTimeReply{NowMs: to, BackMs: ahead.Milliseconds()}, nil

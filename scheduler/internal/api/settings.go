@@ -8,9 +8,6 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
-// webURLLevel is the feature level from which the cluster knows its web pages.
-const webURLLevel = 8
-
 // GetSettings returns the settings of the whole cluster. They are no secret, and change rarely.
 func (s *Server) GetSettings(context.Context, *pb.GetSettingsRequest) (*pb.ClusterSettings, error) {
 	reply := &pb.ClusterSettings{}
@@ -25,7 +22,7 @@ func (s *Server) ChangeSettings(ctx context.Context, req *pb.ChangeSettingsReque
 	}
 	if req.WebUrl != nil {
 		set := &pb.Command_SetWebUrl{SetWebUrl: &pb.SetWebUrl{Url: *req.WebUrl}}
-		if _, err := s.propose(ctx, &pb.Command{MinLevel: webURLLevel, Op: set}); err != nil {
+		if _, err := s.propose(ctx, &pb.Command{MinLevel: fsm.WebURLLevel, Op: set}); err != nil {
 			return nil, err
 		}
 	}

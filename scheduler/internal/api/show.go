@@ -72,7 +72,7 @@ func (s *Server) EvictJobs(ctx context.Context, req *pb.EvictJobsRequest) (*pb.E
 			expire := &pb.Command_ExpireLease{ExpireLease: &pb.ExpireLease{
 				Lease: uint64(j.Lease), Why: pb.OutcomeKind_OUTCOME_EVICTED, Message: why,
 			}}
-			r, err := s.propose(ctx, &pb.Command{MinLevel: pauseLevel, Op: expire})
+			r, err := s.propose(ctx, &pb.Command{MinLevel: fsm.PauseLevel, Op: expire})
 			if r.Refusal != nil && r.Refusal.Kind == fsm.Fenced {
 				return nil // it has ended meanwhile
 			}

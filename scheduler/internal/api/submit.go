@@ -81,32 +81,19 @@ func (s *Server) prepare(id auth.Identity, req *pb.SubmitRequest) (submission, e
 	}, nil
 }
 
-// sealedLevel is the feature level from which the state has recipients of pools, and keeps
-// encrypted secrets separate from a job's description.
-const sealedLevel = 3
-
 func submitLevel(spec *pb.JobSpec) uint32 {
 	switch required := jobkind.Required(spec); {
 	case required != 0:
-		return max(required.Level(), concurrencyLevel)
+		return max(required.Level(), fsm.ConcurrencyLevel)
 	case spec.Priority != 0, len(spec.RetryExitCodes) > 0, spec.Urgent:
-		return concurrencyLevel
+		return fsm.ConcurrencyLevel
 	case spec.WaitLimitMs != 0:
-		return waitLimitLevel
+		return fsm.WaitLimitLevel
 	case spec.Sealed != nil:
-		return sealedLevel
+		return fsm.SecretsLevel
 	}
 	return 0
 }
-
-// concurrencyLevel is the feature level from which jobs have concurrency keys, priorities
-// and exit codes to retry after, pools and clients limits on running jobs, and urgent
-// jobs are counted in any hour.
-const concurrencyLevel = 4
-
-// waitLimitLevel is the feature level from which there are limits on waiting and on urgent
-// jobs.
-const waitLimitLevel = 3
 
 // digestOf returns the digest by which a repeated submit is recognised. It leaves out the
 // encrypted secrets, which differ each time, and their key, which may have been rotated

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 )
@@ -39,7 +40,7 @@ func (c cluster) health(m member) *pb.MemberHealth {
 
 // Set changes the settings that change has, and returns all of them.
 func (p *Pilot) Set(ctx context.Context, change *pb.AutopilotSettings) (*pb.AutopilotSettings, error) {
-	if err := p.Store.AwaitLevel(ctx, level); err != nil {
+	if err := p.Store.AwaitLevel(ctx, fsm.AutopilotLevel); err != nil {
 		return nil, err
 	}
 	p.changing.Lock()
@@ -53,7 +54,7 @@ func (p *Pilot) Set(ctx context.Context, change *pb.AutopilotSettings) (*pb.Auto
 // SetVote promotes or demotes a member for an operator. A member with a zone is not promoted here,
 // since the next step could undo that.
 func (p *Pilot) SetVote(ctx context.Context, req *pb.SetVoteRequest) (*pb.MemberHealth, error) {
-	if err := p.Store.AwaitLevel(ctx, level); err != nil {
+	if err := p.Store.AwaitLevel(ctx, fsm.AutopilotLevel); err != nil {
 		return nil, err
 	}
 	p.changing.Lock()

@@ -12,11 +12,8 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// level is the feature level from which the state has the settings and the roles.
-const level = 8
-
 func (p *Pilot) understood() (yes bool) {
-	p.Store.View(func(st *fsm.State) { yes = st.FeatureLevel() >= level })
+	p.Store.View(func(st *fsm.State) { yes = st.FeatureLevel() >= fsm.AutopilotLevel })
 	return yes
 }
 
@@ -30,7 +27,7 @@ func (p *Pilot) store(ctx context.Context, a *pb.Autopilot) error {
 	if proto.Equal(a, p.stored()) {
 		return nil
 	}
-	_, err := p.Store.Propose(ctx, &pb.Command{MinLevel: level, Op: &pb.Command_SetAutopilot{SetAutopilot: a}})
+	_, err := p.Store.Propose(ctx, &pb.Command{MinLevel: fsm.AutopilotLevel, Op: &pb.Command_SetAutopilot{SetAutopilot: a}})
 	return err
 }
 

@@ -7,9 +7,6 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// begunLevel is the feature level from which the state records which leases have begun.
-const begunLevel = 7
-
 // A worker may come back with an older copy of its state directory, which lacks the leases it has
 // begun since. No lease may run twice, so the cluster remembers which have begun: the leader at once,
 // and the replicated state a moment later, for the next leader. Jobs that have finished by then need
@@ -36,7 +33,7 @@ func (t *term) proposeNoteBegun() {
 			return !ok || a.Outcome != nil
 		})
 	})
-	if level < begunLevel || len(t.unrecordedBegun) == 0 {
+	if level < fsm.BegunLevel || len(t.unrecordedBegun) == 0 {
 		return
 	}
 	c := &pb.NoteBegun{}
@@ -45,7 +42,7 @@ func (t *term) proposeNoteBegun() {
 	}
 	batch := t.unrecordedBegun
 	t.unrecordedBegun = nil
-	t.store.ProposeAsync(&pb.Command{MinLevel: begunLevel, Op: &pb.Command_NoteBegun{NoteBegun: c}}, func(_ fsm.Result, err error) {
+	t.store.ProposeAsync(&pb.Command{MinLevel: fsm.BegunLevel, Op: &pb.Command_NoteBegun{NoteBegun: c}}, func(_ fsm.Result, err error) {
 		if err != nil {
 			t.results.add(proposalResult{noteBegunFailed: batch})
 		}

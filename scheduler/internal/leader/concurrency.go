@@ -9,8 +9,6 @@ import (
 )
 
 const (
-	// concurrencyLevel is the feature level from which jobs can have a concurrency key.
-	concurrencyLevel = 4
 	// killGrace is how long a worker is given to kill a build.
 	killGrace = 5 * time.Second
 	// maxShownHolders limits how many holders of a key an explanation lists.
@@ -53,7 +51,7 @@ func (t *term) freeDueKeys(now time.Duration) {
 			continue
 		}
 		t.heldKeys[lease] = now + retryDelay // retry if the proposal fails
-		t.proposeAndForget("free concurrency key", &pb.Command{MinLevel: concurrencyLevel, Op: &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: uint64(lease)}}})
+		t.proposeAndForget("free concurrency key", &pb.Command{MinLevel: fsm.ConcurrencyLevel, Op: &pb.Command_FreePermit{FreePermit: &pb.FreePermit{Lease: uint64(lease)}}})
 	}
 }
 

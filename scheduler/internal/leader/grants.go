@@ -21,7 +21,7 @@ func (t *term) proposeGrant(p *pool, g plan.Grant) {
 		grant.LeashMs = p.renewalTimeout()
 	}
 	if g.RenewalTimeout || g.InPlaceOf != 0 {
-		c.MinLevel = concurrencyLevel
+		c.MinLevel = fsm.ConcurrencyLevel
 	}
 	t.store.ProposeAsync(c, func(_ fsm.Result, err error) {
 		t.results.add(proposalResult{pool: p, job: g.Job, worker: g.Worker, err: err})

@@ -5,20 +5,16 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// hintLevel is the feature level from which the cluster can forget single cache hints of a
-// worker.
-const hintLevel = 5
-
 // forgetPrunedHints proposes to forget the cache hints whose caches the worker has just removed. The
 // worker repeats those that are not acknowledged.
 func (s *session) forgetPrunedHints(hints []*pb.PrunedHint) {
 	level := uint32(0)
 	s.term.store.View(func(st *fsm.State) { level = st.FeatureLevel() })
-	if level < hintLevel {
+	if level < fsm.HintLevel {
 		return
 	}
 	hints = hints[:min(len(hints), fsm.MaxForget)]
-	c := &pb.Command{MinLevel: hintLevel, Op: &pb.Command_ForgetHints{ForgetHints: &pb.ForgetHints{
+	c := &pb.Command{MinLevel: fsm.HintLevel, Op: &pb.Command_ForgetHints{ForgetHints: &pb.ForgetHints{
 		Pool: s.pool.name, Worker: s.name, Hints: hints,
 	}}}
 	s.term.store.ProposeAsync(c, func(r fsm.Result, err error) {

@@ -30,7 +30,7 @@ func TestPrunedHintsAreForgotten(t *testing.T) {
 	if len(w.pruned) > 0 || !slices.Equal(known(), []string{"w"}) {
 		t.Fatalf("below the level: acknowledged %v, known to have it %v", w.pruned, known())
 	}
-	c.mustPropose(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: hintLevel}}})
+	c.mustPropose(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.HintLevel}}})
 	tell()
 	w.await("the acknowledgement", func() bool { return len(w.pruned) > 0 })
 	if w.pruned[0].Hint != "h" || w.pruned[0].Lease != lease || len(known()) > 0 {

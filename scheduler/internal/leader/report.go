@@ -8,10 +8,6 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// reportLevel is the feature level from which the leader's own observations, such as connecting
-// workers, become cluster events.
-const reportLevel = 4
-
 // maxReports limits the queue of events. Further events are dropped.
 const maxReports = 1 << 16
 
@@ -64,10 +60,10 @@ func (t *term) runReporter(ctx context.Context) error {
 		level := uint32(0)
 		t.store.View(func(s *fsm.State) { level = s.FeatureLevel() })
 		for batch := t.reports.takeBatch(); len(batch) > 0; batch = t.reports.takeBatch() {
-			if level < reportLevel {
+			if level < fsm.HappeningsLevel {
 				continue
 			}
-			c := &pb.Command{MinLevel: reportLevel, Op: &pb.Command_Tell{Tell: &pb.Tell{Happenings: batch}}}
+			c := &pb.Command{MinLevel: fsm.HappeningsLevel, Op: &pb.Command_Tell{Tell: &pb.Tell{Happenings: batch}}}
 			if _, err := t.store.Propose(ctx, c); err != nil && ctx.Err() == nil {
 				t.log.Debug("could not report events", "events", len(batch), "error", err)
 			}

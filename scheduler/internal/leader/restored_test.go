@@ -16,7 +16,7 @@ func (c *cluster) setLevel(level uint32) {
 // have higher numbers, and builds with unknown leases must be stopped. This also holds while members
 // run an older release.
 func TestLeaseNumbersAreNewAfterRestore(t *testing.T) {
-	for _, level := range []uint32{fsm.FeatureLevel, begunLevel - 1} {
+	for _, level := range []uint32{fsm.FeatureLevel, fsm.BegunLevel - 1} {
 		c := newCluster(t, noExpiry)
 		c.setLevel(level)
 		h := hello("w", 2)

@@ -9,10 +9,6 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// gatedLevel is the first feature level whose commands wait until the whole cluster has it. All
-// released programs have the earlier levels.
-const gatedLevel = 5
-
 const (
 	levelTimeout      = 3 * time.Second
 	levelPollInterval = 50 * time.Millisecond
@@ -41,7 +37,7 @@ func (s *Store) AwaitLevel(ctx context.Context, level uint32) error {
 
 // checkCommandLevel refuses a command that not every member would understand.
 func (s *Store) checkCommandLevel(c *pb.Command) *fsm.Refusal {
-	if c.MinLevel < gatedLevel {
+	if c.MinLevel < fsm.FirstGatedLevel {
 		return nil
 	}
 	return s.checkLevel(c.MinLevel)

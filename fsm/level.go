@@ -1,0 +1,52 @@
+package fsm
+
+// FeatureLevel is the newest feature level that this binary understands.
+const FeatureLevel = 10
+
+// The feature levels, by the features that they introduced. A command names the level that it needs
+// in MinLevel, and a node that only understands older levels stops instead of applying it. The
+// numbers are stored in logs and snapshots, so they never change.
+//
+// Packages proto and workerd may not import fsm, and repeat the numbers that they need. The
+// levels of job options are in proto/jobkind/features.go.
+const (
+	InitialLevel = 1 // pools, clients, workers, jobs, leases and capabilities
+
+	LearningLevel = 2 // pools learn build times, and idle workers steal jobs
+
+	PauseLevel       = 3 // workers and pools can be paused, and jobs evicted
+	SecretsLevel     = 3 // pools have recipients, and encrypted secrets are stored apart from the spec
+	WaitLimitLevel   = 3 // limits on how long a job may wait
+	UrgentLimitLevel = 3 // a limit on the urgent jobs of each client
+	PoolUpdateLevel  = 3 // an update of a pool names the configuration that it is based on
+
+	ConcurrencyLevel  = 4 // concurrency keys, running limits, priorities, retry exit codes, the sliding urgent hour
+	WideJobLevel      = 4 // workers keep slots free for a job that needs several
+	AuditLevel        = 4 // the audit of administrative changes
+	HappeningsLevel   = 4 // events for things that only the leader sees
+	CreateWorkerLevel = 4 // a worker can be paused before it has ever connected
+
+	AllowanceLevel = 5 // a client's limits for one pool, and a pool's limit on all urgent jobs
+	HintLevel      = 5 // cache hints record their latest lease, and can be forgotten one by one
+
+	RefundLevel = 6 // a cancelled job refunds only the part of its charge that is in the future
+
+	CacheGroupLevel = 7 // clients can share caches
+	OwnerLevel      = 7 // a new client does not own the jobs of a removed one with the same name
+	EpochLevel      = 7 // a restored cluster numbers its leases above any that workers know
+	BegunLevel      = 7 // the state records which leases workers have started
+	SetTimeLevel    = 7 // the cluster's time can be set back
+
+	WebURLLevel    = 8 // the URL of the web pages
+	BackupLevel    = 8 // snapshot files can be restored, and the last backup is recorded
+	AutopilotLevel = 8 // the autopilot's settings and the members' roles
+
+	SkipJobsLevel = 9 // job ids are skipped after a recovery, or a restore into another cluster
+
+	UndoLevel             = 10 // restoring the previous state undoes all of a restore
+	BackupCapabilityLevel = 10 // backup capabilities
+)
+
+// FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.
+// Every release understands the earlier levels.
+const FirstGatedLevel = 5
