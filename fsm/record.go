@@ -7,7 +7,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// JobID is the number of a job. Jobs count from 1, without gaps.
+// JobID is the number of a job. Ids count up from 1. A recovery, or a restore into another cluster,
+// skips a million of them: see JobsToSkip.
 type JobID uint64
 
 // String returns the decimal number.
