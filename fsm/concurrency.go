@@ -143,7 +143,7 @@ func (s *State) freeConcurrencyKey(c *pb.FreePermit) Result {
 		r.Repeat = true
 		return r
 	}
-	next := cloneDeep(j)
+	next := cloneJobAndAttempts(j)
 	for i := range next.Attempts {
 		if next.Attempts[i].Lease == lease {
 			next.Attempts[i].Held = false

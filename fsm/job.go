@@ -75,7 +75,7 @@ func newJob(c *pb.SubmitJob) (*Job, error) {
 			Terms: Terms{
 				Labels: labelsOf(c.GetLabels()), Concurrency: c.GetConcurrency().GetKey(), AtMost: c.GetConcurrency().GetMost(),
 				Priority: c.GetPriority(), RetryExits: c.GetRetryExitCodes(),
-			}.kept(),
+			},
 		},
 	}, nil
 }
@@ -179,17 +179,9 @@ func cloneJob(j *Job) *Job {
 	return &next
 }
 
-// cloneDeep copies a job with its attempts. Nearly all jobs have one.
-func cloneDeep(j *Job) *Job {
-	if len(j.Attempts) != 1 {
-		next := cloneJob(j)
-		next.Attempts = slices.Clone(j.Attempts)
-		return next
-	}
-	next := &struct {
-		Job
-		attempt [1]Attempt
-	}{*j, [1]Attempt(j.Attempts)}
-	next.Attempts = next.attempt[:]
-	return &next.Job
+// cloneJobAndAttempts copies a job so that its attempts can be modified too.
+func cloneJobAndAttempts(j *Job) *Job {
+	next := cloneJob(j)
+	next.Attempts = slices.Clone(j.Attempts)
+	return next
 }

@@ -128,7 +128,7 @@ func (s *State) expireLease(c *pb.ExpireLease) Result {
 // endAttempt ends the running attempt and frees the worker's slots. retry.go decides what
 // happens to the job.
 func (s *State) endAttempt(j *Job, out *pb.Outcome) {
-	next := cloneDeep(j)
+	next := cloneJobAndAttempts(j)
 	next.Lease = 0
 	a := next.Last()
 	a.Ended, a.Outcome = s.now, out

@@ -140,7 +140,7 @@ func (s *State) attemptOf(job uint64, no uint32) (*Job, *Attempt, *Refusal) {
 }
 
 func (s *State) setLog(j *Job, no AttemptNo, info *pb.LogInfo, kind EventKind) {
-	next := cloneDeep(j)
+	next := cloneJobAndAttempts(j)
 	a, _ := next.Attempt(no)
 	a.Log = info
 	s.storeJob(j, next)

@@ -61,27 +61,16 @@ type Submission struct {
 	Submitted  int64
 	WaitLimit  int64  // ms, applied to each wait separately; 0: none
 	Slots      uint32 // at least 1
-	*Terms
+	Terms
 }
 
-// Terms are conditions that few jobs have. All other jobs share noTerms.
+// Terms are a job's optional conditions for starting and retrying it.
 type Terms struct {
 	Labels      []Label
 	Priority    uint32  // among the waiting jobs of its client
 	AtMost      uint32  // how many jobs with the concurrency key may run at once
 	Concurrency string  // concurrency key; empty: none
 	RetryExits  []int32 // exit codes after which it is tried again; sorted
-}
-
-var noTerms Terms
-
-// kept returns the terms for a Submission.
-func (t Terms) kept() *Terms {
-	if len(t.Labels) == 0 && t.Priority == 0 && t.AtMost == 0 && t.Concurrency == "" && len(t.RetryExits) == 0 {
-		return &noTerms
-	}
-	kept := t // only this allocates memory
-	return &kept
 }
 
 // Label is a property of a worker that a job may require.

@@ -264,7 +264,7 @@ func jobOf(m *pb.JobRecord) (*Job, error) {
 			Terms: Terms{
 				Labels: labelsOf(m.GetLabels()), Concurrency: v.GetConcurrency().GetKey(), AtMost: v.GetConcurrency().GetMost(),
 				Priority: v.GetPriority(), RetryExits: m.GetRetryExitCodes(),
-			}.kept(),
+			},
 		},
 	}
 	if v.GetCancelRequested() {

@@ -146,7 +146,7 @@ func (s *State) rewindJobs(t timeChange) {
 }
 
 func (t timeChange) rewindJob(old *Job) *Job {
-	j, submission := cloneDeep(old), *old.Submission
+	j, submission := cloneJobAndAttempts(old), *old.Submission
 	j.Submission = &submission
 	t.clampToNow(&j.Submitted, &j.Settled)
 	t.shiftBack(&j.FairStart, &j.ChargedTo, &j.NotBefore)

@@ -27,7 +27,7 @@ func TestShownOutcomes(t *testing.T) {
 			"no attempt brought a result: 1 on w1: worker lost (silent); 2 on w1: worker error"},
 		{[]Attempt{limit}, func(j *Job) *pb.Outcome { return j.Last().Outcome }, "time limit of 1s reached", "time limit of 1s reached"},
 	} {
-		j := &Job{Submission: &Submission{WaitLimit: 5000, Terms: &noTerms}, Attempts: c.attempts}
+		j := &Job{Submission: &Submission{WaitLimit: 5000}, Attempts: c.attempts}
 		j.Outcome = c.stored(j)
 		shown := JobPB(j, false).Outcome
 		if shown.Message != c.message || shown.Kind != j.Outcome.Kind || j.Outcome.Message != c.old {

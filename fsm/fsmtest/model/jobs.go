@@ -74,7 +74,7 @@ func (m *Model) acceptJob(c *pb.SubmitJob, limits *pb.PoolConfig) *fsm.Job {
 		Submission: &fsm.Submission{
 			Client: c.GetClient(), Spec: c.GetSpec(), RequestKey: c.GetKey().GetId(), Hint: c.GetCacheHint(), Slots: max(c.GetSlots(), 1),
 			Submitted: m.now, WaitLimit: c.GetWaitLimitMs(),
-			Terms: &fsm.Terms{
+			Terms: fsm.Terms{
 				Concurrency: c.GetConcurrency().GetKey(), AtMost: c.GetConcurrency().GetMost(),
 				Priority: c.GetPriority(), RetryExits: c.GetRetryExitCodes(),
 			},
