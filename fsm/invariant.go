@@ -35,7 +35,7 @@ func (s *State) rebuildFromRecords() (*State, error) {
 		func() error { return addAll(s.workers.all(), withCopy(b.addWorker)) },
 		func() error { return addAll(s.hints.all(), withCopy(b.addHint)) },
 		func() error { return addAll(s.jobs.values(), b.addJob) },
-		func() error { return addAll(s.keys.sorted(), withCopy(b.addRequestKey)) },
+		func() error { return addAll(s.keys.all(), withCopy(b.addRequestKey)) },
 		func() error { return addAll(s.costs.all(), withCopy(b.addCost)) },
 		func() error { return addAll(s.changes.values(), b.addAuditEntry) },
 	} {

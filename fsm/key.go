@@ -26,7 +26,7 @@ func (s *State) checkKey(j *Job, key *pb.RequestKey) (r Result, answered bool) {
 	case made-s.now > MaxKeySkew:
 		return refuse(Invalid, "request key %s is dated %v ahead of the cluster's time; correct the client's clock", quote(key.GetId()), millis(made-s.now)), true
 	}
-	k, ok := s.keys.get(j.Client, key.GetId())
+	k, ok := s.keys.get(&requestKey{client: j.Client, id: key.GetId()})
 	switch {
 	case !ok && made < s.keysFrom:
 		return refuse(TooOld, "request key %s is from before the cluster's time was set back, when some keys were dropped, so its job may already exist; look for the job, or submit with a new key", quote(key.GetId())), true
@@ -52,7 +52,7 @@ func (s *State) rememberKey(j *Job, key *pb.RequestKey) {
 }
 
 func (s *State) linkKey(k *requestKey) {
-	s.keys.add(k)
+	s.keys.set(k)
 	s.keysByAge.load(k)
 	n, _ := s.keyCounts.get(k.client)
 	s.keyCounts.set(k.client, n+1)

@@ -11,10 +11,9 @@ import (
 	"testing"
 )
 
-// allowedImports is all that a pure package needs. time is for printing durations, and
-// maphash for places that never show.
+// allowedImports is all that a pure package needs. time is for printing durations.
 var allowedImports = []string{
-	"bufio", "bytes", "cmp", "crypto/sha256", "encoding/binary", "errors", "fmt", "hash/maphash", "io", "iter", "math", "math/bits",
+	"bufio", "bytes", "cmp", "crypto/sha256", "encoding/binary", "errors", "fmt", "io", "iter", "math", "math/bits",
 	"slices", "sort", "strconv", "strings", "time", "unicode", "unicode/utf8",
 	"github.com/tidwall/btree", "google.golang.org/protobuf/encoding/protowire", "google.golang.org/protobuf/proto",
 	"google.golang.org/protobuf/reflect/protoreflect",

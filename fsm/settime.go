@@ -137,11 +137,10 @@ func (s *State) rewindJobs(t timeChange) {
 		t.clampToNow(&c.Used)
 		s.costs.set(&c)
 	}
-	for _, old := range slices.Collect(s.keys.sorted()) {
+	for _, old := range slices.Collect(s.keys.all()) {
 		k := *old
 		k.made = min(k.made, t.to+MaxKeySkew)
-		s.keys.del(old)
-		s.keys.add(&k)
+		s.keys.set(&k)
 	}
 }
 

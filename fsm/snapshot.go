@@ -118,7 +118,7 @@ func (s *State) writeJobs(e *encoder) {
 func (s *State) writeKeys(e *encoder) {
 	m := new(pb.KeyRecord)
 	record := &pb.SnapshotRecord{Record: &pb.SnapshotRecord_Key{Key: m}}
-	for k := range s.keys.sorted() {
+	for k := range s.keys.all() {
 		m.Client, m.Id, m.Pool = k.client, k.id, k.pool
 		m.Job, m.SpecSha256, m.MadeMs = uint64(k.job), k.spec[:], k.made
 		e.writeRecord(record)

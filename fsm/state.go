@@ -24,7 +24,7 @@ type State struct {
 	autopilot      *pb.Autopilot
 	upload         *upload // the snapshot that is being restored, or nil
 
-	jobs  series[JobID, *Job]
+	jobs  dict[JobID, *Job]
 	pools dict[string, *Pool]
 
 	clients dict[string, *Client]
@@ -32,7 +32,7 @@ type State struct {
 	workers table[*Worker]
 	caps    dict[uint64, *Capability]
 	hints   table[*Hint]
-	keys    keySet
+	keys    table[*requestKey]
 	costs   table[*Cost]
 	changes dict[uint64, *pb.Change] // the audit, by number
 
@@ -42,7 +42,7 @@ type State struct {
 	backoff       table[*Job]              // by the time at which they return to the queue
 	waitLimits    table[*Job]              // waiting jobs with a wait limit, by the time at which it ends
 	running       table[runningJob]        // by pool, worker and lease
-	leases        series[LeaseID, JobID]   // of all attempts in the state
+	leases        dict[LeaseID, JobID]     // of all attempts in the state
 	finished      table[finishedJob]       // by pool and age
 	byClient      table[clientJobs]        // by client and id
 	pending       table[*pendingHint]      // by pool and hint
@@ -101,19 +101,21 @@ type lookupKeys struct {
 func New() *State {
 	return &State{
 		level:         InitialLevel,
+		jobs:          newDict[JobID, *Job](),
 		pools:         newDict[string, *Pool](),
 		clients:       newDict[string, *Client](),
 		shares:        newTable(shareLess),
 		workers:       newTable(workerLess),
 		caps:          newDict[uint64, *Capability](),
 		hints:         newTable(hintLess),
-		keys:          newKeySet(),
+		keys:          newTable(keyLess),
 		costs:         newTable(costLess),
 		changes:       newDict[uint64, *pb.Change](),
 		backlog:       newTable(queueLess),
 		backoff:       newTable(backoffLess),
 		waitLimits:    newTable(waitLimitLess),
 		running:       newTable(runningLess),
+		leases:        newDict[LeaseID, JobID](),
 		finished:      newTable(finishedLess),
 		byClient:      newTable(clientJobsLess),
 		pending:       newTable(pendingLess),

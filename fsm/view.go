@@ -88,11 +88,7 @@ func (s *State) newestFirst(f Filter) iter.Seq[*Job] {
 	}
 	return func(yield func(*Job) bool) {
 		if f.Client == "" {
-			for _, j := range s.jobs.down(start) {
-				if !yield(j) {
-					return
-				}
-			}
+			s.jobs.m.Descend(start, func(_ JobID, j *Job) bool { return yield(j) })
 			return
 		}
 		for id := range s.jobsOf(f.Client, start) {
@@ -244,7 +240,7 @@ func (s *State) Costs(pool string) iter.Seq[*Cost] {
 
 // KnowsKey reports whether a client's request key is remembered.
 func (s *State) KnowsKey(client, key string) bool {
-	_, ok := s.keys.get(client, key)
+	_, ok := s.keys.get(&requestKey{client: client, id: key})
 	return ok
 }
 
