@@ -43,11 +43,12 @@ func (w *Watchdog) Release(key uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.deadlines, key)
-	if len(w.deadlines) == 0 && w.process != nil {
+	if len(w.deadlines) > 0 {
+		_ = w.sendEarliest() // after an error no watchdog runs; the next Allow starts one or reports it
+	} else if w.process != nil {
 		w.process.killAndWait()
 		w.process = nil
 	}
-	// The remaining deadlines can only be later, so the next Allow may update the watchdog.
 }
 
 // sendEarliest sends the earliest deadline to the watchdog, and replaces a watchdog that has

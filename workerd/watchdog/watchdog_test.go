@@ -210,3 +210,17 @@ func TestWatchdogRunsWhileKeysAreHeld(t *testing.T) {
 		t.Errorf("process %d watches for nobody", left)
 	}
 }
+
+func TestReleaseDisarmsTheDeadline(t *testing.T) {
+	var w Watchdog
+	late := boottime() + 2*time.Hour
+	for key, until := range []time.Duration{late - time.Hour, late} {
+		if err := w.Allow(uint64(key), until); err != nil {
+			t.Fatal(err)
+		}
+	}
+	defer w.Release(1)
+	if w.Release(0); w.lastSent != late {
+		t.Errorf("the watchdog's deadline is %v, want %v", w.lastSent, late)
+	}
+}
