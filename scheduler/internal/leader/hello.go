@@ -88,9 +88,9 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 		t.revokeWorker(p, m)
 		return nil, capabilityRevoked(m.capability)
 	}
-	how := "new"
-	if m.session != nil {
-		m.session.end(errSuperseded)
+	how, previous := "new", m.session
+	if previous != nil {
+		previous.end(errSuperseded)
 		how = "superseding"
 	}
 	t.metrics.sessions.WithLabelValues(how).Inc()
@@ -110,7 +110,7 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 	t.sendWelcome(s)
 	w, err := t.reconcileLeases(s, g.hello)
 	if err != nil {
-		m.session = nil
+		m.session = previous // it has ended, and detachSession must still remove it from the plan
 		s.end(err)
 		return nil, err
 	}

@@ -32,3 +32,21 @@ func TestArrivalListsMissingLeases(t *testing.T) {
 		t.Errorf("without it: %+v", a)
 	}
 }
+
+// A worker's record may vanish between its registration and the start of its session.
+func TestRefusedReconnectLeavesThePlan(t *testing.T) {
+	c := newCluster(t, noExpiry)
+	old := c.connect(hello("w", 1))
+	next := c.newWorker(hello("w", 1), Caller{})
+	defer next.cancel()
+	term := c.term()
+	if _, err := term.attachSession(next, registration{hello: next.hello}); !isRefusal(err, fsm.Refused) { // no record has its key
+		t.Fatalf("the new session: %v", err)
+	}
+	_ = old.awaitEnd()
+	term.mu.Lock()
+	defer term.mu.Unlock()
+	if free := term.pools["p"].plan.FreeSlots(); free != 0 {
+		t.Errorf("the plan has %d free slots without a worker", free)
+	}
+}
