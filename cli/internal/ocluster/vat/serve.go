@@ -35,6 +35,9 @@ func Serve(ctx context.Context, l net.Listener, config *tls.Config, handle func(
 		raw, err := l.Accept()
 		switch {
 		case ctx.Err() != nil:
+			if err == nil {
+				_ = raw.Close() // nothing was sent
+			}
 			return nil
 		case errors.Is(err, net.ErrClosed):
 			return err
