@@ -97,7 +97,7 @@ func (p *pages) page(ctx context.Context, name string) ([]byte, error) {
 }
 
 func (p *pages) ask(ctx context.Context, name string, to io.Writer) error {
-	ctx, cancel := context.WithTimeout(ctx, pageTime)
+	ctx, cancel := context.WithTimeoutCause(ctx, pageTime, fmt.Errorf("the worker did not answer within %v: check its log", pageTime))
 	defer cancel()
 	text, err := p.from(ctx, name)
 	if err == nil && len(text) > pageBytes {

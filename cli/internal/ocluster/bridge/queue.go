@@ -3,6 +3,7 @@ package bridge
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -123,8 +124,14 @@ func (q *queue) waitForJob(ctx context.Context, job *vat.Ref) (vat.Payload, erro
 	}
 }
 
+// updateTimeout is how long a worker may take to update itself, which includes pulling an image.
+const updateTimeout = 15 * time.Minute
+
 // selfUpdate tells the worker to install its next release and restart, which ends the connection.
 func (q *queue) selfUpdate(ctx context.Context) error {
+	late := fmt.Errorf("the OCluster worker did not restart within %v: check its log, and update it by hand", updateTimeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, updateTimeout, late)
+	defer cancel()
 	err := q.worker.Call(ctx, schema.Worker, schema.WorkerSelfUpdate, vat.Payload{}, nil)
 	if e, ok := errors.AsType[*vat.Exception](err); ok && e.Kind == vat.Disconnected {
 		select {

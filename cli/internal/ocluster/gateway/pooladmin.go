@@ -181,6 +181,9 @@ func (o *poolAdmin) pollWorker(ctx context.Context, name string, over func(*pb.W
 	}
 }
 
+// reportTimeout is how long the caller may take to acknowledge a progress line.
+const reportTimeout = 10 * time.Second
+
 // progress sends progress lines to the caller, skipping repeats.
 type progress struct {
 	to   *vat.Ref // nil: the caller wants no reports
@@ -192,6 +195,8 @@ func (p *progress) reportLine(ctx context.Context, line string) {
 		return
 	}
 	p.last = line
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	defer cancel()
 	// A failed report must not stop the operation.
 	_ = p.to.Call(ctx, schema.Progress, schema.ProgressReport, vat.Payload{Pointers: 1, Fill: func(b capnp.Builder) { b.SetText(0, line) }}, nil)
 }
