@@ -2,6 +2,7 @@ package backups
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,6 +13,8 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/weirbuild/weir/internal/deadline"
 )
 
 // roleTimeout limits each request for a role's keys.
@@ -95,9 +98,35 @@ func (c awsConfig) roleKeys() (*credentials.Credentials, error) {
 
 // storedKeys returns the keys in the environment or in AWS's files.
 func storedKeys() (*credentials.Credentials, error) {
-	keys := credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}})
-	if found, err := keys.GetWithContext(nil); err != nil || found.AccessKeyID == "" || found.SecretAccessKey == "" {
+	keys := credentials.New(timedKeys{credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}})})
+	found, err := keys.GetWithContext(nil)
+	if err != nil {
+		return nil, err
+	}
+	if found.AccessKeyID == "" || found.SecretAccessKey == "" {
 		return nil, errors.New("there are no keys for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE, or use --s3-role")
 	}
 	return keys, nil
+}
+
+// keysTimeout is how long a profile's credential_process or SSO portal may take. It is below stallTimeout,
+// so that the error names the cause.
+const keysTimeout = 45 * time.Second
+
+// timedKeys is a provider that limits the wait for keys, because the library cannot stop a
+// credential_process. No second one starts while the first hangs.
+type timedKeys struct{ source *credentials.Credentials }
+
+// IsExpired implements credentials.Provider. The source caches the keys, and asking it could block.
+func (timedKeys) IsExpired() bool { return true }
+
+// Retrieve implements credentials.Provider.
+func (k timedKeys) Retrieve() (credentials.Value, error) { return k.RetrieveWithCredContext(nil) }
+
+// RetrieveWithCredContext implements credentials.Provider.
+func (k timedKeys) RetrieveWithCredContext(c *credentials.CredContext) (credentials.Value, error) {
+	late := fmt.Errorf("the AWS profile's credential_process or SSO portal gave no keys within %v: end that program if it hangs, and try it by hand", keysTimeout)
+	ctx, cancel := context.WithTimeoutCause(context.Background(), keysTimeout, late)
+	defer cancel()
+	return deadline.Await(ctx, func() (credentials.Value, error) { return k.source.GetWithContext(c) })
 }

@@ -52,12 +52,12 @@ func TestStallShowsEvenIfTheCallCannotBeCancelled(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { _ = a.Run(ctx) })
-		time.Sleep(2 * stallTimeout) // on the test's own clock
+		time.Sleep(2 * stallTimeout) // the durations are the point, and pass at once on synctest's clock
 		if why := a.Trouble(); !strings.Contains(why, "list snapshots") || !strings.Contains(why, "no answer for 1m") {
 			t.Errorf("during the stall, the trouble is %q", why)
 		}
 		close(release)
-		time.Sleep(2 * a.delay())
+		time.Sleep(2 * a.delay()) // until after the next try
 		if files, _ := a.Store.List(ctx); len(files) != 1 || a.Trouble() != "" {
 			t.Errorf("after the stall there are %v, and the trouble is %q", files, a.Trouble())
 		}
@@ -71,7 +71,7 @@ func TestSlowUploadThatStallsAfterItArrived(t *testing.T) {
 		c, slot := &cluster{}, time.Now()
 		a := agent(faultyStore{Store: Dir(t.TempDir()), afterPut: func(ctx context.Context, file io.ReadSeeker) error {
 			for range 10 {
-				time.Sleep(stallTimeout / 2)
+				time.Sleep(stallTimeout / 2) // a slow upload, on synctest's clock
 				_, _ = file.Read(nil)
 			}
 			<-ctx.Done()

@@ -1,0 +1,22 @@
+// Package deadline limits the wait for library calls that ignore their context.
+package deadline
+
+import "context"
+
+// Await returns the result of call, or the cause of ctx if that ends first. The call then goes on in the
+// background, so use Await only for one that cannot be cancelled.
+func Await[T any](ctx context.Context, call func() (T, error)) (T, error) {
+	var value, none T
+	done := make(chan error, 1)
+	go func() { // ends with the call
+		var err error
+		value, err = call()
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return value, err
+	case <-ctx.Done():
+		return none, context.Cause(ctx)
+	}
+}
