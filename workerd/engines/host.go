@@ -9,6 +9,7 @@ import (
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/internal/kind/command"
 	"github.com/weirbuild/weir/workerd/internal/kind/custom"
+	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -75,9 +76,13 @@ func (x *Engines) openHost(env workerd.Env) (err error) {
 // canCreateUserNamespaces reports whether a command job can create a user namespace and become root in it.
 // Rootless builds need that.
 func (x *Engines) canCreateUserNamespaces() bool {
-	exit, err := x.runner.Run(context.Background(), supervise.Command{
-		Argv: []string{"unshare", "--user", "--map-root-user", "true"}, Dir: "/", User: x.jobUser,
-		Env: []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"},
-	}, io.Discard)
+	var exit supervise.Exit
+	err := outage.CallWithin(context.Background(), "unshare", outage.AnswerTimeout, func(ctx context.Context) (err error) {
+		exit, err = x.runner.Run(ctx, supervise.Command{
+			Argv: []string{"unshare", "--user", "--map-root-user", "true"}, Dir: "/", User: x.jobUser,
+			Env: []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"},
+		}, io.Discard)
+		return err
+	})
 	return err == nil && exit == supervise.Exit{}
 }

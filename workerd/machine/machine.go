@@ -21,6 +21,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/overlay"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
+	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -193,11 +194,13 @@ func (k *checker) checkRunc(ctx context.Context) Part {
 
 // checkVersion returns the first line that a program prints about its version.
 func (k *checker) checkVersion(ctx context.Context, program, flag string) Part {
-	out, err := exec.CommandContext(ctx, program, flag).Output()
-	if err != nil {
+	var out strings.Builder
+	cmd := exec.Command(program, flag)
+	cmd.Stdout = &out
+	if err := outage.RunWithin(ctx, outage.AnswerTimeout, cmd); err != nil {
 		return Part{Name: program, Says: fmt.Sprintf("%s %s: %v", program, flag, err), Fix: "reinstall it"}
 	}
-	first, _, _ := strings.Cut(string(out), "\n")
+	first, _, _ := strings.Cut(out.String(), "\n")
 	return okPart(program, "%s", first)
 }
 

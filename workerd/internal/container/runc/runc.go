@@ -25,6 +25,7 @@ import (
 
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -127,11 +128,11 @@ func (s *Sandbox) runcArguments(args ...string) []string {
 }
 
 func (s *Sandbox) callRunc(ctx context.Context, args ...string) error {
-	c := exec.CommandContext(ctx, s.cfg.Program, s.runcArguments(args...)...)
-	c.Env = runcEnv
-	out, err := c.CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("runc %s: %w: %s", strings.Join(args, " "), err, bytes.TrimSpace(out))
+	var out bytes.Buffer
+	c := exec.Command(s.cfg.Program, s.runcArguments(args...)...)
+	c.Env, c.Stdout, c.Stderr = runcEnv, &out, &out
+	if err := outage.RunWithin(ctx, outage.AnswerTimeout, c); err != nil {
+		return fmt.Errorf("runc %s: %w: %s", strings.Join(args, " "), err, bytes.TrimSpace(out.Bytes()))
 	}
 	return nil
 }

@@ -13,8 +13,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -29,6 +31,8 @@ type BuildKit struct {
 	runner   *supervise.Runner
 	stepLogs *stepLogs
 	history  *history
+
+	answerTimeout time.Duration // see EngineConfig
 }
 
 var _ Engine = (*BuildKit)(nil)
@@ -42,7 +46,7 @@ func OpenBuildKit(ctx context.Context, c EngineConfig) (*BuildKit, error) {
 	if program, err = filepath.Abs(program); err != nil {
 		return nil, fmt.Errorf("find buildctl: %w", err)
 	}
-	b := &BuildKit{addr: cmp.Or(c.BuildkitAddr, DefaultBuildkitAddr), root: cmp.Or(c.BuildkitRoot, DefaultBuildkitRoot), program: program, runner: c.Runner}
+	b := &BuildKit{addr: cmp.Or(c.BuildkitAddr, DefaultBuildkitAddr), root: cmp.Or(c.BuildkitRoot, DefaultBuildkitRoot), program: program, runner: c.Runner, answerTimeout: c.answerTimeout}
 	if help, err := b.runBuildctl(ctx, "build", "--help"); err != nil {
 		return nil, err
 	} else if !strings.Contains(help, "rawjson") {
@@ -62,9 +66,12 @@ func OpenBuildKit(ctx context.Context, c EngineConfig) (*BuildKit, error) {
 	return b, b.history.removeRecords(ctx, b.history.workerPrefix) // left by builds that were running when the worker crashed
 }
 
+// serviceName names the engine in errors.
+func (b *BuildKit) serviceName() string { return "BuildKit at " + b.addr }
+
 // Ping implements Engine.
 func (b *BuildKit) Ping(ctx context.Context) error {
-	return pingWithTimeout(ctx, "BuildKit at "+b.addr, func(ctx context.Context) error {
+	return pingWithTimeout(ctx, b.serviceName(), func(ctx context.Context) error {
 		_, err := b.runBuildctl(ctx, "debug", "workers")
 		return err
 	})
@@ -165,10 +172,19 @@ func (b *BuildKit) runBuild(ctx context.Context, r Request, args []string, n *ou
 	return n.buildError()
 }
 
-// runBuildctl runs buildctl and returns its output.
+// runBuildctl runs a short buildctl command and returns its output.
 func (b *BuildKit) runBuildctl(ctx context.Context, args ...string) (string, error) {
+	return b.runBuildctlWithin(ctx, b.answerTimeout, args...)
+}
+
+// runBuildctlWithin is like runBuildctl, and returns an *outage.Error after limit.
+func (b *BuildKit) runBuildctlWithin(ctx context.Context, limit time.Duration, args ...string) (string, error) {
 	var said strings.Builder
-	exit, err := b.runner.Run(ctx, supervise.Command{Argv: append([]string{b.program, "--addr", b.addr}, args...), Env: basicEnv(), Dir: "/"}, &said)
+	var exit supervise.Exit
+	err := outage.CallWithin(ctx, b.serviceName(), limit, func(ctx context.Context) (err error) {
+		exit, err = b.runner.Run(ctx, supervise.Command{Argv: append([]string{b.program, "--addr", b.addr}, args...), Env: basicEnv(), Dir: "/"}, &said)
+		return err
+	})
 	switch {
 	case err != nil:
 		return "", err

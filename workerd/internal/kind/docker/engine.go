@@ -71,15 +71,15 @@ func (r Request) ConfigDir() string {
 // pingWithTimeout runs a query that an engine can answer at once, and returns an *outage.Error if it fails
 // or times out.
 func pingWithTimeout(ctx context.Context, engine string, ask func(context.Context) error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, pingTimeout, errPingTimeout)
-	defer cancel()
-	if err := ask(ctx); err != nil {
-		return &outage.Error{Service: engine, Err: err}
+	err := outage.CallWithin(ctx, engine, pingTimeout, ask)
+	if _, late := errors.AsType[*outage.Error](err); err == nil || late {
+		return err
 	}
-	return nil
+	return &outage.Error{Service: engine, Err: err}
 }
 
 // pingTimeout is how long an engine may take to answer. An idle engine takes less than a second.
 const pingTimeout = 20 * time.Second
 
-var errPingTimeout = errors.New("no answer within " + pingTimeout.String())
+// cacheTimeout is how long an engine may take to measure or prune its cache.
+const cacheTimeout = 10 * time.Minute

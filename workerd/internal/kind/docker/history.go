@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
 // history removes the records that buildkitd keeps of this worker's builds, because they contain the
@@ -37,9 +39,9 @@ func (h *history) newBuildMark() string { return h.workerPrefix + strings.ToLowe
 // removeRecords removes the records of builds whose marks have this prefix. If buildctl was killed,
 // BuildKit may write the record later; forget waits for that.
 func (h *history) removeRecords(ctx context.Context, mark string) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), historyTimeout)
-	defer cancel()
-	return retryWhileBuildEnds(ctx, func() (ending bool, err error) { return h.tryRemoveRecords(ctx, mark) })
+	return outage.CallWithin(context.WithoutCancel(ctx), h.serviceName(), historyTimeout, func(ctx context.Context) error {
+		return retryWhileBuildEnds(ctx, func() (ending bool, err error) { return h.tryRemoveRecords(ctx, mark) })
+	})
 }
 
 // tryRemoveRecords removes the records that exist now. BuildKit refuses that for a build that still runs.

@@ -6,15 +6,11 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 )
 
 // imageRepository contains the images of running jobs. An image without a name could be pruned
 // between its build and its push.
 const imageRepository = "weir-built"
-
-// removeTimeout is how long Docker may take to remove an image.
-const removeTimeout = time.Minute
 
 // removeLeftoverImages removes the images of jobs that were running when the worker crashed.
 func (p *Program) removeLeftoverImages(ctx context.Context, dir string) (err error) {
@@ -22,15 +18,19 @@ func (p *Program) removeLeftoverImages(ctx context.Context, dir string) (err err
 		return err
 	}
 	var said strings.Builder
-	if _, err := p.runDocker(ctx, &said, "image", "ls", "--format", "{{.Tag}}", imageRepository); err != nil {
+	if _, err := p.runDocker(ctx, p.answerTimeout, &said, "image", "ls", "--format", "{{.Tag}}", imageRepository); err != nil {
 		return err
 	}
 	for tag := range strings.FieldsSeq(said.String()) {
 		if !strings.HasPrefix(tag, p.mark) {
 			continue
 		}
-		if said, ok, err := p.queryDocker(ctx, "rmi", "--force", imageRepository+":"+tag); err != nil || !ok {
-			return fmt.Errorf("remove the image of an interrupted job: %s: %w", said, err)
+		said, ok, err := p.queryDocker(ctx, "rmi", "--force", imageRepository+":"+tag)
+		if err == nil && !ok {
+			err = errors.New(said)
+		}
+		if err != nil {
+			return fmt.Errorf("remove the image of an interrupted job: %w", err)
 		}
 	}
 	return nil
@@ -46,12 +46,10 @@ func (p *Program) imageName(r Request) string {
 // in the image's lower layers, which stay.
 func (p *Program) RemoveImage(ctx context.Context, r Request) error {
 	left := p.removeRecords(ctx, r)
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), removeTimeout)
-	defer cancel()
 	args := []string{"rmi", "--force"} // it may not exist
 	if !r.DiscardCache {
 		args = append(args, "--no-prune")
 	}
-	_, err := p.runOrFail(ctx, r, false, io.Discard, append(args, p.imageName(r))...)
+	_, err := p.runShortOrFail(context.WithoutCancel(ctx), r, io.Discard, append(args, p.imageName(r))...)
 	return errors.Join(err, left)
 }

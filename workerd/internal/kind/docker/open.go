@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 	"github.com/weirbuild/weir/workerd/supervise"
@@ -26,6 +27,8 @@ type EngineConfig struct {
 	Runner       *supervise.Runner
 	Limits       cgroup.Limits // for all steps together; BuildKit only
 	group        string        // the cgroup with these limits; "": stepsGroup
+
+	answerTimeout time.Duration // for short calls; 0: outage.AnswerTimeout
 }
 
 // Validate checks the kind of engine.

@@ -13,9 +13,10 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"sync"
+	"time"
 
 	"github.com/weirbuild/weir/workerd/internal/mask"
+	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -34,10 +35,11 @@ type Program struct {
 	recordPolicy  recordPolicy
 	runner        *supervise.Runner
 	classic       classicScope
+	answerTimeout time.Duration // see EngineConfig
 
 	// pushLocks guard the names under which images are pushed, because the daemon has only one image for
 	// each name.
-	pushLocks [64]sync.Mutex
+	pushLocks [64]chan struct{}
 }
 
 var _ Engine = (*Program)(nil)
@@ -51,7 +53,10 @@ func OpenProgram(ctx context.Context, c EngineConfig) (*Program, error) {
 	if program, err = filepath.Abs(program); err != nil {
 		return nil, fmt.Errorf("find docker: %w", err)
 	}
-	p := &Program{program: program, runner: c.Runner, classic: classicScope{file: scopeFile(c.Dir)}}
+	p := &Program{program: program, runner: c.Runner, classic: classicScope{file: scopeFile(c.Dir)}, answerTimeout: c.answerTimeout}
+	for i := range p.pushLocks {
+		p.pushLocks[i] = make(chan struct{}, 1)
+	}
 	versions, ok, err := p.queryDocker(ctx, "version", "--format", "{{.Client.Version}} {{.Server.Version}}")
 	if err != nil {
 		return nil, err
@@ -104,7 +109,7 @@ func (p *Program) findBuildKit(ctx context.Context) error {
 	}
 	p.buildkit, p.buildx = true, said
 	var help strings.Builder
-	_, err = p.runDocker(ctx, &help, "buildx", "build", "--help")
+	_, err = p.runDocker(ctx, p.answerTimeout, &help, "buildx", "build", "--help")
 	p.rawjson = strings.Contains(help.String(), "rawjson")
 	return err
 }
@@ -135,21 +140,32 @@ func majorVersion(version string) int {
 	return n
 }
 
-// queryDocker runs docker and returns the last line of its output.
+// dockerService names the engine in errors.
+const dockerService = "Docker's daemon"
+
+// queryDocker runs a short docker command and returns the last line of its output.
 func (p *Program) queryDocker(ctx context.Context, args ...string) (said string, ok bool, err error) {
+	return p.queryDockerWithin(ctx, p.answerTimeout, args...)
+}
+
+func (p *Program) queryDockerWithin(ctx context.Context, limit time.Duration, args ...string) (said string, ok bool, err error) {
 	var out tailBuffer
-	ok, err = p.runDocker(ctx, &out, args...)
+	ok, err = p.runDocker(ctx, limit, &out, args...)
 	return out.lastLine(), ok, err
 }
 
-// runDocker runs docker with its output going to out.
-func (p *Program) runDocker(ctx context.Context, out io.Writer, args ...string) (ok bool, err error) {
+// runDocker runs docker with its output going to out. It returns an *outage.Error after limit.
+func (p *Program) runDocker(ctx context.Context, limit time.Duration, out io.Writer, args ...string) (ok bool, err error) {
 	env := p.dockerEnv("DOCKER_CONFIG="+os.Getenv("DOCKER_CONFIG"), "DOCKER_CONTEXT=default") // builds know only this context
 	if p.buildx != "" {
 		env = append(env, "DOCKER_BUILDKIT=0") // otherwise docker starts buildx to prune
 	}
-	exit, err := p.runner.Run(ctx, supervise.Command{Argv: p.commandLine(false, args), Env: env, Dir: "/"}, out)
-	return exit.Ok(), err
+	err = outage.CallWithin(ctx, dockerService, limit, func(ctx context.Context) error {
+		exit, err := p.runner.Run(ctx, supervise.Command{Argv: p.commandLine(false, args), Env: env, Dir: "/"}, out)
+		ok = exit.Ok()
+		return err
+	})
+	return ok, err
 }
 
 func (p *Program) dockerEnv(more ...string) []string {
@@ -164,7 +180,7 @@ func (p *Program) dockerEnv(more ...string) []string {
 
 // Ping implements Engine.
 func (p *Program) Ping(ctx context.Context) error {
-	return pingWithTimeout(ctx, "Docker's daemon", func(ctx context.Context) error {
+	return pingWithTimeout(ctx, dockerService, func(ctx context.Context) error {
 		said, ok, err := p.queryDocker(ctx, "version", "--format", "{{.Server.Version}}")
 		if err == nil && !ok {
 			err = errors.New(said)
@@ -184,6 +200,15 @@ func (p *Program) runOrFail(ctx context.Context, r Request, modern bool, out io.
 		return said, err
 	}
 	return said, &Failure{Text: oneLine(said.lastLine())}
+}
+
+// runShortOrFail is runOrFail for a command that neither builds nor transfers an image.
+func (p *Program) runShortOrFail(ctx context.Context, r Request, out io.Writer, args ...string) (said *tailBuffer, err error) {
+	err = outage.CallWithin(ctx, dockerService, p.answerTimeout, func(ctx context.Context) (err error) {
+		said, err = p.runOrFail(ctx, r, false, out, args...)
+		return err
+	})
+	return said, err
 }
 
 // runWithBuildConfig runs docker with the build's own configuration, and reports whether it has succeeded.
@@ -215,14 +240,18 @@ func (p *Program) Push(ctx context.Context, r Request, to string, out io.Writer)
 		r.Logged[to] = true
 	}
 	lock := p.lockFor(to)
-	lock.Lock()
-	defer lock.Unlock()
-	if _, err := p.runOrFail(ctx, r, false, out, "tag", p.imageName(r), to); err != nil {
+	select {
+	case lock <- struct{}{}:
+		defer func() { <-lock }()
+	case <-ctx.Done(): // another job's push may hang
+		return "", context.Cause(ctx)
+	}
+	if _, err := p.runShortOrFail(ctx, r, out, "tag", p.imageName(r), to); err != nil {
 		return "", err
 	}
 	said, err := p.runOrFail(ctx, r, false, out, "push", to)
 	// The image keeps its own name, so this tag can be removed.
-	_, _ = p.runOrFail(context.WithoutCancel(ctx), r, false, io.Discard, "rmi", "--no-prune", to)
+	_, _ = p.runShortOrFail(context.WithoutCancel(ctx), r, io.Discard, "rmi", "--no-prune", to)
 	if _, ok := errors.AsType[*Failure](err); ok {
 		return "", classifyError("push "+to+": "+said.lastLine(), to)
 	}
@@ -237,8 +266,8 @@ func (p *Program) Push(ctx context.Context, r Request, to string, out io.Writer)
 }
 
 // lockFor returns the lock for an image's name. Other names may share it.
-func (p *Program) lockFor(name string) *sync.Mutex {
+func (p *Program) lockFor(name string) chan struct{} {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(name)) // never fails
-	return &p.pushLocks[h.Sum32()%uint32(len(p.pushLocks))]
+	return p.pushLocks[h.Sum32()%uint32(len(p.pushLocks))]
 }

@@ -239,7 +239,7 @@ func (p *Program) checkPlatform(ctx context.Context, r Request) error {
 	if !ok {
 		return nil
 	}
-	said, err := p.runOrFail(ctx, r, false, io.Discard, "image", "inspect", "--format", "{{.Os}}/{{.Architecture}}", p.imageName(r))
+	said, err := p.runShortOrFail(ctx, r, io.Discard, "image", "inspect", "--format", "{{.Os}}/{{.Architecture}}", p.imageName(r))
 	if err != nil {
 		return err
 	}

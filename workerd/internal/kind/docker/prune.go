@@ -30,7 +30,7 @@ func (b *BuildKit) RemoveImage(context.Context, Request) error { return nil }
 
 // Prune implements Engine.
 func (b *BuildKit) Prune(ctx context.Context, unused time.Duration) error {
-	if _, err := b.runBuildctl(ctx, "prune", "--keep-duration", unused.String()); err != nil {
+	if _, err := b.runBuildctlWithin(ctx, cacheTimeout, "prune", "--keep-duration", unused.String()); err != nil {
 		return fmt.Errorf("prune BuildKit's cache: %w", err)
 	}
 	return nil
@@ -51,7 +51,7 @@ func (p *Program) Prune(ctx context.Context, unused time.Duration) error {
 		if unused > 0 {
 			args = append(args, "--filter", "until="+unused.String())
 		}
-		said, ok, err := p.queryDocker(ctx, args...)
+		said, ok, err := p.queryDockerWithin(ctx, cacheTimeout, args...)
 		if err == nil && !ok {
 			err = fmt.Errorf("docker %s prune: %s", args[0], said)
 		}

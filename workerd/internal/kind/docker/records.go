@@ -28,7 +28,7 @@ func (p *Program) detectRecordPolicy(ctx context.Context) (recordPolicy, error) 
 		return recordsNone, nil
 	}
 	var help strings.Builder
-	_, err := p.runDocker(ctx, &help, "buildx", "history", "rm", "--help")
+	_, err := p.runDocker(ctx, p.answerTimeout, &help, "buildx", "history", "rm", "--help")
 	if strings.Contains(help.String(), "buildx history rm") { // older versions print their general help instead
 		return recordsRemovable, err
 	}
@@ -42,8 +42,7 @@ func (p *Program) removeRecords(ctx context.Context, r Request) error {
 		return nil
 	}
 	stopped := ctx.Err() != nil
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), removeTimeout)
-	defer cancel()
+	ctx = context.WithoutCancel(ctx) // each call has its own timeout
 	noted, err := filepath.Glob(filepath.Join(r.ConfigDir(), "buildx", "refs", "*", "*", "*"))
 	if err != nil {
 		return fmt.Errorf("find Docker's records of a build: %w", err)
@@ -77,7 +76,7 @@ func (p *Program) removeRecord(ctx context.Context, r Request, ref string, stopp
 	ending, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
 	return retryWhileBuildEnds(ending, func() (bool, error) {
-		said, err := p.runOrFail(ctx, r, false, io.Discard, "buildx", "history", "rm", ref)
+		said, err := p.runShortOrFail(ctx, r, io.Discard, "buildx", "history", "rm", ref)
 		switch {
 		case err == nil:
 			return false, nil

@@ -31,7 +31,7 @@ var totalSize = regexp.MustCompile(`Total:\s+(\S+)\s*$`)
 
 // Size implements Engine.
 func (b *BuildKit) Size(ctx context.Context) (int64, error) {
-	said, err := b.runBuildctl(ctx, "du")
+	said, err := b.runBuildctlWithin(ctx, cacheTimeout, "du")
 	if err != nil {
 		return 0, fmt.Errorf("ask for the size of BuildKit's cache: %w", err)
 	}
@@ -44,7 +44,7 @@ func (b *BuildKit) Size(ctx context.Context) (int64, error) {
 
 // Size implements Engine. It does not count images, because others may use them.
 func (p *Program) Size(ctx context.Context) (int64, error) {
-	said, ok, err := p.queryDocker(ctx, "system", "df", "--format", `{{if eq .Type "Build Cache"}}{{.Size}}{{end}}`)
+	said, ok, err := p.queryDockerWithin(ctx, cacheTimeout, "system", "df", "--format", `{{if eq .Type "Build Cache"}}{{.Size}}{{end}}`)
 	if err == nil && !ok {
 		err = fmt.Errorf("docker system df: %s", said)
 	}
