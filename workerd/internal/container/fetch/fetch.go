@@ -6,6 +6,7 @@
 package fetch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/google/go-containerregistry/pkg/name"
@@ -34,14 +36,17 @@ type Config struct {
 	Keychain authn.Keychain
 	// Outages waits for unavailable registries.
 	Outages outage.Waiter
+	// StallTimeout is how long a registry may send nothing; 0: a default.
+	StallTimeout time.Duration
 	// Local allows oci:PATH and docker-archive:PATH, which can read any file.
 	Local bool
 }
 
 // Fetcher fetches images.
 type Fetcher struct {
-	cfg   Config
-	known sync.Map // hosts of the registries that have answered
+	cfg     Config
+	network http.RoundTripper
+	known   sync.Map // hosts of the registries that have answered
 }
 
 var _ obuilder.Fetcher = (*Fetcher)(nil)
@@ -51,7 +56,7 @@ func New(c Config) *Fetcher {
 	if c.Keychain == nil {
 		c.Keychain = anonymous{}
 	}
-	return &Fetcher{cfg: c}
+	return &Fetcher{cfg: c, network: stallTransport{cmp.Or(c.StallTimeout, defaultStallTimeout)}}
 }
 
 type anonymous struct{}
@@ -106,7 +111,7 @@ func (f *Fetcher) openImage(ctx context.Context, ref string, l *logins.Set, out 
 		return nil, obuilder.Failed("image reference %s: %s", ref, err)
 	}
 	origin := func(ctx context.Context) (*registry, error) {
-		return f.connectRegistry(ctx, parsed, l, rateLimitTransport{remote.DefaultTransport, out}, out)
+		return f.connectRegistry(ctx, parsed, l, rateLimitTransport{f.network, out}, out)
 	}
 	var img v1.Image
 	err = f.outageWaiter(parsed).Do(ctx, out, func(ctx context.Context) (err error) {
@@ -145,7 +150,7 @@ func (f *Fetcher) Private(ctx context.Context, ref string, l *logins.Set, out io
 		return false, nil
 	}
 	err = f.outageWaiter(parsed).Do(ctx, out, func(ctx context.Context) error {
-		r, err := f.connectRegistry(ctx, parsed, l, rateLimitTransport{remote.DefaultTransport, out}, out)
+		r, err := f.connectRegistry(ctx, parsed, l, rateLimitTransport{f.network, out}, out)
 		if err == nil {
 			_, err = remote.Head(parsed, remote.WithContext(ctx), remote.WithTransport(r.transport))
 			err = r.classifyError(err)

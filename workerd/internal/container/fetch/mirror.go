@@ -11,7 +11,6 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/name"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
-	"github.com/google/go-containerregistry/pkg/v1/remote"
 )
 
 // Mirror is a mirror of a registry.
@@ -86,11 +85,12 @@ func (f *Fetcher) connectMirror(ctx context.Context, m Mirror, route route, ref 
 	if err != nil {
 		return nil, err
 	}
-	return f.connectRegistry(ctx, mirrored, nil, pathPrefixTransport{mirrored.Context(), route.root}, out)
+	return f.connectRegistry(ctx, mirrored, nil, pathPrefixTransport{f.network, mirrored.Context(), route.root}, out)
 }
 
 // pathPrefixTransport sends the requests for a repository to a registry below a path of its server.
 type pathPrefixTransport struct {
+	next http.RoundTripper
 	repo name.Repository
 	root string
 }
@@ -101,5 +101,5 @@ func (t pathPrefixTransport) RoundTrip(r *http.Request) (*http.Response, error) 
 		r = r.Clone(r.Context())
 		r.URL.Path, r.URL.RawPath = t.root+r.URL.Path, ""
 	}
-	return remote.DefaultTransport.RoundTrip(r)
+	return t.next.RoundTrip(r)
 }

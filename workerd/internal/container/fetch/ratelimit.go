@@ -17,7 +17,7 @@ const (
 )
 
 // rateLimitTransport repeats a request that a registry answers with "too many requests". It waits as long
-// as the registry asks, until the request's context ends.
+// as the registry asks, but at most maxBackoff each time, until the request's context ends.
 type rateLimitTransport struct {
 	next http.RoundTripper
 	log  io.Writer
@@ -30,7 +30,7 @@ func (h rateLimitTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 			return answer, err
 		}
 		_ = answer.Body.Close() // only the headers matter
-		wait := retryAfter(answer.Header, time.Now())
+		wait := min(retryAfter(answer.Header, time.Now()), maxBackoff)
 		if wait <= 0 {
 			wait = pause
 		}

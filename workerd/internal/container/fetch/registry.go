@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 
+	"github.com/weirbuild/weir/internal/deadline"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 )
@@ -31,7 +32,7 @@ type registry struct {
 // connectRegistry logs in to a registry. It tries the job's own logins first.
 func (f *Fetcher) connectRegistry(ctx context.Context, ref name.Reference, l *logins.Set, way http.RoundTripper, log io.Writer) (*registry, error) {
 	r := &registry{ref: ref, logins: l, log: log}
-	keys, err := authn.Resolve(ctx, authn.NewMultiKeychain(l, f.cfg.Keychain), ref.Context())
+	keys, err := f.findLogin(ctx, ref.Context(), l)
 	if err != nil {
 		return nil, err
 	}
@@ -41,6 +42,17 @@ func (f *Fetcher) connectRegistry(ctx context.Context, ref name.Reference, l *lo
 	}
 	r.wait = f.outageWaiter(ref)
 	return r, r.classifyError(err)
+}
+
+// findLogin returns the login for a repository. The library may run a credential helper, which it cannot stop.
+func (f *Fetcher) findLogin(ctx context.Context, repo name.Repository, l *logins.Set) (keys authn.Authenticator, err error) {
+	err = outage.CallWithin(ctx, "the credential helper in the worker's Docker configuration", outage.AnswerTimeout, func(ctx context.Context) (err error) {
+		keys, err = deadline.Await(ctx, func() (authn.Authenticator, error) {
+			return authn.Resolve(ctx, authn.NewMultiKeychain(l, f.cfg.Keychain), repo)
+		})
+		return err
+	})
+	return keys, err
 }
 
 // outageWaiter returns the waiter for an image's registry.
@@ -83,6 +95,7 @@ func (r *registry) classifyError(err error) error {
 	case errors.As(err, &answer) && (answer.StatusCode >= 500 || answer.StatusCode == http.StatusRequestTimeout):
 	case errors.As(err, &answer) && answer.StatusCode == http.StatusTooManyRequests: // only from a mirror: see rateLimitTransport
 	case errors.As(err, &unreachable), errors.As(err, &unknown), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+	case errors.Is(err, errStalled):
 	case errors.As(err, &slow) && slow.Timeout(): // as in a TLS handshake
 	default:
 		return err

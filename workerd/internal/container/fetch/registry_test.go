@@ -174,7 +174,7 @@ func TestTooManyRequests(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	limit := errors.New("the job's time limit")
 	said := writerFunc(func(p []byte) (int, error) {
-		if strings.Contains(string(p), "trying again in 1h0m0s") || strings.Contains(string(p), "trying again in 59m") {
+		if strings.Contains(string(p), "trying again in 5m0s") {
 			cancel(limit)
 		}
 		return len(p), nil
