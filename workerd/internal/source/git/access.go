@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
 // access is the part of the worker's environment and git configuration that is needed to reach
@@ -104,14 +106,14 @@ func (a *access) chooseSSH(command, program, home string) {
 
 // listConfiguration returns the git configuration of the machine and of the worker's user.
 func (s *Source) listConfiguration(ctx context.Context, environ []string) string {
-	var complaint strings.Builder
-	cmd := exec.CommandContext(ctx, "git", "config", "--null", "--list")
+	var list, complaint strings.Builder
+	cmd := exec.Command("git", "config", "--null", "--list")
 	cmd.Dir, cmd.Env, cmd.Stderr = "/", append(slices.Clone(environ), "LC_ALL=C"), &complaint
-	list, err := cmd.Output()
-	if err != nil {
+	cmd.Stdout = &list
+	if err := outage.RunWithin(ctx, outage.AnswerTimeout, cmd); err != nil {
 		s.log.Warn("could not read git's configuration: fetches will not use its proxies and certificates", "error", err, "git", errorLine(complaint.String()))
 	}
-	return string(list)
+	return list.String()
 }
 
 func lookUpVariable(environ []string, name string) string {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/gitaddress"
+	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -81,6 +82,15 @@ func (s *Source) runGit(ctx context.Context, c command) (said string, ok bool, e
 		return "", false, fmt.Errorf("git %s: %s", c.args[0], exit)
 	}
 	return string(kept), exit.Ok(), nil
+}
+
+// runGitWithin is like runGit, and returns an *outage.Error for the named program after limit.
+func (s *Source) runGitWithin(ctx context.Context, name string, limit time.Duration, c command) (said string, ok bool, err error) {
+	err = outage.CallWithin(ctx, name, limit, func(ctx context.Context) (err error) {
+		said, ok, err = s.runGit(ctx, c)
+		return err
+	})
+	return said, ok, err
 }
 
 func (s *Source) gitEnvironment(c command) []string {

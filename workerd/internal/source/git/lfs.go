@@ -106,12 +106,14 @@ func (c *clone) fetchLFSOf(ctx context.Context, commit string) error {
 	}
 	defer cmd.trace.Close()
 	c.fetched = true
-	said, ok, err := c.runGit(ctx, cmd)
+	said, ok, err := c.runWatched(ctx, cmd, c.lfsServerName(), "lfs")
 	if err != nil || ok {
 		return err
 	}
 	return c.diagnoseLFS(said, cmd.trace)
 }
+
+func (c *clone) lfsServerName() string { return "Git LFS server of " + c.url }
 
 // forgetLFSLogins removes the git-lfs settings that record that a server requires a login. After a
 // single 401, git-lfs would never again try without one.
@@ -155,7 +157,7 @@ func (c *clone) diagnoseLFS(said string, trace *os.File) error {
 	case strings.Contains(said, "x509: "):
 		why += authorityHint
 	case lfsUnavailableMessage.MatchString(said), lfsUnavailableTrace.MatchReader(bufio.NewReader(io.NewSectionReader(trace, 0, math.MaxInt64))):
-		return &outage.Error{Service: "Git LFS server of " + c.url, Err: errors.New(why)}
+		return &outage.Error{Service: c.lfsServerName(), Err: errors.New(why)}
 	case strings.Contains(said, "credentials"):
 		why += " (see weir worker --git-credentials)"
 	}

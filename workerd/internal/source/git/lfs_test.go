@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/weirbuild/weir/workerd/internal/outage"
 )
@@ -199,4 +200,30 @@ func TestLFSOutageIsRetried(t *testing.T) {
 	l.status.Store(0)
 	dir, _ := b.mustCheckout(t, r.url, commit)
 	wantFile(t, dir, "a.bin", "a file")
+}
+
+func TestLFSStallIsAnOutage(t *testing.T) {
+	needLFS(t)
+	t.Parallel()
+	s, b := newServer(t), newFixture(t)
+	l := s.startLFS()
+	r := s.repo(t, "project")
+	commit := r.commitAndPush(".gitattributes", tracked, "a.bin", l.pointer("a file", true))
+	l.status.Store(http.StatusForbidden)
+	_, _, err := b.checkout(t.Context(), r.url, commit) // from now on, the clone lacks only the file
+	wantFailure(t, err, "could not be fetched")
+	l.status.Store(0)
+	silent := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/large/") {
+			<-r.Context().Done()
+			return
+		}
+		l.serve(w, r)
+	})
+	s.before.Store(&silent)
+	b.stallTimeout = 600 * time.Millisecond
+	_, log, err := b.checkout(t.Context(), r.url, commit)
+	if away, ok := errors.AsType[*outage.Error](err); !ok || !strings.Contains(away.Service, "Git LFS") || !strings.Contains(err.Error(), "it sent nothing for") {
+		t.Errorf("%v; log %q", err, log)
+	}
 }

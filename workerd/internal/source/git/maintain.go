@@ -6,9 +6,14 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/workerd/internal/outage"
 )
+
+// repackTimeout is how long git may take to repack a clone. Jobs that need the clone wait meanwhile.
+const repackTimeout = time.Hour
 
 // Maintain repacks clones after many fetches, and prunes those above the limit. It skips clones
 // that jobs are using. Call it about once an hour.
@@ -17,12 +22,17 @@ func (s *Source) Maintain(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	var errs []error // one clone's failure must not keep the others from being maintained
 	for _, dir := range clones {
-		if err := s.repackClone(ctx, &clone{Source: s, bare: dir}); err != nil {
-			return err
+		name := "git gc in clone " + strings.TrimPrefix(dir, s.dir+"/")
+		errs = append(errs, outage.CallWithin(ctx, name, repackTimeout, func(ctx context.Context) error {
+			return s.repackClone(ctx, &clone{Source: s, bare: dir})
+		}))
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
 		}
 	}
-	return s.pruneToLimit(ctx)
+	return errors.Join(append(errs, s.pruneToLimit(ctx))...)
 }
 
 func (s *Source) repackClone(ctx context.Context, c *clone) error {

@@ -128,7 +128,7 @@ func New(ctx context.Context, c Config) (*Source, error) {
 const minGitVersion = "2.32"
 
 func (s *Source) checkVersion(ctx context.Context) error {
-	said, ok, err := s.runGit(ctx, command{dir: "/", args: []string{"version"}})
+	said, ok, err := s.runGitWithin(ctx, "git", outage.AnswerTimeout, command{dir: "/", args: []string{"version"}})
 	if err != nil {
 		return fmt.Errorf("ask git for its version: %w", err)
 	}

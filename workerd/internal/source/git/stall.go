@@ -29,9 +29,15 @@ func (c *clone) contactServer(ctx context.Context, cmd command) (said string, ok
 	}
 	defer cmd.trace.Close()
 	cmd.ssh, cmd.env = usesSSH(c.url), append(cmd.env, "GIT_TRACE_PACKET=3")
+	return c.runWatched(ctx, cmd, c.serverName(), "objects")
+}
+
+// runWatched runs a command that has a trace and downloads to a directory of the clone, until the server
+// has been silent for too long.
+func (c *clone) runWatched(ctx context.Context, cmd command, server, downloads string) (said string, ok bool, err error) {
 	watched, stop := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup
-	watcher.Go(func() { stop(c.watchServer(watched, cmd.trace)) })
+	watcher.Go(func() { stop(c.watchServer(watched, cmd.trace, server, downloads)) })
 	said, ok, err = c.runGit(watched, cmd)
 	stop(nil)
 	watcher.Wait()
@@ -40,7 +46,7 @@ func (c *clone) contactServer(ctx context.Context, cmd command) (said string, ok
 
 // watchServer returns when ctx ends, or with the reason to give up on the server. Git traces all
 // packets before the pack, and writes the pack to the clone.
-func (c *clone) watchServer(ctx context.Context, trace *os.File) error {
+func (c *clone) watchServer(ctx context.Context, trace *os.File, server, downloads string) error {
 	tick := time.NewTicker(c.stallTimeout / 20)
 	defer tick.Stop()
 	received, lastSign := int64(0), time.Now()
@@ -50,7 +56,7 @@ func (c *clone) watchServer(ctx context.Context, trace *os.File) error {
 			return nil
 		case <-tick.C:
 		}
-		stored, _ := diskUsage(ctx, filepath.Join(c.bare, "objects")) // an error counts as no progress
+		stored, _ := diskUsage(ctx, filepath.Join(c.bare, downloads)) // an error counts as no progress
 		traced, end := readEnd(trace)
 		if stored+traced != received || bytes.Contains(end, []byte("sideband< 0000")) { // git may take long to index a complete pack
 			received, lastSign = stored+traced, time.Now()
@@ -62,9 +68,9 @@ func (c *clone) watchServer(ctx context.Context, trace *os.File) error {
 		if silence := time.Since(lastSign); silence >= limit {
 			err := fmt.Errorf("it sent nothing for %v", silence.Round(time.Second))
 			if c.stalls++; c.stalls == maxStalls {
-				return fmt.Errorf("%s accepts requests, but %w", c.serverName(), err)
+				return fmt.Errorf("%s accepts requests, but %w", server, err)
 			}
-			return &outage.Error{Service: c.serverName(), Err: err}
+			return &outage.Error{Service: server, Err: err}
 		}
 	}
 }

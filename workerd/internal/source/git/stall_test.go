@@ -38,6 +38,7 @@ func TestSlowAndDeadServers(t *testing.T) {
 	var packs atomic.Int64
 	s.delayPack(func(w http.ResponseWriter, _ *http.Request) {
 		packs.Add(1)
+		// The duration is the point: the server sends only keep-alive packets for longer than the timeout.
 		for end := time.Now().Add(2 * b.stallTimeout); time.Now().Before(end); time.Sleep(b.stallTimeout / 20) {
 			_, _ = io.WriteString(w, "0005\x01")
 			_ = http.NewResponseController(w).Flush()

@@ -93,7 +93,7 @@ func (c *clone) probeSSH(ctx context.Context) error {
 		args = append([]string{"-p", a.Port}, args...)
 	}
 	args = append([]string{"-c", c.access.ssh + ` "$@"`, "ssh"}, args...)
-	said, ok, err := c.runGit(ctx, command{program: "sh", dir: c.dir, args: args, ssh: true})
+	said, ok, err := c.runGitWithin(ctx, "ssh -G", outage.AnswerTimeout, command{program: "sh", dir: c.dir, args: args, ssh: true})
 	if err != nil || !ok {
 		return err
 	}
