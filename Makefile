@@ -32,8 +32,9 @@ tag: ## commit and tag VERSION=1.2.0, before make release
 release: ## make everything that VERSION=1.2.0 is published as, in bin/release
 	@$(GO) run ./cli/release -version '$(VERSION)' -out bin/release
 
-platforms: ## compile the commands for users and operators for Windows; make release builds all systems
+platforms: ## compile the commands for Windows, and vet everything for macOS; make release builds all systems
 	@GOOS=windows $(GO) build ./cli
+	@GOOS=darwin GOARCH=arm64 $(GO) vet ./...
 
 demo: build ## three nodes, two workers, a build, and the leader's death
 	@.ci/deps demo

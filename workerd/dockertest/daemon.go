@@ -1,5 +1,5 @@
-// Package dockertest runs the engines that build Dockerfiles, for tests. It needs
-// root.
+//go:build linux
+
 package dockertest
 
 import (

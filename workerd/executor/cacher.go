@@ -1,3 +1,5 @@
+//go:build linux
+
 package executor
 
 // Cacher is an executor whose jobs leave caches that speed up later jobs with the same

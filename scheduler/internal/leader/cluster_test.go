@@ -1,3 +1,5 @@
+//go:build linux
+
 package leader_test
 
 import (

@@ -1,5 +1,5 @@
-// Package diskspace watches disks, prunes caches when space runs short, and reserves
-// space for what must be written even on a full disk.
+//go:build linux
+
 package diskspace
 
 import (

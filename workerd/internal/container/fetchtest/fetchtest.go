@@ -1,5 +1,5 @@
-// Package fetchtest tests implementations of obuilder.Fetcher, and makes images for other
-// tests. It needs root.
+//go:build linux
+
 package fetchtest
 
 import (

@@ -1,3 +1,5 @@
+//go:build linux
+
 package overlay
 
 // OpenLegacy opens a store as Open does on kernels before 6.8.

@@ -1,4 +1,5 @@
-// Package sandboxtest tests implementations of obuilder.Sandbox. It needs root and busybox.
+//go:build linux
+
 package sandboxtest
 
 import (

@@ -1,4 +1,5 @@
-// Package storetest tests implementations of obuilder.Store. It needs root.
+//go:build linux
+
 package storetest
 
 import (

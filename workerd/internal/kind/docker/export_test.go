@@ -1,3 +1,5 @@
+//go:build linux
+
 package docker
 
 // WorkerMarkPrefix returns the prefix that marks the builds of the worker with this directory.

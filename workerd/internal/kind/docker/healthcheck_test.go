@@ -1,3 +1,5 @@
+//go:build linux
+
 package docker_test
 
 // checkHealthy checks that a trivial build succeeds without a registry.

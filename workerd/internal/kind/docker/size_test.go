@@ -1,3 +1,5 @@
+//go:build linux
+
 package docker_test
 
 // The engine's cache is pruned when it exceeds its limit, and not before.

@@ -1,3 +1,5 @@
+//go:build linux
+
 package obuilder
 
 import "github.com/prometheus/client_golang/prometheus"

@@ -1,8 +1,5 @@
-// Package sandbox runs command jobs in containers, each on a base image that the job chooses,
-// with the checkout mounted.
-//
-// A job leaves no processes and no files. It sees the machine's network only if it asks for that,
-// gets no more resources than the worker's limits, and cannot use images from local files.
+//go:build linux
+
 package sandbox
 
 import (

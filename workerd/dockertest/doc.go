@@ -1,0 +1,3 @@
+// Package dockertest runs the engines that build Dockerfiles, for tests. It needs
+// root.
+package dockertest

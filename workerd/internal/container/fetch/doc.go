@@ -1,0 +1,6 @@
+// Package fetch fetches base images from registries, with credentials and through mirrors, and
+// from OCI layouts and docker-archives.
+//
+// It unpacks layers only below the given directory, whatever they contain, and checks all
+// digests. A spec can read files of the machine only if Config allows it.
+package fetch

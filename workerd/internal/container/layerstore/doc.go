@@ -1,0 +1,7 @@
+// Package layerstore implements the layer store, the directory in which every obuilder.Store
+// keeps trees and caches.
+//
+// Only one process can use a directory at a time. Kept trees are always complete. After a crash, nothing
+// incomplete is left; after a crash of the machine, everything that the disk may have lost is removed. The
+// package does not inspect trees.
+package layerstore

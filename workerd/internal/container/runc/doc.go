@@ -1,0 +1,6 @@
+// Package runc runs commands in containers with runc.
+//
+// When Run returns, no process of the command is left; if this process dies, none is left a
+// second later. Open removes everything else that an earlier process left. Secrets never touch
+// a disk. The package needs root, and a main function that calls supervise.Main first.
+package runc

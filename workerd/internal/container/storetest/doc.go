@@ -1,0 +1,2 @@
+// Package storetest tests implementations of obuilder.Store. It needs root.
+package storetest

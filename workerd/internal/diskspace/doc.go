@@ -1,0 +1,3 @@
+// Package diskspace watches disks, prunes caches when space runs short, and reserves
+// space for what must be written even on a full disk.
+package diskspace

@@ -1,0 +1,3 @@
+// Package linux combines the parts of a build engine on Linux: overlayfs or copies, runc, and
+// go-containerregistry, all in one directory.
+package linux
