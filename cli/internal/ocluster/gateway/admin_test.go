@@ -10,7 +10,6 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/ocluster/capnp"
 	"github.com/weirbuild/weir/cli/internal/ocluster/gateway"
-	"github.com/weirbuild/weir/cli/internal/ocluster/identity"
 	"github.com/weirbuild/weir/cli/internal/ocluster/schema"
 	"github.com/weirbuild/weir/cli/internal/ocluster/vat"
 	"github.com/weirbuild/weir/proto/capability"
@@ -54,7 +53,7 @@ func TestAdmin(t *testing.T) {
 	added := admin.Ask(schema.Admin, schema.AdminAddClient, nameParams("new", 0, nil))
 	var saved string
 	w.must(added.Ref(0).Call(t.Context(), schema.Persistent, schema.Save, vat.Payload{}, func(r *vat.Results) { saved = r.Content.Struct().Pointer(0).Text() }))
-	uri, err := identity.ParseURI(saved)
+	uri, err := parseURI(saved)
 	w.must(err)
 	if uri.Address != w.address || uri.Digest != w.key.Digest() {
 		t.Errorf("%v", uri)

@@ -189,7 +189,7 @@ type oclusterClient struct {
 
 func (w *fixture) dialClient(id string) *oclusterClient {
 	w.t.Helper()
-	socket, err := vat.Dial(w.t.Context(), w.address, identity.ClientTLS(w.key.Digest()))
+	socket, err := dialPinned(w.t.Context(), w.address, w.key.Digest())
 	w.must(err)
 	c := &oclusterClient{t: w.t, conn: vat.New(socket, nil), tcp: socket.(*tls.Conn).NetConn()}
 	ctx, cancel := context.WithTimeout(context.Background(), 3*clustertest.Timeout) // no call waits for ever

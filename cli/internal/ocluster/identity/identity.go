@@ -13,7 +13,6 @@ import (
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
-	"crypto/subtle"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -133,20 +132,6 @@ func (k Key) ServiceID(name string) string {
 // because object ids authorize clients.
 func (k Key) ServerTLS() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{k.certificate}}
-}
-
-// ClientTLS returns the TLS configuration for a client that accepts only the key with this digest.
-func ClientTLS(digest string) *tls.Config {
-	return &tls.Config{
-		MinVersion:         tls.VersionTLS12,
-		InsecureSkipVerify: true, // skips names, dates and authorities; VerifyConnection checks the key
-		VerifyConnection: func(s tls.ConnectionState) error {
-			if subtle.ConstantTimeCompare([]byte(publicKeyDigest(s.PeerCertificates[0])), []byte(digest)) != 1 {
-				return errors.New("the server's key does not match the capability")
-			}
-			return nil
-		},
-	}
 }
 
 // FetchDigest returns the digest of the key of the server at an address. The result is not authenticated:

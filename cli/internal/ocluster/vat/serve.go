@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"net"
 	"sync"
 	"time"
@@ -68,20 +67,6 @@ func handshakeTLS(ctx context.Context, conn *tls.Conn) (*tls.Conn, error) {
 	defer cancel()
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, errors.Join(err, conn.Close())
-	}
-	return conn, nil
-}
-
-// Dial connects to a server.
-func Dial(ctx context.Context, address string, config *tls.Config) (net.Conn, error) {
-	d := net.Dialer{KeepAliveConfig: keepAlive, Timeout: handshakeTimeout}
-	raw, err := d.DialContext(ctx, "tcp", address)
-	if err != nil {
-		return nil, fmt.Errorf("connect: %w", err)
-	}
-	conn, err := handshakeTLS(ctx, tls.Client(withQuickAck(raw), config))
-	if err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", address, err)
 	}
 	return conn, nil
 }
