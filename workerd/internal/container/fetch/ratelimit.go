@@ -3,12 +3,13 @@
 package fetch
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"net/http"
 	"strconv"
 	"time"
+
+	"github.com/weirbuild/weir/internal/retry"
 )
 
 // If a busy registry does not say when to try again, the pauses double from the first to the
@@ -26,12 +27,14 @@ type rateLimitTransport struct {
 }
 
 func (h rateLimitTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	for pause := initialBackoff; ; pause = min(2*pause, maxBackoff) {
+	backoff := retry.Backoff{Min: initialBackoff, Max: maxBackoff}
+	for {
 		answer, err := h.next.RoundTrip(r)
 		if err != nil || answer.StatusCode != http.StatusTooManyRequests {
 			return answer, err
 		}
 		_ = answer.Body.Close() // only the headers matter
+		pause := backoff.Next()
 		wait := min(retryAfter(answer.Header, time.Now()), maxBackoff)
 		if wait <= 0 {
 			wait = pause
@@ -39,10 +42,8 @@ func (h rateLimitTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		if _, err := fmt.Fprintf(h.log, "%s answered that it gets too many requests (429); trying again in %v\n", r.URL.Host, wait.Round(time.Second)); err != nil {
 			return nil, err
 		}
-		select {
-		case <-r.Context().Done():
-			return nil, context.Cause(r.Context())
-		case <-time.After(wait):
+		if err := retry.Sleep(r.Context(), wait); err != nil {
+			return nil, err
 		}
 		if r, err = cloneForRetry(r); err != nil {
 			return nil, err

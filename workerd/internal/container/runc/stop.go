@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/workerd/internal/container/pidone"
 )
 
@@ -112,14 +113,13 @@ func statusField(status, name string) string {
 
 // killUntilEnded kills the container repeatedly until it has ended, because it may not have started yet.
 func (k *container) killUntilEnded(ended <-chan struct{}) {
-	pause := 10 * time.Millisecond
+	backoff := retry.Backoff{Min: 10 * time.Millisecond, Max: time.Second}
 	for {
 		_ = k.callRunc(context.Background(), "kill", k.id, "KILL") // it is tried again
 		select {
 		case <-ended:
 			return
-		case <-time.After(pause):
-			pause = min(2*pause, time.Second)
+		case <-time.After(backoff.Next()):
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
@@ -78,15 +79,11 @@ func withCleanupError(err, left error) error {
 // retryWhileBuildEnds repeats do as long as it reports that the engine is still ending the build, or until
 // ctx ends.
 func retryWhileBuildEnds(ctx context.Context, do func() (ending bool, err error)) error {
-	for wait := 50 * time.Millisecond; ; wait = min(2*wait, time.Second) {
+	backoff := retry.Backoff{Min: 50 * time.Millisecond, Max: time.Second}
+	for {
 		ending, err := do()
-		if !ending {
+		if !ending || retry.Sleep(ctx, backoff.Next()) != nil {
 			return err
-		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(wait):
 		}
 	}
 }

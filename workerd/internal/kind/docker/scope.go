@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
@@ -83,10 +84,7 @@ func (c *classicScope) claimCache(scope string) (bool, error) {
 	if !first {
 		scope = severalScopes
 	}
-	if err := os.WriteFile(c.file+".new", []byte(scope+"\n"), 0o600); err != nil {
-		return false, fmt.Errorf("record the cache scope of Docker's classic builder: %w", err)
-	}
-	if err := os.Rename(c.file+".new", c.file); err != nil {
+	if err := fsutil.ReplaceFile(c.file, []byte(scope+"\n")); err != nil {
 		return false, fmt.Errorf("record the cache scope of Docker's classic builder: %w", err)
 	}
 	return first, nil

@@ -16,6 +16,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/weirbuild/weir/internal/fsutil"
 )
 
 // stepLogs keeps the last log of each step in a file, because BuildKit does not replay logs.
@@ -45,11 +47,7 @@ func (l *stepLogs) saveLog(key, sources string, log []byte) error {
 	defer l.mu.Unlock()
 	file := l.logPath(key)
 	content := append([]byte(digestOf(sources)+"\n"), log...)
-	err := os.WriteFile(file+".new", content, 0o600)
-	if err == nil {
-		err = os.Rename(file+".new", file)
-	}
-	if err != nil {
+	if err := fsutil.ReplaceFile(file, content); err != nil {
 		return fmt.Errorf("keep a step's log: %w", err)
 	}
 	if l.size += int64(len(content)); l.size > l.limit {
