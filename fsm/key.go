@@ -2,10 +2,25 @@ package fsm
 
 import (
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
 )
+
+// lastingKeyLevel is the feature level from which a request key lasts while its job is unfinished,
+// and passes on to the job that replaces it.
+const lastingKeyLevel = 10
+
+// successorMark joins a request key and the job that a new job replaces.
+const successorMark = "/after-job-"
+
+// SuccessorKey returns the request key for a job that replaces a finished job with the key id. All
+// who replace that job get the same new one, and id then names it too.
+func SuccessorKey(id string, replaced JobID) string {
+	return id + successorMark + strconv.FormatUint(uint64(replaced), 10)
+}
 
 // checkKey answers a submit whose request key is known, and refuses one whose key is too old.
 // Keys are forgotten only when they would be refused as too old, so a repeated submit never
@@ -45,10 +60,41 @@ func (s *State) rememberKey(j *Job, key *pb.RequestKey) {
 	if j.RequestKey == "" {
 		return
 	}
-	s.linkKey(&requestKey{
+	k := &requestKey{
 		client: j.Client, id: j.RequestKey, pool: j.Pool, job: j.ID, spec: j.SpecSHA256,
 		made: max(s.now, key.GetCreatedMs()),
-	})
+	}
+	s.linkKey(k)
+	if s.level >= lastingKeyLevel {
+		s.passKeyOn(k)
+	}
+}
+
+// passKeyOn makes the key from which a SuccessorKey was made name the new job, so that it lasts as
+// long as that job.
+func (s *State) passKeyOn(successor *requestKey) {
+	cut := strings.LastIndex(successor.id, successorMark)
+	if cut < 0 {
+		return
+	}
+	old, ok := s.keys.get(successor.client, successor.id[:cut])
+	if !ok || SuccessorKey(old.id, old.job) != successor.id || old.pool != successor.pool || old.spec != successor.spec || s.isUnfinished(old.job) {
+		return
+	}
+	s.renewKey(old, successor.job, max(old.made, successor.made))
+}
+
+// renewKey replaces a key with a copy, because snapshots may share the original.
+func (s *State) renewKey(old *requestKey, job JobID, made int64) {
+	next := *old
+	next.job, next.made = job, made
+	s.forgetKey(old)
+	s.linkKey(&next)
+}
+
+func (s *State) isUnfinished(id JobID) bool {
+	j, ok := s.jobs.get(id)
+	return ok && j.State != pb.JobState_JOB_STATE_SETTLED
 }
 
 func (s *State) linkKey(k *requestKey) {
@@ -58,14 +104,18 @@ func (s *State) linkKey(k *requestKey) {
 	s.keyCounts.set(k.client, n+1)
 }
 
-// forgetKeys removes keys that are too old to be used.
+// forgetKeys removes keys that are too old to be used, and renews those of unfinished jobs.
 func (s *State) forgetKeys() {
 	for range dueBatch {
 		k, ok := s.keysByAge.min()
 		if !ok || s.now-k.made <= KeyWindow {
 			return
 		}
-		s.forgetKey(k)
+		if s.level >= lastingKeyLevel && s.isUnfinished(k.job) {
+			s.renewKey(k, k.job, s.now)
+		} else {
+			s.forgetKey(k)
+		}
 	}
 }
 

@@ -87,7 +87,11 @@ func (m *Model) Apply(c *pb.Command) fsm.Result {
 	m.endBackoffs()
 	m.endWaits()
 	for id, k := range m.keys {
-		if m.now-k.made > fsm.KeyWindow {
+		switch j := m.jobs[k.job-1]; {
+		case m.now-k.made <= fsm.KeyWindow:
+		case m.level >= 10 && j != nil && j.State != settled:
+			k.made = m.now
+		default:
 			delete(m.keys, id)
 		}
 	}
