@@ -45,6 +45,7 @@ type submitOptions struct {
 	disconnect  bool
 	retryFor    time.Duration
 	requestKey  string
+	ciStep      string
 	onBehalf    string
 	ci          string
 	secrets     secretOptions
@@ -80,7 +81,7 @@ func newSubmit(e *env) *cobra.Command {
 		"Where and when", "pool label slots cache-hint urgent priority concurrency",
 		"Limits and retries", "timeout wait-limit log-limit cpu memory pids retry-exit-codes",
 		"Secrets", "secret pool-key",
-		"Following the build", "detach cancel-on-disconnect request-key ci output",
+		"Following the build", "detach cancel-on-disconnect request-key ci-step ci output",
 		"The cluster", "connect http-proxy client retry-for",
 	})...)
 	_ = c.MarkFlagRequired("pool")
@@ -112,7 +113,8 @@ func (o *submitOptions) addFlags(c *cobra.Command) {
 	f.BoolVar(&o.detach, "detach", false, "print the job's id and exit without waiting for the build")
 	f.BoolVar(&o.disconnect, "cancel-on-disconnect", false, "cancel the build if this command dies or loses its connection")
 	f.DurationVar(&o.retryFor, "retry-for", defaultRetryFor, "longest `time` to wait for a cluster that does not answer")
-	f.StringVar(&o.requestKey, "request-key", "", "`key` of this build: submitting the same key again within an hour follows the same job")
+	f.StringVar(&o.requestKey, "request-key", "", "`key` of this build: submitting the same key again follows the same job, for an hour and while the job is unfinished")
+	f.StringVar(&o.ciStep, "ci-step", "", "`id` that all tries of a CI step share: a retry follows the step's build, but builds again if that has failed or was cancelled")
 	f.StringVar(&o.ci, "ci", "none", "format the log for a CI `system`: auto, github, gitlab, buildkite or none (see examples/ci)")
 	f.StringVar(&o.onBehalf, "client", "", "submit as this `client` (needs an admin or operator capability)")
 }
@@ -170,7 +172,11 @@ func (o *submitOptions) request(e *env, argv []string) (*pb.SubmitRequest, error
 		key.Id = o.requestKey
 	}
 	req := &pb.SubmitRequest{Pool: o.pool, Spec: spec, Key: key, Client: o.onBehalf}
-	return req, checkText(req)
+	err := checkText(req)
+	if err == nil && o.ciStep != "" {
+		key.Id, err = stepKey(o.ciStep, req)
+	}
+	return req, err
 }
 
 // checkText refuses text that protobuf cannot carry.
@@ -217,6 +223,9 @@ func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) error {
 	if dash := slices.Index(argv, "--"); c.ArgsLenAtDash() < 0 && dash > 0 && slices.Contains(switchValues, argv[0]) {
 		return usageError("%q stands before --, and would become the command: a switch such as --pull takes no value, or one after =", argv[0])
 	}
+	if c.Flags().Changed("ci-step") && (o.ciStep == "" || o.requestKey != "") {
+		return usageError("--ci-step needs an id that is not empty, and cannot be combined with --request-key")
+	}
 	req, err := o.request(e, argv)
 	if err != nil {
 		return err
@@ -246,7 +255,7 @@ func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) error {
 	if err := o.secrets.seal(ctx, e, cl, req, secrets); err != nil {
 		return err
 	}
-	reply, err := submitOrInterrupt(ctx, cl, req, interrupts, giveUp)
+	reply, err := o.submitOrInterrupt(ctx, e, cl, req, interrupts, giveUp)
 	if err != nil {
 		return err
 	}
@@ -264,13 +273,17 @@ func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) error {
 }
 
 // submitOrInterrupt submits the job, or gives up at a signal.
-func submitOrInterrupt(ctx context.Context, cl *client.Client, req *pb.SubmitRequest, interrupts *interrupts, giveUp context.CancelCauseFunc) (*pb.SubmitReply, error) {
+func (o *submitOptions) submitOrInterrupt(ctx context.Context, e *env, cl *client.Client, req *pb.SubmitRequest, interrupts *interrupts, giveUp context.CancelCauseFunc) (*pb.SubmitReply, error) {
 	var reply *pb.SubmitReply
 	var err error
 	answered := make(chan struct{})
 	go func() { // ends with the call, which giveUp ends
 		defer close(answered)
-		reply, err = cl.Submit(ctx, req)
+		if o.ciStep != "" {
+			reply, err = e.submitStep(ctx, cl, req)
+		} else {
+			reply, err = cl.Submit(ctx, req)
+		}
 	}()
 	if !interrupts.next(answered) {
 		return reply, err
