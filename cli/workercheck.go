@@ -12,6 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/ui"
 	"github.com/weirbuild/weir/proto/bytesize"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/docker"
 	"github.com/weirbuild/weir/workerd/machine"
@@ -86,8 +87,22 @@ func tellMachine(w io.Writer, r *machine.Report, asked []string) error {
 			cannot = append(cannot, k.Name)
 		}
 	}
+	tellLimits(w, r.Parts)
 	if len(cannot) > 0 {
 		return &codedError{exitBuildFailed, &quietError{fmt.Errorf("cannot run %s", strings.Join(cannot, ", "))}}
 	}
 	return nil
+}
+
+// tellLimits says if the machine cannot enforce the resource limits of jobs.
+func tellLimits(w io.Writer, parts []machine.Part) {
+	var missing []string
+	for _, p := range parts {
+		if !p.OK && (p.Name == "root" || p.Name == "cgroups") {
+			missing = append(missing, p.Name)
+		}
+	}
+	if len(missing) > 0 {
+		fmt.Fprintf(w, "\nThis worker gets no jobs with %v; missing: %s\n", jobkind.Limits, strings.Join(missing, ", "))
+	}
 }

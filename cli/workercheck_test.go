@@ -30,3 +30,11 @@ func TestTellMachine(t *testing.T) {
 		}
 	}
 }
+
+func TestTellMachineWithoutCgroups(t *testing.T) {
+	r := &machine.Report{Parts: []machine.Part{{Name: "root", OK: true}, {Name: "cgroups"}}, Kinds: []machine.Kind{{Name: "command"}}}
+	var out bytes.Buffer
+	if err := tellMachine(&out, r, nil); err != nil || !strings.Contains(out.String(), "no jobs with --cpu, --memory or --pids; missing: cgroups\n") {
+		t.Errorf("%v, and it says\n%s", err, out.String())
+	}
+}

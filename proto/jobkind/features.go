@@ -153,3 +153,11 @@ func (set Features) String() string {
 	}
 	return strings.Join(words, " and ")
 }
+
+// Remedy says how a pool gets workers that have the features.
+func (set Features) Remedy() string {
+	if set.Has(Limits) {
+		return "limits need an up-to-date worker that is root and can write to cgroups; run weir worker check on the workers"
+	}
+	return "upgrade the workers"
+}

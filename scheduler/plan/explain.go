@@ -215,7 +215,7 @@ func explainFeatures(c *class, able []*worker, areAll bool) string {
 	if areAll {
 		which = "connected"
 	}
-	return fmt.Sprintf("no %s worker of the pool supports %v: upgrade the workers", which, lacking)
+	return fmt.Sprintf("no %s worker of the pool supports %v: %s", which, lacking, lacking.Remedy())
 }
 
 // explainLabels says which labels the workers lack.

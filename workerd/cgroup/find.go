@@ -1,6 +1,7 @@
 package cgroup
 
 import (
+	"errors"
 	"slices"
 	"strings"
 )
@@ -38,4 +39,27 @@ func mounted(mountinfo string) (has []string) {
 		has = append(has, strings.Split(rest[len(rest)-1], ",")...)
 	}
 	return has
+}
+
+// IsReadOnly reports whether the groups that limits need are mounted read-only, as they are in an
+// unprivileged container.
+func IsReadOnly(f Files) bool {
+	text, _ := f.ReadFile("/proc/self/mountinfo") // without it, nothing is known to be read-only
+	readOnly := map[string]bool{}                 // by controller; the last mount hides earlier ones
+	for line := range strings.Lines(string(text)) {
+		fields := strings.Fields(line)
+		has := mounted(line)
+		if strings.Contains(line, " - cgroup2 ") && len(fields) > 5 && fields[4] == root {
+			has = controllers
+		}
+		for _, c := range has {
+			readOnly[c] = len(fields) > 5 && slices.Contains(strings.Split(fields[5], ","), "ro")
+		}
+	}
+	return slices.ContainsFunc(controllers, func(c string) bool { return readOnly[c] })
+}
+
+// TryLimits makes a group with all kinds of limit, and removes it again.
+func TryLimits(g Groups, group string) error {
+	return errors.Join(g.Limit(group, Limits{CPUs: 0.01, Memory: 1 << 30, PIDs: 1}), g.Remove(group))
 }

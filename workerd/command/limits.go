@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/cgroup"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/misconfig"
@@ -25,6 +27,8 @@ type limiter struct {
 	prefix string        // of the cgroups' names, since workers of one machine share a parent
 	limits cgroup.Limits // for each attempt
 	cannot error         // why cgroups cannot be used
+	// partial is why some kinds of limit do not work, although the worker's own do.
+	partial error
 }
 
 // openLimiter removes what an earlier worker left, and tries whether cgroups work.
@@ -40,7 +44,21 @@ func openLimiter(workDir string, l cgroup.Limits, log hclog.Logger) (*limiter, e
 	if f.cannot != nil && root {
 		log.Warn("the number of processes of a job is not limited", "why", f.cannot)
 	}
+	if f.cannot == nil {
+		f.partial = cgroup.TryLimits(f.groups, f.prefix+"0")
+	}
+	if why := cmp.Or(f.cannot, f.partial); why != nil {
+		log.Info("this worker gets no jobs with "+jobkind.Limits.String(), "why", why)
+	}
 	return f, nil
+}
+
+// Features implements executor.Partial.
+func (e *Executor) Features() jobkind.Features {
+	if e.limiter.cannot != nil || e.limiter.partial != nil {
+		return jobkind.AllFeatures &^ jobkind.Limits
+	}
+	return jobkind.AllFeatures
 }
 
 func (f *limiter) try(workDir string) error {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/cgroup"
 	"github.com/weirbuild/weir/workerd/obuilder/enginetest"
@@ -24,6 +25,9 @@ func TestLimits(t *testing.T) {
 	enginetest.NeedRoot(t)
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
 		e := newExecutor(t, r, func(c *Config) { c.Limits = cgroup.Limits{CPUs: 2, Memory: 256 << 20, PIDs: 60} })
+		if got := e.Features(); got != jobkind.AllFeatures {
+			t.Errorf("it announces only %v: %v", got.Names(), e.limiter.partial)
+		}
 		within := func(text string, l *pb.Limits) *pb.JobSpec {
 			s := script(text)
 			s.Limits = l
@@ -57,6 +61,9 @@ func TestNoLimits(t *testing.T) {
 	t.Cleanup(r.Close)
 	e := newExecutor(t, r)
 	e.limiter = &limiter{cannot: os.ErrPermission}
+	if got := e.Features(); got != jobkind.AllFeatures&^jobkind.Limits {
+		t.Errorf("it announces %v", got.Names())
+	}
 	if o, log := run(t, e, script("echo fine")); log != "fine\n" {
 		t.Errorf("%v, %q", o, log)
 	}

@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/command"
 	"github.com/weirbuild/weir/workerd/executor"
@@ -80,6 +81,14 @@ var _ executor.Checked = (*Executor)(nil)
 
 // New returns the executor of a kind.
 func New(kind Kind, r Runner) *Executor { return &Executor{kind: kind, runner: r} }
+
+// Features implements executor.Partial.
+func (e *Executor) Features() jobkind.Features {
+	if partial, ok := e.runner.(executor.Partial); ok {
+		return partial.Features()
+	}
+	return jobkind.AllFeatures
+}
 
 // HasCache implements executor.Cacher.
 func (e *Executor) HasCache(name string) bool { return e.runner.HasCache(name) }

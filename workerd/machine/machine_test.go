@@ -119,8 +119,11 @@ func TestCgroups(t *testing.T) {
 		says  string
 		fix   string
 	}{
-		"v2":             {map[string]string{"/sys/fs/cgroup/cgroup.controllers": "cpuset cpu io memory pids\n"}, "version 2 with cpu, memory, pids", ""},
-		"v2, no memory":  {map[string]string{"/sys/fs/cgroup/cgroup.controllers": "cpu pids\n"}, "version 2 without memory", "cgroup_enable=memory"},
+		"v2":            {map[string]string{"/sys/fs/cgroup/cgroup.controllers": "cpuset cpu io memory pids\n"}, "version 2 with cpu, memory, pids", ""},
+		"v2, no memory": {map[string]string{"/sys/fs/cgroup/cgroup.controllers": "cpu pids\n"}, "version 2 without memory", "cgroup_enable=memory"},
+		"v1, read-only": {map[string]string{"/proc/self/mountinfo": strings.Replace(v1, "memory rw,", "memory ro,", 1)}, "read-only", "privileged"},
+		"v2, read-only": {map[string]string{"/sys/fs/cgroup/cgroup.controllers": "cpu memory pids\n",
+			"/proc/self/mountinfo": "30 25 0:26 / /sys/fs/cgroup ro,nosuid - cgroup2 cgroup rw\n"}, "read-only", "privileged"},
 		"v2, nothing":    {map[string]string{"/sys/fs/cgroup/cgroup.controllers": "\n"}, "no controllers", "mount -t cgroup2"},
 		"v1":             {map[string]string{"/proc/self/mountinfo": v1}, "version 1 with cpu, memory, pids", ""},
 		"v1, joined":     {map[string]string{"/proc/self/mountinfo": strings.Replace(v1, "rw,cpu\n", "rw,cpu,cpuacct\n", 1)}, "version 1 with", ""},
