@@ -16,4 +16,5 @@ func TestTheMetricsAreDocumented(t *testing.T) {
 	}
 	defer s.close()
 	metricsdoc.Check(t, s.registry, "METRICS.md")
+	metricsdoc.CheckCounters(t, s.registry, "../examples/monitoring")
 }

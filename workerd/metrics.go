@@ -1,6 +1,8 @@
 package workerd
 
 import (
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -43,6 +45,10 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		pruning: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "weir_worker_prune_seconds", Help: "Time during which no new job started because caches were being pruned.",
 			Buckets: prometheus.ExponentialBuckets(0.1, 4, 8)}),
+	}
+	// Prometheus sees no increase in the first value of a series, so each begins at 0.
+	for _, outcome := range slices.AppendSeq([]string{fencedLabel, unavailableLabel}, maps.Values(outcomeLabels)) {
+		m.outcomes.WithLabelValues(outcome)
 	}
 	if reg != nil {
 		reg.MustRegister(m.outcomes, m.seconds, m.fsync, m.refused, m.cut, m.pruning)

@@ -54,6 +54,7 @@ func TestTheMetricsAreDocumented(t *testing.T) {
 	defer w.close()
 	_ = logship.Run(canceled(t), logship.Config{Spool: w.spool, Logger: hclog.NewNullLogger(), Registerer: registry})
 	metricsdoc.Check(t, registry, "METRICS.md")
+	metricsdoc.CheckCounters(t, registry, "../examples/monitoring")
 	families, err := registry.Gather()
 	if err != nil {
 		t.Fatal(err)
@@ -90,7 +91,7 @@ func TestAServiceThatIsAwayIsCountedApart(t *testing.T) {
 			}
 		}
 	}
-	if len(got) != 2 || got["service_unavailable"] != 1 || got["worker_error"] != 1 {
+	if got["failed"] != 0 || got["service_unavailable"] != 1 || got["worker_error"] != 1 {
 		t.Errorf("attempts by outcome: %v", got)
 	}
 }

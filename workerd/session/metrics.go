@@ -23,6 +23,9 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		lost: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "weir_worker_sessions_lost_total", Help: "Sessions that ended, by reason: broken, silent, redirect, direct, renewed."}, []string{"why"}),
 	}
+	for _, why := range []string{"broken", "silent", "redirect", "direct", "renewed"} {
+		m.lost.WithLabelValues(why) // begins at 0, so that the first loss is an increase
+	}
 	if reg != nil {
 		reg.MustRegister(m.connected, m.relayed, m.sessions, m.redirects, m.lost)
 	}
