@@ -10,6 +10,9 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
+	"path"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -22,13 +25,14 @@ import (
 )
 
 func newHealth(e *env) *cobra.Command {
-	var live bool
+	var live, container bool
 	c := &cobra.Command{
 		Use:   "health [ADDRESS]",
 		Short: "Check whether the node or worker on this machine is ready",
 		Long: "Check whether the node or worker on this machine is ready, for example as a container's health check. This " +
 			"needs no capability. ADDRESS is the node's --http-listen or the worker's --metrics-listen. Without ADDRESS, weir " +
-			"tries the default address of a node, then that of a worker.\n\n" +
+			"tries the default address of a node, then that of a worker. With --container, it checks the container's main process " +
+			"at the address in its arguments, also a backup agent or weir web.\n\n" +
 			"Exit codes:\n" +
 			"  0  ready\n" +
 			"  1  not ready, or no answer; the message says why\n" +
@@ -37,19 +41,18 @@ func newHealth(e *env) *cobra.Command {
 			"  weir health --live 127.0.0.1:7002",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			addresses := []string{scheduler.Default().HTTPListen, workerd.DefaultMetricsListen}
+			targets := []healthTarget{{address: scheduler.Default().HTTPListen}, {address: workerd.DefaultMetricsListen}}
 			if len(args) > 0 {
 				own, err := ownAddress(args[0])
 				if err != nil {
 					return usageError("%w", err)
 				}
-				addresses = []string{own}
+				targets = []healthTarget{{address: own}}
+			} else if container {
+				main, _ := os.ReadFile("/proc/1/cmdline") // without it, the default addresses are tried
+				targets = containerTargets(c.Root(), strings.Split(strings.TrimSuffix(string(main), "\x00"), "\x00"))
 			}
-			page := "readyz"
-			if live {
-				page = "healthz"
-			}
-			says, err := askHealth(c.Context(), addresses, page)
+			says, err := askHealth(c.Context(), targets, live)
 			if err != nil {
 				return &codedError{exitBuildFailed, err}
 			}
@@ -58,7 +61,69 @@ func newHealth(e *env) *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&live, "live", false, "only check that the process answers, ready or not")
+	c.Flags().BoolVar(&container, "container", false, "without ADDRESS, check the main process of this container")
 	return c
+}
+
+// healthTarget is where a process serves its health.
+type healthTarget struct {
+	address  string
+	liveOnly bool // it has no /readyz
+}
+
+// healthServers are the commands that serve their health, and their flags for the address.
+var healthServers = []struct {
+	command, flag string
+	liveOnly      bool
+}{
+	{"server", "http-listen", false},
+	{"worker", "metrics-listen", false},
+	{"snapshot agent", "metrics-listen", false},
+	{"web", "listen", true},
+}
+
+// containerTargets returns where the main process of a container serves its health, by its arguments:
+// nowhere if it serves none. If they do not tell, it returns the default addresses of all commands.
+func containerTargets(root *cobra.Command, argv []string) (targets []healthTarget) {
+	running := root
+	// An init program may stand before weir.
+	if at := slices.IndexFunc(argv, func(arg string) bool { return path.Base(arg) == "weir" }); at >= 0 {
+		running, argv, _ = root.Find(argv[at+1:]) // it is root if there is no such command
+	}
+	for _, s := range healthServers {
+		c, _, err := root.Find(strings.Fields(s.command))
+		if err != nil {
+			continue
+		}
+		address := c.Flags().Lookup(s.flag).DefValue
+		if c != running {
+			targets = append(targets, healthTarget{address, s.liveOnly})
+			continue
+		}
+		if address = flagValue(argv, s.flag, address); address == "" {
+			return nil
+		}
+		if own, err := ownAddress(address); err == nil {
+			address = own
+		}
+		return []healthTarget{{address, s.liveOnly}}
+	}
+	if running.CommandPath() == "weir ocluster serve" {
+		return nil
+	}
+	return targets
+}
+
+// flagValue returns the last value of a long flag in arguments, or value if there is none.
+func flagValue(argv []string, name, value string) string {
+	for i, arg := range argv {
+		if given, ok := strings.CutPrefix(arg, "--"+name+"="); ok {
+			value = given
+		} else if arg == "--"+name && i+1 < len(argv) {
+			value = argv[i+1]
+		}
+	}
+	return value
 }
 
 // ownAddress is the loopback address at which this machine reaches one of its listeners.
@@ -81,10 +146,19 @@ func ownAddress(listen string) (string, error) {
 const healthTimeout = 10 * time.Second
 
 // askHealth returns the answer from the first address that accepts connections.
-func askHealth(ctx context.Context, addresses []string, page string) (says string, err error) {
+func askHealth(ctx context.Context, targets []healthTarget, live bool) (says string, err error) {
+	if len(targets) == 0 {
+		return "running; it serves no health page", nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
-	for _, address := range addresses {
+	var addresses []string
+	for _, t := range targets {
+		address, page := t.address, "readyz"
+		if live || t.liveOnly {
+			page = "healthz"
+		}
+		addresses = append(addresses, address)
 		says, err = askPage(ctx, "https://"+address+"/"+page)
 		if errors.Is(err, http.ErrSchemeMismatch) { // workers answer without TLS
 			says, err = askPage(ctx, "http://"+address+"/"+page)

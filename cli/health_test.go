@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -49,5 +50,28 @@ func TestHealthAsksThisMachineAlone(t *testing.T) {
 		if own, err := ownAddress(listen); own != want || (err == nil) != (want != "") {
 			t.Errorf("%s: %q, %v; want %q", listen, own, err, want)
 		}
+	}
+}
+
+// The image's health check asks the command that the container runs, where that listens.
+func TestHealthOfContainer(t *testing.T) {
+	for line, want := range map[string]string{
+		"/usr/local/bin/weir server --name n1":                     "[{127.0.0.1:7001 false}]",
+		"/usr/local/bin/weir server --http-listen=:81":             "[{localhost:81 false}]",
+		"/usr/local/bin/weir snapshot agent --to s3://b":           "[{127.0.0.1:7003 false}]",
+		"/sbin/docker-init -- /bin/weir web --listen 0.0.0.0:8443": "[{localhost:8443 true}]",
+		"weir web --listen 192.0.2.1:8443":                         "[{192.0.2.1:8443 true}]",
+		"weir worker --metrics-listen=":                            "[]",
+		"weir ocluster serve":                                      "[]",
+		"/bin/sh /start":                                           "[{127.0.0.1:7001 false} {127.0.0.1:7002 false} {127.0.0.1:7003 false} {127.0.0.1:7080 true}]",
+	} {
+		if got := fmt.Sprint(containerTargets(newRoot(&env{}), strings.Fields(line))); got != want {
+			t.Errorf("%s: it asks %s, want %s", line, got, want)
+		}
+	}
+	web := httptest.NewTLSServer(http.StripPrefix("/healthz", http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))
+	defer web.Close()
+	if _, err := askHealth(t.Context(), []healthTarget{{web.Listener.Addr().String(), true}}, false); err != nil {
+		t.Errorf("a process without /readyz: %v", err)
 	}
 }

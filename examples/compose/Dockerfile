@@ -7,4 +7,4 @@ FROM ${WEIR_IMAGE} AS weir
 FROM ${BASE}
 COPY --from=weir /usr/local/bin/weir /usr/local/bin/weir
 ENTRYPOINT ["/usr/local/bin/weir"]
-HEALTHCHECK --interval=10s --timeout=15s --start-period=1m CMD ["/usr/local/bin/weir", "health"]
+HEALTHCHECK --interval=10s --timeout=15s --start-period=1m CMD ["/usr/local/bin/weir", "health", "--container"]

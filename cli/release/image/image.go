@@ -1,11 +1,12 @@
 // Package image makes the container image of a release: an index with one image for each
-// architecture. An image contains only the program, a user and a data directory. The same
-// programs give the same bytes. No container engine is needed.
+// architecture. An image contains only the program, CA certificates, a user and a data directory. The
+// same programs give the same bytes. No container engine is needed.
 package image
 
 import (
 	"archive/tar"
 	"bytes"
+	"encoding/pem"
 	"fmt"
 	"io"
 	"maps"
@@ -19,6 +20,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 	"github.com/google/go-containerregistry/pkg/v1/types"
+	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
 // Release is the image's metadata.
@@ -84,7 +86,7 @@ func (r Release) config() v1.Config {
 		ExposedPorts: map[string]struct{}{"7000/tcp": {}, "7001/tcp": {}},
 		Labels:       r.labels(),
 		Healthcheck: &v1.HealthConfig{
-			Test: []string{"CMD", Program, "health"}, Interval: 10 * time.Second, Timeout: 15 * time.Second, StartPeriod: time.Minute, Retries: 3,
+			Test: []string{"CMD", Program, "health", "--container"}, Interval: 10 * time.Second, Timeout: 15 * time.Second, StartPeriod: time.Minute, Retries: 3,
 		},
 	}
 }
@@ -100,8 +102,18 @@ func (r Release) labels() map[string]string {
 	}
 }
 
-// files is the image's file system. The cluster's CA is in capabilities and TLS directories,
-// so that the system's certificates are not needed.
+// publicAuthorities returns Mozilla's root certificates, for services such as S3, in the version that
+// go.mod names. It leaves out those that are trusted only in part, which a PEM file cannot express.
+func publicAuthorities() (text []byte) {
+	for root := range bundle.Roots() {
+		if root.Constraint == nil {
+			text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate})...)
+		}
+	}
+	return text
+}
+
+// files is the image's file system.
 func (r Release) files(program []byte) ([]byte, error) {
 	id := strconv.Itoa(UserID)
 	var out bytes.Buffer
@@ -115,6 +127,9 @@ func (r Release) files(program []byte) ([]byte, error) {
 		{"etc/", 0o755, 0, nil},
 		{"etc/group", 0o644, 0, []byte("root:x:0:\nweir:x:" + id + ":\n")},
 		{"etc/passwd", 0o644, 0, []byte("root:x:0:0:root:/:/sbin/nologin\nweir:x:" + id + ":" + id + ":weir:" + DataDir + ":/sbin/nologin\n")},
+		{"etc/ssl/", 0o755, 0, nil},
+		{"etc/ssl/certs/", 0o755, 0, nil},
+		{"etc/ssl/certs/ca-certificates.crt", 0o644, 0, publicAuthorities()},
 		{"tmp/", 0o1777, 0, nil},
 		{"usr/", 0o755, 0, nil},
 		{"usr/local/", 0o755, 0, nil},

@@ -1,7 +1,9 @@
 package image
 
 import (
+	"archive/tar"
 	"bytes"
+	"crypto/x509"
 	"io"
 	"log"
 	"net/http/httptest"
@@ -80,5 +82,24 @@ func TestTheImageIsReproducible(t *testing.T) {
 	want, _ := index.Digest()
 	if got, err := pushed.Digest(); got != want {
 		t.Errorf("the registry has %v, %v; want %v", got, err, want)
+	}
+}
+
+func TestTheImageHasPublicAuthorities(t *testing.T) {
+	files, err := released.files(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := tar.NewReader(bytes.NewReader(files))
+	for name := ""; name != "etc/ssl/certs/ca-certificates.crt"; { // where Go looks first
+		header, err := r.Next()
+		if err != nil {
+			t.Fatalf("look for the certificates: %v", err)
+		}
+		name = header.Name
+	}
+	text, err := io.ReadAll(r)
+	if n := bytes.Count(text, []byte("BEGIN CERTIFICATE")); err != nil || n < 50 || !x509.NewCertPool().AppendCertsFromPEM(text) {
+		t.Errorf("the image has %d certificates, %v", n, err)
 	}
 }
