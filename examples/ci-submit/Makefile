@@ -1,5 +1,4 @@
-# make check: run the CI step against a cluster on this machine, twice with the same key, and
-# once with a build that fails.
+# make check: run, retry and cancel the scripts against a cluster on this machine.
 .PHONY: check
 check:
 	@WEIR=$(WEIR) ../with-cluster ./check.sh

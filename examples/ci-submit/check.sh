@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Tests submit.sh with a build that succeeds, a retried step, and a build that fails, and
-# then status.sh.
+# Tests submit.sh with a build that succeeds, one that fails, and retries of both. Then tests
+# status.sh, and cancels both scripts.
 set -euo pipefail
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
@@ -14,6 +14,8 @@ code=0
 CI_STEP_ID=check-fail-$$ BUILD='echo broken; exit 7' ./submit.sh >"$dir/out" 2>"$dir/err" || code=$?
 [ $code -eq 1 ] && grep -q broken "$dir/out" && grep -q 'exit code 7' "$dir/err" ||
 	{ cat "$dir/out" "$dir/err" >&2; echo "a failing build gave $code" >&2; exit 1; }
+CI_STEP_ID=check-fail-$$ BUILD='echo broken; exit 7' ./submit.sh >"$dir/out" 2>"$dir/again.err" || true
+[ "$(job "$dir/err")" != "$(job "$dir/again.err")" ] || { echo "the retried step showed the old failure" >&2; exit 1; }
 
 # This function stands for curl and the code host.
 curl() { echo "$(cat) $*" >>"$STATUSES"; }
@@ -29,4 +31,31 @@ for state in pending failure; do
 	[ $code -eq 1 ] && grep -q "Bearer token.*\"$state\".*\"https://ci.example.org/job/[0-9]" "$STATUSES" ||
 		{ cat "$dir/err" "$STATUSES" >&2; echo "status.sh gave $code, and must set the status $state with a link" >&2; exit 1; }
 done
-echo "ci-submit: success, retry, failure and commit status as documented"
+
+# expect_statuses checks the states that the host got, and forgets them.
+expect_statuses() {
+	got=$(sed -E 's/.*"state": "([a-z]*)".*/\1/' "$STATUSES" | xargs)
+	[ "$got" = "$1" ] || { cat "$dir/err" >&2; echo "$STATUS_URL got the states '$got', want '$1'" >&2; exit 1; }
+	: >"$STATUSES"
+}
+# cancel_step signals only the script, as GitHub does.
+cancel_step() {
+	: >"$dir/out"
+	CI_STEP_ID=check-cancel-$$ BUILD='echo started; sleep 100' "$1" >"$dir/out" 2>"$dir/err" &
+	until grep -q started "$dir/out"; do kill -0 $! && sleep 0.1 || { cat "$dir/err" >&2; exit 1; }; done
+	kill -TERM $!
+	code=0
+	wait $! || code=$?
+	[ $code -eq 5 ] || { cat "$dir/err" >&2; echo "$1 gave $code after SIGTERM, and must cancel its build" >&2; exit 1; }
+}
+: >"$STATUSES"
+cancel_step ./submit.sh
+STATUS_URL=https://git.example.org/repos/team/gitlab-tools/statuses/$WEIR_COMMIT
+cancel_step ./status.sh
+expect_statuses "pending error"
+STATUS_URL=https://git.example.org/api/v4/projects/7/statuses/$WEIR_COMMIT
+cancel_step ./status.sh
+expect_statuses "running canceled"
+CI_STEP_ID=check-gitlab-$$ BUILD='sleep 1; exit 7' ./status.sh >"$dir/out" 2>"$dir/err" || true
+expect_statuses "running failed"
+echo "ci-submit: success, failure, retries, cancelling and commit statuses as documented"

@@ -7,15 +7,14 @@ steps:
           limit: 2
     command: |
       set -eu
-      dir=$$(mktemp -d)
-      trap 'rm -rf "$$dir"' EXIT
-      curl -fsSL -o "$$dir/weir.tar.gz" "$$WEIR_URL/weir_$${WEIR_VERSION}_linux_amd64.tar.gz"
-      echo "$$WEIR_SHA256  $$dir/weir.tar.gz" | sha256sum -c
-      tar -xzf "$$dir/weir.tar.gz" -C "$$dir" --strip-components 1
+      curl -fsSL -o weir.tar.gz "$$WEIR_URL/weir_$${WEIR_VERSION}_linux_amd64.tar.gz"
+      echo "$$WEIR_SHA256  weir.tar.gz" | sha256sum -c
+      tar -xzf weir.tar.gz
       WEIR_CAPABILITY=$$(buildkite-agent secret get WEIR_CAPABILITY)
       export WEIR_CAPABILITY
-      # A manual retry starts a new build.
-      key=$$BUILDKITE_STEP_ID
-      if [ "$${BUILDKITE_RETRY_TYPE:-}" = manual ]; then key=$$BUILDKITE_JOB_ID; fi
-      "$$dir/weir" submit --ci auto --request-key "$$key" --pool "$$WEIR_POOL" \
-        --repo "$$BUILDKITE_REPO" --commit "$$BUILDKITE_COMMIT" --cache-hint "$$BUILDKITE_PIPELINE_SLUG" -- make test
+      # Builds that are scheduled or started by hand may have HEAD or a short hash as their commit.
+      commit=$$BUILDKITE_COMMIT
+      echo "$$commit" | grep -Eqx '[0-9a-f]{40,64}' || commit=$$(git rev-parse HEAD)
+      # exec, so that the agent waits for weir to cancel the build.
+      exec "./weir_$${WEIR_VERSION}_linux_amd64/weir" submit --ci auto --ci-step "$$BUILDKITE_STEP_ID" --pool "$$WEIR_POOL" \
+        --repo "$$BUILDKITE_REPO" --commit "$$commit" --cache-hint "$$BUILDKITE_PIPELINE_SLUG" -- make test

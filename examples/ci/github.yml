@@ -1,9 +1,12 @@
-# .github/workflows/build.yml: builds each pushed commit with weir.
+# .github/workflows/build.yml: builds each pushed commit with weir, and each pull request
+# as GitHub has merged it.
 name: build
-on: push
+on: [push, pull_request]
 permissions: {}
 jobs:
   build:
+    # Pull requests from forks get no secrets: see github-forks.yml.
+    if: github.event_name != 'pull_request' || github.event.pull_request.head.repo.full_name == github.repository
     runs-on: ubuntu-latest
     env:
       WEIR_VERSION: ${{ vars.WEIR_VERSION }}
@@ -22,6 +25,6 @@ jobs:
           WEIR_POOL: ${{ vars.WEIR_POOL }}
         # exec, because GitHub signals only the step's own process when the run is cancelled.
         run: |
-          exec weir submit --ci auto --cancel-on-disconnect --pool "$WEIR_POOL" \
+          exec weir submit --ci auto --cancel-on-disconnect --ci-step "$GITHUB_RUN_ID/$GITHUB_JOB" --pool "$WEIR_POOL" \
             --repo "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git" --commit "$GITHUB_SHA" \
             --cache-hint "$GITHUB_REPOSITORY" -- make test

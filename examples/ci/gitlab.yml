@@ -10,5 +10,6 @@ build:
     - tar -xzf weir.tar.gz
     - chmod 600 "$WEIR_CAPABILITY" # runners make files of type File readable for all users
     - >-
-      "weir_${WEIR_VERSION}_linux_amd64/weir" submit --ci auto --cancel-on-disconnect --pool "$WEIR_POOL"
+      exec "weir_${WEIR_VERSION}_linux_amd64/weir" submit --ci auto --cancel-on-disconnect
+      --ci-step "$CI_PIPELINE_ID/$CI_JOB_NAME" --pool "$WEIR_POOL"
       --repo "$CI_PROJECT_URL.git" --commit "$CI_COMMIT_SHA" --cache-hint "$CI_PROJECT_PATH" -- make test

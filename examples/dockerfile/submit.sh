@@ -3,6 +3,6 @@
 # the pool needs a worker with --docker and --allow-push "$IMAGE".
 set -euo pipefail
 exec "${WEIR:-weir}" submit --pool "${POOL:-linux}" \
-	--repo "$REPO" --commit "$COMMIT" --cache-hint weir-image --request-key "$CI_STEP_ID" \
+	--repo "$REPO" --commit "$COMMIT" --cache-hint weir-image --ci-step "$CI_STEP_ID" \
 	--dockerfile examples/dockerfile/Dockerfile \
 	--push "$IMAGE:$COMMIT"

@@ -1,0 +1,126 @@
+package main
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// step is a script as a CI system's agent runs it.
+type step struct {
+	name   string
+	dir    string
+	env    []string
+	shell  string
+	script string
+}
+
+// with returns the step with more variables.
+func (s step) with(env ...string) step {
+	s.env = slices.Concat(s.env, env)
+	return s
+}
+
+// try is one run of a step, and what to expect of it.
+type try struct {
+	build  string    // replaces make test
+	after  string    // when the log has this text,
+	signal os.Signal // the step's own process gets this signal
+	code   int
+	words  []string // in the log
+}
+
+var jobNumber = regexp.MustCompile(`weir: job (\d+)`)
+
+// run runs the step, checks the result, and returns the number of the job.
+func (s step) run(t try) (job string, err error) {
+	if t.build != "" && !strings.Contains(s.script, "-- make test") {
+		return "", fmt.Errorf("%s builds nothing", s.name)
+	}
+	cmd := exec.Command(s.shell, "-ec", strings.ReplaceAll(s.script, "-- make test", "-- "+t.build))
+	cmd.Dir, cmd.Env, cmd.WaitDelay = s.dir, s.env, time.Second
+	out := &watched{on: t.after}
+	if t.signal != nil {
+		out.then = func() error { return cmd.Process.Signal(t.signal) }
+	}
+	cmd.Stdout, cmd.Stderr = out, out
+	err = cmd.Run()
+	if _, exited := errors.AsType[*exec.ExitError](err); err != nil && !exited {
+		return "", fmt.Errorf("%s: %w", s.name, err)
+	}
+	log, code := out.log.String(), cmd.ProcessState.ExitCode()
+	if code != t.code || slices.ContainsFunc(t.words, func(word string) bool { return !strings.Contains(log, word) }) {
+		return "", fmt.Errorf("%s with %q ended with %d, want %d and %q in\n%s", s.name, t.build, code, t.code, t.words, log)
+	}
+	if found := jobNumber.FindStringSubmatch(log); found != nil {
+		job = found[1]
+	}
+	return job, nil
+}
+
+// check is run without the job's number.
+func (s step) check(t try) error {
+	_, err := s.run(t)
+	return err
+}
+
+const (
+	failing   = `sh -c 'echo ::error::mine; exit 3'`
+	lasting   = `sh -c 'echo lasts long; sleep 100'`
+	bothSides = `ls base head` // succeeds only in a merge of the pull request
+)
+
+// checkRetries fails, loses and cancels the step, and retries it each time. variables returns those
+// that differ between the tries. failure lists what the log of a failed build must have.
+func (s step) checkRetries(variables func(retries int) []string, failure ...string) error {
+	fail := try{build: failing, code: 1, words: append(failure, "failed (exit code 3)")}
+	lose := try{build: lasting, after: "lasts long", signal: syscall.SIGKILL, code: -1}
+	cancel := try{build: lasting, after: "lasts long", signal: syscall.SIGTERM, code: 5, words: []string{"cancelled"}}
+	var jobs []string
+	for i, t := range []struct {
+		try
+		follows bool // the previous try's build
+	}{{fail, false}, {fail, false}, {fail, false}, {cancel, false}, {lose, false}, {cancel, true}, {try{build: "true"}, false}, {try{build: "true"}, true}} {
+		job, err := s.with(variables(i)...).run(t.try)
+		if err != nil {
+			return err
+		}
+		if t.follows && job != jobs[i-1] && strings.Contains(s.script, "--cancel-on-disconnect") && isCancelled(jobs[i-1]) {
+			t.follows = false // a busy machine took too long to retry
+		}
+		if slices.Contains(jobs, job) != t.follows || t.follows && job != jobs[i-1] {
+			return fmt.Errorf("%s with %q got job %s after the jobs %v; it should follow the last one: %v", s.name, t.build, job, jobs, t.follows)
+		}
+		jobs = append(jobs, job)
+	}
+	return nil
+}
+
+func isCancelled(job string) bool {
+	out, err := exec.Command("weir", "job", "show", job, "--connect", os.Getenv("WEIR_ADMIN")).Output()
+	return err == nil && regexp.MustCompile(`(?m)^state +cancelled`).Match(out)
+}
+
+// watched calls a function once its log contains a text.
+type watched struct {
+	log  bytes.Buffer
+	on   string
+	then func() error
+}
+
+func (w *watched) Write(p []byte) (int, error) {
+	n, _ := w.log.Write(p)
+	if w.then != nil && bytes.Contains(w.log.Bytes(), []byte(w.on)) {
+		err := w.then()
+		w.then = nil
+		return n, err
+	}
+	return n, nil
+}
