@@ -2,9 +2,12 @@ package logs
 
 import (
 	"bytes"
+	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
@@ -21,6 +24,12 @@ const (
 	asideAttemptMask = 1<<asideAttemptBits - 1
 )
 
+const asideSyncTimeout = time.Minute
+
+// strandedError is what a node answers for a log that it has set aside and cannot bring back yet.
+// Such a log is not lost.
+const strandedError = "the log is still set aside"
+
 func asideKey(k logstore.Key, epoch uint64) logstore.Key {
 	return logstore.Key{Job: k.Job, Attempt: asideFlag | uint32(epoch)<<asideAttemptBits | k.Attempt&asideAttemptMask}
 }
@@ -33,26 +42,30 @@ func isAside(k logstore.Key) bool { return k.Attempt&asideFlag != 0 }
 func (s *Service) dropStrangers(complete bool) {
 	s.restores.Lock()
 	defer s.restores.Unlock()
-	epoch, keep := uint64(0), false
-	s.Store.View(func(st *fsm.State) { epoch, keep = st.Epoch(), st.KeepsDisplacedLogs() })
+	epoch, keep := s.restoreState()
 	known := s.epoch
 	if s.epoch = epoch; epoch == known || !complete {
 		return
 	}
+	s.guard.guarded.replace(nil) // this restore may have undone the one that displaced them
 	strangers, sealed := s.findStrangers()
 	if !keep {
 		s.drop(strangers)
 		return
 	}
-	for _, k := range strangers { // first, since these attempts are about to run again
-		s.setAside(k, epoch)
-	}
+	s.drop(slices.DeleteFunc(slices.Clone(strangers), func(k logstore.Key) bool { return s.stat(k).Sealed }))
+	s.setAside(s.findDisplaced(strangers, sealed), epoch)
+	s.bringBackLogs()
+}
+
+// findDisplaced returns the sealed logs among the results of findStrangers that are not the state's.
+func (s *Service) findDisplaced(strangers []logstore.Key, sealed []sealedLog) []logstore.Key {
 	for _, l := range sealed {
-		if s.stat(l.key).Sealed && !s.hasContent(l.key, l.log) {
-			s.setAside(l.key, epoch)
+		if !s.hasContent(l.key, l.log) {
+			strangers = append(strangers, l.key)
 		}
 	}
-	s.bringBackLogs()
+	return slices.DeleteFunc(strangers, func(k logstore.Key) bool { return !s.stat(k).Sealed })
 }
 
 // findStrangers returns the stored logs of known jobs whose attempts are unknown, and those for
@@ -94,18 +107,115 @@ func (s *Service) hasContent(k logstore.Key, log *pb.LogInfo) bool {
 	return err != nil || bytes.Equal(digest[:], log.GetSha256()) // damage is for the repair to find
 }
 
-func (s *Service) setAside(k logstore.Key, epoch uint64) {
-	if s.stat(k).Sealed {
-		if err := s.copyLog(k, asideKey(k, epoch)); err != nil {
-			s.Logger.Warn("cannot keep a build log that the restore displaces", "job", k.Job, "attempt", k.Attempt, "error", err)
+// setAside moves sealed logs out of the way, with those that are guarded already. A log that cannot
+// be moved stays where it is, and guarded. The caller holds s.restores.
+func (s *Service) setAside(keys []logstore.Key, epoch uint64) {
+	keys = append(keys, s.guard.guarded.list()...)
+	for len(keys) > 0 {
+		s.guard.guarded.replace(keys)
+		moved, err := s.moveLogsAside(keys[:min(len(keys), max(refillLogs, len(keys)/10))], epoch)
+		if keys = keys[moved:]; err != nil {
+			s.Logger.Warn("cannot move the build logs that a restore displaces; keeping them and trying again", "logs", len(keys), "error", err)
+			break
 		}
 	}
-	s.drop([]logstore.Key{k})
+	s.guard.guarded.replace(keys)
+}
+
+// moveLogsAside returns how many of the first logs it has moved. It drops a log only once the copy is on disk.
+func (s *Service) moveLogsAside(keys []logstore.Key, epoch uint64) (moved int, err error) {
+	disk := s.guard.Store
+	for _, k := range keys {
+		if err = copyLog(disk, k, asideKey(k, epoch)); missing(err) {
+			s.Logger.Warn("a build log that the restore displaces is damaged or gone", "job", k.Job, "attempt", k.Attempt, "error", err)
+		} else if err != nil {
+			break
+		}
+		moved, err = moved+1, nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), asideSyncTimeout)
+	defer cancel()
+	if err := disk.Sync(ctx); err != nil {
+		return 0, err
+	}
+	if err := disk.Drop(keys[:moved]...); err != nil {
+		return 0, err
+	}
+	return moved, err
+}
+
+// discardLog frees a key for another log. After a restart, a sealed log there may be one that a
+// restore has displaced.
+func (s *Service) discardLog(k logstore.Key) error {
+	if !s.stat(k).Sealed {
+		return s.Disk.Drop(k)
+	}
+	s.restores.Lock()
+	defer s.restores.Unlock()
+	if epoch, keep := s.restoreState(); keep && s.stat(k).Sealed && !s.stat(asideKey(k, epoch)).Sealed {
+		s.setAside([]logstore.Key{k}, epoch)
+		return nil
+	}
+	return s.Disk.Drop(k)
+}
+
+// restoreState returns the state's epoch, and whether its last restore can still be undone.
+func (s *Service) restoreState() (epoch uint64, keep bool) {
+	s.Store.View(func(st *fsm.State) { epoch, keep = st.Epoch(), st.KeepsDisplacedLogs() })
+	return epoch, keep
+}
+
+// finishRestores moves the logs that could not be moved at a restore, also at one before this node
+// started. It tries less and less often, since each try may fill the disk.
+func (s *Service) finishRestores(ctx context.Context) error {
+	if err := s.caughtUp(ctx); err != nil {
+		return err
+	}
+	s.restores.Lock()
+	if epoch, keep := s.restoreState(); keep {
+		left := slices.DeleteFunc(s.findDisplaced(s.findStrangers()), func(k logstore.Key) bool { return s.stat(asideKey(k, epoch)).Sealed })
+		s.setAside(left, epoch)
+		s.bringBackLogs()
+	}
+	s.restores.Unlock()
+	for wait := s.every.repair; ; {
+		if err := pause(ctx, wait); err != nil {
+			return err
+		}
+		if s.Unmoved() == "" {
+			wait = s.every.repair
+			continue
+		}
+		s.retryMoves()
+		wait = min(2*wait, s.every.sweep)
+	}
+}
+
+func (s *Service) retryMoves() {
+	s.dropStrangers(true)
+	s.restores.Lock()
+	defer s.restores.Unlock()
+	if epoch, keep := s.restoreState(); keep {
+		s.setAside(nil, epoch)
+	} else if s.guard.Store.Drop(s.guard.guarded.list()...) == nil { // otherwise at the next try
+		s.guard.guarded.replace(nil)
+	}
+	s.bringBackLogs()
+}
+
+// Unmoved returns a warning about logs that a restore has to move and cannot, or "".
+func (s *Service) Unmoved() string {
+	if n := len(s.guard.guarded.load()) + len(s.stranded.load()); n > 0 {
+		return fmt.Sprintf("it has not been able to move some build logs (%d) after a restore; they are kept, "+
+			"but the logs that belong in their place must wait: make room on its disk", n)
+	}
+	return ""
 }
 
 // bringBackLogs returns to their places the logs that were set aside and that the state knows
 // again. The caller holds s.restores.
 func (s *Service) bringBackLogs() {
+	var stranded []logstore.Key
 	for _, aside := range s.storedKeys(true) {
 		k := logstore.Key{Job: aside.Job, Attempt: aside.Attempt & asideAttemptMask}
 		var log *pb.LogInfo
@@ -120,33 +230,42 @@ func (s *Service) bringBackLogs() {
 			continue
 		}
 		if !s.hasContent(k, log) {
-			if err := s.copyLog(aside, k); err != nil {
-				s.Logger.Warn("cannot bring back a build log; the next sweep tries again", "job", k.Job, "attempt", k.Attempt, "error", err)
+			if err := copyLog(s.Disk, aside, k); err != nil {
+				s.Logger.Warn("cannot bring back a build log; trying again", "job", k.Job, "attempt", k.Attempt, "error", err)
+				if !missing(err) {
+					stranded = append(stranded, k)
+				}
 				continue
 			}
 		}
 		s.drop([]logstore.Key{aside})
 	}
+	s.stranded.replace(stranded)
 }
 
-// copyLog replaces a log by a copy of a sealed one.
-func (s *Service) copyLog(from, to logstore.Key) error {
-	size, digest, err := s.Disk.Digest(from)
+// copyLog replaces a log by a copy of a sealed one. A failed copy is dropped, to free its space.
+func copyLog(disk logstore.Store, from, to logstore.Key) (err error) {
+	size, digest, err := disk.Digest(from)
 	if err != nil {
 		return err
 	}
-	if err := s.Disk.Drop(to); err != nil {
+	if err := disk.Drop(to); err != nil {
 		return err
 	}
+	defer func() {
+		if err != nil {
+			_ = disk.Drop(to) // the next try does it too
+		}
+	}()
 	buf := make([]byte, min(size, 256<<10))
 	for at := int64(0); at < size; {
-		n, err := s.Disk.ReadAt(from, buf, at)
+		n, err := disk.ReadAt(from, buf, at)
 		if err != nil && (n == 0 || !errors.Is(err, io.EOF)) {
 			return err
 		}
-		if at, err = s.Disk.Append(to, at, buf[:n]); err != nil {
+		if at, err = disk.Append(to, at, buf[:n]); err != nil {
 			return err
 		}
 	}
-	return s.Disk.Seal(to, size, digest)
+	return disk.Seal(to, size, digest)
 }

@@ -179,7 +179,7 @@ func (h *shipment) startOver(f *flow, cause error) {
 		return
 	}
 	t.Logger.Warn("requesting a log again: the copy here differs from the worker's", "job", f.key.Job, "attempt", f.key.Attempt, "error", cause)
-	if err := t.Disk.Drop(f.key); err != nil {
+	if err := t.discardLog(f.key); err != nil {
 		h.giveUp(f, "cannot drop the copy that differs: %v", err)
 		return
 	}

@@ -109,7 +109,7 @@ func (s *Service) obtain(ctx context.Context, key logstore.Key, log *pb.LogInfo,
 		return err
 	}
 	if info := s.stat(key); info.Damaged || info.Expired || info.Size > log.Bytes || info.Sealed {
-		if err := s.Disk.Drop(key); err != nil {
+		if err := s.discardLog(key); err != nil {
 			return err
 		}
 	}

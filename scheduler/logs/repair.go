@@ -187,13 +187,14 @@ func (t *term) repair(ctx context.Context, logs []sealedLog, audit bool) (left i
 }
 
 func (t *term) copiesOf(l sealedLog, i int, others []raftnode.NodeID, found statuses) copies {
-	c := copies{all: len(found) == len(others), evicted: t.stat(l.key).Expired}
+	c := copies{all: len(found) == len(others) && !t.stranded.has(l.key), evicted: t.stat(l.key).Expired}
 	if t.whole(l.key, l.log) {
 		c.have = append(c.have, t.Self)
 	}
 	for id, answers := range found {
 		a := answers[i]
 		c.evicted = c.evicted || a.Expired
+		c.all = c.all && a.Error != strandedError
 		if a.Sealed && a.Stored == l.log.Bytes {
 			c.have = append(c.have, id)
 		}

@@ -137,7 +137,7 @@ func (s *Service) dropCopy(k logstore.Key) error {
 	if _, log := s.sealedLog(k); log != nil && slices.Contains(log.Holders, string(s.Self)) && s.whole(k, log) {
 		return fmt.Errorf("the %s is sealed, and this node holds it", logName(k))
 	}
-	return s.Disk.Drop(k)
+	return s.discardLog(k)
 }
 
 // sealedLog returns an attempt and the state's record of its log, which is nil until the log is
@@ -208,6 +208,9 @@ func (s *Service) status(k logstore.Key) *pb.LogReplicaAck {
 	}
 	if info.Damaged {
 		a.Error = logstore.ErrDamaged.Error()
+	}
+	if s.stranded.has(k) {
+		a.Error = strandedError
 	}
 	return a
 }

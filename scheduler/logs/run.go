@@ -18,6 +18,7 @@ func (s *Service) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return s.refill(ctx) })
 	g.Go(func() error { return s.heedEvents(ctx) })
+	g.Go(func() error { return s.finishRestores(ctx) })
 	return g.Wait()
 }
 

@@ -68,8 +68,12 @@ type Service struct {
 	refreshes refreshes
 	absences  absences
 
-	restores sync.Mutex // guards epoch
-	epoch    uint64     // of the state, when the logs were last compared with it
+	restores sync.Mutex    // guards epoch, and changes of guard and stranded
+	epoch    uint64        // of the state, when the logs were last compared with it
+	guard    *guardedStore // Disk
+	stranded keySet        // logs that the state knows again, and that are still set aside
+
+	counting chan struct{} // full while CountDependentLogs runs
 
 	vouchers atomic.Uint64 // numbers the streams of logs and copies that this node has taken
 
@@ -95,6 +99,8 @@ func New(c Config) *Service {
 		c.HandOver = func(ctx context.Context) error { return c.Store.Node().Transfer(ctx, "") }
 	}
 	s := &Service{Config: c, metrics: newMetrics(c.Meter), failed: make(chan struct{}, 1), every: rhythm{repair: 5 * time.Second, audit: time.Minute, sweep: 10 * time.Minute, yield: 2 * time.Second, offer: 10 * time.Second}}
+	s.guard, s.counting = &guardedStore{Store: c.Disk}, make(chan struct{}, 1)
+	s.Disk = s.guard
 	s.absences.wake = make(chan struct{}, 1)
 	s.refreshes.latest = map[logstore.Key]*refresh{}
 	s.metrics.watch(c.Meter, s)
