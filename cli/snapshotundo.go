@@ -13,6 +13,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/ui"
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/backup"
@@ -71,6 +72,11 @@ func (o *restoreOptions) undoCommand(e *env, file string) string {
 	}
 	if info, err := os.Stat(e.connect); err == nil && info.Mode().IsRegular() { // not a capability itself, which is a secret
 		args = append(args, "--connect", e.connect)
+	}
+	if proxy, _ := dial.ParseProxy(e.httpProxy); proxy != nil && proxy.User != nil { // the command may end up in a log
+		args = append(args, "--http-proxy", "http://USER:PASSWORD@"+proxy.Host)
+	} else if e.httpProxy != "" {
+		args = append(args, "--http-proxy", e.httpProxy)
 	}
 	if o.tlsDir != "" {
 		args = append(args, "--tls-dir", o.tlsDir)
