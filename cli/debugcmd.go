@@ -119,7 +119,8 @@ func (a *archive) fill(ctx context.Context, e *env, cl *client.Client) error {
 	if !slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status != nil }) {
 		return &client.UnavailableError{Cause: errors.New("no node answers"), Nodes: cl.Survey(ctx)}
 	}
-	a.message("status", all, func(t *ui.Table) { listNodes(t, all.Nodes, math.MaxInt) })
+	_ = addStopChecks(ctx, cl, all, false) // the remarks say why there is no leader
+	a.message("status", all, func(t *ui.Table) { listNodes(t, all, math.MaxInt) })
 	var asking sync.WaitGroup
 	for _, n := range all.Nodes {
 		if n.Status == nil {

@@ -72,8 +72,8 @@ func told(known bool, text string) string {
 
 // listNodes prints a table of the nodes, then what is wrong with each and what to do, in lines
 // of at most width characters.
-func listNodes(t *ui.Table, nodes []*pb.StatusOfNode, width int) {
-	nodes = slices.SortedStableFunc(slices.Values(nodes), func(a, b *pb.StatusOfNode) int { return cmp.Compare(nodeName(a), nodeName(b)) })
+func listNodes(t *ui.Table, all *pb.StatusOfNodes, width int) {
+	nodes := slices.SortedStableFunc(slices.Values(all.Nodes), func(a, b *pb.StatusOfNode) int { return cmp.Compare(nodeName(a), nodeName(b)) })
 	committed, newest := uint64(0), uint32(0)
 	for _, n := range nodes {
 		committed, newest = max(committed, n.Status.GetCommitIndex()), max(newest, n.Status.GetFeatureLevel())
@@ -108,10 +108,48 @@ func listNodes(t *ui.Table, nodes []*pb.StatusOfNode, width int) {
 	}
 	var remarks []string
 	for _, n := range nodes {
-		for _, text := range nodeRemarks(n, newest) {
+		for _, text := range append(nodeRemarks(n, newest, all.Quorum), keyRemarks(n, nodes)...) {
 			remarks = append(remarks, nodeName(n)+": "+text)
 		}
 	}
+	printRemarks(t, remarks, width)
+	if all.Quorum {
+		printRemarks(t, summarizeStopChecks(all.StopChecks), width)
+	} else {
+		printRemarks(t, adviseWithoutQuorum(all), width)
+	}
+}
+
+// adviseWithoutQuorum says what to do while no leader answers. It names only what works then.
+func adviseWithoutQuorum(all *pb.StatusOfNodes) []string {
+	facts := stopFactsOf(all, false)
+	voters, missing := 0, []string(nil)
+	for _, m := range facts.Members {
+		if m.Suffrage != "voter" {
+			continue
+		}
+		if voters++; facts.Statuses[m.NodeId] == nil {
+			missing = append(missing, m.Name)
+		}
+	}
+	slices.Sort(missing)
+	needed, up := voters/2+1, voters-len(missing)
+	switch {
+	case voters == 0: // nobody knows of a cluster
+		return nil
+	case up >= needed:
+		return []string{"No leader answers, although enough nodes run. Do not stop a node now. " +
+			"They elect a leader once they reach each other and their disks work; if that takes long, read their logs with 'weir monitor'."}
+	}
+	return []string{
+		fmt.Sprintf("The cluster has no quorum: it needs %d of its %d votes, and has %d. Do not stop a node now. Start or reconnect %s, each with its data: "+
+			"then nothing is lost. Until then nodes cannot be added or removed; reads with --stale may work.", needed, voters, up, strings.Join(missing, ", ")),
+		"The last resort, only if their data is gone for good, is 'weir server recover' on the nodes that are left. Read RECOVER.md in the manual first.",
+	}
+}
+
+// printRemarks prints a paragraph of remarks, each on lines of its own.
+func printRemarks(t *ui.Table, remarks []string, width int) {
 	if len(remarks) > 0 {
 		t.Line("")
 	}
@@ -127,12 +165,15 @@ func nodeName(n *pb.StatusOfNode) string {
 }
 
 // nodeRemarks say what is wrong with a node.
-func nodeRemarks(n *pb.StatusOfNode, newest uint32) (all []string) {
+func nodeRemarks(n *pb.StatusOfNode, newest uint32, quorum bool) (all []string) {
 	s := n.Status
 	if s == nil {
 		text := "it does not answer: " + n.Error
 		if n.Name != "" {
-			text += ". Start it, or check its network; to do without it for good, run 'weir raft remove " + n.Name + "'"
+			text += ". Start it, or check its network"
+		}
+		if n.Name != "" && quorum {
+			text += "; to do without it for good, run 'weir raft remove " + n.Name + "'"
 		}
 		return []string{text}
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,7 +15,7 @@ func newRaft(e *env) *cobra.Command {
 	c := &cobra.Command{Use: "raft", Short: "List and change the cluster's nodes", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	e.addClientFlags(c)
-	c.AddCommand(newRaftList(e), newRaftAdd(e), newRaftRemove(e), newRaftPromote(e), newRaftDemote(e), newRaftTransfer(e),
+	c.AddCommand(newRaftList(e), newRaftMayStop(e), newRaftAdd(e), newRaftRemove(e), newRaftPromote(e), newRaftDemote(e), newRaftTransfer(e),
 		newAutopilot(e), newRaftSetTime(e))
 	return c
 }
@@ -22,15 +23,28 @@ func newRaft(e *env) *cobra.Command {
 func newRaftList(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List the nodes, their roles and their health", Args: cobra.NoArgs,
+		Long: "List the nodes, their roles and their health. The column MAY STOP has the answers of weir raft may-stop, which also says why.",
 		RunE: func(c *cobra.Command, _ []string) error {
 			out, err := e.printer()
 			if err != nil {
 				return err
 			}
 			return e.with(func(cl *client.Client) error {
-				list, err := cl.Members().ListMembers(c.Context(), &pb.ListMembersRequest{Stale: e.stale})
+				list, err := cl.Members().ListMembers(c.Context(), &pb.ListMembersRequest{Stale: e.stale, CheckStop: true})
 				if err != nil {
 					return err
+				}
+				if !e.stale && len(list.StopChecks) == 0 { // an older leader
+					all, err := e.statusOfNodes(c.Context(), cl)
+					if err != nil {
+						return err
+					}
+					facts := stopFactsOf(all, false)
+					facts.Members, facts.Quorum = list.Members, true
+					list.StopChecks = facts.CheckStops()
+				}
+				for _, check := range list.StopChecks {
+					check.Name = "" // scripts count the members by their names
 				}
 				return out.Print(list, func(t *ui.Table) { listMembers(t, list) })
 			})
@@ -43,7 +57,12 @@ func newRaftList(e *env) *cobra.Command {
 
 func listMembers(t *ui.Table, list *pb.ListMembersReply) {
 	t.Line("cluster %s, term %d", list.ClusterId, list.Term)
-	t.Row("NAME", "ADDRESS", "ROLE", "HEALTH", "HEARD", "NODE ID", "VOTE")
+	titles := []any{"NAME", "ADDRESS", "ROLE", "HEALTH", "HEARD", "NODE ID", "VOTE"}
+	if len(list.StopChecks) > 0 {
+		titles = append(titles, "MAY STOP")
+	}
+	t.Row(titles...)
+	led := slices.ContainsFunc(list.Members, func(m *pb.Member) bool { return m.Leader })
 	for _, m := range list.Members {
 		role, heard := m.Suffrage, "-"
 		if m.Leader {
@@ -55,7 +74,15 @@ func listMembers(t *ui.Table, list *pb.ListMembersReply) {
 		if m.Suffrage != "voter" {
 			vote = "no"
 		}
-		t.Row(m.Name, m.Address, role, dash(m.Health), heard, t.Clip(m.NodeId, 13), vote)
+		health := m.Health
+		if !led && health == "ok" { // gossip takes a while to give a node up
+			health = ""
+		}
+		row := []any{m.Name, m.Address, role, dash(health), heard, t.Clip(m.NodeId, 13), vote}
+		if i := slices.IndexFunc(list.StopChecks, func(c *pb.StopCheck) bool { return c.NodeId == m.NodeId }); i >= 0 {
+			row = append(row, list.StopChecks[i].Answer)
+		}
+		t.Row(row...)
 	}
 }
 

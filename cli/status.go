@@ -24,7 +24,7 @@ import (
 func newStatus(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "status", Short: "Show the state of every node, even without a quorum",
-		Long: "Show the state of every node, and the versions in use. This works without a quorum: weir asks the nodes in the capability and the other " +
+		Long: "Show the state of every node, which of them may be stopped now, and the versions in use. This works without a quorum: weir asks the nodes in the capability and the other " +
 			"members that these know. The exit code is 3 if no node is ready.",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -42,9 +42,10 @@ func newStatus(e *env) *cobra.Command {
 					width = math.MaxInt // each node and each remark on one line, however long
 				}
 				ready := slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetReady() })
-				all.Workers = workersToTell(c.Context(), cl, ready)
+				_ = addStopChecks(c.Context(), cl, all, false) // the remarks say why there is no leader
+				all.Workers = workersToTell(c.Context(), cl, ready && all.Quorum)
 				err = out.Print(all, func(t *ui.Table) {
-					listNodes(t, all.Nodes, width)
+					listNodes(t, all, width)
 					listVersions(t, all)
 				})
 				if err == nil && !ready {
@@ -65,7 +66,8 @@ func (e *env) statusOfNodes(ctx context.Context, cl *client.Client) (*pb.StatusO
 	members := knownMembers(reports)
 	var others []string
 	for _, m := range members {
-		if !slices.ContainsFunc(reports, func(r client.NodeReport) bool { return reportsOn(r, m) }) {
+		asked := slices.ContainsFunc(reports, func(r client.NodeReport) bool { return reportsOn(r, m) || r.Address == m.Address })
+		if !asked && !slices.Contains(others, m.Address) {
 			others = append(others, m.Address)
 		}
 	}
@@ -76,6 +78,11 @@ func (e *env) statusOfNodes(ctx context.Context, cl *client.Client) (*pb.StatusO
 		}
 		reports = append(reports, more...)
 	}
+	return combineReports(reports, members), nil
+}
+
+// combineReports has a row for each report, and for each member that no report is about.
+func combineReports(reports []client.NodeReport, members []*pb.Member) *pb.StatusOfNodes {
 	all := &pb.StatusOfNodes{}
 	for _, r := range reports {
 		n := &pb.StatusOfNode{Address: r.Address, Status: r.Status, Name: r.Status.GetName()}
@@ -88,7 +95,13 @@ func (e *env) statusOfNodes(ctx context.Context, cl *client.Client) (*pb.StatusO
 		}
 		all.Nodes = append(all.Nodes, n)
 	}
-	return all, nil
+	for _, m := range members {
+		if slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Name == m.Name }) {
+			continue
+		}
+		all.Nodes = append(all.Nodes, &pb.StatusOfNode{Address: m.Address, Name: m.Name, Error: "another node has its address; " + lastKnown(m)})
+	}
+	return all
 }
 
 func (e *env) surveyAt(ctx context.Context, addresses []string) (reports []client.NodeReport, err error) {
@@ -129,6 +142,15 @@ func knownMembers(reports []client.NodeReport) []*pb.Member {
 	return best.Status.GetMembers()
 }
 
+// membersOf is knownMembers for the result of statusOfNodes.
+func membersOf(nodes []*pb.StatusOfNode) []*pb.Member {
+	var reports []client.NodeReport
+	for _, n := range nodes {
+		reports = append(reports, client.NodeReport{Status: n.Status})
+	}
+	return knownMembers(reports)
+}
+
 func leads(r client.NodeReport) int {
 	if r.Status.GetState() == "leader" {
 		return 1
@@ -152,10 +174,8 @@ func lastKnown(m *pb.Member) string {
 	switch {
 	case m.LastContactMs > 0:
 		text += ", last heard by the leader " + ui.Short(time.Duration(m.LastContactMs)*time.Millisecond) + " ago"
-	case m.Health == "silent":
-		text += ", silent since the leader was elected"
-	case m.Health != "":
-		text += " (" + m.Health + ")"
+	case m.Health == "silent": // any other health is from before it stopped answering
+		text += ", silent for the other nodes too"
 	}
 	return text
 }

@@ -3,7 +3,9 @@ package cli
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,9 +18,14 @@ import (
 
 func nodesText(t *testing.T, nodes []*pb.StatusOfNode, width int) string {
 	t.Helper()
+	return statusText(t, &pb.StatusOfNodes{Nodes: nodes, Quorum: true}, width)
+}
+
+func statusText(t *testing.T, all *pb.StatusOfNodes, width int) string {
+	t.Helper()
 	var out bytes.Buffer
 	now := time.UnixMilli(1_800_000_000_000)
-	if err := (ui.Text{W: &out, Now: now}).Print(nil, func(t *ui.Table) { listNodes(t, nodes, width) }); err != nil {
+	if err := (ui.Text{W: &out, Now: now}).Print(nil, func(t *ui.Table) { listNodes(t, all, width) }); err != nil {
 		t.Fatal(err)
 	}
 	return out.String()
@@ -111,5 +118,56 @@ func TestRaftListSaysWhoHasAVote(t *testing.T) {
 	lines := strings.Split(out.String(), "\n")
 	if !strings.HasSuffix(lines[1], "VOTE") || !strings.HasSuffix(lines[2], "yes") || !strings.HasSuffix(lines[3], "no") {
 		t.Error(out.String())
+	}
+}
+
+func TestStatusWithoutAQuorumAdvisesWhatWorks(t *testing.T) {
+	var members []*pb.Member
+	for _, name := range []string{"n1", "n2", "n3"} {
+		members = append(members, &pb.Member{NodeId: name, Name: name, Suffrage: "voter", Health: "ok", LastContactMs: -1})
+	}
+	all := &pb.StatusOfNodes{Nodes: []*pb.StatusOfNode{
+		{Status: &pb.NodeStatus{NodeId: "n1", Name: "n1", Members: members}},
+		{Status: &pb.NodeStatus{NodeId: "emptied", Name: "n2"}},
+		{Name: "n3", Error: "no route; " + lastKnown(members[2])},
+	}}
+	text := statusText(t, all, math.MaxInt)
+	if strings.Contains(text, "weir raft") || strings.Contains(text, "(ok)") || !strings.Contains(text, "reconnect n2, n3") || !strings.Contains(text, "weir server recover") {
+		t.Errorf("with one node of three:\n%s", text)
+	}
+	all.Nodes[1].Status.NodeId = "n2"
+	if text := statusText(t, all, math.MaxInt); strings.Contains(text, "weir raft") || strings.Contains(text, "recover") || !strings.Contains(text, "No leader answers") {
+		t.Errorf("during an election:\n%s", text)
+	}
+}
+
+func TestStatusComparesKeys(t *testing.T) {
+	usual := func() *pb.NodeKeys {
+		return &pb.NodeKeys{CaPins: []string{"sha256:aa", "sha256:bb"}, RevokedCertificates: 1, RevokedFingerprint: "r1", GossipKeyIds: []string{"k1", "k2", "k3"}}
+	}
+	for want, change := range map[string]func(*pb.NodeKeys){
+		"": func(k *pb.NodeKeys) { slices.Reverse(k.CaPins); slices.Reverse(k.GossipKeyIds[1:]) },
+		"n1: it trusts other CAs than n2, n3 (bb instead of aa and bb)":    func(k *pb.NodeKeys) { k.CaPins = k.CaPins[1:] },
+		"n1: its list of revoked certificates differs from that of n2, n3": func(k *pb.NodeKeys) { k.RevokedFingerprint = "r2" },
+		"n1: it has other gossip keys than n2, n3 (k3 and":                 func(k *pb.NodeKeys) { slices.Reverse(k.GossipKeyIds) },
+		"n1: it has other gossip keys than n2, n3 (none instead":           func(k *pb.NodeKeys) { k.GossipKeyIds = nil },
+	} {
+		var nodes []*pb.StatusOfNode
+		for i, keys := range []*pb.NodeKeys{usual(), usual(), usual(), nil, nil, nil} { // most are of an older release
+			nodes = append(nodes, &pb.StatusOfNode{Status: &pb.NodeStatus{Name: fmt.Sprint("n", i+1), Keys: keys}})
+		}
+		change(nodes[0].Status.Keys)
+		_, remarks, _ := strings.Cut(nodesText(t, nodes, math.MaxInt), "\n\n")
+		if !strings.HasPrefix(remarks, want) || strings.Count(remarks, "\n") != min(len(want), 1) {
+			t.Errorf("got %q, want %q", remarks, want)
+		}
+	}
+}
+
+func TestStatusListsAMemberWhoseAddressAnotherHas(t *testing.T) {
+	members := []*pb.Member{{NodeId: "1", Name: "n1", Address: "a:1"}, {NodeId: "2", Name: "n2", Address: "a:1"}}
+	all := combineReports([]client.NodeReport{{Address: "a:1", Status: &pb.NodeStatus{NodeId: "1", Name: "n1"}}}, members)
+	if len(all.Nodes) != 2 || all.Nodes[1].Name != "n2" || !strings.Contains(all.Nodes[1].Error, "another node") {
+		t.Error(all)
 	}
 }

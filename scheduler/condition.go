@@ -29,7 +29,7 @@ func (s self) Describe(st *pb.NodeStatus) {
 	st.ClockSkewMs = s.clocks.skew().Milliseconds()
 	st.StateHashes = stateHashes(s.store)
 	ends, _ := s.expiry.warning(time.Now())
-	all := []string{st.Warning, ends, s.space.warning(), s.logs.Trouble(), s.clocks.why(), s.clocks.ahead(), s.same.why(), s.logs.Away()}
+	all := []string{st.Warning, ends, s.space.warning(), s.logs.Trouble(), s.clocks.why(), s.clocks.ahead(), s.same.why(), s.logs.Away(), s.logs.Unmoved()}
 	if st.State == "leader" { // one node is enough to say it
 		all = append(all, noBackup(last, s.store.Now()))
 	}

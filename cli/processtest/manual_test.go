@@ -40,7 +40,7 @@ func TestManual(t *testing.T) {
 	r.run("weir worker pause linux w1", "paused 1 worker")
 	r.must(worker.Stop())
 	r.run("weir worker forget linux w1", "removed worker w1")
-	r.checkAllTyped("weir admin init", "weir cap refresh", "weir logs", "weir pool create --worker-cap", "weir server reset",
+	r.checkAllTyped("weir admin init", "weir cap refresh", "weir logs", "weir pool create --worker-cap", "weir raft may-stop", "weir server reset",
 		"weir snapshot agent", "weir tls cert create")
 }
 
@@ -266,6 +266,8 @@ func (r *runbook) changesNodes() {
 	r.untilMembers("n1 n2 n3 n4 n5")
 	n5 := r.cluster.Nodes[4]
 	r.run("weir cap refresh admin.cap ci.cap worker.cap", n5.Address)
+	r.run("weir raft may-stop n2 --wait 10m", "yes, n2 may be stopped")
+	r.run("weir raft may-stop n2 --votes-only --wait 10m", "build logs were not counted")
 	r.run("weir raft autopilot health", "survives the loss of 2 voters")
 	r.run("weir raft autopilot set --leader-zone fra", "no node is in zone")
 	r.run("weir raft autopilot get", "fra")

@@ -61,6 +61,7 @@ func TestLostQuorum(t *testing.T) {
 	w.until("all to be followed", func() bool {
 		return events.out.has("job-started") && build.out.has("Building on w1") && brief.out.has("Building on w1") && log.out.has("Building on w1")
 	})
+	w.ok(w.adminAt, "raft", "may-stop", down[0].Name, "--wait", "1m")
 	for _, n := range down {
 		w.kill(n)
 	}
@@ -71,6 +72,7 @@ func TestLostQuorum(t *testing.T) {
 	w.everyCommandAnswers(left, ci, id, fmt.Sprint(running))
 	w.staleReadsAnswer(ci, id)
 	w.submitRidesItOut(ci, left, down[0])
+	w.oneNodeIsDown(left, down[1])
 	w.revive(down[1])
 	w.touch("job-1")
 	w.settled(running)
@@ -78,6 +80,24 @@ func TestLostQuorum(t *testing.T) {
 	if a := build.wait(); a.code != 0 || strings.Count(a.err, "The nodes say") != 1 || !strings.Contains(a.err, "answers again") {
 		t.Errorf("a followed build that rode it out: exit code %d: %s", a.code, a.err)
 	}
+}
+
+// oneNodeIsDown checks that three commands agree that no second node may be stopped.
+func (w *world) oneNodeIsDown(up, down *local.Node) {
+	w.t.Helper()
+	w.until("weir raft may-stop to refuse", func() bool {
+		r := w.weir(w.adminAt, "raft", "may-stop", up.Name, "--json")
+		return r.code == 4 && json.Valid([]byte(r.out)) && strings.Contains(r.out, down.Name+" does not answer")
+	})
+	w.until("weir status to agree", func() bool {
+		out := w.weir(w.adminAt, "status").out
+		return strings.Contains(out, "Do not stop") && strings.Contains(out, "one at a time: "+down.Name+".")
+	})
+	w.until("weir raft list to agree", func() bool {
+		out := w.weir(w.adminAt, "raft", "list").out
+		return strings.Count(out, " no\n") == 2 && strings.Count(out, " yes\n") == 1
+	})
+	w.refused(w.weir(w.adminAt, "raft", "may-stop", "n9"), 2, "no node")
 }
 
 // stores says whether a node has a text among its logs.
@@ -195,8 +215,12 @@ func (w *world) staleReadsAnswer(ci, id string) {
 			w.t.Errorf("weir %s --stale: %s", args, out)
 		}
 	}
-	if r := w.weir(w.adminAt, "status"); r.code != 3 || strings.Count(r.out, "connect") < 2 {
+	if r := w.weir(w.adminAt, "status"); r.code != 3 || strings.Count(r.out, "connect") < 2 ||
+		strings.Contains(r.out, "weir raft") || strings.Contains(r.out, "(ok)") || !strings.Contains(r.out, "weir server recover") {
 		w.t.Errorf("weir status: exit code %d, %s", r.code, r.out)
+	}
+	if r := w.weir(w.adminAt, "raft", "may-stop", "n1"); r.code != 3 || !strings.Contains(r.out, "no quorum") {
+		w.t.Errorf("weir raft may-stop: exit code %d, %s%s", r.code, r.out, r.err)
 	}
 	for _, args := range [][]string{{"logs", id}, {"logs", "-f", id}} {
 		if out := w.ok(ci, args...); !strings.Contains(out, "hello\n") {

@@ -139,7 +139,7 @@ func (e *UnavailableError) remedy() string {
 		text += " An empty node has no vote: restore the data directories of those that are empty."
 	}
 	if slices.ContainsFunc(e.Nodes, func(r NodeReport) bool { return r.Status != nil }) { // otherwise no node can check a capability
-		text += " Reads with --stale show what a node knows meanwhile."
+		text += " Reads with --stale show what a node knows meanwhile. If the data of most nodes is gone for good, the last resort is 'weir server recover'."
 	}
 	return text
 }

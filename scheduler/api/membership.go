@@ -23,6 +23,8 @@ type LogCopies interface {
 type Self interface {
 	// Describe adds to the node's status.
 	Describe(*pb.NodeStatus)
+	// CheckStops says which members may be stopped now. The node leads.
+	CheckStops(ctx context.Context, members []*pb.Member, votesOnly bool) ([]*pb.StopCheck, error)
 	// ReadLog sends the node's own log, from a level on.
 	ReadLog(ctx context.Context, level string, follow bool, send func(*pb.NodeLog) error) error
 	// Diagnose sends files for a support request.
@@ -58,8 +60,12 @@ func (m *membership) Status(ctx context.Context, req *pb.StatusRequest) (*pb.Nod
 
 func (m *membership) ListMembers(ctx context.Context, req *pb.ListMembersRequest) (*pb.ListMembersReply, error) {
 	list, err := m.MembershipServer.ListMembers(ctx, req)
-	if err == nil {
-		list.CaPins = m.pins()
+	if err != nil {
+		return nil, err
+	}
+	list.CaPins = m.pins()
+	if req.CheckStop && !req.Stale {
+		list.StopChecks, err = m.self.CheckStops(ctx, list.Members, req.VotesOnly)
 	}
 	return list, err
 }

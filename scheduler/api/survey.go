@@ -100,6 +100,8 @@ func (s *Survey) count(members []raftnode.Member, states map[string]nodeState) (
 	return e
 }
 
+const lastResort = "If the data of most nodes is gone for good, the last resort is 'weir server recover'"
+
 func (e electorate) advice() string {
 	need := e.voters/2 + 1
 	switch {
@@ -107,10 +109,10 @@ func (e electorate) advice() string {
 		return "See 'weir status' for what this node waits for"
 	case e.up < need && len(e.emptied) > 0:
 		return fmt.Sprintf("%d of %d nodes must be up with their data, and only %d answered with it. These nodes are empty and cannot vote: %s. "+
-			"Stop them, restore their data directories and start them again, or start other nodes that still have their data; reads with --stale work meanwhile",
-			need, e.voters, e.up, strings.Join(e.emptied, ", "))
+			"Stop them, restore their data directories and start them again, or start other nodes that still have their data; reads with --stale work meanwhile. %s",
+			need, e.voters, e.up, strings.Join(e.emptied, ", "), lastResort)
 	case e.up < need:
-		return fmt.Sprintf("%d of %d nodes must be up and reach each other, and only %d answered: start or reconnect another node; reads with --stale work meanwhile", need, e.voters, e.up)
+		return fmt.Sprintf("%d of %d nodes must be up and reach each other, and only %d answered: start or reconnect another node; reads with --stale work meanwhile. %s", need, e.voters, e.up, lastResort)
 	case len(e.ailing) > 0:
 		return fmt.Sprintf("Enough nodes are up, but some have failing disks (see above): %s. Make room on these disks, or repair them: the cluster then continues by itself; reads with --stale work meanwhile",
 			strings.Join(e.ailing, ", "))

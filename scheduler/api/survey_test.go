@@ -23,6 +23,7 @@ func TestOnlyVotersMakeAMajority(t *testing.T) {
 		want     string
 	}{
 		"a minority":              {three, nil, "2 of 3 nodes must be up and reach each other, and only 1 answered"},
+		"the last resort":         {three, nil, "weir server recover"},
 		"a majority":              {three, map[string]nodeState{"n2": up}, "Enough nodes are up"},
 		"learners make none":      {append(three, learner...), map[string]nodeState{"n4": up, "n5": up}, "2 of 3 nodes must be up and reach each other, and only 1 answered"},
 		"learners raise no bar":   {append(three, learner...), map[string]nodeState{"n3": up}, "Enough nodes are up"},

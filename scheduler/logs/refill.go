@@ -77,7 +77,8 @@ func (s *Service) Incomplete() string {
 // Away returns a warning about logs that this node lacks and no other node can send, or "".
 func (s *Service) Away() string {
 	if n := s.Missing().Away; n > 0 {
-		return fmt.Sprintf("some build logs (%d) are only on nodes that do not send them: restart these nodes, or remove them if their disks are gone", n)
+		return fmt.Sprintf("some build logs (%d) are only on nodes that do not send them: restart these nodes; "+
+			"if their disks are gone, remove them while the cluster has a leader", n)
 	}
 	return ""
 }

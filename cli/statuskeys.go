@@ -1,0 +1,103 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/cli/ui"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// keyAspects are what all nodes should have in common.
+var keyAspects = []struct {
+	identify func(*pb.NodeKeys) string // equal on nodes that agree
+	describe func(*pb.NodeKeys) string
+	remark   string // with the other nodes, this node's description and theirs
+}{
+	{
+		func(k *pb.NodeKeys) string { return sortedText(k.CaPins) }, describeCAs,
+		"it trusts other CAs than %s (%s instead of %s): copy the current tls/ca.pem to every node",
+	},
+	{
+		(*pb.NodeKeys).GetRevokedFingerprint, describeRevoked,
+		"its list of revoked certificates differs from that of %s (%s instead of %s): copy the current tls/ca.pem to every node",
+	},
+	{
+		describeGossipKeys, describeGossipKeys,
+		"it has other gossip keys than %s (%s instead of %s): if a change of keys is under way, finish it; otherwise copy the current " +
+			"tls/gossip.key to the node that lacks it, delete gossip-keys.json in its data directory, and restart it",
+	},
+}
+
+// keyRemarks say how a node differs from most others in whom it trusts. Nodes that do not report
+// their keys are left out.
+func keyRemarks(n *pb.StatusOfNode, nodes []*pb.StatusOfNode) (all []string) {
+	own := n.Status.GetKeys()
+	if own == nil {
+		return nil
+	}
+	for _, aspect := range keyAspects {
+		most := findLargestGroup(nodes, aspect.identify)
+		usual := most[0].Status.Keys
+		if aspect.identify(own) == aspect.identify(usual) {
+			continue
+		}
+		var names []string
+		for _, other := range most {
+			names = append(names, nodeName(other))
+		}
+		all = append(all, fmt.Sprintf(aspect.remark, strings.Join(slices.Compact(names), ", "), aspect.describe(own), aspect.describe(usual)))
+	}
+	return all
+}
+
+// findLargestGroup returns the most nodes that agree; of equal groups, the one that is complete first.
+func findLargestGroup(nodes []*pb.StatusOfNode, identify func(*pb.NodeKeys) string) (most []*pb.StatusOfNode) {
+	groups := map[string][]*pb.StatusOfNode{}
+	for _, n := range nodes {
+		if keys := n.Status.GetKeys(); keys != nil {
+			id := identify(keys)
+			if groups[id] = append(groups[id], n); len(groups[id]) > len(most) {
+				most = groups[id]
+			}
+		}
+	}
+	return most
+}
+
+func sortedText(words []string) string {
+	return strings.Join(slices.Compact(slices.Sorted(slices.Values(words))), " and ")
+}
+
+func shortFingerprint(text string) string {
+	text = strings.TrimPrefix(text, "sha256:")
+	return text[:min(len(text), 8)]
+}
+
+func describeCAs(k *pb.NodeKeys) string {
+	var short []string
+	for _, pin := range k.CaPins {
+		short = append(short, shortFingerprint(pin))
+	}
+	return sortedText(short)
+}
+
+func describeRevoked(k *pb.NodeKeys) string {
+	if k.RevokedCertificates == 0 {
+		return "none"
+	}
+	return ui.Count(int(k.RevokedCertificates), "certificate", "certificates") + " in list " + shortFingerprint(k.RevokedFingerprint)
+}
+
+// describeGossipKeys names the key that encrypts first.
+func describeGossipKeys(k *pb.NodeKeys) string {
+	switch ids := k.GossipKeyIds; len(ids) {
+	case 0:
+		return "none"
+	case 1:
+		return ids[0]
+	default:
+		return ids[0] + " and, to receive, " + sortedText(ids[1:])
+	}
+}

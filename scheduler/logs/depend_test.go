@@ -1,0 +1,70 @@
+package logs
+
+import (
+	"slices"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
+)
+
+// dependent returns the logs that depend on a member, as a node counts them.
+func (n *node) dependent(member raftnode.NodeID) *pb.LogCounts {
+	n.c.t.Helper()
+	running := map[raftnode.NodeID]bool{}
+	for _, other := range n.c.running() {
+		running[other.id] = true
+	}
+	counts, err := n.CountDependentLogs(n.c.t.Context(), running)
+	if err != nil {
+		n.c.t.Fatal(err)
+	}
+	return counts[string(member)]
+}
+
+func TestDependentLogsAreOnlyCopies(t *testing.T) {
+	c, w := selfish(t)
+	id := firstOf(c.shipped(w, 1, 1000))
+	holders := c.logInfo(id).Holders
+	leader, second := c.node("n1"), c.find(holders[slices.IndexFunc(holders, func(id string) bool { return id != "n1" })])
+	if got := leader.dependent("n1"); proto.Size(got) != 0 {
+		t.Errorf("with two copies: %v", got)
+	}
+	c.kill(second)
+	third := c.node(map[raftnode.NodeID]raftnode.NodeID{"n2": "n3", "n3": "n2"}[second.id])
+	if err := third.disk.Drop(keyFor(id)); err != nil {
+		t.Fatal(err)
+	}
+	for member, want := range map[raftnode.NodeID]uint32{"n1": 1, second.id: 0, third.id: 0} {
+		if got := leader.dependent(member); got.OnlyCopies != want {
+			t.Errorf("with %s down, %s has %v", second.id, member, got)
+		}
+	}
+	c.kill(leader)
+	if got := third.dependent(second.id); got.OnlyCopies != 1 {
+		t.Errorf("with all holders down, one of them has %v", got)
+	}
+}
+
+func TestDependentLogsAreSafeOnAConnectedWorker(t *testing.T) {
+	c, _ := selfish(t)
+	key, leader := keyFor(c.job()), c.node("n1")
+	if _, err := leader.disk.Append(key, 0, []byte("so far")); err != nil {
+		t.Fatal(err)
+	}
+	if got := leader.dependent("n1"); !proto.Equal(got, &pb.LogCounts{BeingWritten: 1}) {
+		t.Errorf("with its worker: %v", got)
+	}
+	c.hear(Liveness{Known: true})
+	if got := leader.dependent("n1"); !proto.Equal(got, &pb.LogCounts{OnlyUnfinished: 1}) {
+		t.Errorf("without its worker: %v", got)
+	}
+	if _, err := c.node("n2").disk.Append(key, 0, []byte("so far")); err != nil {
+		t.Fatal(err)
+	}
+	if got := leader.dependent("n1"); proto.Size(got) != 0 {
+		t.Errorf("with a second copy: %v", got)
+	}
+}
