@@ -162,7 +162,7 @@ func (c *clocks) ask(ctx context.Context, voters []raftnode.Member, at, own time
 			continue
 		}
 		asked.Go(func() {
-			conn, err := c.peers.Conn(m.Address)
+			conn, err := c.peers.Conn(string(m.ID))
 			if err != nil {
 				return // it is down, which is reported elsewhere
 			}

@@ -30,6 +30,8 @@ func (s self) Describe(st *pb.NodeStatus) {
 	st.StateHashes = stateHashes(s.store)
 	ends, _ := s.expiry.warning(time.Now())
 	all := []string{st.Warning, ends, s.space.warning(), s.logs.Trouble(), s.clocks.why(), s.clocks.ahead(), s.same.why(), s.logs.Away(), s.logs.Unmoved()}
+	keys, unused := describeKeys(s.tls.State(), s.store.Node().GossipKeyState())
+	st.Keys, all = keys, append(all, unused...)
 	if st.State == "leader" { // one node is enough to say it
 		all = append(all, noBackup(last, s.store.Now()))
 	}
@@ -41,7 +43,7 @@ func (s *Server) statusOf(ctx context.Context, p raftnode.Peer) (*pb.NodeStatus,
 	if p.ID == s.store.Node().ID() {
 		return s.api.Membership.Status(ctx, &pb.StatusRequest{})
 	}
-	conn, err := s.peers.Conn(p.Address)
+	conn, err := s.peers.Conn(string(p.ID))
 	if err != nil {
 		return nil, err
 	}

@@ -141,7 +141,7 @@ func (s *Survey) ask(others []raftnode.Member) (lines []string, states map[strin
 
 func (s *Survey) askOne(ctx context.Context, m raftnode.Member) (string, nodeState) {
 	who := fmt.Sprintf("node %s (%s)", m.Name, m.Address)
-	conn, err := s.Peers.Conn(m.Address)
+	conn, err := s.Peers.Conn(string(m.ID))
 	if err != nil {
 		return who + ": " + err.Error(), silent
 	}
