@@ -28,7 +28,7 @@ their workers are connected, since these keep them. The answer holds for one nod
 Exit codes:
   0  yes
   3  no: the cluster has no quorum, or cannot be reached
-  4  no: votes or build logs depend on the node
+  4  no: votes or build logs depend on the node, or it would not start again with its present TLS files
   7  unknown: the votes suffice, but the leader's release cannot count build logs; --votes-only leaves them out
   2  there is no such node`
 

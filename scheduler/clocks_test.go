@@ -116,9 +116,9 @@ func TestTheSkewIsMeasuredAndShown(t *testing.T) {
 		t.Fatal(err)
 	}
 	const ahead = 100 * time.Second // a slow machine is not
-	members := []raftnode.Member{{Peer: raftnode.Peer{Name: "n1", Address: "127.0.0.1:1"}, Voter: true}}
+	members := []raftnode.Member{{Peer: raftnode.Peer{ID: "n1", Name: "n1", Address: "127.0.0.1:1"}, Voter: true}}
 	for _, name := range []string{"n2", "n3"} {
-		members = append(members, raftnode.Member{Peer: raftnode.Peer{Name: name, Address: serveClock(t, id, ahead)}, Voter: true})
+		members = append(members, raftnode.Member{Peer: raftnode.Peer{ID: raftnode.NodeID(name), Name: name, Address: serveClock(t, id, ahead)}, Voter: true})
 	}
 	set := peers.New(peers.Config{
 		Credentials: id.Dialing(), Cluster: func() string { return "" }, Members: func() []raftnode.Member { return members },

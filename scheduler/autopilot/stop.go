@@ -27,7 +27,8 @@ type StopFacts struct {
 }
 
 // CheckStops decides for each member whether it may be stopped or replaced now: the other voters
-// that are ready must be a majority, and it must not have the only copy of a build log.
+// that are ready must be a majority, it must be able to start again, and it must not have the only
+// copy of a build log.
 func (f StopFacts) CheckStops() (checks []*pb.StopCheck) {
 	for _, m := range f.Members {
 		checks = append(checks, f.checkStop(m))
@@ -40,6 +41,9 @@ func (f StopFacts) checkStop(m *pb.Member) *pb.StopCheck {
 	c := &pb.StopCheck{Name: m.Name, NodeId: m.NodeId, Answer: StopYes, Logs: f.Logs[m.NodeId]}
 	if reason := f.countVotes(c); reason != "" {
 		c.Reasons = append(c.Reasons, reason)
+	}
+	if f.Statuses[m.NodeId].GetKeys().GetTlsRefusal() != "" {
+		c.Reasons = append(c.Reasons, "it would not start again with the TLS files that it has now: correct them first, as 'weir status' says")
 	}
 	if n := c.Logs.GetOnlyCopies(); n > 0 && !f.VotesOnly {
 		c.Reasons = append(c.Reasons, fmt.Sprintf("no other running node has some of its build logs (%d): "+

@@ -42,6 +42,7 @@ func TestCheckStops(t *testing.T) {
 		{"vvvvd", "yes yes yes yes yes", "", nil},
 		{"vvvdd", "no no no yes yes", "needs 3 of its 5", nil},
 		{"vvv", "no no no", "no quorum", func(f *StopFacts) { f.Quorum = false }},
+		{"vvv", "no yes yes", "would not start again", func(f *StopFacts) { f.Statuses["n1"].Keys = &pb.NodeKeys{TlsRefusal: "another CA"} }},
 		{"nvvv", "no yes yes yes", "build logs (2)", func(f *StopFacts) { f.Logs["n1"].OnlyCopies = 2 }},
 		{"vvv", "no yes yes", "workers are away (1)", func(f *StopFacts) { f.Logs["n1"].OnlyUnfinished = 1 }},
 		{"vvv", "yes yes yes", "", func(f *StopFacts) { f.Logs["n1"].BeingWritten = 9 }},
