@@ -21,16 +21,16 @@ const (
 	stopCheckInterval = time.Second     // between two questions with --wait
 )
 
-const mayStopHelp = `Say whether a node may be stopped, restarted or replaced now. It may if the other voters that are ready are a majority,
-and if other running nodes have all its build logs. Logs that are still being written do not stand in the way while
-their workers are connected, since these keep them. The answer holds for one node: ask again before the next.
+const mayStopHelp = "Say whether a node may be stopped, restarted or replaced now. It may if the other voters that are ready are a majority, " +
+	"and if other running nodes have all its build logs. Logs that are still being written do not stand in the way while " +
+	"their workers are connected, since these keep them. The answer holds for one node: ask again before the next." + `
 
 Exit codes:
   0  yes
+  2  there is no such node
   3  no: the cluster has no quorum, or cannot be reached
-  4  no: votes or build logs depend on the node, or it would not start again with its present TLS files
-  7  unknown: the votes suffice, but the leader's release cannot count build logs; --votes-only leaves them out
-  2  there is no such node`
+  4  no: votes or logs depend on the node, or it refuses its TLS files
+  7  unknown: the leader's release cannot count logs; see --votes-only`
 
 type mayStopOptions struct {
 	wait      time.Duration
