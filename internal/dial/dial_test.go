@@ -148,3 +148,24 @@ func TestParseProxy(t *testing.T) {
 		}
 	}
 }
+
+func TestLastOwnerEndsTheLookups(t *testing.T) {
+	server, host := dialtest.UseNameServer(t), dialtest.NewName()
+	server.Set(dialtest.Answer{Silent: true})
+	first, last := OwnLookups(), OwnLookups()
+	Dialer{}.LearnNames(host + ":1")
+	pending := pendingLookup([]string{host + ":1"})
+	first()
+	first()
+	if !pending.isRunning() {
+		t.Error("the look-up ended while it had an owner")
+	}
+	last()
+	if pending.isRunning() {
+		t.Error("the look-up outlives its owners")
+	}
+	server.Set(dialtest.Loopback)
+	if ips, err := LookUp(t.Context(), host); err != nil {
+		t.Errorf("the next look-up: %v, %v", ips, err)
+	}
+}

@@ -3,6 +3,7 @@ package dial
 import (
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -33,14 +34,43 @@ type name struct {
 }
 
 type lookup struct {
-	begun time.Time
-	done  chan struct{}
+	begun  time.Time
+	cancel context.CancelFunc
+	done   chan struct{}
 }
 
 var (
-	mu    sync.Mutex // guards names and their fields
-	names = map[string]*name{}
+	mu      sync.Mutex // guards these variables and the fields of names
+	names   = map[string]*name{}
+	running = map[*lookup]bool{}
+	owners  int
 )
+
+// OwnLookups makes the caller an owner of the process's look-ups, which outlive the calls that
+// begin them. When the last owner calls release, that ends the look-ups and waits for them. Known
+// addresses stay. Further calls of release do nothing.
+func OwnLookups() (release func()) {
+	mu.Lock()
+	defer mu.Unlock()
+	owners++
+	return sync.OnceFunc(func() {
+		for _, l := range dropOwner() {
+			l.cancel()
+			<-l.done
+		}
+	})
+}
+
+// dropOwner returns the look-ups that no longer have an owner.
+func dropOwner() []*lookup {
+	mu.Lock()
+	defer mu.Unlock()
+	if owners--; owners > 0 {
+		return nil
+	}
+	maps.DeleteFunc(names, func(_ string, n *name) bool { return n.ips == nil }) // the next owner waits for a first answer again
+	return slices.Collect(maps.Keys(running))
+}
 
 func isName(host string) bool {
 	_, err := netip.ParseAddr(host)
@@ -150,7 +180,9 @@ func startLookup(host string) *name {
 	if n != nil && n.latest.isRunning() {
 		return n
 	}
-	l := &lookup{time.Now(), make(chan struct{})}
+	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
+	l := &lookup{time.Now(), cancel, make(chan struct{})}
+	running[l] = true
 	if n == nil {
 		if len(names) >= maxNames {
 			clear(names) // no cluster has that many
@@ -160,13 +192,15 @@ func startLookup(host string) *name {
 	}
 	n.latest = l
 	resolver := net.DefaultResolver
-	go func() { // belongs to the process, and ends within lookupTimeout
-		ips, err := askServers(resolver, host)
+	go func() { // the last owner waits for it
+		defer cancel()
+		ips, err := askServers(ctx, resolver, host)
 		mu.Lock()
 		defer mu.Unlock()
 		if n.err = err; len(ips) > 0 {
 			n.ips = ips
 		}
+		delete(running, l)
 		close(l.done)
 	}()
 	return n
@@ -174,10 +208,10 @@ func startLookup(host string) *name {
 
 // askServers asks the system's resolver. While that does not answer, it also asks the second name
 // server, and then the third. Only their addresses count, not their errors: they may know less.
-func askServers(system *net.Resolver, host string) ([]string, error) {
+func askServers(ctx context.Context, system *net.Resolver, host string) ([]string, error) {
 	var asking sync.WaitGroup
 	defer asking.Wait()
-	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	found := make(chan []string, maxServers)
 	for skip := 1; skip < maxServers; skip++ {

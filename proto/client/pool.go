@@ -47,12 +47,14 @@ type pool struct {
 	members *members      // nil: the addresses are fixed
 	level   atomic.Uint32 // a feature level that the cluster has reached; it never goes down
 
+	releaseLookups func()
+
 	mu      sync.Mutex
 	current int
 }
 
 func newPool(addrs []string, creds credentials.TransportCredentials, header metadata.MD, agent string, dialer dial.Dialer) (*pool, error) {
-	p := &pool{header: header, creds: creds, agent: agent, dialer: dialer, addrs: slices.Clone(addrs)}
+	p := &pool{header: header, creds: creds, agent: agent, dialer: dialer, addrs: slices.Clone(addrs), releaseLookups: dial.OwnLookups()}
 	for _, addr := range addrs {
 		n, err := p.newNode(addr)
 		if err != nil {
@@ -94,6 +96,7 @@ func (p *pool) awaitNames(ctx context.Context) {
 }
 
 func (p *pool) close() error {
+	defer p.releaseLookups()
 	var all error
 	if p.members != nil {
 		all = p.members.close()

@@ -125,6 +125,7 @@ func (s *Session) Pruned() {
 // Run keeps a session with the cluster until ctx ends, and then returns nil. It returns a
 // *RefusedError if the cluster will never accept this worker.
 func (s *Session) Run(ctx context.Context) error {
+	defer dial.OwnLookups()()
 	defer s.closeAll()
 	s.pacing = pacing{started: time.Now()}
 	first := true
