@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -13,23 +14,48 @@ import (
 // member with the same name or address, adds the node as a non-voter, and promotes it once it
 // has caught up. The node repeats its request until it votes.
 func (n *Node) admit(ctx context.Context, p Peer) (voter bool, err error) {
-	for _, m := range n.Members() {
-		switch {
-		case m.ID == p.ID && m.Peer == p && m.Voter:
-			return true, nil
-		case m.ID == p.ID && m.Peer == p:
-			err := n.promoteJoiner(ctx, p.ID)
-			return err == nil, err
-		case m.ID == p.ID:
-			err := n.move(ctx, m, p)
-			return m.Voter && err == nil, err
-		case m.Name == p.Name || m.Address == p.Address:
-			if err := n.replace(ctx, m, p); err != nil {
-				return false, err
-			}
+	members := n.Members()
+	i := slices.IndexFunc(members, func(m Member) bool { return m.ID == p.ID })
+	if i < 0 {
+		return false, n.admitNew(ctx, members, p)
+	}
+	m := members[i]
+	m.Peer, _ = n.storedPeer(p.ID) // the node asks until the configuration has its address
+	switch {
+	case m.Peer != p:
+		err := n.move(ctx, m, p)
+		return m.Voter && err == nil, err
+	case m.Voter:
+		return true, nil
+	}
+	err = n.promoteJoiner(ctx, p.ID)
+	return err == nil, err
+}
+
+// admitNew adds a node that is not a member. It replaces one member at most: if one has its name and
+// another its address, the second has probably moved, and still has its data.
+func (n *Node) admitNew(ctx context.Context, members []Member, p Peer) error {
+	members = slices.DeleteFunc(members, func(m Member) bool { return m.Name != p.Name && m.Address != p.Address })
+	if len(members) > 1 {
+		return fmt.Errorf("%w: both %s and %s have that name or address: start the one that has moved, or remove it", ErrRefused, members[0].Peer, members[1].Peer)
+	}
+	for _, m := range members {
+		if err := n.replace(ctx, m, p); err != nil {
+			return err
 		}
 	}
-	return false, n.AddNonvoter(ctx, p)
+	return n.AddNonvoter(ctx, p)
+}
+
+// isInTheWay reports whether another member, as stored, has p's name or address. A member that has
+// proved to be at an address may take it: the other one has left, as when two swap.
+func (n *Node) isInTheWay(other, p Peer) bool {
+	isProved := n.addresses.hasFound(p) || p == n.self && !n.alive(other.ID)
+	other = n.addresses.locate(other)
+	if other.ID == n.self.ID {
+		other.Address = n.self.Address
+	}
+	return other.Name == p.Name || other.Address == p.Address && !isProved
 }
 
 // ErrNoVote is Config.MayVote's answer for a member that is to serve without a vote.
@@ -50,10 +76,9 @@ func (n *Node) move(ctx context.Context, m Member, p Peer) error {
 	if n.term.Load() == nil {
 		return ErrNotLeader
 	}
-	n.log.Info("member changed its name or address", "from", m.Peer, "to", p, "id", p.ID)
 	err := n.change(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
 		for _, s := range now {
-			if other := peerOf(s); other.ID != p.ID && (other.Name == p.Name || other.Address == p.Address) {
+			if other := peerOf(s); other.ID != p.ID && n.isInTheWay(other, p) {
 				return nil, fmt.Errorf("%w: %s has that name or address", ErrRefused, other)
 			}
 		}
@@ -65,6 +90,7 @@ func (n *Node) move(ctx context.Context, m Member, p Peer) error {
 	if err != nil {
 		return err
 	}
+	n.log.Info("member changed its name or address", "from", m.Peer, "to", p, "id", p.ID)
 	return n.changed(ctx, "move", p, movedFrom(m.Peer, p))
 }
 

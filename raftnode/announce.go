@@ -89,6 +89,7 @@ func (n *Node) hello(ctx context.Context, address string) answer {
 		a.peer = Peer{ID: NodeID(r.NodeId), Name: r.Name, Address: r.Address}
 		a.cluster, a.expect, a.says = ClusterID(r.ClusterId), int(r.BootstrapExpect), r.Says
 		a.timings = timingsOf(r.Timings)
+		n.noteHint(a.peer.ID, a.peer.Address)
 		return nil
 	})
 	return a
@@ -174,7 +175,11 @@ func (n *Node) askToJoin(ctx context.Context) (report string, noVote bool) {
 		said = append(said, answer{address: addresses[i], says: reply.Why})
 	}
 	waits := "joining cluster " + string(n.cluster())
-	if !led {
+	switch {
+	case led:
+	case n.hasState:
+		waits += ", which has no leader yet: if this lasts, start the members that are down, and put the new addresses of those that have moved into --join"
+	default:
 		waits += ", which has no leader yet: if this lasts, start the members that are down, and restore the data directories of those that are empty"
 	}
 	return describe(waits, said), false
@@ -229,6 +234,9 @@ func (n *Node) joinAddresses() []string {
 	}
 	for _, m := range n.Members() {
 		add(m.Address)
+	}
+	for _, p := range n.storedPeers() { // a member may have moved back, or taken this node's old address
+		add(p.Address)
 	}
 	for _, a := range append(slices.Clone(n.config.Join), n.foundAddresses(nil)...) {
 		add(a)

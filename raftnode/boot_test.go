@@ -263,7 +263,7 @@ func TestALoneNodeMayMove(t *testing.T) {
 	c.startAll()
 	c.propose("b")
 	eventually(t, "the new address", func() error {
-		if m := c.nodes[0].node.Members(); m[0].Address != c.nodes[0].addr {
+		if m := c.nodes[0].node.storedPeers(); m[0].Address != c.nodes[0].addr {
 			return fmt.Errorf("%v", m)
 		}
 		return nil
@@ -294,7 +294,7 @@ func TestAMovedNodeIsFoundAgain(t *testing.T) {
 	c.propose("a")
 	c.converge("a")
 	eventually(t, "the new address", func() error {
-		for _, m := range c.leader().node.Members() {
+		for _, m := range c.leader().node.storedPeers() {
 			if m.Name == moved.name && m.Address == moved.addr {
 				return nil
 			}

@@ -23,6 +23,7 @@ const (
 	nodeIDFile    = "node-id"
 	clusterIDFile = "cluster-id"
 	byHandFile    = "added-by-hand"
+	addressesFile = "member-addresses"
 	lockFile      = "lock"
 )
 

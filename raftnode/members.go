@@ -35,8 +35,8 @@ const changeTimeout = 10 * time.Second
 // caughtUp is how many entries a non-voter may be behind the leader and still become a voter.
 const caughtUp = 64
 
-// Members returns the latest configuration that this node knows. Only the leader knows Contact
-// and Match.
+// Members returns the latest configuration that this node knows, with the addresses at which it has
+// found members that have moved. Only the leader knows Contact and Match.
 func (n *Node) Members() []Member {
 	r := n.raft.Load()
 	if r == nil {
@@ -46,7 +46,10 @@ func (n *Node) Members() []Member {
 	leading, gossip := r.State() == raft.Leader, n.gossip.Load()
 	var members []Member
 	for _, s := range servers(r) {
-		m := Member{Peer: peerOf(s), Voter: s.Suffrage == raft.Voter, Leader: s.ID == leader, Contact: -1}
+		m := Member{Peer: n.addresses.locate(peerOf(s)), Voter: s.Suffrage == raft.Voter, Leader: s.ID == leader, Contact: -1}
+		if m.ID == n.self.ID {
+			m.Address = n.self.Address
+		}
 		if leading {
 			n.addContact(&m, r.CommitIndex())
 		} else if gossip != nil {
@@ -87,7 +90,7 @@ func servers(r *raft.Raft) []raft.Server { return r.GetConfiguration().Configura
 
 func (n *Node) otherVoters() (peers []Peer) {
 	for _, s := range n.voterServers() {
-		peers = append(peers, peerOf(s))
+		peers = append(peers, n.addresses.locate(peerOf(s)))
 	}
 	return peers
 }
@@ -170,7 +173,7 @@ func (n *Node) AddNonvoter(ctx context.Context, p Peer) error {
 			switch other := peerOf(s); {
 			case other.ID == p.ID:
 				action, detail = "move", movedFrom(other, p)
-			case other.Name == p.Name || other.Address == p.Address:
+			case n.isInTheWay(other, p):
 				return nil, fmt.Errorf("%w: %s has that name or address: remove it first", ErrRefused, other)
 			}
 		}

@@ -36,6 +36,7 @@ func (s *MembershipServer) Hello(ctx context.Context, r *pb.HelloRequest) (*pb.H
 	if err := callerIs(ctx, r.Name); err != nil {
 		return nil, err
 	}
+	s.node.noteHint(NodeID(r.NodeId), r.Address)
 	now := time.Now()
 	if skew := now.Sub(time.UnixMilli(r.NowMs)).Abs(); skew > maxSkew {
 		return nil, status.Errorf(codes.FailedPrecondition, "the clocks of %s and %s differ by %v: correct them", r.Name, s.node.self.Name, skew.Round(time.Second))
@@ -79,6 +80,7 @@ func (s *MembershipServer) Join(ctx context.Context, r *pb.JoinRequest) (*pb.Joi
 	if err := checkHostPort(r.Address); err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
+	s.node.noteHint(NodeID(r.NodeId), r.Address)
 	st := s.node.Status()
 	reply := &pb.JoinReply{ClusterId: string(st.ClusterID), LeaderAddress: st.Leader.Address}
 	if st.Leads {
@@ -153,11 +155,11 @@ func (s *MembershipServer) AddMember(ctx context.Context, r *pb.AddMemberRequest
 	if err := checkHostPort(p.Address); err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	m, err := s.node.find(r.NodeId)
+	m, _ := s.node.find(r.NodeId) // it may be new
 	if m.Voter && !r.Voter {
 		return nil, s.toStatus(fmt.Errorf("%w: %s is a voter already; to make it a non-voter, run 'weir raft demote %s'", ErrRefused, m.Peer, m.Name))
 	}
-	if err != nil || m.Peer != p {
+	if stored, _ := s.node.storedPeer(p.ID); stored != p {
 		if err := s.node.AddNonvoter(ctx, p); err != nil {
 			return nil, s.toStatus(err)
 		}
@@ -167,7 +169,8 @@ func (s *MembershipServer) AddMember(ctx context.Context, r *pb.AddMemberRequest
 			return nil, s.toStatus(err)
 		}
 	}
-	if m, err = s.node.find(r.NodeId); err != nil {
+	m, err := s.node.find(r.NodeId)
+	if err != nil {
 		return nil, s.toStatus(err)
 	}
 	return &pb.AddMemberReply{Member: m.proto()}, nil
@@ -215,18 +218,27 @@ func (s *MembershipServer) TransferLeadership(ctx context.Context, r *pb.Transfe
 
 // callerIs compares the name in a request with the caller's certificate.
 func callerIs(ctx context.Context, name string) error {
-	p, ok := peer.FromContext(ctx)
-	if !ok {
+	p, _ := peer.FromContext(ctx)
+	own := certifiedName(p)
+	if own == "" {
 		return status.Error(codes.Unauthenticated, errNotANode.Error())
 	}
-	info, ok := p.AuthInfo.(credentials.TLSInfo)
-	if !ok || len(info.State.VerifiedChains) == 0 || !mtls.IsNode(info.State.PeerCertificates[0]) {
-		return status.Error(codes.Unauthenticated, errNotANode.Error())
-	}
-	if own := mtls.NodeName(info.State.PeerCertificates[0]); own != name {
+	if own != name {
 		return status.Errorf(codes.PermissionDenied, "the certificate is for node %q, but the caller's name is %q: start it with --name %s, or give it a certificate of its own", own, name, own)
 	}
 	return nil
+}
+
+// certifiedName returns the name in the verified certificate of a node, or "" for any other peer.
+func certifiedName(p *peer.Peer) string {
+	if p == nil {
+		return ""
+	}
+	info, ok := p.AuthInfo.(credentials.TLSInfo)
+	if !ok || len(info.State.VerifiedChains) == 0 || !mtls.IsNode(info.State.PeerCertificates[0]) {
+		return ""
+	}
+	return mtls.NodeName(info.State.PeerCertificates[0])
 }
 
 // sameCluster refuses a caller that names another cluster.

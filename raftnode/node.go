@@ -40,6 +40,7 @@ type Node struct {
 	proposer  *proposer
 	verifier  *verifier
 	contacts  *contacts
+	addresses addressBook
 	removed   atomic.Bool // the leader says that this node is not a member
 	prober    *prober
 	stream    *stream
@@ -82,7 +83,7 @@ func Open(config Config, machine Machine) (*Node, error) {
 	n.profiles, n.catchUp = newProfiles(config.Profile, n.log), newCatchUp(config.Profile)
 	n.stream = &stream{
 		self: n.self, listener: config.Raft, dialTLS: config.DialTLS, dial: config.Dial, timeout: config.Profile.RPC,
-		log: n.log.Named("stream"), audit: config.Audit, metrics: n.metrics, profiles: n.profiles, node: n,
+		log: n.log.Named("stream"), audit: config.Audit, metrics: n.metrics, profiles: n.profiles, addresses: &n.addresses, node: n,
 		conns: make(chan *trackedConn),
 	}
 	n.stream.life, n.stream.end = context.WithCancel(context.Background())

@@ -13,7 +13,7 @@ const ResetHint = "run 'weir server reset', then start the node: it copies the d
 
 // resetFiles are the files of a node's identity and Raft data. The node's id goes first: without
 // it, a node refuses the rest of the data, so an interrupted reset can be repeated.
-var resetFiles = []string{nodeIDFile, boltLogFile, walLogDir, snapshotDir, stableFile, clusterIDFile, byHandFile, formatFile, unfitFile, keyringFile}
+var resetFiles = []string{nodeIDFile, boltLogFile, walLogDir, snapshotDir, stableFile, clusterIDFile, byHandFile, addressesFile, formatFile, unfitFile, keyringFile}
 
 // Reset moves a stopped node's identity and Raft data, and the files named by others, into a new
 // directory inside its data directory, and returns that directory. The node then starts as a new

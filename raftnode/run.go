@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/weirbuild/weir/internal/dial"
 )
 
 // Run makes or joins the cluster and then takes part in it until ctx ends. For each term that
@@ -26,6 +28,7 @@ import (
 // When ctx ends, a leader first transfers leadership; then Raft stops and the stores are
 // closed. A node runs once.
 func (n *Node) Run(ctx context.Context, lead func(term context.Context) error) (err error) {
+	defer dial.OwnLookups()()
 	work, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer func() { err = errors.Join(err, n.closeStores()) }()
 	var parts sync.WaitGroup
@@ -70,6 +73,8 @@ func (n *Node) takePart(ctx, work context.Context, parts *sync.WaitGroup, terms 
 		func() { n.proposer.run(work, r) },
 		func() { n.verifier.run(work, r) },
 		func() { n.announce(work) },
+		func() { n.findMembers(work) },
+		func() { n.saveAddresses(work) },
 		func() { n.noticeRemoval(work) },
 		func() { n.followLeaders(work, r) },
 		func() { n.askCommitted(work) },

@@ -29,6 +29,8 @@ type stream struct {
 	profiles *profiles
 	node     host
 
+	addresses *addressBook
+
 	conns chan *trackedConn // for Raft
 	life  context.Context   // of every connection
 	end   context.CancelFunc
@@ -167,6 +169,11 @@ func (s *stream) open(ctx context.Context, to Peer, want purpose, cluster Cluste
 	conn := tls.Client(raw, config)
 	stop := context.AfterFunc(ctx, func() { raw.Close() })
 	err = conn.HandshakeContext(ctx)
+	if err == nil && s.addresses.hasFound(to) { // at its stored address, a member may have a new name
+		if name := mtls.NodeName(conn.ConnectionState().PeerCertificates[0]); name != to.Name {
+			err = fmt.Errorf("node %s answers at %s, not %s", name, to.Address, to.Name)
+		}
+	}
 	if err == nil {
 		var reply preambleReply
 		reply, err = greet(conn, preamble{For: want, Cluster: cluster, ID: s.self.ID, Name: s.self.Name, To: to.ID, Timings: s.profiles.own}, to)
@@ -203,7 +210,7 @@ func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 	}
 	ctx, cancel := context.WithTimeout(s.life, min(timeout, s.timeout))
 	defer cancel()
-	conn, err := s.open(ctx, to, forRaft, s.node.cluster())
+	conn, err := s.open(ctx, s.addresses.locate(to), forRaft, s.node.cluster())
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,82 @@
+package raftnode
+
+import (
+	"slices"
+	"sync"
+)
+
+// maxHints limits how many addresses wait to be checked.
+const maxHints = 64
+
+// addressBook has the addresses of members that have moved, until Raft's configuration has them:
+// only a leader can change that, and an election needs the new addresses first.
+type addressBook struct {
+	mu    sync.Mutex
+	moved map[NodeID]relocation
+	hints []string // where a member is said to be; not checked yet
+}
+
+// relocation says where a member has proved to be. It holds only while the configuration has the
+// member as stored: what a leader writes later is newer.
+type relocation struct {
+	stored  Peer
+	address string
+}
+
+// locate returns a member of the configuration with its present address.
+func (b *addressBook) locate(stored Peer) Peer {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if r, ok := b.moved[stored.ID]; ok && r.stored == stored {
+		stored.Address = r.address
+	}
+	return stored
+}
+
+// hasFound reports whether p's address comes from the book.
+func (b *addressBook) hasFound(p Peer) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	r, ok := b.moved[p.ID]
+	return ok && r.stored.Name == p.Name && r.address == p.Address
+}
+
+// record notes where a member has proved to be.
+func (b *addressBook) record(stored Peer, address string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if address == stored.Address {
+		delete(b.moved, stored.ID)
+		return
+	}
+	if b.moved == nil {
+		b.moved = map[NodeID]relocation{}
+	}
+	b.moved[stored.ID] = relocation{stored, address}
+}
+
+// dropOutdated forgets the members that the configuration has changed or removed.
+func (b *addressBook) dropOutdated(stored []Peer) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for id, r := range b.moved {
+		if !slices.Contains(stored, r.stored) {
+			delete(b.moved, id)
+		}
+	}
+}
+
+func (b *addressBook) addHint(address string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.hints) < maxHints && !slices.Contains(b.hints, address) {
+		b.hints = append(b.hints, address)
+	}
+}
+
+func (b *addressBook) takeHints() (addresses []string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	addresses, b.hints = b.hints, nil
+	return addresses
+}

@@ -1,0 +1,141 @@
+package raftnode
+
+import (
+	"context"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/peer"
+
+	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const (
+	// hintInterval is how long a hint may wait to be checked.
+	hintInterval = 250 * time.Millisecond
+	// searchInterval is how often a node without a leader asks every address that it knows.
+	searchInterval = time.Second
+)
+
+// findMembers looks for members that have moved, until ctx ends. While there is a leader, it
+// only checks hints.
+func (n *Node) findMembers(ctx context.Context) {
+	look := time.NewTicker(hintInterval)
+	defer look.Stop()
+	var searched time.Time
+	for {
+		select {
+		case <-look.C:
+		case <-ctx.Done():
+			return
+		}
+		stored := n.storedPeers()
+		n.addresses.dropOutdated(stored)
+		addresses := n.addresses.takeHints()
+		if _, led := n.Leader(); !led && len(stored) > 0 && time.Since(searched) >= searchInterval {
+			searched = time.Now()
+			addresses = append(addresses, n.joinAddresses()...)
+		}
+		slices.Sort(addresses)
+		var asking sync.WaitGroup
+		for _, address := range slices.Compact(addresses) {
+			asking.Go(func() { n.identifyNodeAt(ctx, address) })
+		}
+		asking.Wait()
+	}
+}
+
+// identifyNodeAt asks who is at an address. It believes a node of this cluster that advertises
+// the address, and has a member's id and a certificate for that member's name. Without a leader,
+// what the node says about other members is a hint.
+func (n *Node) identifyNodeAt(ctx context.Context, address string) {
+	var s *pb.NodeStatus
+	var remote peer.Peer
+	err := n.callAny(ctx, address, func(ctx context.Context, c pb.MembershipClient) (err error) {
+		s, err = c.Status(ctx, &pb.StatusRequest{}, grpc.Peer(&remote))
+		return err
+	})
+	if err != nil || ClusterID(s.ClusterId) != n.cluster() {
+		return
+	}
+	stored, isMember := n.storedPeer(NodeID(s.NodeId))
+	switch {
+	case s.Address != address:
+		n.noteHint(NodeID(s.NodeId), s.Address)
+	case isMember && stored.ID != n.self.ID && certifiedName(&remote) == stored.Name && n.addresses.locate(stored).Address != address:
+		n.log.Info("found a member at another address", "member", stored.Name, "address", address, "before", stored.Address)
+		n.addresses.record(stored, address)
+	}
+	if _, led := n.Leader(); !led {
+		for _, m := range s.Members {
+			n.noteHint(NodeID(m.NodeId), m.Address)
+		}
+	}
+}
+
+// noteHint has an address checked, if it would be news that a member is there.
+func (n *Node) noteHint(id NodeID, address string) {
+	stored, isMember := n.storedPeer(id)
+	if isMember && id != n.self.ID && n.addresses.locate(stored).Address != address && checkHostPort(address) == nil {
+		n.addresses.addHint(address)
+	}
+}
+
+// storedPeers returns the members with the addresses in Raft's configuration.
+func (n *Node) storedPeers() (peers []Peer) {
+	if r := n.raft.Load(); r != nil {
+		for _, s := range servers(r) {
+			peers = append(peers, peerOf(s))
+		}
+	}
+	return peers
+}
+
+func (n *Node) storedPeer(id NodeID) (Peer, bool) {
+	for _, p := range n.storedPeers() {
+		if p.ID == id {
+			return p, true
+		}
+	}
+	return Peer{}, false
+}
+
+// saveAddresses keeps the other members' addresses in a file, until ctx ends.
+func (n *Node) saveAddresses(ctx context.Context) {
+	look := time.NewTicker(hintInterval)
+	defer look.Stop()
+	saved, said := StoredAddresses(n.config.DataDir), repeats{after: time.Hour}
+	for running := true; running; {
+		select {
+		case <-look.C:
+		case <-ctx.Done():
+			running = false
+		}
+		var now []string
+		for _, p := range n.storedPeers() {
+			if p.ID != n.self.ID {
+				now = append(now, n.addresses.locate(p).Address)
+			}
+		}
+		if len(now) == 0 || slices.Equal(now, saved) {
+			continue
+		}
+		if err := n.dir.writeID(addressesFile, strings.Join(now, "\n")); err == nil {
+			saved = now
+		} else if said.news("") {
+			n.log.Warn("cannot save the members' addresses; trying again", "error", err)
+		}
+	}
+}
+
+// StoredAddresses returns where a stopped node last knew the other members to be, even if its
+// log is damaged. The result is empty if that cannot be read.
+func StoredAddresses(dir string) []string {
+	text, _ := smallfile.Read(filepath.Join(dir, addressesFile))
+	return slices.DeleteFunc(strings.Fields(string(text)), func(a string) bool { return checkHostPort(a) != nil })
+}
