@@ -128,7 +128,7 @@ func judge(own []byte, sums [][]byte) verdict {
 }
 
 func (c *sameState) ask(ctx context.Context, m raftnode.Member, index uint64) []byte {
-	conn, err := c.peers.Conn(m.Address)
+	conn, err := c.peers.Conn(string(m.ID))
 	if err != nil {
 		return nil // it is down, which is reported elsewhere
 	}

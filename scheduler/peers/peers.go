@@ -37,54 +37,63 @@ type Set struct {
 	Config
 
 	mu     sync.Mutex
-	conns  map[string]*spread.Conn // by address
+	conns  map[target]*spread.Conn
 	closed bool
 }
+
+// target is what a connection leads to. Without a name, any node at the address will do.
+type target struct{ name, address string }
 
 // New returns a set without connections; they are made on demand.
 func New(c Config) *Set {
 	if c.Dial == nil {
 		c.Dial = dial.Dialer{}.Dial
 	}
-	return &Set{Config: c, conns: map[string]*spread.Conn{}}
+	return &Set{Config: c, conns: map[target]*spread.Conn{}}
 }
 
 // Members returns the members of the cluster, this node among them.
 func (s *Set) Members() []raftnode.Member { return s.Config.Members() }
 
 // Conn returns the connection to a member, given by its node id or address. It does not wait
-// until the connection is up; calls on it do, or fail.
+// until the connection is up; calls on it do, or fail. They fail if another node is at the member's address.
 func (s *Set) Conn(member string) (grpc.ClientConnInterface, error) {
-	address, err := s.address(member)
+	to, err := s.findTarget(member)
 	if err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		return nil, fmt.Errorf("connect to %s: this node is stopping", address)
+		return nil, fmt.Errorf("connect to %s: this node is stopping", to.address)
 	}
-	if c, ok := s.conns[address]; ok {
+	if c, ok := s.conns[to]; ok {
 		return c, nil
 	}
-	c, err := spread.New(func() (*grpc.ClientConn, error) { return grpc.NewClient("passthrough:///"+address, s.options()...) })
+	c, err := spread.New(func() (*grpc.ClientConn, error) {
+		return grpc.NewClient("passthrough:///"+to.address, s.options(to)...)
+	})
 	if err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", address, err)
+		return nil, fmt.Errorf("connect to %s: %w", to.address, err)
 	}
-	s.conns[address] = c
+	s.conns[to] = c
 	return c, nil
 }
 
-func (s *Set) address(member string) (string, error) {
+func (s *Set) findTarget(member string) (target, error) {
+	var found []target
 	for _, m := range s.Members() {
-		if string(m.ID) == member {
-			return m.Address, nil
+		if string(m.ID) == member || m.Address == member {
+			found = append(found, target{m.Name, m.Address})
 		}
 	}
-	if _, _, err := net.SplitHostPort(member); err != nil {
-		return "", fmt.Errorf("connect to %q: it is neither a member's id nor an address", member)
+	if len(found) == 1 {
+		return found[0], nil
 	}
-	return member, nil
+	if _, _, err := net.SplitHostPort(member); err != nil {
+		return target{}, fmt.Errorf("connect to %q: it is neither a member's id nor an address", member)
+	}
+	return target{address: member}, nil
 }
 
 const (
@@ -97,6 +106,7 @@ const (
 // Run closes connections to addresses that no longer belong to a member, until ctx ends. It also
 // learns the members' IP addresses: a follower needs them for an election, whatever name servers do then.
 func (s *Set) Run(ctx context.Context) error {
+	defer dial.OwnLookups()()
 	ticker := time.NewTicker(pruneEvery)
 	defer ticker.Stop()
 	for learn := time.Tick(learnInterval); ; {
@@ -114,16 +124,16 @@ func (s *Set) Run(ctx context.Context) error {
 }
 
 func (s *Set) prune() {
-	kept := map[string]bool{}
+	kept := map[target]bool{}
 	for _, m := range s.Members() {
-		kept[m.Address] = true
+		kept[target{m.Name, m.Address}], kept[target{address: m.Address}] = true, true
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for address, c := range s.conns {
-		if !kept[address] {
+	for to, c := range s.conns {
+		if !kept[to] {
 			_ = c.Close() // its calls fail; the peer is gone
-			delete(s.conns, address)
+			delete(s.conns, to)
 		}
 	}
 }
@@ -141,10 +151,14 @@ func (s *Set) Close() error {
 	return errors.Join(errs...)
 }
 
-func (s *Set) options() []grpc.DialOption {
+func (s *Set) options(to target) []grpc.DialOption {
+	creds := s.Credentials
+	if to.name != "" {
+		creds = namedCredentials{creds, to.name}
+	}
 	return []grpc.DialOption{
 		grpc.WithContextDialer(s.Dial), // gRPC's own would use HTTPS_PROXY
-		grpc.WithTransportCredentials(s.Credentials),
+		grpc.WithTransportCredentials(creds),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
 			MinConnectTimeout: 2 * time.Second,

@@ -133,7 +133,7 @@ func TestRunPrunes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		set.conns["127.0.0.1:1"] = conn
+		set.conns[target{address: "127.0.0.1:1"}] = conn
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- set.Run(ctx) }()
@@ -190,5 +190,30 @@ func TestProxyIsNeverUsed(t *testing.T) {
 	child.Env = append(os.Environ(), "TEST_WITH_PROXY=1", "HTTPS_PROXY=http://"+proxy.Address, "NO_PROXY=", "no_proxy=")
 	if out, err := child.CombinedOutput(); err != nil || proxy.Tunnels.Load() > 0 {
 		t.Errorf("%d tunnels, %v: %s", proxy.Tunnels.Load(), err, out)
+	}
+}
+
+func TestAnotherNodeAtAMembersAddressIsRefused(t *testing.T) {
+	ca, err := mtls.NewAuthority("test", time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	address, stop := serve(t, newNode(t, ca, "n2"), "127.0.0.1:0")
+	defer stop()
+	members := []raftnode.Member{{Peer: raftnode.Peer{ID: "id-2", Name: "n2", Address: address}}, {Peer: raftnode.Peer{ID: "id-3", Name: "n3", Address: address}}}
+	set := New(Config{Credentials: newNode(t, ca, "n1").Dialing(), Cluster: func() string { return "" }, Members: func() []raftnode.Member { return members }})
+	defer set.Close()
+	ask := func(id string) error {
+		conn, err := set.Conn(id)
+		if err == nil {
+			_, err = pb.NewMembershipClient(conn).Status(t.Context(), &pb.StatusRequest{})
+		}
+		return err
+	}
+	if err := ask("id-2"); err != nil {
+		t.Error(err)
+	}
+	if err := ask("id-3"); err == nil || !strings.Contains(err.Error(), "node n2 answers at") {
+		t.Errorf("a call for n3: %v", err)
 	}
 }
