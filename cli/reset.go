@@ -10,6 +10,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/ui"
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler"
 )
 
@@ -33,8 +34,14 @@ func newServerReset(e *env) *cobra.Command {
 		if err := scheduler.CheckReset(*cfg); err != nil {
 			return offlineError(err)
 		}
-		if err := scheduler.MayReset(c.Context(), *cfg); err != nil && !force {
-			return &codedError{exitRefused, fmt.Errorf("%w (--force resets the node anyway: data that no other node has is then lost)", err)}
+		warning, refusal := scheduler.MayReset(c.Context(), *cfg)
+		if refusal != nil && !force {
+			return &codedError{exitRefused, fmt.Errorf("%w (--force resets the node anyway: data that no other node has is then lost)", refusal)}
+		} else if refusal != nil {
+			e.say("--force overrides this: %v\n%s", refusal, describeOwnState(scheduler.CountJobs(*cfg)))
+		}
+		if warning != "" {
+			e.say("%s", warning)
 		}
 		risk := describeOnlyCopies(scheduler.CountOnlyCopies(c.Context(), *cfg))
 		if risk != "" && remove && !force {
@@ -42,6 +49,9 @@ func newServerReset(e *env) *cobra.Command {
 				"no longer warns of build logs; or reset without --delete; or give them up with --force", risk)}
 		} else if risk != "" {
 			e.say("%s", risk)
+		}
+		if remove && (risk != "" || refusal != nil) {
+			e.say("--delete keeps no copy: what only this node has will be lost for good")
 		}
 		if err := e.confirm(yes, fmt.Sprintf("Reset the node in %s?", cfg.DataDir)); err != nil {
 			return err
@@ -60,6 +70,8 @@ func newServerReset(e *env) *cobra.Command {
 		advice := ": delete it once the node is ready."
 		if risk != "" {
 			advice = ". Do not delete it while you need these build logs: RECOVER.md says how to bring them back before you start the node."
+		} else if refusal != nil {
+			advice = ". Do not delete it before you have seen that the cluster has all its jobs."
 		}
 		e.say("the node is reset: start it, and it copies its data from the other nodes\nThe old data is in %s%s", kept, advice)
 		return nil
@@ -68,6 +80,14 @@ func newServerReset(e *env) *cobra.Command {
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	c.Flags().BoolVar(&force, "force", false, "reset the node even if no other node may have its data or its build logs")
 	return c
+}
+
+// describeOwnState says what is in a state that no other node is known to have.
+func describeOwnState(jobs int, last raftnode.LogEnd, err error) string {
+	if err != nil {
+		return fmt.Sprintf("this node's jobs cannot be counted (%v)", err)
+	}
+	return fmt.Sprintf("this node has %s, and the cluster's pools, clients and capabilities, up to %v", ui.Count(jobs, "job", "jobs"), last)
 }
 
 // describeOnlyCopies says which build logs would be lost with a node's data, or returns "".

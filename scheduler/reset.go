@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/state"
 )
 
 // Reset empties a stopped node and returns where its old data is. Its build logs go too: after a
@@ -19,43 +21,47 @@ func Reset(cfg Config, now time.Time) (kept string, err error) {
 }
 
 // MayReset asks the other nodes whether a stopped node can do without its data. An error says why
-// it must keep it. Of the configuration it needs DataDir, TLSDir and Join.
-func MayReset(ctx context.Context, cfg Config) error {
+// it must keep it; a warning, what may keep it from joining again. Of the configuration it needs
+// DataDir, TLSDir and Join.
+func MayReset(ctx context.Context, cfg Config) (warning string, err error) {
 	if len(cfg.Join) == 0 {
-		return errors.New("this node's configuration names no other node (--join), so its data may be the only copy")
+		return "", errors.New("this node's configuration names no other node (--join), so its data may be the only copy")
 	}
 	reports, err := surveyOthers(ctx, cfg)
 	if err != nil {
-		return fmt.Errorf("the other nodes cannot be asked whether they have this node's data: %w", err)
+		return "", fmt.Errorf("the other nodes cannot be asked whether they have this node's data: %w", err)
 	}
-	return mayReset(raftnode.StoredNodeID(cfg.DataDir), raftnode.StoredClusterID(cfg.DataDir), reports)
+	return describeOutdatedJoin(cfg.Join, reports), mayReset(raftnode.StoredNodeID(cfg.DataDir), raftnode.StoredClusterID(cfg.DataDir), reports)
 }
 
-// surveyOthers asks the nodes in the configuration, and the members that these know.
-func surveyOthers(ctx context.Context, cfg Config) ([]client.NodeReport, error) {
-	if len(cfg.Join) == 0 {
-		return nil, nil
-	}
-	reports, err := survey(ctx, cfg, cfg.Join)
-	if err != nil {
-		return nil, err
-	}
-	var others []string
+// describeOutdatedJoin returns a warning if nodes answer, but none at a join address.
+func describeOutdatedJoin(join []string, reports []client.NodeReport) string {
+	var found []string
 	for _, r := range reports {
-		for _, m := range r.Status.GetMembers() {
-			if m.Name != cfg.Name && !slices.Contains(cfg.Join, m.Address) && !slices.Contains(others, m.Address) {
-				others = append(others, m.Address)
-			}
+		if r.Status.GetClusterId() == "" {
+			continue
 		}
-	}
-	if len(others) > 0 {
-		more, err := survey(ctx, cfg, others)
-		if err != nil {
-			return nil, err
+		if slices.Contains(join, r.Address) {
+			return ""
 		}
-		reports = append(reports, more...)
+		found = append(found, r.Address)
 	}
-	return reports, nil
+	if len(found) == 0 {
+		return ""
+	}
+	return "no node of the cluster answers at a join address: put " + strings.Join(found, ", ") + " into --join before you start this node"
+}
+
+// CountJobs returns how many jobs the state of a stopped node has, and the last entry of its log.
+func CountJobs(cfg Config) (jobs int, last raftnode.LogEnd, err error) {
+	data, err := state.OpenSurvivor(raftnode.Config{DataDir: cfg.DataDir, LogStore: cfg.LogStore})
+	if err != nil {
+		return 0, last, err
+	}
+	for range data.State().AllJobs() {
+		jobs++
+	}
+	return jobs, raftnode.LogEnd{Term: data.LastTerm, Index: data.Last}, data.Close()
 }
 
 // mayReset demands a leader of the node's cluster. While this node is stopped, a leader needs a
@@ -83,7 +89,7 @@ func mayReset(self raftnode.NodeID, own raftnode.ClusterID, reports []client.Nod
 	case foreign != nil:
 		return fmt.Errorf("%s at %s belongs to another cluster: correct this node's --join addresses", foreign.Name, foreign.Address)
 	case answered == 0:
-		return errors.New("no other node with data answers, so this node's data may be the only copy: start the other nodes first")
+		return errors.New("no other node with data answers, so this node's data may be the only copy: start the other nodes first; if they have moved, put their new addresses into --join")
 	}
 	return errors.New("the other nodes have no leader, so this node's data may be needed for a majority: start more of the other nodes first; " +
 		"if a majority is lost for good, recover the node with the newest log ('weir server recover'), then reset this one")

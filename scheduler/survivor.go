@@ -29,7 +29,7 @@ type Survivor struct {
 }
 
 // OpenSurvivor reads the node's data directory and asks the other members for their state. Of
-// the configuration it needs DataDir, TLSDir and LogStore. The caller closes the survivor.
+// the configuration it needs DataDir, TLSDir, LogStore and Join. The caller closes the survivor.
 func OpenSurvivor(ctx context.Context, cfg Config, log hclog.Logger) (*Survivor, error) {
 	data, err := state.OpenSurvivor(raftnode.Config{
 		DataDir: cfg.DataDir, LogStore: cfg.LogStore, Name: cfg.Name, Advertise: cfg.advertised(), Logger: log,
@@ -81,34 +81,38 @@ func (s *Survivor) askOthers(ctx context.Context, cfg Config) {
 	if len(others) == 0 {
 		return
 	}
-	reports, err := survey(ctx, cfg, addresses)
+	reports, err := surveyOthers(ctx, cfg, addresses...)
 	for _, m := range others {
-		i := slices.IndexFunc(reports, func(r client.NodeReport) bool { return r.Address == m.Address })
-		switch {
-		case i < 0:
+		if err != nil {
 			m.Error = fmt.Sprint("not asked: ", err)
-		case reports[i].Err != nil:
-			m.Error = client.Brief(reports[i].Err)
-		case reports[i].Status.NodeId != m.NodeId:
-			m.Error = "lost its data"
-		default:
-			st := reports[i].Status
-			m.State, m.LastIndex, m.LastTerm, m.ClusterId = st.State, st.LastIndex, st.LastTerm, st.ClusterId
+		} else {
+			describeMember(m, reports)
 		}
 	}
 }
 
-func survey(ctx context.Context, cfg Config, addresses []string) ([]client.NodeReport, error) {
-	node, err := cfg.loadNode(hclog.NewNullLogger())
-	if err != nil {
-		return nil, err
+// describeMember fills in what the reports say about a member, wherever it is now.
+func describeMember(m *pb.SurvivorMember, reports []client.NodeReport) {
+	m.Error = "not asked"
+	for _, r := range reports {
+		if st := r.Status; st.GetNodeId() == m.NodeId {
+			m.Address, m.Error = st.Address, ""
+			m.State, m.LastIndex, m.LastTerm, m.ClusterId = st.State, st.LastIndex, st.LastTerm, st.ClusterId
+			return
+		}
 	}
-	cl, err := client.NewWithCredentials(addresses, node.Dialing(), client.Options{Agent: "weir/" + cfg.Version})
-	if err != nil {
-		return nil, err
+	for _, r := range reports {
+		switch {
+		case r.Status.GetName() == m.Name:
+			m.Error = "lost its data"
+			return
+		case r.Address != m.Address:
+		case r.Err != nil:
+			m.Error = client.Brief(r.Err)
+		default:
+			m.Error = r.Status.Name + " answers at its address"
+		}
 	}
-	defer cl.Close()
-	return cl.Survey(ctx), nil
 }
 
 // dropLogs drops the build logs of attempts that the node's state does not know: later attempts get
@@ -199,7 +203,7 @@ func (s *Survivor) recoveredOn(m *pb.SurvivorMember) (kept raftnode.LogEnd, ok b
 func (s *Survivor) MayFollow(first *pb.SurvivorMember) error {
 	switch kept, ok := s.recoveredOn(first); {
 	case first.State == "":
-		return fmt.Errorf("%s does not answer (%s): run this command there first, and start that node", first.Name, first.Error)
+		return fmt.Errorf("%s does not answer (%s): run this command there first, and start that node; if it has moved, add its address to --join", first.Name, first.Error)
 	case !ok:
 		return fmt.Errorf("%s was not recovered from this node's cluster: run this command there first; if you did, run 'weir server reset' here", first.Name)
 	case s.end().After(kept):

@@ -1,6 +1,7 @@
 package processtest
 
 import (
+	"fmt"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -60,4 +61,45 @@ func TestClusterMoves(t *testing.T) {
 	w.refused(w.weir(ci, "submit", "--pool", "p", "--", "true"), 0, "no address in the capability answers")
 	w.until("the refresh", func() bool { return strings.Contains(w.weir("", "cap", "refresh", ci).err, w.cluster.Nodes[2].Address) })
 	w.refused(w.weir(unused, "status"), 3)
+}
+
+// Commands on a stopped node find the others, though its log or its join addresses are outdated.
+func TestAllNodesMoveAtOnce(t *testing.T) {
+	t.Parallel()
+	w := start(t, local.Config{Profile: "default"})
+	capFile, ci := w.pool("p", nil), w.client("ci")
+	worker := w.worker("p", "w", capFile, 1)
+	job := w.submitted(ci, "echo", "from before")
+	w.holder(job)
+	w.must(worker.Stop())
+	w.stopNodes()
+	nodes := w.cluster.Nodes
+	oldJoin := nodes[1].Address
+	for _, n := range nodes {
+		var err error
+		n.Address, err = freeport.Find("127.0.0.1")
+		w.must(err)
+	}
+	w.must(w.cluster.StartNode(1))
+	w.must(w.cluster.StartNode(2))
+	w.until("recover to see the leader", func() bool {
+		return strings.Contains(strings.ReplaceAll(w.onNode(nodes[0], "recover").out, "\n", " "), "the cluster has a leader")
+	})
+
+	w.must(w.cluster.StartNode(0))
+	w.until("a capability with the new addresses", func() bool {
+		said := w.weir("", "cap", "refresh", ci, "--node", nodes[0].Address).err
+		return !slices.ContainsFunc(nodes, func(n *local.Node) bool { return !strings.Contains(said, n.Address) })
+	})
+	if log := w.ok(ci, "logs", fmt.Sprint(job)); !strings.Contains(log, "from before") {
+		t.Errorf("the log is %q", log)
+	}
+
+	w.must(nodes[0].Process.Stop())
+	var a answer
+	w.until("reset to find the leader", func() bool {
+		a = w.weir("", "server", "reset", "--yes", "--data-dir", nodes[0].DataDir(), "--tls-dir", nodes[0].TLSDir(), "--join", oldJoin)
+		return a.code == 0
+	})
+	w.refused(a, 0, nodes[1].Address, "into --join")
 }

@@ -2,6 +2,7 @@ package processtest
 
 import (
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -16,21 +17,57 @@ func TestResetCountsOnlyCopies(t *testing.T) {
 	holder := w.holder(w.submitted(ci, "echo", "only here"))
 	w.holder(w.submitted(ci, "echo", "and this"))
 	w.must(worker.Stop())
+	a := w.resetOnlyHolder(holder)
+	w.refused(a, 4, "the only copies of some build logs (", "--force")
+	a = w.onNode(holder, "reset", "--yes", "--force")
+	w.refused(a, 0, "the only copies of some build logs (", "Do not delete")
+}
+
+// The restored state does not know the log, but undoing the restore would need it.
+func TestResetCountsDisplacedLogs(t *testing.T) {
+	t.Parallel()
+	w := start(t, local.Config{Profile: "default"})
+	capFile, ci := w.pool("p", nil), w.client("ci")
+	file := filepath.Join(t.TempDir(), "backup")
+	w.ok(w.adminAt, "snapshot", "save", file)
+	worker := w.worker("p", "w", capFile, 1)
+	holder := w.holder(w.submitted(ci, "echo", "displaced"))
+	w.must(worker.Stop())
+	w.ok(w.adminAt, "snapshot", "restore", file, "--yes")
+	w.refused(w.resetOnlyHolder(holder), 4, "the only copies of some build logs (1, with ", "--force")
+	w.refused(w.onNode(holder, "reset", "--delete", "--force", "--yes"), 0, "build logs (1, with ", "lost for good")
+}
+
+func TestForcedResetCountsJobs(t *testing.T) {
+	t.Parallel()
+	w := start(t, local.Config{Profile: "default"})
+	w.pool("p", nil)
+	w.ok(w.client("ci"), "submit", "--pool", "p", "--detach", "--", "true")
+	leader, _ := w.leader()
+	w.stopNodes()
+	w.refused(w.onNode(leader, "reset", "--delete", "--force", "--yes"), 0, "may be the only copy", "this node has 1 job,", "lost for good")
+}
+
+func (w *world) stopNodes() {
+	w.t.Helper()
 	for _, n := range w.cluster.Nodes {
 		w.must(n.Process.Stop())
 	}
+}
+
+// resetOnlyHolder takes the build logs from the other nodes, and tries to delete the holder's data.
+func (w *world) resetOnlyHolder(holder *local.Node) (a answer) {
+	w.t.Helper()
+	w.stopNodes()
 	for i, n := range w.cluster.Nodes {
 		if n != holder {
 			w.must(os.RemoveAll(logsOf(n)))
 			w.must(w.cluster.StartNode(i))
 		}
 	}
-	var a answer
 	w.until("a leader without the holder", func() bool {
 		a = w.onNode(holder, "reset", "--delete", "--yes")
 		return a.code == 0 || strings.Contains(a.err, "build logs")
 	})
-	w.refused(a, 4, "the only copies of some build logs (", "--force")
-	a = w.onNode(holder, "reset", "--yes", "--force")
-	w.refused(a, 0, "the only copies of some build logs (", "Do not delete")
+	return a
 }
