@@ -66,7 +66,7 @@ func (c *clocks) ahead() string {
 	if ahead <= state.MaxAhead {
 		return ""
 	}
-	return fmt.Sprintf("the cluster's time is %v ahead of the nodes' clocks, so submits may be refused and waits end early: run 'weir raft set-time'", ahead.Round(time.Second))
+	return fmt.Sprintf("the cluster's time is %v ahead of the nodes' clocks, so submits may be refused and waits end early: run 'weir raft set-time' while the cluster has a leader", ahead.Round(time.Second))
 }
 
 // why returns what is wrong with this node's clock, or "".
@@ -159,7 +159,7 @@ func (c *clocks) ask(ctx context.Context, voters []raftnode.Member, at, own time
 			continue
 		}
 		asked.Go(func() {
-			conn, err := c.peers.Conn(m.Address)
+			conn, err := c.peers.Conn(string(m.ID))
 			if err != nil {
 				return // it is down, which is reported elsewhere
 			}

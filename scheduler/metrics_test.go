@@ -16,4 +16,5 @@ func TestTheMetricsAreDocumented(t *testing.T) {
 	}
 	defer s.close()
 	testenv.CheckMetrics(t, s.registry, "METRICS.md")
+	testenv.CheckCounters(t, s.registry, "../examples/monitoring")
 }

@@ -85,7 +85,11 @@ func (m *Model) Apply(c *pb.Command) fsm.Result {
 	m.endBackoffs()
 	m.expireWaitLimits()
 	for id, k := range m.keys {
-		if m.now-k.made > fsm.KeyWindow {
+		switch j := m.jobs[k.job-1]; {
+		case m.now-k.made <= fsm.KeyWindow:
+		case m.level >= 10 && j != nil && j.State != pb.JobState_JOB_STATE_SETTLED:
+			k.made = m.now
+		default:
 			delete(m.keys, id)
 		}
 	}

@@ -110,7 +110,7 @@ func (s *Service) obtain(ctx context.Context, key store.Key, log *pb.LogInfo, ha
 		return err
 	}
 	if info := s.stat(key); info.Damaged || info.Expired || info.Size > log.Bytes || info.Complete {
-		if err := s.Disk.Drop(key); err != nil {
+		if err := s.discardLog(key); err != nil {
 			return err
 		}
 	}

@@ -3,6 +3,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 	"github.com/weirbuild/weir/workerd/misconfig"
@@ -23,10 +25,12 @@ import (
 
 // limiter limits the resources of each attempt's program with a cgroup.
 type limiter struct {
-	groups      cgroup.Groups
-	prefix      string        // of the cgroups' names, since workers of one machine share a parent
-	limits      cgroup.Limits // for each attempt
+	groups cgroup.Groups
+	prefix string        // of the cgroups' names, since workers of one machine share a parent
+	limits cgroup.Limits // for each attempt
 	unavailable error         // why cgroups cannot be used
+	// partial is why some kinds of limit do not work, although the worker's own do.
+	partial error
 }
 
 // openLimiter removes the cgroups that an earlier worker left, and checks whether cgroups work.
@@ -42,7 +46,21 @@ func openLimiter(workDir string, l cgroup.Limits, log hclog.Logger) (*limiter, e
 	if f.unavailable != nil && root {
 		log.Warn("the number of processes of a job is not limited", "why", f.unavailable)
 	}
+	if f.unavailable == nil {
+		f.partial = cgroup.TryLimits(f.groups, f.prefix+"0")
+	}
+	if why := cmp.Or(f.unavailable, f.partial); why != nil {
+		log.Info("this worker gets no jobs with "+jobkind.Limits.String(), "why", why)
+	}
 	return f, nil
+}
+
+// Features implements executor.Partial.
+func (e *Executor) Features() jobkind.Features {
+	if e.limiter.unavailable != nil || e.limiter.partial != nil {
+		return jobkind.AllFeatures &^ jobkind.Limits
+	}
+	return jobkind.AllFeatures
 }
 
 func (f *limiter) probeCgroups(workDir string) error {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 	"github.com/weirbuild/weir/workerd/supervise"
@@ -26,6 +27,9 @@ func TestLimits(t *testing.T) {
 	testenv.NeedRoot(t)
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
 		e := newExecutor(t, r, func(c *Config) { c.Limits = cgroup.Limits{CPUs: 2, Memory: 256 << 20, PIDs: 60} })
+		if got := e.Features(); got != jobkind.AllFeatures {
+			t.Errorf("it announces only %v: %v", got.Names(), e.limiter.partial)
+		}
 		within := func(text string, l *pb.Limits) *pb.JobSpec {
 			s := script(text)
 			s.Limits = l
@@ -59,6 +63,9 @@ func TestLimitsUnavailable(t *testing.T) {
 	t.Cleanup(r.Close)
 	e := newExecutor(t, r)
 	e.limiter = &limiter{unavailable: os.ErrPermission}
+	if got := e.Features(); got != jobkind.AllFeatures&^jobkind.Limits {
+		t.Errorf("it announces %v", got.Names())
+	}
 	if o, log := run(t, e, script("echo fine")); log != "fine\n" {
 		t.Errorf("%v, %q", o, log)
 	}
