@@ -55,6 +55,25 @@ func TestGossipListensOnlyAtItsHostName(t *testing.T) {
 	}
 }
 
+// Behind NAT, the advertised name stands for an address that the machine does not have.
+func TestGossipListensEverywhereIfItsNameIsElsewhere(t *testing.T) {
+	const public = "203.0.113.7" // reserved for documentation
+	if isLocalAddress(public) {
+		t.Skip("this machine can listen at any address")
+	}
+	dialtest.UseNameServer(t).Set(dialtest.Answer{IPs: []string{public}})
+	key, name := filepath.Join(t.TempDir(), "gossip.key"), dialtest.NewName()
+	must(t, WriteGossipKey(key))
+	for listen, want := range map[string]string{"": "0.0.0.0", "127.0.0.1:7946": "127.0.0.1", name + ":7946": public} {
+		config := &Config{Advertise: name + ":7000", GossipListen: listen, DataDir: t.TempDir(), GossipKeyFile: key}
+		c, err := newGossip(Peer{}, "", hclog.NewNullLogger(), nil).configure(config)
+		must(t, err)
+		if c.BindAddr != want || c.AdvertiseAddr != public {
+			t.Errorf("with --gossip-listen %q it listens at %q and advertises %q", listen, c.BindAddr, c.AdvertiseAddr)
+		}
+	}
+}
+
 func freePort(t *testing.T) string {
 	addr, err := freeport.Find("127.0.0.1")
 	must(t, err)
