@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"slices"
 	"strings"
 
@@ -14,7 +12,6 @@ import (
 	"github.com/weirbuild/weir/cli/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/gossipkey"
-	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -24,28 +21,35 @@ func newGossip(e *env) *cobra.Command {
 	e.addClientFlags(c)
 	keys := &cobra.Command{Use: "keys", Short: "List and change the gossip keys of all nodes", Args: cobra.NoArgs,
 		Long: "To rotate the gossip key, add a new one, use it, and remove the old one. Every node must answer. " +
-			"A command that failed can be repeated.",
+			"A command that failed can be repeated. The commands also update " + gossipFile + " in --dir and its copies. " +
+			"For a cluster without gossip, add makes the first key.",
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	keys.AddCommand(newGossipList(e))
+	files := &gossipFiles{env: e}
 	for _, change := range []struct {
 		use, short string
 		run        func(context.Context, gossipers, string) error
 	}{
-		{"add FILE", "Accept the key in a file too; a missing file gets a new key", e.addGossipKey},
-		{"use ID", "Encrypt with a key that all nodes accept", e.useGossipKey},
-		{"remove ID", "Stop accepting a key that no node uses", e.removeGossipKey},
+		{"add FILE", "Accept the key in a file too; a missing file gets a new key", files.addGossipKey},
+		{"use ID", "Encrypt with a key that all nodes accept", files.useGossipKey},
+		{"remove ID", "Stop accepting a key that no node uses", files.removeGossipKey},
 	} {
-		keys.AddCommand(&cobra.Command{Use: change.use, Short: change.short, Args: cobra.ExactArgs(1),
+		command := &cobra.Command{Use: change.use, Short: change.short, Args: cobra.ExactArgs(1),
 			RunE: func(c *cobra.Command, args []string) error {
 				nodes, err := e.gossipers(c.Context())
 				if err != nil {
 					return err
 				}
-				if nodes = slices.DeleteFunc(nodes, func(n gossiper) bool { return len(n.Ids) == 0 }); len(nodes) == 0 {
-					return &codedError{exitRefused, fmt.Errorf("no node gossips: put %s into their --tls-dir and restart them one by one", gossipFile)}
+				switch nodes = slices.DeleteFunc(nodes, func(n gossiper) bool { return len(n.Ids) == 0 }); {
+				case len(nodes) > 0:
+					return change.run(c.Context(), nodes, args[0])
+				case c.Name() == "add":
+					return files.addFirstKey(args[0])
 				}
-				return change.run(c.Context(), nodes, args[0])
-			}})
+				return &codedError{exitRefused, fmt.Errorf("no node gossips: put %s into their --tls-dir and restart them one by one; `weir gossip keys add` makes one", gossipFile)}
+			}}
+		addCADirFlag(command, &files.dir)
+		keys.AddCommand(command)
 	}
 	c.AddCommand(keys)
 	return c
@@ -71,6 +75,9 @@ func (e *env) gossipers(ctx context.Context) (nodes gossipers, err error) {
 	for _, m := range list.Members {
 		err := e.at([]string{m.Address}, func(cl *client.Client) error {
 			keys, err := cl.Members().ListGossipKeys(ctx, &pb.ListGossipKeysRequest{})
+			if err == nil && keys.Node != m.Name {
+				return fmt.Errorf("node %s answers at its address %s: start %s, or remove it", keys.Node, m.Address, m.Name)
+			}
 			nodes = append(nodes, gossiper{keys, m.Address})
 			return err
 		})
@@ -124,40 +131,37 @@ func newGossipList(e *env) *cobra.Command {
 	return c
 }
 
-func (e *env) addGossipKey(ctx context.Context, nodes gossipers, file string) error {
-	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
-		if err := gossipkey.Create(file); err != nil {
-			return usageError("%w", err)
-		}
-		e.say("wrote a new key to %s (mode 0600)", file)
-	}
-	key, err := mtls.ReadSecret(file)
-	if err == nil {
-		key, err = gossipkey.Parse(file, key)
-	}
+func (g *gossipFiles) addGossipKey(ctx context.Context, nodes gossipers, file string) error {
+	text, key, err := g.readOrCreateKey(file)
 	if err != nil {
-		return usageError("%w", err)
+		return err
 	}
-	err = e.changeGossipKeys(ctx, nodes, &pb.ChangeGossipKeysRequest{Change: &pb.ChangeGossipKeysRequest_Add{Add: key}})
-	return e.done(err, "added the key; next: weir gossip keys use %s", gossipkey.ID(key))
+	err = g.changeGossipKeys(ctx, nodes, &pb.ChangeGossipKeysRequest{Change: &pb.ChangeGossipKeysRequest_Add{Add: key}})
+	if err == nil {
+		err = g.keepSpareKey(text, gossipkey.ID(key))
+	}
+	return g.done(err, "added the key; next: weir gossip keys use %s", gossipkey.ID(key))
 }
 
-func (e *env) useGossipKey(ctx context.Context, nodes gossipers, id string) error {
+func (g *gossipFiles) useGossipKey(ctx context.Context, nodes gossipers, id string) error {
 	for _, n := range nodes {
 		if !slices.Contains(n.Ids, id) {
 			return &codedError{exitRefused, fmt.Errorf("node %s has no gossip key with that id: first run `weir gossip keys add`", n.Node)}
 		}
 	}
-	err := e.changeGossipKeys(ctx, nodes, &pb.ChangeGossipKeysRequest{Change: &pb.ChangeGossipKeysRequest_Use{Use: id}})
+	err := g.changeGossipKeys(ctx, nodes, &pb.ChangeGossipKeysRequest{Change: &pb.ChangeGossipKeysRequest_Use{Use: id}})
+	if err == nil {
+		err = g.installKey(id)
+	}
 	for _, old := range nodes[0].Ids {
 		if old != id {
-			return e.done(err, "the nodes use key %s; next: weir gossip keys remove %s", id, old)
+			return g.done(err, "the nodes use key %s; next: weir gossip keys remove %s", id, old)
 		}
 	}
-	return e.done(err, "the nodes use key %s", id)
+	return g.done(err, "the nodes use key %s", id)
 }
 
-func (e *env) removeGossipKey(ctx context.Context, nodes gossipers, id string) error {
+func (g *gossipFiles) removeGossipKey(ctx context.Context, nodes gossipers, id string) error {
 	if !slices.ContainsFunc(nodes, func(n gossiper) bool { return slices.Contains(n.Ids, id) }) {
 		return &codedError{exitRefused, errors.New("no node has a gossip key with that id: `weir gossip keys list` shows the ids")}
 	}
@@ -166,6 +170,9 @@ func (e *env) removeGossipKey(ctx context.Context, nodes gossipers, id string) e
 			return &codedError{exitRefused, fmt.Errorf("node %s uses gossip key %s: first run `weir gossip keys use` with another", n.Node, id)}
 		}
 	}
-	err := e.changeGossipKeys(ctx, nodes, &pb.ChangeGossipKeysRequest{Change: &pb.ChangeGossipKeysRequest_Remove{Remove: id}})
-	return e.done(err, "removed key %s; make sure that each %s has the key in use", id, gossipFile)
+	err := g.changeGossipKeys(ctx, nodes, &pb.ChangeGossipKeysRequest{Change: &pb.ChangeGossipKeysRequest_Remove{Remove: id}})
+	if err == nil {
+		err = errors.Join(g.installKey(nodes[0].Ids[0]), g.removeSpareKey(id))
+	}
+	return g.done(err, "removed key %s; next: copy the new %s to every node", id, gossipFile)
 }

@@ -35,7 +35,7 @@ func newTLS(e *env) *cobra.Command {
 	cert := &cobra.Command{Use: "cert", Short: "Create and revoke node certificates", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	cert.AddCommand(newCertCreate(e), newCertRevoke(e))
-	c.AddCommand(ca, cert)
+	c.AddCommand(ca, cert, newTLSSync(e))
 	return c
 }
 
@@ -85,11 +85,17 @@ func newCertCreate(e *env) *cobra.Command {
 		Example: "  weir tls cert create --dir tls --name n1 --host n1.example.org --host 10.0.0.1",
 		Args:    cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			if out == "" {
+			isElsewhere := out != ""
+			if !isElsewhere {
 				out = filepath.Join(dir, r.Name)
 			}
 			if err := createCert(dir, out, r); err != nil {
 				return err
+			}
+			if isElsewhere {
+				if err := recordOutDir(dir, out); err != nil {
+					e.say("warning: later changes of CAs, revocations and gossip keys will not reach %s: %v", out, err)
+				}
 			}
 			_, err := fmt.Fprintf(e.stdout, "wrote the node's files to %s: copy this directory to the node and give it with --tls-dir\n", out)
 			return err
@@ -98,7 +104,7 @@ func newCertCreate(e *env) *cobra.Command {
 	addCADirFlag(c, &dir)
 	c.Flags().StringVar(&out, "out", "", "`directory` to write to (default: a directory with the node's name in --dir)")
 	c.Flags().StringVar(&r.Name, "name", "", "the node's `name`")
-	c.Flags().StringArrayVar(&r.Hosts, "host", nil, "`host` name or IP address that others dial, without a port; may be repeated")
+	c.Flags().StringArrayVar(&r.Hosts, "host", nil, "`host` name or IP address that others dial, also that of a load balancer, without a port; may be repeated")
 	c.Flags().DurationVar(&r.Valid, "valid", r.Valid, "`time` until the certificate expires")
 	_ = c.MarkFlagRequired("name")
 	_ = c.MarkFlagRequired("host")
@@ -117,7 +123,9 @@ func createCert(caDir, out string, r mtls.Request) error {
 	if err := os.MkdirAll(out, 0o700); err != nil {
 		return fmt.Errorf("create TLS directory: %w", err)
 	}
-	keepIssued(caDir, filepath.Join(out, nodeFile))
+	if old := readCertificates(filepath.Join(out, nodeFile)); len(old) > 0 && readHistory(caDir).hasIssued(old[0]) {
+		keepIssued(caDir, filepath.Join(out, nodeFile))
+	}
 	defer keepIssued(caDir, filepath.Join(out, nodeFile))
 	if err := pair.Save(filepath.Join(out, nodeFile), filepath.Join(out, nodeKeyFile)); err != nil {
 		return err

@@ -8,11 +8,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/ui"
-	"github.com/weirbuild/weir/internal/smallfile"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
@@ -45,6 +45,10 @@ func newCARotate(e *env) *cobra.Command {
 			if err != nil {
 				return usageError("%w", err)
 			}
+			nodes, err := findNodeDirs(dir)
+			if err != nil {
+				return err
+			}
 			trusted, key := filepath.Join(dir, caFile), filepath.Join(dir, caKeyFile)
 			if err := os.Link(key, filepath.Join(dir, oldKeyFile)); errors.Is(err, fs.ErrExist) {
 				return usageError("a rotation has begun in %s already. Finish it:\n%s", dir, fmt.Sprintf(rotationSteps, trusted))
@@ -54,8 +58,9 @@ func newCARotate(e *env) *cobra.Command {
 			if err := ca.Succeed(trusted, key); err != nil {
 				return err
 			}
+			synced := e.syncCAFiles(dir, nodes)
 			_, err = fmt.Fprintf(e.stdout, "%s has the new CA and the old one\nNext, in this order:\n"+rotationSteps, trusted)
-			return err
+			return errors.Join(synced, err)
 		},
 	}
 	addCADirFlag(c, &dir)
@@ -73,22 +78,42 @@ func newCARetire(e *env) *cobra.Command {
 				return err
 			}
 			trusted := filepath.Join(dir, caFile)
-			nodes, _ := fs.Glob(os.DirFS(dir), "*/"+nodeFile) // the pattern is valid
-			for i := range nodes {
-				nodes[i] = filepath.Join(dir, nodes[i])
+			nodes, err := findNodeDirs(dir)
+			if err != nil {
+				return err
 			}
-			if err := ca.RetireOthers(trusted, nodes); err != nil {
+			if err := ca.RetireOthers(trusted, certificatesInUse(ca, nodes)); err != nil {
 				return usageError("%w", err)
 			}
 			if err := os.Remove(filepath.Join(dir, oldKeyFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return fmt.Errorf("remove the old CA key: %w", err)
 			}
+			synced := e.syncCAFiles(dir, nodes)
+			for _, n := range nodes {
+				if n.isWritten && n.cert.CheckSignatureFrom(ca.Cert) != nil {
+					e.say("%s has a certificate of the retired CA, with which no node starts: delete the directory, or renew it", n.path)
+				}
+			}
 			_, err = fmt.Fprintf(e.stdout, "%s has only the new CA\nNext: copy it to every node, then run weir cap refresh on every capability file\n", trusted)
-			return err
+			return errors.Join(synced, err)
 		},
 	}
 	addCADirFlag(c, &dir)
 	return c
+}
+
+// certificatesInUse returns the files of the certificates that nodes may still depend on. One in
+// another place does not count once its node has a certificate of the new CA.
+func certificatesInUse(ca *mtls.Authority, nodes []nodeDir) (files []string) {
+	for _, n := range nodes {
+		isRenewed := slices.ContainsFunc(nodes, func(o nodeDir) bool {
+			return mtls.NodeName(o.cert) == mtls.NodeName(n.cert) && o.cert.CheckSignatureFrom(ca.Cert) == nil
+		})
+		if n.isInside || n.isWritten && !isRenewed {
+			files = append(files, filepath.Join(n.path, nodeFile))
+		}
+	}
+	return files
 }
 
 func newCertRevoke(e *env) *cobra.Command {
@@ -101,13 +126,28 @@ func newCertRevoke(e *env) *cobra.Command {
 		Example: "  weir tls cert revoke tls/n2/node.pem",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
+			nodes, err := findNodeDirs(dir)
+			if err != nil {
+				return err
+			}
+			for _, n := range nodes {
+				if n.isWritten { // release 0.1.0 kept no certificates
+					keepIssued(dir, filepath.Join(n.path, nodeFile))
+				}
+			}
 			name, count, err := revokeNode(dir, args[0])
 			if err != nil {
 				return usageError("%w", err)
 			}
+			synced := e.syncCAFiles(dir, nodes)
+			for _, n := range nodes {
+				if n.isWritten && mtls.NodeName(n.cert) == name {
+					e.say("%s has a revoked certificate, with which no node starts: delete the directory, or renew it", n.path)
+				}
+			}
 			_, err = fmt.Fprintf(e.stdout, "revoked %s of %s\nNext: copy %s to every other node, then run weir raft remove %[2]s --force\n",
 				ui.Count(count, "certificate", "certificates"), name, filepath.Join(dir, caFile))
-			return err
+			return errors.Join(synced, err)
 		},
 	}
 	addCADirFlag(c, &dir)
@@ -156,16 +196,12 @@ const issuedDir = ".issued"
 
 // keepIssued copies the certificate in a file, if there is one and the CA's directory can be written.
 func keepIssued(caDir, file string) {
-	text, _ := smallfile.Read(file)
-	block, _ := pem.Decode(text)
-	if block == nil {
+	chain := readCertificates(file)
+	if len(chain) == 0 || !filepath.IsLocal(mtls.NodeName(chain[0])) {
 		return
 	}
-	cert, err := x509.ParseCertificate(block.Bytes)
-	if err != nil || !filepath.IsLocal(mtls.NodeName(cert)) {
-		return
-	}
+	cert := chain[0]
 	if dir := filepath.Join(caDir, issuedDir, mtls.NodeName(cert)); os.MkdirAll(dir, 0o700) == nil {
-		_ = mtls.WriteSecret(filepath.Join(dir, cert.SerialNumber.Text(16)+".pem"), pem.EncodeToMemory(block))
+		_ = mtls.WriteSecret(filepath.Join(dir, cert.SerialNumber.Text(16)+".pem"), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw}))
 	}
 }

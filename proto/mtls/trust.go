@@ -77,25 +77,37 @@ func readLists(caFile string) (lists []*x509.RevocationList, err error) {
 }
 
 // changeTrust reads a CA file, lets change edit its content, and writes it to a file.
-func changeTrust(from, to string, change func(*trust) error) (err error) {
+func changeTrust(from, to string, change func(*trust) error) error {
+	text, err := encodeTrust(from, change)
+	if err != nil {
+		return err
+	}
+	return writeFile(to, text, publicMode, os.Rename)
+}
+
+// ReadTrust returns what CopyTrust would write.
+func ReadTrust(caFile string) ([]byte, error) {
+	return encodeTrust(caFile, func(*trust) error { return nil })
+}
+
+func encodeTrust(from string, change func(*trust) error) (text []byte, err error) {
 	var t trust
 	if t.cas, err = readCerts(from); err != nil {
-		return err
+		return nil, err
 	}
 	if t.lists, err = readLists(from); err != nil {
-		return err
+		return nil, err
 	}
 	if err := change(&t); err != nil {
-		return err
+		return nil, err
 	}
-	var text []byte
 	for _, ca := range t.cas {
 		text = append(text, certPEM(ca)...)
 	}
 	for _, l := range t.lists {
 		text = append(text, pem.EncodeToMemory(&pem.Block{Type: revokedBlock, Bytes: l.Raw})...)
 	}
-	return writeFile(to, text, publicMode, os.Rename)
+	return text, nil
 }
 
 // trust is the content of a CA file.

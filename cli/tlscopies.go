@@ -1,0 +1,229 @@
+package cli
+
+import (
+	"bytes"
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/proto/gossipkey"
+	"github.com/weirbuild/weir/proto/mtls"
+)
+
+// outFile lists the directories that weir tls cert create wrote with --out.
+const outFile = ".out.json"
+
+// outDir is an entry of outFile. It names the CA's directory too, so that a copy of that directory
+// does not change the original's files.
+type outDir struct{ From, To string }
+
+// nodeDir is a directory with one node's files, among them copies of ca.pem and gossip.key.
+type nodeDir struct {
+	path      string
+	cert      *x509.Certificate
+	isInside  bool // it is directly in the CA's directory
+	isWritten bool // by weir tls cert create, from the CA's directory
+	hasOwnCAs bool // its ca.pem has only what weir has put there
+}
+
+func newTLSSync(e *env) *cobra.Command {
+	dir := ""
+	c := &cobra.Command{
+		Use: "sync", Short: "Copy " + caFile + " and " + gossipFile + " to the nodes' directories here",
+		Long: "Copy " + caFile + " and " + gossipFile + " from --dir to the directories that weir tls cert create has written. " +
+			"The commands that change these files do this themselves. Run it after you have changed one by hand.",
+		Args: cobra.NoArgs,
+		RunE: func(*cobra.Command, []string) error {
+			if len(readCertificates(filepath.Join(dir, caFile))) == 0 {
+				return usageError("%s has no CA in %s: name the directory from weir tls ca create with --dir", dir, caFile)
+			}
+			nodes, err := findNodeDirs(dir)
+			if err != nil {
+				return err
+			}
+			if err := errors.Join(e.syncCAFiles(dir, nodes), e.syncGossipKeys(dir, nodes)); err != nil {
+				return err
+			}
+			e.say("checked %d of the nodes' directories", len(nodes))
+			return nil
+		},
+	}
+	addCADirFlag(c, &dir)
+	return c
+}
+
+// recordOutDir notes that a node's files were written to a directory.
+func recordOutDir(caDir, out string) error {
+	list, err := readOutDirs(caDir)
+	entry := outDir{realPath(caDir), realPath(out)}
+	if err != nil || slices.Contains(list, entry) {
+		return err
+	}
+	list = slices.DeleteFunc(list, func(o outDir) bool { return o.To == entry.To })
+	text, err := json.Marshal(append(list, entry))
+	if err != nil {
+		return err
+	}
+	return mtls.WriteSecret(filepath.Join(caDir, outFile), text)
+}
+
+func readOutDirs(caDir string) (list []outDir, err error) {
+	file := filepath.Join(caDir, outFile)
+	text, err := smallfile.Read(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err == nil && json.Unmarshal(text, &list) != nil {
+		err = fmt.Errorf("%s is damaged: delete it, and keep the directories that were written with --out up to date yourself", file)
+	}
+	return list, err
+}
+
+// realPath returns an absolute path without links, as far as it can.
+func realPath(path string) string {
+	if abs, err := filepath.Abs(path); err == nil {
+		path = abs
+	}
+	if resolved, err := filepath.EvalSymlinks(path); err == nil {
+		return resolved
+	}
+	return path
+}
+
+// findNodeDirs returns the directories in caDir and in outFile that have a node's certificate. Call
+// it before a CA is retired.
+func findNodeDirs(caDir string) (nodes []nodeDir, err error) {
+	outs, err := readOutDirs(caDir)
+	if err != nil {
+		return nil, err
+	}
+	var paths []string
+	for _, file := range globIn(caDir, "*/"+nodeFile) {
+		paths = append(paths, filepath.Dir(file))
+	}
+	inside := len(paths)
+	for _, o := range outs {
+		if !slices.ContainsFunc(paths, func(p string) bool { return realPath(p) == o.To }) {
+			paths = append(paths, o.To)
+		}
+	}
+	history := readHistory(caDir)
+	for i, path := range paths {
+		chain := readCertificates(filepath.Join(path, nodeFile))
+		if len(chain) == 0 {
+			continue
+		}
+		n := nodeDir{path: path, cert: chain[0], isInside: i < inside, hasOwnCAs: history.wroteCAFile(filepath.Join(path, caFile))}
+		n.isWritten = history.hasIssued(n.cert) && (n.isInside && filepath.Base(path) == mtls.NodeName(n.cert) ||
+			slices.Contains(outs, outDir{realPath(caDir), realPath(path)}))
+		if n.isInside || history.hasIssued(n.cert) { // otherwise it has been given to another cluster
+			nodes = append(nodes, n)
+		}
+	}
+	return nodes, nil
+}
+
+func globIn(dir, pattern string) []string {
+	files, _ := fs.Glob(os.DirFS(dir), pattern) // the patterns are valid
+	for i := range files {
+		files[i] = filepath.Join(dir, files[i])
+	}
+	return files
+}
+
+// readCertificates returns the certificates that can be read from a file.
+func readCertificates(file string) (certs []*x509.Certificate) {
+	text, _ := smallfile.Read(file)
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
+			certs = append(certs, cert)
+		}
+	}
+	return certs
+}
+
+// caHistory tells what came from a CA's directory, also under CAs that have been retired.
+type caHistory struct{ cas, issued []*x509.Certificate }
+
+func readHistory(caDir string) caHistory {
+	h := caHistory{cas: readCertificates(filepath.Join(caDir, caFile))}
+	for _, file := range globIn(caDir, issuedDir+"/*/*.pem") {
+		h.issued = append(h.issued, readCertificates(file)...)
+	}
+	return h
+}
+
+func (h caHistory) hasIssued(cert *x509.Certificate) bool {
+	return slices.ContainsFunc(h.issued, cert.Equal) ||
+		slices.ContainsFunc(h.cas, func(ca *x509.Certificate) bool { return cert.CheckSignatureFrom(ca) == nil })
+}
+
+// wroteCAFile reports whether a CA file has no text of somebody else, and only this directory's CAs.
+func (h caHistory) wroteCAFile(file string) bool {
+	text, _ := smallfile.Read(file)
+	var blocks []byte
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		blocks = append(blocks, pem.EncodeToMemory(block)...)
+	}
+	return bytes.Equal(text, blocks) && !slices.ContainsFunc(readCertificates(file), func(ca *x509.Certificate) bool {
+		return !slices.ContainsFunc(h.cas, ca.Equal) &&
+			!slices.ContainsFunc(h.issued, func(cert *x509.Certificate) bool { return cert.CheckSignatureFrom(ca) == nil })
+	})
+}
+
+// syncCAFiles copies the CAs and revocation lists to the nodes' directories.
+func (e *env) syncCAFiles(caDir string, nodes []nodeDir) error {
+	from := filepath.Join(caDir, caFile)
+	text, err := mtls.ReadTrust(from)
+	if err != nil {
+		return err
+	}
+	for _, n := range nodes {
+		err = errors.Join(err, e.syncFile(from, filepath.Join(n.path, caFile), text, n.isWritten && n.hasOwnCAs))
+	}
+	return err
+}
+
+// syncGossipKeys copies the gossip key, if there is one, to the nodes' directories.
+func (e *env) syncGossipKeys(caDir string, nodes []nodeDir) error {
+	from := filepath.Join(caDir, gossipFile)
+	text, err := smallfile.Read(from)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("copy gossip key: %w", err)
+	}
+	if _, err := gossipkey.Parse(from, text); err != nil {
+		return usageError("%w", err)
+	}
+	for _, n := range nodes {
+		err = errors.Join(err, e.syncFile(from, filepath.Join(n.path, gossipFile), text, n.isWritten))
+	}
+	return err
+}
+
+// syncFile brings one copy up to date, or says that it is not. It writes into the file itself, which
+// keeps its owner and mode: a node may be reading it.
+func (e *env) syncFile(from, to string, text []byte, isOwn bool) error {
+	if old, err := smallfile.Read(to); err == nil && bytes.Equal(old, text) {
+		return nil
+	}
+	if info, err := os.Lstat(to); !isOwn || err == nil && !info.Mode().IsRegular() {
+		e.say("warning: %s differs from %s, and was left alone because weir did not write it: update it before you copy it to a node", to, from)
+		return nil
+	}
+	if err := os.WriteFile(to, text, 0o600); err != nil {
+		return fmt.Errorf("update a copy of %s: %w; fix this and run `weir tls sync --dir %s`", from, err, filepath.Dir(from))
+	}
+	e.say("updated %s", to)
+	return nil
+}
